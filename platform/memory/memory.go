@@ -27,42 +27,25 @@ const (
 	little, littlePart = 1 << 20, 32
 	// work is how many times as much is worth a collection.
 	work = 3
-	// usual and sparing are how much garbage there may be, in percent of what is live, before Go collects it: with
-	// a heap that is large, as that of a leader of thousands of nodes, the room costs more than the collections.
-	usual, sparing = 100, 40
-	large          = 256 << 20
 )
 
-// Spare gives memory back whenever the process has become idle after work, and keeps less garbage in a large heap,
-// until ctx ends. Whoever sets GOGC decides about garbage.
+// Spare gives memory back whenever the process has become idle after work, and keeps as much garbage as suits the
+// size of its heap, until ctx ends.
 func Spare(ctx context.Context) {
+	Pace(ctx)
 	tick := time.NewTicker(look)
 	defer tick.Stop()
 	var h habits
-	_, decided := os.LookupEnv("GOGC")
-	garbage := usual
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
-			now := read()
-			if next := garbageFor(now.live); next != garbage && !decided {
-				garbage = next
-				debug.SetGCPercent(garbage)
-			}
-			if h.idleAfterWork(now) {
+			if h.idleAfterWork(read()) {
 				giveBack()
 			}
 		}
 	}
-}
-
-func garbageFor(live uint64) int {
-	if live >= large {
-		return sparing
-	}
-	return usual
 }
 
 // giveBack collects garbage, and returns what is free then.

@@ -93,8 +93,8 @@ Anonymous:             0 kB
 	}
 }
 
-func TestLargeHeapKeepsLessGarbage(t *testing.T) {
-	for live, want := range map[uint64]int{10 << 20: 100, 255 << 20: 100, 1 << 30: 40} {
+func TestGarbageSuitsTheHeap(t *testing.T) {
+	for live, want := range map[uint64]int{0: 400, 16 << 20: 200, 255 << 20: 100, 1 << 30: 50, 4 << 30: 40} {
 		if got := garbageFor(live); got != want {
 			t.Errorf("%d MB: %d %%, want %d %%", live>>20, got, want)
 		}

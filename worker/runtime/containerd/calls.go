@@ -23,7 +23,11 @@ const (
 // dialOptions give calls to containerd two properties that the rest of this package relies on: when a
 // call returns, its change is done or refused, and while containerd restarts, calls wait.
 func dialOptions() []grpc.DialOption {
-	return []grpc.DialOption{grpc.WithChainUnaryInterceptor(unaryCall), grpc.WithChainStreamInterceptor(streamCall)}
+	const window = 4 << 20 // without a fixed one, gRPC measures the connection by a ping after each answer
+	return []grpc.DialOption{
+		grpc.WithChainUnaryInterceptor(unaryCall), grpc.WithChainStreamInterceptor(streamCall),
+		grpc.WithStaticStreamWindowSize(window), grpc.WithStaticConnWindowSize(window),
+	}
 }
 
 // changes reports whether a method makes, alters or removes something. containerd and shims finish such

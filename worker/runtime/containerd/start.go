@@ -390,18 +390,17 @@ func (e *Engine) newTask(ctx context.Context, c *record, rootfs []rootMount, s *
 }
 
 func (e *Engine) createTask(ctx context.Context, c *record, rootfs []rootMount, s *saved, spec *specs.Spec, group string, undo *undoList) (uint32, error) {
-	// containerd writes specifications to disk, so it gets an encrypted one, and the shim the key.
-	hiddenSpec, key, err := shim.SealSpec(spec)
+	runcOptions, err := typeurl.MarshalAnyToProto(e.runcOptions(spec.Process.User.UID, spec.Process.User.GID))
+	if err != nil {
+		return 0, fmt.Errorf("encode runtime options: %w", err)
+	}
+	blank, taskOptions, err := shim.HandOver(spec, runcOptions)
 	if err != nil {
 		return 0, err
 	}
-	specAny, err := typeurl.MarshalAny(hiddenSpec)
+	specAny, err := typeurl.MarshalAny(blank)
 	if err != nil {
 		return 0, fmt.Errorf("encode container specification: %w", err)
-	}
-	runcOptions, err := typeurl.MarshalAny(e.runcOptions(spec.Process.User.UID, spec.Process.User.GID))
-	if err != nil {
-		return 0, fmt.Errorf("encode runtime options: %w", err)
 	}
 	own := containers.Container{
 		ID: c.id, Spec: specAny, SandboxID: group, Snapshotter: snapshotter, SnapshotKey: c.id,
@@ -420,10 +419,9 @@ func (e *Engine) createTask(ctx context.Context, c *record, rootfs []rootMount, 
 	if err != nil {
 		return 0, err
 	}
-	streams.Key = key
 	req := &tasks.CreateTaskRequest{
 		ContainerID: c.id, Terminal: s.Config.Tty, Stdout: streams.String(),
-		Rootfs: mount.ToProto(rootfs), Options: typeurl.MarshalProto(runcOptions),
+		Rootfs: mount.ToProto(rootfs), Options: taskOptions,
 	}
 	if !s.Config.Tty {
 		req.Stderr = req.Stdout

@@ -3,6 +3,7 @@ package shim
 import (
 	"context"
 	"fmt"
+	"runtime"
 
 	"github.com/containerd/containerd/v2/cmd/containerd-shim-runc-v2/manager"
 	"github.com/containerd/containerd/v2/cmd/containerd-shim-runc-v2/task"
@@ -13,6 +14,8 @@ import (
 	"github.com/containerd/plugin"
 	"github.com/containerd/plugin/registry"
 	"github.com/containerd/ttrpc"
+
+	"github.com/skep-dev/skep/platform/memory"
 )
 
 // RuntimeName is the name under which containerd knows the shim.
@@ -38,6 +41,8 @@ func Run(ctx context.Context) {
 			}
 			runc.Monitor = starter{ProcessMonitor: runc.Monitor, programs: new(sealed)}
 			go reap(ic.Context)
+			runtime.GOMAXPROCS(min(runtime.GOMAXPROCS(0), runtime.NumCPU())) // containerd asks for four on any machine
+			memory.Pace(ic.Context) // containerd's part of the shim gives memory back twice a minute
 			tasks := NewTasks(ic.Context, inner)
 			return &both{tasks: tasks, sandbox: newSandbox(tasks, stop)}, nil
 		},

@@ -1,58 +1,40 @@
 package shim
 
 import (
-	"encoding/json"
-	"strings"
+	"encoding/hex"
+	"os"
+	"path/filepath"
 	"testing"
-
-	"github.com/google/go-cmp/cmp"
-	"github.com/opencontainers/runtime-spec/specs-go"
 )
 
-// containerd keeps nothing readable of a specification, and only its own key opens it.
-func TestSealSpec(t *testing.T) {
-	spec := &specs.Spec{
-		Version: "1.2.0", Hostname: "canary-host", Annotations: map[string]string{"canary": "label"},
-		Process: &specs.Process{Args: []string{"canary-argument"}, Env: []string{"E=canary-env"}},
-		Linux:   &specs.Linux{CgroupsPath: "/canary", UIDMappings: []specs.LinuxIDMapping{{HostID: 7, Size: 1}}},
-	}
-	sealed, key, err := SealSpec(spec)
+// The shim opens what a daemon of an earlier version sealed, with its own key only. Commit db3a0d8 made both.
+func TestSealedSpec(t *testing.T) {
+	const sealed = `{"ociVersion":"1.2.0","annotations":{"dev.skep.sealed":"HB1VSO/HBIw6Z2dz2QoStVYQbVGMhNucwC15Lt5Q/yRFLrKzD5u68u650wpgUBzYoh3CqdpYwskuEhWCzf3FLfv3Kg=="}}`
+	key, err := hex.DecodeString("89755f8375f104d2a6ceaef908ce95b982b774a62ee3c5419147d70cf4acae0c")
 	if err != nil {
 		t.Fatal(err)
 	}
-	data, err := json.Marshal(sealed)
-	if err != nil {
+	bundle := t.TempDir()
+	path := filepath.Join(bundle, "config.json")
+	if err := os.WriteFile(path, []byte(sealed), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if strings.Contains(string(data), "canary") || sealed.Linux.UIDMappings[0].HostID != 7 {
-		t.Errorf("sealed: %s", data)
+	for _, wrong := range [][]byte{make([]byte, len(key)), []byte("short")} {
+		if placeSpec(bundle, nil, wrong) == nil {
+			t.Errorf("the key %q opens it", wrong)
+		}
 	}
-	plain, err := unsealSpec(data, key)
-	if err != nil {
+	if err := placeSpec(bundle, nil, key); err != nil {
 		t.Fatal(err)
 	}
-	got := new(specs.Spec)
-	if err := json.Unmarshal(plain, got); err != nil {
-		t.Fatal(err)
-	}
-	if diff := cmp.Diff(spec, got); diff != "" {
-		t.Errorf("opened (-want +got):\n%s", diff)
-	}
-	_, another, err := SealSpec(spec)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := unsealSpec(data, another); err == nil {
-		t.Error("another start's key opens it")
-	}
-	if _, err := unsealSpec(data, []byte("short")); err == nil {
-		t.Error("a short key opens it")
+	if got, err := os.ReadFile(path); string(got) != `{"ociVersion":"1.2.0","hostname":"web"}` {
+		t.Errorf("opened: %s, %v", got, err)
 	}
 }
 
 // FuzzUnsealSpec reads what containerd hands back.
 func FuzzUnsealSpec(f *testing.F) {
-	key := make([]byte, sealKeySize)
+	key := make([]byte, 32)
 	f.Add([]byte(`{"annotations":{"dev.skep.sealed":"AAAA"}}`))
 	f.Add([]byte(`{}`))
 	f.Add([]byte(nil))
