@@ -19,6 +19,7 @@ import (
 	"github.com/skep-dev/skep/core/store"
 	"github.com/skep-dev/skep/e2e/testimage"
 	"github.com/skep-dev/skep/platform/backoff"
+	"github.com/skep-dev/skep/worker/dataplane/kernel"
 )
 
 // fanLeader returns how long a change of an endpoint takes from its write at the leader to
@@ -95,7 +96,7 @@ func (l *netLab) loneNode(number int) (*netNode, error) {
 		if err != nil {
 			return err
 		}
-		return netlink.AddrAdd(lo, &netlink.Addr{IPNet: prefixNet(netip.PrefixFrom(addr, 32))})
+		return netlink.AddrAdd(lo, &netlink.Addr{IPNet: kernel.IPNet(netip.PrefixFrom(addr, 32))})
 	})
 	if err != nil {
 		return nil, err

@@ -18,6 +18,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/worker/dataplane"
+	"github.com/skep-dev/skep/worker/dataplane/kernel"
 	wruntime "github.com/skep-dev/skep/worker/runtime"
 )
 
@@ -53,16 +54,12 @@ func newNS() (netns.NsHandle, error) {
 	return ns, <-done
 }
 
-func prefixNet(p netip.Prefix) *net.IPNet {
-	return &net.IPNet{IP: p.Addr().AsSlice(), Mask: net.CIDRMask(p.Bits(), p.Addr().BitLen())}
-}
-
 // pair joins two namespaces by links with addresses.
 func pair(a netns.NsHandle, nameA string, addrA netip.Prefix, b netns.NsHandle, nameB string, addrB netip.Prefix) error {
 	err := inNS(a, func() error {
 		attrs := netlink.NewLinkAttrs()
 		attrs.Name, attrs.Flags = nameA, net.FlagUp
-		return netlink.LinkAdd(&netlink.Veth{LinkAttrs: attrs, PeerName: nameB, PeerNamespace: netlink.NsFd(int(b))})
+		return netlink.LinkAdd(kernel.Veth(attrs, b, nameB, nil))
 	})
 	if err != nil {
 		return err
@@ -78,7 +75,7 @@ func raise(ns netns.NsHandle, name string, addr netip.Prefix) error {
 			return err
 		}
 		if addr.IsValid() {
-			if err := netlink.AddrAdd(link, &netlink.Addr{IPNet: prefixNet(addr)}); err != nil {
+			if err := netlink.AddrAdd(link, &netlink.Addr{IPNet: kernel.IPNet(addr)}); err != nil {
 				return err
 			}
 		}

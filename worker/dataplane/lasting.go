@@ -1,6 +1,7 @@
 package dataplane
 
 import (
+	"encoding/json"
 	"log/slog"
 	"sync"
 	"time"
@@ -18,16 +19,16 @@ type lasting struct {
 	log  *slog.Logger
 
 	mu      sync.Mutex
-	next    []byte        // what is to be written; nil if all is
+	next    *state        // what is to be written; nil if all is
 	written chan struct{} // closed when all is; nil while nothing is to be written
 	err     error         // of the last time
 }
 
-// put has data written soon.
-func (l *lasting) put(data []byte) {
+// put has a state written soon, which nobody changes any more.
+func (l *lasting) put(s *state) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.next = data
+	l.next = s
 	if l.written == nil {
 		l.written = make(chan struct{})
 		go l.write()
@@ -38,10 +39,13 @@ func (l *lasting) write() {
 	for {
 		time.Sleep(saveDelay)
 		l.mu.Lock()
-		data := l.next
+		s := l.next
 		l.next = nil
 		l.mu.Unlock()
-		err := disk.WriteFile(l.path, data, 0o600)
+		data, err := json.Marshal(s)
+		if err == nil {
+			err = disk.WriteFile(l.path, data, 0o600)
+		}
 		if err != nil {
 			l.log.Warn("containers may get other addresses and ports after a reboot", slog.Any("error", err))
 		}

@@ -183,10 +183,6 @@ func (d *Dataplane) save() error {
 	for id, l := range d.state.Leases {
 		lasting.Leases[id] = lease{Addr: l.Addr, Ports: l.Ports}
 	}
-	data, err := json.Marshal(lasting)
-	if err != nil {
-		return fmt.Errorf("write leases: %w", err)
-	}
 	if len(d.state.Leases) == 0 {
 		err = os.Remove(d.attachmentsPath())
 	} else {
@@ -195,7 +191,7 @@ func (d *Dataplane) save() error {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	d.lasting.put(data)
+	d.lasting.put(&lasting)
 	return nil
 }
 

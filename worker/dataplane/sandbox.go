@@ -283,9 +283,7 @@ func (p *port) make(f *kernel.Switch, ns netns.NsHandle, bridge int, stale netli
 		attrs.MasterIndex, attrs.HardwareAddr = 0, router()
 	}
 	mac := hardwareOf(p.overlay)
-	if err := f.Handle.LinkAdd(&netlink.Veth{
-		LinkAttrs: attrs, PeerName: p.name, PeerHardwareAddr: mac[:], PeerNamespace: netlink.NsFd(int(ns)), PeerMTU: uint32(p.mtu),
-	}); err != nil {
+	if err := f.Handle.LinkAdd(kernel.Veth(attrs, ns, p.name, mac[:])); err != nil {
 		return nil, fmt.Errorf("make link: %w", err)
 	}
 	link, err := f.Handle.LinkByName(attrs.Name)

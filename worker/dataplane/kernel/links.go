@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/vishvananda/netlink"
+	"github.com/vishvananda/netns"
 	"golang.org/x/sys/unix"
 )
 
@@ -60,11 +61,16 @@ func EnsureMTU(h *netlink.Handle, link netlink.Link, mtu int, x *Report, what st
 	return nil
 }
 
+// Veth describes a link as attrs say, whose other end is in another namespace. Both have one queue: otherwise the kernel
+// makes one for each processor, takes all but one away again, and waits for all processors to notice.
+func Veth(attrs netlink.LinkAttrs, far netns.NsHandle, name string, hardware net.HardwareAddr) *netlink.Veth {
+	attrs.NumTxQueues, attrs.NumRxQueues = 1, 1
+	return &netlink.Veth{LinkAttrs: attrs, PeerName: name, PeerHardwareAddr: hardware, PeerNamespace: netlink.NsFd(int(far))}
+}
+
 // Pair makes a link as attrs say, whose other end is in another namespace.
 func (s *Space) Pair(attrs netlink.LinkAttrs, far *Space, name string, hardware net.HardwareAddr) (here, there netlink.Link, err error) {
-	if err := s.Handle.LinkAdd(&netlink.Veth{
-		LinkAttrs: attrs, PeerName: name, PeerHardwareAddr: hardware, PeerNamespace: netlink.NsFd(int(far.NS)), PeerMTU: uint32(attrs.MTU),
-	}); err != nil {
+	if err := s.Handle.LinkAdd(Veth(attrs, far.NS, name, hardware)); err != nil {
 		return nil, nil, fmt.Errorf("make link %s: %w", attrs.Name, err)
 	}
 	if here, err = s.Handle.LinkByName(attrs.Name); err != nil {

@@ -246,7 +246,7 @@ func (b *Bridge) addVeth(l Link) error {
 	if len(mac) == 0 {
 		mac = kernel.LocalMAC(l.Addr.Addr())
 	}
-	veth := &netlink.Veth{LinkAttrs: attrs, PeerName: l.Name, PeerHardwareAddr: mac, PeerNamespace: netlink.NsFd(int(ns))}
+	veth := kernel.Veth(attrs, ns, l.Name, mac)
 	err = b.host.Handle.LinkAdd(veth)
 	if errors.Is(err, syscall.EEXIST) {
 		// The kernel has not yet reaped the link of the address's last holder.
