@@ -12,11 +12,12 @@ const KernelFilter = "Kernel"
 // each need, so that the reason names what is missing.
 func kernels(t *api.Task) []filter {
 	need := func(name, what, why string) filter {
+		label := model.LacksLabel + name
 		return filter{
 			name:   KernelFilter,
 			reason: plural(why + " " + what + ", missing on %s"),
 			fits: func(n *node) bool {
-				_, lacks := n.GetDescription().GetEngine().GetLabels()[model.LacksLabel+name]
+				_, lacks := n.GetDescription().GetEngine().GetLabels()[label]
 				return !lacks
 			},
 		}

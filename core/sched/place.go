@@ -22,7 +22,7 @@ const (
 )
 
 // smallGroup is the size up to which tasks are placed one by one, by a walk over the
-// nodes in order of load, rather than with an index of all nodes made for the group.
+// nodes in order of load, rather than with a list of nodes made for the group.
 const smallGroup = 4
 
 // Schedule decides about the tasks that came, or may fit by now, since the last call.
@@ -79,8 +79,11 @@ func (s *State) group(p *model.Plan, r revision, now time.Time) {
 	}
 	pipe := s.newPipeline(tasks[0])
 	next := s.walk(pipe, r, now)
-	if len(tasks) > smallGroup || len(spreads(tasks[0])) > 0 {
+	switch {
+	case len(spreads(tasks[0])) > 0:
 		next = s.tree(pipe, tasks[0], r, now)
+	case len(tasks) > smallGroup:
+		next = s.oneEach(pipe, tasks, r, now)
 	}
 	for k, t := range tasks {
 		n := next()
@@ -118,16 +121,47 @@ func (s *State) sendHome(p *model.Plan, t *api.Task, now time.Time) bool {
 func (s *State) walk(pipe pipeline, r revision, now time.Time) func() *node {
 	return func() *node {
 		var best *node
-		fewest := s.fewest(r.service) // no node can be better than one with so few
+		fewest := s.fewest(r.service)
 		s.order.Scan(func(n *node) bool {
 			if best != nil && !better(n, best, r, now) || pipe.refusedBy(n) >= 0 {
 				return true
 			}
 			best = n
-			return n.byService[r.service] > fewest || n.penalty(r, now) > 0
+			return !n.unbeaten(r, fewest, now)
 		})
 		return best
 	}
+}
+
+// oneEach returns a function like that of tree, for tasks without preferences. It first hands out the nodes that none
+// beats, one task each, so that a group costs what it places and not what the swarm has.
+func (s *State) oneEach(pipe pipeline, tasks []*api.Task, r revision, now time.Time) func() *node {
+	var first []*node
+	fewest := s.fewest(r.service)
+	s.order.Scan(func(n *node) bool {
+		if n.unbeaten(r, fewest, now) && pipe.refusedBy(n) < 0 {
+			first = append(first, n)
+		}
+		return len(first) < len(tasks)
+	})
+	var rest func() *node
+	return func() *node {
+		if len(first) > 0 {
+			n := first[0]
+			first = first[1:]
+			return n
+		}
+		if rest == nil {
+			rest = s.tree(pipe, tasks[0], r, now)
+		}
+		return rest()
+	}
+}
+
+// unbeaten reports whether no node with more load is better for a task of a revision. fewest is how many tasks of the
+// service the node with the fewest has.
+func (n *node) unbeaten(r revision, fewest int, now time.Time) bool {
+	return n.byService[r.service] <= fewest && n.penalty(r, now) == 0
 }
 
 // better reports whether a is to be preferred to b for a task of a revision.
