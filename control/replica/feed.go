@@ -2,6 +2,7 @@ package replica
 
 import (
 	"context"
+	"slices"
 	"sync/atomic"
 
 	"github.com/skep-dev/skep/core/model"
@@ -111,15 +112,16 @@ func (c *Cursor) Next(ctx context.Context) (events []model.Event, reset bool, er
 
 // Drain is Next without waiting: it returns nothing when nothing changed.
 func (c *Cursor) Drain() (events []model.Event, reset bool) {
+	var parts [][]model.Event
 	for {
 		for next := c.at.next.Load(); next != nil; next = c.at.next.Load() {
 			c.at = next
-			events = append(events, next.events...)
+			parts = append(parts, next.events)
 			reset = reset || next.reset
 		}
 		if s := c.at.state.Load(); s != nil { // else there is a next one by now
 			c.state = s
-			return events, reset
+			return slices.Concat(parts...), reset
 		}
 	}
 }

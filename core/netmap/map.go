@@ -346,6 +346,7 @@ func (m *Map) toMembers(networkID string, k Key) []Notice {
 	n := m.networks[networkID]
 	var out []Notice
 	if n.record.GetIngress() {
+		out = make([]Notice, 0, len(m.nodes))
 		for id := range m.nodes {
 			out = append(out, Notice{id, k})
 		}

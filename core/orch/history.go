@@ -47,7 +47,7 @@ func (w *work) reap() {
 		return
 	}
 	limit := w.historyLimit()
-	if limit < 0 {
+	if limit < 0 || !slices.ContainsFunc(w.tasks, (*item).over) {
 		return
 	}
 	for _, s := range w.slots(w.service.GetSpec().GetGlobal() != nil || w.service.GetSpec().GetGlobalJob() != nil) {

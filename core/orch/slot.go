@@ -26,31 +26,40 @@ func (s *slot) key() place { return place{s.number, s.node} }
 // slots groups the tasks that are not on their way out by their place, in order, and
 // notes those that are.
 func (w *work) slots(byNode bool) []*slot {
-	index := make(map[place]*slot)
 	w.leaving = make(map[place][]*item)
-	var list []*slot
-	for _, i := range w.tasks {
-		k := place{number: i.GetSlot()}
+	placeOf := func(i *item) place {
 		if byNode {
-			k = place{node: i.GetNodeId()}
+			return place{node: i.GetNodeId()}
 		}
-		if i.GetDesiredState() >= api.TaskState_REMOVE && i.mayRun() {
+		return place{number: i.GetSlot()}
+	}
+	type placed struct {
+		place
+		age int // its index in w.tasks
+	}
+	staying := make([]placed, 0, len(w.tasks))
+	for age, i := range w.tasks {
+		switch k := placeOf(i); {
+		case !i.gone && i.GetDesiredState() < api.TaskState_REMOVE:
+			staying = append(staying, placed{k, age})
+		case i.mayRun():
 			w.leaving[k] = append(w.leaving[k], i)
 		}
-		if i.gone || i.GetDesiredState() >= api.TaskState_REMOVE {
-			continue
-		}
-		s := index[k]
-		if s == nil {
-			s = &slot{number: k.number, node: k.node}
-			index[k] = s
-			list = append(list, s)
-		}
-		s.tasks = append(s.tasks, i)
 	}
-	slices.SortFunc(list, func(a, b *slot) int {
-		return cmp.Or(cmp.Compare(a.number, b.number), cmp.Compare(a.node, b.node))
+	slices.SortFunc(staying, func(a, b placed) int {
+		if a.number != b.number {
+			return cmp.Compare(a.number, b.number)
+		}
+		return cmp.Or(cmp.Compare(a.node, b.node), cmp.Compare(a.age, b.age))
 	})
+	list := make([]*slot, 0, len(staying))
+	for _, p := range staying {
+		if len(list) == 0 || list[len(list)-1].key() != p.place {
+			list = append(list, &slot{number: p.number, node: p.node})
+		}
+		s := list[len(list)-1]
+		s.tasks = append(s.tasks, w.tasks[p.age])
+	}
 	return list
 }
 

@@ -11,6 +11,10 @@ type tree[V any] struct {
 	owner *identity             // of the snapshot that nodes were made for
 }
 
+// degree makes nodes small, with up to 15 entries: in a large table each change of a transaction meets another node,
+// and copies it.
+const degree = 8
+
 // identity tells snapshots apart. It is not the snapshot's address, or each would keep all
 // those in memory that it was made from.
 type identity struct{ _ byte }
@@ -58,7 +62,7 @@ func (t *tree[V]) remove(owner *identity, key string) {
 func (t *tree[V]) own(owner *identity) {
 	switch {
 	case t.nodes == nil:
-		t.nodes = new(btree.Map[string, V])
+		t.nodes = btree.NewMap[string, V](degree)
 	case t.owner != owner:
 		head := *t.nodes
 		t.nodes = head.Copy()
