@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"strconv"
 	"sync"
+	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -118,7 +119,9 @@ func (d *Dispatcher) Assignments(req *api.AssignmentsRequest, stream api.Dispatc
 	f := newFeed()
 	d.mu.Lock()
 	n.feed = f
+	nodes := len(t.nodes)
 	d.mu.Unlock()
+	t.sends.SetBurst(max(sendBurst, nodes))
 	defer func() {
 		d.mu.Lock()
 		if n.feed == f {
@@ -129,6 +132,7 @@ func (d *Dispatcher) Assignments(req *api.AssignmentsRequest, stream api.Dispatc
 	f.restart()
 	version := 0
 	var sent *assigned
+	var turn <-chan time.Time // set while changes wait for it
 	for {
 		select {
 		case <-ctx.Done():
@@ -137,7 +141,15 @@ func (d *Dispatcher) Assignments(req *api.AssignmentsRequest, stream api.Dispatc
 			return errStopped()
 		case <-n.ended:
 			return d.whyEnded(t, n, nodeID)
+		case <-turn:
+			turn = nil
 		case <-f.wake:
+			if turn == nil && sent != nil { // the first message waits for nobody
+				turn = t.nextTurn()
+			}
+			if turn != nil {
+				continue
+			}
 		}
 		events, again := f.take()
 		msg := &api.AssignmentsMessage{Type: api.AssignmentsMessage_INCREMENTAL, AppliesTo: strconv.Itoa(version)}
@@ -156,6 +168,14 @@ func (d *Dispatcher) Assignments(req *api.AssignmentsRequest, stream api.Dispatc
 			return err
 		}
 	}
+}
+
+// nextTurn returns what tells when a stream may send; nil if it may at once.
+func (t *term) nextTurn() <-chan time.Time {
+	if wait := t.sends.Reserve().Delay(); wait > 0 {
+		return time.After(wait)
+	}
+	return nil
 }
 
 // Tasks is the forerunner of Assignments; no agent of the last ten years needs it.

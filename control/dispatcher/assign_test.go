@@ -287,3 +287,30 @@ func TestOwnReportsAreNotSentBack(t *testing.T) {
 		}
 	}
 }
+
+// In a long rush a node gets several tasks in one message, and a node that connects does not wait.
+func TestRushSendsTasksTogether(t *testing.T) {
+	inTerm(t, func(r *rig) {
+		assign := func(id string) {
+			r.update(func(tx *store.Tx) error { return tx.Create(aTask(id, "n1", api.TaskState_ASSIGNED)) })
+		}
+		_, id := r.register("n1")
+		feed := r.assignments("n1", id)
+		feed.want("COMPLETE >1 ")
+		for i := range sendBurst {
+			assign(fmt.Sprint("early", i))
+			feed.next()
+		}
+		for _, id := range []string{"a", "b"} {
+			assign(id)
+			feed.quiet()
+		}
+		_, other := r.register("n2")
+		r.assignments("n2", other).want("COMPLETE >1 ")
+		time.Sleep(sendsApart)
+		feed.want("INCREMENTAL 1001>1002 +a +b")
+		time.Sleep(time.Second)
+		assign("late")
+		feed.want("INCREMENTAL 1002>1003 +late")
+	})
+}

@@ -46,6 +46,11 @@ const (
 	// beatsApart is how far apart heartbeats are on average at least: with more than 4,000 nodes they come less
 	// often than the swarm asks. A connection that breaks tells sooner that a node is lost.
 	beatsApart = 500 * time.Microsecond
+	// The leader sends sendBurst messages with changes of assignments at once, or one for each node if these are more, and
+	// then one every sendsApart. A message and its answer cost as much as placing a task, so in a long rush each node
+	// gets several tasks at a time. The number of tasks is not limited.
+	sendBurst  = 1000
+	sendsApart = 500 * time.Microsecond
 	// expireTick is how often the leader looks for silent nodes when one is about to be lost, expireMost when none is.
 	expireTick = 250 * time.Millisecond
 	expireMost = time.Second
@@ -83,6 +88,8 @@ type term struct {
 	pending *batch
 	// fed are the feeds that got something to send and were not signalled yet.
 	fed map[*feed]bool
+	// sends gives assignment streams their turns; it has a lock of its own.
+	sends *rate.Limiter
 	// wake has a value when pending is not empty.
 	wake chan struct{}
 	// room is closed and replaced when pending was taken.
@@ -128,6 +135,7 @@ func (d *Dispatcher) Run(ctx context.Context) error {
 		absent:  absentIn(d.cfg.State.View(), time.Now()),
 		pending: newBatch(),
 		fed:     map[*feed]bool{},
+		sends:   rate.NewLimiter(rate.Every(sendsApart), sendBurst),
 		wake:    make(chan struct{}, 1),
 		room:    make(chan struct{}),
 	}
