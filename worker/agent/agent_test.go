@@ -425,3 +425,29 @@ func TestHaltWhileStopping(t *testing.T) {
 		r.want("t1", api.TaskState_SHUTDOWN, 0, 1)
 	})
 }
+
+// hanging starts containers, and never says so.
+type hanging struct{ Engine }
+
+func (h hanging) Start(ctx context.Context, id string) error {
+	if err := h.Engine.Start(ctx, id); err != nil {
+		return err
+	}
+	<-ctx.Done()
+	return ctx.Err()
+}
+
+// Managers hear that a task starts, the disk does not: the next daemon takes its container over all the same.
+func TestRestartWhileStarting(t *testing.T) {
+	inBubble(t, func(r *rig) {
+		r.halt()
+		r.runs = hanging{r.engine}
+		r.start()
+		r.assign(task("t1", api.TaskState_RUNNING))
+		r.want("t1", api.TaskState_STARTING, 1, 1)
+		r.halt()
+		r.runs = r.engine
+		r.start()
+		r.want("t1", api.TaskState_RUNNING, 1, 1)
+	})
+}

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"time"
 
+	"golang.org/x/time/rate"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -147,14 +148,24 @@ func (a *Agent) assignments(ctx context.Context, client api.DispatcherClient, id
 	}
 }
 
-// report sends statuses as they come; what comes while a call is under way goes together
-// into the next.
+// A node sends reportBurst reports at once, enough for all states of a task, and then one every reportPause: each is a
+// write to the disks of all managers.
+const (
+	reportBurst = 6
+	reportPause = 25 * time.Millisecond
+)
+
+// report sends statuses as they come; what comes while a call is under way, or waits for its turn, goes together.
 func (a *Agent) report(ctx context.Context, client api.DispatcherClient, id string) error {
+	turns := rate.NewLimiter(rate.Every(reportPause), reportBurst)
 	for {
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-a.worker.dirty:
+		}
+		if err := turns.Wait(ctx); err != nil {
+			return err
 		}
 		updates := a.worker.takeReports()
 		if len(updates) == 0 {

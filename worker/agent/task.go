@@ -309,7 +309,7 @@ func (m *managed) create(ctx context.Context, task *api.Task) (string, error) {
 			return "", err
 		}
 	}
-	release, err := m.slot(ctx, m.w.starting) // not before: a download must not hold up other tasks
+	release, err := m.slot(ctx, m.w.creating) // not before: a download must not hold up other tasks
 	if err != nil {
 		return "", err
 	}

@@ -15,8 +15,10 @@ import (
 )
 
 const (
-	// startsAtOnce bounds the tasks that are prepared or started at one time; others wait.
-	startsAtOnce = 8
+	// createsAtOnce and startsAtOnce bound the containers that are created, and started, at one time; others wait. The
+	// first waits for the disk and the second for processors, so each has its own queue.
+	createsAtOnce = 4
+	startsAtOnce  = 8
 	// stopsAtOnce bounds the removals at one time.
 	stopsAtOnce = 16
 )
@@ -25,6 +27,7 @@ const (
 type worker struct {
 	cfg      *Config
 	db       *database
+	creating chan struct{}
 	starting chan struct{}
 	removing chan struct{}
 	pulls    *pulls
@@ -57,6 +60,7 @@ type worker struct {
 func newWorker(ctx context.Context, cfg *Config, db *database) *worker {
 	w := &worker{
 		cfg: cfg, db: db,
+		creating: make(chan struct{}, createsAtOnce),
 		starting: make(chan struct{}, startsAtOnce),
 		removing: make(chan struct{}, stopsAtOnce),
 		pulls:    newPulls(),
@@ -213,14 +217,22 @@ func (w *worker) finished(id string) {
 
 // report stores a status and queues it for the manager.
 func (w *worker) report(id string, s *api.TaskStatus) {
-	if err := w.db.putStatus(id, s); err != nil {
-		w.cfg.Log.Error("task status not stored", slog.String("task_id", id), slog.Any("error", err))
+	if !passing(s) {
+		if err := w.db.putStatus(id, s); err != nil {
+			w.cfg.Log.Error("task status not stored", slog.String("task_id", id), slog.Any("error", err))
+		}
 	}
 	w.mu.Lock()
 	w.reports[id] = s
 	w.notify()
 	w.mu.Unlock()
 	w.wakeReporter()
+}
+
+// passing reports whether a status only tells what the node is about to do. The disk is spared those: a daemon that
+// starts with the status before comes to this one again.
+func passing(s *api.TaskStatus) bool {
+	return s.GetState() < api.TaskState_READY || s.GetState() == api.TaskState_STARTING && s.GetContainer().GetPid() == 0
 }
 
 func (w *worker) wakeReporter() {
