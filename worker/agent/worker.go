@@ -16,8 +16,8 @@ import (
 
 const (
 	// createsAtOnce and startsAtOnce bound the containers that are created, and started, at one time; others wait. The
-	// first waits for the disk and the second for processors, so each has its own queue.
-	createsAtOnce = 4
+	// first waits for the disk, where many share a write, and the second for processors. So each has its own queue.
+	createsAtOnce = 24
 	startsAtOnce  = 8
 	// stopsAtOnce bounds the removals at one time.
 	stopsAtOnce = 16
