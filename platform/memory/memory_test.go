@@ -4,8 +4,10 @@ import (
 	"fmt"
 	"os"
 	"runtime"
+	"runtime/metrics"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/google/go-cmp/cmp"
 )
@@ -99,4 +101,26 @@ func TestGarbageSuitsTheHeap(t *testing.T) {
 			t.Errorf("%d MB: %d %%, want %d %%", live>>20, got, want)
 		}
 	}
+}
+
+func TestPaceFollowsTheHeap(t *testing.T) {
+	if _, set := os.LookupEnv("GOGC"); set {
+		t.Skip("GOGC decides")
+	}
+	await := func(want uint64) {
+		t.Helper()
+		percent := []metrics.Sample{{Name: "/gc/gogc:percent"}}
+		for end := time.Now().Add(10 * time.Second); time.Now().Before(end); runtime.GC() {
+			if metrics.Read(percent); percent[0].Value.Uint64() == want {
+				return
+			}
+		}
+		t.Fatalf("%d %% of garbage, want %d %%", percent[0].Value.Uint64(), want)
+	}
+	Pace(t.Context())
+	await(ample)
+	lots := make([]byte, 2*leastGarbage)
+	await(usual)
+	runtime.KeepAlive(lots)
+	await(ample)
 }

@@ -42,7 +42,7 @@ func Run(ctx context.Context) {
 			runc.Monitor = starter{ProcessMonitor: runc.Monitor, programs: new(sealed)}
 			go reap(ic.Context)
 			runtime.GOMAXPROCS(min(runtime.GOMAXPROCS(0), runtime.NumCPU())) // containerd asks for four on any machine
-			memory.Pace(ic.Context) // containerd's part of the shim gives memory back twice a minute
+			memory.Pace(ic.Context)                                          // containerd's part of the shim gives memory back twice a minute
 			tasks := NewTasks(ic.Context, inner)
 			return &both{tasks: tasks, sandbox: newSandbox(tasks, stop)}, nil
 		},
