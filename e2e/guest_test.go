@@ -37,10 +37,10 @@ const (
 // that ask most of the kernel.
 func encryptionTests() string {
 	if os.Getenv("SKEP_FULL") != "" {
-		return "^(TestEncrypted|TestClosedEncrypted|TestESP|TestSCTP|TestIPvlan|TestMacvlan)"
+		return "^(TestEncrypted|TestClosedEncrypted|TestFastPath|TestESP|TestSCTP|TestIPvlan|TestMacvlan)"
 	}
 	return "^(TestEncrypted(AcrossNodes|KeysRotate|IsMended|TakesOnlyItsOwn|KeepsForgedOut|ByESP(IsMended|ComesAndGoes))|" +
-		"TestEncryptedIngress(KeepsClientAddress|KeysRotate|IsMended|WithoutEncryption|ByESP)|TestClosedEncryptedNetwork|TestESPOneChangeIsFlat|TestSCTP)$"
+		"TestEncryptedIngress(KeepsClientAddress|KeysRotate|IsMended|WithoutEncryption|ByESP)|TestClosedEncryptedNetwork|TestFastPath|TestESPOneChangeIsFlat|TestSCTP)$"
 }
 
 // TestGuestKernel runs the data plane's tests of encryption, and a swarm of daemons that encrypts
@@ -154,7 +154,7 @@ func guestRoot(t *testing.T, root, kernel string) {
 	from, to := filepath.Join(kernel, "modules", version), filepath.Join(root, "lib/modules", version)
 	for _, part := range []string{
 		"kernel/net/bridge", "kernel/net/802", "kernel/net/llc", "kernel/net/core", "kernel/net/ipv4", "kernel/net/ipv6", "kernel/net/key", "kernel/net/netfilter",
-		"kernel/net/packet", "kernel/net/sctp", "kernel/net/xfrm", "kernel/crypto", "kernel/arch/x86/crypto", "kernel/arch/arm64/crypto", "kernel/lib", "kernel/drivers/net/veth.ko",
+		"kernel/net/packet", "kernel/net/sched", "kernel/net/sctp", "kernel/net/xfrm", "kernel/crypto", "kernel/arch/x86/crypto", "kernel/arch/arm64/crypto", "kernel/lib", "kernel/drivers/net/veth.ko",
 		"kernel/drivers/net/vxlan", "kernel/drivers/net/wireguard", "kernel/drivers/net/tun.ko", "kernel/drivers/net/ipvlan", "kernel/drivers/net/macvlan.ko", "kernel/fs/overlayfs",
 	} {
 		copyTree(t, filepath.Join(from, part), filepath.Join(to, part))

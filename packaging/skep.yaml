@@ -115,6 +115,9 @@ docker-socket: /var/run/docker.sock
 # address to serve /metrics for Prometheus at, without encryption (default: none)
 #metrics-addr: ""
 
+# enforce network policies by nftables alone, without the BPF program that makes them faster
+#no-fast-path: false
+
 # keep processes in containers from getting more rights, as by sudo, unless the container says
 # otherwise
 #no-new-privileges: false

@@ -95,6 +95,7 @@ func runDaemon(ctx context.Context, d cli.Daemon) error {
 		ExecDir:    filepath.Join(d.ExecRoot, "netns"),
 		Address:    bridge,
 		Pools:      networks.Pools,
+		NoFastPath: d.NoFastPath,
 		Keeper:     keep,
 		WireGuard:  outliving(companions, executable, wireguard.Command),
 		Log:        log,

@@ -69,6 +69,8 @@ type Daemon struct {
 	UnlockProvider string
 	// BridgeIP is the address and prefix of the local bridge; empty chooses one.
 	BridgeIP string
+	// NoFastPath has nftables judge all packets of closed networks.
+	NoFastPath bool
 	// DNS, DNSSearch and DNSOptions are how containers find names that do not say it, IP is where they
 	// publish ports, and Pools are where networks of this node get their subnets from. NetworkDefaults reads them.
 	DNS, DNSSearch, DNSOptions []string
@@ -144,6 +146,7 @@ func (d *Daemon) flags(fs *pflag.FlagSet) {
 	fs.StringVar(&d.LogFormat, "log-format", "text", "format of the log: text or json")
 	fs.BoolVar(&d.StopTasks, "stop-tasks", false, "stop the tasks when the daemon stops (default: they keep running)")
 	fs.StringVar(&d.UnlockProvider, "unlock-provider", "", "where a manager that starts locked gets the unlock key: program exec:/PATH or socket unix:/PATH (default: nowhere)")
+	fs.BoolVar(&d.NoFastPath, "no-fast-path", false, "enforce network policies by nftables alone, without the BPF program that makes them faster")
 	fs.StringVar(&d.BridgeIP, "bip", "", "address of the node's own bridge, e.g. 172.30.0.1/16 (default: a free private one)")
 	d.networkFlags(fs)
 	fs.StringVar(&d.CgroupParent, "cgroup-parent", DefaultCgroupParent, "parent cgroup of the containers")

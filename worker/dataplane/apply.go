@@ -63,6 +63,7 @@ func (d *Dataplane) apply(u *skepv1.NetworkUpdate) error {
 		var err error
 		held, err = d.updateEncryption(p, false)
 		errs = append(errs, err, d.forward(p.Route), d.enforce(&kernel.Report{Repair: true}))
+		d.followFast(false)
 	}
 	errs = append(errs, <-written)
 	d.names.Leave(p)
@@ -224,6 +225,9 @@ func (d *Dataplane) converge(x *kernel.Report) error {
 		errs = append(errs, d.tidySwitch(x))
 	} else if d.overlaySwitch != nil && x.Repair {
 		errs = append(errs, d.closeSwitch())
+	}
+	if x.Repair {
+		d.followFast(true)
 	}
 	errs = append(errs, d.encryption.Tidy(d.encryptionPlan(x), x))
 	if slices.ContainsFunc(leases(d.state.Leases), func(a netip.Addr) bool { return a.IsValid() }) {

@@ -16,6 +16,7 @@
 //   - mesh: published ports of the whole swarm
 //   - dns: what names mean, for the keeper that answers containers
 //   - policy: what containers of closed networks may send and get
+//   - fastpath: spares most packets those rules
 //   - encrypt: one interface, and a package for each method
 //   - firewall: other firewalls of the machine
 package dataplane
@@ -47,6 +48,7 @@ import (
 	"github.com/skep-dev/skep/platform/subnet"
 	"github.com/skep-dev/skep/worker/dataplane/dns"
 	"github.com/skep-dev/skep/worker/dataplane/encrypt"
+	"github.com/skep-dev/skep/worker/dataplane/fastpath"
 	"github.com/skep-dev/skep/worker/dataplane/firewall"
 	"github.com/skep-dev/skep/worker/dataplane/kernel"
 	"github.com/skep-dev/skep/worker/dataplane/local"
@@ -79,6 +81,8 @@ type Config struct {
 	// WireGuard is the program, with its first arguments, that runs a userspace WireGuard
 	// device (device.ServeArgs); empty for a node without.
 	WireGuard []string
+	// NoFastPath has nftables judge all packets of closed networks: no BPF program is loaded.
+	NoFastPath bool
 }
 
 // Dataplane implements runtime.Network, and makes the kernel match the swarm's networks.
@@ -110,6 +114,8 @@ type Dataplane struct {
 	configurations map[string]*configuration
 	sandboxes      map[string]*sandbox // those on overlay networks, by container id
 	overlaySwitch  *kernel.Switch      // nil until there is an overlay network
+	fast           *fastpath.Path      // of that switch; nil without one
+	fastFailed     time.Time           // when it failed; zero while it works
 	under          underlay
 	// encryption carries all overlay networks between nodes, also those in clear.
 	encryption encrypt.Methods
@@ -307,10 +313,7 @@ func (d *Dataplane) Close() error {
 	defer d.mu.Unlock()
 	d.ports.Close()
 	d.mesh.Close()
-	if d.overlaySwitch != nil {
-		d.overlaySwitch.Close()
-		d.overlaySwitch = nil
-	}
+	d.releaseSwitch()
 	_ = d.lasting.wait() // it has said what failed
 	err := d.encryption.Close(false)
 	if d.cfg.Keeper == nil {
@@ -580,6 +583,7 @@ func (d *Dataplane) leave(id string, l lease) error {
 		errs = append(errs, d.ensureRoutes(n, x))
 	}
 	errs = append(errs, d.forward(moved), d.enforce(x))
+	d.followFast(false)
 	if d.overlaySwitch != nil {
 		errs = append(errs, d.tidySwitch(x))
 	}

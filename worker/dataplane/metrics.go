@@ -27,6 +27,7 @@ type metrics struct {
 	apply   prometheus.Histogram
 	failed  prometheus.Counter
 	taken   prometheus.Gauge
+	fast    prometheus.Gauge
 }
 
 func newMetrics(r prometheus.Registerer, names dns.Directory, refused func() float64) (*metrics, error) {
@@ -44,6 +45,10 @@ func newMetrics(r prometheus.Registerer, names dns.Directory, refused func() flo
 			Name: "skep_network_apply_failures_total",
 			Help: "Updates and checks after which the kernel did not match the plan.",
 		}),
+		fast: prometheus.NewGauge(prometheus.GaugeOpts{
+			Name: "skep_network_fast_path",
+			Help: "1 while network policies of this node use their fast path, else 0.",
+		}),
 		taken: prometheus.NewGauge(prometheus.GaugeOpts{
 			Name: "skep_network_ports_taken",
 			Help: "Published ports that are not published on this node, since somebody else listens there.",
@@ -56,7 +61,7 @@ func newMetrics(r prometheus.Registerer, names dns.Directory, refused func() flo
 		Name: "skep_network_refused_packets_total",
 		Help: "Packets of and to containers of this node that network policies refused.",
 	}, refused)
-	for _, c := range []prometheus.Collector{m.repairs, m.apply, m.failed, m.taken, drops, names} {
+	for _, c := range []prometheus.Collector{m.repairs, m.apply, m.failed, m.taken, m.fast, drops, names} {
 		if err := r.Register(c); err != nil {
 			return nil, fmt.Errorf("register network metrics: %w", err)
 		}

@@ -69,11 +69,19 @@ func (d *Dataplane) closeSwitch() error {
 	if f == nil {
 		return kernel.RemoveNamespace(d.switchNS())
 	}
-	d.overlaySwitch = nil
 	// The namespace's end is asynchronous; VXLAN identifiers are free only without its links.
 	errs := []error{f.KeepOnly(nil, &kernel.Report{Repair: true})}
-	f.Close()
+	d.releaseSwitch()
 	return errors.Join(append(errs, kernel.RemoveNamespace(d.switchNS()))...)
+}
+
+// releaseSwitch frees what this process holds of the switch. Its namespace stays.
+func (d *Dataplane) releaseSwitch() {
+	if d.overlaySwitch != nil {
+		d.closeFast()
+		d.overlaySwitch.Close()
+		d.overlaySwitch = nil
+	}
 }
 
 // underlay returns what VXLAN needs to know about this node: its address, port and the
@@ -290,13 +298,10 @@ func (d *Dataplane) ways(n *skepv1.OverlayNetwork) netplan.Ways {
 
 // openSwitch opens the switch namespace that most networks share, unless it is open. Callers hold mu.
 func (d *Dataplane) openSwitch() error {
-	if d.overlaySwitch != nil {
-		if kernel.Pinned(d.switchNS()) {
-			return nil
-		}
-		d.overlaySwitch.Close()
-		d.overlaySwitch = nil
+	if d.overlaySwitch != nil && kernel.Pinned(d.switchNS()) {
+		return nil
 	}
+	d.releaseSwitch()
 	f, err := d.makeSwitch()
 	if err != nil {
 		return err

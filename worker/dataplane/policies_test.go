@@ -92,7 +92,10 @@ func wantRefused(t *testing.T, path, network, to string) {
 }
 
 func TestClosedNetwork(t *testing.T) {
-	l, ns := guardedLab(t, allow("web", "n1", []uint32{80}, "client"))
+	onBothPaths(t, testClosedNetwork, allow("web", "n1", []uint32{80}, "client"))
+}
+
+func testClosedNetwork(t *testing.T, l *lab, ns map[string]string) {
 	for _, network := range []string{"tcp4", "udp4"} {
 		for to, name := range map[string]string{"10.0.1.12": "web.1", "10.0.1.22": "web.2"} {
 			wantWho(t, ns["client.1"], network, to+":80", name, "10.0.1.11")
@@ -152,7 +155,10 @@ func TestClosedNetwork(t *testing.T) {
 
 // TestClosedNetworkFromWithin has a container with all rights in its namespace try to get around a policy.
 func TestClosedNetworkFromWithin(t *testing.T) {
-	l, ns := guardedLab(t, allow("web", "n1", []uint32{80}, "client"))
+	onBothPaths(t, testClosedNetworkFromWithin, allow("web", "n1", []uint32{80}, "client"))
+}
+
+func testClosedNetworkFromWithin(t *testing.T, l *lab, ns map[string]string) {
 	rogue := ns["other.1"]
 	// It deletes all rules that it sees.
 	err := kernel.WithinPath(rogue, func(in netns.NsHandle) error {
@@ -256,8 +262,10 @@ func segment(from, to uint16, flags byte) []byte {
 
 func TestConnectionsEndWithTheirRule(t *testing.T) {
 	// The services may also connect the other way round: then packets of the former connection look like answers.
-	both := []*skepv1.ServicePolicy{allow("web", "n1", nil, "client"), allow("client", "n1", nil, "web")}
-	l, ns := guardedLab(t, both...)
+	onBothPaths(t, testConnectionsEnd, allow("web", "n1", nil, "client"), allow("client", "n1", nil, "web"))
+}
+
+func testConnectionsEnd(t *testing.T, l *lab, ns map[string]string) {
 	var conns []net.Conn
 	for _, network := range []string{"tcp4", "udp4"} {
 		for _, to := range []string{"10.0.1.12:80", "10.0.1.22:80"} {

@@ -97,6 +97,7 @@ func (d *Dataplane) addOverlays(id string, l lease) error {
 	}
 	s.lease = l
 	errs := []error{d.ensureSandbox(s, x)}
+	d.followFast(true)
 	for _, o := range l.Overlays { // now that its link is there
 		errs = append(errs, d.ensureRoutes(d.want.Network(o.NetworkID), x))
 	}
