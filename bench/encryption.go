@@ -55,8 +55,7 @@ func (b *bench) encryption(ctx context.Context) (err error) {
 		{name: "published port, encrypted", from: outside, to: closed, plain: alone.name},
 		{name: "published port, encrypted against clear", from: outside, to: closed, plain: edge.name},
 	}
-	for round := range networkRounds {
-		fmt.Fprintf(os.Stderr, "round %d of %d\n", round+1, networkRounds)
+	for range networkRounds {
 		for _, w := range ways {
 			f, err := w.measure(ctx)
 			if err != nil {

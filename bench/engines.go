@@ -199,31 +199,26 @@ func service(name string, replicas uint64) swarm.ServiceSpec {
 	}
 }
 
-// run creates a service, until the API lists all its tasks as running.
+// run creates a service, until the API counts all its tasks as running. It asks as `docker service ls` does: lists of all
+// tasks, again and again, would take a tenth of the processors from those that start.
 func (e *engine) run(ctx context.Context, name string, tasks int) error {
 	if _, err := e.client.ServiceCreate(ctx, client.ServiceCreateOptions{Spec: service(name, uint64(tasks))}); err != nil {
 		return err
 	}
 	return poll(ctx, 3*time.Minute, func() error {
-		n, err := runningTasks(ctx, e.client, name)
-		if err == nil && n < tasks {
-			err = fmt.Errorf("%d of %d run", n, tasks)
+		list, err := e.client.ServiceList(ctx, client.ServiceListOptions{Filters: client.Filters{}.Add("name", name), Status: true})
+		if err != nil {
+			return err
 		}
-		return err
+		running := 0
+		for _, s := range list.Items {
+			if s.Spec.Name == name && s.ServiceStatus != nil {
+				running = int(s.ServiceStatus.RunningTasks)
+			}
+		}
+		if running < tasks {
+			return fmt.Errorf("%d of %d run", running, tasks)
+		}
+		return nil
 	})
-}
-
-// runningTasks counts the tasks of a service that run.
-func runningTasks(ctx context.Context, c *client.Client, name string) (int, error) {
-	tasks, err := c.TaskList(ctx, client.TaskListOptions{Filters: client.Filters{}.Add("service", name)})
-	if err != nil {
-		return 0, err
-	}
-	n := 0
-	for _, t := range tasks.Items {
-		if t.Status.State == swarm.TaskStateRunning && t.DesiredState == swarm.TaskStateRunning {
-			n++
-		}
-	}
-	return n, nil
 }

@@ -37,7 +37,7 @@ type bench struct {
 	rounds  int
 	// nodes are the numbers of simulated nodes, separated by commas.
 	nodes string
-	// tasks is how many tasks scale starts on them; 0 is 30 for each.
+	// tasks is how many tasks scale starts on them; 0 is 30 for each node of the largest swarm.
 	tasks int
 	// ways are parts of the names of those that connections measures, separated by semicolons.
 	ways string
@@ -61,15 +61,15 @@ func main() {
 
 func run(ctx context.Context) error {
 	b := &bench{}
-	only := flag.String("only", "idle,unlock,seal,start,leader,worker,scale,network,netchange,endpoints,fanout,fanleader,encryption,policies,ca,reads", "comma-separated parts to run")
+	only := flag.String("only", "idle,unlock,seal,start,leader,worker,scale,network,connections,netchange,endpoints,fanout,fanleader,encryption,policies,ca,reads", "comma-separated parts to run")
 	flag.StringVar(&b.bin, "bin", "bin", "directory of the built binaries")
 	flag.StringVar(&b.against, "against", "", "directory of another version's binaries, which idle, reads and start measure too")
-	flag.IntVar(&b.pairs, "pairs", 5, "pairs of Skep and Docker Engine runs")
+	flag.IntVar(&b.pairs, "pairs", 9, "pairs of Skep and Docker Engine runs")
 	flag.IntVar(&b.rounds, "rounds", 20, "rounds of killing the leader; half as many for workers")
 	engines := flag.String("engines", "skep,docker,containerd,runtime", "what start measures: Skep, Docker Engine, containerd with its own client, the OCI runtime alone")
 	flag.StringVar(&b.nodes, "nodes", "1000,10000", "numbers of simulated nodes that scale runs with")
-	flag.IntVar(&b.tasks, "tasks", 0, "number of tasks that scale starts, in services of 2,000; 0 is 30 for each node")
-	flag.StringVar(&b.ways, "ways", "published port, task elsewhere", "which ways connections measures: parts of their names, separated by semicolons")
+	flag.IntVar(&b.tasks, "tasks", 0, "number of tasks that scale starts, in services of 2,000; 0 is 30 for each node of the largest swarm")
+	flag.StringVar(&b.ways, "ways", "task elsewhere;bare", "which ways connections measures: parts of their names, separated by semicolons")
 	flag.StringVar(&b.rotating, "rotating", "5,100,1000", "numbers of simulated nodes that ca rotates the root with")
 	manage := flag.String("scale-manager", "", "for scale itself: be the manager whose files lie in this directory")
 	out := flag.String("out", "bench/results", "directory for the results")
@@ -98,7 +98,7 @@ func run(ctx context.Context) error {
 	if b.work, err = os.MkdirTemp("", "skb"); err != nil {
 		return err
 	}
-	defer os.RemoveAll(b.work)
+	keepApart(b.work)
 	parts := []struct {
 		name string
 		run  func(context.Context) error
@@ -134,6 +134,11 @@ func run(ctx context.Context) error {
 		fmt.Fprintf(os.Stderr, "   %s took %.0f s\n", p.name, time.Since(begin).Seconds())
 	}
 	b.print()
+	if len(failed) > 0 {
+		fmt.Fprintln(os.Stderr, "the logs of the daemons stay in", b.work)
+	} else {
+		_ = os.RemoveAll(b.work) // a temporary directory
+	}
 	return errors.Join(append(failed, b.save(*out))...)
 }
 

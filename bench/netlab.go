@@ -90,7 +90,8 @@ type netLab struct {
 	nodes []*netNode
 	open  []netns.NsHandle
 	// program runs userspace WireGuard devices; nil for nodes without.
-	program []string
+	program    []string
+	noFastPath bool
 }
 
 type netNode struct {
@@ -156,7 +157,7 @@ func (l *netLab) node(id string, ns netns.NsHandle, addr netip.Addr) (*netNode, 
 		n.Dataplane, err = dataplane.New(dataplane.Config{
 			Dir: filepath.Join(l.dir, n.id, "d"), ExecDir: filepath.Join(l.dir, n.id, "x"), Address: netip.MustParsePrefix("172.30.0.1/16"),
 			Log:       slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn})),
-			WireGuard: l.program,
+			WireGuard: l.program, NoFastPath: l.noFastPath,
 		})
 		return err
 	})

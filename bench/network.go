@@ -7,25 +7,23 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"net/netip"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"time"
 
-	"github.com/vishvananda/netlink"
 	"github.com/vishvananda/netns"
 
 	"github.com/skep-dev/skep/api/skepv1"
 )
 
 const (
-	// networkRounds are the rounds in which all ways are measured, one after the other.
-	networkRounds = 7
-	streamTime    = time.Second
-	requestTime   = 500 * time.Millisecond
-	connectTime   = 700 * time.Millisecond
+	// networkRounds are the rounds in which all ways are measured, one after the other. Many short ones meet the
+	// same machine more nearly than few long ones.
+	networkRounds = 35
+	streamTime    = 150 * time.Millisecond
+	requestTime   = 50 * time.Millisecond
+	connectTime   = 100 * time.Millisecond
 
 	// connectTurns are those of connections, each of which has a batch of every way.
 	connectTurns = 500
@@ -64,8 +62,7 @@ func (b *bench) network(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	for round := range networkRounds {
-		fmt.Fprintf(os.Stderr, "round %d of %d\n", round+1, networkRounds)
+	for range networkRounds {
 		for _, w := range ways {
 			f, err := w.measure(ctx)
 			if err != nil {
@@ -112,7 +109,7 @@ func (b *bench) connections(ctx context.Context) (err error) {
 	}
 	for _, w := range ways {
 		if plain := byName[w.plain]; plain != nil {
-			b.compareConnecting("connections, "+w.name, w, plain, perProcessor, "")
+			b.compareConnecting("connections, "+w.name, w, plain, perProcessor, atLeast(w.connect))
 		}
 	}
 	return nil
@@ -125,16 +122,16 @@ func takeTurnsAlone(ctx context.Context, ways []*way, turns int) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, back()) }()
-	return takeTurns(ctx, ways, turns, batchTime)
+	return takeTurns(ctx, ways, turns)
 }
 
 // takeTurns measures only new connections, over all ways in each turn.
-func takeTurns(ctx context.Context, ways []*way, turns int, batch time.Duration) error {
+func takeTurns(ctx context.Context, ways []*way, turns int) error {
 	for turn := range turns {
 		for i := range ways {
 			w := ways[(turn+i)%len(ways)]
 			err := inNS(w.from, func() error {
-				rate, setup, err := w.connects(ctx, batch)
+				rate, setup, err := w.connects(ctx, batchTime)
 				w.seen = append(w.seen, figures{connect: rate, setup: setup})
 				return err
 			})
@@ -159,6 +156,14 @@ func (b *bench) compareConnecting(name string, w, plain *way, connections func(f
 	half := len(ratios) / 2
 	b.add(row{name, quantile(ratios, 0.5), "x " + plain.name, fmt.Sprintf("n=%d, middle half %.3g to %.3g; first half %.3f, second half %.3f",
 		len(ratios), quantile(ratios, 0.25), quantile(ratios, 0.75), quantile(ratios[:half], 0.5), quantile(ratios[half:], 0.5)), wanted})
+}
+
+// atLeast says which ratio is wanted; zero is none.
+func atLeast(ratio float64) string {
+	if ratio == 0 {
+		return ""
+	}
+	return fmt.Sprintf(">= %.2f", ratio)
 }
 
 // report adds the rows of a way.
@@ -190,12 +195,8 @@ func (b *bench) report(w, plain *way) {
 		for i, p := range of(plain, m.pick) {
 			ratios = append(ratios, values[i]/p)
 		}
-		wanted := ""
-		if m.wanted != 0 {
-			wanted = fmt.Sprintf(">= %.2f", m.wanted)
-		}
 		b.add(row{
-			"traffic, " + w.name + ": " + m.name, quantile(ratios, 0.5), "x " + plain.name, fmt.Sprintf("%.4g %s; ratios %s", quantile(values, 0.5), m.unit, spread(ratios)), wanted,
+			"traffic, " + w.name + ": " + m.name, quantile(ratios, 0.5), "x " + plain.name, fmt.Sprintf("%.4g %s; ratios %s", quantile(values, 0.5), m.unit, spread(ratios)), atLeast(m.wanted),
 		})
 	}
 }
@@ -209,7 +210,15 @@ func (l *netLab) ways(ctx context.Context) ([]*way, error) {
 	if err != nil {
 		return nil, err
 	}
-	near, far, err := l.plainVXLAN()
+	near, far, err := l.plainVXLAN(21)
+	if err != nil {
+		return nil, err
+	}
+	routed, _, behindRouter, err := l.bareRouter(41)
+	if err != nil {
+		return nil, err
+	}
+	led, behindEntry, err := l.bareEntry(51)
 	if err != nil {
 		return nil, err
 	}
@@ -289,7 +298,7 @@ func (l *netLab) ways(ctx context.Context) ([]*way, error) {
 			return nil, err
 		}
 	}
-	for _, ns := range []netns.NsHandle{right, far, a.ns} {
+	for _, ns := range []netns.NsHandle{right, far, behindRouter, behindEntry, a.ns} {
 		if err := serveFigures(ctx, ns); err != nil {
 			return nil, err
 		}
@@ -303,44 +312,11 @@ func (l *netLab) ways(ctx context.Context) ([]*way, error) {
 		{name: "task to task, two hosts", from: client, to: "10.0.1.4:80", plain: vxlan, stream: 0.95},
 		{name: "service address, two hosts", from: client, to: "10.0.1.101:80", plain: "task to task, two hosts", stream: 0.95, connect: 0.8},
 		{name: "published port, task on the entry node", from: outside, to: "192.0.2.1:8080", plain: host},
-		{name: "published port, task elsewhere", from: outside, to: "192.0.2.1:8081", plain: vxlan},
+		{name: "published port, task elsewhere", from: outside, to: "192.0.2.1:8081", plain: vxlan, connect: 0.9},
 		{name: "published port, task elsewhere, masqueraded", from: outside, to: "192.0.2.1:8082", plain: vxlan},
+		{name: "bare router", from: routed, to: "10.9.1.2:80", plain: vxlan},
+		{name: "bare entry node", from: led, to: "192.0.2.51:8080", plain: vxlan},
 	}, nil
-}
-
-// plainVeth is two namespaces joined by a pair of links.
-func (l *netLab) plainVeth() (left, right netns.NsHandle, err error) {
-	if left, err = l.namespace(); err != nil {
-		return left, right, err
-	}
-	if right, err = l.namespace(); err != nil {
-		return left, right, err
-	}
-	return left, right, pair(left, "eth0", netip.MustParsePrefix("10.9.0.1/24"), right, "eth0", netip.MustParsePrefix("10.9.0.2/24"))
-}
-
-// plainVXLAN is two hosts on the wire with a VXLAN device each.
-func (l *netLab) plainVXLAN() (near, far netns.NsHandle, err error) {
-	ends := []netns.NsHandle{near, far}
-	for i := range ends {
-		if ends[i], err = l.host(21 + i); err != nil {
-			return near, far, err
-		}
-		err = inNS(ends[i], func() error {
-			attrs := netlink.NewLinkAttrs()
-			attrs.Name, attrs.MTU = "vx0", 1450
-			return netlink.LinkAdd(&netlink.Vxlan{
-				LinkAttrs: attrs, VxlanId: 77, Port: 4789, SrcAddr: wireAddr(21 + i).Addr().AsSlice(), Group: wireAddr(22 - i).Addr().AsSlice(),
-			})
-		})
-		if err == nil {
-			err = raise(ends[i], "vx0", netip.PrefixFrom(netip.AddrFrom4([4]byte{10, 9, 1, byte(1 + i)}), 24))
-		}
-		if err != nil {
-			return near, far, err
-		}
-	}
-	return ends[0], ends[1], nil
 }
 
 // serveFigures answers on port 80 of a namespace until ctx ends. A connection begins with

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
-	"time"
 
 	"golang.org/x/sys/unix"
 	"google.golang.org/protobuf/proto"
@@ -15,40 +14,46 @@ import (
 
 const (
 	policyServices = 1000
-	// policyTurns are those of each half on one processor, policySeconds those on all, of policyTime each. Then the two
-	// networks change places.
-	policyTurns   = 300
-	policySeconds = 60
-	policyTime    = 100 * time.Millisecond
+	// policyTurns are those of each half of a measurement. Then the two networks change places.
+	policyTurns = 400
 )
 
 // policies measures what network policies cost a new connection: in a network with 1,000 services, each with rules, beside
 // the same network between two other nodes, where it is open.
-func (b *bench) policies(ctx context.Context) (err error) {
+func (b *bench) policies(ctx context.Context) error {
+	byProcessor := connecting{"connections by processor time", "", takeTurnsAlone, policyTurns / 2, perProcessor}
+	return errors.Join(
+		b.policiesBy(ctx, "policies", false, connecting{"connections per second", ">= 0.97", takeTurns, policyTurns, perSecond}, byProcessor),
+		b.policiesBy(ctx, "policies without the fast path", true, byProcessor))
+}
+
+// connecting is one manner to measure new connections.
+type connecting struct {
+	says, wanted string
+	measure      func(ctx context.Context, ways []*way, turns int) error
+	turns        int
+	pick         func(figures) float64
+}
+
+func (b *bench) policiesBy(ctx context.Context, name string, noFastPath bool, manners ...connecting) (err error) {
 	var wide *skepv1.OverlayNetwork
 	var labs [2]*netLab
 	var ways []*way
 	version := uint64(1)
 	for i := range labs {
-		l, err2 := newNetLab(filepath.Join(b.work, fmt.Sprint("pol", i)))
+		l, err2 := newNetLab(filepath.Join(b.work, fmt.Sprint("pol", noFastPath, i)))
 		defer func() { err = errors.Join(err, l.close(context.WithoutCancel(ctx))) }()
 		if err2 != nil {
 			return err2
 		}
+		l.noFastPath = noFastPath
 		var some []*way
 		if wide, some, err = l.policedWays(ctx); err != nil {
 			return err
 		}
 		labs[i], ways = l, append(ways, some...)
 	}
-	for _, m := range []struct {
-		says, wanted string
-		measure      func() error
-		pick         func(figures) float64
-	}{
-		{"connections per second", ">= 0.97", func() error { return takeTurns(ctx, ways, policySeconds, policyTime) }, perSecond},
-		{"connections by processor time", "", func() error { return takeTurnsAlone(ctx, ways, policyTurns) }, perProcessor},
-	} {
+	for _, m := range manners {
 		n := len(ways) / 2 // of each lab
 		closed, open := make([]way, n), make([]way, n)
 		for half := range 2 {
@@ -58,7 +63,7 @@ func (b *bench) policies(ctx context.Context) (err error) {
 					return err
 				}
 			}
-			if err := m.measure(); err != nil {
+			if err := m.measure(ctx, ways, m.turns); err != nil {
 				return err
 			}
 			for i := range n {
@@ -71,7 +76,7 @@ func (b *bench) policies(ctx context.Context) (err error) {
 		}
 		for i := range n {
 			open[i].name = "without policies"
-			b.compareConnecting("policies, "+ways[i].name+": "+m.says, &closed[i], &open[i], m.pick, m.wanted)
+			b.compareConnecting(name+", "+ways[i].name+": "+m.says, &closed[i], &open[i], m.pick, m.wanted)
 		}
 	}
 	return nil

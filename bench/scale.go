@@ -14,6 +14,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"runtime/debug"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -63,13 +64,17 @@ func (b *bench) scale(ctx context.Context) error {
 	if err := syscall.Setrlimit(syscall.RLIMIT_NOFILE, &syscall.Rlimit{Cur: scaleFiles, Max: scaleFiles}); err != nil {
 		return fmt.Errorf("allow %d open files: %w", scaleFiles, err)
 	}
-	var costs []float64
+	var swarms []int
 	for field := range strings.SplitSeq(b.nodes, ",") {
 		n, err := strconv.Atoi(field)
 		if err != nil {
 			return fmt.Errorf("nodes: %w", err)
 		}
-		s, err := b.scaleWith(ctx, n)
+		swarms = append(swarms, n)
+	}
+	var costs []float64
+	for _, n := range swarms { // with the same tasks, so that only the nodes differ
+		s, err := b.scaleWith(ctx, n, cmp.Or(b.tasks, 30*slices.Max(swarms)))
 		if err != nil {
 			return fmt.Errorf("%d nodes: %w", n, err)
 		}
@@ -93,7 +98,7 @@ func (b *bench) scale(ctx context.Context) error {
 	return nil
 }
 
-func (b *bench) scaleWith(ctx context.Context, n int) (*scaled, error) {
+func (b *bench) scaleWith(ctx context.Context, n, tasks int) (*scaled, error) {
 	dir := filepath.Join(b.work, fmt.Sprint("scale", n))
 	ids, err := writeScaleSwarm(dir, n)
 	if err != nil {
@@ -118,7 +123,7 @@ func (b *bench) scaleWith(ctx context.Context, n int) (*scaled, error) {
 	fmt.Fprintf(os.Stderr, "%d nodes joined in %.1f s\n", n, time.Since(begin).Seconds())
 	s := new(scaled)
 	cpu := processorSeconds()
-	err = m.ask(fmt.Sprint("load ", cmp.Or(b.tasks, 30*n)), s)
+	err = m.ask(fmt.Sprint("load ", tasks), s)
 	s.nodes = processorSeconds() - cpu
 	fmt.Fprintf(os.Stderr, "%d of their connections broke\n", m.broken.Load())
 	return s, err

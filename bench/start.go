@@ -33,6 +33,9 @@ func (b *bench) start(ctx context.Context) error {
 	for pair := range b.pairs + 1 {
 		for _, name := range names {
 			c, run := all[name], fmt.Sprint("bench", pair)
+			if err := settle(ctx); err != nil {
+				return err
+			}
 			before, err := c.processor()
 			if err != nil {
 				return err

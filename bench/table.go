@@ -29,6 +29,7 @@ func headlines() []headline {
 		{"An idle manager: processor time of all its processes", "idle manager, all processes, processor"},
 		{"Throughput between tasks on two nodes, to plain VXLAN", "traffic, task to task, two hosts: stream"},
 		{"The same on an encrypted network, to WireGuard alone (both as processes)", "traffic, encrypted, two hosts: stream"},
+		{"Connections to a published port whose task is on another node, to plain VXLAN", "connections, published port, task elsewhere"},
 		{"Connections in a closed network of 1,000 services, to the same network when it is open", "policies, two hosts: connections per second"},
 		{"A change of one endpoint is in the kernels of 50 nodes, 99th percentile", "endpoint change through the leader, 50 nodes: the last node, p99"},
 		{"1,000 nodes get a new root certificate", "root rotation, 1000 nodes"},

@@ -1,0 +1,84 @@
+package main
+
+import (
+	"errors"
+	"net/netip"
+	"slices"
+
+	"github.com/google/nftables"
+	"github.com/vishvananda/netlink"
+	"github.com/vishvananda/netns"
+	"golang.org/x/sys/unix"
+
+	"github.com/skep-dev/skep/worker/dataplane/kernel"
+	"github.com/skep-dev/skep/worker/dataplane/nft"
+)
+
+// bareRouter is the least that can stand between a client and a server on another machine: a host that routes into plain
+// VXLAN, without any rule. It takes three hosts of the wire, from a number on. The server is at 10.9.1.2.
+func (l *netLab) bareRouter(first int) (client, entry, server netns.NsHandle, err error) {
+	if entry, server, err = l.plainVXLAN(first); err != nil {
+		return client, entry, server, err
+	}
+	if client, err = l.host(first + 2); err != nil {
+		return client, entry, server, err
+	}
+	route := func(in netns.NsHandle, to, via netip.Addr) error {
+		return inNS(in, func() error { return netlink.RouteAdd(&netlink.Route{Dst: kernel.Single(to), Gw: via.AsSlice()}) })
+	}
+	return client, entry, server, errors.Join(
+		inNS(entry, func() error { return kernel.Sysctl("net/ipv4/ip_forward", "1") }),
+		route(client, vxlanAddr(1), wireAddr(first).Addr()), route(server, wireAddr(first+2).Addr(), vxlanAddr(0)))
+}
+
+// bareEntry is a bareRouter with the least that publishes a port: one rule that leads its port 8080 to the server.
+func (l *netLab) bareEntry(first int) (client, server netns.NsHandle, err error) {
+	client, entry, server, err := l.bareRouter(first)
+	if err != nil {
+		return client, server, err
+	}
+	t := &nftables.Table{Family: nftables.TableFamilyIPv4, Name: "bare"}
+	lead := nft.ToBackend([]netip.Addr{vxlanAddr(1)}, 80)
+	lead.Exprs = slices.Concat(nft.Protocol(unix.IPPROTO_TCP), nft.DestinationPort(8080), lead.Exprs)
+	return client, server, (&nft.Ruleset{Table: t, Chains: []*nft.Chain{
+		{Chain: nft.BaseChain(t, "prerouting", nftables.ChainTypeNAT, nftables.ChainHookPrerouting, nftables.ChainPriorityNATDest), Rules: []nft.Rule{lead}},
+	}}).Write(entry)
+}
+
+// vxlanAddr is the address of one end of plain VXLAN, 0 or 1.
+func vxlanAddr(end int) netip.Addr { return netip.AddrFrom4([4]byte{10, 9, 1, byte(1 + end)}) }
+
+// plainVeth is two namespaces joined by a pair of links.
+func (l *netLab) plainVeth() (left, right netns.NsHandle, err error) {
+	if left, err = l.namespace(); err != nil {
+		return left, right, err
+	}
+	if right, err = l.namespace(); err != nil {
+		return left, right, err
+	}
+	return left, right, pair(left, "eth0", netip.MustParsePrefix("10.9.0.1/24"), right, "eth0", netip.MustParsePrefix("10.9.0.2/24"))
+}
+
+// plainVXLAN is two hosts on the wire, from a number on, with a VXLAN device each.
+func (l *netLab) plainVXLAN(first int) (near, far netns.NsHandle, err error) {
+	ends := []netns.NsHandle{near, far}
+	for i := range ends {
+		if ends[i], err = l.host(first + i); err != nil {
+			return near, far, err
+		}
+		err = inNS(ends[i], func() error {
+			attrs := netlink.NewLinkAttrs()
+			attrs.Name, attrs.MTU = "vx0", 1450
+			return netlink.LinkAdd(&netlink.Vxlan{
+				LinkAttrs: attrs, VxlanId: 77, Port: 4789, SrcAddr: wireAddr(first + i).Addr().AsSlice(), Group: wireAddr(first + 1 - i).Addr().AsSlice(),
+			})
+		})
+		if err == nil {
+			err = raise(ends[i], "vx0", netip.PrefixFrom(vxlanAddr(i), 24))
+		}
+		if err != nil {
+			return near, far, err
+		}
+	}
+	return ends[0], ends[1], nil
+}
