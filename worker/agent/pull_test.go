@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -25,10 +26,11 @@ type shop struct {
 	answer, serves time.Duration // until the registry answers, and until all is here
 	err            error         // of the download
 	pulls          int
+	copied         *atomic.Bool // from another node, while tasks look for it; may be nil
 }
 
 func (s *shop) InspectImage(context.Context, string) (*image.InspectResponse, error) {
-	if s.local {
+	if s.local || s.copied != nil && s.copied.Load() {
 		return &image.InspectResponse{}, nil
 	}
 	return nil, model.Errorf(model.NotFound, "No such image")
@@ -185,11 +187,11 @@ func TestWhereAPinnedImageComesFrom(t *testing.T) {
 // However many tasks wait for an image, it comes once.
 func TestOneCopyForAllTasks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, p, copies := &shop{}, newPulls(), 0
+		s, p, copies := &shop{copied: new(atomic.Bool)}, newPulls(), 0
 		p.swarm = func(context.Context, string, bool) error {
 			copies++
 			time.Sleep(time.Minute)
-			s.local = true
+			s.copied.Store(true)
 			return nil
 		}
 		spec := &api.ContainerSpec{Image: "shop@sha256:" + strings.Repeat("0", 64)}
