@@ -328,7 +328,8 @@ func (k *Keeper) everything(l *link) error {
 		all := k.names.Snapshot()
 		l.put(&request{Names: &all})
 	}
-	ids := slices.Sorted(maps.Keys(k.sandboxes))
+	ids := slices.AppendSeq([]string{}, maps.Keys(k.sandboxes)) // never nil, which the keeper would read as no list
+	slices.Sort(ids)
 	for _, id := range ids {
 		h := k.sandboxes[id]
 		files, err := duplicates(h.sockets)

@@ -2,6 +2,7 @@ package keeper
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net"
@@ -364,5 +365,28 @@ func TestHere(t *testing.T) {
 	}
 	if err := k.Close(); err != nil {
 		t.Error(err)
+	}
+}
+
+// The sockets of a sandbox keep its namespace, and with it its links and addresses. A daemon that
+// finds no container left has to say so, too.
+func TestSandboxesOfAKilledDaemon(t *testing.T) {
+	n := newNode(t)
+	first := n.start()
+	at := n.answer(first, Sandbox{ID: "half started", Networks: []string{"n1"}})
+	n.want(at, "web", "NXDOMAIN")
+	first.stop()
+
+	second := n.start()
+	if _, err := second.call(t.Context(), &request{}); err != nil { // the keeper has heard everything
+		t.Fatal(err)
+	}
+	for deadline := time.Now().Add(10 * time.Second); ; time.Sleep(10 * time.Millisecond) {
+		if _, err := n.ask(at, "tcp", "web"); errors.Is(err, unix.ECONNREFUSED) {
+			return
+		}
+		if time.Now().After(deadline) {
+			t.Fatal("the keeper still answers for a container that is gone")
+		}
 	}
 }
