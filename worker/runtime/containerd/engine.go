@@ -138,6 +138,7 @@ type Engine struct {
 	groups  *groups
 	starts  chan struct{}   // a slot for each start in progress
 	exits   chan struct{}   // a slot for each exit in progress
+	removed chan struct{}   // has a value when a root file system was removed
 	life    context.Context //nolint:containedctx // ends with Close; for work that outlives its caller
 	end     context.CancelFunc
 	wg      sync.WaitGroup              // goroutines that outlive their caller, and steps that Close must not cut short
@@ -180,7 +181,7 @@ func New(ctx context.Context, cfg Config) (_ *Engine, err error) {
 	life, end := context.WithCancel(context.WithoutCancel(ctx)) // Close ends it, not the caller of New
 	e := &Engine{
 		cfg: cfg, log: cfg.Log,
-		starts: make(chan struct{}, parallel), exits: make(chan struct{}, parallel),
+		starts: make(chan struct{}, parallel), exits: make(chan struct{}, parallel), removed: make(chan struct{}, 1),
 		life: namespaces.WithNamespace(life, cfg.Namespace), end: end,
 		secrets: secrets.Store{Dir: filepath.Join(cfg.State, secretsDir)},
 		index:   docker.NewIndex(), containers: map[string]*record{},
@@ -374,6 +375,7 @@ func (e *Engine) Run(ctx context.Context) error {
 	g.Go(func() error { return e.watch(ctx) })
 	g.Go(func() error { return e.groups.reap(ctx) })
 	g.Go(func() error { return e.keepClean(ctx) })
+	g.Go(func() error { return e.freeSpace(ctx) })
 	g.Go(func() error { return e.images.RemoveUnused(ctx) })
 	g.Go(func() error { return e.images.KeepInventory(ctx) })
 	<-ctx.Done()

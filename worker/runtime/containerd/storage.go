@@ -2,8 +2,10 @@ package containerd
 
 import (
 	"context"
+	"log/slog"
 	"path/filepath"
 	"strings"
+	"time"
 
 	"github.com/skep-dev/skep/worker/runtime/containerd/archive"
 	"github.com/skep-dev/skep/worker/runtime/containerd/quota"
@@ -42,7 +44,35 @@ func (e *Engine) removeRoot(ctx context.Context, id string, limited bool) error 
 			return err
 		}
 	}
-	return ignoreNotFound(sn.Remove(ctx, id))
+	if err := sn.Remove(ctx, id); err != nil {
+		return ignoreNotFound(err)
+	}
+	select {
+	case e.removed <- struct{}{}:
+	default:
+	}
+	return nil
+}
+
+// freeAfter is how long no root file system has to be removed before containerd is asked to delete their files.
+const freeAfter = 2 * time.Second
+
+// freeSpace has containerd delete the files of removed root file systems, until ctx ends. It does so by itself, but
+// overlooks those that are removed while it deletes others.
+func (e *Engine) freeSpace(ctx context.Context) error {
+	var quiet <-chan time.Time
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-e.removed:
+			quiet = time.After(freeAfter)
+		case <-quiet:
+			if err := e.images.CollectGarbage(ctx); err != nil && ctx.Err() == nil {
+				e.log.LogAttrs(ctx, slog.LevelWarn, "files of removed containers may stay until the next one is removed", slog.Any("error", err))
+			}
+		}
+	}
 }
 
 // writable returns the directories that take what is written to a root file system: the topmost layer, and the one in

@@ -108,7 +108,7 @@ func (s *Store) checkLayers(ctx context.Context, i *Image) error {
 			err = errors.Join(readDigested(r, layer.Digest, io.Discard), r.Close())
 		}
 		if _, damaged := errors.AsType[*damagedError](err); damaged {
-			err = errors.Join(err, store.Delete(ctx, layer.Digest), s.collectGarbage(ctx))
+			err = errors.Join(err, store.Delete(ctx, layer.Digest), s.CollectGarbage(ctx))
 		}
 		if err != nil {
 			return fmt.Errorf("layer %s is not here as it was: load the image again, or remove it and pull it: %w", layer.Digest.Encoded()[:12], err)

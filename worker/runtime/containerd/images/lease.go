@@ -86,19 +86,23 @@ func (s *Store) DropWaste(ctx context.Context) error {
 	if !due {
 		return nil
 	}
-	if err := s.collectGarbage(ctx); err != nil {
+	if err := s.CollectGarbage(ctx); err != nil {
 		return fmt.Errorf("remove what was fetched for nothing: %w", err)
 	}
 	return nil
 }
 
-// collectGarbage makes containerd remove what nothing refers to: it does so when a lease is deleted. It also
+// CollectGarbage makes containerd remove what nothing refers to: it does so when a lease is deleted. It also
 // does so after a number of changes, but an idle node takes days to make as many.
-func (s *Store) collectGarbage(ctx context.Context) error {
-	store := s.cfg.Client.LeasesService()
-	l, err := store.Create(ctx, leases.WithRandomID(), leases.WithExpiration(time.Hour))
-	if err != nil {
-		return err
+func (s *Store) CollectGarbage(ctx context.Context) error {
+	ctx = s.ns(ctx)
+	store, id := s.cfg.Client.LeasesService(), rand.Text()
+	l, err := store.Create(ctx, leases.WithID(id), leases.WithExpiration(time.Hour))
+	if err == nil {
+		err = store.Delete(ctx, l, leases.SynchronousDelete)
 	}
-	return store.Delete(ctx, l, leases.SynchronousDelete)
+	if err != nil {
+		s.endLease(ctx, id) // it may be there all the same
+	}
+	return err
 }
