@@ -119,7 +119,8 @@ func (m *scaleManager) run(ctx context.Context, group *errgroup.Group) {
 	})
 	m.control = ops.New(ops.Config{State: m.replica, Membership: m.replica})
 	dispatch := dispatcher.New(dispatcher.Config{
-		State: m.replica, Members: m.replica.Members, NodeID: m.swarm.ManagerID, Caller: wire.CallerNode, Log: log, Registerer: m.registry,
+		State: m.replica, Members: m.replica.Members, MembersChanged: m.replica.MembersChanged,
+		NodeID: m.swarm.ManagerID, Caller: wire.CallerNode, Log: log, Registerer: m.registry,
 	})
 	authority := ca.New(ca.Config{State: m.replica, External: &cfssl.Client{Credentials: m.creds}, Log: log})
 	leader := manager.New(manager.Config{

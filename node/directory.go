@@ -8,13 +8,10 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
-	"slices"
 	"sync"
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
@@ -36,15 +33,10 @@ const (
 	// without a quorum make all nodes lost at once.
 	firstFindPause = 5 * time.Second
 	maxFindPause   = time.Minute
-	// skipManager is for how long a node that answered as a manager is not asked.
-	skipManager = 5 * time.Minute
 	// directoryTimeout and directorySize bound the answer of one node.
 	directoryTimeout = 3 * time.Second
 	directorySize    = 16 << 10
 )
-
-// errManages means that somebody who was asked where the managers are is one.
-var errManages = errors.New("it is a manager")
 
 // directory answers where the managers are.
 type directory struct {
@@ -155,7 +147,6 @@ func (m *member) isLost() bool { return m.attempts.Load() >= lostAfter }
 // findManagers asks the nodes that this one knows as managers, while it reaches none, where
 // the managers are.
 func (m *member) findManagers(ctx context.Context) {
-	skip := map[string]time.Time{} // until when somebody is not asked, by address
 	tries := backoff.New(backoff.Policy{First: firstFindPause, Max: maxFindPause, Jitter: 1})
 	for {
 		select {
@@ -170,28 +161,21 @@ func (m *member) findManagers(ctx context.Context) {
 			tries.Reset()
 			continue
 		}
-		m.askManagers(ctx, skip)
+		m.askManagers(ctx)
 		if m.isLost() {
 			m.checkClock(ctx)
 		}
 	}
 }
 
-// askManagers asks all those at once that the last session listed, but for whom skip names for
-// now; it adds those who answer as managers.
-func (m *member) askManagers(ctx context.Context, skip map[string]time.Time) {
-	now := time.Now()
-	asked := slices.DeleteFunc(m.remotes.list(), func(k remote) bool {
-		return k.Addr == m.saved.AdvertiseAddr || now.Before(skip[k.Addr])
-	})
-	manages := make([]bool, len(asked))
+// askManagers asks all those at once that the last session listed: also one that was a manager when it
+// was last asked, as it may have been about to be demoted.
+func (m *member) askManagers(ctx context.Context) {
 	var group sync.WaitGroup
-	for i, k := range asked {
+	for _, k := range m.remotes.others(m.saved.AdvertiseAddr) {
 		group.Go(func() {
 			addrs, err := askDirectory(ctx, m.creds, k.Addr)
 			switch {
-			case errors.Is(err, errManages):
-				manages[i] = true
 			case err != nil:
 				m.cfg.Log.Debug("cannot ask a node where the managers are", slog.String("addr", k.Addr), slog.Any("error", err))
 			case m.remotes.addHints(k.Addr, addrs, m.saved.AdvertiseAddr):
@@ -200,15 +184,9 @@ func (m *member) askManagers(ctx context.Context, skip map[string]time.Time) {
 		})
 	}
 	group.Wait()
-	for i, k := range asked {
-		if manages[i] {
-			skip[k.Addr] = now.Add(skipManager)
-		}
-	}
 }
 
-// askDirectory asks a node of the swarm where the managers are. It fails with errManages if
-// that node is one itself.
+// askDirectory asks a node of the swarm where the managers are. Only former managers answer.
 func askDirectory(ctx context.Context, creds *wire.Credentials, addr string) ([]string, error) {
 	conn, err := wire.Dial(creds, addr, wire.AnyRole)
 	if err != nil {
@@ -218,9 +196,6 @@ func askDirectory(ctx context.Context, creds *wire.Credentials, addr string) ([]
 	ctx, cancel := context.WithTimeout(ctx, directoryTimeout)
 	defer cancel()
 	resp, err := skepv1.NewDirectoryClient(conn).Managers(ctx, new(skepv1.ManagersRequest), grpc.MaxCallRecvMsgSize(directorySize))
-	if status.Code(err) == codes.Unimplemented {
-		return nil, errManages // workers serve it or do not listen
-	}
 	if err != nil {
 		return nil, fmt.Errorf("ask where the managers are: %w", err)
 	}

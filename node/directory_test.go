@@ -98,8 +98,8 @@ func peers(addrs ...string) (list []*api.WeightedPeer) {
 	return list
 }
 
-// serve runs a server of a node until the test ends.
-func (w *town) serve(ip, role string, register func(*grpc.Server)) {
+// serve runs a server of a node until stop, or until the test ends.
+func (w *town) serve(ip, role string, register func(*grpc.Server)) (stop func()) {
 	w.t.Helper()
 	creds := w.creds(ip, "swarm", role)
 	server := wire.NewServer(&wire.Guard{Credentials: creds, Removed: func(string) bool { return false }, Leading: func() bool { return true }})
@@ -110,10 +110,12 @@ func (w *town) serve(ip, role string, register func(*grpc.Server)) {
 	}
 	done := make(chan error, 1)
 	go func() { done <- server.Serve(listen) }()
-	w.t.Cleanup(func() {
+	stop = sync.OnceFunc(func() {
 		server.Stop()
 		<-done
 	})
+	w.t.Cleanup(stop)
+	return stop
 }
 
 // teller tells of managers, and counts how often.
@@ -295,14 +297,10 @@ func TestAskManagers(t *testing.T) {
 		}
 		m := w.member("10.0.0.7", pki.WorkerRole, "10.0.0.1:2377", "10.0.0.2:2377", "10.0.0.3:2377", "10.0.0.4:2377",
 			"10.0.1.0:2377", "10.0.1.1:2377", "10.0.1.2:2377", "10.0.1.3:2377", "10.0.0.7:2377")
-		skip := map[string]time.Time{}
 		begin := time.Now()
-		m.askManagers(t.Context(), skip)
+		m.askManagers(t.Context())
 		if took := time.Since(begin); took > directoryTimeout+time.Second {
 			t.Errorf("asking took %v", took)
-		}
-		if _, ok := skip["10.0.0.3:2377"]; !ok || len(skip) != 1 {
-			t.Errorf("not asked again soon are %v, want the manager", skip)
 		}
 		want := map[string][]string{"10.0.0.1:2377": lies[:maxHints], "10.0.0.2:2377": honest.addrs}
 		if diff := cmp.Diff(want, m.remotes.hints); diff != "" {
@@ -312,6 +310,31 @@ func TestAskManagers(t *testing.T) {
 		if m.remotes.hasHints() {
 			t.Error("after a session there is still what others told")
 		}
+	})
+}
+
+// A manager that is being demoted still answers as a manager, for a second or so. It may be the only
+// one that a node knows.
+func TestAskAgainWhoWasAManager(t *testing.T) {
+	inTown(t, func(t *testing.T, w *town) {
+		stop := w.serve("10.0.0.1", pki.ManagerRole, func(*grpc.Server) {})
+		m := w.member("10.0.0.7", pki.WorkerRole, "10.0.0.1:2377")
+		ctx, cancel := context.WithCancel(t.Context())
+		var group sync.WaitGroup
+		group.Go(func() { m.findManagers(ctx) })
+		for range lostAfter {
+			m.attempt()
+		}
+		time.Sleep(firstFindPause + directoryTimeout)
+		stop()
+		w.serve("10.0.0.1", pki.WorkerRole, (&teller{addrs: []string{"10.0.0.8:2377"}}).register)
+		m.attempt()
+		time.Sleep(2*firstFindPause + directoryTimeout)
+		if !m.remotes.hasHints() {
+			t.Error("the demoted manager was not asked again")
+		}
+		cancel()
+		group.Wait()
 	})
 }
 

@@ -120,7 +120,8 @@ func (r *managerRole) register(m *member) {
 	external := &cfssl.Client{Credentials: m.creds}
 	authority := ca.New(ca.Config{State: r.replica, Members: r.replica.Members, External: external, Log: r.log, Clock: m.cfg.Clock})
 	dispatch := dispatcher.New(dispatcher.Config{
-		State: r.replica, Members: r.replica.Members, NodeID: m.creds.NodeID(), Caller: wire.CallerNode, Secret: plugins.Secret,
+		State: r.replica, Members: r.replica.Members, MembersChanged: r.replica.MembersChanged,
+		NodeID: m.creds.NodeID(), Caller: wire.CallerNode, Secret: plugins.Secret,
 		Log: r.log, Registerer: registerer,
 	})
 	broker := logbroker.New(logbroker.Config{State: r.replica, Caller: wire.CallerNode, Allow: ops.CheckLogs(r.replica), Log: r.log})

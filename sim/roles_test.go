@@ -39,6 +39,32 @@ func TestRolesChange(t *testing.T) {
 	})
 }
 
+// The only manager was demoted a moment after another node was promoted. The workers had not heard of
+// that one, and were lost for up to five minutes.
+func TestManagerReplacedAtOnce(t *testing.T) {
+	inWorld(t, 9, 3, func(w *world) {
+		w.found(1)
+		worker := w.machines[2]
+		w.await("all are there", time.Minute, worker.isReady)
+		u := newUser(w, 0)
+		if err := u.changeNode(w.machines[1], func(s *swarm.NodeSpec) { s.Role = swarm.NodeRoleManager }); err != nil {
+			t.Fatal(err)
+		}
+		for n, end := (swarm.Node{}), time.Now().Add(time.Minute); n.ManagerStatus == nil && time.Now().Before(end); {
+			w.machines[0].must("GET", "/nodes/"+w.machines[1].id, nil, &n)
+			time.Sleep(time.Millisecond)
+		}
+		time.Sleep(20 * time.Millisecond)
+		var info struct{ Swarm swarm.Info }
+		worker.must("GET", "/info", nil, &info)
+		if len(info.Swarm.RemoteManagers) != 2 {
+			t.Errorf("the worker knows of the managers %v", info.Swarm.RemoteManagers)
+		}
+		w.setRole(w.machines[0], swarm.NodeRoleWorker)
+		w.await("all have their roles", 10*time.Second, w.converged)
+	})
+}
+
 // setRole gives a machine a role, and waits until the managers count it or do not. One that
 // does not run cannot join them.
 func (w *world) setRole(m *machine, to swarm.NodeRole) {

@@ -10,7 +10,6 @@ package dispatcher
 import (
 	"context"
 	"log/slog"
-	"slices"
 	"sync"
 	"time"
 
@@ -29,6 +28,8 @@ type Config struct {
 	State replica.State
 	// Members returns the managers, for nodes to know whom they can talk to.
 	Members func() []*api.RaftMember
+	// MembersChanged returns a channel that is closed when Members may return others.
+	MembersChanged func() <-chan struct{}
 	// NodeID is this manager's, noted in what it applies.
 	NodeID string
 	// Caller says which node makes a call, and from which address.
@@ -250,9 +251,6 @@ func (t *term) deliver(e model.Event) {
 			delete(t.nodes, e.ID())
 		default:
 			n.changedNow()
-			if updated, ok := e.New.(*api.Node); ok && updated.GetManagerStatus() != nil {
-				return
-			}
 		}
 	case model.Tasks:
 		for _, o := range []model.Object{e.New, e.Old} {
@@ -281,23 +279,6 @@ func (t *term) deliver(e model.Event) {
 func isLogin(o model.Object) bool {
 	r, ok := o.(*api.Resource)
 	return ok && r.GetKind() == logins.Kind
-}
-
-// membersChanged tells all nodes of the term if the managers are not those of last, and
-// returns those of now.
-func (d *Dispatcher) membersChanged(t *term, last []*api.WeightedPeer) []*api.WeightedPeer {
-	now := d.managers()
-	if slices.EqualFunc(last, now, func(a, b *api.WeightedPeer) bool {
-		return a.GetPeer().GetNodeId() == b.GetPeer().GetNodeId() && a.GetPeer().GetAddr() == b.GetPeer().GetAddr()
-	}) {
-		return last
-	}
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	for _, n := range t.nodes {
-		n.changedNow()
-	}
-	return now
 }
 
 // managers lists the managers as nodes hear of them.

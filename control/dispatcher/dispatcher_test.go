@@ -35,12 +35,14 @@ type rig struct {
 
 	mu      sync.Mutex
 	members []*api.RaftMember // under mu
+	changed chan struct{}     // closed and replaced with members; under mu
 	pause   time.Duration     // how long the next look for silent nodes takes; under mu
 }
 
 func newRig(t *testing.T, objects ...model.Object) *rig {
 	t.Helper()
 	r := &rig{T: t, state: replica.NewMemory(store.Empty()), members: []*api.RaftMember{{NodeId: "m1", Addr: "10.0.0.1:2377"}}}
+	r.changed = make(chan struct{})
 	r.update(func(tx *store.Tx) error {
 		return errors.Join(tx.Create(cluster()), tx.Create(aNode("n1")), tx.Create(aNode("n2")))
 	})
@@ -48,7 +50,7 @@ func newRig(t *testing.T, objects ...model.Object) *rig {
 		r.update(func(tx *store.Tx) error { return tx.Create(o) })
 	}
 	r.d = New(Config{
-		State: r.state, Members: r.look, NodeID: "m1", Log: slog.New(slog.DiscardHandler),
+		State: pausing{r.state, r}, Members: r.look, MembersChanged: r.membersChanged, NodeID: "m1", Log: slog.New(slog.DiscardHandler),
 		Caller: func(ctx context.Context) (string, string, error) {
 			id, _ := ctx.Value(callerKey{}).(string)
 			return id, "192.0.2.7:4711", nil
@@ -57,19 +59,40 @@ func newRig(t *testing.T, objects ...model.Object) *rig {
 	return r
 }
 
+// pausing is a state whose next reader waits for the rig's pause.
+type pausing struct {
+	replica.State
+
+	r *rig
+}
+
+func (p pausing) View() *store.Snapshot {
+	p.r.mu.Lock()
+	pause := p.r.pause
+	p.r.pause = 0
+	p.r.mu.Unlock()
+	time.Sleep(pause)
+	return p.State.View()
+}
+
 func (r *rig) look() []*api.RaftMember {
 	r.mu.Lock()
-	members, pause := r.members, r.pause
-	r.pause = 0
-	r.mu.Unlock()
-	time.Sleep(pause)
-	return members
+	defer r.mu.Unlock()
+	return r.members
+}
+
+func (r *rig) membersChanged() <-chan struct{} {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.changed
 }
 
 func (r *rig) setMembers(m ...*api.RaftMember) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.members = m
+	close(r.changed)
+	r.changed = make(chan struct{})
 }
 
 // lead runs the dispatcher for a term.

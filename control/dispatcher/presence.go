@@ -129,13 +129,11 @@ func (t *term) lose(id, message string, together bool) {
 	t.wakeWriter()
 }
 
-// expire marks nodes down whose heartbeats have stopped, and tells the others when the
-// managers changed. Time in which this process did not run (a paused machine, a stopped
-// process) is nobody's silence: heartbeats could not be heard then.
+// expire marks nodes down whose heartbeats have stopped. Time in which this process did not run (a paused
+// machine, a stopped process) is nobody's silence: heartbeats could not be heard then.
 func (d *Dispatcher) expire(ctx context.Context, t *term) error {
 	began := time.Now()
 	unknownChecked := false
-	managers := d.managers()
 	pause := expireTick
 	timer := time.NewTimer(pause)
 	defer timer.Stop()
@@ -144,7 +142,6 @@ func (d *Dispatcher) expire(ctx context.Context, t *term) error {
 		case <-ctx.Done():
 			return nil
 		case <-timer.C:
-			managers = d.membersChanged(t, managers)
 			now := time.Now()
 			stalled := max(0, now.Sub(last)-pause-expireTick)
 			last, began = now, began.Add(stalled)
@@ -167,7 +164,8 @@ func (d *Dispatcher) expireNow(t *term, now time.Time, stalled time.Duration) (n
 	t.expireLeases(view, now)
 	next = now.Add(expireMost)
 	for _, n := range t.nodes {
-		n.heard, n.deadline = n.heard.Add(stalled), n.deadline.Add(stalled)
+		unheard := max(0, min(stalled, now.Sub(n.heard))) // a node may have been heard after the stall
+		n.heard, n.deadline = n.heard.Add(unheard), n.deadline.Add(unheard)
 	}
 	most := t.mostSilent(now, 0)
 	for id, n := range t.nodes {

@@ -60,6 +60,7 @@ func (d *Dispatcher) Session(req *api.SessionRequest, stream api.Dispatcher_Sess
 		if !valid {
 			return errSession()
 		}
+		managers := d.cfg.MembersChanged()
 		msg := d.sessionMessage(nodeID, session)
 		if msg.GetNode() == nil {
 			return status.Error(codes.Aborted, "node must disconnect")
@@ -69,6 +70,7 @@ func (d *Dispatcher) Session(req *api.SessionRequest, stream api.Dispatcher_Sess
 		}
 		select {
 		case <-changed:
+		case <-managers: // at once: this manager may be the only one that the node knows, and the next to go
 		case <-n.ended:
 			return d.whyEnded(t, n, nodeID)
 		case <-t.ctx.Done():

@@ -70,12 +70,10 @@ func TestMessageWhenManagersChange(t *testing.T) {
 		c, _ := r.register("n1")
 		second := &api.RaftMember{NodeId: "m2", Addr: "10.0.0.2:2377"}
 		r.setMembers(&api.RaftMember{NodeId: "m1", Addr: "10.0.0.1:2377"}, second)
-		time.Sleep(time.Second)
 		if m := c.next(); len(m.GetManagers()) != 2 {
 			t.Errorf("managers %v", m.GetManagers())
 		}
 		r.setMembers(second)
-		time.Sleep(time.Second)
 		if m := c.next(); len(m.GetManagers()) != 1 || m.GetManagers()[0].GetPeer().GetNodeId() != "m2" {
 			t.Errorf("managers %v", m.GetManagers())
 		}

@@ -96,6 +96,7 @@ func (m *member) known() *roster {
 func (m *member) publishRoster(ros *roster) {
 	ros.voters = slices.Clone(m.conf.GetVoters())
 	m.r.members.Store(ros)
+	close(*m.r.membersChanged.Swap(new(make(chan struct{}))))
 	m.r.peers.set(ros)
 }
 

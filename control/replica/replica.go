@@ -34,6 +34,8 @@ type Replica struct {
 
 	status  atomic.Pointer[term]
 	members atomic.Pointer[roster]
+	// membersChanged is closed and replaced after members was.
+	membersChanged atomic.Pointer[chan struct{}]
 }
 
 // term is what the owner says about leadership. A new one replaces the old, whose
@@ -84,6 +86,7 @@ func New(cfg Config) *Replica {
 	}
 	r.status.Store(&term{changed: make(chan struct{})})
 	r.members.Store(&roster{})
+	r.membersChanged.Store(new(make(chan struct{})))
 	r.peers = newTransport(r)
 	return r
 }
@@ -189,6 +192,9 @@ func (r *Replica) Members() []*api.RaftMember {
 	}
 	return out
 }
+
+// MembersChanged returns a channel that is closed when a member may have come, gone or moved.
+func (r *Replica) MembersChanged() <-chan struct{} { return *r.membersChanged.Load() }
 
 // call runs f in the owner goroutine and waits until it ran.
 func (r *Replica) call(ctx context.Context, f func(*member)) error {
