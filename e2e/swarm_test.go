@@ -155,10 +155,19 @@ func (s *swarm) byRole(role string) []string {
 	return names
 }
 
-// docker runs the docker client against a node's own socket.
+// docker runs the docker client against a node's own socket. Like a person, it repeats an update that was out of
+// sequence: the client reads a node or service first, and the swarm may write a status into it before the update comes.
 func (s *swarm) docker(t *testing.T, node string, args ...string) string {
 	t.Helper()
-	return strings.TrimSpace(run(t, "docker", append([]string{"-H", "unix://" + s.node(t, node).Socket}, soon(args)...)...))
+	for attempt := 1; ; attempt++ {
+		out, err := s.tryDocker(t, 3*time.Minute, node, soon(args)...)
+		if err == nil {
+			return strings.TrimSpace(out)
+		}
+		if attempt == 3 || !strings.Contains(err.Error(), "update out of sequence") {
+			t.Fatalf("docker %s on %s: %v\n%s", strings.Join(args, " "), node, err, out)
+		}
+	}
 }
 
 // soon has a new service watched for a moment: the client waits as long before it says that a service has
