@@ -18,8 +18,13 @@ import (
 // then need not wait for an election timeout: they forget the leader and stand for election, one after
 // the other. A member that is wrong about it changes nothing, since those who hear of the leader
 // refuse its pre-vote.
+//
+// They do the same when the leader has been silent for goneTicks. Raft's own timeouts are random: all
+// members may draw long ones, or one that was refused has to wait for a second one.
 
 const (
+	// goneTicks lies in the middle of raft's timeouts. By then nobody counts on the leader any more.
+	goneTicks = 10
 	// standPause is the time between two members that stand. It is enough for an election on a near
 	// network.
 	standPause = 100 * time.Millisecond
@@ -64,9 +69,23 @@ func (p *peer) died(ctx context.Context, conn *grpc.ClientConn) bool {
 
 // forget has this member look for a new leader, if the one that died leads.
 func (m *member) forget(id uint64) {
-	if m.isLeader || m.raw.BasicStatus().Lead != id {
-		return
+	if !m.isLeader && m.raw.BasicStatus().Lead == id {
+		m.replace(id, "its process has ended")
 	}
+}
+
+// heard is the leader that a member heard last, and in which term.
+type heard struct{ leader, term uint64 }
+
+// tickSilence has this member look for a new leader, if the one of its term has been silent for too long.
+func (m *member) tickSilence() {
+	if m.unheard == goneTicks && m.heard.leader != raft.None && m.heard.term == m.term {
+		m.replace(m.heard.leader, "it is silent")
+	}
+}
+
+// replace has this member stand for election at its turn, in the place of a leader.
+func (m *member) replace(id uint64, why string) {
 	if err := m.raw.ForgetLeader(); err != nil {
 		m.r.cfg.Log.Debug("forget the leader", slog.Any("error", err))
 		return
@@ -76,7 +95,7 @@ func (m *member) forget(id uint64) {
 	if turn < 0 {
 		return // it has no vote
 	}
-	m.r.cfg.Log.Info("the leader's process has ended; looking for another leader")
+	m.r.cfg.Log.Info("looking for another leader", slog.String("reason", why))
 	m.standUntil = time.Now().Add(electionTick * m.r.cfg.TickInterval)
 	m.standEvery = time.Duration(len(others)) * standPause
 	m.standTimer.Reset(standFirst + time.Duration(turn)*standPause)
@@ -90,8 +109,12 @@ func (m *member) stand() error {
 		return nil
 	}
 	m.standTimer.Reset(m.standEvery)
-	if st.RaftState == raft.StateCandidate || m.unsure > 0 { // votes are on their way, or it must not vote yet
+	if st.RaftState == raft.StateCandidate || m.voting() || m.unsure > 0 { // votes are on their way, or it must not vote yet
 		return nil
 	}
 	return m.raw.Campaign()
 }
+
+// voting reports whether this member has no leader and waits for its disk, which may be keeping its vote. That time does
+// not count for an election: with slow disks, each one would be cut short by the next.
+func (m *member) voting() bool { return m.writes.done != nil && m.raw.BasicStatus().Lead == raft.None }

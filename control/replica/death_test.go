@@ -2,6 +2,8 @@ package replica
 
 import (
 	"context"
+	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -51,4 +53,36 @@ func TestOneMemberForgetsTheLeader(t *testing.T) {
 		}
 		waitFor(t, "it follows again", func() bool { _, _, led := wrong.Leader(); return led })
 	})
+}
+
+// TestLeaderIsGone: when the machine of a leader is gone, somebody else accepts writes soon, and few elections are needed.
+func TestLeaderIsGone(t *testing.T) {
+	const rounds = 100
+	for _, c := range []struct{ write, limit time.Duration }{
+		{0, 1100 * time.Millisecond}, {20 * time.Millisecond, 1200 * time.Millisecond}, {500 * time.Millisecond, 5 * time.Second},
+	} {
+		inBubble(t, 3, func(t *testing.T, s *testSwarm) {
+			s.slow(c.write)
+			var took []time.Duration
+			first := s.leader().status.Load().term
+			for round := range rounds {
+				for _, n := range s.nodes { // a member that has just started gives no vote
+					waitFor(t, "all follow", func() bool { _, _, led := n.Leader(); return led })
+				}
+				time.Sleep(2*time.Second + time.Duration(round)*time.Millisecond)
+				old := s.leader()
+				s.cut(old)
+				start := time.Now()
+				mustCreate(t, s.leader(), fmt.Sprint(round))
+				took = append(took, time.Since(start))
+				s.heal()
+			}
+			slices.Sort(took)
+			most, terms := took[rounds-4], s.leader().status.Load().term-first
+			t.Logf("writes of %v: median %v, longest %v, %d elections", c.write, took[rounds/2], took[rounds-1], terms)
+			if most > c.limit || terms > rounds*11/10 { // votes may split by chance
+				t.Errorf("writes of %v: the slowest rounds took %v, with %d elections in all", c.write, took[rounds-4:], terms)
+			}
+		})
+	}
 }

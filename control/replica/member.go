@@ -40,6 +40,7 @@ type member struct {
 	pending  []*pending      // by index
 	reads    reads
 
+	heard   heard
 	unheard int // ticks since the leader was heard
 	// unsure counts down the ticks for which a member that was started again does not vote.
 	unsure    int
@@ -158,11 +159,14 @@ func (m *member) loop(ctx context.Context) error {
 				phase = 0
 				ticker.Reset(m.r.cfg.TickInterval)
 			}
-			m.raw.Tick()
+			if !m.voting() {
+				m.raw.Tick()
+			}
 			m.unsure = max(m.unsure-1, 0)
 			m.tickReads()
 			m.tickDisk()
 			m.askAround()
+			m.tickSilence()
 		case w := <-m.writes.done:
 			m.failure = m.noteWritten(w)
 		case msg := <-m.r.inbox:
@@ -239,7 +243,7 @@ func (m *member) stepQueued() {
 func (m *member) step(msg *raftpb.Message) {
 	switch msg.GetType() {
 	case raftpb.MsgApp, raftpb.MsgHeartbeat, raftpb.MsgSnap:
-		m.unheard, m.unsure = 0, 0
+		m.heard, m.unheard, m.unsure = heard{msg.GetFrom(), msg.GetTerm()}, 0, 0
 	case raftpb.MsgVote, raftpb.MsgPreVote:
 		if m.unsure > 0 {
 			return

@@ -43,33 +43,6 @@ func (s *testSwarm) slow(pause time.Duration) {
 	}
 }
 
-// TestLeaderIsGone: when the machine of a leader is gone, somebody else accepts writes soon, also with slow disks.
-func TestLeaderIsGone(t *testing.T) {
-	for _, pause := range []time.Duration{0, 20 * time.Millisecond} {
-		inBubble(t, 3, func(t *testing.T, s *testSwarm) {
-			s.slow(pause)
-			var took []time.Duration
-			for round := range 100 {
-				for _, n := range s.nodes { // a member that has just started gives no vote
-					waitFor(t, "all follow", func() bool { _, _, led := n.Leader(); return led })
-				}
-				time.Sleep(2 * time.Second)
-				old := s.leader()
-				s.cut(old)
-				start := time.Now()
-				mustCreate(t, s.leader(), fmt.Sprint(round))
-				took = append(took, time.Since(start))
-				s.heal()
-			}
-			slices.Sort(took)
-			t.Logf("writes of %v: median %v, 99th percentile %v, longest %v", pause, took[50], took[98], took[99])
-			if took[98] > 1500*time.Millisecond {
-				t.Errorf("the next write took %v", took[98:])
-			}
-		})
-	}
-}
-
 // TestDiskHangs: a leader whose disk does not answer has somebody else lead.
 func TestDiskHangs(t *testing.T) {
 	inBubble(t, 3, func(t *testing.T, s *testSwarm) {
