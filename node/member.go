@@ -16,7 +16,6 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
-	"google.golang.org/grpc"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/control/manager"
@@ -105,18 +104,11 @@ func newMember(cfg *Config, dir string, saved savedState, keys *keystore.Store, 
 	}
 	m.renewer = enroll.NewRenewer(enroll.Renewer{
 		Credentials: m.creds, Save: m.saveIdentity, Return: m.renewExpired, Log: cfg.Log,
-		Connect: func(ctx context.Context) (grpc.ClientConnInterface, func(), error) {
-			conn, done, err := m.connect(ctx)
-			return conn, func() {
-				if done != nil {
-					done(true)
-				}
-			}, err
-		},
+		Connect: m.connectCall,
 	})
 	m.agent = agent.New(agent.Config{
 		NodeID: m.creds.NodeID(), Hostname: cfg.Hostname, Dir: filepath.Join(dir, "worker"),
-		Engine: cfg.Engine, Connect: m.connect, Describe: m.describe, OnSession: m.onSession, Networks: cfg.Networks, Attachments: cfg.Attachments, Trust: cfg.trust, Leases: cfg.Leases, Tunnels: cfg.tunnels,
+		Engine: cfg.Engine, Connect: m.connectSession, Describe: m.describe, OnSession: m.onSession, Networks: cfg.Networks, Attachments: cfg.Attachments, Trust: cfg.trust, Leases: cfg.Leases, Tunnels: cfg.tunnels,
 		Keys: keys, Clock: cfg.Clock, Log: cfg.Log, Registerer: cfg.Registry,
 	})
 	return m, nil
@@ -388,41 +380,6 @@ func (m *member) forgetRaft() error {
 func (m *member) raftDir() string { return filepath.Join(m.dir, "raft") }
 
 func (m *member) hasRaft() bool { return disk.Exists(m.raftDir()) }
-
-// connect reaches a manager: the own one if this node is one, else one of those known.
-func (m *member) connect(ctx context.Context) (grpc.ClientConnInterface, func(bool), error) {
-	role := m.manager.Load()
-	ready := role != nil && role.isReady()
-	m.attempt()
-	if ready && role.replica.Votes() && !m.lostLeader(role) {
-		return role.route(), func(bool) {}, nil
-	}
-	// A manager without a vote may be one no more, and know of no leader.
-	k, ok := m.remotes.pick(m.saved.AdvertiseAddr)
-	switch {
-	case !ok && ready:
-		return role.route(), func(bool) {}, nil
-	case !ok:
-		return nil, nil, model.Errorf(model.Unavailable, "no manager is known; waiting for this node's own")
-	}
-	conn, err := wire.Dial(m.creds, k.Addr, pki.ManagerRole)
-	if err != nil {
-		m.remotes.observe(k, false)
-		return nil, nil, err
-	}
-	return conn, func(ok bool) {
-		// A session that ended counts against its manager, however well it went.
-		m.remotes.observe(k, false)
-		_ = conn.Close()
-	}, nil
-}
-
-// lostLeader reports whether a manager has no leader, and has hints where other managers are: those
-// that it counts on may have been demoted.
-func (m *member) lostLeader(role *managerRole) bool {
-	_, _, led := role.replica.Leader()
-	return !led && m.remotes.hasHints()
-}
 
 // saveIdentity makes a renewed certificate durable and active.
 func (m *member) saveIdentity(ctx context.Context, id keystore.Identity) error {

@@ -37,6 +37,9 @@ type remotes struct {
 	// hints are addresses of managers that a former manager gave us since the last session
 	// message, by its own address. It may be lying.
 	hints map[string][]string
+	// session is the manager that the agent's session goes to, zero without one; answers says that it has answered.
+	session remote
+	answers bool
 }
 
 // remote is one manager.
@@ -152,6 +155,7 @@ func (r *remotes) replace(managers []*api.WeightedPeer) {
 	}
 	r.weights = next
 	clear(r.hints)
+	r.answers = r.session != remote{}
 	list := r.sorted()
 	r.mu.Unlock()
 	if !changed {
@@ -193,12 +197,22 @@ func (r *remotes) others(self string) []remote {
 	return slices.DeleteFunc(r.list(), func(k remote) bool { return k.Addr == self })
 }
 
-// pick chooses a manager by weight, without those at excluded addresses. A hint weighs as much as a
-// manager that fails, once for each former manager that gave it: so none of them can keep this
-// node from trying what another one says.
+// setSession notes which manager the agent asks for a session; zero says that the session has ended.
+func (r *remotes) setSession(k remote) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.session, r.answers = k, false
+}
+
+// pick chooses a manager, without those at excluded addresses: the one that serves the session, as it is known to
+// live, and else one by weight. A hint weighs as much as a manager that fails, once for each former manager that gave
+// it: so none of them can keep this node from trying what another one says.
 func (r *remotes) pick(exclude ...string) (remote, bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	if r.answers && !slices.Contains(exclude, r.session.Addr) {
+		return r.session, true
+	}
 	list := r.sorted()
 	for _, from := range slices.Sorted(maps.Keys(r.hints)) {
 		for _, addr := range r.hints[from] {

@@ -65,6 +65,25 @@ func TestManagerReplacedAtOnce(t *testing.T) {
 	})
 }
 
+// A promoted node asked any manager for the unlock key and for a place among them. It chose those that were down
+// again and again, and took more than a minute.
+func TestPromotedWhileManagersAreDown(t *testing.T) {
+	inWorld(t, 9, 9, func(w *world) {
+		w.found(5)
+		w.machines[3].kill()
+		w.machines[4].kill()
+		for _, m := range w.machines[5:] {
+			w.await("it has a session", time.Minute, m.isReady)
+			w.sleep(10 * time.Second)
+			start := time.Now()
+			w.setRole(m, swarm.NodeRoleManager)
+			if took := time.Since(start); took > 1500*time.Millisecond {
+				t.Errorf("%s became a manager after %v", m.name, took)
+			}
+		}
+	})
+}
+
 // setRole gives a machine a role, and waits until the managers count it or do not. One that
 // does not run cannot join them.
 func (w *world) setRole(m *machine, to swarm.NodeRole) {

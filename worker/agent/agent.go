@@ -55,8 +55,8 @@ type Config struct {
 	Keys   Keys
 	Engine Engine
 	// Connect reaches a manager for one session; done gives the connection back and says
-	// whether the session got anywhere.
-	Connect func(ctx context.Context) (conn grpc.ClientConnInterface, done func(ok bool), err error)
+	// whether the agent itself ended the session, to open another one.
+	Connect func(ctx context.Context) (conn grpc.ClientConnInterface, done func(again bool), err error)
 	// Describe returns the node's description.
 	Describe func(ctx context.Context) (*api.NodeDescription, error)
 	// Networks programs the swarm's networks. Nil for a node that can run no task of them.

@@ -25,7 +25,10 @@ func (a *Agent) session(ctx context.Context, id *string) (registered bool, err e
 		return false, err
 	}
 	accepted := a.newTunnels(ctx, conn)
-	defer func() { accepted.end(errors.Is(err, errDescribed), func() { done(registered) }) }()
+	defer func() {
+		again := errors.Is(err, errDescribed)
+		accepted.end(again, func() { done(again) })
+	}()
 	description, err := a.describe(ctx)
 	if err != nil {
 		return false, fmt.Errorf("describe node: %w", err)

@@ -1,0 +1,64 @@
+package node
+
+import (
+	"context"
+
+	"google.golang.org/grpc"
+
+	"github.com/skep-dev/skep/core/model"
+	"github.com/skep-dev/skep/core/pki"
+	"github.com/skep-dev/skep/platform/wire"
+)
+
+// connectSession reaches a manager for the agent's session.
+func (m *member) connectSession(context.Context) (grpc.ClientConnInterface, func(bool), error) {
+	conn, k, done, err := m.connect()
+	if err != nil {
+		return nil, nil, err
+	}
+	m.remotes.setSession(k)
+	return conn, func(again bool) {
+		if !again { // it counts against its manager, however well it went
+			m.remotes.setSession(remote{})
+			m.remotes.observe(k, false)
+		}
+		done()
+	}, nil
+}
+
+// connectCall reaches a manager for a few calls.
+func (m *member) connectCall(context.Context) (grpc.ClientConnInterface, func(), error) {
+	conn, _, done, err := m.connect()
+	return conn, done, err
+}
+
+// connect reaches a manager: the own one if this node is one, else one of those known, which it returns too.
+func (m *member) connect() (_ grpc.ClientConnInterface, _ remote, done func(), _ error) {
+	role := m.manager.Load()
+	ready := role != nil && role.isReady()
+	m.attempt()
+	if ready && role.replica.Votes() && !m.lostLeader(role) {
+		return role.route(), remote{}, func() {}, nil
+	}
+	// A manager without a vote may be one no more, and know of no leader.
+	k, ok := m.remotes.pick(m.saved.AdvertiseAddr)
+	switch {
+	case !ok && ready:
+		return role.route(), remote{}, func() {}, nil
+	case !ok:
+		return nil, k, nil, model.Errorf(model.Unavailable, "no manager is known; waiting for this node's own")
+	}
+	conn, err := wire.Dial(m.creds, k.Addr, pki.ManagerRole)
+	if err != nil {
+		m.remotes.observe(k, false)
+		return nil, k, nil, err
+	}
+	return conn, k, func() { _ = conn.Close() }, nil
+}
+
+// lostLeader reports whether a manager has no leader, and has hints where other managers are: those
+// that it counts on may have been demoted.
+func (m *member) lostLeader(role *managerRole) bool {
+	_, _, led := role.replica.Leader()
+	return !led && m.remotes.hasHints()
+}
