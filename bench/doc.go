@@ -5,7 +5,8 @@
 //
 // Figures depend on the machine and its load. So parts that compare run both sides alternately and
 // give ratios, and the last column has the spread. Differences below a tenth mean nothing on a
-// machine that has other work.
+// machine that has other work. The last two rows say how much the machine's own speed changed: the same
+// computation and the same reads of memory are timed before and after each part.
 //
 // The parts, as -only names them:
 //
@@ -22,6 +23,7 @@
 //   - scale: a manager as a process of its own, and simulated nodes that hold sessions over mutual TLS and
 //     report each task as running. Services of 2,000 replicas are created one after the other. Each swarm gets
 //     the same tasks, 30 for each node of the largest. Placements are counted from the first request to the last task assigned in the raft log.
+//     At the end the nodes send heartbeats without a pause, which tells the least that one costs.
 //   - idle: all processes of a swarm of one that runs nothing, after 22 s, for 30 s. A node with tasks has a shim
 //     besides, of about 23 MB for up to 48 tasks. -against adds the programs of another version. It compares the
 //     processor time that starts take, as what is linked in but not used costs that and memory, and the first tasks
@@ -32,7 +34,8 @@
 //     with nothing but a VXLAN device, or a host and a client.
 //   - connections: new connections alone, over the ways that -ways names and their plain ways. All take turns of 10 ms on
 //     one processor, so the ratios are those of processor time, and repeat within 2 %. A bare router and a bare entry
-//     node, which has one rule of NAT, show the least that a third machine between client and task costs.
+//     node, which has one rule of NAT, show the least that a third machine between client and task costs; the last way
+//     also has its server in a container.
 //   - encryption: the same with a clear and an encrypted network, published ports through both, and two
 //     programs that speak through userspace WireGuard with nothing of Skep between them.
 //   - policies: a network with 1,000 services, each with rules, is closed between two nodes and open between two others:

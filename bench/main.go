@@ -121,6 +121,8 @@ func run(ctx context.Context) error {
 		{"ca", b.authority},
 		{"reads", b.reads},
 	}
+	yard := newYardstick()
+	yard.measure(ctx)
 	var failed []error
 	for _, p := range parts {
 		if !slices.Contains(strings.Split(*only, ","), p.name) {
@@ -132,7 +134,9 @@ func run(ctx context.Context) error {
 			failed = append(failed, fmt.Errorf("%s: %w", p.name, err))
 		}
 		fmt.Fprintf(os.Stderr, "   %s took %.0f s\n", p.name, time.Since(begin).Seconds())
+		yard.measure(ctx)
 	}
+	b.rows = append(b.rows, yard.rows()...)
 	b.print()
 	if len(failed) > 0 {
 		fmt.Fprintln(os.Stderr, "the logs of the daemons stay in", b.work)

@@ -2,6 +2,7 @@ package main
 
 import (
 	"errors"
+	"net"
 	"net/netip"
 	"slices"
 
@@ -23,9 +24,6 @@ func (l *netLab) bareRouter(first int) (client, entry, server netns.NsHandle, er
 	if client, err = l.host(first + 2); err != nil {
 		return client, entry, server, err
 	}
-	route := func(in netns.NsHandle, to, via netip.Addr) error {
-		return inNS(in, func() error { return netlink.RouteAdd(&netlink.Route{Dst: kernel.Single(to), Gw: via.AsSlice()}) })
-	}
 	return client, entry, server, errors.Join(
 		inNS(entry, func() error { return kernel.Sysctl("net/ipv4/ip_forward", "1") }),
 		route(client, vxlanAddr(1), wireAddr(first).Addr()), route(server, wireAddr(first+2).Addr(), vxlanAddr(0)))
@@ -45,6 +43,39 @@ func (l *netLab) bareEntry(first int) (client, server netns.NsHandle, err error)
 	}}).Write(entry)
 }
 
+// contain moves the server of a bareRouter into a namespace of its own, as every task has one: a bridge joins it to the
+// VXLAN device of its host. It returns that namespace.
+func (l *netLab) contain(host netns.NsHandle, first int) (netns.NsHandle, error) {
+	ns, err := l.namespace()
+	if err != nil {
+		return ns, err
+	}
+	addr := netip.PrefixFrom(vxlanAddr(1), 24)
+	if err := pair(host, "task", netip.Prefix{}, ns, addr); err != nil {
+		return ns, err
+	}
+	err = inNS(host, func() error {
+		bridge := &netlink.Bridge{LinkAttrs: netlink.NewLinkAttrs()}
+		bridge.Name, bridge.Flags = "br0", net.FlagUp
+		if err := netlink.LinkAdd(bridge); err != nil {
+			return err
+		}
+		return errors.Join(
+			netlink.AddrDel(named("vx0"), &netlink.Addr{IPNet: kernel.IPNet(addr)}),
+			netlink.LinkSetMaster(named("vx0"), bridge), netlink.LinkSetMaster(named("task"), bridge))
+	})
+	return ns, errors.Join(err, inNS(ns, func() error { return netlink.LinkSetMTU(named("eth0"), 1450) }), route(ns, wireAddr(first+2).Addr(), vxlanAddr(0)))
+}
+
+// named stands for a link of the namespace in which it is used.
+func named(name string) netlink.Link {
+	return &netlink.Device{LinkAttrs: netlink.LinkAttrs{Name: name}}
+}
+
+func route(in netns.NsHandle, to, via netip.Addr) error {
+	return inNS(in, func() error { return netlink.RouteAdd(&netlink.Route{Dst: kernel.Single(to), Gw: via.AsSlice()}) })
+}
+
 // vxlanAddr is the address of one end of plain VXLAN, 0 or 1.
 func vxlanAddr(end int) netip.Addr { return netip.AddrFrom4([4]byte{10, 9, 1, byte(1 + end)}) }
 
@@ -56,7 +87,7 @@ func (l *netLab) plainVeth() (left, right netns.NsHandle, err error) {
 	if right, err = l.namespace(); err != nil {
 		return left, right, err
 	}
-	return left, right, pair(left, "eth0", netip.MustParsePrefix("10.9.0.1/24"), right, "eth0", netip.MustParsePrefix("10.9.0.2/24"))
+	return left, right, pair(left, "eth0", netip.MustParsePrefix("10.9.0.1/24"), right, netip.MustParsePrefix("10.9.0.2/24"))
 }
 
 // plainVXLAN is two hosts on the wire, from a number on, with a VXLAN device each.

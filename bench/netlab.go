@@ -54,8 +54,9 @@ func newNS() (netns.NsHandle, error) {
 	return ns, <-done
 }
 
-// pair joins two namespaces by links with addresses.
-func pair(a netns.NsHandle, nameA string, addrA netip.Prefix, b netns.NsHandle, nameB string, addrB netip.Prefix) error {
+// pair joins two namespaces by links with addresses. The end in b is eth0.
+func pair(a netns.NsHandle, nameA string, addrA netip.Prefix, b netns.NsHandle, addrB netip.Prefix) error {
+	const nameB = "eth0"
 	err := inNS(a, func() error {
 		attrs := netlink.NewLinkAttrs()
 		attrs.Name, attrs.Flags = nameA, net.FlagUp
@@ -130,7 +131,7 @@ func (l *netLab) host(number int) (netns.NsHandle, error) {
 		return ns, err
 	}
 	port := fmt.Sprint("w", number)
-	if err := pair(l.wire, port, netip.Prefix{}, ns, "eth0", wireAddr(number)); err != nil {
+	if err := pair(l.wire, port, netip.Prefix{}, ns, wireAddr(number)); err != nil {
 		return ns, err
 	}
 	return ns, inNS(l.wire, func() error {

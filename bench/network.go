@@ -222,6 +222,13 @@ func (l *netLab) ways(ctx context.Context) ([]*way, error) {
 	if err != nil {
 		return nil, err
 	}
+	ledFurther, behindBridge, err := l.bareEntry(61)
+	if err == nil {
+		behindBridge, err = l.contain(behindBridge, 61)
+	}
+	if err != nil {
+		return nil, err
+	}
 	outside, err := l.host(30)
 	if err != nil {
 		return nil, err
@@ -298,7 +305,7 @@ func (l *netLab) ways(ctx context.Context) ([]*way, error) {
 			return nil, err
 		}
 	}
-	for _, ns := range []netns.NsHandle{right, far, behindRouter, behindEntry, a.ns} {
+	for _, ns := range []netns.NsHandle{right, far, behindRouter, behindEntry, behindBridge, a.ns} {
 		if err := serveFigures(ctx, ns); err != nil {
 			return nil, err
 		}
@@ -316,6 +323,7 @@ func (l *netLab) ways(ctx context.Context) ([]*way, error) {
 		{name: "published port, task elsewhere, masqueraded", from: outside, to: "192.0.2.1:8082", plain: vxlan},
 		{name: "bare router", from: routed, to: "10.9.1.2:80", plain: vxlan},
 		{name: "bare entry node", from: led, to: "192.0.2.51:8080", plain: vxlan},
+		{name: "bare entry node, server in a container", from: ledFurther, to: "192.0.2.61:8080", plain: vxlan},
 	}, nil
 }
 

@@ -35,7 +35,7 @@ func sandbox(host netns.NsHandle, i int) (netns.NsHandle, error) {
 	if err != nil {
 		return ns, err
 	}
-	return ns, pair(host, fmt.Sprint("c", i), netip.Prefix{}, ns, "eth0", netip.PrefixFrom(netip.AddrFrom4([4]byte{10, 9, 0, byte(i + 2)}), 24))
+	return ns, pair(host, fmt.Sprint("c", i), netip.Prefix{}, ns, netip.PrefixFrom(netip.AddrFrom4([4]byte{10, 9, 0, byte(i + 2)}), 24))
 }
 
 // inSandbox puts a container into a network namespace, and has the specification name a version that every runtime knows.

@@ -47,6 +47,8 @@ type scaled struct {
 	// scheduler's decisions, in seconds.
 	CPU      float64 `json:"cpu"`
 	Deciding float64 `json:"deciding"`
+	// Collecting is the part of CPU that Go's garbage collector took.
+	Collecting float64 `json:"collecting"`
 	// Resident is the manager's memory at the end in MB, Before that with the nodes only,
 	// Most the most it ever was.
 	Resident float64 `json:"resident"`
@@ -54,6 +56,8 @@ type scaled struct {
 	Most     float64 `json:"most"`
 	// nodes is the processor time of the simulated nodes in seconds.
 	nodes float64
+	// beats counts their heartbeats until all tasks ran; beat is the least that one costs the manager, in seconds.
+	beats, beat float64
 }
 
 // scale measures placements per second and the leader's memory with simulated nodes: the
@@ -72,7 +76,7 @@ func (b *bench) scale(ctx context.Context) error {
 		}
 		swarms = append(swarms, n)
 	}
-	var costs []float64
+	var results []*scaled
 	for _, n := range swarms { // with the same tasks, so that only the nodes differ
 		s, err := b.scaleWith(ctx, n, cmp.Or(b.tasks, 30*slices.Max(swarms)))
 		if err != nil {
@@ -89,14 +93,21 @@ func (b *bench) scale(ctx context.Context) error {
 		})
 		b.add(row{name + "deciding where", 1e6 * s.Deciding / tasks, "µs/task", "the scheduler alone", "flat"})
 		b.add(row{name + "leader's processor", 1e6 * s.CPU / tasks, "µs/task", "user and system, from the request to running", "flat"})
+		b.add(row{name + "of that, heartbeats", 1e6 * s.heartbeats() / tasks, "µs/task", fmt.Sprintf("%.0f of %.0f µs", s.beats, 1e6*s.beat), ""})
+		b.add(row{name + "of that, garbage collection", 1e6 * s.Collecting / tasks, "µs/task", "also of the heartbeats' garbage", ""})
 		b.add(row{name + "leader's memory at most", s.Most, "MB", fmt.Sprintf("%.0f MB before the tasks, %.0f MB at the end", s.Before, s.Resident), "< 2500"})
-		costs = append(costs, s.CPU/tasks)
+		results = append(results, s)
 	}
-	if len(costs) > 1 {
-		b.add(row{"cost of a placement, most to fewest nodes", costs[len(costs)-1] / costs[0], "x", "leader's processor time", "flat"})
+	if few, many := results[0], results[len(results)-1]; few != many {
+		const name = "cost of a placement, most to fewest nodes"
+		b.add(row{name, many.CPU / few.CPU, "x", "leader's processor time", "flat"})
+		b.add(row{name + ", if only heartbeats were more", 1 + (many.heartbeats()-few.heartbeats())/few.CPU, "x", "the floor", ""})
 	}
 	return nil
 }
+
+// heartbeats returns the least part of CPU that heartbeats took.
+func (s *scaled) heartbeats() float64 { return s.beats * s.beat }
 
 func (b *bench) scaleWith(ctx context.Context, n, tasks int) (*scaled, error) {
 	dir := filepath.Join(b.work, fmt.Sprint("scale", n))
@@ -122,10 +133,13 @@ func (b *bench) scaleWith(ctx context.Context, n, tasks int) (*scaled, error) {
 	}
 	fmt.Fprintf(os.Stderr, "%d nodes joined in %.1f s\n", n, time.Since(begin).Seconds())
 	s := new(scaled)
-	cpu := processorSeconds()
+	cpu, beats := processorSeconds(), m.pulse.beats.Load()
 	err = m.ask(fmt.Sprint("load ", tasks), s)
-	s.nodes = processorSeconds() - cpu
+	s.nodes, s.beats = processorSeconds()-cpu, float64(m.pulse.beats.Load()-beats)
 	fmt.Fprintf(os.Stderr, "%d of their connections broke\n", m.broken.Load())
+	if err == nil {
+		s.beat, err = m.pulse.cheapest(ctx, dir)
+	}
 	return s, err
 }
 
@@ -148,7 +162,7 @@ func joinAll(ctx context.Context, group *sync.WaitGroup, m *scaleProcess, ids []
 		group.Go(func() {
 			once := sync.OnceFunc(func() { joined <- struct{}{}; <-slots })
 			for session := ""; ctx.Err() == nil; {
-				err := simulate(ctx, m.addr, creds, plane, &session, once)
+				err := simulate(ctx, m, creds, plane, &session, once)
 				if ctx.Err() == nil {
 					m.broken.Add(1)
 					complain.Do(func() { fmt.Fprintln(os.Stderr, "a simulated node connects again:", err) })
@@ -244,6 +258,7 @@ type scaleProcess struct {
 	addr string
 	// broken counts the connections of simulated nodes that broke.
 	broken atomic.Int64
+	pulse  pulse
 }
 
 func startScaleManager(ctx context.Context, dir string) (*scaleProcess, error) {

@@ -15,7 +15,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -244,7 +243,7 @@ func (m *scaleManager) load(ctx context.Context, tasks int) (*scaled, error) {
 		return nil, err
 	}
 	cursor := m.replica.Follow()
-	cpu, deciding, begin := processorSeconds(), m.decidingSeconds(), time.Now()
+	cpu, deciding, collecting, begin := processorSeconds(), m.decidingSeconds(), collectingSeconds(), time.Now()
 	for i := 0; tasks > 0; i++ {
 		replicas := min(tasks, scaleReplicas)
 		if _, err := m.control.CreateService(ctx, &api.CreateServiceRequest{Spec: scaleService(i, replicas)}); err != nil {
@@ -277,7 +276,7 @@ func (m *scaleManager) load(ctx context.Context, tasks int) (*scaled, error) {
 	if assigned > s.Tasks {
 		return nil, fmt.Errorf("%d placements for %d tasks: nodes were lost", assigned, s.Tasks)
 	}
-	s.Running, s.CPU = time.Since(begin).Seconds(), processorSeconds()-cpu
+	s.Running, s.CPU, s.Collecting = time.Since(begin).Seconds(), processorSeconds()-cpu, collectingSeconds()-collecting
 	if s.Resident, err = residentMB(os.Getpid()); err != nil {
 		return nil, err
 	}
@@ -322,13 +321,4 @@ func (m *scaleManager) decidingSeconds() float64 {
 		}
 	}
 	return 0
-}
-
-// processorSeconds returns the processor time of this process.
-func processorSeconds() float64 {
-	var u syscall.Rusage
-	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
-		return 0
-	}
-	return float64(u.Utime.Nano()+u.Stime.Nano()) / 1e9
 }

@@ -25,7 +25,7 @@ import (
 // each message with new tasks one call that says they run. It calls joined once it is
 // registered and has its assignments, and returns when ctx ends or the session does, whose id the
 // next one needs. With a data plane it programs its networks, and gives its tasks their sandboxes.
-func simulate(ctx context.Context, addr string, creds *wire.Credentials, plane *netNode, last *string, joined func()) error {
+func simulate(ctx context.Context, m *scaleProcess, creds *wire.Credentials, plane *netNode, last *string, joined func()) error {
 	labels := map[string]string{
 		model.OptionsLabel: model.OptionsNewest, model.ImagesLabel: "true", model.NoRootLabel: "true",
 		netmap.DataAddrLabel: addrOf(creds.NodeID()).String(), // no two nodes of a swarm share one
@@ -35,9 +35,9 @@ func simulate(ctx context.Context, addr string, creds *wire.Credentials, plane *
 	}
 	description := agent.Describe(runtime.Info{Architecture: "x86_64", NCPU: 64, MemTotal: 256 << 30}, "sim-"+creds.NodeID(), "simulated", labels, nil, nil)
 	if plane == nil {
-		return runLight(ctx, addr, creds, description, last, joined)
+		return runLight(ctx, m, creds, description, last, joined)
 	}
-	conn, err := wire.Dial(creds, addr, pki.ManagerRole)
+	conn, err := wire.Dial(creds, m.addr, pki.ManagerRole)
 	if err != nil {
 		return err
 	}

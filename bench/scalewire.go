@@ -29,6 +29,7 @@ type lightNode struct {
 	framer  *http2.Framer // reads belong to run
 	last    *string       // the session's id
 	joined  func()
+	pulse   *pulse
 	parts   map[uint32][]byte // messages that have begun, by stream
 	sending sync.Mutex
 	out     bytes.Buffer // under sending, as are the fields below
@@ -50,15 +51,15 @@ const (
 )
 
 // runLight serves one session, until ctx ends or the session does.
-func runLight(ctx context.Context, addr string, creds *wire.Credentials, description *api.NodeDescription, last *string, joined func()) error {
-	raw, err := (&net.Dialer{}).DialContext(ctx, "tcp", addr)
+func runLight(ctx context.Context, m *scaleProcess, creds *wire.Credentials, description *api.NodeDescription, last *string, joined func()) error {
+	raw, err := (&net.Dialer{}).DialContext(ctx, "tcp", m.addr)
 	if err != nil {
 		return err
 	}
 	defer raw.Close()
 	stop := context.AfterFunc(ctx, func() { _ = raw.Close() })
 	defer stop()
-	n := &lightNode{conn: tls.Client(raw, creds.ClientTLS(pki.ManagerRole)), last: last, joined: joined, parts: map[uint32][]byte{}, next: sessionStream}
+	n := &lightNode{conn: tls.Client(raw, creds.ClientTLS(pki.ManagerRole)), last: last, joined: joined, pulse: &m.pulse, parts: map[uint32][]byte{}, next: sessionStream}
 	if err := n.conn.HandshakeContext(ctx); err != nil {
 		return err
 	}
@@ -225,7 +226,7 @@ func (n *lightNode) message(stream uint32, data []byte) error {
 	if err := proto.Unmarshal(data, &resp); err != nil {
 		return err
 	}
-	n.timer.Reset(resp.GetPeriod().AsDuration())
+	n.timer.Reset(n.pulse.pause(resp.GetPeriod().AsDuration()))
 	return nil
 }
 
