@@ -51,7 +51,7 @@ const (
 	// then one every sendsApart. A message and its answer cost as much as placing a task, so in a long rush each node
 	// gets several tasks at a time. The number of tasks is not limited.
 	sendBurst  = 1000
-	sendsApart = 500 * time.Microsecond
+	sendsApart = time.Millisecond
 	// expireTick is how often the leader looks for silent nodes when one is about to be lost, expireMost when none is.
 	expireTick = 250 * time.Millisecond
 	expireMost = time.Second
