@@ -175,7 +175,7 @@ func (b *bench) worker(ctx context.Context) error {
 		return err
 	}
 	var took []float64
-	for round := range b.rounds / 2 {
+	for round := range max(b.rounds/3, 1) {
 		victim := d.nodes[1+round%2]
 		if err := poll(ctx, time.Minute, func() error {
 			if err := d.allReady(ctx, 0); err != nil {

@@ -65,7 +65,7 @@ func run(ctx context.Context) error {
 	flag.StringVar(&b.bin, "bin", "bin", "directory of the built binaries")
 	flag.StringVar(&b.against, "against", "", "directory of another version's binaries, which idle, reads and start measure too")
 	flag.IntVar(&b.pairs, "pairs", 9, "pairs of Skep and Docker Engine runs")
-	flag.IntVar(&b.rounds, "rounds", 20, "rounds of killing the leader; half as many for workers")
+	flag.IntVar(&b.rounds, "rounds", 20, "rounds of killing the leader; a third as many for workers")
 	engines := flag.String("engines", "skep,docker,containerd,runtime", "what start measures: Skep, Docker Engine, containerd with its own client, the OCI runtime alone")
 	flag.StringVar(&b.nodes, "nodes", "1000,10000", "numbers of simulated nodes that scale runs with")
 	flag.IntVar(&b.tasks, "tasks", 0, "number of tasks that scale starts, in services of 2,000; 0 is 30 for each node of the largest swarm")

@@ -44,7 +44,8 @@ func (b *bench) reads(ctx context.Context) error {
 	}
 	for _, way := range ways {
 		rates, medians, tails := make([][]float64, len(swarms)), make([][]float64, len(swarms)), make([][]float64, len(swarms))
-		for range b.pairs {
+		rounds := b.pairs/2 + 1
+		for range rounds {
 			for i, d := range swarms {
 				at, err := d.leaderIndex(ctx)
 				if err != nil {
@@ -64,7 +65,7 @@ func (b *bench) reads(ctx context.Context) error {
 		for i, v := range versions {
 			name := "reads, " + way.name + v.name
 			b.add(row{name, quantile(rates[i], 0.5), "/s", spread(rates[i]), ""})
-			b.add(row{name + ", p50", 1000 * quantile(medians[i], 0.5), "ms", fmt.Sprintf("p99 %.3g ms; medians of %d rounds", 1000*quantile(tails[i], 0.5), b.pairs), ""})
+			b.add(row{name + ", p50", 1000 * quantile(medians[i], 0.5), "ms", fmt.Sprintf("p99 %.3g ms; medians of %d rounds", 1000*quantile(tails[i], 0.5), rounds), ""})
 		}
 	}
 	return nil
