@@ -287,6 +287,9 @@ func (p *port) make(f *kernel.Switch, ns netns.NsHandle, bridge int, stale netli
 	if err := f.Handle.LinkAdd(kernel.Veth(attrs, ns, p.name, mac[:])); err != nil {
 		return nil, fmt.Errorf("make link: %w", err)
 	}
+	if err := kernel.WithoutIPv6(ns, p.name); err != nil { // until it gets such an address
+		return nil, err
+	}
 	link, err := f.Handle.LinkByName(attrs.Name)
 	if err != nil {
 		return nil, fmt.Errorf("find link: %w", err)

@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"net"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
@@ -158,15 +156,11 @@ func hasIPv6(n *skepv1.OverlayNetwork) bool {
 // ensureIPv6 lets a VXLAN device have IPv6 neighbours, for which it answers, without an
 // address of its own.
 func (f *Switch) ensureIPv6(device string, x *Report, what string) error {
+	if has, err := LinkHasIPv6(f.NS, device); err != nil || has || !x.Add(KindLink, "%s: device has no IPv6", what) {
+		return err
+	}
 	conf := "net/ipv6/conf/" + device + "/"
 	return Within(f.NS, func() error {
-		now, err := os.ReadFile(filepath.Join("/proc/sys", conf+"disable_ipv6"))
-		if err != nil {
-			return fmt.Errorf("look at IPv6 of %s: %w", device, err)
-		}
-		if strings.TrimSpace(string(now)) == "0" || !x.Add(KindLink, "%s: device has no IPv6", what) {
-			return nil
-		}
 		const noAddress = "1" // IN6_ADDR_GEN_MODE_NONE
 		return errors.Join(Sysctl(conf+"addr_gen_mode", noAddress), Sysctl(conf+"accept_ra", "0"), Sysctl(conf+"disable_ipv6", "0"))
 	})

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/vishvananda/netns"
 	"golang.org/x/sys/unix"
 )
 
@@ -31,6 +32,28 @@ func Sysctls(settings ...[2]string) error {
 		}
 	}
 	return errors.Join(errs...)
+}
+
+// WithoutIPv6 switches IPv6 off for a link of a namespace. The link loses its IPv6 addresses and routes. It takes
+// none from routers either, if somebody switches IPv6 on for all links.
+func WithoutIPv6(ns netns.NsHandle, link string) error {
+	conf := "net/ipv6/conf/" + link
+	return Within(ns, func() error {
+		return Sysctls([2]string{conf + "/accept_ra", "0"}, [2]string{conf + "/disable_ipv6", "1"})
+	})
+}
+
+// LinkHasIPv6 reports whether IPv6 is switched on for a link of a namespace.
+func LinkHasIPv6(ns netns.NsHandle, link string) (has bool, err error) {
+	err = Within(ns, func() error {
+		off, err := os.ReadFile(filepath.Join("/proc/sys/net/ipv6/conf", link, "disable_ipv6"))
+		has = strings.HasPrefix(string(off), "0")
+		if errors.Is(err, unix.ENOENT) { // a kernel without IPv6
+			return nil
+		}
+		return err
+	})
+	return has, err
 }
 
 // ForwardIPv6 lets the calling thread's namespace forward IPv6. A host that forwards takes no

@@ -106,7 +106,7 @@ func (b *Bridge) Ensure(p Plan, x *kernel.Report) error {
 	if err != nil {
 		return fmt.Errorf("find bridge %s: %w", b.name, err)
 	}
-	if err := b.ensureMAC(p.Address.Addr(), link, x); err != nil {
+	if err := errors.Join(b.ensureMAC(p.Address.Addr(), link, x), b.ensureOnlyIPv4(x)); err != nil {
 		return err
 	}
 	have, err := kernel.Dump(func() ([]netlink.Addr, error) { return b.host.Handle.AddrList(link, netlink.FAMILY_V4) })
@@ -156,6 +156,15 @@ func (b *Bridge) ensureMAC(own netip.Addr, bridge netlink.Link, x *kernel.Report
 	return nil
 }
 
+// ensureOnlyIPv4 keeps IPv6 off the bridge. The machine would believe a container that calls itself a router, and
+// no rule of the local network looks at IPv6.
+func (b *Bridge) ensureOnlyIPv4(x *kernel.Report) error {
+	if has, err := kernel.LinkHasIPv6(b.host.NS, b.name); err != nil || !has || !x.Add(kernel.KindLink, "local network: bridge has IPv6") {
+		return err
+	}
+	return kernel.WithoutIPv6(b.host.NS, b.name)
+}
+
 // Remove removes the bridge, the links on it, and its rules.
 func (b *Bridge) Remove() error {
 	return errors.Join((&nft.Ruleset{Table: b.table()}).Remove(b.host.NS), b.removeLink())
@@ -200,19 +209,20 @@ type Link struct {
 
 // Connect links a container's namespace to the bridge, whose address is the way out.
 func (b *Bridge) Connect(l Link, gateway netip.Addr) error {
-	h, err := kernel.HandleAt(l.Path)
+	in, err := kernel.OpenAt(l.Path)
 	if err != nil {
 		return err
 	}
-	defer h.Close()
-	if _, err := h.LinkByName(l.Name); err != nil {
-		if err := b.addVeth(l); err != nil {
-			return err
-		}
-	}
+	defer in.Close()
+	h := in.Handle
 	eth, err := h.LinkByName(l.Name)
 	if err != nil {
-		return fmt.Errorf("find %s: %w", l.Name, err)
+		if err := b.addVeth(l, in.NS); err != nil {
+			return err
+		}
+		if eth, err = h.LinkByName(l.Name); err != nil {
+			return fmt.Errorf("find %s: %w", l.Name, err)
+		}
 	}
 	if err := h.AddrAdd(eth, &netlink.Addr{IPNet: kernel.IPNet(l.Addr)}); err != nil && !errors.Is(err, syscall.EEXIST) {
 		return fmt.Errorf("address %s: %w", l.Name, err)
@@ -228,16 +238,11 @@ func (b *Bridge) Connect(l Link, gateway netip.Addr) error {
 }
 
 // addVeth makes a pair of links: one end on the bridge, the other in the container's namespace.
-func (b *Bridge) addVeth(l Link) error {
+func (b *Bridge) addVeth(l Link, ns netns.NsHandle) error {
 	bridge, err := b.host.Handle.LinkByName(b.name)
 	if err != nil {
 		return fmt.Errorf("find bridge %s: %w", b.name, err)
 	}
-	ns, err := netns.GetFromPath(l.Path)
-	if err != nil {
-		return fmt.Errorf("open network namespace: %w", err)
-	}
-	defer ns.Close() //nolint:errcheck // a read-only descriptor
 	attrs := netlink.NewLinkAttrs()
 	attrs.Name = b.PortTo(l.Addr.Addr())
 	attrs.MasterIndex = bridge.Attrs().Index
@@ -259,6 +264,10 @@ func (b *Bridge) addVeth(l Link) error {
 	}
 	if err != nil {
 		return fmt.Errorf("make link to the bridge: %w", err)
+	}
+	// With IPv6, both ends would also announce themselves to all other containers.
+	if err := errors.Join(kernel.WithoutIPv6(b.host.NS, attrs.Name), kernel.WithoutIPv6(ns, l.Name)); err != nil {
+		return err
 	}
 	// A container may ask for its own published port at the node's address. The bridge has to send that
 	// back to where it came from, if packets on it pass the rules for IP.
