@@ -47,6 +47,32 @@ func checkDigest(tx *bbolt.Tx, kind, key string, text, kept []byte) error {
 	return nil
 }
 
+// writerKey, among the digests, has the number of the last transaction that kept them. Versions before the digests
+// change records without them, and count transactions all the same.
+const writerKey = "transaction"
+
+func noteWriter(tx *bbolt.Tx) error {
+	return tx.Bucket([]byte(digestBucket)).Put([]byte(writerKey), []byte(strconv.Itoa(tx.ID())))
+}
+
+// adoptChanges gives records new digests if such a version wrote last. Its changes would look like damage.
+func adoptChanges(tx *bbolt.Tx, kinds []Kind) error {
+	digests := tx.Bucket([]byte(digestBucket))
+	if last := digests.Get([]byte(writerKey)); last == nil || string(last) == strconv.Itoa(tx.ID()-1) {
+		return nil
+	}
+	for _, k := range kinds {
+		err := tx.Bucket([]byte(k.Name)).ForEach(func(key, text []byte) error {
+			sum := sha256.Sum256(text)
+			return digests.Put(digestKey(k.Name, string(key)), sum[:])
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // write changes the database and notes the number of the change.
 func (d *DB) write(change func(*bbolt.Tx) error) error {
 	number := uint64(0)
@@ -54,7 +80,7 @@ func (d *DB) write(change func(*bbolt.Tx) error) error {
 		if number, err = tx.Bucket([]byte(digestBucket)).NextSequence(); err != nil {
 			return err
 		}
-		return change(tx)
+		return errors.Join(change(tx), noteWriter(tx))
 	})
 	if err != nil {
 		return err

@@ -65,6 +65,9 @@ func Open(root string, log *slog.Logger, kinds ...Kind) (*DB, error) {
 				return err
 			}
 		}
+		if err := errors.Join(adoptChanges(tx, kinds), noteWriter(tx)); err != nil {
+			return err
+		}
 		if gone || damage != nil {
 			return errors.Join(d.rebuild(tx, kinds, damage), digests.SetSequence(newest(root)))
 		}

@@ -196,3 +196,33 @@ func TestChangedBit(t *testing.T) {
 		}
 	}
 }
+
+// TestOlderVersionWrote: a version that knows neither digests nor copies has changed a record. That is no damage.
+func TestOlderVersionWrote(t *testing.T) {
+	root := t.TempDir()
+	db := openAt(t, root)
+	if err := errors.Join(db.Bucket(things).Put("a", thing{"before"}), db.Close()); err != nil {
+		t.Fatal(err)
+	}
+	older, err := bbolt.Open(filepath.Join(root, "containers.db"), 0o600, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	err = older.Update(func(tx *bbolt.Tx) error {
+		return tx.Bucket([]byte(things.Name)).Put([]byte("a"), []byte(`{"Text":"after"}`))
+	})
+	if err := errors.Join(err, older.Close(), openAt(t, root).Close()); err != nil { // a start that read nothing
+		t.Fatal(err)
+	}
+	for _, when := range []string{"at first", "with a changed bit"} {
+		db = openAt(t, root)
+		if d := cmp.Diff(map[string]string{"a": "after"}, load(t, db.Bucket(things))); d != "" {
+			t.Errorf("%s: %s", when, d)
+		}
+		path := db.db.Path()
+		whole, err := os.ReadFile(path)
+		if err := errors.Join(err, db.Close(), os.WriteFile(path, bytes.ReplaceAll(whole, []byte("after"), []byte("agter")), 0o600)); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
