@@ -70,6 +70,13 @@ func (u *upgrade) during(what string) {
 // replace stops a node's daemon, as a package does, and starts another version of it.
 func (u *upgrade) replace(node, program string) {
 	u.t.Helper()
+	u.stopFor(node, program)()
+	u.wantBack(node)
+}
+
+// stopFor stops a node's daemon, and returns what starts a program in its place.
+func (u *upgrade) stopFor(node, program string) (start func()) {
+	u.t.Helper()
 	version := strings.Fields(run(u.t, program, "--version"))
 	u.during(fmt.Sprintf("%s moves to %s", node, version[len(version)-1]))
 	u.refresh(u.t)
@@ -83,14 +90,21 @@ func (u *upgrade) replace(node, program string) {
 		}
 		return ""
 	})
-	run(u.t, program, "dev", "start", "--name", u.name, node)
-	took := time.Since(begin)
-	u.moved[node] = append(u.moved[node], move{time.Now(), program == u.old})
-	if was == u.old || program == u.old {
-		u.away[node] = append(u.away[node], away{begin, time.Now()})
+	return func() {
+		run(u.t, program, "dev", "start", "--name", u.name, node)
+		u.slow[node] = time.Since(begin) > oldPatience
+		u.moved[node] = append(u.moved[node], move{time.Now(), program == u.old})
+		if was == u.old || program == u.old {
+			u.away[node] = append(u.away[node], away{begin, time.Now()})
+		}
 	}
+}
+
+// wantBack waits until all managers see a node whose daemon was away.
+func (u *upgrade) wantBack(node string) {
+	u.t.Helper()
 	u.refresh(u.t)
-	u.slow[node] = took > oldPatience && slices.ContainsFunc(u.byRole("manager"), func(m string) bool { return u.programOf(m) == u.old })
+	u.slow[node] = u.slow[node] && slices.ContainsFunc(u.byRole("manager"), func(m string) bool { return u.programOf(m) == u.old })
 	for _, m := range u.byRole("manager") {
 		u.wantReady(u.t, m, node)
 	}
@@ -157,18 +171,26 @@ func (u *upgrade) wantLeader() (leader string) {
 	return leader
 }
 
-// lead restarts leaders until a node leads.
+// lead makes one of three managers the leader. The old version would lose every election, since it stands too late: so
+// the third manager misses a change before the leader goes.
 func (u *upgrade) lead(node string) {
 	u.t.Helper()
-	for range 10 {
-		leader := u.wantLeader()
-		if leader == node {
-			u.during(node + " leads")
-			return
-		}
-		u.replace(leader, u.programOf(leader))
+	if leader := u.wantLeader(); leader != node {
+		third := slices.DeleteFunc(u.byRole("manager"), func(m string) bool { return m == leader || m == node })[0]
+		leaders := u.programOf(leader)
+		startThird := u.stopFor(third, u.programOf(third))
+		u.change(leader, "node", "update", "--label-add", "followed="+leader, node)
+		startLeader := u.stopFor(leader, leaders)
+		startThird()
+		u.change(node, "node", "update", "--label-add", "followed=", node)
+		startLeader()
+		u.wantBack(third)
+		u.wantBack(leader)
 	}
-	u.t.Errorf("%s does not become the leader", node)
+	if leader := u.wantLeader(); leader != node {
+		u.t.Errorf("%s leads instead of %s", leader, node)
+	}
+	u.during(node + " leads")
 }
 
 // programOf returns the program that a node's daemon runs.
