@@ -17,7 +17,6 @@ import (
 	"github.com/moby/moby/api/types/events"
 	"golang.org/x/sys/unix"
 
-	"github.com/skep-dev/skep/platform/backoff"
 	"github.com/skep-dev/skep/worker/runtime"
 	"github.com/skep-dev/skep/worker/runtime/shim"
 )
@@ -186,6 +185,10 @@ func (e *Engine) recordExit(c *record, x shim.Exit) error {
 	exited := c.exited
 	c.exited = nil
 	s := c.saved
+	held := c.held > 0
+	if !held && wantsRestart(s) {
+		e.restartLater(c) // before anybody sees that it has exited
+	}
 	e.mu.Unlock()
 	err := e.save(s)
 	e.retireExecs(c)
@@ -195,7 +198,9 @@ func (e *Engine) recordExit(c *record, x shim.Exit) error {
 	e.emit(c, events.ActionDie, "exitCode", strconv.Itoa(code),
 		"execDuration", strconv.Itoa(int(max(0, s.Finished.Sub(s.Started))/time.Second)))
 	waiting.Tell(runtime.WaitResult{ExitCode: code})
-	e.afterExit(c, s)
+	if !held && s.Host.AutoRemove {
+		e.removeLater(c)
+	}
 	return err
 }
 
@@ -205,27 +210,6 @@ func stateAfterExit(s saved, x shim.Exit) saved {
 	return s
 }
 
-// afterExit removes or restarts a container if it is to be.
-func (e *Engine) afterExit(c *record, s saved) {
-	e.mu.Lock()
-	held := c.held > 0
-	e.mu.Unlock()
-	switch {
-	case held:
-	case s.Host.AutoRemove:
-		e.removeLater(c)
-	case wantsRestart(s):
-		e.restartLater(c)
-	}
-}
-
-// wantsRestart reports whether the policy of a container that has ended restarts it.
-func wantsRestart(s saved) bool {
-	p := s.Host.RestartPolicy
-	return !s.ManualStop && (p.IsAlways() || p.IsUnlessStopped() ||
-		p.IsOnFailure() && s.ExitCode != 0 && (p.MaximumRetryCount == 0 || s.Restarts < p.MaximumRetryCount))
-}
-
 // removeLater removes a container that wants to be removed at its end.
 func (e *Engine) removeLater(c *record) {
 	e.background(func(ctx context.Context) {
@@ -233,57 +217,4 @@ func (e *Engine) removeLater(c *record) {
 			e.log.LogAttrs(ctx, slog.LevelError, "container was not removed", slog.String("container_id", c.id), slog.Any("error", err))
 		}
 	})
-}
-
-// restarts says how long a container waits for its restart: longer every time, until it has run for ten
-// seconds.
-func restarts() *backoff.Backoff {
-	return backoff.New(backoff.Policy{First: 100 * time.Millisecond, Max: time.Minute, Good: 10 * time.Second})
-}
-
-// restartLater starts a container again after a delay.
-func (e *Engine) restartLater(c *record) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	if e.closed || e.halting {
-		return
-	}
-	if c.retry == nil {
-		c.retry = restarts()
-	}
-	c.Status = container.StateRestarting
-	c.timer = time.AfterFunc(c.retry.Next(), func() {
-		e.background(func(ctx context.Context) { e.restart(ctx, c) })
-	})
-}
-
-// newsOf returns the level at which to tell that a container does not restart. The first seconds are
-// no news: a network of the swarm appears shortly after the daemon's start.
-func (e *Engine) newsOf(c *record) slog.Level {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	if c.retry == nil || c.retry.Failures() < 6 {
-		return slog.LevelDebug
-	}
-	return slog.LevelWarn
-}
-
-func (e *Engine) restart(ctx context.Context, c *record) {
-	if err := c.acquire(ctx); err != nil {
-		return
-	}
-	defer c.release()
-	if e.view(c).Status != container.StateRestarting || e.isHalting() {
-		return
-	}
-	err := e.change(c, func(s *saved) { s.Restarts++ })
-	if err == nil {
-		err = e.start(ctx, c)
-	}
-	if err != nil && ctx.Err() == nil {
-		e.log.LogAttrs(ctx, e.newsOf(c), "container does not restart", slog.String("container_id", c.id), slog.Any("error", err))
-		if !e.view(c).ManualStop {
-			e.restartLater(c)
-		}
-	}
 }

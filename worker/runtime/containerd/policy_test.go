@@ -75,10 +75,9 @@ func TestRestartPolicy(t *testing.T) {
 	})
 	always := b.run(t, &container.Config{Cmd: []string{"sh", "-c", "exit 0"}}, &container.HostConfig{RestartPolicy: container.RestartPolicy{Name: "always"}})
 	until(t, "restarts", func() bool { c, err := b.Inspect(ctx, always); return err == nil && c.RestartCount >= 2 })
-	until(t, "stop while restarting", func() bool {
-		err := b.Stop(ctx, always, "", nil)
-		return err == nil || b.state(t, always).Status == container.StateExited
-	})
+	if err := b.Stop(ctx, always, "", nil); err != nil {
+		t.Errorf("stop while restarting: %v", err)
+	}
 	gone := b.run(t, &container.Config{Cmd: []string{"true"}}, &container.HostConfig{AutoRemove: true})
 	until(t, "auto-remove", func() bool { _, err := b.Inspect(ctx, gone); return model.KindOf(err) == model.NotFound })
 }
@@ -142,5 +141,32 @@ func TestVolumes(t *testing.T) {
 	}
 	if _, err := b.InspectVolume(ctx, "comb"); model.KindOf(err) != model.NotFound {
 		t.Errorf("after prune: %v", err)
+	}
+}
+
+// A container that will be started again never shows as exited: `docker stop` would leave it alone, and so would scripts
+// that wait for its end.
+func TestRestartingIsNotExited(t *testing.T) {
+	b := newBench(t, nil).withBusybox(t)
+	for name, command := range map[string]string{"its program ends": "exit 1", "it cannot start": "busybox rm /bin/sh"} {
+		t.Run(name, func(t *testing.T) {
+			id := b.run(t, &container.Config{Cmd: []string{"/bin/sh", "-c", command}},
+				&container.HostConfig{RestartPolicy: container.RestartPolicy{Name: container.RestartPolicyAlways}})
+			for end := time.Now().Add(time.Minute); ; {
+				c, err := b.Inspect(t.Context(), id)
+				if err != nil {
+					t.Fatal(err)
+				}
+				if c.State.Status == container.StateExited || time.Now().After(end) {
+					t.Fatalf("it is %s after %d restarts", c.State.Status, c.RestartCount)
+				}
+				if c.RestartCount >= 3 && c.State.Restarting {
+					break
+				}
+			}
+			if err := b.Kill(t.Context(), id, "KILL"); err != nil || b.state(t, id).Status != container.StateExited {
+				t.Errorf("after a kill it is %s: %v", b.state(t, id).Status, err)
+			}
+		})
 	}
 }

@@ -190,5 +190,9 @@ func (e *Engine) resume(c *record, s saved) {
 		e.found = append(e.found, func(ctx context.Context) { e.restart(ctx, c) })
 	case (ended || s.Status == container.StateCreated) && s.Host.AutoRemove:
 		e.removeLater(c)
+	case ended: // its policy has changed, or it has had its last try
+		e.mu.Lock()
+		c.Status = container.StateExited
+		e.mu.Unlock()
 	}
 }

@@ -61,7 +61,7 @@ func (e *Engine) Start(ctx context.Context, ref string) (err error) {
 	}
 	c.retry = restarts()
 	e.mu.Unlock()
-	if err := e.start(ctx, c); err != nil {
+	if err := e.start(ctx, c, false); err != nil {
 		if s.Host.AutoRemove {
 			e.removeLater(c)
 		}
@@ -70,8 +70,9 @@ func (e *Engine) Start(ctx context.Context, ref string) (err error) {
 	return nil
 }
 
-// start runs a container; the caller has acquired it. When it fails, the container shows why.
-func (e *Engine) start(ctx context.Context, c *record) error {
+// start runs a container; the caller has acquired it. When it fails, the container shows why. It has exited
+// then, unless the caller will try again.
+func (e *Engine) start(ctx context.Context, c *record, again bool) error {
 	if e.view(c).locked {
 		return errLockedContainer(c.id)
 	}
@@ -97,7 +98,7 @@ func (e *Engine) start(ctx context.Context, c *record) error {
 	code := exitCodeOf(err)
 	cerr := e.change(c, func(s *saved) {
 		s.ExitCode, s.Error, s.Finished = code, err.Error(), time.Now().UTC()
-		if s.Status != container.StateCreated {
+		if s.Status != container.StateCreated && !again {
 			s.Status = container.StateExited
 		}
 	})

@@ -31,11 +31,8 @@ func (e *Engine) Stop(ctx context.Context, ref, signal string, timeout *time.Dur
 	if err != nil {
 		return err
 	}
-	if err := e.cancelRestart(ctx, c); err == nil || !errors.Is(err, errNoRestart) {
-		return err
-	}
 	s := e.view(c)
-	if !isRunning(s) {
+	if !isRunning(s) && s.Status != container.StateRestarting {
 		return runtime.ErrNotModified
 	}
 	if signal == "" {
@@ -55,9 +52,9 @@ func (e *Engine) Stop(ctx context.Context, ref, signal string, timeout *time.Dur
 	if timeout != nil {
 		grace = *timeout
 	}
-	exited := e.markStopped(c)
+	exited, err := e.keepStopped(ctx, c)
 	if exited == nil {
-		return runtime.ErrNotModified
+		return err
 	}
 	if err := e.signal(ctx, c, sig); err != nil && !gone(err) {
 		return err
@@ -118,6 +115,22 @@ func (e *Engine) cancelRestart(ctx context.Context, c *record) error {
 	}
 	e.mu.Unlock()
 	return e.change(c, func(s *saved) { s.Status, s.ManualStop = container.StateExited, true })
+}
+
+// keepStopped keeps a container from being started again, also one that ends or restarts at this moment. It returns the
+// channel that closes at its exit, nil if it does not run.
+func (e *Engine) keepStopped(ctx context.Context, c *record) (<-chan struct{}, error) {
+	for {
+		if exited := e.markStopped(c); exited != nil {
+			return exited, nil
+		}
+		if err := e.cancelRestart(ctx, c); !errors.Is(err, errNoRestart) {
+			return nil, err
+		}
+		if s := e.view(c); !isRunning(s) && s.Status != container.StateRestarting {
+			return nil, runtime.ErrNotModified
+		}
+	}
 }
 
 // markStopped notes that a person wants the container stopped, unless Halt does, and returns the
@@ -204,14 +217,16 @@ func (e *Engine) Kill(ctx context.Context, ref, signal string) error {
 		return err
 	}
 	s := e.view(c)
-	if !isRunning(s) {
-		return model.Errorf(model.Conflict, "cannot kill container: %s: container %s is not running", ref, c.id)
-	}
 	var exited <-chan struct{}
 	if docker.Stops(sig, s.Config.StopSignal) {
-		exited = e.markStopped(c)
+		if exited, err = e.keepStopped(ctx, c); exited == nil && !errors.Is(err, runtime.ErrNotModified) {
+			return err // it was waiting for its restart
+		}
 	}
-	if err := e.signal(ctx, c, sig); err != nil {
+	if exited == nil && !isRunning(e.view(c)) {
+		return model.Errorf(model.Conflict, "cannot kill container: %s: container %s is not running", ref, c.id)
+	}
+	if err := e.signal(ctx, c, sig); err != nil && (exited == nil || !gone(err)) {
 		return err
 	}
 	if sig != unix.SIGKILL || exited == nil {
