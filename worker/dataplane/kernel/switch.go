@@ -159,6 +159,9 @@ func (f *Switch) ensureIPv6(device string, x *Report, what string) error {
 	if has, err := LinkHasIPv6(f.NS, device); err != nil || has || !x.Add(KindLink, "%s: device has no IPv6", what) {
 		return err
 	}
+	if !HasIPv6() {
+		return fmt.Errorf("%s has an IPv6 subnet, but the kernel of this node has no IPv6", what)
+	}
 	conf := "net/ipv6/conf/" + device + "/"
 	return Within(f.NS, func() error {
 		const noAddress = "1" // IN6_ADDR_GEN_MODE_NONE
