@@ -104,7 +104,7 @@ func (c *soakClients) ask(url string) {
 	if err != nil {
 		n.lost++
 		if !gone && len(c.lines) < 100 {
-			c.lines = append(c.lines, fmt.Sprintf("%s %s: %v", begin.Format("15:04:05.000"), fault, err))
+			c.lines = append(c.lines, fmt.Sprintf("%s %s: %v", begin.UTC().Format(clientTime), fault, err))
 		}
 	}
 	c.count[fault] = n

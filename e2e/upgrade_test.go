@@ -81,6 +81,7 @@ func TestUpgrade(t *testing.T) {
 	u.wantOldContainers()
 	u.clients.end()
 	u.report()
+	u.wantNoDamage()
 }
 
 // create makes what people have, one of each kind, with the old version.

@@ -13,13 +13,20 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// GoneAddrs matches connections whose answers come from an address that nothing has any more.
+// GoneAddrs matches connections whose answers come from an address that nothing has any more. It spares those that both
+// sides have closed. The kernel replaces such a connection when the client uses its port again, and often gives the new one
+// the same id: a deletion that was meant for the old one would hit it.
 type GoneAddrs map[netip.Addr]bool
 
 // MatchConntrackFlow implements netlink.CustomConntrackFilter.
 func (g GoneAddrs) MatchConntrackFlow(f *netlink.ConntrackFlow) bool {
 	a, ok := netip.AddrFromSlice(f.Reverse.SrcIP)
-	return ok && g[a.Unmap()]
+	return ok && g[a.Unmap()] && !inState(f, nl.TCP_CONNTRACK_TIME_WAIT)
+}
+
+func inState(f *netlink.ConntrackFlow, state uint8) bool {
+	tcp, ok := f.ProtoInfo.(*netlink.ProtoInfoTCP)
+	return ok && tcp.State == state
 }
 
 // EndFlows ends the connections of a namespace to addresses that are gone, and returns those
@@ -60,10 +67,7 @@ func endFamily(f netlink.InetFamily, g GoneAddrs) ([]*netlink.ConntrackFlow, err
 // open reports whether a client may wait for the end of a connection. The kernel remembers closed
 // ones for two minutes: meanwhile the client may use the port for a new one, which must not end.
 func open(f *netlink.ConntrackFlow) bool {
-	if tcp, ok := f.ProtoInfo.(*netlink.ProtoInfoTCP); ok && (tcp.State == nl.TCP_CONNTRACK_TIME_WAIT || tcp.State == nl.TCP_CONNTRACK_CLOSE) {
-		return false
-	}
-	return f.Forward.Protocol == unix.IPPROTO_TCP
+	return f.Forward.Protocol == unix.IPPROTO_TCP && !inState(f, nl.TCP_CONNTRACK_TIME_WAIT) && !inState(f, nl.TCP_CONNTRACK_CLOSE)
 }
 
 // FlowsOf returns the connections of the calling thread's namespace that match.
