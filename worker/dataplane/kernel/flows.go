@@ -13,9 +13,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// GoneAddrs matches connections whose answers come from an address that nothing has any more. It spares those that both
-// sides have closed. The kernel replaces such a connection when the client uses its port again, and often gives the new one
-// the same id: a deletion that was meant for the old one would hit it.
+// GoneAddrs matches connections whose answers come from an address that nothing has any more. It spares those that
+// both sides have closed. The kernel replaces such a connection when the client uses its port again, and often gives the
+// new one the same id: a deletion that was meant for the old one would hit it.
 type GoneAddrs map[netip.Addr]bool
 
 // MatchConntrackFlow implements netlink.CustomConntrackFilter.
