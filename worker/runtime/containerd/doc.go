@@ -11,6 +11,7 @@
 //   - records: the database of what outlives the daemon, with copies
 //   - registries: how registries are reached
 //   - secrets: secrets and configs, in memory
+//   - shortfilter: compiled seccomp filters, made quicker
 //   - supervise: containerd's process, and the choice of the OCI runtime
 //   - volumes: volumes, and all that a container has mounted
 //

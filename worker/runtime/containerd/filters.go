@@ -13,6 +13,7 @@ import (
 	specs "github.com/opencontainers/runtime-spec/specs-go"
 	"golang.org/x/sys/unix"
 
+	"github.com/skep-dev/skep/worker/runtime/containerd/shortfilter"
 	"github.com/skep-dev/skep/worker/runtime/containerd/supervise"
 )
 
@@ -23,7 +24,7 @@ const bpfAnnotation = "run.oci.seccomp_bpf_data"
 const keyAnnotation = "dev.skep.seccomp"
 
 // filterCache keeps compiled seccomp filters. crun compiles a profile when it first meets
-// it and leaves the filter in its state; later containers of the profile are given it.
+// it and leaves the filter in its state; later containers of the profile are given it, shortened.
 // The profile stays in the specification, for runtimes that do not know the annotation.
 type filterCache struct {
 	dir    string
@@ -31,7 +32,7 @@ type filterCache struct {
 	usable bool
 
 	mu    sync.Mutex
-	known map[string]string // base64 by key; empty is being looked for
+	known map[string]string // base64 by key; empty is being shortened
 }
 
 func newFilterCache(dir string, r supervise.Runtime) *filterCache {
@@ -45,7 +46,7 @@ func newFilterCache(dir string, r supervise.Runtime) *filterCache {
 	if err == nil {
 		salt += fmt.Sprintf("|%d|%d", info.Size(), info.ModTime().UnixNano())
 	}
-	salt += "|with digest" // so that files without have other names
+	salt += "|with digest, shortened" // so that files of earlier versions have other names
 	return &filterCache{dir: dir, salt: salt, usable: r.Name == "crun", known: map[string]string{}}
 }
 
@@ -91,6 +92,10 @@ func (f *filterCache) store(spec *specs.Spec, path string) error {
 	if !validFilter(b) {
 		return fmt.Errorf("compiled seccomp filter of %d bytes is malformed", len(b))
 	}
+	if !f.claim(key) {
+		return nil
+	}
+	b = shortfilter.Shorten(b)
 	f.set(key, base64.StdEncoding.EncodeToString(b))
 	if err := os.MkdirAll(f.dir, 0o700); err != nil {
 		return fmt.Errorf("keep compiled seccomp filter: %w", err)
@@ -104,6 +109,17 @@ func (f *filterCache) store(spec *specs.Spec, path string) error {
 		return fmt.Errorf("keep compiled seccomp filter: %w", err)
 	}
 	return nil
+}
+
+// claim reports whether the caller is the first to keep a filter. Several containers may have compiled it at once.
+func (f *filterCache) claim(key string) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	_, taken := f.known[key]
+	if !taken {
+		f.known[key] = ""
+	}
+	return !taken
 }
 
 func (f *filterCache) set(key, data string) {

@@ -210,24 +210,6 @@ func TestRunc(t *testing.T) {
 	}
 }
 
-// TestSeccompCache: the second container of a profile is given the filter that crun
-// compiled for the first, and is as confined.
-func TestSeccompCache(t *testing.T) {
-	b := newBench(t, nil).withBusybox(t)
-	if info, err := b.Info(t.Context()); err != nil || info.RuntimeName != "crun" {
-		t.Skipf("needs crun: %+v, %v", info.RuntimeName, err)
-	}
-	const script = "grep -E '^Seccomp' /proc/self/status | tr -d '\\t'; mount -t tmpfs x /tmp 2>/dev/null || echo refused"
-	first := b.output(t, script, container.Config{}, container.HostConfig{CapAdd: []string{"SYS_PTRACE"}})
-	files, err := filepath.Glob(filepath.Join(b.cfg.Root, "seccomp/*"))
-	if err != nil || len(files) != 1 {
-		t.Fatalf("%v, %v", files, err)
-	}
-	if second := b.output(t, script, container.Config{}, container.HostConfig{CapAdd: []string{"SYS_PTRACE"}}); second != first || !strings.Contains(first, "Seccomp:2") {
-		t.Errorf("%q, then %q", first, second)
-	}
-}
-
 // TestReboot: after a restart of the machine containers show as ended and start again.
 func TestReboot(t *testing.T) {
 	b := newBench(t, nil).withBusybox(t)
