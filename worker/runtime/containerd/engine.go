@@ -13,6 +13,7 @@ import (
 	"time"
 
 	ctd "github.com/containerd/containerd/v2/client"
+	ctdcap "github.com/containerd/containerd/v2/pkg/cap"
 	"github.com/containerd/containerd/v2/pkg/namespaces"
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/api/types/events"
@@ -132,6 +133,8 @@ type Engine struct {
 	// shim and init are the paths of containerd-shim-skep-v1 and skep-init.
 	shim, init string
 	masked     []string // paths of this machine that containers do not see
+	// capabilities returns those of this process, which never changes them.
+	capabilities func() ([]string, error)
 
 	filters *filterCache
 	bootID  string
@@ -180,7 +183,7 @@ func New(ctx context.Context, cfg Config) (_ *Engine, err error) {
 	}
 	life, end := context.WithCancel(context.WithoutCancel(ctx)) // Close ends it, not the caller of New
 	e := &Engine{
-		cfg: cfg, log: cfg.Log,
+		cfg: cfg, log: cfg.Log, capabilities: sync.OnceValues(ctdcap.Current),
 		starts: make(chan struct{}, parallel), exits: make(chan struct{}, parallel), removed: make(chan struct{}, 1),
 		life: namespaces.WithNamespace(life, cfg.Namespace), end: end,
 		secrets: secrets.Store{Dir: filepath.Join(cfg.State, secretsDir)},

@@ -53,17 +53,27 @@ func newGroups(e *Engine) *groups {
 func (g *groups) socket(id string) string { return filepath.Join(g.e.stateDir(attachDir), id) }
 
 // join returns a group with room for one more and counts the caller in.
+// When many start at once, one of them makes the next group while the others fill the last places.
 func (g *groups) join(ctx context.Context) (*group, error) {
-	if got := g.tryJoin(); got != nil {
+	size := g.e.cfg.GroupSize
+	early := size - min(len(g.e.starts)-1, size/4)
+	if got := g.tryJoin(early); got != nil {
 		return got, nil
 	}
 	select {
 	case <-g.sem:
-	case <-ctx.Done():
-		return nil, ctx.Err()
+	default:
+		if got := g.tryJoin(size); got != nil {
+			return got, nil
+		}
+		select {
+		case <-g.sem:
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
 	}
 	defer func() { g.sem <- struct{}{} }()
-	if got := g.tryJoin(); got != nil {
+	if got := g.tryJoin(early); got != nil {
 		return got, nil
 	}
 	var b [6]byte
@@ -89,11 +99,11 @@ func (g *groups) join(ctx context.Context) (*group, error) {
 	return g.focus, nil
 }
 
-func (g *groups) tryJoin() *group {
+func (g *groups) tryJoin(size int) *group {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	f := g.focus
-	if f == nil || f.bad || f.n >= g.e.cfg.GroupSize {
+	if f == nil || f.bad || f.n >= size {
 		return nil
 	}
 	f.n++

@@ -14,7 +14,6 @@ import (
 
 	"github.com/containerd/containerd/v2/core/containers"
 	"github.com/containerd/containerd/v2/pkg/apparmor"
-	ctdcap "github.com/containerd/containerd/v2/pkg/cap"
 	"github.com/containerd/containerd/v2/pkg/oci"
 	specs "github.com/opencontainers/runtime-spec/specs-go"
 	"golang.org/x/sys/unix"
@@ -25,7 +24,7 @@ import (
 
 // machine finds out what the specifications of containers depend on.
 func (e *Engine) machine() (*ocispec.Machine, error) {
-	caps, err := ctdcap.Current()
+	caps, err := e.capabilities()
 	if err != nil {
 		return nil, fmt.Errorf("read own capabilities: %w", err)
 	}
