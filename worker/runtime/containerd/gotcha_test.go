@@ -126,9 +126,9 @@ func TestCrunBesideCgroup2(t *testing.T) {
 	}
 	var root, unified unix.Statfs_t
 	if unix.Statfs("/sys/fs/cgroup", &root) == nil && root.Type != unix.CGROUP2_SUPER_MAGIC && unix.Statfs("/sys/fs/cgroup/unified", &unified) == nil {
-		mounts, err := os.ReadFile(fmt.Sprintf("/proc/%d/mountinfo", b.containerdPID(t)))
-		if err != nil || strings.Contains(string(mounts), " /sys/fs/cgroup/unified ") {
-			t.Errorf("containerd sees the cgroup2 hierarchy beside v1, %v", err)
+		seen := fmt.Sprintf("/proc/%d/root/sys/fs/cgroup/unified", b.containerdPID(t))
+		if _, err := os.Stat(seen); !os.IsNotExist(err) { // in a bare directory, crun leaves files of every container
+			t.Errorf("containerd sees the directory of the cgroup2 hierarchy beside v1, %v", err)
 		}
 	}
 	late := t.TempDir()

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"runtime"
 
 	"golang.org/x/sys/unix"
@@ -15,7 +16,10 @@ import (
 // host later still appear in it, for it is a slave of the host's.
 const EnterCommand = "enter"
 
-const unified = "/sys/fs/cgroup/unified"
+const (
+	cgroups = "/sys/fs/cgroup"
+	unified = "unified" // the hierarchy of cgroup2 in it
+)
 
 // Enter does what EnterCommand says. It returns only if it fails.
 func Enter(argv []string) error {
@@ -40,8 +44,44 @@ func LeaveUnified() error {
 	if err := unix.Mount("", "/", "", unix.MS_SLAVE|unix.MS_REC, ""); err != nil {
 		return fmt.Errorf("enter: make mounts slaves: %w", err)
 	}
-	if err := unix.Unmount(unified, unix.MNT_DETACH); err != nil && !errors.Is(err, unix.EINVAL) && !errors.Is(err, unix.ENOENT) {
-		return fmt.Errorf("enter: unmount %s: %w", unified, err)
+	if _, err := os.Stat(filepath.Join(cgroups, unified)); err != nil {
+		return nil //nolint:nilerr // there is nothing to leave
+	}
+	if err := remakeCgroups(); err != nil {
+		return fmt.Errorf("enter: make %s without %s: %w", cgroups, unified, err)
+	}
+	return nil
+}
+
+// remakeCgroups moves all other hierarchies to a new directory in the place of the machine's. To unmount the one is not
+// enough: crun takes the bare directory for a hierarchy, and leaves files of every container in it.
+func remakeCgroups() error {
+	old, err := os.Open(cgroups)
+	if err != nil {
+		return err
+	}
+	defer old.Close() //nolint:errcheck // it was only read
+	entries, err := old.ReadDir(0)
+	if err != nil {
+		return err
+	}
+	if err := unix.Unmount(filepath.Join(cgroups, unified), unix.MNT_DETACH); err != nil && !errors.Is(err, unix.EINVAL) {
+		return err
+	}
+	if err := unix.Mount("tmpfs", cgroups, "tmpfs", unix.MS_NOSUID|unix.MS_NODEV|unix.MS_NOEXEC, "mode=755"); err != nil {
+		return err
+	}
+	for _, e := range entries {
+		from, to := fmt.Sprintf("/proc/self/fd/%d/%s", old.Fd(), e.Name()), filepath.Join(cgroups, e.Name())
+		var fs unix.Statfs_t
+		if target, notLink := os.Readlink(from); notLink == nil {
+			err = os.Symlink(target, to)
+		} else if unix.Statfs(from, &fs) == nil && fs.Type == unix.CGROUP_SUPER_MAGIC {
+			err = errors.Join(unix.Mkdir(to, 0o555), unix.Mount(from, to, "", unix.MS_MOVE, ""))
+		}
+		if err != nil {
+			return fmt.Errorf("%s: %w", e.Name(), err)
+		}
 	}
 	return nil
 }
