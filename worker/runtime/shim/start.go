@@ -11,9 +11,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// starter starts containers without a program: all that `crun start` does is to write a byte to the FIFO at which the
-// container's first process waits, and starting crun for it takes a fifth of the time of a start. What else a start may
-// need is left to the runtime, and so is all that the shim asks of it otherwise.
+// starter starts and deletes containers without a program. `crun start` only writes a byte to the FIFO at which the
+// container's first process waits, and `crun delete` only removes directories. Running crun for that takes a fifth of
+// the time of a start, and of a removal. All else is left to the runtime.
 type starter struct {
 	runc.ProcessMonitor
 
@@ -22,16 +22,16 @@ type starter struct {
 
 // Start implements [runc.ProcessMonitor].
 func (s starter) Start(cmd *exec.Cmd) (chan runc.Exit, error) {
-	return s.unlessStarted(cmd, s.ProcessMonitor.Start)
+	return s.unlessDone(cmd, s.ProcessMonitor.Start)
 }
 
 // StartLocked implements [runc.ProcessMonitor].
 func (s starter) StartLocked(cmd *exec.Cmd) (chan runc.Exit, error) {
-	return s.unlessStarted(cmd, s.ProcessMonitor.StartLocked)
+	return s.unlessDone(cmd, s.ProcessMonitor.StartLocked)
 }
 
-func (s starter) unlessStarted(cmd *exec.Cmd, run func(*exec.Cmd) (chan runc.Exit, error)) (chan runc.Exit, error) {
-	if !letGo(cmd.Args) {
+func (s starter) unlessDone(cmd *exec.Cmd, run func(*exec.Cmd) (chan runc.Exit, error)) (chan runc.Exit, error) {
+	if !doItself(cmd.Args) {
 		s.programs.use(cmd)
 		return run(cmd)
 	}
@@ -48,16 +48,32 @@ func (s starter) Wait(cmd *exec.Cmd, ended chan runc.Exit) (int, error) {
 	return s.ProcessMonitor.Wait(cmd, ended)
 }
 
-// letGo starts the container that a command of the runtime is to start. It reports whether it did: a runtime that
-// starts otherwise has nobody who reads from the FIFO, and hooks after the start are the runtime's.
-func letGo(args []string) bool {
+// doItself does what a command of the runtime is to do, and reports whether it could.
+func doItself(args []string) bool {
 	root, n := slices.Index(args, "--root"), len(args)
-	if root < 0 || root+3 >= n || args[n-2] != "start" {
+	if root < 0 || root+3 >= n {
 		return false
 	}
 	dir := filepath.Join(args[root+1], args[n-1])
+	switch args[n-2] {
+	case "start":
+		return letGo(dir)
+	case "delete":
+		return forget(dir, cgroups)
+	}
+	return false
+}
+
+// withoutHooks reports whether the container whose state is in dir surely has no hooks of a kind.
+func withoutHooks(dir, kind string) bool {
 	spec, err := os.ReadFile(filepath.Join(dir, "config.json"))
-	if err != nil || bytes.Contains(spec, []byte(`"poststart"`)) {
+	return err == nil && !bytes.Contains(spec, []byte(`"`+kind+`"`))
+}
+
+// letGo starts the container whose state is in dir. It reports whether it did: a runtime that starts otherwise has
+// nobody who reads from the FIFO, and hooks after the start are the runtime's.
+func letGo(dir string) bool {
+	if !withoutHooks(dir, "poststart") {
 		return false
 	}
 	path := filepath.Join(dir, "exec.fifo")
