@@ -7,8 +7,6 @@ import (
 
 	"github.com/containerd/containerd/v2/cmd/containerd-shim-runc-v2/manager"
 	"github.com/containerd/containerd/v2/cmd/containerd-shim-runc-v2/task"
-	"github.com/containerd/containerd/v2/core/events"
-	ctdruntime "github.com/containerd/containerd/v2/core/runtime"
 	ctdshim "github.com/containerd/containerd/v2/pkg/shim"
 	"github.com/containerd/containerd/v2/pkg/shutdown"
 	"github.com/containerd/containerd/v2/plugins"
@@ -37,7 +35,7 @@ func Run(ctx context.Context) {
 			if err != nil {
 				return nil, err
 			}
-			inner, err := task.NewTaskService(ic.Context, endsOnly{publisher}, stop)
+			inner, err := task.NewTaskService(ic.Context, publisher, stop)
 			if err != nil {
 				return nil, err
 			}
@@ -50,17 +48,6 @@ func Run(ctx context.Context) {
 		},
 	})
 	ctdshim.RunShim(ctx, manager.NewShimManager(RuntimeName), func(c *ctdshim.Config) { c.NoReaper = true })
-}
-
-// endsOnly leaves out the events of a container's beginning. The daemon asked for it, and has the answer.
-type endsOnly struct{ ctdshim.Publisher }
-
-// Publish implements [ctdshim.Publisher].
-func (p endsOnly) Publish(ctx context.Context, topic string, event events.Event) error {
-	if topic == ctdruntime.TaskCreateEventTopic || topic == ctdruntime.TaskStartEventTopic {
-		return nil
-	}
-	return p.Publisher.Publish(ctx, topic, event)
 }
 
 // both registers the two services of the shim.
