@@ -49,4 +49,10 @@ func TestSeccompCache(t *testing.T) {
 	if got := b.output(t, script, container.Config{}, container.HostConfig{}); !strings.HasPrefix(got, "Seccomp:2") || !strings.Contains(got, "not permitted") {
 		t.Errorf("a container says %q", got)
 	}
+	const mounts = "grep -E '^Seccomp' /proc/self/status | tr -d '\\t'; mount -t tmpfs x /tmp 2>/dev/null || echo refused"
+	tracer := container.HostConfig{CapAdd: []string{"SYS_PTRACE"}} // which has another profile
+	first := b.output(t, mounts, container.Config{}, tracer)
+	if second := b.output(t, mounts, container.Config{}, tracer); second != first || !strings.Contains(first, "Seccomp:2") {
+		t.Errorf("%q, then %q", first, second)
+	}
 }
