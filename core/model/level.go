@@ -27,9 +27,11 @@ const (
 	// LevelPolicies is what an administrator says about who may do what, what may run, and who may
 	// talk to whom.
 	LevelPolicies Level = 4
+	// LevelSafety adds the records that protect the data and the releases of applications.
+	LevelSafety Level = 5
 
 	// LevelNewest is what this program knows.
-	LevelNewest = LevelPolicies
+	LevelNewest = LevelSafety
 )
 
 // LevelNews is what a level brings.
@@ -54,12 +56,16 @@ func Levels() []LevelNews {
 		{Level: LevelStops, Since: "0.3.0", Kinds: []string{LevelKind}},
 		{Level: LevelClients, Since: "0.4.0", Kinds: []string{ConsentKind, "skep.images", "skep.registry-login"}},
 		{Level: LevelPolicies, Since: "0.5.0", Kinds: []string{AdmissionKind, RevisionKind, StackKind, UserKind, UserAuthorityKind, NetPolicyKind, TrustKind, SignaturesKind, LimitKind, DefaultsKind}},
+		{Level: LevelSafety, Since: "0.6.0", Kinds: []string{SlotVolumesKind}},
 	}
 }
 
 // ReportedFields returns the fields of the state that LevelBase did not have and that only nodes
 // report, by their full names. Every manager keeps them, so they need no level.
 func ReportedFields() []protoreflect.FullName { return nil }
+
+// SlotVolumesKind is the kind of the resources that record which node holds the volumes of a service's slot.
+const SlotVolumesKind = "skep.volumes"
 
 // LevelKind is the kind, and the name, of the resource that says which level the swarm has.
 const LevelKind = "skep.level"
