@@ -38,6 +38,8 @@ type managed struct {
 	asRoot bool
 	// stopBy belongs to it as well: when the container is killed. Zero until hooks run before its stop.
 	stopBy time.Time
+	// unhealthy belongs to it as well: the container is being stopped because it failed its health check.
+	unhealthy bool
 
 	mu      sync.Mutex
 	task    *api.Task // replaced, never changed, but for Status which run replaces
@@ -355,7 +357,7 @@ func (m *managed) start(ctx context.Context, task *api.Task) (*api.TaskStatus, e
 		return nil, err
 	}
 	if !c.State.Running {
-		return m.ended(task, c)
+		return m.ended(ctx, task, c)
 	}
 	s := newStatus(task.GetStatus(), api.TaskState_RUNNING, m.w.cfg.Clock())
 	if m.asRoot {
@@ -397,6 +399,7 @@ func (m *managed) up(ctx context.Context, task *api.Task, id string) (*container
 
 // killUnhealthy ends a container that failed its health check.
 func (m *managed) killUnhealthy(ctx context.Context, task *api.Task, id string) (*container.InspectResponse, error) {
+	m.unhealthy = true
 	if _, err := m.end(ctx, task, id); err != nil {
 		return nil, err
 	}
@@ -427,7 +430,7 @@ func (m *managed) observe(ctx context.Context, task *api.Task) (*api.TaskStatus,
 			return nil, model.Errorf(model.Unavailable, "container %s was waited for but runs", c.ID)
 		}
 	}
-	return m.ended(task, c)
+	return m.ended(ctx, task, c)
 }
 
 // watch returns when the container has ended; an unhealthy one is stopped.
@@ -462,12 +465,8 @@ func (m *managed) watch(ctx context.Context, task *api.Task, c *container.Inspec
 }
 
 // ended returns the status of a task whose container ended by itself.
-func (m *managed) ended(task *api.Task, c *container.InspectResponse) (*api.TaskStatus, error) {
-	unhealthy := c.State.Health != nil && c.State.Health.Status == container.Unhealthy
-	state, text := lifecycle.Ended(c.State.ExitCode, unhealthy)
-	if c.State.Error != "" && c.State.ExitCode != 0 && !unhealthy {
-		text = "starting container failed: " + c.State.Error
-	}
+func (m *managed) ended(ctx context.Context, task *api.Task, c *container.InspectResponse) (*api.TaskStatus, error) {
+	state, text := m.exitStatus(ctx, task, c)
 	s := newStatus(task.GetStatus(), state, m.w.cfg.Clock())
 	s.Err = text
 	s.RuntimeStatus = containerStatus(c)

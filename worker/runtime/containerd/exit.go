@@ -17,6 +17,7 @@ import (
 	"github.com/moby/moby/api/types/events"
 	"golang.org/x/sys/unix"
 
+	"github.com/skep-dev/skep/core/lifecycle"
 	"github.com/skep-dev/skep/worker/runtime"
 	"github.com/skep-dev/skep/worker/runtime/shim"
 )
@@ -202,6 +203,20 @@ func (e *Engine) recordExit(c *record, x shim.Exit) error {
 		e.removeLater(c)
 	}
 	return err
+}
+
+// markLost records why a container's exit is unknown. The record is saved with the exit.
+func (e *Engine) markLost(id string) {
+	c, err := e.find(id)
+	if err != nil {
+		return
+	}
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	c.Error = lifecycle.ContainerLost
+	if c.BootID != e.bootID {
+		c.Error = lifecycle.NodeRestarted
+	}
 }
 
 // stateAfterExit is what a record will say after an exit, as far as restarts depend on it.

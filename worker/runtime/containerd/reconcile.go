@@ -127,6 +127,9 @@ func (e *Engine) lostExit(s saved, t *tasktypes.Process) (shim.Exit, bool) {
 		x.PID = s.Pid
 		return x, true
 	}
+	if t == nil {
+		e.markLost(s.ID)
+	}
 	return shim.Exit{PID: s.Pid, Code: 255, At: time.Now()}, t == nil
 }
 

@@ -1,0 +1,120 @@
+package lifecycle
+
+import (
+	"fmt"
+	"regexp"
+	"strings"
+	"unicode"
+
+	"github.com/skep-dev/skep/api"
+)
+
+// The errors that a runtime records for a container whose exit it did not observe.
+const (
+	NodeRestarted = "the node restarted"
+	ContainerLost = "the container was gone when the daemon came back, as after a restart of the node"
+)
+
+// ExitLines is the number of log lines that the error of a failed task quotes.
+const ExitLines = 3
+
+const (
+	// maxQuoted bounds each quotation, in bytes. Errors are stored in the raft log, with every task.
+	maxQuoted = 300
+	// minSecret is the length from which the value of a secret is redacted; shorter ones match ordinary text.
+	minSecret = 4
+	logMark   = "; last log lines: "
+)
+
+// Exit is what a node knows about a container that has ended.
+type Exit struct {
+	Code int
+	// Error is the runtime's: why the container did not start, NodeRestarted or ContainerLost.
+	Error string
+	// Unhealthy is set if the container failed its health check; HealthOutput is that of the last failed probe.
+	Unhealthy    bool
+	HealthOutput string
+	// OOMKilled is set if the kernel killed any process of the container for lack of memory.
+	OOMKilled   bool
+	MemoryLimit int64 // in bytes, zero for none
+	// Log holds the last lines of the container's output.
+	Log []string
+	// Secrets are values that must not be quoted.
+	Secrets []string
+}
+
+// Status returns the state and the error of the task. The error starts with Docker's text, which scripts match,
+// and continues with the cause.
+func (x Exit) Status() (api.TaskState, string) {
+	state, text := Ended(x.Code, x.Unhealthy)
+	switch {
+	case state == api.TaskState_COMPLETE:
+		return state, ""
+	case x.Error == NodeRestarted || x.Error == ContainerLost:
+		return state, text + ": " + x.Error
+	case x.Error != "" && !x.Unhealthy:
+		return state, "starting container failed: " + x.Error
+	}
+	const killed = 128 + 9
+	if x.Unhealthy {
+		if output := Quote(x.HealthOutput, x.Secrets); output != "" {
+			text += ": last health check: " + output
+		}
+	}
+	switch {
+	case x.OOMKilled && x.Code == killed && !x.Unhealthy:
+		return state, text + ": " + OutOfMemory(x.MemoryLimit)
+	case x.OOMKilled:
+		text += "; a process was killed: " + OutOfMemory(x.MemoryLimit)
+	}
+	if lines := Quote(strings.Join(x.Log, "\n"), x.Secrets); lines != "" {
+		text += logMark + lines
+	}
+	return state, text
+}
+
+// OutOfMemory describes a kill by the kernel under a memory limit in bytes, zero for none.
+func OutOfMemory(limit int64) string {
+	if limit <= 0 {
+		return "out of memory on the node (the task has no memory limit)"
+	}
+	return fmt.Sprintf("out of memory (limit %.6g MiB)", float64(limit)/(1<<20))
+}
+
+// WithoutLog returns a task's error without the log lines, which differ between failures that have one cause.
+func WithoutLog(err string) string {
+	cause, _, _ := strings.Cut(err, logMark)
+	return cause
+}
+
+// NodeFault reports whether a task's error blames a restart of its node rather than its program.
+func NodeFault(err string) bool {
+	err = WithoutLog(err)
+	return strings.HasSuffix(err, NodeRestarted) || strings.HasSuffix(err, ContainerLost)
+}
+
+var terminalEscape = regexp.MustCompile(`\x1b\[[0-9;?]*[A-Za-z]`)
+
+// Quote returns the end of a program's output as one bounded line of valid UTF-8, without control characters and
+// without any line of the secrets.
+func Quote(output string, secrets []string) string {
+	for _, secret := range secrets {
+		for line := range strings.Lines(secret) {
+			if line = strings.TrimSpace(line); len(line) >= minSecret {
+				output = strings.ReplaceAll(output, line, "[secret]")
+			}
+		}
+	}
+	var lines []string
+	for line := range strings.Lines(terminalEscape.ReplaceAllString(strings.ToValidUTF8(output, "?"), "")) {
+		words := strings.FieldsFunc(line, func(r rune) bool { return r == ' ' || !unicode.IsPrint(r) })
+		if len(words) > 0 {
+			lines = append(lines, strings.Join(words, " "))
+		}
+	}
+	text := strings.Join(lines, " | ")
+	if len(text) > maxQuoted {
+		text = "..." + strings.ToValidUTF8(text[len(text)-maxQuoted:], "")
+	}
+	return text
+}
