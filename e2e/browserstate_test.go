@@ -53,14 +53,14 @@ func newPages(t *testing.T) *pages {
 	}
 	router := httpapi.NewRouter(httpapi.Config{Log: slog.New(slog.DiscardHandler)})
 	ui.New(ui.Config{
-		Follow: func() (*replica.Cursor, error) { return p.Follow(), nil }, Leader: func() string { return "m1" }, Explain: ops.Explain, Version: "1",
+		Follow: func() (*replica.Cursor, error) { return p.Follow(), nil }, Leader: func() string { return "m1" }, Explain: explainStored, Version: "1",
 		Seen: ops.Seen, Needs: func(context.Context, string) string { return p.needs },
 		Load: func(context.Context, *store.Snapshot, load.Query) (*skepv1.LoadResponse, error) {
 			return new(skepv1.LoadResponse), nil
 		},
 		Lines: p.log, Deploy: saysWhatCame,
 		Overview: func(ctx context.Context, s *store.Snapshot) *skepv1.OverviewResponse {
-			return ops.Overview(ctx, s, alone{})
+			return ops.Overview(ctx, s, alone{}, nil)
 		},
 	}).Register(router)
 	server := httptest.NewServer(router)
@@ -209,4 +209,9 @@ func shop(t *testing.T) *pages {
 	})
 	p.now = begin
 	return p
+}
+
+// explainStored explains a service without the observations of a leader.
+func explainStored(s *store.Snapshot, target string) (*skepv1.ExplainResponse, error) {
+	return ops.Explain(s, target, nil)
 }

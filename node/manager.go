@@ -135,6 +135,8 @@ func (r *managerRole) register(m *member) {
 	operations := ops.Config{State: r.replica, Membership: r.replica, External: external, SecretDriver: plugins.CheckSecretDriver}
 	control, plans := ops.New(operations), ops.NewPlans(operations)
 	insight := ops.NewInsight(r.replica, r.replica)
+	insight.Clock = m.cfg.Clock
+	registerer.MustRegister(insight.Metrics())
 	secrets, consents := ops.NewSecrets(r.replica, rand.Reader), ops.NewConsents(r.replica, rand.Reader)
 	logins, netPolicies := ops.NewLogins(r.replica, rand.Reader), ops.NewNetPolicies(r.replica, rand.Reader)
 	users := ops.NewPeople(r.replica, rand.Reader)
@@ -180,7 +182,7 @@ func (r *managerRole) register(m *member) {
 		skepv1.RegisterPoliciesServer(s, policies)
 		skepv1.RegisterImagesServer(s, images)
 	}
-	r.lead = []func(context.Context) error{leader.RunTerm, dispatch.Run, authority.Run, broker.Run, tunnels.Run, images.Run}
+	r.lead = []func(context.Context) error{leader.RunTerm, dispatch.Run, authority.Run, broker.Run, tunnels.Run, images.Run, insight.Run}
 }
 
 // run serves until ctx ends, this manager is removed, or something fails.

@@ -2,12 +2,16 @@ package node
 
 import (
 	"context"
+	"sync"
 	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/control/load"
 	"github.com/skep-dev/skep/control/ops"
+	"github.com/skep-dev/skep/control/replica"
 	"github.com/skep-dev/skep/core/store"
 	"github.com/skep-dev/skep/edge/dockerapi"
 	"github.com/skep-dev/skep/edge/swarmlogs"
@@ -16,8 +20,12 @@ import (
 
 // pages says what the pages of this node are made of: its own copy of the state.
 func (s *membership) pages(front *dockerapi.API) ui.Config {
+	observed := &observationCache{membership: s}
 	return ui.Config{
-		Follow: s.Follow, Explain: ops.Explain, Needs: front.Needs, Version: s.cfg.Version,
+		Follow: s.Follow, Needs: front.Needs, Version: s.cfg.Version,
+		Explain: func(state *store.Snapshot, target string) (*skepv1.ExplainResponse, error) {
+			return ops.Explain(state, target, observed.get())
+		},
 		Leader: func() string {
 			role, err := s.role()
 			if err != nil {
@@ -45,7 +53,7 @@ func (s *membership) pages(front *dockerapi.API) ui.Config {
 		Lines:  swarmlogs.New(s).Serve,
 		Deploy: s.cfg.Deploy,
 		Overview: func(ctx context.Context, state *store.Snapshot) *skepv1.OverviewResponse {
-			return ops.Overview(ctx, state, seenMembers{s, state})
+			return ops.Overview(ctx, state, seenMembers{s, state}, observed.get())
 		},
 	}
 }
@@ -58,12 +66,20 @@ type seenMembers struct {
 }
 
 // Members implements ops.Membership.
-func (m seenMembers) Members() []*api.RaftMember {
+func (m seenMembers) Members() []*api.RaftMember { return m.list((*replica.Replica).Members) }
+
+// Voters implements ops.Membership.
+func (m seenMembers) Voters() []*api.RaftMember { return m.list((*replica.Replica).Voters) }
+
+func (m seenMembers) list(from func(*replica.Replica) []*api.RaftMember) []*api.RaftMember {
 	role, err := m.membership.role()
 	if err != nil {
 		return nil
 	}
-	list := role.replica.Members()
+	list := from(role.replica)
+	if leading, _ := role.replica.Leading(); leading {
+		return list
+	}
 	for _, member := range list {
 		if m.state.Node(member.GetNodeId()).GetStatus().GetState() == api.NodeStatus_READY {
 			member.Status.Reachability = api.RaftMemberStatus_REACHABLE
@@ -72,5 +88,48 @@ func (m seenMembers) Members() []*api.RaftMember {
 	return list
 }
 
-// Voters implements ops.Membership.
-func (m seenMembers) Voters() []*api.RaftMember { return m.Members() }
+// observationsEvery is how often the web UI of a manager asks the leader for its observations, and how long it waits.
+const observationsEvery = time.Second
+
+// observationCache holds the leader's observations for all open pages.
+type observationCache struct {
+	membership *membership
+
+	mu    sync.Mutex
+	asked time.Time
+	last  *skepv1.Observations
+}
+
+// get returns recent observations; nil without a leader that has them.
+func (c *observationCache) get() *skepv1.Observations {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if time.Since(c.asked) >= observationsEvery {
+		c.last = c.ask()
+		c.asked = time.Now()
+	}
+	if c.last == nil {
+		return nil
+	}
+	return &skepv1.Observations{
+		Reports: c.last.GetReports(), NodeSince: c.last.GetNodeSince(), TaskStopped: c.last.GetTaskStopped(),
+		Now: timestamppb.New(c.last.GetNow().AsTime().Add(time.Since(c.asked))),
+	}
+}
+
+func (c *observationCache) ask() *skepv1.Observations {
+	role, err := c.membership.role()
+	if err != nil {
+		return nil
+	}
+	if _, _, led := role.replica.Leader(); !led {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), observationsEvery)
+	defer cancel()
+	observed, err := skepv1.NewInsightClient(role.route()).Observe(ctx, new(skepv1.ObserveRequest))
+	if err != nil {
+		return nil // the leader is of an older version, or just changing
+	}
+	return observed
+}

@@ -612,6 +612,9 @@ func (s *membership) Status() swarm.Info {
 			}
 		}
 		info.ControlAvailable = m.isManager() && info.LocalNodeState == swarm.LocalNodeStateActive
+		if err := m.agent.SessionError(); err != nil && info.Error == "" && !info.ControlAvailable {
+			info.Error = err.Error()
+		}
 		for _, r := range m.remotes.list() {
 			info.RemoteManagers = append(info.RemoteManagers, swarm.Peer{NodeID: r.NodeID, Addr: r.Addr})
 		}

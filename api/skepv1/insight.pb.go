@@ -81,6 +81,354 @@ func (Severity) EnumDescriptor() ([]byte, []int) {
 	return file_skep_v1_insight_proto_rawDescGZIP(), []int{0}
 }
 
+type TaskFault_Kind int32
+
+const (
+	TaskFault_KIND_UNSPECIFIED TaskFault_Kind = 0
+	// The last probe of its health check failed.
+	TaskFault_KIND_HEALTH_CHECK TaskFault_Kind = 1
+	// The kernel killed one of its processes for lack of memory.
+	TaskFault_KIND_OUT_OF_MEMORY TaskFault_Kind = 2
+	// Its log server does not accept its log.
+	TaskFault_KIND_LOG_SERVER TaskFault_Kind = 3
+)
+
+// Enum value maps for TaskFault_Kind.
+var (
+	TaskFault_Kind_name = map[int32]string{
+		0: "KIND_UNSPECIFIED",
+		1: "KIND_HEALTH_CHECK",
+		2: "KIND_OUT_OF_MEMORY",
+		3: "KIND_LOG_SERVER",
+	}
+	TaskFault_Kind_value = map[string]int32{
+		"KIND_UNSPECIFIED":   0,
+		"KIND_HEALTH_CHECK":  1,
+		"KIND_OUT_OF_MEMORY": 2,
+		"KIND_LOG_SERVER":    3,
+	}
+)
+
+func (x TaskFault_Kind) Enum() *TaskFault_Kind {
+	p := new(TaskFault_Kind)
+	*p = x
+	return p
+}
+
+func (x TaskFault_Kind) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (TaskFault_Kind) Descriptor() protoreflect.EnumDescriptor {
+	return file_skep_v1_insight_proto_enumTypes[1].Descriptor()
+}
+
+func (TaskFault_Kind) Type() protoreflect.EnumType {
+	return &file_skep_v1_insight_proto_enumTypes[1]
+}
+
+func (x TaskFault_Kind) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use TaskFault_Kind.Descriptor instead.
+func (TaskFault_Kind) EnumDescriptor() ([]byte, []int) {
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{1, 0}
+}
+
+// NodeReport lists the faults that only a node can observe.
+type NodeReport struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The node's clock when it sent the report. The leader converts all other times to its own clock.
+	SentAt *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=sent_at,json=sentAt,proto3" json:"sent_at,omitempty"`
+	Paths  []*PathFault           `protobuf:"bytes,2,rep,name=paths,proto3" json:"paths,omitempty"`
+	Tasks  []*TaskFault           `protobuf:"bytes,3,rep,name=tasks,proto3" json:"tasks,omitempty"`
+	// Why the node cannot program its networks, and since when; empty if it can.
+	NetworkError      string                 `protobuf:"bytes,4,opt,name=network_error,json=networkError,proto3" json:"network_error,omitempty"`
+	NetworkErrorSince *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=network_error_since,json=networkErrorSince,proto3" json:"network_error_since,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
+}
+
+func (x *NodeReport) Reset() {
+	*x = NodeReport{}
+	mi := &file_skep_v1_insight_proto_msgTypes[0]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NodeReport) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NodeReport) ProtoMessage() {}
+
+func (x *NodeReport) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_insight_proto_msgTypes[0]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NodeReport.ProtoReflect.Descriptor instead.
+func (*NodeReport) Descriptor() ([]byte, []int) {
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{0}
+}
+
+func (x *NodeReport) GetSentAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.SentAt
+	}
+	return nil
+}
+
+func (x *NodeReport) GetPaths() []*PathFault {
+	if x != nil {
+		return x.Paths
+	}
+	return nil
+}
+
+func (x *NodeReport) GetTasks() []*TaskFault {
+	if x != nil {
+		return x.Tasks
+	}
+	return nil
+}
+
+func (x *NodeReport) GetNetworkError() string {
+	if x != nil {
+		return x.NetworkError
+	}
+	return ""
+}
+
+func (x *NodeReport) GetNetworkErrorSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.NetworkErrorSince
+	}
+	return nil
+}
+
+// TaskFault is a fault of a task that keeps running.
+type TaskFault struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	TaskId        string                 `protobuf:"bytes,1,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
+	Kind          TaskFault_Kind         `protobuf:"varint,2,opt,name=kind,proto3,enum=skep.v1.TaskFault_Kind" json:"kind,omitempty"`
+	Detail        string                 `protobuf:"bytes,3,opt,name=detail,proto3" json:"detail,omitempty"`
+	Since         *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=since,proto3" json:"since,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TaskFault) Reset() {
+	*x = TaskFault{}
+	mi := &file_skep_v1_insight_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TaskFault) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TaskFault) ProtoMessage() {}
+
+func (x *TaskFault) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_insight_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TaskFault.ProtoReflect.Descriptor instead.
+func (*TaskFault) Descriptor() ([]byte, []int) {
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *TaskFault) GetTaskId() string {
+	if x != nil {
+		return x.TaskId
+	}
+	return ""
+}
+
+func (x *TaskFault) GetKind() TaskFault_Kind {
+	if x != nil {
+		return x.Kind
+	}
+	return TaskFault_KIND_UNSPECIFIED
+}
+
+func (x *TaskFault) GetDetail() string {
+	if x != nil {
+		return x.Detail
+	}
+	return ""
+}
+
+func (x *TaskFault) GetSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Since
+	}
+	return nil
+}
+
+type ReportResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReportResponse) Reset() {
+	*x = ReportResponse{}
+	mi := &file_skep_v1_insight_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReportResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReportResponse) ProtoMessage() {}
+
+func (x *ReportResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_insight_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReportResponse.ProtoReflect.Descriptor instead.
+func (*ReportResponse) Descriptor() ([]byte, []int) {
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{2}
+}
+
+type ObserveRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ObserveRequest) Reset() {
+	*x = ObserveRequest{}
+	mi := &file_skep_v1_insight_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ObserveRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ObserveRequest) ProtoMessage() {}
+
+func (x *ObserveRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_insight_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ObserveRequest.ProtoReflect.Descriptor instead.
+func (*ObserveRequest) Descriptor() ([]byte, []int) {
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{3}
+}
+
+// Observations is what the current leader has observed. All times are by its clock.
+type Observations struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The last report of each node that has faults, by node id.
+	Reports map[string]*NodeReport `protobuf:"bytes,1,rep,name=reports,proto3" json:"reports,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// When nodes entered their current state, by node id.
+	NodeSince map[string]*timestamppb.Timestamp `protobuf:"bytes,2,rep,name=node_since,json=nodeSince,proto3" json:"node_since,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// When tasks that were serving stopped doing so, by task id. Only recent ones are listed.
+	TaskStopped map[string]*timestamppb.Timestamp `protobuf:"bytes,3,rep,name=task_stopped,json=taskStopped,proto3" json:"task_stopped,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// The leader's clock when it answered.
+	Now           *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=now,proto3" json:"now,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Observations) Reset() {
+	*x = Observations{}
+	mi := &file_skep_v1_insight_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Observations) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Observations) ProtoMessage() {}
+
+func (x *Observations) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_insight_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Observations.ProtoReflect.Descriptor instead.
+func (*Observations) Descriptor() ([]byte, []int) {
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *Observations) GetReports() map[string]*NodeReport {
+	if x != nil {
+		return x.Reports
+	}
+	return nil
+}
+
+func (x *Observations) GetNodeSince() map[string]*timestamppb.Timestamp {
+	if x != nil {
+		return x.NodeSince
+	}
+	return nil
+}
+
+func (x *Observations) GetTaskStopped() map[string]*timestamppb.Timestamp {
+	if x != nil {
+		return x.TaskStopped
+	}
+	return nil
+}
+
+func (x *Observations) GetNow() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Now
+	}
+	return nil
+}
+
 type ExplainRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Id, name or unique id prefix of a service or a task.
@@ -91,7 +439,7 @@ type ExplainRequest struct {
 
 func (x *ExplainRequest) Reset() {
 	*x = ExplainRequest{}
-	mi := &file_skep_v1_insight_proto_msgTypes[0]
+	mi := &file_skep_v1_insight_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -103,7 +451,7 @@ func (x *ExplainRequest) String() string {
 func (*ExplainRequest) ProtoMessage() {}
 
 func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[0]
+	mi := &file_skep_v1_insight_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -116,7 +464,7 @@ func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainRequest.ProtoReflect.Descriptor instead.
 func (*ExplainRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{0}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ExplainRequest) GetTarget() string {
@@ -139,7 +487,7 @@ type ExplainResponse struct {
 
 func (x *ExplainResponse) Reset() {
 	*x = ExplainResponse{}
-	mi := &file_skep_v1_insight_proto_msgTypes[1]
+	mi := &file_skep_v1_insight_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -151,7 +499,7 @@ func (x *ExplainResponse) String() string {
 func (*ExplainResponse) ProtoMessage() {}
 
 func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[1]
+	mi := &file_skep_v1_insight_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -164,7 +512,7 @@ func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainResponse.ProtoReflect.Descriptor instead.
 func (*ExplainResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{1}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ExplainResponse) GetServiceId() string {
@@ -215,7 +563,7 @@ type TaskExplanation struct {
 
 func (x *TaskExplanation) Reset() {
 	*x = TaskExplanation{}
-	mi := &file_skep_v1_insight_proto_msgTypes[2]
+	mi := &file_skep_v1_insight_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -227,7 +575,7 @@ func (x *TaskExplanation) String() string {
 func (*TaskExplanation) ProtoMessage() {}
 
 func (x *TaskExplanation) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[2]
+	mi := &file_skep_v1_insight_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -240,7 +588,7 @@ func (x *TaskExplanation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskExplanation.ProtoReflect.Descriptor instead.
 func (*TaskExplanation) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{2}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *TaskExplanation) GetTaskId() string {
@@ -328,7 +676,7 @@ type Refusal struct {
 
 func (x *Refusal) Reset() {
 	*x = Refusal{}
-	mi := &file_skep_v1_insight_proto_msgTypes[3]
+	mi := &file_skep_v1_insight_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -340,7 +688,7 @@ func (x *Refusal) String() string {
 func (*Refusal) ProtoMessage() {}
 
 func (x *Refusal) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[3]
+	mi := &file_skep_v1_insight_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -353,7 +701,7 @@ func (x *Refusal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Refusal.ProtoReflect.Descriptor instead.
 func (*Refusal) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{3}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Refusal) GetFilter() string {
@@ -407,7 +755,7 @@ type Shortage struct {
 
 func (x *Shortage) Reset() {
 	*x = Shortage{}
-	mi := &file_skep_v1_insight_proto_msgTypes[4]
+	mi := &file_skep_v1_insight_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -419,7 +767,7 @@ func (x *Shortage) String() string {
 func (*Shortage) ProtoMessage() {}
 
 func (x *Shortage) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[4]
+	mi := &file_skep_v1_insight_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -432,7 +780,7 @@ func (x *Shortage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Shortage.ProtoReflect.Descriptor instead.
 func (*Shortage) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{4}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Shortage) GetNodeId() string {
@@ -471,14 +819,16 @@ func (x *Shortage) GetFree() int64 {
 }
 
 type OverviewRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// If set, the response has only the services with these ids, each with its rollout, and nothing else.
+	ServiceIds    []string `protobuf:"bytes,1,rep,name=service_ids,json=serviceIds,proto3" json:"service_ids,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *OverviewRequest) Reset() {
 	*x = OverviewRequest{}
-	mi := &file_skep_v1_insight_proto_msgTypes[5]
+	mi := &file_skep_v1_insight_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -490,7 +840,7 @@ func (x *OverviewRequest) String() string {
 func (*OverviewRequest) ProtoMessage() {}
 
 func (x *OverviewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[5]
+	mi := &file_skep_v1_insight_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -503,7 +853,14 @@ func (x *OverviewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OverviewRequest.ProtoReflect.Descriptor instead.
 func (*OverviewRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{5}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *OverviewRequest) GetServiceIds() []string {
+	if x != nil {
+		return x.ServiceIds
+	}
+	return nil
 }
 
 type OverviewResponse struct {
@@ -517,14 +874,22 @@ type OverviewResponse struct {
 	Problems []string       `protobuf:"bytes,6,rep,name=problems,proto3" json:"problems,omitempty"`
 	Level    *LevelOverview `protobuf:"bytes,7,opt,name=level,proto3" json:"level,omitempty"`
 	// The same as problems, in the same order, for programs.
-	Details       []*Problem `protobuf:"bytes,8,rep,name=details,proto3" json:"details,omitempty"`
+	Details []*Problem `protobuf:"bytes,8,rep,name=details,proto3" json:"details,omitempty"`
+	// The health of the swarm: healthy, changing, degraded or down. It is degraded or down exactly if
+	// there are problems. Empty from managers before 0.6.0.
+	Health string `protobuf:"bytes,9,opt,name=health,proto3" json:"health,omitempty"`
+	// The same in a few words, such as "1 of 10 services is down".
+	Summary string  `protobuf:"bytes,10,opt,name=summary,proto3" json:"summary,omitempty"`
+	Quorum  *Quorum `protobuf:"bytes,11,opt,name=quorum,proto3" json:"quorum,omitempty"`
+	// When the passing of time alone may change the result; unset if it cannot.
+	ValidUntil    *timestamppb.Timestamp `protobuf:"bytes,12,opt,name=valid_until,json=validUntil,proto3" json:"valid_until,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *OverviewResponse) Reset() {
 	*x = OverviewResponse{}
-	mi := &file_skep_v1_insight_proto_msgTypes[6]
+	mi := &file_skep_v1_insight_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -536,7 +901,7 @@ func (x *OverviewResponse) String() string {
 func (*OverviewResponse) ProtoMessage() {}
 
 func (x *OverviewResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[6]
+	mi := &file_skep_v1_insight_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -549,7 +914,7 @@ func (x *OverviewResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OverviewResponse.ProtoReflect.Descriptor instead.
 func (*OverviewResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{6}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *OverviewResponse) GetClusterId() string {
@@ -608,6 +973,95 @@ func (x *OverviewResponse) GetDetails() []*Problem {
 	return nil
 }
 
+func (x *OverviewResponse) GetHealth() string {
+	if x != nil {
+		return x.Health
+	}
+	return ""
+}
+
+func (x *OverviewResponse) GetSummary() string {
+	if x != nil {
+		return x.Summary
+	}
+	return ""
+}
+
+func (x *OverviewResponse) GetQuorum() *Quorum {
+	if x != nil {
+		return x.Quorum
+	}
+	return nil
+}
+
+func (x *OverviewResponse) GetValidUntil() *timestamppb.Timestamp {
+	if x != nil {
+		return x.ValidUntil
+	}
+	return nil
+}
+
+// Quorum counts the managers that have a vote.
+type Quorum struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Voters        uint32                 `protobuf:"varint,1,opt,name=voters,proto3" json:"voters,omitempty"`
+	Reachable     uint32                 `protobuf:"varint,2,opt,name=reachable,proto3" json:"reachable,omitempty"`
+	Needed        uint32                 `protobuf:"varint,3,opt,name=needed,proto3" json:"needed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Quorum) Reset() {
+	*x = Quorum{}
+	mi := &file_skep_v1_insight_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Quorum) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Quorum) ProtoMessage() {}
+
+func (x *Quorum) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_insight_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Quorum.ProtoReflect.Descriptor instead.
+func (*Quorum) Descriptor() ([]byte, []int) {
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *Quorum) GetVoters() uint32 {
+	if x != nil {
+		return x.Voters
+	}
+	return 0
+}
+
+func (x *Quorum) GetReachable() uint32 {
+	if x != nil {
+		return x.Reachable
+	}
+	return 0
+}
+
+func (x *Quorum) GetNeeded() uint32 {
+	if x != nil {
+		return x.Needed
+	}
+	return 0
+}
+
 // Problem is one thing that is wrong.
 type Problem struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
@@ -620,14 +1074,18 @@ type Problem struct {
 	// When it began, as far as the swarm remembers; unset if that is not known.
 	Since *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=since,proto3" json:"since,omitempty"`
 	// A command that mends it or tells more; empty if there is none.
-	Command       string `protobuf:"bytes,6,opt,name=command,proto3" json:"command,omitempty"`
+	Command string `protobuf:"bytes,6,opt,name=command,proto3" json:"command,omitempty"`
+	// A stable name for the type of problem, such as node-down or crash-loop.
+	Code string `protobuf:"bytes,7,opt,name=code,proto3" json:"code,omitempty"`
+	// The problems that this one causes. Text mentions them, and they are not listed again.
+	Consequences  []*Problem `protobuf:"bytes,8,rep,name=consequences,proto3" json:"consequences,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Problem) Reset() {
 	*x = Problem{}
-	mi := &file_skep_v1_insight_proto_msgTypes[7]
+	mi := &file_skep_v1_insight_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -639,7 +1097,7 @@ func (x *Problem) String() string {
 func (*Problem) ProtoMessage() {}
 
 func (x *Problem) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[7]
+	mi := &file_skep_v1_insight_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -652,7 +1110,7 @@ func (x *Problem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Problem.ProtoReflect.Descriptor instead.
 func (*Problem) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{7}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Problem) GetSeverity() Severity {
@@ -697,6 +1155,20 @@ func (x *Problem) GetCommand() string {
 	return ""
 }
 
+func (x *Problem) GetCode() string {
+	if x != nil {
+		return x.Code
+	}
+	return ""
+}
+
+func (x *Problem) GetConsequences() []*Problem {
+	if x != nil {
+		return x.Consequences
+	}
+	return nil
+}
+
 // LevelOverview says which kinds of records and fields the swarm's managers write.
 type LevelOverview struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -712,7 +1184,7 @@ type LevelOverview struct {
 
 func (x *LevelOverview) Reset() {
 	*x = LevelOverview{}
-	mi := &file_skep_v1_insight_proto_msgTypes[8]
+	mi := &file_skep_v1_insight_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -724,7 +1196,7 @@ func (x *LevelOverview) String() string {
 func (*LevelOverview) ProtoMessage() {}
 
 func (x *LevelOverview) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[8]
+	mi := &file_skep_v1_insight_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -737,7 +1209,7 @@ func (x *LevelOverview) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LevelOverview.ProtoReflect.Descriptor instead.
 func (*LevelOverview) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{8}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *LevelOverview) GetLevel() uint32 {
@@ -777,13 +1249,15 @@ type NodeOverview struct {
 	// Both are empty for a node that does not tell.
 	ProtectedBy   []string `protobuf:"bytes,11,rep,name=protected_by,json=protectedBy,proto3" json:"protected_by,omitempty"`
 	UnprotectedBy []string `protobuf:"bytes,12,rep,name=unprotected_by,json=unprotectedBy,proto3" json:"unprotected_by,omitempty"`
+	// One of healthy, idle (drained or paused), changing, unknown and down.
+	Health        string `protobuf:"bytes,13,opt,name=health,proto3" json:"health,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *NodeOverview) Reset() {
 	*x = NodeOverview{}
-	mi := &file_skep_v1_insight_proto_msgTypes[9]
+	mi := &file_skep_v1_insight_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -795,7 +1269,7 @@ func (x *NodeOverview) String() string {
 func (*NodeOverview) ProtoMessage() {}
 
 func (x *NodeOverview) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[9]
+	mi := &file_skep_v1_insight_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -808,7 +1282,7 @@ func (x *NodeOverview) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeOverview.ProtoReflect.Descriptor instead.
 func (*NodeOverview) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{9}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *NodeOverview) GetId() string {
@@ -895,6 +1369,13 @@ func (x *NodeOverview) GetUnprotectedBy() []string {
 	return nil
 }
 
+func (x *NodeOverview) GetHealth() string {
+	if x != nil {
+		return x.Health
+	}
+	return ""
+}
+
 type ServiceOverview struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	Id          string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -906,14 +1387,22 @@ type ServiceOverview struct {
 	// Why running is below desired; empty when it is not.
 	Reason string `protobuf:"bytes,7,opt,name=reason,proto3" json:"reason,omitempty"`
 	// When it fell below, as far as the swarm remembers.
-	ShortSince    *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=short_since,json=shortSince,proto3" json:"short_since,omitempty"`
+	ShortSince *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=short_since,json=shortSince,proto3" json:"short_since,omitempty"`
+	// One of healthy, idle, complete, changing, unknown, degraded, failed (a job or a service that runs
+	// once) and down. Empty from managers before 0.6.0.
+	Health string `protobuf:"bytes,9,opt,name=health,proto3" json:"health,omitempty"`
+	// Tasks that completed, and tasks that failed and are not restarted.
+	Completed uint64 `protobuf:"varint,10,opt,name=completed,proto3" json:"completed,omitempty"`
+	Failed    uint64 `protobuf:"varint,11,opt,name=failed,proto3" json:"failed,omitempty"`
+	// Set only if the request names the service.
+	Rollout       *Rollout `protobuf:"bytes,12,opt,name=rollout,proto3" json:"rollout,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ServiceOverview) Reset() {
 	*x = ServiceOverview{}
-	mi := &file_skep_v1_insight_proto_msgTypes[10]
+	mi := &file_skep_v1_insight_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -925,7 +1414,7 @@ func (x *ServiceOverview) String() string {
 func (*ServiceOverview) ProtoMessage() {}
 
 func (x *ServiceOverview) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[10]
+	mi := &file_skep_v1_insight_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -938,7 +1427,7 @@ func (x *ServiceOverview) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServiceOverview.ProtoReflect.Descriptor instead.
 func (*ServiceOverview) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{10}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ServiceOverview) GetId() string {
@@ -997,11 +1486,242 @@ func (x *ServiceOverview) GetShortSince() *timestamppb.Timestamp {
 	return nil
 }
 
+func (x *ServiceOverview) GetHealth() string {
+	if x != nil {
+		return x.Health
+	}
+	return ""
+}
+
+func (x *ServiceOverview) GetCompleted() uint64 {
+	if x != nil {
+		return x.Completed
+	}
+	return 0
+}
+
+func (x *ServiceOverview) GetFailed() uint64 {
+	if x != nil {
+		return x.Failed
+	}
+	return 0
+}
+
+func (x *ServiceOverview) GetRollout() *Rollout {
+	if x != nil {
+		return x.Rollout
+	}
+	return nil
+}
+
+// Rollout says how far the current spec of a service has come.
+type Rollout struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The number of tasks that are to run or complete.
+	Wanted uint64 `protobuf:"varint,1,opt,name=wanted,proto3" json:"wanted,omitempty"`
+	// Tasks of the current spec that serve, and that completed and are not restarted.
+	Running   uint64 `protobuf:"varint,2,opt,name=running,proto3" json:"running,omitempty"`
+	Completed uint64 `protobuf:"varint,3,opt,name=completed,proto3" json:"completed,omitempty"`
+	// The state of the task that is furthest behind, with its error.
+	Waiting string `protobuf:"bytes,4,opt,name=waiting,proto3" json:"waiting,omitempty"`
+	// Why no node can run a task; empty if all have one.
+	Unschedulable string `protobuf:"bytes,5,opt,name=unschedulable,proto3" json:"unschedulable,omitempty"`
+	// The error of a task of the current spec that the restart policy does not replace.
+	GaveUp string `protobuf:"bytes,6,opt,name=gave_up,json=gaveUp,proto3" json:"gave_up,omitempty"`
+	// The error of the task that paused the update or rolled it back.
+	UpdateFailure string `protobuf:"bytes,7,opt,name=update_failure,json=updateFailure,proto3" json:"update_failure,omitempty"`
+	// The latest failed tasks of the current spec, oldest first.
+	Failures      []*TaskFailure `protobuf:"bytes,8,rep,name=failures,proto3" json:"failures,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Rollout) Reset() {
+	*x = Rollout{}
+	mi := &file_skep_v1_insight_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Rollout) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Rollout) ProtoMessage() {}
+
+func (x *Rollout) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_insight_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Rollout.ProtoReflect.Descriptor instead.
+func (*Rollout) Descriptor() ([]byte, []int) {
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *Rollout) GetWanted() uint64 {
+	if x != nil {
+		return x.Wanted
+	}
+	return 0
+}
+
+func (x *Rollout) GetRunning() uint64 {
+	if x != nil {
+		return x.Running
+	}
+	return 0
+}
+
+func (x *Rollout) GetCompleted() uint64 {
+	if x != nil {
+		return x.Completed
+	}
+	return 0
+}
+
+func (x *Rollout) GetWaiting() string {
+	if x != nil {
+		return x.Waiting
+	}
+	return ""
+}
+
+func (x *Rollout) GetUnschedulable() string {
+	if x != nil {
+		return x.Unschedulable
+	}
+	return ""
+}
+
+func (x *Rollout) GetGaveUp() string {
+	if x != nil {
+		return x.GaveUp
+	}
+	return ""
+}
+
+func (x *Rollout) GetUpdateFailure() string {
+	if x != nil {
+		return x.UpdateFailure
+	}
+	return ""
+}
+
+func (x *Rollout) GetFailures() []*TaskFailure {
+	if x != nil {
+		return x.Failures
+	}
+	return nil
+}
+
+type TaskFailure struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	TaskId string                 `protobuf:"bytes,1,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
+	// The task's state and error, such as "task failed: task: non-zero exit (1)".
+	Text          string                 `protobuf:"bytes,2,opt,name=text,proto3" json:"text,omitempty"`
+	CreatedAt     *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=created_at,json=createdAt,proto3" json:"created_at,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TaskFailure) Reset() {
+	*x = TaskFailure{}
+	mi := &file_skep_v1_insight_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TaskFailure) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TaskFailure) ProtoMessage() {}
+
+func (x *TaskFailure) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_insight_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TaskFailure.ProtoReflect.Descriptor instead.
+func (*TaskFailure) Descriptor() ([]byte, []int) {
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *TaskFailure) GetTaskId() string {
+	if x != nil {
+		return x.TaskId
+	}
+	return ""
+}
+
+func (x *TaskFailure) GetText() string {
+	if x != nil {
+		return x.Text
+	}
+	return ""
+}
+
+func (x *TaskFailure) GetCreatedAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.CreatedAt
+	}
+	return nil
+}
+
 var File_skep_v1_insight_proto protoreflect.FileDescriptor
 
 const file_skep_v1_insight_proto_rawDesc = "" +
 	"\n" +
-	"\x15skep/v1/insight.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\"(\n" +
+	"\x15skep/v1/insight.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\x1a\x15skep/v1/network.proto\"\x86\x02\n" +
+	"\n" +
+	"NodeReport\x123\n" +
+	"\asent_at\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x06sentAt\x12(\n" +
+	"\x05paths\x18\x02 \x03(\v2\x12.skep.v1.PathFaultR\x05paths\x12(\n" +
+	"\x05tasks\x18\x03 \x03(\v2\x12.skep.v1.TaskFaultR\x05tasks\x12#\n" +
+	"\rnetwork_error\x18\x04 \x01(\tR\fnetworkError\x12J\n" +
+	"\x13network_error_since\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x11networkErrorSince\"\xfd\x01\n" +
+	"\tTaskFault\x12\x17\n" +
+	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12+\n" +
+	"\x04kind\x18\x02 \x01(\x0e2\x17.skep.v1.TaskFault.KindR\x04kind\x12\x16\n" +
+	"\x06detail\x18\x03 \x01(\tR\x06detail\x120\n" +
+	"\x05since\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\"`\n" +
+	"\x04Kind\x12\x14\n" +
+	"\x10KIND_UNSPECIFIED\x10\x00\x12\x15\n" +
+	"\x11KIND_HEALTH_CHECK\x10\x01\x12\x16\n" +
+	"\x12KIND_OUT_OF_MEMORY\x10\x02\x12\x13\n" +
+	"\x0fKIND_LOG_SERVER\x10\x03\"\x10\n" +
+	"\x0eReportResponse\"\x10\n" +
+	"\x0eObserveRequest\"\x91\x04\n" +
+	"\fObservations\x12<\n" +
+	"\areports\x18\x01 \x03(\v2\".skep.v1.Observations.ReportsEntryR\areports\x12C\n" +
+	"\n" +
+	"node_since\x18\x02 \x03(\v2$.skep.v1.Observations.NodeSinceEntryR\tnodeSince\x12I\n" +
+	"\ftask_stopped\x18\x03 \x03(\v2&.skep.v1.Observations.TaskStoppedEntryR\vtaskStopped\x12,\n" +
+	"\x03now\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x03now\x1aO\n" +
+	"\fReportsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12)\n" +
+	"\x05value\x18\x02 \x01(\v2\x13.skep.v1.NodeReportR\x05value:\x028\x01\x1aX\n" +
+	"\x0eNodeSinceEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x120\n" +
+	"\x05value\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05value:\x028\x01\x1aZ\n" +
+	"\x10TaskStoppedEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x120\n" +
+	"\x05value\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05value:\x028\x01\"(\n" +
 	"\x0eExplainRequest\x12\x16\n" +
 	"\x06target\x18\x01 \x01(\tR\x06target\"\x99\x01\n" +
 	"\x0fExplainResponse\x12\x1d\n" +
@@ -1034,8 +1754,10 @@ const file_skep_v1_insight_proto_rawDesc = "" +
 	"\tnode_name\x18\x02 \x01(\tR\bnodeName\x12\x12\n" +
 	"\x04what\x18\x03 \x01(\tR\x04what\x12\x16\n" +
 	"\x06wanted\x18\x04 \x01(\x03R\x06wanted\x12\x12\n" +
-	"\x04free\x18\x05 \x01(\x03R\x04free\"\x11\n" +
-	"\x0fOverviewRequest\"\xc6\x02\n" +
+	"\x04free\x18\x05 \x01(\x03R\x04free\"2\n" +
+	"\x0fOverviewRequest\x12\x1f\n" +
+	"\vservice_ids\x18\x01 \x03(\tR\n" +
+	"serviceIds\"\xde\x03\n" +
 	"\x10OverviewResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x1b\n" +
@@ -1046,18 +1768,30 @@ const file_skep_v1_insight_proto_rawDesc = "" +
 	"\bservices\x18\x05 \x03(\v2\x18.skep.v1.ServiceOverviewR\bservices\x12\x1a\n" +
 	"\bproblems\x18\x06 \x03(\tR\bproblems\x12,\n" +
 	"\x05level\x18\a \x01(\v2\x16.skep.v1.LevelOverviewR\x05level\x12*\n" +
-	"\adetails\x18\b \x03(\v2\x10.skep.v1.ProblemR\adetails\"\xc2\x01\n" +
+	"\adetails\x18\b \x03(\v2\x10.skep.v1.ProblemR\adetails\x12\x16\n" +
+	"\x06health\x18\t \x01(\tR\x06health\x12\x18\n" +
+	"\asummary\x18\n" +
+	" \x01(\tR\asummary\x12'\n" +
+	"\x06quorum\x18\v \x01(\v2\x0f.skep.v1.QuorumR\x06quorum\x12;\n" +
+	"\vvalid_until\x18\f \x01(\v2\x1a.google.protobuf.TimestampR\n" +
+	"validUntil\"V\n" +
+	"\x06Quorum\x12\x16\n" +
+	"\x06voters\x18\x01 \x01(\rR\x06voters\x12\x1c\n" +
+	"\treachable\x18\x02 \x01(\rR\treachable\x12\x16\n" +
+	"\x06needed\x18\x03 \x01(\rR\x06needed\"\x8c\x02\n" +
 	"\aProblem\x12-\n" +
 	"\bseverity\x18\x01 \x01(\x0e2\x11.skep.v1.SeverityR\bseverity\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x14\n" +
 	"\x05names\x18\x03 \x03(\tR\x05names\x12\x12\n" +
 	"\x04text\x18\x04 \x01(\tR\x04text\x120\n" +
 	"\x05since\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x12\x18\n" +
-	"\acommand\x18\x06 \x01(\tR\acommand\"Z\n" +
+	"\acommand\x18\x06 \x01(\tR\acommand\x12\x12\n" +
+	"\x04code\x18\a \x01(\tR\x04code\x124\n" +
+	"\fconsequences\x18\b \x03(\v2\x10.skep.v1.ProblemR\fconsequences\"Z\n" +
 	"\rLevelOverview\x12\x14\n" +
 	"\x05level\x18\x01 \x01(\rR\x05level\x12\x16\n" +
 	"\x06newest\x18\x02 \x01(\rR\x06newest\x12\x1b\n" +
-	"\twaits_for\x18\x03 \x03(\tR\bwaitsFor\"\xe7\x02\n" +
+	"\twaits_for\x18\x03 \x03(\tR\bwaitsFor\"\xff\x02\n" +
 	"\fNodeOverview\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1a\n" +
 	"\bhostname\x18\x02 \x01(\tR\bhostname\x12\x12\n" +
@@ -1071,7 +1805,8 @@ const file_skep_v1_insight_proto_rawDesc = "" +
 	"\amessage\x18\n" +
 	" \x01(\tR\amessage\x12!\n" +
 	"\fprotected_by\x18\v \x03(\tR\vprotectedBy\x12%\n" +
-	"\x0eunprotected_by\x18\f \x03(\tR\runprotectedBy\"\xf5\x01\n" +
+	"\x0eunprotected_by\x18\f \x03(\tR\runprotectedBy\x12\x16\n" +
+	"\x06health\x18\r \x01(\tR\x06health\"\xef\x02\n" +
 	"\x0fServiceOverview\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -1081,16 +1816,40 @@ const file_skep_v1_insight_proto_rawDesc = "" +
 	"\fupdate_state\x18\x06 \x01(\tR\vupdateState\x12\x16\n" +
 	"\x06reason\x18\a \x01(\tR\x06reason\x12;\n" +
 	"\vshort_since\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\n" +
-	"shortSince*^\n" +
+	"shortSince\x12\x16\n" +
+	"\x06health\x18\t \x01(\tR\x06health\x12\x1c\n" +
+	"\tcompleted\x18\n" +
+	" \x01(\x04R\tcompleted\x12\x16\n" +
+	"\x06failed\x18\v \x01(\x04R\x06failed\x12*\n" +
+	"\arollout\x18\f \x01(\v2\x10.skep.v1.RolloutR\arollout\"\x8b\x02\n" +
+	"\aRollout\x12\x16\n" +
+	"\x06wanted\x18\x01 \x01(\x04R\x06wanted\x12\x18\n" +
+	"\arunning\x18\x02 \x01(\x04R\arunning\x12\x1c\n" +
+	"\tcompleted\x18\x03 \x01(\x04R\tcompleted\x12\x18\n" +
+	"\awaiting\x18\x04 \x01(\tR\awaiting\x12$\n" +
+	"\runschedulable\x18\x05 \x01(\tR\runschedulable\x12\x17\n" +
+	"\agave_up\x18\x06 \x01(\tR\x06gaveUp\x12%\n" +
+	"\x0eupdate_failure\x18\a \x01(\tR\rupdateFailure\x120\n" +
+	"\bfailures\x18\b \x03(\v2\x14.skep.v1.TaskFailureR\bfailures\"u\n" +
+	"\vTaskFailure\x12\x17\n" +
+	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x12\n" +
+	"\x04text\x18\x02 \x01(\tR\x04text\x129\n" +
+	"\n" +
+	"created_at\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\tcreatedAt*^\n" +
 	"\bSeverity\x12\x18\n" +
 	"\x14SEVERITY_UNSPECIFIED\x10\x00\x12\x11\n" +
 	"\rSEVERITY_DOWN\x10\x01\x12\x12\n" +
 	"\x0eSEVERITY_SHORT\x10\x02\x12\x11\n" +
-	"\rSEVERITY_SOON\x10\x032\xb6\x01\n" +
+	"\rSEVERITY_SOON\x10\x032\xe5\x02\n" +
 	"\aInsight\x12S\n" +
 	"\aExplain\x12\x17.skep.v1.ExplainRequest\x1a\x18.skep.v1.ExplainResponse\"\x15ʮ\xee\x98\x02\x0f\n" +
 	"\rswarm-manager\x12V\n" +
 	"\bOverview\x12\x18.skep.v1.OverviewRequest\x1a\x19.skep.v1.OverviewResponse\"\x15ʮ\xee\x98\x02\x0f\n" +
+	"\rswarm-manager\x12[\n" +
+	"\x06Report\x12\x13.skep.v1.NodeReport\x1a\x17.skep.v1.ReportResponse\"#ʮ\xee\x98\x02\x1d\n" +
+	"\fswarm-worker\n" +
+	"\rswarm-manager\x12P\n" +
+	"\aObserve\x12\x17.skep.v1.ObserveRequest\x1a\x15.skep.v1.Observations\"\x15ʮ\xee\x98\x02\x0f\n" +
 	"\rswarm-managerB%Z#github.com/skep-dev/skep/api/skepv1b\x06proto3"
 
 var (
@@ -1105,44 +1864,80 @@ func file_skep_v1_insight_proto_rawDescGZIP() []byte {
 	return file_skep_v1_insight_proto_rawDescData
 }
 
-var file_skep_v1_insight_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_skep_v1_insight_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
+var file_skep_v1_insight_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
+var file_skep_v1_insight_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
 var file_skep_v1_insight_proto_goTypes = []any{
 	(Severity)(0),                 // 0: skep.v1.Severity
-	(*ExplainRequest)(nil),        // 1: skep.v1.ExplainRequest
-	(*ExplainResponse)(nil),       // 2: skep.v1.ExplainResponse
-	(*TaskExplanation)(nil),       // 3: skep.v1.TaskExplanation
-	(*Refusal)(nil),               // 4: skep.v1.Refusal
-	(*Shortage)(nil),              // 5: skep.v1.Shortage
-	(*OverviewRequest)(nil),       // 6: skep.v1.OverviewRequest
-	(*OverviewResponse)(nil),      // 7: skep.v1.OverviewResponse
-	(*Problem)(nil),               // 8: skep.v1.Problem
-	(*LevelOverview)(nil),         // 9: skep.v1.LevelOverview
-	(*NodeOverview)(nil),          // 10: skep.v1.NodeOverview
-	(*ServiceOverview)(nil),       // 11: skep.v1.ServiceOverview
-	(*timestamppb.Timestamp)(nil), // 12: google.protobuf.Timestamp
+	(TaskFault_Kind)(0),           // 1: skep.v1.TaskFault.Kind
+	(*NodeReport)(nil),            // 2: skep.v1.NodeReport
+	(*TaskFault)(nil),             // 3: skep.v1.TaskFault
+	(*ReportResponse)(nil),        // 4: skep.v1.ReportResponse
+	(*ObserveRequest)(nil),        // 5: skep.v1.ObserveRequest
+	(*Observations)(nil),          // 6: skep.v1.Observations
+	(*ExplainRequest)(nil),        // 7: skep.v1.ExplainRequest
+	(*ExplainResponse)(nil),       // 8: skep.v1.ExplainResponse
+	(*TaskExplanation)(nil),       // 9: skep.v1.TaskExplanation
+	(*Refusal)(nil),               // 10: skep.v1.Refusal
+	(*Shortage)(nil),              // 11: skep.v1.Shortage
+	(*OverviewRequest)(nil),       // 12: skep.v1.OverviewRequest
+	(*OverviewResponse)(nil),      // 13: skep.v1.OverviewResponse
+	(*Quorum)(nil),                // 14: skep.v1.Quorum
+	(*Problem)(nil),               // 15: skep.v1.Problem
+	(*LevelOverview)(nil),         // 16: skep.v1.LevelOverview
+	(*NodeOverview)(nil),          // 17: skep.v1.NodeOverview
+	(*ServiceOverview)(nil),       // 18: skep.v1.ServiceOverview
+	(*Rollout)(nil),               // 19: skep.v1.Rollout
+	(*TaskFailure)(nil),           // 20: skep.v1.TaskFailure
+	nil,                           // 21: skep.v1.Observations.ReportsEntry
+	nil,                           // 22: skep.v1.Observations.NodeSinceEntry
+	nil,                           // 23: skep.v1.Observations.TaskStoppedEntry
+	(*timestamppb.Timestamp)(nil), // 24: google.protobuf.Timestamp
+	(*PathFault)(nil),             // 25: skep.v1.PathFault
 }
 var file_skep_v1_insight_proto_depIdxs = []int32{
-	3,  // 0: skep.v1.ExplainResponse.tasks:type_name -> skep.v1.TaskExplanation
-	12, // 1: skep.v1.TaskExplanation.since:type_name -> google.protobuf.Timestamp
-	4,  // 2: skep.v1.TaskExplanation.refusals:type_name -> skep.v1.Refusal
-	5,  // 3: skep.v1.Refusal.shortages:type_name -> skep.v1.Shortage
-	10, // 4: skep.v1.OverviewResponse.nodes:type_name -> skep.v1.NodeOverview
-	11, // 5: skep.v1.OverviewResponse.services:type_name -> skep.v1.ServiceOverview
-	9,  // 6: skep.v1.OverviewResponse.level:type_name -> skep.v1.LevelOverview
-	8,  // 7: skep.v1.OverviewResponse.details:type_name -> skep.v1.Problem
-	0,  // 8: skep.v1.Problem.severity:type_name -> skep.v1.Severity
-	12, // 9: skep.v1.Problem.since:type_name -> google.protobuf.Timestamp
-	12, // 10: skep.v1.ServiceOverview.short_since:type_name -> google.protobuf.Timestamp
-	1,  // 11: skep.v1.Insight.Explain:input_type -> skep.v1.ExplainRequest
-	6,  // 12: skep.v1.Insight.Overview:input_type -> skep.v1.OverviewRequest
-	2,  // 13: skep.v1.Insight.Explain:output_type -> skep.v1.ExplainResponse
-	7,  // 14: skep.v1.Insight.Overview:output_type -> skep.v1.OverviewResponse
-	13, // [13:15] is the sub-list for method output_type
-	11, // [11:13] is the sub-list for method input_type
-	11, // [11:11] is the sub-list for extension type_name
-	11, // [11:11] is the sub-list for extension extendee
-	0,  // [0:11] is the sub-list for field type_name
+	24, // 0: skep.v1.NodeReport.sent_at:type_name -> google.protobuf.Timestamp
+	25, // 1: skep.v1.NodeReport.paths:type_name -> skep.v1.PathFault
+	3,  // 2: skep.v1.NodeReport.tasks:type_name -> skep.v1.TaskFault
+	24, // 3: skep.v1.NodeReport.network_error_since:type_name -> google.protobuf.Timestamp
+	1,  // 4: skep.v1.TaskFault.kind:type_name -> skep.v1.TaskFault.Kind
+	24, // 5: skep.v1.TaskFault.since:type_name -> google.protobuf.Timestamp
+	21, // 6: skep.v1.Observations.reports:type_name -> skep.v1.Observations.ReportsEntry
+	22, // 7: skep.v1.Observations.node_since:type_name -> skep.v1.Observations.NodeSinceEntry
+	23, // 8: skep.v1.Observations.task_stopped:type_name -> skep.v1.Observations.TaskStoppedEntry
+	24, // 9: skep.v1.Observations.now:type_name -> google.protobuf.Timestamp
+	9,  // 10: skep.v1.ExplainResponse.tasks:type_name -> skep.v1.TaskExplanation
+	24, // 11: skep.v1.TaskExplanation.since:type_name -> google.protobuf.Timestamp
+	10, // 12: skep.v1.TaskExplanation.refusals:type_name -> skep.v1.Refusal
+	11, // 13: skep.v1.Refusal.shortages:type_name -> skep.v1.Shortage
+	17, // 14: skep.v1.OverviewResponse.nodes:type_name -> skep.v1.NodeOverview
+	18, // 15: skep.v1.OverviewResponse.services:type_name -> skep.v1.ServiceOverview
+	16, // 16: skep.v1.OverviewResponse.level:type_name -> skep.v1.LevelOverview
+	15, // 17: skep.v1.OverviewResponse.details:type_name -> skep.v1.Problem
+	14, // 18: skep.v1.OverviewResponse.quorum:type_name -> skep.v1.Quorum
+	24, // 19: skep.v1.OverviewResponse.valid_until:type_name -> google.protobuf.Timestamp
+	0,  // 20: skep.v1.Problem.severity:type_name -> skep.v1.Severity
+	24, // 21: skep.v1.Problem.since:type_name -> google.protobuf.Timestamp
+	15, // 22: skep.v1.Problem.consequences:type_name -> skep.v1.Problem
+	24, // 23: skep.v1.ServiceOverview.short_since:type_name -> google.protobuf.Timestamp
+	19, // 24: skep.v1.ServiceOverview.rollout:type_name -> skep.v1.Rollout
+	20, // 25: skep.v1.Rollout.failures:type_name -> skep.v1.TaskFailure
+	24, // 26: skep.v1.TaskFailure.created_at:type_name -> google.protobuf.Timestamp
+	2,  // 27: skep.v1.Observations.ReportsEntry.value:type_name -> skep.v1.NodeReport
+	24, // 28: skep.v1.Observations.NodeSinceEntry.value:type_name -> google.protobuf.Timestamp
+	24, // 29: skep.v1.Observations.TaskStoppedEntry.value:type_name -> google.protobuf.Timestamp
+	7,  // 30: skep.v1.Insight.Explain:input_type -> skep.v1.ExplainRequest
+	12, // 31: skep.v1.Insight.Overview:input_type -> skep.v1.OverviewRequest
+	2,  // 32: skep.v1.Insight.Report:input_type -> skep.v1.NodeReport
+	5,  // 33: skep.v1.Insight.Observe:input_type -> skep.v1.ObserveRequest
+	8,  // 34: skep.v1.Insight.Explain:output_type -> skep.v1.ExplainResponse
+	13, // 35: skep.v1.Insight.Overview:output_type -> skep.v1.OverviewResponse
+	4,  // 36: skep.v1.Insight.Report:output_type -> skep.v1.ReportResponse
+	6,  // 37: skep.v1.Insight.Observe:output_type -> skep.v1.Observations
+	34, // [34:38] is the sub-list for method output_type
+	30, // [30:34] is the sub-list for method input_type
+	30, // [30:30] is the sub-list for extension type_name
+	30, // [30:30] is the sub-list for extension extendee
+	0,  // [0:30] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_insight_proto_init() }
@@ -1151,13 +1946,14 @@ func file_skep_v1_insight_proto_init() {
 		return
 	}
 	file_skep_v1_access_proto_init()
+	file_skep_v1_network_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skep_v1_insight_proto_rawDesc), len(file_skep_v1_insight_proto_rawDesc)),
-			NumEnums:      1,
-			NumMessages:   11,
+			NumEnums:      2,
+			NumMessages:   22,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

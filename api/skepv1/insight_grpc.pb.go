@@ -24,6 +24,8 @@ const _ = grpc.SupportPackageIsVersion9
 const (
 	Insight_Explain_FullMethodName  = "/skep.v1.Insight/Explain"
 	Insight_Overview_FullMethodName = "/skep.v1.Insight/Overview"
+	Insight_Report_FullMethodName   = "/skep.v1.Insight/Report"
+	Insight_Observe_FullMethodName  = "/skep.v1.Insight/Observe"
 )
 
 // InsightClient is the client API for Insight service.
@@ -34,6 +36,12 @@ type InsightClient interface {
 	Explain(ctx context.Context, in *ExplainRequest, opts ...grpc.CallOption) (*ExplainResponse, error)
 	// Overview is one consistent summary of the swarm.
 	Overview(ctx context.Context, in *OverviewRequest, opts ...grpc.CallOption) (*OverviewResponse, error)
+	// Report replaces what the calling node has reported before. A node calls it at the start of each
+	// session and whenever its report changes. The leader keeps reports in memory only.
+	Report(ctx context.Context, in *NodeReport, opts ...grpc.CallOption) (*ReportResponse, error)
+	// Observe returns what the leader knows beyond the stored state, so that every manager can
+	// evaluate the health of the swarm.
+	Observe(ctx context.Context, in *ObserveRequest, opts ...grpc.CallOption) (*Observations, error)
 }
 
 type insightClient struct {
@@ -64,6 +72,26 @@ func (c *insightClient) Overview(ctx context.Context, in *OverviewRequest, opts 
 	return out, nil
 }
 
+func (c *insightClient) Report(ctx context.Context, in *NodeReport, opts ...grpc.CallOption) (*ReportResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ReportResponse)
+	err := c.cc.Invoke(ctx, Insight_Report_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *insightClient) Observe(ctx context.Context, in *ObserveRequest, opts ...grpc.CallOption) (*Observations, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(Observations)
+	err := c.cc.Invoke(ctx, Insight_Observe_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // InsightServer is the server API for Insight service.
 // All implementations must embed UnimplementedInsightServer
 // for forward compatibility.
@@ -72,6 +100,12 @@ type InsightServer interface {
 	Explain(context.Context, *ExplainRequest) (*ExplainResponse, error)
 	// Overview is one consistent summary of the swarm.
 	Overview(context.Context, *OverviewRequest) (*OverviewResponse, error)
+	// Report replaces what the calling node has reported before. A node calls it at the start of each
+	// session and whenever its report changes. The leader keeps reports in memory only.
+	Report(context.Context, *NodeReport) (*ReportResponse, error)
+	// Observe returns what the leader knows beyond the stored state, so that every manager can
+	// evaluate the health of the swarm.
+	Observe(context.Context, *ObserveRequest) (*Observations, error)
 	mustEmbedUnimplementedInsightServer()
 }
 
@@ -87,6 +121,12 @@ func (UnimplementedInsightServer) Explain(context.Context, *ExplainRequest) (*Ex
 }
 func (UnimplementedInsightServer) Overview(context.Context, *OverviewRequest) (*OverviewResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Overview not implemented")
+}
+func (UnimplementedInsightServer) Report(context.Context, *NodeReport) (*ReportResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Report not implemented")
+}
+func (UnimplementedInsightServer) Observe(context.Context, *ObserveRequest) (*Observations, error) {
+	return nil, status.Error(codes.Unimplemented, "method Observe not implemented")
 }
 func (UnimplementedInsightServer) mustEmbedUnimplementedInsightServer() {}
 func (UnimplementedInsightServer) testEmbeddedByValue()                 {}
@@ -145,6 +185,42 @@ func _Insight_Overview_Handler(srv interface{}, ctx context.Context, dec func(in
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Insight_Report_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(NodeReport)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(InsightServer).Report(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Insight_Report_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(InsightServer).Report(ctx, req.(*NodeReport))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Insight_Observe_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ObserveRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(InsightServer).Observe(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Insight_Observe_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(InsightServer).Observe(ctx, req.(*ObserveRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Insight_ServiceDesc is the grpc.ServiceDesc for Insight service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -159,6 +235,14 @@ var Insight_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Overview",
 			Handler:    _Insight_Overview_Handler,
+		},
+		{
+			MethodName: "Report",
+			Handler:    _Insight_Report_Handler,
+		},
+		{
+			MethodName: "Observe",
+			Handler:    _Insight_Observe_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

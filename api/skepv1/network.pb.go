@@ -316,7 +316,9 @@ type NodeNetworks struct {
 	// What could not be compared or mended; empty when all was.
 	Error string `protobuf:"bytes,6,opt,name=error,proto3" json:"error,omitempty"`
 	// What its network policies refused during the last hour, the latest first.
-	Refused       []*RefusedConnection `protobuf:"bytes,7,rep,name=refused,proto3" json:"refused,omitempty"`
+	Refused []*RefusedConnection `protobuf:"bytes,7,rep,name=refused,proto3" json:"refused,omitempty"`
+	// The paths to other nodes that failed a probe.
+	Paths         []*PathFault `protobuf:"bytes,8,rep,name=paths,proto3" json:"paths,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -400,6 +402,136 @@ func (x *NodeNetworks) GetRefused() []*RefusedConnection {
 	return nil
 }
 
+func (x *NodeNetworks) GetPaths() []*PathFault {
+	if x != nil {
+		return x.Paths
+	}
+	return nil
+}
+
+// PathFault is a path from one node to another that failed its probes.
+type PathFault struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	PeerId string                 `protobuf:"bytes,1,opt,name=peer_id,json=peerId,proto3" json:"peer_id,omitempty"`
+	// The data path addresses of the probing node and of the peer.
+	Addr     string `protobuf:"bytes,2,opt,name=addr,proto3" json:"addr,omitempty"`
+	PeerAddr string `protobuf:"bytes,3,opt,name=peer_addr,json=peerAddr,proto3" json:"peer_addr,omitempty"`
+	// How the path is encrypted, as OverlayNetwork.encryption; empty for plain VXLAN.
+	Encryption string `protobuf:"bytes,4,opt,name=encryption,proto3" json:"encryption,omitempty"`
+	// The UDP port that the packets go to.
+	Port uint32 `protobuf:"varint,5,opt,name=port,proto3" json:"port,omitempty"`
+	// The networks that the two nodes share over this path.
+	NetworkIds []string `protobuf:"bytes,6,rep,name=network_ids,json=networkIds,proto3" json:"network_ids,omitempty"`
+	// The MTU of these networks, and the largest probe that was answered: zero if none was.
+	Mtu     uint32                 `protobuf:"varint,7,opt,name=mtu,proto3" json:"mtu,omitempty"`
+	Largest uint32                 `protobuf:"varint,8,opt,name=largest,proto3" json:"largest,omitempty"`
+	Since   *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=since,proto3" json:"since,omitempty"`
+	// The fault and its fix in words. The leader sets it.
+	Text          string `protobuf:"bytes,10,opt,name=text,proto3" json:"text,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PathFault) Reset() {
+	*x = PathFault{}
+	mi := &file_skep_v1_network_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PathFault) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PathFault) ProtoMessage() {}
+
+func (x *PathFault) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_network_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PathFault.ProtoReflect.Descriptor instead.
+func (*PathFault) Descriptor() ([]byte, []int) {
+	return file_skep_v1_network_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *PathFault) GetPeerId() string {
+	if x != nil {
+		return x.PeerId
+	}
+	return ""
+}
+
+func (x *PathFault) GetAddr() string {
+	if x != nil {
+		return x.Addr
+	}
+	return ""
+}
+
+func (x *PathFault) GetPeerAddr() string {
+	if x != nil {
+		return x.PeerAddr
+	}
+	return ""
+}
+
+func (x *PathFault) GetEncryption() string {
+	if x != nil {
+		return x.Encryption
+	}
+	return ""
+}
+
+func (x *PathFault) GetPort() uint32 {
+	if x != nil {
+		return x.Port
+	}
+	return 0
+}
+
+func (x *PathFault) GetNetworkIds() []string {
+	if x != nil {
+		return x.NetworkIds
+	}
+	return nil
+}
+
+func (x *PathFault) GetMtu() uint32 {
+	if x != nil {
+		return x.Mtu
+	}
+	return 0
+}
+
+func (x *PathFault) GetLargest() uint32 {
+	if x != nil {
+		return x.Largest
+	}
+	return 0
+}
+
+func (x *PathFault) GetSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Since
+	}
+	return nil
+}
+
+func (x *PathFault) GetText() string {
+	if x != nil {
+		return x.Text
+	}
+	return ""
+}
+
 // RefusedConnection is what policies refused of one sender to one port of one receiver.
 type RefusedConnection struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -420,7 +552,7 @@ type RefusedConnection struct {
 
 func (x *RefusedConnection) Reset() {
 	*x = RefusedConnection{}
-	mi := &file_skep_v1_network_proto_msgTypes[6]
+	mi := &file_skep_v1_network_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -432,7 +564,7 @@ func (x *RefusedConnection) String() string {
 func (*RefusedConnection) ProtoMessage() {}
 
 func (x *RefusedConnection) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_network_proto_msgTypes[6]
+	mi := &file_skep_v1_network_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -445,7 +577,7 @@ func (x *RefusedConnection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RefusedConnection.ProtoReflect.Descriptor instead.
 func (*RefusedConnection) Descriptor() ([]byte, []int) {
-	return file_skep_v1_network_proto_rawDescGZIP(), []int{6}
+	return file_skep_v1_network_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *RefusedConnection) GetNetworkId() string {
@@ -510,7 +642,7 @@ type RefusedEnd struct {
 
 func (x *RefusedEnd) Reset() {
 	*x = RefusedEnd{}
-	mi := &file_skep_v1_network_proto_msgTypes[7]
+	mi := &file_skep_v1_network_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -522,7 +654,7 @@ func (x *RefusedEnd) String() string {
 func (*RefusedEnd) ProtoMessage() {}
 
 func (x *RefusedEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_network_proto_msgTypes[7]
+	mi := &file_skep_v1_network_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -535,7 +667,7 @@ func (x *RefusedEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RefusedEnd.ProtoReflect.Descriptor instead.
 func (*RefusedEnd) Descriptor() ([]byte, []int) {
-	return file_skep_v1_network_proto_rawDescGZIP(), []int{7}
+	return file_skep_v1_network_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *RefusedEnd) GetAddress() string {
@@ -577,7 +709,7 @@ type NetworkDifference struct {
 
 func (x *NetworkDifference) Reset() {
 	*x = NetworkDifference{}
-	mi := &file_skep_v1_network_proto_msgTypes[8]
+	mi := &file_skep_v1_network_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -589,7 +721,7 @@ func (x *NetworkDifference) String() string {
 func (*NetworkDifference) ProtoMessage() {}
 
 func (x *NetworkDifference) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_network_proto_msgTypes[8]
+	mi := &file_skep_v1_network_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -602,7 +734,7 @@ func (x *NetworkDifference) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NetworkDifference.ProtoReflect.Descriptor instead.
 func (*NetworkDifference) Descriptor() ([]byte, []int) {
-	return file_skep_v1_network_proto_rawDescGZIP(), []int{8}
+	return file_skep_v1_network_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *NetworkDifference) GetKind() string {
@@ -652,7 +784,7 @@ type CheckOrder struct {
 
 func (x *CheckOrder) Reset() {
 	*x = CheckOrder{}
-	mi := &file_skep_v1_network_proto_msgTypes[9]
+	mi := &file_skep_v1_network_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -664,7 +796,7 @@ func (x *CheckOrder) String() string {
 func (*CheckOrder) ProtoMessage() {}
 
 func (x *CheckOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_network_proto_msgTypes[9]
+	mi := &file_skep_v1_network_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -677,7 +809,7 @@ func (x *CheckOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckOrder.ProtoReflect.Descriptor instead.
 func (*CheckOrder) Descriptor() ([]byte, []int) {
-	return file_skep_v1_network_proto_rawDescGZIP(), []int{9}
+	return file_skep_v1_network_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *CheckOrder) GetId() string {
@@ -701,14 +833,16 @@ type CheckedRequest struct {
 	Differences []*NetworkDifference   `protobuf:"bytes,3,rep,name=differences,proto3" json:"differences,omitempty"`
 	Error       string                 `protobuf:"bytes,4,opt,name=error,proto3" json:"error,omitempty"`
 	// As NodeNetworks.refused.
-	Refused       []*RefusedConnection `protobuf:"bytes,5,rep,name=refused,proto3" json:"refused,omitempty"`
+	Refused []*RefusedConnection `protobuf:"bytes,5,rep,name=refused,proto3" json:"refused,omitempty"`
+	// As NodeNetworks.paths.
+	Paths         []*PathFault `protobuf:"bytes,6,rep,name=paths,proto3" json:"paths,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CheckedRequest) Reset() {
 	*x = CheckedRequest{}
-	mi := &file_skep_v1_network_proto_msgTypes[10]
+	mi := &file_skep_v1_network_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -720,7 +854,7 @@ func (x *CheckedRequest) String() string {
 func (*CheckedRequest) ProtoMessage() {}
 
 func (x *CheckedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_network_proto_msgTypes[10]
+	mi := &file_skep_v1_network_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -733,7 +867,7 @@ func (x *CheckedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckedRequest.ProtoReflect.Descriptor instead.
 func (*CheckedRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_network_proto_rawDescGZIP(), []int{10}
+	return file_skep_v1_network_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *CheckedRequest) GetSessionId() string {
@@ -771,6 +905,13 @@ func (x *CheckedRequest) GetRefused() []*RefusedConnection {
 	return nil
 }
 
+func (x *CheckedRequest) GetPaths() []*PathFault {
+	if x != nil {
+		return x.Paths
+	}
+	return nil
+}
+
 type CheckedResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -779,7 +920,7 @@ type CheckedResponse struct {
 
 func (x *CheckedResponse) Reset() {
 	*x = CheckedResponse{}
-	mi := &file_skep_v1_network_proto_msgTypes[11]
+	mi := &file_skep_v1_network_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -791,7 +932,7 @@ func (x *CheckedResponse) String() string {
 func (*CheckedResponse) ProtoMessage() {}
 
 func (x *CheckedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_network_proto_msgTypes[11]
+	mi := &file_skep_v1_network_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -804,7 +945,7 @@ func (x *CheckedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckedResponse.ProtoReflect.Descriptor instead.
 func (*CheckedResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_network_proto_rawDescGZIP(), []int{11}
+	return file_skep_v1_network_proto_rawDescGZIP(), []int{12}
 }
 
 type WatchNetworksRequest struct {
@@ -817,7 +958,7 @@ type WatchNetworksRequest struct {
 
 func (x *WatchNetworksRequest) Reset() {
 	*x = WatchNetworksRequest{}
-	mi := &file_skep_v1_network_proto_msgTypes[12]
+	mi := &file_skep_v1_network_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -829,7 +970,7 @@ func (x *WatchNetworksRequest) String() string {
 func (*WatchNetworksRequest) ProtoMessage() {}
 
 func (x *WatchNetworksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_network_proto_msgTypes[12]
+	mi := &file_skep_v1_network_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -842,7 +983,7 @@ func (x *WatchNetworksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchNetworksRequest.ProtoReflect.Descriptor instead.
 func (*WatchNetworksRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_network_proto_rawDescGZIP(), []int{12}
+	return file_skep_v1_network_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *WatchNetworksRequest) GetSessionId() string {
@@ -867,7 +1008,7 @@ type ProgrammedRequest struct {
 
 func (x *ProgrammedRequest) Reset() {
 	*x = ProgrammedRequest{}
-	mi := &file_skep_v1_network_proto_msgTypes[13]
+	mi := &file_skep_v1_network_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -879,7 +1020,7 @@ func (x *ProgrammedRequest) String() string {
 func (*ProgrammedRequest) ProtoMessage() {}
 
 func (x *ProgrammedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_network_proto_msgTypes[13]
+	mi := &file_skep_v1_network_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -892,7 +1033,7 @@ func (x *ProgrammedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProgrammedRequest.ProtoReflect.Descriptor instead.
 func (*ProgrammedRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_network_proto_rawDescGZIP(), []int{13}
+	return file_skep_v1_network_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ProgrammedRequest) GetSessionId() string {
@@ -931,7 +1072,7 @@ type ProgrammedResponse struct {
 
 func (x *ProgrammedResponse) Reset() {
 	*x = ProgrammedResponse{}
-	mi := &file_skep_v1_network_proto_msgTypes[14]
+	mi := &file_skep_v1_network_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -943,7 +1084,7 @@ func (x *ProgrammedResponse) String() string {
 func (*ProgrammedResponse) ProtoMessage() {}
 
 func (x *ProgrammedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_network_proto_msgTypes[14]
+	mi := &file_skep_v1_network_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -956,7 +1097,7 @@ func (x *ProgrammedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProgrammedResponse.ProtoReflect.Descriptor instead.
 func (*ProgrammedResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_network_proto_rawDescGZIP(), []int{14}
+	return file_skep_v1_network_proto_rawDescGZIP(), []int{15}
 }
 
 // NetworkUpdate changes what a node knows. A node applies it whole before it reports its
@@ -995,7 +1136,7 @@ type NetworkUpdate struct {
 
 func (x *NetworkUpdate) Reset() {
 	*x = NetworkUpdate{}
-	mi := &file_skep_v1_network_proto_msgTypes[15]
+	mi := &file_skep_v1_network_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1007,7 +1148,7 @@ func (x *NetworkUpdate) String() string {
 func (*NetworkUpdate) ProtoMessage() {}
 
 func (x *NetworkUpdate) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_network_proto_msgTypes[15]
+	mi := &file_skep_v1_network_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1020,7 +1161,7 @@ func (x *NetworkUpdate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NetworkUpdate.ProtoReflect.Descriptor instead.
 func (*NetworkUpdate) Descriptor() ([]byte, []int) {
-	return file_skep_v1_network_proto_rawDescGZIP(), []int{15}
+	return file_skep_v1_network_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *NetworkUpdate) GetComplete() bool {
@@ -1151,7 +1292,7 @@ type LocalNode struct {
 
 func (x *LocalNode) Reset() {
 	*x = LocalNode{}
-	mi := &file_skep_v1_network_proto_msgTypes[16]
+	mi := &file_skep_v1_network_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1163,7 +1304,7 @@ func (x *LocalNode) String() string {
 func (*LocalNode) ProtoMessage() {}
 
 func (x *LocalNode) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_network_proto_msgTypes[16]
+	mi := &file_skep_v1_network_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1176,7 +1317,7 @@ func (x *LocalNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocalNode.ProtoReflect.Descriptor instead.
 func (*LocalNode) Descriptor() ([]byte, []int) {
-	return file_skep_v1_network_proto_rawDescGZIP(), []int{16}
+	return file_skep_v1_network_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *LocalNode) GetId() string {
@@ -1256,7 +1397,7 @@ type OverlayNetwork struct {
 
 func (x *OverlayNetwork) Reset() {
 	*x = OverlayNetwork{}
-	mi := &file_skep_v1_network_proto_msgTypes[17]
+	mi := &file_skep_v1_network_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1268,7 +1409,7 @@ func (x *OverlayNetwork) String() string {
 func (*OverlayNetwork) ProtoMessage() {}
 
 func (x *OverlayNetwork) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_network_proto_msgTypes[17]
+	mi := &file_skep_v1_network_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1281,7 +1422,7 @@ func (x *OverlayNetwork) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OverlayNetwork.ProtoReflect.Descriptor instead.
 func (*OverlayNetwork) Descriptor() ([]byte, []int) {
-	return file_skep_v1_network_proto_rawDescGZIP(), []int{17}
+	return file_skep_v1_network_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *OverlayNetwork) GetId() string {
@@ -1382,7 +1523,7 @@ type OverlaySubnet struct {
 
 func (x *OverlaySubnet) Reset() {
 	*x = OverlaySubnet{}
-	mi := &file_skep_v1_network_proto_msgTypes[18]
+	mi := &file_skep_v1_network_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1394,7 +1535,7 @@ func (x *OverlaySubnet) String() string {
 func (*OverlaySubnet) ProtoMessage() {}
 
 func (x *OverlaySubnet) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_network_proto_msgTypes[18]
+	mi := &file_skep_v1_network_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1407,7 +1548,7 @@ func (x *OverlaySubnet) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OverlaySubnet.ProtoReflect.Descriptor instead.
 func (*OverlaySubnet) Descriptor() ([]byte, []int) {
-	return file_skep_v1_network_proto_rawDescGZIP(), []int{18}
+	return file_skep_v1_network_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *OverlaySubnet) GetSubnet() string {
@@ -1442,7 +1583,7 @@ type EndpointKey struct {
 
 func (x *EndpointKey) Reset() {
 	*x = EndpointKey{}
-	mi := &file_skep_v1_network_proto_msgTypes[19]
+	mi := &file_skep_v1_network_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1454,7 +1595,7 @@ func (x *EndpointKey) String() string {
 func (*EndpointKey) ProtoMessage() {}
 
 func (x *EndpointKey) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_network_proto_msgTypes[19]
+	mi := &file_skep_v1_network_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1467,7 +1608,7 @@ func (x *EndpointKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndpointKey.ProtoReflect.Descriptor instead.
 func (*EndpointKey) Descriptor() ([]byte, []int) {
-	return file_skep_v1_network_proto_rawDescGZIP(), []int{19}
+	return file_skep_v1_network_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *EndpointKey) GetNetworkId() string {
@@ -1513,7 +1654,7 @@ type OverlayEndpoint struct {
 
 func (x *OverlayEndpoint) Reset() {
 	*x = OverlayEndpoint{}
-	mi := &file_skep_v1_network_proto_msgTypes[20]
+	mi := &file_skep_v1_network_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1525,7 +1666,7 @@ func (x *OverlayEndpoint) String() string {
 func (*OverlayEndpoint) ProtoMessage() {}
 
 func (x *OverlayEndpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_network_proto_msgTypes[20]
+	mi := &file_skep_v1_network_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1538,7 +1679,7 @@ func (x *OverlayEndpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OverlayEndpoint.ProtoReflect.Descriptor instead.
 func (*OverlayEndpoint) Descriptor() ([]byte, []int) {
-	return file_skep_v1_network_proto_rawDescGZIP(), []int{20}
+	return file_skep_v1_network_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *OverlayEndpoint) GetKey() *EndpointKey {
@@ -1629,7 +1770,7 @@ type PeerKey struct {
 
 func (x *PeerKey) Reset() {
 	*x = PeerKey{}
-	mi := &file_skep_v1_network_proto_msgTypes[21]
+	mi := &file_skep_v1_network_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1641,7 +1782,7 @@ func (x *PeerKey) String() string {
 func (*PeerKey) ProtoMessage() {}
 
 func (x *PeerKey) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_network_proto_msgTypes[21]
+	mi := &file_skep_v1_network_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1654,7 +1795,7 @@ func (x *PeerKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerKey.ProtoReflect.Descriptor instead.
 func (*PeerKey) Descriptor() ([]byte, []int) {
-	return file_skep_v1_network_proto_rawDescGZIP(), []int{21}
+	return file_skep_v1_network_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *PeerKey) GetNetworkId() string {
@@ -1690,7 +1831,7 @@ type NetworkPeer struct {
 
 func (x *NetworkPeer) Reset() {
 	*x = NetworkPeer{}
-	mi := &file_skep_v1_network_proto_msgTypes[22]
+	mi := &file_skep_v1_network_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1702,7 +1843,7 @@ func (x *NetworkPeer) String() string {
 func (*NetworkPeer) ProtoMessage() {}
 
 func (x *NetworkPeer) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_network_proto_msgTypes[22]
+	mi := &file_skep_v1_network_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1715,7 +1856,7 @@ func (x *NetworkPeer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NetworkPeer.ProtoReflect.Descriptor instead.
 func (*NetworkPeer) Descriptor() ([]byte, []int) {
-	return file_skep_v1_network_proto_rawDescGZIP(), []int{22}
+	return file_skep_v1_network_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *NetworkPeer) GetKey() *PeerKey {
@@ -1773,7 +1914,7 @@ type EspKey struct {
 
 func (x *EspKey) Reset() {
 	*x = EspKey{}
-	mi := &file_skep_v1_network_proto_msgTypes[23]
+	mi := &file_skep_v1_network_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1785,7 +1926,7 @@ func (x *EspKey) String() string {
 func (*EspKey) ProtoMessage() {}
 
 func (x *EspKey) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_network_proto_msgTypes[23]
+	mi := &file_skep_v1_network_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1798,7 +1939,7 @@ func (x *EspKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EspKey.ProtoReflect.Descriptor instead.
 func (*EspKey) Descriptor() ([]byte, []int) {
-	return file_skep_v1_network_proto_rawDescGZIP(), []int{23}
+	return file_skep_v1_network_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *EspKey) GetOutSpi() uint32 {
@@ -1861,7 +2002,7 @@ type BalancedService struct {
 
 func (x *BalancedService) Reset() {
 	*x = BalancedService{}
-	mi := &file_skep_v1_network_proto_msgTypes[24]
+	mi := &file_skep_v1_network_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1873,7 +2014,7 @@ func (x *BalancedService) String() string {
 func (*BalancedService) ProtoMessage() {}
 
 func (x *BalancedService) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_network_proto_msgTypes[24]
+	mi := &file_skep_v1_network_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1886,7 +2027,7 @@ func (x *BalancedService) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BalancedService.ProtoReflect.Descriptor instead.
 func (*BalancedService) Descriptor() ([]byte, []int) {
-	return file_skep_v1_network_proto_rawDescGZIP(), []int{24}
+	return file_skep_v1_network_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *BalancedService) GetId() string {
@@ -1942,7 +2083,7 @@ type VirtualAddress struct {
 
 func (x *VirtualAddress) Reset() {
 	*x = VirtualAddress{}
-	mi := &file_skep_v1_network_proto_msgTypes[25]
+	mi := &file_skep_v1_network_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1954,7 +2095,7 @@ func (x *VirtualAddress) String() string {
 func (*VirtualAddress) ProtoMessage() {}
 
 func (x *VirtualAddress) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_network_proto_msgTypes[25]
+	mi := &file_skep_v1_network_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1967,7 +2108,7 @@ func (x *VirtualAddress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VirtualAddress.ProtoReflect.Descriptor instead.
 func (*VirtualAddress) Descriptor() ([]byte, []int) {
-	return file_skep_v1_network_proto_rawDescGZIP(), []int{25}
+	return file_skep_v1_network_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *VirtualAddress) GetNetworkId() string {
@@ -1996,7 +2137,7 @@ type MeshPort struct {
 
 func (x *MeshPort) Reset() {
 	*x = MeshPort{}
-	mi := &file_skep_v1_network_proto_msgTypes[26]
+	mi := &file_skep_v1_network_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2008,7 +2149,7 @@ func (x *MeshPort) String() string {
 func (*MeshPort) ProtoMessage() {}
 
 func (x *MeshPort) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_network_proto_msgTypes[26]
+	mi := &file_skep_v1_network_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2021,7 +2162,7 @@ func (x *MeshPort) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MeshPort.ProtoReflect.Descriptor instead.
 func (*MeshPort) Descriptor() ([]byte, []int) {
-	return file_skep_v1_network_proto_rawDescGZIP(), []int{26}
+	return file_skep_v1_network_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *MeshPort) GetProtocol() uint32 {
@@ -2058,7 +2199,7 @@ type ServicePolicy struct {
 
 func (x *ServicePolicy) Reset() {
 	*x = ServicePolicy{}
-	mi := &file_skep_v1_network_proto_msgTypes[27]
+	mi := &file_skep_v1_network_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2070,7 +2211,7 @@ func (x *ServicePolicy) String() string {
 func (*ServicePolicy) ProtoMessage() {}
 
 func (x *ServicePolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_network_proto_msgTypes[27]
+	mi := &file_skep_v1_network_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2083,7 +2224,7 @@ func (x *ServicePolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServicePolicy.ProtoReflect.Descriptor instead.
 func (*ServicePolicy) Descriptor() ([]byte, []int) {
-	return file_skep_v1_network_proto_rawDescGZIP(), []int{27}
+	return file_skep_v1_network_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ServicePolicy) GetServiceId() string {
@@ -2122,7 +2263,7 @@ type AllowedSource struct {
 
 func (x *AllowedSource) Reset() {
 	*x = AllowedSource{}
-	mi := &file_skep_v1_network_proto_msgTypes[28]
+	mi := &file_skep_v1_network_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2134,7 +2275,7 @@ func (x *AllowedSource) String() string {
 func (*AllowedSource) ProtoMessage() {}
 
 func (x *AllowedSource) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_network_proto_msgTypes[28]
+	mi := &file_skep_v1_network_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2147,7 +2288,7 @@ func (x *AllowedSource) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AllowedSource.ProtoReflect.Descriptor instead.
 func (*AllowedSource) Descriptor() ([]byte, []int) {
-	return file_skep_v1_network_proto_rawDescGZIP(), []int{28}
+	return file_skep_v1_network_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *AllowedSource) GetNetworkId() string {
@@ -2185,7 +2326,7 @@ type AllowedPort struct {
 
 func (x *AllowedPort) Reset() {
 	*x = AllowedPort{}
-	mi := &file_skep_v1_network_proto_msgTypes[29]
+	mi := &file_skep_v1_network_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2197,7 +2338,7 @@ func (x *AllowedPort) String() string {
 func (*AllowedPort) ProtoMessage() {}
 
 func (x *AllowedPort) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_network_proto_msgTypes[29]
+	mi := &file_skep_v1_network_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2210,7 +2351,7 @@ func (x *AllowedPort) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AllowedPort.ProtoReflect.Descriptor instead.
 func (*AllowedPort) Descriptor() ([]byte, []int) {
-	return file_skep_v1_network_proto_rawDescGZIP(), []int{29}
+	return file_skep_v1_network_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *AllowedPort) GetProtocol() uint32 {
@@ -2249,7 +2390,7 @@ type Outward struct {
 
 func (x *Outward) Reset() {
 	*x = Outward{}
-	mi := &file_skep_v1_network_proto_msgTypes[30]
+	mi := &file_skep_v1_network_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2261,7 +2402,7 @@ func (x *Outward) String() string {
 func (*Outward) ProtoMessage() {}
 
 func (x *Outward) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_network_proto_msgTypes[30]
+	mi := &file_skep_v1_network_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2274,7 +2415,7 @@ func (x *Outward) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outward.ProtoReflect.Descriptor instead.
 func (*Outward) Descriptor() ([]byte, []int) {
-	return file_skep_v1_network_proto_rawDescGZIP(), []int{30}
+	return file_skep_v1_network_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Outward) GetLimited() bool {
@@ -2312,7 +2453,7 @@ type KeyRotation struct {
 
 func (x *KeyRotation) Reset() {
 	*x = KeyRotation{}
-	mi := &file_skep_v1_network_proto_msgTypes[31]
+	mi := &file_skep_v1_network_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2324,7 +2465,7 @@ func (x *KeyRotation) String() string {
 func (*KeyRotation) ProtoMessage() {}
 
 func (x *KeyRotation) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_network_proto_msgTypes[31]
+	mi := &file_skep_v1_network_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2337,7 +2478,7 @@ func (x *KeyRotation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyRotation.ProtoReflect.Descriptor instead.
 func (*KeyRotation) Descriptor() ([]byte, []int) {
-	return file_skep_v1_network_proto_rawDescGZIP(), []int{31}
+	return file_skep_v1_network_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *KeyRotation) GetRotated() *timestamppb.Timestamp {
@@ -2368,7 +2509,7 @@ const file_skep_v1_network_proto_rawDesc = "" +
 	"\x14CheckNetworksRequest\x12\x16\n" +
 	"\x06target\x18\x01 \x01(\tR\x06target\"D\n" +
 	"\x15CheckNetworksResponse\x12+\n" +
-	"\x05nodes\x18\x01 \x03(\v2\x15.skep.v1.NodeNetworksR\x05nodes\"\x86\x02\n" +
+	"\x05nodes\x18\x01 \x03(\v2\x15.skep.v1.NodeNetworksR\x05nodes\"\xb0\x02\n" +
 	"\fNodeNetworks\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1b\n" +
 	"\tnode_name\x18\x02 \x01(\tR\bnodeName\x12\x1c\n" +
@@ -2376,7 +2517,23 @@ const file_skep_v1_network_proto_rawDesc = "" +
 	"\amissing\x18\x04 \x01(\bR\amissing\x12<\n" +
 	"\vdifferences\x18\x05 \x03(\v2\x1a.skep.v1.NetworkDifferenceR\vdifferences\x12\x14\n" +
 	"\x05error\x18\x06 \x01(\tR\x05error\x124\n" +
-	"\arefused\x18\a \x03(\v2\x1a.skep.v1.RefusedConnectionR\arefused\"\xfa\x01\n" +
+	"\arefused\x18\a \x03(\v2\x1a.skep.v1.RefusedConnectionR\arefused\x12(\n" +
+	"\x05paths\x18\b \x03(\v2\x12.skep.v1.PathFaultR\x05paths\"\x9c\x02\n" +
+	"\tPathFault\x12\x17\n" +
+	"\apeer_id\x18\x01 \x01(\tR\x06peerId\x12\x12\n" +
+	"\x04addr\x18\x02 \x01(\tR\x04addr\x12\x1b\n" +
+	"\tpeer_addr\x18\x03 \x01(\tR\bpeerAddr\x12\x1e\n" +
+	"\n" +
+	"encryption\x18\x04 \x01(\tR\n" +
+	"encryption\x12\x12\n" +
+	"\x04port\x18\x05 \x01(\rR\x04port\x12\x1f\n" +
+	"\vnetwork_ids\x18\x06 \x03(\tR\n" +
+	"networkIds\x12\x10\n" +
+	"\x03mtu\x18\a \x01(\rR\x03mtu\x12\x18\n" +
+	"\alargest\x18\b \x01(\rR\alargest\x120\n" +
+	"\x05since\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x12\x12\n" +
+	"\x04text\x18\n" +
+	" \x01(\tR\x04text\"\xfa\x01\n" +
 	"\x11RefusedConnection\x12\x1d\n" +
 	"\n" +
 	"network_id\x18\x01 \x01(\tR\tnetworkId\x12'\n" +
@@ -2402,14 +2559,15 @@ const file_skep_v1_network_proto_rawDesc = "" +
 	"\n" +
 	"CheckOrder\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
-	"\x06digest\x18\x02 \x01(\fR\x06digest\"\xd4\x01\n" +
+	"\x06digest\x18\x02 \x01(\fR\x06digest\"\xfe\x01\n" +
 	"\x0eCheckedRequest\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\tR\tsessionId\x12\x19\n" +
 	"\bcheck_id\x18\x02 \x01(\tR\acheckId\x12<\n" +
 	"\vdifferences\x18\x03 \x03(\v2\x1a.skep.v1.NetworkDifferenceR\vdifferences\x12\x14\n" +
 	"\x05error\x18\x04 \x01(\tR\x05error\x124\n" +
-	"\arefused\x18\x05 \x03(\v2\x1a.skep.v1.RefusedConnectionR\arefused\"\x11\n" +
+	"\arefused\x18\x05 \x03(\v2\x1a.skep.v1.RefusedConnectionR\arefused\x12(\n" +
+	"\x05paths\x18\x06 \x03(\v2\x12.skep.v1.PathFaultR\x05paths\"\x11\n" +
 	"\x0fCheckedResponse\"5\n" +
 	"\x14WatchNetworksRequest\x12\x1d\n" +
 	"\n" +
@@ -2580,7 +2738,7 @@ func file_skep_v1_network_proto_rawDescGZIP() []byte {
 }
 
 var file_skep_v1_network_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_skep_v1_network_proto_msgTypes = make([]protoimpl.MessageInfo, 32)
+var file_skep_v1_network_proto_msgTypes = make([]protoimpl.MessageInfo, 33)
 var file_skep_v1_network_proto_goTypes = []any{
 	(MeshSource)(0),                   // 0: skep.v1.MeshSource
 	(*RenameAttachmentsRequest)(nil),  // 1: skep.v1.RenameAttachmentsRequest
@@ -2589,80 +2747,84 @@ var file_skep_v1_network_proto_goTypes = []any{
 	(*CheckNetworksRequest)(nil),      // 4: skep.v1.CheckNetworksRequest
 	(*CheckNetworksResponse)(nil),     // 5: skep.v1.CheckNetworksResponse
 	(*NodeNetworks)(nil),              // 6: skep.v1.NodeNetworks
-	(*RefusedConnection)(nil),         // 7: skep.v1.RefusedConnection
-	(*RefusedEnd)(nil),                // 8: skep.v1.RefusedEnd
-	(*NetworkDifference)(nil),         // 9: skep.v1.NetworkDifference
-	(*CheckOrder)(nil),                // 10: skep.v1.CheckOrder
-	(*CheckedRequest)(nil),            // 11: skep.v1.CheckedRequest
-	(*CheckedResponse)(nil),           // 12: skep.v1.CheckedResponse
-	(*WatchNetworksRequest)(nil),      // 13: skep.v1.WatchNetworksRequest
-	(*ProgrammedRequest)(nil),         // 14: skep.v1.ProgrammedRequest
-	(*ProgrammedResponse)(nil),        // 15: skep.v1.ProgrammedResponse
-	(*NetworkUpdate)(nil),             // 16: skep.v1.NetworkUpdate
-	(*LocalNode)(nil),                 // 17: skep.v1.LocalNode
-	(*OverlayNetwork)(nil),            // 18: skep.v1.OverlayNetwork
-	(*OverlaySubnet)(nil),             // 19: skep.v1.OverlaySubnet
-	(*EndpointKey)(nil),               // 20: skep.v1.EndpointKey
-	(*OverlayEndpoint)(nil),           // 21: skep.v1.OverlayEndpoint
-	(*PeerKey)(nil),                   // 22: skep.v1.PeerKey
-	(*NetworkPeer)(nil),               // 23: skep.v1.NetworkPeer
-	(*EspKey)(nil),                    // 24: skep.v1.EspKey
-	(*BalancedService)(nil),           // 25: skep.v1.BalancedService
-	(*VirtualAddress)(nil),            // 26: skep.v1.VirtualAddress
-	(*MeshPort)(nil),                  // 27: skep.v1.MeshPort
-	(*ServicePolicy)(nil),             // 28: skep.v1.ServicePolicy
-	(*AllowedSource)(nil),             // 29: skep.v1.AllowedSource
-	(*AllowedPort)(nil),               // 30: skep.v1.AllowedPort
-	(*Outward)(nil),                   // 31: skep.v1.Outward
-	(*KeyRotation)(nil),               // 32: skep.v1.KeyRotation
-	(*timestamppb.Timestamp)(nil),     // 33: google.protobuf.Timestamp
+	(*PathFault)(nil),                 // 7: skep.v1.PathFault
+	(*RefusedConnection)(nil),         // 8: skep.v1.RefusedConnection
+	(*RefusedEnd)(nil),                // 9: skep.v1.RefusedEnd
+	(*NetworkDifference)(nil),         // 10: skep.v1.NetworkDifference
+	(*CheckOrder)(nil),                // 11: skep.v1.CheckOrder
+	(*CheckedRequest)(nil),            // 12: skep.v1.CheckedRequest
+	(*CheckedResponse)(nil),           // 13: skep.v1.CheckedResponse
+	(*WatchNetworksRequest)(nil),      // 14: skep.v1.WatchNetworksRequest
+	(*ProgrammedRequest)(nil),         // 15: skep.v1.ProgrammedRequest
+	(*ProgrammedResponse)(nil),        // 16: skep.v1.ProgrammedResponse
+	(*NetworkUpdate)(nil),             // 17: skep.v1.NetworkUpdate
+	(*LocalNode)(nil),                 // 18: skep.v1.LocalNode
+	(*OverlayNetwork)(nil),            // 19: skep.v1.OverlayNetwork
+	(*OverlaySubnet)(nil),             // 20: skep.v1.OverlaySubnet
+	(*EndpointKey)(nil),               // 21: skep.v1.EndpointKey
+	(*OverlayEndpoint)(nil),           // 22: skep.v1.OverlayEndpoint
+	(*PeerKey)(nil),                   // 23: skep.v1.PeerKey
+	(*NetworkPeer)(nil),               // 24: skep.v1.NetworkPeer
+	(*EspKey)(nil),                    // 25: skep.v1.EspKey
+	(*BalancedService)(nil),           // 26: skep.v1.BalancedService
+	(*VirtualAddress)(nil),            // 27: skep.v1.VirtualAddress
+	(*MeshPort)(nil),                  // 28: skep.v1.MeshPort
+	(*ServicePolicy)(nil),             // 29: skep.v1.ServicePolicy
+	(*AllowedSource)(nil),             // 30: skep.v1.AllowedSource
+	(*AllowedPort)(nil),               // 31: skep.v1.AllowedPort
+	(*Outward)(nil),                   // 32: skep.v1.Outward
+	(*KeyRotation)(nil),               // 33: skep.v1.KeyRotation
+	(*timestamppb.Timestamp)(nil),     // 34: google.protobuf.Timestamp
 }
 var file_skep_v1_network_proto_depIdxs = []int32{
 	2,  // 0: skep.v1.RenameAttachmentsRequest.attachments:type_name -> skep.v1.AttachmentNames
 	6,  // 1: skep.v1.CheckNetworksResponse.nodes:type_name -> skep.v1.NodeNetworks
-	9,  // 2: skep.v1.NodeNetworks.differences:type_name -> skep.v1.NetworkDifference
-	7,  // 3: skep.v1.NodeNetworks.refused:type_name -> skep.v1.RefusedConnection
-	8,  // 4: skep.v1.RefusedConnection.from:type_name -> skep.v1.RefusedEnd
-	8,  // 5: skep.v1.RefusedConnection.to:type_name -> skep.v1.RefusedEnd
-	33, // 6: skep.v1.RefusedConnection.last:type_name -> google.protobuf.Timestamp
-	9,  // 7: skep.v1.CheckedRequest.differences:type_name -> skep.v1.NetworkDifference
-	7,  // 8: skep.v1.CheckedRequest.refused:type_name -> skep.v1.RefusedConnection
-	17, // 9: skep.v1.NetworkUpdate.node:type_name -> skep.v1.LocalNode
-	18, // 10: skep.v1.NetworkUpdate.networks:type_name -> skep.v1.OverlayNetwork
-	21, // 11: skep.v1.NetworkUpdate.endpoints:type_name -> skep.v1.OverlayEndpoint
-	20, // 12: skep.v1.NetworkUpdate.removed_endpoints:type_name -> skep.v1.EndpointKey
-	25, // 13: skep.v1.NetworkUpdate.services:type_name -> skep.v1.BalancedService
-	23, // 14: skep.v1.NetworkUpdate.peers:type_name -> skep.v1.NetworkPeer
-	22, // 15: skep.v1.NetworkUpdate.removed_peers:type_name -> skep.v1.PeerKey
-	28, // 16: skep.v1.NetworkUpdate.policies:type_name -> skep.v1.ServicePolicy
-	10, // 17: skep.v1.NetworkUpdate.check:type_name -> skep.v1.CheckOrder
-	19, // 18: skep.v1.OverlayNetwork.subnets:type_name -> skep.v1.OverlaySubnet
-	0,  // 19: skep.v1.OverlayNetwork.mesh_source:type_name -> skep.v1.MeshSource
-	20, // 20: skep.v1.OverlayEndpoint.key:type_name -> skep.v1.EndpointKey
-	22, // 21: skep.v1.NetworkPeer.key:type_name -> skep.v1.PeerKey
-	24, // 22: skep.v1.NetworkPeer.esp_keys:type_name -> skep.v1.EspKey
-	26, // 23: skep.v1.BalancedService.vips:type_name -> skep.v1.VirtualAddress
-	27, // 24: skep.v1.BalancedService.ports:type_name -> skep.v1.MeshPort
-	0,  // 25: skep.v1.BalancedService.mesh_source:type_name -> skep.v1.MeshSource
-	29, // 26: skep.v1.ServicePolicy.sources:type_name -> skep.v1.AllowedSource
-	31, // 27: skep.v1.ServicePolicy.outward:type_name -> skep.v1.Outward
-	30, // 28: skep.v1.AllowedSource.ports:type_name -> skep.v1.AllowedPort
-	33, // 29: skep.v1.KeyRotation.rotated:type_name -> google.protobuf.Timestamp
-	13, // 30: skep.v1.Networks.Watch:input_type -> skep.v1.WatchNetworksRequest
-	14, // 31: skep.v1.Networks.Programmed:input_type -> skep.v1.ProgrammedRequest
-	4,  // 32: skep.v1.Networks.Check:input_type -> skep.v1.CheckNetworksRequest
-	11, // 33: skep.v1.Networks.Checked:input_type -> skep.v1.CheckedRequest
-	1,  // 34: skep.v1.Networks.RenameAttachments:input_type -> skep.v1.RenameAttachmentsRequest
-	16, // 35: skep.v1.Networks.Watch:output_type -> skep.v1.NetworkUpdate
-	15, // 36: skep.v1.Networks.Programmed:output_type -> skep.v1.ProgrammedResponse
-	5,  // 37: skep.v1.Networks.Check:output_type -> skep.v1.CheckNetworksResponse
-	12, // 38: skep.v1.Networks.Checked:output_type -> skep.v1.CheckedResponse
-	3,  // 39: skep.v1.Networks.RenameAttachments:output_type -> skep.v1.RenameAttachmentsResponse
-	35, // [35:40] is the sub-list for method output_type
-	30, // [30:35] is the sub-list for method input_type
-	30, // [30:30] is the sub-list for extension type_name
-	30, // [30:30] is the sub-list for extension extendee
-	0,  // [0:30] is the sub-list for field type_name
+	10, // 2: skep.v1.NodeNetworks.differences:type_name -> skep.v1.NetworkDifference
+	8,  // 3: skep.v1.NodeNetworks.refused:type_name -> skep.v1.RefusedConnection
+	7,  // 4: skep.v1.NodeNetworks.paths:type_name -> skep.v1.PathFault
+	34, // 5: skep.v1.PathFault.since:type_name -> google.protobuf.Timestamp
+	9,  // 6: skep.v1.RefusedConnection.from:type_name -> skep.v1.RefusedEnd
+	9,  // 7: skep.v1.RefusedConnection.to:type_name -> skep.v1.RefusedEnd
+	34, // 8: skep.v1.RefusedConnection.last:type_name -> google.protobuf.Timestamp
+	10, // 9: skep.v1.CheckedRequest.differences:type_name -> skep.v1.NetworkDifference
+	8,  // 10: skep.v1.CheckedRequest.refused:type_name -> skep.v1.RefusedConnection
+	7,  // 11: skep.v1.CheckedRequest.paths:type_name -> skep.v1.PathFault
+	18, // 12: skep.v1.NetworkUpdate.node:type_name -> skep.v1.LocalNode
+	19, // 13: skep.v1.NetworkUpdate.networks:type_name -> skep.v1.OverlayNetwork
+	22, // 14: skep.v1.NetworkUpdate.endpoints:type_name -> skep.v1.OverlayEndpoint
+	21, // 15: skep.v1.NetworkUpdate.removed_endpoints:type_name -> skep.v1.EndpointKey
+	26, // 16: skep.v1.NetworkUpdate.services:type_name -> skep.v1.BalancedService
+	24, // 17: skep.v1.NetworkUpdate.peers:type_name -> skep.v1.NetworkPeer
+	23, // 18: skep.v1.NetworkUpdate.removed_peers:type_name -> skep.v1.PeerKey
+	29, // 19: skep.v1.NetworkUpdate.policies:type_name -> skep.v1.ServicePolicy
+	11, // 20: skep.v1.NetworkUpdate.check:type_name -> skep.v1.CheckOrder
+	20, // 21: skep.v1.OverlayNetwork.subnets:type_name -> skep.v1.OverlaySubnet
+	0,  // 22: skep.v1.OverlayNetwork.mesh_source:type_name -> skep.v1.MeshSource
+	21, // 23: skep.v1.OverlayEndpoint.key:type_name -> skep.v1.EndpointKey
+	23, // 24: skep.v1.NetworkPeer.key:type_name -> skep.v1.PeerKey
+	25, // 25: skep.v1.NetworkPeer.esp_keys:type_name -> skep.v1.EspKey
+	27, // 26: skep.v1.BalancedService.vips:type_name -> skep.v1.VirtualAddress
+	28, // 27: skep.v1.BalancedService.ports:type_name -> skep.v1.MeshPort
+	0,  // 28: skep.v1.BalancedService.mesh_source:type_name -> skep.v1.MeshSource
+	30, // 29: skep.v1.ServicePolicy.sources:type_name -> skep.v1.AllowedSource
+	32, // 30: skep.v1.ServicePolicy.outward:type_name -> skep.v1.Outward
+	31, // 31: skep.v1.AllowedSource.ports:type_name -> skep.v1.AllowedPort
+	34, // 32: skep.v1.KeyRotation.rotated:type_name -> google.protobuf.Timestamp
+	14, // 33: skep.v1.Networks.Watch:input_type -> skep.v1.WatchNetworksRequest
+	15, // 34: skep.v1.Networks.Programmed:input_type -> skep.v1.ProgrammedRequest
+	4,  // 35: skep.v1.Networks.Check:input_type -> skep.v1.CheckNetworksRequest
+	12, // 36: skep.v1.Networks.Checked:input_type -> skep.v1.CheckedRequest
+	1,  // 37: skep.v1.Networks.RenameAttachments:input_type -> skep.v1.RenameAttachmentsRequest
+	17, // 38: skep.v1.Networks.Watch:output_type -> skep.v1.NetworkUpdate
+	16, // 39: skep.v1.Networks.Programmed:output_type -> skep.v1.ProgrammedResponse
+	5,  // 40: skep.v1.Networks.Check:output_type -> skep.v1.CheckNetworksResponse
+	13, // 41: skep.v1.Networks.Checked:output_type -> skep.v1.CheckedResponse
+	3,  // 42: skep.v1.Networks.RenameAttachments:output_type -> skep.v1.RenameAttachmentsResponse
+	38, // [38:43] is the sub-list for method output_type
+	33, // [33:38] is the sub-list for method input_type
+	33, // [33:33] is the sub-list for extension type_name
+	33, // [33:33] is the sub-list for extension extendee
+	0,  // [0:33] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_network_proto_init() }
@@ -2677,7 +2839,7 @@ func file_skep_v1_network_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skep_v1_network_proto_rawDesc), len(file_skep_v1_network_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   32,
+			NumMessages:   33,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -4,17 +4,16 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"net/netip"
 	"slices"
 	"strings"
-
-	"google.golang.org/protobuf/types/known/timestamppb"
+	"sync"
+	"time"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/control/replica"
+	"github.com/skep-dev/skep/core/health"
 	"github.com/skep-dev/skep/core/model"
-	"github.com/skep-dev/skep/core/orch"
 	"github.com/skep-dev/skep/core/sched"
 	"github.com/skep-dev/skep/core/store"
 )
@@ -22,18 +21,24 @@ import (
 // maxExplained bounds the tasks of one explanation: the newest ones say most.
 const maxExplained = 500
 
-// Insight answers why things are as they are. It implements skepv1.InsightServer and
-// has no state.
+// Insight answers why things are as they are. It implements skepv1.InsightServer, and keeps the
+// observations of the health model in memory while this manager leads.
 type Insight struct {
 	skepv1.UnimplementedInsightServer
 
 	state   sighted
 	members Membership
+	// Clock is the one that stamps the records; nil means time.Now. Set it before the first call.
+	Clock func() time.Time
+
+	mu       sync.Mutex
+	observer *health.Observer
+	leading  bool
 }
 
 // NewInsight returns an Insight.
 func NewInsight(all replica.State, members Membership) *Insight {
-	return &Insight{state: sighted{all}, members: members}
+	return &Insight{state: sighted{all}, members: members, observer: health.NewObserver()}
 }
 
 // Explain says where the tasks of a service stand and why, or one task.
@@ -42,15 +47,15 @@ func (i *Insight) Explain(ctx context.Context, req *skepv1.ExplainRequest) (*ske
 	if err != nil {
 		return nil, fail(err)
 	}
-	resp, err := Explain(s, req.GetTarget())
+	resp, err := Explain(s, req.GetTarget(), i.observations())
 	if err != nil {
 		return nil, fail(err)
 	}
 	return resp, nil
 }
 
-// Explain says where the tasks of a service stand in one snapshot and why, or one task.
-func Explain(s *store.Snapshot, typed string) (*skepv1.ExplainResponse, error) {
+// Explain says where the tasks of a service stand in one snapshot and why, or one task. Observed may be nil.
+func Explain(s *store.Snapshot, typed string, observed *skepv1.Observations) (*skepv1.ExplainResponse, error) {
 	service, task, err := target(s, typed)
 	if err != nil {
 		return nil, err
@@ -84,7 +89,7 @@ func Explain(s *store.Snapshot, typed string) (*skepv1.ExplainResponse, error) {
 		resp.Tasks = append(resp.Tasks, e)
 	}
 	if service != nil {
-		resp.Notes = append(notes(s, service, lacking), resp.Notes...)
+		resp.Notes = append(notes(s, service, lacking, observed), resp.Notes...)
 	}
 	return resp, nil
 }
@@ -155,35 +160,9 @@ func target(s *store.Snapshot, typed string) (*api.Service, *api.Task, error) {
 
 // notes says what goes on with a service, most important first. Nodes in lacking cannot have a task of it
 // for what their machines lack.
-func notes(s *store.Snapshot, service *api.Service, lacking map[string]bool) []string {
-	var list []string
-	if u := service.GetUpdateStatus(); u != nil {
-		list = append(list, fmt.Sprintf("update %s: %s", strings.ToLower(u.GetState().String()), u.GetMessage()))
-	}
-	status := serviceStatus(s, service.GetId())
-	switch reason := shortfall(s, service, status); {
-	case reason != "":
-		list = append(list, fmt.Sprintf("%d of %d tasks run: %s", status.GetRunningTasks(), wanted(service, status), reason))
-	case finished(service, status):
-		list = append(list, complete)
-	}
-	return slices.Concat(list, limitNotes(s, service), hardeningNotes(s, service), leftBehind(s, service), ruleNotes(s, service), machineNotes(s, service, lacking))
-}
-
-// complete is said of a service whose tasks did what they were for.
-const complete = "complete: all tasks ended, and the restart policy starts no new ones"
-
-// finished reports whether all tasks of a service that is no job have done what they were for.
-func finished(service *api.Service, status *api.ListServiceStatusesResponse_ServiceStatus) bool {
-	return service.GetSpec().GetReplicated() != nil && status.GetCompletedTasks() > 0 && wanted(service, status) == 0
-}
-
-// wanted returns how many tasks of a service should run: not those that have done what they were for.
-func wanted(service *api.Service, status *api.ListServiceStatusesResponse_ServiceStatus) uint64 {
-	if service.GetSpec().GetReplicated() == nil {
-		return status.GetDesiredTasks()
-	}
-	return status.GetDesiredTasks() - status.GetCompletedTasks()
+func notes(s *store.Snapshot, service *api.Service, lacking map[string]bool, observed *skepv1.Observations) []string {
+	_, list := health.Service(health.Input{State: s, Observed: observed}, service, nowOf(observed))
+	return slices.Concat(list, limitNotes(s, service), hardeningNotes(s, service), ruleNotes(s, service), machineNotes(s, service, lacking))
 }
 
 // machineNotes says what the machines of a service's tasks lack, what others lack to have one, and for a
@@ -196,188 +175,56 @@ func machineNotes(s *store.Snapshot, service *api.Service, lacking map[string]bo
 		}
 	}
 	meshed := slices.ContainsFunc(service.GetSpec().GetEndpoint().GetPorts(), func(p *api.PortConfig) bool { return p.GetPublishMode() == api.PortConfig_INGRESS })
-	var lacks groups
+	var lacks health.Groups
 	for n := range s.Nodes() {
 		for _, l := range model.Lacks(n.GetDescription()) {
 			if nodes[n.GetId()] || lacking[n.GetId()] && l.OfTasks() || meshed && (l.Name == model.LacksFirewall || l.Name == model.LacksPorts) {
-				lacks.add(l.Text, model.NodeName(n))
+				lacks.Add(l.Text, model.NodeName(n), time.Time{})
 			}
 		}
 	}
 	var list []string
-	if left := lacks.each(func(text string, names []string) { list = append(list, fewOf(names)+": "+text) }); left > 0 {
+	if left := lacks.Each(func(text string, names []string) { list = append(list, fewOf(names)+": "+text) }); left > 0 {
 		list = append(list, fmt.Sprintf("%d more problems of this kind", left))
 	}
 	return list
 }
 
-// shortfall says why fewer tasks run than should, by the most frequent reason, or "".
-func shortfall(s *store.Snapshot, service *api.Service, status *api.ListServiceStatusesResponse_ServiceStatus) string {
-	if status.GetRunningTasks() >= wanted(service, status) || isJob(service.GetSpec()) {
-		return ""
-	}
-	reasons := make(map[string]int)
-	var failed map[place]*api.Task
-	if reason := waitsForStack(s, service); reason != "" {
-		return reason
-	}
-	for t := range s.TasksByService(service.GetId()) {
-		node := s.Node(t.GetNodeId())
-		switch {
-		case t.GetDesiredState() > api.TaskState_RUNNING || orch.Runs(t, node):
-		case node.GetStatus().GetState() == api.NodeStatus_DOWN:
-			reasons["node "+model.NodeName(node)+" is down"]++
-		default:
-			if failed == nil {
-				failed = failures(s, service)
-			}
-			reasons[cmp.Or(t.GetStatus().GetErr(), failed[placeOf(t)].GetStatus().GetErr(), t.GetStatus().GetMessage(), model.StateName(t.GetStatus().GetState()))]++
-		}
-	}
-	best := ""
-	for reason, n := range reasons {
-		if best == "" || n > reasons[best] || (n == reasons[best] && reason < best) {
-			best = reason
-		}
-	}
-	return cmp.Or(best, "tasks are being created")
-}
-
-// failures returns for each place the last task that has failed there as the service is: the next one, which
-// is on its way, does not tell why it is needed.
-func failures(s *store.Snapshot, service *api.Service) map[place]*api.Task {
-	out := make(map[place]*api.Task)
-	for t := range s.TasksByService(service.GetId()) {
-		state := t.GetStatus().GetState()
-		if state != api.TaskState_FAILED && state != api.TaskState_REJECTED || t.GetSpecVersion().GetIndex() != service.GetSpecVersion().GetIndex() {
-			continue
-		}
-		at := placeOf(t)
-		if last := out[at]; last == nil || model.StatusTime(t).After(model.StatusTime(last)) {
-			out[at] = t
-		}
-	}
-	return out
-}
-
-// place is where tasks of a service replace one another.
-type place struct {
-	slot uint64
-	node string // of global services
-}
-
-func placeOf(t *api.Task) place {
-	if t.GetSlot() == 0 {
-		return place{node: t.GetNodeId()}
-	}
-	return place{slot: t.GetSlot()}
-}
-
 // Overview summarizes the newest state.
-func (i *Insight) Overview(ctx context.Context, _ *skepv1.OverviewRequest) (*skepv1.OverviewResponse, error) {
+func (i *Insight) Overview(ctx context.Context, req *skepv1.OverviewRequest) (*skepv1.OverviewResponse, error) {
 	s, err := i.state.Read(ctx)
 	if err != nil {
 		return nil, fail(err)
 	}
-	return Overview(ctx, s, i.members), nil
+	observed := i.observations()
+	if len(req.GetServiceIds()) == 0 {
+		return Overview(ctx, s, i.members, observed), nil
+	}
+	resp := new(skepv1.OverviewResponse)
+	for _, id := range req.GetServiceIds() {
+		service := s.Service(id)
+		if service == nil {
+			return nil, fail(notFound("service", id))
+		}
+		o, _ := health.Service(health.Input{State: s, Observed: observed}, service, nowOf(observed))
+		resp.Services = append(resp.Services, o)
+	}
+	return resp, nil
 }
 
-// Overview summarizes one snapshot for the person that ctx names.
-func Overview(ctx context.Context, s *store.Snapshot, membership Membership) *skepv1.OverviewResponse {
-	members := membership.Members()
-	resp := &skepv1.OverviewResponse{ClusterId: s.Cluster().GetId(), RaftIndex: s.Index()}
-	for _, m := range members {
-		if m.GetStatus().GetLeader() {
-			resp.LeaderId = m.GetNodeId()
-		}
-	}
-	for n := range s.Nodes() {
-		resp.Nodes = append(resp.Nodes, nodeOverview(s, withManagerStatus(n, members)))
-	}
-	slices.SortFunc(resp.GetNodes(), func(a, b *skepv1.NodeOverview) int {
-		return cmp.Or(cmp.Compare(a.GetHostname(), b.GetHostname()), cmp.Compare(a.GetId(), b.GetId()))
-	})
-	for service := range s.Services() {
-		resp.Services = append(resp.Services, serviceOverview(s, service))
-	}
-	slices.SortFunc(resp.GetServices(), func(a, b *skepv1.ServiceOverview) int { return cmp.Compare(a.GetName(), b.GetName()) })
+// Overview summarizes one snapshot for the user that ctx names. Observed may be nil.
+func Overview(ctx context.Context, s *store.Snapshot, membership Membership, observed *skepv1.Observations) *skepv1.OverviewResponse {
+	resp := health.Evaluate(health.Input{
+		State: s, Members: membership.Members(), Voters: membership.Voters(), Observed: observed, Extra: adminProblems(ctx, s),
+	}, nowOf(observed))
 	resp.Level = levelOverview(s)
-	resp.Details = slices.Concat(
-		managerProblems(membership.Voters()), nodeProblems(resp.GetNodes()), serviceProblems(resp.GetServices()),
-		plain(lack, ofManagers, levelProblems(s)), machineProblems(s), plain(lack, ofServices, volumeProblems(s)), plain(soon, ofSwarm, rotationProblems(s)),
-		trustProblems(s), plain(soon, ofSwarm, userProblems(ctx, s)))
-	for _, p := range resp.GetDetails() {
-		resp.Problems = append(resp.Problems, p.GetText())
-	}
 	return resp
 }
 
-func nodeOverview(s *store.Snapshot, n *api.Node) *skepv1.NodeOverview {
-	o := &skepv1.NodeOverview{
-		Id: n.GetId(), Hostname: n.GetDescription().GetHostname(), Role: strings.ToLower(n.GetRole().String()),
-		State: strings.ToLower(n.GetStatus().GetState().String()), Availability: strings.ToLower(n.GetSpec().GetAvailability().String()),
-		Address: n.GetStatus().GetAddr(), Message: n.GetStatus().GetMessage(),
+// nowOf returns the time by the leader's clock, which stamps the records, if it is known.
+func nowOf(observed *skepv1.Observations) time.Time {
+	if observed.GetNow() == nil {
+		return time.Now()
 	}
-	o.ProtectedBy, o.UnprotectedBy = model.ProtectionsOf(n.GetDescription())
-	if m := n.GetManagerStatus(); m != nil {
-		o.Leader, o.Reachability = m.GetLeader(), strings.ToLower(m.GetReachability().String())
-		if at, err := netip.ParseAddrPort(m.GetAddr()); err == nil && o.GetAddress() == "" {
-			o.Address = at.Addr().String() // its session is with itself and has no address
-		}
-	}
-	for t := range s.TasksByNode(n.GetId()) {
-		if orch.Runs(t, n) {
-			o.RunningTasks++
-		}
-	}
-	return o
-}
-
-func serviceOverview(s *store.Snapshot, service *api.Service) *skepv1.ServiceOverview {
-	status := serviceStatus(s, service.GetId())
-	o := &skepv1.ServiceOverview{
-		Id: service.GetId(), Name: service.GetSpec().GetAnnotations().GetName(), Mode: modeOf(service.GetSpec()),
-		Desired: wanted(service, status), Running: status.GetRunningTasks(), Reason: shortfall(s, service, status),
-	}
-	if u := service.GetUpdateStatus(); u != nil {
-		o.UpdateState = strings.ToLower(u.GetState().String())
-		// What follows the first words of the message is what an update waits for.
-		if _, waits, ok := strings.Cut(u.GetMessage(), "; "); ok && o.GetReason() == "" {
-			o.Reason = waits
-		}
-	}
-	if finished(service, status) {
-		o.Reason = complete
-	} else if o.GetReason() != "" {
-		o.ShortSince = shortSince(s, service)
-	}
-	return o
-}
-
-// shortSince returns when a service began to lack tasks: for each place without a running task the first of
-// the failures that followed each other there, as far as the swarm remembers them.
-func shortSince(s *store.Snapshot, service *api.Service) *timestamppb.Timestamp {
-	places := make(map[place][]*api.Task)
-	for t := range s.TasksByService(service.GetId()) {
-		places[placeOf(t)] = append(places[placeOf(t)], t)
-	}
-	var since *timestamppb.Timestamp
-	for _, tasks := range places {
-		slices.SortFunc(tasks, func(a, b *api.Task) int {
-			return cmp.Or(b.GetMeta().GetCreatedAt().AsTime().Compare(a.GetMeta().GetCreatedAt().AsTime()),
-				b.GetStatus().GetTimestamp().AsTime().Compare(a.GetStatus().GetTimestamp().AsTime()))
-		})
-		if newest := tasks[0]; newest.GetDesiredState() > api.TaskState_RUNNING || orch.Runs(newest, s.Node(newest.GetNodeId())) {
-			continue
-		}
-		for _, t := range tasks {
-			if state := t.GetStatus().GetState(); state == api.TaskState_SHUTDOWN || state == api.TaskState_COMPLETE {
-				break // that was wanted
-			}
-			if at := model.StatusTime(t); !at.IsZero() && (since == nil || at.Before(since.AsTime())) {
-				since = timestamppb.New(at)
-			}
-		}
-	}
-	return since
+	return observed.GetNow().AsTime()
 }

@@ -117,24 +117,27 @@ func TestOverview(t *testing.T) {
 	}
 	want := &skepv1.OverviewResponse{
 		ClusterId: "cluster", LeaderId: "n1", RaftIndex: state.View().Index(),
+		Health: "down", Summary: "1 node is down", Quorum: &skepv1.Quorum{Voters: 3, Reachable: 2, Needed: 2},
 		Nodes: []*skepv1.NodeOverview{
-			{Id: "n1", Hostname: "hostn1", Role: "manager", State: "ready", Availability: "active", Leader: true, Reachability: "reachable", RunningTasks: 1},
-			{Id: "n2", Hostname: "hostn2", Role: "worker", State: "down", Availability: "active", Message: "heartbeat failure"},
+			{Id: "n1", Hostname: "hostn1", Role: "manager", State: "ready", Availability: "active", Leader: true, Reachability: "reachable", RunningTasks: 1, Health: "healthy"},
+			{Id: "n2", Hostname: "hostn2", Role: "worker", State: "down", Availability: "active", Message: "heartbeat failure", Health: "down"},
 		},
-		Services: []*skepv1.ServiceOverview{{Id: "s", Name: "web", Mode: "replicated", Desired: 2, Running: 1, Reason: "tasks are being created"}},
+		Services: []*skepv1.ServiceOverview{{Id: "s", Name: "web", Mode: "replicated", Desired: 2, Running: 1, Reason: "tasks are being created", Health: "changing"}},
 		Level:    &skepv1.LevelOverview{Level: 1, Newest: 1},
 		Problems: []string{
-			"2 of 3 managers are reachable: losing one more stops all changes; bring managers back or demote the lost ones",
 			"node hostn2 (n2) is down: heartbeat failure",
-			"service web runs 1 of 2 tasks: tasks are being created",
+			"2 of 3 managers are reachable: losing one more stops all changes; bring managers back or demote the lost ones",
 		},
 	}
 	want.Details = []*skepv1.Problem{
-		{Severity: skepv1.Severity_SEVERITY_SHORT, Kind: "swarm", Text: want.GetProblems()[0]},
-		{Severity: skepv1.Severity_SEVERITY_DOWN, Kind: "node", Names: []string{"hostn2 (n2)"}, Text: want.GetProblems()[1]},
-		{Severity: skepv1.Severity_SEVERITY_SHORT, Kind: "service", Names: []string{"web"}, Text: want.GetProblems()[2], Command: "skep explain web"},
+		{Code: "node-down", Severity: skepv1.Severity_SEVERITY_DOWN, Kind: "node", Names: []string{"hostn2 (n2)"}, Text: want.GetProblems()[0]},
+		{Code: "quorum-at-risk", Severity: skepv1.Severity_SEVERITY_SHORT, Kind: "swarm", Text: want.GetProblems()[1]},
 	}
-	if diff := cmp.Diff(want, resp, protocmp.Transform()); diff != "" {
+	times := []cmp.Option{
+		protocmp.Transform(), protocmp.IgnoreFields(want, "valid_until"),
+		protocmp.IgnoreFields(new(skepv1.Problem), "since"), protocmp.IgnoreFields(new(skepv1.ServiceOverview), "short_since"),
+	}
+	if diff := cmp.Diff(want, resp, times...); diff != "" {
 		t.Error(diff)
 	}
 }

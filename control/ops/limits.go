@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"iter"
 	"slices"
 
 	"github.com/skep-dev/skep/api"
@@ -153,40 +152,4 @@ func limitNotes(s *store.Snapshot, service *api.Service) []string {
 		grow = "grow, nor run on more nodes"
 	}
 	return []string{fmt.Sprintf("the limit of stack %s lets it shrink, but not %s: %s; an admin can raise the limit (skep limit set %s)", l.GetStack(), grow, fewOf(problems), l.GetStack())}
-}
-
-// waitsForStack says why tasks of a service are held back: others of its stack, which are told to stop, still use what
-// the limits allow. It is empty if none are.
-func waitsForStack(s *store.Snapshot, service *api.Service) string {
-	l := limits.Of(s, service.GetSpec().GetAnnotations().GetName())
-	held := func(t *api.Task) bool {
-		return t.GetDesiredState() == api.TaskState_READY && !model.Terminal(t.GetStatus().GetState())
-	}
-	if l == nil || !some(s.TasksByService(service.GetId()), held) {
-		return ""
-	}
-	gone := func(yield func(string) bool) {
-		seen := map[string]bool{}
-		for t := range s.Whole().Tasks() {
-			if id := t.GetServiceId(); !seen[id] && s.Whole().Service(id) == nil {
-				seen[id] = true
-				if !yield(id) {
-					return
-				}
-			}
-		}
-	}
-	if turn := limits.TurnOf(s, service, gone, nil); turn.Tasks > 0 || turn.Passing == 0 {
-		return ""
-	}
-	return fmt.Sprintf("its tasks start when others of stack %s have stopped: the limit of the stack has no room for both", l.GetStack())
-}
-
-func some(tasks iter.Seq[*api.Task], is func(*api.Task) bool) bool {
-	for t := range tasks {
-		if is(t) {
-			return true
-		}
-	}
-	return false
 }

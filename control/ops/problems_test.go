@@ -38,17 +38,16 @@ func TestProblemsAreGrouped(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := []string{
-		"node hostdead (dead) is down: no reason is known",
+		"node hostdead (dead) is down: no reason is known; as a result, service db is down (runs 0 of 1 tasks)",
 		"50 services (s00, s01, s02, s03, s04, s05, s06, s07, 42 more) lack tasks: no suitable node 0",
 		"50 services (s50, s51, s52, s53, s54, s55, s56, s57, 42 more) lack tasks: no suitable node 1",
-		"service db runs 0 of 1 tasks: node hostdead is down",
 		"2 nodes (hostn1, hostn2): overlay networks do not work",
 	}
 	got := slices.DeleteFunc(resp.GetProblems(), func(p string) bool { return strings.Contains(p, "manager") })
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Error(diff)
 	}
-	detail := resp.GetDetails()[slices.Index(resp.GetProblems(), want[3])]
+	detail := resp.GetDetails()[slices.Index(resp.GetProblems(), want[0])].GetConsequences()[0]
 	if detail.GetSeverity() != skepv1.Severity_SEVERITY_DOWN || detail.GetKind() != "service" || !slices.Equal(detail.GetNames(), []string{"db"}) || detail.GetCommand() != "skep explain db" {
 		t.Errorf("the same for programs: %v", detail)
 	}

@@ -41,6 +41,7 @@ const userRPCs = `
 	admin    whole  docker.swarmkit.v1.ResourceAllocator AttachNetwork DetachNetwork
 
 	viewer   scoped skep.v1.Insight Explain Overview
+	node     whole  skep.v1.Insight Report Observe
 	operator scoped skep.v1.Plans PlanStack
 	operator scoped skep.v1.Secrets Rotate Rollback
 	viewer   scoped skep.v1.Consents ListConsents

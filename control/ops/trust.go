@@ -7,12 +7,14 @@ import (
 	"io"
 	"slices"
 	"strings"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/control/replica"
+	"github.com/skep-dev/skep/core/health"
 	"github.com/skep-dev/skep/core/model"
 	"github.com/skep-dev/skep/core/store"
 	"github.com/skep-dev/skep/core/trust"
@@ -212,11 +214,11 @@ func trustProblems(s *store.Snapshot) []*skepv1.Problem {
 	if len(trust.Rules(s)) == 0 {
 		return nil
 	}
-	var refused groups
+	var refused health.Groups
 	for _, r := range trustList(s).GetRefused() {
-		refused.add(r.GetReason(), r.GetName())
+		refused.Add(r.GetReason(), r.GetName(), time.Time{})
 	}
-	return refused.problems(lack, ofServices, func(text string, names []string) *skepv1.Problem {
+	return refused.Problems(health.Type{Code: "image-not-trusted", Severity: health.Impaired, Kind: health.OfServices}, func(text string, names []string) *skepv1.Problem {
 		return &skepv1.Problem{Text: fmt.Sprintf("tasks of service %s run on, but new ones will not start: %s", fewOf(names), text), Command: "skep trust ls"}
 	})
 }

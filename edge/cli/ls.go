@@ -1,6 +1,8 @@
 package cli
 
 import (
+	"cmp"
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -8,6 +10,10 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
 	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/encoding/protojson"
+
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/core/health"
 )
 
 func (a *app) lsCommand() *cobra.Command {
@@ -15,7 +21,8 @@ func (a *app) lsCommand() *cobra.Command {
 		Use:   "ls [STACK]",
 		Short: "List services",
 		Long: `List the services of the swarm, or of one stack, with the number of running and wanted tasks. A
-service whose tasks ran once and succeeded is complete.`,
+job or a service that runs once ends as complete or failed. A service with a problem is marked as
+down or degraded: skep status says why.`,
 		Example: `  skep ls
   skep ls shop`,
 		Args: args(0, 1),
@@ -44,16 +51,34 @@ service whose tasks ran once and succeeded is complete.`,
 				a.say("no services: run some with `skep deploy compose.yaml`")
 				return nil
 			}
+			counts := taskCounts(c.Context(), d)
 			var rows [][]string
 			for _, s := range list.Items {
-				rows = append(rows, []string{short(s.ID), s.Spec.Name, modeName(s.Spec.Mode), running(s), image(s.Spec.TaskTemplate), ports(s)})
+				rows = append(rows, []string{short(s.ID), s.Spec.Name, modeName(s.Spec.Mode), cmp.Or(counts[s.ID], running(s)), image(s.Spec.TaskTemplate), ports(s)})
 			}
 			return a.table([]string{"ID", "NAME", "MODE", "RUNNING", "IMAGE", "PORTS"}, rows)
 		},
 	}
 }
 
-// running says how many tasks of a service run.
+// taskCounts returns the column RUNNING by service id, from the health model. It is empty for managers without one.
+func taskCounts(ctx context.Context, d *client.Client) map[string]string {
+	var o skepv1.OverviewResponse
+	data, err := get(ctx, d, "/skep/v1/overview", nil)
+	if err != nil || (protojson.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(data, &o) != nil || o.GetHealth() == "" {
+		return nil
+	}
+	counts := map[string]string{}
+	for _, v := range o.GetServices() {
+		counts[v.GetId()] = taskCount(v)
+		if h := v.GetHealth(); h == health.Down || h == health.Degraded || h == health.Unknown {
+			counts[v.GetId()] += " (" + h + ")"
+		}
+	}
+	return counts
+}
+
+// running says how many tasks of a service run, by Docker's counts.
 func running(s swarm.Service) string {
 	switch status := s.ServiceStatus; {
 	case status == nil:

@@ -35,14 +35,21 @@ func jsonLine(v any) []byte {
 
 // table prints rows in columns.
 func (a *app) table(header []string, rows [][]string) error {
-	w := tabwriter.NewWriter(a.Out, 0, 0, 3, ' ', 0)
+	// All rows keep their empty cells: tabwriter aligns only cells that have a neighbor in the next row.
+	var text strings.Builder
+	w := tabwriter.NewWriter(&text, 0, 0, 3, ' ', 0)
 	for _, row := range append([][]string{header}, rows...) {
-		if _, err := fmt.Fprintln(w, strings.TrimRight(strings.Join(row, "\t"), "\t")); err != nil {
+		if _, err := fmt.Fprintln(w, strings.Join(row, "\t")); err != nil {
 			return fmt.Errorf("print: %w", err)
 		}
 	}
 	if err := w.Flush(); err != nil {
 		return fmt.Errorf("print: %w", err)
+	}
+	for line := range strings.Lines(text.String()) {
+		if _, err := fmt.Fprintln(a.Out, strings.TrimRight(line, " \n")); err != nil {
+			return fmt.Errorf("print: %w", err)
+		}
 	}
 	return nil
 }

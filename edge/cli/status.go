@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -15,6 +16,7 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/core/health"
 	"github.com/skep-dev/skep/core/model"
 )
 
@@ -24,10 +26,14 @@ type status struct {
 	Node     nodeStatus      `json:"node"`
 	Managers quorum          `json:"managers"`
 	Overview json.RawMessage `json:"overview,omitempty"`
+	// Health is healthy, changing, degraded or down; the last two exactly if there are problems. It is unknown
+	// on a worker without problems, which cannot see the swarm.
+	Health string `json:"health"`
 	// Problems are what is wrong and what to do, worst first.
 	Problems []string `json:"problems"`
 
 	overview *skepv1.OverviewResponse
+	cutOff   bool // the node reports an error of its membership
 }
 
 type nodeStatus struct {
@@ -61,9 +67,13 @@ func (a *app) statusCommand() *cobra.Command {
 fail, all nodes, and all services with their running and wanted tasks. At the end stands what is
 wrong and what to do about it.
 
-Tasks on a node that is down do not count as running. A service whose tasks ran once and succeeded
-is complete. Of more than 50 services, the screen shows those first that lack tasks; skep ls shows
-all. On a worker, the command shows that node only.`,
+Tasks that are stopping, and tasks on a node that is down, do not count as running. A job or a
+service that runs once ends as complete or failed. Consequences are listed with their cause. Of more
+than 50 services, the screen shows those with problems first; skep ls shows all. On a worker, the
+command shows that node only.
+
+With --json, the field health is healthy, changing, degraded or down, and unknown on a worker that
+has no problem itself.`,
 		Example: `  skep status
   skep --json status | jq .problems`,
 		Args: args(0, 0),
@@ -73,6 +83,7 @@ all. On a worker, the command shows that node only.`,
 				return err
 			}
 			s.tidyProblems()
+			s.Health = s.health()
 			if a.json {
 				return a.printJSON(s)
 			}
@@ -106,6 +117,19 @@ func (a *app) readStatus(ctx context.Context) (status, error) {
 	}
 	s.addOverview(data, &o)
 	return s, nil
+}
+
+// health combines the swarm's health with the problems of this node.
+func (s *status) health() string {
+	swarmHealth := s.overview.GetHealth()
+	switch {
+	case swarmHealth == health.Down, s.overview == nil && (s.Node.State != string(swarm.LocalNodeStateActive) || s.cutOff):
+		return health.Down
+	case len(s.Problems) > 0:
+		return health.Degraded
+	default:
+		return cmp.Or(swarmHealth, health.Unknown)
+	}
 }
 
 // tidyProblems says everything once and without the words that the transport adds.
@@ -146,7 +170,7 @@ func newStatus(host string, i system.Info) status {
 		s.Problems = append(s.Problems, "this node cannot take part in its swarm")
 	}
 	if i.Swarm.Error != "" {
-		s.Problems = append(s.Problems, i.Swarm.Error)
+		s.Problems, s.cutOff = append(s.Problems, i.Swarm.Error), true
 	}
 	for _, w := range i.Warnings {
 		// Docker's own hints, as about cgroup v1, are for `docker info`: nothing is wrong.
@@ -171,6 +195,9 @@ func (s *status) addOverview(data []byte, o *skepv1.OverviewResponse) {
 		if n.GetReachability() == "reachable" || n.GetLeader() {
 			s.Managers.Reachable++
 		}
+	}
+	if q := o.GetQuorum(); q != nil { // an older leader reports only roles
+		s.Managers.Total, s.Managers.Reachable = int(q.GetVoters()), int(q.GetReachable())
 	}
 	s.Managers.Needed = s.Managers.Total/2 + 1
 	s.Managers.Held = s.Managers.Reachable >= s.Managers.Needed
@@ -199,10 +226,18 @@ func (a *app) printStatus(s status) error {
 	}
 	if len(s.Problems) == 0 {
 		a.say("\nNothing is wrong.")
+		if s.overview == nil {
+			a.say("This covers this node only: run `skep status` on a manager for the swarm.")
+		}
 		return nil
 	}
 	a.say("\nWrong:")
 	for _, p := range s.Problems {
+		for _, detail := range s.overview.GetDetails() {
+			if detail.GetText() == p && detail.GetSince() != nil {
+				p += "\nstarted " + ago(detail.GetSince().AsTime())
+			}
+		}
 		a.say("  - %s", strings.ReplaceAll(p, "\n", "\n    "))
 	}
 	return nil
@@ -275,7 +310,7 @@ func (a *app) printOverview(o *skepv1.OverviewResponse) error {
 		case n.GetLeader():
 			role = "leader"
 		case role == "manager" && n.GetReachability() != "reachable":
-			role = "manager (" + n.GetReachability() + ")"
+			role = "manager (" + cmp.Or(n.GetReachability(), "no vote") + ")"
 		}
 		rows = append(rows, []string{
 			n.GetHostname(), role, n.GetState(), n.GetAvailability(), n.GetAddress(),
@@ -294,7 +329,7 @@ func (a *app) printOverview(o *skepv1.OverviewResponse) error {
 	services, left := firstServices(o.GetServices())
 	for _, v := range services {
 		rows = append(rows, []string{
-			v.GetName(), v.GetMode(), fmt.Sprintf("%d/%d", v.GetRunning(), v.GetDesired()), v.GetUpdateState(), v.GetReason(),
+			v.GetName(), v.GetMode(), taskCount(v), v.GetUpdateState(), v.GetReason(),
 		})
 	}
 	a.say("")
@@ -307,6 +342,14 @@ func (a *app) printOverview(o *skepv1.OverviewResponse) error {
 	return nil
 }
 
+// taskCount is the column RUNNING of a service.
+func taskCount(v *skepv1.ServiceOverview) string {
+	if h := v.GetHealth(); h == health.Complete || h == health.Failed {
+		return h
+	}
+	return fmt.Sprintf("%d/%d", v.GetRunning(), v.GetDesired())
+}
+
 // maxServices bounds the services that one screen shows.
 const maxServices = 50
 
@@ -317,7 +360,7 @@ func firstServices(all []*skepv1.ServiceOverview) (shown []*skepv1.ServiceOvervi
 		return all, 0
 	}
 	lacks := func(v *skepv1.ServiceOverview) int {
-		if v.GetRunning() < v.GetDesired() {
+		if v.GetRunning() < v.GetDesired() || v.GetHealth() == health.Degraded || v.GetHealth() == health.Failed {
 			return 0
 		}
 		return 1

@@ -62,7 +62,7 @@ func withPages(t *testing.T) (b *browser, c *client.Client, recorded func() stri
 	d := newDaemon(t, true)
 	a := dockerapi.New(dockerapi.Config{Daemon: d, Swarm: d, Manager: d, Log: slog.New(slog.DiscardHandler), Audit: log})
 	a.Register(ui.New(ui.Config{
-		Follow: d.Follow, Leader: func() string { return managerID }, Seen: ops.Seen, Explain: ops.Explain, Needs: a.Needs,
+		Follow: d.Follow, Leader: func() string { return managerID }, Seen: ops.Seen, Explain: explainStored, Needs: a.Needs,
 		Deploy: func(ctx context.Context, c *client.Client, file, name string, beside map[string][]byte) (ui.Deployment, error) {
 			dir := t.TempDir()
 			path := filepath.Join(dir, "compose.yaml")
@@ -80,7 +80,7 @@ func withPages(t *testing.T) (b *browser, c *client.Client, recorded func() stri
 			}
 			return cli.NewStackDeploy(ctx, c, stack)
 		},
-		Overview: func(ctx context.Context, s *store.Snapshot) *skepv1.OverviewResponse { return ops.Overview(ctx, s, d) },
+		Overview: func(ctx context.Context, s *store.Snapshot) *skepv1.OverviewResponse { return ops.Overview(ctx, s, d, nil) },
 	}).Register)
 	handler := a.Handler()
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -471,4 +471,9 @@ services:
 		_, _, text = b.do("GET", "stack?name=shop", nil)
 		return !strings.Contains(text, "The deployment")
 	})
+}
+
+// explainStored explains a service without the observations of a leader.
+func explainStored(s *store.Snapshot, target string) (*skepv1.ExplainResponse, error) {
+	return ops.Explain(s, target, nil)
 }

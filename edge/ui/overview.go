@@ -16,12 +16,6 @@ import (
 	"github.com/skep-dev/skep/edge/planned"
 )
 
-// youth is how long a service may lack tasks before it counts as short of them.
-const youth = 10 * time.Second
-
-// updateYouth is the same for one that is being updated, as long as there is a node for each task.
-const updateYouth = time.Minute
-
 // justBefore is how long before a problem a change may have been its reason.
 const justBefore = 30 * time.Minute
 
@@ -114,20 +108,8 @@ func (v *sight) wrong() int {
 
 // verdict says in few words how the swarm is.
 func (v *sight) verdict() verdict {
-	out := verdict{State: Runs, Text: "Nothing is wrong", Managers: v.managers()}
-	services := map[State]int{}
-	for _, o := range v.overview.GetServices() {
-		services[v.serviceState(o)]++
-	}
-	nodes := 0
-	for n := range v.s.Nodes() {
-		if nodeState(n) == Down {
-			nodes++
-		}
-	}
-	all := len(v.overview.GetServices())
-	switch {
-	case v.leader == "":
+	out := verdict{State: stateOf(v.overview.GetHealth()), Text: v.overview.GetSummary(), Managers: v.managers()}
+	if v.leader == "" { // the state that was evaluated is out of date
 		out.State, out.Text, out.Detail = Down, "No manager leads", "Tasks run on, but nothing can be changed."
 		var silent []string
 		if out.Since, silent = v.lost(); len(silent) > 0 {
@@ -137,16 +119,6 @@ func (v *sight) verdict() verdict {
 			slices.Sort(silent)
 			out.Detail += fmt.Sprintf(" No answer from %s.", strings.Join(planned.FirstFew(silent), ", "))
 		}
-	case services[Down] > 0:
-		out.State, out.Text = Down, fmt.Sprintf("%d of %s %s down", services[Down], count(all, "service"), is(services[Down]))
-	case nodes > 0:
-		out.State, out.Text = Down, fmt.Sprintf("%s %s down", count(nodes, "node"), is(nodes))
-	case services[Short] > 0:
-		out.State, out.Text = Short, fmt.Sprintf("%d of %s %s too few tasks", services[Short], count(all, "service"), has(services[Short]))
-	case len(v.overview.GetDetails()) > 0 && len(v.problems()) > 0:
-		out.State, out.Text, out.Detail = Short, count(len(v.problems()), "problem"), "All services run, but something needs your attention."
-	case services[Changing] > 0:
-		out.State, out.Text = Changing, fmt.Sprintf("%s %s changing", count(services[Changing], "service"), is(services[Changing]))
 	}
 	return out
 }
@@ -158,66 +130,24 @@ func count(n int, what string) string {
 	return fmt.Sprintf("%d %ss", n, what)
 }
 
-func is(n int) string {
-	if n == 1 {
-		return "is"
-	}
-	return "are"
-}
-
-func has(n int) string {
-	if n == 1 {
-		return "has"
-	}
-	return "have"
-}
-
 // managers says how many managers may fail.
 func (v *sight) managers() string {
-	all, up := 0, 0
-	for n := range v.s.Nodes() {
-		if n.GetRole() == api.NodeRole_MANAGER {
-			all++
-			if n.GetStatus().GetState() != api.NodeStatus_DOWN {
-				up++
-			}
-		}
-	}
-	switch spare := up - (all/2 + 1); {
-	case spare < 0:
-		return fmt.Sprintf("%d of %s answer", up, count(all, "manager"))
-	case spare == 0:
-		return count(all, "manager") + ", none may fail"
+	q := v.overview.GetQuorum()
+	all := count(int(q.GetVoters()), "manager")
+	switch {
+	case q.GetReachable() < q.GetNeeded():
+		return fmt.Sprintf("%d of %s answer", q.GetReachable(), all)
+	case q.GetReachable() == q.GetNeeded():
+		return all + ", none may fail"
 	default:
-		return fmt.Sprintf("%s, %d may fail", count(all, "manager"), spare)
+		return fmt.Sprintf("%s, %d may fail", all, q.GetReachable()-q.GetNeeded())
 	}
 }
 
-// serviceState returns how a service is. It notes when time alone will change that.
-func (v *sight) serviceState(o *skepv1.ServiceOverview) State {
-	began := v.s.Service(o.GetId()).GetMeta().GetUpdatedAt().AsTime()
-	if since := o.GetShortSince(); since != nil {
-		began = since.AsTime()
-	}
-	patience := youth
-	if updates(o) && !strings.HasPrefix(o.GetReason(), "no suitable node") {
-		patience = updateYouth
-	}
-	young := v.now.Sub(began) < patience
-	if end := began.Add(patience); young && end.Before(v.until) {
-		v.until = end
-	}
-	return serviceState(o, young)
-}
-
-// problems lists what is wrong, with the change that came just before. What only lacks a moment is none.
+// problems lists what is wrong, with the change that came just before.
 func (v *sight) problems() []problem {
 	if v.found != nil {
 		return v.found
-	}
-	states := map[string]State{}
-	for _, o := range v.overview.GetServices() {
-		states[o.GetName()] = v.serviceState(o)
 	}
 	list := []problem{}
 	for _, p := range v.overview.GetDetails() {
@@ -227,9 +157,6 @@ func (v *sight) problems() []problem {
 		}
 		if len(p.GetNames()) == 1 && p.GetKind() == "service" {
 			out.Service = p.GetNames()[0]
-			if s := states[out.Service]; s == Changing || s == Runs {
-				continue
-			}
 			out.Change, out.Back = v.changeBefore(out.Service, out.Since)
 		}
 		list = append(list, out)
@@ -301,7 +228,7 @@ func (v *sight) services() []serviceLine {
 	list := make([]serviceLine, 0, len(v.overview.GetServices()))
 	for _, o := range v.overview.GetServices() {
 		list = append(list, serviceLine{
-			Name: o.GetName(), State: v.serviceState(o), Running: o.GetRunning(), Desired: o.GetDesired(), Reason: o.GetReason(),
+			Name: o.GetName(), State: stateOf(o.GetHealth()), Running: o.GetRunning(), Desired: o.GetDesired(), Reason: o.GetReason(),
 			Update: updateText(o.GetUpdateState()), Image: imageName(v.s.Service(o.GetId()).GetSpec().GetTask().GetContainer().GetImage()),
 		})
 	}
@@ -337,9 +264,10 @@ func imageName(image string) string {
 // nodes lists all nodes by name, so that each keeps its place.
 func (v *sight) nodes() []nodeBlock {
 	var list []nodeBlock
-	for n := range v.s.Nodes() {
+	for _, o := range v.overview.GetNodes() {
+		n := v.s.Node(o.GetId())
 		b := nodeBlock{
-			ID: n.GetId(), Name: model.NodeName(n), State: nodeState(n),
+			ID: n.GetId(), Name: model.NodeName(n), State: stateOf(o.GetHealth()),
 			Role: strings.ToLower(n.GetRole().String()), Leader: n.GetId() == v.leader, Note: n.GetStatus().GetMessage(),
 		}
 		if a := n.GetSpec().GetAvailability(); a != api.NodeSpec_ACTIVE && b.Note == "" {

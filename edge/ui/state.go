@@ -6,6 +6,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/core/health"
 	"github.com/skep-dev/skep/core/model"
 	"github.com/skep-dev/skep/core/orch"
 )
@@ -50,50 +51,21 @@ func taskState(t *api.Task, n *api.Node) State {
 	}
 }
 
-// nodeState returns how a node is.
-func nodeState(n *api.Node) State {
-	switch {
-	case n.GetStatus().GetState() == api.NodeStatus_DOWN:
+// stateOf returns the mark of a value of the health model.
+func stateOf(h string) State {
+	switch h {
+	case health.Down, health.Failed:
 		return Down
-	case n.GetStatus().GetState() != api.NodeStatus_READY:
-		return Unknown
-	case n.GetSpec().GetAvailability() != api.NodeSpec_ACTIVE:
-		return Off
-	default:
-		return Runs
-	}
-}
-
-// serviceState returns how a service is. A service that has too few tasks is given a moment: updates and
-// new services lack some all the time.
-func serviceState(o *skepv1.ServiceOverview, young bool) State {
-	switch {
-	case o.GetUpdateState() == "paused" || o.GetUpdateState() == "rollback_paused":
-		return worst(Short, lacking(o))
-	case o.GetDesired() == 0:
-		return Off
-	case o.GetRunning() < o.GetDesired() && !young:
-		return lacking(o)
-	case o.GetRunning() < o.GetDesired() || updates(o):
-		return Changing
-	default:
-		return Runs
-	}
-}
-
-// updates reports whether a service is being updated, or goes back.
-func updates(o *skepv1.ServiceOverview) bool {
-	return o.GetUpdateState() == "updating" || o.GetUpdateState() == "rollback_started"
-}
-
-func lacking(o *skepv1.ServiceOverview) State {
-	switch {
-	case o.GetRunning() == 0 && o.GetDesired() > 0:
-		return Down
-	case o.GetRunning() < o.GetDesired():
+	case health.Degraded:
 		return Short
-	default:
+	case health.Changing:
+		return Changing
+	case health.Healthy:
 		return Runs
+	case health.Idle, health.Complete:
+		return Off
+	default:
+		return Unknown
 	}
 }
 

@@ -83,8 +83,12 @@ func (u *UI) look(r *http.Request, cursor *replica.Cursor, now time.Time) (*sigh
 	if err != nil {
 		return nil, err
 	}
+	overview, until := u.cfg.Overview(ctx, s), now.Add(again)
+	if at := overview.GetValidUntil(); at != nil && at.AsTime().After(now) {
+		until = model.Earlier(until, at.AsTime())
+	}
 	return &sight{
-		s: s, now: now, until: now.Add(again), leader: u.cfg.Leader(), lost: u.cfg.Lost, overview: u.cfg.Overview(ctx, s), explainer: u.cfg.Explain,
+		s: s, now: now, until: until, leader: u.cfg.Leader(), lost: u.cfg.Lost, overview: overview, explainer: u.cfg.Explain,
 		needs: func(route string) string { return u.cfg.Needs(ctx, route) },
 		get:   func(path string, answer any) error { return u.as(r).get(ctx, path, answer) },
 

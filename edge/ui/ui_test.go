@@ -64,11 +64,11 @@ func newHandler(t testing.TB, objects ...model.Object) *bench {
 	})
 	router := httpapi.NewRouter(httpapi.Config{Log: slog.New(slog.DiscardHandler)})
 	ui.New(ui.Config{
-		Follow: func() (*replica.Cursor, error) { return b.Follow(), nil }, Leader: func() string { return b.leader }, Explain: ops.Explain, Version: "1",
+		Follow: func() (*replica.Cursor, error) { return b.Follow(), nil }, Leader: func() string { return b.leader }, Explain: explainStored, Version: "1",
 		Lost: func() (time.Time, []string) { return time.Date(2026, 12, 24, 3, 12, 0, 0, time.UTC), []string{"n1"} },
 		Seen: ops.Seen, Load: busy, Needs: func(context.Context, string) string { return "" },
 		Overview: func(ctx context.Context, s *store.Snapshot) *skepv1.OverviewResponse {
-			return ops.Overview(ctx, s, alone{})
+			return ops.Overview(ctx, s, alone{}, nil)
 		},
 	}).Register(router)
 	b.Server = httptest.NewUnstartedServer(router)
@@ -264,7 +264,7 @@ func TestLoaded(t *testing.T) {
 		t.Errorf("after a lost connection the page gets %s", got)
 	}
 	b.change(t, func(tx *store.Tx) error { return tx.Create(node("n2")) })
-	if got := fmt.Sprint(b.follow(t, have, "")()); got != "[top nodes]" {
+	if got := fmt.Sprint(b.follow(t, have, "")()); got != "[nodes]" {
 		t.Errorf("another node came, and the page gets %s", got)
 	}
 }
@@ -286,4 +286,9 @@ func TestSorry(t *testing.T) {
 	if err != nil || resp.StatusCode != http.StatusNotFound || !strings.Contains(string(body), "<p>there is no page nothing</p>") {
 		t.Errorf("%d %s %v", resp.StatusCode, body, err)
 	}
+}
+
+// explainStored explains a service without the observations of a leader.
+func explainStored(s *store.Snapshot, target string) (*skepv1.ExplainResponse, error) {
+	return ops.Explain(s, target, nil)
 }

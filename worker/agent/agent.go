@@ -96,6 +96,8 @@ type Agent struct {
 	fence  *fence // nil without leases
 	// described wakes the session when the description may have changed.
 	described chan struct{}
+	contact   contact
+	faults    faults
 
 	mu        sync.Mutex
 	conn      grpc.ClientConnInterface // of the session of now, else nil
@@ -120,6 +122,7 @@ func (a *Agent) setConn(conn grpc.ClientConnInterface, id string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.conn, a.id = conn, id
+	a.contact.established()
 	close(a.connected)
 }
 
@@ -170,6 +173,7 @@ func (a *Agent) Run(ctx context.Context) error {
 		a.fence.resume(ctx)
 	}
 	session, backoff := "", time.Duration(0)
+	a.contact.failed(nil)
 	for ctx.Err() == nil {
 		if a.left() {
 			<-ctx.Done()
@@ -188,6 +192,7 @@ func (a *Agent) Run(ctx context.Context) error {
 		if ctx.Err() != nil {
 			return nil
 		}
+		a.contact.failed(err)
 		if registered {
 			backoff = 0
 		}

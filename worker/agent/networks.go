@@ -106,10 +106,11 @@ func (a *Agent) networks(ctx context.Context, conn grpc.ClientConnInterface, ses
 		a.worker.withdraw(u)
 		report := &skepv1.ProgrammedRequest{SessionId: session, Version: version}
 		err := a.cfg.Networks.Apply(ctx, u)
+		if err != nil && ctx.Err() != nil {
+			return ctx.Err()
+		}
+		a.faults.programmed(err)
 		if err != nil {
-			if ctx.Err() != nil {
-				return ctx.Err()
-			}
 			a.cfg.Log.Warn("networks not programmed, trying again", slog.Any("error", err))
 			report.Version, report.Error = 0, err.Error()
 			again = time.After(programAgain)

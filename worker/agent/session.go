@@ -59,6 +59,7 @@ func (a *Agent) session(ctx context.Context, id *string) (registered bool, err e
 	g.run(func() error { return a.report(ctx, client, *id) })
 	g.run(func() error { return a.watchDescription(ctx, description) })
 	g.run(func() error { return a.logs(ctx, conn) })
+	g.run(func() error { return a.reportFaults(ctx, conn) })
 	g.run(func() error { return accepted.listen(ctx) })
 	if a.fence != nil {
 		g.run(func() error { return a.fence.run(ctx, conn, *id, a.DescriptionChanged) })

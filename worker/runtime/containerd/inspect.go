@@ -83,6 +83,9 @@ func (e *Engine) inspectLocked(c *record) *container.InspectResponse {
 	return r
 }
 
+// LogError returns why a container's log server does not accept its log; nil if it does.
+func (e *Engine) LogError(containerID string) error { return e.forwarder.Fault(containerID) }
+
 func (e *Engine) netFile(id, name string) string { return e.containerDir(id) + "/" + name }
 
 func state(s *saved) *container.State {

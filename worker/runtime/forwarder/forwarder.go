@@ -86,6 +86,7 @@ type job struct {
 
 	mu     sync.Mutex
 	saved  time.Time
+	fault  error              // why the server does not accept the log; nil if it does
 	gone   bool               // the container's files are removed
 	cancel context.CancelFunc // nil before run
 }
@@ -148,6 +149,19 @@ func (f *Forwarder) Remove(ctx context.Context, id string) {
 	if j.cancel != nil { // the file that it reads stays until it is closed
 		time.AfterFunc(lastTime, j.cancel)
 	}
+}
+
+// Fault returns why the server does not accept a container's log; nil if it does, or if the log has no server.
+func (f *Forwarder) Fault(id string) error {
+	f.mu.Lock()
+	j := f.jobs[id]
+	f.mu.Unlock()
+	if j == nil {
+		return nil
+	}
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return j.fault
 }
 
 func (j *job) run(ctx context.Context) {
@@ -224,6 +238,11 @@ func (j *job) message(e jsonlog.Entry, at jsonlog.Place) message {
 func (j *job) deliver(ctx context.Context, m message) error {
 	for {
 		err := j.try(ctx, m)
+		if err != nil || j.retry.Failures() > 0 {
+			j.mu.Lock()
+			j.fault = err
+			j.mu.Unlock()
+		}
 		if err == nil {
 			if j.retry.Failures() > 0 {
 				j.log.LogAttrs(ctx, slog.LevelInfo, "log server takes lines again")

@@ -1,0 +1,54 @@
+package health
+
+import (
+	"fmt"
+
+	"github.com/skep-dev/skep/api/skepv1"
+)
+
+// summarize returns the health of the swarm, and the same in a few words.
+func summarize(r *skepv1.OverviewResponse) (health, summary string) {
+	services, nodesDown := map[string]int{}, 0
+	for _, v := range r.GetServices() {
+		services[v.GetHealth()]++
+	}
+	for _, n := range r.GetNodes() {
+		if n.GetHealth() == Down {
+			nodesDown++
+		}
+	}
+	if len(r.GetDetails()) == 0 {
+		if n := services[Changing]; n > 0 {
+			return Changing, count(n, "service") + pick(n, " is changing", " are changing")
+		}
+		return Healthy, "Nothing is wrong"
+	}
+	health = Degraded
+	if r.GetDetails()[0].GetSeverity() == Outage {
+		health = Down
+	}
+	some := func(n int, one, many string) string {
+		return fmt.Sprintf("%d of %s %s", n, count(len(r.GetServices()), "service"), pick(n, one, many))
+	}
+	switch {
+	case services[Down] > 0:
+		return health, some(services[Down], "is down", "are down")
+	case nodesDown > 0:
+		return health, count(nodesDown, "node") + pick(nodesDown, " is down", " are down")
+	case services[Failed] > 0:
+		return health, some(services[Failed], "has failed", "have failed")
+	case services[Degraded] > 0 && health == Degraded:
+		return health, some(services[Degraded], "is degraded", "are degraded")
+	default:
+		return health, count(len(r.GetDetails()), "problem")
+	}
+}
+
+func count(n int, noun string) string { return fmt.Sprintf("%d %s%s", n, noun, pick(n, "", "s")) }
+
+func pick(n int, one, many string) string {
+	if n == 1 {
+		return one
+	}
+	return many
+}
