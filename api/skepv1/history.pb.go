@@ -39,7 +39,9 @@ type ServiceRevision struct {
 	// what was before the swarm remembered.
 	StackRevision uint64 `protobuf:"varint,5,opt,name=stack_revision,json=stackRevision,proto3" json:"stack_revision,omitempty"`
 	// True if the service was removed then. The specification is the last one.
-	Removed       bool `protobuf:"varint,6,opt,name=removed,proto3" json:"removed,omitempty"`
+	Removed bool `protobuf:"varint,6,opt,name=removed,proto3" json:"removed,omitempty"`
+	// True if the revision was replaced or rolled back before its update had succeeded. Needs level 5.
+	Incomplete    bool `protobuf:"varint,7,opt,name=incomplete,proto3" json:"incomplete,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -112,6 +114,13 @@ func (x *ServiceRevision) GetStackRevision() uint64 {
 func (x *ServiceRevision) GetRemoved() bool {
 	if x != nil {
 		return x.Removed
+	}
+	return false
+}
+
+func (x *ServiceRevision) GetIncomplete() bool {
+	if x != nil {
+		return x.Incomplete
 	}
 	return false
 }
@@ -371,7 +380,9 @@ type RevisionInfo struct {
 	// What differs from the revision before; nothing for the oldest one that the swarm remembers.
 	Changes []*SettingChange `protobuf:"bytes,4,rep,name=changes,proto3" json:"changes,omitempty"`
 	// True for the one that the service has.
-	Current       bool `protobuf:"varint,5,opt,name=current,proto3" json:"current,omitempty"`
+	Current bool `protobuf:"varint,5,opt,name=current,proto3" json:"current,omitempty"`
+	// True if it was replaced or rolled back before its update had succeeded.
+	Incomplete    bool `protobuf:"varint,6,opt,name=incomplete,proto3" json:"incomplete,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -441,10 +452,17 @@ func (x *RevisionInfo) GetCurrent() bool {
 	return false
 }
 
+func (x *RevisionInfo) GetIncomplete() bool {
+	if x != nil {
+		return x.Incomplete
+	}
+	return false
+}
+
 type ReturnToRequest struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	ServiceId string                 `protobuf:"bytes,1,opt,name=service_id,json=serviceId,proto3" json:"service_id,omitempty"`
-	// Of the revision. Zero is the one before the current one.
+	// Of the revision. Zero is the last one that ran before the current one.
 	Number uint64 `protobuf:"varint,2,opt,name=number,proto3" json:"number,omitempty"`
 	// The service's version that the caller saw: if the service changed meanwhile, the call fails. Zero is
 	// whatever the service has.
@@ -841,7 +859,7 @@ func (x *StackRevisionInfo) GetCurrent() bool {
 type ReturnStackToRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Stack string                 `protobuf:"bytes,1,opt,name=stack,proto3" json:"stack,omitempty"`
-	// Of the revision. Zero is the one before the current one.
+	// Of the revision. Zero is the last one that ran before the current one.
 	Number uint64 `protobuf:"varint,2,opt,name=number,proto3" json:"number,omitempty"`
 	// The plan that the caller saw: if it is not the plan any more, the call fails. Empty takes any.
 	PlanId string `protobuf:"bytes,3,opt,name=plan_id,json=planId,proto3" json:"plan_id,omitempty"`
@@ -965,14 +983,17 @@ var File_skep_v1_history_proto protoreflect.FileDescriptor
 
 const file_skep_v1_history_proto_rawDesc = "" +
 	"\n" +
-	"\x15skep/v1/history.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\x1a\x12skep/v1/plan.proto\"\xbc\x01\n" +
+	"\x15skep/v1/history.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\x1a\x12skep/v1/plan.proto\"\xdc\x01\n" +
 	"\x0fServiceRevision\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x12\n" +
 	"\x04spec\x18\x02 \x01(\fR\x04spec\x12*\n" +
 	"\x02at\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12\x10\n" +
 	"\x03who\x18\x04 \x01(\tR\x03who\x12%\n" +
 	"\x0estack_revision\x18\x05 \x01(\x04R\rstackRevision\x12\x18\n" +
-	"\aremoved\x18\x06 \x01(\bR\aremoved\"\x94\x01\n" +
+	"\aremoved\x18\x06 \x01(\bR\aremoved\x12\x1e\n" +
+	"\n" +
+	"incomplete\x18\a \x01(\bR\n" +
+	"incomplete\"\x94\x01\n" +
 	"\fStackHistory\x12\x16\n" +
 	"\x06newest\x18\x01 \x01(\x04R\x06newest\x12*\n" +
 	"\x02at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12\x10\n" +
@@ -990,13 +1011,16 @@ const file_skep_v1_history_proto_rawDesc = "" +
 	"\x02to\x18\x03 \x01(\x04R\x02to\"\x80\x01\n" +
 	"\x15ListRevisionsResponse\x123\n" +
 	"\trevisions\x18\x01 \x03(\v2\x15.skep.v1.RevisionInfoR\trevisions\x122\n" +
-	"\bcompared\x18\x02 \x03(\v2\x16.skep.v1.SettingChangeR\bcompared\"\xb0\x01\n" +
+	"\bcompared\x18\x02 \x03(\v2\x16.skep.v1.SettingChangeR\bcompared\"\xd0\x01\n" +
 	"\fRevisionInfo\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12*\n" +
 	"\x02at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12\x10\n" +
 	"\x03who\x18\x03 \x01(\tR\x03who\x120\n" +
 	"\achanges\x18\x04 \x03(\v2\x16.skep.v1.SettingChangeR\achanges\x12\x18\n" +
-	"\acurrent\x18\x05 \x01(\bR\acurrent\"\x8a\x01\n" +
+	"\acurrent\x18\x05 \x01(\bR\acurrent\x12\x1e\n" +
+	"\n" +
+	"incomplete\x18\x06 \x01(\bR\n" +
+	"incomplete\"\x8a\x01\n" +
 	"\x0fReturnToRequest\x12\x1d\n" +
 	"\n" +
 	"service_id\x18\x01 \x01(\tR\tserviceId\x12\x16\n" +

@@ -133,8 +133,10 @@ func (*KeepImageResponse) Descriptor() ([]byte, []int) {
 }
 
 type FindImageRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// For a name with a digest: accept any complete copy, also one that was pulled or copied.
+	AnyCopy       bool `protobuf:"varint,2,opt,name=any_copy,json=anyCopy,proto3" json:"any_copy,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -174,6 +176,13 @@ func (x *FindImageRequest) GetName() string {
 		return x.Name
 	}
 	return ""
+}
+
+func (x *FindImageRequest) GetAnyCopy() bool {
+	if x != nil {
+		return x.AnyCopy
+	}
+	return false
 }
 
 type FindImageResponse struct {
@@ -720,9 +729,10 @@ const file_skep_v1_images_proto_rawDesc = "" +
 	"\vin_registry\x18\x03 \x01(\bR\n" +
 	"inRegistry\x12\x17\n" +
 	"\anode_id\x18\x04 \x01(\tR\x06nodeId\"\x13\n" +
-	"\x11KeepImageResponse\"&\n" +
+	"\x11KeepImageResponse\"A\n" +
 	"\x10FindImageRequest\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"W\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x19\n" +
+	"\bany_copy\x18\x02 \x01(\bR\aanyCopy\"W\n" +
 	"\x11FindImageResponse\x12)\n" +
 	"\x05image\x18\x01 \x01(\v2\x13.skep.v1.FoundImageR\x05image\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\tR\x06nodeId\"s\n" +

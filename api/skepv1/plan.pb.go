@@ -32,10 +32,12 @@ type PlanStackRequest struct {
 	Prune bool `protobuf:"varint,2,opt,name=prune,proto3" json:"prune,omitempty"`
 	// What the stack consists of: messages NetworkSpec, SecretSpec, ConfigSpec and ServiceSpec of
 	// docker.swarmkit.v1. Services refer to networks, secrets and configs by their names.
-	Networks      [][]byte `protobuf:"bytes,3,rep,name=networks,proto3" json:"networks,omitempty"`
-	Secrets       [][]byte `protobuf:"bytes,4,rep,name=secrets,proto3" json:"secrets,omitempty"`
-	Configs       [][]byte `protobuf:"bytes,5,rep,name=configs,proto3" json:"configs,omitempty"`
-	Services      [][]byte `protobuf:"bytes,6,rep,name=services,proto3" json:"services,omitempty"`
+	Networks [][]byte `protobuf:"bytes,3,rep,name=networks,proto3" json:"networks,omitempty"`
+	Secrets  [][]byte `protobuf:"bytes,4,rep,name=secrets,proto3" json:"secrets,omitempty"`
+	Configs  [][]byte `protobuf:"bytes,5,rep,name=configs,proto3" json:"configs,omitempty"`
+	Services [][]byte `protobuf:"bytes,6,rep,name=services,proto3" json:"services,omitempty"`
+	// Names of services that the files define in profiles that are not active. They are never pruned.
+	Inactive      []string `protobuf:"bytes,7,rep,name=inactive,proto3" json:"inactive,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -108,6 +110,13 @@ func (x *PlanStackRequest) GetConfigs() [][]byte {
 func (x *PlanStackRequest) GetServices() [][]byte {
 	if x != nil {
 		return x.Services
+	}
+	return nil
+}
+
+func (x *PlanStackRequest) GetInactive() []string {
+	if x != nil {
+		return x.Inactive
 	}
 	return nil
 }
@@ -189,7 +198,11 @@ type PlannedStep struct {
 	// Why no node would take a task of the service, if that is so.
 	Refusals []*Refusal `protobuf:"bytes,11,rep,name=refusals,proto3" json:"refusals,omitempty"`
 	// What of a service breaks rules that do not refuse it.
-	Warnings      []string `protobuf:"bytes,12,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	Warnings []string `protobuf:"bytes,12,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	// True for a service that already has the requested spec, apart from registry credentials.
+	Unchanged bool `protobuf:"varint,13,opt,name=unchanged,proto3" json:"unchanged,omitempty"`
+	// The images that a service would start to use.
+	Images        []string `protobuf:"bytes,14,rep,name=images,proto3" json:"images,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -308,6 +321,20 @@ func (x *PlannedStep) GetWarnings() []string {
 	return nil
 }
 
+func (x *PlannedStep) GetUnchanged() bool {
+	if x != nil {
+		return x.Unchanged
+	}
+	return false
+}
+
+func (x *PlannedStep) GetImages() []string {
+	if x != nil {
+		return x.Images
+	}
+	return nil
+}
+
 type SettingChange struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The setting as compose files call it: "image".
@@ -374,17 +401,18 @@ var File_skep_v1_plan_proto protoreflect.FileDescriptor
 
 const file_skep_v1_plan_proto_rawDesc = "" +
 	"\n" +
-	"\x12skep/v1/plan.proto\x12\askep.v1\x1a\x14skep/v1/access.proto\x1a\x15skep/v1/insight.proto\"\xaa\x01\n" +
+	"\x12skep/v1/plan.proto\x12\askep.v1\x1a\x14skep/v1/access.proto\x1a\x15skep/v1/insight.proto\"\xc6\x01\n" +
 	"\x10PlanStackRequest\x12\x14\n" +
 	"\x05stack\x18\x01 \x01(\tR\x05stack\x12\x14\n" +
 	"\x05prune\x18\x02 \x01(\bR\x05prune\x12\x1a\n" +
 	"\bnetworks\x18\x03 \x03(\fR\bnetworks\x12\x18\n" +
 	"\asecrets\x18\x04 \x03(\fR\asecrets\x12\x18\n" +
 	"\aconfigs\x18\x05 \x03(\fR\aconfigs\x12\x1a\n" +
-	"\bservices\x18\x06 \x03(\fR\bservices\"G\n" +
+	"\bservices\x18\x06 \x03(\fR\bservices\x12\x1a\n" +
+	"\binactive\x18\a \x03(\tR\binactive\"G\n" +
 	"\tStackPlan\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12*\n" +
-	"\x05steps\x18\x02 \x03(\v2\x14.skep.v1.PlannedStepR\x05steps\"\xe2\x02\n" +
+	"\x05steps\x18\x02 \x03(\v2\x14.skep.v1.PlannedStepR\x05steps\"\x98\x03\n" +
 	"\vPlannedStep\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
@@ -399,7 +427,9 @@ const file_skep_v1_plan_proto_rawDesc = "" +
 	"runs_again\x18\n" +
 	" \x01(\bR\trunsAgain\x12,\n" +
 	"\brefusals\x18\v \x03(\v2\x10.skep.v1.RefusalR\brefusals\x12\x1a\n" +
-	"\bwarnings\x18\f \x03(\tR\bwarnings\"G\n" +
+	"\bwarnings\x18\f \x03(\tR\bwarnings\x12\x1c\n" +
+	"\tunchanged\x18\r \x01(\bR\tunchanged\x12\x16\n" +
+	"\x06images\x18\x0e \x03(\tR\x06images\"G\n" +
 	"\rSettingChange\x12\x12\n" +
 	"\x04what\x18\x01 \x01(\tR\x04what\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\tR\x04from\x12\x0e\n" +

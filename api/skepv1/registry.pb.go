@@ -503,6 +503,95 @@ func (x *FindLoginResponse) GetLogin() *RegistryLogin {
 	return nil
 }
 
+type SetServiceLoginRequest struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	ServiceId string                 `protobuf:"bytes,1,opt,name=service_id,json=serviceId,proto3" json:"service_id,omitempty"`
+	// Encoded like the header X-Registry-Auth.
+	RegistryAuth  string `protobuf:"bytes,2,opt,name=registry_auth,json=registryAuth,proto3" json:"registry_auth,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetServiceLoginRequest) Reset() {
+	*x = SetServiceLoginRequest{}
+	mi := &file_skep_v1_registry_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetServiceLoginRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetServiceLoginRequest) ProtoMessage() {}
+
+func (x *SetServiceLoginRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_registry_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetServiceLoginRequest.ProtoReflect.Descriptor instead.
+func (*SetServiceLoginRequest) Descriptor() ([]byte, []int) {
+	return file_skep_v1_registry_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *SetServiceLoginRequest) GetServiceId() string {
+	if x != nil {
+		return x.ServiceId
+	}
+	return ""
+}
+
+func (x *SetServiceLoginRequest) GetRegistryAuth() string {
+	if x != nil {
+		return x.RegistryAuth
+	}
+	return ""
+}
+
+type SetServiceLoginResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetServiceLoginResponse) Reset() {
+	*x = SetServiceLoginResponse{}
+	mi := &file_skep_v1_registry_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetServiceLoginResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetServiceLoginResponse) ProtoMessage() {}
+
+func (x *SetServiceLoginResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_registry_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetServiceLoginResponse.ProtoReflect.Descriptor instead.
+func (*SetServiceLoginResponse) Descriptor() ([]byte, []int) {
+	return file_skep_v1_registry_proto_rawDescGZIP(), []int{11}
+}
+
 var File_skep_v1_registry_proto protoreflect.FileDescriptor
 
 const file_skep_v1_registry_proto_rawDesc = "" +
@@ -531,7 +620,12 @@ const file_skep_v1_registry_proto_rawDesc = "" +
 	"\x10FindLoginRequest\x12\x14\n" +
 	"\x05image\x18\x01 \x01(\tR\x05image\"A\n" +
 	"\x11FindLoginResponse\x12,\n" +
-	"\x05login\x18\x01 \x01(\v2\x16.skep.v1.RegistryLoginR\x05login2\xfe\x02\n" +
+	"\x05login\x18\x01 \x01(\v2\x16.skep.v1.RegistryLoginR\x05login\"\\\n" +
+	"\x16SetServiceLoginRequest\x12\x1d\n" +
+	"\n" +
+	"service_id\x18\x01 \x01(\tR\tserviceId\x12#\n" +
+	"\rregistry_auth\x18\x02 \x01(\tR\fregistryAuth\"\x19\n" +
+	"\x17SetServiceLoginResponse2\xeb\x03\n" +
 	"\n" +
 	"Registries\x12V\n" +
 	"\bSetLogin\x12\x18.skep.v1.SetLoginRequest\x1a\x19.skep.v1.SetLoginResponse\"\x15ʮ\xee\x98\x02\x0f\n" +
@@ -542,6 +636,8 @@ const file_skep_v1_registry_proto_rawDesc = "" +
 	"\vRemoveLogin\x12\x1b.skep.v1.RemoveLoginRequest\x1a\x1c.skep.v1.RemoveLoginResponse\"\x15ʮ\xee\x98\x02\x0f\n" +
 	"\rswarm-manager\x12Y\n" +
 	"\tFindLogin\x12\x19.skep.v1.FindLoginRequest\x1a\x1a.skep.v1.FindLoginResponse\"\x15ʮ\xee\x98\x02\x0f\n" +
+	"\rswarm-manager\x12k\n" +
+	"\x0fSetServiceLogin\x12\x1f.skep.v1.SetServiceLoginRequest\x1a .skep.v1.SetServiceLoginResponse\"\x15ʮ\xee\x98\x02\x0f\n" +
 	"\rswarm-managerB%Z#github.com/skep-dev/skep/api/skepv1b\x06proto3"
 
 var (
@@ -556,35 +652,39 @@ func file_skep_v1_registry_proto_rawDescGZIP() []byte {
 	return file_skep_v1_registry_proto_rawDescData
 }
 
-var file_skep_v1_registry_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
+var file_skep_v1_registry_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
 var file_skep_v1_registry_proto_goTypes = []any{
-	(*RegistryLogin)(nil),         // 0: skep.v1.RegistryLogin
-	(*SetLoginRequest)(nil),       // 1: skep.v1.SetLoginRequest
-	(*SetLoginResponse)(nil),      // 2: skep.v1.SetLoginResponse
-	(*ListLoginsRequest)(nil),     // 3: skep.v1.ListLoginsRequest
-	(*ListLoginsResponse)(nil),    // 4: skep.v1.ListLoginsResponse
-	(*LoginInfo)(nil),             // 5: skep.v1.LoginInfo
-	(*RemoveLoginRequest)(nil),    // 6: skep.v1.RemoveLoginRequest
-	(*RemoveLoginResponse)(nil),   // 7: skep.v1.RemoveLoginResponse
-	(*FindLoginRequest)(nil),      // 8: skep.v1.FindLoginRequest
-	(*FindLoginResponse)(nil),     // 9: skep.v1.FindLoginResponse
-	(*timestamppb.Timestamp)(nil), // 10: google.protobuf.Timestamp
+	(*RegistryLogin)(nil),           // 0: skep.v1.RegistryLogin
+	(*SetLoginRequest)(nil),         // 1: skep.v1.SetLoginRequest
+	(*SetLoginResponse)(nil),        // 2: skep.v1.SetLoginResponse
+	(*ListLoginsRequest)(nil),       // 3: skep.v1.ListLoginsRequest
+	(*ListLoginsResponse)(nil),      // 4: skep.v1.ListLoginsResponse
+	(*LoginInfo)(nil),               // 5: skep.v1.LoginInfo
+	(*RemoveLoginRequest)(nil),      // 6: skep.v1.RemoveLoginRequest
+	(*RemoveLoginResponse)(nil),     // 7: skep.v1.RemoveLoginResponse
+	(*FindLoginRequest)(nil),        // 8: skep.v1.FindLoginRequest
+	(*FindLoginResponse)(nil),       // 9: skep.v1.FindLoginResponse
+	(*SetServiceLoginRequest)(nil),  // 10: skep.v1.SetServiceLoginRequest
+	(*SetServiceLoginResponse)(nil), // 11: skep.v1.SetServiceLoginResponse
+	(*timestamppb.Timestamp)(nil),   // 12: google.protobuf.Timestamp
 }
 var file_skep_v1_registry_proto_depIdxs = []int32{
 	0,  // 0: skep.v1.SetLoginRequest.login:type_name -> skep.v1.RegistryLogin
 	5,  // 1: skep.v1.ListLoginsResponse.logins:type_name -> skep.v1.LoginInfo
-	10, // 2: skep.v1.LoginInfo.changed:type_name -> google.protobuf.Timestamp
+	12, // 2: skep.v1.LoginInfo.changed:type_name -> google.protobuf.Timestamp
 	0,  // 3: skep.v1.FindLoginResponse.login:type_name -> skep.v1.RegistryLogin
 	1,  // 4: skep.v1.Registries.SetLogin:input_type -> skep.v1.SetLoginRequest
 	3,  // 5: skep.v1.Registries.ListLogins:input_type -> skep.v1.ListLoginsRequest
 	6,  // 6: skep.v1.Registries.RemoveLogin:input_type -> skep.v1.RemoveLoginRequest
 	8,  // 7: skep.v1.Registries.FindLogin:input_type -> skep.v1.FindLoginRequest
-	2,  // 8: skep.v1.Registries.SetLogin:output_type -> skep.v1.SetLoginResponse
-	4,  // 9: skep.v1.Registries.ListLogins:output_type -> skep.v1.ListLoginsResponse
-	7,  // 10: skep.v1.Registries.RemoveLogin:output_type -> skep.v1.RemoveLoginResponse
-	9,  // 11: skep.v1.Registries.FindLogin:output_type -> skep.v1.FindLoginResponse
-	8,  // [8:12] is the sub-list for method output_type
-	4,  // [4:8] is the sub-list for method input_type
+	10, // 8: skep.v1.Registries.SetServiceLogin:input_type -> skep.v1.SetServiceLoginRequest
+	2,  // 9: skep.v1.Registries.SetLogin:output_type -> skep.v1.SetLoginResponse
+	4,  // 10: skep.v1.Registries.ListLogins:output_type -> skep.v1.ListLoginsResponse
+	7,  // 11: skep.v1.Registries.RemoveLogin:output_type -> skep.v1.RemoveLoginResponse
+	9,  // 12: skep.v1.Registries.FindLogin:output_type -> skep.v1.FindLoginResponse
+	11, // 13: skep.v1.Registries.SetServiceLogin:output_type -> skep.v1.SetServiceLoginResponse
+	9,  // [9:14] is the sub-list for method output_type
+	4,  // [4:9] is the sub-list for method input_type
 	4,  // [4:4] is the sub-list for extension type_name
 	4,  // [4:4] is the sub-list for extension extendee
 	0,  // [0:4] is the sub-list for field type_name
@@ -602,7 +702,7 @@ func file_skep_v1_registry_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skep_v1_registry_proto_rawDesc), len(file_skep_v1_registry_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   10,
+			NumMessages:   12,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -22,10 +22,11 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Registries_SetLogin_FullMethodName    = "/skep.v1.Registries/SetLogin"
-	Registries_ListLogins_FullMethodName  = "/skep.v1.Registries/ListLogins"
-	Registries_RemoveLogin_FullMethodName = "/skep.v1.Registries/RemoveLogin"
-	Registries_FindLogin_FullMethodName   = "/skep.v1.Registries/FindLogin"
+	Registries_SetLogin_FullMethodName        = "/skep.v1.Registries/SetLogin"
+	Registries_ListLogins_FullMethodName      = "/skep.v1.Registries/ListLogins"
+	Registries_RemoveLogin_FullMethodName     = "/skep.v1.Registries/RemoveLogin"
+	Registries_FindLogin_FullMethodName       = "/skep.v1.Registries/FindLogin"
+	Registries_SetServiceLogin_FullMethodName = "/skep.v1.Registries/SetServiceLogin"
 )
 
 // RegistriesClient is the client API for Registries service.
@@ -39,6 +40,9 @@ type RegistriesClient interface {
 	RemoveLogin(ctx context.Context, in *RemoveLoginRequest, opts ...grpc.CallOption) (*RemoveLoginResponse, error)
 	// FindLogin tells a manager the credentials for an image, to ask the registry about it.
 	FindLogin(ctx context.Context, in *FindLoginRequest, opts ...grpc.CallOption) (*FindLoginResponse, error)
+	// SetServiceLogin replaces the credentials stored with a service. Unlike an update, it resumes no paused update
+	// and runs no job again.
+	SetServiceLogin(ctx context.Context, in *SetServiceLoginRequest, opts ...grpc.CallOption) (*SetServiceLoginResponse, error)
 }
 
 type registriesClient struct {
@@ -89,6 +93,16 @@ func (c *registriesClient) FindLogin(ctx context.Context, in *FindLoginRequest, 
 	return out, nil
 }
 
+func (c *registriesClient) SetServiceLogin(ctx context.Context, in *SetServiceLoginRequest, opts ...grpc.CallOption) (*SetServiceLoginResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SetServiceLoginResponse)
+	err := c.cc.Invoke(ctx, Registries_SetServiceLogin_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // RegistriesServer is the server API for Registries service.
 // All implementations must embed UnimplementedRegistriesServer
 // for forward compatibility.
@@ -100,6 +114,9 @@ type RegistriesServer interface {
 	RemoveLogin(context.Context, *RemoveLoginRequest) (*RemoveLoginResponse, error)
 	// FindLogin tells a manager the credentials for an image, to ask the registry about it.
 	FindLogin(context.Context, *FindLoginRequest) (*FindLoginResponse, error)
+	// SetServiceLogin replaces the credentials stored with a service. Unlike an update, it resumes no paused update
+	// and runs no job again.
+	SetServiceLogin(context.Context, *SetServiceLoginRequest) (*SetServiceLoginResponse, error)
 	mustEmbedUnimplementedRegistriesServer()
 }
 
@@ -121,6 +138,9 @@ func (UnimplementedRegistriesServer) RemoveLogin(context.Context, *RemoveLoginRe
 }
 func (UnimplementedRegistriesServer) FindLogin(context.Context, *FindLoginRequest) (*FindLoginResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method FindLogin not implemented")
+}
+func (UnimplementedRegistriesServer) SetServiceLogin(context.Context, *SetServiceLoginRequest) (*SetServiceLoginResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method SetServiceLogin not implemented")
 }
 func (UnimplementedRegistriesServer) mustEmbedUnimplementedRegistriesServer() {}
 func (UnimplementedRegistriesServer) testEmbeddedByValue()                    {}
@@ -215,6 +235,24 @@ func _Registries_FindLogin_Handler(srv interface{}, ctx context.Context, dec fun
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Registries_SetServiceLogin_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SetServiceLoginRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RegistriesServer).SetServiceLogin(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Registries_SetServiceLogin_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RegistriesServer).SetServiceLogin(ctx, req.(*SetServiceLoginRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Registries_ServiceDesc is the grpc.ServiceDesc for Registries service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -237,6 +275,10 @@ var Registries_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "FindLogin",
 			Handler:    _Registries_FindLogin_Handler,
+		},
+		{
+			MethodName: "SetServiceLogin",
+			Handler:    _Registries_SetServiceLogin_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

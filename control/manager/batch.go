@@ -8,6 +8,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/control/replica"
+	"github.com/skep-dev/skep/core/history"
 	"github.com/skep-dev/skep/core/model"
 	"github.com/skep-dev/skep/core/store"
 )
@@ -114,7 +115,7 @@ func (m *Manager) propose(ctx context.Context, b *batch) (stale []*unit, err err
 					return err
 				}
 			}
-			return nil
+			return history.RecordRollbacks(tx)
 		})
 		if err != nil {
 			break

@@ -33,7 +33,7 @@ func (h *History) ListRevisions(ctx context.Context, req *skepv1.ListRevisionsRe
 	current := history.Current(service, list)
 	resp := new(skepv1.ListRevisionsResponse)
 	for i, r := range list {
-		info := &skepv1.RevisionInfo{Number: r.Number, At: r.At, Who: r.Who, Current: i == current}
+		info := &skepv1.RevisionInfo{Number: r.Number, At: r.At, Who: r.Who, Current: i == current, Incomplete: r.Incomplete}
 		if i+1 < len(list) {
 			info.Changes = settingChanges(s, list[i+1].Spec, r.Spec)
 		}
@@ -69,7 +69,23 @@ func settingChanges(s *store.Snapshot, from, to *api.ServiceSpec) []*skepv1.Sett
 	for _, d := range history.Changes(s, from, to) {
 		list = append(list, &skepv1.SettingChange{What: d.What, From: d.From, To: d.To})
 	}
-	return list
+	return append(list, rotations(s, from, to)...)
+}
+
+// lastThatRan chooses the target of a rollback among n revisions, which are ordered newest first: the first one after
+// current that ran and would change something, else the first that ran, else -1.
+func lastThatRan(current, n int, ran, changes func(i int) bool) int {
+	same := -1
+	for i := current + 1; i < n; i++ {
+		switch {
+		case !ran(i):
+		case changes(i):
+			return i
+		case same < 0:
+			same = i
+		}
+	}
+	return same
 }
 
 // ReturnTo implements skepv1.HistoryServer.
@@ -82,9 +98,12 @@ func (h *History) ReturnTo(ctx context.Context, req *skepv1.ReturnToRequest) (*s
 	list := history.Of(s, service.GetId())
 	number := req.GetNumber()
 	if number == 0 {
-		before := history.Current(service, list) + 1
-		if before == len(list) {
-			return nil, fail(model.Errorf(model.Precondition, "the swarm remembers nothing of service %s before its current revision", name))
+		before := lastThatRan(history.Current(service, list), len(list),
+			func(i int) bool { return !list[i].Incomplete },
+			func(i int) bool { return !history.Same(restored(s, list[i].Spec), service.GetSpec()) })
+		if before < 0 {
+			return nil, fail(model.Errorf(model.Precondition, "the swarm remembers nothing of service %s that ran before its current revision: "+
+				"`skep history %s` lists the revisions", name, name))
 		}
 		number = list[before].Number
 	}
@@ -92,14 +111,14 @@ func (h *History) ReturnTo(ctx context.Context, req *skepv1.ReturnToRequest) (*s
 	if err != nil {
 		return nil, fail(err)
 	}
-	spec := model.Clone(wanted.Spec)
+	spec := restored(s, wanted.Spec)
 	encoded, err := proto.Marshal(spec)
 	if err != nil {
 		return nil, fail(err)
 	}
 	resp := &skepv1.ReturnToResponse{Number: wanted.Number, Changes: settingChanges(s, service.GetSpec(), spec)}
 	if req.GetDryRun() {
-		resp.Plan, err = h.ops.plans().PlanStack(ctx, &skepv1.PlanStackRequest{Services: [][]byte{encoded}})
+		resp.Plan, err = h.ops.plans().plan(ctx, &skepv1.PlanStackRequest{Services: [][]byte{encoded}}, true)
 		return resp, err
 	}
 	if c := spec.GetTask().GetContainer(); c != nil {

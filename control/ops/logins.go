@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/control/replica"
@@ -102,6 +104,31 @@ func (o *Logins) FindLogin(ctx context.Context, req *skepv1.FindLoginRequest) (*
 		l = logins.First(s, req.GetImage(), logins.Stacks(s, req.GetImage()))
 	}
 	return &skepv1.FindLoginResponse{Login: l}, nil
+}
+
+// SetServiceLogin replaces the credentials of a service and leaves its tasks and its update alone.
+func (o *Logins) SetServiceLogin(ctx context.Context, req *skepv1.SetServiceLoginRequest) (*skepv1.SetServiceLoginResponse, error) {
+	err := o.state.update(ctx, func(tx *store.Tx) error {
+		old, err := lookup[*api.Service](tx.Snapshot(), model.Services, req.GetServiceId())
+		if err != nil {
+			return err
+		}
+		service := model.Clone(old)
+		registry := logins.Registry(old.GetSpec().GetTask().GetContainer().GetImage())
+		for _, spec := range []*api.ServiceSpec{service.GetSpec(), service.GetPreviousSpec()} {
+			if c := spec.GetTask().GetContainer(); c != nil && logins.Registry(c.GetImage()) == registry {
+				c.PullOptions = &api.ContainerSpec_PullOptions{RegistryAuth: req.GetRegistryAuth()}
+			}
+		}
+		if proto.Equal(old, service) {
+			return nil
+		}
+		return tx.Update(service)
+	})
+	if err != nil {
+		return nil, fail(err)
+	}
+	return new(skepv1.SetServiceLoginResponse), nil
 }
 
 // withoutKeys returns a resource as the API shows it: without credentials and private keys.

@@ -7,9 +7,11 @@ import (
 	"encoding/binary"
 	"encoding/hex"
 	"errors"
+	"fmt"
 	"hash"
 	"iter"
 	"slices"
+	"strings"
 	"time"
 
 	"google.golang.org/grpc/status"
@@ -18,6 +20,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/control/replica"
+	"github.com/skep-dev/skep/core/history"
 	"github.com/skep-dev/skep/core/model"
 	"github.com/skep-dev/skep/core/orch"
 	"github.com/skep-dev/skep/core/policy"
@@ -44,6 +47,11 @@ func (o *Ops) plans() *Plans {
 
 // PlanStack implements skepv1.PlansServer.
 func (p *Plans) PlanStack(ctx context.Context, req *skepv1.PlanStackRequest) (*skepv1.StackPlan, error) {
+	return p.plan(ctx, req, false)
+}
+
+// plan tries a deployment or a rollback. The services of a rollback already refer to everything by id.
+func (p *Plans) plan(ctx context.Context, req *skepv1.PlanStackRequest, rollback bool) (*skepv1.StackPlan, error) {
 	if req.GetStack() == "" && (req.GetPrune() || len(req.GetNetworks())+len(req.GetSecrets())+len(req.GetConfigs()) > 0) {
 		return nil, fail(invalid("no stack given"))
 	}
@@ -53,7 +61,7 @@ func (p *Plans) PlanStack(ctx context.Context, req *skepv1.PlanStackRequest) (*s
 	}
 	trial := p.config
 	trial.State, trial.Random = replica.NewMemory(state.Whole()), new(sequence)
-	t := &stackTrial{Ops: New(trial), ctx: remembered(ctx), stack: req.GetStack(), before: state}
+	t := &stackTrial{Ops: New(trial), ctx: remembered(ctx), stack: req.GetStack(), before: state, rollback: rollback, inactive: req.GetInactive()}
 	t.id = hmac.New(sha256.New, []byte(state.Cluster().GetRootCa().GetJoinTokens().GetManager()))
 	if err := t.run(req); err != nil {
 		return nil, fail(err)
@@ -114,6 +122,10 @@ type stackTrial struct {
 	before  *store.Snapshot
 	steps   []*skepv1.PlannedStep
 	refused bool // whether something was refused that services may refer to
+	// rollback is set if the services are revisions from the history.
+	rollback bool
+	// inactive are the services that the files define in profiles that are not active.
+	inactive []string
 	// id sums up what was asked and what it would change. Its key is a secret of the swarm: nobody can
 	// guess by it what a stack's secrets are.
 	id hash.Hash
@@ -156,9 +168,16 @@ func (t *stackTrial) network(spec *api.NetworkSpec) {
 	t.sum(spec, old.GetSpec())
 	if old != nil {
 		err := t.foreign("network", old.GetSpec().GetAnnotations())
+		if err == nil {
+			err = checkProtection(old, spec)
+		}
 		step := t.add("network", name, model.PlanKeep, err)
 		if err == nil && !sameNetwork(old.GetSpec(), spec) {
 			step.Note = "the network stays as it is, and differs from the file: a network cannot change, so remove the stack first or give the network another name"
+		}
+		if _, asked := spec.GetDriverConfig().GetOptions()[model.EncryptedOption]; err == nil && step.GetNote() == "" &&
+			!asked && model.Encrypted(old) && !model.EncryptsAll(t.before.Cluster().GetSpec()) {
+			step.Note = "the network stays encrypted, although the file does not ask for that"
 		}
 		t.refused = t.refused || err != nil
 		return
@@ -166,6 +185,24 @@ func (t *stackTrial) network(spec *api.NetworkSpec) {
 	_, err := t.CreateNetwork(t.ctx, &api.CreateNetworkRequest{Spec: spec})
 	t.add("network", name, model.PlanCreate, err)
 	t.refused = t.refused || err != nil
+}
+
+// checkProtection refuses a deployment that asks for another isolation or encryption than an existing network has.
+func checkProtection(have *api.Network, want *api.NetworkSpec) error {
+	var differs []string
+	if internal := have.GetSpec().GetInternal(); internal != want.GetInternal() {
+		differs = append(differs, fmt.Sprintf("internal: %t", internal))
+	}
+	// A file that does not ask for encryption accepts it: the swarm's setting may have encrypted the network.
+	_, asked := want.GetDriverConfig().GetOptions()[model.EncryptedOption]
+	if asked && !model.Encrypted(have) {
+		differs = append(differs, "no encryption")
+	}
+	if len(differs) == 0 {
+		return nil
+	}
+	return model.Errorf(model.Precondition, "network %s exists with %s, which differs from the file and cannot change: "+
+		"give the network another name in the file, or remove the stack first", model.NameOf(have), strings.Join(differs, " and "))
 }
 
 // sameNetwork reports whether a network is as a file asks for, as far as the file does.
@@ -234,6 +271,10 @@ func (t *stackTrial) others(asked []*api.ServiceSpec, action string) {
 			slices.ContainsFunc(asked, func(w *api.ServiceSpec) bool { return w.GetAnnotations().GetName() == a.GetName() }) {
 			continue
 		}
+		if slices.Contains(t.inactive, a.GetName()) {
+			t.add("service", a.GetName(), model.PlanLeave, nil).Note = "its profile is not active, so it is neither updated nor removed"
+			continue
+		}
 		var err error
 		if action == model.PlanRemove {
 			_, err = t.RemoveService(t.ctx, &api.RemoveServiceRequest{ServiceId: s.GetId()})
@@ -264,7 +305,7 @@ func (t *stackTrial) service(asked *api.ServiceSpec) {
 		made, err := t.CreateService(t.ctx, &api.CreateServiceRequest{Spec: spec})
 		step := t.add("service", name, model.PlanCreate, err)
 		if err == nil {
-			step.Warnings = t.warnings(nil, made.GetService().GetSpec())
+			step.Warnings, step.Images = t.warnings(nil, made.GetService().GetSpec()), newImages(nil, spec)
 			step.Added = replicas(made.GetService().GetSpec())
 			t.place(step, made.GetService())
 		}
@@ -285,19 +326,32 @@ func (t *stackTrial) service(asked *api.ServiceSpec) {
 	if err != nil {
 		return
 	}
-	step.Warnings = t.warnings(old.GetSpec(), made.GetService().GetSpec())
+	step.Warnings, step.Images = t.warnings(old.GetSpec(), made.GetService().GetSpec()), newImages(old.GetSpec(), spec)
+	// A stack's unchanged services are left alone. A single service is updated, which runs a job again.
+	if step.Unchanged = history.Same(old.GetSpec(), spec); step.GetUnchanged() && t.stack != "" {
+		if state := old.GetUpdateStatus().GetState(); state == api.UpdateStatus_PAUSED || state == api.UpdateStatus_ROLLBACK_PAUSED {
+			step.Note = "it is unchanged and stays paused: " + old.GetUpdateStatus().GetMessage()
+		}
+		return
+	}
 	t.compare(step, old, made.GetService())
 }
 
-// warnings are those of rules that admit a service all the same.
+// newImages returns the images of a spec that the old one does not have.
+func newImages(old, spec *api.ServiceSpec) []string {
+	had := model.ImagesOf(old.GetTask().GetContainer())
+	return slices.DeleteFunc(model.ImagesOf(spec.GetTask().GetContainer()), func(image string) bool { return slices.Contains(had, image) })
+}
+
+// warnings are those of rules that admit a service all the same, and those about two writers.
 func (t *stackTrial) warnings(old, spec *api.ServiceSpec) []string {
-	return policy.Warnings(spec.GetAnnotations().GetName(), policy.Of(t.before).Check(old, spec))
+	return append(policy.Warnings(spec.GetAnnotations().GetName(), policy.Of(t.before).Check(old, spec)), WriterWarnings(spec)...)
 }
 
 // resolve gives what a service refers to by name its id.
 func (t *stackTrial) resolve(spec *api.ServiceSpec) error {
 	now, err := t.state.Read(t.ctx)
-	if err != nil {
+	if err != nil || t.rollback {
 		return err
 	}
 	for _, n := range spec.GetTask().GetNetworks() {

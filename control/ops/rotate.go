@@ -65,7 +65,7 @@ func (r *Secrets) Rotate(ctx context.Context, req *skepv1.RotateSecretRequest) (
 		var unused []*api.Secret
 		for s := range formerOf(tx.Snapshot(), name) {
 			last = max(last, numberOf(s))
-			if !inAnyUse(tx.Snapshot(), s.GetId()) {
+			if !inAnyUse(tx, s.GetId()) {
 				unused = append(unused, s)
 			}
 		}
@@ -179,30 +179,60 @@ func retire(tx *store.Tx, secret *api.Secret, version uint64) (string, error) {
 	return former, tx.Update(old)
 }
 
-// moveServices makes the services that refer to a secret refer to another one.
+// moveServices makes the services that use a secret refer to its new value, also those that a failed rotation left
+// with an older one.
 func moveServices(tx *store.Tx, from string, to *api.Secret) ([]*skepv1.RotatedService, error) {
-	var users []*api.Service
-	for s := range tx.Snapshot().Services() {
-		if usesSecret(s.GetSpec().GetTask().GetContainer(), from) {
-			users = append(users, s)
-		}
+	name := to.GetSpec().GetAnnotations().GetName()
+	outdated := func(r *api.SecretReference) bool {
+		return r.GetSecretId() == from || r.GetSecretName() == name && rotatedAway(tx.Snapshot(), r)
 	}
 	var moved []*skepv1.RotatedService
-	for _, old := range users {
-		service, spec := model.Clone(old), model.Clone(old.GetSpec())
-		for _, ref := range spec.GetTask().GetContainer().GetSecrets() {
-			if ref.GetSecretId() == from {
-				ref.SecretId, ref.SecretName = to.GetId(), to.GetSpec().GetAnnotations().GetName()
-			}
+	for _, old := range slices.Collect(tx.Snapshot().Services()) {
+		uses := slices.ContainsFunc(old.GetSpec().GetTask().GetContainer().GetSecrets(), outdated)
+		if !uses && !slices.ContainsFunc(old.GetPreviousSpec().GetTask().GetContainer().GetSecrets(), outdated) {
+			continue
 		}
-		// A job's iteration stays: a rotation is no reason to run it again.
-		replaceSpec(service, spec, old.GetMeta().GetVersion())
+		service := model.Clone(old)
+		if uses {
+			spec := model.Clone(old.GetSpec())
+			for _, ref := range spec.GetTask().GetContainer().GetSecrets() {
+				if outdated(ref) {
+					ref.SecretId, ref.SecretName = to.GetId(), name
+				}
+			}
+			// A job's iteration stays: a rotation is no reason to run it again.
+			replaceSpec(tx, service, spec, old.GetMeta().GetVersion())
+			moved = append(moved, &skepv1.RotatedService{Id: old.GetId(), Name: spec.GetAnnotations().GetName(), Job: isJob(spec)})
+		} else if !refreshPrevious(tx.Snapshot(), service) {
+			continue
+		}
 		if err := tx.Update(service); err != nil {
 			return nil, err
 		}
-		moved = append(moved, &skepv1.RotatedService{Id: old.GetId(), Name: spec.GetAnnotations().GetName(), Job: isJob(spec)})
 	}
 	return moved, nil
+}
+
+// rotations describes the secrets that have the same name in two specs, but another value.
+func rotations(s *store.Snapshot, from, to *api.ServiceSpec) []*skepv1.SettingChange {
+	value := func(r *api.SecretReference) string {
+		secret := s.Secret(r.GetSecretId())
+		if secret == nil {
+			return "a removed value"
+		}
+		return fmt.Sprintf("value %d", versionOf(s, secret))
+	}
+	var list []*skepv1.SettingChange
+	seen := map[string]bool{}
+	for _, is := range to.GetTask().GetContainer().GetSecrets() {
+		for _, was := range from.GetTask().GetContainer().GetSecrets() {
+			if name := is.GetSecretName(); name == was.GetSecretName() && is.GetSecretId() != was.GetSecretId() && !seen[name] {
+				seen[name] = true
+				list = append(list, &skepv1.SettingChange{What: "rotation of secret " + name, From: value(was), To: value(is)})
+			}
+		}
+	}
+	return list
 }
 
 // formerOf lists the former values of a secret.
@@ -216,8 +246,14 @@ func formerOf(s *store.Snapshot, name string) func(yield func(*api.Secret) bool)
 	}
 }
 
-// inAnyUse reports whether a service refers to a secret, or a task still may need it.
-func inAnyUse(s *store.Snapshot, id string) bool {
+// inAnyUse reports whether a service refers to a secret, or a task or the rollback of a failed rotation may need it.
+func inAnyUse(tx *store.Tx, id string) bool {
+	s := tx.Snapshot()
+	for service := range s.Whole().Services() {
+		if usesSecret(service.GetPreviousSpec().GetTask().GetContainer(), id) && failedRotation(s.Whole(), service, tx.Now()) {
+			return true
+		}
+	}
 	if len(referencedBy(s, func(c *api.ContainerSpec) bool { return usesSecret(c, id) })) > 0 {
 		return true
 	}

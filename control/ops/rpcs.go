@@ -62,6 +62,7 @@ const userRPCs = `
 	operator shared skep.v1.Images Keep Find
 	node     whole  skep.v1.Images Needed Open
 	operator shared skep.v1.Registries FindLogin
+	operator scoped skep.v1.Registries SetServiceLogin
 	admin    whole  skep.v1.Registries SetLogin ListLogins RemoveLogin
 	admin    whole  skep.v1.People ListUsers AddUser ChangeUser RenewUser RemoveUser RotateAuthority
 	node     whole  skep.v1.People OpenLink

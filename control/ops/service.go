@@ -7,7 +7,6 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/core/model"
-	"github.com/skep-dev/skep/core/orch"
 	"github.com/skep-dev/skep/core/store"
 )
 
@@ -103,11 +102,11 @@ func (o *Ops) UpdateService(ctx context.Context, req *api.UpdateServiceRequest) 
 		updated = model.Clone(old)
 		updated.Meta = at(old.GetMeta(), req.GetServiceVersion())
 		if req.GetRollback() == api.UpdateServiceRequest_PREVIOUS {
-			if err := rollBack(updated, timestamppb.New(orch.UpdateStart(tx.Snapshot().TasksByService(old.GetId()), tx.Now()))); err != nil {
+			if err := rollBack(tx, updated); err != nil {
 				return err
 			}
 		} else {
-			replaceSpec(updated, spec, req.GetServiceVersion())
+			replaceSpec(tx, updated, spec, req.GetServiceVersion())
 		}
 		if status := updated.GetJobStatus(); isJob(updated.GetSpec()) && status != nil {
 			status.JobIteration = &api.Version{Index: status.GetJobIteration().GetIndex() + 1}
@@ -119,29 +118,6 @@ func (o *Ops) UpdateService(ctx context.Context, req *api.UpdateServiceRequest) 
 		return nil, fail(err)
 	}
 	return &api.UpdateServiceResponse{Service: updated}, nil
-}
-
-// replaceSpec makes spec the service's and remembers the present one. The new spec's
-// version is that of the service before the update.
-func replaceSpec(s *api.Service, spec *api.ServiceSpec, version *api.Version) {
-	s.PreviousSpec, s.PreviousSpecVersion = s.GetSpec(), s.GetSpecVersion()
-	s.Spec, s.SpecVersion = spec, model.Clone(version)
-	s.UpdateStatus = nil
-}
-
-// rollBack exchanges the service's spec with its previous one.
-func rollBack(s *api.Service, now *timestamppb.Timestamp) error {
-	if s.GetPreviousSpec() == nil {
-		return model.Errorf(model.Precondition, "service %s does not have a previous spec", s.GetId())
-	}
-	s.Spec, s.PreviousSpec = s.GetPreviousSpec(), s.GetSpec()
-	s.SpecVersion, s.PreviousSpecVersion = s.GetPreviousSpecVersion(), s.GetSpecVersion()
-	s.UpdateStatus = &api.UpdateStatus{
-		State:     api.UpdateStatus_ROLLBACK_STARTED,
-		StartedAt: now,
-		Message:   "manually requested rollback",
-	}
-	return nil
 }
 
 // checkUnchanged refuses an update of what a service keeps for its life.

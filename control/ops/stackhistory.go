@@ -101,14 +101,15 @@ func (h *History) ReturnStackTo(ctx context.Context, req *skepv1.ReturnStackToRe
 	}
 	resp := &skepv1.ReturnStackToResponse{Number: r.Number}
 	var wanted [][]byte
-	for _, spec := range r.Specs {
-		data, err := proto.Marshal(spec)
+	for i, spec := range r.Specs {
+		r.Specs[i] = restored(s, spec)
+		data, err := proto.Marshal(r.Specs[i])
 		if err != nil {
 			return nil, fail(err)
 		}
 		wanted = append(wanted, data)
 	}
-	resp.Plan, err = h.ops.plans().PlanStack(ctx, &skepv1.PlanStackRequest{Stack: req.GetStack(), Prune: true, Services: wanted})
+	resp.Plan, err = h.ops.plans().plan(ctx, &skepv1.PlanStackRequest{Stack: req.GetStack(), Prune: true, Services: wanted}, true)
 	if err != nil || req.GetDryRun() {
 		return resp, err
 	}
@@ -133,7 +134,7 @@ func (h *History) ReturnStackTo(ctx context.Context, req *skepv1.ReturnStackToRe
 	return resp, nil
 }
 
-// stackRevision returns a revision of a stack; number zero is the one before the current one.
+// stackRevision returns a revision of a stack; number zero is the last one that ran before the current one.
 func stackRevision(s *store.Snapshot, stack string, number uint64) (history.StackRevision, error) {
 	list, err := stackRevisions(s, stack)
 	if err != nil {
@@ -141,8 +142,15 @@ func stackRevision(s *store.Snapshot, stack string, number uint64) (history.Stac
 	}
 	wanted := slices.IndexFunc(list, func(r history.StackRevision) bool { return r.Number == number })
 	if number == 0 {
-		if wanted = history.CurrentOfStack(s, stack, list) + 1; wanted == len(list) {
-			return history.StackRevision{}, model.Errorf(model.Precondition, "the swarm remembers nothing of stack %s before its current revision", stack)
+		current := history.CurrentOfStack(s, stack, list)
+		wanted = lastThatRan(current, len(list), func(i int) bool { return !list[i].Incomplete }, func(i int) bool {
+			return current < 0 || !slices.EqualFunc(list[i].Specs, list[current].Specs, func(then, now *api.ServiceSpec) bool {
+				return history.Same(restored(s, then), now)
+			})
+		})
+		if wanted < 0 {
+			return history.StackRevision{}, model.Errorf(model.Precondition, "the swarm remembers nothing of stack %s that ran before its current revision: "+
+				"`skep history %s` lists the revisions", stack, stack)
 		}
 	}
 	if wanted < 0 {

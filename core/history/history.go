@@ -9,6 +9,7 @@ import (
 	"bytes"
 	"cmp"
 	"crypto/sha256"
+	"iter"
 	"slices"
 	"strconv"
 
@@ -37,6 +38,8 @@ type Revision struct {
 	Spec   *api.ServiceSpec // without credentials of registries
 	At     *timestamppb.Timestamp
 	Who    string // "" if that is not known
+	// Incomplete is set if the revision was replaced or rolled back before its update had succeeded.
+	Incomplete bool
 
 	stack   uint64 // the revision of its stack that it belongs to
 	removed bool   // the service ended with it
@@ -54,21 +57,40 @@ func Of(s *store.Snapshot, serviceID string) []Revision {
 	var list []Revision
 	for i := range uint64(Kept) {
 		r, _ := place(s, serviceID, i)
-		stored, spec := new(skepv1.ServiceRevision), new(api.ServiceSpec)
-		if r.GetKind() != model.RevisionKind || r.GetPayload().UnmarshalTo(stored) != nil || proto.Unmarshal(stored.GetSpec(), spec) != nil {
-			continue
+		if revision, ok := decode(r); ok {
+			list = append(list, revision)
 		}
-		list = append(list, Revision{Number: stored.GetNumber(), Spec: spec, At: stored.GetAt(), Who: stored.GetWho(), stack: stored.GetStackRevision(), removed: stored.GetRemoved()})
 	}
 	slices.SortFunc(list, func(a, b Revision) int { return cmp.Compare(b.Number, a.Number) })
 	return list
 }
 
+// All returns the revisions of all services in no order, also of removed services that a stack can return to.
+func All(s *store.Snapshot) iter.Seq[Revision] {
+	return func(yield func(Revision) bool) {
+		for r := range s.Below(model.RevisionKind) {
+			if revision, ok := decode(r); ok && !yield(revision) {
+				return
+			}
+		}
+	}
+}
+
+func decode(r *api.Resource) (Revision, bool) {
+	stored, spec := new(skepv1.ServiceRevision), new(api.ServiceSpec)
+	if r.GetKind() != model.RevisionKind || r.GetPayload().UnmarshalTo(stored) != nil || proto.Unmarshal(stored.GetSpec(), spec) != nil {
+		return Revision{}, false
+	}
+	return Revision{
+		Number: stored.GetNumber(), Spec: spec, At: stored.GetAt(), Who: stored.GetWho(), Incomplete: stored.GetIncomplete(),
+		stack: stored.GetStackRevision(), removed: stored.GetRemoved(),
+	}, true
+}
+
 // Current returns which of its revisions a service has, -1 if it has none of them. It need not be the newest:
-// the swarm itself goes back when an update fails.
+// leaders before 0.6.0 did not record automatic rollbacks.
 func Current(service *api.Service, list []Revision) int {
-	now := model.Normal(bare(service.GetSpec()))
-	return slices.IndexFunc(list, func(r Revision) bool { return proto.Equal(model.Normal(r.Spec), now) })
+	return slices.IndexFunc(list, func(r Revision) bool { return Same(r.Spec, service.GetSpec()) })
 }
 
 // Changes says what differs between two specifications of a service, with the networks' names.
@@ -88,10 +110,28 @@ func Record(tx *store.Tx, who string) error {
 			if err := leave(tx, before, who); err != nil {
 				return err
 			}
-		case before == nil || !proto.Equal(bare(before.GetSpec()), bare(after.GetSpec())):
+		case before == nil || !Same(before.GetSpec(), after.GetSpec()):
 			if err := add(tx, before, after, who); err != nil {
 				return err
 			}
+		}
+	}
+	return nil
+}
+
+// AutomaticRollback is the author of the revisions that [RecordRollbacks] writes.
+const AutomaticRollback = "automatic rollback"
+
+// RecordRollbacks records the failed updates that the leader rolled back in a transaction.
+func RecordRollbacks(tx *store.Tx) error {
+	for _, e := range tx.Events() {
+		before, _ := e.Old.(*api.Service)
+		after, _ := e.New.(*api.Service)
+		if before.GetPreviousSpec() == nil || after == nil || after.GetPreviousSpec() != nil || !tx.Snapshot().Allows(model.LevelPolicies) {
+			continue // only an automatic rollback clears the previous spec
+		}
+		if err := add(tx, before, after, AutomaticRollback); err != nil {
+			return err
 		}
 	}
 	return nil
@@ -103,6 +143,9 @@ func add(tx *store.Tx, before, after *api.Service, who string) error {
 	var newest uint64
 	if known := Of(tx.Snapshot(), after.GetId()); len(known) > 0 {
 		newest = known[0].Number
+		if err := markIncomplete(tx, before, known); err != nil {
+			return err
+		}
 	} else if before != nil {
 		newest = 1
 		if err := put(tx, after, Revision{Number: newest, Spec: before.GetSpec(), At: before.GetMeta().GetUpdatedAt()}); err != nil {
@@ -121,12 +164,24 @@ func add(tx *store.Tx, before, after *api.Service, who string) error {
 	return put(tx, after, Revision{Number: newest + 1, Spec: after.GetSpec(), At: timestamppb.New(tx.Now()), Who: who, stack: stack})
 }
 
+// markIncomplete marks the current revision of a service that is being replaced, unless it has run.
+func markIncomplete(tx *store.Tx, service *api.Service, known []Revision) error {
+	i := Current(service, known)
+	if i < 0 || !tx.Snapshot().Allows(model.LevelSafety) || !Incomplete(tx.Snapshot(), service, tx.Now()) {
+		return nil
+	}
+	known[i].Incomplete = true
+	return put(tx, service, known[i])
+}
+
 func put(tx *store.Tx, service *api.Service, r Revision) error {
 	spec, err := proto.Marshal(bare(r.Spec))
 	if err != nil {
 		return model.Wrap(model.Invalid, err, "remember a service")
 	}
-	payload, err := anypb.New(&skepv1.ServiceRevision{Number: r.Number, Spec: spec, At: r.At, Who: r.Who, StackRevision: r.stack, Removed: r.removed})
+	payload, err := anypb.New(&skepv1.ServiceRevision{
+		Number: r.Number, Spec: spec, At: r.At, Who: r.Who, StackRevision: r.stack, Removed: r.removed, Incomplete: r.Incomplete,
+	})
 	if err != nil {
 		return model.Wrap(model.Internal, err, "remember a service")
 	}

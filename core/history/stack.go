@@ -30,6 +30,8 @@ type StackRevision struct {
 	At     *timestamppb.Timestamp // of the last change that belongs to it
 	Who    string
 	Specs  []*api.ServiceSpec // by name, without credentials of registries
+	// Incomplete is set if one of Specs never ran.
+	Incomplete bool
 }
 
 // OfStack returns the revisions of a stack of which the swarm remembers all services, the newest first.
@@ -59,6 +61,7 @@ func OfStack(s *store.Snapshot, stack string) []StackRevision {
 				whole = whole && list[len(list)-1].Number == 1 // it came later; else nobody knows what it was
 			case !list[at].removed:
 				r.Specs = append(r.Specs, list[at].Spec)
+				r.Incomplete = r.Incomplete || list[at].Incomplete
 			}
 		}
 		if whole {

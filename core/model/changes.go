@@ -188,6 +188,8 @@ func (s *settings) text(f protoreflect.FieldDescriptor, v protoreflect.Value) st
 	case f.Message() != nil:
 	case strings.HasSuffix(string(name), "_bytes") && f.Kind() == protoreflect.Int64Kind:
 		return units.BytesSize(float64(v.Int()))
+	case name == "mode" && f.Kind() == protoreflect.Uint32Kind:
+		return fmt.Sprintf("%#o", v.Uint())
 	case name == "nano_cpus":
 		return fmt.Sprint(float64(v.Int()) / 1e9)
 	default:
