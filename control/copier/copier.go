@@ -4,6 +4,7 @@ import (
 	"context"
 	"io"
 	"log/slog"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -44,8 +45,8 @@ type Copier struct {
 	mu sync.Mutex // guards what follows
 	// granted are the nodes that were told to get an image of which they have no task, by transfer.
 	granted map[grant]int
-	// good is the node that sent a file of an image last.
-	good map[string]string
+	// good is the node that last sent a file of an image, for images that were copied recently.
+	good map[string]sender
 	// lacks says until when a node that did not have an image counts as one without it.
 	lacks map[grant]time.Time
 }
@@ -53,10 +54,28 @@ type Copier struct {
 // grant is one image for one node.
 type grant struct{ image, nodeID string }
 
+// sender is a node that is asked first for an image, until a time.
+type sender struct {
+	nodeID string
+	until  time.Time
+}
+
+// preferFor is how long a node that sent a file of an image is asked first for the others.
+const preferFor = 10 * time.Minute
+
+// prefer records that a node sent a file of an image, and drops the expired records.
+func (c *Copier) prefer(image, nodeID string) {
+	now := time.Now()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	maps.DeleteFunc(c.good, func(_ string, s sender) bool { return s.until.Before(now) })
+	c.good[image] = sender{nodeID, now.Add(preferFor)}
+}
+
 // New returns a Copier.
 func New(cfg Config) *Copier {
 	return &Copier{
-		cfg: cfg, slots: make(chan struct{}, atOnce), granted: map[grant]int{}, good: map[string]string{}, lacks: map[grant]time.Time{},
+		cfg: cfg, slots: make(chan struct{}, atOnce), granted: map[grant]int{}, good: map[string]sender{}, lacks: map[grant]time.Time{},
 	}
 }
 
@@ -143,9 +162,7 @@ func (c *Copier) Open(req *skepv1.OpenImageFileRequest, stream skepv1.Images_Ope
 		begun, err := c.relay(ctx, holder, req, stream.Send)
 		switch {
 		case err == nil:
-			c.mu.Lock()
-			c.good[image] = holder
-			c.mu.Unlock()
+			c.prefer(image, holder)
 			return nil
 		case begun || ctx.Err() != nil:
 			return err // the node asks for the rest
@@ -190,7 +207,7 @@ func (c *Copier) holders(s *store.Snapshot, image, asker string, kept bool) []st
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if good := c.good[image]; slices.Contains(list, good) {
+	if good := c.good[image].nodeID; slices.Contains(list, good) {
 		list = slices.Insert(slices.DeleteFunc(list, func(id string) bool { return id == good }), 0, good)
 	}
 	return slices.DeleteFunc(list, func(id string) bool { return id == asker || time.Now().Before(c.lacks[grant{image, id}]) })

@@ -309,3 +309,26 @@ func TestSecondCopy(t *testing.T) {
 		run.Wait()
 	})
 }
+
+// TestPreferredSendersExpire: the leader kept one entry for every image that it ever copied.
+func TestPreferredSendersExpire(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newRig(t).copier
+		c.prefer("old", "a")
+		time.Sleep(preferFor + time.Second)
+		c.prefer("new", "b")
+		if len(c.good) != 1 || c.good["new"].nodeID != "b" {
+			t.Errorf("got %v", c.good)
+		}
+	})
+}
+
+func TestFindAnyCopy(t *testing.T) {
+	req := &skepv1.FindImageRequest{Name: "app:1@" + image, AnyCopy: true}
+	if found, err := newRig(t, "c").copier.Find(t.Context(), req); err != nil || found.GetNodeId() != "c" {
+		t.Errorf("got %v, %v", found, err)
+	}
+	if _, err := newRig(t).copier.Find(t.Context(), req); model.KindOf(err) != model.NotFound {
+		t.Errorf("an image that no node has: %v", err)
+	}
+}

@@ -31,6 +31,10 @@ func (c *Copier) Find(ctx context.Context, req *skepv1.FindImageRequest) (*skepv
 		all   sync.WaitGroup
 		slots = make(chan struct{}, findAtOnce)
 	)
+	find := c.find
+	if req.GetAnyCopy() {
+		find = c.findCopy
+	}
 	ask, cancel := context.WithTimeout(ctx, findPatience)
 	defer cancel()
 	for n := range s.Nodes() {
@@ -40,7 +44,7 @@ func (c *Copier) Find(ctx context.Context, req *skepv1.FindImageRequest) (*skepv
 		all.Go(func() {
 			slots <- struct{}{}
 			defer func() { <-slots }()
-			image, err := c.find(ask, n.GetId(), req.GetName())
+			image, err := find(ask, n.GetId(), req.GetName())
 			if err != nil { // it has no such image, cannot be reached, or knows no such question
 				return
 			}
@@ -80,6 +84,20 @@ func (c *Copier) find(ctx context.Context, nodeID, name string) (*skepv1.FoundIm
 	if err == nil && image == nil {
 		err = io.ErrUnexpectedEOF
 	}
+	return image, err
+}
+
+// findCopy asks a node whether it has all of an image, wherever it got it from. A node checks that before it
+// describes the image's top-level file.
+func (c *Copier) findCopy(ctx context.Context, nodeID, ref string) (*skepv1.FoundImage, error) {
+	digest := copies.Digest(ref)
+	var image *skepv1.FoundImage
+	_, err := c.relay(ctx, nodeID, &skepv1.OpenImageFileRequest{Image: digest, File: digest}, func(part *skepv1.ImageFilePart) error {
+		if image == nil {
+			image = &skepv1.FoundImage{Digest: digest, MediaType: part.GetMediaType(), Size: part.GetSize()}
+		}
+		return nil
+	})
 	return image, err
 }
 

@@ -30,7 +30,7 @@ const (
 // Image is a kept image.
 type Image struct {
 	Digest, Name string
-	// Used is whether a service has it, or had it before its last update.
+	// Used is whether a service has it, or a rollback can return to it.
 	Used bool
 	// Have are the nodes that have it and are up; Coming how many others get it for a task.
 	Have   []string

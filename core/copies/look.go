@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/core/history"
 	"github.com/skep-dev/skep/core/model"
 	"github.com/skep-dev/skep/core/store"
 )
@@ -26,10 +27,16 @@ func Look(s *store.Snapshot) View {
 			}
 		}
 	}
+	remembered := map[string]bool{} // a rollback can return to any revision
+	for r := range history.All(s) {
+		for _, image := range model.ImagesOf(r.Spec.GetTask().GetContainer()) {
+			remembered[Digest(image)] = true
+		}
+	}
 	copies := map[string]int{}
 	var v View
 	for _, digest := range slices.Sorted(maps.Keys(kept)) {
-		i := Image{Digest: digest, Name: kept[digest].GetName(), Used: len(users[digest]) > 0}
+		i := Image{Digest: digest, Name: kept[digest].GetName(), Used: len(users[digest]) > 0 || remembered[digest]}
 		have, coming := map[string]bool{}, map[string]bool{}
 		for _, id := range kept[digest].GetNodeIds() {
 			have[id] = true

@@ -582,3 +582,43 @@ func TestPlatforms(t *testing.T) {
 		}
 	}
 }
+
+// TestPruneCountsLayersOnce: a layer counts when its last image goes, and not while another image has it.
+func TestPruneCountsLayersOnce(t *testing.T) {
+	n := newNode(t)
+	base, _ := newImage(t)
+	var ids []string
+	for _, ref := range []string{"app:1", "app:2", "app:3"} {
+		layer, err := random.Layer(100, "application/vnd.docker.image.rootfs.diff.tar.gzip")
+		if err != nil {
+			t.Fatal(err)
+		}
+		img, err := mutate.AppendLayers(base, layer)
+		if err != nil {
+			t.Fatal(err)
+		}
+		id, err := img.ConfigName()
+		if err != nil {
+			t.Fatal(err)
+		}
+		ids = append(ids, id.String())
+		tag, err := name.NewTag(ref)
+		if err != nil {
+			t.Fatal(err)
+		}
+		var b bytes.Buffer
+		if err := tarball.Write(tag, img, &b); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := n.Load(t.Context(), &b); err != nil {
+			t.Fatal(err)
+		}
+	}
+	n.users = map[string][]User{ids[2]: {{ID: strings.Repeat("1", 64)}}}
+	for _, what := range []string{"the top layers of two images", "both layers of the last image"} {
+		if _, freed, err := n.PruneImages(t.Context(), runtime.PruneOptions{All: true}); err != nil || freed != 2*7 {
+			t.Errorf("%s: freed %d bytes, want 14: %v", what, freed, err)
+		}
+		n.users = nil
+	}
+}

@@ -14,6 +14,7 @@ import (
 	"github.com/moby/moby/api/types/events"
 	"github.com/moby/moby/api/types/image"
 	"github.com/opencontainers/go-digest"
+	"github.com/opencontainers/image-spec/identity"
 
 	"github.com/skep-dev/skep/core/model"
 	"github.com/skep-dev/skep/worker/runtime"
@@ -150,6 +151,13 @@ func (s *Store) PruneImages(ctx context.Context, opts runtime.PruneOptions) ([]i
 	}
 	var out []image.DeleteResponse
 	var freed uint64
+	// Images share layers. One is freed with the last image that has it.
+	holders := map[digest.Digest]int{}
+	for _, n := range all {
+		for _, layer := range n.layers() {
+			holders[layer]++
+		}
+	}
 	kept := s.keeps(ctx, unused)
 	for _, n := range unused {
 		if kept[n.ID] {
@@ -157,7 +165,15 @@ func (s *Store) PruneImages(ctx context.Context, opts runtime.PruneOptions) ([]i
 				slog.String("image_id", n.ID), slog.String("names", strings.Join(append(n.tags, n.digests...), ", ")))
 			continue
 		}
-		size := s.size(ctx, n.Image)
+		var size int64
+		for _, layer := range n.layers() {
+			if holders[layer]--; holders[layer] > 0 {
+				continue
+			}
+			if usage, err := s.cfg.Client.SnapshotService(s.cfg.Snapshotter).Usage(ctx, layer.String()); err == nil { // else not unpacked
+				size += usage.Size
+			}
+		}
 		gone, err := s.RemoveImage(ctx, n.ID, true)
 		if err != nil {
 			return out, freed, err
@@ -166,4 +182,9 @@ func (s *Store) PruneImages(ctx context.Context, opts runtime.PruneOptions) ([]i
 		freed += uint64(max(0, size))
 	}
 	return out, freed, nil
+}
+
+// layers returns the names of the snapshots that hold an image's layers.
+func (n *namedImage) layers() []digest.Digest {
+	return identity.ChainIDs(slices.Clone(n.Config.RootFS.DiffIDs))
 }
