@@ -100,6 +100,7 @@ const operatorRoutes = `
 	POST /skep/v1/services/{id}/return
 	POST /skep/v1/services/{id}/pause
 	POST /skep/v1/services/{id}/resume
+	POST /skep/v1/services/{id}/refresh
 	POST /skep/v1/stacks/{name}/return
 	POST /configs/create
 	POST /configs/{id}/update

@@ -64,31 +64,54 @@ func (a *API) setPaused(paused bool) onLeader {
 	}
 }
 
-// returnStackTo brings a revision of a stack back.
-func (a *API) returnStackTo(_ context.Context, _ api.ControlClient, w http.ResponseWriter, r *http.Request) error {
-	req := &skepv1.ReturnStackToRequest{Stack: r.PathValue("name"), PlanId: r.URL.Query().Get("plan"), DryRun: r.URL.Query().Get("dry-run") == "true"}
+// returnStackTo brings a revision of a stack back, if its plan passes and its images exist.
+func (a *API) returnStackTo(_ context.Context, control api.ControlClient, w http.ResponseWriter, r *http.Request) error {
+	req := &skepv1.ReturnStackToRequest{Stack: r.PathValue("name"), PlanId: r.URL.Query().Get("plan"), DryRun: true}
 	if err := readNumbers(r, map[string]*uint64{"revision": &req.Number}); err != nil {
 		return err
 	}
+	dryRun := r.URL.Query().Get("dry-run") == "true"
 	return answer(w, r, a.manager.History, func(ctx context.Context, c skepv1.HistoryClient) (proto.Message, error) {
+		resp, err := c.ReturnStackTo(ctx, req)
+		if err != nil {
+			return nil, err
+		}
+		if a.checkPlanImages(ctx, control, resp.GetPlan(), !dryRun); dryRun {
+			return resp, nil
+		}
+		if err := planRefusal(resp.GetPlan()); err != nil {
+			return nil, err
+		}
+		req.Number, req.DryRun = resp.GetNumber(), false
 		return c.ReturnStackTo(ctx, req)
 	})
 }
 
-// returnTo brings a revision of a service back.
-func (a *API) returnTo(ctx context.Context, c api.ControlClient, w http.ResponseWriter, r *http.Request) error {
-	service, err := findService(ctx, c, r.PathValue("id"), false)
+// returnTo brings a revision of a service back, if its images exist.
+func (a *API) returnTo(ctx context.Context, control api.ControlClient, w http.ResponseWriter, r *http.Request) error {
+	service, err := findService(ctx, control, r.PathValue("id"), false)
 	if err != nil {
 		return err
 	}
 	setObject(r, service.GetSpec().GetAnnotations().GetName())
-	req := &skepv1.ReturnToRequest{
-		ServiceId: service.GetId(), ServiceVersion: service.GetMeta().GetVersion().GetIndex(), DryRun: r.URL.Query().Get("dry-run") == "true",
-	}
+	req := &skepv1.ReturnToRequest{ServiceId: service.GetId(), DryRun: true}
 	if err := readNumbers(r, map[string]*uint64{"revision": &req.Number, "version": &req.ServiceVersion}); err != nil {
 		return err
 	}
+	dryRun := r.URL.Query().Get("dry-run") == "true"
 	return answer(w, r, a.manager.History, func(ctx context.Context, c skepv1.HistoryClient) (proto.Message, error) {
+		resp, err := c.ReturnTo(ctx, req)
+		if err != nil {
+			return nil, err
+		}
+		refused := planRefusal(resp.GetPlan()) != nil // the rollback itself returns that error, with its status
+		if a.checkPlanImages(ctx, control, resp.GetPlan(), !dryRun); dryRun {
+			return resp, nil
+		}
+		if err := planRefusal(resp.GetPlan()); err != nil && !refused {
+			return nil, err
+		}
+		req.Number, req.DryRun = resp.GetNumber(), false
 		return c.ReturnTo(ctx, req)
 	})
 }

@@ -6,7 +6,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/moby/moby/api/pkg/authconfig"
 	"github.com/moby/moby/api/types/registry"
+	"github.com/moby/moby/api/types/swarm"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/skep-dev/skep/api"
@@ -29,6 +31,7 @@ func (a *API) routeRegistries() {
 		})
 	})
 	a.router.Handle("POST", "/skep/v1/registries", a.setLogin)
+	a.handle("POST", "/skep/v1/services/{id}/refresh", a.refreshService)
 	a.router.Handle("DELETE", "/skep/v1/registries/{registry}", func(w http.ResponseWriter, r *http.Request) error {
 		return answer(w, r, a.manager.Registries, func(ctx context.Context, c skepv1.RegistriesClient) (proto.Message, error) {
 			return c.RemoveLogin(ctx, &skepv1.RemoveLoginRequest{Registry: r.PathValue("registry"), Stack: r.URL.Query().Get("stack")})
@@ -61,6 +64,34 @@ func (a *API) setLogin(w http.ResponseWriter, r *http.Request) error {
 	return answer(w, r, a.manager.Registries, func(ctx context.Context, c skepv1.RegistriesClient) (proto.Message, error) {
 		return c.SetLogin(ctx, &skepv1.SetLoginRequest{Login: l})
 	})
+}
+
+// refreshService does for an unchanged service what an update does on the side: it stores new registry credentials,
+// if there are any, and records where the service's images are.
+func (a *API) refreshService(ctx context.Context, c api.ControlClient, w http.ResponseWriter, r *http.Request) error {
+	var body struct{ RegistryAuth string }
+	if err := httpapi.ReadJSON(w, r, &body); err != nil {
+		return err
+	}
+	service, err := findService(ctx, c, r.PathValue("id"), false)
+	if err != nil {
+		return err
+	}
+	setObject(r, model.NameOf(service))
+	if body.RegistryAuth != "" {
+		if _, err := authconfig.Decode(body.RegistryAuth); err != nil {
+			return model.Wrap(model.Invalid, err, "read RegistryAuth")
+		}
+		registries, err := a.manager.Registries()
+		if err != nil {
+			return err
+		}
+		if _, err := registries.SetServiceLogin(ctx, &skepv1.SetServiceLoginRequest{ServiceId: service.GetId(), RegistryAuth: body.RegistryAuth}); err != nil {
+			return err
+		}
+	}
+	warnings := append(a.keepResolved(ctx, service.GetSpec()), a.keepMounts(ctx, service.GetSpec())...)
+	return httpapi.WriteJSON(w, http.StatusOK, swarm.ServiceUpdateResponse{Warnings: warnings})
 }
 
 // registryAuth returns the credentials of a request, or else those that the swarm keeps for an image; nil for

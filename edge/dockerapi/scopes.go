@@ -70,6 +70,7 @@ const keptRoutes = `
 	POST /skep/v1/services/{id}/return
 	POST /skep/v1/services/{id}/pause
 	POST /skep/v1/services/{id}/resume
+	POST /skep/v1/services/{id}/refresh
 	GET /skep/v1/stacks/{name}/history
 	POST /skep/v1/stacks/{name}/return
 	GET /skep/v1/overview

@@ -2,6 +2,8 @@ package dockerapi
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"maps"
 	"net/http"
 	"strings"
@@ -32,16 +34,34 @@ const (
 	askedFor = 10 * time.Minute
 )
 
-// askedImages remembers of images that this node has and clients asked for whether a registry has them.
+// askedImages remembers what came of the images that clients asked for, until they create or update their service.
 type askedImages struct {
 	mu  sync.Mutex
-	all map[string]askedImage // by digest
+	all map[string]askedImage // by digest, and by name for the registry's last answer
 }
 
 type askedImage struct {
 	inRegistry bool
 	nodeID     string // where it was found; empty for this node
+	failure    error  // of a name: why the registry did not resolve it
 	until      time.Time
+}
+
+// nameKey is the key of an image's name in askedImages, the same for all its spellings.
+func nameKey(name string) string { return withDigest(name, "") }
+
+// askRegistry resolves a reference in its registry, and remembers for a tag whether that failed.
+func (a *API) askRegistry(ctx context.Context, ref string, auth *registry.AuthConfig) (*registry.DistributionInspect, error) {
+	found, err := a.local.Distribution(ctx, ref, auth)
+	if copies.Digest(ref) == "" && !errors.Is(ctx.Err(), context.Canceled) {
+		a.images.note(nameKey(ref), askedImage{failure: err})
+	}
+	return found, err
+}
+
+// unreachable reports whether an error means that the registry gave no answer, as opposed to a refusal.
+func unreachable(err error) bool {
+	return model.KindOf(err) == model.Unavailable || errors.Is(err, context.DeadlineExceeded)
 }
 
 func (a *askedImages) note(digest string, i askedImage) {
@@ -64,7 +84,7 @@ func (a *askedImages) get(digest string) (i askedImage, known bool) {
 }
 
 // distribution tells which image a reference means: what its registry says, or else what this node has, or
-// else what another node has.
+// else what another node has. An image that this node pulled never stands in for a registry that refuses.
 // Clients ask before they create or update a service, and give it the digest.
 func (a *API) distribution(w http.ResponseWriter, r *http.Request) error {
 	found, err := a.findImage(r.Context(), r.PathValue("name"), a.registryAuth(r.Context(), r, r.PathValue("name")))
@@ -79,7 +99,7 @@ func (a *API) findImage(ctx context.Context, ref string, auth *registry.AuthConf
 		return nil, model.Errorf(model.Unimplemented, "this node runs no containers, so it does not ask registries")
 	}
 	if !a.copiesImages() {
-		return a.local.Distribution(ctx, ref, auth)
+		return a.askRegistry(ctx, ref, auth)
 	}
 	here, pulled, err := a.local.LocalImage(ctx, ref)
 	if err != nil {
@@ -91,13 +111,16 @@ func (a *API) findImage(ctx context.Context, ref string, auth *registry.AuthConf
 	}
 	ask, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	found, err := a.local.Distribution(ask, ref, auth)
+	found, err := a.askRegistry(ask, ref, auth)
 	if ctx.Err() != nil {
 		return nil, ctx.Err()
 	}
 	if err == nil {
 		a.images.note(found.Descriptor.Digest.String(), askedImage{inRegistry: true})
 		return found, nil
+	}
+	if pulled && copies.Digest(ref) == "" && !unreachable(err) {
+		return nil, err // the tag may have moved since this node pulled it
 	}
 	a.images.note(here.Descriptor.Digest.String(), askedImage{})
 	return here, nil
@@ -114,7 +137,7 @@ func (a *API) findFarImage(ctx context.Context, ref string, auth *registry.AuthC
 	defer cancel()
 	answers := make(chan answer, 1)
 	go func() {
-		found, err := a.local.Distribution(ask, ref, auth)
+		found, err := a.askRegistry(ask, ref, auth)
 		answers <- answer{found, err}
 	}()
 	soon := time.NewTimer(ownPatience)
@@ -176,10 +199,73 @@ func copyImages(s *store.Snapshot) bool {
 	return s.Allows(model.LevelClients)
 }
 
-// pinImage adds the digest to the image of a service, where clients leave that to the daemon: those before
-// 1.30 always, others for images that no registry has. The swarm keeps the latter. Warnings are for the
-// user.
-func (a *API) pinImage(ctx context.Context, spec *api.ServiceSpec, r *http.Request) []string {
+// pinImage resolves the image of a service and has the swarm keep it if no registry has it. Old is the spec that is
+// replaced, or nil. Warnings are for the user.
+func (a *API) pinImage(ctx context.Context, old, spec *api.ServiceSpec, r *http.Request) []string {
+	warnings := a.resolveImage(ctx, old, spec, r)
+	return append(warnings, a.keepResolved(ctx, spec)...)
+}
+
+// keepResolved has the swarm keep the image of a service, or stop keeping it, as its recent resolution showed.
+func (a *API) keepResolved(ctx context.Context, spec *api.ServiceSpec) []string {
+	name, digest, _ := strings.Cut(spec.GetTask().GetContainer().GetImage(), "@")
+	if asked, known := a.images.get(digest); known {
+		return a.keepImage(ctx, name, digest, asked)
+	}
+	return nil
+}
+
+// resolveImage gives a spec the image that the swarm stores. It changes nothing in the swarm, so plans use it too.
+func (a *API) resolveImage(ctx context.Context, old, spec *api.ServiceSpec, r *http.Request) []string {
+	warnings := a.addDigest(ctx, spec, r)
+	return append(warnings, a.withoutRegistry(ctx, old, spec)...)
+}
+
+// withoutRegistry handles a tag that its registry just failed to resolve. The client then sends the bare tag, or the
+// digest of this node's copy. A service that already runs that tag keeps its digest and platforms, unless the user
+// built or loaded another image under the name.
+func (a *API) withoutRegistry(ctx context.Context, old, spec *api.ServiceSpec) []string {
+	container := spec.GetTask().GetContainer()
+	name, digest, _ := strings.Cut(container.GetImage(), "@")
+	last, known := a.images.get(nameKey(name))
+	if !known || last.failure == nil || a.local == nil {
+		return nil
+	}
+	running := old.GetTask().GetContainer().GetImage()
+	oldName, oldDigest, _ := strings.Cut(running, "@")
+	sameTag := oldDigest != "" && nameKey(oldName) == nameKey(name)
+	here, pulled, err := a.local.LocalImage(ctx, name)
+	built := err == nil && !pulled
+	stale := err == nil && pulled && here.Descriptor.Digest.String() == digest
+	cause := fmt.Sprintf("the registry did not resolve %s (%v)", name, last.failure)
+	switch {
+	case sameTag && (digest == "" && !built || stale):
+		container.Image = running
+		if platforms := old.GetTask().GetPlacement().GetPlatforms(); len(platforms) > 0 || spec.GetTask().GetPlacement() != nil {
+			if spec.GetTask().GetPlacement() == nil {
+				spec.Task.Placement = new(api.Placement)
+			}
+			spec.Task.Placement.Platforms = platforms
+		}
+		return []string{cause + ": the service keeps its image " + running}
+	case stale:
+		return []string{cause + ": using the copy that this node pulled earlier, which may be out of date"}
+	case sameTag && digest != oldDigest && a.replacesRegistryImage(oldDigest, digest):
+		return []string{cause + ": using the image of this name that was built or loaded on a node"}
+	}
+	return nil
+}
+
+// replacesRegistryImage reports whether a service moves from an image of a registry to one that only nodes have.
+func (a *API) replacesRegistryImage(from, to string) bool {
+	asked, known := a.images.get(to)
+	cursor, err := a.manager.Follow()
+	return known && !asked.inRegistry && err == nil && copies.Kept(cursor.Snapshot())[from] == nil
+}
+
+// addDigest adds the digest to the image of a service, where clients leave that to the daemon: those before
+// 1.30 always, others for images that no registry has.
+func (a *API) addDigest(ctx context.Context, spec *api.ServiceSpec, r *http.Request) []string {
 	container := spec.GetTask().GetContainer()
 	if container.GetImage() == "" {
 		return nil
@@ -213,9 +299,6 @@ func (a *API) pinImage(ctx context.Context, spec *api.ServiceSpec, r *http.Reque
 		return a.notCopied(ctx, name)
 	}
 	container.Image = withDigest(name, digest)
-	if asked, known := a.images.get(digest); known {
-		return a.keepImage(ctx, name, digest, asked)
-	}
 	return nil
 }
 

@@ -13,6 +13,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/control/ops"
+	"github.com/skep-dev/skep/core/history"
 	"github.com/skep-dev/skep/core/model"
 	"github.com/skep-dev/skep/edge/dockerapi/convert"
 	"github.com/skep-dev/skep/edge/dockerapi/httpapi"
@@ -158,7 +159,7 @@ func (a *API) createService(ctx context.Context, c api.ControlClient, w http.Res
 	if err != nil {
 		return err
 	}
-	warnings := slices.Concat(a.pinImage(ctx, spec, r), a.pinMounts(ctx, spec, r), driverWarnings(ctx, c, spec), reachWarnings(ctx, c, spec, true))
+	warnings := slices.Concat(a.pinImage(ctx, nil, spec, r), a.pinMounts(ctx, spec, r), driverWarnings(ctx, c, spec), reachWarnings(ctx, c, spec, true))
 	silent := a.vouch(ctx, spec, r)
 	warnings = append(warnings, a.keepMounts(ctx, spec)...)
 	resp, err := createNamed(ctx, c, spec)
@@ -167,7 +168,7 @@ func (a *API) createService(ctx context.Context, c api.ControlClient, w http.Res
 	}
 	setObject(r, resp.GetService().GetSpec().GetAnnotations().GetName())
 	awaitEndpoint(ctx, c, resp.GetService())
-	warnings = append(warnings, a.ruleWarnings(nil, resp.GetService().GetSpec())...)
+	warnings = slices.Concat(warnings, a.ruleWarnings(nil, resp.GetService().GetSpec()), ops.WriterWarnings(resp.GetService().GetSpec()))
 	return httpapi.WriteJSON(w, http.StatusCreated, swarm.ServiceCreateResponse{ID: resp.GetService().GetId(), Warnings: warnings})
 }
 
@@ -252,6 +253,11 @@ func (a *API) updateService(ctx context.Context, c api.ControlClient, w http.Res
 	if err := a.admitForOlder(ctx, old.GetSpec(), wanted); err != nil {
 		return err
 	}
+	if rollback == api.UpdateServiceRequest_PREVIOUS {
+		if err := a.checkPreviousImages(ctx, old); err != nil {
+			return err
+		}
+	}
 	if err := keepRegistryAuth(spec, old, from, r); err != nil {
 		return err
 	}
@@ -259,14 +265,19 @@ func (a *API) updateService(ctx context.Context, c api.ControlClient, w http.Res
 	if err != nil {
 		return err
 	}
-	warnings := slices.Concat(a.pinImage(ctx, spec, r), a.pinMounts(ctx, spec, r), driverWarnings(ctx, c, spec), reachWarnings(ctx, c, spec, false))
+	warnings := slices.Concat(a.pinImage(ctx, old.GetSpec(), spec, r), a.pinMounts(ctx, spec, r), driverWarnings(ctx, c, spec), reachWarnings(ctx, c, spec, false))
 	silent := a.vouch(ctx, spec, r)
 	warnings = append(warnings, a.keepMounts(ctx, spec)...)
 	resp, err := c.UpdateService(ctx, &api.UpdateServiceRequest{ServiceId: old.GetId(), ServiceVersion: version, Spec: spec, Rollback: rollback})
 	if err != nil {
 		return because(err, silent)
 	}
-	warnings = append(warnings, a.ruleWarnings(old.GetSpec(), resp.GetService().GetSpec())...)
+	stored := resp.GetService().GetSpec()
+	warnings = slices.Concat(warnings, a.ruleWarnings(old.GetSpec(), stored), ops.WriterWarnings(stored))
+	if rollback == api.UpdateServiceRequest_PREVIOUS && history.Same(old.GetSpec(), stored) && !history.Same(wanted, stored) {
+		warnings = append(warnings, "the last change of service "+model.NameOf(old)+" was a secret rotation, which a rollback keeps: "+
+			"`skep secret rollback` restores the former value, and `skep rollback` the release before it")
+	}
 	return httpapi.WriteJSON(w, http.StatusOK, swarm.ServiceUpdateResponse{Warnings: warnings})
 }
 

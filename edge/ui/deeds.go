@@ -78,6 +78,7 @@ const words = `
 POST /services/create = made service
 POST /services/{id}/update = changed service
 DELETE /services/{id} = removed service
+POST /skep/v1/services/{id}/refresh = refreshed the registry credentials of service
 POST /skep/v1/services/{id}/return = brought an earlier revision back of service
 POST /secrets/create = made secret
 POST /secrets/{id}/update = changed the labels of secret
