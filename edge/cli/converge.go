@@ -92,13 +92,16 @@ type watch struct {
 	keep     time.Duration // that it must have what it wants; negative means the service's own monitor time
 	ended    bool          // whether it is to complete, not to run
 	homeless time.Duration // after which it is given up if no node can run it; 0 means never
-	progress progress
-	known    map[string]bool // tasks that had failed before we looked, or were counted
-	failures int
-	looked   bool
-	since    time.Time // since when it has what it wants; zero if it has not
-	nowhere  time.Time // since when no node can run a task of it; zero if one can
-	done     bool
+	// unchanged is set if the command left the service alone, so that an earlier rollback is not its failure.
+	unchanged bool
+	former    []swarm.Task // of earlier specs and earlier runs of a job
+	progress  progress
+	known     map[string]bool // tasks that had failed before we looked, or were counted
+	failures  int
+	looked    bool
+	since     time.Time // since when it has what it wants; zero if it has not
+	nowhere   time.Time // since when no node can run a task of it; zero if one can
+	done      bool
 }
 
 func newWatch(id string) *watch { return &watch{id: id, keep: -1, known: map[string]bool{}} }
@@ -107,6 +110,7 @@ func newWatch(id string) *watch { return &watch{id: id, keep: -1, known: map[str
 type progress struct {
 	name          string
 	running, want int
+	old           int    // tasks of an earlier spec that still run
 	verb          string // what tasks do when it is well: running, complete
 	state         string // what is going on or wrong
 }
@@ -114,6 +118,9 @@ type progress struct {
 // String is one line for people.
 func (p progress) String() string {
 	s := fmt.Sprintf("%s: %d/%d %s", p.name, p.running, p.want, p.verb)
+	if p.old > 0 {
+		s = fmt.Sprintf("%s: %d/%d updated, %s running", p.name, p.running, p.want, plural(p.old, "old task"))
+	}
 	if p.state != "" {
 		s += " (" + p.state + ")"
 	}
@@ -126,15 +133,65 @@ func (w *watch) look(ctx context.Context, d *client.Client) error {
 	if err != nil {
 		return w.patience(ctx, fmt.Errorf("follow service: %w", err))
 	}
+	// All tasks are listed first, so that one created between the two calls does not count as old.
+	all, err := d.TaskList(ctx, client.TaskListOptions{Filters: client.Filters{}.Add("service", w.id)})
+	if err != nil {
+		return w.patience(ctx, fmt.Errorf("follow tasks of %s: %w", s.Service.Spec.Name, err))
+	}
 	current, err := d.TaskList(ctx, client.TaskListOptions{Filters: client.Filters{}.Add("service", w.id).Add("_up-to-date", "true")})
 	if err != nil {
 		return w.patience(ctx, fmt.Errorf("follow tasks of %s: %w", s.Service.Spec.Name, err))
 	}
+	var tasks []swarm.Task
+	tasks, w.former = splitTasks(s.Service, current.Items, all.Items)
 	nodes, err := d.NodeList(ctx, client.NodeListOptions{})
 	if err != nil {
 		return w.patience(ctx, fmt.Errorf("follow nodes: %w", err))
 	}
-	return w.judge(s.Service, current.Items, nodes.Items, time.Now())
+	return w.judge(s.Service, tasks, nodes.Items, time.Now())
+}
+
+// splitTasks separates the tasks of the current release from the others. A task that ended before another spec took
+// its slot belongs to an earlier release, even if the service has returned to the same spec.
+func splitTasks(s swarm.Service, upToDate, all []swarm.Task) (current, former []swarm.Task) {
+	matches := make(map[string]bool, len(upToDate))
+	for _, t := range upToDate {
+		matches[t.ID] = s.JobStatus == nil || t.JobIteration == nil || t.JobIteration.Index == s.JobStatus.JobIteration.Index
+	}
+	replaced := map[string]time.Time{} // by slot
+	for _, t := range all {
+		if !matches[t.ID] {
+			former = append(former, t)
+			if t.CreatedAt.After(replaced[slotOf(t)]) {
+				replaced[slotOf(t)] = t.CreatedAt
+			}
+		}
+	}
+	for _, t := range upToDate {
+		ended := taskFailed(t) || t.Status.State == swarm.TaskStateComplete
+		if matches[t.ID] && (!ended || !t.CreatedAt.Before(replaced[slotOf(t)])) {
+			current = append(current, t)
+		}
+	}
+	return current, former
+}
+
+func taskFailed(t swarm.Task) bool {
+	return t.Status.State == swarm.TaskStateFailed || t.Status.State == swarm.TaskStateRejected
+}
+
+// withCause adds the error of the newest failed task to the message of an update, unless it is there already.
+func withCause(message string, tasks []swarm.Task) string {
+	var last swarm.Task
+	for _, t := range tasks {
+		if taskFailed(t) && !t.CreatedAt.Before(last.CreatedAt) {
+			last = t
+		}
+	}
+	if strings.Contains(message, oneLine(last.Status.Err)) {
+		return message
+	}
+	return message + "; last failure: " + last.Status.Err
 }
 
 // patience keeps waiting through errors that pass, such as a change of leader.
@@ -152,6 +209,11 @@ func (w *watch) patience(ctx context.Context, err error) error {
 // judge decides from one observation where the service stands.
 func (w *watch) judge(s swarm.Service, tasks []swarm.Task, nodes []swarm.Node, now time.Time) error {
 	w.progress = measure(s, tasks, nodes, w.ended)
+	for _, t := range w.former {
+		if t.Status.State == swarm.TaskStateRunning && t.DesiredState == swarm.TaskStateRunning {
+			w.progress.old++
+		}
+	}
 	if err := w.fails(s, tasks, now); err != nil {
 		return err
 	}
@@ -173,7 +235,7 @@ func (w *watch) judge(s swarm.Service, tasks []swarm.Task, nodes []swarm.Node, n
 			keep = u.Monitor
 		}
 	}
-	if s.Spec.Mode.ReplicatedJob != nil || s.Spec.Mode.GlobalJob != nil || w.ended || w.progress.want == 0 {
+	if w.progress.verb == "complete" || w.progress.want == 0 {
 		keep = 0 // what is complete stays complete
 	}
 	left := keep - now.Sub(w.since)
@@ -192,24 +254,24 @@ func (w *watch) fails(s swarm.Service, tasks []swarm.Task, now time.Time) error 
 	if u := s.UpdateStatus; u != nil {
 		switch u.State {
 		case swarm.UpdateStatePaused:
-			return fmt.Errorf("service %s: the update is paused: %s", name, u.Message)
+			return fmt.Errorf("service %s: the update is paused: %s", name, withCause(u.Message, tasks))
 		case swarm.UpdateStateRollbackPaused:
-			return fmt.Errorf("service %s: the rollback is paused: %s", name, u.Message)
+			return fmt.Errorf("service %s: the rollback is paused: %s", name, withCause(u.Message, tasks))
 		case swarm.UpdateStateRollbackCompleted:
-			if u.CompletedAt == nil || now.Sub(*u.CompletedAt) < time.Minute {
-				return fmt.Errorf("service %s was rolled back: %s", name, u.Message)
+			if !w.unchanged && (u.CompletedAt == nil || now.Sub(*u.CompletedAt) < time.Minute) {
+				return fmt.Errorf("service %s was rolled back: %s", name, withCause(u.Message, w.former))
 			}
 		case swarm.UpdateStateUpdating, swarm.UpdateStateCompleted, swarm.UpdateStateRollbackStarted:
 		}
 	}
 	var last *swarm.Task
 	for i, t := range tasks {
-		if t.Status.State != swarm.TaskStateFailed && t.Status.State != swarm.TaskStateRejected || w.known[t.ID] {
+		if !taskFailed(t) || w.known[t.ID] {
 			continue
 		}
 		w.known[t.ID] = true
 		// What failed before we looked belongs to an earlier deployment of the same spec.
-		if !w.looked && now.Sub(t.CreatedAt) > 30*time.Second {
+		if !w.looked && (w.unchanged || now.Sub(t.CreatedAt) > 30*time.Second) {
 			continue
 		}
 		w.failures++
@@ -259,6 +321,7 @@ func measure(s swarm.Service, tasks []swarm.Task, nodes []swarm.Node, ended bool
 	}
 	global := s.Spec.Mode.Global != nil || s.Spec.Mode.GlobalJob != nil
 	reached, wanted, behind := map[string]bool{}, map[string]bool{}, map[string]swarm.Task{}
+	completed := true // all that have reached their goal
 	for _, t := range tasks {
 		done := t.Status.State == good && (good == swarm.TaskStateComplete || t.DesiredState == swarm.TaskStateRunning && up[t.NodeID]) ||
 			t.Status.State == swarm.TaskStateComplete && runsOnce(s)
@@ -270,6 +333,7 @@ func measure(s swarm.Service, tasks []swarm.Task, nodes []swarm.Node, ended bool
 		wanted[slot] = true
 		if done {
 			reached[slot] = true
+			completed = completed && t.Status.State == swarm.TaskStateComplete
 		} else {
 			behind[slot] = t
 		}
@@ -277,7 +341,9 @@ func measure(s swarm.Service, tasks []swarm.Task, nodes []swarm.Node, ended bool
 	if global {
 		p.want = len(wanted)
 	}
-	p.running = len(reached)
+	if p.running = len(reached); p.running > 0 && p.running == p.want && completed {
+		p.verb = "complete"
+	}
 	p.state = slowest(behind, reached)
 	return p
 }

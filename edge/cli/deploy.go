@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/moby/moby/client"
@@ -34,16 +35,17 @@ func (a *app) deployCommand() *cobra.Command {
 		Use:   "deploy [FILE…]",
 		Short: "Create or update a stack from compose files",
 		Long: `Create a stack from compose files, or update it. Several files are merged in order. Without a file, the
-command reads compose.yaml in the current directory. Variables come from the environment, and from the
-file .env beside the first compose file.
+command reads those in COMPOSE_FILE, or else compose.yaml in the current directory or above. Variables come
+from the environment, and from the file .env beside the first compose file.
 
 The stack gets the names and labels that docker stack deploy gives it, so that either tool can update
 and remove what the other deployed. If a file has a key that a swarm does not support, the command names
 the key and changes nothing.
 
-Services are created in the order of depends_on: each when those before it run, are healthy if they have a
-health check, or are complete if they are jobs. A service whose definition did not change is not
-restarted. A secret or config cannot change: give new content a new name, such as name: settings_2.
+Services are created in the order of depends_on: each when those before it run, are healthy if they have
+a health check, or are complete if they are jobs. A service or job whose definition did not change is
+left alone, and the command fails if its update is paused. A secret or config cannot change: give new
+content a new name, such as name: settings_2.
 
 The command first asks the swarm what it would do. If the swarm refuses any part, the command names every
 refusal and changes nothing. --plan only shows the answer: what would be created, changed and removed, and
@@ -71,7 +73,7 @@ pauses or rolls back, if three tasks of a service fail, or after --timeout.`,
 		},
 	}
 	c.Flags().BoolVarP(&o.wait, "wait", "w", false, "wait until all tasks run, and fail if they do not")
-	c.Flags().StringVar(&o.compose.Name, "name", "", "name of the stack (default: the key name in the file, or the name of its directory)")
+	c.Flags().StringVar(&o.compose.Name, "name", "", "name of the stack (default: COMPOSE_PROJECT_NAME, the key name in the file, or the name of its directory)")
 	c.Flags().BoolVar(&o.prune, "prune", false, "remove services of the stack that are not in the files")
 	c.Flags().StringArrayVar(&o.compose.EnvFiles, "env-file", nil, "file with variables, in place of .env (repeatable)")
 	c.Flags().StringArrayVar(&o.compose.Profiles, "profile", nil, "include the services of this profile (repeatable)")
@@ -109,6 +111,9 @@ func (a *app) deploy(ctx context.Context, o deployOptions) error {
 		}
 	}
 	dep := &deployment{app: a, d: d, o: o, stack: stack, ids: map[string]string{}}
+	if err := dep.chooseName(ctx); err != nil {
+		return err
+	}
 	if err := dep.prepare(ctx); err != nil {
 		return err
 	}
@@ -132,12 +137,12 @@ func (a *app) deploy(ctx context.Context, o deployOptions) error {
 	if o.wait {
 		ctx, cancel := context.WithTimeout(ctx, o.timeout)
 		defer cancel()
-		if err := a.converge(ctx, d, dep.order); err != nil {
+		if err := a.follow(ctx, d, dep.watches()); err != nil {
 			return err
 		}
 	}
 	if a.json {
-		return a.printJSON(map[string]any{"stack": stack.Name, "services": dep.ids})
+		return a.printJSON(map[string]any{"stack": dep.stack.Name, "services": dep.ids})
 	}
 	return nil
 }
@@ -151,7 +156,21 @@ type deployment struct {
 	stack *compose.Stack
 	ids   map[string]string        // service key to id
 	ready map[string]*readyService // by service key
-	order []string                 // ids of the services as they were deployed
+	order []string                 // keys of the services as they were deployed
+	// dockerOnly is set for the client of the web UI, which has no connection over which to call Skep's own routes.
+	dockerOnly bool
+	// warned are the warnings that were printed. The plan and the update report many of the same.
+	warned []string
+}
+
+// warn prints warnings, each once.
+func (p *deployment) warn(texts ...string) {
+	for _, text := range texts {
+		if text = strings.TrimSpace(text); !slices.Contains(p.warned, text) {
+			p.warned = append(p.warned, text)
+			_, _ = fmt.Fprintln(p.Err, text) // there is no other place to report to
+		}
+	}
 }
 
 func ofStack(stack string) client.Filters {

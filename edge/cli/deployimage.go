@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/containerd/errdefs"
 	"github.com/distribution/reference"
 	"github.com/google/go-containerregistry/pkg/authn"
 	"github.com/google/go-containerregistry/pkg/name"
@@ -35,8 +36,9 @@ func keepImage(spec *swarm.ServiceSpec, have swarm.ServiceSpec) bool {
 }
 
 // pin gives a service the digest that its image has now, so that all its tasks run the same. What is
-// not to be asked, or cannot be, keeps the digest that it runs already.
-func (p *deployment) pin(ctx context.Context, s *readyService) {
+// not to be asked, or cannot be, keeps the digest that it runs already. It fails if the registry reports that
+// the image does not exist, and this node does not have it either.
+func (p *deployment) pin(ctx context.Context, s *readyService) error {
 	container := *s.spec.TaskTemplate.ContainerSpec // of the stack, which stays as the files say
 	s.spec.TaskTemplate.ContainerSpec = &container
 	if named, err := reference.ParseNormalizedNamed(container.Image); err == nil {
@@ -45,22 +47,29 @@ func (p *deployment) pin(ctx context.Context, s *readyService) {
 	image := container.Image
 	ask := p.asks(ctx, image)
 	if s.before != nil && (p.o.resolve == "changed" || !ask && p.runs(ctx, image, s.before.Spec)) && keepImage(&s.spec, s.before.Spec) || !ask {
-		return
+		return nil
 	}
 	found, err := p.d.DistributionInspect(ctx, image, client.DistributionInspectOptions{EncodedRegistryAuth: s.auth})
 	if err != nil {
 		if s.before != nil && strings.Contains(s.before.Spec.TaskTemplate.ContainerSpec.Image, "@") && keepImage(&s.spec, s.before.Spec) {
-			s.warnings = append(s.warnings, fmt.Sprintf("service %s stays with the image that it runs: the registry did not say which one %s is: %v", s.spec.Name, image, err))
-			return
+			s.unresolved = true
+			p.warn(fmt.Sprintf("service %s stays with the image that it runs: the registry did not say which one %s is: %v", s.spec.Name, image, err))
+			return nil
 		}
-		s.warnings = append(s.warnings, fmt.Sprintf("image %s could not be accessed on a registry to record its digest. Each node will access %s independently, "+
+		if errdefs.IsNotFound(err) && (s.before == nil || s.before.Spec.Labels[compose.LabelImage] != s.spec.Labels[compose.LabelImage]) {
+			if _, absent := p.d.ImageInspect(ctx, image); absent != nil {
+				return fmt.Errorf("service %s: image %s does not exist: %w", s.spec.Name, image, err)
+			}
+		}
+		p.warn(fmt.Sprintf("image %s could not be accessed on a registry to record its digest. Each node will access %s independently, "+
 			"possibly leading to different nodes running different versions of the image: %v", image, image, err))
-		return
+		return nil
 	}
 	container.Image = withDigest(image, found.Descriptor.Digest)
 	if platforms := imagePlatforms(found.Platforms); len(platforms) > 0 {
 		setPlatforms(&s.spec, platforms)
 	}
+	return nil
 }
 
 // runs reports whether a service runs what this node has under the name of its image, or whether the node

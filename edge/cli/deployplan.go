@@ -22,36 +22,63 @@ import (
 // consider asks the swarm what the deployment would do, and reports whether that is all that was wanted.
 // It fails if the swarm refuses a part, or if the plan is not the one to carry out.
 func (p *deployment) consider(ctx context.Context) (done bool, err error) {
-	data, err := call(ctx, p.d, http.MethodPost, "/skep/v1/plan", nil, p.request())
+	plan, data, err := p.askPlan(ctx)
 	if errors.Is(err, errNotSupported) && !p.o.plan && p.o.planned == "" {
 		return false, nil // an older manager says what it refuses while it deploys
 	}
 	if err != nil {
-		return false, fmt.Errorf("plan the deployment: %w", err)
-	}
-	var plan skepv1.StackPlan
-	if err := (protojson.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(data, &plan); err != nil {
-		return false, fmt.Errorf("read the plan: %w", err)
+		return false, err
 	}
 	if p.o.plan {
 		if p.json {
 			err = p.printJSON(json.RawMessage(data))
 		} else {
-			p.printPlan(&plan)
+			p.printPlan(plan)
 		}
-		return true, errors.Join(err, refused(&plan))
+		return true, errors.Join(err, refused("deployment", plan))
 	}
-	if err := refused(&plan); err != nil {
+	if err := refused("deployment", plan); err != nil {
 		return false, err
 	}
 	if p.o.planned != "" && p.o.planned != plan.GetId() {
 		return false, fmt.Errorf("plan %s is out of date: the files, an image or the swarm changed. Nothing was deployed; `skep deploy --plan` shows the plan as it is", p.o.planned)
 	}
+	for _, step := range plan.GetSteps() {
+		if step.GetNote() != "" {
+			p.warn(fmt.Sprintf("note: %s %s: %s", step.GetKind(), step.GetName(), step.GetNote()))
+		}
+		for _, text := range planned.Unplaced(step) {
+			p.warn(fmt.Sprintf("note: %s %s: %s", step.GetKind(), step.GetName(), text))
+		}
+		p.warn(step.GetWarnings()...)
+	}
 	return false, nil
 }
 
+// askPlan returns the plan, also as JSON, and records which services it finds unchanged.
+func (p *deployment) askPlan(ctx context.Context) (*skepv1.StackPlan, []byte, error) {
+	data, err := call(ctx, p.d, http.MethodPost, "/skep/v1/plan", nil, p.request())
+	if err != nil {
+		return nil, nil, fmt.Errorf("plan the deployment: %w", err)
+	}
+	plan := new(skepv1.StackPlan)
+	if err := (protojson.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(data, plan); err != nil {
+		return nil, nil, fmt.Errorf("read the plan: %w", err)
+	}
+	unchanged := map[string]bool{}
+	for _, step := range plan.GetSteps() {
+		if step.GetUnchanged() {
+			unchanged[step.GetName()] = true
+		}
+	}
+	for _, s := range p.ready {
+		s.unchanged = s.before != nil && unchanged[s.spec.Name]
+	}
+	return plan, data, nil
+}
+
 // refused is the error for the steps that the swarm refuses, nil without one.
-func refused(plan *skepv1.StackPlan) error {
+func refused(what string, plan *skepv1.StackPlan) error {
 	var list []string
 	for _, s := range plan.GetSteps() {
 		if s.GetAction() != model.PlanRefuse {
@@ -69,7 +96,7 @@ func refused(plan *skepv1.StackPlan) error {
 	if len(list) == 0 {
 		return nil
 	}
-	return errors.New("the swarm refuses the deployment, and nothing was changed\n" + strings.Join(list, "\n"))
+	return errors.New("the swarm refuses the " + what + ", and nothing was changed\n" + strings.Join(list, "\n"))
 }
 
 // planRequest is the stack as the endpoint for plans takes it.
@@ -80,10 +107,11 @@ type planRequest struct {
 	Secrets  []swarm.SecretSpec
 	Configs  []swarm.ConfigSpec
 	Services []swarm.ServiceSpec
+	Inactive []string
 }
 
 func (p *deployment) request() planRequest {
-	r := planRequest{Stack: p.stack.Name, Prune: p.o.prune}
+	r := planRequest{Stack: p.stack.Name, Prune: p.o.prune, Inactive: p.stack.Inactive}
 	for _, n := range p.stack.Networks {
 		if !n.External {
 			r.Networks = append(r.Networks, n.Spec)

@@ -2,10 +2,10 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"reflect"
 	"slices"
-	"strings"
 
 	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/swarm"
@@ -21,8 +21,10 @@ type readyService struct {
 	auth string
 	// before is the service as it is, nil if there is none.
 	before *swarm.Service
-	// warnings are what people should know once the service is deployed.
-	warnings []string
+	// unresolved is set if the registry did not answer for its image, so that it keeps the one that it runs.
+	unresolved bool
+	// unchanged is set if the plan found that before has this spec, and left if the deployment then left it alone.
+	unchanged, left bool
 }
 
 // prepare looks at the services that are there, and asks registries for the digests of images.
@@ -31,6 +33,7 @@ func (p *deployment) prepare(ctx context.Context) error {
 		return err
 	}
 	p.ready = make(map[string]*readyService, len(p.stack.Services))
+	var unknown []error
 	for _, s := range p.stack.Services {
 		one := &readyService{spec: s.Spec}
 		p.ready[s.Key] = one
@@ -50,9 +53,9 @@ func (p *deployment) prepare(ctx context.Context) error {
 		default:
 			one.before = &have.Service
 		}
-		p.pin(ctx, one)
+		unknown = append(unknown, p.pin(ctx, one))
 	}
-	return nil
+	return hint(errors.Join(unknown...), "nothing was changed: correct the name or push the image. If the nodes have it, use --resolve-image never")
 }
 
 func (p *deployment) prune(ctx context.Context) error {
@@ -61,7 +64,7 @@ func (p *deployment) prune(ctx context.Context) error {
 		return fmt.Errorf("list services: %w", err)
 	}
 	for _, s := range have.Items {
-		if slices.ContainsFunc(p.stack.Services, func(w compose.Service) bool { return w.Spec.Name == s.Spec.Name }) {
+		if slices.Contains(p.stack.Inactive, s.Spec.Name) || slices.ContainsFunc(p.stack.Services, func(w compose.Service) bool { return w.Spec.Name == s.Spec.Name }) {
 			continue
 		}
 		if _, err := p.d.ServiceRemove(ctx, s.ID, client.ServiceRemoveOptions{}); err != nil && !errdefs.IsNotFound(err) {
@@ -98,6 +101,11 @@ func (p *deployment) service(ctx context.Context, s compose.Service) (string, er
 			return fmt.Errorf("somebody changed service %s while this was deployed: run `skep deploy --plan` again", s.Spec.Name)
 		}
 		id = have.Service.ID
+		if ready.unchanged && reflect.DeepEqual(have.Service.Spec, ready.before.Spec) {
+			if left, err := p.leave(ctx, have.Service, ready); left || err != nil {
+				return err
+			}
+		}
 		spec.TaskTemplate.ForceUpdate = have.Service.Spec.TaskTemplate.ForceUpdate
 		o := client.ServiceUpdateOptions{Version: have.Service.Version, Spec: spec, EncodedRegistryAuth: ready.auth}
 		if ready.auth == "" {
@@ -113,9 +121,9 @@ func (p *deployment) service(ctx context.Context, s compose.Service) (string, er
 	if err != nil {
 		return "", err
 	}
-	for _, w := range append(ready.warnings, warnings...) {
-		_, _ = fmt.Fprintln(p.Err, strings.TrimSpace(w)) // nobody to tell if the terminal is gone
+	p.warn(warnings...)
+	if !ready.left {
+		p.say("%s service %s", done, s.Spec.Name)
 	}
-	p.say("%s service %s", done, s.Spec.Name)
 	return id, nil
 }

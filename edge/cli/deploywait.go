@@ -33,9 +33,25 @@ func (p *deployment) services(ctx context.Context) error {
 			return err
 		}
 		p.ids[s.Key] = id
-		p.order = append(p.order, id)
+		p.order = append(p.order, s.Key)
 	}
 	return nil
+}
+
+// watch follows a service that was deployed.
+func (p *deployment) watch(key string) *watch {
+	w := newWatch(p.ids[key])
+	w.unchanged = p.ready[key].left
+	return w
+}
+
+// watches follows all services that were deployed.
+func (p *deployment) watches() []*watch {
+	list := make([]*watch, len(p.order))
+	for i, key := range p.order {
+		list[i] = p.watch(key)
+	}
+	return list
 }
 
 func (p *deployment) has(key string) bool {
@@ -50,8 +66,8 @@ const homelessFor = 30 * time.Second
 func (p *deployment) awaitOthers(ctx context.Context, s compose.Service) error {
 	var watches []*watch
 	for _, key := range s.After {
-		if id := p.ids[key]; id != "" {
-			w := newWatch(id)
+		if p.ids[key] != "" {
+			w := p.watch(key)
 			w.keep, w.homeless, w.ended = 0, homelessFor, slices.Contains(s.AfterEnd, key)
 			watches = append(watches, w)
 		}
@@ -81,7 +97,7 @@ func (w *watch) stuck(s swarm.Service, tasks []swarm.Task, now time.Time) error 
 		switch {
 		case t.Status.State == swarm.TaskStatePending && strings.HasPrefix(t.Status.Err, "no suitable node"):
 			nowhere = t.Status.Err
-		case (t.Status.State == swarm.TaskStateFailed || t.Status.State == swarm.TaskStateRejected) && restartsNever(s):
+		case taskFailed(t) && (restartsNever(s) || outOfAttempts(s, t, tasks)):
 			return fmt.Errorf("service %s: task %s: %s\nits restart policy allows no other attempt: `docker service update --force %s` makes one", s.Spec.Name, t.Status.State, cmp.Or(t.Status.Err, t.Status.Message), s.Spec.Name)
 		}
 	}
@@ -94,4 +110,11 @@ func (w *watch) stuck(s swarm.Service, tasks []swarm.Task, now time.Time) error 
 		return fmt.Errorf("service %s: %s\n`skep explain %s` says more", s.Spec.Name, nowhere, s.Spec.Name)
 	}
 	return nil
+}
+
+// outOfAttempts reports whether a job has given up the slot of its failed task.
+func outOfAttempts(s swarm.Service, last swarm.Task, tasks []swarm.Task) bool {
+	r := s.Spec.TaskTemplate.RestartPolicy
+	return s.JobStatus != nil && r != nil && r.MaxAttempts != nil && *r.MaxAttempts > 0 && last.DesiredState == swarm.TaskStateShutdown &&
+		!slices.ContainsFunc(tasks, func(t swarm.Task) bool { return slotOf(t) == slotOf(last) && t.Status.State == swarm.TaskStateComplete })
 }

@@ -40,6 +40,8 @@ type fakeSwarm struct {
 	behave func(s *swarm.Service) []swarm.Task
 	// command is what was last to be run in a container.
 	command container.ExecCreateRequest
+	// registryStatus is the answer to the question for an image's digest.
+	registryStatus int
 	// conflicts is how many updates still answer that the version is old.
 	conflicts int
 	logins    []string // what was kept of registries, and with a minus what was forgotten
@@ -121,6 +123,10 @@ func (f *fakeSwarm) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		answer(w, 200, swarm.Swarm{JoinTokens: swarm.JoinTokens{Worker: "SWMTKN-1-w", Manager: "SWMTKN-1-m"}})
 	case path == "/skep/v1/plan" && f.plan != "":
 		_, _ = w.Write([]byte(f.plan))
+	case strings.HasSuffix(path, "/refresh"):
+		_, _ = w.Write([]byte(`{}`))
+	case kind == "distribution" && f.registryStatus != 0:
+		refuse(w, f.registryStatus, "the registry refuses")
 	case path == "/skep/v1/overview" && f.overview != "":
 		_, _ = w.Write([]byte(f.overview))
 	case path == "/skep/v1/load" && r.URL.Query().Get("service") == "nothing":

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -29,8 +30,9 @@ says what differs between them.
 For a stack, a revision is what one person changed in its services in one go. The swarm remembers it as long
 as it remembers all its services.
 
-The revision with a * is what the service or stack has. It need not be the newest: if an update fails, the
-swarm can go back by itself.`,
+The revision with a * is what the service or stack has. Automatic rollbacks and secret rotations are
+revisions too. A revision that "did not complete" was replaced or rolled back before its update had
+succeeded.`,
 		Example: `  skep history shop_web
   skep history shop_web 3 7
   skep history shop`,
@@ -101,13 +103,16 @@ func (a *app) printHistory(service string, list []*skepv1.RevisionInfo) error {
 		case i == len(list)-1:
 			changes = "what was before is forgotten"
 		default:
-			changes = "tasks were made anew"
+			changes = "no setting changed"
+		}
+		if r.GetIncomplete() {
+			changes += " (did not complete)"
 		}
 		when := "-"
 		if r.GetAt() != nil {
 			when = ago(r.GetAt().AsTime())
 		}
-		rows = append(rows, []string{number, when, dash(planned.Person(r.GetWho())), changes})
+		rows = append(rows, []string{number, when, dash(planned.Person(r.GetWho())), planned.ShortDigests(changes)})
 	}
 	return a.table([]string{"REVISION", "CHANGED", "BY", "WHAT"}, rows)
 }
@@ -127,8 +132,10 @@ func (a *app) serviceRollbackCommand() *cobra.Command {
 		Use:   "rollback SERVICE|STACK [REVISION]",
 		Short: "Return a service or stack to how it was",
 		Long: `Return a service to one of its revisions, which skep history lists, and wait until its tasks run. Without
-a revision, the service returns to the one before the current. Everything returns: image, settings and
-number of tasks. The tasks are replaced as in any update of the service.
+a revision, the service returns to the last one that ran before the current one. Image, settings and
+number of tasks return; rotated secrets keep their current value, unless the rotation itself failed. The
+tasks are replaced as in any update. If neither a node nor the registry has the image any more, the
+command refuses.
 
 A stack returns as a whole: services that came later are removed, and removed ones are created again. Its
 networks, secrets and configs stay as they are. If the swarm refuses any part, nothing is changed.`,
@@ -185,7 +192,15 @@ func (a *app) rollBack(ctx context.Context, service string, query url.Values, de
 		}
 		if lines, _ := planned.Lines(done.GetPlan()); len(lines) > 0 { // only --plan has them
 			a.say("%s", lines[0].Text)
+			for _, step := range done.GetPlan().GetSteps() {
+				for _, text := range slices.Concat(step.GetWarnings(), planned.Unplaced(step)) {
+					a.say("  %s", text)
+				}
+			}
 		}
+	}
+	if err := refused("rollback", done.GetPlan()); err != nil {
+		return err
 	}
 	if detach {
 		return nil

@@ -59,7 +59,7 @@ As whom a container starts is often known to its image alone. Then only the node
 	c.Flags().StringArrayVar(&t.rules, "rule", nil, "rule to try, written as for skep policy set (repeatable)")
 	c.Flags().StringVar(&t.file, "rules", "", "file with rules, as skep policy export prints them")
 	c.Flags().BoolVar(&t.swarm, "swarm", false, "take the rules of the swarm")
-	c.Flags().StringVar(&t.compose.Name, "name", "", "name of the stack (default: the key name in the file, or the name of its directory)")
+	c.Flags().StringVar(&t.compose.Name, "name", "", "name of the stack (default: COMPOSE_PROJECT_NAME, the key name in the file, or the name of its directory)")
 	c.Flags().StringArrayVar(&t.compose.EnvFiles, "env-file", nil, "file with variables, in place of .env (repeatable)")
 	c.Flags().StringArrayVar(&t.compose.Profiles, "profile", nil, "include the services of this profile (repeatable)")
 	c.MarkFlagsMutuallyExclusive("rule", "swarm")

@@ -22,7 +22,7 @@ type StackDeploy struct {
 func NewStackDeploy(ctx context.Context, d *client.Client, stack *compose.Stack) (*StackDeploy, error) {
 	said := new(bytes.Buffer)
 	a := &app{Env: Env{Out: said, Err: said, Getenv: func(string) string { return "" }}}
-	s := &StackDeploy{&deployment{app: a, d: d, o: deployOptions{resolve: "auto", timeout: waitFor}, stack: stack, ids: map[string]string{}}, said}
+	s := &StackDeploy{&deployment{app: a, d: d, o: deployOptions{resolve: "auto", timeout: waitFor}, stack: stack, dockerOnly: true, ids: map[string]string{}}, said}
 	return s, s.p.prepare(ctx)
 }
 
@@ -43,7 +43,7 @@ func (s *StackDeploy) Stack() (name string, notes []string) {
 			notes = append(notes, fmt.Sprintf("%s waits until %s", one.Spec.Name, strings.Join(waits, " and ")))
 		}
 	}
-	return s.p.stack.Name, append(notes, s.p.stack.Notes...)
+	return s.p.stack.Name, slices.Concat(notes, s.p.stack.Notes, s.p.warned)
 }
 
 // Request is what to ask the endpoint for plans.
@@ -54,7 +54,7 @@ func (s *StackDeploy) Request() any { return s.p.request() }
 func (s *StackDeploy) Apply(ctx context.Context, planned string, tell func(where string)) error {
 	s.p.o.planned = planned
 	s.p.told = func(lines []string) { tell(strings.Join(lines, "; ")) }
-	for _, step := range []func(context.Context) error{s.p.networks, s.p.files, s.p.services} {
+	for _, step := range []func(context.Context) error{s.p.networks, s.p.files, s.p.findUnchanged, s.p.services} {
 		if err := step(ctx); err != nil {
 			return hint(err, strings.TrimSpace(s.said.String()))
 		}

@@ -59,7 +59,7 @@ func (a *app) stackHistory(ctx context.Context, stack string) error {
 		if r.GetAt() != nil {
 			when = ago(r.GetAt().AsTime())
 		}
-		rows = append(rows, []string{number, when, dash(planned.Person(r.GetWho())), dash(planned.Steps(r.GetSteps()))})
+		rows = append(rows, []string{number, when, dash(planned.Person(r.GetWho())), dash(planned.ShortDigests(planned.Steps(r.GetSteps())))})
 	}
 	return a.table([]string{"REVISION", "CHANGED", "BY", "WHAT"}, rows)
 }
@@ -79,8 +79,8 @@ func (a *app) rollBackStack(ctx context.Context, stack string, query url.Values,
 		a.say("stack %s, revision %d:", stack, done.GetNumber())
 		a.printLines(done.GetPlan())
 	}
-	if detach {
-		return nil
+	if err := refused("rollback", done.GetPlan()); err != nil || detach {
+		return err
 	}
 	var ids []string
 	for _, step := range done.GetPlan().GetSteps() {

@@ -7,6 +7,7 @@ package planned
 import (
 	"cmp"
 	"fmt"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -31,7 +32,7 @@ func Lines(plan *skepv1.StackPlan) (lines []Line, same int) {
 			continue
 		}
 		line := Line{Text: fmt.Sprintf("%-7s %s %s", s.GetAction(), s.GetKind(), s.GetName())}
-		if s.GetAction() == model.PlanLeave {
+		if s.GetAction() == model.PlanLeave && s.GetNote() == "" {
 			line.Text += ": it is not in the files; --prune removes it"
 		}
 		if text := tasks(s); text != "" {
@@ -46,13 +47,25 @@ func Lines(plan *skepv1.StackPlan) (lines []Line, same int) {
 			}
 		}
 		line.More = append(line.More, s.GetWarnings()...)
-		for _, r := range s.GetRefusals() {
-			line.More = append(line.More, fmt.Sprintf("no node would run it: %s (%s)", r.GetReason(), strings.Join(FirstFew(r.GetNodeNames()), ", ")))
-			line.More = append(line.More, Shortages(r)...)
-		}
+		line.More = append(line.More, Unplaced(s)...)
 		lines = append(lines, line)
 	}
 	return lines, same
+}
+
+// Unplaced says why no node would run the service of a step; nothing if one would.
+func Unplaced(s *skepv1.PlannedStep) []string {
+	var lines []string
+	for _, r := range s.GetRefusals() {
+		lines = append(lines, fmt.Sprintf("no node would run it: %s (%s)", r.GetReason(), strings.Join(FirstFew(r.GetNodeNames()), ", ")))
+		lines = append(lines, Shortages(r)...)
+	}
+	return lines
+}
+
+// ShortDigests abbreviates the digests of images in a text, for the rows of a table.
+func ShortDigests(text string) string {
+	return regexp.MustCompile(`(@sha256:[0-9a-f]{12})[0-9a-f]{52}`).ReplaceAllString(text, "$1")
 }
 
 // Steps says shortly what steps did: "shop_web: image: app:1 → app:2; remove shop_db".

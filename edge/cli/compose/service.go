@@ -462,7 +462,7 @@ func afterOf(at string, c types.ServiceConfig) (after, ends []string, err error)
 // awaited reports whether another service waits for the end of this one, which then runs once: a swarm
 // starts what ended again unless it is told otherwise.
 func awaited(p *types.Project, name string) bool {
-	for _, c := range p.Services {
+	for _, c := range p.AllServices() { // whichever profiles are active
 		if c.DependsOn[name].Condition == types.ServiceConditionCompletedSuccessfully {
 			return true
 		}

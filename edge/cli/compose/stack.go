@@ -17,7 +17,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/compose-spec/compose-go/v2/cli"
 	"github.com/compose-spec/compose-go/v2/loader"
 	"github.com/compose-spec/compose-go/v2/types"
 	"github.com/moby/moby/api/types/swarm"
@@ -33,13 +32,13 @@ const (
 
 // Options says what to load.
 type Options struct {
-	// Files are merged in order; "-" is standard input, empty looks for compose.yaml.
+	// Files are merged in order; "-" is standard input, empty takes COMPOSE_FILE or looks for compose.yaml.
 	Files []string
 	// EnvFiles replace .env beside the first file.
 	EnvFiles []string
 	// Profiles switch on services that name them.
 	Profiles []string
-	// Name is the stack; empty takes the file's name key, or its directory's name.
+	// Name is the stack; empty takes COMPOSE_PROJECT_NAME, the file's name key, or its directory's name.
 	Name string
 	// Env is the environment of the process, each KEY=value.
 	Env []string
@@ -54,6 +53,12 @@ type Stack struct {
 	Configs  []Config
 	// Notes are for people: what in the files has no effect, and why.
 	Notes []string
+	// Inactive names the services of profiles that are not active. A deployment leaves them as they are.
+	Inactive []string `json:",omitempty"`
+	// FormerName is the name that Skep derived before 0.6.0, if that is another one. Former is the stack under that
+	// name, or nil if the files do not load so.
+	FormerName string `json:",omitempty"`
+	Former     *Stack `json:",omitempty"`
 }
 
 // Service is one service. The references to secrets and configs in Spec have names but
@@ -86,7 +91,17 @@ func Load(ctx context.Context, o Options) (*Stack, error) {
 	heard, stop := listen()
 	defer stop()
 	gaps := missing{}
-	project, found, err := read(ctx, o, func(text []byte, values types.Mapping) { gaps.look(heard, text, values) })
+	included := newIncludes()
+	defer included.close()
+	src, err := read(ctx, o, included, func(text []byte, values types.Mapping) { gaps.look(heard, text, values) })
+	if err != nil {
+		return nil, fmt.Errorf("read compose file: %w", err)
+	}
+	name, err := src.givenName(o)
+	if err != nil {
+		return nil, err
+	}
+	project, found, err := src.project(ctx, o, name)
 	if err != nil {
 		return nil, err
 	}
@@ -99,72 +114,82 @@ func Load(ctx context.Context, o Options) (*Stack, error) {
 		return nil, err
 	}
 	s.Notes = slices.Concat(gaps.notes(heard, project), notes(found), s.Notes)
+	if former := src.formerName(src.dir, src.details.ConfigFiles); o.Name == "" && former != "" && former != s.Name {
+		s.FormerName = former
+		if project, _, err := src.project(ctx, o, former); err == nil {
+			s.Former, _ = stackOf(project) // documented
+		}
+	}
 	return s, nil
 }
 
-// read loads the files, and shows each to see. found are the keys that a swarm does not honour, of inactive
-// services as well.
-func read(ctx context.Context, o Options, see func(text []byte, values types.Mapping)) (project *types.Project, found []finding, err error) {
+// source holds the contents of the compose files. They are read once, since they can be pipes.
+type source struct {
+	*location
+
+	dir      string
+	details  *types.ConfigDetails
+	included *includes
+}
+
+// read finds and reads the files, and shows each to see.
+func read(ctx context.Context, o Options, included *includes, see func(text []byte, values types.Mapping)) (*source, error) {
 	for _, f := range o.Files {
 		if f == "-" {
 			continue
 		}
 		if _, err := os.Stat(f); err != nil {
-			return nil, nil, fmt.Errorf("read compose file: %w", err)
+			return nil, err
 		}
 	}
 	readEnvFiles()
-	options, err := cli.NewProjectOptions(o.Files,
-		cli.WithEnv(o.Env),
-		cli.WithEnvFiles(o.EnvFiles...),
-		dotEnv,
-		cli.WithDefaultConfigPath,
-	)
+	l, err := locate(o)
 	if err != nil {
-		return nil, nil, fmt.Errorf("read compose file: %w", err)
+		return nil, err
 	}
-	dir, err := options.GetWorkingDir()
+	dir, err := l.GetWorkingDir()
 	if err != nil {
-		return nil, nil, fmt.Errorf("read compose file: %w", err)
+		return nil, err
 	}
-	details, err := options.ReadConfigFiles(ctx, dir, options)
+	details, err := l.ReadConfigFiles(ctx, dir, l.ProjectOptions)
 	if err != nil {
-		return nil, nil, fmt.Errorf("read compose file: %w", err)
+		return nil, err
 	}
-	included := newIncludes()
-	defer included.close()
 	for i, f := range details.ConfigFiles {
 		text, err := textfile.Decode(f.Filename, f.Content)
 		if err == nil {
 			text = keepHashes(text)
-			see(text, options.Environment)
+			see(text, l.Environment)
 			err = checkFile(f.Filename, text, dir, map[string]bool{})
 		}
 		if err == nil {
 			text, err = included.rewrite(text, dir)
 		}
 		if err != nil {
-			return nil, nil, fmt.Errorf("read compose file: %w", err)
+			return nil, err
 		}
 		details.ConfigFiles[i].Content = text
 	}
-	details.Environment = options.Environment
-	name, given := o.Name, o.Name != ""
-	if !given {
-		name = loader.NormalizeProjectName(filepath.Base(dir))
-	} else if name != loader.NormalizeProjectName(name) {
-		return nil, nil, fmt.Errorf("%q is not a valid name of a stack: use only a-z, 0-9, _ and -", name)
+	return &source{location: l, dir: dir, details: details, included: included}, nil
+}
+
+// project parses the files under a name; "" takes that of the files or their directory. found are the keys that a
+// swarm does not honour, of inactive services as well.
+func (s *source) project(ctx context.Context, o Options, name string) (project *types.Project, found []finding, err error) {
+	details := *s.details
+	details.ConfigFiles, details.Environment = slices.Clone(details.ConfigFiles), maps.Clone(s.Environment) // the loader writes to both
+	derived := name == ""
+	given := !derived
+	if derived {
+		name = loader.NormalizeProjectName(filepath.Base(s.dir))
 	}
 	settings := func(l *loader.Options) {
 		l.SetProjectName(name, given)
-		l.Profiles = o.Profiles
-		if many := options.Environment["COMPOSE_PROFILES"]; len(l.Profiles) == 0 && many != "" {
-			l.Profiles = strings.Split(many, ",")
-		}
+		l.Profiles = activeProfiles(o, s.Environment)
 	}
-	model, err := loader.LoadModelWithContext(ctx, *details, settings)
+	model, err := loader.LoadModelWithContext(ctx, details, settings)
 	if err != nil {
-		return nil, nil, explain(included.named(err))
+		return nil, nil, explain(s.included.named(err))
 	}
 	if chosen, ok := model["name"].(string); ok {
 		name, given = chosen, true
@@ -172,12 +197,12 @@ func read(ctx context.Context, o Options, see func(text []byte, values types.Map
 	if name == "" {
 		return nil, nil, errors.New("the stack has no name: set it with --name, or with the key name in the file")
 	}
-	found = slices.Concat(newTable().find(model), readOtherwise(model["services"], options.Environment)) // before the model is consumed
-	if o.Name == "" {
-		found = append(found, renamed(name, dir, details.ConfigFiles, options.Environment)...)
+	found = slices.Concat(s.found, newTable().find(model), readOtherwise(model["services"], details.Environment)) // before the model is consumed
+	if derived {
+		found = append(found, renamed(name, s.dir, details.ConfigFiles, details.Environment)...)
 	}
 	driven(model["secrets"])
-	project, err = loader.ModelToProject(model, loader.ToOptions(details, []func(*loader.Options){settings}), *details)
+	project, err = loader.ModelToProject(model, loader.ToOptions(&details, []func(*loader.Options){settings}), details)
 	if err != nil {
 		return nil, nil, fmt.Errorf("read compose file: %w", err)
 	}
@@ -197,6 +222,7 @@ func driven(secrets any) {
 
 func stackOf(p *types.Project) (*Stack, error) {
 	s := &Stack{Name: p.Name}
+	s.skipInactive(p)
 	var errs []error
 	for _, key := range slices.Sorted(maps.Keys(p.Secrets)) {
 		one, err := s.secret(key, types.FileObjectConfig(p.Secrets[key]))
