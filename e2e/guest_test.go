@@ -39,7 +39,7 @@ func encryptionTests() string {
 	if os.Getenv("SKEP_FULL") != "" {
 		return "^(TestEncrypted|TestClosedEncrypted|TestFastPath|TestESP|TestSCTP|TestIPvlan|TestMacvlan)"
 	}
-	return "^(TestEncrypted(AcrossNodes|KeysRotate|IsMended|TakesOnlyItsOwn|KeepsForgedOut|ByESP(IsMended|ComesAndGoes))|" +
+	return "^(TestEncrypted(AcrossNodes|Probes|KeysRotate|IsMended|TakesOnlyItsOwn|KeepsForgedOut|ByESP(IsMended|ComesAndGoes))|" +
 		"TestEncryptedIngress(KeepsClientAddress|KeysRotate|IsMended|WithoutEncryption|ByESP)|TestClosedEncryptedNetwork|TestFastPath|TestESPOneChangeIsFlat|TestSCTP)$"
 }
 

@@ -9,13 +9,14 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/core/health"
 	"github.com/skep-dev/skep/core/model"
 	"github.com/skep-dev/skep/core/netplan"
 	"github.com/skep-dev/skep/core/store"
 	"github.com/skep-dev/skep/platform/wire"
 )
 
-// checkTimeout bounds how long nodes may take to compare and mend.
+// checkTimeout bounds how long nodes may take to compare, repair and probe.
 const checkTimeout = 10 * time.Second
 
 // check is one check of all nodes under way.
@@ -90,6 +91,7 @@ func (n *networks) Check(ctx context.Context, req *skepv1.CheckNetworksRequest) 
 	if ctx.Err() != nil {
 		return nil, ctx.Err()
 	}
+	s = n.d.cfg.State.View() // a peer that did not answer probes may be known to be away by now
 	resp := new(skepv1.CheckNetworksResponse)
 	for node := range s.Nodes() {
 		resp.Nodes = append(resp.Nodes, verdict(s, node, answers[node.GetId()], only))
@@ -198,6 +200,13 @@ func verdict(s *store.Snapshot, node *api.Node, answer *skepv1.CheckedRequest, o
 			x.NetworkNames = append(x.NetworkNames, s.Network(id).GetSpec().GetAnnotations().GetName())
 		}
 		out.Differences = append(out.Differences, x)
+	}
+	for _, f := range answer.GetPaths() {
+		concerned := only == nil || slices.ContainsFunc(f.GetNetworkIds(), func(id string) bool { return only[id] })
+		if concerned && health.AnswersProbes(s.Node(f.GetPeerId())) {
+			f.Text = health.PathText(s, node, f)
+			out.Paths = append(out.Paths, f)
+		}
 	}
 	for _, r := range answer.GetRefused() {
 		if only == nil || only[r.GetNetworkId()] {

@@ -24,12 +24,17 @@ and repair what differs. Each node also does this by itself every ten seconds. T
 nodes now and shows what they found, and what a machine lacks: a firewall that accepts the packets, a
 free port, a part of the kernel.
 
+Each node also sends a small and a full-size packet to the nodes that it shares a network with, over
+the port and the encryption that containers use. If one is lost, the command names the two nodes, the
+port and the fix.
+
 With a network or service, it checks only what belongs to that.
 
 It also lists what network policies refused during the last hour: who wanted to reach whom.
 
-The exit code is 1 if anything differed, even if it is repaired, if a machine lacks something, or if a
-node did not answer. Nodes that are down and nodes with Docker Engine are listed but not checked.`,
+The exit code is 1 if anything differed, even if it is repaired, if a probe was lost, if a machine
+lacks something, or if a node did not answer. Nodes that are down and nodes with Docker Engine are
+listed but not checked.`,
 		Example: `  skep net check
   skep net check shop_web`,
 		Args: args(0, 1),
@@ -59,7 +64,7 @@ node did not answer. Nodes that are down and nodes with Docker Engine are listed
 
 // wrong reports whether a node's networks were not as they should be, or nobody knows.
 func wrong(n *skepv1.NodeNetworks) bool {
-	return n.GetMissing() || n.GetError() != "" || len(n.GetDifferences()) > 0
+	return n.GetMissing() || n.GetError() != "" || len(n.GetDifferences()) > 0 || len(n.GetPaths()) > 0
 }
 
 func (a *app) printNetworks(report *skepv1.CheckNetworksResponse) {
@@ -84,6 +89,9 @@ func (a *app) printNetworks(report *skepv1.CheckNetworksResponse) {
 				where += ": "
 			}
 			a.say("  %s%s%s", where, x.GetText(), end)
+		}
+		for _, f := range n.GetPaths() {
+			a.say("  %s", f.GetText())
 		}
 		for _, r := range n.GetRefused() {
 			a.say("  refused %s: %s to %s, %s", ago(r.GetLast().AsTime()), endText(r.GetFrom()), endText(r.GetTo())+portText(r), plural(int(min(r.GetPackets(), math.MaxInt32)), "packet"))

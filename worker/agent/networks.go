@@ -5,6 +5,7 @@ import (
 	"context"
 	"log/slog"
 	"slices"
+	"sync"
 	"time"
 
 	"google.golang.org/grpc"
@@ -77,6 +78,8 @@ func (a *Agent) networks(ctx context.Context, conn grpc.ClientConnInterface, ses
 			}
 		}
 	}()
+	var checks sync.WaitGroup
+	defer checks.Wait()
 	var again <-chan time.Time
 	var version uint64
 	repairs := a.cfg.Networks.Repairs()
@@ -120,7 +123,9 @@ func (a *Agent) networks(ctx context.Context, conn grpc.ClientConnInterface, ses
 		call, cancel := context.WithTimeout(ctx, callTimeout)
 		_, callErr := client.Programmed(call, report)
 		if callErr == nil && order != nil {
-			callErr = a.examine(call, client, session, order, err)
+			answer := a.examine(call, session, order, err)
+			// Probes of a blocked path take seconds, which updates must not wait for.
+			checks.Go(func() { a.answerCheck(ctx, client, answer) })
 		}
 		cancel()
 		if callErr != nil {
@@ -129,8 +134,8 @@ func (a *Agent) networks(ctx context.Context, conn grpc.ClientConnInterface, ses
 	}
 }
 
-// examine answers a manager's wish to know whether this node's networks are as they should be.
-func (a *Agent) examine(ctx context.Context, client skepv1.NetworksClient, session string, order *skepv1.CheckOrder, programmed error) error {
+// examine compares this node's networks with what they should be, for a manager's check.
+func (a *Agent) examine(ctx context.Context, session string, order *skepv1.CheckOrder, programmed error) *skepv1.CheckedRequest {
 	answer := &skepv1.CheckedRequest{SessionId: session, CheckId: order.GetId()}
 	if !bytes.Equal(order.GetDigest(), a.cfg.Networks.Digest()) {
 		answer.Differences = append(answer.Differences, &skepv1.NetworkDifference{
@@ -148,8 +153,22 @@ func (a *Agent) examine(ctx context.Context, client skepv1.NetworksClient, sessi
 	if answer.Refused, err = a.cfg.Networks.Refused(ctx); err != nil && answer.GetError() == "" {
 		answer.Error = err.Error()
 	}
-	_, err = client.Checked(ctx, answer)
-	return err
+	return answer
+}
+
+// answerCheck adds the result of probing other nodes to the answer of a check, and sends it.
+func (a *Agent) answerCheck(ctx context.Context, client skepv1.NetworksClient, answer *skepv1.CheckedRequest) {
+	if p, ok := a.cfg.Networks.(Prober); ok {
+		var err error
+		if answer.Paths, err = p.ProbePaths(ctx); err != nil && answer.GetError() == "" {
+			answer.Error = err.Error()
+		}
+	}
+	call, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	if _, err := client.Checked(call, answer); err != nil && ctx.Err() == nil {
+		a.cfg.Log.Warn("result of the network check not sent", slog.Any("error", err))
+	}
 }
 
 // withdraw notes the tasks that no node of Skep's leads connections to any longer. A complete

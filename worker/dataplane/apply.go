@@ -229,7 +229,7 @@ func (d *Dataplane) converge(x *kernel.Report) error {
 	if x.Repair {
 		d.followFast(true)
 	}
-	errs = append(errs, d.encryption.Tidy(d.encryptionPlan(x), x))
+	errs = append(errs, d.encryption.Tidy(d.encryptionPlan(x), x), d.tidyProbes())
 	if slices.ContainsFunc(leases(d.state.Leases), func(a netip.Addr) bool { return a.IsValid() }) {
 		err := d.ensureBridge(x)
 		d.ready = err == nil

@@ -18,6 +18,7 @@
 //   - policy: what containers of closed networks may send and get
 //   - fastpath: spares most packets those rules
 //   - encrypt: one interface, and a package for each method
+//   - probe: test packets between nodes
 //   - firewall: other firewalls of the machine
 package dataplane
 
@@ -43,6 +44,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	skepv1 "github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/core/health"
 	"github.com/skep-dev/skep/core/model"
 	"github.com/skep-dev/skep/core/netplan"
 	"github.com/skep-dev/skep/platform/subnet"
@@ -55,6 +57,7 @@ import (
 	"github.com/skep-dev/skep/worker/dataplane/mesh"
 	"github.com/skep-dev/skep/worker/dataplane/nft"
 	"github.com/skep-dev/skep/worker/dataplane/policy"
+	"github.com/skep-dev/skep/worker/dataplane/probe"
 	"github.com/skep-dev/skep/worker/keeper"
 	"github.com/skep-dev/skep/worker/runtime"
 )
@@ -95,10 +98,13 @@ type Dataplane struct {
 	names   dns.Directory
 	// keepsSource is set when the kernel can answer clients by their own addresses.
 	keepsSource bool
+	// answersProbes is set when the kernel has packet sockets.
+	answersProbes bool
 	// enforces is set when the kernel can keep to network policies.
 	enforces  bool
 	ended     chan struct{} // has a value when all is to be compared soon
 	described chan struct{} // has a value when Labels returns others than before
+	prober    probe.Prober
 
 	mu        sync.Mutex
 	state     state
@@ -127,6 +133,7 @@ type Dataplane struct {
 	firewalls  *firewall.Others
 	router     *local.Router
 	told       announced
+	probed     probedPeers
 	// freed are local addresses of containers that went after the last check, lingering of those before.
 	freed, lingering []netip.Addr
 	ready            bool // the local bridge was found or made
@@ -220,6 +227,11 @@ func New(cfg Config) (*Dataplane, error) {
 	} else {
 		d.enforces = true
 	}
+	if err := probe.Supported(); err != nil {
+		cfg.Log.Info("this node does not probe the paths to other nodes", slog.Any("error", err))
+	} else {
+		d.answersProbes = true
+	}
 	if err := d.recover(); err != nil {
 		return nil, errors.Join(err, d.Close())
 	}
@@ -229,6 +241,9 @@ func New(cfg Config) (*Dataplane, error) {
 // Labels returns the engine labels that tell managers what this node's network can do.
 func (d *Dataplane) Labels() []string {
 	var out []string
+	if d.answersProbes {
+		out = append(out, health.ProbesLabel+"=true")
+	}
 	if d.keepsSource {
 		out = append(out, model.MeshSourceLabel+"="+model.MeshSourceKeep)
 	}
@@ -315,7 +330,7 @@ func (d *Dataplane) Close() error {
 	d.mesh.Close()
 	d.releaseSwitch()
 	_ = d.lasting.wait() // it has said what failed
-	err := d.encryption.Close(false)
+	err := errors.Join(d.prober.Close(), d.encryption.Close(false))
 	if d.cfg.Keeper == nil {
 		err = errors.Join(err, d.names.Close())
 	}
@@ -587,7 +602,7 @@ func (d *Dataplane) leave(id string, l lease) error {
 	if d.overlaySwitch != nil {
 		errs = append(errs, d.tidySwitch(x))
 	}
-	return errors.Join(append(errs, d.encryption.Tidy(d.encryptionPlan(x), x))...)
+	return errors.Join(append(errs, d.encryption.Tidy(d.encryptionPlan(x), x), d.tidyProbes())...)
 }
 
 // tidySwitch removes the networks that no container of this node is on, and the switch
@@ -600,7 +615,7 @@ func (d *Dataplane) tidySwitch(x *kernel.Report) error {
 		}
 		return errors.Join(d.ensureMesh(), d.closeSwitch())
 	}
-	return d.overlaySwitch.KeepOnly(d.segmentNames(needed), x)
+	return d.overlaySwitch.KeepOnly(d.withProbeDevices(d.segmentNames(needed), needed), x)
 }
 
 // Retain implements runtime.Network.
@@ -630,6 +645,9 @@ func (d *Dataplane) Retain(_ context.Context, containerIDs []string) error {
 func (d *Dataplane) Run(ctx context.Context) error {
 	removed, watched := make(chan struct{}, 1), make(chan error, 1)
 	go func() { watched <- nft.WatchTables(ctx, d.hostNS, removed) }()
+	var probing sync.WaitGroup
+	defer probing.Wait()
+	probing.Go(func() { d.runProbes(ctx) })
 	tick := time.NewTicker(checkEvery)
 	defer tick.Stop()
 	for {
@@ -690,7 +708,7 @@ func (d *Dataplane) Destroy(ctx context.Context) error {
 	defer d.mu.Unlock()
 	d.want = netplan.NewState()
 	r := &kernel.Report{Repair: true}
-	return errors.Join(err, d.firewalls.Close(), d.removeMesh(), d.closeSwitch(), d.encryption.Tidy(d.encryptionPlan(r), r), d.encryption.Close(true), d.journal.remove(),
+	return errors.Join(err, d.prober.Close(), d.firewalls.Close(), d.removeMesh(), d.closeSwitch(), d.encryption.Tidy(d.encryptionPlan(r), r), d.encryption.Close(true), d.journal.remove(),
 		d.enforceOutward(r), d.local.Remove(), d.router.Stop())
 }
 

@@ -593,7 +593,9 @@ func TestEncryptedEndpointsComeAndGo(t *testing.T) {
 		var out []string
 		for _, p := range have.Peers {
 			for _, a := range p.Allowed {
-				out = append(out, a.String())
+				if !netplan.TunnelNetwork().Contains(a.Addr()) { // the node's own address, for probes
+					out = append(out, a.String())
+				}
 			}
 		}
 		slices.Sort(out)

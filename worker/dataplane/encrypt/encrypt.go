@@ -94,6 +94,11 @@ type Transport struct {
 	// Tunnel is set if the VXLAN packets go through a tunnel, in which each node has the address
 	// netplan.TunnelAddr.
 	Tunnel bool
+	// Mark is what a frame needs on the VXLAN device to be encrypted; zero for none.
+	Mark uint32
+	// Link is the index of the WireGuard device in Switch, zero without one. Overhead is what is added to a
+	// container's packet before it gets there.
+	Link, Overhead int
 	// MTU returns what a container's packet may have where so much is left inside of clear VXLAN.
 	MTU func(vxlan int) int
 	// Blocked says why the node takes no part in the ingress network for now, nil if it does. All

@@ -117,7 +117,7 @@ func (m *Method) Labels() []string {
 
 // Transport implements encrypt.Method.
 func (m *Method) Transport(node *skepv1.LocalNode, n *skepv1.OverlayNetwork) (encrypt.Transport, error) {
-	t := encrypt.Transport{Device: device, Port: model.ESPPort, MTU: mtu}
+	t := encrypt.Transport{Device: device, Port: model.ESPPort, Mark: xfrm.Mark, MTU: mtu}
 	switch {
 	case !m.able:
 		return t, model.Errorf(model.Unimplemented, "network %s is encrypted by %s, which this node cannot do", n.GetName(), model.ESP)

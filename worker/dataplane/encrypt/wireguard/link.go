@@ -128,9 +128,10 @@ func (m *Method) want(p encrypt.Plan, n *skepv1.OverlayNetwork) (device.Config, 
 			peer.Preshared = device.Key(p.Preshared)
 		}
 		if n.GetIngress() {
-			p.Addresses = []netip.Addr{netplan.TunnelAddr(p.Node)}
+			p.Addresses = nil
 		}
-		for _, a := range p.Addresses {
+		// In other networks than the ingress network, only probes use the node's own address.
+		for _, a := range append(p.Addresses, netplan.TunnelAddr(p.Node)) {
 			peer.Allowed = append(peer.Allowed, netip.PrefixFrom(a, a.BitLen()))
 		}
 		key := device.Key(p.Public)

@@ -139,11 +139,14 @@ func (m *Method) Labels() []string {
 func (m *Method) Transport(_ *skepv1.LocalNode, n *skepv1.OverlayNetwork) (encrypt.Transport, error) {
 	t := encrypt.Transport{Apart: true, MTU: routedMTU}
 	if n.GetIngress() {
-		t.Device, t.Tunnel, t.MTU = "vx", true, bridgedMTU
+		t.Device, t.Tunnel, t.MTU, t.Overhead = "vx", true, bridgedMTU, vxlanExtra6
 	}
 	if w := m.networks[n.GetId()]; w != nil {
-		if t.Switch, t.Blocked = w.Switch, w.blocked; w.Routed && w.link != nil {
-			t.Out = w.link.Attrs().Index
+		if t.Switch, t.Blocked = w.Switch, w.blocked; w.link != nil {
+			t.Link = w.link.Attrs().Index
+		}
+		if w.Routed {
+			t.Out = t.Link
 		}
 	}
 	switch {

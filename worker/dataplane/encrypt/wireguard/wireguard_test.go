@@ -54,9 +54,10 @@ func TestWant(t *testing.T) {
 		}},
 	})
 	m, at := &Method{private: private}, netip.MustParseAddrPort("192.0.2.2:21820")
-	for id, behind := range map[string]netip.Addr{"sealed": netip.MustParseAddr("10.0.8.3"), "ingress": netplan.TunnelAddr("there")} {
+	node := netip.PrefixFrom(netplan.TunnelAddr("there"), 128)
+	for id, behind := range map[string][]netip.Prefix{"sealed": {netip.MustParsePrefix("10.0.8.3/32"), node}, "ingress": {node}} {
 		want := device.Config{Private: private, Port: 21820, Peers: map[device.Key]device.Peer{
-			device.Key(key(2)): {Preshared: device.Key(key(9)), Endpoint: at, Allowed: []netip.Prefix{netip.PrefixFrom(behind, behind.BitLen())}},
+			device.Key(key(2)): {Preshared: device.Key(key(9)), Endpoint: at, Allowed: behind},
 		}}
 		got, where := m.want(encrypt.Plan{State: s}, s.Network(id))
 		if d := cmp.Diff(want, got, cmpopts.EquateComparable(netip.Prefix{}, netip.AddrPort{})); d != "" || where[device.Key(key(2))] != at {
