@@ -40,6 +40,8 @@ type remotes struct {
 	// session is the manager that the agent's session goes to, zero without one; answers says that it has answered.
 	session remote
 	answers bool
+	// failed are those that have failed since the last session, oldest first.
+	failed []remote
 }
 
 // remote is one manager.
@@ -155,6 +157,7 @@ func (r *remotes) replace(managers []*api.WeightedPeer) {
 	}
 	r.weights = next
 	clear(r.hints)
+	r.failed = nil
 	r.answers = r.session != remote{}
 	list := r.sorted()
 	r.mu.Unlock()
@@ -223,6 +226,7 @@ func (r *remotes) pick(exclude ...string) (remote, bool) {
 	if len(list) == 0 {
 		return remote{}, false
 	}
+	list = r.untried(list)
 	total := 0.0
 	for _, k := range list {
 		total += chance(r.weights[k])
@@ -236,10 +240,26 @@ func (r *remotes) pick(exclude ...string) (remote, bool) {
 	return list[len(list)-1], true
 }
 
+// untried returns those of some managers that have not failed since the last session, or else the first to fail.
+// An attempt at a dead manager takes seconds, and after a few of them the leader declares this node down. Callers hold
+// mu.
+func (r *remotes) untried(list []remote) []remote {
+	for len(r.failed) > 0 {
+		if rest := slices.DeleteFunc(slices.Clone(list), func(k remote) bool { return slices.Contains(r.failed, k) }); len(rest) > 0 {
+			return rest
+		}
+		r.failed = r.failed[1:]
+	}
+	return list
+}
+
 // observe notes how talking to a manager went.
 func (r *remotes) observe(k remote, ok bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	if !ok && !slices.Contains(r.failed, k) {
+		r.failed = append(r.failed, k)
+	}
 	old, known := r.weights[k]
 	if !known {
 		return

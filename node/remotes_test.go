@@ -67,3 +67,20 @@ func TestSuggest(t *testing.T) {
 	r.replace(peers("10.0.0.8:2377"))
 	hints(map[string][]string{})
 }
+
+// A worker that kept choosing a dead manager took so long to find the leader that it was declared down.
+func TestPickTriesEveryManagerInTurn(t *testing.T) {
+	r := openRemotes(t.TempDir(), "", slog.New(slog.DiscardHandler))
+	r.replace(peers("10.0.0.1:2377", "10.0.0.2:2377", "10.0.0.3:2377"))
+	for round := range 20 {
+		tried := map[remote]bool{}
+		for range 3 {
+			k, _ := r.pick()
+			tried[k] = true
+			r.observe(k, false)
+		}
+		if len(tried) != 3 {
+			t.Fatalf("round %d tried %v", round, tried)
+		}
+	}
+}

@@ -102,6 +102,10 @@ type node struct {
 	session  string
 	heard    time.Time // when it last called
 	deadline time.Time
+	// via is the manager that forwards its session, "" if none does. Reprieve is until when it may look for another
+	// one, although its deadline has passed.
+	via      string
+	reprieve time.Time
 	// registrations limits how often the node may register again.
 	registrations *rate.Limiter
 	// changed is closed and replaced when the session message changed.

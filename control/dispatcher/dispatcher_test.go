@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -32,6 +33,8 @@ type rig struct {
 	state *replica.Memory
 	d     *Dispatcher
 	stop  func() // ends the term
+	// deposed makes the leader fail to confirm its quorum.
+	deposed atomic.Bool
 
 	mu      sync.Mutex
 	members []*api.RaftMember // under mu

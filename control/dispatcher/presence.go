@@ -13,6 +13,7 @@ import (
 	"github.com/skep-dev/skep/core/model"
 	"github.com/skep-dev/skep/core/orch"
 	"github.com/skep-dev/skep/core/store"
+	"github.com/skep-dev/skep/platform/wire"
 )
 
 const (
@@ -46,8 +47,9 @@ const (
 type absent struct {
 	// away are those whose daemons stopped on purpose, and when they should be back.
 	away map[string]time.Time
-	// held are those that fell silent together with most others.
-	held map[string]bool
+	// held are those that fell silent together with most others, and when they were last heard. That is zero if it
+	// was before this leader began.
+	held map[string]time.Time
 	// leases says of nodes that end their fenced tasks by themselves by when they have, unless
 	// they are heard again. Also of those that are there.
 	leases map[string]time.Time
@@ -57,14 +59,14 @@ type absent struct {
 
 // absentIn returns what a new leader knows of absent nodes.
 func absentIn(view *store.Snapshot, now time.Time) absent {
-	a := absent{away: map[string]time.Time{}, held: map[string]bool{}, leases: map[string]time.Time{}, most: now}
+	a := absent{away: map[string]time.Time{}, held: map[string]time.Time{}, leases: map[string]time.Time{}, most: now}
 	for n := range view.Nodes() {
 		a.relyOn(n.GetId(), n.GetDescription(), now)
 		switch {
 		case n.GetStatus().GetState() == api.NodeStatus_DISCONNECTED:
 			a.away[n.GetId()] = now.Add(restartPatience)
 		case orch.Held(n):
-			a.held[n.GetId()] = true
+			a.held[n.GetId()] = time.Time{}
 		}
 	}
 	return a
@@ -105,28 +107,72 @@ func (t *term) expireLeases(view *store.Snapshot, now time.Time) {
 	}
 }
 
-// mostSilent reports whether most nodes are silent, with some more that were not heard at all.
-// A node counts from half of its grace on: those that were cut off at one moment are not lost
-// at one moment.
-func (t *term) mostSilent(now time.Time, more int) bool {
-	silent := len(t.held) + more
-	for _, n := range t.nodes {
-		if now.Sub(n.heard) > n.deadline.Sub(n.heard)/2 {
+func drained(view *store.Snapshot, id string) bool {
+	return view.Node(id).GetSpec().GetAvailability() == api.NodeSpec_DRAIN
+}
+
+// silent reports whether a node has not been heard for half of its grace: nodes that were cut off at one moment are not
+// lost at one moment.
+func (n *node) silent(now time.Time) bool { return now.Sub(n.heard) > n.deadline.Sub(n.heard)/2 }
+
+// mostSilent reports whether most nodes are silent; missing ones were not heard at all. Drained nodes do not count, and
+// neither do those that were last heard before a time: their silence has another cause.
+func (t *term) mostSilent(view *store.Snapshot, now, since time.Time, missing []string) bool {
+	var silent, all int
+	count := func(id string, isSilent bool) {
+		if drained(view, id) {
+			return
+		}
+		if all++; isSilent {
 			silent++
 		}
 	}
-	return silent >= fewest && 2*silent > len(t.nodes)+len(t.held)+len(t.away)+more
+	for id, n := range t.nodes {
+		count(id, n.silent(now))
+	}
+	for id, heard := range t.held {
+		if !heard.Before(since) {
+			count(id, true)
+		}
+	}
+	for id := range t.away {
+		count(id, false)
+	}
+	for _, id := range missing {
+		count(id, true)
+	}
+	return silent >= fewest && 2*silent > all
+}
+
+// expiredNodes returns the nodes whose deadline has passed. A node whose session went through a manager that has
+// fallen silent too may be healthy, so it first gets the time to find another manager.
+func (t *term) expiredNodes(now time.Time) []string {
+	var ids []string
+	for id, n := range t.nodes {
+		if now.Before(n.deadline) {
+			continue
+		}
+		if via := t.nodes[n.via]; n.via != "" && n.via != id && (via == nil || via.silent(now)) {
+			n.via, n.reprieve = "", now.Add(unknownGrace)
+		}
+		if !now.Before(n.reprieve) {
+			ids = append(ids, id)
+		}
+	}
+	return ids
 }
 
 // lose reports that a node is down. Callers hold Dispatcher.mu.
-func (t *term) lose(id, message string, together bool) {
+func (t *term) lose(id, message string) {
 	delete(t.away, id)
-	if together {
-		t.held[id] = true
-		message = orch.HeldMessage
-	}
 	t.pending.node(id, &nodeReport{state: api.NodeStatus_DOWN, message: message})
 	t.wakeWriter()
+}
+
+// hold reports that a node is down together with most others. Callers hold Dispatcher.mu.
+func (t *term) hold(id string, heard time.Time) {
+	t.held[id] = heard
+	t.lose(id, orch.HeldMessage)
 }
 
 // expire marks nodes down whose heartbeats have stopped. Time in which this process did not run (a paused
@@ -167,27 +213,36 @@ func (d *Dispatcher) expireNow(t *term, now time.Time, stalled time.Duration) (n
 		unheard := max(0, min(stalled, now.Sub(n.heard))) // a node may have been heard after the stall
 		n.heard, n.deadline = n.heard.Add(unheard), n.deadline.Add(unheard)
 	}
-	most := t.mostSilent(now, 0)
-	for id, n := range t.nodes {
-		if now.Before(n.deadline) {
-			next = model.Earlier(next, n.deadline)
-			continue
-		}
+	expired := t.expiredNodes(now)
+	since := now
+	for _, id := range expired {
+		since = model.Earlier(since, t.nodes[id].heard.Add(-d.grace(d.period())))
+	}
+	most := len(expired) > 0 && t.mostSilent(view, now, since, nil)
+	for _, id := range expired {
+		n := t.nodes[id]
 		d.endSession(t, id, n)
-		t.lose(id, failureMessage, most)
+		if most && !drained(view, id) {
+			t.hold(id, n.heard)
+		} else {
+			t.lose(id, failureMessage)
+		}
 		d.cfg.Log.Warn("node lost", slog.String("node_id", id), slog.Bool("with_most_others", most))
+	}
+	for _, n := range t.nodes {
+		next = model.Earlier(next, n.deadline)
 	}
 	for id, back := range t.away {
 		if back = back.Add(stalled); now.Before(back) {
 			t.away[id] = back
 			continue
 		}
-		t.lose(id, overdueMessage, false)
+		t.lose(id, overdueMessage)
 		d.cfg.Log.Warn("node lost: its daemon did not come back", slog.String("node_id", id))
 	}
 	switch {
 	case len(t.held) == 0:
-	case most:
+	case t.mostSilent(view, now, time.Time{}, nil):
 		t.most = now
 	case now.Sub(t.most) >= aloneFor+stalled:
 		for id := range t.held {
@@ -195,7 +250,7 @@ func (d *Dispatcher) expireNow(t *term, now time.Time, stalled time.Duration) (n
 			if strings.HasSuffix(view.Node(id).GetStatus().GetMessage(), orch.LeasesOver) {
 				message += orch.LeasesOver
 			}
-			t.lose(id, message, false)
+			t.lose(id, message)
 			d.cfg.Log.Warn("node lost: most others came back, but not this one", slog.String("node_id", id))
 		}
 		clear(t.held)
@@ -222,9 +277,13 @@ func (d *Dispatcher) downUnknown(t *term, now time.Time) {
 			missing = append(missing, node.GetId())
 		}
 	}
-	most := t.mostSilent(now, len(missing))
+	most := t.mostSilent(view, now, now.Add(-d.grace(d.period())), missing)
 	for _, id := range missing {
-		t.lose(id, unfoundMessage, most)
+		if most && !drained(view, id) {
+			t.hold(id, now)
+		} else {
+			t.lose(id, unfoundMessage)
+		}
 	}
 }
 
@@ -276,6 +335,10 @@ func (p *presence) Lease(ctx context.Context, req *skepv1.LeaseRequest) (*skepv1
 	t, _, err := d.check(nodeID, req.GetSessionId())
 	if err != nil {
 		return nil, err
+	}
+	// A leader that was paused or cut off may have a successor, which is already counting the lease down.
+	if _, err := d.cfg.State.Read(ctx); err != nil {
+		return nil, wire.ToStatus(err)
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()

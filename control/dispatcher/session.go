@@ -16,6 +16,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/core/model"
 	"github.com/skep-dev/skep/core/pki"
+	"github.com/skep-dev/skep/platform/wire"
 )
 
 // The errors that nodes look for.
@@ -37,6 +38,7 @@ func (d *Dispatcher) Session(req *api.SessionRequest, stream api.Dispatcher_Sess
 	}
 	d.mu.Lock()
 	t.relyOn(nodeID, req.GetDescription(), time.Now())
+	n.via, n.reprieve = wire.CallerForwarder(ctx), time.Time{}
 	d.mu.Unlock()
 	if nodeID == d.cfg.NodeID { // it calls itself: what counts is where others reach it
 		for _, m := range d.cfg.Members() {

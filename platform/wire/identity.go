@@ -84,6 +84,12 @@ func CallerNode(ctx context.Context) (nodeID, addr string, err error) {
 	return id.NodeID, id.Addr, nil
 }
 
+// CallerForwarder returns the manager that forwarded a call, "" for a direct one.
+func CallerForwarder(ctx context.Context) string {
+	id, _ := Caller(ctx)
+	return id.Forwarder
+}
+
 // peerIdentity reads the direct peer of a connection.
 func peerIdentity(ctx context.Context) Identity {
 	p, ok := peer.FromContext(ctx)
