@@ -51,6 +51,8 @@ const userRPCs = `
 	admin    whole  skep.v1.Defaults ListDefaults ChangeDefaults
 	viewer   scoped skep.v1.History ListRevisions ListStackRevisions
 	operator scoped skep.v1.History ReturnTo ReturnStackTo SetPaused
+	viewer   scoped skep.v1.Volumes ListSlotVolumes
+	operator scoped skep.v1.Volumes AssignVolumes ReleaseVolumes DismissVolumes
 	viewer   scoped skep.v1.Limits ListLimits
 	admin    whole  skep.v1.Limits SetLimit RemoveLimit
 	viewer   scoped skep.v1.NetPolicies ListNetPolicies ExplainReach
@@ -76,6 +78,7 @@ const userRPCs = `
 	node     whole  skep.v1.Directory Managers
 	node     whole  skep.v1.Enrollment Return
 	node     whole  skep.v1.Presence Leave Lease
+	node     whole  skep.v1.NodeVolumes ClaimVolumes ReportVolumes
 `
 
 // userRPC is a line of userRPCs for one method.

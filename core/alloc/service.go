@@ -286,5 +286,5 @@ func (n *network) exhausted(family api.IPAMConfig_AddressFamily) error {
 			used += len(sub.held)
 		}
 	}
-	return blocked(n.record.GetId(), "network %s has no free address left in %s (%d in use): stop tasks that use it, or use a network with a larger --subnet", nameOf(n.record), strings.Join(names, ", "), used)
+	return blocked(n.record.GetId(), "network %s "+model.NoFreeAddress+" in %s (%d in use): stop tasks that use it, or use a network with a larger --subnet", nameOf(n.record), strings.Join(names, ", "), used)
 }

@@ -25,3 +25,6 @@ func Shared(n *api.Network) bool {
 	a := n.GetSpec().GetAnnotations()
 	return Ingress(n) || PredefinedNetwork(a.GetName()) || a.GetLabels()[SharedLabel] == "true"
 }
+
+// NoFreeAddress follows a network's name in the error of a task that waits for an address in it.
+const NoFreeAddress = "has no free address left"

@@ -42,5 +42,8 @@ const TaskLabel = "com.docker.swarm.task"
 // TaskIDLabel has the task's id.
 const TaskIDLabel = "com.docker.swarm.task.id"
 
+// ServiceNameLabel has the name of their service.
+const ServiceNameLabel = "com.docker.swarm.service.name"
+
 // ServiceIDLabel has the id of their service.
 const ServiceIDLabel = "com.docker.swarm.service.id"

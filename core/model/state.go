@@ -88,3 +88,9 @@ func Transitions() []Transition {
 	}
 	return table
 }
+
+// Started reports whether a task has started on its node, and may have left data there.
+func Started(t *api.Task) bool {
+	state := t.GetStatus().GetState()
+	return t.GetNodeId() != "" && state >= api.TaskState_STARTING && state != api.TaskState_REJECTED
+}

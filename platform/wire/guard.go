@@ -74,6 +74,7 @@ func methods() map[string]method {
 		"skep.v1.Limits",
 		"skep.v1.NetPolicies",
 		"skep.v1.Networks",
+		"skep.v1.NodeVolumes",
 		"skep.v1.People",
 		"skep.v1.Plans",
 		"skep.v1.Policies",
@@ -84,6 +85,7 @@ func methods() map[string]method {
 		"skep.v1.Tokens",
 		"skep.v1.Tunnels",
 		"skep.v1.Unlock",
+		"skep.v1.Volumes",
 	}
 	raftMethods := []protoreflect.FullName{"docker.swarmkit.v1.Raft.ProcessRaftMessage", "docker.swarmkit.v1.Raft.StreamRaftMessage"}
 	out := make(map[string]method)

@@ -153,6 +153,8 @@ func register(s *grpc.Server, r *rig) {
 	skepv1.RegisterTrustServer(s, skepv1.UnimplementedTrustServer{})
 	skepv1.RegisterNetworksServer(s, skepv1.UnimplementedNetworksServer{})
 	skepv1.RegisterNetPoliciesServer(s, skepv1.UnimplementedNetPoliciesServer{})
+	skepv1.RegisterVolumesServer(s, skepv1.UnimplementedVolumesServer{})
+	skepv1.RegisterNodeVolumesServer(s, skepv1.UnimplementedNodeVolumesServer{})
 	skepv1.RegisterPresenceServer(s, skepv1.UnimplementedPresenceServer{})
 	skepv1.RegisterTokensServer(s, skepv1.UnimplementedTokensServer{})
 	skepv1.RegisterConsentsServer(s, skepv1.UnimplementedConsentsServer{})
@@ -251,7 +253,7 @@ func TestEveryMethodByRole(t *testing.T) {
 	workers := []string{
 		"/docker.swarmkit.v1.Dispatcher/", "/docker.swarmkit.v1.ResourceAllocator/", "/docker.swarmkit.v1.LogBroker/",
 		"/skep.v1.Networks/Watch", "/skep.v1.Networks/Programmed", "/skep.v1.Networks/Checked",
-		"/skep.v1.Networks/RenameAttachments", "/skep.v1.Presence/", "/skep.v1.Insight/Report",
+		"/skep.v1.Networks/RenameAttachments", "/skep.v1.Presence/", "/skep.v1.NodeVolumes/", "/skep.v1.Insight/Report",
 		"/skep.v1.Directory/Managers", "/skep.v1.Tunnels/Listen", "/skep.v1.Tunnels/Accept", "/skep.v1.Images/Needed", "/skep.v1.Images/Open", "/skep.v1.Trust/AskTrust",
 	}
 	within := func(name string, prefixes []string) bool {

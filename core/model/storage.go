@@ -1,0 +1,54 @@
+package model
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/skep-dev/skep/api"
+)
+
+// Labels that the orchestrator sets on a task that it creates while an earlier task of the slot may still run. The
+// value is the id of that task. A task has at most one of them.
+const (
+	// ReplacesLabel marks a task that takes over from the earlier one. It can be placed on the resources that the
+	// earlier task holds.
+	ReplacesLabel = "skep.replaces"
+	// StartsBesideLabel marks a task of a start-first update, which runs beside the earlier one for a while.
+	StartsBesideLabel = "skep.starts-beside"
+)
+
+// Replaces returns the value of a task's ReplacesLabel.
+func Replaces(t *api.Task) string { return t.GetAnnotations().GetLabels()[ReplacesLabel] }
+
+// StartsBeside returns the value of a task's StartsBesideLabel.
+func StartsBeside(t *api.Task) string { return t.GetAnnotations().GetLabels()[StartsBesideLabel] }
+
+// Stays reports whether a service's annotations have StayLabel.
+func Stays(service *api.Annotations) bool { return service.GetLabels()[StayLabel] == "true" }
+
+// Fenced reports whether a service's annotations have FenceLabel.
+func Fenced(service *api.Annotations) bool { return service.GetLabels()[FenceLabel] == "true" }
+
+// HasWritableMount reports whether a task can write to storage that the next task of its slot also mounts.
+func HasWritableMount(spec *api.TaskSpec) bool {
+	return slices.ContainsFunc(spec.GetContainer().GetMounts(), persistsWrites)
+}
+
+// IsLocalVolume reports whether a mount is a writable volume on the node's own disk that outlives its task. A volume
+// that was created with driver options before the service is not one, but only its node knows that.
+func IsLocalVolume(m *api.Mount) bool {
+	driver := m.GetVolumeOptions().GetDriverConfig()
+	return m.GetType() == api.Mount_VOLUME && persistsWrites(m) &&
+		(driver.GetName() == "" || driver.GetName() == "local") && len(driver.GetOptions()) == 0
+}
+
+// HasLocalVolume reports whether any mount of a task IsLocalVolume.
+func HasLocalVolume(spec *api.TaskSpec) bool {
+	return slices.ContainsFunc(spec.GetContainer().GetMounts(), IsLocalVolume)
+}
+
+func persistsWrites(m *api.Mount) bool {
+	source := m.GetSource()
+	perTask := strings.Contains(source, ".Task.ID") || strings.Contains(source, ".Task.Name") // in a template
+	return !m.GetReadonly() && source != "" && !perTask && m.GetType() != api.Mount_TMPFS && MountedImage(m) == ""
+}

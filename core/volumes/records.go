@@ -1,0 +1,143 @@
+package volumes
+
+import (
+	"cmp"
+	"io"
+	"slices"
+	"strconv"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/anypb"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/core/model"
+	"github.com/skep-dev/skep/core/store"
+)
+
+func resourceName(service string, slot uint64) string {
+	return model.SlotVolumesKind + "/" + service + "/" + strconv.FormatUint(slot, 10)
+}
+
+// ServiceOf returns the name of the service that a resource is the volume record of, "" for other resources.
+func ServiceOf(r *api.Resource) string {
+	parts := strings.Split(r.GetAnnotations().GetName(), "/")
+	if r.GetKind() != model.SlotVolumesKind || len(parts) != 3 {
+		return ""
+	}
+	return parts[1]
+}
+
+func decode(r *api.Resource) *skepv1.SlotVolumes {
+	record := new(skepv1.SlotVolumes)
+	if r.GetKind() != model.SlotVolumesKind || r.GetPayload().UnmarshalTo(record) != nil {
+		return nil
+	}
+	return record
+}
+
+// Find returns the record of a slot, nil if there is none. The caller owns it.
+func Find(s *store.Snapshot, service string, slot uint64) *skepv1.SlotVolumes {
+	r, _ := s.Get(model.Resources, s.IDByName(model.Resources, resourceName(service, slot))).(*api.Resource)
+	return decode(r)
+}
+
+// Finder returns Find for one snapshot.
+func Finder(s *store.Snapshot) func(service string, slot uint64) *skepv1.SlotVolumes {
+	return func(service string, slot uint64) *skepv1.SlotVolumes { return Find(s, service, slot) }
+}
+
+// List returns the records of the service with a name, or all for "", by name and slot. The caller owns them.
+func List(s *store.Snapshot, service string) []*skepv1.SlotVolumes {
+	prefix := model.SlotVolumesKind
+	if service != "" {
+		prefix += "/" + service
+	}
+	var list []*skepv1.SlotVolumes
+	for r := range s.Below(prefix) {
+		if record := decode(r); record != nil {
+			list = append(list, record)
+		}
+	}
+	slices.SortFunc(list, func(a, b *skepv1.SlotVolumes) int {
+		return cmp.Or(cmp.Compare(a.GetService(), b.GetService()), cmp.Compare(a.GetSlot(), b.GetSlot()))
+	})
+	return list
+}
+
+// Concerns reports whether an event is the change of a record.
+func Concerns(e model.Event) bool {
+	old, _ := e.Old.(*api.Resource)
+	updated, _ := e.New.(*api.Resource)
+	return old.GetKind() == model.SlotVolumesKind || updated.GetKind() == model.SlotVolumesKind
+}
+
+// Put stores a record, unless it is stored as it is. Ids are taken from random.
+func Put(tx *store.Tx, random io.Reader, record *skepv1.SlotVolumes) error {
+	if proto.Equal(record, Find(tx.Snapshot(), record.GetService(), record.GetSlot())) {
+		return nil
+	}
+	payload, err := anypb.New(record)
+	if err != nil {
+		return model.Wrap(model.Internal, err, "encode the volume record of "+SlotName(record))
+	}
+	return tx.SetNamed(random, model.SlotVolumesKind, resourceName(record.GetService(), record.GetSlot()),
+		"which node holds the local volumes of a service's slot", payload)
+}
+
+// PutAll is Put for several records.
+func PutAll(tx *store.Tx, random io.Reader, records []*skepv1.SlotVolumes) error {
+	for _, record := range records {
+		if err := Put(tx, random, record); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Remove deletes a stored record.
+func Remove(tx *store.Tx, record *skepv1.SlotVolumes) error {
+	return tx.Remove(model.Resources, tx.Snapshot().IDByName(model.Resources, resourceName(record.GetService(), record.GetSlot())))
+}
+
+// Service returns the service that has the record's name now, nil if there is none.
+func Service(s *store.Snapshot, record *skepv1.SlotVolumes) *api.Service {
+	return s.Service(s.IDByName(model.Services, record.GetService()))
+}
+
+// SlotName returns SERVICE.SLOT.
+func SlotName(record *skepv1.SlotVolumes) string {
+	return record.GetService() + "." + strconv.FormatUint(record.GetSlot(), 10)
+}
+
+// Names returns the names of a copy's volumes, separated by commas.
+func Names(c *skepv1.VolumeCopy) string {
+	names := make([]string, len(c.GetVolumes()))
+	for i, v := range c.GetVolumes() {
+		names[i] = v.GetName()
+	}
+	return strings.Join(names, ", ")
+}
+
+// Abandoned returns the copies that tasks of the slot have run on and that it no longer uses.
+func Abandoned(record *skepv1.SlotVolumes) []*skepv1.VolumeCopy {
+	return slices.DeleteFunc(slices.Clone(record.GetOthers()), func(c *skepv1.VolumeCopy) bool {
+		return c.GetLeftAt() == nil || len(c.GetVolumes()) == 0
+	})
+}
+
+// Tracked reports whether the swarm records where the data of a service's tasks is. The tasks of global services
+// never change nodes, and have no records.
+func Tracked(spec *api.ServiceSpec) bool {
+	return spec.GetGlobal() == nil && spec.GetGlobalJob() == nil &&
+		(model.Stays(spec.GetAnnotations()) || model.HasLocalVolume(spec.GetTask()))
+}
+
+// Binds reports whether a task has to consider the node of its slot's current copy: it has the label skep.stay, or
+// mounts one of the copy's volumes.
+func Binds(c *skepv1.VolumeCopy, t *api.Task) bool {
+	return model.Stays(t.GetServiceAnnotations()) || slices.ContainsFunc(t.GetSpec().GetContainer().GetMounts(), func(m *api.Mount) bool {
+		return model.IsLocalVolume(m) && slices.ContainsFunc(c.GetVolumes(), func(v *skepv1.LocalVolume) bool { return v.GetSource() == m.GetSource() })
+	})
+}
