@@ -1,6 +1,6 @@
 // Package manager is what a leader runs: the objects every swarm has, one controller
 // for services and nodes (core/orch and core/alloc), one for placement (core/sched),
-// the network keys, the roles of nodes, and the level of the swarm's records.
+// the volume records, the network keys, the roles of nodes, and the level of the swarm's records.
 //
 // RunTerm is one term of leadership. Each controller is one goroutine that owns its own
 // memory, all of which can be rebuilt from the store; it follows the store by a cursor,
@@ -106,6 +106,7 @@ func (m *Manager) RunTerm(ctx context.Context) error {
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() error { return m.runServices(ctx) })
 	group.Go(func() error { return m.runPlacement(ctx) })
+	group.Go(func() error { return m.runVolumes(ctx) })
 	group.Go(func() error { return m.runCluster(ctx) })
 	group.Go(func() error { return m.runRoles(ctx) })
 	group.Go(func() error { return m.runLevel(ctx) })

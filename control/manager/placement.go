@@ -18,6 +18,7 @@ import (
 	"github.com/skep-dev/skep/core/sched"
 	"github.com/skep-dev/skep/core/store"
 	"github.com/skep-dev/skep/core/trust"
+	"github.com/skep-dev/skep/core/volumes"
 )
 
 // proposalsInFlight bounds the entries of one scheduling pass that wait for the log at
@@ -40,11 +41,19 @@ func (m *Manager) runPlacement(ctx context.Context) error {
 			events, reset := cursor.Drain()
 			st = advance(st, cursor.Snapshot(), events, reset)
 		}
-		events, reset, err := cursor.Next(ctx)
-		if err != nil {
-			return err
+		var expired <-chan time.Time
+		if at := st.Wake(); !at.IsZero() {
+			expired = time.After(time.Until(at))
 		}
-		st = advance(st, cursor.Snapshot(), events, reset)
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-expired:
+			st.Expire()
+		case <-cursor.Changed():
+			events, reset := cursor.Drain()
+			st = advance(st, cursor.Snapshot(), events, reset)
+		}
 	}
 }
 
@@ -53,6 +62,7 @@ func schedulerState(s *store.Snapshot) *sched.State {
 	follow(st, s)
 	st.Close(s.ClosedNetworks(), reach.RulesOf(s.NetPolicy()))
 	st.Trust(untrusted(s), false)
+	st.Volumes(volumes.Finder(s), false)
 	return st
 }
 
@@ -69,6 +79,7 @@ func advance(st *sched.State, s *store.Snapshot, events []model.Event, reset boo
 		return schedulerState(s)
 	}
 	st.Trust(untrusted(s), slices.ContainsFunc(events, trust.Concerns))
+	st.Volumes(volumes.Finder(s), slices.ContainsFunc(events, volumes.Concerns))
 	for _, e := range events {
 		st.Apply(e)
 		if e.Table == model.Resources {

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"slices"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -30,7 +32,7 @@ type services struct {
 	// globals are the services that want a task on every node.
 	globals map[string]bool
 	// gone are removed services that still have tasks. Held are services with tasks that wait for others of their
-	// stack to end.
+	// stack to end, or for those of a removed service.
 	gone, held map[string]bool
 	net        *networking
 	// began is when this leader began to look, seen and nodeSince what happened since then, by
@@ -218,9 +220,15 @@ func (c *services) noteTask(old, updated *api.Task) {
 		return
 	}
 	if old == nil || old.GetDesiredState() != updated.GetDesiredState() ||
-		before != after && after >= api.TaskState_RUNNING || old.GetStatus().GetErr() != updated.GetStatus().GetErr() {
+		before != after && (after >= api.TaskState_RUNNING || awaited(updated)) || old.GetStatus().GetErr() != updated.GetStatus().GetErr() {
 		c.dirtyServices.push(updated.GetServiceId())
 	}
+}
+
+// awaited reports whether a task is held back and has come to a state at which others give way, or it may start.
+func awaited(t *api.Task) bool {
+	state := t.GetStatus().GetState()
+	return t.GetDesiredState() == api.TaskState_READY && (state == api.TaskState_ASSIGNED || state == api.TaskState_READY)
 }
 
 func (c *services) noteNode(id string, old, updated *api.Node) {
@@ -235,6 +243,7 @@ func (c *services) noteNode(id string, old, updated *api.Node) {
 	}
 	c.dirtyNodes.push(id)
 	c.fillNodes()
+	c.release()
 	for t := range c.cursor.Snapshot().TasksByNode(id) {
 		if t.GetServiceId() != "" {
 			c.dirtyServices.push(t.GetServiceId())
@@ -301,8 +310,8 @@ func (c *services) decideService(ctx context.Context, s *store.Snapshot, id stri
 		}
 		v.Limit = min(maxObjects, max(1, maxBytes/(proto.Size(service)+1024)))
 	}
-	for t := range s.TasksByService(id) {
-		v.Tasks = append(v.Tasks, t)
+	v.Tasks, v.Former = slices.Collect(s.TasksByService(id)), c.former(s, service)
+	for _, t := range slices.Concat(v.Tasks, v.Former) {
 		if n := t.GetNodeId(); n != "" && v.Nodes[n] == nil {
 			if node := s.Node(n); node != nil {
 				v.Nodes[n] = node
@@ -319,6 +328,9 @@ func (c *services) decideService(ctx context.Context, s *store.Snapshot, id stri
 	}
 	plan := orch.Decide(v, now)
 	c.wakes.set(id, plan.Wake)
+	if len(v.Former) > 0 {
+		c.held[id] = true
+	}
 	if edited != nil && !updates(plan, id) {
 		plan.Changes = append([]model.Change{{Kind: model.Update, Object: edited}}, plan.Changes...)
 	}
@@ -336,6 +348,23 @@ func (c *services) decideService(ctx context.Context, s *store.Snapshot, id stri
 	}
 	c.logUpdateStatus(ctx, service, plan)
 	b.add(u)
+}
+
+// former returns the tasks of removed services that had a service's name, as far as its tasks have to wait for them.
+func (c *services) former(s *store.Snapshot, service *api.Service) []*api.Task {
+	if !model.Fenced(service.GetSpec().GetAnnotations()) && !model.HasWritableMount(service.GetSpec().GetTask()) {
+		return nil
+	}
+	var list []*api.Task
+	for _, id := range slices.Sorted(maps.Keys(c.gone)) {
+		for t := range s.TasksByService(id) {
+			if !strings.EqualFold(t.GetServiceAnnotations().GetName(), model.NameOf(service)) {
+				break
+			}
+			list = append(list, t)
+		}
+	}
+	return list
 }
 
 // updates reports whether a plan writes the service itself.

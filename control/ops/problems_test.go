@@ -94,23 +94,3 @@ func TestRunOnce(t *testing.T) {
 		t.Errorf("notes %q, %v", e.GetNotes(), err)
 	}
 }
-
-// TestVolumeLeftBehind: a database that moved starts empty, and somebody has to say so.
-func TestVolumeLeftBehind(t *testing.T) {
-	on := func(node, id string, desired, state api.TaskState) *api.Task {
-		task := aTask(id, "s", 1, desired, state)
-		task.NodeId = node
-		task.Spec.GetContainer().Mounts = []*api.Mount{{Type: api.Mount_VOLUME, Source: "data", Target: "/data"}}
-		return task
-	}
-	run := api.TaskState_RUNNING
-	state := fill(t, aCluster(), aNode("n1", api.NodeRole_WORKER, api.NodeStatus_READY), aNode("n2", api.NodeRole_WORKER, api.NodeStatus_READY),
-		service("s", "db"), on("n1", "t1", api.TaskState_SHUTDOWN, api.TaskState_SHUTDOWN), on("n2", "t2", run, run))
-	resp, err := ops.NewInsight(state, members{}).Explain(t.Context(), &skepv1.ExplainRequest{Target: "db"})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if notes := strings.Join(resp.GetNotes(), "\n"); !strings.Contains(notes, "task db.1 runs on hostn2, but its volume data stayed on hostn1") {
-		t.Errorf("notes %q", notes)
-	}
-}

@@ -11,11 +11,13 @@ import (
 	"github.com/skep-dev/skep/core/sched"
 	"github.com/skep-dev/skep/core/store"
 	"github.com/skep-dev/skep/core/trust"
+	"github.com/skep-dev/skep/core/volumes"
 )
 
 // scheduler returns what the scheduler knows in a snapshot if the swarm has these tasks.
 func scheduler(s *store.Snapshot, tasks iter.Seq[*api.Task]) *sched.State {
 	state := sched.New(s.Nodes(), tasks)
+	state.Volumes(volumes.Finder(s), false)
 	state.Obey(policy.Of(s))
 	state.Harden(s.Defaults())
 	state.KeepImages(copies.Digests(s))

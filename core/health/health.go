@@ -99,7 +99,7 @@ func Service(in Input, v *api.Service, now time.Time) (overview *skepv1.ServiceO
 	e.services = []*service{s}
 	e.degrade(taskProblems(e))
 	s.Rollout = e.rollout(s)
-	return s.ServiceOverview, slices.Concat(s.notes(), e.taskNotes(s), leftBehind(in.State, v))
+	return s.ServiceOverview, slices.Concat(s.notes(), e.taskNotes(s), volumeNotes(in.State, s.GetName()))
 }
 
 // degrade marks the services that have all their tasks but are named by a problem.

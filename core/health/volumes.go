@@ -1,49 +1,71 @@
 package health
 
 import (
-	"cmp"
 	"fmt"
-	"slices"
 
-	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/core/model"
-	"github.com/skep-dev/skep/core/sched"
 	"github.com/skep-dev/skep/core/store"
+	"github.com/skep-dev/skep/core/volumes"
 )
 
-// leftBehind says which tasks of a service run without the local volumes that were theirs, since
-// those are on another node.
-func leftBehind(s *store.Snapshot, service *api.Service) []string {
-	var list []string
-	for t := range s.TasksByService(service.GetId()) {
-		if t.GetDesiredState() > api.TaskState_RUNNING || len(t.GetSpec().GetContainer().GetMounts()) == 0 {
-			continue
-		}
-		left, ok := sched.LeftBehind(t, s.TasksByService(service.GetId()))
-		if !ok {
-			continue
-		}
-		if len(list) == MaxNamed {
-			return append(list, "more tasks of service "+service.GetSpec().GetAnnotations().GetName()+" left volumes behind")
-		}
-		list = append(list, fmt.Sprintf("task %s.%d runs on %s, but its volume %s stayed on %s, so it started with an empty one; the service label skep.stay=true keeps tasks where their data is",
-			service.GetSpec().GetAnnotations().GetName(), t.GetSlot(), model.NodeName(s.Node(t.GetNodeId())), FewOf(left.Volumes), cmp.Or(model.NodeName(s.Node(left.NodeID)), left.NodeID)))
+// volumeProblems reports the data that needs a user's decision: copies that a slot has left behind, volumes that were
+// found deleted, and data on a node that the swarm no longer has.
+func volumeProblems(e *evaluation) []*skepv1.Problem {
+	var list []*skepv1.Problem
+	for _, record := range volumes.List(e.State, "") {
+		list = append(list, slotVolumeProblems(e.State, record)...)
 	}
-	slices.Sort(list)
+	if more := len(list) - maxGroups; more > 0 {
+		list = append(list[:maxGroups], Type{"volume-left-behind", Impaired, OfServices}.Plain(
+			fmt.Sprintf("%d more problems with volumes: `skep volume ls` lists them", more))...)
+	}
 	return list
 }
 
-// volumeProblems says which tasks left local volumes behind.
-func volumeProblems(e *evaluation) []*skepv1.Problem {
-	s := e.State
-	var list []string
-	for service := range s.Services() {
-		list = append(list, leftBehind(s, service)...)
+// volumeNotes describes the problems of a service's volumes, and the choices of a slot that waits for its node.
+func volumeNotes(s *store.Snapshot, service string) []string {
+	var notes []string
+	for _, record := range volumes.List(s, service) {
+		for _, p := range slotVolumeProblems(s, record) {
+			notes = append(notes, p.GetText())
+		}
+		if c := record.GetCurrent(); record.GetStay() && isDown(s.Node(c.GetNodeId())) {
+			notes = append(notes, fmt.Sprintf("%s waits for node %s, which has its data: bring the node back, %s", volumes.SlotName(record), c.GetHostname(), otherwise(record)))
+		}
 	}
-	slices.Sort(list)
-	if len(list) > maxGroups {
-		list = append(list[:maxGroups], fmt.Sprintf("%d more tasks left volumes behind", len(list)-maxGroups))
+	return notes[:min(len(notes), MaxNamed)]
+}
+
+// otherwise names the commands that let a slot start without its node.
+func otherwise(record *skepv1.SlotVolumes) string {
+	return fmt.Sprintf("name another node that has the data with `skep volume assign %s NODE`, or start without the data with `skep volume release %[1]s`", volumes.SlotName(record))
+}
+
+func slotVolumeProblems(s *store.Snapshot, record *skepv1.SlotVolumes) []*skepv1.Problem {
+	var list []*skepv1.Problem
+	slot, current := volumes.SlotName(record), record.GetCurrent()
+	add := func(code string, c *skepv1.VolumeCopy, format string, args ...any) {
+		list = append(list, &skepv1.Problem{
+			Code: code, Severity: Impaired, Kind: OfServices, Names: []string{record.GetService()}, Since: c.GetLeftAt(),
+			Text: fmt.Sprintf(format, args...), Command: "skep volume ls " + record.GetService(),
+		})
 	}
-	return Type{"volume-left-behind", Impaired, OfServices}.Plain(list...)
+	if current != nil && record.GetStay() && s.Node(current.GetNodeId()) == nil && volumes.Service(s, record) != nil {
+		add("volume-node-missing", current, "the data of %s is on node %s, which is not in the swarm: let that host join again, %s", slot, current.GetHostname(), otherwise(record))
+	}
+	for _, c := range volumes.Abandoned(record) {
+		switch {
+		case current == nil: // released with its node; there is one copy until a task starts
+		case c.GetLost():
+			add("volume-lost", c, "volume %s of %s was deleted or replaced on node %s, and a task started without the former data: restore it, or accept that with `skep volume dismiss %[2]s`",
+				volumes.Names(c), slot, c.GetHostname())
+		case s.Node(c.GetNodeId()) == nil:
+			add("volume-left-behind", c, "%s uses volume %s on node %s, but its former data is on node %s, which is not in the swarm: to accept that, run `skep volume dismiss %[1]s`",
+				slot, volumes.Names(c), current.GetHostname(), c.GetHostname())
+		default:
+			add("volume-left-behind", c, "%s has two copies of volume %s: it uses the one on node %s, and left its other data on node %s. Keep it so with `skep volume dismiss %[1]s`, or go back with `skep volume assign %[1]s %[4]s`",
+				slot, volumes.Names(c), current.GetHostname(), c.GetHostname())
+		}
+	}
+	return list
 }

@@ -64,23 +64,15 @@ func (w *work) moving(i *item) bool {
 	return i.GetDesiredState() > api.TaskState_RUNNING || i.GetStatus().GetState() < api.TaskState_RUNNING
 }
 
-// roomWithout reports whether the old task's node can take the new one once the old one has
-// stopped: it fits there, and the old one has what keeps it out.
+// roomWithout reports whether the old task may be what keeps the new one from its node. The
+// scheduler finds out whether it is.
 func (w *work) roomWithout(old, fresh *item) bool {
 	n := w.Nodes[old.GetNodeId()]
-	if !model.TakesTasks(n) {
+	if !model.TakesTasks(n) || !satisfies(n, fresh.GetSpec()) {
 		return false
 	}
-	placement := fresh.GetSpec().GetPlacement()
-	constraints, err := model.ParseConstraints(placement.GetConstraints())
-	if err != nil || !model.MatchAll(constraints, n) {
-		return false
-	}
-	has, wants := reserved(old), reserved(fresh)
-	if wants.GetNanoCpus() > has.GetNanoCpus() || wants.GetMemoryBytes() > has.GetMemoryBytes() {
-		return false // more than the old one leaves: perhaps nowhere
-	}
-	return placement.GetMaxReplicas() > 0 || wants.GetNanoCpus() > 0 || wants.GetMemoryBytes() > 0 || len(wants.GetGeneric()) > 0 ||
+	wants := reserved(fresh)
+	return fresh.GetSpec().GetPlacement().GetMaxReplicas() > 0 || wants.GetNanoCpus() > 0 || wants.GetMemoryBytes() > 0 || len(wants.GetGeneric()) > 0 ||
 		slices.ContainsFunc(hostPorts(fresh), func(p hostPort) bool { return slices.Contains(hostPorts(old), p) })
 }
 

@@ -127,6 +127,7 @@ func TestEnforce(t *testing.T) {
 			t.Spec.Resources = &api.ResourceRequirements{Reservations: &api.Resources{NanoCpus: cpu, MemoryBytes: memory}}
 		}
 	}
+	unmet := func(t *api.Task) { t.Spec.Placement = &api.Placement{Constraints: []string{"node.labels.x==2"}} }
 	generic := func(t *api.Task) {
 		t.Spec.Resources = &api.ResourceRequirements{Reservations: &api.Resources{Generic: []*api.GenericResource{discrete("gpu", 2)}}}
 	}
@@ -140,25 +141,26 @@ func TestEnforce(t *testing.T) {
 	}{
 		{name: "fits", want: none},
 		{name: "constraint is met", service: func(s *api.Service) { constrain(s, "node.labels.x==1") }, want: none},
-		{name: "constraint is not met", service: func(s *api.Service) { constrain(s, "node.labels.x==2") }, want: stopped},
+		{name: "constraint is not met", service: func(s *api.Service) { constrain(s, "node.labels.x==2") }, task: unmet, want: stopped},
+		{name: "a new constraint is the update's business", service: func(s *api.Service) { constrain(s, "node.labels.x==2") }, want: none},
 		{
-			name: "constraint of a fenced service is not met", want: none, desired: api.TaskState_SHUTDOWN,
+			name: "constraint of a fenced service is not met", task: unmet, want: none, desired: api.TaskState_SHUTDOWN,
 			service: func(s *api.Service) {
 				constrain(s, "node.labels.x==2")
 				label(s.Spec.Annotations, FenceLabel, "true")
 			},
 		},
 		{
-			name: "paused", service: func(s *api.Service) { constrain(s, "node.labels.x==2") },
+			name: "paused", task: unmet, service: func(s *api.Service) { constrain(s, "node.labels.x==2") },
 			node: func(n *api.Node) { n.Spec.Availability = api.NodeSpec_PAUSE }, want: none,
 		},
 		{
-			name: "down", service: func(s *api.Service) { constrain(s, "node.labels.x==2") },
+			name: "down", task: unmet, service: func(s *api.Service) { constrain(s, "node.labels.x==2") },
 			node: func(n *api.Node) { n.Status = &api.NodeStatus{State: api.NodeStatus_DOWN} }, want: none,
 		},
 		{
 			name: "the task is to stop as it is", service: func(s *api.Service) { constrain(s, "node.labels.x==2") },
-			task: func(t *api.Task) { t.DesiredState = api.TaskState_REMOVE }, want: none, desired: api.TaskState_REMOVE,
+			task: func(t *api.Task) { unmet(t); t.DesiredState = api.TaskState_REMOVE }, want: none, desired: api.TaskState_REMOVE,
 		},
 		{name: "in a closed network", task: inNetwork("closed"), want: stopped},
 		{name: "in an open network", task: inNetwork("open"), want: none},

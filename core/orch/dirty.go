@@ -29,6 +29,10 @@ func (r *revisions) dirty(s *api.Service, t *api.Task, n *api.Node) bool {
 	if t.GetNodeId() == "" && (now[model.StayLabel] != then[model.StayLabel] || now[model.OutwardLabel] != then[model.OutwardLabel]) {
 		return true
 	}
+	// A node keeps a lease only for a task that was fenced when it was made.
+	if model.Fenced(s.GetSpec().GetAnnotations()) != model.Fenced(t.GetServiceAnnotations()) && !model.Terminal(t.GetStatus().GetState()) {
+		return true
+	}
 	if !model.SameOptions(now, then) || now[model.NoDefaultLabel] != then[model.NoDefaultLabel] {
 		return true
 	}

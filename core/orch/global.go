@@ -84,7 +84,7 @@ func (s *slot) empty() bool {
 	return len(s.live()) == 0 && (newest == nil || !newest.endedItself())
 }
 
-// shutdown stops everything on a node.
+// shutdown stops all tasks of a slot.
 func (w *work) shutdown(s *slot) {
 	for _, i := range s.live() {
 		w.desire(i, api.TaskState_SHUTDOWN)

@@ -91,14 +91,14 @@ func (w *work) trim(s *slot, limit int64) {
 
 // findHomes returns the tasks that say where later tasks of their slots have to go. They outlive
 // their slots: a service that is scaled to nothing and back finds its data. The scheduler (core/sched)
-// finds the node by the newest task of the slot that has started.
+// finds the node by the newest task of the slot that has started, until the swarm has volume records.
 func (w *work) findHomes() []*item {
-	if w.service.GetSpec().GetAnnotations().GetLabels()[model.StayLabel] != "true" {
+	if !model.Stays(w.service.GetSpec().GetAnnotations()) {
 		return nil
 	}
 	newest := make(map[uint64]*item)
 	for _, i := range w.tasks { // oldest first
-		if state := i.GetStatus().GetState(); i.GetNodeId() != "" && state >= api.TaskState_STARTING && state != api.TaskState_REJECTED {
+		if model.Started(i.Task) {
 			newest[i.GetSlot()] = i
 		}
 	}

@@ -135,7 +135,7 @@ func (w *work) restartJob(s *slot) {
 		if !wantedJobTask(i) || !w.mustMove(i) {
 			continue
 		}
-		if i.GetDesiredState() == api.TaskState_READY && i.stopped() && !w.startable(s, i) {
+		if i.GetDesiredState() == api.TaskState_READY && i.stopped() && !w.delayOver(s, i) {
 			continue
 		}
 		w.release(s, i)

@@ -87,18 +87,17 @@ func Enforce(v NodeView, now time.Time) model.Plan {
 			desired < api.TaskState_ASSIGNED || desired > api.TaskState_COMPLETE {
 			continue
 		}
-		placement := t.GetSpec().GetPlacement()
-		if s := v.Services[t.GetServiceId()]; s != nil {
-			placement = s.GetSpec().GetTask().GetPlacement()
-		}
+		// If only the service's constraints have changed, the update moves the task, once there is a place for it.
+		service := v.Services[t.GetServiceId()]
+		allowed := satisfies(v.Node, t.GetSpec()) || service != nil && satisfies(v.Node, service.GetSpec().GetTask())
 		reason := rejectedReason
 		if !model.EnforcesPolicies(v.Node.GetDescription()) && v.needsPolicies(t) {
 			reason = policyReason
-		} else if constraints, err := model.ParseConstraints(placement.GetConstraints()); err == nil && model.MatchAll(constraints, v.Node) && left.take(t) {
+		} else if allowed && (takesOverLater(t) || left.take(t)) {
 			continue
 		}
 		t = model.Clone(t)
-		if fenced(v.Services[t.GetServiceId()]) {
+		if fenced(service) {
 			t.DesiredState = api.TaskState_SHUTDOWN
 		} else {
 			t.Status.State = api.TaskState_REJECTED
@@ -110,6 +109,17 @@ func Enforce(v NodeView, now time.Time) model.Plan {
 		p.Changes = append(p.Changes, model.Change{Kind: model.Update, Object: t})
 	}
 	return p
+}
+
+// satisfies reports whether a node meets the constraints of a spec.
+func satisfies(n *api.Node, spec *api.TaskSpec) bool {
+	constraints, err := model.ParseConstraints(spec.GetPlacement().GetConstraints())
+	return err == nil && model.MatchAll(constraints, n)
+}
+
+// takesOverLater reports whether a task is held back until another has stopped, whose resources it may be placed on.
+func takesOverLater(t *api.Task) bool {
+	return t.GetDesiredState() == api.TaskState_READY && model.Replaces(t) != ""
 }
 
 // needsPolicies reports whether a task is in a closed network, or its service may not go everywhere outside.

@@ -75,6 +75,7 @@ func (t *teller) begin() {
 		settings = append(settings, t.size())
 	}
 	t.maybe(&settings, "fence", "true")
+	t.maybe(&settings, "mount", "volume", "bind")
 	t.maybe(&settings, "restart.condition", "none", "on-failure", "any")
 	t.maybe(&settings, "restart.delay", "0s", "1s", "3s")
 	t.maybe(&settings, "restart.attempts", "1", "2")
@@ -117,6 +118,9 @@ func (t *teller) next() {
 		if t.service.GetPreviousSpec() != nil && !isJob(t.service) {
 			commands = append(commands, "rollback")
 		}
+		if t.service.GetUpdateStatus().GetState() == api.UpdateStatus_PAUSED {
+			commands = append(commands, "resume")
+		}
 	}
 	t.tell("wait 1ms") // no two things happen at one instant
 	switch command := t.pick("command", commands...); command {
@@ -146,7 +150,7 @@ func (t *teller) next() {
 		t.maybe(&settings, "restart.attempts", "0", "1")
 		t.maybe(&settings, "update.order", "start-first", "stop-first")
 		t.tell("edit %s", strings.Join(settings, " "))
-	case "rollback", "remove":
+	case "rollback", "resume", "remove":
 		t.tell("%s", command)
 	}
 }

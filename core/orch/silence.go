@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/core/model"
 )
 
 const (
@@ -15,15 +16,18 @@ const (
 	// settleTime is how long a node is back before the replacements of its tasks go: it says
 	// within that time which of its tasks still run.
 	settleTime = 5 * time.Second
+	// proofTime is how long a replacement runs before a task that may still run is given up for it.
+	proofTime = model.DefaultUpdateMonitor
 )
 
 // HeldMessage is the status of a node that fell silent together with most others. It is down,
 // and its tasks are not replaced.
 const HeldMessage = "heartbeat failure together with most nodes, so nothing is replaced"
 
-// Held reports whether nothing of a node is replaced although it is silent.
+// Held reports whether nothing of a node is replaced although it is silent. Draining the node ends that.
 func Held(n *api.Node) bool {
-	return n.GetStatus().GetState() == api.NodeStatus_DOWN && strings.HasPrefix(n.GetStatus().GetMessage(), HeldMessage)
+	return n.GetStatus().GetState() == api.NodeStatus_DOWN && strings.HasPrefix(n.GetStatus().GetMessage(), HeldMessage) &&
+		n.GetSpec().GetAvailability() != api.NodeSpec_DRAIN
 }
 
 // LeasesOver ends the status message of a silent node whose fenced tasks have stopped: their
@@ -34,7 +38,7 @@ const LeasesOver = "; its fenced tasks have stopped"
 func (w *work) expired(i *item) bool {
 	n := w.Nodes[i.GetNodeId()]
 	return n.GetStatus().GetState() == api.NodeStatus_DOWN && strings.HasSuffix(n.GetStatus().GetMessage(), LeasesOver) &&
-		i.GetServiceAnnotations().GetLabels()[FenceLabel] == "true"
+		model.Fenced(i.GetServiceAnnotations())
 }
 
 // Lost reports whether what a node has is to be replaced, for all that can be known. It is nil if the swarm has it no
@@ -59,7 +63,7 @@ func (w *work) release(s *slot, i *item) {
 }
 
 // leave takes a task out of its slot without telling it to stop, until it has been silent for
-// long and its replacement runs. Where nothing can replace it, it stays wanted.
+// long and its replacement has proved itself. Where nothing can replace it, it stays wanted.
 func (w *work) leave(s *slot, i *item) {
 	i.spared = true
 	if w.expired(i) {
@@ -67,15 +71,51 @@ func (w *work) leave(s *slot, i *item) {
 		return
 	}
 	if slices.ContainsFunc(s.tasks, func(o *item) bool {
-		return o != i && !o.spared && !w.nodeLost(o) && o.GetDesiredState() <= api.TaskState_COMPLETE &&
-			o.GetStatus().GetState() == api.TaskState_RUNNING
+		return o != i && !o.spared && !w.nodeLost(o) && o.GetDesiredState() <= api.TaskState_COMPLETE && w.proven(s, o, i)
 	}) && w.due(w.nodeSince(i.GetNodeId()).Add(keepWanted)) {
 		w.desire(i, api.TaskState_SHUTDOWN)
 	}
 }
 
+// proven reports whether the replacement of an old task has run for long enough to give that one up. It takes longer
+// where earlier replacements have failed: a task in a crash loop also runs for a while.
+func (w *work) proven(s *slot, replacement, old *item) bool {
+	wait := proofTime
+	if s.failedAfter(old) {
+		wait = keepWanted
+	}
+	return replacement.GetStatus().GetState() == api.TaskState_RUNNING && w.due(w.changed(replacement).Add(wait))
+}
+
+// failedAfter reports whether a task that was made after i has failed.
+func (s *slot) failedAfter(i *item) bool {
+	return slices.ContainsFunc(s.tasks[slices.Index(s.tasks, i)+1:], (*item).broke)
+}
+
+// settled reports whether a task's node has been back for long enough to have reported on it.
+func (w *work) settled(i *item) bool { return w.due(w.nodeSince(i.GetNodeId()).Add(settleTime)) }
+
+// dropStandIns removes the replacements of a newer revision that do not run yet when the old task turns out to. The
+// update then comes to the slot in its turn.
+func (w *work) dropStandIns(s *slot) {
+	for _, i := range s.live() {
+		if model.Replaces(i.Task) != "" && i.GetDesiredState() == api.TaskState_RUNNING &&
+			i.GetStatus().GetState() < api.TaskState_RUNNING && !w.dirty(i) {
+			w.withdraw(s, i)
+		}
+	}
+}
+
+// diverged reports whether a replacement of an old task runs on another copy of its local volumes. Clients have written
+// to that copy since, so going back would lose data a second time.
+func (s *slot) diverged(old, replacement *item) bool {
+	return model.HasLocalVolume(old.GetSpec()) && model.Replaces(replacement.Task) != "" && replacement.GetNodeId() != old.GetNodeId() &&
+		replacement.GetStatus().GetState() == api.TaskState_RUNNING && !s.failedAfter(old)
+}
+
 // reunite chooses between tasks of a slot that are all as wanted, which happens when a silent
-// node is back: the one that was there first goes on, and its replacements go.
+// node is back: the one that was there first goes on, and its replacements go, unless
+// one has diverged from it.
 func (w *work) reunite(s *slot, wanted func(*item) bool) {
 	var same []*item
 	for _, i := range s.tasks {
@@ -84,6 +124,12 @@ func (w *work) reunite(s *slot, wanted func(*item) bool) {
 		}
 	}
 	if len(same) < 2 {
+		return
+	}
+	if newest := same[len(same)-1]; s.diverged(same[0], newest) {
+		for _, i := range same[:len(same)-1] {
+			w.desire(i, api.TaskState_SHUTDOWN)
+		}
 		return
 	}
 	if same = slices.DeleteFunc(same, w.dirty); len(same) < 2 {
@@ -98,7 +144,7 @@ func (w *work) reunite(s *slot, wanted func(*item) bool) {
 	if keep == standIn {
 		standIn = same[0]
 	}
-	settled := w.due(w.nodeSince(keep.GetNodeId()).Add(settleTime))
+	settled := w.settled(keep)
 	for _, i := range same {
 		switch {
 		case settled && i != keep:

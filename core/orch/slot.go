@@ -33,6 +33,11 @@ func (w *work) slots(byNode bool) []*slot {
 		}
 		return place{number: i.GetSlot()}
 	}
+	for _, t := range w.Former {
+		if i := (&item{Task: t, old: t}); i.mayRun() {
+			w.leaving[placeOf(i)] = append(w.leaving[placeOf(i)], i)
+		}
+	}
 	type placed struct {
 		place
 		age int // its index in w.tasks

@@ -93,6 +93,8 @@ func (s *story) run(words []string) {
 		s.lead()
 	case "rollback":
 		s.rollback()
+	case "resume":
+		s.resume()
 	case "remove":
 		s.remove()
 	case "wait":
@@ -272,6 +274,9 @@ func (s *story) set(spec *api.ServiceSpec, args []string) {
 			spec.Task.Placement = &api.Placement{MaxReplicas: s.number(value)}
 		case "grace":
 			spec.Task.GetContainer().StopGracePeriod = durationpb.New(s.duration(value))
+		case "mount":
+			kind := api.Mount_Type(s.enum(api.Mount_Type_value, strings.ToUpper(value)))
+			spec.Task.GetContainer().Mounts = []*api.Mount{{Type: kind, Source: "data", Target: "/data"}}
 		case "stay":
 			label(spec.Annotations, model.StayLabel, value)
 		case "fence":

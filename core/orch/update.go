@@ -31,12 +31,13 @@ func (w *work) update(slots []*slot) (rolledBack bool) {
 		w.halt(slots)
 		return false
 	}
+	retries := w.retry(slots)
 	if len(dirty) > 0 {
-		w.advance(slots, dirty)
+		w.advance(slots, dirty, retries)
 	}
 	w.tell(slots)
 	// What was left to do may have been to stop an old task beside one that runs.
-	if w.updating() && !slices.ContainsFunc(dirty, w.slotDirty) {
+	if w.updating() && !retries.pending && !slices.ContainsFunc(dirty, w.slotDirty) {
 		w.complete(slots)
 	}
 	return false
@@ -63,23 +64,6 @@ func (w *work) begin(slots []*slot) []*slot {
 		}
 	}
 	return dirty
-}
-
-// halt sees to it that a paused update leaves no slot with two tasks: where the new one was
-// to start first, the old one goes once it has, as it would have.
-func (w *work) halt(slots []*slot) {
-	for _, s := range slots {
-		if len(s.live()) < 2 {
-			continue
-		}
-		keep := w.keeper(s)
-		if keep == nil {
-			keep = s.serving()
-		}
-		if keep != nil {
-			w.settle(s, keep)
-		}
-	}
 }
 
 func (w *work) paused() bool {
@@ -165,11 +149,10 @@ func (w *work) watched(i *item) bool {
 		w.config().GetFailureAction() != api.UpdateConfig_CONTINUE
 }
 
-// failed reports whether a task of the update ended before it had run for the monitor.
+// failed reports whether a task of the update ended before it had run for the monitor. Exit code 0 is no failure
+// where the restart policy asks for one successful run.
 func (w *work) failed(i *item) bool {
-	switch i.GetStatus().GetState() {
-	case api.TaskState_FAILED, api.TaskState_REJECTED, api.TaskState_COMPLETE:
-	default:
+	if !i.endedItself() || completedTask(i) && runsOnce(i.Task) {
 		return false
 	}
 	end := w.changed(i)
@@ -179,6 +162,12 @@ func (w *work) failed(i *item) bool {
 	// Nobody saw it run. One that was replaced already was judged when that was done.
 	handled := i.old != nil && i.old.GetDesiredState() > api.TaskState_RUNNING
 	return !handled || end.Sub(w.made(i)) <= w.monitor()
+}
+
+// runsOnce reports whether a task is not restarted after it has completed.
+func runsOnce(t *api.Task) bool {
+	policy := t.GetSpec().GetRestart()
+	return policy != nil && policy.GetCondition() != api.RestartPolicy_ANY
 }
 
 // finished reports whether a slot's new task started first and has completed, and that
@@ -241,7 +230,7 @@ func (w *work) judge(slots []*slot, dirty int) (rolledBack bool) {
 }
 
 // advance works on dirty slots, as many as the parallelism allows.
-func (w *work) advance(slots, dirty []*slot) {
+func (w *work) advance(slots, dirty []*slot, r retries) {
 	config := w.config()
 	free := len(slots)
 	if p := config.GetParallelism(); p > 0 && p < uint64(free) {
@@ -264,23 +253,15 @@ func (w *work) advance(slots, dirty []*slot) {
 			w.settle(s, keep)
 			continue
 		}
-		done := w.finished(s)
 		// Another attempt, beside an old task that still runs, is part of what is under way.
 		// Where nothing serves, there is nothing to go carefully about.
-		again := slices.ContainsFunc(s.tasks, w.ours) || w.idle(s)
-		if free <= 0 && !done && !again {
-			continue
-		}
-		serving := s.serving()
-		for _, i := range s.live() {
-			if done || !first || i != serving || w.nowhere(i) {
-				w.desire(i, api.TaskState_SHUTDOWN)
-			}
-		}
-		if !done {
-			w.create(s)
-		}
-		if !done && !again {
+		switch {
+		case w.finished(s):
+			w.shutdown(s)
+		case slices.ContainsFunc(s.tasks, w.ours) || w.idle(s):
+			w.replace(s, first)
+		case free > 0 && !w.spares(r, s):
+			w.replace(s, first)
 			free--
 		}
 	}
@@ -340,18 +321,6 @@ func (w *work) keeper(s *slot) *item {
 		}
 	}
 	return keep
-}
-
-// settle stops the other tasks of a slot. Those of an older revision run on until the
-// new one does, if that is the order asked for and there is room for both.
-func (w *work) settle(s *slot, keep *item) {
-	for _, i := range s.live() {
-		if i == keep || w.startFirst() && w.dirty(i) && keep.GetStatus().GetState() != api.TaskState_RUNNING &&
-			!w.nowhere(i) && !w.inTheWay(i, keep) {
-			continue
-		}
-		w.desire(i, api.TaskState_SHUTDOWN)
-	}
 }
 
 // complete ends an update once its last tasks have started and run for the monitor.

@@ -15,7 +15,9 @@ type View struct {
 	Service *api.Service
 	// Tasks are all tasks of the service, in any order.
 	Tasks []*api.Task
-	// Nodes by id. Needed are the nodes that Tasks are on; for the global modes, all.
+	// Former are the tasks of removed services that had this one's name.
+	Former []*api.Task
+	// Nodes by id. Needed are the nodes that Tasks and Former are on; for the global modes, all.
 	// A node that is missing here does not exist.
 	Nodes map[string]*api.Node
 	// Cluster holds the defaults and may be nil.

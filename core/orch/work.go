@@ -64,7 +64,7 @@ type work struct {
 	service *api.Service // edited copy once touched
 	touched bool
 	tasks   []*item // oldest first
-	// leaving are tasks to be removed that may still run, by the place they had.
+	// leaving are tasks to be removed that may still run, by the place they had. View.Former are among them.
 	leaving map[place][]*item
 	homes   []*item       // that later tasks have to follow to their nodes
 	places  int           // that have tasks which are meant to run
@@ -142,10 +142,26 @@ func (w *work) editService() *api.Service {
 
 // create adds a task to a slot. It is held back: promote starts it, in the same plan
 // unless something has to be waited for.
-func (w *work) create(s *slot) {
+func (w *work) create(s *slot) *item {
+	var earlier *item
+	for _, t := range s.tasks {
+		if t.mayRun() && (earlier == nil || t.GetDesiredState() <= earlier.GetDesiredState()) {
+			earlier = t
+		}
+	}
+	i := w.add(s)
+	if earlier != nil {
+		model.SetTaskLabel(i.Task, model.ReplacesLabel, earlier.GetId())
+	}
+	return i
+}
+
+// add is create without a label that names an earlier task.
+func (w *work) add(s *slot) *item {
 	i := &item{Task: NewTask(w.service, w.Cluster, s.number, s.node, api.TaskState_READY, w.NewID(), w.Clock)}
 	w.tasks = append(w.tasks, i)
 	s.tasks = append(s.tasks, i)
+	return i
 }
 
 // NewTask makes a task of a service as it is now: in a slot, or for the global modes

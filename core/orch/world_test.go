@@ -374,6 +374,9 @@ func (w *world) schedule() bool {
 			}
 			has, counted := 0, uint64(0)
 			for _, o := range w.tasks {
+				if o.GetId() == model.Replaces(t) && t.GetDesiredState() == api.TaskState_READY {
+					continue
+				}
 				if o.GetNodeId() == id && o.GetStatus().GetState() >= api.TaskState_ASSIGNED && !model.Terminal(o.GetStatus().GetState()) {
 					has++
 					if o.GetDesiredState() <= api.TaskState_COMPLETE {
@@ -554,6 +557,15 @@ func (w *world) rollback() {
 	s.UpdateStatus = &api.UpdateStatus{
 		State: api.UpdateStatus_ROLLBACK_STARTED, Message: manualRollback, StartedAt: timestamppb.New(w.updateStart()),
 	}
+	w.version++
+	s.Meta = w.stamp(s.GetMeta())
+	w.service = s
+}
+
+// resume lets a paused update go on, as skep resume does.
+func (w *world) resume() {
+	s := model.Clone(w.service)
+	s.UpdateStatus = &api.UpdateStatus{State: api.UpdateStatus_UPDATING, Message: "update in progress", StartedAt: timestamppb.New(w.updateStart())}
 	w.version++
 	s.Meta = w.stamp(s.GetMeta())
 	w.service = s
@@ -741,7 +753,7 @@ func (w *world) checkTasks(whole bool) {
 		}
 		return
 	}
-	live, ended := make(map[string]int), make(map[string]int)
+	live, held, ended := make(map[string]int), make(map[string]int), make(map[string]int)
 	limit := int(newWork(w.view(), w.own()).historyLimit())
 	for _, t := range w.tasks {
 		if t.GetDesiredState() >= api.TaskState_REMOVE {
@@ -750,13 +762,16 @@ func (w *world) checkTasks(whole bool) {
 		limit = max(limit, int(t.GetSpec().GetRestart().GetMaxAttempts())+1)
 		if t.GetDesiredState() <= api.TaskState_COMPLETE && t.GetStatus().GetState() <= api.TaskState_RUNNING {
 			live[w.place(t)]++
+			if t.GetDesiredState() == api.TaskState_READY {
+				held[w.place(t)] = 1
+			}
 		}
 		if model.Terminal(t.GetStatus().GetState()) {
 			ended[w.place(t)]++
 		}
 	}
 	for place, n := range live {
-		if most := w.mostLive(); n > most {
+		if most := w.mostLive() + held[place]; n > most { // an update prepares its task beside the old one
 			w.broken("%d live tasks in %s", n, place)
 		}
 	}
@@ -790,14 +805,18 @@ func (w *world) mostLive() int {
 
 // checkContainers looks at what really runs.
 func (w *world) checkContainers() {
-	if !fenced(w.service) {
-		return
-	}
-	has := make(map[string]string)
-	for id, place := range w.containers {
-		if other := has[place]; other != "" {
-			w.broken("two containers of the fenced slot %s: %s and %s", place, w.names[id], w.names[other])
+	for a, place := range w.containers {
+		for b, other := range w.containers {
+			if a >= b || place != other {
+				continue
+			}
+			first, second := w.task(a), w.task(b)
+			if model.Fenced(second.GetServiceAnnotations()) {
+				w.broken("two containers of the fenced slot %s: %s and %s", place, w.names[a], w.names[b])
+			}
+			if model.HasWritableMount(second.GetSpec()) && first.GetNodeId() == second.GetNodeId() && model.StartsBeside(second) != a {
+				w.broken("two writers in slot %s on %s: %s and %s", place, first.GetNodeId(), w.names[a], w.names[b])
+			}
 		}
-		has[place] = id
 	}
 }

@@ -53,7 +53,7 @@ func (s *State) newPipeline(t *api.Task) pipeline {
 		filter{"Encryption", func(n int) string {
 			return plural("network encryption " + encryption(t) + " not supported on %s")(n)
 		}, encrypts(t)},
-		filter{"Volumes", plural("cannot fulfill requested CSI volume mounts on %s"), volumes(t)},
+		filter{"Volumes", plural("cannot fulfill requested CSI volume mounts on %s"), clusterVolumes(t)},
 	)
 	return slices.DeleteFunc(all, func(f filter) bool { return f.fits == nil })
 }
@@ -307,8 +307,8 @@ func encrypts(t *api.Task) func(*node) bool {
 	}
 }
 
-// volumes refuses cluster volumes everywhere: no node can publish one yet.
-func volumes(t *api.Task) func(*node) bool {
+// clusterVolumes refuses cluster volumes everywhere: no node can publish one yet.
+func clusterVolumes(t *api.Task) func(*node) bool {
 	wanted := slices.ContainsFunc(t.GetSpec().GetContainer().GetMounts(), func(m *api.Mount) bool {
 		return m.GetType() == api.Mount_CLUSTER
 	})

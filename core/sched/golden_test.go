@@ -74,6 +74,9 @@ func command(t *testing.T, c *cluster, words []string) []string {
 			t.Fatal(err)
 		}
 		c.now = epoch().Add(d)
+		if wake := c.state.Wake(); !wake.IsZero() && !wake.After(c.now) {
+			c.state.Expire()
+		}
 	case "schedule":
 		var lost []string
 		for _, o := range options {
@@ -189,6 +192,11 @@ func describeTask(t *testing.T, task *api.Task, options [][2]string) {
 			task.ServiceId = value
 		case "version":
 			task.SpecVersion.Index = uint64(number(t, value))
+		case "replaces":
+			task.DesiredState = api.TaskState_READY
+			model.SetTaskLabel(task, model.ReplacesLabel, value)
+		case "data":
+			spec.GetContainer().Mounts = []*api.Mount{{Type: api.Mount_VOLUME, Source: value}}
 		case "slot":
 			task.Slot = uint64(number(t, value))
 		case "node":

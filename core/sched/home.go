@@ -2,14 +2,21 @@ package sched
 
 import (
 	"cmp"
-	"iter"
 	"slices"
+	"strings"
+	"time"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/core/model"
+	"github.com/skep-dev/skep/core/volumes"
 )
 
-func stays(t *api.Task) bool { return t.GetServiceAnnotations().GetLabels()[model.StayLabel] == "true" }
+// OutageLimit is how long a task without the label skep.stay waits for the node that holds its volumes.
+const OutageLimit = time.Minute
+
+// outageNote ends the reason of such a task.
+const outageNote = ", which has a minute to return"
 
 // slot is a place among the replicas of a service.
 type slot struct {
@@ -19,23 +26,18 @@ type slot struct {
 
 func slotOf(t *api.Task) slot { return slot{t.GetServiceId(), t.GetSlot()} }
 
-// started reports whether a task has run on its node, and may have left something there.
-func started(t *api.Task) bool {
-	state := t.GetStatus().GetState()
-	return t.GetNodeId() != "" && state >= api.TaskState_STARTING && state != api.TaskState_REJECTED
-}
-
 // before orders the tasks of a slot as they were made.
 func before(a, b *api.Task) bool {
 	return cmp.Or(a.GetMeta().GetCreatedAt().AsTime().Compare(b.GetMeta().GetCreatedAt().AsTime()), cmp.Compare(a.GetId(), b.GetId())) < 0
 }
 
-// noteHome remembers the newest task of a slot that has run, if its node keeps something of it.
+// noteHome remembers the newest task of a slot that has run, if its node keeps something of it. It
+// serves slots that have no volume record.
 func (s *State) noteHome(t *api.Task) {
-	if !started(t) || t.GetSlot() == 0 {
+	if !model.Started(t) || t.GetSlot() == 0 {
 		return
 	}
-	keeps := stays(t) || slices.ContainsFunc(t.GetSpec().GetContainer().GetMounts(), func(m *api.Mount) bool {
+	keeps := model.Stays(t.GetServiceAnnotations()) || slices.ContainsFunc(t.GetSpec().GetContainer().GetMounts(), func(m *api.Mount) bool {
 		return m.GetType() == api.Mount_VOLUME || m.GetType() == api.Mount_BIND
 	})
 	if old := s.homes[slotOf(t)]; keeps && (old == nil || old.GetId() == t.GetId() || before(old, t)) {
@@ -49,61 +51,91 @@ func (s *State) forgetHome(t *api.Task) {
 	}
 }
 
-// home returns the node that a task has to go to, nil if it may go anywhere: nothing ran in its
-// slot yet, or the node was removed from the swarm.
-func (s *State) home(t *api.Task) *node {
-	if !stays(t) || t.GetSlot() == 0 {
+// Volumes says how to find the volume record of a slot, nil if it has none. With again, what waits is tried again, as
+// records have changed.
+func (s *State) Volumes(find func(service string, slot uint64) *skepv1.SlotVolumes, again bool) {
+	if s.record = find; again {
+		s.tryAll()
+	}
+}
+
+// home is the node that holds the data of a task's slot.
+type home struct {
+	id, name string
+	node     *node // nil if it is not in the swarm, as after a restore
+	stay     bool  // the task may go nowhere else
+}
+
+// home returns the home of a task, nil if it has none: nothing ran in its slot yet, or the slot was released.
+func (s *State) home(t *api.Task) *home {
+	stay := model.Stays(t.GetServiceAnnotations())
+	if t.GetNodeId() != "" || !stay && !model.HasLocalVolume(t.GetSpec()) {
 		return nil
 	}
-	return s.nodes[s.homes[slotOf(t)].GetNodeId()]
+	if s.record != nil {
+		if record := s.record(t.GetServiceAnnotations().GetName(), t.GetSlot()); record != nil {
+			c := record.GetCurrent()
+			if c == nil || !volumes.Binds(c, t) {
+				return nil
+			}
+			return &home{c.GetNodeId(), c.GetHostname(), s.nodes[c.GetNodeId()], stay}
+		}
+	}
+	if n := s.nodes[s.homes[slotOf(t)].GetNodeId()]; n != nil {
+		return &home{n.GetId(), model.NodeName(n.Node), n, stay}
+	}
+	return nil
 }
 
-// pipeline is newPipeline with what this task's own past says.
+// away reports whether the node cannot be reached and may return, as opposed to refusing tasks.
+func (h *home) away() bool {
+	return h.node == nil || h.node.GetStatus().GetState() != api.NodeStatus_READY && h.node.GetSpec().GetAvailability() != api.NodeSpec_DRAIN
+}
+
+// filter refuses all other nodes.
+func (h *home) filter() filter {
+	why := "its data is on node " + h.name
+	switch {
+	case !h.stay && h.away():
+		why += outageNote
+	case h.stay && h.node == nil:
+		why += ", which is not in the swarm, label " + model.StayLabel
+	case h.stay:
+		why += ", label " + model.StayLabel
+	}
+	return filter{"Stay", func(int) string { return why }, func(n *node) bool { return n == h.node }}
+}
+
+// awaited reports whether a task without the label skep.stay still waits for its home, which is away.
+func (s *State) awaited(h *home, now time.Time) bool {
+	if h.node != nil && h.node.GetStatus().GetState() != api.NodeStatus_DOWN {
+		return true // it is about to be ready, or down
+	}
+	if _, ok := s.absent[h.id]; !ok {
+		s.absent[h.id] = now
+	}
+	end := s.absent[h.id].Add(OutageLimit)
+	if !end.After(now) {
+		return false
+	}
+	s.wake = model.Earlier(s.wake, end)
+	return true
+}
+
+// Wake returns when Expire should be called; zero for never.
+func (s *State) Wake() time.Time { return s.wake }
+
+// Expire has the tasks tried again whose wait for a node may be over.
+func (s *State) Expire() {
+	s.wake = time.Time{}
+	s.tryAll()
+}
+
+// pipeline is newPipeline with the home that a waiting task is bound to.
 func (s *State) pipeline(t *api.Task) pipeline {
 	p := s.newPipeline(t)
-	home := s.home(t)
-	if home == nil {
-		return p
+	if h := s.home(t); h != nil && (h.stay || strings.Contains(t.GetStatus().GetErr(), outageNote)) {
+		return slices.Insert(p, 0, h.filter())
 	}
-	why := "its data is on node " + cmp.Or(home.GetDescription().GetHostname(), home.GetId()) + ", label " + model.StayLabel
-	return slices.Insert(p, 0, filter{"Stay", func(int) string { return why }, func(n *node) bool { return n == home }})
-}
-
-// Left is what a task does not find on its node because its slot's former task had it elsewhere.
-type Left struct {
-	NodeID  string
-	Volumes []string // names, sorted
-}
-
-// LeftBehind says which local volumes the task that ran before t in its slot had on another
-// node. Others are all tasks of the service; t may be among them.
-func LeftBehind(t *api.Task, others iter.Seq[*api.Task]) (Left, bool) {
-	if t.GetNodeId() == "" || t.GetSlot() == 0 {
-		return Left{}, false
-	}
-	var last *api.Task
-	for o := range others {
-		if slotOf(o) == slotOf(t) && started(o) && before(o, t) && (last == nil || before(last, o)) {
-			last = o
-		}
-	}
-	if last == nil || last.GetNodeId() == t.GetNodeId() {
-		return Left{}, false
-	}
-	had := localVolumes(last)
-	both := slices.DeleteFunc(localVolumes(t), func(name string) bool { return !slices.Contains(had, name) })
-	return Left{last.GetNodeId(), both}, len(both) > 0
-}
-
-// localVolumes lists the named volumes of a task that exist on its node only.
-func localVolumes(t *api.Task) []string {
-	var out []string
-	for _, m := range t.GetSpec().GetContainer().GetMounts() {
-		driver := m.GetVolumeOptions().GetDriverConfig().GetName()
-		if m.GetType() == api.Mount_VOLUME && m.GetSource() != "" && (driver == "" || driver == "local") {
-			out = append(out, m.GetSource())
-		}
-	}
-	slices.Sort(out)
-	return slices.Compact(out)
+	return p
 }

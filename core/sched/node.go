@@ -5,6 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/skep-dev/skep/api"
 )
 
@@ -120,7 +122,7 @@ func (n *node) count(t *api.Task, sign int) {
 		if d := g.GetNamedResourceSpec(); d != nil {
 			if sign > 0 {
 				n.pool(d.GetKind()).take(d.GetValue())
-			} else if n.described(d) {
+			} else if n.described(d) && !n.heldByOther(t, d) {
 				n.pool(d.GetKind()).put(d.GetValue())
 			}
 		}
@@ -138,6 +140,18 @@ func (n *node) count(t *api.Task, sign int) {
 			delete(n.byService, t.GetServiceId())
 		}
 	}
+}
+
+// heldByOther reports whether a named resource of a task has been promised to the task that replaces it.
+func (n *node) heldByOther(t *api.Task, want *api.NamedGenericResource) bool {
+	for id, other := range n.tasks {
+		if id != t.GetId() && slices.ContainsFunc(other.GetAssignedGenericResources(), func(g *api.GenericResource) bool {
+			return proto.Equal(g.GetNamedResourceSpec(), want)
+		}) {
+			return true
+		}
+	}
+	return false
 }
 
 // described reports whether the node still has a named resource.

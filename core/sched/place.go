@@ -58,13 +58,15 @@ func (s *State) confirm(p *model.Plan, nodeID string, now time.Time) {
 		if n == nil {
 			continue // its service's orchestrator removes it
 		}
-		if pipe := s.newPipeline(t); pipe.refusedBy(n) >= 0 {
-			counts := make([]int, len(pipe))
-			counts[pipe.refusedBy(n)] = 1
-			s.refuse(p, t, pipe.explain(counts), now)
-			continue
-		}
-		s.assign(p, t, n, confirmedMessage, now)
+		s.without(s.replaced(t), func() {
+			if pipe := s.newPipeline(t); pipe.refusedBy(n) >= 0 {
+				counts := make([]int, len(pipe))
+				counts[pipe.refusedBy(n)] = 1
+				s.refuse(p, t, pipe.explain(counts), now)
+				return
+			}
+			s.assign(p, t, n, confirmedMessage, now)
+		})
 	}
 }
 
@@ -73,7 +75,8 @@ func (s *State) group(p *model.Plan, r revision, now time.Time) {
 	tasks := slices.SortedFunc(maps.Values(s.waiting[r]), func(a, b *api.Task) int {
 		return cmp.Or(cmp.Compare(a.GetSlot(), b.GetSlot()), cmp.Compare(a.GetId(), b.GetId()))
 	})
-	tasks = slices.DeleteFunc(tasks, func(t *api.Task) bool { return s.sendHome(p, t, now) })
+	delete(s.pipes, r)
+	tasks = s.placeSuccessors(p, tasks, now)
 	if len(tasks) == 0 {
 		return
 	}
@@ -92,28 +95,13 @@ func (s *State) group(p *model.Plan, r revision, now time.Time) {
 			for _, t := range tasks[k:] {
 				s.refuse(p, t, why, now)
 			}
-			s.pipes[r] = pipe
+			if s.pipes[r] == nil { // else placeSuccessors has asked for more
+				s.pipes[r] = pipe
+			}
 			return
 		}
 		s.assign(p, t, n, assignedMessage, now)
 	}
-}
-
-// sendHome decides about a task that stays where its slot's data is, and reports whether it is
-// one.
-func (s *State) sendHome(p *model.Plan, t *api.Task, now time.Time) bool {
-	home := s.home(t)
-	if home == nil {
-		return false
-	}
-	pipe := s.pipeline(t)
-	if pipe.refusedBy(home) < 0 {
-		s.assign(p, t, home, assignedMessage, now)
-		return true
-	}
-	s.refuse(p, t, s.why(pipe), now)
-	s.pipes[revisionOf(t)] = s.newPipeline(t) // any of the group may fit where there is more room
-	return true
 }
 
 // walk returns a function that finds the best node for one more task of a revision by
@@ -235,6 +223,11 @@ type Refusal struct {
 // Explain says for each filter which nodes it keeps a task from, and which nodes would
 // take it now.
 func (s *State) Explain(t *api.Task) (refusals []Refusal, suitable []string) {
+	s.without(s.replaced(t), func() { refusals, suitable = s.explain(t) })
+	return refusals, suitable
+}
+
+func (s *State) explain(t *api.Task) (refusals []Refusal, suitable []string) {
 	pipe := s.pipeline(t)
 	refused, short := make([][]string, len(pipe)), make([][]Shortage, len(pipe))
 	for _, id := range slices.Sorted(maps.Keys(s.nodes)) {

@@ -7,9 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/google/go-cmp/cmp"
-	"github.com/google/go-cmp/cmp/cmpopts"
-
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/core/model"
 	"github.com/skep-dev/skep/core/policy"
@@ -362,45 +359,5 @@ func TestDecisionsAreCopies(t *testing.T) {
 		if c.tasks[id] == task {
 			t.Errorf("%s was not decided about", id)
 		}
-	}
-}
-
-// TestLeftBehind: a volume of the former task on another node is named, unless the task does
-// not use it, or it is everywhere.
-func TestLeftBehind(t *testing.T) {
-	volume := func(name, driver string) func(*api.Task) {
-		return func(t *api.Task) {
-			t.GetSpec().GetContainer().Mounts = append(t.GetSpec().GetContainer().Mounts, &api.Mount{
-				Type: api.Mount_VOLUME, Source: name, VolumeOptions: &api.Mount_VolumeOptions{DriverConfig: &api.Driver{Name: driver}},
-			})
-		}
-	}
-	task := func(id, node string, state api.TaskState, change ...func(*api.Task)) *api.Task {
-		made := testTask("db", 1, change...)
-		made.Id, made.NodeId, made.Status.State = id, node, state
-		return made
-	}
-	data := volume("data", "")
-	for _, c := range []struct {
-		name   string
-		before []*api.Task
-		now    *api.Task
-		want   Left
-		found  bool
-	}{
-		{"moved", []*api.Task{task("1", "a", api.TaskState_SHUTDOWN, data)}, task("2", "b", api.TaskState_RUNNING, data, volume("new", "")), Left{"a", []string{"data"}}, true},
-		{"same node", []*api.Task{task("1", "a", api.TaskState_SHUTDOWN, data)}, task("2", "a", api.TaskState_RUNNING, data), Left{}, false},
-		{"came back", []*api.Task{task("1", "a", api.TaskState_SHUTDOWN, data), task("2", "b", api.TaskState_FAILED, data)}, task("3", "a", api.TaskState_RUNNING, data), Left{"b", []string{"data"}}, true},
-		{"never ran there", []*api.Task{task("1", "b", api.TaskState_SHUTDOWN, data), task("2", "a", api.TaskState_REJECTED, data)}, task("3", "b", api.TaskState_RUNNING, data), Left{}, false},
-		{"shared by a driver", []*api.Task{task("1", "a", api.TaskState_SHUTDOWN, volume("data", "nfs"))}, task("2", "b", api.TaskState_RUNNING, volume("data", "nfs")), Left{"a", nil}, false},
-		{"later tasks do not count", []*api.Task{task("3", "b", api.TaskState_RUNNING, data)}, task("2", "a", api.TaskState_RUNNING, data), Left{}, false},
-		{"first", nil, task("1", "a", api.TaskState_RUNNING, data), Left{}, false},
-	} {
-		t.Run(c.name, func(t *testing.T) {
-			got, found := LeftBehind(c.now, slices.Values(append(c.before, c.now)))
-			if d := cmp.Diff(c.want, got, cmpopts.EquateEmpty()); d != "" || found != c.found {
-				t.Errorf("found %v\n%s", found, d)
-			}
-		})
 	}
 }

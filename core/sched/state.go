@@ -4,11 +4,13 @@ import (
 	"cmp"
 	"iter"
 	"slices"
+	"time"
 
 	"github.com/tidwall/btree"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/core/model"
 	"github.com/skep-dev/skep/core/policy"
 	"github.com/skep-dev/skep/core/reach"
@@ -38,6 +40,12 @@ type State struct {
 	spread map[string]*tally
 	// homes holds the newest task that has run in each slot, where its node may keep its data.
 	homes map[slot]*api.Task
+	// record finds the volume record of a slot; nil if the swarm has none.
+	record func(service string, slot uint64) *skepv1.SlotVolumes
+	// absent says since when tasks have waited for nodes that are down or not in the swarm, and wake when the first
+	// such wait ends.
+	absent map[string]time.Time
+	wake   time.Time
 	// rules are those that the swarm has for services.
 	rules policy.Set
 	// defaults say how closely containers are confined that say nothing about it.
@@ -68,6 +76,7 @@ func New(nodes iter.Seq[*api.Node], tasks iter.Seq[*api.Task]) *State {
 		freed:       make(map[string]bool),
 		spread:      make(map[string]*tally),
 		homes:       make(map[slot]*api.Task),
+		absent:      make(map[string]time.Time),
 	}
 	for n := range nodes {
 		s.setNode(n)
@@ -108,6 +117,9 @@ func objectOf(o model.Object) any {
 // setNode takes note of a node as it is in the store.
 func (s *State) setNode(stored *api.Node) {
 	description := relevant(stored)
+	if stored.GetStatus().GetState() != api.NodeStatus_DOWN {
+		delete(s.absent, stored.GetId())
+	}
 	n := s.nodes[description.GetId()]
 	if n == nil {
 		n = newNode(description)
@@ -159,6 +171,7 @@ func (s *State) removeNode(id string) {
 		s.tally(service, count, 0)
 	}
 	delete(s.nodes, id)
+	delete(s.absent, id)
 	s.freshAll = true // the reasons that waiting tasks show count this node
 }
 

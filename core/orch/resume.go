@@ -1,0 +1,58 @@
+package orch
+
+import (
+	"slices"
+
+	"github.com/skep-dev/skep/api"
+)
+
+// retries says what a resumed update is waiting for.
+type retries struct {
+	// pending is set while the wanted revision has yet to work in a slot where it failed before.
+	pending bool
+	// exposed is set if such a slot has no old task left that runs.
+	exposed bool
+}
+
+// retry gives the slots in which the wanted revision failed before this update began another attempt. That is how an
+// update resumes after a pause.
+func (w *work) retry(slots []*slot) (r retries) {
+	for _, s := range slots {
+		if !w.retrying(s) {
+			continue
+		}
+		r.pending, r.exposed = true, r.exposed || w.outdatedBeside(s, nil) == nil
+		if len(s.live()) == 0 && !slices.ContainsFunc(s.tasks, w.ours) && s.newest().broke() {
+			w.create(s) // its restart policy has given up
+		}
+	}
+	return r
+}
+
+// spares reports whether a resumed update leaves a slot alone for now. It risks a running task only where the wanted
+// revision failed before, and only if that revision is not being tried elsewhere at no cost.
+func (w *work) spares(r retries, s *slot) bool {
+	return s.running() && (r.exposed || r.pending && !w.retrying(s))
+}
+
+// retrying reports whether the wanted revision failed in a slot before this update began, and has neither worked nor
+// failed there since.
+func (w *work) retrying(s *slot) bool {
+	if !w.updating() || w.config().GetFailureAction() == api.UpdateConfig_CONTINUE {
+		return false
+	}
+	for _, i := range slices.Backward(s.tasks) {
+		switch {
+		case w.dirty(i), completedTask(i), w.ours(i) && i.broke():
+			return false
+		case i.broke():
+			return len(s.live()) > 0 || i == s.newest()
+		case i.GetStatus().GetState() == api.TaskState_RUNNING && w.due(w.changed(i).Add(w.monitor())):
+			return false
+		}
+	}
+	return false
+}
+
+// broke reports whether a task failed or was rejected.
+func (i *item) broke() bool { return i.endedItself() && !completedTask(i) }

@@ -1,0 +1,158 @@
+package orch
+
+import (
+	"time"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/core/model"
+)
+
+const (
+	// stopTimeout is how much longer than its grace period a replacement waits for its
+	// predecessor to stop: then its node has failed to stop it.
+	stopTimeout = time.Minute
+	// sharedStorageDelay is how long a node is down before a task that writes to storage is started elsewhere,
+	// besides the restart delay. Docker declares a node down up to 11 s later than Skep does, and applications on
+	// shared storage are tuned to that.
+	sharedStorageDelay = 11 * time.Second
+)
+
+// promote starts the tasks of a slot that were held back, once it is their turn.
+func (w *work) promote(s *slot, to api.TaskState) {
+	for _, i := range s.live() {
+		if i.GetDesiredState() == api.TaskState_READY && !i.stopped() && w.startable(s, i) && w.hasTurn(i) {
+			w.desire(i, to)
+		}
+	}
+}
+
+// hasTurn reports whether the limits of the stack have room for a task that is held back, beside what still runs
+// there. It waits for tasks that are to end, as long as for those of its own slot.
+func (w *work) hasTurn(i *item) bool {
+	if w.Turn == nil {
+		return true
+	}
+	if !w.asked {
+		w.turn, w.asked = nil, true
+		if t := w.Turn(); t != nil {
+			w.turn = new(*t)
+		}
+	}
+	t := w.turn
+	if t == nil {
+		return true
+	}
+	if t.Tasks > 0 {
+		t.Tasks--
+		return true
+	}
+	wait, passing := t.Grace, t.Passing
+	for _, own := range w.tasks {
+		if own.mayRun() && own.GetDesiredState() > api.TaskState_COMPLETE && !w.nodeLost(own) {
+			wait, passing = max(wait, Grace(own.Task)), passing+1
+		}
+	}
+	if passing == 0 || w.due(w.heldSince(i).Add(wait+stopTimeout)) {
+		return true
+	}
+	w.note(i.GetId(), "waits for tasks of its stack to stop, as the limit of the stack has no room beside them")
+	return false
+}
+
+// startable reports whether a task that is held back may start: its restart delay is over, and no other task of
+// its slot is in the way.
+func (w *work) startable(s *slot, i *item) bool {
+	if !w.delayOver(s, i) {
+		return false
+	}
+	if fenced(w.service) {
+		return w.alone(s, i)
+	}
+	for _, t := range s.tasks {
+		switch {
+		case t == i || !t.mayRun() || w.nodeLost(t):
+		case t.live() && (w.startsFirst(i) || t.GetDesiredState() == api.TaskState_READY):
+		case t.live() || !w.due(w.heldSince(i).Add(Grace(t.Task)+stopTimeout)):
+			w.note(i.GetId(), "waits for task %s to stop", t.GetId())
+			return false
+		}
+	}
+	return !model.HasWritableMount(i.GetSpec()) || w.onlyWriter(s, i)
+}
+
+// delayOver reports whether a task's restart delay is over, or does not apply.
+func (w *work) delayOver(s *slot, i *item) bool {
+	before := s.before(i)
+	return before == nil || !w.endedBefore(before, i) || w.due(w.changed(before).Add(w.restartDelay()))
+}
+
+// rivals returns the other tasks that have or had the place of i and have not ended. They include those that are being
+// removed, and those of a removed service of the same name.
+func (w *work) rivals(s *slot, i *item) []*item {
+	var list []*item
+	for _, tasks := range [...][]*item{s.tasks, w.leaving[s.key()]} {
+		for _, t := range tasks {
+			heldBack := t.live() && t.GetDesiredState() == api.TaskState_READY
+			if t != i && !heldBack && (t.live() && !t.stopped() || t.mayRun()) {
+				list = append(list, t)
+			}
+		}
+	}
+	return list
+}
+
+// alone reports whether no other task of a fenced slot runs or is meant to. That includes tasks on lost nodes, until
+// their leases have expired.
+func (w *work) alone(s *slot, i *item) bool {
+	for _, t := range w.rivals(s, i) {
+		if !w.expired(t) {
+			w.note(i.GetId(), "waits until task %s on node %s is known to have stopped", t.GetId(), t.GetNodeId())
+			return false
+		}
+	}
+	return true
+}
+
+// onlyWriter reports whether a task with a writable mount may start as far as the other writers of its slot are
+// concerned. No timeout lets it start beside one on the same node. Nodes enforce that too, but not Docker Engines and
+// older versions.
+func (w *work) onlyWriter(s *slot, i *item) bool {
+	for _, t := range w.rivals(s, i) {
+		switch {
+		case t.live() && w.startsFirst(i):
+		case i.GetNodeId() == "": // it may be placed on the node of t
+			return false
+		case i.GetNodeId() == t.GetNodeId(), !w.nodeLost(t) && t.GetDesiredState() <= api.TaskState_COMPLETE:
+			w.note(i.GetId(), "waits for task %s to stop, as both write to the same mounts", t.GetId())
+			return false
+		case w.nodeLost(t) && !w.due(w.nodeSince(t.GetNodeId()).Add(sharedStorageDelay+w.restartDelay())):
+			w.note(i.GetId(), "waits for node %s to return, as task %s may still write to the same storage", t.GetNodeId(), t.GetId())
+			return false
+		}
+	}
+	return true
+}
+
+// before returns the task that had the slot before i.
+func (s *slot) before(i *item) *item {
+	var last *item
+	for _, t := range s.tasks {
+		if t == i {
+			return last
+		}
+		if !t.gone {
+			last = t
+		}
+	}
+	return last
+}
+
+// endedBefore reports whether a task had ended on its own when its successor was made:
+// then the restart delay applies. It does not to one that was told to stop, or whose
+// node was lost or drained, nor where the successor is what is wanted now and the task was
+// not. The state says which it was: the times alone would not, as a task that is told to
+// stop may do so at the very instant its successor is made.
+func (w *work) endedBefore(i, successor *item) bool {
+	return i.endedItself() && !w.changed(i).After(w.made(successor)) &&
+		!w.nodeDrained(i) && !w.nodeLost(i) && (!w.dirty(i) || w.dirty(successor))
+}

@@ -1,0 +1,123 @@
+package orch
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/core/model"
+)
+
+// This file decides when the old task of a slot gives way to the new one: never before the new one is prepared, which
+// means that it has a node, its image and its secrets.
+
+// startsFirst reports whether a new task starts while the old one of its slot runs.
+func (w *work) startsFirst(fresh *item) bool {
+	return w.startFirst() && model.Replaces(fresh.Task) == ""
+}
+
+// replace adds a task of the wanted revision to a slot, and stops all tasks but the one that serves.
+func (w *work) replace(s *slot, startFirst bool) {
+	serving := s.serving()
+	for _, i := range s.live() {
+		if i != serving || w.nowhere(i) {
+			w.desire(i, api.TaskState_SHUTDOWN)
+		}
+	}
+	if startFirst && serving != nil && serving.live() {
+		model.SetTaskLabel(w.add(s).Task, model.StartsBesideLabel, serving.GetId())
+		return
+	}
+	w.settle(s, w.create(s))
+}
+
+// settle stops the other tasks of a slot, each once keep can take over from it.
+func (w *work) settle(s *slot, keep *item) {
+	for _, i := range s.live() {
+		switch {
+		case i == keep:
+		case !w.dirty(i) || w.dirty(keep) || w.nowhere(i) || w.takesOver(s, keep, i):
+			w.desire(i, api.TaskState_SHUTDOWN)
+		case w.startsFirst(keep) && w.inTheWay(i, keep):
+			// A task that is held back can be placed on what the old one holds.
+			w.discard(s, keep)
+			if !w.paused() {
+				w.replace(s, false)
+			}
+			return
+		}
+	}
+}
+
+// takesOver reports whether the old task of a slot may stop in favour of the new one.
+func (w *work) takesOver(s *slot, fresh, old *item) bool {
+	state := fresh.GetStatus().GetState()
+	switch {
+	case w.startsFirst(fresh) && !w.paused():
+		return state == api.TaskState_RUNNING
+	case w.startsFirst(fresh):
+		return w.proven(s, fresh, old)
+	case old.GetStatus().GetState() < api.TaskState_STARTING: // it has never served
+		return true
+	case fresh.GetDesiredState() >= api.TaskState_RUNNING: // it stood in while the old one's node was silent
+		return w.proven(s, fresh, old)
+	case state == api.TaskState_NEW: // the old task may hold the last address of a network
+		return lacksAddress(fresh, old)
+	default:
+		return state == api.TaskState_READY && w.delayOver(s, fresh)
+	}
+}
+
+// lacksAddress reports whether a new task waits for an address in a full network of which the old one has one.
+func lacksAddress(fresh, old *item) bool {
+	return slices.ContainsFunc(old.GetNetworks(), func(a *api.NetworkAttachment) bool {
+		return strings.Contains(fresh.GetStatus().GetErr(), "network "+model.NameOf(a.GetNetwork())+" "+model.NoFreeAddress)
+	})
+}
+
+// halt leaves no slot with two tasks while an update is paused. An old task that runs stays, unless the new one was
+// started beside it by the update and has proved itself.
+func (w *work) halt(slots []*slot) {
+	for _, s := range slots {
+		if len(s.live()) < 2 {
+			continue
+		}
+		keep, serving := w.keeper(s), s.serving()
+		switch {
+		case keep == nil && serving == nil:
+		case keep == nil:
+			w.settle(s, serving)
+		case !w.startsFirst(keep) && w.outdatedBeside(s, keep) != nil:
+			w.withdraw(s, keep)
+		default:
+			w.settle(s, keep)
+		}
+	}
+}
+
+// outdatedBeside returns a task of an older revision that runs in the slot of a new one, nil if there is none.
+func (w *work) outdatedBeside(s *slot, fresh *item) *item {
+	for _, i := range s.live() {
+		if i != fresh && i.GetStatus().GetState() == api.TaskState_RUNNING && !w.mustMove(i) && w.dirty(i) {
+			return i
+		}
+	}
+	return nil
+}
+
+// withdraw removes a new task in favour of the old one beside it, once that one's node has had time to report whether
+// it still runs. A new task that has failed stays, as the record of its failure.
+func (w *work) withdraw(s *slot, fresh *item) {
+	if old := w.outdatedBeside(s, fresh); old != nil && !fresh.stopped() && w.settled(old) {
+		w.discard(s, fresh)
+	}
+}
+
+// discard takes a task out of its slot as if it had never been there.
+func (w *work) discard(s *slot, i *item) {
+	w.desire(i, api.TaskState_REMOVE)
+	s.tasks = slices.DeleteFunc(s.tasks, func(o *item) bool { return o == i })
+	if i.mayRun() {
+		w.leaving[s.key()] = append(w.leaving[s.key()], i)
+	}
+}

@@ -1,0 +1,105 @@
+package sched
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/core/model"
+)
+
+// This file places the tasks that depend on what their slot had before: data on a node, or a task that they replace.
+
+// replaced returns the task whose resources a waiting task can count on, nil if there is none. The orchestrator holds
+// such a task back until the other has stopped.
+func (s *State) replaced(t *api.Task) *api.Task {
+	old := s.known[model.Replaces(t)]
+	if t.GetDesiredState() != api.TaskState_READY || !model.HoldsResources(old) {
+		return nil
+	}
+	return old
+}
+
+// without runs f while a task that holds resources, or nil, does not count on its node.
+func (s *State) without(t *api.Task, f func()) {
+	if n := s.nodes[t.GetNodeId()]; n != nil {
+		counted := n.tasks[t.GetId()]
+		s.count(n, counted, -1)
+		defer s.count(n, counted, 1)
+	}
+	f()
+}
+
+// placeSuccessors decides about those tasks of a group that have a home or replace a task, and returns the others.
+func (s *State) placeSuccessors(p *model.Plan, tasks []*api.Task, now time.Time) []*api.Task {
+	var replaced []*api.Task
+	rest := slices.DeleteFunc(tasks, func(t *api.Task) bool {
+		h, old := s.home(t), s.replaced(t)
+		if n := s.nodes[old.GetNodeId()]; n == nil || !ready(n) {
+			old = nil
+		}
+		if h == nil && old == nil {
+			return false
+		}
+		s.without(old, func() { s.placeSuccessor(p, t, h, s.nodes[old.GetNodeId()], now) })
+		if old != nil && active(old) && model.HoldsResources(s.known[t.GetId()]) {
+			// For the rest of the group it counts as stopping, or its slot would weigh on two nodes.
+			stopping := model.CopyTask(old)
+			stopping.DesiredState = api.TaskState_SHUTDOWN
+			s.recount(stopping)
+			replaced = append(replaced, old)
+		}
+		return true
+	})
+	for _, old := range replaced {
+		s.recount(old)
+	}
+	return rest
+}
+
+// recount counts another version of a task that holds resources.
+func (s *State) recount(t *api.Task) {
+	n := s.nodes[t.GetNodeId()]
+	s.count(n, n.tasks[t.GetId()], -1)
+	s.count(n, t, 1)
+}
+
+// placeSuccessor decides about one task. Its home and own, the node of the task that it replaces, may be nil.
+func (s *State) placeSuccessor(p *model.Plan, t *api.Task, h *home, own *node, now time.Time) {
+	pipe, r := s.newPipeline(t), revisionOf(t)
+	var n *node
+	switch {
+	case h != nil && h.node != nil && pipe.refusedBy(h.node) < 0:
+		n = h.node
+	case h != nil && (h.stay || h.away() && s.awaited(h, now) || s.fitsSoon(t, pipe, h.node)):
+		pipe = slices.Insert(pipe, 0, h.filter())
+	case len(spreads(t)) > 0:
+		n = s.tree(pipe, t, r, now)()
+	case own != nil && own.unbeaten(r, s.fewest(r.service), now) && pipe.refusedBy(own) < 0:
+		n = own
+	default:
+		n = s.walk(pipe, r, now)()
+	}
+	if n != nil {
+		s.assign(p, t, n, assignedMessage, now)
+		return
+	}
+	s.refuse(p, t, s.why(pipe), now)
+	s.pipes[r] = pipeline{} // whatever is freed, it may be what the task lacks besides that which it counts on
+}
+
+// fitsSoon reports whether a task fits on a node, which may be nil, once the tasks have stopped that were told to. The
+// old task of a start-first update counts as one: if the new one is refused, the orchestrator falls back to stop-first.
+func (s *State) fitsSoon(t *api.Task, pipe pipeline, n *node) bool {
+	if n == nil {
+		return false
+	}
+	for _, other := range slices.Collect(maps.Values(n.tasks)) {
+		if !active(other) || other.GetId() == model.StartsBeside(t) {
+			s.count(n, other, -1)
+			defer s.count(n, other, 1)
+		}
+	}
+	return pipe.refusedBy(n) < 0
+}
