@@ -15,6 +15,10 @@ const (
 	ContainerLost = "the container was gone when the daemon came back, as after a restart of the node"
 )
 
+// NodeShutDown is the error that a runtime records for a task's container that it stops with the node. Its exit code
+// says nothing about its work.
+const NodeShutDown = "stopped because the node was shut down"
+
 // ExitLines is the number of log lines that the error of a failed task quotes.
 const ExitLines = 3
 
@@ -29,7 +33,7 @@ const (
 // Exit is what a node knows about a container that has ended.
 type Exit struct {
 	Code int
-	// Error is the runtime's: why the container did not start, NodeRestarted or ContainerLost.
+	// Error is the runtime's: why the container did not start, NodeRestarted, ContainerLost or NodeShutDown.
 	Error string
 	// Unhealthy is set if the container failed its health check; HealthOutput is that of the last failed probe.
 	Unhealthy    bool
@@ -48,6 +52,8 @@ type Exit struct {
 func (x Exit) Status() (api.TaskState, string) {
 	state, text := Ended(x.Code, x.Unhealthy)
 	switch {
+	case x.Error == NodeShutDown:
+		return api.TaskState_FAILED, "task: " + NodeShutDown
 	case state == api.TaskState_COMPLETE:
 		return state, ""
 	case x.Error == NodeRestarted || x.Error == ContainerLost:
@@ -90,7 +96,7 @@ func WithoutLog(err string) string {
 // NodeFault reports whether a task's error blames a restart of its node rather than its program.
 func NodeFault(err string) bool {
 	err = WithoutLog(err)
-	return strings.HasSuffix(err, NodeRestarted) || strings.HasSuffix(err, ContainerLost)
+	return strings.HasSuffix(err, NodeRestarted) || strings.HasSuffix(err, ContainerLost) || strings.HasSuffix(err, NodeShutDown)
 }
 
 var terminalEscape = regexp.MustCompile(`\x1b\[[0-9;?]*[A-Za-z]`)

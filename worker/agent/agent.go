@@ -10,6 +10,7 @@ import (
 
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/api/types/registry"
+	"github.com/moby/moby/api/types/volume"
 	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/grpc"
 
@@ -27,6 +28,13 @@ type Engine interface {
 	Disconnect(ctx context.Context, id string, from runtime.OverlayRequest) error
 	Execs
 	Images
+	Volumes
+}
+
+// Volumes is the part of an engine that identifies its volumes.
+type Volumes interface {
+	runtime.VolumeIdentifier
+	ListVolumes(ctx context.Context) ([]*volume.Volume, error)
 }
 
 // Execs is the part of an engine that runs commands in containers.
@@ -151,7 +159,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	a.worker = newWorker(ctx, &a.cfg, db)
-	a.worker.detach = a.detach
+	a.worker.detach, a.worker.claim = a.detach, a.claim
 	a.worker.pulls.swarm = a.TakeImage
 	defer func() {
 		cancel()

@@ -25,7 +25,7 @@ const (
 	labelTaskID      = model.TaskIDLabel
 	labelTaskName    = "com.docker.swarm.task.name"
 	labelNodeID      = "com.docker.swarm.node.id"
-	labelServiceName = "com.docker.swarm.service.name"
+	labelServiceName = model.ServiceNameLabel
 )
 
 // convert describes the container of a task to the runtime.

@@ -56,9 +56,7 @@ func newFence(cfg *Config, w *worker) *fence {
 	}
 }
 
-func fenced(t *api.Task) bool {
-	return t.GetServiceAnnotations().GetLabels()[model.FenceLabel] == "true"
-}
+func fenced(t *api.Task) bool { return model.Fenced(t.GetServiceAnnotations()) }
 
 // containers returns the containers of fenced tasks that run or may be started.
 func (f *fence) containers() []string {

@@ -68,7 +68,7 @@ func (l *leases) count() (held, renewed int) {
 
 func fencedTask(id string, desired api.TaskState) *api.Task {
 	t := task(id, desired)
-	t.ServiceAnnotations.Labels = map[string]string{model.FenceLabel: "true"}
+	t.ServiceAnnotations = &api.Annotations{Name: "db", Labels: map[string]string{model.FenceLabel: "true"}}
 	return t
 }
 

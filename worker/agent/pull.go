@@ -8,7 +8,6 @@ import (
 	"log/slog"
 	"os"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/moby/moby/api/types/image"
@@ -34,7 +33,7 @@ const offlinePull = 15 * time.Second
 const pullsAtOnce = 8
 
 // pulls gets the images of a node's tasks. It remembers what could not be got: the next task of a
-// slot wants the same image, a few seconds later. mu guards busy.
+// slot wants the same image, a few seconds later.
 type pulls struct {
 	slots chan struct{} // one for each image that is asked for; others wait
 	// swarm gets an image from other nodes, or only if the swarm keeps it. Nil if there are none.
@@ -42,13 +41,11 @@ type pulls struct {
 
 	failures
 
-	mu sync.Mutex
-	// busy are the pinned images that are being fetched; each channel is closed at the end.
-	busy map[string]chan struct{}
+	busy keyedLocks // the pinned images that are being fetched
 }
 
 func newPulls() *pulls {
-	return &pulls{slots: make(chan struct{}, pullsAtOnce), busy: map[string]chan struct{}{}}
+	return &pulls{slots: make(chan struct{}, pullsAtOnce)}
 }
 
 // pull makes a task's image available. A reference with digest is fetched only if it is
@@ -62,7 +59,7 @@ func (p *pulls) pull(ctx context.Context, engine Puller, spec *api.ContainerSpec
 		return err
 	}
 	if pinned && p.swarm != nil {
-		done, err := p.turn(ctx, ref)
+		done, err := p.busy.lock(ctx, ref)
 		if err != nil {
 			return err
 		}
@@ -112,31 +109,6 @@ func has(ctx context.Context, engine Puller, ref string) (bool, error) {
 		return false, nil
 	}
 	return err == nil, err
-}
-
-// turn waits until nobody else fetches an image; done ends the caller's turn.
-func (p *pulls) turn(ctx context.Context, ref string) (done func(), err error) {
-	for {
-		p.mu.Lock()
-		others := p.busy[ref]
-		if others == nil {
-			mine := make(chan struct{})
-			p.busy[ref] = mine
-			p.mu.Unlock()
-			return func() {
-				p.mu.Lock()
-				defer p.mu.Unlock()
-				delete(p.busy, ref)
-				close(mine)
-			}, nil
-		}
-		p.mu.Unlock()
-		select {
-		case <-others:
-		case <-ctx.Done():
-			return nil, ctx.Err()
-		}
-	}
 }
 
 // fromAnywhere fetches an image that is pinned by its digest, so that it does not matter who gives it. What

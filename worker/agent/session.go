@@ -36,11 +36,12 @@ func (a *Agent) session(ctx context.Context, id *string) (registered bool, err e
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	client := api.NewDispatcherClient(conn)
+	late := time.AfterFunc(callTimeout, func() { cancel(errors.New("no answer to the registration")) })
+	defer late.Stop()
 	stream, err := client.Session(ctx, &api.SessionRequest{Description: description, SessionId: *id})
 	if err != nil {
 		return false, err
 	}
-	late := time.AfterFunc(callTimeout, func() { cancel(errors.New("no answer to the registration")) })
 	msg, err := stream.Recv()
 	if !late.Stop() || err != nil {
 		return false, errors.Join(err, context.Cause(ctx))
@@ -61,6 +62,7 @@ func (a *Agent) session(ctx context.Context, id *string) (registered bool, err e
 	g.run(func() error { return a.logs(ctx, conn) })
 	g.run(func() error { return a.reportFaults(ctx, conn) })
 	g.run(func() error { return accepted.listen(ctx) })
+	g.run(func() error { return a.reportVolumes(ctx, conn) })
 	if a.fence != nil {
 		g.run(func() error { return a.fence.run(ctx, conn, *id, a.DescriptionChanged) })
 	}

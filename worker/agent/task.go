@@ -80,7 +80,7 @@ func (m *managed) update(task *api.Task) {
 	}
 	m.task = next
 	cancel := m.cancel
-	if task.GetDesiredState() == known.GetDesiredState() {
+	if task.GetDesiredState() == known.GetDesiredState() || task.GetDesiredState() < api.TaskState_SHUTDOWN {
 		cancel = nil // a pull goes on; one that waits is tried again
 	}
 	m.mu.Unlock()
@@ -311,6 +311,9 @@ func (m *managed) create(ctx context.Context, task *api.Task) (string, error) {
 			return "", err
 		}
 	}
+	if _, err := m.w.identify(ctx, task); err != nil { // before the container recreates a directory that was deleted
+		return "", err
+	}
 	release, err := m.slot(ctx, m.w.creating) // not before: a download must not hold up other tasks
 	if err != nil {
 		return "", err
@@ -337,17 +340,8 @@ func (m *managed) start(ctx context.Context, task *api.Task) (*api.TaskStatus, e
 		return nil, errors.New("the task's container is gone")
 	}
 	if c.State.Status == container.StateCreated {
-		if err := m.w.fence.begin(ctx, task, c.ID); err != nil { // without a slot: it may wait for a manager
+		if err := m.exclusively(ctx, task, func() error { return m.launch(ctx, task, c.ID) }); err != nil {
 			return nil, err
-		}
-		release, err := m.slot(ctx, m.w.starting)
-		if err != nil {
-			return nil, err
-		}
-		err = m.w.mounting(task, func() error { return m.w.cfg.Engine.Start(ctx, c.ID) })
-		release()
-		if err != nil && !errors.Is(err, runtime.ErrNotModified) {
-			return nil, fmt.Errorf("starting container failed: %w", err)
 		}
 	}
 	if err := m.postStart(ctx, task, c.ID); err != nil {
@@ -366,6 +360,27 @@ func (m *managed) start(ctx context.Context, task *api.Task) (*api.TaskStatus, e
 	s.RuntimeStatus = containerStatus(c)
 	s.PortStatus = portStatus(task, c)
 	return s, nil
+}
+
+// launch starts a task's container, once the leader has agreed where it has to.
+func (m *managed) launch(ctx context.Context, task *api.Task, id string) error {
+	if err := m.claimVolumes(ctx, task); err != nil {
+		return err
+	}
+	if err := m.w.fence.begin(ctx, task, id); err != nil {
+		return err
+	}
+	m.waitBecause("")
+	release, err := m.slot(ctx, m.w.starting) // not before: the wait for a manager must not hold up other tasks
+	if err != nil {
+		return err
+	}
+	defer release()
+	err = m.w.mounting(task, func() error { return m.w.cfg.Engine.Start(ctx, id) })
+	if err != nil && !errors.Is(err, runtime.ErrNotModified) {
+		return fmt.Errorf("starting container failed: %w", err)
+	}
+	return nil
 }
 
 // up waits until a container is healthy, if it can tell, else until it listens where others

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/core/lifecycle"
 	"github.com/skep-dev/skep/core/model"
 )
@@ -41,6 +42,10 @@ type worker struct {
 	start func(*managed)
 	// detach gives an attachment back to the managers.
 	detach func(context.Context, *api.Task) error
+	// claim sends a claim of volumes to the leader.
+	claim func(context.Context, *skepv1.ClaimVolumesRequest) (*skepv1.ClaimVolumesResponse, error)
+	// slots are held while a task that must run alone in its slot starts.
+	slots keyedLocks
 
 	mu      sync.Mutex
 	tasks   map[string]*managed

@@ -18,9 +18,11 @@ type Engine interface { //nolint:interfacebloat // the sum of the parts below, f
 	Registries
 	ImageSharer
 	Volumes
+	VolumeIdentifier
 	Info(ctx context.Context) (Info, error)
 	// Halt stops all running containers by their signals and grace periods, for a daemon that ends
 	// with them. They do not count as stopped by a person: the next daemon applies their restart policy.
+	// Containers of tasks get the error lifecycle.NodeShutDown.
 	Halt(ctx context.Context) error
 	// Run supervises the runtime (its containerd, health checks, log rotation, exit
 	// events) until ctx ends. Containers outlive it.

@@ -6,6 +6,13 @@ import (
 	"github.com/moby/moby/api/types/volume"
 )
 
+// VolumeIdentifier distinguishes volumes that have the same name.
+type VolumeIdentifier interface {
+	// VolumeID returns the id that a volume has for as long as its data exists. It is "" for a volume whose data is
+	// not on this node's disk. NotFound if there is no such volume.
+	VolumeID(ctx context.Context, name string) (string, error)
+}
+
 // Volumes keeps local volumes, directories under the data root.
 type Volumes interface {
 	CreateVolume(ctx context.Context, opts volume.CreateRequest) (*volume.Volume, error)

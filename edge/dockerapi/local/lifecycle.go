@@ -31,6 +31,9 @@ func (a *API) startContainer(w http.ResponseWriter, r *http.Request) error {
 	if r.ContentLength > 7 {
 		return model.Errorf(model.Invalid, "starting container with non-empty request body was deprecated since API v1.22 and removed in v1.24")
 	}
+	if err := a.refuseForTask(r, "start"); err != nil {
+		return err
+	}
 	return done(w, a.engine.Start(r.Context(), target(r)))
 }
 
@@ -70,6 +73,9 @@ func (a *API) restartContainer(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
+	if err := a.refuseForTask(r, "restart"); err != nil {
+		return err
+	}
 	return done(w, a.engine.Restart(unasked(r, t), target(r), r.URL.Query().Get("signal"), t))
 }
 
@@ -105,6 +111,11 @@ func (a *API) updateContainer(w http.ResponseWriter, r *http.Request) error {
 	if version.Before(55) {
 		update.BlkioWeightDevice, update.BlkioDeviceReadBps, update.BlkioDeviceWriteBps = nil, nil, nil
 		update.BlkioDeviceReadIOps, update.BlkioDeviceWriteIOps = nil, nil
+	}
+	if !update.RestartPolicy.IsNone() {
+		if err := a.refuseForTask(r, "set a restart policy on"); err != nil {
+			return err
+		}
 	}
 	if err := a.engine.Update(r.Context(), target(r), update); err != nil {
 		return err

@@ -109,7 +109,8 @@ func (e *Engine) Configure(s Settings) { e.settings.Store(&s) }
 // Engine runs containers.
 type Engine struct {
 	runtime.Volumes // the engine's are those of volumes
-	runtime.Images  // those of images, but for Pull
+	runtime.VolumeIdentifier
+	runtime.Images // those of images, but for Pull
 	runtime.ImageEditor
 	runtime.ImageSharer // but for TakeImage
 
@@ -258,7 +259,7 @@ func New(ctx context.Context, cfg Config) (_ *Engine, err error) {
 	}); err != nil {
 		return nil, err
 	}
-	e.Volumes = e.volumes
+	e.Volumes, e.VolumeIdentifier = e.volumes, e.volumes
 	if err := e.load(); err != nil {
 		return nil, err
 	}

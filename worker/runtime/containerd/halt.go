@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"sync"
 
+	"github.com/skep-dev/skep/core/lifecycle"
+	"github.com/skep-dev/skep/core/model"
 	"github.com/skep-dev/skep/worker/runtime"
 )
 
@@ -23,8 +25,11 @@ func (e *Engine) Halt(ctx context.Context) error {
 			continue
 		}
 		group.Go(func() {
+			if _, task := e.view(c).Config.Labels[model.TaskLabel]; task {
+				errs[i] = e.change(c, func(s *saved) { s.Error = lifecycle.NodeShutDown })
+			}
 			if err := e.Stop(ctx, c.id, "", nil); err != nil && !errors.Is(err, runtime.ErrNotModified) {
-				errs[i] = fmt.Errorf("stop container %s: %w", c.id, err)
+				errs[i] = errors.Join(errs[i], fmt.Errorf("stop container %s: %w", c.id, err))
 			}
 		})
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/moby/moby/api/types/network"
 	"golang.org/x/sys/unix"
 
+	"github.com/skep-dev/skep/core/lifecycle"
 	"github.com/skep-dev/skep/core/model"
 	"github.com/skep-dev/skep/platform/backoff"
 	"github.com/skep-dev/skep/worker/runtime"
@@ -301,6 +302,9 @@ func (e *Engine) Halt(ctx context.Context) error {
 	for id, c := range e.containers {
 		if c.running() {
 			running = append(running, id)
+			if _, task := c.config.Labels[model.TaskLabel]; task {
+				c.err = lifecycle.NodeShutDown
+			}
 		}
 	}
 	e.mu.Unlock()

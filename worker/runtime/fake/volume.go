@@ -19,6 +19,7 @@ import (
 
 type volumeRecord struct {
 	volume    volume.Volume
+	id        string // made when it is first asked for
 	created   time.Time
 	anonymous bool
 	target    map[string]string // container id -> where it is mounted
@@ -74,6 +75,20 @@ func (e *Engine) createVolume(req volume.CreateRequest) (*volumeRecord, error) {
 	e.volumes[req.Name] = v
 	e.volumeEvent(events.ActionCreate, req.Name)
 	return v, nil
+}
+
+// VolumeID implements runtime.VolumeIdentifier.
+func (e *Engine) VolumeID(_ context.Context, name string) (_ string, err error) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	v := e.volumes[name]
+	if v == nil {
+		return "", docker.NoSuchVolume(name)
+	}
+	if v.id == "" && len(v.volume.Options) == 0 {
+		v.id, err = model.NewID(e.cfg.Random)
+	}
+	return v.id, err
 }
 
 func (e *Engine) volumeEvent(action events.Action, name string) {

@@ -59,6 +59,8 @@ type Store struct {
 	busy   map[string]*operation // by volume
 
 	lookup lookup
+
+	identifying sync.Mutex // held while the id of a volume is read or made
 }
 
 // record is what is kept of a volume on disk. It does not change.

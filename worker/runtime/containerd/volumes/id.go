@@ -1,0 +1,54 @@
+package volumes
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/skep-dev/skep/core/model"
+	"github.com/skep-dev/skep/platform/disk"
+	"github.com/skep-dev/skep/worker/runtime/docker"
+)
+
+// idFile lies in a volume's directory, beside its data and out of the reach of containers.
+const idFile = "id"
+
+// VolumeID implements runtime.VolumeIdentifier.
+func (s *Store) VolumeID(_ context.Context, name string) (string, error) {
+	v := s.get(name)
+	switch {
+	case v == nil:
+		return "", docker.NoSuchVolume(name)
+	case mountable(v.Options):
+		return "", nil
+	}
+	s.identifying.Lock()
+	defer s.identifying.Unlock()
+	path := filepath.Join(s.dir(name), idFile)
+	if _, err := os.Lstat(s.data(name)); errors.Is(err, fs.ErrNotExist) {
+		// The data was deleted behind the daemon's back, so this is a new volume.
+		if err := errors.Join(os.RemoveAll(path), os.MkdirAll(s.data(name), 0o755)); err != nil {
+			return "", fmt.Errorf("recreate volume %s: %w", name, err)
+		}
+	}
+	data, err := os.ReadFile(path)
+	if id := strings.TrimSpace(string(data)); id != "" {
+		return id, nil
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return "", fmt.Errorf("read the id of volume %s: %w", name, err)
+	}
+	id, err := model.NewID(rand.Reader)
+	if err == nil {
+		err = disk.WriteFile(path, []byte(id+"\n"), 0o600)
+	}
+	if err != nil {
+		return "", fmt.Errorf("write the id of volume %s: %w", name, err)
+	}
+	return id, nil
+}

@@ -1,0 +1,44 @@
+package volumes
+
+import (
+	"os"
+	"testing"
+
+	"github.com/moby/moby/api/types/volume"
+)
+
+func TestVolumeID(t *testing.T) {
+	n := newNode(t)
+	id := func(req volume.CreateRequest) string {
+		t.Helper()
+		if _, err := n.CreateVolume(t.Context(), req); err != nil {
+			t.Fatal(err)
+		}
+		id, err := n.VolumeID(t.Context(), req.Name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return id
+	}
+	data := volume.CreateRequest{Name: "data"}
+	first := id(data)
+	if again := id(data); first == "" || again != first {
+		t.Errorf("the id was %q, and is %q", first, again)
+	}
+	if err := os.RemoveAll(n.data("data")); err != nil {
+		t.Fatal(err)
+	}
+	wiped := id(data)
+	if wiped == first {
+		t.Error("a volume whose directory was deleted keeps its id")
+	}
+	if err := n.RemoveVolume(t.Context(), "data", false); err != nil {
+		t.Fatal(err)
+	}
+	if id(data) == wiped {
+		t.Error("a volume that was removed and created again keeps its id")
+	}
+	if got := id(volume.CreateRequest{Name: "nfs", DriverOpts: map[string]string{"type": "nfs", "device": ":/export", "o": "addr=192.0.2.1"}}); got != "" {
+		t.Errorf("a volume on shared storage has the id %q", got)
+	}
+}
