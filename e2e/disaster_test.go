@@ -100,7 +100,7 @@ func testForceNewCluster(t *testing.T, s *swarm, m []string, w, key string) {
 	s.wantRunning(t, n, "web", 2, 40*time.Second)
 	// The lost ones are removed, and come back as new nodes.
 	for _, lost := range m[:2] {
-		s.wantRefused(t, n, "can't find manager in raft memberlist", "node", "demote", lost)
+		s.docker(t, n, "node", "demote", lost)
 		s.docker(t, n, "node", "rm", "--force", lost)
 	}
 	for _, lost := range m[:2] {

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -85,6 +86,11 @@ func (s *membership) Restore(ctx context.Context, data []byte, req dockerapi.Res
 	saved, err := s.addresses(listen, req.AdvertiseAddr, req.DataPathAddr)
 	if err != nil {
 		return dockerapi.Restored{}, err
+	}
+	if cmp.Or(s.cfg.Level, model.LevelNewest) >= model.LevelSafety {
+		if err := backup.RecordVolumes(state, info.Index, rand.Reader, time.Now()); err != nil {
+			return dockerapi.Restored{}, err
+		}
 	}
 	removed := backup.Adapt(state, req.Alone, time.Now())
 	cluster := state.GetStore().GetClusters()[0]

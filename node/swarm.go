@@ -739,6 +739,11 @@ func (s *membership) Limits() (skepv1.LimitsClient, error) {
 	return clientOf(s, skepv1.NewLimitsClient)
 }
 
+// SlotVolumes implements dockerapi.Manager.
+func (s *membership) SlotVolumes() (skepv1.VolumesClient, error) {
+	return clientOf(s, skepv1.NewVolumesClient)
+}
+
 // Tokens implements dockerapi.Manager.
 func (s *membership) Tokens() (skepv1.TokensClient, error) {
 	return clientOf(s, skepv1.NewTokensClient)

@@ -9,6 +9,7 @@ import (
 	"github.com/skep-dev/skep/core/model"
 	"github.com/skep-dev/skep/core/pki"
 	"github.com/skep-dev/skep/core/store"
+	"github.com/skep-dev/skep/core/volumes"
 )
 
 // GetNode returns a node with its manager status.
@@ -114,11 +115,9 @@ func checkPromotion(s *store.Snapshot, n *api.Node, spec *api.NodeSpec) error {
 }
 
 // checkDemotion refuses what would end the swarm. It counts wanted managers, not
-// present ones, so that demotions under way are taken into account.
+// present ones, so that demotions under way are taken into account. A node whose promotion
+// has failed is no member, and can be demoted.
 func checkDemotion(s *store.Snapshot, nodeID string, members, voters []*api.RaftMember) error {
-	if memberOf(nodeID, members) == nil {
-		return model.Errorf(model.NotFound, "can't find manager in raft memberlist")
-	}
 	managers := 0
 	for n := range s.Nodes() {
 		if n.GetSpec().GetDesiredRole() == api.NodeRole_MANAGER {
@@ -146,7 +145,7 @@ func quorumWithout(removed *api.RaftMember, members []*api.RaftMember) bool {
 	return reachable > (len(members)-1)/2
 }
 
-// RemoveNode deletes a node that is down, or any with force, orphans its tasks and
+// RemoveNode deletes a node that is down, or any with force, orphans its tasks, releases its volumes and
 // bars its certificate.
 func (o *Ops) RemoveNode(ctx context.Context, req *api.RemoveNodeRequest) (*api.RemoveNodeResponse, error) {
 	if err := needID(req.GetNodeId()); err != nil {
@@ -168,6 +167,9 @@ func (o *Ops) RemoveNode(ctx context.Context, req *api.RemoveNodeRequest) (*api.
 			return err
 		}
 		if err := orphanTasks(tx, n.GetId()); err != nil {
+			return err
+		}
+		if err := volumes.ReleaseNode(tx, o.random, n.GetId()); err != nil {
 			return err
 		}
 		return tx.Remove(model.Nodes, n.GetId())

@@ -21,8 +21,9 @@ func TestDemotion(t *testing.T) {
 		code    codes.Code
 		text    string
 	}{
-		{"unknown to raft", members{member(2, "2", true)}, []model.Object{aNode("1", m, ready), aNode("2", m, ready)}, codes.NotFound, "can't find manager in raft memberlist"},
+		{"a promotion that failed", members{member(2, "2", true)}, []model.Object{aNode("1", m, ready), aNode("2", m, ready)}, codes.OK, ""},
 		{"last", members{member(1, "1", true)}, []model.Object{aNode("1", m, ready)}, codes.FailedPrecondition, "attempting to demote the last manager of the swarm"},
+		{"last but one whose promotion failed", members{member(1, "1", true)}, []model.Object{aNode("1", m, ready), aNode("2", m, ready)}, codes.FailedPrecondition, "can't remove member from the raft: this would result in a loss of quorum"},
 		{"last but one that is being demoted", members{member(1, "1", true), member(2, "2", true)}, []model.Object{aNode("1", m, ready), demoting}, codes.FailedPrecondition, "attempting to demote the last manager of the swarm"},
 		{"quorum", members{member(1, "1", true), member(2, "2", true), member(3, "3", false)}, []model.Object{aNode("1", m, ready), aNode("2", m, ready), aNode("3", m, ready)}, codes.FailedPrecondition, "can't remove member from the raft: this would result in a loss of quorum"},
 		{"one of two", members{member(1, "1", true), member(2, "2", true)}, []model.Object{aNode("1", m, ready), aNode("2", m, ready)}, codes.OK, ""},

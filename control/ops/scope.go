@@ -10,6 +10,7 @@ import (
 	"github.com/skep-dev/skep/core/model"
 	"github.com/skep-dev/skep/core/people"
 	"github.com/skep-dev/skep/core/store"
+	"github.com/skep-dev/skep/core/volumes"
 	"github.com/skep-dev/skep/platform/wire"
 )
 
@@ -42,7 +43,8 @@ func (v *sight) Sees(o model.Object) bool {
 	case *api.Resource:
 		labels := o.GetAnnotations().GetLabels()
 		return o.GetKind() == model.RevisionKind && v.scope.Holds(labels[history.ServiceLabel]) ||
-			o.GetKind() == model.StackKind && v.holdsStack(labels[history.StackLabel])
+			o.GetKind() == model.StackKind && v.holdsStack(labels[history.StackLabel]) ||
+			o.GetKind() == model.SlotVolumesKind && v.scope.Holds(volumes.ServiceOf(o))
 	case *api.Node, *api.Cluster, *api.Extension:
 		return true
 	default:
@@ -81,6 +83,10 @@ func (v *sight) owns(o model.Object) error {
 		return v.outside(table.String(), name)
 	case *api.Task:
 		if v.Sees(o) {
+			return nil
+		}
+	case *api.Resource:
+		if o.GetKind() == model.SlotVolumesKind && v.Sees(o) {
 			return nil
 		}
 	}

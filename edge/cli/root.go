@@ -126,7 +126,7 @@ With --json a command prints JSON and nothing else. Errors go to standard error.
 	group("swarm", a.limitCommand())
 	group("swarm", a.defaultsCommand())
 	group("swarm", a.lockCommand(), a.unlockCommand())
-	group("service", a.deployCommand(), a.lsCommand(), a.psCommand(), a.logsCommand(), a.execCommand(), a.scaleCommand(), a.historyCommand(), a.serviceRollbackCommand(), a.pauseCommand(), a.resumeCommand(), a.secretCommand(), a.explainCommand(), a.rmCommand())
+	group("service", a.deployCommand(), a.lsCommand(), a.psCommand(), a.logsCommand(), a.execCommand(), a.scaleCommand(), a.historyCommand(), a.serviceRollbackCommand(), a.pauseCommand(), a.resumeCommand(), a.secretCommand(), a.volumeCommand(), a.explainCommand(), a.rmCommand())
 	root.AddCommand(&cobra.Command{
 		Use: WireGuardCommand, Short: "Run the device of an encrypted network (the daemon starts it)", Hidden: true, DisableFlagParsing: true,
 		Annotations: map[string]string{service: "yes"},

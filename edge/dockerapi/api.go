@@ -101,6 +101,7 @@ func New(config Config) *API {
 	a.routeNetPolicies()
 	a.routeUsers()
 	a.routeLimits()
+	a.routeSlotVolumes()
 	a.routeDefaults()
 	a.routePolicies()
 	a.routeRegistries()

@@ -52,6 +52,7 @@ type daemon struct {
 	consents  skepv1.ConsentsClient
 	users     skepv1.PeopleClient
 	limits    skepv1.LimitsClient
+	volumes   skepv1.VolumesClient
 	defaults  skepv1.DefaultsClient
 	admission skepv1.PoliciesClient
 	unlocking skepv1.UnlockClient
@@ -202,6 +203,7 @@ func (d *daemon) NetPolicies() (skepv1.NetPoliciesClient, error) { return d.poli
 func (d *daemon) Users() (skepv1.PeopleClient, error)            { return d.users, d.check() }
 func (d *daemon) Trust() (skepv1.TrustClient, error)             { return d.trust, d.check() }
 func (d *daemon) Limits() (skepv1.LimitsClient, error)           { return d.limits, d.check() }
+func (d *daemon) SlotVolumes() (skepv1.VolumesClient, error)     { return d.volumes, d.check() }
 func (d *daemon) Defaults() (skepv1.DefaultsClient, error)       { return d.defaults, d.check() }
 func (d *daemon) Policies() (skepv1.PoliciesClient, error)       { return d.admission, d.check() }
 func (d *daemon) Networks() (skepv1.NetworksClient, error) {
@@ -259,6 +261,7 @@ func newDaemon(t *testing.T, orchestrated bool) *daemon {
 	skepv1.RegisterConsentsServer(server, ops.NewConsents(d.state, rand.Reader))
 	skepv1.RegisterNetPoliciesServer(server, ops.NewNetPolicies(d.state, rand.Reader))
 	skepv1.RegisterPeopleServer(server, ops.NewPeople(d.state, rand.Reader))
+	skepv1.RegisterVolumesServer(server, ops.NewSlotVolumes(d.state, rand.Reader))
 	skepv1.RegisterLimitsServer(server, ops.NewLimits(d.state, rand.Reader))
 	skepv1.RegisterDefaultsServer(server, ops.NewDefaults(d.state, rand.Reader))
 	skepv1.RegisterPoliciesServer(server, ops.NewPolicies(d.state, rand.Reader))
@@ -286,6 +289,7 @@ func newDaemon(t *testing.T, orchestrated bool) *daemon {
 	d.secrets, d.plans = skepv1.NewSecretsClient(conn), skepv1.NewPlansClient(conn)
 	d.consents, d.policies = skepv1.NewConsentsClient(conn), skepv1.NewNetPoliciesClient(conn)
 	d.users = skepv1.NewPeopleClient(conn)
+	d.volumes = skepv1.NewVolumesClient(conn)
 	d.limits = skepv1.NewLimitsClient(conn)
 	d.defaults = skepv1.NewDefaultsClient(conn)
 	d.admission = skepv1.NewPoliciesClient(conn)

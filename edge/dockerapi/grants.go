@@ -83,6 +83,7 @@ const viewerRoutes = `
 	GET /skep/v1/whoami
 	GET /skep/v1/trust
 	GET /skep/v1/limits
+	GET /skep/v1/volumes
 	GET /skep/v1/policies
 `
 
@@ -102,6 +103,9 @@ const operatorRoutes = `
 	POST /skep/v1/services/{id}/resume
 	POST /skep/v1/services/{id}/refresh
 	POST /skep/v1/stacks/{name}/return
+	POST /skep/v1/volumes/assign
+	POST /skep/v1/volumes/release
+	POST /skep/v1/volumes/dismiss
 	POST /configs/create
 	POST /configs/{id}/update
 	DELETE /configs/{id}

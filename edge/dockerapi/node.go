@@ -63,6 +63,8 @@ type Manager interface { //nolint:interfacebloat // a method for each service of
 	Users() (skepv1.PeopleClient, error)
 	// Limits keeps on the leader what the services of stacks may ask for.
 	Limits() (skepv1.LimitsClient, error)
+	// SlotVolumes keeps on the leader where the slots of services have their data.
+	SlotVolumes() (skepv1.VolumesClient, error)
 	// Unlocking sets on the leader whether managers unlock each other.
 	Unlocking() (skepv1.UnlockClient, error)
 	// Secrets changes the values of secrets on the leader.

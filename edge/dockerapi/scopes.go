@@ -73,12 +73,16 @@ const keptRoutes = `
 	POST /skep/v1/services/{id}/refresh
 	GET /skep/v1/stacks/{name}/history
 	POST /skep/v1/stacks/{name}/return
+	POST /skep/v1/volumes/assign
+	POST /skep/v1/volumes/release
+	POST /skep/v1/volumes/dismiss
 	GET /skep/v1/overview
 	GET /skep/v1/changes
 	POST /skep/v1/nodes/{id}/plan
 	GET /skep/v1/consents
 	GET /skep/v1/policies
 	GET /skep/v1/limits
+	GET /skep/v1/volumes
 	GET /skep/v1/whoami
 	GET /skep/v1/trust
 	GET /skep/v1/trust/check
