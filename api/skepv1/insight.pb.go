@@ -819,9 +819,7 @@ func (x *Shortage) GetFree() int64 {
 }
 
 type OverviewRequest struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	// If set, the response has only the services with these ids, each with its rollout, and nothing else.
-	ServiceIds    []string `protobuf:"bytes,1,rep,name=service_ids,json=serviceIds,proto3" json:"service_ids,omitempty"`
+	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -854,13 +852,6 @@ func (x *OverviewRequest) ProtoReflect() protoreflect.Message {
 // Deprecated: Use OverviewRequest.ProtoReflect.Descriptor instead.
 func (*OverviewRequest) Descriptor() ([]byte, []int) {
 	return file_skep_v1_insight_proto_rawDescGZIP(), []int{10}
-}
-
-func (x *OverviewRequest) GetServiceIds() []string {
-	if x != nil {
-		return x.ServiceIds
-	}
-	return nil
 }
 
 type OverviewResponse struct {
@@ -1392,10 +1383,8 @@ type ServiceOverview struct {
 	// once) and down. Empty from managers before 0.6.0.
 	Health string `protobuf:"bytes,9,opt,name=health,proto3" json:"health,omitempty"`
 	// Tasks that completed, and tasks that failed and are not restarted.
-	Completed uint64 `protobuf:"varint,10,opt,name=completed,proto3" json:"completed,omitempty"`
-	Failed    uint64 `protobuf:"varint,11,opt,name=failed,proto3" json:"failed,omitempty"`
-	// Set only if the request names the service.
-	Rollout       *Rollout `protobuf:"bytes,12,opt,name=rollout,proto3" json:"rollout,omitempty"`
+	Completed     uint64 `protobuf:"varint,10,opt,name=completed,proto3" json:"completed,omitempty"`
+	Failed        uint64 `protobuf:"varint,11,opt,name=failed,proto3" json:"failed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1507,182 +1496,6 @@ func (x *ServiceOverview) GetFailed() uint64 {
 	return 0
 }
 
-func (x *ServiceOverview) GetRollout() *Rollout {
-	if x != nil {
-		return x.Rollout
-	}
-	return nil
-}
-
-// Rollout says how far the current spec of a service has come.
-type Rollout struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	// The number of tasks that are to run or complete.
-	Wanted uint64 `protobuf:"varint,1,opt,name=wanted,proto3" json:"wanted,omitempty"`
-	// Tasks of the current spec that serve, and that completed and are not restarted.
-	Running   uint64 `protobuf:"varint,2,opt,name=running,proto3" json:"running,omitempty"`
-	Completed uint64 `protobuf:"varint,3,opt,name=completed,proto3" json:"completed,omitempty"`
-	// The state of the task that is furthest behind, with its error.
-	Waiting string `protobuf:"bytes,4,opt,name=waiting,proto3" json:"waiting,omitempty"`
-	// Why no node can run a task; empty if all have one.
-	Unschedulable string `protobuf:"bytes,5,opt,name=unschedulable,proto3" json:"unschedulable,omitempty"`
-	// The error of a task of the current spec that the restart policy does not replace.
-	GaveUp string `protobuf:"bytes,6,opt,name=gave_up,json=gaveUp,proto3" json:"gave_up,omitempty"`
-	// The error of the task that paused the update or rolled it back.
-	UpdateFailure string `protobuf:"bytes,7,opt,name=update_failure,json=updateFailure,proto3" json:"update_failure,omitempty"`
-	// The latest failed tasks of the current spec, oldest first.
-	Failures      []*TaskFailure `protobuf:"bytes,8,rep,name=failures,proto3" json:"failures,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *Rollout) Reset() {
-	*x = Rollout{}
-	mi := &file_skep_v1_insight_proto_msgTypes[17]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *Rollout) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*Rollout) ProtoMessage() {}
-
-func (x *Rollout) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[17]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use Rollout.ProtoReflect.Descriptor instead.
-func (*Rollout) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{17}
-}
-
-func (x *Rollout) GetWanted() uint64 {
-	if x != nil {
-		return x.Wanted
-	}
-	return 0
-}
-
-func (x *Rollout) GetRunning() uint64 {
-	if x != nil {
-		return x.Running
-	}
-	return 0
-}
-
-func (x *Rollout) GetCompleted() uint64 {
-	if x != nil {
-		return x.Completed
-	}
-	return 0
-}
-
-func (x *Rollout) GetWaiting() string {
-	if x != nil {
-		return x.Waiting
-	}
-	return ""
-}
-
-func (x *Rollout) GetUnschedulable() string {
-	if x != nil {
-		return x.Unschedulable
-	}
-	return ""
-}
-
-func (x *Rollout) GetGaveUp() string {
-	if x != nil {
-		return x.GaveUp
-	}
-	return ""
-}
-
-func (x *Rollout) GetUpdateFailure() string {
-	if x != nil {
-		return x.UpdateFailure
-	}
-	return ""
-}
-
-func (x *Rollout) GetFailures() []*TaskFailure {
-	if x != nil {
-		return x.Failures
-	}
-	return nil
-}
-
-type TaskFailure struct {
-	state  protoimpl.MessageState `protogen:"open.v1"`
-	TaskId string                 `protobuf:"bytes,1,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
-	// The task's state and error, such as "task failed: task: non-zero exit (1)".
-	Text          string                 `protobuf:"bytes,2,opt,name=text,proto3" json:"text,omitempty"`
-	CreatedAt     *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=created_at,json=createdAt,proto3" json:"created_at,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *TaskFailure) Reset() {
-	*x = TaskFailure{}
-	mi := &file_skep_v1_insight_proto_msgTypes[18]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *TaskFailure) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*TaskFailure) ProtoMessage() {}
-
-func (x *TaskFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[18]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use TaskFailure.ProtoReflect.Descriptor instead.
-func (*TaskFailure) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{18}
-}
-
-func (x *TaskFailure) GetTaskId() string {
-	if x != nil {
-		return x.TaskId
-	}
-	return ""
-}
-
-func (x *TaskFailure) GetText() string {
-	if x != nil {
-		return x.Text
-	}
-	return ""
-}
-
-func (x *TaskFailure) GetCreatedAt() *timestamppb.Timestamp {
-	if x != nil {
-		return x.CreatedAt
-	}
-	return nil
-}
-
 var File_skep_v1_insight_proto protoreflect.FileDescriptor
 
 const file_skep_v1_insight_proto_rawDesc = "" +
@@ -1754,10 +1567,8 @@ const file_skep_v1_insight_proto_rawDesc = "" +
 	"\tnode_name\x18\x02 \x01(\tR\bnodeName\x12\x12\n" +
 	"\x04what\x18\x03 \x01(\tR\x04what\x12\x16\n" +
 	"\x06wanted\x18\x04 \x01(\x03R\x06wanted\x12\x12\n" +
-	"\x04free\x18\x05 \x01(\x03R\x04free\"2\n" +
-	"\x0fOverviewRequest\x12\x1f\n" +
-	"\vservice_ids\x18\x01 \x03(\tR\n" +
-	"serviceIds\"\xde\x03\n" +
+	"\x04free\x18\x05 \x01(\x03R\x04free\"\x11\n" +
+	"\x0fOverviewRequest\"\xde\x03\n" +
 	"\x10OverviewResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x1b\n" +
@@ -1806,7 +1617,7 @@ const file_skep_v1_insight_proto_rawDesc = "" +
 	" \x01(\tR\amessage\x12!\n" +
 	"\fprotected_by\x18\v \x03(\tR\vprotectedBy\x12%\n" +
 	"\x0eunprotected_by\x18\f \x03(\tR\runprotectedBy\x12\x16\n" +
-	"\x06health\x18\r \x01(\tR\x06health\"\xef\x02\n" +
+	"\x06health\x18\r \x01(\tR\x06health\"\xc3\x02\n" +
 	"\x0fServiceOverview\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -1820,22 +1631,7 @@ const file_skep_v1_insight_proto_rawDesc = "" +
 	"\x06health\x18\t \x01(\tR\x06health\x12\x1c\n" +
 	"\tcompleted\x18\n" +
 	" \x01(\x04R\tcompleted\x12\x16\n" +
-	"\x06failed\x18\v \x01(\x04R\x06failed\x12*\n" +
-	"\arollout\x18\f \x01(\v2\x10.skep.v1.RolloutR\arollout\"\x8b\x02\n" +
-	"\aRollout\x12\x16\n" +
-	"\x06wanted\x18\x01 \x01(\x04R\x06wanted\x12\x18\n" +
-	"\arunning\x18\x02 \x01(\x04R\arunning\x12\x1c\n" +
-	"\tcompleted\x18\x03 \x01(\x04R\tcompleted\x12\x18\n" +
-	"\awaiting\x18\x04 \x01(\tR\awaiting\x12$\n" +
-	"\runschedulable\x18\x05 \x01(\tR\runschedulable\x12\x17\n" +
-	"\agave_up\x18\x06 \x01(\tR\x06gaveUp\x12%\n" +
-	"\x0eupdate_failure\x18\a \x01(\tR\rupdateFailure\x120\n" +
-	"\bfailures\x18\b \x03(\v2\x14.skep.v1.TaskFailureR\bfailures\"u\n" +
-	"\vTaskFailure\x12\x17\n" +
-	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x12\n" +
-	"\x04text\x18\x02 \x01(\tR\x04text\x129\n" +
-	"\n" +
-	"created_at\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\tcreatedAt*^\n" +
+	"\x06failed\x18\v \x01(\x04R\x06failed*^\n" +
 	"\bSeverity\x12\x18\n" +
 	"\x14SEVERITY_UNSPECIFIED\x10\x00\x12\x11\n" +
 	"\rSEVERITY_DOWN\x10\x01\x12\x12\n" +
@@ -1865,7 +1661,7 @@ func file_skep_v1_insight_proto_rawDescGZIP() []byte {
 }
 
 var file_skep_v1_insight_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_skep_v1_insight_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
+var file_skep_v1_insight_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
 var file_skep_v1_insight_proto_goTypes = []any{
 	(Severity)(0),                 // 0: skep.v1.Severity
 	(TaskFault_Kind)(0),           // 1: skep.v1.TaskFault.Kind
@@ -1886,27 +1682,25 @@ var file_skep_v1_insight_proto_goTypes = []any{
 	(*LevelOverview)(nil),         // 16: skep.v1.LevelOverview
 	(*NodeOverview)(nil),          // 17: skep.v1.NodeOverview
 	(*ServiceOverview)(nil),       // 18: skep.v1.ServiceOverview
-	(*Rollout)(nil),               // 19: skep.v1.Rollout
-	(*TaskFailure)(nil),           // 20: skep.v1.TaskFailure
-	nil,                           // 21: skep.v1.Observations.ReportsEntry
-	nil,                           // 22: skep.v1.Observations.NodeSinceEntry
-	nil,                           // 23: skep.v1.Observations.TaskStoppedEntry
-	(*timestamppb.Timestamp)(nil), // 24: google.protobuf.Timestamp
-	(*PathFault)(nil),             // 25: skep.v1.PathFault
+	nil,                           // 19: skep.v1.Observations.ReportsEntry
+	nil,                           // 20: skep.v1.Observations.NodeSinceEntry
+	nil,                           // 21: skep.v1.Observations.TaskStoppedEntry
+	(*timestamppb.Timestamp)(nil), // 22: google.protobuf.Timestamp
+	(*PathFault)(nil),             // 23: skep.v1.PathFault
 }
 var file_skep_v1_insight_proto_depIdxs = []int32{
-	24, // 0: skep.v1.NodeReport.sent_at:type_name -> google.protobuf.Timestamp
-	25, // 1: skep.v1.NodeReport.paths:type_name -> skep.v1.PathFault
+	22, // 0: skep.v1.NodeReport.sent_at:type_name -> google.protobuf.Timestamp
+	23, // 1: skep.v1.NodeReport.paths:type_name -> skep.v1.PathFault
 	3,  // 2: skep.v1.NodeReport.tasks:type_name -> skep.v1.TaskFault
-	24, // 3: skep.v1.NodeReport.network_error_since:type_name -> google.protobuf.Timestamp
+	22, // 3: skep.v1.NodeReport.network_error_since:type_name -> google.protobuf.Timestamp
 	1,  // 4: skep.v1.TaskFault.kind:type_name -> skep.v1.TaskFault.Kind
-	24, // 5: skep.v1.TaskFault.since:type_name -> google.protobuf.Timestamp
-	21, // 6: skep.v1.Observations.reports:type_name -> skep.v1.Observations.ReportsEntry
-	22, // 7: skep.v1.Observations.node_since:type_name -> skep.v1.Observations.NodeSinceEntry
-	23, // 8: skep.v1.Observations.task_stopped:type_name -> skep.v1.Observations.TaskStoppedEntry
-	24, // 9: skep.v1.Observations.now:type_name -> google.protobuf.Timestamp
+	22, // 5: skep.v1.TaskFault.since:type_name -> google.protobuf.Timestamp
+	19, // 6: skep.v1.Observations.reports:type_name -> skep.v1.Observations.ReportsEntry
+	20, // 7: skep.v1.Observations.node_since:type_name -> skep.v1.Observations.NodeSinceEntry
+	21, // 8: skep.v1.Observations.task_stopped:type_name -> skep.v1.Observations.TaskStoppedEntry
+	22, // 9: skep.v1.Observations.now:type_name -> google.protobuf.Timestamp
 	9,  // 10: skep.v1.ExplainResponse.tasks:type_name -> skep.v1.TaskExplanation
-	24, // 11: skep.v1.TaskExplanation.since:type_name -> google.protobuf.Timestamp
+	22, // 11: skep.v1.TaskExplanation.since:type_name -> google.protobuf.Timestamp
 	10, // 12: skep.v1.TaskExplanation.refusals:type_name -> skep.v1.Refusal
 	11, // 13: skep.v1.Refusal.shortages:type_name -> skep.v1.Shortage
 	17, // 14: skep.v1.OverviewResponse.nodes:type_name -> skep.v1.NodeOverview
@@ -1914,30 +1708,27 @@ var file_skep_v1_insight_proto_depIdxs = []int32{
 	16, // 16: skep.v1.OverviewResponse.level:type_name -> skep.v1.LevelOverview
 	15, // 17: skep.v1.OverviewResponse.details:type_name -> skep.v1.Problem
 	14, // 18: skep.v1.OverviewResponse.quorum:type_name -> skep.v1.Quorum
-	24, // 19: skep.v1.OverviewResponse.valid_until:type_name -> google.protobuf.Timestamp
+	22, // 19: skep.v1.OverviewResponse.valid_until:type_name -> google.protobuf.Timestamp
 	0,  // 20: skep.v1.Problem.severity:type_name -> skep.v1.Severity
-	24, // 21: skep.v1.Problem.since:type_name -> google.protobuf.Timestamp
+	22, // 21: skep.v1.Problem.since:type_name -> google.protobuf.Timestamp
 	15, // 22: skep.v1.Problem.consequences:type_name -> skep.v1.Problem
-	24, // 23: skep.v1.ServiceOverview.short_since:type_name -> google.protobuf.Timestamp
-	19, // 24: skep.v1.ServiceOverview.rollout:type_name -> skep.v1.Rollout
-	20, // 25: skep.v1.Rollout.failures:type_name -> skep.v1.TaskFailure
-	24, // 26: skep.v1.TaskFailure.created_at:type_name -> google.protobuf.Timestamp
-	2,  // 27: skep.v1.Observations.ReportsEntry.value:type_name -> skep.v1.NodeReport
-	24, // 28: skep.v1.Observations.NodeSinceEntry.value:type_name -> google.protobuf.Timestamp
-	24, // 29: skep.v1.Observations.TaskStoppedEntry.value:type_name -> google.protobuf.Timestamp
-	7,  // 30: skep.v1.Insight.Explain:input_type -> skep.v1.ExplainRequest
-	12, // 31: skep.v1.Insight.Overview:input_type -> skep.v1.OverviewRequest
-	2,  // 32: skep.v1.Insight.Report:input_type -> skep.v1.NodeReport
-	5,  // 33: skep.v1.Insight.Observe:input_type -> skep.v1.ObserveRequest
-	8,  // 34: skep.v1.Insight.Explain:output_type -> skep.v1.ExplainResponse
-	13, // 35: skep.v1.Insight.Overview:output_type -> skep.v1.OverviewResponse
-	4,  // 36: skep.v1.Insight.Report:output_type -> skep.v1.ReportResponse
-	6,  // 37: skep.v1.Insight.Observe:output_type -> skep.v1.Observations
-	34, // [34:38] is the sub-list for method output_type
-	30, // [30:34] is the sub-list for method input_type
-	30, // [30:30] is the sub-list for extension type_name
-	30, // [30:30] is the sub-list for extension extendee
-	0,  // [0:30] is the sub-list for field type_name
+	22, // 23: skep.v1.ServiceOverview.short_since:type_name -> google.protobuf.Timestamp
+	2,  // 24: skep.v1.Observations.ReportsEntry.value:type_name -> skep.v1.NodeReport
+	22, // 25: skep.v1.Observations.NodeSinceEntry.value:type_name -> google.protobuf.Timestamp
+	22, // 26: skep.v1.Observations.TaskStoppedEntry.value:type_name -> google.protobuf.Timestamp
+	7,  // 27: skep.v1.Insight.Explain:input_type -> skep.v1.ExplainRequest
+	12, // 28: skep.v1.Insight.Overview:input_type -> skep.v1.OverviewRequest
+	2,  // 29: skep.v1.Insight.Report:input_type -> skep.v1.NodeReport
+	5,  // 30: skep.v1.Insight.Observe:input_type -> skep.v1.ObserveRequest
+	8,  // 31: skep.v1.Insight.Explain:output_type -> skep.v1.ExplainResponse
+	13, // 32: skep.v1.Insight.Overview:output_type -> skep.v1.OverviewResponse
+	4,  // 33: skep.v1.Insight.Report:output_type -> skep.v1.ReportResponse
+	6,  // 34: skep.v1.Insight.Observe:output_type -> skep.v1.Observations
+	31, // [31:35] is the sub-list for method output_type
+	27, // [27:31] is the sub-list for method input_type
+	27, // [27:27] is the sub-list for extension type_name
+	27, // [27:27] is the sub-list for extension extendee
+	0,  // [0:27] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_insight_proto_init() }
@@ -1953,7 +1744,7 @@ func file_skep_v1_insight_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skep_v1_insight_proto_rawDesc), len(file_skep_v1_insight_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   22,
+			NumMessages:   20,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -161,7 +161,7 @@ func target(s *store.Snapshot, typed string) (*api.Service, *api.Task, error) {
 // notes says what goes on with a service, most important first. Nodes in lacking cannot have a task of it
 // for what their machines lack.
 func notes(s *store.Snapshot, service *api.Service, lacking map[string]bool, observed *skepv1.Observations) []string {
-	_, list := health.Service(health.Input{State: s, Observed: observed}, service, nowOf(observed))
+	list := health.Notes(health.Input{State: s, Observed: observed}, service, nowOf(observed))
 	return slices.Concat(list, limitNotes(s, service), hardeningNotes(s, service), ruleNotes(s, service), machineNotes(s, service, lacking))
 }
 
@@ -191,25 +191,12 @@ func machineNotes(s *store.Snapshot, service *api.Service, lacking map[string]bo
 }
 
 // Overview summarizes the newest state.
-func (i *Insight) Overview(ctx context.Context, req *skepv1.OverviewRequest) (*skepv1.OverviewResponse, error) {
+func (i *Insight) Overview(ctx context.Context, _ *skepv1.OverviewRequest) (*skepv1.OverviewResponse, error) {
 	s, err := i.state.Read(ctx)
 	if err != nil {
 		return nil, fail(err)
 	}
-	observed := i.observations()
-	if len(req.GetServiceIds()) == 0 {
-		return Overview(ctx, s, i.members, observed), nil
-	}
-	resp := new(skepv1.OverviewResponse)
-	for _, id := range req.GetServiceIds() {
-		service := s.Service(id)
-		if service == nil {
-			return nil, fail(notFound("service", id))
-		}
-		o, _ := health.Service(health.Input{State: s, Observed: observed}, service, nowOf(observed))
-		resp.Services = append(resp.Services, o)
-	}
-	return resp, nil
+	return Overview(ctx, s, i.members, i.observations()), nil
 }
 
 // Overview summarizes one snapshot for the user that ctx names. Observed may be nil.

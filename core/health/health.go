@@ -91,15 +91,11 @@ func Evaluate(in Input, now time.Time) *skepv1.OverviewResponse {
 	return r
 }
 
-// Service reports the health and the rollout of one service, at a cost that depends on its own tasks only. Notes
-// describe it in sentences, the most important first.
-func Service(in Input, v *api.Service, now time.Time) (overview *skepv1.ServiceOverview, notes []string) {
+// Notes describes the health of one service in sentences, the most important first.
+func Notes(in Input, v *api.Service, now time.Time) []string {
 	e := &evaluation{Input: in, now: now}
 	s := e.service(v)
-	e.services = []*service{s}
-	e.degrade(taskProblems(e))
-	s.Rollout = e.rollout(s)
-	return s.ServiceOverview, slices.Concat(s.notes(), e.taskNotes(s), volumeNotes(in.State, s.GetName()))
+	return slices.Concat(s.notes(), e.taskNotes(s), volumeNotes(in.State, s.GetName()))
 }
 
 // degrade marks the services that have all their tasks but are named by a problem.

@@ -246,8 +246,8 @@ func TestFailedUpdate(t *testing.T) {
 	w.set(100, next, ready, pending, "no suitable node")
 	w.want(105, health.Changing)
 	w.want(111, health.Degraded, "update-blocked: no suitable node")
-	if o, _ := health.Service(w.input(111), w.state.Service("s"), at(111)); o.GetRollout().GetRunning() != 0 || o.GetRollout().GetUnschedulable() == "" {
-		t.Errorf("rollout %v", o.GetRollout())
+	if r := health.RolloutOf(w.state, w.state.Service("s"), at(111)); r.Running != 0 || r.Old != 1 || r.Unschedulable == "" {
+		t.Errorf("rollout %+v", r)
 	}
 	w.set(120, next, shutdown, api.TaskState_REJECTED, "no such image")
 	w.update(120, "web:2", api.UpdateStatus_PAUSED)
@@ -289,6 +289,8 @@ func TestUnknownNode(t *testing.T) {
 	w.node(200, "n2", inState(api.NodeStatus_UNKNOWN))
 	w.want(205, health.Healthy)
 	w.want(210, health.Unknown, "node-unknown: node n2")
+	w.node(215, "n2", inState(api.NodeStatus_DOWN))
+	w.wantSince(w.want(216, health.Down, "node-down: service web is down"), 200)
 }
 
 func TestManagerWithoutVote(t *testing.T) {
@@ -332,7 +334,7 @@ func TestTaskFaults(t *testing.T) {
 	w.report(300, "n1", fault(skepv1.TaskFault_KIND_OUT_OF_MEMORY))
 	w.want(301, health.Healthy, "process-out-of-memory: detail")
 	w.want(1000, health.Healthy)
-	if _, notes := health.Service(w.input(1000), w.state.Service("s"), at(1000)); !slices.Equal(notes, []string{"task web.1 on n1: a process was killed: detail"}) {
+	if notes := health.Notes(w.input(1000), w.state.Service("s"), at(1000)); !slices.Equal(notes, []string{"task web.1 on n1: a process was killed: detail"}) {
 		t.Errorf("notes %q", notes)
 	}
 }

@@ -1,6 +1,7 @@
 package health
 
 import (
+	"cmp"
 	"maps"
 	"time"
 
@@ -34,10 +35,14 @@ func NewObserver() *Observer {
 func (o *Observer) Apply(e model.Event, now time.Time) {
 	switch old := e.Old.(type) {
 	case *api.Node:
-		if n, ok := e.New.(*api.Node); !ok {
+		switch n, ok := e.New.(*api.Node); {
+		case !ok:
 			delete(o.nodes, old.GetId())
 			delete(o.reports, old.GetId())
-		} else if n.GetStatus().GetState() != old.GetStatus().GetState() {
+		case n.GetStatus().GetState() == old.GetStatus().GetState():
+		case isDown(n) && old.GetStatus().GetState() != api.NodeStatus_READY: // it has been away since that state began
+			o.nodes[n.GetId()] = cmp.Or(o.nodes[n.GetId()], old.GetMeta().GetUpdatedAt(), stamp(now))
+		default:
 			o.nodes[n.GetId()] = stamp(now)
 		}
 	case *api.Task:

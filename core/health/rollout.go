@@ -3,39 +3,58 @@ package health
 import (
 	"cmp"
 	"slices"
+	"time"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/core/model"
+	"github.com/skep-dev/skep/core/store"
 )
 
-// maxFailures bounds the failures that a rollout lists.
-const maxFailures = 10
+// Rollout says how far the current spec of a service has come.
+type Rollout struct {
+	// Wanted is the number of tasks that are to run or complete.
+	Wanted int
+	// Running counts the slots that a task of the current spec serves, also those that are about to be removed.
+	// Completed counts those whose task succeeded and is not restarted soon, Succeeded those in which any has.
+	Running, Completed, Succeeded int
+	// Old counts the tasks of an earlier spec that still serve.
+	Old int
+	// Updating is set while an update or a rollback runs.
+	Updating bool
+	// Waiting is the state of the task that is furthest behind, with its error.
+	Waiting string
+	// Unschedulable is why no node can run a task; "" if all have one.
+	Unschedulable string
+	// GaveUp is a failed task that the restart policy does not replace, or nil.
+	GaveUp *api.Task
+	// UpdateFailure is the error of the task that paused the update or rolled it back.
+	UpdateFailure string
+	// Failures are the failed tasks of the current release, oldest first.
+	Failures []*api.Task
+}
 
-// rollout returns how far the current spec of a service has come.
-func (e *evaluation) rollout(v *service) *skepv1.Rollout {
-	r := &skepv1.Rollout{Wanted: v.total, UpdateFailure: v.update.failure}
+// RolloutOf returns how far the current spec of a service has come.
+func RolloutOf(state *store.Snapshot, record *api.Service, now time.Time) Rollout {
+	e := &evaluation{Input: Input{State: state}, now: now}
+	v := e.service(record)
+	r := Rollout{Wanted: int(v.total), Updating: v.updating(), UpdateFailure: v.update.failure}
 	var slowest *api.Task
-	var failures []*api.Task
-	for _, s := range v.slots {
-		for _, t := range s.tasks {
-			if hasFailed(t) && e.current(v.record, t) {
-				failures = append(failures, t)
-			}
-		}
-		current := e.current(v.record, s.task)
+	for _, s := range slices.Concat(v.slots, v.surplus) {
+		e.countTasks(record, s, &r)
+		current := e.current(record, s.task)
 		switch next := s.tasks[len(s.tasks)-1]; {
 		case current && s.state == serving:
 			r.Running++
 		case current && (s.state == completed || s.state == sleeping):
 			r.Completed++
-		case s.state == gaveUp:
-			r.GaveUp = failureText(s.task)
-		case wanted(next) && next.GetStatus().GetState() < api.TaskState_RUNNING && e.current(v.record, next):
+		case s.state == gaveUp && hasFailed(s.task):
+			r.GaveUp = s.task
+		case wanted(next) && next.GetStatus().GetState() < api.TaskState_RUNNING && e.current(record, next):
 			status := next.GetStatus()
 			if status.GetState() == api.TaskState_PENDING && status.GetErr() != "" {
 				r.Unschedulable = status.GetErr()
 			}
+			// Among tasks in the same state, one with an error is preferred.
 			if slowest == nil || cmp.Or(cmp.Compare(status.GetState(), slowest.GetStatus().GetState()), cmp.Compare(slowest.GetStatus().GetErr(), status.GetErr())) < 0 {
 				slowest = next
 			}
@@ -47,13 +66,27 @@ func (e *evaluation) rollout(v *service) *skepv1.Rollout {
 			r.Waiting += ": " + err
 		}
 	}
-	slices.SortStableFunc(failures, func(a, b *api.Task) int { return model.StatusTime(a).Compare(model.StatusTime(b)) })
-	for _, t := range failures[max(0, len(failures)-maxFailures):] {
-		r.Failures = append(r.Failures, &skepv1.TaskFailure{TaskId: t.GetId(), Text: failureText(t), CreatedAt: t.GetMeta().GetCreatedAt()})
-	}
+	slices.SortStableFunc(r.Failures, func(a, b *api.Task) int { return created(a).Compare(created(b)) })
 	return r
 }
 
-func failureText(t *api.Task) string {
-	return "task " + model.StateName(t.GetStatus().GetState()) + ": " + endOf(t)
+// countTasks adds the outcomes of a slot's tasks to a rollout. A task that ended before another spec took its slot
+// belongs to an earlier release, even if the service has returned to the same spec.
+func (e *evaluation) countTasks(v *api.Service, s *slot, r *Rollout) {
+	earlier, success := false, false
+	for _, t := range slices.Backward(s.tasks) {
+		current := e.current(v, t)
+		switch earlier = earlier || !current; {
+		case !current && e.serves(t):
+			r.Old++
+		case earlier:
+		case hasFailed(t):
+			r.Failures = append(r.Failures, t)
+		case succeeded(t):
+			success = true
+		}
+	}
+	if success {
+		r.Succeeded++
+	}
 }

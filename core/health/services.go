@@ -18,7 +18,8 @@ type service struct {
 	*skepv1.ServiceOverview
 
 	record *api.Service
-	slots  []*slot // those that count
+	// slots are those that count, surplus those that are about to be removed.
+	slots, surplus []*slot
 	// total is the number of tasks that are to run or complete.
 	total uint64
 	// code is that of the service's problem; "" if it has none, or only one of its update.
@@ -99,7 +100,7 @@ func (e *evaluation) selectSlots(v *service) {
 		v.total = spec.GetReplicated().GetReplicas() + spec.GetReplicatedJob().GetTotalCompletions()
 		if uint64(len(v.slots)) > v.total { // it is being scaled down
 			slices.SortStableFunc(v.slots, func(a, b *slot) int { return cmp.Compare(a.state, b.state) })
-			v.slots = v.slots[:v.total]
+			v.slots, v.surplus = v.slots[:v.total], v.slots[v.total:]
 		}
 		return
 	}
@@ -223,7 +224,7 @@ func (v *service) notes() []string {
 		list = append(list, v.update.text)
 	}
 	switch {
-	case v.GetReason() == "" || v.GetReason() == v.update.text || v.GetHealth() == Degraded && v.code == "":
+	case v.GetReason() == "" || v.GetReason() == v.update.text:
 	case isJob(v.record) && v.GetHealth() != Complete:
 		list = append(list, v.counts()+": "+v.GetReason())
 	case v.GetRunning() < v.GetDesired():

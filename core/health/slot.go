@@ -141,10 +141,12 @@ func (e *evaluation) judge(v *api.Service, s *slot) {
 	next := s.last(func(t *api.Task) bool { return wanted(t) && !ended(t) && !lost(t) })
 	previous := s.last(func(t *api.Task) bool { return ended(t) || lost(t) })
 	policy := newest.GetSpec().GetRestart()
-	limited := restartCondition(newest.GetSpec()) == api.RestartPolicy_NONE || policy.GetMaxAttempts() > 0
+	never := restartCondition(newest.GetSpec()) == api.RestartPolicy_NONE
+	// The orchestrator stops wanting a task and creates its replacement in one step, so this slot gets none.
+	abandoned := s.last(wanted) == nil && (never || policy.GetMaxAttempts() > 0) && (hasFailed(newest) || succeeded(newest) || !isGlobal(v))
 	s.state, s.task, s.since = failing, cmp.Or(next, newest), e.unservedSince(s)
 	switch {
-	case s.last(wanted) == nil && limited && e.current(v, newest) && (hasFailed(newest) || succeeded(newest) || !isGlobal(v)):
+	case (abandoned || never && hasFailed(newest)) && e.current(v, newest):
 		s.state, s.reason = gaveUp, endOf(newest)+"; the restart policy allows no further attempt"
 	case previous != nil && lost(previous):
 		s.down = e.State.Node(previous.GetNodeId())

@@ -13,7 +13,10 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
 
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/core/health"
 	"github.com/skep-dev/skep/core/model"
+	"github.com/skep-dev/skep/edge/dockerapi/convert"
 )
 
 const (
@@ -94,7 +97,6 @@ type watch struct {
 	homeless time.Duration // after which it is given up if no node can run it; 0 means never
 	// unchanged is set if the command left the service alone, so that an earlier rollback is not its failure.
 	unchanged bool
-	former    []swarm.Task // of earlier specs and earlier runs of a job
 	progress  progress
 	known     map[string]bool // tasks that had failed before we looked, or were counted
 	failures  int
@@ -142,56 +144,24 @@ func (w *watch) look(ctx context.Context, d *client.Client) error {
 	if err != nil {
 		return w.patience(ctx, fmt.Errorf("follow tasks of %s: %w", s.Service.Spec.Name, err))
 	}
-	var tasks []swarm.Task
-	tasks, w.former = splitTasks(s.Service, current.Items, all.Items)
 	nodes, err := d.NodeList(ctx, client.NodeListOptions{})
 	if err != nil {
 		return w.patience(ctx, fmt.Errorf("follow nodes: %w", err))
 	}
-	return w.judge(s.Service, tasks, nodes.Items, time.Now())
+	upToDate := make(map[string]bool, len(current.Items))
+	for _, t := range current.Items {
+		upToDate[t.ID] = true
+	}
+	former := slices.DeleteFunc(all.Items, func(t swarm.Task) bool { return upToDate[t.ID] })
+	return w.judge(s.Service, current.Items, former, nodes.Items, time.Now())
 }
 
-// splitTasks separates the tasks of the current release from the others. A task that ended before another spec took
-// its slot belongs to an earlier release, even if the service has returned to the same spec.
-func splitTasks(s swarm.Service, upToDate, all []swarm.Task) (current, former []swarm.Task) {
-	matches := make(map[string]bool, len(upToDate))
-	for _, t := range upToDate {
-		matches[t.ID] = s.JobStatus == nil || t.JobIteration == nil || t.JobIteration.Index == s.JobStatus.JobIteration.Index
-	}
-	replaced := map[string]time.Time{} // by slot
-	for _, t := range all {
-		if !matches[t.ID] {
-			former = append(former, t)
-			if t.CreatedAt.After(replaced[slotOf(t)]) {
-				replaced[slotOf(t)] = t.CreatedAt
-			}
-		}
-	}
-	for _, t := range upToDate {
-		ended := taskFailed(t) || t.Status.State == swarm.TaskStateComplete
-		if matches[t.ID] && (!ended || !t.CreatedAt.Before(replaced[slotOf(t)])) {
-			current = append(current, t)
-		}
-	}
-	return current, former
-}
-
-func taskFailed(t swarm.Task) bool {
-	return t.Status.State == swarm.TaskStateFailed || t.Status.State == swarm.TaskStateRejected
-}
-
-// withCause adds the error of the newest failed task to the message of an update, unless it is there already.
-func withCause(message string, tasks []swarm.Task) string {
-	var last swarm.Task
-	for _, t := range tasks {
-		if taskFailed(t) && !t.CreatedAt.Before(last.CreatedAt) {
-			last = t
-		}
-	}
-	if strings.Contains(message, oneLine(last.Status.Err)) {
+// withCause adds the error of the task that failed to the message of an update, unless it is there already.
+func withCause(message, failure string) string {
+	if strings.Contains(message, oneLine(failure)) {
 		return message
 	}
-	return message + "; last failure: " + last.Status.Err
+	return message + "; last failure: " + failure
 }
 
 // patience keeps waiting through errors that pass, such as a change of leader.
@@ -206,22 +176,27 @@ func (w *watch) patience(ctx context.Context, err error) error {
 	return err
 }
 
-// judge decides from one observation where the service stands.
-func (w *watch) judge(s swarm.Service, tasks []swarm.Task, nodes []swarm.Node, now time.Time) error {
-	w.progress = measure(s, tasks, nodes, w.ended)
-	for _, t := range w.former {
-		if t.Status.State == swarm.TaskStateRunning && t.DesiredState == swarm.TaskStateRunning {
-			w.progress.old++
-		}
+// judge decides from one observation where the service stands, by the health model. Current are its tasks that are
+// up to date, and former the others.
+func (w *watch) judge(s swarm.Service, current, former []swarm.Task, nodes []swarm.Node, now time.Time) error {
+	state, service, err := convert.RolloutState(s, current, former, nodes)
+	if err != nil {
+		return fmt.Errorf("follow service %s: %w", s.Spec.Name, err)
 	}
-	if err := w.fails(s, tasks, now); err != nil {
+	r := health.RolloutOf(state, service, now)
+	w.progress = progress{name: s.Spec.Name, running: r.Running + r.Completed, want: r.Wanted, old: r.Old, verb: "running", state: r.Waiting}
+	if w.ended || s.Spec.Mode.ReplicatedJob != nil || s.Spec.Mode.GlobalJob != nil {
+		w.progress.verb, w.progress.running = "complete", r.Succeeded
+	} else if r.Completed > 0 && r.Completed == r.Wanted {
+		w.progress.verb = "complete"
+	}
+	if err := w.fails(s, r, now); err != nil {
 		return err
 	}
-	if err := w.stuck(s, tasks, now); err != nil {
+	if err := w.stuck(s.Spec.Name, r, now); err != nil {
 		return err
 	}
-	updating := s.UpdateStatus != nil && (s.UpdateStatus.State == swarm.UpdateStateUpdating || s.UpdateStatus.State == swarm.UpdateStateRollbackStarted)
-	if updating || w.progress.running != w.progress.want {
+	if r.Updating || w.progress.running != w.progress.want {
 		w.since, w.done = time.Time{}, false
 		return nil
 	}
@@ -249,132 +224,51 @@ func (w *watch) judge(s swarm.Service, tasks []swarm.Task, nodes []swarm.Node, n
 }
 
 // fails reports why the service will not become what was asked for.
-func (w *watch) fails(s swarm.Service, tasks []swarm.Task, now time.Time) error {
+func (w *watch) fails(s swarm.Service, r health.Rollout, now time.Time) error {
 	name := s.Spec.Name
 	if u := s.UpdateStatus; u != nil {
 		switch u.State {
 		case swarm.UpdateStatePaused:
-			return fmt.Errorf("service %s: the update is paused: %s", name, withCause(u.Message, tasks))
+			return fmt.Errorf("service %s: the update is paused: %s", name, withCause(u.Message, r.UpdateFailure))
 		case swarm.UpdateStateRollbackPaused:
-			return fmt.Errorf("service %s: the rollback is paused: %s", name, withCause(u.Message, tasks))
+			return fmt.Errorf("service %s: the rollback is paused: %s", name, withCause(u.Message, r.UpdateFailure))
 		case swarm.UpdateStateRollbackCompleted:
 			if !w.unchanged && (u.CompletedAt == nil || now.Sub(*u.CompletedAt) < time.Minute) {
-				return fmt.Errorf("service %s was rolled back: %s", name, withCause(u.Message, w.former))
+				return fmt.Errorf("service %s was rolled back: %s", name, withCause(u.Message, r.UpdateFailure))
 			}
 		case swarm.UpdateStateUpdating, swarm.UpdateStateCompleted, swarm.UpdateStateRollbackStarted:
 		}
 	}
-	var last *swarm.Task
-	for i, t := range tasks {
-		if !taskFailed(t) || w.known[t.ID] {
+	var last *api.Task
+	for _, t := range r.Failures {
+		if w.known[t.GetId()] {
 			continue
 		}
-		w.known[t.ID] = true
+		w.known[t.GetId()] = true
 		// What failed before we looked belongs to an earlier deployment of the same spec.
-		if !w.looked && (w.unchanged || now.Sub(t.CreatedAt) > 30*time.Second) {
+		if !w.looked && (w.unchanged || now.Sub(t.GetMeta().GetCreatedAt().AsTime()) > 30*time.Second) {
 			continue
 		}
 		w.failures++
-		last = &tasks[i]
+		last = t
 	}
 	w.looked = true
 	switch {
 	case last == nil:
 		return nil
 	case w.failures >= failuresAllowed || restartsNever(s):
-		return fmt.Errorf("service %s: task %s: %s\nsee `skep logs %s` and `skep explain %s`", name, last.Status.State, cmp.Or(last.Status.Err, last.Status.Message), name, name)
+		return fmt.Errorf("service %s: %s\nsee `skep logs %s` and `skep explain %s`", name, failureText(last), name, name)
 	default:
-		w.progress.state = last.Status.Err
+		w.progress.state = last.GetStatus().GetErr()
 		return nil
 	}
+}
+
+func failureText(t *api.Task) string {
+	return fmt.Sprintf("task %s: %s", model.StateName(t.GetStatus().GetState()), cmp.Or(t.GetStatus().GetErr(), t.GetStatus().GetMessage()))
 }
 
 func restartsNever(s swarm.Service) bool {
 	r := s.Spec.TaskTemplate.RestartPolicy
 	return r != nil && r.Condition == swarm.RestartPolicyConditionNone
-}
-
-// runsOnce reports whether a service does not start a task again that completed.
-func runsOnce(s swarm.Service) bool {
-	r := s.Spec.TaskTemplate.RestartPolicy
-	return r != nil && (r.Condition == swarm.RestartPolicyConditionNone || r.Condition == swarm.RestartPolicyConditionOnFailure)
-}
-
-// measure counts the tasks that are what the service wants: they run, or have completed where that is
-// wanted or all that will come.
-func measure(s swarm.Service, tasks []swarm.Task, nodes []swarm.Node, ended bool) progress {
-	p := progress{name: s.Spec.Name, verb: "running"}
-	good := swarm.TaskStateRunning
-	switch m := s.Spec.Mode; {
-	case m.ReplicatedJob != nil:
-		p.verb, good = "complete", swarm.TaskStateComplete
-		p.want = int(orOne(m.ReplicatedJob.TotalCompletions, m.ReplicatedJob.MaxConcurrent))
-	case m.Replicated != nil:
-		p.want = int(orOne(m.Replicated.Replicas))
-	}
-	if s.Spec.Mode.GlobalJob != nil || ended {
-		p.verb, good = "complete", swarm.TaskStateComplete
-	}
-	up := map[string]bool{}
-	for _, n := range nodes {
-		up[n.ID] = n.Status.State != swarm.NodeStateDown
-	}
-	global := s.Spec.Mode.Global != nil || s.Spec.Mode.GlobalJob != nil
-	reached, wanted, behind := map[string]bool{}, map[string]bool{}, map[string]swarm.Task{}
-	completed := true // all that have reached their goal
-	for _, t := range tasks {
-		done := t.Status.State == good && (good == swarm.TaskStateComplete || t.DesiredState == swarm.TaskStateRunning && up[t.NodeID]) ||
-			t.Status.State == swarm.TaskStateComplete && runsOnce(s)
-		asked := t.DesiredState == swarm.TaskStateRunning || t.DesiredState == swarm.TaskStateComplete
-		if !done && !asked || global && !up[t.NodeID] {
-			continue
-		}
-		slot := slotOf(t)
-		wanted[slot] = true
-		if done {
-			reached[slot] = true
-			completed = completed && t.Status.State == swarm.TaskStateComplete
-		} else {
-			behind[slot] = t
-		}
-	}
-	if global {
-		p.want = len(wanted)
-	}
-	if p.running = len(reached); p.running > 0 && p.running == p.want && completed {
-		p.verb = "complete"
-	}
-	p.state = slowest(behind, reached)
-	return p
-}
-
-func orOne(values ...*uint64) uint64 {
-	for _, v := range values {
-		if v != nil {
-			return *v
-		}
-	}
-	return 1
-}
-
-// slowest describes the tasks that are not there yet: the state of the one that is
-// furthest behind, and its error if it has one.
-func slowest(behind map[string]swarm.Task, reached map[string]bool) string {
-	order := []swarm.TaskState{
-		swarm.TaskStateNew, swarm.TaskStateAllocated, swarm.TaskStatePending, swarm.TaskStateAssigned, swarm.TaskStateAccepted,
-		swarm.TaskStatePreparing, swarm.TaskStateReady, swarm.TaskStateStarting,
-	}
-	best := len(order)
-	text := ""
-	for slot, t := range behind {
-		i := slices.Index(order, t.Status.State)
-		if reached[slot] || i < 0 || i > best || i == best && t.Status.Err == "" {
-			continue
-		}
-		best, text = i, string(t.Status.State)
-		if t.Status.Err != "" {
-			text += ": " + t.Status.Err
-		}
-	}
-	return text
 }

@@ -1,15 +1,12 @@
 package cli
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
-	"github.com/moby/moby/api/types/swarm"
-
+	"github.com/skep-dev/skep/core/health"
 	"github.com/skep-dev/skep/edge/cli/compose"
 )
 
@@ -84,37 +81,17 @@ func (p *deployment) awaitOthers(ctx context.Context, s compose.Service) error {
 }
 
 // stuck reports why waiting for a service has no point although none of its tasks failed of late: no node
-// can run it, or a task that runs once failed in an earlier deployment.
-func (w *watch) stuck(s swarm.Service, tasks []swarm.Task, now time.Time) error {
-	newest := map[string]swarm.Task{}
-	for _, t := range tasks {
-		if slot := slotOf(t); newest[slot].ID == "" || t.CreatedAt.After(newest[slot].CreatedAt) {
-			newest[slot] = t
-		}
-	}
-	nowhere := ""
-	for _, t := range newest {
-		switch {
-		case t.Status.State == swarm.TaskStatePending && strings.HasPrefix(t.Status.Err, "no suitable node"):
-			nowhere = t.Status.Err
-		case taskFailed(t) && (restartsNever(s) || outOfAttempts(s, t, tasks)):
-			return fmt.Errorf("service %s: task %s: %s\nits restart policy allows no other attempt: `docker service update --force %s` makes one", s.Spec.Name, t.Status.State, cmp.Or(t.Status.Err, t.Status.Message), s.Spec.Name)
-		}
-	}
+// can run it, or its restart policy has given up.
+func (w *watch) stuck(name string, r health.Rollout, now time.Time) error {
 	switch {
-	case nowhere == "" || w.homeless == 0:
+	case r.GaveUp != nil:
+		return fmt.Errorf("service %s: %s\nits restart policy allows no other attempt: `docker service update --force %s` makes one", name, failureText(r.GaveUp), name)
+	case r.Unschedulable == "" || w.homeless == 0:
 		w.nowhere = time.Time{}
 	case w.nowhere.IsZero():
 		w.nowhere = now
 	case now.Sub(w.nowhere) >= w.homeless:
-		return fmt.Errorf("service %s: %s\n`skep explain %s` says more", s.Spec.Name, nowhere, s.Spec.Name)
+		return fmt.Errorf("service %s: %s\n`skep explain %s` says more", name, r.Unschedulable, name)
 	}
 	return nil
-}
-
-// outOfAttempts reports whether a job has given up the slot of its failed task.
-func outOfAttempts(s swarm.Service, last swarm.Task, tasks []swarm.Task) bool {
-	r := s.Spec.TaskTemplate.RestartPolicy
-	return s.JobStatus != nil && r != nil && r.MaxAttempts != nil && *r.MaxAttempts > 0 && last.DesiredState == swarm.TaskStateShutdown &&
-		!slices.ContainsFunc(tasks, func(t swarm.Task) bool { return slotOf(t) == slotOf(last) && t.Status.State == swarm.TaskStateComplete })
 }

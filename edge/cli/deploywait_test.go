@@ -44,9 +44,9 @@ func TestDependencies(t *testing.T) {
 		}}
 		w := newWatch("id")
 		w.keep, w.homeless, w.ended = 0, homelessFor, c.ended
-		err := w.judge(s, c.tasks, nodes, now)
+		err := w.judge(s, c.tasks, nil, nodes, now)
 		if err == nil && c.later > 0 {
-			err = w.judge(s, c.tasks, nodes, now.Add(c.later))
+			err = w.judge(s, c.tasks, nil, nodes, now.Add(c.later))
 		}
 		if (err == nil) != (c.fails == "") || err != nil && !strings.Contains(err.Error(), c.fails) {
 			t.Errorf("%s: %v, want an error with %q", name, err, c.fails)
@@ -54,5 +54,30 @@ func TestDependencies(t *testing.T) {
 		if w.done != c.done {
 			t.Errorf("%s: done is %v, %v", name, w.done, w.progress)
 		}
+	}
+}
+
+// TestWaitingForAGlobalService: nodes that gave up count, and nodes that the service no longer matches do not.
+func TestWaitingForAGlobalService(t *testing.T) {
+	s := swarm.Service{Spec: swarm.ServiceSpec{
+		Annotations: swarm.Annotations{Name: "agent"}, Mode: swarm.ServiceMode{Global: &swarm.GlobalService{}},
+		TaskTemplate: swarm.TaskSpec{
+			RestartPolicy: &swarm.RestartPolicy{MaxAttempts: new(uint64(1))}, Placement: &swarm.Placement{Constraints: []string{"node.role==manager"}},
+		},
+	}}
+	ready := swarm.NodeStatus{State: swarm.NodeStateReady}
+	nodes := []swarm.Node{{ID: "m", Spec: swarm.NodeSpec{Role: "manager"}, Status: ready}, {ID: "w", Spec: swarm.NodeSpec{Role: "worker"}, Status: ready}}
+	tasks := []swarm.Task{
+		{ID: "a", NodeID: "m", DesiredState: "running", Status: swarm.TaskStatus{State: "running"}},
+		{ID: "b", NodeID: "w", DesiredState: "shutdown", Status: swarm.TaskStatus{State: "failed", Err: "exit 1"}},
+	}
+	w := newWatch("id")
+	w.keep = 0
+	if err := w.judge(s, tasks, nil, nodes, time.Now()); err != nil || !w.done {
+		t.Errorf("on managers only: %v, %v", w.progress, err)
+	}
+	s.Spec.TaskTemplate.Placement = nil
+	if err := w.judge(s, tasks, nil, nodes, time.Now()); err == nil || !strings.Contains(err.Error(), "exit 1") {
+		t.Errorf("on all nodes: %v, %v", w.progress, err)
 	}
 }

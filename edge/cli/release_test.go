@@ -118,9 +118,7 @@ func TestProgressIsTrue(t *testing.T) {
 			TaskTemplate: swarm.TaskSpec{RestartPolicy: &swarm.RestartPolicy{Condition: "none"}},
 		}}
 		w := newWatch("id")
-		var tasks []swarm.Task
-		tasks, w.former = splitTasks(s, c.upToDate, slices.Concat(c.upToDate, c.others))
-		err := w.judge(s, tasks, nodes, now)
+		err := w.judge(s, c.upToDate, c.others, nodes, now)
 		got := w.progress.String()
 		if err != nil {
 			got = err.Error()

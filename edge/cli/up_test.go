@@ -362,19 +362,19 @@ func TestConvergeKeepsWatchingThroughALeaderChange(t *testing.T) {
 	s := swarm.Service{ID: "s", Spec: swarm.ServiceSpec{Annotations: swarm.Annotations{Name: "web"}, Mode: swarm.ServiceMode{Replicated: &swarm.ReplicatedService{}}}}
 	now := time.Unix(1e9, 0)
 	node := swarm.Node{ID: "n1", Status: swarm.NodeStatus{State: swarm.NodeStateReady}}
-	if err := w.judge(s, allRun(&s), []swarm.Node{node}, now); err != nil || w.done || w.progress.state != "staying up" {
+	if err := w.judge(s, allRun(&s), nil, []swarm.Node{node}, now); err != nil || w.done || w.progress.state != "staying up" {
 		t.Fatalf("%v %+v", err, w)
 	}
 	if err := w.patience(t.Context(), errors.New("refused")); err == nil {
 		t.Error("an error that stays was passed over")
 	}
-	if err := w.judge(s, nil, []swarm.Node{node}, now.Add(time.Second)); err != nil || w.done || w.progress.running != 0 {
+	if err := w.judge(s, nil, nil, []swarm.Node{node}, now.Add(time.Second)); err != nil || w.done || w.progress.running != 0 {
 		t.Fatalf("%v %+v", err, w)
 	}
-	if err := w.judge(s, allRun(&s), []swarm.Node{node}, now.Add(2*time.Second)); err != nil || w.done {
+	if err := w.judge(s, allRun(&s), nil, []swarm.Node{node}, now.Add(2*time.Second)); err != nil || w.done {
 		t.Fatalf("it counts as kept although it was interrupted: %v %+v", err, w)
 	}
-	if err := w.judge(s, allRun(&s), []swarm.Node{node}, now.Add(3*time.Second)); err != nil || !w.done {
+	if err := w.judge(s, allRun(&s), nil, []swarm.Node{node}, now.Add(3*time.Second)); err != nil || !w.done {
 		t.Fatalf("%v %+v", err, w)
 	}
 }

@@ -28,7 +28,7 @@ func (a *API) routeInsight() {
 	})
 	a.router.Handle("GET", "/skep/v1/overview", func(w http.ResponseWriter, r *http.Request) error {
 		return answer(w, r, a.manager.Insight, func(ctx context.Context, c skepv1.InsightClient) (proto.Message, error) {
-			return c.Overview(ctx, &skepv1.OverviewRequest{ServiceIds: r.URL.Query()["service"]})
+			return c.Overview(ctx, new(skepv1.OverviewRequest))
 		})
 	})
 	a.router.Handle("POST", "/skep/v1/networks/check", func(w http.ResponseWriter, r *http.Request) error {

@@ -292,3 +292,22 @@ func TestSorry(t *testing.T) {
 func explainStored(s *store.Snapshot, target string) (*skepv1.ExplainResponse, error) {
 	return ops.Explain(s, target, nil)
 }
+
+// TestVerdictOfJobsAndLostNodes: a finished job is no outage, and a lost node is not blamed on a service's change.
+func TestVerdictOfJobsAndLostNodes(t *testing.T) {
+	job, db := service("job", 1), service("db", 1)
+	job.Spec.Mode = &api.ServiceSpec_ReplicatedJob{ReplicatedJob: &api.ReplicatedJob{MaxConcurrent: 1, TotalCompletions: 1}}
+	b := newBench(t, node("n1"), job, db, task("t1", job, 0, api.TaskState_COMPLETE), task("t2", db, 1, api.TaskState_RUNNING))
+	if page := b.page(t, "overview"); !strings.Contains(page, `"verdict runs"`) {
+		t.Errorf("with a finished job:\n%s", page)
+	}
+	b.change(t, func(tx *store.Tx) error {
+		n := model.Clone(tx.Snapshot().Node("n1"))
+		n.Status.State = api.NodeStatus_DOWN
+		return tx.Update(n)
+	})
+	page := b.page(t, "overview")
+	if strings.Count(page, "data-problem=") != 1 || !strings.Contains(page, "as a result, service db is down") || strings.Contains(page, "Changed just before") {
+		t.Errorf("with a lost node:\n%s", page)
+	}
+}
