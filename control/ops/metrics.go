@@ -19,7 +19,9 @@ type healthMetrics struct {
 
 // Metrics returns the collector of the health metrics.
 func (i *Insight) Metrics() prometheus.Collector {
-	gauge := func(name, help string, labels ...string) *prometheus.Desc { return prometheus.NewDesc(name, help, labels, nil) }
+	gauge := func(name, help string, labels ...string) *prometheus.Desc {
+		return prometheus.NewDesc(name, help, labels, nil)
+	}
 	return &healthMetrics{
 		insight:  i,
 		swarm:    gauge("skep_swarm_health", "1 for the current health of the swarm.", "health"),

@@ -142,7 +142,9 @@ func (w *world) wantSince(r *skepv1.OverviewResponse, second int) {
 }
 
 func restart(condition api.RestartPolicy_RestartCondition, attempts uint64) func(*api.ServiceSpec) {
-	return func(s *api.ServiceSpec) { s.Task.Restart = &api.RestartPolicy{Condition: condition, MaxAttempts: attempts} }
+	return func(s *api.ServiceSpec) {
+		s.Task.Restart = &api.RestartPolicy{Condition: condition, MaxAttempts: attempts}
+	}
 }
 
 func TestStartingIsAProblemOnlyIfNothingServes(t *testing.T) {

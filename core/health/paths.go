@@ -99,4 +99,3 @@ func networkProblems(e *evaluation) []*skepv1.Problem {
 		return &skepv1.Problem{Text: subject("node", names) + " cannot apply changes of the networks: `skep net check` shows the error", Command: "skep net check"}
 	})
 }
-

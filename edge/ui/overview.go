@@ -135,6 +135,8 @@ func (v *sight) managers() string {
 	q := v.overview.GetQuorum()
 	all := count(int(q.GetVoters()), "manager")
 	switch {
+	case q.GetVoters() == 0: // this manager is starting or stopping
+		return ""
 	case q.GetReachable() < q.GetNeeded():
 		return fmt.Sprintf("%d of %s answer", q.GetReachable(), all)
 	case q.GetReachable() == q.GetNeeded():
