@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net/http"
@@ -188,7 +189,7 @@ func shop(t *testing.T) *pages {
 	p.change(t, "", func(tx *store.Tx) error {
 		k := model.Clone(tx.Snapshot().Task("id-shop_db-1"))
 		k.NodeId, k.Status = "", &api.TaskStatus{State: api.TaskState_PENDING, Timestamp: timestamppb.New(p.now), Err: "no suitable node (insufficient resources on 8 nodes)"}
-		return tx.Update(k)
+		return errors.Join(tx.Remove(model.Tasks, k.GetId()), tx.Create(k))
 	})
 	p.now = begin.Add(-20 * time.Second)
 	p.change(t, "user alice", func(tx *store.Tx) error {
