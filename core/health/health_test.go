@@ -175,6 +175,15 @@ func TestSlowSwitch(t *testing.T) {
 	w.wantSince(w.want(1011, health.Down, "tasks-missing: starting"), 1000)
 }
 
+// TestMoveAfterAnOldCrash checks that a planned stop is not blamed on an earlier failure.
+func TestMoveAfterAnOldCrash(t *testing.T) {
+	w := newWorld(t, nil)
+	w.set(1, w.add(0, 1, "n1", running, running), shutdown, failed, "exit 1")
+	w.set(1000, w.add(1, 1, "n1", running, running), shutdown, running, "")
+	w.add(1000, 1, "n2", ready, ready)
+	w.want(1001, health.Changing)
+}
+
 func TestCrashLoop(t *testing.T) {
 	w := newWorld(t, nil)
 	id := w.add(0, 1, "n1", running, running)

@@ -51,6 +51,10 @@ func wanted(t *api.Task) bool { return t.GetDesiredState() <= api.TaskState_COMP
 
 func ended(t *api.Task) bool { return model.Terminal(t.GetStatus().GetState()) }
 
+func stopping(t *api.Task) bool {
+	return !wanted(t) && t.GetStatus().GetState() == api.TaskState_RUNNING
+}
+
 func succeeded(t *api.Task) bool { return t.GetStatus().GetState() == api.TaskState_COMPLETE }
 
 func hasFailed(t *api.Task) bool {
@@ -139,7 +143,7 @@ func (e *evaluation) judge(v *api.Service, s *slot) {
 	}
 	lost := func(t *api.Task) bool { return isDown(e.State.Node(t.GetNodeId())) }
 	next := s.last(func(t *api.Task) bool { return wanted(t) && !ended(t) && !lost(t) })
-	previous := s.last(func(t *api.Task) bool { return ended(t) || lost(t) })
+	previous := s.last(func(t *api.Task) bool { return ended(t) || lost(t) || stopping(t) })
 	policy := newest.GetSpec().GetRestart()
 	never := restartCondition(newest.GetSpec()) == api.RestartPolicy_NONE
 	// The orchestrator stops wanting a task and creates its replacement in one step, so this slot gets none.
@@ -186,7 +190,6 @@ func endOf(t *api.Task) string {
 
 // progress describes a task that is on its way.
 func progress(s *slot, next *api.Task) string {
-	stopping := func(t *api.Task) bool { return !wanted(t) && t.GetStatus().GetState() == api.TaskState_RUNNING }
 	if next.GetDesiredState() == api.TaskState_READY && s.last(stopping) != nil {
 		return "waiting for the previous task to stop"
 	}
