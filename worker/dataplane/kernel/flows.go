@@ -3,7 +3,6 @@ package kernel
 import (
 	"errors"
 	"fmt"
-	"net"
 	"net/netip"
 	"slices"
 
@@ -86,11 +85,7 @@ func EndSockets(ns netns.NsHandle, flows []*netlink.ConntrackFlow) error {
 	}
 	return Within(ns, func() error {
 		for _, flow := range flows {
-			// Kernels without the means to do so leave these clients to their timeouts, and
-			// most of these sockets are closed by now.
-			_ = netlink.SocketDestroy(
-				&net.TCPAddr{IP: flow.Forward.SrcIP, Port: int(flow.Forward.SrcPort)},
-				&net.TCPAddr{IP: flow.Forward.DstIP, Port: int(flow.Forward.DstPort)})
+			resetConnection(flow.Forward)
 		}
 		return nil
 	})
@@ -235,9 +230,8 @@ func EndConnections(own netip.Addr, match netlink.CustomConntrackFilter) (int, e
 		if !open(f) {
 			continue
 		}
-		for _, end := range []netlink.IPTuple{f.Forward, f.Reverse} { // one of them is here; see EndSockets for errors
-			_ = netlink.SocketDestroy(&net.TCPAddr{IP: end.SrcIP, Port: int(end.SrcPort)}, &net.TCPAddr{IP: end.DstIP, Port: int(end.DstPort)})
-		}
+		resetConnection(f.Forward) // one of the two ends is in this namespace
+		resetConnection(f.Reverse)
 	}
 	return len(flows), nil
 }
