@@ -117,7 +117,7 @@ func checkPackage(t *testing.T, dir string) {
 	shell(t, nil, `
 		cd "$1/tree"
 		for script in DEBIAN/{postinst,prerm,postrm}; do sh -n "$script"; done
-		test "$(cat DEBIAN/conffiles)" = /etc/skep/skep.yaml
+		test "$(sort DEBIAN/conffiles | xargs)" = "/etc/needrestart/conf.d/skep.conf /etc/skep/skep.yaml"
 		bash -n usr/share/bash-completion/completions/skep
 		test -s usr/share/zsh/vendor-completions/_skep
 		test -s usr/share/fish/vendor_completions.d/skep.fish

@@ -19,6 +19,7 @@ contents:
   - {src: "${TREE}", dst: /usr, type: tree, expand: true}
   - {dst: /etc/skep, type: dir}
   - {src: packaging/skep.yaml, dst: /etc/skep/skep.yaml, type: config|noreplace, file_info: {mode: 0644}}
+  - {src: packaging/systemd/needrestart.conf, dst: /etc/needrestart/conf.d/skep.conf, type: config|noreplace, file_info: {mode: 0644}}
 scripts:
   postinstall: packaging/scripts/postinstall.sh
   preremove: packaging/scripts/preremove.sh

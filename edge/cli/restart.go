@@ -62,6 +62,9 @@ func (a *app) restart(ctx context.Context, dataRoot string) error {
 		a.say("restarting the systemd unit %s; containers run on", i.Unit)
 		soft, cancel := context.WithTimeout(ctx, readyTime)
 		defer cancel()
+		if err := exemptFromNeedrestart(i.Unit); err != nil {
+			return err
+		}
 		err := systemctl(soft, "restart", i.Unit)
 		if err != nil && soft.Err() != nil && ctx.Err() == nil {
 			a.say("the daemon is not ready yet; a locked manager waits for `docker swarm unlock`. Look with: journalctl -u %s", i.Unit)

@@ -40,6 +40,11 @@ func unitPath(unit string) string { return filepath.Join(unitDir, unit+".service
 // dropInPath is the file with which `skep up` changes the unit of a package.
 func dropInPath(unit string) string { return filepath.Join(unitDir, unit+".service.d", "skep-up.conf") }
 
+// needrestartPath is the file with which `skep up` exempts a unit's containers from needrestart. Packages have their own.
+func needrestartPath(unit string) string {
+	return filepath.Join("/etc/needrestart/conf.d", "skep-up-"+unit+".conf")
+}
+
 // packaged reports whether a package has installed the unit.
 func packaged(unit string) bool {
 	return slices.ContainsFunc(packagedDirs(), func(dir string) bool { return exists(filepath.Join(dir, unit+".service")) })
@@ -53,6 +58,7 @@ func (a *app) unitFiles(want installed) map[string]string {
 		return map[string]string{
 			unitPath(want.Unit):                     systemd.Daemon(want.Unit, c),
 			unitPath(systemd.Containers(want.Unit)): systemd.ContainersOf(want.Unit, c),
+			needrestartPath(want.Unit):              systemd.Needrestart(want.Unit),
 		}
 	case len(want.Args) > 1: // flags
 		return map[string]string{dropInPath(want.Unit): systemd.DropIn(c)}
@@ -61,15 +67,12 @@ func (a *app) unitFiles(want installed) map[string]string {
 }
 
 func (a *app) startUnit(ctx context.Context, want installed) error {
-	if strings.ContainsAny(want.Unit, "/ ") || want.Unit == "" {
+	if strings.ContainsAny(want.Unit, "/ '") || want.Unit == "" {
 		return fmt.Errorf("%q is not the name of a systemd unit", want.Unit)
 	}
 	for path, text := range a.unitFiles(want) {
-		if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
-			return fmt.Errorf("make systemd unit: %w", err)
-		}
-		if _, err := writeFile(path, 0o644, false, strings.NewReader(text)); err != nil {
-			return fmt.Errorf("make systemd unit: %w", err)
+		if err := writeUnitFile(path, text); err != nil {
+			return err
 		}
 	}
 	if err := systemctl(ctx, "daemon-reload"); err != nil {
@@ -83,6 +86,25 @@ func (a *app) startUnit(ctx context.Context, want installed) error {
 		return hint(err, "look with: journalctl -u "+want.Unit)
 	}
 	return nil
+}
+
+func writeUnitFile(path, text string) error {
+	err := os.MkdirAll(filepath.Dir(path), 0o755)
+	if err == nil {
+		_, err = writeFile(path, 0o644, false, strings.NewReader(text))
+	}
+	if err != nil {
+		return fmt.Errorf("make systemd unit: %w", err)
+	}
+	return nil
+}
+
+// exemptFromNeedrestart adds the needrestart configuration to a unit that an older version of `skep up` installed.
+func exemptFromNeedrestart(unit string) error {
+	if packaged(unit) || !exists(unitPath(unit)) || exists(needrestartPath(unit)) {
+		return nil
+	}
+	return writeUnitFile(needrestartPath(unit), systemd.Needrestart(unit))
 }
 
 // unitRuns reports whether a unit's daemon runs, or what the daemon has left running.
@@ -113,7 +135,7 @@ func stopUnit(ctx context.Context, unit string) error {
 			return err
 		}
 	}
-	for _, path := range []string{unitPath(unit), unitPath(containers), dropInPath(unit)} {
+	for _, path := range []string{unitPath(unit), unitPath(containers), dropInPath(unit), needrestartPath(unit)} {
 		if err := removeFile(path); err != nil {
 			return err
 		}

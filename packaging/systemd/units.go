@@ -15,6 +15,9 @@ var daemon string
 //go:embed skep-containers.service
 var containers string
 
+//go:embed needrestart.conf
+var needrestart string
+
 // Containers returns the name of the unit that holds the containers of a daemon's unit. Both names
 // are without ".service".
 func Containers(unit string) string { return unit + "-containers" }
@@ -36,6 +39,13 @@ func Daemon(unit string, c Command) string {
 // ContainersOf returns the text of the unit that holds the containers of a daemon's unit.
 func ContainersOf(unit string, c Command) string {
 	return setting(rename(containers, unit), "RequiresMountsFor", quote(c.DataRoot))
+}
+
+// Needrestart returns the configuration that stops needrestart from restarting the unit that holds the containers of
+// a daemon's unit. Ubuntu runs needrestart unattended after every upgrade of a package.
+func Needrestart(unit string) string {
+	name := Containers(unit)
+	return strings.NewReplacer("^skep-containers", "^"+regexp.QuoteMeta(name), "skep-containers", name).Replace(needrestart)
 }
 
 // DropIn returns what changes the command of a daemon's unit that is installed already.
