@@ -22,6 +22,7 @@ import (
 	"github.com/skep-dev/skep/core/model"
 	"github.com/skep-dev/skep/worker/runtime"
 	"github.com/skep-dev/skep/worker/runtime/containerd/archive"
+	"github.com/skep-dev/skep/worker/runtime/containerd/images"
 	"github.com/skep-dev/skep/worker/runtime/containerd/ocispec"
 	"github.com/skep-dev/skep/worker/runtime/containerd/quota"
 	"github.com/skep-dev/skep/worker/runtime/containerd/volumes"
@@ -95,12 +96,8 @@ func (e *Engine) Create(ctx context.Context, opts runtime.CreateOptions) (_ stri
 			err = errors.Join(err, e.rollbackCreate(context.WithoutCancel(ctx), c))
 		}
 	}()
-	if c.rootfs, err = e.client.SnapshotService(snapshotter).Prepare(ctx, id, img.Chain,
-		snapshots.WithLabels(map[string]string{gcRoot: time.Now().UTC().Format(time.RFC3339)})); err != nil {
-		if errdefs.IsNotFound(err) {
-			return "", nil, model.Errorf(model.Internal, "image %s is not unpacked: %w", cfg.Image, err)
-		}
-		return "", nil, fmt.Errorf("prepare root file system: %w", err)
+	if c.rootfs, err = e.prepareRoot(ctx, id, cfg.Image, img); err != nil {
+		return "", nil, err
 	}
 	if err := limitRoot(c); err != nil {
 		if c.ofTask() || model.KindOf(err) != model.Precondition {
@@ -149,6 +146,23 @@ func (e *Engine) Create(ctx context.Context, opts runtime.CreateOptions) (_ stri
 	e.mu.Unlock()
 	e.emit(c, events.ActionCreate)
 	return id, warnings, nil
+}
+
+// prepareRoot creates a container's root file system from an image, which it unpacks first if necessary.
+func (e *Engine) prepareRoot(ctx context.Context, id, ref string, img *images.Image) ([]rootMount, error) {
+	snap := e.client.SnapshotService(snapshotter)
+	keep := snapshots.WithLabels(map[string]string{gcRoot: time.Now().UTC().Format(time.RFC3339)})
+	rootfs, err := snap.Prepare(ctx, id, img.Chain, keep)
+	if errdefs.IsNotFound(err) {
+		if err := e.images.EnsureUnpacked(ctx, ref, img); err != nil {
+			return nil, err
+		}
+		rootfs, err = snap.Prepare(ctx, id, img.Chain, keep)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("prepare root file system from image %s: %w", ref, err)
+	}
+	return rootfs, nil
 }
 
 // mountWarnings tells whoever wants to mount something for the machine inside a container that it does not get there.

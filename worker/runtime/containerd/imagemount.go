@@ -25,6 +25,9 @@ func (e *Engine) mountedImage(ctx context.Context, id, ref, digest string) (*vol
 	if err == nil {
 		err = img.Is(ref, digest)
 	}
+	if err == nil && img.Chain != "" {
+		err = e.images.EnsureUnpacked(ctx, ref, img)
+	}
 	if err != nil {
 		return nil, err
 	}

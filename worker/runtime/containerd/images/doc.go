@@ -10,5 +10,6 @@
 // and registry.go ask registries, which the package registries reaches; pulls.go lets all who want an image wait
 // for one pull; platform.go compares processors; tar.go reads and writes archives; share.go gives images to
 // other nodes and takes theirs; damage.go removes what is not as it arrived; inventory.go notices what
-// containerd has lost; lease.go keeps what is fetched until it is used, and drops what is not.
+// containerd has lost; lease.go keeps what is fetched until it is used, and drops what is not; unpack.go keeps an
+// image unnamed until it is unpacked, and repairs one that is not.
 package images

@@ -91,6 +91,8 @@ type Store struct {
 	cfg     Config
 	pulls   *pulls
 	changed chan struct{} // has a value when images came or went that are not noted yet
+	// repairing has a value while EnsureUnpacked unpacks an image.
+	repairing chan struct{}
 
 	mu     sync.Mutex               // guards what follows
 	known  map[digest.Digest]*Image // by target; dropped when the image is removed
@@ -108,7 +110,10 @@ var (
 
 // New returns the images of a containerd.
 func New(cfg Config) *Store {
-	return &Store{cfg: cfg, pulls: newPulls(), changed: make(chan struct{}, 1), known: map[digest.Digest]*Image{}, sizes: map[string]int64{}}
+	return &Store{
+		cfg: cfg, pulls: newPulls(), changed: make(chan struct{}, 1), repairing: make(chan struct{}, 1),
+		known: map[digest.Digest]*Image{}, sizes: map[string]int64{},
+	}
 }
 
 // ns gives ctx containerd's namespace.

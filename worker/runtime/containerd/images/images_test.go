@@ -79,6 +79,11 @@ type node struct {
 
 func newNode(t *testing.T) *node {
 	t.Helper()
+	return newNodeWith(t, unpacked{})
+}
+
+func newNodeWith(t *testing.T, snapshotter snapshots.Snapshotter) *node {
+	t.Helper()
 	dir := t.TempDir()
 	blobs, err := local.NewStore(filepath.Join(dir, "content"))
 	if err != nil {
@@ -89,7 +94,7 @@ func newNode(t *testing.T) *node {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = meta.Close() })
-	layers := map[string]snapshots.Snapshotter{"overlayfs": unpacked{}}
+	layers := map[string]snapshots.Snapshotter{"overlayfs": snapshotter}
 	db := metadata.NewDB(meta, blobs, layers)
 	if err := db.Init(t.Context()); err != nil {
 		t.Fatal(err)

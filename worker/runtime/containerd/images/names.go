@@ -22,6 +22,9 @@ func (s *Store) setName(ctx context.Context, name string, target ocispec.Descrip
 	switch {
 	case errdefs.IsNotFound(err):
 		_, err = store.Create(ctx, images.Image{Name: name, Target: target})
+		if errdefs.IsAlreadyExists(err) { // a concurrent transfer of the same name finished first
+			return s.setName(ctx, name, target)
+		}
 		if err != nil {
 			return fmt.Errorf("name image: %w", err)
 		}

@@ -159,9 +159,13 @@ func (s *Store) TakeImage(ctx context.Context, ref string, from runtime.ImageSou
 	if _, err := s.all(ctx); err != nil { // removes what is damaged, which would pass for being there
 		return fmt.Errorf("copy %s: %w", ref, err)
 	}
+	staging, err := s.staging()
+	if err != nil {
+		return fmt.Errorf("copy %s: %w", ref, err)
+	}
 	// Fetch gets all layers, Pull only those that are not unpacked already: this node is to give them away.
 	source := &neighbour{ref: named.String(), image: pinned.Digest(), open: from}
-	img, err := s.cfg.Client.Fetch(ctx, named.String(), ctd.WithResolver(source), ctd.WithPlatformMatcher(platforms.Default()), ctd.WithMaxConcurrentDownloads(2))
+	img, err := staging.Fetch(ctx, named.String(), ctd.WithResolver(source), ctd.WithPlatformMatcher(platforms.Default()), ctd.WithMaxConcurrentDownloads(2))
 	if errdefs.IsFailedPrecondition(err) { // a file is not what its digest says, and would be gone on with
 		for _, d := range source.fetched() {
 			_ = s.cfg.Client.ContentStore().Abort(ctx, remotes.MakeRefKey(ctx, d)) // those that are complete are no more to be aborted
@@ -173,15 +177,14 @@ func (s *Store) TakeImage(ctx context.Context, ref string, from runtime.ImageSou
 	if err != nil {
 		return fmt.Errorf("copy %s: %w", ref, err)
 	}
-	if err := ctd.NewImageWithPlatform(s.cfg.Client, img, platforms.Default()).Unpack(ctx, s.cfg.Snapshotter); err != nil {
-		// Else it would pass for one that containers can be made of.
-		return errors.Join(fmt.Errorf("unpack %s: %w", ref, err), s.cfg.Client.ImageService().Delete(ctx, img.Name))
-	}
-	if err := s.dropDangling(ctx, img.Target); err != nil {
-		return err
+	if err := s.unpack(ctx, img); err != nil {
+		return fmt.Errorf("unpack %s: %w", ref, err)
 	}
 	if _, err := s.cfg.Client.ContentStore().Update(ctx, content.Info{Digest: img.Target.Digest, Labels: map[string]string{copyLabel: "true"}}, "labels."+copyLabel); err != nil {
 		return fmt.Errorf("copy %s: %w", ref, err)
+	}
+	if err := s.setName(ctx, img.Name, img.Target); err != nil {
+		return err
 	}
 	i, err := s.info(ctx, img.Target)
 	if err != nil {

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"slices"
 	"strings"
 
 	ctd "github.com/containerd/containerd/v2/client"
@@ -58,11 +57,11 @@ func (s *Store) Load(ctx context.Context, r io.Reader) (_ []string, err error) {
 	if _, err := s.all(ctx); err != nil { // removes what is damaged, which would pass for being there
 		return nil, err
 	}
-	before, err := s.cfg.Client.ImageService().List(ctx)
+	staging, err := s.staging()
 	if err != nil {
 		return nil, fmt.Errorf("load images: %w", err)
 	}
-	imported, err := s.cfg.Client.Import(ctx, io.MultiReader(bytes.NewReader(head), in),
+	imported, err := staging.Import(ctx, io.MultiReader(bytes.NewReader(head), in),
 		ctd.WithImageRefTranslator(translate),
 		ctd.WithDigestRef(func(d digest.Digest) string { return danglingName + "@" + d.String() }),
 		ctd.WithSkipDigestRef(func(name string) bool { return name != "" }),
@@ -71,16 +70,12 @@ func (s *Store) Load(ctx context.Context, r io.Reader) (_ []string, err error) {
 		return nil, model.Errorf(model.Invalid, "load images: %w", err)
 	}
 	if err := s.unpackWhole(ctx, in, imported); err != nil {
-		return nil, errors.Join(err, s.takeBack(ctx, before, imported))
-	}
-	for _, old := range before {
+		s.mu.Lock()
 		for _, img := range imported {
-			if img.Name == old.Name && img.Target.Digest != old.Target.Digest {
-				if err := s.keepDangling(ctx, old.Target, old.Name); err != nil {
-					return nil, err
-				}
-			}
+			delete(s.known, img.Target.Digest)
 		}
+		s.mu.Unlock()
+		return nil, err
 	}
 	var refs []string
 	for _, img := range imported {
@@ -91,9 +86,14 @@ func (s *Store) Load(ctx context.Context, r io.Reader) (_ []string, err error) {
 		name := i.ID
 		if named, err := reference.ParseNormalizedNamed(img.Name); err == nil && named.Name() != danglingName {
 			name = reference.FamiliarString(named)
-			if err := s.dropDangling(ctx, img.Target); err != nil {
-				return refs, err
-			}
+		}
+		if strings.HasPrefix(img.Name, danglingName+"@") {
+			err = s.keepDangling(ctx, img.Target, "")
+		} else {
+			err = s.setName(ctx, img.Name, img.Target)
+		}
+		if err != nil {
+			return refs, fmt.Errorf("load %s: %w", name, err)
 		}
 		refs = append(refs, name)
 		s.event(events.ActionLoad, i.ID, name, i.Config.Config.Labels)
@@ -112,7 +112,7 @@ func (s *Store) unpackWhole(ctx context.Context, in io.Reader, imported []images
 		return model.Errorf(model.Invalid, "load images: %w", err)
 	}
 	for _, img := range imported {
-		unpacked := ctd.NewImageWithPlatform(s.cfg.Client, img, platforms.Default()).Unpack(ctx, s.cfg.Snapshotter)
+		unpacked := s.unpack(ctx, img)
 		if err := s.checkArrived(ctx, img.Target); err != nil {
 			return fmt.Errorf("load %s: %w", img.Name, err)
 		}
@@ -149,30 +149,6 @@ func (s *Store) checkArrived(ctx context.Context, target ocispec.Descriptor) err
 		}
 	}
 	return nil
-}
-
-// takeBack gives images their names of before the import again.
-func (s *Store) takeBack(ctx context.Context, before, imported []images.Image) error {
-	ctx = context.WithoutCancel(ctx)
-	store := s.cfg.Client.ImageService()
-	var errs []error
-	for _, img := range imported {
-		var err error
-		if i := slices.IndexFunc(before, func(old images.Image) bool { return old.Name == img.Name }); i >= 0 {
-			if _, err = store.Update(ctx, before[i], "target", "labels"); errdefs.IsNotFound(err) {
-				_, err = store.Create(ctx, before[i])
-			}
-		} else if err = store.Delete(ctx, img.Name); errdefs.IsNotFound(err) {
-			err = nil
-		}
-		if err != nil {
-			errs = append(errs, fmt.Errorf("take back %s: %w", img.Name, err))
-		}
-		s.mu.Lock()
-		delete(s.known, img.Target.Digest)
-		s.mu.Unlock()
-	}
-	return errors.Join(errs...)
 }
 
 // translate makes the name that an archive gives an image canonical; names that are none
