@@ -8,5 +8,5 @@
 // Parts: volumes.go makes, lists and removes volumes; mounts.go resolves what a new container wants
 // mounted; options.go says what a volume with options is, and attach.go mounts it while it is used;
 // anonymous.go looks after volumes that nobody named; fill.go gives a new volume what the image has in its
-// place; lost.go notices a volume whose directory is gone.
+// place, and staging.go makes that atomic; lost.go notices a volume whose directory is gone.
 package volumes

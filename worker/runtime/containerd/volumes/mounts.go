@@ -373,10 +373,16 @@ func (p *plan) volume(ctx context.Context, req volume.CreateRequest, point conta
 	} else if err := checkData(v.Name, path); err != nil {
 		return err
 	}
-	if there && !nocopy && subpath == "" {
-		if err := fill(ctx, p.Rootfs, path, point.Destination); err != nil {
+	if there {
+		if err := p.s.fill(ctx, v, p.Rootfs, point.Destination, !nocopy && subpath == ""); err != nil {
 			return err
 		}
+	} else { // not mounted for this container, but another one may be filling it
+		unlock, err := p.s.filling.lock(ctx, v.Name)
+		if err != nil {
+			return fmt.Errorf("wait until volume %s is filled: %w", v.Name, err)
+		}
+		unlock()
 	}
 	if subpath != "" {
 		if path, err = within(path, subpath); err != nil {

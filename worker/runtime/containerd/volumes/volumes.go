@@ -61,6 +61,7 @@ type Store struct {
 	lookup lookup
 
 	identifying sync.Mutex // held while the id of a volume is read or made
+	filling     locks
 }
 
 // record is what is kept of a volume on disk. It does not change.
