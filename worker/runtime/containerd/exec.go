@@ -23,6 +23,7 @@ import (
 
 	"github.com/skep-dev/skep/core/model"
 	"github.com/skep-dev/skep/worker/runtime"
+	"github.com/skep-dev/skep/worker/runtime/containerd/spool"
 	"github.com/skep-dev/skep/worker/runtime/docker"
 )
 
@@ -109,6 +110,9 @@ func (e *Engine) ExecStart(ctx context.Context, execID string, stdio runtime.Std
 		return model.Errorf(model.Conflict, "Container %s is paused, unpause the container before exec", s.ID)
 	}
 	attached := stdio.Stdin != nil || stdio.Stdout != nil || stdio.Stderr != nil
+	out, release := spool.New(ctx)
+	defer release()
+	stdio.Stdout, stdio.Stderr = out.Writer(stdio.Stdout), out.Writer(stdio.Stderr)
 	run, err := e.runExec(ctx, x, s, stdio, attached)
 	if err != nil {
 		code := exitCodeOf(err)
@@ -117,13 +121,13 @@ func (e *Engine) ExecStart(ctx context.Context, execID string, stdio runtime.Std
 	}
 	if !attached {
 		e.background(func(ctx context.Context) {
-			if err := e.awaitExec(ctx, run); err != nil && ctx.Err() == nil {
+			if err := e.awaitExec(ctx, run, nil); err != nil && ctx.Err() == nil {
 				e.log.LogAttrs(ctx, slog.LevelWarn, "detached exec did not end well", slog.String("exec_id", execID), slog.Any("error", err))
 			}
 		})
 		return nil
 	}
-	return e.awaitExec(ctx, run)
+	return e.awaitExec(ctx, run, out)
 }
 
 // execRun is a running exec.
@@ -236,8 +240,8 @@ func (e *Engine) execIO(tty bool, input io.Reader, stdio runtime.Stdio, attached
 }
 
 // awaitExec waits for the end of an exec and its output. When ctx ends first the process
-// runs on, but without its streams.
-func (e *Engine) awaitExec(ctx context.Context, r *execRun) error {
+// runs on, but without its streams. out carries the output to the client; it is nil for a detached exec.
+func (e *Engine) awaitExec(ctx context.Context, r *execRun, out *spool.Queue) error {
 	var code int
 	select {
 	case st := <-r.exit:
@@ -259,12 +263,21 @@ func (e *Engine) awaitExec(ctx context.Context, r *execRun) error {
 		})
 		return ctx.Err()
 	}
+	defer e.finishExec(r.x, code)
+	if out == nil {
+		e.deleteExec(context.WithoutCancel(ctx), r)
+		return nil
+	}
+	out.Exited()
 	e.deleteExec(context.WithoutCancel(ctx), r)
-	e.finishExec(r.x, code)
+	if err := out.Flush(); err != nil {
+		return fmt.Errorf("send output of exec: %w", err)
+	}
 	return nil
 }
 
-// deleteExec waits for the output of an ended exec and deletes its process.
+// deleteExec waits for the output of an ended exec and deletes its process. The wait is short, so the writers of the
+// output must not block.
 func (e *Engine) deleteExec(ctx context.Context, r *execRun) {
 	drained := make(chan struct{})
 	go func() {

@@ -1,6 +1,7 @@
 package containerd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -8,11 +9,13 @@ import (
 	"strings"
 	"time"
 
+	"github.com/containerd/containerd/api/services/tasks/v1"
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/api/types/events"
 
 	"github.com/skep-dev/skep/core/model"
 	"github.com/skep-dev/skep/worker/runtime"
+	"github.com/skep-dev/skep/worker/runtime/containerd/spool"
 	"github.com/skep-dev/skep/worker/runtime/docker"
 	"github.com/skep-dev/skep/worker/runtime/forwarder"
 	"github.com/skep-dev/skep/worker/runtime/jsonlog"
@@ -185,10 +188,26 @@ func (e *Engine) Attach(ctx context.Context, ref string, stdio runtime.Stdio) er
 	if s.Config.Tty {
 		stderr = nil
 	}
-	if err := conn.Copy(stdio.Stdout, stderr); err != nil {
+	if err := e.copyOutput(ctx, c.id, conn, stdio.Stdout, stderr); err != nil {
 		return err
 	}
 	return ctx.Err()
+}
+
+// copyOutput sends a container's output to a client until the container has exited and the client has read it all.
+// The shim drops what is not read soon after the exit, so the remainder is spooled.
+func (e *Engine) copyOutput(ctx context.Context, id string, conn *shim.Conn, stdout, stderr io.Writer) error {
+	ctx, cancel := context.WithCancel(e.ns(ctx))
+	defer cancel()
+	out, release := spool.New(ctx)
+	defer release()
+	go func() { // ends with ctx
+		// Engine.Wait would be too late: it returns after the shim has closed the streams.
+		_, _ = e.client.TaskService().Wait(ctx, &tasks.WaitRequest{ContainerID: id}) // fails if the task is gone already
+		out.Exited()
+	}()
+	err := conn.Copy(out.Writer(stdout), out.Writer(stderr))
+	return cmp.Or(out.Flush(), err)
 }
 
 // dialStreams connects to a container's streams, waiting for its start if need be.
