@@ -177,6 +177,24 @@ func TestSlowReader(t *testing.T) {
 	})
 }
 
+// A handler may finish while the end of its output is still on the way. The sizes cover several amounts of buffering.
+func TestSlowReaderReceivesEverything(t *testing.T) {
+	for size := 64 << 10; size <= 1<<20; size += 64 << 10 {
+		inTerm(t, func(r *rig) {
+			defer r.serve("n1", map[string]tunnel.Handler{"dump": func(_ context.Context, c *tunnel.Conn) error {
+				_, err := c.Write(make([]byte, size))
+				return errors.Join(err, c.Close())
+			}})()
+			c := r.open("n1", "dump")
+			time.Sleep(time.Minute)
+			got, err := io.ReadAll(c)
+			if err := errors.Join(err, c.Close()); err != nil || len(got) != size {
+				r.Errorf("received %d of %d bytes: %v", len(got), size, err)
+			}
+		})
+	}
+}
+
 // TestRefusals: who cannot be reached is named at once, with the reason.
 func TestRefusals(t *testing.T) {
 	inTerm(t, func(r *rig) {

@@ -20,7 +20,7 @@ const (
 	// maxData bounds the data of one frame. With what stands around it, it fits into 32 KB: gRPC's
 	// next size of buffers is 1 MB, which it clears for each frame.
 	maxData = 32<<10 - 64
-	// partingTimeout bounds how long a closed Conn waits until the other end has taken all.
+	// partingTimeout bounds how long Close waits until the other end has read everything.
 	partingTimeout = 10 * time.Second
 )
 
@@ -37,6 +37,9 @@ type Conn struct {
 	addr   addr
 	// cancel ends the stream at once.
 	cancel context.CancelFunc
+	// accepted is set on the node's end. It needs no timeout after Close, because the caller ends the tunnel when it
+	// has read everything or gives up.
+	accepted bool
 
 	// incoming has what was received; it is closed after the last of it, and failure is set
 	// before: why there is no more, io.EOF if the other end closed.
@@ -186,7 +189,8 @@ func (c *Conn) send(f *skepv1.TunnelFrame) error {
 	return err
 }
 
-// Close ends the tunnel. What was written before still arrives.
+// Close ends the tunnel. What was written before still arrives: from a node however slowly the caller reads, from the
+// caller if the node reads it within partingTimeout.
 func (c *Conn) Close() error {
 	c.part(nil)
 	return nil
@@ -197,6 +201,9 @@ func (c *Conn) part(reason error) {
 	c.closing.Do(func() {
 		close(c.closed)
 		late := time.AfterFunc(partingTimeout, c.cancel)
+		if c.accepted {
+			late.Stop()
+		}
 		go func() { // a write that is under way may take until then
 			if reason != nil {
 				s := status.Convert(wire.ToStatus(reason))

@@ -53,6 +53,7 @@ func Accept(ctx context.Context, conn grpc.ClientConnInterface, order *skepv1.Tu
 		return err
 	}
 	c := newConn(stream, order.GetHandler(), cancel)
+	c.accepted = true
 	if serve == nil {
 		c.part(nil)
 	} else {
