@@ -14,6 +14,7 @@ type response struct {
 	http.ResponseWriter
 	status   int
 	hijacked bool
+	aborted  bool // the connection was broken to report an error
 }
 
 // Begun reports whether the answer that a Router's handler writes has begun.

@@ -178,6 +178,8 @@ func (rt *Router) finish(w *response, r *http.Request, version string, err error
 	case err == nil && w.status == 0 && !w.hijacked:
 		w.WriteHeader(http.StatusOK)
 		return http.StatusOK
+	case w.aborted && r.Context().Err() == nil:
+		return http.StatusInternalServerError
 	case err == nil || w.status != 0 || w.hijacked:
 		return max(w.status, http.StatusOK)
 	case errors.Is(err, context.Canceled) && r.Context().Err() != nil:

@@ -72,11 +72,13 @@ func (a *API) getArchive(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	return archives.CopyFrom(r.Context(), target(r), p, func(st *container.PathStat) io.Writer {
-		if err := setPathHeader(w, st); err != nil {
-			a.log.Error("cannot describe a copied path to the client", slog.Any("error", err))
-		}
-		return httpapi.Begin(w, "application/x-tar")
+	return httpapi.Download(w, "application/x-tar", func(out io.Writer) error {
+		return archives.CopyFrom(r.Context(), target(r), p, func(st *container.PathStat) io.Writer {
+			if err := setPathHeader(w, st); err != nil {
+				a.log.Error("cannot describe a copied path to the client", slog.Any("error", err))
+			}
+			return out
+		})
 	})
 }
 
@@ -105,7 +107,7 @@ func (a *API) exportContainer(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	return archives.Export(r.Context(), c.ID, httpapi.Begin(w, "application/x-tar"))
+	return httpapi.Download(w, "application/x-tar", func(out io.Writer) error { return archives.Export(r.Context(), c.ID, out) })
 }
 
 func (a *API) containerChanges(w http.ResponseWriter, r *http.Request) error {

@@ -3,7 +3,6 @@ package local
 import (
 	"context"
 	"encoding/json"
-	"fmt"
 	"io"
 	"net/http"
 	"path"
@@ -205,9 +204,5 @@ func (a *API) saveImages(w http.ResponseWriter, r *http.Request) error {
 			return err
 		}
 	}
-	out := httpapi.Begin(w, "application/x-tar")
-	if err := a.engine.Save(r.Context(), refs, out); err != nil {
-		return fmt.Errorf("save %s: %w", strings.Join(refs, ", "), err)
-	}
-	return nil
+	return httpapi.Download(w, "application/x-tar", func(out io.Writer) error { return a.engine.Save(r.Context(), refs, out) })
 }

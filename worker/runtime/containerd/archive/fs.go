@@ -99,8 +99,7 @@ func (c *FS) CopyFrom(ctx context.Context, name string, begin func(*container.Pa
 		if err != nil {
 			return err
 		}
-		t := newPacker(ctx, begin(st))
-		return errors.Join(t.add(f, path.Base(name)), t.close())
+		return newPacker(ctx, begin(st)).archive(f, path.Base(name))
 	})
 }
 
@@ -141,8 +140,7 @@ func (c *FS) CopyTo(ctx context.Context, name string, archive io.Reader, opts Op
 // runs or not.
 func (c *FS) Export(ctx context.Context, w io.Writer) error {
 	return c.mounted(false, func(root *os.File) error {
-		t := newPacker(ctx, w)
-		return errors.Join(t.add(root, ""), t.close())
+		return newPacker(ctx, w).archive(root, "")
 	})
 }
 

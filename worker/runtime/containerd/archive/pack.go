@@ -37,7 +37,14 @@ func newPacker(ctx context.Context, w io.Writer) *packer {
 	return &packer{ctx: ctx, w: tar.NewWriter(w), seen: map[inode]string{}}
 }
 
-func (t *packer) close() error { return t.w.Close() }
+// archive writes a whole archive of f. After an error it omits the end marker, at which a client would stop reading
+// and report success.
+func (t *packer) archive(f *os.File, name string) error {
+	if err := t.add(f, name); err != nil {
+		return err
+	}
+	return t.w.Close()
+}
 
 // add packs f under a name, a directory with everything below it. With an empty name the directory
 // itself is left out. f may have been opened as a handle only.
