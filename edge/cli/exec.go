@@ -189,6 +189,8 @@ func (a *app) exec(ctx context.Context, d *client.Client, container string, o cl
 	switch {
 	case err != nil:
 		return fmt.Errorf("ask how %s ended: %w", o.Cmd[0], err)
+	case ended.Running && (!o.TTY || !o.AttachStdin):
+		return fmt.Errorf("the connection was lost while %s was still running, so its output is incomplete: run it again", o.Cmd[0])
 	case ended.Running || ended.ExitCode == 0: // it runs on when somebody typed the keys that detach
 		return nil
 	default:
