@@ -12,6 +12,7 @@
 //   - registries: how registries are reached
 //   - secrets: secrets and configs, in memory
 //   - shortfilter: compiled seccomp filters, made quicker
+//   - spool: output on its way to a slow client
 //   - supervise: containerd's process, and the choice of the OCI runtime
 //   - volumes: volumes, and all that a container has mounted
 //
