@@ -9,6 +9,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/core/alloc"
 	"github.com/skep-dev/skep/core/model"
+	"github.com/skep-dev/skep/core/ports"
 	"github.com/skep-dev/skep/core/store"
 )
 
@@ -21,6 +22,8 @@ type networking struct {
 	// waiting says for services, tasks without service, networks and nodes what must be
 	// released before it makes sense to look at them again. It is bounded by what exists.
 	waiting map[waiter]string
+	// latest is the state after the last change that was noted.
+	latest *store.Snapshot
 }
 
 // waiter is a record that could not be served.
@@ -32,8 +35,9 @@ type waiter struct {
 func newNetworking(s *store.Snapshot) *networking {
 	n := &networking{
 		State:    alloc.New(s.Cluster(), s.Networks(), s.Services(), s.Nodes(), s.Tasks()),
-		networks: newQueue(), nodes: newQueue(), waiting: make(map[waiter]string),
+		networks: newQueue(), nodes: newQueue(), waiting: make(map[waiter]string), latest: s,
 	}
+	n.Reserved = func() ports.Set { return ports.Reserved(n.latest) }
 	for network := range s.Networks() {
 		n.networks.push(network.GetId())
 	}
@@ -47,6 +51,7 @@ func (n *networking) idle() bool { return n.networks.empty() && n.nodes.empty() 
 
 // note takes over a change.
 func (n *networking) note(e model.Event, s *store.Snapshot) {
+	n.latest = s
 	n.Set(e.Table, e.ID(), e.New)
 	switch e.Table { //nolint:exhaustive // the others have no addresses of their own
 	case model.Networks:

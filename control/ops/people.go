@@ -18,13 +18,14 @@ import (
 	"github.com/skep-dev/skep/core/model"
 	"github.com/skep-dev/skep/core/people"
 	"github.com/skep-dev/skep/core/pki"
+	"github.com/skep-dev/skep/core/ports"
 	"github.com/skep-dev/skep/core/store"
 	"github.com/skep-dev/skep/platform/wire"
 )
 
 const (
 	// usersPort is where managers serve users unless somebody chooses another port.
-	usersPort = 2376
+	usersPort = ports.Users
 	// maxUserLife is the longest that a user's certificate is valid.
 	maxUserLife = 730 * 24 * time.Hour
 	// minLinkLife and maxLinkLife are how long a link for browsers can be valid.
@@ -280,6 +281,9 @@ func (o *People) certify(tx *store.Tx, u *skepv1.User, req *skepv1.CertificateRe
 		return nil, invalid("user %s: %q is no name or address of a manager: give it without port", u.GetName(), host)
 	case req.GetPort() > 65535:
 		return nil, invalid("there is no port %d", req.GetPort())
+	}
+	if err := checkUsersPort(tx.Snapshot(), req.GetPort()); err != nil {
+		return nil, err
 	}
 	root, err := people.NeedAuthority(tx, o.random, tx.Now())
 	if err != nil {

@@ -21,6 +21,9 @@ func checkPolicies(ctx context.Context, tx *store.Tx) error {
 			continue
 		}
 		old, _ := e.Old.(*api.Service)
+		if err := checkReservedPorts(tx.Snapshot(), old, service); err != nil {
+			return err
+		}
 		if err := CheckPrivileges(ctx, tx.Snapshot(), old.GetSpec(), service.GetSpec()); err != nil {
 			return err
 		}

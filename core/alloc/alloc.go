@@ -20,6 +20,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/core/model"
+	"github.com/skep-dev/skep/core/ports"
 )
 
 // What a BlockedError may wait for besides the addresses of a network.
@@ -75,6 +76,9 @@ type claim struct {
 
 // State is what is taken of everything there is to allocate.
 type State struct {
+	// Reserved returns the swarm's own ports, which are never assigned automatically. It may be nil.
+	Reserved func() ports.Set
+
 	cluster *api.Cluster
 	// auto are the pools of subnets, in the order in which they are used; ula are those
 	// of IPv6.
@@ -277,8 +281,11 @@ func (g *grant) want(p *pool, v uint64) bool {
 }
 
 // take gives the owner any number.
-func (g *grant) take(p *pool) (uint64, bool) {
-	v, ok := p.take(nil)
+func (g *grant) take(p *pool) (uint64, bool) { return g.takeIf(p, nil) }
+
+// takeIf is take for numbers that accept allows; nil allows all.
+func (g *grant) takeIf(p *pool, accept func(uint64) bool) (uint64, bool) {
+	v, ok := p.take(accept)
 	if ok {
 		g.added, g.taken = append(g.added, claim{p, v}), append(g.taken, true)
 	}

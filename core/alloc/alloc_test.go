@@ -14,6 +14,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/core/model"
+	"github.com/skep-dev/skep/core/ports"
 )
 
 func ipam(configs ...*api.IPAMConfig) *api.IPAMOptions { return &api.IPAMOptions{Configs: configs} }
@@ -322,6 +323,18 @@ func TestPorts(t *testing.T) {
 		t.Error(err)
 	}
 	w.verify()
+}
+
+func TestReservedPortsAreNotAssigned(t *testing.T) {
+	w := newWorld(t.Fatalf, "10.0.0.0/8", 24)
+	w.network(&api.NetworkSpec{Ingress: true})
+	w.state.Reserved = func() ports.Set { return ports.Set{ports.UDP(firstDynamic): "overlay networks"} }
+	s := w.service(&api.ServiceSpec{Endpoint: &api.EndpointSpec{Ports: []*api.PortConfig{
+		{TargetPort: 53}, {TargetPort: 53, Protocol: api.PortConfig_UDP},
+	}}})
+	if got := s.GetEndpoint().GetPorts(); got[0].GetPublishedPort() != firstDynamic || got[1].GetPublishedPort() != firstDynamic+1 {
+		t.Errorf("got %v", got)
+	}
 }
 
 func TestPortsRunOut(t *testing.T) {

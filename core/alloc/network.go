@@ -283,7 +283,8 @@ func (s *State) networkEncryption(n *api.Network) *BlockedError {
 		return nil
 	}
 	for port := uint16(model.FirstWireGuardPort); port != 0; port++ {
-		if taken[port] == "" {
+		published := s.ports[api.PortConfig_UDP].held[uint64(port)] > 0
+		if taken[port] == "" && !published && uint32(port) != s.cluster.GetVXLANUDPPort() {
 			options[model.EncryptionPortOption] = strconv.Itoa(int(port))
 			return nil
 		}

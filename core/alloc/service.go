@@ -8,6 +8,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/core/model"
+	"github.com/skep-dev/skep/core/ports"
 )
 
 const maxPort = 65535
@@ -96,6 +97,7 @@ func (g *grant) publish(v *api.Service, want *api.Endpoint) error {
 		}
 		given[claim{pool, port}] = true
 	}
+	var reserved ports.Set // read when the first port is assigned
 	for _, p := range want.GetPorts() {
 		pool := g.ports[p.GetProtocol()]
 		if pool == nil || p.GetPublishedPort() != 0 || p.GetPublishMode() != api.PortConfig_INGRESS {
@@ -103,7 +105,10 @@ func (g *grant) publish(v *api.Service, want *api.Endpoint) error {
 		}
 		n, ok := g.former(v, p, pool, given)
 		if !ok {
-			n, ok = g.take(pool)
+			if reserved == nil && g.Reserved != nil {
+				reserved = g.Reserved()
+			}
+			n, ok = g.takeIf(pool, func(n uint64) bool { return reserved[ports.Port{Protocol: p.GetProtocol(), Number: uint32(n)}] == "" })
 		}
 		if !ok {
 			return blocked(Ports, "all ports from %d to %d are published for %s: choose a free port with --publish published=PORT, or remove services that publish ports", firstDynamic, lastDynamic, protocolOf(p))
