@@ -54,7 +54,7 @@ func (b *browsers) serve(ctx context.Context, group *errgroup.Group, handler htt
 			return b.users.certificate(hello)
 		},
 	}
-	return serveTCP(ctx, group, cfg.Log, cfg.UIAddr, func(l net.Listener) net.Listener { return tls.NewListener(l, config) }, uigate.Team(b, handler))
+	return serveTCP(ctx, group, cfg, cfg.UIAddr, func(l net.Listener) net.Listener { return tls.NewListener(l, config) }, uigate.Team(b, handler))
 }
 
 // read reads the certificate of the configuration.

@@ -127,7 +127,7 @@ func Run(ctx context.Context, cfg Config) error {
 	if cfg.MetricsAddr != "" {
 		mux := http.NewServeMux()
 		mux.Handle("GET /metrics", promhttp.HandlerFor(gatherer{cfg.Registry, swarm}, promhttp.HandlerOpts{}))
-		if err := serveTCP(ctx, group, cfg.Log, cfg.MetricsAddr, nil, mux); err != nil {
+		if err := serveTCP(ctx, group, &cfg, cfg.MetricsAddr, nil, mux); err != nil {
 			return err
 		}
 	}
@@ -247,7 +247,7 @@ func serve(ctx context.Context, group *errgroup.Group, cfg *Config, certs *apiCe
 		default:
 			return model.Errorf(model.Invalid, "host %q must be unix://PATH or tcp://HOST:PORT", host)
 		}
-		if err := serveTCP(ctx, group, cfg.Log, addr, protect, handler); err != nil {
+		if err := serveTCP(ctx, group, cfg, addr, protect, handler); err != nil {
 			return err
 		}
 	}

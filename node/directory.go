@@ -103,7 +103,7 @@ func (m *member) beWorker(ctx context.Context) {
 // serveDirectory answers at the swarm port until the role may have changed or ctx ends; an
 // error means that it cannot. The port is free again when it returns.
 func (m *member) serveDirectory(ctx context.Context) error {
-	listen, err := wire.Listen(ctx, m.cfg.Network, m.saved.ListenAddr)
+	listen, err := m.cfg.listen(ctx, m.cfg.Network, m.saved.ListenAddr)
 	if err != nil {
 		return err
 	}

@@ -25,8 +25,8 @@ const lookForSocket = 2 * time.Second
 // serveTCP serves HTTP on one address until ctx ends. An address that this machine does not
 // have yet, or that somebody else listens on, is waited for: the node's containers need their
 // daemon meanwhile, which other addresses reach.
-func serveTCP(ctx context.Context, group *errgroup.Group, log *slog.Logger, addr string, protect func(net.Listener) net.Listener, handler http.Handler) error {
-	listen, err := listenTCP(ctx, addr, protect)
+func serveTCP(ctx context.Context, group *errgroup.Group, cfg *Config, addr string, protect func(net.Listener) net.Listener, handler http.Handler) error {
+	listen, err := listenTCP(ctx, cfg, addr, protect)
 	if err == nil {
 		serveListener(ctx, group, listen, handler)
 		return nil
@@ -35,12 +35,12 @@ func serveTCP(ctx context.Context, group *errgroup.Group, log *slog.Logger, addr
 		return err
 	}
 	group.Go(func() error {
-		t := newTrial(log, addr)
+		t := newTrial(cfg.Log, addr)
 		for err != nil {
 			if backoff.Sleep(ctx, t.failed(err)) != nil {
 				return nil //nolint:nilerr // asked to stop
 			}
-			listen, err = listenTCP(ctx, addr, protect)
+			listen, err = listenTCP(ctx, cfg, addr, protect)
 		}
 		t.works()
 		serveListener(ctx, group, listen, handler)
@@ -50,9 +50,8 @@ func serveTCP(ctx context.Context, group *errgroup.Group, log *slog.Logger, addr
 }
 
 // listenTCP listens on an address. Protect puts TLS over it; nil leaves it in clear.
-func listenTCP(ctx context.Context, addr string, protect func(net.Listener) net.Listener) (net.Listener, error) {
-	var lc net.ListenConfig
-	listen, err := lc.Listen(ctx, "tcp", addr)
+func listenTCP(ctx context.Context, cfg *Config, addr string, protect func(net.Listener) net.Listener) (net.Listener, error) {
+	listen, err := cfg.listen(ctx, nil, addr)
 	if err != nil {
 		return nil, fmt.Errorf("listen on %s: %w", addr, err)
 	}

@@ -551,6 +551,7 @@ func (m *member) describe(ctx context.Context) (*api.NodeDescription, error) {
 	if m.saved.DataPathAddr != "" {
 		labels[netmap.DataAddrLabel] = m.saved.DataPathAddr
 	}
+	announceManagerPorts(labels, m.saved.ListenAddr, m.saved.AdvertiseAddr)
 	labels[model.LevelLabel] = strconv.FormatUint(uint64(cmp.Or(m.cfg.Level, model.LevelNewest)), 10)
 	return agent.Describe(info, m.cfg.Hostname, m.cfg.Version, labels, m.cfg.now().Generic, m.tlsInfo()), nil
 }

@@ -461,7 +461,7 @@ func (s *membership) Leave(ctx context.Context, force bool) error {
 	if err := s.clear(); err != nil {
 		return err
 	}
-	return removeTasks(ctx, s.cfg)
+	return errors.Join(removeTasks(ctx, s.cfg), releaseNetworks(ctx, s.cfg))
 }
 
 // leaveRefusal says what a manager's leaving would cost.

@@ -31,7 +31,6 @@ import (
 	"github.com/skep-dev/skep/edge/dockerapi"
 	"github.com/skep-dev/skep/platform/backoff"
 	"github.com/skep-dev/skep/platform/checks"
-	"github.com/skep-dev/skep/platform/wire"
 )
 
 // users serves the API to the swarm's users: while this node is a manager, and while there are any. It
@@ -272,7 +271,7 @@ func (u *users) serve(ctx context.Context, group *errgroup.Group, addr string, h
 	}
 	t := newTrial(u.cfg.Log, "users of the swarm at "+addr)
 	for {
-		listen, err := wire.Listen(ctx, u.cfg.Network, addr)
+		listen, err := u.cfg.listen(ctx, u.cfg.Network, addr)
 		u.tell(ctx, addr, err)
 		if err == nil {
 			t.works()

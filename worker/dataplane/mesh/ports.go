@@ -112,6 +112,17 @@ func (m *Mesh) freePort(p meshPort) {
 	m.taken(len(m.takers))
 }
 
+// ReleaseTCP closes the sockets that hold a published TCP port, and reports whether there were any. The next Ensure
+// holds the port again, or stops publishing it if a process listens there by then.
+func (m *Mesh) ReleaseTCP(port uint16) bool {
+	p := meshPort{unix.IPPROTO_TCP, port}
+	if m.held[p] == nil {
+		return false
+	}
+	m.freePort(p)
+	return true
+}
+
 // open returns those of the published ports that this node may publish; ports that are
 // published no more are given back.
 func (m *Mesh) open(ports []netplan.Published) []netplan.Published {
