@@ -11,6 +11,8 @@ import (
 	"strconv"
 	"unicode/utf16"
 	"unicode/utf8"
+
+	"github.com/skep-dev/skep/core/spelling"
 )
 
 // maxFile is far above what people write.
@@ -108,33 +110,4 @@ func Invisible(name string, data []byte, err error) error {
 
 // Similar returns the word of a list that somebody who typed another one probably meant; empty if
 // none is near.
-func Similar(typed string, words []string) string {
-	best, least := "", len(typed)/2+1
-	for _, word := range words {
-		if d := distance(typed, word); d < least {
-			best, least = word, d
-		}
-	}
-	return best
-}
-
-// distance counts the letters to add, remove or replace between two words.
-func distance(a, b string) int {
-	row := make([]int, len(b)+1)
-	for j := range row {
-		row[j] = j
-	}
-	for i := range len(a) {
-		diagonal := row[0]
-		row[0] = i + 1
-		for j := range len(b) {
-			cost := diagonal
-			if a[i] != b[j] {
-				cost++
-			}
-			diagonal = row[j+1]
-			row[j+1] = min(cost, row[j]+1, row[j+1]+1)
-		}
-	}
-	return row[len(b)]
-}
+func Similar(typed string, words []string) string { return spelling.Nearest(typed, words) }
