@@ -207,9 +207,6 @@ func admitServices(tx *store.Tx) error {
 			now := policy.Of(tx.Snapshot())
 			set = &now
 		}
-		if _, err := model.ReadOptions(service.GetSpec().GetAnnotations().GetLabels()); err != nil {
-			return err
-		}
 		old, _ := e.Old.(*api.Service)
 		if err := policy.Refusal(service.GetSpec().GetAnnotations().GetName(), set.Check(old.GetSpec(), service.GetSpec())); err != nil {
 			return err

@@ -119,9 +119,6 @@ func validateCluster(spec *api.ClusterSpec) error {
 	if d := spec.GetCaConfig().GetNodeCertExpiry(); d != nil && d.AsDuration() < pki.MinExpiry {
 		return invalid("minimum certificate expiry time is: %s", pki.MinExpiry)
 	}
-	if which, on := spec.GetAnnotations().GetLabels()[model.EncryptLabel]; on && which != model.EncryptAll {
-		return invalid("label %s=%s of the swarm: its only value is %s; to turn it off, remove the label", model.EncryptLabel, which, model.EncryptAll)
-	}
 	if spec.GetDispatcher().GetHeartbeatPeriod().AsDuration() < 0 {
 		return invalid("heartbeat time period cannot be a negative duration")
 	}

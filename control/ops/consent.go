@@ -103,15 +103,11 @@ func consentList(s *store.Snapshot) *skepv1.ListConsentsResponse {
 	return resp
 }
 
-// validateOptions refuses labels that stand for options and cannot be read as such, and values that
-// contradict fields of Docker's.
+// validateOptions refuses options that contradict fields of Docker's.
 func validateOptions(spec *api.ServiceSpec) error {
-	if err := validateNoDefault(spec.GetAnnotations().GetLabels()); err != nil {
-		return err
-	}
 	o, err := model.ReadOptions(spec.GetAnnotations().GetLabels())
 	if err != nil {
-		return err
+		return nil //nolint:nilerr // checkLabels refuses the value, unless it is stored already
 	}
 	if o.CPUPeriod+o.CPUQuota > 0 && spec.GetTask().GetResources().GetLimits().GetNanoCpus() > 0 {
 		return invalid("label %s and the CPU limit of the service exclude each other: keep one of them", model.OptionLabel("cpu-quota"))

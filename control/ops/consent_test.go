@@ -92,7 +92,7 @@ func TestConsentRefuses(t *testing.T) {
 func TestOptionsOfServices(t *testing.T) {
 	o, _ := newOps(t, nil)
 	for want, edits := range map[string][]func(*api.ServiceSpec){
-		"label skep.shm-size=much: must be a number of bytes, such as 67108864, 64m or 1g": {label("skep.shm-size", "much")},
+		"service web: label skep.shm-size=much: must be a number of bytes, such as 67108864, 64m or 1g": {label("skep.shm-size", "much")},
 		"label skep.cpu-quota and the CPU limit of the service exclude each other: keep one of them": {
 			label("skep.cpu-quota", "50000"),
 			func(s *api.ServiceSpec) {

@@ -162,14 +162,6 @@ func hardeningNotes(s *store.Snapshot, service *api.Service) []string {
 	return list
 }
 
-// validateNoDefault refuses a label that names no default.
-func validateNoDefault(labels map[string]string) error {
-	if _, err := (model.Hardening{}).Without(model.NoDefaults(labels)); err != nil {
-		return invalid("label %s=%s: %v, or all", model.NoDefaultLabel, labels[model.NoDefaultLabel], err)
-	}
-	return nil
-}
-
 // checkNoDefault refuses that somebody who is no admin has a service do without a default that holds. Who
 // scales or updates a service that does so already may.
 func checkNoDefault(ctx context.Context, s *store.Snapshot, old, spec *api.ServiceSpec) error {

@@ -73,7 +73,7 @@ func TestDefaults(t *testing.T) {
 	admin := wire.WithPerson(t.Context(), &skepv1.Person{Who: "root", Role: "admin"})
 	wantStatus(t, create(admin, "shop_cache", without), codes.OK, "")
 	wantStatus(t, create(admin, "x", label(model.NoDefaultLabel, "readonly")), codes.InvalidArgument,
-		`label skep.no-default=readonly: there is no default "readonly": choose from read-only, no-new-privileges, cap-drop, or all`)
+		`service x: label skep.no-default=readonly: there is no default "readonly": choose from read-only, no-new-privileges, cap-drop, or all`)
 
 	insight := ops.NewInsight(state, members(nil))
 	e, err := insight.Explain(t.Context(), &skepv1.ExplainRequest{Target: "shop_web"})

@@ -7,26 +7,8 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/control/replica"
 	"github.com/skep-dev/skep/core/model"
-	"github.com/skep-dev/skep/core/reach"
 	"github.com/skep-dev/skep/core/store"
 )
-
-// validateReach refuses labels of a service that say nothing about who may reach it, or where it may go.
-func validateReach(spec *api.ServiceSpec) error {
-	a := spec.GetAnnotations()
-	for _, l := range []string{model.ReachLabel, model.OutwardLabel} {
-		if _, on := spec.GetTask().GetContainer().GetLabels()[l]; on {
-			return invalid("service %s: label %s is on its containers, where it has no effect: put it on the service (--label, in compose files deploy.labels)", a.GetName(), l)
-		}
-	}
-	if _, err := reach.ParseSources(a.GetLabels()[model.ReachLabel], reach.StackOf(a)); err != nil {
-		return invalid("service %s: label %s: %v", a.GetName(), model.ReachLabel, err)
-	}
-	if _, err := reach.ParseOutward(a.GetLabels()[model.OutwardLabel]); err != nil {
-		return invalid("service %s: label %s: %v", a.GetName(), model.OutwardLabel, err)
-	}
-	return nil
-}
 
 // validateClosed refuses what only looks as if it closed a network.
 func validateClosed(spec *api.NetworkSpec) error {
@@ -34,10 +16,7 @@ func validateClosed(spec *api.NetworkSpec) error {
 	if _, on := spec.GetDriverConfig().GetOptions()[model.ClosedLabel]; on {
 		return invalid("network %s: %s is a label, not an option of the driver: use --label %s=true", name, model.ClosedLabel, model.ClosedLabel)
 	}
-	switch v, on := spec.GetAnnotations().GetLabels()[model.ClosedLabel]; {
-	case on && v != "true" && v != "false":
-		return invalid("network %s: label %s=%s must be true or false", name, model.ClosedLabel, v)
-	case v == "true" && spec.GetIngress():
+	if spec.GetAnnotations().GetLabels()[model.ClosedLabel] == "true" && spec.GetIngress() {
 		return invalid("network %s: the network of the routing mesh cannot be closed: close the networks that services have in common", name)
 	}
 	return nil

@@ -8,6 +8,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/core/alloc"
+	"github.com/skep-dev/skep/core/labels"
 	"github.com/skep-dev/skep/core/model"
 	"github.com/skep-dev/skep/core/store"
 )
@@ -126,8 +127,8 @@ func validateNetwork(spec *api.NetworkSpec) error {
 	if err := validName(spec.GetAnnotations()); err != nil {
 		return err
 	}
-	if err := model.CheckMeshSource(spec.GetAnnotations().GetLabels()); err != nil {
-		return err
+	if bad := labels.BadValues(labels.Network, spec.GetAnnotations()); len(bad) > 0 {
+		return invalid("network %s: %s", spec.GetAnnotations().GetName(), bad[0].Text)
 	}
 	if err := validateClosed(spec); err != nil {
 		return err

@@ -13,6 +13,9 @@ import (
 // wire.PersonOf(ctx) says who asks.
 func checkPolicies(ctx context.Context, tx *store.Tx) error {
 	for _, e := range tx.Events() {
+		if err := checkLabels(ctx, e); err != nil {
+			return err
+		}
 		if err := checkNetPolicy(tx.Snapshot(), e); err != nil {
 			return err
 		}

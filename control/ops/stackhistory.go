@@ -167,7 +167,7 @@ func (h *History) carryOut(ctx context.Context, before *store.Snapshot, step *sk
 		_, err := h.ops.RemoveService(ctx, &api.RemoveServiceRequest{ServiceId: old.GetId()})
 		return err
 	case step.GetAction() == model.PlanCreate:
-		_, err := h.ops.CreateService(remembered(ctx), &api.CreateServiceRequest{Spec: spec})
+		_, err := h.ops.CreateService(restoring(remembered(ctx)), &api.CreateServiceRequest{Spec: spec})
 		return err
 	case step.GetAction() != model.PlanUpdate:
 		return nil
@@ -191,7 +191,7 @@ func (h *History) bringBack(ctx context.Context, seen *api.Service, spec *api.Se
 		if !proto.Equal(now.GetSpec(), seen.GetSpec()) {
 			return fail(model.Errorf(model.Precondition, "somebody changed service %s meanwhile", seen.GetSpec().GetAnnotations().GetName()))
 		}
-		_, err = h.ops.UpdateService(remembered(ctx), &api.UpdateServiceRequest{ServiceId: now.GetId(), ServiceVersion: now.GetMeta().GetVersion(), Spec: spec})
+		_, err = h.ops.UpdateService(restoring(remembered(ctx)), &api.UpdateServiceRequest{ServiceId: now.GetId(), ServiceVersion: now.GetMeta().GetVersion(), Spec: spec})
 		if err == nil || !strings.Contains(err.Error(), model.ErrSequence.Text) || attempt == attempts {
 			return err
 		}

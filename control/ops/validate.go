@@ -17,17 +17,15 @@ const (
 	minHealth   = time.Millisecond
 )
 
-// validateService checks what a spec alone can tell; checkService the rest.
+// validateService checks what a spec alone can tell; checkService the rest, and checkLabels the values of labels.
 func validateService(spec *api.ServiceSpec) error {
 	if spec == nil {
 		return invalid("no service spec given")
 	}
 	for _, check := range []func(*api.ServiceSpec) error{
 		func(s *api.ServiceSpec) error { return validName(s.GetAnnotations()) },
-		func(s *api.ServiceSpec) error { return model.CheckMeshSource(s.GetAnnotations().GetLabels()) },
 		func(s *api.ServiceSpec) error { return validateTask(s.GetTask()) },
 		validateOptions,
-		validateReach,
 		validateMode,
 		func(s *api.ServiceSpec) error { return validateUpdate(s.GetUpdate()) },
 		func(s *api.ServiceSpec) error { return validateUpdate(s.GetRollback()) },

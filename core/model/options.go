@@ -123,6 +123,16 @@ func optionReaders(o *Options) map[string]func(value string) error {
 	}
 }
 
+// AllOptionLabels returns the labels of all options, sorted.
+func AllOptionLabels() []string {
+	var out []string
+	for flag := range optionReaders(new(Options)) {
+		out = append(out, OptionLabel(flag))
+	}
+	slices.Sort(out)
+	return out
+}
+
 // OptionLabels returns the labels among those of a service that are options, sorted; nil for most
 // services.
 func OptionLabels(labels map[string]string) []string {

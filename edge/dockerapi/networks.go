@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/core/labels"
 	"github.com/skep-dev/skep/core/model"
 	"github.com/skep-dev/skep/edge/dockerapi/convert"
 	"github.com/skep-dev/skep/edge/dockerapi/httpapi"
@@ -317,7 +318,8 @@ func (a *API) createNetwork(w http.ResponseWriter, r *http.Request) error {
 	}
 	id := resp.GetNetwork().GetId()
 	awaitNetwork(ctx, c, id)
-	return httpapi.WriteJSON(w, http.StatusCreated, network.CreateResponse{ID: id})
+	warning := strings.Join(labels.NetworkWarnings(resp.GetNetwork().GetSpec().GetAnnotations()), "\n")
+	return httpapi.WriteJSON(w, http.StatusCreated, network.CreateResponse{ID: id, Warning: warning})
 }
 
 // createLocalNetwork makes a network of this node.

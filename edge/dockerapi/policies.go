@@ -8,6 +8,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/core/labels"
 	"github.com/skep-dev/skep/core/policy"
 )
 
@@ -40,12 +41,14 @@ func (a *API) routePolicies() {
 	})
 }
 
-// ruleWarnings tells of rules that a service breaks and that admit it all the same. Old is the service before
-// an update, nil for a new one. The leader has decided already, so this manager's state is new enough.
+// ruleWarnings reports labels that have no effect, and rules that a service breaks and that admit it all the same. Old
+// is the service before an update, nil for a new one. The leader has decided already, so this manager's state is new
+// enough.
 func (a *API) ruleWarnings(old, spec *api.ServiceSpec) []string {
+	warnings := labels.ServiceWarnings(spec)
 	cursor, err := a.manager.Follow()
 	if err != nil {
-		return nil
+		return warnings
 	}
-	return policy.Warnings(spec.GetAnnotations().GetName(), policy.Of(cursor.Snapshot()).Check(old, spec))
+	return append(warnings, policy.Warnings(spec.GetAnnotations().GetName(), policy.Of(cursor.Snapshot()).Check(old, spec))...)
 }
