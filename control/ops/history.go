@@ -128,7 +128,7 @@ func (h *History) ReturnTo(ctx context.Context, req *skepv1.ReturnToRequest) (*s
 	if req.GetServiceVersion() != 0 {
 		version = &api.Version{Index: req.GetServiceVersion()}
 	}
-	if _, err := h.ops.UpdateService(remembered(ctx), &api.UpdateServiceRequest{ServiceId: service.GetId(), ServiceVersion: version, Spec: spec}); err != nil {
+	if _, err := h.ops.UpdateService(restoring(remembered(ctx)), &api.UpdateServiceRequest{ServiceId: service.GetId(), ServiceVersion: version, Spec: spec}); err != nil {
 		return nil, err
 	}
 	return resp, nil

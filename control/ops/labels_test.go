@@ -1,11 +1,14 @@
 package ops_test
 
 import (
+	"slices"
 	"testing"
 
 	"google.golang.org/grpc/codes"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/control/ops"
 	"github.com/skep-dev/skep/core/model"
 )
 
@@ -40,5 +43,49 @@ func TestStoredBadLabelValueBlocksNoChange(t *testing.T) {
 	wantStatus(t, update(api.UpdateServiceRequest_PREVIOUS, fixed), codes.OK, "")
 	if got := state.View().Service("id").GetSpec().GetAnnotations().GetLabels()[model.FenceLabel]; got != "yes" {
 		t.Errorf("after the rollback the label is %q", got)
+	}
+}
+
+func TestReturnToRevisionWithBadLabelValue(t *testing.T) {
+	o, state := newOps(t, nil, service("id", "db", label(model.FenceLabel, "yes")))
+	raise(t, state, model.LevelPolicies)
+	if _, err := o.UpdateService(t.Context(), &api.UpdateServiceRequest{
+		ServiceId: "id", ServiceVersion: version(t, state, model.Services, "id"), Spec: spec("db", label(model.FenceLabel, "true")),
+	}); err != nil {
+		t.Fatal(err)
+	}
+	h := ops.NewHistory(o)
+	resp, err := h.ReturnTo(t.Context(), &skepv1.ReturnToRequest{ServiceId: "id", Number: 1, DryRun: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	step := resp.GetPlan().GetSteps()[0]
+	if step.GetRefusal() != "" || !slices.Equal(step.GetWarnings(), []string{"service db: label skep.fence=yes must be true or false"}) {
+		t.Errorf("the plan is %v", step)
+	}
+	_, err = h.ReturnTo(t.Context(), &skepv1.ReturnToRequest{ServiceId: "id", Number: 1})
+	wantStatus(t, err, codes.OK, "")
+}
+
+func TestPlanWarnsOfUnknownLabels(t *testing.T) {
+	_, state := newOps(t, nil)
+	network := &api.NetworkSpec{Annotations: ofShop("shop_default")}
+	network.Annotations.Labels["skep.close"] = "true"
+	db := shopService("shop_db", "db:1", 1)
+	db.Annotations.Labels["skep.stays"] = "true"
+	plan, err := ops.NewPlans(ops.Config{State: state, Membership: members{}}).PlanStack(t.Context(),
+		&skepv1.PlanStackRequest{Stack: "shop", Networks: encoded(t, network), Services: encoded(t, db)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	var got []string
+	for _, step := range plan.GetSteps() {
+		got = append(got, step.GetWarnings()...)
+	}
+	if !slices.Equal(got, []string{
+		"network shop_default: label skep.close is unknown and has no effect: did you mean skep.closed?",
+		"service shop_db: label skep.stays is unknown and has no effect: did you mean skep.stay?",
+	}) {
+		t.Errorf("the plan is %v", plan)
 	}
 }

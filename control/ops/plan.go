@@ -21,6 +21,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/control/replica"
 	"github.com/skep-dev/skep/core/history"
+	"github.com/skep-dev/skep/core/labels"
 	"github.com/skep-dev/skep/core/model"
 	"github.com/skep-dev/skep/core/orch"
 	"github.com/skep-dev/skep/core/policy"
@@ -62,6 +63,9 @@ func (p *Plans) plan(ctx context.Context, req *skepv1.PlanStackRequest, rollback
 	trial := p.config
 	trial.State, trial.Random = replica.NewMemory(state.Whole()), new(sequence)
 	t := &stackTrial{Ops: New(trial), ctx: remembered(ctx), stack: req.GetStack(), before: state, rollback: rollback, inactive: req.GetInactive()}
+	if rollback {
+		t.ctx = restoring(t.ctx)
+	}
 	t.id = hmac.New(sha256.New, []byte(state.Cluster().GetRootCa().GetJoinTokens().GetManager()))
 	if err := t.run(req); err != nil {
 		return nil, fail(err)
@@ -183,7 +187,7 @@ func (t *stackTrial) network(spec *api.NetworkSpec) {
 		return
 	}
 	_, err := t.CreateNetwork(t.ctx, &api.CreateNetworkRequest{Spec: spec})
-	t.add("network", name, model.PlanCreate, err)
+	t.add("network", name, model.PlanCreate, err).Warnings = labels.NetworkWarnings(spec.GetAnnotations())
 	t.refused = t.refused || err != nil
 }
 
@@ -343,9 +347,10 @@ func newImages(old, spec *api.ServiceSpec) []string {
 	return slices.DeleteFunc(model.ImagesOf(spec.GetTask().GetContainer()), func(image string) bool { return slices.Contains(had, image) })
 }
 
-// warnings are those of rules that admit a service all the same, and those about two writers.
+// warnings are those about labels, those of rules that admit a service all the same, and those about two writers.
 func (t *stackTrial) warnings(old, spec *api.ServiceSpec) []string {
-	return append(policy.Warnings(spec.GetAnnotations().GetName(), policy.Of(t.before).Check(old, spec)), WriterWarnings(spec)...)
+	rules := policy.Warnings(spec.GetAnnotations().GetName(), policy.Of(t.before).Check(old, spec))
+	return slices.Concat(labels.ServiceWarnings(spec), rules, WriterWarnings(spec))
 }
 
 // resolve gives what a service refers to by name its id.

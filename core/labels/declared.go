@@ -112,9 +112,9 @@ func internal() []Label {
 	}
 	add([]Object{Engine}, model.CDILabel, model.EncryptionLabel, model.ESPEpochLabel, model.ImagesLabel, model.LacksLabel,
 		model.LeaseLabel, model.LevelLabel, model.StorageLabel, ports.ManagerLabel, model.PoliciesLabel, model.OptionsLabel,
-		model.ProtectsLabel, model.WireGuardKeyLabel)
+		"skep.probes", model.ProtectsLabel, model.WireGuardKeyLabel)
 	add([]Object{Engine, Task}, model.NoRootLabel)
-	add([]Object{Task}, model.AllowedLabel, model.HardenedLabel, "skep.trust")
+	add([]Object{Task}, model.AllowedLabel, model.HardenedLabel, model.ReplacesLabel, model.StartsBesideLabel, "skep.trust")
 	add([]Object{Secret}, "skep.secret.former", "skep.secret.version")
 	add([]Object{Service, Container}, "skep.import")
 	return out
