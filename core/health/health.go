@@ -48,6 +48,7 @@ func sources() []func(*evaluation) []*skepv1.Problem {
 	return []func(*evaluation) []*skepv1.Problem{
 		managerProblems, nodeProblems, pathProblems, networkProblems, serviceProblems, updateProblems, taskProblems,
 		volumeProblems, machineProblems, rotationProblems,
+		labelProblems, portProblems,
 	}
 }
 
