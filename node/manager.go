@@ -71,7 +71,7 @@ type managerRole struct {
 // newManagerRole binds the swarm port and puts the services together.
 func (m *member) newManagerRole(ctx context.Context) (*managerRole, error) {
 	log := m.cfg.Log
-	listen, err := m.cfg.listen(ctx, m.cfg.Network, m.saved.ListenAddr)
+	listen, err := m.cfg.listenReserved(ctx, m.saved.ListenAddr)
 	if err != nil {
 		return nil, model.Wrap(model.Internal, err, "failed to listen on remote API address")
 	}

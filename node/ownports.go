@@ -13,10 +13,23 @@ import (
 	"github.com/skep-dev/skep/platform/wire"
 )
 
-// portYielder is implemented by a Config.Networks whose routing mesh holds published ports.
+// portYielder is implemented by a Config.Networks whose routing mesh and tasks hold published ports.
 type portYielder interface {
 	// YieldPort releases a published TCP port while bind runs. If bind takes it, it stays unpublished on this node.
 	YieldPort(port uint16, bind func())
+	// ReclaimPort unpublishes a TCP port that a task of this node publishes in host mode.
+	ReclaimPort(port uint16) error
+}
+
+// listenReserved binds one of the swarm's own addresses. Its port is also taken from a task, of a service that was
+// stored before the port was reserved.
+func (c *Config) listenReserved(ctx context.Context, addr string) (net.Listener, error) {
+	if networks, ok := c.Networks.(portYielder); ok {
+		if err := networks.ReclaimPort(portNumber(addr)); err != nil {
+			return nil, err
+		}
+	}
+	return c.listen(ctx, c.Network, addr)
 }
 
 // listen binds a TCP address of the daemon. It takes precedence over a published port with the same number, which the

@@ -271,7 +271,7 @@ func (u *users) serve(ctx context.Context, group *errgroup.Group, addr string, h
 	}
 	t := newTrial(u.cfg.Log, "users of the swarm at "+addr)
 	for {
-		listen, err := u.cfg.listen(ctx, u.cfg.Network, addr)
+		listen, err := u.cfg.listenReserved(ctx, addr)
 		u.tell(ctx, addr, err)
 		if err == nil {
 			t.works()

@@ -209,7 +209,7 @@ func (d *Dataplane) converge(x *kernel.Report) error {
 	x.Whole = true
 	defer d.forgetSeen()
 	needed := d.needed()
-	errs := []error{d.ensureNetworks(needed, x), d.enforce(x)}
+	errs := []error{d.reclaimSwarmPorts(x), d.ensureNetworks(needed, x), d.enforce(x)}
 	for _, id := range sortedKeys(d.sandboxes) {
 		x.At(d.sandboxes[id].networks()...)
 		errs = append(errs, d.ensureSandbox(d.sandboxes[id], x))

@@ -420,6 +420,11 @@ func (d *Dataplane) lease(req runtime.SandboxRequest) (lease, error) {
 			return l, err
 		}
 	}
+	if req.Service != "" && !known {
+		if err := d.refuseSwarmPorts(want); err != nil {
+			return l, err
+		}
+	}
 	ports, fresh, err := d.ports.Reserve(req.ContainerID, l.Addr, mergePorts(l.Ports, want))
 	if err != nil {
 		return l, err

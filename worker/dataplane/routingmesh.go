@@ -1,7 +1,6 @@
 package dataplane
 
 import (
-	"log/slog"
 	"net/netip"
 	"path/filepath"
 
@@ -55,21 +54,4 @@ func (d *Dataplane) ensureMesh() error {
 func (d *Dataplane) removeMesh() error {
 	x := &kernel.Report{Repair: true}
 	return d.mesh.Remove(d.meshPlan(x), x)
-}
-
-// YieldPort lets the daemon listen on a TCP port that a service publishes: the routing mesh releases the port while
-// bind runs. If bind takes it, it is not published on this node until the listener is closed. bind must not call the
-// Dataplane.
-func (d *Dataplane) YieldPort(port uint16, bind func()) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	released := d.mesh.ReleaseTCP(port)
-	bind()
-	if !released {
-		return
-	}
-	if err := d.ensureMesh(); err != nil {
-		d.broken = true
-		d.cfg.Log.Warn("routing mesh not updated after it released a port to the daemon", slog.Int("port", int(port)), slog.Any("error", err))
-	}
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net/netip"
+	"slices"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -67,6 +68,17 @@ func (h *Ports) Release(containerID string) {
 		r.Close()
 	}
 	delete(h.Held, containerID)
+}
+
+// ReleasePort releases one port of a container, on all addresses.
+func (h *Ports) ReleasePort(containerID, protocol string, port uint16) {
+	h.Held[containerID] = slices.DeleteFunc(h.Held[containerID], func(r *Reservation) bool {
+		match := r.port.HostPort == port && r.port.Protocol == protocol
+		if match {
+			r.Close()
+		}
+		return match
+	})
 }
 
 // Close gives back all ports.

@@ -220,7 +220,8 @@ type Mesh struct {
 	log      *slog.Logger
 	taken    func(ports int) // is told how many ports somebody else has
 
-	plan Plan
+	plan    Plan
+	avoided map[meshPort]bool // ports that the swarm's own traffic needs
 	meshState
 }
 

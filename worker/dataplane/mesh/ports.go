@@ -41,6 +41,10 @@ func (p meshPort) protocol() string {
 
 // holdPort holds a published port and reports whether this node may publish it.
 func (m *Mesh) holdPort(p meshPort) bool {
+	if m.avoided[p] {
+		m.setTaken(p, taker{name: "the swarm itself"})
+		return false
+	}
 	if m.held[p] != nil || p.protocol() == "" {
 		return true
 	}
@@ -110,6 +114,21 @@ func (m *Mesh) freePort(p meshPort) {
 	delete(m.held, p)
 	delete(m.takers, p)
 	m.taken(len(m.takers))
+}
+
+// Avoid releases ports that the swarm's own traffic needs. From the next Ensure on they are not published, until a
+// call omits them.
+func (m *Mesh) Avoid(ports []runtime.PortBinding) {
+	m.avoided = map[meshPort]bool{}
+	for _, b := range ports {
+		p := meshPort{unix.IPPROTO_UDP, b.HostPort}
+		if b.Protocol == "tcp" {
+			p[0] = unix.IPPROTO_TCP
+		}
+		if m.avoided[p] = true; m.held[p] != nil {
+			m.freePort(p)
+		}
+	}
 }
 
 // ReleaseTCP closes the sockets that hold a published TCP port, and reports whether there were any. The next Ensure
