@@ -143,12 +143,16 @@ func (a *API) waitContainer(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
+	delivered := a.outputDelivered(r, condition)
 	// Clients wait for the headers before they start the container.
 	out := httpapi.Begin(w, "application/json")
 	select {
 	case <-r.Context().Done():
 		return nil
 	case got := <-result:
+		if got.Err == nil { // a container that did not start has no output
+			delivered()
+		}
 		answer := container.WaitResponse{StatusCode: int64(got.ExitCode)}
 		if got.Err != nil && got.ExitCode == 0 { // who started a container in vain has been told why
 			answer.Error = &container.WaitExitError{Message: got.Err.Error()}

@@ -61,6 +61,7 @@ type API struct {
 	engine runtime.Engine
 	log    *slog.Logger
 	cfg    Config
+	runs   attachedRuns
 
 	mu     sync.Mutex
 	recent []events.Message

@@ -99,6 +99,9 @@ func (a *API) attachContainer(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	logs, stream := httpapi.Bool(r, "logs"), httpapi.Bool(r, "stream")
+	if stream && !c.State.Running {
+		defer a.runs.begin(c.ID)()
+	}
 	conn, err := httpapi.Hijack(w, r, httpapi.StreamType(r, c.Config.Tty))
 	if err != nil {
 		return err
@@ -115,7 +118,7 @@ func (a *API) attachContainer(w http.ResponseWriter, r *http.Request) error {
 		err = a.replay(ctx, c.ID, c.Config.Tty, stdio.Stdio)
 	}
 	if err != nil && ctx.Err() == nil {
-		lastWords(conn, c.Config.Tty, err)
+		sendError(conn, c.Config.Tty, httpapi.System, err)
 	}
 	return nil
 }
@@ -136,11 +139,12 @@ func (a *API) replay(ctx context.Context, id string, tty bool, to runtime.Stdio)
 	})
 }
 
-// lastWords tells an error to a client whose connection is a stream by now.
-func lastWords(conn *httpapi.Conn, tty bool, err error) {
+// sendError sends an error to a client whose connection is a stream by now. On the stream httpapi.System it makes the
+// client fail. A terminal has only one stream.
+func sendError(conn *httpapi.Conn, tty bool, stream byte, err error) {
 	var to io.Writer = conn
 	if !tty {
-		to = httpapi.Frames(conn, httpapi.Stderr)
+		to = httpapi.Frames(conn, stream)
 	}
 	_, _ = io.WriteString(to, err.Error()+"\r\n") // the client may have gone
 }
@@ -239,7 +243,11 @@ func (a *API) startExec(w http.ResponseWriter, r *http.Request) error {
 		stdio.Stdout = io.Discard // not detached, so wait for the end
 	}
 	if err := a.engine.ExecStart(ctx, id, stdio.Stdio); err != nil && ctx.Err() == nil {
-		lastWords(conn, req.Tty, err)
+		stream := httpapi.System // without an exit code that reports the failure, the client would succeed
+		if ended, err := a.engine.ExecInspect(ctx, id); err == nil && ended.ExitCode != nil && *ended.ExitCode != 0 {
+			stream = httpapi.Stderr
+		}
+		sendError(conn, req.Tty, stream, err)
 	}
 	return nil
 }
