@@ -11,6 +11,7 @@ import (
 	ctd "github.com/containerd/containerd/v2/client"
 	"github.com/containerd/containerd/v2/core/content"
 	"github.com/containerd/containerd/v2/core/images"
+	"github.com/containerd/containerd/v2/core/remotes"
 	"github.com/containerd/errdefs"
 	"github.com/containerd/platforms"
 	"github.com/distribution/reference"
@@ -83,6 +84,9 @@ func (s *Store) pull(ctx context.Context, named reference.Named, platform string
 	img, err := s.cfg.Client.Pull(ctx, named.String(), ctd.WithResolver(r), ctd.WithPlatformMatcher(matcher),
 		ctd.WithPullUnpack, ctd.WithPullSnapshotter(s.cfg.Snapshotter), ctd.WithImageHandler(images.HandlerFunc(watch.see)),
 		ctd.WithMaxConcurrentDownloads(3))
+	if err == nil {
+		err = s.fetchSkipped(ctx, r, img)
+	}
 	stop(err == nil)
 	if errdefs.IsNotFound(err) { // the registry knows the image, so what is missing is one for this machine
 		if other := s.foreign(ctx, ref, matcher, auth); other != nil {
@@ -114,6 +118,29 @@ func (s *Store) pull(ctx context.Context, named reference.Named, platform string
 		progress(runtime.Progress{Status: "Status: Image is up to date for " + ref})
 	} else {
 		progress(runtime.Progress{Status: "Status: Downloaded newer image for " + ref})
+	}
+	return nil
+}
+
+// fetchSkipped downloads the layers that a pull left out because their files are unpacked already, for example from a
+// copy with another compression. Saving, pushing and copying the image need the layers themselves.
+func (s *Store) fetchSkipped(ctx context.Context, r remotes.Resolver, img ctd.Image) error {
+	store := s.cfg.Client.ContentStore()
+	manifest, err := images.Manifest(ctx, store, img.Target(), img.Platform())
+	if err != nil {
+		return fmt.Errorf("read manifest: %w", err)
+	}
+	for _, layer := range manifest.Layers {
+		if _, err := store.Info(ctx, layer.Digest); err == nil || images.IsNonDistributable(layer.MediaType) {
+			continue
+		}
+		fetcher, err := r.Fetcher(ctx, img.Name())
+		if err == nil {
+			err = remotes.Fetch(ctx, store, fetcher, layer)
+		}
+		if err != nil && !errdefs.IsAlreadyExists(err) {
+			return fmt.Errorf("download layer %s: %w", layer.Digest, err)
+		}
 	}
 	return nil
 }
