@@ -16,6 +16,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/core/logins"
 	"github.com/skep-dev/skep/core/model"
+	"github.com/skep-dev/skep/platform/keyed"
 	"github.com/skep-dev/skep/worker/runtime"
 )
 
@@ -41,7 +42,7 @@ type pulls struct {
 
 	failures
 
-	busy keyedLocks // the pinned images that are being fetched
+	busy keyed.Locks // the pinned images that are being fetched
 }
 
 func newPulls() *pulls {
@@ -59,7 +60,7 @@ func (p *pulls) pull(ctx context.Context, engine Puller, spec *api.ContainerSpec
 		return err
 	}
 	if pinned && p.swarm != nil {
-		done, err := p.busy.lock(ctx, ref)
+		done, err := p.busy.Lock(ctx, ref)
 		if err != nil {
 			return err
 		}

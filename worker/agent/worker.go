@@ -13,6 +13,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/core/lifecycle"
 	"github.com/skep-dev/skep/core/model"
+	"github.com/skep-dev/skep/platform/keyed"
 )
 
 const (
@@ -45,7 +46,7 @@ type worker struct {
 	// claim sends a claim of volumes to the leader.
 	claim func(context.Context, *skepv1.ClaimVolumesRequest) (*skepv1.ClaimVolumesResponse, error)
 	// slots are held while a task that must run alone in its slot starts.
-	slots keyedLocks
+	slots keyed.Locks
 
 	mu      sync.Mutex
 	tasks   map[string]*managed

@@ -54,7 +54,7 @@ func (m *managed) exclusively(ctx context.Context, task *api.Task, start func() 
 // startUnlessRival returns a container that the task must not run beside, or calls start if there is none.
 func (m *managed) startUnlessRival(ctx context.Context, task *api.Task, start func() error) (*container.InspectResponse, error) {
 	prefix := slotPrefix(task)
-	unlock, err := m.w.slots.lock(ctx, prefix)
+	unlock, err := m.w.slots.Lock(ctx, prefix)
 	if err != nil {
 		return nil, err
 	}

@@ -7,7 +7,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"sync"
 
 	ctdmount "github.com/containerd/containerd/v2/core/mount"
 	continuity "github.com/containerd/continuity/fs"
@@ -15,44 +14,10 @@ import (
 	"github.com/skep-dev/skep/worker/runtime/containerd/archive"
 )
 
-// locks has one lock per volume name. The zero value is ready for use.
-type locks struct {
-	mu   sync.Mutex
-	held map[string]chan struct{} // closed on unlock
-}
-
-// lock waits for a volume's lock until ctx ends.
-func (l *locks) lock(ctx context.Context, name string) (unlock func(), err error) {
-	for {
-		l.mu.Lock()
-		released, taken := l.held[name]
-		if !taken {
-			if l.held == nil {
-				l.held = map[string]chan struct{}{}
-			}
-			released = make(chan struct{})
-			l.held[name] = released
-			l.mu.Unlock()
-			return func() {
-				l.mu.Lock()
-				defer l.mu.Unlock()
-				delete(l.held, name)
-				close(released)
-			}, nil
-		}
-		l.mu.Unlock()
-		select {
-		case <-released:
-		case <-ctx.Done():
-			return nil, ctx.Err()
-		}
-	}
-}
-
 // fill prepares a volume for a new container. It waits for a fill in progress and settles an interrupted one. Then, if
 // the volume is empty and seed is set, it copies what the image has at path into it.
 func (s *Store) fill(ctx context.Context, v *record, rootfs []ctdmount.Mount, path string, seed bool) error {
-	unlock, err := s.filling.lock(ctx, v.Name)
+	unlock, err := s.filling.Lock(ctx, v.Name)
 	if err != nil {
 		return fmt.Errorf("wait until volume %s is filled: %w", v.Name, err)
 	}

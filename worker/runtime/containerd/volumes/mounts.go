@@ -378,7 +378,7 @@ func (p *plan) volume(ctx context.Context, req volume.CreateRequest, point conta
 			return err
 		}
 	} else { // not mounted for this container, but another one may be filling it
-		unlock, err := p.s.filling.lock(ctx, v.Name)
+		unlock, err := p.s.filling.Lock(ctx, v.Name)
 		if err != nil {
 			return fmt.Errorf("wait until volume %s is filled: %w", v.Name, err)
 		}

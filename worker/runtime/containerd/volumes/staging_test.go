@@ -121,7 +121,7 @@ func TestKilledFill(t *testing.T) {
 
 func TestContainersWaitForFill(t *testing.T) {
 	n, _ := newSite(t)
-	unlock, err := n.filling.lock(t.Context(), "site")
+	unlock, err := n.filling.Lock(t.Context(), "site")
 	if err != nil {
 		t.Fatal(err)
 	}

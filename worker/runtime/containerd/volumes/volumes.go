@@ -19,6 +19,7 @@ import (
 	"github.com/moby/moby/api/types/volume"
 
 	"github.com/skep-dev/skep/core/model"
+	"github.com/skep-dev/skep/platform/keyed"
 	"github.com/skep-dev/skep/worker/runtime"
 	"github.com/skep-dev/skep/worker/runtime/containerd/records"
 	"github.com/skep-dev/skep/worker/runtime/docker"
@@ -60,8 +61,8 @@ type Store struct {
 
 	lookup lookup
 
-	identifying sync.Mutex // held while the id of a volume is read or made
-	filling     locks
+	identifying sync.Mutex  // held while the id of a volume is read or made
+	filling     keyed.Locks // by volume
 }
 
 // record is what is kept of a volume on disk. It does not change.

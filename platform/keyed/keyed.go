@@ -1,18 +1,20 @@
-package agent
+// Package keyed provides one lock per key, for which a caller can stop waiting. Each Locks owns its state and keeps
+// nothing for keys that are not held.
+package keyed
 
 import (
 	"context"
 	"sync"
 )
 
-// keyedLocks has a lock for each key. The zero value is ready for use.
-type keyedLocks struct {
+// Locks has a lock for each key. The zero value is ready for use.
+type Locks struct {
 	mu   sync.Mutex
 	held map[string]chan struct{} // each is closed when its lock is released
 }
 
-// lock waits until no other caller holds the key.
-func (l *keyedLocks) lock(ctx context.Context, key string) (unlock func(), err error) {
+// Lock waits until no other caller holds the key.
+func (l *Locks) Lock(ctx context.Context, key string) (unlock func(), err error) {
 	for {
 		l.mu.Lock()
 		others := l.held[key]
