@@ -125,7 +125,7 @@ func (c *observationCache) ask() *skepv1.Observations {
 	if _, _, led := role.replica.Leader(); !led {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), observationsEvery)
+	ctx, cancel := context.WithTimeout(context.Background(), observationsEvery) //nolint:forbidigo // bounded, and shared by all requests
 	defer cancel()
 	observed, err := skepv1.NewInsightClient(role.route()).Observe(ctx, new(skepv1.ObserveRequest))
 	if err != nil {

@@ -24,7 +24,7 @@ func (i *Insight) Run(ctx context.Context) error {
 	for {
 		events, _, err := cursor.Next(ctx)
 		if err != nil {
-			return nil //nolint:nilerr // the term ended
+			return nil // the term ended
 		}
 		now := i.now()
 		i.locked(func() {
