@@ -3,6 +3,7 @@ package health
 import (
 	"cmp"
 	"slices"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -111,7 +112,7 @@ func (e *evaluation) degrade(problems []*skepv1.Problem) {
 	}
 	for _, v := range e.services {
 		if p := named[v.GetName()]; p != nil && (v.GetHealth() == Healthy || v.GetHealth() == Changing) {
-			v.Health, v.Reason = Degraded, p.GetText()
+			v.Health, v.Reason = Degraded, strings.TrimPrefix(p.GetText(), "service "+v.GetName()+": ")
 		}
 	}
 }
