@@ -67,7 +67,11 @@ func TestImagesWithoutRegistry(t *testing.T) {
 		_, err := s.tryDocker(t, 20*time.Second, "m1", "service", "update", "-d", "--constraint-rm", "node.hostname==m2", "--constraint-add", "node.hostname=="+rest[0], "single")
 		return text(err)
 	})
-	if got := s.wantRunning(t, "m1", "single", 1, 60*time.Second); got[0].Node != rest[0] {
-		t.Errorf("%+v", got)
-	}
+	// The task on m2 counts as running until its replacement has the image.
+	eventually(t, 60*time.Second, "the task runs on "+rest[0], func() string {
+		if got := s.wantRunning(t, "m1", "single", 1, 60*time.Second); got[0].Node != rest[0] {
+			return fmt.Sprintf("%+v", got)
+		}
+		return ""
+	})
 }
