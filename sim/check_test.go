@@ -144,6 +144,7 @@ type running struct {
 	on                     *machine
 	service, task, slot    string
 	serviceName, container string
+	env                    []string
 }
 
 // containers returns the tasks' containers that run, on all machines.
@@ -162,7 +163,7 @@ func (w *world) containers() []running {
 			slot, _, _ := strings.Cut(strings.TrimPrefix(labels["com.docker.swarm.task.name"], labels["com.docker.swarm.service.name"]+"."), ".")
 			out = append(out, running{
 				on: m, service: labels["com.docker.swarm.service.id"], task: labels["com.docker.swarm.task.id"], slot: slot,
-				serviceName: labels["com.docker.swarm.service.name"], container: c.ID,
+				serviceName: labels["com.docker.swarm.service.name"], container: c.ID, env: c.Config.Env,
 			})
 		}
 	}
@@ -180,12 +181,15 @@ func (w *world) always() {
 		if !strings.HasPrefix(c.serviceName, fencedName) {
 			continue
 		}
-		key := c.service + "." + c.slot
+		key := c.serviceName + "." + c.slot
 		if other, ok := slots[key]; ok {
 			w.t.Fatalf("two tasks of the fenced slot %s.%s run: %s on %s and %s on %s",
 				c.serviceName, c.slot, other.task, other.on.name, c.task, c.on.name)
 		}
 		slots[key] = c
+	}
+	for _, check := range w.checks {
+		check()
 	}
 	for _, f := range w.watch.faults.take() {
 		w.t.Fatal(f)

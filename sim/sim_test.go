@@ -12,9 +12,18 @@ var (
 	logFlag  = flag.Bool("log", false, "print the logs of all nodes")
 )
 
-// TestRandom lets users and faults loose on swarms, from fixed seeds or the one asked for.
+// TestRandom lets users and faults loose on swarms.
 func TestRandom(t *testing.T) {
-	seeds, length := []uint64{1, 2}, time.Minute
+	simulate(t, []uint64{1, 2}, time.Minute, func(w *world, seed uint64, length time.Duration) {
+		w.found(3)
+		newUser(w, seed).live(length)
+	})
+}
+
+// simulate runs a simulation on five machines, from fixed seeds or the one asked for.
+func simulate(t *testing.T, seeds []uint64, length time.Duration, run func(w *world, seed uint64, length time.Duration)) {
+	t.Helper()
+	name := t.Name()
 	if *seedFlag != 0 {
 		seeds = []uint64{*seedFlag}
 	}
@@ -23,13 +32,10 @@ func TestRandom(t *testing.T) {
 	}
 	for _, seed := range seeds {
 		ok := t.Run("seed", func(t *testing.T) {
-			inWorld(t, seed, 5, func(w *world) {
-				w.found(3)
-				newUser(w, seed).live(length)
-			})
+			inWorld(t, seed, 5, func(w *world) { run(w, seed, length) })
 		})
 		if !ok {
-			t.Errorf("seed %d failed; again with: go test ./sim -run TestRandom -seed %d -for %v -log", seed, seed, length)
+			t.Errorf("seed %d failed; again with: go test ./sim -run '^%s$' -seed %d -for %v -log", seed, name, seed, length)
 		}
 	}
 }

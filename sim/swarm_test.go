@@ -28,6 +28,7 @@ import (
 	"github.com/skep-dev/skep/core/model"
 	"github.com/skep-dev/skep/node"
 	"github.com/skep-dev/skep/sim/memnet"
+	"github.com/skep-dev/skep/worker/agent"
 	"github.com/skep-dev/skep/worker/runtime/fake"
 )
 
@@ -45,6 +46,8 @@ type world struct {
 	desk     *memnet.Network // from the user to the nodes' API; never faulty
 	machines []*machine
 	watch    watcher
+	// checks run with always.
+	checks []func()
 }
 
 // machine is one computer: what survives its daemon.
@@ -60,10 +63,12 @@ type machine struct {
 	backups node.Backups
 	// level is that of its program, zero that of today.
 	level model.Level
+	// keeper is nil on a machine that keeps no leases.
+	keeper agent.Leases
 
 	// up says whether the daemon runs; stop and done are set then.
 	up   atomic.Bool
-	stop context.CancelFunc
+	stop context.CancelCauseFunc
 	done chan error
 }
 
@@ -127,7 +132,7 @@ func (m *machine) log() *slog.Logger {
 func (m *machine) start() {
 	m.w.net.SetDown(m.ip, false)
 	m.w.desk.SetDown(m.ip, false)
-	ctx, stop := context.WithCancel(context.Background())
+	ctx, stop := context.WithCancelCause(context.Background())
 	listen, err := m.w.desk.Host(m.ip).Listen(ctx, m.ip+":80")
 	if err != nil {
 		m.w.t.Fatal(err)
@@ -145,7 +150,7 @@ func (m *machine) start() {
 			DataRoot: data, ExecRoot: exec,
 			Listeners: []net.Listener{listen}, Network: m.w.net.Host(m.ip),
 			AdvertiseAddr: m.ip, ListenAddr: m.ip + ":2377",
-			Hostname: m.name, Version: cmp.Or(m.version, "0.0.0+sim"), Engine: m.engine, Log: m.log(), Clock: m.clock.now, Backups: m.backups, Level: m.level,
+			Hostname: m.name, Version: cmp.Or(m.version, "0.0.0+sim"), Engine: m.engine, Log: m.log(), Clock: m.clock.now, Backups: m.backups, Level: m.level, Leases: m.keeper,
 		})
 		release() // before anybody is told, who may start the next one at once
 		done <- err
@@ -153,9 +158,14 @@ func (m *machine) start() {
 }
 
 // halt stops the daemon as SIGTERM does; its containers go on.
-func (m *machine) halt() {
+func (m *machine) halt() { m.end(nil) }
+
+// shutDown stops the daemon and its containers in order, as before a reboot.
+func (m *machine) shutDown() { m.end(node.ErrStopTasks) }
+
+func (m *machine) end(cause error) {
 	m.up.Store(false)
-	m.stop()
+	m.stop(cause)
 	if err := <-m.done; err != nil && !errors.Is(err, context.Canceled) {
 		m.w.t.Errorf("daemon of %s ended with %v", m.name, err)
 	}
@@ -175,7 +185,7 @@ func (m *machine) kill() {
 	if err := copyTree(m.dir, image); err != nil {
 		m.w.t.Fatalf("copy the disk of %s: %v", m.name, err)
 	}
-	m.stop()
+	m.stop(nil)
 	<-m.done
 	m.stop, m.done = nil, nil
 	if err := errors.Join(os.RemoveAll(m.dir), os.Rename(image, m.dir)); err != nil {
@@ -242,7 +252,9 @@ func (m *machine) call(method, path string, in, out any) error {
 	ctx, cancel := context.WithTimeout(context.Background(), callTimeout)
 	defer cancel()
 	var body bytes.Buffer
-	if in != nil {
+	if raw, ok := in.([]byte); ok {
+		body.Write(raw)
+	} else if in != nil {
 		if err := json.NewEncoder(&body).Encode(in); err != nil {
 			return err
 		}
@@ -271,7 +283,11 @@ func (m *machine) call(method, path string, in, out any) error {
 		_ = json.Unmarshal(data, &message)
 		return &refusal{code: resp.StatusCode, text: message.Message}
 	}
-	if out == nil {
+	switch out := out.(type) {
+	case nil:
+		return nil
+	case *[]byte:
+		*out = data
 		return nil
 	}
 	return json.Unmarshal(data, out)

@@ -14,12 +14,13 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/core/model"
-	"github.com/skep-dev/skep/worker/keeper"
 )
 
 // Leases ends containers whose time is over, whether a daemon runs or not. *keeper.Keeper
 // implements it and says more.
 type Leases interface {
+	// Now reads the clock of the leases.
+	Now() time.Duration
 	Renew(ctx context.Context, until time.Duration, containerIDs ...string) error
 	Release(ctx context.Context, containerIDs ...string) error
 	Leases(ctx context.Context) (map[string]time.Duration, error)
@@ -51,7 +52,7 @@ type fence struct {
 
 func newFence(cfg *Config, w *worker) *fence {
 	return &fence{
-		leases: cfg.Leases, worker: w, log: cfg.Log, clock: keeper.Now,
+		leases: cfg.Leases, worker: w, log: cfg.Log, clock: cfg.Leases.Now,
 		holds: map[string]bool{}, granted: make(chan struct{}), wanted: make(chan struct{}, 1),
 	}
 }

@@ -35,6 +35,8 @@ type leases struct {
 	renewed int
 }
 
+func (*leases) Now() time.Duration { return keeper.Now() }
+
 func (l *leases) Renew(_ context.Context, until time.Duration, ids ...string) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()

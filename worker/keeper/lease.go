@@ -27,6 +27,9 @@ func Now() time.Duration {
 	return time.Duration(t.Nano())
 }
 
+// Now reads the clock that leases are counted on.
+func (*Keeper) Now() time.Duration { return Now() }
+
 const (
 	// looks is how often a container whose lease ended is looked for again: what was being
 	// started then may come to life later.

@@ -1,0 +1,178 @@
+package sim
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/moby/moby/api/types/swarm"
+)
+
+// invariants is what the checks of an application remember. They look at containers and volumes, not at the swarm's
+// records. That no fenced task runs twice is checked in every world.
+type invariants struct {
+	// homes says which volume the services db and cache last served from.
+	homes map[string]home
+	// left is the machine with a copy that the cache has left and that status must name.
+	left *machine
+	// started are the containers of these that have been seen.
+	started map[string]bool
+	// served is when each server last had a container that clients could reach.
+	served map[string]time.Time
+	// asked is when status was last asked.
+	asked time.Time
+}
+
+type home struct {
+	on *machine
+	id string
+}
+
+func (a *application) watchInvariants() {
+	a.homes, a.started, a.served = map[string]home{}, map[string]bool{}, map[string]time.Time{}
+	a.checks = append(a.checks, func() {
+		all := a.containers()
+		a.checkOneWriter(all)
+		a.checkVolumes(all)
+		a.noteServed(all)
+	})
+	a.always()
+}
+
+// checkOneWriter: no node runs two tasks of a slot that has a writable mount.
+func (a *application) checkOneWriter(all []running) {
+	for i, c := range all {
+		if slices.Contains([]string{"db", "cache", "files"}, c.serviceName) &&
+			slices.ContainsFunc(all[:i], func(o running) bool { return o.serviceName == c.serviceName && o.on == c.on }) {
+			a.t.Fatalf("one writer: two tasks of %s run on %s", c.serviceName, c.on.name)
+		}
+	}
+}
+
+// checkVolumes: the database only ever runs on its own volume. The cache starts on another only after an outage of a
+// minute, and does not go back once it has served from that.
+func (a *application) checkVolumes(all []running) {
+	for _, c := range all {
+		if c.serviceName != "db" && c.serviceName != "cache" {
+			continue
+		}
+		id, err := c.on.engine.VolumeID(context.Background(), c.serviceName)
+		a.check(err)
+		now, before := home{c.on, id}, a.homes[c.serviceName]
+		switch {
+		case before.on == nil:
+			a.homes[c.serviceName] = now
+		case now == before:
+		case c.serviceName == "db":
+			a.t.Fatalf("no empty volume: db runs on %s, and its data is on %s", c.on.name, before.on.name)
+		case a.started[c.container] && c.on == a.left: // the old task, until its node is back
+		case !a.started[c.container] && !a.longOutage(before.on):
+			a.t.Fatalf("no empty volume: cache starts on %s, and its data is on %s", c.on.name, before.on.name)
+		case a.serves(c, 7*time.Second):
+			a.note("the cache has moved from %s to %s", before.on.name, c.on.name)
+			a.homes[c.serviceName], a.left = now, before.on
+		}
+		a.started[c.container] = true
+	}
+}
+
+// longOutage reports whether a machine was away for a minute in this round.
+func (a *application) longOutage(m *machine) bool {
+	o := a.hit(m)
+	return o != nil && o.lasts >= time.Minute
+}
+
+// serves reports whether a container has run for a time, and is healthy and reachable.
+func (a *application) serves(c running, since time.Duration) bool {
+	info, err := c.on.engine.Inspect(context.Background(), c.container)
+	if err != nil || info.State.Health == nil || info.State.Health.Status != "healthy" {
+		return false
+	}
+	started, err := time.Parse(time.RFC3339Nano, info.State.StartedAt)
+	a.check(err)
+	return time.Since(started) >= since && (!a.away(c.on) || a.hit(c.on).kind != cableCut)
+}
+
+// checkCopies: status names both copies of a volume until they are dismissed.
+func (a *application) checkCopies() {
+	if now := a.homes["cache"].on; a.left != nil {
+		a.check(a.names("cache.1 has two copies", "on node "+now.name, "on node "+a.left.name)())
+		if slices.ContainsFunc(a.of("cache"), func(c running) bool { return c.on != now }) {
+			a.t.Fatalf("no empty volume: cache has served on %s, and still runs elsewhere", now.name)
+		}
+	}
+	a.left = nil
+	a.check(a.volume("dismiss", "cache"))
+}
+
+// checkSurvivors: a fault and a release stop no container that they have no reason to stop. Before are those that ran
+// before the round, in which one service had a release.
+func (a *application) checkSurvivors(before []running, released string, kind release) {
+	now, spent := a.containers(), 0
+	for _, c := range before {
+		o := a.hit(c.on)
+		broken := c.serviceName == released && kind != none && kind != good
+		switch {
+		case slices.ContainsFunc(now, func(n running) bool { return n.container == c.container }):
+		case c.serviceName == released && kind == good:
+		case o != nil && (o.kind == powerCut || o.kind == rebooted):
+		case c.serviceName == fencedName && (o != nil && o.lasts > 10*time.Second || a.lostQuorum()): // its lease may have ended
+		case o != nil && o.lasts >= time.Minute && !broken && c.serviceName != "db" && c.serviceName != "agent": // a replacement runs
+		case broken && kind == unhealthy && released != "edge" && spent == 0: // stop-first cannot know beforehand
+			spent++
+		case broken:
+			a.t.Fatalf("no harmful release: %s.%s on %s was stopped for a release that cannot work (%s)", c.serviceName, c.slot, c.on.name, kind)
+		default:
+			a.t.Fatalf("no collateral damage: %s.%s on %s was stopped", c.serviceName, c.slot, c.on.name)
+		}
+	}
+}
+
+// lostQuorum reports whether several managers had an outage in this round.
+func (a *application) lostQuorum() bool {
+	return len(slices.DeleteFunc(slices.Clone(a.machines[:3]), func(m *machine) bool { return a.hit(m) == nil })) > 1
+}
+
+// checkJob: a task that was stopped has not completed.
+func (a *application) checkJob() {
+	tasks, err := a.tasks(a.ids["job"])
+	a.check(err)
+	for _, t := range tasks {
+		if t.Status.State != swarm.TaskStateComplete {
+			continue
+		}
+		info, err := a.machine(t.NodeID).engine.Inspect(context.Background(), t.Status.ContainerStatus.ContainerID)
+		a.check(err)
+		started, _ := time.Parse(time.RFC3339Nano, info.State.StartedAt)
+		if ended, _ := time.Parse(time.RFC3339Nano, info.State.FinishedAt); ended.Sub(started) < jobTime {
+			a.t.Fatalf("no collateral damage: the job counts as complete after %v of its work", ended.Sub(started))
+		}
+	}
+}
+
+func (a *application) noteServed(all []running) {
+	for _, c := range all {
+		if servers[c.serviceName] > 0 && a.serves(c, 0) {
+			a.served[c.serviceName] = time.Now()
+		}
+	}
+}
+
+// checkStatus: when a service has served no client for 15 s, status names a problem, if a manager can answer at all.
+func (a *application) checkStatus() {
+	if time.Since(a.asked) < time.Second || !a.quorum() {
+		return
+	}
+	a.asked = time.Now()
+	manager := a.machines[slices.IndexFunc(a.machines, func(m *machine) bool { return !a.away(m) })]
+	for name, at := range a.served {
+		if time.Since(at) < 15*time.Second {
+			continue
+		}
+		var overview struct{ Problems []string }
+		if manager.call("GET", "/skep/v1/overview", nil, &overview) == nil && len(overview.Problems) == 0 {
+			a.t.Fatalf("true status: %s has served no client since %s, and status names no problem", name, at.Format(time.TimeOnly))
+		}
+		return
+	}
+}
