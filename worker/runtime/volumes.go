@@ -9,7 +9,7 @@ import (
 // VolumeIdentifier distinguishes volumes that have the same name.
 type VolumeIdentifier interface {
 	// VolumeID returns the id that a volume has for as long as its data exists. It is "" for a volume whose data is
-	// not on this node's disk. NotFound if there is no such volume.
+	// not on this node's disk. NotFound if there is no such volume, or its data is gone.
 	VolumeID(ctx context.Context, name string) (string, error)
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"sync"
 
 	"github.com/skep-dev/skep/core/lifecycle"
@@ -25,16 +26,28 @@ func (e *Engine) Halt(ctx context.Context) error {
 			continue
 		}
 		group.Go(func() {
-			if _, task := e.view(c).Config.Labels[model.TaskLabel]; task {
-				errs[i] = e.change(c, func(s *saved) { s.Error = lifecycle.NodeShutDown })
-			}
+			e.markShutDown(c.id)
 			if err := e.Stop(ctx, c.id, "", nil); err != nil && !errors.Is(err, runtime.ErrNotModified) {
-				errs[i] = errors.Join(errs[i], fmt.Errorf("stop container %s: %w", c.id, err))
+				errs[i] = fmt.Errorf("stop container %s: %w", c.id, err)
 			}
 		})
 	}
 	group.Wait()
 	return errors.Join(errs...)
+}
+
+// markShutDown records of a task's container that it ends because the node does.
+func (e *Engine) markShutDown(id string) {
+	c, err := e.find(id)
+	if err != nil {
+		return
+	}
+	if _, task := e.view(c).Config.Labels[model.TaskLabel]; !task {
+		return
+	}
+	if err := e.change(c, func(s *saved) { s.Error = lifecycle.NodeShutDown }); err != nil {
+		e.log.Warn("cause of a container's stop not saved", slog.String("container_id", id), slog.Any("error", err))
+	}
 }
 
 func (e *Engine) isHalting() bool {

@@ -125,6 +125,9 @@ func (e *Engine) lostExit(s saved, t *tasktypes.Process) (shim.Exit, bool) {
 	// Every start removes the file. A shim may still write the one of an earlier run, so it names the process.
 	if x, err := shim.ReadExit(e.exitPath(s.ID)); err == nil && (x.PID == 0 || x.PID == s.Pid) {
 		x.PID = s.Pid
+		if s.BootID != e.bootID && x.Code == 0 { // it may have obeyed the SIGTERM of a shutdown without a daemon
+			e.markShutDown(s.ID)
+		}
 		return x, true
 	}
 	if t == nil {

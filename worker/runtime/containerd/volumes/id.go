@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 
 	"github.com/skep-dev/skep/core/model"
@@ -17,6 +18,9 @@ import (
 
 // idFile lies in a volume's directory, beside its data and out of the reach of containers.
 const idFile = "id"
+
+// validID matches an id. A file with anything else is damaged, and the volume gets a new id.
+var validID = regexp.MustCompile(`^[0-9a-z]{25}$`)
 
 // VolumeID implements runtime.VolumeIdentifier.
 func (s *Store) VolumeID(_ context.Context, name string) (string, error) {
@@ -31,13 +35,10 @@ func (s *Store) VolumeID(_ context.Context, name string) (string, error) {
 	defer s.identifying.Unlock()
 	path := filepath.Join(s.dir(name), idFile)
 	if _, err := os.Lstat(s.data(name)); errors.Is(err, fs.ErrNotExist) {
-		// The data was deleted behind the daemon's back, so this is a new volume.
-		if err := errors.Join(os.RemoveAll(path), os.MkdirAll(s.data(name), 0o755)); err != nil {
-			return "", fmt.Errorf("recreate volume %s: %w", name, err)
-		}
+		return "", docker.NoSuchVolume(name) // its data may be put back, so it keeps its id
 	}
 	data, err := os.ReadFile(path)
-	if id := strings.TrimSpace(string(data)); id != "" {
+	if id := strings.TrimSpace(string(data)); validID.MatchString(id) {
 		return id, nil
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {

@@ -2,9 +2,12 @@ package volumes
 
 import (
 	"os"
+	"path/filepath"
 	"testing"
 
 	"github.com/moby/moby/api/types/volume"
+
+	"github.com/skep-dev/skep/core/model"
 )
 
 func TestVolumeID(t *testing.T) {
@@ -25,17 +28,23 @@ func TestVolumeID(t *testing.T) {
 	if again := id(data); first == "" || again != first {
 		t.Errorf("the id was %q, and is %q", first, again)
 	}
+	if err := os.WriteFile(filepath.Join(n.dir("data"), idFile), []byte("\xff damaged"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	second := id(data)
+	if second == first || !validID.MatchString(second) {
+		t.Errorf("a volume with a damaged id has the id %q", second)
+	}
 	if err := os.RemoveAll(n.data("data")); err != nil {
 		t.Fatal(err)
 	}
-	wiped := id(data)
-	if wiped == first {
-		t.Error("a volume whose directory was deleted keeps its id")
+	if got, err := n.VolumeID(t.Context(), "data"); model.KindOf(err) != model.NotFound {
+		t.Errorf("a volume whose data is gone has the id %q, %v", got, err)
 	}
 	if err := n.RemoveVolume(t.Context(), "data", false); err != nil {
 		t.Fatal(err)
 	}
-	if id(data) == wiped {
+	if id(data) == second {
 		t.Error("a volume that was removed and created again keeps its id")
 	}
 	if got := id(volume.CreateRequest{Name: "nfs", DriverOpts: map[string]string{"type": "nfs", "device": ":/export", "o": "addr=192.0.2.1"}}); got != "" {
