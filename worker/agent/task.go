@@ -36,6 +36,8 @@ type managed struct {
 	retry *backoff.Backoff
 	// asRoot belongs to it as well: the container starts as root, and a rule warns of that.
 	asRoot bool
+	// imageNote belongs to it as well: why the image may not be the one that its tag means now.
+	imageNote string
 	// stopBy belongs to it as well: when the container is killed. Zero until hooks run before its stop.
 	stopBy time.Time
 	// unhealthy belongs to it as well: the container is being stopped because it failed its health check.
@@ -305,14 +307,10 @@ func (m *managed) create(ctx context.Context, task *api.Task) (string, error) {
 	if opts.OnRoot, err = m.rootRule(task); err != nil {
 		return "", err
 	}
-	engine := telling{m.w.cfg.Engine, m.tellProgress, m.w.cfg.Clock}
 	for _, one := range imageSpecs(task.GetSpec().GetContainer()) {
-		if err := m.w.pulls.pull(ctx, engine, one, m.log); err != nil {
+		if err := m.pull(ctx, one); err != nil {
 			return "", err
 		}
-	}
-	if _, err := m.w.identify(ctx, task); err != nil { // before the container recreates a directory that was deleted
-		return "", err
 	}
 	release, err := m.slot(ctx, m.w.creating) // not before: a download must not hold up other tasks
 	if err != nil {
@@ -354,6 +352,7 @@ func (m *managed) start(ctx context.Context, task *api.Task) (*api.TaskStatus, e
 		return m.ended(ctx, task, c)
 	}
 	s := newStatus(task.GetStatus(), api.TaskState_RUNNING, m.w.cfg.Clock())
+	s.Message += m.imageNote
 	if m.asRoot {
 		s.Message += model.RootNote
 	}

@@ -1,0 +1,39 @@
+package agent
+
+import (
+	"context"
+	"log/slog"
+	"strings"
+
+	"github.com/moby/moby/api/types/registry"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/worker/runtime"
+)
+
+// pull makes an image of the task available. A tag without a digest falls back to the node's copy when its registry
+// fails, so that tasks restart during an outage of the registry. If that copy came from the registry, the task says so.
+func (m *managed) pull(ctx context.Context, spec *api.ContainerSpec) error {
+	engine := &lastPull{Puller: telling{m.w.cfg.Engine, m.tellProgress, m.w.cfg.Clock}}
+	if err := m.w.pulls.pull(ctx, engine, spec, m.log); err != nil || engine.err == nil || strings.Contains(spec.GetImage(), "@") {
+		return err
+	}
+	if _, pulled, _ := m.w.cfg.Engine.LocalImage(ctx, spec.GetImage()); pulled {
+		m.log.Warn("using a copy of the image that may be out of date", slog.String("image", spec.GetImage()), slog.Any("error", engine.err))
+		m.imageNote = " from the node's copy of the image, which may be out of date (" + pullError(spec.GetImage(), engine.err).Error() + ")"
+	}
+	return nil
+}
+
+// lastPull is an engine that remembers the outcome of its last pull.
+type lastPull struct {
+	Puller
+
+	err error
+}
+
+// Pull implements Puller.
+func (e *lastPull) Pull(ctx context.Context, ref, platform string, auth *registry.AuthConfig, progress func(runtime.Progress)) error {
+	e.err = e.Puller.Pull(ctx, ref, platform, auth, progress)
+	return e.err
+}
