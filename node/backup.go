@@ -92,7 +92,9 @@ func (s *membership) Restore(ctx context.Context, data []byte, req dockerapi.Res
 			return dockerapi.Restored{}, err
 		}
 	}
+	nodes := state.GetStore().GetNodes()
 	removed := backup.Adapt(state, req.Alone, time.Now())
+	warnings := backup.Warnings(nodes, state)
 	cluster := state.GetStore().GetClusters()[0]
 	id, err := restoredIdentity(cluster)
 	if err != nil {
@@ -113,7 +115,7 @@ func (s *membership) Restore(ctx context.Context, data []byte, req dockerapi.Res
 	return dockerapi.Restored{
 		NodeID: m.creds.NodeID(), ClusterID: cluster.GetId(), CreatedAt: info.CreatedAt,
 		RemovedManagers: removed.Managers, RemovedWorkers: removed.Workers, OrphanedTasks: removed.Tasks,
-		Locked: pki.ManagersKEK(cluster) != nil,
+		Locked: pki.ManagersKEK(cluster) != nil, Warnings: warnings,
 	}, nil
 }
 

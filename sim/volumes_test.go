@@ -269,6 +269,7 @@ func TestRestoreKeepsVolumeRecords(t *testing.T) {
 				first.replaceProgram(level)
 				w.found(2)
 				w.createOn(home, database("db", model.StayLabel))
+				w.check(newUser(w, 0).changeNode(home, func(s *swarm.NodeSpec) { s.Labels = map[string]string{"disk": "ssd"} }))
 				key, err := age.GenerateX25519Identity()
 				w.check(err)
 				var sealed []byte
@@ -283,7 +284,11 @@ func TestRestoreKeepsVolumeRecords(t *testing.T) {
 					m.must("POST", "/swarm/leave?force=1", nil, nil)
 				}
 				first.replaceProgram(0)
-				first.must("POST", "/skep/v1/restore?advertise="+first.ip+"&listen="+first.ip+":2377", backup, nil)
+				var restored struct{ Warnings []string }
+				first.must("POST", "/skep/v1/restore?advertise="+first.ip+"&listen="+first.ip+":2377", backup, &restored)
+				if got := strings.Join(restored.Warnings, "\n"); !strings.Contains(got, "db.1 waits until host m2") || !strings.Contains(got, "disk=ssd") {
+					w.t.Errorf("the restore warns of %q", got)
+				}
 				w.stays("the database waits", 3*time.Minute, w.onlyOn("db", nil))
 				w.check(w.names("the data of db.1 is on node m2, which is not in the swarm")())
 				home.rejoin(first)

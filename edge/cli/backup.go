@@ -171,6 +171,7 @@ replace the CA of one with docker swarm ca --rotate.`,
 				RemovedWorkers  int       `json:"removed_workers"`
 				OrphanedTasks   int       `json:"orphaned_tasks"`
 				Locked          bool      `json:"locked"`
+				Warnings        []string  `json:"warnings"`
 			}
 			if err := json.Unmarshal(answer, &r); err != nil {
 				return fmt.Errorf("read answer: %w", err)
@@ -178,6 +179,9 @@ replace the CA of one with docker swarm ca --rotate.`,
 			a.say("restored swarm %s as it was on %s; this node, %s, is its only manager", short(r.ClusterID), r.CreatedAt.UTC().Format(time.RFC3339), short(r.NodeID))
 			if gone := r.RemovedManagers + r.RemovedWorkers; gone > 0 {
 				a.say("removed %s and %s; the swarm replaces %s of theirs", plural(r.RemovedManagers, "manager"), plural(r.RemovedWorkers, "worker"), plural(r.OrphanedTasks, "task"))
+			}
+			for _, warning := range r.Warnings {
+				a.say("warning: %s", warning)
 			}
 			if r.Locked {
 				a.say("the swarm locks its managers, with the unlock key from the backup; docker swarm unlock-key shows it")

@@ -46,6 +46,8 @@ type Restored struct {
 	OrphanedTasks   int `json:"orphaned_tasks"`
 	// Locked says that the swarm locks its managers.
 	Locked bool `json:"locked"`
+	// Warnings name the data and the labels of the nodes that were removed.
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 func (a *API) routeBackups() {

@@ -1,0 +1,44 @@
+package backup
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/core/model"
+	"github.com/skep-dev/skep/core/store"
+	"github.com/skep-dev/skep/core/volumes"
+)
+
+// Warnings describes what services miss of the nodes that Adapt has removed from a state. Before are the nodes that
+// the state had.
+func Warnings(before []*api.Node, state *api.Snapshot) []string {
+	s := store.Decode(state.GetStore(), 0)
+	var list []string
+	for _, record := range volumes.List(s, "") {
+		c := record.GetCurrent()
+		switch {
+		case c == nil || s.Node(c.GetNodeId()) != nil || volumes.Service(s, record) == nil:
+		case record.GetStay():
+			list = append(list, fmt.Sprintf("%s waits until host %s, which has its data, is in the swarm again", volumes.SlotName(record), c.GetHostname()))
+		default:
+			list = append(list, fmt.Sprintf("%s starts with an empty volume unless host %s, which has its data, is in the swarm again within a minute",
+				volumes.SlotName(record), c.GetHostname()))
+		}
+	}
+	for _, n := range before {
+		labels := n.GetSpec().GetAnnotations().GetLabels()
+		if s.Node(n.GetId()) != nil || len(labels) == 0 {
+			continue
+		}
+		var pairs []string
+		for _, key := range slices.Sorted(maps.Keys(labels)) {
+			pairs = append(pairs, key+"="+labels[key])
+		}
+		list = append(list, fmt.Sprintf("node %s had labels that constraints may need; add them again with docker node update --label-add: %s",
+			model.NodeName(n), strings.Join(pairs, ", ")))
+	}
+	return list
+}
