@@ -29,26 +29,32 @@ const oldCommit = "49b6e73"
 // oldPatience is how long a leader of that version waits for a node before it replaces its tasks.
 const oldPatience = 4 * time.Second
 
-// oldVersion returns the skep program of that version, with its companions beside it. It is built
-// once for each machine.
+// oldVersion returns the skep program of that version.
 func oldVersion(t *testing.T) string {
+	t.Helper()
+	return programAt(t, oldCommit)
+}
+
+// programAt returns the skep program of a commit, with its companions beside it. It is built
+// once for each machine.
+func programAt(t *testing.T, commit string) string {
 	t.Helper()
 	cache, err := os.UserCacheDir()
 	if err != nil {
 		t.Fatal(err)
 	}
-	dir := filepath.Join(cache, "skep-e2e", oldCommit)
+	dir := filepath.Join(cache, "skep-e2e", commit)
 	skep := filepath.Join(dir, "skep")
 	if _, err := os.Stat(skep); err == nil {
 		return skep
 	}
-	if _, err := try(t, time.Minute, "git", "-C", "..", "cat-file", "-e", oldCommit+"^{commit}"); err != nil {
-		t.Skipf("this checkout lacks the history that version %s is built from: %v", oldCommit, err)
+	if _, err := try(t, time.Minute, "git", "-C", "..", "cat-file", "-e", commit+"^{commit}"); err != nil {
+		t.Skipf("this checkout lacks the history that version %s is built from: %v", commit, err)
 	}
 	source := t.TempDir()
-	run(t, "sh", "-c", "git -C .. archive "+oldCommit+" | tar -x -C "+source)
-	if out, err := try(t, 15*time.Minute, "make", "-C", source, "build", "VERSION="+oldCommit, "COMMIT="+oldCommit); err != nil {
-		t.Fatalf("build %s: %v\n%s", oldCommit, err, out)
+	run(t, "sh", "-c", "git -C .. archive "+commit+" | tar -x -C "+source)
+	if out, err := try(t, 15*time.Minute, "make", "-C", source, "build", "VERSION="+commit, "COMMIT="+commit); err != nil {
+		t.Fatalf("build %s: %v\n%s", commit, err, out)
 	}
 	// Whoever finds the directory finds all of it.
 	if err := errors.Join(os.MkdirAll(filepath.Dir(dir), 0o755), os.RemoveAll(dir+".new")); err != nil {
