@@ -127,6 +127,20 @@ func (w *work) restart(s *slot) {
 		if !again || len(s.live()) > 0 {
 			continue
 		}
-		w.create(s)
+		if fresh := w.create(s); w.keepsRevision(i) {
+			copyRevision(fresh.Task, i.Task)
+		}
 	}
+}
+
+// keepsRevision reports whether the replacement of a task gets that task's revision instead of the service's. A paused
+// update has not come to the slot, and a crash or a lost node is no reason to try there what has failed elsewhere.
+func (w *work) keepsRevision(i *item) bool {
+	return w.service.GetUpdateStatus().GetState() == api.UpdateStatus_PAUSED && model.Started(i.Task) && w.dirty(i)
+}
+
+// copyRevision makes a new task one of the same revision as an earlier one.
+func copyRevision(t, earlier *api.Task) {
+	t.Spec, t.SpecVersion, t.ServiceAnnotations, t.LogDriver = earlier.GetSpec(), earlier.GetSpecVersion(), earlier.GetServiceAnnotations(), earlier.GetLogDriver()
+	t.Endpoint = &api.Endpoint{Spec: earlier.GetEndpoint().GetSpec()}
 }

@@ -132,7 +132,10 @@ func (w *work) reunite(s *slot, wanted func(*item) bool) {
 		}
 		return
 	}
-	if same = slices.DeleteFunc(same, w.dirty); len(same) < 2 {
+	if !sameRevision(same[0], same[len(same)-1]) { // else all are as outdated as the first
+		same = slices.DeleteFunc(same, w.dirty)
+	}
+	if len(same) < 2 {
 		return
 	}
 	keep, standIn := same[0], same[len(same)-1]

@@ -729,7 +729,7 @@ func (w *world) underWay(s *api.Service, tasks []*api.Task, delay time.Duration)
 // not be careful about it.
 func (w *world) hopeless(t *api.Task, tasks []*api.Task) bool {
 	return !slices.ContainsFunc(tasks, func(o *api.Task) bool {
-		return o != t && w.place(o) == w.place(t) && o.GetStatus().GetAppliedAt() != nil && !Lost(w.nodes[o.GetNodeId()])
+		return o != t && o.GetDesiredState() < api.TaskState_REMOVE && w.place(o) == w.place(t) && o.GetStatus().GetAppliedAt() != nil && !Lost(w.nodes[o.GetNodeId()])
 	})
 }
 

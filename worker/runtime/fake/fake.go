@@ -20,6 +20,7 @@ import (
 	"github.com/moby/moby/api/types/events"
 
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/core/lifecycle"
 	"github.com/skep-dev/skep/core/model"
 	"github.com/skep-dev/skep/worker/runtime"
 	"github.com/skep-dev/skep/worker/runtime/docker"
@@ -180,6 +181,7 @@ func (e *Engine) Reboot() {
 	defer e.mu.Unlock()
 	for _, c := range e.containers {
 		if c.running() {
+			c.err = lifecycle.NodeRestarted
 			e.exit(c, c.epoch, 255)
 		}
 	}
