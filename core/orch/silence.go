@@ -151,7 +151,7 @@ func (w *work) reunite(s *slot, wanted func(*item) bool) {
 	for _, i := range same {
 		switch {
 		case settled && i != keep:
-			w.desire(i, api.TaskState_REMOVE)
+			w.discard(s, i)
 		case !settled && i != standIn:
 			i.spared = true
 		}
