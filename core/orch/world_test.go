@@ -728,6 +728,14 @@ func (w *world) underWay(s *api.Service, tasks []*api.Task, delay time.Duration)
 // hopeless reports whether nothing served in a task's place before it, so that an update need
 // not be careful about it.
 func (w *world) hopeless(t *api.Task, tasks []*api.Task) bool {
+	for _, o := range slices.Backward(tasks) { // between two attempts of a crash loop, for example
+		if w.place(o) == w.place(t) && o.GetSpecVersion().GetIndex() != t.GetSpecVersion().GetIndex() {
+			if o.GetStatus().GetAppliedAt() == nil {
+				return true
+			}
+			break
+		}
+	}
 	return !slices.ContainsFunc(tasks, func(o *api.Task) bool {
 		return o != t && o.GetDesiredState() < api.TaskState_REMOVE && w.place(o) == w.place(t) && o.GetStatus().GetAppliedAt() != nil && !Lost(w.nodes[o.GetNodeId()])
 	})
