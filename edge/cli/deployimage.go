@@ -66,10 +66,18 @@ func (p *deployment) pin(ctx context.Context, s *readyService) error {
 		return nil
 	}
 	container.Image = withDigest(image, found.Descriptor.Digest)
+	// The swarm pins a loaded image without recording its platforms. Adding them now would change an unchanged service.
+	if s.before != nil && pinnedWithoutPlatforms(s.before.Spec.TaskTemplate, container.Image) {
+		return nil
+	}
 	if platforms := imagePlatforms(found.Platforms); len(platforms) > 0 {
 		setPlatforms(&s.spec, platforms)
 	}
 	return nil
+}
+
+func pinnedWithoutPlatforms(have swarm.TaskSpec, image string) bool {
+	return have.ContainerSpec != nil && have.ContainerSpec.Image == image && (have.Placement == nil || len(have.Placement.Platforms) == 0)
 }
 
 // runs reports whether a service runs what this node has under the name of its image, or whether the node

@@ -42,6 +42,8 @@ type fakeSwarm struct {
 	command container.ExecCreateRequest
 	// registryStatus is the answer to the question for an image's digest.
 	registryStatus int
+	// distribution is the answer to it in JSON, if the registry has the image.
+	distribution string
 	// conflicts is how many updates still answer that the version is old.
 	conflicts int
 	logins    []string // what was kept of registries, and with a minus what was forgotten
@@ -125,6 +127,8 @@ func (f *fakeSwarm) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		_, _ = w.Write([]byte(f.plan))
 	case strings.HasSuffix(path, "/refresh"):
 		_, _ = w.Write([]byte(`{}`))
+	case kind == "distribution" && f.distribution != "":
+		_, _ = w.Write([]byte(f.distribution))
 	case kind == "distribution" && f.registryStatus != 0:
 		refuse(w, f.registryStatus, "the registry refuses")
 	case path == "/skep/v1/overview" && f.overview != "":
