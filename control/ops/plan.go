@@ -395,12 +395,47 @@ func (t *stackTrial) compare(step *skepv1.PlannedStep, old, updated *api.Service
 		}
 	}
 	step.Replaced -= min(step.GetReplaced(), step.GetRemoved())
-	if step.GetReplaced() > 0 {
+	again := t.startedAgain(updated)
+	again -= min(again, step.GetRemoved())
+	step.Added += again
+	if step.GetReplaced() > 0 || again > 0 {
 		step.Action = model.PlanUpdate
 	}
 	if step.GetReplaced() > 0 || step.GetAdded() > 0 {
 		t.place(step, updated)
 	}
+}
+
+// startedAgain counts the slots that have no task to run, such as that of a completed migration, and get one from an update.
+func (t *stackTrial) startedAgain(updated *api.Service) uint32 {
+	type slot struct {
+		number uint64
+		node   string // of a global service
+	}
+	slotOf := func(task *api.Task) slot {
+		if task.GetSlot() == 0 {
+			return slot{node: task.GetNodeId()}
+		}
+		return slot{number: task.GetSlot()}
+	}
+	newest := map[slot]*api.Task{}
+	for task := range t.before.TasksByService(updated.GetId()) {
+		last := newest[slotOf(task)]
+		newer := last == nil || task.GetMeta().GetCreatedAt().AsTime().After(last.GetMeta().GetCreatedAt().AsTime())
+		if newer && task.GetDesiredState() != api.TaskState_REMOVE {
+			newest[slotOf(task)] = task
+		}
+	}
+	for task := range present(t.before.TasksByService(updated.GetId())) {
+		delete(newest, slotOf(task))
+	}
+	var n uint32
+	for _, task := range newest {
+		if model.Terminal(task.GetStatus().GetState()) && orch.Dirty(updated, task, t.before.Node(task.GetNodeId())) {
+			n++
+		}
+	}
+	return n
 }
 
 // place notes why no node would take a task of the service.

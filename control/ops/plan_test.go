@@ -169,3 +169,26 @@ func TestPlanOfAllowedService(t *testing.T) {
 		t.Errorf("%v", step)
 	}
 }
+
+// TestPlanOfCompletedService: the plan says that a changed migration runs again, and that an unchanged one does not.
+func TestPlanOfCompletedService(t *testing.T) {
+	migration := func(image string) *api.ServiceSpec {
+		spec := shopService("shop_migrate", image, 1)
+		spec.Task.Networks, spec.Task.Restart = nil, &api.RestartPolicy{Condition: api.RestartPolicy_NONE}
+		return spec
+	}
+	state := fill(t, aCluster(), &api.Service{Id: "migrate", Spec: migration("migrate:1")}, &api.Task{
+		Id: "t1", ServiceId: "migrate", Slot: 1, Spec: migration("migrate:1").GetTask(),
+		DesiredState: api.TaskState_SHUTDOWN, Status: &api.TaskStatus{State: api.TaskState_COMPLETE},
+	})
+	for image, want := range map[string]uint32{"migrate:1": 0, "migrate:2": 1} {
+		req := &skepv1.PlanStackRequest{Stack: "shop", Services: encoded(t, migration(image))}
+		got, err := ops.NewPlans(ops.Config{State: state, Membership: members{}}).PlanStack(t.Context(), req)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if step := got.GetSteps()[0]; step.GetAdded() != want || step.GetReplaced() != 0 {
+			t.Errorf("%s: want %d tasks to start, got %v", image, want, step)
+		}
+	}
+}
