@@ -160,6 +160,17 @@ func TestStartingIsAProblemOnlyIfNothingServes(t *testing.T) {
 	w.want(301, health.Degraded, "tasks-missing: in the state starting for more than 5m")
 }
 
+// TestMigrationRunsAgain checks that a service that had completed is not down while its next release starts.
+func TestMigrationRunsAgain(t *testing.T) {
+	w := newWorld(t, restart(api.RestartPolicy_NONE, 0))
+	w.add(0, 1, "n1", shutdown, complete)
+	w.update(1000, "web:2", api.UpdateStatus_UPDATING)
+	w.add(1000, 1, "n1", running, starting)
+	w.want(1001, health.Changing)
+	w.want(1200, health.Changing)
+	w.wantSince(w.want(1301, health.Down, "tasks-missing: in the state starting for more than 5m"), 1000)
+}
+
 // TestSlowSwitch checks that the time to stop and the time to start add up to one outage.
 func TestSlowSwitch(t *testing.T) {
 	w := newWorld(t, nil)

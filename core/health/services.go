@@ -172,7 +172,7 @@ func (e *evaluation) judgeShortfall(v *service) {
 	case loop != nil:
 		v.code, v.Reason = "crash-loop", loop.String()
 	case worst.state == failing && (!v.updating() || worst.down != nil || e.lasted(since, Grace)),
-		v.GetRunning() == 0 && !isJob(v.record) && e.lasted(since, Grace),
+		v.GetRunning() == 0 && !isJob(v.record) && !worst.runsAgain() && e.lasted(since, Grace),
 		worst.reason == beingCreated && e.lasted(since, stuckAfter):
 		v.code = "tasks-missing"
 	default:

@@ -57,6 +57,11 @@ func stopping(t *api.Task) bool {
 
 func succeeded(t *api.Task) bool { return t.GetStatus().GetState() == api.TaskState_COMPLETE }
 
+// finished reports whether a task succeeded and is not restarted.
+func finished(t *api.Task) bool {
+	return succeeded(t) && restartCondition(t.GetSpec()) != api.RestartPolicy_ANY
+}
+
 func hasFailed(t *api.Task) bool {
 	return t.GetStatus().GetState() == api.TaskState_FAILED || t.GetStatus().GetState() == api.TaskState_REJECTED
 }
@@ -130,10 +135,13 @@ func (s *slot) last(match func(*api.Task) bool) *api.Task {
 	return nil
 }
 
+// runsAgain reports whether a slot's last task to end had finished its work, as that of a migration does.
+func (s *slot) runsAgain() bool { return finished(s.last(ended)) }
+
 // judge sets the state of a slot.
 func (e *evaluation) judge(v *api.Service, s *slot) {
 	newest := s.tasks[len(s.tasks)-1]
-	if t := s.last(succeeded); t != nil && (isJob(v) || t == newest && restartCondition(t.GetSpec()) != api.RestartPolicy_ANY) {
+	if t := s.last(succeeded); t != nil && (isJob(v) || t == newest && finished(t)) {
 		s.state, s.task = completed, t
 		return
 	}
@@ -225,6 +233,8 @@ func (e *evaluation) unservedSince(s *slot) time.Time {
 		case !ended(t):
 			since = created(t)
 			continue
+		case finished(t) && !since.IsZero(): // no task was wanted until the next one
+			return since
 		}
 		since = cmp.Or(stopped, model.StatusTime(t))
 		brief := since.Sub(created(t)) < shortLived+t.GetSpec().GetRestart().GetDelay().AsDuration()
