@@ -138,6 +138,10 @@ sim: ## simulate whole swarms with faults for FOR (default 30m of their time) fr
 	@seed=$(or $(SEED),$$(date +%s)); echo "seed $$seed"; \
 	$(GO) test -count=1 -timeout 60m ./sim -run '^TestRandom(Safety)?$$' -seed $$seed -for $(or $(FOR),30m)
 
+.PHONY: mutants
+mutants: ## revert each safety fix in turn, and want the simulation to notice; 15 minutes
+	$(GO) test -count=1 -timeout 45m -v ./sim -run '^TestMutants$$' -mutants
+
 .PHONY: fuzz
 fuzz: ## run every fuzz target for FUZZTIME (default 20s)
 	@./tools/fuzz.sh $(or $(FUZZTIME),20s)

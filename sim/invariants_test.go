@@ -96,13 +96,21 @@ func (a *application) serves(c running, since time.Duration) bool {
 // checkCopies: status names both copies of a volume until they are dismissed.
 func (a *application) checkCopies() {
 	if now := a.homes["cache"].on; a.left != nil {
-		a.check(a.names("cache.1 has two copies", "on node "+now.name, "on node "+a.left.name)())
 		if slices.ContainsFunc(a.of("cache"), func(c running) bool { return c.on != now }) {
 			a.t.Fatalf("no empty volume: cache has served on %s, and still runs elsewhere", now.name)
 		}
+		a.wantNamed("cache.1 has two copies", "on node "+now.name, "on node "+a.left.name)
 	}
 	a.left = nil
 	a.check(a.volume("dismiss", "cache"))
+}
+
+// wantNamed wants one problem of status to have all the words.
+func (a *application) wantNamed(words ...string) {
+	a.t.Helper()
+	if err := a.names(words...)(); err != nil {
+		a.t.Fatalf("true status: %v", err)
+	}
 }
 
 // checkSurvivors: a fault and a release stop no container that they have no reason to stop. Before are those that ran

@@ -172,7 +172,7 @@ func (a *application) round() {
 	}
 	a.checkSurvivors(before, name, kind)
 	if kind != none && kind != good {
-		a.check(a.names(name)())
+		a.wantNamed(name)
 	}
 	a.checkCopies()
 	if kind != none {

@@ -27,12 +27,12 @@ type Engine interface {
 	Logs(ctx context.Context, id string, opts runtime.LogOptions, write func(runtime.LogLine) error) error
 	Disconnect(ctx context.Context, id string, from runtime.OverlayRequest) error
 	Execs
-	Images
-	Volumes
+	Storage
 }
 
-// Volumes is the part of an engine that identifies its volumes.
-type Volumes interface {
+// Storage is the part of an engine that has images and volumes.
+type Storage interface {
+	Images
 	runtime.VolumeIdentifier
 	ListVolumes(ctx context.Context) ([]*volume.Volume, error)
 }

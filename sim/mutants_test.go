@@ -1,0 +1,101 @@
+package sim
+
+import (
+	"encoding/json"
+	"flag"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"testing"
+)
+
+var mutantsFlag = flag.Bool("mutants", false, "build the swarm with each fix reverted, and want TestRandomSafety to fail")
+
+// edit replaces a text in a file of the repository.
+type edit struct{ file, from, to string }
+
+// mutants revert one fix each. Want is part of what the checker of TestRandomSafety then reports.
+var mutants = []struct {
+	name, want string
+	edits      []edit
+}{
+	{"one writer", "one writer:", []edit{
+		{"core/orch/start.go", "return !model.HasWritableMount(i.GetSpec()) || w.onlyWriter(s, i)", "return true"},
+		{"core/orch/start.go", "case t == i || !t.mayRun() || w.nodeLost(t):", "case t == i || !t.mayRun() || w.nodeLost(t) || i.GetNodeId() == \"\" && !t.live():"},
+		{"worker/agent/writer.go", "if sameSlot && !startsBeside(task, other) {", "if false && sameSlot {"},
+	}},
+	{"fence", "two tasks of the fenced slot", []edit{{"core/orch/start.go", "if !w.expired(t) {", "if !w.nodeLost(t) {"}}},
+	{"wait for the volume's node", "no empty volume:", []edit{{"core/sched/home.go", "const OutageLimit = time.Minute", "const OutageLimit = 0"}}},
+	{"a replacement stays", "no empty volume:", []edit{
+		{"core/orch/silence.go", "s.diverged(same[0], newest) {", "false && s.diverged(same[0], newest) {"},
+		{"core/orch/silence.go", "keepWanted = time.Minute", "keepWanted = time.Hour"},
+	}},
+	{"a stopped task has not completed", "no collateral damage:", []edit{{"core/lifecycle/exit.go", "case x.Error == NodeShutDown:", "case false:"}}},
+	{"prepare, then switch", "no harmful release:", []edit{
+		{"core/orch/switch.go", "return state == api.TaskState_READY && w.delayOver(s, fresh)", "return true"},
+	}},
+	{"failed slots first", "no harmful release:", []edit{{"core/orch/resume.go", "return s.running() && (", "return false && ("}}},
+	{"exit 0 of a migration", "the migration succeeds", []edit{{"core/orch/update.go", "completedTask(i) && runsOnce(i.Task)", "false"}}},
+	{"status of services", "true status:", []edit{{"core/health/health.go", "serviceProblems, updateProblems, ", ""}}},
+	{"status of copies", "true status:", []edit{{"core/health/health.go", "volumeProblems, ", ""}}},
+}
+
+// TestMutants shows that the checkers of TestRandomSafety can fail. Without -mutants it only checks that the edits apply.
+func TestMutants(t *testing.T) {
+	for _, m := range mutants {
+		t.Run(m.name, func(t *testing.T) {
+			overlay := writeOverlay(t, m.edits)
+			if !*mutantsFlag {
+				return
+			}
+			program := filepath.Join(t.TempDir(), "sim.test")
+			if out, err := exec.Command("go", "test", "-c", "-vet=off", "-overlay", overlay, "-o", program, ".").CombinedOutput(); err != nil {
+				t.Fatalf("build: %v\n%s", err, out)
+			}
+			for seed := 1; seed <= 8; seed++ {
+				out, _ := exec.Command(program, "-test.run", "^TestRandomSafety$", "-seed", strconv.Itoa(seed), "-for", "20m").CombinedOutput()
+				for line := range strings.Lines(string(out)) {
+					if strings.Contains(line, m.want) {
+						t.Logf("seed %d: %s", seed, strings.TrimSpace(line))
+						return
+					}
+				}
+			}
+			t.Errorf("no checker reported %q", m.want)
+		})
+	}
+}
+
+// writeOverlay returns a file for the -overlay flag of the go command that makes the edits.
+func writeOverlay(t *testing.T, edits []edit) string {
+	t.Helper()
+	check := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	dir, replace := t.TempDir(), map[string]string{}
+	for i, e := range edits {
+		path, err := filepath.Abs(filepath.Join("..", e.file))
+		check(err)
+		source := path
+		if edited, ok := replace[path]; ok {
+			source = edited
+		}
+		text, err := os.ReadFile(source)
+		check(err)
+		if strings.Count(string(text), e.from) != 1 {
+			t.Fatalf("%s does not have %q once: adapt the mutant to the code", e.file, e.from)
+		}
+		replace[path] = filepath.Join(dir, strconv.Itoa(i)+".go")
+		check(os.WriteFile(replace[path], []byte(strings.Replace(string(text), e.from, e.to, 1)), 0o600))
+	}
+	data, err := json.Marshal(map[string]any{"Replace": replace})
+	check(err)
+	overlay := filepath.Join(dir, "overlay.json")
+	check(os.WriteFile(overlay, data, 0o600))
+	return overlay
+}
