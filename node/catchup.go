@@ -28,7 +28,7 @@ func (m *member) renewExpired(ctx context.Context) (id keystore.Identity, ok boo
 		if id, err = enroll.Return(ctx, m.creds, k.Addr); err == nil {
 			return id, true, nil
 		}
-		m.remotes.observe(k, false)
+		m.remotes.fail(k)
 		if model.KindOf(err) == model.Denied || ctx.Err() != nil {
 			break // the leader's answer
 		}

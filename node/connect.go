@@ -20,7 +20,7 @@ func (m *member) connectSession(context.Context) (grpc.ClientConnInterface, func
 	return conn, func(again bool) {
 		if !again { // it counts against its manager, however well it went
 			m.remotes.setSession(remote{})
-			m.remotes.observe(k, false)
+			m.remotes.fail(k)
 		}
 		done()
 	}, nil
@@ -50,7 +50,7 @@ func (m *member) connect() (_ grpc.ClientConnInterface, _ remote, done func(), _
 	}
 	conn, err := wire.Dial(m.creds, k.Addr, pki.ManagerRole)
 	if err != nil {
-		m.remotes.observe(k, false)
+		m.remotes.fail(k)
 		return nil, k, nil, err
 	}
 	return conn, k, func() { _ = conn.Close() }, nil

@@ -253,22 +253,16 @@ func (r *remotes) untried(list []remote) []remote {
 	return list
 }
 
-// observe notes how talking to a manager went.
-func (r *remotes) observe(k remote, ok bool) {
+// fail notes that talking to a manager failed.
+func (r *remotes) fail(k remote) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if !ok && !slices.Contains(r.failed, k) {
+	if !slices.Contains(r.failed, k) {
 		r.failed = append(r.failed, k)
 	}
-	old, known := r.weights[k]
-	if !known {
-		return
+	if old, known := r.weights[k]; known {
+		r.weights[k] = blend(old, observedFailure)
 	}
-	seen := float64(observedFailure)
-	if ok {
-		seen = observedSuccess
-	}
-	r.weights[k] = blend(old, seen)
 }
 
 func chance(weight float64) float64 { return max(weight, 0) + 0.001 }

@@ -77,7 +77,7 @@ func TestPickTriesEveryManagerInTurn(t *testing.T) {
 		for range 3 {
 			k, _ := r.pick()
 			tried[k] = true
-			r.observe(k, false)
+			r.fail(k)
 		}
 		if len(tried) != 3 {
 			t.Fatalf("round %d tried %v", round, tried)
