@@ -210,7 +210,7 @@ func (c *services) noteTask(old, updated *api.Task) {
 	}
 	if old == nil {
 		c.seen[updated.GetId()] = orch.Seen{Made: now, Changed: now}
-	} else if before != after {
+	} else if before != after || old.GetDesiredState() != updated.GetDesiredState() {
 		c.seen[updated.GetId()] = c.seen[updated.GetId()].Next(old, updated, c.began, now)
 	}
 	if updated.GetServiceId() == "" {

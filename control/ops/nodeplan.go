@@ -30,7 +30,7 @@ func PlanNode(s *store.Snapshot, updated *api.Node, now time.Time) []NodeMove {
 	v := orch.NodeView{Node: updated, Services: map[string]*api.Service{}, Closed: map[string]bool{}, Outward: reach.RulesOf(s.NetPolicy())}
 	there := map[string]int{}
 	for t := range s.TasksByNode(updated.GetId()) {
-		if t.GetDesiredState() > api.TaskState_RUNNING || model.Terminal(t.GetStatus().GetState()) {
+		if t.GetDesiredState() > api.TaskState_RUNNING || model.Terminal(t.GetStatus().GetState()) || orch.Prepared(s.Task(model.Replaces(t)), t) {
 			continue
 		}
 		v.Tasks = append(v.Tasks, t)

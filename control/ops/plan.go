@@ -286,7 +286,7 @@ func (t *stackTrial) others(asked []*api.ServiceSpec, action string) {
 		t.sum(s.GetSpec())
 		step := t.add("service", a.GetName(), action, err)
 		if action == model.PlanRemove {
-			step.Removed = uint32(len(slices.Collect(present(t.before.TasksByService(s.GetId())))))
+			step.Removed = uint32(len(slices.Collect(present(t.before, s.GetId()))))
 		}
 	}
 }
@@ -389,7 +389,7 @@ func (t *stackTrial) compare(step *skepv1.PlannedStep, old, updated *api.Service
 	}
 	now, want := replicas(old.GetSpec()), replicas(updated.GetSpec())
 	step.Added, step.Removed = want-min(now, want), now-min(now, want)
-	for task := range present(t.before.TasksByService(old.GetId())) {
+	for task := range present(t.before, old.GetId()) {
 		if orch.Dirty(updated, task, t.before.Node(task.GetNodeId())) {
 			step.Replaced++
 		}
@@ -426,7 +426,7 @@ func (t *stackTrial) startedAgain(updated *api.Service) uint32 {
 			newest[slotOf(task)] = task
 		}
 	}
-	for task := range present(t.before.TasksByService(updated.GetId())) {
+	for task := range present(t.before, updated.GetId()) {
 		delete(newest, slotOf(task))
 	}
 	var n uint32
@@ -455,11 +455,11 @@ func (t *stackTrial) place(step *skepv1.PlannedStep, s *api.Service) {
 	step.Refusals = toldRefusals(t.before, refused)
 }
 
-// present are the tasks that are to run.
-func present(tasks iter.Seq[*api.Task]) iter.Seq[*api.Task] {
+// present are the tasks of a service that are to run.
+func present(s *store.Snapshot, serviceID string) iter.Seq[*api.Task] {
 	return func(yield func(*api.Task) bool) {
-		for t := range tasks {
-			if t.GetDesiredState() <= api.TaskState_RUNNING && !model.Terminal(t.GetStatus().GetState()) && !yield(t) {
+		for t := range s.TasksByService(serviceID) {
+			if t.GetDesiredState() <= api.TaskState_RUNNING && !model.Terminal(t.GetStatus().GetState()) && !orch.Prepared(s.Task(model.Replaces(t)), t) && !yield(t) {
 				return
 			}
 		}

@@ -114,7 +114,7 @@ func internal() []Label {
 		model.LeaseLabel, model.LevelLabel, model.StorageLabel, ports.ManagerLabel, model.PoliciesLabel, model.OptionsLabel,
 		"skep.probes", model.ProtectsLabel, model.WireGuardKeyLabel)
 	add([]Object{Engine, Task}, model.NoRootLabel)
-	add([]Object{Task}, model.AllowedLabel, model.HardenedLabel, model.ReplacesLabel, model.StartsBesideLabel, "skep.trust")
+	add([]Object{Task}, model.AllowedLabel, model.HardenedLabel, model.ReplacesLabel, model.StartsBesideLabel, model.EvictedLabel, "skep.trust")
 	add([]Object{Secret}, "skep.secret.former", "skep.secret.version")
 	add([]Object{Service, Container}, "skep.import")
 	return out

@@ -17,6 +17,13 @@ const (
 	StartsBesideLabel = "skep.starts-beside"
 )
 
+// EvictedLabel marks a task that was stopped because a user gave its slot other volumes. It is replaced whatever its
+// restart policy says.
+const EvictedLabel = "skep.evicted"
+
+// Evicted reports whether a task has EvictedLabel.
+func Evicted(t *api.Task) bool { return t.GetAnnotations().GetLabels()[EvictedLabel] != "" }
+
 // Replaces returns the value of a task's ReplacesLabel.
 func Replaces(t *api.Task) string { return t.GetAnnotations().GetLabels()[ReplacesLabel] }
 

@@ -48,3 +48,9 @@ func Told(t *api.Task, n *api.Node) *api.Task {
 	t.DesiredState = api.TaskState_SHUTDOWN
 	return t
 }
+
+// Prepared reports whether a task is held back while the one that it replaces, which may be nil, is still wanted. The
+// two count as one.
+func Prepared(old, t *api.Task) bool {
+	return old != nil && old.GetDesiredState() <= api.TaskState_RUNNING && t.GetDesiredState() == api.TaskState_READY
+}

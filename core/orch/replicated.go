@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/core/model"
 )
 
 // replicated decides for a service that wants a number of tasks.
@@ -43,7 +44,7 @@ func (w *work) occupancy(all []*slot) (occupied, dead []*slot) {
 	for _, s := range all {
 		newest := s.newest()
 		switch {
-		case len(s.live()) > 0:
+		case len(s.live()) > 0, model.Evicted(newest.Task):
 			occupied = append(occupied, s)
 		case !w.replaceable(s, newest):
 			occupied = append(occupied, s)

@@ -1,6 +1,8 @@
 package orch
 
 import (
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/skep-dev/skep/api"
@@ -48,6 +50,9 @@ func (w *work) restartDelay() time.Duration {
 
 // restartable reports whether the restart policy wants a task replaced after it ended.
 func (w *work) restartable(s *slot, i *item) bool {
+	if model.Evicted(i.Task) {
+		return true
+	}
 	policy := i.GetSpec().GetRestart()
 	condition := model.DefaultRestartCondition
 	if policy != nil {
@@ -127,20 +132,31 @@ func (w *work) restart(s *slot) {
 		if !again || len(s.live()) > 0 {
 			continue
 		}
-		if fresh := w.create(s); w.keepsRevision(i) {
-			copyRevision(fresh.Task, i.Task)
-		}
+		w.succeed(s, i)
+	}
+	if newest := s.newest(); newest != nil && len(s.live()) == 0 && model.Evicted(newest.Task) {
+		w.succeed(s, newest)
 	}
 }
 
-// keepsRevision reports whether the replacement of a task gets that task's revision instead of the service's. A paused
-// update has not come to the slot, and a crash or a lost node is no reason to try there what has failed elsewhere.
-func (w *work) keepsRevision(i *item) bool {
-	return w.service.GetUpdateStatus().GetState() == api.UpdateStatus_PAUSED && model.Started(i.Task) && w.dirty(i)
-}
-
-// copyRevision makes a new task one of the same revision as an earlier one.
-func copyRevision(t, earlier *api.Task) {
-	t.Spec, t.SpecVersion, t.ServiceAnnotations, t.LogDriver = earlier.GetSpec(), earlier.GetSpecVersion(), earlier.GetServiceAnnotations(), earlier.GetLogDriver()
-	t.Endpoint = &api.Endpoint{Spec: earlier.GetEndpoint().GetSpec()}
+// succeed creates the replacement of a task. If a paused update has not come to the slot, it has the revision that ran
+// there: a crash or a lost node is no reason to try what has failed elsewhere.
+func (w *work) succeed(s *slot, i *item) {
+	t := w.create(s).Task
+	if w.service.GetUpdateStatus().GetState() != api.UpdateStatus_PAUSED || !w.dirty(i) ||
+		!slices.ContainsFunc(s.tasks, func(o *item) bool { return model.Started(o.Task) && sameRevision(o, i) }) {
+		return
+	}
+	t.Spec, t.SpecVersion, t.LogDriver = i.GetSpec(), i.GetSpecVersion(), i.GetLogDriver()
+	t.Endpoint = &api.Endpoint{Spec: i.GetEndpoint().GetSpec()}
+	// These labels decide about placement, and change without new tasks.
+	labels := map[string]string{}
+	maps.Copy(labels, i.GetServiceAnnotations().GetLabels())
+	for _, key := range [...]string{model.StayLabel, model.OutwardLabel} {
+		delete(labels, key)
+		if value, ok := t.GetServiceAnnotations().GetLabels()[key]; ok {
+			labels[key] = value
+		}
+	}
+	t.ServiceAnnotations = &api.Annotations{Name: t.GetServiceAnnotations().GetName(), Labels: labels}
 }

@@ -81,15 +81,15 @@ func (w *work) leave(s *slot, i *item) {
 // where earlier replacements have failed: a task in a crash loop also runs for a while.
 func (w *work) proven(s *slot, replacement, old *item) bool {
 	wait := proofTime
-	if s.failedAfter(old) {
+	if s.crashedAfter(old) {
 		wait = keepWanted
 	}
 	return replacement.GetStatus().GetState() == api.TaskState_RUNNING && w.due(w.changed(replacement).Add(wait))
 }
 
-// failedAfter reports whether a task that was made after i has failed.
-func (s *slot) failedAfter(i *item) bool {
-	return slices.ContainsFunc(s.tasks[slices.Index(s.tasks, i)+1:], (*item).broke)
+// crashedAfter reports whether a task that was made after i has started and failed.
+func (s *slot) crashedAfter(i *item) bool {
+	return slices.ContainsFunc(s.tasks[slices.Index(s.tasks, i)+1:], func(o *item) bool { return o.GetStatus().GetState() == api.TaskState_FAILED })
 }
 
 // settled reports whether a task's node has been back for long enough to have reported on it.
@@ -107,10 +107,10 @@ func (w *work) dropStandIns(s *slot) {
 }
 
 // diverged reports whether a replacement of an old task runs on another copy of its local volumes. Clients have written
-// to that copy since, so going back would lose data a second time.
+// to that copy since, so going back would lose data a second time. A replacement in a crash loop does not count.
 func (s *slot) diverged(old, replacement *item) bool {
 	return model.HasLocalVolume(old.GetSpec()) && model.Replaces(replacement.Task) != "" && replacement.GetNodeId() != old.GetNodeId() &&
-		replacement.GetStatus().GetState() == api.TaskState_RUNNING && !s.failedAfter(old)
+		replacement.GetStatus().GetState() == api.TaskState_RUNNING && !s.crashedAfter(old)
 }
 
 // reunite chooses between tasks of a slot that are all as wanted, which happens when a silent
@@ -128,7 +128,10 @@ func (w *work) reunite(s *slot, wanted func(*item) bool) {
 	}
 	if newest := same[len(same)-1]; s.diverged(same[0], newest) {
 		for _, i := range same[:len(same)-1] {
-			w.desire(i, api.TaskState_SHUTDOWN)
+			i.spared = true
+			if w.proven(s, newest, i) {
+				w.desire(i, api.TaskState_SHUTDOWN)
+			}
 		}
 		return
 	}

@@ -46,13 +46,13 @@ func (w *work) hasTurn(i *item) bool {
 		t.Tasks--
 		return true
 	}
-	wait, passing := t.Grace, t.Passing
+	since, wait, passing := w.heldSince(i), t.Grace, t.Passing
 	for _, own := range w.tasks {
 		if own.mayRun() && own.GetDesiredState() > api.TaskState_COMPLETE && !w.nodeLost(own) {
-			wait, passing = max(wait, Grace(own.Task)), passing+1
+			since, wait, passing = later(since, w.stoppingSince(own)), max(wait, Grace(own.Task)), passing+1
 		}
 	}
-	if passing == 0 || w.due(w.heldSince(i).Add(wait+stopTimeout)) {
+	if passing == 0 || w.due(since.Add(wait+stopTimeout)) {
 		return true
 	}
 	w.note(i.GetId(), "waits for tasks of its stack to stop, as the limit of the stack has no room beside them")
@@ -71,8 +71,8 @@ func (w *work) startable(s *slot, i *item) bool {
 	for _, t := range s.tasks {
 		switch {
 		case t == i || !t.mayRun() || w.nodeLost(t):
-		case t.live() && (w.startsFirst(i) || t.GetDesiredState() == api.TaskState_READY):
-		case t.live() || !w.due(w.heldSince(i).Add(Grace(t.Task)+stopTimeout)):
+		case t.heldBack() || t.live() && w.startsFirst(i):
+		case t.live() || !w.due(w.stoppingSince(t).Add(Grace(t.Task)+stopTimeout)):
 			w.note(i.GetId(), "waits for task %s to stop", t.GetId())
 			return false
 		}
@@ -92,8 +92,7 @@ func (w *work) rivals(s *slot, i *item) []*item {
 	var list []*item
 	for _, tasks := range [...][]*item{s.tasks, w.leaving[s.key()]} {
 		for _, t := range tasks {
-			heldBack := t.live() && t.GetDesiredState() == api.TaskState_READY
-			if t != i && !heldBack && (t.live() && !t.stopped() || t.mayRun()) {
+			if t != i && !t.heldBack() && (t.live() && !t.stopped() || t.mayRun()) {
 				list = append(list, t)
 			}
 		}

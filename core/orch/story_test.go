@@ -93,6 +93,15 @@ func (s *story) run(words []string) {
 		s.lead()
 	case "rollback":
 		s.rollback()
+	case "evict":
+		for _, t := range s.tasks {
+			if s.names[t.GetId()] == args[0] {
+				t = model.Clone(t)
+				t.DesiredState = api.TaskState_SHUTDOWN
+				model.SetTaskLabel(t, model.EvictedLabel, "true")
+				s.apply([]model.Change{{Kind: model.Update, Object: t}}, true)
+			}
+		}
 	case "resume":
 		s.resume()
 	case "remove":

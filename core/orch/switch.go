@@ -1,8 +1,10 @@
 package orch
 
 import (
+	"cmp"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/core/model"
@@ -75,10 +77,40 @@ func lacksAddress(fresh, old *item) bool {
 	})
 }
 
+// strandedAfter is how long a slot may be without a task because its new one is blocked, before that counts as a
+// failure of the update.
+const strandedAfter = 10 * time.Second
+
+// stranded returns the new task of a slot if it has no node or image while the old one has ended by itself, and the old
+// one. The old revision could run there, so the update must not keep the slot empty.
+func (w *work) stranded(s *slot) (fresh, old *item) {
+	live := s.live()
+	if len(live) != 1 || w.service.GetUpdateStatus().GetState() == api.UpdateStatus_ROLLBACK_PAUSED {
+		return nil, nil
+	}
+	fresh = live[0]
+	at := slices.IndexFunc(s.tasks, func(i *item) bool {
+		return i.GetId() == cmp.Or(model.Replaces(fresh.Task), model.StartsBeside(fresh.Task))
+	})
+	if at < 0 || fresh.GetStatus().GetState() >= api.TaskState_READY || fresh.GetStatus().GetErr() == "" || w.dirty(fresh) {
+		return nil, nil
+	}
+	old = s.tasks[at]
+	if !old.endedItself() || !w.dirty(old) || !model.Started(old.Task) || !w.restartable(s, old) ||
+		!model.TakesTasks(w.Nodes[old.GetNodeId()]) || !w.due(w.changed(old).Add(strandedAfter)) {
+		return nil, nil
+	}
+	return fresh, old
+}
+
 // halt leaves no slot with two tasks while an update is paused. An old task that runs stays, unless the new one was
 // started beside it by the update and has proved itself.
 func (w *work) halt(slots []*slot) {
 	for _, s := range slots {
+		if fresh, old := w.stranded(s); fresh != nil {
+			w.desire(fresh, api.TaskState_SHUTDOWN)
+			w.succeed(s, old)
+		}
 		if len(s.live()) < 2 {
 			continue
 		}

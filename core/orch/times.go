@@ -16,11 +16,15 @@ type Seen struct {
 	Made    time.Time
 	Ran     time.Time // when it began to run; also of what ran before this leader began
 	Changed time.Time // when it got its observed state
+	Stopped time.Time // when it was told to stop
 }
 
 // Next returns what a leader that began at a time has seen of a task once it sees a change of
 // the task's record, now.
 func (s Seen) Next(old, updated *api.Task, began, now time.Time) Seen {
+	if old.GetDesiredState() <= api.TaskState_COMPLETE && updated.GetDesiredState() > api.TaskState_COMPLETE {
+		s.Stopped = now
+	}
 	before, after := old.GetStatus().GetState(), updated.GetStatus().GetState()
 	if before == after {
 		return s
@@ -100,6 +104,21 @@ func (w *work) heldSince(i *item) time.Time {
 		return w.now
 	}
 	return w.Began
+}
+
+// stoppingSince returns since when this leader knows that a task's node has the order to stop it.
+func (w *work) stoppingSince(i *item) time.Time {
+	if i.old.GetDesiredState() <= api.TaskState_COMPLETE {
+		return w.now
+	}
+	return later(w.Seen[i.GetId()].Stopped, w.nodeSince(i.GetNodeId()))
+}
+
+func later(a, b time.Time) time.Time {
+	if b.After(a) {
+		return b
+	}
+	return a
 }
 
 // nodeSince returns since when a node is as it is, by the clock of the leader that decides.

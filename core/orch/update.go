@@ -184,11 +184,16 @@ func (w *work) judge(slots []*slot, dirty int) (rolledBack bool) {
 	if config.GetFailureAction() == api.UpdateConfig_CONTINUE {
 		return false
 	}
+	rollback := w.service.GetUpdateStatus().GetState() == api.UpdateStatus_ROLLBACK_STARTED
 	var failures int
 	var culprit *item
 	total := dirty
 	for _, s := range slots {
 		mine := false
+		if fresh, _ := w.stranded(s); fresh != nil && !rollback {
+			failures++
+			culprit = fresh
+		}
 		for _, i := range s.tasks {
 			if !w.ours(i) {
 				continue
@@ -206,9 +211,11 @@ func (w *work) judge(slots []*slot, dirty int) (rolledBack bool) {
 	if failures == 0 || float32(failures)/float32(max(total, 1)) <= config.GetMaxFailureRatio() {
 		return false
 	}
-	rollback := w.service.GetUpdateStatus().GetState() == api.UpdateStatus_ROLLBACK_STARTED
 	s := w.editService()
 	reason := "due to failure or early termination of task " + culprit.GetId()
+	if !culprit.stopped() {
+		reason = "as the old task has ended, and the new one cannot start: " + culprit.GetStatus().GetErr()
+	}
 	switch {
 	case rollback:
 		s.UpdateStatus.State = api.UpdateStatus_ROLLBACK_PAUSED

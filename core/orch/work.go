@@ -39,6 +39,9 @@ func (i *item) live() bool {
 	return !i.gone && !i.spared && i.GetDesiredState() <= api.TaskState_RUNNING
 }
 
+// heldBack reports whether the task has never been told to start, or to stop.
+func (i *item) heldBack() bool { return i.GetDesiredState() == api.TaskState_READY }
+
 // stopped reports whether the task has ended.
 func (i *item) stopped() bool { return model.Terminal(i.GetStatus().GetState()) }
 
@@ -145,7 +148,7 @@ func (w *work) editService() *api.Service {
 func (w *work) create(s *slot) *item {
 	var earlier *item
 	for _, t := range s.tasks {
-		if t.mayRun() && (earlier == nil || t.GetDesiredState() <= earlier.GetDesiredState()) {
+		if t.mayRun() && !t.heldBack() && (earlier == nil || t.GetDesiredState() <= earlier.GetDesiredState()) {
 			earlier = t
 		}
 	}

@@ -822,7 +822,8 @@ func (w *world) checkContainers() {
 			if model.Fenced(second.GetServiceAnnotations()) {
 				w.broken("two containers of the fenced slot %s: %s and %s", place, w.names[a], w.names[b])
 			}
-			if model.HasWritableMount(second.GetSpec()) && first.GetNodeId() == second.GetNodeId() && model.StartsBeside(second) != a {
+			rejected := first == nil || model.Terminal(first.GetStatus().GetState()) // by the enforcer: only its node knows when it stops
+			if !rejected && model.HasWritableMount(second.GetSpec()) && first.GetNodeId() == second.GetNodeId() && model.StartsBeside(second) != a {
 				w.broken("two writers in slot %s on %s: %s and %s", place, first.GetNodeId(), w.names[a], w.names[b])
 			}
 		}
