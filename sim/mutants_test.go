@@ -22,8 +22,7 @@ var mutants = []struct {
 	edits      []edit
 }{
 	{"one writer", "one writer:", []edit{
-		{"core/orch/start.go", "return !model.HasWritableMount(i.GetSpec()) || w.onlyWriter(s, i)", "return true"},
-		{"core/orch/start.go", "case t == i || !t.mayRun() || w.nodeLost(t):", "case t == i || !t.mayRun() || w.nodeLost(t) || i.GetNodeId() == \"\" && !t.live():"},
+		{"core/orch/start.go", "|| w.onlyWriter(s, i)", "|| true"},
 		{"worker/agent/writer.go", "if sameSlot && !startsBeside(task, other) {", "if false && sameSlot {"},
 	}},
 	{"fence", "two tasks of the fenced slot", []edit{{"core/orch/start.go", "if !w.expired(t) {", "if !w.nodeLost(t) {"}}},

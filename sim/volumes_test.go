@@ -353,3 +353,23 @@ func TestContainerCommandsDoNotBypassTheAgent(t *testing.T) {
 		w.check(w.onlyOn(fencedName, m)())
 	})
 }
+
+// A release names another volume by mistake and runs on another node. The rollback finds the data.
+func TestRollbackFindsTheFormerVolume(t *testing.T) {
+	inWorld(t, 89, 2, func(w *world) {
+		w.found(1)
+		manager, home := w.machines[0], w.machines[1]
+		id := w.createOn(home, database("cache"))
+		w.createOn(home, service("filler", 1))
+		mount := func(source string, constraints ...string) {
+			w.check(w.update(id, func(s *swarm.ServiceSpec) {
+				s.TaskTemplate.ContainerSpec.Mounts[0].Source, s.TaskTemplate.Placement = source, &swarm.Placement{Constraints: constraints}
+			}))
+			w.sleep(20 * time.Second)
+		}
+		mount("typo", "node.hostname==m1")
+		w.check(w.onlyOn("cache", manager)())
+		mount("cache")
+		w.check(errors.Join(w.onlyOn("cache", home)(), w.allClear()))
+	})
+}

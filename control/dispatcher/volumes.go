@@ -61,7 +61,7 @@ func (v *nodeVolumes) ReportVolumes(ctx context.Context, req *skepv1.ReportVolum
 		}
 		changed, resp.Repeat = volumes.Report(s, node, req.GetVolumes())
 		all := slices.Concat(changed, volumes.Obsolete(s, nodeID, req.GetVolumes()))
-		resp.Repeat = resp.GetRepeat() || len(all) > replica.EntryObjects || len(req.GetVolumes()) > 0 && volumes.Unrecorded(s, nodeID)
+		resp.Repeat = resp.GetRepeat() || len(all) > replica.EntryObjects || !s.Allows(model.LevelSafety) || volumes.Unrecorded(s, nodeID)
 		all = all[:min(len(all), replica.EntryObjects)]
 		return all[:min(len(all), len(changed))], all[min(len(all), len(changed)):]
 	}

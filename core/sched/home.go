@@ -74,8 +74,8 @@ func (s *State) home(t *api.Task) *home {
 	}
 	if s.record != nil {
 		if record := s.record(t.GetServiceAnnotations().GetName(), t.GetSlot()); record != nil {
-			c := record.GetCurrent()
-			if c == nil || !volumes.Binds(c, t) {
+			c := volumes.CopyFor(record, t)
+			if c == nil {
 				return nil
 			}
 			return &home{c.GetNodeId(), c.GetHostname(), s.nodes[c.GetNodeId()], stay}

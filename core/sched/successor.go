@@ -1,6 +1,7 @@
 package sched
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"time"
@@ -89,14 +90,19 @@ func (s *State) placeSuccessor(p *model.Plan, t *api.Task, h *home, own *node, n
 	s.pipes[r] = pipeline{} // whatever is freed, it may be what the task lacks besides that which it counts on
 }
 
-// fitsSoon reports whether a task fits on a node, which may be nil, once the tasks have stopped that were told to. The
-// old task of a start-first update counts as one: if the new one is refused, the orchestrator falls back to stop-first.
+// fitsSoon reports whether a task fits on a node, which may be nil, once the tasks have stopped that were told to, or
+// whose replacements are there. The old task of its own start-first update counts as one: if the new one is refused,
+// the orchestrator falls back to stop-first.
 func (s *State) fitsSoon(t *api.Task, pipe pipeline, n *node) bool {
 	if n == nil {
 		return false
 	}
+	leaving := map[string]bool{model.StartsBeside(t): true}
+	for _, other := range n.tasks {
+		leaving[cmp.Or(model.Replaces(other), model.StartsBeside(other))] = true
+	}
 	for _, other := range slices.Collect(maps.Values(n.tasks)) {
-		if !active(other) || other.GetId() == model.StartsBeside(t) {
+		if !active(other) || leaving[other.GetId()] {
 			s.count(n, other, -1)
 			defer s.count(n, other, 1)
 		}

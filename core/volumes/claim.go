@@ -1,6 +1,7 @@
 package volumes
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"slices"
@@ -33,7 +34,18 @@ func Claim(tx *store.Tx, random io.Reader, t *api.Task, claimed []*skepv1.LocalV
 	belongTo(record, service)
 	have := identified(mountedOn(t, node), claimed)
 	switch current := record.GetCurrent(); {
-	case current == nil || !record.GetStay() && !Binds(current, t):
+	case current != nil && current.GetNodeId() != node.GetId() && !record.GetStay() && !binds(current, t):
+		// The service mounts other volumes now. The record keeps the former ones for a rollback.
+		former := CopyFor(record, t)
+		c := cmp.Or(takeOther(record, node.GetId()), newCopy(node))
+		addOther(record, current)
+		if former != nil && former != c { // its node could not take the task
+			former.LeftAt = timestamppb.New(tx.Now())
+		}
+		use(record, c)
+		record.After = t.GetMeta().GetCreatedAt()
+		wait = reclaim(tx, record, have, recreated)
+	case current == nil:
 		takeOther(record, node.GetId())
 		record.Current, record.After = newCopy(node), t.GetMeta().GetCreatedAt()
 		update(record.GetCurrent(), have)

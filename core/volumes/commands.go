@@ -51,9 +51,9 @@ func Release(tx *store.Tx, random io.Reader, record *skepv1.SlotVolumes) error {
 	return redirect(tx, random, record, func(t *api.Task) bool { return down(s.Node(t.GetNodeId())) })
 }
 
-// Dismiss forgets the copies that a slot does not use.
+// Dismiss forgets the copies that a slot has left behind.
 func Dismiss(tx *store.Tx, random io.Reader, record *skepv1.SlotVolumes) error {
-	record.Others = nil
+	record.Others = slices.DeleteFunc(record.Others, func(c *skepv1.VolumeCopy) bool { return c.GetLeftAt() != nil })
 	return Put(tx, random, record)
 }
 
@@ -84,8 +84,9 @@ func redirect(tx *store.Tx, random io.Reader, record *skepv1.SlotVolumes, stop f
 		if !wanted(t) || t.GetNodeId() == "" || !stop(t) {
 			continue
 		}
-		t = model.CopyTask(t)
+		t = model.Clone(t)
 		t.DesiredState = api.TaskState_SHUTDOWN
+		model.SetTaskLabel(t, model.EvictedLabel, "true")
 		if err := tx.Update(t); err != nil {
 			return err
 		}

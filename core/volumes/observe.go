@@ -73,7 +73,7 @@ func follow(s *store.Snapshot, record *skepv1.SlotVolumes, tasks []*api.Task, no
 			continue
 		case t.GetNodeId() == home:
 		case contested:
-			c := copyFor(s, record, t)
+			c := otherOn(s, record, t)
 			if c.GetLeftAt() == nil {
 				c.LeftAt = timestamppb.New(now)
 			}
@@ -84,8 +84,8 @@ func follow(s *store.Snapshot, record *skepv1.SlotVolumes, tasks []*api.Task, no
 	}
 }
 
-// copyFor returns the record's other copy on a task's node, and adds it if the node has not claimed it.
-func copyFor(s *store.Snapshot, record *skepv1.SlotVolumes, t *api.Task) *skepv1.VolumeCopy {
+// otherOn returns the record's other copy on a task's node, and adds it if the node has not claimed it.
+func otherOn(s *store.Snapshot, record *skepv1.SlotVolumes, t *api.Task) *skepv1.VolumeCopy {
 	if c := other(record, t.GetNodeId()); c != nil {
 		return c
 	}
@@ -97,7 +97,7 @@ func copyFor(s *store.Snapshot, record *skepv1.SlotVolumes, t *api.Task) *skepv1
 }
 
 func moveTo(s *store.Snapshot, record *skepv1.SlotVolumes, t *api.Task, now time.Time) {
-	c := copyFor(s, record, t)
+	c := otherOn(s, record, t)
 	takeOther(record, c.GetNodeId())
 	leave(record, now)
 	use(record, c)

@@ -134,9 +134,22 @@ func Tracked(spec *api.ServiceSpec) bool {
 		(model.Stays(spec.GetAnnotations()) || model.HasLocalVolume(spec.GetTask()))
 }
 
-// Binds reports whether a task has to consider the node of its slot's current copy: it has the label skep.stay, or
-// mounts one of the copy's volumes.
-func Binds(c *skepv1.VolumeCopy, t *api.Task) bool {
+// CopyFor returns the copy that a task should start on, nil if any node will do. That is the current one, unless the
+// service has mounted other volumes in between, as before a rollback.
+func CopyFor(record *skepv1.SlotVolumes, t *api.Task) *skepv1.VolumeCopy {
+	if c := record.GetCurrent(); c == nil || binds(c, t) {
+		return c
+	}
+	for _, c := range slices.Backward(record.GetOthers()) {
+		if !c.GetLost() && binds(c, t) {
+			return c
+		}
+	}
+	return nil
+}
+
+// binds reports whether a copy matters to a task: the task has the label skep.stay, or mounts one of its volumes.
+func binds(c *skepv1.VolumeCopy, t *api.Task) bool {
 	return model.Stays(t.GetServiceAnnotations()) || slices.ContainsFunc(t.GetSpec().GetContainer().GetMounts(), func(m *api.Mount) bool {
 		return model.IsLocalVolume(m) && slices.ContainsFunc(c.GetVolumes(), func(v *skepv1.LocalVolume) bool { return v.GetSource() == m.GetSource() })
 	})

@@ -104,8 +104,10 @@ type Agent struct {
 	fence  *fence // nil without leases
 	// described wakes the session when the description may have changed.
 	described chan struct{}
-	contact   contact
-	faults    faults
+	// volumesReported belongs to the session.
+	volumesReported bool
+	contact         contact
+	faults          faults
 
 	mu        sync.Mutex
 	conn      grpc.ClientConnInterface // of the session of now, else nil

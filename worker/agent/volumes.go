@@ -74,14 +74,15 @@ func (a *Agent) claim(ctx context.Context, req *skepv1.ClaimVolumesRequest) (*sk
 	return skepv1.NewNodeVolumesClient(conn).ClaimVolumes(ctx, req)
 }
 
-// reportVolumes sends the ids of this node's volumes at the start of a session, and again while the leader asks for it.
+// reportVolumes sends the ids of this node's volumes once after the agent has started, and again while the leader asks
+// for it.
 func (a *Agent) reportVolumes(ctx context.Context, conn grpc.ClientConnInterface) error {
-	for pause := volumesRetry; ; pause = min(2*pause, describeEvery) {
+	for pause := volumesRetry; !a.volumesReported; pause = min(2*pause, describeEvery) {
 		resp, err := a.sendVolumes(ctx, conn)
-		if status.Code(err) == codes.Unimplemented || err == nil && !resp.GetRepeat() {
-			<-ctx.Done()
-			return ctx.Err()
+		if status.Code(err) == codes.Unimplemented { // the next session may be with a newer leader
+			break
 		}
+		a.volumesReported = err == nil && !resp.GetRepeat()
 		if err != nil && ctx.Err() == nil {
 			a.cfg.Log.Warn("volumes not reported, trying again", slog.Any("error", err))
 		}
@@ -89,6 +90,8 @@ func (a *Agent) reportVolumes(ctx context.Context, conn grpc.ClientConnInterface
 			return err
 		}
 	}
+	<-ctx.Done()
+	return ctx.Err()
 }
 
 func (a *Agent) sendVolumes(ctx context.Context, conn grpc.ClientConnInterface) (*skepv1.ReportVolumesResponse, error) {
