@@ -56,7 +56,7 @@ test-deps: # other firewalls, beside which the data plane is tested; neither is 
 
 .PHONY: full
 full: export SKEP_SEED := $(shell date +%s)
-full: deps test-deps check ## everything: test with emulated machines, upgrades, five minutes of crashes and of chaos, interop, race detector, a long simulation, an hour of faults
+full: deps test-deps check ## everything: test with emulated machines, upgrades, five minutes of crashes and of chaos, interop, race detector, a long simulation, 35 minutes of faults
 	$(MAKE) packages ARCH=amd64 FORMATS=deb
 	SKEP_FULL=1 $(GO) test -count=1 -run '^TestKeys$$' ./edge/cli/compose
 	SKEP_FULL=1 SKEP_CRASH_TIME=5m SKEP_CHAOS_TIME=5m $(MAKE) e2e E2E_TIMEOUT=240m
@@ -119,8 +119,8 @@ interop: deps build ## tests with Debian's Docker Engine as a member and as a ma
 	PATH="$$PATH:$(CURDIR)/$(BIN)/docker-engine/usr/bin" $(GO) test -count=1 -timeout 15m -v -run '^TestInterop' ./e2e
 
 .PHONY: soak
-soak: build ## five nodes under requests, writes and everyday faults for SKEP_SOAK_TIME (default 1h; root)
-	SKEP_SOAK_TIME=$${SKEP_SOAK_TIME:-1h} $(GO) test -count=1 -timeout 0 -v -run '^TestSoak$$' ./e2e
+soak: build ## five nodes under requests, releases and overlapping faults for SKEP_SOAK_TIME (default 35m; root)
+	SKEP_SOAK_TIME=$${SKEP_SOAK_TIME:-35m} $(GO) test -count=1 -timeout 0 -v -run '^TestSoak$$' ./e2e
 
 .PHONY: bench
 bench: deps build ## print the benchmark table and write bench/results (root)

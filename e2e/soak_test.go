@@ -2,10 +2,10 @@ package e2e
 
 import (
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -17,54 +17,51 @@ import (
 	"github.com/skep-dev/skep/e2e/testimage"
 )
 
-// soak is a swarm under requests, writes and faults.
+// soak is a swarm under requests, writes, releases and faults.
 type soak struct {
 	*swarm
 
-	t       *testing.T
-	r       *rand.Rand
-	clients *soakClients
-	shared  string // a directory that all tasks see
-	small   string // the node whose disk is small, which never loses power
-	updates int
-	took    map[string][]time.Duration // how long healing took, by fault
-}
+	t        *testing.T
+	r        *rand.Rand
+	clients  *soakClients
+	observer *soakObserver
+	shared   string // a directory that the tasks of single write to
+	sockets  string // the directory of the observer's socket
+	small    string // the node whose disk is small, which never loses power
+	updates  int
+	versions map[string]string // what each of soakServices should run
 
-// soakFault is one kind of fault: do begins and ends it. Where it takes away a machine, its cable
-// or a container by force, requests that were on their way there are lost with it.
-type soakFault struct {
-	name  string
-	force bool
-	do    func(*soak)
-}
+	// The current round.
+	via         string               // a manager that no fault hits
+	survivors   []soakRun            // the containers that must not stop
+	hitSince    map[string]time.Time // since when nodes have a fault
+	offline     map[string]time.Time // since when nodes cannot be reached
+	bad         string               // the service whose release cannot succeed
+	badIsPaused bool                 // whether its update has paused
+	lastStatus  time.Time
 
-func soakFaults() []soakFault {
-	return []soakFault{
-		{name: "daemon killed, started at once", do: func(s *soak) { s.restart("KILL", 0) }},
-		{name: "daemon killed, away for 5 to 20 s", do: func(s *soak) { s.restart("KILL", s.between(5, 20)) }},
-		{name: "daemon stopped, away for 5 to 20 s", do: func(s *soak) { s.restart("TERM", s.between(5, 20)) }},
-		{name: "daemon paused for 3 to 12 s", do: (*soak).pause},
-		{name: "leader's daemon killed", do: (*soak).killLeader},
-		{name: "containerd killed", do: (*soak).killContainerd},
-		{name: "API socket removed", do: (*soak).removeSocket},
-		{name: "disk full for 10 s", do: (*soak).fillDisk},
-		{name: "task database cut in half", do: (*soak).damageTasks},
-		{name: "twenty hasty updates", do: (*soak).hurry},
-		{name: "drained and active again", do: (*soak).drain},
-		{name: "fenced task's container killed", do: (*soak).killFenced},
-		{name: "cable pulled for 3 to 12 s", force: true, do: (*soak).cut},
-		{name: "power lost", force: true, do: (*soak).power},
-		{name: "container killed", force: true, do: (*soak).killContainer},
-	}
+	// The report.
+	took         map[string][]time.Duration // how long healing took, by row
+	lossy        map[string]bool            // the rows that may lose requests
+	faults       map[string]int             // how often each happened
+	moves        int
+	statusChecks int
 }
 
 // soakReplicas is what the service under requests has.
 const soakReplicas = 6
 
-// TestSoak keeps five nodes under requests and changes while everyday faults happen to them, one
-// after the other, for SKEP_SOAK_TIME. SKEP_SOAK_SEED plays the same faults again, SKEP_SOAK_FAULTS
-// chooses some by a pattern. Clients never
-// repeat a request. It prints what was lost, what ran twice, and how long healing took.
+// TestSoak keeps five nodes under requests and writes for SKEP_SOAK_TIME. In each round, services are released while
+// overlapping faults hit the nodes. SKEP_SOAK_SEED plays the same rounds again, though tasks may run on other nodes;
+// SKEP_SOAK_FAULTS chooses faults by a pattern. From what containers and clients observe, it checks that:
+//
+//   - a volume has one writer, and a fenced task never runs twice (soakObserver.started);
+//   - a task keeps its volume, unless it lacks skep.stay and its node is drained or away for a minute (the same);
+//   - no container stops that no fault or good release has hit (soak.check), lost tasks are replaced, and interrupted
+//     ones do not count as complete (soak.unconverged);
+//   - a bad release costs at most one replica, and a rollback returns to the last version that ran (soak.repair);
+//   - status names a problem while something is down, and none once all is repaired (soak.check, soak.healed);
+//   - no acknowledged write is lost, and no request, unless a fault has to lose it. Clients never repeat a request.
 func TestSoak(t *testing.T) {
 	length, err := time.ParseDuration(os.Getenv("SKEP_SOAK_TIME"))
 	if err != nil {
@@ -75,7 +72,12 @@ func TestSoak(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Logf("SKEP_SOAK_SEED=%d SKEP_SOAK_TIME=%s make soak", seed, length)
-	s := &soak{swarm: newSwarm(t, 3, 2), t: t, r: rand.New(rand.NewPCG(seed, seed)), shared: t.TempDir(), took: map[string][]time.Duration{}}
+	s := &soak{
+		swarm: newSwarm(t, 3, 2), t: t, r: rand.New(rand.NewPCG(seed, seed)), shared: t.TempDir(), sockets: t.TempDir(),
+		versions: map[string]string{}, hitSince: map[string]time.Time{}, offline: map[string]time.Time{},
+		took: map[string][]time.Duration{}, lossy: map[string]bool{}, faults: map[string]int{},
+	}
+	s.observer = newSoakObserver(t, filepath.Join(s.sockets, "socket"))
 	s.small = s.byRole("worker")[1]
 	s.smallDisk(s.small)
 	s.loadImages(t)
@@ -87,6 +89,12 @@ func TestSoak(t *testing.T) {
 		"--mount", "type=bind,source="+s.shared+",target=/shared", testimage.V1, "alone", "/shared")
 	s.wantRunning(t, m, "web", soakReplicas, time.Minute)
 	s.wantRunning(t, m, "single", 1, time.Minute)
+	s.via = m
+	for _, v := range soakServices {
+		s.createService(v)
+	}
+	s.converge(func(soakService) bool { return true })
+	s.healed()
 	var sockets []string
 	for _, n := range s.byRole("manager") {
 		sockets = append(sockets, s.node(t, n).Socket)
@@ -112,49 +120,6 @@ func TestSoak(t *testing.T) {
 	h.check(t)
 }
 
-// run plays all faults in an order of the seed, again and again, until the time is over, and notes
-// how long healing took after each.
-func (s *soak) run(length time.Duration) {
-	faults := soakFaults()
-	if only := os.Getenv("SKEP_SOAK_FAULTS"); only != "" {
-		faults = slices.DeleteFunc(faults, func(f soakFault) bool { return !regexp.MustCompile(only).MatchString(f.name) })
-	}
-	for begin := time.Now(); time.Since(begin) < length && !s.t.Failed(); {
-		s.r.Shuffle(len(faults), func(i, j int) { faults[i], faults[j] = faults[j], faults[i] })
-		for _, f := range faults {
-			if time.Since(begin) >= length || s.t.Failed() {
-				break
-			}
-			s.t.Logf("%s %s", time.Now().Format("15:04:05.000"), f.name)
-			s.clients.during(f.name, f.force)
-			f.do(s)
-			ended := time.Now()
-			s.healed()
-			s.took[f.name] = append(s.took[f.name], time.Since(ended))
-			time.Sleep(time.Second) // what comes late still belongs to this fault
-		}
-	}
-	s.clients.during("nothing", false)
-}
-
-// healed waits until all nodes are ready and all services run as asked for.
-func (s *soak) healed() {
-	s.t.Helper()
-	eventually(s.t, 3*time.Minute, "the swarm has healed", func() string {
-		for _, m := range s.byRole("manager") {
-			nodes, err := s.tryDocker(s.t, 20*time.Second, m, "node", "ls", "--format", "{{.Status}} {{.ManagerStatus}}")
-			if err != nil || strings.Count(nodes, "Ready") != len(s.nodes) || strings.Contains(nodes, "Unreachable") {
-				return m + " says " + nodes + errText(err)
-			}
-			services, err := s.tryDocker(s.t, 20*time.Second, m, "service", "ls", "--format", "{{.Name}} {{.Replicas}}")
-			if err != nil || !strings.Contains(services, fmt.Sprintf("web %d/%[1]d", soakReplicas)) || !strings.Contains(services, "single 1/1") {
-				return m + " says " + services + errText(err)
-			}
-		}
-		return ""
-	})
-}
-
 // report prints the result, and fails the test if something was lost or ran twice.
 func (s *soak) report(h *history) {
 	t := s.t
@@ -165,23 +130,24 @@ func (s *soak) report(h *history) {
 	twice, _ := os.ReadFile(filepath.Join(s.shared, "twice")) // there is none where nothing ran twice
 	var text strings.Builder
 	w := tabwriter.NewWriter(&text, 0, 0, 3, ' ', 0)
-	fmt.Fprintln(w, "FAULT\tTIMES\tREQUESTS\tLOST\tHEALED, MEDIAN\tMAX")
-	for _, f := range soakFaults() {
-		times := s.took[f.name]
-		if len(times) == 0 {
-			continue
-		}
-		slices.Sort(times)
-		c := s.clients.of(f.name)
-		fmt.Fprintf(w, "%s\t%d\t%d\t%d\t%s\t%s\n", f.name, len(times), c.asked, c.lost,
+	fmt.Fprintln(w, "ROUND\tTIMES\tREQUESTS\tLOST\tHEALED, MEDIAN\tMAX")
+	for _, label := range slices.Sorted(maps.Keys(s.took)) {
+		times := slices.Sorted(slices.Values(s.took[label]))
+		c := s.clients.of(label)
+		fmt.Fprintf(w, "%s\t%d\t%d\t%d\t%s\t%s\n", label, len(times), c.asked, c.lost,
 			times[len(times)/2].Round(100*time.Millisecond), times[len(times)-1].Round(100*time.Millisecond))
-		if c.lost > 0 && !f.force {
-			t.Errorf("%s: %d requests were lost", f.name, c.lost)
+		if c.lost > 0 && !s.lossy[label] {
+			t.Errorf("%s: %d requests were lost", label, c.lost)
 		}
+	}
+	fmt.Fprintln(w, "\nFAULT\tTIMES")
+	for _, f := range soakFaults() {
+		fmt.Fprintf(w, "%s\t%d\n", f.name, s.faults[f.name])
 	}
 	_ = w.Flush() // into memory
 	fmt.Printf("%s%d writes acknowledged, %d of unknown outcome; longest time without one %s\nfenced task: started %d times, beside another %d times\n",
 		text.String(), h.acked.Load(), len(h.unknown()), time.Duration(h.gap).Round(10*time.Millisecond), strings.Count(string(starts), "\n"), strings.Count(string(twice), "\n"))
+	fmt.Printf("%d container starts checked, %d of them on another volume; %d status checks during outages\n", len(s.observer.all("")), s.moves, s.statusChecks)
 	if len(twice) > 0 {
 		t.Errorf("a fenced task ran twice:\n%s", twice)
 	}
@@ -192,33 +158,5 @@ func (s *soak) report(h *history) {
 
 // between returns a time between two numbers of seconds.
 func (s *soak) between(least, most int) time.Duration {
-	return time.Duration(least)*time.Second + time.Duration(s.r.Int64N(int64(most-least)*int64(time.Second)))
-}
-
-func (s *soak) anyNode() string { return s.nodes[s.r.IntN(len(s.nodes))].Name }
-
-// manager returns a manager that is not the node.
-func (s *soak) otherManager(node string) string {
-	for _, m := range s.byRole("manager") {
-		if m != node {
-			return m
-		}
-	}
-	return ""
-}
-
-// anyTask returns a node that runs a task of the service, and its container.
-func (s *soak) anyTask(service string, replicas int) (node, container string) {
-	var ids []string
-	eventually(s.t, time.Minute, "a task of "+service+" has a container", func() string {
-		up := s.wantRunning(s.t, s.byRole("manager")[0], service, replicas, time.Minute)
-		node = up[s.r.IntN(len(up))].Node
-		ids = strings.Fields(s.docker(s.t, node, "ps", "-q", "--filter", "name="+service+"."))
-		if len(ids) == 0 {
-			return node + " has none"
-		}
-		return ""
-	})
-	slices.Sort(ids)
-	return node, ids[s.r.IntN(len(ids))]
+	return time.Duration(least)*time.Second + time.Duration(s.r.Int64N(int64(most-least)*int64(time.Second)+1))
 }

@@ -5,13 +5,80 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
 )
 
-// smallDiskSize is room for the images and a few logs.
-const smallDiskSize = "512m"
+// soakFault is one kind of fault. It begins with start, and ends with stop after least to most seconds.
+type soakFault struct {
+	name        string
+	start, stop func(s *soak, node string) // stop may be nil
+	least, most int
+	nodes       func(*soak) []string // those that it can hit; nil means all
+
+	force   bool // it takes away a machine, its cable or a container, and the requests on their way there
+	stale   bool // the node's data plane gets no updates meanwhile
+	stops   bool // it may stop the node's containers
+	offline bool // the node cannot be reached meanwhile
+}
+
+// The faults that other code refers to.
+const (
+	soakDaemonAway = "daemon killed, away for 5 to 20 s"
+	soakCut        = "cable pulled for 3 to 15 s"
+	soakLongCut    = "cable pulled for 70 s or longer"
+	soakReboot     = "clean reboot"
+	soakCrash      = "programs exit with 1"
+	soakKill       = "container killed"
+	soakKillFenced = "fenced task's container killed"
+)
+
+func soakFaults() []soakFault {
+	dev := func(command string, flags ...string) func(*soak, string) {
+		return func(s *soak, node string) { s.dev(s.t, command, node, flags...) }
+	}
+	signal := func(signal unix.Signal) func(*soak, string) {
+		return func(s *soak, node string) { s.signal(node, signal) }
+	}
+	container := func(service string, command ...string) func(*soak, string) {
+		return func(s *soak, node string) { s.onContainer(node, service, command...) }
+	}
+	running := func(service string) func(*soak) []string {
+		return func(s *soak) []string { return s.nodesWith(service) }
+	}
+	small := func(s *soak) []string { return []string{s.small} }
+	// The small disk would be gone after a loss of power or a reboot.
+	notSmall := func(s *soak) []string {
+		return slices.DeleteFunc(slices.Concat(s.byRole("manager"), s.byRole("worker")), func(node string) bool { return node == s.small })
+	}
+	return []soakFault{
+		{name: "daemon killed, started at once", start: dev("kill"), stop: dev("start"), stale: true},
+		{name: soakDaemonAway, start: dev("kill"), stop: dev("start"), least: 5, most: 20, stale: true},
+		{name: "daemon stopped, away for 5 to 20 s", start: (*soak).stopDaemon, stop: dev("start"), least: 5, most: 20, stale: true},
+		{name: "daemon paused for 3 to 12 s", start: signal(unix.SIGSTOP), stop: signal(unix.SIGCONT), least: 3, most: 12, stale: true},
+		{name: "leader's daemon killed", start: dev("kill"), stop: dev("start"), most: 5, nodes: (*soak).leaderOnly, stale: true},
+		{name: "containerd killed", start: (*soak).killContainerd},
+		{name: "API socket removed", start: (*soak).removeSocket},
+		{name: "disk full for 10 s", start: (*soak).fillDisk, stop: (*soak).freeDisk, least: 10, most: 10, nodes: small},
+		{name: "task database cut in half", start: (*soak).damageTasks, stop: dev("start"), stale: true},
+		{name: "twenty hasty updates", start: (*soak).hurry},
+		{name: "drained and active again", start: (*soak).drain, stop: (*soak).activate, least: 1, most: 6, stops: true},
+		{name: soakKillFenced, start: container("single", "kill"), nodes: running("single")},
+		{name: "fenced task's container restarted", start: container("single", "restart", "-t", "1"), nodes: running("single")},
+		{name: soakCrash, start: func(s *soak, node string) { s.observer.crash(node) }, stops: true},
+		{name: soakCut, start: dev("cut"), stop: dev("heal"), least: 3, most: 15, force: true, offline: true},
+		{name: soakLongCut, start: dev("cut"), stop: (*soak).healAfterFailover, least: 70, most: 70, force: true, stops: true, offline: true},
+		{name: "power lost", start: dev("kill", "--containers"), stop: dev("start"), least: 1, most: 10, nodes: notSmall, force: true, stops: true, offline: true},
+		{name: soakReboot, start: func(s *soak, node string) { s.shutDownNode(s.t, node) }, stop: dev("start"), least: 1, most: 5, nodes: notSmall, force: true, stops: true},
+		{name: soakKill, start: container("web", "kill"), nodes: running("web"), force: true},
+	}
+}
+
+// smallDiskSize is room for the images and a few logs, and the 512 MiB below which status reports little space.
+const smallDiskSize = "768m"
 
 // smallDisk gives a node a disk of its own, which can be filled. It lies in memory.
 func (s *soak) smallDisk(node string) {
@@ -42,52 +109,38 @@ func (s *soak) signal(node string, signal unix.Signal) int {
 	s.t.Helper()
 	s.refresh(s.t)
 	pid := s.node(s.t, node).PID
+	if pid <= 0 {
+		s.t.Fatalf("%s has no daemon", node)
+	}
 	if err := unix.Kill(pid, signal); err != nil {
 		s.t.Fatalf("signal %s to the daemon of %s: %v", signal, node, err)
 	}
 	return pid
 }
 
-// restart ends a daemon and starts it after a while.
-func (s *soak) restart(how string, away time.Duration) {
-	node := s.anyNode()
-	if how == "TERM" {
-		pid := s.signal(node, unix.SIGTERM)
-		eventually(s.t, time.Minute, "the daemon of "+node+" stops", func() string {
-			if unix.Kill(pid, 0) == nil {
-				return "it runs"
-			}
-			return ""
-		})
-	} else {
-		s.dev(s.t, "kill", node)
-	}
-	time.Sleep(away)
-	s.dev(s.t, "start", node)
+func (s *soak) stopDaemon(node string) {
+	pid := s.signal(node, unix.SIGTERM)
+	eventually(s.t, time.Minute, "the daemon of "+node+" stops", func() string {
+		if unix.Kill(pid, 0) == nil {
+			return "it runs"
+		}
+		return ""
+	})
 }
 
-func (s *soak) pause() {
-	node := s.anyNode()
-	s.signal(node, unix.SIGSTOP)
-	time.Sleep(s.between(3, 12))
-	s.signal(node, unix.SIGCONT)
-}
-
-func (s *soak) killLeader() {
+func (s *soak) leaderOnly() []string {
 	leader := ""
 	eventually(s.t, time.Minute, "there is a leader", func() string {
 		var err error
-		leader, err = s.leader(s.t, s.byRole("manager")[0])
+		leader, err = s.leader(s.t, s.via)
 		return errText(err)
 	})
-	s.dev(s.t, "kill", leader)
-	time.Sleep(s.between(0, 5))
-	s.dev(s.t, "start", leader)
+	return []string{leader}
 }
 
 // killContainerd kills the containerd of a node, which its daemon supervises.
-func (s *soak) killContainerd() {
-	node := s.node(s.t, s.anyNode())
+func (s *soak) killContainerd(name string) {
+	node := s.node(s.t, name)
 	all, _ := filepath.Glob("/proc/[0-9]*/cmdline") // the pattern is good
 	for _, path := range all {
 		line, err := os.ReadFile(path)
@@ -106,16 +159,15 @@ func (s *soak) killContainerd() {
 	s.t.Errorf("%s has no containerd", node.Name)
 }
 
-func (s *soak) removeSocket() {
-	if err := os.Remove(s.node(s.t, s.anyNode()).Socket); err != nil {
+func (s *soak) removeSocket(node string) {
+	if err := os.Remove(s.node(s.t, node).Socket); err != nil {
 		s.t.Error(err)
 	}
 }
 
-// fillDisk leaves the node with the small disk no byte for a while, and has its log written.
-func (s *soak) fillDisk() {
-	path := filepath.Join(s.node(s.t, s.small).Dir, "data", "full")
-	f, err := os.Create(path)
+// fillDisk leaves a node no free byte, and has its log written.
+func (s *soak) fillDisk(node string) {
+	f, err := os.Create(filepath.Join(s.node(s.t, node).Dir, "data", "full"))
 	if err != nil {
 		s.t.Fatal(err)
 	}
@@ -126,26 +178,18 @@ func (s *soak) fillDisk() {
 		}
 	}
 	_ = f.Close() // the disk is full
-	s.touch()
-	time.Sleep(10 * time.Second)
-	if err := os.Remove(path); err != nil {
+	s.updates++
+	s.update("web", "--label-add", fmt.Sprint("n=", s.updates)) // without a consequence for its tasks
+}
+
+func (s *soak) freeDisk(node string) {
+	if err := os.Remove(filepath.Join(s.node(s.t, node).Dir, "data", "full")); err != nil {
 		s.t.Fatal(err)
 	}
 }
 
-// touch changes web without a consequence for its tasks.
-func (s *soak) touch() {
-	s.updates++
-	m := s.otherManager("")
-	eventually(s.t, time.Minute, "an update is accepted", func() string {
-		_, err := s.tryDocker(s.t, 20*time.Second, m, "service", "update", "-d", "--label-add", fmt.Sprint("n=", s.updates), "web")
-		return errText(err)
-	})
-}
-
-// damageTasks cuts the list of a node's tasks in half while its daemon is down.
-func (s *soak) damageTasks() {
-	node := s.anyNode()
+// damageTasks kills a node's daemon and cuts the list of its tasks in half.
+func (s *soak) damageTasks(node string) {
 	s.dev(s.t, "kill", node)
 	path := filepath.Join(s.node(s.t, node).Dir, "data", "swarm", "worker", "tasks.db")
 	info, err := os.Stat(path)
@@ -155,52 +199,41 @@ func (s *soak) damageTasks() {
 	if err != nil {
 		s.t.Error(err)
 	}
-	s.dev(s.t, "start", node)
 }
 
 // hurry updates web twenty times without waiting for any of them.
-func (s *soak) hurry() {
-	m := s.byRole("manager")[s.r.IntN(3)]
+func (s *soak) hurry(string) {
 	for range 20 {
 		s.updates++
-		if err := s.updateHastily(s.t, m, "web", fmt.Sprint("N=", s.updates)); err != nil {
-			s.t.Error(err)
-		}
+		eventually(s.t, time.Minute, "an update is accepted", func() string {
+			return errText(s.updateHastily(s.t, s.via, "web", fmt.Sprint("N=", s.updates)))
+		})
 		time.Sleep(time.Duration(s.r.IntN(400)) * time.Millisecond)
 	}
 }
 
-func (s *soak) drain() {
-	node := s.anyNode()
-	m := s.otherManager(node)
-	s.docker(s.t, m, "node", "update", "--availability", "drain", node)
-	time.Sleep(s.between(1, 6))
-	s.docker(s.t, m, "node", "update", "--availability", "active", node)
+func (s *soak) drain(node string) {
+	s.observer.allowMoves(node, time.Now())
+	s.retry("node", "update", "--availability", "drain", node)
 }
 
-func (s *soak) cut() {
-	node := s.anyNode()
-	s.dev(s.t, "cut", node)
-	time.Sleep(s.between(3, 12))
+func (s *soak) activate(node string) { s.retry("node", "update", "--availability", "active", node) }
+
+func (s *soak) healAfterFailover(node string) {
+	s.wantFailover(node)
 	s.dev(s.t, "heal", node)
 }
 
-func (s *soak) power() {
-	node := s.anyNode()
-	for node == s.small { // its disk would be gone as well
-		node = s.anyNode()
+// onContainer runs a docker command on one container of a service. The node may refuse it, and the other fault of the
+// round may have taken the container away.
+func (s *soak) onContainer(node, service string, command ...string) {
+	ids := strings.Fields(s.docker(s.t, node, "ps", "-q", "--filter", "label=com.docker.swarm.service.name="+service))
+	if len(ids) == 0 {
+		s.t.Logf("%s has no container of %s any more", node, service)
+		return
 	}
-	s.dev(s.t, "kill", node, "--containers")
-	time.Sleep(s.between(1, 10))
-	s.dev(s.t, "start", node)
-}
-
-func (s *soak) killContainer() {
-	node, id := s.anyTask("web", soakReplicas)
-	s.docker(s.t, node, "kill", id)
-}
-
-func (s *soak) killFenced() {
-	node, id := s.anyTask("single", 1)
-	s.docker(s.t, node, "kill", id)
+	slices.Sort(ids)
+	if _, err := s.tryDocker(s.t, time.Minute, node, slices.Concat(command, []string{ids[s.r.IntN(len(ids))]})...); err != nil {
+		s.t.Logf("docker %s on %s: %v", command[0], node, err)
+	}
 }

@@ -3,8 +3,8 @@
 // listen only after a while; alone does it as what may never run twice; whois does so in one line by TCP and UDP and prints it, who asks
 // it from a port, survey asks for many names and ports at once, exit ends with a status after
 // a while, log prints numbered lines, get asks a URL once, load for a while and counts what
-// failed, resolve looks a name up. It ends on SIGTERM, a server when it has answered what it
-// was asked.
+// failed, resolve looks a name up, witness reports its own run to a test. It ends on SIGTERM, a
+// server when it has answered what it was asked.
 package main
 
 import (
@@ -47,6 +47,8 @@ func run(ctx context.Context, args []string) error {
 		return serve(ctx, arg(0, ":80"), arg(1, "0s"))
 	case "alone":
 		return alone(ctx, arg(0, "."), arg(1, ":80"))
+	case "witness":
+		return witness(ctx, arg(0, ""))
 	case "whois":
 		return whois(ctx, args)
 	case "survey":
