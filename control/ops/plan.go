@@ -406,7 +406,7 @@ func (t *stackTrial) compare(step *skepv1.PlannedStep, old, updated *api.Service
 	}
 }
 
-// startedAgain counts the slots that have no task to run, such as that of a completed migration, and get one from an update.
+// startedAgain counts the slots whose last task has ended, such as a completed migration, and that get a new one.
 func (t *stackTrial) startedAgain(updated *api.Service) uint32 {
 	type slot struct {
 		number uint64
