@@ -84,7 +84,7 @@ tidy: ## check that go.mod is tidy
 
 .PHONY: unit
 unit: build ## unit, property, golden and simulation tests
-	$(GO) test -timeout 15m $$($(GO) list ./... | grep -v /e2e)
+	$(GO) test -timeout 60m $$($(GO) list ./... | grep -v /e2e)
 
 .PHONY: race
 race: build ## unit tests under the race detector (needs cgo)

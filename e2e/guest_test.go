@@ -22,7 +22,7 @@ const guestImages = "/skep/images.tar"
 
 // guestTimeout bounds a guest on a machine that has other work: without acceleration it
 // is some ten times slower than the machine. Beside two others the data plane's tests took
-// 321 s there and the swarm's 219 s, and it leaves these the processors when they need them. Each has a
+// 321 s there and the swarm's 219 s. It has normal priority: a busy machine would starve it otherwise. Each has a
 // bound of its own, at which it says what hangs; this one leaves some time to boot besides these.
 const guestTimeout = guestBoot + guestDataplane + guestSwarmTest
 
@@ -78,7 +78,7 @@ func TestGuestKernel(t *testing.T) {
 	if err := writeInitrd(image, root); err != nil {
 		t.Fatal(err)
 	}
-	out, err := try(t, guestTimeout, "nice", qemu, "-machine", "microvm,acpi=off", "-accel", "tcg", "-cpu", "max", "-smp", "2", "-m", "2560",
+	out, err := try(t, guestTimeout, qemu, "-machine", "microvm,acpi=off", "-accel", "tcg", "-cpu", "max", "-smp", "2", "-m", "2560",
 		"-no-reboot", "-nographic", "-nodefaults", "-serial", "stdio", "-kernel", filepath.Join(kernel, "vmlinuz"), "-initrd", image,
 		"-append", "console=ttyS0 reboot=t panic=-1 rdinit=/init quiet")
 	out = strings.ReplaceAll(out, "\r", "")
