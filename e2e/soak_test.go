@@ -109,13 +109,15 @@ func TestSoak(t *testing.T) {
 	}
 	s.clients = newSoakClients(s.newOutside(t).netns, s.nodes, 8080)
 	s.clients.start(4)
-	defer func() { // also when the swarm did not heal
+	finish := sync.OnceFunc(func() {
 		s.clients.end()
 		close(stop)
 		writers.Wait()
 		s.report(h)
-	}()
+	})
+	defer finish() // also when the swarm did not heal
 	s.run(length)
+	finish() // the history must be complete before it is checked
 	h.readAll(t, sockets)
 	h.check(t)
 }
