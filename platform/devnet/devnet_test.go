@@ -302,3 +302,11 @@ func TestNames(t *testing.T) {
 		t.Errorf("open: %v", err)
 	}
 }
+
+func TestHealWhileAnotherNodeIsOff(t *testing.T) {
+	s := up(t, needRoot(t), "off", 1, 2)
+	if err := errors.Join(s.Cut(s.Nodes[1]), s.Kill(t.Context(), s.Nodes[2].Name, true), s.Heal(s.Nodes[1])); err != nil {
+		t.Fatal(err)
+	}
+	askSoon(t, s.Nodes[0], s.Nodes[1])
+}

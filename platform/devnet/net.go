@@ -232,6 +232,9 @@ func (s *Swarm) setLink(n Node, up bool) error {
 // deaf makes from send to nobody what is meant for to: the neighbour's hardware address
 // is fixed to one that no one has. Senders see no error, as on a broken wire.
 func (s *Swarm) deaf(from, to Node, on bool) error {
+	if !on && netnsInode(from.NetNS) == 0 { // it is switched off, and starts with a new namespace
+		return nil
+	}
 	return within(from.NetNS, func(_ netns.NsHandle, h *netlink.Handle) error {
 		eth, err := h.LinkByName(nodeLink)
 		if err != nil {
