@@ -25,6 +25,7 @@ import (
 
 	"github.com/anishathalye/porcupine"
 	"github.com/vishvananda/netlink"
+	"golang.org/x/sync/errgroup"
 )
 
 // TestCrash kills the daemons of three managers with SIGKILL, one, two or all of them at
@@ -292,17 +293,24 @@ func (h *history) readAll(t *testing.T, sockets []string) {
 		keys[keyOf(o.Input)] = true
 	}
 	h.mu.Unlock()
+	// A soak test leaves thousands of keys, and each read waits for a quorum.
+	readers, ctx := errgroup.WithContext(t.Context())
+	readers.SetLimit(32)
 	for i, socket := range sockets {
 		c := newConfigClient(100+i, []string{socket}, h)
-		c.pause = time.Nanosecond // an hour's writes are many
 		for key := range keys {
-			eventually(t, time.Minute, "manager "+socket+" answers", func() string {
-				if _, ok := c.read(key); !ok {
-					return "it does not"
+			readers.Go(func() error {
+				for end := time.Now().Add(time.Minute); ctx.Err() == nil && time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
+					if _, ok := c.read(key); ok {
+						return nil
+					}
 				}
-				return ""
+				return fmt.Errorf("manager %s does not answer", socket)
 			})
 		}
+	}
+	if err := readers.Wait(); err != nil {
+		t.Fatal(err)
 	}
 	for key := range keys {
 		h.add(100, h.now(), endOfConfig{key}, configState{})
