@@ -163,13 +163,32 @@ func TestStayWaitsForItsNode(t *testing.T) {
 			inWorld(t, 82, 2, func(w *world) {
 				w.found(1)
 				manager, home := w.machines[0], w.machines[1]
-				w.createOn(home, database("db", model.StayLabel))
+				id := w.createOn(home, database("db", model.StayLabel))
 				if err := w.volume("release", "db"); err == nil {
 					w.t.Error("a slot that runs on its data was released")
 				}
+				if err := w.any("POST", "/skep/v1/volumes/assign", assignment("db", manager), nil); err == nil {
+					w.t.Error("a slot that runs was assigned to a node without its data")
+				}
+				w.check(w.update(id, func(s *swarm.ServiceSpec) {
+					s.TaskTemplate.Placement = &swarm.Placement{Constraints: []string{"node.id==none"}}
+				}))
+				w.sleep(5 * time.Second)
+				w.check(w.update(id, func(s *swarm.ServiceSpec) { s.TaskTemplate.Placement = nil })) // which leaves a task that never ran
+				w.sleep(time.Minute)
+				lost := time.Now()
 				home.powerOff()
 				w.stays("it waits", 3*time.Minute, w.onlyOn("db", nil))
 				w.check(w.names("node m2", "service db is down", "its data is on node m2")())
+				var overview struct {
+					Services []struct {
+						ShortSince time.Time `json:"short_since"`
+					}
+				}
+				w.check(w.any("GET", "/skep/v1/overview", nil, &overview))
+				if since := overview.Services[0].ShortSince; since.Sub(lost).Abs() > 10*time.Second {
+					w.t.Errorf("the outage began at %v, and status says %v", lost, since)
+				}
 				switch way {
 				case "release":
 					w.check(w.volume("release", "db"))
@@ -179,7 +198,7 @@ func TestStayWaitsForItsNode(t *testing.T) {
 					w.check(w.any("DELETE", "/nodes/"+home.id, nil, nil))
 				}
 				w.await("it starts elsewhere", 30*time.Second, w.onlyOn("db", manager))
-				if way == "node rm" {
+				if way != "release" {
 					w.await("status names the data that was left", 10*time.Second, w.names("db.1", "m1", "m2"))
 					return
 				}
@@ -189,6 +208,22 @@ func TestStayWaitsForItsNode(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestScalingKeepsTheSlotWithTheData(t *testing.T) {
+	inWorld(t, 89, 2, func(w *world) {
+		w.found(1)
+		home := w.machines[1]
+		id := w.createOn(home, database("db", model.StayLabel))
+		home.shutDown()
+		for _, n := range []uint64{2, 1} {
+			w.sleep(30 * time.Second)
+			w.check(w.update(id, func(s *swarm.ServiceSpec) { s.Mode.Replicated.Replicas = &n }))
+		}
+		w.await("the added slot goes", 20*time.Second, w.onlyOn("db", nil))
+		home.start()
+		w.await("it runs on its data", 30*time.Second, w.onlyOn("db", home))
+	})
 }
 
 func TestWipedVolumeIsNoticed(t *testing.T) {

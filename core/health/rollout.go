@@ -19,6 +19,8 @@ type Rollout struct {
 	Running, Completed, Succeeded int
 	// Old counts the tasks of an earlier spec that still serve.
 	Old int
+	// Stopping counts the tasks of removed slots that still run on a node that is not down.
+	Stopping int
 	// Updating is set while an update or a rollback runs.
 	Updating bool
 	// Waiting is the state of the task that is furthest behind, with its error.
@@ -64,6 +66,12 @@ func RolloutOf(state *store.Snapshot, record *api.Service, now time.Time) Rollou
 		r.Waiting = model.StateName(slowest.GetStatus().GetState())
 		if err := slowest.GetStatus().GetErr(); err != "" {
 			r.Waiting += ": " + err
+		}
+	}
+	for t := range state.TasksByService(record.GetId()) {
+		started := t.GetStatus().GetState() >= api.TaskState_STARTING && !ended(t)
+		if started && t.GetDesiredState() == api.TaskState_REMOVE && !isDown(state.Node(t.GetNodeId())) {
+			r.Stopping++
 		}
 	}
 	slices.SortStableFunc(r.Failures, func(a, b *api.Task) int { return created(a).Compare(created(b)) })

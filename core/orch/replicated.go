@@ -98,9 +98,24 @@ func (w *work) grow(occupied, dead []*slot, n uint64) []*slot {
 	return out
 }
 
-// shrink keeps the n best slots and removes the others. Slots that run come first, and
-// of these the ones that leave the tasks most evenly spread over the nodes.
+// shrink keeps n slots and removes the others. With the label skep.stay these are the lowest, even if they do not run:
+// slots have data of their own, and scaling up and down again must not exchange one for another.
 func (w *work) shrink(occupied []*slot, n uint64) []*slot {
+	byNumber := func(a, b *slot) int { return cmp.Compare(a.number, b.number) }
+	if model.Stays(w.service.GetSpec().GetAnnotations()) {
+		slices.SortFunc(occupied, byNumber)
+	} else {
+		occupied = bestFirst(occupied)
+	}
+	for _, s := range occupied[n:] {
+		w.drop(s)
+	}
+	return slices.SortedFunc(slices.Values(occupied[:n]), byNumber)
+}
+
+// bestFirst orders slots: those that run come first, and of these the ones that leave the tasks most evenly spread
+// over the nodes.
+func bestFirst(occupied []*slot) []*slot {
 	slices.SortStableFunc(occupied, func(a, b *slot) int {
 		if a.running() != b.running() {
 			if a.running() {
@@ -125,15 +140,10 @@ func (w *work) shrink(occupied []*slot, n uint64) []*slot {
 		list = append(list, r)
 	}
 	slices.SortStableFunc(list, func(a, b ranked) int { return cmp.Compare(a.rank, b.rank) })
-	for _, r := range list[n:] {
-		w.drop(r.slot)
+	for i, r := range list {
+		occupied[i] = r.slot
 	}
-	kept := make([]*slot, 0, n)
-	for _, r := range list[:n] {
-		kept = append(kept, r.slot)
-	}
-	slices.SortFunc(kept, func(a, b *slot) int { return cmp.Compare(a.number, b.number) })
-	return kept
+	return occupied
 }
 
 // drop removes all tasks of a slot.

@@ -12,26 +12,48 @@ import (
 	"github.com/skep-dev/skep/core/store"
 )
 
-// Assign makes a slot use the volumes that a node has now, whatever they hold, and stops its tasks on other nodes.
+// Assign makes a slot use the volumes that a node has now, and stops its tasks on other nodes. If the slot has never
+// been on that node, it must not be running, and its former copy counts as left behind: the node may have no data at all.
 func Assign(tx *store.Tx, random io.Reader, record *skepv1.SlotVolumes, node *api.Node) error {
-	c := newCopy(node)
-	known := record.GetCurrent()
-	if known == nil && len(record.GetOthers()) > 0 {
-		known = record.GetOthers()[len(record.GetOthers())-1]
+	current, known, runs := record.GetCurrent(), other(record, node.GetId()), runningOn(tx.Snapshot(), record)
+	switch {
+	case current.GetNodeId() == node.GetId() && runs != nil: // it has the volumes open, so they are the recorded ones
+	case current.GetNodeId() == node.GetId():
+		use(record, withoutIDs(node, current))
+	case known.GetLeftAt() != nil && !known.GetLost(): // a choice between two copies
+		takeOther(record, node.GetId())
+		if current != nil {
+			addOther(record, current)
+		}
+		use(record, known)
+	case runs != nil:
+		return model.Errorf(model.Precondition, "%s runs on node %s, and no copy of its data is known on node %s: stop it with `skep scale %s=0`, copy its volumes there, and assign it again",
+			SlotName(record), model.NodeName(runs), model.NodeName(node), record.GetService())
+	default:
+		takeOther(record, node.GetId())
+		leave(record, tx.Now())
+		use(record, withoutIDs(node, current))
 	}
-	running := slices.ContainsFunc(tasksOf(tx.Snapshot(), record), func(t *api.Task) bool {
-		return t.GetNodeId() == node.GetId() && wanted(t) && t.GetStatus().GetState() == api.TaskState_RUNNING
-	})
-	if running && known.GetNodeId() == node.GetId() {
-		c = known // no claim follows that would bring the ids back
-	} else {
-		for _, v := range known.GetVolumes() {
-			c.Volumes = append(c.Volumes, &skepv1.LocalVolume{Source: v.GetSource(), Name: v.GetName()})
+	return redirect(tx, random, record, func(t *api.Task) bool { return t.GetNodeId() != node.GetId() })
+}
+
+// withoutIDs returns a copy on a node with the volumes of another copy, which may be nil. Its next claim brings the ids.
+func withoutIDs(node *api.Node, like *skepv1.VolumeCopy) *skepv1.VolumeCopy {
+	c := newCopy(node)
+	for _, v := range like.GetVolumes() {
+		c.Volumes = append(c.Volumes, &skepv1.LocalVolume{Source: v.GetSource(), Name: v.GetName()})
+	}
+	return c
+}
+
+// runningOn returns the node on which a slot's task runs, nil if none does on a node that can be reached.
+func runningOn(s *store.Snapshot, record *skepv1.SlotVolumes) *api.Node {
+	for _, t := range tasksOf(s, record) {
+		if node := s.Node(t.GetNodeId()); wanted(t) && t.GetStatus().GetState() == api.TaskState_RUNNING && !down(node) {
+			return node
 		}
 	}
-	use(record, c)
-	record.Others = nil
-	return redirect(tx, random, record, func(t *api.Task) bool { return t.GetNodeId() != node.GetId() })
+	return nil
 }
 
 // Release lets a slot start on any node, without its data. It refuses while a task runs on that data.
@@ -40,11 +62,9 @@ func Release(tx *store.Tx, random io.Reader, record *skepv1.SlotVolumes) error {
 	if Service(s, record) == nil {
 		return Remove(tx, record)
 	}
-	for _, t := range tasksOf(s, record) {
-		if node := s.Node(t.GetNodeId()); wanted(t) && t.GetStatus().GetState() == api.TaskState_RUNNING && !down(node) {
-			return model.Errorf(model.Precondition, "%s runs on node %s with its data, so there is nothing to release: to move it, use `skep volume assign %[1]s NODE`",
-				SlotName(record), model.NodeName(node))
-		}
+	if node := runningOn(s, record); node != nil {
+		return model.Errorf(model.Precondition, "%s runs on node %s with its data, so there is nothing to release: to give the data up, stop it first with `skep scale %s=0`",
+			SlotName(record), model.NodeName(node), record.GetService())
 	}
 	record.Current, record.Others = nil, nil
 	// The task on a silent node must not go on when that returns: the record no longer protects its data.

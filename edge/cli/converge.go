@@ -213,11 +213,13 @@ func (w *watch) judge(s swarm.Service, current, former []swarm.Task, nodes []swa
 	if w.progress.verb == "complete" || w.progress.want == 0 {
 		keep = 0 // what is complete stays complete
 	}
-	left := keep - now.Sub(w.since)
-	w.done = left <= 0
-	if w.done {
+	w.done = now.Sub(w.since) >= keep && r.Stopping == 0
+	switch {
+	case w.done:
 		w.progress.state = "converged"
-	} else {
+	case r.Stopping > 0:
+		w.progress.state = "stopping " + plural(r.Stopping, "task")
+	default:
 		w.progress.state = "staying up"
 	}
 	return nil
@@ -229,7 +231,7 @@ func (w *watch) fails(s swarm.Service, r health.Rollout, now time.Time) error {
 	if u := s.UpdateStatus; u != nil {
 		switch u.State {
 		case swarm.UpdateStatePaused:
-			return fmt.Errorf("service %s: the update is paused: %s", name, withCause(u.Message, r.UpdateFailure))
+			return fmt.Errorf("service %s: the update is paused: %s", name, withCause(strings.TrimPrefix(u.Message, "update paused due to "), r.UpdateFailure))
 		case swarm.UpdateStateRollbackPaused:
 			return fmt.Errorf("service %s: the rollback is paused: %s", name, withCause(u.Message, r.UpdateFailure))
 		case swarm.UpdateStateRollbackCompleted:

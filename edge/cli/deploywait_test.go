@@ -81,3 +81,26 @@ func TestWaitingForAGlobalService(t *testing.T) {
 		t.Errorf("on all nodes: %v, %v", w.progress, err)
 	}
 }
+
+// TestScalingDownWaitsForTheTasks: whoever scales a database to 0 to copy its files relies on it having stopped.
+func TestScalingDownWaitsForTheTasks(t *testing.T) {
+	s := swarm.Service{Spec: swarm.ServiceSpec{
+		Annotations: swarm.Annotations{Name: "db"}, Mode: swarm.ServiceMode{Replicated: &swarm.ReplicatedService{Replicas: new(uint64(0))}},
+	}}
+	for _, c := range []struct {
+		task swarm.TaskState
+		node swarm.NodeState
+		want string
+	}{
+		{"running", "ready", "db: 0/0 running (stopping 1 task)"},
+		{"shutdown", "ready", "db: 0/0 running (converged)"},
+		{"running", "down", "db: 0/0 running (converged)"},
+	} {
+		tasks := []swarm.Task{{ID: "a", Slot: 1, NodeID: "n", DesiredState: "remove", Status: swarm.TaskStatus{State: c.task}}}
+		w := newWatch("id")
+		err := w.judge(s, tasks, nil, []swarm.Node{{ID: "n", Status: swarm.NodeStatus{State: c.node}}}, time.Now())
+		if err != nil || w.progress.String() != c.want || w.done != strings.Contains(c.want, "converged") {
+			t.Errorf("task %s, node %s: %v, done %t, %v", c.task, c.node, w.progress, w.done, err)
+		}
+	}
+}

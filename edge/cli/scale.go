@@ -17,8 +17,9 @@ func (a *app) scaleCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "scale SERVICE=N…",
 		Short: "Change the number of tasks of services",
-		Long: `Change the number of tasks of services, and wait until they run. This is for replicated services and
-replicated jobs: a global service has one task on every node that it may use.`,
+		Long: `Change the number of tasks of services, and wait until the new ones run and the removed ones have stopped.
+This is for replicated services and replicated jobs: a global service has one task on every node that
+it may use.`,
 		Example: `  skep scale shop_web=5
   skep scale shop_web=5 shop_worker=0 --detach`,
 		Args: args(1, -1),
@@ -40,7 +41,7 @@ replicated jobs: a global service has one task on every node that it may use.`,
 			defer d.Close() //nolint:errcheck // only idle connections
 			var ids []string
 			for _, name := range order {
-				id, err := scale(c.Context(), d, name, counts[name])
+				id, err := a.scale(c.Context(), d, name, counts[name])
 				if err != nil {
 					return err
 				}
@@ -54,7 +55,7 @@ replicated jobs: a global service has one task on every node that it may use.`,
 			return a.converge(ctx, d, ids)
 		},
 	}
-	c.Flags().BoolVarP(&detach, "detach", "d", false, "do not wait until the tasks run")
+	c.Flags().BoolVarP(&detach, "detach", "d", false, "do not wait for the tasks")
 	c.Flags().DurationVar(&timeout, "timeout", 5*time.Minute, "give up waiting after this time")
 	return c
 }
@@ -72,7 +73,7 @@ func parseScale(s string) (name string, count uint64, err error) {
 }
 
 // scale sets the number of tasks of one service and returns its id.
-func scale(ctx context.Context, d *client.Client, name string, count uint64) (string, error) {
+func (a *app) scale(ctx context.Context, d *client.Client, name string, count uint64) (string, error) {
 	var id string
 	err := retryConflict(ctx, func() error {
 		s, err := d.ServiceInspect(ctx, name, client.ServiceInspectOptions{})
@@ -89,8 +90,12 @@ func scale(ctx context.Context, d *client.Client, name string, count uint64) (st
 		default:
 			return fmt.Errorf("scale %s: a %s service has one task on every node that it may use, so it has no number of tasks to change", name, modeName(*mode))
 		}
-		if _, err := d.ServiceUpdate(ctx, id, client.ServiceUpdateOptions{Version: s.Service.Version, Spec: s.Service.Spec}); err != nil {
+		updated, err := d.ServiceUpdate(ctx, id, client.ServiceUpdateOptions{Version: s.Service.Version, Spec: s.Service.Spec})
+		if err != nil {
 			return fmt.Errorf("scale %s: %w", name, err)
+		}
+		for _, warning := range updated.Warnings {
+			_, _ = fmt.Fprintln(a.Err, warning) // there is no other place to report to
 		}
 		return nil
 	})

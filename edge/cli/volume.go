@@ -92,11 +92,13 @@ func (a *app) volumeAssignCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "assign SERVICE[.SLOT] NODE",
 		Short: "Make a replica use the volumes on a node",
-		Long: `Make a replica use the volumes that a node has now. If the node has none of that name, the replica
-starts with an empty one. A task of the replica that runs on another node is stopped.
+		Long: `Make a replica use the volumes that a node has now. The slot can be left out if there is only one.
 
-Use it to return to a copy that was left behind, after you have copied or restored the data yourself,
-or to accept a volume that was deleted or replaced. The slot can be left out if there is only one.`,
+Use it to return to a copy that was left behind, which stops the replica's task on the other node; to
+accept a volume that was deleted or replaced; or after you have copied or restored the data yourself.
+
+For a node on which the replica has never run, stop the service first. If that node has no volume of
+the name, the replica starts with an empty one. skep status names both copies until you dismiss one.`,
 		Example: `  skep volume assign shop_db w2
   skep volume assign etcd.3 m1`,
 		Args: args(2, 2),
