@@ -347,10 +347,10 @@ func newImages(old, spec *api.ServiceSpec) []string {
 	return slices.DeleteFunc(model.ImagesOf(spec.GetTask().GetContainer()), func(image string) bool { return slices.Contains(had, image) })
 }
 
-// warnings are those about labels, those of rules that admit a service all the same, and those about two writers.
+// warnings are those about labels, those of rules that admit a service all the same, and those about data.
 func (t *stackTrial) warnings(old, spec *api.ServiceSpec) []string {
 	rules := policy.Warnings(spec.GetAnnotations().GetName(), policy.Of(t.before).Check(old, spec))
-	return slices.Concat(labels.ServiceWarnings(spec), rules, WriterWarnings(spec))
+	return slices.Concat(labels.ServiceWarnings(spec), rules, WriterWarnings(spec), DataWarnings(old, spec))
 }
 
 // resolve gives what a service refers to by name its id.

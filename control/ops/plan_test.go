@@ -192,3 +192,30 @@ func TestPlanOfCompletedService(t *testing.T) {
 		}
 	}
 }
+
+func TestPlanWarnsOfLostData(t *testing.T) {
+	database := func(volume, stay string, replicas uint64) *api.ServiceSpec {
+		spec := shopService("shop_db", "db:1", replicas)
+		spec.Task.Networks, spec.Annotations.Labels[model.StayLabel] = nil, stay
+		spec.GetTask().GetContainer().Mounts = []*api.Mount{{Type: api.Mount_VOLUME, Source: volume, Target: "/data"}}
+		return spec
+	}
+	state := fill(t, aCluster(), &api.Service{Id: "db", Spec: database("data", "true", 1)})
+	raise(t, state, model.LevelClients)
+	for want, spec := range map[string]*api.ServiceSpec{
+		"":                               database("data", "true", 1),
+		"loses the label skep.stay":      database("data", "false", 1),
+		"no longer mounts volume data":   database("other", "true", 1),
+		"several replicas with volume d": database("data", "true", 2),
+	} {
+		req := &skepv1.PlanStackRequest{Stack: "shop", Services: encoded(t, spec)}
+		got, err := ops.NewPlans(ops.Config{State: state, Membership: members{}}).PlanStack(t.Context(), req)
+		if err != nil {
+			t.Fatal(err)
+		}
+		step := got.GetSteps()[0]
+		if text := strings.Join(step.GetWarnings(), "\n"); step.GetRefusal() != "" || !strings.Contains(text, want) || (want == "") != (text == "") {
+			t.Errorf("want %q, got %v", want, step)
+		}
+	}
+}

@@ -98,7 +98,7 @@ func withCurrentPayloads(s *store.Snapshot, spec *api.ServiceSpec) *api.ServiceS
 
 // rotatedAway reports whether a reference has the name of a secret and the id of one of its former values.
 func rotatedAway(s *store.Snapshot, r *api.SecretReference) bool {
-	of := s.Secret(r.GetSecretId()).GetSpec().GetAnnotations().GetLabels()[labelFormer]
+	of := model.FormerValueOf(s.Secret(r.GetSecretId()))
 	return of != "" && of == r.GetSecretName()
 }
 

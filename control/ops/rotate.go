@@ -19,7 +19,7 @@ const (
 	// labelVersion is the number of a value; a secret without it has the first.
 	labelVersion = "skep.secret.version"
 	// labelFormer is on a former value and says whose it was.
-	labelFormer = "skep.secret.former"
+	labelFormer = model.FormerSecretLabel
 )
 
 // Secrets changes the values of secrets. It implements skepv1.SecretsServer and has no

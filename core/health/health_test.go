@@ -383,3 +383,44 @@ func TestPaths(t *testing.T) {
 	w.node(150, "n2", func(n *api.Node) { n.Description.Engine.Labels = nil }) // an older version
 	w.want(200, health.Healthy)
 }
+
+func TestFailedRotation(t *testing.T) {
+	using := func(id string) *api.ServiceSpec {
+		return &api.ServiceSpec{
+			Annotations: &api.Annotations{Name: "web"}, Mode: &api.ServiceSpec_Replicated{Replicated: &api.ReplicatedService{Replicas: 1}},
+			Task: &api.TaskSpec{Runtime: &api.TaskSpec_Container{Container: &api.ContainerSpec{
+				Image: "web:1", Secrets: []*api.SecretReference{{SecretId: id, SecretName: "password"}},
+			}}},
+		}
+	}
+	w := newWorld(t, nil)
+	change := func(second int, spec, previous *api.ServiceSpec) {
+		w.put(second, &api.Service{Id: "s", Meta: w.state.Service("s").GetMeta(), Spec: spec, PreviousSpec: previous})
+	}
+	change(0, using("old"), nil)
+	w.add(0, 1, "n1", running, running)
+	w.put(100, &api.Secret{Id: "old", Spec: &api.SecretSpec{Annotations: &api.Annotations{Name: "password.1", Labels: map[string]string{model.FormerSecretLabel: "password"}}}})
+	w.put(100, &api.Secret{Id: "new", Spec: &api.SecretSpec{Annotations: &api.Annotations{Name: "password"}}})
+	change(100, using("new"), using("old"))
+	w.update(110, "web:1", api.UpdateStatus_PAUSED)
+	w.want(120, health.Degraded, "update-paused: run `skep secret rollback password`")
+
+	change(130, using("old"), nil) // the service was rolled back, not the secret
+	if got := health.Evaluate(w.input(140), at(140)).GetDetails(); len(got) != 1 || got[0].GetCode() != "secret-rotation-undone" {
+		t.Errorf("problems %v", got)
+	}
+}
+
+// TestOutageAfterAbandonedUpdate: a task that an update prepared and gave up is not where an outage begins.
+func TestOutageAfterAbandonedUpdate(t *testing.T) {
+	w := newWorld(t, nil)
+	old := w.add(0, 1, "n1", running, running)
+	w.set(110, w.add(100, 1, "", ready, pending), shutdown, shutdown, "")
+	w.set(300, old, shutdown, failed, "exit 1")
+	w.set(300, w.add(300, 1, "", running, pending), running, pending, "no suitable node")
+	r := health.Evaluate(w.input(330), at(330))
+	if len(r.GetDetails()) != 1 {
+		t.Fatalf("problems %v", r.GetDetails())
+	}
+	w.wantSince(r, 300)
+}

@@ -52,10 +52,15 @@ func (e *evaluation) nodes() []*skepv1.NodeOverview {
 				o.Address = at.Addr().String() // its session is with itself and has no address
 			}
 		}
+		fenced := false
 		for t := range e.State.TasksByNode(n.GetId()) {
+			fenced = fenced || !ended(t) && model.Fenced(t.GetServiceAnnotations())
 			if orch.Runs(t, n) {
 				o.RunningTasks++
 			}
+		}
+		if !fenced { // its other tasks may well run
+			o.Message = strings.TrimSuffix(o.GetMessage(), orch.LeasesOver)
 		}
 		list = append(list, o)
 	}

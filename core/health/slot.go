@@ -138,6 +138,27 @@ func (s *slot) last(match func(*api.Task) bool) *api.Task {
 // runsAgain reports whether a slot's last task to end had finished its work, as that of a migration does.
 func (s *slot) runsAgain() bool { return finished(s.last(ended)) }
 
+// byEnd returns the slot with its tasks in the order in which they ended, and then those that are wanted. A task that an
+// update prepared and gave up is newer than the one that went on serving, and ended before it.
+func (s *slot) byEnd() *slot {
+	var past, present []*api.Task
+	for _, t := range s.tasks {
+		if wanted(t) && !ended(t) {
+			present = append(present, t)
+		} else {
+			past = append(past, t)
+		}
+	}
+	end := func(t *api.Task) time.Time {
+		if ended(t) {
+			return model.StatusTime(t)
+		}
+		return timeOf(t.GetMeta().GetUpdatedAt()) // when it was told to stop
+	}
+	slices.SortStableFunc(past, func(a, b *api.Task) int { return end(a).Compare(end(b)) })
+	return &slot{tasks: append(past, present...)}
+}
+
 // judge sets the state of a slot.
 func (e *evaluation) judge(v *api.Service, s *slot) {
 	newest := s.tasks[len(s.tasks)-1]
@@ -151,12 +172,13 @@ func (e *evaluation) judge(v *api.Service, s *slot) {
 	}
 	lost := func(t *api.Task) bool { return isDown(e.State.Node(t.GetNodeId())) }
 	next := s.last(func(t *api.Task) bool { return wanted(t) && !ended(t) && !lost(t) })
-	previous := s.last(func(t *api.Task) bool { return ended(t) || lost(t) || stopping(t) })
+	past := s.byEnd()
+	previous := past.last(func(t *api.Task) bool { return ended(t) || lost(t) || stopping(t) })
 	policy := newest.GetSpec().GetRestart()
 	never := restartCondition(newest.GetSpec()) == api.RestartPolicy_NONE
 	// The orchestrator stops wanting a task and creates its replacement in one step, so this slot gets none.
 	abandoned := s.last(wanted) == nil && (never || policy.GetMaxAttempts() > 0) && (hasFailed(newest) || succeeded(newest) || !isGlobal(v))
-	s.state, s.task, s.since = failing, cmp.Or(next, newest), e.unservedSince(s)
+	s.state, s.task, s.since = failing, cmp.Or(next, newest), e.unservedSince(past)
 	switch {
 	case (abandoned || never && hasFailed(newest)) && e.current(v, newest):
 		s.state, s.reason = gaveUp, endOf(newest)+"; the restart policy allows no further attempt"

@@ -101,12 +101,24 @@ func updateProblems(e *evaluation) []*skepv1.Problem {
 	for _, code := range []string{"update-paused", "update-blocked"} {
 		var groups Groups
 		for _, v := range e.services {
-			if v.update.code == code {
-				groups.Add(v.update.text, v.GetName(), v.update.since)
+			if v.update.code != code {
+				continue
 			}
+			text := v.update.text
+			if v.code != "" && v.update.failure != "" && strings.Contains(v.GetReason(), v.update.failure) { // its own problem has the cause
+				text = strings.TrimSuffix(text, ": "+v.update.failure)
+			}
+			advice := "deploy a fix, or run `skep rollback SERVICE`"
+			if secret := e.rotatedSecret(v); secret != "" {
+				advice = "if the new value of secret " + secret + " is the cause, run `skep secret rollback " + secret + "`"
+			}
+			groups.Add(text+"; "+advice, v.GetName(), v.update.since)
 		}
 		list = append(list, groups.Problems(Type{code, Impaired, OfServices}, func(text string, names []string) *skepv1.Problem {
-			return &skepv1.Problem{Text: subject("service", names) + ": " + text + "; deploy a fix, or run `skep rollback`", Command: "skep explain " + names[0]}
+			if len(names) == 1 {
+				text = strings.Replace(text, "`skep rollback SERVICE`", "`skep rollback "+names[0]+"`", 1)
+			}
+			return &skepv1.Problem{Text: subject("service", names) + ": " + text, Command: "skep explain " + names[0]}
 		})...)
 	}
 	return list

@@ -3,6 +3,7 @@ package health
 import (
 	"fmt"
 
+	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/core/store"
 	"github.com/skep-dev/skep/core/volumes"
@@ -29,9 +30,20 @@ func volumeNotes(s *store.Snapshot, service string) []string {
 		for _, p := range slotVolumeProblems(s, record) {
 			notes = append(notes, p.GetText())
 		}
-		if c := record.GetCurrent(); record.GetStay() && isDown(s.Node(c.GetNodeId())) {
-			notes = append(notes, fmt.Sprintf("%s waits for node %s, which has its data: bring the node back, %s", volumes.SlotName(record), c.GetHostname(), otherwise(record)))
+		c := record.GetCurrent()
+		node := s.Node(c.GetNodeId())
+		var step string
+		switch {
+		case !record.GetStay() || node == nil:
+			continue
+		case isDown(node):
+			step = "bring the node back"
+		case node.GetSpec().GetAvailability() == api.NodeSpec_DRAIN:
+			step = "run `docker node update --availability active " + c.GetHostname() + "`"
+		default:
+			continue
 		}
+		notes = append(notes, fmt.Sprintf("%s waits for node %s, which has its data: %s, %s", volumes.SlotName(record), c.GetHostname(), step, otherwise(record)))
 	}
 	return notes[:min(len(notes), MaxNamed)]
 }
@@ -60,10 +72,12 @@ func slotVolumeProblems(s *store.Snapshot, record *skepv1.SlotVolumes) []*skepv1
 			add("volume-lost", c, "volume %s of %s was deleted or replaced on node %s, and a task started without the former data: restore it, or accept that with `skep volume dismiss %[2]s`",
 				volumes.Names(c), slot, c.GetHostname())
 		case s.Node(c.GetNodeId()) == nil:
-			add("volume-left-behind", c, "%s uses volume %s on node %s, but its former data is on node %s, which is not in the swarm: to accept that, run `skep volume dismiss %[1]s`",
+			add("volume-left-behind", c, "%s uses volume %s on node %s, but its former data is on node %s, which is not in the swarm: "+
+				"let that host join again and run `skep volume assign %[1]s %[4]s`, or accept the loss with `skep volume dismiss %[1]s`",
 				slot, volumes.Names(c), current.GetHostname(), c.GetHostname())
 		default:
-			add("volume-left-behind", c, "%s has two copies of volume %s: it uses the one on node %s, and left its other data on node %s. Keep it so with `skep volume dismiss %[1]s`, or go back with `skep volume assign %[1]s %[4]s`",
+			add("volume-left-behind", c, "%s has two copies of volume %s: it uses the one on node %s, and left its other data on node %s. Skep does not copy data between them. "+
+				"Go back with `skep volume assign %[1]s %[4]s`, or, if the data in use is right, run `skep volume dismiss %[1]s`",
 				slot, volumes.Names(c), current.GetHostname(), c.GetHostname())
 		}
 	}

@@ -115,7 +115,7 @@ func internal() []Label {
 		"skep.probes", model.ProtectsLabel, model.WireGuardKeyLabel)
 	add([]Object{Engine, Task}, model.NoRootLabel)
 	add([]Object{Task}, model.AllowedLabel, model.HardenedLabel, model.ReplacesLabel, model.StartsBesideLabel, model.EvictedLabel, "skep.trust")
-	add([]Object{Secret}, "skep.secret.former", "skep.secret.version")
+	add([]Object{Secret}, model.FormerSecretLabel, "skep.secret.version")
 	add([]Object{Service, Container}, "skep.import")
 	return out
 }

@@ -221,6 +221,11 @@ func (s *settings) rest(m protoreflect.Message, but ...protoreflect.Name) string
 	for _, name := range but {
 		delete(below.values, strings.ReplaceAll(string(name), "_", " "))
 	}
+	for key, usual := range map[string]string{"file uid": "0", "file gid": "0", "file mode": "0444"} {
+		if below.values[key] == usual {
+			delete(below.values, key)
+		}
+	}
 	if len(below.values) == 0 {
 		return ""
 	}

@@ -38,14 +38,14 @@ func Fenced(service *api.Annotations) bool { return service.GetLabels()[FenceLab
 
 // HasWritableMount reports whether a task can write to storage that the next task of its slot also mounts.
 func HasWritableMount(spec *api.TaskSpec) bool {
-	return slices.ContainsFunc(spec.GetContainer().GetMounts(), persistsWrites)
+	return slices.ContainsFunc(spec.GetContainer().GetMounts(), PersistsWrites)
 }
 
 // IsLocalVolume reports whether a mount is a writable volume on the node's own disk that outlives its task. A volume
 // that was created with driver options before the service is not one, but only its node knows that.
 func IsLocalVolume(m *api.Mount) bool {
 	driver := m.GetVolumeOptions().GetDriverConfig()
-	return m.GetType() == api.Mount_VOLUME && persistsWrites(m) &&
+	return m.GetType() == api.Mount_VOLUME && PersistsWrites(m) &&
 		(driver.GetName() == "" || driver.GetName() == "local") && len(driver.GetOptions()) == 0
 }
 
@@ -54,7 +54,8 @@ func HasLocalVolume(spec *api.TaskSpec) bool {
 	return slices.ContainsFunc(spec.GetContainer().GetMounts(), IsLocalVolume)
 }
 
-func persistsWrites(m *api.Mount) bool {
+// PersistsWrites reports whether a mount is writable, and shared with the next task of the slot.
+func PersistsWrites(m *api.Mount) bool {
 	source := m.GetSource()
 	perTask := strings.Contains(source, ".Task.ID") || strings.Contains(source, ".Task.Name") // in a template
 	return !m.GetReadonly() && source != "" && !perTask && m.GetType() != api.Mount_TMPFS && MountedImage(m) == ""

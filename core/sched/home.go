@@ -98,9 +98,14 @@ func (h *home) filter() filter {
 	switch {
 	case !h.stay && h.away():
 		why += outageNote
-	case h.stay && h.node == nil:
-		why += ", which is not in the swarm, label " + model.StayLabel
-	case h.stay:
+	case h.node == nil:
+		why += ", which is not in the swarm"
+	case h.node.GetSpec().GetAvailability() == api.NodeSpec_DRAIN:
+		why += ", which is drained"
+	case h.node.GetSpec().GetAvailability() == api.NodeSpec_PAUSE:
+		why += ", which is paused"
+	}
+	if h.stay {
 		why += ", label " + model.StayLabel
 	}
 	return filter{"Stay", func(int) string { return why }, func(n *node) bool { return n == h.node }}

@@ -30,7 +30,7 @@ func TestCompletion(t *testing.T) {
 	)
 	for args, want := range map[string]string{
 		"scale":              "alone= shop_db= shop_web= " + noSpace,
-		"ps alone":           "shop_db shop_web " + nothing,
+		"ps alone":           "shop shop_db shop_web " + nothing,
 		"logs":               "alone n1 shop shop_db shop_web " + nothing,
 		"logs alone":         "n1 shop shop_db shop_web " + nothing,
 		"exec":               "alone shop_db shop_web " + nothing,

@@ -95,7 +95,7 @@ func immutable(err error, kind, name string) error {
 
 // newName says what to do about a secret or config whose content changed.
 func newName(kind, name string) string {
-	return fmt.Sprintf("a %s cannot change: give the new content a new name, for example `name: %s_2`, and the services get that", kind, name)
+	return fmt.Sprintf("its content differs from what the swarm has, and a %s cannot change: give the new content a new name, for example `name: %s_2`, and the services get that", kind, name)
 }
 
 // missing is the error for a secret or config that only the swarm can have.

@@ -75,7 +75,7 @@ func (p *deployment) awaitOthers(ctx context.Context, s compose.Service) error {
 	ctx, cancel := context.WithTimeout(ctx, p.o.timeout)
 	defer cancel()
 	if err := p.follow(ctx, p.d, watches); err != nil {
-		return fmt.Errorf("wait for the services that services.%s depends on: %w", s.Key, err)
+		return fmt.Errorf("%w\nservice %s depends on it, and was not deployed", err, s.Key)
 	}
 	return nil
 }

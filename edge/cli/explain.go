@@ -11,7 +11,9 @@ import (
 	"github.com/docker/go-units"
 	"github.com/spf13/cobra"
 
+	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/core/model"
 	"github.com/skep-dev/skep/edge/planned"
 )
 
@@ -62,6 +64,9 @@ func (a *app) printExplanation(e *skepv1.ExplainResponse) {
 		}
 		if t.GetSince() != nil {
 			since = " for " + strings.ToLower(units.HumanDuration(time.Since(t.GetSince().AsTime())))
+			if model.Terminal(api.TaskState(api.TaskState_value[strings.ToUpper(t.GetState())])) {
+				since = " " + ago(t.GetSince().AsTime())
+			}
 		}
 		a.say("\n%s (%s)", t.GetName(), short(t.GetTaskId()))
 		a.say("  %s%s%s; desired state: %s", t.GetState(), where, since, t.GetDesiredState())

@@ -4,21 +4,24 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
 	"github.com/spf13/cobra"
+
+	"github.com/skep-dev/skep/edge/cli/compose"
 )
 
 func (a *app) psCommand() *cobra.Command {
 	var all bool
 	c := &cobra.Command{
-		Use:   "ps [SERVICE…]",
+		Use:   "ps [SERVICE|STACK…]",
 		Short: "List tasks",
-		Long: `List the tasks of some services, or of all: on which node each runs, its state, since when, and its
-error. Tasks that ended and were replaced are shown with --all.`,
+		Long: `List the tasks of some services or stacks, or of all: on which node each runs, its state, since when,
+and its error. Tasks that ended and were replaced are shown with --all.`,
 		Example: `  skep ps
   skep ps --all shop_web`,
 		Args: args(0, -1),
@@ -95,7 +98,11 @@ func readTasks(ctx context.Context, d *client.Client, services []string) ([]swar
 	}
 	filters := client.Filters{}
 	for _, s := range services {
-		filters.Add("service", s)
+		members, err := stackServices(ctx, d, s, names)
+		if err != nil {
+			return nil, nil, err
+		}
+		filters.Add("service", members...)
 	}
 	list, err := d.TaskList(ctx, client.TaskListOptions{Filters: filters})
 	if err != nil {
@@ -161,4 +168,25 @@ func taskRows(tasks []swarm.Task, names names) [][]string {
 		rows = append(rows, []string{short(t.ID), names.task(t), node, string(t.Status.State), string(t.DesiredState), ago(t.Status.Timestamp), t.Status.Err})
 	}
 	return rows
+}
+
+// stackServices returns the ids of a stack's services. Any other name, also that of a service, is returned as it is.
+func stackServices(ctx context.Context, d *client.Client, name string, known names) ([]string, error) {
+	if known[name] != "" || slices.Contains(slices.Collect(maps.Values(known)), name) {
+		return []string{name}, nil
+	}
+	list, err := d.ServiceList(ctx, client.ServiceListOptions{Filters: ofStack(name)})
+	if err != nil {
+		return nil, fmt.Errorf("list the services of stack %s: %w", name, err)
+	}
+	var ids []string
+	for _, s := range list.Items {
+		if s.Spec.Labels[compose.LabelNamespace] == name {
+			ids = append(ids, s.ID)
+		}
+	}
+	if len(ids) == 0 {
+		return []string{name}, nil
+	}
+	return ids, nil
 }

@@ -80,7 +80,9 @@ func withPages(t *testing.T) (b *browser, c *client.Client, recorded func() stri
 			}
 			return cli.NewStackDeploy(ctx, c, stack)
 		},
-		Overview: func(ctx context.Context, s *store.Snapshot) *skepv1.OverviewResponse { return ops.Overview(ctx, s, d, nil) },
+		Overview: func(ctx context.Context, s *store.Snapshot) *skepv1.OverviewResponse {
+			return ops.Overview(ctx, s, d, nil)
+		},
 	}).Register)
 	handler := a.Handler()
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

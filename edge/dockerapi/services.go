@@ -273,7 +273,7 @@ func (a *API) updateService(ctx context.Context, c api.ControlClient, w http.Res
 		return because(err, silent)
 	}
 	stored := resp.GetService().GetSpec()
-	warnings = slices.Concat(warnings, a.ruleWarnings(old.GetSpec(), stored), ops.WriterWarnings(stored))
+	warnings = slices.Concat(warnings, a.ruleWarnings(old.GetSpec(), stored), ops.WriterWarnings(stored), ops.DataWarnings(old.GetSpec(), stored))
 	if rollback == api.UpdateServiceRequest_PREVIOUS && history.Same(old.GetSpec(), stored) && !history.Same(wanted, stored) {
 		warnings = append(warnings, "the last change of service "+model.NameOf(old)+" was a secret rotation, which a rollback keeps: "+
 			"`skep secret rollback` restores the former value, and `skep rollback` the release before it")

@@ -46,7 +46,9 @@ func Lines(plan *skepv1.StackPlan) (lines []Line, same int) {
 				line.More = append(line.More, text)
 			}
 		}
-		line.More = append(line.More, s.GetWarnings()...)
+		for _, text := range s.GetWarnings() {
+			line.More = append(line.More, "warning: "+text)
+		}
 		line.More = append(line.More, Unplaced(s)...)
 		lines = append(lines, line)
 	}
@@ -59,6 +61,9 @@ func Unplaced(s *skepv1.PlannedStep) []string {
 	for _, r := range s.GetRefusals() {
 		lines = append(lines, fmt.Sprintf("no node would run it: %s (%s)", r.GetReason(), strings.Join(FirstFew(r.GetNodeNames()), ", ")))
 		lines = append(lines, Shortages(r)...)
+	}
+	if len(lines) > 0 && s.GetReplaced() > 0 {
+		lines = append(lines, "its tasks keep running as they are until a node can take the new ones")
 	}
 	return lines
 }
