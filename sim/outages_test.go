@@ -54,7 +54,7 @@ func (a *application) playOutages() {
 			a.list = append(a.list, &outage{
 				m: m, kind: []string{cableCut, cableCut, daemonKilled, daemonPaused, powerCut, rebooted}[a.dice.IntN(6)],
 				begin: time.Duration(a.dice.IntN(8000)) * time.Millisecond,
-				lasts: []time.Duration{3, 10, 10, 30, 70, 100}[a.dice.IntN(6)] * time.Second,
+				lasts: time.Duration([]int{3, 10, 10, 30, 70, 100}[a.dice.IntN(6)]) * time.Second,
 			})
 		}
 	}
