@@ -16,6 +16,8 @@ var mutantsFlag = flag.Bool("mutants", false, "build the swarm with each fix rev
 // edit replaces a text in a file of the repository.
 type edit struct{ file, from, to string }
 
+var stoppedCompletes = edit{"core/lifecycle/exit.go", "case x.Error == NodeShutDown:", "case false:"}
+
 // mutants revert one fix each. Want is part of what the checker of TestRandomSafety then reports.
 var mutants = []struct {
 	name, want string
@@ -31,7 +33,11 @@ var mutants = []struct {
 		{"core/orch/silence.go", "s.diverged(same[0], newest) {", "false && s.diverged(same[0], newest) {"},
 		{"core/orch/silence.go", "keepWanted = time.Minute", "keepWanted = time.Hour"},
 	}},
-	{"a stopped task has not completed", "no collateral damage:", []edit{{"core/lifecycle/exit.go", "case x.Error == NodeShutDown:", "case false:"}}},
+	{"a stopped task has not completed", "the global service runs on", []edit{stoppedCompletes}},
+	{"a stopped job has not completed", "the job counts as complete", []edit{
+		stoppedCompletes,
+		{"sim/safety_test.go", "n != len(a.machines) {", "n < 0 {"}, // this checker would fail first
+	}},
 	{"prepare, then switch", "no harmful release:", []edit{
 		{"core/orch/switch.go", "return state == api.TaskState_READY && w.delayOver(s, fresh)", "return true"},
 	}},
