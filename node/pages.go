@@ -80,9 +80,18 @@ func (m seenMembers) list(from func(*replica.Replica) []*api.RaftMember) []*api.
 	if leading, _ := role.replica.Leading(); leading {
 		return list
 	}
+	return reachableByState(list, m.state)
+}
+
+// reachableByState corrects what a follower knows of the members. It sends only to the leader, so its knowledge of the
+// others dates from when it last did, such as while one of them led.
+func reachableByState(list []*api.RaftMember, state *store.Snapshot) []*api.RaftMember {
 	for _, member := range list {
-		if m.state.Node(member.GetNodeId()).GetStatus().GetState() == api.NodeStatus_READY {
+		switch {
+		case state.Node(member.GetNodeId()).GetStatus().GetState() == api.NodeStatus_READY:
 			member.Status.Reachability = api.RaftMemberStatus_REACHABLE
+		case !member.GetStatus().GetLeader():
+			member.Status.Reachability = api.RaftMemberStatus_UNREACHABLE
 		}
 	}
 	return list
