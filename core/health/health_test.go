@@ -210,6 +210,16 @@ func TestCrashLoop(t *testing.T) {
 	w.wantSince(w.want(5001, health.Down, "tasks-missing: non-zero exit (2)"), 5000)
 }
 
+func TestEndedLeasesAreNoCrashLoop(t *testing.T) {
+	w := newWorld(t, func(s *api.ServiceSpec) { s.Annotations.Labels = map[string]string{model.FenceLabel: "true"} })
+	id := w.add(0, 1, "n1", running, running)
+	for i := 1; i <= 3; i++ {
+		w.set(200*i, id, shutdown, failed, "task: non-zero exit (137); last log lines: ready")
+		id = w.add(200*i, 1, "n1", running, running)
+	}
+	w.want(610, health.Healthy)
+}
+
 func TestGaveUp(t *testing.T) {
 	w := newWorld(t, restart(api.RestartPolicy_ANY, 1))
 	w.set(1, w.add(0, 1, "n1", running, running), shutdown, failed, "exit 1")

@@ -278,5 +278,11 @@ func crashed(t *api.Task) bool {
 	if succeeded(t) {
 		return restartCondition(t.GetSpec()) == api.RestartPolicy_ANY && t.GetSpec().GetRestart().GetDelay().AsDuration() < periodicDelay
 	}
-	return t.GetStatus().GetState() == api.TaskState_FAILED && !lifecycle.NodeFault(t.GetStatus().GetErr())
+	return t.GetStatus().GetState() == api.TaskState_FAILED && !lifecycle.NodeFault(t.GetStatus().GetErr()) && !leaseEnded(t)
+}
+
+// leaseEnded reports whether a fenced task was killed without another known cause, as happens when its lease ends.
+func leaseEnded(t *api.Task) bool {
+	_, killed := lifecycle.Ended(128+9, false)
+	return model.Fenced(t.GetServiceAnnotations()) && lifecycle.WithoutLog(t.GetStatus().GetErr()) == killed
 }
