@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
+	"time"
 
 	"github.com/skep-dev/skep/core/model"
 	"github.com/skep-dev/skep/platform/process"
@@ -57,7 +59,20 @@ func (s *Swarm) wipe(ctx context.Context, n Node) error {
 	if err := process.RemoveTree(n.ExecRoot()); err != nil {
 		return fmt.Errorf("remove the runtime files of %s: %w", n.Name, err)
 	}
-	return process.RemoveCgroups(s.cgroup() + "/" + n.Name)
+	return s.removeCgroups(ctx, n)
+}
+
+// exitTimeout is how long the threads of a killed process may take to leave its cgroup on a busy machine.
+const exitTimeout = time.Minute
+
+// removeCgroups removes the cgroups of a node whose processes were killed.
+func (s *Swarm) removeCgroups(ctx context.Context, n Node) error {
+	for end := time.Now().Add(exitTimeout); ; {
+		err := process.RemoveCgroups(s.cgroup() + "/" + n.Name)
+		if !errors.Is(err, syscall.EBUSY) || ctx.Err() != nil || time.Now().After(end) {
+			return err
+		}
+	}
 }
 
 // owns accepts the processes of a node: its daemon, those in its network namespace (containerd,
