@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"context"
 	"fmt"
 	"strings"
 	"sync"
@@ -157,19 +158,31 @@ func testNoRequestLost(t *testing.T, s *swarm, m string) {
 			m = n
 		}
 	}
-	const length = "45s"
+	// Each client sends requests for this long, again and again until all changes are made.
+	const length = "30s"
+	changing, done := context.WithCancel(t.Context())
 	var group sync.WaitGroup
-	results := make([]string, 2)
-	group.Go(func() {
-		out, err := try(t, 2*time.Minute, skepBinary(t), "dev", "exec", "--name", s.name, m, "--", app, "load", "http://"+s.node(t, w[0]).Addr+":8080/", length, "500")
-		results[0] = fmt.Sprint("port: ", out, errText(err))
+	defer group.Wait()
+	defer done()
+	client := func(name string, load func() (string, error)) {
+		group.Go(func() {
+			for changing.Err() == nil {
+				out, err := load()
+				if t.Logf("%s: %s", name, strings.TrimSpace(out)); !strings.Contains(out, " requests, 0 failed") {
+					t.Errorf("requests were lost: %s: %s%s", name, out, errText(err))
+					return
+				}
+			}
+		})
+	}
+	address := s.node(t, w[0]).Addr
+	client("port", func() (string, error) {
+		return try(t, 2*time.Minute, skepBinary(t), "dev", "exec", "--name", s.name, m, "--", app, "load", "http://"+address+":8080/", length, "500")
 	})
 	probe := s.docker(t, m, "ps", "-q", "--filter", "name=probe.")
-	group.Go(func() {
-		out, err := s.tryDocker(t, 2*time.Minute, m, "exec", probe, "/bin/testapp", "load", "http://web/", length, "500")
-		results[1] = fmt.Sprint("name: ", out, errText(err))
+	client("name", func() (string, error) {
+		return s.tryDocker(t, 2*time.Minute, m, "exec", probe, "/bin/testapp", "load", "http://web/", length, "500")
 	})
-	begin := time.Now()
 	say := func(what string) { t.Logf("%s %s", time.Now().Format("15:04:05.000"), what) }
 	say("update, stop first")
 	s.docker(t, m, "service", "update", "--force", "--update-parallelism", "1", "--update-monitor", "500ms", "--update-order", "stop-first", "web")
@@ -191,16 +204,9 @@ func testNoRequestLost(t *testing.T, s *swarm, m string) {
 	time.Sleep(2 * time.Second)
 	s.dev(t, "start", leader)
 	say("done")
-	if took := time.Since(begin); took > 44*time.Second {
-		t.Errorf("the changes took %s, longer than the load", took)
-	}
+	time.Sleep(3 * time.Second) // what the restart causes may come later
+	done()
 	group.Wait()
-	for _, r := range results {
-		if !strings.Contains(r, " requests, 0 failed") {
-			t.Errorf("requests were lost: %s", r)
-		}
-		t.Log(strings.TrimSpace(r))
-	}
 	for _, n := range s.byRole("manager") {
 		s.wantReady(t, n, leader)
 	}
