@@ -6,7 +6,7 @@ import (
 )
 
 // version is that of Skep, said here and nowhere else.
-const version = "0.6.0"
+const version = "0.7.0"
 
 // build says which source a program was made from.
 type build struct {

@@ -29,9 +29,11 @@ const (
 	LevelPolicies Level = 4
 	// LevelSafety adds the records that protect the data and the releases of applications.
 	LevelSafety Level = 5
+	// LevelHosts adds what differs between hosts: ports that are bound to an address, and the timing of elections.
+	LevelHosts Level = 6
 
 	// LevelNewest is what this program knows.
-	LevelNewest = LevelSafety
+	LevelNewest = LevelHosts
 )
 
 // LevelNews is what a level brings.
@@ -57,6 +59,7 @@ func Levels() []LevelNews {
 		{Level: LevelClients, Since: "0.4.0", Kinds: []string{ConsentKind, "skep.images", "skep.registry-login"}},
 		{Level: LevelPolicies, Since: "0.5.0", Kinds: []string{AdmissionKind, RevisionKind, StackKind, UserKind, UserAuthorityKind, NetPolicyKind, TrustKind, SignaturesKind, LimitKind, DefaultsKind}},
 		{Level: LevelSafety, Since: "0.6.0", Kinds: []string{SlotVolumesKind}},
+		{Level: LevelHosts, Since: "0.7.0"},
 	}
 }
 
