@@ -160,6 +160,10 @@ func TestSecretsBesideOthers(t *testing.T) {
 	if d := cmp.Diff("the image's\nsecret\ndeep\noutside\nmade\nrefused\n440 3 4", got); d != "" {
 		t.Error(d)
 	}
+	script := runtime.File{Path: "/start.sh", Mode: 0o555, Data: []byte("#!/bin/sh\necho ran\n")}
+	if got := b.output(t, "/start.sh", container.Config{}, container.HostConfig{}, script); got != "ran" {
+		t.Errorf("an executable config: %q", got)
+	}
 	_, _, err := b.Create(t.Context(), runtime.CreateOptions{Config: &container.Config{Image: "busybox"}, Files: []runtime.File{{Path: "../secrets"}}})
 	if model.KindOf(err) != model.Invalid {
 		t.Errorf("a secret in the place of the directory: %v", err)

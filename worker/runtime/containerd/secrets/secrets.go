@@ -88,7 +88,8 @@ func target(name string) (string, error) {
 	return at, nil
 }
 
-const fileFlags = unix.MS_NODEV | unix.MS_NOSUID | unix.MS_NOEXEC
+// fileFlags allow execution: stacks bring their start scripts as configs.
+const fileFlags = unix.MS_NODEV | unix.MS_NOSUID
 
 // mountMemory mounts a file system whose pages the kernel never writes to swap: a tmpfs
 // without swap (Linux 6.4), else a ramfs. The size of what is written is bounded by that of
@@ -149,7 +150,7 @@ func mounts(dir string) ([]specs.Mount, error) {
 	var out []specs.Mount
 	add := func(source, target string) {
 		out = append(out, specs.Mount{
-			Destination: target, Type: "bind", Source: source, Options: []string{"bind", "ro", "nosuid", "nodev", "noexec", "rprivate"},
+			Destination: target, Type: "bind", Source: source, Options: []string{"bind", "ro", "nosuid", "nodev", "rprivate"},
 		})
 	}
 	links, err := os.ReadDir(filepath.Join(dir, "links"))
