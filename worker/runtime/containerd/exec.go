@@ -286,13 +286,20 @@ func (e *Engine) deleteExec(ctx context.Context, r *execRun) {
 	}()
 	t := time.NewTimer(2 * time.Second)
 	defer t.Stop()
+	remove := func(ctx context.Context) {
+		if _, err := r.process.Delete(ctx); ignoreNotFound(err) != nil {
+			e.log.LogAttrs(ctx, slog.LevelDebug, "exec was not deleted", slog.String("exec_id", r.x.id), slog.Any("error", err))
+		}
+	}
 	select {
 	case <-drained:
-	case <-t.C: // a child of the exec holds its output open
+		remove(ctx)
+	case <-t.C:
+		// A child of the exec holds its output open. The shim waits another ten seconds for it; the caller must not.
 		r.process.IO().Cancel()
-	}
-	if _, err := r.process.Delete(ctx); ignoreNotFound(err) != nil {
-		e.log.LogAttrs(ctx, slog.LevelDebug, "exec was not deleted", slog.String("exec_id", r.x.id), slog.Any("error", err))
+		_ = r.process.IO().Close() // the pipes are only read
+		<-drained
+		e.background(remove)
 	}
 }
 
@@ -402,7 +409,21 @@ func (e *Engine) Resize(ctx context.Context, ref string, width, height uint32) e
 	return nil
 }
 
-// killExec ends the process of an exec.
+// killExec kills the process of an exec and its children.
 func killExec(ctx context.Context, r *execRun) error {
+	if group, ok := ownGroup(int(r.process.Pid())); ok {
+		_ = unix.Kill(-group, unix.SIGKILL) // fails only if all have exited
+	}
 	return ignoreNotFound(r.process.Kill(ctx, unix.SIGKILL))
+}
+
+// ownGroup returns the process group that the OCI runtime created for an exec. With runc the process leads it; with
+// crun the leader has exited. A group with another leader is not the exec's own.
+func ownGroup(pid int) (int, bool) {
+	group, err := unix.Getpgid(pid)
+	if err != nil || pid <= 1 || group <= 1 {
+		return 0, false
+	}
+	session, err := unix.Getsid(pid)
+	return group, err == nil && session == group && (group == pid || errors.Is(unix.Kill(group, 0), unix.ESRCH))
 }

@@ -173,13 +173,17 @@ func (e *Engine) runProbe(ctx context.Context, c *record, s saved, argv []string
 	}
 	rest, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
 	defer cancel()
-	if kerr := killExec(rest, run); kerr != nil {
-		return 0, err
-	}
-	select {
-	case <-run.exit:
-		e.deleteExec(rest, run)
-	case <-rest.Done():
+	if killExec(rest, run) == nil {
+		e.background(func(life context.Context) { e.reapExec(life, run) }) // the result does not wait for it
 	}
 	return 0, err
+}
+
+// reapExec deletes an exec once it has exited.
+func (e *Engine) reapExec(ctx context.Context, r *execRun) {
+	select {
+	case <-r.exit:
+		e.deleteExec(ctx, r)
+	case <-ctx.Done():
+	}
 }

@@ -56,12 +56,23 @@ func TestHealth(t *testing.T) {
 	}
 	hangs := b.run(t, &container.Config{
 		Cmd:         []string{"sleep", "1000"},
-		Healthcheck: &container.HealthConfig{Test: []string{"CMD", "sleep", "100"}, Interval: 20 * time.Millisecond, Timeout: 200 * time.Millisecond, Retries: 1},
+		Healthcheck: &container.HealthConfig{Test: []string{"CMD-SHELL", "sleep 600 || exit 1"}, Interval: 20 * time.Millisecond, Timeout: 200 * time.Millisecond, Retries: 1},
 	}, nil)
 	until(t, "timeout", func() bool { return b.state(t, hangs).Health.Status == container.Unhealthy })
 	if out := b.state(t, hangs).Health.Log[0].Output; !strings.Contains(out, "exceeded timeout") {
 		t.Errorf("output %q", out)
 	}
+	until(t, "five checks", func() bool { return len(b.state(t, hangs).Health.Log) == 5 })
+	for _, r := range b.state(t, hangs).Health.Log {
+		if took := r.End.Sub(r.Start); took > 8*time.Second {
+			t.Errorf("a check with a timeout of 200ms took %v", took)
+		}
+	}
+	until(t, "the children of earlier checks are killed", func() bool {
+		x, err := b.ExecCreate(ctx, hangs, &container.ExecCreateRequest{Cmd: []string{"sh", "-c", "ps -o args | grep -c '^sleep 600'"}})
+		var count safeBuffer
+		return err == nil && b.ExecStart(ctx, x, runtime.Stdio{Stdout: &count}) == nil && (count.String() == "0\n" || count.String() == "1\n")
+	})
 }
 
 func TestRestartPolicy(t *testing.T) {

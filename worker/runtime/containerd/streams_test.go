@@ -222,6 +222,19 @@ func TestExec(t *testing.T) {
 			t.Errorf("%s %q %d %v", d, errs, *i.ExitCode, err)
 		}
 	})
+	t.Run("a child keeps the output open", func(t *testing.T) {
+		other := b.run(t, &container.Config{Cmd: []string{"sleep", "1000"}}, nil)
+		x, err := b.ExecCreate(ctx, other, &container.ExecCreateRequest{Cmd: []string{"sh", "-c", "echo started; sleep 100 &"}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		var out safeBuffer
+		began := time.Now()
+		err = b.ExecStart(ctx, x, runtime.Stdio{Stdout: &out})
+		if took := time.Since(began); out.String() != "started\n" || err != nil || took > 9*time.Second {
+			t.Errorf("%q, %v after %v", out.String(), err, took)
+		}
+	})
 	t.Run("standard input", func(t *testing.T) {
 		out, _, i, err := run(t, container.ExecCreateRequest{Cmd: []string{"wc", "-c"}}, strings.NewReader(strings.Repeat("x", 100_000)))
 		if strings.TrimSpace(out) != "100000" || *i.ExitCode != 0 || err != nil {
