@@ -111,13 +111,14 @@ func (o *Order) Through() time.Time {
 
 // Next returns up to most lines whose turn it is, and when to ask again if nothing comes; zero for never.
 func (o *Order) Next(now time.Time, most int) (out []*skepv1.LogLine, again time.Time) {
-	for len(out) < most {
+	size := 0
+	for len(out) < most && size < batchBytes {
 		first, next, behind, live := o.look()
 		if first == nil {
 			return out, time.Time{}
 		}
 		n := 0
-		for ; n < len(first.queue) && len(out) < most; n++ {
+		for ; n < len(first.queue) && len(out) < most && size < batchBytes; n++ {
 			l := first.queue[n]
 			if n > 0 && l.at.After(next) {
 				break
@@ -131,6 +132,7 @@ func (o *Order) Next(now time.Time, most int) (out []*skepv1.LogLine, again time
 				return out, due
 			}
 			out = append(out, l.LogLine)
+			size += len(l.GetData())
 			first.size -= len(l.GetData()) + overhead
 		}
 		first.queue = first.queue[n:]
@@ -175,3 +177,6 @@ func later(a, b time.Time) time.Time {
 	}
 	return a
 }
+
+// batchBytes is the size at which Next returns fewer lines than it may.
+const batchBytes = 1 << 20

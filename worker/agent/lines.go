@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"google.golang.org/protobuf/encoding/protodelim"
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/skep-dev/skep/api"
@@ -158,12 +159,13 @@ type taskLog struct {
 
 // gather adds to a message what came meanwhile.
 func (t *taskLog) gather(m *skepv1.LogLines) *skepv1.LogLines {
-	for len(m.GetLines()) < logBatch {
+	for size := proto.Size(m); len(m.GetLines()) < logBatch && size < longestLine; {
 		select {
 		case more, ok := <-t.lines:
 			if !ok {
 				return m
 			}
+			size += proto.Size(more)
 			m.Lines = append(m.Lines, more.GetLines()...)
 			m.Places = append(m.Places, more.GetPlaces()...)
 			m.Live = m.GetLive() || more.GetLive()
@@ -219,7 +221,7 @@ func (t *taskLog) read(ctx context.Context, tail bool) error {
 
 // start returns where the last lines begin: as a place, or as a number of lines from the end.
 func (t *taskLog) start(ctx context.Context, tail int) (from runtime.LogPlace, last int, err error) {
-	if tail > 0 && t.find == nil && t.query.GetUntil() == nil && t.query.GetStdout() && t.query.GetStderr() {
+	if tail > 0 && t.find == nil && t.query.GetUntil() == nil && t.query.GetStdout() && t.query.GetStderr() && !t.endsWithLongLines(ctx, tail) {
 		return from, tail, nil // the engine counts lines faster
 	}
 	ends := logs.NewTail[runtime.LogPlace](tail, t.filter.Before)
@@ -241,7 +243,21 @@ func (t *taskLog) container() string { return t.task.GetStatus().GetContainer().
 
 func (t *taskLog) pass(ctx context.Context, o runtime.LogOptions, each func(runtime.LogLine) error) error {
 	o.Stdout, o.Stderr = t.query.GetStdout(), t.query.GetStderr()
-	return t.agent.cfg.Engine.Logs(ctx, t.container(), o, each)
+	var lines lineJoiner
+	if err := t.agent.cfg.Engine.Logs(ctx, t.container(), o, func(l runtime.LogLine) error { return lines.add(l, each) }); err != nil {
+		return err
+	}
+	return lines.flush(each)
+}
+
+// endsWithLongLines reports whether the last n entries of the log are not n whole lines.
+func (t *taskLog) endsWithLongLines(ctx context.Context, n int) (long bool) {
+	// The caller's own read reports errors.
+	_ = t.agent.cfg.Engine.Logs(ctx, t.container(), runtime.LogOptions{Stdout: true, Stderr: true, Tail: n + 1}, func(l runtime.LogLine) error {
+		long = long || l.Partial
+		return nil
+	})
+	return long
 }
 
 // found reports whether a line is one that was asked for.

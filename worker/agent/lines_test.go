@@ -16,7 +16,8 @@ import (
 	"github.com/skep-dev/skep/worker/runtime"
 )
 
-// logEngine has a log for each container and nothing else. A line's place is its number.
+// logEngine has a log for each container and nothing else. A line's place is its number. One that ends
+// with a backslash continues.
 type logEngine struct {
 	Engine
 
@@ -40,7 +41,8 @@ func (e logEngine) Logs(_ context.Context, id string, o runtime.LogOptions, writ
 		if stderr && !o.Stderr || !stderr && !o.Stdout {
 			continue
 		}
-		if err := write(runtime.LogLine{Time: logTime(n).Add(later), Stderr: stderr, Data: []byte(text + "\n"), Place: runtime.LogPlace{File: "f", Offset: int64(n + 1)}}); err != nil {
+		text, partial := strings.CutSuffix(text+"\n", "\\\n")
+		if err := write(runtime.LogLine{Time: logTime(n).Add(later), Stderr: stderr, Partial: partial, Data: []byte(text), Place: runtime.LogPlace{File: "f", Offset: int64(n + 1)}}); err != nil {
 			return err
 		}
 	}
@@ -77,6 +79,20 @@ func readLogs(t *testing.T, e logEngine, q *skepv1.LogQuery) (got string, places
 		t.Errorf("%v, said %d times that this is all", err, live)
 	}
 	return strings.TrimSpace(got), places
+}
+
+func TestLongLogLines(t *testing.T) {
+	e := logEngine{lines: map[string][]string{"t1": {"a0", `nee\`, "err", `d\`, "le"}}}
+	for want, query := range map[string]*skepv1.LogQuery{
+		"a0 err needle": {},
+		"err needle":    {Tail: new(uint32(2))},
+		"needle":        {Pattern: &skepv1.LogPattern{Text: "needle"}},
+	} {
+		query.Stdout, query.Stderr = true, true
+		if got, _ := readLogs(t, e, query); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
 }
 
 func TestLogQueries(t *testing.T) {

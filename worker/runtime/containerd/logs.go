@@ -6,7 +6,6 @@ import (
 	"errors"
 	"io"
 	"path/filepath"
-	"strings"
 	"time"
 
 	"github.com/containerd/containerd/api/services/tasks/v1"
@@ -51,7 +50,7 @@ func (e *Engine) streams(s *saved, group string) (shim.Spec, error) {
 func logSource(s *saved) jsonlog.Source {
 	return jsonlog.Source{
 		Labels: s.Config.Labels, Env: s.Config.Env, ID: s.ID, Name: s.Name, ImageID: s.ImageID, ImageName: s.Config.Image,
-		Command: strings.Join(docker.Argv(s.Config), " "), DaemonName: "skep",
+		Argv: docker.Argv(s.Config), Created: s.Created, DaemonName: "skep",
 	}
 }
 
@@ -62,7 +61,7 @@ func (e *Engine) forward(c *record) {
 		return
 	}
 	e.forwarder.Follow(forwarder.Log{
-		Origin: forwarder.Origin{Source: logSource(&s), Created: s.Created}, Driver: s.Host.LogConfig.Type, Options: s.Host.LogConfig.Config,
+		Origin: forwarder.Origin{Source: logSource(&s)}, Driver: s.Host.LogConfig.Type, Options: s.Host.LogConfig.Config,
 		Path: e.logPath(c.id), Place: filepath.Join(e.containerDir(c.id), "sent.json"),
 		End: func(ctx context.Context) <-chan struct{} { return e.logEnd(ctx, c) },
 		Running: func() bool {
@@ -91,9 +90,8 @@ func (e *Engine) Logs(ctx context.Context, ref string, opts runtime.LogOptions, 
 		if x.Stderr && !opts.Stderr || !x.Stderr && !opts.Stdout {
 			return nil
 		}
-		n := len(x.Data)
 		return write(runtime.LogLine{
-			Time: x.Time, Stderr: x.Stderr, Data: x.Data, Partial: n == jsonlog.MaxLine && x.Data[n-1] != '\n',
+			Time: x.Time, Stderr: x.Stderr, Data: x.Data, Partial: x.Partial(),
 			Attrs: x.Attrs, Place: runtime.LogPlace(behind),
 		})
 	})

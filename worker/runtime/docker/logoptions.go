@@ -63,8 +63,7 @@ func LogOptions(l container.LogConfig) (jsonlog.Config, error) {
 		return files.Config, model.Wrap(model.Invalid, err, "")
 	}
 	// A pattern or template that cannot work is refused now, not at the start.
-	_, err := jsonlog.Attributes(l.Config, jsonlog.Source{})
-	if err != nil {
+	if err := jsonlog.CheckAttributes(l.Config); err != nil {
 		return files.Config, model.Wrap(model.Invalid, err, "read log options")
 	}
 	return files.Config, nil

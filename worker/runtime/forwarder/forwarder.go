@@ -43,7 +43,6 @@ func Local() Config {
 // Origin is the container that wrote a log.
 type Origin struct {
 	jsonlog.Source
-	Created time.Time
 }
 
 // Log is a container's log that goes to a server.
@@ -219,7 +218,7 @@ func (j *job) message(e jsonlog.Entry, at jsonlog.Place) message {
 		stream = 1
 	}
 	before := j.parts[stream]
-	open := len(e.Data) == jsonlog.MaxLine && e.Data[len(e.Data)-1] != '\n'
+	open := e.Partial()
 	j.parts[stream] = nil
 	if before == nil && !open {
 		return message{Entry: e}

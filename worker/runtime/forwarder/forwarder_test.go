@@ -37,9 +37,9 @@ func newMachine(t *testing.T, driver string, options map[string]string) *machine
 	m := &machine{end: make(chan struct{})}
 	m.Log = Log{
 		Origin: Origin{Source: jsonlog.Source{
-			ID: strings.Repeat("0123456789ab", 6)[:64], Name: "web", ImageID: "sha256:abc", ImageName: "nginx:1", Command: "nginx -g x",
-			Labels: map[string]string{"my.tier": "front"},
-		}, Created: time.Unix(5, 0).UTC()},
+			ID: strings.Repeat("0123456789ab", 6)[:64], Name: "web", ImageID: "sha256:abc", ImageName: "nginx:1", Argv: []string{"nginx", "-g", "x"},
+			Labels: map[string]string{"my.tier": "front"}, Created: time.Unix(5, 0).UTC(),
+		}},
 		Driver: driver, Options: options, Path: filepath.Join(dir, "log"), Place: filepath.Join(dir, "sent.json"),
 		End: func(context.Context) <-chan struct{} { return m.end },
 		Running: func() bool {
@@ -194,6 +194,22 @@ func TestSyslogFormats(t *testing.T) {
 	}
 }
 
+func TestSyslogDropsEmptyLines(t *testing.T) {
+	conn, err := net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = conn.Close() })
+	m := newMachine(t, "syslog", map[string]string{"syslog-address": "udp://" + conn.LocalAddr().String()})
+	m.print(t, false, "\n")
+	m.print(t, false, "text\n")
+	buf := make([]byte, 1024)
+	_ = conn.SetReadDeadline(time.Now().Add(20 * time.Second))
+	if n, err := conn.Read(buf); err != nil || !strings.HasSuffix(string(buf[:n]), ": text") {
+		t.Errorf("first message %q, %v", buf[:n], err)
+	}
+}
+
 func TestGELF(t *testing.T) {
 	r, err := gelf.NewReader("127.0.0.1:0")
 	if err != nil {
@@ -301,6 +317,14 @@ func TestJournald(t *testing.T) {
 		"MY_TIER=front\nSYSLOG_IDENTIFIER=0123456789ab\nPRIORITY=6\nSYSLOG_TIMESTAMP=2026-01-02T03:04:05.678Z\nMESSAGE=caf\u00e9\n"
 	if d := cmp.Diff(want, string(buf[:n])); d != "" {
 		t.Error(d)
+	}
+	m.print(t, false, strings.Repeat("x", jsonlog.MaxLine))
+	m.print(t, false, "y\n")
+	for i, marked := range []bool{true, false} {
+		n, err := conn.Read(buf)
+		if err != nil || strings.Contains(string(buf[:n]), "CONTAINER_PARTIAL_MESSAGE=true") != marked {
+			t.Errorf("part %d of a long line: %.400q, %v", i+1, buf[:n], err)
+		}
 	}
 	if got := string(appendField(nil, "A", []byte("b\nc"))); got != "A\n\x03\x00\x00\x00\x00\x00\x00\x00b\nc\n" {
 		t.Errorf("several lines: %q", got)

@@ -40,7 +40,7 @@ func newGELF(options map[string]string, o Origin, tag string, extra map[string]s
 		g.extra["_"+key] = value
 	}
 	for key, value := range map[string]any{
-		"container_id": o.ID, "container_name": o.Name, "image_id": o.ImageID, "image_name": o.ImageName, "command": o.Command,
+		"container_id": o.ID, "container_name": o.Name, "image_id": o.ImageID, "image_name": o.ImageName, "command": o.Command(),
 		"tag": tag, "created": o.Created,
 	} {
 		g.extra["_"+key] = value

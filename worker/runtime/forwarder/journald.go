@@ -43,7 +43,9 @@ func (j *journald) send(ctx context.Context, m message) error {
 	p := appendField(bytes.Clone(j.fields), "PRIORITY", []byte(priority))
 	p = appendField(p, "SYSLOG_TIMESTAMP", []byte(m.Time.Format("2006-01-02T15:04:05.999999999Z07:00")))
 	if m.part != nil {
-		p = appendField(p, "CONTAINER_PARTIAL_MESSAGE", []byte("true"))
+		if !m.part.last { // readers join a marked message with the next one
+			p = appendField(p, "CONTAINER_PARTIAL_MESSAGE", []byte("true"))
+		}
 		p = appendField(p, "CONTAINER_PARTIAL_ID", []byte(m.part.id))
 		p = appendField(p, "CONTAINER_PARTIAL_ORDINAL", []byte(strconv.Itoa(m.part.ordinal)))
 		p = appendField(p, "CONTAINER_PARTIAL_LAST", []byte(strconv.FormatBool(m.part.last)))

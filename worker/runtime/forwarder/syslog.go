@@ -72,6 +72,9 @@ func tlsConfig(options map[string]string) (*tls.Config, error) {
 }
 
 func (s *syslog) send(ctx context.Context, m message) error {
+	if len(m.text()) == 0 { // as Docker does
+		return nil
+	}
 	p := s.encode(m)
 	switch {
 	case s.tls && (s.format == "rfc5424" || s.format == "rfc5424micro"): // RFC 5425

@@ -1,16 +1,14 @@
 package jsonlog
 
 import (
-	"bytes"
-	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
-	"os"
 	"regexp"
 	"slices"
 	"strings"
 	"text/template"
-	"unicode"
+	"time"
 )
 
 // MaxAttrs is the most bytes of a log's encoded attributes, which every entry repeats.
@@ -24,10 +22,24 @@ type Source struct {
 	// ID is the container's full id, Name its name without slash, ImageID the full id of its
 	// image with the algorithm, ImageName what it was asked for by.
 	ID, Name, ImageID, ImageName string
-	// Command is what the container runs, with its arguments.
-	Command string
+	// Argv is what the container runs, with its arguments.
+	Argv    []string
+	Created time.Time
 	// DaemonName is what the "tag" template calls the daemon.
 	DaemonName string
+}
+
+// Command returns the container's command line.
+func (s Source) Command() string { return strings.Join(s.Argv, " ") }
+
+// CheckAttributes refuses options for which Attributes fails with every container.
+func CheckAttributes(options map[string]string) error {
+	_, err := Attributes(options, Source{})
+	// A template that fails on empty values may work on real ones, unless it names an unknown field.
+	if errors.As(err, new(template.ExecError)) && !strings.Contains(err.Error(), "can't evaluate field") {
+		return nil
+	}
+	return err
 }
 
 // Attributes returns what the log options "labels", "labels-regex", "env", "env-regex" and
@@ -50,7 +62,7 @@ func Attributes(options map[string]string, from Source) (map[string]string, erro
 		}
 	}
 	if text := options["tag"]; text != "" {
-		tag, err := expandTag(text, from)
+		tag, err := expandTag(text, from, options, out)
 		if err != nil {
 			return nil, err
 		}
@@ -88,85 +100,6 @@ func choose(out, options map[string]string, option string, values map[string]str
 		}
 	}
 	return nil
-}
-
-// tagFields is what a tag's template may ask for, by the names Docker gives them.
-type tagFields struct {
-	ContainerID, ContainerName, ContainerImageID, ContainerImageName, Command, DaemonName string
-	ContainerLabels                                                                       map[string]string
-	ContainerEnv                                                                          []string
-}
-
-// ID returns the first twelve digits of the container's id.
-func (f tagFields) ID() string { return f.ContainerID[:min(12, len(f.ContainerID))] }
-
-// FullID returns the container's id.
-func (f tagFields) FullID() string { return f.ContainerID }
-
-// Name returns the container's name.
-func (f tagFields) Name() string { return strings.TrimPrefix(f.ContainerName, "/") }
-
-// ImageID returns the first twelve digits of the image's id.
-func (f tagFields) ImageID() string {
-	_, digits, found := strings.Cut(f.ContainerImageID, ":")
-	if !found {
-		digits = f.ContainerImageID
-	}
-	return digits[:min(12, len(digits))]
-}
-
-// ImageFullID returns the image's id with its algorithm.
-func (f tagFields) ImageFullID() string { return f.ContainerImageID }
-
-// ImageName returns the name of the image.
-func (f tagFields) ImageName() string { return f.ContainerImageName }
-
-// Hostname returns the name of the machine.
-func (f tagFields) Hostname() (string, error) { return os.Hostname() }
-
-// title makes the first letter of each word a capital.
-func title(s string) string {
-	before := ' '
-	return strings.Map(func(r rune) rune {
-		if unicode.IsSpace(before) {
-			r, before = unicode.ToTitle(r), r
-			return r
-		}
-		before = r
-		return r
-	}, s)
-}
-
-func expandTag(text string, from Source) (string, error) {
-	t, err := template.New("tag").Funcs(template.FuncMap{
-		"json": func(v any) (string, error) {
-			b, err := json.Marshal(v)
-			return string(b), err
-		},
-		"split": strings.Split,
-		"join":  strings.Join,
-		"title": title,
-		"lower": strings.ToLower,
-		"upper": strings.ToUpper,
-		"pad": func(s string, before, after int) string {
-			if s == "" {
-				return s
-			}
-			return strings.Repeat(" ", max(0, min(before, MaxAttrs))) + s + strings.Repeat(" ", max(0, min(after, MaxAttrs)))
-		},
-		"truncate": func(s string, n int) string { return s[:max(0, min(n, len(s)))] },
-	}).Option("missingkey=error").Parse(text)
-	if err != nil {
-		return "", fmt.Errorf("log option tag: %w", err)
-	}
-	var b bytes.Buffer
-	if err := t.Execute(&b, tagFields{
-		ContainerID: from.ID, ContainerName: "/" + from.Name, ContainerImageID: from.ImageID, ContainerImageName: from.ImageName,
-		Command: from.Command, DaemonName: from.DaemonName, ContainerLabels: from.Labels, ContainerEnv: from.Env,
-	}); err != nil {
-		return "", fmt.Errorf("log option tag: %w", err)
-	}
-	return b.String(), nil
 }
 
 // appendAttrs appends the member "attrs" of an entry, with its comma in front.

@@ -20,6 +20,12 @@ type Entry struct {
 	Attrs map[string]string
 }
 
+// Partial reports whether the line continues in the next entry of the same stream.
+func (e Entry) Partial() bool {
+	n := len(e.Data)
+	return n > MaxLine-utf8.UTFMax && e.Data[n-1] != '\n'
+}
+
 // Append appends the encoded entry with its final newline to b.
 func Append(b []byte, e Entry) []byte { return appendEntry(b, e, appendAttrs(nil, e.Attrs)) }
 

@@ -81,6 +81,25 @@ func TestSplitterKeepsBytes(t *testing.T) {
 	})
 }
 
+func TestSplitterKeepsCharacters(t *testing.T) {
+	for lead := range 4 {
+		line := append(bytes.Repeat([]byte("a"), lead), bytes.Repeat([]byte("\U0001F41D"), 9000)...)
+		line = append(line, '\n')
+		var s jsonlog.Splitter
+		var got []byte
+		s.Push(line, time.Unix(0, 0), func(e jsonlog.Entry) {
+			read, err := jsonlog.Parse(jsonlog.Append(nil, e))
+			got = append(got, read.Data...)
+			if last := len(got) == len(line); err != nil || read.Partial() == last {
+				t.Errorf("entry of %d bytes: partial %t, %v", len(read.Data), read.Partial(), err)
+			}
+		})
+		if !bytes.Equal(got, line) {
+			t.Errorf("after %d single bytes: a character is damaged", lead)
+		}
+	}
+}
+
 func write(t *testing.T, w *jsonlog.Writer, from, to int) {
 	t.Helper()
 	for i := from; i < to; i++ {

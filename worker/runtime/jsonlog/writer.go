@@ -1,14 +1,12 @@
 package jsonlog
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"strconv"
 	"sync"
-	"time"
 )
 
 // Defaults of a log's bounds.
@@ -218,45 +216,4 @@ func (w *Writer) Close() error {
 	err := w.file.Close()
 	w.file = nil
 	return err
-}
-
-// Splitter cuts a stream of bytes into entries at newlines and at MaxLine. It belongs to
-// one stream of one container.
-type Splitter struct {
-	Stderr bool
-	rest   []byte
-}
-
-// Push takes p, as read at time now, and calls write with the entries it completes.
-// What has no newline yet stays until more comes or Flush. An entry's data may be part of
-// p: it is valid as long as p does not change.
-func (s *Splitter) Push(p []byte, now time.Time, write func(Entry)) {
-	for len(p) > 0 {
-		i := bytes.IndexByte(p, '\n') + 1
-		line := p
-		if i > 0 {
-			line = p[:i]
-		}
-		if room := MaxLine - len(s.rest); len(line) > room {
-			line, i = line[:room], room
-		}
-		p = p[len(line):]
-		if i == 0 && len(s.rest)+len(line) < MaxLine {
-			s.rest = append(s.rest, line...)
-			return
-		}
-		if len(s.rest) > 0 {
-			line = append(s.rest, line...)
-			s.rest = nil // it is the entry's now
-		}
-		write(Entry{Time: now, Stderr: s.Stderr, Data: line})
-	}
-}
-
-// Flush writes what is left without a newline.
-func (s *Splitter) Flush(now time.Time, write func(Entry)) {
-	if len(s.rest) > 0 {
-		write(Entry{Time: now, Stderr: s.Stderr, Data: s.rest})
-		s.rest = nil
-	}
 }
