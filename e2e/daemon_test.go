@@ -9,6 +9,7 @@ import (
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"encoding/pem"
+	"errors"
 	"fmt"
 	"math/big"
 	"net"
@@ -327,7 +328,12 @@ func TestForeignContainerd(t *testing.T) {
 	}
 	before := d.serve(t)
 	d.stop(t, syscall.SIGTERM)
-	d.start(t, "--containerd", dir+"/s", "--runtime", "runc")
+	// The namespace in containerd is found under another path of the data root, also as earlier versions left it.
+	link := filepath.Join(d.dir, "link")
+	if err := errors.Join(os.Symlink(d.data(), link), os.Remove(d.data()+"/containerd/namespace")); err != nil {
+		t.Fatal(err)
+	}
+	d.start(t, "--containerd", dir+"/s", "--runtime", "runc", "--data-root", link)
 	if now := d.wantPIDs(t, 3); now != before {
 		t.Errorf("after a restart the containers are\n%s\nbefore\n%s", now, before)
 	}

@@ -202,7 +202,12 @@ func readInstalled(dataRoot string) (installed, error) {
 	if err := json.Unmarshal(data, &i); err != nil {
 		return i, fmt.Errorf("read the installation: %w", err)
 	}
-	return i, nil
+	here, err := os.Stat(dataRoot)
+	if recorded, gone := os.Stat(i.DataRoot); err == nil && (gone != nil || !os.SameFile(here, recorded)) { // it was moved or copied
+		i.DataRoot, err = filepath.Abs(dataRoot)
+		i.Args = append(i.Args, "--data-root", i.DataRoot)
+	}
+	return i, err
 }
 
 func (a *app) startProcess(ctx context.Context, want installed) error {

@@ -173,6 +173,11 @@ func New(ctx context.Context, cfg Config) (_ *Engine, err error) {
 	if cfg.Namespace == "" {
 		cfg.Namespace = "skep"
 	}
+	if cfg.Address != "" {
+		if cfg.Namespace, err = sharedNamespace(ctx, cfg); err != nil {
+			return nil, err
+		}
+	}
 	if cfg.CgroupParent == "" {
 		cfg.CgroupParent = "/skep"
 	}

@@ -69,6 +69,7 @@ func (e *Engine) load() error {
 				return err
 			}
 		}
+		s.Mounts = e.relocate(s.Mounts)
 		c := newRecord(s)
 		if c.running() {
 			c.exited = make(chan struct{})

@@ -150,6 +150,7 @@ func (e *Engine) unseal(ctx context.Context, c *record, keys [][]byte) error {
 		e.log.LogAttrs(ctx, slog.LevelWarn, "record of a task's container cannot be opened", slog.String("container_id", c.id), slog.Any("error", err))
 		return nil
 	}
+	h.Mounts = e.relocate(h.Mounts)
 	e.mu.Lock()
 	if e.index.Add(c.id, h.Name) != nil { // somebody took the name meanwhile
 		h.Name = c.id

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/skep-dev/skep/core/model"
 	"github.com/skep-dev/skep/platform/disk"
 	"github.com/skep-dev/skep/platform/programs"
 )
@@ -32,7 +33,13 @@ func (c *Containerd) findLost() error {
 		}
 		args := strings.Split(string(cmdline), "\x00")
 		name := filepath.Base(args[0])
-		if name != programs.Containerd && name != oldName || !slices.Contains(args, c.config()) {
+		if name != programs.Containerd && name != oldName {
+			continue
+		}
+		if !slices.Contains(args, c.config()) {
+			if err := c.checkNotMoved(filepath.Dir(file), args); err != nil {
+				return err
+			}
 			continue
 		}
 		pid, err := strconv.Atoi(filepath.Base(filepath.Dir(file)))
@@ -42,6 +49,19 @@ func (c *Containerd) findLost() error {
 		return c.writePID(pid)
 	}
 	return nil
+}
+
+// checkNotMoved returns an error if the containerd with a directory in /proc uses our files under their former path.
+// It holds the databases, and its shims would write logs and exit statuses to the former path.
+func (c *Containerd) checkNotMoved(proc string, args []string) error {
+	ours, err := os.Stat(c.LogPath())
+	theirs, theirErr := os.Stat(filepath.Join(proc, "fd", "1"))
+	i := slices.Index(args, "--config") + 1
+	if err != nil || theirErr != nil || !os.SameFile(ours, theirs) || i == 0 || i == len(args) {
+		return nil //nolint:nilerr // it belongs to another data root
+	}
+	former := filepath.Dir(filepath.Dir(args[i]))
+	return model.Errorf(model.Precondition, "containerd still uses the data root under its former path %s: restart the machine, or move the directory back and run `skep down --data-root %s` before moving it", former, former)
 }
 
 // writePID writes the file whole or not at all: who reads it at that moment must not think that there is no

@@ -17,16 +17,30 @@ func (s *Store) CheckMounts(mounts []Mount) error {
 		if v := s.get(m.Name); m.Type != mount.TypeVolume || v != nil && mountable(v.Options) { // or it has been mounted
 			continue
 		}
-		if err := checkData(m.Name, m.Source); err != nil {
+		if err := s.checkData(m.Name); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func checkData(name, dir string) error {
-	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
-		return model.Errorf(model.Precondition, "the data of volume %s is gone: put it back, or begin anew with `mkdir -p %s`", name, dir)
+// checkData returns an error if the directory of a volume is missing. It suggests an empty volume only if it finds no
+// sign of data elsewhere.
+func (s *Store) checkData(name string) error {
+	dir := s.data(name)
+	if _, err := os.Stat(dir); !errors.Is(err, fs.ErrNotExist) {
+		return nil
 	}
-	return nil
+	s.mu.Lock()
+	former := s.leftBehind[name]
+	s.mu.Unlock()
+	if _, err := os.Stat(former); err == nil {
+		return model.Errorf(model.Precondition, "the data of volume %s is still in the former data root: move %s to %s", name, former, dir)
+	}
+	for _, link := range []string{dir, s.dir(name)} {
+		if target, err := os.Readlink(link); err == nil {
+			return model.Errorf(model.Precondition, "the data of volume %s is missing: %s is a link to %s; mount that disk, or correct the link", name, link, target)
+		}
+	}
+	return model.Errorf(model.Precondition, "the data of volume %s is missing: mount its disk or restore it; only if it is lost for good, start empty with `mkdir -p %s`", name, dir)
 }

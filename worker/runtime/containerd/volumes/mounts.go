@@ -370,7 +370,7 @@ func (p *plan) volume(ctx context.Context, req volume.CreateRequest, point conta
 				return err
 			}
 		}
-	} else if err := checkData(v.Name, path); err != nil {
+	} else if err := p.s.checkData(v.Name); err != nil {
 		return err
 	}
 	if there {

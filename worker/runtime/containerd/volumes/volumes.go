@@ -58,6 +58,8 @@ type Store struct {
 	all    map[string]*record
 	claims map[string][]string   // the containers that are being created or started, by volume
 	busy   map[string]*operation // by volume
+	// leftBehind has the directories of volumes that were not moved with the data root, by volume.
+	leftBehind map[string]string
 
 	lookup lookup
 
@@ -84,7 +86,7 @@ func lost(name string, created time.Time) *record {
 
 // Open returns the volumes that are on record.
 func Open(cfg Config) (*Store, error) {
-	s := &Store{cfg: cfg, all: map[string]*record{}, claims: map[string][]string{}, busy: map[string]*operation{}, lookup: resolve}
+	s := &Store{cfg: cfg, all: map[string]*record{}, claims: map[string][]string{}, busy: map[string]*operation{}, leftBehind: map[string]string{}, lookup: resolve}
 	if err := os.MkdirAll(cfg.Dir, 0o711); err != nil {
 		return nil, fmt.Errorf("make directory of volumes: %w", err)
 	}
