@@ -15,11 +15,17 @@ type LimitedError struct {
 	Registry string
 	// After is how long the registry wants to be left alone.
 	After time.Duration
+	// Text is the registry's explanation; it may be empty.
+	Text string
 }
 
 // Error says who wants to be left alone, and for how long.
 func (l *LimitedError) Error() string {
-	return fmt.Sprintf("%s limits requests and wants none for %v", l.Registry, l.After.Round(time.Second))
+	text := fmt.Sprintf("%s limits requests and wants none for %v", l.Registry, l.After.Round(time.Second))
+	if l.Text != "" {
+		text += ": " + l.Text
+	}
+	return text
 }
 
 // MountError is the cause if the file system of a volume could not be mounted. It may pass: a server that

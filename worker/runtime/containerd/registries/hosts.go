@@ -87,12 +87,12 @@ func (p Proxies) choose() func(*http.Request) (*url.URL, error) {
 // Client reaches registries.
 type Client struct {
 	settings func() Settings
-	limits   *patience
+	limits   *limits
 }
 
 // New returns a Client that asks for its settings whenever it reaches out.
 func New(settings func() Settings) *Client {
-	return &Client{settings: settings, limits: newPatience()}
+	return &Client{settings: settings, limits: newLimits()}
 }
 
 // Resolver returns containerd's client of the registry that named is in, for one transfer. auth may be nil.
@@ -105,14 +105,17 @@ func (c *Client) Resolver(ctx context.Context, named reference.Named, auth *regi
 // Machines returns the machines that have the images of a registry, the registry itself last, for who speaks
 // to them without this package. They get no credentials.
 func (c *Client) Machines(ctx context.Context, host string) ([]ctddocker.RegistryHost, error) {
-	return c.hosts(ctx, host, nil)
+	return c.unlimited().hosts(ctx, host, nil)
 }
+
+// unlimited returns a Client that knows of no rate limit, for requests that bring their own credentials.
+func (c *Client) unlimited() *Client { return New(c.settings) }
 
 // hosts returns the machines that have the images of a registry, the registry itself last.
 func (c *Client) hosts(ctx context.Context, host string, auth *registry.AuthConfig) ([]ctddocker.RegistryHost, error) {
 	s := c.settings()
 	creds := &credentials{auth: auth, host: host}
-	found, err := c.reach(ctx, s, host, ctddocker.WithAuthCreds(creds.of))
+	found, err := c.reach(ctx, s, host, auth, ctddocker.WithAuthCreds(creds.of))
 	if err != nil {
 		return nil, err
 	}
@@ -135,7 +138,7 @@ func (c *Client) hosts(ctx context.Context, host string, auth *registry.AuthConf
 		if err != nil {
 			return nil, fmt.Errorf("registry mirror %s: %w", text, err)
 		}
-		machines, err := c.reach(ctx, s, u.Host)
+		machines, err := c.reach(ctx, s, u.Host, nil)
 		if err != nil {
 			return nil, err
 		}
@@ -151,7 +154,7 @@ func (c *Client) hosts(ctx context.Context, host string, auth *registry.AuthConf
 }
 
 // reach returns the machines of a registry as its directory of certificates names them, at least one.
-func (c *Client) reach(ctx context.Context, s Settings, host string, opts ...ctddocker.AuthorizerOpt) ([]ctddocker.RegistryHost, error) {
+func (c *Client) reach(ctx context.Context, s Settings, host string, auth *registry.AuthConfig, opts ...ctddocker.AuthorizerOpt) ([]ctddocker.RegistryHost, error) {
 	first := true
 	o := config.HostOptions{
 		HostDir: func(host string) (string, error) { return certsDir(s.CertsDirs, host) }, AuthorizerOpts: opts,
@@ -165,7 +168,7 @@ func (c *Client) reach(ctx context.Context, s Settings, host string, opts ...ctd
 				t.DialContext = (&net.Dialer{Timeout: dialTimeout, KeepAlive: 30 * time.Second}).DialContext
 				first = false
 			}
-			client.Transport = c.limits.transport(listening(t))
+			client.Transport = c.limits.transport(listening(t), auth)
 			return nil
 		},
 	}

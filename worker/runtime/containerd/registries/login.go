@@ -30,7 +30,7 @@ func (c *Client) Login(ctx context.Context, creds registry.AuthConfig) (identity
 	ctx, cancel := context.WithTimeout(ctx, loginTimeout)
 	defer cancel()
 	host := Host(creds.ServerAddress)
-	machines, err := c.hosts(ctx, host, nil)
+	machines, err := c.unlimited().hosts(ctx, host, nil)
 	if err != nil {
 		return "", err
 	}
@@ -115,11 +115,11 @@ func refusal(m ctddocker.RegistryHost, err error) error {
 	if !refused && !errors.Is(err, ctddocker.ErrInvalidAuthorization) {
 		return err
 	}
-	return model.Errorf(model.Denied, "Get %q: unauthorized: %s", m.Scheme+"://"+m.Host+m.Path+"/", reason(status.Body))
+	return model.Errorf(model.Denied, "Get %q: unauthorized: %s", m.Scheme+"://"+m.Host+m.Path+"/", cmp.Or(message(status.Body), "incorrect username or password"))
 }
 
-// reason finds what a registry says in the body of a refusal.
-func reason(body []byte) string {
+// message finds what a registry says in the body of a refusal.
+func message(body []byte) string {
 	var said struct {
 		Errors  []struct{ Message string }
 		Details any
@@ -128,10 +128,8 @@ func reason(body []byte) string {
 	if len(said.Errors) > 0 && said.Errors[0].Message != "" {
 		return said.Errors[0].Message
 	}
-	if text, ok := said.Details.(string); ok && text != "" {
-		return text
-	}
-	return "incorrect username or password"
+	text, _ := said.Details.(string)
+	return text
 }
 
 // Host returns the name of a registry as images have it, from an address as people and the files of

@@ -31,7 +31,7 @@ func (r *stern) RoundTrip(*http.Request) (*http.Response, error) {
 func TestRegistryThatLimits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := &stern{open: time.Now().Add(time.Second)}
-		transport := newPatience().transport(r)
+		transport := newLimits().transport(r, nil)
 		get := func() error {
 			req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "https://registry.test/v2/", http.NoBody)
 			if err != nil {
@@ -43,7 +43,7 @@ func TestRegistryThatLimits(t *testing.T) {
 			}
 			return err
 		}
-		for range 59 {
+		for range 50 {
 			limited, ok := errors.AsType[*runtime.LimitedError](get())
 			if !ok || limited.After <= 0 || limited.After > time.Minute || limited.Registry != "registry.test" {
 				t.Fatalf("%+v", limited)
@@ -53,9 +53,23 @@ func TestRegistryThatLimits(t *testing.T) {
 		if r.requests != 1 {
 			t.Errorf("%d requests to a registry that wanted none", r.requests)
 		}
-		time.Sleep(time.Second)
-		if err := get(); err != nil {
-			t.Errorf("after a minute: %v", err)
+		if err := get(); err != nil || r.requests != 2 {
+			t.Errorf("the last seconds are waited out: %v, %d requests", err, r.requests)
+		}
+	})
+}
+
+// TestLimitWithoutTime: a registry that does not say how long is tried a few times, with growing delays.
+func TestLimitWithoutTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		requests, began := 0, time.Now()
+		client := http.Client{Transport: newLimits().transport(roundTripper(func(*http.Request) (*http.Response, error) {
+			requests++
+			return &http.Response{StatusCode: http.StatusTooManyRequests, Body: http.NoBody}, nil
+		}), nil)}
+		_, err := client.Get("https://registry.test/v2/") //nolint:bodyclose,noctx // it fails
+		if _, limited := errors.AsType[*runtime.LimitedError](err); !limited || requests != 5 || time.Since(began) != 15*time.Second {
+			t.Errorf("%v after %d requests and %v", err, requests, time.Since(began))
 		}
 	})
 }
