@@ -1,6 +1,7 @@
 package images
 
 import (
+	"bufio"
 	"bytes"
 	"compress/gzip"
 	"context"
@@ -111,7 +112,8 @@ func (s *Store) writeLayer(ctx context.Context, archive io.Reader) (layer ocispe
 	}
 	defer func() { _ = w.Close() }() // committed by then, or useless
 	plain := digest.Canonical.Digester()
-	packed := gzip.NewWriter(w)
+	buffered := bufio.NewWriterSize(w, 1<<20) // gzip writes a few hundred bytes at a time, and each write is a call to containerd
+	packed := gzip.NewWriter(buffered)
 	size, err := io.Copy(io.MultiWriter(packed, plain.Hash()), archive)
 	if err != nil {
 		return layer, "", fmt.Errorf("write layer: %w", err)
@@ -119,7 +121,7 @@ func (s *Store) writeLayer(ctx context.Context, archive io.Reader) (layer ocispe
 	if size == 0 {
 		return layer, "", model.Errorf(model.Invalid, "the archive of a file system is empty")
 	}
-	if err := packed.Close(); err != nil {
+	if err := errors.Join(packed.Close(), buffered.Flush()); err != nil {
 		return layer, "", fmt.Errorf("write layer: %w", err)
 	}
 	st, err := w.Status()
