@@ -98,6 +98,7 @@ e2e: build buildkit $(BIN)/nfpm ## end-to-end tests: real daemons, containers, n
 	@./tools/deps.sh cfssl:golang-cfssl nsenter:util-linux # which TestExternalCA needs
 	@[ -z "$$SKEP_FULL" ] || ./tools/deps.sh qemu-system-aarch64:qemu-system-arm mmdebstrap:mmdebstrap # for emulated machines
 	@[ -z "$$SKEP_FULL" ] || ./tools/deps.sh ansible-playbook:ansible promtool:prometheus # which TestClients uses
+	@./tools/cosign.sh "$(abspath $(BIN))/cosign"
 	@[ -z "$$SKEP_FULL" ] || ./tools/clients.sh $(BIN)/clients
 	@[ -z "$$SKEP_FULL" ] || ./tools/deps.sh dnf:dnf rpmsign:rpm createrepo_c:createrepo-c # which TestRPM needs
 	@[ -z "$$SKEP_FULL" ] || /usr/bin/python3 -c 'import docker, jsondiff' 2>/dev/null || ./tools/deps.sh none:python3-docker none:python3-jsondiff # which Ansible uses

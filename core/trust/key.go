@@ -127,7 +127,8 @@ func verifies(k *skepv1.TrustedKey, message, signature []byte) bool {
 		}
 		return false
 	case ed25519.PublicKey:
-		return ed25519.Verify(key, message, signature)
+		sum := sha512.Sum512(message) // cosign signs the hash: Ed25519ph
+		return ed25519.Verify(key, message, signature) || ed25519.VerifyWithOptions(key, sum[:], signature, &ed25519.Options{Hash: crypto.SHA512}) == nil
 	case *rsa.PublicKey:
 		return rsa.VerifyPKCS1v15(key, crypto.SHA256, short[:], signature) == nil ||
 			rsa.VerifyPSS(key, crypto.SHA256, short[:], signature, nil) == nil

@@ -24,8 +24,11 @@ const (
 	SignatureAnnotation = "dev.cosignproject.cosign/signature"
 	// BundleType begins the media types of Sigstore bundles.
 	BundleType = "application/vnd.dev.sigstore.bundle"
+	// SignatureArtifact is the type of a manifest with layers of type SimpleSigning that refers to its image.
+	SignatureArtifact = "application/vnd.dev.cosign.artifact.sig.v1+json"
 
-	simpleType = "cosign container image signature"
+	predicateAnnotation = "dev.sigstore.bundle.predicateType"
+	simpleType          = "cosign container image signature"
 	// signPredicate tells a signature of an image from other statements by the same key, such as how the
 	// image was built or which faults it has: these do not say that it may run.
 	signPredicate = "https://sigstore.dev/cosign/sign/v1"
@@ -35,6 +38,13 @@ const (
 	// MostSignatures bounds the signatures of one image that anybody looks at.
 	MostSignatures = 32
 )
+
+// IsAttestation reports whether the annotations of a bundle's manifest say that it is another statement than a
+// signature, such as an SBOM.
+func IsAttestation(annotations map[string]string) bool {
+	predicate := annotations[predicateAnnotation]
+	return predicate != "" && predicate != signPredicate
+}
 
 // ParseBundle returns the signatures in a Sigstore bundle; none if it has something else.
 func ParseBundle(data []byte) ([]*skepv1.ImageSignature, error) {

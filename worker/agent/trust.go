@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io/fs"
@@ -22,6 +23,7 @@ import (
 	"github.com/skep-dev/skep/core/model"
 	"github.com/skep-dev/skep/core/trust"
 	"github.com/skep-dev/skep/platform/disk"
+	"github.com/skep-dev/skep/worker/runtime"
 )
 
 const (
@@ -78,15 +80,19 @@ func (t *Trust) Check(ctx context.Context, image string) (digest string, err err
 	if err != nil {
 		return "", err
 	}
+	own := here.Descriptor.Digest.String()
 	for _, name := range names {
 		rule := trust.RuleFor(rules, name)
 		if rule == nil {
 			continue
 		}
-		digest = here.Descriptor.Digest.String()
+		digest = cmp.Or(here.Descriptor.Annotations[runtime.IndexAnnotation], own)
 		pinned, _, _ := strings.Cut(name, "@")
 		if err := t.check(ctx, a, rule, pinned+"@"+digest); err != nil {
-			return "", err
+			if digest == own || t.check(ctx, a, rule, pinned+"@"+own) != nil { // one platform may be signed by itself
+				return "", err
+			}
+			digest = own
 		}
 	}
 	return digest, nil

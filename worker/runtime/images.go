@@ -75,6 +75,12 @@ type ImageSharer interface {
 	LocalImage(ctx context.Context, ref string) (found *registry.DistributionInspect, pulled bool, err error)
 }
 
+// Annotations of the descriptors that LocalImage and Distribution return.
+const (
+	// IndexAnnotation is the digest of the index from which an image for another platform was pulled.
+	IndexAnnotation = "dev.skep.index"
+)
+
 // ImageSource opens a file of one image from an offset on.
 type ImageSource func(ctx context.Context, file string, offset int64) (ocispec.Descriptor, io.ReadCloser, error)
 

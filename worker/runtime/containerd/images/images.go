@@ -71,6 +71,7 @@ type Image struct {
 
 	target   ocispec.Descriptor
 	manifest ocispec.Manifest
+	index    string // see indexLabel
 }
 
 // namedImage is an image with its names, as users write them.
@@ -147,6 +148,9 @@ func (s *Store) info(ctx context.Context, target ocispec.Descriptor) (*Image, er
 	i = &Image{ID: m.Config.Digest.String(), target: target, manifest: m}
 	if err := json.Unmarshal(b, &i.Config); err != nil {
 		return nil, fmt.Errorf("read image configuration: %w", err)
+	}
+	if stored, err := s.cfg.Client.ContentStore().Info(ctx, target.Digest); err == nil {
+		i.index = stored.Labels[indexLabel]
 	}
 	i.Chain = identity.ChainID(i.Config.RootFS.DiffIDs).String()
 	s.mu.Lock()

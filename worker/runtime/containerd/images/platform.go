@@ -1,8 +1,11 @@
 package images
 
 import (
+	"context"
+	"fmt"
 	"path/filepath"
 
+	"github.com/containerd/containerd/v2/core/content"
 	"github.com/containerd/platforms"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
@@ -16,6 +19,32 @@ func wantedPlatform(text string) (ocispec.Platform, error) {
 		return p, model.Errorf(model.Invalid, "invalid platform %q: %w", text, err)
 	}
 	return p, nil
+}
+
+// indexLabel is on the manifest of another platform, and has the digest of the index that it was pulled from.
+const indexLabel = "skep.index"
+
+// forPlatform returns what the name of an image means after a pull for a platform. That is the index, whose digest
+// the registry shows and signatures are for, if it means that platform on this machine. Otherwise it is the platform's
+// manifest, which remembers the index.
+func (s *Store) forPlatform(ctx context.Context, pulled ocispec.Descriptor, wanted platforms.Matcher) (ocispec.Descriptor, error) {
+	manifest, err := s.only(ctx, pulled, wanted)
+	if err != nil || manifest.Digest == pulled.Digest {
+		return manifest, err
+	}
+	one, err := s.info(ctx, manifest)
+	if err != nil {
+		return manifest, err
+	}
+	s.drop(one) // it was read without the label
+	if usual, err := s.info(ctx, pulled); err == nil && usual.ID == one.ID {
+		return pulled, nil
+	}
+	label := content.Info{Digest: manifest.Digest, Labels: map[string]string{indexLabel: pulled.Digest.String()}}
+	if _, err := s.cfg.Client.ContentStore().Update(ctx, label, "labels."+indexLabel); err != nil {
+		return manifest, fmt.Errorf("record index of image: %w", err)
+	}
+	return manifest, nil
 }
 
 // For returns an error if the image is not for a platform that the user named; none is any. Docker's client
@@ -58,7 +87,7 @@ func foreignError(ref, wants string) error {
 // Is returns an error unless the image has a digest, as its registry calls it; empty is any. A name with a
 // digest proves nothing: an archive may have given it to another image.
 func (i *Image) Is(ref, digest string) error {
-	if digest == "" || i.target.Digest.String() == digest {
+	if digest == "" || i.target.Digest.String() == digest || i.index == digest {
 		return nil
 	}
 	return model.Errorf(model.Precondition, "image %s is %s on this node, not the signed %s: remove it with `docker rmi`, and pull it again", ref, i.target.Digest, digest)

@@ -98,7 +98,7 @@ func (s *Store) pull(ctx context.Context, named reference.Named, platform string
 	}
 	pulled := img.Target()
 	if platform != "" {
-		if pulled, err = s.only(ctx, pulled, matcher); err != nil {
+		if pulled, err = s.forPlatform(ctx, pulled, matcher); err != nil {
 			return fmt.Errorf("pull %s: %w", ref, err)
 		}
 		if err := s.setName(ctx, named.String(), pulled); err != nil {

@@ -202,7 +202,11 @@ func (s *Store) LocalImage(ctx context.Context, ref string) (*registry.Distribut
 	if err != nil {
 		return nil, false, err
 	}
-	return &registry.DistributionInspect{Descriptor: i.target, Platforms: []ocispec.Platform{i.Config.Platform}}, s.pulled(ctx, &namedImage{Image: i}), nil
+	d := ocispec.Descriptor{MediaType: i.target.MediaType, Digest: i.target.Digest, Size: i.target.Size, Annotations: map[string]string{}}
+	if i.index != "" {
+		d.Annotations[runtime.IndexAnnotation] = i.index
+	}
+	return &registry.DistributionInspect{Descriptor: d, Platforms: []ocispec.Platform{i.Config.Platform}}, s.pulled(ctx, &namedImage{Image: i}), nil
 }
 
 // PinImage implements runtime.ImageSharer.

@@ -3,6 +3,7 @@ package images
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"strings"
 
@@ -21,7 +22,9 @@ import (
 const (
 	// maxSignatureFile bounds each file that is read to find signatures.
 	maxSignatureFile = 256 << 10
-	manifestTypes    = ocispec.MediaTypeImageManifest + ", application/vnd.docker.distribution.manifest.v2+json"
+	// maxSignatureRequests bounds how many such files are read for one image.
+	maxSignatureRequests = 256
+	manifestTypes        = ocispec.MediaTypeImageManifest + ", application/vnd.docker.distribution.manifest.v2+json"
 )
 
 // Signatures implements runtime.Registries. cosign puts them into the repository of the image: version 2 as an
@@ -39,108 +42,91 @@ func (s *Store) Signatures(ctx context.Context, ref string, auth *registry.AuthC
 	if err != nil {
 		return nil, registryError(named, err)
 	}
-	found, err := besideImage(ctx, in, pinned.Digest())
-	if err != nil {
-		return nil, registryError(named, err)
+	search := &signatureSearch{in: in, image: pinned.Digest()}
+	search.manifest(ctx, tagOf(search.image)+".sig")
+	search.referrers(ctx)
+	if len(search.found) == 0 && search.failure != nil {
+		return nil, registryError(named, search.failure)
 	}
-	referring, err := referringTo(ctx, in, pinned.Digest())
-	if err != nil {
-		return nil, registryError(named, err)
-	}
-	return append(found, referring...), nil
-}
-
-// besideImage returns the signatures that cosign 2 writes.
-func besideImage(ctx context.Context, in *registries.Repository, image digest.Digest) ([]*skepv1.ImageSignature, error) {
-	m, err := manifest(ctx, in, tagOf(image)+".sig")
-	if errdefs.IsNotFound(err) {
-		return nil, nil
-	}
-	if err != nil {
-		return nil, err
-	}
-	var out []*skepv1.ImageSignature
-	for _, layer := range m.Layers[:min(len(m.Layers), trust.MostSignatures)] {
-		if layer.MediaType != trust.SimpleSigning {
-			continue
-		}
-		payload, err := blob(ctx, in, layer.Digest)
-		if err != nil {
-			return nil, err
-		}
-		if signature, err := trust.ParseSimple(payload, layer.Annotations[trust.SignatureAnnotation]); err == nil { // others may be good
-			out = append(out, signature)
-		}
-	}
-	return out, nil
-}
-
-// referringTo returns the signatures that cosign 3 writes.
-func referringTo(ctx context.Context, in *registries.Repository, image digest.Digest) ([]*skepv1.ImageSignature, error) {
-	data, err := in.Get(ctx, "referrers/"+image.String(), ocispec.MediaTypeImageIndex, maxSignatureFile)
-	if err != nil { // older registries answer in many ways that they have no such list: then clients write one, with a tag
-		data, err = in.Get(ctx, "manifests/"+tagOf(image), ocispec.MediaTypeImageIndex, maxSignatureFile)
-	}
-	if errdefs.IsNotFound(err) {
-		return nil, nil
-	}
-	if err != nil {
-		return nil, err
-	}
-	var list ocispec.Index
-	if err := json.Unmarshal(data, &list); err != nil {
-		return nil, fmt.Errorf("read what refers to %s: %w", image, err)
-	}
-	var out []*skepv1.ImageSignature
-	looked := 0
-	for _, d := range list.Manifests {
-		// Some clients leave the type of a bundle out of the list, so only other known ones are passed over.
-		if known := d.ArtifactType; known != "" && known != ocispec.MediaTypeEmptyJSON && !strings.HasPrefix(known, trust.BundleType) {
-			continue
-		}
-		if looked++; looked > trust.MostSignatures {
-			break
-		}
-		m, err := manifest(ctx, in, d.Digest.String())
-		if errdefs.IsNotFound(err) {
-			continue // somebody has removed it
-		}
-		if err != nil {
-			return nil, err
-		}
-		if len(m.Layers) == 0 || !strings.HasPrefix(m.Layers[0].MediaType, trust.BundleType) {
-			continue
-		}
-		data, err := blob(ctx, in, m.Layers[0].Digest)
-		if err != nil {
-			return nil, err
-		}
-		if signatures, err := trust.ParseBundle(data); err == nil { // others may be good
-			out = append(out, signatures...)
-		}
-	}
-	return out, nil
+	return search.found, nil
 }
 
 // tagOf is the tag for what belongs to an image: sha256-….
 func tagOf(image digest.Digest) string { return strings.Replace(image.String(), ":", "-", 1) }
 
-func manifest(ctx context.Context, in *registries.Repository, name string) (*ocispec.Manifest, error) {
-	data, err := in.Get(ctx, "manifests/"+name, manifestTypes, maxSignatureFile)
-	if err != nil {
-		return nil, err
-	}
-	m := new(ocispec.Manifest)
-	if err := json.Unmarshal(data, m); err != nil {
-		return nil, fmt.Errorf("read manifest %s: %w", name, err)
-	}
-	return m, nil
+// signatureSearch collects the signatures of one image. A file that cannot be read does not end it.
+type signatureSearch struct {
+	in    *registries.Repository
+	image digest.Digest
+	found []*skepv1.ImageSignature
+	// failure is the first reason why a file that may be a signature did not arrive.
+	failure error
+	// requests counts the files that were asked for.
+	requests int
 }
 
-// blob returns a small file. What it says counts only with a signature, so nobody compares its digest.
-func blob(ctx context.Context, in *registries.Repository, name digest.Digest) ([]byte, error) {
-	if err := name.Validate(); err != nil {
-		return nil, fmt.Errorf("file %q: %w", name, err)
+func (s *signatureSearch) note(err error) {
+	if s.failure == nil && !errdefs.IsNotFound(err) && !errors.Is(err, registries.ErrTooLarge) {
+		s.failure = err
 	}
-	return in.Get(ctx, "blobs/"+name.String(), "", maxSignatureFile)
+}
+
+// get returns a small file of the repository, or nil. Its content counts only with a valid signature, so its digest is
+// not compared.
+func (s *signatureSearch) get(ctx context.Context, path, accept string) []byte {
+	if s.requests++; s.requests > maxSignatureRequests || len(s.found) >= trust.MostSignatures {
+		return nil
+	}
+	data, err := s.in.Get(ctx, path, accept, maxSignatureFile)
+	s.note(err)
+	return data
+}
+
+// referrers reads the manifests that refer to the image and may be signatures.
+func (s *signatureSearch) referrers(ctx context.Context) {
+	pages, err := s.in.Pages(ctx, "referrers/"+s.image.String(), ocispec.MediaTypeImageIndex, maxMetadata)
+	if err != nil { // older registries answer in many ways that they have no such list: then clients write one, with a tag
+		pages, err = s.in.Pages(ctx, "manifests/"+tagOf(s.image), ocispec.MediaTypeImageIndex, maxMetadata)
+	}
+	s.note(err)
+	for _, page := range pages {
+		var list ocispec.Index
+		if err := json.Unmarshal(page, &list); err != nil {
+			s.note(fmt.Errorf("read what refers to %s: %w", s.image, err))
+		}
+		for _, d := range list.Manifests {
+			// Some clients leave the type out of the list, so only other known ones are skipped.
+			kind := d.ArtifactType
+			candidate := kind == "" || kind == ocispec.MediaTypeEmptyJSON || kind == trust.SignatureArtifact || strings.HasPrefix(kind, trust.BundleType)
+			if candidate && !trust.IsAttestation(d.Annotations) && d.Digest.Validate() == nil {
+				s.manifest(ctx, d.Digest.String())
+			}
+		}
+	}
+}
+
+// manifest reads the signatures that are the layers of a manifest.
+func (s *signatureSearch) manifest(ctx context.Context, name string) {
+	var m ocispec.Manifest
+	if json.Unmarshal(s.get(ctx, "manifests/"+name, manifestTypes), &m) != nil || trust.IsAttestation(m.Annotations) {
+		return
+	}
+	for _, layer := range m.Layers {
+		simple := layer.MediaType == trust.SimpleSigning
+		if !simple && !strings.HasPrefix(layer.MediaType, trust.BundleType) || layer.Size > maxSignatureFile || layer.Digest.Validate() != nil {
+			continue
+		}
+		data := s.get(ctx, "blobs/"+layer.Digest.String(), "")
+		var signatures []*skepv1.ImageSignature
+		if !simple {
+			signatures, _ = trust.ParseBundle(data) // others may be good
+		} else if one, err := trust.ParseSimple(data, layer.Annotations[trust.SignatureAnnotation]); err == nil {
+			signatures = append(signatures, one)
+		}
+		for _, one := range signatures {
+			if trust.About(one, s.image.String()) {
+				s.found = append(s.found, one)
+			}
+		}
+	}
 }

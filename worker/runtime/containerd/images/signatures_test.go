@@ -1,8 +1,11 @@
 package images
 
 import (
+	"errors"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"strings"
 	"testing"
 
@@ -10,6 +13,7 @@ import (
 
 	"github.com/skep-dev/skep/core/model"
 	"github.com/skep-dev/skep/core/trust"
+	"github.com/skep-dev/skep/worker/runtime/containerd/registries"
 )
 
 // TestSignatures reads what cosign has really written, from a registry with and without the list of what refers
@@ -25,7 +29,11 @@ func TestSignatures(t *testing.T) {
 	}
 	digest := files["digest"]
 	list := "manifests/" + strings.Replace(digest, ":", "-", 1)
+	huge, broken := "sha256:"+strings.Repeat("b", 64), "sha256:"+strings.Repeat("c", 64)
+	files["manifests/"+huge] = strings.Repeat(" ", maxSignatureFile+1)
 	n := newNode(t)
+	closed := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusBadGateway) }))
+	defer closed.Close()
 	for _, referrers := range []bool{false, true} {
 		s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			path := strings.TrimPrefix(r.URL.Path, "/v2/shop/web/")
@@ -33,6 +41,15 @@ func TestSignatures(t *testing.T) {
 				path = list
 			} else if referrers && path == list {
 				path = "" // clients write no list then
+			}
+			if referrers && path == list && r.URL.Query().Get("page") == "" { // a first page with unreadable bundles
+				w.Header().Set("Link", "<"+r.URL.Path+`?page=2>; rel="next"`)
+				_, _ = w.Write([]byte(`{"manifests":[{"digest":"` + huge + `"},{"digest":"` + broken + `"}]}`))
+				return
+			}
+			if path == "manifests/"+broken {
+				http.Error(w, "broken", http.StatusInternalServerError)
+				return
 			}
 			text, ok := files[path]
 			if !ok {
@@ -55,6 +72,16 @@ func TestSignatures(t *testing.T) {
 			if trust.SignedBy(keys, digest, found) == nil {
 				t.Errorf("referrers %v: no signature by %s among %d", referrers, name, len(found))
 			}
+		}
+		// A mirror that is down hides neither the signatures nor that there are none.
+		certs := t.TempDir()
+		hosts := fmt.Sprintf("server = %q\n[host.%q]\n", s.URL, closed.URL)
+		if err := errors.Join(os.Mkdir(certs+"/"+host, 0o700), os.WriteFile(certs+"/"+host+"/hosts.toml", []byte(hosts), 0o600)); err != nil {
+			t.Fatal(err)
+		}
+		n.cfg.Registries = registries.New(func() registries.Settings { return registries.Settings{CertsDirs: []string{certs}} })
+		if again, err := n.Signatures(t.Context(), host+"/shop/web@"+digest, nil); err != nil || len(again) != len(found) {
+			t.Errorf("behind a mirror that is down: %d signatures, %v", len(again), err)
 		}
 		if found, err := n.Signatures(t.Context(), host+"/shop/web@sha256:"+strings.Repeat("a", 64), nil); err != nil || len(found) != 0 {
 			t.Errorf("an image without signatures: %v, %v", found, err)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"strings"
 
 	ctddocker "github.com/containerd/containerd/v2/core/remotes/docker"
 	"github.com/containerd/errdefs"
@@ -52,6 +53,18 @@ func ask(ctx context.Context, m ctddocker.RegistryHost, path string) (*http.Resp
 			return nil, err
 		}
 	}
+}
+
+// nextPage returns the path of the page that follows an answer, empty for none. Only the path of the link counts: the
+// registry does not send us elsewhere.
+func nextPage(m ctddocker.RegistryHost, resp *http.Response) string {
+	target, ok := strings.CutPrefix(resp.Header.Get("Link"), "<")
+	target, _, _ = strings.Cut(target, ">")
+	u, err := resp.Request.URL.Parse(target)
+	if !ok || err != nil {
+		return ""
+	}
+	return strings.TrimPrefix(u.RequestURI(), m.Path)
 }
 
 // maxPage bounds what is read of an answer.

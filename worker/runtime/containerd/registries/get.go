@@ -30,11 +30,26 @@ func (c *Client) Repository(ctx context.Context, named reference.Named, auth *re
 	return &Repository{host: reference.Domain(named), path: reference.Path(named), machines: machines}, nil
 }
 
-// Get returns a page of the repository, such as manifests/TAG, of at most limit bytes: from the first machine
-// that has it. accept lists media types, and may be empty. The error is ErrNotFound if none has it.
+// ErrTooLarge says that a file has more bytes than the caller accepts.
+var ErrTooLarge = errors.New("too large")
+
+// maxPages bounds the pages of one list.
+const maxPages = 16
+
+// Get returns a file of the repository, such as manifests/TAG, of at most limit bytes: from the first machine
+// that has it. accept lists media types, and may be empty. The error is ErrNotFound if the registry itself lacks it,
+// also while a mirror is down.
 func (r *Repository) Get(ctx context.Context, path, accept string, limit int64) ([]byte, error) {
+	pages, err := r.Pages(ctx, path, accept, limit)
+	if err != nil {
+		return nil, err
+	}
+	return pages[0], nil
+}
+
+// Pages is Get for a list that a registry may send in several pages.
+func (r *Repository) Pages(ctx context.Context, path, accept string, limit int64) (pages [][]byte, err error) {
 	ctx = ctddocker.WithScope(ctx, "repository:"+r.path+":pull")
-	var failures []error
 	for _, m := range r.machines {
 		target := "/" + r.path + "/" + path
 		if m.Host != r.host {
@@ -47,38 +62,36 @@ func (r *Repository) Get(ctx context.Context, path, accept string, limit int64) 
 			}
 			m.Header.Set("Accept", accept)
 		}
-		data, err := read(ctx, m, target, limit)
+		for pages, err = nil, nil; target != "" && err == nil && len(pages) < maxPages; {
+			var page []byte
+			page, target, err = read(ctx, m, target, limit)
+			pages = append(pages, page)
+		}
 		if err == nil {
-			return data, nil
-		}
-		if !errdefs.IsNotFound(err) {
-			failures = append(failures, err)
+			return pages, nil
 		}
 	}
-	if len(failures) > 0 {
-		return nil, Explain(r.host, errors.Join(failures...))
-	}
-	return nil, fmt.Errorf("%s of %s/%s: %w", path, r.host, r.path, errdefs.ErrNotFound)
+	return nil, Explain(r.host, fmt.Errorf("%s of %s/%s: %w", path, r.host, r.path, err))
 }
 
-func read(ctx context.Context, m ctddocker.RegistryHost, path string, limit int64) ([]byte, error) {
+// read returns a page and the path of the next one, empty for none.
+func read(ctx context.Context, m ctddocker.RegistryHost, path string, limit int64) (data []byte, next string, err error) {
 	resp, err := ask(ctx, m, path)
 	if err != nil {
-		return nil, err
+		return nil, "", err
 	}
 	defer func() { _ = resp.Body.Close() }() // only read from
 	switch {
 	case resp.StatusCode == http.StatusNotFound:
-		return nil, errdefs.ErrNotFound
+		return nil, "", errdefs.ErrNotFound
 	case resp.StatusCode != http.StatusOK:
-		return nil, remoteerrors.NewUnexpectedStatusErr(resp)
+		return nil, "", remoteerrors.NewUnexpectedStatusErr(resp)
 	}
-	data, err := io.ReadAll(io.LimitReader(resp.Body, limit+1))
-	if err != nil {
-		return nil, fmt.Errorf("read %s: %w", path, err)
+	if data, err = io.ReadAll(io.LimitReader(resp.Body, limit+1)); err != nil {
+		return nil, "", err
 	}
 	if int64(len(data)) > limit {
-		return nil, fmt.Errorf("%s has more than %d bytes", path, limit)
+		return nil, "", fmt.Errorf("%w: more than %d bytes", ErrTooLarge, limit)
 	}
-	return data, nil
+	return data, nextPage(m, resp), nil
 }

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"strings"
 
 	ctddocker "github.com/containerd/containerd/v2/core/remotes/docker"
 	remoteerrors "github.com/containerd/containerd/v2/core/remotes/errors"
@@ -58,11 +57,5 @@ func tagsPage(ctx context.Context, m ctddocker.RegistryHost, path string) (tags 
 	if err := json.NewDecoder(io.LimitReader(resp.Body, maxPage)).Decode(&page); err != nil {
 		return nil, "", fmt.Errorf("read list of tags: %w", err)
 	}
-	if target, ok := strings.CutPrefix(resp.Header.Get("Link"), "<"); ok {
-		target, _, _ = strings.Cut(target, ">")
-		if u, err := resp.Request.URL.Parse(target); err == nil { // only the path counts: the registry does not send us elsewhere
-			next = strings.TrimPrefix(u.RequestURI(), m.Path)
-		}
-	}
-	return page.Tags, next, nil
+	return page.Tags, nextPage(m, resp), nil
 }
