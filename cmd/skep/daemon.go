@@ -94,7 +94,7 @@ func runDaemon(ctx context.Context, d cli.Daemon) error {
 		Dir:        filepath.Join(d.DataRoot, "network"),
 		ExecDir:    filepath.Join(d.ExecRoot, "netns"),
 		Address:    bridge,
-		Pools:      networks.Pools,
+		Settings:   networkSettings(networks),
 		NoFastPath: d.NoFastPath,
 		Keeper:     keep,
 		WireGuard:  outliving(companions, executable, wireguard.Command),

@@ -92,6 +92,11 @@ func engineSettings(d *cli.Daemon) (containerd.Settings, error) {
 	}, err
 }
 
+// networkSettings are what the data plane may be told while it works.
+func networkSettings(n cli.NetworkDefaults) dataplane.Settings {
+	return dataplane.Settings{Pools: n.Pools}
+}
+
 // registrySettings say how registries are reached.
 func registrySettings(d *cli.Daemon) registries.Settings {
 	return registries.Settings{
@@ -150,7 +155,7 @@ func reread(d *cli.Daemon, level *slog.LevelVar, engine *containerd.Engine, netw
 		}
 		out.Take = func() {
 			engine.Configure(settings)
-			network.SetPools(networks.Pools)
+			network.Configure(networkSettings(networks))
 			_ = level.UnmarshalText([]byte(next.LogLevel)) // it was checked
 			taken, waiting, err := d.TakeOver(&next)
 			if err != nil {

@@ -229,7 +229,7 @@ func TestPoolsOfBridges(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	n.SetPools([]subnet.Pool{pool})
+	n.Configure(Settings{Pools: []subnet.Pool{pool}})
 	for _, name := range []string{"a", "b", "c"} {
 		_, err = n.CreateBridge(t.Context(), network.CreateRequest{Name: name})
 	}

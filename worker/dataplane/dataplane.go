@@ -47,7 +47,6 @@ import (
 	"github.com/skep-dev/skep/core/health"
 	"github.com/skep-dev/skep/core/model"
 	"github.com/skep-dev/skep/core/netplan"
-	"github.com/skep-dev/skep/platform/subnet"
 	"github.com/skep-dev/skep/worker/dataplane/dns"
 	"github.com/skep-dev/skep/worker/dataplane/encrypt"
 	"github.com/skep-dev/skep/worker/dataplane/fastpath"
@@ -73,9 +72,9 @@ type Config struct {
 	Bridge string
 	// Address is the bridge's address and prefix; zero chooses a free private network.
 	Address netip.Prefix
-	// Pools are where networks of this node get their subnets from; none are free private networks.
-	Pools []subnet.Pool
-	Log   *slog.Logger
+	// Settings hold until Configure is called.
+	Settings Settings
+	Log      *slog.Logger
 	// Registerer takes the metrics; nil keeps them to the Dataplane.
 	Registerer prometheus.Registerer
 	// Keeper answers the containers' questions for names, also without this process; nil answers
@@ -109,7 +108,7 @@ type Dataplane struct {
 	mu        sync.Mutex
 	state     state
 	lasting   *lasting // what of it outlives a reboot
-	pools     []subnet.Pool
+	settings  Settings
 	ports     *local.Ports // that containers publish on this node alone
 	want      *netplan.State
 	changed   chan struct{} // closed and replaced when an update came
@@ -182,7 +181,7 @@ func bridgeName(dir string) string {
 // questions are answered when New returns.
 func New(cfg Config) (*Dataplane, error) {
 	d := &Dataplane{
-		cfg: cfg, pools: cfg.Pools, bridge: cfg.Bridge, names: dns.Directory{Keeper: cfg.Keeper},
+		cfg: cfg, settings: cfg.Settings, bridge: cfg.Bridge, names: dns.Directory{Keeper: cfg.Keeper},
 		want: netplan.NewState(), changed: make(chan struct{}), published: make(chan struct{}),
 		journal: newJournal(cfg.ExecDir), sandboxes: map[string]*sandbox{},
 		guarded: map[*kernel.Switch]*guarding{},
@@ -258,13 +257,6 @@ func (d *Dataplane) Labels() []string {
 // LabelsChanged has a value when Labels returns others than before.
 func (d *Dataplane) LabelsChanged() <-chan struct{} { return d.described }
 
-// SetPools changes where networks that are made from now on get their subnets from.
-func (d *Dataplane) SetPools(pools []subnet.Pool) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.pools = pools
-}
-
 // recover takes over what a former process left.
 func (d *Dataplane) recover() error {
 	d.mu.Lock()
@@ -277,7 +269,7 @@ func (d *Dataplane) recover() error {
 		d.state.Address = d.cfg.Address
 	case !d.state.Address.IsValid():
 		var err error
-		if d.state.Address, err = d.local.Claim(d.pools); err != nil && !d.state.Address.IsValid() {
+		if d.state.Address, err = d.local.Claim(d.settings.Pools, d.settings.MTU); err != nil && !d.state.Address.IsValid() {
 			return err
 		} else if err != nil { // tried again when a container needs it
 			d.cfg.Log.Warn("local network not made", slog.Any("error", err))
@@ -483,7 +475,7 @@ func (d *Dataplane) attach(id string, l lease) error {
 
 // join connects a container to the local network. Callers hold mu.
 func (d *Dataplane) join(id string, l lease) error {
-	if err := d.connect(id, l.Addr, l.interfaceOf(wayOut)); err != nil {
+	if err := d.connect(id, l); err != nil {
 		return err
 	}
 	if len(l.Ports) == 0 {

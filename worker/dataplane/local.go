@@ -14,30 +14,44 @@ var _ runtime.Network = (*Dataplane)(nil)
 
 // localPlan returns what the local network shall be. Callers hold mu.
 func (d *Dataplane) localPlan() local.Plan {
-	p := local.Plan{Address: d.state.Address}
+	p := local.Plan{Address: d.state.Address, MTU: d.settings.MTU}
 	for _, id := range sortedKeys(d.state.Leases) {
-		if l := d.state.Leases[id]; len(l.Ports) > 0 {
+		l := d.state.Leases[id]
+		if len(l.Ports) > 0 {
 			p.Containers = append(p.Containers, l.published())
+		}
+		if l.Addr.IsValid() {
+			p.Links = append(p.Links, d.localLink(id, l))
 		}
 	}
 	return p
 }
 
+// localLink describes a container's link to the local network. Callers hold mu.
+func (d *Dataplane) localLink(id string, l lease) local.Link {
+	link := local.Link{
+		Path: d.netns(id), Addr: netip.PrefixFrom(l.Addr, d.state.Address.Bits()), Name: l.interfaceOf(wayOut), MAC: l.Local.MAC,
+		// Who shares no network with a container that has networks must not reach it on this one.
+		Apart: len(l.Overlays) > 0 || d.settings.NoICC, Publishes: len(l.Ports) > 0,
+	}
+	for _, o := range l.Overlays {
+		if mtu := int(d.want.Network(o.NetworkID).GetMtu()); mtu != 0 && (link.MaxMTU == 0 || mtu < link.MaxMTU) {
+			link.MaxMTU = mtu
+		}
+	}
+	return link
+}
+
 // published returns the ports of a lease.
 func (l lease) published() local.Published { return local.Published{Addr: l.Addr, Ports: l.Ports} }
 
-// connect links a container to the local network by an interface called name. Callers hold mu.
-func (d *Dataplane) connect(containerID string, addr netip.Addr, name string) error {
-	l := d.state.Leases[containerID]
-	err := d.local.Connect(local.Link{
-		Path: d.netns(containerID), Addr: netip.PrefixFrom(addr, d.state.Address.Bits()), Name: name, MAC: l.Local.MAC,
-		// Who shares no network with a container that has networks must not reach it on this one.
-		Apart: len(l.Overlays) > 0,
-	}, d.state.Address.Addr())
-	if err != nil || len(l.Local.DriverOpts) == 0 {
+// connect links a container to the local network. Callers hold mu.
+func (d *Dataplane) connect(id string, l lease) error {
+	link := d.localLink(id, l)
+	if err := d.local.Connect(link, d.state.Address.Addr(), d.settings.MTU); err != nil || len(l.Local.DriverOpts) == 0 {
 		return err
 	}
-	return kernel.WithinPath(d.netns(containerID), func(ns netns.NsHandle) error { return setUpInterface(ns, "bridge", name, l.Local) })
+	return kernel.WithinPath(link.Path, func(ns netns.NsHandle) error { return setUpInterface(ns, "bridge", link.Name, l.Local) })
 }
 
 // ensureBridge makes or mends the local network. Callers hold mu.

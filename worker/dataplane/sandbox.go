@@ -194,7 +194,7 @@ func (d *Dataplane) ensureWayOut(h *netlink.Handle, s *sandbox, x *kernel.Report
 	if err := d.ensureBridge(x); err != nil {
 		return err
 	}
-	return d.connect(s.id, s.Addr, name)
+	return d.connect(s.id, s.lease)
 }
 
 // port is a container's link to one network.

@@ -142,7 +142,7 @@ type toNode struct {
 // MatchConntrackFlow implements netlink.CustomConntrackFilter.
 func (u toNode) MatchConntrackFlow(f *netlink.ConntrackFlow) bool {
 	to, ok := netip.AddrFromSlice(f.Forward.DstIP)
-	return ok && f.Forward.Protocol == unix.IPPROTO_UDP && u.ports[f.Forward.DstPort] && u.own[to.Unmap()] && f.Reverse.SrcIP.Equal(f.Forward.DstIP)
+	return ok && f.Forward.Protocol == unix.IPPROTO_UDP && u.ports[f.Forward.DstPort] && (u.own[to.Unmap()] || to.IsLoopback()) && f.Reverse.SrcIP.Equal(f.Forward.DstIP)
 }
 
 // ForgetFlowsToNewPorts forgets where datagrams to ports went that lead somewhere only now: a client
@@ -170,14 +170,14 @@ func ForgetFlowsToNewPorts(ns netns.NsHandle, ports map[uint16]bool) error {
 	return ForgetFlows(ns, u)
 }
 
-// toMesh matches flows of datagrams to ports of this node that lead to the mesh.
-type toMesh struct {
+// toTarget matches flows of datagrams to ports of this node that lead to the mesh or to a container.
+type toTarget struct {
 	ports map[uint16]bool
 	to    []netip.Addr
 }
 
 // MatchConntrackFlow implements netlink.CustomConntrackFilter.
-func (l toMesh) MatchConntrackFlow(f *netlink.ConntrackFlow) bool {
+func (l toTarget) MatchConntrackFlow(f *netlink.ConntrackFlow) bool {
 	to, ok := netip.AddrFromSlice(f.Reverse.SrcIP)
 	return ok && f.Forward.Protocol == unix.IPPROTO_UDP && l.ports[f.Forward.DstPort] && slices.Contains(l.to, to.Unmap())
 }
@@ -187,7 +187,7 @@ func ForgetFlowsToRemovedPorts(ns netns.NsHandle, ports map[uint16]bool, to []ne
 	if len(ports) == 0 {
 		return nil
 	}
-	return ForgetFlows(ns, toMesh{ports, to})
+	return ForgetFlows(ns, toTarget{ports, to})
 }
 
 // TranslatedTo matches flows that were translated to an address of a network.

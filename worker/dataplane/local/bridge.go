@@ -8,9 +8,7 @@ import (
 	"slices"
 	"syscall"
 
-	"github.com/moby/moby/api/types/network"
 	"github.com/vishvananda/netlink"
-	"github.com/vishvananda/netns"
 	"golang.org/x/sys/unix"
 
 	"github.com/skep-dev/skep/core/model"
@@ -56,6 +54,9 @@ type Bridge struct {
 	name   string
 	router *Router
 	rules  nft.Watched
+	filter nft.Watched // has no rules until a link needs them
+	// noFilter is set if the kernel has refused the filter.
+	noFilter bool
 }
 
 // NewBridge returns the bridge called name, which need not be there yet.
@@ -67,6 +68,9 @@ func NewBridge(host *kernel.Space, name string, r *Router) *Bridge {
 type Plan struct {
 	Address    netip.Prefix // the bridge's
 	Containers []Published
+	Links      []Link
+	// MTU is that of the bridge and its links; zero follows the host's default route.
+	MTU int
 }
 
 // Published are the ports of one container.
@@ -78,7 +82,7 @@ type Published struct {
 // Claim chooses a free network, from the pools if there are any, and takes it by making the bridge, one daemon of
 // this network namespace after the other: two that looked at the same time, or before
 // either had a container, would choose the same. The address is valid as soon as one was chosen.
-func (b *Bridge) Claim(pools []subnet.Pool) (address netip.Prefix, err error) {
+func (b *Bridge) Claim(pools []subnet.Pool, mtu int) (address netip.Prefix, err error) {
 	if err := unix.Flock(int(b.host.NS), unix.LOCK_EX); err != nil {
 		return address, fmt.Errorf("lock network namespace: %w", err)
 	}
@@ -86,18 +90,19 @@ func (b *Bridge) Claim(pools []subnet.Pool) (address netip.Prefix, err error) {
 	if address, err = FreeNetwork(b.host.Handle, pools); err != nil {
 		return netip.Prefix{}, err
 	}
-	return address, b.Ensure(Plan{Address: address}, &kernel.Report{Repair: true})
+	return address, b.Ensure(Plan{Address: address, MTU: mtu}, &kernel.Report{Repair: true})
 }
 
 // Ensure makes the bridge and the table, or mends them.
 func (b *Bridge) Ensure(p Plan, x *kernel.Report) error {
+	mtu := b.effectiveMTU(p.MTU)
 	link, err := b.host.Handle.LinkByName(b.name)
 	if _, missing := errors.AsType[netlink.LinkNotFoundError](err); missing {
 		if !x.Add(kernel.KindLink, "local network: bridge %s is missing", b.name) {
 			return nil
 		}
 		attrs := netlink.NewLinkAttrs()
-		attrs.Name, attrs.HardwareAddr = b.name, kernel.LocalMAC(p.Address.Addr())
+		attrs.Name, attrs.HardwareAddr, attrs.MTU = b.name, kernel.LocalMAC(p.Address.Addr()), mtu
 		if err := b.host.Handle.LinkAdd(&netlink.Bridge{LinkAttrs: attrs}); err != nil && !errors.Is(err, syscall.EEXIST) {
 			return fmt.Errorf("make bridge %s: %w", b.name, err)
 		}
@@ -106,7 +111,7 @@ func (b *Bridge) Ensure(p Plan, x *kernel.Report) error {
 	if err != nil {
 		return fmt.Errorf("find bridge %s: %w", b.name, err)
 	}
-	if err := errors.Join(b.ensureMAC(p.Address.Addr(), link, x), b.ensureOnlyIPv4(x)); err != nil {
+	if err := errors.Join(b.ensureMAC(p.Address.Addr(), link, x), b.ensureOnlyIPv4(x), kernel.EnsureMTU(b.host.Handle, link, mtu, x, "local network")); err != nil {
 		return err
 	}
 	have, err := kernel.Dump(func() ([]netlink.Addr, error) { return b.host.Handle.AddrList(link, netlink.FAMILY_V4) })
@@ -134,8 +139,7 @@ func (b *Bridge) Ensure(p Plan, x *kernel.Report) error {
 			return err
 		}
 	}
-	b.rules.Want(b.Ruleset(p))
-	return b.rules.Ensure(b.host.NS, x, "local network")
+	return errors.Join(b.ensureRules(p, x), b.ensureLinks(p.Links, mtu, x))
 }
 
 // ensureMAC gives the bridge a hardware address of its own. Without one it takes that of the
@@ -167,7 +171,7 @@ func (b *Bridge) ensureOnlyIPv4(x *kernel.Report) error {
 
 // Remove removes the bridge, the links on it, and its rules.
 func (b *Bridge) Remove() error {
-	return errors.Join((&nft.Ruleset{Table: b.table()}).Remove(b.host.NS), b.removeLink())
+	return errors.Join((&nft.Ruleset{Table: b.table()}).Remove(b.host.NS), b.removeLink(), b.removeFilter())
 }
 
 func (b *Bridge) removeLink() error {
@@ -194,117 +198,4 @@ func (b *Bridge) removePort(port netlink.Link) error {
 		return fmt.Errorf("remove the link to a container that is gone: %w", err)
 	}
 	return nil
-}
-
-// Link is what a container has of the local network.
-type Link struct {
-	Path string       // of the container's namespace
-	Addr netip.Prefix // its address, in the network
-	Name string       // of its end
-	// MAC is the hardware address of its end; none derives one from Addr.
-	MAC network.HardwareAddr
-	// Apart keeps it from other containers on the bridge: those that it shares no other network with.
-	Apart bool
-}
-
-// Connect links a container's namespace to the bridge, whose address is the way out.
-func (b *Bridge) Connect(l Link, gateway netip.Addr) error {
-	in, err := kernel.OpenAt(l.Path)
-	if err != nil {
-		return err
-	}
-	defer in.Close()
-	h := in.Handle
-	eth, err := h.LinkByName(l.Name)
-	if err != nil {
-		if err := b.addVeth(l, in.NS); err != nil {
-			return err
-		}
-		if eth, err = h.LinkByName(l.Name); err != nil {
-			return fmt.Errorf("find %s: %w", l.Name, err)
-		}
-	}
-	if err := h.AddrAdd(eth, &netlink.Addr{IPNet: kernel.IPNet(l.Addr)}); err != nil && !errors.Is(err, syscall.EEXIST) {
-		return fmt.Errorf("address %s: %w", l.Name, err)
-	}
-	if err := h.LinkSetUp(eth); err != nil {
-		return fmt.Errorf("raise %s: %w", l.Name, err)
-	}
-	route := &netlink.Route{LinkIndex: eth.Attrs().Index, Gw: gateway.AsSlice()}
-	if err := h.RouteAdd(route); err != nil && !errors.Is(err, syscall.EEXIST) {
-		return fmt.Errorf("add default route: %w", err)
-	}
-	return nil
-}
-
-// addVeth makes a pair of links: one end on the bridge, the other in the container's namespace.
-func (b *Bridge) addVeth(l Link, ns netns.NsHandle) error {
-	bridge, err := b.host.Handle.LinkByName(b.name)
-	if err != nil {
-		return fmt.Errorf("find bridge %s: %w", b.name, err)
-	}
-	attrs := netlink.NewLinkAttrs()
-	attrs.Name = b.PortTo(l.Addr.Addr())
-	attrs.MasterIndex = bridge.Attrs().Index
-	attrs.Flags = net.FlagUp
-	mac := net.HardwareAddr(l.MAC)
-	if len(mac) == 0 {
-		mac = kernel.LocalMAC(l.Addr.Addr())
-	}
-	veth := kernel.Veth(attrs, ns, l.Name, mac)
-	err = b.host.Handle.LinkAdd(veth)
-	if errors.Is(err, syscall.EEXIST) {
-		// The kernel has not yet reaped the link of the address's last holder.
-		if old, findErr := b.host.Handle.LinkByName(attrs.Name); findErr == nil {
-			if err := b.host.Handle.LinkDel(old); err != nil {
-				return fmt.Errorf("remove stale link: %w", err)
-			}
-		}
-		err = b.host.Handle.LinkAdd(veth)
-	}
-	if err != nil {
-		return fmt.Errorf("make link to the bridge: %w", err)
-	}
-	// With IPv6, both ends would also announce themselves to all other containers.
-	if err := errors.Join(kernel.WithoutIPv6(b.host.NS, attrs.Name), kernel.WithoutIPv6(ns, l.Name)); err != nil {
-		return err
-	}
-	// A container may ask for its own published port at the node's address. The bridge has to send that
-	// back to where it came from, if packets on it pass the rules for IP.
-	if err := b.host.Handle.LinkSetHairpin(veth, true); err != nil {
-		return fmt.Errorf("let %s get back what it sends: %w", attrs.Name, err)
-	}
-	if l.Apart {
-		if err := b.host.Handle.LinkSetIsolated(veth, true); err != nil {
-			return fmt.Errorf("set %s apart from other links of the bridge: %w", attrs.Name, err)
-		}
-	}
-	return nil
-}
-
-// Reap removes the link to a container that is gone, if it is there still. It goes with the container's
-// namespace, which the kernel keeps for minutes while the other side of a connection does not answer.
-func (b *Bridge) Reap(addr netip.Addr) error {
-	link, err := b.host.Handle.LinkByName(b.PortTo(addr))
-	if _, gone := errors.AsType[netlink.LinkNotFoundError](err); gone {
-		return nil
-	}
-	if err != nil {
-		return fmt.Errorf("find the link to a container that is gone: %w", err)
-	}
-	return b.removePort(link)
-}
-
-// PortTo names the bridge's end of the link to a container.
-func (b *Bridge) PortTo(addr netip.Addr) string {
-	a := addr.As4()
-	return fmt.Sprintf("%.6s%02x%02x%02x%02x", VethPrefix(b.name), a[0], a[1], a[2], a[3])
-}
-
-// VethPrefix tells the links of several daemons in one namespace apart.
-func VethPrefix(bridge string) string {
-	if len(bridge) > 4 {
-		return "sk" + bridge[len(bridge)-4:]
-	}
-	return "sk" + bridge
 }

@@ -1,7 +1,9 @@
 // Package local is the network of one machine: the bridge that leads its containers to the rest of the
 // world, and the ports that they publish on this machine alone.
 //
-//   - bridge: the bridge and the links of containers to it
+//   - bridge, links: the bridge, and the links of containers to it
+//   - mtu: their MTU, which follows the host's
+//   - isolation: keeps containers without a common network from reaching each other
 //   - rules: the table that leads published ports to containers, and containers out
 //   - ports: holds published ports, so that no other process gets them
 //   - localhost: passes on what comes to a published port at ::1

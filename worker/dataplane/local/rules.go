@@ -10,6 +10,7 @@ import (
 	"github.com/google/nftables/expr"
 	"golang.org/x/sys/unix"
 
+	"github.com/skep-dev/skep/worker/dataplane/kernel"
 	"github.com/skep-dev/skep/worker/dataplane/nft"
 )
 
@@ -58,18 +59,53 @@ func (b *Bridge) Ruleset(p Plan) *nft.Ruleset {
 			// A container to a published port of a container.
 			{Exprs: slices.Concat(nft.From(subnet), nft.LinkNamed(expr.MetaKeyOIFNAME, expr.CmpOpEq, b.name), nft.Translated(), nft.Masquerade())},
 		}},
-		{Chain: nft.BaseChain(t, "forward", nftables.ChainTypeFilter, nftables.ChainHookForward, nftables.ChainPriorityFilter), Rules: []nft.Rule{
-			{Exprs: slices.Concat(nft.LinkNamed(expr.MetaKeyOIFNAME, expr.CmpOpEq, b.name), nft.LinkNamed(expr.MetaKeyIIFNAME, expr.CmpOpNeq, b.name),
+		{Chain: nft.BaseChain(t, "forward", nftables.ChainTypeFilter, nftables.ChainHookForward, nftables.ChainPriorityFilter), Rules: append(
+			nft.ClampMSS(b.name),
+			nft.Rule{Exprs: slices.Concat(nft.LinkNamed(expr.MetaKeyOIFNAME, expr.CmpOpEq, b.name), nft.LinkNamed(expr.MetaKeyIIFNAME, expr.CmpOpNeq, b.name),
 				nft.NewFlow(), nft.Untranslated(), nft.Drop())},
-		}},
+		)},
 	}}
 }
 
+// ensureRules creates or repairs the table.
+func (b *Bridge) ensureRules(p Plan, x *kernel.Report) error {
+	found := len(x.Found)
+	b.rules.Want(b.Ruleset(p))
+	if err := b.rules.Ensure(b.host.NS, x, "local network"); err != nil || !x.Repair || len(x.Found) == found {
+		return err
+	}
+	return kernel.ForgetFlowsToNewPorts(b.host.NS, udpPorts(p.Containers...))
+}
+
+// udpPorts returns the host's UDP ports that containers publish. The kernel remembers where the first datagram of a
+// sender went, so their flows must be forgotten whenever the rules change.
+func udpPorts(containers ...Published) map[uint16]bool {
+	out := map[uint16]bool{}
+	for _, c := range containers {
+		for _, p := range c.Ports {
+			if p.Protocol == "udp" {
+				out[p.HostPort] = true
+			}
+		}
+	}
+	return out
+}
+
 // Publish leads the ports of a container to it.
-func (b *Bridge) Publish(p Published) error { return b.change(p, true) }
+func (b *Bridge) Publish(p Published) error {
+	if err := b.change(p, true); err != nil {
+		return err
+	}
+	return kernel.ForgetFlowsToNewPorts(b.host.NS, udpPorts(p))
+}
 
 // Unpublish leads them nowhere any more.
-func (b *Bridge) Unpublish(p Published) error { return b.change(p, false) }
+func (b *Bridge) Unpublish(p Published) error {
+	if err := b.change(p, false); err != nil {
+		return err
+	}
+	return kernel.ForgetFlowsToRemovedPorts(b.host.NS, udpPorts(p), []netip.Addr{p.Addr})
+}
 
 func (b *Bridge) change(p Published, on bool) error {
 	c, err := nft.Open(b.host.NS)

@@ -62,7 +62,7 @@ func (m *Mesh) hostRules(f nftables.TableFamily, ports []netplan.Published) *nft
 		{Chain: nft.BaseChain(t, "prerouting", nftables.ChainTypeNAT, nftables.ChainHookPrerouting, nftables.ChainPriorityNATDest), Rules: []nft.Rule{arrived}},
 		{Chain: nft.BaseChain(t, "output", nftables.ChainTypeNAT, nftables.ChainHookOutput, nftables.ChainPriorityNATDest), Rules: []nft.Rule{lead}},
 		{Chain: nft.BaseChain(t, "postrouting", nftables.ChainTypeNAT, nftables.ChainHookPostrouting, nftables.ChainPriorityNATSource), Rules: hidden},
-		{Chain: nft.BaseChain(t, "forward", nftables.ChainTypeFilter, nftables.ChainHookForward, nftables.ChainPriorityFilter), Rules: onlyPublished(link)},
+		{Chain: nft.BaseChain(t, "forward", nftables.ChainTypeFilter, nftables.ChainHookForward, nftables.ChainPriorityFilter), Rules: append(nft.ClampMSS(link), onlyPublished(link)...)},
 	}}
 }
 

@@ -194,3 +194,33 @@ func InState(states uint32) []expr.Any {
 
 // Masquerade gives a packet the address of the link by which it leaves.
 func Masquerade() []expr.Any { return []expr.Any{&expr.Masq{}} }
+
+// ClampMSS returns the rules that lower the segment size of TCP connections forwarded to or from a link to what their
+// routes carry. Such connections then work where ICMP is filtered.
+func ClampMSS(link string) []Rule {
+	const flagsAt, syn, optionMSS = 13, 0x02, 2
+	var out []Rule
+	for _, side := range []expr.MetaKey{expr.MetaKeyIIFNAME, expr.MetaKeyOIFNAME} {
+		out = append(out, Rule{Exprs: slices.Concat(Protocol(unix.IPPROTO_TCP), []expr.Any{
+			&expr.Payload{DestRegister: Reg0, Base: expr.PayloadBaseTransportHeader, Offset: flagsAt, Len: 1},
+			&expr.Bitwise{SourceRegister: Reg0, DestRegister: Reg0, Len: 1, Mask: []byte{syn}, Xor: []byte{0}},
+			&expr.Cmp{Op: expr.CmpOpNeq, Register: Reg0, Data: []byte{0}},
+		}, LinkNamed(side, expr.CmpOpEq, link), []expr.Any{
+			&expr.Rt{Register: Reg0, Key: expr.RtTCPMSS},
+			&expr.Byteorder{SourceRegister: Reg0, DestRegister: Reg0, Op: expr.ByteorderHton, Len: 2, Size: 2},
+			&expr.Exthdr{SourceRegister: Reg0, Op: expr.ExthdrOpTcpopt, Type: optionMSS, Offset: 2, Len: 2},
+		})})
+	}
+	return out
+}
+
+// NotSentToHost matches frames that were not addressed to this machine. In a bridge's forward hook it excludes the
+// packets that br_netfilter has translated to a published port.
+func NotSentToHost() []expr.Any {
+	return []expr.Any{&expr.Meta{Key: expr.MetaKeyPKTTYPE, Register: Reg0}, &expr.Cmp{Op: expr.CmpOpNeq, Register: Reg0, Data: []byte{unix.PACKET_HOST}}}
+}
+
+// AfterOwnNAT is the priority of a NAT chain in a container's namespace that lets the container's own rules go first.
+func AfterOwnNAT() *nftables.ChainPriority {
+	return nftables.ChainPriorityRef(*nftables.ChainPriorityNATDest + 10)
+}

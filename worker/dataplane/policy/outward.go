@@ -54,8 +54,8 @@ func legFrames(t *nftables.Table, legs []Leg) *nft.Ruleset {
 	b.chain(nft.BaseChain(t, "prerouting", nftables.ChainTypeFilter, nftables.ChainHookPrerouting, nftables.ChainPriorityFilter),
 		rule(named(expr.MetaKeyIIFNAME, &expr.Lookup{SetName: "senders", IsDestRegSet: true, DestRegister: unix.NFT_REG_VERDICT})))
 	b.chain(nft.BaseChain(t, "forward", nftables.ChainTypeFilter, nftables.ChainHookForward, nftables.ChainPriorityFilter),
-		rule(named(expr.MetaKeyIIFNAME, &expr.Lookup{SetName: "closed"}), nft.Drop()),
-		rule(named(expr.MetaKeyOIFNAME, &expr.Lookup{SetName: "closed"}), nft.Drop()))
+		rule(named(expr.MetaKeyIIFNAME, &expr.Lookup{SetName: "closed"}), nft.NotSentToHost(), nft.Drop()),
+		rule(named(expr.MetaKeyOIFNAME, &expr.Lookup{SetName: "closed"}), nft.NotSentToHost(), nft.Drop()))
 	for _, l := range legs {
 		name := make([]byte, unix.IFNAMSIZ)
 		copy(name, l.Link)
