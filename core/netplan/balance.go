@@ -45,6 +45,21 @@ func (s *State) Balances(network string) []Balance {
 	return out
 }
 
+// OrSelf returns a balance as a task of a service sees it, which has the given addresses in the balance's network.
+// While no task of its own service is routable, the service's address leads to the task itself, so that a health check
+// can call it. Routable tasks come first: a starting task may use the address to join them.
+func (s *State) OrSelf(b Balance, service string, own ...netip.Addr) Balance {
+	if b.Gone || len(b.Backends) > 0 || !slices.Contains(vips(s.services[service], b.Network), b.VIP) {
+		return b
+	}
+	for _, a := range own {
+		if a.BitLen() == b.VIP.BitLen() {
+			b.Backends = []netip.Addr{a}
+		}
+	}
+	return b
+}
+
 // vips returns a service's addresses in a network.
 func vips(v *skepv1.BalancedService, network string) []netip.Addr {
 	if !v.GetVirtual() {

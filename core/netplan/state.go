@@ -108,6 +108,9 @@ func (s *State) Version() uint64 { return s.version }
 // Network returns a network, or nil.
 func (s *State) Network(id string) *skepv1.OverlayNetwork { return s.networks[id] }
 
+// ServiceName returns the name of a service; empty if it is not known.
+func (s *State) ServiceName(id string) string { return s.services[id].GetName() }
+
 // Networks returns the ids of all networks, sorted.
 func (s *State) Networks() []string { return slices.Sorted(maps.Keys(s.networks)) }
 

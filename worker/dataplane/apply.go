@@ -144,12 +144,9 @@ func (d *Dataplane) balance(list []netplan.Balance) error {
 	}
 	var errs []error
 	for _, s := range d.sandboxes {
-		networks := s.networks()
-		mine := make([]netplan.Balance, 0, len(list))
-		for _, b := range list {
-			if slices.Contains(networks, b.Network) {
-				mine = append(mine, b)
-			}
+		var mine []netplan.Balance
+		for _, o := range s.Overlays {
+			mine = append(mine, d.balancesIn(s, o, list)...)
 		}
 		if len(mine) == 0 {
 			continue

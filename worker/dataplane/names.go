@@ -21,7 +21,11 @@ func (d *Dataplane) listen(ns netns.NsHandle, s *sandbox) (*dns.Resolver, error)
 				b.Links[strings.ToLower(alias)] = name
 			}
 		}
-		for _, name := range ownNames(s.id, s.lease, o) {
+		own := ownNames(s.id, s.lease, o)
+		if service := d.want.ServiceName(s.Service); service != "" { // for health checks of services without an address
+			own = append(own, service)
+		}
+		for _, name := range own {
 			name = strings.ToLower(name)
 			for _, p := range []netip.Prefix{o.Address, o.Address6} {
 				if p.IsValid() && !slices.Contains(b.Own[name], p.Addr()) {

@@ -169,7 +169,7 @@ func (d *Dataplane) ensureSandbox(s *sandbox, x *kernel.Report) error {
 		if err := d.ensurePort(&p, in, n, x); err != nil {
 			errs = append(errs, fmt.Errorf("connect to network %s: %w", n.GetName(), err))
 		}
-		balances = append(balances, d.want.Balances(o.NetworkID)...)
+		balances = append(balances, d.balancesIn(s, o, d.want.Balances(o.NetworkID))...)
 	}
 	errs = append(errs, d.ensureWayOut(h, s, x), d.ensureSource(ns, h, s, x), d.ensureArrivals(ns, s, x))
 	if s.dns == nil && x.Add(kernel.KindNames, "container %.12s: nobody answers its questions", s.id) {
@@ -180,6 +180,17 @@ func (d *Dataplane) ensureSandbox(s *sandbox, x *kernel.Report) error {
 	s.balancer.plan(balances, s.dns.Ports())
 	errs = append(errs, s.balancer.ensure(ns, x, fmt.Sprintf("container %.12s", s.id)))
 	return errors.Join(errs...)
+}
+
+// balancesIn returns those of a list of balances that belong to one network of a sandbox, as the sandbox sees them.
+func (d *Dataplane) balancesIn(s *sandbox, o runtime.OverlayRequest, list []netplan.Balance) []netplan.Balance {
+	var out []netplan.Balance
+	for _, b := range list {
+		if b.Network == o.NetworkID {
+			out = append(out, d.want.OrSelf(b, s.Service, o.Address.Addr(), o.Address6.Addr()))
+		}
+	}
+	return out
 }
 
 // ensureWayOut makes the link to the local network unless it is there.

@@ -26,7 +26,8 @@ const vipTable = "skep_vip"
 // the resolver's address to where it listens.
 //
 // The chain guard sees addresses after translation. What is still for a service's address then is for
-// one without backends, and is refused.
+// one without backends, and is refused. The chains prerouting and forward do the same for packets that the
+// container forwards, as a VPN server does.
 func vipRules(f nftables.TableFamily, balances []netplan.Balance, answers keeper.Ports) *nft.Ruleset {
 	t := &nftables.Table{Family: f, Name: vipTable}
 	vips, services := vipSets(t)
@@ -43,9 +44,10 @@ func vipRules(f nftables.TableFamily, balances []netplan.Balance, answers keeper
 		// Ranging over a map has no order; rules are compared in order.
 		slices.SortFunc(output.Rules, func(a, b nft.Rule) int { return slices.Compare(a.Tag(), b.Tag()) })
 	}
-	output.Rules = append(output.Rules, nft.Rule{Exprs: []expr.Any{
+	balance := nft.Rule{Exprs: []expr.Any{
 		nft.Destination(f), &expr.Lookup{SourceRegister: nft.Reg0, SetName: "services", IsDestRegSet: true, DestRegister: unix.NFT_REG_VERDICT},
-	}})
+	}}
+	output.Rules = append(output.Rules, balance)
 	guard := &nft.Chain{Chain: nft.BaseChain(t, "guard", nftables.ChainTypeFilter, nftables.ChainHookOutput, nftables.ChainPriorityFilter)}
 	forVIP := []expr.Any{nft.Destination(f), &expr.Lookup{SourceRegister: nft.Reg0, SetName: "vips"}}
 	unreachable := &expr.Reject{Type: unix.NFT_REJECT_ICMP_UNREACH, Code: 3}
@@ -60,7 +62,9 @@ func vipRules(f nftables.TableFamily, balances []netplan.Balance, answers keeper
 			[]expr.Any{&expr.Reject{Type: unix.NFT_REJECT_ICMP_UNREACH, Code: 2}})})
 	}
 	guard.Rules = append(guard.Rules, nft.Rule{Exprs: slices.Concat(forVIP, []expr.Any{unreachable})})
-	s.Chains = append(s.Chains, output, guard)
+	s.Chains = append(s.Chains, output, guard,
+		&nft.Chain{Chain: nft.BaseChain(t, "prerouting", nftables.ChainTypeNAT, nftables.ChainHookPrerouting, nft.AfterOwnNAT()), Rules: []nft.Rule{balance}},
+		&nft.Chain{Chain: nft.BaseChain(t, "forward", nftables.ChainTypeFilter, nftables.ChainHookForward, nftables.ChainPriorityFilter), Rules: guard.Rules})
 	for _, b := range balances {
 		if nft.Family(b.VIP) != f {
 			continue

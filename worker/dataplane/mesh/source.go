@@ -99,6 +99,10 @@ func sourceRules(f nftables.TableFamily, s *Answering) *nft.Ruleset {
 	const original, reply = 0, 1
 	local := nft.ToBackend([]netip.Addr{s.Local}, 0)
 	local.Exprs = slices.Concat(came, nft.Protocol(unix.IPPROTO_UDP), marked, local.Exprs)
+	answer := nft.Rule{Exprs: slices.Concat(direction(reply), marked, []expr.Any{
+		&expr.Ct{Key: expr.CtKeyMARK, Register: nft.Reg0},
+		&expr.Meta{Key: expr.MetaKeyMARK, Register: nft.Reg0, SourceRegister: true},
+	})}
 	raw, mangle := nftables.ChainPriorityRef(-300), nftables.ChainPriorityRef(-150)
 	rules := &nft.Ruleset{Table: t, Chains: []*nft.Chain{
 		{Chain: nft.BaseChain(t, "zone", nftables.ChainTypeFilter, nftables.ChainHookPrerouting, raw), Rules: []nft.Rule{
@@ -110,17 +114,13 @@ func sourceRules(f nftables.TableFamily, s *Answering) *nft.Ruleset {
 				&expr.Ct{Key: expr.CtKeyMARK, Register: nft.Reg0, SourceRegister: true},
 				&expr.Meta{Key: expr.MetaKeyMARK, Register: nft.Reg0, SourceRegister: true},
 			})},
+			answer, // of a server that the task forwards the port to
 		}},
-		{Chain: nft.BaseChain(t, "answer", nftables.ChainTypeRoute, nftables.ChainHookOutput, mangle), Rules: []nft.Rule{
-			{Exprs: slices.Concat(direction(reply), marked, []expr.Any{
-				&expr.Ct{Key: expr.CtKeyMARK, Register: nft.Reg0},
-				&expr.Meta{Key: expr.MetaKeyMARK, Register: nft.Reg0, SourceRegister: true},
-			})},
-		}},
+		{Chain: nft.BaseChain(t, "answer", nftables.ChainTypeRoute, nftables.ChainHookOutput, mangle), Rules: []nft.Rule{answer}},
 	}}
 	// With a chain of its kind, if without rules, the kernel translates at all: it gives one
 	// of two equal answers another port.
-	nat := &nft.Chain{Chain: nft.BaseChain(t, "local", nftables.ChainTypeNAT, nftables.ChainHookPrerouting, nftables.ChainPriorityNATDest)}
+	nat := &nft.Chain{Chain: nft.BaseChain(t, "local", nftables.ChainTypeNAT, nftables.ChainHookPrerouting, nft.AfterOwnNAT())}
 	if f == nftables.TableFamilyIPv4 {
 		nat.Rules = append(nat.Rules, local)
 	}
@@ -183,23 +183,38 @@ func (s *Answering) Ensure(ns netns.NsHandle, h *netlink.Handle, x *kernel.Repor
 	})
 }
 
-// ensureRoutes makes or mends the way of what is marked.
-func (s *Answering) ensureRoutes(h *netlink.Handle, family int, via netip.Addr, x *kernel.Report, what string) error {
+// ensureRules creates the routing rules for marked packets. Requests carry the mark as well, for the reverse path
+// filter; the first rule routes those as usual, so that the task can forward them.
+func (s *Answering) ensureRules(h *netlink.Handle, family int, x *kernel.Report, what string) error {
 	net4 := s.Subnet.Masked().Addr().As4()
 	mark, mask := binary.NativeEndian.Uint32(net4[:]), binary.NativeEndian.Uint32(nft.Mask(s.Subnet))
-	rules, err := kernel.Dump(func() ([]netlink.Rule, error) { return h.RuleList(family) })
+	have, err := kernel.Dump(func() ([]netlink.Rule, error) { return h.RuleList(family) })
 	if err != nil {
 		return fmt.Errorf("list routing rules: %w", err)
 	}
-	there := slices.ContainsFunc(rules, func(r netlink.Rule) bool {
-		return r.Table == sourceRoutes && r.Mark == mark && r.Mask != nil && *r.Mask == mask
-	})
-	if !there && x.Add(kernel.KindLink, "%s: the rule for answers is missing", what) {
-		r := netlink.NewRule()
-		r.Family, r.Priority, r.Table, r.Mark, r.Mask = family, sourceRoutes, sourceRoutes, mark, &mask
-		if err := h.RuleAdd(r); err != nil {
-			return fmt.Errorf("lead answers back: %w", err)
+	for _, want := range []struct {
+		name, from      string
+		priority, table int
+	}{{"requests", s.Interface, sourceRoutes - 1, unix.RT_TABLE_MAIN}, {"answers", "", sourceRoutes, sourceRoutes}} {
+		there := slices.ContainsFunc(have, func(r netlink.Rule) bool {
+			return r.Table == want.table && r.IifName == want.from && r.Mark == mark && r.Mask != nil && *r.Mask == mask
+		})
+		if there || !x.Add(kernel.KindLink, "%s: the rule for %s is missing", what, want.name) {
+			continue
 		}
+		r := netlink.NewRule()
+		r.Family, r.Priority, r.Table, r.IifName, r.Mark, r.Mask = family, want.priority, want.table, want.from, mark, &mask
+		if err := h.RuleAdd(r); err != nil {
+			return fmt.Errorf("add the routing rule for %s: %w", want.name, err)
+		}
+	}
+	return nil
+}
+
+// ensureRoutes makes or mends the way of what is marked.
+func (s *Answering) ensureRoutes(h *netlink.Handle, family int, via netip.Addr, x *kernel.Report, what string) error {
+	if err := s.ensureRules(h, family, x, what); err != nil {
+		return err
 	}
 	want := &netlink.Route{LinkIndex: s.index, Gw: via.AsSlice(), Table: sourceRoutes, Flags: int(netlink.FLAG_ONLINK)}
 	routes, err := kernel.Dump(func() ([]netlink.Route, error) {
