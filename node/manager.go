@@ -75,6 +75,7 @@ func (m *member) newManagerRole(ctx context.Context) (*managerRole, error) {
 	if err != nil {
 		return nil, model.Wrap(model.Internal, err, "failed to listen on remote API address")
 	}
+	m.cfg.setManagerPort(portNumber(m.saved.ListenAddr))
 	role := &managerRole{
 		log: log, creds: m.creds, listen: listen, health: new(replica.Health), keys: m.keys, renew: m.renewer.Force,
 		credential: credentialFile(m.dir), shelf: m.cfg.shelf(),

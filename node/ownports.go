@@ -44,6 +44,13 @@ func (c *Config) listen(ctx context.Context, network wire.Network, addr string) 
 	return l, err
 }
 
+// setManagerPort tells the data plane, which may open it in other firewalls, the port for cluster management.
+func (c *Config) setManagerPort(port uint16) {
+	if networks, ok := c.Networks.(interface{ SetManagerPort(port uint16) }); ok {
+		networks.SetManagerPort(port)
+	}
+}
+
 // portNumber returns the port of HOST:PORT, or zero.
 func portNumber(addr string) uint16 {
 	_, text, err := net.SplitHostPort(addr)
@@ -75,6 +82,7 @@ func releaseNetworks(ctx context.Context, cfg *Config) error {
 	if cfg.Networks == nil {
 		return nil
 	}
+	cfg.setManagerPort(0)
 	if err := cfg.Networks.Apply(ctx, &skepv1.NetworkUpdate{Complete: true, Node: new(skepv1.LocalNode)}); err != nil {
 		return fmt.Errorf("the node has left the swarm, but not all of its networks and published ports were removed: %w", err)
 	}

@@ -24,6 +24,5 @@ func machineChecks(s checks.System, dataRoot string) []checks.Check {
 	return slices.Concat(checks.Machine(s, dataRoot), []checks.Check{
 		checks.Space(dataRoot, slog.New(slog.DiscardHandler)),
 		dataplane.ClientAddressCheck(),
-		dataplane.FirewallCheck(filepath.Join(dataRoot, "network")),
-	}, checks.Before(s, own...))
+	}, dataplane.FirewallChecks(filepath.Join(dataRoot, "network")), checks.Before(s, own...))
 }

@@ -15,14 +15,22 @@ func (a *app) netAllowCommand() *cobra.Command {
 	var off bool
 	c := &cobra.Command{
 		Use:   "allow",
-		Short: "Let packets of containers through the other firewalls of this node",
-		Long: `Let packets of containers through the other firewalls of this node: those of Docker, ufw, iptables
-and nftables. If one of them drops forwarded packets, containers reach nothing outside of their node
-and published ports do not answer. skep status and skep net check report that.
+		Short: "Let containers and other nodes through the other firewalls of this node",
+		Long: `Let packets of containers and of other nodes through the other firewalls of this node: those of
+Docker, ufw, firewalld, iptables and nftables. If one of them drops forwarded packets, containers
+reach nothing outside of their node and published ports do not answer. If it drops the swarm's
+ports, nodes cannot join and overlay networks do not work. skep status and skep net check report that.
 
-The node adds rules to the chains that drop these packets. The rules accept what comes from or goes
-to Skep's own two network links, and nothing else. The node restores them when the firewall is
-reloaded, until skep net allow --off or skep down. Ports that are not published stay closed.`,
+The node adds rules to the chains that drop these packets. The rules accept:
+
+  - what is forwarded from or to Skep's own two network links;
+  - the ports of overlay networks, encryption and gossip, from the other nodes' addresses only;
+  - on a manager, the port for cluster management, from any address.
+
+The node updates the rules when the swarm changes or the firewall is reloaded, until
+skep net allow --off or skep down. Ports that are not published stay closed.
+
+If only firewalld may change its rules, the command prints the firewall-cmd to run and exits with 1.`,
 		Example: `  skep net allow
   skep net allow --off`,
 		Args: args(0, 0),
@@ -51,7 +59,7 @@ reloaded, until skep net allow --off or skep down. Ports that are not published 
 			case len(answer.Chains) == 0:
 				a.say("no other firewall of this node drops packets of containers; if one does later, the node adds rules to it")
 			default:
-				a.say("added rules that accept packets of containers to:")
+				a.say("added rules that accept packets of containers and other nodes to:")
 			}
 			for _, chain := range answer.Chains {
 				a.say("  %s", chain)

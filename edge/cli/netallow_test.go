@@ -41,7 +41,7 @@ func TestNetAllow(t *testing.T) {
 		args []string
 		want string
 	}{
-		{[]string{"net", "allow"}, "added rules that accept packets of containers to:\n  chain FORWARD of table ip filter\n"},
+		{[]string{"net", "allow"}, "added rules that accept packets of containers and other nodes to:\n  chain FORWARD of table ip filter\n"},
 		{[]string{"--json", "net", "allow"}, "{\n  \"chains\": [\n    \"chain FORWARD of table ip filter\"\n  ]\n}\n"},
 		{[]string{"net", "allow", "--off"}, "removed the rules for packets of containers from the other firewalls\n"},
 		{[]string{"net", "allow"}, "no other firewall of this node drops packets of containers; if one does later, the node adds rules to it\n"},

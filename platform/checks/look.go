@@ -79,6 +79,9 @@ type mendable struct {
 	remedy string
 }
 
+// WithRemedy returns a failure of a probe with its own remedy.
+func WithRemedy(err error, remedy string) error { return &mendable{err, remedy} }
+
 func (m *mendable) Unwrap() error { return m.error }
 
 // remedyFor says what a person can do about a failure.

@@ -64,6 +64,7 @@ func (d *Dataplane) apply(u *skepv1.NetworkUpdate) error {
 		held, err = d.updateEncryption(p, false)
 		errs = append(errs, err, d.forward(p.Route), d.enforce(&kernel.Report{Repair: true}))
 		d.followFast(false)
+		d.admitPeers(p.Route)
 	}
 	errs = append(errs, <-written)
 	d.names.Leave(p)

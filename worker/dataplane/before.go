@@ -1,17 +1,22 @@
 package dataplane
 
 import (
+	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"log/slog"
 	"net/netip"
 	"os"
+	"path/filepath"
 	"runtime"
 
 	"github.com/vishvananda/netlink"
 	"github.com/vishvananda/netns"
 	"golang.org/x/sys/unix"
 
+	"github.com/skep-dev/skep/core/model"
+	"github.com/skep-dev/skep/core/ports"
 	"github.com/skep-dev/skep/platform/checks"
 	"github.com/skep-dev/skep/worker/dataplane/firewall"
 	"github.com/skep-dev/skep/worker/dataplane/kernel"
@@ -53,38 +58,61 @@ func answersInNewNamespace() error {
 	return mesh.ProbeAnswering(ns)
 }
 
-// FirewallCheck says what other firewalls of this machine would do with packets of the containers of a
-// node that keeps its leases in dir. It is for a machine on which that node does not run, and changes
-// nothing.
-func FirewallCheck(dir string) checks.Check {
-	return checks.Check{
-		Name: "firewall", For: "no rule drops packets of containers",
-		Lost: "containers will not reach other machines, or published ports will not answer", Remedy: "run `" + firewall.AllowCommand + "` once the node runs",
-		Probe: func(context.Context) error {
-			if os.Geteuid() != 0 {
-				return checks.ErrUnseen
-			}
-			host := &kernel.Space{}
-			var err error
-			if host.NS, err = netns.Get(); err != nil {
+// FirewallChecks say what other firewalls of this machine would do with packets of containers and of other nodes, for a
+// node that keeps its leases in dir. That node need not run. They change nothing.
+func FirewallChecks(dir string) []checks.Check {
+	probe := func(found func(*firewall.Others) string) func(context.Context) error {
+		return func(context.Context) error {
+			others, err := lookAtFirewalls(dir)
+			switch {
+			case err != nil || found(others) == "":
 				return err
+			case others.Command() != "":
+				return checks.WithRemedy(errors.New(found(others)), "run `"+others.Command()+"`")
 			}
-			defer host.NS.Close() //nolint:errcheck // only looked at
-			if host.Handle, err = netlink.NewHandleAt(host.NS, unix.NETLINK_ROUTE); err != nil {
-				return err
-			}
-			defer host.Handle.Close()
-			bridge := bridgeName(dir)
-			others := firewall.New(host, bridge, mesh.LinkName(bridge), slog.New(slog.DiscardHandler))
-			// Which addresses they are matters to no rule that somebody wrote for other things.
-			ways := firewall.Ways{Container: netip.MustParseAddr("172.30.0.2"), Mesh: netip.MustParseAddr("172.30.0.3")}
-			if err := others.Ensure(ways, new(kernel.Report)); err != nil {
-				return err
-			}
-			if dropped := others.Blocked(); dropped != "" {
-				return errors.New(dropped)
-			}
-			return nil
+			return errors.New(found(others))
+		}
+	}
+	remedy := "run `" + firewall.AllowCommand + "` once the node runs"
+	return []checks.Check{
+		{
+			Name: "firewall", For: "no rule drops packets of containers", Probe: probe((*firewall.Others).Blocked),
+			Lost: "containers will not reach other machines, or published ports will not answer", Remedy: remedy,
+		},
+		{
+			Name: "firewall-ports", For: "no rule drops packets to the swarm's ports", Probe: probe((*firewall.Others).Closed), Minor: true,
+			Lost: "a swarm of several machines will not work", Remedy: remedy,
 		},
 	}
+}
+
+// lookAtFirewalls judges the other firewalls for the default ports of a manager.
+func lookAtFirewalls(dir string) (*firewall.Others, error) {
+	if os.Geteuid() != 0 {
+		return nil, checks.ErrUnseen
+	}
+	host := &kernel.Space{}
+	var err error
+	if host.NS, err = netns.Get(); err != nil {
+		return nil, err
+	}
+	defer host.NS.Close() //nolint:errcheck // only looked at
+	if host.Handle, err = netlink.NewHandleAt(host.NS, unix.NETLINK_ROUTE); err != nil {
+		return nil, err
+	}
+	defer host.Handle.Close()
+	var saved state
+	if data, err := os.ReadFile(filepath.Join(dir, leasesFile)); err == nil {
+		_ = json.Unmarshal(data, &saved) // a damaged file allows nothing
+	}
+	bridge := bridgeName(dir)
+	others := firewall.New(host, bridge, mesh.LinkName(bridge), slog.New(slog.DiscardHandler))
+	return others, others.Ensure(firewall.Ways{
+		// Which addresses they are matters to no rule that somebody wrote for other things.
+		Container: netip.MustParseAddr("172.30.0.2"), Mesh: netip.MustParseAddr("172.30.0.3"), PortsAllowed: saved.PortsOpen,
+		Ports: []firewall.Port{
+			{Protocol: unix.IPPROTO_TCP, Number: cmp.Or(saved.ManagerPort, ports.Manager), Public: true},
+			{Protocol: unix.IPPROTO_UDP, Number: model.DefaultVXLANPort},
+		},
+	}, new(kernel.Report))
 }

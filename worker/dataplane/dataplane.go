@@ -61,6 +61,9 @@ import (
 	"github.com/skep-dev/skep/worker/runtime"
 )
 
+// leasesFile is the name of the file that holds the state.
+const leasesFile = "leases.json"
+
 // checkEvery is how often the kernel is compared with what should be there.
 const checkEvery = 10 * time.Second
 
@@ -149,8 +152,12 @@ type state struct {
 	// Mesh is the routing mesh's address in the local network; zero until it has one.
 	Mesh netip.Addr
 	// Through is set when a person has let containers' packets through other firewalls.
-	Through bool             `json:",omitempty"`
-	Leases  map[string]lease // by container id
+	Through bool `json:",omitempty"`
+	// PortsOpen extends that to the swarm's own ports. Versions before 0.7.0 did not ask for it.
+	PortsOpen bool `json:",omitempty"`
+	// ManagerPort is where the node listens for cluster management; zero if it does not.
+	ManagerPort uint16           `json:",omitempty"`
+	Leases      map[string]lease // by container id
 }
 
 // lease is what one container has.
@@ -186,7 +193,7 @@ func New(cfg Config) (*Dataplane, error) {
 		journal: newJournal(cfg.ExecDir), sandboxes: map[string]*sandbox{},
 		guarded: map[*kernel.Switch]*guarding{},
 		ended:   make(chan struct{}, 1), described: make(chan struct{}, 1),
-		lasting: &lasting{path: filepath.Join(cfg.Dir, "leases.json"), log: cfg.Log},
+		lasting: &lasting{path: filepath.Join(cfg.Dir, leasesFile), log: cfg.Log},
 	}
 	if d.bridge == "" {
 		d.bridge = bridgeName(cfg.Dir)

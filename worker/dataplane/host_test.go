@@ -1,10 +1,12 @@
 package dataplane
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"net"
 	"os/exec"
+	"syscall"
 	"testing"
 	"time"
 
@@ -209,8 +211,8 @@ func TestSteadyUDPSender(t *testing.T) {
 	}
 	defer c.Close()
 	for _, id := range []string{"one", "two"} {
-		if name, _, err := whoWithin(c, 50*time.Millisecond); err == nil {
-			t.Fatalf("%s answers at a port that is not published", name)
+		if name, _, err := whoOver(c); !errors.Is(err, syscall.ECONNREFUSED) {
+			t.Fatalf("%q answers at a port that is not published: %v", name, err)
 		}
 		echo(t, l.publishing(n, id, 8080), 80, id)
 		if name, _, err := whoOver(c); name != id {

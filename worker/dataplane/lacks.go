@@ -18,7 +18,7 @@ const maxTold = 10
 func (d *Dataplane) Checks() []checks.Check {
 	return []checks.Check{
 		{
-			Name: "firewall", Lost: "containers do not reach other machines, or published ports do not answer here",
+			Name: "firewall", Lost: "containers do not reach other machines or nodes, or published ports do not answer here",
 			Remedy: "run `" + firewall.AllowCommand + "` on this node", Fresh: checkEvery,
 			Probe: func(context.Context) error {
 				if dropped := d.Blocked(); dropped != "" {

@@ -179,7 +179,8 @@ func (d *Dataplane) save() error {
 	if err != nil {
 		return fmt.Errorf("write leases: %w", err)
 	}
-	lasting := state{Address: d.state.Address, Last: d.state.Last, Mesh: d.state.Mesh, Through: d.state.Through, Leases: make(map[string]lease, len(d.state.Leases))}
+	lasting := d.state
+	lasting.Leases = make(map[string]lease, len(d.state.Leases))
 	for id, l := range d.state.Leases {
 		lasting.Leases[id] = lease{Addr: l.Addr, Ports: l.Ports}
 	}

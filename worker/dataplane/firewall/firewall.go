@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"maps"
 	"net/netip"
+	"reflect"
 	"slices"
 	"strings"
 
@@ -30,8 +31,9 @@ type Others struct {
 	log          *slog.Logger
 
 	gen     uint32 // of nftables' rules when they were looked at; zero: not yet
-	dropped string // what those drop, and where; empty if nothing
-	blocked string // the same of all firewalls
+	ways    Ways   // what they were asked about
+	found   findings
+	blocked string // what all firewalls drop, and where; empty if nothing
 	failed  string // why they could not be looked at or changed; empty if they could
 }
 
@@ -48,6 +50,44 @@ type Ways struct {
 	// mesh and mesh6 are the routing mesh's; zero without one.
 	Mesh, Mesh6 netip.Addr
 	Allowed     bool
+
+	// Ports are where Peers, the other nodes in order, send to this node's address Addr. Without peers, a machine of the same
+	// network stands in for them.
+	Ports []Port
+	Peers []netip.Addr
+	Addr  netip.Addr
+	// PortsAllowed is Allowed for these packets.
+	PortsAllowed bool
+}
+
+// allows reports whether rules may be added for a packet.
+func (w Ways) allows(p passage) bool {
+	if p.input() {
+		return w.PortsAllowed
+	}
+	return w.Allowed
+}
+
+// findings are what the nftables of others do. The texts name chains and packets, and are empty if there are none.
+type findings struct {
+	dropped string // of containers and of the swarm's nodes
+	closed  string // of nodes that may join
+	// pending is set if Skep may add rules for some of it, and has not because it only looked.
+	pending bool
+	// command lets everything pass firewalld, if only firewalld can change its table.
+	command string
+}
+
+// Closed says which ports a node that joins would find closed, and where; empty if none.
+func (o *Others) Closed() string { return o.found.closed }
+
+// Command returns what an administrator has to run because Skep cannot add its rules; empty if nothing.
+func (o *Others) Command() string { return o.found.command }
+
+// Knows reports whether the last look was told of a peer.
+func (o *Others) Knows(peer netip.Addr) bool {
+	_, ok := slices.BinarySearchFunc(o.ways.Peers, peer, netip.Addr.Compare)
+	return ok
 }
 
 // Blocked says which packets of containers are dropped, and where; empty if none are.
@@ -62,7 +102,7 @@ func (o *Others) Opened() ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	rules, err := f.marked(o.mark)
+	rules, err := f.marked(o.mark, o.inputMark())
 	var out []string
 	for _, r := range rules {
 		out = append(out, (&obstacle{chain: r.Chain}).String())
@@ -82,13 +122,13 @@ func (o *Others) Ensure(w Ways, x *kernel.Report) error {
 	if err := kernel.Within(o.host.NS, func() (err error) { gen, err = nft.Generation(); return err }); err != nil {
 		return err
 	}
-	if o.gen != gen {
-		dropped, err := o.openAll(w, x)
+	if o.gen != gen || !reflect.DeepEqual(w, o.ways) {
+		found, err := o.openAll(w, x)
 		if err != nil {
 			return err
 		}
-		o.gen, o.dropped = gen, dropped
-		if w.Allowed && dropped != "" {
+		o.gen, o.ways, o.found = gen, w, found
+		if found.pending {
 			o.gen = 0 // it is mended by the next that may
 		}
 	}
@@ -96,12 +136,14 @@ func (o *Others) Ensure(w Ways, x *kernel.Report) error {
 	if err != nil {
 		return err
 	}
-	blocked := strings.Trim(o.dropped+"; "+legacy, "; ")
+	blocked := strings.Trim(o.found.dropped+"; "+legacy, "; ")
 	known := blocked == o.blocked
 	o.blocked = blocked
 	switch {
 	case blocked == "":
-	case w.Allowed:
+	case o.found.command != "":
+		x.Say(kernel.KindRules, "%s: run on this node: %s", blocked, o.found.command)
+	case w.Allowed && w.PortsAllowed:
 		x.Say(kernel.KindRules, "%s", blocked)
 	default:
 		x.Say(kernel.KindRules, "%s: run `%s` on this node", blocked, AllowCommand)
@@ -130,34 +172,67 @@ func (o *Others) Watch(w Ways, x *kernel.Report) {
 const maxOpened = 16
 
 // openAll returns what is dropped, after it has let pass what may.
-func (o *Others) openAll(w Ways, x *kernel.Report) (string, error) {
+func (o *Others) openAll(w Ways, x *kernel.Report) (found findings, err error) {
 	f, err := o.read()
 	if err != nil {
-		return "", err
+		return found, err
 	}
-	links := passes(o.bridge, o.mesh)
-	dropped := map[string][]string{} // kinds of packets, by chain
-	for _, p := range o.passages(w, o.outside()) {
-		for _, base := range f.forwarding(p) {
-			for range maxOpened {
-				at, err := f.stops(base, p)
-				if err != nil {
-					return "", err
-				}
-				if at == nil {
-					break
-				}
-				if !w.Allowed || !x.Repair {
-					dropped[at.String()] = append(dropped[at.String()], p.String())
-					break
-				}
-				x.Add(kernel.KindRules, "%s drops %s", at, p)
-				if err := f.open(at, links, o.mark); err != nil {
-					return "", o.adviseOwner(at, err)
-				}
-			}
+	outside := o.outside()
+	arrivals := o.arrivals(w, outside)
+	if w.PortsAllowed && x.Repair {
+		if err := o.closeUnused(f, arrivals); err != nil {
+			return found, err
 		}
 	}
+	found.pending = w.PortsAllowed && !x.Repair
+	dropped, closed := map[string][]string{}, map[string][]string{} // kinds of packets, by chain
+	firewalld := false
+	for _, p := range append(o.passages(w, outside), arrivals...) {
+		for _, base := range f.deciding(p) {
+			owned := f.owned(base.Table)
+			may := w.allows(p) && !owned
+			at, err := o.pass(f, base, p, may && p.opens() && x.Repair, x)
+			switch {
+			case err != nil:
+				return found, err
+			case at == nil:
+				continue
+			case !p.standIn:
+				dropped[at.String()] = append(dropped[at.String()], p.String())
+			case !may:
+				closed[at.String()] = append(closed[at.String()], p.String())
+			}
+			found.pending = found.pending || may && p.opens()
+			firewalld = firewalld || owned && base.Table.Name == "firewalld"
+		}
+	}
+	found.dropped, found.closed = describe(dropped), describe(closed)
+	if firewalld {
+		found.command = o.firewalldCommand(f.zone, w.Ports)
+	}
+	return found, nil
+}
+
+// pass returns where a base chain drops a packet; nil if nowhere. With open it first adds rules that accept the packet.
+func (o *Others) pass(f *foreign, base *nftables.Chain, p passage, open bool, x *kernel.Report) (*obstacle, error) {
+	rules, mark := passes(o.bridge, o.mesh), o.mark
+	if p.input() {
+		rules, mark = admit(p, base), o.inputMark()
+	}
+	for opened := 0; ; opened++ {
+		at, err := f.stops(base, p)
+		if err != nil || at == nil || !open || opened == maxOpened {
+			return at, err
+		}
+		x.Add(kernel.KindRules, "%s drops %s", at, p)
+		if err := f.open(at, rules, mark); err != nil {
+			return nil, err
+		}
+	}
+}
+
+// describe says which kinds of packets each chain drops.
+func describe(dropped map[string][]string) string {
 	var told []string
 	for _, chain := range slices.Sorted(maps.Keys(dropped)) {
 		kinds := dropped[chain]
@@ -166,9 +241,10 @@ func (o *Others) openAll(w Ways, x *kernel.Report) (string, error) {
 		if len(kinds) > 1 { // without connections there are no answers
 			kinds = slices.DeleteFunc(kinds, func(k string) bool { return k == answersText })
 		}
-		told = append(told, chain+" drops "+strings.Join(kinds, " and "))
+		text := strings.Join(kinds, " and ")
+		told = append(told, chain+" drops "+strings.ReplaceAll(text, fromNodes+" and ", " and "))
 	}
-	return strings.Join(told, "; "), nil
+	return strings.Join(told, "; ")
 }
 
 // openLegacy does for the old iptables what openAll does.
@@ -190,22 +266,13 @@ func (o *Others) openLegacy(w Ways, x *kernel.Report) (dropped string, err error
 	return dropped, err
 }
 
-// adviseOwner says what to do with a table that only its owner may change.
-func (o *Others) adviseOwner(at *obstacle, err error) error {
-	if at.chain.Table.Name != "firewalld" {
-		return err
-	}
-	return fmt.Errorf("%w; firewalld lets containers through after: firewall-cmd --permanent --zone=trusted --add-interface=%s --add-interface=%s && firewall-cmd --reload",
-		err, o.bridge, o.mesh)
-}
-
 // Close takes our rules out of others' chains.
 func (o *Others) Close() error {
 	f, err := o.read()
 	if err != nil {
 		return err
 	}
-	rules, err := f.marked(o.mark)
+	rules, err := f.marked(o.mark, o.inputMark())
 	for _, r := range rules {
 		err = errors.Join(err, f.c.DelRule(r))
 	}

@@ -4,15 +4,13 @@ import (
 	"bytes"
 	"encoding/binary"
 	"fmt"
-	"net/netip"
+	"math/bits"
 	"slices"
 	"strings"
 
 	"github.com/google/nftables"
-	"github.com/google/nftables/binaryutil"
 	"github.com/google/nftables/expr"
 	"github.com/google/nftables/userdata"
-	"github.com/google/nftables/xt"
 	"github.com/vishvananda/netns"
 	"golang.org/x/sys/unix"
 
@@ -22,67 +20,6 @@ import (
 // Another firewall of this machine can drop what containers send and get: in nftables a packet
 // needs the consent of every table. What the tables of others would do is worked out from their
 // rules, without sending anything.
-
-// passage is a kind of packet that this machine has to forward for containers.
-type passage struct {
-	in, out  string // names of links
-	src, dst netip.Addr
-	state    uint32 // of its connection, as expr.CtStateBit…
-	dnat     bool
-}
-
-// passages returns what has to pass, by way of the link that leads outside.
-func (o *Others) passages(w Ways, outside string) []passage {
-	// Addresses that belong to nobody stand for the rest of the world.
-	anywhere, anywhere6 := netip.MustParseAddr("192.0.2.99"), netip.MustParseAddr("2001:db8::99")
-	begin := []passage{
-		{in: o.bridge, out: outside, src: w.Container, dst: anywhere},
-		{in: outside, out: o.bridge, src: anywhere, dst: w.Container, dnat: true},
-	}
-	if w.Mesh.IsValid() {
-		begin = append(begin, passage{in: outside, out: o.mesh, src: anywhere, dst: w.Mesh, dnat: true})
-	}
-	if w.Mesh6.IsValid() {
-		begin = append(begin, passage{in: outside, out: o.mesh, src: anywhere6, dst: w.Mesh6, dnat: true})
-	}
-	var all []passage
-	for _, p := range begin {
-		p.state = expr.CtStateBitNEW
-		all = append(all, p)
-		p.in, p.out, p.src, p.dst, p.state = p.out, p.in, p.dst, p.src, expr.CtStateBitESTABLISHED
-		all = append(all, p)
-	}
-	return all
-}
-
-// answersText names packets that begin no connection.
-const answersText = "answers that containers and their clients wait for"
-
-func (p passage) String() string {
-	switch {
-	case p.dnat && p.state == expr.CtStateBitNEW:
-		return "connections to published ports"
-	case p.state == expr.CtStateBitNEW:
-		return "connections of containers to other machines"
-	}
-	return answersText
-}
-
-// header returns the packet's IP header, as far as rules look at it.
-func (p passage) header() []byte {
-	if p.src.Is6() {
-		h := make([]byte, 40)
-		h[0], h[6], h[7] = 0x60, unix.IPPROTO_TCP, 64
-		copy(h[8:], p.src.AsSlice())
-		copy(h[24:], p.dst.AsSlice())
-		return h
-	}
-	h := make([]byte, 20)
-	h[0], h[8], h[9] = 0x45, 64, unix.IPPROTO_TCP
-	copy(h[12:], p.src.AsSlice())
-	copy(h[16:], p.dst.AsSlice())
-	return h
-}
 
 // obstacle is where a firewall drops a packet.
 type obstacle struct {
@@ -102,7 +39,10 @@ type foreign struct {
 	c      *nftables.Conn
 	chains []*nftables.Chain
 	rules  map[*nftables.Chain][]*nftables.Rule
-	sets   map[string][]nftables.SetElement
+	sets   map[string]knownSet
+	tables []*nftables.Table
+	// zone is the zone of firewalld that the last packet to the machine went through.
+	zone string
 }
 
 // readForeign opens the rules of a namespace; own says which tables are ours.
@@ -119,13 +59,29 @@ func readForeign(ns netns.NsHandle, own func(*nftables.Table) bool) (*foreign, e
 		return own(ch.Table) ||
 			!slices.Contains([]nftables.TableFamily{nftables.TableFamilyIPv4, nftables.TableFamilyIPv6, nftables.TableFamilyINet}, ch.Table.Family)
 	})
-	return &foreign{c: c, chains: chains, rules: map[*nftables.Chain][]*nftables.Rule{}, sets: map[string][]nftables.SetElement{}}, nil
+	tables, err := c.ListTables()
+	if err != nil {
+		return nil, fmt.Errorf("list nftables tables: %w", err)
+	}
+	return &foreign{c: c, chains: chains, tables: tables, rules: map[*nftables.Chain][]*nftables.Rule{}, sets: map[string]knownSet{}}, nil
 }
 
-// forwarding returns the chains that decide about a forwarded packet.
-func (f *foreign) forwarding(p passage) []*nftables.Chain {
+// owned reports whether only the process that created a table may change it, as with firewalld 2.2 and later.
+func (f *foreign) owned(t *nftables.Table) bool {
+	const owner = 2 // NFT_TABLE_F_OWNER; the library returns the flags in either byte order
+	return slices.ContainsFunc(f.tables, func(o *nftables.Table) bool {
+		return o.Name == t.Name && o.Family == t.Family && (o.Flags|bits.ReverseBytes32(o.Flags))&owner != 0
+	})
+}
+
+// deciding returns the base chains that decide about a packet.
+func (f *foreign) deciding(p passage) []*nftables.Chain {
+	hook := *nftables.ChainHookForward
+	if p.input() {
+		hook = *nftables.ChainHookInput
+	}
 	return slices.DeleteFunc(slices.Clone(f.chains), func(ch *nftables.Chain) bool {
-		return ch.Hooknum == nil || *ch.Hooknum != *nftables.ChainHookForward || ch.Type != nftables.ChainTypeFilter ||
+		return ch.Hooknum == nil || *ch.Hooknum != hook || ch.Type != nftables.ChainTypeFilter ||
 			ch.Table.Family != nftables.TableFamilyINet && ch.Table.Family != nft.Family(p.src)
 	})
 }
@@ -157,6 +113,9 @@ func (f *foreign) walk(ch *nftables.Chain, p passage, depth int) (outcome, error
 	passed := outcome{verdict: expr.VerdictReturn}
 	if ch == nil || depth > maxJumps {
 		return passed, nil
+	}
+	if zone, ok := strings.CutPrefix(ch.Name, "filter_IN_"); ok && !strings.HasPrefix(zone, "policy_") && (f.zone == "" || !strings.HasPrefix(zone, f.zone+"_")) {
+		f.zone = zone
 	}
 	rules, known := f.rules[ch]
 	if !known {
@@ -196,7 +155,7 @@ func (f *foreign) walk(ch *nftables.Chain, p passage, depth int) (outcome, error
 func next() expr.Verdict { return expr.Verdict{Kind: expr.VerdictContinue} }
 
 // judge returns what a rule does with a packet. A rule that asks for what is not known of the
-// packet, as its port, is taken to mean others.
+// packet, as its mark, is taken to mean others.
 func (f *foreign) judge(r *nftables.Rule, p passage) expr.Verdict {
 	registers := map[uint32][]byte{}
 	for _, e := range r.Exprs {
@@ -206,9 +165,12 @@ func (f *foreign) judge(r *nftables.Rule, p passage) expr.Verdict {
 		case *expr.Ct:
 			registers[e.Register] = p.ct(e.Key)
 		case *expr.Payload:
-			registers[e.DestRegister] = nil
-			if e.Base == expr.PayloadBaseNetworkHeader && int(e.Offset+e.Len) <= len(p.header()) {
-				registers[e.DestRegister] = p.header()[e.Offset : e.Offset+e.Len]
+			registers[e.DestRegister] = p.payload(e)
+		case *expr.Fib:
+			registers[e.Register] = p.fib(e)
+		case *expr.Range:
+			if !inRange(e, registers[e.Register]) {
+				return next()
 			}
 		case *expr.Bitwise:
 			registers[e.DestRegister] = masked(registers[e.SourceRegister], e.Mask, e.Xor)
@@ -264,6 +226,14 @@ func compare(op expr.CmpOp, have, want []byte) bool {
 	return false
 }
 
+func inRange(r *expr.Range, value []byte) bool {
+	if len(value) < len(r.FromData) {
+		return false
+	}
+	value = value[:len(r.FromData)]
+	return (bytes.Compare(value, r.FromData) >= 0 && bytes.Compare(value, r.ToData) <= 0) == (r.Op == expr.CmpOpEq)
+}
+
 func masked(value, mask, xor []byte) []byte {
 	if len(value) < len(mask) || len(xor) != len(mask) {
 		return nil
@@ -275,78 +245,56 @@ func masked(value, mask, xor []byte) []byte {
 	return out
 }
 
-// meta returns what a packet is like, nil if that is not known.
-func (p passage) meta(key expr.MetaKey) []byte {
-	link := func(name string) []byte { return append([]byte(name), make([]byte, unix.IFNAMSIZ-len(name))...) }
-	switch key { //nolint:exhaustive // nobody knows the rest
-	case expr.MetaKeyIIFNAME:
-		return link(p.in)
-	case expr.MetaKeyOIFNAME:
-		return link(p.out)
-	case expr.MetaKeyNFPROTO:
-		return []byte{byte(nft.Family(p.src))}
-	case expr.MetaKeyL4PROTO:
-		return []byte{unix.IPPROTO_TCP}
-	case expr.MetaKeyPROTOCOL:
-		if p.src.Is6() {
-			return binary.BigEndian.AppendUint16(nil, unix.ETH_P_IPV6)
-		}
-		return binary.BigEndian.AppendUint16(nil, unix.ETH_P_IP)
-	}
-	return nil
-}
-
-func (p passage) ct(key expr.CtKey) []byte {
-	switch key { //nolint:exhaustive // nobody knows the rest
-	case expr.CtKeySTATE:
-		return binaryutil.NativeEndian.PutUint32(p.state)
-	case expr.CtKeySTATUS:
-		status := uint32(0)
-		if p.dnat {
-			status = nft.StatusDNAT
-		}
-		return binaryutil.NativeEndian.PutUint32(status)
-	}
-	return nil
-}
-
-// matches reports whether an extension of iptables recognizes a packet.
-func (p passage) matches(m *expr.Match) bool {
-	switch info := m.Info.(type) {
-	case *xt.Comment:
-		return true
-	case *xt.ConntrackMtinfo3:
-		const dnat = 1 << 7 // XT_CONNTRACK_STATE_DNAT; the other bits are nftables'
-		return info.MatchFlags&^uint16(xt.ConntrackStateAlias) == uint16(xt.ConntrackState) && info.InvertFlags == 0 &&
-			(uint32(info.StateMask)&p.state != 0 || p.dnat && info.StateMask&dnat != 0)
-	}
-	return false
-}
-
 // lookUp finds a value in a set or map.
 func (f *foreign) lookUp(t *nftables.Table, l *expr.Lookup, value []byte) (nftables.SetElement, bool) {
 	if value == nil {
 		return nftables.SetElement{}, false
 	}
 	key := fmt.Sprintf("%d %s %s", t.Family, t.Name, l.SetName)
-	elements, known := f.sets[key]
+	s, known := f.sets[key]
 	if !known {
 		// What cannot be read, as it is of a kind that nobody here knows, holds nothing that is known.
 		if set, err := f.c.GetSetByName(t, l.SetName); err == nil {
-			elements, _ = f.c.GetSetElements(set)
+			s.elements, _ = f.c.GetSetElements(set)
+			s.intervals = set.Interval
 		}
-		f.sets[key] = elements
+		f.sets[key] = s
 	}
-	at := slices.IndexFunc(elements, func(e nftables.SetElement) bool {
-		return len(e.Key) <= len(value) && bytes.Equal(e.Key, value[:len(e.Key)]) && !e.IntervalEnd
-	})
+	at := s.index(value)
 	switch {
 	case l.Invert:
 		return nftables.SetElement{}, at < 0
 	case at < 0:
 		return nftables.SetElement{}, false
 	}
-	return elements[at], true
+	return s.elements[at], true
+}
+
+// knownSet is a set or map that was read.
+type knownSet struct {
+	elements  []nftables.SetElement
+	intervals bool
+}
+
+// index returns the element that has a value or begins its interval; -1 for none.
+func (s knownSet) index(value []byte) int {
+	at := -1
+	for i, e := range s.elements {
+		if len(e.Key) > len(value) {
+			continue
+		}
+		switch order := bytes.Compare(e.Key, value[:len(e.Key)]); {
+		case order == 0 && !e.IntervalEnd:
+			return i
+		case order > 0 || !s.intervals:
+		case at < 0 || bytes.Compare(e.Key, s.elements[at].Key) > 0 || bytes.Equal(e.Key, s.elements[at].Key) && !e.IntervalEnd:
+			at = i
+		}
+	}
+	if at >= 0 && s.elements[at].IntervalEnd {
+		return -1
+	}
+	return at
 }
 
 // verdictOf reads the verdict that a map has for an element: its code and the chain, each after
@@ -363,18 +311,6 @@ func verdictOf(e nftables.SetElement) expr.Verdict {
 		v.Chain = strings.TrimRight(string(e.Val[12:]), "\x00")
 	}
 	return v
-}
-
-// passes returns the rules that let everything pass that comes from or goes to some links. They
-// are written so that iptables understands them, which lists some tables.
-func passes(links ...string) []nft.Rule {
-	var out []nft.Rule
-	for _, link := range links {
-		for _, side := range []expr.MetaKey{expr.MetaKeyIIFNAME, expr.MetaKeyOIFNAME} {
-			out = append(out, nft.Rule{Exprs: slices.Concat(nft.LinkNamed(side, expr.CmpOpEq, link), []expr.Any{&expr.Counter{}, &expr.Verdict{Kind: expr.VerdictAccept}})})
-		}
-	}
-	return out
 }
 
 // open puts rules in front of what drops a packet. Their comment says whose they are.
@@ -395,8 +331,8 @@ func (f *foreign) open(o *obstacle, rules []nft.Rule, comment string) error {
 	return nil
 }
 
-// marked returns the rules with a comment.
-func (f *foreign) marked(comment string) ([]*nftables.Rule, error) {
+// marked returns the rules with one of some comments.
+func (f *foreign) marked(comments ...string) ([]*nftables.Rule, error) {
 	var out []*nftables.Rule
 	for _, ch := range f.chains {
 		rules, err := f.c.GetRules(ch.Table, ch)
@@ -404,7 +340,7 @@ func (f *foreign) marked(comment string) ([]*nftables.Rule, error) {
 			return nil, fmt.Errorf("list rules of chain %s of table %s: %w", ch.Name, ch.Table.Name, err)
 		}
 		for _, r := range rules {
-			if have, ok := userdata.GetString(r.UserData, userdata.TypeComment); ok && have == comment {
+			if have, ok := userdata.GetString(r.UserData, userdata.TypeComment); ok && slices.Contains(comments, have) {
 				r.Chain = ch
 				out = append(out, r)
 			}
