@@ -3,6 +3,7 @@ package node
 import (
 	"log/slog"
 	"net"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -146,3 +147,16 @@ func (c *Config) now() *Settings {
 }
 
 func (c Config) machine() wire.Machine { return wire.Machine{Network: c.Network, Clock: c.Clock} }
+
+// ability returns the value of one of the labels of Abilities; empty without it.
+func (c *Config) ability(key string) string {
+	if c.Abilities == nil {
+		return ""
+	}
+	for _, label := range c.Abilities() {
+		if value, ok := strings.CutPrefix(label, key+"="); ok {
+			return value
+		}
+	}
+	return ""
+}

@@ -76,6 +76,9 @@ func (m *member) newManagerRole(ctx context.Context) (*managerRole, error) {
 		return nil, model.Wrap(model.Internal, err, "failed to listen on remote API address")
 	}
 	m.cfg.setManagerPort(portNumber(m.saved.ListenAddr))
+	if m.founding != nil {
+		m.founding.HostSubnets = m.cfg.ability(model.SubnetsLabel)
+	}
 	role := &managerRole{
 		log: log, creds: m.creds, listen: listen, health: new(replica.Health), keys: m.keys, renew: m.renewer.Force,
 		credential: credentialFile(m.dir), shelf: m.cfg.shelf(),

@@ -32,6 +32,8 @@ type Bootstrap struct {
 	DefaultAddressPool []string
 	SubnetSize         uint32
 	VXLANUDPPort       uint32
+	// HostSubnets is the first node's model.SubnetsLabel, which the ingress network avoids.
+	HostSubnets string
 }
 
 const (
@@ -107,7 +109,7 @@ func (m *Manager) found(tx *store.Tx) error {
 		// What the first node can do says nothing of those that will join.
 		spec.DriverConfig.Options[model.EncryptionOption] = model.FallbackEncryption
 	}
-	return tx.Create(&api.Network{Id: m.newID(), Spec: spec})
+	return tx.Create(&api.Network{Id: m.newID(), Spec: spec, Ipam: alloc.FirstSubnet(tx.Snapshot().Cluster(), m.boot.HostSubnets)})
 }
 
 // cluster makes the cluster object with SwarmKit's defaults.

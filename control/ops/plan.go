@@ -21,6 +21,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/control/replica"
 	"github.com/skep-dev/skep/core/history"
+	"github.com/skep-dev/skep/core/alloc"
 	"github.com/skep-dev/skep/core/labels"
 	"github.com/skep-dev/skep/core/model"
 	"github.com/skep-dev/skep/core/orch"
@@ -187,7 +188,7 @@ func (t *stackTrial) network(spec *api.NetworkSpec) {
 		return
 	}
 	_, err := t.CreateNetwork(t.ctx, &api.CreateNetworkRequest{Spec: spec})
-	t.add("network", name, model.PlanCreate, err).Warnings = labels.NetworkWarnings(spec.GetAnnotations())
+	t.add("network", name, model.PlanCreate, err).Warnings = append(labels.NetworkWarnings(spec.GetAnnotations()), alloc.HostWarnings(spec, t.before.Nodes())...)
 	t.refused = t.refused || err != nil
 }
 

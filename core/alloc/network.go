@@ -364,18 +364,6 @@ func (s *State) networkSubnets(n *api.Network) *BlockedError {
 	return nil
 }
 
-// freeSubnet finds a subnet in the default pools. It is only held once the network is.
-func (s *State) freeSubnet(from []*subnetPool) (netip.Prefix, bool) {
-	for _, a := range from {
-		v, ok := a.take(func(v uint64) bool { return !s.subnets.overlaps(nth(a.prefix, a.size, v)) })
-		if ok {
-			a.back(v)
-			return nth(a.prefix, a.size, v), true
-		}
-	}
-	return netip.Prefix{}, false
-}
-
 func (s *State) poolNames() string {
 	names := make([]string, 0, len(s.auto))
 	for _, a := range s.auto {

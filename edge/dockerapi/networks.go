@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/core/alloc"
 	"github.com/skep-dev/skep/core/labels"
 	"github.com/skep-dev/skep/core/model"
 	"github.com/skep-dev/skep/edge/dockerapi/convert"
@@ -318,8 +319,17 @@ func (a *API) createNetwork(w http.ResponseWriter, r *http.Request) error {
 	}
 	id := resp.GetNetwork().GetId()
 	awaitNetwork(ctx, c, id)
-	warning := strings.Join(labels.NetworkWarnings(resp.GetNetwork().GetSpec().GetAnnotations()), "\n")
-	return httpapi.WriteJSON(w, http.StatusCreated, network.CreateResponse{ID: id, Warning: warning})
+	return httpapi.WriteJSON(w, http.StatusCreated, network.CreateResponse{ID: id, Warning: networkWarning(ctx, c, resp.GetNetwork().GetSpec())})
+}
+
+// networkWarning describes the settings of a new network of the swarm that are probably mistakes, one on each line.
+func networkWarning(ctx context.Context, c api.ControlClient, spec *api.NetworkSpec) string {
+	found := labels.NetworkWarnings(spec.GetAnnotations())
+	if len(spec.GetIpam().GetConfigs()) > 0 {
+		list, _ := c.ListNodes(ctx, new(api.ListNodesRequest)) // a user who may not list nodes learns nothing about them
+		found = append(found, alloc.HostWarnings(spec, slices.Values(list.GetNodes()))...)
+	}
+	return strings.Join(found, "\n")
 }
 
 // createLocalNetwork makes a network of this node.
@@ -352,7 +362,7 @@ func (a *API) createLocalNetwork(w http.ResponseWriter, r *http.Request, req net
 	if err != nil {
 		return err
 	}
-	return httpapi.WriteJSON(w, http.StatusCreated, network.CreateResponse{ID: id})
+	return httpapi.WriteJSON(w, http.StatusCreated, network.CreateResponse{ID: id, Warning: a.local.NetworkWarning(req)})
 }
 
 // allocationTimeout bounds how long a client waits for what a new network or service gets.

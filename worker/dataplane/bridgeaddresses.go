@@ -99,7 +99,7 @@ func (d *Dataplane) addressBridge(b *bridge, req *network.CreateRequest) error {
 			return model.Errorf(model.Denied, "invalid pool request: Pool overlaps with other one on this address space")
 		}
 	} else {
-		free, err := local.FreeNetwork(d.host, d.settings.Pools, taken...)
+		free, err := local.FreeNetwork(d.host, d.settings.Pools, taken, d.swarmSubnets())
 		if err != nil {
 			return err
 		}

@@ -112,6 +112,7 @@ type Dataplane struct {
 	state     state
 	lasting   *lasting // what of it outlives a reboot
 	settings  Settings
+	subnets   string       // the value of model.SubnetsLabel
 	ports     *local.Ports // that containers publish on this node alone
 	want      *netplan.State
 	changed   chan struct{} // closed and replaced when an update came
@@ -257,6 +258,10 @@ func (d *Dataplane) Labels() []string {
 	defer d.mu.Unlock()
 	if d.enforces {
 		out = append(out, model.PoliciesLabel+"=true")
+	}
+	d.noteSubnets()
+	if d.subnets != "" {
+		out = append(out, model.SubnetsLabel+"="+d.subnets)
 	}
 	return append(out, d.encryption.Labels()...)
 }
@@ -681,6 +686,7 @@ func (d *Dataplane) check(ctx context.Context) {
 	d.mu.Lock()
 	err := errors.Join(d.converge(x), d.announceAddress(), d.reap())
 	d.broken = err != nil
+	d.noteSubnets()
 	d.mu.Unlock()
 	for _, text := range x.Found {
 		d.cfg.Log.LogAttrs(ctx, slog.LevelWarn, "network differed from the plan", slog.String("difference", text))

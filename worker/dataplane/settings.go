@@ -17,8 +17,5 @@ func (d *Dataplane) Configure(s Settings) {
 	d.mu.Lock()
 	d.settings = s
 	d.mu.Unlock()
-	select {
-	case d.ended <- struct{}{}:
-	default: // a check is due already
-	}
+	wake(d.ended)
 }

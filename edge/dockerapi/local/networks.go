@@ -87,6 +87,16 @@ func (a *API) CreateNetwork(ctx context.Context, req network.CreateRequest) (str
 	return id, err
 }
 
+// NetworkWarning describes what is probably a mistake in the request for a network of this node; empty if nothing is.
+func (a *API) NetworkWarning(req network.CreateRequest) string {
+	if b, ok := a.cfg.Bridges.(interface {
+		BridgeWarning(req network.CreateRequest) string
+	}); ok {
+		return b.BridgeWarning(req)
+	}
+	return ""
+}
+
 // RemoveNetwork deletes a network of this node.
 func (a *API) RemoveNetwork(ctx context.Context, n network.Inspect) error {
 	if a.cfg.Bridges == nil {

@@ -11,41 +11,11 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
-	"github.com/skep-dev/skep/core/model"
 	"github.com/skep-dev/skep/platform/subnet"
 	"github.com/skep-dev/skep/worker/dataplane/kernel"
 	"github.com/skep-dev/skep/worker/dataplane/nft"
 	"github.com/skep-dev/skep/worker/runtime"
 )
-
-// FreeNetwork chooses a network that no address or route of this machine overlaps, nor any of those taken.
-// It comes from the pools, or is any private one if there are none. Docker takes the same networks from the
-// lower end, some of them anew at each boot, so the upper end is looked at first. Many clouds have
-// 172.31.0.0/16 themselves.
-func FreeNetwork(h *netlink.Handle, pools []subnet.Pool, taken ...netip.Prefix) (netip.Prefix, error) {
-	routes, err := kernel.Dump(func() ([]netlink.Route, error) { return h.RouteList(nil, netlink.FAMILY_V4) })
-	if err != nil {
-		return netip.Prefix{}, fmt.Errorf("list routes: %w", err)
-	}
-	taken = append(taken, subnet.Routed(routes)...)
-	if len(pools) > 0 {
-		if free, ok := subnet.Free(taken, subnet.Gateways(pools)); ok {
-			return free, nil
-		}
-		return netip.Prefix{}, model.Errorf(model.Exhausted, "all predefined address pools have been fully subnetted: name another one with --default-address-pool of the daemon")
-	}
-	var candidates []netip.Prefix
-	for i := 30; i >= 17; i-- {
-		candidates = append(candidates, netip.PrefixFrom(netip.AddrFrom4([4]byte{172, byte(i), 0, 1}), 16))
-	}
-	for i := 240; i >= 0; i -= 16 {
-		candidates = append(candidates, netip.PrefixFrom(netip.AddrFrom4([4]byte{192, 168, byte(i), 1}), 20))
-	}
-	if free, ok := subnet.Free(taken, slices.Values(candidates)); ok {
-		return free, nil
-	}
-	return netip.Prefix{}, model.Errorf(model.Exhausted, "no private network is free for containers; name one with --bip")
-}
 
 // Bridge is the bridge by which the containers of one machine reach the rest of the world, with the
 // table of rules that leads published ports to them.
@@ -87,7 +57,7 @@ func (b *Bridge) Claim(pools []subnet.Pool, mtu int) (address netip.Prefix, err 
 		return address, fmt.Errorf("lock network namespace: %w", err)
 	}
 	defer unix.Flock(int(b.host.NS), unix.LOCK_UN) //nolint:errcheck // closing it would unlock it as well
-	if address, err = FreeNetwork(b.host.Handle, pools); err != nil {
+	if address, err = FreeNetwork(b.host.Handle, pools, nil, nil); err != nil {
 		return netip.Prefix{}, err
 	}
 	return address, b.Ensure(Plan{Address: address, MTU: mtu}, &kernel.Report{Repair: true})

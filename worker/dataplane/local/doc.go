@@ -2,6 +2,7 @@
 // world, and the ports that they publish on this machine alone.
 //
 //   - bridge, links: the bridge, and the links of containers to it
+//   - subnets: chooses subnets that the machine does not use
 //   - mtu: their MTU, which follows the host's
 //   - isolation: keeps containers without a common network from reaching each other
 //   - rules: the table that leads published ports to containers, and containers out
