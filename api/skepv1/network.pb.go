@@ -1994,8 +1994,11 @@ type BalancedService struct {
 	Virtual bool              `protobuf:"varint,3,opt,name=virtual,proto3" json:"virtual,omitempty"`
 	Vips    []*VirtualAddress `protobuf:"bytes,4,rep,name=vips,proto3" json:"vips,omitempty"`
 	// Ports in ingress mode.
-	Ports         []*MeshPort `protobuf:"bytes,5,rep,name=ports,proto3" json:"ports,omitempty"`
-	MeshSource    MeshSource  `protobuf:"varint,12,opt,name=mesh_source,json=meshSource,proto3,enum=skep.v1.MeshSource" json:"mesh_source,omitempty"`
+	Ports      []*MeshPort `protobuf:"bytes,5,rep,name=ports,proto3" json:"ports,omitempty"`
+	MeshSource MeshSource  `protobuf:"varint,12,opt,name=mesh_source,json=meshSource,proto3,enum=skep.v1.MeshSource" json:"mesh_source,omitempty"`
+	// Ports in ingress mode that are published at some addresses only. They have a field of their own so that a node of
+	// an older version, which would publish them at every address, does not see them.
+	BoundPorts    []*MeshPort `protobuf:"bytes,13,rep,name=bound_ports,json=boundPorts,proto3" json:"bound_ports,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2072,6 +2075,13 @@ func (x *BalancedService) GetMeshSource() MeshSource {
 	return MeshSource_MESH_SOURCE_UNSPECIFIED
 }
 
+func (x *BalancedService) GetBoundPorts() []*MeshPort {
+	if x != nil {
+		return x.BoundPorts
+	}
+	return nil
+}
+
 type VirtualAddress struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	NetworkId string                 `protobuf:"bytes,1,opt,name=network_id,json=networkId,proto3" json:"network_id,omitempty"`
@@ -2128,9 +2138,11 @@ func (x *VirtualAddress) GetAddr() string {
 type MeshPort struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// IP protocol number: 6 TCP, 17 UDP, 132 SCTP.
-	Protocol      uint32 `protobuf:"varint,1,opt,name=protocol,proto3" json:"protocol,omitempty"`
-	Target        uint32 `protobuf:"varint,2,opt,name=target,proto3" json:"target,omitempty"`
-	Published     uint32 `protobuf:"varint,3,opt,name=published,proto3" json:"published,omitempty"`
+	Protocol  uint32 `protobuf:"varint,1,opt,name=protocol,proto3" json:"protocol,omitempty"`
+	Target    uint32 `protobuf:"varint,2,opt,name=target,proto3" json:"target,omitempty"`
+	Published uint32 `protobuf:"varint,3,opt,name=published,proto3" json:"published,omitempty"`
+	// The nodes' addresses at which the port is published; only in bound_ports.
+	Addresses     []string `protobuf:"bytes,4,rep,name=addresses,proto3" json:"addresses,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2184,6 +2196,13 @@ func (x *MeshPort) GetPublished() uint32 {
 		return x.Published
 	}
 	return 0
+}
+
+func (x *MeshPort) GetAddresses() []string {
+	if x != nil {
+		return x.Addresses
+	}
+	return nil
 }
 
 // ServicePolicy says who may reach the tasks of one service in closed networks, and where these
@@ -2664,7 +2683,7 @@ const file_skep_v1_network_proto_rawDesc = "" +
 	"\asending\x18\x05 \x01(\bR\asending\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x06 \x01(\x04R\n" +
-	"generation\"\xdb\x01\n" +
+	"generation\"\x8f\x02\n" +
 	"\x0fBalancedService\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
@@ -2672,15 +2691,18 @@ const file_skep_v1_network_proto_rawDesc = "" +
 	"\x04vips\x18\x04 \x03(\v2\x17.skep.v1.VirtualAddressR\x04vips\x12'\n" +
 	"\x05ports\x18\x05 \x03(\v2\x11.skep.v1.MeshPortR\x05ports\x124\n" +
 	"\vmesh_source\x18\f \x01(\x0e2\x13.skep.v1.MeshSourceR\n" +
-	"meshSource\"C\n" +
+	"meshSource\x122\n" +
+	"\vbound_ports\x18\r \x03(\v2\x11.skep.v1.MeshPortR\n" +
+	"boundPorts\"C\n" +
 	"\x0eVirtualAddress\x12\x1d\n" +
 	"\n" +
 	"network_id\x18\x01 \x01(\tR\tnetworkId\x12\x12\n" +
-	"\x04addr\x18\x02 \x01(\tR\x04addr\"\\\n" +
+	"\x04addr\x18\x02 \x01(\tR\x04addr\"z\n" +
 	"\bMeshPort\x12\x1a\n" +
 	"\bprotocol\x18\x01 \x01(\rR\bprotocol\x12\x16\n" +
 	"\x06target\x18\x02 \x01(\rR\x06target\x12\x1c\n" +
-	"\tpublished\x18\x03 \x01(\rR\tpublished\"\x8c\x01\n" +
+	"\tpublished\x18\x03 \x01(\rR\tpublished\x12\x1c\n" +
+	"\taddresses\x18\x04 \x03(\tR\taddresses\"\x8c\x01\n" +
 	"\rServicePolicy\x12\x1d\n" +
 	"\n" +
 	"service_id\x18\x01 \x01(\tR\tserviceId\x120\n" +
@@ -2806,25 +2828,26 @@ var file_skep_v1_network_proto_depIdxs = []int32{
 	27, // 26: skep.v1.BalancedService.vips:type_name -> skep.v1.VirtualAddress
 	28, // 27: skep.v1.BalancedService.ports:type_name -> skep.v1.MeshPort
 	0,  // 28: skep.v1.BalancedService.mesh_source:type_name -> skep.v1.MeshSource
-	30, // 29: skep.v1.ServicePolicy.sources:type_name -> skep.v1.AllowedSource
-	32, // 30: skep.v1.ServicePolicy.outward:type_name -> skep.v1.Outward
-	31, // 31: skep.v1.AllowedSource.ports:type_name -> skep.v1.AllowedPort
-	34, // 32: skep.v1.KeyRotation.rotated:type_name -> google.protobuf.Timestamp
-	14, // 33: skep.v1.Networks.Watch:input_type -> skep.v1.WatchNetworksRequest
-	15, // 34: skep.v1.Networks.Programmed:input_type -> skep.v1.ProgrammedRequest
-	4,  // 35: skep.v1.Networks.Check:input_type -> skep.v1.CheckNetworksRequest
-	12, // 36: skep.v1.Networks.Checked:input_type -> skep.v1.CheckedRequest
-	1,  // 37: skep.v1.Networks.RenameAttachments:input_type -> skep.v1.RenameAttachmentsRequest
-	17, // 38: skep.v1.Networks.Watch:output_type -> skep.v1.NetworkUpdate
-	16, // 39: skep.v1.Networks.Programmed:output_type -> skep.v1.ProgrammedResponse
-	5,  // 40: skep.v1.Networks.Check:output_type -> skep.v1.CheckNetworksResponse
-	13, // 41: skep.v1.Networks.Checked:output_type -> skep.v1.CheckedResponse
-	3,  // 42: skep.v1.Networks.RenameAttachments:output_type -> skep.v1.RenameAttachmentsResponse
-	38, // [38:43] is the sub-list for method output_type
-	33, // [33:38] is the sub-list for method input_type
-	33, // [33:33] is the sub-list for extension type_name
-	33, // [33:33] is the sub-list for extension extendee
-	0,  // [0:33] is the sub-list for field type_name
+	28, // 29: skep.v1.BalancedService.bound_ports:type_name -> skep.v1.MeshPort
+	30, // 30: skep.v1.ServicePolicy.sources:type_name -> skep.v1.AllowedSource
+	32, // 31: skep.v1.ServicePolicy.outward:type_name -> skep.v1.Outward
+	31, // 32: skep.v1.AllowedSource.ports:type_name -> skep.v1.AllowedPort
+	34, // 33: skep.v1.KeyRotation.rotated:type_name -> google.protobuf.Timestamp
+	14, // 34: skep.v1.Networks.Watch:input_type -> skep.v1.WatchNetworksRequest
+	15, // 35: skep.v1.Networks.Programmed:input_type -> skep.v1.ProgrammedRequest
+	4,  // 36: skep.v1.Networks.Check:input_type -> skep.v1.CheckNetworksRequest
+	12, // 37: skep.v1.Networks.Checked:input_type -> skep.v1.CheckedRequest
+	1,  // 38: skep.v1.Networks.RenameAttachments:input_type -> skep.v1.RenameAttachmentsRequest
+	17, // 39: skep.v1.Networks.Watch:output_type -> skep.v1.NetworkUpdate
+	16, // 40: skep.v1.Networks.Programmed:output_type -> skep.v1.ProgrammedResponse
+	5,  // 41: skep.v1.Networks.Check:output_type -> skep.v1.CheckNetworksResponse
+	13, // 42: skep.v1.Networks.Checked:output_type -> skep.v1.CheckedResponse
+	3,  // 43: skep.v1.Networks.RenameAttachments:output_type -> skep.v1.RenameAttachmentsResponse
+	39, // [39:44] is the sub-list for method output_type
+	34, // [34:39] is the sub-list for method input_type
+	34, // [34:34] is the sub-list for extension type_name
+	34, // [34:34] is the sub-list for extension extendee
+	0,  // [0:34] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_network_proto_init() }

@@ -15,12 +15,17 @@ func restoring(ctx context.Context) context.Context {
 	return context.WithValue(ctx, restoringKey{}, true)
 }
 
+// restores reports whether a write returns a service to an earlier revision.
+func restores(ctx context.Context, s *api.Service) bool {
+	return ctx.Value(restoringKey{}) != nil || s.GetUpdateStatus().GetState() == api.UpdateStatus_ROLLBACK_STARTED
+}
+
 // checkLabels refuses new and changed bad values of Skep's labels. A stored bad value blocks neither another change nor
 // a rollback. Networks are checked by validateNetwork, since users cannot change their labels.
 func checkLabels(ctx context.Context, e model.Event) error {
 	switch now := e.New.(type) {
 	case *api.Service:
-		if ctx.Value(restoringKey{}) != nil || now.GetUpdateStatus().GetState() == api.UpdateStatus_ROLLBACK_STARTED {
+		if restores(ctx, now) {
 			return nil
 		}
 		old, _ := e.Old.(*api.Service)
@@ -39,8 +44,8 @@ func checkServiceLabels(old, spec *api.ServiceSpec) error {
 	if bad := labels.NewBadValues(labels.Service, old.GetAnnotations(), a); len(bad) > 0 {
 		return invalid("service %s: %s", a.GetName(), bad[0].Text)
 	}
-	// A misplaced network policy is refused, where other misplaced labels only draw a warning.
-	for _, key := range []string{model.ReachLabel, model.OutwardLabel} {
+	// A misplaced network restriction is refused, where other misplaced labels only draw a warning.
+	for _, key := range []string{model.ReachLabel, model.OutwardLabel, model.PublishAddressLabel} {
 		_, has := spec.GetTask().GetContainer().GetLabels()[key]
 		if _, had := old.GetTask().GetContainer().GetLabels()[key]; has && !had {
 			return invalid("service %s: label %s is on its containers, where it has no effect: put it on the service (--label, in compose files deploy.labels)", a.GetName(), key)

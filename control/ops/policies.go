@@ -27,6 +27,9 @@ func checkPolicies(ctx context.Context, tx *store.Tx) error {
 		if err := checkReservedPorts(tx.Snapshot(), old, service); err != nil {
 			return err
 		}
+		if err := checkBoundPorts(ctx, tx.Snapshot(), old, service); err != nil {
+			return err
+		}
 		if err := CheckPrivileges(ctx, tx.Snapshot(), old.GetSpec(), service.GetSpec()); err != nil {
 			return err
 		}

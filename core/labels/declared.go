@@ -49,6 +49,7 @@ func All() []Label {
 		{model.NoDefaultLabel, service, "list of `read-only`, `no-new-privileges`, `cap-drop`, `all`", checkNoDefault},
 		{model.ReachLabel, service, "list of `SERVICE[:PORT]`", checkReach},
 		{model.OutwardLabel, service, "`none`, or a list of address ranges and ports", checkOutward},
+		{model.PublishAddressLabel, service, "list of `PORT[/PROTOCOL]=ADDRESS`", checkBindings},
 		{model.MeshSourceLabel, []Object{Service, Network, Engine}, "`keep`, `masquerade`", checkMeshSource},
 		{model.ClosedLabel, network, "`true`, `false`", checkBool},
 		{model.SharedLabel, network, "`true`, `false`", checkBool},
@@ -129,6 +130,11 @@ func checkBool(key, value, _ string) error {
 
 func checkOption(key, value, _ string) error {
 	_, err := model.ReadOptions(map[string]string{key: value})
+	return err
+}
+
+func checkBindings(key, value, _ string) error {
+	_, err := ports.ReadBindings(map[string]string{key: value})
 	return err
 }
 

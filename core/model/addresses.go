@@ -1,5 +1,13 @@
 package model
 
+import "github.com/skep-dev/skep/api"
+
+// PublishAddressLabel is the service label that binds published ports to addresses of the nodes. core/ports reads it.
+const PublishAddressLabel = "skep.publish.address"
+
+// BindsPorts reports whether a node obeys PublishAddressLabel.
+func BindsPorts(d *api.NodeDescription) bool { return !Foreign(d) && LevelOf(d) >= LevelHosts }
+
 // SubnetsLabel is the engine label that lists the IPv4 subnets which a node has addresses in or routes to, separated by
 // commas. New networks avoid them.
 const SubnetsLabel = "skep.subnets"

@@ -294,13 +294,14 @@ func (m *Map) letIn(id string, s *service, network string) map[string][]reach.Po
 // meshSources adds who may reach a service's tasks in the network of the routing mesh, where all services
 // with published ports meet: everybody, but at these ports only if the service is in closed networks.
 func (m *Map) meshSources(r *skepv1.ServicePolicy, s *service, closed bool) *skepv1.ServicePolicy {
-	if m.ingress == "" || len(s.record.GetPorts()) == 0 {
+	published := slices.Concat(s.record.GetPorts(), s.record.GetBoundPorts())
+	if m.ingress == "" || len(published) == 0 {
 		return r
 	}
 	source := &skepv1.AllowedSource{NetworkId: m.ingress}
 	if closed {
 		var ports []reach.Port
-		for _, p := range s.record.GetPorts() {
+		for _, p := range published {
 			ports = append(ports, reach.Port{Protocol: p.GetProtocol(), From: p.GetTarget(), To: p.GetTarget()})
 		}
 		source.Ports = portRecords(ports)

@@ -9,6 +9,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/core/model"
+	"github.com/skep-dev/skep/core/ports"
 )
 
 // DataAddrLabel is the engine label by which a node tells the address that its encapsulated
@@ -26,11 +27,8 @@ func meshSource(labels map[string]string) skepv1.MeshSource {
 	return skepv1.MeshSource_MESH_SOURCE_UNSPECIFIED
 }
 
-// Keys of the driver options that matter to nodes.
-const (
-	vniOption = "com.docker.network.driver.overlay.vxlanid_list"
-	mtuOption = "com.docker.network.driver.mtu"
-)
+// vniOption is the driver option that lists a network's VXLAN identifiers.
+const vniOption = "com.docker.network.driver.overlay.vxlanid_list"
 
 // networkRecord is what nodes know of a network. Its IPv4 subnets carry the VXLAN
 // identifiers of the driver state, in order.
@@ -43,7 +41,7 @@ func networkRecord(n *api.Network) *skepv1.OverlayNetwork {
 		Encrypted: model.Encrypted(n), Encryption: how, EncryptionPort: uint32(port),
 		Closed: model.Closed(n),
 	}
-	if mtu, err := strconv.ParseUint(options[mtuOption], 10, 16); err == nil {
+	if mtu, err := strconv.ParseUint(options[model.MTUOption], 10, 16); err == nil {
 		r.Mtu = uint32(mtu)
 	}
 	if r.GetIngress() {
@@ -119,13 +117,39 @@ func serviceRecord(s *api.Service) (*skepv1.BalancedService, []string) {
 			networks = append(networks, a.GetTarget())
 		}
 	}
-	for _, p := range s.GetEndpoint().GetPorts() {
-		if p.GetPublishMode() == api.PortConfig_INGRESS && p.GetPublishedPort() != 0 {
-			r.Ports = append(r.Ports, &skepv1.MeshPort{Protocol: ipProtocol(p.GetProtocol()), Target: p.GetTargetPort(), Published: p.GetPublishedPort()})
-		}
-	}
+	r.Ports, r.BoundPorts = meshPorts(s)
 	slices.Sort(networks)
 	return r, slices.Compact(networks)
+}
+
+// meshPorts returns the ports of a service in the routing mesh: those at every address, and those at some.
+func meshPorts(s *api.Service) (open, bound []*skepv1.MeshPort) {
+	bindings, err := ports.ReadBindings(s.GetSpec().GetAnnotations().GetLabels())
+	if err != nil {
+		return nil, nil
+	}
+	for _, p := range s.GetEndpoint().GetPorts() {
+		if p.GetPublishMode() != api.PortConfig_INGRESS || p.GetPublishedPort() == 0 {
+			continue
+		}
+		r := &skepv1.MeshPort{Protocol: ipProtocol(p.GetProtocol()), Target: p.GetTargetPort(), Published: p.GetPublishedPort(), Addresses: bindings.Texts(ports.Of(p))}
+		switch {
+		case r.Addresses != nil:
+			bound = append(bound, r)
+		case s.GetEndpoint().GetSpec() == nil || asked(s.GetSpec(), p):
+			open = append(open, r)
+		}
+	}
+	return open, bound
+}
+
+// asked reports whether a spec has an allocated port. Until the allocator has followed a change, the endpoint has the
+// former ports, which the new label no longer binds.
+func asked(spec *api.ServiceSpec, p *api.PortConfig) bool {
+	return slices.ContainsFunc(spec.GetEndpoint().GetPorts(), func(c *api.PortConfig) bool {
+		return c.GetPublishMode() == api.PortConfig_INGRESS && c.GetProtocol() == p.GetProtocol() &&
+			(c.GetPublishedPort() == p.GetPublishedPort() || c.GetPublishedPort() == 0 && c.GetTargetPort() == p.GetTargetPort())
+	})
 }
 
 func ipProtocol(p api.PortConfig_Protocol) uint32 {

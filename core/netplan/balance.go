@@ -24,6 +24,8 @@ type Published struct {
 	Protocol  uint8
 	Published uint16
 	Target    uint16
+	// Addrs are the node's addresses at which the port is published; nil for all.
+	Addrs []netip.Addr
 	// Backends are sorted addresses in the ingress network, Backends6 those of IPv6.
 	Backends, Backends6 []netip.Addr
 	// Gone is set in a Plan when the port is no longer published.
@@ -123,12 +125,18 @@ func comparePublished(a, b Published) int {
 
 func (s *State) published(ingress string, v *skepv1.BalancedService) []Published {
 	var out []Published
-	for _, p := range v.GetPorts() {
-		if !isPort(p) {
+	for i, p := range slices.Concat(v.GetPorts(), v.GetBoundPorts()) {
+		var addrs []netip.Addr
+		for _, text := range p.GetAddresses() {
+			if a := prefixAddr(text); a.IsValid() {
+				addrs = append(addrs, a)
+			}
+		}
+		if bound := i >= len(v.GetPorts()); !isPort(p) || bound && addrs == nil {
 			continue
 		}
 		out = append(out, Published{
-			Protocol: uint8(p.GetProtocol()), Published: uint16(p.GetPublished()), Target: uint16(p.GetTarget()),
+			Protocol: uint8(p.GetProtocol()), Published: uint16(p.GetPublished()), Target: uint16(p.GetTarget()), Addrs: addrs,
 			Backends:  s.routable(ingress, v.GetId(), netip.IPv4Unspecified()),
 			Backends6: s.routable(ingress, v.GetId(), netip.IPv6Unspecified()),
 		})

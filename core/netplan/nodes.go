@@ -26,7 +26,7 @@ func (s *State) Nodes(network string) map[string]Node {
 // Publishes reports whether any service has a port in the routing mesh.
 func (s *State) Publishes() bool {
 	for _, v := range s.services {
-		if len(v.GetPorts()) > 0 {
+		if len(v.GetPorts())+len(v.GetBoundPorts()) > 0 {
 			return true
 		}
 	}

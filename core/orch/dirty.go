@@ -33,7 +33,7 @@ func (r *revisions) dirty(s *api.Service, t *api.Task, n *api.Node) bool {
 	if model.Fenced(s.GetSpec().GetAnnotations()) != model.Fenced(t.GetServiceAnnotations()) && !model.Terminal(t.GetStatus().GetState()) {
 		return true
 	}
-	if !model.SameOptions(now, then) || now[model.NoDefaultLabel] != then[model.NoDefaultLabel] {
+	if !model.SameOptions(now, then) || now[model.NoDefaultLabel] != then[model.NoDefaultLabel] || now[model.PublishAddressLabel] != then[model.PublishAddressLabel] {
 		return true
 	}
 	if !sameEndpoint(s.GetSpec().GetEndpoint(), t.GetEndpoint().GetSpec()) {

@@ -1,5 +1,6 @@
 // Package ports lists the ports on which a swarm's own traffic arrives. Services must not publish them: the routing
-// mesh or a task would take the port from the daemon. The package keeps no state.
+// mesh or a task would take the port from the daemon. It also reads which addresses a service's ports are bound to.
+// The package keeps no state.
 package ports
 
 import (
@@ -105,7 +106,7 @@ func Published(service *api.Service) []Port {
 	var out []Port
 	seen := map[Port]bool{}
 	for _, c := range slices.Concat(service.GetSpec().GetEndpoint().GetPorts(), service.GetEndpoint().GetPorts()) {
-		if p := (Port{c.GetProtocol(), c.GetPublishedPort()}); p.Number != 0 && !seen[p] {
+		if p := Of(c); p.Number != 0 && !seen[p] {
 			seen[p] = true
 			out = append(out, p)
 		}

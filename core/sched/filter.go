@@ -8,6 +8,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/core/model"
+	"github.com/skep-dev/skep/core/ports"
 )
 
 // The filters whose refusals have figures.
@@ -43,6 +44,7 @@ func (s *State) newPipeline(t *api.Task) pipeline {
 	all = append(all, plugins(t)...)
 	all = append(all, kernels(t)...)
 	all = append(all, s.policies(t)...)
+	all = append(all, boundPorts(t))
 	all = append(
 		all,
 		filter{"Overlay", func(n int) string { return plural(unshared(t) + " and does not reach %s with Docker Engine")(n) }, overlays(t)},
@@ -268,6 +270,16 @@ func freePorts(t *api.Task) func(*node) bool {
 		}
 		return true
 	}
+}
+
+// boundPorts refuses nodes that would publish a task's ports at every address although they are bound to some.
+func boundPorts(t *api.Task) filter {
+	if bound, err := ports.ReadBindings(t.GetServiceAnnotations().GetLabels()); err == nil && len(bound) == 0 {
+		return filter{}
+	}
+	return filter{"Option", plural("Docker Engine or an older version of Skep ignores the label " + model.PublishAddressLabel + " on %s"), func(n *node) bool {
+		return model.BindsPorts(n.GetDescription())
+	}}
 }
 
 func maxReplicas(t *api.Task) func(*node) bool {

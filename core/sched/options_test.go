@@ -36,3 +36,28 @@ func TestRootRule(t *testing.T) {
 		}
 	}
 }
+
+// TestBoundPorts keeps tasks off nodes that would publish their ports at every address.
+func TestBoundPorts(t *testing.T) {
+	skep := func(level string) func(*api.Node) {
+		return func(n *api.Node) {
+			n.Description.Engine.Labels[model.LevelLabel] = level
+			n.Description.Engine.Plugins = []*api.PluginDescription{{Type: "Network", Name: model.SkepOverlay}}
+		}
+	}
+	c := newCluster()
+	c.put(testNode("docker", skep("6"), func(n *api.Node) { n.Description.Engine.Plugins = nil }))
+	c.put(testNode("old", skep("5")))
+	c.put(testTask("db", 1, func(t *api.Task) {
+		t.ServiceAnnotations = &api.Annotations{Name: "db", Labels: map[string]string{model.PublishAddressLabel: "5432=127.0.0.1"}}
+	}))
+	c.schedule()
+	if got := c.tasks["db.1"].GetStatus().GetErr(); got != "no suitable node (Docker Engine or an older version of Skep ignores the label skep.publish.address on 2 nodes)" {
+		t.Errorf("without a node that binds ports: %q", got)
+	}
+	c.put(testNode("old", skep("6")))
+	c.schedule()
+	if got := c.tasks["db.1"].GetNodeId(); got != "old" {
+		t.Errorf("after the upgrade the task is on %q", got)
+	}
+}

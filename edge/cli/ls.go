@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"net"
 	"slices"
 	"strings"
 
@@ -12,8 +13,10 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/encoding/protojson"
 
+	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/core/health"
+	swarmports "github.com/skep-dev/skep/core/ports"
 )
 
 func (a *app) lsCommand() *cobra.Command {
@@ -117,17 +120,24 @@ func ports(s swarm.Service) string {
 	if len(list) == 0 && s.Spec.EndpointSpec != nil {
 		list = s.Spec.EndpointSpec.Ports
 	}
+	bound, _ := swarmports.ReadBindings(s.Spec.Labels) // skep status reports a bad value
 	var out []string
 	for _, p := range list {
-		at := "*"
+		at := []string{"*"}
 		if p.PublishMode == swarm.PortConfigPublishModeHost {
-			at = "its node"
+			at = []string{"its node"}
+		}
+		protocol := api.PortConfig_Protocol(api.PortConfig_Protocol_value[strings.ToUpper(string(p.Protocol))])
+		if addrs := bound.Texts(swarmports.Port{Protocol: protocol, Number: p.PublishedPort}); addrs != nil {
+			at = addrs
 		}
 		published := fmt.Sprint(p.PublishedPort)
 		if p.PublishedPort == 0 {
 			published = "any"
 		}
-		out = append(out, fmt.Sprintf("%s:%s->%d/%s", at, published, p.TargetPort, p.Protocol))
+		for _, host := range at {
+			out = append(out, fmt.Sprintf("%s->%d/%s", net.JoinHostPort(host, published), p.TargetPort, p.Protocol))
+		}
 	}
 	return strings.Join(out, ", ")
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/core/model"
+	swarmports "github.com/skep-dev/skep/core/ports"
 	"github.com/skep-dev/skep/edge/planned"
 )
 
@@ -150,10 +151,14 @@ func (v *sight) settings(service *api.Service) []setting {
 	add("Image", c.GetImage())
 	add("Command", strings.Join(slices.Concat(c.GetCommand(), c.GetArgs()), " "))
 	var ports, networks, secrets, mounts []string
+	bound, _ := swarmports.ReadBindings(spec.GetAnnotations().GetLabels()) // a bad value is among the problems
 	for _, p := range service.GetEndpoint().GetPorts() {
 		at := "every node"
 		if p.GetPublishMode() == api.PortConfig_HOST {
 			at = "the task's node"
+		}
+		if addrs := bound.Texts(swarmports.Of(p)); addrs != nil {
+			at += " at " + strings.Join(addrs, " and ")
 		}
 		ports = append(ports, fmt.Sprintf("%d on %s → %d/%s", p.GetPublishedPort(), at, p.GetTargetPort(), strings.ToLower(p.GetProtocol().String())))
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/core/lifecycle"
 	"github.com/skep-dev/skep/core/model"
+	"github.com/skep-dev/skep/core/ports"
 	"github.com/skep-dev/skep/worker/runtime"
 )
 
@@ -189,6 +190,10 @@ func endpoint(a *api.NetworkAttachment) (*network.EndpointSettings, error) {
 // hostPorts returns the ports that the task publishes on its own node.
 func hostPorts(task *api.Task) (network.PortSet, network.PortMap, error) {
 	exposed, bindings := network.PortSet{}, network.PortMap{}
+	bound, err := ports.ReadBindings(task.GetServiceAnnotations().GetLabels())
+	if err != nil && len(task.GetEndpoint().GetSpec().GetPorts()) > 0 {
+		return nil, nil, model.Errorf(model.Invalid, "%v", err)
+	}
 	for _, p := range task.GetEndpoint().GetSpec().GetPorts() {
 		if p.GetProtocol() == api.PortConfig_SCTP && !kernelHas(unix.IPPROTO_SCTP) {
 			return nil, nil, model.Errorf(model.Unimplemented, "port %d/sctp cannot be served: the kernel of this node has no SCTP", p.GetTargetPort())
@@ -205,7 +210,13 @@ func hostPorts(task *api.Task) (network.PortSet, network.PortMap, error) {
 			published = strconv.FormatUint(uint64(p.GetPublishedPort()), 10)
 		}
 		exposed[port] = struct{}{}
-		bindings[port] = append(bindings[port], network.PortBinding{HostPort: published})
+		addrs := bound[ports.Of(p)]
+		if addrs == nil {
+			addrs = []netip.Addr{{}}
+		}
+		for _, a := range slices.Backward(addrs) { // ::1 before 127.0.0.1, which would also take it
+			bindings[port] = append(bindings[port], network.PortBinding{HostIP: a, HostPort: published})
+		}
 	}
 	return exposed, bindings, nil
 }

@@ -10,6 +10,7 @@ import (
 	"net/netip"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/vishvananda/netns"
@@ -47,7 +48,7 @@ func (h *Ports) ServeLocalhost(protocol string, port uint16) *Localhost {
 
 // serveAlso serves a port that is published at 127.0.0.1 at an IPv6 address as well, if that is possible.
 func (h *Ports) serveAlso(protocol string, at netip.Addr, port uint16) *Localhost {
-	l, _, err := h.serve(protocol, netip.AddrPortFrom(at, port), netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, 1}), port))
+	l, _, err := h.serve(protocol, netip.AddrPortFrom(at, port), netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, 1}), port), false)
 	if errors.Is(err, unix.EADDRINUSE) {
 		h.log.Info("published port does not answer by IPv6, as somebody else listens there", slog.String("address", at.String()), slog.String("port", fmt.Sprintf("%d/%s", port, protocol)))
 	}
@@ -55,13 +56,22 @@ func (h *Ports) serveAlso(protocol string, at netip.Addr, port uint16) *Localhos
 }
 
 // serve passes on what comes to an IPv6 address. It returns the port there, which it chooses if that is 0.
-func (h *Ports) serve(protocol string, at, to netip.AddrPort) (*Localhost, uint16, error) {
+// With free, the machine need not have the address.
+func (h *Ports) serve(protocol string, at, to netip.AddrPort, free bool) (*Localhost, uint16, error) {
 	ctx, end := context.WithCancel(context.Background()) //nolint:forbidigo // it ends with the port
 	l := &Localhost{ns: h.host.NS, end: end}
 	l.to.Store(&to)
 	var bound string
 	err := kernel.Within(h.host.NS, func() error {
 		var lc net.ListenConfig
+		if free {
+			lc.Control = func(_, _ string, c syscall.RawConn) (err error) {
+				if failed := c.Control(func(fd uintptr) { err = bindFreely(int(fd)) }); failed != nil {
+					return failed
+				}
+				return err
+			}
+		}
 		switch protocol {
 		case "tcp":
 			listener, err := lc.Listen(ctx, "tcp6", at.String())

@@ -124,7 +124,7 @@ func atIPv6(p runtime.PortBinding) bool { return p.HostIP.Is6() && !p.HostIP.IsU
 // reserve holds one port of a container.
 func (h *Ports) reserve(addr netip.Addr, p runtime.PortBinding) (r *Reservation, err error) {
 	if atIPv6(p) {
-		return firstFree(p, func(p runtime.PortBinding) (*Reservation, error) { return h.bindIPv6(addr, p) })
+		return firstFree(p, func(p runtime.PortBinding) (*Reservation, error) { return h.bindIPv6(addr, p, false) })
 	}
 	if err := kernel.Within(h.host.NS, func() (err error) { r, err = BindPort(p); return err }); err != nil {
 		return nil, err
@@ -138,13 +138,13 @@ func (h *Ports) reserve(addr netip.Addr, p runtime.PortBinding) (r *Reservation,
 	return r, nil
 }
 
-// bindIPv6 serves a port of a container at an IPv6 address of the machine.
-func (h *Ports) bindIPv6(addr netip.Addr, p runtime.PortBinding) (*Reservation, error) {
+// bindIPv6 serves a port of a container at an IPv6 address of the machine, or with free at any.
+func (h *Ports) bindIPv6(addr netip.Addr, p runtime.PortBinding, free bool) (*Reservation, error) {
 	if p.Protocol == "" {
 		p.Protocol = "tcp"
 	}
 	at := netip.AddrPortFrom(p.HostIP, p.HostPort)
-	six, port, err := h.serve(p.Protocol, at, netip.AddrPortFrom(addr, p.ContainerPort))
+	six, port, err := h.serve(p.Protocol, at, netip.AddrPortFrom(addr, p.ContainerPort), free)
 	switch {
 	case errors.Is(err, unix.EADDRINUSE):
 		return nil, model.Errorf(model.Conflict, "Bind for %s failed: port is already allocated", at)
@@ -189,15 +189,34 @@ func bindPort(p runtime.PortBinding) (*Reservation, error) {
 	if !host.IsValid() || host.IsUnspecified() {
 		host = netip.IPv4Unspecified()
 	}
-	return bindSocket(p, unix.AF_INET, &unix.SockaddrInet4{Port: int(p.HostPort), Addr: host.As4()})
+	return bindSocket(p, unix.AF_INET, &unix.SockaddrInet4{Port: int(p.HostPort), Addr: host.As4()}, false)
 }
+
+// HoldAt holds a port of the routing mesh at one address, also if the machine does not have that address now. If relay
+// is valid, what arrives is passed on to it.
+func (h *Ports) HoldAt(protocol string, at, relay netip.AddrPort) (r *Reservation, err error) {
+	p := runtime.PortBinding{Protocol: protocol, HostIP: at.Addr(), HostPort: at.Port()}
+	if relay.IsValid() {
+		p.ContainerPort = relay.Port()
+		return h.bindIPv6(relay.Addr(), p, true)
+	}
+	family, to := unix.AF_INET6, unix.Sockaddr(&unix.SockaddrInet6{Port: int(p.HostPort), Addr: p.HostIP.As16()})
+	if p.HostIP.Is4() {
+		family, to = unix.AF_INET, &unix.SockaddrInet4{Port: int(p.HostPort), Addr: p.HostIP.As4()}
+	}
+	err = kernel.Within(h.host.NS, func() (err error) { r, err = bindSocket(p, family, to, true); return err })
+	return r, err
+}
+
+// bindFreely lets a socket of either family be bound to an address that the machine does not have.
+func bindFreely(fd int) error { return unix.SetsockoptInt(fd, unix.IPPROTO_IP, unix.IP_FREEBIND, 1) }
 
 // BindPortIPv6 takes one port of all IPv6 addresses, and of those only.
 func BindPortIPv6(p runtime.PortBinding) (*Reservation, error) {
-	return bindSocket(p, unix.AF_INET6, &unix.SockaddrInet6{Port: int(p.HostPort)})
+	return bindSocket(p, unix.AF_INET6, &unix.SockaddrInet6{Port: int(p.HostPort)}, false)
 }
 
-func bindSocket(p runtime.PortBinding, family int, at unix.Sockaddr) (*Reservation, error) {
+func bindSocket(p runtime.PortBinding, family int, at unix.Sockaddr, free bool) (*Reservation, error) {
 	var kind, proto int
 	switch p.Protocol {
 	case "tcp":
@@ -219,6 +238,9 @@ func bindSocket(p runtime.PortBinding, family int, at unix.Sockaddr) (*Reservati
 	r := &Reservation{fd: fd, port: p}
 	if family == unix.AF_INET6 {
 		err = unix.SetsockoptInt(fd, unix.IPPROTO_IPV6, unix.IPV6_V6ONLY, 1)
+	}
+	if err == nil && free {
+		err = bindFreely(fd)
 	}
 	if err == nil {
 		err = unix.Bind(fd, at)

@@ -4,6 +4,7 @@
 //   - mesh: the rules that lead from a port to the tasks, and their changes
 //   - links: the mesh's own network namespace, and its links to the host and the ingress network
 //   - ports: holds published ports, and says who else has one
+//   - bound: ports that are published at single addresses
 //   - source: how a task sees its clients' addresses, and answers by the node that they came in at
 //   - arrivals: what Docker Engines lead to a task
 //

@@ -32,9 +32,12 @@ const portsTable = "skep_ports"
 // it sees the host instead.
 func (m *Mesh) hostRules(f nftables.TableFamily, ports []netplan.Published) *nft.Ruleset {
 	t := &nftables.Table{Family: f, Name: m.HostTable()}
-	published := openSet(t)
+	published, bound := openSet(t), boundSet(t)
 	for _, p := range ports {
-		published.Elements = append(published.Elements, openElement(p))
+		if p.Addrs == nil {
+			published.Elements = append(published.Elements, openElement(p))
+		}
+		bound.Elements = append(bound.Elements, boundElements(f, p)...)
 	}
 	link := m.link
 	_, inner := m.hops()
@@ -42,12 +45,11 @@ func (m *Mesh) hostRules(f nftables.TableFamily, ports []netplan.Published) *nft
 	if !to.IsValid() {
 		to = netip.IPv4Unspecified() // it is removed, or only looked at
 	}
-	lead := nft.ToBackend([]netip.Addr{to}, 0)
-	lead.Exprs = slices.Concat(nft.ToLocal(), []expr.Any{
-		&expr.Meta{Key: expr.MetaKeyL4PROTO, Register: nft.Reg0},
-		&expr.Payload{DestRegister: nft.Reg1, Base: expr.PayloadBaseTransportHeader, Offset: 2, Len: 2},
-		&expr.Lookup{SourceRegister: nft.Reg0, SetName: published.Name},
-	}, lead.Exprs)
+	var own, arrived []nft.Rule // for the node's own packets, and for others
+	for _, match := range [][]expr.Any{portIn(published, nft.Reg0), boundIn(bound)} {
+		lead := slices.Concat(nft.ToLocal(), match, nft.ToBackend([]netip.Addr{to}, 0).Exprs)
+		own, arrived = append(own, nft.Rule{Exprs: lead}), append(arrived, nft.Rule{Exprs: slices.Concat(nft.NotLoopback(f), lead)})
+	}
 	var hidden []nft.Rule
 	if p := m.ingressPrefix(f); p.IsValid() {
 		hidden = append(hidden, nft.Rule{Exprs: slices.Concat(nft.LinkNamed(expr.MetaKeyOIFNAME, expr.CmpOpEq, link), nft.From(p), nft.Masquerade())})
@@ -56,14 +58,22 @@ func (m *Mesh) hostRules(f nftables.TableFamily, ports []netplan.Published) *nft
 		&expr.Fib{Register: nft.Reg0, FlagSADDR: true, ResultADDRTYPE: true},
 		&expr.Cmp{Op: expr.CmpOpEq, Register: nft.Reg0, Data: binaryutil.NativeEndian.PutUint32(unix.RTN_LOCAL)},
 	}, nft.Masquerade())})
-	arrived := nft.Rule{Exprs: slices.Concat(nft.NotLoopback(f), lead.Exprs), Choices: lead.Choices}
-	return &nft.Ruleset{Table: t, Sets: []*nft.Set{published}, Chains: []*nft.Chain{
+	return &nft.Ruleset{Table: t, Sets: []*nft.Set{published, bound}, Chains: []*nft.Chain{
 		nft.LoopbackChain(t, link),
-		{Chain: nft.BaseChain(t, "prerouting", nftables.ChainTypeNAT, nftables.ChainHookPrerouting, nftables.ChainPriorityNATDest), Rules: []nft.Rule{arrived}},
-		{Chain: nft.BaseChain(t, "output", nftables.ChainTypeNAT, nftables.ChainHookOutput, nftables.ChainPriorityNATDest), Rules: []nft.Rule{lead}},
+		{Chain: nft.BaseChain(t, "prerouting", nftables.ChainTypeNAT, nftables.ChainHookPrerouting, nftables.ChainPriorityNATDest), Rules: arrived},
+		{Chain: nft.BaseChain(t, "output", nftables.ChainTypeNAT, nftables.ChainHookOutput, nftables.ChainPriorityNATDest), Rules: own},
 		{Chain: nft.BaseChain(t, "postrouting", nftables.ChainTypeNAT, nftables.ChainHookPostrouting, nftables.ChainPriorityNATSource), Rules: hidden},
 		{Chain: nft.BaseChain(t, "forward", nftables.ChainTypeFilter, nftables.ChainHookForward, nftables.ChainPriorityFilter), Rules: append(nft.ClampMSS(link), onlyPublished(link)...)},
 	}}
+}
+
+// portIn matches packets whose protocol and port, in the registers from reg on, complete a key of a set.
+func portIn(set *nft.Set, reg uint32) []expr.Any {
+	return []expr.Any{
+		&expr.Meta{Key: expr.MetaKeyL4PROTO, Register: reg},
+		&expr.Payload{DestRegister: reg + 1, Base: expr.PayloadBaseTransportHeader, Offset: 2, Len: 2},
+		&expr.Lookup{SourceRegister: nft.Reg0, SetName: set.Name},
+	}
 }
 
 // onlyPublished drops what nobody published and would go to a link, and what comes from there
@@ -238,7 +248,7 @@ type meshState struct {
 	Space   *kernel.Space                  // its namespace; nil until it is open
 	ports   map[meshPort]netplan.Published // those that are published here; nil without rules
 	keepers map[netip.Addr]bool
-	held    map[meshPort][]*local.Reservation
+	held    map[meshPort]holding
 	takers  map[meshPort]taker
 	refused string     // why there is no mesh on this node; empty if there may be one
 	moved   bool       // a port was taken, or given up, since the rules were written
@@ -271,7 +281,7 @@ func (m *Mesh) write(host netns.NsHandle) error {
 }
 
 func newMeshState() meshState {
-	return meshState{held: map[meshPort][]*local.Reservation{}, takers: map[meshPort]taker{}}
+	return meshState{held: map[meshPort]holding{}, takers: map[meshPort]taker{}}
 }
 
 // Close frees what the process holds. The kernel goes on leading.
@@ -310,6 +320,9 @@ func (m *Mesh) Update(p Plan, changes []netplan.Published, keep []netplan.Keeper
 	if len(changes)+len(keep) == 0 || m.ports == nil {
 		return nil
 	}
+	if slices.ContainsFunc(changes, m.rebinds) {
+		return m.rewrite(m.ports)
+	}
 	ports := make([]netplan.Published, 0, len(changes))
 	known := map[meshPort]bool{}
 	moved := false
@@ -318,7 +331,7 @@ func (m *Mesh) Update(p Plan, changes []netplan.Published, keep []netplan.Keeper
 		_, known[at] = m.ports[at]
 		if p.Gone {
 			m.freePort(at)
-		} else if !known[at] && !m.holdPort(at) {
+		} else if !known[at] && !m.holdPort(p) {
 			continue
 		}
 		if !p.Gone || known[at] {
@@ -354,10 +367,16 @@ func (m *Mesh) Update(p Plan, changes []netplan.Published, keep []netplan.Keeper
 		}
 	}
 	if failed { // somebody changed our table: all of it is written anew
-		m.planRules()
-		if err := m.write(m.host.NS); err != nil {
-			return err
-		}
+		return m.rewrite(before)
+	}
+	return m.redirect(before)
+}
+
+// rewrite writes all rules from the plan; before is how ports led until now.
+func (m *Mesh) rewrite(before map[meshPort]netplan.Published) error {
+	m.planRules()
+	if err := m.write(m.host.NS); err != nil {
+		return err
 	}
 	return m.redirect(before)
 }
@@ -367,10 +386,16 @@ func (m *Mesh) Update(p Plan, changes []netplan.Published, keep []netplan.Keeper
 func (m *Mesh) redirect(before map[meshPort]netplan.Published) error {
 	published := func(netplan.Published) bool { return true }
 	_, inner := m.hops()
+	come, gone := datagrams(before, m.ports, published), datagrams(m.ports, before, published)
+	for at, p := range m.ports {
+		if was, ok := before[at]; ok && p.Protocol == unix.IPPROTO_UDP && !slices.Equal(was.Addrs, p.Addrs) {
+			come[p.Published], gone[p.Published] = true, true
+		}
+	}
 	return errors.Join(
 		kernel.ForgetFlowsToNewPorts(m.Space.NS, datagrams(before, m.ports, func(p netplan.Published) bool { return len(p.Backends)+len(p.Backends6) > 0 })),
-		kernel.ForgetFlowsToNewPorts(m.host.NS, datagrams(before, m.ports, published)),
-		kernel.ForgetFlowsToRemovedPorts(m.host.NS, datagrams(m.ports, before, published), inner.Addrs()))
+		kernel.ForgetFlowsToNewPorts(m.host.NS, come),
+		kernel.ForgetFlowsToRemovedPorts(m.host.NS, gone, inner.Addrs()))
 }
 
 // forgetFormer forgets the connections over a link that was the leg into the ingress network itself, as

@@ -39,17 +39,15 @@ func (p meshPort) protocol() string {
 	return map[uint16]string{unix.IPPROTO_TCP: "tcp", unix.IPPROTO_UDP: "udp", unix.IPPROTO_SCTP: "sctp"}[p[0]]
 }
 
-// holdPort holds a published port and reports whether this node may publish it.
-func (m *Mesh) holdPort(p meshPort) bool {
-	if m.avoided[p] {
-		m.setTaken(p, taker{name: "the swarm itself"})
-		return false
-	}
-	if m.held[p] != nil || p.protocol() == "" {
-		return true
-	}
-	var held []*local.Reservation
-	err := kernel.Within(m.host.NS, func() error {
+// holding is what holds one published port.
+type holding struct {
+	addrs   []netip.Addr // nil for all
+	sockets []*local.Reservation
+}
+
+// bindAll holds a port at all addresses.
+func (m *Mesh) bindAll(p meshPort) (held []*local.Reservation, err error) {
+	err = kernel.Within(m.host.NS, func() error {
 		r, err := local.BindPort(runtime.PortBinding{Protocol: p.protocol(), HostPort: p[1]})
 		if err != nil {
 			return err
@@ -63,11 +61,36 @@ func (m *Mesh) holdPort(p meshPort) bool {
 		}
 		return err
 	})
+	if err == nil && len(held) == 1 { // else the kernel leads what comes by IPv6
+		held[0].Six = m.reserved.ServeLocalhost(p.protocol(), p[1])
+	}
+	return held, err
+}
+
+// holdPort holds a published port and reports whether this node may publish it.
+func (m *Mesh) holdPort(want netplan.Published) bool {
+	p := meshPortOf(want)
+	if m.avoided[p] {
+		m.setTaken(p, taker{name: "the swarm itself"})
+		return false
+	}
+	had, holds := m.held[p]
+	if holds && slices.Equal(had.addrs, want.Addrs) || p.protocol() == "" {
+		return true
+	}
+	if holds {
+		m.freePort(p)
+		m.moved = true
+	}
+	var held []*local.Reservation
+	var err error
+	if want.Addrs == nil {
+		held, err = m.bindAll(p)
+	} else {
+		held, err = m.bindAddrs(p, want.Addrs)
+	}
 	if err == nil {
-		if len(held) == 1 { // else the kernel leads what comes by IPv6
-			held[0].Six = m.reserved.ServeLocalhost(p.protocol(), p[1])
-		}
-		m.held[p] = held
+		m.held[p] = holding{want.Addrs, held}
 		m.setTaken(p, taker{})
 		return true
 	}
@@ -108,7 +131,7 @@ func (m *Mesh) setTaken(p meshPort, by taker) {
 
 // freePort gives a port back that is published no more.
 func (m *Mesh) freePort(p meshPort) {
-	for _, r := range m.held[p] {
+	for _, r := range m.held[p].sockets {
 		r.Close()
 	}
 	delete(m.held, p)
@@ -125,7 +148,7 @@ func (m *Mesh) Avoid(ports []runtime.PortBinding) {
 		if b.Protocol == "tcp" {
 			p[0] = unix.IPPROTO_TCP
 		}
-		if m.avoided[p] = true; m.held[p] != nil {
+		if m.avoided[p] = true; m.held[p].sockets != nil {
 			m.freePort(p)
 		}
 	}
@@ -135,7 +158,7 @@ func (m *Mesh) Avoid(ports []runtime.PortBinding) {
 // holds the port again, or stops publishing it if a process listens there by then.
 func (m *Mesh) ReleaseTCP(port uint16) bool {
 	p := meshPort{unix.IPPROTO_TCP, port}
-	if m.held[p] == nil {
+	if m.held[p].sockets == nil {
 		return false
 	}
 	m.freePort(p)
@@ -149,7 +172,7 @@ func (m *Mesh) open(ports []netplan.Published) []netplan.Published {
 	var out []netplan.Published
 	for _, p := range ports {
 		wanted[meshPortOf(p)] = true
-		if m.holdPort(meshPortOf(p)) {
+		if m.holdPort(p) {
 			out = append(out, p)
 		}
 	}

@@ -1,0 +1,43 @@
+package model
+
+import (
+	"fmt"
+	"net/netip"
+	"strconv"
+)
+
+// Driver options of networks.
+const (
+	MTUOption         = "com.docker.network.driver.mtu"
+	ICCOption         = "com.docker.network.bridge.enable_icc"
+	HostBindingOption = "com.docker.network.bridge.host_binding_ipv4"
+	MasqueradeOption  = "com.docker.network.bridge.enable_ip_masquerade"
+)
+
+// MinMTU is the smallest MTU that IPv4 allows.
+const MinMTU = 68
+
+// CheckNetworkOption checks an option that a node applies itself: one of a bridge network, or a daemon's default for a
+// driver. The error is of kind Unimplemented if Skep does not support the option or its value.
+func CheckNetworkOption(driver, key, value string) error {
+	invalid := func(want string) error { return Errorf(Invalid, "option %s=%s must be %s", key, value, want) }
+	on, notBool := strconv.ParseBool(value)
+	switch bridge := driver == "bridge"; {
+	case key == MTUOption && (bridge || driver == "overlay"):
+		if n, err := strconv.ParseUint(value, 10, 16); err != nil || n < MinMTU {
+			return invalid(fmt.Sprintf("a number from %d to 65535", MinMTU))
+		}
+	case key == ICCOption && bridge:
+		if notBool != nil {
+			return invalid("true or false")
+		}
+	case key == HostBindingOption && bridge:
+		if a, _ := netip.ParseAddr(value); value != "" && !a.Is4() {
+			return invalid("an IPv4 address")
+		}
+	case key == MasqueradeOption && bridge && on:
+	default:
+		return Errorf(Unimplemented, "the option %s=%s is not implemented by skep for %s networks", key, value, driver)
+	}
+	return nil
+}
