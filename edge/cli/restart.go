@@ -62,7 +62,7 @@ func (a *app) restart(ctx context.Context, dataRoot string) error {
 		a.say("restarting the systemd unit %s; containers run on", i.Unit)
 		soft, cancel := context.WithTimeout(ctx, readyTime)
 		defer cancel()
-		if err := exemptFromNeedrestart(i.Unit); err != nil {
+		if err := addExemptions(i.Unit); err != nil {
 			return err
 		}
 		err := systemctl(soft, "restart", i.Unit)

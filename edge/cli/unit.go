@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"fmt"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -40,9 +41,24 @@ func unitPath(unit string) string { return filepath.Join(unitDir, unit+".service
 // dropInPath is the file with which `skep up` changes the unit of a package.
 func dropInPath(unit string) string { return filepath.Join(unitDir, unit+".service.d", "skep-up.conf") }
 
-// needrestartPath is the file with which `skep up` exempts a unit's containers from needrestart. Packages have their own.
-func needrestartPath(unit string) string {
-	return filepath.Join("/etc/needrestart/conf.d", "skep-up-"+unit+".conf")
+// exemptions returns the files with which `skep up` keeps needrestart from a unit's containers, and network managers
+// from its links. Packages have their own.
+func exemptions(unit string) map[string]string {
+	name := "skep-up-" + unit
+	return map[string]string{
+		filepath.Join("/etc/needrestart/conf.d", name+".conf"):       systemd.Needrestart(unit),
+		filepath.Join("/etc/NetworkManager/conf.d", name+".conf"):    systemd.NetworkManager,
+		filepath.Join("/etc/systemd/network", "05-"+name+".network"): systemd.Networkd,
+	}
+}
+
+// reloadNetworkManagers makes those that run read the exemptions. One that fails reads them when it next starts.
+func reloadNetworkManagers(ctx context.Context) {
+	for unit, reload := range map[string][]string{"NetworkManager": {"systemctl", "reload", "NetworkManager"}, "systemd-networkd": {"networkctl", "reload"}} {
+		if systemctl(ctx, "is-active", "--quiet", unit) == nil {
+			_ = exec.CommandContext(ctx, reload[0], reload[1:]...).Run()
+		}
+	}
 }
 
 // packaged reports whether a package has installed the unit.
@@ -55,11 +71,10 @@ func (a *app) unitFiles(want installed) map[string]string {
 	c := systemd.Command{Executable: a.Executable, Args: want.Args, DataRoot: want.DataRoot}
 	switch {
 	case !packaged(want.Unit):
-		return map[string]string{
-			unitPath(want.Unit):                     systemd.Daemon(want.Unit, c),
-			unitPath(systemd.Containers(want.Unit)): systemd.ContainersOf(want.Unit, c),
-			needrestartPath(want.Unit):              systemd.Needrestart(want.Unit),
-		}
+		files := exemptions(want.Unit)
+		files[unitPath(want.Unit)] = systemd.Daemon(want.Unit, c)
+		files[unitPath(systemd.Containers(want.Unit))] = systemd.ContainersOf(want.Unit, c)
+		return files
 	case len(want.Args) > 1: // flags
 		return map[string]string{dropInPath(want.Unit): systemd.DropIn(c)}
 	}
@@ -78,6 +93,7 @@ func (a *app) startUnit(ctx context.Context, want installed) error {
 	if err := systemctl(ctx, "daemon-reload"); err != nil {
 		return err
 	}
+	reloadNetworkManagers(ctx)
 	if err := systemctl(ctx, "enable", "--now", want.Unit); err != nil {
 		return hint(err, "look with: journalctl -u "+want.Unit)
 	}
@@ -99,12 +115,20 @@ func writeUnitFile(path, text string) error {
 	return nil
 }
 
-// exemptFromNeedrestart adds the needrestart configuration to a unit that an older version of `skep up` installed.
-func exemptFromNeedrestart(unit string) error {
-	if packaged(unit) || !exists(unitPath(unit)) || exists(needrestartPath(unit)) {
+// addExemptions adds the exemptions that a unit lacks because an older version of `skep up` installed it.
+func addExemptions(unit string) error {
+	if packaged(unit) || !exists(unitPath(unit)) {
 		return nil
 	}
-	return writeUnitFile(needrestartPath(unit), systemd.Needrestart(unit))
+	for path, text := range exemptions(unit) {
+		if exists(path) {
+			continue
+		}
+		if err := writeUnitFile(path, text); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // unitRuns reports whether a unit's daemon runs, or what the daemon has left running.
@@ -135,7 +159,7 @@ func stopUnit(ctx context.Context, unit string) error {
 			return err
 		}
 	}
-	for _, path := range []string{unitPath(unit), unitPath(containers), dropInPath(unit), needrestartPath(unit)} {
+	for _, path := range slices.AppendSeq([]string{unitPath(unit), unitPath(containers), dropInPath(unit)}, maps.Keys(exemptions(unit))) {
 		if err := removeFile(path); err != nil {
 			return err
 		}

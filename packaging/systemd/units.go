@@ -18,6 +18,16 @@ var containers string
 //go:embed needrestart.conf
 var needrestart string
 
+// NetworkManager is the configuration that keeps NetworkManager from configuring Skep's links.
+//
+//go:embed networkmanager.conf
+var NetworkManager string //nolint:gochecknoglobals // embedded
+
+// Networkd does the same for systemd-networkd, which uses the first matching file in the order of their names.
+//
+//go:embed skep.network
+var Networkd string //nolint:gochecknoglobals // embedded
+
 // Containers returns the name of the unit that holds the containers of a daemon's unit. Both names
 // are without ".service".
 func Containers(unit string) string { return unit + "-containers" }
