@@ -233,7 +233,7 @@ func testConnect(t *testing.T, s *swarm) {
 func testBridges(t *testing.T, s *swarm) {
 	s.docker(t, "w1", "network", "create", "--label", "kind=own", "--subnet", "10.66.0.0/24", "own")
 	s.wantRefused(t, "w1", "network with name own already exists", "network", "create", "own")
-	s.wantRefused(t, "w1", "not implemented by skep", "network", "create", "-o", "com.docker.network.bridge.enable_icc=false", "odd")
+	s.wantRefused(t, "w1", "not implemented by skep", "network", "create", "-o", "com.docker.network.bridge.enable_ip_masquerade=false", "odd")
 	s.docker(t, "w1", "run", "-d", "--name", "left", "--hostname", "left", "--network", "own", testimage.V1, "serve", ":80")
 	s.docker(t, "w1", "run", "-d", "--name", "right", "--hostname", "right", "--network", "own", "--ip", "10.66.0.9", "--network-alias", "r", "-p", "9066:80", testimage.V1, "serve", ":80")
 	s.wantGet(t, "w1", "left", "right", "right ")

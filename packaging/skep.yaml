@@ -42,6 +42,10 @@
 # (repeatable; default: free private ones)
 #default-address-pool: []
 
+# option of networks that do not set it, DRIVER=KEY=VALUE, e.g.
+# bridge=com.docker.network.bridge.host_binding_ipv4=127.0.0.1
+#default-network-opt: []
+
 # size of /dev/shm in containers that name none, e.g. 256m
 #default-shm-size: 64m
 
@@ -83,6 +87,9 @@ docker-socket: /var/run/docker.sock
 # proxy for registries with TLS (default: HTTPS_PROXY of the environment)
 #https-proxy: ""
 
+# let containers on the network bridge reach each other at ports that are not published
+#icc: true
+
 # give containers an init process that forwards signals and reaps processes, unless they say
 # otherwise
 #init: false
@@ -114,6 +121,10 @@ docker-socket: /var/run/docker.sock
 
 # address to serve /metrics for Prometheus at, without encryption (default: none)
 #metrics-addr: ""
+
+# MTU of the network bridge, by which all containers reach other machines; 0 follows the default
+# route of this machine, up to 1500
+#mtu: 0
 
 # enforce network policies by nftables alone, without the BPF program that makes them faster
 #no-fast-path: false

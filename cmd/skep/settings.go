@@ -94,7 +94,7 @@ func engineSettings(d *cli.Daemon) (containerd.Settings, error) {
 
 // networkSettings are what the data plane may be told while it works.
 func networkSettings(n cli.NetworkDefaults) dataplane.Settings {
-	return dataplane.Settings{Pools: n.Pools}
+	return dataplane.Settings{Pools: n.Pools, MTU: n.MTU, NoICC: !n.ICC, BridgeOptions: n.BridgeOptions, OverlayMTU: n.OverlayMTU}
 }
 
 // registrySettings say how registries are reached.

@@ -174,9 +174,9 @@ func (a *app) validated(d *Daemon) error {
 // LiveFlags returns the flags that a running daemon takes over from its configuration file, sorted.
 func LiveFlags() []string {
 	return []string{
-		"api-role", "debug", "default-address-pool", "default-shm-size", "default-ulimit", "dns", "dns-opt", "dns-search",
-		"host-gateway-ip", "http-proxy", "https-proxy", "init", "insecure-registry", "ip", "label",
-		"log-driver", "log-level", "log-opt", "no-new-privileges", "no-proxy", "node-generic-resource", "registry-certs", "registry-mirror", "tlscacert", "tlscert", "tlskey",
+		"api-role", "debug", "default-address-pool", "default-network-opt", "default-shm-size", "default-ulimit", "dns", "dns-opt", "dns-search",
+		"host-gateway-ip", "http-proxy", "https-proxy", "icc", "init", "insecure-registry", "ip", "label",
+		"log-driver", "log-level", "log-opt", "mtu", "no-new-privileges", "no-proxy", "node-generic-resource", "registry-certs", "registry-mirror", "tlscacert", "tlscert", "tlskey",
 	}
 }
 

@@ -76,6 +76,10 @@ type Daemon struct {
 	DNS, DNSSearch, DNSOptions []string
 	IP                         string
 	Pools                      []string
+	// MTU and ICC are those of the network bridge, NetworkOpts the defaults of other networks, each DRIVER=KEY=VALUE.
+	MTU         int
+	ICC         bool
+	NetworkOpts []string
 	// HostGateways are the addresses that the word host-gateway stands for; none leaves the choice.
 	HostGateways []string
 	// CgroupParent is the cgroup above those of the containers.

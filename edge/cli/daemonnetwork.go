@@ -1,12 +1,15 @@
 package cli
 
 import (
+	"math"
 	"net/netip"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/spf13/pflag"
 
+	"github.com/skep-dev/skep/core/model"
 	"github.com/skep-dev/skep/platform/subnet"
 )
 
@@ -20,6 +23,14 @@ type NetworkDefaults struct {
 	HostGateways []netip.Addr
 	// Pools are where the node's networks get their subnets from; none leaves the choice.
 	Pools []subnet.Pool
+	// MTU is that of the containers' links to the host; zero follows the host's.
+	MTU int
+	// ICC lets containers on the network bridge reach each other.
+	ICC bool
+	// BridgeOptions are the options of new bridge networks that do not set them.
+	BridgeOptions map[string]string
+	// OverlayMTU limits the packets of overlay networks between nodes; zero does not.
+	OverlayMTU int
 }
 
 // networkFlags declares the flags for what containers and networks get that name nothing themselves.
@@ -30,6 +41,33 @@ func (d *Daemon) networkFlags(fs *pflag.FlagSet) {
 	fs.StringVar(&d.IP, "ip", "0.0.0.0", "address of this machine at which containers on the network bridge publish ports that name none")
 	fs.StringArrayVar(&d.HostGateways, "host-gateway-ip", nil, "address that host-gateway stands for in --add-host and extra_hosts; one of IPv4 and one of IPv6 (repeatable; default: the gateway of the network bridge)")
 	fs.StringArrayVar(&d.Pools, "default-address-pool", nil, "range that networks of this node get their subnets from, e.g. base=172.30.0.0/16,size=24 (repeatable; default: free private ones)")
+	fs.IntVar(&d.MTU, "mtu", 0, "MTU of the network bridge, by which all containers reach other machines; 0 follows the default route of this machine, up to 1500")
+	fs.BoolVar(&d.ICC, "icc", true, "let containers on the network bridge reach each other at ports that are not published")
+	fs.StringArrayVar(&d.NetworkOpts, "default-network-opt", nil, "option of networks that do not set it, DRIVER=KEY=VALUE, e.g. bridge=com.docker.network.bridge.host_binding_ipv4=127.0.0.1 (repeatable)")
+}
+
+// readLinkDefaults adds the MTU, ICC and the default options of networks to out.
+func (d *Daemon) readLinkDefaults(out *NetworkDefaults) error {
+	if d.MTU != 0 && (d.MTU < model.MinMTU || d.MTU > math.MaxUint16) {
+		return blame("mtu", strconv.Itoa(d.MTU), "--mtu %d must be from %d to %d, or 0 to follow this machine", d.MTU, model.MinMTU, math.MaxUint16)
+	}
+	out.MTU, out.ICC, out.BridgeOptions = d.MTU, d.ICC, map[string]string{}
+	for _, text := range d.NetworkOpts {
+		parts := strings.SplitN(text, "=", 3)
+		if len(parts) != 3 {
+			return blame("default-network-opt", text, "--default-network-opt %q is not of the form DRIVER=KEY=VALUE, such as bridge=%s=1400", text, model.MTUOption)
+		}
+		driver, key, value := parts[0], parts[1], parts[2]
+		if err := model.CheckNetworkOption(driver, key, value); err != nil {
+			return blame("default-network-opt", text, "--default-network-opt: %w", err)
+		}
+		if driver == "bridge" {
+			out.BridgeOptions[key] = value
+		} else {
+			out.OverlayMTU, _ = strconv.Atoi(value) // its only option, which was checked
+		}
+	}
+	return nil
 }
 
 // NetworkDefaults returns the settings for containers and networks that name nothing themselves.
@@ -71,5 +109,6 @@ func (d *Daemon) NetworkDefaults() (out NetworkDefaults, err error) {
 		}
 		out.Pools = append(out.Pools, pool)
 	}
-	return out, nil
+	err = d.readLinkDefaults(&out)
+	return out, err
 }

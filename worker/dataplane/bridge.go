@@ -77,7 +77,7 @@ func (b *bridge) record() *skepv1.OverlayNetwork {
 	if six := b.IPv6; six != nil {
 		n.Subnets = append(n.Subnets, &skepv1.OverlaySubnet{Subnet: six.Subnet.String(), Gateway: six.Gateway.String()})
 	}
-	if mtu, err := strconv.ParseUint(b.Options[mtuOption], 10, 16); err == nil {
+	if mtu, err := strconv.ParseUint(b.Options[model.MTUOption], 10, 16); err == nil {
 		n.Mtu = uint32(mtu)
 	}
 	return n
@@ -118,10 +118,10 @@ func (d *Dataplane) createBridge(id string, req network.CreateRequest) (string, 
 	if req.ConfigFrom != nil {
 		b.From = req.ConfigFrom.Network
 	}
-	if hasParent(req.Driver) {
-		if err := d.chooseParent(b, req.Driver); err != nil {
-			return "", err
-		}
+	if !hasParent(req.Driver) {
+		b.Options = d.settings.withBridgeDefaults(b.Options)
+	} else if err := d.chooseParent(b, req.Driver); err != nil {
+		return "", err
 	}
 	if err := d.addressBridge(b, &req); err != nil {
 		return "", err

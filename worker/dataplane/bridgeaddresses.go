@@ -6,7 +6,6 @@ import (
 	"maps"
 	"net/netip"
 	"slices"
-	"strconv"
 	"strings"
 	"unicode"
 
@@ -16,17 +15,9 @@ import (
 	"github.com/skep-dev/skep/worker/dataplane/local"
 )
 
-const mtuOption = "com.docker.network.driver.mtu"
-
-// usualOptions are options of bridges with the values that say what holds anyway. Of the name nothing is
-// made: these bridges are in a namespace of their own.
-func usualOptions() map[string][]string {
-	yes := []string{"true", "1"}
-	return map[string][]string{
-		"com.docker.network.bridge.name": nil, "com.docker.network.bridge.enable_icc": yes, "com.docker.network.bridge.enable_ip_masquerade": yes,
-		"com.docker.network.bridge.host_binding_ipv4": {"", "0.0.0.0"},
-	}
-}
+// nameOption names a bridge's link under Docker. It is accepted without effect: these bridges are in a namespace of
+// their own.
+const nameOption = "com.docker.network.bridge.name"
 
 // checkBridge refuses what a network of one node cannot be.
 func checkBridge(req *network.CreateRequest) error {
@@ -41,19 +32,12 @@ func checkBridge(req *network.CreateRequest) error {
 	case req.EnableIPv4 != nil && !*req.EnableIPv4:
 		return refuse("being without IPv4 is")
 	}
-	usual := usualOptions()
 	for _, key := range slices.Sorted(maps.Keys(req.Options)) {
-		if !strings.HasPrefix(key, "com.docker.network.") {
+		if !strings.HasPrefix(key, "com.docker.network.") || key == nameOption {
 			continue // for other drivers, or a note of somebody's: Docker's bridges keep it and do nothing
 		}
-		values, known := usual[key]
-		if key != mtuOption && (!known || values != nil && !slices.Contains(values, req.Options[key])) {
-			return refuse("the option " + key + "=" + req.Options[key] + " is")
-		}
-	}
-	if text, ok := req.Options[mtuOption]; ok {
-		if n, err := strconv.ParseUint(text, 10, 16); err != nil || n < 68 {
-			return model.Errorf(model.Invalid, "network %s: invalid MTU %q", req.Name, text)
+		if err := model.CheckNetworkOption("bridge", key, req.Options[key]); err != nil {
+			return fmt.Errorf("network %s: %w", req.Name, err)
 		}
 	}
 	if req.IPAM != nil && (req.IPAM.Driver != "" && req.IPAM.Driver != "default" || len(req.IPAM.Options) > 0) {

@@ -410,7 +410,7 @@ func (d *Dataplane) lease(req runtime.SandboxRequest) (lease, error) {
 		l.Name, l.Hostname, l.Overlays, l.DNS = req.Name, req.Hostname, req.Overlays, req.DNS
 	}
 	l.Local, l.Service = req.LocalOptions, req.Service
-	want := req.Ports
+	want := d.withHostBinding(req, l.Ports)
 	switch {
 	case !req.Local && d.internal(req.Overlays):
 		l.Addr = netip.Addr{}

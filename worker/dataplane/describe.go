@@ -9,6 +9,7 @@ import (
 	"github.com/moby/moby/api/types/network"
 
 	skepv1 "github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/core/model"
 )
 
 // OwnBridge implements runtime.Bridges.
@@ -18,8 +19,8 @@ func (d *Dataplane) OwnBridge() network.Network {
 	n := describe("bridge", "bridge", "local")
 	n.Options = map[string]string{
 		"com.docker.network.bridge.name": d.bridge, "com.docker.network.bridge.default_bridge": "true",
-		"com.docker.network.bridge.enable_icc": "true", "com.docker.network.bridge.enable_ip_masquerade": "true",
-		"com.docker.network.bridge.host_binding_ipv4": "0.0.0.0", mtuOption: strconv.Itoa(plainMTU),
+		model.ICCOption: strconv.FormatBool(!d.settings.NoICC), model.MasqueradeOption: "true",
+		model.HostBindingOption: "0.0.0.0", model.MTUOption: strconv.Itoa(d.local.MTU(d.settings.MTU)),
 	}
 	if a := d.state.Address; a.IsValid() {
 		n.IPAM.Config = append(n.IPAM.Config, network.IPAMConfig{Subnet: a.Masked(), Gateway: a.Addr()})
@@ -70,7 +71,7 @@ func describeOverlay(n *skepv1.OverlayNetwork) network.Network {
 		out.Options["encrypted"] = ""
 	}
 	if n.GetMtu() != 0 {
-		out.Options[mtuOption] = strconv.Itoa(int(n.GetMtu()))
+		out.Options[model.MTUOption] = strconv.Itoa(int(n.GetMtu()))
 	}
 	return out
 }

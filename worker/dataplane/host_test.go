@@ -15,6 +15,7 @@ import (
 	"github.com/vishvananda/netns"
 
 	skepv1 "github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/core/model"
 	"github.com/skep-dev/skep/worker/dataplane/kernel"
 	"github.com/skep-dev/skep/worker/runtime"
 )
@@ -155,7 +156,7 @@ func TestNetworkMTU(t *testing.T) {
 	far := l.host("far", l.at(9))
 	serveBulk(t, far)
 	limitPath(t, far, 1300)
-	if _, err := n.CreateBridge(t.Context(), network.CreateRequest{Name: "small", Options: map[string]string{mtuOption: "1300"}}); err != nil {
+	if _, err := n.CreateBridge(t.Context(), network.CreateRequest{Name: "small", Options: map[string]string{model.MTUOption: "1300"}}); err != nil {
 		t.Fatal(err)
 	}
 	l.attach(n, "connected later")

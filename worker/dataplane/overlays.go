@@ -1,6 +1,7 @@
 package dataplane
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
@@ -129,7 +130,7 @@ func (d *Dataplane) lookUpUnderlay() (src netip.Addr, port, mtu int, err error) 
 		}
 	}
 	// A node that reaches itself over loopback learns nothing about the others' links.
-	mtu = min(mtu, 9000)
+	mtu = min(mtu, 9000, cmp.Or(d.settings.OverlayMTU, mtu))
 	if src.Is4() {
 		return src, port, mtu - 50, nil
 	}

@@ -116,7 +116,7 @@ func (d *Dataplane) addBehind(b *bridge, p *port, in *kernel.Space) error {
 	// Kernels before 6.13 refuse a name that the machine has for an interface of its own, as eth0.
 	attrs := netlink.NewLinkAttrs()
 	attrs.Name, attrs.ParentIndex, attrs.Namespace = portName(p.id, p.overlay.NetworkID), parent.Attrs().Index, netlink.NsFd(int(in.NS))
-	if mtu, err := strconv.Atoi(b.Options[mtuOption]); err == nil {
+	if mtu, err := strconv.Atoi(b.Options[model.MTUOption]); err == nil {
 		attrs.MTU = mtu
 	}
 	add := d.addMacvlan

@@ -166,6 +166,7 @@ func (d *Dataplane) ensureSandbox(s *sandbox, x *kernel.Report) error {
 			continue // removed while in use: the container keeps what it has
 		}
 		p := port{sandbox: s, overlay: o, name: s.interfaceOf(o.NetworkID), vni: netplan.VNI(n, o.Address.Addr()), mtu: d.insideMTU(n, underlay)}
+		p.isolated = d.separates(o.NetworkID)
 		if err := d.ensurePort(&p, in, n, x); err != nil {
 			errs = append(errs, fmt.Errorf("connect to network %s: %w", n.GetName(), err))
 		}
@@ -216,6 +217,8 @@ type port struct {
 	name    string
 	vni     uint32
 	mtu     int
+	// isolated keeps it from the other ports of its bridge.
+	isolated bool
 }
 
 // ensure makes or mends both ends of the link.
@@ -258,6 +261,11 @@ func (p *port) ensure(f *kernel.Switch, ns netns.NsHandle, h *netlink.Handle, x 
 	if !f.Routed {
 		if err := f.EnsurePort(link.Attrs().Index, hardwareOf(p.overlay), fresh, x, what); err != nil {
 			return err
+		}
+	}
+	if fresh && p.isolated {
+		if err := f.Handle.LinkSetIsolated(link, true); err != nil {
+			return fmt.Errorf("isolate %s: %w", outer, err)
 		}
 	}
 	if err := errors.Join(kernel.EnsureMTU(f.Handle, link, p.mtu, x, what), kernel.EnsureMTU(h, eth, p.mtu, x, what)); err != nil {

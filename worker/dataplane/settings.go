@@ -1,6 +1,15 @@
 package dataplane
 
-import "github.com/skep-dev/skep/platform/subnet"
+import (
+	"maps"
+	"net/netip"
+	"slices"
+	"strconv"
+
+	"github.com/skep-dev/skep/core/model"
+	"github.com/skep-dev/skep/platform/subnet"
+	"github.com/skep-dev/skep/worker/runtime"
+)
 
 // Settings are the part of the configuration that may change while the daemon runs.
 type Settings struct {
@@ -10,6 +19,10 @@ type Settings struct {
 	MTU int
 	// NoICC keeps containers on the network "bridge" from reaching each other, except at published ports.
 	NoICC bool
+	// BridgeOptions are the options of new bridge networks that do not set them.
+	BridgeOptions map[string]string
+	// OverlayMTU limits the packets that overlay networks without an MTU option send to other nodes; zero does not.
+	OverlayMTU int
 }
 
 // Configure changes the settings. Run applies them to running containers at once.
@@ -18,4 +31,54 @@ func (d *Dataplane) Configure(s Settings) {
 	d.settings = s
 	d.mu.Unlock()
 	wake(d.ended)
+}
+
+// withBridgeDefaults returns the options of a new bridge network.
+func (s Settings) withBridgeDefaults(options map[string]string) map[string]string {
+	if len(s.BridgeOptions) == 0 {
+		return options
+	}
+	all := maps.Clone(s.BridgeOptions)
+	maps.Copy(all, options)
+	return all
+}
+
+// bridgeOption returns an option of a network of this node; empty for other networks. Callers hold mu.
+func (d *Dataplane) bridgeOption(networkID, key string) string {
+	if b := d.bridges[networkID]; b != nil {
+		return b.Options[key]
+	}
+	return ""
+}
+
+// separates reports whether the containers of a network must not reach each other. Callers hold mu.
+func (d *Dataplane) separates(networkID string) bool {
+	icc, err := strconv.ParseBool(d.bridgeOption(networkID, model.ICCOption))
+	return err == nil && !icc
+}
+
+// withHostBinding gives the ports that name no address that of the first of a container's networks which has a
+// default. Ports that are published already, among had, stay where they are. Callers hold mu.
+func (d *Dataplane) withHostBinding(req runtime.SandboxRequest, had []runtime.PortBinding) []runtime.PortBinding {
+	var binding netip.Addr
+	for _, o := range req.Overlays {
+		if binding, _ = netip.ParseAddr(d.bridgeOption(o.NetworkID, model.HostBindingOption)); binding.IsValid() {
+			break
+		}
+	}
+	out := slices.Clone(req.Ports)
+	for i, p := range out {
+		if !p.DefaultIP {
+			continue
+		}
+		same := func(h runtime.PortBinding) bool {
+			return h.DefaultIP && h.Protocol == p.Protocol && h.ContainerPort == p.ContainerPort
+		}
+		if at := slices.IndexFunc(had, same); at >= 0 {
+			out[i].HostIP = had[at].HostIP
+		} else if binding.IsValid() {
+			out[i].HostIP = binding
+		}
+	}
+	return out
 }

@@ -91,6 +91,8 @@ type PortBinding struct {
 	HostPort uint16
 	// LastPort, unless zero, makes HostPort the first of a range, of which one is taken.
 	LastPort uint16 `json:",omitempty"`
+	// DefaultIP is set if the user named no address: the default of one of the container's networks replaces HostIP.
+	DefaultIP bool `json:",omitempty"`
 }
 
 // Allows reports whether a host port is one that the binding asks for.

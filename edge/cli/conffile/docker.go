@@ -6,6 +6,8 @@ import (
 	"strings"
 
 	"go.yaml.in/yaml/v4"
+
+	"github.com/skep-dev/skep/core/model"
 )
 
 // ofDocker reports whether a file is one of Docker Engine's: then its directories, and the addresses
@@ -114,6 +116,31 @@ func pools(_ *reader, v *yaml.Node) meaning {
 	return meaning{flag: "default-address-pool", value: out}
 }
 
+// networkOpts reads options by driver. Those that Skep does not support are reported, and do not stop the daemon.
+func networkOpts(r *reader, v *yaml.Node) meaning {
+	const flag = "default-network-opt"
+	if v.Kind != yaml.MappingNode {
+		return meaning{flag: flag}
+	}
+	out := list(v.Line)
+	for i := 0; i+1 < len(v.Content); i += 2 {
+		driver, options := v.Content[i], named(v.Content[i+1])
+		if options.Kind != yaml.MappingNode && !empty(options) {
+			r.refuse(driver.Line, "default-network-opts: %s takes options with values, such as `%s: \"1400\"`", driver.Value, model.MTUOption)
+			continue
+		}
+		for j := 0; j+1 < len(options.Content); j += 2 {
+			key, value := options.Content[j], named(options.Content[j+1]).Value
+			if err := model.CheckNetworkOption(driver.Value, key.Value, value); model.KindOf(err) == model.Unimplemented {
+				r.file.Unused = append(r.file.Unused, Unused{Key: "default-network-opts", Line: key.Line, Why: err.Error()})
+				continue
+			}
+			out.Content = append(out.Content, list(key.Line, driver.Value+"="+key.Value+"="+value).Content...)
+		}
+	}
+	return meaning{flag: flag, value: out, same: len(out.Content) == 0}
+}
+
 func logLevel(_ *reader, v *yaml.Node) meaning {
 	level := strings.ToLower(v.Value)
 	switch level {
@@ -160,13 +187,12 @@ func dockerKeys() map[string]dockerKey {
 		// Other names.
 		"labels": as("label"), "insecure-registries": as("insecure-registry"), "registry-mirrors": as("registry-mirror"), "swarm-default-advertise-addr": as("advertise-addr"),
 		"default-ulimits": ulimits, "log-level": logLevel, "log-opts": as("log-opt"), "dns-opts": as("dns-opt"), "host-gateway-ips": as("host-gateway-ip"),
-		"default-address-pools": pools, "node-generic-resources": as("node-generic-resource"),
+		"default-address-pools": pools, "default-network-opts": networkOpts, "node-generic-resources": as("node-generic-resource"),
 		"hosts": address("host"), "metrics-addr": address("metrics-addr"), "bip": address("bip"), "cgroup-parent": cgroupParent,
 		// True here anyway, or for some values.
 		"live-restore": always(""), "userland-proxy": always(""), "userland-proxy-path": always(""), "ip6tables": always(""), "tls": always("", "true"),
 		"iptables":   always("Skep needs its firewall rules", "true"),
 		"ip-masq":    always("containers reach other machines by the address of this one", "true"),
-		"icc":        always("containers of one network reach each other; give them networks of their own", "true"),
 		"ip-forward": always("Skep needs forwarding and switches it on", "true"), "storage-driver": always("it is always overlayfs", "overlay2", "overlayfs"),
 		"default-runtime":       always("runtime in Skep's file chooses between crun and runc", "runc", "io.containerd.runc.v2"),
 		"seccomp-profile":       always("containers have the built-in one unless --security-opt names another", "builtin", "default"),
@@ -180,12 +206,12 @@ func dockerKeys() map[string]dockerKey {
 		"ipv6":                  without("the default network has IPv4 only: make one with `docker network create --ipv6`"),
 		"builder":               without("the builder cleans its cache up by itself"),
 		"shutdown-timeout":      without("each container has its own grace period"),
-		"storage-opts":          without(""), "runtimes": without(""), "mtu": without("networks have it of their own: --opt com.docker.network.driver.mtu"),
+		"storage-opts":          without(""), "runtimes": without(""),
 		"max-concurrent-downloads": without(""), "max-concurrent-uploads": without(""), "max-download-attempts": without("Skep tries again until it succeeds"),
 		"allow-direct-routing": without(""), "allow-nondistributable-artifacts": without(""), "api-cors-header": without(""), "apparmor-profile": without(""),
 		"bip6": without(""), "bridge": without(""), "bridge-accept-fwmark": without(""), "cdi-spec-dirs": without(""), "cluster-advertise": without(""),
 		"cluster-store": without(""), "cluster-store-opts": without(""), "cpu-rt-period": without(""), "cpu-rt-runtime": without(""), "cri-containerd": without(""),
-		"default-gateway": without(""), "default-gateway-v6": without(""), "default-network-opts": without(""), "deprecated-key-path": without(""),
+		"default-gateway": without(""), "default-gateway-v6": without(""), "deprecated-key-path": without(""),
 		"experimental": without(""), "firewall-backend": without(""), "fixed-cidr": without(""), "fixed-cidr-v6": without(""),
 		"init-path": without(""), "ip-forward-no-drop": without(""), "min-api-version": without(""),
 		"network-control-plane-mtu": without(""), "network-diagnostic-port": without(""), "oom-score-adjust": without(""),

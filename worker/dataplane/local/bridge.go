@@ -65,7 +65,7 @@ func (b *Bridge) Claim(pools []subnet.Pool, mtu int) (address netip.Prefix, err 
 
 // Ensure makes the bridge and the table, or mends them.
 func (b *Bridge) Ensure(p Plan, x *kernel.Report) error {
-	mtu := b.effectiveMTU(p.MTU)
+	mtu := b.MTU(p.MTU)
 	link, err := b.host.Handle.LinkByName(b.name)
 	if _, missing := errors.AsType[netlink.LinkNotFoundError](err); missing {
 		if !x.Add(kernel.KindLink, "local network: bridge %s is missing", b.name) {

@@ -37,7 +37,7 @@ func (b *Bridge) Connect(l Link, gateway netip.Addr, mtu int) error {
 	}
 	defer in.Close()
 	h := in.Handle
-	mtu = b.effectiveMTU(mtu)
+	mtu = b.MTU(mtu)
 	eth, err := h.LinkByName(l.Name)
 	if err != nil {
 		if err := b.addVeth(l, in.NS, mtu); err != nil {

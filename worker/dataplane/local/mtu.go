@@ -14,8 +14,8 @@ import (
 // ethernetMTU is the upper limit of a detected MTU. Hosts with jumbo frames rarely have them beyond their own network.
 const ethernetMTU = 1500
 
-// effectiveMTU returns the configured MTU, or that of the host's default route if it is zero.
-func (b *Bridge) effectiveMTU(configured int) int {
+// MTU returns the configured MTU, or that of the host's default route if it is zero.
+func (b *Bridge) MTU(configured int) int {
 	if configured != 0 {
 		return configured
 	}

@@ -332,7 +332,9 @@ func (e *Engine) sandboxRequest(s *saved) (runtime.SandboxRequest, error) {
 			if !ip.IsValid() {
 				ip = everywhere
 			}
-			req.Ports = append(req.Ports, runtime.PortBinding{Protocol: string(port.Proto()), ContainerPort: port.Num(), HostIP: ip, HostPort: first, LastPort: last})
+			req.Ports = append(req.Ports, runtime.PortBinding{
+				Protocol: string(port.Proto()), ContainerPort: port.Num(), HostIP: ip, HostPort: first, LastPort: last, DefaultIP: !b.HostIP.IsValid(),
+			})
 		}
 	}
 	if s.Host.PublishAllPorts {
