@@ -2,46 +2,45 @@ package containerd
 
 import (
 	"fmt"
-	"os"
-	"strings"
+	"log/slog"
 
-	"github.com/containerd/containerd/v2/contrib/apparmor"
+	"github.com/moby/profiles/apparmor"
 
 	"github.com/skep-dev/skep/core/model"
 	"github.com/skep-dev/skep/worker/runtime/containerd/ocispec"
 )
 
-const loadedProfiles = "/sys/kernel/security/apparmor/profiles"
-
-// ensureProfile makes sure that the kernel has the AppArmor profile of a process that is about to
-// start. The default one is loaded if it is not there: updates of a machine unload what is in no
-// package.
-func ensureProfile(name string) error {
+// ensureProfile makes sure that the kernel has the AppArmor profile of a process that is about to start.
+func (e *Engine) ensureProfile(name string) error {
 	switch name {
 	case "", ocispec.Unconfined:
 		return nil
 	case ocispec.DefaultAppArmor:
-		if err := apparmor.LoadDefaultProfile(name); err != nil {
-			return fmt.Errorf("load AppArmor profile %s: %w", name, err)
-		}
-		return nil
+		return e.ensureDefaultProfile()
 	}
-	list, err := os.ReadFile(loadedProfiles)
+	loaded, err := apparmor.IsLoaded(name)
 	if err != nil {
 		return fmt.Errorf("list AppArmor profiles: %w", err)
 	}
-	if !profileLoaded(string(list), name) {
+	if !loaded {
 		return model.Errorf(model.Precondition, "AppArmor profile %q is not loaded on this machine: load it with apparmor_parser", name)
 	}
 	return nil
 }
 
-// profileLoaded looks for a name in the kernel's list, whose lines are "name (mode)".
-func profileLoaded(list, name string) bool {
-	for line := range strings.SplitSeq(list, "\n") {
-		if i := strings.LastIndex(line, " ("); i >= 0 && line[:i] == name {
-			return true
-		}
+// ensureDefaultProfile loads Docker's profile if the kernel lacks it: updates of a machine unload what is in no package.
+// Each daemon also replaces it once, because earlier versions loaded a weaker one under that name.
+func (e *Engine) ensureDefaultProfile() error {
+	loaded, _ := apparmor.IsLoaded(ocispec.DefaultAppArmor) // loading tells what is wrong
+	if loaded && e.profileReplaced.Swap(true) {
+		return nil
 	}
-	return false
+	err := apparmor.InstallDefault(ocispec.DefaultAppArmor)
+	if err != nil && !loaded {
+		return fmt.Errorf("load AppArmor profile %s: %w", ocispec.DefaultAppArmor, err)
+	}
+	if e.profileReplaced.Store(true); err != nil {
+		e.log.Warn("AppArmor profile was not updated", slog.String("profile", ocispec.DefaultAppArmor), slog.Any("error", err))
+	}
+	return nil
 }

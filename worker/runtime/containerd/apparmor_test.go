@@ -1,12 +1,27 @@
 package containerd
 
-import "testing"
+import (
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
 
-func TestProfileLoaded(t *testing.T) {
-	const list = "docker-default (enforce)\n/usr/bin/man (enforce)\nmy web (complain)\n"
-	for name, want := range map[string]bool{"docker-default": true, "my web": true, "docker": false, "man": false} {
-		if profileLoaded(list, name) != want {
-			t.Errorf("%s: not %v", name, want)
-		}
+	"github.com/skep-dev/skep/worker/runtime/containerd/ocispec"
+)
+
+// TestDefaultProfile gives the profile to a stand-in for apparmor_parser, so the kernel is not changed.
+func TestDefaultProfile(t *testing.T) {
+	dir := t.TempDir()
+	if err := os.WriteFile(filepath.Join(dir, "apparmor_parser"), []byte("#!/bin/sh\n/bin/cat >"+dir+"/profile\n"), 0o755); err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv("PATH", dir)
+	e := &Engine{log: slog.New(slog.DiscardHandler)}
+	if err := e.ensureProfile(ocispec.DefaultAppArmor); err != nil {
+		t.Fatal(err)
+	}
+	if profile, err := os.ReadFile(dir + "/profile"); err != nil || !strings.Contains(string(profile), "deny network alg,") {
+		t.Errorf("the profile allows the kernel's crypto sockets: %s, %v", profile, err)
 	}
 }

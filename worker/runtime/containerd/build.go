@@ -23,7 +23,7 @@ func newBuilder(e *Engine, address string) *build.Builder {
 		Program: e.cfg.Programs.FindBuilder, Command: e.oci.Beside,
 		Dir: filepath.Join(e.cfg.Root, "buildkit"), State: e.stateDir(buildDir),
 		Containerd: address, Namespace: e.cfg.Namespace, Snapshotter: snapshotter,
-		Runtime: e.oci.Path, CgroupParent: e.cfg.CgroupParent, AppArmor: buildProfile,
+		Runtime: e.oci.Path, CgroupParent: e.cfg.CgroupParent, AppArmor: e.buildProfile,
 		HostGateway: e.buildGateway,
 		Network:     e.cfg.Network, Name: e.images.Built, Registry: e.registries.Machines, Log: e.log,
 	})
@@ -40,11 +40,11 @@ func (e *Engine) buildGateway() netip.Addr {
 }
 
 // buildProfile returns the AppArmor profile of build steps, and makes sure that the kernel has it.
-func buildProfile() (string, error) {
+func (e *Engine) buildProfile() (string, error) {
 	if !apparmor.HostSupports() {
 		return "", nil
 	}
-	return ocispec.DefaultAppArmor, ensureProfile(ocispec.DefaultAppArmor)
+	return ocispec.DefaultAppArmor, e.ensureProfile(ocispec.DefaultAppArmor)
 }
 
 // Build implements runtime.Builder.

@@ -137,6 +137,8 @@ type Engine struct {
 	// capabilities returns those of this process, which never changes them.
 	capabilities func() ([]string, error)
 
+	profileReplaced atomic.Bool // this process has loaded the default AppArmor profile
+
 	filters *filterCache
 	bootID  string
 	groups  *groups

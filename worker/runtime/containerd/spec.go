@@ -40,7 +40,7 @@ func (e *Engine) spec(rootfs []rootMount, s *saved) (*specs.Spec, error) {
 	if err := e.addRequested(spec, s.Host.DeviceRequests); err != nil {
 		return nil, err
 	}
-	if err := ensureProfile(spec.Process.ApparmorProfile); err != nil {
+	if err := e.ensureProfile(spec.Process.ApparmorProfile); err != nil {
 		return nil, err
 	}
 	e.filters.annotate(spec)
@@ -57,5 +57,5 @@ func (e *Engine) execSpec(req *container.ExecCreateRequest, rootfs []rootMount, 
 	if err != nil {
 		return nil, err
 	}
-	return p, ensureProfile(p.ApparmorProfile)
+	return p, e.ensureProfile(p.ApparmorProfile)
 }
