@@ -61,8 +61,10 @@ func (a *API) Info(ctx context.Context, info *system.Info) error {
 	info.KernelVersion, info.OperatingSystem, info.OSType = facts.KernelVersion, facts.OperatingSystem, "linux"
 	info.Architecture, info.NCPU, info.MemTotal = facts.Architecture, facts.NCPU, facts.MemTotal
 	info.IndexServerAddress = "https://index.docker.io/v1/"
-	own := system.RuntimeWithStatus{Runtime: system.Runtime{Path: facts.RuntimeName}}
-	info.Runtimes = map[string]system.RuntimeWithStatus{facts.RuntimeName: own, docker.DefaultRuntime: own}
+	info.Runtimes = map[string]system.RuntimeWithStatus{}
+	for _, name := range []string{facts.RuntimeName, docker.DefaultRuntime} {
+		info.Runtimes[name] = system.RuntimeWithStatus{Runtime: system.Runtime{Path: name}}
+	}
 	info.DefaultRuntime = facts.RuntimeName
 	info.LiveRestoreEnabled = true
 	info.InitBinary = "skep-init"

@@ -66,6 +66,9 @@ func (e *Engine) Create(ctx context.Context, opts runtime.CreateOptions) (_ stri
 	if err != nil {
 		return "", nil, err
 	}
+	if _, err := e.runtimes.find(ctx, host.Runtime); err != nil {
+		warnings = append(warnings, err.Error())
+	}
 	networks, err := wantedNetworks(host.NetworkMode, opts.Networking)
 	if err != nil {
 		return "", nil, err
@@ -288,9 +291,8 @@ func (e *Engine) validate(cfg *container.Config, host *container.HostConfig, opt
 	if len(networks.overlays) > 0 && e.cfg.Network == nil {
 		return nil, model.Errorf(model.NotFound, "network %s not found", networks.overlays[0].Name)
 	}
-	// A node has one runtime. Files and containers of others name it as theirs was called.
-	if !slices.Contains([]string{"", e.oci.Name, docker.DefaultRuntime, "crun", "io.containerd.runc.v2"}, host.Runtime) {
-		return nil, model.Errorf(model.Invalid, "unknown or invalid runtime name: %s", host.Runtime)
+	if _, err := runtimeName(host.Runtime); err != nil {
+		return nil, err
 	}
 	if !host.UsernsMode.Valid() {
 		return nil, model.Errorf(model.Invalid, "invalid user namespace or isolation mode")

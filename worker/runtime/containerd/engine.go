@@ -130,7 +130,7 @@ type Engine struct {
 	builder    *build.Builder
 	registries *registries.Client
 	own        *supervise.Containerd // nil when containerd is not ours
-	oci        supervise.Runtime
+	oci        supervise.Runtime     // the node's; see runtimes for those of containers
 	// shim and init are the paths of containerd-shim-skep-v1 and skep-init.
 	shim, init string
 	masked     []string // paths of this machine that containers do not see
@@ -139,16 +139,16 @@ type Engine struct {
 
 	profileReplaced atomic.Bool // this process has loaded the default AppArmor profile
 
-	filters *filterCache
-	bootID  string
-	groups  *groups
-	starts  chan struct{}   // a slot for each start in progress
-	exits   chan struct{}   // a slot for each exit in progress
-	removed chan struct{}   // has a value when a root file system was removed
-	life    context.Context //nolint:containedctx // ends with Close; for work that outlives its caller
-	end     context.CancelFunc
-	wg      sync.WaitGroup              // goroutines that outlive their caller, and steps that Close must not cut short
-	found   []func(ctx context.Context) // what New has to do for the containers that it found
+	runtimes *runtimes
+	bootID   string
+	groups   *groups
+	starts   chan struct{}   // a slot for each start in progress
+	exits    chan struct{}   // a slot for each exit in progress
+	removed  chan struct{}   // has a value when a root file system was removed
+	life     context.Context //nolint:containedctx // ends with Close; for work that outlives its caller
+	end      context.CancelFunc
+	wg       sync.WaitGroup              // goroutines that outlive their caller, and steps that Close must not cut short
+	found    []func(ctx context.Context) // what New has to do for the containers that it found
 
 	mu         sync.Mutex
 	index      *docker.Index
@@ -231,12 +231,12 @@ func New(ctx context.Context, cfg Config) (_ *Engine, err error) {
 		return nil, err
 	}
 	e.shim, e.init, e.masked = found[0], found[1], throttles()
-	if e.oci, err = supervise.Choose(ctx, supervise.Choice{
+	if e.runtimes, err = newRuntimes(ctx, supervise.Choice{
 		Name: cfg.Runtime, ForeignContainerd: cfg.Address != "", Programs: cfg.Programs, Init: e.init, Shim: e.shim, Scratch: cfg.State, CgroupParent: cfg.CgroupParent,
-	}); err != nil {
+	}, filepath.Join(cfg.Root, "seccomp")); err != nil {
 		return nil, err
 	}
-	e.filters = newFilterCache(filepath.Join(cfg.Root, "seccomp"), e.oci)
+	e.oci = e.runtimes.usual.Runtime
 	address := cfg.Address
 	if address == "" {
 		e.own = supervise.New(supervise.Config{

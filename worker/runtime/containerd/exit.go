@@ -5,6 +5,7 @@ import (
 	"errors"
 	"log/slog"
 	"os/exec"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"time"
@@ -162,7 +163,7 @@ func (e *Engine) shimDied(ctx context.Context, group string) {
 
 // purge kills what is left of a container that containerd has lost.
 func (e *Engine) purge(ctx context.Context, id string) {
-	argv := e.oci.Command("--root", e.runtimeState(), "delete", "--force", id)
+	argv := e.runtimes.owner(ctx, filepath.Join(e.runtimeState(), id)).Command("--root", e.runtimeState(), "delete", "--force", id)
 	if out, err := exec.CommandContext(ctx, argv[0], argv[1:]...).CombinedOutput(); err != nil {
 		e.log.LogAttrs(ctx, slog.LevelDebug, "runtime knows nothing of lost container",
 			slog.String("container_id", id), slog.Any("error", err), slog.String("output", strings.TrimSpace(string(out))))

@@ -1,10 +1,12 @@
 package containerd
 
 import (
+	"context"
 	"crypto/sha256"
 	"encoding/base64"
 	"encoding/hex"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -13,6 +15,7 @@ import (
 	specs "github.com/opencontainers/runtime-spec/specs-go"
 	"golang.org/x/sys/unix"
 
+	"github.com/skep-dev/skep/platform/keyed"
 	"github.com/skep-dev/skep/worker/runtime/containerd/shortfilter"
 	"github.com/skep-dev/skep/worker/runtime/containerd/supervise"
 )
@@ -20,112 +23,87 @@ import (
 // bpfAnnotation gives crun a compiled filter, which saves it more than half of a start.
 const bpfAnnotation = "run.oci.seccomp_bpf_data"
 
-// keyAnnotation remembers a specification's filter key between annotate and store.
-const keyAnnotation = "dev.skep.seccomp"
-
-// filterCache keeps compiled seccomp filters. crun compiles a profile when it first meets
-// it and leaves the filter in its state; later containers of the profile are given it, shortened.
-// The profile stays in the specification, for runtimes that do not know the annotation.
+// filterCache gives crun's containers their seccomp filters. crun compiles each profile once; the cache shortens the
+// result and adds ENOSYS for unknown calls, which crun leaves out. The profile stays in the specification.
 type filterCache struct {
-	dir    string
-	salt   string // what a filter depends on beside the profile
-	usable bool
+	dir     string
+	runtime supervise.Runtime
+	choice  supervise.Choice
+	library string // the libseccomp that compiles, which knows the calls of its time only
 
-	mu    sync.Mutex
-	known map[string]string // base64 by key; empty is being shortened
+	compiling keyed.Locks // by key
+	known     sync.Map    // base64 by key
 }
 
-func newFilterCache(dir string, r supervise.Runtime) *filterCache {
-	var u unix.Utsname
-	release := ""
-	if unix.Uname(&u) == nil {
-		release = unix.ByteSliceToString(u.Release[:])
-	}
-	info, err := os.Stat(r.Path)
-	salt := r.Version + "|" + release
-	if err == nil {
-		salt += fmt.Sprintf("|%d|%d", info.Size(), info.ModTime().UnixNano())
-	}
-	salt += "|with digest, shortened" // so that files of earlier versions have other names
-	return &filterCache{dir: dir, salt: salt, usable: r.Name == "crun", known: map[string]string{}}
+func newFilterCache(ctx context.Context, dir string, r supervise.Runtime, choice supervise.Choice) *filterCache {
+	return &filterCache{dir: dir, runtime: r, choice: choice, library: r.SeccompLibrary(ctx)}
 }
 
-// annotate adds the compiled filter to a specification if it is known.
-func (f *filterCache) annotate(spec *specs.Spec) {
-	if !f.usable || spec.Linux.Seccomp == nil {
-		return
-	}
-	b, err := json.Marshal(spec.Linux.Seccomp)
+// key names the filter of a profile. It changes with the kernel, crun and libseccomp.
+func (f *filterCache) key(profile *specs.LinuxSeccomp) (string, error) {
+	b, err := json.Marshal(profile)
 	if err != nil {
-		return // without the cache it works too
+		return "", err
 	}
-	sum := sha256.Sum256(append(b, f.salt...))
-	key := hex.EncodeToString(sum[:])
+	var u unix.Utsname
+	_ = unix.Uname(&u) // fails for a bad address only
+	b = fmt.Appendf(b, "|with ENOSYS|%s|%s", f.runtime.Version, unix.ByteSliceToString(u.Release[:]))
+	for _, file := range []string{f.runtime.Path, f.library} {
+		versioned, _ := filepath.EvalSymlinks(file) // libseccomp.so.2.5.4
+		if info, err := os.Stat(file); err == nil {
+			b = fmt.Appendf(b, "|%s|%d|%d", versioned, info.Size(), info.ModTime().UnixNano())
+		}
+	}
+	sum := sha256.Sum256(b)
+	return hex.EncodeToString(sum[:]), nil
+}
+
+// annotate adds the compiled filter to a specification. After an error without it, crun compiles the profile itself.
+func (f *filterCache) annotate(ctx context.Context, spec *specs.Spec) error {
+	if f.runtime.Name != "crun" || spec.Linux.Seccomp == nil {
+		return nil
+	}
+	key, err := f.key(spec.Linux.Seccomp)
+	if err != nil {
+		return err
+	}
+	unlock, err := f.compiling.Lock(ctx, key)
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	data, ok := f.known.Load(key)
+	if !ok {
+		var filter []byte
+		if filter, err = f.load(ctx, key, spec.Linux.Seccomp); filter == nil {
+			return err
+		}
+		data = base64.StdEncoding.EncodeToString(filter)
+		f.known.Store(key, data)
+	}
 	if spec.Annotations == nil {
 		spec.Annotations = map[string]string{}
 	}
-	spec.Annotations[keyAnnotation] = key
-	f.mu.Lock()
-	data, ok := f.known[key]
-	f.mu.Unlock()
-	if !ok {
-		if b, err := readFilter(filepath.Join(f.dir, key)); err == nil {
-			data = base64.StdEncoding.EncodeToString(b)
-			f.set(key, data)
-		}
-	}
-	if data != "" {
-		spec.Annotations[bpfAnnotation] = data
-	}
+	spec.Annotations[bpfAnnotation] = data.(string)
+	return err
 }
 
-// store keeps the filter that crun compiled for a container it has just created.
-func (f *filterCache) store(spec *specs.Spec, path string) error {
-	key := spec.Annotations[keyAnnotation]
-	if !f.usable || key == "" || spec.Annotations[bpfAnnotation] != "" {
-		return nil
+// load reads a filter from the disk, or compiles and stores it. It returns one also if it cannot be stored.
+func (f *filterCache) load(ctx context.Context, key string, profile *specs.LinuxSeccomp) ([]byte, error) {
+	path := filepath.Join(f.dir, key)
+	if b, err := readFilter(path); err == nil {
+		return b, nil
 	}
-	b, err := os.ReadFile(path)
+	b, err := f.runtime.CompileFilter(ctx, f.choice, profile)
 	if err != nil {
-		return fmt.Errorf("read compiled seccomp filter: %w", err)
+		return nil, err
 	}
 	if !validFilter(b) {
-		return fmt.Errorf("compiled seccomp filter of %d bytes is malformed", len(b))
+		return nil, fmt.Errorf("compiled filter of %d bytes is malformed", len(b))
 	}
-	if !f.claim(key) {
-		return nil
-	}
-	b = shortfilter.Shorten(b)
-	f.set(key, base64.StdEncoding.EncodeToString(b))
-	if err := os.MkdirAll(f.dir, 0o700); err != nil {
-		return fmt.Errorf("keep compiled seccomp filter: %w", err)
-	}
-	tmp := filepath.Join(f.dir, "."+key)
+	b = shortfilter.WithENOSYS(b)
 	sum := sha256.Sum256(b)
-	if err := os.WriteFile(tmp, append(sum[:], b...), 0o600); err != nil {
-		return fmt.Errorf("keep compiled seccomp filter: %w", err)
-	}
-	if err := os.Rename(tmp, filepath.Join(f.dir, key)); err != nil {
-		return fmt.Errorf("keep compiled seccomp filter: %w", err)
-	}
-	return nil
-}
-
-// claim reports whether the caller is the first to keep a filter. Several containers may have compiled it at once.
-func (f *filterCache) claim(key string) bool {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	_, taken := f.known[key]
-	if !taken {
-		f.known[key] = ""
-	}
-	return !taken
-}
-
-func (f *filterCache) set(key, data string) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.known[key] = data
+	return b, errors.Join(os.MkdirAll(f.dir, 0o700), os.WriteFile(path, append(sum[:], b...), 0o600))
 }
 
 // readFilter reads a kept filter, which has its digest before it. With one bit changed a filter would let

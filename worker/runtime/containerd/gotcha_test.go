@@ -37,6 +37,10 @@ import (
 
 // TestMain lets a copy of the test binary be a shim without the sandbox service.
 func TestMain(m *testing.M) {
+	if os.Getenv(probeCalls) != "" {
+		printCallErrors()
+		return
+	}
 	if filepath.Base(os.Args[0]) != "containerd-shim-skep-v1" {
 		os.Exit(m.Run())
 	}

@@ -82,7 +82,7 @@ func (g *groups) join(ctx context.Context) (*group, error) {
 	}
 	id := hex.EncodeToString(b[:])
 	s, err := g.e.client.NewSandbox(ctx, id,
-		ctd.WithSandboxRuntime(g.e.shim, g.e.runcOptions(0, 0)),
+		ctd.WithSandboxRuntime(g.e.shim, g.e.runcOptions(g.e.oci.Path, 0, 0)),
 		ctd.WithSandboxSpec(&oci.Spec{Version: ocispec.Version}))
 	if err == nil {
 		err = s.Start(ctx)
@@ -240,8 +240,8 @@ func (g *groups) find(ctx context.Context) error {
 	return nil
 }
 
-func (e *Engine) runcOptions(uid, gid uint32) *runcoptions.Options {
-	return &runcoptions.Options{BinaryName: e.oci.Path, Root: e.stateDir(runtimeDir), IoUid: uid, IoGid: gid}
+func (e *Engine) runcOptions(program string, uid, gid uint32) *runcoptions.Options {
+	return &runcoptions.Options{BinaryName: program, Root: e.stateDir(runtimeDir), IoUid: uid, IoGid: gid}
 }
 
 // condemn keeps others from joining a group that does not work. It reports whether there

@@ -1,6 +1,8 @@
 package containerd
 
 import (
+	"context"
+	"log/slog"
 	"path/filepath"
 
 	"github.com/moby/moby/api/types/container"
@@ -11,11 +13,13 @@ import (
 )
 
 // spec builds the OCI specification of a container that is about to start.
-func (e *Engine) spec(rootfs []rootMount, s *saved) (*specs.Spec, error) {
+func (e *Engine) spec(ctx context.Context, rootfs []rootMount, s *saved) (*specs.Spec, error) {
 	m, err := e.machine()
 	if err != nil {
 		return nil, err
 	}
+	oci := e.runtimeOf(ctx, s)
+	m.Runtime = oci.Name
 	c := &ocispec.Container{ID: s.ID, Config: e.linkedConfig(s), Host: s.Host, Shm: s.Shm}
 	if c.Join, err = e.namespacesToJoin(s); err != nil {
 		return nil, err
@@ -43,8 +47,16 @@ func (e *Engine) spec(rootfs []rootMount, s *saved) (*specs.Spec, error) {
 	if err := e.ensureProfile(spec.Process.ApparmorProfile); err != nil {
 		return nil, err
 	}
-	e.filters.annotate(spec)
+	if err := oci.filters.annotate(ctx, spec); err != nil {
+		e.log.LogAttrs(ctx, slog.LevelWarn, "seccomp filter was not prepared", slog.String("container_id", s.ID), slog.Any("error", err))
+	}
 	return spec, nil
+}
+
+// runtimeOf returns the OCI runtime that starts a container.
+func (e *Engine) runtimeOf(ctx context.Context, s *saved) *ociRuntime {
+	oci, _ := e.runtimes.find(ctx, s.Host.Runtime) // Create has warned of a substitute
+	return oci
 }
 
 // execSpec describes the process of an exec.

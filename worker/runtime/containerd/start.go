@@ -182,16 +182,13 @@ func (e *Engine) startTask(ctx context.Context, c *record) (err error) {
 	if err := e.shareMemory(&s, undo); err != nil {
 		return err
 	}
-	spec, err := e.spec(rootfs, &s)
+	spec, err := e.spec(ctx, rootfs, &s)
 	if err != nil {
 		return err
 	}
 	pid, group, err := e.newTask(ctx, c, rootfs, &s, spec, undo)
 	if err != nil {
 		return err
-	}
-	if err := e.filters.store(spec, filepath.Join(e.runtimeState(), c.id, "seccomp.bpf")); err != nil {
-		e.log.LogAttrs(ctx, slog.LevelWarn, "seccomp filter was not kept", slog.Any("error", err))
 	}
 	// Clients that attached before the start are connected now, before there is output to miss.
 	e.mu.Lock()
@@ -393,7 +390,7 @@ func (e *Engine) newTask(ctx context.Context, c *record, rootfs []rootMount, s *
 }
 
 func (e *Engine) createTask(ctx context.Context, c *record, rootfs []rootMount, s *saved, spec *specs.Spec, group string, undo *undoList) (uint32, error) {
-	runcOptions, err := typeurl.MarshalAnyToProto(e.runcOptions(spec.Process.User.UID, spec.Process.User.GID))
+	runcOptions, err := typeurl.MarshalAnyToProto(e.runcOptions(e.runtimeOf(ctx, s).Path, spec.Process.User.UID, spec.Process.User.GID))
 	if err != nil {
 		return 0, fmt.Errorf("encode runtime options: %w", err)
 	}

@@ -1,4 +1,5 @@
-// Package shortfilter shortens the ways through a compiled seccomp filter without changing what it answers.
+// Package shortfilter shortens the ways through a compiled seccomp filter without changing what it answers, and makes
+// it answer ENOSYS for calls that are newer than its profile.
 //
 // libseccomp compares the number of a system call with one number of a profile after the other. The kernel runs a new
 // filter once for every system call, to learn which ones it always allows. That takes a tenth of a container's start.
@@ -45,13 +46,22 @@ type span struct {
 // Shorten returns a filter that answers as the given one. It returns the given one if that has fewer instructions, or
 // does anything with architecture or number but compare them.
 func Shorten(filter []byte) []byte {
+	if short := rewrite(filter, func([]span) {}); len(short) < len(filter) {
+		return short
+	}
+	return filter
+}
+
+// rewrite returns a filter that finds a call by binary search. edit may change the spans of each architecture. The result
+// is the given filter if that cannot be rewritten.
+func rewrite(filter []byte, edit func(numbers []span)) []byte {
 	old := make([]instruction, len(filter)/binary.Size(instruction{}))
 	if n, err := binary.Decode(filter, binary.NativeEndian, old); err != nil || n != len(filter) {
 		return filter
 	}
-	choice := choose(old)
+	choice := choose(old, edit)
 	rest, moved := reachable(old, choice)
-	if choice == nil || moved == nil || len(choice)+len(rest) >= len(old) {
+	if choice == nil || moved == nil || len(choice)+len(rest) > unix.BPF_MAXINSNS {
 		return filter
 	}
 	for at, in := range choice {
@@ -67,7 +77,7 @@ func Shorten(filter []byte) []byte {
 }
 
 // choose returns instructions that choose by architecture and number as old does, nil if they cannot.
-func choose(old []instruction) []instruction {
+func choose(old []instruction, edit func([]span)) []instruction {
 	var archs []span
 	for arch := uint64(0); arch <= math.MaxUint32; {
 		var numbers []span
@@ -80,6 +90,7 @@ func choose(old []instruction) []instruction {
 			numbers = extend(numbers, span{last[numberAt], []instruction{end}})
 			number, lastArch = uint64(last[numberAt])+1, min(lastArch, last[archAt])
 		}
+		edit(numbers)
 		archs = extend(archs, span{lastArch, append([]instruction{{Code: load, K: numberAt}}, search(numbers)...)})
 		arch = uint64(lastArch) + 1
 	}

@@ -1,25 +1,17 @@
 package supervise
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
-	"errors"
 	"fmt"
-	"os"
 	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
-	"time"
 
-	specs "github.com/opencontainers/runtime-spec/specs-go"
 	"golang.org/x/sys/unix"
 
 	"github.com/skep-dev/skep/core/model"
 	"github.com/skep-dev/skep/platform/checks"
 	"github.com/skep-dev/skep/platform/programs"
-	"github.com/skep-dev/skep/worker/runtime/containerd/ocispec"
 	"github.com/skep-dev/skep/worker/runtime/shim"
 )
 
@@ -115,67 +107,6 @@ func runtimeVersion(ctx context.Context, path string) string {
 		return ""
 	}
 	return words[len(words)-1]
-}
-
-// tryRuntime runs a container that does nothing and wants it to end well.
-func tryRuntime(ctx context.Context, cfg Choice, r Runtime) (err error) {
-	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
-	defer cancel()
-	dir, err := os.MkdirTemp(cfg.Scratch, "try")
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	rootfs := filepath.Join(dir, "rootfs")
-	for _, d := range []string{"proc", "dev", "bin"} {
-		if err := os.MkdirAll(filepath.Join(rootfs, d), 0o755); err != nil {
-			return err
-		}
-	}
-	program, err := os.ReadFile(cfg.Init)
-	if err != nil {
-		return err
-	}
-	if err := os.WriteFile(filepath.Join(rootfs, "bin/init"), program, 0o755); err != nil { //nolint:gosec // a program
-		return err
-	}
-	id := "try-" + filepath.Base(dir)
-	s := &specs.Spec{
-		Version: ocispec.Version,
-		Process: &specs.Process{Args: []string{"/bin/init"}, Cwd: "/", NoNewPrivileges: true},
-		Root:    &specs.Root{Path: "rootfs"},
-		Mounts:  []specs.Mount{{Destination: "/proc", Type: "proc", Source: "proc"}},
-		Linux: &specs.Linux{
-			CgroupsPath: cfg.CgroupParent + "/" + id,
-			// On cgroup v2 this is a program for the kernel, which not every runtime can load everywhere.
-			Resources: &specs.LinuxResources{Devices: []specs.LinuxDeviceCgroup{{Access: "rwm"}}},
-			Namespaces: []specs.LinuxNamespace{
-				{Type: specs.PIDNamespace},
-				{Type: specs.MountNamespace},
-				{Type: specs.IPCNamespace},
-				{Type: specs.UTSNamespace},
-				{Type: specs.NetworkNamespace},
-			},
-		},
-	}
-	b, err := json.Marshal(s)
-	if err != nil {
-		return err
-	}
-	if err := os.WriteFile(filepath.Join(dir, "config.json"), b, 0o600); err != nil {
-		return err
-	}
-	root := filepath.Join(dir, "root")
-	argv := r.Command("--root", root, "run", "--bundle", dir, id)
-	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
-	var output bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &output, &output
-	if err := cmd.Run(); err != nil {
-		del := r.Command("--root", root, "delete", "--force", id)
-		_ = exec.CommandContext(ctx, del[0], del[1:]...).Run() // usually there is nothing to delete
-		return fmt.Errorf("%w: %s", err, strings.TrimSpace(output.String()))
-	}
-	return nil
 }
 
 // Command returns the command line that runs the runtime in the mounts it needs.
