@@ -155,6 +155,9 @@ docker-socket: /var/run/docker.sock
 # OCI runtime: runc or crun (default: crun if it works on this machine, else runc)
 #runtime: ""
 
+# seccomp profile of containers that name none: a JSON file, builtin or unconfined
+#seccomp-profile: builtin
+
 # stop the tasks when the daemon stops (default: they keep running)
 #stop-tasks: false
 

@@ -17,6 +17,7 @@ import (
 	"github.com/skep-dev/skep/node"
 	"github.com/skep-dev/skep/worker/dataplane"
 	"github.com/skep-dev/skep/worker/runtime/containerd"
+	"github.com/skep-dev/skep/worker/runtime/containerd/ocispec"
 	"github.com/skep-dev/skep/worker/runtime/containerd/registries"
 	"github.com/skep-dev/skep/worker/runtime/docker"
 )
@@ -38,6 +39,9 @@ func judgeSettings(d *cli.Daemon) error {
 		if _, err := docker.LogOptions(logConfig(d, o)); err != nil {
 			return blame("log-opt", o, fmt.Errorf("--log-opt %q is not possible: %w", o, err))
 		}
+	}
+	if _, err := ocispec.ReadProfile(d.SeccompProfile); err != nil && !errors.Is(err, fs.ErrPermission) { // root may be able to
+		return blame("seccomp-profile", d.SeccompProfile, fmt.Errorf("--seccomp-profile %q must be builtin, unconfined or a file with a profile in Docker's format: %w", d.SeccompProfile, err))
 	}
 	if err := judgeRegistries(d); err != nil {
 		return err
@@ -84,8 +88,13 @@ func engineSettings(d *cli.Daemon) (containerd.Settings, error) {
 	if err != nil {
 		return containerd.Settings{}, err
 	}
+	profile, err := ocispec.ReadProfile(d.SeccompProfile)
+	if err != nil {
+		return containerd.Settings{}, fmt.Errorf("read --seccomp-profile: %w", err)
+	}
 	shm, err := d.DefaultShmSize()
 	return containerd.Settings{
+		Seccomp: profile, SeccompName: d.SeccompProfile,
 		Registries: registrySettings(d), Ulimits: ulimits, Init: d.Init, NoNewPrivileges: d.NoNewPrivileges, ShmSize: shm,
 		Log: logConfig(d, d.LogOpts...),
 		DNS: networks.DNS, DNSSearch: d.DNSSearch, DNSOptions: d.DNSOptions, HostGateways: networks.HostGateways, PublishAt: networks.Publish,

@@ -99,6 +99,8 @@ type Daemon struct {
 	// NoNewPrivileges keeps the processes of containers that do not say from getting more rights than
 	// they start with.
 	NoNewPrivileges bool
+	// SeccompProfile is the seccomp profile of containers that name none: a file, "builtin" or "unconfined".
+	SeccompProfile string
 	// ShmSize is the size of /dev/shm of containers that name none.
 	ShmSize string
 	// LogDriver is the log driver of containers that name none; LogOpts are options, each KEY=VALUE,
@@ -162,6 +164,7 @@ func (d *Daemon) flags(fs *pflag.FlagSet) {
 	fs.StringVar(&d.NoProxy, "no-proxy", "", "hosts, domains and networks that are reached without a proxy, with commas between (default: NO_PROXY of the environment)")
 	fs.StringArrayVar(&d.Ulimits, "default-ulimit", nil, "default ulimit of containers, NAME=SOFT[:HARD], e.g. nofile=1024:524288 (repeatable)")
 	fs.BoolVar(&d.Init, "init", false, "give containers an init process that forwards signals and reaps processes, unless they say otherwise")
+	fs.StringVar(&d.SeccompProfile, "seccomp-profile", "builtin", "seccomp profile of containers that name none: a JSON file, builtin or unconfined")
 	fs.BoolVar(&d.NoNewPrivileges, "no-new-privileges", false, "keep processes in containers from getting more rights, as by sudo, unless the container says otherwise")
 	fs.StringVar(&d.ShmSize, "default-shm-size", "64m", "size of /dev/shm in containers that name none, e.g. 256m")
 	fs.StringVar(&d.LogDriver, "log-driver", "json-file", "log driver of containers that name none: json-file, local, syslog, journald, fluentd, gelf or none")

@@ -46,6 +46,8 @@ type Info struct {
 	Warnings          []string
 	// Protections are what confines containers that ask for nothing else, among model.Protections.
 	Protections []string
+	// SeccompProfile is the file of the default seccomp profile, "unconfined", or empty for the built-in one.
+	SeccompProfile string
 	// CDIDevices are the devices of the machine that containers can ask for by name, sorted:
 	// vendor.com/class=name.
 	CDIDevices []string

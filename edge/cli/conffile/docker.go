@@ -195,7 +195,6 @@ func dockerKeys() map[string]dockerKey {
 		"ip-masq":    always("containers reach other machines by the address of this one", "true"),
 		"ip-forward": always("Skep needs forwarding and switches it on", "true"), "storage-driver": always("it is always overlayfs", "overlay2", "overlayfs"),
 		"default-runtime":       always("runtime in Skep's file chooses between crun and runc", "runc", "io.containerd.runc.v2"),
-		"seccomp-profile":       always("containers have the built-in one unless --security-opt names another", "builtin", "default"),
 		"default-cgroupns-mode": always("", "private"), "default-ipc-mode": always("", "private"), "features": features, "exec-opts": execOpts,
 		// Docker's own.
 		"data-root": own, "exec-root": own, "graph": own, "pidfile": own, "containerd": own, "containerd-namespace": own, "containerd-plugins-namespace": own, "containerd-plugin-namespace": own,

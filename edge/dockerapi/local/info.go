@@ -71,9 +71,12 @@ func (a *API) Info(ctx context.Context, info *system.Info) error {
 	info.ContainerdCommit.ID, info.RuncCommit.ID = facts.ContainerdVersion, facts.RuntimeVersion
 	for _, name := range facts.Protections {
 		if name == model.ProtectionSeccomp {
-			name += ",profile=builtin"
+			name += ",profile=" + cmp.Or(facts.SeccompProfile, "builtin")
 		}
 		info.SecurityOptions = append(info.SecurityOptions, "name="+name)
+	}
+	if facts.SeccompProfile == "unconfined" { // no protection, but Docker lists it
+		info.SecurityOptions = append(info.SecurityOptions, "name=seccomp,profile=unconfined")
 	}
 	for _, device := range facts.CDIDevices {
 		info.DiscoveredDevices = append(info.DiscoveredDevices, system.DeviceInfo{Source: "cdi", ID: device})

@@ -88,6 +88,8 @@ type Settings struct {
 	Init bool
 	// NoNewPrivileges keeps processes of containers that do not say from getting more rights.
 	NoNewPrivileges bool
+	// Seccomp is the seccomp profile of containers that name none, as ocispec.ReadProfile returns it for SeccompName.
+	Seccomp, SeccompName string
 	// ShmSize is the size of /dev/shm of containers that name none; zero is 64 MiB.
 	ShmSize int64
 	// Log is the log driver of containers that name none, and the options of those that log by it.

@@ -39,6 +39,10 @@ func (e *Engine) Info(ctx context.Context) (runtime.Info, error) {
 		out.CgroupVersion = "1"
 		out.Warnings = append(out.Warnings, "WARNING: Support for cgroup v1 is deprecated and planned to be removed by no later than May 2029")
 	}
+	if set := e.settings.Load(); set.Seccomp != "" {
+		out.SeccompProfile = set.SeccompName
+		out.Warnings = append(out.Warnings, "WARNING: daemon is not using the default seccomp profile")
+	}
 	out.LimitsStorage = e.limitsStorage()
 	if m, err := e.machine(); err == nil {
 		out.Protections = m.Protections()

@@ -37,6 +37,7 @@ func (e *Engine) machine() (*ocispec.Machine, error) {
 		BlkioWeight:     blkioWeight(),
 		AppArmor:        apparmor.HostSupports(),
 		NoSeccomp:       checks.Seccomp() != nil,
+		Seccomp:         set.Seccomp,
 		Masked:          e.masked,
 		Capabilities:    caps,
 		MaxRlimits:      maxRlimits(caps),

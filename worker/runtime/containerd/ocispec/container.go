@@ -44,6 +44,8 @@ type Machine struct {
 	AppArmor bool
 	// NoSeccomp is set where the kernel cannot filter system calls.
 	NoSeccomp bool
+	// Seccomp is the profile of containers that name none: in JSON, "unconfined", or empty for the built-in one.
+	Seccomp string
 	// Masked are paths of this machine that containers do not see, besides docker.MaskedPaths.
 	Masked []string
 	// Capabilities are the daemon's own; a privileged container gets all of them.

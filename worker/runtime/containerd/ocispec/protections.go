@@ -11,7 +11,7 @@ func (m *Machine) Protections() []string {
 		on   bool
 	}{
 		{model.ProtectionAppArmor, m.AppArmor},
-		{model.ProtectionSeccomp, !m.NoSeccomp},
+		{model.ProtectionSeccomp, !m.NoSeccomp && m.Seccomp != Unconfined},
 		{model.ProtectionCgroupNS, !m.CgroupV1},
 		{model.ProtectionNoNewPrivileges, m.NoNewPrivileges},
 	} {

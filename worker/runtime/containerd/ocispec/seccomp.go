@@ -2,7 +2,9 @@ package ocispec
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
+	"os"
 
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/profiles/seccomp"
@@ -16,6 +18,9 @@ import (
 // Privileged containers have a filter only if they name a profile.
 func (s security) filter(host *container.HostConfig, caps []string, m *Machine) (*specs.LinuxSeccomp, error) {
 	with := &specs.Spec{Process: &specs.Process{Capabilities: &specs.LinuxCapabilities{Bounding: caps}}}
+	if s.seccomp == "" && !host.Privileged {
+		s.seccomp = m.Seccomp
+	}
 	usual := s.seccomp == "" || s.seccomp == "builtin"
 	switch {
 	case s.seccomp == "unconfined" || usual && (host.Privileged || m.NoSeccomp):
@@ -34,6 +39,25 @@ func (s security) filter(host *container.HostConfig, caps []string, m *Machine) 
 		return nil, model.Errorf(model.Invalid, "%w", err)
 	}
 	return out, nil
+}
+
+// ReadProfile returns the value of Machine.Seccomp for a daemon's setting: "builtin", "unconfined" or a file.
+func ReadProfile(setting string) (string, error) {
+	switch setting {
+	case "", "builtin", "default":
+		return "", nil
+	case Unconfined:
+		return setting, nil
+	}
+	text, err := os.ReadFile(setting)
+	if err != nil {
+		return "", err
+	}
+	filter, err := security{seccomp: string(text)}.filter(&container.HostConfig{}, nil, &Machine{})
+	if err == nil && (len(text) == 0 || filter == nil || filter.DefaultAction == "") {
+		err = errors.New("the profile has no defaultAction")
+	}
+	return string(text), err
 }
 
 // withoutDoubles returns a profile that says each thing once. Docker refuses one with both
