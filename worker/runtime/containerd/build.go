@@ -25,6 +25,7 @@ func newBuilder(e *Engine, address string) *build.Builder {
 		Containerd: address, Namespace: e.cfg.Namespace, Snapshotter: snapshotter,
 		Runtime: e.oci.Path, CgroupParent: e.cfg.CgroupParent, AppArmor: e.buildProfile,
 		HostGateway: e.buildGateway,
+		Proxies:     func() []string { return e.settings.Load().Registries.Proxies.Environment() },
 		Network:     e.cfg.Network, Name: e.images.Built, Registry: e.registries.Machines, Log: e.log,
 	})
 }

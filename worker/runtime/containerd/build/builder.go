@@ -13,6 +13,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"time"
 
@@ -43,6 +44,8 @@ type Config struct {
 	AppArmor func() (string, error)
 	// HostGateway returns the address for the word host-gateway; zero leaves the choice.
 	HostGateway func() netip.Addr
+	// Proxies returns the environment variables with the proxies for sources that are URLs or Git repositories.
+	Proxies func() []string
 	// Network connects build steps; nil leaves them without a network.
 	Network runtime.Network
 	// Name gives an image that was built a name.
@@ -74,6 +77,10 @@ func (b *Builder) use(ctx context.Context) (_ *process, done func(), err error) 
 	defer b.mu.Unlock()
 	if b.closed {
 		return nil, nil, model.Errorf(model.Unavailable, "the daemon is ending")
+	}
+	if p := b.process; p != nil && b.users == 0 && !slices.Equal(p.proxies, b.cfg.Proxies()) { // it reads them at its start
+		p.end()
+		<-p.ended
 	}
 	if b.process == nil || b.process.hasEnded() {
 		if b.process, err = start(ctx, &b.cfg); err != nil {

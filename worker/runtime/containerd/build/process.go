@@ -31,7 +31,8 @@ type process struct {
 	transport *http.Transport
 	answers   *http.Server
 	logPath   string
-	logBegin  int64 // where this process's part of the log begins
+	logBegin  int64    // where this process's part of the log begins
+	proxies   []string // in its environment
 	ended     chan struct{}
 }
 
@@ -74,7 +75,7 @@ func start(ctx context.Context, cfg *Config) (_ *process, err error) {
 	}
 	p := &process{
 		answers: &http.Server{Handler: a.routes(), ReadHeaderTimeout: time.Minute},
-		logPath: filepath.Join(cfg.Dir, "buildkit.log"), ended: make(chan struct{}),
+		logPath: filepath.Join(cfg.Dir, "buildkit.log"), proxies: cfg.Proxies(), ended: make(chan struct{}),
 	}
 	go func() { _ = p.answers.Serve(asked) }() // until it is closed
 	defer func() {
@@ -124,6 +125,7 @@ func (p *process) run(ctx context.Context, cfg *Config, program string, s settin
 	argv := cfg.Command(program)
 	p.cmd = exec.CommandContext(context.WithoutCancel(ctx), argv[0], argv[1:]...) // it outlives the request that started it
 	p.cmd.Stdout, p.cmd.Stderr, p.cmd.Dir, p.cmd.ExtraFiles = log, log, "/", []*os.File{socket}
+	p.cmd.Env = append(os.Environ(), p.proxies...)
 	p.cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Cloneflags: syscall.CLONE_NEWPID | syscall.CLONE_NEWNS}
 	input, err := p.cmd.StdinPipe()
 	if err != nil {

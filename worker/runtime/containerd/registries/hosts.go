@@ -77,6 +77,19 @@ func (p Proxies) InForce() Proxies {
 	return p
 }
 
+// Environment returns the variables by which other programs use the proxies in force, in both spellings.
+func (p Proxies) Environment() []string {
+	p = p.InForce()
+	var env []string
+	for name, value := range map[string]string{"HTTP_PROXY": p.HTTP, "HTTPS_PROXY": p.HTTPS, "NO_PROXY": p.No} {
+		if value != "" {
+			env = append(env, name+"="+value, strings.ToLower(name)+"="+value)
+		}
+	}
+	slices.Sort(env)
+	return env
+}
+
 // choose returns the function by which a transport finds its proxy.
 func (p Proxies) choose() func(*http.Request) (*url.URL, error) {
 	p = p.InForce()
