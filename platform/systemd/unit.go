@@ -46,12 +46,23 @@ func Find(notifySocket string) *Unit {
 	if err != nil || unix.Statfs(cgroups, &root) != nil || root.Type != unix.CGROUP2_SUPER_MAGIC {
 		return u
 	}
-	u.own = strings.TrimPrefix(strings.TrimSpace(string(data)), "0::")
+	u.own = unifiedCgroup(string(data))
 	name, ok := strings.CutSuffix(u.own, ".service")
 	if info, err := os.Stat(cgroups + name + "-containers.service"); ok && err == nil && info.IsDir() {
 		u.containers = name + "-containers.service"
 	}
 	return u
+}
+
+// unifiedCgroup returns a process's cgroup v2 from /proc/PID/cgroup, which also has a line for each v1 hierarchy that
+// is mounted anywhere.
+func unifiedCgroup(list string) string {
+	for line := range strings.Lines(list) {
+		if path, ok := strings.CutPrefix(line, "0::"); ok {
+			return strings.TrimSpace(path)
+		}
+	}
+	return ""
 }
 
 // Containers returns the cgroup in which systemd lets us make those of containers, or "".

@@ -46,3 +46,12 @@ func TestNoUnit(t *testing.T) {
 		t.Error("the machine runs")
 	}
 }
+
+func TestUnifiedCgroup(t *testing.T) {
+	const own = "/system.slice/skep.service"
+	for _, list := range []string{"0::" + own + "\n", "10:net_cls:/\n1:name=systemd:/\n0::" + own + "\n"} {
+		if got := unifiedCgroup(list); got != own {
+			t.Errorf("%q: got %q", list, got)
+		}
+	}
+}
