@@ -73,7 +73,7 @@ func chooseDevices(r container.DeviceRequest, have []string) ([]string, error) {
 	if gpu {
 		wanted := &model.GPUs{Vendor: r.Driver, Count: r.Count, IDs: r.DeviceIDs}
 		if wanted.Count == 0 && len(wanted.IDs) == 0 {
-			wanted.Count = 1
+			return nil, nil // --gpus 0
 		}
 		if chosen, ok := wanted.Choose(have); ok {
 			return chosen, nil

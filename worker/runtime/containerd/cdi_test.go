@@ -40,6 +40,7 @@ func TestDescribedDevices(t *testing.T) {
 		{"by name", container.DeviceRequest{Driver: "cdi", DeviceIDs: []string{"acme.com/radio=fm"}}, "radio on 0= 1="},
 		{"all GPUs", container.DeviceRequest{Count: -1, Capabilities: gpu}, "none - 0=yes 1=yes"},
 		{"one GPU", container.DeviceRequest{DeviceIDs: []string{"1"}, Capabilities: gpu}, "none - 0= 1=yes"},
+		{"no GPU", container.DeviceRequest{Capabilities: gpu}, "none - 0= 1="},
 		{"three GPUs", container.DeviceRequest{Count: 3, Capabilities: gpu}, `could not select device driver "" with capabilities: [[gpu]]`},
 		{"an unknown device", container.DeviceRequest{Driver: "cdi", DeviceIDs: []string{"acme.com/radio=am"}}, "unresolvable CDI devices acme.com/radio=am"},
 		{"another driver", container.DeviceRequest{Driver: "tape", Count: 1}, "only GPUs and CDI devices"},
