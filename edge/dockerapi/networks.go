@@ -192,6 +192,9 @@ func (a *API) getNetwork(w http.ResponseWriter, r *http.Request) error {
 			return err
 		}
 	}
+	if !httpapi.RequestVersion(r).Before(52) {
+		n.Status = a.networkStatus(&n)
+	}
 	return httpapi.WriteJSON(w, http.StatusOK, n)
 }
 

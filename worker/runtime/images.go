@@ -24,6 +24,8 @@ type Images interface {
 	InspectImage(ctx context.Context, ref string) (*image.InspectResponse, error)
 	// ListImages lists all images.
 	ListImages(ctx context.Context) ([]image.Summary, error)
+	// ImageManifests describes the manifests of each image, by image id: its platforms and attestations.
+	ImageManifests(ctx context.Context) (map[string][]image.ManifestSummary, error)
 	// History lists an image's layers.
 	History(ctx context.Context, ref string) ([]image.HistoryResponseItem, error)
 }

@@ -44,6 +44,10 @@ func (a *API) listImages(w http.ResponseWriter, r *http.Request) error {
 			return err
 		}
 	}
+	manifests, err := a.askedManifests(r)
+	if err != nil {
+		return err
+	}
 	out := []legacyImage{}
 	for _, i := range all {
 		ok, err := keep(r.Context(), &i)
@@ -53,13 +57,22 @@ func (a *API) listImages(w http.ResponseWriter, r *http.Request) error {
 		if !ok {
 			continue
 		}
-		i.SharedSize, i.Containers = -1, users[i.ID]
+		i.SharedSize, i.Containers, i.Manifests = -1, users[i.ID], manifests[i.ID]
 		if n, ok := shared[i.ID]; ok {
 			i.SharedSize = n
 		}
 		out = append(out, imageFor(r, i))
 	}
 	return httpapi.WriteJSON(w, http.StatusOK, out)
+}
+
+// askedManifests returns the manifests of each image if the client asks for them. Clients take platforms and the size
+// of the content from there.
+func (a *API) askedManifests(r *http.Request) (map[string][]image.ManifestSummary, error) {
+	if !httpapi.Bool(r, "manifests") || httpapi.RequestVersion(r).Before(47) {
+		return nil, nil //nolint:nilnil // none are asked for
+	}
+	return a.engine.ImageManifests(r.Context())
 }
 
 // legacyImage is an image with the members that clients of old look for.
@@ -108,6 +121,11 @@ func (a *API) inspectImage(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
+	manifests, err := a.askedManifests(r)
+	if err != nil {
+		return err
+	}
+	i.Manifests = manifests[i.ID]
 	if httpapi.RequestVersion(r).Before(44) {
 		return httpapi.WriteJSON(w, http.StatusOK, struct {
 			*image.InspectResponse

@@ -291,6 +291,11 @@ func (e *Engine) users(img *imageRecord) []*record {
 	return out
 }
 
+// ImageManifests implements runtime.Images. Images here have no manifests.
+func (e *Engine) ImageManifests(context.Context) (map[string][]image.ManifestSummary, error) {
+	return map[string][]image.ManifestSummary{}, nil
+}
+
 // History implements runtime.Images.
 func (e *Engine) History(_ context.Context, ref string) ([]image.HistoryResponseItem, error) {
 	e.mu.Lock()
