@@ -3,6 +3,7 @@ package health
 import (
 	"cmp"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/skep-dev/skep/api"
@@ -23,7 +24,7 @@ type Rollout struct {
 	Stopping int
 	// Updating is set while an update or a rollback runs.
 	Updating bool
-	// Waiting is the state of the task that is furthest behind, with its error.
+	// Waiting is the state of the task that is furthest behind, with its error or progress.
 	Waiting string
 	// Unschedulable is why no node can run a task; "" if all have one.
 	Unschedulable string
@@ -66,6 +67,8 @@ func RolloutOf(state *store.Snapshot, record *api.Service, now time.Time) Rollou
 		r.Waiting = model.StateName(slowest.GetStatus().GetState())
 		if err := slowest.GetStatus().GetErr(); err != "" {
 			r.Waiting += ": " + err
+		} else if message := slowest.GetStatus().GetMessage(); strings.HasPrefix(message, r.Waiting+": ") { // the progress of its image
+			r.Waiting = message
 		}
 	}
 	for t := range state.TasksByService(record.GetId()) {

@@ -165,7 +165,11 @@ func taskRows(tasks []swarm.Task, names names) [][]string {
 		if t.NodeID != "" {
 			node = names.of(t.NodeID)
 		}
-		rows = append(rows, []string{short(t.ID), names.task(t), node, string(t.Status.State), string(t.DesiredState), ago(t.Status.Timestamp), t.Status.Err})
+		state := string(t.Status.State)
+		if t.Status.State == swarm.TaskStatePreparing && strings.HasPrefix(t.Status.Message, state+": ") { // the progress of its image
+			state = t.Status.Message
+		}
+		rows = append(rows, []string{short(t.ID), names.task(t), node, state, string(t.DesiredState), ago(t.Status.Timestamp), t.Status.Err})
 	}
 	return rows
 }

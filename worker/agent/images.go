@@ -20,17 +20,22 @@ import (
 	"github.com/skep-dev/skep/platform/logflow"
 	"github.com/skep-dev/skep/platform/tunnel"
 	"github.com/skep-dev/skep/platform/wire"
+	"github.com/skep-dev/skep/worker/runtime"
 )
 
 // imagePart is how many bytes of a file of an image travel in one message.
 const imagePart = 256 << 10
 
 // TakeImage gets an image from other nodes, by a reference with digest. With onlyKept it does so only if
-// the swarm keeps the image, and else returns NotFound.
-func (a *Agent) TakeImage(ctx context.Context, ref string, onlyKept bool) error {
+// the swarm keeps the image, and else returns NotFound. progress may be nil.
+func (a *Agent) TakeImage(ctx context.Context, ref string, onlyKept bool, progress func(runtime.Progress)) error {
 	image := copies.Digest(ref)
 	return a.cfg.Engine.TakeImage(ctx, ref, func(ctx context.Context, file string, offset int64) (ocispec.Descriptor, io.ReadCloser, error) {
-		return a.openImage(ctx, &skepv1.OpenImageFileRequest{Image: image, File: file, Offset: offset, OnlyKept: onlyKept})
+		d, r, err := a.openImage(ctx, &skepv1.OpenImageFileRequest{Image: image, File: file, Offset: offset, OnlyKept: onlyKept})
+		if err == nil && progress != nil {
+			r = &countingFile{r, runtime.Progress{ID: file, Current: offset, Total: d.Size}, progress}
+		}
+		return d, r, err
 	})
 }
 
@@ -141,7 +146,7 @@ func (a *Agent) serveImages(ctx context.Context, conn *tunnel.Conn) error {
 	}
 	switch {
 	case call.GetTake() != "":
-		if err := a.TakeImage(ctx, call.GetTake(), true); err != nil {
+		if err := a.TakeImage(ctx, call.GetTake(), true, nil); err != nil {
 			return err
 		}
 		return send(new(skepv1.ImageFilePart))

@@ -3,6 +3,8 @@ package agent
 import (
 	"context"
 	"fmt"
+	"io"
+	"sync"
 	"time"
 
 	units "github.com/docker/go-units"
@@ -29,20 +31,47 @@ type telling struct {
 
 // Pull implements Puller.
 func (e telling) Pull(ctx context.Context, ref, platform string, auth *registry.AuthConfig, progress func(runtime.Progress)) error {
-	parts, next := map[string]runtime.Progress{}, e.now().Add(firstProgress)
+	count := e.counter(ctx, "")
 	return e.Puller.Pull(ctx, ref, platform, auth, func(p runtime.Progress) {
 		if progress != nil {
 			progress(p)
 		}
+		count(p)
+	})
+}
+
+// counter returns a function that adds up the progress of one transfer and reports it from time to time, behind a
+// prefix. Any goroutine may call it.
+func (e telling) counter(ctx context.Context, prefix string) func(runtime.Progress) {
+	var mu sync.Mutex
+	parts, next := map[string]runtime.Progress{}, e.now().Add(firstProgress)
+	return func(p runtime.Progress) {
+		mu.Lock()
+		defer mu.Unlock()
 		if p.Total == 0 { // a layer that is complete, or a line about the whole
 			p.Current, p.Total = parts[p.ID].Total, parts[p.ID].Total
 		}
 		parts[p.ID] = p
 		if now := e.now(); now.After(next) && ctx.Err() == nil {
 			next = now.Add(nextProgress)
-			e.tell(downloaded(parts))
+			e.tell(prefix + downloaded(parts))
 		}
-	})
+	}
+}
+
+// countingFile reports how much of a file from another node has arrived.
+type countingFile struct {
+	io.ReadCloser
+
+	at       runtime.Progress
+	progress func(runtime.Progress)
+}
+
+func (f *countingFile) Read(p []byte) (int, error) {
+	n, err := f.ReadCloser.Read(p)
+	f.at.Current += int64(n)
+	f.progress(f.at)
+	return n, err
 }
 
 // downloaded says how much there is of an image whose layers have begun to come.

@@ -38,7 +38,7 @@ const pullsAtOnce = 8
 type pulls struct {
 	slots chan struct{} // one for each image that is asked for; others wait
 	// swarm gets an image from other nodes, or only if the swarm keeps it. Nil if there are none.
-	swarm func(ctx context.Context, ref string, onlyKept bool) error
+	swarm func(ctx context.Context, ref string, onlyKept bool, progress func(runtime.Progress)) error
 
 	failures
 
@@ -52,7 +52,8 @@ func newPulls() *pulls {
 // pull makes a task's image available. A reference with digest is fetched only if it is
 // not here, once for all tasks that wait for it. A tag is looked up each time, and the local image serves
 // if no registry answers; if there is none, the failure of the pull is the error.
-func (p *pulls) pull(ctx context.Context, engine Puller, spec *api.ContainerSpec, log *slog.Logger) error {
+// copied, which may be nil, gets the progress of a copy from another node.
+func (p *pulls) pull(ctx context.Context, engine Puller, spec *api.ContainerSpec, copied func(runtime.Progress), log *slog.Logger) error {
 	ref := spec.GetImage()
 	pinned := strings.Contains(ref, "@")
 	here, err := has(ctx, engine, ref)
@@ -79,7 +80,7 @@ func (p *pulls) pull(ctx context.Context, engine Puller, spec *api.ContainerSpec
 	case here:
 		return refresh(ctx, engine, spec, log)
 	case pinned && p.swarm != nil:
-		return p.fromAnywhere(ctx, engine, spec, log)
+		return p.fromAnywhere(ctx, engine, spec, copied, log)
 	default:
 		return p.fromRegistry(ctx, engine, spec)
 	}
@@ -115,9 +116,9 @@ func has(ctx context.Context, engine Puller, ref string) (bool, error) {
 // fromAnywhere fetches an image that is pinned by its digest, so that it does not matter who gives it. What
 // the swarm keeps is in no registry, as far as anybody knows. For all other images the registry comes
 // first, and a node that has the image serves if the registry fails or does not answer.
-func (p *pulls) fromAnywhere(ctx context.Context, engine Puller, spec *api.ContainerSpec, log *slog.Logger) error {
+func (p *pulls) fromAnywhere(ctx context.Context, engine Puller, spec *api.ContainerSpec, copied func(runtime.Progress), log *slog.Logger) error {
 	ref, key := spec.GetImage(), pullKey(spec)
-	kept := p.swarm(ctx, ref, true)
+	kept := p.swarm(ctx, ref, true, copied)
 	switch model.KindOf(kept) {
 	case model.Unavailable: // it is kept, but not to be had: somebody may have pushed it meanwhile
 	case model.NotFound, model.Unimplemented, model.Denied:
@@ -139,7 +140,7 @@ func (p *pulls) fromAnywhere(ctx context.Context, engine Puller, spec *api.Conta
 	if kept != nil {
 		return kept
 	}
-	err := p.swarm(ctx, ref, false)
+	err := p.swarm(ctx, ref, false, copied)
 	switch {
 	case err == nil:
 		log.Info("image copied from another node, as its registry does not give it", slog.String("image", ref), slog.Any("registry", failure))

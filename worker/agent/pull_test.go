@@ -1,8 +1,10 @@
 package agent
 
 import (
+	"bytes"
 	"context"
 	"errors"
+	"io"
 	"log/slog"
 	"slices"
 	"strings"
@@ -53,7 +55,7 @@ func (s *shop) Pull(ctx context.Context, _, _ string, _ *registry.AuthConfig, pr
 
 func (s *shop) pull(t *testing.T, p *pulls) error {
 	t.Helper()
-	return p.pull(t.Context(), s, &api.ContainerSpec{Image: "shop:latest"}, slog.New(slog.DiscardHandler))
+	return p.pull(t.Context(), s, &api.ContainerSpec{Image: "shop:latest"}, nil, slog.New(slog.DiscardHandler))
 }
 
 // An update by tag whose download took longer than 15 s kept the old image and reported success.
@@ -122,7 +124,7 @@ func TestDownloadsHoldNobodyUp(t *testing.T) {
 		time.Sleep(time.Minute)
 		begin := time.Now()
 		spec := &api.ContainerSpec{Image: "shop@sha256:" + strings.Repeat("0", 64)}
-		if err := p.pull(t.Context(), &shop{local: true}, spec, slog.New(slog.DiscardHandler)); err != nil || time.Since(begin) > 0 {
+		if err := p.pull(t.Context(), &shop{local: true}, spec, nil, slog.New(slog.DiscardHandler)); err != nil || time.Since(begin) > 0 {
 			t.Errorf("%v after %v", err, time.Since(begin))
 		}
 		time.Sleep(3 * time.Hour)
@@ -135,7 +137,7 @@ type swarmOf struct {
 	asked     int
 }
 
-func (s *swarmOf) take(_ context.Context, _ string, onlyKept bool) error {
+func (s *swarmOf) take(_ context.Context, _ string, onlyKept bool, _ func(runtime.Progress)) error {
 	s.asked++
 	switch {
 	case onlyKept && !s.kept:
@@ -174,7 +176,7 @@ func TestWhereAPinnedImageComesFrom(t *testing.T) {
 				p, begin := newPulls(), time.Now()
 				p.swarm = test.swarm.take
 				spec := &api.ContainerSpec{Image: "shop@sha256:" + strings.Repeat("0", 64)}
-				err := p.pull(t.Context(), &test.shop, spec, slog.New(slog.DiscardHandler))
+				err := p.pull(t.Context(), &test.shop, spec, nil, slog.New(slog.DiscardHandler))
 				if took := time.Since(begin); took != test.took || test.shop.pulls != test.pulls ||
 					test.err == "" && err != nil || test.err != "" && (err == nil || !strings.Contains(err.Error(), test.err)) {
 					t.Errorf("%v after %v and %d pulls", err, took, test.shop.pulls)
@@ -188,7 +190,7 @@ func TestWhereAPinnedImageComesFrom(t *testing.T) {
 func TestOneCopyForAllTasks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, p, copies := &shop{copied: new(atomic.Bool)}, newPulls(), 0
-		p.swarm = func(context.Context, string, bool) error {
+		p.swarm = func(context.Context, string, bool, func(runtime.Progress)) error {
 			copies++
 			time.Sleep(time.Minute)
 			s.copied.Store(true)
@@ -198,7 +200,7 @@ func TestOneCopyForAllTasks(t *testing.T) {
 		var tasks sync.WaitGroup
 		for range 3 * pullsAtOnce {
 			tasks.Go(func() {
-				if err := p.pull(t.Context(), s, spec, slog.New(slog.DiscardHandler)); err != nil {
+				if err := p.pull(t.Context(), s, spec, nil, slog.New(slog.DiscardHandler)); err != nil {
 					t.Error(err)
 				}
 			})
@@ -221,6 +223,28 @@ func TestDownloadTellsHowFarItIs(t *testing.T) {
 		want := []string{"18MB of 30MB of the image are here", "30MB of 40MB of the image are here"}
 		if !slices.Equal(said, want) {
 			t.Errorf("%q, want %q", said, want)
+		}
+	})
+}
+
+// A slow copy from another node is reported after five seconds, and then every fifteen.
+func TestProgressOfCopy(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var said []string
+		teller, p := telling{new(shop), func(text string) { said = append(said, text) }, time.Now}, newPulls()
+		p.swarm = func(_ context.Context, _ string, _ bool, progress func(runtime.Progress)) error {
+			file := &countingFile{io.NopCloser(bytes.NewReader(make([]byte, 30e6))), runtime.Progress{ID: "a", Total: 30e6}, progress}
+			for buf := make([]byte, 1e6); ; {
+				time.Sleep(time.Second)
+				if n, _ := file.Read(buf); n == 0 {
+					return nil
+				}
+			}
+		}
+		spec := &api.ContainerSpec{Image: "shop@sha256:" + strings.Repeat("0", 64)}
+		err := p.pull(t.Context(), teller, spec, teller.counter(t.Context(), "copy: "), slog.New(slog.DiscardHandler))
+		if want := []string{"copy: 6MB of 30MB of the image are here", "copy: 22MB of 30MB of the image are here"}; err != nil || !slices.Equal(said, want) {
+			t.Errorf("%q, %v; want %q", said, err, want)
 		}
 	})
 }

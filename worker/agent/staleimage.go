@@ -14,8 +14,9 @@ import (
 // pull makes an image of the task available. A tag without a digest falls back to the node's copy when its registry
 // fails, so that tasks restart during an outage of the registry. If that copy came from the registry, the task says so.
 func (m *managed) pull(ctx context.Context, spec *api.ContainerSpec) error {
-	engine := &lastPull{Puller: telling{m.w.cfg.Engine, m.tellProgress, m.w.cfg.Clock}}
-	if err := m.w.pulls.pull(ctx, engine, spec, m.log); err != nil || engine.err == nil || strings.Contains(spec.GetImage(), "@") {
+	teller := telling{m.w.cfg.Engine, m.tellProgress, m.w.cfg.Clock}
+	engine, copied := &lastPull{Puller: teller}, teller.counter(ctx, "copying from another node: ")
+	if err := m.w.pulls.pull(ctx, engine, spec, copied, m.log); err != nil || engine.err == nil || strings.Contains(spec.GetImage(), "@") {
 		return err
 	}
 	if _, pulled, _ := m.w.cfg.Engine.LocalImage(ctx, spec.GetImage()); pulled {
