@@ -136,7 +136,9 @@ type FindImageRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// For a name with a digest: accept any complete copy, also one that was pulled or copied.
-	AnyCopy       bool `protobuf:"varint,2,opt,name=any_copy,json=anyCopy,proto3" json:"any_copy,omitempty"`
+	AnyCopy bool `protobuf:"varint,2,opt,name=any_copy,json=anyCopy,proto3" json:"any_copy,omitempty"`
+	// Among different images of the name, answer with the one that got it last instead of refusing.
+	Newest        bool `protobuf:"varint,3,opt,name=newest,proto3" json:"newest,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -181,6 +183,13 @@ func (x *FindImageRequest) GetName() string {
 func (x *FindImageRequest) GetAnyCopy() bool {
 	if x != nil {
 		return x.AnyCopy
+	}
+	return false
+}
+
+func (x *FindImageRequest) GetNewest() bool {
+	if x != nil {
+		return x.Newest
 	}
 	return false
 }
@@ -244,7 +253,11 @@ type FoundImage struct {
 	MediaType string                 `protobuf:"bytes,2,opt,name=media_type,json=mediaType,proto3" json:"media_type,omitempty"`
 	Size      int64                  `protobuf:"varint,3,opt,name=size,proto3" json:"size,omitempty"`
 	// Such as linux/amd64.
-	Platform      string `protobuf:"bytes,4,opt,name=platform,proto3" json:"platform,omitempty"`
+	Platform string `protobuf:"bytes,4,opt,name=platform,proto3" json:"platform,omitempty"`
+	// The same for images that differ in their attestations only. Empty from nodes before 0.7.0.
+	Content string `protobuf:"bytes,5,opt,name=content,proto3" json:"content,omitempty"`
+	// When the image got the name on that node, in nanoseconds of Unix time; 0 if unknown.
+	NamedAt       int64 `protobuf:"varint,6,opt,name=named_at,json=namedAt,proto3" json:"named_at,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -305,6 +318,20 @@ func (x *FoundImage) GetPlatform() string {
 		return x.Platform
 	}
 	return ""
+}
+
+func (x *FoundImage) GetContent() string {
+	if x != nil {
+		return x.Content
+	}
+	return ""
+}
+
+func (x *FoundImage) GetNamedAt() int64 {
+	if x != nil {
+		return x.NamedAt
+	}
+	return 0
 }
 
 type NeededImagesRequest struct {
@@ -729,20 +756,23 @@ const file_skep_v1_images_proto_rawDesc = "" +
 	"\vin_registry\x18\x03 \x01(\bR\n" +
 	"inRegistry\x12\x17\n" +
 	"\anode_id\x18\x04 \x01(\tR\x06nodeId\"\x13\n" +
-	"\x11KeepImageResponse\"A\n" +
+	"\x11KeepImageResponse\"Y\n" +
 	"\x10FindImageRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x19\n" +
-	"\bany_copy\x18\x02 \x01(\bR\aanyCopy\"W\n" +
+	"\bany_copy\x18\x02 \x01(\bR\aanyCopy\x12\x16\n" +
+	"\x06newest\x18\x03 \x01(\bR\x06newest\"W\n" +
 	"\x11FindImageResponse\x12)\n" +
 	"\x05image\x18\x01 \x01(\v2\x13.skep.v1.FoundImageR\x05image\x12\x17\n" +
-	"\anode_id\x18\x02 \x01(\tR\x06nodeId\"s\n" +
+	"\anode_id\x18\x02 \x01(\tR\x06nodeId\"\xa8\x01\n" +
 	"\n" +
 	"FoundImage\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\tR\x06digest\x12\x1d\n" +
 	"\n" +
 	"media_type\x18\x02 \x01(\tR\tmediaType\x12\x12\n" +
 	"\x04size\x18\x03 \x01(\x03R\x04size\x12\x1a\n" +
-	"\bplatform\x18\x04 \x01(\tR\bplatform\"/\n" +
+	"\bplatform\x18\x04 \x01(\tR\bplatform\x12\x18\n" +
+	"\acontent\x18\x05 \x01(\tR\acontent\x12\x19\n" +
+	"\bnamed_at\x18\x06 \x01(\x03R\anamedAt\"/\n" +
 	"\x13NeededImagesRequest\x12\x18\n" +
 	"\adigests\x18\x01 \x03(\tR\adigests\"0\n" +
 	"\x14NeededImagesResponse\x12\x18\n" +

@@ -1,6 +1,7 @@
 package copier
 
 import (
+	"cmp"
 	"context"
 	"io"
 	"slices"
@@ -21,10 +22,11 @@ const (
 )
 
 // Find implements skepv1.ImagesServer. It asks all nodes that are up, since nobody writes down what people
-// build, and refuses to choose between images that only share their name.
+// build, and refuses to choose between images that only share their name, unless the newest is asked for.
 func (c *Copier) Find(ctx context.Context, req *skepv1.FindImageRequest) (*skepv1.FindImageResponse, error) {
 	s := c.cfg.State.View()
 	hosts := map[string][]string{} // by digest
+	contents := map[string]bool{}
 	var (
 		mu    sync.Mutex
 		found *skepv1.FindImageResponse
@@ -51,7 +53,8 @@ func (c *Copier) Find(ctx context.Context, req *skepv1.FindImageRequest) (*skepv
 			mu.Lock()
 			defer mu.Unlock()
 			hosts[image.GetDigest()] = append(hosts[image.GetDigest()], n.GetDescription().GetHostname())
-			if found == nil || n.GetId() < found.GetNodeId() {
+			contents[image.GetContent()] = true
+			if found == nil || cmp.Or(cmp.Compare(found.GetImage().GetNamedAt(), image.GetNamedAt()), cmp.Compare(n.GetId(), found.GetNodeId())) < 0 {
 				found = &skepv1.FindImageResponse{Image: image, NodeId: n.GetId()}
 			}
 		})
@@ -62,7 +65,7 @@ func (c *Copier) Find(ctx context.Context, req *skepv1.FindImageRequest) (*skepv
 		return nil, ctx.Err()
 	case found == nil:
 		return nil, model.Errorf(model.NotFound, "No such image: %s", req.GetName())
-	case len(hosts) > 1:
+	case len(hosts) > 1 && !req.GetNewest() && (len(contents) > 1 || contents[""]):
 		var names []string
 		for _, list := range hosts {
 			names = append(names, slices.Min(list))

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"net/http"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -23,6 +24,7 @@ import (
 	"github.com/skep-dev/skep/core/store"
 	"github.com/skep-dev/skep/edge/dockerapi/httpapi"
 	"github.com/skep-dev/skep/platform/wire"
+	"github.com/skep-dev/skep/worker/runtime"
 )
 
 const (
@@ -43,6 +45,7 @@ type askedImages struct {
 type askedImage struct {
 	inRegistry bool
 	nodeID     string // where it was found; empty for this node
+	content    string // of a name with the digest that it resolved to: see runtime.ContentAnnotation
 	failure    error  // of a name: why the registry did not resolve it
 	until      time.Time
 }
@@ -91,10 +94,20 @@ func (a *API) distribution(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
+	found.Descriptor.Annotations = nil // they are for this daemon
 	return httpapi.WriteJSON(w, http.StatusOK, found)
 }
 
+// findImage resolves a reference, and remembers what a tag meant.
 func (a *API) findImage(ctx context.Context, ref string, auth *registry.AuthConfig) (*registry.DistributionInspect, error) {
+	found, err := a.locateImage(ctx, ref, auth)
+	if err == nil && copies.Digest(ref) == "" {
+		a.noteResolved(ref, found)
+	}
+	return found, err
+}
+
+func (a *API) locateImage(ctx context.Context, ref string, auth *registry.AuthConfig) (*registry.DistributionInspect, error) {
 	if a.local == nil {
 		return nil, model.Errorf(model.Unimplemented, "this node runs no containers, so it does not ask registries")
 	}
@@ -173,6 +186,7 @@ func (a *API) imageElsewhere(ctx context.Context, ref string) (*registry.Distrib
 	}
 	image := resp.GetImage()
 	found := &registry.DistributionInspect{Descriptor: ocispec.Descriptor{MediaType: image.GetMediaType(), Digest: godigest.Digest(image.GetDigest()), Size: image.GetSize()}}
+	found.Descriptor.Annotations = map[string]string{runtime.ContentAnnotation: image.GetContent()}
 	if platform, err := platforms.Parse(image.GetPlatform()); err == nil { // else any node may try
 		found.Platforms = []ocispec.Platform{platform}
 	}
@@ -218,7 +232,9 @@ func (a *API) keepResolved(ctx context.Context, spec *api.ServiceSpec) []string 
 // resolveImage gives a spec the image that the swarm stores. It changes nothing in the swarm, so plans use it too.
 func (a *API) resolveImage(ctx context.Context, old, spec *api.ServiceSpec, r *http.Request) []string {
 	warnings := a.addDigest(ctx, spec, r)
-	return append(warnings, a.withoutRegistry(ctx, old, spec)...)
+	warnings = slices.Concat(warnings, a.withoutRegistry(ctx, old, spec), a.newerElsewhere(ctx, spec))
+	a.keepRebuilt(ctx, old, spec, r)
+	return warnings
 }
 
 // withoutRegistry handles a tag that its registry just failed to resolve. The client then sends the bare tag, or the
@@ -240,13 +256,7 @@ func (a *API) withoutRegistry(ctx context.Context, old, spec *api.ServiceSpec) [
 	cause := fmt.Sprintf("the registry did not resolve %s (%v)", name, last.failure)
 	switch {
 	case sameTag && (digest == "" && !built || stale):
-		container.Image = running
-		if platforms := old.GetTask().GetPlacement().GetPlatforms(); len(platforms) > 0 || spec.GetTask().GetPlacement() != nil {
-			if spec.GetTask().GetPlacement() == nil {
-				spec.Task.Placement = new(api.Placement)
-			}
-			spec.Task.Placement.Platforms = platforms
-		}
+		keepRunningImage(old, spec)
 		return []string{cause + ": the service keeps its image " + running}
 	case stale:
 		return []string{cause + ": using the copy that this node pulled earlier, which may be out of date"}
@@ -254,6 +264,17 @@ func (a *API) withoutRegistry(ctx context.Context, old, spec *api.ServiceSpec) [
 		return []string{cause + ": using the image of this name that was built or loaded on a node"}
 	}
 	return nil
+}
+
+// keepRunningImage gives a spec the image and the platforms of the one that it replaces.
+func keepRunningImage(old, spec *api.ServiceSpec) {
+	spec.GetTask().GetContainer().Image = old.GetTask().GetContainer().GetImage()
+	if platforms := old.GetTask().GetPlacement().GetPlatforms(); len(platforms) > 0 || spec.GetTask().GetPlacement() != nil {
+		if spec.GetTask().GetPlacement() == nil {
+			spec.Task.Placement = new(api.Placement)
+		}
+		spec.Task.Placement.Platforms = platforms
+	}
 }
 
 // replacesRegistryImage reports whether a service moves from an image of a registry to one that only nodes have.
@@ -294,6 +315,7 @@ func (a *API) addDigest(ctx context.Context, spec *api.ServiceSpec, r *http.Requ
 		if err != nil || pulled {
 			return nil // each node asks the registry
 		}
+		a.noteResolved(name, here)
 		digest = here.Descriptor.Digest.String()
 	default:
 		return a.notCopied(ctx, name)
@@ -304,7 +326,7 @@ func (a *API) addDigest(ctx context.Context, spec *api.ServiceSpec, r *http.Requ
 
 // pinMounts adds the digests to the images that a service mounts, if no registry has them: nodes then get them from
 // others. All other images stay as users name them, and each node asks the registry.
-func (a *API) pinMounts(ctx context.Context, spec *api.ServiceSpec, r *http.Request) (warnings []string) {
+func (a *API) pinMounts(ctx context.Context, old, spec *api.ServiceSpec, r *http.Request) (warnings []string) {
 	container := spec.GetTask().GetContainer()
 	for _, m := range container.GetMounts() {
 		name := model.MountedImage(m)
@@ -328,6 +350,11 @@ func (a *API) pinMounts(ctx context.Context, spec *api.ServiceSpec, r *http.Requ
 		digest := found.Descriptor.Digest.String()
 		if asked, known := a.images.get(digest); known && !asked.inRegistry {
 			m.Source = withDigest(name, digest)
+			for _, before := range old.GetTask().GetContainer().GetMounts() {
+				if running := model.MountedImage(before); before.GetTarget() == m.GetTarget() && a.rebuilt(ctx, running, m.GetSource(), a.loginFor(ctx, r, container, name)) {
+					m.Source = running
+				}
+			}
 		}
 	}
 	return warnings

@@ -159,7 +159,7 @@ func (a *API) createService(ctx context.Context, c api.ControlClient, w http.Res
 	if err != nil {
 		return err
 	}
-	warnings := slices.Concat(a.pinImage(ctx, nil, spec, r), a.pinMounts(ctx, spec, r), driverWarnings(ctx, c, spec), reachWarnings(ctx, c, spec, true))
+	warnings := slices.Concat(a.pinImage(ctx, nil, spec, r), a.pinMounts(ctx, nil, spec, r), driverWarnings(ctx, c, spec), reachWarnings(ctx, c, spec, true))
 	silent := a.vouch(ctx, spec, r)
 	warnings = append(warnings, a.keepMounts(ctx, spec)...)
 	resp, err := createNamed(ctx, c, spec)
@@ -265,7 +265,7 @@ func (a *API) updateService(ctx context.Context, c api.ControlClient, w http.Res
 	if err != nil {
 		return err
 	}
-	warnings := slices.Concat(a.pinImage(ctx, old.GetSpec(), spec, r), a.pinMounts(ctx, spec, r), driverWarnings(ctx, c, spec), reachWarnings(ctx, c, spec, false))
+	warnings := slices.Concat(a.pinImage(ctx, old.GetSpec(), spec, r), a.pinMounts(ctx, old.GetSpec(), spec, r), driverWarnings(ctx, c, spec), reachWarnings(ctx, c, spec, false))
 	silent := a.vouch(ctx, spec, r)
 	warnings = append(warnings, a.keepMounts(ctx, spec)...)
 	resp, err := c.UpdateService(ctx, &api.UpdateServiceRequest{ServiceId: old.GetId(), ServiceVersion: version, Spec: spec, Rollback: rollback})

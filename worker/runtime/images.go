@@ -81,6 +81,10 @@ type ImageSharer interface {
 const (
 	// IndexAnnotation is the digest of the index from which an image for another platform was pulled.
 	IndexAnnotation = "dev.skep.index"
+	// ContentAnnotation is the same for images that differ in their attestations only, as two builds from the cache do.
+	ContentAnnotation = "dev.skep.content"
+	// NamedAnnotation is when a local image got the name that was asked for, in nanoseconds of Unix time.
+	NamedAnnotation = "dev.skep.named"
 )
 
 // ImageSource opens a file of one image from an offset on.

@@ -2,6 +2,8 @@ package images
 
 import (
 	"context"
+	"slices"
+	"strings"
 
 	"github.com/containerd/containerd/v2/core/images"
 	"github.com/moby/moby/api/types/image"
@@ -37,6 +39,18 @@ func (s *Store) manifestsOf(ctx context.Context, i *Image) []ocispec.Descriptor 
 		}
 	}
 	return []ocispec.Descriptor{{MediaType: i.target.MediaType, Digest: i.target.Digest, Size: i.target.Size, Platform: &i.Config.Platform}}
+}
+
+// contentOf returns the value of runtime.ContentAnnotation for the manifests of an image.
+func contentOf(manifests []ocispec.Descriptor) string {
+	var runnable []string
+	for _, m := range manifests {
+		if m.Annotations[attestedAnnotation] == "" {
+			runnable = append(runnable, m.Digest.String())
+		}
+	}
+	slices.Sort(runnable)
+	return digest.FromString(strings.Join(runnable, " ")).String()
 }
 
 // summary describes one manifest of an image.

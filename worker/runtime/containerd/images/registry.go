@@ -81,11 +81,13 @@ func (s *Store) Distribution(ctx context.Context, ref string, auth *registry.Aut
 		return nil, registryError(named, err)
 	}
 	out := &registry.DistributionInspect{Descriptor: ocispec.Descriptor{MediaType: target.MediaType, Digest: target.Digest, Size: target.Size}}
+	out.Descriptor.Annotations = map[string]string{runtime.ContentAnnotation: contentOf([]ocispec.Descriptor{target})}
 	if images.IsIndexType(target.MediaType) {
 		var index ocispec.Index
 		if err := fetchJSON(ctx, fetcher, target, &index); err != nil {
 			return nil, registryError(named, err)
 		}
+		out.Descriptor.Annotations[runtime.ContentAnnotation] = contentOf(index.Manifests)
 		for _, m := range index.Manifests {
 			if m.Platform != nil {
 				out.Platforms = append(out.Platforms, *m.Platform)

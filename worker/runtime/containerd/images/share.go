@@ -7,6 +7,7 @@ import (
 	"io"
 	"log/slog"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -203,6 +204,12 @@ func (s *Store) LocalImage(ctx context.Context, ref string) (*registry.Distribut
 		return nil, false, err
 	}
 	d := ocispec.Descriptor{MediaType: i.target.MediaType, Digest: i.target.Digest, Size: i.target.Size, Annotations: map[string]string{}}
+	d.Annotations[runtime.ContentAnnotation] = contentOf(s.manifestsOf(ctx, i))
+	if named, err := reference.ParseDockerRef(ref); err == nil {
+		if img, err := s.cfg.Client.ImageService().Get(ctx, named.String()); err == nil {
+			d.Annotations[runtime.NamedAnnotation] = strconv.FormatInt(img.UpdatedAt.UnixNano(), 10)
+		}
+	}
 	if i.index != "" {
 		d.Annotations[runtime.IndexAnnotation] = i.index
 	}
