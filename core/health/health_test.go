@@ -434,3 +434,15 @@ func TestOutageAfterAbandonedUpdate(t *testing.T) {
 	}
 	w.wantSince(r, 300)
 }
+
+func TestRolloutShowsImageProgress(t *testing.T) {
+	const progress = "preparing: copying from another node: 6MB of 30MB of the image are here"
+	w := newWorld(t, nil)
+	id := w.add(0, 1, "n1", running, api.TaskState_PREPARING)
+	task := model.Clone(w.state.Task(id))
+	task.Status.Message = progress
+	w.put(5, task)
+	if r := health.RolloutOf(w.state, w.state.Service("s"), at(6)); r.Waiting != progress {
+		t.Errorf("waiting for %q", r.Waiting)
+	}
+}
