@@ -18,6 +18,8 @@ require (
 	github.com/fluent/fluent-logger-golang v1.10.2
 	github.com/hashicorp/memberlist v0.7.0
 	github.com/miekg/dns v1.1.73
+	github.com/moby/go-archive v0.2.0
+	github.com/moby/patternmatcher v0.6.1
 	github.com/moby/profiles/apparmor v0.2.2-0.20260828104831-61eaf32614c7
 	github.com/moby/profiles/seccomp v0.3.0
 	github.com/tinylib/msgp v1.3.0

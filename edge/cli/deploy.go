@@ -21,6 +21,7 @@ type deployOptions struct {
 	auth    bool
 	resolve string
 	timeout time.Duration
+	noBuild bool
 	// plan only shows what would change; planned is the id of the plan that may be carried out.
 	plan    bool
 	planned string
@@ -42,10 +43,16 @@ The stack gets the names and labels that docker stack deploy gives it, so that e
 and remove what the other deployed. If a file has a key that a swarm does not support, the command names
 the key and changes nothing.
 
+A service that has build and no image is built on the node first, as STACK-SERVICE, and the swarm copies
+the image to the nodes that need it.
+
 Services are created in the order of depends_on: each when those before it run, are healthy if they have
-a health check, or are complete if they are jobs. A service or job whose definition did not change is
-left alone, and the command fails if its update is paused. A secret or config cannot change: give new
-content a new name, such as name: settings_2.
+a health check, or are complete if they are jobs. If one of those fails, a plain depends_on and one with
+required: false continue with a warning; a condition such as service_healthy stops the deployment.
+
+A service or job whose definition did not change is left alone, and the command fails if its update is
+paused. A secret or config whose file changed gets a new version, and its services are updated. A value
+from skep secret rotate stays until the file has a value that the secret never had.
 
 The command first asks the swarm what it would do. If the swarm refuses any part, the command names every
 refusal and changes nothing. --plan only shows the answer: what would be created, changed and removed, and
@@ -80,6 +87,9 @@ pauses or rolls back, if three tasks of a service fail, or after --timeout.`,
 	c.Flags().StringArrayVar(&o.load, "load", nil, "load the images of this archive onto this node first (repeatable)")
 	c.Flags().BoolVar(&o.auth, "with-registry-auth", false, "send your registry credentials to the swarm, so that every node can pull the images")
 	c.Flags().StringVar(&o.resolve, "resolve-image", "auto", "when to ask the registry for the digest of an image: always, changed (if the file names another image), never, or auto (always, but not for images from --load)")
+	c.Flags().BoolVar(&o.compose.Build, "build", false, "also build the services that name an image; with --plan, build first")
+	c.Flags().BoolVar(&o.noBuild, "no-build", false, "build nothing, and use the images that were built before")
+	c.MarkFlagsMutuallyExclusive("build", "no-build")
 	c.Flags().BoolVar(&o.plan, "plan", false, "show what would change, and change nothing")
 	c.Flags().StringVar(&o.planned, "as-planned", "", "deploy only if this is still the plan: the id that --plan printed")
 	c.MarkFlagsMutuallyExclusive("plan", "as-planned")
@@ -112,6 +122,9 @@ func (a *app) deploy(ctx context.Context, o deployOptions) error {
 	}
 	dep := &deployment{app: a, d: d, o: o, stack: stack, ids: map[string]string{}}
 	if err := dep.chooseName(ctx); err != nil {
+		return err
+	}
+	if err := dep.build(ctx); err != nil {
 		return err
 	}
 	if err := dep.prepare(ctx); err != nil {
@@ -157,6 +170,10 @@ type deployment struct {
 	ids   map[string]string        // service key to id
 	ready map[string]*readyService // by service key
 	order []string                 // keys of the services as they were deployed
+	// awaited holds the results of waiting for services that others depend on.
+	awaited map[awaited]error
+	// built are the images that the deployment builds, or takes as built. No registry is asked for them.
+	built []string
 	// dockerOnly is set for the client of the web UI, which has no connection over which to call Skep's own routes.
 	dockerOnly bool
 	// warned are the warnings that were printed. The plan and the update report many of the same.

@@ -134,6 +134,8 @@ func setPlatforms(spec *swarm.ServiceSpec, platforms []swarm.Platform) {
 // asks reports whether to ask the registry which digest an image has now.
 func (p *deployment) asks(ctx context.Context, image string) bool {
 	switch {
+	case slices.Contains(p.built, image):
+		return false
 	case p.o.resolve != "auto":
 		return p.o.resolve != "never"
 	case len(p.o.load) == 0:

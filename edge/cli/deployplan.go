@@ -165,7 +165,11 @@ func (p *deployment) externals(ctx context.Context) error {
 // printPlan shows a plan to people: what changes first, then how to carry it out.
 func (p *deployment) printPlan(plan *skepv1.StackPlan) {
 	p.printLines(plan)
-	if !planned.Refused(plan) {
+	switch {
+	case planned.Refused(plan):
+	case len(p.built) > 0 && !p.o.compose.Build && !p.o.noBuild:
+		p.say("\nthe images are not built yet, so more tasks may restart: add --build for an exact plan")
+	default:
 		p.say("\nto deploy exactly this, add to the command, in place of --plan: --as-planned %s", plan.GetId())
 	}
 }

@@ -61,23 +61,42 @@ const homelessFor = 30 * time.Second
 
 // awaitOthers waits until the services that s depends on run, or have completed if it wants that.
 func (p *deployment) awaitOthers(ctx context.Context, s compose.Service) error {
-	var watches []*watch
 	for _, key := range s.After {
-		if p.ids[key] != "" {
-			w := p.watch(key)
-			w.keep, w.homeless, w.ended = 0, homelessFor, slices.Contains(s.AfterEnd, key)
-			watches = append(watches, w)
+		if p.ids[key] == "" {
+			continue // its profile is not active
+		}
+		err := p.await(ctx, awaited{key, slices.Contains(s.AfterEnd, key)})
+		switch {
+		case err == nil:
+		case ctx.Err() != nil || !slices.Contains(s.Optional, key):
+			return fmt.Errorf("%w\nservice %s depends on it, and was not deployed", err, s.Key)
+		default:
+			p.warn(fmt.Sprintf("warning: deploying service %s although %s, which it depends on, is not ready: %s", s.Key, key, oneLine(err.Error())))
 		}
 	}
-	if len(watches) == 0 {
-		return nil
+	return nil
+}
+
+// awaited is a service that others wait for, and whether it has to complete.
+type awaited struct {
+	key   string
+	ended bool
+}
+
+// await waits for a service once, however many others depend on it.
+func (p *deployment) await(ctx context.Context, what awaited) error {
+	if err, known := p.awaited[what]; known {
+		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, p.o.timeout)
 	defer cancel()
-	if err := p.follow(ctx, p.d, watches); err != nil {
-		return fmt.Errorf("%w\nservice %s depends on it, and was not deployed", err, s.Key)
+	w := p.watch(what.key)
+	w.keep, w.homeless, w.ended = 0, homelessFor, what.ended
+	if p.awaited == nil {
+		p.awaited = map[awaited]error{}
 	}
-	return nil
+	p.awaited[what] = p.follow(ctx, p.d, []*watch{w})
+	return p.awaited[what]
 }
 
 // stuck reports why waiting for a service has no point although none of its tasks failed of late: no node

@@ -22,7 +22,10 @@ type StackDeploy struct {
 func NewStackDeploy(ctx context.Context, d *client.Client, stack *compose.Stack) (*StackDeploy, error) {
 	said := new(bytes.Buffer)
 	a := &app{Env: Env{Out: said, Err: said, Getenv: func(string) string { return "" }}}
-	s := &StackDeploy{&deployment{app: a, d: d, o: deployOptions{resolve: "auto", timeout: waitFor}, stack: stack, dockerOnly: true, ids: map[string]string{}}, said}
+	s := &StackDeploy{&deployment{app: a, d: d, o: deployOptions{resolve: "auto", timeout: waitFor, noBuild: true}, stack: stack, dockerOnly: true, ids: map[string]string{}}, said}
+	if err := s.p.build(ctx); err != nil {
+		return s, err
+	}
 	return s, s.p.prepare(ctx)
 }
 

@@ -58,7 +58,7 @@ func (w *worker) convert(task *api.Task) (*runtime.CreateOptions, error) {
 		Tty:          spec.GetTty(),
 		OpenStdin:    spec.GetOpenStdin(),
 		Env:          append(slices.Clone(spec.GetEnv()), genericEnv(task.GetAssignedGenericResources())...),
-		Entrypoint:   spec.GetCommand(),
+		Entrypoint:   entrypoint(spec),
 		Cmd:          spec.GetArgs(),
 		Image:        spec.GetImage(),
 		WorkingDir:   spec.GetDir(),
@@ -456,6 +456,10 @@ func mounts(in []*api.Mount) ([]mount.Mount, error) {
 			c.Type = mount.TypeTmpfs
 			if o := m.GetTmpfsOptions(); o != nil {
 				c.TmpfsOptions = &mount.TmpfsOptions{SizeBytes: o.GetSizeBytes(), Mode: fileMode(o.GetMode())}
+				var err error
+				if c.TmpfsOptions.Options, err = model.TmpfsOptions(m); err != nil {
+					return nil, err
+				}
 			}
 		case api.Mount_NPIPE, api.Mount_CLUSTER:
 			return nil, model.Errorf(model.Unimplemented, "mounts of type %s are not implemented by skep", strings.ToLower(m.GetType().String()))
@@ -465,4 +469,13 @@ func mounts(in []*api.Mount) ([]mount.Mount, error) {
 		out = append(out, c)
 	}
 	return out, nil
+}
+
+// entrypoint returns a task's entrypoint. One empty word removes that of the image. Without arguments, the image's
+// command then runs, which the runtime takes an empty list to mean.
+func entrypoint(spec *api.ContainerSpec) []string {
+	if slices.Equal(spec.GetCommand(), []string{""}) && len(spec.GetArgs()) == 0 {
+		return []string{}
+	}
+	return spec.GetCommand()
 }

@@ -30,7 +30,6 @@ type rule struct {
 const (
 	tasksMove    = "tasks of two services may run on different nodes: share a network, or a volume with a driver that all nodes reach, or put both programs into one image"
 	ownAddress   = "the swarm gives each task its own addresses, as a service may have many tasks: use the service's name"
-	allAddresses = "a swarm publishes ports at all addresses of its nodes: leave the address out if that is fine, else leave the port out and let a proxy in the same network lead to it"
 	onlyWindows  = "only Windows has it"
 	noInit       = "make it a service of its own, and have this one wait: `depends_on: {NAME: {condition: service_completed_successfully}}`"
 	noModels     = "a swarm runs no models: run one as a service"
@@ -69,7 +68,7 @@ func rules() []rule {
 		{service, "userns_mode", fixed, "`host`", ""},
 		{service, "isolation", fixed, "`default`", ""},
 		{service, "pull_policy pull_refresh_after", idle, "nodes always pull what they lack, and `--resolve-image` says when the registry is asked for a newer image", "`--resolve-image`"},
-		{service, "build", noted, "a deployment builds nothing: build the image before, for example with `docker compose build`", ""},
+		{service, "build", used, "if the service names no image, or with `--build`", ""},
 		{service, "container_name", noted, "the swarm names containers after their service. Others reach it by the name of the service, or by an alias", "`networks.NAME.aliases`"},
 		{service, "expose", idle, "members of a network reach all ports of each other", ""},
 		{service, "attach develop", idle, "they are for `docker compose up`", ""},
@@ -103,7 +102,7 @@ func rules() []rule {
 		{"services.*.pre_stop", "command user privileged working_dir environment", used, "", ""},
 		{"services.*.ports", "target published protocol mode name", used, "", ""},
 		{"services.*.ports", "app_protocol", idle, "it is for people", ""},
-		{"services.*.ports", "host_ip", fixed, "`0.0.0.0`. With `docker stack deploy`, `127.0.0.1:8080:80` is open at all addresses", ""},
+		{"services.*.ports", "host_ip", used, "the port is open at this address only. With `docker stack deploy`, `127.0.0.1:8080:80` is open at all addresses", ""},
 		{"services.*.volumes", "type source target read_only consistency bind volume tmpfs image", used, "", ""},
 		{"services.*.volumes.bind", "propagation recursive", used, "", ""},
 		{"services.*.volumes.bind", "create_host_path", idle, "the directory has to be there on each node that may run the service", ""},
@@ -118,7 +117,7 @@ func rules() []rule {
 		{"services.*.networks.*", "ipv4_address ipv6_address mac_address link_local_ips", refused, ownAddress, ""},
 		{"services.*.networks.*", "interface_name", used, "", "`networks.NAME.driver_opts`: `com.docker.network.endpoint.ifname`"},
 
-		{"networks.*", "driver", fixed, "`overlay`", ""},
+		{"networks.*", "driver", fixed, "`overlay`. `bridge` becomes `overlay`, with a note", ""},
 		{"networks.*", "name driver_opts attachable internal external labels ipam", used, "", ""},
 		{"networks.*", "enable_ipv4 enable_ipv6", used, "IPv4 is always on", ""},
 		{"networks.*.ipam", "driver config", used, "", ""},

@@ -14,6 +14,8 @@ import (
 	"github.com/docker/go-units"
 	"github.com/moby/moby/api/types/mount"
 	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/skep-dev/skep/core/model"
 )
 
 // apiSocket is where programs look for Docker's API.
@@ -124,43 +126,44 @@ func (s *Stack) volume(p *types.Project, at string, v types.ServiceVolumeConfig)
 	return config.Name, options, nil
 }
 
-// tmpfs reads PATH[:size=64m,mode=1777].
+// tmpfs reads PATH[:size=64m,mode=1777,exec].
 func tmpfs(at, text string) (mount.Mount, error) {
 	target, rest, _ := strings.Cut(text, ":")
 	if !path.IsAbs(target) {
 		return mount.Mount{}, fmt.Errorf("%s: %q is not an absolute path", at, target)
 	}
 	m := mount.Mount{Type: mount.TypeTmpfs, Target: path.Clean(target)}
+	var o mount.TmpfsOptions
 	for option := range strings.SplitSeq(rest, ",") {
+		parts := strings.SplitN(trimmed(option), "=", 2)
 		key, value, _ := strings.Cut(trimmed(option), "=")
-		switch key {
-		case "":
-			continue
-		case "ro":
+		switch {
+		case key == "" || key == "rw" || key == "defaults":
+		case key == "ro":
 			m.ReadOnly = true
-			continue
-		case "rw":
-			continue
-		}
-		if m.TmpfsOptions == nil {
-			m.TmpfsOptions = &mount.TmpfsOptions{}
-		}
-		switch key {
-		case "size":
+		case key == "size" && !strings.HasSuffix(value, "%"):
 			size, err := units.RAMInBytes(value)
 			if err != nil {
 				return m, fmt.Errorf("%s: size %q: %w", at, value, err)
 			}
-			m.TmpfsOptions.SizeBytes = size
-		case "mode":
+			o.SizeBytes = size
+		case key == "mode":
 			mode, err := strconv.ParseUint(value, 8, 32)
 			if err != nil {
 				return m, fmt.Errorf("%s: mode %q is not an octal number", at, value)
 			}
-			m.TmpfsOptions.Mode = os.FileMode(mode)
+			o.Mode = os.FileMode(mode)
+		case key == "noexec" || key == "nosuid" || key == "nodev": // the defaults; they undo an earlier exec, suid or dev
+			o.Options = slices.DeleteFunc(o.Options, func(given []string) bool { return "no"+given[0] == key })
 		default:
-			return m, fmt.Errorf("%s: option %q is not supported, only size, mode, ro and rw", at, key)
+			if err := model.CheckTmpfsOption(parts); err != nil {
+				return m, fmt.Errorf("%s: %w", at, err)
+			}
+			o.Options = append(o.Options, parts)
 		}
+	}
+	if o.SizeBytes != 0 || o.Mode != 0 || len(o.Options) > 0 {
+		m.TmpfsOptions = &o
 	}
 	return m, nil
 }

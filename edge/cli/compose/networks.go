@@ -7,6 +7,7 @@ import (
 	"maps"
 	"net/netip"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/compose-spec/compose-go/v2/types"
@@ -68,12 +69,16 @@ func (s *Stack) network(p *types.Project, key string, c types.NetworkConfig) (Ne
 	switch {
 	case out.External:
 		return out, nil
-	case c.Driver != "" && c.Driver != "overlay" && c.Driver != "default":
-		return out, fmt.Errorf("networks.%s.driver: a network of driver %s is on one machine only, and services may run on several: leave the key driver out, or write overlay", key, c.Driver)
+	case c.Driver != "" && c.Driver != "overlay" && c.Driver != "default" && c.Driver != "bridge":
+		return out, fmt.Errorf("networks.%s.driver: a network of driver %s is on one machine only, and services may run on several: leave the key driver out, or use network_mode: host", key, c.Driver)
 	case c.EnableIPv4 != nil && !*c.EnableIPv4:
 		return out, fmt.Errorf("networks.%s.enable_ipv4: networks of a swarm always have IPv4", key)
 	case c.Driver == "default":
 		c.Driver = ""
+	case c.Driver == "bridge":
+		if err := s.replaceBridge("networks."+key, &c); err != nil {
+			return out, err
+		}
 	}
 	out.Spec = network.CreateRequest{
 		Name: out.Spec.Name, Driver: cmp.Or(c.Driver, "overlay"), Options: c.DriverOpts, Labels: s.labels(c.Labels),
@@ -102,6 +107,35 @@ func (s *Stack) network(p *types.Project, key string, c types.NetworkConfig) (Ne
 		out.Spec.IPAM.Config = append(out.Spec.IPAM.Config, config)
 	}
 	return out, errors.Join(errs...)
+}
+
+// replaceBridge turns a bridge network into an overlay network. It refuses the options that restrict traffic, which an
+// overlay network would ignore, and drops the other options of bridges.
+func (s *Stack) replaceBridge(at string, c *types.NetworkConfig) error {
+	note := at + ".driver: an overlay network is created in place of a bridge, so that services reach each other on every node"
+	c.Driver, c.DriverOpts = "", maps.Clone(c.DriverOpts)
+	for _, option := range slices.Sorted(maps.Keys(c.DriverOpts)) {
+		name, ofBridges := strings.CutPrefix(option, "com.docker.network.bridge.")
+		on, _ := strconv.ParseBool(c.DriverOpts[option]) // anything else is not true
+		var instead string
+		switch {
+		case !ofBridges:
+			continue
+		case name == "enable_icc" && !on:
+			instead = "give the network the label " + model.ClosedLabel + "=true"
+		case name == "enable_ip_masquerade" && !on:
+			instead = "write internal: true"
+		case name == "host_binding_ipv4" && c.DriverOpts[option] != "0.0.0.0":
+			instead = "write the address into each port, as in 127.0.0.1:8080:80"
+		}
+		if instead != "" {
+			return fmt.Errorf("%s.driver_opts: overlay networks do not have the option %s: %s", at, option, instead)
+		}
+		delete(c.DriverOpts, option)
+		note += "; the option " + option + " has no effect"
+	}
+	s.Notes = append(s.Notes, note)
+	return nil
 }
 
 // parsed reads an address or prefix that may be missing.

@@ -13,7 +13,6 @@ import (
 	"github.com/compose-spec/compose-go/v2/types"
 	"github.com/docker/go-units"
 	"github.com/moby/moby/api/types/container"
-	"github.com/moby/moby/api/types/network"
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/skep-dev/skep/core/model"
@@ -22,9 +21,10 @@ import (
 // service converts one service.
 func (s *Stack) service(p *types.Project, c types.ServiceConfig) (Service, error) {
 	at := "services." + c.Name
+	build := buildOf(c)
 	switch {
-	case c.Image == "" && c.Build != nil:
-		return Service{}, fmt.Errorf("%s.build: the image needs a name, by which nodes find it: add the key image, build with `docker compose build`, and deploy again", at)
+	case c.Image == "" && build != nil:
+		c.Image = builtImage(s.Name, c.Name)
 	case c.Image == "":
 		return Service{}, fmt.Errorf("%s.image: the service needs an image", at)
 	}
@@ -45,12 +45,8 @@ func (s *Stack) service(p *types.Project, c types.ServiceConfig) (Service, error
 	note(err)
 	placement, err := placementOf(at, c, d)
 	note(err)
-	ports, err := portsOf(at, c)
+	ports, addresses, err := s.ports(at, c)
 	note(err)
-	if c.NetworkMode == "host" && len(ports) > 0 {
-		ports = nil
-		s.Notes = append(s.Notes, at+".ports: no effect: the service is in the network of its node, where all its ports are open")
-	}
 	note(checkModes(at, c))
 	own, err := options(at, c, d)
 	note(err)
@@ -60,8 +56,8 @@ func (s *Stack) service(p *types.Project, c types.ServiceConfig) (Service, error
 	note(err)
 	rollback, err := updateOf(at+".deploy.rollback_config", d.RollbackConfig)
 	note(err)
-	after, ends, err := afterOf(at, c)
-	note(err)
+	out := Service{Key: c.Name, Build: build}
+	note(out.dependOn(at, c))
 	if restart == nil && awaited(p, c.Name) && !strings.HasSuffix(d.Mode, "-job") {
 		restart = &swarm.RestartPolicy{Condition: swarm.RestartPolicyConditionNone}
 	}
@@ -72,19 +68,20 @@ func (s *Stack) service(p *types.Project, c types.ServiceConfig) (Service, error
 		own[model.OptionLabel("security-opt")] = model.OptionList(security)
 	}
 	maps.Copy(own, d.Labels)
+	bindPorts(own, addresses)
 	if own[model.OptionLabel("oom-score-adj")] != "" {
 		spec.OomScoreAdj = 0 // as `docker stack deploy` has it, which drops the key
 	}
 	labels := s.labels(own)
 	labels[LabelImage] = c.Image
-	out := Service{Key: c.Name, After: after, AfterEnd: ends, Spec: swarm.ServiceSpec{
+	out.Spec = swarm.ServiceSpec{
 		Annotations: swarm.Annotations{Name: s.scoped(c.Name), Labels: labels},
 		TaskTemplate: swarm.TaskSpec{
 			ContainerSpec: spec, Resources: resources, RestartPolicy: restart, Placement: placement, LogDriver: logDriver(c.Logging),
 			Networks: s.attachments(p, c),
 		},
 		Mode: mode, UpdateConfig: update, RollbackConfig: rollback, EndpointSpec: endpoint,
-	}}
+	}
 	return out, nil
 }
 
@@ -107,13 +104,22 @@ func (s *Stack) container(p *types.Project, at string, c types.ServiceConfig) (*
 	add := capabilities(c.CapAdd)
 	drop := slices.DeleteFunc(capabilities(c.CapDrop), func(n string) bool { return slices.Contains(add, n) }) // adding wins
 	return &swarm.ContainerSpec{
-		Image: c.Image, Labels: s.labels(c.Labels), Command: orNil([]string(c.Entrypoint)), Args: orNil([]string(c.Command)),
+		Image: c.Image, Labels: s.labels(c.Labels), Command: entrypoint(c.Entrypoint), Args: orNil([]string(c.Command)),
 		Hostname: c.Hostname, Env: environment(c.Environment), Dir: c.WorkingDir, User: c.User, Groups: orNil(c.GroupAdd),
 		Privileges: privileges, Init: c.Init, StopSignal: c.StopSignal, TTY: c.Tty, OpenStdin: c.StdinOpen, ReadOnly: c.ReadOnly,
 		Mounts: mounts, StopGracePeriod: duration(c.StopGracePeriod), Healthcheck: health, Hosts: hosts(c.ExtraHosts), DNSConfig: dns,
 		Secrets: secrets, Configs: configs, Sysctls: mapping(c.Sysctls), CapabilityAdd: add, CapabilityDrop: drop,
 		Ulimits: ulimits(c.Ulimits), OomScoreAdj: c.OomScoreAdj,
 	}, others, errors.Join(errs...)
+}
+
+// entrypoint converts an entrypoint. The API cannot tell an empty list from none, so one empty word replaces it, as
+// with `docker run --entrypoint ""`.
+func entrypoint(words types.ShellCommand) []string {
+	if words != nil && len(words) == 0 {
+		return []string{""}
+	}
+	return words
 }
 
 // environment has variables without a value that are not set for this process as names alone: the
@@ -365,60 +371,6 @@ func placementOf(at string, c types.ServiceConfig, d *types.DeployConfig) (*swar
 	return out, nil
 }
 
-func portsOf(at string, c types.ServiceConfig) ([]swarm.PortConfig, error) {
-	var out []swarm.PortConfig
-	for i, p := range c.Ports {
-		here := fmt.Sprintf("%s.ports[%d]", at, i)
-		mode := swarm.PortConfigPublishMode(p.Mode)
-		switch mode {
-		case "":
-			mode = swarm.PortConfigPublishModeIngress
-		case swarm.PortConfigPublishModeIngress, swarm.PortConfigPublishModeHost:
-		default:
-			return nil, fmt.Errorf("%s.mode: %q must be ingress or host", here, p.Mode)
-		}
-		if p.HostIP != "" && p.HostIP != "0.0.0.0" && p.HostIP != "::" {
-			return nil, fmt.Errorf("%s.host_ip: %s", here, allAddresses)
-		}
-		published := uint64(0)
-		if p.Published != "" {
-			var err error
-			if published, err = strconv.ParseUint(p.Published, 10, 16); err != nil {
-				return nil, fmt.Errorf("%s.published: %q is not a single port", here, p.Published)
-			}
-		}
-		protocol := network.IPProtocol(strings.ToLower(p.Protocol))
-		switch protocol {
-		case "":
-			protocol = network.TCP
-		case network.TCP, network.UDP, network.SCTP:
-		default:
-			return nil, fmt.Errorf("%s.protocol: %q must be tcp, udp or sctp", here, p.Protocol)
-		}
-		out = append(out, swarm.PortConfig{
-			Name: p.Name, Protocol: protocol, TargetPort: p.Target, PublishedPort: uint32(published), PublishMode: mode,
-		})
-	}
-	slices.SortFunc(out, swarm.PortConfig.Compare)
-	return out, nil
-}
-
-func endpointOf(at string, d *types.DeployConfig, ports []swarm.PortConfig) (*swarm.EndpointSpec, error) {
-	switch d.EndpointMode {
-	case "", "vip", "dnsrr":
-	default:
-		return nil, fmt.Errorf("%s.deploy.endpoint_mode: %q must be vip or dnsrr", at, d.EndpointMode)
-	}
-	if d.EndpointMode == "" && len(ports) == 0 {
-		return nil, nil //nolint:nilnil // nothing was asked for
-	}
-	mode := swarm.ResolutionModeVIP
-	if d.EndpointMode == "dnsrr" {
-		mode = swarm.ResolutionModeDNSRR
-	}
-	return &swarm.EndpointSpec{Mode: mode, Ports: ports}, nil
-}
-
 func updateOf(at string, u *types.UpdateConfig) (*swarm.UpdateConfig, error) {
 	if u == nil {
 		return nil, nil //nolint:nilnil // nothing was asked for
@@ -443,29 +395,3 @@ func updateOf(at string, u *types.UpdateConfig) (*swarm.UpdateConfig, error) {
 	return out, nil
 }
 
-// afterOf returns the services that this one depends on, and those of them that must have completed.
-func afterOf(at string, c types.ServiceConfig) (after, ends []string, err error) {
-	for _, key := range slices.Sorted(maps.Keys(c.DependsOn)) {
-		switch condition := c.DependsOn[key].Condition; condition {
-		// A task with a health check counts as running only when it is healthy.
-		case types.ServiceConditionStarted, types.ServiceConditionHealthy, "":
-		case types.ServiceConditionCompletedSuccessfully:
-			ends = append(ends, key)
-		default:
-			return nil, nil, fmt.Errorf("%s.depends_on.%s.condition: %q is not known", at, key, condition)
-		}
-		after = append(after, key)
-	}
-	return after, ends, nil
-}
-
-// awaited reports whether another service waits for the end of this one, which then runs once: a swarm
-// starts what ended again unless it is told otherwise.
-func awaited(p *types.Project, name string) bool {
-	for _, c := range p.AllServices() { // whichever profiles are active
-		if c.DependsOn[name].Condition == types.ServiceConditionCompletedSuccessfully {
-			return true
-		}
-	}
-	return false
-}

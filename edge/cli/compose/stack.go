@@ -42,6 +42,8 @@ type Options struct {
 	Name string
 	// Env is the environment of the process, each KEY=value.
 	Env []string
+	// Build is set if the caller also builds the services that name an image.
+	Build bool
 }
 
 // Stack is what compose files ask for.
@@ -72,6 +74,10 @@ type Service struct {
 	After []string
 	// AfterEnd are those of After that must have completed, also if they are no jobs.
 	AfterEnd []string
+	// Optional are those of After whose failure does not stop the deployment.
+	Optional []string `json:",omitempty"`
+	// Build says how to build the image, nil if the service has no key build.
+	Build *Build `json:",omitempty"`
 }
 
 // Secret is a secret to make, or an external one that must be there.
@@ -112,6 +118,9 @@ func Load(ctx context.Context, o Options) (*Stack, error) {
 	s, err := stackOf(project)
 	if err != nil {
 		return nil, err
+	}
+	if !o.Build {
+		s.noteUnbuilt()
 	}
 	s.Notes = slices.Concat(gaps.notes(heard, project), notes(found), s.Notes)
 	if former := src.formerName(src.dir, src.details.ConfigFiles); o.Name == "" && former != "" && former != s.Name {
@@ -202,7 +211,13 @@ func (s *source) project(ctx context.Context, o Options, name string) (project *
 		found = append(found, renamed(name, s.dir, details.ConfigFiles, details.Environment)...)
 	}
 	driven(model["secrets"])
-	project, err = loader.ModelToProject(model, loader.ToOptions(&details, []func(*loader.Options){settings}), details)
+	dependencies, err := takeDependencies(model["services"])
+	if err == nil {
+		project, err = loader.ModelToProject(model, loader.ToOptions(&details, []func(*loader.Options){settings}), details)
+	}
+	if err == nil {
+		err = dependencies.restore(project)
+	}
 	if err != nil {
 		return nil, nil, fmt.Errorf("read compose file: %w", err)
 	}

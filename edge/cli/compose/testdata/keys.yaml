@@ -177,7 +177,7 @@ services.*.ports:
   mode: {ports: [{target: 80, mode: host}]}
   name: {ports: [{target: 80, name: x}]}
   app_protocol: {ports: [{target: 80, app_protocol: http}]}
-  host_ip: {ports: [{target: 80, published: 8080, host_ip: 0.0.0.0}]}
+  host_ip: {ports: [{target: 80, published: 8080, host_ip: 127.0.0.1}]}
 services.*.volumes:
   type: {volumes: [{type: bind, source: /x, target: /x}]}
   source: {volumes: [{type: volume, source: v, target: /x}]}
