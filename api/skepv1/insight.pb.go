@@ -366,9 +366,11 @@ type Observations struct {
 	// When tasks that were serving stopped doing so, by task id. Only recent ones are listed.
 	TaskStopped map[string]*timestamppb.Timestamp `protobuf:"bytes,3,rep,name=task_stopped,json=taskStopped,proto3" json:"task_stopped,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// The leader's clock when it answered.
-	Now           *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=now,proto3" json:"now,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Now *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=now,proto3" json:"now,omitempty"`
+	// The round-trip time from the leader to the farthest manager, in milliseconds; zero if it is not known.
+	ManagerRoundTripMs uint32 `protobuf:"varint,10,opt,name=manager_round_trip_ms,json=managerRoundTripMs,proto3" json:"manager_round_trip_ms,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *Observations) Reset() {
@@ -427,6 +429,13 @@ func (x *Observations) GetNow() *timestamppb.Timestamp {
 		return x.Now
 	}
 	return nil
+}
+
+func (x *Observations) GetManagerRoundTripMs() uint32 {
+	if x != nil {
+		return x.ManagerRoundTripMs
+	}
+	return 0
 }
 
 type ExplainRequest struct {
@@ -1519,13 +1528,15 @@ const file_skep_v1_insight_proto_rawDesc = "" +
 	"\x12KIND_OUT_OF_MEMORY\x10\x02\x12\x13\n" +
 	"\x0fKIND_LOG_SERVER\x10\x03\"\x10\n" +
 	"\x0eReportResponse\"\x10\n" +
-	"\x0eObserveRequest\"\x91\x04\n" +
+	"\x0eObserveRequest\"\xc4\x04\n" +
 	"\fObservations\x12<\n" +
 	"\areports\x18\x01 \x03(\v2\".skep.v1.Observations.ReportsEntryR\areports\x12C\n" +
 	"\n" +
 	"node_since\x18\x02 \x03(\v2$.skep.v1.Observations.NodeSinceEntryR\tnodeSince\x12I\n" +
 	"\ftask_stopped\x18\x03 \x03(\v2&.skep.v1.Observations.TaskStoppedEntryR\vtaskStopped\x12,\n" +
-	"\x03now\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x03now\x1aO\n" +
+	"\x03now\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x03now\x121\n" +
+	"\x15manager_round_trip_ms\x18\n" +
+	" \x01(\rR\x12managerRoundTripMs\x1aO\n" +
 	"\fReportsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12)\n" +
 	"\x05value\x18\x02 \x01(\v2\x13.skep.v1.NodeReportR\x05value:\x028\x01\x1aX\n" +

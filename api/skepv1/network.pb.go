@@ -1646,7 +1646,8 @@ type OverlayEndpoint struct {
 	// True of a node's endpoint in the ingress network if what it leads to tasks still has the
 	// published port for its destination: a Docker Engine's.
 	LeadsToPublished bool `protobuf:"varint,13,opt,name=leads_to_published,json=leadsToPublished,proto3" json:"leads_to_published,omitempty"`
-	// What the container calls itself: host name and short id. They lead to this endpoint alone.
+	// What the container calls itself: host name and short id. They lead to this endpoint alone,
+	// also while its task is starting and not routable yet.
 	Names         []string `protobuf:"bytes,14,rep,name=names,proto3" json:"names,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1998,7 +1999,9 @@ type BalancedService struct {
 	MeshSource MeshSource  `protobuf:"varint,12,opt,name=mesh_source,json=meshSource,proto3,enum=skep.v1.MeshSource" json:"mesh_source,omitempty"`
 	// Ports in ingress mode that are published at some addresses only. They have a field of their own so that a node of
 	// an older version, which would publish them at every address, does not see them.
-	BoundPorts    []*MeshPort `protobuf:"bytes,13,rep,name=bound_ports,json=boundPorts,proto3" json:"bound_ports,omitempty"`
+	BoundPorts []*MeshPort `protobuf:"bytes,13,rep,name=bound_ports,json=boundPorts,proto3" json:"bound_ports,omitempty"`
+	// The service's stack, empty without one. Its containers find this stack's services first.
+	Stack         string `protobuf:"bytes,20,opt,name=stack,proto3" json:"stack,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2080,6 +2083,13 @@ func (x *BalancedService) GetBoundPorts() []*MeshPort {
 		return x.BoundPorts
 	}
 	return nil
+}
+
+func (x *BalancedService) GetStack() string {
+	if x != nil {
+		return x.Stack
+	}
+	return ""
 }
 
 type VirtualAddress struct {
@@ -2683,7 +2693,7 @@ const file_skep_v1_network_proto_rawDesc = "" +
 	"\asending\x18\x05 \x01(\bR\asending\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x06 \x01(\x04R\n" +
-	"generation\"\x8f\x02\n" +
+	"generation\"\xa5\x02\n" +
 	"\x0fBalancedService\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
@@ -2693,7 +2703,8 @@ const file_skep_v1_network_proto_rawDesc = "" +
 	"\vmesh_source\x18\f \x01(\x0e2\x13.skep.v1.MeshSourceR\n" +
 	"meshSource\x122\n" +
 	"\vbound_ports\x18\r \x03(\v2\x11.skep.v1.MeshPortR\n" +
-	"boundPorts\"C\n" +
+	"boundPorts\x12\x14\n" +
+	"\x05stack\x18\x14 \x01(\tR\x05stack\"C\n" +
 	"\x0eVirtualAddress\x12\x1d\n" +
 	"\n" +
 	"network_id\x18\x01 \x01(\tR\tnetworkId\x12\x12\n" +

@@ -25,9 +25,11 @@ const (
 )
 
 type RotateSecretRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	SecretId      string                 `protobuf:"bytes,1,opt,name=secret_id,json=secretId,proto3" json:"secret_id,omitempty"`
-	Data          []byte                 `protobuf:"bytes,2,opt,name=data,proto3" json:"data,omitempty"`
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	SecretId string                 `protobuf:"bytes,1,opt,name=secret_id,json=secretId,proto3" json:"secret_id,omitempty"`
+	Data     []byte                 `protobuf:"bytes,2,opt,name=data,proto3" json:"data,omitempty"`
+	// Names of services whose tasks are not restarted. Needs level 6.
+	Skip          []string `protobuf:"bytes,3,rep,name=skip,proto3" json:"skip,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -76,9 +78,18 @@ func (x *RotateSecretRequest) GetData() []byte {
 	return nil
 }
 
+func (x *RotateSecretRequest) GetSkip() []string {
+	if x != nil {
+		return x.Skip
+	}
+	return nil
+}
+
 type RollbackSecretRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	SecretId      string                 `protobuf:"bytes,1,opt,name=secret_id,json=secretId,proto3" json:"secret_id,omitempty"`
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	SecretId string                 `protobuf:"bytes,1,opt,name=secret_id,json=secretId,proto3" json:"secret_id,omitempty"`
+	// As in RotateSecretRequest.
+	Skip          []string `protobuf:"bytes,2,rep,name=skip,proto3" json:"skip,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -120,6 +131,75 @@ func (x *RollbackSecretRequest) GetSecretId() string {
 	return ""
 }
 
+func (x *RollbackSecretRequest) GetSkip() []string {
+	if x != nil {
+		return x.Skip
+	}
+	return nil
+}
+
+type PlanRotationRequest struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	SecretId string                 `protobuf:"bytes,1,opt,name=secret_id,json=secretId,proto3" json:"secret_id,omitempty"`
+	// True for the plan of Rollback.
+	Rollback bool `protobuf:"varint,2,opt,name=rollback,proto3" json:"rollback,omitempty"`
+	// As in RotateSecretRequest.
+	Skip          []string `protobuf:"bytes,3,rep,name=skip,proto3" json:"skip,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PlanRotationRequest) Reset() {
+	*x = PlanRotationRequest{}
+	mi := &file_skep_v1_secrets_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PlanRotationRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PlanRotationRequest) ProtoMessage() {}
+
+func (x *PlanRotationRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_secrets_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PlanRotationRequest.ProtoReflect.Descriptor instead.
+func (*PlanRotationRequest) Descriptor() ([]byte, []int) {
+	return file_skep_v1_secrets_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *PlanRotationRequest) GetSecretId() string {
+	if x != nil {
+		return x.SecretId
+	}
+	return ""
+}
+
+func (x *PlanRotationRequest) GetRollback() bool {
+	if x != nil {
+		return x.Rollback
+	}
+	return false
+}
+
+func (x *PlanRotationRequest) GetSkip() []string {
+	if x != nil {
+		return x.Skip
+	}
+	return nil
+}
+
 type RotateSecretResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The secret that has the name now, and the number of its value.
@@ -137,7 +217,7 @@ type RotateSecretResponse struct {
 
 func (x *RotateSecretResponse) Reset() {
 	*x = RotateSecretResponse{}
-	mi := &file_skep_v1_secrets_proto_msgTypes[2]
+	mi := &file_skep_v1_secrets_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -149,7 +229,7 @@ func (x *RotateSecretResponse) String() string {
 func (*RotateSecretResponse) ProtoMessage() {}
 
 func (x *RotateSecretResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_secrets_proto_msgTypes[2]
+	mi := &file_skep_v1_secrets_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -162,7 +242,7 @@ func (x *RotateSecretResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateSecretResponse.ProtoReflect.Descriptor instead.
 func (*RotateSecretResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_secrets_proto_rawDescGZIP(), []int{2}
+	return file_skep_v1_secrets_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *RotateSecretResponse) GetSecretId() string {
@@ -205,14 +285,16 @@ type RotatedService struct {
 	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	Name  string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	// True for a job, which takes the value with its next run.
-	Job           bool `protobuf:"varint,3,opt,name=job,proto3" json:"job,omitempty"`
+	Job bool `protobuf:"varint,3,opt,name=job,proto3" json:"job,omitempty"`
+	// True if its running tasks keep the value that they have. Later tasks get the new one.
+	Skipped       bool `protobuf:"varint,4,opt,name=skipped,proto3" json:"skipped,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RotatedService) Reset() {
 	*x = RotatedService{}
-	mi := &file_skep_v1_secrets_proto_msgTypes[3]
+	mi := &file_skep_v1_secrets_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -224,7 +306,7 @@ func (x *RotatedService) String() string {
 func (*RotatedService) ProtoMessage() {}
 
 func (x *RotatedService) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_secrets_proto_msgTypes[3]
+	mi := &file_skep_v1_secrets_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -237,7 +319,7 @@ func (x *RotatedService) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotatedService.ProtoReflect.Descriptor instead.
 func (*RotatedService) Descriptor() ([]byte, []int) {
-	return file_skep_v1_secrets_proto_rawDescGZIP(), []int{3}
+	return file_skep_v1_secrets_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *RotatedService) GetId() string {
@@ -261,31 +343,47 @@ func (x *RotatedService) GetJob() bool {
 	return false
 }
 
+func (x *RotatedService) GetSkipped() bool {
+	if x != nil {
+		return x.Skipped
+	}
+	return false
+}
+
 var File_skep_v1_secrets_proto protoreflect.FileDescriptor
 
 const file_skep_v1_secrets_proto_rawDesc = "" +
 	"\n" +
-	"\x15skep/v1/secrets.proto\x12\askep.v1\x1a\x14skep/v1/access.proto\"F\n" +
+	"\x15skep/v1/secrets.proto\x12\askep.v1\x1a\x14skep/v1/access.proto\x1a\x12skep/v1/plan.proto\"Z\n" +
 	"\x13RotateSecretRequest\x12\x1b\n" +
 	"\tsecret_id\x18\x01 \x01(\tR\bsecretId\x12\x12\n" +
-	"\x04data\x18\x02 \x01(\fR\x04data\"4\n" +
+	"\x04data\x18\x02 \x01(\fR\x04data\x12\x12\n" +
+	"\x04skip\x18\x03 \x03(\tR\x04skip\"H\n" +
 	"\x15RollbackSecretRequest\x12\x1b\n" +
-	"\tsecret_id\x18\x01 \x01(\tR\bsecretId\"\xbd\x01\n" +
+	"\tsecret_id\x18\x01 \x01(\tR\bsecretId\x12\x12\n" +
+	"\x04skip\x18\x02 \x03(\tR\x04skip\"b\n" +
+	"\x13PlanRotationRequest\x12\x1b\n" +
+	"\tsecret_id\x18\x01 \x01(\tR\bsecretId\x12\x1a\n" +
+	"\brollback\x18\x02 \x01(\bR\brollback\x12\x12\n" +
+	"\x04skip\x18\x03 \x03(\tR\x04skip\"\xbd\x01\n" +
 	"\x14RotateSecretResponse\x12\x1b\n" +
 	"\tsecret_id\x18\x01 \x01(\tR\bsecretId\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x1f\n" +
 	"\vformer_name\x18\x03 \x01(\tR\n" +
 	"formerName\x123\n" +
 	"\bservices\x18\x04 \x03(\v2\x17.skep.v1.RotatedServiceR\bservices\x12\x18\n" +
-	"\aremoved\x18\x05 \x03(\tR\aremoved\"F\n" +
+	"\aremoved\x18\x05 \x03(\tR\aremoved\"`\n" +
 	"\x0eRotatedService\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x10\n" +
-	"\x03job\x18\x03 \x01(\bR\x03job2\xc9\x01\n" +
+	"\x03job\x18\x03 \x01(\bR\x03job\x12\x18\n" +
+	"\askipped\x18\x04 \x01(\bR\askipped2\xa2\x02\n" +
 	"\aSecrets\x12\\\n" +
 	"\x06Rotate\x12\x1c.skep.v1.RotateSecretRequest\x1a\x1d.skep.v1.RotateSecretResponse\"\x15ʮ\xee\x98\x02\x0f\n" +
 	"\rswarm-manager\x12`\n" +
 	"\bRollback\x12\x1e.skep.v1.RollbackSecretRequest\x1a\x1d.skep.v1.RotateSecretResponse\"\x15ʮ\xee\x98\x02\x0f\n" +
+	"\rswarm-manager\x12W\n" +
+	"\fPlanRotation\x12\x1c.skep.v1.PlanRotationRequest\x1a\x12.skep.v1.StackPlan\"\x15ʮ\xee\x98\x02\x0f\n" +
 	"\rswarm-managerB%Z#github.com/skep-dev/skep/api/skepv1b\x06proto3"
 
 var (
@@ -300,21 +398,25 @@ func file_skep_v1_secrets_proto_rawDescGZIP() []byte {
 	return file_skep_v1_secrets_proto_rawDescData
 }
 
-var file_skep_v1_secrets_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
+var file_skep_v1_secrets_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
 var file_skep_v1_secrets_proto_goTypes = []any{
 	(*RotateSecretRequest)(nil),   // 0: skep.v1.RotateSecretRequest
 	(*RollbackSecretRequest)(nil), // 1: skep.v1.RollbackSecretRequest
-	(*RotateSecretResponse)(nil),  // 2: skep.v1.RotateSecretResponse
-	(*RotatedService)(nil),        // 3: skep.v1.RotatedService
+	(*PlanRotationRequest)(nil),   // 2: skep.v1.PlanRotationRequest
+	(*RotateSecretResponse)(nil),  // 3: skep.v1.RotateSecretResponse
+	(*RotatedService)(nil),        // 4: skep.v1.RotatedService
+	(*StackPlan)(nil),             // 5: skep.v1.StackPlan
 }
 var file_skep_v1_secrets_proto_depIdxs = []int32{
-	3, // 0: skep.v1.RotateSecretResponse.services:type_name -> skep.v1.RotatedService
+	4, // 0: skep.v1.RotateSecretResponse.services:type_name -> skep.v1.RotatedService
 	0, // 1: skep.v1.Secrets.Rotate:input_type -> skep.v1.RotateSecretRequest
 	1, // 2: skep.v1.Secrets.Rollback:input_type -> skep.v1.RollbackSecretRequest
-	2, // 3: skep.v1.Secrets.Rotate:output_type -> skep.v1.RotateSecretResponse
-	2, // 4: skep.v1.Secrets.Rollback:output_type -> skep.v1.RotateSecretResponse
-	3, // [3:5] is the sub-list for method output_type
-	1, // [1:3] is the sub-list for method input_type
+	2, // 3: skep.v1.Secrets.PlanRotation:input_type -> skep.v1.PlanRotationRequest
+	3, // 4: skep.v1.Secrets.Rotate:output_type -> skep.v1.RotateSecretResponse
+	3, // 5: skep.v1.Secrets.Rollback:output_type -> skep.v1.RotateSecretResponse
+	5, // 6: skep.v1.Secrets.PlanRotation:output_type -> skep.v1.StackPlan
+	4, // [4:7] is the sub-list for method output_type
+	1, // [1:4] is the sub-list for method input_type
 	1, // [1:1] is the sub-list for extension type_name
 	1, // [1:1] is the sub-list for extension extendee
 	0, // [0:1] is the sub-list for field type_name
@@ -326,13 +428,14 @@ func file_skep_v1_secrets_proto_init() {
 		return
 	}
 	file_skep_v1_access_proto_init()
+	file_skep_v1_plan_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skep_v1_secrets_proto_rawDesc), len(file_skep_v1_secrets_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   4,
+			NumMessages:   5,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

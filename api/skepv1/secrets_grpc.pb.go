@@ -22,8 +22,9 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Secrets_Rotate_FullMethodName   = "/skep.v1.Secrets/Rotate"
-	Secrets_Rollback_FullMethodName = "/skep.v1.Secrets/Rollback"
+	Secrets_Rotate_FullMethodName       = "/skep.v1.Secrets/Rotate"
+	Secrets_Rollback_FullMethodName     = "/skep.v1.Secrets/Rollback"
+	Secrets_PlanRotation_FullMethodName = "/skep.v1.Secrets/PlanRotation"
 )
 
 // SecretsClient is the client API for Secrets service.
@@ -34,6 +35,8 @@ type SecretsClient interface {
 	Rotate(ctx context.Context, in *RotateSecretRequest, opts ...grpc.CallOption) (*RotateSecretResponse, error)
 	// Rollback gives a secret the value that the last rotation or rollback took from it.
 	Rollback(ctx context.Context, in *RollbackSecretRequest, opts ...grpc.CallOption) (*RotateSecretResponse, error)
+	// PlanRotation tells what Rotate or Rollback would do to services, and changes nothing.
+	PlanRotation(ctx context.Context, in *PlanRotationRequest, opts ...grpc.CallOption) (*StackPlan, error)
 }
 
 type secretsClient struct {
@@ -64,6 +67,16 @@ func (c *secretsClient) Rollback(ctx context.Context, in *RollbackSecretRequest,
 	return out, nil
 }
 
+func (c *secretsClient) PlanRotation(ctx context.Context, in *PlanRotationRequest, opts ...grpc.CallOption) (*StackPlan, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(StackPlan)
+	err := c.cc.Invoke(ctx, Secrets_PlanRotation_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // SecretsServer is the server API for Secrets service.
 // All implementations must embed UnimplementedSecretsServer
 // for forward compatibility.
@@ -72,6 +85,8 @@ type SecretsServer interface {
 	Rotate(context.Context, *RotateSecretRequest) (*RotateSecretResponse, error)
 	// Rollback gives a secret the value that the last rotation or rollback took from it.
 	Rollback(context.Context, *RollbackSecretRequest) (*RotateSecretResponse, error)
+	// PlanRotation tells what Rotate or Rollback would do to services, and changes nothing.
+	PlanRotation(context.Context, *PlanRotationRequest) (*StackPlan, error)
 	mustEmbedUnimplementedSecretsServer()
 }
 
@@ -87,6 +102,9 @@ func (UnimplementedSecretsServer) Rotate(context.Context, *RotateSecretRequest) 
 }
 func (UnimplementedSecretsServer) Rollback(context.Context, *RollbackSecretRequest) (*RotateSecretResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Rollback not implemented")
+}
+func (UnimplementedSecretsServer) PlanRotation(context.Context, *PlanRotationRequest) (*StackPlan, error) {
+	return nil, status.Error(codes.Unimplemented, "method PlanRotation not implemented")
 }
 func (UnimplementedSecretsServer) mustEmbedUnimplementedSecretsServer() {}
 func (UnimplementedSecretsServer) testEmbeddedByValue()                 {}
@@ -145,6 +163,24 @@ func _Secrets_Rollback_Handler(srv interface{}, ctx context.Context, dec func(in
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Secrets_PlanRotation_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(PlanRotationRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(SecretsServer).PlanRotation(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Secrets_PlanRotation_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(SecretsServer).PlanRotation(ctx, req.(*PlanRotationRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Secrets_ServiceDesc is the grpc.ServiceDesc for Secrets service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -159,6 +195,10 @@ var Secrets_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Rollback",
 			Handler:    _Secrets_Rollback_Handler,
+		},
+		{
+			MethodName: "PlanRotation",
+			Handler:    _Secrets_PlanRotation_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},
