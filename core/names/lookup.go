@@ -6,6 +6,8 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+
+	"github.com/skep-dev/skep/core/model"
 )
 
 // Answer is what a name means.
@@ -19,6 +21,62 @@ type Answer struct {
 // Lookup returns what a name means to a container in networks, in their order: the first in
 // which it leads anywhere decides. A name may carry the network's as its last label.
 func (t *Table) Lookup(networks []string, name string) Answer {
+	return t.search(networks, name, t.lookup)
+}
+
+// LookupFor is Lookup for a task of a stack. If a service of that stack has the name, no other one is considered, even
+// while that service has no tasks.
+func (t *Table) LookupFor(stack string, networks []string, name string) Answer {
+	if stack != "" {
+		own := t.search(networks, name, func(network, name string) Answer { return t.lookupInStack(stack, network, name) })
+		if own.Known {
+			return own
+		}
+	}
+	return t.Lookup(networks, name)
+}
+
+// StackOf returns the stack of the task whose container has a name, SERVICE.SLOT.ID; "" for other names.
+func (t *Table) StackOf(container string) string {
+	if parts := strings.Split(container, "."); len(parts) == 3 && len(parts[2]) == model.IDLength {
+		for id := range t.named[lower(parts[0])] {
+			return t.services[id].Stack
+		}
+	}
+	return ""
+}
+
+// lookupInStack looks in one network for the aliases of a stack's services.
+func (t *Table) lookupInStack(stack, network, name string) Answer {
+	name, tasks := strings.CutPrefix(name, "tasks.")
+	services := set[string]{}
+	if m := t.members[network]; m != nil {
+		for _, e := range m.byAlias[name] {
+			services[e.Service] = struct{}{}
+		}
+	}
+	var a Answer
+	// Aliases come with tasks. A service without any is recognized by its full name.
+	for id := range t.named[lower(stack)+"_"+name] {
+		s := t.services[id]
+		inNetwork := slices.ContainsFunc(s.VIPs, func(v VIP) bool { return v.Network == network })
+		if s.Stack == stack && len(t.tasks[id]) == 0 && (inNetwork || !s.Virtual) {
+			services[id], a.Known = struct{}{}, true
+		}
+	}
+	for id := range services {
+		switch {
+		case t.services[id].Stack != stack:
+		case tasks:
+			a.tasks(t, network, id)
+		default:
+			a.service(t, network, id)
+		}
+	}
+	return a
+}
+
+func (t *Table) search(networks []string, name string, lookup func(network, name string) Answer) Answer {
 	name = lower(strings.TrimSuffix(name, "."))
 	var answer Answer
 	for _, id := range networks {
@@ -26,9 +84,9 @@ func (t *Table) Lookup(networks []string, name string) Answer {
 		if n.Ingress {
 			continue
 		}
-		a := t.lookup(id, name)
+		a := lookup(id, name)
 		if short, ok := strings.CutSuffix(name, "."+lower(n.Name)); ok && !a.Known {
-			a = t.lookup(id, short)
+			a = lookup(id, short)
 		}
 		answer.Known = answer.Known || a.Known
 		if len(a.Addrs) > 0 {
@@ -85,6 +143,11 @@ func (t *Table) lookup(network, name string) Answer {
 	for _, addr := range m.local[name] {
 		for _, e := range m.byAddr[addr] {
 			a.endpoint(e)
+		}
+	}
+	if len(a.Addrs) == 0 { // no task of this name is healthy yet
+		for _, e := range m.bySelf[name] {
+			a.Addrs = append(a.Addrs, e.Addrs...)
 		}
 	}
 	return a

@@ -24,6 +24,7 @@ type Network struct {
 // Service is one with its addresses.
 type Service struct {
 	ID, Name string
+	Stack    string `json:",omitempty"`
 	// Virtual is set when its name means its own addresses and not those of its tasks.
 	Virtual bool  `json:",omitempty"`
 	VIPs    []VIP `json:",omitempty"`
@@ -48,7 +49,7 @@ type Endpoint struct {
 	Name string `json:",omitempty"`
 	// Aliases are its service's; without a service, its own.
 	Aliases []string `json:",omitempty"`
-	// Names are what it calls itself: host name and ids.
+	// Names are what it calls itself: host name and ids. A task has them while it starts and runs.
 	Names []string     `json:",omitempty"`
 	Addrs []netip.Addr `json:",omitempty"`
 	// Routable is set while it may get new connections.

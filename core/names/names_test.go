@@ -84,6 +84,7 @@ func TestLookup(t *testing.T) {
 		"task that is not routable":    {"s1.c", []string{"n1"}, true, "[]"},
 		"host name":                    {"host-b", []string{"n1"}, true, "[10.0.1.4 fd00:1::4]"},
 		"host name with the network's": {"host-b.net1", []string{"n1"}, true, "[10.0.1.4 fd00:1::4]"},
+		"host name of a starting task": {"host-c", []string{"n1"}, true, "[10.0.1.5 fd00:1::5]"},
 		"short id":                     {"idd", []string{"n1"}, true, "[10.0.1.6 fd00:1::6]"},
 		"what only its node knows":     {"only-here", []string{"n1"}, true, "[10.0.1.3 fd00:1::3]"},
 		"a name of the outside":        {"example.org", []string{"n1"}, false, "[]"},
@@ -93,6 +94,65 @@ func TestLookup(t *testing.T) {
 			a := table.Lookup(c.in, c.name)
 			if a.Known != c.known || fmt.Sprint(a.Addrs) != c.addrs {
 				t.Errorf("%s in %v: %v, want %v %s", c.name, c.in, a, c.known, c.addrs)
+			}
+		})
+	}
+}
+
+// TestSharedHostName: tasks that all have one host name are answered as a service's are, once one is healthy.
+func TestSharedHostName(t *testing.T) {
+	table := start()
+	healthy, starting := endpoint(1, "x", "s3", 20, true), endpoint(1, "y", "s3", 21, false)
+	healthy.Names, starting.Names = []string{"shared"}, []string{"shared"}
+	table.Merge(Update{Endpoints: []Endpoint{healthy, starting}})
+	if got := fmt.Sprint(table.Lookup([]string{"n1"}, "shared").Addrs); got != "[10.0.1.20 fd00:1::20]" {
+		t.Errorf("got %s", got)
+	}
+}
+
+// TestOwnStackFirst has two stacks with a service db. Network 1 is shared, and network 2 is the shop's own.
+func TestOwnStackFirst(t *testing.T) {
+	db := func(stack string, last byte, networks ...int) (Service, []Endpoint) {
+		s := Service{ID: stack, Name: stack + "_db", Stack: stack, Virtual: true}
+		var tasks []Endpoint
+		for _, n := range networks {
+			s.VIPs = append(s.VIPs, VIP{fmt.Sprint("n", n), netip.AddrFrom4([4]byte{10, 0, byte(n), last})})
+			e := endpoint(n, stack, stack, int(last)+1, true)
+			e.Aliases, e.Addrs = []string{"db"}, e.Addrs[:1]
+			tasks = append(tasks, e)
+		}
+		return s, tasks
+	}
+	for name, c := range map[string]struct {
+		stack, name string
+		in          []int
+		tasks       bool
+		want        string
+	}{
+		"in a later network":      {"shop", "db", []int{2}, true, "[10.0.2.10]"},
+		"in the same network":     {"shop", "db", []int{1}, true, "[10.0.1.10]"},
+		"tasks":                   {"shop", "tasks.db", []int{1}, true, "[10.0.1.11]"},
+		"without tasks":           {"shop", "db", []int{2}, false, "[10.0.2.10]"},
+		"tasks, without any":      {"shop", "tasks.db", []int{2}, false, "[]"},
+		"in no common network":    {"shop", "db", []int{3}, true, "[10.0.1.20]"},
+		"with the network's name": {"shop", "db.net1", []int{2}, true, "[10.0.1.20]"},
+		"the other's full name":   {"shop", "blog_db", []int{2}, true, "[10.0.1.20]"},
+		"a stack without db":      {"wiki", "db", []int{2}, true, "[10.0.1.20]"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			shop, own := db("shop", 10, c.in...)
+			blog, all := db("blog", 20, 1)
+			if c.tasks {
+				all = append(all, own...)
+			}
+			table := new(Table)
+			table.Merge(Update{
+				Networks: []Network{network(1), network(2), network(3)}, Endpoints: all,
+				Services: []Service{shop, blog, {ID: "app", Name: c.stack + "_app", Stack: c.stack}},
+			})
+			stack := table.StackOf(c.stack + "_app.1.abcdefghijklmnopqrstuvwxy")
+			if a := table.LookupFor(stack, []string{"n1", "n2"}, c.name); !a.Known || fmt.Sprint(a.Addrs) != c.want {
+				t.Errorf("got %v, want %s", a, c.want)
 			}
 		})
 	}
@@ -176,7 +236,7 @@ func TestIncrementsEqualFromScratch(t *testing.T) {
 					t.Fatalf("%s in %s: %v, from scratch %v", name, id, a, b)
 				}
 				for _, at := range a.Addrs {
-					if !usable[at] {
+					if ownName := name == "s0" || name == "s1" || name == "s1.net1" || name == "host-t1" || name == "idt2"; !usable[at] && !ownName {
 						t.Fatalf("%s leads to %s", name, at)
 					}
 				}

@@ -25,7 +25,7 @@ func TestEndpointsKnowWhatTheyCallThemselves(t *testing.T) {
 		"with the slot":                  {"kafka-{{.Task.Slot}}", api.TaskState_RUNNING, []string{"0123456789ab", "kafka-1"}},
 		"with the node's":                {"{{.Service.Name}}-{{.Node.Hostname}}-{{.Node.ID}}", api.TaskState_RUNNING, []string{"0123456789ab", "kv-red-node0"}},
 		"with a template that is broken": {"{{.Nothing}}", api.TaskState_RUNNING, []string{"0123456789ab"}},
-		"before it may be asked":         {"db", api.TaskState_STARTING, nil},
+		"before it is healthy":           {"db", api.TaskState_STARTING, []string{"0123456789ab", "db"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			task := testTask("t", "kv", "node0", []*api.Network{ingress, back}, c.state, api.TaskState_RUNNING)
@@ -34,6 +34,12 @@ func TestEndpointsKnowWhatTheyCallThemselves(t *testing.T) {
 			got := endpoints(task, &node{stored: stored})
 			if diff := cmp.Diff(c.want, got["net1"].GetNames()); diff != "" {
 				t.Error(diff)
+			}
+			for _, desired := range []api.TaskState{api.TaskState_SHUTDOWN, api.TaskState_READY} {
+				task.DesiredState, task.Status.State = desired, api.TaskState_READY
+				if names := endpoints(task, &node{stored: stored})["net1"].GetNames(); names != nil {
+					t.Errorf("with the desired state %s it is called %v", desired, names)
+				}
 			}
 			if names := got["net0"].GetNames(); names != nil {
 				t.Errorf("in the ingress network it is called %v", names)

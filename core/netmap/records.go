@@ -79,6 +79,8 @@ func endpoints(t *api.Task, n *node) map[string]*skepv1.OverlayEndpoint {
 	}
 	out := make(map[string]*skepv1.OverlayEndpoint)
 	reachable := routable(t) && n.alive()
+	// The members of a cluster have to find each other before they can become healthy.
+	named := reachable || t.GetDesiredState() == api.TaskState_RUNNING && n.alive()
 	for _, a := range t.GetNetworks() {
 		if !model.Overlay(a.GetNetwork()) || len(a.GetAddresses()) == 0 {
 			continue
@@ -89,7 +91,7 @@ func endpoints(t *api.Task, n *node) map[string]*skepv1.OverlayEndpoint {
 			Addresses: a.GetAddresses(), Aliases: a.GetAliases(), Routable: reachable,
 			KeepsSource: model.Ingress(a.GetNetwork()) && n.keepsSource(),
 		}
-		if reachable && !model.Ingress(a.GetNetwork()) { // nobody is led there before
+		if named && !model.Ingress(a.GetNetwork()) {
 			e.Names = ownNames(t, n.stored)
 		}
 		out[a.GetNetwork().GetId()] = e
@@ -102,6 +104,7 @@ func serviceRecord(s *api.Service) (*skepv1.BalancedService, []string) {
 	r := &skepv1.BalancedService{
 		Id: s.GetId(), Name: s.GetSpec().GetAnnotations().GetName(),
 		Virtual: s.GetSpec().GetEndpoint().GetMode() == api.EndpointSpec_VIP,
+		Stack:   s.GetSpec().GetAnnotations().GetLabels()[model.StackLabel],
 	}
 	r.MeshSource = meshSource(s.GetSpec().GetAnnotations().GetLabels())
 	var networks []string

@@ -190,7 +190,7 @@ func (r *resolver) ours(m *dns.Msg, question dns.Question) bool {
 			answer = t.Lookup(r.Networks, to)
 		}
 		if !answer.Known {
-			answer = t.Lookup(r.Networks, name)
+			answer = t.LookupFor(r.stack(t), r.Networks, name)
 		}
 	})
 	if own, ok := r.Own[name]; ok && len(answer.Addrs) == 0 {
@@ -210,6 +210,16 @@ func (r *resolver) ours(m *dns.Msg, question dns.Question) bool {
 		}
 	}
 	return true
+}
+
+// stack returns the stack of the container. Its name tells that before the managers have announced its endpoints.
+func (r *resolver) stack(t *names.Table) string {
+	for name := range r.Own {
+		if stack := t.StackOf(name); stack != "" {
+			return stack
+		}
+	}
+	return ""
 }
 
 // parseReverse reads a name below in-addr.arpa or ip6.arpa as the address it stands for.

@@ -68,7 +68,7 @@ func meanings(u *skepv1.NetworkUpdate) names.Update {
 		out.Networks = append(out.Networks, m)
 	}
 	for _, v := range u.GetServices() {
-		m := names.Service{ID: v.GetId(), Name: v.GetName(), Virtual: v.GetVirtual()}
+		m := names.Service{ID: v.GetId(), Name: v.GetName(), Stack: v.GetStack(), Virtual: v.GetVirtual()}
 		for _, vip := range v.GetVips() {
 			if a := bareAddr(vip.GetAddr()); a.IsValid() && v.GetVirtual() {
 				m.VIPs = append(m.VIPs, names.VIP{Network: vip.GetNetworkId(), Addr: a})
