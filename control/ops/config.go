@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/core/history"
 	"github.com/skep-dev/skep/core/lifecycle"
 	"github.com/skep-dev/skep/core/model"
 	"github.com/skep-dev/skep/core/store"
@@ -40,6 +41,9 @@ func (o *Ops) CreateConfig(ctx context.Context, req *api.CreateConfigRequest) (*
 	if err := validateConfig(spec); err != nil {
 		return nil, fail(err)
 	}
+	if err := configVersions().checkFormer(spec.GetAnnotations(), nil); err != nil {
+		return nil, fail(err)
+	}
 	id, err := o.newID()
 	if err != nil {
 		return nil, fail(err)
@@ -64,13 +68,17 @@ func validateConfig(spec *api.ConfigSpec) error {
 	return lifecycle.CheckPayload(spec.GetTemplating(), spec.GetData())
 }
 
-// UpdateConfig changes a config's labels.
+// UpdateConfig changes a config's labels. A config of a stack also takes new content, as a new version.
 func (o *Ops) UpdateConfig(ctx context.Context, req *api.UpdateConfigRequest) (*api.UpdateConfigResponse, error) {
 	if err := needUpdate(req.GetConfigId(), req.GetConfigVersion(), req.GetSpec() != nil); err != nil {
 		return nil, fail(err)
 	}
+	id, err := o.newID()
+	if err != nil {
+		return nil, fail(err)
+	}
 	var updated *api.Config
-	err := o.update(ctx, func(tx *store.Tx) error {
+	err = o.update(ctx, func(tx *store.Tx) error {
 		old, err := lookup[*api.Config](tx.Snapshot(), model.Configs, req.GetConfigId())
 		if err != nil {
 			return err
@@ -81,15 +89,36 @@ func (o *Ops) UpdateConfig(ctx context.Context, req *api.UpdateConfigRequest) (*
 		if updated.Spec.Data == nil {
 			updated.Spec.Data = old.GetSpec().GetData()
 		}
-		if err := onlyLabels(old.GetSpec(), updated.GetSpec()); err != nil {
-			return err
-		}
-		return tx.Update(updated)
+		updated, err = updateConfig(tx, old, updated, id)
+		return err
 	})
 	if err != nil {
 		return nil, fail(err)
 	}
 	return &api.UpdateConfigResponse{Config: updated}, nil
+}
+
+// updateConfig writes an update, and returns the config that has the name then. A new version gets newID.
+func updateConfig(tx *store.Tx, old, updated *api.Config, newID string) (*api.Config, error) {
+	v := configVersions()
+	if err := v.checkFormer(updated.GetSpec().GetAnnotations(), old.GetSpec().GetAnnotations()); err != nil {
+		return nil, err
+	}
+	if !v.followsFile(old, updated) {
+		if err := onlyLabels(old.GetSpec(), updated.GetSpec()); err != nil {
+			return nil, err
+		}
+		v.keepNumber(old, updated)
+		return updated, tx.Update(updated)
+	}
+	if err := validateConfig(updated.GetSpec()); err != nil {
+		return nil, err
+	}
+	current := model.Clone(old)
+	current.Meta = updated.GetMeta() // with the version that the caller read
+	stored, err := v.deploy(tx, current, &api.Config{Id: newID, Spec: updated.GetSpec()}, func(id string) bool { return history.NeedsConfig(tx.Snapshot(), id) })
+	config, _ := stored.(*api.Config)
+	return config, err
 }
 
 // RemoveConfig deletes a config that no service's spec uses.

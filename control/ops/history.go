@@ -69,7 +69,7 @@ func settingChanges(s *store.Snapshot, from, to *api.ServiceSpec) []*skepv1.Sett
 	for _, d := range history.Changes(s, from, to) {
 		list = append(list, &skepv1.SettingChange{What: d.What, From: d.From, To: d.To})
 	}
-	return append(list, rotations(s, from, to)...)
+	return append(list, newVersions(s, from, to)...)
 }
 
 // lastThatRan chooses the target of a rollback among n revisions, which are ordered newest first: the first one after

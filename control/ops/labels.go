@@ -2,6 +2,7 @@ package ops
 
 import (
 	"context"
+	"slices"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/core/labels"
@@ -43,6 +44,12 @@ func checkServiceLabels(old, spec *api.ServiceSpec) error {
 	a, before := spec.GetAnnotations(), old.GetAnnotations().GetLabels()
 	if bad := labels.NewBadValues(labels.Service, old.GetAnnotations(), a); len(bad) > 0 {
 		return invalid("service %s: %s", a.GetName(), bad[0].Text)
+	}
+	for _, entry := range model.ListOf(a.GetLabels()[model.NoRestartLabel]) {
+		names := func(r *api.SecretReference) bool { return model.NamesSecret(entry, r) }
+		if !slices.ContainsFunc(spec.GetTask().GetContainer().GetSecrets(), names) && !slices.Contains(model.ListOf(before[model.NoRestartLabel]), entry) {
+			return invalid("service %s: label %s names %s, which is none of its secrets: write the name of a secret or of its file", a.GetName(), model.NoRestartLabel, entry)
+		}
 	}
 	// A misplaced network restriction is refused, where other misplaced labels only draw a warning.
 	for _, key := range []string{model.ReachLabel, model.OutwardLabel, model.PublishAddressLabel} {

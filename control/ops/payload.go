@@ -15,13 +15,14 @@ import (
 type payloadSpec interface {
 	proto.Message
 	GetAnnotations() *api.Annotations
+	GetData() []byte
 }
 
 // onlyLabels refuses a new spec of a secret or config that changes more than its labels.
 func onlyLabels[S payloadSpec](old, wanted S) error {
 	same := model.Clone(wanted)
 	if a := same.GetAnnotations(); a != nil {
-		a.Labels = old.GetAnnotations().GetLabels()
+		a.Labels, a.Indices = old.GetAnnotations().GetLabels(), old.GetAnnotations().GetIndices()
 	}
 	if !proto.Equal(old, same) {
 		return invalid("only updates to Labels are allowed")

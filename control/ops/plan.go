@@ -80,17 +80,18 @@ func (t *stackTrial) run(req *skepv1.PlanStackRequest) error {
 	if err != nil {
 		return err
 	}
+	t.asked = services
 	if err := errors.Join(each(req.GetNetworks(), t.network), each(req.GetSecrets(), t.secret), each(req.GetConfigs(), t.configFile)); err != nil {
 		return err
 	}
 	if req.GetPrune() {
-		t.others(services, model.PlanRemove)
+		t.others(model.PlanRemove)
 	}
 	for _, s := range services {
 		t.service(s)
 	}
 	if !req.GetPrune() && t.stack != "" {
-		t.others(services, model.PlanLeave)
+		t.others(model.PlanLeave)
 	}
 	return nil
 }
@@ -129,6 +130,8 @@ type stackTrial struct {
 	refused bool // whether something was refused that services may refer to
 	// rollback is set if the services are revisions from the history.
 	rollback bool
+	// asked are the services of the request.
+	asked []*api.ServiceSpec
 	// inactive are the services that the files define in profiles that are not active.
 	inactive []string
 	// id sums up what was asked and what it would change. Its key is a secret of the swarm: nobody can
@@ -229,51 +232,16 @@ func sameNetwork(have, want *api.NetworkSpec) bool {
 		(len(want.GetIpam().GetConfigs()) == 0 || slices.Equal(subnets(have), subnets(want)))
 }
 
-func (t *stackTrial) secret(spec *api.SecretSpec) {
-	name := spec.GetAnnotations().GetName()
-	old := t.before.Secret(t.before.IDByName(model.Secrets, name))
-	t.sum(spec, old.GetSpec())
-	if old == nil {
-		_, err := t.CreateSecret(t.ctx, &api.CreateSecretRequest{Spec: spec})
-		t.payload("secret", name, model.PlanCreate, err)
-		return
-	}
-	_, err := t.UpdateSecret(t.ctx, &api.UpdateSecretRequest{SecretId: old.GetId(), SecretVersion: old.GetMeta().GetVersion(), Spec: spec})
-	t.payload("secret", name, changed(old.GetSpec().GetAnnotations(), spec.GetAnnotations()), err)
-}
-
-func (t *stackTrial) configFile(spec *api.ConfigSpec) {
-	name := spec.GetAnnotations().GetName()
-	old := t.before.Config(t.before.IDByName(model.Configs, name))
-	t.sum(spec, old.GetSpec())
-	if old == nil {
-		_, err := t.CreateConfig(t.ctx, &api.CreateConfigRequest{Spec: spec})
-		t.payload("config", name, model.PlanCreate, err)
-		return
-	}
-	_, err := t.UpdateConfig(t.ctx, &api.UpdateConfigRequest{ConfigId: old.GetId(), ConfigVersion: old.GetMeta().GetVersion(), Spec: spec})
-	t.payload("config", name, changed(old.GetSpec().GetAnnotations(), spec.GetAnnotations()), err)
-}
-
-func (t *stackTrial) payload(kind, name string, action string, err error) {
-	t.add(kind, name, action, err)
-	t.refused = t.refused || err != nil
-}
-
-// changed returns what an update does to an object of which only labels can change.
-func changed(old, now *api.Annotations) string {
-	if proto.Equal(old, now) {
-		return model.PlanKeep
-	}
-	return model.PlanUpdate
+// asks reports whether the request has a service.
+func (t *stackTrial) asks(name string) bool {
+	return slices.ContainsFunc(t.asked, func(s *api.ServiceSpec) bool { return s.GetAnnotations().GetName() == name })
 }
 
 // others notes the services of the stack that are not asked for.
-func (t *stackTrial) others(asked []*api.ServiceSpec, action string) {
+func (t *stackTrial) others(action string) {
 	for s := range t.before.Services() {
 		a := s.GetSpec().GetAnnotations()
-		if a.GetLabels()[model.StackLabel] != t.stack ||
-			slices.ContainsFunc(asked, func(w *api.ServiceSpec) bool { return w.GetAnnotations().GetName() == a.GetName() }) {
+		if a.GetLabels()[model.StackLabel] != t.stack || t.asks(a.GetName()) {
 			continue
 		}
 		if slices.Contains(t.inactive, a.GetName()) {

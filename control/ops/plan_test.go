@@ -125,7 +125,7 @@ refuse service shop_taken; service shop_taken already exists and does not belong
 	key.Data = []byte("another")
 	attachable := &api.NetworkSpec{Annotations: ofShop("shop_default"), Attachable: true}
 	_, got = plan(&skepv1.PlanStackRequest{Networks: encoded(t, attachable), Secrets: encoded(t, key), Services: encoded(t, shopService("shop_web", "web:2", 3))})
-	for _, want := range []string{"keep network shop_default; the network stays as it is", "refuse secret shop_key; only updates to Labels are allowed", "keep service shop_web; not examined"} {
+	for _, want := range []string{"keep network shop_default; the network stays as it is", "refuse secret shop_key; not all managers of the swarm know how to change the content of secret shop_key", "keep service shop_web; not examined"} {
 		if !strings.Contains(got, want) {
 			t.Errorf("no %q in\n%s", want, got)
 		}

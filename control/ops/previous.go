@@ -17,7 +17,7 @@ import (
 
 // This file maintains a service's PreviousSpec, the target of automatic rollbacks and of `docker service rollback`.
 // It holds the last version that ran. It refers to the current values of rotated secrets, unless the update that has
-// not succeeded is the rotation itself.
+// not succeeded brought the new value.
 
 // replaceSpec gives a service a new spec, whose version is that of the service before the update. The replaced spec
 // becomes the previous one if it differs and has run.
@@ -111,9 +111,15 @@ func onlyRotated(a, b *api.ServiceSpec) bool {
 	return history.Same(a, b)
 }
 
-// failedRotation reports whether a service's last change was a rotation that has not succeeded.
+// failedRotation reports whether a service's last change has not succeeded, and was a rotation or brought a new value
+// of a secret.
 func failedRotation(s *store.Snapshot, service *api.Service, now time.Time) bool {
-	return history.Incomplete(s, service, now) && onlyRotated(service.GetPreviousSpec(), service.GetSpec())
+	was, is := service.GetPreviousSpec(), service.GetSpec()
+	brought := slices.ContainsFunc(was.GetTask().GetContainer().GetSecrets(), func(r *api.SecretReference) bool {
+		id, has := secretIDs(is.GetTask().GetContainer())[r.GetSecretName()]
+		return has && id != r.GetSecretId() && rotatedAway(s, r)
+	})
+	return history.Incomplete(s, service, now) && (brought || onlyRotated(was, is))
 }
 
 // restored returns the spec that a rollback to a revision writes.

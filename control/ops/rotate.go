@@ -1,11 +1,11 @@
 package ops
 
 import (
+	"cmp"
 	"context"
-	"fmt"
 	"io"
 	"slices"
-	"strconv"
+	"strings"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
@@ -14,21 +14,11 @@ import (
 	"github.com/skep-dev/skep/core/store"
 )
 
-// Labels of secrets that were rotated.
-const (
-	// labelVersion is the number of a value; a secret without it has the first.
-	labelVersion = "skep.secret.version"
-	// labelFormer is on a former value and says whose it was.
-	labelFormer = model.FormerSecretLabel
-)
-
 // Secrets changes the values of secrets. It implements skepv1.SecretsServer and has no
 // state.
 //
-// A stored secret never changes. A rotation stores another one under the name and renames
-// the former to NAME.N, so that whoever names the secret from then on gets the new value; in
-// the same transaction the services that use it refer to the new one, and roll by their own
-// update settings. One former value is kept for a rollback.
+// A rotation stores a new version of the secret. In the same transaction the services that use it
+// refer to the new one, and roll by their own update settings. One former value is kept for a rollback.
 type Secrets struct {
 	skepv1.UnimplementedSecretsServer
 
@@ -60,33 +50,15 @@ func (r *Secrets) Rotate(ctx context.Context, req *skepv1.RotateSecretRequest) (
 		if err := checkSecretData(old.GetSpec().GetTemplating(), req.GetData()); err != nil {
 			return err
 		}
-		name := old.GetSpec().GetAnnotations().GetName()
-		version, last := versionOf(tx.Snapshot(), old), uint64(0)
-		var unused []*api.Secret
-		for s := range formerOf(tx.Snapshot(), name) {
-			last = max(last, numberOf(s))
-			if !inAnyUse(tx, s.GetId()) {
-				unused = append(unused, s)
-			}
-		}
-		for _, s := range unused {
-			resp.Removed = append(resp.Removed, s.GetSpec().GetAnnotations().GetName())
-			if err := tx.Remove(model.Secrets, s.GetId()); err != nil {
-				return err
-			}
-		}
-		last = max(last, version)
 		next := &api.Secret{Id: id, Spec: model.Clone(old.GetSpec())}
 		next.Spec.Data = slices.Clone(req.GetData())
-		setLabel(next, labelVersion, strconv.FormatUint(last+1, 10))
-		if resp.FormerName, err = retire(tx, old, version); err != nil {
+		pastOf(tx.Snapshot(), old).replace(old).store(tx.Snapshot(), next)
+		done, err := secretVersions().succeed(tx, old, next, func(id string) bool { return inAnyUse(tx, id) })
+		if err != nil {
 			return err
 		}
-		if err := tx.Create(next); err != nil {
-			return err
-		}
-		resp.SecretId, resp.Version = id, last+1
-		resp.Services, err = moveServices(tx, old.GetId(), next)
+		resp.SecretId, resp.Version, resp.FormerName, resp.Removed = id, done.number, done.formerName, done.removed
+		resp.Services, err = moveServices(tx, old.GetId(), next, req.GetSkip())
 		return err
 	})
 	if err != nil {
@@ -108,26 +80,21 @@ func (r *Secrets) Rollback(ctx context.Context, req *skepv1.RollbackSecretReques
 			return err
 		}
 		name := now.GetSpec().GetAnnotations().GetName()
-		var back *api.Secret
-		for s := range formerOf(tx.Snapshot(), name) {
-			if back == nil || s.GetMeta().GetVersion().GetIndex() > back.GetMeta().GetVersion().GetIndex() {
-				back = s
-			}
-		}
-		if back == nil {
+		former := secretVersions().former(tx.Snapshot(), name)
+		if len(former) == 0 {
 			return model.Errorf(model.Precondition, "secret %s has no former value: it was never rotated", name)
 		}
-		if resp.FormerName, err = retire(tx, now, versionOf(tx.Snapshot(), now)); err != nil {
-			return err
-		}
-		back = model.Clone(back)
+		newest := slices.MaxFunc(former, func(a, b model.Object) int {
+			return cmp.Compare(a.GetMeta().GetVersion().GetIndex(), b.GetMeta().GetVersion().GetIndex())
+		})
+		back := model.Clone(tx.Snapshot().Secret(newest.GetId()))
 		back.Spec.Annotations.Name = name
-		delete(back.GetSpec().GetAnnotations().GetLabels(), labelFormer)
-		if err := tx.Update(back); err != nil {
+		pastOf(tx.Snapshot(), now).replace(now).store(tx.Snapshot(), back)
+		if _, resp.FormerName, err = secretVersions().revive(tx, now, newest, back.GetSpec().GetAnnotations()); err != nil {
 			return err
 		}
-		resp.SecretId, resp.Version = back.GetId(), numberOf(back)
-		resp.Services, err = moveServices(tx, now.GetId(), back)
+		resp.SecretId, resp.Version = back.GetId(), secretVersions().labelled(back)
+		resp.Services, err = moveServices(tx, now.GetId(), back, req.GetSkip())
 		return err
 	})
 	if err != nil {
@@ -146,42 +113,15 @@ func rotatable(s *store.Snapshot, id string) (*api.Secret, error) {
 	if d := secret.GetSpec().GetDriver(); d != nil {
 		return nil, model.Errorf(model.Precondition, "secret %s gets its value from the driver %s: change it there, and run `docker service update --force` on the services that use it", a.GetName(), d.GetName())
 	}
-	if of := a.GetLabels()[labelFormer]; of != "" {
+	if of := a.GetLabels()[model.FormerSecretLabel]; of != "" {
 		return nil, model.Errorf(model.Precondition, "secret %s is a former value of %s: use the name of the current one", a.GetName(), of)
 	}
 	return secret, nil
 }
 
-// checkFormer refuses a label by which a secret would become a former value of another one. A
-// former value may keep its label, or lose it, and is a secret like others then.
-func checkFormer(spec, old *api.SecretSpec) error {
-	of, set := spec.GetAnnotations().GetLabels()[labelFormer]
-	if was, had := old.GetAnnotations().GetLabels()[labelFormer]; !set || had && of == was {
-		return nil
-	}
-	return invalid("label %s of secret %s is reserved: `skep secret rotate` sets it on former values", labelFormer, spec.GetAnnotations().GetName())
-}
-
-// retire renames a secret that gives its name to another value, and returns its new name.
-func retire(tx *store.Tx, secret *api.Secret, version uint64) (string, error) {
-	old := model.Clone(secret)
-	name := old.GetSpec().GetAnnotations().GetName()
-	former := fmt.Sprintf("%s.%d", name, version)
-	if err := validPayloadName(&api.Annotations{Name: former}); err != nil {
-		return "", invalid("the former value of secret %s would be called %s, which is longer than a name may be", name, former)
-	}
-	setLabel(old, labelVersion, strconv.FormatUint(version, 10))
-	setLabel(old, labelFormer, name)
-	old.Spec.Annotations.Name = former
-	if tx.Snapshot().IDByName(model.Secrets, former) != "" {
-		return "", model.Errorf(model.Exists, "the former value of secret %s would be called %s, but there is a secret of this name", name, former)
-	}
-	return former, tx.Update(old)
-}
-
 // moveServices makes the services that use a secret refer to its new value, also those that a failed rotation left
-// with an older one.
-func moveServices(tx *store.Tx, from string, to *api.Secret) ([]*skepv1.RotatedService, error) {
+// with an older one. The running tasks of the services that skip names stay.
+func moveServices(tx *store.Tx, from string, to *api.Secret, skip []string) ([]*skepv1.RotatedService, error) {
 	name := to.GetSpec().GetAnnotations().GetName()
 	outdated := func(r *api.SecretReference) bool {
 		return r.GetSecretId() == from || r.GetSecretName() == name && rotatedAway(tx.Snapshot(), r)
@@ -202,7 +142,11 @@ func moveServices(tx *store.Tx, from string, to *api.Secret) ([]*skepv1.RotatedS
 			}
 			// A job's iteration stays: a rotation is no reason to run it again.
 			replaceSpec(tx, service, spec, old.GetMeta().GetVersion())
-			moved = append(moved, &skepv1.RotatedService{Id: old.GetId(), Name: spec.GetAnnotations().GetName(), Job: isJob(spec)})
+			skipped, err := spare(tx, service, to.GetId(), slices.Contains(skip, model.NameOf(old)))
+			if err != nil {
+				return nil, err
+			}
+			moved = append(moved, &skepv1.RotatedService{Id: old.GetId(), Name: model.NameOf(old), Job: isJob(spec), Skipped: skipped})
 		} else if !refreshPrevious(tx.Snapshot(), service) {
 			continue
 		}
@@ -210,40 +154,40 @@ func moveServices(tx *store.Tx, from string, to *api.Secret) ([]*skepv1.RotatedS
 			return nil, err
 		}
 	}
+	for _, service := range skip {
+		if !slices.ContainsFunc(moved, func(s *skepv1.RotatedService) bool { return s.GetName() == service }) {
+			return nil, invalid("cannot skip %s: no service of this name uses secret %s; `skep secret rotate %[2]s --plan` lists those that do", service, name)
+		}
+	}
 	return moved, nil
 }
 
-// rotations describes the secrets that have the same name in two specs, but another value.
-func rotations(s *store.Snapshot, from, to *api.ServiceSpec) []*skepv1.SettingChange {
-	value := func(r *api.SecretReference) string {
-		secret := s.Secret(r.GetSecretId())
-		if secret == nil {
-			return "a removed value"
-		}
-		return fmt.Sprintf("value %d", versionOf(s, secret))
+// spare marks the tasks of a service that a rotation skips, and unmarks those of others. It reports whether they run on
+// without the new value.
+func spare(tx *store.Tx, service *api.Service, secretID string, skip bool) (bool, error) {
+	if err := needLevel(tx.Snapshot(), model.LevelHosts, "rotations that skip a service"); skip && err != nil {
+		return false, err
 	}
-	var list []*skepv1.SettingChange
-	seen := map[string]bool{}
-	for _, is := range to.GetTask().GetContainer().GetSecrets() {
-		for _, was := range from.GetTask().GetContainer().GetSecrets() {
-			if name := is.GetSecretName(); name == was.GetSecretName() && is.GetSecretId() != was.GetSecretId() && !seen[name] {
-				seen[name] = true
-				list = append(list, &skepv1.SettingChange{What: "rotation of secret " + name, From: value(was), To: value(is)})
-			}
+	for _, old := range slices.Collect(tx.Snapshot().TasksByService(service.GetId())) {
+		ids := model.ListOf(old.GetAnnotations().GetLabels()[model.SkippedLabel])
+		replaced := old.GetDesiredState() > api.TaskState_RUNNING && old.GetStatus().GetState() != api.TaskState_COMPLETE
+		if replaced || slices.Contains(ids, secretID) == skip {
+			continue
 		}
-	}
-	return list
-}
-
-// formerOf lists the former values of a secret.
-func formerOf(s *store.Snapshot, name string) func(yield func(*api.Secret) bool) {
-	return func(yield func(*api.Secret) bool) {
-		for secret := range s.Secrets() {
-			if secret.GetSpec().GetAnnotations().GetLabels()[labelFormer] == name && !yield(secret) {
-				return
-			}
+		ids = slices.DeleteFunc(ids, func(id string) bool { return id == secretID || tx.Snapshot().Whole().Secret(id) == nil })
+		if skip {
+			ids = append(ids, secretID)
+		}
+		task := model.Clone(old)
+		task.Annotations = cmp.Or(task.GetAnnotations(), new(api.Annotations))
+		setLabel(task.GetAnnotations(), model.SkippedLabel, strings.Join(ids, ","))
+		if err := tx.Update(task); err != nil {
+			return false, err
 		}
 	}
+	return skip || slices.ContainsFunc(service.GetSpec().GetTask().GetContainer().GetSecrets(), func(r *api.SecretReference) bool {
+		return r.GetSecretId() == secretID && model.Spared(service.GetSpec(), nil, r)
+	}), nil
 }
 
 // inAnyUse reports whether a service refers to a secret, or a task or the rollback of a failed rotation may need it.
@@ -263,33 +207,4 @@ func inAnyUse(tx *store.Tx, id string) bool {
 		}
 	}
 	return false
-}
-
-// versionOf returns the number of the value that has the name now. Who edits the labels of a
-// secret loses the number; then it follows those of the former values.
-func versionOf(s *store.Snapshot, secret *api.Secret) uint64 {
-	if n := numberOf(secret); n > 0 {
-		return n
-	}
-	var last uint64
-	for former := range formerOf(s, secret.GetSpec().GetAnnotations().GetName()) {
-		last = max(last, numberOf(former))
-	}
-	return last + 1
-}
-
-// numberOf returns the number on a secret's label, zero without one.
-func numberOf(s *api.Secret) uint64 {
-	n, err := strconv.ParseUint(s.GetSpec().GetAnnotations().GetLabels()[labelVersion], 10, 32)
-	if err != nil {
-		return 0
-	}
-	return n
-}
-
-func setLabel(s *api.Secret, key, value string) {
-	if s.Spec.Annotations.Labels == nil {
-		s.Spec.Annotations.Labels = map[string]string{}
-	}
-	s.Spec.Annotations.Labels[key] = value
 }

@@ -43,7 +43,7 @@ const userRPCs = `
 	viewer   scoped skep.v1.Insight Explain Overview
 	node     whole  skep.v1.Insight Report Observe
 	operator scoped skep.v1.Plans PlanStack
-	operator scoped skep.v1.Secrets Rotate Rollback
+	operator scoped skep.v1.Secrets Rotate Rollback PlanRotation
 	viewer   scoped skep.v1.Consents ListConsents
 	admin    whole  skep.v1.Consents ChangeConsents
 	viewer   scoped skep.v1.Policies ListPolicies

@@ -15,6 +15,9 @@ func redacted(s *api.Secret) *api.Secret {
 	if c.GetSpec() != nil {
 		c.Spec.Data = nil
 	}
+	if a := c.GetSpec().GetAnnotations(); a != nil {
+		a.Indices = nil // digests of its values
+	}
 	return c
 }
 
@@ -49,7 +52,7 @@ func (o *Ops) CreateSecret(ctx context.Context, req *api.CreateSecretRequest) (*
 	if err := o.validateSecret(ctx, spec); err != nil {
 		return nil, fail(err)
 	}
-	if err := checkFormer(spec, nil); err != nil {
+	if err := secretVersions().checkFormer(spec.GetAnnotations(), nil); err != nil {
 		return nil, fail(err)
 	}
 	id, err := o.newID()
@@ -100,13 +103,24 @@ func (o *Ops) validateDriver(ctx context.Context, spec *api.SecretSpec) error {
 	return o.secretDriver(ctx, name)
 }
 
-// UpdateSecret changes a secret's labels.
+// UpdateSecret changes a secret's labels. A secret of a stack also takes a new value, as a new version.
 func (o *Ops) UpdateSecret(ctx context.Context, req *api.UpdateSecretRequest) (*api.UpdateSecretResponse, error) {
 	if err := needUpdate(req.GetSecretId(), req.GetSecretVersion(), req.GetSpec() != nil); err != nil {
 		return nil, fail(err)
 	}
+	id, err := o.newID()
+	if err != nil {
+		return nil, fail(err)
+	}
+	if req.GetSpec().GetDriver() != nil { // which asks the plugin, so not in the transaction
+		if old, _, err := read[*api.Secret](ctx, o, model.Secrets, req.GetSecretId()); err == nil && secretVersions().followsFile(old, &api.Secret{Spec: req.GetSpec()}) {
+			if err := o.validateDriver(ctx, req.GetSpec()); err != nil {
+				return nil, fail(err)
+			}
+		}
+	}
 	var updated *api.Secret
-	err := o.update(ctx, func(tx *store.Tx) error {
+	err = o.update(ctx, func(tx *store.Tx) error {
 		old, err := lookup[*api.Secret](tx.Snapshot(), model.Secrets, req.GetSecretId())
 		if err != nil {
 			return err
@@ -114,21 +128,56 @@ func (o *Ops) UpdateSecret(ctx context.Context, req *api.UpdateSecretRequest) (*
 		updated = model.Clone(old)
 		updated.Meta = at(old.GetMeta(), req.GetSecretVersion())
 		updated.Spec = model.Clone(req.GetSpec())
-		if updated.Spec.Data == nil { // what was read has none
+		if updated.Spec.Data == nil && updated.GetSpec().GetDriver() == nil { // what was read has none
 			updated.Spec.Data = old.GetSpec().GetData()
 		}
-		if err := onlyLabels(old.GetSpec(), updated.GetSpec()); err != nil {
-			return err
-		}
-		if err := checkFormer(updated.GetSpec(), old.GetSpec()); err != nil {
-			return err
-		}
-		return tx.Update(updated)
+		updated, err = updateSecret(tx, old, updated, id, len(req.GetSpec().GetData()) > 0)
+		return err
 	})
 	if err != nil {
 		return nil, fail(err)
 	}
 	return &api.UpdateSecretResponse{Secret: redacted(updated)}, nil
+}
+
+// updateSecret writes an update, and returns the secret that has the name then. A new version gets newID. withData is set
+// if the request had the secret's data.
+func updateSecret(tx *store.Tx, old, updated *api.Secret, newID string, withData bool) (*api.Secret, error) {
+	v, past := secretVersions(), pastOf(tx.Snapshot(), old)
+	if err := v.checkFormer(updated.GetSpec().GetAnnotations(), old.GetSpec().GetAnnotations()); err != nil {
+		return nil, err
+	}
+	if v.followsFile(old, updated) && withData && past.had(updated) {
+		updated.Spec.Data, withData = old.GetSpec().GetData(), false // a deployment never undoes a rotation
+	}
+	known := past.deployed != ""
+	if withData {
+		past.deployed = valueDigest(updated)
+	}
+	if !v.followsFile(old, updated) {
+		if err := onlyLabels(old.GetSpec(), updated.GetSpec()); err != nil {
+			return nil, err
+		}
+		v.keepNumber(old, updated)
+		past.store(tx.Snapshot(), updated)
+		return updated, tx.Update(updated)
+	}
+	if !known && withData {
+		return nil, model.Errorf(model.Precondition, "secret %s was rotated before Skep 0.7.0, so it is unknown whether its file is newer than the rotation: "+
+			"give both the same value once, by changing the file or with `skep secret rotate %[1]s < FILE`", model.NameOf(old))
+	}
+	if updated.GetSpec().GetDriver() == nil {
+		if err := checkSecretData(updated.GetSpec().GetTemplating(), updated.GetSpec().GetData()); err != nil {
+			return nil, err
+		}
+	}
+	next := &api.Secret{Id: newID, Spec: updated.GetSpec()}
+	past.store(tx.Snapshot(), next)
+	current := model.Clone(old)
+	current.Meta = updated.GetMeta() // with the version that the caller read
+	stored, err := v.deploy(tx, current, next, func(id string) bool { return inAnyUse(tx, id) })
+	secret, _ := stored.(*api.Secret)
+	return secret, err
 }
 
 // RemoveSecret deletes a secret that no service's spec uses.

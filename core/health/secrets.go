@@ -29,7 +29,7 @@ func (e *evaluation) rotatedSecret(v *service) string {
 	return name
 }
 
-// secretProblems reports the services that went back to a secret's former value while the secret itself did not.
+// secretProblems reports the services that have a secret's former value: they were rolled back, or not deployed with the new one.
 func secretProblems(e *evaluation) []*skepv1.Problem {
 	var stale Groups
 	for _, v := range e.services {
@@ -39,7 +39,7 @@ func secretProblems(e *evaluation) []*skepv1.Problem {
 	}
 	return stale.Problems(Type{"secret-rotation-undone", Soon, OfServices}, func(secret string, names []string) *skepv1.Problem {
 		return &skepv1.Problem{
-			Text: fmt.Sprintf("%s: the rotation of secret %s was rolled back there, but the next deployment brings its new value again: run `skep secret rollback %[2]s`, or rotate it again",
+			Text: fmt.Sprintf("%s: a former value of secret %s is in use there, and the next deployment brings the current one: deploy, or run `skep secret rollback %[2]s`",
 				subject("service", names), secret),
 			Command: "skep secret rollback " + secret,
 		}

@@ -187,9 +187,13 @@ func put(tx *store.Tx, service *api.Service, r Revision) error {
 	}
 	old, name := place(tx.Snapshot(), service.GetId(), r.Number)
 	if old != nil {
+		forgotten, _ := decode(old)
 		old = model.Clone(old)
 		old.Kind, old.Payload = model.RevisionKind, payload
-		return tx.Update(old)
+		if err := tx.Update(old); err != nil {
+			return err
+		}
+		return releaseConfigs(tx, forgotten.Spec)
 	}
 	if err := tx.DefineKind(ids(model.RevisionKind), model.RevisionKind, "how services were before, shown by skep history"); err != nil {
 		return err

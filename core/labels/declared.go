@@ -25,6 +25,7 @@ const (
 	Engine    Object = "engine"
 	Task      Object = "task"
 	Secret    Object = "secret"
+	Config    Object = "config"
 )
 
 // Label declares one label.
@@ -51,6 +52,7 @@ func All() []Label {
 		{model.OutwardLabel, service, "`none`, or a list of address ranges and ports", checkOutward},
 		{model.PublishAddressLabel, service, "list of `PORT[/PROTOCOL]=ADDRESS`", checkBindings},
 		{model.MeshSourceLabel, []Object{Service, Network, Engine}, "`keep`, `masquerade`", checkMeshSource},
+		{model.NoRestartLabel, service, "list of the service's secrets", nil},
 		{model.ClosedLabel, network, "`true`, `false`", checkBool},
 		{model.SharedLabel, network, "`true`, `false`", checkBool},
 		{model.EncryptLabel, swarm, "`all`", checkEncrypt},
@@ -116,7 +118,9 @@ func internal() []Label {
 		"skep.probes", model.SubnetsLabel, model.ProtectsLabel, model.WireGuardKeyLabel)
 	add([]Object{Engine, Task}, model.NoRootLabel)
 	add([]Object{Task}, model.AllowedLabel, model.HardenedLabel, model.ReplacesLabel, model.StartsBesideLabel, model.EvictedLabel, "skep.trust")
-	add([]Object{Secret}, model.FormerSecretLabel, "skep.secret.version")
+	add([]Object{Secret}, model.FormerSecretLabel, model.SecretVersionLabel)
+	add([]Object{Config}, model.FormerConfigLabel, model.ConfigVersionLabel)
+	add([]Object{Task}, model.SkippedLabel)
 	add([]Object{Service, Container}, "skep.import")
 	return out
 }

@@ -39,7 +39,7 @@ func (r *revisions) dirty(s *api.Service, t *api.Task, n *api.Node) bool {
 	if !sameEndpoint(s.GetSpec().GetEndpoint(), t.GetEndpoint().GetSpec()) {
 		return true
 	}
-	d := r.compare(s.GetSpec().GetTask(), t.GetSpec())
+	d := r.compare(s.GetSpec().GetTask(), withSpared(s, t))
 	state := t.GetStatus().GetState()
 	pulled := state == api.TaskState_COMPLETE || t.GetDesiredState() <= api.TaskState_RUNNING && state >= api.TaskState_READY && state <= api.TaskState_RUNNING
 	switch {

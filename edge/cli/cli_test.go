@@ -169,10 +169,6 @@ func TestDeployAndRemove(t *testing.T) {
 		t.Errorf("prune: %s", out)
 	}
 
-	changed := write(t, "name: shop\nservices: {db: {image: x, configs: [settings]}}\nconfigs: {settings: {content: \"a=2\"}}\n")
-	if _, err := skep(t, host, "deploy", "--resolve-image=never", changed); err == nil || !strings.Contains(err.Error(), "give the new content a new name") {
-		t.Errorf("a changed config: %v", err)
-	}
 	elsewhere := write(t, "name: shop\nservices: {db: {image: x, networks: [x]}}\nnetworks: {x: {external: true}}\n")
 	if _, err := skep(t, host, "deploy", "--resolve-image=never", elsewhere); err == nil || !strings.Contains(err.Error(), "network x is external in the compose file but does not exist") {
 		t.Errorf("a missing external network: %v", err)

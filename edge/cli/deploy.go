@@ -51,8 +51,8 @@ a health check, or are complete if they are jobs. If one of those fails, a plain
 required: false continue with a warning; a condition such as service_healthy stops the deployment.
 
 A service or job whose definition did not change is left alone, and the command fails if its update is
-paused. A secret or config whose file changed gets a new version, and its services are updated. A value
-from skep secret rotate stays until the file has a value that the secret never had.
+paused. A secret or config whose file changed gets a new version, and its services are updated. A
+deployment never brings back a value that skep secret rotate has replaced.
 
 The command first asks the swarm what it would do. If the swarm refuses any part, the command names every
 refusal and changes nothing. --plan only shows the answer: what would be created, changed and removed, and

@@ -1,14 +1,14 @@
 package cli
 
 import (
-	"bytes"
 	"context"
-	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/containerd/errdefs"
 	"github.com/moby/moby/client"
 
+	"github.com/skep-dev/skep/core/model"
 	"github.com/skep-dev/skep/edge/cli/compose"
 )
 
@@ -57,9 +57,18 @@ func (p *deployment) secret(ctx context.Context, s compose.Secret) (string, erro
 	case s.External:
 		return have.Secret.ID, nil
 	}
-	// The content of a secret cannot be read back, so the swarm is asked to accept it.
-	_, err = p.d.SecretUpdate(ctx, have.Secret.ID, client.SecretUpdateOptions{Version: have.Secret.Version, Spec: s.Spec})
-	return have.Secret.ID, immutable(err, "secret", s.Spec.Name)
+	// The content of a secret cannot be read back, so the swarm decides whether it is new.
+	if _, err = p.d.SecretUpdate(ctx, have.Secret.ID, client.SecretUpdateOptions{Version: have.Secret.Version, Spec: s.Spec}); err != nil {
+		return "", notUpdated(err, "secret", s.Spec.Name)
+	}
+	now, err := p.d.SecretInspect(ctx, s.Spec.Name, client.SecretInspectOptions{})
+	if err != nil {
+		return "", fmt.Errorf("find secret %s: %w", s.Spec.Name, err)
+	}
+	if now.Secret.ID != have.Secret.ID {
+		p.say("updated secret %s to version %s", s.Spec.Name, now.Secret.Spec.Labels[model.SecretVersionLabel])
+	}
+	return now.Secret.ID, nil
 }
 
 func (p *deployment) config(ctx context.Context, c compose.Config) (string, error) {
@@ -78,24 +87,32 @@ func (p *deployment) config(ctx context.Context, c compose.Config) (string, erro
 		return "", fmt.Errorf("find config %s: %w", c.Spec.Name, err)
 	case c.External:
 		return have.Config.ID, nil
-	case !bytes.Equal(have.Config.Spec.Data, c.Spec.Data):
-		return "", immutable(errors.New("its content changed"), "config", c.Spec.Name)
 	}
-	_, err = p.d.ConfigUpdate(ctx, have.Config.ID, client.ConfigUpdateOptions{Version: have.Config.Version, Spec: c.Spec})
-	return have.Config.ID, immutable(err, "config", c.Spec.Name)
+	if _, err = p.d.ConfigUpdate(ctx, have.Config.ID, client.ConfigUpdateOptions{Version: have.Config.Version, Spec: c.Spec}); err != nil {
+		return "", notUpdated(err, "config", c.Spec.Name)
+	}
+	now, err := p.d.ConfigInspect(ctx, c.Spec.Name, client.ConfigInspectOptions{})
+	if err != nil {
+		return "", fmt.Errorf("find config %s: %w", c.Spec.Name, err)
+	}
+	if now.Config.ID != have.Config.ID {
+		p.say("updated config %s to version %s", c.Spec.Name, now.Config.Spec.Labels[model.ConfigVersionLabel])
+	}
+	return now.Config.ID, nil
 }
 
-// immutable explains the refusal to change a secret or config.
-func immutable(err error, kind, name string) error {
-	if err == nil {
-		return nil
-	}
-	return fmt.Errorf("update %s %s: %w\n%s", kind, name, err, newName(kind, name))
+// notUpdated is the error for a secret or config that the swarm does not update.
+func notUpdated(err error, kind, name string) error {
+	return fmt.Errorf("update %s %s: %s", kind, name, explainImmutable(err.Error(), kind, name))
 }
 
-// newName says what to do about a secret or config whose content changed.
-func newName(kind, name string) string {
-	return fmt.Sprintf("its content differs from what the swarm has, and a %s cannot change: give the new content a new name, for example `name: %s_2`, and the services get that", kind, name)
+// explainImmutable adds the next step to a refusal to change the content of a secret or config.
+func explainImmutable(refusal, kind, name string) string {
+	if !strings.Contains(refusal, "only updates to Labels") {
+		return refusal
+	}
+	return fmt.Sprintf("%s\nthe %s exists with other content, and belongs to another stack or to none: choose another name, for example `name: %s_2`, or write external: true. "+
+		"Before Skep 0.7.0, managers change no secret or config", refusal, kind, name)
 }
 
 // missing is the error for a secret or config that only the swarm can have.

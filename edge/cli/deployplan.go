@@ -88,10 +88,7 @@ func refused(what string, plan *skepv1.StackPlan) error {
 		if part := s.GetKind() + " " + s.GetName(); !strings.HasPrefix(text, part) { // many refusals name it themselves
 			text = part + ": " + text
 		}
-		if strings.Contains(s.GetRefusal(), "only updates to Labels") {
-			text += "\n" + newName(s.GetKind(), s.GetName())
-		}
-		list = append(list, text)
+		list = append(list, explainImmutable(text, s.GetKind(), s.GetName()))
 	}
 	if len(list) == 0 {
 		return nil

@@ -61,7 +61,7 @@ to deploy exactly this, add to the command, in place of --plan: --as-planned 4f1
 	for _, args := range [][]string{{"--plan", file}, {file}} {
 		f.calls = nil
 		_, err := skep(t, host, append([]string{"deploy", "--resolve-image=never"}, args...)...)
-		if err == nil || !strings.Contains(err.Error(), "config s_conf: only updates to Labels are allowed\nits content differs from what the swarm has, and a config cannot change: give the new content a new name") ||
+		if err == nil || !strings.Contains(err.Error(), "config s_conf: only updates to Labels are allowed\nthe config exists with other content, and belongs to another stack or to none: choose another name") ||
 			!strings.Contains(err.Error(), "\nservice s_x already exists") {
 			t.Errorf("%v: %v", args, err)
 		}

@@ -165,5 +165,5 @@ func seenBy(scope people.Scope, c audit.Change) bool {
 	method, pattern, _ := strings.Cut(c.What, " ")
 	object := strings.HasPrefix(pattern, "/services/") || strings.HasPrefix(pattern, "/secrets/") || strings.HasPrefix(pattern, "/configs/") ||
 		strings.HasPrefix(pattern, "/networks/") || strings.HasPrefix(pattern, "/skep/v1/services/") || strings.HasPrefix(pattern, "/skep/v1/secrets/")
-	return object && method != http.MethodGet && c.Outcome == audit.Done && c.Object != "" && scope.Holds(cmp.Or(c.Name, c.Object))
+	return object && !strings.HasSuffix(pattern, "/plan") && method != http.MethodGet && c.Outcome == audit.Done && c.Object != "" && scope.Holds(cmp.Or(c.Name, c.Object))
 }

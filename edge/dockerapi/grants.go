@@ -97,6 +97,7 @@ const operatorRoutes = `
 	DELETE /secrets/{id}
 	POST /skep/v1/secrets/{id}/rotate
 	POST /skep/v1/secrets/{id}/rollback
+	POST /skep/v1/secrets/{id}/plan
 	POST /skep/v1/plan
 	POST /skep/v1/services/{id}/return
 	POST /skep/v1/services/{id}/pause

@@ -11,20 +11,45 @@ import (
 	"github.com/skep-dev/skep/edge/dockerapi/httpapi"
 )
 
+// rotationBody asks for a rotation, or without Data for its rollback.
+type rotationBody struct {
+	Data []byte
+	// Skip names the services whose tasks are not restarted.
+	Skip []string
+}
+
 // routeRotation adds how a secret gets a new value, which Docker does not know.
 func (a *API) routeRotation() {
 	a.handle("POST", "/skep/v1/secrets/{id}/rotate", func(ctx context.Context, c api.ControlClient, w http.ResponseWriter, r *http.Request) error {
-		var body struct{ Data []byte }
+		var body rotationBody
 		if err := httpapi.ReadJSON(w, r, &body); err != nil {
 			return err
 		}
 		return a.rotation(ctx, c, w, r, func(s skepv1.SecretsClient, id string) (proto.Message, error) {
-			return s.Rotate(ctx, &skepv1.RotateSecretRequest{SecretId: id, Data: body.Data})
+			return s.Rotate(ctx, &skepv1.RotateSecretRequest{SecretId: id, Data: body.Data, Skip: body.Skip})
 		})
 	})
 	a.handle("POST", "/skep/v1/secrets/{id}/rollback", func(ctx context.Context, c api.ControlClient, w http.ResponseWriter, r *http.Request) error {
+		var body rotationBody
+		if r.ContentLength != 0 {
+			if err := httpapi.ReadJSON(w, r, &body); err != nil {
+				return err
+			}
+		}
 		return a.rotation(ctx, c, w, r, func(s skepv1.SecretsClient, id string) (proto.Message, error) {
-			return s.Rollback(ctx, &skepv1.RollbackSecretRequest{SecretId: id})
+			return s.Rollback(ctx, &skepv1.RollbackSecretRequest{SecretId: id, Skip: body.Skip})
+		})
+	})
+	a.handle("POST", "/skep/v1/secrets/{id}/plan", func(ctx context.Context, c api.ControlClient, w http.ResponseWriter, r *http.Request) error {
+		var body struct {
+			Rollback bool
+			Skip     []string
+		}
+		if err := httpapi.ReadJSON(w, r, &body); err != nil {
+			return err
+		}
+		return a.rotation(ctx, c, w, r, func(s skepv1.SecretsClient, id string) (proto.Message, error) {
+			return s.PlanRotation(ctx, &skepv1.PlanRotationRequest{SecretId: id, Rollback: body.Rollback, Skip: body.Skip})
 		})
 	})
 }

@@ -96,6 +96,7 @@ const keptRoutes = `
 	DELETE /secrets/{id}
 	POST /skep/v1/secrets/{id}/rotate
 	POST /skep/v1/secrets/{id}/rollback
+	POST /skep/v1/secrets/{id}/plan
 	POST /skep/v1/plan
 	POST /configs/create
 	POST /configs/{id}/update

@@ -36,7 +36,7 @@ services:
       update_config: {order: start-first, monitor: 2s}
       rollback_config: {order: start-first, monitor: 2s}
 
-  # Runs once for each release, before web is updated.
+  # Runs when the schema has changed, before web is updated.
   migrate:
     image: ${POSTGRES_IMAGE:-postgres:15-alpine}
     command:
@@ -75,24 +75,17 @@ services:
     deploy:
       labels:
         skep.stay: "true" # run only on the node that holds the volume
+        skep.secret.no-restart: shop_admin_password # it is read only when the volume is initialized
       update_config: {monitor: 2s}
 
-# A config cannot change, so each release has its own.
+# A changed file becomes a new version, and the services that use it are updated.
 configs:
-  app:
-    name: shop_app_${RELEASE:-1}
-    file: app.py
-  driver:
-    name: shop_driver_${RELEASE:-1}
-    file: postgres.py
-  schema:
-    name: shop_schema_${RELEASE:-1}
-    file: schema.sql
-  nginx:
-    name: shop_nginx_${PROXY_RELEASE:-1}
-    file: nginx.conf
+  app: {file: app.py}
+  driver: {file: postgres.py}
+  schema: {file: schema.sql}
+  nginx: {file: nginx.conf}
 
-# External, so that a deployment needs no passwords and still works after `skep secret rotate`.
+# External, so that a deployment needs no passwords.
 secrets:
   shop_admin_password: {external: true}
   shop_db_password: {external: true}
