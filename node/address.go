@@ -1,10 +1,13 @@
 package node
 
 import (
+	"context"
 	"net"
 	"net/netip"
+	"regexp"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/skep-dev/skep/core/model"
 )
@@ -76,6 +79,70 @@ func resolveAdvertise(links []link, spec string, listen netip.AddrPort) (netip.A
 		return netip.AddrPort{}, err
 	}
 	return netip.AddrPortFrom(addr, listen.Port()), nil
+}
+
+// advertised is where others reach a node: addr is HOST:PORT, whose host may be a DNS name, and ip what it means.
+type advertised struct {
+	addr string
+	ip   netip.Addr
+}
+
+// lookupTimeout bounds the lookup of a name to advertise.
+const lookupTimeout = 5 * time.Second
+
+// advertise is resolveAdvertise, but also takes a DNS name, which stays a name.
+func advertise(ctx context.Context, links []link, spec string, listen netip.AddrPort) (advertised, error) {
+	at, err := resolveAdvertise(links, spec, listen)
+	host, port, badPort := splitHostPort(spec)
+	if err == nil || badPort != nil || !isHostName(host) {
+		return advertised{at.String(), at.Addr()}, err
+	}
+	if _, _, hasPort := cutPort(spec); !hasPort {
+		port = listen.Port()
+	}
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+	defer cancel()
+	found, lookupErr := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
+	if lookupErr != nil && !strings.Contains(host, ".") {
+		return advertised{}, err // more likely a misspelt interface
+	}
+	if lookupErr != nil {
+		return advertised{}, model.Errorf(model.Invalid, "%w, or a name that resolves: %w", err, lookupErr)
+	}
+	ip, err := addressOfName(links, found)
+	if err != nil {
+		return advertised{}, model.Errorf(model.Invalid, "%s resolves to a loopback address on this machine, and %w: correct /etc/hosts", host, err)
+	}
+	return advertised{net.JoinHostPort(host, strconv.Itoa(int(port))), ip}, nil
+}
+
+// isHostName reports whether a text has the form of a DNS name, and not that of an address.
+func isHostName(host string) bool {
+	return len(host) <= 253 && regexp.MustCompile(`^([a-zA-Z0-9_-]+\.)*[a-zA-Z][a-zA-Z0-9_-]*\.?$`).MatchString(host)
+}
+
+// addressOfName chooses among the addresses of a node's name: one of the machine's own first, and IPv4 before IPv6. Many
+// distributions map the machine's name to a loopback address, which says nothing.
+func addressOfName(links []link, found []netip.Addr) (netip.Addr, error) {
+	var best netip.Addr
+	rank := func(a netip.Addr) (n int) {
+		if hasAddress(links, a) {
+			n += 2
+		}
+		if a.Is4() {
+			n++
+		}
+		return n
+	}
+	for _, a := range found {
+		if a = a.Unmap(); a.IsGlobalUnicast() && (!best.IsValid() || rank(a) > rank(best)) {
+			best = a
+		}
+	}
+	if best.IsValid() {
+		return best, nil
+	}
+	return onlyAddress(links)
 }
 
 // parseAdvertise reads what the user said; port is the one without a word.

@@ -83,7 +83,7 @@ func (s *membership) Restore(ctx context.Context, data []byte, req dockerapi.Res
 	if listen == "" {
 		listen = defaultListen
 	}
-	saved, err := s.addresses(listen, req.AdvertiseAddr, req.DataPathAddr)
+	saved, err := s.addresses(ctx, listen, req.AdvertiseAddr, req.DataPathAddr)
 	if err != nil {
 		return dockerapi.Restored{}, err
 	}

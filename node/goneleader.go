@@ -3,7 +3,6 @@ package node
 import (
 	"context"
 	"log/slog"
-	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -12,8 +11,8 @@ import (
 	"github.com/skep-dev/skep/control/replica"
 )
 
-// goneAfter is how long a manager that led may take to say that it lives.
-const goneAfter = 200 * time.Millisecond
+// goneTicks is how many ticks of raft a manager that led may take to say that it lives.
+const goneTicks = 2
 
 // leaveGoneLeaders closes the connection to a manager that leads no longer and does not answer: its machine is gone, and
 // who waits for its answers would do so until the network gives up.
@@ -41,7 +40,7 @@ func (r *managerRole) leaveIfGone(ctx context.Context, addr string) {
 	if conn == nil {
 		return
 	}
-	wait, cancel := context.WithTimeout(ctx, goneAfter)
+	wait, cancel := context.WithTimeout(ctx, goneTicks*r.replica.Tick())
 	defer cancel()
 	if _, err := api.NewHealthClient(conn).Check(wait, &api.HealthCheckRequest{Service: replica.HealthRaft}); status.Code(err) != codes.DeadlineExceeded {
 		return // it answers, or its connection has ended

@@ -18,7 +18,7 @@ type Gossip interface {
 func (m *member) gossipSession(msg *api.SessionMessage) gossip.Session {
 	s := gossip.Session{NodeID: msg.GetNode().GetId(), Bind: hostAddr(m.saved.ListenAddr), Advertise: hostAddr(msg.GetNode().GetStatus().GetAddr())}
 	if !s.Advertise.IsValid() || s.Advertise.IsUnspecified() {
-		s.Advertise = hostAddr(m.saved.AdvertiseAddr)
+		s.Advertise = hostAddr(m.saved.ip())
 	}
 	for _, k := range msg.GetNetworkBootstrapKeys() {
 		if k.GetSubsystem() == pki.GossipKeys {

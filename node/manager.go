@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -72,6 +73,9 @@ type managerRole struct {
 func (m *member) newManagerRole(ctx context.Context) (*managerRole, error) {
 	log := m.cfg.Log
 	listen, err := m.cfg.listenReserved(ctx, m.saved.ListenAddr)
+	if errors.Is(err, syscall.EADDRNOTAVAIL) {
+		err = fmt.Errorf("%w; if this machine's address has changed, start the daemon with --advertise-addr NEW-ADDRESS", err)
+	}
 	if err != nil {
 		return nil, model.Wrap(model.Internal, err, "failed to listen on remote API address")
 	}
@@ -99,7 +103,7 @@ func (m *member) newManagerRole(ctx context.Context) (*managerRole, error) {
 			return wire.Dial(m.creds, addr, pki.ManagerRole)
 		},
 		Caller: wire.CallerNode, CallerCertificate: wire.CallerCertificate, Log: log, Registerer: role.registry, JoinAddr: joinAddr, ForceNewCluster: m.forceNew, Clock: m.cfg.Clock,
-		Level: m.cfg.Level,
+		Level: m.cfg.Level, Identify: m.identify,
 	})
 	guard := &wire.Guard{
 		Credentials: m.creds, Removed: role.removed, Role: role.roleOf, Conns: &role.peers, Leading: role.leading, Leader: role.leader,
@@ -125,7 +129,7 @@ func (r *managerRole) register(m *member) {
 	authority := ca.New(ca.Config{State: r.replica, Members: r.replica.Members, External: external, Log: r.log, Clock: m.cfg.Clock})
 	dispatch := dispatcher.New(dispatcher.Config{
 		State: r.replica, Members: r.replica.Members, MembersChanged: r.replica.MembersChanged,
-		NodeID: m.creds.NodeID(), Caller: wire.CallerNode, Secret: plugins.Secret,
+		NodeID: m.creds.NodeID(), Addr: m.saved.ip(), FormerLeader: r.replica.FormerLeader, Caller: wire.CallerNode, Secret: plugins.Secret,
 		Log: r.log, Registerer: registerer,
 	})
 	broker := logbroker.New(logbroker.Config{State: r.replica, Caller: wire.CallerNode, Allow: ops.CheckLogs(r.replica), Log: r.log})
@@ -139,7 +143,7 @@ func (r *managerRole) register(m *member) {
 	operations := ops.Config{State: r.replica, Membership: r.replica, External: external, SecretDriver: plugins.CheckSecretDriver}
 	control, plans := ops.New(operations), ops.NewPlans(operations)
 	insight := ops.NewInsight(r.replica, r.replica)
-	insight.Clock = m.cfg.Clock
+	insight.Clock, insight.RoundTrip = m.cfg.Clock, r.replica.RoundTrip
 	registerer.MustRegister(insight.Metrics())
 	secrets, consents := ops.NewSecrets(r.replica, rand.Reader), ops.NewConsents(r.replica, rand.Reader)
 	logins, netPolicies := ops.NewLogins(r.replica, rand.Reader), ops.NewNetPolicies(r.replica, rand.Reader)
@@ -383,7 +387,7 @@ func voids(e model.Event) bool {
 // identity must not be lost on the way through the local connection. It waits a little
 // while there is none.
 func (r *managerRole) leader(ctx context.Context) (grpc.ClientConnInterface, error) {
-	deadline := time.NewTimer(wire.LeaderWait)
+	deadline := time.NewTimer(wire.LeaderWait / model.DefaultTick * r.replica.Tick())
 	defer deadline.Stop()
 	for {
 		leading, changed := r.replica.Leading()

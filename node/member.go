@@ -127,6 +127,7 @@ func (m *member) run(ctx context.Context) error {
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() error { return m.renewer.Run(ctx) })
 	group.Go(func() error { return m.agent.Run(ctx) })
+	group.Go(func() error { return m.watchAddresses(ctx) })
 	group.Go(func() error {
 		m.findRoot(ctx)
 		return nil

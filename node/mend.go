@@ -121,7 +121,7 @@ func (s *membership) rootOfManagers(ctx context.Context, saved savedState) []byt
 
 // mendState works out anew how this node takes part in its swarm, where the file that says so
 // is missing or, as broken says, damaged. That one is set aside.
-func (s *membership) mendState(kek []byte, broken error) (savedState, error) {
+func (s *membership) mendState(ctx context.Context, kek []byte, broken error) (savedState, error) {
 	path := filepath.Join(s.dir, stateFile)
 	if broken != nil {
 		if err := os.Rename(path, path+damagedSuffix); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -147,7 +147,7 @@ func (s *membership) mendState(kek []byte, broken error) (savedState, error) {
 	if len(known) > 0 {
 		remote = known[0].Addr
 	}
-	saved, err := s.joinAddresses(req, remote)
+	saved, err := s.joinAddresses(ctx, req, remote)
 	if err != nil {
 		return savedState{}, model.Wrap(model.Internal, err, path+" is missing or damaged, and this node's addresses cannot be worked out: "+
 			"start the daemon with --advertise-addr")

@@ -80,9 +80,12 @@ func (s *membership) load(ctx context.Context, kek []byte) (*member, error) {
 		}
 	}
 	if !ok {
-		if saved, err = s.mendState(kek, broken); err != nil {
+		if saved, err = s.mendState(ctx, kek, broken); err != nil {
 			return nil, err
 		}
+	}
+	if saved, err = s.currentAddresses(ctx, saved); err != nil {
+		return nil, err
 	}
 	s.beforeUpgrade(kek)
 	return newMember(s.cfg, s.dir, saved, s.keys, id)
@@ -139,8 +142,11 @@ func (s *membership) keep(ctx context.Context, m *member, fault error) {
 		if ctx.Err() != nil {
 			return
 		}
-		s.tell(fault)
-		pause := t.failed(fault)
+		var pause time.Duration
+		if !errors.Is(fault, errMoved) {
+			s.tell(fault)
+			pause = t.failed(fault)
+		}
 		if model.KindOf(fault) == model.Denied {
 			pause = max(pause, refusedAgainAfter)
 		}

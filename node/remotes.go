@@ -13,6 +13,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 
 	"github.com/skep-dev/skep/api"
@@ -128,8 +129,11 @@ func (r *remotes) addHints(from string, addrs []string, self string) (news bool)
 	return news
 }
 
-// reachable reports whether addr can be a manager's: IP:port, as managers list each other.
+// reachable reports whether addr can be a manager's: HOST:PORT, as managers list each other.
 func reachable(addr string) bool {
+	if host := hostOf(addr); isHostName(host) && strings.Contains(host, ".") {
+		return portNumber(addr) != 0
+	}
 	a, err := netip.ParseAddrPort(addr)
 	return err == nil && a.Port() != 0 && !a.Addr().IsUnspecified() && !a.Addr().IsMulticast()
 }

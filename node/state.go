@@ -24,6 +24,8 @@ type savedState struct {
 	SubnetSize         uint32
 	DataPathPort       uint32
 	JoinInProgress     bool
+	// Origins is nil in files from before Skep 0.7.0. It is not part of the sum, so that those versions can read the file.
+	Origins *origins `json:",omitempty"`
 	// Sum is that of all the others, since a damaged address can look like one. Docker leaves it out, and
 	// so may somebody who edits the file.
 	Sum string `json:",omitempty"`
@@ -49,9 +51,9 @@ func loadState(dir string) (s savedState, ok bool, err error) {
 	return s, true, nil
 }
 
-// sum returns the checksum of all members but Sum.
+// sum returns the checksum of all members but Origins and Sum.
 func (s savedState) sum() string {
-	s.Sum = ""
+	s.Origins, s.Sum = nil, ""
 	data, _ := json.Marshal(s) // there is nothing in it that could fail
 	return strconv.FormatUint(uint64(crc32.ChecksumIEEE(data)), 16)
 }

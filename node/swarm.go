@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -108,7 +109,7 @@ func (s *membership) Init(ctx context.Context, req swarm.InitRequest) (string, e
 		return "", errInSwarm()
 	}
 	req.Spec.EncryptionConfig.AutoLockManagers = req.Spec.EncryptionConfig.AutoLockManagers || req.AutoLockManagers
-	saved, err := s.addresses(req.ListenAddr, req.AdvertiseAddr, req.DataPathAddr)
+	saved, err := s.addresses(ctx, req.ListenAddr, req.AdvertiseAddr, req.DataPathAddr)
 	if err != nil {
 		return "", err
 	}
@@ -172,7 +173,7 @@ func (s *membership) forceNewCluster(ctx context.Context, req swarm.InitRequest)
 		state := s.Status().LocalNodeState
 		return "", dockerapi.NotManager(state, true, "")
 	}
-	saved, err := s.movedAddresses(req, old.saved)
+	saved, err := s.movedAddresses(ctx, req, old.saved)
 	if err != nil {
 		return "", err
 	}
@@ -201,7 +202,7 @@ func (s *membership) forceNewCluster(ctx context.Context, req swarm.InitRequest)
 
 // movedAddresses returns a node's addresses with those that a request names in the place of
 // what it had.
-func (s *membership) movedAddresses(req swarm.InitRequest, had savedState) (savedState, error) {
+func (s *membership) movedAddresses(ctx context.Context, req swarm.InitRequest, had savedState) (savedState, error) {
 	listen, advertise, dataPath := req.ListenAddr, req.AdvertiseAddr, req.DataPathAddr
 	if (listen == "" || listen == defaultListen) && advertise == "" && dataPath == "" {
 		return had, nil
@@ -215,12 +216,16 @@ func (s *membership) movedAddresses(req swarm.InitRequest, had savedState) (save
 	if dataPath == "" {
 		dataPath = had.DataPathAddr
 	}
-	moved, err := s.addresses(listen, advertise, dataPath)
+	moved, err := s.addresses(ctx, listen, advertise, dataPath)
 	if err != nil {
 		return savedState{}, err
 	}
-	had.LocalAddr, had.ListenAddr, had.AdvertiseAddr, had.DataPathAddr = moved.LocalAddr, moved.ListenAddr, moved.AdvertiseAddr, moved.DataPathAddr
-	return had, nil
+	links, err := systemLinks()
+	if err != nil {
+		return savedState{}, err
+	}
+	had.ListenAddr, had.DataPathAddr, had.Origins = moved.ListenAddr, moved.DataPathAddr, moved.Origins
+	return had.advertising(links, advertised{moved.AdvertiseAddr, hostAddr(moved.LocalAddr)}).followed(links), nil
 }
 
 // faultOf returns why a member does not run, nil while nothing is known to be wrong. It is
@@ -274,13 +279,10 @@ func (s *membership) active(ctx context.Context, m *member) error {
 }
 
 // addresses works out where to listen and what to advertise.
-func (s *membership) addresses(listen, advertise, dataPath string) (savedState, error) {
+func (s *membership) addresses(ctx context.Context, listen, advertiseAt, dataPath string) (savedState, error) {
 	links, err := systemLinks()
 	if err != nil {
 		return savedState{}, err
-	}
-	if advertise == "" {
-		advertise = s.cfg.AdvertiseAddr
 	}
 	if s.cfg.ListenAddr != "" && listen == defaultListen {
 		listen = s.cfg.ListenAddr // the client's default gives way to the daemon's setting
@@ -289,7 +291,7 @@ func (s *membership) addresses(listen, advertise, dataPath string) (savedState, 
 	if err != nil {
 		return savedState{}, err
 	}
-	a, err := resolveAdvertise(links, advertise, l)
+	a, err := advertise(ctx, links, cmp.Or(advertiseAt, s.cfg.AdvertiseAddr), l)
 	if err != nil {
 		return savedState{}, err
 	}
@@ -297,7 +299,8 @@ func (s *membership) addresses(listen, advertise, dataPath string) (savedState, 
 	if err != nil {
 		return savedState{}, err
 	}
-	return savedState{LocalAddr: a.Addr().String(), ListenAddr: l.String(), AdvertiseAddr: a.String(), DataPathAddr: d}, nil
+	saved := savedState{LocalAddr: a.ip.String(), ListenAddr: l.String(), AdvertiseAddr: a.addr, DataPathAddr: d, Origins: &origins{Configured: s.cfg.AdvertiseAddr}}
+	return saved.followed(links), nil
 }
 
 func checkPools(req swarm.InitRequest) error {
@@ -337,7 +340,7 @@ func (s *membership) Join(ctx context.Context, req swarm.JoinRequest) error {
 		return err
 	}
 	remote := withDefaultPort(req.RemoteAddrs[0])
-	saved, err := s.joinAddresses(req, remote)
+	saved, err := s.joinAddresses(ctx, req, remote)
 	if err != nil {
 		return err
 	}
@@ -366,7 +369,7 @@ func (s *membership) Join(ctx context.Context, req swarm.JoinRequest) error {
 
 // joinAddresses is addresses for a node that joins: without a clear choice it advertises
 // the address from which it reaches the manager.
-func (s *membership) joinAddresses(req swarm.JoinRequest, remote string) (savedState, error) {
+func (s *membership) joinAddresses(ctx context.Context, req swarm.JoinRequest, remote string) (savedState, error) {
 	listen := req.ListenAddr
 	if listen == "" {
 		listen = defaultListen
@@ -380,7 +383,7 @@ func (s *membership) joinAddresses(req swarm.JoinRequest, remote string) (savedS
 			_ = conn.Close()
 		}
 	}
-	return s.addresses(listen, advertise, req.DataPathAddr)
+	return s.addresses(ctx, listen, advertise, req.DataPathAddr)
 }
 
 // join enrolls this node and starts its part. It owns the pending state.
@@ -592,13 +595,13 @@ func (s *membership) Status() swarm.Info {
 	s.mu.Unlock()
 	switch info.LocalNodeState {
 	case swarm.LocalNodeStatePending:
-		info.NodeAddr = hostOf(pending.AdvertiseAddr)
+		info.NodeAddr = pending.ip()
 		info.RemoteManagers = []swarm.Peer{{Addr: pending.RemoteAddr}}
 	case swarm.LocalNodeStateActive, swarm.LocalNodeStateError:
 		if m == nil {
 			break
 		}
-		info.NodeID, info.NodeAddr = m.creds.NodeID(), hostOf(m.saved.AdvertiseAddr)
+		info.NodeID, info.NodeAddr = m.creds.NodeID(), m.saved.ip()
 		if err := m.refused(); err != nil && info.Error == "" {
 			info.Error = err.Error()
 		}
@@ -619,7 +622,7 @@ func (s *membership) Status() swarm.Info {
 			info.RemoteManagers = append(info.RemoteManagers, swarm.Peer{NodeID: r.NodeID, Addr: r.Addr})
 		}
 	case swarm.LocalNodeStateLocked:
-		info.NodeAddr = hostOf(pending.AdvertiseAddr)
+		info.NodeAddr = pending.ip()
 	case swarm.LocalNodeStateInactive:
 	}
 	return info

@@ -8,11 +8,12 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/core/model"
+	"github.com/skep-dev/skep/core/people"
 	"github.com/skep-dev/skep/core/store"
 	"github.com/skep-dev/skep/core/volumes"
 )
 
-// Warnings describes what services miss of the nodes that Adapt has removed from a state. Before are the nodes that
+// Warnings describes what services miss of the nodes that Adapt has removed from a state, and which users it brings back. Before are the nodes that
 // the state had.
 func Warnings(before []*api.Node, state *api.Snapshot) []string {
 	s := store.Decode(state.GetStore(), 0)
@@ -39,6 +40,13 @@ func Warnings(before []*api.Node, state *api.Snapshot) []string {
 		}
 		list = append(list, fmt.Sprintf("node %s had labels that constraints may need; add them again with docker node update --label-add: %s",
 			model.NodeName(n), strings.Join(pairs, ", ")))
+	}
+	var users []string
+	for _, u := range people.Users(s) {
+		users = append(users, u.GetName())
+	}
+	if len(users) > 0 {
+		list = append(list, fmt.Sprintf("the users of the backup have their access of then: %s. Repeat any later `skep user rm`, `set` or `renew`", strings.Join(users, ", ")))
 	}
 	return list
 }

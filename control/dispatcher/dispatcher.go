@@ -23,7 +23,7 @@ import (
 	"github.com/skep-dev/skep/core/model"
 )
 
-// Config is what a Dispatcher works with; all fields are required but Secret and Registerer.
+// Config is what a Dispatcher works with; all fields are required but Addr, FormerLeader, Secret and Registerer.
 type Config struct {
 	State replica.State
 	// Members returns the managers, for nodes to know whom they can talk to.
@@ -32,6 +32,10 @@ type Config struct {
 	MembersChanged func() <-chan struct{}
 	// NodeID is this manager's, noted in what it applies.
 	NodeID string
+	// Addr is the IP address at which others reach this manager; "" takes that of Members.
+	Addr string
+	// FormerLeader returns the node that led before this one, or "".
+	FormerLeader func() string
 	// Caller says which node makes a call, and from which address.
 	Caller func(ctx context.Context) (nodeID, addr string, err error)
 	// Secret asks the driver of a secret for what a task gets, and whether the node's other

@@ -3,6 +3,7 @@ package dispatcher
 import (
 	"context"
 	"log/slog"
+	"slices"
 	"strings"
 	"time"
 
@@ -179,7 +180,7 @@ func (t *term) hold(id string, heard time.Time) {
 // machine, a stopped process) is nobody's silence: heartbeats could not be heard then.
 func (d *Dispatcher) expire(ctx context.Context, t *term) error {
 	began := time.Now()
-	unknownChecked := false
+	var formerChecked, unknownChecked bool
 	pause := expireTick
 	timer := time.NewTimer(pause)
 	defer timer.Stop()
@@ -193,6 +194,10 @@ func (d *Dispatcher) expire(ctx context.Context, t *term) error {
 			last, began = now, began.Add(stalled)
 			pause = min(max(expireTick, d.expireNow(t, now, stalled).Sub(now)), expireMost)
 			timer.Reset(pause)
+			if !formerChecked && now.Sub(began) > d.grace(d.period())-expireMost {
+				formerChecked = true
+				d.downFormerLeader(t)
+			}
 			if !unknownChecked && now.Sub(began) > max(unknownGrace, 2*graceFactor*d.period()) {
 				unknownChecked = true
 				d.downUnknown(t, now)
@@ -266,15 +271,38 @@ func (d *Dispatcher) endSession(t *term, id string, n *node) {
 	d.metrics.sessions.Set(float64(len(t.nodes)))
 }
 
+// downFormerLeader marks the node of the former leader down if raft does not reach it either. It need not look for the
+// new leader as other nodes do, so it gets the ordinary grace, of which the election has taken a part.
+func (d *Dispatcher) downFormerLeader(t *term) {
+	if d.cfg.FormerLeader == nil {
+		return
+	}
+	id, view := d.cfg.FormerLeader(), d.cfg.State.View()
+	unreachable := slices.ContainsFunc(d.cfg.Members(), func(m *api.RaftMember) bool {
+		return m.GetNodeId() == id && m.GetStatus().GetReachability() == api.RaftMemberStatus_UNREACHABLE
+	})
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if unreachable && t.nodes[id] == nil && view.Node(id).GetStatus().GetState() == api.NodeStatus_UNKNOWN {
+		t.lose(id, failureMessage)
+		d.cfg.Log.Warn("node lost: it was the leader", slog.String("node_id", id))
+	}
+}
+
 // downUnknown marks nodes down that did not come to this leader.
 func (d *Dispatcher) downUnknown(t *term, now time.Time) {
-	view := d.cfg.State.View()
+	view, members := d.cfg.State.View(), d.cfg.Members()
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	var missing []string
 	for node := range view.Nodes() {
-		if node.GetStatus().GetState() == api.NodeStatus_UNKNOWN && t.nodes[node.GetId()] == nil && node.GetDescription() != nil {
-			missing = append(missing, node.GetId())
+		id := node.GetId()
+		switch {
+		case node.GetStatus().GetState() != api.NodeStatus_UNKNOWN || t.nodes[id] != nil || node.GetDescription() == nil:
+		case node.GetRole() == api.NodeRole_MANAGER && !slices.ContainsFunc(members, func(m *api.RaftMember) bool { return m.GetNodeId() == id }):
+			t.lose(id, unfoundMessage) // given up by --force-new-cluster, so its silence says nothing about the network
+		default:
+			missing = append(missing, id)
 		}
 	}
 	most := t.mostSilent(view, now, now.Add(-d.grace(d.period())), missing)

@@ -168,3 +168,45 @@ func TestRemovedNodeIsNotMissed(t *testing.T) {
 		}
 	})
 }
+
+// TestFormerLeaderGetsTheOrdinaryGrace: the tasks on a dead leader's machine must not get requests for 15 s.
+func TestFormerLeaderGetsTheOrdinaryGrace(t *testing.T) {
+	for reachability, want := range map[api.RaftMemberStatus_Reachability]api.NodeStatus_State{
+		api.RaftMemberStatus_UNREACHABLE: api.NodeStatus_DOWN, api.RaftMemberStatus_REACHABLE: api.NodeStatus_UNKNOWN,
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			r := newRig(t)
+			r.d.cfg.FormerLeader = func() string { return "n1" }
+			r.lead()
+			r.register("n1")
+			r.register("n2")
+			r.stop()
+			r.setMembers(&api.RaftMember{NodeId: "n1", Status: &api.RaftMemberStatus{Reachability: reachability}})
+			r.lead()
+			defer r.stop()
+			time.Sleep(graceFactor*skepPeriod + time.Second/2)
+			if former, other := r.nodeStatus("n1").GetState(), r.nodeStatus("n2").GetState(); former != want || other != api.NodeStatus_UNKNOWN {
+				t.Errorf("the %s former leader is %s, and another node %s", reachability, former, other)
+			}
+		})
+	}
+}
+
+// TestManagersThatWereGivenUpAreNotHeld is a swarm after --force-new-cluster, whose workers are slow to return.
+func TestManagersThatWereGivenUpAreNotHeld(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m2, m3 := aNode("m2"), aNode("m3")
+		m2.Role, m3.Role = api.NodeRole_MANAGER, api.NodeRole_MANAGER
+		r := newRig(t, m2, m3)
+		r.lead()
+		for _, id := range []string{"m2", "m3", "n1", "n2"} {
+			r.register(id)
+		}
+		r.stop()
+		r.lead()
+		defer r.stop()
+		time.Sleep(unknownGrace + 2*time.Second)
+		r.wantNode("m2", api.NodeStatus_DOWN, unfoundMessage)
+		r.wantNode("m3", api.NodeStatus_DOWN, unfoundMessage)
+	})
+}

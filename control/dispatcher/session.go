@@ -1,6 +1,7 @@
 package dispatcher
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"log/slog"
@@ -43,7 +44,7 @@ func (d *Dispatcher) Session(req *api.SessionRequest, stream api.Dispatcher_Sess
 	if nodeID == d.cfg.NodeID { // it calls itself: what counts is where others reach it
 		for _, m := range d.cfg.Members() {
 			if m.GetNodeId() == nodeID {
-				addr = m.GetAddr()
+				addr = cmp.Or(d.cfg.Addr, m.GetAddr())
 			}
 		}
 	}

@@ -88,6 +88,11 @@ func (o *Ops) UpdateCluster(ctx context.Context, req *api.UpdateClusterRequest) 
 		updated = model.Clone(old)
 		updated.Meta = at(old.GetMeta(), req.GetClusterVersion())
 		updated.Spec = model.Clone(req.GetSpec())
+		if model.Distance(updated) != model.Distance(old) { // a manager that kept the short timeouts would disturb the others
+			if err := needLevel(tx.Snapshot(), model.LevelHosts, "the distance between managers"); err != nil {
+				return err
+			}
+		}
 		if err := adoptRoot(updated, old, root); err != nil {
 			return err
 		}

@@ -30,6 +30,8 @@ type Insight struct {
 	members Membership
 	// Clock is the one that stamps the records; nil means time.Now. Set it before the first call.
 	Clock func() time.Time
+	// RoundTrip returns the round-trip time to the farthest manager; it may be nil. Set it before the first call.
+	RoundTrip func() time.Duration
 
 	mu       sync.Mutex
 	observer *health.Observer

@@ -59,5 +59,9 @@ func (i *Insight) Observe(context.Context, *skepv1.ObserveRequest) (*skepv1.Obse
 func (i *Insight) observations() *skepv1.Observations {
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	return i.observer.Observations(i.now())
+	observed := i.observer.Observations(i.now())
+	if i.RoundTrip != nil {
+		observed.ManagerRoundTripMs = uint32(i.RoundTrip().Milliseconds())
+	}
+	return observed
 }

@@ -48,7 +48,9 @@ type testSwarm struct {
 	random *rand.Rand
 	// started counts the nodes that were ever started.
 	started int
-	away    *testNode // is cut off from the others; may be nil
+	// ids are those of the nodes, for tests that read them while nodes restart.
+	ids  []string
+	away *testNode // is cut off from the others; may be nil
 	// change edits the configuration of nodes started from now on.
 	change func(*Config)
 }

@@ -104,6 +104,8 @@ type Config struct {
 	// CallerCertificate returns the certificate with which an RPC is made. Nil believes what
 	// the state says about a node over what its certificate says.
 	CallerCertificate func(ctx context.Context) *x509.Certificate
+	// Identify returns the node whose certificate answers at an address. Nil follows no member to a new address.
+	Identify func(ctx context.Context, addr string) (nodeID string, err error)
 	// Log receives what happens.
 	Log *slog.Logger
 	// Registerer receives the metrics. Nil registers none.
@@ -111,7 +113,7 @@ type Config struct {
 	// Clock returns the time that is stamped on records. Nil is time.Now.
 	Clock func() time.Time
 	// TickInterval is raft's unit of time: a heartbeat is 1 tick, an election 7 to 13. All
-	// members of a swarm should agree. Default 100 ms; 1 s when Docker Engines are members.
+	// members of a swarm should agree. Default 100 ms. The swarm's distance makes it longer.
 	TickInterval time.Duration
 	// JoinAddr is a manager of the swarm to join. Empty continues what is on disk or, without
 	// that, starts a new swarm.

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/connectivity"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/core/model"
 )
 
 // When the process of a leader dies, its machine closes its connections and refuses new ones. The others
@@ -25,9 +26,6 @@ import (
 const (
 	// goneTicks lies in the middle of raft's timeouts. By then nobody counts on the leader any more.
 	goneTicks = 10
-	// standPause is the time between two members that stand. It is enough for an election on a near
-	// network.
-	standPause = 100 * time.Millisecond
 	// standFirst is for how long the first one waits, so that the others have noticed as well.
 	standFirst = 10 * time.Millisecond
 	// askPause is the time between two attempts to reach a process that may have died.
@@ -48,7 +46,7 @@ func (p *peer) watch(ctx context.Context, conn *grpc.ClientConn) {
 
 // died reports whether a peer whose connection was closed has no process any longer.
 func (p *peer) died(ctx context.Context, conn *grpc.ClientConn) bool {
-	ctx, cancel := context.WithTimeout(ctx, electionTick*p.t.r.cfg.TickInterval)
+	ctx, cancel := context.WithTimeout(ctx, electionTick*p.t.r.Tick())
 	defer cancel()
 	for {
 		conn.ResetConnectBackoff()
@@ -96,7 +94,9 @@ func (m *member) replace(id uint64, why string) {
 		return // it has no vote
 	}
 	m.r.cfg.Log.Info("looking for another leader", slog.String("reason", why))
-	m.standUntil = time.Now().Add(electionTick * m.r.cfg.TickInterval)
+	m.standUntil = time.Now().Add(electionTick * m.r.Tick())
+	// The time between two members that stand is enough for an election: its two round trips.
+	standPause := max(model.DefaultTick, 2*model.Distance(m.state.Cluster()))
 	m.standEvery = time.Duration(len(others)) * standPause
 	m.standTimer.Reset(standFirst + time.Duration(turn)*standPause)
 }

@@ -32,6 +32,8 @@ type member struct {
 	ros     *roster // after the entry applied, as is conf
 	// joined is what this member was told when it joined, until its log reaches that far.
 	joined *api.ClusterSnapshot
+	// moves are the verified addresses of members that the log does not have yet.
+	moves map[uint64]string
 
 	term     uint64
 	isLeader bool
@@ -114,13 +116,14 @@ func (m *member) close() {
 func (m *member) loop(ctx context.Context) error {
 	// The first tick comes after a random part of the interval: members whose ticks fall on
 	// one instant stand for election at one instant, and split the votes.
-	phase := 1 + mathrand.N(m.r.cfg.TickInterval)
-	ticker := time.NewTicker(phase)
+	period := 1 + mathrand.N(m.r.Tick())
+	ticker := time.NewTicker(period)
 	defer ticker.Stop()
 	quiet := false
 	for first := true; ; first = false {
 		for m.raw.HasReady() && m.failure == nil {
 			m.failure = m.handleReady()
+			m.recordMoves()
 		}
 		switch {
 		case m.failure != nil:
@@ -139,8 +142,8 @@ func (m *member) loop(ctx context.Context) error {
 			if quiet = m.quiet(); quiet {
 				ticker.Stop()
 			} else {
-				phase = 0
-				ticker.Reset(m.r.cfg.TickInterval)
+				period = m.r.Tick()
+				ticker.Reset(period)
 			}
 		}
 		updates := m.r.updates
@@ -155,9 +158,9 @@ func (m *member) loop(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case <-ticker.C:
-			if phase != 0 {
-				phase = 0
-				ticker.Reset(m.r.cfg.TickInterval)
+			if tick := m.r.Tick(); tick != period {
+				period = tick
+				ticker.Reset(period)
 			}
 			if !m.voting() {
 				m.raw.Tick()
@@ -166,6 +169,7 @@ func (m *member) loop(ctx context.Context) error {
 			m.tickReads()
 			m.tickDisk()
 			m.askAround()
+			m.seekMoved()
 			m.tickSilence()
 		case w := <-m.writes.done:
 			m.failure = m.noteWritten(w)
@@ -244,6 +248,7 @@ func (m *member) step(msg *raftpb.Message) {
 	switch msg.GetType() {
 	case raftpb.MsgApp, raftpb.MsgHeartbeat, raftpb.MsgSnap:
 		m.heard, m.unheard, m.unsure = heard{msg.GetFrom(), msg.GetTerm()}, 0, 0
+		m.r.lastLeader.Store(msg.GetFrom())
 	case raftpb.MsgVote, raftpb.MsgPreVote:
 		if m.unsure > 0 {
 			return

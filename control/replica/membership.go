@@ -94,6 +94,7 @@ func (m *member) known() *roster {
 
 // publishRoster tells others of the membership and connects to the peers in it.
 func (m *member) publishRoster(ros *roster) {
+	ros = m.withMoves(ros)
 	ros.voters = slices.Clone(m.conf.GetVoters())
 	m.r.members.Store(ros)
 	close(*m.r.membersChanged.Swap(new(make(chan struct{}))))
@@ -118,6 +119,7 @@ func (m *member) applyConfChange(e *raftpb.Entry) error {
 		rm.Status = nil
 		rm.RaftId = id
 		ros.members[id] = rm
+		delete(m.moves, id)     // if the entry is the older, the member's next call says so
 		delete(ros.removed, id) // one that was, and is alone by force
 	case raftpb.ConfChangeRemoveNode:
 		delete(ros.members, id)
@@ -300,7 +302,7 @@ func (r *Replica) TransferLeadership(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, 2*electionTick*r.cfg.TickInterval)
+	ctx, cancel := context.WithTimeout(ctx, 2*electionTick*r.Tick())
 	defer cancel()
 	for {
 		leading, changed := r.Leading()
@@ -345,11 +347,11 @@ func (m *member) handOver(ctx context.Context) {
 	if p == nil || p.conn.Load() == nil {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, electionTick*m.r.cfg.TickInterval)
+	ctx, cancel := context.WithTimeout(ctx, electionTick*m.r.Tick())
 	defer cancel()
 	// The last entries are still on their way. Whoever has them already gives no vote to a member without.
 	select {
-	case <-time.After(m.r.cfg.TickInterval):
+	case <-time.After(m.r.Tick()):
 	case <-ctx.Done():
 		return
 	}

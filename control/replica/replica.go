@@ -34,6 +34,8 @@ type Replica struct {
 
 	status  atomic.Pointer[term]
 	members atomic.Pointer[roster]
+	// lastLeader is the member that was last heard as the leader.
+	lastLeader atomic.Uint64
 	// membersChanged is closed and replaced after members was.
 	membersChanged atomic.Pointer[chan struct{}]
 }
@@ -63,7 +65,7 @@ func (ros *roster) alone() bool { return len(ros.voters) == 1 && ros.votes() }
 // New returns a Replica that does nothing before Run.
 func New(cfg Config) *Replica {
 	if cfg.TickInterval == 0 {
-		cfg.TickInterval = 100 * time.Millisecond
+		cfg.TickInterval = model.DefaultTick
 	}
 	if cfg.Clock == nil {
 		cfg.Clock = time.Now

@@ -173,11 +173,14 @@ func (r *Replica) certifiedSince(ctx context.Context, node *api.Node) bool {
 // keyAddr is where a member says in its calls that it can be reached.
 const keyAddr = "skep-raft-addr"
 
-// learn makes the address of a sender known that is in no log of ours yet: those who know it
+// learn makes the address of a sender known that is in no log of ours yet, or new: those who know it
 // may be away.
 func (r *Replica) learn(ctx context.Context, ros *roster, from uint64) error {
 	md, _ := metadata.FromIncomingContext(ctx)
 	addr := md.Get(keyAddr)
+	if known := ros.members[from]; len(addr) == 1 && known != nil && known.GetAddr() != addr[0] {
+		r.peers.verify(from, addr[0])
+	}
 	if len(addr) != 1 || ros.members[from] != nil || r.peers.get(from) != nil {
 		return nil
 	}

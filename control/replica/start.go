@@ -265,7 +265,8 @@ func (r *Replica) load() (log *disk.Log, loaded *disk.Loaded, rotating []byte, e
 
 func (r *Replica) newMember(id uint64) *member {
 	return &member{
-		r: r, id: id, storage: raft.NewMemoryStorage(), state: store.Empty(), ros: newRoster(id), wordTimer: stoppedTimer(), standTimer: stoppedTimer(),
+		r: r, id: id, storage: raft.NewMemoryStorage(), state: store.Empty(), ros: newRoster(id), moves: map[uint64]string{},
+		wordTimer: stoppedTimer(), standTimer: stoppedTimer(),
 	}
 }
 
@@ -322,7 +323,7 @@ func (r *Replica) askToJoin(ctx context.Context) (*api.JoinResponse, error) {
 		return nil, fmt.Errorf("join raft: %w", err)
 	}
 	defer conn.Close() //nolint:errcheck // nothing is lost
-	ctx, cancel := context.WithTimeout(ctx, joinTimeout+2*electionTick*r.cfg.TickInterval)
+	ctx, cancel := context.WithTimeout(ctx, joinTimeout+2*electionTick*r.Tick())
 	defer cancel()
 	ctx = metadata.AppendToOutgoingContext(ctx, keyLevel, strconv.FormatUint(uint64(r.cfg.Level), 10))
 	res, err := api.NewRaftMembershipClient(conn).Join(ctx, &api.JoinRequest{Addr: r.cfg.Addr})

@@ -52,6 +52,7 @@ type transport struct {
 	mu        sync.Mutex
 	peers     map[uint64]*peer
 	resolving map[uint64]bool
+	verifying map[uint64]bool // members whose new address is being checked
 }
 
 type peer struct {
@@ -62,17 +63,20 @@ type peer struct {
 	stop     context.CancelFunc
 	hearsay  bool // not in our log yet
 	isActive atomic.Bool
+	trips    roundTrips
 	conn     atomic.Pointer[grpc.ClientConn] // nil until dialed
 }
 
 func newTransport(r *Replica) *transport {
 	ctx, stop := context.WithCancel(context.Background()) //nolint:forbidigo // ended by close
-	return &transport{r: r, ctx: ctx, stop: stop, peers: make(map[uint64]*peer), resolving: make(map[uint64]bool)}
+	return &transport{r: r, ctx: ctx, stop: stop, peers: make(map[uint64]*peer), resolving: make(map[uint64]bool), verifying: make(map[uint64]bool)}
 }
 
 // close ends all connections and waits for their goroutines.
 func (t *transport) close() {
+	t.mu.Lock() // verify starts nothing afterwards
 	t.stop()
+	t.mu.Unlock()
 	t.group.Wait()
 }
 
@@ -168,7 +172,7 @@ func (t *transport) ask(ros *roster, id uint64) string {
 	defer cancel()
 	for _, other := range ros.ids() {
 		p := t.get(other)
-		if p == nil || p.conn.Load() == nil {
+		if p == nil || p.conn.Load() == nil || other == id || ros.members[id] != nil && !p.isActive.Load() {
 			continue
 		}
 		res, err := api.NewRaftClient(p.conn.Load()).ResolveAddress(ctx, &api.ResolveAddressRequest{RaftId: id})
@@ -290,9 +294,13 @@ func (r *redial) try() {
 // deliver sends one message and tells the owner how it went.
 func (p *peer) deliver(ctx context.Context, conn *grpc.ClientConn, msg *raftpb.Message) bool {
 	call := metadata.AppendToOutgoingContext(ctx, keyAddr, p.t.r.cfg.Addr)
+	began := time.Now()
 	err := sendMessage(call, api.NewRaftClient(conn), msg)
 	p.isActive.Store(err == nil)
 	if err == nil {
+		if msg.GetType() == raftpb.MsgHeartbeat {
+			p.trips.add(time.Since(began))
+		}
 		if msg.GetType() == raftpb.MsgSnap {
 			p.tell(ctx, func(m *member) { m.raw.ReportSnapshot(p.id, raft.SnapshotFinish) })
 		}

@@ -173,7 +173,7 @@ func (m *member) tickDisk() {
 	}
 	m.writes.ticks = 0 // again after the same time
 	m.r.cfg.Log.Warn("the disk of this manager does not answer; another manager shall lead", slog.String("dir", m.r.cfg.Dir),
-		slog.Duration("waited", diskTicks*m.r.cfg.TickInterval))
+		slog.Duration("waited", diskTicks*m.r.Tick()))
 	if err := m.transfer(); err != nil {
 		m.r.cfg.Log.Warn("cannot hand over leadership", slog.Any("error", err))
 	}

@@ -55,7 +55,7 @@ func (e *evaluation) quorumRisk() []*skepv1.Problem {
 	case q.GetReachable() == q.GetNeeded():
 		return Type{"quorum-at-risk", Impaired, OfSwarm}.Plain(reached + "losing one more stops all changes; bring managers back or demote the lost ones")
 	default:
-		return Type{"quorum-lost", Outage, OfSwarm}.Plain(reached + "the swarm accepts no changes; bring managers back, or see `skep recover`")
+		return Type{"quorum-lost", Outage, OfSwarm}.Plain(reached + "the swarm accepts no changes; bring managers back, or see `skep recover`; if their addresses have changed, run `skep net find ADDRESS`")
 	}
 }
 
@@ -122,4 +122,16 @@ func managerProblems(e *evaluation) []*skepv1.Problem {
 			Command: "docker node demote " + names[0],
 		}
 	})...)
+}
+
+// distanceProblems reports managers that are farther apart than elections allow for: a timeout has to last ten round trips.
+func distanceProblems(e *evaluation) []*skepv1.Problem {
+	trip, set := time.Duration(e.Observed.GetManagerRoundTripMs())*time.Millisecond, model.Distance(e.State.Cluster())
+	if 10*trip <= 7*model.TickFor(set) || set == model.MaxDistance {
+		return nil
+	}
+	command := fmt.Sprint("skep net distance ", min(model.MaxDistance, (trip*6/5).Round(10*time.Millisecond)))
+	list := Type{"managers-distant", Soon, OfSwarm}.Plain(fmt.Sprintf("a round trip between managers takes %s, which can cause needless elections: run `%s`", trip, command))
+	list[0].Command = command
+	return list
 }

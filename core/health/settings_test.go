@@ -1,6 +1,7 @@
 package health_test
 
 import (
+	"cmp"
 	"testing"
 
 	"github.com/skep-dev/skep/api"
@@ -25,4 +26,28 @@ func TestStoredReservedPort(t *testing.T) {
 	})
 	w.add(0, 1, "n1", running, running)
 	w.want(1, health.Degraded, "reserved-port: service web: port 2377/tcp is reserved for cluster management")
+}
+
+func TestDistantManagers(t *testing.T) {
+	for _, c := range []struct {
+		trip          uint32
+		set, commands string
+	}{{70, "", ""}, {150, "", "skep net distance 180ms"}, {150, "150ms", ""}, {900, "150ms", "skep net distance 500ms"}, {900, "500ms", ""}} {
+		w := newWorld(t, func(*api.ServiceSpec) {})
+		w.add(0, 1, "n1", running, running)
+		cluster := model.Clone(cmp.Or(w.state.Cluster(), &api.Cluster{Id: "c"}))
+		cluster.Spec = &api.ClusterSpec{Annotations: &api.Annotations{Name: "default", Labels: map[string]string{}}}
+		if c.set != "" {
+			cluster.Spec.Annotations.Labels[model.DistanceLabel] = c.set
+		}
+		w.put(0, cluster)
+		in, commands := w.input(1), ""
+		in.Observed.ManagerRoundTripMs = c.trip
+		for _, p := range health.Evaluate(in, at(1)).GetDetails() {
+			commands += p.GetCommand()
+		}
+		if commands != c.commands {
+			t.Errorf("%+v: status advises %q", c, commands)
+		}
+	}
 }

@@ -56,6 +56,7 @@ func All() []Label {
 		{model.ClosedLabel, network, "`true`, `false`", checkBool},
 		{model.SharedLabel, network, "`true`, `false`", checkBool},
 		{model.EncryptLabel, swarm, "`all`", checkEncrypt},
+		{model.DistanceLabel, swarm, "time up to `500ms`", checkDistance},
 		{model.RotateLabel, swarm, "any value", nil},
 		{netmap.DataAddrLabel, []Object{Engine}, "IP address", nil},
 	}, options(), internal())
@@ -165,6 +166,11 @@ func checkOutward(key, value, _ string) error {
 		return fmt.Errorf("label %s: %w", key, err)
 	}
 	return nil
+}
+
+func checkDistance(_, value, _ string) error {
+	_, err := model.ParseDistance(value)
+	return err
 }
 
 func checkEncrypt(key, value, _ string) error {

@@ -88,7 +88,7 @@ func manager(f Facts, now time.Time) []Advice {
 		if now.After(f.NotAfter) {
 			text += ", and makes itself a new certificate"
 		}
-		return []Advice{{Text: text}}
+		return []Advice{{Text: text + ". If it cannot listen because the machine's address has changed, start the daemon with --advertise-addr NEW-ADDRESS"}}
 	case n > 1:
 		text := fmt.Sprintf("start the other managers: the swarm works when %d of %d run and reach each other", n/2+1, n)
 		if others := addresses(f.Log); len(others) > 0 {

@@ -327,14 +327,17 @@ node is killed, as when a machine loses power.`,
 }
 
 func (a *app) devStart(o *devOptions) *cobra.Command {
-	return a.onNode(o, cobra.Command{
+	var daemonArgs []string
+	c := a.onNode(o, cobra.Command{
 		Use:     "start NODE",
 		Short:   "Start the daemon of a killed node again",
 		Long:    `Start the daemon of a node that skep dev kill killed, with the same flags, address and data.`,
 		Example: `  skep dev start w1`,
 	}, func(ctx context.Context, s *devnet.Swarm, n devnet.Node) error {
-		return s.Start(ctx, n.Name)
+		return s.Start(ctx, n.Name, daemonArgs...)
 	})
+	c.Flags().StringArrayVar(&daemonArgs, "daemon-arg", nil, "further argument for the daemon, for this start only (repeatable)")
+	return c
 }
 
 func (a *app) devCut(o *devOptions) *cobra.Command {

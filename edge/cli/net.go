@@ -22,7 +22,7 @@ that a published port does not answer. To create and remove networks, use docker
   skep net policy`,
 		Args: args(0, 0),
 	}
-	c.AddCommand(a.netCheckCommand(), a.netAllowCommand(), a.netPolicyCommand(), a.rotateKeysCommand())
+	c.AddCommand(a.netCheckCommand(), a.netAllowCommand(), a.netPolicyCommand(), a.rotateKeysCommand(), a.netFindCommand(), a.netDistanceCommand())
 	return c
 }
 

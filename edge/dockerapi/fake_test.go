@@ -172,6 +172,8 @@ func (d *daemon) Unlock(_ context.Context, req swarm.UnlockRequest) error {
 // unlockKey is what a locked swarm shows, whatever its key is.
 const unlockKey = "SWMKEY-1-AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8"
 
+func (d *daemon) FindManager(context.Context, string) (string, error) { return "", nil }
+
 func (d *daemon) UnlockKey(context.Context) (string, error) {
 	if !d.state.View().Cluster().GetSpec().GetEncryptionConfig().GetAutoLockManagers() {
 		return "", nil

@@ -128,6 +128,7 @@ const adminRoutes = `
 	POST /swarm/update
 	POST /swarm/unlock
 	GET /swarm/unlockkey
+	POST /skep/v1/find-manager
 	POST /nodes/{id}/update
 	DELETE /nodes/{id}
 	GET /debug/pprof/{name}

@@ -16,6 +16,7 @@ import (
 	"github.com/moby/moby/api/types/system"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/core/model"
 	"github.com/skep-dev/skep/edge/dockerapi/convert"
 	"github.com/skep-dev/skep/edge/dockerapi/httpapi"
 	"github.com/skep-dev/skep/worker/runtime/docker"
@@ -112,6 +113,9 @@ func (a *API) clusterInfo(ctx context.Context, info *swarm.Info) error {
 		if n.GetManagerStatus() != nil {
 			info.Managers++
 		}
+	}
+	if warning := model.UnusedTicks(cluster); warning != "" {
+		info.Warnings = append(info.Warnings, warning)
 	}
 	if info.Managers == 2 {
 		info.Warnings = append(info.Warnings, twoManagers)

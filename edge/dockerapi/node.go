@@ -32,6 +32,8 @@ type Swarm interface {
 	Unlock(ctx context.Context, req swarm.UnlockRequest) error
 	// UnlockKey returns the key, "SWMKEY-1-…", or "" when autolock is off.
 	UnlockKey(ctx context.Context) (string, error)
+	// FindManager tells this node of an address at which a manager of its swarm answers, and returns which one does.
+	FindManager(ctx context.Context, addr string) (nodeID string, err error)
 	// Status is the local part of `docker info`'s swarm block: everything but Nodes,
 	// Managers, Cluster and Warnings. It never blocks.
 	Status() swarm.Info

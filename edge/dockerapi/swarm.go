@@ -20,6 +20,7 @@ func (a *API) routeSwarm() {
 	a.router.Handle("POST", "/swarm/leave", a.leaveSwarm)
 	a.router.Handle("POST", "/swarm/unlock", a.unlockSwarm)
 	a.router.Handle("GET", "/swarm/unlockkey", a.unlockKey)
+	a.router.Handle("POST", "/skep/v1/find-manager", a.findManager)
 	a.handle("GET", "/swarm", getSwarm)
 	a.handle("POST", "/swarm/update", updateSwarm)
 }
@@ -40,6 +41,19 @@ func (a *API) initSwarm(w http.ResponseWriter, r *http.Request) error {
 	}
 	a.history.restart(a.follow)
 	return httpapi.WriteJSON(w, http.StatusOK, id)
+}
+
+func (a *API) findManager(w http.ResponseWriter, r *http.Request) error {
+	var req struct{ Addr string }
+	if err := httpapi.ReadJSON(w, r, &req); err != nil {
+		return err
+	}
+	setObject(r, req.Addr)
+	id, err := a.swarm.FindManager(r.Context(), pasted(req.Addr))
+	if err != nil {
+		return err
+	}
+	return httpapi.WriteJSON(w, http.StatusOK, map[string]string{"nodeId": id})
 }
 
 func (a *API) joinSwarm(w http.ResponseWriter, r *http.Request) error {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -83,7 +84,7 @@ func write(cfg Config, r record) error {
 }
 
 // Start starts the daemon of a node that was killed and waits until its API answers.
-func (s *Swarm) Start(ctx context.Context, name string) error {
+func (s *Swarm) Start(ctx context.Context, name string, daemonArgs ...string) error {
 	unlock, err := s.cfg.lock(ctx, s.Name)
 	if err != nil {
 		return err
@@ -104,14 +105,14 @@ func (s *Swarm) Start(ctx context.Context, name string) error {
 			return err
 		}
 	}
-	if err := s.launch(n); err != nil {
+	if err := s.launch(n, daemonArgs...); err != nil {
 		return err
 	}
 	return s.await(ctx, n)
 }
 
 // launch starts a node's daemon without waiting for it.
-func (s *Swarm) launch(n Node) error {
+func (s *Swarm) launch(n Node, more ...string) error {
 	for _, dir := range []string{n.Dir, n.DataRoot(), n.ExecRoot()} {
 		if err := os.MkdirAll(dir, 0o755); err != nil {
 			return fmt.Errorf("make directory of %s: %w", n.Name, err)
@@ -125,7 +126,7 @@ func (s *Swarm) launch(n Node) error {
 		"--advertise-addr", n.Addr, "--cgroup-parent", s.cgroup() + "/" + n.Name,
 	}
 	p, err := process.Start(process.Command{
-		Path: s.cfg.Binary, Args: append(args, s.cfg.DaemonArgs...), Env: s.cfg.Env, Dir: "/", Log: n.Log(),
+		Path: s.cfg.Binary, Args: slices.Concat(args, s.cfg.DaemonArgs, more), Env: s.cfg.Env, Dir: "/", Log: n.Log(),
 		Enter: func() error { return enter(filepath.Join(netnsDir, n.NetNS), n.Name) },
 	})
 	if err != nil {
