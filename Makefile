@@ -99,7 +99,7 @@ e2e: build buildkit $(BIN)/nfpm ## end-to-end tests: real daemons, containers, n
 	@[ -z "$$SKEP_FULL" ] || ./tools/deps.sh qemu-system-aarch64:qemu-system-arm mmdebstrap:mmdebstrap # for emulated machines
 	@[ -z "$$SKEP_FULL" ] || ./tools/deps.sh ansible-playbook:ansible promtool:prometheus # which TestClients uses
 	@./tools/cosign.sh "$(abspath $(BIN))/cosign"
-	@[ -z "$$SKEP_FULL" ] || ./tools/clients.sh $(BIN)/clients
+	@./tools/clients.sh $(BIN)/clients
 	@[ -z "$$SKEP_FULL" ] || ./tools/deps.sh dnf:dnf rpmsign:rpm createrepo_c:createrepo-c # which TestRPM needs
 	@[ -z "$$SKEP_FULL" ] || /usr/bin/python3 -c 'import docker, jsondiff' 2>/dev/null || ./tools/deps.sh none:python3-docker none:python3-jsondiff # which Ansible uses
 	@[ -z "$$SKEP_FULL" ] || /usr/bin/python3 -c 'import paramiko, pytest, pytest_timeout' 2>/dev/null || ./tools/deps.sh none:python3-paramiko none:python3-pytest none:python3-pytest-timeout # which TestDockerPy uses

@@ -28,11 +28,11 @@ type rule struct {
 }
 
 const (
-	tasksMove    = "tasks of two services may run on different nodes: share a network, or a volume with a driver that all nodes reach, or put both programs into one image"
-	ownAddress   = "the swarm gives each task its own addresses, as a service may have many tasks: use the service's name"
-	onlyWindows  = "only Windows has it"
-	noInit       = "make it a service of its own, and have this one wait: `depends_on: {NAME: {condition: service_completed_successfully}}`"
-	noModels     = "a swarm runs no models: run one as a service"
+	tasksMove   = "tasks of two services may run on different nodes: share a network, or a volume with a driver that all nodes reach, or put both programs into one image"
+	ownAddress  = "the swarm gives each task its own addresses, as a service may have many tasks: use the service's name"
+	onlyWindows = "only Windows has it"
+	noInit      = "make it a service of its own, and have this one wait: `depends_on: {NAME: {condition: service_completed_successfully}}`"
+	noModels    = "a swarm runs no models: run one as a service"
 )
 
 // rules is the whole table: check.go obeys it. Tests compare it with the specification of compose files, use

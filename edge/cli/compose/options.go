@@ -182,7 +182,7 @@ func checkModes(at string, c types.ServiceConfig) error {
 	case "nvidia":
 		refuse("runtime", "the nodes run containers with their own OCI runtime: ask for GPUs with `gpus: all`")
 	default:
-		refuse("runtime", fmt.Sprintf("the nodes run containers with their own OCI runtime, not with %q", c.Runtime))
+		refuse("runtime", fmt.Sprintf("the nodes run containers with their own OCI runtime, not with %q: remove the key runtime, and use an image for Linux", c.Runtime))
 	}
 	if c.UserNSMode != "" && c.UserNSMode != "host" {
 		refuse("userns_mode", "Skep does not remap users: only host is possible")

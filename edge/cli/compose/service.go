@@ -394,4 +394,3 @@ func updateOf(at string, u *types.UpdateConfig) (*swarm.UpdateConfig, error) {
 	}
 	return out, nil
 }
-
