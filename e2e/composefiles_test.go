@@ -105,10 +105,17 @@ func testComposeKeys(t *testing.T, s *swarm) {
 x-quick: &quick {deploy: {update_config: {monitor: 500ms}}}
 services:
   own: {<<: *quick, image: "skep.test/entry:1", entrypoint: [], command: [/bin/testapp, pause], tmpfs: ["/run:exec,uid=7", "/tmp:noexec"]}
-  image: {<<: *quick, image: "skep.test/entry:1", entrypoint: ""}
+  bound: {<<: *quick, image: IMAGE, command: [serve], ports: ["127.0.0.1:8081:80", "8082:80"]}
+  image: {<<: *quick, image: "skep.test/entry:1", entrypoint: "", environment: {TOPIC: "a/{{ .ID }}"}}
 networks: {default: {driver: bridge}}
 `)
 	p.must(t, "", deployAndWait, "in place of a bridge")
+	for url, answers := range map[string]bool{"127.0.0.1:8081": true, s.node(t, "m1").Addr + ":8082": true, s.node(t, "m1").Addr + ":8081": false} {
+		if _, err := try(t, time.Minute, skepBinary(t), "dev", "exec", "--name", s.name, "w1", "curl", "-sSf", "-m", "5", url); (err == nil) != answers {
+			t.Errorf("%s: %v", url, err)
+		}
+	}
+	p.must(t, "", "exec keys_image /bin/busybox env", "TOPIC=a/{{ .ID }}\n")
 	const script = `for d in /run /tmp; do cp /bin/busybox $d/true; $d/true 2>/dev/null && echo runs in $d; done; busybox stat -c %u /run`
 	if out := s.inTask(t, "m1", "keys_own", "sh", "-c", script); out != "runs in /run\n7" {
 		t.Errorf("tmpfs: %q", out)

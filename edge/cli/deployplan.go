@@ -88,6 +88,9 @@ func refused(what string, plan *skepv1.StackPlan) error {
 		if part := s.GetKind() + " " + s.GetName(); !strings.HasPrefix(text, part) { // many refusals name it themselves
 			text = part + ": " + text
 		}
+		if strings.HasSuffix(text, "is not a valid repository/tag") {
+			text += ": write NAME or NAME:TAG in lower case, and set the variables in it"
+		}
 		list = append(list, explainImmutable(text, s.GetKind(), s.GetName()))
 	}
 	if len(list) == 0 {

@@ -72,3 +72,12 @@ to deploy exactly this, add to the command, in place of --plan: --as-planned 4f1
 		}
 	}
 }
+
+// TestBoundPortNeedsNewManagers: an older manager would store the label, and publish the port at every address.
+func TestBoundPortNeedsNewManagers(t *testing.T) {
+	f, host := newFake(t)
+	file := write(t, "name: s\nservices: {db: {image: x, ports: ['127.0.0.1:5432:5432']}}\n")
+	if _, err := skep(t, host, "deploy", "--resolve-image=never", file); err == nil || !strings.Contains(err.Error(), "cannot bind a port to an address") || len(f.services) != 0 {
+		t.Errorf("got %v, and %d services", err, len(f.services))
+	}
+}

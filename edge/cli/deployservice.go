@@ -11,6 +11,8 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
 
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/core/model"
 	"github.com/skep-dev/skep/edge/cli/compose"
 )
 
@@ -30,6 +32,9 @@ type readyService struct {
 // prepare looks at the services that are there, and asks registries for the digests of images.
 func (p *deployment) prepare(ctx context.Context) error {
 	if err := p.externals(ctx); err != nil {
+		return err
+	}
+	if err := p.checkBoundPorts(ctx); err != nil {
 		return err
 	}
 	p.ready = make(map[string]*readyService, len(p.stack.Services))
@@ -56,6 +61,26 @@ func (p *deployment) prepare(ctx context.Context) error {
 		unknown = append(unknown, p.pin(ctx, one))
 	}
 	return hint(errors.Join(unknown...), "nothing was changed: correct the name or push the image. If the nodes have it, use --resolve-image never")
+}
+
+// checkBoundPorts refuses ports that are bound to an address if a manager is too old to refuse them itself: it would
+// publish them at every address.
+func (p *deployment) checkBoundPorts(ctx context.Context) error {
+	i := slices.IndexFunc(p.stack.Services, func(s compose.Service) bool { return s.Spec.Labels[model.PublishAddressLabel] != "" })
+	if i < 0 {
+		return nil
+	}
+	managers, err := p.d.NodeList(ctx, client.NodeListOptions{Filters: client.Filters{}.Add("role", "manager")})
+	if err != nil {
+		return fmt.Errorf("list managers: %w", err)
+	}
+	for _, n := range managers.Items {
+		if model.LevelOf(&api.NodeDescription{Engine: &api.EngineDescription{Labels: n.Description.Engine.Labels}}) < model.LevelHosts {
+			return fmt.Errorf("services.%s.ports: manager %s cannot bind a port to an address: upgrade it to Skep %s, or leave the port out",
+				p.stack.Services[i].Key, n.Description.Hostname, model.SinceVersion(model.LevelHosts))
+		}
+	}
+	return nil
 }
 
 func (p *deployment) prune(ctx context.Context) error {

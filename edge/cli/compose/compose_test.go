@@ -76,6 +76,7 @@ func TestRefusals(t *testing.T) {
 		"subnet":            {service("") + "networks: {default: {ipam: {config: [{subnet: ten}]}}}\n", "networks.default.ipam.config[0].subnet: \"ten\" is not an address"},
 		"port mode":         {service("    ports: [{target: 80, mode: odd}]\n"), "services.web.ports[0].mode: \"odd\" must be ingress or host"},
 		"cycle":             {service("    depends_on: [a]\n  a: {image: x, depends_on: [web]}\n"), "dependency cycle detected: a -> web -> a"},
+		"same without dots": {service("  a.b: {image: x}\n  a-b: {image: x}\n"), "would both be called s_a-b"},
 		"unknown service":   {service("    depends_on: [a]\n"), "services.web.depends_on: the files have no service \"a\""},
 		"inactive service":  {service("    depends_on: [a]\n  a: {image: x, profiles: [p]}\n"), "service a is not active: add --profile p"},
 		"bridge option":     {service("") + "networks: {default: {driver: bridge, driver_opts: {com.docker.network.bridge.enable_icc: 'false'}}}\n", "give the network the label skep.closed=true"},

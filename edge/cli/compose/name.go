@@ -4,7 +4,9 @@ import (
 	"bytes"
 	"cmp"
 	"fmt"
+	"maps"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/compose-spec/compose-go/v2/template"
@@ -35,4 +37,36 @@ func declared(files []types.ConfigFile, values types.Mapping) string {
 		return file.Name
 	}
 	return name
+}
+
+// scoped returns the name in the swarm of a service or network that a file calls key.
+func (s *Stack) scoped(key string) string { return s.Name + "_" + withoutDots(key) }
+
+// withoutDots makes a name of Compose one of a swarm, where services and networks have no dots in theirs.
+func withoutDots(name string) string { return strings.ReplaceAll(name, ".", "-") }
+
+// noteRenamed adds notes about the names that had dots, and refuses two that became the same.
+func (s *Stack) noteRenamed(p *types.Project) error {
+	services, networks := map[string]string{}, map[string]string{}
+	for key := range p.AllServices() {
+		services[key] = s.Name + "_" + key
+	}
+	for key, n := range p.Networks {
+		if !n.External {
+			networks[key] = n.Name
+		}
+	}
+	for i, names := range []map[string]string{services, networks} {
+		taken, kind := map[string]string{}, [...]string{"services", "networks"}[i]
+		for _, key := range slices.Sorted(maps.Keys(names)) {
+			name := withoutDots(names[key])
+			if other, twice := taken[name]; twice && names[other] != names[key] {
+				return fmt.Errorf("%s.%s: it and %s would both be called %s, as names in a swarm have no dots: rename one", kind, key, other, name)
+			}
+			if taken[name] = key; name != names[key] {
+				s.Notes = append(s.Notes, fmt.Sprintf("%s.%s: it is called %s, as names in a swarm have no dots", kind, key, name))
+			}
+		}
+	}
+	return nil
 }

@@ -58,10 +58,14 @@ func networkKeys(c types.ServiceConfig) []string {
 }
 
 func (s *Stack) networkName(p *types.Project, key string) string {
-	if name := p.Networks[key].Name; name != "" {
-		return name
+	switch n := p.Networks[key]; {
+	case n.Name == "":
+		return s.scoped(key)
+	case bool(n.External):
+		return n.Name
+	default:
+		return withoutDots(n.Name)
 	}
-	return s.scoped(key)
 }
 
 func (s *Stack) network(p *types.Project, key string, c types.NetworkConfig) (Network, error) {

@@ -12,9 +12,9 @@ import (
 	"github.com/compose-spec/compose-go/v2/types"
 	"github.com/moby/moby/api/types/network"
 	"github.com/moby/moby/api/types/swarm"
-)
 
-const publishAddressLabel = "skep.publish.address"
+	"github.com/skep-dev/skep/core/model"
+)
 
 // ports returns a service's published ports, and the addresses that some are bound to as entries of their label.
 func (s *Stack) ports(at string, c types.ServiceConfig) (ports []swarm.PortConfig, addresses []string, err error) {
@@ -83,12 +83,12 @@ func bindPorts(labels map[string]string, addresses []string) {
 		return
 	}
 	var all []string
-	for entry := range strings.SplitSeq(labels[publishAddressLabel]+","+strings.Join(addresses, ","), ",") {
+	for entry := range strings.SplitSeq(labels[model.PublishAddressLabel]+","+strings.Join(addresses, ","), ",") {
 		if entry = trimmed(entry); entry != "" && !slices.Contains(all, entry) {
 			all = append(all, entry)
 		}
 	}
-	labels[publishAddressLabel] = strings.Join(all, ",")
+	labels[model.PublishAddressLabel] = strings.Join(all, ",")
 }
 
 // endpointOf returns an endpoint also for a service that asks for none, as Docker's client does: tools such as Traefik

@@ -20,6 +20,9 @@ func activeProfiles(o Options, values types.Mapping) []string {
 			list = append(list, name)
 		}
 	}
+	if len(list) == 0 {
+		return []string{""} // as with Compose: a service may list the empty profile to be on by default
+	}
 	return list
 }
 

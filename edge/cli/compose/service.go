@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"net/netip"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -15,6 +16,8 @@ import (
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/core/lifecycle"
 	"github.com/skep-dev/skep/core/model"
 )
 
@@ -105,7 +108,7 @@ func (s *Stack) container(p *types.Project, at string, c types.ServiceConfig) (*
 	drop := slices.DeleteFunc(capabilities(c.CapDrop), func(n string) bool { return slices.Contains(add, n) }) // adding wins
 	return &swarm.ContainerSpec{
 		Image: c.Image, Labels: s.labels(c.Labels), Command: entrypoint(c.Entrypoint), Args: orNil([]string(c.Command)),
-		Hostname: c.Hostname, Env: environment(c.Environment), Dir: c.WorkingDir, User: c.User, Groups: orNil(c.GroupAdd),
+		Hostname: c.Hostname, Env: s.literal(at, environment(c.Environment)), Dir: c.WorkingDir, User: c.User, Groups: orNil(c.GroupAdd),
 		Privileges: privileges, Init: c.Init, StopSignal: c.StopSignal, TTY: c.Tty, OpenStdin: c.StdinOpen, ReadOnly: c.ReadOnly,
 		Mounts: mounts, StopGracePeriod: duration(c.StopGracePeriod), Healthcheck: health, Hosts: hosts(c.ExtraHosts), DNSConfig: dns,
 		Secrets: secrets, Configs: configs, Sysctls: mapping(c.Sysctls), CapabilityAdd: add, CapabilityDrop: drop,
@@ -120,6 +123,21 @@ func entrypoint(words types.ShellCommand) []string {
 		return []string{""}
 	}
 	return words
+}
+
+// literal protects values with the templates of other programs, such as {{.GatewayID}}, from being expanded by the swarm.
+// A value that names one of the swarm's placeholders stays a template.
+func (s *Stack) literal(at string, env []string) []string {
+	placeholder := regexp.MustCompile(`\{\{[^}]*\.(Service|Node|Task)\.`)
+	for i, variable := range env {
+		if !strings.Contains(variable, "{{") || placeholder.MatchString(variable) || lifecycle.CheckTemplates(&api.ContainerSpec{Env: []string{variable}}) == nil {
+			continue
+		}
+		name, value, _ := strings.Cut(variable, "=")
+		env[i] = name + "=" + strings.ReplaceAll(value, "{{", `{{"{{"}}`)
+		s.Notes = append(s.Notes, fmt.Sprintf("%s.environment.%s: the container gets it unchanged; docker service inspect shows its {{ escaped", at, name))
+	}
+	return env
 }
 
 // environment has variables without a value that are not set for this process as names alone: the

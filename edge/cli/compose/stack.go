@@ -152,6 +152,9 @@ func read(ctx context.Context, o Options, included *includes, see func(text []by
 		}
 	}
 	readEnvFiles()
+	if dir, err := os.Getwd(); err == nil { // shells set it, but sudo and cron may not
+		o.Env = append([]string{"PWD=" + dir}, o.Env...)
+	}
 	l, err := locate(o)
 	if err != nil {
 		return nil, err
@@ -257,7 +260,7 @@ func stackOf(p *types.Project) (*Stack, error) {
 		s.Services = append(s.Services, one)
 		errs = append(errs, err)
 	}
-	errs = append(errs, s.link(p))
+	errs = append(errs, s.link(p), s.noteRenamed(p))
 	if err := errors.Join(errs...); err != nil {
 		return nil, err
 	}
@@ -274,9 +277,6 @@ func (s *Stack) labels(given map[string]string) map[string]string {
 	out[LabelNamespace] = s.Name
 	return out
 }
-
-// scoped returns the name in the swarm of something that a file calls key.
-func (s *Stack) scoped(key string) string { return s.Name + "_" + key }
 
 func (s *Stack) secret(key string, f types.FileObjectConfig) (Secret, error) {
 	at := "secrets." + key
