@@ -94,6 +94,19 @@ func TestPortOwner(t *testing.T) {
 	}
 }
 
+// TestOwnVXLANPort: the port that the kernel holds for a running node is not blamed on another program.
+func TestOwnVXLANPort(t *testing.T) {
+	for link, free := range map[string]bool{"ing0a1b2c3d": true, "docker_gwbridge": false} {
+		s := machine(t, map[string]string{
+			"proc/net/udp":                   "   0: 00000000:12B5 00000000:0000 07 00000000:00000000 00:00000000 00000000     0        0 0 2\n",
+			"sys/class/net/" + link + "/mtu": "1450\n",
+		})
+		if err := (port{number: 4789, protocol: "udp"}).check(s).Probe(t.Context()); (err == nil) != free {
+			t.Errorf("beside %s: %v", link, err)
+		}
+	}
+}
+
 func TestOtherEngines(t *testing.T) {
 	for process, want := range map[string]State{"dockerd": OK, "k3s-server": Warning, "bash": OK} {
 		s := machine(t, map[string]string{"proc/7/comm": process + "\n", "proc/8/comm": "containerd\n"})

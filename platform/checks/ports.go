@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+
+	"github.com/skep-dev/skep/core/model"
 )
 
 // A port is one that nodes talk to each other at.
@@ -27,7 +29,7 @@ func (p port) check(s System) Check {
 		Probe: func(context.Context) error {
 			owner, taken := s.Owner(p.protocol, p.number)
 			switch {
-			case !taken || strings.HasPrefix(owner, "skep"):
+			case !taken || strings.HasPrefix(owner, "skep") || owner == "" && p.number == model.DefaultVXLANPort && s.inSwarm():
 				return nil
 			case owner == "" && os.Geteuid() != 0:
 				return ErrUnseen
@@ -37,6 +39,13 @@ func (p port) check(s System) Check {
 			return errors.New(owner + " has the port")
 		},
 	}
+}
+
+// inSwarm reports whether a node of this machine has its link to the routing mesh. It has VXLAN devices then, for
+// which the kernel holds the port.
+func (s System) inSwarm() bool {
+	found, _ := filepath.Glob(s.path("sys/class/net/ing????????")) // its only error is a bad pattern
+	return len(found) > 0
 }
 
 // Owner finds out whether a port is taken on this machine, and by which program: empty if the kernel
