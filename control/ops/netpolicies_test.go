@@ -13,6 +13,7 @@ import (
 	"github.com/skep-dev/skep/control/ops"
 	"github.com/skep-dev/skep/control/replica"
 	"github.com/skep-dev/skep/core/model"
+	"github.com/skep-dev/skep/core/store"
 )
 
 func overlay(id, name string) *api.Network {
@@ -202,6 +203,14 @@ func TestExplainReach(t *testing.T) {
 	} {
 		explains(t, p, c[0], c[1])
 	}
+	if _, err := state.Update(t.Context(), func(tx *store.Tx) error {
+		web := model.Clone(tx.Snapshot().Service(tx.Snapshot().IDByName(model.Services, "shop_web")))
+		web.Spec.Annotations.Labels[model.PublishAddressLabel] = "8080=127.0.0.1"
+		return tx.Update(web)
+	}); err != nil {
+		t.Fatal(err)
+	}
+	explains(t, p, "outside shop_web:80", "no: it publishes no such port")
 	_, err := p.ExplainReach(t.Context(), &skepv1.ExplainReachRequest{From: "shop_web", To: "outside"})
 	wantStatus(t, err, codes.InvalidArgument, "outside has many addresses: to ask where shop_web may go, name one, as in 198.51.100.7:443")
 	_, err = p.ExplainReach(t.Context(), &skepv1.ExplainReachRequest{From: "shop_web", To: "nothing:80"})

@@ -10,6 +10,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/core/model"
+	"github.com/skep-dev/skep/core/ports"
 	"github.com/skep-dev/skep/core/reach"
 	"github.com/skep-dev/skep/core/store"
 )
@@ -237,7 +238,11 @@ func (q *question) lets(s reach.Source) bool {
 
 // published answers about the ports that lead to a service from outside, and so from everywhere.
 func (q *question) published() {
+	bound, _ := ports.ReadBindings(q.to.GetSpec().GetAnnotations().GetLabels()) // a bad value is reported by status
 	for _, p := range q.to.GetEndpoint().GetPorts() {
+		if addrs := bound[ports.Of(p)]; addrs != nil && !slices.ContainsFunc(addrs, func(a netip.Addr) bool { return !a.IsLoopback() }) {
+			continue // only the nodes themselves reach it
+		}
 		protocol := map[api.PortConfig_Protocol]uint32{api.PortConfig_TCP: reach.TCP, api.PortConfig_UDP: reach.UDP, api.PortConfig_SCTP: reach.SCTP}[p.GetProtocol()]
 		target := reach.Port{Protocol: protocol, From: p.GetTargetPort(), To: p.GetTargetPort()}
 		if len(q.ports) > 0 && !slices.ContainsFunc(q.ports, func(p reach.Port) bool { return p.Has(protocol, target.From) }) || p.GetPublishedPort() == 0 {
