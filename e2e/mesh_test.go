@@ -59,6 +59,7 @@ func TestMesh(t *testing.T) {
 		{"ClientAddress", testClientAddress},
 		{"Ports", testPorts},
 		{"HeldPorts", testHeldPorts},
+		{"BoundPorts", testBoundPorts},
 		{"Firewall", testFirewall},
 		{"SCTP", testSCTP},
 		{"SameLAN", testSameLAN},
