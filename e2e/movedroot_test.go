@@ -15,7 +15,14 @@ import (
 // TestMovedDataRoot: everything in a data root works at another path.
 func TestMovedDataRoot(t *testing.T) {
 	t.Parallel()
+	testMovedDataRoot(t, skepBinary(t))
+}
+
+// testMovedDataRoot has a program write the data root, and this version open it at the new path.
+func testMovedDataRoot(t *testing.T, writer string) {
+	t.Helper()
 	d := newDaemon(t)
+	d.program = writer
 	former := filepath.Join(d.dir, "former")
 	down := func() { run(t, skepBinary(t), "down", "--data-root", former, "--exec-root", d.exec()) }
 	move := func(from, to string) {
@@ -33,6 +40,7 @@ func TestMovedDataRoot(t *testing.T) {
 	d.start(t, "--data-root", former)
 	wantMounts := fillDataRoot(t, d, former)
 	d.stop(t, syscall.SIGTERM)
+	d.program = skepBinary(t)
 
 	move(former, d.data())
 	if out, err := try(t, 30*time.Second, d.program, d.args()...); !strings.Contains(out+text(err), "under its former path "+former) {

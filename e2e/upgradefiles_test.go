@@ -1,0 +1,78 @@
+package e2e
+
+import (
+	"os"
+	"strings"
+	"testing"
+	"time"
+)
+
+// level5Commit is the last version whose secrets and configs did not follow their files.
+const level5Commit = "ca9e2b2"
+
+func programOfLevel5(t *testing.T) string {
+	t.Helper()
+	if os.Getenv("SKEP_FULL") == "" {
+		t.Skip("builds an old version: set SKEP_FULL=1, as make full does")
+	}
+	return programAt(t, level5Commit)
+}
+
+// TestUpgradeFiles upgrades a swarm in which a version of level 5 deployed a stack and rotated its secret. What needs
+// level 6 is refused until all managers know it. Afterwards the stack follows its files, and a manager its address.
+func TestUpgradeFiles(t *testing.T) {
+	old := programOfLevel5(t)
+	u := &upgrade{swarm: newSwarmOf(t, old, 3, 0), t: t, old: old, now: skepBinary(t), away: map[string][]away{}, moved: map[string][]move{}, slow: map[string]bool{}}
+	u.clients = newSoakClients("", nil, 0) // which send no requests
+	u.loadImages(t)
+	const compose = `
+services:
+  web: {image: IMAGE, configs: [{source: site, target: /site}], secrets: [pw], deploy: {update_config: {monitor: 500ms}}}
+configs: {site: {file: ./site}}
+secrets: {pw: {file: ./pw}}
+`
+	p := u.project(t, "old", compose)
+	p.write(t, "site", "one ")
+	p.write(t, "pw", "first")
+	byOld := func(script string) {
+		run(t, "sh", "-c", `cd "$1" && skep="$0 -H unix://$2" && `+script, old, p.dir, u.node(t, "m1").Socket)
+	}
+	byOld("$skep deploy --name old --resolve-image never --wait && printf rotated | $skep secret rotate old_pw")
+	task := p.taskID(t, "web")
+	upgradeNode := func(n string) {
+		u.stopFor(n, u.now)()
+		u.refresh(t)
+		u.wantReady(t, "m1", n)
+	}
+	upgradeNode("m1")
+	upgradeNode("m2")
+
+	p.write(t, "site", "two ")
+	bound := u.project(t, "bound", "services: {db: {image: IMAGE, ports: ['127.0.0.1:5432:80']}}")
+	for one, want := range map[*project]string{p: "0.7.0", bound: "manager m3 cannot bind a port"} {
+		if out, err := one.skep(t, "", strings.Fields(deployAndWait)...); err == nil || !strings.Contains(out, want) {
+			t.Errorf("beside an old manager: %v\n%s", err, out)
+		}
+	}
+	upgradeNode("m3")
+	p.write(t, "site", "one ")
+	eventually(t, time.Minute, "the swarm has level 6", func() string {
+		_, err := p.skep(t, "", "net", "distance", "10ms")
+		return errText(err)
+	})
+	p.must(t, "", deployAndWait, "unchanged service old_web", "its rotated value stays")
+	if p.taskID(t, "web") != task {
+		t.Error("the upgrade replaced the task")
+	}
+	p.write(t, "site", "two ")
+	p.must(t, "", deployAndWait, "updated config old_site to version 2")
+	p.wantFiles(t, "web", "two rotated", "/site", "/run/secrets/pw")
+	p.must(t, "", "rollback old_web")
+	p.wantFiles(t, "web", "one rotated", "/site", "/run/secrets/pw")
+
+	u.renumber(t, "m2")
+	u.wantAddresses(t, func(n devNode) string { return n.Addr })
+}
+
+// TestUpgradeMovedDataRoot moves a data root that a version of level 5 wrote.
+func TestUpgradeMovedDataRoot(t *testing.T) { testMovedDataRoot(t, programOfLevel5(t)) }
