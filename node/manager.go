@@ -387,7 +387,7 @@ func voids(e model.Event) bool {
 // identity must not be lost on the way through the local connection. It waits a little
 // while there is none.
 func (r *managerRole) leader(ctx context.Context) (grpc.ClientConnInterface, error) {
-	deadline := time.NewTimer(wire.LeaderWait / model.DefaultTick * r.replica.Tick())
+	deadline := time.NewTimer(wire.LeaderWait)
 	defer deadline.Stop()
 	for {
 		leading, changed := r.replica.Leading()

@@ -124,7 +124,8 @@ func managerProblems(e *evaluation) []*skepv1.Problem {
 	})...)
 }
 
-// distanceProblems reports managers that are farther apart than elections allow for: a timeout has to last ten round trips.
+// distanceProblems reports managers that are farther apart than elections allow for. A timeout has to last ten
+// round trips.
 func distanceProblems(e *evaluation) []*skepv1.Problem {
 	trip, set := time.Duration(e.Observed.GetManagerRoundTripMs())*time.Millisecond, model.Distance(e.State.Cluster())
 	if 10*trip <= 7*model.TickFor(set) || set == model.MaxDistance {

@@ -29,7 +29,8 @@ func (e *evaluation) rotatedSecret(v *service) string {
 	return name
 }
 
-// secretProblems reports the services that have a secret's former value: they were rolled back, or not deployed with the new one.
+// secretProblems reports the services that have a secret's former value: they were rolled back, or not deployed
+// with the new one.
 func secretProblems(e *evaluation) []*skepv1.Problem {
 	var stale Groups
 	for _, v := range e.services {

@@ -22,7 +22,7 @@ const (
 	// FormerSecretLabel is on a former value of a rotated secret, and has that secret's name.
 	FormerSecretLabel = "skep.secret.former"
 	// SecretVersionLabel has the number of a value.
-	SecretVersionLabel = "skep.secret.version"
+	SecretVersionLabel = "skep.secret.version" //nolint:gosec // a label's name
 	// FormerConfigLabel and ConfigVersionLabel are the same for configs.
 	FormerConfigLabel  = "skep.config.former"
 	ConfigVersionLabel = "skep.config.version"

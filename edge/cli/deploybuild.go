@@ -121,7 +121,8 @@ func showBuild(out io.Writer, messages io.Reader) error {
 // addedDockerfile is the name in the context of a Dockerfile from elsewhere.
 const addedDockerfile = ".skep.Dockerfile"
 
-// packContext returns a build's directory as an archive, without what .dockerignore names, and the Dockerfile's path in it.
+// packContext returns a build's directory as an archive, without what .dockerignore names, and the Dockerfile's
+// path in it.
 func packContext(b *compose.Build) (packed io.ReadCloser, dockerfile string, err error) {
 	dir, err := filepath.EvalSymlinks(b.Context)
 	if err != nil {

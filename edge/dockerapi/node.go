@@ -18,7 +18,7 @@ import (
 
 // Swarm is this daemon's membership in a swarm. Its methods return errors whose text
 // goes to the user as it is; their kinds decide the HTTP status.
-type Swarm interface {
+type Swarm interface { //nolint:interfacebloat // a method for each route about membership
 	// Init makes a new swarm, or with ForceNewCluster a new one of this manager's
 	// state, and returns this node's id. The node can be read from the swarm then,
 	// with its manager status.

@@ -21,12 +21,12 @@ var needrestart string
 // NetworkManager is the configuration that keeps NetworkManager from configuring Skep's links.
 //
 //go:embed networkmanager.conf
-var NetworkManager string //nolint:gochecknoglobals // embedded
+var NetworkManager string
 
 // Networkd does the same for systemd-networkd, which uses the first matching file in the order of their names.
 //
 //go:embed skep.network
-var Networkd string //nolint:gochecknoglobals // embedded
+var Networkd string
 
 // Containers returns the name of the unit that holds the containers of a daemon's unit. Both names
 // are without ".service".

@@ -169,6 +169,7 @@ func TestNetworkMTU(t *testing.T) {
 // TestHostPortsFromTasks: tasks reach the host-mode ports of their node and nothing else of each other, whether or not
 // bridged packets pass the rules for IP.
 func TestHostPortsFromTasks(t *testing.T) {
+	t.Parallel()
 	for _, value := range []string{"0", "1"} {
 		for _, closed := range []bool{false, true} {
 			t.Run(fmt.Sprintf("bridge-nf-call-iptables=%s,closed=%t", value, closed), func(t *testing.T) {

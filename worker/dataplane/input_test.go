@@ -32,6 +32,7 @@ func checkBefore(t *testing.T, n *labNode) (others *firewall.Others) {
 
 // TestSwarmPortsInOtherFirewalls: closed ports of the swarm are reported, and opened for exactly the nodes that it has.
 func TestSwarmPortsInOtherFirewalls(t *testing.T) {
+	t.Parallel()
 	needs(t, "iptables", "ufw", "nft")
 	for name, script := range map[string]string{"ufw": asUFW, "zones": "nft -f - <<E\n" + strings.Replace(zoned, "FLAGS", "", 1) + "\nE"} {
 		t.Run(name, func(t *testing.T) {
@@ -139,7 +140,7 @@ func TestTableOwnedByFirewalld(t *testing.T) {
 	if err := kernel.WithinPath(n.path, func(netns.NsHandle) error { return owner.Start() }); err != nil {
 		t.Fatal(err)
 	}
-	defer owner.Wait() //nolint:errcheck // it ends with its input
+	defer owner.Wait()
 	defer in.Close()
 	_, _ = io.WriteString(in, strings.NewReplacer("FLAGS\n", "flags owner;", "\n", ";").Replace(zoned)+"\nlist tables\n")
 	for lines := bufio.NewScanner(out); lines.Scan() && lines.Text() != "table inet firewalld"; {

@@ -13,7 +13,7 @@ import (
 )
 
 // Images keeps images.
-type Images interface {
+type Images interface { //nolint:interfacebloat // a method for each route that reads or transfers images
 	// Pull fetches a reference (tag or digest); progress may be nil.
 	Pull(ctx context.Context, ref, platform string, auth *registry.AuthConfig, progress func(Progress)) error
 	// Load imports a docker-save or OCI archive, compressed or not, and returns the references loaded.

@@ -116,7 +116,7 @@ func (s *Stack) network(p *types.Project, key string, c types.NetworkConfig) (Ne
 // replaceBridge turns a bridge network into an overlay network. It refuses the options that restrict traffic, which an
 // overlay network would ignore, and drops the other options of bridges.
 func (s *Stack) replaceBridge(at string, c *types.NetworkConfig) error {
-	note := at + ".driver: an overlay network is created in place of a bridge, so that services reach each other on every node"
+	note := []string{at + ".driver: an overlay network is created in place of a bridge, so that services reach each other on every node"}
 	c.Driver, c.DriverOpts = "", maps.Clone(c.DriverOpts)
 	for _, option := range slices.Sorted(maps.Keys(c.DriverOpts)) {
 		name, ofBridges := strings.CutPrefix(option, "com.docker.network.bridge.")
@@ -136,9 +136,9 @@ func (s *Stack) replaceBridge(at string, c *types.NetworkConfig) error {
 			return fmt.Errorf("%s.driver_opts: overlay networks do not have the option %s: %s", at, option, instead)
 		}
 		delete(c.DriverOpts, option)
-		note += "; the option " + option + " has no effect"
+		note = append(note, "the option "+option+" has no effect")
 	}
-	s.Notes = append(s.Notes, note)
+	s.Notes = append(s.Notes, strings.Join(note, "; "))
 	return nil
 }
 

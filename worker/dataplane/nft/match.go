@@ -222,5 +222,5 @@ func NotSentToHost() []expr.Any {
 
 // AfterOwnNAT is the priority of a NAT chain in a container's namespace that lets the container's own rules go first.
 func AfterOwnNAT() *nftables.ChainPriority {
-	return nftables.ChainPriorityRef(*nftables.ChainPriorityNATDest + 10)
+	return new(*nftables.ChainPriorityNATDest + 10)
 }

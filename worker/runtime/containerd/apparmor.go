@@ -40,7 +40,7 @@ func (e *Engine) ensureDefaultProfile() error {
 		return fmt.Errorf("load AppArmor profile %s: %w", ocispec.DefaultAppArmor, err)
 	}
 	if e.profileReplaced.Store(true); err != nil {
-		e.log.Warn("AppArmor profile was not updated", slog.String("profile", ocispec.DefaultAppArmor), slog.Any("error", err))
+		e.log.Warn("cannot update the AppArmor profile", slog.String("profile", ocispec.DefaultAppArmor), slog.Any("error", err))
 	}
 	return nil
 }

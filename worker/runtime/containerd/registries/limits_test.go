@@ -67,7 +67,7 @@ func TestLimitWithoutTime(t *testing.T) {
 			requests++
 			return &http.Response{StatusCode: http.StatusTooManyRequests, Body: http.NoBody}, nil
 		}), nil)}
-		_, err := client.Get("https://registry.test/v2/") //nolint:bodyclose,noctx // it fails
+		_, err := client.Get("https://registry.test/v2/") //nolint:bodyclose // it fails
 		if _, limited := errors.AsType[*runtime.LimitedError](err); !limited || requests != 5 || time.Since(began) != 15*time.Second {
 			t.Errorf("%v after %d requests and %v", err, requests, time.Since(began))
 		}
