@@ -108,7 +108,7 @@ func lookAtFirewalls(dir string) (*firewall.Others, error) {
 	bridge := bridgeName(dir)
 	others := firewall.New(host, bridge, mesh.LinkName(bridge), slog.New(slog.DiscardHandler))
 	return others, others.Ensure(firewall.Ways{
-		// Which addresses they are matters to no rule that somebody wrote for other things.
+		// Rules for other purposes do not depend on the exact addresses.
 		Container: netip.MustParseAddr("172.30.0.2"), Mesh: netip.MustParseAddr("172.30.0.3"), PortsAllowed: saved.PortsOpen,
 		Ports: []firewall.Port{
 			{Protocol: unix.IPPROTO_TCP, Number: cmp.Or(saved.ManagerPort, ports.Manager), Public: true},

@@ -1,5 +1,5 @@
 // Package firewall finds out whether other firewalls of a machine drop what containers and other
-// nodes send, and lets it pass where a person has run `skep net allow`.
+// nodes send, and lets it pass after an administrator has run `skep net allow`.
 //
 //   - firewall: looks when any rule of the machine has changed, and opens chains that drop packets
 //   - passage: the packets that have to pass, as rules see them

@@ -40,7 +40,7 @@ func (p passage) protocol() byte { return cmp.Or(p.port.Protocol, unix.IPPROTO_T
 
 // passages returns what has to pass, by way of the link that leads outside.
 func (o *Others) passages(w Ways, outside string) []passage {
-	// Addresses that belong to nobody stand for the rest of the world.
+	// Addresses reserved for documentation stand for the rest of the world.
 	anywhere, anywhere6 := netip.MustParseAddr("192.0.2.99"), netip.MustParseAddr("2001:db8::99")
 	begin := []passage{
 		{in: o.bridge, out: outside, src: w.Container, dst: anywhere},
@@ -125,7 +125,7 @@ func (p passage) fib(e *expr.Fib) []byte {
 // meta returns what a packet is like, nil if that is not known.
 func (p passage) meta(key expr.MetaKey) []byte {
 	link := func(name string) []byte { return append([]byte(name), make([]byte, unix.IFNAMSIZ-len(name))...) }
-	switch key { //nolint:exhaustive // nobody knows the rest
+	switch key { //nolint:exhaustive // the rest is not known
 	case expr.MetaKeyIIFNAME:
 		return link(p.in)
 	case expr.MetaKeyOIFNAME:
@@ -146,7 +146,7 @@ func (p passage) meta(key expr.MetaKey) []byte {
 }
 
 func (p passage) ct(key expr.CtKey) []byte {
-	switch key { //nolint:exhaustive // nobody knows the rest
+	switch key { //nolint:exhaustive // the rest is not known
 	case expr.CtKeySTATE:
 		return binaryutil.NativeEndian.PutUint32(p.state)
 	case expr.CtKeySTATUS:

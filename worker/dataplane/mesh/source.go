@@ -211,7 +211,7 @@ func (s *Answering) ensureRules(h *netlink.Handle, family int, x *kernel.Report,
 	return nil
 }
 
-// ensureRoutes makes or mends the way of what is marked.
+// ensureRoutes creates or repairs the routes of marked packets.
 func (s *Answering) ensureRoutes(h *netlink.Handle, family int, via netip.Addr, x *kernel.Report, what string) error {
 	if err := s.ensureRules(h, family, x, what); err != nil {
 		return err
