@@ -21,7 +21,10 @@ skep restart
 for process in /proc/[0-9]*; do
 	[ "$(readlink "$process/exe")" = "/usr/bin/skep (deleted)" ] || continue
 	root=$(tr '\0' '\n' < "$process/cmdline" | sed -n 's/^--data-root=//p')
-	if [ -n "$root" ] && [ -e "$root/up.json" ]; then
+	[ -n "$root" ] && [ -e "$root/up.json" ] || continue
+	if [ "$(readlink "$process/ns/net")" = "$(readlink /proc/self/ns/net)" ]; then
 		skep restart --data-root "$root"
+	else # started from here, it would be in this namespace
+		echo "The node in $root runs in another network namespace. To upgrade it, run there: skep restart --data-root $root"
 	fi
 done
