@@ -26,6 +26,7 @@ import (
 	"github.com/skep-dev/skep/core/model"
 	"github.com/skep-dev/skep/core/orch"
 	"github.com/skep-dev/skep/core/policy"
+	"github.com/skep-dev/skep/core/ports"
 	"github.com/skep-dev/skep/core/store"
 )
 
@@ -319,7 +320,7 @@ func newImages(old, spec *api.ServiceSpec) []string {
 // warnings are those about labels, those of rules that admit a service all the same, and those about data.
 func (t *stackTrial) warnings(old, spec *api.ServiceSpec) []string {
 	rules := policy.Warnings(spec.GetAnnotations().GetName(), policy.Of(t.before).Check(old, spec))
-	return slices.Concat(labels.ServiceWarnings(spec), rules, WriterWarnings(spec), DataWarnings(old, spec))
+	return slices.Concat(labels.ServiceWarnings(spec), ports.AbsentWarnings(t.before, spec), rules, WriterWarnings(spec), DataWarnings(old, spec))
 }
 
 // resolve gives what a service refers to by name its id.

@@ -45,3 +45,16 @@ func portProblems(e *evaluation) []*skepv1.Problem {
 		return &skepv1.Problem{Text: fmt.Sprintf("%s: %s; nodes that need the port do not publish it", subject("service", names), text)}
 	})
 }
+
+// bindingProblems reports ports that are bound to an address which no node has.
+func bindingProblems(e *evaluation) []*skepv1.Problem {
+	var services Groups
+	for _, v := range e.services {
+		for _, text := range ports.Absent(e.State, v.record.GetSpec()) {
+			services.Add(text, v.GetName(), time.Time{})
+		}
+	}
+	return services.Problems(Type{"port-address-absent", Impaired, OfServices}, func(text string, names []string) *skepv1.Problem {
+		return &skepv1.Problem{Text: subject("service", names) + ": " + text}
+	})
+}

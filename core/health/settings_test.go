@@ -51,3 +51,19 @@ func TestDistantManagers(t *testing.T) {
 		}
 	}
 }
+
+func TestPortBoundToAbsentAddress(t *testing.T) {
+	w := newWorld(t, func(s *api.ServiceSpec) {
+		s.Annotations.Labels = map[string]string{model.PublishAddressLabel: "80=10.0.0.5,81=127.0.0.1"}
+	})
+	w.add(0, 1, "n1", running, running)
+	has := func(addrs string) func(*api.Node) {
+		return func(n *api.Node) {
+			n.Description.Engine = &api.EngineDescription{Labels: map[string]string{model.LevelLabel: "6", model.AddressesLabel: addrs}}
+		}
+	}
+	w.node(0, "n1", has("10.0.0.5,172.17.0.1"))
+	w.want(1, health.Healthy)
+	w.node(2, "n1", has("10.0.0.9"))
+	w.want(3, health.Degraded, "port-address-absent: port 80/tcp is bound to 10.0.0.5, which no node has")
+}

@@ -116,7 +116,7 @@ func internal() []Label {
 	}
 	add([]Object{Engine}, model.CDILabel, model.EncryptionLabel, model.ESPEpochLabel, model.ImagesLabel, model.LacksLabel,
 		model.LeaseLabel, model.LevelLabel, model.StorageLabel, ports.ManagerLabel, model.PoliciesLabel, model.OptionsLabel,
-		"skep.probes", model.SubnetsLabel, model.ProtectsLabel, model.WireGuardKeyLabel)
+		"skep.probes", model.AddressesLabel, model.SubnetsLabel, model.ProtectsLabel, model.WireGuardKeyLabel)
 	add([]Object{Engine, Task}, model.NoRootLabel)
 	add([]Object{Task}, model.AllowedLabel, model.HardenedLabel, model.ReplacesLabel, model.StartsBesideLabel, model.EvictedLabel, "skep.trust")
 	add([]Object{Secret}, model.FormerSecretLabel, model.SecretVersionLabel)

@@ -8,6 +8,10 @@ const PublishAddressLabel = "skep.publish.address"
 // BindsPorts reports whether a node obeys PublishAddressLabel.
 func BindsPorts(d *api.NodeDescription) bool { return !Foreign(d) && LevelOf(d) >= LevelHosts }
 
+// AddressesLabel is the engine label that lists a node's IPv4 addresses, separated by commas. A node with very many
+// leaves it out.
+const AddressesLabel = "skep.addresses"
+
 // SubnetsLabel is the engine label that lists the IPv4 subnets which a node has addresses in or routes to, separated by
 // commas. New networks avoid them.
 const SubnetsLabel = "skep.subnets"

@@ -10,6 +10,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/core/labels"
 	"github.com/skep-dev/skep/core/policy"
+	"github.com/skep-dev/skep/core/ports"
 )
 
 // maxRuleRequest bounds the body of a request to change the rules for services.
@@ -50,5 +51,6 @@ func (a *API) ruleWarnings(old, spec *api.ServiceSpec) []string {
 	if err != nil {
 		return warnings
 	}
+	warnings = append(warnings, ports.AbsentWarnings(cursor.Snapshot(), spec)...)
 	return append(warnings, policy.Warnings(spec.GetAnnotations().GetName(), policy.Of(cursor.Snapshot()).Check(old, spec))...)
 }

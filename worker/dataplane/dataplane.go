@@ -113,6 +113,7 @@ type Dataplane struct {
 	lasting   *lasting // what of it outlives a reboot
 	settings  Settings
 	subnets   string       // the value of model.SubnetsLabel
+	addresses string       // that of model.AddressesLabel
 	ports     *local.Ports // that containers publish on this node alone
 	want      *netplan.State
 	changed   chan struct{} // closed and replaced when an update came
@@ -262,6 +263,9 @@ func (d *Dataplane) Labels() []string {
 	d.noteSubnets()
 	if d.subnets != "" {
 		out = append(out, model.SubnetsLabel+"="+d.subnets)
+	}
+	if d.addresses != "" {
+		out = append(out, model.AddressesLabel+"="+d.addresses)
 	}
 	return append(out, d.encryption.Labels()...)
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/moby/moby/api/types/network"
+	"github.com/vishvananda/netlink"
 
 	"github.com/skep-dev/skep/core/alloc"
 	"github.com/skep-dev/skep/core/netplan"
@@ -15,8 +16,28 @@ import (
 // maxSubnets bounds how many subnets a node reports: managers store them.
 const maxSubnets = 64
 
-// noteSubnets updates the value of model.SubnetsLabel. Callers hold mu.
+// noteAddresses updates the value of model.AddressesLabel. Callers hold mu.
+func (d *Dataplane) noteAddresses() {
+	all, err := kernel.Dump(func() ([]netlink.Addr, error) { return d.host.AddrList(nil, netlink.FAMILY_V4) })
+	if err != nil {
+		return // the next check tries again
+	}
+	var texts []string
+	for _, a := range all {
+		if !a.IP.IsLoopback() && len(all) <= maxSubnets {
+			texts = append(texts, a.IP.String())
+		}
+	}
+	slices.Sort(texts)
+	if label := strings.Join(slices.Compact(texts), ","); label != d.addresses {
+		d.addresses = label
+		wake(d.described)
+	}
+}
+
+// noteSubnets updates the values of model.SubnetsLabel and model.AddressesLabel. Callers hold mu.
 func (d *Dataplane) noteSubnets() {
+	d.noteAddresses()
 	all, err := kernel.Subnets(d.host)
 	if err != nil {
 		return // the next check tries again
