@@ -90,6 +90,7 @@ func TestComposeFiles(t *testing.T) {
 		{"Dependencies", testFailingDependency},
 		{"Build", testDeployBuilds},
 		{"Versions", testFilesAreFollowed},
+		{"BadSecret", testBadSecret},
 		{"OwnStackFirst", testOwnStackFirst},
 		{"Etcd", testEtcd},
 		{"Traefik", testTraefikUpdate},
@@ -115,7 +116,7 @@ networks: {default: {driver: bridge}}
 			t.Errorf("%s: %v", url, err)
 		}
 	}
-	p.must(t, "", "exec keys_image /bin/busybox env", "TOPIC=a/{{ .ID }}\n")
+	p.must(t, "", "exec keys_image -- /bin/busybox env", "TOPIC=a/{{ .ID }}\n")
 	const script = `for d in /run /tmp; do cp /bin/busybox $d/true; $d/true 2>/dev/null && echo runs in $d; done; busybox stat -c %u /run`
 	if out := s.inTask(t, "m1", "keys_own", "sh", "-c", script); out != "runs in /run\n7" {
 		t.Errorf("tmpfs: %q", out)
@@ -149,7 +150,7 @@ services:
     build: {context: ., args: {WORD: hello}}
     deploy: {placement: {constraints: [node.role==worker]}, update_config: {monitor: 500ms}}
 `)
-	p.write(t, "Dockerfile", "FROM "+testimage.V1+"\nARG WORD\nCOPY . /app\nRUN [\"sh\", \"-c\", \"echo $WORD >/word; ls /app >/list\"]\n")
+	p.write(t, "Dockerfile", "FROM "+testimage.V1+"\nARG WORD\nCOPY . /app\nRUN [\"sh\", \"-c\", \"echo $WORD >/word; ls -A /app >/list\"]\n")
 	p.write(t, ".dockerignore", "\ufeff*.yaml\r\nDockerfile\r\n")
 	p.write(t, "version", "1")
 	p.must(t, "", "deploy --plan", "builds the image built-app:latest first")
@@ -158,7 +159,7 @@ services:
 	}
 	p.must(t, "", "deploy --wait", "created service built_app")
 	p.wantFiles(t, "app", "hello\n1", "/word", "/app/version")
-	if list := s.inTask(t, "m1", "built_app", "cat", "/list"); strings.Contains(list, "compose.yaml") {
+	if list := s.inTask(t, "m1", "built_app", "cat", "/list"); list != "version" {
 		t.Errorf(".dockerignore was not obeyed: %s", list)
 	}
 	p.must(t, "", "deploy --wait", "unchanged service built_app")
@@ -214,10 +215,43 @@ secrets: {pw: {file: ./pw}}
 	p.must(t, "", deployAndWait, "updated secret files_pw to version 3")
 	p.wantFiles(t, "db", "second", pw)
 	s.wantProblem(t, "m1", time.Minute)
+	s.docker(t, "m1", "service", "create", "--detach", "--name", "outside", "--secret", "files_pw", testimage.V1)
+	if out, err := p.skep(t, "", "rm", "files"); err == nil || !strings.Contains(out, "removed network") || !strings.Contains(out, "again") {
+		t.Errorf("while another service uses the secret: %v\n%s", err, out)
+	}
+	s.docker(t, "m1", "service", "rm", "outside")
 	p.must(t, "", "rm files")
 	if left := s.docker(t, "m1", "config", "ls", "-q") + s.docker(t, "m1", "secret", "ls", "-q"); left != "" {
 		t.Errorf("versions are left: %s", left)
 	}
+}
+
+// testBadSecret: a service that a new value has failed does not get it again by a rollback of the stack.
+func testBadSecret(t *testing.T, s *swarm) {
+	p := s.project(t, "bad", `
+services:
+  app:
+    image: IMAGE
+    entrypoint: [sh, -c, "[ $$(cat /run/secrets/pw) = good ] && exec /bin/testapp"]
+    env_file: [app.env]
+    secrets: [pw]
+    deploy: {update_config: {monitor: 2s, failure_action: rollback}, rollback_config: {monitor: 500ms}}
+secrets: {pw: {file: ./pw}}
+`)
+	p.write(t, "pw", "good")
+	for _, release := range []string{"1", "2"} {
+		p.write(t, "app.env", "RELEASE="+release)
+		p.must(t, "", deployAndWait)
+	}
+	p.write(t, "pw", "wrong")
+	if out, err := p.skep(t, "", strings.Fields(deployAndWait)...); err == nil || !strings.Contains(out, "restore the file") {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	s.wantProblem(t, "m1", time.Minute, "skep secret rollback bad_pw")
+	p.must(t, "", "rollback bad_app")
+	p.wantFiles(t, "app", "good", "/run/secrets/pw")
+	p.write(t, "pw", "good")
+	p.must(t, "", deployAndWait, "updated secret bad_pw to version 1")
 }
 
 func testOwnStackFirst(t *testing.T, s *swarm) {

@@ -198,6 +198,9 @@ func (s *membership) FindManager(ctx context.Context, addr string) (string, erro
 	if m == nil {
 		return "", dockerapi.NotManager(s.Status().LocalNodeState, true, "")
 	}
+	if _, _, err := splitHostPort(addr); err != nil {
+		return "", err
+	}
 	addr = withDefaultPort(addr)
 	ctx, cancel := context.WithTimeout(ctx, findTimeout)
 	defer cancel()
@@ -208,7 +211,7 @@ func (s *membership) FindManager(ctx context.Context, addr string) (string, erro
 	case nodeID == m.creds.NodeID():
 		return "", model.Errorf(model.Invalid, "%s is this node: give the address of another manager", addr)
 	}
-	m.remotes.add(addr)
+	m.remotes.prefer(addr)
 	if role := m.manager.Load(); role != nil && role.isReady() {
 		err = role.replica.Locate(ctx, addr)
 	}

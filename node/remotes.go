@@ -91,6 +91,14 @@ func (r *remotes) add(addr string) {
 	r.weights[remote{Addr: addr}] = observedSuccess
 }
 
+// prefer makes a manager known, and the next one to try.
+func (r *remotes) prefer(addr string) {
+	r.add(addr)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.failed = slices.DeleteFunc(r.sorted(), func(k remote) bool { return k.Addr == addr })
+}
+
 // maxHints bounds the addresses that one former manager can give; more are dropped.
 const maxHints = 16
 

@@ -101,6 +101,10 @@ func (h *History) ReturnTo(ctx context.Context, req *skepv1.ReturnToRequest) (*s
 		before := lastThatRan(history.Current(service, list), len(list),
 			func(i int) bool { return !list[i].Incomplete },
 			func(i int) bool { return !history.Same(restored(s, list[i].Spec), service.GetSpec()) })
+		if before < 0 && len(list) == history.Kept && service.GetPreviousSpec() != nil {
+			return nil, fail(model.Errorf(model.Precondition, "none of the earlier revisions of service %s that the swarm remembers has run: "+
+				"`docker service rollback %[1]s` returns to the last version that did", name))
+		}
 		if before < 0 {
 			return nil, fail(model.Errorf(model.Precondition, "the swarm remembers nothing of service %s that ran before its current revision: "+
 				"`skep history %s` lists the revisions", name, name))

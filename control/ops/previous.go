@@ -128,5 +128,10 @@ func restored(s *store.Snapshot, revision *api.ServiceSpec) *api.ServiceSpec {
 	if failedRotation(s, service, time.Now()) && history.Same(revision, service.GetPreviousSpec()) {
 		return model.Clone(revision)
 	}
-	return withCurrentPayloads(s, revision)
+	// A service that was rolled back to a former value of a secret keeps that: the current one may have failed it.
+	spec, has := withCurrentPayloads(s, revision), secretIDs(service.GetSpec().GetTask().GetContainer())
+	for _, r := range spec.GetTask().GetContainer().GetSecrets() {
+		r.SecretId = cmp.Or(has[r.GetSecretName()], r.GetSecretId())
+	}
+	return spec
 }

@@ -145,13 +145,13 @@ func (a *app) deploy(ctx context.Context, o deployOptions) error {
 		}
 	}
 	if err := dep.services(ctx); err != nil {
-		return err
+		return dep.afterNewSecrets(err)
 	}
 	if o.wait {
 		ctx, cancel := context.WithTimeout(ctx, o.timeout)
 		defer cancel()
 		if err := a.follow(ctx, d, dep.watches()); err != nil {
-			return err
+			return dep.afterNewSecrets(err)
 		}
 	}
 	if a.json {
@@ -174,6 +174,8 @@ type deployment struct {
 	awaited map[awaited]error
 	// built are the images that the deployment builds, or takes as built. No registry is asked for them.
 	built []string
+	// newSecrets are the secrets that got a new value.
+	newSecrets []string
 	// dockerOnly is set for the client of the web UI, which has no connection over which to call Skep's own routes.
 	dockerOnly bool
 	// warned are the warnings that were printed. The plan and the update report many of the same.

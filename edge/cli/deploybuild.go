@@ -20,6 +20,7 @@ import (
 	archive "github.com/moby/go-archive"
 	"github.com/moby/moby/api/types/registry"
 	"github.com/moby/moby/client"
+	"github.com/moby/patternmatcher"
 	"github.com/moby/patternmatcher/ignorefile"
 
 	"github.com/skep-dev/skep/edge/cli/compose"
@@ -48,20 +49,26 @@ func (p *deployment) build(ctx context.Context) error {
 func (p *deployment) buildService(ctx context.Context, s compose.Service, image string) error {
 	switch {
 	case p.o.noBuild:
-		if _, err := p.d.ImageInspect(ctx, image); errdefs.IsNotFound(err) {
-			return fmt.Errorf("this node has no image %s: build it with `docker compose build`, or run `skep deploy` without --no-build", image)
+		if _, err := p.d.ImageInspect(ctx, image); !errdefs.IsNotFound(err) {
+			return nil // users with a scope may not inspect images
 		}
-		return nil // users with a scope may not list images
+		if _, err := p.d.DistributionInspect(ctx, image, client.DistributionInspectOptions{}); err != nil { // which asks the other nodes too
+			return fmt.Errorf("the nodes have no image %s: build it with `docker compose build`, or run `skep deploy` without --no-build", image)
+		}
+		return nil
 	case len(s.Build.Unsupported) > 0:
 		return fmt.Errorf("%s needs Buildx: run `docker compose --project-name %s build`, then `skep deploy --no-build`", strings.Join(s.Build.Unsupported, ", "), p.stack.Name)
 	case p.o.plan && !p.o.compose.Build:
+		if _, err := os.Stat(s.Build.Context); err != nil && filepath.IsAbs(s.Build.Context) {
+			return fmt.Errorf("read the context: %w", err)
+		}
 		p.warn(fmt.Sprintf("note: service %s: the deployment builds the image %s first", s.Spec.Name, image))
 		return nil
 	}
 	p.warn(fmt.Sprintf("building image %s for service %s", image, s.Spec.Name))
 	err := p.buildImage(ctx, s.Build, image)
 	if errdefs.IsPermissionDenied(err) {
-		return hint(err, "nothing was deployed: push the image to a registry, and name it with the key image")
+		return hint(err, "nothing was deployed: push the image to a registry and name it with the key image, or use --no-build if an admin has built it")
 	}
 	return hint(err, "nothing was deployed")
 }
@@ -152,11 +159,18 @@ func packContext(b *compose.Build) (packed io.ReadCloser, dockerfile string, err
 		return nil, "", fmt.Errorf("read the context: %w", err)
 	}
 	// The Dockerfile may be ignored, a link, or outside the directory.
-	return archive.ReplaceFileTarWrapper(packed, map[string]archive.TarModifierFunc{
-		dockerfile: func(string, *tar.Header, io.Reader) (*tar.Header, []byte, error) {
-			return &tar.Header{Name: dockerfile, Typeflag: tar.TypeReg, Mode: 0o644}, text, nil
-		},
-	}), dockerfile, nil
+	added := map[string]archive.TarModifierFunc{dockerfile: tarFile(dockerfile, text)}
+	if hidden, _ := patternmatcher.MatchesOrParentMatches(dockerfile, ignored); hidden || dockerfile == addedDockerfile { // the patterns are valid
+		added[".dockerignore"] = tarFile(".dockerignore", []byte(dockerfile+"\n.dockerignore\n")) // the builder keeps both out of the image
+	}
+	return archive.ReplaceFileTarWrapper(packed, added), dockerfile, nil
+}
+
+// tarFile puts a file into an archive.
+func tarFile(name string, text []byte) archive.TarModifierFunc {
+	return func(string, *tar.Header, io.Reader) (*tar.Header, []byte, error) {
+		return &tar.Header{Name: name, Typeflag: tar.TypeReg, Mode: 0o644}, text, nil
+	}
 }
 
 // readIgnored returns the patterns of the first of the files that exists.

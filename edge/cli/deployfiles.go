@@ -66,6 +66,7 @@ func (p *deployment) secret(ctx context.Context, s compose.Secret) (string, erro
 		return "", fmt.Errorf("find secret %s: %w", s.Spec.Name, err)
 	}
 	if now.Secret.ID != have.Secret.ID {
+		p.newSecrets = append(p.newSecrets, s.Spec.Name)
 		p.say("updated secret %s to version %s", s.Spec.Name, now.Secret.Spec.Labels[model.SecretVersionLabel])
 	}
 	return now.Secret.ID, nil
@@ -99,6 +100,14 @@ func (p *deployment) config(ctx context.Context, c compose.Config) (string, erro
 		p.say("updated config %s to version %s", c.Spec.Name, now.Config.Spec.Labels[model.ConfigVersionLabel])
 	}
 	return now.Config.ID, nil
+}
+
+// afterNewSecrets adds to the error of a deployment that a rollback leaves its new secrets in place.
+func (p *deployment) afterNewSecrets(err error) error {
+	if len(p.newSecrets) == 0 {
+		return err
+	}
+	return hint(err, fmt.Sprintf("this deployment gave %s a new value, which `skep rollback` keeps: if it is wrong, restore the file and deploy again", strings.Join(p.newSecrets, ", ")))
 }
 
 // notUpdated is the error for a secret or config that the swarm does not update.

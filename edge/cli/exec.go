@@ -49,7 +49,9 @@ gets one too. The exit code is the command's. Options stand before SERVICE: what
 			if err != nil {
 				return err
 			}
-			o.Cmd = given[1:]
+			if o.Cmd = given[1:]; len(o.Cmd) > 0 && o.Cmd[0] == "--" {
+				o.Cmd = o.Cmd[1:]
+			}
 			if len(o.Cmd) == 0 {
 				o.Cmd = []string{"sh", "-c", "command -v bash >/dev/null && exec bash; exec sh"}
 			}

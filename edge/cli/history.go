@@ -138,7 +138,8 @@ tasks are replaced as in any update. If neither a node nor the registry has the 
 command refuses.
 
 A stack returns as a whole: services that came later are removed, and removed ones are created again. Its
-networks, secrets and configs stay as they are. If the swarm refuses any part, nothing is changed.`,
+configs get the content that they had; networks and secrets stay as they are. If the swarm refuses any part,
+nothing is changed.`,
 		Example: `  skep rollback shop_web --plan
   skep rollback shop_web 4
   skep rollback shop 2`,

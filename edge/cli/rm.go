@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -67,23 +68,21 @@ func (a *app) removeStack(ctx context.Context, d *client.Client, stack string, d
 			return err
 		}
 	}
+	var errs []error // what other services use stays, and the rest goes all the same
 	for _, s := range secrets.Items {
 		_, err := d.SecretRemove(ctx, s.ID, client.SecretRemoveOptions{})
-		if err := a.removed(err, "secret", s.Spec.Name); err != nil {
-			return err
-		}
+		errs = append(errs, a.removed(err, "secret", s.Spec.Name))
 	}
 	for _, c := range configs.Items {
 		_, err := d.ConfigRemove(ctx, c.ID, client.ConfigRemoveOptions{})
-		if err := a.removed(err, "config", c.Spec.Name); err != nil {
-			return err
-		}
+		errs = append(errs, a.removed(err, "config", c.Spec.Name))
 	}
 	for _, n := range networks.Items { // tasks that are still stopping do not hinder it
 		_, err := d.NetworkRemove(ctx, n.ID, client.NetworkRemoveOptions{})
-		if err := a.removed(err, "network", n.Name); err != nil {
-			return err
-		}
+		errs = append(errs, a.removed(err, "network", n.Name))
+	}
+	if err := errors.Join(errs...); err != nil {
+		return hint(err, "the rest of the stack is removed: run `skep rm "+stack+"` again when nothing else uses these")
 	}
 	if detach {
 		return nil

@@ -108,7 +108,11 @@ func (a *app) readStatus(ctx context.Context) (status, error) {
 	}
 	data, err := get(ctx, c, "/skep/v1/overview", nil)
 	if err != nil {
-		s.Problems = append(s.Problems, err.Error())
+		text := err.Error()
+		if strings.Contains(text, "does not have a leader") {
+			text += " If the managers run but all have new addresses, run `skep net find ADDRESS` here."
+		}
+		s.Problems = append(s.Problems, text)
 		return s, nil
 	}
 	var o skepv1.OverviewResponse

@@ -30,6 +30,7 @@ func TestComposeMeaning(t *testing.T) {
 		"other template":   {file: "a: {image: x, environment: {T: 'a/{{ .ID }}'}}", want: `T=a/{{\"{{\"}} .ID }}`, note: "unchanged"},
 		"own template":     {file: "a: {image: x, environment: {T: '{{.Task.Slott}}'}}", want: `T={{.Task.Slott}}`},
 		"empty profile":    {file: "a: {image: x, profiles: ['', p]}", want: `"Key":"a"`},
+		"decimal mode":     {file: "a: {image: x, configs: [{source: c, mode: 755}]}\nconfigs: {c: {content: x}}", note: "write 0755"},
 		"PWD":              {file: "a: {image: x, volumes: ['${PWD}/f:/f']}", want: `/compose/f"`},
 		"build":            {file: "a: {build: .}", want: `"Image":"s-a"`},
 		"build with image": {file: "a: {image: x, build: .}", want: `"Needed":false`, note: "add --build"},

@@ -77,6 +77,7 @@ func TestRefusals(t *testing.T) {
 		"port mode":         {service("    ports: [{target: 80, mode: odd}]\n"), "services.web.ports[0].mode: \"odd\" must be ingress or host"},
 		"cycle":             {service("    depends_on: [a]\n  a: {image: x, depends_on: [web]}\n"), "dependency cycle detected: a -> web -> a"},
 		"same without dots": {service("  a.b: {image: x}\n  a-b: {image: x}\n"), "would both be called s_a-b"},
+		"two targets":       {service("    ports: ['127.0.0.1:90:80', '127.0.0.2:90:81']\n"), "port 90 leads to 80 already"},
 		"unknown service":   {service("    depends_on: [a]\n"), "services.web.depends_on: the files have no service \"a\""},
 		"inactive service":  {service("    depends_on: [a]\n  a: {image: x, profiles: [p]}\n"), "service a is not active: add --profile p"},
 		"bridge option":     {service("") + "networks: {default: {driver: bridge, driver_opts: {com.docker.network.bridge.enable_icc: 'false'}}}\n", "give the network the label skep.closed=true"},

@@ -1,6 +1,7 @@
 package compose
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"maps"
@@ -191,6 +192,22 @@ func target(f types.FileReferenceConfig) fileTarget {
 	return out
 }
 
+// noteMode adds a note about a mode that is probably not meant. Under Compose a script keeps the mode of its file.
+func (s *Stack) noteMode(at string, r types.FileReferenceConfig, file string) {
+	if r.Mode != nil {
+		if *r.Mode > 0o777 && *r.Mode <= 777 {
+			s.Notes = append(s.Notes, fmt.Sprintf("%s: the mode %d of %s is a decimal number: write 0%[2]d", at, int64(*r.Mode), r.Source))
+		}
+		return
+	}
+	if info, err := os.Stat(file); err != nil || !info.Mode().IsRegular() || info.Mode()&0o100 == 0 {
+		return
+	}
+	if text, _ := os.ReadFile(file); bytes.HasPrefix(text, []byte("#!")) { // an error was reported with its data
+		s.Notes = append(s.Notes, fmt.Sprintf("%s: the script %s is not executable in the container: add mode: 0555", at, r.Source))
+	}
+}
+
 func (s *Stack) secretRefs(p *types.Project, at string, c types.ServiceConfig) ([]*swarm.SecretReference, error) {
 	var out []*swarm.SecretReference
 	for _, r := range c.Secrets {
@@ -199,6 +216,7 @@ func (s *Stack) secretRefs(p *types.Project, at string, c types.ServiceConfig) (
 			return nil, fmt.Errorf("%s.secrets: secret %q is not declared below secrets", at, r.Source)
 		}
 		t := target(types.FileReferenceConfig(r))
+		s.noteMode(at+".secrets", types.FileReferenceConfig(r), config.File)
 		out = append(out, &swarm.SecretReference{
 			SecretName: config.Name, File: &swarm.SecretReferenceFileTarget{Name: t.name, UID: t.uid, GID: t.gid, Mode: t.mode},
 		})
@@ -217,6 +235,7 @@ func (s *Stack) configRefs(p *types.Project, at string, c types.ServiceConfig) (
 			return nil, fmt.Errorf("%s.configs: config %q is not declared below configs", at, r.Source)
 		}
 		t := target(types.FileReferenceConfig(r))
+		s.noteMode(at+".configs", types.FileReferenceConfig(r), config.File)
 		out = append(out, &swarm.ConfigReference{
 			ConfigName: config.Name, File: &swarm.ConfigReferenceFileTarget{Name: t.name, UID: t.uid, GID: t.gid, Mode: t.mode},
 		})
