@@ -62,6 +62,12 @@ full: deps test-deps check ## everything: test with emulated machines, upgrades,
 	SKEP_FULL=1 SKEP_CRASH_TIME=5m SKEP_CHAOS_TIME=5m $(MAKE) e2e E2E_TIMEOUT=240m
 	$(MAKE) interop race sim soak
 
+.PHONY: first-day
+first-day: deps ## install the .deb on an emulated server with firewalld, MTU 1400 and needrestart, and run examples/shop on two nodes
+	@./tools/deps.sh qemu-system-x86_64:qemu-system-x86 mmdebstrap:mmdebstrap mke2fs:e2fsprogs
+	$(MAKE) packages ARCH=amd64 FORMATS=deb
+	SKEP_FULL=1 $(GO) test -count=1 -timeout 45m -v -run '^TestFirstDay$$' ./e2e
+
 .PHONY: check
 check: fmt-check lint tidy unit ## format, lint, tidy, unit, property and golden tests
 

@@ -112,7 +112,7 @@ func (m *debian) cut() {
 // run executes a script on the machine and returns its output, which ends the test if the script fails.
 func (m *debian) run(t *testing.T, script string) string {
 	t.Helper()
-	out, err := m.try("set -e; export HOME=/root DOCKER_HOST=unix:///run/skep/skep.sock\n"+script, 15*time.Minute)
+	out, err := m.try("set -e; export HOME=/root DOCKER_HOST=unix:///run/skep/skep.sock\n"+script, 25*time.Minute)
 	if err != nil {
 		t.Fatalf("%s\n%v\n%s", script, err, out)
 	}

@@ -38,8 +38,8 @@ func TestMachine(t *testing.T) {
 	t.Run("down", m.down)
 }
 
-// machineFiles lays out what the machine installs.
-func machineFiles(t *testing.T, dir string) {
+// packageFiles lays out the package and the docker client.
+func packageFiles(t *testing.T, dir string) {
 	t.Helper()
 	debs, err := filepath.Glob("../dist/skep_*_amd64.deb")
 	if err != nil || len(debs) != 1 {
@@ -51,6 +51,12 @@ func machineFiles(t *testing.T, dir string) {
 	}
 	run(t, "cp", debs[0], filepath.Join(dir, "skep.deb"))
 	run(t, "cp", docker, filepath.Join(dir, "docker"))
+}
+
+// machineFiles lays out what the machine installs.
+func machineFiles(t *testing.T, dir string) {
+	t.Helper()
+	packageFiles(t, dir)
 	run(t, "go", "test", "-c", "-o", filepath.Join(dir, "quota.test"), "../worker/runtime/containerd/quota")
 	if err := testimage.Write(t.Context(), filepath.Join(dir, "images.tar")); err != nil {
 		t.Fatal(err)

@@ -3,6 +3,7 @@
 # vmlinuz and initrd. It is made once for each content of this script and kept below the user's cache.
 set -euo pipefail
 packages=systemd-sysv,udev,dbus,systemd-timesyncd,linux-image-cloud-amd64,initramfs-tools,apparmor,iproute2,procps,kmod,ca-certificates,crun,nftables,curl
+packages+=,needrestart,netbase,firewalld,network-manager # the last two are disabled until a test enables them
 cache=${SKEP_CACHE:-${XDG_CACHE_HOME:-${HOME:-/root}/.cache}/skep}
 dir=$cache/machine-$(sha256sum "$0" | cut -c1-16)
 if [ -s "$dir/disk.raw" ]; then echo "$dir"; exit 0; fi
@@ -55,6 +56,7 @@ mmdebstrap --quiet --variant=minbase --include="$packages" \
 	--setup-hook='mkdir -p "$1/etc"' \
 	--essential-hook="tar -C '$files' --owner=0 --group=0 -c . | tar -C \"\$1\" --keep-directory-symlink -x" \
 	--customize-hook='chroot "$1" systemctl --quiet enable systemd-networkd systemd-networkd-wait-online commands' \
+	--customize-hook='chroot "$1" systemctl --quiet disable firewalld NetworkManager NetworkManager-wait-online' \
 	--customize-hook='chroot "$1" systemctl --quiet mask getty@tty1 e2scrub_reap e2scrub_all.timer apt-daily.timer apt-daily-upgrade.timer dpkg-db-backup.timer fstrim.timer' \
 	--customize-hook='chroot "$1" passwd --quiet --delete root' \
 	--customize-hook='mkdir -p "$1/var/log/journal"' \
