@@ -163,6 +163,11 @@ services:
 		t.Errorf(".dockerignore was not obeyed: %s", list)
 	}
 	p.must(t, "", "deploy --wait", "unchanged service built_app")
+	s.docker(t, "m1", "service", "create", "--detach", "--no-resolve-image", "--replicas", "0", "--name", "base", testimage.V1)
+	if image := s.docker(t, "m1", "service", "inspect", "--format", "{{.Spec.TaskTemplate.ContainerSpec.Image}}", "base"); !strings.Contains(image, "@") {
+		t.Errorf("the base image of a build is taken for a pulled one, so it is not copied: %s", image)
+	}
+	s.docker(t, "m1", "service", "rm", "base")
 	p.write(t, "version", "2")
 	p.must(t, "", "deploy --wait", "updated service built_app")
 	p.wantFiles(t, "app", "2", "/app/version")

@@ -99,7 +99,7 @@ func newWorker(ctx context.Context, cfg *config, d *daemon, uploads *uploads) (*
 		labels["org.mobyproject.buildkit.worker.moby.host-gateway-ip"] = cfg.HostGateway
 	}
 	held := leaseutil.WithNamespace(ownLeases{c.LeasesService()}, cfg.Namespace)
-	blobs := containerd.NewContentStore(c.ContentStore(), cfg.Namespace)
+	blobs := containerd.NewContentStore(keptSources{c.ContentStore(), c.ImageService()}, cfg.Namespace)
 	made, err := base.NewWorker(ctx, base.WorkerOpt{
 		ID: id, Root: cfg.Root,
 		Labels:    labels,
