@@ -71,6 +71,9 @@ func TestSwarmPortsInOtherFirewalls(t *testing.T) {
 			wantWho(t, c, "tcp4", "10.0.1.3:80", "a", "10.0.1.5")
 			l.wantClean()
 
+			if name == "ufw" { // as netfilter-persistent does, which stores the comments of rules in another form
+				shell(t, n.path, "iptables-save | iptables-restore")
+			}
 			l.tell(&skepv1.NetworkUpdate{RemovedEndpoints: []*skepv1.EndpointKey{late.GetKey()}})
 			n.check(t.Context())
 			list := "nft list table inet firewalld"

@@ -11,6 +11,7 @@ import (
 	"github.com/google/nftables"
 	"github.com/google/nftables/expr"
 	"github.com/google/nftables/userdata"
+	"github.com/google/nftables/xt"
 	"github.com/vishvananda/netns"
 	"golang.org/x/sys/unix"
 
@@ -331,6 +332,19 @@ func (f *foreign) open(o *obstacle, rules []nft.Rule, comment string) error {
 	return nil
 }
 
+// commentOf returns a rule's comment. iptables-restore writes it as a match, not as the rule's user data.
+func commentOf(r *nftables.Rule) string {
+	for _, e := range r.Exprs {
+		if m, ok := e.(*expr.Match); ok {
+			if comment, ok := m.Info.(*xt.Comment); ok {
+				return string(*comment)
+			}
+		}
+	}
+	comment, _ := userdata.GetString(r.UserData, userdata.TypeComment)
+	return comment
+}
+
 // marked returns the rules with one of some comments.
 func (f *foreign) marked(comments ...string) ([]*nftables.Rule, error) {
 	var out []*nftables.Rule
@@ -340,7 +354,7 @@ func (f *foreign) marked(comments ...string) ([]*nftables.Rule, error) {
 			return nil, fmt.Errorf("list rules of chain %s of table %s: %w", ch.Name, ch.Table.Name, err)
 		}
 		for _, r := range rules {
-			if have, ok := userdata.GetString(r.UserData, userdata.TypeComment); ok && slices.Contains(comments, have) {
+			if slices.Contains(comments, commentOf(r)) {
 				r.Chain = ch
 				out = append(out, r)
 			}
