@@ -89,6 +89,11 @@ func HostWarnings(spec *api.NetworkSpec, nodes iter.Seq[*api.Node]) []string {
 	return out
 }
 
+// LANs returns the subnets of a node that are no broader than a LAN.
+func LANs(n *api.Node) []netip.Prefix {
+	return slices.DeleteFunc(hostSubnets(subnetsLabel(n)), func(p netip.Prefix) bool { return p.Bits() < lanBits })
+}
+
 // OverlapWarning describes a network's subnet that overlaps one of a host; it is empty if none does.
 func OverlapWarning(network string, subnet netip.Prefix, host string, has []netip.Prefix) string {
 	at := slices.IndexFunc(has, subnet.Overlaps)

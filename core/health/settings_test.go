@@ -67,3 +67,30 @@ func TestPortBoundToAbsentAddress(t *testing.T) {
 	w.node(2, "n1", has("10.0.0.9"))
 	w.want(3, health.Degraded, "port-address-absent: port 80/tcp is bound to 10.0.0.5, which no node has")
 }
+
+func TestSubnetOverlap(t *testing.T) {
+	network := &api.Network{
+		Id: "n", Spec: &api.NetworkSpec{Annotations: &api.Annotations{Name: "back"}}, DriverState: &api.Driver{Name: "overlay"},
+		Ipam: &api.IPAMOptions{Configs: []*api.IPAMConfig{{Subnet: "10.0.7.0/24"}}},
+	}
+	for _, c := range []struct {
+		subnets         string
+		attached, found bool
+	}{{"10.0.7.0/24", true, true}, {"10.0.7.0/24", false, false}, {"10.0.0.0/8,10.0.8.0/24", true, false}} {
+		w := newWorld(t, func(*api.ServiceSpec) {})
+		w.put(0, network)
+		id := w.add(0, 1, "n1", running, running)
+		task := model.Clone(w.state.Task(id))
+		if c.attached {
+			task.Networks = []*api.NetworkAttachment{{Network: network}}
+		}
+		w.put(0, task)
+		w.node(0, "n1", func(n *api.Node) {
+			n.Description.Engine = &api.EngineDescription{Labels: map[string]string{model.SubnetsLabel: c.subnets}}
+		})
+		got := health.Evaluate(w.input(1), at(1)).GetDetails()
+		if (len(got) == 1 && got[0].GetCode() == "subnet-overlap") != c.found {
+			t.Errorf("%+v: %v", c, got)
+		}
+	}
+}
