@@ -270,7 +270,11 @@ func startError(err error) error {
 		return model.Wrap(model.Invalid, err, "OCI runtime create failed: executable file not found in $PATH")
 	}
 	if strings.Contains(text, "open executable") { // crun, of a directory or a file without the right
+		err = fmt.Errorf("%w: the command is not an executable file; a config or secret needs the mode 0555", err)
 		return model.Wrap(model.Internal, err, "OCI runtime create failed: permission denied")
+	}
+	if strings.Contains(text, "missing dynamic library") { // crun, of a file whose interpreter is not there
+		err = fmt.Errorf("%w: if the command is a script, check that the image has the program of its first line, and that its lines do not end in CRLF", err)
 	}
 	return model.Wrap(model.Internal, err, "OCI runtime create failed")
 }

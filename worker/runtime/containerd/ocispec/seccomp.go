@@ -57,7 +57,26 @@ func ReadProfile(setting string) (string, error) {
 	if err == nil && (len(text) == 0 || filter == nil || filter.DefaultAction == "") {
 		err = errors.New("the profile has no defaultAction")
 	}
+	if err == nil {
+		err = checkActions(filter)
+	}
 	return string(text), err
+}
+
+// checkActions refuses a filter with an action that no OCI runtime knows.
+func checkActions(filter *specs.LinuxSeccomp) error {
+	actions := []specs.LinuxSeccompAction{filter.DefaultAction}
+	for _, call := range filter.Syscalls {
+		actions = append(actions, call.Action)
+	}
+	for _, action := range actions {
+		switch action {
+		case specs.ActKill, specs.ActKillProcess, specs.ActKillThread, specs.ActTrap, specs.ActErrno, specs.ActTrace, specs.ActAllow, specs.ActLog, specs.ActNotify:
+		default:
+			return fmt.Errorf("%q is not an action of seccomp, such as SCMP_ACT_ERRNO or SCMP_ACT_ALLOW", action)
+		}
+	}
+	return nil
 }
 
 // withoutDoubles returns a profile that says each thing once. Docker refuses one with both
