@@ -94,6 +94,9 @@ func TestManagersMove(t *testing.T) {
 			_, err := s.skepOn(t, n, "net", "find", s.node(t, "m1").Addr)
 			return errText(err)
 		})
+		// The address must outlast a restart, such as the one after a node notices its own new address.
+		s.dev(t, "kill", n)
+		s.dev(t, "start", n)
 	}
 	s.wantAddresses(t, byAddr)
 	works()

@@ -324,6 +324,7 @@ func (m *member) runManager(ctx context.Context, t *trial) error {
 	defer cancel()
 	done := make(chan error, 1)
 	go func() { done <- role.run(ctx) }()
+	go m.locateManagers(ctx, role.replica)
 	m.manager.Store(role)
 	m.noteManaged()
 	defer m.manager.Store(nil)

@@ -211,11 +211,39 @@ func (s *membership) FindManager(ctx context.Context, addr string) (string, erro
 	case nodeID == m.creds.NodeID():
 		return "", model.Errorf(model.Invalid, "%s is this node: give the address of another manager", addr)
 	}
-	m.remotes.prefer(addr)
+	m.remotes.prefer(remote{NodeID: nodeID, Addr: addr})
 	if role := m.manager.Load(); role != nil && role.isReady() {
 		err = role.replica.Locate(ctx, addr)
 	}
 	return nodeID, err
+}
+
+// locateManagers has a manager without a leader try the addresses that this node knows and raft does not, such as one
+// from `skep net find` before a restart. It returns when ctx ends.
+func (m *member) locateManagers(ctx context.Context, raft *replica.Replica) {
+	for {
+		_, changed := raft.Leading()
+		var again <-chan time.Time
+		if _, _, led := raft.Leader(); !led {
+			again = time.After(watchEvery)
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-changed:
+			continue
+		case <-again:
+		}
+		for _, rm := range raft.Members() {
+			for _, k := range m.remotes.list() {
+				if k.NodeID == rm.GetNodeId() && k.Addr != rm.GetAddr() && rm.GetStatus().GetReachability() != api.RaftMemberStatus_REACHABLE {
+					try, cancel := context.WithTimeout(ctx, findTimeout)
+					_ = raft.Locate(try, k.Addr) // the address may be the older one
+					cancel()
+				}
+			}
+		}
+	}
 }
 
 // identify returns which manager of the swarm answers at an address.

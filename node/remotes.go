@@ -91,12 +91,15 @@ func (r *remotes) add(addr string) {
 	r.weights[remote{Addr: addr}] = observedSuccess
 }
 
-// prefer makes a manager known, and the next one to try.
-func (r *remotes) prefer(addr string) {
-	r.add(addr)
+// prefer makes a manager's new address known, also to the next start, and the next one to try.
+func (r *remotes) prefer(manager remote) {
 	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.failed = slices.DeleteFunc(r.sorted(), func(k remote) bool { return k.Addr == addr })
+	maps.DeleteFunc(r.weights, func(k remote, _ float64) bool { return k.NodeID == manager.NodeID })
+	r.failed = r.sorted()
+	r.weights[manager] = observedSuccess
+	list := r.sorted()
+	r.mu.Unlock()
+	r.save(list)
 }
 
 // maxHints bounds the addresses that one former manager can give; more are dropped.
@@ -173,9 +176,12 @@ func (r *remotes) replace(managers []*api.WeightedPeer) {
 	r.answers = r.session != remote{}
 	list := r.sorted()
 	r.mu.Unlock()
-	if !changed {
-		return
+	if changed {
+		r.save(list)
 	}
+}
+
+func (r *remotes) save(list []remote) {
 	data, err := json.Marshal(list)
 	if err == nil {
 		err = disk.WriteFile(r.path, data, 0o600)
