@@ -27,6 +27,9 @@ func TestESP(t *testing.T) {
 	}
 	s := newSwarm(t, 1, 2)
 	m := s.byRole("manager")[0]
+	// A daemon's restart can take half a minute on a busy emulated machine. With the default heartbeat its node would be
+	// declared down meanwhile, and the others would stop sending to it.
+	s.docker(t, m, "swarm", "update", "--dispatcher-heartbeat", "30s")
 	s.loadImages(t)
 	s.docker(t, m, "network", "create", "-d", "overlay", "--opt", "encrypted", "sealed")
 	if how, port := s.optionsOf(t, m, "sealed"); how != model.ESP || port != model.ESPPort {
