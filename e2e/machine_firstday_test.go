@@ -121,9 +121,9 @@ func (m *debian) links(t *testing.T) {
 	got := m.run(t, `task=$(docker ps -q --filter name=shop_web); docker exec $task sh -c 'cat /sys/class/net/eth*/mtu' | xargs
 		docker network create -d overlay third >/dev/null
 		docker network inspect ingress shop_default third --format '{{(index .IPAM.Config 0).Subnet}}' | xargs
-		networkctl --no-legend | awk '$2 ~ /^(sk|ing)/ {print $5}' | sort -u
-		nmcli --terse --fields DEVICE,STATE device | awk -F: '$1 ~ /^(sk|ing)/ {print $2}' | sort -u`)
-	if want := "1350 1400\n10.0.1.0/24 10.0.3.0/24 10.0.4.0/24\nunmanaged\nunmanaged"; got != want {
+		networkctl --no-legend | awk '$2 ~ /^(sk|ing)/ {print "networkd:", $5}' | sort -u
+		nmcli --terse --fields DEVICE,STATE device | awk -F: '$1 ~ /^(sk|ing)/ {print "NetworkManager:", $2}' | sort -u`)
+	if want := "1350 1400\n10.0.1.0/24 10.0.3.0/24 10.0.4.0/24\nnetworkd: unmanaged\nNetworkManager: unmanaged"; got != want {
 		t.Errorf("MTUs, subnets and the states of Skep's links are\n%s\nnot\n%s", got, want)
 	}
 }
