@@ -110,7 +110,7 @@ func TestImports(t *testing.T) {
 				t.Errorf("%s: shipped code must not import testing", f.path)
 			}
 			local, ok := strings.CutPrefix(path, module)
-			if !ok || local == f.dir || local == "edge/dockerapi/convert" { // which only translates
+			if !ok || local == f.dir || local == "edge/dockerapi/convert" || local == "core/stackname" { // which import no layer
 				continue
 			}
 			for _, bad := range forbidden[rule] {

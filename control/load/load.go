@@ -22,6 +22,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/control/ops"
 	"github.com/skep-dev/skep/core/model"
+	"github.com/skep-dev/skep/core/stackname"
 	"github.com/skep-dev/skep/core/store"
 )
 
@@ -182,7 +183,7 @@ func newAsking(s *store.Snapshot, q Query) (*asking, error) {
 // choose finds the services and nodes that a question is about.
 func (a *asking) choose(q Query) error {
 	for s := range a.state.Services() {
-		name, stack := s.GetSpec().GetAnnotations().GetName(), s.GetSpec().GetAnnotations().GetLabels()[model.StackLabel]
+		name, stack := s.GetSpec().GetAnnotations().GetName(), stackname.FromLabel(s.GetSpec().GetAnnotations())
 		if (q.Service == "" || q.Service == s.GetId() || strings.EqualFold(q.Service, name)) && (q.Stack == "" || q.Stack == stack) && (q.Service != "" || q.Stack != "") {
 			if a.services == nil {
 				a.services = map[string]bool{}

@@ -16,6 +16,7 @@ import (
 	"github.com/skep-dev/skep/control/replica"
 	"github.com/skep-dev/skep/core/model"
 	"github.com/skep-dev/skep/core/people"
+	"github.com/skep-dev/skep/core/stackname"
 	"github.com/skep-dev/skep/core/store"
 	"github.com/skep-dev/skep/platform/wire"
 )
@@ -31,7 +32,7 @@ func node(id string, state api.NodeStatus_State) *api.Node {
 }
 
 func service(id, name, stack string) *api.Service {
-	return &api.Service{Id: id, Spec: &api.ServiceSpec{Annotations: &api.Annotations{Name: name, Labels: map[string]string{model.StackLabel: stack}}}}
+	return &api.Service{Id: id, Spec: &api.ServiceSpec{Annotations: &api.Annotations{Name: name, Labels: map[string]string{stackname.Label: stack}}}}
 }
 
 func task(id string, s *api.Service, slot uint64, node string) *api.Task {

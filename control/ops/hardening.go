@@ -61,8 +61,9 @@ func (d *Defaults) ChangeDefaults(ctx context.Context, req *skepv1.ChangeDefault
 		if now = maps.Clone(was); now == nil {
 			now = model.Defaults{}
 		}
-		h, err := now[req.GetStack()].Without(req.GetRemove())
-		now[req.GetStack()] = h.With(added)
+		stack := now.Merge(req.GetStack())
+		h, err := now[stack].Without(req.GetRemove())
+		now[stack] = h.With(added)
 		return was, now, err
 	}
 	if req.GetDryRun() {

@@ -81,3 +81,20 @@ func TestDefaults(t *testing.T) {
 		t.Errorf("explained as %v, %v", e.GetNotes(), err)
 	}
 }
+
+// Defaults apply to a stack in every spelling, so every spelling must change the same ones.
+func TestDefaultsIgnoreCase(t *testing.T) {
+	state := fill(t)
+	raise(t, state, model.LevelPolicies)
+	defaults := ops.NewDefaults(state, rand.Reader)
+	for _, req := range []*skepv1.ChangeDefaultsRequest{
+		{Stack: "Shop", Set: []string{"read-only"}},
+		{Stack: "shop", Remove: []string{"read-only"}},
+	} {
+		_, err := defaults.ChangeDefaults(t.Context(), req)
+		wantStatus(t, err, codes.OK, "")
+	}
+	if left := state.View().Defaults(); len(left) != 0 {
+		t.Errorf("defaults are left: %v", left)
+	}
+}

@@ -10,6 +10,7 @@ import (
 	"github.com/skep-dev/skep/core/logins"
 	"github.com/skep-dev/skep/core/model"
 	"github.com/skep-dev/skep/core/people"
+	"github.com/skep-dev/skep/core/stackname"
 	"github.com/skep-dev/skep/core/store"
 	"github.com/skep-dev/skep/platform/wire"
 )
@@ -35,7 +36,7 @@ func (v *sight) checkImages(ctx context.Context, s *store.Snapshot, old *api.Ser
 			continue
 		}
 		if local := kept[copies.Digest(image)]; local != nil {
-			if people.StackOfImage(local.GetName(), people.Stacks(s)) != "" && !v.scope.HoldsImage(local.GetName()) {
+			if stackname.ImageOwner(local.GetName(), people.Stacks(s)) != "" && !v.scope.HoldsImage(local.GetName()) {
 				return model.Errorf(model.Denied, "service %s: image %s was built or loaded for a stack that is not in the scope of user %s: "+
 					"use an image of your own, or have an admin push this one to a registry", spec.GetAnnotations().GetName(), image, v.user)
 			}

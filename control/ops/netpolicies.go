@@ -15,6 +15,7 @@ import (
 	"github.com/skep-dev/skep/control/replica"
 	"github.com/skep-dev/skep/core/model"
 	"github.com/skep-dev/skep/core/reach"
+	"github.com/skep-dev/skep/core/stackname"
 	"github.com/skep-dev/skep/core/store"
 )
 
@@ -104,7 +105,9 @@ func (p *NetPolicies) change(tx *store.Tx, req *skepv1.ChangeNetPoliciesRequest)
 		if _, err := reach.ParseOutward(rule.GetRule()); err != nil {
 			return nil, invalid("the rule %s: %v", rule.GetRule(), err)
 		}
-		policy.Outward = slices.DeleteFunc(policy.GetOutward(), func(r *skepv1.OutwardRule) bool { return r.GetStack() == rule.GetStack() })
+		policy.Outward = slices.DeleteFunc(policy.GetOutward(), func(r *skepv1.OutwardRule) bool {
+			return stackname.Same(r.GetStack(), rule.GetStack())
+		})
 		if o, _ := reach.ParseOutward(rule.GetRule()); !o.Everywhere() {
 			policy.Outward = append(policy.Outward, rule)
 		}
@@ -212,7 +215,7 @@ func fullName(s *api.Service) string { return s.GetSpec().GetAnnotations().GetNa
 // sourcesOf reads whom a service lets in. A label that cannot be read lets nobody in.
 func sourcesOf(s *api.Service) []reach.Source {
 	a := s.GetSpec().GetAnnotations()
-	sources, err := reach.ParseSources(a.GetLabels()[model.ReachLabel], reach.StackOf(a))
+	sources, err := reach.ParseSources(a.GetLabels()[model.ReachLabel], stackname.OfService(a))
 	if err != nil {
 		return nil
 	}
@@ -249,7 +252,7 @@ func unknownSources(s *store.Snapshot, spec *api.ServiceSpec) []string {
 	if a.GetLabels()[model.ReachLabel] == "" {
 		return nil
 	}
-	sources, err := reach.ParseSources(a.GetLabels()[model.ReachLabel], reach.StackOf(a))
+	sources, err := reach.ParseSources(a.GetLabels()[model.ReachLabel], stackname.OfService(a))
 	if err != nil {
 		return []string{fmt.Sprintf("service %s: label %s lets nobody in: %v", a.GetName(), model.ReachLabel, err)}
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/skep-dev/skep/control/ops"
 	"github.com/skep-dev/skep/control/replica"
 	"github.com/skep-dev/skep/core/model"
+	"github.com/skep-dev/skep/core/reach"
 	"github.com/skep-dev/skep/core/store"
 )
 
@@ -153,6 +154,30 @@ func TestOutwardRules(t *testing.T) {
 	wantStatus(t, set("shop", "all"), codes.OK, "")
 	if n := len(state.View().NetPolicy().GetOutward()); n != 1 {
 		t.Errorf("%d rules are left", n)
+	}
+}
+
+// A user with the scope shop may create Shop_web, so the rules of shop must apply to it.
+func TestOutwardRulesIgnoreCase(t *testing.T) {
+	p, state := shop(t)
+	raise(t, state, model.LevelPolicies)
+	set := func(stack, rule string) {
+		t.Helper()
+		_, err := p.ChangeNetPolicies(t.Context(), &skepv1.ChangeNetPoliciesRequest{Outward: []*skepv1.OutwardRule{{Stack: stack, Rule: rule}}})
+		wantStatus(t, err, codes.OK, "")
+	}
+	set("Shop", "none")
+	rules := reach.RulesOf(state.View().NetPolicy())
+	for _, service := range []string{"shop_web", "Shop_web", "SHOP_web"} {
+		if rules.Of(service).Everywhere() {
+			t.Errorf("the rule does not apply to %s", service)
+		}
+	}
+	explains(t, p, "shop_web 203.0.113.1",
+		`no: the rule "none" for services of the stack Shop forbids it; an admin can change it with skep net policy outward`)
+	set("shop", "all")
+	if left := state.View().NetPolicy().GetOutward(); len(left) != 0 {
+		t.Errorf("rules are left: %v", left)
 	}
 }
 

@@ -27,6 +27,7 @@ import (
 	"github.com/skep-dev/skep/core/orch"
 	"github.com/skep-dev/skep/core/policy"
 	"github.com/skep-dev/skep/core/ports"
+	"github.com/skep-dev/skep/core/stackname"
 	"github.com/skep-dev/skep/core/store"
 )
 
@@ -164,7 +165,7 @@ func (t *stackTrial) add(kind, name string, action string, err error) *skepv1.Pl
 
 // foreign is the error for an object that has the name of one of the stack's and is not the stack's.
 func (t *stackTrial) foreign(kind string, a *api.Annotations) error {
-	if a.GetLabels()[model.StackLabel] == t.stack || t.stack == "" {
+	if stackname.FromLabel(a) == t.stack || t.stack == "" {
 		return nil
 	}
 	return model.Errorf(model.Exists, "%s %s already exists and does not belong to the stack %s: choose another name, or say in the file that it is external",
@@ -242,7 +243,7 @@ func (t *stackTrial) asks(name string) bool {
 func (t *stackTrial) others(action string) {
 	for s := range t.before.Services() {
 		a := s.GetSpec().GetAnnotations()
-		if a.GetLabels()[model.StackLabel] != t.stack || t.asks(a.GetName()) {
+		if stackname.FromLabel(a) != t.stack || t.asks(a.GetName()) {
 			continue
 		}
 		if slices.Contains(t.inactive, a.GetName()) {

@@ -12,6 +12,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/control/ops"
 	"github.com/skep-dev/skep/core/model"
+	"github.com/skep-dev/skep/core/stackname"
 	"github.com/skep-dev/skep/core/store"
 )
 
@@ -30,7 +31,7 @@ func encoded[M proto.Message](t *testing.T, list ...M) [][]byte {
 }
 
 func ofShop(name string) *api.Annotations {
-	return &api.Annotations{Name: name, Labels: map[string]string{model.StackLabel: "shop"}}
+	return &api.Annotations{Name: name, Labels: map[string]string{stackname.Label: "shop"}}
 }
 
 func shopService(name, image string, replicas uint64) *api.ServiceSpec {

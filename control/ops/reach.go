@@ -12,6 +12,7 @@ import (
 	"github.com/skep-dev/skep/core/model"
 	"github.com/skep-dev/skep/core/ports"
 	"github.com/skep-dev/skep/core/reach"
+	"github.com/skep-dev/skep/core/stackname"
 	"github.com/skep-dev/skep/core/store"
 )
 
@@ -119,7 +120,7 @@ func (q *question) wayOut(at netip.AddrPort) {
 		q.no("its label %s=%s forbids it", model.OutwardLabel, a.GetLabels()[model.OutwardLabel])
 	case !lets(q.rules.Of(a.GetName())):
 		for _, rule := range q.s.NetPolicy().GetOutward() {
-			if o, err := reach.ParseOutward(rule.GetRule()); (err != nil || !lets(o)) && (rule.GetStack() == "" || reach.In(a.GetName(), rule.GetStack())) {
+			if o, err := reach.ParseOutward(rule.GetRule()); (err != nil || !lets(o)) && (rule.GetStack() == "" || stackname.Contains(rule.GetStack(), a.GetName())) {
 				whose := "all services"
 				if rule.GetStack() != "" {
 					whose = "services of the stack " + rule.GetStack()
@@ -221,7 +222,7 @@ func (q *question) within(n *api.Network) {
 	default:
 		q.no("network %s is closed, and the label %s=%s of %s does not name %s", name, model.ReachLabel, label, to, from)
 	}
-	entry := spell(from, reach.StackOf(q.to.GetSpec().GetAnnotations()))
+	entry := spell(from, stackname.OfService(q.to.GetSpec().GetAnnotations()))
 	if len(q.ports) > 0 {
 		entry += ":" + q.ports[0].String()
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/core/model"
+	"github.com/skep-dev/skep/core/stackname"
 	"github.com/skep-dev/skep/core/store"
 )
 
@@ -73,7 +74,7 @@ func (p secretPast) had(secret *api.Secret) bool {
 // store writes the past into a version that is or becomes the current one.
 func (p secretPast) store(s *store.Snapshot, secret *api.Secret) {
 	a := secret.GetSpec().GetAnnotations()
-	if a.Indices = nil; !s.Allows(model.LevelHosts) || a.GetLabels()[model.StackLabel] == "" {
+	if a.Indices = nil; !s.Allows(model.LevelHosts) || stackname.FromLabel(a) == "" {
 		return // older managers would not keep it, and only stacks have files
 	}
 	a.Indices = append(a.Indices, &api.IndexEntry{Key: deployedIndex, Val: p.deployed})

@@ -11,6 +11,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/core/history"
 	"github.com/skep-dev/skep/core/model"
+	"github.com/skep-dev/skep/core/stackname"
 	"github.com/skep-dev/skep/core/store"
 )
 
@@ -51,7 +52,7 @@ func stackRevisions(s *store.Snapshot, stack string) ([]history.StackRevision, e
 		return list, nil
 	}
 	for service := range s.Services() {
-		if service.GetSpec().GetAnnotations().GetLabels()[model.StackLabel] == stack {
+		if stackname.FromLabel(service.GetSpec().GetAnnotations()) == stack {
 			return nil, nil // it is there, and nobody has changed it yet
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/core/model"
+	"github.com/skep-dev/skep/core/stackname"
 	"github.com/skep-dev/skep/core/store"
 )
 
@@ -170,8 +171,8 @@ func (v versions) revive(tx *store.Tx, current, former model.Object, a *api.Anno
 // followsFile reports whether an update brings new content for a secret or config of a stack. Other objects cannot
 // change, as with Docker.
 func (v versions) followsFile(old, updated model.Object) bool {
-	stack := labelOf(old, model.StackLabel)
-	return stack != "" && stack == labelOf(updated, model.StackLabel) && labelOf(old, v.formerLabel) == "" &&
+	stack := labelOf(old, stackname.Label)
+	return stack != "" && stack == labelOf(updated, stackname.Label) && labelOf(old, v.formerLabel) == "" &&
 		model.NameOf(old) == model.NameOf(updated) && !sameContent(old, updated)
 }
 

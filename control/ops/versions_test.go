@@ -15,6 +15,7 @@ import (
 	"github.com/skep-dev/skep/core/history"
 	"github.com/skep-dev/skep/core/model"
 	"github.com/skep-dev/skep/core/orch"
+	"github.com/skep-dev/skep/core/stackname"
 	"github.com/skep-dev/skep/core/store"
 )
 
@@ -27,7 +28,7 @@ type fileStack struct {
 }
 
 func inStack(name string) *api.Annotations {
-	return &api.Annotations{Name: name, Labels: map[string]string{model.StackLabel: "s"}}
+	return &api.Annotations{Name: name, Labels: map[string]string{stackname.Label: "s"}}
 }
 
 func newFileStack(t *testing.T, level model.Level, more ...model.Object) *fileStack {

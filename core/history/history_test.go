@@ -10,6 +10,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/core/history"
 	"github.com/skep-dev/skep/core/model"
+	"github.com/skep-dev/skep/core/stackname"
 	"github.com/skep-dev/skep/core/store"
 )
 
@@ -99,7 +100,7 @@ func TestStack(t *testing.T) {
 		t.Helper()
 		do(who, func(tx *store.Tx) error {
 			next := web(image)
-			next.Id, next.Spec.Annotations = name, &api.Annotations{Name: "shop_" + name, Labels: map[string]string{model.StackLabel: "shop"}}
+			next.Id, next.Spec.Annotations = name, &api.Annotations{Name: "shop_" + name, Labels: map[string]string{stackname.Label: "shop"}}
 			if old := tx.Snapshot().Service(name); old != nil {
 				next.Meta = old.GetMeta()
 				return tx.Update(next)
@@ -160,7 +161,7 @@ func TestStack(t *testing.T) {
 	}
 	do("bob", func(tx *store.Tx) error { // another stack's from now on
 		next := model.Clone(tx.Snapshot().Service("new"))
-		next.GetSpec().GetAnnotations().Labels[model.StackLabel] = "other"
+		next.GetSpec().GetAnnotations().Labels[stackname.Label] = "other"
 		return tx.Update(next)
 	})
 	for _, name := range []string{"web2", "db", "new"} {

@@ -13,6 +13,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/core/model"
+	"github.com/skep-dev/skep/core/stackname"
 	"github.com/skep-dev/skep/core/store"
 )
 
@@ -90,9 +91,7 @@ func CurrentOfStack(s *store.Snapshot, stack string, list []StackRevision) int {
 	})
 }
 
-func stackOf(spec *api.ServiceSpec) string {
-	return spec.GetAnnotations().GetLabels()[model.StackLabel]
-}
+func stackOf(spec *api.ServiceSpec) string { return stackname.FromLabel(spec.GetAnnotations()) }
 
 // stackRecord returns what is remembered of a stack as a whole, and the resource that has it; nil if nothing is.
 func stackRecord(s *store.Snapshot, stack string) (*api.Resource, *skepv1.StackHistory) {

@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/core/reach"
 	"github.com/skep-dev/skep/core/spelling"
+	"github.com/skep-dev/skep/core/stackname"
 )
 
 const prefix = "skep."
@@ -28,7 +28,7 @@ func BadValues(on Object, a *api.Annotations) []BadValue {
 		if !known || l.check == nil || !slices.Contains(l.On, on) {
 			continue
 		}
-		if err := l.check(key, a.GetLabels()[key], reach.StackOf(a)); err != nil {
+		if err := l.check(key, a.GetLabels()[key], stackname.OfService(a)); err != nil {
 			out = append(out, BadValue{key, err.Error()})
 		}
 	}

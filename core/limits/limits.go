@@ -2,14 +2,13 @@
 // ports.
 //
 // The functions read an immutable snapshot or write within a transaction, and keep no state. A service counts for
-// the stack that its name begins with, as in people.StackOf.
+// the stack that its name begins with, as in stackname.Owner.
 package limits
 
 import (
 	"fmt"
 	"slices"
 	"strconv"
-	"strings"
 
 	units "github.com/docker/go-units"
 
@@ -17,6 +16,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/core/model"
 	"github.com/skep-dev/skep/core/people"
+	"github.com/skep-dev/skep/core/stackname"
 	"github.com/skep-dev/skep/core/store"
 )
 
@@ -172,13 +172,13 @@ func tasksOf(s *store.Snapshot, spec *api.ServiceSpec) int64 {
 func stacks(s *store.Snapshot, all []*skepv1.StackLimit) []string {
 	known := people.Stacks(s.Whole())
 	for _, l := range all {
-		known = append(known, strings.ToLower(l.GetStack()))
+		known = append(known, stackname.Key(l.GetStack()))
 	}
 	return known
 }
 
 func isOf(service *api.Service, stack string, known []string) bool {
-	return people.StackOf(service.GetSpec().GetAnnotations().GetName(), known) == strings.ToLower(stack)
+	return stackname.Owner(service.GetSpec().GetAnnotations().GetName(), known) == stackname.Key(stack)
 }
 
 // Of returns the limits that hold for the service with a name; nil for none.
@@ -194,7 +194,7 @@ func of(s *store.Snapshot, service string) (*skepv1.StackLimit, []string) {
 		return nil, nil
 	}
 	known := stacks(s, all)
-	return Find(s, people.StackOf(service, known)), known
+	return Find(s, stackname.Owner(service, known)), known
 }
 
 // Used returns what the services of a stack use, and what its limits would refuse among them.

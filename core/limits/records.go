@@ -4,17 +4,17 @@ import (
 	"cmp"
 	"io"
 	"slices"
-	"strings"
 
 	"google.golang.org/protobuf/types/known/anypb"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/core/model"
+	"github.com/skep-dev/skep/core/stackname"
 	"github.com/skep-dev/skep/core/store"
 )
 
-func name(stack string) string { return model.LimitKind + "/" + strings.ToLower(stack) }
+func name(stack string) string { return model.LimitKind + "/" + stackname.Key(stack) }
 
 func find(s *store.Snapshot, stack string) *api.Resource {
 	r, _ := s.Get(model.Resources, s.IDByName(model.Resources, name(stack))).(*api.Resource)

@@ -3,14 +3,13 @@ package limits
 import (
 	"cmp"
 	"iter"
-	"strings"
 	"time"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/core/model"
 	"github.com/skep-dev/skep/core/orch"
-	"github.com/skep-dev/skep/core/people"
+	"github.com/skep-dev/skep/core/stackname"
 	"github.com/skep-dev/skep/core/store"
 )
 
@@ -32,7 +31,7 @@ func TurnOf(s *store.Snapshot, service *api.Service, gone iter.Seq[string], plan
 	}
 	for id := range gone {
 		for t := range s.TasksByService(id) {
-			if people.StackOf(t.GetServiceAnnotations().GetName(), known) == strings.ToLower(l.GetStack()) {
+			if stackname.Owner(t.GetServiceAnnotations().GetName(), known) == stackname.Key(l.GetStack()) {
 				r.add(id, use{}, true)
 			}
 			break // the others are of the same service

@@ -19,6 +19,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/core/model"
 	"github.com/skep-dev/skep/core/people"
+	"github.com/skep-dev/skep/core/stackname"
 	"github.com/skep-dev/skep/core/store"
 )
 
@@ -76,7 +77,7 @@ func Read(r *api.Resource) (*skepv1.RegistryLogin, error) {
 func For(s *store.Snapshot, image, service string) *skepv1.RegistryLogin {
 	own := Stacks(s, image)
 	if len(own) > 0 { // else nobody need know which stacks there are
-		own = []string{people.StackOf(service, slices.Concat(own, people.Stacks(s)))}
+		own = []string{stackname.Owner(service, slices.Concat(own, people.Stacks(s)))}
 	}
 	return First(s, image, own)
 }

@@ -13,9 +13,6 @@ import (
 	"github.com/skep-dev/skep/api"
 )
 
-// StackLabel is on all that belongs to a stack, and names it, as `docker stack` does.
-const StackLabel = "com.docker.stack.namespace"
-
 // What a plan does to a part of a stack.
 const (
 	PlanKeep   = "keep"

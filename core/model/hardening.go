@@ -1,10 +1,12 @@
 package model
 
 import (
+	"maps"
 	"slices"
 	"strings"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/core/stackname"
 )
 
 const (
@@ -142,6 +144,20 @@ func (h Hardening) Without(names []string) (Hardening, error) {
 // of a stack, and for "" in the whole swarm.
 type Defaults map[string]Hardening
 
+// Merge combines the entries for all spellings of a stack into one, and returns its key. A stack keeps the spelling
+// that it has in d.
+func (d Defaults) Merge(stack string) string {
+	spellings := slices.DeleteFunc(slices.Sorted(maps.Keys(d)), func(key string) bool { return !stackname.Same(key, stack) })
+	if len(spellings) == 0 {
+		return stack
+	}
+	for _, other := range spellings[1:] {
+		d[spellings[0]] = d[spellings[0]].With(d[other])
+		delete(d, other)
+	}
+	return spellings[0]
+}
+
 // For returns what the next containers of a service get by default: the swarm's defaults and those of
 // its stack, without what the service has or refuses itself. Which stack that is, the name says.
 func (d Defaults) For(a *api.Annotations, spec *api.TaskSpec) Hardening {
@@ -150,7 +166,7 @@ func (d Defaults) For(a *api.Annotations, spec *api.TaskSpec) Hardening {
 		return h
 	}
 	for stack, more := range d {
-		if stack == "" || strings.HasPrefix(strings.ToLower(a.GetName()), strings.ToLower(stack)+"_") {
+		if stack == "" || stackname.Contains(stack, a.GetName()) {
 			h = h.With(more)
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/core/model"
 	"github.com/skep-dev/skep/core/reach"
+	"github.com/skep-dev/skep/core/stackname"
 )
 
 // wishes is what a service says of its connections. The labels are what the rest follows from.
@@ -21,7 +22,7 @@ type wishes struct {
 // wishesOf reads a service's labels. Those that cannot be read were written by a manager that does not
 // know them, and let nobody in.
 func wishesOf(a *api.Annotations) wishes {
-	w := wishes{labels: [3]string{reach.StackOf(a), a.GetLabels()[model.ReachLabel], a.GetLabels()[model.OutwardLabel]}}
+	w := wishes{labels: [3]string{stackname.OfService(a), a.GetLabels()[model.ReachLabel], a.GetLabels()[model.OutwardLabel]}}
 	if sources, err := reach.ParseSources(w.labels[1], w.labels[0]); err == nil {
 		w.sources = sources
 	}
@@ -67,7 +68,7 @@ func newPolicies() policies {
 func (p *policies) index(id string, s *service, on bool) {
 	name := s.record.GetName()
 	mark(p.named, name, id, on)
-	for _, stack := range reach.StacksOf(name) {
+	for _, stack := range stackname.Candidates(name) {
 		mark(p.stacks, stack, id, on)
 	}
 	for _, source := range s.wishes.sources {
@@ -93,7 +94,7 @@ func mark[K comparable](index map[K]map[string]bool, key K, id string, on bool) 
 func (p *policies) concerned(id, name string) []string {
 	out := []string{id}
 	out = slices.AppendSeq(out, maps.Keys(p.naming[reach.Who{Service: name}]))
-	for _, stack := range reach.StacksOf(name) {
+	for _, stack := range stackname.Candidates(name) {
 		out = slices.AppendSeq(out, maps.Keys(p.naming[reach.Who{Stack: stack}]))
 	}
 	return out

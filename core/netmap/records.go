@@ -10,6 +10,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/core/model"
 	"github.com/skep-dev/skep/core/ports"
+	"github.com/skep-dev/skep/core/stackname"
 )
 
 // DataAddrLabel is the engine label by which a node tells the address that its encapsulated
@@ -104,7 +105,7 @@ func serviceRecord(s *api.Service) (*skepv1.BalancedService, []string) {
 	r := &skepv1.BalancedService{
 		Id: s.GetId(), Name: s.GetSpec().GetAnnotations().GetName(),
 		Virtual: s.GetSpec().GetEndpoint().GetMode() == api.EndpointSpec_VIP,
-		Stack:   s.GetSpec().GetAnnotations().GetLabels()[model.StackLabel],
+		Stack:   stackname.FromLabel(s.GetSpec().GetAnnotations()),
 	}
 	r.MeshSource = meshSource(s.GetSpec().GetAnnotations().GetLabels())
 	var networks []string

@@ -12,6 +12,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/core/model"
+	"github.com/skep-dev/skep/core/stackname"
 	"github.com/skep-dev/skep/core/store"
 )
 
@@ -53,7 +54,7 @@ func Stacks(s *store.Snapshot) []string {
 	for _, u := range Users(s) {
 		stacks = append(stacks, u.GetStacks()...)
 	}
-	return lower(stacks)
+	return stackname.Keys(stacks)
 }
 
 // Put keeps a user, in the place of the one with that name. Ids are taken from random.

@@ -16,6 +16,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/core/model"
+	"github.com/skep-dev/skep/core/stackname"
 	"github.com/skep-dev/skep/core/store"
 )
 
@@ -99,11 +100,10 @@ func (s Set) Applies(r Rule) Mode {
 	}
 }
 
-// covers reports whether a service is one of those named, or in a stack of those. What a service is called
-// says to which stack it belongs: labels are its maker's.
+// covers reports whether a service is one of those named, or in one of the stacks named.
 func covers(names []string, service string) bool {
-	return slices.ContainsFunc(names, func(n string) bool { // names in a swarm differ by more than their case
-		return len(service) >= len(n) && strings.EqualFold(service[:len(n)], n) && (len(service) == len(n) || service[len(n)] == '_')
+	return slices.ContainsFunc(names, func(n string) bool {
+		return strings.EqualFold(n, service) || stackname.Contains(n, service)
 	})
 }
 

@@ -7,8 +7,6 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
-
-	"github.com/skep-dev/skep/api"
 )
 
 // TestSources is the language of the label skep.reach, as a service of the stack shop writes it.
@@ -71,7 +69,8 @@ func TestWhoMatches(t *testing.T) {
 		{"*", "shop", "shop_web shop_a_b", "shopping_web shop web"},
 		{"*", "", "web shop_web", ""},
 		{"/*", "shop", "web shop_web", ""},
-		{"blog_*", "shop", "blog_web", "shop_web blog"},
+		{"blog_*", "shop", "blog_web Blog_web", "shop_web blog"},
+		{"Blog_*", "shop", "blog_web", "shop_web"},
 	} {
 		w, err := who(c.text, c.stack)
 		if err != nil {
@@ -86,15 +85,6 @@ func TestWhoMatches(t *testing.T) {
 			if w.Matches(name) {
 				t.Errorf("%s in stack %q means %s", c.text, c.stack, name)
 			}
-		}
-	}
-}
-
-// TestStackOf: a label alone puts no service into a stack.
-func TestStackOf(t *testing.T) {
-	for name, want := range map[string]string{"shop_web": "shop", "shop": "", "web": "", "shopping_web": ""} {
-		if got := StackOf(&api.Annotations{Name: name, Labels: map[string]string{stackLabel: "shop"}}); got != want {
-			t.Errorf("%s: stack %q, want %q", name, got, want)
 		}
 	}
 }

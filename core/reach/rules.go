@@ -3,14 +3,14 @@ package reach
 import (
 	"maps"
 	"slices"
-	"strings"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/core/model"
+	"github.com/skep-dev/skep/core/stackname"
 )
 
-// Rules are where services may go outside, whatever they say themselves: by the name of a stack, "" for all
+// Rules are where services may go outside, whatever they say themselves: by stackname.Key, "" for all
 // services.
 type Rules map[string]Outward
 
@@ -25,7 +25,11 @@ func RulesOf(p *skepv1.SwarmNetPolicy) Rules {
 		if err != nil { // of a newer version: nothing is safe but nothing
 			o = Outward{Limited: true}
 		}
-		r[rule.GetStack()] = o
+		key := stackname.Key(rule.GetStack())
+		if other, ok := r[key]; ok { // older versions stored a rule for each spelling
+			o = o.And(other)
+		}
+		r[key] = o
 	}
 	return r
 }
@@ -33,7 +37,7 @@ func RulesOf(p *skepv1.SwarmNetPolicy) Rules {
 // Of returns what the rules say of a service. It belongs to a stack by its name, whatever its labels say.
 func (r Rules) Of(service string) Outward {
 	out := r[""]
-	for _, stack := range StacksOf(service) {
+	for _, stack := range stackname.Candidates(service) {
 		if rule, on := r[stack]; on {
 			out = out.And(rule)
 		}
@@ -61,18 +65,3 @@ func (r Rules) Equal(other Rules) bool { return maps.EqualFunc(r, other, Outward
 func (o Outward) Equal(other Outward) bool {
 	return o.Limited == other.Limited && slices.Equal(o.Allowed, other.Allowed) && slices.Equal(o.Denied, other.Denied)
 }
-
-// StacksOf returns the names of the stacks that a service of this name may belong to: shop, and shop_a
-// for shop_a_web.
-func StacksOf(service string) []string {
-	var out []string
-	for i := 1; i < len(service); i++ {
-		if service[i] == '_' {
-			out = append(out, service[:i])
-		}
-	}
-	return out
-}
-
-// In reports whether a service belongs to a stack, by its name.
-func In(service, stack string) bool { return strings.HasPrefix(service, stack+"_") }

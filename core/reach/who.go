@@ -5,27 +5,14 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/core/stackname"
 )
-
-// stackLabel is on what belongs to a stack, with the stack's name.
-const stackLabel = "com.docker.stack.namespace"
-
-// StackOf returns the stack that a service belongs to, "" for one of its own. Its label counts only if its
-// name begins with that stack.
-func StackOf(a *api.Annotations) string {
-	stack := a.GetLabels()[stackLabel]
-	if stack == "" || !In(a.GetName(), stack) {
-		return ""
-	}
-	return stack
-}
 
 // Who is whom a service lets in: one service, all services of a stack, or everybody in the network.
 type Who struct {
 	// Service is the full name of a service.
 	Service string
-	// Stack is the name of a stack.
+	// Stack is the stackname.Key of a stack.
 	Stack string
 }
 
@@ -38,7 +25,7 @@ func (w Who) Matches(name string) bool {
 	case w.Service != "":
 		return w.Service == name
 	case w.Stack != "":
-		return In(name, w.Stack)
+		return stackname.Contains(w.Stack, name)
 	default:
 		return true
 	}
@@ -68,14 +55,14 @@ func who(text, stack string) (Who, error) {
 		if absolute {
 			return Who{}, nil
 		}
-		return Who{Stack: stack}, nil
+		return Who{Stack: stackname.Key(stack)}, nil
 	}
 	of, all := strings.CutSuffix(name, "_*")
 	switch {
 	case !names.MatchString(of):
 		return Who{}, fmt.Errorf("%q names no service: write web for a service of the same stack, shop_web or shop_* for another stack, /web for a service without stack, /* for everybody in the network", text)
 	case all:
-		return Who{Stack: of}, nil
+		return Who{Stack: stackname.Key(of)}, nil
 	case stack == "" || absolute || strings.Contains(name, "_"):
 		return Who{Service: name}, nil
 	default:

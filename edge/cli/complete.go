@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/edge/cli/compose"
+	"github.com/skep-dev/skep/core/stackname"
 	"github.com/skep-dev/skep/platform/devnet"
 )
 
@@ -86,7 +86,7 @@ func (a *app) names(ctx context.Context, c *cobra.Command, kind string) (names [
 		list, _ := d.ServiceList(ctx, client.ServiceListOptions{}) // see above: nothing is said of errors
 		for _, s := range list.Items {
 			if kind == "STACK" {
-				names = append(names, s.Spec.Labels[compose.LabelNamespace])
+				names = append(names, s.Spec.Labels[stackname.Label])
 			} else {
 				names = append(names, s.Spec.Name)
 			}

@@ -8,7 +8,7 @@ import (
 	"github.com/moby/moby/api/types/network"
 	"github.com/moby/moby/api/types/swarm"
 
-	"github.com/skep-dev/skep/edge/cli/compose"
+	"github.com/skep-dev/skep/core/stackname"
 )
 
 // TestCompletion asks as the shells' scripts do for what can follow a command.
@@ -17,7 +17,7 @@ func TestCompletion(t *testing.T) {
 	for _, name := range []string{"shop_web", "shop_db", "alone"} {
 		s := &swarm.Service{ID: "id-" + name, Spec: swarm.ServiceSpec{Annotations: swarm.Annotations{Name: name}}}
 		if stack, _, ok := strings.Cut(name, "_"); ok {
-			s.Spec.Labels = map[string]string{compose.LabelNamespace: stack}
+			s.Spec.Labels = map[string]string{stackname.Label: stack}
 		}
 		f.services[s.ID] = s
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/moby/moby/client"
 	"github.com/spf13/cobra"
 
+	"github.com/skep-dev/skep/core/stackname"
 	"github.com/skep-dev/skep/edge/cli/compose"
 )
 
@@ -193,5 +194,5 @@ func (p *deployment) warn(texts ...string) {
 }
 
 func ofStack(stack string) client.Filters {
-	return client.Filters{}.Add("label", compose.LabelNamespace+"="+stack)
+	return client.Filters{}.Add("label", stackname.Label+"="+stack)
 }

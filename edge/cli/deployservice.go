@@ -13,6 +13,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/core/model"
+	"github.com/skep-dev/skep/core/stackname"
 	"github.com/skep-dev/skep/edge/cli/compose"
 )
 
@@ -53,7 +54,7 @@ func (p *deployment) prepare(ctx context.Context) error {
 		case errdefs.IsNotFound(err):
 		case err != nil:
 			return fmt.Errorf("find service %s: %w", s.Spec.Name, err)
-		case have.Service.Spec.Labels[compose.LabelNamespace] != p.stack.Name:
+		case have.Service.Spec.Labels[stackname.Label] != p.stack.Name:
 			return fmt.Errorf("service %s already exists and does not belong to the stack %s: choose another --name, or remove the service", s.Spec.Name, p.stack.Name)
 		default:
 			one.before = &have.Service

@@ -8,7 +8,7 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/skep-dev/skep/core/model"
-	"github.com/skep-dev/skep/edge/cli/compose"
+	"github.com/skep-dev/skep/core/stackname"
 )
 
 // networks makes the stack's networks that are not there yet.
@@ -32,7 +32,7 @@ func (p *deployment) networks(ctx context.Context) error {
 			return fmt.Errorf("find network %s: %w", name, err)
 		case n.External && have.Network.Scope != "swarm":
 			return fmt.Errorf("network %s exists on this node only: services need a network of the swarm, which `docker network create --driver overlay` creates", name)
-		case !n.External && have.Network.Labels[compose.LabelNamespace] != p.stack.Name:
+		case !n.External && have.Network.Labels[stackname.Label] != p.stack.Name:
 			return fmt.Errorf("network %s already exists and does not belong to the stack %s: mark it `external: true` in the compose file, or choose another name", name, p.stack.Name)
 		case !n.External && n.Spec.Labels[model.ClosedLabel] == "true" && have.Network.Labels[model.ClosedLabel] != "true":
 			p.say("network %s exists and is open: the label %s counts only for a new network. To close this one, run `skep net policy close %s`", name, model.ClosedLabel, name)

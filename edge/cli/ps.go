@@ -12,7 +12,7 @@ import (
 	"github.com/moby/moby/client"
 	"github.com/spf13/cobra"
 
-	"github.com/skep-dev/skep/edge/cli/compose"
+	"github.com/skep-dev/skep/core/stackname"
 )
 
 func (a *app) psCommand() *cobra.Command {
@@ -185,7 +185,7 @@ func stackServices(ctx context.Context, d *client.Client, name string, known nam
 	}
 	var ids []string
 	for _, s := range list.Items {
-		if s.Spec.Labels[compose.LabelNamespace] == name {
+		if s.Spec.Labels[stackname.Label] == name {
 			ids = append(ids, s.ID)
 		}
 	}

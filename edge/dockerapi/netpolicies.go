@@ -13,6 +13,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/core/model"
 	"github.com/skep-dev/skep/core/reach"
+	"github.com/skep-dev/skep/core/stackname"
 )
 
 // maxPolicyRequest bounds the body of a request to change network policies.
@@ -47,13 +48,13 @@ func (a *API) routeNetPolicies() {
 // with the next request, so a new service is not told of them.
 func reachWarnings(ctx context.Context, c api.ControlClient, spec *api.ServiceSpec, fresh bool) (out []string) {
 	a := spec.GetAnnotations()
-	stack := reach.StackOf(a)
+	stack := stackname.OfService(a)
 	sources, err := reach.ParseSources(a.GetLabels()[model.ReachLabel], stack)
 	if err != nil {
 		return nil // the service is refused for it
 	}
 	for _, s := range sources {
-		if s.Service == "" || fresh && stack != "" && reach.In(s.Service, stack) {
+		if s.Service == "" || fresh && stackname.Contains(stack, s.Service) {
 			continue
 		}
 		found, err := c.ListServices(ctx, &api.ListServicesRequest{Filters: &api.ListServicesRequest_Filters{Names: []string{s.Service}}})

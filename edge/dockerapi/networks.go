@@ -18,6 +18,7 @@ import (
 	"github.com/skep-dev/skep/core/alloc"
 	"github.com/skep-dev/skep/core/labels"
 	"github.com/skep-dev/skep/core/model"
+	"github.com/skep-dev/skep/core/stackname"
 	"github.com/skep-dev/skep/edge/dockerapi/convert"
 	"github.com/skep-dev/skep/edge/dockerapi/httpapi"
 )
@@ -351,7 +352,7 @@ func (a *API) createLocalNetwork(w http.ResponseWriter, r *http.Request, req net
 		return model.Errorf(model.Denied, "network %s: networks of one node are for users of the whole swarm: choose --driver overlay", req.Name)
 	}
 	// docker stack deploy makes the networks first. This one would be left behind when its services are refused.
-	if _, stack := req.Labels[model.StackLabel]; stack {
+	if _, stack := req.Labels[stackname.Label]; stack {
 		return notForServices(req.Name)
 	}
 	list, err := a.networks(r.Context())

@@ -31,6 +31,7 @@ import (
 	"github.com/skep-dev/skep/control/ops"
 	"github.com/skep-dev/skep/control/replica"
 	"github.com/skep-dev/skep/core/model"
+	"github.com/skep-dev/skep/core/stackname"
 	"github.com/skep-dev/skep/core/store"
 	"github.com/skep-dev/skep/edge/cli"
 	"github.com/skep-dev/skep/edge/cli/compose"
@@ -372,7 +373,7 @@ func TestStackActions(t *testing.T) {
 	create := func(name string) {
 		t.Helper()
 		spec := simpleService(name, 1)
-		spec.Labels = map[string]string{model.StackLabel: "shop"}
+		spec.Labels = map[string]string{stackname.Label: "shop"}
 		must[client.ServiceCreateResult](t)(c.ServiceCreate(t.Context(), client.ServiceCreateOptions{Spec: spec}))
 	}
 	create("shop_web")

@@ -7,6 +7,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/core/model"
+	"github.com/skep-dev/skep/core/stackname"
 	"github.com/skep-dev/skep/core/store"
 )
 
@@ -86,7 +87,7 @@ func findService(state *store.Snapshot, typed string) (Selection, error) {
 func findStack(state *store.Snapshot, typed string) (Selection, error) {
 	var s Selection
 	for service := range state.Services() {
-		if service.GetSpec().GetAnnotations().GetLabels()[model.StackLabel] == typed {
+		if stackname.FromLabel(service.GetSpec().GetAnnotations()) == typed {
 			s.Services = append(s.Services, service.GetId())
 		}
 	}

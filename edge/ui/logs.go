@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/skep-dev/skep/core/model"
+	"github.com/skep-dev/skep/core/stackname"
 )
 
 // lines answers the page of logs with lines. Another page may not read them.
@@ -32,7 +33,7 @@ type logsView struct {
 func logsPage(v *sight, query url.Values) []section {
 	view := logsView{Name: query.Get("name")}
 	for s := range v.s.Services() {
-		name, stack := s.GetSpec().GetAnnotations().GetName(), s.GetSpec().GetAnnotations().GetLabels()[model.StackLabel]
+		name, stack := s.GetSpec().GetAnnotations().GetName(), stackname.FromLabel(s.GetSpec().GetAnnotations())
 		if view.Name == "" {
 			view.Services = append(view.Services, name)
 			if stack != "" {

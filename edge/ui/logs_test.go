@@ -6,12 +6,12 @@ import (
 	"testing"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/core/model"
+	"github.com/skep-dev/skep/core/stackname"
 )
 
 func TestLogsPage(t *testing.T) {
 	web := service("shop_web", 2)
-	web.Spec.Annotations.Labels = map[string]string{model.StackLabel: "shop"}
+	web.Spec.Annotations.Labels = map[string]string{stackname.Label: "shop"}
 	b := newBench(t, node("n1"), web, task("t1", web, 1, api.TaskState_RUNNING), task("t2", web, 2, api.TaskState_RUNNING), task("t0", web, 2, api.TaskState_FAILED))
 	list := b.page(t, "logs")
 	for _, want := range []string{`"logs?name=shop_web"`, `"logs?name=shop"`, `"logs?name=host-n1"`} {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/skep-dev/skep/control/ops"
 	"github.com/skep-dev/skep/core/model"
+	"github.com/skep-dev/skep/core/stackname"
 	"github.com/skep-dev/skep/edge/planned"
 )
 
@@ -35,7 +36,7 @@ func (v *sight) stacks() []stackLine {
 	var list []stackLine
 	for _, line := range v.services() {
 		s := v.s.Service(v.s.IDByName(model.Services, line.Name))
-		name := s.GetSpec().GetAnnotations().GetLabels()[model.StackLabel]
+		name := stackname.FromLabel(s.GetSpec().GetAnnotations())
 		if name == "" {
 			continue
 		}

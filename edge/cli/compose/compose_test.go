@@ -19,6 +19,8 @@ import (
 	"github.com/google/go-cmp/cmp/cmpopts"
 	"github.com/moby/moby/api/types/network"
 	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/skep-dev/skep/core/stackname"
 )
 
 var update = flag.Bool("update", false, "rewrite the golden files")
@@ -183,12 +185,12 @@ networks:
 	if err != nil {
 		t.Fatal(err)
 	}
-	mark := map[string]string{LabelNamespace: "s"}
+	mark := map[string]string{stackname.Label: "s"}
 	want := []Network{
 		{Spec: network.CreateRequest{Name: "s_default", Driver: "overlay", Labels: mark}},
 		{Spec: network.CreateRequest{
 			Name: "s_front", Driver: "overlay", Options: map[string]string{"com.docker.network.driver.mtu": "1400"}, Attachable: true, Internal: true,
-			EnableIPv6: new(true), Labels: map[string]string{"a": "b", LabelNamespace: "s"},
+			EnableIPv6: new(true), Labels: map[string]string{"a": "b", stackname.Label: "s"},
 			IPAM: &network.IPAM{Config: []network.IPAMConfig{{
 				Subnet: netip.MustParsePrefix("10.9.0.0/16"), IPRange: netip.MustParsePrefix("10.9.4.0/24"), Gateway: netip.MustParseAddr("10.9.0.1"),
 				AuxAddress: map[string]netip.Addr{"printer": netip.MustParseAddr("10.9.4.9")},

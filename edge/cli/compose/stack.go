@@ -21,14 +21,12 @@ import (
 	"github.com/compose-spec/compose-go/v2/types"
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/skep-dev/skep/core/stackname"
 	"github.com/skep-dev/skep/edge/cli/textfile"
 )
 
-// Labels that mark what belongs to a stack.
-const (
-	LabelNamespace = "com.docker.stack.namespace"
-	LabelImage     = "com.docker.stack.image"
-)
+// LabelImage is the label in which `docker stack deploy` notes a service's image as the compose file has it.
+const LabelImage = "com.docker.stack.image"
 
 // Options says what to load.
 type Options struct {
@@ -272,9 +270,9 @@ func stackOf(p *types.Project) (*Stack, error) {
 
 // labels returns labels with the stack's mark.
 func (s *Stack) labels(given map[string]string) map[string]string {
-	out := map[string]string{LabelNamespace: s.Name}
+	out := map[string]string{stackname.Label: s.Name}
 	maps.Copy(out, given)
-	out[LabelNamespace] = s.Name
+	out[stackname.Label] = s.Name
 	return out
 }
 

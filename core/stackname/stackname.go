@@ -1,0 +1,91 @@
+// Package stackname defines which stack an object belongs to. It keeps no state.
+//
+// Rules and permissions go by the object's name, which begins with the stack's name and an underscore. They ignore
+// case, as the store does. A name can fit several stacks: shop_eu_web fits shop and shop_eu. A rule applies to every
+// name that fits its stack ([Contains]). Ownership, which user scopes, limits and registry credentials need, goes to
+// the longest stack that is known ([Owner]).
+//
+// Lists, logs and history group objects as `docker stack` does, by a label ([FromLabel]). The creator of an object
+// chooses that label, so it must never grant anything.
+package stackname
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/skep-dev/skep/api"
+)
+
+// Label is the label in which `docker stack deploy` names the stack of an object.
+const Label = "com.docker.stack.namespace"
+
+// Key returns the form in which names of stacks are compared.
+func Key(stack string) string { return strings.ToLower(stack) }
+
+// Keys returns the keys of stacks, sorted and without duplicates.
+func Keys(stacks []string) []string {
+	keys := make([]string, len(stacks))
+	for i, stack := range stacks {
+		keys[i] = Key(stack)
+	}
+	slices.Sort(keys)
+	return slices.Compact(keys)
+}
+
+// Same reports whether two names mean the same stack.
+func Same(a, b string) bool { return Key(a) == Key(b) }
+
+// Contains reports whether the name of an object fits a stack.
+func Contains(stack, name string) bool { return hasPrefix(Key(name), Key(stack), "_") }
+
+// Candidates returns the keys of all stacks that contain a name, shortest first: shop and shop_eu for shop_eu_web.
+func Candidates(name string) []string {
+	name = Key(name)
+	var keys []string
+	for i := 1; i < len(name)-1; i++ {
+		if name[i] == '_' {
+			keys = append(keys, name[:i])
+		}
+	}
+	return keys
+}
+
+// Owner returns the key of the longest of stacks that contains a name, or "" if none does.
+func Owner(name string, stacks []string) string { return longest(name, stacks, "_") }
+
+// ImageOwner is Owner for an image that was built or loaded. Compose calls its builds shop-web or shop_web, and users
+// often choose shop/web, so all three belong to shop. A registry in the name is ignored.
+func ImageOwner(image string, stacks []string) string {
+	if first, rest, ok := strings.Cut(image, "/"); ok && (strings.ContainsAny(first, ".:") || first == "localhost") {
+		image = strings.TrimPrefix(rest, "library/")
+	}
+	return longest(image, stacks, "_-/")
+}
+
+// FromLabel returns the stack that an object's label names, or "" if it has none.
+func FromLabel(a *api.Annotations) string { return a.GetLabels()[Label] }
+
+// OfService returns the stack that a service's label names if the service's name fits that stack, and otherwise "".
+func OfService(a *api.Annotations) string {
+	if stack := FromLabel(a); Contains(stack, a.GetName()) {
+		return stack
+	}
+	return ""
+}
+
+func longest(name string, stacks []string, separators string) string {
+	name = Key(name)
+	owner := ""
+	for _, stack := range stacks {
+		if key := Key(stack); len(key) > len(owner) && hasPrefix(name, key, separators) {
+			owner = key
+		}
+	}
+	return owner
+}
+
+// hasPrefix reports whether name consists of key, one of the separators, and at least one more character.
+func hasPrefix(name, key, separators string) bool {
+	rest, ok := strings.CutPrefix(name, key)
+	return ok && key != "" && len(rest) > 1 && strings.Contains(separators, rest[:1])
+}
