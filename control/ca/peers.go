@@ -11,7 +11,6 @@ import (
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/types/known/anypb"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
@@ -21,6 +20,13 @@ import (
 	"github.com/skep-dev/skep/core/store"
 	"github.com/skep-dev/skep/platform/wire"
 )
+
+func peersSetting() store.Setting[*skepv1.UnlockPeers] {
+	return store.Setting[*skepv1.UnlockPeers]{
+		Kind:        pki.PeersKind,
+		Description: "managers that others may unlock, see skep lock peers",
+	}
+}
 
 // Peers gives the unlock key to managers that were restarted. It implements
 // skepv1.UnlockServer on the leader.
@@ -73,11 +79,7 @@ func (p *Peers) Configure(ctx context.Context, req *skepv1.ConfigureUnlockReques
 
 // createPeers makes the resource of kind PeersKind, and the kind.
 func createPeers(tx *store.Tx) error {
-	none, err := anypb.New(new(skepv1.UnlockPeers))
-	if err != nil {
-		return model.Wrap(model.Internal, err, "write credentials of managers")
-	}
-	return tx.SetOnly(rand.Reader, pki.PeersKind, "managers that others may unlock, see skep lock peers", none)
+	return peersSetting().Put(tx, rand.Reader, new(skepv1.UnlockPeers))
 }
 
 // GetState tells whether other managers unlock, and whom.

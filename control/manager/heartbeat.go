@@ -3,7 +3,6 @@ package manager
 import (
 	"time"
 
-	"google.golang.org/protobuf/types/known/anypb"
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/emptypb"
 
@@ -20,6 +19,13 @@ const (
 	dockerHeartbeat = 5 * time.Second
 )
 
+func heartbeatSetting() store.Setting[*emptypb.Empty] {
+	return store.Setting[*emptypb.Empty]{
+		Kind:        heartbeatKind,
+		Description: "the heartbeat period of the cluster's spec counts as it is",
+	}
+}
+
 // settleHeartbeat gives a swarm that never chose a heartbeat period our default, once. A period of
 // five seconds that somebody chose for a new swarm, or chooses later, is one.
 func (m *Manager) settleHeartbeat(tx *store.Tx, founded bool) error {
@@ -34,9 +40,5 @@ func (m *Manager) settleHeartbeat(tx *store.Tx, founded bool) error {
 			return err
 		}
 	}
-	payload, err := anypb.New(new(emptypb.Empty))
-	if err != nil {
-		return model.Wrap(model.Internal, err, "note that the heartbeat period counts")
-	}
-	return tx.SetOnly(m.random, heartbeatKind, "the heartbeat period of the cluster's spec counts as it is", payload)
+	return heartbeatSetting().Put(tx, m.random, new(emptypb.Empty))
 }

@@ -69,7 +69,7 @@ func (o *Logins) ListLogins(ctx context.Context, _ *skepv1.ListLoginsRequest) (*
 	}
 	resp := new(skepv1.ListLoginsResponse)
 	for r := range resources(s) {
-		if l, err := logins.Read(r); err == nil {
+		if l := logins.Read(r); l != nil {
 			resp.Logins = append(resp.Logins, &skepv1.LoginInfo{Registry: l.GetRegistry(), Username: l.GetUsername(), Changed: r.GetMeta().GetUpdatedAt(), Stack: l.GetStack()})
 		}
 	}

@@ -8,10 +8,8 @@ import (
 	"strings"
 
 	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/types/known/anypb"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/core/model"
 	"github.com/skep-dev/skep/core/store"
 )
 
@@ -21,11 +19,17 @@ const Kind = "skep.images"
 // Handler is the name by which managers reach what a node serves of its images.
 const Handler = "images"
 
+func keptSetting() store.Setting[*skepv1.KeptImages] {
+	return store.Setting[*skepv1.KeptImages]{
+		Kind:        Kind,
+		Description: "images that services use and no registry has",
+	}
+}
+
 // Kept returns the images that the swarm keeps, by their digests.
 func Kept(s *store.Snapshot) map[string]*skepv1.KeptImage {
-	r, _ := s.OnlyOf(Kind)
-	list := new(skepv1.KeptImages)
-	if r == nil || r.GetPayload().UnmarshalTo(list) != nil { // as if none were kept
+	list := keptSetting().Get(s)
+	if list == nil {
 		return nil
 	}
 	out := make(map[string]*skepv1.KeptImage, len(list.GetImages()))
@@ -85,11 +89,7 @@ func put(tx *store.Tx, random io.Reader, kept map[string]*skepv1.KeptImage) erro
 	list := &skepv1.KeptImages{Images: slices.SortedFunc(maps.Values(kept), func(a, b *skepv1.KeptImage) int {
 		return cmp.Compare(a.GetDigest(), b.GetDigest())
 	})}
-	payload, err := anypb.New(list)
-	if err != nil {
-		return model.Wrap(model.Internal, err, "write kept images")
-	}
-	return tx.SetOnly(random, Kind, "images that services use and no registry has", payload)
+	return keptSetting().Put(tx, random, list)
 }
 
 // Digest returns the digest in a reference to an image, "" if it has none.

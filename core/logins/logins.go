@@ -13,8 +13,6 @@ import (
 	"slices"
 	"strings"
 
-	"google.golang.org/protobuf/types/known/anypb"
-
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/core/model"
@@ -29,6 +27,13 @@ const Kind = "skep.registry-login"
 // Hub is the registry of images that name none.
 const Hub = "docker.io"
 
+func records() store.Collection[*skepv1.RegistryLogin] {
+	return store.Collection[*skepv1.RegistryLogin]{
+		Kind:        Kind,
+		Description: "credentials of registries, kept by skep registry login",
+	}
+}
+
 // Registry returns the registry of an image, as Docker finds it.
 func Registry(image string) string {
 	first, _, ok := strings.Cut(image, "/")
@@ -38,39 +43,25 @@ func Registry(image string) string {
 	return first
 }
 
-func name(registry, stack string) string {
+func key(registry, stack string) string {
 	if stack != "" {
 		registry += "/" + stack
 	}
-	return Kind + "/" + strings.ToLower(registry)
-}
-
-// find returns the resource of a registry, of a stack or of the whole swarm; nil if there is none.
-func find(s *store.Snapshot, registry, stack string) *api.Resource {
-	r, _ := s.Get(model.Resources, s.IDByName(model.Resources, name(registry, stack))).(*api.Resource)
-	return r
+	return strings.ToLower(registry)
 }
 
 // Stacks returns the stacks that have credentials of their own for an image, in order.
 func Stacks(s *store.Snapshot, image string) []string {
 	var out []string
-	for r := range s.Below(name(Registry(image), "")) {
-		if l, err := Read(r); err == nil {
-			out = append(out, strings.ToLower(l.GetStack()))
-		}
+	for _, l := range records().List(s, key(Registry(image), "")) {
+		out = append(out, stackname.Key(l.GetStack()))
 	}
 	slices.Sort(out)
 	return out
 }
 
-// Read returns what a resource says.
-func Read(r *api.Resource) (*skepv1.RegistryLogin, error) {
-	l := new(skepv1.RegistryLogin)
-	if r.GetKind() != Kind {
-		return nil, model.Errorf(model.Invalid, "resource %s has no credentials of a registry", r.GetId())
-	}
-	return l, model.Wrap(model.Invalid, r.GetPayload().UnmarshalTo(l), "read credentials of a registry")
-}
+// Read returns the credentials in a resource, or nil if it holds none.
+func Read(r *api.Resource) *skepv1.RegistryLogin { return records().Decode(r) }
 
 // For returns the credentials for an image of a service: those of its stack, or else those that all services use; nil
 // if there are none.
@@ -86,10 +77,8 @@ func For(s *store.Snapshot, image, service string) *skepv1.RegistryLogin {
 // nil if there are none.
 func First(s *store.Snapshot, image string, stacks []string) *skepv1.RegistryLogin {
 	for _, stack := range append(slices.Clip(stacks), "") {
-		if r := find(s, Registry(image), stack); r != nil {
-			if l, err := Read(r); err == nil { // else the registry says what is missing
-				return l
-			}
+		if l := records().Get(s, key(Registry(image), stack)); l != nil {
+			return l
 		}
 	}
 	return nil
@@ -98,16 +87,12 @@ func First(s *store.Snapshot, image string, stacks []string) *skepv1.RegistryLog
 // Put keeps credentials for a registry and perhaps a stack, in the place of those that are there. Ids are taken
 // from random.
 func Put(tx *store.Tx, random io.Reader, l *skepv1.RegistryLogin) error {
-	payload, err := anypb.New(l)
-	if err != nil {
-		return model.Wrap(model.Internal, err, "write credentials of a registry")
-	}
-	return tx.SetNamed(random, Kind, name(l.GetRegistry(), l.GetStack()), "credentials of registries, kept by skep registry login", payload)
+	return records().Put(tx, random, key(l.GetRegistry(), l.GetStack()), l)
 }
 
 // Remove forgets the credentials for a registry that a stack has, or the whole swarm.
 func Remove(tx *store.Tx, registry, stack string) error {
-	r := find(tx.Snapshot(), registry, stack)
+	r := records().Resource(tx.Snapshot(), key(registry, stack))
 	if r == nil && stack != "" {
 		return model.Errorf(model.NotFound, "stack %s has no credentials of its own for registry %s", stack, registry)
 	}

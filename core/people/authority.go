@@ -4,23 +4,24 @@ import (
 	"io"
 	"time"
 
-	"google.golang.org/protobuf/types/known/anypb"
-
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/core/model"
 	"github.com/skep-dev/skep/core/pki"
 	"github.com/skep-dev/skep/core/store"
 )
 
+func authoritySetting() store.Setting[*skepv1.UserAuthority] {
+	return store.Setting[*skepv1.UserAuthority]{
+		Kind:        model.UserAuthorityKind,
+		Description: "the authority that signs the certificates of the swarm's users",
+	}
+}
+
 // Authority returns what signs the certificates of a swarm's users; nil if the swarm never had any.
 func Authority(s *store.Snapshot) (*pki.Root, error) {
-	r, _ := s.OnlyOf(model.UserAuthorityKind)
-	if r == nil {
-		return nil, nil //nolint:nilnil // nil is the answer "none"
-	}
-	stored := new(skepv1.UserAuthority)
-	if err := r.GetPayload().UnmarshalTo(stored); err != nil {
-		return nil, model.Wrap(model.Internal, err, "read the users' certificate authority")
+	stored, err := authoritySetting().Read(s)
+	if stored == nil {
+		return nil, err
 	}
 	return pki.ParseRoot(stored.GetCertificate(), stored.GetKey())
 }
@@ -39,9 +40,5 @@ func NewAuthority(tx *store.Tx, random io.Reader, now time.Time) (*pki.Root, err
 	if err != nil {
 		return nil, err
 	}
-	payload, err := anypb.New(&skepv1.UserAuthority{Certificate: root.CertPEM, Key: root.KeyPEM})
-	if err != nil {
-		return nil, model.Wrap(model.Internal, err, "write the users' certificate authority")
-	}
-	return root, tx.SetOnly(random, model.UserAuthorityKind, "the authority that signs the certificates of the swarm's users", payload)
+	return root, authoritySetting().Put(tx, random, &skepv1.UserAuthority{Certificate: root.CertPEM, Key: root.KeyPEM})
 }

@@ -1,15 +1,13 @@
 package pki
 
 import (
+	"cmp"
 	"io"
 	"time"
 
-	"google.golang.org/protobuf/types/known/anypb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/core/model"
 	"github.com/skep-dev/skep/core/store"
 )
 
@@ -32,22 +30,16 @@ const (
 	RotateAll = 2
 )
 
-// Rotation returns what the swarm keeps of rotations; never nil.
-func Rotation(s *store.Snapshot) *skepv1.KeyRotation {
-	_, r := rotation(s)
-	return r
+func rotationSetting() store.Setting[*skepv1.KeyRotation] {
+	return store.Setting[*skepv1.KeyRotation]{
+		Kind:        RotationKind,
+		Description: "when the keys of encrypted networks change, see skep net rotate-keys",
+	}
 }
 
-func rotation(s *store.Snapshot) (*api.Resource, *skepv1.KeyRotation) {
-	out := new(skepv1.KeyRotation)
-	r, _ := s.OnlyOf(RotationKind)
-	if r == nil {
-		return nil, out
-	}
-	if r.GetPayload().UnmarshalTo(out) != nil {
-		out = new(skepv1.KeyRotation) // as if nothing had been asked for
-	}
-	return r, out
+// Rotation returns what the swarm keeps of rotations; never nil.
+func Rotation(s *store.Snapshot) *skepv1.KeyRotation {
+	return cmp.Or(rotationSetting().Get(s), new(skepv1.KeyRotation))
 }
 
 // AskRotation asks the leader for n rotations of the keys of encrypted networks. More than one
@@ -57,31 +49,18 @@ func AskRotation(tx *store.Tx, random io.Reader, n uint32) error {
 	if r.GetWanted() >= n {
 		return nil
 	}
-	return putRotation(tx, random, &skepv1.KeyRotation{Rotated: r.GetRotated(), Wanted: n})
+	return rotationSetting().Put(tx, random, &skepv1.KeyRotation{Rotated: r.GetRotated(), Wanted: n})
 }
 
 // StartRotation notes since when the newest key is there, as far as anybody knows.
 func StartRotation(tx *store.Tx, random io.Reader, at time.Time) error {
-	return putRotation(tx, random, &skepv1.KeyRotation{Rotated: timestamppb.New(at), Wanted: Rotation(tx.Snapshot()).GetWanted()})
+	return rotationSetting().Put(tx, random, &skepv1.KeyRotation{Rotated: timestamppb.New(at), Wanted: Rotation(tx.Snapshot()).GetWanted()})
 }
 
 // Rotated notes that keys were rotated at a time.
 func Rotated(tx *store.Tx, random io.Reader, at time.Time) error {
 	r := Rotation(tx.Snapshot())
-	return putRotation(tx, random, &skepv1.KeyRotation{Rotated: timestamppb.New(at), Wanted: r.GetWanted() - min(1, r.GetWanted())})
-}
-
-func putRotation(tx *store.Tx, random io.Reader, now *skepv1.KeyRotation) error {
-	payload, err := anypb.New(now)
-	if err != nil {
-		return model.Wrap(model.Internal, err, "write rotation of keys")
-	}
-	if r, _ := rotation(tx.Snapshot()); r != nil {
-		r = model.Clone(r)
-		r.Payload = payload
-		return tx.Update(r)
-	}
-	return tx.SetOnly(random, RotationKind, "when the keys of encrypted networks change, see skep net rotate-keys", payload)
+	return rotationSetting().Put(tx, random, &skepv1.KeyRotation{Rotated: timestamppb.New(at), Wanted: r.GetWanted() - min(1, r.GetWanted())})
 }
 
 // RotationWait returns for how long the newest keys stay so, by the clock of a leader that has just

@@ -4,18 +4,22 @@ import (
 	"io"
 	"slices"
 
-	"google.golang.org/protobuf/types/known/anypb"
-
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/core/model"
 )
 
+func consentSetting() Setting[*skepv1.SwarmConsents] {
+	return Setting[*skepv1.SwarmConsents]{
+		Kind:        model.ConsentKind,
+		Description: "what services may do to machines beyond Docker's swarm, set by skep allow",
+	}
+}
+
 // Consents returns what an administrator has allowed services, sorted. It may have names that only
 // newer versions know.
 func (s *Snapshot) Consents() []model.Consent {
-	r, _ := s.Whole().OnlyOf(model.ConsentKind)
-	stored := new(skepv1.SwarmConsents)
-	if r == nil || r.GetPayload().UnmarshalTo(stored) != nil {
+	stored := consentSetting().Get(s)
+	if stored == nil {
 		return nil // what cannot be read allows nothing
 	}
 	out := make([]model.Consent, 0, len(stored.GetAllowed()))
@@ -33,9 +37,5 @@ func (tx *Tx) SetConsents(random io.Reader, allowed []model.Consent) error {
 	}
 	slices.Sort(stored.GetAllowed())
 	stored.Allowed = slices.Compact(stored.GetAllowed())
-	payload, err := anypb.New(stored)
-	if err != nil {
-		return model.Wrap(model.Internal, err, "write the consents")
-	}
-	return tx.SetOnly(random, model.ConsentKind, "what services may do to machines beyond Docker's swarm, set by skep allow", payload)
+	return consentSetting().Put(tx, random, stored)
 }

@@ -5,17 +5,21 @@ import (
 	"maps"
 	"slices"
 
-	"google.golang.org/protobuf/types/known/anypb"
-
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/core/model"
 )
 
+func defaultsSetting() Setting[*skepv1.SwarmDefaults] {
+	return Setting[*skepv1.SwarmDefaults]{
+		Kind:        model.DefaultsKind,
+		Description: "how closely containers are confined by default, set by skep defaults",
+	}
+}
+
 // Defaults returns how closely containers are confined by default; nil for most swarms.
 func (s *Snapshot) Defaults() model.Defaults {
-	r, _ := s.OnlyOf(model.DefaultsKind)
-	stored := new(skepv1.SwarmDefaults)
-	if r == nil || r.GetPayload().UnmarshalTo(stored) != nil {
+	stored := defaultsSetting().Get(s)
+	if stored == nil {
 		return nil
 	}
 	out := make(model.Defaults, len(stored.GetDefaults()))
@@ -37,9 +41,5 @@ func (tx *Tx) SetDefaults(random io.Reader, d model.Defaults) error {
 			stored.Defaults = append(stored.Defaults, &skepv1.StackDefaults{Stack: stack, Values: values})
 		}
 	}
-	payload, err := anypb.New(stored)
-	if err != nil {
-		return model.Wrap(model.Internal, err, "write the defaults")
-	}
-	return tx.SetOnly(random, model.DefaultsKind, "how closely containers are confined by default, set by skep defaults", payload)
+	return defaultsSetting().Put(tx, random, stored)
 }

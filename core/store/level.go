@@ -6,12 +6,18 @@ import (
 	"io"
 
 	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/types/known/anypb"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/core/model"
 )
+
+func levelSetting() Setting[*skepv1.SwarmLevel] {
+	return Setting[*skepv1.SwarmLevel]{
+		Kind:        model.LevelKind,
+		Description: "which kinds of records all managers know",
+	}
+}
 
 // Level returns the newest level of records that all managers of the swarm know.
 func (s *Snapshot) Level() model.Level {
@@ -51,11 +57,7 @@ func (tx *Tx) RaiseLevel(random io.Reader, to model.Level, since string) error {
 	if tx.Snapshot().Allows(to) {
 		return nil
 	}
-	payload, err := anypb.New(&skepv1.SwarmLevel{Level: uint32(to), Since: since})
-	if err != nil {
-		return model.Wrap(model.Internal, err, "raise the level of the swarm's records")
-	}
-	return tx.SetOnly(random, model.LevelKind, "which kinds of records all managers know", payload)
+	return levelSetting().Put(tx, random, &skepv1.SwarmLevel{Level: uint32(to), Since: since})
 }
 
 // checkKind refuses Skep's own resources whose kind not all managers know.

@@ -4,11 +4,16 @@ import (
 	"io"
 	"slices"
 
-	"google.golang.org/protobuf/types/known/anypb"
-
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/core/model"
 )
+
+func netPolicySetting() Setting[*skepv1.SwarmNetPolicy] {
+	return Setting[*skepv1.SwarmNetPolicy]{
+		Kind:        model.NetPolicyKind,
+		Description: "which networks are closed and where services may go, set by skep net policy",
+	}
+}
 
 // NetPolicy returns what an administrator says of all networks and services.
 func (s *Snapshot) NetPolicy() *skepv1.SwarmNetPolicy {
@@ -18,11 +23,7 @@ func (s *Snapshot) NetPolicy() *skepv1.SwarmNetPolicy {
 
 // SetNetPolicy stores it. Ids are taken from random.
 func (tx *Tx) SetNetPolicy(random io.Reader, p *skepv1.SwarmNetPolicy) error {
-	payload, err := anypb.New(p)
-	if err != nil {
-		return model.Wrap(model.Internal, err, "write the network policies")
-	}
-	return tx.SetOnly(random, model.NetPolicyKind, "which networks are closed and where services may go, set by skep net policy", payload)
+	return netPolicySetting().Put(tx, random, p)
 }
 
 // ClosedNetworks returns the ids of the closed networks, sorted.

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/types/known/anypb"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
@@ -23,44 +22,36 @@ const unused = time.Hour
 // taskLabel is on a task that goes to its node, and has what the node checks the image by.
 const taskLabel = "skep.trust"
 
+func signatureRecords() store.Collection[*skepv1.ImageSignatures] {
+	return store.Collection[*skepv1.ImageSignatures]{
+		Kind:        model.SignaturesKind,
+		Description: "signatures of the images that services use",
+	}
+}
+
+func rulesSetting() store.Setting[*skepv1.TrustRules] {
+	return store.Setting[*skepv1.TrustRules]{
+		Kind:        model.TrustKind,
+		Description: "which images need a signature, set by skep trust",
+	}
+}
+
 // Rules returns the swarm's rules, in the order of their patterns.
 func Rules(s *store.Snapshot) []*skepv1.TrustRule {
-	r, _ := s.OnlyOf(model.TrustKind)
-	stored := new(skepv1.TrustRules)
-	if r == nil || r.GetPayload().UnmarshalTo(stored) != nil {
-		return nil
-	}
-	return stored.GetRules()
+	return rulesSetting().Get(s).GetRules()
 }
 
 // SetRules stores the rules. Ids are taken from random.
 func SetRules(tx *store.Tx, random io.Reader, rules []*skepv1.TrustRule) error {
 	rules = slices.SortedFunc(slices.Values(rules), func(a, b *skepv1.TrustRule) int { return cmp.Compare(a.GetImages(), b.GetImages()) })
-	payload, err := anypb.New(&skepv1.TrustRules{Rules: rules})
-	if err != nil {
-		return model.Wrap(model.Internal, err, "write rules about signatures")
-	}
-	return tx.SetOnly(random, model.TrustKind, "which images need a signature, set by skep trust", payload)
+	return rulesSetting().Put(tx, random, &skepv1.TrustRules{Rules: rules})
 }
 
 func recordName(digest string) string { return model.SignaturesKind + "/" + digest }
 
-func record(s *store.Snapshot, digest string) *api.Resource {
-	s = s.Whole()
-	r, _ := s.Get(model.Resources, s.IDByName(model.Resources, recordName(digest))).(*api.Resource)
-	if r.GetKind() != model.SignaturesKind {
-		return nil
-	}
-	return r
-}
-
 // Known returns the signatures that the swarm keeps of an image, nil for none.
 func Known(s *store.Snapshot, digest string) *skepv1.ImageSignatures {
-	found := new(skepv1.ImageSignatures)
-	if r := record(s, digest); digest == "" || r == nil || r.GetPayload().UnmarshalTo(found) != nil {
-		return nil
-	}
-	return found
+	return signatureRecords().Get(s.Whole(), digest)
 }
 
 // Keep stores signatures of an image beside those that are there, as far as they are about it, and forgets
@@ -71,16 +62,12 @@ func Keep(tx *store.Tx, random io.Reader, found *skepv1.ImageSignatures) error {
 	if slices.EqualFunc(list, known.GetSignatures(), func(a, b *skepv1.ImageSignature) bool { return proto.Equal(a, b) }) {
 		return nil
 	}
-	payload, err := anypb.New(&skepv1.ImageSignatures{Digest: found.GetDigest(), Signatures: list})
-	if err != nil {
-		return model.Wrap(model.Internal, err, "write signatures of an image")
-	}
-	if record(tx.Snapshot(), found.GetDigest()) == nil {
+	if signatureRecords().Resource(tx.Snapshot().Whole(), found.GetDigest()) == nil {
 		if err := sweep(tx); err != nil {
 			return err
 		}
 	}
-	return tx.SetNamed(random, model.SignaturesKind, recordName(found.GetDigest()), "signatures of the images that services use", payload)
+	return signatureRecords().Put(tx, random, found.GetDigest(), &skepv1.ImageSignatures{Digest: found.GetDigest(), Signatures: list})
 }
 
 // Merge returns the signatures of an image that are worth keeping: those by keys of the rules first, since

@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/types/known/anypb"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
@@ -16,8 +15,15 @@ import (
 	"github.com/skep-dev/skep/core/store"
 )
 
-func resourceName(service string, slot uint64) string {
-	return model.SlotVolumesKind + "/" + service + "/" + strconv.FormatUint(slot, 10)
+func slotRecords() store.Collection[*skepv1.SlotVolumes] {
+	return store.Collection[*skepv1.SlotVolumes]{
+		Kind:        model.SlotVolumesKind,
+		Description: "which node holds the local volumes of a service's slot",
+	}
+}
+
+func recordKey(service string, slot uint64) string {
+	return service + "/" + strconv.FormatUint(slot, 10)
 }
 
 // ServiceOf returns the name of the service that a resource is the volume record of, "" for other resources.
@@ -29,18 +35,9 @@ func ServiceOf(r *api.Resource) string {
 	return parts[1]
 }
 
-func decode(r *api.Resource) *skepv1.SlotVolumes {
-	record := new(skepv1.SlotVolumes)
-	if r.GetKind() != model.SlotVolumesKind || r.GetPayload().UnmarshalTo(record) != nil {
-		return nil
-	}
-	return record
-}
-
 // Find returns the record of a slot, nil if there is none. The caller owns it.
 func Find(s *store.Snapshot, service string, slot uint64) *skepv1.SlotVolumes {
-	r, _ := s.Get(model.Resources, s.IDByName(model.Resources, resourceName(service, slot))).(*api.Resource)
-	return decode(r)
+	return slotRecords().Get(s, recordKey(service, slot))
 }
 
 // Finder returns Find for one snapshot.
@@ -50,16 +47,7 @@ func Finder(s *store.Snapshot) func(service string, slot uint64) *skepv1.SlotVol
 
 // List returns the records of the service with a name, or all for "", by name and slot. The caller owns them.
 func List(s *store.Snapshot, service string) []*skepv1.SlotVolumes {
-	prefix := model.SlotVolumesKind
-	if service != "" {
-		prefix += "/" + service
-	}
-	var list []*skepv1.SlotVolumes
-	for r := range s.Below(prefix) {
-		if record := decode(r); record != nil {
-			list = append(list, record)
-		}
-	}
+	list := slotRecords().List(s, service)
 	slices.SortFunc(list, func(a, b *skepv1.SlotVolumes) int {
 		return cmp.Or(cmp.Compare(a.GetService(), b.GetService()), cmp.Compare(a.GetSlot(), b.GetSlot()))
 	})
@@ -68,9 +56,7 @@ func List(s *store.Snapshot, service string) []*skepv1.SlotVolumes {
 
 // Concerns reports whether an event is the change of a record.
 func Concerns(e model.Event) bool {
-	old, _ := e.Old.(*api.Resource)
-	updated, _ := e.New.(*api.Resource)
-	return old.GetKind() == model.SlotVolumesKind || updated.GetKind() == model.SlotVolumesKind
+	return slotRecords().Concerns(e)
 }
 
 // Put stores a record, unless it is stored as it is. Ids are taken from random.
@@ -78,12 +64,7 @@ func Put(tx *store.Tx, random io.Reader, record *skepv1.SlotVolumes) error {
 	if proto.Equal(record, Find(tx.Snapshot(), record.GetService(), record.GetSlot())) {
 		return nil
 	}
-	payload, err := anypb.New(record)
-	if err != nil {
-		return model.Wrap(model.Internal, err, "encode the volume record of "+SlotName(record))
-	}
-	return tx.SetNamed(random, model.SlotVolumesKind, resourceName(record.GetService(), record.GetSlot()),
-		"which node holds the local volumes of a service's slot", payload)
+	return slotRecords().Put(tx, random, recordKey(record.GetService(), record.GetSlot()), record)
 }
 
 // PutAll is Put for several records.
@@ -98,7 +79,8 @@ func PutAll(tx *store.Tx, random io.Reader, records []*skepv1.SlotVolumes) error
 
 // Remove deletes a stored record.
 func Remove(tx *store.Tx, record *skepv1.SlotVolumes) error {
-	return tx.Remove(model.Resources, tx.Snapshot().IDByName(model.Resources, resourceName(record.GetService(), record.GetSlot())))
+	r := slotRecords().Resource(tx.Snapshot().Whole(), recordKey(record.GetService(), record.GetSlot()))
+	return tx.Remove(model.Resources, r.GetId())
 }
 
 // Service returns the service that has the record's name now, nil if there is none.
