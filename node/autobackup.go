@@ -18,6 +18,7 @@ import (
 	"github.com/skep-dev/skep/control/replica"
 	"github.com/skep-dev/skep/core/model"
 	"github.com/skep-dev/skep/core/pki"
+	"github.com/skep-dev/skep/platform/atomicfile"
 	"github.com/skep-dev/skep/platform/backoff"
 	"github.com/skep-dev/skep/platform/checks"
 	"github.com/skep-dev/skep/platform/disk"
@@ -136,7 +137,7 @@ func (s *membership) beforeUpgrade(kek []byte) {
 
 // noteVersion notes that this version worked with the data root.
 func (s *membership) noteVersion() {
-	if err := disk.WriteFile(filepath.Join(s.cfg.DataRoot, versionFile), []byte(s.cfg.Version+"\n"), 0o600); err != nil {
+	if err := atomicfile.Write(filepath.Join(s.cfg.DataRoot, versionFile), []byte(s.cfg.Version+"\n"), 0o600); err != nil {
 		s.cfg.Log.Warn("cannot note which version works here", slog.Any("error", err))
 	}
 }

@@ -27,8 +27,8 @@ import (
 	"github.com/skep-dev/skep/edge/dockerapi/local"
 	"github.com/skep-dev/skep/edge/dockerapi/reach"
 	"github.com/skep-dev/skep/edge/ui"
+	"github.com/skep-dev/skep/platform/atomicfile"
 	"github.com/skep-dev/skep/platform/checks"
-	"github.com/skep-dev/skep/platform/disk"
 	"github.com/skep-dev/skep/platform/tunnel"
 	"github.com/skep-dev/skep/platform/unlock"
 	"github.com/skep-dev/skep/worker/agent"
@@ -338,5 +338,5 @@ func daemonID(dir string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	return id, disk.WriteFile(path, []byte(id+"\n"), 0o600)
+	return id, atomicfile.Write(path, []byte(id+"\n"), 0o600)
 }

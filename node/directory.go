@@ -15,8 +15,8 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/platform/atomicfile"
 	"github.com/skep-dev/skep/platform/backoff"
-	"github.com/skep-dev/skep/platform/disk"
 	"github.com/skep-dev/skep/platform/wire"
 )
 
@@ -68,7 +68,7 @@ func (r rootOnly) GetRootCACertificate(context.Context, *api.GetRootCACertificat
 
 // noteManaged remembers for good that this node was a manager.
 func (m *member) noteManaged() {
-	if err := disk.WriteFile(filepath.Join(m.dir, managedFile), nil, 0o600); err != nil {
+	if err := atomicfile.Write(filepath.Join(m.dir, managedFile), nil, 0o600); err != nil {
 		m.cfg.Log.Warn("cannot record that this node was a manager", slog.Any("error", err))
 	}
 }

@@ -17,7 +17,7 @@ import (
 	"sync"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/platform/disk"
+	"github.com/skep-dev/skep/platform/atomicfile"
 )
 
 // Bounds of a manager's weight and what an attempt to talk to it counts, as SwarmKit has it.
@@ -184,7 +184,7 @@ func (r *remotes) replace(managers []*api.WeightedPeer) {
 func (r *remotes) save(list []remote) {
 	data, err := json.Marshal(list)
 	if err == nil {
-		err = disk.WriteFile(r.path, data, 0o600)
+		err = atomicfile.Write(r.path, data, 0o600)
 	}
 	if err != nil {
 		r.log.Warn("cannot write the list of managers", slog.Any("error", err))

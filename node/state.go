@@ -10,7 +10,7 @@ import (
 	"path/filepath"
 	"strconv"
 
-	"github.com/skep-dev/skep/platform/disk"
+	"github.com/skep-dev/skep/platform/atomicfile"
 )
 
 // savedState is docker-state.json: how this node takes part in its swarm.
@@ -64,5 +64,5 @@ func (s savedState) save(dir string) error {
 	if err != nil {
 		return fmt.Errorf("write swarm state: %w", err)
 	}
-	return disk.WriteFile(filepath.Join(dir, stateFile), data, 0o600)
+	return atomicfile.Write(filepath.Join(dir, stateFile), data, 0o600)
 }

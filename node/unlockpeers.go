@@ -19,8 +19,8 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/core/model"
 	"github.com/skep-dev/skep/core/pki"
+	"github.com/skep-dev/skep/platform/atomicfile"
 	"github.com/skep-dev/skep/platform/audit"
-	"github.com/skep-dev/skep/platform/disk"
 	"github.com/skep-dev/skep/platform/enroll"
 	"github.com/skep-dev/skep/platform/keystore"
 )
@@ -104,7 +104,7 @@ func (r *managerRole) registerCredential(ctx context.Context) (digest []byte, in
 	if _, err := rand.Read(credential); err != nil {
 		return nil, 0, fmt.Errorf("make credential: %w", err)
 	}
-	if err := disk.WriteFile(r.credential, []byte(hex.EncodeToString(credential)+"\n"), 0o600); err != nil {
+	if err := atomicfile.Write(r.credential, []byte(hex.EncodeToString(credential)+"\n"), 0o600); err != nil {
 		return nil, 0, err
 	}
 	digest = pki.PeerDigest(credential)

@@ -21,6 +21,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/core/model"
 	"github.com/skep-dev/skep/core/store"
+	"github.com/skep-dev/skep/platform/atomicfile"
 	"github.com/skep-dev/skep/platform/disk"
 )
 
@@ -115,7 +116,7 @@ func saveJoined(dir string, joined *api.ClusterSnapshot) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return fmt.Errorf("create raft log: %w", err)
 	}
-	return disk.WriteFile(filepath.Join(dir, joinedFile), data, 0o600)
+	return atomicfile.Write(filepath.Join(dir, joinedFile), data, 0o600)
 }
 
 // loadJoined returns what saveJoined saved, nothing for a member that did not join.

@@ -12,7 +12,7 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/skep-dev/skep/platform/disk"
+	"github.com/skep-dev/skep/platform/atomicfile"
 )
 
 // Word is what the other members count on from this one: its vote, and the entries that it has
@@ -61,7 +61,7 @@ func (w Word) save(dir string) error {
 	if err != nil {
 		return fmt.Errorf("write %s: %w", wordFile, err)
 	}
-	return disk.WriteFile(filepath.Join(dir, wordFile), data, 0o600)
+	return atomicfile.Write(filepath.Join(dir, wordFile), data, 0o600)
 }
 
 func forgetWord(dir string) error {

@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/skep-dev/skep/platform/disk"
+	"github.com/skep-dev/skep/platform/atomicfile"
 )
 
 // writeFile writes what path names, following symbolic links, and returns the size of the
@@ -122,7 +122,7 @@ func place(path string, perm os.FileMode, fresh bool, content io.Reader) (size i
 	}
 	err = errors.Join(err, f.Close())
 	if err == nil && !fresh {
-		err = disk.Replace(f.Name(), path)
+		err = atomicfile.Replace(f.Name(), path)
 	}
 	if err != nil {
 		return 0, errors.Join(fmt.Errorf("write %s: %w", path, err), os.Remove(f.Name()))

@@ -6,6 +6,8 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+
+	"github.com/skep-dev/skep/platform/atomicfile"
 )
 
 // asideDir has, below a Log's directory, the Log that was set aside last.
@@ -58,5 +60,5 @@ func move(from, to string) error {
 			return fmt.Errorf("move raft log: %w", err)
 		}
 	}
-	return errors.Join(syncDir(to), syncDir(from))
+	return errors.Join(atomicfile.SyncDir(to), atomicfile.SyncDir(from))
 }

@@ -404,24 +404,6 @@ func TestPurge(t *testing.T) {
 	}
 }
 
-func TestWriteFile(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "f")
-	for _, text := range []string{"one", "two"} {
-		if err := WriteFile(path, []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		if got, err := os.ReadFile(path); err != nil || string(got) != text {
-			t.Errorf("got %q, %v; want %q", got, err, text)
-		}
-	}
-	if err := WriteFile(filepath.Join(path, "x"), nil, 0o600); err == nil {
-		t.Error("wrote below a file")
-	}
-	if files, err := os.ReadDir(filepath.Dir(path)); err != nil || len(files) != 1 {
-		t.Errorf("files left: %v, %v", files, err)
-	}
-}
-
 func BenchmarkSave(b *testing.B) {
 	l, err := Create(b.TempDir(), nil, key(), quiet())
 	if err != nil {

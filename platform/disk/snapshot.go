@@ -16,6 +16,8 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/skep-dev/skep/platform/atomicfile"
 )
 
 const snapSuffix = ".snap"
@@ -44,7 +46,7 @@ func (l *Log) SaveSnapshotFile(s *raftpb.Snapshot) error {
 	}
 	parts := append([][]byte{outer, lengthOf(dataOfFile, size)}, inner...)
 	name := fmt.Sprintf("%016x-%016x%s", s.GetMetadata().GetTerm(), s.GetMetadata().GetIndex(), snapSuffix)
-	return l.reserve.within(func() error { return writeParts(filepath.Join(l.dir, snapDir, name), 0o600, parts...) })
+	return l.reserve.within(func() error { return atomicfile.WriteParts(filepath.Join(l.dir, snapDir, name), 0o600, parts...) })
 }
 
 // The numbers of the fields with the data in the messages of a snapshot file.

@@ -20,7 +20,7 @@ import (
 
 	"github.com/skep-dev/skep/core/model"
 	"github.com/skep-dev/skep/core/pki"
-	"github.com/skep-dev/skep/platform/disk"
+	"github.com/skep-dev/skep/platform/atomicfile"
 )
 
 const (
@@ -196,7 +196,7 @@ func (s *Store) Mend(rootPEM, chainPEM []byte) error {
 	if chainPEM == nil {
 		return nil
 	}
-	return disk.WriteFile(s.path(certFile), chainPEM, 0o644)
+	return atomicfile.Write(s.path(certFile), chainPEM, 0o644)
 }
 
 // matchingChain returns the certificate that belongs to key: the current one, or the
@@ -244,7 +244,7 @@ func (s *Store) Chain() ([]byte, error) {
 
 // SaveRoot writes the root bundle.
 func (s *Store) SaveRoot(rootPEM []byte) error {
-	return disk.WriteFile(s.path(rootFile), rootPEM, 0o644)
+	return atomicfile.Write(s.path(rootFile), rootPEM, 0o644)
 }
 
 // Save replaces root, certificate and key. The headers of the key file stay, and the key
@@ -278,7 +278,7 @@ func (s *Store) save(id Identity, writeKey func() error) error {
 	if err := s.SaveRoot(id.RootPEM); err != nil {
 		return err
 	}
-	if err := disk.WriteFile(s.path(pendingCert), id.ChainPEM, 0o644); err != nil {
+	if err := atomicfile.Write(s.path(pendingCert), id.ChainPEM, 0o644); err != nil {
 		return err
 	}
 	old := s.file.Key
@@ -302,7 +302,7 @@ func (s *Store) writeKey(headers map[string]string) error {
 	if err != nil {
 		return err
 	}
-	if err := disk.WriteFile(s.path(keyFile), data, 0o600); err != nil {
+	if err := atomicfile.Write(s.path(keyFile), data, 0o600); err != nil {
 		return err
 	}
 	s.file.Headers = next

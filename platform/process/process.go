@@ -19,6 +19,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/skep-dev/skep/platform/atomicfile"
 )
 
 // ErrNotRunning means that the process has ended, or that its pid belongs to another by now.
@@ -168,11 +170,7 @@ func ParsePIDFile(text string) (Process, error) {
 
 // WritePIDFile writes a pid file for ReadPIDFile.
 func (p Process) WritePIDFile(path string) error {
-	temp := path + ".new"
-	if err := os.WriteFile(temp, fmt.Appendf(nil, "%d\n%d\n", p.PID, p.Ticks), 0o644); err != nil { //nolint:gosec // pid files are public
-		return fmt.Errorf("write pid file: %w", err)
-	}
-	if err := os.Rename(temp, path); err != nil {
+	if err := atomicfile.WriteNoSync(path, fmt.Appendf(nil, "%d\n%d\n", p.PID, p.Ticks), 0o644); err != nil {
 		return fmt.Errorf("write pid file: %w", err)
 	}
 	return nil

@@ -12,7 +12,7 @@ import (
 
 	"filippo.io/age"
 
-	"github.com/skep-dev/skep/platform/disk"
+	"github.com/skep-dev/skep/platform/atomicfile"
 )
 
 // KeyFile is the name of the file with the shelf's own key, in the format of age.
@@ -102,7 +102,7 @@ func (s Shelf) writeKey(key *age.X25519Identity, passphrase string) error {
 	if err := os.MkdirAll(s.Dir, 0o700); err != nil {
 		return fmt.Errorf("make directory for backups: %w", err)
 	}
-	return disk.WriteFile(filepath.Join(s.Dir, KeyFile), []byte(text), 0o600)
+	return atomicfile.Write(filepath.Join(s.Dir, KeyFile), []byte(text), 0o600)
 }
 
 // Sealed reports whether the content of a key file needs a passphrase.

@@ -15,7 +15,7 @@ import (
 	"filippo.io/age"
 	"golang.org/x/sys/unix"
 
-	"github.com/skep-dev/skep/platform/disk"
+	"github.com/skep-dev/skep/platform/atomicfile"
 )
 
 // room is what a backup leaves free on the disk: the swarm needs it more.
@@ -53,7 +53,7 @@ func (s Shelf) Put(kind, note string, now time.Time, data []byte, keep int, to .
 		name += "-" + plain(note)
 	}
 	path := filepath.Join(s.Dir, name+".backup")
-	if err := disk.WriteFile(path, sealed.Bytes(), 0o600); err != nil {
+	if err := atomicfile.Write(path, sealed.Bytes(), 0o600); err != nil {
 		return "", err
 	}
 	all, err := s.list(kind)

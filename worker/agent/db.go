@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/platform/atomicfile"
 	"github.com/skep-dev/skep/platform/bolt"
 	"github.com/skep-dev/skep/platform/disk"
 )
@@ -110,7 +111,7 @@ func (d *database) reseal(path string) error {
 	if err := errors.Join(os.RemoveAll(next), d.copyTo(next)); err != nil {
 		return fmt.Errorf("seal task database: %w", err)
 	}
-	if err := errors.Join(d.db.Close(), disk.Replace(next, path)); err != nil {
+	if err := errors.Join(d.db.Close(), atomicfile.Replace(next, path)); err != nil {
 		return fmt.Errorf("seal task database: %w", err)
 	}
 	d.db, err = openFile(path, nil)

@@ -22,7 +22,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/core/model"
 	"github.com/skep-dev/skep/core/trust"
-	"github.com/skep-dev/skep/platform/disk"
+	"github.com/skep-dev/skep/platform/atomicfile"
 	"github.com/skep-dev/skep/worker/runtime"
 )
 
@@ -254,7 +254,7 @@ func (t *Trust) change(a *Agent, edit func(*skepv1.RememberedTrust)) *skepv1.Rem
 	}
 	data, err := proto.Marshal(next)
 	if err == nil {
-		err = disk.WriteFile(path, data, 0o600)
+		err = atomicfile.Write(path, data, 0o600)
 	}
 	if err != nil {
 		a.cfg.Log.Warn("the rules about signatures are not remembered", slog.Any("error", err))

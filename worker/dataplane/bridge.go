@@ -21,7 +21,7 @@ import (
 
 	skepv1 "github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/core/model"
-	"github.com/skep-dev/skep/platform/disk"
+	"github.com/skep-dev/skep/platform/atomicfile"
 	"github.com/skep-dev/skep/worker/dataplane/kernel"
 	"github.com/skep-dev/skep/worker/runtime"
 )
@@ -413,7 +413,7 @@ func (d *Dataplane) saveBridges() error {
 	if err != nil {
 		return fmt.Errorf("write networks: %w", err)
 	}
-	return disk.WriteFile(d.bridgesPath(), data, 0o600)
+	return atomicfile.Write(d.bridgesPath(), data, 0o600)
 }
 
 // loadBridges reads them, and forgets what no container holds any more. Callers hold mu.

@@ -10,7 +10,7 @@ import (
 	"github.com/moby/moby/api/types/network"
 
 	"github.com/skep-dev/skep/core/model"
-	"github.com/skep-dev/skep/platform/disk"
+	"github.com/skep-dev/skep/platform/atomicfile"
 	"github.com/skep-dev/skep/worker/runtime"
 )
 
@@ -131,7 +131,7 @@ func (d *Dataplane) saveConfigurations() error {
 	if err != nil {
 		return fmt.Errorf("write configurations of networks: %w", err)
 	}
-	return disk.WriteFile(d.configurationsPath(), data, 0o600)
+	return atomicfile.Write(d.configurationsPath(), data, 0o600)
 }
 
 // loadConfigurations reads them. Callers hold mu.

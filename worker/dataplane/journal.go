@@ -12,6 +12,7 @@ import (
 
 	skepv1 "github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/core/netplan"
+	"github.com/skep-dev/skep/platform/atomicfile"
 )
 
 // journal keeps what the node knows of networks beside the namespaces, in memory that a
@@ -83,11 +84,7 @@ func (j *journal) rewrite(s *netplan.State) error {
 	if err != nil {
 		return err
 	}
-	next := j.path + ".new"
-	if err := os.WriteFile(next, record, 0o600); err != nil {
-		return fmt.Errorf("write network state: %w", err)
-	}
-	if err := os.Rename(next, j.path); err != nil {
+	if err := atomicfile.WriteNoSync(j.path, record, 0o600); err != nil {
 		return fmt.Errorf("write network state: %w", err)
 	}
 	j.appended, j.size = 0, len(record)

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/skep-dev/skep/platform/disk"
+	"github.com/skep-dev/skep/platform/atomicfile"
 )
 
 // saveDelay is how long the disk may be behind: containers that start at the same time are written together.
@@ -44,7 +44,7 @@ func (l *lasting) write() {
 		l.mu.Unlock()
 		data, err := json.Marshal(s)
 		if err == nil {
-			err = disk.WriteFile(l.path, data, 0o600)
+			err = atomicfile.Write(l.path, data, 0o600)
 		}
 		if err != nil {
 			l.log.Warn("containers may get other addresses and ports after a reboot", slog.Any("error", err))

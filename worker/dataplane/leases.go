@@ -15,8 +15,8 @@ import (
 
 	"github.com/vishvananda/netlink"
 
+	"github.com/skep-dev/skep/platform/atomicfile"
 	"github.com/skep-dev/skep/platform/bolt"
-	"github.com/skep-dev/skep/platform/disk"
 	"github.com/skep-dev/skep/worker/dataplane/kernel"
 )
 
@@ -187,7 +187,7 @@ func (d *Dataplane) save() error {
 	if len(d.state.Leases) == 0 {
 		err = os.Remove(d.attachmentsPath())
 	} else {
-		err = disk.WriteFile(d.attachmentsPath(), whole, 0o600)
+		err = atomicfile.Write(d.attachmentsPath(), whole, 0o600)
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err

@@ -15,7 +15,7 @@ import (
 	"github.com/containerd/containerd/v2/pkg/identifiers"
 	"github.com/containerd/containerd/v2/pkg/namespaces"
 
-	"github.com/skep-dev/skep/platform/disk"
+	"github.com/skep-dev/skep/platform/atomicfile"
 	"github.com/skep-dev/skep/worker/runtime/containerd/volumes"
 )
 
@@ -46,7 +46,7 @@ func sharedNamespace(ctx context.Context, cfg Config) (string, error) {
 		return "", fmt.Errorf("connect to containerd at %s: %w", cfg.Address, err)
 	}
 	if err = os.MkdirAll(filepath.Dir(file), 0o711); err == nil {
-		err = disk.WriteFile(file, []byte(name+"\n"), 0o600)
+		err = atomicfile.Write(file, []byte(name+"\n"), 0o600)
 	}
 	if err != nil {
 		return "", fmt.Errorf("store containerd namespace: %w", err)

@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/skep-dev/skep/platform/atomicfile"
 	"github.com/skep-dev/skep/platform/backoff"
 	"github.com/skep-dev/skep/worker/runtime/jsonlog"
 )
@@ -307,10 +308,7 @@ func (j *job) save(now bool) {
 	j.saved = time.Now()
 	text, err := json.Marshal(j.place)
 	if err == nil {
-		err = os.WriteFile(j.Place+".new", text, 0o600)
-	}
-	if err == nil {
-		err = os.Rename(j.Place+".new", j.Place)
+		err = atomicfile.WriteNoSync(j.Place, text, 0o600)
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		j.log.Warn("place in log is not saved: lines may be sent twice", slog.Any("error", err))

@@ -4,8 +4,9 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
-	"path/filepath"
 	"time"
+
+	"github.com/skep-dev/skep/platform/atomicfile"
 )
 
 // Exit is how a container's main process ended.
@@ -22,11 +23,7 @@ func WriteExit(path string, e Exit) error {
 	if err != nil {
 		return fmt.Errorf("encode exit status: %w", err)
 	}
-	tmp := filepath.Join(filepath.Dir(path), ".exit.tmp")
-	if err := os.WriteFile(tmp, b, 0o600); err != nil {
-		return fmt.Errorf("write exit status: %w", err)
-	}
-	if err := os.Rename(tmp, path); err != nil {
+	if err := atomicfile.WriteNoSync(path, b, 0o600); err != nil {
 		return fmt.Errorf("write exit status: %w", err)
 	}
 	return nil

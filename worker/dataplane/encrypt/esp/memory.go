@@ -17,7 +17,7 @@ import (
 	"strings"
 
 	"github.com/skep-dev/skep/core/netplan"
-	"github.com/skep-dev/skep/platform/disk"
+	"github.com/skep-dev/skep/platform/atomicfile"
 	"github.com/skep-dev/skep/worker/dataplane/encrypt/esp/xfrm"
 )
 
@@ -326,7 +326,7 @@ func (m *memory) rewrite(path string) error {
 	if err != nil {
 		return err
 	}
-	return disk.WriteFile(path, append(data, '\n'), 0o600)
+	return atomicfile.Write(path, append(data, '\n'), 0o600)
 }
 
 // append adds what changed to a file that was written whole.

@@ -19,6 +19,7 @@ import (
 
 	"go.etcd.io/bbolt"
 
+	"github.com/skep-dev/skep/platform/atomicfile"
 	"github.com/skep-dev/skep/platform/bolt"
 )
 
@@ -167,23 +168,10 @@ func (b *Bucket) copy(key string, text []byte) {
 	}
 }
 
-// writeFile replaces a file as a whole, and makes its directory if need be.
+// writeFile replaces a file atomically, and creates its directory if necessary.
 func writeFile(path string, text []byte) error {
-	f, err := os.CreateTemp(filepath.Dir(path), ".new-*")
-	if errors.Is(err, fs.ErrNotExist) {
-		if err = os.MkdirAll(filepath.Dir(path), 0o700); err == nil {
-			f, err = os.CreateTemp(filepath.Dir(path), ".new-*")
-		}
-	}
-	if err != nil {
+	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return err
 	}
-	_, err = f.Write(text)
-	if err = errors.Join(err, f.Close()); err == nil {
-		err = os.Rename(f.Name(), path)
-	}
-	if err != nil {
-		return errors.Join(err, os.Remove(f.Name()))
-	}
-	return nil
+	return atomicfile.WriteNoSync(path, text, 0o600)
 }

@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/skep-dev/skep/core/model"
-	"github.com/skep-dev/skep/platform/disk"
+	"github.com/skep-dev/skep/platform/atomicfile"
 	"github.com/skep-dev/skep/platform/programs"
 )
 
@@ -67,7 +67,7 @@ func (c *Containerd) checkNotMoved(proc string, args []string) error {
 // writePID writes the file whole or not at all: who reads it at that moment must not think that there is no
 // containerd.
 func (c *Containerd) writePID(pid int) error {
-	if err := disk.WriteFile(filepath.Join(c.cfg.Dir, "pid"), []byte(strconv.Itoa(pid)+"\n"), 0o600); err != nil {
+	if err := atomicfile.Write(filepath.Join(c.cfg.Dir, "pid"), []byte(strconv.Itoa(pid)+"\n"), 0o600); err != nil {
 		return fmt.Errorf("write containerd pid: %w", err)
 	}
 	return nil

@@ -12,7 +12,7 @@ import (
 	"strings"
 
 	"github.com/skep-dev/skep/core/model"
-	"github.com/skep-dev/skep/platform/disk"
+	"github.com/skep-dev/skep/platform/atomicfile"
 	"github.com/skep-dev/skep/worker/runtime/docker"
 )
 
@@ -46,7 +46,7 @@ func (s *Store) VolumeID(_ context.Context, name string) (string, error) {
 	}
 	id, err := model.NewID(rand.Reader)
 	if err == nil {
-		err = disk.WriteFile(path, []byte(id+"\n"), 0o600)
+		err = atomicfile.Write(path, []byte(id+"\n"), 0o600)
 	}
 	if err != nil {
 		return "", fmt.Errorf("write the id of volume %s: %w", name, err)

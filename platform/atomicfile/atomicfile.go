@@ -1,0 +1,69 @@
+// Package atomicfile replaces files so that readers see either the old or the new content, never a part. It keeps no
+// state; of concurrent writers to one path, the last wins. The directory must exist.
+package atomicfile
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+)
+
+// Write replaces the file at path with data, and returns when the change is durable.
+func Write(path string, data []byte, mode os.FileMode) error { return WriteParts(path, mode, data) }
+
+// WriteParts is Write for data in several slices.
+func WriteParts(path string, mode os.FileMode, parts ...[]byte) error {
+	if err := write(path, mode, true, parts); err != nil {
+		return err
+	}
+	return SyncDir(filepath.Dir(path))
+}
+
+// WriteNoSync is Write without the wait for the disk. After a power loss the file may be old, empty or missing.
+func WriteNoSync(path string, data []byte, mode os.FileMode) error {
+	return write(path, mode, false, [][]byte{data})
+}
+
+func write(path string, mode os.FileMode, sync bool, parts [][]byte) error {
+	f, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+".*")
+	if err != nil {
+		return fmt.Errorf("write %s: %w", path, err)
+	}
+	err = f.Chmod(mode)
+	for _, data := range parts {
+		if err == nil {
+			_, err = f.Write(data)
+		}
+	}
+	if err == nil && sync {
+		err = f.Sync()
+	}
+	if err = errors.Join(err, f.Close()); err == nil {
+		err = os.Rename(f.Name(), path)
+	}
+	if err != nil {
+		return errors.Join(fmt.Errorf("write %s: %w", path, err), os.Remove(f.Name()))
+	}
+	return nil
+}
+
+// Replace renames the file at from, which must be synced, to path, and returns when the change is durable.
+func Replace(from, path string) error {
+	if err := os.Rename(from, path); err != nil {
+		return err
+	}
+	return SyncDir(filepath.Dir(path))
+}
+
+// SyncDir makes the creation, renaming and removal of a directory's entries durable.
+func SyncDir(dir string) error {
+	d, err := os.Open(dir)
+	if err != nil {
+		return fmt.Errorf("sync %s: %w", dir, err)
+	}
+	if err := errors.Join(d.Sync(), d.Close()); err != nil {
+		return fmt.Errorf("sync %s: %w", dir, err)
+	}
+	return nil
+}
