@@ -21,6 +21,7 @@ import (
 	"github.com/skep-dev/skep/core/stackname"
 	"github.com/skep-dev/skep/edge/dockerapi/convert"
 	"github.com/skep-dev/skep/edge/dockerapi/httpapi"
+	"github.com/skep-dev/skep/platform/backoff"
 )
 
 func (a *API) routeNetworks() {
@@ -385,11 +386,10 @@ func awaitNetwork(ctx context.Context, c api.ControlClient, id string) {
 func awaitAllocation(ctx context.Context, done func(context.Context) bool) {
 	ctx, cancel := context.WithTimeout(ctx, allocationTimeout)
 	defer cancel()
-	for pause := 2 * time.Millisecond; !done(ctx); pause *= 2 {
-		select {
-		case <-ctx.Done():
+	poll := backoff.New(backoff.Policy{First: 2 * time.Millisecond, Max: allocationTimeout})
+	for !done(ctx) {
+		if poll.Wait(ctx) != nil {
 			return
-		case <-time.After(pause):
 		}
 	}
 }

@@ -22,6 +22,7 @@ import (
 	"github.com/skep-dev/skep/core/logs"
 	"github.com/skep-dev/skep/core/model"
 	"github.com/skep-dev/skep/core/store"
+	"github.com/skep-dev/skep/platform/backoff"
 	"github.com/skep-dev/skep/platform/logflow"
 )
 
@@ -222,7 +223,8 @@ func (r *reading) node(id string, seen *store.Snapshot) logflow.Source {
 			reading: r, id: id, name: cmp.Or(seen.Node(id).GetDescription().GetHostname(), id), query: r.queryFor(id, seen), tell: tell,
 			places: map[string]*skepv1.LogPlace{}, heard: time.Now(), moved: time.Now(),
 		}
-		for wait := pause; ; wait = min(2*wait, pauseLimit) {
+		retry := backoff.New(backoff.Policy{First: pause, Max: pauseLimit})
+		for {
 			before := n.heard
 			err := n.ask(ctx)
 			switch {
@@ -234,7 +236,7 @@ func (r *reading) node(id string, seen *store.Snapshot) logflow.Source {
 				return err
 			}
 			if n.heard.After(before) {
-				wait = pause
+				retry.Reset()
 			}
 			if n.isDown() || time.Since(n.heard) > silence {
 				if err := n.silent(err.Error()); err != nil {
@@ -244,10 +246,8 @@ func (r *reading) node(id string, seen *store.Snapshot) logflow.Source {
 			if !r.query.GetFollow() && (n.isDown() || time.Since(n.heard) > patience) {
 				return nil
 			}
-			select {
-			case <-time.After(wait):
-			case <-ctx.Done():
-				return ctx.Err()
+			if err := retry.Wait(ctx); err != nil {
+				return err
 			}
 		}
 	}

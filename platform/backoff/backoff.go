@@ -1,8 +1,5 @@
-// Package backoff says how long to wait before something that failed is tried again, and
-// waits. It is the one mechanism for that in the whole program: whoever tries again says
-// when to begin, how far to grow and how much to scatter. What can pass, and what is said
-// about it meanwhile, is the caller's to decide. A Backoff belongs to one loop; a Policy
-// is a value.
+// Package backoff computes exponentially growing delays between retries or polls, and waits for them. The caller
+// decides which errors to retry and what to log. A Policy is a value; a Backoff belongs to one goroutine.
 package backoff
 
 import (

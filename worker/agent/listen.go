@@ -11,6 +11,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/core/lifecycle"
+	"github.com/skep-dev/skep/platform/backoff"
 	"github.com/skep-dev/skep/worker/runtime"
 )
 
@@ -32,7 +33,8 @@ func (m *managed) listening(ctx context.Context, task *api.Task, c *container.In
 	}
 	late := time.NewTimer(min(time.Until(started.Add(lifecycle.ListenWait)), lifecycle.ListenWait)) // clocks are set
 	defer late.Stop()
-	for wait := lookFirst; ; wait = min(2*wait, lookLast) {
+	poll := backoff.New(backoff.Policy{First: lookFirst, Max: lookLast})
+	for {
 		sockets, err := m.w.cfg.Networks.Listening(c.ID)
 		if err != nil { // of a container that ended, or on a kernel that does not tell
 			m.log.Debug("cannot see whether the task listens", slog.Any("error", err))
@@ -49,7 +51,7 @@ func (m *managed) listening(ctx context.Context, task *api.Task, c *container.In
 			return c, nil
 		case <-ctx.Done():
 			return nil, ctx.Err()
-		case <-time.After(wait):
+		case <-time.After(poll.Next()):
 		}
 	}
 }

@@ -389,7 +389,8 @@ func (m *managed) up(ctx context.Context, task *api.Task, id string) (*container
 	if err != nil {
 		return nil, err
 	}
-	for wait := 50 * time.Millisecond; ; wait = min(2*wait, time.Second) {
+	poll := backoff.New(backoff.Policy{First: 50 * time.Millisecond, Max: time.Second})
+	for {
 		c, err := m.w.cfg.Engine.Inspect(ctx, id)
 		if err != nil {
 			return nil, err
@@ -406,7 +407,7 @@ func (m *managed) up(ctx context.Context, task *api.Task, id string) (*container
 		case <-exit:
 		case <-ctx.Done():
 			return nil, ctx.Err()
-		case <-time.After(wait):
+		case <-time.After(poll.Next()):
 		}
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/core/model"
 	"github.com/skep-dev/skep/core/volumes"
+	"github.com/skep-dev/skep/platform/backoff"
 )
 
 // volumesRetry is the pause before a claim or a report of volumes is repeated.
@@ -57,7 +58,7 @@ func (m *managed) claimVolumes(ctx context.Context, task *api.Task) error {
 		default:
 			m.log.Debug("volumes not claimed, trying again", slog.Any("error", err))
 		}
-		if err := sleep(ctx, volumesRetry); err != nil {
+		if err := backoff.Sleep(ctx, volumesRetry); err != nil {
 			return err
 		}
 	}
@@ -77,7 +78,8 @@ func (a *Agent) claim(ctx context.Context, req *skepv1.ClaimVolumesRequest) (*sk
 // reportVolumes sends the ids of this node's volumes once after the agent has started, and again while the leader asks
 // for it.
 func (a *Agent) reportVolumes(ctx context.Context, conn grpc.ClientConnInterface) error {
-	for pause := volumesRetry; !a.volumesReported; pause = min(2*pause, describeEvery) {
+	retry := backoff.New(backoff.Policy{First: volumesRetry, Max: describeEvery})
+	for !a.volumesReported {
 		resp, err := a.sendVolumes(ctx, conn)
 		if status.Code(err) == codes.Unimplemented { // the next session may be with a newer leader
 			break
@@ -86,7 +88,7 @@ func (a *Agent) reportVolumes(ctx context.Context, conn grpc.ClientConnInterface
 		if err != nil && ctx.Err() == nil {
 			a.cfg.Log.Warn("volumes not reported, trying again", slog.Any("error", err))
 		}
-		if err := sleep(ctx, pause); err != nil {
+		if err := retry.Wait(ctx); err != nil {
 			return err
 		}
 	}
@@ -115,15 +117,4 @@ func (a *Agent) sendVolumes(ctx context.Context, conn grpc.ClientConnInterface) 
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	return skepv1.NewNodeVolumesClient(conn).ReportVolumes(ctx, req)
-}
-
-func sleep(ctx context.Context, d time.Duration) error {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
 }

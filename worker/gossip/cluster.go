@@ -19,6 +19,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/skep-dev/skep/core/netdb"
+	"github.com/skep-dev/skep/platform/backoff"
 )
 
 const (
@@ -309,7 +310,7 @@ func (c *cluster) memberAt(addr string) (name string, common map[string][]byte) 
 // rejoin joins the peers that are not in reach, again and again, and compares rows with each.
 func (c *cluster) rejoin(ctx context.Context, peers <-chan []netip.Addr) error {
 	var known []netip.Addr
-	pause := rejoinFirst
+	retry := backoff.New(backoff.Policy{First: rejoinFirst, Max: rejoinLast})
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
@@ -320,7 +321,8 @@ func (c *cluster) rejoin(ctx context.Context, peers <-chan []netip.Addr) error {
 			if slices.Equal(next, known) {
 				continue
 			}
-			known, pause = next, rejoinFirst
+			known = next
+			retry.Reset()
 		case <-timer.C:
 		}
 		for _, a := range c.missing(known) {
@@ -336,8 +338,7 @@ func (c *cluster) rejoin(ctx context.Context, peers <-chan []netip.Addr) error {
 				c.tasks.Go(func() { c.askAll(ctx, name, common) })
 			}
 		}
-		timer.Reset(pause)
-		pause = min(2*pause, rejoinLast)
+		timer.Reset(retry.Next())
 	}
 }
 

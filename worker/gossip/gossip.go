@@ -17,6 +17,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/skep-dev/skep/core/netdb"
+	"github.com/skep-dev/skep/platform/backoff"
 )
 
 // Port is where Docker's nodes gossip, over TCP and UDP. They know no other.
@@ -165,7 +166,7 @@ const (
 
 // Run takes part whenever there is somebody to gossip with, until ctx ends.
 func (g *Gossip) Run(ctx context.Context) error {
-	pause := againFirst
+	retry := backoff.New(backoff.Policy{First: againFirst, Max: againLast})
 	for ctx.Err() == nil {
 		w := g.wish()
 		if !w.on() {
@@ -178,15 +179,14 @@ func (g *Gossip) Run(ctx context.Context) error {
 		begun := time.Now()
 		err := g.takePart(ctx, w)
 		if err == nil || ctx.Err() != nil {
-			pause = againFirst
+			retry.Reset()
 			continue
 		}
 		if time.Since(begun) > againLast {
-			pause = againFirst // it had worked
+			retry.Reset() // it had worked
 		}
 		g.cfg.Log.Error("gossip with Docker Engines failed, trying again: they do not hear of this node's endpoints", slog.Any("error", err))
-		g.rest(ctx, w, pause)
-		pause = min(2*pause, againLast)
+		g.rest(ctx, w, retry.Next())
 	}
 	return nil
 }
