@@ -104,3 +104,26 @@ func FuzzParsePIDFile(f *testing.F) {
 		}
 	})
 }
+
+func TestOpenLogRotatesLargeLog(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "log")
+	for size, want := range map[int64]int64{maxLogSize: maxLogSize, maxLogSize + 1: 0} {
+		if err := errors.Join(os.WriteFile(path, nil, 0o600), os.Truncate(path, size)); err != nil {
+			t.Fatal(err)
+		}
+		log, err := OpenLog(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		info, err := log.Stat()
+		if err := errors.Join(err, log.Close()); err != nil {
+			t.Fatal(err)
+		}
+		if info.Size() != want {
+			t.Errorf("a log of %d bytes is opened with %d, want %d", size, info.Size(), want)
+		}
+	}
+	if info, err := os.Stat(path + ".1"); err != nil || info.Size() != maxLogSize+1 {
+		t.Errorf("the rotated log is %v, %v", info, err)
+	}
+}

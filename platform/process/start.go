@@ -29,18 +29,40 @@ type Command struct {
 	Enter func() error
 }
 
-// Start starts the program in a session of its own, so that it outlives its starter and
-// gets no signal of its terminal.
-func Start(c Command) (Process, error) {
-	log, err := os.OpenFile(c.Log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
-	if err != nil {
-		return Process{}, fmt.Errorf("open log: %w", err)
+// maxLogSize is the size in bytes above which OpenLog rotates a log.
+const maxLogSize = 10 << 20
+
+// OpenLog opens the log of a program that is about to start, for appending. A log of more than 10 MiB is first renamed
+// to PATH.1.
+func OpenLog(path string) (*os.File, error) {
+	if info, err := os.Stat(path); err == nil && info.Size() > maxLogSize {
+		_ = os.Rename(path, path+".1") // at worst the log grows
 	}
-	defer log.Close()                      //nolint:errcheck // the child holds its own copy
-	cmd := exec.Command(c.Path, c.Args...) //nolint:noctx // the caller's program, which outlives every context
-	cmd.Env, cmd.Dir = c.Env, c.Dir
-	cmd.Stdout, cmd.Stderr = log, log
+	log, err := os.OpenFile(path, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+	if err != nil {
+		return nil, fmt.Errorf("open log: %w", err)
+	}
+	return log, nil
+}
+
+// Detached returns a command that runs in the root directory and in its own session, so that it outlives the caller
+// and gets no signals from the caller's terminal. It is for callers that need more control than Start gives.
+func Detached(path string, args []string, log *os.File) *exec.Cmd {
+	cmd := exec.Command(path, args...) //nolint:noctx // it outlives every context
+	cmd.Stdout, cmd.Stderr, cmd.Dir = log, log, "/"
 	cmd.SysProcAttr = &unix.SysProcAttr{Setsid: true}
+	return cmd
+}
+
+// Start starts a program with Detached and OpenLog.
+func Start(c Command) (Process, error) {
+	log, err := OpenLog(c.Log)
+	if err != nil {
+		return Process{}, err
+	}
+	defer log.Close() //nolint:errcheck // the child holds its own copy
+	cmd := Detached(c.Path, c.Args, log)
+	cmd.Env, cmd.Dir = c.Env, c.Dir
 	done := make(chan error, 1)
 	go func() {
 		// The thread is not unlocked: a thread that entered other namespaces must die

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/core/model"
+	proc "github.com/skep-dev/skep/platform/process"
 )
 
 // endTimeout is how long the program may take to end by itself.
@@ -111,10 +112,7 @@ func (p *process) run(ctx context.Context, cfg *Config, program string, s settin
 		return err
 	}
 	defer func() { _ = socket.Close() }() // likewise
-	if info, err := os.Stat(p.logPath); err == nil && info.Size() > 10<<20 {
-		_ = os.Rename(p.logPath, p.logPath+".1") // a longer log is the worst that happens
-	}
-	log, err := os.OpenFile(p.logPath, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
+	log, err := proc.OpenLog(p.logPath)
 	if err != nil {
 		return err
 	}
@@ -123,10 +121,10 @@ func (p *process) run(ctx context.Context, cfg *Config, program string, s settin
 		p.logBegin = info.Size()
 	}
 	argv := cfg.Command(program)
-	p.cmd = exec.CommandContext(context.WithoutCancel(ctx), argv[0], argv[1:]...) // it outlives the request that started it
-	p.cmd.Stdout, p.cmd.Stderr, p.cmd.Dir, p.cmd.ExtraFiles = log, log, "/", []*os.File{socket}
+	p.cmd = proc.Detached(argv[0], argv[1:], log)
+	p.cmd.ExtraFiles = []*os.File{socket}
 	p.cmd.Env = append(os.Environ(), p.proxies...)
-	p.cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Cloneflags: syscall.CLONE_NEWPID | syscall.CLONE_NEWNS}
+	p.cmd.SysProcAttr.Cloneflags = syscall.CLONE_NEWPID | syscall.CLONE_NEWNS
 	input, err := p.cmd.StdinPipe()
 	if err != nil {
 		return err

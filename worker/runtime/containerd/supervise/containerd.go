@@ -7,12 +7,10 @@ import (
 	"io/fs"
 	"log/slog"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strconv"
 	"strings"
 	"sync/atomic"
-	"syscall"
 	"text/template"
 	"time"
 
@@ -188,20 +186,13 @@ func (c *Containerd) launch(ctx context.Context) error {
 			return err
 		}
 	}
-	logPath := c.LogPath()
-	if info, err := os.Stat(logPath); err == nil && info.Size() > 10<<20 {
-		_ = os.Rename(logPath, logPath+".1") // a longer log is the worst that happens
-	}
-	logFile, err := os.OpenFile(logPath, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
+	logFile, err := process.OpenLog(c.LogPath())
 	if err != nil {
-		return fmt.Errorf("open containerd log: %w", err)
+		return fmt.Errorf("start containerd: %w", err)
 	}
 	defer func() { _ = logFile.Close() }() // the child has its own descriptor
 	argv := c.runtime.wrap(c.cfg.Program, "--config", c.config(), "--log-level", "warn")
-	cmd := exec.CommandContext(context.WithoutCancel(ctx), argv[0], argv[1:]...) // it outlives us
-	cmd.Stdout, cmd.Stderr = logFile, logFile
-	cmd.Dir = "/"
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
+	cmd := process.Detached(argv[0], argv[1:], logFile)
 	if err := cmd.Start(); err != nil {
 		return fmt.Errorf("start containerd: %w", err)
 	}
