@@ -1,10 +1,10 @@
-// Package audit keeps a log of who called what through the interfaces of one daemon: every
-// write and every refused call, with its outcome and never with its content.
+// Package audit keeps the audit log of one daemon's APIs: the caller and outcome of every write and every
+// refused call, but never the request or response body.
 //
-// The log is a directory of text files with one record a line. Each record holds the hash of
-// the one before, so that a record that was changed or taken out breaks the chain; files are
-// replaced by newer ones, so the log is bounded. One goroutine, Run, owns the files; others
-// hand it records and wait until they are written. What happens in the swarm by itself, and
+// The log is a directory of text files with one record per line. Each record contains the hash of the previous
+// one, so modifying or removing a record breaks the chain. Files are rotated to bound the log's size. One
+// goroutine, Run, owns the files; others submit records and block until they are written. Changes that the swarm
+// makes on its own and calls to other daemons are not recorded.
 // what other daemons were told, is not here.
 package audit
 
@@ -27,20 +27,20 @@ import (
 )
 
 const (
-	// fileLimit is the size at which a file is followed by a new one; filesKept files stay.
+	// fileLimit is the size at which a file is rotated; filesKept files are retained.
 	fileLimit = 8 << 20
 	filesKept = 8
-	// syncEvery is how soon a record is safe from a loss of power.
+	// syncEvery is the longest a record waits to be synced to disk.
 	syncEvery = time.Second
-	// queueLimit bounds the records that wait; beyond it callers wait.
+	// queueLimit bounds the queue of records; callers block when it is full.
 	queueLimit = 256
-	// Refused calls are recorded at this rate, for a stranger could make any number of them
-	// and push out what matters; the others are counted.
+	// Refused calls are rate limited, because an unauthorized client could otherwise flood the log and rotate out
+	// important records. Calls over the limit are only counted.
 	refusalsPerSecond = 20
 	refusalBurst      = 200
 )
 
-// Config says where a log is. All fields but Registerer are required.
+// Config configures a Log. All fields but Registerer are required.
 type Config struct {
 	Dir        string
 	Log        *slog.Logger
@@ -54,7 +54,7 @@ type Log struct {
 	done    chan struct{} // closed when Run has ended
 	records *prometheus.CounterVec
 	lost    prometheus.Counter
-	w       writer // Run's
+	w       writer // owned by Run
 }
 
 type entry struct {
@@ -69,12 +69,12 @@ type writer struct {
 	limit   int64
 	head    Head
 	skipped uint64
-	refused *rate.Limiter // of refused calls that are written
+	refused *rate.Limiter // limits the refused calls that are recorded
 	dirty   bool
 	failing bool
 }
 
-// Open reads where the log in a directory ends, and makes the directory if there is none.
+// Open opens the log in cfg.Dir and finds its last record. It creates the directory if needed.
 func Open(cfg Config) (*Log, error) {
 	if err := os.MkdirAll(cfg.Dir, 0o700); err != nil {
 		return nil, fmt.Errorf("open audit log: %w", err)
@@ -98,14 +98,14 @@ func Open(cfg Config) (*Log, error) {
 	return l, nil
 }
 
-// Head is where the log ends. It must not be called while Run runs.
+// Head returns the position of the last record. It must not be called concurrently with Run.
 func (l *Log) Head() Head { return l.w.head }
 
 // Dir is the log's directory.
 func (l *Log) Dir() string { return l.cfg.Dir }
 
-// resume finds the last record. What a crash left of a line is cut off; whole lines that are
-// wrong stay for Verify to tell, and a new file goes on behind them.
+// resume finds the last record. It truncates a partial line left by a crash. Complete but invalid lines are
+// kept for Verify to report, and the log continues in a new file.
 func (l *Log) resume() error {
 	files, err := list(l.cfg.Dir)
 	if err != nil {
@@ -185,7 +185,7 @@ func (l *Log) Add(r Record) {
 	}
 }
 
-// Run writes records until ctx ends, and those that wait then.
+// Run writes records until ctx is done, then drains the queue.
 func (l *Log) Run(ctx context.Context) error {
 	defer close(l.done)
 	var syncNow <-chan time.Time // set while something is not synced
@@ -230,7 +230,7 @@ func (l *Log) sync() {
 	}
 }
 
-// failed logs the first of a row of failures.
+// failed logs only the first of consecutive failures.
 func (l *Log) failed(err error) {
 	if err != nil && !l.w.failing {
 		l.cfg.Log.Error("cannot write to the audit log", slog.Any("error", err))
@@ -265,7 +265,7 @@ func (l *Log) skip() {
 	l.lost.Inc()
 }
 
-// append writes a line behind the last good one, in a new file when the last is full.
+// append writes a line after the last good one, rotating the file if it is full.
 func (l *Log) append(seq uint64, text []byte) error {
 	w := &l.w
 	if w.file != nil && w.size+int64(len(text)) > w.limit {
@@ -306,10 +306,10 @@ func (l *Log) prune() error {
 	return errors.Join(errs...)
 }
 
-// String is the head as people keep it: SEQ:HASH.
+// String formats the head as SEQ:HASH.
 func (h Head) String() string { return fmt.Sprintf("%d:%x", h.Seq, h.Hash) }
 
-// ParseHead reads what String wrote.
+// ParseHead parses the output of Head.String.
 func ParseHead(text string) (Head, error) {
 	var h Head
 	seq, hash, ok := strings.Cut(text, ":")

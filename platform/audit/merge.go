@@ -5,10 +5,10 @@ import (
 	"slices"
 )
 
-// Changes are what the logs of several daemons have, in the order of time.
+// Changes is the merged audit logs of several daemons, in chronological order.
 type Changes struct {
 	Records []Change `json:"records"`
-	// Silent are the daemons whose records are missing.
+	// Silent lists the nodes whose records are missing.
 	Silent []Silent `json:"silent"`
 }
 
@@ -17,7 +17,7 @@ type Change struct {
 	Record
 
 	Node string `json:"node"`
-	// Name is that of the object, where the record has an id.
+	// Name is the object's name, if the record refers to it by ID.
 	Name string `json:"name,omitempty"`
 }
 
@@ -27,8 +27,8 @@ type Silent struct {
 	Reason string `json:"reason"`
 }
 
-// Merge returns the newest n records of some logs in the order of time. The records of one log keep their
-// order, whatever the clock of its machine did.
+// Merge returns the newest n records of logs in chronological order. Records from one log keep their relative
+// order even if that node's clock jumped.
 func Merge(logs [][]Change, n int) []Change {
 	left := slices.DeleteFunc(slices.Clone(logs), func(l []Change) bool { return len(l) == 0 })
 	slices.SortFunc(left, func(a, b []Change) int { return cmp.Compare(a[0].Node, b[0].Node) })

@@ -11,33 +11,33 @@ import (
 	"github.com/skep-dev/skep/core/model"
 )
 
-// How a call ended, as Record.Outcome says it.
+// Values of Record.Outcome.
 const (
-	// Begun is a long call that goes on; another record tells its end.
+	// Begun marks a long-running call in progress; a later record has its outcome.
 	Begun = "begun"
 	// Done is a call that was carried out.
 	Done = "done"
 	// Failed is a call that was not carried out.
 	Failed = "failed"
-	// Refused is a call that its caller had no right to make.
+	// Refused is a call that the caller was not authorized to make.
 	Refused = "refused"
 )
 
-// Record is one call. No field ever holds what was sent or answered.
+// Record describes one call. It never contains the request or response body.
 type Record struct {
 	// Seq counts the records of a log from 1.
 	Seq  uint64    `json:"seq"`
 	Time time.Time `json:"time"`
-	// Who made the call: the names of a certificate, or the process at the other end of a
-	// local socket; From is the address.
+	// Who identifies the caller: the names in its certificate, or the peer process of a local socket. From is the
+	// caller's address.
 	Who  string `json:"who"`
 	Role string `json:"role,omitempty"`
 	From string `json:"from,omitempty"`
-	// What was called: the method and route, or the RPC. Object is what it was about.
+	// What is the HTTP method and route, or the RPC name. Object is the target of the call.
 	What    string `json:"what"`
 	Object  string `json:"object,omitempty"`
 	Outcome string `json:"outcome"`
-	// Status is the HTTP status of the answer, if there is one.
+	// Status is the HTTP status of the response, if any.
 	Status int `json:"status,omitempty"`
 	// Reason says why a call was refused.
 	Reason string `json:"reason,omitempty"`
@@ -48,7 +48,7 @@ type Record struct {
 	Prev string `json:"prev"`
 }
 
-// maxText bounds each text of a record, in bytes.
+// maxText bounds each string field of a record, in bytes.
 const maxText = 256
 
 func cut(s string) string {
@@ -62,13 +62,13 @@ func cut(s string) string {
 	return s + "…"
 }
 
-// bounded returns the record with texts of bounded length.
+// bounded returns the record with its strings truncated to maxText.
 func (r Record) bounded() Record {
 	r.Who, r.Role, r.From, r.What, r.Object, r.Reason = cut(r.Who), cut(r.Role), cut(r.From), cut(r.What), cut(r.Object), cut(r.Reason)
 	return r
 }
 
-// Head is the place of a record in the chain.
+// Head is the position of a record in the hash chain.
 type Head struct {
 	Seq  uint64
 	Hash [sha256.Size]byte
@@ -77,8 +77,8 @@ type Head struct {
 // maxLine bounds one line of a log, in bytes.
 const maxLine = 16 << 10
 
-// line returns the record as it is written, HASH JSON, and its place. Hash is over the JSON,
-// which holds the hash of the record before.
+// line encodes the record as "HASH JSON" and returns its position. The hash covers the JSON, which includes the
+// previous record's hash.
 func line(r Record) ([]byte, Head, error) {
 	data, err := json.Marshal(r)
 	if err != nil {

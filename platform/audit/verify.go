@@ -18,14 +18,13 @@ type Report struct {
 	Records int  `json:"records"`
 	First   Head `json:"-"`
 	Last    Head `json:"-"`
-	// Skipped are calls that the records count but do not tell.
+	// Skipped is the number of calls that were counted but not recorded.
 	Skipped uint64 `json:"skipped"`
 }
 
-// Verify reads a whole log and checks that every record is as it was written and none is
-// missing between the first and the last. A log that begins later than with the first record
-// is whole: its older files were replaced. What was cut off at the end can be told only by
-// who knows a record that was there: expect, if it is not nil, must be in the log.
+// Verify reads the whole log and checks that no record was modified and none is missing between the first and
+// the last. A log that starts after record 1 is valid: its older files were rotated out. Truncation at the end
+// can only be detected against a known record: expect, if not nil, must be in the log.
 func Verify(dir string, expect *Head) (Report, error) {
 	var report Report
 	files, err := list(dir)
@@ -92,7 +91,7 @@ func verifyFile(path string, report *Report, met func(Head)) error {
 	return nil
 }
 
-// usualLine is about how long a line is, in bytes.
+// usualLine is the typical length of a line, in bytes.
 const usualLine = 512
 
 // readEnd returns at most the last size bytes of a file, and whether that is all of it.
@@ -123,7 +122,7 @@ func Read(dir string, n int) ([]Record, error) {
 			break
 		}
 		had := len(newest)
-		// Most people want the end of a long file.
+		// Usually only the tail of a long file is needed.
 		for size := int64(n-had) * usualLine; ; size *= 4 {
 			data, whole, err := readEnd(path, size)
 			if err != nil {

@@ -9,11 +9,10 @@ import (
 	"time"
 )
 
-// growth is how much longer each delay is than the one before, unless a policy says
-// otherwise.
+// growth is the default multiplier between consecutive delays.
 const growth = 2
 
-// Policy says how long the delays between attempts are.
+// Policy defines the delays between attempts.
 type Policy struct {
 	// First is the delay after the first failure. Required.
 	First time.Duration
@@ -21,17 +20,16 @@ type Policy struct {
 	Max time.Duration
 	// Growth is how many times longer each delay is than the one before; zero means 2.
 	Growth float64
-	// Jitter is the part of each delay that is left to chance, from 0 to 1, so that many who
-	// failed together do not come back together. It only shortens: at 1 a delay lasts between
-	// nothing and its full length.
+	// Jitter is the randomized fraction of each delay, from 0 to 1, so that clients that failed together do not retry
+	// together. It only shortens delays: at 1, a delay is between zero and its full length.
 	Jitter float64
-	// Good is how long an attempt has to last to count as a success, though it failed in the
-	// end: the delays begin at First again after it. Zero counts none.
+	// Good is how long an attempt must last to reset the delay to First, even though it eventually failed. Zero
+	// disables the reset.
 	Good time.Duration
 }
 
-// Delay returns the delay after so many failures in a row, without jitter. Nothing has to be
-// waited for after none.
+// Delay returns the delay after the given number of consecutive failures, without jitter. It is zero for no
+// failures.
 func (p Policy) Delay(failures int) time.Duration {
 	if failures <= 0 {
 		return 0
@@ -42,30 +40,28 @@ func (p Policy) Delay(failures int) time.Duration {
 	}
 	limit := max(p.First, p.Max)
 	d := float64(p.First) * math.Pow(longer, float64(failures-1))
-	if d >= float64(limit) { // infinite too
+	if d >= float64(limit) { // includes +Inf
 		return limit
 	}
 	return time.Duration(d)
 }
 
-// Backoff counts the failures of one thing that is tried again and again. Only one goroutine
-// may use it.
+// Backoff counts the consecutive failures of one retried operation. It is not safe for concurrent use.
 type Backoff struct {
 	policy   Policy
 	failures int
-	// began is when the attempt began that follows the last delay; zero before any.
+	// began is the start time of the current attempt.
 	began time.Time
 }
 
-// New returns a Backoff for something that is tried for the first time now.
+// New returns a Backoff for an operation whose first attempt starts now.
 func New(p Policy) *Backoff { return &Backoff{policy: p, began: time.Now()} }
 
-// Next counts a failure and returns how long to wait before the next attempt. The caller
-// waits that long: the attempt counts from then on.
+// Next records a failure and returns the delay before the next attempt, which is assumed to start after exactly
+// that delay.
 func (b *Backoff) Next() time.Duration { return b.NextAfter(0) }
 
-// NextAfter is Next for a failure that came with a time before which no attempt makes sense,
-// like the Retry-After of a server: the delay is not shorter than that.
+// NextAfter is like Next, but the delay is no shorter than least, such as a server's Retry-After.
 func (b *Backoff) NextAfter(least time.Duration) time.Duration {
 	now := time.Now()
 	if b.policy.Good > 0 && now.Sub(b.began) >= b.policy.Good {
@@ -82,14 +78,13 @@ func (b *Backoff) NextAfter(least time.Duration) time.Duration {
 // Failures returns how many attempts have failed in a row.
 func (b *Backoff) Failures() int { return b.failures }
 
-// Reset notes a success: the delays begin at First again.
+// Reset records a success and resets the delay to First.
 func (b *Backoff) Reset() { b.failures, b.began = 0, time.Now() }
 
-// Wait counts a failure and returns when it is time for the next attempt, with ctx's error
-// when that ends first.
+// Wait records a failure and sleeps until the next attempt is due. It returns ctx.Err() if ctx is done first.
 func (b *Backoff) Wait(ctx context.Context) error { return Sleep(ctx, b.Next()) }
 
-// Sleep returns after d, with ctx's error when that ends first.
+// Sleep waits for d. It returns ctx.Err() if ctx is done first.
 func Sleep(ctx context.Context, d time.Duration) error {
 	t := time.NewTimer(d)
 	defer t.Stop()

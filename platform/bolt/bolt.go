@@ -1,7 +1,6 @@
-// Package bolt opens bbolt databases that may be damaged: by a disk, by somebody who copied
-// half a file, by a machine that was rolled back. bbolt itself panics on many of them, or
-// kills the process. A damaged file is set aside, never deleted, and an empty one takes its
-// place; what to do about the loss is the caller's business. It holds no state.
+// Package bolt opens bbolt databases that may be corrupt, for example after a disk fault, a partial copy or a
+// rollback of the host. bbolt itself panics or crashes the process on many such files. A corrupt file is renamed,
+// never deleted, and replaced by an empty database; the caller handles the data loss. The package holds no state.
 package bolt
 
 import (
@@ -15,12 +14,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// patience is how long to wait for another process that has a database open.
+// patience is the timeout for acquiring a database's file lock from another process.
 const patience = 10 * time.Second
 
-// DamageError says that a database was not readable.
+// DamageError reports that a database was corrupt.
 type DamageError struct {
-	// Path is the database's, Aside the damaged file's by now.
+	// Path is the database's path; Aside is where the corrupt file was moved.
 	Path, Aside string
 	// Cause is what is wrong with it.
 	Cause error
@@ -34,12 +33,12 @@ func (d *DamageError) Error() string {
 // Unwrap returns the cause.
 func (d *DamageError) Unwrap() error { return d.Cause }
 
-// errEmpty is the damage of a file that is there and holds nothing: no database is ever that.
+// errEmpty reports an existing file of length zero, which is never a valid database.
 var errEmpty = errors.New("the file is empty")
 
-// Open opens the database at path and makes it if there is none. When damage is not nil, the
-// file was damaged, lies beside path under another name, and db is a new, empty one. Another
-// process that has the database open, a full disk or a missing right are errors.
+// Open opens the database at path, creating it if needed. If damage is not nil, the file was corrupt and has been
+// renamed, and db is a new, empty database. A lock held by another process, a full disk and missing permissions
+// are returned as err.
 func Open(path string) (db *bbolt.DB, damage *DamageError, err error) {
 	info, err := os.Stat(path)
 	switch {
@@ -66,15 +65,14 @@ func Open(path string) (db *bbolt.DB, damage *DamageError, err error) {
 	return db, damage, err
 }
 
-// Unreadable reports whether an error of Check says that the file could not be read, by a fault of
-// the disk or for want of a right: then nobody knows whether it is damaged.
+// Unreadable reports whether an error from Check is an I/O or permission error, in which case it is unknown
+// whether the file is corrupt.
 func Unreadable(err error) bool {
 	_, ok := errors.AsType[*fs.PathError](err)
 	return ok
 }
 
-// Check returns what is wrong with the database at path, which no process has open; nil if nothing
-// is.
+// Check verifies the database at path, which no process may have open. It returns nil if the database is intact.
 func Check(path string) error {
 	f, err := os.Open(path)
 	if err != nil {
@@ -99,8 +97,7 @@ func open(path string) (*bbolt.DB, error) {
 	return db, nil
 }
 
-// examine reads all of a database before it opens it. damage says what is wrong with the file,
-// err what keeps it from being opened.
+// examine verifies the whole database, then opens it. damage reports corruption; err reports any other failure.
 func examine(path string, size int64) (db *bbolt.DB, damage, err error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -123,8 +120,7 @@ func examine(path string, size int64) (db *bbolt.DB, damage, err error) {
 	return db, nil, err
 }
 
-// lock waits until no other process has the database open: what it writes just then would look
-// like damage.
+// lock waits until no other process has the database open, because concurrent writes would look like corruption.
 func lock(f *os.File) error {
 	for end := time.Now().Add(patience); ; time.Sleep(50 * time.Millisecond) {
 		err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB)
@@ -139,7 +135,7 @@ func lock(f *os.File) error {
 	}
 }
 
-// SetAside gives a damaged file or directory a name of its own and returns it.
+// SetAside renames a corrupt file or directory to an unused name and returns the new path.
 func SetAside(path string) (string, error) {
 	aside := path + ".damaged"
 	for n := 2; ; n++ {

@@ -10,7 +10,7 @@ import (
 	"math"
 )
 
-// What bbolt's format, version 2, calls things.
+// Constants of bbolt's file format, version 2.
 const (
 	magic      = 0xED0CDAED
 	headerSize = 16 // of a page: id, flags, count, overflow
@@ -21,13 +21,13 @@ const (
 	bucketEntry                        = 0x01
 )
 
-// order is the machine's: bbolt writes its structures as they are in memory.
+// order is the native byte order: bbolt writes its structures as they are in memory.
 var order = binary.NativeEndian //nolint:gochecknoglobals // a name for a constant
 
-// meta is the part of a database's head that leads to everything else.
+// meta holds the fields of a meta page that locate the rest of the database.
 type meta struct {
 	pageSize             int64
-	root, freelist, used uint64 // pages; used is how many there are
+	root, freelist, used uint64 // page IDs; used is the page count
 	tx                   uint64
 }
 
@@ -61,9 +61,9 @@ func verify(file io.ReaderAt, size int64) error {
 	return v.free(m.freelist)
 }
 
-// readMeta returns the newer of the two heads.
+// readMeta returns the newer of the two valid meta pages.
 func readMeta(file io.ReaderAt) (best meta, found bool, err error) {
-	for shift := range 8 { // the second one's place depends on the size of a page, 1 to 128 KiB
+	for shift := range 8 { // the second one's offset is the page size, 1 to 128 KiB
 		for _, at := range []int64{0, 1024 << shift} {
 			b := make([]byte, headerSize+64)
 			if _, err := file.ReadAt(b, at); errors.Is(err, io.EOF) {
@@ -86,7 +86,7 @@ func readMeta(file io.ReaderAt) (best meta, found bool, err error) {
 	return best, found, nil
 }
 
-// read returns a page with those that continue it, and notes that it is in use.
+// read returns a page with its overflow pages and marks them as used.
 func (v *verifier) read(id uint64) (data []byte, flags, count int, err error) {
 	if id >= v.meta.used || v.seen[id] {
 		return nil, 0, 0, fmt.Errorf("page %d is used twice or does not exist", id)
@@ -112,8 +112,7 @@ func (v *verifier) read(id uint64) (data []byte, flags, count int, err error) {
 	return data, int(order.Uint16(head[8:])), int(order.Uint16(head[10:])), nil
 }
 
-// page verifies a page and those below it, whose keys are from low up to, and without, high;
-// nil is no bound.
+// page verifies a page and its descendants, whose keys must be in [low, high). A nil bound is unlimited.
 func (v *verifier) page(id uint64, low, high []byte) error {
 	data, flags, count, err := v.read(id)
 	if err != nil {
@@ -169,7 +168,7 @@ func (v *verifier) entries(data []byte, flags, count int, low, high []byte) erro
 	return nil
 }
 
-// bucket verifies a bucket by its head: a small one follows it, another has pages of its own.
+// bucket verifies a bucket given its header. A small bucket is inline after the header; others have their own pages.
 func (v *verifier) bucket(head []byte) error {
 	if len(head) < 16 {
 		return errors.New("it has no head")
@@ -191,7 +190,7 @@ func (v *verifier) free(id uint64) error {
 		return err
 	}
 	list := data[headerSize:]
-	if count == math.MaxUint16 { // then the first number counts
+	if count == math.MaxUint16 { // the real count is in the first element
 		n := order.Uint64(list)
 		if n > uint64(len(list)/8-1) {
 			return errors.New("list of free pages: it is too long")

@@ -1,10 +1,9 @@
-// Package cfssl asks external certificate authorities to sign, by the HTTP protocol of
-// CFSSL over mutual TLS (docs/operate/certificates.md).
+// Package cfssl requests certificates from external CAs using CFSSL's HTTP protocol over mutual TLS
+// (docs/operate/certificates.md).
 //
-// A Client has no state beside the credentials it presents and may be used from any
-// goroutine. Which authorities a swarm uses, and whether what they sign is right, is for
-// its callers to decide; the package only tells failures that may pass (model.Unavailable)
-// from those that will not.
+// A Client holds only its credentials and is safe for concurrent use. Callers choose the CAs and verify the
+// certificates that they return; the package only distinguishes transient failures (model.Unavailable) from
+// permanent ones.
 package cfssl
 
 import (
@@ -32,21 +31,21 @@ import (
 )
 
 const (
-	// callTimeout bounds the attempt with one authority.
+	// callTimeout is the timeout for a request to one CA.
 	callTimeout = 5 * time.Second
-	// maxAnswer bounds what is read of an answer.
+	// maxAnswer is the maximum response size, in bytes.
 	maxAnswer = 256 << 10
 	// crossProfile is the signing profile that an authority must have for root rotations.
 	crossProfile = "CA"
 )
 
-// Client asks the external authorities of one swarm.
+// Client sends requests to the external CAs of one swarm.
 type Client struct {
 	// Credentials are presented to authorities; they may have no certificate yet.
 	Credentials *wire.Credentials
 }
 
-// Check refuses authorities that could not be used.
+// Check validates the configuration of external CAs.
 func Check(cas []*api.ExternalCA) error {
 	for _, ca := range cas {
 		u, err := url.Parse(ca.GetUrl())
@@ -74,7 +73,7 @@ func Check(cas []*api.ExternalCA) error {
 	return nil
 }
 
-// For returns the authorities for a root. One without a certificate is for the present root.
+// For returns the CAs that sign for root. A CA configured without a certificate signs for the current root, present.
 func For(cas []*api.ExternalCA, present, root []byte) []*api.ExternalCA {
 	want := pki.NormalizePEM(root)
 	return slices.DeleteFunc(slices.Clone(cas), func(ca *api.ExternalCA) bool {
@@ -86,8 +85,7 @@ func For(cas []*api.ExternalCA, present, root []byte) []*api.ExternalCA {
 	})
 }
 
-// Sign has a node's certificate request signed by the first of the authorities that does.
-// Roots are those that the authorities' own certificates must come from.
+// Sign sends a node's CSR to each CA in turn until one signs it. The CAs' TLS certificates must chain to roots.
 func (c *Client) Sign(ctx context.Context, cas []*api.ExternalCA, roots []*x509.Certificate, csr []byte, leaf pki.Leaf) ([]byte, error) {
 	return c.first(ctx, cas, roots, request{
 		Hosts: leaf.Names(), Request: string(csr),
@@ -95,7 +93,7 @@ func (c *Client) Sign(ctx context.Context, cas []*api.ExternalCA, roots []*x509.
 	})
 }
 
-// CrossSign has a root certified by the first of the authorities that does.
+// CrossSign asks each CA in turn to cross-sign a root certificate, until one does.
 func (c *Client) CrossSign(ctx context.Context, cas []*api.ExternalCA, roots []*x509.Certificate, to *pki.Root) ([]byte, error) {
 	csr, err := pki.CrossRequest(rand.Reader, to)
 	if err != nil {
@@ -149,7 +147,7 @@ func (c *Client) Reachable(ctx context.Context, cas []*api.ExternalCA, roots []*
 	return model.Wrap(model.Invalid, errors.Join(errs...), "no external CA can be reached")
 }
 
-// The bodies of CFSSL's requests and answers.
+// The bodies of CFSSL requests.
 type (
 	request struct {
 		Hosts         []string    `json:"hosts"`
@@ -180,8 +178,7 @@ type (
 	}
 )
 
-// first asks the authorities in their order until one signs. A failure that will not pass
-// counts only if there is none that may.
+// first tries the CAs in order until one signs. The error is permanent only if no failure was transient.
 func (c *Client) first(ctx context.Context, cas []*api.ExternalCA, roots []*x509.Certificate, r request) ([]byte, error) {
 	var passing, final error
 	for _, ca := range cas {
@@ -245,7 +242,7 @@ func (c *Client) ask(ctx context.Context, ca *api.ExternalCA, roots []*x509.Cert
 	return cert, nil
 }
 
-// parseAnswer reads the certificate out of an answer, normalized.
+// parseAnswer returns the certificate in a response as normalized PEM.
 func parseAnswer(data []byte) ([]byte, error) {
 	var answer struct {
 		Success bool `json:"success"`
@@ -282,7 +279,7 @@ func firstLine(data []byte) string {
 	return strings.ToValidUTF8(line, "?")
 }
 
-// config is for TLS with an authority whose certificate must come from one of the roots.
+// config returns the TLS configuration for a CA whose certificate must chain to one of roots.
 func (c *Client) config(roots []*x509.Certificate, host string) *tls.Config {
 	pool := x509.NewCertPool()
 	for _, cert := range roots {

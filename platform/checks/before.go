@@ -11,8 +11,8 @@ import (
 	"strings"
 )
 
-// Before returns the checks that mean something only before a node runs, which has its ports and
-// its runtime afterwards. Runtimes are looked for in $PATH and in dirs.
+// Before returns the preflight checks, which apply only before a node starts: a running node already holds its
+// ports and has a runtime. OCI runtimes are searched for in $PATH and dirs.
 func Before(s System, dirs ...string) []Check {
 	ports := []port{
 		{
@@ -50,7 +50,7 @@ func Before(s System, dirs ...string) []Check {
 	)
 }
 
-// runtimeCheck wants one of the programs that make containers.
+// runtimeCheck checks that an OCI runtime is installed and runs.
 func (s System) runtimeCheck(dirs []string) Check {
 	seen := ""
 	return Check{
@@ -74,13 +74,13 @@ func (s System) runtimeCheck(dirs []string) Check {
 	}
 }
 
-// An engine is another program that runs containers, and what it means for Skep that it does.
+// An engine is another container engine, with a note on how it affects Skep.
 type engine struct {
 	process, name, means string
 	untested             bool
 }
 
-// enginesCheck tells of others that run containers here.
+// enginesCheck reports other container engines running on this host.
 func (s System) enginesCheck() Check {
 	const (
 		beside   = "runs; Skep works beside it, with containers and images of its own"
@@ -116,7 +116,7 @@ func (s System) enginesCheck() Check {
 	}
 }
 
-// processes returns the names of all that run.
+// processes returns the names of all running processes.
 func (s System) processes() []string {
 	found, _ := filepath.Glob(s.path("proc/[0-9]*/comm")) // its only error is a bad pattern
 	return each(found, func(file string) string {

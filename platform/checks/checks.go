@@ -1,13 +1,12 @@
-// Package checks keeps the one list of what a node's machine should offer: parts of the
-// kernel, free space, a clock that is right, a firewall that lets packets through.
+// Package checks lists a node's host requirements, such as kernel features, free disk space, a correct clock and a
+// firewall that lets traffic through.
 //
-// Whoever needs something of the machine adds a Check for it. The List probes them and
-// says what is missing, what does not work for that, and what to do: in `docker info`, and by
-// engine labels to the managers, whose scheduler and `skep status` use it. What is missing is
-// probed again, so that a repair is noticed without a restart.
+// A component that depends on the host adds a Check. A List probes the checks and reports each failure with its
+// impact and remedy, in `docker info` and through engine labels to the managers, where the scheduler and
+// `skep status` use them. Failed checks are probed again, so a fix is detected without a restart.
 //
-// Look probes the same checks once, for `skep check`, with others that only mean something before a
-// node runs. A System knows the commands that mend a machine of its distribution.
+// Look runs the same checks once for `skep check`, along with the preflight checks. A System supplies remedies
+// for the host's distribution.
 package checks
 
 import (
@@ -23,59 +22,57 @@ import (
 )
 
 const (
-	// again is when what was missing is probed again.
+	// again is the interval at which failed checks are retried.
 	again = 30 * time.Second
-	// patience is how long a probe may take. One that hangs counts as failed until it ends.
+	// patience is the probe timeout. A probe that hangs counts as failed until it returns.
 	patience = 20 * time.Second
 )
 
-// A Check looks for one thing that the machine should offer.
+// A Check tests one host requirement.
 type Check struct {
-	// Name is one word in lower case. Managers of other versions know the thing by it, so it
-	// never changes.
+	// Name is one lowercase word. It must never change, because managers of other versions identify the check by it.
 	Name string
-	// For says what the thing is for, or that it is there: "overlay networks". Seen says more where
-	// that is only known after a look; nil says nothing.
+	// For describes the requirement's purpose and is shown when the check passes: "overlay networks". Seen, if not
+	// nil, returns details that are only known after probing, and is shown instead.
 	For  string
 	Seen func() string
-	// Lost says what does not work without it, as a sentence: "overlay networks do not work".
+	// Lost describes the impact of a failure, as a sentence: "overlay networks do not work".
 	Lost string
-	// Remedy says what a person can do: "install the kernel module vxlan".
+	// Remedy describes how to fix a failure: "install the kernel module vxlan".
 	Remedy string
-	// Minor is set where something is only slower or weaker. That is told on this machine, and
-	// not to the managers.
+	// Minor means that a failure only degrades performance or security. It is reported locally, not to the managers.
 	Minor bool
-	// Fresh is how long a good answer holds; zero is for as long as the process runs.
+	// Fresh is how long a successful result is cached; zero means for the life of the process.
 	Fresh time.Duration
-	// Probe returns nil if the thing is there, else why not. The reason must stay the same
-	// while the cause does: a new one is news for the whole swarm, so leave figures out that
-	// change. It may be called from any goroutine, never twice at a time.
+	// Probe returns nil if the requirement is met. The error text must be stable while the cause is, because each
+	// change is propagated to the swarm, so omit figures that vary. Probe may be called from any goroutine, but never
+	// concurrently.
 	Probe func(ctx context.Context) error
 }
 
 // A Finding is a check that failed.
 type Finding struct {
 	Name string
-	// Text says what does not work, why, and what to do. Where that is minor it begins with
-	// "WARNING:", as Docker's hints do, which `docker info` shows and `skep status` leaves out.
+	// Text gives the impact, cause and remedy. For minor findings it begins with "WARNING:", like Docker's warnings,
+	// which `docker info` shows and `skep status` omits.
 	Text  string
 	Minor bool
 }
 
-// List is what is checked on this machine. Any goroutine may use it, and a nil List is empty.
+// List is the set of checks for this host. It is safe for concurrent use, and a nil List is empty.
 type List struct {
-	changed chan struct{} // has a value when Labels returns others than before
-	added   chan struct{} // has a value when there are new checks
+	changed chan struct{} // signaled when the result of Labels changes
+	added   chan struct{} // signaled when checks are added
 
 	mu      sync.Mutex
 	entries []*entry
 }
 
-// entry is a check and its last answer. List.mu guards all but the check.
+// entry is a check and its latest result. List.mu guards all fields but Check.
 type entry struct {
 	Check
-	failed  string    // why, empty if it did not
-	remedy  string    // what helps against that
+	failed  string    // reason for the failure; empty if it passed
+	remedy  string    // remedy for that failure
 	due     time.Time // of the next probe; zero is never
 	probing bool
 }
@@ -87,7 +84,7 @@ func New(checks ...Check) *List {
 	return l
 }
 
-// Add puts checks on the list, which are probed soon.
+// Add adds checks and schedules them to be probed immediately.
 func (l *List) Add(checks ...Check) {
 	l.mu.Lock()
 	for _, c := range checks {
@@ -126,7 +123,7 @@ func (l *List) Run(ctx context.Context) error {
 	}
 }
 
-// begin starts what is due and returns how long nothing else is.
+// begin starts the probes that are due and returns the time until the next one.
 func (l *List) begin(now time.Time, start func(*entry)) time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -144,8 +141,8 @@ func (l *List) begin(now time.Time, start func(*entry)) time.Duration {
 	return next
 }
 
-// probe asks one check and takes note of the answer. A probe that takes too long has failed
-// for now, and its own answer counts when it comes.
+// probe runs one check and records the result. A probe that times out is recorded as failed until it returns its
+// own result.
 func (l *List) probe(ctx context.Context, e *entry) {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
@@ -153,7 +150,7 @@ func (l *List) probe(ctx context.Context, e *entry) {
 	err := e.Probe(ctx)
 	slow.Stop()
 	if err != nil && ctx.Err() != nil && context.Cause(ctx) != context.DeadlineExceeded { //nolint:errorlint // the cause is never wrapped
-		return // the node stops: that says nothing of the machine
+		return // the node is shutting down; the error is not about the host
 	}
 	l.note(e, err)
 	l.mu.Lock()
@@ -203,7 +200,7 @@ func (l *List) Findings() []Finding {
 	return out
 }
 
-// Labels returns the engine labels, key=value, by which managers know what fails here.
+// Labels returns the engine labels, as key=value, that report failed checks to the managers.
 func (l *List) Labels() []string {
 	var out []string
 	for _, f := range l.Findings() {
@@ -215,7 +212,7 @@ func (l *List) Labels() []string {
 	return out
 }
 
-// Changed has a value when Labels returns others than before.
+// Changed returns a channel that is signaled when the result of Labels changes.
 func (l *List) Changed() <-chan struct{} {
 	if l == nil {
 		return nil
@@ -226,6 +223,6 @@ func (l *List) Changed() <-chan struct{} {
 func notify(c chan struct{}) {
 	select {
 	case c <- struct{}{}:
-	default: // a value is there already
+	default: // already signaled
 	}
 }

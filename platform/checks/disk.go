@@ -13,15 +13,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Little is free below both a part of the file system and a size, and always below a third
-// figure: the raft log alone takes its space in pieces of 64 MB.
+// Disk space is low when it is below both a fraction of the file system and littleBytes, or below leastBytes:
+// the raft log alone allocates space in 64 MB segments.
 const (
 	littlePart  = 20 // a twentieth
 	littleBytes = 10 << 30
 	leastBytes  = 512 << 20
 )
 
-// Space is the check for free space where a node keeps its data. The log gets the figure.
+// Space returns the check for free space in a node's data directory. The exact figures are written to log.
 func Space(dir string, log *slog.Logger) Check {
 	said := false
 	return Check{
@@ -33,7 +33,7 @@ func Space(dir string, log *slog.Logger) Check {
 			if err := unix.Statfs(existing(dir), &fs); err != nil {
 				return fmt.Errorf("look at the space in %s: %w", dir, err)
 			}
-			few := fs.Files > 0 && fs.Ffree < fs.Files/littlePart // some file systems make inodes as they need them
+			few := fs.Files > 0 && fs.Ffree < fs.Files/littlePart // some file systems allocate inodes dynamically
 			if !few && !isLittle(fs.Bavail*uint64(fs.Bsize), fs.Blocks*uint64(fs.Bsize)) {
 				said = false
 				return nil
@@ -64,7 +64,7 @@ func describeSpace(dir string) string {
 	return fmt.Sprintf("%d GB free for %s", fs.Bavail*uint64(fs.Bsize)/1e9, dir)
 }
 
-// existing returns dir, or the nearest directory above it that is there.
+// existing returns dir or its nearest existing ancestor.
 func existing(dir string) string {
 	for dir != filepath.Dir(dir) {
 		if _, err := os.Stat(dir); err == nil {
@@ -75,7 +75,7 @@ func existing(dir string) string {
 	return dir
 }
 
-// layersCheck is the check that the disk of a node's data can hold file systems of containers.
+// layersCheck checks that the file system of the data directory supports overlayfs.
 func (s System) layersCheck(dir string) Check {
 	return Check{
 		Name: "data-disk", For: "layers of images below " + dir,
@@ -90,7 +90,7 @@ func (s System) layersCheck(dir string) Check {
 			case os.Geteuid() != 0:
 				return ErrUnseen
 			case errors.Is(err, unix.ENODEV) || errors.Is(err, unix.ENOSPC):
-				return nil // other checks say so
+				return nil // reported by other checks
 			default:
 				return fmt.Errorf("the file system of %s cannot hold layers of images: %w", at, cause(err))
 			}
@@ -98,8 +98,8 @@ func (s System) layersCheck(dir string) Check {
 	}
 }
 
-// cause returns the kernel's error in err, whose text has the name of a directory that is another one
-// each time; else err.
+// cause returns the errno in err, or err if it has none. The full text is unstable because it names a temporary
+// directory.
 func cause(err error) error {
 	if errno, ok := errors.AsType[unix.Errno](err); ok {
 		return errno

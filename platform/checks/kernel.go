@@ -21,7 +21,7 @@ import (
 // The oldest kernel that Skep supports.
 const oldestMajor, oldestMinor = 5, 10
 
-// Kernel returns the checks of what Skep uses of the kernel.
+// Kernel returns the checks for the kernel features that Skep uses.
 func Kernel(s System) []Check {
 	return []Check{
 		{
@@ -67,11 +67,11 @@ func Kernel(s System) []Check {
 	}
 }
 
-// probeRelease wants a kernel that is not too old.
+// probeRelease checks the minimum kernel version.
 func (s System) probeRelease() error {
 	var major, minor int
 	if n, _ := fmt.Sscanf(s.Kernel, "%d.%d", &major, &minor); n < 2 {
-		return nil // of a name of its own: the other checks say what it can do
+		return nil // unparsable release; the other checks cover its features
 	}
 	if major < oldestMajor || major == oldestMajor && minor < oldestMinor {
 		return errors.New("it is Linux " + s.Kernel)
@@ -83,10 +83,9 @@ func (s System) describeKernel() string {
 	return fmt.Sprintf("Linux %s on %s, with pages of %d KiB", s.Kernel, runtime.GOARCH, os.Getpagesize()>>10)
 }
 
-// RecursiveReadOnly returns nil if mounts can be made read-only with all that is mounted below
-// them.
+// RecursiveReadOnly returns nil if the kernel supports recursive read-only mounts.
 func RecursiveReadOnly() error {
-	// The path does not exist: a kernel that knows the call says so.
+	// The path is invalid, so a kernel that implements the call returns an error other than ENOSYS.
 	if err := unix.MountSetattr(-1, "", 0, &unix.MountAttr{Attr_set: unix.MOUNT_ATTR_RDONLY}); errors.Is(err, unix.ENOSYS) {
 		return fmt.Errorf("the kernel has no mount_setattr: %w", err)
 	}
@@ -95,7 +94,7 @@ func RecursiveReadOnly() error {
 
 // Seccomp returns nil if the kernel can filter the system calls of a process.
 func Seccomp() error {
-	// Without a filter to set, a kernel that can do it looks for one at address 0.
+	// With a nil filter, a kernel that supports filters fails with EFAULT rather than EINVAL.
 	if err := unix.Prctl(unix.PR_SET_SECCOMP, unix.SECCOMP_MODE_FILTER, 0, 0, 0); errors.Is(err, unix.EINVAL) {
 		return fmt.Errorf("the kernel has no filters of system calls: %w", err)
 	}
@@ -118,7 +117,7 @@ func probeOpenat2(context.Context) error {
 	return unix.Close(fd)
 }
 
-// probeOverlayFS asks for a mount that cannot be, which loads the module.
+// probeOverlayFS attempts an invalid mount, which loads the module.
 func (s System) probeOverlayFS(context.Context) error {
 	err := unix.Mount("overlay", "/", "overlay", 0, "lowerdir=/proc/self/absent")
 	if errors.Is(err, unix.ENODEV) {
@@ -127,7 +126,7 @@ func (s System) probeOverlayFS(context.Context) error {
 	return s.unseen(err, "overlay")
 }
 
-// unseen asks the lists of the kernel's modules if err says that this process may not try one out.
+// unseen falls back to the kernel's module lists if err shows that this process lacks the privilege to probe.
 func (s System) unseen(err error, module string) error {
 	switch {
 	case !errors.Is(err, unix.EPERM) || os.Geteuid() == 0 || s.hasModule(module):
@@ -139,7 +138,7 @@ func (s System) unseen(err error, module string) error {
 	}
 }
 
-// controllerCheck is the check for a cgroup controller, which a kernel has by its configuration.
+// controllerCheck returns the check for a cgroup controller, which the kernel option config enables.
 func (s System) controllerCheck(name, config, does, lost string) Check {
 	return Check{
 		Name: name, For: does, Lost: lost, Remedy: s.controller(name, config),
@@ -160,8 +159,8 @@ func probeController(root, name string) error {
 	return fmt.Errorf("there is no cgroup controller %s below %s", name, root)
 }
 
-// within makes a probe of f that runs in a network namespace of its own. Who may not make one learns
-// whether the kernel has the module that f needs.
+// within returns a probe that runs f in a new network namespace. An unprivileged process that cannot create one
+// checks instead whether the kernel has the module that f needs.
 func (s System) within(module string, f func() error) func(context.Context) error {
 	return func(context.Context) error {
 		done := make(chan error, 1)
@@ -195,8 +194,8 @@ func probeEncryption() error {
 	return nil
 }
 
-// probeNFTables makes a rule with each of the parts that the rules for containers have, so that
-// the first one which is missing is named.
+// probeNFTables adds one rule for each expression that the container rules use, so that the error names the first
+// unsupported one.
 func probeNFTables() error {
 	c, err := nftables.New()
 	if err != nil {

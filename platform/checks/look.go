@@ -6,31 +6,31 @@ import (
 	"sync"
 )
 
-// State says how one look at a machine ended.
+// State is the outcome of one check.
 type State string
 
-// How a look can end.
+// Outcomes of a check.
 const (
 	OK      State = "ok"
-	Warning State = "warning" // something is slower or weaker
+	Warning State = "warning" // performance or security is degraded
 	Missing State = "missing" // something does not work
-	Unknown State = "unknown" // only root can see it
+	Unknown State = "unknown" // the check requires root
 )
 
-// Result is what a look found.
+// Result is the result of one check.
 type Result struct {
 	Name  string `json:"name"`
 	State State  `json:"state"`
-	// Text says what is there, or what does not work and why.
+	// Text describes what was found, or the impact and cause of a failure.
 	Text string `json:"text"`
-	// Remedy says what a person can do; empty where nothing is wrong.
+	// Remedy describes how to fix a failure; it is empty if the check passed.
 	Remedy string `json:"remedy,omitempty"`
 }
 
-// ErrUnseen is why a probe found out nothing: its process may not look.
+// ErrUnseen is returned by a probe that lacks the privileges to run.
 var ErrUnseen = errors.New("only root can see it")
 
-// Look probes each check once and returns what it found, in their order.
+// Look probes each check once and returns the results in the same order.
 func Look(ctx context.Context, list []Check) []Result {
 	out := make([]Result, len(list))
 	var probes sync.WaitGroup
@@ -43,7 +43,7 @@ func Look(ctx context.Context, list []Check) []Result {
 			select {
 			case err := <-answer:
 				out[i] = c.result(err)
-			case <-ctx.Done(): // a probe that hangs ends with the process
+			case <-ctx.Done(): // a hung probe's goroutine leaks until the process exits
 				out[i] = c.result(errors.New("there is no answer"))
 			}
 		})
@@ -72,19 +72,19 @@ func (c *Check) result(err error) Result {
 	return r
 }
 
-// mendable is a failure that another remedy helps against than its check's.
+// mendable is an error that overrides the remedy of its check.
 type mendable struct {
 	error
 
 	remedy string
 }
 
-// WithRemedy returns a failure of a probe with its own remedy.
+// WithRemedy wraps a probe's error with a remedy that overrides Check.Remedy.
 func WithRemedy(err error, remedy string) error { return &mendable{err, remedy} }
 
 func (m *mendable) Unwrap() error { return m.error }
 
-// remedyFor says what a person can do about a failure.
+// remedyFor returns the remedy for err.
 func (c *Check) remedyFor(err error) string {
 	if m, ok := errors.AsType[*mendable](err); ok {
 		return m.remedy

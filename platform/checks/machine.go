@@ -13,8 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Machine returns the checks that hold before a node runs and while it does. dataRoot is where it
-// keeps its data.
+// Machine returns the checks that apply both before and while a node runs. dataRoot is the node's data directory.
 func Machine(s System, dataRoot string) []Check {
 	return append(Kernel(s),
 		s.layersCheck(dataRoot),
@@ -38,11 +37,11 @@ func Machine(s System, dataRoot string) []Check {
 	)
 }
 
-// oldestTime is before every release of Skep: a clock that shows less was never set.
+// oldestTime precedes every release of Skep; a clock that is earlier was never set.
 func oldestTime() time.Time { return time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC) }
 
-// probeClock wants a time at which Skep can run. What a machine's clock shows without a battery is the
-// first moment it knows, in 1970 or when its system was made.
+// probeClock checks that the time is plausible. A host without a battery-backed clock boots in 1970 or at the
+// build time of its system image.
 func probeClock(now time.Time) error {
 	if now.Before(oldestTime()) || now.After(oldestTime().AddDate(50, 0, 0)) {
 		return fmt.Errorf("the clock shows the year %d", now.Year())
@@ -62,7 +61,7 @@ func probeTimeSync() error {
 	return nil
 }
 
-// synchronise is advice for a machine whose clock nothing keeps right.
+// synchronise returns the remedy for a host without time synchronization.
 func (s System) synchronise() string {
 	switch {
 	case s.has("run/systemd/system") && s.has("lib/systemd/systemd-timesyncd"):
@@ -76,7 +75,7 @@ func (s System) synchronise() string {
 	}
 }
 
-// littleMemory is what a manager and its containerd need, and as much again.
+// littleMemory is twice what a manager and its containerd need.
 const littleMemory = 400 << 20
 
 func memorySize() uint64 {
@@ -94,7 +93,7 @@ func probeMemory(size uint64) error {
 	return nil
 }
 
-// probeForwarding looks for a setting that switches off what the node has switched on.
+// probeForwarding looks for a sysctl setting that would disable the IP forwarding that the node enables.
 func (s System) probeForwarding() error {
 	const key = "net.ipv4.ip_forward"
 	files := map[string]string{} // by name: one in /etc replaces those of the same name elsewhere
@@ -113,7 +112,7 @@ func (s System) probeForwarding() error {
 	for _, file := range append(each(order, func(name string) string { return files[name] }), s.path("etc/sysctl.conf")) {
 		data, err := os.ReadFile(file)
 		if err != nil {
-			continue // there is none, or it is for others
+			continue // missing or unreadable
 		}
 		for line := range strings.Lines(string(data)) {
 			name, v, ok := strings.Cut(strings.TrimPrefix(strings.TrimSpace(line), "-"), "=")
@@ -148,9 +147,9 @@ func hostName() string {
 	return name
 }
 
-// probeHostName looks into files only: a question to a DNS server would tell others of this machine.
+// probeHostName reads only local files, because a DNS query would disclose the host name.
 func (s System) probeHostName(name string) error {
-	if name == "" || name == "(none)" { // as Linux calls it until somebody gives it a name
+	if name == "" || name == "(none)" { // the kernel's default host name
 		return &mendable{errors.New("the machine has no name"), run("hostnamectl set-hostname NAME")}
 	}
 	for line := range strings.Lines(s.text("etc/hosts")) {
@@ -167,8 +166,7 @@ func (s System) probeHostName(name string) error {
 	return fmt.Errorf("the machine's own name %s is not in /etc/hosts", name)
 }
 
-// appArmor reports whether the kernel uses AppArmor, and whether there is the program that loads its
-// profiles.
+// appArmor reports whether AppArmor is enabled in the kernel and whether apparmor_parser is installed.
 func (s System) appArmor() (on, tools bool) {
 	return s.text("sys/module/apparmor/parameters/enabled") == "Y", s.has("sbin/apparmor_parser") || s.has("usr/sbin/apparmor_parser")
 }

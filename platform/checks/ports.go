@@ -12,7 +12,7 @@ import (
 	"github.com/skep-dev/skep/core/model"
 )
 
-// A port is one that nodes talk to each other at.
+// A port is a port used for communication between nodes.
 type port struct {
 	number   int
 	protocol string // tcp or udp
@@ -22,7 +22,7 @@ type port struct {
 	minor    bool
 }
 
-// check says whether the port is free, or already this node's.
+// check returns a Check that passes if the port is free or held by this node.
 func (p port) check(s System) Check {
 	return Check{
 		Name: fmt.Sprintf("port-%d-%s", p.number, p.protocol), For: "free, " + p.does, Lost: p.lost, Remedy: p.remedy, Minor: p.minor,
@@ -41,21 +41,21 @@ func (p port) check(s System) Check {
 	}
 }
 
-// inSwarm reports whether a node of this machine has its link to the routing mesh. It has VXLAN devices then, for
+// inSwarm reports whether a node on this host has a link to the routing mesh. If so, it has VXLAN devices, for
 // which the kernel holds the port.
 func (s System) inSwarm() bool {
 	found, _ := filepath.Glob(s.path("sys/class/net/ing????????")) // its only error is a bad pattern
 	return len(found) > 0
 }
 
-// Owner finds out whether a port is taken on this machine, and by which program: empty if the kernel
-// has it itself, or if it is not for this process to see.
+// Owner reports whether a port is in use on this host and by which program. The program is empty if the kernel
+// holds the port or this process may not inspect the owner.
 func (s System) Owner(protocol string, number int) (program string, taken bool) {
 	for _, table := range []string{protocol, protocol + "6"} {
 		for line := range strings.Lines(s.text("proc/net/" + table)) {
 			// sl local_address rem_address st queues timer retransmits uid timeout inode
 			f := strings.Fields(line)
-			if len(f) < 10 || protocol == "tcp" && f[3] != "0A" { // it listens
+			if len(f) < 10 || protocol == "tcp" && f[3] != "0A" { // 0A is TCP_LISTEN
 				continue
 			}
 			_, hex, _ := strings.Cut(f[1], ":")

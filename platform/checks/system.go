@@ -14,18 +14,18 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// System is what the commands that mend a machine depend on: its distribution and its kernel.
+// System describes the host's distribution and kernel, which determine the remedies to suggest.
 type System struct {
-	// Name is what the distribution calls itself: "Debian GNU/Linux 12 (bookworm)".
+	// Name is the distribution's display name: "Debian GNU/Linux 12 (bookworm)".
 	Name string
 	// Kernel is the kernel's release, as `uname -r` prints it.
 	Kernel string
 
-	root string   // below which the files are that tell; "/" but in tests
-	ids  []string // of the distribution, then of those that it is like
+	root string   // root of the inspected files; "/" except in tests
+	ids  []string // ID and ID_LIKE from os-release
 }
 
-// ReadSystem finds out what the machine whose files are below root runs: "/" for this one.
+// ReadSystem identifies the system whose files are under root; use "/" for this host.
 func ReadSystem(root string) System {
 	s := System{Name: "Linux", root: root}
 	var u unix.Utsname
@@ -66,13 +66,13 @@ func (s System) text(name string) string {
 	return strings.Trim(string(data), "\x00 \t\r\n")
 }
 
-// like reports whether the distribution is one of these, or made from one.
+// like reports whether the distribution is one of ids or derived from one.
 func (s System) like(ids ...string) bool {
 	return slices.ContainsFunc(ids, func(id string) bool { return slices.Contains(s.ids, id) })
 }
 
-// Proc wants /proc, and reports whether it is there. Without it nothing else is found out about a machine, and advice
-// would be wrong.
+// Proc returns the check for /proc and reports whether it is mounted. Without it the other checks cannot work and
+// would suggest wrong remedies.
 func (s System) Proc() (c Check, there bool) {
 	there = s.has("proc/self/status")
 	return Check{
@@ -87,12 +87,12 @@ func (s System) Proc() (c Check, there bool) {
 	}, there
 }
 
-// run is advice to type a command.
+// run formats a remedy that is a command to run as root.
 func run(format string, args ...any) string {
 	return "run `" + fmt.Sprintf(format, args...) + "` as root"
 }
 
-// install is advice to install a package, which most distributions call the same.
+// install returns the remedy of installing a package that has the same name in most distributions.
 func (s System) install(name string) string {
 	switch {
 	case s.like("debian", "ubuntu"):
@@ -127,7 +127,7 @@ func (s System) hasModule(name string) bool {
 	return false
 }
 
-// module is advice for a kernel that does not do what a module of it is for.
+// module returns the remedy for a kernel module that is missing or does not work.
 func (s System) module(name string) string {
 	raspberry := strings.HasSuffix(s.Kernel, "-raspi")
 	switch {
@@ -150,14 +150,13 @@ func (s System) module(name string) string {
 	}
 }
 
-// raspberryPi reports whether the machine is one, whose firmware reads the kernel's command line
-// from a file.
+// raspberryPi reports whether the host is a Raspberry Pi, whose firmware reads the kernel command line from a file.
 func (s System) raspberryPi() bool {
 	return strings.HasPrefix(s.text("proc/device-tree/model"), "Raspberry Pi")
 }
 
-// controller is advice for a machine without a cgroup controller, which has a name for the kernel's
-// command line and one for its configuration.
+// controller returns the remedy for a missing cgroup controller. name is its name on the kernel command line and
+// config its kernel build option.
 func (s System) controller(name, config string) string {
 	if !s.has("sys/fs/cgroup") {
 		if s.like("alpine") {

@@ -15,9 +15,8 @@ import (
 	"github.com/skep-dev/skep/platform/process"
 )
 
-// Kill ends a node's daemon with SIGKILL; its containers do not notice. With everything,
-// containerd, shims and containers die too and what lives in memory is gone, as when
-// the machine loses power.
+// Kill sends SIGKILL to a node's daemon; its containers keep running. If everything is set, it simulates a power
+// loss: containerd, shims and containers are killed too, and all volatile state is removed.
 func (s *Swarm) Kill(ctx context.Context, name string, everything bool) error {
 	unlock, err := s.cfg.lock(ctx, s.Name)
 	if err != nil {
@@ -45,7 +44,7 @@ func (s *Swarm) Kill(ctx context.Context, name string, everything bool) error {
 	return s.wipe(ctx, n)
 }
 
-// wipe ends every process of a node and removes what a reboot would remove.
+// wipe kills every process of a node and removes what a reboot would remove.
 func (s *Swarm) wipe(ctx context.Context, n Node) error {
 	if err := process.KillAll(ctx, s.owns(n)); err != nil {
 		return fmt.Errorf("end processes of %s: %w", n.Name, err)
@@ -75,8 +74,8 @@ func (s *Swarm) removeCgroups(ctx context.Context, n Node) error {
 	}
 }
 
-// owns accepts the processes of a node: its daemon, those in its network namespace (containerd,
-// shims) and in its cgroups (containers).
+// owns returns a predicate that matches a node's processes: its daemon, those in its network namespace
+// (containerd, shims) and those in its cgroups (containers).
 func (s *Swarm) owns(n Node) func(process.Entry) bool {
 	inode := netnsInode(n.NetNS)
 	daemon, _ := process.ReadPIDFile(n.pidFile()) // it may have none
@@ -89,8 +88,8 @@ func (s *Swarm) owns(n Node) func(process.Entry) bool {
 	}
 }
 
-// Down removes a swarm: processes, mounts, namespaces, cgroups and files. It finishes
-// what an earlier Up or Down left, and does nothing where nothing is.
+// Down removes a swarm's processes, mounts, namespaces, cgroups and files. It is idempotent, and also cleans up
+// after an interrupted Up or Down.
 func Down(ctx context.Context, cfg Config, name string) error {
 	unlock, err := cfg.lock(ctx, name)
 	if err != nil {

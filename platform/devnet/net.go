@@ -157,8 +157,8 @@ func (s *Swarm) address(node *netlink.Handle, n Node) error {
 	if err != nil {
 		return fmt.Errorf("find link of %s: %w", n.Name, err)
 	}
-	// The hardware address survives the loss of a node, as a machine's does: neighbours
-	// that remember it find the node at once when it returns.
+	// The MAC address is stable across restarts, like a real host's, so neighbours with a cached ARP entry reach the
+	// node as soon as it returns.
 	b := addr.As4()
 	if err := node.LinkSetHardwareAddr(eth, net.HardwareAddr{0x02, 0x5e, b[0], b[1], b[2], b[3]}); err != nil {
 		return fmt.Errorf("give %s its hardware address: %w", n.Name, err)
@@ -186,10 +186,10 @@ func (s *Swarm) isCut(n Node) (bool, error) {
 	return cut, err
 }
 
-// Cut pulls the node's cable: everything that it sends and is sent is lost in silence.
+// Cut takes the node's link down, silently dropping all its traffic.
 func (s *Swarm) Cut(n Node) error { return s.setLink(n, false) }
 
-// Heal plugs the cable in again and mends every partition between the node and others.
+// Heal brings the node's link up and removes every partition between it and other nodes.
 func (s *Swarm) Heal(n Node) error {
 	if err := s.setLink(n, true); err != nil {
 		return err
@@ -205,7 +205,7 @@ func (s *Swarm) Heal(n Node) error {
 	return nil
 }
 
-// Partition loses what two nodes send each other; both still reach all others.
+// Partition drops the traffic between two nodes; both still reach all others.
 func (s *Swarm) Partition(a, b Node) error {
 	return join(s.deaf(a, b, true), s.deaf(b, a, true))
 }
@@ -229,10 +229,10 @@ func (s *Swarm) setLink(n Node, up bool) error {
 	})
 }
 
-// deaf makes from send to nobody what is meant for to: the neighbour's hardware address
-// is fixed to one that no one has. Senders see no error, as on a broken wire.
+// deaf blackholes or restores traffic from one node to another, using a permanent neighbour entry with an unused
+// MAC address. Senders see no error, as on a broken cable.
 func (s *Swarm) deaf(from, to Node, on bool) error {
-	if !on && netnsInode(from.NetNS) == 0 { // it is switched off, and starts with a new namespace
+	if !on && netnsInode(from.NetNS) == 0 { // the node is powered off and will start with a new namespace
 		return nil
 	}
 	return within(from.NetNS, func(_ netns.NsHandle, h *netlink.Handle) error {
@@ -265,8 +265,8 @@ func (s *Swarm) deaf(from, to Node, on bool) error {
 	})
 }
 
-// freeSubnet chooses a /24 for a swarm: not one of another dev swarm nor one that the
-// machine reaches, so that addresses of different swarms can never be confused.
+// freeSubnet chooses a /24 that overlaps neither another dev swarm nor a route of the host, so that addresses are
+// unambiguous.
 func freeSubnet(cfg Config) (netip.Prefix, error) {
 	names, err := Names(cfg)
 	if err != nil {

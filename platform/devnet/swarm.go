@@ -22,28 +22,27 @@ import (
 
 // Config says where dev swarms live and what their nodes run.
 type Config struct {
-	// Dir holds a directory for each swarm. Keep it short: sockets lie below it, and
-	// the kernel allows them 107 characters.
+	// Dir holds a directory for each swarm. Keep it short: it contains sockets, whose paths are limited to 107 bytes.
 	Dir string
 	// Binary is the skep program.
 	Binary string
 	// Env is the environment of the daemons.
 	Env []string
-	// DaemonArgs are added to every daemon's arguments, after `daemon` and its defaults. A swarm
-	// that is opened without any has those that it was made with.
+	// DaemonArgs are appended to every daemon's arguments, after `daemon` and its defaults. If nil, Open uses those
+	// that the swarm was created with.
 	DaemonArgs []string
 }
 
 // Node is one node of a dev swarm.
 type Node struct {
 	Name string `json:"name"`
-	// Role is manager or worker, as the node was made; docker may promote it later.
+	// Role is the node's initial role, manager or worker; it does not reflect later promotion.
 	Role string `json:"role"`
 	// Socket is the path of the node's API socket, reachable from any namespace.
 	Socket string `json:"socket"`
 	// Addr is the node's address on the swarm's bridge.
 	Addr string `json:"addr"`
-	// PID is the daemon's, 0 while it does not run.
+	// PID is the daemon's process ID, or 0 if it is not running.
 	PID int `json:"pid"`
 	// State is running or stopped; cut is added while the node's link is down.
 	State string `json:"state"`
@@ -62,8 +61,8 @@ func (n Node) Log() string { return filepath.Join(n.Dir, "daemon.log") }
 // DataRoot returns the daemon's data directory.
 func (n Node) DataRoot() string { return filepath.Join(n.Dir, "data") }
 
-// ExecRoot returns the daemon's directory of what does not survive a reboot. It is short
-// whatever the names are: the sockets of containerd's shims lie below it.
+// ExecRoot returns the daemon's directory for runtime state. Its length does not depend on the swarm's name or
+// directory, because it contains the sockets of containerd's shims.
 func (n Node) ExecRoot() string { return filepath.Join(n.runDir, n.Name) }
 
 func (n Node) pidFile() string { return filepath.Join(n.Dir, "daemon.pid") }
@@ -111,7 +110,7 @@ func (c Config) runDir(name string) string {
 }
 func (c Config) file(name string) string { return filepath.Join(c.dir(name), "swarm.json") }
 
-// lock takes the swarm's lock; the returned function gives it back.
+// lock acquires the swarm's lock; the returned function releases it.
 func (c Config) lock(ctx context.Context, name string) (func(), error) {
 	if err := checkName(name); err != nil {
 		return nil, err

@@ -15,9 +15,8 @@ import (
 	"github.com/skep-dev/skep/platform/process"
 )
 
-// Up makes a swarm of managers and workers: namespaces, links and started daemons. Then
-// form makes them one swarm. If anything fails, what was made is left for a look, and
-// Down removes it.
+// Up creates the namespaces and links of the managers and workers, starts their daemons, and calls form to join
+// them into a swarm. On failure, everything is left in place for debugging; Down removes it.
 func Up(ctx context.Context, cfg Config, name string, managers, workers int, form func(context.Context, *Swarm) error) (*Swarm, error) {
 	switch {
 	case managers < 1:
@@ -83,7 +82,7 @@ func write(cfg Config, r record) error {
 	return nil
 }
 
-// Start starts the daemon of a node that was killed and waits until its API answers.
+// Start restarts the daemon of a killed node and waits until its API responds.
 func (s *Swarm) Start(ctx context.Context, name string, daemonArgs ...string) error {
 	unlock, err := s.cfg.lock(ctx, s.Name)
 	if err != nil {
@@ -135,8 +134,7 @@ func (s *Swarm) launch(n Node, more ...string) error {
 	return p.WritePIDFile(n.pidFile())
 }
 
-// await waits until a node's API answers; a daemon that ends instead is an error with
-// the last lines of its log.
+// await waits until a node's API responds. If the daemon exits first, the error includes the end of its log.
 func (s *Swarm) await(ctx context.Context, n Node) error {
 	p, err := process.ReadPIDFile(n.pidFile())
 	for err == nil {

@@ -10,13 +10,13 @@ import (
 	"github.com/skep-dev/skep/platform/atomicfile"
 )
 
-// asideDir has, below a Log's directory, the Log that was set aside last.
+// asideDir is the subdirectory that holds the Log most recently set aside.
 const asideDir = "lost"
 
 // Aside returns where SetAside puts the Log in dir.
 func Aside(dir string) string { return filepath.Join(dir, asideDir) }
 
-// Missing reports whether dir had a Log whose files are gone.
+// Missing reports whether dir has a WAL directory whose files are gone.
 func Missing(dir string) bool { return present(filepath.Join(dir, walDir)) && !Exists(dir) }
 
 func present(path string) bool {
@@ -24,8 +24,8 @@ func present(path string) bool {
 	return err == nil
 }
 
-// SetAside moves the Log in dir, which nobody uses, to Aside, or what is left of it. An older one
-// that is there is deleted. After a crash it is called again and goes on.
+// SetAside moves the Log in dir, or what remains of it, to Aside(dir), replacing any older Log there. The Log must
+// not be open. Calling SetAside again after a crash completes the move.
 func SetAside(dir string) error {
 	here, older := false, false
 	for _, name := range []string{snapDir, walDir} {
@@ -33,7 +33,7 @@ func SetAside(dir string) error {
 			continue
 		}
 		here = true
-		// A part that is in both places is not one that this Log has moved already.
+		// If a directory exists in both places, the one set aside belongs to an older Log.
 		older = older || present(filepath.Join(Aside(dir), name))
 	}
 	if !here {
@@ -50,10 +50,10 @@ func SetAside(dir string) error {
 	return move(dir, Aside(dir))
 }
 
-// TakeBack puts the Log that was set aside in its place again. There must be none there.
+// TakeBack restores the Log that was set aside. dir must not contain a Log.
 func TakeBack(dir string) error { return move(Aside(dir), dir) }
 
-// move moves a Log. What says that there is one comes last.
+// move moves a Log. The WAL directory, which marks a Log as existing, is moved last.
 func move(from, to string) error {
 	for _, name := range []string{snapDir, walDir} {
 		if err := os.Rename(filepath.Join(from, name), filepath.Join(to, name)); err != nil && !errors.Is(err, fs.ErrNotExist) {

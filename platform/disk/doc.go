@@ -1,7 +1,6 @@
-// Package disk keeps what a manager must not lose: sealed records, the write-ahead log
-// of raft with its snapshots, in the layout that SwarmKit's managers use.
+// Package disk stores a manager's durable state: encrypted (sealed) records and the raft write-ahead log with its
+// snapshots, in SwarmKit's on-disk layout.
 //
-// A Log belongs to one goroutine, but for SaveSnapshotFile and Purge, which may run
-// beside it in another. Seal and Open are functions of their arguments. Which keys there
-// are and when they change is for the caller (control/replica) to say.
+// A Log is owned by one goroutine, except that SaveSnapshotFile and Purge may run concurrently in another. Seal and
+// Open are stateless. The caller (control/replica) manages the keys and their rotation.
 package disk

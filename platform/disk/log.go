@@ -24,16 +24,16 @@ const (
 	snapDir = "snap-v3-encrypted"
 )
 
-// Log is the durable part of a raft member: a write-ahead log and snapshots, sealed.
+// Log is the durable state of a raft member: an encrypted write-ahead log and snapshots.
 type Log struct {
 	dir     string
 	wal     *wal.WAL
 	log     *slog.Logger
-	key     atomic.Pointer[[]byte] // what is written is sealed with it
+	key     atomic.Pointer[[]byte] // encrypts new records
 	reserve *reserve
 }
 
-// ErrDamaged means that what a Log has on disk is not what was written there.
+// ErrDamaged means that a Log's files are corrupt.
 var ErrDamaged = errors.New("the raft log is damaged")
 
 // Loaded is what a Log held when it was opened.
@@ -47,7 +47,7 @@ type Loaded struct {
 // Exists reports whether dir holds a Log.
 func Exists(dir string) bool { return wal.Exist(filepath.Join(dir, walDir)) }
 
-// RemoveAll deletes the Log in dir. There need not be one.
+// RemoveAll deletes the Log in dir, if any.
 func RemoveAll(dir string) error {
 	for _, name := range []string{walDir, walDir + ".tmp", snapDir, asideDir} {
 		if err := os.RemoveAll(filepath.Join(dir, name)); err != nil {
@@ -57,7 +57,7 @@ func RemoveAll(dir string) error {
 	return nil
 }
 
-// Create makes a new Log in dir, which is made when missing. Metadata is kept in clear.
+// Create creates a Log in dir, creating the directory if needed. Metadata is stored unencrypted.
 func Create(dir string, metadata, key []byte, log *slog.Logger) (*Log, error) {
 	if _, err := pad(key); err != nil {
 		return nil, err
@@ -75,10 +75,9 @@ func Create(dir string, metadata, key []byte, log *slog.Logger) (*Log, error) {
 	return l, nil
 }
 
-// Load opens the Log in dir and reads what is needed to continue: the newest snapshot
-// that can be read and everything after it. A torn end of the log, as a crash leaves it, is
-// cut off once. keys are tried in order; the first is written with. ErrDecrypt when
-// none fits; ErrDamaged when what is before the end cannot be read.
+// Load opens the Log in dir and reads the newest readable snapshot and all entries after it. A torn write at the
+// end of the log, left by a crash, is truncated once. keys are tried in order; the first encrypts new records.
+// Load returns ErrDecrypt if no key matches and ErrDamaged if the log is corrupt before its end.
 func Load(dir string, log *slog.Logger, keys ...[]byte) (*Log, *Loaded, error) {
 	if len(keys) == 0 {
 		return nil, nil, fmt.Errorf("load raft log: %w", ErrDecrypt)
@@ -132,7 +131,7 @@ func readWAL(dir string, snap *raftpb.Snapshot, log *slog.Logger) (*wal.WAL, *Lo
 	}
 }
 
-// damaged marks an error of reading as ErrDamaged, but for those that may pass.
+// damaged wraps a read error in ErrDamaged unless it may be transient.
 func damaged(err error) error {
 	if mayPass(err) {
 		return err
@@ -140,8 +139,8 @@ func damaged(err error) error {
 	return fmt.Errorf("%w: %w", ErrDamaged, err)
 }
 
-// mayPass reports whether an error of reading says nothing about what is on the disk: it is the
-// operating system's, or another process still has the log open.
+// mayPass reports whether a read error may be transient rather than a sign of corruption: it is a system call
+// error, or another process still has the log open.
 func mayPass(err error) bool {
 	_, system := errors.AsType[syscall.Errno](err)
 	return system || errors.Is(err, fileutil.ErrLocked)
@@ -161,9 +160,8 @@ func openEntries(entries []*raftpb.Entry, keys [][]byte) error {
 // SetKey makes key the one that later records are sealed with.
 func (l *Log) SetKey(key []byte) { l.key.Store(&key) }
 
-// Save appends entries and state and returns when they are durable, if they must be. After an
-// error nothing more can be saved: the Log must be closed and loaded again. If the disk was full
-// there is room then for some time, which the Log had held in reserve.
+// Save appends entries and state, and syncs them if raft requires it. After an error the Log must be closed and
+// loaded again. If the disk was full, Save releases the reserved space so that writing can continue for a while.
 func (l *Log) Save(state *raftpb.HardState, entries []*raftpb.Entry) error {
 	sealed, err := seal(*l.key.Load(), entries)
 	if err != nil {
@@ -179,11 +177,11 @@ func (l *Log) Save(state *raftpb.HardState, entries []*raftpb.Entry) error {
 	return nil
 }
 
-// sealShare is how many entries are worth a goroutine of their own.
+// sealShare is the minimum number of entries per encrypting goroutine.
 const sealShare = 4
 
-// seal returns the entries with their data sealed. Many are sealed by all processors: the
-// write to disk waits for it.
+// seal returns the entries with their data encrypted. Large batches are spread over all CPUs, because the disk
+// write waits for them.
 func seal(key []byte, entries []*raftpb.Entry) ([]*raftpb.Entry, error) {
 	sealed := make([]*raftpb.Entry, len(entries))
 	some := func(from, to int) error {
@@ -221,7 +219,7 @@ func (l *Log) MarkSnapshot(meta *raftpb.SnapshotMetadata) error {
 	return nil
 }
 
-// Close closes the log. What was saved stays.
+// Close closes the log.
 func (l *Log) Close() error {
 	if err := l.wal.Close(); err != nil {
 		return fmt.Errorf("close raft log: %w", err)

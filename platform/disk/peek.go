@@ -12,24 +12,23 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// Peeked is what can be seen of a Log without changing it.
+// Peeked is the result of reading a Log without modifying it.
 type Peeked struct {
 	Metadata  []byte
 	HardState *raftpb.HardState
 	// Last is the index of the last entry.
 	Last uint64
-	// Snapshot is the newest one that is not damaged, nil without one. Its data is empty
-	// where no key opens it.
+	// Snapshot is the newest intact snapshot, or nil. Its data is empty if no key decrypts it.
 	Snapshot     *raftpb.Snapshot
 	SnapshotTime time.Time
-	// Entries are those after Snapshot, empty where no key opens them.
+	// Entries are the entries after Snapshot, or nil if no key decrypts them.
 	Entries []*raftpb.Entry
-	// Sealed says that no key opens what is there.
+	// Sealed reports that some data could not be decrypted with any key.
 	Sealed bool
 }
 
-// Peek reads the Log in dir, which may be in use, as far as the keys open it. It changes
-// nothing: not even a torn end is cut off.
+// Peek reads the Log in dir, which may be in use, and decrypts what the keys allow. It modifies nothing, not even
+// a torn write at the end.
 func Peek(dir string, log *slog.Logger, keys ...[]byte) (*Peeked, error) {
 	p := new(Peeked)
 	if err := p.readSnapshot(filepath.Join(dir, snapDir), keys); err != nil {

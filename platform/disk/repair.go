@@ -14,9 +14,9 @@ import (
 	"go.etcd.io/etcd/server/v3/storage/wal/walpb"
 )
 
-// cutTornEnd cuts the newest file of a write-ahead log behind its last whole record, in place:
-// a full disk is a common reason to begin anew, and has no room for a copy. What is cut off is
-// kept in a file of its own if there is room for that.
+// cutTornEnd truncates the newest WAL file after its last complete record. It works in place, because a full disk
+// is a common cause of the restart and has no room for a copy. The removed bytes are saved to a separate file if
+// space allows.
 func cutTornEnd(dir string, log *slog.Logger) (err error) {
 	names, err := filepath.Glob(filepath.Join(dir, "*.wal")) // in their order
 	if err != nil || len(names) == 0 {
@@ -63,10 +63,10 @@ func endOfRecords(f *os.File) (int64, error) {
 // recordFile is a file as the decoder reads it.
 type recordFile struct{ *os.File }
 
-// FileInfo returns the file's size among others.
+// FileInfo returns the result of Stat.
 func (f recordFile) FileInfo() (fs.FileInfo, error) { return f.Stat() }
 
-// keepRest copies what f has from an offset on, but for the zeros at its end.
+// keepRest copies f from an offset to path, without trailing zeros.
 func keepRest(f *os.File, from int64, path string) error {
 	if _, err := f.Seek(from, io.SeekStart); err != nil {
 		return err

@@ -17,21 +17,21 @@ import (
 
 const (
 	reserveName = "reserve"
-	// reserveAgain is how often at most a Log looks whether there is room for its reserve.
+	// reserveAgain is the minimum interval between attempts to allocate the reserve.
 	reserveAgain = time.Minute
-	// reserveRoom is how many times the reserve has to be free before it is taken, and reserveShare
-	// how many times the disk has to hold it.
+	// The reserve is allocated only if the free space is at least reserveRoom times its size and the disk at least
+	// reserveShare times its size.
 	reserveRoom  = 3
 	reserveShare = 20
 )
 
-// reserve is space that a Log holds while there is enough, and gives free when there is none
-// left: then it can still write one more file of its log, and snapshots, which shorten it.
+// reserve is disk space that a Log preallocates and releases when the disk is full, so that it can still write one
+// more WAL segment, and the snapshots that let it compact the log.
 type reserve struct {
 	path   string
 	log    *slog.Logger
 	held   atomic.Bool
-	looked atomic.Int64 // when room was last looked for, in Unix nanoseconds
+	looked atomic.Int64 // time of the last attempt, in Unix nanoseconds
 }
 
 func newReserve(dir string, log *slog.Logger) *reserve {
@@ -43,7 +43,7 @@ func newReserve(dir string, log *slog.Logger) *reserve {
 	return r
 }
 
-// take makes the reserve if there is room.
+// take allocates the reserve if there is enough space.
 func (r *reserve) take() {
 	if r.held.Load() || time.Since(time.Unix(0, r.looked.Load())) < reserveAgain {
 		return
@@ -57,7 +57,7 @@ func (r *reserve) take() {
 	}
 	err := allocate(r.path, size)
 	if errors.Is(err, syscall.EOPNOTSUPP) {
-		return // a file system that cannot set space aside
+		return // the file system does not support fallocate
 	}
 	if err != nil {
 		r.log.Warn("cannot reserve disk space for the raft log", slog.Any("error", err))
@@ -92,8 +92,8 @@ func (r *reserve) give() bool {
 	return err == nil
 }
 
-// within runs write, and again with the reserve given free if the disk is full. The error of a
-// full disk says where.
+// within runs write and, if the disk is full, releases the reserve and retries. A disk-full error names the
+// directory.
 func (r *reserve) within(write func() error) error {
 	err := write()
 	if errors.Is(err, syscall.ENOSPC) && r.give() {

@@ -34,7 +34,7 @@ func Seal(key, plain []byte) ([]byte, error) {
 	}
 	var nonce [nonceSize]byte
 	rand.Read(nonce[:])
-	// The fields of the message in their order, so that the box is made in its place.
+	// Encode the fields by hand, in order, so that secretbox encrypts directly into the record.
 	size := len(plain) + secretbox.Overhead
 	record := make([]byte, 0, 2+1+protowire.SizeBytes(size)+1+protowire.SizeBytes(nonceSize))
 	record = protowire.AppendTag(record, 1, protowire.VarintType)
@@ -46,9 +46,8 @@ func Seal(key, plain []byte) ([]byte, error) {
 	return protowire.AppendBytes(record, nonce[:]), nil
 }
 
-// Open returns the plain text of a marshalled MaybeEncryptedRecord, trying keys in
-// order; empty keys are skipped. A record in the clear needs no key. ErrDecrypt when no
-// key fits.
+// Open returns the plaintext of a marshalled MaybeEncryptedRecord, trying keys in order and skipping empty ones. An
+// unencrypted record needs no key. Open returns ErrDecrypt if no key matches.
 func Open(record []byte, keys ...[]byte) ([]byte, error) {
 	var r api.MaybeEncryptedRecord
 	if err := proto.Unmarshal(record, &r); err != nil {

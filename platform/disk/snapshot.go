@@ -32,8 +32,8 @@ func (l *Log) SaveSnapshotFile(s *raftpb.Snapshot) error {
 	if err != nil {
 		return fmt.Errorf("write snapshot: %w", err)
 	}
-	// A snapshot can be large, and it is written while a manager has much to do. So the messages around
-	// the sealed data, one in the other, are written part by part: each copy would take as much memory again.
+	// A snapshot can be large and is written while the manager is busy. Write the two nested messages around the
+	// encrypted data in parts, because marshalling each would copy the data.
 	inner := [][]byte{lengthOf(dataOfSnapshot, len(data)), data, metadata}
 	size, sum := 0, uint32(0)
 	for _, part := range inner {
@@ -55,7 +55,7 @@ const (
 	dataOfFile     = 2 // of snappb.Snapshot
 )
 
-// lengthOf returns what comes before the bytes of a field.
+// lengthOf returns the tag and length prefix of a bytes field.
 func lengthOf(field protowire.Number, size int) []byte {
 	return protowire.AppendVarint(protowire.AppendTag(nil, field, protowire.BytesType), uint64(size))
 }
@@ -83,8 +83,8 @@ func (l *Log) Purge(keepOld uint64) error {
 	return purgeWAL(filepath.Join(l.dir, walDir), index)
 }
 
-// DropBroken deletes the damaged files and the Log that were put aside: they are sealed with a
-// key that is no longer to be trusted.
+// DropBroken deletes the corrupt files and the Log that were set aside, because they are encrypted with a key that
+// is no longer trusted.
 func (l *Log) DropBroken() error {
 	if err := os.RemoveAll(Aside(l.dir)); err != nil {
 		return fmt.Errorf("delete damaged files: %w", err)
@@ -131,9 +131,8 @@ func purgeWAL(dir string, index uint64) error {
 	return nil
 }
 
-// newestSnapshot returns the newest snapshot that can be read, or nil. One that is damaged is
-// renamed to .broken. One that no key opens, or that cannot be read for now, is an error, for it
-// is not damaged.
+// newestSnapshot returns the newest readable snapshot, or nil. Corrupt snapshots are renamed to .broken. A
+// decryption failure or transient read error is returned instead, because the file may be intact.
 func newestSnapshot(dir string, log *slog.Logger, keys [][]byte) (*raftpb.Snapshot, error) {
 	names, err := snapshotNames(filepath.Join(dir, snapDir))
 	if err != nil {
@@ -145,7 +144,7 @@ func newestSnapshot(dir string, log *slog.Logger, keys [][]byte) (*raftpb.Snapsh
 		if err == nil {
 			return s, nil
 		}
-		if errors.Is(err, ErrDecrypt) || mayPass(err) && !errors.Is(err, syscall.EIO) { // EIO: a bad sector stays one
+		if errors.Is(err, ErrDecrypt) || mayPass(err) && !errors.Is(err, syscall.EIO) { // EIO is permanent: a bad sector
 			return nil, err
 		}
 		log.Warn("snapshot is damaged, using an older one", slog.String("path", path), slog.Any("error", err))
