@@ -14,8 +14,7 @@ import (
 	"github.com/skep-dev/skep/core/store"
 )
 
-// apply makes committed entries part of the state, publishes it once and answers those
-// who waited.
+// apply applies committed entries, publishes the resulting state once and notifies the waiting callers.
 func (m *member) apply(entries []*raftpb.Entry) error {
 	var events []model.Event
 	var answers []*pending
@@ -57,9 +56,9 @@ func (m *member) apply(entries []*raftpb.Entry) error {
 	return nil
 }
 
-// takePending returns the pending of an entry that was proposed here. If something else is
-// at its place, what is in flight is lost to those who wait, and this member may write
-// again only after the end of its log, for what it held in mind is not what will be.
+// takePending returns the pending proposal for e if e was proposed here. If a different entry took its
+// index, all proposals in flight fail, and this member may propose again only after applying its whole
+// log, because its speculative state is no longer valid.
 func (m *member) takePending(e *raftpb.Entry) *pending {
 	if len(m.pending) == 0 || m.pending[0].index > e.GetIndex() {
 		return nil
@@ -83,8 +82,8 @@ func (m *member) takePending(e *raftpb.Entry) *pending {
 	}
 }
 
-// applyNormal makes one entry part of the state. Its error is a model.TooOldError: this member cannot
-// go on, and has applied nothing of the entry.
+// applyNormal applies one entry. It fails only with a model.TooOldError, in which case nothing was
+// applied and this member cannot continue.
 func (m *member) applyNormal(e *raftpb.Entry, own *pending) ([]model.Event, error) {
 	if own != nil {
 		m.state = own.state
@@ -98,8 +97,8 @@ func (m *member) applyNormal(e *raftpb.Entry, own *pending) ([]model.Event, erro
 		return nil, err
 	}
 	if err != nil {
-		// Every member refuses it for the same reason, whatever its version, so they stay equal. The
-		// bytes are those that the leader wrote: TLS and the seal of the log notice damage.
+		// Every member, whatever its version, rejects the entry for the same reason, so they stay consistent.
+		// The bytes are what the leader wrote: TLS and the log's authenticated encryption detect corruption.
 		m.r.cfg.Log.Error("skipped a raft entry", slog.Uint64("index", e.GetIndex()), slog.Any("error", err))
 		return nil, nil
 	}
@@ -107,8 +106,8 @@ func (m *member) applyNormal(e *raftpb.Entry, own *pending) ([]model.Event, erro
 	return events, nil
 }
 
-// decodeAndApply returns the state after an entry. If its error is a model.TooOldError, newer versions
-// may apply the entry; else nobody does.
+// decodeAndApply returns the state after an entry. On a model.TooOldError newer versions may still
+// apply the entry; on any other error no version does.
 func decodeAndApply(base *store.Snapshot, e *raftpb.Entry, known model.Level) (*store.Snapshot, []model.Event, error) {
 	var req api.InternalRaftRequest
 	if err := proto.Unmarshal(e.GetData(), &req); err != nil {

@@ -14,9 +14,8 @@ import (
 	"github.com/skep-dev/skep/core/model"
 )
 
-// A snapshot is one moment: the state, the members with their nodes and addresses, those that
-// were removed, and who votes, all after the entry with the snapshot's index. Changes of the
-// membership that come later are entries, and each is applied once.
+// A snapshot is consistent as of its index: the state, the members with their nodes and addresses, the
+// removed members and the voters. Later membership changes are log entries, each applied exactly once.
 
 // raftStorage is the log as raft reads it.
 type raftStorage struct {
@@ -25,8 +24,8 @@ type raftStorage struct {
 	m *member
 }
 
-// Snapshot returns the newest snapshot. One that lacks a member of now is of no use to that
-// member, which raft has refuse it: then a newer one is made, and raft asks again soon.
+// Snapshot returns the newest snapshot. Raft rejects a snapshot that does not list its receiver, so if
+// a current member is missing, Snapshot requests a newer one and has raft retry.
 func (s raftStorage) Snapshot() (*raftpb.Snapshot, error) {
 	snap, err := s.MemoryStorage.Snapshot()
 	if err != nil {
@@ -43,17 +42,17 @@ func (s raftStorage) Snapshot() (*raftpb.Snapshot, error) {
 	return snap, nil
 }
 
-// confIDs returns the members with and without a vote.
+// confIDs returns the IDs of the voters and learners.
 func confIDs(conf *raftpb.ConfState) []uint64 {
 	return slices.Concat(conf.GetVoters(), conf.GetLearners())
 }
 
-// mendConf gives a snapshot the members that the swarm had at its index. Older leaders sent, and
-// their followers kept, snapshots with the members of the moment of sending. The changes between the
-// two follow as entries. Applied to members that have them already, those changes can take every
-// vote away, which ends raft. This member is added without a vote where it is missing, for raft takes
-// no snapshot without its receiver. Whether a member that was removed later had a vote is not known:
-// it keeps the one that it may have had until its removal follows.
+// mendConf repairs a snapshot's ConfState to match the membership at its index. Older leaders sent,
+// and their followers stored, snapshots with the membership at the time of sending. The changes in
+// between follow as entries, and applying them a second time can remove every voter, which makes raft
+// panic. If this member is missing it is added as a learner, because raft rejects a snapshot that does
+// not list its receiver. It is unknown whether a member removed later was a voter, so it is treated as
+// one until its removal is applied.
 func mendConf(s *raftpb.Snapshot, self uint64) error {
 	membership, err := membershipIn(s.GetData())
 	if err != nil {

@@ -16,8 +16,8 @@ import (
 	"github.com/skep-dev/skep/platform/disk"
 )
 
-// Copy returns the state and the members as this manager has them at one moment, and the
-// index of that in the log. What the leader has beyond that is not in it.
+// Copy returns a consistent copy of this manager's state and membership, and its log index. The
+// copy may lag behind the leader.
 func (r *Replica) Copy(ctx context.Context) (*api.Snapshot, uint64, error) {
 	var state *store.Snapshot
 	var ros *roster
@@ -27,9 +27,9 @@ func (r *Replica) Copy(ctx context.Context) (*api.Snapshot, uint64, error) {
 	return &api.Snapshot{Version: api.Snapshot_V0, Membership: membershipOf(ros), Store: store.Encode(state)}, state.Index(), nil
 }
 
-// Restore makes a log in dir that begins with a state at an index, of a swarm whose only
-// member is the given node. All members that the state names count as removed. The next
-// Run of a Replica with this dir goes on from there.
+// Restore creates a log in dir that starts from state at index, with the given node as the only
+// member. All members listed in state are marked as removed. The next Replica that runs in dir
+// resumes from this log.
 func Restore(dir string, keys Keys, nodeID, addr string, state *api.Snapshot, index uint64, log *slog.Logger) (err error) {
 	if err := store.CheckState(state, model.LevelNewest); err != nil {
 		if old, ok := errors.AsType[*model.TooOldError](err); ok {

@@ -12,13 +12,13 @@ import (
 // State is what the rest of a manager sees of the replicated state. Replica and
 // Memory implement it.
 type State interface {
-	// View returns the newest state here. It needs nobody else, and may be old: another
-	// manager may lead by now.
+	// View returns the newest local state without contacting other managers. It may be stale:
+	// another manager may have become leader.
 	View() *store.Snapshot
-	// Read returns a state that has everything which was acknowledged, by any manager,
-	// before the call. It waits for a majority to confirm that this manager leads, not
-	// longer than one that lost its majority goes on to believe that it does.
-	// model.ErrUnconfirmed when this manager does not lead, or does no more.
+	// Read is a linearizable read: the state includes every write that any manager acknowledged
+	// before the call. It waits for a quorum to confirm this manager's leadership, at most as
+	// long as a leader without a quorum takes to step down. It returns model.ErrUnconfirmed if
+	// this manager is not, or is no longer, the leader.
 	Read(ctx context.Context) (*store.Snapshot, error)
 	// Follow returns a cursor at the newest state.
 	Follow() *Cursor
@@ -31,7 +31,7 @@ type State interface {
 	Update(ctx context.Context, fn func(*store.Tx) error) (*store.Snapshot, error)
 }
 
-// What an Update should write at most, so that its entry is taken and others have their turn.
+// Recommended limits for one Update, so that its entry is accepted and does not starve other writers.
 const (
 	EntryObjects = 1000
 	EntryBytes   = maxRequest / 4 * 3 // of the records
@@ -40,12 +40,12 @@ const (
 // commit is one version of the state and the changes that made it. The list is
 // linked from old to new, so that what no cursor holds any more is collected.
 type commit struct {
-	// state is nil once there is a newer one: whoever is slow to follow keeps changes in memory, and no
-	// more of old states than its own.
+	// state is nil once there is a newer commit, so that a slow cursor retains the events but no
+	// old state other than its own.
 	state  atomic.Pointer[store.Snapshot]
 	events []model.Event
-	// reset is set when the state was replaced as a whole (a raft snapshot was
-	// restored) and events do not say what changed.
+	// reset is set when the whole state was replaced (a raft snapshot was restored) and events
+	// do not describe the change.
 	reset bool
 	next  atomic.Pointer[commit]
 	done  chan struct{} // closed after next was set
@@ -57,7 +57,7 @@ func newCommit(s *store.Snapshot, events []model.Event, reset bool) *commit {
 	return c
 }
 
-// feed is the newest commit. Publish belongs to one goroutine; the rest to all.
+// feed holds the newest commit. Only one goroutine may call publish; the other methods are safe for concurrent use.
 type feed struct{ head atomic.Pointer[commit] }
 
 func newFeed(s *store.Snapshot) *feed {
@@ -71,7 +71,7 @@ func (f *feed) view() *store.Snapshot { return f.follow().state }
 func (f *feed) follow() *Cursor {
 	for {
 		c := &Cursor{at: f.head.Load()}
-		if c.state = c.at.state.Load(); c.state != nil { // else it is the newest no more
+		if c.state = c.at.state.Load(); c.state != nil { // otherwise a newer commit was just published
 			return c
 		}
 	}
@@ -85,7 +85,7 @@ func (f *feed) publish(s *store.Snapshot, events []model.Event, reset bool) {
 	close(last.done)
 }
 
-// Cursor is a place in the history of the state. It belongs to one goroutine.
+// Cursor is a position in the history of the state. It is not safe for concurrent use.
 type Cursor struct {
 	at    *commit
 	state *store.Snapshot // after at
@@ -119,7 +119,7 @@ func (c *Cursor) Drain() (events []model.Event, reset bool) {
 			parts = append(parts, next.events)
 			reset = reset || next.reset
 		}
-		if s := c.at.state.Load(); s != nil { // else there is a next one by now
+		if s := c.at.state.Load(); s != nil { // otherwise a newer commit was just published
 			c.state = s
 			return slices.Concat(parts...), reset
 		}

@@ -13,9 +13,8 @@ import (
 	"github.com/skep-dev/skep/platform/disk"
 )
 
-// forceAlone makes this member the only one: what is not known to be committed is given
-// up, and entries that remove all others are taken as committed. loaded and hard are
-// changed accordingly.
+// forceAlone makes this member the only one. It discards entries not known to be committed and
+// appends, as committed, entries that remove all other members. It updates loaded and hard to match.
 func (m *member) forceAlone(loaded *disk.Loaded, hard *raftpb.HardState) error {
 	commit := hard.GetCommit()
 	loaded.Entries = slices.DeleteFunc(loaded.Entries, func(e *raftpb.Entry) bool { return e.GetIndex() > commit })
@@ -28,10 +27,10 @@ func (m *member) forceAlone(loaded *disk.Loaded, hard *raftpb.HardState) error {
 		return fmt.Errorf("force new cluster: %w", err)
 	}
 	kind := raftpb.ConfChangeAddNode
-	if ids[m.id] { // it votes
-		kind = raftpb.ConfChangeUpdateNode // the address may be another than before
+	if ids[m.id] { // already a voter
+		kind = raftpb.ConfChangeUpdateNode // the address may have changed
 	}
-	// It votes before the others go: a group without a vote is none.
+	// Become a voter before removing the others: raft needs at least one voter.
 	changes := []*raftpb.ConfChange{{Type: kind.Enum(), NodeId: new(m.id), Context: self}}
 	for _, id := range slices.Sorted(maps.Keys(ids)) {
 		if id != m.id {
@@ -61,8 +60,8 @@ func (m *member) forceAlone(loaded *disk.Loaded, hard *raftpb.HardState) error {
 	return nil
 }
 
-// votesAfter returns the members after the entry with an index, from a snapshot, which may be nil,
-// and the entries behind it, and whether they vote.
+// votesAfter returns the members as of index and whether each is a voter, given a snapshot, which may
+// be nil, and the entries that follow it.
 func votesAfter(s *raftpb.Snapshot, entries []*raftpb.Entry, index uint64) (map[uint64]bool, error) {
 	ids := make(map[uint64]bool)
 	for _, id := range s.GetMetadata().GetConfState().GetVoters() {
@@ -86,7 +85,7 @@ func votesAfter(s *raftpb.Snapshot, entries []*raftpb.Entry, index uint64) (map[
 			ids[cc.GetNodeId()] = false
 		case raftpb.ConfChangeAddNode:
 			ids[cc.GetNodeId()] = true
-		case raftpb.ConfChangeUpdateNode: // of its address
+		case raftpb.ConfChangeUpdateNode: // only the address changes
 		}
 	}
 	return ids, nil

@@ -10,7 +10,7 @@ import (
 	"github.com/skep-dev/skep/api"
 )
 
-// The names that a manager's health service knows.
+// Service names in a manager's health service.
 const (
 	// HealthRaft is the service of the TCP server. It must serve before Run is called, for
 	// the leader calls back during a join.
@@ -19,8 +19,8 @@ const (
 	HealthControl = "ControlAPI"
 )
 
-// Health is a Health service. Its zero value knows only the empty name, which always
-// serves.
+// Health implements the health service. Its zero value knows only the empty service name, which is
+// always serving.
 type Health struct {
 	api.UnimplementedHealthServer
 
@@ -28,7 +28,7 @@ type Health struct {
 	status map[string]api.HealthCheckResponse_ServingStatus // nil until the first Set
 }
 
-// Set says whether a service serves.
+// Set sets the serving status of a service.
 func (h *Health) Set(service string, serving bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -16,21 +16,20 @@ import (
 	"github.com/skep-dev/skep/platform/disk"
 )
 
-// ErrLost is what Run returns when the log lacks entries that this member had acknowledged: the
-// disk was damaged, or put back to an older state. Others may count on what it lacks, so it has
-// set its log aside and neither votes nor acknowledges any more. The next Run of a Replica with
-// this directory and a JoinAddr has the others remove the old member, which takes a majority
-// without it, and joins as a new one.
+// ErrLost is returned by Run when the log lacks entries that this member had acknowledged, because the
+// disk was corrupted or rolled back. Other members may rely on those entries, so this member has moved
+// its log aside and no longer votes or acknowledges. The next Run with this directory and a JoinAddr
+// asks the others to remove the old member, which needs a quorum without it, and joins as a new one.
 var ErrLost = errors.New("this manager lost entries of its raft log that it had acknowledged. It comes back as a new member " +
 	"when more than half of the managers run without it; `skep recover` says more")
 
 // errLostEnd is ErrLost before the log is set aside.
 var errLostEnd = errors.New("the raft log lacks acknowledged entries")
 
-// giveUp sets the log aside. This member takes part no more.
+// giveUp moves the log aside. This member no longer participates in raft.
 func (r *Replica) giveUp(w Word) error {
 	w.Lost = true
-	if err := w.save(r.cfg.Dir); err != nil { // first: without it nobody would know why there is no log
+	if err := w.save(r.cfg.Dir); err != nil { // first, to record why the log is missing
 		return err
 	}
 	if err := disk.SetAside(r.cfg.Dir); err != nil {
@@ -41,9 +40,9 @@ func (r *Replica) giveUp(w Word) error {
 	return ErrLost
 }
 
-// replace has the others remove the member that lost its log, and joins as a new one.
+// replace asks the other members to remove the member that lost its log, and joins as a new one.
 func (r *Replica) replace(ctx context.Context, old Word) (*member, error) {
-	if err := disk.SetAside(r.cfg.Dir); err != nil { // cut short the last time
+	if err := disk.SetAside(r.cfg.Dir); err != nil { // the previous attempt may have been interrupted
 		return nil, err
 	}
 	if r.cfg.JoinAddr == "" {
@@ -58,8 +57,8 @@ func (r *Replica) replace(ctx context.Context, old Word) (*member, error) {
 	return r.join(ctx)
 }
 
-// Reclaim puts the log that a member had set aside in its place again, for --force-new-cluster:
-// what it lacks is lost then. Without such a log it does nothing.
+// Reclaim restores a log that was moved aside, for --force-new-cluster. The entries that it lacks are
+// then lost for good. Without such a log, Reclaim does nothing.
 func Reclaim(dir string) error {
 	w, err := LoadWord(dir)
 	if err != nil || !w.Lost {
@@ -74,7 +73,7 @@ func Reclaim(dir string) error {
 	return w.save(dir)
 }
 
-// askToRemove has the manager at cfg.JoinAddr, or the leader that it knows, remove a member.
+// askToRemove asks the manager at cfg.JoinAddr, which forwards to the leader, to remove a member.
 func (r *Replica) askToRemove(ctx context.Context, id uint64) error {
 	conn, err := r.cfg.Dial(ctx, r.cfg.JoinAddr)
 	if err != nil {
@@ -87,14 +86,13 @@ func (r *Replica) askToRemove(ctx context.Context, id uint64) error {
 	return err
 }
 
-// raftError is what the raft library ends with when its log, or what another member sent, is
-// not what it can be.
+// raftError is the panic value used when the raft library finds its log or a received message inconsistent.
 type raftError string
 
 // Error returns the library's text.
 func (f raftError) Error() string { return string(f) }
 
-// recoverRaft makes an error of what raft panicked with. Mistakes of ours stay panics.
+// recoverRaft converts a panic in raft to an error. Runtime errors are bugs and keep panicking.
 func recoverRaft(err *error) {
 	fault := recover()
 	if fault == nil {
@@ -107,18 +105,18 @@ func recoverRaft(err *error) {
 		"If the others run, let it leave (`docker swarm leave --force`) and join again; else see `skep recover`", fault)
 }
 
-// checkWord compares the log with what this member acknowledged and voted, and notes in hard what is
-// known to be agreed. The only manager goes on with what there is, for nobody has more.
+// checkWord verifies the log against this member's recorded vote and acknowledgements, and raises hard's
+// commit index to the recorded one. A sole manager continues with what is left, since no other copy exists.
 func (m *member) checkWord(loaded *disk.Loaded, hard *raftpb.HardState) error {
 	w, last := m.word, loaded.Snapshot.GetMetadata().GetIndex()
 	if n := len(loaded.Entries); n > 0 {
 		last = loaded.Entries[n-1].GetIndex()
 	}
 	switch {
-	case w.RaftID != m.id: // there is none, or the node was another member then
+	case w.RaftID != m.id: // no record, or one from an earlier membership of this node
 		return nil
 	case w.keeps(last, hard):
-		hard.Commit = new(max(hard.GetCommit(), w.Agreed)) // the log notes it only with what comes next
+		hard.Commit = new(max(hard.GetCommit(), w.Agreed)) // the log persists it only with the next write
 		return nil
 	case w.Alone:
 		m.r.cfg.Log.Error("the raft log has lost its end, and no other manager has it: what was changed last is lost",
@@ -129,8 +127,8 @@ func (m *member) checkWord(loaded *disk.Loaded, hard *raftpb.HardState) error {
 	}
 }
 
-// stepRaft gives a message to raft. A leader tells a member what is agreed only up to where it
-// acknowledged: if raft has less, the member has lost it.
+// stepRaft passes a message to raft. The commit index in a heartbeat never exceeds what the member has
+// acknowledged, so if it is beyond the end of the log, the member has lost entries.
 func (m *member) stepRaft(msg *raftpb.Message) (err error) {
 	if msg.GetType() == raftpb.MsgHeartbeat {
 		defer func() {
@@ -146,8 +144,8 @@ func (m *member) stepRaft(msg *raftpb.Message) (err error) {
 	return m.raw.Step(msg)
 }
 
-// hasLost reports whether a member refuses entries because it lacks what it had acknowledged. Raft would send the
-// same again and again, as fast as the network carries it. The next heartbeat tells the member what it has lost.
+// hasLost reports whether a member rejects an append because it lacks entries that it had acknowledged. Raft
+// would resend them in a tight loop. The member detects its loss at the next heartbeat.
 func (m *member) hasLost(refusal *raftpb.Message) bool {
 	lost := false
 	m.raw.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {

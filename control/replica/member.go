@@ -30,7 +30,7 @@ type member struct {
 	last    uint64          // index of the last entry of the log, proposals included
 	conf    *raftpb.ConfState
 	ros     *roster // after the entry applied, as is conf
-	// joined is what this member was told when it joined, until its log reaches that far.
+	// joined is the membership received on joining. It is used until the log catches up.
 	joined *api.ClusterSnapshot
 	// moves are the verified addresses of members that the log does not have yet.
 	moves map[uint64]string
@@ -43,16 +43,16 @@ type member struct {
 	reads    reads
 
 	heard   heard
-	unheard int // ticks since the leader was heard
-	// unsure counts down the ticks for which a member that was started again does not vote.
+	unheard int // ticks since the last message from the leader
+	// unsure counts down the ticks during which a restarted member withholds its vote.
 	unsure    int
 	writes    writes
-	word      Word // as it lies on disk
-	tried     Word // the last one that was to be written
-	wordDue   bool // wordTimer runs
-	wordNow   bool // it has fired
+	word      Word // as persisted on disk
+	tried     Word // the last one whose write was attempted
+	wordDue   bool // wordTimer is running
+	wordNow   bool // wordTimer has fired
 	wordTimer *time.Timer
-	// After the death of a leader this member stands for election when standTimer fires, see death.go.
+	// After a leader fails, this member campaigns when standTimer fires; see death.go.
 	standTimer *time.Timer
 	standEvery time.Duration
 	standUntil time.Time
@@ -114,8 +114,7 @@ func (m *member) close() {
 }
 
 func (m *member) loop(ctx context.Context) error {
-	// The first tick comes after a random part of the interval: members whose ticks fall on
-	// one instant stand for election at one instant, and split the votes.
+	// Jitter the first tick: members that tick in lockstep campaign simultaneously and split the vote.
 	period := 1 + mathrand.N(m.r.Tick())
 	ticker := time.NewTicker(period)
 	defer ticker.Stop()
@@ -132,7 +131,7 @@ func (m *member) loop(ctx context.Context) error {
 			return ErrRemoved
 		}
 		m.write()
-		if first && m.alone() { // nobody to wait for
+		if first && m.alone() { // a sole voter need not wait for an election timeout
 			if err := m.raw.Campaign(); err != nil {
 				return fmt.Errorf("start raft: %w", err)
 			}
@@ -176,7 +175,7 @@ func (m *member) loop(ctx context.Context) error {
 		case msg := <-m.r.inbox:
 			m.step(msg)
 			m.stepQueued()
-			m.admit() // one of them may say that a new member has the log
+			m.admit() // a message may show that a learner has caught up
 		case u := <-updates:
 			m.propose(collect(u, updates))
 		case done := <-reads:
@@ -195,12 +194,12 @@ func (m *member) loop(ctx context.Context) error {
 	}
 }
 
-// quiet reports whether time does not matter: a leader without other members has nobody to
-// tell that it lives, and nobody who could be elected.
+// quiet reports whether ticking can stop: a leader without other members sends no heartbeats and
+// cannot be replaced.
 func (m *member) quiet() bool { return m.isLeader && m.alone() && len(m.conf.GetLearners()) == 0 }
 
-// askAround has a member without a vote, when it hears of no leader, say something to the
-// others: it hears then if it was removed. Those with a vote ask for votes.
+// askAround makes a learner that has lost contact with the leader probe the other members, whose replies
+// reveal whether it was removed. Voters find that out when they request votes.
 func (m *member) askAround() {
 	ros := m.r.members.Load()
 	if m.unheard++; ros.votes() || m.unheard%electionTick != 0 {
@@ -215,7 +214,7 @@ func (m *member) askAround() {
 	m.send(msgs)
 }
 
-// alone reports whether this member has the only vote.
+// alone reports whether this member is the only voter.
 func (m *member) alone() bool { return m.r.members.Load().alone() }
 
 // collect takes what else is queued, so that one write to disk serves many updates.
@@ -267,7 +266,7 @@ func (m *member) step(msg *raftpb.Message) {
 	}
 }
 
-// handleReady does what raft asks for: send, apply, and have the disk keep what it must.
+// handleReady processes a raft Ready: it sends messages, queues disk writes and applies entries.
 func (m *member) handleReady() error {
 	rd := m.raw.Ready()
 	m.noteRole(rd)
@@ -300,7 +299,7 @@ func (m *member) handleReady() error {
 	return m.maybeSnapshot()
 }
 
-// noteRole gives up what is in flight, and what waits to be read, when the term or the role changed.
+// noteRole fails the proposals in flight and the pending reads when the term or the role has changed.
 func (m *member) noteRole(rd raft.Ready) {
 	st := m.raw.BasicStatus()
 	leads := st.RaftState == raft.StateLeader
@@ -319,7 +318,7 @@ func (m *member) noteRole(rd raft.Ready) {
 	m.isLeader, m.term = leads, st.GetTerm()
 }
 
-// notePublished tells others who leads; they may write once the no-op of the term, and so
+// notePublished publishes the current leader. Writes are allowed once the term's no-op entry, and so
 // everything before it, is applied.
 func (m *member) notePublished() {
 	st := m.raw.BasicStatus()

@@ -19,7 +19,7 @@ import (
 	"github.com/skep-dev/skep/core/model"
 )
 
-// errQuorum is what a removal that would endanger the quorum gets.
+// errQuorum is returned for a removal that would endanger the quorum.
 var errQuorum = &model.Error{
 	Kind: model.Precondition,
 	Text: "raft: member cannot be removed, because removing it may result in loss of quorum",
@@ -59,22 +59,22 @@ func rosterOf(self uint64, membership *api.ClusterSnapshot) *roster {
 	return ros
 }
 
-// leave ends a member that was removed, but for the second of two: if the first one was
-// killed before it had noted that this is agreed, it needs the second's vote once more. So
-// the second goes on until the first one tells it.
+// leave stops a member that was removed, unless only one voter remains. If that voter is killed
+// before it persists the commit of the removal, it needs this member's vote once more. So this
+// member keeps running until the remaining voter confirms the removal.
 func (m *member) leave() {
 	m.removed = m.removed || len(m.conf.GetVoters()) > 1
-	m.unheard = electionTick - 1 // ask at once
+	m.unheard = electionTick - 1 // probe at the next tick
 }
 
-// setRoster takes over the membership after the entry applied.
+// setRoster sets the membership as of the last applied entry.
 func (m *member) setRoster(ros *roster) {
 	m.ros = ros
 	m.publishRoster(m.known())
 }
 
-// known returns the membership with what this member was told when it joined: until its own
-// log says that it did, that is newer.
+// known returns the membership merged with the one received on joining, which is newer until the
+// log reaches this member's own join.
 func (m *member) known() *roster {
 	if m.joined == nil || m.ros.members[m.id] != nil || m.ros.removed[m.id] {
 		return m.ros
@@ -92,7 +92,7 @@ func (m *member) known() *roster {
 	return ros
 }
 
-// publishRoster tells others of the membership and connects to the peers in it.
+// publishRoster publishes the membership and connects to its peers.
 func (m *member) publishRoster(ros *roster) {
 	ros = m.withMoves(ros)
 	ros.voters = slices.Clone(m.conf.GetVoters())
@@ -119,8 +119,8 @@ func (m *member) applyConfChange(e *raftpb.Entry) error {
 		rm.Status = nil
 		rm.RaftId = id
 		ros.members[id] = rm
-		delete(m.moves, id)     // if the entry is the older, the member's next call says so
-		delete(ros.removed, id) // one that was, and is alone by force
+		delete(m.moves, id)     // if the entry is stale, the member's next RPC corrects it
+		delete(ros.removed, id) // a removed member may have forced a new cluster
 	case raftpb.ConfChangeRemoveNode:
 		delete(ros.members, id)
 		ros.removed[id] = true
@@ -142,7 +142,7 @@ func (m *member) applyConfChange(e *raftpb.Entry) error {
 	return nil
 }
 
-// canRemove reports whether a quorum of those left would be reachable.
+// canRemove reports whether a quorum of the remaining voters would be reachable.
 func (m *member) canRemove(id uint64) bool {
 	left := slices.DeleteFunc(slices.Clone(m.conf.GetVoters()), func(voter uint64) bool { return voter == id })
 	reachable := 0
@@ -162,11 +162,11 @@ func (m *member) changing() *pending {
 	return nil
 }
 
-// maxBehind is how many entries a new member may still miss when it begins to vote.
+// maxBehind is how many entries a learner may lag behind when it is promoted to voter.
 const maxBehind = 256
 
-// admit gives new members their vote once they have the log. Until then nothing waits for
-// them: one that never comes back from joining does not take the quorum away.
+// admit promotes learners to voters once they have caught up. Until then they do not count toward
+// the quorum, so a join that never completes cannot break it.
 func (m *member) admit() {
 	if m.head == nil || len(m.conf.GetLearners()) == 0 || m.changing() != nil {
 		return
@@ -187,7 +187,7 @@ func (m *member) admit() {
 	}
 }
 
-// proposeConf proposes a change of membership and returns where its result will come.
+// proposeConf proposes a membership change and returns a channel that receives the result.
 func (m *member) proposeConf(cc *raftpb.ConfChange) (<-chan error, error) {
 	if m.head == nil {
 		return nil, noLeader()
@@ -204,9 +204,9 @@ func (m *member) proposeConf(cc *raftpb.ConfChange) (<-chan error, error) {
 	return done, nil
 }
 
-// changeMembership has the owner make a change, which it may refuse, and waits until it is
-// applied. A nil change is none. One change is in flight at a time; the next one is decided
-// about when it is applied.
+// changeMembership runs decide in the owner goroutine, proposes the change it returns, if any, and
+// waits until that is applied. Only one change is in flight at a time: decide runs after the
+// previous one has been applied.
 func (r *Replica) changeMembership(ctx context.Context, decide func(*member) (*raftpb.ConfChange, error)) error {
 	for {
 		var done <-chan error
@@ -241,8 +241,8 @@ func (r *Replica) changeMembership(ctx context.Context, decide func(*member) (*r
 	}
 }
 
-// AddMember makes a node a member, or changes its address, and returns its raft id. It votes
-// once it has the log. Only the leader can. Denied when the node is to be a worker.
+// AddMember adds a node as a member, or updates its address, and returns its raft ID. A new member becomes a
+// voter once it has caught up. It works only on the leader, and returns Denied if the node's desired role is worker.
 func (r *Replica) AddMember(ctx context.Context, nodeID, addr string) (uint64, error) {
 	var id uint64
 	err := r.changeMembership(ctx, func(m *member) (*raftpb.ConfChange, error) {
@@ -258,7 +258,7 @@ func (r *Replica) AddMember(ctx context.Context, nodeID, addr string) (uint64, e
 			}
 			kind = raftpb.ConfChangeUpdateNode
 		} else {
-			// A node that was demoted and has its old certificate still may ask as well.
+			// A demoted node that still has its manager certificate can get here too.
 			if n := m.head.Node(nodeID); n != nil && n.GetSpec().GetDesiredRole() != api.NodeRole_MANAGER {
 				return nil, model.Errorf(model.Denied, "raft: node %s is not to be a manager: promote it first", nodeID)
 			}
@@ -273,8 +273,8 @@ func (r *Replica) AddMember(ctx context.Context, nodeID, addr string) (uint64, e
 	return id, err
 }
 
-// RemoveMember removes a member. Only the leader can. Precondition when too few of the
-// others would be reachable; nil when it is no member.
+// RemoveMember removes a member. It works only on the leader. It returns Precondition if too few of
+// the remaining voters would be reachable, and nil if raftID is not a member.
 func (r *Replica) RemoveMember(ctx context.Context, raftID uint64) error {
 	return r.changeMembership(ctx, func(m *member) (*raftpb.ConfChange, error) {
 		if m.head == nil {
@@ -329,7 +329,7 @@ func (m *member) transfer() error {
 	return nil
 }
 
-// successor returns the reachable member with a vote whose log is longest, raft.None without one.
+// successor returns the reachable voter with the longest log, or raft.None if there is none.
 func (m *member) successor() uint64 {
 	var best, match uint64
 	for id, p := range m.raw.Status().Progress {
@@ -340,8 +340,8 @@ func (m *member) successor() uint64 {
 	return best
 }
 
-// handOver has another member stand for election at once, because this one can write no more: the
-// others would notice only after an election timeout.
+// handOver makes another member campaign immediately because this one can no longer write. Otherwise
+// the others would notice only after an election timeout.
 func (m *member) handOver(ctx context.Context) {
 	p := m.r.peers.get(m.successor())
 	if p == nil || p.conn.Load() == nil {
@@ -349,7 +349,7 @@ func (m *member) handOver(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, electionTick*m.r.Tick())
 	defer cancel()
-	// The last entries are still on their way. Whoever has them already gives no vote to a member without.
+	// Let the last entries arrive: members that have them do not vote for one that does not.
 	select {
 	case <-time.After(m.r.Tick()):
 	case <-ctx.Done():
@@ -369,7 +369,7 @@ func newRaftID(ros *roster) uint64 {
 		var b [8]byte
 		rand.Read(b[:])
 		id := binary.BigEndian.Uint64(b[:])
-		// The highest ids are raft's own.
+		// The highest IDs are reserved by raft.
 		if id != raft.None && id < 1<<63 && ros.members[id] == nil && !ros.removed[id] {
 			return id
 		}

@@ -30,13 +30,13 @@ func NewMemory(initial *store.Snapshot) *Memory {
 // View returns the newest state.
 func (m *Memory) View() *store.Snapshot { return m.feed.view() }
 
-// Read returns the newest state. It never fails but with ctx's error.
+// Read returns the newest state. It fails only with ctx's error.
 func (m *Memory) Read(ctx context.Context) (*store.Snapshot, error) { return m.feed.view(), ctx.Err() }
 
 // Follow returns a cursor at the newest state.
 func (m *Memory) Follow() *Cursor { return m.feed.follow() }
 
-// Update implements State. It never fails but with fn's error or ctx's.
+// Update implements State. It fails only with fn's error, ctx's error, or if the entry is too large.
 func (m *Memory) Update(ctx context.Context, fn func(*store.Tx) error) (*store.Snapshot, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err

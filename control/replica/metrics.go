@@ -46,7 +46,7 @@ func (m *metrics) leader(leading bool) {
 	m.isLeader.Set(0)
 }
 
-// applied notes how long an entry of an update took through the log.
+// applied records the time from proposing an update's entry to applying it.
 func (m *metrics) applied(p *pending) {
 	if !p.conf {
 		m.transaction.Observe(time.Since(p.proposed).Seconds())

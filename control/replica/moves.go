@@ -15,10 +15,10 @@ import (
 	"github.com/skep-dev/skep/core/model"
 )
 
-// A manager whose address has changed names the new one in its calls. The others dial it, and use it if that node's
-// certificate answers there. This needs no quorum. The leader then records the address in the log.
+// A manager whose address has changed sends the new one with its RPCs. The others dial it, and adopt it if it serves
+// that node's certificate. This needs no quorum. The leader then records the address in the log.
 
-// recheckPause is how long a member's address is left alone after a check.
+// recheckPause is the minimum time between two checks of a member's address.
 const recheckPause = time.Second
 
 // withMoves returns a roster with the addresses that are newer than the log.
@@ -32,14 +32,14 @@ func (m *member) withMoves(ros *roster) *roster {
 	return ros
 }
 
-// movedTo returns the address that a member is known to have whatever the log says, or "".
+// movedTo returns the address that overrides the log's for a member, or "".
 func (m *member) movedTo(id uint64) string {
 	if id != m.id {
 		return m.moves[id]
 	}
 	host, _, _ := net.SplitHostPort(m.r.cfg.Addr)
 	if ip, err := netip.ParseAddr(host); host == "" || err == nil && ip.IsUnspecified() {
-		return "" // the leader completed it
+		return "" // the leader filled in the host
 	}
 	return m.r.cfg.Addr
 }
@@ -88,7 +88,7 @@ func (r *Replica) Locate(ctx context.Context, addr string) error {
 	return r.call(ctx, func(m *member) { m.noteMove(rm.GetRaftId(), addr) })
 }
 
-// verify looks in the background for a member at an address. Without one, it asks the other members for it.
+// verify checks in the background whether member id is at addr. If addr is empty, it asks the other members for it.
 func (t *transport) verify(id uint64, addr string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -118,7 +118,7 @@ func (t *transport) verify(id uint64, addr string) {
 	})
 }
 
-// seekMoved has a member that hears of no leader ask the reachable members where the others are.
+// seekMoved makes a member without a leader ask the reachable members for the addresses of the unreachable ones.
 func (m *member) seekMoved() {
 	if m.isLeader || m.unheard%(2*electionTick) != 0 {
 		return

@@ -11,27 +11,27 @@ import (
 	"github.com/skep-dev/skep/platform/disk"
 )
 
-// Peeked is what the log of a manager that need not run says.
+// Peeked is the content of a manager's log, read without running the manager.
 type Peeked struct {
 	// Self is the member that the log belongs to.
 	Self *api.RaftMember
-	// Members are the managers by what is committed, Snapshot's state that of the newest
-	// snapshot; both are nil where no key opens the log.
+	// Members is the committed membership, and State is the state in the newest snapshot. Both are
+	// nil if no key decrypts the log.
 	Members []*api.RaftMember
 	State   *api.StoreSnapshot
-	// Removed are the raft ids of those that are members no more.
+	// Removed are the raft IDs of former members.
 	Removed []uint64
 	Disk    *disk.Peeked
-	// Votes says which members vote. Of a log that no key opens it is that of the snapshot.
+	// Votes reports which members are voters. If no key decrypts the log, it comes from the snapshot.
 	Votes map[uint64]bool
-	// Word is what the others count on. Aside says that the log had less and was set aside.
+	// Word is the recorded vote state. Aside reports that the log lacked acknowledged entries and was moved aside.
 	Word  Word
 	Aside bool
 }
 
-// Peek reads the log in dir without changing anything, as far as keys open it.
+// Peek reads the log in dir, as far as keys decrypt it, without modifying anything.
 func Peek(dir string, log *slog.Logger, keys ...[]byte) (*Peeked, error) {
-	word, _ := LoadWord(dir) // a damaged file is written anew, and says nothing until then
+	word, _ := LoadWord(dir) // a corrupt file counts as empty until it is rewritten
 	aside := word.Lost && !disk.Exists(dir)
 	if aside {
 		dir = disk.Aside(dir)

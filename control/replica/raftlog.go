@@ -5,7 +5,7 @@ import (
 	"log/slog"
 )
 
-// raftLogger passes what the raft library says on to slog; its information is our debug.
+// raftLogger adapts the raft library's logger to slog. Info messages are logged at debug level.
 type raftLogger struct{ log *slog.Logger }
 
 func (l raftLogger) say(level slog.Level, text string) {
@@ -22,7 +22,7 @@ func (l raftLogger) Warningf(f string, v ...any) { l.say(slog.LevelWarn, fmt.Spr
 func (l raftLogger) Error(v ...any)              { l.say(slog.LevelError, fmt.Sprint(v...)) }
 func (l raftLogger) Errorf(f string, v ...any)   { l.say(slog.LevelError, fmt.Sprintf(f, v...)) }
 
-// Fatal and Panic mean that the log, or a message, is not what it can be; see recoverRaft.
+// Fatal and Panic mean that the log or a message is inconsistent; see recoverRaft.
 
 func (l raftLogger) Fatal(v ...any)            { panic(raftError(fmt.Sprint(v...))) }
 func (l raftLogger) Fatalf(f string, v ...any) { panic(raftError(fmt.Sprintf(f, v...))) }

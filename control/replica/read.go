@@ -10,13 +10,12 @@ import (
 	"github.com/skep-dev/skep/core/store"
 )
 
-// readTicks is after how many ticks a round that nobody answered is given up. A leader that
-// has lost its majority stops to lead within two election timeouts, and answers then.
+// readTicks is the timeout of an unconfirmed round. A leader that has lost its quorum steps down
+// within two election timeouts, which fails the round.
 const readTicks = 2*electionTick + 1
 
-// reads are the calls of Read on their way through the owner. One round of heartbeats, to
-// which a majority must answer, serves all that came before it; those that come meanwhile
-// share the next one.
+// reads tracks the pending calls of Read. One round of heartbeats, acknowledged by a quorum, serves
+// all calls that arrived before it began; calls that arrive meanwhile share the next round.
 type reads struct {
 	waiting []chan<- error // for the next round; from maxPending on callers wait
 	round   []chan<- error // for the round under way
@@ -32,7 +31,7 @@ func (r *Replica) Read(ctx context.Context) (*store.Snapshot, error) {
 		return nil, model.ErrUnconfirmed
 	}
 	if r.members.Load().alone() {
-		return r.feed.view(), nil // nobody else can have been elected
+		return r.feed.view(), nil // no other member can have been elected
 	}
 	done := make(chan error, 1)
 	select {
@@ -55,11 +54,11 @@ func (r *Replica) Read(ctx context.Context) (*store.Snapshot, error) {
 	}
 }
 
-// read takes a read, and what else is queued.
+// read accepts a read along with any others that are queued.
 func (m *member) read(first chan<- error) {
 	m.reads.waiting = append(m.reads.waiting, first)
 	for range len(m.r.reads) {
-		m.reads.waiting = append(m.reads.waiting, <-m.r.reads) // nobody else receives
+		m.reads.waiting = append(m.reads.waiting, <-m.r.reads) // the owner is the only receiver, so this cannot block
 	}
 	if m.head == nil {
 		m.dropReads()
@@ -90,14 +89,14 @@ func (m *member) noteReads(states []raft.ReadState) {
 	if len(m.reads.round) == 0 {
 		return
 	}
-	// Raft waits for the answers of others even when they have lost their votes meanwhile.
+	// Raft keeps waiting for other members even if they have since ceased to be voters.
 	if m.isLeader && m.alone() || m.reads.heard && m.applied >= m.reads.index {
 		m.answerRound(nil)
 		m.beginRound()
 	}
 }
 
-// tickReads gives a round up for which time has run out.
+// tickReads fails a round that has timed out.
 func (m *member) tickReads() {
 	if len(m.reads.round) == 0 {
 		return
@@ -116,7 +115,7 @@ func (m *member) answerRound(err error) {
 	m.reads.round = m.reads.round[:0]
 }
 
-// dropReads refuses all reads, for this member does not lead.
+// dropReads fails all reads because this member is not the leader.
 func (m *member) dropReads() {
 	m.answerRound(model.ErrUnconfirmed)
 	m.reads.round, m.reads.waiting = m.reads.waiting, m.reads.round

@@ -30,18 +30,18 @@ type Replica struct {
 	ready   chan struct{}        // closed when raft runs
 	stopped chan struct{}        // closed when Run has returned
 
-	stopping chan struct{} // closed when the owner stops to listen
+	stopping chan struct{} // closed when the owner stops receiving
 
 	status  atomic.Pointer[term]
 	members atomic.Pointer[roster]
-	// lastLeader is the member that was last heard as the leader.
+	// lastLeader is the last leader that this member received a message from.
 	lastLeader atomic.Uint64
-	// membersChanged is closed and replaced after members was.
+	// membersChanged is closed and replaced after each change of members.
 	membersChanged atomic.Pointer[chan struct{}]
 }
 
-// term is what the owner says about leadership. A new one replaces the old, whose
-// changed is then closed.
+// term is the leadership status that the owner publishes. When it is replaced, its changed channel
+// is closed.
 type term struct {
 	leader  uint64 // 0 when unknown
 	term    uint64
@@ -58,7 +58,7 @@ type roster struct {
 	voters  []uint64 // never changed
 }
 
-// votes reports whether the member itself has a vote, alone whether nobody else has one.
+// votes reports whether this member is a voter; alone, whether it is the only one.
 func (ros *roster) votes() bool { return slices.Contains(ros.voters, ros.self) }
 func (ros *roster) alone() bool { return len(ros.voters) == 1 && ros.votes() }
 
@@ -102,10 +102,10 @@ func (r *Replica) Follow() *Cursor { return r.feed.follow() }
 // Ready is closed when this member has its log and takes part in raft.
 func (r *Replica) Ready() <-chan struct{} { return r.ready }
 
-// Votes reports whether this member has a vote. A new one gets it once it has the log.
+// Votes reports whether this member is a voter. A new member becomes one once it has caught up.
 func (r *Replica) Votes() bool { return r.members.Load().votes() }
 
-// Voters returns those of Members that have a vote: changes need a majority of them.
+// Voters returns the Members that are voters. Commits need a majority of them.
 func (r *Replica) Voters() []*api.RaftMember {
 	ros := r.members.Load()
 	return slices.DeleteFunc(r.Members(), func(m *api.RaftMember) bool { return !slices.Contains(ros.voters, m.GetRaftId()) })
@@ -173,7 +173,7 @@ func (r *Replica) runTerm(ctx context.Context, s *term, lead func(context.Contex
 	return err
 }
 
-// Lost returns since when no leader is known, and the zero time while one is.
+// Lost returns the time at which the leader was lost, or the zero time while a leader is known.
 func (r *Replica) Lost() time.Time { return r.status.Load().lost }
 
 // Members returns the members in the order of their raft ids, with their status as this
@@ -195,7 +195,7 @@ func (r *Replica) Members() []*api.RaftMember {
 	return out
 }
 
-// MembersChanged returns a channel that is closed when a member may have come, gone or moved.
+// MembersChanged returns a channel that is closed when a member may have joined, left or changed its address.
 func (r *Replica) MembersChanged() <-chan struct{} { return *r.membersChanged.Load() }
 
 // call runs f in the owner goroutine and waits until it ran.
@@ -235,5 +235,5 @@ func (r *Replica) publishStatus(leader, number uint64, leading bool) {
 
 var _ State = (*Replica)(nil)
 
-// noLeader is what an update gets from a member that does not lead.
+// noLeader returns the error for an update on a member that is not the leader.
 func noLeader() error { return model.ErrNoLeader }

@@ -23,7 +23,7 @@ import (
 )
 
 const (
-	// joinTimeout bounds a join but for the time of an election.
+	// joinTimeout is the timeout of a join, not counting the time for an election.
 	joinTimeout = 5 * time.Second
 	// voteCheckTimeout bounds the check that a candidate can be reached.
 	voteCheckTimeout = 2 * time.Second
@@ -70,7 +70,7 @@ func (s raftServer) StreamRaftMessage(
 	return stream.SendAndClose(&api.StreamRaftMessageResponse{})
 }
 
-// join puts the next part of a message to those before it.
+// join appends the next part of a message to the parts received so far.
 func join(whole, part *raftpb.Message) (*raftpb.Message, error) {
 	switch {
 	case whole == nil:
@@ -89,7 +89,7 @@ func join(whole, part *raftpb.Message) (*raftpb.Message, error) {
 	return whole, nil
 }
 
-// receive hands a message to the owner. It blocks while too many wait.
+// receive passes a message to the owner. It blocks while the inbox is full.
 func (r *Replica) receive(ctx context.Context, msg *raftpb.Message) error {
 	select {
 	case <-r.ready:
@@ -130,14 +130,14 @@ func (r *Replica) receive(ctx context.Context, msg *raftpb.Message) error {
 	}
 }
 
-// inProcess reports whether a message is only what a leader tells itself: it is asked by RPC to
-// write and to read.
+// inProcess reports whether a message type is used only within the leader: other managers forward
+// writes and reads by RPC instead.
 func inProcess(t raftpb.MessageType) bool {
 	return t == raftpb.MsgProp || t == raftpb.MsgReadIndex || t == raftpb.MsgReadIndexResp
 }
 
-// checkSender refuses messages that come from another node than the member's: else a
-// certificate that was a manager's once could speak for those that still are.
+// checkSender rejects messages sent by a node other than the member's own. Otherwise the
+// certificate of a former manager could be used to impersonate a current one.
 func (r *Replica) checkSender(ctx context.Context, ros *roster, from uint64) error {
 	caller, _, err := r.cfg.Caller(ctx)
 	if err != nil {
@@ -157,10 +157,10 @@ func (r *Replica) checkSender(ctx context.Context, ros *roster, from uint64) err
 	return nil
 }
 
-// certifiedSince reports whether the caller shows a newer certificate than the one that the
-// state has of its node: what the state says is old then, and the certificate, which says
-// that the node is a manager, is right. That of a node that was demoted is in the state, or
-// older than what is: of two that begin in one minute, as they are dated, neither is newer.
+// certifiedSince reports whether the caller's certificate is newer than the one recorded for its node.
+// If so, the local state is stale and the certificate's manager role is correct. A demoted node's
+// certificate is the recorded one or older. Certificates are dated to the minute, so of two issued in
+// the same minute neither is newer.
 func (r *Replica) certifiedSince(ctx context.Context, node *api.Node) bool {
 	if r.cfg.CallerCertificate == nil {
 		return false
@@ -170,11 +170,11 @@ func (r *Replica) certifiedSince(ctx context.Context, node *api.Node) bool {
 	return err == nil && shown != nil && shown.NotBefore.After(known[0].NotBefore)
 }
 
-// keyAddr is where a member says in its calls that it can be reached.
+// keyAddr is the metadata key in which a member advertises its address.
 const keyAddr = "skep-raft-addr"
 
-// learn makes the address of a sender known that is in no log of ours yet, or new: those who know it
-// may be away.
+// learn picks up the advertised address of a sender that has moved or is not in the local log yet,
+// because the members that know it may be down.
 func (r *Replica) learn(ctx context.Context, ros *roster, from uint64) error {
 	md, _ := metadata.FromIncomingContext(ctx)
 	addr := md.Get(keyAddr)
@@ -236,7 +236,7 @@ type membershipServer struct {
 }
 
 // MembershipServer returns the service by which managers join and leave. Only the leader
-// serves it; forwarding to the leader is for others.
+// serves it; the caller is responsible for forwarding to the leader.
 func (r *Replica) MembershipServer() api.RaftMembershipServer { return membershipServer{r: r} }
 
 // Join makes the caller a member after checking that it can be reached.
@@ -271,10 +271,10 @@ func (s membershipServer) Join(ctx context.Context, req *api.JoinRequest) (*api.
 	return res, nil
 }
 
-// keyLevel is where a member says which level of the swarm's records it knows when it joins.
+// keyLevel is the metadata key in which a joining member reports the record level that it supports.
 const keyLevel = "skep-level"
 
-// levelOf returns the level that the caller of Join says it knows. Older versions say nothing.
+// levelOf returns the level reported by the caller of Join. Older versions report none and get model.LevelBase.
 func levelOf(ctx context.Context) model.Level {
 	md, _ := metadata.FromIncomingContext(ctx)
 	for _, said := range md.Get(keyLevel) {

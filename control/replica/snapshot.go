@@ -16,14 +16,14 @@ import (
 	"github.com/skep-dev/skep/core/store"
 )
 
-// snapshots is where taking snapshots and rotating the key stand.
+// snapshots tracks the progress of snapshots and key rotation.
 type snapshots struct {
 	last   uint64         // index of the newest one
 	busy   bool           // one is being written
 	next   uint64         // index of that one
 	wait   sync.WaitGroup // for the goroutine that writes it
 	failed time.Time      // when one last failed
-	wanted bool           // for a member that the newest one lacks
+	wanted bool           // requested because the newest one lacks a member
 	size   int            // of the newest one's data
 	logged int            // bytes of the entries kept since the newest one was begun
 	// rotating is set while the log moves to the pending key; done once a snapshot at or
@@ -34,9 +34,9 @@ type snapshots struct {
 
 const snapshotRetry = 10 * time.Second
 
-// The log is also in memory, and read again when a manager starts. So a snapshot is due too when the
-// entries after the last one take half as much as that, and logLeast at least. Of those before it, which
-// spare a member that was away for a moment the snapshot, at most keptMost stay.
+// The log is also held in memory, and replayed at startup. So a snapshot is also due when the entries since
+// the last one reach half its size, and at least logLeast bytes. At most keptMost bytes of earlier entries
+// are retained, so that a briefly disconnected member can catch up without a snapshot.
 const (
 	logLeast = 64 << 20
 	keptMost = 32 << 20
@@ -69,7 +69,7 @@ func (m *member) maybeSnapshot() error {
 func (r *Replica) writeSnapshot(log durable, meta *raftpb.SnapshotMetadata, state *store.Snapshot, ros *roster) {
 	start := time.Now()
 	data, err := encodeState(state, ros)
-	var broken error // nothing more can be saved after it
+	var broken error // a fatal error: the log accepts no further writes
 	if err == nil {
 		broken = log.MarkSnapshot(meta)
 	}
@@ -106,8 +106,8 @@ func (m *member) snapshotWritten(meta *raftpb.SnapshotMetadata, data []byte, err
 	m.failure = m.afterSnapshot()
 }
 
-// forOthers returns the data of a snapshot if other members may ask for it. Who joins later is not in it, and gets
-// a newer one.
+// forOthers returns the snapshot's data if other members may need it, and otherwise nil. A member that joins
+// later is not listed in the snapshot and gets a newer one.
 func forOthers(meta *raftpb.SnapshotMetadata, data []byte) []byte {
 	if len(confIDs(meta.GetConfState())) == 1 {
 		return nil
@@ -139,7 +139,7 @@ func (m *member) afterSnapshot() error {
 			return fmt.Errorf("rotate raft log key: %w", err)
 		}
 		m.snap.rotating = false
-		keepOld = 0 // older ones are sealed with the old key
+		keepOld = 0 // older snapshots are encrypted with the old key
 		if err := m.log.DropBroken(); err != nil {
 			return err
 		}
@@ -148,8 +148,8 @@ func (m *member) afterSnapshot() error {
 	return m.log.Purge(keepOld)
 }
 
-// keep returns how many entries before the snapshot stay in memory: at most a number, as far back as there
-// are any, and no more than keptMost bytes.
+// keep returns how many entries before the snapshot to retain in memory: no more than most, none before
+// first, and at most keptMost bytes.
 func (m *member) keep(most, first uint64) (uint64, error) {
 	bytes := 0
 	for n := range most {
@@ -185,7 +185,7 @@ func (m *member) rotateTo(pending []byte) {
 	m.log.SetKey(bytes.Clone(pending))
 	m.snap.rotating = true
 	m.snap.rotateAt = max(m.last, m.snap.last+1)
-	if m.snap.busy { // it may be sealed with the old key
+	if m.snap.busy { // it may be encrypted with the old key
 		m.snap.rotateAt = max(m.snap.rotateAt, m.snap.next+1)
 	}
 }

@@ -25,7 +25,7 @@ import (
 	"github.com/skep-dev/skep/platform/disk"
 )
 
-// start makes this member ready to take part: from disk, by joining, or as the first.
+// start initializes this member: from disk, by joining, or by bootstrapping a new swarm.
 func (r *Replica) start(ctx context.Context) (*member, error) {
 	if r.cfg.ForceNewCluster {
 		if err := Reclaim(r.cfg.Dir); err != nil {
@@ -103,9 +103,9 @@ func (r *Replica) join(ctx context.Context) (*member, error) {
 	return m, nil
 }
 
-// joinedFile holds the members as they were when this one joined, a ClusterSnapshot. They
-// need this member's vote from then on, so it must know them when it starts again with a
-// log that does not reach that far.
+// joinedFile holds the membership at the time this member joined, as a ClusterSnapshot. The others
+// may need its vote from then on, so it must know them even if it restarts before its log has
+// caught up.
 const joinedFile = "joined"
 
 func saveJoined(dir string, joined *api.ClusterSnapshot) error {
@@ -132,8 +132,8 @@ func loadJoined(dir string) (*api.ClusterSnapshot, error) {
 	return joined, nil
 }
 
-// restart continues what is on disk. errLostEnd when that is less than this member had
-// acknowledged.
+// restart resumes from the log on disk. It returns errLostEnd if the log lacks entries that this
+// member had acknowledged.
 func (r *Replica) restart(ctx context.Context, word Word) (*member, error) {
 	log, loaded, rotating, err := r.load()
 	if err != nil {
@@ -145,8 +145,8 @@ func (r *Replica) restart(ctx context.Context, word Word) (*member, error) {
 	}
 	m := r.newMember(self.GetRaftId())
 	m.log, m.word = log, word
-	// A leader tells within this time if the log was put back to an older state, by which
-	// nobody must be elected.
+	// If the log was rolled back, a leader's heartbeat reveals it within this time. A vote based on
+	// such a log must not elect a leader.
 	m.unsure = unsureTicks
 	if err := m.continueFrom(ctx, loaded); err != nil {
 		return nil, errors.Join(err, log.Close())
@@ -176,7 +176,7 @@ func (m *member) continueFrom(ctx context.Context, loaded *disk.Loaded) error {
 			return err
 		}
 	}
-	for _, e := range loaded.Entries { // before it can vote for or lead what it does not understand
+	for _, e := range loaded.Entries { // before it can vote on or lead a log that it does not understand
 		if err := m.r.checkEntry(e); err != nil {
 			return err
 		}
@@ -202,7 +202,7 @@ func (m *member) continueFrom(ctx context.Context, loaded *disk.Loaded) error {
 		m.last = loaded.Entries[n-1].GetIndex()
 	}
 	noteRemoved(ros, loaded.Entries, hard.GetCommit())
-	if m.r.cfg.JoinAddr != "" { // tells the leader our address, which may have changed
+	if m.r.cfg.JoinAddr != "" { // sends the leader our address, which may have changed
 		if _, err := m.r.askToJoin(ctx); err != nil {
 			return err
 		}
@@ -226,7 +226,7 @@ func noteRemoved(ros *roster, entries []*raftpb.Entry, commit uint64) {
 	}
 }
 
-// raiseState mends what a crash between a snapshot and its hard state leaves.
+// raiseState repairs the hard state after a crash between saving a snapshot and saving the hard state.
 func raiseState(hard *raftpb.HardState, snap *raftpb.Snapshot) *raftpb.HardState {
 	meta := snap.GetMetadata()
 	if hard.GetTerm() < meta.GetTerm() {
@@ -239,8 +239,8 @@ func raiseState(hard *raftpb.HardState, snap *raftpb.Snapshot) *raftpb.HardState
 	}
 }
 
-// load opens the log with the keys there are. rotating is the pending key if the log is
-// not yet wholly sealed with it.
+// load opens the log with the available keys. rotating is the pending key if the log is not yet
+// fully encrypted with it.
 func (r *Replica) load() (log *disk.Log, loaded *disk.Loaded, rotating []byte, err error) {
 	current, pending, err := r.cfg.Keys.DEKs()
 	if err != nil {
@@ -278,7 +278,7 @@ func stoppedTimer() *time.Timer {
 	return t
 }
 
-// createLog makes an empty log for the member and returns its description of itself.
+// createLog creates an empty log for the member and returns its encoded api.RaftMember.
 func (r *Replica) createLog(m *member) ([]byte, error) {
 	key, _, err := r.cfg.Keys.DEKs()
 	if err != nil {

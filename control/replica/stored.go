@@ -11,8 +11,8 @@ import (
 	"github.com/skep-dev/skep/core/store"
 )
 
-// Stored returns what the log in dir says that a manager had when it last ran, as far as it knew
-// that to be agreed, and the index of that. Keys open the log; nothing in dir changes.
+// Stored returns the last state known to be committed in the log in dir, and its index. It decrypts
+// the log with keys and does not modify dir.
 func Stored(dir string, log *slog.Logger, keys ...[]byte) (*api.Snapshot, uint64, error) {
 	p, err := Peek(dir, log, keys...)
 	if err != nil {
@@ -38,7 +38,7 @@ func Stored(dir string, log *slog.Logger, keys ...[]byte) (*api.Snapshot, uint64
 		if _, old := errors.AsType[*model.TooOldError](err); old {
 			return nil, 0, err
 		}
-		if err == nil { // as when it was applied
+		if err == nil { // invalid entries are skipped, as in applyNormal
 			state = next
 		}
 	}

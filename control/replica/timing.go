@@ -29,12 +29,12 @@ func (r *Replica) RoundTrip() (longest time.Duration) {
 	return longest
 }
 
-// FormerLeader returns the node that this member last heard as the leader; "" if it has heard none.
+// FormerLeader returns the last leader that this member received a message from, or "" if there was none.
 func (r *Replica) FormerLeader() string {
 	return r.members.Load().members[r.lastLeader.Load()].GetNodeId()
 }
 
-// roundTrips holds how long the last heartbeats to a member took. The shortest tells the distance, whatever the load.
+// roundTrips holds recent heartbeat round-trip times to a member. The minimum measures latency regardless of load.
 type roundTrips struct {
 	mu    sync.Mutex
 	times [64]time.Duration

@@ -25,20 +25,20 @@ const (
 	peerQueue = 4096
 	// sendWatchdog ends a call that makes no progress.
 	sendWatchdog = 2 * time.Second
-	// patience is how long one message's answer is waited for before the next is sent: on a
-	// near network as long as it takes, which keeps them in order and the calls few; on a far
-	// one answers take longer than the pauses between heartbeats, and would fall behind.
+	// patience is how long to wait for a response before sending the next message. On a low-latency
+	// network the response arrives first, which keeps messages in order and concurrent calls few. On a
+	// high-latency one, responses take longer than the heartbeat interval, and waiting would build a backlog.
 	patience = 10 * time.Millisecond
 	// maxUnanswered bounds the calls to one peer; further messages stay in its queue.
 	maxUnanswered = 256
-	// maxMessage is the most that a receiver takes in one gRPC message.
+	// maxMessage is the largest gRPC message that a receiver accepts.
 	maxMessage = 4 << 20
-	// redialAfter is how often gRPC's pauses between attempts to connect, which grow to 3 s, begin anew. The longer a
-	// connection has failed, the less an instant matters: then it is a tenth of that time.
+	// redialAfter is how often gRPC's connect backoff, which grows to 3 s, is reset. A quick retry matters less
+	// the longer a connection has been down, so the interval grows to a tenth of the downtime.
 	redialAfter = 250 * time.Millisecond
 	redialPart  = 10
-	// maxResolving bounds the unknown members asked for at a time, and those that were told of
-	// and are not in our log yet. Further ones wait for raft to repeat.
+	// maxResolving limits the concurrent address lookups, and the peers that are not in the local
+	// log yet. Further ones wait until raft retries.
 	maxResolving = 16
 )
 
@@ -94,7 +94,7 @@ func (t *transport) get(id uint64) *peer {
 	return t.peers[id]
 }
 
-// set makes the peers those of a roster. Peers that others told of stay until they are
+// set updates the peers to match a roster. Peers learned from other members stay until they are
 // removed.
 func (t *transport) set(ros *roster) {
 	t.mu.Lock()
@@ -166,7 +166,7 @@ func (t *transport) addUnknown(id uint64, addr string) {
 	}
 }
 
-// ask returns the address of a member as the first who knows it says, or "".
+// ask returns a member's address from the first peer that knows it, or "".
 func (t *transport) ask(ros *roster, id uint64) string {
 	ctx, cancel := context.WithTimeout(t.ctx, sendWatchdog)
 	defer cancel()
@@ -205,8 +205,8 @@ func (m *member) send(msgs []*raftpb.Message) {
 	}
 }
 
-// run sends what is queued until ctx ends: in order, which raft does not need and which
-// makes it fast.
+// run sends the queued messages until ctx ends. Raft does not require in-order delivery, but is
+// faster with it.
 func (p *peer) run(ctx context.Context) {
 	conn, err := p.t.r.cfg.Dial(ctx, p.addr)
 	if err != nil {
@@ -233,7 +233,7 @@ func (p *peer) run(ctx context.Context) {
 			return
 		}
 		if msg.GetType() == raftpb.MsgSnap {
-			// Beside the rest, for it takes long and heartbeats must not wait.
+			// Send it concurrently: it is slow, and heartbeats must not wait.
 			calls.Go(func() { p.deliver(ctx, conn, msg) })
 			continue
 		}
@@ -260,7 +260,7 @@ func (p *peer) run(ctx context.Context) {
 	}
 }
 
-// redial has a connection that fails tried again soon, and not all the time.
+// redial retries a failing connection promptly, with a rate limit.
 type redial struct {
 	conn *grpc.ClientConn
 
@@ -291,7 +291,7 @@ func (r *redial) try() {
 	}
 }
 
-// deliver sends one message and tells the owner how it went.
+// deliver sends one message, reports failures and snapshot results to the owner, and returns whether it succeeded.
 func (p *peer) deliver(ctx context.Context, conn *grpc.ClientConn, msg *raftpb.Message) bool {
 	call := metadata.AppendToOutgoingContext(ctx, keyAddr, p.t.r.cfg.Addr)
 	began := time.Now()
@@ -338,7 +338,7 @@ func sendMessage(ctx context.Context, client api.RaftClient, msg *raftpb.Message
 	if err == nil {
 		for _, part := range split(msg) {
 			if err = stream.Send(&api.StreamRaftMessageRequest{Message: part}); err != nil {
-				break // the reason comes with the answer
+				break // CloseAndRecv returns the cause
 			}
 			watchdog.Reset(sendWatchdog)
 		}
@@ -350,7 +350,7 @@ func sendMessage(ctx context.Context, client api.RaftClient, msg *raftpb.Message
 	return err
 }
 
-// split cuts a snapshot into messages that a receiver takes; each repeats all but the data.
+// split splits a snapshot into messages of at most maxMessage bytes. Each repeats all fields except the data.
 func split(msg *raftpb.Message) []*raftpb.Message {
 	size := proto.Size(&api.StreamRaftMessageRequest{Message: msg})
 	if msg.GetType() != raftpb.MsgSnap || size <= maxMessage {

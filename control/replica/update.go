@@ -14,7 +14,7 @@ import (
 	"github.com/skep-dev/skep/core/store"
 )
 
-// update is one call of Update on its way through the owner.
+// update is a call of Update that has been handed to the owner.
 type update struct {
 	fn    func(*store.Tx) error
 	taken atomic.Bool   // by the owner, which then runs fn, or by a caller that gave up
@@ -40,9 +40,8 @@ type waiter struct {
 	result error
 }
 
-// Update implements State. Updates of several callers are in flight together; each sees
-// the changes of those before it, and its answer waits for them, so that no answer rests
-// on an entry that was lost.
+// Update implements State. Concurrent updates are pipelined: each sees the changes of earlier
+// ones and returns only after those are applied, so that no result depends on a lost entry.
 func (r *Replica) Update(ctx context.Context, fn func(*store.Tx) error) (*store.Snapshot, error) {
 	if s := r.status.Load(); !s.leading {
 		return nil, noLeader()
@@ -129,8 +128,8 @@ func (m *member) propose(batch []*update) {
 	m.pending = append(m.pending, proposed...)
 }
 
-// run runs one update for the entry with an index. Without a pending there is nothing to
-// propose and the error, which may be nil, is the answer.
+// run runs one update for the entry at index. If it returns no pending, there is nothing to
+// propose and the error, which may be nil, is the update's result.
 func (m *member) run(u *update, index uint64) (*pending, error) {
 	tx := store.Begin(m.head, index-1, m.r.cfg.Clock())
 	err := u.fn(tx)
@@ -160,8 +159,8 @@ func tooLarge(size int) error {
 	return model.Errorf(model.Exhausted, "raft: raft message is too large and can't be sent: %d bytes, at most %d", size, maxRequest)
 }
 
-// answerAfter answers once the newest of what is in flight is applied: what an update read
-// and what its error says may rest on it.
+// answerAfter notifies w once the newest entry in flight is applied, because what the update read,
+// and so its error, may depend on that entry.
 func (m *member) answerAfter(proposed []*pending, w waiter) {
 	switch {
 	case len(proposed) > 0:
@@ -175,7 +174,7 @@ func (m *member) answerAfter(proposed []*pending, w waiter) {
 	}
 }
 
-// answer tells everybody who waits for the entry.
+// answer notifies all waiters of the entry.
 func (p *pending) answer(err error) {
 	for _, w := range p.waiting {
 		if err != nil {
@@ -186,7 +185,7 @@ func (p *pending) answer(err error) {
 	}
 }
 
-// dropPending gives up all entries in flight: they may or may not be written.
+// dropPending fails all entries in flight. They may or may not be committed.
 func (m *member) dropPending() {
 	for _, p := range m.pending {
 		p.answer(errLostLeadership)
@@ -195,8 +194,8 @@ func (m *member) dropPending() {
 	m.head = nil
 }
 
-// nextRequestID makes the id of a request in etcd's layout: 2 bytes that are 0, 5 bytes of
-// milliseconds, 1 byte that counts.
+// nextRequestID returns a request ID in etcd's layout: 2 zero bytes, 5 bytes of milliseconds and a
+// 1-byte counter.
 func (m *member) nextRequestID() uint64 {
 	now := uint64(time.Now().UnixMilli()) << 8 & (1<<48 - 1)
 	m.requestID = max(m.requestID+1, now)

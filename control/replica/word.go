@@ -15,32 +15,32 @@ import (
 	"github.com/skep-dev/skep/platform/atomicfile"
 )
 
-// Word is what the other members count on from this one: its vote, and the entries that it has
-// acknowledged. It lies in a file of its own beside the log. A log that has less lost its end, which
-// is noticed by it before this member votes again.
+// Word is a member's vote state: its vote and the entries it has acknowledged, which the other members
+// rely on. It is stored in a separate file next to the log, so that a truncated log is detected before
+// the member votes again.
 type Word struct {
-	// RaftID is the member's, 0 without a file.
+	// RaftID is the member's ID, or 0 if there is no file.
 	RaftID uint64 `json:"raft_id,string"`
-	// Term is the newest that it took part in, Vote whom it voted for there.
+	// Term is the member's latest term, and Vote the candidate it voted for in that term.
 	Term uint64 `json:"term"`
 	Vote uint64 `json:"vote,string"`
-	// Agreed is an entry up to which the log is agreed. It may be older than the newest one.
+	// Agreed is an index known to be committed. It may lag behind the commit index.
 	Agreed uint64 `json:"agreed"`
-	// Alone says that nobody else has a vote.
+	// Alone reports that this member is the only voter.
 	Alone bool `json:"alone,omitempty"`
-	// Lost says that the log was found to lack entries which this member had acknowledged: it
-	// takes part again only as a new member.
+	// Lost reports that the log was found to lack entries that this member had acknowledged. The
+	// node can rejoin only as a new member.
 	Lost bool `json:"lost,omitempty"`
 }
 
 const (
 	wordFile = "word.json"
-	// wordAfter is how long entries are agreed before the word says so at the latest. Votes are
-	// noted before they are given.
+	// wordAfter is the longest delay before a new commit index is recorded. Votes are recorded before
+	// they are sent.
 	wordAfter = time.Second
 )
 
-// LoadWord returns the word of the member whose log is in dir, an empty one without a file.
+// LoadWord returns the vote state of the member whose log is in dir, or the zero Word if there is no file.
 func LoadWord(dir string) (Word, error) {
 	var w Word
 	data, err := os.ReadFile(filepath.Join(dir, wordFile))
@@ -71,19 +71,18 @@ func forgetWord(dir string) error {
 	return nil
 }
 
-// keeps reports whether a log that ends with the entry last and has the state hard has all that the
-// others count on.
+// keeps reports whether a log with the given last index and hard state contains everything that w records.
 func (w Word) keeps(last uint64, hard *raftpb.HardState) bool {
 	voted := w.Term == hard.GetTerm() && w.Vote != raft.None && w.Vote != hard.GetVote()
 	return w.Agreed <= last && w.Term <= hard.GetTerm() && !voted
 }
 
-// nextWord returns the word that is to be written with what raft wants kept, nil if it can wait or has not changed:
-// votes are noted before they are given, how far entries are agreed a little later, and so is what could not be written.
+// nextWord returns the vote state to persist along with msgs, or nil if it is unchanged or can wait. Votes are
+// recorded before they are sent; a new commit index, or the retry of a failed write, waits for wordAfter.
 func (m *member) nextWord(msgs []*raftpb.Message) *Word {
 	hard, _, err := m.storage.InitialState()
 	if err != nil {
-		return nil // never by its contract
+		return nil // MemoryStorage never fails here
 	}
 	for _, msg := range msgs {
 		if next := hardState(msg); next != nil {

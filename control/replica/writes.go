@@ -8,29 +8,29 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// A slow disk takes half a second for what it is asked to keep. A leader has to tell the others meanwhile that it
-// lives, and they have to answer it. So another goroutine waits for the disk, for one write at a time. The owner goes
-// on, and sends what rests on a write when that is done.
+// A write to a slow disk can take half a second, during which the leader must keep sending heartbeats and the
+// followers must keep responding. So writes run in another goroutine, one at a time. The owner carries on,
+// and sends the messages that depend on a write once it completes.
 
-// diskTicks is for how long a leader waits for its disk before it has another member lead: as long as the disk
-// does not answer, nobody can write.
+// diskTicks is how long a leader waits for its disk before it transfers leadership: a stalled disk on the
+// leader blocks all writes.
 const diskTicks = 3 * electionTick
 
-// writes is what the disk has to do.
+// writes tracks the disk writes that are queued or in progress.
 type writes struct {
-	next  []*raftpb.Message // what raft wants kept, for the write after the one under way
-	done  chan written      // gets what became of the one under way; nil without one
-	ticks int               // since that began
+	next  []*raftpb.Message // storage messages queued for the next write
+	done  chan written      // receives the result of the current write; nil if there is none
+	ticks int               // since the current write began
 }
 
-// written is what became of a write.
+// written is the result of a write.
 type written struct {
 	msgs []*raftpb.Message
 	word *Word // nil if it is the same as before, or could not be written
 	err  error
 }
 
-// write has the disk keep what there is to keep, unless it is still busy.
+// write starts writing whatever is queued, unless a write is in progress.
 func (m *member) write() {
 	if m.writes.done != nil {
 		return
@@ -45,7 +45,7 @@ func (m *member) write() {
 	go func() { done <- m.r.write(m.log, msgs, word) }()
 }
 
-// write keeps what raft wants kept, and then the word: it must not promise what the log does not have.
+// write persists msgs and then the vote state, which must never be ahead of the log.
 func (r *Replica) write(log durable, msgs []*raftpb.Message, word *Word) written {
 	if r.cfg.slowDisk != nil {
 		r.cfg.slowDisk()
@@ -54,7 +54,7 @@ func (r *Replica) write(log durable, msgs []*raftpb.Message, word *Word) written
 	if w.err != nil || word == nil {
 		return w
 	}
-	if err := word.save(r.cfg.Dir); err != nil { // stops nothing: the log has it all as well
+	if err := word.save(r.cfg.Dir); err != nil { // not fatal: the log holds the same information
 		r.cfg.Log.Warn("cannot record what this manager has acknowledged", slog.Any("error", err))
 		return w
 	}
@@ -102,7 +102,7 @@ func hardState(msg *raftpb.Message) *raftpb.HardState {
 	return &raftpb.HardState{Term: msg.Term, Vote: msg.Vote, Commit: msg.Commit}
 }
 
-// noteWritten goes on with what waited for a write.
+// noteWritten finishes the work that was waiting for a write.
 func (m *member) noteWritten(w written) error {
 	m.writes.done = nil
 	if w.err != nil {
@@ -120,7 +120,7 @@ func (m *member) noteWritten(w written) error {
 	return nil
 }
 
-// remember puts into memory what was made durable.
+// remember applies a persisted message to the in-memory storage.
 func (m *member) remember(msg *raftpb.Message) error {
 	s := msg.GetSnapshot()
 	if !raft.IsEmptySnap(s) {
@@ -150,7 +150,7 @@ func (m *member) append(entries []*raftpb.Entry) error {
 	return m.storage.Append(entries)
 }
 
-// answer sends what raft wants said after something was done, to others and to itself.
+// answer delivers the responses to a completed storage message, to peers and to the local raft node.
 func (m *member) answer(responses []*raftpb.Message) {
 	m.send(responses)
 	for _, msg := range responses {
@@ -163,7 +163,7 @@ func (m *member) answer(responses []*raftpb.Message) {
 	}
 }
 
-// tickDisk has another member lead if the disk does not answer.
+// tickDisk transfers leadership if the disk has stalled.
 func (m *member) tickDisk() {
 	if m.writes.done == nil {
 		return
@@ -171,7 +171,7 @@ func (m *member) tickDisk() {
 	if m.writes.ticks++; m.writes.ticks < diskTicks || !m.isLeader || m.alone() {
 		return
 	}
-	m.writes.ticks = 0 // again after the same time
+	m.writes.ticks = 0 // retry after the same interval
 	m.r.cfg.Log.Warn("the disk of this manager does not answer; another manager shall lead", slog.String("dir", m.r.cfg.Dir),
 		slog.Duration("waited", diskTicks*m.r.Tick()))
 	if err := m.transfer(); err != nil {
@@ -179,8 +179,8 @@ func (m *member) tickDisk() {
 	}
 }
 
-// awaitDisk waits for the write under way. Nobody needs what follows from it any longer, but the last word has to know
-// of a vote in it.
+// awaitDisk waits for the write in progress. Its responses are no longer needed, but the final vote state
+// must include any vote in it.
 func (m *member) awaitDisk() {
 	if m.writes.done == nil {
 		return
