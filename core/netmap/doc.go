@@ -1,10 +1,9 @@
-// Package netmap decides which node must know what of the swarm's networks: which
-// endpoints, behind which service addresses and published ports, on which nodes.
+// Package netmap decides which network records each node needs: endpoints, the service VIPs
+// and published ports they back, and the nodes they run on.
 //
-// A Map follows the stored records and says, for every change, who must hear of which
-// records; what they then hear is an increment made for one node. It belongs to one owner,
-// is rebuilt from the store by a new leader, and the cost of a change grows with the nodes
-// that take part in the network concerned, not with the swarm. Carrying the increments to
-// nodes is control/dispatcher's, addresses are core/alloc's, and what a kernel holds is
-// core/netplan's.
+// A Map tracks the stored records and reports, for every change, which nodes must be notified
+// of which records. It then builds an incremental update for each node. A Map has a single
+// owner, and a new leader rebuilds it from the store. The cost of a change grows with the number
+// of nodes in the affected network, not with the size of the swarm. Package control/dispatcher
+// delivers the updates, core/alloc allocates addresses, and core/netplan computes the kernel state.
 package netmap

@@ -14,17 +14,17 @@ import (
 	"github.com/skep-dev/skep/core/model"
 )
 
-// reservedSPIs are not for associations (RFC 4303, 2.1).
+// reservedSPIs is the number of low SPI values that security associations must not use (RFC 4303, 2.1).
 const reservedSPIs = 256
 
-// espSecret is one of the cluster's keys, ready to derive keys for ESP from.
+// espSecret is a cluster key, prepared for deriving ESP keys.
 type espSecret struct {
 	time uint64
-	// expand is the second half of HKDF: the first one is the same for all keys.
+	// expand is the HKDF expand step. The extract step is the same for all derived keys.
 	expand hash.Hash
 }
 
-// espSecrets makes the cluster's keys ready, newest first.
+// espSecrets prepares the cluster keys for derivation, keeping their order (newest first).
 func espSecrets(keys []*api.EncryptionKey) []espSecret {
 	var out []espSecret
 	for _, k := range keys {
@@ -37,14 +37,14 @@ func espSecrets(keys []*api.EncryptionKey) []espSecret {
 	return out
 }
 
-// espEnd is what the keys for ESP between a node and others depend on.
+// espEnd holds one node's inputs to the derivation of ESP keys.
 type espEnd struct {
 	at netip.Addr
-	// name is a hash of the node's id, epoch and address: it stands for them in keys.
+	// name is a hash of the node's ID, epoch and address. It identifies the node in key derivation.
 	name [sha256.Size]byte
 }
 
-// espEnd returns the node's end, nil if it has no address or epoch.
+// espEnd returns the node's key derivation inputs, or nil if it has no address or epoch.
 func (n *node) espEnd(id string) *espEnd {
 	if n == nil {
 		return nil
@@ -59,11 +59,11 @@ func (n *node) espEnd(id string) *espEnd {
 	return n.end
 }
 
-// espKeys are what a node must know to talk to another: for each of the cluster's keys, newest
-// first, one for each direction. All are received with. The second is sent with: everybody has
-// been told the newest one before it becomes the second, and still has the second when it
-// becomes the third. None without the addresses and epochs of both. In an update they are
-// derived once for all networks.
+// espKeys returns the keys that node needs to communicate with other: one per direction for each
+// cluster key, newest first. All keys are accepted for receiving. The second is used for sending:
+// every node has received the newest key before it becomes the second, and still has the second
+// when it becomes the third. The result is nil unless both nodes have an address and an epoch.
+// The keys are derived once per update and shared by all networks.
 func (m *Map) espKeys(node, other string) []*skepv1.EspKey {
 	keys, known := m.derived[other]
 	if !known {
@@ -80,7 +80,7 @@ func (m *Map) deriveESP(here, there *espEnd) []*skepv1.EspKey {
 	if here == nil || there == nil {
 		return nil
 	}
-	// There are as many of them as pairs of nodes, so they share their memory.
+	// The number of keys grows with the number of node pairs, so they share their allocations.
 	out, records, keys := make([]*skepv1.EspKey, len(m.secrets)), make([]skepv1.EspKey, len(m.secrets)), make([]byte, 0, 2*len(m.secrets)*sha256.Size)
 	for i, s := range m.secrets {
 		k := &records[i]
@@ -93,21 +93,21 @@ func (m *Map) deriveESP(here, there *espEnd) []*skepv1.EspKey {
 	return out
 }
 
-// key derives the key of what one node sends to another, in the memory behind buf. No two senders
-// have the same one, nor has one sender after it has forgotten how far it had counted, or with
-// another address at either end, whose association counts anew: numbers of packets, which must
-// not be used twice with a key, are safe from each other's.
+// key derives the key for traffic from one node to another, using the spare capacity of buf.
+// A packet sequence number must never be reused with the same key. The key therefore differs for
+// each sender, and changes whenever the counter restarts: when the sender loses it (a new epoch),
+// or when the address of either end changes, which creates a new security association.
 func (s espSecret) key(buf []byte, from, to *espEnd) (key, rest []byte) {
 	s.expand.Reset()
 	_, _ = s.expand.Write(from.name[:]) // a hash never fails
 	_, _ = s.expand.Write(to.name[:])
-	_, _ = s.expand.Write([]byte{1}) // HKDF's first block is enough
+	_, _ = s.expand.Write([]byte{1}) // one HKDF block is enough
 	sum := s.expand.Sum(buf)
 	return sum[:model.ESPKeySize:model.ESPKeySize], sum[len(sum):]
 }
 
-// spi is Docker's index of what one address sends to another with the key of a time: FNV-1a of
-// both and the time between them.
+// spi returns the SPI for traffic between two addresses under the key with the given Lamport time.
+// As in Docker, it is the FNV-1a hash of the source, the time and the destination.
 func spi(from, to netip.Addr, time uint64) uint32 {
 	const offset, prime = 2166136261, 16777619
 	a, b := from.As16(), to.As16()

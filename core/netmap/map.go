@@ -12,10 +12,10 @@ import (
 	"github.com/skep-dev/skep/core/pki"
 )
 
-// Kind says what a Key names.
+// Kind is the type of record that a Key identifies.
 type Kind int
 
-// The kinds of records, in the order in which a node is told.
+// The kinds of records, in the order in which they are added to an update.
 const (
 	Local Kind = iota // the node itself
 	Network
@@ -25,20 +25,20 @@ const (
 	Policy
 )
 
-// Key names one record. Network is set for Network, Endpoint and Peer, ID for Endpoint (the
-// task's), Service, Policy (the service's), and Peer (the node's; without one all nodes of the network).
+// Key identifies one record. Network is set for the kinds Network, Endpoint and Peer. ID is the task ID for
+// Endpoint, the service ID for Service and Policy, and the node ID for Peer (empty for all nodes of the network).
 type Key struct {
 	Kind        Kind
 	Network, ID string
 }
 
-// Notice says that a node must hear of a record.
+// Notice indicates that a record must be sent to a node.
 type Notice struct {
 	NodeID string
 	Key    Key
 }
 
-// View is what a Map is built from: the stored records.
+// View provides the stored records from which a Map is built.
 type View interface {
 	Nodes() iter.Seq[*api.Node]
 	Services() iter.Seq[*api.Service]
@@ -51,19 +51,19 @@ type View interface {
 type node struct {
 	stored *api.Node // nil while only its tasks are known
 	tasks  map[string]*api.Task
-	// end is what espEnd returns, once endKnown is set.
+	// end caches the result of espEnd. It is valid if endKnown is set.
 	end      *espEnd
 	endKnown bool
 }
 
 func (n *node) addr() string { return dataAddr(n.stored) }
 
-// keepsSource reports whether the node can answer clients whose address was kept.
+// keepsSource reports whether the node can reply to clients whose source address was preserved.
 func (n *node) keepsSource() bool {
 	return n.stored.GetDescription().GetEngine().GetLabels()[model.MeshSourceLabel] == model.MeshSourceKeep
 }
 
-// alive is false for a node that is known to be lost: nobody is led to its tasks.
+// alive is false for a node that is down. No traffic is routed to its tasks.
 func (n *node) alive() bool { return n.stored.GetStatus().GetState() != api.NodeStatus_DOWN }
 
 type network struct {
@@ -80,27 +80,27 @@ type service struct {
 	wishes   wishes
 }
 
-// Map is what is known of all networks. It is not safe for concurrent use.
+// Map holds the state of all networks. It is not safe for concurrent use.
 type Map struct {
 	nodes   map[string]*node
 	hosts   map[string]map[string]bool // nodes by address
 	foreign map[string]engine          // nodes that are Docker Engines, by id
-	// gossipers are what gossipPeers says of them; never changed.
+	// gossipers caches the result of gossipPeers. The slice is replaced, never modified.
 	gossipers []string
 	networks  map[string]*network
 	services  map[string]*service
 	policies  policies
-	ingress   string                                        // id of the routing mesh's network
+	ingress   string                                        // ID of the ingress network
 	tasks     map[string]map[string]*skepv1.OverlayEndpoint // by task and network
 	port      uint32
-	keys      []*api.EncryptionKey // what keys of nodes are derived from, newest first
-	secrets   []espSecret          // of keys
-	// derived are the keys for ESP between the node that an update is made for and others: the
-	// same in all their networks. Nil before the first in an update.
+	keys      []*api.EncryptionKey // cluster keys from which node keys are derived, newest first
+	secrets   []espSecret          // keys, prepared for derivation
+	// derived caches the ESP keys between the recipient of the current update and other nodes. They
+	// are the same in all networks. It is reset to nil at the start of each update.
 	derived map[string][]*skepv1.EspKey
 }
 
-// New returns the map of a stored state.
+// New builds a Map from the stored state.
 func New(v View) *Map {
 	m := &Map{
 		nodes: map[string]*node{}, hosts: map[string]map[string]bool{}, foreign: map[string]engine{}, networks: map[string]*network{}, services: map[string]*service{},
@@ -123,7 +123,7 @@ func New(v View) *Map {
 	return m
 }
 
-// Apply takes a change over and returns who must hear of what.
+// Apply applies a store event and returns the resulting notices.
 func (m *Map) Apply(e model.Event) []Notice {
 	switch e.Table { //nolint:exhaustive // the others do not concern networks
 	case model.Networks:
@@ -175,7 +175,7 @@ func (m *Map) putCluster(c *api.Cluster) []Notice {
 	return out
 }
 
-// setKeys takes the cluster's keys over and reports whether they are others than before.
+// setKeys stores the cluster's keys and reports whether they changed.
 func (m *Map) setKeys(c *api.Cluster) bool {
 	keys := pki.NetworkKeys(c, pki.OverlayKeys)
 	if slices.EqualFunc(keys, m.keys, func(a, b *api.EncryptionKey) bool { return proto.Equal(a, b) }) {
@@ -185,7 +185,7 @@ func (m *Map) setKeys(c *api.Cluster) bool {
 	return true
 }
 
-// toAll tells all nodes of themselves.
+// toAll returns a notice for every node about its own Local record.
 func (m *Map) toAll() []Notice {
 	out := make([]Notice, 0, len(m.nodes))
 	for id := range m.nodes {
@@ -194,8 +194,8 @@ func (m *Map) toAll() []Notice {
 	return out
 }
 
-// putForeign notes whether a node is a Docker Engine. All nodes hear when that changes whom
-// they gossip with.
+// putForeign records whether a node is a Docker Engine. All nodes are notified if that changes
+// their gossip peers.
 func (m *Map) putForeign(id string, stored *api.Node) []Notice {
 	was, known := m.foreign[id]
 	is := engine{stored.GetStatus().GetAddr(), stored.GetStatus().GetState() == api.NodeStatus_READY}
@@ -215,16 +215,16 @@ func (m *Map) putForeign(id string, stored *api.Node) []Notice {
 	return m.toAll()
 }
 
-// engine is where a Docker Engine is, and whether it is there.
+// engine is the address and readiness of a Docker Engine.
 type engine struct {
 	addr  string
 	ready bool
 }
 
-// maxGossipPeers is how many Docker Engines nodes are told of; those tell of the others.
+// maxGossipPeers limits how many Docker Engines are sent to nodes, which discover the rest by gossip.
 const maxGossipPeers = 16
 
-// gossipPeers are the addresses of some Docker Engines, rather of such that are there, sorted.
+// gossipPeers returns the sorted addresses of up to maxGossipPeers Docker Engines, preferring ready ones.
 func (m *Map) gossipPeers() []string {
 	var ready, lost []string
 	for _, e := range m.foreign {
@@ -244,7 +244,7 @@ func (m *Map) gossipPeers() []string {
 	return all
 }
 
-// Rekey says who must hear when all keys change.
+// Rekey returns the notices to send when all keys change.
 func (m *Map) Rekey() []Notice {
 	var out []Notice
 	for id, n := range m.networks {
@@ -255,13 +255,13 @@ func (m *Map) Rekey() []Notice {
 	return out
 }
 
-// Encrypts reports whether a node is there, not lost, and encrypts.
+// Encrypts reports whether a node is known, is not down, and has the encryption label.
 func (m *Map) Encrypts(nodeID string) bool {
 	n := m.nodes[nodeID]
 	return n != nil && n.alive() && n.stored.GetDescription().GetEngine().GetLabels()[model.EncryptionLabel] != ""
 }
 
-// at returns a network, made if it is unknown.
+// at returns the network with the given ID, creating it if necessary.
 func (m *Map) at(id string) *network {
 	n := m.networks[id]
 	if n == nil {
@@ -271,7 +271,7 @@ func (m *Map) at(id string) *network {
 	return n
 }
 
-// putNetwork takes a network over. All its members hear of it; of the ingress network, all nodes.
+// putNetwork stores a network and notifies its members, or all nodes for the ingress network.
 func (m *Map) putNetwork(n *api.Network) []Notice {
 	if !model.Overlay(n) {
 		return nil
@@ -292,8 +292,8 @@ func (m *Map) putNetwork(n *api.Network) []Notice {
 	return out
 }
 
-// affected returns the services whose policies depend on a network: those in it, and for that of the
-// routing mesh all that have one.
+// affected returns the services whose policies depend on a network: those attached to it or, for the
+// ingress network, all services that have a policy.
 func (m *Map) affected(networkID string) []string {
 	if networkID == m.ingress {
 		return sortedKeys(m.policies.records)
@@ -301,7 +301,7 @@ func (m *Map) affected(networkID string) []string {
 	return sortedKeys(m.networks[networkID].services)
 }
 
-// dropNetwork forgets a network that was removed, once the tasks that are ending have left it.
+// dropNetwork marks a network as removed. It is deleted once its stopping tasks have left it.
 func (m *Map) dropNetwork(id string) []Notice {
 	n := m.networks[id]
 	if n == nil || n.record == nil {
@@ -321,7 +321,7 @@ func (m *Map) dropNetwork(id string) []Notice {
 	return nil
 }
 
-// forget deletes a removed network that nothing is left in; of the ingress network, at once.
+// forget deletes a removed network once it is empty. The record of an ingress network is dropped immediately.
 func (m *Map) forget(id string) {
 	n := m.networks[id]
 	if n == nil || !n.gone {
@@ -335,13 +335,13 @@ func (m *Map) forget(id string) {
 	}
 }
 
-// concerns reports whether a node must know a network.
+// concerns reports whether a node needs a network.
 func (m *Map) concerns(networkID, nodeID string) bool {
 	n := m.networks[networkID]
 	return n != nil && n.record != nil && (n.members[nodeID] > 0 || n.record.GetIngress())
 }
 
-// toMembers addresses a key to all nodes that must know a network.
+// toMembers returns a notice about k for every node that needs the network.
 func (m *Map) toMembers(networkID string, k Key) []Notice {
 	n := m.networks[networkID]
 	var out []Notice
@@ -358,7 +358,7 @@ func (m *Map) toMembers(networkID string, k Key) []Notice {
 	return out
 }
 
-// node returns a node, made if only its tasks are known.
+// node returns the node with the given ID, creating a placeholder if it is not stored yet.
 func (m *Map) node(id string) *node {
 	n := m.nodes[id]
 	if n == nil {
@@ -368,7 +368,7 @@ func (m *Map) node(id string) *node {
 	return n
 }
 
-// putNode takes a node over, nil for one that was removed.
+// putNode stores a node. A nil stored means that it was removed.
 func (m *Map) putNode(id string, stored *api.Node) []Notice {
 	n := m.node(id)
 	old := n.stored
@@ -396,7 +396,7 @@ func (m *Map) putNode(id string, stored *api.Node) []Notice {
 	return out
 }
 
-// putService takes a service over, nil for one that was removed.
+// putService stores a service. A nil stored means that it was removed.
 func (m *Map) putService(id string, stored *api.Service) []Notice {
 	known := m.services[id]
 	var next *service
@@ -435,7 +435,7 @@ func (m *Map) putService(id string, stored *api.Service) []Notice {
 	return append(out, m.decide(concerned)...)
 }
 
-// putTask takes a task over, nil for one that was removed.
+// putTask stores a task. A nil t means that it was removed.
 func (m *Map) putTask(id string, old, t *api.Task) []Notice {
 	if t == nil {
 		t = new(api.Task)
@@ -460,7 +460,7 @@ func (m *Map) putTask(id string, old, t *api.Task) []Notice {
 	return append(policies, m.setEndpoints(id, endpoints(t, n))...)
 }
 
-// setEndpoints makes the endpoints of a task those given.
+// setEndpoints replaces the endpoints of a task with want.
 func (m *Map) setEndpoints(taskID string, want map[string]*skepv1.OverlayEndpoint) []Notice {
 	have := m.tasks[taskID]
 	var out []Notice

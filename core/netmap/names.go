@@ -5,11 +5,11 @@ import (
 	"github.com/skep-dev/skep/core/lifecycle"
 )
 
-// shortID is how many digits of a container's id are its host name, unless it was given one.
+// shortID is the length of the container ID prefix that is the default hostname.
 const shortID = 12
 
-// ownNames are what the container of a task calls itself, and tells its peers: short id and
-// host name. Members of a cluster that runs as one service find each other by them.
+// ownNames returns the names that a task's container advertises to its peers: its short ID and its
+// hostname. Members of a clustered application that runs as one service discover each other by them.
 func ownNames(t *api.Task, stored *api.Node) []string {
 	var out []string
 	if id := t.GetStatus().GetContainer().GetContainerId(); len(id) >= shortID {
@@ -18,7 +18,7 @@ func ownNames(t *api.Task, stored *api.Node) []string {
 	d := stored.GetDescription()
 	node := lifecycle.TemplateNode{ID: t.GetNodeId(), Hostname: d.GetHostname()}
 	node.Platform.Architecture, node.Platform.OS = d.GetPlatform().GetArchitecture(), d.GetPlatform().GetOs()
-	// A name that cannot be expanded keeps its task from starting, so nobody asks for it.
+	// A task whose hostname template cannot be expanded does not start, so the name is never queried.
 	if name, err := lifecycle.Hostname(t, node); err == nil && name != "" {
 		out = append(out, name)
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/skep-dev/skep/core/model"
 )
 
-// toPeers tells all members of an encrypted network about one of its nodes.
+// toPeers notifies all members of an encrypted network about one of its nodes.
 func (m *Map) toPeers(networkID, nodeID string) []Notice {
 	if !m.networks[networkID].record.GetEncrypted() {
 		return nil
@@ -20,8 +20,8 @@ func (m *Map) toPeers(networkID, nodeID string) []Notice {
 	return m.toMembers(networkID, Key{Kind: Peer, Network: networkID, ID: nodeID})
 }
 
-// peerChanged says who must hear that a node has another key or address: the others, and where
-// the leader makes keys, which depend on both nodes, the node itself.
+// peerChanged returns the notices for a change of a node's key or address. Its peers are notified.
+// So is the node itself if the leader derives the keys, because they depend on both nodes.
 func (m *Map) peerChanged(id string, old, now *api.Node) []Notice {
 	if dataAddr(old) == dataAddr(now) && sameKeys(old, now) {
 		return nil
@@ -38,7 +38,7 @@ func (m *Map) peerChanged(id string, old, now *api.Node) []Notice {
 	return out
 }
 
-// putHost notes the address of a node, which may be empty.
+// putHost updates the index of nodes by address. Either address may be empty.
 func (m *Map) putHost(id, old, now string) {
 	if old == now {
 		return
@@ -55,8 +55,8 @@ func (m *Map) putHost(id, old, now string) {
 	m.hosts[now][id] = true
 }
 
-// replaced reports whether a node is lost and another one is alive at its address: the machine
-// was installed anew, say.
+// replaced reports whether a node is down and another node is alive at its address, for example
+// because the host was reinstalled.
 func (m *Map) replaced(n *node) bool {
 	if n.alive() {
 		return false
@@ -69,8 +69,8 @@ func (m *Map) replaced(n *node) bool {
 	return false
 }
 
-// twinsChanged says who must hear of all nodes at the address of one that came there, went, was
-// lost or is back: some may be replaced now, or not any more.
+// twinsChanged returns the notices about all nodes that share an address with a node that gained or
+// lost that address, went down or recovered. The result of replaced may have changed for them.
 func (m *Map) twinsChanged(id string, old, now *api.Node) []Notice {
 	was, is := &node{stored: old}, &node{stored: now}
 	if was.addr() == is.addr() && was.alive() == is.alive() {
@@ -80,7 +80,7 @@ func (m *Map) twinsChanged(id string, old, now *api.Node) []Notice {
 	for _, addr := range slices.Compact([]string{was.addr(), is.addr()}) {
 		twins := m.hosts[addr]
 		if len(twins) == 1 && twins[id] {
-			continue // alone
+			continue // no other node has this address
 		}
 		for networkID, n := range m.networks {
 			for twin := range twins {
@@ -93,12 +93,12 @@ func (m *Map) twinsChanged(id string, old, now *api.Node) []Notice {
 	return out
 }
 
-// leaderKeys reports whether keys for the network's nodes are made here, and depend on their addresses.
+// leaderKeys reports whether the leader derives the keys of the network's nodes, which depend on their addresses.
 func (n *network) leaderKeys() bool {
 	return model.EncryptionMethodOf(n.record.GetEncryption()).LeaderKeys
 }
 
-// sameKeys reports whether the keys of a node, however it encrypts, still follow from the same.
+// sameKeys reports whether a node's key labels are unchanged for every encryption method.
 func sameKeys(old, now *api.Node) bool {
 	was, is := old.GetDescription().GetEngine().GetLabels(), now.GetDescription().GetEngine().GetLabels()
 	return !slices.ContainsFunc(model.EncryptionMethods(), func(m model.EncryptionMethod) bool { return was[m.KeyLabel] != is[m.KeyLabel] })
@@ -112,7 +112,7 @@ func publicKey(n *api.Node) string {
 	return n.GetDescription().GetEngine().GetLabels()[model.WireGuardKeyLabel]
 }
 
-// peerRecord is what one node of an encrypted network must know of another.
+// peerRecord builds the record about nodeID that is sent to node to in an encrypted network.
 func (m *Map) peerRecord(networkID, nodeID, to string) *skepv1.NetworkPeer {
 	n := m.nodes[nodeID]
 	if n == nil {
@@ -125,7 +125,7 @@ func (m *Map) peerRecord(networkID, nodeID, to string) *skepv1.NetworkPeer {
 	r := &skepv1.NetworkPeer{Key: &skepv1.PeerKey{NetworkId: networkID, NodeId: nodeID}, Addr: n.addr()}
 	if m.networks[networkID].leaderKeys() {
 		if m.replaced(n) {
-			r.Addr = "" // associations are told apart by addresses: this one's are the other node's
+			r.Addr = "" // associations are identified by address, which now belongs to the replacement
 		} else {
 			r.EspKeys = m.espKeys(to, nodeID)
 		}
@@ -139,8 +139,8 @@ func (m *Map) peerRecord(networkID, nodeID, to string) *skepv1.NetworkPeer {
 	return r
 }
 
-// presharedKey derives what two nodes of a network share: nobody else can, without the
-// cluster's secret, and it tells nothing of what other nodes share.
+// presharedKey derives the pre-shared key of two nodes in a network. It cannot be derived without
+// the cluster's secret, and reveals nothing about the keys of other pairs.
 func presharedKey(secret []byte, networkID, a, b string) []byte {
 	if len(secret) == 0 {
 		return nil
@@ -155,12 +155,12 @@ func presharedKey(secret []byte, networkID, a, b string) []byte {
 	return key
 }
 
-// tellPeer adds one node of an encrypted network, or that it is there no more; with an
-// empty id all nodes.
+// tellPeer adds a peer of an encrypted network, or its removal, to u. An empty k.ID selects
+// all peers.
 func (m *Map) tellPeer(u *skepv1.NetworkUpdate, told *Told, k Key, to string) {
 	known, n := told.peers[k.Network], m.networks[k.Network]
 	if known == nil || n == nil {
-		return // not in this network, or it is not encrypted
+		return // the node is not in this network, or the network is not encrypted
 	}
 	members := n.members
 	if k.ID == "" {

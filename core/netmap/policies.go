@@ -13,14 +13,14 @@ import (
 	"github.com/skep-dev/skep/core/stackname"
 )
 
-// wishes is what a service says of its connections. The labels are what the rest follows from.
+// wishes holds the network policy that a service declares. The sources are parsed from the labels.
 type wishes struct {
 	labels  [3]string
 	sources []reach.Source
 }
 
-// wishesOf reads a service's labels. Those that cannot be read were written by a manager that does not
-// know them, and let nobody in.
+// wishesOf parses a service's labels. An invalid label was written by a manager that does not support
+// it, and allows no sources.
 func wishesOf(a *api.Annotations) wishes {
 	w := wishes{labels: [3]string{stackname.OfService(a), a.GetLabels()[model.ReachLabel], a.GetLabels()[model.OutwardLabel]}}
 	if sources, err := reach.ParseSources(w.labels[1], w.labels[0]); err == nil {
@@ -29,29 +29,29 @@ func wishesOf(a *api.Annotations) wishes {
 	return w
 }
 
-// outward returns where a service may go outside.
+// outward returns the effective egress policy of a service.
 func (m *Map) outward(s *service) reach.Outward {
 	return m.policies.rules.OutwardOf(&api.Annotations{Name: s.record.GetName(), Labels: map[string]string{model.OutwardLabel: s.wishes.labels[2]}})
 }
 
-// policies are what all services say, so that a change of one costs only those that name it.
+// policies indexes the policies of all services, so that a change only recomputes those that refer to the service.
 type policies struct {
-	// records has what nodes are told, by service.
+	// records holds the policies sent to nodes, by service ID.
 	records map[string]*skepv1.ServicePolicy
-	// running has the tasks that are on nodes, by service.
+	// running counts the tasks that are on nodes, by service ID.
 	running map[string]*running
-	// gone are services that were removed while tasks of them still stop. These may go on to reach what the
-	// service did: they have work to finish.
+	// gone holds removed services whose tasks are still stopping. Those tasks keep the service's access
+	// so that they can finish their work.
 	gone map[string]*service
-	// named and stacks have the ids of services by their names, and by each stack that these may belong to.
+	// named and stacks index service IDs by name, and by each stack that the name may belong to.
 	named, stacks map[string]map[string]bool
-	// naming has the ids of services that let others in, by whom they name.
+	// naming indexes service IDs by the sources that they allow.
 	naming map[reach.Who]map[string]bool
-	// rules are what an administrator says besides.
+	// rules are the egress rules set by an administrator.
 	rules reach.Rules
 }
 
-// running counts a service's tasks by node, and has what one of them says of the service.
+// running counts a service's tasks by node, and holds the service annotations from one of them.
 type running struct {
 	on      map[string]int
 	service *api.Annotations
@@ -64,7 +64,7 @@ func newPolicies() policies {
 	}
 }
 
-// index notes whom a service names and by what it is named itself, or forgets it.
+// index adds a service's name and allowed sources to the indexes, or removes them if on is false.
 func (p *policies) index(id string, s *service, on bool) {
 	name := s.record.GetName()
 	mark(p.named, name, id, on)
@@ -90,7 +90,7 @@ func mark[K comparable](index map[K]map[string]bool, key K, id string, on bool) 
 	}
 }
 
-// concerned returns the services whose policies may name a service: itself, and those that let it in.
+// concerned returns the services whose policies may refer to a service: itself, and those that allow it.
 func (p *policies) concerned(id, name string) []string {
 	out := []string{id}
 	out = slices.AppendSeq(out, maps.Keys(p.naming[reach.Who{Service: name}]))
@@ -100,7 +100,7 @@ func (p *policies) concerned(id, name string) []string {
 	return out
 }
 
-// meant returns the ids of the services that are meant, sorted.
+// meant returns the sorted IDs of the services that w selects.
 func (p *policies) meant(w reach.Who) []string {
 	if w.Service == "" {
 		return sortedKeys(p.stacks[w.Stack])
@@ -108,8 +108,8 @@ func (p *policies) meant(w reach.Who) []string {
 	return sortedKeys(p.named[w.Service])
 }
 
-// retire keeps a service that is not there any more for as long as it has tasks, and forgets it then. It
-// returns those whose policies may name it, if that changed.
+// retire keeps a removed service in gone while it has tasks, and deletes it afterwards. If gone changed,
+// it returns the services whose policies may refer to it.
 func (p *policies) retire(id string, there bool) []string {
 	known, tasks := p.gone[id], p.running[id]
 	switch keep := !there && tasks != nil; {
@@ -134,8 +134,8 @@ func (p *policies) runs(id, node string) bool {
 	return p.running[id] != nil && p.running[id].on[node] > 0
 }
 
-// ran counts a task that came to a node, or left it. The node must hear of its service's policy with the
-// first one, and can forget it with the last.
+// ran updates the counts when a task arrives on a node or leaves it. The node needs the service's policy
+// from the arrival of the first task until the last one leaves.
 func (m *Map) ran(old, t *api.Task) []Notice {
 	was, is := old.GetServiceId() != "" && here(old), t.GetServiceId() != "" && here(t)
 	if was == is {
@@ -166,13 +166,13 @@ func (m *Map) ran(old, t *api.Task) []Notice {
 	return out
 }
 
-// decide makes the policies of services anew. All nodes hear of those that changed that have tasks of them, or
-// are in closed networks with them: what a service lets in tells also whose answers are wanted.
+// decide recomputes the policies of services. For each changed policy it notifies the nodes that run the service's
+// tasks or share a closed network with it, because the allowed sources also determine which replies they accept.
 func (m *Map) decide(services []string) []Notice {
 	slices.Sort(services)
 	var out []Notice
 	for _, id := range slices.Compact(services) {
-		if id == "" { // that of containers without service does not depend on others
+		if id == "" { // the policy of standalone containers does not depend on any service
 			continue
 		}
 		record, known := m.policyRecord(id), m.policies.records[id]
@@ -192,7 +192,7 @@ func (m *Map) decide(services []string) []Notice {
 	return out
 }
 
-// addAudience adds the nodes that know a policy, which may be nil.
+// addAudience adds the nodes that receive policy r to nodes. The policy may be nil.
 func (m *Map) addAudience(nodes map[string]bool, r *skepv1.ServicePolicy) {
 	if running := m.policies.running[r.GetServiceId()]; running != nil {
 		for node := range running.on {
@@ -208,7 +208,7 @@ func (m *Map) addAudience(nodes map[string]bool, r *skepv1.ServicePolicy) {
 	}
 }
 
-// needs reports whether a node must know a policy.
+// needs reports whether a node needs a policy.
 func (m *Map) needs(node string, r *skepv1.ServicePolicy) bool {
 	switch {
 	case r == nil:
@@ -221,8 +221,8 @@ func (m *Map) needs(node string, r *skepv1.ServicePolicy) bool {
 	})
 }
 
-// putPolicy takes over what an administrator says. It concerns all services, and with a rule for all also
-// the containers that belong to none: their policy has no id, and all nodes know it.
+// putPolicy stores the administrator's rules. They affect all services. A swarm-wide rule also affects
+// standalone containers, whose policy has an empty ID and is sent to all nodes.
 func (m *Map) putPolicy(p *skepv1.SwarmNetPolicy) []Notice {
 	rules := reach.RulesOf(p)
 	if m.policies.rules.Equal(rules) {
@@ -243,7 +243,7 @@ func (m *Map) putPolicy(p *skepv1.SwarmNetPolicy) []Notice {
 	return out
 }
 
-// policyRecord is what nodes are told of a service; nil where everybody may reach it, and it everything.
+// policyRecord builds the policy of a service. It returns nil if neither inbound nor egress traffic is restricted.
 func (m *Map) policyRecord(id string) *skepv1.ServicePolicy {
 	s := m.services[id]
 	if s == nil {
@@ -268,8 +268,8 @@ func (m *Map) policyRecord(id string) *skepv1.ServicePolicy {
 	return m.meshSources(r, s, len(closed) > 0)
 }
 
-// letIn returns the other services of a network that a service lets in, with the ports, none for all. The one
-// without id is everybody.
+// letIn returns the other services that s allows in a network, each with its allowed ports (nil for all
+// ports). The empty ID stands for any source.
 func (m *Map) letIn(id string, s *service, network string) map[string][]reach.Port {
 	ports := map[string][]reach.Port{}
 	for _, source := range s.wishes.sources {
@@ -292,8 +292,8 @@ func (m *Map) letIn(id string, s *service, network string) map[string][]reach.Po
 	return ports
 }
 
-// meshSources adds who may reach a service's tasks in the network of the routing mesh, where all services
-// with published ports meet: everybody, but at these ports only if the service is in closed networks.
+// meshSources adds the rule for the ingress network, which all services with published ports share. Any
+// source is allowed, but a service in closed networks accepts only the targets of its published ports.
 func (m *Map) meshSources(r *skepv1.ServicePolicy, s *service, closed bool) *skepv1.ServicePolicy {
 	published := slices.Concat(s.record.GetPorts(), s.record.GetBoundPorts())
 	if m.ingress == "" || len(published) == 0 {
@@ -321,7 +321,7 @@ func portRecords(ports []reach.Port) []*skepv1.AllowedPort {
 	return out
 }
 
-// outwardRecord is nil if nothing is forbidden.
+// outwardRecord converts an egress policy to its record. It returns nil if egress is unrestricted.
 func outwardRecord(o reach.Outward) *skepv1.Outward {
 	if o.Everywhere() {
 		return nil
@@ -337,8 +337,8 @@ func texts(list []reach.Place) []string {
 	return out
 }
 
-// tellPolicies tells a node of policies that changed, of those in networks that are new to it, and of those that
-// it need not know any longer.
+// tellPolicies adds to u the policies that changed, those of networks that are new to the node, and the
+// removal of those that the node no longer needs.
 func (m *Map) tellPolicies(u *skepv1.NetworkUpdate, told *Told, changed map[string]bool, to string) {
 	for _, n := range u.GetNetworks() {
 		if n.GetClosed() {

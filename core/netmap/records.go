@@ -13,11 +13,11 @@ import (
 	"github.com/skep-dev/skep/core/stackname"
 )
 
-// DataAddrLabel is the engine label by which a node tells the address that its encapsulated
-// packets go to, where it is not the one that it is known by.
+// DataAddrLabel is the engine label in which a node reports its data path address, the destination of
+// encapsulated packets, if that differs from its usual address.
 const DataAddrLabel = "skep.data-path-addr"
 
-// meshSource is what the labels of a service or of the ingress network say.
+// meshSource parses the source address mode from the labels of a service or of the ingress network.
 func meshSource(labels map[string]string) skepv1.MeshSource {
 	switch labels[model.MeshSourceLabel] {
 	case model.MeshSourceKeep:
@@ -31,8 +31,8 @@ func meshSource(labels map[string]string) skepv1.MeshSource {
 // vniOption is the driver option that lists a network's VXLAN identifiers.
 const vniOption = "com.docker.network.driver.overlay.vxlanid_list"
 
-// networkRecord is what nodes know of a network. Its IPv4 subnets carry the VXLAN
-// identifiers of the driver state, in order.
+// networkRecord builds the record of a network that is sent to nodes. The VXLAN identifiers
+// in the driver state are assigned to its IPv4 subnets in order.
 func networkRecord(n *api.Network) *skepv1.OverlayNetwork {
 	options := n.GetDriverState().GetOptions()
 	how, port := model.Encryption(n)
@@ -62,7 +62,7 @@ func networkRecord(n *api.Network) *skepv1.OverlayNetwork {
 	return r
 }
 
-// here reports whether a task has its endpoints: it is on a node and has not ended.
+// here reports whether a task has endpoints: it is assigned to a node and has not terminated.
 func here(t *api.Task) bool {
 	state := t.GetStatus().GetState()
 	return t.GetNodeId() != "" && state >= api.TaskState_ASSIGNED && state <= api.TaskState_RUNNING
@@ -73,14 +73,14 @@ func routable(t *api.Task) bool {
 	return t.GetStatus().GetState() == api.TaskState_RUNNING && t.GetDesiredState() <= api.TaskState_RUNNING
 }
 
-// endpoints are the records of a task, by network.
+// endpoints returns the endpoint records of a task, by network ID.
 func endpoints(t *api.Task, n *node) map[string]*skepv1.OverlayEndpoint {
 	if !here(t) {
 		return nil
 	}
 	out := make(map[string]*skepv1.OverlayEndpoint)
 	reachable := routable(t) && n.alive()
-	// The members of a cluster have to find each other before they can become healthy.
+	// Members of a clustered application must discover each other before they can become healthy.
 	named := reachable || t.GetDesiredState() == api.TaskState_RUNNING && n.alive()
 	for _, a := range t.GetNetworks() {
 		if !model.Overlay(a.GetNetwork()) || len(a.GetAddresses()) == 0 {
@@ -100,7 +100,7 @@ func endpoints(t *api.Task, n *node) map[string]*skepv1.OverlayEndpoint {
 	return out
 }
 
-// serviceRecord is what nodes know of a service, with the networks it is in.
+// serviceRecord builds the record of a service that is sent to nodes, and lists its networks.
 func serviceRecord(s *api.Service) (*skepv1.BalancedService, []string) {
 	r := &skepv1.BalancedService{
 		Id: s.GetId(), Name: s.GetSpec().GetAnnotations().GetName(),
@@ -126,7 +126,7 @@ func serviceRecord(s *api.Service) (*skepv1.BalancedService, []string) {
 	return r, slices.Compact(networks)
 }
 
-// meshPorts returns the ports of a service in the routing mesh: those at every address, and those at some.
+// meshPorts returns a service's routing mesh ports: those open on all addresses, and those bound to specific ones.
 func meshPorts(s *api.Service) (open, bound []*skepv1.MeshPort) {
 	bindings, err := ports.ReadBindings(s.GetSpec().GetAnnotations().GetLabels())
 	if err != nil {
@@ -147,8 +147,8 @@ func meshPorts(s *api.Service) (open, bound []*skepv1.MeshPort) {
 	return open, bound
 }
 
-// asked reports whether a spec has an allocated port. Until the allocator has followed a change, the endpoint has the
-// former ports, which the new label no longer binds.
+// asked reports whether the spec requests an allocated port. Until the allocator has processed an update, the endpoint
+// still has the old ports, which the new label no longer binds.
 func asked(spec *api.ServiceSpec, p *api.PortConfig) bool {
 	return slices.ContainsFunc(spec.GetEndpoint().GetPorts(), func(c *api.PortConfig) bool {
 		return c.GetPublishMode() == api.PortConfig_INGRESS && c.GetProtocol() == p.GetProtocol() &&
@@ -167,10 +167,10 @@ func ipProtocol(p api.PortConfig_Protocol) uint32 {
 	}
 }
 
-// ownEndpoints are a node's own endpoints, by network. From that in the ingress network it
-// leads connections to its published ports to tasks, which answer to it; a Docker Engine leads
-// them to service addresses as well, from one in each of its networks. They have the node's id
-// for a task's, and no names.
+// ownEndpoints returns a node's own endpoints, by network ID. The node forwards connections to
+// its published ports from its ingress endpoint, and tasks reply to that endpoint. A Docker Engine
+// also has an endpoint in each of its networks, from which it forwards connections to VIPs. These
+// endpoints use the node ID as their task ID and have no names.
 func ownEndpoints(n *api.Node) map[string]*skepv1.OverlayEndpoint {
 	out := map[string]*skepv1.OverlayEndpoint{}
 	foreign := model.Foreign(n.GetDescription())
@@ -186,7 +186,7 @@ func ownEndpoints(n *api.Node) map[string]*skepv1.OverlayEndpoint {
 	return out
 }
 
-// ownAttachments are a node's attachments that have an address.
+// ownAttachments returns a node's overlay attachments that have an address.
 func ownAttachments(n *api.Node) []*api.NetworkAttachment {
 	attachments := n.GetAttachments()
 	if n.GetAttachment() != nil { //nolint:staticcheck // the only one that old managers write
@@ -197,7 +197,7 @@ func ownAttachments(n *api.Node) []*api.NetworkAttachment {
 	})
 }
 
-// localRecord is what a node must know of itself.
+// localRecord builds the record that describes a node to itself.
 func (m *Map) localRecord(n *api.Node) *skepv1.LocalNode {
 	r := &skepv1.LocalNode{
 		Id: n.GetId(), DataAddr: dataAddr(n), VxlanPort: m.port, Gossip: len(m.foreign) > 0, GossipPeers: m.gossipers,
@@ -217,8 +217,8 @@ func (m *Map) localRecord(n *api.Node) *skepv1.LocalNode {
 	return r
 }
 
-// dataAddr is where a node gets encapsulated packets: what it says itself, else the address
-// it has its session from, else the one it is reached at as a manager.
+// dataAddr returns the address at which a node receives encapsulated packets. In order of preference, it
+// is the address in DataAddrLabel, the source address of the node's session, or its manager address.
 func dataAddr(n *api.Node) string {
 	if a := n.GetDescription().GetEngine().GetLabels()[DataAddrLabel]; a != "" {
 		return a

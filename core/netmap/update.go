@@ -9,15 +9,15 @@ import (
 	"github.com/skep-dev/skep/core/model"
 )
 
-// Told is what one node was told so far. The zero value is a node that knows nothing.
+// Told tracks the records sent to one node so far. The zero value means that nothing was sent.
 type Told struct {
-	networks map[string]map[string]bool // with the tasks of the endpoints told
+	networks map[string]map[string]bool // task IDs of the endpoints sent, by network
 	services map[string]bool
-	peers    map[string]map[string]bool // nodes told, by encrypted network
+	peers    map[string]map[string]bool // node IDs of the peers sent, by encrypted network
 	policies map[string]bool            // by service
 }
 
-// Complete returns everything that a node must know, and what it then was told.
+// Complete returns a full update for a node, and a Told that records its contents.
 func (m *Map) Complete(nodeID string) (*skepv1.NetworkUpdate, *Told) {
 	m.derived = nil
 	told := &Told{networks: map[string]map[string]bool{}, services: map[string]bool{}, peers: map[string]map[string]bool{}, policies: map[string]bool{}}
@@ -43,8 +43,8 @@ func (m *Map) Complete(nodeID string) (*skepv1.NetworkUpdate, *Told) {
 	return u, told
 }
 
-// tellNetwork adds a network with everything in it. What the node was told while it was in
-// the network before, and is not there any more, is taken back.
+// tellNetwork adds a network and all its contents to u. Records that were sent while the node was
+// previously in the network, and no longer exist, are removed.
 func (m *Map) tellNetwork(u *skepv1.NetworkUpdate, told *Told, id, to string) {
 	n := m.networks[id]
 	u.Networks = append(u.Networks, n.record)
@@ -70,7 +70,7 @@ func (m *Map) tellNetwork(u *skepv1.NetworkUpdate, told *Told, id, to string) {
 	}
 }
 
-// Update returns what keys mean for a node that was told before.
+// Update returns the incremental update of a node for the given keys, and records it in told.
 func (m *Map) Update(nodeID string, told *Told, keys []Key) *skepv1.NetworkUpdate {
 	m.derived = nil
 	u := new(skepv1.NetworkUpdate)
@@ -78,7 +78,7 @@ func (m *Map) Update(nodeID string, told *Told, keys []Key) *skepv1.NetworkUpdat
 	slices.SortFunc(keys, func(a, b Key) int {
 		return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Network, b.Network), cmp.Compare(a.ID, b.ID))
 	})
-	fresh, all := map[string]bool{}, map[string]bool{} // networks that this update tells whole, and all nodes of
+	fresh, all := map[string]bool{}, map[string]bool{} // networks sent in full; networks with all peers sent
 	policies := map[string]bool{}
 	for _, k := range slices.Compact(keys) {
 		switch k.Kind {
@@ -145,8 +145,8 @@ func (m *Map) tellService(u *skepv1.NetworkUpdate, told *Told, id string) {
 	}
 }
 
-// forgetServices withdraws the services that a node knew through networks that it left, or
-// that are gone since it was last in them.
+// forgetServices withdraws the services that were sent to a node for networks that it has left,
+// and those that were removed since it was last in their networks.
 func (m *Map) forgetServices(u *skepv1.NetworkUpdate, told *Told) {
 	for _, id := range sortedKeys(told.services) {
 		s := m.services[id]
@@ -157,7 +157,7 @@ func (m *Map) forgetServices(u *skepv1.NetworkUpdate, told *Told) {
 	}
 }
 
-// Audience returns the nodes that may lead connections to a task: those that know one of
+// Audience returns the nodes that may route connections to a task: those that receive one of
 // its networks.
 func (m *Map) Audience(taskID string) map[string]bool {
 	out := map[string]bool{}
@@ -169,8 +169,8 @@ func (m *Map) Audience(taskID string) map[string]bool {
 	return out
 }
 
-// Reports reports whether a node says what it has programmed, now or soon: it is one of Skep's, and not
-// known to be lost.
+// Reports reports whether a node is expected to report the state that it has programmed: it runs Skep
+// and is not down.
 func (m *Map) Reports(nodeID string) bool {
 	n := m.nodes[nodeID]
 	return n != nil && n.alive() && model.IsSkep(n.stored.GetDescription())
@@ -182,7 +182,7 @@ func (m *Map) Knows(nodeID string) bool {
 	return n != nil && n.stored != nil
 }
 
-// ToStop reports whether a task is wanted to stop and still has endpoints.
+// ToStop reports whether a task's desired state is past running while it still has endpoints.
 func (m *Map) ToStop(taskID string) bool {
 	for _, e := range m.tasks[taskID] {
 		t := m.nodes[e.GetNodeId()].tasks[taskID]
@@ -199,7 +199,7 @@ func (m *Map) NodeOf(taskID string) string {
 	return ""
 }
 
-// LeavingOn lists the tasks of a node that are to stop and still have endpoints, sorted.
+// LeavingOn returns the sorted IDs of a node's tasks for which ToStop is true.
 func (m *Map) LeavingOn(nodeID string) []string {
 	var out []string
 	if n := m.nodes[nodeID]; n != nil {
