@@ -9,13 +9,13 @@ import (
 	skepv1 "github.com/skep-dev/skep/api/skepv1"
 )
 
-// Balance is one service address in one network and the addresses that serve it.
+// Balance is a service VIP in one network, with its backends.
 type Balance struct {
 	Network string
 	VIP     netip.Addr
 	// Backends are sorted. Without any, connections are refused.
 	Backends []netip.Addr
-	// Gone is set in a Plan when nothing has the address any longer.
+	// Gone is set in a Plan when the VIP was removed.
 	Gone bool
 }
 
@@ -32,7 +32,7 @@ type Published struct {
 	Gone bool
 }
 
-// Balances returns all service addresses of a network, in their order.
+// Balances returns all VIPs of a network, sorted by address.
 func (s *State) Balances(network string) []Balance {
 	found := map[netip.Addr]Balance{}
 	for _, v := range s.services {
@@ -47,9 +47,9 @@ func (s *State) Balances(network string) []Balance {
 	return out
 }
 
-// OrSelf returns a balance as a task of a service sees it, which has the given addresses in the balance's network.
-// While no task of its own service is routable, the service's address leads to the task itself, so that a health check
-// can call it. Routable tasks come first: a starting task may use the address to join them.
+// OrSelf returns b as seen by a task of service whose addresses in b's network are own. While the service has no
+// routable task, its VIP routes to the task itself, so that a health check can call it. Routable tasks take
+// precedence, because a starting task may use the VIP to join them.
 func (s *State) OrSelf(b Balance, service string, own ...netip.Addr) Balance {
 	if b.Gone || len(b.Backends) > 0 || !slices.Contains(vips(s.services[service], b.Network), b.VIP) {
 		return b
@@ -62,7 +62,7 @@ func (s *State) OrSelf(b Balance, service string, own ...netip.Addr) Balance {
 	return b
 }
 
-// vips returns a service's addresses in a network.
+// vips returns a service's VIPs in a network.
 func vips(v *skepv1.BalancedService, network string) []netip.Addr {
 	if !v.GetVirtual() {
 		return nil
@@ -80,8 +80,8 @@ func (s *State) balance(network string, vip netip.Addr, service string) Balance 
 	return Balance{Network: network, VIP: vip, Backends: s.routable(network, service, vip)}
 }
 
-// routable returns the addresses, of the family of like, of a service's tasks in a network
-// that may get new connections.
+// routable returns the addresses of a service's tasks in a network that may receive new
+// connections. Only addresses of the same family as like are returned.
 func (s *State) routable(network, service string, like netip.Addr) []netip.Addr {
 	var out []netip.Addr
 	for e := range s.byService[service] {
@@ -93,13 +93,13 @@ func (s *State) routable(network, service string, like netip.Addr) []netip.Addr 
 	return slices.Compact(out)
 }
 
-// portKey names a published port.
+// portKey identifies a published port.
 type portKey struct {
 	protocol  uint8
 	published uint16
 }
 
-// Mesh returns all published ports, in their order.
+// Mesh returns all published ports, sorted by protocol and port.
 func (s *State) Mesh() []Published {
 	owners := map[portKey]Published{}
 	ingress := s.Ingress()
@@ -144,20 +144,20 @@ func (s *State) published(ingress string, v *skepv1.BalancedService) []Published
 	return out
 }
 
-// isPort reports whether a port is one at all.
+// isPort reports whether p has valid port and protocol numbers.
 func isPort(p *skepv1.MeshPort) bool {
 	return p.GetPublished() != 0 && p.GetPublished() <= 65535 && p.GetTarget() <= 65535 && p.GetProtocol() <= 255
 }
 
-// Keeper is a task's address in the ingress network. While it is there, the entry node
-// keeps the addresses of clients that it leads to it.
+// Keeper is the ingress network address of a task for which the entry node preserves the
+// source addresses of clients.
 type Keeper struct {
 	Addr netip.Addr
-	// Gone is set in a Plan when the address no longer is one.
+	// Gone is set in a Plan when source addresses are no longer preserved for Addr.
 	Gone bool
 }
 
-// Keepers returns all addresses that are, in their order.
+// Keepers returns the addresses of all Keepers, sorted.
 func (s *State) Keepers() []netip.Addr {
 	m := s.members[s.Ingress().GetId()]
 	if m == nil {
@@ -173,8 +173,8 @@ func (s *State) Keepers() []netip.Addr {
 	return out
 }
 
-// keeper reports whether an address in the ingress network is a Keeper: its service wants
-// clients' addresses, and every task that has it now is where they can be answered.
+// keeper reports whether an address in the ingress network is a Keeper: its service preserves
+// source addresses, and every task that has the address is on a node that can reply to such clients.
 func (s *State) keeper(a netip.Addr) bool {
 	ingress := s.Ingress()
 	m := s.members[ingress.GetId()]

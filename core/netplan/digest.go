@@ -10,8 +10,8 @@ import (
 	skepv1 "github.com/skep-dev/skep/api/skepv1"
 )
 
-// Digest returns a short form of everything that an update which is complete tells, in
-// whatever order it tells it: two nodes that know the same have the same digest.
+// Digest returns a hash of the contents of a complete update, independent of the order of its
+// records. Two nodes with the same state have the same digest.
 func Digest(u *skepv1.NetworkUpdate) []byte {
 	c := &skepv1.NetworkUpdate{
 		Node:      u.GetNode(),
@@ -29,10 +29,10 @@ func Digest(u *skepv1.NetworkUpdate) []byte {
 	})
 	slices.SortFunc(c.Policies, func(a, b *skepv1.ServicePolicy) int { return cmp.Compare(a.GetServiceId(), b.GetServiceId()) })
 	c.Services = slices.CompactFunc(c.Services, func(a, b *skepv1.BalancedService) bool { return a.GetId() == b.GetId() })
-	// Both ends of a check run the same encoder or count as different, which is mended.
+	// If the two sides use different encoders, the digests differ, which only causes a resync.
 	data, err := proto.MarshalOptions{Deterministic: true}.Marshal(c)
 	if err != nil {
-		return nil // no message of ours is invalid
+		return nil // unreachable: the messages are always valid
 	}
 	sum := sha256.Sum256(data)
 	return sum[:16]

@@ -1,9 +1,9 @@
-// Package netplan decides what the kernel of one node shall hold so that the swarm's
-// networks work there: forwarding to other nodes' endpoints, backends of service
-// addresses and published ports, and what each name means.
+// Package netplan computes the kernel state that one node needs for the swarm's networks:
+// forwarding entries for remote endpoints, backends of service VIPs and published ports,
+// and the updates for DNS.
 //
-// A State merges the updates that the node receives, and Merge answers with a Plan: the
-// ordered, idempotent operations that lead from before to after. Diff compares what is
-// wanted with what was observed. The caller owns a State and guards it; nothing here
-// blocks, and worker/dataplane does all acting.
+// A State accumulates the updates that the node receives. Merge returns a Plan: the ordered,
+// idempotent operations that turn the old state into the new one. Diff compares desired and
+// observed state. The caller owns a State and synchronizes access to it. Nothing here blocks;
+// worker/dataplane performs all side effects.
 package netplan

@@ -5,8 +5,8 @@ import (
 	"slices"
 )
 
-// Engines returns the addresses in the ingress network from which Docker Engines lead
-// connections to tasks, sorted. What comes from there still has the published port.
+// Engines returns the sorted ingress network addresses from which Docker Engines forward
+// connections to tasks. Packets from them still have the published port as their destination.
 func (s *State) Engines() []netip.Addr {
 	var out []netip.Addr
 	for _, e := range s.engines {
@@ -21,8 +21,8 @@ func (s *State) Engines() []netip.Addr {
 // Shared reports whether Docker Engines may be in a network.
 func (s *State) Shared(network string) bool { return s.node.GetGossip() && s.gossiped(network) }
 
-// Arrivals returns the published ports of the service whose task here has an address in the
-// ingress network, except those that the task has under the same number. They name no backends.
+// Arrivals returns the published ports of the service whose local task has address a in the
+// ingress network, except those that equal their target port. The results have no backends.
 func (s *State) Arrivals(a netip.Addr) []Published {
 	ingress := s.Ingress().GetId()
 	m := s.members[ingress]

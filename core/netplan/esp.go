@@ -11,16 +11,16 @@ import (
 	"github.com/skep-dev/skep/core/model"
 )
 
-// ESPKey is a key for ESP. It prints as nothing.
+// ESPKey is an ESP key. It is redacted when printed.
 type ESPKey [model.ESPKeySize]byte
 
 // String keeps the key out of logs.
 func (ESPKey) String() string { return "[redacted]" }
 
-// GoString does so as well.
+// GoString keeps the key out of %#v output.
 func (ESPKey) GoString() string { return "[redacted]" }
 
-// SAID names a security association for those who receive by it.
+// SAID identifies a security association to its receiver.
 type SAID struct {
 	Dst netip.Addr
 	SPI uint32
@@ -28,42 +28,42 @@ type SAID struct {
 
 func (a SAID) compare(b SAID) int { return cmp.Or(a.Dst.Compare(b.Dst), cmp.Compare(a.SPI, b.SPI)) }
 
-// SA is a security association: what Src sends to Dst is encrypted by Key.
+// SA is a security association: traffic from Src to Dst is encrypted with Key.
 type SA struct {
 	SAID
 
 	Src netip.Addr
-	// Key is zero where the kernel does not show it.
+	// Key is zero if the kernel does not reveal it.
 	Key ESPKey
-	// Generation grows with each rotation of keys; zero for what the kernel has.
+	// Generation increases with each key rotation. It is zero in an SA read from the kernel.
 	Generation uint64
-	// Node is the other one; empty for what the kernel has.
+	// Node is the peer's ID. It is empty in an SA read from the kernel.
 	Node string
 }
 
-// ESPWay says by which association what this node sends to another is encrypted.
+// ESPWay is an outbound policy: it selects the association that encrypts traffic to a peer.
 type ESPWay struct {
 	Src netip.Addr
 	SAID
 }
 
-// ESP is what the kernel holds, or shall hold, of networks that are encrypted by it.
+// ESP is the actual or desired kernel state of the networks that are encrypted with ESP.
 type ESP struct {
 	SAs  map[SAID]SA
-	Ways map[netip.Addr]ESPWay // by the other node
-	// Untold are the nodes whose keys no manager has said yet: what the kernel has of them
-	// stays as it is.
+	Ways map[netip.Addr]ESPWay // by peer address
+	// Untold holds the peers whose keys have not been received from a manager yet. Their
+	// kernel state is left unchanged.
 	Untold map[netip.Addr]bool
-	// Clashes name what cannot be, since two nodes send, or are sent to, with one index.
+	// Clashes describes the associations omitted because their SPI collides with that of another peer.
 	Clashes []string
 }
 
-// NewESP returns one without anything.
+// NewESP returns an empty ESP.
 func NewESP() ESP {
 	return ESP{SAs: map[SAID]SA{}, Ways: map[netip.Addr]ESPWay{}, Untold: map[netip.Addr]bool{}}
 }
 
-// Do carries an operation out on e.
+// Do applies an operation to e.
 func (e ESP) Do(op ESPOp) {
 	switch {
 	case op.Way != nil && op.Put:
@@ -80,8 +80,8 @@ func (e ESP) Do(op ESPOp) {
 // ByESP reports whether a network is encrypted by ESP.
 func ByESP(n *skepv1.OverlayNetwork) bool { return n.GetEncrypted() && n.GetEncryption() == model.ESP }
 
-// ESP returns what the kernel shall hold for some networks of this node. Two nodes have the
-// same associations whatever number of networks they share.
+// ESP returns the desired kernel state for the given networks. Two nodes use the same
+// associations regardless of how many networks they share.
 func (s *State) ESP(networks []string) ESP {
 	ids := set[string]{}
 	for _, network := range networks {
@@ -92,7 +92,7 @@ func (s *State) ESP(networks []string) ESP {
 	return s.ESPOf(networks, slices.Sorted(maps.Keys(ids)))
 }
 
-// ESPOf is ESP for some other nodes alone, in the order in which one of two that clash comes first.
+// ESPOf is like ESP but covers only the given peers. If two of them collide, the earlier one in nodes wins.
 func (s *State) ESPOf(networks, nodes []string) ESP {
 	out := NewESP()
 	local, err := netip.ParseAddr(s.node.GetDataAddr())
@@ -120,8 +120,8 @@ func (s *State) ESPOf(networks, nodes []string) ESP {
 	return out
 }
 
-// espPeer returns what is known of another node: of some networks, the first in which a manager
-// has said its keys.
+// espPeer returns the record of a peer from the first of the networks in which it has
+// keys.
 func (s *State) espPeer(networks []string, id string) (found *skepv1.NetworkPeer) {
 	for _, network := range networks {
 		if p := s.peers[network][id]; found == nil || len(found.GetEspKeys()) == 0 {
@@ -131,7 +131,7 @@ func (s *State) espPeer(networks []string, id string) (found *skepv1.NetworkPeer
 	return found
 }
 
-// receive adds the association by which what a node sends is decrypted.
+// receive adds the inbound association for a peer.
 func (e *ESP) receive(id string, from, local netip.Addr, k *skepv1.EspKey) {
 	if len(k.GetInKey()) != model.ESPKeySize {
 		return
@@ -144,7 +144,7 @@ func (e *ESP) receive(id string, from, local netip.Addr, k *skepv1.EspKey) {
 	e.SAs[sa.SAID] = sa
 }
 
-// send adds the association by which what is sent to a node is encrypted, and the way to it.
+// send adds the outbound association and policy for a peer.
 func (e *ESP) send(id string, local, to netip.Addr, k *skepv1.EspKey) {
 	if len(k.GetOutKey()) != model.ESPKeySize {
 		return
@@ -157,17 +157,17 @@ func (e *ESP) send(id string, local, to netip.Addr, k *skepv1.EspKey) {
 	e.SAs[sa.SAID], e.Ways[to] = sa, ESPWay{Src: local, SAID: sa.SAID}
 }
 
-// ESPOp is one change to the kernel: Put or remove an association, or the Way to a node.
+// ESPOp is one kernel change: it adds (Put) or removes an association or an outbound policy.
 type ESPOp struct {
 	Put bool
-	// SA is meant unless Way is set.
+	// SA is the operand unless Way is set.
 	SA  SA
 	Way *ESPWay
 }
 
-// Diff returns what makes have match e, in an order in which nobody sends by what is not there:
-// what is received by, what is sent by, which of it is sent by, and what is gone. Removals of
-// what is in the way of something new come right before it; the others come last.
+// Diff returns the operations that make have match e. They are ordered so that no traffic uses a
+// missing association: inbound associations, outbound associations, outbound policies, then
+// removals. An entry that conflicts with a new one is removed immediately before that is added.
 func (e ESP) Diff(have ESP) []ESPOp {
 	var receive, send, ways, gone []ESPOp
 	for _, id := range slices.SortedFunc(maps.Keys(e.SAs), SAID.compare) {
@@ -190,7 +190,7 @@ func (e ESP) Diff(have ESP) []ESPOp {
 		if is == way {
 			continue
 		}
-		if is.Src.IsValid() && is.Src != way.Src { // another one to the kernel, which would stay
+		if is.Src.IsValid() && is.Src != way.Src { // the kernel treats it as a separate policy and would keep it
 			ways = append(ways, ESPOp{Way: &is})
 		}
 		ways = append(ways, ESPOp{Put: true, Way: &way})
@@ -210,7 +210,7 @@ func (e ESP) Diff(have ESP) []ESPOp {
 	return slices.Concat(receive, send, ways, gone)
 }
 
-// Additions returns the operations without those that only take away.
+// Additions returns ops without the trailing removals.
 func Additions(ops []ESPOp) []ESPOp {
 	last := len(ops)
 	for last > 0 && !ops[last-1].Put {

@@ -8,17 +8,17 @@ import (
 	skepv1 "github.com/skep-dev/skep/api/skepv1"
 )
 
-// Forward is one endpoint on another node, as the kernel must know it.
+// Forward is the forwarding information for one endpoint on another node.
 type Forward struct {
 	// Network is the network's id.
 	Network string
 	// VNI selects the segment, from the subnet that holds Addr.
 	VNI uint32
-	// Addr is the endpoint's IPv4 address, from which its hardware address follows.
+	// Addr is the endpoint's IPv4 address, from which its MAC address is derived.
 	Addr netip.Addr
 	// Addr6 is its IPv6 address, zero without one.
 	Addr6 netip.Addr
-	// Node is where encapsulated packets go.
+	// Node is the destination of encapsulated packets.
 	Node netip.Addr
 	// NodeID is the node's id.
 	NodeID string
@@ -59,23 +59,23 @@ func VNI(n *skepv1.OverlayNetwork, a netip.Addr) uint32 {
 	return 0
 }
 
-// Ways are the ways to one network's endpoints on other nodes, until the State changes.
+// Ways is a view of the routes to one network's remote endpoints. It is valid until the State changes.
 type Ways struct {
 	network  string
 	m        *members
 	segments []Segment
-	node     string     // this one
+	node     string     // ID of the local node
 	own      netip.Addr // this node's address in the ingress network
-	tunnel   bool       // nodes are known by their addresses there
+	tunnel   bool       // nodes are addressed by TunnelAddr
 }
 
-// InTunnel returns the same ways where nodes are known by TunnelAddr.
+// InTunnel returns a copy of w that addresses nodes by TunnelAddr.
 func (w Ways) InTunnel() Ways {
 	w.tunnel = true
 	return w
 }
 
-// nodeOf returns where packets for an endpoint go.
+// nodeOf returns the node address to which packets for an endpoint are sent.
 func (w Ways) nodeOf(e *endpoint) netip.Addr {
 	if w.tunnel {
 		return TunnelAddr(e.GetNodeId())
@@ -83,7 +83,7 @@ func (w Ways) nodeOf(e *endpoint) netip.Addr {
 	return e.at
 }
 
-// Ways returns those of a network; none if it is not known.
+// Ways returns the routes of a network. They are empty if the network is unknown.
 func (s *State) Ways(network string) Ways {
 	w := Ways{network: network, segments: s.segments[network], node: s.node.GetId()}
 	n := s.networks[network]
@@ -99,9 +99,9 @@ func (s *State) Ways(network string) Ways {
 // Network returns the network's id.
 func (w Ways) Network() string { return w.network }
 
-// to returns the endpoint behind an IPv4 address, and its segment; nil if it is not on
-// another node. Of several endpoints with one address, for a moment, the one that is
-// routable counts; what is here goes nowhere.
+// to returns the endpoint that has an IPv4 address, and its segment, or nil if it is not on
+// another node. If several endpoints briefly share the address, the routable one wins. A local
+// address is never forwarded.
 func (w Ways) to(a netip.Addr) (e *endpoint, vni uint32) {
 	if w.m == nil || !a.Is4() {
 		return nil, 0
@@ -142,7 +142,7 @@ func (w Ways) forward(e *endpoint, vni uint32, a netip.Addr) Forward {
 	return Forward{Network: w.network, VNI: vni, Addr: a, Addr6: e.v6, Node: w.nodeOf(e), NodeID: e.GetNodeId()}
 }
 
-// all yields every address with the endpoint behind it, in no order.
+// all yields a Forward for every remote address, in unspecified order.
 func (w Ways) all() iter.Seq[Forward] {
 	return func(yield func(Forward) bool) {
 		if w.m == nil {
@@ -159,7 +159,7 @@ func (w Ways) all() iter.Seq[Forward] {
 	}
 }
 
-// Entries yields what the kernel shall hold, in no order.
+// Entries yields the desired kernel entries, in unspecified order.
 func (w Ways) Entries() iter.Seq[Entry] {
 	return func(yield func(Entry) bool) {
 		for f := range w.all() {
@@ -172,7 +172,7 @@ func (w Ways) Entries() iter.Seq[Entry] {
 	}
 }
 
-// Count returns how many entries the kernel shall hold of one segment.
+// Count returns the number of desired kernel entries in one segment.
 func (w Ways) Count(vni uint32) int {
 	n := 0
 	if w.m == nil {
@@ -191,10 +191,10 @@ func (w Ways) Count(vni uint32) int {
 	return n
 }
 
-// Wants reports whether the kernel shall hold an entry as it is.
+// Wants reports whether e exactly matches a desired kernel entry.
 func (w Ways) Wants(e Entry) bool {
 	a := e.Addr
-	if !a.Is4() { // which follows from the hardware address
+	if !a.Is4() { // recover the IPv4 address from the MAC address
 		a = netip.AddrFrom4([4]byte(e.MAC[2:]))
 	}
 	to, vni := w.to(a)
@@ -204,13 +204,13 @@ func (w Ways) Wants(e Entry) bool {
 	return e.Node.IsValid() && e.Node == w.nodeOf(to) && !e.Addr.IsValid() || e.Addr.IsValid() && !e.Node.IsValid() && (e.Addr == a || e.Addr == to.v6)
 }
 
-// Forwards returns what the kernel shall know of a network's endpoints on other nodes,
-// in the order of their addresses.
+// Forwards returns the forwarding information for a network's remote endpoints, sorted
+// by address.
 func (s *State) Forwards(network string) []Forward {
 	return slices.SortedFunc(s.Ways(network).all(), func(a, b Forward) int { return a.Addr.Compare(b.Addr) })
 }
 
-// forward returns where the packets for an IPv4 address go.
+// forward returns the Forward for an IPv4 address, if there is one.
 func (s *State) forward(network string, a netip.Addr) (Forward, bool) {
 	w := s.Ways(network)
 	e, vni := w.to(a)
@@ -220,8 +220,8 @@ func (s *State) forward(network string, a netip.Addr) (Forward, bool) {
 	return w.forward(e, vni, a), true
 }
 
-// SetLocal records the address of a sandbox of this node in a network and returns what must no
-// longer be forwarded. UnsetLocal is its reverse and returns what may have to be.
+// SetLocal records the address of a local sandbox in a network and returns the Forwards that
+// must be removed as a result.
 func (s *State) SetLocal(network string, a netip.Addr) []Forward {
 	f, away := s.forward(network, a)
 	s.network(network).locals[a] = struct{}{}
@@ -231,7 +231,7 @@ func (s *State) SetLocal(network string, a netip.Addr) []Forward {
 	return []Forward{f}
 }
 
-// UnsetLocal forgets a sandbox.
+// UnsetLocal reverses SetLocal and returns the Forwards that may have to be added.
 func (s *State) UnsetLocal(network string, a netip.Addr) []Forward {
 	m := s.members[network]
 	if m == nil {
@@ -247,18 +247,18 @@ func (s *State) UnsetLocal(network string, a netip.Addr) []Forward {
 	return nil
 }
 
-// Entry is one thing of the kernel's forwarding: a hardware address and the node behind
-// it, or an address and the hardware address of its holder.
+// Entry is a kernel forwarding entry: either an FDB entry, which maps a MAC address to a node,
+// or a neighbour entry, which maps an IP address to a MAC address.
 type Entry struct {
 	VNI uint32
-	// Addr is the neighbour's address; zero for an entry of the forwarding table.
+	// Addr is the neighbour's address. It is zero for an FDB entry.
 	Addr netip.Addr
 	MAC  [6]byte
 	// Node is zero for a neighbour.
 	Node netip.Addr
 }
 
-// Entries yields what a Forward becomes in the kernel.
+// Entries yields the kernel entries that implement f.
 func (f Forward) Entries() iter.Seq[Entry] {
 	return func(yield func(Entry) bool) {
 		mac := MAC(f.Addr)
@@ -268,7 +268,7 @@ func (f Forward) Entries() iter.Seq[Entry] {
 	}
 }
 
-// place is what two entries cannot share.
+// place is the unique key of an Entry.
 type place struct {
 	vni  uint32
 	addr netip.Addr
@@ -282,8 +282,8 @@ func (e Entry) place() place {
 	return place{vni: e.VNI, mac: e.MAC}
 }
 
-// Diff returns what must be set, and what must be removed, so that have becomes want.
-// Setting replaces what is in the same place.
+// Diff returns the entries to put and to remove so that have becomes want.
+// Putting an entry replaces any entry with the same key.
 func Diff(want, have []Entry) (put, remove []Entry) {
 	had := make(map[place]Entry, len(have))
 	for _, e := range have {
@@ -305,7 +305,7 @@ func Diff(want, have []Entry) (put, remove []Entry) {
 	return put, remove
 }
 
-// Stale returns the entries of a former Forward in whose place nothing is wanted now.
+// Stale returns the entries of a former Forward that no desired entry replaces.
 func (s *State) Stale(f Forward) []Entry {
 	var out []Entry
 	w := s.Ways(f.Network)

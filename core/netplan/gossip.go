@@ -25,25 +25,25 @@ const (
 type Attached struct {
 	Network string
 	Addr    netip.Addr
-	// Names are further names of the container.
+	// Names are additional names of the container.
 	Names []string
 }
 
-// Publisher turns what a State knows of this node into what Docker Engines hear. It remembers
-// what it published, since Docker Engine 20.10 takes no other change of an endpoint than that
-// it is disabled: anything else is another endpoint to it. The zero value has published nothing.
+// Publisher converts the local part of a State into gossip rows for Docker Engines. It remembers
+// what it published, because the only endpoint update that Docker Engine 20.10 accepts is disabling:
+// any other change must appear as a new endpoint. The zero value has published nothing.
 type Publisher struct {
 	said map[Key]*said
 }
 
-// said is what was published of an endpoint.
+// said is the published state of an endpoint.
 type said struct {
 	disabled bool
-	again    int // how often it was enabled again
+	again    int // number of times it was re-enabled
 }
 
-// Rows returns what to publish of this node's sandboxes, by the networks that it is in for
-// Docker Engines; nil while there are none.
+// Rows returns the rows to publish for this node's sandboxes, keyed by the networks whose gossip
+// the node must join. It returns nil if the swarm has no Docker Engines.
 func (p *Publisher) Rows(s *State, attached []Attached) map[string][]netdb.Row {
 	if !s.node.GetGossip() {
 		p.said = nil
@@ -56,7 +56,7 @@ func (p *Publisher) Rows(s *State, attached []Attached) map[string][]netdb.Row {
 		}
 		rows[network] = append(rows[network], s.peerRow(e))
 		if e.GetName() == "" {
-			return // the node's own, which has no names
+			return // the node's own endpoint has no names
 		}
 		was := p.said[e.key]
 		switch {
@@ -93,8 +93,8 @@ func (p *Publisher) Rows(s *State, attached []Attached) map[string][]netdb.Row {
 	return rows
 }
 
-// gossiped reports whether Docker Engines can be in a network: it is neither encrypted nor of
-// IPv6.
+// gossiped reports whether Docker Engines can join a network: it is unencrypted and has no
+// IPv6 subnet.
 func (s *State) gossiped(network string) bool {
 	n := s.networks[network]
 	return n != nil && !n.GetEncrypted() && !slices.ContainsFunc(n.GetSubnets(), func(sub *skepv1.OverlaySubnet) bool {
@@ -111,9 +111,9 @@ func (s *State) peerRow(e *endpoint) netdb.Row {
 	return netdb.Row{Table: peerTable, Key: endpointID(e, value), Value: value}
 }
 
-// endpointRow is what an endpoint is called, and which service it belongs to.
+// endpointRow returns the row with an endpoint's names and service.
 func (s *State) endpointRow(e *endpoint, names []string, state *said) netdb.Row {
-	if e.GetServiceId() != "" { // the aliases are the service's, which may have an address of its own
+	if e.GetServiceId() != "" { // the aliases belong to the service, which may have a VIP
 		names = slices.DeleteFunc(slices.Clone(names), func(n string) bool { return slices.Contains(e.GetAliases(), n) })
 	}
 	r := &networkdb.EndpointRecord{
@@ -150,8 +150,8 @@ func ingressPorts(v *skepv1.BalancedService) []*networkdb.PortConfig {
 	return out
 }
 
-// endpointID names an endpoint to Docker Engines, which have 64 hex digits for it: another
-// for everything else that is said of it.
+// endpointID returns the 64 hex digits that identify an endpoint to Docker Engines. The ID
+// changes whenever the published data in said does.
 func endpointID(e *endpoint, said ...[]byte) string {
 	h := sha256.New()
 	h.Write([]byte(e.key.Network + " " + e.key.Task + " "))
@@ -174,7 +174,7 @@ func ipv4Prefix(e *endpoint) string {
 func marshal(m proto.Message) []byte {
 	data, err := proto.MarshalOptions{Deterministic: true}.Marshal(m)
 	if err != nil {
-		panic(fmt.Sprintf("encode %T: %v", m, err)) // not valid UTF-8: the managers check names
+		panic(fmt.Sprintf("encode %T: %v", m, err)) // only invalid UTF-8 fails, and managers validate names
 	}
 	return data
 }

@@ -5,8 +5,8 @@ import "net/netip"
 // Node is another node with endpoints in a network.
 type Node struct {
 	Addr netip.Addr
-	// Active is set if the node is known to have set the network up: it has a running task there, or an endpoint of
-	// its own. A node whose task still pulls its image has not.
+	// Active is set if the node is known to have set up the network: it has a running task there, or an endpoint of
+	// its own. A node whose task is still pulling its image is not active.
 	Active bool
 }
 

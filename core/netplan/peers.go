@@ -12,35 +12,35 @@ import (
 	"github.com/skep-dev/skep/core/model"
 )
 
-// Peer is another node of an encrypted network, with the addresses that are behind it.
+// Peer is another node of an encrypted network, with the addresses of its endpoints.
 type Peer struct {
 	Node string
-	// Addr is where its packets go; zero when that is not known.
+	// Addr is its data path address, or zero if unknown.
 	Addr netip.Addr
-	// Public is its WireGuard key; empty when it has told none.
+	// Public is its WireGuard public key, or empty if it has not reported one.
 	Public []byte
-	// Preshared is what the two nodes share; empty until a manager has said it.
+	// Preshared is the pre-shared key of the two nodes. It is empty until a manager has sent it.
 	Preshared []byte
 	// Addresses are those of its endpoints, sorted.
 	Addresses []netip.Addr
 }
 
-// TunnelNetwork is where the tunnels of an encrypted ingress network have their addresses.
-// Nothing outside of its namespaces ever sees one.
+// TunnelNetwork returns the prefix of the tunnel addresses in an encrypted ingress network.
+// They are never visible outside that network's namespaces.
 func TunnelNetwork() netip.Prefix {
 	return netip.PrefixFrom(netip.AddrFrom16([16]byte{0xfd, 's', 'k', 'e', 'p'}), 48)
 }
 
-// TunnelAddr returns a node's address among tunnels, which follows from its id: nobody has to
-// give it out.
+// TunnelAddr returns a node's tunnel address. It is derived from the node ID, so it needs no
+// allocation.
 func TunnelAddr(nodeID string) netip.Addr {
 	a, sum := TunnelNetwork().Addr().As16(), sha256.Sum256([]byte(nodeID))
 	copy(a[6:], sum[:])
 	return netip.AddrFrom16(a)
 }
 
-// Peers returns the other nodes of an encrypted network, in the order of their ids. An
-// endpoint whose node is not among them is behind nobody: its packets go nowhere.
+// Peers returns the other nodes of an encrypted network, sorted by ID. An endpoint whose
+// node is not among them belongs to no peer, so packets to it are dropped.
 func (s *State) Peers(network string) []Peer {
 	behind := map[string][]netip.Addr{}
 	for _, f := range s.Forwards(network) {
@@ -59,7 +59,7 @@ func (s *State) Peers(network string) []Peer {
 	return out
 }
 
-// WithoutKeys returns an update without what must not be written down.
+// WithoutKeys returns u without its secret keys, which must not be persisted.
 func WithoutKeys(u *skepv1.NetworkUpdate) *skepv1.NetworkUpdate {
 	if len(u.GetPeers()) == 0 {
 		return u
@@ -71,7 +71,7 @@ func WithoutKeys(u *skepv1.NetworkUpdate) *skepv1.NetworkUpdate {
 	return out
 }
 
-// incrementPeers does for peers what Increment does. Those of a removed network go with it.
+// incrementPeers implements Increment for peers. Removing a network also removes its peers.
 func (s *State) incrementPeers(out, u *skepv1.NetworkUpdate) {
 	listed := set[Key]{}
 	for _, p := range u.GetPeers() {
@@ -123,8 +123,8 @@ func (s *State) mergePeers(u *skepv1.NetworkUpdate) {
 	}
 }
 
-// encrypted returns the encrypted networks that an increment says something new of: their
-// nodes, or the endpoints on them where that makes a difference to encryption.
+// encrypted returns the encrypted networks in which an increment changes peers, or changes
+// endpoints if the encryption method depends on them.
 func (s *State) encrypted(u *skepv1.NetworkUpdate) []string {
 	ids := set[string]{}
 	note := func(id string) {
@@ -138,7 +138,7 @@ func (s *State) encrypted(u *skepv1.NetworkUpdate) []string {
 	for _, k := range u.GetRemovedPeers() {
 		note(k.GetNetworkId())
 	}
-	// Where VXLAN carries the packets, which the ingress network always has, it knows what is behind a node.
+	// Endpoints do not matter if VXLAN maps them to nodes, as it always does in the ingress network.
 	behind := func(id string) {
 		if n := s.networks[id]; !n.GetIngress() && !model.EncryptionMethodOf(n.GetEncryption()).VXLAN {
 			note(id)

@@ -10,47 +10,47 @@ import (
 	skepv1 "github.com/skep-dev/skep/api/skepv1"
 )
 
-// Plan is what one update asks of a node. Its fields are in the order of execution, so
-// that nobody is ever led to where packets do not go yet, or no longer go. All of it may
-// be done twice.
+// Plan lists the operations that a node must perform for one update. Its fields are in execution
+// order, so that traffic is never directed to an address that is not yet, or no longer,
+// reachable. All operations are idempotent.
 type Plan struct {
-	// Leaving goes to the names first: what it takes away is answered no more.
+	// Leaving is applied to DNS first, so that the records it removes stop resolving.
 	Leaving *skepv1.NetworkUpdate
 	// Route lists endpoints on other nodes that appeared or moved.
 	Route []Forward
-	// Balance lists service addresses whose backends changed, Publish ports of the mesh.
+	// Balance lists the VIPs whose backends changed, and Publish the routing mesh ports that changed.
 	Balance []Balance
 	Publish []Published
-	// Keep lists addresses that became, or no longer are, those of tasks that see clients'.
+	// Keep lists the task addresses for which source address preservation was turned on or off.
 	Keep []Keeper
-	// Engines is set when Docker Engines came to the ingress network or left it.
+	// Engines is set when Docker Engines joined or left the ingress network.
 	Engines bool
-	// Update goes to the names now: what it brings is answered from here on.
+	// Update is applied to DNS at this point, so that the records it adds start resolving.
 	Update *skepv1.NetworkUpdate
-	// End lists endpoints whose connections must end, since nothing is there any more.
+	// End lists the addresses whose connections must be terminated because no endpoint has them any more.
 	End []End
 	// Unroute lists endpoints that are no longer on other nodes.
 	Unroute []Forward
-	// Revoked is set when network policies may forbid what they allowed: what goes on has to end.
+	// Revoked is set when network policies may have become stricter. Connections they now deny must be terminated.
 	Revoked bool
 	// Node is set when something about the node itself changed.
 	Node bool
 	// Networks lists networks that changed or are gone.
 	Networks []string
-	// Encrypted lists encrypted networks whose nodes, or what is on them, changed. What is
-	// new there is due before Balance, what is gone goes with Unroute.
+	// Encrypted lists the encrypted networks whose peers or their endpoints changed. Additions
+	// must be applied before Balance, and removals together with Unroute.
 	Encrypted []string
 }
 
-// End is one address in one network that nothing has any more.
+// End is an address in a network that no longer belongs to any endpoint.
 type End struct {
 	Network string
 	Addr    netip.Addr
 }
 
-// Merge takes over an update and returns what must be done about it. It costs as much as
-// the update is large, whatever the state holds, except for a complete one and when the
-// node itself or a network changed.
+// Merge applies an update and returns the resulting Plan. Its cost is proportional to the size
+// of the update, not of the state, unless the update is complete or changes the local node or
+// a network.
 func (s *State) Merge(u *skepv1.NetworkUpdate) Plan {
 	inc := s.Increment(u)
 	read := readEndpoints(inc.GetEndpoints())
@@ -59,7 +59,7 @@ func (s *State) Merge(u *skepv1.NetworkUpdate) Plan {
 	s.serve(&t, services, inc)
 	before, engines := s.collect(t), s.Engines()
 	s.merge(inc, read)
-	s.serve(&t, services, inc) // there are no addresses more
+	s.serve(&t, services, inc) // adds no addresses, so before and after line up
 	after := s.collect(t)
 	p.compare(before, after, t)
 	p.Engines = !slices.Equal(engines, s.Engines())
@@ -71,7 +71,7 @@ func (s *State) Merge(u *skepv1.NetworkUpdate) Plan {
 	return p
 }
 
-// leaving returns the part of an increment that takes away.
+// leaving returns the part of an increment that removes or disables records.
 func (s *State) leaving(inc *skepv1.NetworkUpdate, read []*endpoint) *skepv1.NetworkUpdate {
 	out := &skepv1.NetworkUpdate{RemovedEndpoints: slices.Clone(inc.GetRemovedEndpoints()), RemovedServices: inc.GetRemovedServices()}
 	for _, now := range read {
@@ -99,7 +99,7 @@ func sameAddresses(a, b *skepv1.BalancedService) bool {
 		})
 }
 
-// vipKey names a service address.
+// vipKey identifies a service VIP.
 type vipKey struct {
 	network string
 	addr    netip.Addr
@@ -107,9 +107,9 @@ type vipKey struct {
 
 // touched is what an increment may have changed.
 type touched struct {
-	addrs []End              // sorted, each once
-	vips  map[vipKey]string  // services
-	ports map[portKey]string // services
+	addrs []End              // sorted and unique
+	vips  map[vipKey]string  // values are service IDs
+	ports map[portKey]string // values are service IDs
 	kept  set[netip.Addr]    // in the ingress network
 }
 
@@ -117,11 +117,11 @@ func compareEnds(a, b End) int {
 	return cmp.Or(cmp.Compare(a.Network, b.Network), a.Addr.Compare(b.Addr))
 }
 
-// touched returns the addresses and services of s that an increment is about.
+// touched returns the addresses and services of s that an increment affects.
 func (s *State) touched(inc *skepv1.NetworkUpdate, read []*endpoint) (touched, set[string]) {
 	t := touched{addrs: make([]End, 0, len(read)), vips: map[vipKey]string{}, ports: map[portKey]string{}, kept: set[netip.Addr]{}}
 	services := set[string]{}
-	last := "" // a service that was noted
+	last := "" // the service most recently added to services
 	note := func(e *endpoint) {
 		for _, a := range [...]netip.Addr{e.v4, e.v6} {
 			if a.IsValid() {
@@ -142,7 +142,7 @@ func (s *State) touched(inc *skepv1.NetworkUpdate, read []*endpoint) (touched, s
 		if had := s.endpoint(e.key); had != nil && had != e {
 			note(had)
 		}
-		note(e) // others may have its addresses
+		note(e) // other endpoints may share its addresses
 	}
 	for _, id := range inc.GetRemovedServices() {
 		services[id] = struct{}{}
@@ -169,8 +169,8 @@ func (s *State) touched(inc *skepv1.NetworkUpdate, read []*endpoint) (touched, s
 	return t, services
 }
 
-// nodeChanges reports whether an increment changes anything about the node itself but whom it
-// gossips with.
+// nodeChanges reports whether an increment changes the local node's record, ignoring its
+// gossip peers.
 func (s *State) nodeChanges(inc *skepv1.NetworkUpdate) bool {
 	if inc.GetNode() == nil {
 		return false
@@ -188,8 +188,8 @@ func changedNetworks(inc *skepv1.NetworkUpdate) []string {
 	return out
 }
 
-// serve adds to what was touched what some services have, and all if the ingress network
-// changed: with it every published port comes or goes. Before and after merging it differs.
+// serve adds the VIPs, ports and ingress addresses of services to t. A change to the ingress network adds or
+// removes every published port, so it selects all services. The result differs before and after the merge.
 func (s *State) serve(t *touched, services set[string], inc *skepv1.NetworkUpdate) {
 	for _, id := range changedNetworks(inc) {
 		if s.networks[id].GetIngress() {
@@ -225,19 +225,19 @@ func (s *State) serve(t *touched, services set[string], inc *skepv1.NetworkUpdat
 	}
 }
 
-// view is what s wants about what was touched.
+// view is the desired state of everything in a touched.
 type view struct {
-	ends     []endView // of touched.addrs
+	ends     []endView // parallel to touched.addrs
 	balances map[vipKey]Balance
 	ports    map[portKey]Published
 	kept     set[netip.Addr]
 }
 
-// endView is what is behind one address.
+// endView describes the endpoint that has one address.
 type endView struct {
-	to      *endpoint // if it is on another node
+	to      *endpoint // nil unless it is on another node
 	vni     uint32
-	present bool // anywhere
+	present bool // an endpoint on any node has the address
 }
 
 func (s *State) collect(t touched) view {
@@ -277,7 +277,7 @@ func (s *State) collect(t touched) view {
 	return v
 }
 
-// compareEnds fills the plan with the differences of two views of addresses.
+// compareEnds adds the differences between two views of addrs to the plan.
 func (p *Plan) compareEnds(before, after []endView, addrs []End) {
 	for i, a := range addrs {
 		was, is := before[i], after[i]
@@ -302,7 +302,7 @@ func (p *Plan) compareEnds(before, after []endView, addrs []End) {
 	}
 }
 
-// compare fills the plan with the differences of two views.
+// compare adds the differences between two views to the plan.
 func (p *Plan) compare(before, after view, t touched) {
 	p.compareEnds(before.ends, after.ends, t.addrs)
 	for k := range t.vips {

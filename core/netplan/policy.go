@@ -11,13 +11,13 @@ import (
 	"github.com/skep-dev/skep/core/reach"
 )
 
-// PortRange is some ports of one protocol, both ends included.
+// PortRange is an inclusive range of ports of one protocol.
 type PortRange struct {
 	Protocol uint8
 	From, To uint16
 }
 
-// Reach is what can be reached of a task: everything, or some ports. The zero value is nothing.
+// Reach is the set of a task's ports that can be reached. The zero value allows nothing.
 type Reach struct {
 	All   bool
 	Ports []PortRange // sorted
@@ -26,7 +26,7 @@ type Reach struct {
 // None reports whether nothing can be reached.
 func (r Reach) None() bool { return !r.All && len(r.Ports) == 0 }
 
-// add takes over what a policy allows.
+// add adds the ports that a policy allows. An empty list allows all ports.
 func (r *Reach) add(ports []*skepv1.AllowedPort) {
 	r.All = r.All || len(ports) == 0
 	for _, p := range ports {
@@ -38,7 +38,7 @@ func (r *Reach) add(ports []*skepv1.AllowedPort) {
 	}
 }
 
-// tidy brings it into the one form that it has.
+// tidy puts r into canonical form.
 func (r *Reach) tidy() {
 	if r.All {
 		r.Ports = nil
@@ -49,29 +49,29 @@ func (r *Reach) tidy() {
 	r.Ports = slices.Compact(r.Ports)
 }
 
-// Relation is what the tasks of a service and those of others may reach of each other. Every packet is
-// judged by it alone: what comes from a port that the service may reach is an answer.
+// Relation is the traffic allowed between the tasks of a service and a group of peers. Filtering is
+// stateless: a packet from a port that the service may reach is treated as a reply.
 type Relation struct {
-	// In is what the others may reach of the service, Out what the service may reach of them.
+	// In is the service's ports that the peers may reach. Out is the peers' ports that the service may reach.
 	In, Out Reach
-	// Addresses are those of the others, sorted.
+	// Addresses are the peers' addresses, sorted.
 	Addresses []netip.Addr
 }
 
-// Guard is what the tasks of one service accept in one network.
+// Guard describes the traffic that the tasks of one service accept in one network.
 type Guard struct {
 	Network string
-	// Service is empty for containers of no service.
+	// Service is empty for standalone containers.
 	Service string
-	// Everybody is what everybody in the network may reach.
+	// Everybody is the set of ports open to any source in the network.
 	Everybody Reach
-	// Relations are with particular others. No address is in two of them.
+	// Relations apply to specific peers. No address appears in more than one.
 	Relations []Relation
 }
 
-// Closed reports whether a container of this node, by its address in a network, accepts only what
-// policies name, and of which service it is. In the ingress network this holds for the services that
-// have a policy: others share the network with them.
+// Closed returns the service of the local container with address a in a network, and reports whether
+// the container accepts only traffic that policies allow. In the ingress network that is true of every
+// service that has a policy, because it shares the network with other services.
 func (s *State) Closed(network string, a netip.Addr) (service string, closed bool) {
 	n, known := s.networks[network], false
 	if m := s.members[network]; m != nil {
@@ -87,21 +87,21 @@ func (s *State) Closed(network string, a netip.Addr) (service string, closed boo
 	case !n.GetIngress() || len(s.policies) == 0:
 		return service, false
 	}
-	// A task that the managers have not told of yet may be one with a policy.
+	// A task whose endpoint has not been received yet may have a policy.
 	return service, !known || s.policies[service] != nil
 }
 
-// guardKey names a Guard.
+// guardKey identifies a Guard.
 type guardKey struct{ network, service string }
 
-// guard is a Guard with the services that it is about.
+// guard is a Guard with the other services that it refers to.
 type guard struct {
 	Guard
 
 	others set[string]
 }
 
-// forgetGuards forgets those that an increment may change.
+// forgetGuards invalidates the cached guards that an increment may change.
 func (s *State) forgetGuards(u *skepv1.NetworkUpdate) {
 	if len(s.guards) == 0 {
 		return
@@ -125,7 +125,7 @@ func (s *State) forgetGuards(u *skepv1.NetworkUpdate) {
 	}
 }
 
-// service returns an endpoint's service, also of none.
+// service returns the endpoint's service ID, or "" if e is nil.
 func (e *endpoint) service() string {
 	if e == nil {
 		return ""
@@ -133,7 +133,7 @@ func (e *endpoint) service() string {
 	return e.GetServiceId()
 }
 
-// Guard returns what protects the tasks of a service in a closed network: the same one until it changes.
+// Guard returns the Guard of a service in a closed network. It returns the same pointer until the Guard changes.
 func (s *State) Guard(network, service string) *Guard {
 	k := guardKey{network, service}
 	if s.guards[k] == nil {
@@ -165,7 +165,7 @@ func (s *State) guard(network, service string) *guard {
 	for id := range in {
 		others[id] = struct{}{}
 	}
-	if !s.networks[network].GetIngress() { // tasks ask nobody there
+	if !s.networks[network].GetIngress() { // tasks open no connections in the ingress network
 		for id := range s.policies {
 			others[id] = struct{}{}
 		}
@@ -211,7 +211,7 @@ func (s *State) guard(network, service string) *guard {
 	return &g
 }
 
-// prefer reports whether an endpoint counts instead of another one with its address, for a moment.
+// prefer reports whether e takes precedence over another endpoint that briefly has the same address.
 func prefer(e, other *endpoint) bool {
 	if e.GetRoutable() != other.GetRoutable() {
 		return e.GetRoutable()
@@ -219,7 +219,7 @@ func prefer(e, other *endpoint) bool {
 	return e.key.Task > other.key.Task
 }
 
-// accepts returns what a service may reach of another one in a network.
+// accepts returns the ports that service of opens to service from in a network.
 func (s *State) accepts(network, of, from string) Reach {
 	var r Reach
 	for _, source := range s.policies[of].GetSources() {
@@ -231,7 +231,7 @@ func (s *State) accepts(network, of, from string) Reach {
 	return r
 }
 
-// End says who has an address in a network, as people know them.
+// End describes the owner of an address in a network, for display to users.
 func (s *State) End(network string, a netip.Addr) *skepv1.RefusedEnd {
 	out := &skepv1.RefusedEnd{Address: a.String()}
 	if m := s.members[network]; m != nil {
@@ -247,8 +247,8 @@ func (r Reach) covers(protocol uint8, port uint16) bool {
 	return r.All || slices.ContainsFunc(r.Ports, func(p PortRange) bool { return p.Protocol == protocol && p.From <= port && port <= p.To })
 }
 
-// Allows reports whether the service's tasks may have a connection with somebody else: to a port of
-// theirs if the other one began it, else to a port of the other's.
+// Allows reports whether the service's tasks may have a connection with address other. The port is the
+// destination port: the task's if otherBegan is true, and the peer's otherwise.
 func (g Guard) Allows(other netip.Addr, otherBegan bool, protocol uint8, port uint16) bool {
 	if otherBegan && g.Everybody.covers(protocol, port) {
 		return true
@@ -265,8 +265,8 @@ func (g Guard) Allows(other netip.Addr, otherBegan bool, protocol uint8, port ui
 	return false
 }
 
-// revokes reports whether an increment may forbid what was allowed: it changes or removes a policy that
-// there was, limits where somebody may go, or closes a network.
+// revokes reports whether an increment may deny traffic that was allowed: it changes or removes an
+// existing policy, restricts egress, or closes a network.
 func (s *State) revokes(inc *skepv1.NetworkUpdate) bool {
 	had := func(service string) bool { return s.policies[service] != nil }
 	return slices.ContainsFunc(inc.GetRemovedPolicies(), had) ||
@@ -277,8 +277,8 @@ func (s *State) revokes(inc *skepv1.NetworkUpdate) bool {
 		})
 }
 
-// Outward returns where the containers of a service may go. What holds for containers of no service also
-// holds for those of a service without a policy, or with one that nobody has told yet.
+// Outward returns the egress policy of a service's containers. The policy of standalone containers also
+// applies to a service that has no policy, or whose policy has not been received yet.
 func (s *State) Outward(service string) reach.Outward {
 	policy := s.policies[service]
 	if policy == nil {
@@ -287,14 +287,14 @@ func (s *State) Outward(service string) reach.Outward {
 	record := policy.GetOutward()
 	allowed, err := reach.ReadPlaces(record.GetAllowed())
 	denied, err2 := reach.ReadPlaces(record.GetDenied())
-	if err != nil || err2 != nil { // of a newer version: nothing is safe but nothing
+	if err != nil || err2 != nil { // written by a newer version: fail closed
 		return reach.Outward{Limited: true}
 	}
 	return reach.Outward{Limited: record.GetLimited(), Allowed: allowed, Denied: denied}
 }
 
-// HasPolicy reports whether something is known of a service's policy.
+// HasPolicy reports whether the state holds a policy for a service.
 func (s *State) HasPolicy(service string) bool { return s.policies[service] != nil }
 
-// Policies reports whether any is known.
+// Policies reports whether the state holds any policy.
 func (s *State) Policies() bool { return len(s.policies) > 0 }

@@ -13,7 +13,7 @@ import (
 	skepv1 "github.com/skep-dev/skep/api/skepv1"
 )
 
-// Key names one attachment of one task to one network.
+// Key identifies the attachment of one task to one network.
 type Key struct{ Network, Task string }
 
 func (k Key) compare(o Key) int {
@@ -23,39 +23,39 @@ func (k Key) compare(o Key) int {
 // set is a set of keys of other maps.
 type set[K comparable] map[K]struct{}
 
-// State is everything a node knows of the swarm's networks: all its updates merged.
+// State is a node's view of the swarm's networks: the result of merging all its updates.
 type State struct {
 	node      *skepv1.LocalNode
 	version   uint64
 	networks  map[string]*skepv1.OverlayNetwork
-	segments  map[string][]Segment // of networks
+	segments  map[string][]Segment // by network
 	services  map[string]*skepv1.BalancedService
 	policies  map[string]*skepv1.ServicePolicy          // by service
-	guards    map[guardKey]*guard                       // those that were asked for and still hold
+	guards    map[guardKey]*guard                       // cache for Guard
 	peers     map[string]map[string]*skepv1.NetworkPeer // by encrypted network and node
 	members   map[string]*members                       // by network
 	byService map[string]set[*endpoint]
-	engines   map[Key]*endpoint // those that lead to published ports
+	engines   map[Key]*endpoint // ingress endpoints of Docker Engines
 }
 
 // members is the index of one network.
 type members struct {
 	byTask map[string]*endpoint
 	byAddr map[netip.Addr]few
-	locals set[netip.Addr] // those of this node's sandboxes
+	locals set[netip.Addr] // addresses of local sandboxes
 }
 
-// endpoint is an OverlayEndpoint with its addresses read. It never changes, so that several
-// States may hold the same.
+// endpoint is an OverlayEndpoint with its addresses parsed. It is immutable, so several
+// States may share it.
 type endpoint struct {
 	*skepv1.OverlayEndpoint
 
 	key    Key
-	at     netip.Addr // of its node
+	at     netip.Addr // address of its node
 	v4, v6 netip.Addr // zero without one
 }
 
-// few are the endpoints that share an address or a name: mostly one.
+// few is a list of endpoints that share an address or a name. It usually has one element.
 type few []*endpoint
 
 func put[K comparable](m map[K]few, k K, e *endpoint) {
@@ -73,7 +73,7 @@ func take[K comparable](m map[K]few, k K, e *endpoint) {
 	}
 }
 
-// inOrder returns them in the order of their tasks.
+// inOrder returns the endpoints sorted by task ID.
 func (f few) inOrder() few {
 	if len(f) < 2 {
 		return f
@@ -89,7 +89,7 @@ func (e *endpoint) addr(a netip.Addr) netip.Addr {
 	return e.v6
 }
 
-// NewState returns a State that knows nothing.
+// NewState returns an empty State.
 func NewState() *State {
 	return &State{
 		node: &skepv1.LocalNode{}, networks: map[string]*skepv1.OverlayNetwork{}, segments: map[string][]Segment{}, services: map[string]*skepv1.BalancedService{},
@@ -99,7 +99,7 @@ func NewState() *State {
 	}
 }
 
-// Node returns what is known of the node itself; never nil.
+// Node returns the local node's record. It is never nil.
 func (s *State) Node() *skepv1.LocalNode { return s.node }
 
 // Version returns the version of the last update.
@@ -161,7 +161,7 @@ func (s *State) sorted() iter.Seq[*endpoint] {
 	}
 }
 
-// endpoint returns what has a key, or nil.
+// endpoint returns the endpoint with key k, or nil.
 func (s *State) endpoint(k Key) *endpoint {
 	if m := s.members[k.Network]; m != nil {
 		return m.byTask[k.Task]
@@ -169,8 +169,8 @@ func (s *State) endpoint(k Key) *endpoint {
 	return nil
 }
 
-// Increment returns u without what s holds already. What is both removed and set is set. A complete update becomes the
-// difference: what it does not list is removed.
+// Increment returns u without the records that s already has. A record that is both removed and set counts as set.
+// A complete update is converted to a diff, which removes the records that it does not list.
 func (s *State) Increment(u *skepv1.NetworkUpdate) *skepv1.NetworkUpdate {
 	out := &skepv1.NetworkUpdate{
 		Version: u.GetVersion(), Withdrawn: u.GetWithdrawn(),
@@ -207,8 +207,8 @@ func (s *State) Increment(u *skepv1.NetworkUpdate) *skepv1.NetworkUpdate {
 	return out
 }
 
-// removed returns which ids of m an update removes: those named, or, if it is complete,
-// all that it does not list. What it lists stays.
+// removed returns the IDs in m that an update removes: those in ids or, if the update is
+// complete, all of them. IDs in listed are never removed.
 func removed[V any](m map[string]V, listed set[string], ids []string, complete bool) []string {
 	if complete {
 		ids = slices.Sorted(maps.Keys(m))
@@ -223,7 +223,7 @@ func removed[V any](m map[string]V, listed set[string], ids []string, complete b
 	return out
 }
 
-// incrementEndpoints does so for endpoints; those of a removed network go with it.
+// incrementEndpoints implements Increment for endpoints. Removing a network also removes its endpoints.
 func (s *State) incrementEndpoints(out, u *skepv1.NetworkUpdate) {
 	going := set[Key]{}
 	remove := func(k Key) {
@@ -270,8 +270,8 @@ func (s *State) incrementEndpoints(out, u *skepv1.NetworkUpdate) {
 
 func keyOf(k *skepv1.EndpointKey) Key { return Key{k.GetNetworkId(), k.GetTaskId()} }
 
-// merge takes over an increment. Removals come first: an endpoint that moves is removed
-// and set at once in what is leaving. The endpoints were read from it.
+// merge applies an increment, whose parsed endpoints are in read. Removals come first, because
+// Plan.Leaving may both remove and set an endpoint that moves.
 func (s *State) merge(u *skepv1.NetworkUpdate, read []*endpoint) {
 	s.version = max(s.version, u.GetVersion())
 	s.forgetGuards(u)
@@ -316,7 +316,7 @@ func (s *State) network(id string) *members {
 	return m
 }
 
-// makeRoom grows the indexes of networks at once that many endpoints come to.
+// makeRoom preallocates the indexes of networks that are about to gain many endpoints.
 func (s *State) makeRoom(read []*endpoint) {
 	const many = 1000
 	if len(read) < many {
@@ -397,7 +397,7 @@ func readEndpoints(list []*skepv1.OverlayEndpoint) []*endpoint {
 	return out
 }
 
-// prefixAddr reads an address with or without its prefix length; zero when it is none.
+// prefixAddr parses an address with an optional prefix length. It returns zero if text is invalid.
 func prefixAddr(text string) netip.Addr {
 	text, _, _ = strings.Cut(text, "/")
 	a, _ := netip.ParseAddr(text)
