@@ -10,16 +10,16 @@ import (
 	"github.com/skep-dev/skep/core/model"
 )
 
-// Answer is what a name means.
+// Answer is the result of resolving a name.
 type Answer struct {
-	// Known is set when something has the name, even if nothing can be reached by it now.
+	// Known is set if the name exists, even if it currently has no reachable address.
 	Known bool
-	// Addrs are of both families, sorted.
+	// Addrs holds the IPv4 and IPv6 addresses, sorted.
 	Addrs []netip.Addr
 }
 
-// Lookup returns what a name means to a container in networks, in their order: the first in
-// which it leads anywhere decides. A name may carry the network's as its last label.
+// Lookup resolves a name for a container attached to networks. They are searched in order, and the
+// first that yields an address wins. A name may be qualified with the network name as its last label.
 func (t *Table) Lookup(networks []string, name string) Answer {
 	return t.search(networks, name, t.lookup)
 }
@@ -36,7 +36,7 @@ func (t *Table) LookupFor(stack string, networks []string, name string) Answer {
 	return t.Lookup(networks, name)
 }
 
-// StackOf returns the stack of the task whose container has a name, SERVICE.SLOT.ID; "" for other names.
+// StackOf returns the stack of the task whose container is named SERVICE.SLOT.ID, or "" for any other name.
 func (t *Table) StackOf(container string) string {
 	if parts := strings.Split(container, "."); len(parts) == 3 && len(parts[2]) == model.IDLength {
 		for id := range t.named[lower(parts[0])] {
@@ -56,7 +56,7 @@ func (t *Table) lookupInStack(stack, network, name string) Answer {
 		}
 	}
 	var a Answer
-	// Aliases come with tasks. A service without any is recognized by its full name.
+	// Aliases are stored on task endpoints, so a service without tasks is found by its full name.
 	for id := range t.named[lower(stack)+"_"+name] {
 		s := t.services[id]
 		inNetwork := slices.ContainsFunc(s.VIPs, func(v VIP) bool { return v.Network == network })
@@ -98,8 +98,8 @@ func (t *Table) search(networks []string, name string, lookup func(network, name
 	return answer
 }
 
-// lookup looks in one network. What people called something comes before what containers call
-// themselves: the host name "db" of every task of the service db must not bypass its address.
+// lookup resolves a name in one network. Service names, container names and aliases take precedence over
+// hostnames: if every task of the service db has the hostname "db", that must not bypass the VIP.
 func (t *Table) lookup(network, name string) Answer {
 	var a Answer
 	for id := range t.named[name] {
@@ -153,7 +153,7 @@ func (t *Table) lookup(network, name string) Answer {
 	return a
 }
 
-// service adds what the name of a service means.
+// service adds the addresses that a service's name resolves to.
 func (a *Answer) service(t *Table, network, id string) {
 	s := t.services[id]
 	own := false
@@ -184,8 +184,8 @@ func (a *Answer) endpoint(e *Endpoint) {
 	}
 }
 
-// Reverse returns the name behind an address, like "web.1.x.net", and whether the address
-// belongs to one of the networks at all.
+// Reverse returns the name of an address, such as "web.1.x.net", and reports whether the address
+// belongs to one of the networks.
 func (t *Table) Reverse(networks []string, a netip.Addr) (name string, ours bool) {
 	for _, id := range networks {
 		n := t.networks[id]

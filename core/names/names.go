@@ -1,8 +1,8 @@
-// Package names says what a name means to a container: which addresses the services, tasks
-// and containers of its networks have, and who has an address.
+// Package names resolves DNS names for containers. It maps the names of the services, tasks
+// and containers in their networks to addresses, and addresses back to names.
 //
-// A Table belongs to its caller, who also guards it. Where its content comes from, and who
-// asks, is left to others.
+// The caller owns a Table and synchronizes access to it. Other packages supply its contents
+// and serve the queries.
 package names
 
 import (
@@ -12,20 +12,20 @@ import (
 	"strings"
 )
 
-// Network is one that names are known in.
+// Network is a network in which names are resolved.
 type Network struct {
 	ID, Name string
-	// Ingress is set for the network of the routing mesh, which has no names: services that
-	// publish ports do not know each other by that.
+	// Ingress is set for the ingress network, which has no names: publishing a port does not
+	// let services discover each other.
 	Ingress bool           `json:",omitempty"`
 	Subnets []netip.Prefix `json:",omitempty"`
 }
 
-// Service is one with its addresses.
+// Service is a service with its VIPs.
 type Service struct {
 	ID, Name string
 	Stack    string `json:",omitempty"`
-	// Virtual is set when its name means its own addresses and not those of its tasks.
+	// Virtual is set if the service's name resolves to its VIPs rather than to its tasks.
 	Virtual bool  `json:",omitempty"`
 	VIPs    []VIP `json:",omitempty"`
 }
@@ -36,23 +36,23 @@ type VIP struct {
 	Addr    netip.Addr
 }
 
-// Key names one endpoint of one task.
+// Key identifies one endpoint of one task.
 type Key struct{ Network, Task string }
 
 // Endpoint is a container in one network.
 type Endpoint struct {
 	Key
 
-	// Service is empty for a container of none.
+	// Service is empty for a standalone container.
 	Service string `json:",omitempty"`
-	// Name is the container's; an endpoint without one is nobody's.
+	// Name is the container's name. It is empty if the endpoint does not belong to a container.
 	Name string `json:",omitempty"`
-	// Aliases are its service's; without a service, its own.
+	// Aliases are the service's aliases, or those of a standalone container.
 	Aliases []string `json:",omitempty"`
-	// Names are what it calls itself: host name and ids. A task has them while it starts and runs.
+	// Names are the container's hostname and IDs. A task has them while it is starting or running.
 	Names []string     `json:",omitempty"`
 	Addrs []netip.Addr `json:",omitempty"`
-	// Routable is set while it may get new connections.
+	// Routable is set while the endpoint may receive new connections.
 	Routable bool `json:",omitempty"`
 }
 
@@ -62,16 +62,16 @@ type Place struct {
 	Addr    netip.Addr
 }
 
-// Local gives the endpoint at one place more Names: those that only its own node knows.
+// Local holds additional Names for the endpoint at a Place that are known only on its own node.
 type Local struct {
 	Place
 
 	Names []string
 }
 
-// Update changes a Table. What is both gone and there is there.
+// Update is a change to a Table. A record that is both removed and set counts as set.
 type Update struct {
-	// Complete means that nothing else is known any more.
+	// Complete means that the update replaces the entire contents of the Table.
 	Complete      bool       `json:",omitempty"`
 	Networks      []Network  `json:",omitempty"`
 	GoneNetworks  []string   `json:",omitempty"`
@@ -91,7 +91,7 @@ func (u Update) Empty() bool {
 
 type set[K comparable] map[K]struct{}
 
-// Table is everything that is known. The zero value knows nothing.
+// Table holds all known names. The zero value is an empty table.
 type Table struct {
 	networks map[string]Network
 	services map[string]Service
@@ -104,14 +104,14 @@ type Table struct {
 type members struct {
 	byTask  map[string]*Endpoint
 	byAddr  map[netip.Addr][]*Endpoint
-	byName  map[string][]*Endpoint // by the names of their containers and tasks
+	byName  map[string][]*Endpoint // by container name and task ID
 	byAlias map[string][]*Endpoint
-	bySelf  map[string][]*Endpoint // by what they call themselves
+	bySelf  map[string][]*Endpoint // by Endpoint.Names
 	locals  map[netip.Addr]Local
-	local   map[string][]netip.Addr // of locals by name
+	local   map[string][]netip.Addr // addresses of locals, by name
 }
 
-// Merge takes an update over. It costs as much as the update is large.
+// Merge applies an update. Its cost is proportional to the size of the update.
 func (t *Table) Merge(u Update) {
 	if u.Complete || t.networks == nil {
 		*t = Table{
@@ -152,7 +152,7 @@ func (t *Table) Merge(u Update) {
 	}
 }
 
-// Snapshot returns everything as one complete update, in an order of its own.
+// Snapshot returns the whole table as one complete update, in a deterministic order.
 func (t *Table) Snapshot() Update {
 	u := Update{Complete: true}
 	for _, id := range slices.Sorted(maps.Keys(t.networks)) {
@@ -173,7 +173,7 @@ func (t *Table) Snapshot() Update {
 	return u
 }
 
-// Empty reports whether nothing is known.
+// Empty reports whether the table is empty.
 func (t *Table) Empty() bool { return len(t.networks)+len(t.services)+len(t.members) == 0 }
 
 func (t *Table) dropService(id string) {
@@ -195,7 +195,7 @@ func (t *Table) at(network string) *members {
 	return m
 }
 
-// each calls f for every index that an endpoint is in.
+// each calls byAddr or byName for every index entry of an endpoint.
 func (m *members) each(e *Endpoint, byAddr func(netip.Addr), byName func(map[string][]*Endpoint, string)) {
 	for _, a := range e.Addrs {
 		byAddr(a)
@@ -246,7 +246,7 @@ func (t *Table) dropLocal(p Place) {
 	t.tidy(p.Network)
 }
 
-// tidy forgets a network that nothing is in.
+// tidy deletes the index of a network if it is empty.
 func (t *Table) tidy(network string) {
 	if m := t.members[network]; len(m.byTask)+len(m.locals) == 0 {
 		delete(t.members, network)
@@ -269,8 +269,8 @@ func unlink[K, V comparable](m map[K]set[V], k K, v V) {
 	}
 }
 
-// put and take keep lists, since mostly one thing has a name or an address. What has a name
-// twice is in its list twice.
+// put and take maintain slices rather than sets, because a name or address usually has one owner.
+// An endpoint that has the same name twice is listed twice.
 func put[K, V comparable](m map[K][]V, k K, v V) { m[k] = append(m[k], v) }
 
 func take[K, V comparable](m map[K][]V, k K, v V) {
