@@ -14,12 +14,12 @@ func admissionSetting() Setting[*skepv1.AdmissionRules] {
 	}
 }
 
-// Admission returns the rules that an administrator set for services; nil if there are none.
+// Admission returns the admission rules for services, or nil if there are none.
 func (s *Snapshot) Admission() *skepv1.AdmissionRules {
 	return admissionSetting().Get(s)
 }
 
-// SetAdmission stores the rules for services. Ids are taken from random.
+// SetAdmission stores the admission rules for services. IDs are taken from random.
 func (tx *Tx) SetAdmission(random io.Reader, rules *skepv1.AdmissionRules) error {
 	return admissionSetting().Put(tx, random, rules)
 }

@@ -15,12 +15,12 @@ func consentSetting() Setting[*skepv1.SwarmConsents] {
 	}
 }
 
-// Consents returns what an administrator has allowed services, sorted. It may have names that only
-// newer versions know.
+// Consents returns the consents that an administrator has granted to services, sorted. The result may contain names
+// that only newer versions know.
 func (s *Snapshot) Consents() []model.Consent {
 	stored := consentSetting().Get(s)
 	if stored == nil {
-		return nil // what cannot be read allows nothing
+		return nil // a missing or undecodable record allows nothing
 	}
 	out := make([]model.Consent, 0, len(stored.GetAllowed()))
 	for _, name := range stored.GetAllowed() {
@@ -29,7 +29,7 @@ func (s *Snapshot) Consents() []model.Consent {
 	return out
 }
 
-// SetConsents stores what services are allowed. Ids are taken from random.
+// SetConsents stores the consents granted to services. IDs are taken from random.
 func (tx *Tx) SetConsents(random io.Reader, allowed []model.Consent) error {
 	stored := new(skepv1.SwarmConsents)
 	for _, c := range allowed {

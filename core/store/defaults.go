@@ -16,7 +16,7 @@ func defaultsSetting() Setting[*skepv1.SwarmDefaults] {
 	}
 }
 
-// Defaults returns how closely containers are confined by default; nil for most swarms.
+// Defaults returns the default security options for containers, or nil if none are stored.
 func (s *Snapshot) Defaults() model.Defaults {
 	stored := defaultsSetting().Get(s)
 	if stored == nil {
@@ -26,14 +26,14 @@ func (s *Snapshot) Defaults() model.Defaults {
 	for _, d := range stored.GetDefaults() {
 		h, err := model.ReadHardening(d.GetValues())
 		if err != nil {
-			continue // a newer version of Skep wrote it, and its managers lead
+			continue // written by a newer version of Skep, whose managers lead the swarm
 		}
 		out[d.GetStack()] = h
 	}
 	return out
 }
 
-// SetDefaults stores them. Ids are taken from random.
+// SetDefaults stores the default security options for containers. IDs are taken from random.
 func (tx *Tx) SetDefaults(random io.Reader, d model.Defaults) error {
 	stored := new(skepv1.SwarmDefaults)
 	for _, stack := range slices.Sorted(maps.Keys(d)) {

@@ -1,8 +1,7 @@
-// Package store holds the swarm's state: immutable snapshots of tables with
-// indexes, transactions that make the next snapshot, and the conversion from and to
-// entries of the raft log and raft snapshots.
+// Package store holds the swarm's state: immutable snapshots of indexed tables, transactions that produce the next
+// snapshot, and conversion to and from raft log entries and raft snapshots.
 //
-// A Snapshot never changes and may be read from any goroutine; the records it
-// returns belong to it and must not be changed (clone them). A Tx belongs to one
-// goroutine. Who owns the current snapshot, and agreement on it, is control/replica's.
+// A Snapshot is immutable and safe for concurrent use. It owns the records that it returns: clone them before
+// editing. A Tx must be used by only one goroutine. Package control/replica owns the current snapshot and
+// replicates it.
 package store

@@ -7,9 +7,8 @@ import (
 	"github.com/skep-dev/skep/core/model"
 )
 
-// ApplyActions makes the next state from one entry of the raft log, all actions or
-// none. It checks what SwarmKit's followers check, so that every member agrees:
-// Exists, NotFound or Invalid leave the state as it was.
+// ApplyActions atomically applies one raft log entry and returns the next state. It makes the same checks as
+// SwarmKit's followers, so that all members agree. An Exists, NotFound or Invalid error leaves the state unchanged.
 func ApplyActions(base *Snapshot, index uint64, actions []*api.StoreAction) (*Snapshot, []model.Event, error) {
 	tx := &Tx{head: base.copy()}
 	for _, a := range actions {
@@ -87,7 +86,7 @@ func Encode(s *Snapshot) *api.StoreSnapshot {
 	return out
 }
 
-// Decode returns the state of a raft snapshot taken at index. It takes the records over.
+// Decode returns the state of a raft snapshot taken at index. It takes ownership of the records.
 func Decode(in *api.StoreSnapshot, index uint64) *Snapshot {
 	s := Empty()
 	load(s, model.Nodes, in.GetNodes())
@@ -117,8 +116,8 @@ func load[T model.Object](s *Snapshot, table model.Table, records []T) {
 	}
 }
 
-// share has a task that was read refer to what the state has of the same already: most tasks are as
-// their service asks for, or differ from what they were in their status only.
+// share saves memory by pointing a decoded task at equal messages that are already in the state. Most tasks match
+// their service's spec, or differ from their previous version only in status.
 func (s *Snapshot) share(t *api.Task) {
 	v := get[*api.Service](s, model.Services, t.GetServiceId())
 	old := get[*api.Task](s, model.Tasks, t.GetId())
@@ -133,7 +132,7 @@ func (s *Snapshot) share(t *api.Task) {
 	}
 }
 
-// same returns the first of some others that equals m, or m.
+// same returns the first of others that equals m, or m if none does.
 func same[T proto.Message](m T, others ...T) T {
 	for _, o := range others {
 		if proto.Equal(m, o) {

@@ -7,8 +7,7 @@ import (
 	"github.com/skep-dev/skep/core/model"
 )
 
-// DefineKind makes the extension that resources of a kind need, unless it is there. Its id
-// is taken from random.
+// DefineKind creates the extension that resources of a kind require, unless it exists. Its ID is taken from random.
 func (tx *Tx) DefineKind(random io.Reader, kind, description string) error {
 	if tx.Snapshot().IDByName(model.Extensions, kind) != "" {
 		return nil
@@ -20,10 +19,10 @@ func (tx *Tx) DefineKind(random io.Reader, kind, description string) error {
 	return tx.Create(&api.Extension{Id: id, Annotations: &api.Annotations{Name: kind}, Description: description})
 }
 
-// OnlyOf returns the resource of a kind that has one, which is called as the kind is. What
-// others have called so is returned as foreign. Either is nil when it is not there.
+// OnlyOf returns the singleton resource of a kind, which is named after the kind. A resource of another kind with
+// that name is returned as foreign. Each result is nil if there is no such resource.
 func (s *Snapshot) OnlyOf(kind string) (only, foreign *api.Resource) {
-	s = s.Whole() // these are Skep's own
+	s = s.Whole() // Skep's internal resources are not subject to scopes
 	r, ok := s.Get(model.Resources, s.IDByName(model.Resources, kind)).(*api.Resource)
 	switch {
 	case !ok:

@@ -19,21 +19,21 @@ func levelSetting() Setting[*skepv1.SwarmLevel] {
 	}
 }
 
-// Level returns the newest level of records that all managers of the swarm know.
+// Level returns the swarm's feature level: the newest that all managers support.
 func (s *Snapshot) Level() model.Level {
 	r, _ := s.OnlyOf(model.LevelKind)
 	level, err := levelIn(r)
 	if err != nil {
-		return model.LevelBase // of use to nobody, so nothing new is written
+		return model.LevelBase // undecodable: use the base level, so that nothing newer is written
 	}
 	return max(model.Level(level.GetLevel()), model.LevelBase)
 }
 
-// Allows reports whether records and fields that a level brings may be written. In a transaction,
-// ask its Snapshot.
+// Allows reports whether the records and fields that a level introduces may be written. In a transaction, call it on
+// the transaction's Snapshot.
 func (s *Snapshot) Allows(l model.Level) bool { return s.Level() >= l }
 
-// CheckManager refuses a node as a manager whose program does not know the level of the state.
+// CheckManager returns an error if a node cannot be a manager because it does not support the swarm's level.
 func (s *Snapshot) CheckManager(name string, knows model.Level) error {
 	r, _ := s.OnlyOf(model.LevelKind)
 	err := checkLevel(r, knows)
@@ -52,7 +52,7 @@ func levelIn(r *api.Resource) (*skepv1.SwarmLevel, error) {
 	return level, r.GetPayload().UnmarshalTo(level)
 }
 
-// RaiseLevel gives the state a newer level. It never falls. Ids are taken from random.
+// RaiseLevel raises the swarm's level. It never lowers it. IDs are taken from random.
 func (tx *Tx) RaiseLevel(random io.Reader, to model.Level, since string) error {
 	if tx.Snapshot().Allows(to) {
 		return nil
@@ -60,7 +60,7 @@ func (tx *Tx) RaiseLevel(random io.Reader, to model.Level, since string) error {
 	return levelSetting().Put(tx, random, &skepv1.SwarmLevel{Level: uint32(to), Since: since})
 }
 
-// checkKind refuses Skep's own resources whose kind not all managers know.
+// checkKind rejects internal resources of a kind that not all managers support.
 func (tx *Tx) checkKind(o model.Object) error {
 	kind := ""
 	switch o := o.(type) {
@@ -83,8 +83,8 @@ func (tx *Tx) checkKind(o model.Object) error {
 	}
 }
 
-// CheckEntry returns a model.TooOldError for an entry of the raft log that a manager which knows a
-// level cannot apply as newer ones do. Unknown fields of records are no reason: they are kept.
+// CheckEntry returns a model.TooOldError if a manager that supports level known cannot apply a raft log entry the way
+// newer managers do. Unknown fields in records are not an error, because they are preserved.
 func CheckEntry(entry *api.InternalRaftRequest, known model.Level) error {
 	if hasUnknown(entry) {
 		return unread(known, "an entry of the raft log has unknown parts")
@@ -103,9 +103,9 @@ func CheckEntry(entry *api.InternalRaftRequest, known model.Level) error {
 	return nil
 }
 
-// CheckState is CheckEntry for a whole state, as snapshots and backups have it.
+// CheckState is like CheckEntry, but for a complete state from a raft snapshot or a backup.
 func CheckState(state *api.Snapshot, known model.Level) error {
-	for _, r := range state.GetStore().GetResources() { // first, for it names the version needed
+	for _, r := range state.GetStore().GetResources() { // first, because this error names the required version
 		if err := checkLevel(r, known); err != nil {
 			return err
 		}

@@ -15,13 +15,13 @@ func netPolicySetting() Setting[*skepv1.SwarmNetPolicy] {
 	}
 }
 
-// NetPolicy returns what an administrator says of all networks and services.
+// NetPolicy returns the swarm-wide network policy.
 func (s *Snapshot) NetPolicy() *skepv1.SwarmNetPolicy {
 	r, _ := s.OnlyOf(model.NetPolicyKind)
 	return model.NetPolicyOf(r)
 }
 
-// SetNetPolicy stores it. Ids are taken from random.
+// SetNetPolicy stores the swarm-wide network policy. IDs are taken from random.
 func (tx *Tx) SetNetPolicy(random io.Reader, p *skepv1.SwarmNetPolicy) error {
 	return netPolicySetting().Put(tx, random, p)
 }

@@ -11,9 +11,9 @@ import (
 
 // Snapshot is one version of the whole state.
 type Snapshot struct {
-	// index is the raft index that made this version; 0 for the empty state.
+	// index is the raft index of this version; 0 for the empty state.
 	index uint64
-	// self is what the trees below know this version by.
+	// self identifies this version to the copy-on-write trees below.
 	self   *identity
 	tables [model.TableCount]tree[model.Object]
 	// names maps "<lower case name>" to id, for tables whose names are unique.
@@ -22,7 +22,7 @@ type Snapshot struct {
 	hostnames tree[struct{}]
 	// tasksByService holds "<service id>\x00<task id>", tasksByNode likewise.
 	tasksByService, tasksByNode tree[*api.Task]
-	// sight hides records from all methods but Len and OnlyOf; nil hides none.
+	// sight hides out-of-scope records from all methods except Len and OnlyOf; nil hides none.
 	sight Sight
 }
 
@@ -51,9 +51,8 @@ func (s *Snapshot) All(table model.Table) iter.Seq[model.Object] {
 // Len returns the number of records in a table.
 func (s *Snapshot) Len(table model.Table) int { return s.tables[table].len() }
 
-// IDByName returns the id of the record with a name, compared without case, or "".
-// Only services, networks, secrets, configs, clusters, volumes, extensions and
-// resources have unique names.
+// IDByName returns the ID of the record with a name, ignoring case, or "". Only services, networks, secrets, configs,
+// clusters, volumes, extensions and resources have unique names.
 func (s *Snapshot) IDByName(table model.Table, name string) string {
 	id, _ := s.names[table].get(strings.ToLower(name))
 	if s.sight != nil && s.Get(table, id) == nil {
@@ -62,8 +61,8 @@ func (s *Snapshot) IDByName(table model.Table, name string) string {
 	return id
 }
 
-// Below yields the resources whose names begin with a kind and a slash, in the order of their names. There
-// can be many of other kinds, so this is the way to find those of one.
+// Below yields the resources whose names begin with a kind and a slash, in name order. It uses the name index, so
+// prefer it to a table scan: there can be many resources of other kinds.
 func (s *Snapshot) Below(kind string) iter.Seq[*api.Resource] {
 	prefix := strings.ToLower(kind) + "/"
 	return func(yield func(*api.Resource) bool) {

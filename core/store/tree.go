@@ -2,21 +2,19 @@ package store
 
 import "github.com/tidwall/btree"
 
-// tree is an ordered map that shares its nodes with copies of itself: a copy is the plain value.
-// Every change says for which snapshot it is made. If the tree was copied from another one, its
-// nodes are split from the original first, so that a transaction costs what it touches, and no
-// snapshot can change another. The zero value is empty.
+// tree is a copy-on-write ordered map: copying the value copies the map. Every write names the snapshot that it is
+// for. If the tree was copied from another snapshot, its nodes are detached from the original first, so a
+// transaction costs only what it touches and no snapshot can modify another. The zero value is an empty map.
 type tree[V any] struct {
 	nodes *btree.Map[string, V] // nil while empty
-	owner *identity             // of the snapshot that nodes were made for
+	owner *identity             // the snapshot that owns nodes
 }
 
-// degree makes nodes small, with up to 15 entries: in a large table each change of a transaction meets another node,
-// and copies it.
+// degree keeps nodes small, at up to 15 entries: in a large table, each change in a transaction touches and copies a
+// different node.
 const degree = 8
 
-// identity tells snapshots apart. It is not the snapshot's address, or each would keep all
-// those in memory that it was made from.
+// identity distinguishes snapshots. Using a snapshot's address instead would keep all its ancestors in memory.
 type identity struct{ _ byte }
 
 func (t *tree[V]) get(key string) (none V, ok bool) {
@@ -57,8 +55,8 @@ func (t *tree[V]) remove(owner *identity, key string) {
 	}
 }
 
-// own makes nodes that belong to owner alone. Map.Copy writes to its receiver, so it gets a copy
-// of the head: the original may be read, and copied, by other goroutines at this moment.
+// own gives owner exclusive ownership of the nodes. Map.Copy writes to its receiver, so it is called on a copy
+// of the head: other goroutines may be reading or copying the original concurrently.
 func (t *tree[V]) own(owner *identity) {
 	switch {
 	case t.nodes == nil:

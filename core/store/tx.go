@@ -49,14 +49,14 @@ func (tx *Tx) Commit(index uint64) *Snapshot {
 	return tx.head
 }
 
-// Create adds a record, whose id must be set. It takes the record over and fills in
-// its Meta. Exists when the id or a unique name is taken.
+// Create adds a record, whose ID must be set. It takes ownership of the record and fills in its Meta. It returns an
+// Exists error if the ID or a unique name is taken.
 func (tx *Tx) Create(o model.Object) error {
 	table := model.TableOf(o)
 	if o.GetId() == "" {
 		return model.Errorf(model.Internal, "create %s: no id", table)
 	}
-	if err := tx.refuse(nil, o); err != nil { // first: whether the name is taken is for those who see it
+	if err := tx.refuse(nil, o); err != nil { // first, to avoid leaking out-of-scope names
 		return err
 	}
 	if err := tx.checkKind(o); err != nil {
@@ -68,16 +68,15 @@ func (tx *Tx) Create(o model.Object) error {
 	stamp := timestamppb.New(tx.now)
 	created := stamp
 	if at := o.GetMeta().GetCreatedAt(); at != nil && at.AsTime().After(tx.now) {
-		created = at // a task is newer than the one before it in its slot, whatever the clock says
+		created = at // keeps the tasks of a slot in order despite clock skew
 	}
 	setMeta(o, &api.Meta{Version: &api.Version{Index: tx.version}, CreatedAt: created, UpdatedAt: stamp})
 	tx.write(model.Create, table, nil, o)
 	return nil
 }
 
-// Update replaces a record by an edited clone, which it takes over. NotFound when it
-// does not exist, ErrSequence when o's version is not the stored one, Exists when its
-// new name is taken.
+// Update replaces a record with an edited clone and takes ownership of it. It returns a NotFound error if the record
+// does not exist, ErrSequence if o's version is not the stored one, and an Exists error if the new name is taken.
 func (tx *Tx) Update(o model.Object) error {
 	table := model.TableOf(o)
 	old := tx.head.Get(table, o.GetId())
@@ -93,7 +92,7 @@ func (tx *Tx) Update(o model.Object) error {
 	if err := tx.checkUpdate(table, o); err != nil {
 		return err
 	}
-	meta := model.Clone(old.GetMeta()) // keeps what a newer version of the program put there
+	meta := model.Clone(old.GetMeta()) // preserves fields written by a newer version
 	if meta == nil {
 		meta = new(api.Meta)
 	}
@@ -104,7 +103,7 @@ func (tx *Tx) Update(o model.Object) error {
 	return nil
 }
 
-// Remove deletes a record. NotFound when it does not exist.
+// Remove deletes a record. It returns a NotFound error if the record does not exist.
 func (tx *Tx) Remove(table model.Table, id string) error {
 	old := tx.head.Get(table, id)
 	if old == nil {
@@ -149,7 +148,7 @@ func (tx *Tx) checkName(table model.Table, o model.Object) error {
 	return nil
 }
 
-// checkCreate refuses a record that no member of the swarm would take.
+// checkCreate rejects a record that every raft member would reject when it applies the entry.
 func (tx *Tx) checkCreate(table model.Table, o model.Object) error {
 	if tx.head.Whole().Get(table, o.GetId()) != nil {
 		return model.Errorf(model.Exists, "%s %s already exists", table, o.GetId())
@@ -160,7 +159,7 @@ func (tx *Tx) checkCreate(table model.Table, o model.Object) error {
 	return tx.checkName(table, o)
 }
 
-// checkUpdate is checkCreate for a record that is there.
+// checkUpdate is like checkCreate, but for an existing record.
 func (tx *Tx) checkUpdate(table model.Table, o model.Object) error {
 	if table == model.Extensions {
 		return model.Errorf(model.Invalid, "an extension cannot be changed")
@@ -168,7 +167,7 @@ func (tx *Tx) checkUpdate(table model.Table, o model.Object) error {
 	return tx.checkName(table, o)
 }
 
-// write puts one change into the head and records it.
+// write applies one change to the head snapshot and records it.
 func (tx *Tx) write(kind model.ChangeKind, table model.Table, old, updated model.Object) {
 	tx.head.put(table, old, updated)
 	tx.events = append(tx.events, model.Event{Kind: kind, Table: table, Old: old, New: updated})
@@ -193,8 +192,8 @@ func (s *Snapshot) copy() *Snapshot {
 	return &c
 }
 
-// put replaces old by updated (either may be nil) in the table and every index. Where a
-// key stays, only its value is replaced, which is what most changes come to.
+// put replaces old with updated (either may be nil) in the table and every index. If a key is unchanged, which is the
+// common case, only its value is replaced.
 func (s *Snapshot) put(table model.Table, old, updated model.Object) {
 	if updated == nil {
 		s.tables[table].remove(s.self, old.GetId())
@@ -218,7 +217,7 @@ func (s *Snapshot) put(table model.Table, old, updated model.Object) {
 	}
 }
 
-// move takes an entry of an index from one key to another; "" is no entry.
+// move moves an index entry from one key to another. The key "" means no entry.
 func move[V any](owner *identity, index *tree[V], before, after string, v V) {
 	if before != "" && before != after {
 		index.remove(owner, before)
@@ -244,7 +243,7 @@ func hostKey(o model.Object) string {
 	return ""
 }
 
-// taskKey returns a task's key in the index by an owner, or "".
+// taskKey returns a task's key in the index by service or by node, or "" if owner is empty.
 func taskKey(owner string, task *api.Task) string {
 	if owner == "" {
 		return ""
