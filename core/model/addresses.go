@@ -5,11 +5,11 @@ import "github.com/skep-dev/skep/api"
 // PublishAddressLabel is the service label that binds published ports to addresses of the nodes. core/ports reads it.
 const PublishAddressLabel = "skep.publish.address"
 
-// BindsPorts reports whether a node obeys PublishAddressLabel.
+// BindsPorts reports whether a node supports PublishAddressLabel.
 func BindsPorts(d *api.NodeDescription) bool { return !Foreign(d) && LevelOf(d) >= LevelHosts }
 
-// AddressesLabel is the engine label that lists a node's IPv4 addresses, separated by commas. A node with very many
-// leaves it out.
+// AddressesLabel is the engine label that lists a node's IPv4 addresses, separated by commas. A node with too many
+// addresses omits it.
 const AddressesLabel = "skep.addresses"
 
 // SubnetsLabel is the engine label that lists the IPv4 subnets which a node has addresses in or routes to, separated by

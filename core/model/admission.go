@@ -2,17 +2,17 @@ package model
 
 import "github.com/skep-dev/skep/api"
 
-// AdmissionKind is the kind, and the name, of the resource that says which rules services have to keep.
+// AdmissionKind is the kind and name of the resource that holds the admission rules for services.
 const AdmissionKind = "skep.admission"
 
-// NoRootLabel is on a task whose node has to check that its container does not start as root: the value is
-// "enforce" or "warn". It is also the engine label by which nodes tell that they check it.
+// NoRootLabel marks a task whose node must check that its container does not start as root. The value is "enforce"
+// or "warn". As an engine label, it advertises that the node supports this check.
 const NoRootLabel = "skep.no-root"
 
-// RootNote ends the message of a running task that started as root where a rule warns of it.
+// RootNote is appended to the status message of a running task that started as root under a warning rule.
 const RootNote = ", as root"
 
-// SetTaskLabel gives a task a label of its own, which its service does not have.
+// SetTaskLabel sets a label on the task itself, as opposed to its service.
 func SetTaskLabel(t *api.Task, key, value string) {
 	if t.GetAnnotations() == nil {
 		t.Annotations = new(api.Annotations)

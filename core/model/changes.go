@@ -13,35 +13,35 @@ import (
 	"github.com/skep-dev/skep/api"
 )
 
-// What a plan does to a part of a stack.
+// The actions that a deployment plan can take on an object of a stack.
 const (
 	PlanKeep   = "keep"
 	PlanCreate = "create"
 	PlanUpdate = "update"
 	PlanRemove = "remove"
-	// PlanLeave is for what belongs to the stack and is not asked for.
+	// PlanLeave leaves an object in place that belongs to the stack but is not in the request.
 	PlanLeave = "leave"
-	// PlanRefuse is for what the swarm refuses.
+	// PlanRefuse marks an object that the swarm rejects.
 	PlanRefuse = "refuse"
 )
 
-// RevisionKind is the kind of the resources that remember how services were.
+// RevisionKind is the kind of the resources that store past revisions of services.
 const RevisionKind = "skep.revision"
 
-// StackKind is the kind of the resources that remember which services stacks had.
+// StackKind is the kind of the resources that record which services each past deployment of a stack had.
 const StackKind = "skep.stack"
 
-// SpecChange is one setting of a service that two specs of it say differently.
+// SpecChange is one setting that differs between two specs of a service.
 type SpecChange struct {
-	// What names the setting as compose files do, if they have it: "image", "environment TZ".
+	// What names the setting, by its Compose name if it has one: "image", "environment TZ".
 	What string
-	// From and To are what was and is, in few words; "" if nothing. Values of variables and of hooks, which can
-	// be passwords, are in neither: both are "set" then.
+	// From and To summarize the old and new values; "" means unset. Environment variables and hooks can contain
+	// passwords, so their values are redacted to "set".
 	From, To string
 }
 
-// SpecChanges returns what people would say has changed from one spec of a service to another.
-// Credentials do not count, nor does what is said in other words. name gives an id of a network its name.
+// SpecChanges returns a human-readable diff between two specs of a service. It ignores registry credentials and
+// differences in notation. The name function resolves a network ID to its name.
 func SpecChanges(before, after *api.ServiceSpec, name func(id string) string) []SpecChange {
 	from, to := settings{name: name}, settings{name: name}
 	from.add("", before.ProtoReflect())
@@ -61,7 +61,7 @@ func SpecChanges(before, after *api.ServiceSpec, name func(id string) string) []
 	return out
 }
 
-// variables begins the names of environment variables.
+// variables is the prefix of the setting names of environment variables.
 const variables = "environment "
 
 func hidden(value string) string {
@@ -87,13 +87,13 @@ func mergedKeys(a, b map[string]string) []string {
 	return keys
 }
 
-// settings are what a spec says, by the names that people know.
+// settings holds the values of a spec, keyed by their user-facing names.
 type settings struct {
 	values map[string]string
 	name   func(id string) string
 }
 
-// knownSettings are the names of fields that compose files call otherwise.
+// knownSettings maps field paths to their Compose names, where these differ. An empty name hides the field.
 func knownSettings() map[string]string {
 	return map[string]string{
 		"annotations.labels":       "label",
@@ -105,7 +105,7 @@ func knownSettings() map[string]string {
 		"task.container.dir":       "working_dir",
 		"task.container.mounts":    "volumes",
 		"task.container.pidsLimit": "pids limit",
-		// Another registry login is no other container.
+		// A change of registry credentials does not change the container.
 		"task.container.pull_options": "",
 		"replicated.replicas":         "replicas",
 
@@ -160,7 +160,7 @@ func (s *settings) set(name, value string) {
 	s.values[name] = value
 }
 
-// single reports whether a message is one value.
+// single reports whether a message is a well-known type that is shown as a single value.
 func single(m protoreflect.MessageDescriptor) bool {
 	return m.ParentFile().Package() == "google.protobuf"
 }
@@ -210,7 +210,7 @@ func (s *settings) text(f protoreflect.FieldDescriptor, v protoreflect.Value) st
 	return strings.TrimSpace(s.rest(v.Message()))
 }
 
-// rest says in brackets what a message has besides some fields.
+// rest formats the fields of a message in parentheses, except for those named in but.
 func (s *settings) rest(m protoreflect.Message, but ...protoreflect.Name) string {
 	var below settings
 	below.name = s.name

@@ -7,26 +7,26 @@ import (
 	"github.com/skep-dev/skep/api"
 )
 
-// ConsentKind is the kind, and the name, of the resource that says what services are allowed.
+// ConsentKind is the kind and name of the resource that lists the consents granted to services.
 const ConsentKind = "skep.consent"
 
-// AllowedLabel is on a task whose options need consents: it names those that the swarm had given
-// when the task got its node, with commas between them. Nodes run no such task without it: a manager
-// that does not know of consents places it regardless.
+// AllowedLabel is set on a task whose options require consents. It is a comma-separated list of those that were
+// granted when the task was scheduled. Nodes refuse to run such a task without the label, because a manager that
+// does not support consents would schedule it regardless.
 const AllowedLabel = "skep.allowed"
 
-// Consent names a power over machines that Docker's services cannot have. An administrator allows
-// it for the swarm before a service may use it.
+// Consent names a host privilege that Docker's services cannot have. An administrator must grant it for the swarm
+// before a service may use it.
 type Consent string
 
 // The consents.
 const (
-	// ConsentPrivileged lets containers do all that root of the machine can.
+	// ConsentPrivileged gives containers full root privileges on the host.
 	ConsentPrivileged Consent = "privileged"
-	// ConsentDevices gives containers devices of the machine.
+	// ConsentDevices gives containers access to host devices.
 	ConsentDevices Consent = "devices"
-	// ConsentHostNamespaces lets containers see and signal the machine's processes, share its memory
-	// and its name, and leave the cgroup of containers.
+	// ConsentHostNamespaces lets containers share the host's PID, IPC, UTS and cgroup namespaces, and set their cgroup
+	// parent.
 	ConsentHostNamespaces Consent = "host-namespaces"
 )
 
@@ -35,7 +35,7 @@ func Consents() []Consent {
 	return []Consent{ConsentPrivileged, ConsentDevices, ConsentHostNamespaces}
 }
 
-// Meaning says what services can do with a consent.
+// Meaning describes what a consent allows services to do.
 func (c Consent) Meaning() string {
 	switch c {
 	case ConsentPrivileged:
@@ -48,7 +48,7 @@ func (c Consent) Meaning() string {
 	return ""
 }
 
-// NeededConsents returns the consents that powers need, each once, sorted.
+// NeededConsents returns the consents that powers require, sorted and deduplicated.
 func NeededConsents(powers []Power) []Consent {
 	var out []Consent
 	for _, p := range powers {
@@ -60,7 +60,7 @@ func NeededConsents(powers []Power) []Consent {
 	return slices.Compact(out)
 }
 
-// SetAllowed notes on a task that the swarm has given the consents that it needs.
+// SetAllowed records on a task that the consents it requires have been granted.
 func SetAllowed(t *api.Task, needed []Consent) {
 	if len(needed) == 0 {
 		return
@@ -72,7 +72,7 @@ func SetAllowed(t *api.Task, needed []Consent) {
 	SetTaskLabel(t, AllowedLabel, strings.Join(names, ","))
 }
 
-// AllowedTo returns the consents that SetAllowed noted.
+// AllowedTo returns the consents that SetAllowed recorded.
 func AllowedTo(t *api.Task) []Consent {
 	var out []Consent
 	for name := range strings.SplitSeq(t.GetAnnotations().GetLabels()[AllowedLabel], ",") {
@@ -81,14 +81,14 @@ func AllowedTo(t *api.Task) []Consent {
 	return out
 }
 
-// Power is an option by which containers reach the machine that they run on.
+// Power is a service option that gives containers access to their host.
 type Power struct {
 	Label string
-	// Consent is "" where Docker's services can do as much: then only admins may set it.
+	// Consent is "" if Docker's services have equivalent access. Then it only takes an administrator to set the option.
 	Consent Consent
 }
 
-// Shown names the power as a service with these labels has it. Values that can hold passwords are left out.
+// Shown formats the option and its value in labels for display. Values that can contain passwords are omitted.
 func (p Power) Shown(labels map[string]string) string {
 	if holdsHooks(p.Label) {
 		return p.Label + " with privileged"
@@ -96,7 +96,7 @@ func (p Power) Shown(labels map[string]string) string {
 	return p.Label + "=" + labels[p.Label]
 }
 
-// Powers returns what of the options lets containers reach their machine.
+// Powers returns the options that give containers access to their host.
 func (o *Options) Powers() []Power {
 	var out []Power
 	add := func(set bool, flag string, needs Consent) {
@@ -127,7 +127,7 @@ func (o *Options) Powers() []Power {
 		needs := Consent("")
 		for key := range o.Annotations {
 			if strings.HasPrefix(key, "run.oci.") || strings.HasPrefix(key, "org.criu.") {
-				needs = ConsentPrivileged // the runtime obeys them: among them are filters of system calls and hooks
+				needs = ConsentPrivileged // the OCI runtime interprets these; they include syscall filters and hooks
 			}
 		}
 		add(true, "annotation", needs)
@@ -137,7 +137,7 @@ func (o *Options) Powers() []Power {
 	return out
 }
 
-// loosening reports whether security options give a container more than the default.
+// loosening reports whether security options weaken the default confinement.
 func loosening(values []string) bool {
 	return slices.ContainsFunc(values, func(v string) bool {
 		name, rest := securityOpt(v)
@@ -145,8 +145,8 @@ func loosening(values []string) bool {
 	})
 }
 
-// Missing returns the first of a service's powers that needs a consent which the swarm has not
-// given; ok is false if there is none.
+// Missing returns the first of a service's powers that requires a consent that has not been granted. If there is
+// none, ok is false.
 func Missing(powers []Power, given []Consent) (p Power, ok bool) {
 	i := slices.IndexFunc(powers, func(p Power) bool { return p.Consent != "" && !slices.Contains(given, p.Consent) })
 	if i < 0 {

@@ -15,9 +15,8 @@ type Constraint struct {
 	negate bool
 }
 
-// ParseConstraints reads placement constraints of the form "key == value" or
-// "key != value". Invalid, naming the constraint, when one cannot be read. A well
-// formed constraint with an unknown key is accepted and matches no node.
+// ParseConstraints parses placement constraints of the form "key == value" or "key != value". It returns an Invalid
+// error for a malformed constraint. A well-formed constraint with an unknown key is accepted and matches no node.
 func ParseConstraints(list []string) ([]Constraint, error) {
 	if len(list) == 0 {
 		return nil, nil
@@ -56,7 +55,7 @@ func parseConstraint(text string) (Constraint, error) {
 	return Constraint{}, Errorf(Invalid, "constraint expected one operator from ==, !=")
 }
 
-// isConstraintKey holds keys to SwarmKit's pattern, (?i)[a-z_][a-z0-9\-_.]+.
+// isConstraintKey reports whether s matches SwarmKit's pattern, (?i)[a-z_][a-z0-9\-_.]+.
 func isConstraintKey(s string) bool {
 	for i, r := range s {
 		if r != '_' && !isLetter(r) && (i == 0 || !strings.ContainsRune("0123456789-.", r)) {
@@ -66,7 +65,7 @@ func isConstraintKey(s string) bool {
 	return len(s) > 1 && utf8.RuneCountInString(s) > 1
 }
 
-// isConstraintValue holds values to SwarmKit's pattern,
+// isConstraintValue reports whether s matches SwarmKit's pattern,
 // (?i)[a-z0-9:\-_\s\.\*\(\)\?\+\[\]\\\^\$\|\/]+.
 func isConstraintValue(s string) bool {
 	for _, r := range s {
@@ -83,7 +82,7 @@ func isLetter(r rune) bool {
 	return r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r == 'ſ' || r == '\u212a'
 }
 
-// foldKey lowers what is compared without case: fixed keys and the label prefixes.
+// foldKey lowercases the case-insensitive parts of a key: fixed keys and the label prefixes.
 func foldKey(key string) string {
 	lower := strings.ToLower(key)
 	for _, prefix := range [...]string{nodeLabels, engineLabels} {

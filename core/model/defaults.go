@@ -8,14 +8,14 @@ import (
 	"github.com/skep-dev/skep/api"
 )
 
-// What applies where the spec of a service says nothing. Whoever shows a spec and whoever acts on
-// it take the values from here, so that `docker service inspect` shows what is applied.
+// Defaults for fields that a service spec leaves unset. Code that displays a spec and code that acts on it both use
+// these values, so that `docker service inspect` shows what is applied.
 const (
 	// DefaultStopGrace is how long a container may take to stop before it is killed.
 	DefaultStopGrace = 10 * time.Second
-	// DefaultRestartDelay passes between the end of a task and the start of its replacement.
+	// DefaultRestartDelay is the delay between a task's exit and the start of its replacement.
 	DefaultRestartDelay = 5 * time.Second
-	// DefaultRestartCondition is when a task that ended is replaced.
+	// DefaultRestartCondition is the condition under which a terminated task is replaced.
 	DefaultRestartCondition = api.RestartPolicy_ANY
 	// DefaultUpdateMonitor is how long a new task must run to count as a success.
 	DefaultUpdateMonitor = 5 * time.Second
@@ -33,12 +33,12 @@ func DefaultUpdate() *api.UpdateConfig {
 	}
 }
 
-// What applies where the swarm's spec says nothing about its overlay networks.
+// Defaults for the overlay network settings that the cluster spec leaves unset.
 const (
-	// DefaultAddressPool is where their subnets come from.
+	// DefaultAddressPool is the pool that overlay subnets are allocated from.
 	DefaultAddressPool = "10.0.0.0/8"
 	// DefaultSubnetSize is the length of a subnet's prefix, in bits.
 	DefaultSubnetSize = 24
-	// DefaultVXLANPort is the UDP port of packets between nodes, IANA's for VXLAN.
+	// DefaultVXLANPort is the UDP port for overlay traffic between nodes: the IANA port for VXLAN.
 	DefaultVXLANPort = 4789
 )

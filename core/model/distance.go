@@ -7,7 +7,7 @@ import (
 	"github.com/skep-dev/skep/api"
 )
 
-// DistanceLabel is on the swarm, and has the round-trip time between managers that elections allow for.
+// DistanceLabel is the cluster label that holds the round-trip time between managers that raft elections tolerate.
 const DistanceLabel = "skep.raft.distance"
 
 const (
@@ -17,7 +17,7 @@ const (
 	MaxDistance = 500 * time.Millisecond
 )
 
-// ParseDistance reads the value of DistanceLabel.
+// ParseDistance parses the value of DistanceLabel.
 func ParseDistance(text string) (time.Duration, error) {
 	d, err := time.ParseDuration(text)
 	if err != nil || d < 0 || d > MaxDistance {
@@ -26,7 +26,7 @@ func ParseDistance(text string) (time.Duration, error) {
 	return d, nil
 }
 
-// Distance returns the distance that a swarm is set up for; zero by default.
+// Distance returns the swarm's configured round-trip time between managers; zero by default.
 func Distance(c *api.Cluster) time.Duration {
 	text := c.GetSpec().GetAnnotations().GetLabels()[DistanceLabel]
 	if text == "" {

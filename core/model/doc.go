@@ -1,7 +1,6 @@
-// Package model holds what every layer speaks: error kinds, object identity, the
-// task state table, changes and plans. The stored records themselves are the
-// generated messages of package api; a record that is stored is never changed.
+// Package model holds the definitions that all layers share: error kinds, object identity, the task state table,
+// changes and plans. The stored records themselves are the generated messages of package api, and are immutable once
+// stored.
 //
-// The package has no state and nothing in it blocks; everything may be used from
-// any goroutine.
+// The package has no state and never blocks; it is safe for concurrent use.
 package model

@@ -8,46 +8,46 @@ import (
 	"github.com/skep-dev/skep/api"
 )
 
-// The names of the ways to encrypt an overlay network: EncryptionMethods says what they are.
+// The names of the encryption methods for overlay networks. EncryptionMethods describes them.
 const (
 	ESP       = "esp"
 	WireGuard = "wireguard"
 
-	// FallbackEncryption is what a leader takes where it cannot tell what all nodes can do.
+	// FallbackEncryption is the method that the leader chooses if it cannot determine what all nodes support.
 	FallbackEncryption = WireGuard
 )
 
-// EncryptionMethod is what managers must know of one way to encrypt an overlay network. What
-// nodes do is in worker/dataplane/encrypt.
+// EncryptionMethod describes an overlay encryption method to managers. The node-side implementations are in
+// worker/dataplane/encrypt.
 type EncryptionMethod struct {
-	// Name is the value of EncryptionOption, and of EncryptionLabel on nodes that can do it.
+	// Name is the value of EncryptionOption, and of EncryptionLabel on nodes that support the method.
 	Name string
-	// Also is another value of EncryptionLabel that means the same to managers; empty without one.
+	// Also is an alternative value of EncryptionLabel that managers treat as equivalent; empty if there is none.
 	Also string
-	// Title is the name in a sentence.
+	// Title is the display name.
 	Title string
-	// KeyLabel is the engine label that a node's keys follow from: other nodes are told when it changes.
+	// KeyLabel is the engine label that a node's keys derive from. Other nodes are notified when it changes.
 	KeyLabel string
 	// Port is the UDP port of all networks; zero if each network gets one of its own.
 	Port uint16
-	// VXLAN is set if packets between nodes are VXLAN's: nodes need it in the kernel.
+	// VXLAN is set if traffic between nodes is VXLAN-encapsulated, which requires kernel support.
 	VXLAN bool
-	// LeaderKeys is set if the leader makes keys for each two nodes. They depend on both nodes'
-	// addresses. Else each node makes its own key, and each two nodes of a network share another.
+	// LeaderKeys is set if the leader generates keys for each pair of nodes. They depend on both nodes' addresses.
+	// Otherwise each node generates its own key, and each pair of nodes in a network also has a shared key.
 	LeaderKeys bool
 }
 
-// EncryptionMethods returns all of them. A leader takes the first that every node can do.
+// EncryptionMethods returns all methods in order of preference. The leader chooses the first that every node supports.
 func EncryptionMethods() []EncryptionMethod {
 	return []EncryptionMethod{
 		// The kernel's IPsec (RFC 4303) encrypts VXLAN packets, as with Docker Engines.
 		{Name: ESP, Title: "ESP", KeyLabel: ESPEpochLabel, Port: ESPPort, VXLAN: true, LeaderKeys: true},
-		// Containers' packets go straight through WireGuard.
+		// Container traffic goes directly through WireGuard.
 		{Name: WireGuard, Also: UserspaceWireGuard, Title: "WireGuard", KeyLabel: WireGuardKeyLabel},
 	}
 }
 
-// EncryptionMethodOf returns the method of a name; the zero value if there is none.
+// EncryptionMethodOf returns the method with a name, or the zero value if there is none.
 func EncryptionMethodOf(name string) EncryptionMethod {
 	for _, m := range EncryptionMethods() {
 		if m.Name == name {
@@ -58,41 +58,38 @@ func EncryptionMethodOf(name string) EncryptionMethod {
 }
 
 const (
-	// EncryptionLabel is the engine label by which a node tells how it can encrypt:
-	// ESP, WireGuard where the kernel does it, UserspaceWireGuard where a process does.
+	// EncryptionLabel is the engine label that lists the methods that a node supports: ESP, WireGuard (in the kernel)
+	// or UserspaceWireGuard.
 	EncryptionLabel = "skep.encryption"
-	// UserspaceWireGuard is WireGuard for whoever asks what is spoken.
+	// UserspaceWireGuard is WireGuard implemented in user space. The protocol is the same.
 	UserspaceWireGuard = "wireguard-userspace"
 	// WireGuardKeyLabel is the engine label with the node's public key, in hexadecimal.
 	WireGuardKeyLabel = "skep.wireguard-key"
-	// ESPEpochLabel is the engine label with a random number, in hexadecimal, from which the
-	// node's keys for ESP follow as well. It is another one whenever the node's kernel has
-	// forgotten how many packets it has sent or got with the former keys.
+	// ESPEpochLabel is the engine label with a random number, in hexadecimal, that is an input to the derivation of the
+	// node's ESP keys. It changes whenever the node's kernel has lost the sequence numbers of the previous keys.
 	ESPEpochLabel = "skep.esp-epoch"
 
-	// EncryptedOption asks for encryption of a network, whatever its value.
+	// EncryptedOption requests encryption of a network, regardless of its value.
 	EncryptedOption = "encrypted"
-	// EncryptionOption is how a network is encrypted: the leader's choice, or its creator's.
+	// EncryptionOption is the network's encryption method, chosen by the leader or by the user who created it.
 	EncryptionOption = "skep.encryption"
-	// EncryptionPortOption is the UDP port that encrypted packets go to.
+	// EncryptionPortOption is the destination UDP port of encrypted packets.
 	EncryptionPortOption = "skep.encryption.port"
-	// ESPPort is the VXLAN port of all networks encrypted by ESP, so that the kernel tells
-	// them from others by it.
+	// ESPPort is the VXLAN port of all ESP-encrypted networks. The kernel uses it to distinguish their traffic from
+	// that of other networks.
 	ESPPort = 21819
 	// ESPKeySize is the length of a key for ESP: 16 bytes of AES-128-GCM and the salt of RFC 4106.
 	ESPKeySize = 16 + 4
-	// FirstWireGuardPort is where the ports of networks encrypted by WireGuard begin, each
-	// of which has one of its own. They are neither WireGuard's usual one, which people's own
-	// tunnels have, nor among those that kernels give to whoever asks for any.
+	// FirstWireGuardPort is the first port for WireGuard-encrypted networks, each of which has its own. The range avoids
+	// both WireGuard's default port, which users' own tunnels may have, and the kernel's ephemeral ports.
 	FirstWireGuardPort = 21820
 
-	// EncryptLabel on the swarm's spec says which new overlays are encrypted that did not
-	// ask for it: EncryptAll, or none.
+	// EncryptLabel is the cluster label that encrypts new overlay networks by default if its value is EncryptAll.
 	EncryptLabel = "skep.encrypt"
-	// EncryptAll is its value for all of them, the ingress network included.
+	// EncryptAll is the value of EncryptLabel that encrypts all new overlays, including the ingress network.
 	EncryptAll = "all"
-	// RotateLabel on the swarm's spec is a number that people count up to have the keys of
-	// encrypted networks changed.
+	// RotateLabel is the cluster label with a counter that administrators increment to rotate the keys of encrypted
+	// networks.
 	RotateLabel = "skep.encrypt.rotate"
 )
 
@@ -101,7 +98,7 @@ func EncryptsAll(c *api.ClusterSpec) bool {
 	return c.GetAnnotations().GetLabels()[EncryptLabel] == EncryptAll
 }
 
-// Encrypt asks for encryption of a network that is being made.
+// Encrypt requests encryption in the spec of a new network.
 func Encrypt(spec *api.NetworkSpec) {
 	if spec.GetDriverConfig() == nil {
 		spec.DriverConfig = new(api.Driver)
@@ -114,15 +111,14 @@ func Encrypt(spec *api.NetworkSpec) {
 	}
 }
 
-// Encrypted reports whether encryption was asked for when a network was made.
+// Encrypted reports whether encryption was requested when a network was created.
 func Encrypted(n *api.Network) bool {
 	_, on := n.GetSpec().GetDriverConfig().GetOptions()[EncryptedOption]
 	_, chosen := n.GetDriverState().GetOptions()[EncryptedOption]
 	return on || chosen
 }
 
-// Encryption returns how a network is encrypted and on which UDP port; empty and zero
-// where that was not decided.
+// Encryption returns a network's encryption method and UDP port, or zero values if they have not been chosen.
 func Encryption(n *api.Network) (string, uint16) {
 	if !Encrypted(n) {
 		return "", 0
@@ -135,7 +131,7 @@ func Encryption(n *api.Network) (string, uint16) {
 	return options[EncryptionOption], uint16(port)
 }
 
-// CanEncrypt reports whether a node can take part in a network that is encrypted so.
+// CanEncrypt reports whether a node supports the encryption method how.
 func CanEncrypt(n *api.Node, how string) bool {
 	can, also := strings.Split(n.GetDescription().GetEngine().GetLabels()[EncryptionLabel], ","), EncryptionMethodOf(how).Also
 	return slices.Contains(can, how) || also != "" && slices.Contains(can, also)

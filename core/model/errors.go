@@ -10,7 +10,7 @@ type Kind int
 
 // The kinds of errors.
 const (
-	// Internal is a fault of the program or its machine. It is the kind of every foreign error.
+	// Internal is a fault in the program or its host. It is also the kind of every error that is not an *Error.
 	Internal Kind = iota
 	// Invalid means that the request can never succeed as it is.
 	Invalid
@@ -26,16 +26,16 @@ const (
 	Denied
 	// Exhausted means that a limit or pool is used up.
 	Exhausted
-	// Unavailable means that nobody can serve the request now: retry later.
+	// Unavailable means that the request cannot be served at the moment: retry later.
 	Unavailable
-	// Unimplemented means that Skep does not do this.
+	// Unimplemented means that Skep does not support the operation.
 	Unimplemented
 )
 
 // Error is an error of a known kind.
 type Error struct {
 	Kind Kind
-	// Text is a sentence for people; it names the object and what to do.
+	// Text is a human-readable message that names the object and says what to do.
 	Text string
 	// Err is the cause and may be nil.
 	Err error
@@ -62,7 +62,7 @@ func (e *Error) Is(target error) bool {
 	return ok && t.Kind == e.Kind && (t.Text == "" || t.Text == e.Text)
 }
 
-// Errorf makes an error of a kind. A %w verb sets the cause.
+// Errorf returns an error of the given kind. A %w verb sets the cause.
 func Errorf(kind Kind, format string, args ...any) error {
 	err := fmt.Errorf(format, args...)
 	if errors.Unwrap(err) != nil {
@@ -90,14 +90,14 @@ func KindOf(err error) Kind {
 // ErrSequence is the conflict that Docker clients look for by its text.
 var ErrSequence = &Error{Kind: Conflict, Text: "update out of sequence"}
 
-// ErrUnconfirmed is what a read answers that was not executed, because a majority of managers
-// did not confirm that the one which got it leads. It may be made again elsewhere.
+// ErrUnconfirmed is returned for a read that was not executed because a quorum of managers did not confirm the
+// leadership of the manager that received it. The read may be retried on another manager.
 var ErrUnconfirmed = &Error{
 	Kind: Unavailable,
 	Text: "A majority of managers does not confirm that the one which was asked still leads the swarm. Make sure more than half of the managers are online.",
 }
 
-// ErrNoLeader is what every write answers while the swarm has no leader.
+// ErrNoLeader is returned for every write while the swarm has no leader.
 var ErrNoLeader = &Error{
 	Kind: Unavailable,
 	Text: "The swarm does not have a leader. It's possible that too few managers are online. Make sure more than half of the managers are online.",

@@ -5,8 +5,8 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-// FieldLevel returns the newest level that a field of a message belongs to, and that field's name.
-// It looks into all messages below, but not into payloads of resources. A nil message has no fields.
+// FieldLevel returns the newest level among the fields set in a message, and the name of that field. It descends into
+// nested messages, but not into resource payloads. A nil message has no fields.
 func FieldLevel(m proto.Message, levels []LevelNews) (Level, protoreflect.FullName) {
 	belongs := make(map[protoreflect.FullName]Level)
 	for _, news := range levels {
@@ -26,8 +26,8 @@ func FieldLevel(m proto.Message, levels []LevelNews) (Level, protoreflect.FullNa
 	return newest, name
 }
 
-// UnknownFields returns the name of a message in m that has fields which this program does not
-// know, "" if there is none: whoever wrote them is newer.
+// UnknownFields returns the name of a message in m that has unknown fields, or "" if there is none. Such fields were
+// written by a newer version.
 func UnknownFields(m proto.Message) protoreflect.FullName {
 	return unknownIn(m.ProtoReflect())
 }
@@ -44,7 +44,7 @@ func unknownIn(m protoreflect.Message) protoreflect.FullName {
 	return found
 }
 
-// eachField calls see with each field that is set in a message and in those below it.
+// eachField calls see for each field that is set in a message or its nested messages.
 func eachField(m protoreflect.Message, see func(protoreflect.FieldDescriptor)) {
 	m.Range(func(f protoreflect.FieldDescriptor, _ protoreflect.Value) bool {
 		see(f)
@@ -56,7 +56,7 @@ func eachField(m protoreflect.Message, see func(protoreflect.FieldDescriptor)) {
 	})
 }
 
-// eachMessage calls see with each message directly below another one until see returns false.
+// eachMessage calls see for each message directly nested in m, until see returns false.
 func eachMessage(m protoreflect.Message, see func(protoreflect.Message) bool) {
 	m.Range(func(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {
 		switch {

@@ -10,9 +10,8 @@ import (
 	"github.com/skep-dev/skep/api"
 )
 
-// ReadGenericResources reads the generic resources of a node, each KIND=AMOUNT or KIND=NAME; a kind has
-// one amount or any number of names. With an error it returns the text that is wrong, which the error
-// goes on from.
+// ReadGenericResources parses a node's generic resources, each KIND=AMOUNT or KIND=NAME. A kind has one amount or any
+// number of names. On error, bad is the offending entry, and the error text is phrased to follow it.
 func ReadGenericResources(list []string) (out []*api.GenericResource, bad string, err error) {
 	kinds := map[string][]string{}
 	for _, text := range list {

@@ -10,18 +10,16 @@ import (
 )
 
 const (
-	// DefaultsKind is the kind, and the name, of the resource that says how closely containers are
-	// confined by default.
+	// DefaultsKind is the kind and name of the resource that holds the default security options for containers.
 	DefaultsKind = "skep.defaults"
-	// HardenedLabel is on a task whose container gets something by default: it lists that, with commas
-	// between. It is written when the task gets its node, so that a default which changes later leaves
-	// the task alone.
+	// HardenedLabel is the task label with a comma-separated list of the security defaults applied to its container. It
+	// is set when the task is scheduled, so that later changes to the defaults do not affect the task.
 	HardenedLabel = "skep.hardened"
-	// NoDefaultLabel on a service lists the defaults that its containers do without, with commas between.
+	// NoDefaultLabel is the service label with a comma-separated list of the security defaults that it opts out of.
 	NoDefaultLabel = "skep.no-default"
 )
 
-// Names of defaults, which are those of flags of `docker run`.
+// The names of the security defaults. They match flags of `docker run`.
 const (
 	DefaultReadOnly        = "read-only"
 	DefaultNoNewPrivileges = "no-new-privileges"
@@ -36,19 +34,19 @@ func defaultNames() []string {
 	return []string{DefaultReadOnly, DefaultNoNewPrivileges, DefaultCapDrop}
 }
 
-// writable are the directories that most programs write to: a container whose root file system is
-// read-only by default has a tmpfs there.
+// writable returns the directories that most programs write to. A container whose root file system is made read-only
+// by a default gets a tmpfs on each.
 func writable() []string { return []string{"/run", "/tmp", "/var/tmp"} }
 
-// Hardening is how much closer than usual a container is confined. The zero value changes nothing.
+// Hardening is a set of additional restrictions on a container. The zero value changes nothing.
 type Hardening struct {
 	ReadOnly        bool
 	NoNewPrivileges bool
 	CapDrop         []string // without CAP_, sorted; ALL stands alone
 }
 
-// ReadHardening reads what [Hardening.Values] writes, and what people write: several capabilities after
-// one =, and names as compose files have them.
+// ReadHardening parses the output of [Hardening.Values]. It also accepts forms that users write: several capabilities
+// after one =, and the Compose spelling of names.
 func ReadHardening(values []string) (Hardening, error) {
 	var h Hardening
 	for _, v := range values {
@@ -83,7 +81,7 @@ func unknownDefault(name string) error {
 	return Errorf(Invalid, "there is no default %q: choose from %s", name, strings.Join(defaultNames(), ", "))
 }
 
-// dropped puts names of capabilities in the form of Hardening.CapDrop.
+// dropped normalizes capability names to the form of Hardening.CapDrop.
 func dropped(names []string) []string {
 	if slices.Contains(names, everyCapability) {
 		return []string{everyCapability}
@@ -93,7 +91,7 @@ func dropped(names []string) []string {
 	return slices.Compact(names)
 }
 
-// Values returns the defaults one by one, sorted.
+// Values returns the restrictions as a sorted list.
 func (h Hardening) Values() []string {
 	var out []string
 	for _, c := range h.CapDrop {
@@ -108,7 +106,7 @@ func (h Hardening) Values() []string {
 	return out
 }
 
-// With returns both together.
+// With returns the union of h and other.
 func (h Hardening) With(other Hardening) Hardening {
 	return Hardening{
 		ReadOnly: h.ReadOnly || other.ReadOnly, NoNewPrivileges: h.NoNewPrivileges || other.NoNewPrivileges,
@@ -116,12 +114,12 @@ func (h Hardening) With(other Hardening) Hardening {
 	}
 }
 
-// Covers reports whether a container that is confined so has all that other asks for.
+// Covers reports whether h includes every restriction in other.
 func (h Hardening) Covers(other Hardening) bool {
 	return slices.Equal(h.With(other).Values(), h.Values())
 }
 
-// Without returns what is left when the defaults of these names do not hold.
+// Without returns h without the named defaults.
 func (h Hardening) Without(names []string) (Hardening, error) {
 	for _, n := range names {
 		switch n = strings.ReplaceAll(strings.ToLower(strings.TrimSpace(n)), "_", "-"); n {
@@ -140,8 +138,8 @@ func (h Hardening) Without(names []string) (Hardening, error) {
 	return h, nil
 }
 
-// Defaults say how closely containers of services are confined that say nothing about it: by the name
-// of a stack, and for "" in the whole swarm.
+// Defaults holds the default security options for services that do not set their own, keyed by stack name. The key
+// "" applies to the whole swarm.
 type Defaults map[string]Hardening
 
 // Merge combines the entries for all spellings of a stack into one, and returns its key. A stack keeps the spelling
@@ -158,8 +156,8 @@ func (d Defaults) Merge(stack string) string {
 	return spellings[0]
 }
 
-// For returns what the next containers of a service get by default: the swarm's defaults and those of
-// its stack, without what the service has or refuses itself. Which stack that is, the name says.
+// For returns the defaults that apply to a service's new containers: those of the swarm and of its stack, minus what
+// the service sets itself or opts out of. The stack is determined from the service's name.
 func (d Defaults) For(a *api.Annotations, spec *api.TaskSpec) Hardening {
 	var h Hardening
 	if len(d) == 0 || spec.GetContainer() == nil {
@@ -171,14 +169,14 @@ func (d Defaults) For(a *api.Annotations, spec *api.TaskSpec) Hardening {
 		}
 	}
 	h, err := h.Without(NoDefaults(a.GetLabels()))
-	if err != nil { // who wrote the service knew more defaults than this manager
+	if err != nil { // the service names a default that only newer versions know
 		return Hardening{}
 	}
 	c := spec.GetContainer()
 	h.ReadOnly = h.ReadOnly && !c.GetReadOnly()
 	o, err := ReadOptions(a.GetLabels())
 	if err != nil {
-		o = new(Options) // its nodes refuse the service
+		o = new(Options) // nodes will reject the service's tasks
 	}
 	for _, v := range o.SecurityOpt {
 		if name, _ := securityOpt(v); name == DefaultNoNewPrivileges {
@@ -193,7 +191,7 @@ func (d Defaults) For(a *api.Annotations, spec *api.TaskSpec) Hardening {
 	return h
 }
 
-// NoDefaults returns the names of the defaults that a service with these labels does without.
+// NoDefaults returns the names of the defaults that a service with these labels opts out of.
 func NoDefaults(labels map[string]string) []string {
 	if value := labels[NoDefaultLabel]; value != "" {
 		return strings.Split(value, ",")
@@ -201,14 +199,14 @@ func NoDefaults(labels map[string]string) []string {
 	return nil
 }
 
-// SetHardening notes on a task what its container gets by default.
+// SetHardening records on a task which defaults apply to its container.
 func SetHardening(t *api.Task, h Hardening) {
 	if values := h.Values(); len(values) > 0 {
 		SetTaskLabel(t, HardenedLabel, strings.Join(values, ","))
 	}
 }
 
-// HardeningOf returns what SetHardening noted.
+// HardeningOf returns what SetHardening recorded.
 func HardeningOf(t *api.Task) Hardening {
 	value, ok := t.GetAnnotations().GetLabels()[HardenedLabel]
 	if !ok {
@@ -221,8 +219,8 @@ func HardeningOf(t *api.Task) Hardening {
 	return h
 }
 
-// Hardened returns a task as its node is to run it: what it gets by default is in the fields that
-// Docker has for it, which every node obeys. The task is left as it was.
+// Hardened returns the task that the node should run, with its defaults applied to Docker's standard spec fields,
+// which every node supports. It does not modify t.
 func Hardened(t *api.Task) *api.Task {
 	h := HardeningOf(t)
 	if len(h.Values()) == 0 || t.GetSpec().GetContainer() == nil {
@@ -233,7 +231,7 @@ func Hardened(t *api.Task) *api.Task {
 	return t
 }
 
-// Apply confines a container by the fields of its specification.
+// Apply sets the restrictions in a container spec.
 func (h Hardening) Apply(c *api.ContainerSpec) {
 	if h.ReadOnly && !c.GetReadOnly() {
 		c.ReadOnly = true
@@ -257,7 +255,7 @@ func (h Hardening) Apply(c *api.ContainerSpec) {
 	}
 }
 
-// capabilities returns the names of what root can do in Linux, without CAP_.
+// capabilities returns the names of the Linux capabilities, without the CAP_ prefix.
 func capabilities() []string {
 	return strings.Fields(`
 		AUDIT_CONTROL AUDIT_READ AUDIT_WRITE BLOCK_SUSPEND BPF CHECKPOINT_RESTORE CHOWN DAC_OVERRIDE DAC_READ_SEARCH

@@ -2,18 +2,17 @@ package model
 
 import "time"
 
-// DefaultHeartbeat is the heartbeat period of swarms that do not say otherwise: a worker counts as
-// lost after three missed beats.
+// DefaultHeartbeat is the default heartbeat period. A worker is considered down after three missed heartbeats.
 const DefaultHeartbeat = 2 * time.Second
 
-// LeaseLabel is what a node's engine labels have, with the value "true", once something that
-// outlives its daemon ends its fenced tasks when their lease does.
+// LeaseLabel is the engine label that is "true" if the node stops its fenced tasks when their lease expires, even if
+// its daemon is no longer running.
 const LeaseLabel = "skep.lease"
 
-// StayLabel on a service, with the value "true", keeps the successive tasks of each slot on one
-// node: that where what they have on its disk is.
+// StayLabel is the service label that, if "true", pins the successive tasks of each slot to the node that has their
+// local data.
 const StayLabel = "skep.stay"
 
-// FenceLabel on a service, with the value "true", forbids two running tasks in a slot under all
-// circumstances: a replacement waits for as long as its predecessor may run.
+// FenceLabel is the service label that, if "true", guarantees that a slot never has two running tasks: a replacement
+// waits for as long as its predecessor might still be running.
 const FenceLabel = "skep.fence"

@@ -2,12 +2,12 @@ package model
 
 import "github.com/skep-dev/skep/api"
 
-// ImageVolumes is the driver of mounts that show a container the files of an image. SwarmKit's mounts have no type for
-// that, so they are stored as volumes of this driver, whose name is the image. Skep's nodes list it among their
-// plugins: tasks go to no others.
+// ImageVolumes is the volume driver for image mounts. SwarmKit has no mount type for them, so they are stored as
+// volumes of this driver, named after the image. Skep nodes list it among their plugins, which keeps such tasks off
+// other nodes.
 const ImageVolumes = "skep-image"
 
-// MountedImage returns the image whose files a mount shows, "" for other mounts.
+// MountedImage returns the image of an image mount, or "" for other mounts.
 func MountedImage(m *api.Mount) string {
 	if m.GetType() != api.Mount_VOLUME || m.GetVolumeOptions().GetDriverConfig().GetName() != ImageVolumes {
 		return ""
@@ -15,7 +15,7 @@ func MountedImage(m *api.Mount) string {
 	return m.GetSource()
 }
 
-// ImagesOf returns the images that a container needs: the one that it is made of, and those that it mounts.
+// ImagesOf returns the images that a container needs: its own image and those that it mounts.
 func ImagesOf(c *api.ContainerSpec) []string {
 	var out []string
 	if c.GetImage() != "" {

@@ -8,11 +8,11 @@ import (
 	"github.com/skep-dev/skep/api"
 )
 
-// LacksLabel begins the engine labels by which a node tells what its machine lacks. The name of
-// the missing thing follows, and the value says what does not work, why, and what to do.
+// LacksLabel is the prefix of the engine labels that report missing host features. The feature's name follows the
+// prefix, and the value explains what does not work, why, and how to fix it.
 const LacksLabel = "skep.lacks."
 
-// What a machine may lack: names that follow LacksLabel. There are others, which concern people only.
+// The names of missing features that follow LacksLabel. Other names exist, but are only informational.
 const (
 	LacksVXLAN    = "vxlan"
 	LacksNFTables = "nftables"
@@ -20,28 +20,28 @@ const (
 	LacksMemory   = "memory"
 	LacksCPU      = "cpu"
 	LacksPids     = "pids"
-	LacksFirewall = "firewall" // that lets packets through
-	LacksPorts    = "ports"    // that are free for the routing mesh
+	LacksFirewall = "firewall" // the firewall blocks required traffic
+	LacksPorts    = "ports"    // ports that the routing mesh needs are unavailable
 )
 
-// Lack is one thing that a node's machine lacks.
+// Lack is a feature that a node's host is missing.
 type Lack struct {
 	Name string
 	// Text says what does not work, why, and what to do.
 	Text string
 }
 
-// OfNetworks reports whether packets of containers do not arrive for the lack of it.
+// OfNetworks reports whether the missing feature breaks container networking.
 func (l Lack) OfNetworks() bool {
 	return slices.Contains([]string{LacksVXLAN, LacksNFTables, LacksFirewall, LacksPorts}, l.Name)
 }
 
-// OfTasks reports whether the scheduler refuses tasks for the lack of it.
+// OfTasks reports whether the missing feature makes the scheduler reject the node for some tasks.
 func (l Lack) OfTasks() bool {
 	return slices.Contains([]string{LacksVXLAN, LacksNFTables, LacksOverlay, LacksMemory, LacksCPU, LacksPids}, l.Name)
 }
 
-// Lacks returns what a node says that its machine lacks, by name.
+// Lacks returns the missing features that a node reports, sorted by name.
 func Lacks(d *api.NodeDescription) []Lack {
 	var out []Lack
 	labels := d.GetEngine().GetLabels()

@@ -11,45 +11,43 @@ import (
 	"github.com/skep-dev/skep/api"
 )
 
-// Level numbers what the records of a swarm's state can be. Managers of several versions of Skep
-// work together, so a swarm has the newest level that all its managers know. Nobody writes what
-// belongs to a newer one: store.Snapshot.Allows says whether one may.
+// Level is a feature level: a version number for the records in a swarm's state. Managers of different Skep versions
+// work together, so a swarm is at the newest level that all its managers support. Records and fields of a newer level
+// must not be written; check store.Snapshot.Allows first.
 type Level uint32
 
 const (
-	// LevelBase is what managers know that announce no level: those of Skep 0.2.0 and before.
+	// LevelBase is the level of managers that advertise none: Skep 0.2.0 and earlier.
 	LevelBase Level = 1
-	// LevelStops is known to managers that stop when they meet something newer than they are.
-	// Those before skipped it, and had another state than the others from then on.
+	// LevelStops is the level of managers that stop when they encounter data from a newer version. Earlier managers
+	// skipped such data, so their state diverged.
 	LevelStops Level = 2
-	// LevelClients is what people with Docker's files and tools need beyond Docker's own records.
+	// LevelClients adds the records that users of Docker's files and tools need beyond Docker's own.
 	LevelClients Level = 3
-	// LevelPolicies is what an administrator says about who may do what, what may run, and who may
-	// talk to whom.
+	// LevelPolicies adds access control, admission rules and network policies.
 	LevelPolicies Level = 4
 	// LevelSafety adds the records that protect the data and the releases of applications.
 	LevelSafety Level = 5
 	// LevelHosts adds what differs between hosts: ports that are bound to an address, and the timing of elections.
 	LevelHosts Level = 6
 
-	// LevelNewest is what this program knows.
+	// LevelNewest is the newest level that this version supports.
 	LevelNewest = LevelHosts
 )
 
-// LevelNews is what a level brings.
+// LevelNews lists what a level introduces.
 type LevelNews struct {
 	Level Level
-	// Since is the first version of Skep that knows the level; "" for LevelBase.
+	// Since is the first version of Skep that supports the level; "" for LevelBase.
 	Since string
-	// Kinds are the kinds of Skep's own resources that the level brings.
+	// Kinds are the internal resource kinds that the level introduces.
 	Kinds []string
-	// Fields are the fields that the level brings, by their full names. Users cannot set them
-	// before, and whoever else writes them asks Allows. Those of ReportedFields are
-	// not among them.
+	// Fields are the full names of the fields that the level introduces. Users cannot set them at a lower level, and
+	// other writers must check Allows. The fields of ReportedFields are not included.
 	Fields []protoreflect.FullName
 }
 
-// Levels returns all levels from LevelBase on. What the first one has is all that is not listed.
+// Levels returns all levels, starting with LevelBase. Anything that is not listed belongs to LevelBase.
 func Levels() []LevelNews {
 	return []LevelNews{
 		{Level: LevelBase, Kinds: []string{
@@ -70,13 +68,13 @@ func ReportedFields() []protoreflect.FullName { return nil }
 // SlotVolumesKind is the kind of the resources that record which node holds the volumes of a service's slot.
 const SlotVolumesKind = "skep.volumes"
 
-// LevelKind is the kind, and the name, of the resource that says which level the swarm has.
+// LevelKind is the kind and name of the resource that holds the swarm's level.
 const LevelKind = "skep.level"
 
-// LevelLabel is the engine label by which a node announces the level that it knows as a manager.
+// LevelLabel is the engine label that advertises the level that a node supports as a manager.
 const LevelLabel = "skep.level"
 
-// LevelOf returns the level that a node knows, by its description.
+// LevelOf returns the level that a node supports, according to its description.
 func LevelOf(d *api.NodeDescription) Level {
 	n, err := strconv.ParseUint(d.GetEngine().GetLabels()[LevelLabel], 10, 32)
 	if err != nil {
@@ -85,13 +83,13 @@ func LevelOf(d *api.NodeDescription) Level {
 	return max(Level(n), LevelBase)
 }
 
-// Manages reports whether a node is a manager, is to become one, or has not yet ceased to be one.
+// Manages reports whether a node is a manager, including one that is being promoted or demoted.
 func Manages(n *api.Node) bool {
 	return n.GetRole() == api.NodeRole_MANAGER || n.GetSpec().GetDesiredRole() == api.NodeRole_MANAGER
 }
 
-// CommonLevel returns the newest level that all managers among the nodes know, the newest that any
-// of them knows, and the managers that do not know the latter.
+// CommonLevel returns the newest level that all managers among the nodes support, the newest that any of them
+// supports, and the managers that do not support the latter.
 func CommonLevel(nodes iter.Seq[*api.Node]) (common, newest Level, behind []*api.Node) {
 	var managers []*api.Node
 	for n := range nodes {
@@ -109,8 +107,7 @@ func CommonLevel(nodes iter.Seq[*api.Node]) (common, newest Level, behind []*api
 	return max(common, LevelBase), max(newest, LevelBase), behind
 }
 
-// SinceVersion returns the first version of Skep that knows a level, "" for a level that this program
-// does not know.
+// SinceVersion returns the first version of Skep that supports a level, or "" if the level is unknown.
 func SinceVersion(l Level) string {
 	for _, news := range Levels() {
 		if news.Level == l {
@@ -120,8 +117,7 @@ func SinceVersion(l Level) string {
 	return ""
 }
 
-// KindLevel returns the level that brings a kind of Skep's own resources; ok is false for a kind that
-// is in no level.
+// KindLevel returns the level that introduced an internal resource kind. If no level lists the kind, ok is false.
 func KindLevel(kind string) (l Level, ok bool) {
 	for _, news := range Levels() {
 		if slices.Contains(news.Kinds, strings.ToLower(kind)) {

@@ -1,5 +1,4 @@
 package model
 
-// LimitKind is the kind of the resources that limit what the services of a stack may ask for. The name of each is
-// the kind, a slash and the stack.
+// LimitKind is the kind of the resources that hold the quotas of stacks. Each is named KIND/STACK.
 const LimitKind = "skep.limit"

@@ -1,8 +1,8 @@
 package model
 
-// MeshSourceLabel says whose address tasks see at ports of the routing mesh: on a service,
-// for its own; on the ingress network, for services without it. As an engine label it tells
-// whether the node can answer clients by their own addresses.
+// MeshSourceLabel selects the source address that tasks see on routing mesh ports. On a service, it applies to that
+// service's ports; on the ingress network, it is the default for services without the label. As an engine label, it
+// reports whether the node supports preserving client addresses.
 const MeshSourceLabel = "skep.mesh.source"
 
 // The values of MeshSourceLabel: the client's address, or the entry node's.
@@ -11,7 +11,7 @@ const (
 	MeshSourceMasquerade = "masquerade"
 )
 
-// CheckMeshSource refuses labels with another value of MeshSourceLabel.
+// CheckMeshSource returns an error if MeshSourceLabel is set to an invalid value.
 func CheckMeshSource(labels map[string]string) error {
 	v, ok := labels[MeshSourceLabel]
 	if !ok || v == MeshSourceKeep || v == MeshSourceMasquerade {

@@ -7,7 +7,7 @@ import (
 	"github.com/skep-dev/skep/api"
 )
 
-// NodeName returns the name by which people know a node.
+// NodeName returns a node's display name: its hostname, or else its ID.
 func NodeName(n *api.Node) string { return cmp.Or(n.GetDescription().GetHostname(), n.GetId()) }
 
 // TaskName returns the name of a task and of its container: "service.slot.id", or
@@ -26,16 +26,14 @@ func TaskName(t *api.Task) string {
 // Overlay reports whether a network spans nodes, as its allocated state says.
 func Overlay(n *api.Network) bool { return n.GetDriverState().GetName() == "overlay" }
 
-// Ingress reports whether a network is the routing mesh's, marked as new managers do or by
-// the label of old ones.
+// Ingress reports whether a network is the ingress network, marked by the spec's flag or by the legacy label.
 func Ingress(n *api.Network) bool {
 	a := n.GetSpec().GetAnnotations()
 	_, internal := a.GetLabels()["com.docker.swarm.internal"]
 	return n.GetSpec().GetIngress() || internal && a.GetName() == "ingress"
 }
 
-// NameOf returns the name that people gave an object and that must be unique in its table,
-// or "" for nodes and tasks.
+// NameOf returns an object's user-assigned name, which must be unique in its table, or "" for nodes and tasks.
 func NameOf(o Object) string {
 	switch o := o.(type) {
 	case *api.Service:

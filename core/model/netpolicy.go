@@ -5,34 +5,34 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 )
 
-// NetPolicyKind is the kind, and the name, of the resource that has the swarm's own network policies.
+// NetPolicyKind is the kind and name of the resource that holds the swarm-wide network policy.
 const NetPolicyKind = "skep.net-policy"
 
 const (
-	// ClosedLabel on a network, with the value "true", closes it: tasks there are reached only by whom
-	// their service names with ReachLabel.
+	// ClosedLabel is the network label that, if "true", denies traffic by default: a task in the network is reachable
+	// only from the sources that its service lists in ReachLabel.
 	ClosedLabel = "skep.closed"
-	// ReachLabel on a service says who may reach its tasks in closed networks: see package reach.
+	// ReachLabel is the service label that lists the allowed sources in closed networks. See package reach.
 	ReachLabel = "skep.reach"
-	// OutwardLabel on a service says where its tasks may go outside of the swarm's networks.
+	// OutwardLabel is the service label that lists the allowed egress destinations outside the swarm's networks.
 	OutwardLabel = "skep.outward"
-	// PoliciesLabel is the engine label by which a node tells that it enforces all of that. Tasks that
-	// need it get no other node.
+	// PoliciesLabel is the engine label that advertises that a node enforces network policies. Tasks that require
+	// enforcement are scheduled only on such nodes.
 	PoliciesLabel = "skep.net-policies"
 )
 
-// Closed reports whether a network is closed. That of the routing mesh never is.
+// Closed reports whether a network is closed. The ingress network never is.
 func Closed(n *api.Network) bool {
 	return n.GetSpec().GetAnnotations().GetLabels()[ClosedLabel] == "true" && !Ingress(n)
 }
 
-// EnforcesPolicies reports whether a node keeps to network policies. One that has not described its
-// engine yet may do so.
+// EnforcesPolicies reports whether a node enforces network policies. A node that has not described its engine yet is
+// assumed to.
 func EnforcesPolicies(d *api.NodeDescription) bool {
 	return d.GetEngine() == nil || d.GetEngine().GetLabels()[PoliciesLabel] != ""
 }
 
-// NetPolicyOf reads the resource of NetPolicyKind, which may be nil.
+// NetPolicyOf decodes a resource of NetPolicyKind. It returns an empty policy if r is nil or cannot be decoded.
 func NetPolicyOf(r *api.Resource) *skepv1.SwarmNetPolicy {
 	p := new(skepv1.SwarmNetPolicy)
 	if r == nil || r.GetPayload().UnmarshalTo(p) != nil {
@@ -41,11 +41,11 @@ func NetPolicyOf(r *api.Resource) *skepv1.SwarmNetPolicy {
 	return p
 }
 
-// limited is the value of OutwardLabel on a task, and on its container, that may not go everywhere outside: its
-// node lets it start only once it knows what the task may reach.
+// limited is the value of OutwardLabel on a task with restricted egress, and on its container. The node does not
+// start such a task until it has received the task's egress policy.
 const limited = "limited"
 
-// SetLimited notes on a task that it may not go everywhere outside.
+// SetLimited marks a task as having restricted egress.
 func SetLimited(t *api.Task) {
 	if t.GetAnnotations() == nil {
 		t.Annotations = new(api.Annotations)
@@ -56,7 +56,7 @@ func SetLimited(t *api.Task) {
 	t.Annotations.Labels[OutwardLabel] = limited
 }
 
-// LimitLabel writes on the labels of a task's container what SetLimited noted.
+// LimitLabel copies the mark of SetLimited from a task to its container's labels.
 func LimitLabel(labels map[string]string, t *api.Task) {
 	delete(labels, OutwardLabel)
 	if t.GetAnnotations().GetLabels()[OutwardLabel] == limited {

@@ -6,21 +6,21 @@ import (
 	"github.com/skep-dev/skep/api"
 )
 
-// PredefinedNetworks returns the names of the networks that every node has for itself, as with Docker.
+// PredefinedNetworks returns the names of the local networks that every node has, as in Docker.
 func PredefinedNetworks() []string { return []string{"bridge", "host", "none"} }
 
-// PredefinedNetwork reports whether every node has a network of this name. No other may have it.
+// PredefinedNetwork reports whether name is reserved for a predefined network.
 func PredefinedNetwork(name string) bool { return slices.Contains(PredefinedNetworks(), name) }
 
-// NodeDrivers returns the drivers of networks that each node makes by itself.
+// NodeDrivers returns the drivers of node-local networks.
 func NodeDrivers() []string { return []string{"bridge", "ipvlan", "macvlan"} }
 
-// SharedLabel on a network of the swarm, with the value "true", lets the services of all stacks use it,
-// whatever scope their makers have.
+// SharedLabel is the network label that, if "true", lets services of all stacks use the network, regardless of the
+// scope of the users who create them.
 const SharedLabel = "skep.shared"
 
-// Shared reports whether all may use a network: those that every node has, the routing mesh's, and those
-// that an administrator shares.
+// Shared reports whether every scope may use a network: a predefined network, the ingress network, or one that an
+// administrator has shared.
 func Shared(n *api.Network) bool {
 	a := n.GetSpec().GetAnnotations()
 	return Ingress(n) || PredefinedNetwork(a.GetName()) || a.GetLabels()[SharedLabel] == "true"

@@ -12,8 +12,7 @@ func TakesTasks(n *api.Node) bool {
 	return n.GetStatus().GetState() == api.NodeStatus_READY && n.GetSpec().GetAvailability() == api.NodeSpec_ACTIVE
 }
 
-// Architecture returns Go's name of a processor architecture, which images use. Nodes may tell the
-// kernel's.
+// Architecture returns the Go name of a CPU architecture, which images use. Nodes may report the kernel's name.
 func Architecture(name string) string {
 	switch name = strings.ToLower(name); name {
 	case "x86_64":

@@ -13,10 +13,9 @@ import (
 	"github.com/skep-dev/skep/api"
 )
 
-// Normal returns a copy of a service's specification in normal form: two ask for the same if their
-// normal forms are equal. Docker's client, Skep's and other tools write the same wish in many ways:
-// with defaults or without, with empty parts or none, with lists in any order. Nil becomes an empty
-// specification.
+// Normal returns a normalized copy of a service spec. Two specs are equivalent if their normal forms are equal.
+// Docker's client, Skep's and other tools encode the same request in different ways: with or without defaults, with
+// empty or absent messages, and with lists in any order. A nil spec is treated as empty.
 func Normal(spec *api.ServiceSpec) *api.ServiceSpec {
 	if spec == nil {
 		spec = new(api.ServiceSpec)
@@ -36,7 +35,7 @@ func Normal(spec *api.ServiceSpec) *api.ServiceSpec {
 	return out
 }
 
-// NormalTask returns a copy of what a service asks of its tasks in normal form, see [Normal].
+// NormalTask returns a normalized copy of a task spec. See [Normal].
 func NormalTask(spec *api.TaskSpec) *api.TaskSpec {
 	if spec == nil {
 		spec = new(api.TaskSpec)
@@ -54,7 +53,7 @@ func NormalTask(spec *api.TaskSpec) *api.TaskSpec {
 		p.Platforms = asSet(p.GetPlatforms(), func(a *api.Platform) string { return a.GetOs() + "/" + a.GetArchitecture() })
 	}
 	if s := out.GetResources().GetMemorySwappiness(); s != nil && s.GetValue() < 0 {
-		out.Resources.MemorySwappiness = nil // the machine's own
+		out.Resources.MemorySwappiness = nil // inherit the host's setting
 	}
 	for _, n := range out.GetNetworks() {
 		n.Aliases = asSet(n.GetAliases(), itself)
@@ -64,7 +63,7 @@ func NormalTask(spec *api.TaskSpec) *api.TaskSpec {
 	return out
 }
 
-// NormalEndpoint returns a copy of how a service is reached in normal form, see [Normal].
+// NormalEndpoint returns a normalized copy of an endpoint spec. See [Normal].
 func NormalEndpoint(spec *api.EndpointSpec) *api.EndpointSpec {
 	if spec == nil {
 		return new(api.EndpointSpec)
@@ -105,7 +104,7 @@ func normalContainer(c *api.ContainerSpec) {
 	c.Configs = sorted(c.GetConfigs(), func(r *api.ConfigReference) string { return r.GetFile().GetName() + "\x00" + r.GetConfigName() })
 }
 
-// normalImage spells a name of an image out as far as Docker's client does.
+// normalImage normalizes an image reference the way Docker's client does.
 func normalImage(name string) string {
 	for _, prefix := range [...]string{"index.docker.io/", "docker.io/", "library/"} {
 		name = strings.TrimPrefix(name, prefix)
@@ -116,7 +115,7 @@ func normalImage(name string) string {
 	return name + ":latest"
 }
 
-// normalEnv sorts variables, unless one is there twice: then the last one counts.
+// normalEnv sorts environment variables, unless a name is duplicated: then order matters, because the last one wins.
 func normalEnv(env []string) []string {
 	names := make(map[string]bool, len(env))
 	for _, kv := range env {
@@ -147,7 +146,7 @@ func normalHosts(lines []string) []string {
 	})
 }
 
-// normalHealth leaves out what is not set, which the stored form has as 0.
+// normalHealth clears unset durations, which are stored as 0.
 func normalHealth(h *api.HealthConfig) {
 	if slices.Equal(h.GetTest(), []string{"NONE"}) {
 		proto.Reset(h)
@@ -166,13 +165,13 @@ func normalMount(m *api.Mount) {
 	if m.GetType() == api.Mount_BIND {
 		m.Source = path.Clean(m.GetSource())
 	}
-	m.Consistency = api.Mount_DEFAULT // Linux has but one
+	m.Consistency = api.Mount_DEFAULT // has no effect on Linux
 	if d := m.GetVolumeOptions().GetDriverConfig(); d.GetName() == "local" {
 		d.Name = ""
 	}
 }
 
-// normalFile gives a secret's or config's file its whole path.
+// normalFile makes the target path of a secret or config absolute and fills in the default owner.
 func normalFile(f *api.FileTarget, dir string) {
 	if f == nil {
 		return
@@ -212,7 +211,7 @@ func normalUpdate(u *api.UpdateConfig) *api.UpdateConfig {
 
 func normalConstraints(list []string) []string {
 	for i, text := range list {
-		if c, err := parseConstraint(text); err == nil { // another one is refused elsewhere
+		if c, err := parseConstraint(text); err == nil { // invalid constraints are rejected elsewhere
 			list[i] = c.String()
 		}
 	}
@@ -221,19 +220,19 @@ func normalConstraints(list []string) []string {
 
 func itself(s string) string { return s }
 
-// sorted sorts a list by a key, and keeps the order of what has the same one.
+// sorted stably sorts a list by key.
 func sorted[T any](list []T, key func(T) string) []T {
 	slices.SortStableFunc(list, func(a, b T) int { return strings.Compare(key(a), key(b)) })
 	return list
 }
 
-// asSet sorts a list by a key and keeps one of each.
+// asSet sorts a list by key and removes duplicates.
 func asSet[T any](list []T, key func(T) string) []T {
 	return slices.CompactFunc(sorted(list, key), func(a, b T) bool { return key(a) == key(b) })
 }
 
-// prune removes the messages that say nothing, from below. It leaves those alone that say something
-// by being there: values that may be 0, and the choices among several fields.
+// prune removes empty messages, bottom up. It keeps those whose presence is significant: well-known types, whose
+// value may be 0, and oneof members.
 func prune(m protoreflect.Message) {
 	m.Range(func(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {
 		switch {

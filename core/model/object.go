@@ -108,8 +108,8 @@ func (e Event) ID() string {
 // Clone returns a deep copy to edit; stored records must never be changed.
 func Clone[T proto.Message](m T) T { return proto.CloneOf(m) }
 
-// CopyTask returns a copy of a task whose fields can be replaced. What they point to is still that
-// of t and must not be changed: thousands of tasks share what their service asks for.
+// CopyTask returns a shallow copy of a task. Its fields may be replaced, but the messages that they point to must not
+// be modified: thousands of tasks share their service's spec.
 func CopyTask(t *api.Task) *api.Task {
 	c := &api.Task{
 		Id: t.Id, Meta: t.Meta, Spec: t.Spec, SpecVersion: t.SpecVersion, ServiceId: t.ServiceId, Slot: t.Slot, NodeId: t.NodeId,

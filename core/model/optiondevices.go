@@ -9,18 +9,17 @@ import (
 	"github.com/skep-dev/skep/api"
 )
 
-// Device is a device of the machine that a container gets.
+// Device is a host device that is passed to a container.
 type Device struct {
-	Host        string // its path on the machine, or that of a directory of devices
+	Host        string // path on the host of a device or a directory of devices
 	Container   string // its path in the container
-	Permissions string // of r, w and m
+	Permissions string // any of r, w and m
 }
 
-// CDILabel is the engine label by which a node names the devices that it has descriptions of in CDI,
-// with commas between them.
+// CDILabel is the engine label with a comma-separated list of the devices that the node has CDI specs for.
 const CDILabel = "skep.cdi"
 
-// CDIDevices returns the devices that a node names by CDILabel.
+// CDIDevices returns the devices that a node lists in CDILabel.
 func CDIDevices(d *api.NodeDescription) []string {
 	names := d.GetEngine().GetLabels()[CDILabel]
 	if names == "" {
@@ -70,7 +69,7 @@ func readDevice(value string) (Device, bool) {
 	return d, len(parts) <= 3 && strings.HasPrefix(d.Host, "/") && strings.HasPrefix(d.Container, "/") && isAccess(d.Permissions)
 }
 
-// isAccess reports whether a text has some of r, w and m, each once.
+// isAccess reports whether text is a non-empty combination of r, w and m without repeats.
 func isAccess(text string) bool {
 	return text != "" && len(text) <= 3 && strings.Trim(text, "rwm") == "" &&
 		strings.Count(text, "r") <= 1 && strings.Count(text, "w") <= 1 && strings.Count(text, "m") <= 1
@@ -93,14 +92,14 @@ func isDeviceNumber(text string) bool {
 	return text == "*" || err == nil
 }
 
-// GPUs is a wish for graphics processors, as --gpus has it.
+// GPUs is a request for GPUs, as given to --gpus.
 type GPUs struct {
 	Vendor string   // such as "nvidia"; "" for any
 	Count  int      // how many; -1 for all. 0 if IDs names them
 	IDs    []string // their names in CDI
 }
 
-// String says what is wanted, as in "2 GPUs".
+// String describes the request, as in "2 GPUs".
 func (g *GPUs) String() string {
 	what := "GPU"
 	if g.Vendor != "" {
@@ -147,7 +146,7 @@ func ReadGPUs(value string) (*GPUs, error) {
 			g.IDs = append(g.IDs, strings.Split(v, ",")...)
 		case "driver":
 			g.Vendor = v
-		case "capabilities": // CDI gives a device with all that it can do
+		case "capabilities": // ignored: CDI provides a device with all its capabilities
 		default:
 			return nil, bad
 		}
@@ -172,7 +171,7 @@ func gpuCount(text string) (int, error) {
 	return n, nil
 }
 
-// Choose returns which of a node's CDI devices the wish means; ok is false if the node has too few.
+// Choose selects the CDI devices of a node that satisfy the request. If the node has too few, ok is false.
 func (g *GPUs) Choose(have []string) (chosen []string, ok bool) {
 	byKind := map[string][]string{} // names of devices, by vendor and class
 	for _, device := range have {
@@ -221,8 +220,8 @@ func (g *GPUs) among(names []string) []string {
 	return single[:g.Count]
 }
 
-// singleDevices returns the names that stand for one device each. Descriptions list a device by its
-// number and again by its serial number, and all together as "all".
+// singleDevices returns one name for each device. CDI specs list a device by index and again by serial number, and
+// all devices together as "all".
 func singleDevices(names []string) []string {
 	isNumber := func(name string) bool { _, err := strconv.Atoi(name); return err == nil }
 	numbered := slices.ContainsFunc(names, isNumber)

@@ -8,11 +8,11 @@ import (
 	"strings"
 )
 
-// Hook is a command that runs in a container besides its program: after it started, or before it is stopped.
-// In labels it is written in JSON, with the keys of compose files.
+// Hook is a command that runs in a container after it starts or before it is stopped. In labels it is encoded as JSON
+// with the keys of Compose files.
 type Hook struct {
 	Command []string `json:"command"`
-	// User and WorkingDir are those of the container's program if they are empty.
+	// User and WorkingDir default to those of the container's main process.
 	User       string `json:"user,omitempty"`
 	WorkingDir string `json:"working_dir,omitempty"`
 	// Environment is added to the container's, each KEY=value.
@@ -31,16 +31,16 @@ func holdsHooks(label string) bool {
 	return label == OptionLabel(postStart) || label == OptionLabel(preStop)
 }
 
-// HookList writes hooks as the value of an option.
+// HookList encodes hooks as an option value.
 func HookList(hooks []Hook) string {
 	b, err := json.Marshal(hooks)
-	if err != nil { // texts can always be written
+	if err != nil { // marshaling strings cannot fail
 		panic(err)
 	}
 	return string(b)
 }
 
-// hooks reads what HookList writes, or one command for the container's shell.
+// hooks returns a parser for the output of HookList, or for a single shell command.
 func hooks(to *[]Hook) func(string) error {
 	return func(value string) error {
 		value = strings.TrimSpace(value)

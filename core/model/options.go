@@ -8,14 +8,14 @@ import (
 )
 
 const (
-	// OptionsLabel is the engine label by which a node tells which options of services it knows:
-	// the number of the newest generation. A node without it ignores all, as Docker Engines do.
+	// OptionsLabel is the engine label that advertises the newest generation of service options that a node supports.
+	// A node without it ignores all options, as Docker Engines do.
 	OptionsLabel = "skep.options"
-	// OptionsNewest is the generation that this program knows. A new option begins another one.
+	// OptionsNewest is the generation that this version supports. Adding an option requires a new generation.
 	OptionsNewest = "4"
 )
 
-// OptionGeneration returns the generation of options that brought the one a label of a service stands for.
+// OptionGeneration returns the generation that introduced the option in a service label.
 func OptionGeneration(label string) int {
 	switch strings.TrimPrefix(label, optionPrefix) {
 	case "oom-score-adj", "umask", storageOpt:
@@ -29,23 +29,20 @@ func OptionGeneration(label string) int {
 	}
 }
 
-// KnowsOption reports whether a node with these engine labels knows the option that a label of a service
-// stands for.
+// KnowsOption reports whether a node with these engine labels supports the option in a service label.
 func KnowsOption(engine map[string]string, label string) bool {
 	generation, err := strconv.Atoi(engine[OptionsLabel])
 	return err == nil && generation >= OptionGeneration(label)
 }
 
-// optionPrefix begins the labels of services that Skep acts on.
+// optionPrefix is the prefix of the service labels that Skep interprets.
 const optionPrefix = "skep."
 
-// OptionLabel returns the label of a service that stands for a flag of `docker run`, which is given
-// without its dashes.
+// OptionLabel returns the service label for a `docker run` flag, given without its leading dashes.
 func OptionLabel(flag string) string { return optionPrefix + flag }
 
-// Options are settings of a service's containers for which Docker's services have no field. A service
-// has them as labels: OptionLabel says how they are called, and the value is what the flag takes. The
-// zero value changes nothing.
+// Options are container settings for which Docker's service spec has no field. They are stored as service labels:
+// OptionLabel gives the key, and the value is the flag's argument. The zero value changes nothing.
 type Options struct {
 	Privileged  bool
 	Devices     []Device
@@ -72,8 +69,8 @@ type Options struct {
 	CPUPeriod, CPUQuota int64 // µs
 	RTPeriod, RTRuntime int64 // µs
 	OOMKillDisable      bool
-	OOMScoreAdj         *int64  // instead of what the service's field says; nil leaves that
-	Umask               *uint32 // of the container's program; nil is the OCI runtime's
+	OOMScoreAdj         *int64  // overrides the service spec's field unless nil
+	Umask               *uint32 // of the main process; nil means the OCI runtime's default
 	BlkioWeight         int64
 	BlkioWeightDevice   []DeviceRate
 	ReadBps, WriteBps   []DeviceRate // bytes a second
@@ -83,7 +80,7 @@ type Options struct {
 	PostStart, PreStop []Hook
 }
 
-// optionReaders returns what reads the value of each option, by its flag.
+// optionReaders returns the parser of each option, keyed by flag.
 func optionReaders(o *Options) map[string]func(value string) error {
 	return map[string]func(string) error{
 		"privileged":          truth(&o.Privileged),
@@ -133,8 +130,7 @@ func AllOptionLabels() []string {
 	return out
 }
 
-// OptionLabels returns the labels among those of a service that are options, sorted; nil for most
-// services.
+// OptionLabels returns the keys of a service's labels that are options, sorted, or nil if there are none.
 func OptionLabels(labels map[string]string) []string {
 	var known map[string]func(string) error
 	var out []string
@@ -174,7 +170,7 @@ func ReadOptions(labels map[string]string) (*Options, error) {
 	return o, nil
 }
 
-// shortened cuts a value for an error: profiles have thousands of characters.
+// shortened truncates a value for an error message: seccomp profiles have thousands of characters.
 func shortened(value string) string {
 	const most = 80
 	if r := []rune(value); len(r) > most {
@@ -189,21 +185,21 @@ func SameOptions(a, b map[string]string) bool {
 	return slices.Equal(names, OptionLabels(b)) && !slices.ContainsFunc(names, func(l string) bool { return a[l] != b[l] })
 }
 
-// OptionList writes the value of an option that takes several: with commas between them, or as a list
-// in JSON if that would not be read as it was meant.
+// OptionList encodes the value of a multi-valued option: comma-separated, or as a JSON list if the comma-separated
+// form would not round-trip.
 func OptionList(values []string) string {
 	value := strings.Join(values, ",")
 	if back, err := splitList(value); err == nil && slices.Equal(back, values) {
 		return value
 	}
 	b, err := json.Marshal(values)
-	if err != nil { // texts can always be written
+	if err != nil { // marshaling strings cannot fail
 		panic(err)
 	}
 	return string(b)
 }
 
-// splitList reads what OptionList writes.
+// splitList parses the output of OptionList.
 func splitList(value string) ([]string, error) {
 	values := strings.Split(value, ",")
 	if strings.HasPrefix(strings.TrimSpace(value), "[") {

@@ -8,7 +8,7 @@ import (
 	"github.com/docker/go-units"
 )
 
-// The functions here return what reads one kind of value into a field of Options. Their errors say
+// Each function in this file returns a parser that stores one kind of value in a field of Options. Parse errors say
 // what is expected; ReadOptions adds the label and its value.
 
 func truth(to *bool) func(string) error {
@@ -30,8 +30,8 @@ func text(to *string) func(string) error {
 	}
 }
 
-// hardware reads a MAC address that a container may choose. Those that nodes derive from IP addresses belong
-// to others.
+// hardware parses a user-chosen MAC address. The prefixes of the addresses that nodes derive from IP addresses are
+// reserved.
 func hardware(to *string) func(string) error {
 	return func(value string) error {
 		parts := strings.Split(strings.ReplaceAll(strings.ToLower(value), "-", ":"), ":")
@@ -67,7 +67,7 @@ func oneOf(to *string, values ...string) func(string) error {
 	}
 }
 
-// given reads a value for which 0 means something else than none.
+// given parses an optional value for which 0 differs from unset.
 func given[T any](to **T, read func(*T) func(string) error) func(string) error {
 	return func(value string) error {
 		*to = new(T)
@@ -75,7 +75,7 @@ func given[T any](to **T, read func(*T) func(string) error) func(string) error {
 	}
 }
 
-// mask reads the permissions that new files do not get.
+// mask parses a umask.
 func mask(to *uint32) func(string) error {
 	return func(value string) error {
 		n, err := strconv.ParseUint(value, 8, 32)
@@ -101,13 +101,13 @@ func number(to *int64, least, most int64) func(string) error {
 func count(to *int64) func(string) error { return number(to, 1, 1<<40) }
 
 const (
-	// storageOpt is the flag for the file systems of containers.
+	// storageOpt is the flag that configures a container's writable layer.
 	storageOpt = "storage-opt"
-	// StorageLabel is the engine label of nodes that can limit what containers write to their own file systems.
+	// StorageLabel is the engine label of nodes that can limit the size of a container's writable layer.
 	StorageLabel = "skep.limits-storage"
 )
 
-// storageSize reads the only option that the file systems of containers have.
+// storageSize parses size=BYTES, the only supported storage option.
 func storageSize(to *int64) func(string) error {
 	return func(value string) error {
 		name, bytes, _ := strings.Cut(value, "=")
@@ -118,7 +118,7 @@ func storageSize(to *int64) func(string) error {
 	}
 }
 
-// size reads bytes, with a unit or without.
+// size parses a number of bytes with an optional unit.
 func size(to *int64) func(string) error {
 	return func(value string) error {
 		n, err := units.RAMInBytes(value)
@@ -130,7 +130,7 @@ func size(to *int64) func(string) error {
 	}
 }
 
-// cpuset reads numbers and ranges of processors or memory nodes.
+// cpuset parses numbers and ranges of CPUs or memory nodes.
 func cpuset(to *string) func(string) error {
 	return func(value string) error {
 		for part := range strings.SplitSeq(value, ",") {
@@ -169,7 +169,7 @@ func list(to *[]string, check func(string) error) func(string) error {
 	}
 }
 
-// DeviceRate is a limit for one device of the machine, or its weight.
+// DeviceRate is a rate limit or weight for one host device.
 type DeviceRate struct {
 	Path string
 	Rate int64

@@ -2,10 +2,10 @@ package model
 
 import "strings"
 
-// ownPrefix begins the names of the kinds and resources that Skep keeps its own state in.
+// ownPrefix is the name prefix of the kinds and resources that hold Skep's internal state.
 const ownPrefix = "skep."
 
-// IsOwn reports whether a name of a kind or of a resource is Skep's own. Names have no case.
+// IsOwn reports whether the name of a kind or resource is reserved for Skep's internal state. It ignores case.
 func IsOwn(name string) bool {
 	return len(name) >= len(ownPrefix) && strings.EqualFold(name[:len(ownPrefix)], ownPrefix)
 }

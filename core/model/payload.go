@@ -8,7 +8,7 @@ import (
 	"github.com/skep-dev/skep/api"
 )
 
-// The largest data that a secret and a config may have, in bytes.
+// The maximum sizes of secret and config data, in bytes.
 const (
 	MaxSecret = 500*1024 - 1
 	MaxConfig = 1000*1024 - 1
@@ -19,9 +19,9 @@ func TaskSecretID(secretID, taskID string) string { return secretID + "." + task
 
 // Labels of the versions of secrets and configs.
 const (
-	// FormerSecretLabel is on a former value of a rotated secret, and has that secret's name.
+	// FormerSecretLabel marks a previous value of a rotated secret, and holds that secret's name.
 	FormerSecretLabel = "skep.secret.former"
-	// SecretVersionLabel has the number of a value.
+	// SecretVersionLabel holds the version number of a value.
 	SecretVersionLabel = "skep.secret.version" //nolint:gosec // a label's name
 	// FormerConfigLabel and ConfigVersionLabel are the same for configs.
 	FormerConfigLabel  = "skep.config.former"
@@ -31,21 +31,21 @@ const (
 const (
 	// NoRestartLabel is on a service, and lists the secrets whose new values do not restart its tasks.
 	NoRestartLabel = "skep.secret.no-restart"
-	// SkippedLabel is on a task that rotations have skipped, and lists the ids of the values that it does without.
+	// SkippedLabel marks a task that rotations have skipped, and lists the IDs of the values that it did not get.
 	SkippedLabel = "skep.secret.skipped"
 )
 
-// ListOf returns the entries of a label that is a list.
+// ListOf splits a label value at commas and spaces.
 func ListOf(value string) []string {
 	return strings.FieldsFunc(value, func(r rune) bool { return r == ',' || r == ' ' })
 }
 
-// NamesSecret reports whether an entry of NoRestartLabel means a secret: by its name, or by that of its file.
+// NamesSecret reports whether an entry of NoRestartLabel matches a secret, by its name or its file name.
 func NamesSecret(entry string, r *api.SecretReference) bool {
 	return entry == r.GetSecretName() || entry == path.Base(r.GetFile().GetName())
 }
 
-// Spared reports whether a task, which may be nil, runs on although its service refers to a new value of a secret.
+// Spared reports whether a task, which may be nil, keeps running although its service refers to a new secret value.
 func Spared(spec *api.ServiceSpec, t *api.Task, r *api.SecretReference) bool {
 	return slices.Contains(ListOf(t.GetAnnotations().GetLabels()[SkippedLabel]), r.GetSecretId()) ||
 		slices.ContainsFunc(ListOf(spec.GetAnnotations().GetLabels()[NoRestartLabel]), func(entry string) bool { return NamesSecret(entry, r) })

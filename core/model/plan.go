@@ -2,11 +2,11 @@ package model
 
 import "time"
 
-// A Plan is what a decider wants done.
+// A Plan is the output of a decider: the changes to make, and when to run again.
 type Plan struct {
 	Changes []Change  // proposed together, in this order
 	Wake    time.Time // when time alone could change the answer; zero means never
-	Notes   []Note    // why, for logs and for people
+	Notes   []Note    // explanations for logs and users
 }
 
 // Note explains one decision. Subject is the id of the object it is about.

@@ -2,7 +2,7 @@ package model
 
 import "github.com/skep-dev/skep/api"
 
-// Protections of containers that a machine may have, as `docker info` calls them.
+// The container security features that a host may have, as `docker info` names them.
 const (
 	ProtectionAppArmor        = "apparmor"
 	ProtectionSeccomp         = "seccomp"
@@ -10,17 +10,17 @@ const (
 	ProtectionNoNewPrivileges = "no-new-privileges"
 )
 
-// Protections returns the names of all, in the order in which they are shown.
+// Protections returns the names of all security features in display order.
 func Protections() []string {
 	return []string{ProtectionAppArmor, ProtectionSeccomp, ProtectionCgroupNS, ProtectionNoNewPrivileges}
 }
 
-// ProtectsLabel begins the engine labels by which a node tells what protects its containers by default.
-// The name of the protection follows, and the value is yes or no.
+// ProtectsLabel is the prefix of the engine labels that report which security features a node applies by default.
+// The feature's name follows the prefix, and the value is yes or no.
 const ProtectsLabel = "skep.protects."
 
-// ProtectionsOf returns what a node says that protects its containers, and what does not. Both are empty
-// for Docker Engines and older versions of Skep, which do not tell.
+// ProtectionsOf returns the security features that a node reports as enabled and as disabled. Both are empty for
+// Docker Engines and older versions of Skep, which do not report them.
 func ProtectionsOf(d *api.NodeDescription) (has, lacks []string) {
 	for _, name := range Protections() {
 		switch d.GetEngine().GetLabels()[ProtectsLabel+name] {

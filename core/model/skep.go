@@ -7,10 +7,10 @@ import (
 	"github.com/skep-dev/skep/api"
 )
 
-// SkepOverlay is the network plugin that Skep's nodes list in their descriptions, in place
-// of Docker Engine's "overlay": Skep's overlays are programmed from what Skep's managers tell,
-// so Docker's scheduler must not send tasks of such networks here. By it managers know a Skep
-// node. It is not a label since those are the operator's.
+// SkepOverlay is the network plugin that Skep nodes list in their descriptions in place of Docker Engine's "overlay".
+// Skep's overlays are programmed from data that Skep's managers send, so Docker's scheduler must not place overlay
+// tasks on these nodes. Managers also use it to recognize a Skep node. It is not a label because operators control
+// labels.
 const SkepOverlay = "skep-overlay"
 
 // IsSkep reports whether a description is a Skep node's.
@@ -24,26 +24,25 @@ func IsSkep(d *api.NodeDescription) bool {
 // described its engine yet is not foreign.
 func Foreign(d *api.NodeDescription) bool { return d.GetEngine() != nil && !IsSkep(d) }
 
-// Unshared says why Docker Engines cannot take part in an overlay network of Skep's; it is
-// empty if they can.
+// Unshared returns the reason why Docker Engines cannot join a Skep overlay network, or "" if they can.
 func Unshared(n *api.Network) string {
 	switch {
 	case Encrypted(n):
-		return "is encrypted" // by keys for each two of Skep's nodes
+		return "is encrypted" // with pairwise keys between Skep nodes
 	case slices.ContainsFunc(n.GetIpam().GetConfigs(), func(c *api.IPAMConfig) bool { return strings.Contains(c.GetSubnet(), ":") }):
 		return "has IPv6"
 	}
 	return ""
 }
 
-// TaskLabel is on the containers of the swarm's tasks, as Docker's clients know it.
+// TaskLabel is the label that marks a container as a swarm task for Docker's clients.
 const TaskLabel = "com.docker.swarm.task"
 
-// TaskIDLabel has the task's id.
+// TaskIDLabel is the container label with the task's ID.
 const TaskIDLabel = "com.docker.swarm.task.id"
 
-// ServiceNameLabel has the name of their service.
+// ServiceNameLabel is the container label with the name of the task's service.
 const ServiceNameLabel = "com.docker.swarm.service.name"
 
-// ServiceIDLabel has the id of their service.
+// ServiceIDLabel is the container label with the ID of the task's service.
 const ServiceIDLabel = "com.docker.swarm.service.id"

@@ -15,7 +15,7 @@ const (
 	tmpfsValues = "size mode uid gid nr_inodes nr_blocks mpol huge"
 )
 
-// CheckTmpfsOption refuses a mount option, a name or a name and a value, that a tmpfs does not have.
+// CheckTmpfsOption returns an error if a mount option, a name with an optional value, is not valid for tmpfs.
 func CheckTmpfsOption(option []string) error {
 	switch {
 	case len(option) == 1 && slices.Contains(strings.Fields(tmpfsFlags), option[0]):

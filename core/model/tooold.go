@@ -5,15 +5,15 @@ import (
 	"fmt"
 )
 
-// TooOldError says that a manager's program is too old for what its swarm has written.
+// TooOldError reports that a manager's version is too old to read the swarm's state.
 type TooOldError struct {
-	// Swarm is the level of the swarm, 0 if only what could not be read is known.
+	// Swarm is the swarm's level, or 0 if the error is about undecodable data.
 	Swarm Level
-	// Knows is the level of the program.
+	// Knows is the level that this manager supports.
 	Knows Level
 	// Since is the oldest version of Skep that is new enough, "" if that is not known.
 	Since string
-	// Unread is what could not be read; "" if it is the level.
+	// Unread describes the data that could not be decoded; "" for a level mismatch.
 	Unread string
 }
 
@@ -23,12 +23,12 @@ func (e *TooOldError) Error() string {
 		"Its containers run on, and its data stay as they are", e.Why(), e.Install())
 }
 
-// Why says what the program does not know.
+// Why describes what this version does not support.
 func (e *TooOldError) Why() string {
 	return cmp.Or(e.Unread, fmt.Sprintf("it knows level %d of the swarm's records, which have level %d", e.Knows, e.Swarm))
 }
 
-// Install names the version that is new enough, as far as that is known.
+// Install names the version to install, as precisely as it is known.
 func (e *TooOldError) Install() string {
 	if e.Since == "" {
 		return "the version of Skep that the other managers run"

@@ -1,7 +1,6 @@
 package model
 
-// UserKind is the kind of the resources that are the swarm's users. The name of each is the kind, a
-// slash and the user's name.
+// UserKind is the kind of the resources that hold the swarm's users. Each is named KIND/USER.
 const UserKind = "skep.user"
 
 // UserAuthorityKind is the kind, and the name, of the resource that holds the certificate authority of
