@@ -9,16 +9,16 @@ import (
 	"github.com/skep-dev/skep/platform/wire"
 )
 
-// maxSkew is how far apart two clocks may be before they are blamed for certificates that one
-// side finds expired or not valid yet. Those begin an hour before they are issued.
+// maxSkew is the clock difference from which certificate validity errors are attributed to clock skew.
+// Certificates are backdated by an hour.
 const maxSkew = 10 * time.Minute
 
-// CheckClock returns an error that tells both times where the clock of the manager at addr and
-// that of a machine are too far apart for certificates. It proves nothing: anybody may answer.
+// CheckClock returns an error with both times if the clocks of machine and the manager at addr differ by maxSkew or
+// more. It is only a diagnostic: the response is not authenticated.
 func CheckClock(ctx context.Context, machine wire.Machine, addr string) error {
 	conn, err := wire.DialUnverified(machine.Network, addr)
 	if err != nil {
-		return nil // who does not answer has no time to tell
+		return nil // no response, so no time to compare
 	}
 	defer conn.Close() //nolint:errcheck // nothing is lost
 	_, theirs, err := askRoot(ctx, conn)
@@ -28,7 +28,7 @@ func CheckClock(ctx context.Context, machine wire.Machine, addr string) error {
 	return apart(machine.Now(), theirs)
 }
 
-// apart compares this machine's time with a manager's, which may be unknown.
+// apart returns an error if the local and the manager's time differ too much. theirs is zero if unknown.
 func apart(ours, theirs time.Time) error {
 	if theirs.IsZero() || ours.Sub(theirs).Abs() < maxSkew {
 		return nil
@@ -37,7 +37,7 @@ func apart(ours, theirs time.Time) error {
 		ours.UTC().Format(time.DateTime), theirs.UTC().Format(time.DateTime))
 }
 
-// explain returns the clocks as the reason for an error about certificates, if they are it.
+// explain replaces a certificate or TLS error with a clock skew error if the clocks are too far apart.
 func explain(err error, ours, theirs time.Time) error {
 	if err == nil || !strings.Contains(err.Error(), "x509: ") && !strings.Contains(err.Error(), "tls: ") {
 		return err

@@ -18,8 +18,8 @@ var ErrDocker = &model.Error{
 	Text: "this swarm is managed by Docker Engine: a Skep node can be a worker of it but not a manager",
 }
 
-// CheckManager returns ErrDocker if the manager at addr is Docker's, nil if it is Skep's,
-// and another error if it does not say.
+// CheckManager returns ErrDocker if the manager at addr is a Docker Engine, nil if it runs Skep, and another error
+// if it cannot be reached.
 func CheckManager(ctx context.Context, creds *wire.Credentials, addr string) error {
 	conn, err := wire.Dial(creds, addr, pki.ManagerRole)
 	if err != nil {
@@ -28,8 +28,8 @@ func CheckManager(ctx context.Context, creds *wire.Credentials, addr string) err
 	defer conn.Close() //nolint:errcheck // nothing is lost
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	// A report for no session changes nothing. Skep's managers refuse it in one way or
-	// another; Docker's do not know the service.
+	// A report without a session has no effect. Skep managers reject it with some other code; Docker managers do not
+	// implement the service.
 	_, err = skepv1.NewNetworksClient(conn).Programmed(ctx, new(skepv1.ProgrammedRequest))
 	switch status.Code(err) {
 	case codes.Unimplemented:

@@ -1,9 +1,7 @@
-// Package enroll is a node's side of getting certificates: it fetches and pins the root of
-// a swarm, asks for the first certificate with a join token, and renews the certificate
-// for the rest of the node's life.
+// Package enroll is the node side of certificate issuance: it fetches and pins the swarm's root CA, requests the
+// first certificate with a join token, and renews the certificate for the rest of the node's life.
 //
-// It keeps no state of its own: identities go to the caller, who stores and activates
-// them. Issuing is for control/ca.
+// It stores nothing: the caller persists and activates the identities. control/ca issues the certificates.
 package enroll
 
 import (
@@ -34,8 +32,8 @@ const (
 	retryAfter  = 2 * time.Second
 )
 
-// Join gets an identity for a node on a machine from the swarm that the token admits to; addr is a
-// manager's host:port. Errors carry the texts that Docker's users know.
+// Join obtains a node identity from the swarm using a join token; addr is a manager's host:port. Error messages
+// match Docker's.
 func Join(ctx context.Context, machine wire.Machine, addr, token string, availability api.NodeSpec_Availability) (keystore.Identity, error) {
 	parsed, err := pki.ParseToken(token)
 	if token != "" && err != nil {
@@ -75,7 +73,7 @@ func Join(ctx context.Context, machine wire.Machine, addr, token string, availab
 	}
 }
 
-// passing reports whether an error comes from a swarm that is busy or between leaders.
+// passing reports whether err is transient: the swarm is busy or electing a leader.
 func passing(err error) bool {
 	switch status.Code(err) {
 	case codes.ResourceExhausted, codes.Aborted, codes.Unavailable:
@@ -85,14 +83,14 @@ func passing(err error) bool {
 	}
 }
 
-// FetchRoot downloads the root bundle from a manager that is not trusted yet: the caller
-// must find a reason to trust it. Errors that will not pass are returned at once.
+// FetchRoot downloads the root bundle from a manager that is not trusted yet, so the caller must verify it.
+// Permanent errors are returned without retrying.
 func FetchRoot(ctx context.Context, network wire.Network, addr string) ([]byte, error) {
 	rootPEM, _, err := fetchRoot(ctx, network, addr)
 	return rootPEM, err
 }
 
-// fetchRoot is FetchRoot, and returns the manager's time as well, zero if it is not told.
+// fetchRoot is like FetchRoot but also returns the manager's time, or zero if the manager did not send it.
 func fetchRoot(ctx context.Context, network wire.Network, addr string) (rootPEM []byte, theirs time.Time, err error) {
 	conn, err := wire.DialUnverified(network, addr)
 	if err != nil {
@@ -106,7 +104,7 @@ func fetchRoot(ctx context.Context, network wire.Network, addr string) (rootPEM 
 			return rootPEM, theirs, nil
 		}
 		if last = err; status.Code(err) == codes.Unavailable && ctx.Err() == nil {
-			return nil, theirs, err // refused: nobody listens there
+			return nil, theirs, err // connection refused
 		}
 		if err := backoff.Sleep(ctx, retryAfter); err != nil {
 			return nil, theirs, last
@@ -115,7 +113,7 @@ func fetchRoot(ctx context.Context, network wire.Network, addr string) (rootPEM 
 	return nil, theirs, last
 }
 
-// askRoot asks once for the root bundle, and for the time.
+// askRoot makes one request for the root bundle and the manager's time.
 func askRoot(ctx context.Context, conn grpc.ClientConnInterface) (rootPEM []byte, theirs time.Time, err error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
@@ -124,8 +122,7 @@ func askRoot(ctx context.Context, conn grpc.ClientConnInterface) (rootPEM []byte
 	return resp.GetCertificate(), wire.ClockIn(header), err
 }
 
-// request makes a key and gets a certificate for it, which must be of the root that creds trusts.
-// role, if set, is the organizational unit that the certificate must have.
+// request generates a key and obtains a certificate for it, which must chain to the root that creds trusts.
 func request(ctx context.Context, conn grpc.ClientConnInterface, creds *wire.Credentials, req *api.IssueNodeCertificateRequest, role string) (crypto.Signer, []byte, error) {
 	root := creds.Current().Root // it may be replaced meanwhile
 	key, err := pki.NewKey(rand.Reader)
@@ -172,9 +169,9 @@ func await(ctx context.Context, conn grpc.ClientConnInterface, nodeID string, cs
 				return nil, model.Errorf(model.Denied, "the swarm did not issue a certificate: %s", resp.GetStatus().GetErr())
 			}
 		case code == codes.DeadlineExceeded && ctx.Err() == nil:
-			continue // still pending; the server waited
+			continue // still pending; the server long-polls
 		case passing(err) && failures < attempts:
-			failures++ // the request is recorded: asking anew would make another node
+			failures++ // the request is recorded: starting over would create a second node
 		default:
 			return nil, err
 		}
@@ -207,11 +204,11 @@ func UnlockKey(ctx context.Context, creds *wire.Credentials, addr string) (kek [
 	}
 }
 
-// Unverified reports whether err says that a certificate does not fit the known root.
+// Unverified reports whether err is a failure to verify a TLS certificate.
 func Unverified(err error) bool {
 	_, ok := errors.AsType[*tls.CertificateVerificationError](err)
 	return ok
 }
 
-// wrap says what was attempted.
+// wrap prefixes err with the operation that failed.
 func wrap(what string, err error) error { return fmt.Errorf("%s: %w", what, err) }

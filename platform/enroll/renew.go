@@ -19,38 +19,37 @@ import (
 )
 
 const (
-	// settle gathers the reasons for a renewal that come together.
+	// settle is the delay that coalesces renewal requests arriving together.
 	settle = 500 * time.Millisecond
-	// lookEvery is how often the clock is asked whether a renewal is due: timers stand still
-	// while a machine sleeps, and its clock may be set.
+	// lookEvery is how often the wall clock is checked for a due renewal, because timers stop while the host is
+	// suspended and the clock may be changed.
 	lookEvery = 5 * time.Minute
-	// returnLimit is the same for a node whose certificate has expired, which can do nothing
-	// else.
+	// returnLimit caps the retry delay for a node whose certificate has expired and that cannot work without one.
 	returnLimit = time.Minute
 )
 
-// dueAgain and forcedAgain say when a renewal that is due, or that was asked for, is tried
-// again: the first has weeks, and many nodes ask then; for the second somebody waits.
+// dueAgain and forcedAgain are the retry policies for scheduled and forced renewals. A scheduled renewal has weeks
+// to succeed and many nodes attempt it together; a forced one has a caller waiting.
 func dueAgain() backoff.Policy { return backoff.Policy{First: 5 * time.Second, Max: time.Hour} }
 
 func forcedAgain() backoff.Policy {
 	return backoff.Policy{First: time.Second, Max: 30 * time.Second, Growth: 1.5}
 }
 
-// Renewer keeps a node's certificate fresh.
+// Renewer renews a node's certificate before it expires.
 type Renewer struct {
 	Credentials *wire.Credentials
-	// Connect reaches a manager with the current certificate; done gives it back.
+	// Connect connects to a manager with the current certificate; done releases the connection.
 	Connect func(ctx context.Context) (conn grpc.ClientConnInterface, done func(), err error)
-	// Return gets an identity when the certificate has expired. Denied ends the Renewer, for
-	// the node has no place in the swarm any more. Nil leaves such a certificate to Connect,
-	// as does ok false.
+	// Return obtains a new identity after the certificate has expired. A Denied error stops the Renewer, because the
+	// node is no longer a member of the swarm. If Return is nil or ok is false, the normal renewal through Connect is
+	// used.
 	Return func(ctx context.Context) (id keystore.Identity, ok bool, err error)
 	// Save makes a new identity durable and active.
 	Save func(ctx context.Context, id keystore.Identity) error
 	Log  *slog.Logger
 
-	// force carries the role that a renewal must bring; "" for any.
+	// force carries the role that the new certificate must have, or "" for any.
 	force chan string
 }
 
@@ -60,9 +59,8 @@ func NewRenewer(r Renewer) *Renewer {
 	return &r
 }
 
-// Force asks for a renewal now. role is what the new certificate must say, pki.ManagerRole
-// or pki.WorkerRole, or "" for whatever the swarm issues. A later call replaces an earlier
-// one that has not begun.
+// Force requests an immediate renewal. role is the role that the new certificate must have: pki.ManagerRole,
+// pki.WorkerRole, or "" for any. A later call replaces a request that has not started.
 func (r *Renewer) Force(role string) {
 	for {
 		select {
@@ -79,7 +77,7 @@ func (r *Renewer) Force(role string) {
 
 // Run renews until ctx ends.
 func (r *Renewer) Run(ctx context.Context) error {
-	for least := time.Duration(0); ; least = lookEvery { // by a wrong clock each new one may be due
+	for least := time.Duration(0); ; least = lookEvery { // with a wrong clock, every new one may be due
 		at, err := pki.RenewAt(r.Credentials.Current().Leaf, rand.Reader)
 		if err != nil {
 			return wrap("plan renewal", err)
@@ -109,8 +107,8 @@ func (r *Renewer) Run(ctx context.Context) error {
 	}
 }
 
-// await returns when a renewal is due by the machine's clock, after least at the soonest, or
-// when one is asked for, with the role that it is to bring.
+// await waits until a renewal is due by the node's clock, but no less than least, or until one is forced. For a
+// forced renewal it returns the required role.
 func (r *Renewer) await(ctx context.Context, at time.Time, least time.Duration) (demanded *string, err error) {
 	for ; ; least = 0 {
 		left := max(at.Sub(r.Credentials.Now()), least)
@@ -130,7 +128,7 @@ func (r *Renewer) await(ctx context.Context, at time.Time, least time.Duration) 
 	}
 }
 
-// repeat renews until it succeeds, with pauses by a policy. A new demand replaces role.
+// repeat retries the renewal with backoff until it succeeds. A new Force call replaces role.
 func (r *Renewer) repeat(ctx context.Context, role string, again backoff.Policy) error {
 	tries := backoff.New(again)
 	for {
@@ -176,8 +174,8 @@ func (r *Renewer) renew(ctx context.Context, role string) error {
 	return r.save(ctx, keystore.Identity{RootPEM: r.Credentials.Current().Root.CertPEM, ChainPEM: chain, Key: key})
 }
 
-// comeBack returns with an expired certificate. returned is false where it has not expired
-// or needs nobody else.
+// comeBack replaces an expired certificate using Return. returned is false if the certificate has not expired or
+// Return does not apply.
 func (r *Renewer) comeBack(ctx context.Context) (returned bool, err error) {
 	if r.Return == nil || !r.expired() {
 		return false, nil
@@ -197,7 +195,7 @@ func (r *Renewer) expired() bool {
 	return r.Credentials.Now().After(r.Credentials.Current().Leaf.NotAfter)
 }
 
-// errNotTaken says that the swarm does not take this node back.
+// errNotTaken means that the swarm refused to readmit this node.
 var errNotTaken = model.Errorf(model.Denied, "Swarm certificates have expired. To replace them, leave the swarm and join again.")
 
 func (r *Renewer) save(ctx context.Context, id keystore.Identity) error {

@@ -12,9 +12,9 @@ import (
 	"github.com/skep-dev/skep/platform/wire"
 )
 
-// Return gets a certificate for a node whose own has expired from the manager at addr, by
-// proof of the old key: TLS with an expired certificate is refused. Denied means that the
-// swarm does not take the node back.
+// Return replaces an expired certificate through the manager at addr. Because TLS rejects expired certificates,
+// the node authenticates by signing the request with its old key. A Denied error means that the swarm refused to
+// readmit the node.
 func Return(ctx context.Context, creds *wire.Credentials, addr string) (keystore.Identity, error) {
 	now := creds.Current()
 	old, ok := creds.Certificate().PrivateKey.(crypto.Signer)

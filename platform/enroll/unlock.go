@@ -8,8 +8,8 @@ import (
 	"github.com/skep-dev/skep/platform/wire"
 )
 
-// AskKey asks the manager at addr, which must have a certificate of root, for the unlock key
-// of a manager that is locked and has nothing to show but a credential.
+// AskKey requests the unlock key from the manager at addr, whose certificate must chain to root. The caller is a
+// locked manager, which cannot use its own key and authenticates with credential instead.
 func AskKey(ctx context.Context, machine wire.Machine, root *pki.Root, addr, nodeID string, credential []byte) ([]byte, error) {
 	nobody := &wire.Credentials{Machine: machine}
 	nobody.Set(&wire.Material{Root: root})

@@ -7,9 +7,8 @@ import (
 	"os"
 )
 
-// Brought returns the root certificate, and its key if there is one, that somebody put into
-// the directory of a node without identity, for a swarm to be founded with them. Both are
-// nil if there is none.
+// Brought returns the root certificate and optional key that an administrator placed in the directory of a node
+// without an identity, to initialize a swarm with. Both are nil if there is no certificate.
 func (s *Store) Brought() (certPEM, keyPEM []byte, err error) {
 	if certPEM, err = optional(s.path(rootFile)); err != nil || certPEM == nil {
 		return nil, nil, err
@@ -18,8 +17,7 @@ func (s *Store) Brought() (certPEM, keyPEM []byte, err error) {
 	return certPEM, keyPEM, err
 }
 
-// ForgetBroughtKey deletes the key that Brought returned: a swarm that holds its key keeps
-// it sealed.
+// ForgetBroughtKey deletes the key file that Brought read. Once the swarm has the key, it stores it encrypted.
 func (s *Store) ForgetBroughtKey() error {
 	if err := os.Remove(s.path(rootKeyFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("delete root key: %w", err)

@@ -22,14 +22,14 @@ const (
 	wantedHeader  = "raft-dek-needs-rotation"
 )
 
-// Headers of our own, which SwarmKit carries along: the keys of the task database.
+// Skep's own headers, which SwarmKit preserves. They hold the keys of the task database.
 const (
 	taskHeader    = "skep-task-key"
 	oldTaskHeader = "skep-task-key-old"
 )
 
-// DEKs returns the key that the raft log is sealed with, made when there is none, and the
-// one that a rotation moves to, else nil.
+// DEKs returns the key that encrypts the raft log, generating it if needed, and the pending key of a rotation in
+// progress, or nil.
 func (s *Store) DEKs() (current, pending []byte, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -53,8 +53,7 @@ func (s *Store) DEKs() (current, pending []byte, err error) {
 // RotationWanted receives a value when a rotation was requested.
 func (s *Store) RotationWanted() <-chan struct{} { return s.rotate }
 
-// BeginRotation returns the pending key, made durable before; nil when no rotation was
-// requested.
+// BeginRotation persists and returns the pending key. It returns nil if no rotation was requested.
 func (s *Store) BeginRotation() ([]byte, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -85,7 +84,7 @@ func (s *Store) FinishRotation() error {
 	return nil
 }
 
-// askRotation passes a request for a rotation on, if there is one. Callers hold mu.
+// askRotation signals RotationWanted if a rotation is requested. Callers hold mu.
 func (s *Store) askRotation() {
 	if s.file.Headers[wantedHeader] != "true" {
 		return
@@ -96,11 +95,10 @@ func (s *Store) askRotation() {
 	}
 }
 
-// Follow takes over the key encryption key that the swarm has at a version of its cluster
-// object, empty when it does not lock its managers: the key file is written again, sealed
-// with it. What is not newer than the one in use changes nothing. locked says that the key
-// file was in the clear before: then a rotation of the data encryption key is requested,
-// and the private key should be replaced, for both lay readable on the disk.
+// Follow re-encrypts the key file with kek, the swarm's key encryption key at the given version of the cluster
+// object; kek is empty if autolock is off. A version that is not newer than the current one is ignored. locked
+// reports that the key file was unencrypted until now. In that case a rotation of the data encryption key is
+// requested and the caller should replace the private key, because both were readable on disk.
 func (s *Store) Follow(kek []byte, version uint64) (locked bool, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -109,7 +107,7 @@ func (s *Store) Follow(kek []byte, version uint64) (locked bool, err error) {
 	case s.file.Key == nil:
 		return false, ErrNone
 	case s.worker:
-		return false, nil // no manager any more
+		return false, nil // no longer a manager
 	case version == s.kekVersion && !same:
 		return false, model.Errorf(model.Internal, "the unlock key at version %d is another than the one in use", version)
 	case version <= s.kekVersion || same:
@@ -123,7 +121,7 @@ func (s *Store) Follow(kek []byte, version uint64) (locked bool, err error) {
 	return locked, nil
 }
 
-// Locks reports whether the key file is sealed.
+// Locks reports whether the key file is encrypted.
 func (s *Store) Locks() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -137,8 +135,8 @@ func (s *Store) KEK() []byte {
 	return bytes.Clone(s.kek)
 }
 
-// rekey writes the key file with all its keys sealed with kek, and requests a rotation of
-// keys that were in the clear until then. Callers hold mu.
+// rekey rewrites the key file with all its keys encrypted by kek, and requests rotation of keys that were
+// unencrypted until now. Callers hold mu.
 func (s *Store) rekey(kek []byte, version uint64) error {
 	headers, keys := maps.Clone(s.file.Headers), map[string][]byte{}
 	for _, header := range sealedHeaders() {
@@ -171,8 +169,8 @@ func sealedHeaders() []string {
 	return []string{dekHeader, pendingHeader, taskHeader, oldTaskHeader}
 }
 
-// TaskKeys returns the keys of the node's task database: the one to seal with, made when
-// there is none, and behind it those before, as long as records may be sealed with them.
+// TaskKeys returns the keys of the node's task database: first the current key, generated if needed, then older
+// keys that records may still be encrypted with.
 func (s *Store) TaskKeys() ([][]byte, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -195,7 +193,7 @@ func (s *Store) TaskKeys() ([][]byte, error) {
 	return append([][]byte{current}, slices.Collect(slices.Chunk(old, disk.KeySize))...), nil
 }
 
-// ForgetOldTaskKey says that no record is sealed with a task key before the current one.
+// ForgetOldTaskKey deletes the older task keys. Call it once no record is encrypted with them.
 func (s *Store) ForgetOldTaskKey() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -207,7 +205,7 @@ func (s *Store) ForgetOldTaskKey() error {
 	return s.writeKey(headers)
 }
 
-// ForgetDEKs removes all data encryption keys: the node is no manager any more.
+// ForgetDEKs removes the raft log's data encryption keys when the node is no longer a manager.
 func (s *Store) ForgetDEKs() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -244,7 +242,7 @@ func (s *Store) openKey(header string) ([]byte, error) {
 	return key, nil
 }
 
-// sealKeys writes the key file with headers and the given keys in theirs. Callers hold mu.
+// sealKeys writes the key file with headers, adding each of keys under its header name. Callers hold mu.
 func (s *Store) sealKeys(headers map[string]string, keys map[string][]byte) error {
 	if headers == nil {
 		headers = map[string]string{}

@@ -2,8 +2,8 @@
 // private key, and in the key file's headers the data encryption key of its raft log. The
 // layout is SwarmKit's, below <data root>/swarm/certificates.
 //
-// A Store serializes its own writes and may be used from any goroutine; one process owns
-// the directory. What the files mean is decided in core/pki.
+// A Store serializes its writes and is safe for concurrent use; one process owns the directory. core/pki defines
+// the file formats.
 package keystore
 
 import (
@@ -34,10 +34,10 @@ const (
 	kekVersionHeader = "kek-version"
 )
 
-// ErrNone says that the directory holds no identity.
+// ErrNone means that the directory holds no identity.
 var ErrNone = &model.Error{Kind: model.NotFound, Text: "this node has no certificate"}
 
-// Identity is what a node knows itself by.
+// Identity is a node's trusted roots, certificate and private key.
 type Identity struct {
 	// RootPEM is the trusted bundle, exactly as it was served.
 	RootPEM []byte
@@ -61,8 +61,7 @@ type Store struct {
 	rotate chan struct{}
 }
 
-// DamageError says that a file of an identity is missing while others are there, or that it
-// cannot be read.
+// DamageError reports that one of an identity's files is missing or unreadable.
 type DamageError struct {
 	Path string
 	Err  error
@@ -71,10 +70,10 @@ type DamageError struct {
 // Error names the file first.
 func (e *DamageError) Error() string { return e.Path + ": " + e.Err.Error() }
 
-// Unwrap returns what is wrong with the file.
+// Unwrap returns the underlying error.
 func (e *DamageError) Unwrap() error { return e.Err }
 
-// New returns the store of a directory, which Prepare makes ready.
+// New returns the Store for dir. Call Prepare before using it.
 func New(dir string) *Store { return &Store{dir: dir, rotate: make(chan struct{}, 1)} }
 
 // Open is New and Prepare.
@@ -86,8 +85,8 @@ func Open(dir string) (*Store, error) {
 	return s, nil
 }
 
-// Prepare makes the directory if it is missing, and removes what a write that was cut short
-// left: maybe a key in the clear that is sealed by now.
+// Prepare creates the directory if needed and removes temporary files left by interrupted writes, which may hold an
+// unencrypted copy of a key that has since been encrypted.
 func (s *Store) Prepare() error {
 	if err := os.MkdirAll(s.dir, 0o700); err != nil {
 		return fmt.Errorf("open certificates: %w", err)
@@ -106,9 +105,8 @@ func (s *Store) Prepare() error {
 
 func (s *Store) path(name string) string { return filepath.Join(s.dir, name) }
 
-// Load reads the identity. kek opens an encrypted key file and may be nil. ErrNone when
-// there is none, pki.ErrLocked when the key file needs another kek, and a DamageError for the
-// file that is to blame otherwise.
+// Load reads the identity. kek decrypts the key file and may be nil. Load returns ErrNone if there is no identity,
+// pki.ErrLocked if the key file needs a different kek, and otherwise a DamageError naming the faulty file.
 func (s *Store) Load(kek []byte) (Identity, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -144,8 +142,8 @@ func (s *Store) load(kek []byte) (Identity, error) {
 	return Identity{RootPEM: root, ChainPEM: chain, Key: file.Key}, nil
 }
 
-// readKey reads the key file. Its certificate takes its place after it, so a certificate
-// without a key is no trace of a first identity that was being written.
+// readKey reads the key file. The certificate is installed after the key, so a certificate without a key indicates
+// damage rather than an interrupted first write.
 func (s *Store) readKey(kek []byte) (pki.KeyFile, error) {
 	data, err := os.ReadFile(s.path(keyFile))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -163,8 +161,8 @@ func (s *Store) readKey(kek []byte) (pki.KeyFile, error) {
 	return file, err
 }
 
-// Keys returns the node's private key and the data encryption keys of its raft log, newest
-// first, where the rest of the identity may be damaged.
+// Keys returns the node's private key and the data encryption keys of its raft log, newest first. It works even if
+// the identity's other files are damaged.
 func (s *Store) Keys(kek []byte) (key crypto.Signer, deks [][]byte, err error) {
 	file, err := s.readKey(kek)
 	if err != nil {
@@ -183,8 +181,8 @@ func (s *Store) Keys(kek []byte) (key crypto.Signer, deks [][]byte, err error) {
 	return file.Key, deks, nil
 }
 
-// Mend replaces the root bundle and the certificate of an identity whose key is whole; nil
-// leaves one as it is.
+// Mend repairs an identity whose key is intact by replacing its root bundle and certificate. A nil argument leaves
+// that file unchanged.
 func (s *Store) Mend(rootPEM, chainPEM []byte) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -199,8 +197,8 @@ func (s *Store) Mend(rootPEM, chainPEM []byte) error {
 	return atomicfile.Write(s.path(certFile), chainPEM, 0o644)
 }
 
-// matchingChain returns the certificate that belongs to key: the current one, or the
-// pending one of a replacement that was cut short, which it finishes.
+// matchingChain returns the certificate that matches key: the current one, or the pending one of an interrupted
+// replacement, which it completes.
 func (s *Store) matchingChain(key crypto.Signer) ([]byte, error) {
 	for _, name := range []string{certFile, pendingCert} {
 		chain, err := os.ReadFile(s.path(name))
@@ -224,7 +222,7 @@ func (s *Store) matchingChain(key crypto.Signer) ([]byte, error) {
 	return nil, &DamageError{Path: s.path(certFile), Err: errors.New("no certificate that belongs to the node's key")}
 }
 
-// Root returns the root bundle, which lies in the clear.
+// Root returns the root bundle, which is stored unencrypted.
 func (s *Store) Root() ([]byte, error) {
 	data, err := os.ReadFile(s.path(rootFile))
 	if err != nil {
@@ -233,7 +231,7 @@ func (s *Store) Root() ([]byte, error) {
 	return data, nil
 }
 
-// Chain returns the node's certificate and its intermediates, which lie in the clear.
+// Chain returns the node's certificate and its intermediates, which are stored unencrypted.
 func (s *Store) Chain() ([]byte, error) {
 	data, err := os.ReadFile(s.path(certFile))
 	if err != nil {
@@ -247,16 +245,15 @@ func (s *Store) SaveRoot(rootPEM []byte) error {
 	return atomicfile.Write(s.path(rootFile), rootPEM, 0o644)
 }
 
-// Save replaces root, certificate and key. The headers of the key file stay, and the key
-// that encrypts it.
+// Save replaces the root, certificate and key. It preserves the key file's headers and key encryption key.
 func (s *Store) Save(id Identity) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.save(id, func() error { return s.writeKey(s.file.Headers) })
 }
 
-// SaveManager is Save for a node that becomes a manager, under the key encryption key of
-// the swarm, which is empty when the swarm does not lock its managers.
+// SaveManager is Save for a node that becomes a manager. kek is the swarm's key encryption key, which is empty if
+// autolock is off.
 func (s *Store) SaveManager(id Identity, kek []byte, version uint64) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -264,8 +261,8 @@ func (s *Store) SaveManager(id Identity, kek []byte, version uint64) error {
 	return s.save(id, func() error { return s.rekey(kek, version) })
 }
 
-// SaveWorker is Save for a node that becomes a worker: its key file is in the clear, and
-// Follow leaves it so.
+// SaveWorker is Save for a node that becomes a worker. The key file is written unencrypted, and later calls to
+// Follow have no effect.
 func (s *Store) SaveWorker(id Identity) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -273,7 +270,7 @@ func (s *Store) SaveWorker(id Identity) error {
 	return s.save(id, func() error { return s.rekey(nil, 0) })
 }
 
-// save does what Save promises; writeKey writes the key file. Callers hold mu.
+// save implements Save; writeKey writes the key file. Callers hold mu.
 func (s *Store) save(id Identity, writeKey func() error) error {
 	if err := s.SaveRoot(id.RootPEM); err != nil {
 		return err

@@ -12,20 +12,20 @@ import (
 	"github.com/skep-dev/skep/core/pki"
 )
 
-// Peeked is what a directory of certificates says without being changed.
+// Peeked is the result of reading a certificate directory without modifying it.
 type Peeked struct {
 	ChainPEM []byte
-	// Sealed says that the key file is encrypted, Opened that the key given opens it.
+	// Sealed reports that the key file is encrypted, and Opened that the given key decrypts it.
 	Sealed, Opened bool
 	KEKVersion     uint64
-	// DEKs open the raft log, newest first; empty unless the key file could be read.
+	// DEKs decrypt the raft log, newest first; empty unless the key file could be read.
 	DEKs [][]byte
-	// Rotating says that a data encryption key is being replaced.
+	// Rotating reports that a data encryption key rotation is requested or in progress.
 	Rotating bool
 }
 
-// Peek reads the certificates in dir. kek opens a sealed key file and may be nil. ErrNone
-// when there is no certificate.
+// Peek reads the certificates in dir. kek decrypts the key file and may be nil. Peek returns ErrNone if there is no
+// certificate.
 func Peek(dir string, kek []byte) (Peeked, error) {
 	var p Peeked
 	chain, err := os.ReadFile(filepath.Join(dir, certFile))
@@ -43,7 +43,7 @@ func Peek(dir string, kek []byte) (Peeked, error) {
 	if block, _ := pem.Decode(data); block != nil {
 		for name, value := range block.Headers {
 			if strings.EqualFold(name, kekVersionHeader) {
-				p.KEKVersion, _ = strconv.ParseUint(value, 10, 64) // 0 says that it is not known
+				p.KEKVersion, _ = strconv.ParseUint(value, 10, 64) // 0 means unknown
 			}
 		}
 	}

@@ -1,6 +1,5 @@
-// Package logflow brings the lines of logs together that several sources send: on a node the logs of its tasks,
-// on a manager the nodes.
+// Package logflow merges log lines from several sources: a node's tasks or, on a manager, the nodes.
 //
-// A Merger passes lines on in the order of time, which core/logs decides, on the goroutine of its Run. Sources
-// wait until their lines are taken, so that who reads slowly slows the disks, and nothing piles up.
+// A Merger emits lines in timestamp order, as computed by core/logs, on the goroutine that calls Run. Sources block
+// until their lines are consumed, so a slow reader applies backpressure and buffering stays bounded.
 package logflow

@@ -11,26 +11,26 @@ import (
 	"github.com/skep-dev/skep/core/logs"
 )
 
-// Handler is the name of the tunnels' handler that answers a LogQuery.
+// Handler is the name of the tunnel handler that serves a LogQuery.
 const Handler = "logs"
 
 const (
-	// enough is how many bytes of one source may wait; then it waits too.
+	// enough is the number of bytes buffered per source at which the source blocks.
 	enough = 256 << 10
-	// batch bounds the lines that are passed on together.
+	// batch is the maximum number of lines emitted at once.
 	batch = 256
-	// progress is how often others hear how far the sources are while nothing is found.
+	// progress is how often the sources' position is reported while no lines are found.
 	progress = 500 * time.Millisecond
 )
 
-// A Source sends lines with tell until it has no more. Its error ends the Merger.
+// A Source sends lines through tell until it has no more. An error stops the Merger.
 type Source func(ctx context.Context, tell Tell) error
 
-// Tell passes something on, and returns when the source may send more. Nil says that nobody is to wait for the
-// source until it sends something again.
+// Tell sends lines to the Merger and blocks until the source may send more. A nil argument means that the Merger
+// should not wait for this source until it sends again.
 type Tell func(*skepv1.LogLines) error
 
-// Merger brings the lines of its sources in order.
+// Merger merges the lines of its sources in timestamp order.
 type Merger struct {
 	order logs.Order
 	told  chan told
@@ -41,7 +41,7 @@ type Merger struct {
 	woken chan struct{}
 }
 
-// told is what a source sends.
+// told is a message from a source.
 type told struct {
 	source int
 	lines  *skepv1.LogLines
@@ -50,7 +50,7 @@ type told struct {
 	err    error
 }
 
-// NewMerger returns a Merger that lets new lines wait so long for older ones of other sources.
+// NewMerger returns a Merger that holds new lines for up to hold, waiting for older lines from other sources.
 func NewMerger(hold time.Duration) *Merger {
 	return &Merger{order: logs.Order{Hold: hold}, told: make(chan told), woken: make(chan struct{}, 1)}
 }
@@ -66,8 +66,8 @@ func (m *Merger) Add(s Source) {
 	}
 }
 
-// Run calls emit with the lines of all sources, and once with Live set when all that there was has been passed
-// on. It returns when all sources have ended, or with the first error.
+// Run calls emit with the lines of all sources, and once with Live set when the backlog has been emitted. It
+// returns when all sources have finished, or on the first error.
 func (m *Merger) Run(ctx context.Context, emit func(*skepv1.LogLines) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer m.group.Wait()
@@ -100,7 +100,7 @@ func (m *Merger) Run(ctx context.Context, emit func(*skepv1.LogLines) error) err
 	}
 }
 
-// run is what Run's goroutine alone knows.
+// run is the state owned by Run's goroutine.
 type run struct {
 	*Merger
 
@@ -132,7 +132,7 @@ func (r *run) start(ctx context.Context) {
 					return ctx.Err()
 				}
 			})
-			_ = r.tell(ctx, told{source: id, ended: true, err: err}) // nobody may be left to hear it
+			_ = r.tell(ctx, told{source: id, ended: true, err: err}) // Run may have returned
 		})
 	}
 }
@@ -146,7 +146,7 @@ func (m *Merger) tell(ctx context.Context, t told) error {
 	}
 }
 
-// release lets those sources go on whose lines were taken.
+// release unblocks the sources whose buffered lines have been consumed.
 func (r *run) release() {
 	for id, more := range r.waiting {
 		if r.order.Waiting(id) < enough {
@@ -156,7 +156,7 @@ func (r *run) release() {
 	}
 }
 
-// wait takes what the next source sends.
+// wait receives the next message from a source. It also returns at again, or when a source is added.
 func (r *run) wait(ctx context.Context, again time.Time) error {
 	var late <-chan time.Time
 	if !again.IsZero() {
@@ -186,7 +186,7 @@ func (r *run) wait(ctx context.Context, again time.Time) error {
 	return nil
 }
 
-// Patient is what a source tells that has no lines of its own: nobody waits for it.
+// Patient returns the message that a source without lines of its own sends so that the Merger does not wait for it.
 func Patient() *skepv1.LogLines {
 	return &skepv1.LogLines{Live: true, Through: timestamppb.New(time.Unix(1<<37, 0))}
 }

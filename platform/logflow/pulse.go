@@ -7,7 +7,8 @@ import (
 	"time"
 )
 
-// Pulse writes messages to a reader who takes a long silence for a lost connection. Any goroutine may write.
+// Pulse is a writer with keepalives, for a reader that treats a long silence as a lost connection. It is safe for
+// concurrent use.
 type Pulse struct {
 	mu   sync.Mutex
 	out  io.Writer
@@ -17,7 +18,7 @@ type Pulse struct {
 // NewPulse returns a Pulse that writes to out.
 func NewPulse(out io.Writer) *Pulse { return &Pulse{out: out, last: time.Now()} }
 
-// Write writes a message whole.
+// Write writes one message without interleaving it with others.
 func (p *Pulse) Write(message []byte) (int, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -25,8 +26,8 @@ func (p *Pulse) Write(message []byte) (int, error) {
 	return p.out.Write(message)
 }
 
-// Beat calls beat, which writes a message that says nothing, about every so often while nothing else is written. It
-// returns when ctx ends or the reader has gone.
+// Beat calls beat, which should write a keepalive message, at the given interval while the writer is idle. It
+// returns when ctx is done or beat fails.
 func (p *Pulse) Beat(ctx context.Context, every time.Duration, beat func() error) {
 	tick := time.NewTicker(every)
 	defer tick.Stop()

@@ -1,8 +1,8 @@
-// Package memory gives back to the machine what a process needed only while it was busy: what is
-// free in its heap, and pages of its program that only the start or a burst of work used. Go's
-// runtime keeps the first for minutes, the kernel the second until something else needs the room.
+// Package memory returns memory to the OS once a process is idle: free heap, and pages of the executable that only
+// startup or a burst of work touched. Otherwise the Go runtime retains the former for minutes, and the kernel the
+// latter until there is memory pressure.
 //
-// It owns no state. What was given back comes again by itself when it is used.
+// The package has no state. Released pages are faulted back in on use.
 package memory
 
 import (
@@ -20,17 +20,17 @@ import (
 )
 
 const (
-	// look is how often Spare looks, and how long a process has to do little before it counts as idle.
+	// look is Spare's sampling interval, and the period of low activity after which a process counts as idle.
 	look = 10 * time.Second
-	// little is how many bytes an idle process allocates in that time at most; a large heap, whose
-	// collection costs more, may allocate this part of itself.
+	// An idle process allocates at most little bytes per interval, or 1/littlePart of its live heap if that is more,
+	// because a large heap costs more to collect.
 	little, littlePart = 1 << 20, 32
-	// work is how many times as much is worth a collection.
+	// work is the multiple of that threshold that must be allocated before a collection is worthwhile.
 	work = 3
 )
 
-// Spare gives memory back whenever the process has become idle after work, and keeps as much garbage as suits the
-// size of its heap, until ctx ends.
+// Spare releases memory whenever the process becomes idle after work, and adapts the GC target to the heap size. It
+// runs until ctx is done.
 func Spare(ctx context.Context) {
 	Pace(ctx)
 	tick := time.NewTicker(look)
@@ -48,13 +48,13 @@ func Spare(ctx context.Context) {
 	}
 }
 
-// giveBack collects garbage, and returns what is free then.
+// giveBack runs a garbage collection and returns unused memory to the OS.
 func giveBack() {
 	debug.FreeOSMemory()
-	_ = dropProgram() // pages that stay cost nothing but room
+	_ = dropProgram() // best effort: failure only costs memory
 }
 
-// heap is a look at the heap, in bytes: all that was ever allocated, and what the last collection left.
+// heap is a sample of heap statistics, in bytes: cumulative allocations, and the live heap after the last GC.
 type heap struct{ allocated, live uint64 }
 
 func read() heap {
@@ -63,10 +63,10 @@ func read() heap {
 	return heap{allocated: s[0].Value.Uint64(), live: s[1].Value.Uint64()}
 }
 
-// habits is how much a process had allocated when one last looked, and when memory was last given back.
+// habits records the cumulative allocations at the last sample and at the last release of memory.
 type habits struct{ looked, gave uint64 }
 
-// idleAfterWork takes a look, and reports whether it is time to give memory back.
+// idleAfterWork records a sample and reports whether memory should be released.
 func (h *habits) idleAfterWork(now heap) bool {
 	few := max(little, now.live/littlePart)
 	idle := now.allocated-h.looked <= few
@@ -78,8 +78,8 @@ func (h *habits) idleAfterWork(now heap) bool {
 	return true
 }
 
-// dropProgram lets go of the pages of the program's file. They stay in the machine's cache of
-// files until it needs the room, and are found there when the program comes by again.
+// dropProgram drops the executable's pages from the resident set. They remain in the page cache until evicted and
+// are faulted back in on use.
 func dropProgram() error {
 	program, err := os.Readlink("/proc/self/exe")
 	if err != nil {
@@ -102,11 +102,11 @@ func dropProgram() error {
 	return nil
 }
 
-// space is a part of a process's memory.
+// space is a range of virtual addresses.
 type space struct{ from, to uintptr }
 
-// unchanged returns where a program's file is mapped read-only and, by smaps, each page is as in the
-// file: others would lose what a linker or a debugger wrote to them.
+// unchanged returns the read-only mappings of program that, according to smaps, have no modified pages. Dropping
+// other mappings would discard what a linker or debugger wrote to them.
 func unchanged(smaps io.Reader, program string) ([]space, error) {
 	var out []space
 	var at space

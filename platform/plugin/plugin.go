@@ -1,9 +1,7 @@
-// Package plugin calls Docker's out-of-process plugins by their protocol: JSON over HTTP on
-// a socket of the machine.
+// Package plugin is a client for Docker's out-of-process plugin protocol: JSON over HTTP on a Unix socket.
 //
-// It finds a plugin by its name in Docker's directories, asks what it implements and calls
-// its methods. It keeps no state and no connections, so any goroutine may use a Finder; it
-// starts no plugins and installs none.
+// It finds a plugin by name in Docker's directories, queries its capabilities and calls its methods. It keeps no
+// state or connections, so a Finder is safe for concurrent use. It does not start or install plugins.
 package plugin
 
 import (
@@ -31,7 +29,7 @@ const (
 	contentType = "application/vnd.docker.plugins.v1.2+json"
 	// callTimeout bounds one call of a plugin.
 	callTimeout = 5 * time.Second
-	// maxAnswer bounds what a plugin may answer: the largest secret in base64, twice.
+	// maxAnswer is the maximum response size: twice the largest secret in base64.
 	maxAnswer = 2 << 20
 )
 
@@ -55,11 +53,11 @@ func (f Finder) dirs() (sockets string, specs []string) {
 	return sockets, specs
 }
 
-// nameForm keeps names inside the directories.
+// nameForm prevents path traversal through plugin names.
 var nameForm = regexp.MustCompile(`^[a-zA-Z0-9][a-zA-Z0-9_.-]{0,127}$`)
 
-// Find returns the socket of a plugin. A plugin that is not there is model.NotFound, with
-// the places that were looked at.
+// Find returns the path of a plugin's socket. For a missing plugin it returns a model.NotFound error that lists the
+// directories searched.
 func (f Finder) Find(name string) (string, error) {
 	if !nameForm.MatchString(name) {
 		return "", model.Errorf(model.Invalid, "plugin name %q is not valid", name)
@@ -116,7 +114,7 @@ func (f Finder) Check(ctx context.Context, name, capability string) error {
 	return nil
 }
 
-// Call calls a method of a plugin and decodes its answer.
+// Call calls a method of a plugin and decodes the response into answer.
 func (f Finder) Call(ctx context.Context, name, method string, request, answer any) error {
 	socket, err := f.Find(name)
 	if err != nil {
@@ -157,7 +155,7 @@ func call(ctx context.Context, socket, method string, request, answer any) error
 	return decode(resp, answer)
 }
 
-// decode reads the answer of a plugin, or the error that it is.
+// decode decodes a plugin's response into answer, or returns the error that it reports.
 func decode(resp *http.Response, answer any) error {
 	data, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswer+1))
 	if err != nil {
@@ -174,7 +172,7 @@ func decode(resp *http.Response, answer any) error {
 		return model.Errorf(model.Internal, "the plugin answered: %s", fault.Err)
 	}
 	if err := json.Unmarshal(data, answer); err != nil {
-		// What it answered may be a secret, so the text of the fault is not shown.
+		// The response may contain a secret, so omit the decoding error.
 		return model.Errorf(model.Internal, "the answer is not the JSON that is expected")
 	}
 	return nil

@@ -11,12 +11,12 @@ import (
 // secretProvider is the capability of secret drivers.
 const secretProvider = "secretprovider"
 
-// CheckSecretDriver refuses a secret driver that is not there or is something else.
+// CheckSecretDriver returns an error if the plugin is missing or is not a secret driver.
 func (f Finder) CheckSecretDriver(ctx context.Context, name string) error {
 	return f.Check(ctx, name, secretProvider)
 }
 
-// secretRequest is what a driver hears about the task that needs a secret.
+// secretRequest describes to a driver the task that needs a secret.
 type secretRequest struct {
 	SecretName          string            `json:",omitempty"`
 	SecretLabels        map[string]string `json:",omitempty"`
@@ -44,7 +44,7 @@ type endpointPort struct {
 	PublishMode   int32  `json:",omitempty"`
 }
 
-// value is a driver's answer. It keeps its bytes out of logs.
+// value is a driver's response. It is redacted in logs.
 type value struct {
 	Value      []byte
 	Err        string
@@ -54,8 +54,8 @@ type value struct {
 // LogValue hides the value.
 func (value) LogValue() slog.Value { return slog.StringValue("[redacted]") }
 
-// Secret asks a secret's driver for the value that a task gets. reuse says whether other
-// tasks of the same node may be given the same.
+// Secret fetches a task's value of a secret from the secret's driver. reuse reports whether other tasks on the same
+// node may share the value.
 func (f Finder) Secret(ctx context.Context, secret *api.Secret, task *api.Task) (data []byte, reuse bool, err error) {
 	container := task.GetSpec().GetContainer()
 	req := secretRequest{

@@ -6,11 +6,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// ticks is how many of a process's start there are in a second, on every kernel.
+// ticks is USER_HZ, the number of clock ticks per second in a process's start time. It is the same on every kernel.
 const ticks = 100
 
-// Age returns how long a process has run, by the clock that counts from the machine's start and
-// is never set.
+// Age returns how long the process has run. It uses CLOCK_BOOTTIME, so changes to the wall clock have no effect.
 func (p Process) Age() time.Duration {
 	var now unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &now); err != nil {

@@ -46,8 +46,8 @@ func UnmountBelow(dir string) error {
 	return nil
 }
 
-// RemoveTree removes a directory with all that is in it, and unmounts what is mounted there. Somebody may
-// mount or unmount in it at the same time: a directory that is busy is tried again.
+// RemoveTree unmounts everything under dir and removes it recursively. It retries on EBUSY, because other processes
+// may mount or unmount there concurrently.
 func RemoveTree(dir string) error {
 	for end := time.Now().Add(patience); ; time.Sleep(10 * time.Millisecond) {
 		if err := UnmountBelow(dir); err != nil {
@@ -57,13 +57,13 @@ func RemoveTree(dir string) error {
 		if !errors.Is(err, unix.EBUSY) || time.Now().After(end) {
 			return err
 		}
-		if busy, ok := errors.AsType[*fs.PathError](err); ok { // the kernel's list can lack it while others mount
+		if busy, ok := errors.AsType[*fs.PathError](err); ok { // mountinfo can omit it during concurrent mounts
 			_ = unix.Unmount(busy.Path, unix.MNT_DETACH)
 		}
 	}
 }
 
-// patience is for how long a busy directory is tried.
+// patience is the timeout for removing a busy directory.
 const patience = 2 * time.Second
 
 // unescape undoes mountinfo's octal escapes.

@@ -1,9 +1,8 @@
-// Package process starts, finds and ends background processes of this machine: daemons
-// with a pid file and a log file, and the trees below them.
+// Package process starts, finds and stops background processes on this host: daemons with a pid file and a log
+// file, and their descendants.
 //
-// It owns no state: a Process is a name for a running program that stays right when
-// its pid is used again. Everything may be called from any goroutine. Who may end what
-// is the caller's decision.
+// It has no state and is safe for concurrent use. A Process identifies a running program even if its pid is later
+// reused. The caller decides which processes may be stopped.
 package process
 
 import (
@@ -23,10 +22,10 @@ import (
 	"github.com/skep-dev/skep/platform/atomicfile"
 )
 
-// ErrNotRunning means that the process has ended, or that its pid belongs to another by now.
+// ErrNotRunning means that the process has exited, or that its pid has been reused.
 var ErrNotRunning = errors.New("process is not running")
 
-// Process names one running program. The zero value names none.
+// Process identifies a running program. The zero value identifies none.
 type Process struct {
 	PID int
 	// Ticks is the start of the process in clock ticks after boot; with the pid it is
@@ -43,7 +42,7 @@ func Find(pid int) (Process, error) {
 	return Process{PID: pid, Ticks: s.ticks}, nil
 }
 
-// Alive reports whether the process runs. One that ended and awaits its parent does not.
+// Alive reports whether the process is running. A zombie is not.
 func (p Process) Alive() bool {
 	if p.PID <= 0 {
 		return false
@@ -65,7 +64,7 @@ func (p Process) Signal(sig unix.Signal) error {
 		return fmt.Errorf("open process %d: %w", p.PID, err)
 	}
 	defer unix.Close(fd) //nolint:errcheck // nothing was written
-	// The descriptor pins the pid, so what is read now is what gets the signal.
+	// The pidfd pins the process, so the one checked here is the one that gets the signal.
 	if !p.Alive() {
 		return ErrNotRunning
 	}
@@ -77,8 +76,7 @@ func (p Process) Signal(sig unix.Signal) error {
 	return nil
 }
 
-// Wait returns nil when the process has ended, or ctx's error. It costs nothing while it
-// waits.
+// Wait blocks, without polling, until the process exits. It returns ctx.Err() if ctx is done first.
 func (p Process) Wait(ctx context.Context) error {
 	if !p.Alive() {
 		return nil
@@ -98,7 +96,7 @@ func (p Process) Wait(ctx context.Context) error {
 	defer context.AfterFunc(ctx, func() { _ = f.SetReadDeadline(time.Unix(1, 0)) })()
 	conn, err := f.SyscallConn()
 	if err == nil {
-		// The descriptor can be read when its process has ended.
+		// A pidfd becomes readable when its process exits.
 		err = conn.Read(func(uintptr) bool { return !p.Alive() })
 	}
 	if err != nil {
@@ -187,8 +185,7 @@ type Entry struct {
 	NetNS uint64
 }
 
-// Select returns the live processes that want accepts, and all their descendants.
-// Its own process is never among them.
+// Select returns the live processes that want accepts, and all their descendants, excluding the calling process.
 func Select(want func(Entry) bool) ([]Process, error) {
 	dirs, err := os.ReadDir("/proc")
 	if err != nil {
@@ -226,8 +223,8 @@ func Select(want func(Entry) bool) ([]Process, error) {
 	return out, nil
 }
 
-// KillAll kills what Select(want) finds, again until nothing is found: a process may
-// start another while it is being killed.
+// KillAll kills the processes that Select(want) finds, and repeats until none are left, because a process may fork
+// while it is being killed.
 func KillAll(ctx context.Context, want func(Entry) bool) error {
 	for {
 		found, err := Select(want)

@@ -106,8 +106,8 @@ func Tail(path string, limit int64) string {
 	return string(data)
 }
 
-// Ping asks the API at a unix socket whether it is ready. It speaks what little HTTP that takes
-// itself: the library would stay in the memory of small programs that use this package.
+// Ping checks whether the API on a Unix socket is ready. It writes the HTTP request by hand, because net/http would
+// increase the memory use of the small programs that import this package.
 func Ping(ctx context.Context, socket string) error {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()

@@ -1,6 +1,5 @@
-// Package programs finds the programs that a node needs beside the one that runs: those that are
-// part of Skep, and the OCI runtime of the distribution. If one is missing, the error says which, where
-// Skep looked, and the command that installs it.
+// Package programs locates the executables that a node needs: Skep's helper programs and the distribution's OCI
+// runtime. The error for a missing program names it, the directories searched and the command that installs it.
 package programs
 
 import (
@@ -25,8 +24,7 @@ const (
 	Builder = "skep-buildkit"
 )
 
-// Required returns the programs without which no container runs. A containerd that somebody else runs does
-// instead of Skep's own.
+// Required returns the programs needed to run containers. With an external containerd, Skep's own is not needed.
 func Required(foreignContainerd bool) []string {
 	if foreignContainerd {
 		return []string{Shim, Init}
@@ -50,15 +48,15 @@ func (f Finder) FindBuilder() (string, error) {
 
 // Finder finds the programs that are part of Skep. Its zero value finds none.
 type Finder struct {
-	// Dirs are where it looks, the first one first, and then in Path.
+	// Dirs and then Path are searched in order.
 	Dirs, Path []string
-	// Remedy is what a person does if a program is missing.
+	// Remedy tells the user how to install a missing program.
 	Remedy string
 }
 
-// New returns the Finder for an executable of Skep. The programs that lie beside it were most likely
-// built with it. Packages have their own directory for them. The directories of path, the environment's
-// PATH, come last, and only absolute ones: others depend on where somebody stands.
+// New returns the Finder for a Skep executable. It searches the executable's directory first, because programs
+// there were most likely built with it, then the directories that packages install to, and finally path, the value
+// of PATH. Relative entries of path are skipped because they depend on the working directory.
 func New(executable, path string) Finder {
 	own := filepath.Dir(executable)
 	f := Finder{Remedy: remedy(own)}
@@ -75,8 +73,7 @@ func New(executable, path string) Finder {
 	return f
 }
 
-// Find returns the paths of programs, in the order of their names. The error is about all that are
-// missing.
+// Find returns the paths of the named programs, in the same order. The error lists all that are missing.
 func (f Finder) Find(names ...string) ([]string, error) {
 	var found, missing []string
 	for _, name := range names {
@@ -106,9 +103,9 @@ func (f Finder) find(name string) string {
 	return ""
 }
 
-// remedy returns how the programs of Skep get to where this one is.
+// remedy returns instructions for installing Skep's programs alongside the executable in dir.
 func remedy(dir string) string {
-	if info, ok := debug.ReadBuildInfo(); ok && info.Main.Sum != "" { // only `go install …@…` notes it
+	if info, ok := debug.ReadBuildInfo(); ok && info.Main.Sum != "" { // only set by `go install …@…`
 		return fmt.Sprintf("To install all programs of Skep: go install %s/cmd/...@%s", info.Main.Path, info.Main.Version)
 	}
 	if dir == "/usr/bin" {
@@ -121,7 +118,7 @@ func remedy(dir string) string {
 	return "Put all programs that belong to this skep into one directory: `make build` writes them to bin/, and Skep's archives contain them"
 }
 
-// manager is a distribution's program that installs packages.
+// manager is a distribution's package manager.
 type manager struct{ program, install, again string }
 
 func managers() []manager {

@@ -1,10 +1,8 @@
-// Package resident runs processes that outlive the daemon which started them. Each is known
-// by the socket at which it is programmed: a later daemon finds it there, and it ends when
-// somebody removes the socket or another process takes its place, so that what removes the
-// files of a node ends its processes with them.
+// Package resident runs detached processes that outlive the daemon that started them. Each is identified by its
+// control socket, through which a restarted daemon finds it. The process exits when the socket is removed or
+// replaced, so deleting a node's files also stops its processes.
 //
-// It owns no state and may be called from any goroutine. What is said over the sockets is
-// left to both ends.
+// The package has no state and is safe for concurrent use. It does not define the protocol on the socket.
 package resident
 
 import (
@@ -23,16 +21,16 @@ import (
 )
 
 const (
-	// socketCheck is how often a process looks whether its socket is still there.
+	// socketCheck is how often a process checks that its socket still exists.
 	socketCheck = 2 * time.Second
 	// startTimeout bounds the start of a process on a loaded machine.
 	startTimeout = 20 * time.Second
-	// endTimeout is how long a process has to end before it is killed.
+	// endTimeout is the grace period between SIGTERM and SIGKILL.
 	endTimeout = 5 * time.Second
 )
 
-// Names of sockets may be longer than the kernel takes, so they are reached through their
-// directory.
+// throughDir calls f with a short path to socket via /proc/self/fd, because the full path may exceed the kernel's
+// limit for socket addresses.
 func throughDir(socket string, f func(short string) error) error {
 	dir, err := os.Open(filepath.Dir(socket))
 	if err != nil {
@@ -42,11 +40,11 @@ func throughDir(socket string, f func(short string) error) error {
 	return f(fmt.Sprintf("/proc/self/fd/%d/%s", dir.Fd(), filepath.Base(socket)))
 }
 
-// Listen makes the socket of the calling process, in the place of one that is there.
+// Listen creates the calling process's socket, replacing any existing one.
 func Listen(socket string) (*net.UnixListener, error) {
 	var l *net.UnixListener
 	err := throughDir(socket, func(short string) (err error) {
-		// Made under another name: who finds the socket can connect to it.
+		// Listen under a temporary name, so that the socket accepts connections as soon as it appears.
 		fresh := short + "+"
 		_ = os.Remove(fresh)
 		if l, err = net.ListenUnix("unix", &net.UnixAddr{Net: "unix", Name: fresh}); err != nil {
@@ -61,8 +59,7 @@ func Listen(socket string) (*net.UnixListener, error) {
 	return l, nil
 }
 
-// Removed returns a channel that is closed once the socket that the calling process made is no
-// longer there, or another's is in its place.
+// Removed returns a channel that is closed when the calling process's socket is removed or replaced.
 func Removed(ctx context.Context, socket string) (<-chan struct{}, error) {
 	var own unix.Stat_t
 	if err := unix.Stat(socket, &own); err != nil {
@@ -98,7 +95,7 @@ func Dial(socket string) (*net.UnixConn, error) {
 	return c, err
 }
 
-// Start starts a program that makes the socket, and returns a connection once it has.
+// Start starts a program that creates socket, and returns a connection once it is listening.
 func Start(ctx context.Context, c process.Command, socket string) (*net.UnixConn, error) {
 	started, err := process.Start(c)
 	if err != nil {
@@ -109,7 +106,7 @@ func Start(ctx context.Context, c process.Command, socket string) (*net.UnixConn
 	defer cancel()
 	for {
 		if conn, err := Dial(socket); err == nil {
-			if p, err := Peer(conn); err == nil && p == started { // not one whose place it takes
+			if p, err := Peer(conn); err == nil && p == started { // not the process it replaces
 				return conn, nil
 			}
 			_ = conn.Close()
@@ -144,7 +141,7 @@ func Peer(c *net.UnixConn) (process.Process, error) {
 	return process.Find(int(cred.Pid))
 }
 
-// End ends the process of a socket, if one runs, waits until it is gone, and removes the socket.
+// End stops the process listening on socket, if any, waits for it to exit, and removes the socket.
 func End(ctx context.Context, socket string) error {
 	if c, err := Dial(socket); err == nil {
 		p, err := Peer(c)

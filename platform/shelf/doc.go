@@ -1,7 +1,6 @@
-// Package shelf keeps encrypted backups in a directory. Each is written whole or not at all, and
-// the oldest of a kind go when there are enough newer ones. It also keeps a key of its own, for
-// backups that nobody named a key for.
+// Package shelf stores encrypted backups in a directory. Backups are written atomically, and only the newest of each
+// kind are retained. It also stores a default key for backups that have no key configured.
 //
-// What a backup holds and when one is due is others' business. A Shelf has no state but its
-// directory; one goroutine at a time may write to it.
+// The caller decides what a backup contains and when to take one. A Shelf's only state is its directory; writes must
+// not be concurrent.
 package shelf

@@ -15,17 +15,17 @@ import (
 	"github.com/skep-dev/skep/platform/atomicfile"
 )
 
-// KeyFile is the name of the file with the shelf's own key, in the format of age.
+// KeyFile is the name of the file that holds the default backup key, in age format.
 const KeyFile = "backup.key"
 
-// formerFile is where a key goes that the present passphrase does not open.
+// formerFile is where a key is moved if the current passphrase does not decrypt it.
 const formerFile = KeyFile + ".former"
 
-// workFactor is small, since passphrases are keys of 256 random bits that nobody can guess.
+// workFactor is the scrypt work factor. It is low because passphrases are 256-bit random keys.
 const workFactor = 10
 
-// Key returns the shelf's own key, made when there is none. The file is sealed with the
-// passphrase, or readable by root where that is empty.
+// Key returns the default backup key, generating it if needed. The file is encrypted with passphrase; if that is
+// empty, it is protected only by its permissions.
 func (s Shelf) Key(passphrase string) (*age.X25519Identity, error) {
 	path := filepath.Join(s.Dir, KeyFile)
 	data, err := os.ReadFile(path)
@@ -37,7 +37,7 @@ func (s Shelf) Key(passphrase string) (*age.X25519Identity, error) {
 	}
 	key, sealed, err := openKey(data, passphrase)
 	if err != nil {
-		// It opens older backups, for whoever has its passphrase.
+		// Keep the old key: with its passphrase, it still decrypts older backups.
 		if err := os.Rename(path, filepath.Join(s.Dir, formerFile)); err != nil {
 			return nil, fmt.Errorf("set a former key of backups aside: %w", err)
 		}
@@ -49,7 +49,7 @@ func (s Shelf) Key(passphrase string) (*age.X25519Identity, error) {
 	return key, nil
 }
 
-// Protect seals the key, if there is one, with the passphrase now in the place of was.
+// Protect changes the passphrase of the key file, if it exists, from was to now.
 func (s Shelf) Protect(was, now string) error {
 	data, err := os.ReadFile(filepath.Join(s.Dir, KeyFile))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -108,7 +108,7 @@ func (s Shelf) writeKey(key *age.X25519Identity, passphrase string) error {
 // Sealed reports whether the content of a key file needs a passphrase.
 func Sealed(data []byte) bool { return bytes.HasPrefix(data, []byte("age-encryption.org/")) }
 
-// Open returns the text of a key file that is sealed with a passphrase.
+// Open decrypts a key file that is protected by a passphrase.
 func Open(data []byte, passphrase string) ([]byte, error) {
 	id, err := age.NewScryptIdentity(passphrase)
 	if err != nil {

@@ -18,18 +18,17 @@ import (
 	"github.com/skep-dev/skep/platform/atomicfile"
 )
 
-// room is what a backup leaves free on the disk: the swarm needs it more.
+// room is the disk space that must remain free after a backup, because the running swarm has priority.
 const room = 256 << 20
 
-// stamp is the time in the name of a backup, in UTC.
+// stamp is the layout of the UTC timestamp in a backup's file name.
 const stamp = "20060102T150405Z"
 
 // Shelf is a directory of backups.
 type Shelf struct{ Dir string }
 
-// Put writes a backup of a kind, encrypted to the recipients, and returns its path. Then it
-// deletes those of the same kind but for the newest keep. note becomes part of the name and may
-// be empty.
+// Put writes a backup of the given kind, encrypted to the recipients, and returns its path. It then deletes all but
+// the newest keep backups of that kind. note, which may be empty, becomes part of the file name.
 func (s Shelf) Put(kind, note string, now time.Time, data []byte, keep int, to ...age.Recipient) (string, error) {
 	if err := os.MkdirAll(s.Dir, 0o700); err != nil {
 		return "", fmt.Errorf("make directory for backups: %w", err)
@@ -60,7 +59,7 @@ func (s Shelf) Put(kind, note string, now time.Time, data []byte, keep int, to .
 	if err != nil {
 		return path, err
 	}
-	// The clock may have been ahead when an older one was written: this one stays in any case.
+	// Always retain the new backup, even if an older one has a later timestamp because the clock was ahead.
 	all = slices.DeleteFunc(all, func(name string) bool { return name == filepath.Base(path) })
 	for _, old := range all[:max(0, len(all)-max(keep, 1)+1)] {
 		err = errors.Join(err, os.Remove(filepath.Join(s.Dir, old)))
@@ -100,7 +99,7 @@ func (s Shelf) list(kind string) ([]string, error) {
 	}
 	named := regexp.MustCompile(`^` + regexp.QuoteMeta(plain(kind)) + `-\d{8}T\d{6}Z(-.*)?\.backup$`)
 	var names []string
-	for _, e := range entries { // in the order of their names, and so of their times
+	for _, e := range entries { // sorted by name, and thus by time
 		if named.MatchString(e.Name()) {
 			names = append(names, e.Name())
 		}
@@ -108,7 +107,7 @@ func (s Shelf) list(kind string) ([]string, error) {
 	return names, nil
 }
 
-// plain makes a part of a file name of any text.
+// plain sanitizes text for use in a file name.
 func plain(text string) string {
 	return strings.Map(func(r rune) rune {
 		if r == '/' || r < ' ' {

@@ -21,8 +21,8 @@ type Pool struct {
 	Size int
 }
 
-// ParsePool reads a pool as Docker's options have it: base=172.30.0.0/16,size=24. Errors complete a sentence
-// that begins with the text.
+// ParsePool parses a pool in Docker's option syntax: base=172.30.0.0/16,size=24. Error messages are phrased to
+// follow the input text.
 func ParsePool(text string) (p Pool, err error) {
 	const form = "is not of the form base=172.30.0.0/16,size=24"
 	for part := range strings.SplitSeq(text, ",") {

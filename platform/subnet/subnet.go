@@ -1,7 +1,7 @@
-// Package subnet finds networks that a machine does not use yet.
+// Package subnet finds subnets that a host does not use yet.
 //
-// It has no state and does not look at the machine itself: callers list its routes, in the network
-// namespace that they mean. Taking what was found before others do is theirs as well.
+// It has no state and does not inspect the host: callers list the routes of the relevant network namespace, and are
+// responsible for claiming a subnet before another process does.
 package subnet
 
 import (
@@ -11,7 +11,7 @@ import (
 	"github.com/vishvananda/netlink"
 )
 
-// Routed returns the IPv4 networks that routes lead to, default routes aside.
+// Routed returns the IPv4 destinations of routes, excluding default routes.
 func Routed(routes []netlink.Route) []netip.Prefix {
 	var out []netip.Prefix
 	for _, r := range routes {
@@ -27,7 +27,7 @@ func Routed(routes []netlink.Route) []netip.Prefix {
 	return out
 }
 
-// Free returns the first candidate that overlaps none of the networks taken, false without one.
+// Free returns the first candidate that overlaps none of taken, and reports whether there is one.
 func Free(taken []netip.Prefix, candidates iter.Seq[netip.Prefix]) (netip.Prefix, bool) {
 next:
 	for c := range candidates {

@@ -1,8 +1,8 @@
-// Package systemd is how a daemon speaks with the systemd that started it: it says when it is ready and
-// how long its end may take, asks whether the machine goes down, and puts the processes that outlive it
-// into the unit that is made for them. Where systemd did not start the daemon, all this does nothing.
+// Package systemd integrates the daemon with systemd: it reports readiness and the shutdown timeout, detects host
+// shutdown, and moves processes that outlive the daemon into a separate unit. A Unit's methods do nothing if systemd
+// did not start the daemon.
 //
-// A Unit never changes, and any goroutine may use it. The units themselves are in packaging/systemd.
+// A Unit is immutable and safe for concurrent use. The unit files are in packaging/systemd.
 package systemd
 
 import (
@@ -22,20 +22,20 @@ import (
 
 const (
 	cgroups = "/sys/fs/cgroup"
-	// supervisors is the cgroup of what runs containers, below that of all containers: on cgroup v2
-	// processes are in leaves only.
+	// supervisors is the cgroup for the processes that run containers, under the containers' cgroup. cgroup v2 allows
+	// processes only in leaves.
 	supervisors = "supervisors"
 )
 
-// Unit is the systemd unit whose main process this one is. A nil Unit is none.
+// Unit is the systemd unit of which this is the main process. It is nil if systemd did not start the process.
 type Unit struct {
 	notify     string // systemd's socket
 	own        string // cgroup of this process
-	containers string // cgroup that systemd leaves to the containers; empty if there is none
+	containers string // cgroup delegated for containers; empty if there is none
 }
 
-// Find returns the unit of this process. It needs the value of NOTIFY_SOCKET, which is to be taken out of
-// the environment: it is not for this process's children.
+// Find returns the unit of this process, given the value of NOTIFY_SOCKET. The caller should unset the variable so
+// that child processes do not inherit it.
 func Find(notifySocket string) *Unit {
 	if notifySocket == "" {
 		return nil
@@ -65,7 +65,7 @@ func unifiedCgroup(list string) string {
 	return ""
 }
 
-// Containers returns the cgroup in which systemd lets us make those of containers, or "".
+// Containers returns the cgroup that systemd delegates for containers, or "".
 func (u *Unit) Containers() string {
 	if u == nil {
 		return ""
@@ -73,10 +73,10 @@ func (u *Unit) Containers() string {
 	return u.containers
 }
 
-// Ready says that the daemon serves.
+// Ready notifies systemd that the daemon is serving.
 func (u *Unit) Ready() error { return u.tell("READY=1") }
 
-// Stopping says that the daemon ends, and that this may take so long.
+// Stopping notifies systemd that the daemon is shutting down and needs up to atMost to do so.
 func (u *Unit) Stopping(atMost time.Duration) error {
 	return u.tell("STOPPING=1\nEXTEND_TIMEOUT_USEC=" + strconv.FormatInt(atMost.Microseconds(), 10))
 }
@@ -93,10 +93,10 @@ func (u *Unit) tell(state string) error {
 	return errors.Join(err, conn.Close())
 }
 
-// askTimeout bounds how long systemd may take to answer.
+// askTimeout is the timeout for queries to systemd.
 const askTimeout = 5 * time.Second
 
-// MachineStops reports whether systemd is switching the machine off or restarting it.
+// MachineStops reports whether systemd is shutting down or rebooting the host.
 func MachineStops(ctx context.Context) bool {
 	if _, err := os.Stat("/run/systemd/system"); err != nil { // another init
 		return false
@@ -107,8 +107,8 @@ func MachineStops(ctx context.Context) bool {
 	return strings.TrimSpace(string(out)) == "stopping"
 }
 
-// Release moves all processes of the unit but this one into the unit of the containers. systemd would
-// complain of each of them when it starts this unit again.
+// Release moves the unit's other processes into the containers' unit. Otherwise systemd would warn about each
+// leftover process when it restarts this unit.
 func (u *Unit) Release() error {
 	if u.Containers() == "" {
 		return nil

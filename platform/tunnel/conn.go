@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	// maxData bounds the data of one frame. With what stands around it, it fits into 32 KB: gRPC's
-	// next size of buffers is 1 MB, which it clears for each frame.
+	// maxData is the maximum payload of a frame. With framing it fits in 32 KB; gRPC's next buffer size is 1 MB, which
+	// it would zero for every frame.
 	maxData = 32<<10 - 64
 	// partingTimeout bounds how long Close waits until the other end has read everything.
 	partingTimeout = 10 * time.Second
@@ -41,13 +41,13 @@ type Conn struct {
 	// has read everything or gives up.
 	accepted bool
 
-	// incoming has what was received; it is closed after the last of it, and failure is set
-	// before: why there is no more, io.EOF if the other end closed.
+	// incoming carries received data. Before it is closed, failure is set to the reason, which is io.EOF if the other
+	// end closed the tunnel.
 	incoming chan []byte
 	failure  error
-	// over is closed when the other end takes nothing any more.
+	// over is closed when the stream has ended.
 	over chan struct{}
-	// rest is what is left of the last data received, eof that there is no more: the reader's.
+	// rest is the unread part of the last frame, and eof marks the end of the data. The reader owns both.
 	rest []byte
 	eof  bool
 
@@ -90,7 +90,7 @@ func (c *Conn) receive() {
 		if len(f.GetData()) > 0 && !ended {
 			select {
 			case c.incoming <- f.GetData():
-			case <-c.closed: // nobody reads
+			case <-c.closed: // closed locally; discard the data
 			}
 		}
 		if f.GetEnd() && !ended {
@@ -124,7 +124,7 @@ func (c *Conn) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// next returns the next data, or an error when there is none before the deadline or ever.
+// next returns the next data, or an error if the deadline passes or the tunnel ends.
 func (c *Conn) next() ([]byte, error) {
 	for {
 		c.mu.Lock()
@@ -171,7 +171,7 @@ func (c *Conn) Write(p []byte) (n int, err error) {
 	return n, nil
 }
 
-// CloseWrite says that no more data follows. Reading goes on.
+// CloseWrite half-closes the tunnel: the other end reads EOF, and this end can still read.
 func (c *Conn) CloseWrite() error { return c.send(&skepv1.TunnelFrame{End: true}) }
 
 // send sends a frame. One that ends the data is the last.
@@ -183,7 +183,7 @@ func (c *Conn) send(f *skepv1.TunnelFrame) error {
 	}
 	c.ended = f.GetEnd() || f.GetError() != ""
 	err := c.stream.Send(f)
-	if errors.Is(err, io.EOF) { // the stream is over; why, a read says
+	if errors.Is(err, io.EOF) { // the stream has ended; Read returns the reason
 		return io.ErrClosedPipe
 	}
 	return err
@@ -204,10 +204,10 @@ func (c *Conn) part(reason error) {
 		if c.accepted {
 			late.Stop()
 		}
-		go func() { // a write that is under way may take until then
+		go func() { // a write in progress may block until the timeout
 			if reason != nil {
 				s := status.Convert(wire.ToStatus(reason))
-				_ = c.send(&skepv1.TunnelFrame{Error: s.Message(), Code: uint32(s.Code())}) // nobody may be left to hear it
+				_ = c.send(&skepv1.TunnelFrame{Error: s.Message(), Code: uint32(s.Code())}) // the other end may be gone
 			}
 			c.sending.Lock()
 			c.ended = true
@@ -220,7 +220,7 @@ func (c *Conn) part(reason error) {
 	})
 }
 
-// breakOff ends the tunnel so that the other end does not take it for a proper end.
+// breakOff aborts the tunnel, so that the other end sees an error rather than EOF.
 func (c *Conn) breakOff() {
 	c.closing.Do(func() {
 		close(c.closed)
@@ -228,7 +228,7 @@ func (c *Conn) breakOff() {
 	})
 }
 
-// SetReadDeadline lets reads fail from t on, also one that waits; the zero time lets them wait.
+// SetReadDeadline sets the deadline for future and pending reads. The zero time means no deadline.
 func (c *Conn) SetReadDeadline(t time.Time) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -250,7 +250,7 @@ func (c *Conn) LocalAddr() net.Addr { return c.addr }
 // RemoteAddr implements [net.Conn].
 func (c *Conn) RemoteAddr() net.Addr { return c.addr }
 
-// addr names the handler that a tunnel leads to.
+// addr is the name of a tunnel's handler.
 type addr string
 
 // Network implements [net.Addr].

@@ -1,7 +1,7 @@
 // Package tunnel carries bytes between a manager and a handler on any node, in both
 // directions, over the gRPC service skep.v1.Tunnels.
 //
-// Who asks calls Open; the node calls Accept for each tunnel that it is told of. Both have a
-// Conn then. A Conn may be read by one goroutine and written by others at the same time; who
-// reads slowly slows the other end. What lies between the two ends is control/tunnelbroker's.
+// The initiator calls Open, and the node calls Accept for each tunnel request that it receives; each then has a
+// Conn. One goroutine may read a Conn while others write to it, and a slow reader applies backpressure to the other
+// end. control/tunnelbroker relays between the two ends.
 package tunnel

@@ -13,8 +13,8 @@ import (
 	"github.com/skep-dev/skep/platform/wire"
 )
 
-// Handler serves one tunnel on a node. ctx ends when the other end is gone. What it returns is
-// the error of the other end's reads, nil their end; the Conn is closed then.
+// Handler serves one tunnel on a node. ctx is canceled when the other end goes away. When the handler returns, the
+// Conn is closed and the other end's reads return the handler's error, or io.EOF for nil.
 type Handler func(ctx context.Context, c *Conn) error
 
 // Open opens a tunnel from a manager to a handler of a node, over a connection that reaches the
@@ -36,7 +36,7 @@ func Open(ctx context.Context, conn grpc.ClientConnInterface, nodeID, handler st
 	return newConn(stream, nodeID+"/"+handler, cancel), nil
 }
 
-// Accept serves a tunnel that this node was told of, until it is over. A nil handler refuses it.
+// Accept serves the tunnel that order requests until it ends. A nil handler rejects it.
 func Accept(ctx context.Context, conn grpc.ClientConnInterface, order *skepv1.TunnelOrder, serve Handler) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

@@ -1,5 +1,4 @@
-// Package unlock asks others for the key of a locked manager: a command or a service behind
-// a Unix socket, which keep it in a KMS, a TPM or wherever they like. It owns no state; its
-// functions may be called from any goroutine. Who may ask, and what to do with the key, is
-// decided elsewhere.
+// Package unlock fetches a locked manager's unlock key from an external provider: a command, or a service on a Unix
+// socket, that may keep the key in a KMS, a TPM or elsewhere. It has no state and is safe for concurrent use.
+// Authorization and the use of the key are handled elsewhere.
 package unlock

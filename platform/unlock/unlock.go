@@ -19,31 +19,30 @@ import (
 )
 
 const (
-	// timeout bounds one answer.
+	// timeout is the time limit for one request.
 	timeout = 30 * time.Second
-	// maxAnswer bounds its length in bytes.
+	// maxAnswer is the maximum response size, in bytes.
 	maxAnswer = 4096
 )
 
-// Provider is where a key can be asked for.
+// Provider is an external source of the unlock key.
 type Provider struct {
 	kind string // exec or unix
 	path string
 }
 
-// Request says who asks. A provider gets it as one line of JSON.
+// Request identifies the manager that needs the key. It is sent to the provider as one line of JSON.
 type Request struct {
-	// Op is what is wanted: "unlock", the unlock key.
+	// Op is the operation; it is always "unlock".
 	Op        string `json:"op"`
 	ClusterID string `json:"cluster_id"`
 	NodeID    string `json:"node_id"`
-	// KEKVersion tells the keys of a swarm apart: the wanted one is the newest that is not
-	// newer than this version of the swarm's cluster object.
+	// KEKVersion selects among a swarm's keys: the provider should return the newest key that is not newer than this
+	// version of the cluster object.
 	KEKVersion uint64 `json:"kek_version"`
 }
 
-// Parse reads a provider as people name it: exec:/PATH runs a program, unix:/PATH connects
-// to a socket.
+// Parse parses a provider specification: exec:/PATH runs a program, and unix:/PATH connects to a socket.
 func Parse(text string) (Provider, error) {
 	kind, path, _ := strings.Cut(text, ":")
 	switch {
@@ -55,10 +54,10 @@ func Parse(text string) (Provider, error) {
 	return Provider{kind: kind, path: path}, nil
 }
 
-// String names the provider as Parse reads it.
+// String returns the provider in the form that Parse accepts.
 func (p Provider) String() string { return p.kind + ":" + p.path }
 
-// Key asks for the unlock key. Errors hold nothing of an answer, which may be the key.
+// Key requests the unlock key. Errors never include the response, which may contain the key.
 func (p Provider) Key(ctx context.Context, req Request) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -84,7 +83,7 @@ func (p Provider) Key(ctx context.Context, req Request) ([]byte, error) {
 	return kek, nil
 }
 
-// parseAnswer reads the key from the first line of an answer.
+// parseAnswer parses the key in the first line of a response.
 func parseAnswer(answer []byte) ([]byte, error) {
 	first, _, _ := bytes.Cut(answer, []byte("\n"))
 	kek, err := pki.ParseUnlockKey(strings.TrimSpace(string(first)))
@@ -135,7 +134,7 @@ func (p Provider) call(ctx context.Context, line []byte) ([]byte, error) {
 // bounded keeps the beginning of what is written to it.
 type bounded struct{ data []byte }
 
-// Write never fails: what is too much is dropped.
+// Write never fails; it discards data beyond maxAnswer.
 func (b *bounded) Write(p []byte) (int, error) {
 	b.data = append(b.data, p[:min(len(p), maxAnswer-len(b.data))]...)
 	return len(p), nil
