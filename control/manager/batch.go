@@ -13,21 +13,21 @@ import (
 	"github.com/skep-dev/skep/core/store"
 )
 
-// Bounds of one entry of the log; what exceeds them goes into the next one.
+// Limits of one raft entry; the excess goes into the next one.
 const (
 	maxObjects = replica.EntryObjects
 	maxBytes   = replica.EntryBytes
 )
 
-// unit is what must be proposed together: changes that were decided from one view.
+// unit is a set of changes decided from one view, which must be proposed atomically.
 type unit struct {
-	key     string // whom to ask again when the unit was refused
+	key     string // the ID to requeue if the unit is stale
 	changes []model.Change
 	// uses are records that the decision depends on and does not write.
 	uses []model.Object
 }
 
-// size returns the bytes that a unit takes in the log, about.
+// size returns the approximate size of the unit in the log, in bytes.
 func (u *unit) size() int {
 	n := 0
 	for _, c := range u.changes {
@@ -36,10 +36,10 @@ func (u *unit) size() int {
 	return n
 }
 
-// size returns the bytes that a change takes in the log, about.
+// size returns the approximate size of a change in the log, in bytes.
 func size(c model.Change) int { return proto.Size(c.Object) + 16 }
 
-// fitting returns how many of some changes one entry holds, from the first on.
+// fitting returns how many of the leading changes fit in one entry.
 func fitting(changes []model.Change) int {
 	bytes := 0
 	for i, c := range changes {
@@ -59,7 +59,7 @@ type batch struct {
 	bytes   int
 }
 
-// add takes a unit.
+// add appends a unit.
 func (b *batch) add(u unit) {
 	b.units = append(b.units, u)
 	b.sizes = append(b.sizes, u.size())
@@ -67,7 +67,7 @@ func (b *batch) add(u unit) {
 	b.bytes += b.sizes[len(b.sizes)-1]
 }
 
-// entries parts the units by the entries that hold them.
+// entries splits the units into groups that each fit in one entry.
 func (b *batch) entries() [][]unit {
 	var out [][]unit
 	from, objects, bytes := 0, 0, 0
@@ -97,7 +97,7 @@ func (b *batch) tasks() map[string]*api.Task {
 
 func (b *batch) full() bool { return b.objects >= maxObjects || b.bytes >= maxBytes }
 
-// propose writes a batch without the units whose view is stale by now, which it returns.
+// propose commits a batch. It skips the units whose view has become stale, and returns them.
 func (m *Manager) propose(ctx context.Context, b *batch) (stale []*unit, err error) {
 	if len(b.units) == 0 {
 		return nil, nil
@@ -128,7 +128,7 @@ func (m *Manager) propose(ctx context.Context, b *batch) (stale []*unit, err err
 	return stale, err
 }
 
-// current reports whether what a unit was decided from is still so.
+// current reports whether the records that a unit was decided from are unchanged.
 func current(s *store.Snapshot, u *unit) bool {
 	for _, o := range u.uses {
 		if !same(s, o) {

@@ -12,12 +12,12 @@ import (
 	"github.com/skep-dev/skep/core/store"
 )
 
-// Bootstrap describes a swarm to found.
+// Bootstrap describes a new swarm.
 type Bootstrap struct {
 	// ClusterID is the organisation in the certificates.
 	ClusterID string
-	// Certificate is the first node's, as a PEM chain: with it the node may return after it
-	// has expired.
+	// Certificate is the first node's PEM chain. It is recorded so that the node can rejoin after
+	// the certificate has expired.
 	Certificate []byte
 	// RootCA holds the CA certificate, its key and hash, and both join tokens.
 	RootCA *api.RootCA
@@ -70,8 +70,7 @@ func (m *Manager) bootstrap(ctx context.Context) error {
 	return err
 }
 
-// found creates the cluster and its first node. Of a state that was restored it makes only
-// the node.
+// found creates the cluster and its first node. For a restored state it creates only the node.
 func (m *Manager) found(tx *store.Tx) error {
 	restored := tx.Snapshot().Cluster() != nil
 	if !restored {
@@ -106,7 +105,7 @@ func (m *Manager) found(tx *store.Tx) error {
 	}
 	if model.EncryptsAll(m.boot.Spec) {
 		model.Encrypt(spec)
-		// What the first node can do says nothing of those that will join.
+		// Nodes that join later may lack the first node's capabilities.
 		spec.DriverConfig.Options[model.EncryptionOption] = model.FallbackEncryption
 	}
 	return tx.Create(&api.Network{Id: m.newID(), Spec: spec, Ipam: alloc.FirstSubnet(tx.Snapshot().Cluster(), m.boot.HostSubnets)})

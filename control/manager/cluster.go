@@ -13,7 +13,7 @@ import (
 	"github.com/skep-dev/skep/core/store"
 )
 
-// runCluster rotates the network keys and purges the blacklist. There is a cluster by now.
+// runCluster rotates the network keys and purges the blacklist. The cluster object must already exist.
 func (m *Manager) runCluster(ctx context.Context) error {
 	cursor := m.state.Follow()
 	if _, err := m.state.Update(ctx, m.startRotation); err != nil {
@@ -33,9 +33,9 @@ func (m *Manager) runCluster(ctx context.Context) error {
 	}
 }
 
-// awaitRotation returns when keys are to be rotated: when that is due, or asked for, and the
-// nodes have taken up the last rotation, if they do so soon. That was at began at the latest:
-// from then on only this leader's own time counts, whatever its clock is set to.
+// awaitRotation blocks until a key rotation is due or requested, and then, for a limited time, until the
+// nodes have applied the previous one. That happened no later than began; from then on only this
+// leader's monotonic clock counts, whatever its wall clock is set to.
 func (m *Manager) awaitRotation(ctx context.Context, cursor *replica.Cursor, began time.Time) error {
 	due := began.Add(pki.RotationWait(pki.Rotation(m.state.View()), m.clock()))
 	for pki.Rotation(m.state.View()).GetWanted() == 0 && time.Until(due) > 0 {
@@ -59,14 +59,14 @@ func (m *Manager) awaitRotation(ctx context.Context, cursor *replica.Cursor, beg
 	return nil
 }
 
-// nextOrWhen waits for a change of the keys' rotation, at most for a while.
+// nextOrWhen waits until the key rotation record may have changed, or until wait has elapsed.
 func nextOrWhen(ctx context.Context, cursor *replica.Cursor, wait time.Duration) error {
 	bounded, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
 	for {
 		events, reset, err := cursor.Next(bounded)
 		if bounded.Err() != nil {
-			return ctx.Err() // nil when it is time
+			return ctx.Err() // nil on timeout
 		}
 		if err != nil {
 			return fmt.Errorf("follow rotation of network keys: %w", err)
@@ -77,7 +77,7 @@ func nextOrWhen(ctx context.Context, cursor *replica.Cursor, wait time.Duration)
 	}
 }
 
-// startRotation notes when the time of the newest keys began, unless that is known.
+// startRotation records when the current keys were introduced, unless that is already recorded.
 func (m *Manager) startRotation(tx *store.Tx) error {
 	if tx.Snapshot().Cluster() == nil || pki.Rotation(tx.Snapshot()).GetRotated() != nil {
 		return nil
@@ -120,7 +120,7 @@ func (m *Manager) rotateKeys(tx *store.Tx) error {
 	return tx.Update(c)
 }
 
-// purgeBlacklist forgets removed nodes that need not be remembered any more.
+// purgeBlacklist drops the entries of removed nodes that are no longer needed.
 func (m *Manager) purgeBlacklist(ctx context.Context) error {
 	_, err := m.state.Update(ctx, func(tx *store.Tx) error {
 		c := model.Clone(tx.Snapshot().Cluster())

@@ -11,11 +11,11 @@ import (
 )
 
 const (
-	// heartbeatKind is the kind of the resource that says that a swarm's heartbeat period counts
-	// as it is stored.
+	// heartbeatKind is the kind of the marker resource that makes a swarm's stored heartbeat period
+	// authoritative.
 	heartbeatKind = "skep.heartbeat"
-	// dockerHeartbeat is what swarms store that never chose a period: Docker's, and those of
-	// versions that took it for no choice.
+	// dockerHeartbeat is the period stored by swarms that never configured one: Docker's swarms, and those
+	// of Skep versions that treated this value as unset.
 	dockerHeartbeat = 5 * time.Second
 )
 
@@ -26,8 +26,8 @@ func heartbeatSetting() store.Setting[*emptypb.Empty] {
 	}
 }
 
-// settleHeartbeat gives a swarm that never chose a heartbeat period our default, once. A period of
-// five seconds that somebody chose for a new swarm, or chooses later, is one.
+// settleHeartbeat migrates a swarm that never configured a heartbeat period to Skep's default, once. A
+// period of five seconds that is set for a new swarm, or after the migration, is kept.
 func (m *Manager) settleHeartbeat(tx *store.Tx, founded bool) error {
 	stored := tx.Snapshot().Cluster()
 	if settled, _ := tx.Snapshot().OnlyOf(heartbeatKind); settled != nil || stored == nil {

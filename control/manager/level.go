@@ -11,7 +11,7 @@ import (
 	"github.com/skep-dev/skep/core/store"
 )
 
-// runLevel raises the level of the swarm's records when the last manager knows a newer one.
+// runLevel raises the swarm's record level once all managers support a newer one.
 func (m *Manager) runLevel(ctx context.Context) error {
 	cursor := m.state.Follow()
 	for {
@@ -32,7 +32,7 @@ func (m *Manager) runLevel(ctx context.Context) error {
 	}
 }
 
-// nextLevel returns the level that the state may have: all managers know it, this one included.
+// nextLevel returns the highest level that all managers support, including this one.
 func (m *Manager) nextLevel(s *store.Snapshot) model.Level {
 	common, _, _ := model.CommonLevel(s.Nodes())
 	return min(common, m.level)

@@ -2,13 +2,13 @@
 // for services and nodes (core/orch and core/alloc), one for placement (core/sched),
 // the volume records, the network keys, the roles of nodes, and the level of the swarm's records.
 //
-// RunTerm is one term of leadership. Each controller is one goroutine that owns its own
-// memory, all of which can be rebuilt from the store; it follows the store by a cursor,
-// asks a decider about what changed, proposes the answer with State.Update and decides
-// again when somebody else was faster. The first controller to fail ends the term.
+// RunTerm is one term of leadership. Each controller is one goroutine that owns its
+// in-memory state, all of which can be rebuilt from the store. It follows the store with a
+// cursor, runs a decider on what changed, proposes the result with State.Update and decides
+// again after a conflicting write. The first controller to fail ends the term.
 //
-// What tasks do on their nodes is the agents' business, sessions with nodes are
-// control/dispatcher's, certificates control/ca's, and requests control/ops'.
+// Agents run the tasks, control/dispatcher handles node sessions, control/ca handles
+// certificates, and control/ops handles API requests.
 package manager
 
 import (
@@ -31,8 +31,7 @@ import (
 type Membership interface {
 	// Members returns the raft members, with their node ids.
 	Members() []*api.RaftMember
-	// RemoveMember takes a member out of the group. It fails where that would cost the
-	// quorum, or when the member is the leader itself.
+	// RemoveMember removes a member from the raft group. It fails if that would lose the quorum.
 	RemoveMember(ctx context.Context, raftID uint64) error
 	// TransferLeadership hands leadership to another member, which ends this term.
 	TransferLeadership(ctx context.Context) error
@@ -45,10 +44,10 @@ type Config struct {
 	Membership Membership
 	// NodeID is this manager's own node.
 	NodeID string
-	// Level is the newest level of records that this manager knows; zero is model.LevelNewest.
+	// Level is the newest record level that this manager supports; zero means model.LevelNewest.
 	Level model.Level
-	// Bootstrap describes the swarm that this manager founds. Nil on every manager but
-	// the first; harmless once the objects exist.
+	// Bootstrap describes the swarm that this manager creates. It is nil on every manager but
+	// the first, and has no effect once the objects exist.
 	Bootstrap *Bootstrap
 	// Log is where changes to the swarm are reported. Nil discards.
 	Log *slog.Logger
@@ -56,10 +55,10 @@ type Config struct {
 	Registerer prometheus.Registerer
 	// Random is read for ids and keys; nil means crypto/rand.
 	Random io.Reader
-	// Clock shows the time to write on records; nil means time.Now. Nothing is decided by it.
+	// Clock returns the time to stamp on records; nil means time.Now. No decision depends on it.
 	Clock func() time.Time
-	// KeysTaken returns when the nodes that are there have programmed all network keys of a
-	// version of the state, or with the error of ctx. Nil means that nobody waits for them.
+	// KeysTaken blocks until the connected nodes have programmed all network keys as of a state
+	// version, or returns ctx's error. If nil, key rotation does not wait for nodes.
 	KeysTaken func(ctx context.Context, version uint64) error
 }
 

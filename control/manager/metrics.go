@@ -37,7 +37,7 @@ func newMetrics(reg prometheus.Registerer, state replica.State) *metrics {
 	return m
 }
 
-// totals counts the store's objects when it is asked to, under Docker's names.
+// totals counts the store's objects at scrape time, under Docker's metric names.
 type totals struct {
 	state   replica.State
 	objects map[model.Table]*prometheus.Desc

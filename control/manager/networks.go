@@ -13,20 +13,20 @@ import (
 	"github.com/skep-dev/skep/core/store"
 )
 
-// networking is what the controller of services knows of addresses and ports, and who
-// waits for some. It is rebuilt from the store at the beginning of a term.
+// networking is the service controller's allocation state: addresses, ports, and the records that are
+// waiting for them. It is rebuilt from the store at the start of a term.
 type networking struct {
 	*alloc.State
-	// networks and nodes are the ids of those to look at.
+	// networks and nodes are the work queues of IDs to reconcile.
 	networks, nodes *queue
-	// waiting says for services, tasks without service, networks and nodes what must be
-	// released before it makes sense to look at them again. It is bounded by what exists.
+	// waiting maps blocked services, tasks without a service, networks and nodes to what must be
+	// released before a retry can succeed. It is bounded by the number of objects.
 	waiting map[waiter]string
 	// latest is the state after the last change that was noted.
 	latest *store.Snapshot
 }
 
-// waiter is a record that could not be served.
+// waiter identifies a record whose allocation is blocked.
 type waiter struct {
 	table model.Table
 	id    string
@@ -49,7 +49,7 @@ func newNetworking(s *store.Snapshot) *networking {
 
 func (n *networking) idle() bool { return n.networks.empty() && n.nodes.empty() }
 
-// note takes over a change.
+// note updates the allocation state for an event and queues the affected networks and nodes.
 func (n *networking) note(e model.Event, s *store.Snapshot) {
 	n.latest = s
 	n.Set(e.Table, e.ID(), e.New)
@@ -78,7 +78,7 @@ func (n *networking) note(e model.Event, s *store.Snapshot) {
 	}
 }
 
-// noteTask has a Docker Engine looked at that a task came to, or left, with its networks.
+// noteTask queues a Docker Engine node when a task with networks is assigned to it or ends there.
 func (n *networking) noteTask(e model.Event, s *store.Snapshot) {
 	old, _ := e.Old.(*api.Task)
 	updated, _ := e.New.(*api.Task)
@@ -97,7 +97,7 @@ func balancesFrom(t *api.Task) bool {
 	return t.GetNodeId() != "" && t.GetStatus().GetState() <= api.TaskState_RUNNING && len(t.GetNetworks()) > 0
 }
 
-// settle remembers what a record waits for; a nil error means that it has everything.
+// settle records what a record is blocked on; a nil error means that it is fully allocated.
 func (n *networking) settle(table model.Table, id string, err error) {
 	b, ok := err.(*alloc.BlockedError) //nolint:errorlint // alloc returns nothing else
 	if !ok {
@@ -107,8 +107,8 @@ func (n *networking) settle(table model.Table, id string, err error) {
 	n.waiting[waiter{table, id}] = b.On
 }
 
-// wake marks those whose wait may be over. They go on waiting until they are settled, so
-// that what was said of them is not said again.
+// wake queues the records that may no longer be blocked. They stay in waiting until they are settled,
+// so that their errors are not logged again.
 func (c *services) wake() {
 	released := c.net.Released()
 	if len(released) == 0 {
@@ -141,7 +141,7 @@ func (c *services) decideNetwork(ctx context.Context, s *store.Snapshot, id stri
 	c.net.settle(model.Networks, id, err)
 	if err != nil {
 		c.log.LogAttrs(ctx, slog.LevelWarn, "network cannot be allocated", slog.String("network_id", id), slog.Any("error", err))
-		// Those who wait for it shall say why.
+		// Requeue the services that wait for it, so that they report the error.
 		for w, on := range c.net.waiting {
 			if on == id && w.table == model.Services {
 				c.dirtyServices.push(w.id)
@@ -184,8 +184,8 @@ func (c *services) decideAttachments(ctx context.Context, s *store.Snapshot, id 
 	}
 }
 
-// allocate serves a service, the new tasks of its plan, and older ones that had to wait.
-// unserved is the error for the service as it is in v.
+// allocate allocates addresses and ports for a service, the new tasks in its plan, and older tasks that were
+// blocked. v.unserved is the allocation error of v.service.
 func (c *services) allocate(v serviceView, changes []model.Change, now time.Time) []model.Change {
 	service, unserved := v.service, v.unserved
 	touched := make(map[string]bool, len(changes))
@@ -234,16 +234,16 @@ func (c *services) allocate(v serviceView, changes []model.Change, now time.Time
 	return changes
 }
 
-// serviceView is what allocate looks at.
+// serviceView is the input of allocate.
 type serviceView struct {
 	id string
-	// service may be nil, when it is gone.
+	// service is nil if it was removed.
 	service  *api.Service
 	unserved error
 	tasks    []*api.Task
 }
 
-// restore says of changes that were refused what is stored instead.
+// restore rolls the allocation state back to the stored records after changes were rejected.
 func (n *networking) restore(s *store.Snapshot, changes []model.Change) {
 	for _, c := range changes {
 		table := model.TableOf(c.Object)

@@ -25,8 +25,8 @@ import (
 // a time; further ones wait.
 const proposalsInFlight = 4
 
-// runPlacement runs the scheduler. What comes while a pass is being written to the log
-// is dealt with in the next one; otherwise nothing is waited for.
+// runPlacement runs the scheduler. Events that arrive while a pass is being committed are handled
+// in the next one; there is no other batching delay.
 func (m *Manager) runPlacement(ctx context.Context) error {
 	cursor := m.state.Follow()
 	st := schedulerState(cursor.Snapshot())
@@ -66,7 +66,7 @@ func schedulerState(s *store.Snapshot) *sched.State {
 	return st
 }
 
-// untrusted returns what tells why an image must not run, nil if the swarm asks for no signatures.
+// untrusted returns a function that explains why an image must not run, or nil if the swarm requires no signatures.
 func untrusted(s *store.Snapshot) func(image string) string {
 	if len(trust.Rules(s)) == 0 {
 		return nil
@@ -92,16 +92,16 @@ func advance(st *sched.State, s *store.Snapshot, events []model.Event, reset boo
 	return st
 }
 
-// follow tells the scheduler what the swarm's own records say.
+// follow passes the swarm-wide policies, defaults and image copies to the scheduler.
 func follow(st *sched.State, s *store.Snapshot) {
 	st.Obey(policy.Of(s))
 	st.Harden(s.Defaults())
 	st.KeepImages(copies.Digests(s))
 }
 
-// place proposes placements, in entries of a bounded size. A placement is dropped when
-// its task has changed since, which an event will tell, or its node takes no tasks any
-// more: then the scheduler is told.
+// place proposes placements, in entries of a bounded size. A placement is dropped if its task has
+// changed since, which the scheduler learns from an event, or if its node no longer accepts the task,
+// which is reported with st.Refuse.
 func (m *Manager) place(ctx context.Context, st *sched.State, changes []model.Change) error {
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(proposalsInFlight)

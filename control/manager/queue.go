@@ -6,8 +6,7 @@ import (
 	"time"
 )
 
-// queue holds ids to look at, each once, first in first out. It is bounded by the number
-// of objects that exist.
+// queue is a FIFO work queue of IDs without duplicates. It is bounded by the number of objects.
 type queue struct {
 	list []string
 	in   map[string]bool
@@ -31,7 +30,7 @@ func (q *queue) pop() string {
 	return id
 }
 
-// agenda says when to look at ids again. It is bounded by the number of objects.
+// agenda schedules IDs to be reconciled again at a later time. It is bounded by the number of objects.
 type agenda struct {
 	at   map[string]time.Time
 	heap alarms

@@ -16,7 +16,7 @@ const (
 	removeTimeout = 5 * time.Second
 )
 
-// runRoles gives nodes the roles they are meant to have. A manager becomes a worker only
+// runRoles reconciles each node's role with its desired role. A manager becomes a worker only
 // once it has left the raft group.
 func (m *Manager) runRoles(ctx context.Context) error {
 	cursor := m.state.Follow()
@@ -78,7 +78,7 @@ func (m *Manager) member(nodeID string) *api.RaftMember {
 	return nil
 }
 
-// reconcileRole brings one node a step nearer to its role and reports whether it is there.
+// reconcileRole moves one node a step toward its desired role and reports whether it has reached it.
 func (m *Manager) reconcileRole(ctx context.Context, id string) (done bool, err error) {
 	n := m.state.View().Node(id)
 	if n == nil || n.GetRole() == n.GetSpec().GetDesiredRole() {
@@ -114,7 +114,7 @@ func (m *Manager) leaveRaft(ctx context.Context, nodeID string) bool {
 	defer cancel()
 	var err error
 	if nodeID == m.self {
-		err = m.members.TransferLeadership(ctx) // the next leader goes on
+		err = m.members.TransferLeadership(ctx) // the next leader completes the demotion
 	} else {
 		err = m.members.RemoveMember(ctx, member.GetRaftId())
 	}

@@ -20,23 +20,23 @@ import (
 	"github.com/skep-dev/skep/core/store"
 )
 
-// services is the controller of services, the tasks they have, and the tasks that nodes
-// may keep. All of it can be rebuilt from the store.
+// services is the controller that reconciles services with their tasks, and evicts tasks from nodes.
+// All of its state can be rebuilt from the store.
 type services struct {
 	*Manager
 	cursor *replica.Cursor
-	// dirty holds the ids of what must be looked at: services (also gone ones), nodes,
-	// and tasks without service.
+	// The dirty queues hold the IDs to reconcile: services (including removed ones), nodes,
+	// and tasks without a service.
 	dirtyServices, dirtyNodes, dirtyLoose *queue
 	wakes                                 *agenda
 	// globals are the services that want a task on every node.
 	globals map[string]bool
-	// gone are removed services that still have tasks. Held are services with tasks that wait for others of their
-	// stack to end, or for those of a removed service.
+	// gone holds removed services that still have tasks. held holds services whose tasks are waiting for other
+	// tasks to end: those of their stack, or of a removed service.
 	gone, held map[string]bool
 	net        *networking
-	// began is when this leader began to look, seen and nodeSince what happened since then, by
-	// its own clock.
+	// began is when this controller started. seen and nodeSince record when tasks and nodes have
+	// changed since then, by this leader's own clock.
 	began     time.Time
 	seen      map[string]orch.Seen
 	nodeSince map[string]time.Time
@@ -76,7 +76,7 @@ func (m *Manager) runServices(ctx context.Context) error {
 	}
 }
 
-// restart marks everything there is.
+// restart rebuilds the controller's state and queues every object.
 func (c *services) restart() {
 	c.dirtyServices, c.dirtyNodes, c.dirtyLoose = newQueue(), newQueue(), newQueue()
 	c.wakes = newAgenda()
@@ -107,7 +107,7 @@ func onEveryNode(s *api.Service) bool {
 	return s.GetSpec().GetGlobal() != nil || s.GetSpec().GetGlobalJob() != nil
 }
 
-// mark puts a service or node, whose wake has come, back in its queue.
+// mark requeues a service, node or network.
 func (c *services) mark(id string) {
 	switch s := c.cursor.Snapshot(); {
 	case s.Node(id) != nil:
@@ -120,7 +120,7 @@ func (c *services) mark(id string) {
 	}
 }
 
-// note marks what a change may matter to.
+// note queues the objects that an event may affect.
 func (c *services) note(e model.Event) {
 	switch e.Table { //nolint:exhaustive // the others do not matter to services
 	case model.Services:
@@ -172,14 +172,14 @@ func (c *services) note(e model.Event) {
 	}
 }
 
-// fillNodes has the services looked at that want a task on every node: limits may have room for more of them.
+// fillNodes queues the global services, which may now be able to run more tasks.
 func (c *services) fillNodes() {
 	for service := range c.globals {
 		c.dirtyServices.push(service)
 	}
 }
 
-// enforcePolicies has the nodes looked at that enforce no policies: tasks may have to leave them.
+// enforcePolicies queues the nodes that do not enforce network policies, since tasks may have to be evicted from them.
 func (c *services) enforcePolicies() {
 	for n := range c.cursor.Snapshot().Nodes() {
 		if !model.EnforcesPolicies(n.GetDescription()) {
@@ -188,7 +188,7 @@ func (c *services) enforcePolicies() {
 	}
 }
 
-// release has the services looked at whose tasks wait for others to end.
+// release queues the services whose tasks are waiting for other tasks to end.
 func (c *services) release() {
 	for id, held := range c.held {
 		if held {
@@ -225,7 +225,7 @@ func (c *services) noteTask(old, updated *api.Task) {
 	}
 }
 
-// awaited reports whether a task is held back and has come to a state at which others give way, or it may start.
+// awaited reports whether a held-back task has reached a state at which other tasks stop for it, or it may start.
 func awaited(t *api.Task) bool {
 	state := t.GetStatus().GetState()
 	return t.GetDesiredState() == api.TaskState_READY && (state == api.TaskState_ASSIGNED || state == api.TaskState_READY)
@@ -258,7 +258,7 @@ func sameNode(a, b *api.Node) bool {
 		proto.Equal(a.GetDescription(), b.GetDescription())
 }
 
-// pass decides about marked things, as many as one entry takes, and proposes it.
+// pass reconciles as many queued objects as fit in one entry, and proposes the changes.
 func (c *services) pass(ctx context.Context) error {
 	start := time.Now()
 	b := new(batch)
@@ -287,7 +287,7 @@ func (c *services) pass(ctx context.Context) error {
 	return err
 }
 
-// decideService asks alloc and orch about one service.
+// decideService runs alloc and orch for one service.
 func (c *services) decideService(ctx context.Context, s *store.Snapshot, id string, now time.Time, b *batch) {
 	service := s.Service(id)
 	v := orch.View{
@@ -350,7 +350,7 @@ func (c *services) decideService(ctx context.Context, s *store.Snapshot, id stri
 	b.add(u)
 }
 
-// former returns the tasks of removed services that had a service's name, as far as its tasks have to wait for them.
+// former returns the tasks of removed services of the same name, if the service's tasks must wait for them.
 func (c *services) former(s *store.Snapshot, service *api.Service) []*api.Task {
 	if !model.Fenced(service.GetSpec().GetAnnotations()) && !model.HasWritableMount(service.GetSpec().GetTask()) {
 		return nil
@@ -372,7 +372,7 @@ func updates(p model.Plan, serviceID string) bool {
 	return len(p.Changes) > 0 && p.Changes[0].Kind == model.Update && p.Changes[0].Object.GetId() == serviceID
 }
 
-// logUpdateStatus tells of an update that began, ended or got stuck.
+// logUpdateStatus logs an update that started, completed or paused.
 func (c *services) logUpdateStatus(ctx context.Context, old *api.Service, p model.Plan) {
 	if old == nil || !updates(p, old.GetId()) {
 		return
@@ -386,7 +386,7 @@ func (c *services) logUpdateStatus(ctx context.Context, old *api.Service, p mode
 		slog.String("state", s.GetUpdateStatus().GetState().String()), slog.String("reason", s.GetUpdateStatus().GetMessage()))
 }
 
-// decideNode asks which tasks a node must give up.
+// decideNode decides which tasks to evict from a node.
 func (c *services) decideNode(s *store.Snapshot, id string, now time.Time, b *batch) {
 	v := orch.NodeView{Node: s.Node(id), Since: c.began, Services: make(map[string]*api.Service), Closed: make(map[string]bool), Outward: reach.RulesOf(s.NetPolicy())}
 	if since, ok := c.nodeSince[id]; ok {
@@ -405,7 +405,7 @@ func (c *services) decideNode(s *store.Snapshot, id string, now time.Time, b *ba
 	plan := orch.Enforce(v, now)
 	plan.Add(orch.Orphan(v, now))
 	c.wakes.set(id, plan.Wake)
-	if n := fitting(plan.Changes); n < len(plan.Changes) { // the rest has its turn at once
+	if n := fitting(plan.Changes); n < len(plan.Changes) { // the rest follows in the next pass
 		plan.Changes = plan.Changes[:n]
 		c.wakes.set(id, now)
 	}
@@ -414,7 +414,7 @@ func (c *services) decideNode(s *store.Snapshot, id string, now time.Time, b *ba
 	}
 }
 
-// decideLoose serves a task without service: one that attaches a container to a network.
+// decideLoose reconciles a task without a service: one that attaches a container to a network.
 func (c *services) decideLoose(s *store.Snapshot, id string, now time.Time, b *batch) {
 	t := s.Task(id)
 	if t == nil || t.GetServiceId() != "" {
