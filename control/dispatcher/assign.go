@@ -21,14 +21,14 @@ import (
 // maxChanges bounds the changes in one message; further ones go into the next.
 const maxChanges = 500
 
-// feed is what waits for one assignment stream: the newest change of each task. It is
-// bounded by the tasks of the node.
+// feed queues the changes for one assignment stream, keeping only the newest for each task. It is
+// bounded by the node's tasks.
 type feed struct {
 	mu      sync.Mutex
 	changed map[string]model.Event
 	order   []string
-	again   bool          // everything must be sent anew
-	wake    chan struct{} // has a value when there is something
+	again   bool          // a complete resync is needed
+	wake    chan struct{} // signaled when there is something to send
 }
 
 func newFeed() *feed {
@@ -42,8 +42,8 @@ func (f *feed) signal() {
 	}
 }
 
-// task notes a change; of several to one task the last counts, seen from before the first. It reports
-// whether the node must hear of it, which signal then has to be called for.
+// task queues an event. Events for one task are coalesced into the first Old and the last New. It reports
+// whether the node must be sent the change, in which case the caller must call signal.
 func (f *feed) task(e model.Event) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -59,7 +59,7 @@ func (f *feed) task(e model.Event) bool {
 	return true
 }
 
-// reported reports whether a change is no more than what the node said of a task that it has.
+// reported reports whether an event only reflects the node's own status report for a task assigned to it.
 func reported(e model.Event) bool {
 	old, _ := e.Old.(*api.Task)
 	task, _ := e.New.(*api.Task)
@@ -67,7 +67,7 @@ func reported(e model.Event) bool {
 		task.GetStatus().GetState() > api.TaskState_ASSIGNED && task.GetStatus().GetState() <= api.TaskState_RUNNING && sameButStatus(old, task)
 }
 
-// restart has everything sent anew.
+// restart requests a complete resync.
 func (f *feed) restart() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -75,7 +75,7 @@ func (f *feed) restart() {
 	f.signal()
 }
 
-// take returns up to maxChanges changes, or again.
+// take returns up to maxChanges events, or again if a complete resync is needed.
 func (f *feed) take() (events []model.Event, again bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -95,17 +95,17 @@ func (f *feed) take() (events []model.Event, again bool) {
 	return events, false
 }
 
-// assigned is what one stream has sent: tasks, and secrets and configs by their users.
+// assigned tracks what one stream has sent: tasks, and secrets and configs with the tasks that use them.
 type assigned struct {
-	// ask returns a driver's value of a secret for a task, as the node shall know it; nil
-	// when there is none.
+	// ask fetches a secret's value for a task from its driver and returns the secret to send to
+	// the node, or nil if there is no value.
 	ask     func(*api.Secret, *api.Task) *api.Secret
 	tasks   map[string]bool
 	secrets map[string]map[string]bool // secret id, task ids
 	configs map[string]map[string]bool
 }
 
-// Assignments streams what the calling node shall run: first everything, then changes.
+// Assignments streams the calling node's assignments: first the complete set, then changes.
 func (d *Dispatcher) Assignments(req *api.AssignmentsRequest, stream api.Dispatcher_AssignmentsServer) error {
 	ctx := stream.Context()
 	nodeID, _, err := d.cfg.Caller(ctx)
@@ -132,7 +132,7 @@ func (d *Dispatcher) Assignments(req *api.AssignmentsRequest, stream api.Dispatc
 	f.restart()
 	version := 0
 	var sent *assigned
-	var turn <-chan time.Time // set while changes wait for it
+	var turn <-chan time.Time // non-nil while changes are rate-limited
 	for {
 		select {
 		case <-ctx.Done():
@@ -144,7 +144,7 @@ func (d *Dispatcher) Assignments(req *api.AssignmentsRequest, stream api.Dispatc
 		case <-turn:
 			turn = nil
 		case <-f.wake:
-			if turn == nil && sent != nil { // the first message waits for nobody
+			if turn == nil && sent != nil { // the first message is not rate-limited
 				turn = t.nextTurn()
 			}
 			if turn != nil {
@@ -170,7 +170,7 @@ func (d *Dispatcher) Assignments(req *api.AssignmentsRequest, stream api.Dispatc
 	}
 }
 
-// nextTurn returns what tells when a stream may send; nil if it may at once.
+// nextTurn returns a channel that fires when a stream may send, or nil if it may send now.
 func (t *term) nextTurn() <-chan time.Time {
 	if wait := t.sends.Reserve().Delay(); wait > 0 {
 		return time.After(wait)
@@ -183,7 +183,7 @@ func (d *Dispatcher) Tasks(*api.TasksRequest, api.Dispatcher_TasksServer) error 
 	return status.Error(codes.Unimplemented, "use Assignments")
 }
 
-// complete returns everything that a node shall have.
+// complete returns all assignments of a node.
 func (a *assigned) complete(view *store.Snapshot, nodeID string) []*api.AssignmentChange {
 	var changes []*api.AssignmentChange
 	for task := range view.TasksByNode(nodeID) {
@@ -241,12 +241,12 @@ func (a *assigned) add(view *store.Snapshot, task *api.Task) []*api.AssignmentCh
 	return append(changes, updateTask(model.Hardened(trust.Given(view, logins.Given(view, task)))))
 }
 
-// secret returns what a task gets for a reference, nil when there is nothing: then the node
-// says what is missing.
+// secret returns the secret that a task gets for a reference, or nil if there is none, in which case
+// the node reports it as missing.
 func (a *assigned) secret(view *store.Snapshot, ref *api.SecretReference, task *api.Task) *api.Secret {
 	secret := view.Secret(ref.GetSecretId())
 	if secret.GetSpec().GetDriver() == nil || a.secrets[secret.GetId()] != nil {
-		return secret // stored, or given to another task of the node for all
+		return secret // stored, or a reusable value already sent to the node
 	}
 	return a.ask(secret, task)
 }
@@ -272,7 +272,7 @@ func (d *Dispatcher) asker(ctx context.Context) func(*api.Secret, *api.Task) *ap
 	}
 }
 
-// hold notes a user and reports whether it is the first.
+// hold records that a task uses id and reports whether it is the first to do so.
 func hold(users map[string]map[string]bool, id, taskID string) bool {
 	first := users[id] == nil
 	if first {
@@ -282,7 +282,7 @@ func hold(users map[string]map[string]bool, id, taskID string) bool {
 	return first
 }
 
-// release returns the removals of what nobody but the task used.
+// release returns removals for the secrets and configs that only this task used.
 func (a *assigned) release(taskID string) []*api.AssignmentChange {
 	var changes []*api.AssignmentChange
 	for id, users := range a.secrets {
@@ -325,7 +325,7 @@ func removeTask(id string) *api.AssignmentChange {
 func sameButStatus(a, b *api.Task) bool {
 	a, b = model.CopyTask(a), model.CopyTask(b)
 	a.Meta, a.Status, b.Meta, b.Status = nil, nil, nil, nil
-	if a.Spec == b.Spec { // most tasks share what is large, and then nothing needs to be compared
+	if a.Spec == b.Spec { // most tasks share the large fields, which then need no deep comparison
 		a.Spec, b.Spec = nil, nil
 	}
 	if a.ServiceAnnotations == b.ServiceAnnotations {

@@ -19,8 +19,8 @@ import (
 	"github.com/skep-dev/skep/platform/wire"
 )
 
-// AttachNetwork makes a task that stands for a container which a node started by itself
-// and wants in a network of the swarm. The node learns its addresses as an assignment.
+// AttachNetwork creates a task that represents a standalone container's attachment to a swarm
+// network. The node receives the addresses as an assignment.
 func (d *Dispatcher) AttachNetwork(ctx context.Context, req *api.AttachNetworkRequest) (*api.AttachNetworkResponse, error) {
 	nodeID, _, err := d.cfg.Caller(ctx)
 	if err != nil {
@@ -82,14 +82,14 @@ func (d *Dispatcher) AttachNetwork(ctx context.Context, req *api.AttachNetworkRe
 	return &api.AttachNetworkResponse{AttachmentId: id}, nil
 }
 
-// Every node that has a network hears all names in it: what a container may have of them is
-// bounded, far above what people need. No name of DNS is longer.
+// Limits on a container's names, which are sent to every node on the network. They are far above
+// practical needs; maxNameBytes is the maximum length of a DNS name.
 const (
 	maxNames     = 128
 	maxNameBytes = 255
 )
 
-// boundNames refuses more or longer names of a container than nodes are told.
+// boundNames rejects container names that exceed maxNames or maxNameBytes.
 func boundNames(names []string) error {
 	if len(names) > maxNames {
 		return status.Errorf(codes.InvalidArgument, "%d names of a container in a network, at most %d are allowed", len(names), maxNames)
@@ -102,12 +102,12 @@ func boundNames(names []string) error {
 	return nil
 }
 
-// refusalTimeout bounds how long a call waits to see whether an attachment can have an
-// address. Without a word by then it is up to the node how long to wait.
+// refusalTimeout limits how long a call waits for an attachment's address allocation. Without a
+// result by then, the call succeeds and the node decides how long to wait.
 const refusalTimeout = 2 * time.Second
 
-// refusal waits until a new attachment has its addresses and returns an empty text, or why it
-// cannot have any.
+// refusal waits for a new attachment's allocation. It returns the reason if that fails, and "" on
+// success or timeout.
 func refusal(ctx context.Context, cursor *replica.Cursor, id string) string {
 	ctx, cancel := context.WithTimeout(ctx, refusalTimeout)
 	defer cancel()
@@ -158,7 +158,7 @@ func attachmentOf(tx *store.Tx, nodeID, id string) (*api.Task, error) {
 	}
 }
 
-// RenameAttachments changes the names by which all nodes know a container of the calling one.
+// RenameAttachments changes the swarm-wide DNS names of a container on the calling node.
 func (n *networks) RenameAttachments(ctx context.Context, req *skepv1.RenameAttachmentsRequest) (*skepv1.RenameAttachmentsResponse, error) {
 	nodeID, _, err := n.d.cfg.Caller(ctx)
 	if err != nil {

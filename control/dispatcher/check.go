@@ -23,10 +23,10 @@ const checkTimeout = 10 * time.Second
 type check struct {
 	waiting map[string]bool
 	answers map[string]*skepv1.CheckedRequest
-	done    chan struct{} // closed when nobody is waited for
+	done    chan struct{} // closed when waiting is empty
 }
 
-// answer notes what a node said, nil for nothing. Callers hold mu.
+// answer records a node's response, or nil for none. Callers hold mu.
 func (c *check) answer(nodeID string, a *skepv1.CheckedRequest) {
 	if !c.waiting[nodeID] {
 		return
@@ -40,8 +40,8 @@ func (c *check) answer(nodeID string, a *skepv1.CheckedRequest) {
 	}
 }
 
-// order returns the oldest check that a node was not asked for yet, with the digest of
-// what it has been told then, or nil. Callers hold mu.
+// order returns the oldest check not yet sent to a node, with the digest of the state that the node
+// should have by then, or nil. Callers hold mu.
 func (n *networks) order(w *watcher) *skepv1.CheckOrder {
 	if len(w.checks) == 0 {
 		return nil
@@ -54,14 +54,14 @@ func (n *networks) order(w *watcher) *skepv1.CheckOrder {
 	return &skepv1.CheckOrder{Id: id, Digest: netplan.Digest(u)}
 }
 
-// abandon ends waiting for a node that went away. Callers hold mu.
+// abandon stops waiting for a node that disconnected. Callers hold mu.
 func (n *networks) abandon(nodeID string) {
 	for _, c := range n.checks {
 		c.answer(nodeID, nil)
 	}
 }
 
-// Check has all nodes compare their kernels with what they should hold.
+// Check asks all nodes to compare their kernel state with the desired state.
 func (n *networks) Check(ctx context.Context, req *skepv1.CheckNetworksRequest) (*skepv1.CheckNetworksResponse, error) {
 	s := n.d.cfg.State.View()
 	only, err := networksOf(s, req.GetTarget())
@@ -86,12 +86,12 @@ func (n *networks) Check(ctx context.Context, req *skepv1.CheckNetworksRequest) 
 	n.mu.Lock()
 	delete(n.checks, id)
 	answers := c.answers
-	c.answers = map[string]*skepv1.CheckedRequest{} // late answers go nowhere
+	c.answers = map[string]*skepv1.CheckedRequest{} // late responses are discarded
 	n.mu.Unlock()
 	if ctx.Err() != nil {
 		return nil, ctx.Err()
 	}
-	s = n.d.cfg.State.View() // a peer that did not answer probes may be known to be away by now
+	s = n.d.cfg.State.View() // a peer that failed its probes may have been marked down by now
 	resp := new(skepv1.CheckNetworksResponse)
 	for node := range s.Nodes() {
 		resp.Nodes = append(resp.Nodes, verdict(s, node, answers[node.GetId()], only))
@@ -105,7 +105,7 @@ func (n *networks) Check(ctx context.Context, req *skepv1.CheckNetworksRequest) 
 	return resp, nil
 }
 
-// ask sends a check to all nodes that listen; nil while not leading.
+// ask sends a check to all watching nodes. It returns nil while not leading.
 func (n *networks) ask(id string) *check {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -125,8 +125,8 @@ func (n *networks) ask(id string) *check {
 	return c
 }
 
-// Checked notes a node's answer. One that knows something else than it was told is told
-// everything again.
+// Checked records a node's check result. A node whose state differs from what it was sent gets a
+// complete resync.
 func (n *networks) Checked(ctx context.Context, req *skepv1.CheckedRequest) (*skepv1.CheckedResponse, error) {
 	nodeID, _, err := n.d.cfg.Caller(ctx)
 	if err != nil {
@@ -177,7 +177,7 @@ func networksOf(s *store.Snapshot, target string) (map[string]bool, error) {
 	return nil, model.Errorf(model.NotFound, "there is no network or service %s", target)
 }
 
-// verdict is what is known of one node's networks.
+// verdict returns the check result for one node.
 func verdict(s *store.Snapshot, node *api.Node, answer *skepv1.CheckedRequest, only map[string]bool) *skepv1.NodeNetworks {
 	out := &skepv1.NodeNetworks{NodeId: node.GetId(), NodeName: node.GetDescription().GetHostname()}
 	if answer == nil {

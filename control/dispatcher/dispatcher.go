@@ -1,10 +1,10 @@
-// Package dispatcher is the leader's side of all nodes: it registers their sessions, tells
-// them what they shall run, and takes in what they observed.
+// Package dispatcher is the leader's side of the node protocol: it registers sessions, sends
+// nodes their assignments, and receives their status reports.
 //
-// One goroutine, Run, follows the state and hands changes to the sessions they concern, so
-// the cost of a change does not grow with the number of nodes; another writes what nodes
-// report, as many reports at once as came in while the last write was in flight. Who runs
-// what is decided in control/manager.
+// One goroutine, Run, follows the state and routes changes to the affected sessions, so
+// the cost of a change does not grow with the number of nodes. Another writes the reports,
+// batching all that arrived while the previous write was in flight. Task placement is
+// decided in control/manager.
 package dispatcher
 
 import (
@@ -26,20 +26,20 @@ import (
 // Config is what a Dispatcher works with; all fields are required but Addr, FormerLeader, Secret and Registerer.
 type Config struct {
 	State replica.State
-	// Members returns the managers, for nodes to know whom they can talk to.
+	// Members returns the managers that nodes can connect to.
 	Members func() []*api.RaftMember
-	// MembersChanged returns a channel that is closed when Members may return others.
+	// MembersChanged returns a channel that is closed when the result of Members may have changed.
 	MembersChanged func() <-chan struct{}
-	// NodeID is this manager's, noted in what it applies.
+	// NodeID is this manager's node ID, recorded in the task statuses that it applies.
 	NodeID string
 	// Addr is the IP address at which others reach this manager; "" takes that of Members.
 	Addr string
 	// FormerLeader returns the node that led before this one, or "".
 	FormerLeader func() string
-	// Caller says which node makes a call, and from which address.
+	// Caller returns the node that made a call, and its address.
 	Caller func(ctx context.Context) (nodeID, addr string, err error)
-	// Secret asks the driver of a secret for what a task gets, and whether the node's other
-	// tasks may get the same. Nil means that there are no drivers.
+	// Secret fetches a secret's value for a task from its driver, and reports whether the node's
+	// other tasks may reuse it. Nil means that there are no drivers.
 	Secret     func(ctx context.Context, secret *api.Secret, task *api.Task) (data []byte, reuse bool, err error)
 	Log        *slog.Logger
 	Registerer prometheus.Registerer
@@ -48,15 +48,15 @@ type Config struct {
 const (
 	// graceFactor is the number of periods without a heartbeat after which a node is lost.
 	graceFactor = 3
-	// beatsApart is how far apart heartbeats are on average at least: with more than 4,000 nodes they come less
-	// often than the swarm asks. A connection that breaks tells sooner that a node is lost.
+	// beatsApart is the minimum average interval between heartbeats across all nodes: above 4,000 nodes, the
+	// period is longer than configured. A broken connection reveals a lost node sooner.
 	beatsApart = 500 * time.Microsecond
-	// The leader sends sendBurst messages with changes of assignments at once, or one for each node if these are more, and
-	// then one every sendsApart. A message and its answer cost as much as placing a task, so in a long rush each node
-	// gets several tasks at a time. The number of tasks is not limited.
+	// Assignment updates are rate-limited to a burst of sendBurst messages, or one per node if that is more, and
+	// then one every sendsApart. A message and its response cost as much as placing a task, so under sustained
+	// load each node gets several tasks per message. The number of tasks is not limited.
 	sendBurst  = 1000
 	sendsApart = time.Millisecond
-	// expireTick is how often the leader looks for silent nodes when one is about to be lost, expireMost when none is.
+	// Node deadlines are checked every expireTick when one is about to expire, and otherwise every expireMost.
 	expireTick = 250 * time.Millisecond
 	expireMost = time.Second
 	// unknownGrace is how long a node may take to find a new leader.
@@ -84,8 +84,8 @@ type Dispatcher struct {
 	term *term
 }
 
-// term is one reign of this dispatcher. Its fields are guarded by Dispatcher.mu unless
-// they say otherwise.
+// term is the dispatcher's state for one term of leadership. Its fields are guarded by
+// Dispatcher.mu unless noted otherwise.
 type term struct {
 	ctx   context.Context //nolint:containedctx // ends the streams of the term
 	nodes map[string]*node
@@ -93,7 +93,7 @@ type term struct {
 	pending *batch
 	// fed are the feeds that got something to send and were not signalled yet.
 	fed map[*feed]bool
-	// sends gives assignment streams their turns; it has a lock of its own.
+	// sends rate-limits the assignment streams; it has its own lock.
 	sends *rate.Limiter
 	// wake has a value when pending is not empty.
 	wake chan struct{}
@@ -106,8 +106,8 @@ type node struct {
 	session  string
 	heard    time.Time // when it last called
 	deadline time.Time
-	// via is the manager that forwards its session, "" if none does. Reprieve is until when it may look for another
-	// one, although its deadline has passed.
+	// via is the manager that forwards the session, or "". reprieve extends the deadline while the node
+	// fails over to another manager.
 	via      string
 	reprieve time.Time
 	// registrations limits how often the node may register again.
@@ -127,11 +127,10 @@ func New(cfg Config) *Dispatcher {
 	return d
 }
 
-// Networks is the service that tells nodes about the swarm's networks; it works while Run
-// runs.
+// Networks returns the service that sends nodes the swarm's network state. It works only during Run.
 func (d *Dispatcher) Networks() skepv1.NetworksServer { return d.networks }
 
-// Presence is the service that nodes tell about their own absence; it works while Run runs.
+// Presence returns the service by which nodes announce shutdowns and renew leases. It works only during Run.
 func (d *Dispatcher) Presence() skepv1.PresenceServer { return &presence{d: d} }
 
 // Run dispatches for one term of leadership, until ctx ends.
@@ -212,7 +211,7 @@ func (n *node) changedNow() {
 	n.changed = make(chan struct{})
 }
 
-// follow hands the changes of the state to those they concern.
+// follow routes state changes to the affected sessions.
 func (d *Dispatcher) follow(ctx context.Context, t *term, cursor *replica.Cursor) error {
 	for {
 		events, reset, err := cursor.Next(ctx)
@@ -272,7 +271,7 @@ func (t *term) deliver(e model.Event) {
 			return // a task never changes its node
 		}
 	case model.Resources:
-		if isLogin(e.Old) || isLogin(e.New) { // tasks may be waiting for it; people change it rarely
+		if isLogin(e.Old) || isLogin(e.New) { // tasks may be waiting for it, and logins rarely change
 			for _, n := range t.nodes {
 				if n.feed != nil {
 					n.feed.restart()
@@ -289,7 +288,7 @@ func isLogin(o model.Object) bool {
 	return ok && r.GetKind() == logins.Kind
 }
 
-// managers lists the managers as nodes hear of them.
+// managers returns the manager list that is sent to nodes.
 func (d *Dispatcher) managers() []*api.WeightedPeer {
 	members := d.cfg.Members()
 	out := make([]*api.WeightedPeer, 0, len(members))

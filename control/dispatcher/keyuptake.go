@@ -12,8 +12,8 @@ type uptake struct {
 	waiting map[string]bool
 }
 
-// KeysTaken returns when the nodes that were there when keys last changed have programmed all network
-// keys of a version of the state, or with the error of ctx. It waits as long as this manager does not lead.
+// KeysTaken blocks until the nodes that were present at the last key change have programmed all network keys
+// as of a state version, or returns ctx's error. It keeps waiting while this manager is not the leader.
 func (d *Dispatcher) KeysTaken(ctx context.Context, version uint64) error {
 	return d.networks.keysTaken(ctx, version)
 }
@@ -38,7 +38,7 @@ func (n *networks) keysTaken(ctx context.Context, version uint64) error {
 	}
 }
 
-// wakeTaken has those look again who wait for keys to be programmed. Callers hold mu.
+// wakeTaken wakes the callers that are blocked in KeysTaken. Callers hold mu.
 func (n *networks) wakeTaken() {
 	if n.changed != nil {
 		close(n.changed)
@@ -67,9 +67,8 @@ func (n *networks) keysProgrammed(nodeID string, version uint64) {
 	}
 }
 
-// nodeChanged stops waiting for a node that was removed. One that falls silent may be back soon, and
-// its containers run on meanwhile: others must not send with keys that it does not have. Callers
-// hold mu.
+// nodeChanged stops waiting for a node that was removed. An unresponsive node is still waited for: it may
+// return soon and its containers keep running, so peers must not use keys that it lacks. Callers hold mu.
 func (n *networks) nodeChanged(nodeID string) {
 	if !n.table.Knows(nodeID) {
 		n.left(nodeID, n.version)

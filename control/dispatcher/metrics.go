@@ -10,8 +10,8 @@ import (
 
 type metrics struct {
 	sessions prometheus.Gauge
-	// scheduling has Docker's name and, like there, ends when the leader hears of the start:
-	// clocks of two machines are never compared.
+	// scheduling has Docker's name and, as in Docker, ends when the leader receives the report of the
+	// start, so that the clocks of two hosts are never compared.
 	scheduling prometheus.Histogram
 	// convergence has one observation for each update of each node.
 	convergence prometheus.Histogram
@@ -43,12 +43,12 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 	return m
 }
 
-// started returns the time that a task took to run by now, if it is a report of its start
-// that replaces old.
+// started returns the time from a task's creation to now, if the change from old to task reports that
+// it has started running.
 func started(old, task *api.Task, now time.Time) (time.Duration, bool) {
 	if task == nil || old.GetStatus().GetState() >= api.TaskState_RUNNING || task.GetStatus().GetState() != api.TaskState_RUNNING || old.GetMeta().GetCreatedAt() == nil {
 		return 0, false
 	}
 	took := now.Sub(old.GetMeta().GetCreatedAt().AsTime())
-	return took, took >= 0 // a clock that was set back tells nothing
+	return took, took >= 0 // negative if the clock was set back
 }

@@ -16,8 +16,8 @@ import (
 	"github.com/skep-dev/skep/core/netmap"
 )
 
-// networks tells nodes what they must know of the swarm's networks, and keeps account of
-// what they have programmed. It implements skepv1.NetworksServer while a term runs.
+// networks sends nodes the network state that they need, and tracks what they have programmed.
+// It implements skepv1.NetworksServer during a term.
 type networks struct {
 	skepv1.UnimplementedNetworksServer
 
@@ -31,7 +31,7 @@ type networks struct {
 	leaving  map[string]*leaving // by task
 	checks   map[string]*check   // by id
 	uptake   uptake
-	changed  chan struct{} // closed when uptake or version changed; nil while nobody waits
+	changed  chan struct{} // closed when uptake or version changes; nil without waiters
 }
 
 // watcher is one open stream. What waits for it is bounded by the records of its networks.
@@ -39,12 +39,12 @@ type watcher struct {
 	nodeID    string
 	keys      map[netmap.Key]bool
 	withdrawn []string
-	checks    []string // ids of checks that it was not asked for yet
+	checks    []string // IDs of checks not yet sent
 	acked     uint64
-	// dirty is when keys began to fill; marks are the updates sent since and not reported.
+	// dirty is when keys became non-empty; marks are the updates that were sent but not yet acknowledged.
 	dirty time.Time
 	marks []mark
-	wake  chan struct{} // has a value when there is something
+	wake  chan struct{} // signaled when there is something to send
 }
 
 // mark is an update that was sent: its version, and since when it had been due.
@@ -53,7 +53,7 @@ type mark struct {
 	due     time.Time
 }
 
-// leaving is a task that is to stop, and the nodes that may still lead connections to it.
+// leaving is a task that is about to stop, and the nodes that may still route connections to it.
 type leaving struct {
 	nodeID  string
 	version uint64
@@ -67,7 +67,7 @@ func (w *watcher) signal() {
 	}
 }
 
-// follow keeps the table for one term.
+// follow maintains the table for one term.
 func (n *networks) follow(ctx context.Context, cursor *replica.Cursor) error {
 	n.begin(cursor)
 	defer n.end()
@@ -84,7 +84,7 @@ func (n *networks) follow(ctx context.Context, cursor *replica.Cursor) error {
 	}
 }
 
-// begin builds the table anew; open streams, which know what no longer holds, are ended.
+// begin rebuilds the table and ends the open streams, whose state is now stale.
 func (n *networks) begin(cursor *replica.Cursor) {
 	s := cursor.Snapshot()
 	n.mu.Lock()
@@ -94,14 +94,14 @@ func (n *networks) begin(cursor *replica.Cursor) {
 		w.signal()
 	}
 	n.table, n.version = netmap.New(s), s.Index()
-	// What nodes have programmed, a former leader knew.
+	// Only the previous leader knew what the nodes have programmed.
 	n.uptake = uptake{}
 	n.keysChanged(n.table.Rekey())
 	n.wakeTaken()
 	n.watchers, n.leaving, n.checks = map[string]*watcher{}, map[string]*leaving{}, map[string]*check{}
 	for t := range s.Tasks() {
 		if n.table.ToStop(t.GetId()) {
-			n.leave(t.GetId()) // what a former leader heard of it is not known
+			n.leave(t.GetId()) // acknowledgements sent to the previous leader are unknown
 		}
 	}
 }
@@ -112,7 +112,7 @@ func (n *networks) end() {
 	n.table, n.watchers, n.leaving, n.checks = nil, nil, nil, nil
 }
 
-// apply takes changes over and wakes the nodes concerned.
+// apply applies events to the table and wakes the affected streams.
 func (n *networks) apply(events []model.Event, version uint64) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -146,10 +146,10 @@ func (n *networks) apply(events []model.Event, version uint64) {
 	}
 }
 
-// leave begins the withdrawal of a task that is to stop. It waits also for nodes whose daemons
-// restart or are paused: connections are led to the task there until these are back. A node that is
-// down by then is not waited for, so it delays only what was to stop when it fell silent. Callers
-// hold mu.
+// leave begins the withdrawal of a task that is about to stop. It also waits for nodes whose daemons
+// are restarting or paused, because they route connections to the task until they are back. It does
+// not wait for a node that is already down, so a lost node delays only the tasks that were stopping
+// when it became unresponsive. Callers hold mu.
 func (n *networks) leave(taskID string) {
 	if n.leaving[taskID] != nil {
 		return
@@ -164,7 +164,7 @@ func (n *networks) leave(taskID string) {
 	n.settle(taskID, l)
 }
 
-// settle tells a node that its task was withdrawn everywhere, once that is so. Callers hold mu.
+// settle notifies the task's node once all nodes have withdrawn the task. Callers hold mu.
 func (n *networks) settle(taskID string, l *leaving) {
 	if len(l.waiting) > 0 {
 		return
@@ -236,7 +236,7 @@ func (n *networks) open(nodeID string) (*watcher, *skepv1.NetworkUpdate, *netmap
 	return w, u, told
 }
 
-// take returns what waits for a watcher, nil for nothing; open is false once it is void.
+// take returns a watcher's pending update, or nil if there is none. open is false if the watcher is stale.
 func (n *networks) take(w *watcher, told *netmap.Told) (u *skepv1.NetworkUpdate, open bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -260,7 +260,7 @@ func (n *networks) take(w *watcher, told *netmap.Told) (u *skepv1.NetworkUpdate,
 	return u, true
 }
 
-// close forgets a watcher: nobody waits for it any longer.
+// close unregisters a watcher, and stops waiting for its check results.
 func (n *networks) close(w *watcher) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -279,7 +279,7 @@ func (n *networks) acked(nodeID string, version uint64) {
 	n.left(nodeID, version)
 }
 
-// left notes that a node leads no connections any longer to tasks that were to stop at a version.
+// left records that a node has stopped routing to the tasks that were withdrawn up to version.
 // Callers hold mu.
 func (n *networks) left(nodeID string, version uint64) {
 	for id, l := range n.leaving {

@@ -18,23 +18,23 @@ import (
 )
 
 const (
-	// restartPatience is how long a daemon that stops on purpose may take to be back: as long as
-	// an upgrade and the start of a slow machine's daemon take.
+	// restartPatience is the time allowed for a planned daemon restart: enough for an upgrade and
+	// startup on a slow host.
 	restartPatience = 40 * time.Second
-	// fewest and more than half of the nodes have to fall silent together for that to be no
-	// reason to replace what they run.
+	// fewest is the minimum size of a mass outage. If at least this many nodes, and more than half of
+	// all, become unresponsive together, their tasks are not rescheduled.
 	fewest = 3
-	// fenceLease is how long fenced tasks run on when no manager hears of their node: as long
-	// as its daemon may take to restart.
+	// fenceLease is how long fenced tasks keep running while their node cannot reach a manager: as
+	// long as a daemon restart may take.
 	fenceLease = restartPatience
-	// leaseMargin is waited after a lease: the two machines' clocks do not run at the same speed,
-	// and killing takes time.
+	// leaseMargin is added to a lease to allow for clock drift between the hosts, and for the time
+	// it takes to kill tasks.
 	leaseMargin = 5 * time.Second
-	// aloneFor is how long some of them may stay away once most are back.
+	// aloneFor is how long the remaining nodes of a mass outage may stay away once most are back.
 	aloneFor = time.Minute
 )
 
-// The status messages of nodes that are not there.
+// Status messages of absent nodes.
 const (
 	failureMessage = "heartbeat failure"
 	restartMessage = "its daemon restarts, and its containers run on"
@@ -43,18 +43,18 @@ const (
 	unfoundMessage = `heartbeat failure for node in "unknown" state`
 )
 
-// absent are the nodes without a session that may come back soon. All times are this leader's
-// own: the next one waits anew.
+// absent tracks the nodes without a session that may return soon. All times are local to this
+// leader; a new leader restarts the timeouts.
 type absent struct {
-	// away are those whose daemons stopped on purpose, and when they should be back.
+	// away holds the nodes in a planned daemon restart, and their deadlines.
 	away map[string]time.Time
-	// held are those that fell silent together with most others, and when they were last heard. That is zero if it
-	// was before this leader began.
+	// held holds the nodes lost in a mass outage, and their last contact, which is zero if it was before
+	// this term.
 	held map[string]time.Time
-	// leases says of nodes that end their fenced tasks by themselves by when they have, unless
-	// they are heard again. Also of those that are there.
+	// leases holds, for each node that stops its fenced tasks by itself, the time by which it will have
+	// done so unless it renews the lease. It includes connected nodes.
 	leases map[string]time.Time
-	// most is when most nodes were last silent.
+	// most is the last time that most nodes were unresponsive.
 	most time.Time
 }
 
@@ -79,8 +79,8 @@ func (a *absent) found(id string) {
 	delete(a.held, id)
 }
 
-// relyOn notes whether a node that describes itself so ends its fenced tasks by itself. Whatever
-// lease it has was granted before now, perhaps by another leader.
+// relyOn records whether a node, according to its description, stops its fenced tasks by itself. Any
+// lease that it holds was granted before now, possibly by another leader.
 func (a *absent) relyOn(id string, description *api.NodeDescription, now time.Time) {
 	if description.GetEngine().GetLabels()[model.LeaseLabel] != "true" {
 		delete(a.leases, id)
@@ -89,7 +89,7 @@ func (a *absent) relyOn(id string, description *api.NodeDescription, now time.Ti
 	a.leases[id] = now.Add(fenceLease + leaseMargin)
 }
 
-// expireLeases says of silent nodes whose leases are over that their fenced tasks have stopped.
+// expireLeases records, for each down node whose lease has expired, that its fenced tasks have stopped.
 // Callers hold Dispatcher.mu.
 func (t *term) expireLeases(view *store.Snapshot, now time.Time) {
 	for id, over := range t.leases {
@@ -112,12 +112,12 @@ func drained(view *store.Snapshot, id string) bool {
 	return view.Node(id).GetSpec().GetAvailability() == api.NodeSpec_DRAIN
 }
 
-// silent reports whether a node has not been heard for half of its grace: nodes that were cut off at one moment are not
-// lost at one moment.
+// silent reports whether a node has had no contact for half of its grace period. The lower threshold is needed
+// because nodes that are cut off at the same moment expire at different times.
 func (n *node) silent(now time.Time) bool { return now.Sub(n.heard) > n.deadline.Sub(n.heard)/2 }
 
-// mostSilent reports whether most nodes are silent; missing ones were not heard at all. Drained nodes do not count, and
-// neither do those that were last heard before a time: their silence has another cause.
+// mostSilent reports whether most nodes are unresponsive; missing lists those that never connected. It ignores
+// drained nodes, and held nodes whose last contact was before since, because their outage has another cause.
 func (t *term) mostSilent(view *store.Snapshot, now, since time.Time, missing []string) bool {
 	var silent, all int
 	count := func(id string, isSilent bool) {
@@ -145,8 +145,8 @@ func (t *term) mostSilent(view *store.Snapshot, now, since time.Time, missing []
 	return silent >= fewest && 2*silent > all
 }
 
-// expiredNodes returns the nodes whose deadline has passed. A node whose session went through a manager that has
-// fallen silent too may be healthy, so it first gets the time to find another manager.
+// expiredNodes returns the nodes whose deadline has passed. A node whose session went through a manager that is
+// also unresponsive may be healthy, so it first gets time to fail over to another manager.
 func (t *term) expiredNodes(now time.Time) []string {
 	var ids []string
 	for id, n := range t.nodes {
@@ -176,8 +176,8 @@ func (t *term) hold(id string, heard time.Time) {
 	t.lose(id, orch.HeldMessage)
 }
 
-// expire marks nodes down whose heartbeats have stopped. Time in which this process did not run (a paused
-// machine, a stopped process) is nobody's silence: heartbeats could not be heard then.
+// expire marks nodes down whose heartbeats have stopped. Time during which this process did not run (a paused
+// host, a stopped process) does not count against nodes, because it could not receive their heartbeats.
 func (d *Dispatcher) expire(ctx context.Context, t *term) error {
 	began := time.Now()
 	var formerChecked, unknownChecked bool
@@ -206,8 +206,8 @@ func (d *Dispatcher) expire(ctx context.Context, t *term) error {
 	}
 }
 
-// expireNow looks at all nodes once, after a time in which none could be heard. It returns when the first
-// of those that are there would be lost.
+// expireNow checks all nodes once, extending their deadlines by the time this process was stalled. It
+// returns the earliest deadline of a connected node, but no later than expireMost from now.
 func (d *Dispatcher) expireNow(t *term, now time.Time, stalled time.Duration) (next time.Time) {
 	view := d.cfg.State.View()
 	d.mu.Lock()
@@ -215,7 +215,7 @@ func (d *Dispatcher) expireNow(t *term, now time.Time, stalled time.Duration) (n
 	t.expireLeases(view, now)
 	next = now.Add(expireMost)
 	for _, n := range t.nodes {
-		unheard := max(0, min(stalled, now.Sub(n.heard))) // a node may have been heard after the stall
+		unheard := max(0, min(stalled, now.Sub(n.heard))) // a heartbeat may have arrived after the stall
 		n.heard, n.deadline = n.heard.Add(unheard), n.deadline.Add(unheard)
 	}
 	expired := t.expiredNodes(now)
@@ -263,7 +263,7 @@ func (d *Dispatcher) expireNow(t *term, now time.Time, stalled time.Duration) (n
 	return next
 }
 
-// endSession ends what a node has open. Callers hold mu.
+// endSession ends a node's session and its streams. Callers hold mu.
 func (d *Dispatcher) endSession(t *term, id string, n *node) {
 	delete(t.nodes, id)
 	n.session = ""
@@ -289,7 +289,7 @@ func (d *Dispatcher) downFormerLeader(t *term) {
 	}
 }
 
-// downUnknown marks nodes down that did not come to this leader.
+// downUnknown marks nodes down that have not registered with this leader.
 func (d *Dispatcher) downUnknown(t *term, now time.Time) {
 	view, members := d.cfg.State.View(), d.cfg.Members()
 	d.mu.Lock()
@@ -300,7 +300,7 @@ func (d *Dispatcher) downUnknown(t *term, now time.Time) {
 		switch {
 		case node.GetStatus().GetState() != api.NodeStatus_UNKNOWN || t.nodes[id] != nil || node.GetDescription() == nil:
 		case node.GetRole() == api.NodeRole_MANAGER && !slices.ContainsFunc(members, func(m *api.RaftMember) bool { return m.GetNodeId() == id }):
-			t.lose(id, unfoundMessage) // given up by --force-new-cluster, so its silence says nothing about the network
+			t.lose(id, unfoundMessage) // dropped by --force-new-cluster, so no evidence of a network outage
 		default:
 			missing = append(missing, id)
 		}
@@ -322,7 +322,7 @@ type presence struct {
 	d *Dispatcher
 }
 
-// Leave notes that the calling node's daemon stops on purpose, before it answers.
+// Leave records a planned shutdown of the calling node's daemon, and returns once that is committed.
 func (p *presence) Leave(ctx context.Context, req *skepv1.LeaveRequest) (*skepv1.LeaveResponse, error) {
 	d := p.d
 	nodeID, _, err := d.cfg.Caller(ctx)
@@ -353,7 +353,7 @@ func (p *presence) Leave(ctx context.Context, req *skepv1.LeaveRequest) (*skepv1
 	return &skepv1.LeaveResponse{Patience: durationpb.New(patience)}, nil
 }
 
-// Lease gives the calling node's fenced tasks time.
+// Lease renews the lease of the calling node's fenced tasks.
 func (p *presence) Lease(ctx context.Context, req *skepv1.LeaseRequest) (*skepv1.LeaseResponse, error) {
 	d := p.d
 	nodeID, _, err := d.cfg.Caller(ctx)
@@ -370,8 +370,8 @@ func (p *presence) Lease(ctx context.Context, req *skepv1.LeaseRequest) (*skepv1
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	// Later than the node's own end of the lease, which it counts from before its call. A node
-	// that has just begun to keep leases says so in its next description.
+	// This is later than the node's own expiry, which it counts from before the call. A node that
+	// has only just enabled leases reports that in its next description.
 	if _, kept := t.leases[nodeID]; kept {
 		t.leases[nodeID] = time.Now().Add(fenceLease + leaseMargin)
 	}

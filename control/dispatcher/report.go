@@ -85,8 +85,8 @@ func (d *Dispatcher) reportAndWait(ctx context.Context, t *term, nodeID string, 
 	}
 }
 
-// UpdateTaskStatus takes in what a node observed of its tasks. It returns before that is
-// written; a node reports everything again when it registers.
+// UpdateTaskStatus accepts a node's task status reports. It returns before they are committed;
+// a node resends all statuses when it registers.
 func (d *Dispatcher) UpdateTaskStatus(ctx context.Context, req *api.UpdateTaskStatusRequest) (*api.UpdateTaskStatusResponse, error) {
 	nodeID, _, err := d.cfg.Caller(ctx)
 	if err != nil {
@@ -166,8 +166,8 @@ func (d *Dispatcher) commit(ctx context.Context, b *batch) error {
 	return d.edit(ctx, b.order, func(tx *store.Tx, id string) model.Object { return d.reportedTask(tx, id, b.tasks[id]) })
 }
 
-// edit replaces records by what change makes of them, nil for no change, in as many entries of the
-// log as they need.
+// edit replaces each record with the result of change, unless that is nil, using as many raft
+// entries as needed.
 func (d *Dispatcher) edit(ctx context.Context, ids []string, change func(tx *store.Tx, id string) model.Object) error {
 	for len(ids) > 0 {
 		done := 0
@@ -206,7 +206,7 @@ func (d *Dispatcher) edit(ctx context.Context, ids []string, change func(tx *sto
 	return nil
 }
 
-// reportedNode returns a node with what was reported of it, nil for nothing new.
+// reportedNode returns the node with the report applied, or nil if nothing changes.
 func reportedNode(tx *store.Tx, id string, r *nodeReport) model.Object {
 	old := tx.Snapshot().Node(id)
 	if old == nil {
@@ -226,7 +226,7 @@ func reportedNode(tx *store.Tx, id string, r *nodeReport) model.Object {
 	return node
 }
 
-// reportedTask returns a task, which may be gone, with what was reported of it; nil for nothing new.
+// reportedTask returns the task with the reported status applied, or nil if it is gone or nothing changes.
 func (d *Dispatcher) reportedTask(tx *store.Tx, id string, s *api.TaskStatus) model.Object {
 	old := tx.Snapshot().Task(id)
 	if old == nil || s.GetState() < old.GetStatus().GetState() || sameStatus(old.GetStatus(), s) {
@@ -236,13 +236,13 @@ func (d *Dispatcher) reportedTask(tx *store.Tx, id string, s *api.TaskStatus) mo
 		d.cfg.Log.Debug("task changed", slog.String("task_id", old.GetId()), slog.String("state", model.StateName(s.GetState())))
 	}
 	task := model.CopyTask(old)
-	task.Status = s // which nobody else has
+	task.Status = s // not shared, so it may be modified
 	task.Status.AppliedBy = d.cfg.NodeID
 	task.Status.AppliedAt = timestamppb.New(tx.Now())
 	return task
 }
 
-// sameStatus reports whether a report says nothing new.
+// sameStatus reports whether a reported status equals the stored one.
 func sameStatus(old, s *api.TaskStatus) bool {
 	if old.GetState() != s.GetState() {
 		return false
@@ -252,7 +252,7 @@ func sameStatus(old, s *api.TaskStatus) bool {
 	return proto.Equal(o, s)
 }
 
-// markUnknown notes at the start of a term that nobody knows how the nodes are.
+// markUnknown moves all ready nodes to the unknown state at the start of a term.
 func (d *Dispatcher) markUnknown(ctx context.Context) error {
 	var ids []string
 	for node := range d.cfg.State.View().Nodes() {

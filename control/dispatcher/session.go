@@ -41,7 +41,7 @@ func (d *Dispatcher) Session(req *api.SessionRequest, stream api.Dispatcher_Sess
 	t.relyOn(nodeID, req.GetDescription(), time.Now())
 	n.via, n.reprieve = wire.CallerForwarder(ctx), time.Time{}
 	d.mu.Unlock()
-	if nodeID == d.cfg.NodeID { // it calls itself: what counts is where others reach it
+	if nodeID == d.cfg.NodeID { // a local call: use the address at which other nodes reach it
 		for _, m := range d.cfg.Members() {
 			if m.GetNodeId() == nodeID {
 				addr = cmp.Or(d.cfg.Addr, m.GetAddr())
@@ -73,7 +73,7 @@ func (d *Dispatcher) Session(req *api.SessionRequest, stream api.Dispatcher_Sess
 		}
 		select {
 		case <-changed:
-		case <-managers: // at once: this manager may be the only one that the node knows, and the next to go
+		case <-managers: // send immediately: the node may know only this manager, which may be the next to leave
 		case <-n.ended:
 			return d.whyEnded(t, n, nodeID)
 		case <-t.ctx.Done():
@@ -119,7 +119,7 @@ func (d *Dispatcher) register(nodeID, session string) (*term, *node, string, err
 		if !fresh.registrations.AllowN(now, 1) {
 			return nil, nil, "", status.Errorf(codes.Unavailable, "node %s exceeded rate limit count of registrations", nodeID)
 		}
-		n.session = "" // the old streams find out
+		n.session = "" // invalidates the old streams
 		n.end()
 	}
 	var err error
@@ -150,8 +150,8 @@ func (d *Dispatcher) check(nodeID, session string) (*term, *node, error) {
 	return d.term, n, nil
 }
 
-// lostStream shortens the patience with a node whose connection broke: it must be back
-// within the grace of one lost node, or it counts as lost.
+// lostStream shortens the deadline of a node whose connection broke: it must reconnect within one
+// grace period, or it is marked down.
 func (d *Dispatcher) lostStream(t *term, n *node, session string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -163,10 +163,10 @@ func (d *Dispatcher) lostStream(t *term, n *node, session string) {
 	}
 }
 
-// networkKeys are the cluster's network keys for a node. Skep's nodes are told per network what
-// they share with others, and not what that is derived from. Docker Engines insist on keys for
-// encrypted overlays, though they are in none that Skep's nodes are in: theirs are others, which
-// follow from the cluster's so that all have the same.
+// networkKeys returns the cluster's network keys for a node. Skep nodes receive per-network keys and
+// never the overlay keys that those are derived from. Docker Engines require keys for encrypted
+// overlays, although they share no such overlay with Skep nodes. They get separate keys, derived from
+// the cluster's so that all Engines have the same.
 func networkKeys(c *api.Cluster, n *api.Node) []*api.EncryptionKey {
 	foreign := model.Foreign(n.GetDescription())
 	var out []*api.EncryptionKey
@@ -201,10 +201,10 @@ func (d *Dispatcher) period() time.Duration {
 	return model.DefaultHeartbeat
 }
 
-// grace returns how long a node may be silent.
+// grace returns how long a node may go without a heartbeat.
 func (d *Dispatcher) grace(period time.Duration) time.Duration { return graceFactor * period }
 
-// Heartbeat keeps a session alive and says when the next beat is due.
+// Heartbeat keeps a session alive and returns the time until the next heartbeat.
 func (d *Dispatcher) Heartbeat(ctx context.Context, req *api.HeartbeatRequest) (*api.HeartbeatResponse, error) {
 	nodeID, _, err := d.cfg.Caller(ctx)
 	if err != nil {
