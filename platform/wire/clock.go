@@ -8,15 +8,15 @@ import (
 	"google.golang.org/grpc/metadata"
 )
 
-// clockHeader carries the time of a manager in its answer.
+// clockHeader is the response header that carries a manager's time.
 const clockHeader = "skep-time"
 
-// SendClock adds a manager's time to the answer of a call, for nodes whose clocks are wrong.
+// SendClock adds the manager's time to the response headers, so that nodes can detect clock skew.
 func SendClock(ctx context.Context, now time.Time) error {
 	return grpc.SetHeader(ctx, metadata.Pairs(clockHeader, now.UTC().Format(time.RFC3339)))
 }
 
-// ClockIn returns the time that came with an answer, zero where none did, as from Docker.
+// ClockIn returns the time in a response header, or zero if there is none, as with Docker managers.
 func ClockIn(header metadata.MD) time.Time {
 	for _, text := range header.Get(clockHeader) {
 		if at, err := time.Parse(time.RFC3339, text); err == nil {

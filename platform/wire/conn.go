@@ -17,23 +17,23 @@ import (
 	"google.golang.org/grpc/test/bufconn"
 )
 
-// Bounds of a server. A message or connection beyond them is refused by gRPC.
+// Server limits. gRPC rejects messages and connections that exceed them.
 const (
 	maxReceive = 4 << 20
 	// maxStreams bounds the calls in flight on one connection.
 	maxStreams = 1 << 16
-	// readBuffer is what a connection keeps to read into. TLS has a buffer of its own below it, so that a
-	// larger one would save no call of the system.
+	// readBuffer is the read buffer size per connection. TLS has its own buffer underneath, so a larger one would save
+	// no system calls.
 	readBuffer = 2 << 10
-	// writeBuffer is what a manager's connection takes while it writes. When it writes to all nodes, each has one.
+	// writeBuffer is the buffer size that a manager's connection holds while writing. A broadcast uses one per node.
 	writeBuffer = 8 << 10
-	// streamWindow and connWindow are what may be under way before it is read. Unless they are given, gRPC
-	// measures the network with a ping after each message, which costs as much as a small call.
+	// streamWindow and connWindow are static flow control windows. Without them gRPC estimates the bandwidth-delay
+	// product with a ping after each message, which costs as much as a small call.
 	streamWindow = 4 << 20
 	connWindow   = 8 << 20
-	// localBuffer is what a connection within the process holds each way.
+	// localBuffer is the buffer size of an in-process connection, in each direction.
 	localBuffer = 64 << 10
-	// handshakeTimeout ends connections that do not become TLS.
+	// handshakeTimeout closes connections that do not complete the TLS handshake.
 	handshakeTimeout = 10 * time.Second
 )
 
@@ -49,21 +49,21 @@ func NewServer(guard *Guard) *grpc.Server {
 		grpc.WriteBufferSize(writeBuffer),
 		grpc.StaticStreamWindowSize(streamWindow),
 		grpc.StaticConnWindowSize(connWindow),
-		// A peer that vanished without a word is found within 20 s or so; heartbeats tell sooner that a node is
-		// lost. A manager that is busy must not take its nodes for vanished: it would then have them all connect again.
+		// Keepalives detect a dead peer in about 20 s; heartbeats detect a lost node sooner. A shorter timeout could make
+		// a busy manager drop healthy nodes, which would then all reconnect.
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: 10 * time.Second, Timeout: 10 * time.Second}),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: time.Second, PermitWithoutStream: true}),
 	)...)
 }
 
-// transport makes credentials that offer HTTP/2 by ALPN but do not insist on it, as grpc does
-// otherwise: a Docker Engine (seen with 20.10) negotiates it only until its certificate is
-// renewed, on both sides, and would be lost then until it is restarted.
+// transport returns credentials that offer HTTP/2 through ALPN but, unlike gRPC's default, do not require it. Docker
+// Engine (seen with 20.10) stops negotiating ALPN, as client and server, once its certificate is renewed, and would
+// be unreachable until restarted.
 func transport(config *tls.Config) credentials.TransportCredentials {
 	return experimental.NewTLSWithALPNDisabled(config)
 }
 
-// AnyRole is the server name that stands for every node of the swarm.
+// AnyRole is the server name that matches any node of the swarm.
 const AnyRole = ""
 
 // Dial connects to a manager by its certificate's server name, or to any node with AnyRole.
@@ -72,8 +72,8 @@ func Dial(creds *Credentials, addr, serverName string) (*grpc.ClientConn, error)
 	return dial(creds.Network, addr, creds.ClientTLS(serverName))
 }
 
-// DialUnverified connects without checking who answers: only to fetch the root
-// certificate that a join token pins. The network is TCP when nil.
+// DialUnverified connects without verifying the server. Use it only to fetch the root certificate that a join token
+// pins. A nil network means TCP.
 func DialUnverified(network Network, addr string) (*grpc.ClientConn, error) {
 	return dial(network, addr, &tls.Config{
 		MinVersion: tls.VersionTLS12, CipherSuites: suites(), NextProtos: []string{"h2"},
@@ -110,8 +110,7 @@ type Local struct {
 	listen *bufconn.Listener
 }
 
-// NewLocal returns a local server behind a guard, which it makes local. Register services,
-// then Serve.
+// NewLocal returns an in-process server behind a copy of guard with Local set. Register services, then call Serve.
 func NewLocal(guard *Guard) (*Local, error) {
 	g := *guard
 	g.Local = true
@@ -136,7 +135,7 @@ func NewLocal(guard *Guard) (*Local, error) {
 	return l, nil
 }
 
-// Serve answers until ctx ends.
+// Serve serves calls until ctx is done.
 func (l *Local) Serve(ctx context.Context) error {
 	stop := context.AfterFunc(ctx, l.Server.Stop)
 	defer stop()
@@ -148,8 +147,8 @@ func (l *Local) Serve(ctx context.Context) error {
 	return err
 }
 
-// Route is a connection that reaches the leader's services from a manager: in this process
-// while it leads, else at the leader, as this node.
+// Route is a manager's connection to the leader's services. Calls stay in process while this manager leads;
+// otherwise they go to the leader with this node's identity.
 type Route struct {
 	Local   grpc.ClientConnInterface
 	Leading func() bool
@@ -168,15 +167,15 @@ func (r *Route) pick(ctx context.Context) (grpc.ClientConnInterface, error) {
 	return conn, err
 }
 
-// Invoke makes a unary call. It waits for the next leader when the last one did not take
-// the call, and never makes a call twice that may have been executed.
+// Invoke makes a unary call. If the leader did not accept it, Invoke waits for the next leader and retries. It never
+// retries a write that may have been executed.
 func (r *Route) Invoke(ctx context.Context, name string, args, reply any, opts ...grpc.CallOption) error {
 	return callLeader(ctx, r.pick, func(conn grpc.ClientConnInterface) (bool, error) {
 		return invoke(ctx, conn, name, args, reply, opts...)
 	})
 }
 
-// NewStream opens a stream, as Invoke makes a call.
+// NewStream opens a stream, retrying like Invoke.
 func (r *Route) NewStream(ctx context.Context, desc *grpc.StreamDesc, name string, opts ...grpc.CallOption) (stream grpc.ClientStream, err error) {
 	err = callLeader(ctx, r.pick, func(conn grpc.ClientConnInterface) (unsent bool, err error) {
 		stream, unsent, err = open(ctx, conn, desc, name, opts...)

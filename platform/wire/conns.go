@@ -7,8 +7,8 @@ import (
 	"google.golang.org/grpc/credentials"
 )
 
-// Conns knows the open connections of other nodes to this manager, so that those of a node
-// whose certificate became void can be closed. The zero value is ready for use.
+// Conns tracks other nodes' open connections to this manager, so that they can be closed when a node's certificate
+// is revoked. The zero value is ready for use.
 type Conns struct {
 	mu   sync.Mutex
 	open map[*conn]struct{}
@@ -19,11 +19,11 @@ type conn struct {
 	net.Conn
 
 	conns *Conns
-	// peer is who opened it, by its certificate.
+	// peer is the identity in the client's certificate.
 	peer Identity
 }
 
-// Close closes the connection and forgets it.
+// Close closes the connection and stops tracking it.
 func (c *conn) Close() error {
 	c.conns.mu.Lock()
 	delete(c.conns.open, c)
@@ -31,8 +31,8 @@ func (c *conn) Close() error {
 	return c.Conn.Close()
 }
 
-// CloseIf closes the connections whose peer's certificate is void by now, and returns how
-// many they were. Calls on them fail as if the peer had lost its network.
+// CloseIf closes the connections for whose peer void returns true, and returns their number. Calls on them fail as
+// they would after a network failure.
 func (c *Conns) CloseIf(void func(peer Identity) bool) int {
 	var shut []*conn
 	c.mu.Lock()
@@ -44,13 +44,13 @@ func (c *Conns) CloseIf(void func(peer Identity) bool) int {
 	for _, one := range shut {
 		if void(one.peer) {
 			n++
-			_ = one.Conn.Close() // its server notices, and forgets it
+			_ = one.Conn.Close() // the server notices and calls conn.Close
 		}
 	}
 	return n
 }
 
-// track returns credentials whose server side remembers connections.
+// track returns credentials that record server-side connections in c.
 func (c *Conns) track(creds credentials.TransportCredentials) credentials.TransportCredentials {
 	if c == nil {
 		return creds
@@ -64,7 +64,7 @@ type tracking struct {
 	conns *Conns
 }
 
-// ServerHandshake remembers the connection if its peer showed a certificate.
+// ServerHandshake tracks the connection if the peer presented a certificate.
 func (t *tracking) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	secure, info, err := t.TransportCredentials.ServerHandshake(raw)
 	if err != nil {
@@ -84,7 +84,7 @@ func (t *tracking) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo
 	return one, info, nil
 }
 
-// Clone returns credentials that remember in the same place.
+// Clone returns credentials that share the same Conns.
 func (t *tracking) Clone() credentials.TransportCredentials {
 	return &tracking{TransportCredentials: t.TransportCredentials.Clone(), conns: t.conns}
 }

@@ -16,14 +16,13 @@ import (
 // handshakes use the newest.
 type Credentials struct {
 	Machine
-	// Unknown is called when a manager's certificate comes from no root that is trusted; it
-	// must not block. Nil does nothing.
+	// Unknown, if not nil, is called when a manager's certificate does not chain to a trusted root. It must not block.
 	Unknown func()
 
 	current atomic.Pointer[Material]
 }
 
-// Material is one state of Credentials. It is not changed.
+// Material is an immutable snapshot of Credentials.
 type Material struct {
 	Root *pki.Root
 	// Leaf is nil while the node has no certificate.
@@ -33,7 +32,7 @@ type Material struct {
 	tls      tls.Certificate
 }
 
-// NewMaterial checks that chain and key belong together and to the root.
+// NewMaterial checks that key matches the leaf of the chain. It does not verify the chain against root.
 func NewMaterial(root *pki.Root, chainPEM []byte, key crypto.Signer) (*Material, error) {
 	chain, err := pki.ParseCerts(chainPEM)
 	if err != nil {
@@ -88,7 +87,7 @@ func (c *Credentials) Role() string {
 	return ""
 }
 
-// suites are those of TLS 1.2; 1.3 has its own.
+// suites returns the cipher suites for TLS 1.2; those of TLS 1.3 are not configurable.
 func suites() []uint16 {
 	return []uint16{
 		tls.TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384, tls.TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384,
@@ -97,8 +96,8 @@ func suites() []uint16 {
 	}
 }
 
-// ServerTLS returns the configuration of a manager's listener: client certificates are
-// optional, for joining nodes have none, but verified if given.
+// ServerTLS returns the TLS configuration of a manager's listener. Client certificates are verified if presented,
+// but optional because joining nodes have none.
 func (c *Credentials) ServerTLS() *tls.Config {
 	return &tls.Config{
 		MinVersion:   tls.VersionTLS12,
@@ -137,8 +136,8 @@ func (c *Credentials) ClientTLS(serverName string) *tls.Config {
 			}
 			return new(tls.Certificate), nil
 		},
-		// The roots may change while this configuration is in use, so the peer is verified
-		// below, against those of the moment.
+		// The roots may change while this configuration is in use, so VerifyConnection checks the peer against the
+		// current ones.
 		InsecureSkipVerify: true, //nolint:gosec // VerifyConnection does it
 		VerifyConnection: func(state tls.ConnectionState) error {
 			m := c.Current()
@@ -165,7 +164,7 @@ func verifyServer(root *pki.Root, state tls.ConnectionState, serverName string, 
 	_, err := state.PeerCertificates[0].Verify(x509.VerifyOptions{
 		Roots:         root.Pool(),
 		Intermediates: intermediates,
-		DNSName:       serverName, // not looked at when empty
+		DNSName:       serverName, // not checked when empty
 		CurrentTime:   now,
 		KeyUsages:     []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
 	})

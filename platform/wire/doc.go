@@ -1,7 +1,7 @@
-// Package wire is how nodes talk: gRPC over mutual TLS with the swarm's own roots,
-// authorization of every call by the rule its .proto declares, the caller's identity
-// across a forwarding manager, and errors that keep their kind.
+// Package wire is the transport between nodes: gRPC over mutual TLS with the swarm's own root CA. It authorizes every
+// call by the rule in its .proto file, preserves the caller's identity when a manager forwards a call, and preserves
+// error kinds across RPCs.
 //
-// Credentials may be replaced while connections use them. Everything may be used from any
-// goroutine. Who gets which certificate is for control/ca and platform/enroll.
+// Everything is safe for concurrent use, and Credentials may be replaced while connections use them. Certificates
+// are issued by control/ca and requested by platform/enroll.
 package wire

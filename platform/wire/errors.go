@@ -11,8 +11,8 @@ import (
 	"github.com/skep-dev/skep/core/model"
 )
 
-// codeOf is the one table between kinds and gRPC codes. Docker's clients look for
-// "update out of sequence" and the lost leader under Unknown, as SwarmKit sends them.
+// codeOf is the single mapping from error kinds to gRPC codes. Docker clients expect "update out of sequence" and
+// lost-leader errors to have code Unknown, as in SwarmKit.
 func codeOf(kind model.Kind) codes.Code {
 	switch kind {
 	case model.Invalid:
@@ -38,8 +38,7 @@ func codeOf(kind model.Kind) codes.Code {
 	}
 }
 
-// ToStatus turns an error into one that gRPC carries. Errors that carry a status already
-// stay as they are; nil stays nil.
+// ToStatus converts err to a gRPC status error. It returns nil, io.EOF and status errors unchanged.
 func ToStatus(err error) error {
 	if err == nil || errors.Is(err, io.EOF) {
 		return err
@@ -61,7 +60,7 @@ func ToStatus(err error) error {
 	}
 }
 
-// FromStatus turns an error that came over gRPC into one with a kind and the same text.
+// FromStatus converts a gRPC status error to a model.Error with the matching kind and the same text.
 func FromStatus(err error) error {
 	s, ok := status.FromError(err)
 	if err == nil || !ok {

@@ -21,7 +21,7 @@ func newMessage(desc protoreflect.MessageDescriptor) (proto.Message, error) {
 	return t.New().Interface(), nil
 }
 
-// forwardUnary has the leader answer a call. What its answer has in headers, such as the time, is passed on.
+// forwardUnary forwards a call to the leader and relays its response headers, such as the time.
 func forwardUnary(ctx context.Context, conn grpc.ClientConnInterface, name string, m method, req any) (resp any, unsent bool, err error) {
 	out, err := newMessage(m.desc.Output())
 	if err != nil {
@@ -34,7 +34,7 @@ func forwardUnary(ctx context.Context, conn grpc.ClientConnInterface, name strin
 	return out, false, grpc.SetHeader(ctx, header)
 }
 
-// forwardStream copies messages both ways until the leader has answered.
+// forwardStream proxies messages in both directions until the leader ends the stream.
 func forwardStream(ctx context.Context, conn grpc.ClientConnInterface, info *grpc.StreamServerInfo, m method, down grpc.ServerStream) (unsent bool, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

@@ -18,48 +18,45 @@ import (
 	"github.com/skep-dev/skep/core/pki"
 )
 
-// Guard authorizes every call of a server and forwards to the leader what only it serves.
+// Guard authorizes every call to a server and forwards leader-only calls to the leader.
 type Guard struct {
-	// Credentials tell the swarm that callers must belong to.
+	// Credentials identify the swarm that callers must belong to.
 	Credentials *Credentials
-	// Removed reports whether a node was removed from the swarm; its certificate is void.
+	// Removed reports whether a node was removed from the swarm, which revokes its certificate.
 	Removed func(nodeID string) bool
-	// Role returns the role that the swarm gives a node, as the organizational unit of
-	// certificates, and "" for a node that this manager does not know. A manager's
-	// certificate that is older than the node's demotion counts as a worker's. Nil believes
-	// certificates.
+	// Role returns a node's current role as a certificate organizational unit, or "" if this manager does not know the
+	// node. A demoted node that still presents a manager certificate is treated as a worker. If Role is nil, the
+	// certificate's role is trusted.
 	Role func(nodeID string) string
-	// Conns remembers who is connected; it may be nil.
+	// Conns tracks open connections; it may be nil.
 	Conns *Conns
 	// Leading reports whether this manager leads.
 	Leading func() bool
 	// Leader connects to the leader, or fails with model.ErrNoLeader. The connection is nil
 	// when this manager leads by then.
 	Leader func(ctx context.Context) (grpc.ClientConnInterface, error)
-	// Refused hears of every call that was refused, with what the caller's certificate says;
-	// it may be nil.
+	// Refused, if not nil, is called for every refused call with the identity in the peer's certificate.
 	Refused func(caller Identity, method string, err error)
-	// Users decides about calls that are made for people, whom PersonOf returns; nil lets all pass. It is
-	// asked where a call is served.
+	// Users authorizes calls made on behalf of a user (see PersonOf); nil allows all. It runs on the manager that
+	// serves the call.
 	Users func(ctx context.Context, method string) error
-	// Local makes every caller this node itself, but for calls that it passes on for others:
-	// for a listener that only it can reach.
+	// Local attributes every call to this node, except calls forwarded for others. It is for in-process listeners.
 	Local bool
 }
 
-// method is what the guard knows of one method.
+// method is the guard's metadata for one RPC method.
 type method struct {
 	rule       *skepv1.Access
 	leaderOnly bool
-	// raft is set for the messages of raft's members, who are told apart there: one that was
-	// taken out must hear of it, whatever its certificate says.
+	// raft marks raft transport methods, which check membership themselves: a removed member must be able to learn of
+	// its removal, whatever its current role.
 	raft bool
 	desc protoreflect.MethodDescriptor
 }
 
 // methods reads the rules of all linked-in methods of our packages, by their full path.
 func methods() map[string]method {
-	// Services that only the leader executes; other managers pass the calls on.
+	// Services that only the leader serves; other managers forward the calls.
 	leaderServices := []protoreflect.FullName{
 		"docker.swarmkit.v1.Control", "docker.swarmkit.v1.Logs",
 		"docker.swarmkit.v1.CA", "docker.swarmkit.v1.NodeCA", "docker.swarmkit.v1.Dispatcher",
@@ -109,7 +106,7 @@ func methods() map[string]method {
 	return out
 }
 
-// now returns who a certificate makes somebody by now.
+// now returns id with its current role: a demoted manager becomes a worker.
 func (g *Guard) now(id Identity) Identity {
 	if g.Role != nil && id.Is(pki.ManagerRole) && g.Role(id.NodeID) == pki.WorkerRole {
 		id.OUs = []string{pki.WorkerRole}
@@ -121,7 +118,7 @@ func denied(format string, args ...any) error {
 	return status.Errorf(codes.PermissionDenied, "Permission denied: "+format, args...)
 }
 
-// authorize decides about one call and returns the caller.
+// authorize checks one call against the method's access rule and returns the caller.
 func (g *Guard) authorize(ctx context.Context, m method, known bool) (Identity, error) {
 	if !known || m.rule == nil || (len(m.rule.GetRoles()) == 0 && !m.rule.GetAnyone()) {
 		return Identity{}, denied("the method declares no access rule")
@@ -133,8 +130,8 @@ func (g *Guard) authorize(ctx context.Context, m method, known bool) (Identity, 
 	}
 	caller, forwarded := forwardedIdentity(ctx, direct)
 	if g.Local && !forwarded {
-		// A call that this manager passes on to itself, having become the leader meanwhile,
-		// stays its caller's: else a worker would be taken for this manager.
+		// A call that this manager forwards to itself, having become the leader meanwhile, must keep its original
+		// caller. Otherwise a worker would get this manager's identity.
 		return direct, nil
 	}
 	if forwarded {
@@ -148,10 +145,10 @@ func (g *Guard) authorize(ctx context.Context, m method, known bool) (Identity, 
 		caller = direct
 	}
 	if (!m.leaderOnly || g.Leading()) && !m.raft {
-		caller = g.now(caller) // else the leader, who knows best, decides
+		caller = g.now(caller) // otherwise the leader checks, with the latest roles
 	}
 	if m.rule.GetAnyone() {
-		// Whoever has a certificate is still known by it, unless it is void.
+		// A caller with a certificate keeps its identity, unless that is revoked or from another swarm.
 		if caller.ClusterID != clusterID || g.Removed(caller.NodeID) {
 			caller = Identity{Addr: caller.Addr, Forwarder: caller.Forwarder, Skep: caller.Skep}
 		}
@@ -170,8 +167,8 @@ func (g *Guard) authorize(ctx context.Context, m method, known bool) (Identity, 
 	return caller, nil
 }
 
-// targets returns the function that says where a call goes now: to the leader, or nil when
-// it is served here.
+// targets returns a function that picks a call's current destination: a connection to the leader, or nil to serve
+// the call locally.
 func (g *Guard) targets(ctx context.Context, m method, caller Identity) func(context.Context) (grpc.ClientConnInterface, error) {
 	return func(wait context.Context) (grpc.ClientConnInterface, error) {
 		if !m.leaderOnly || g.Leading() {
@@ -185,7 +182,7 @@ func (g *Guard) targets(ctx context.Context, m method, caller Identity) func(con
 	}
 }
 
-// admit authorizes a call and tells who was refused.
+// admit authorizes a call and reports refusals to g.Refused.
 func (g *Guard) admit(ctx context.Context, name string, m method, known bool) (Identity, error) {
 	caller, err := g.authorize(ctx, m, known)
 	if err != nil && g.Refused != nil {
@@ -240,8 +237,7 @@ func (g *Guard) ServerOptions() []grpc.ServerOption {
 	}
 }
 
-// served returns the context of a call that is served here, and refuses what the person for whom it is made may
-// not do.
+// served returns the context for a locally served call, and checks the permissions of the user it is made for.
 func (g *Guard) served(ctx context.Context, method string, caller Identity) (context.Context, error) {
 	ctx = forPerson(WithIdentity(ctx, caller), caller)
 	if g.Users == nil || PersonOf(ctx) == nil {
@@ -250,7 +246,7 @@ func (g *Guard) served(ctx context.Context, method string, caller Identity) (con
 	return ctx, g.Users(ctx, method)
 }
 
-// identified is a stream whose context knows the caller.
+// identified is a stream whose context carries the caller's identity.
 type identified struct {
 	grpc.ServerStream
 

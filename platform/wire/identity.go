@@ -15,8 +15,8 @@ import (
 	"github.com/skep-dev/skep/core/pki"
 )
 
-// Metadata keys by which a manager passes on whose call it forwards. All are sent even for
-// callers without a certificate: else the leader would take the forwarder for the caller.
+// Metadata keys that carry the original caller of a forwarded call. They are sent even for callers without a
+// certificate; otherwise the leader would mistake the forwarder for the caller.
 const (
 	keyForwarded = "forwarded_cert"
 	keyCN        = "forwarded_cert_cn"
@@ -24,13 +24,12 @@ const (
 	keyOU        = "forwarded_cert_ou"
 	keyAddr      = "remote_addr"
 	keyRedirect  = "redirect"
-	// keySkep is in every unary call of a Skep node. It admits to nothing that is a secret:
-	// by it managers refuse what another engine cannot do before it tries.
+	// keySkep marks every unary call from a Skep node. It grants no access to secrets: managers use it to reject early
+	// what another engine cannot do.
 	keySkep = "skep-node"
 )
 
-// markSkep says in a call of this node that it is a Skep node. What a manager passes on for
-// others says what they said.
+// markSkep marks this node's own calls as coming from Skep. Forwarded calls keep the original caller's metadata.
 func markSkep(ctx context.Context, name string, req, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 	if md, _ := metadata.FromOutgoingContext(ctx); len(md.Get(keyForwarded)) == 0 {
 		ctx = metadata.AppendToOutgoingContext(ctx, keySkep, "true")
@@ -42,7 +41,7 @@ func saysSkep(ctx context.Context) bool {
 	return len(metadata.ValueFromIncomingContext(ctx, keySkep)) > 0
 }
 
-// Identity is who makes a call. The zero value is a caller without a certificate.
+// Identity identifies the caller of an RPC. The zero value is a caller without a certificate.
 type Identity struct {
 	NodeID    string
 	ClusterID string
@@ -52,7 +51,7 @@ type Identity struct {
 	Addr string
 	// Forwarder is the manager that forwarded the call, or "".
 	Forwarder string
-	// Skep is set when the caller says that it is a Skep node. Docker Engine does not.
+	// Skep is set if the caller declares itself a Skep node. Docker Engine does not.
 	Skep bool
 }
 
@@ -69,7 +68,7 @@ func WithIdentity(ctx context.Context, id Identity) context.Context {
 	return context.WithValue(ctx, identityKey{}, id)
 }
 
-// Caller returns who makes the call that ctx belongs to, after authorization.
+// Caller returns the authorized caller of the RPC that ctx belongs to.
 func Caller(ctx context.Context) (Identity, bool) {
 	id, ok := ctx.Value(identityKey{}).(Identity)
 	return id, ok
@@ -104,7 +103,7 @@ func peerIdentity(ctx context.Context) Identity {
 	return id
 }
 
-// CallerCertificate returns the certificate that the peer of a call shows, nil without one.
+// CallerCertificate returns the verified certificate of a call's direct peer, or nil.
 func CallerCertificate(ctx context.Context) *x509.Certificate {
 	p, ok := peer.FromContext(ctx)
 	if !ok {
@@ -117,7 +116,7 @@ func CallerCertificate(ctx context.Context) *x509.Certificate {
 	return info.State.VerifiedChains[0][0]
 }
 
-// certified reads the certificate that the peer of a connection showed.
+// certified returns the identity in the peer's verified certificate.
 func certified(auth credentials.AuthInfo) (id Identity) {
 	info, ok := auth.(credentials.TLSInfo)
 	if !ok || len(info.State.VerifiedChains) == 0 {
@@ -131,8 +130,7 @@ func certified(auth credentials.AuthInfo) (id Identity) {
 	return id
 }
 
-// forwardedIdentity reads the caller that a manager speaks for. ok is false when the call
-// was not forwarded.
+// forwardedIdentity returns the original caller of a forwarded call. ok is false if the call was not forwarded.
 func forwardedIdentity(ctx context.Context, forwarder Identity) (id Identity, ok bool) {
 	if v := metadata.ValueFromIncomingContext(ctx, keyForwarded); len(v) != 1 || v[0] != "true" {
 		return Identity{}, false
@@ -169,7 +167,7 @@ func forwardContext(ctx context.Context, caller Identity) context.Context {
 	return metadata.NewOutgoingContext(ctx, md)
 }
 
-// authorizeForwarder checks that the direct peer may speak for others.
+// authorizeForwarder reports whether the direct peer may forward calls on behalf of others.
 func authorizeForwarder(forwarder Identity, clusterID string) bool {
 	return forwarder.Is(pki.ManagerRole) && forwarder.ClusterID == clusterID
 }

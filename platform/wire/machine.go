@@ -2,16 +2,15 @@ package wire
 
 import "time"
 
-// Machine is where a node runs: its network and its clock. The zero value is the machine that the
-// program runs on.
+// Machine is a node's environment: its network and clock. The zero value uses the host's.
 type Machine struct {
-	// Network is where connections go; nil is TCP.
+	// Network carries the node's connections; nil means TCP.
 	Network Network
-	// Clock shows the time by which certificates are judged; nil is time.Now.
+	// Clock returns the time used to validate certificates; nil means time.Now.
 	Clock func() time.Time
 }
 
-// Now returns what the machine's clock shows. Nothing waits by it.
+// Now returns the current time of m's clock. Timers do not use this clock.
 func (m Machine) Now() time.Time {
 	if m.Clock == nil {
 		return time.Now()

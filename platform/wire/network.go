@@ -13,7 +13,7 @@ type Network interface {
 	Dial(ctx context.Context, addr string) (net.Conn, error)
 }
 
-// TCP is the network of the machine that the program runs on.
+// TCP is the host's network.
 type TCP struct{}
 
 // Listen implements Network.
@@ -28,7 +28,7 @@ func (TCP) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	return dialer.DialContext(ctx, "tcp", addr)
 }
 
-// orTCP is n, or TCP without one.
+// orTCP returns n, or TCP if n is nil.
 func orTCP(n Network) Network {
 	if n == nil {
 		return TCP{}

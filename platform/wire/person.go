@@ -11,23 +11,23 @@ import (
 	"github.com/skep-dev/skep/core/pki"
 )
 
-// keyPerson is the metadata by which a manager says for whom it calls. Only managers are believed.
+// keyPerson is the metadata key for the user on whose behalf a call is made. It is trusted only from managers.
 const keyPerson = "skep-person-bin"
 
 type personKey struct{}
 
-// WithPerson returns a context whose calls to managers are made for somebody.
+// WithPerson returns a context whose calls to managers are made on behalf of the user p.
 func WithPerson(ctx context.Context, p *skepv1.Person) context.Context {
 	return context.WithValue(ctx, personKey{}, p)
 }
 
-// PersonOf returns for whom the call that ctx belongs to was made; nil for what nodes ask by themselves.
+// PersonOf returns the user on whose behalf the call in ctx was made, or nil for a node's own calls.
 func PersonOf(ctx context.Context) *skepv1.Person {
 	p, _ := ctx.Value(personKey{}).(*skepv1.Person)
 	return p
 }
 
-// namePerson adds to a call for whom it is made. What a manager passes on for others says it already.
+// namePerson adds the user to the outgoing metadata, unless a forwarded call already has one.
 func namePerson(ctx context.Context) context.Context {
 	p := PersonOf(ctx)
 	md, _ := metadata.FromOutgoingContext(ctx)
@@ -36,7 +36,7 @@ func namePerson(ctx context.Context) context.Context {
 	}
 	data, err := proto.Marshal(p)
 	if err != nil {
-		data = nil // text that is not UTF-8: the call is nobody's then, and may do nothing
+		data = nil // invalid UTF-8: send an empty user, which has no permissions
 	}
 	return metadata.AppendToOutgoingContext(ctx, keyPerson, string(data))
 }
@@ -49,7 +49,7 @@ func namePersonStream(ctx context.Context, desc *grpc.StreamDesc, conn *grpc.Cli
 	return open(namePerson(ctx), desc, conn, name, opts...)
 }
 
-// forPerson returns the context of a call that a manager makes for somebody.
+// forPerson adds the user in the incoming metadata to ctx, if the caller is a manager.
 func forPerson(ctx context.Context, caller Identity) context.Context {
 	data := metadata.ValueFromIncomingContext(ctx, keyPerson)
 	if len(data) == 0 || !caller.Is(pki.ManagerRole) {

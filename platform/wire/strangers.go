@@ -8,14 +8,12 @@ import (
 	"google.golang.org/grpc/credentials"
 )
 
-// Bounds of connections whose peer has not shown a certificate. At a bound the oldest gives
-// way to the newest: a peer in good faith is through in a few round trips, and whoever holds
-// connections open loses them first. So nobody without a certificate can use up a manager's
-// descriptors, and nodes always get in.
+// Limits on connections whose peer has not presented a certificate. At a limit the oldest connection is closed: a
+// legitimate peer finishes in a few round trips, so clients that hold connections open are evicted first. Thus
+// unauthenticated clients cannot exhaust a manager's file descriptors or lock nodes out.
 const (
 	maxHandshakes = 1024
-	// maxStrangers bounds connections without a certificate after their handshake: nodes that
-	// join make one each.
+	// maxStrangers limits unauthenticated connections after the handshake. Each joining node opens one.
 	maxStrangers = 1024
 )
 
@@ -27,8 +25,7 @@ type pool struct {
 	conns list.List
 }
 
-// enter adds a connection and returns what takes it out; the oldest beyond the bound is
-// closed.
+// enter adds a connection and returns a function that removes it. If the pool is full, it closes the oldest.
 func (p *pool) enter(c net.Conn) (leave func()) {
 	p.mu.Lock()
 	e := p.conns.PushBack(c)
@@ -45,7 +42,7 @@ func (p *pool) enter(c net.Conn) (leave func()) {
 	return sync.OnceFunc(func() {
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		p.conns.Remove(e) // nothing, if it was the oldest once
+		p.conns.Remove(e) // no-op if already evicted
 	})
 }
 
@@ -55,7 +52,7 @@ func (p *pool) size() int {
 	return p.conns.Len()
 }
 
-// bounded are a server's credentials that bound the connections without a certificate.
+// bounded wraps server credentials to limit the number of unauthenticated connections.
 type bounded struct {
 	credentials.TransportCredentials
 
@@ -85,7 +82,7 @@ func (b *bounded) Clone() credentials.TransportCredentials {
 	return &bounded{TransportCredentials: b.TransportCredentials.Clone(), handshakes: b.handshakes, strangers: b.strangers}
 }
 
-// stranger is a connection without a certificate, which leaves its pool when it is closed.
+// stranger is an unauthenticated connection. It leaves its pool when closed.
 type stranger struct {
 	net.Conn
 
