@@ -2,7 +2,7 @@
 // from joining and renewing nodes, and signs them on the leader.
 //
 // Its state is the replicated state: a request is a field of the node object, and the
-// signing loop writes the certificate there. What a certificate looks like is core/pki's.
+// signing loop writes the certificate there. Package core/pki defines the certificates' contents.
 package ca
 
 import (
@@ -47,7 +47,7 @@ type Config struct {
 	// External reaches the swarm's external CAs, where it has any.
 	External *cfssl.Client
 	Log      *slog.Logger
-	// Clock shows the time by which certificates are made; nil is time.Now.
+	// Clock returns the time used to date certificates; nil means time.Now.
 	Clock func() time.Time
 }
 
@@ -65,7 +65,7 @@ func (s *Server) GetRootCACertificate(ctx context.Context, _ *api.GetRootCACerti
 	if cluster == nil {
 		return nil, status.Error(codes.Aborted, "CA signer is still starting")
 	}
-	// Certificates are judged by clocks, so a node that does not trust any yet learns ours.
+	// Certificate validity depends on the clock, so send ours to a node that has no trusted root yet.
 	if err := wire.SendClock(ctx, s.clock()); err != nil {
 		s.log.Debug("time not told", slog.Any("error", err))
 	}
@@ -107,7 +107,7 @@ func (s *Server) IssueNodeCertificate(ctx context.Context, req *api.IssueNodeCer
 	return s.join(ctx, caller, req)
 }
 
-// checkManager refuses manager certificates to other engines: who holds one may lead.
+// checkManager denies manager certificates to Docker Engines, because any holder of one may become leader.
 func checkManager(role api.NodeRole, caller wire.Identity) error {
 	if role != api.NodeRole_MANAGER || caller.Skep {
 		return nil

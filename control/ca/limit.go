@@ -10,20 +10,20 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// Bounds on the requests of strangers, who show a token or the key of an expired
-// certificate. Beyond them calls are refused with ResourceExhausted, and nodes try again.
+// Rate limits for unauthenticated callers, which present a join token or the key of an expired
+// certificate. Calls beyond them fail with ResourceExhausted, and nodes retry.
 const (
 	joinBurst = 200
-	joinRate  = 50 // a second
-	// One address may be that of a network behind a router.
+	joinRate  = 50 // per second
+	// One address may be a NAT gateway for many nodes.
 	sourceBurst = 50
-	sourceRate  = 10 // a second
-	// maxSources bounds the addresses that are remembered; when there are more, those that
-	// have been quiet are forgotten, and if none has, strangers wait.
+	sourceRate  = 10 // per second
+	// maxSources limits the tracked addresses. At the limit, idle ones are evicted; if none is
+	// idle, calls from new addresses are rejected.
 	maxSources = 10000
 )
 
-// limiter bounds the calls of strangers, for each address and in all.
+// limiter rate-limits unauthenticated calls, per address and in total.
 type limiter struct {
 	all *rate.Limiter
 
@@ -35,8 +35,8 @@ func newLimiter() *limiter {
 	return &limiter{all: rate.NewLimiter(joinRate, joinBurst), sources: map[string]*rate.Limiter{}}
 }
 
-// admit lets a call from addr, ip:port, pass or says why not. A flood from one address
-// takes nothing from the others.
+// admit returns an error if a call from addr (ip:port) exceeds a limit. Calls rejected by the
+// per-address limit do not consume the shared budget.
 func (l *limiter) admit(addr string, now time.Time) error {
 	host, _, err := net.SplitHostPort(addr)
 	if err != nil {

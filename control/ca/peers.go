@@ -45,7 +45,7 @@ type PeersConfig struct {
 	State replica.State
 	// Members are the managers, with their addresses.
 	Members func() []*api.RaftMember
-	// Asked hears of each request for the key and how it ended.
+	// Asked is called with the outcome of each request for the key.
 	Asked func(nodeID, addr string, err error)
 	Log   *slog.Logger
 }
@@ -82,7 +82,7 @@ func createPeers(tx *store.Tx) error {
 	return peersSetting().Put(tx, rand.Reader, new(skepv1.UnlockPeers))
 }
 
-// GetState tells whether other managers unlock, and whom.
+// GetState reports whether peer unlocking is enabled, and which managers are registered for it.
 func (p *Peers) GetState(ctx context.Context, _ *skepv1.GetUnlockStateRequest) (*skepv1.UnlockState, error) {
 	s, err := p.state.Read(ctx)
 	if err != nil {
@@ -100,8 +100,7 @@ func (p *Peers) GetState(ctx context.Context, _ *skepv1.GetUnlockStateRequest) (
 	return resp, nil
 }
 
-// manager returns the member of raft that a node is, nil unless it is a manager and is to
-// stay one.
+// manager returns a node's raft member, or nil unless both its role and its desired role are manager.
 func (p *Peers) manager(s *store.Snapshot, id string) *api.RaftMember {
 	n := s.Node(id)
 	_, removed := s.Cluster().GetBlacklistedCertificates()[id]
@@ -116,8 +115,7 @@ func (p *Peers) manager(s *store.Snapshot, id string) *api.RaftMember {
 	return nil
 }
 
-// Register replaces the credential of the calling manager, and forgets those of nodes that
-// are no managers any more.
+// Register replaces the credential of the calling manager, and drops those of former managers.
 func (p *Peers) Register(ctx context.Context, req *skepv1.RegisterUnlockRequest) (*skepv1.RegisterUnlockResponse, error) {
 	caller, _ := wire.Caller(ctx)
 	if len(req.GetDigest()) != pki.PeerCredentialSize {
@@ -155,8 +153,8 @@ func update(tx *store.Tx, r *api.Resource, peers *skepv1.UnlockPeers) error {
 	return tx.Update(r)
 }
 
-// Ask gives the unlock key to a locked manager. That its credential is used up is written
-// first, so a quorum of the managers agrees that the node is one of them.
+// Ask returns the unlock key to a locked manager. It first commits the removal of the single-use
+// credential, so a quorum confirms that the node is still a manager.
 func (p *Peers) Ask(ctx context.Context, req *skepv1.AskUnlockRequest) (*skepv1.AskUnlockResponse, error) {
 	caller, _ := wire.Caller(ctx)
 	if p.calls.admit(caller.Addr, time.Now()) != nil {

@@ -15,12 +15,12 @@ import (
 	"github.com/skep-dev/skep/platform/wire"
 )
 
-// Return takes the request of a node whose certificate has expired. The swarm must still
-// know the node, and the certificate must be the last one that it issued for it.
+// Return accepts a renewal request from a node whose certificate has expired. The node must
+// still exist, and the certificate must be the last one issued to it.
 //
-// A manager that takes no part in raft, since another one went on alone, returns as a worker
-// and is promoted anew: so it gives up its old state, with which it and others like it would
-// be a second swarm.
+// A manager that is no longer a raft member, because another one forced a new cluster, rejoins
+// as a worker and is then promoted again. That makes it discard its old state, with which it
+// and other such managers could form a second swarm.
 func (s *Server) Return(ctx context.Context, req *skepv1.ReturnRequest) (*skepv1.ReturnResponse, error) {
 	caller, _ := wire.Caller(ctx)
 	if err := s.joins.admit(caller.Addr, time.Now()); err != nil {

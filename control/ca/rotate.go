@@ -17,10 +17,10 @@ const (
 	// rotateWindow bounds the nodes that renew for a rotation at one time: each costs its
 	// manager a few signatures, and all others go on working meanwhile.
 	rotateWindow = 100
-	// rotatePatience is how long a node that was asked keeps its place in the window. It is
-	// asked no more after that, and still counts.
+	// rotatePatience is how long a node that was asked to renew occupies a slot in the window. After
+	// that it is not asked again, but the rotation still waits for it.
 	rotatePatience = 10 * time.Second
-	// rotatePause gathers what nodes report before the next are asked.
+	// rotatePause is the delay for batching node changes before the next nodes are asked to renew.
 	rotatePause = 200 * time.Millisecond
 )
 
@@ -32,7 +32,7 @@ type rotation struct {
 	issuer pki.Issuer
 	// open holds the nodes whose certificate is not from the new root.
 	open map[string]bool
-	// asked holds when those of open that renew now were asked to.
+	// asked holds, for the open nodes that are renewing, when they were asked to.
 	asked map[string]time.Time
 }
 
@@ -84,7 +84,7 @@ func (s *Server) runRotation(ctx context.Context) error {
 	}
 }
 
-// begin starts from what the state says.
+// begin initializes r from the state.
 func (r *rotation) begin(view *store.Snapshot) {
 	*r = rotation{open: map[string]bool{}, asked: map[string]time.Time{}}
 	next := view.Cluster().GetRootCa().GetRootRotation()
@@ -100,7 +100,7 @@ func (r *rotation) begin(view *store.Snapshot) {
 	}
 }
 
-// note takes in one change of a node.
+// note updates r for a node event.
 func (r *rotation) note(e model.Event) {
 	id := e.ID()
 	if node, ok := e.New.(*api.Node); ok && node != nil && !r.issuer.Issued(node) {
@@ -131,7 +131,7 @@ func (r *rotation) next(view *store.Snapshot, now time.Time) []string {
 	ready := 0
 	for i, id := range ask {
 		if view.Node(id).GetStatus().GetState() != api.NodeStatus_READY {
-			continue // hears of it when it is back, and takes no room until then
+			continue // it sees the request when it reconnects, and needs no slot until then
 		}
 		if ready++; ready > room {
 			return ask[:i]
@@ -186,7 +186,7 @@ func (s *Server) finishRotation(ctx context.Context, r *rotation) error {
 		}
 		for node := range tx.Snapshot().Nodes() {
 			if !r.issuer.Issued(node) {
-				return nil // it came meanwhile; its event is on the way
+				return nil // it joined meanwhile; its event will follow
 			}
 		}
 		root, err := pki.FinishRotation(rand.Reader, cluster.GetRootCa(), cluster.GetFips())
@@ -194,7 +194,7 @@ func (s *Server) finishRotation(ctx context.Context, r *rotation) error {
 			return err
 		}
 		for object := range tx.Snapshot().All(model.Resources) {
-			// They pin the old root, so nobody can join with them any more.
+			// Limited tokens pin the old root, so they can no longer be used to join.
 			if old, ok := object.(*api.Resource); ok && old.GetKind() == pki.TokenKind {
 				if err := tx.Remove(model.Resources, old.GetId()); err != nil {
 					return err

@@ -21,7 +21,7 @@ import (
 )
 
 const (
-	// signRetry is how long to wait after a failure that may pass.
+	// signRetry is the delay before retrying after a transient failure.
 	signRetry = 2 * time.Second
 	// signBatch is how many certificates are issued with one write.
 	signBatch = 64
