@@ -24,7 +24,7 @@ type Info struct {
 	ClusterID string
 	// NodeID is the manager that wrote it.
 	NodeID string
-	// Index is the place in the log that the state is of.
+	// Index is the raft log index of the state.
 	Index     uint64
 	CreatedAt time.Time
 	// Version is that of the program that wrote it.
@@ -77,10 +77,10 @@ func Parse(data []byte) (Info, *api.Snapshot, error) {
 // Removed counts what Adapt took out of a state.
 type Removed struct{ Managers, Workers, Tasks int }
 
-// Adapt changes a state to that of a swarm whose managers are all gone: they are removed
-// and their certificates blacklisted, for a machine that comes back with the old log must
-// not be believed. With alone the workers are removed likewise. What ran on removed nodes is
-// orphaned, so that the swarm replaces it.
+// Adapt modifies a state for a swarm that has lost all its managers. They are removed and their
+// certificates blacklisted, because a host that comes back with the old log must not be trusted.
+// If alone is set, the workers are removed too. Tasks on removed nodes are marked orphaned, so
+// that the swarm replaces them.
 func Adapt(state *api.Snapshot, alone bool, now time.Time) Removed {
 	var removed Removed
 	s := state.GetStore()

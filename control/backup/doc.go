@@ -1,6 +1,6 @@
-// Package backup says what a backup of a swarm holds and how a swarm goes on from one. It
-// decides only: it turns a state into bytes, bytes into a state, and a state into that of a
-// swarm with one new manager. Who encrypts, stores and starts is others' business.
+// Package backup defines the format of a swarm backup and how a swarm is restored from one. It
+// encodes and decodes a state, and adapts a state for a swarm with a single new manager.
+// Encryption, storage and starting the manager are left to the caller.
 //
 // All functions are pure and may be called from any goroutine.
 package backup

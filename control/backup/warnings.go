@@ -13,8 +13,8 @@ import (
 	"github.com/skep-dev/skep/core/volumes"
 )
 
-// Warnings describes what services miss of the nodes that Adapt has removed from a state, and which users it brings
-// back. Before are the nodes that the state had.
+// Warnings describes the volumes and labels that services lose with the nodes that Adapt removed from a state, and
+// the users whose access the restore brings back. before lists the nodes that the state had before Adapt.
 func Warnings(before []*api.Node, state *api.Snapshot) []string {
 	s := store.Decode(state.GetStore(), 0)
 	var list []string
