@@ -12,7 +12,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 )
 
-// call sends a node one ImageCall and gives its answers to take, until they end.
+// call sends an ImageCall to a node and passes each response to take until the stream ends.
 func (c *Copier) call(ctx context.Context, nodeID string, req *skepv1.ImageCall, take func(*skepv1.ImageFilePart) error) error {
 	conn, err := c.cfg.Call(ctx, nodeID)
 	if err != nil {
@@ -37,7 +37,7 @@ func (c *Copier) call(ctx context.Context, nodeID string, req *skepv1.ImageCall,
 	}
 }
 
-// relay sends a file that a node has. begun tells whether a part was sent before an error.
+// relay streams a file from a node to send. begun reports whether any part was sent, even on error.
 func (c *Copier) relay(ctx context.Context, holder string, req *skepv1.OpenImageFileRequest, send func(*skepv1.ImageFilePart) error) (begun bool, err error) {
 	err = c.call(ctx, holder, &skepv1.ImageCall{Open: req}, func(part *skepv1.ImageFilePart) error {
 		begun = true

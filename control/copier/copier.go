@@ -19,16 +19,16 @@ import (
 	"github.com/skep-dev/skep/core/store"
 )
 
-// atOnce bounds the files that this manager relays at a time, so that its network serves others too. More
-// wait.
+// atOnce limits the files that this manager relays concurrently, so that they do not saturate its network.
+// Further requests wait.
 const atOnce = 4
 
 // Config is what a Copier works with. All fields must be set.
 type Config struct {
 	State replica.State
-	// Caller says which node makes a call.
+	// Caller returns the node that made a call.
 	Caller func(ctx context.Context) (nodeID, addr string, err error)
-	// Call reaches what a node answers skepv1.ImageCalls with.
+	// Call connects to a node's handler for skepv1.ImageCall messages.
 	Call func(ctx context.Context, nodeID string) (io.ReadWriteCloser, error)
 	// Random is read for ids.
 	Random io.Reader
@@ -43,11 +43,11 @@ type Copier struct {
 	slots chan struct{}
 
 	mu sync.Mutex // guards what follows
-	// granted are the nodes that were told to get an image of which they have no task, by transfer.
+	// granted counts the transfers in progress that authorize a node to fetch an image without a task that uses it.
 	granted map[grant]int
 	// good is the node that last sent a file of an image, for images that were copied recently.
 	good map[string]sender
-	// lacks says until when a node that did not have an image counts as one without it.
+	// lacks is a negative cache: until the given time, a node is assumed not to have an image.
 	lacks map[grant]time.Time
 }
 
@@ -124,7 +124,7 @@ func (c *Copier) Needed(ctx context.Context, req *skepv1.NeededImagesRequest) (*
 	return resp, nil
 }
 
-// may reports whether a node may have an image: it was given a task of it, or told to get it.
+// may reports whether a node may fetch an image: it has a task that uses it, or a grant.
 func (c *Copier) may(s *store.Snapshot, nodeID, image string) bool {
 	for t := range s.TasksByNode(nodeID) {
 		if copies.Needs(t, image) {
@@ -179,7 +179,7 @@ func (c *Copier) Open(req *skepv1.OpenImageFileRequest, stream skepv1.Images_Ope
 	return missing(s, kept, unreachable)
 }
 
-// missing says what to do about a kept image that no node gives.
+// missing returns the error, with advice, for a kept image that no node can provide.
 func missing(s *store.Snapshot, kept *skepv1.KeptImage, unreachable []string) error {
 	for _, id := range kept.GetNodeIds() {
 		if n := s.Node(id); n != nil && !copies.Up(n) {
@@ -194,8 +194,8 @@ func missing(s *store.Snapshot, kept *skepv1.KeptImage, unreachable []string) er
 	return model.Errorf(model.Unavailable, "No such image: %s is in no registry, and no node that can be reached has it: `docker load` it on any node%s", kept.GetName(), hope)
 }
 
-// holders returns the nodes to ask for an image, the likeliest first. A kept image may also be where nobody
-// expects it, since somebody loaded it again.
+// holders returns the nodes to ask for an image, the likeliest first. For a kept image it also lists the other
+// nodes that are up, since a user may have loaded it again on any of them.
 func (c *Copier) holders(s *store.Snapshot, image, asker string, kept bool) []string {
 	list := copies.Holders(s, image)
 	if kept {

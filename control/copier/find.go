@@ -15,14 +15,14 @@ import (
 )
 
 const (
-	// findPatience bounds how long nodes are asked for an image by its name: who creates a service waits.
+	// findPatience is the timeout for looking up an image by name. It is short because service creation waits for it.
 	findPatience = 3 * time.Second
 	// findAtOnce is how many nodes are asked at a time.
 	findAtOnce = 64
 )
 
-// Find implements skepv1.ImagesServer. It asks all nodes that are up, since nobody writes down what people
-// build, and refuses to choose between images that only share their name, unless the newest is asked for.
+// Find implements skepv1.ImagesServer. It queries all nodes that are up, since locally built images are not
+// recorded in the state. It fails if different images share the name, unless the newest is requested.
 func (c *Copier) Find(ctx context.Context, req *skepv1.FindImageRequest) (*skepv1.FindImageResponse, error) {
 	s := c.cfg.State.View()
 	hosts := map[string][]string{} // by digest
@@ -47,7 +47,7 @@ func (c *Copier) Find(ctx context.Context, req *skepv1.FindImageRequest) (*skepv
 			slots <- struct{}{}
 			defer func() { <-slots }()
 			image, err := find(ask, n.GetId(), req.GetName())
-			if err != nil { // it has no such image, cannot be reached, or knows no such question
+			if err != nil { // no such image, unreachable, or the call is not supported
 				return
 			}
 			mu.Lock()
@@ -104,7 +104,7 @@ func (c *Copier) findCopy(ctx context.Context, nodeID, ref string) (*skepv1.Foun
 	return image, err
 }
 
-// pin has a node keep an image although another takes its tag there.
+// pin asks a node to keep an image even if its tag moves to another image.
 func (c *Copier) pin(ctx context.Context, nodeID, ref string) error {
 	kept := false
 	err := c.call(ctx, nodeID, &skepv1.ImageCall{Pin: ref}, func(*skepv1.ImageFilePart) error {

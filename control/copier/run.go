@@ -14,18 +14,18 @@ import (
 )
 
 const (
-	// gather is how long changes of the state are gathered before the next look.
+	// gather is how long state changes are batched before the next step.
 	gather = time.Second
-	// again is how long a node that could not get an image is left alone with it.
+	// again is the delay before retrying a failed transfer to the same node.
 	again = time.Minute
 )
 
-// keeper is the controller of one term of leadership. It belongs to the goroutine of Run, but for ended.
+// keeper is the controller for one term of leadership. Run's goroutine owns all of it except the ended channel.
 type keeper struct {
 	c *Copier
-	// since says since when an image needs what it needs.
+	// since holds each image's current need and when it arose.
 	since map[string]need
-	// coming are the transfers under way, not those that failed and the time until which they are not repeated.
+	// coming holds the transfers in progress; not holds the failed ones and when they may be retried.
 	coming map[copies.Transfer]bool
 	not    map[copies.Transfer]time.Time
 	ended  chan ended
@@ -69,7 +69,7 @@ func (c *Copier) Run(ctx context.Context) error {
 	}
 }
 
-// step looks at the state, does what is due and returns when to look again.
+// step reconciles once and returns the time of the next step, or zero if none is due.
 func (k *keeper) step(ctx context.Context, s *store.Snapshot, now time.Time) time.Time {
 	v := copies.Look(s)
 	was := k.since
@@ -120,7 +120,7 @@ func (k *keeper) step(ctx context.Context, s *store.Snapshot, now time.Time) tim
 	return plan.Wake
 }
 
-// note takes the end of a transfer into account.
+// note records the result of a transfer.
 func (k *keeper) note(ctx context.Context, e ended) {
 	delete(k.coming, e.Transfer)
 	attrs := []slog.Attr{slog.String("image", e.Name), slog.String("digest", e.Digest), slog.String("node_id", e.NodeID)}
@@ -132,7 +132,7 @@ func (k *keeper) note(ctx context.Context, e ended) {
 	k.c.cfg.Log.LogAttrs(ctx, slog.LevelInfo, "an image that no registry has was copied to a second node", attrs...)
 }
 
-// bring has a node get an image of which it has no task, and notes that it has it.
+// bring makes a node fetch an image that none of its tasks uses, and records the new copy.
 func (c *Copier) bring(ctx context.Context, t copies.Transfer) error {
 	g := grant{t.Digest, t.NodeID}
 	c.mu.Lock()
