@@ -10,7 +10,7 @@ import (
 	"github.com/skep-dev/skep/core/model"
 )
 
-// response puts together what the nodes said.
+// response merges the nodes' responses.
 func (a *asking) response(answers []*skepv1.LoadAnswer, failures []error) *skepv1.LoadResponse {
 	out := new(skepv1.LoadResponse)
 	sums := map[string]*skepv1.ServiceLoad{}
@@ -40,7 +40,7 @@ func (a *asking) response(answers []*skepv1.LoadAnswer, failures []error) *skepv
 	return out
 }
 
-// task returns the figures of a container that runs, nil if the person may not see it.
+// task returns the metrics of a container, or nil if it is not running or the user may not see it.
 func (a *asking) task(c *skepv1.ContainerLoad, node string) *skepv1.TaskLoad {
 	if !c.GetRunning() {
 		return nil
@@ -61,7 +61,7 @@ func (a *asking) task(c *skepv1.ContainerLoad, node string) *skepv1.TaskLoad {
 	return out
 }
 
-// addUp adds the hour of a container to that of its service.
+// addUp adds a container's one-hour series to that of its service.
 func (a *asking) addUp(sums map[string]*skepv1.ServiceLoad, c *skepv1.ContainerLoad) {
 	service := a.state.Service(c.GetServiceId())
 	if !a.hour || service == nil || a.services != nil && !a.services[service.GetId()] {
@@ -79,7 +79,7 @@ func (a *asking) addUp(sums map[string]*skepv1.ServiceLoad, c *skepv1.ContainerL
 	h.SentBytesPerSecond = plus(h.GetSentBytesPerSecond(), more.GetSentBytesPerSecond())
 }
 
-// plus adds figures up. What nobody knows counts only if nobody knows anything of that moment.
+// plus adds two series. A negative sample means unknown; a sum is unknown only if all its samples are.
 func plus(sum, more []float32) []float32 {
 	if len(sum) < len(more) {
 		return slices.Clone(more)
@@ -96,7 +96,7 @@ func plus(sum, more []float32) []float32 {
 	return sum
 }
 
-// kept is the hour, if somebody asked for it.
+// kept returns h if the query asked for the one-hour series, and otherwise nil.
 func (a *asking) kept(h *skepv1.LoadHour) *skepv1.LoadHour {
 	if !a.hour {
 		return nil
@@ -104,7 +104,7 @@ func (a *asking) kept(h *skepv1.LoadHour) *skepv1.LoadHour {
 	return h
 }
 
-// newest returns the last figures, nil if nothing of them is known.
+// newest returns the latest sample, or nil if all its values are unknown.
 func newest(h *skepv1.LoadHour) *skepv1.LoadFigures {
 	last := func(list []float32) float32 {
 		if len(list) == 0 {
@@ -126,8 +126,8 @@ func amounts(r *api.Resources) *skepv1.LoadAmounts {
 	return &skepv1.LoadAmounts{Cpus: float64(r.GetNanoCpus()) / 1e9, MemoryBytes: float64(r.GetMemoryBytes())}
 }
 
-// reserved sums up what the tasks on a node reserve. All of them count, also those that the person does not see:
-// what a node has left is the same for everybody.
+// reserved sums the reservations of all tasks on a node, including those outside the user's scope: a node's
+// free capacity is the same for every user.
 func (a *asking) reserved(n *api.Node) *skepv1.LoadAmounts {
 	sum := new(skepv1.LoadAmounts)
 	for t := range a.state.Whole().TasksByNode(n.GetId()) {
@@ -138,8 +138,7 @@ func (a *asking) reserved(n *api.Node) *skepv1.LoadAmounts {
 	return sum
 }
 
-// wanted sums up what the tasks of a service reserve, and their limits. One without a limit makes
-// the sum have none.
+// wanted sums the reservations and the limits of a service's tasks. If any task is unlimited, so is the sum.
 func (a *asking) wanted(service *api.Service) (reserved, limit *skepv1.LoadAmounts) {
 	reserved, limit = new(skepv1.LoadAmounts), new(skepv1.LoadAmounts)
 	noCPU, noMemory := false, false

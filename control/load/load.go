@@ -1,7 +1,7 @@
-// Package load asks nodes how busy they and their containers were, for a person who looks at it.
+// Package load collects the resource usage of nodes and their containers on behalf of a user.
 //
-// It keeps nothing: each call asks the nodes concerned, all at the same time, and names those that have no
-// figures. What the person may not see of the swarm is not in the answer. How nodes measure is worker/load's.
+// It is stateless: each call queries the relevant nodes concurrently and reports those that have no metrics.
+// The response omits whatever is outside the user's scope. Package worker/load takes the measurements.
 package load
 
 import (
@@ -29,34 +29,33 @@ import (
 const (
 	// Handler is the name of the tunnels' handler.
 	Handler = "load"
-	// Since is the first version of Skep whose nodes have figures.
+	// Since is the first version of Skep whose nodes collect usage metrics.
 	Since = "0.5.0"
-	// Hour is how many figures of ten seconds an hour has.
+	// Hour is the number of ten-second samples in an hour.
 	Hour = 360
 
-	// patience is how long a node may take to answer.
+	// patience is the timeout for querying one node.
 	patience = 5 * time.Second
 	// atOnce bounds the nodes that are asked at the same time.
 	atOnce = 32
-	// maxAnswer bounds what a node says: an hour of thousands of containers.
+	// maxAnswer limits the size of a node's response: enough for an hour of samples from thousands of containers.
 	maxAnswer = 64 << 20
 )
 
-// Reach opens a connection to what serves a name on any node, as tunnel.Open does.
+// Reach opens a connection to the named handler on a node, as tunnel.Open does.
 type Reach func(ctx context.Context, nodeID, name string) (net.Conn, error)
 
-// Query says whose load somebody wants to see: that of everything, or of what all the fields that are set have in
-// common.
+// Query selects whose load to report. The filters that are set must all match; the zero value selects everything.
 type Query struct {
 	// Service and Node are ids or names, Stack is a name.
 	Service, Stack, Node string
-	// Hour asks for the whole last hour, and for the sums of services, instead of the newest figures.
+	// Hour requests the series for the last hour and per-service sums, instead of only the latest sample.
 	Hour bool
 	// NodesOnly leaves out the tasks.
 	NodesOnly bool
 }
 
-// Ask asks the nodes of a swarm, for the person who makes the call.
+// Ask queries the nodes of a swarm, within the scope of the calling user.
 func Ask(ctx context.Context, whole *store.Snapshot, q Query, reach Reach) (*skepv1.LoadResponse, error) {
 	seen, err := ops.Seen(ctx, whole)
 	if err != nil {
@@ -108,7 +107,7 @@ func ask(ctx context.Context, n *api.Node, q *skepv1.LoadQuery, reach Reach) (*s
 	}
 }
 
-// exchange sends a question and reads the answer.
+// exchange sends a query to a node and reads its response.
 func exchange(ctx context.Context, nodeID string, q *skepv1.LoadQuery, reach Reach) (*skepv1.LoadAnswer, error) {
 	question, err := proto.Marshal(q)
 	if err != nil {
@@ -138,15 +137,15 @@ func exchange(ctx context.Context, nodeID string, q *skepv1.LoadQuery, reach Rea
 	return answer, nil
 }
 
-// asking is one question of a person.
+// asking is the state of one query.
 type asking struct {
 	state *store.Snapshot
 	hour  bool
 	nodes []*api.Node // by name
 	query *skepv1.LoadQuery
-	// services are those that the question is about; nil for all.
+	// services are the selected services; nil means all.
 	services map[string]bool
-	// others is set if the answer may have containers that are no tasks.
+	// others is set if the response may include containers that are not tasks.
 	others bool
 }
 
@@ -158,7 +157,7 @@ func newAsking(s *store.Snapshot, q Query) (*asking, error) {
 	if err := a.choose(q); err != nil {
 		return nil, err
 	}
-	// Who sees a part of the swarm sees no container that belongs to nobody.
+	// A user with a limited scope does not see standalone containers.
 	whole := s == s.Whole()
 	a.others = whole && a.services == nil
 	if !whole && a.services == nil {
@@ -180,7 +179,7 @@ func newAsking(s *store.Snapshot, q Query) (*asking, error) {
 	return a, nil
 }
 
-// choose finds the services and nodes that a question is about.
+// choose finds the services and nodes that a query selects.
 func (a *asking) choose(q Query) error {
 	for s := range a.state.Services() {
 		name, stack := s.GetSpec().GetAnnotations().GetName(), stackname.FromLabel(s.GetSpec().GetAnnotations())
