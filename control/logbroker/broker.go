@@ -1,10 +1,10 @@
-// Package logbroker brings the logs of tasks from their nodes to those who asked: a client
-// subscribes on the leader, the nodes concerned hear of it and publish, and the broker
-// passes their lines on.
+// Package logbroker relays task logs from nodes to clients: a client subscribes on the
+// leader, the affected nodes receive the subscription and publish their logs, and the broker
+// forwards the lines.
 //
 // Subscriptions live in memory and end with the term of leadership. One mutex guards the
-// tables; lines go through bounded channels, and a client that reads slowly slows its
-// publishers. Reading the logs is worker/agent's.
+// tables; lines go through bounded channels, so a slow client applies backpressure to its
+// publishers. Package worker/agent reads the logs.
 package logbroker
 
 import (
@@ -34,9 +34,9 @@ const lineQueue = 64
 // Config is what a Broker works with; all fields but Allow are required.
 type Config struct {
 	State replica.State
-	// Caller says which node makes a call.
+	// Caller returns the node that made a call.
 	Caller func(ctx context.Context) (nodeID, addr string, err error)
-	// Allow refuses logs that the person who makes a call may not read; nil refuses none.
+	// Allow returns an error if the calling user may not read the selected logs; nil allows all.
 	Allow func(ctx context.Context, selector *api.LogSelector) error
 	Log   *slog.Logger
 }
@@ -55,21 +55,21 @@ type Broker struct {
 	listeners map[string]*listener // by node id
 }
 
-// listener is one node that hears of subscriptions.
+// listener is a node that is listening for subscriptions.
 type listener struct {
 	queue []*api.SubscriptionMessage // grows with the subscriptions only
 	wake  chan struct{}
 	gone  chan struct{}
 }
 
-// subscription is one client's wish. Its fields are guarded by Broker.mu unless they are
-// channels.
+// subscription is one client's request for logs. Its fields are guarded by Broker.mu unless
+// they are channels.
 type subscription struct {
 	msg   *api.SubscriptionMessage
 	lines chan []*api.LogMessage
 	// ended is closed when the client is gone.
 	ended chan struct{}
-	// waiting are the nodes that have not finished; told are those that know of it.
+	// waiting holds the nodes that have not finished; told holds those that were sent the subscription.
 	waiting, told map[string]bool
 	problems      []string
 	// changed is closed and replaced when waiting changed.
@@ -103,8 +103,8 @@ func (b *Broker) Run(ctx context.Context) error {
 	}
 }
 
-// placed tells nodes of subscriptions that concern them from now on, and wakes those whose last task may have
-// ended. Callers hold mu.
+// placed sends following subscriptions to the nodes that newly match them, and wakes the subscriptions whose
+// last task may have ended. Callers hold mu.
 func (b *Broker) placed(events []model.Event, reset bool) {
 	for _, s := range b.subs {
 		if !s.msg.GetOptions().GetFollow() {
@@ -137,8 +137,8 @@ func selects(sel *api.LogSelector, task *api.Task) bool {
 	return slices.Contains(sel.GetServiceIds(), task.GetServiceId()) || slices.Contains(sel.GetTaskIds(), task.GetId())
 }
 
-// tellAll tells the nodes of all tasks that a subscription selects, and notes tasks that
-// are nowhere. Callers hold mu.
+// tellAll sends a subscription to the nodes of all tasks that it selects, and records unscheduled
+// tasks as problems. Callers hold mu.
 func (b *Broker) tellAll(s *subscription) {
 	view, sel := b.cfg.State.View(), s.msg.GetSelector()
 	follow := s.msg.GetOptions().GetFollow()
@@ -168,7 +168,7 @@ func (b *Broker) tellAll(s *subscription) {
 	}
 }
 
-// tell makes a node publish for a subscription. Callers hold mu.
+// tell sends a subscription to a node, which then starts publishing. Callers hold mu.
 func (b *Broker) tell(s *subscription, nodeID string) {
 	if s.told[nodeID] {
 		return
@@ -201,14 +201,14 @@ func (s *subscription) finish(nodeID string) {
 	}
 }
 
-// wake has the subscription looked at again. Callers hold mu.
+// wake makes pump check the subscription again. Callers hold mu.
 func (s *subscription) wake() {
 	close(s.changed)
 	s.changed = make(chan struct{})
 }
 
-// ended reports whether nothing can follow the lines that there are: only tasks are named, and they have
-// ended. A service may always get new tasks.
+// ended reports whether no further lines can be produced: the selector names only tasks, and all of them
+// have ended. A service may always get new tasks.
 func (b *Broker) ended(sel *api.LogSelector) bool {
 	if len(sel.GetServiceIds())+len(sel.GetNodeIds()) > 0 {
 		return false
@@ -222,9 +222,9 @@ func (b *Broker) ended(sel *api.LogSelector) bool {
 
 func errStopped() error { return status.Error(codes.Aborted, "log broker is stopped") }
 
-// SubscribeLogs streams the lines that a selector names. Without follow it ends when all
-// nodes concerned have; with errors when some could not be asked. With follow it ends so only
-// if just tasks are named, and all of them have ended.
+// SubscribeLogs streams the lines that match a selector. Without follow it ends when all affected
+// nodes have finished, with an error if some were unavailable. With follow it ends by itself only
+// if the selector names only tasks and all of them have ended.
 func (b *Broker) SubscribeLogs(req *api.SubscribeLogsRequest, stream api.Logs_SubscribeLogsServer) error {
 	sel := req.GetSelector()
 	if len(sel.GetServiceIds())+len(sel.GetTaskIds())+len(sel.GetNodeIds()) == 0 {
@@ -300,7 +300,7 @@ func (b *Broker) pump(term context.Context, s *subscription, stream api.Logs_Sub
 	}
 }
 
-// verdict is the error of a subscription that could not be served whole.
+// verdict returns an error if the subscription's logs are incomplete.
 func (b *Broker) verdict(s *subscription) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -323,7 +323,7 @@ func (b *Broker) unsubscribe(s *subscription) {
 	}
 }
 
-// ListenSubscriptions tells the calling node of the subscriptions that concern it.
+// ListenSubscriptions streams to the calling node the subscriptions that match it.
 func (b *Broker) ListenSubscriptions(_ *api.ListenSubscriptionsRequest, stream api.LogBroker_ListenSubscriptionsServer) error {
 	nodeID, _, err := b.cfg.Caller(stream.Context())
 	if err != nil {
@@ -382,14 +382,14 @@ func (b *Broker) unlisten(nodeID string, l *listener) {
 	b.lost(nodeID)
 }
 
-// lost gives up what a node that went away should have published. Callers hold mu.
+// lost stops waiting for the logs of a node that disconnected. Callers hold mu.
 func (b *Broker) lost(nodeID string) {
 	for _, s := range b.subs {
 		s.breakOff(nodeID)
 	}
 }
 
-// breakOff notes that a node stopped before its end. Callers hold Broker.mu.
+// breakOff records that a node stopped publishing prematurely. Callers hold Broker.mu.
 func (s *subscription) breakOff(nodeID string) {
 	if s.waiting[nodeID] && !s.msg.GetOptions().GetFollow() {
 		s.problems = append(s.problems, fmt.Sprintf("node %s disconnected unexpectedly", nodeID))
