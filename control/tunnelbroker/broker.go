@@ -1,9 +1,9 @@
-// Package tunnelbroker is the leader's part of tunnels: it tells nodes of those that they are to
-// accept, and passes the bytes between the two ends.
+// Package tunnelbroker is the leader's side of tunnels: it asks nodes to accept tunnels, and
+// relays the bytes between the two ends.
 //
 // Tunnels live in memory and end with the term of leadership. One mutex guards the tables;
-// frames go from one end's stream to the other's through channels that hold a few, so an end
-// that reads slowly slows the other. What the two ends see is platform/tunnel.
+// frames go from one end's stream to the other's through small buffered channels, so a slow
+// reader applies backpressure to the other end. Package platform/tunnel implements the two ends.
 package tunnelbroker
 
 import (
@@ -25,8 +25,8 @@ import (
 )
 
 const (
-	// listenPatience is how long a node that is up may take to listen: after a change of the
-	// leader all have to come back.
+	// listenPatience is how long to wait for a ready node to start listening: after a leader change,
+	// all nodes have to reconnect.
 	listenPatience = 3 * time.Second
 	// acceptPatience is how long a node may take to accept a tunnel.
 	acceptPatience = 10 * time.Second
@@ -35,7 +35,7 @@ const (
 // Config is what a Broker works with; all fields are required.
 type Config struct {
 	State replica.State
-	// Caller says which node makes a call.
+	// Caller returns the node that made a call.
 	Caller func(ctx context.Context) (nodeID, addr string, err error)
 	Log    *slog.Logger
 }
@@ -56,10 +56,10 @@ type Broker struct {
 	asked map[string]*relay
 }
 
-// listener is one node that hears of tunnels. Its fields are guarded by Broker.mu unless they
-// are channels.
+// listener is a node that is listening for tunnel requests. Its fields are guarded by Broker.mu
+// unless they are channels.
 type listener struct {
-	queue []*skepv1.TunnelOrder // grows with the requests of people only
+	queue []*skepv1.TunnelOrder // grows only with user requests
 	wake  chan struct{}
 	gone  chan struct{}
 }
@@ -81,7 +81,7 @@ func (b *Broker) Run(ctx context.Context) error {
 
 func errStopped() error { return status.Error(codes.Aborted, "the swarm's leader changed") }
 
-// Listen tells the calling node of the tunnels that it is to accept.
+// Listen streams to the calling node the tunnels that it should accept.
 func (b *Broker) Listen(_ *skepv1.ListenTunnelsRequest, stream skepv1.Tunnels_ListenServer) error {
 	nodeID, _, err := b.cfg.Caller(stream.Context())
 	if err != nil {
@@ -130,7 +130,7 @@ func (b *Broker) Listen(_ *skepv1.ListenTunnelsRequest, stream skepv1.Tunnels_Li
 	}
 }
 
-// Open asks a node to accept a tunnel, and is the asking end of it.
+// Open asks a node to accept a tunnel, and serves the client's end of it.
 func (b *Broker) Open(stream skepv1.Tunnels_OpenServer) error {
 	first, err := stream.Recv()
 	if err != nil {
@@ -195,7 +195,7 @@ func (b *Broker) Accept(stream skepv1.Tunnels_AcceptServer) error {
 	return t.carry(stream, t.toNode, t.toCaller, "the connection to node "+t.nodeName+" was lost")
 }
 
-// ask tells a node of a new tunnel.
+// ask sends a new tunnel request to a node.
 func (b *Broker) ask(ctx context.Context, nodeID, handler string) (*relay, error) {
 	id, err := model.NewID(rand.Reader)
 	if err != nil {
@@ -231,7 +231,7 @@ func (b *Broker) ask(ctx context.Context, nodeID, handler string) (*relay, error
 		if err := unreachable(node, name); err != nil {
 			return nil, err
 		}
-		// A node connects to any manager. Older ones do not pass on that it listens.
+		// A node may connect through any manager, and older managers do not forward Listen.
 		if common, _, behind := model.CommonLevel(view.Nodes()); common < model.LevelClients && len(behind) > 0 {
 			return nil, model.Errorf(model.Unimplemented, "node %s cannot be reached until manager %s runs a newer Skep", name, behind[0].GetDescription().GetHostname())
 		}
@@ -245,7 +245,7 @@ func (b *Broker) ask(ctx context.Context, nodeID, handler string) (*relay, error
 	}
 }
 
-// unreachable says why a node that does not listen will not do so soon, nil if it may.
+// unreachable returns why a node that is not listening will not start soon, or nil if it may.
 func unreachable(node *api.Node, name string) error {
 	switch {
 	case model.Foreign(node.GetDescription()):

@@ -14,11 +14,11 @@ import (
 // held is how many frames wait between the two ends, in each direction.
 const held = 4
 
-// relay is one tunnel from when it is asked for.
+// relay is one tunnel, from the time it is requested.
 type relay struct {
 	term                 context.Context //nolint:containedctx // ends the tunnel
 	id, nodeID, nodeName string
-	// accepted is closed when the node has answered; refusal, set before, is why it does not want.
+	// accepted is closed when the node has responded. If it refused, refusal is set first.
 	accepted chan struct{}
 	refusal  error
 
@@ -27,8 +27,8 @@ type relay struct {
 
 // pipe carries frames in one direction.
 type pipe struct {
-	// frames is closed by the sending end after its last; why says then why it broke off, nil if
-	// it did not.
+	// frames is closed by the sender after its last frame. why is then the error that interrupted
+	// it, or nil.
 	frames chan *skepv1.TunnelFrame
 	why    error
 	// gone is closed when the receiving end takes no more.
@@ -44,21 +44,21 @@ func newRelay(term context.Context, id, nodeID, nodeName string) *relay {
 	}
 }
 
-// abandon ends a tunnel whose caller went before it was carried.
+// abandon ends a tunnel whose caller left before relaying began.
 func (t *relay) abandon() {
 	close(t.toNode.frames)
 	close(t.toCaller.gone)
 }
 
-// stream is either end's.
+// stream is the gRPC stream of either end.
 type stream interface {
 	Send(frame *skepv1.TunnelFrame) error
 	Recv() (*skepv1.TunnelFrame, error)
 	Context() context.Context
 }
 
-// carry passes frames between one end and the pipes until either end is over. lost is what the
-// other end hears if this one breaks off.
+// carry relays frames between one end and the pipes until either end closes. lost is the error
+// message that the other end receives if this one is interrupted.
 func (t *relay) carry(s stream, in, out *pipe, lost string) error {
 	defer close(in.gone)
 	over := make(chan struct{})
@@ -84,7 +84,7 @@ func (t *relay) carry(s stream, in, out *pipe, lost string) error {
 	}
 }
 
-// receive passes on what an end sends until it ends, and returns an error if it broke off.
+// receive forwards the frames from one end until it closes, and returns an error if it was interrupted.
 func receive(s stream, out *pipe, lost string) error {
 	for {
 		f, err := s.Recv()
