@@ -1,7 +1,7 @@
-// Package reach is the language of network policies: who may reach a service in closed networks, and
-// where its tasks may go outside.
+// Package reach defines the network policy language: which sources may reach a service in closed
+// networks, and which external destinations its tasks may reach (egress).
 //
-// It reads the labels skep.reach and skep.outward, and says whom and what they mean. It keeps nothing,
-// and its values are never changed once made. Which node must know which policy is core/netmap's, what
-// is stored control/ops', and what a kernel does about it core/netplan's.
+// It parses and evaluates the labels skep.reach and skep.outward. It keeps no state, and its values
+// are immutable. Package core/netmap decides which nodes need a policy, control/ops stores policies,
+// and core/netplan turns them into kernel state.
 package reach

@@ -8,17 +8,17 @@ import (
 	"strings"
 )
 
-// Outward says where containers may go outside of the swarm's networks. The zero value is everywhere.
+// Outward is an egress policy for destinations outside the swarm's networks. The zero value allows all.
 type Outward struct {
 	// Limited is true if only Allowed can be reached.
 	Limited         bool
-	Allowed, Denied []Place // Denied counts first
+	Allowed, Denied []Place // Denied takes precedence
 }
 
-// Everywhere reports whether nothing is forbidden.
+// Everywhere reports whether the policy allows all destinations.
 func (o Outward) Everywhere() bool { return !o.Limited && len(o.Denied) == 0 }
 
-// Words returns the names that stand for ranges of addresses, and what they stand for.
+// Words returns the keywords that stand for address ranges, with their ranges.
 func Words() map[string][]netip.Prefix {
 	list := func(ranges ...string) []netip.Prefix {
 		out := make([]netip.Prefix, len(ranges))
@@ -34,18 +34,18 @@ func Words() map[string][]netip.Prefix {
 	}
 }
 
-// The words of the label skep.outward.
+// Keywords of the label skep.outward.
 const (
 	noneWord = "none"
 	allWord  = "all"
 	notWord  = "not"
-	// PrivateWord is what the Internet does not have.
+	// PrivateWord stands for the private address ranges.
 	PrivateWord = "private"
-	// CloudWord is where clouds tell machines their credentials.
+	// CloudWord stands for the cloud metadata endpoints that serve credentials.
 	CloudWord = "cloud-credentials"
 )
 
-// ParseOutward reads the label skep.outward.
+// ParseOutward parses the label skep.outward.
 func ParseOutward(text string) (Outward, error) {
 	var o Outward
 	var none, all, not bool
@@ -85,13 +85,13 @@ func ParseOutward(text string) (Outward, error) {
 	return o.normal(), nil
 }
 
-// normal sorts places and leaves out those that others hold.
+// normal sorts the places and drops those that are contained in others.
 func (o Outward) normal() Outward {
 	o.Allowed, o.Denied = distinct(o.Allowed), distinct(o.Denied)
 	return o
 }
 
-// And returns what both allow.
+// And returns the intersection of two policies.
 func (o Outward) And(other Outward) Outward {
 	out := Outward{Limited: o.Limited || other.Limited, Denied: slices.Concat(o.Denied, other.Denied)}
 	switch {
@@ -111,8 +111,8 @@ func (o Outward) And(other Outward) Outward {
 	return out.normal()
 }
 
-// Lets reports whether a port of an address can be reached. Port 0 is everything there: what has no port, such as
-// ping, passes only where no port is named.
+// Lets reports whether the policy allows traffic to a port of an address. Port 0 stands for traffic without a port,
+// such as ping, which matches only entries that specify no port.
 func (o Outward) Lets(addr netip.Addr, protocol, port uint32) bool {
 	has := func(list []Place) bool {
 		return slices.ContainsFunc(list, func(p Place) bool { return p.has(addr.Unmap(), protocol, port) })
@@ -120,7 +120,7 @@ func (o Outward) Lets(addr netip.Addr, protocol, port uint32) bool {
 	return !has(o.Denied) && (!o.Limited || has(o.Allowed))
 }
 
-// AtPorts reports whether it depends on the port whether an address can be reached.
+// AtPorts reports whether any port-specific entry applies to an address.
 func (o Outward) AtPorts(addr netip.Addr) bool {
 	return slices.ContainsFunc(slices.Concat(o.Allowed, o.Denied), func(p Place) bool { return p.Port != Port{} && p.Contains(addr.Unmap()) })
 }

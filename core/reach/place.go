@@ -8,15 +8,15 @@ import (
 	"strings"
 )
 
-// Place is a range of addresses outside, and the ports there that are meant.
+// Place is an egress destination: an address range and, optionally, a port range.
 type Place struct {
 	netip.Prefix
 
-	// Port is zero for everything, also what has no ports.
+	// Port is zero to match all traffic, including protocols without ports.
 	Port Port
 }
 
-// String returns how the label writes it.
+// String returns p in label syntax.
 func (p Place) String() string {
 	switch {
 	case p.Port == Port{}:
@@ -28,7 +28,7 @@ func (p Place) String() string {
 	}
 }
 
-// ReadPlaces reads what String returned.
+// ReadPlaces parses strings returned by Place.String.
 func ReadPlaces(texts []string) ([]Place, error) {
 	var out []Place
 	for _, text := range texts {
@@ -41,7 +41,7 @@ func ReadPlaces(texts []string) ([]Place, error) {
 	return out, nil
 }
 
-// placesOf reads an entry of the label skep.outward: addresses, a range of them or a word, and perhaps a port.
+// placesOf parses an entry of the label skep.outward: an address, a prefix or a keyword, with an optional port.
 func placesOf(word string) ([]Place, error) {
 	ranges, err := rangesOf(word)
 	ports := []Port{{}}
@@ -93,13 +93,13 @@ func (p Place) has(addr netip.Addr, protocol, port uint32) bool {
 	return p.Contains(addr) && (p.Port == Port{} || p.Port.Has(protocol, port))
 }
 
-// holds reports whether all of q is in p.
+// holds reports whether p contains all of q.
 func (p Place) holds(q Place) bool {
 	return p.Bits() <= q.Bits() && p.Contains(q.Addr()) &&
 		(p.Port == Port{} || p.Port.Protocol == q.Port.Protocol && p.Port.From <= q.Port.From && q.Port.To <= p.Port.To)
 }
 
-// and returns what is in both places.
+// and returns the intersection of p and q, and whether it is non-empty.
 func (p Place) and(q Place) (both Place, some bool) {
 	if !p.Overlaps(q.Prefix) {
 		return Place{}, false
@@ -117,7 +117,7 @@ func (p Place) and(q Place) (both Place, some bool) {
 	return both, true
 }
 
-// distinct sorts places, the wider ones first, and leaves out those that others hold.
+// distinct sorts places, wider ones first, and drops those that are contained in others.
 func distinct(list []Place) []Place {
 	var out []Place
 	for _, p := range slices.SortedFunc(slices.Values(list), func(a, b Place) int {

@@ -15,13 +15,13 @@ const (
 	SCTP = 132
 )
 
-// Port is a range of ports of one protocol, both ends included.
+// Port is an inclusive range of ports of one protocol.
 type Port struct {
 	Protocol uint32
 	From, To uint32
 }
 
-// String returns how the label writes it.
+// String returns p in label syntax.
 func (p Port) String() string {
 	text := strconv.FormatUint(uint64(p.From), 10)
 	if p.To != p.From {
@@ -49,7 +49,7 @@ func protocolName(number uint32) string {
 	}
 }
 
-// portOf returns the usual port of a protocol, by its name.
+// portOf returns the well-known port of a protocol name, or 0 if the name is unknown.
 func portOf(name string) (port uint32, udp bool) {
 	switch strings.ToLower(name) {
 	case "ssh":
@@ -89,8 +89,8 @@ func portOf(name string) (port uint32, udp bool) {
 	}
 }
 
-// ParsePort reads a port: a number, a range or a name, with its protocol if that is not TCP. A name may
-// stand for a port of two protocols.
+// ParsePort parses a port number, range or name, with an optional protocol that defaults to TCP. A name
+// may expand to both a TCP and a UDP port.
 func ParsePort(text string) ([]Port, error) {
 	number, name, named := strings.Cut(text, "/")
 	protocol := uint32(TCP)
@@ -107,7 +107,7 @@ func ParsePort(text string) ([]Port, error) {
 		return nil, fmt.Errorf("port %q: the protocol must be tcp, udp or sctp", text)
 	}
 	if known, udp := portOf(number); known != 0 {
-		if udp && !named { // by UDP, and large answers by TCP
+		if udp && !named { // these protocols use UDP, and TCP for large messages
 			return []Port{{TCP, known, known}, {UDP, known, known}}, nil
 		}
 		return []Port{{protocol, known, known}}, nil
@@ -124,7 +124,7 @@ func ParsePort(text string) ([]Port, error) {
 	return []Port{{protocol, uint32(from), uint32(to)}}, nil
 }
 
-// SortPorts returns ports in order, with one range for those that touch.
+// SortPorts returns the ports sorted, with overlapping and adjacent ranges merged.
 func SortPorts(ports []Port) []Port {
 	var out []Port
 	for _, p := range slices.SortedFunc(slices.Values(ports), func(a, b Port) int {

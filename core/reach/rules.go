@@ -10,8 +10,8 @@ import (
 	"github.com/skep-dev/skep/core/stackname"
 )
 
-// Rules are where services may go outside, whatever they say themselves: by stackname.Key, "" for all
-// services.
+// Rules are egress policies that apply to services regardless of their own labels. They are keyed by
+// stackname.Key; the key "" applies to all services.
 type Rules map[string]Outward
 
 // RulesOf returns the rules of the swarm's policies.
@@ -22,7 +22,7 @@ func RulesOf(p *skepv1.SwarmNetPolicy) Rules {
 	r := Rules{}
 	for _, rule := range p.GetOutward() {
 		o, err := ParseOutward(rule.GetRule())
-		if err != nil { // of a newer version: nothing is safe but nothing
+		if err != nil { // written by a newer version: fail closed
 			o = Outward{Limited: true}
 		}
 		key := stackname.Key(rule.GetStack())
@@ -34,7 +34,7 @@ func RulesOf(p *skepv1.SwarmNetPolicy) Rules {
 	return r
 }
 
-// Of returns what the rules say of a service. It belongs to a stack by its name, whatever its labels say.
+// Of returns the combined rules for a service. Its stack is determined by its name, not by its labels.
 func (r Rules) Of(service string) Outward {
 	out := r[""]
 	for _, stack := range stackname.Candidates(service) {
@@ -45,8 +45,8 @@ func (r Rules) Of(service string) Outward {
 	return out
 }
 
-// OutwardOf returns where a service may go: as it says itself, and the rules. What cannot be read was
-// written by a manager that does not know it, and forbids everything.
+// OutwardOf returns a service's effective egress policy: the intersection of its label and the rules. An
+// invalid label was written by a manager that does not support it, and denies all egress.
 func (r Rules) OutwardOf(a *api.Annotations) Outward {
 	own, err := ParseOutward(a.GetLabels()[model.OutwardLabel])
 	if err != nil {
@@ -58,10 +58,10 @@ func (r Rules) OutwardOf(a *api.Annotations) Outward {
 	return own.And(r.Of(a.GetName()))
 }
 
-// Equal reports whether two sets of rules say the same.
+// Equal reports whether two sets of rules are equal.
 func (r Rules) Equal(other Rules) bool { return maps.EqualFunc(r, other, Outward.Equal) }
 
-// Equal reports whether both allow the same.
+// Equal reports whether two policies are equal.
 func (o Outward) Equal(other Outward) bool {
 	return o.Limited == other.Limited && slices.Equal(o.Allowed, other.Allowed) && slices.Equal(o.Denied, other.Denied)
 }

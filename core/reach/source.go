@@ -6,15 +6,15 @@ import (
 	"strings"
 )
 
-// Source is one entry of the label skep.reach: who may come, to which ports.
+// Source is one entry of the label skep.reach: an allowed source and the ports it may connect to.
 type Source struct {
 	Who
 
-	// Ports is empty for all.
+	// Ports is empty to allow all ports.
 	Ports []Port
 }
 
-// String returns how the label writes it, from whatever stack; one entry for each port.
+// String returns s in label syntax, with one entry per port, in a form that is valid in any stack.
 func (s Source) String() string {
 	if len(s.Ports) == 0 {
 		return s.Who.String()
@@ -31,13 +31,13 @@ func (s Source) Lets(protocol, port uint32) bool {
 	return len(s.Ports) == 0 || slices.ContainsFunc(s.Ports, func(p Port) bool { return p.Has(protocol, port) })
 }
 
-// entries parts a label: by commas, spaces or new lines.
+// entries splits a label at commas and whitespace.
 func entries(text string) []string {
 	return strings.FieldsFunc(text, func(r rune) bool { return r == ',' || r == ' ' || r == '\t' || r == '\n' || r == '\r' })
 }
 
-// ParseSources reads the label skep.reach of a service in a stack, "" for none. Each name is there once,
-// with all its ports.
+// ParseSources parses the label skep.reach of a service in the given stack ("" for none). Each selector
+// appears once in the result, with all its ports.
 func ParseSources(text, stack string) ([]Source, error) {
 	var out []Source
 	for _, entry := range entries(text) {

@@ -8,7 +8,7 @@ import (
 	"github.com/skep-dev/skep/core/stackname"
 )
 
-// Who is whom a service lets in: one service, all services of a stack, or everybody in the network.
+// Who selects the sources that a service allows: one service, all services of a stack, or the whole network.
 type Who struct {
 	// Service is the full name of a service.
 	Service string
@@ -16,10 +16,10 @@ type Who struct {
 	Stack string
 }
 
-// Everybody reports whether all in the network are meant, also containers that belong to no service.
+// Everybody reports whether w selects every source in the network, including standalone containers.
 func (w Who) Everybody() bool { return w == Who{} }
 
-// Matches reports whether a service of this name is meant.
+// Matches reports whether w selects the service with the given name.
 func (w Who) Matches(name string) bool {
 	switch {
 	case w.Service != "":
@@ -31,7 +31,7 @@ func (w Who) Matches(name string) bool {
 	}
 }
 
-// String returns how the label writes it, from whatever stack.
+// String returns w in label syntax, in a form that is valid in any stack.
 func (w Who) String() string {
 	switch {
 	case w.Stack != "":
@@ -45,10 +45,10 @@ func (w Who) String() string {
 	}
 }
 
-// names are those that services and stacks can have.
+// names matches valid service and stack names.
 var names = regexp.MustCompile(`^[a-zA-Z0-9](?:[-_]*[a-zA-Z0-9]+)*$`)
 
-// who reads a name as a service of a stack means it.
+// who parses a selector relative to the given stack.
 func who(text, stack string) (Who, error) {
 	name, absolute := strings.CutPrefix(text, "/")
 	if name == "*" {
