@@ -11,19 +11,19 @@ import (
 // DB is a node's replica.
 type DB struct {
 	self string
-	// networkClock orders node and network events, tableClock rows. Both follow every time
-	// that is heard.
+	// networkClock orders node and network events, and tableClock orders rows. Both are Lamport
+	// clocks that advance to the times in received messages.
 	networkClock, tableClock uint64
-	nodes                    map[string]*node // the others, by name
-	attachments              int              // of all nodes
+	nodes                    map[string]*node // other nodes, by name
+	attachments              int              // total over all nodes
 	mine                     map[string]*membership
 	left                     map[string]attachment // networks that this node left
 	rows                     map[string]map[rowKey]*row
-	count, bytes             int // of rows
+	count, bytes             int // number and size of rows
 	refused                  uint64
 }
 
-// follow raises a clock to a time that was heard, unless nobody can have counted that far.
+// follow advances a clock to a received time. It reports false, and does nothing, if the jump exceeds maxStep.
 func follow(clock *uint64, heard uint64) bool {
 	if heard > *clock && heard-*clock > maxStep {
 		return false
@@ -36,9 +36,9 @@ type standing int
 
 const (
 	active standing = iota
-	// failed nodes are out of reach: their rows are hidden until they are back or forgotten.
+	// failed nodes are unreachable. Their rows are hidden until they recover or are reaped.
 	failed
-	// left nodes said so, or were replaced by another at their address.
+	// left nodes announced their departure, or were replaced by another node at their address.
 	left
 )
 
@@ -46,35 +46,35 @@ const (
 type node struct {
 	addr     string // with port
 	standing standing
-	listed   bool      // the transport has it for alive
+	listed   bool      // the transport considers it alive
 	since    time.Time // when it failed or left
-	time     uint64    // of its last event
+	time     uint64    // Lamport time of its last event
 	networks map[string]*attachment
 }
 
-// attachment is a node's part in a network.
+// attachment is a node's membership in a network.
 type attachment struct {
 	time    uint64
 	leaving bool
 	reap    time.Time // set when leaving
 }
 
-// membership is this node's own part in a network.
+// membership is the local node's membership in a network.
 type membership struct {
 	time uint64
-	// synced is set once others were asked for all rows.
+	// synced is set once a bulk synchronization of the network has been requested.
 	synced bool
 	queue  queue
 }
 
-// Broadcast is a message for all nodes. A newer one replaces another of the same Name.
+// Broadcast is a message for all nodes. A newer one replaces an older one with the same Name.
 type Broadcast struct {
 	Name string
 	Msg  []byte
 }
 
-// New returns an empty replica of a node. Its clocks begin at epoch, which shall be greater
-// than any time that a former process of the same name used: seconds since 1970 are.
+// New returns an empty replica for the node named self. Its clocks start at epoch, which must exceed any
+// time used by an earlier process with the same name. The current Unix time in seconds is suitable.
 func New(self string, epoch uint64) *DB {
 	return &DB{
 		self: self, networkClock: epoch, tableClock: epoch, nodes: map[string]*node{}, mine: map[string]*membership{},
@@ -82,10 +82,10 @@ func New(self string, epoch uint64) *DB {
 	}
 }
 
-// NodeUp takes over that the transport found a node, or has it back. Another node at the same
-// address is one's former process: if the transport has lost it, it has left. If it has both for
-// alive it may tell of the older one last, so the other is out of reach until one is lost or
-// speaks.
+// NodeUp records that the transport discovered a node or saw it recover. Any other node at the
+// same address is taken to be an earlier process, and is marked as left if the transport has lost
+// it. If the transport considers both alive, it may have reported the older one last, so the other
+// node is only marked as failed, until one of them is lost or it sends a join event.
 func (d *DB) NodeUp(name, addr string, now time.Time) {
 	if name == d.self {
 		return
@@ -111,7 +111,7 @@ func (d *DB) NodeUp(name, addr string, now time.Time) {
 	n.addr, n.listed, n.standing = addr, true, active
 }
 
-// evict forgets the node that has been gone for longest, and reports whether there was one.
+// evict deletes the node that has been gone the longest, and reports whether there was one.
 func (d *DB) evict() bool {
 	var oldest string
 	for name, n := range d.nodes {
@@ -127,8 +127,8 @@ func (d *DB) evict() bool {
 	return true
 }
 
-// NodeDown takes over that the transport lost a node. One that is left at its address is the
-// only one there.
+// NodeDown records that the transport lost a node. If another node is alive at its address, that
+// node replaces it.
 func (d *DB) NodeDown(name string, now time.Time) {
 	n := d.nodes[name]
 	if n == nil {
@@ -149,7 +149,7 @@ func (d *DB) NodeDown(name string, now time.Time) {
 	}
 }
 
-// nodeLeft forgets what a node had.
+// nodeLeft marks a node as left and deletes its rows and attachments.
 func (d *DB) nodeLeft(name string, n *node, now time.Time) {
 	for id := range n.networks {
 		d.dropRows(id, name)
@@ -161,7 +161,7 @@ func (d *DB) nodeLeft(name string, n *node, now time.Time) {
 	}
 }
 
-// Failed returns the addresses of the nodes that are out of reach, sorted.
+// Failed returns the addresses of the unreachable nodes, sorted.
 func (d *DB) Failed() []string {
 	var out []string
 	for _, n := range d.nodes {
@@ -204,10 +204,10 @@ func (d *DB) Common(name string) []string {
 // Networks returns the ids of the networks that this node is in, sorted.
 func (d *DB) Networks() []string { return slices.Sorted(maps.Keys(d.mine)) }
 
-// Announce returns the event by which this node joins the others.
+// Announce returns the event that announces this node's arrival in the cluster.
 func (d *DB) Announce() Broadcast { return d.nodeEvent(networkdb.NodeEvent_JOIN) }
 
-// Depart returns the event by which it leaves them.
+// Depart returns the event that announces this node's departure from the cluster.
 func (d *DB) Depart() Broadcast { return d.nodeEvent(networkdb.NodeEvent_LEAVE) }
 
 func (d *DB) nodeEvent(kind networkdb.NodeEvent_Type) Broadcast {
@@ -215,7 +215,7 @@ func (d *DB) nodeEvent(kind networkdb.NodeEvent_Type) Broadcast {
 	return Broadcast{d.self, encode(networkdb.MessageType_NODE_EVENT, &networkdb.NodeEvent{Type: kind, LTime: d.networkClock, NodeName: d.self})}
 }
 
-// hearNode takes a node event over and reports whether others shall hear of it.
+// hearNode applies a node event and reports whether it should be rebroadcast.
 func (d *DB) hearNode(e *networkdb.NodeEvent, now time.Time) bool {
 	if !follow(&d.networkClock, e.GetLTime()) {
 		d.refused++
@@ -239,7 +239,7 @@ func (d *DB) hearNode(e *networkdb.NodeEvent, now time.Time) bool {
 	}
 }
 
-// Reap forgets what has been remembered for long enough.
+// Reap deletes expired tombstones, attachments and nodes.
 func (d *DB) Reap(now time.Time) {
 	for id, table := range d.rows {
 		for k, r := range table {
@@ -274,11 +274,11 @@ func (d *DB) Reap(now time.Time) {
 
 // Stats counts what a replica holds.
 type Stats struct {
-	// Nodes are the other nodes in reach.
+	// Nodes is the number of other nodes that are reachable.
 	Nodes int
-	// Own and Others are the rows that can be read, by who published them.
+	// Own and Others count the visible rows published by this node and by other nodes.
 	Own, Others int
-	// Refused counts what was ignored because of a limit.
+	// Refused counts the input that was ignored because of a limit.
 	Refused uint64
 }
 

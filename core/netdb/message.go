@@ -9,7 +9,7 @@ import (
 	"github.com/skep-dev/skep/api/networkdb"
 )
 
-// encode wraps a message for the wire. Messages of ours always encode.
+// encode wraps a message for the wire. It panics on error, which valid messages cannot cause.
 func encode(kind networkdb.MessageType, m proto.Message) []byte {
 	data, err := proto.Marshal(m)
 	if err != nil {
@@ -22,7 +22,7 @@ func encode(kind networkdb.MessageType, m proto.Message) []byte {
 	return out
 }
 
-// compound wraps messages that are encoded already.
+// compound combines encoded messages into one.
 func compound(list [][]byte) []byte {
 	m := &networkdb.CompoundMessage{Messages: make([]*networkdb.CompoundMessage_SimpleMessage, len(list))}
 	for i, one := range list {
@@ -31,7 +31,7 @@ func compound(list [][]byte) []byte {
 	return encode(networkdb.MessageType_COMPOUND, m)
 }
 
-// decodeMessage reads a message with its content.
+// decodeMessage decodes and validates a gossip message and returns its payload.
 func decodeMessage(data []byte) (proto.Message, error) {
 	var outer networkdb.GossipMessage
 	if err := proto.Unmarshal(data, &outer); err != nil {
@@ -63,7 +63,7 @@ func decodeMessage(data []byte) (proto.Message, error) {
 	return m, nil
 }
 
-// sane reports whether a message keeps to the limits of names, values and times.
+// sane reports whether a message is within the limits on names, values and times.
 func sane(m proto.Message) bool {
 	name := func(list ...string) bool {
 		for _, s := range list {
@@ -89,7 +89,7 @@ func sane(m proto.Message) bool {
 	return true
 }
 
-// decodeCompound reads the messages of a compound message; nil if data is none.
+// decodeCompound returns the parts of a compound message, or nil if data is not one.
 func decodeCompound(data []byte) [][]byte {
 	m, err := decodeMessage(data)
 	if err != nil {

@@ -8,7 +8,7 @@ import (
 	"github.com/skep-dev/skep/api/networkdb"
 )
 
-// Join makes this node a member of a network, which it must not be yet.
+// Join makes this node a member of a network. It must not be a member already.
 func (d *DB) Join(network string) Broadcast {
 	d.networkClock++
 	d.mine[network] = &membership{time: d.networkClock, queue: queue{}}
@@ -16,14 +16,14 @@ func (d *DB) Join(network string) Broadcast {
 	return d.networkEvent(networkdb.NetworkEvent_JOIN, network)
 }
 
-// Synced takes over that others were asked for all rows of a network.
+// Synced records that a bulk synchronization of a network has been requested.
 func (d *DB) Synced(network string) {
 	if m := d.mine[network]; m != nil {
 		m.synced = true
 	}
 }
 
-// Leave ends this node's part in a network, with all its rows.
+// Leave removes this node from a network and deletes all rows of that network.
 func (d *DB) Leave(network string, now time.Time) Broadcast {
 	d.networkClock++
 	delete(d.mine, network)
@@ -40,7 +40,7 @@ func (d *DB) networkEvent(kind networkdb.NetworkEvent_Type, network string) Broa
 	})}
 }
 
-// hearNetwork takes a network event over and reports whether others shall hear of it.
+// hearNetwork applies a network event and reports whether it should be rebroadcast.
 func (d *DB) hearNetwork(e *networkdb.NetworkEvent, now time.Time) bool {
 	if !follow(&d.networkClock, e.GetLTime()) {
 		d.refused++
@@ -82,8 +82,8 @@ func (d *DB) hearNetwork(e *networkdb.NetworkEvent, now time.Time) bool {
 	}
 }
 
-// State returns who is in which network as far as this node knows, for one other node. Of a
-// node that joins, its own part counts as new.
+// State returns the known network memberships of all nodes, encoded for a push/pull exchange. If
+// join is set, this node's own memberships get a new Lamport time so that peers treat them as new.
 func (d *DB) State(join bool) []byte {
 	if join {
 		d.networkClock++
@@ -121,7 +121,7 @@ func (d *DB) State(join bool) []byte {
 	return encode(networkdb.MessageType_PUSH_PULL, p)
 }
 
-// Merge takes over another node's State.
+// Merge applies another node's State.
 func (d *DB) Merge(state []byte, now time.Time) error {
 	m, err := decodeMessage(state)
 	if err != nil {

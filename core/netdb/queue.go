@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// queue holds the events of a network that its members shall hear, by row: a newer event
+// queue holds the events to send to a network's members, keyed by row. A newer event
 // replaces an older one.
 type queue map[rowKey]*queued
 
@@ -15,7 +15,7 @@ type queued struct {
 	sent int
 }
 
-// put queues an event. One of others is refused when too many wait.
+// put queues an event. It rejects an event from another node if the queue is full.
 func (q queue) put(k rowKey, msg []byte, own bool) bool {
 	if !own && q[k] == nil && len(q) >= maxRelays {
 		return false
@@ -24,8 +24,8 @@ func (q queue) put(k rowKey, msg []byte, own bool) bool {
 	return true
 }
 
-// take returns events for one packet, this node's own first, then those that were sent least
-// often. Each is sent limit times in all. One that is larger than a packet goes alone.
+// take returns the events for one packet: this node's own first, then the least transmitted. Each
+// event is transmitted limit times in total. An event larger than a packet is sent alone.
 func (q queue) take(limit int) [][]byte {
 	type item struct {
 		k rowKey
@@ -67,7 +67,7 @@ type Gossip struct {
 	Msg     []byte
 }
 
-// Gossip returns what to tell some random members of each network now.
+// Gossip returns the next message for each network, to be sent to some of its members at random.
 func (d *DB) Gossip() []Gossip {
 	var out []Gossip
 	for _, id := range d.Networks() {
@@ -77,14 +77,14 @@ func (d *DB) Gossip() []Gossip {
 		}
 		members := d.Members(id)
 		if len(members) == 0 {
-			continue // this node's own events wait until somebody is there
+			continue // keep this node's events queued until there is a recipient
 		}
 		out = append(out, Gossip{id, members, compound(m.queue.take(transmits(len(members))))})
 	}
 	return out
 }
 
-// transmits is how often an event is sent in a network with so many other members.
+// transmits returns how many times an event is sent in a network with the given number of other members.
 func transmits(members int) int {
 	n := 1
 	for limit := 10; limit < members+2; limit *= 10 {

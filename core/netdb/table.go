@@ -22,7 +22,7 @@ func (k rowKey) compare(o rowKey) int {
 	return cmp.Or(cmp.Compare(k.table, o.table), cmp.Compare(k.key, o.key))
 }
 
-// row is what is known of an entry.
+// row is the stored state of a table entry.
 type row struct {
 	owner   string
 	time    uint64
@@ -31,8 +31,8 @@ type row struct {
 	reap    time.Time // set when deleted
 }
 
-// Set makes rows those that this node publishes in a network that it is in: new ones are
-// created, changed ones updated, and others of its own deleted.
+// Set replaces the rows that this node publishes in a network that it has joined. It creates new
+// rows, updates changed ones, and deletes its own rows that are not listed.
 func (d *DB) Set(network string, rows []Row, now time.Time) {
 	m := d.mine[network]
 	if m == nil {
@@ -56,8 +56,8 @@ func (d *DB) Set(network string, rows []Row, now time.Time) {
 	}
 }
 
-// publish makes an own row what it shall be, and has the members of its network hear of it.
-// Limits do not hold for what this node publishes itself.
+// publish writes a row owned by this node and queues the event for the network's members.
+// The limits do not apply to this node's own rows.
 func (d *DB) publish(network string, k rowKey, kind networkdb.TableEvent_Type, value []byte, now time.Time) {
 	d.tableClock++
 	r := &row{owner: d.self, time: d.tableClock, value: value}
@@ -72,7 +72,7 @@ func (d *DB) publish(network string, k rowKey, kind networkdb.TableEvent_Type, v
 	d.mine[network].queue.put(k, encode(networkdb.MessageType_TABLE_EVENT, e), true)
 }
 
-// hearRow takes a table event over; syncing says that it came by bulk synchronization.
+// hearRow applies a table event. syncing is set if it arrived in a bulk synchronization.
 func (d *DB) hearRow(e *networkdb.TableEvent, syncing bool, now time.Time) {
 	if !follow(&d.tableClock, e.GetLTime()) {
 		d.refused++
@@ -115,8 +115,8 @@ func (d *DB) hearRow(e *networkdb.TableEvent, syncing bool, now time.Time) {
 	}
 }
 
-// defend answers what others say of this node's own rows, perhaps after a former process of
-// the same name: they hear what is true as something newer.
+// defend refutes a received event about this node's own rows, which may come from an earlier process
+// with the same name, by publishing the correct state with a newer time.
 func (d *DB) defend(e *networkdb.TableEvent, had *row, now time.Time) {
 	k := rowKey{e.GetTableName(), e.GetKey()}
 	gone := had == nil || had.deleted
@@ -128,7 +128,7 @@ func (d *DB) defend(e *networkdb.TableEvent, had *row, now time.Time) {
 	case gone:
 		d.publish(e.GetNetworkId(), k, networkdb.TableEvent_DELETE, e.GetValue(), now)
 	case e.GetNodeName() == d.self && e.GetType() != networkdb.TableEvent_DELETE && bytes.Equal(e.GetValue(), had.value):
-		had.time = e.GetLTime() // it is what others have
+		had.time = e.GetLTime() // the peers already have the correct value
 	default:
 		d.publish(e.GetNetworkId(), k, networkdb.TableEvent_UPDATE, had.value, now)
 	}
@@ -143,7 +143,7 @@ func (d *DB) attached(name, network string) bool {
 	return a != nil && !a.leaving
 }
 
-// visible reports whether a row is there for readers: its owner is in reach.
+// visible reports whether readers can see a row: it is not deleted and its owner is reachable.
 func (d *DB) visible(r *row) bool {
 	if r.deleted {
 		return false
@@ -152,7 +152,7 @@ func (d *DB) visible(r *row) bool {
 	return r.owner == d.self || n != nil && n.standing == active
 }
 
-// Published is a row that somebody else published.
+// Published is a row published by another node.
 type Published struct {
 	Row
 
@@ -161,7 +161,7 @@ type Published struct {
 	Owner string
 }
 
-// Others returns the rows of a network that other nodes in reach published, sorted.
+// Others returns the rows of a network published by other reachable nodes, sorted.
 func (d *DB) Others(network string) []Published {
 	var out []Published
 	for _, k := range d.sortedKeys(network) {
@@ -172,8 +172,8 @@ func (d *DB) Others(network string) []Published {
 	return out
 }
 
-// Sync returns a message with all rows of those networks that this node is in. Of the first
-// of two nodes it is unsolicited, and answered by the other's; time identifies it.
+// Sync returns a bulk synchronization message with all rows of the given networks that this node has joined,
+// and the Lamport time that identifies it. The initiator's message is unsolicited; the peer's reply is not.
 func (d *DB) Sync(networks []string, unsolicited bool, now time.Time) (msg []byte, time uint64) {
 	d.tableClock++
 	m := &networkdb.BulkSyncMessage{LTime: d.tableClock, Unsolicited: unsolicited, NodeName: d.self}
@@ -198,12 +198,12 @@ func (d *DB) Sync(networks []string, unsolicited bool, now time.Time) (msg []byt
 		}
 	}
 	add(true)
-	add(false) // what finds no room, its owner tells
+	add(false) // rows that do not fit are sent by their owners
 	m.Payload = compound(events)
 	return encode(networkdb.MessageType_BULK_SYNC, m), m.GetLTime()
 }
 
-// syncEvent is a row in a bulk synchronization; nil for one that is not told.
+// syncEvent returns the event for a row in a bulk synchronization, or nil if the row is omitted.
 func (d *DB) syncEvent(network string, k rowKey, now time.Time) *networkdb.TableEvent {
 	r := d.rows[network][k]
 	e := &networkdb.TableEvent{
@@ -228,7 +228,7 @@ func (d *DB) sortedKeys(network string) []rowKey {
 	return slices.SortedFunc(maps.Keys(d.rows[network]), rowKey.compare)
 }
 
-// dropRows forgets the rows of a node in a network.
+// dropRows deletes a node's rows in a network.
 func (d *DB) dropRows(network, owner string) {
 	for k, r := range d.rows[network] {
 		if r.owner == owner {
@@ -265,26 +265,26 @@ func (d *DB) removeRow(network string, k rowKey) {
 
 func size(k rowKey, r *row) int { return len(k.table) + len(k.key) + len(r.value) + rowOverhead }
 
-// Answer is what a message leads to.
+// Answer lists the actions that a received message requires.
 type Answer struct {
-	// Broadcasts are to be passed on to all nodes.
+	// Broadcasts must be relayed to all nodes.
 	Broadcasts []Broadcast
-	// Sync is set by a bulk synchronization.
+	// Sync is set if the message was a bulk synchronization.
 	Sync *Sync
 }
 
 // Sync is a bulk synchronization that another node sent.
 type Sync struct {
 	From string
-	// Networks are those that this node is in as well.
+	// Networks are the synchronized networks that this node has also joined.
 	Networks []string
-	// Unsolicited asks for this node's rows; otherwise it answers this node's message, if Time
-	// is greater than that one's.
+	// Unsolicited requests this node's rows. Otherwise the message is the reply to this node's
+	// request, provided that Time is greater than the request's.
 	Unsolicited bool
 	Time        uint64
 }
 
-// Receive takes over a message of another node.
+// Receive applies a message from another node.
 func (d *DB) Receive(msg []byte, now time.Time) (Answer, error) {
 	var a Answer
 	m, err := decodeMessage(msg)
@@ -324,7 +324,7 @@ func (d *DB) Receive(msg []byte, now time.Time) (Answer, error) {
 	return a, nil
 }
 
-// hearEvent takes over a table event inside of another message; nothing else belongs there.
+// hearEvent applies a table event nested in another message. Other nested types are ignored.
 func (d *DB) hearEvent(msg []byte, syncing bool, now time.Time) {
 	m, err := decodeMessage(msg)
 	if err != nil {
