@@ -11,16 +11,16 @@ import (
 )
 
 const (
-	// alwaysRemembered is how many removed nodes a swarm remembers whatever its clocks show: a
-	// leader whose clock is far ahead takes every certificate for expired, and the next one
-	// would let the node back in. Their records take about 100 KiB.
+	// alwaysRemembered is how many removed nodes stay blacklisted regardless of the time. A leader
+	// whose clock is far ahead considers every certificate expired, and if it pruned them all, the
+	// next leader would readmit those nodes. This many entries take about 100 KiB.
 	alwaysRemembered = 2000
-	// expiredFor is how long ago a certificate must have expired before its node is forgotten.
+	// expiredFor is how long ago a certificate must have expired before its entry is pruned.
 	expiredFor = 7 * 24 * time.Hour
 )
 
-// Blacklisted is the entry by which the swarm refuses the certificate of a node that was
-// removed, until that has expired.
+// Blacklisted returns the entry that makes the swarm reject a removed node's certificate until
+// it expires.
 func Blacklisted(n *api.Node) *api.BlacklistedCertificate {
 	entry := new(api.BlacklistedCertificate)
 	if certs, err := ParseCerts(n.GetCertificate().GetCertificate()); err == nil {
@@ -29,9 +29,9 @@ func Blacklisted(n *api.Node) *api.BlacklistedCertificate {
 	return entry
 }
 
-// ForgetRemoved takes removed nodes out of c that are too many to be remembered, if their
-// certificates expired long ago, and reports whether there were any. Those whose certificates
-// ended first go first.
+// ForgetRemoved prunes the blacklist of c down to alwaysRemembered entries and reports whether
+// it changed. It removes only entries whose certificates expired more than expiredFor ago,
+// earliest expiry first.
 func ForgetRemoved(c *api.Cluster, now time.Time) bool {
 	removed := c.GetBlacklistedCertificates()
 	excess := len(removed) - alwaysRemembered

@@ -33,9 +33,9 @@ const (
 
 const (
 	rootValidity = 7300 * 24 * time.Hour
-	// DefaultExpiry is how long node certificates live unless the swarm says otherwise.
+	// DefaultExpiry is the lifetime of node certificates unless the swarm configures another.
 	DefaultExpiry = 2160 * time.Hour
-	// MinExpiry is the shortest life that a swarm may ask for.
+	// MinExpiry is the shortest lifetime that a swarm may configure.
 	MinExpiry = time.Hour
 
 	certificateType = "CERTIFICATE"
@@ -51,10 +51,10 @@ func RoleOU(role api.NodeRole) string {
 
 // Root is a certificate authority. Key is nil where only the certificate is known.
 type Root struct {
-	// CertPEM is the bundle of trusted roots; the first signs. Token digests are over
-	// exactly these bytes.
+	// CertPEM is the bundle of trusted roots, of which the first signs. Join token digests
+	// cover exactly these bytes.
 	CertPEM []byte
-	// Intermediates are appended to what is issued; set during a root rotation only.
+	// Intermediates are appended to issued certificates. They are set only during a root rotation.
 	Intermediates []byte
 	Certs         []*x509.Certificate
 	Key           crypto.Signer
@@ -62,7 +62,7 @@ type Root struct {
 	KeyPEM []byte
 }
 
-// NewRoot makes the certificate authority of a swarm's nodes.
+// NewRoot creates the certificate authority for a swarm's nodes.
 func NewRoot(random io.Reader, now time.Time) (*Root, error) { return newRoot(random, now, CARole) }
 
 func newRoot(random io.Reader, now time.Time, name string) (*Root, error) {
@@ -139,7 +139,7 @@ func (r *Root) Pool() *x509.CertPool {
 	return pool
 }
 
-// Leaf says what to certify.
+// Leaf describes the node certificate to issue.
 type Leaf struct {
 	NodeID, ClusterID string
 	// OU is ManagerRole or WorkerRole.
@@ -148,7 +148,7 @@ type Leaf struct {
 	Expiry time.Duration
 }
 
-// Names are the server names that a node answers to.
+// Names returns the DNS names for the node's certificate.
 func (l Leaf) Names() []string {
 	names := []string{l.OU, l.NodeID}
 	if l.OU == ManagerRole {
@@ -157,8 +157,8 @@ func (l Leaf) Names() []string {
 	return names
 }
 
-// Issue signs the public key of a certificate request; nothing else of it is used. The
-// answer is the leaf followed by the intermediates, in PEM.
+// Issue signs the public key of a certificate request and ignores its other fields. It
+// returns the leaf followed by the intermediates, in PEM.
 func (r *Root) Issue(random io.Reader, now time.Time, csrPEM []byte, leaf Leaf) ([]byte, error) {
 	if r.Key == nil {
 		return nil, model.Errorf(model.Precondition, "this swarm does not hold its CA key")
@@ -242,9 +242,9 @@ func ParseCerts(data []byte) ([]*x509.Certificate, error) {
 	return certs, nil
 }
 
-// NormalizePEM returns the PEM blocks of data without headers and what stands between them.
-// Whatever comes from a person goes through it: editors and shells add byte order marks, write
-// UTF-16, end lines in their own way and indent.
+// NormalizePEM returns the PEM blocks of data without their headers or any text between them.
+// All user-supplied PEM goes through it, because editors and shells add byte order marks, write
+// UTF-16, change line endings and indent.
 func NormalizePEM(data []byte) []byte {
 	var out []byte
 	data = plainLines(data)
@@ -255,7 +255,7 @@ func NormalizePEM(data []byte) []byte {
 	return out
 }
 
-// plainLines returns a text in UTF-8 without byte order mark, indentation and carriage returns.
+// plainLines converts text to UTF-8 and strips byte order marks, indentation and carriage returns.
 func plainLines(data []byte) []byte {
 	for mark, order := range map[string]binary.ByteOrder{"\xff\xfe": binary.LittleEndian, "\xfe\xff": binary.BigEndian} {
 		rest, ok := bytes.CutPrefix(data, []byte(mark))
@@ -278,7 +278,7 @@ func plainLines(data []byte) []byte {
 	return bytes.Join(lines, []byte("\n"))
 }
 
-// NewCSR makes a certificate request for a key; its subject is empty as the CA ignores it.
+// NewCSR creates a certificate request for a key. The subject is empty because the CA ignores it.
 func NewCSR(random io.Reader, key crypto.Signer) ([]byte, error) {
 	der, err := x509.CreateCertificateRequest(random, new(x509.CertificateRequest), key)
 	if err != nil {
@@ -304,7 +304,7 @@ func ParseCSR(data []byte) (*x509.CertificateRequest, error) {
 }
 
 // RenewAt returns when to renew a certificate: a random minute between 50 and 80 percent
-// of its life.
+// of its lifetime.
 func RenewAt(cert *x509.Certificate, random io.Reader) (time.Time, error) {
 	life := cert.NotAfter.Sub(cert.NotBefore)
 	window := int64(life * 3 / 10 / time.Minute)
@@ -328,7 +328,7 @@ func encodeCert(der []byte) []byte {
 	return pem.EncodeToMemory(&pem.Block{Type: certificateType, Bytes: der})
 }
 
-// newSerial makes 20 random bytes with the top bit clear.
+// newSerial returns a serial number of 20 random bytes with the top bit clear.
 func newSerial(random io.Reader) (*big.Int, error) {
 	var b [20]byte
 	if _, err := io.ReadFull(random, b[:]); err != nil {

@@ -1,7 +1,7 @@
-// Package pki decides what the swarm's certificates, join tokens and key files look like:
-// it makes and checks them, and says when a certificate is due for renewal. Formats follow
-// SwarmKit (docs/format/identity.md).
+// Package pki creates and validates the swarm's certificates, join tokens and key files, and
+// decides when a certificate is due for renewal. The formats follow SwarmKit
+// (docs/format/identity.md).
 //
-// The package has no state; randomness and time are arguments. Keeping keys, serving
-// certificates and talking TLS are for platform/keystore, control/ca and platform/wire.
+// The package has no state; randomness and time are arguments. Package platform/keystore stores
+// keys, control/ca serves certificates, and platform/wire handles TLS.
 package pki

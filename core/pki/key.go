@@ -29,12 +29,12 @@ const (
 	// KEKLength is the length of a key encryption key in bytes.
 	KEKLength       = 32
 	unlockKeyPrefix = "SWMKEY-1-"
-	// maxIterations bounds the work that a key file can ask for.
+	// maxIterations bounds the PBKDF2 iteration count that a key file can specify.
 	maxIterations = 1 << 20
 )
 
-// NewKey makes a node's private key, ECDSA on P-256. Since Go 1.26 the library takes its
-// own secure randomness and ignores random.
+// NewKey generates a node's ECDSA P-256 private key. Since Go 1.26, crypto/ecdsa uses its
+// own secure random source and ignores random.
 func NewKey(random io.Reader) (*ecdsa.PrivateKey, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), random)
 	if err != nil {
@@ -84,18 +84,18 @@ func parseKeyDER(kind string, der []byte) (crypto.Signer, error) {
 	return signer, nil
 }
 
-// KeyFile is the content of swarm-node.key: the private key and headers that hold, among
-// others, the data encryption key.
+// KeyFile is the content of swarm-node.key: the private key and the PEM headers, which hold
+// the data encryption key among other things.
 type KeyFile struct {
 	Key crypto.Signer
 	// Headers are kept as they were read, unknown ones included.
 	Headers map[string]string
 }
 
-// ErrLocked says that a key file is encrypted and the key at hand does not open it.
+// ErrLocked is returned when a key file is encrypted and the given key does not decrypt it.
 var ErrLocked = &model.Error{Kind: model.Denied, Text: "swarm could not be unlocked: invalid key provided"}
 
-// EncodeKeyFile writes a key file. Random is used only with a kek, which encrypts it.
+// EncodeKeyFile encodes a key file, encrypted with kek if that is not empty. Only encryption reads random.
 func EncodeKeyFile(random io.Reader, f KeyFile, kek []byte) ([]byte, error) {
 	der, err := x509.MarshalPKCS8PrivateKey(f.Key)
 	if err != nil {
@@ -111,8 +111,8 @@ func EncodeKeyFile(random io.Reader, f KeyFile, kek []byte) ([]byte, error) {
 	return pem.EncodeToMemory(block), nil
 }
 
-// DecodeKeyFile reads a key file, with its kek if it is encrypted. ErrLocked when kek is
-// missing or wrong.
+// DecodeKeyFile decodes a key file, decrypting it with kek if necessary. It returns ErrLocked if
+// kek is missing or wrong.
 func DecodeKeyFile(data, kek []byte) (KeyFile, error) {
 	block, _ := pem.Decode(data)
 	if block == nil {
@@ -143,7 +143,7 @@ func DecodeKeyFile(data, kek []byte) (KeyFile, error) {
 	return KeyFile{Key: key, Headers: lowerKeys(block.Headers)}, nil
 }
 
-// decodeLegacy reads a key file that is encrypted by RFC 1423.
+// decodeLegacy decodes a key file that uses RFC 1423 encryption.
 func decodeLegacy(block *pem.Block, kek []byte) (KeyFile, error) {
 	if len(kek) == 0 {
 		return KeyFile{}, ErrLocked
@@ -170,7 +170,7 @@ func lowerKeys(in map[string]string) map[string]string {
 	return out
 }
 
-// NewKEK makes a key encryption key.
+// NewKEK generates a key encryption key.
 func NewKEK(random io.Reader) ([]byte, error) {
 	kek := make([]byte, KEKLength)
 	if _, err := io.ReadFull(random, kek); err != nil {
@@ -189,7 +189,7 @@ func ManagersKEK(c *api.Cluster) []byte {
 	return nil
 }
 
-// EncodeUnlockKey writes a key encryption key as people type it.
+// EncodeUnlockKey formats a key encryption key as the unlock key that users enter.
 func EncodeUnlockKey(kek []byte) string {
 	if len(kek) == 0 {
 		return ""
@@ -197,7 +197,7 @@ func EncodeUnlockKey(kek []byte) string {
 	return unlockKeyPrefix + base64.RawStdEncoding.EncodeToString(kek)
 }
 
-// ParseUnlockKey reads what EncodeUnlockKey writes.
+// ParseUnlockKey is the inverse of EncodeUnlockKey.
 func ParseUnlockKey(text string) ([]byte, error) {
 	rest, ok := strings.CutPrefix(text, unlockKeyPrefix)
 	kek, err := base64.RawStdEncoding.DecodeString(rest)

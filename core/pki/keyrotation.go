@@ -11,22 +11,22 @@ import (
 	"github.com/skep-dev/skep/core/store"
 )
 
-// RotationKind is the kind, and the name, of the resource that says when network keys were
-// rotated and whether they are to be.
+// RotationKind is the kind and name of the resource that records the last network key rotation
+// and the number of pending ones.
 const RotationKind = "skep.key-rotation"
 
 const (
-	// rotateEvery is how long a key is the newest.
+	// rotateEvery is the interval between scheduled rotations.
 	rotateEvery = 12 * time.Hour
-	// RotateApart is how long a rotation waits for nodes that have not taken up the one before:
-	// whoever is two behind can be heard by nobody.
+	// RotateApart is how long a rotation waits for nodes that have not applied the previous one.
+	// No peer can decrypt traffic from a node that is two rotations behind.
 	RotateApart = 2 * time.Minute
 
-	// RotateOne changes the key that new sessions of WireGuard begin with. It is enough when a
-	// node was removed: of ESP's keys that one knew only those that others talked to it by.
+	// RotateOne rotations change the key for new WireGuard sessions. That is enough after a node
+	// is removed, because the only ESP keys it knew were those for its own traffic.
 	RotateOne = 1
-	// RotateAll leaves no node sending by a key that was there when it was asked for: ESP sends by
-	// the second newest.
+	// RotateAll rotations ensure that no node sends with a key that existed at the time of the request.
+	// It takes two because ESP sends with the second newest key.
 	RotateAll = 2
 )
 
@@ -37,13 +37,13 @@ func rotationSetting() store.Setting[*skepv1.KeyRotation] {
 	}
 }
 
-// Rotation returns what the swarm keeps of rotations; never nil.
+// Rotation returns the swarm's key rotation state. It is never nil.
 func Rotation(s *store.Snapshot) *skepv1.KeyRotation {
 	return cmp.Or(rotationSetting().Get(s), new(skepv1.KeyRotation))
 }
 
-// AskRotation asks the leader for n rotations of the keys of encrypted networks. More than one
-// wish at a time is met by the same rotations.
+// AskRotation requests n rotations of the keys of encrypted networks from the leader. Overlapping
+// requests share the same rotations.
 func AskRotation(tx *store.Tx, random io.Reader, n uint32) error {
 	r := Rotation(tx.Snapshot())
 	if r.GetWanted() >= n {
@@ -52,22 +52,22 @@ func AskRotation(tx *store.Tx, random io.Reader, n uint32) error {
 	return rotationSetting().Put(tx, random, &skepv1.KeyRotation{Rotated: r.GetRotated(), Wanted: n})
 }
 
-// StartRotation notes since when the newest key is there, as far as anybody knows.
+// StartRotation records at as the best known creation time of the newest key.
 func StartRotation(tx *store.Tx, random io.Reader, at time.Time) error {
 	return rotationSetting().Put(tx, random, &skepv1.KeyRotation{Rotated: timestamppb.New(at), Wanted: Rotation(tx.Snapshot()).GetWanted()})
 }
 
-// Rotated notes that keys were rotated at a time.
+// Rotated records a completed rotation and decrements the number of pending ones.
 func Rotated(tx *store.Tx, random io.Reader, at time.Time) error {
 	r := Rotation(tx.Snapshot())
 	return rotationSetting().Put(tx, random, &skepv1.KeyRotation{Rotated: timestamppb.New(at), Wanted: r.GetWanted() - min(1, r.GetWanted())})
 }
 
-// RotationWait returns for how long the newest keys stay so, by the clock of a leader that has just
-// begun or rotated them.
+// RotationWait returns the time until the next rotation, by the clock of a leader that has just
+// taken over or rotated the keys.
 func RotationWait(r *skepv1.KeyRotation, now time.Time) time.Duration {
 	age := now.Sub(r.GetRotated().AsTime())
-	if r.GetWanted() > 0 || age < -RotateApart { // a leader's clock was wrong: nobody knows how old they are
+	if r.GetWanted() > 0 || age < -RotateApart { // a leader's clock was wrong, so the age is unknown
 		return 0
 	}
 	return min(max(rotateEvery-age, 0), rotateEvery)

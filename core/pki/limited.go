@@ -14,22 +14,22 @@ import (
 	"github.com/skep-dev/skep/core/model"
 )
 
-// TokenKind is the kind of the resources that hold what the swarm knows of its limited
+// TokenKind is the kind of the resources that record the swarm's limited
 // join tokens.
 const TokenKind = "skep.join-token" //nolint:gosec // a name, not a token
 
 // MaxTokenLife bounds how long a limited token may admit nodes.
 const MaxTokenLife = 366 * 24 * time.Hour
 
-// TokenName returns the name of the resource of a limited token: a digest, so that a copy
-// of the state admits nobody.
+// TokenName returns the resource name of a limited token. It is a digest, so that a copy
+// of the swarm's state does not reveal the token.
 func TokenName(token string) string {
 	sum := sha256.Sum256([]byte(token))
 	return hex.EncodeToString(sum[:])
 }
 
-// NewLimited makes a join token that ends at a time or after a number of uses, 0 for any
-// number, and its resource, which has no id yet.
+// NewLimited creates a join token that expires at a time or after a number of uses (0 for
+// unlimited). It also returns the token's resource, which has no ID yet.
 func NewLimited(random io.Reader, ca *api.RootCA, fips bool, role string, expires time.Time, uses uint32, labels map[string]string) (token string, r *api.Resource, err error) {
 	if token, err = NewToken(random, ca.GetCaCert(), fips); err != nil {
 		return "", nil, err
@@ -52,7 +52,7 @@ func Limited(r *api.Resource) (*skepv1.JoinToken, error) {
 	return t, nil
 }
 
-// PutLimited returns a copy of a resource that says t.
+// PutLimited returns a copy of r with t as its payload.
 func PutLimited(r *api.Resource, t *skepv1.JoinToken) (*api.Resource, error) {
 	payload, err := anypb.New(t)
 	if err != nil {
@@ -63,7 +63,7 @@ func PutLimited(r *api.Resource, t *skepv1.JoinToken) (*api.Resource, error) {
 	return r, nil
 }
 
-// Void says why a limited token admits nobody under a root, or returns "".
+// Void returns the reason why a limited token is not valid under a root, or "" if it is valid.
 func Void(t *skepv1.JoinToken, ca *api.RootCA, now time.Time) string {
 	switch {
 	case t.GetCaCertHash() != CertHash(ca.GetCaCert()):

@@ -14,23 +14,23 @@ import (
 	"github.com/skep-dev/skep/api"
 )
 
-// Subsystems are the users of the cluster's network keys, by the names that Docker members
-// know.
+// The subsystems that use the cluster's network keys, named as Docker nodes
+// expect.
 const (
 	// GossipKeys protect Docker's endpoint gossip.
 	GossipKeys = "networking:gossip"
-	// OverlayKeys are what encrypted overlay traffic depends on.
+	// OverlayKeys are the source of the keys that encrypt overlay traffic.
 	OverlayKeys = "networking:ipsec"
 )
 
 const (
 	networkKeySize = 16
 	// networkKeys is how many keys each subsystem has: the newest, the one in use, and one
-	// for stragglers. Docker members refuse any other number.
+	// for lagging nodes. Docker nodes reject any other number.
 	networkKeys = 3
 )
 
-// FirstNetworkKeys gives a cluster, which it changes, the first keys of both subsystems.
+// FirstNetworkKeys generates the initial keys of both subsystems and stores them in c.
 func FirstNetworkKeys(c *api.Cluster, random io.Reader) error {
 	var start [2]byte
 	if _, err := io.ReadFull(random, start[:]); err != nil {
@@ -62,8 +62,8 @@ func RotateNetworkKeys(c *api.Cluster, random io.Reader, subsystems ...string) e
 	return nil
 }
 
-// addNetworkKey appends a key. Its time is unique over both subsystems, since Docker members
-// know keys by nothing else.
+// addNetworkKey appends a key. Its Lamport time is unique across both subsystems, because Docker
+// nodes identify keys by that time alone.
 func addNetworkKey(c *api.Cluster, random io.Reader, subsystem string) error {
 	key := make([]byte, networkKeySize)
 	if _, err := io.ReadFull(random, key); err != nil {
@@ -103,8 +103,8 @@ func NetworkKeys(c *api.Cluster, subsystem string) []*api.EncryptionKey {
 	return out
 }
 
-// DockerKey returns what Docker Engines are told in the place of a key: one that does not lead
-// back to it.
+// DockerKey returns the key that is sent to Docker Engines instead of k. It is derived by a
+// one-way function, so it does not reveal k.
 func DockerKey(k *api.EncryptionKey) *api.EncryptionKey {
 	h := hmac.New(sha256.New, k.GetKey())
 	h.Write([]byte("docker engine " + k.GetSubsystem()))

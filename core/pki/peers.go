@@ -12,15 +12,15 @@ import (
 	"github.com/skep-dev/skep/core/store"
 )
 
-// PeersKind is the kind, and the name, of the resource that is there while running managers
-// unlock restarted ones.
+// PeersKind is the kind and name of the resource that exists while peer unlocking is enabled, in
+// which running managers unlock restarted ones.
 const PeersKind = "skep.unlock-peers"
 
-// PeerCredentialSize is the length of a credential to be unlocked by other managers, and of
-// its digest.
+// PeerCredentialSize is the length in bytes of the credential with which a manager asks its peers
+// to unlock it, and of that credential's digest.
 const PeerCredentialSize = sha256.Size
 
-// PeerDigest returns what the swarm keeps of a credential or of the key that it is for.
+// PeerDigest returns the digest that the swarm stores for a credential or for the key that it applies to.
 func PeerDigest(secret []byte) []byte {
 	sum := sha256.Sum256(secret)
 	return sum[:]
@@ -31,8 +31,8 @@ func SameDigest(digest, secret []byte) bool {
 	return len(secret) > 0 && subtle.ConstantTimeCompare(digest, PeerDigest(secret)) == 1
 }
 
-// PeerUnlocking returns the resource of kind PeersKind and what it says, nil where managers
-// do not unlock each other.
+// PeerUnlocking returns the resource of kind PeersKind and its payload. Both are nil if peer
+// unlocking is disabled.
 func PeerUnlocking(s *store.Snapshot) (*api.Resource, *skepv1.UnlockPeers) {
 	r, _ := s.OnlyOf(PeersKind)
 	if r == nil {
@@ -45,7 +45,7 @@ func PeerUnlocking(s *store.Snapshot) (*api.Resource, *skepv1.UnlockPeers) {
 	return r, peers
 }
 
-// PutPeers returns a copy of a resource that says peers.
+// PutPeers returns a copy of r with peers as its payload.
 func PutPeers(r *api.Resource, peers *skepv1.UnlockPeers) (*api.Resource, error) {
 	payload, err := anypb.New(peers)
 	if err != nil {

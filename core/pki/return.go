@@ -11,10 +11,10 @@ import (
 	"github.com/skep-dev/skep/core/model"
 )
 
-// returnContext keeps the signature of a return apart from all others by the same key.
+// returnContext separates the signatures of rejoin requests from all other signatures by the same key.
 const returnContext = "skep return\x00"
 
-// SignReturn proves with the key of an expired certificate that csr is its node's request.
+// SignReturn signs csr with the key of an expired certificate, to prove that the request comes from that node.
 func SignReturn(random io.Reader, key crypto.Signer, csr []byte) ([]byte, error) {
 	sum := sha256.Sum256(slices.Concat([]byte(returnContext), csr))
 	signature, err := key.Sign(random, sum[:], crypto.SHA256)
@@ -24,8 +24,8 @@ func SignReturn(random io.Reader, key crypto.Signer, csr []byte) ([]byte, error)
 	return signature, nil
 }
 
-// Returning returns the certificate of a node that proves with its key that csr is its
-// request. Whether the swarm issued the certificate is for the caller to find out.
+// Returning verifies a signature made by SignReturn and returns the node's certificate. The caller
+// must check that the swarm issued that certificate.
 func Returning(chain, csr, signature []byte) (*x509.Certificate, error) {
 	certs, err := ParseCerts(chain)
 	if err != nil {

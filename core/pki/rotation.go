@@ -13,22 +13,22 @@ import (
 	"github.com/skep-dev/skep/core/model"
 )
 
-// minRootLife is how long a root that a swarm is to rotate to must still be valid.
+// minRootLife is the minimum remaining validity of a root that a swarm rotates to.
 const minRootLife = 365 * 24 * time.Hour
 
-// RootPlan is what a new CA configuration makes of a swarm's root.
+// RootPlan describes how a new CA configuration changes a swarm's root.
 type RootPlan struct {
-	// Next is the root from now on, nil if it stays as it is.
+	// Next is the new root CA state, or nil if it is unchanged.
 	Next *api.RootCA
-	// To is set when a rotation begins: the root that the present one must sign before Next
-	// is complete (Next.RootRotation.CrossSignedCaCert).
+	// To is the new root, set when a rotation begins. The current root must cross-sign it to
+	// complete Next (Next.RootRotation.CrossSignedCaCert).
 	To *Root
-	// External holds the certificates of roots whose key the swarm does not have: each
-	// needs an external CA that can be reached.
+	// External holds the certificates of roots whose key the swarm does not have. Each
+	// needs a reachable external CA.
 	External [][]byte
 }
 
-// PlanRoot decides what a CA configuration makes of a swarm's root. It leaves ca as it was.
+// PlanRoot decides how a CA configuration changes a swarm's root. It does not modify ca.
 func PlanRoot(random io.Reader, now time.Time, ca *api.RootCA, want *api.CAConfig) (RootPlan, error) {
 	cert := NormalizePEM(want.GetSigningCaCert())
 	switch {
@@ -69,7 +69,7 @@ func PlanRoot(random io.Reader, now time.Time, ca *api.RootCA, want *api.CAConfi
 	return rotateTo(to, ca, want)
 }
 
-// GivenRoot checks a root that somebody brings, with its key or none, for a swarm to use.
+// GivenRoot validates a user-supplied root, with or without its key, for use by a swarm.
 func GivenRoot(now time.Time, certPEM, keyPEM []byte) (*Root, error) {
 	key := NormalizePEM(keyPEM)
 	if len(keyPEM) > 0 && len(key) == 0 {
@@ -104,8 +104,8 @@ func rotateTo(to *Root, ca *api.RootCA, want *api.CAConfig) (RootPlan, error) {
 	return plan, nil
 }
 
-// FinishRotation makes the root that a swarm has rotated to its only one, with join tokens
-// that pin it. It leaves ca as it was.
+// FinishRotation makes the new root the swarm's only root and creates join tokens that pin it.
+// It does not modify ca.
 func FinishRotation(random io.Reader, ca *api.RootCA, fips bool) (*api.RootCA, error) {
 	rotation := ca.GetRootRotation()
 	next := &api.RootCA{
@@ -123,8 +123,8 @@ func FinishRotation(random io.Reader, ca *api.RootCA, fips bool) (*api.RootCA, e
 // with the self-signed one.
 func oidAuthorityKeyID() asn1.ObjectIdentifier { return asn1.ObjectIdentifier{2, 5, 29, 35} }
 
-// CrossSign certifies another root: its subject, key, extensions and validity under r's
-// signature. What the other root signs is then trusted by those who trust r.
+// CrossSign signs another root's subject, key, extensions and validity with r's key. Clients
+// that trust r then also trust the certificates that the other root issues.
 func (r *Root) CrossSign(random io.Reader, other *x509.Certificate) ([]byte, error) {
 	if r.Key == nil {
 		return nil, model.Errorf(model.Precondition, "this swarm does not hold its CA key")
@@ -149,8 +149,8 @@ func (r *Root) CrossSign(random io.Reader, other *x509.Certificate) ([]byte, err
 	return encodeCert(der), nil
 }
 
-// CrossRequest makes the certificate request by which an external CA cross-signs a root:
-// its subject, key and extensions.
+// CrossRequest creates the certificate request with which an external CA cross-signs a root. It
+// carries the root's subject, key and extensions.
 func CrossRequest(random io.Reader, root *Root) ([]byte, error) {
 	if root.Key == nil {
 		return nil, model.Errorf(model.Precondition, "cannot have the root cross-signed without its key")
@@ -168,7 +168,7 @@ func CrossRequest(random io.Reader, root *Root) ([]byte, error) {
 	return encodeRequest(der), nil
 }
 
-// CheckCross checks that cross certifies to under old, however it was made.
+// CheckCross verifies that cross is a certificate for the root to, signed by old, whichever CA produced it.
 func CheckCross(old, to *Root, cross []byte, now time.Time) error {
 	certs, err := ParseCerts(cross)
 	if err != nil {
@@ -182,8 +182,8 @@ func CheckCross(old, to *Root, cross []byte, now time.Time) error {
 	return err
 }
 
-// Signer returns the authority that signs a swarm's certificates now: during a rotation the
-// new root, with the certificate that the old one gave it as an intermediate.
+// Signer returns the CA that currently signs a swarm's certificates. During a rotation that is the
+// new root, with its cross-signed certificate as an intermediate.
 func Signer(ca *api.RootCA) (*Root, error) {
 	rotation := ca.GetRootRotation()
 	if rotation == nil {
@@ -197,8 +197,8 @@ func Signer(ca *api.RootCA) (*Root, error) {
 	return root, nil
 }
 
-// CheckIssued checks a chain that somebody else signed for a request: it must certify the
-// request's key, for exactly what was asked, under root.
+// CheckIssued validates a chain that an external CA signed for a request. The chain must verify
+// against root and certify the request's key with exactly the identity in want.
 func CheckIssued(root *Root, csrPEM, chain []byte, want Leaf, now time.Time) error {
 	csr, err := ParseCSR(csrPEM)
 	if err != nil {
@@ -228,13 +228,13 @@ func usableFor(c *x509.Certificate, use x509.ExtKeyUsage) bool {
 	return slices.Contains(c.ExtKeyUsage, use) || slices.Contains(c.ExtKeyUsage, x509.ExtKeyUsageAny)
 }
 
-// Issuer identifies who signed a node's certificate.
+// Issuer identifies the CA that signed a node's certificate.
 type Issuer struct {
 	// Subject and PublicKey are DER, as nodes report them.
 	Subject, PublicKey []byte
 }
 
-// IssuerOf returns the issuer that nodes report whose certificates cert signed.
+// IssuerOf returns the Issuer that nodes report if cert signed their certificates.
 func IssuerOf(cert *x509.Certificate) Issuer {
 	return Issuer{Subject: cert.RawSubject, PublicKey: cert.RawSubjectPublicKeyInfo}
 }

@@ -11,15 +11,15 @@ import (
 	"github.com/skep-dev/skep/core/model"
 )
 
-// A Share is one part of an unlock key that was split by Shamir's scheme over GF(2⁸): so
-// many of them as Threshold says make the key, fewer say nothing about it.
+// A Share is one part of an unlock key that was split with Shamir's secret sharing over GF(2⁸).
+// Any Threshold shares reconstruct the key; fewer reveal nothing about it.
 type Share struct {
-	// Threshold is how many shares of the set make the key, from 2.
+	// Threshold is the number of shares needed to reconstruct the key, at least 2.
 	Threshold byte
-	// Index is the share's place in the set, from 1.
+	// Index is the share's position in the set, starting at 1.
 	Index byte
-	// Set is the beginning of the key's digest: shares of other keys are told apart by it,
-	// and the key is checked by it.
+	// Set is a prefix of the key's digest. It distinguishes shares of different keys and
+	// verifies the reconstructed key.
 	Set [shareSetLength]byte
 	// Value is the polynomials' values at Index.
 	Value [KEKLength]byte
@@ -34,7 +34,7 @@ const (
 	MaxShares = 255
 )
 
-// SplitKey makes n shares of a key of which any threshold make it again.
+// SplitKey splits a key into n shares, any threshold of which reconstruct it.
 func SplitKey(random io.Reader, kek []byte, n, threshold int) ([]Share, error) {
 	switch {
 	case len(kek) != KEKLength:
@@ -62,8 +62,8 @@ func SplitKey(random io.Reader, kek []byte, n, threshold int) ([]Share, error) {
 	return shares, nil
 }
 
-// JoinShares makes the key of shares. Invalid says what is wrong: too few, of different
-// keys, or one of them not genuine.
+// JoinShares reconstructs a key from its shares. It returns an Invalid error if there are too few,
+// if they belong to different keys, or if one is not genuine.
 func JoinShares(shares []Share) ([]byte, error) {
 	if len(shares) == 0 {
 		return nil, model.Errorf(model.Invalid, "give at least one share of the unlock key")
@@ -102,7 +102,7 @@ func JoinShares(shares []Share) ([]byte, error) {
 	return kek, nil
 }
 
-// String writes a share as people keep it.
+// String returns the text form of a share, which users store.
 func (s Share) String() string {
 	data := append([]byte{s.Threshold, s.Index}, s.Set[:]...)
 	data = append(data, s.Value[:]...)
@@ -110,7 +110,7 @@ func (s Share) String() string {
 	return sharePrefix + base64.RawURLEncoding.EncodeToString(append(data, sum[:shareSumLength]...))
 }
 
-// ParseShare reads what String writes. A checksum finds slips of the pen.
+// ParseShare is the inverse of Share.String. A checksum detects typos.
 func ParseShare(text string) (Share, error) {
 	rest, ok := strings.CutPrefix(strings.TrimSpace(text), sharePrefix)
 	if !ok {
@@ -136,7 +136,7 @@ func shareSet(kek []byte) (set [shareSetLength]byte) {
 	return set
 }
 
-// gfMul multiplies in GF(2⁸) modulo x⁸+x⁴+x³+x+1, in the same time for all values.
+// gfMul multiplies in GF(2⁸) modulo x⁸+x⁴+x³+x+1, in constant time.
 func gfMul(a, b byte) byte {
 	var product byte
 	for range 8 {

@@ -24,7 +24,7 @@ const (
 type Token struct {
 	// Digest is the SHA-256 of the root bundle's PEM bytes.
 	Digest [sha256.Size]byte
-	// FIPS says that the swarm admits nodes in FIPS mode only.
+	// FIPS is set if the swarm admits only nodes in FIPS mode.
 	FIPS bool
 }
 

@@ -12,21 +12,21 @@ import (
 	"github.com/skep-dev/skep/core/model"
 )
 
-// usersCA is the name of the authority of users. It differs from that of nodes, and so do the keys: no
-// certificate of one is worth anything to the other.
+// usersCA is the name of the user CA. Its name and key differ from those of the node CA, so neither
+// accepts the other's certificates.
 const usersCA = "skep-users"
 
-// ServerLife is how long the certificates live by which managers serve users. They are kept in memory
-// and made anew in time.
+// ServerLife is the lifetime of the server certificates that managers present to users. They are kept
+// in memory and reissued before they expire.
 const ServerLife = 30 * 24 * time.Hour
 
-// NewUsersRoot makes the certificate authority of a swarm's users.
+// NewUsersRoot creates the certificate authority for a swarm's users.
 func NewUsersRoot(random io.Reader, now time.Time) (*Root, error) {
 	return newRoot(random, now, usersCA)
 }
 
-// IssueUser signs the public key of a certificate request for a user; nothing else of it is used. The
-// certificate proves a name and nothing more: what the user may do is the swarm's to know.
+// IssueUser signs the public key of a user's certificate request and ignores its other fields. The
+// certificate only proves the user's name; permissions are stored in the swarm.
 func (r *Root) IssueUser(random io.Reader, now time.Time, csrPEM []byte, name string, life time.Duration) ([]byte, *x509.Certificate, error) {
 	csr, err := ParseCSR(csrPEM)
 	if err != nil {
@@ -39,7 +39,7 @@ func (r *Root) IssueUser(random io.Reader, now time.Time, csrPEM []byte, name st
 	})
 }
 
-// IssueServer makes a key and a certificate by which a manager serves users under names and addresses.
+// IssueServer creates the key and certificate that a manager presents to users, valid for the given names and IPs.
 func (r *Root) IssueServer(random io.Reader, now time.Time, hosts []string) (certPEM, keyPEM []byte, err error) {
 	key, err := NewKey(random)
 	if err != nil {
@@ -89,16 +89,16 @@ func (r *Root) issueLeaf(random io.Reader, public any, template *x509.Certificat
 	return encodeCert(der), cert, nil
 }
 
-// OfUser reports whether a certificate says that a swarm's authority of users made it. Whether that is
-// true, and whether it was this swarm's, IssuedUser tells.
+// OfUser reports whether a certificate claims to be issued by a swarm's user CA. Use IssuedUser to
+// verify the claim against a specific swarm.
 func OfUser(cert *x509.Certificate) bool { return cert.Issuer.CommonName == usersCA }
 
-// IssuedUser reports whether this authority made a certificate for a user, be it that it has ended.
+// IssuedUser reports whether this CA issued cert to a user. It ignores expiry.
 func (r *Root) IssuedUser(cert *x509.Certificate) bool {
 	return len(cert.ExtKeyUsage) == 1 && cert.ExtKeyUsage[0] == x509.ExtKeyUsageClientAuth && cert.CheckSignatureFrom(r.Certs[0]) == nil
 }
 
-// Digest returns the SHA-256 of a certificate as the swarm's records have it.
+// Digest returns the hex SHA-256 of a certificate, as stored in the swarm's records.
 func Digest(cert *x509.Certificate) string {
 	sum := sha256.Sum256(cert.Raw)
 	return hex.EncodeToString(sum[:])
