@@ -1,8 +1,8 @@
-// Package trust decides which images may run by their signatures. An administrator says for which images
-// the swarm wants a signature, and by which keys; cosign makes the signatures. A manager finds them in the
-// image's registry and keeps them here, so everything else needs no registry and no network: the leader
-// checks them inside the write, the scheduler before it places a task, and the task's node before it runs it.
+// Package trust decides which images may run, based on their signatures. An administrator configures which
+// images must be signed, and by which keys; cosign creates the signatures. A manager fetches them from the
+// image's registry and stores them in the swarm, so verification needs no registry or network. The leader
+// verifies them within the write, the scheduler before it places a task, and the node before it runs the task.
 //
-// The functions read an immutable snapshot or write within a transaction, and keep no state. Where
-// signatures are found is worker/runtime/containerd/images.
+// The functions read an immutable snapshot or write within a transaction, and keep no state. Package
+// worker/runtime/containerd/images fetches the signatures.
 package trust

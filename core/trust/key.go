@@ -19,10 +19,10 @@ import (
 	"github.com/skep-dev/skep/core/pki"
 )
 
-// minRSA is the shortest RSA key that is safe, in bits.
+// minRSA is the minimum RSA key size, in bits.
 const minRSA = 2048
 
-// ParseKeys reads the public keys of a PEM file, as people save them. name is what people call the file.
+// ParseKeys parses the public keys in a user-supplied PEM file. name is the file's display name.
 func ParseKeys(name string, data []byte) ([]*skepv1.TrustedKey, error) {
 	if bytes.Contains(data, []byte("PRIVATE KEY")) || bytes.Contains(pki.NormalizePEM(data), []byte("PRIVATE KEY")) {
 		return nil, model.Errorf(model.Invalid, "%s has a private key, which must stay with whoever signs: give the public key, which cosign writes to cosign.pub", name)
@@ -64,7 +64,7 @@ func publicKey(block *pem.Block) (crypto.PublicKey, error) {
 	return nil, fmt.Errorf("it has a %s, not a public key", strings.ToLower(block.Type))
 }
 
-// algorithm names what a key signs with. It refuses keys that nobody can verify with, or that are too short.
+// algorithm returns the name of a key's signature algorithm. It rejects unsupported keys and those that are too short.
 func algorithm(key crypto.PublicKey) (string, error) {
 	switch k := key.(type) {
 	case *ecdsa.PublicKey:
@@ -80,7 +80,7 @@ func algorithm(key crypto.PublicKey) (string, error) {
 	return "", fmt.Errorf("keys of type %T are not supported: use ECDSA, Ed25519 or RSA", key)
 }
 
-// CheckKey returns an error for what ParseKeys would not have returned.
+// CheckKey returns an error for a key that ParseKeys would reject.
 func CheckKey(k *skepv1.TrustedKey) error {
 	key, err := x509.ParsePKIXPublicKey(k.GetDer())
 	if err == nil {
@@ -95,16 +95,16 @@ func Fingerprint(k *skepv1.TrustedKey) string {
 	return base64.StdEncoding.EncodeToString(sum[:])
 }
 
-// Describe returns what people want to know of a key.
+// Describe returns a summary of a key for display.
 func Describe(k *skepv1.TrustedKey) *skepv1.TrustedKeyInfo {
 	info := &skepv1.TrustedKeyInfo{Name: k.GetName(), Fingerprint: Fingerprint(k)}
 	if key, err := x509.ParsePKIXPublicKey(k.GetDer()); err == nil {
-		info.Algorithm, _ = algorithm(key) // else it is of a kind that a newer version knows
+		info.Algorithm, _ = algorithm(key) // empty for a key type added by a newer version
 	}
 	return info
 }
 
-// verifies reports whether a key made a signature of a message.
+// verifies reports whether signature is a valid signature of message by k.
 func verifies(k *skepv1.TrustedKey, message, signature []byte) bool {
 	parsed, err := x509.ParsePKIXPublicKey(k.GetDer())
 	if err != nil {
@@ -116,7 +116,7 @@ func verifies(k *skepv1.TrustedKey, message, signature []byte) bool {
 		if ecdsa.VerifyASN1(key, short[:], signature) {
 			return true
 		}
-		// cosign hashes with what is as long as the key, when it writes bundles.
+		// For bundles, cosign uses the hash that matches the key size.
 		switch key.Curve.Params().BitSize {
 		case 384:
 			sum := sha512.Sum384(message)

@@ -16,10 +16,10 @@ import (
 	"github.com/skep-dev/skep/core/store"
 )
 
-// unused is how long signatures stay that are of no service's image: they come before their service.
+// unused is how long signatures are kept if no service uses their image. They are stored before the service is.
 const unused = time.Hour
 
-// taskLabel is on a task that goes to its node, and has what the node checks the image by.
+// taskLabel is added to a task sent to its node. It holds the rule and signatures for verifying the image.
 const taskLabel = "skep.trust"
 
 func signatureRecords() store.Collection[*skepv1.ImageSignatures] {
@@ -36,7 +36,7 @@ func rulesSetting() store.Setting[*skepv1.TrustRules] {
 	}
 }
 
-// Rules returns the swarm's rules, in the order of their patterns.
+// Rules returns the swarm's rules, sorted by pattern.
 func Rules(s *store.Snapshot) []*skepv1.TrustRule {
 	return rulesSetting().Get(s).GetRules()
 }
@@ -49,13 +49,13 @@ func SetRules(tx *store.Tx, random io.Reader, rules []*skepv1.TrustRule) error {
 
 func recordName(digest string) string { return model.SignaturesKind + "/" + digest }
 
-// Known returns the signatures that the swarm keeps of an image, nil for none.
+// Known returns the stored signatures of an image, or nil if there are none.
 func Known(s *store.Snapshot, digest string) *skepv1.ImageSignatures {
 	return signatureRecords().Get(s.Whole(), digest)
 }
 
-// Keep stores signatures of an image beside those that are there, as far as they are about it, and forgets
-// those of images that no service has used for an hour. Ids are taken from random.
+// Keep merges the signatures in found that refer to its image with the stored ones. When it adds an image, it also
+// deletes the signatures of unused images that are more than an hour old. IDs are taken from random.
 func Keep(tx *store.Tx, random io.Reader, found *skepv1.ImageSignatures) error {
 	known := Known(tx.Snapshot(), found.GetDigest())
 	list := Merge(Rules(tx.Snapshot()), found, known)
@@ -70,8 +70,8 @@ func Keep(tx *store.Tx, random io.Reader, found *skepv1.ImageSignatures) error {
 	return signatureRecords().Put(tx, random, found.GetDigest(), &skepv1.ImageSignatures{Digest: found.GetDigest(), Signatures: list})
 }
 
-// Merge returns the signatures of an image that are worth keeping: those by keys of the rules first, since
-// whoever can push to a repository can add any number of others.
+// Merge returns the signatures of an image to store, at most MostSignatures. Those made by the rules' keys come
+// first, because any user with push access to the repository can add any number of others.
 func Merge(rules []*skepv1.TrustRule, found, known *skepv1.ImageSignatures) []*skepv1.ImageSignature {
 	var keys []*skepv1.TrustedKey
 	for _, r := range rules {
@@ -92,7 +92,7 @@ func Merge(rules []*skepv1.TrustRule, found, known *skepv1.ImageSignatures) []*s
 	return all[:min(len(all), MostSignatures)]
 }
 
-// sweep forgets signatures that nobody needs.
+// sweep deletes old signatures of images that no service uses.
 func sweep(tx *store.Tx) error {
 	s := tx.Snapshot().Whole()
 	var old []*api.Resource
@@ -122,7 +122,7 @@ func sweep(tx *store.Tx) error {
 	return nil
 }
 
-// Refuses says why a swarm refuses an image with a digest in its name, "" if it does not.
+// Refuses returns the reason why the swarm rejects an image reference with a digest, or "" if it is allowed.
 func Refuses(s *store.Snapshot, image string) string {
 	rule := RuleFor(Rules(s), image)
 	if rule == nil {
@@ -131,7 +131,7 @@ func Refuses(s *store.Snapshot, image string) string {
 	return Refusal(rule, image, Known(s, copies.Digest(image)).GetSignatures())
 }
 
-// Concerns reports whether an event may change what Refuses says.
+// Concerns reports whether an event may change the result of Refuses.
 func Concerns(e model.Event) bool {
 	for _, o := range []model.Object{e.Old, e.New} {
 		if r, ok := o.(*api.Resource); ok && (r.GetKind() == model.TrustKind || r.GetKind() == model.SignaturesKind) {
@@ -141,8 +141,8 @@ func Concerns(e model.Event) bool {
 	return false
 }
 
-// Given returns a task as its node gets it: with the rule and the signatures for an image that needs one.
-// The task itself stays as it is.
+// Given returns the task to send to its node, with the rule and signatures added if its image must be signed.
+// It does not modify t.
 func Given(s *store.Snapshot, t *api.Task) *api.Task {
 	image := t.GetSpec().GetContainer().GetImage()
 	if image == "" || t.GetStatus().GetState() >= api.TaskState_READY {
@@ -154,7 +154,7 @@ func Given(s *store.Snapshot, t *api.Task) *api.Task {
 	}
 	data, err := proto.Marshal(&skepv1.TaskTrust{Rule: rule, Known: Known(s, copies.Digest(image))})
 	if err != nil {
-		return t // messages of these kinds can always be written
+		return t // unreachable: these messages always marshal
 	}
 	t = model.Clone(t)
 	if t.GetAnnotations() == nil {
@@ -167,8 +167,8 @@ func Given(s *store.Snapshot, t *api.Task) *api.Task {
 	return t
 }
 
-// Check returns the digest that the image of a task must have on its node, "" for any, or why the image must
-// not run.
+// Check verifies a task's image on its node. It returns the digest that the image must have ("" for any), or an
+// error if the image must not run.
 func Check(t *api.Task) (digest string, err error) {
 	text := t.GetAnnotations().GetLabels()[taskLabel]
 	if text == "" {

@@ -27,8 +27,8 @@ func Repository(image string) string {
 	return strings.ToLower(registry) + "/" + image
 }
 
-// Pattern returns what a rule is for, as rules are stored: a repository, or the beginning of some with * at
-// the end.
+// Pattern normalizes a rule's image pattern to its stored form: a repository, or a repository prefix
+// followed by *.
 func Pattern(text string) (string, error) {
 	text = strings.TrimSpace(text)
 	if _, rest, ok := strings.Cut(text, "://"); ok {
@@ -60,8 +60,8 @@ func matches(pattern, repository string) bool {
 	return star && strings.HasPrefix(repository, base) || pattern == repository
 }
 
-// RuleFor returns the rule for an image: of those that name it, the one that says most. It returns nil if the
-// image needs no signature.
+// RuleFor returns the most specific rule that matches an image, or nil if the image needs no
+// signature.
 func RuleFor(rules []*skepv1.TrustRule, image string) *skepv1.TrustRule {
 	r := ruleOf(rules, image)
 	if len(r.GetKeys()) == 0 {
@@ -70,7 +70,7 @@ func RuleFor(rules []*skepv1.TrustRule, image string) *skepv1.TrustRule {
 	return r
 }
 
-// ruleOf is RuleFor, which also returns rules that want no signature.
+// ruleOf is like RuleFor but also returns rules that require no signature.
 func ruleOf(rules []*skepv1.TrustRule, image string) *skepv1.TrustRule {
 	repository := Repository(image)
 	var best *skepv1.TrustRule
@@ -82,7 +82,7 @@ func ruleOf(rules []*skepv1.TrustRule, image string) *skepv1.TrustRule {
 	return best
 }
 
-// longer reports whether a pattern says more than another. A repository says more than * below it.
+// longer reports whether pattern a is more specific than b. At equal length, an exact repository beats a wildcard.
 func longer(a, b string) bool {
 	if len(a) == len(b) {
 		return !strings.HasSuffix(a, "*")
@@ -90,8 +90,8 @@ func longer(a, b string) bool {
 	return len(a) > len(b)
 }
 
-// Refusal says why a rule refuses an image with a digest in its name, "" if it does not. A nil rule refuses
-// nothing.
+// Refusal returns the reason why a rule rejects an image reference with a digest, or "" if it is allowed. A nil
+// rule allows every image.
 func Refusal(rule *skepv1.TrustRule, image string, known []*skepv1.ImageSignature) string {
 	if len(rule.GetKeys()) == 0 {
 		return ""
@@ -114,7 +114,7 @@ func Refusal(rule *skepv1.TrustRule, image string, known []*skepv1.ImageSignatur
 	return begin + why + " by " + keyNames(rule) + ": sign it with cosign, or have an admin change the rule (skep trust rm '" + rule.GetImages() + "')"
 }
 
-// keyNames names the keys of a rule for a sentence.
+// keyNames lists the keys of a rule for use in a message.
 func keyNames(rule *skepv1.TrustRule) string {
 	var names []string
 	for _, k := range rule.GetKeys() {

@@ -10,43 +10,43 @@ import (
 	"github.com/skep-dev/skep/core/model"
 )
 
-// What cosign signs, by the media types of the payloads.
+// Media types of the payloads that cosign signs.
 const (
-	// SimpleSigning is what cosign 2 writes beside an image, as the layers of an image that has the tag
+	// SimpleSigning is the format of cosign 2, stored as the layers of a separate image tagged
 	// sha256-DIGEST.sig.
 	SimpleSigning = "application/vnd.dev.cosign.simplesigning.v1+json"
-	// Statement is what cosign 3 writes, within a Sigstore bundle that refers to the image.
+	// Statement is the format of cosign 3, stored in a Sigstore bundle that refers to the image.
 	Statement = "application/vnd.in-toto+json"
 )
 
 const (
-	// SignatureAnnotation is on a layer of type SimpleSigning and has its signature, in base64.
+	// SignatureAnnotation is the annotation of a SimpleSigning layer that holds its signature, in base64.
 	SignatureAnnotation = "dev.cosignproject.cosign/signature"
-	// BundleType begins the media types of Sigstore bundles.
+	// BundleType is the prefix of the media types of Sigstore bundles.
 	BundleType = "application/vnd.dev.sigstore.bundle"
 	// SignatureArtifact is the type of a manifest with layers of type SimpleSigning that refers to its image.
 	SignatureArtifact = "application/vnd.dev.cosign.artifact.sig.v1+json"
 
 	predicateAnnotation = "dev.sigstore.bundle.predicateType"
 	simpleType          = "cosign container image signature"
-	// signPredicate tells a signature of an image from other statements by the same key, such as how the
-	// image was built or which faults it has: these do not say that it may run.
+	// signPredicate distinguishes an image signature from other statements by the same key, such as build
+	// provenance or vulnerability reports, which do not authorize the image to run.
 	signPredicate = "https://sigstore.dev/cosign/sign/v1"
 
-	// maxSignature bounds a payload with its signature.
+	// maxSignature bounds the combined size of a payload and its signature, in bytes.
 	maxSignature = 64 << 10
-	// MostSignatures bounds the signatures of one image that anybody looks at.
+	// MostSignatures bounds the number of signatures considered per image.
 	MostSignatures = 32
 )
 
-// IsAttestation reports whether the annotations of a bundle's manifest say that it is another statement than a
+// IsAttestation reports whether the annotations of a bundle's manifest mark it as a statement other than a
 // signature, such as an SBOM.
 func IsAttestation(annotations map[string]string) bool {
 	predicate := annotations[predicateAnnotation]
 	return predicate != "" && predicate != signPredicate
 }
 
-// ParseBundle returns the signatures in a Sigstore bundle; none if it has something else.
+// ParseBundle returns the signatures in a Sigstore bundle, or nil if it contains no in-toto statement.
 func ParseBundle(data []byte) ([]*skepv1.ImageSignature, error) {
 	var bundle struct {
 		Envelope *struct {
@@ -70,7 +70,7 @@ func ParseBundle(data []byte) ([]*skepv1.ImageSignature, error) {
 	return out, nil
 }
 
-// ParseSimple makes a signature of a layer of type SimpleSigning and its annotation.
+// ParseSimple builds a signature from a SimpleSigning layer and its annotation.
 func ParseSimple(payload []byte, annotation string) (*skepv1.ImageSignature, error) {
 	signature, err := base64.StdEncoding.DecodeString(strings.TrimSpace(annotation))
 	if err != nil || len(signature) == 0 {
@@ -79,8 +79,8 @@ func ParseSimple(payload []byte, annotation string) (*skepv1.ImageSignature, err
 	return &skepv1.ImageSignature{Type: SimpleSigning, Payload: payload, Signature: signature}, nil
 }
 
-// About reports whether a signature says that it is for the image of a digest. Whether that is true is seen
-// by its key.
+// About reports whether a signature's payload refers to the image with the given digest. It does not verify
+// the signature; SignedBy does.
 func About(s *skepv1.ImageSignature, digest string) bool {
 	if digest == "" || len(s.GetPayload())+len(s.GetSignature()) > maxSignature {
 		return false
@@ -116,16 +116,16 @@ func About(s *skepv1.ImageSignature, digest string) bool {
 	return false
 }
 
-// signed returns the bytes that the signature is of.
+// signed returns the bytes that the signature covers.
 func signed(s *skepv1.ImageSignature) []byte {
 	if s.GetType() != Statement {
 		return s.GetPayload()
 	}
-	// The type and the length keep one kind of statement from passing for another.
+	// Including the type and length prevents one kind of statement from being mistaken for another.
 	return fmt.Appendf(nil, "DSSEv1 %d %s %d %s", len(s.GetType()), s.GetType(), len(s.GetPayload()), s.GetPayload())
 }
 
-// SignedBy returns the first of some keys that signed the image of a digest, nil for none.
+// SignedBy returns the first of keys found to have signed the image with the given digest, or nil.
 func SignedBy(keys []*skepv1.TrustedKey, digest string, list []*skepv1.ImageSignature) *skepv1.TrustedKey {
 	for _, s := range list[:min(len(list), MostSignatures)] {
 		if !About(s, digest) {
