@@ -7,13 +7,13 @@ import (
 )
 
 const (
-	// Enough is how many nodes have a kept image at least.
+	// Enough is the minimum number of nodes that should have a kept image.
 	Enough = 2
-	// settle is how long an image may be on fewer nodes: tasks that are being placed bring it to theirs,
-	// and a machine may only be restarting.
+	// settle is how long an image may be under-replicated before it is copied. Tasks being scheduled will
+	// pull it to their nodes, and a node may only be restarting.
 	settle = 10 * time.Second
-	// forget is how long an image may be without a service: it is noted before its service is there, and
-	// people remove a service to create it anew.
+	// forget is how long an unused image is retained. An image is recorded before its service is created,
+	// and users remove a service in order to recreate it.
 	forget = 10 * time.Minute
 )
 
@@ -27,17 +27,17 @@ const (
 	Service
 )
 
-// Image is a kept image.
+// Image is an image that the swarm keeps.
 type Image struct {
 	Digest, Name string
-	// Used is whether a service has it, or a rollback can return to it.
+	// Used is set if a service uses the image or could roll back to it.
 	Used bool
-	// Have are the nodes that have it and are up; Coming how many others get it for a task.
+	// Have lists the nodes that have the image and are up. Coming counts other nodes that will pull it for a task.
 	Have   []string
 	Coming int
-	// Not are nodes that failed to get it a moment ago.
+	// Not lists the nodes to which a copy recently failed.
 	Not []string
-	// Since is when it began to need what it needs.
+	// Since is when the result of Need last changed.
 	Since time.Time
 }
 
@@ -53,37 +53,37 @@ func (i *Image) Need() Need {
 	}
 }
 
-// Node is one that is up and can get images from the swarm.
+// Node is a node that is up and can receive images from the swarm.
 type Node struct {
 	ID string
-	// Platform is what its machine runs. An image goes to machines like those that have it.
+	// Platform is its OS and architecture. An image is copied only to platforms that already have it.
 	Platform string
-	// Active is whether it takes tasks.
+	// Active is set if the node accepts tasks.
 	Active bool
 	// Copies is how many of the kept images it has.
 	Copies int
 }
 
-// View is what the decision depends on.
+// View is the input of Decide.
 type View struct {
 	Images []Image
 	Nodes  []Node
 }
 
-// Plan is what is to be done.
+// Plan is the output of Decide.
 type Plan struct {
-	// Copy says which image goes to which node.
+	// Copy lists the transfers to start.
 	Copy []Transfer
-	// Forget are digests of images that no service needs.
+	// Forget lists the digests of images that no service needs.
 	Forget []string
-	// Wake is when to decide again though nothing has changed; zero is never.
+	// Wake is when to decide again even if nothing changes. Zero means never.
 	Wake time.Time
 }
 
-// Transfer brings an image to a node.
+// Transfer is the copying of an image to a node.
 type Transfer struct{ Digest, Name, NodeID string }
 
-// Decide brings images to as many nodes as is Enough, one copy of each at a time. It leaves v as it was.
+// Decide plans transfers until each image is on Enough nodes, one per image at a time. It does not modify v.
 func Decide(v View, now time.Time) Plan {
 	var p Plan
 	load := make(map[string]int, len(v.Nodes))
@@ -121,7 +121,7 @@ func Decide(v View, now time.Time) Plan {
 	return p
 }
 
-// best returns the node to bring an image to, "" if there is none.
+// best returns the node to copy an image to, or "" if there is none.
 func best(nodes []Node, i *Image, load map[string]int) string {
 	like := map[string]bool{}
 	for _, n := range nodes {

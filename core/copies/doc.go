@@ -1,8 +1,8 @@
-// Package copies decides on which nodes the swarm keeps images that no registry has, so that the loss of
-// one node blocks no restart.
+// Package copies decides which nodes keep replicas of images that are in no registry, so that losing
+// one node does not prevent tasks from restarting.
 //
-// Decide is the decider. Look makes its View of the swarm's state; what the state does not say, the leader
-// that asks adds: since when something lasts, and which nodes failed to get an image. Which images are
-// kept stands in the one resource of kind Kind; records.go reads and writes it. The copying itself is
-// control/images'.
+// Decide is the decider, and Look builds its View from the swarm's state. The leader adds what the state
+// does not record: how long each condition has lasted, and which nodes failed to receive an image. The
+// kept images are listed in a single resource of kind Kind, which records.go reads and writes. Package
+// control/images performs the copying.
 package copies

@@ -11,7 +11,7 @@ import (
 	"github.com/skep-dev/skep/core/store"
 )
 
-// Look returns what the swarm's state says about kept images. Not and Since are for others to fill in.
+// Look builds the View of the kept images from the swarm's state. The caller fills in Not and Since.
 func Look(s *store.Snapshot) View {
 	kept := Kept(s)
 	if len(kept) == 0 {
@@ -48,7 +48,7 @@ func Look(s *store.Snapshot) View {
 				case Had(t):
 					have[t.GetNodeId()] = true
 				case t.GetDesiredState() <= api.TaskState_RUNNING && t.GetStatus().GetState() < api.TaskState_RUNNING:
-					coming[cmp.Or(t.GetNodeId(), t.GetId())] = true // a task without a node comes to some node
+					coming[cmp.Or(t.GetNodeId(), t.GetId())] = true // an unassigned task will bring it to some node
 				}
 			}
 		}
@@ -74,29 +74,29 @@ func Look(s *store.Snapshot) View {
 	return v
 }
 
-// Up reports whether a node is there, or will be in a moment.
+// Up reports whether a node is connected or is expected to reconnect shortly.
 func Up(n *api.Node) bool {
 	switch n.GetStatus().GetState() {
 	case api.NodeStatus_READY, api.NodeStatus_DISCONNECTED:
 		return true
-	case api.NodeStatus_UNKNOWN: // to a new leader
+	case api.NodeStatus_UNKNOWN: // as after a leader change
 		return n != nil
 	case api.NodeStatus_DOWN:
 	}
 	return false
 }
 
-// Needs reports whether a task's container is made of an image or mounts its files.
+// Needs reports whether a task runs or mounts the image with the given digest.
 func Needs(t *api.Task, digest string) bool {
 	return slices.ContainsFunc(model.ImagesOf(t.GetSpec().GetContainer()), func(image string) bool { return Digest(image) == digest })
 }
 
-// Had reports whether a task's node has had its images: there was a container.
+// Had reports whether a task's node obtained its images, as shown by the task having a container ID.
 func Had(t *api.Task) bool {
 	return t.GetNodeId() != "" && t.GetStatus().GetContainer().GetContainerId() != ""
 }
 
-// Holders returns the nodes that should have an image, those first that are up.
+// Holders returns the sorted IDs of the nodes that are up and should have an image.
 func Holders(s *store.Snapshot, digest string) []string {
 	ids := map[string]bool{}
 	for _, id := range Kept(s)[digest].GetNodeIds() {

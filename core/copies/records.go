@@ -16,7 +16,7 @@ import (
 // Kind is the kind, and the name, of the resource that lists the kept images.
 const Kind = "skep.images"
 
-// Handler is the name by which managers reach what a node serves of its images.
+// Handler is the name of the handler through which a node serves its images to managers.
 const Handler = "images"
 
 func keptSetting() store.Setting[*skepv1.KeptImages] {
@@ -39,10 +39,10 @@ func Kept(s *store.Snapshot) map[string]*skepv1.KeptImage {
 	return out
 }
 
-// Digests returns the digests of the images that the swarm keeps, in order.
+// Digests returns the sorted digests of the images that the swarm keeps.
 func Digests(s *store.Snapshot) []string { return slices.Sorted(maps.Keys(Kept(s))) }
 
-// Keep has the swarm keep an image, of which a node has a copy. Nothing is written if all that is known.
+// Keep marks an image as kept and records that a node has a copy. It writes nothing if both are already recorded.
 func Keep(tx *store.Tx, random io.Reader, digest, name, nodeID string) error {
 	kept := Kept(tx.Snapshot())
 	next := &skepv1.KeptImage{Digest: digest, Name: name}
@@ -60,7 +60,7 @@ func Keep(tx *store.Tx, random io.Reader, digest, name, nodeID string) error {
 	return put(tx, random, kept)
 }
 
-// Lost notes that a node does not have an image any more.
+// Lost records that a node no longer has an image.
 func Lost(tx *store.Tx, random io.Reader, digest, nodeID string) error {
 	kept := Kept(tx.Snapshot())
 	if !slices.Contains(kept[digest].GetNodeIds(), nodeID) {
@@ -71,7 +71,7 @@ func Lost(tx *store.Tx, random io.Reader, digest, nodeID string) error {
 	return put(tx, random, kept)
 }
 
-// Forget ends that the swarm keeps images. Nodes that have them keep them until somebody removes them.
+// Forget stops keeping the given images. Existing copies stay on their nodes until they are removed there.
 func Forget(tx *store.Tx, random io.Reader, digests []string) error {
 	kept := Kept(tx.Snapshot())
 	before := len(kept)
@@ -92,7 +92,7 @@ func put(tx *store.Tx, random io.Reader, kept map[string]*skepv1.KeptImage) erro
 	return keptSetting().Put(tx, random, list)
 }
 
-// Digest returns the digest in a reference to an image, "" if it has none.
+// Digest returns the digest in an image reference, or "" if it has none.
 func Digest(ref string) string {
 	_, digest, _ := strings.Cut(ref, "@")
 	return digest
