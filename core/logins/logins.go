@@ -1,9 +1,9 @@
-// Package logins decides which credentials a swarm uses for which image. The swarm keeps them once for each
-// registry, and once more for each stack that has its own there, as resources of a kind of their own. They reach
-// only nodes that are about to pull.
+// Package logins decides which registry credentials a swarm uses for an image. The swarm stores one login per
+// registry, plus one for each stack that has its own, as resources of kind Kind. Credentials are sent only to
+// nodes that are about to pull.
 //
-// The functions read an immutable snapshot or write within a transaction, and keep no state. Whether a
-// registry accepts the credentials is found out elsewhere.
+// The functions read an immutable snapshot or write within a transaction, and keep no state. They do not
+// check whether a registry accepts the credentials.
 package logins
 
 import (
@@ -24,7 +24,7 @@ import (
 // Kind is the kind of the resources that hold credentials. Their names begin with it, too.
 const Kind = "skep.registry-login"
 
-// Hub is the registry of images that name none.
+// Hub is the default registry for image references that specify none.
 const Hub = "docker.io"
 
 func records() store.Collection[*skepv1.RegistryLogin] {
@@ -34,7 +34,7 @@ func records() store.Collection[*skepv1.RegistryLogin] {
 	}
 }
 
-// Registry returns the registry of an image, as Docker finds it.
+// Registry returns the registry of an image reference, following Docker's rules.
 func Registry(image string) string {
 	first, _, ok := strings.Cut(image, "/")
 	if !ok || !strings.ContainsAny(first, ".:") && first != "localhost" && strings.ToLower(first) == first || first == "index.docker.io" {
@@ -50,7 +50,7 @@ func key(registry, stack string) string {
 	return strings.ToLower(registry)
 }
 
-// Stacks returns the stacks that have credentials of their own for an image, in order.
+// Stacks returns the sorted stacks that have their own credentials for an image's registry.
 func Stacks(s *store.Snapshot, image string) []string {
 	var out []string
 	for _, l := range records().List(s, key(Registry(image), "")) {
@@ -63,18 +63,18 @@ func Stacks(s *store.Snapshot, image string) []string {
 // Read returns the credentials in a resource, or nil if it holds none.
 func Read(r *api.Resource) *skepv1.RegistryLogin { return records().Decode(r) }
 
-// For returns the credentials for an image of a service: those of its stack, or else those that all services use; nil
-// if there are none.
+// For returns the credentials for a service's image: those of its stack, or else the swarm-wide ones. It returns
+// nil if there are none.
 func For(s *store.Snapshot, image, service string) *skepv1.RegistryLogin {
 	own := Stacks(s, image)
-	if len(own) > 0 { // else nobody need know which stacks there are
+	if len(own) > 0 { // otherwise there is no need to list all stacks
 		own = []string{stackname.Owner(service, slices.Concat(own, people.Stacks(s)))}
 	}
 	return First(s, image, own)
 }
 
-// First returns the credentials for an image that the first of some stacks has, or else those that all services use;
-// nil if there are none.
+// First returns the credentials for an image from the first of stacks that has any, or else the swarm-wide ones.
+// It returns nil if there are none.
 func First(s *store.Snapshot, image string, stacks []string) *skepv1.RegistryLogin {
 	for _, stack := range append(slices.Clip(stacks), "") {
 		if l := records().Get(s, key(Registry(image), stack)); l != nil {
@@ -84,13 +84,13 @@ func First(s *store.Snapshot, image string, stacks []string) *skepv1.RegistryLog
 	return nil
 }
 
-// Put keeps credentials for a registry and perhaps a stack, in the place of those that are there. Ids are taken
+// Put stores credentials for a registry and, optionally, a stack, replacing any existing ones. IDs are taken
 // from random.
 func Put(tx *store.Tx, random io.Reader, l *skepv1.RegistryLogin) error {
 	return records().Put(tx, random, key(l.GetRegistry(), l.GetStack()), l)
 }
 
-// Remove forgets the credentials for a registry that a stack has, or the whole swarm.
+// Remove deletes a stack's credentials for a registry, or the swarm-wide ones if stack is empty.
 func Remove(tx *store.Tx, registry, stack string) error {
 	r := records().Resource(tx.Snapshot(), key(registry, stack))
 	if r == nil && stack != "" {
@@ -102,8 +102,8 @@ func Remove(tx *store.Tx, registry, stack string) error {
 	return tx.Remove(model.Resources, r.GetId())
 }
 
-// Given returns a task as its node gets it: with the swarm's credentials if it still has to pull its image
-// and its service has none of its own. The task itself stays as it is.
+// Given returns the task to send to its node, with the swarm's credentials added if it has yet to pull its image
+// and its service has none of its own. It does not modify t.
 func Given(s *store.Snapshot, t *api.Task) *api.Task {
 	c := t.GetSpec().GetContainer()
 	if c == nil || t.GetStatus().GetState() >= api.TaskState_READY || !anonymous(c.GetPullOptions().GetRegistryAuth()) {
@@ -118,15 +118,15 @@ func Given(s *store.Snapshot, t *api.Task) *api.Task {
 	return t
 }
 
-// anonymous reports whether a service's credentials are none: Docker's client sends an empty object when
-// nobody is logged in.
+// anonymous reports whether a service's credentials are empty. The Docker client sends an empty JSON object
+// when the user is not logged in.
 func anonymous(auth string) bool { return auth == "" || strings.TrimRight(auth, "=") == "e30" }
 
-// encode writes credentials as services have them.
+// encode formats credentials as they appear in a service spec.
 func encode(l *skepv1.RegistryLogin) string {
 	data, err := json.Marshal(map[string]string{"username": l.GetUsername(), "password": l.GetPassword(), "serveraddress": l.GetRegistry()})
 	if err != nil {
-		return "" // texts can always be written
+		return "" // unreachable: strings always marshal
 	}
 	return base64.URLEncoding.EncodeToString(data)
 }
