@@ -1,6 +1,6 @@
-// Package logs decides which lines of the logs of tasks somebody gets, and in which order.
+// Package logs decides which lines of task logs a client receives, and in what order.
 //
-// A Finder knows what is looked for, a Filter adds the lines around what was found, a Tail finds where the
-// last of it begins, and an Order brings the lines of several sources in the order of time. All are values
-// of their caller's goroutine. Reading logs is worker/agent's, carrying their lines platform/logflow's.
+// A Finder matches lines against a pattern, a Filter adds context lines around matches, a Tail locates the
+// start of the last matches, and an Order merges several sources by timestamp. None is safe for concurrent
+// use. Package worker/agent reads the logs, and platform/logflow transports their lines.
 package logs

@@ -2,18 +2,18 @@ package logs
 
 import "github.com/skep-dev/skep/api/skepv1"
 
-// Filter passes on the lines of one task's log that were found, and those around them. The zero Filter has
-// none around them.
+// Filter selects the matching lines of one task's log and their context lines. The zero Filter adds no
+// context.
 type Filter struct {
-	// Before and After are the numbers of lines around each that was found.
+	// Before and After are the numbers of context lines before and after each match.
 	Before, After int
-	// Owed is how many lines are still to come behind the last one that was found.
+	// Owed is the number of context lines still to emit after the last match.
 	Owed int
 
-	held []*skepv1.LogLine // the last ones that were not passed on, at most Before
+	held []*skepv1.LogLine // the most recent skipped lines, at most Before
 }
 
-// Next takes the next line of the log and returns what is to be passed on. It makes the line only if that
+// Next processes the next line of the log and returns the lines to emit. It calls line only if the line
 // is needed.
 func (f *Filter) Next(found bool, line func() *skepv1.LogLine) []*skepv1.LogLine {
 	switch {
@@ -37,33 +37,33 @@ func (f *Filter) Next(found bool, line func() *skepv1.LogLine) []*skepv1.LogLine
 	return nil
 }
 
-// Tail finds where the last lines that were found begin, with those before them. P is a place in the log; the
-// zero P is its beginning.
+// Tail locates the start of the last matches in a log, including their leading context. P is a position in
+// the log; the zero P is its beginning.
 type Tail[P any] struct {
 	last, before int
-	starts       []Start[P]  // of the last ones that were found, the oldest first
-	recent       []behind[P] // where lines end that may stand before the next one that is found
+	starts       []Start[P]  // starts of the last matches, oldest first
+	recent       []behind[P] // ends of the lines that may be context for the next match
 }
 
-// Start says where to begin to read for the last lines that were found.
+// Start is the position from which to read to get the last matches.
 type Start[P any] struct {
 	Place P
-	// Earlier is how many lines were found that come before them from there on: they only stand beside.
+	// Earlier is the number of older matches after Place. They count only as context.
 	Earlier int
 }
 
-// behind is the place behind a line.
+// behind is the position just after a line.
 type behind[P any] struct {
 	place P
-	found bool // the line was
+	found bool // the line matched
 }
 
-// NewTail returns a Tail for the last lines with some before each.
+// NewTail returns a Tail for the given number of last matches, each with before lines of leading context.
 func NewTail[P any](last, before int) *Tail[P] {
 	return &Tail[P]{last: last, before: before, recent: make([]behind[P], 1, before+2)}
 }
 
-// Next takes the place behind the next line of the log.
+// Next records the next line of the log: whether it matched, and the position just after it.
 func (t *Tail[P]) Next(found bool, place P) {
 	if found && t.last > 0 {
 		start := Start[P]{Place: t.recent[0].place}
@@ -83,7 +83,7 @@ func (t *Tail[P]) Next(found bool, place P) {
 	t.recent = append(t.recent, behind[P]{place, found})
 }
 
-// Start returns where to begin to read: the end of what there is if nothing was found.
+// Start returns the position from which to read. If nothing matched, it is the current end of the log.
 func (t *Tail[P]) Start() Start[P] {
 	if len(t.starts) == 0 {
 		return Start[P]{Place: t.recent[len(t.recent)-1].place}

@@ -10,20 +10,20 @@ import (
 )
 
 const (
-	// maxPattern bounds the text that is looked for, in bytes.
+	// maxPattern bounds the length of a search pattern, in bytes.
 	maxPattern = 1000
-	// maxProgram bounds the steps of a regular expression: nodes try them on each character of a log.
+	// maxProgram bounds the instructions in a compiled regular expression. Nodes run them on every character of a log.
 	maxProgram = 5000
 )
 
-// Finder tells which lines have something in them.
+// Finder matches log lines against a pattern.
 type Finder struct {
 	text       []byte
 	ignoreCase bool
-	exp        *regexp.Regexp // nil to look for text
+	exp        *regexp.Regexp // nil for a substring search
 }
 
-// NewFinder returns a Finder for a pattern, nil for none, or Invalid for one that is wrong or too large.
+// NewFinder returns a Finder for p, or nil if p is empty. A malformed or oversized pattern is an Invalid error.
 func NewFinder(p *skepv1.LogPattern) (*Finder, error) {
 	text := p.GetText()
 	if text == "" {
@@ -61,7 +61,7 @@ func NewFinder(p *skepv1.LogPattern) (*Finder, error) {
 	return &Finder{exp: exp}, nil
 }
 
-// In reports whether a line has it. What only a terminal sees, as colours, stands in nobody's way.
+// In reports whether a line matches. Terminal escape sequences, such as colours, are ignored.
 func (f *Finder) In(line []byte) bool {
 	if f == nil {
 		return true
@@ -77,10 +77,10 @@ func (f *Finder) In(line []byte) bool {
 	}
 }
 
-// escape begins what terminals take for orders.
+// escape is the first byte of a terminal escape sequence.
 const escape = 0x1b
 
-// Plain returns a line without the orders to terminals in it, as ECMA-48 lays them out: colours above all.
+// Plain returns a line without its ECMA-48 escape sequences, such as colours.
 func Plain(line []byte) []byte {
 	at := bytes.IndexByte(line, escape)
 	if at < 0 {
@@ -98,13 +98,13 @@ func Plain(line []byte) []byte {
 	return out
 }
 
-// sequence returns the length of the order that b begins with; 1 if it is none, so that only the escape goes.
+// sequence returns the length of the escape sequence that starts b, or 1 if it is invalid, to drop only the ESC byte.
 func sequence(b []byte) int {
 	if len(b) < 2 {
 		return 1
 	}
 	switch b[1] {
-	case '[': // parameters, then one letter
+	case '[': // CSI: parameters, then a final byte
 		for i := 2; i < len(b); i++ {
 			if b[i] >= 0x40 && b[i] <= 0x7e {
 				return i + 1
@@ -114,7 +114,7 @@ func sequence(b []byte) int {
 			}
 		}
 		return 1
-	case ']': // a text up to a bell or a terminator, such as a title or a link
+	case ']': // OSC: text such as a title or link, ended by BEL or ST
 		for i := 2; i < len(b); i++ {
 			if b[i] == 0x07 {
 				return i + 1

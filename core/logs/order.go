@@ -8,8 +8,8 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 )
 
-// Order brings the lines of several sources in the order of time. It waits for a source that may still have
-// older lines, but not for one that is away; and when all that there was has been read, for Hold at most.
+// Order merges the lines of several sources by timestamp. It waits for a source that may still have older
+// lines, unless that source is away. Once the backlog has been read, it waits for at most Hold.
 type Order struct {
 	// Hold is how long a new line waits for older ones of other sources.
 	Hold time.Duration
@@ -17,13 +17,13 @@ type Order struct {
 	sources []*source // by id
 }
 
-// overhead is about what a line takes besides its text.
+// overhead is the approximate size of a line excluding its text, in bytes.
 const overhead = 256
 
 type source struct {
 	id      int
 	queue   []queued
-	size    int // of the lines in it, in bytes
+	size    int // of the queued lines, in bytes
 	through time.Time
 	live    bool
 	away    bool
@@ -39,14 +39,14 @@ func (o *Order) find(id int) (int, bool) {
 	return slices.BinarySearchFunc(o.sources, id, func(s *source, id int) int { return cmp.Compare(s.id, id) })
 }
 
-// Begin adds a source of which nothing is known yet.
+// Begin adds a source that has not sent anything yet.
 func (o *Order) Begin(id int) {
 	if i, had := o.find(id); !had {
 		o.sources = slices.Insert(o.sources, i, &source{id: id})
 	}
 }
 
-// End says that a source sends no more.
+// End marks a source as finished.
 func (o *Order) End(id int) {
 	i, had := o.find(id)
 	if !had {
@@ -57,14 +57,14 @@ func (o *Order) End(id int) {
 	}
 }
 
-// Away says that nobody is to wait for a source until it sends something again.
+// Away stops waiting for a source until it sends something again.
 func (o *Order) Away(id int) {
 	if i, had := o.find(id); had {
 		o.sources[i].away = true
 	}
 }
 
-// Put takes what a source sent.
+// Put queues the lines received from a source.
 func (o *Order) Put(id int, m *skepv1.LogLines, now time.Time) {
 	i, had := o.find(id)
 	if !had {
@@ -73,7 +73,7 @@ func (o *Order) Put(id int, m *skepv1.LogLines, now time.Time) {
 	s := o.sources[i]
 	s.away = false
 	if !s.live {
-		now = time.Time{} // what was there before is passed on as soon as all others are known
+		now = time.Time{} // backlog lines are released as soon as all other sources have caught up
 	}
 	for _, l := range m.GetLines() {
 		s.queue = append(s.queue, queued{LogLine: l, at: l.GetTime().AsTime(), came: now})
@@ -86,7 +86,7 @@ func (o *Order) Put(id int, m *skepv1.LogLines, now time.Time) {
 	s.live = s.live || m.GetLive()
 }
 
-// Waiting returns how many bytes the lines of a source take that have not been passed on.
+// Waiting returns the size in bytes of a source's queued lines.
 func (o *Order) Waiting(id int) int {
 	if i, had := o.find(id); had {
 		return o.sources[i].size
@@ -94,13 +94,13 @@ func (o *Order) Waiting(id int) int {
 	return 0
 }
 
-// Live reports whether no source reads what there was before. When Next has no more lines then, those that
-// follow are new.
+// Live reports whether no source is still reading its backlog. If so, once Next has no more lines, all later
+// lines are new.
 func (o *Order) Live() bool {
 	return !slices.ContainsFunc(o.sources, func(s *source) bool { return !s.live && !s.away })
 }
 
-// Through returns up to when nothing follows, as far as the sources know.
+// Through returns the time up to which the output is complete, according to the sources.
 func (o *Order) Through() time.Time {
 	first, _, behind, live := o.look()
 	if first != nil {
@@ -109,7 +109,7 @@ func (o *Order) Through() time.Time {
 	return earlier(behind, live)
 }
 
-// Next returns up to most lines whose turn it is, and when to ask again if nothing comes; zero for never.
+// Next returns up to most lines that are ready, and when to call it again if no input arrives (zero for never).
 func (o *Order) Next(now time.Time, most int) (out []*skepv1.LogLine, again time.Time) {
 	size := 0
 	for len(out) < most && size < batchBytes {
@@ -140,8 +140,8 @@ func (o *Order) Next(now time.Time, most int) (out []*skepv1.LogLine, again time
 	return out, now
 }
 
-// look returns the source with the oldest line, the time of the oldest of all others, and up to when those are
-// known that have none: behind for sources that still read what there was, live for the others.
+// look returns the source with the oldest queued line, and the time of the oldest line of any other source. It also
+// returns the watermarks of the sources with empty queues: behind for those reading backlog, live for the rest.
 func (o *Order) look() (first *source, next, behind, live time.Time) {
 	never := time.Unix(1<<37, 0)
 	next, behind, live = never, never, never
@@ -178,5 +178,5 @@ func later(a, b time.Time) time.Time {
 	return a
 }
 
-// batchBytes is the size at which Next returns fewer lines than it may.
+// batchBytes is the batch size at which Next stops adding lines.
 const batchBytes = 1 << 20
