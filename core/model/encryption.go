@@ -80,7 +80,7 @@ const (
 	ESPPort = 21819
 	// ESPKeySize is the length of a key for ESP: 16 bytes of AES-128-GCM and the salt of RFC 4106.
 	ESPKeySize = 16 + 4
-	// FirstWireGuardPort is the first port for WireGuard-encrypted networks, each of which has its own. The range avoids
+	// FirstWireGuardPort is the first port for WireGuard networks, each of which has its own. The range avoids
 	// both WireGuard's default port, which users' own tunnels may have, and the kernel's ephemeral ports.
 	FirstWireGuardPort = 21820
 
