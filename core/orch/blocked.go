@@ -14,20 +14,21 @@ func refused(i *item) bool {
 	return i != nil && !i.gone && i.GetStatus().GetState() < api.TaskState_ASSIGNED && i.GetStatus().GetErr() != ""
 }
 
-// nowhere reports whether a task has served nobody, or does so no more: no node has said
-// anything about it, or its node is lost.
+// nowhere reports whether a task has never served or no longer does: no node has reported its status, or its node is
+// lost.
 func (w *work) nowhere(i *item) bool {
 	return i.GetStatus().GetAppliedAt() == nil || w.nodeLost(i)
 }
 
-// idle reports whether nothing of a slot serves or is about to.
+// idle reports whether a slot has live tasks and all of them are unschedulable.
 func (w *work) idle(s *slot) bool {
 	live := s.live()
 	return len(live) > 0 && !slices.ContainsFunc(live, func(i *item) bool { return !refused(i) })
 }
 
-// hopeless returns how many slots an update does not wait for: no node takes their new tasks, and
-// as many slots served nobody before it. Which of them find room is chance.
+// hopeless returns the number of slots that an update does not wait for: those whose new task is unschedulable, up to
+// the number of slots that were not serving before the update. It compares counts because it is arbitrary which slots
+// get the available capacity.
 func (w *work) hopeless(slots []*slot) int {
 	var waiting, before int
 	for _, s := range slots {
@@ -45,9 +46,8 @@ func (w *work) hopeless(slots []*slot) int {
 	return min(waiting, before)
 }
 
-// inTheWay reports whether a new task, which is to start first, cannot start because of the old
-// one: no node can take it, the old one's could without that, and nothing else of the service
-// is about to make room.
+// inTheWay reports whether the old task blocks the new task of a start-first update: the new task is unschedulable,
+// it might fit on the old task's node without that task, and no other task of the service is about to free capacity.
 func (w *work) inTheWay(old, fresh *item) bool {
 	if !refused(fresh) || !w.roomWithout(old, fresh) || slices.ContainsFunc(w.tasks, w.moving) {
 		return false
@@ -56,7 +56,7 @@ func (w *work) inTheWay(old, fresh *item) bool {
 	return true
 }
 
-// moving reports whether a task is about to run, or to end.
+// moving reports whether a task is starting or stopping.
 func (w *work) moving(i *item) bool {
 	if !i.mayRun() || i.spared || w.nodeLost(i) {
 		return false
@@ -64,8 +64,8 @@ func (w *work) moving(i *item) bool {
 	return i.GetDesiredState() > api.TaskState_RUNNING || i.GetStatus().GetState() < api.TaskState_RUNNING
 }
 
-// roomWithout reports whether the old task may be what keeps the new one from its node. The
-// scheduler finds out whether it is.
+// roomWithout reports whether the old task might be what prevents the new one from being scheduled on its node. The
+// scheduler makes the exact check.
 func (w *work) roomWithout(old, fresh *item) bool {
 	n := w.Nodes[old.GetNodeId()]
 	if !model.TakesTasks(n) || !satisfies(n, fresh.GetSpec()) {
@@ -78,7 +78,7 @@ func (w *work) roomWithout(old, fresh *item) bool {
 
 func reserved(i *item) *api.Resources { return i.GetSpec().GetResources().GetReservations() }
 
-// hostPort is a port of a node that a task has for itself.
+// hostPort is a host-mode port that a task uses exclusively.
 type hostPort struct {
 	protocol api.PortConfig_Protocol
 	port     uint32
@@ -94,16 +94,16 @@ func hostPorts(i *item) []hostPort {
 	return out
 }
 
-// Why an update does not keep to its order everywhere.
+// The reasons why a start-first update falls back to stop-first in some slots.
 const (
 	noRoom  = "old tasks stop first where no node has room for both"
 	noLimit = "old tasks stop first, as the limit of the stack has no room for both"
 )
 
-// reasonMark parts what an update does from what there is to say about it.
+// reasonMark separates an update's status message from the reasons appended to it.
 const reasonMark = "; "
 
-// tell has the message of a running update say what holds it up.
+// tell appends the reasons why a running update is blocked to its status message.
 func (w *work) tell(slots []*slot) {
 	if !w.updating() {
 		return
@@ -115,7 +115,7 @@ func (w *work) tell(slots []*slot) {
 			message += reasonMark + why
 		}
 	}
-	if slices.ContainsFunc(w.tasks, w.moving) { // what is refused may have room in a moment
+	if slices.ContainsFunc(w.tasks, w.moving) { // an unschedulable task may fit in a moment
 		if w.crowded == "" {
 			return
 		}
@@ -133,7 +133,7 @@ func (w *work) tell(slots []*slot) {
 	}
 }
 
-// name is what people call a slot.
+// name returns the slot's display name.
 func (s *slot) name() string {
 	if s.node != "" {
 		return "node " + s.node

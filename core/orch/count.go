@@ -7,14 +7,14 @@ import (
 	"github.com/skep-dev/skep/core/model"
 )
 
-// Runs reports whether a task counts as running: its node has said so, and is not lost. The
-// node is the task's, nil if the swarm has it no more.
+// Runs reports whether a task counts as running: its node has reported it as running and is not down. n is the task's
+// node, or nil if that has been removed.
 func Runs(t *api.Task, n *api.Node) bool {
 	return t.GetStatus().GetState() == api.TaskState_RUNNING && n != nil && n.GetStatus().GetState() != api.NodeStatus_DOWN
 }
 
-// Finished returns how many of a replicated service's slots have done all they were for: their
-// last task completed, and its restart policy wants it no further. Tasks are the service's.
+// Finished returns the number of slots of a replicated service whose last task completed and will not be restarted.
+// The tasks must be those of the service.
 func Finished(s *api.Service, tasks iter.Seq[*api.Task]) uint64 {
 	if s.GetSpec().GetReplicated() == nil {
 		return 0
@@ -36,10 +36,10 @@ func Finished(s *api.Service, tasks iter.Seq[*api.Task]) uint64 {
 	return n
 }
 
-// Told returns a task as people and tools are told of it. The tasks of a silent node stay wanted for
-// when it is back, while their replacements run. Whoever counts what is wanted and runs would
-// count both, so the former are shown as Docker shows them: to be shut down. The node is the
-// task's, nil if the swarm has it no more.
+// Told returns a task as it is reported to users and tools. The tasks of an unresponsive node keep their desired state
+// in case the node returns, while their replacements run. A client that counts desired, running tasks would count
+// both, so the originals are reported with desired state SHUTDOWN, as in Docker. n is the task's node, or nil if that
+// has been removed.
 func Told(t *api.Task, n *api.Node) *api.Task {
 	if t.GetNodeId() == "" || !Lost(n) || t.GetDesiredState() >= api.TaskState_SHUTDOWN || model.Terminal(t.GetStatus().GetState()) {
 		return t
@@ -49,8 +49,8 @@ func Told(t *api.Task, n *api.Node) *api.Task {
 	return t
 }
 
-// Prepared reports whether a task is held back while the one that it replaces, which may be nil, is still wanted. The
-// two count as one.
+// Prepared reports whether task t is held in READY while old, the task that it replaces, is still desired to run. The
+// two count as one task. old may be nil.
 func Prepared(old, t *api.Task) bool {
 	return old != nil && old.GetDesiredState() <= api.TaskState_RUNNING && t.GetDesiredState() == api.TaskState_READY
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/skep-dev/skep/core/model"
 )
 
-// dirty reports whether a task differs from what the service now asks for.
+// dirty reports whether a task differs from the service's current spec.
 func (w *work) dirty(i *item) bool {
 	if now := (comparison{w.service.GetSpec(), i.GetDesiredState()}); now != i.compared {
 		i.compared, i.differs = now, w.revisions.dirty(w.service, i.Task, w.Nodes[i.GetNodeId()])
@@ -15,8 +15,8 @@ func (w *work) dirty(i *item) bool {
 	return i.differs
 }
 
-// Dirty reports whether a task of a service differs from what the service now asks for, so
-// that it has to be replaced. The node is the task's and may be nil.
+// Dirty reports whether a task differs from its service's current spec and must be replaced. n is the task's node and
+// may be nil.
 func Dirty(s *api.Service, t *api.Task, n *api.Node) bool { return new(revisions).dirty(s, t, n) }
 
 func (r *revisions) dirty(s *api.Service, t *api.Task, n *api.Node) bool {
@@ -25,11 +25,11 @@ func (r *revisions) dirty(s *api.Service, t *api.Task, n *api.Node) bool {
 		return false
 	}
 	now, then := s.GetSpec().GetAnnotations().GetLabels(), t.GetServiceAnnotations().GetLabels()
-	// A task that waits for a node goes by the labels of the time when it was made.
+	// An unscheduled task is placed according to the labels that the service had when the task was created.
 	if t.GetNodeId() == "" && (now[model.StayLabel] != then[model.StayLabel] || now[model.OutwardLabel] != then[model.OutwardLabel]) {
 		return true
 	}
-	// A node keeps a lease only for a task that was fenced when it was made.
+	// A node keeps a lease only for a task that was fenced when it was created.
 	if model.Fenced(s.GetSpec().GetAnnotations()) != model.Fenced(t.GetServiceAnnotations()) && !model.Terminal(t.GetStatus().GetState()) {
 		return true
 	}
@@ -50,7 +50,7 @@ func (r *revisions) dirty(s *api.Service, t *api.Task, n *api.Node) bool {
 	case n == nil:
 		return true
 	}
-	// A task may stay where the new placement allows it as well.
+	// A task can stay if its node also satisfies the new constraints.
 	constraints, err := model.ParseConstraints(s.GetSpec().GetTask().GetPlacement().GetConstraints())
 	return err != nil || !model.MatchAll(constraints, n)
 }
@@ -59,9 +59,9 @@ func sameEndpoint(a, b *api.EndpointSpec) bool {
 	return proto.Equal(a, b) || proto.Equal(model.NormalEndpoint(a), model.NormalEndpoint(b))
 }
 
-// difference says in what two specifications of a task ask for something else.
+// difference records which parts of two task specs differ.
 type difference struct {
-	pull      bool // the credentials for the image
+	pull      bool // registry credentials
 	placement bool
 	other     bool
 }
@@ -85,8 +85,8 @@ func differs(want, have *api.TaskSpec) difference {
 	return d
 }
 
-// revisions remembers how what a service asks of its tasks differs from what it asked before. Many
-// tasks have the same specification, and a decision asks about each that is not the newest.
+// revisions caches how the service's current task spec differs from earlier ones. Many tasks share a spec, and each
+// decision compares every task that is not of the newest version.
 type revisions struct {
 	want *api.TaskSpec
 	old  []revision
@@ -97,7 +97,7 @@ type revision struct {
 	difference
 }
 
-// maxRevisions bounds what is remembered; what is older is compared anew.
+// maxRevisions bounds the cache. Evicted specs are compared again.
 const maxRevisions = 8
 
 func (r *revisions) compare(want, have *api.TaskSpec) difference {

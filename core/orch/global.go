@@ -8,7 +8,7 @@ import (
 	"github.com/skep-dev/skep/core/model"
 )
 
-// global decides for a service that wants one task on every node that is eligible.
+// global reconciles a global service, which has one task on every eligible node.
 func (w *work) global() {
 	constraints, err := model.ParseConstraints(w.service.GetSpec().GetTask().GetPlacement().GetConstraints())
 	if err != nil {
@@ -37,7 +37,7 @@ func (w *work) global() {
 		case availability == api.NodeSpec_DRAIN || !model.MatchAll(constraints, n):
 			w.shutdown(s)
 		case n.GetStatus().GetState() == api.NodeStatus_DOWN:
-			// No other node can take its task, which stays wanted for when the node is back.
+			// The task cannot move to another node, so it keeps its desired state until the node returns.
 		case availability == api.NodeSpec_PAUSE:
 			w.stopEnded(s)
 		case s.empty() && w.room() == 0:
@@ -50,7 +50,7 @@ func (w *work) global() {
 			updatable = append(updatable, s)
 		}
 	}
-	if w.update(updatable) { // what was decided was for a spec that is none any more
+	if w.update(updatable) { // the spec was rolled back: start over
 		w.reset()
 		w.global()
 		return
@@ -60,15 +60,14 @@ func (w *work) global() {
 	}
 }
 
-// occupyNode sees to it that an eligible node has a task, unless the restart policy
-// forbids one.
+// occupyNode ensures that an eligible node has a task, unless the restart policy forbids one.
 func (w *work) occupyNode(s *slot) {
 	w.restart(s)
 	if len(s.live()) > 0 {
 		return
 	}
 	newest := s.newest()
-	// Told to stop (the node was drained, say) is no reason to stay away.
+	// A task that was shut down (by a drain, for example) is replaced regardless of the restart policy.
 	if newest != nil && newest.endedItself() && !w.restartable(s, newest) {
 		return
 	}
@@ -78,7 +77,7 @@ func (w *work) occupyNode(s *slot) {
 // noMoreNodes says why a node has no task of a global service.
 const noMoreNodes = "the limit of the stack has no room for a task on one more node"
 
-// empty reports whether nothing is meant to run in a slot, and nothing that ended is to be replaced.
+// empty reports whether a slot has no live task and no exited task that may need replacing.
 func (s *slot) empty() bool {
 	newest := s.newest()
 	return len(s.live()) == 0 && (newest == nil || !newest.endedItself())
@@ -91,7 +90,7 @@ func (w *work) shutdown(s *slot) {
 	}
 }
 
-// stopEnded keeps tasks that have ended on a paused node from being started again.
+// stopEnded shuts down the terminated tasks on a paused node without replacing them.
 func (w *work) stopEnded(s *slot) {
 	for _, i := range s.live() {
 		if i.stopped() {

@@ -8,7 +8,7 @@ import (
 	"github.com/skep-dev/skep/core/model"
 )
 
-// defaultHistory is the number of tasks kept in each slot when the cluster does not say.
+// defaultHistory is the number of tasks kept in each slot if the cluster spec sets no limit.
 const defaultHistory = 5
 
 // historyLimit returns how many tasks a slot keeps; negative means all.
@@ -22,11 +22,11 @@ func (w *work) historyLimit() int64 {
 	return w.Cluster.GetSpec().GetOrchestration().GetTaskHistoryRetentionLimit()
 }
 
-// keepFor returns how many tasks tell whether a slot has had so many attempts.
+// keepFor returns the number of tasks that must be kept to determine whether a slot has used this many attempts.
 func keepFor(attempts uint64) int64 { return int64(min(attempts, 1<<31)) + 1 }
 
-// reap deletes the records that nobody needs: tasks to be removed that no node has or
-// that have ended, and history beyond the limit.
+// reap deletes task records that are no longer needed: tasks marked for removal that are on no node or have
+// terminated, and history beyond the limit.
 func (w *work) reap() {
 	w.homes = w.findHomes()
 	for _, i := range w.tasks {
@@ -39,7 +39,7 @@ func (w *work) reap() {
 		if w.service == nil && state == api.TaskState_ORPHANED {
 			i.gone = true
 		}
-		if i.old == nil && i.GetDesiredState() > api.TaskState_COMPLETE { // made and dropped by this plan
+		if i.old == nil && i.GetDesiredState() > api.TaskState_COMPLETE { // created and dropped within this plan
 			i.gone = true
 		}
 	}
@@ -55,16 +55,16 @@ func (w *work) reap() {
 	}
 }
 
-// trim deletes the oldest tasks of a slot that have ended, down to the limit. The tasks that
-// something hangs on stay (needed). What has not ended but the newest does not count, or
-// attempts that failed beside an old task that still runs would be forgotten before they are
-// as many as the restart policy allows.
+// trim deletes a slot's oldest terminated tasks, down to the limit. It keeps the tasks that other decisions depend on
+// (see needed). Apart from the newest, tasks that have not terminated do not count toward the limit. Otherwise,
+// attempts that failed next to a still-running old task would be deleted before they reach the restart policy's
+// maximum.
 func (w *work) trim(s *slot, limit int64) {
 	newest := s.newest()
 	if newest == nil {
 		return
 	}
-	// A service's new restart policy is not that of the tasks it had, whose attempts count on.
+	// Existing tasks keep their own restart policy when the service's changes, so their attempts still count.
 	if most := newest.GetSpec().GetRestart().GetMaxAttempts(); most > 0 {
 		limit = max(limit, keepFor(most))
 	}
@@ -89,9 +89,9 @@ func (w *work) trim(s *slot, limit int64) {
 	}
 }
 
-// findHomes returns the tasks that say where later tasks of their slots have to go. They outlive
-// their slots: a service that is scaled to nothing and back finds its data. The scheduler (core/sched)
-// finds the node by the newest task of the slot that has started, until the swarm has volume records.
+// findHomes returns the tasks that pin later tasks of their slots to a node. They outlive their slots, so a service
+// that is scaled to zero and back finds its data. Until the swarm has volume records, the scheduler (core/sched) uses
+// the node of the slot's newest started task.
 func (w *work) findHomes() []*item {
 	if !model.Stays(w.service.GetSpec().GetAnnotations()) {
 		return nil
@@ -105,10 +105,13 @@ func (w *work) findHomes() []*item {
 	return slices.Collect(maps.Values(newest))
 }
 
-// needed returns tasks of a slot whose records decide about others: the newest, which says
-// whether the slot is in use; those whose restart delay a task that is held back waits for;
-// the attempts that the newest's restart policy counts; what an update replaced; what completed
-// a job.
+// needed returns the tasks of a slot that other decisions depend on:
+//   - the newest, which determines whether the slot is in use;
+//   - those that pin a slot to a node;
+//   - those whose restart delay a held task is waiting for;
+//   - the attempts that the newest task's restart policy counts;
+//   - those that the running update replaced;
+//   - completed job tasks.
 func (w *work) needed(s *slot, newest *item) []*item {
 	needed := append([]*item{newest}, w.homes...)
 	attempts := uint64(0)
@@ -121,7 +124,7 @@ func (w *work) needed(s *slot, newest *item) []*item {
 			attempts++
 		}
 		if before := s.before(i); before != nil && w.updating() && w.ours(i) && !w.ours(before) {
-			needed = append(needed, before) // it says whether the slot is waited for
+			needed = append(needed, before) // determines whether the update waits for the slot
 		}
 		if isJob(w.service) && completedTask(i) {
 			needed = append(needed, i)
@@ -130,7 +133,7 @@ func (w *work) needed(s *slot, newest *item) []*item {
 	return needed
 }
 
-// over reports whether a task has ended, or is to end and has not reached a node.
+// over reports whether a task has terminated, or was shut down before it reached a node.
 func (i *item) over() bool {
 	unborn := i.GetStatus().GetState() < api.TaskState_ASSIGNED && i.GetDesiredState() > api.TaskState_COMPLETE
 	return !i.gone && !i.live() && (i.stopped() || unborn)

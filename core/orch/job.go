@@ -8,7 +8,7 @@ import (
 	"github.com/skep-dev/skep/core/model"
 )
 
-// iteration parts the job's tasks: those of the current run stay, others are removed.
+// iteration removes the tasks of earlier job iterations and returns the slots of the current one.
 func (w *work) iteration(byNode bool) []*slot {
 	want := w.service.GetJobStatus().GetJobIteration().GetIndex()
 	for _, i := range w.tasks {
@@ -19,7 +19,7 @@ func (w *work) iteration(byNode bool) []*slot {
 	return w.slots(byNode)
 }
 
-// replicatedJob decides for a service whose tasks are to complete a number of times.
+// replicatedJob reconciles a job whose tasks must complete a given number of times.
 func (w *work) replicatedJob() {
 	spec := w.service.GetSpec().GetReplicatedJob()
 	slots := w.iteration(false)
@@ -34,7 +34,7 @@ func (w *work) replicatedJob() {
 		case slices.ContainsFunc(s.tasks, wantedJobTask):
 			running++
 		default:
-			// The restart policy gave it up. It keeps its slot.
+			// The restart policy allows no more attempts. The task keeps its slot.
 			w.note(w.ServiceID, "slot %d failed, and the restart policy allows no further attempt", s.number)
 		}
 	}
@@ -61,7 +61,7 @@ func (w *work) replicatedJob() {
 	}
 }
 
-// globalJob decides for a service that is to complete once on every node.
+// globalJob reconciles a job that must complete once on every eligible node.
 func (w *work) globalJob() {
 	constraints, err := model.ParseConstraints(w.service.GetSpec().GetTask().GetPlacement().GetConstraints())
 	if err != nil {
@@ -87,7 +87,7 @@ func (w *work) globalJob() {
 			}
 		case model.TakesTasks(n):
 			w.restartJob(s)
-			// Told to stop (the node was drained, say) is no reason to stay away.
+			// A task that was shut down (by a drain, for example) is replaced regardless of the restart policy.
 			if !slices.ContainsFunc(s.tasks, wantedJobTask) && !s.newest().endedItself() {
 				w.startJob(s)
 			}
@@ -106,7 +106,7 @@ func (w *work) globalJob() {
 	}
 }
 
-// startJob adds a task to a slot and starts it when nothing has to be waited for.
+// startJob adds a task to a slot and starts it unless it has to wait.
 func (w *work) startJob(s *slot) {
 	w.create(s)
 	w.promote(s, api.TaskState_COMPLETE)
@@ -118,9 +118,8 @@ func wantedJobTask(i *item) bool {
 	return !i.gone && !i.spared && i.GetDesiredState() <= api.TaskState_COMPLETE && !completedTask(i)
 }
 
-// restartJob replaces the tasks of a slot that failed, and starts those held back. Once
-// one has completed, others that are at the same work (their node was lost, say, and came
-// back) may stop.
+// restartJob replaces a slot's failed tasks and starts held ones. Once a task has completed, it stops any duplicates,
+// such as a task on a node that was lost and has returned.
 func (w *work) restartJob(s *slot) {
 	if slices.ContainsFunc(s.tasks, completedTask) {
 		for _, i := range s.tasks {
@@ -140,7 +139,7 @@ func (w *work) restartJob(s *slot) {
 		}
 		w.release(s, i)
 	}
-	// Also when an earlier plan told the last one to stop, and was cut short after that.
+	// This also covers an earlier plan that shut down the last task and was truncated before it created a new one.
 	if newest := s.newest(); !slices.ContainsFunc(s.tasks, wantedJobTask) && w.restartable(s, newest) {
 		w.create(s)
 	}

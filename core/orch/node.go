@@ -12,27 +12,26 @@ import (
 	"github.com/skep-dev/skep/core/reach"
 )
 
-// NodeView is all that the deciders about one node's tasks may look at.
+// NodeView is the complete input of the deciders that act on one node's tasks.
 type NodeView struct {
 	Node *api.Node
-	// Since is when the node became ready, silent or whatever it is, as the leader that decides
-	// saw it, or when that leader began.
+	// Since is when the current leader saw the node enter its current state, or when that leader took over.
 	Since time.Time
 	// Tasks are those assigned to the node, in any order.
 	Tasks []*api.Task
 	// Services by id, of Tasks.
 	Services map[string]*api.Service
-	// Closed are the networks of Tasks that are closed, by id.
+	// Closed is the set of IDs of the closed networks that Tasks are attached to.
 	Closed map[string]bool
-	// Outward says where services may go outside, besides what they say themselves.
+	// Outward holds the swarm's egress rules, which apply in addition to the services' own.
 	Outward reach.Rules
 }
 
-// orphanAfter is how long a node may be down before its tasks are given up.
+// orphanAfter is how long a node may be down before its tasks are marked as orphaned.
 const orphanAfter = 24 * time.Hour
 
-// Orphan gives up the tasks of a node that has been down for a day. Where two tasks must never run (FenceLabel)
-// it gives none up: only the node itself, or its removal, says that they do not run.
+// Orphan marks the tasks of a node that has been down for a day as orphaned. It skips fenced services (FenceLabel):
+// only a report from the node, or its removal, proves that their tasks have stopped.
 func Orphan(v NodeView, now time.Time) model.Plan {
 	var p model.Plan
 	if v.Node.GetStatus().GetState() != api.NodeStatus_DOWN {
@@ -58,16 +57,16 @@ func Orphan(v NodeView, now time.Time) model.Plan {
 	return p
 }
 
-// Messages of a task thrown off its node.
+// The status messages of a task that is evicted from its node.
 const (
 	rejectedMessage = "task rejected by constraint enforcer"
 	rejectedReason  = "assigned node no longer meets constraints"
 	policyReason    = "assigned node does not enforce the policies of the task's networks"
 )
 
-// Enforce rejects the tasks of an active node that it may not have any more, since its
-// labels or its resources changed. A rejected task counts as ended while its node still
-// stops it; where two must never run (FenceLabel) the task is told to stop instead.
+// Enforce rejects the tasks that an active node may no longer run because its labels or resources changed. A rejected
+// task counts as terminated while its node is still stopping it, so the task of a fenced service (FenceLabel) is shut
+// down instead.
 func Enforce(v NodeView, now time.Time) model.Plan {
 	var p model.Plan
 	if v.Node.GetSpec().GetAvailability() != api.NodeSpec_ACTIVE || v.Node.GetStatus().GetState() == api.NodeStatus_DOWN {
@@ -87,7 +86,7 @@ func Enforce(v NodeView, now time.Time) model.Plan {
 			desired < api.TaskState_ASSIGNED || desired > api.TaskState_COMPLETE {
 			continue
 		}
-		// If only the service's constraints have changed, the update moves the task, once there is a place for it.
+		// If only the service's constraints have changed, the update moves the task once another node can take it.
 		service := v.Services[t.GetServiceId()]
 		allowed := satisfies(v.Node, t.GetSpec()) || service != nil && satisfies(v.Node, service.GetSpec().GetTask())
 		reason := rejectedReason
@@ -117,24 +116,24 @@ func satisfies(n *api.Node, spec *api.TaskSpec) bool {
 	return err == nil && model.MatchAll(constraints, n)
 }
 
-// takesOverLater reports whether a task is held back until another has stopped, whose resources it may be placed on.
+// takesOverLater reports whether a task is held until another has stopped, and may be placed on that one's resources.
 func takesOverLater(t *api.Task) bool {
 	return t.GetDesiredState() == api.TaskState_READY && model.Replaces(t) != ""
 }
 
-// needsPolicies reports whether a task is in a closed network, or its service may not go everywhere outside.
+// needsPolicies reports whether a task is in a closed network or its service has restricted egress.
 func (v NodeView) needsPolicies(t *api.Task) bool {
 	return !v.Outward.OutwardOf(v.Services[t.GetServiceId()].GetSpec().GetAnnotations()).Everywhere() ||
 		slices.ContainsFunc(t.GetNetworks(), func(a *api.NetworkAttachment) bool { return v.Closed[a.GetNetwork().GetId()] })
 }
 
-// claims is what a node has left of its resources.
+// claims holds a node's unclaimed resources.
 type claims struct {
 	cpu, memory int64
 	generic     map[string]int64
 }
 
-// take claims what a task reserves and reports whether that was there.
+// take claims a task's reservations and reports whether they were available.
 func (c *claims) take(t *api.Task) bool {
 	want := t.GetSpec().GetResources().GetReservations()
 	if want.GetNanoCpus() > 0 && want.GetNanoCpus() > c.cpu || want.GetMemoryBytes() > 0 && want.GetMemoryBytes() > c.memory {

@@ -9,7 +9,7 @@ import (
 	"github.com/skep-dev/skep/core/model"
 )
 
-// replicated decides for a service that wants a number of tasks.
+// replicated reconciles a replicated service.
 func (w *work) replicated() {
 	occupied, dead := w.occupancy(w.slots(false))
 	for _, s := range occupied {
@@ -23,12 +23,12 @@ func (w *work) replicated() {
 		occupied = w.shrink(occupied, want)
 	}
 	for _, s := range dead {
-		if len(s.live()) == 0 { // nobody filled it again
+		if len(s.live()) == 0 { // the slot was not reused
 			w.drop(s)
 		}
 	}
 	w.places = len(occupied)
-	if w.update(occupied) { // what was decided was for a spec that is none any more
+	if w.update(occupied) { // the spec was rolled back: start over
 		w.reset()
 		w.replicated()
 		return
@@ -38,8 +38,7 @@ func (w *work) replicated() {
 	}
 }
 
-// occupancy parts the slots in those that are in use and those that are not. A slot
-// whose last task is not to be restarted stays in use.
+// occupancy partitions the slots into used and unused. A slot whose last task will not be restarted remains in use.
 func (w *work) occupancy(all []*slot) (occupied, dead []*slot) {
 	for _, s := range all {
 		newest := s.newest()
@@ -55,8 +54,8 @@ func (w *work) occupancy(all []*slot) (occupied, dead []*slot) {
 	return occupied, dead
 }
 
-// replaceable reports whether a slot's last task has a successor: because of the restart
-// policy, or since somebody asked for the previous spec back after it was given up.
+// replaceable reports whether a slot's last task gets a replacement: either the restart policy allows one, or a user
+// requested a rollback after the task was created.
 func (w *work) replaceable(s *slot, i *item) bool {
 	return w.restartable(s, i) || w.manualRollback() && !w.ours(i)
 }
@@ -68,7 +67,7 @@ func (w *work) manualRollback() bool {
 	return u.GetState() == api.UpdateStatus_ROLLBACK_STARTED && strings.HasPrefix(u.GetMessage(), manualRollback)
 }
 
-// grow fills n slots more, the lowest free numbers first, and returns them.
+// grow fills n more slots, lowest free numbers first, and returns them.
 func (w *work) grow(occupied, dead []*slot, n uint64) []*slot {
 	used := make(map[uint64]bool, len(occupied))
 	for _, s := range occupied {
@@ -113,8 +112,8 @@ func (w *work) shrink(occupied []*slot, n uint64) []*slot {
 	return slices.SortedFunc(slices.Values(occupied[:n]), byNumber)
 }
 
-// bestFirst orders slots: those that run come first, and of these the ones that leave the tasks most evenly spread
-// over the nodes.
+// bestFirst orders slots by preference for keeping them: running slots first, and among those, the ones that spread
+// the tasks most evenly over the nodes.
 func bestFirst(occupied []*slot) []*slot {
 	slices.SortStableFunc(occupied, func(a, b *slot) int {
 		if a.running() != b.running() {

@@ -36,7 +36,7 @@ func (w *work) nodeDrained(i *item) bool {
 	return n.GetSpec().GetAvailability() == api.NodeSpec_DRAIN
 }
 
-// mustMove reports whether a task that should run cannot go on where it is.
+// mustMove reports whether a task that should run must be replaced: it terminated, or its node is lost or drained.
 func (w *work) mustMove(i *item) bool {
 	return i.stopped() || w.nodeLost(i) || w.nodeDrained(i)
 }
@@ -48,7 +48,7 @@ func (w *work) restartDelay() time.Duration {
 	return model.DefaultRestartDelay
 }
 
-// restartable reports whether the restart policy wants a task replaced after it ended.
+// restartable reports whether the restart policy replaces a task after it terminates.
 func (w *work) restartable(s *slot, i *item) bool {
 	if model.Evicted(i.Task) {
 		return true
@@ -75,10 +75,9 @@ func (w *work) restartable(s *slot, i *item) bool {
 	return most == 0 || w.attempts(s, i) < most
 }
 
-// attempts counts the replacements that a slot has had for the task's revision, within
-// the policy's window, restart delays aside, before the task ended. For one that did not end on its own that is
-// when it was made, lest stopping it gives it another attempt. The history limit keeps
-// enough of them.
+// attempts counts a slot's restarts at the task's revision within the policy's window, excluding restart delays. The
+// window ends when the task exited. For a task that did not exit by itself, it ends when the task was created, so that
+// stopping a task does not earn another attempt. The history limit retains enough tasks for the count.
 func (w *work) attempts(s *slot, i *item) uint64 {
 	var since time.Time
 	if window := i.GetSpec().GetRestart().GetWindow(); window != nil && window.AsDuration() > 0 {
@@ -86,8 +85,8 @@ func (w *work) attempts(s *slot, i *item) uint64 {
 		if i.endedItself() {
 			end = w.changedApart(i)
 		}
-		// What was waited before each attempt does not count, or a window that is shorter
-		// than the delay would allow attempts for ever.
+		// The delay before each attempt does not count. Otherwise a window shorter than the delay would allow
+		// unlimited attempts.
 		waited := time.Duration(min(i.GetSpec().GetRestart().GetMaxAttempts(), 1<<16)) * w.restartDelay()
 		since = end.Add(-window.AsDuration() - waited)
 	}
@@ -97,7 +96,7 @@ func (w *work) attempts(s *slot, i *item) uint64 {
 		if t.gone || !sameRevision(t, i) {
 			continue
 		}
-		if first { // the first is no replacement
+		if first { // the first task is not a restart
 			first = false
 			continue
 		}
@@ -108,7 +107,7 @@ func (w *work) attempts(s *slot, i *item) uint64 {
 	return count
 }
 
-// sameRevision reports whether two tasks were made for the same spec, and run of a job.
+// sameRevision reports whether two tasks have the same spec version and job iteration.
 func sameRevision(a, b *item) bool {
 	return a.GetSpecVersion().GetIndex() == b.GetSpecVersion().GetIndex() &&
 		a.GetJobIteration().GetIndex() == b.GetJobIteration().GetIndex()
@@ -122,8 +121,8 @@ func (w *work) restart(s *slot) {
 		if !w.mustMove(i) {
 			continue
 		}
-		// A replacement that failed before it was its turn waits for its turn, or a
-		// task that cannot be prepared would be replaced without any delay.
+		// A replacement that failed while it was held still waits out the restart delay. Otherwise a task that
+		// cannot be prepared would be replaced in a tight loop.
 		if i.GetDesiredState() == api.TaskState_READY && i.stopped() && !w.delayOver(s, i) {
 			continue
 		}
@@ -139,8 +138,8 @@ func (w *work) restart(s *slot) {
 	}
 }
 
-// succeed creates the replacement of a task. If a paused update has not come to the slot, it has the revision that ran
-// there: a crash or a lost node is no reason to try what has failed elsewhere.
+// succeed creates the replacement of a task. If a paused update has not reached the slot, the replacement keeps the
+// revision that ran there: a crash or a lost node is no reason to roll out a revision that has failed elsewhere.
 func (w *work) succeed(s *slot, i *item) {
 	t := w.create(s).Task
 	if w.service.GetUpdateStatus().GetState() != api.UpdateStatus_PAUSED || !w.dirty(i) ||
@@ -149,7 +148,7 @@ func (w *work) succeed(s *slot, i *item) {
 	}
 	t.Spec, t.SpecVersion, t.LogDriver = i.GetSpec(), i.GetSpecVersion(), i.GetLogDriver()
 	t.Endpoint = &api.Endpoint{Spec: i.GetEndpoint().GetSpec()}
-	// These labels decide about placement, and change without new tasks.
+	// These labels affect placement, and can change without replacing tasks.
 	labels := map[string]string{}
 	maps.Copy(labels, i.GetServiceAnnotations().GetLabels())
 	for _, key := range [...]string{model.StayLabel, model.OutwardLabel} {

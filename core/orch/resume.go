@@ -8,13 +8,13 @@ import (
 
 // retries says what a resumed update is waiting for.
 type retries struct {
-	// pending is set while the wanted revision has yet to work in a slot where it failed before.
+	// pending is set until the target revision has succeeded in the slots where it failed before.
 	pending bool
-	// exposed is set if such a slot has no old task left that runs.
+	// exposed is set if such a slot has no running old task.
 	exposed bool
 }
 
-// retry gives the slots in which the wanted revision failed before this update began another attempt. That is how an
+// retry makes another attempt in the slots where the target revision failed before this update began. This is how an
 // update resumes after a pause.
 func (w *work) retry(slots []*slot) (r retries) {
 	for _, s := range slots {
@@ -23,20 +23,20 @@ func (w *work) retry(slots []*slot) (r retries) {
 		}
 		r.pending, r.exposed = true, r.exposed || w.outdatedBeside(s, nil) == nil
 		if len(s.live()) == 0 && !slices.ContainsFunc(s.tasks, w.ours) && s.newest().broke() {
-			w.create(s) // its restart policy has given up
+			w.create(s) // its restart policy allows no more attempts
 		}
 	}
 	return r
 }
 
-// spares reports whether a resumed update leaves a slot alone for now. It risks a running task only where the wanted
-// revision failed before, and only if that revision is not being tried elsewhere at no cost.
+// spares reports whether a resumed update skips a slot for now. It risks a running task only in slots where the target
+// revision failed before, and only if that revision is not being retried in a slot with no running task to lose.
 func (w *work) spares(r retries, s *slot) bool {
 	return s.running() && (r.exposed || r.pending && !w.retrying(s))
 }
 
-// retrying reports whether the wanted revision failed in a slot before this update began, and has neither worked nor
-// failed there since.
+// retrying reports whether the target revision failed in a slot before this update began, and has neither succeeded
+// nor failed there since.
 func (w *work) retrying(s *slot) bool {
 	if !w.updating() || w.config().GetFailureAction() == api.UpdateConfig_CONTINUE {
 		return false

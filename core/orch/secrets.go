@@ -5,7 +5,7 @@ import (
 	"github.com/skep-dev/skep/core/model"
 )
 
-// withSpared returns a task's spec as if it had the new values of the secrets that it need not be restarted for.
+// withSpared returns a task's spec with the new secret IDs substituted for rotations that do not restart the task.
 func withSpared(s *api.Service, t *api.Task) *api.TaskSpec {
 	spec := t.GetSpec()
 	for i, have := range spec.GetContainer().GetSecrets() {

@@ -10,50 +10,49 @@ import (
 )
 
 const (
-	// keepWanted is how long the tasks of a silent node stay wanted beside their replacements:
-	// nobody can tell a dead machine from a cut cable or a killed daemon.
+	// keepWanted is how long the tasks of an unresponsive node keep their desired state next to their replacements.
+	// A dead host is indistinguishable from a network partition or a killed daemon.
 	keepWanted = time.Minute
-	// settleTime is how long a node is back before the replacements of its tasks go: it says
-	// within that time which of its tasks still run.
+	// settleTime is how long a node must be back before the replacements of its tasks are removed. Within that time it
+	// reports which of its tasks are still running.
 	settleTime = 5 * time.Second
-	// proofTime is how long a replacement runs before a task that may still run is given up for it.
+	// proofTime is how long a replacement must run before the original, which may still be running, is shut down.
 	proofTime = model.DefaultUpdateMonitor
 )
 
-// HeldMessage is the status of a node that fell silent together with most others. It is down,
-// and its tasks are not replaced.
+// HeldMessage is the status message of a node that stopped responding together with most others. The node is down,
+// but its tasks are not replaced.
 const HeldMessage = "heartbeat failure together with most nodes, so nothing is replaced"
 
-// Held reports whether nothing of a node is replaced although it is silent. Draining the node ends that.
+// Held reports whether a node's tasks are not replaced although the node is down. Draining the node ends the hold.
 func Held(n *api.Node) bool {
 	return n.GetStatus().GetState() == api.NodeStatus_DOWN && strings.HasPrefix(n.GetStatus().GetMessage(), HeldMessage) &&
 		n.GetSpec().GetAvailability() != api.NodeSpec_DRAIN
 }
 
-// LeasesOver ends the status message of a silent node whose fenced tasks have stopped: their
-// leases are over, which something that outlives the node's daemon sees to.
+// LeasesOver is appended to the status message of an unresponsive node once the leases of its fenced tasks have
+// expired. Those tasks have stopped: the node enforces lease expiry even if its daemon is no longer running.
 const LeasesOver = "; its fenced tasks have stopped"
 
-// expired reports whether a fenced task of a silent node has stopped, as its lease is over.
+// expired reports whether a fenced task on an unresponsive node has stopped because its lease expired.
 func (w *work) expired(i *item) bool {
 	n := w.Nodes[i.GetNodeId()]
 	return n.GetStatus().GetState() == api.NodeStatus_DOWN && strings.HasSuffix(n.GetStatus().GetMessage(), LeasesOver) &&
 		model.Fenced(i.GetServiceAnnotations())
 }
 
-// Lost reports whether what a node has is to be replaced, for all that can be known. It is nil if the swarm has it no
-// more.
+// Lost reports whether a node is presumed dead, so that its tasks must be replaced. n is nil for a removed node.
 func Lost(n *api.Node) bool {
 	return n == nil || n.GetStatus().GetState() == api.NodeStatus_DOWN && !Held(n)
 }
 
-// away reports whether a task that should run is on a silent node that may come back. Then it
-// stays wanted, and something else has its place meanwhile.
+// away reports whether a task that should run is on an unresponsive node that may return. Such a task keeps its
+// desired state while a replacement takes its place.
 func (w *work) away(i *item) bool {
 	return i.GetNodeId() != "" && !i.stopped() && w.Nodes[i.GetNodeId()] != nil && w.nodeLost(i) && !w.nodeDrained(i)
 }
 
-// release gives up a task that cannot go on where it is, for good or until its node is back.
+// release gives up a task that must be replaced, either permanently or until its node returns.
 func (w *work) release(s *slot, i *item) {
 	if w.away(i) {
 		w.leave(s, i)
@@ -62,8 +61,8 @@ func (w *work) release(s *slot, i *item) {
 	w.desire(i, api.TaskState_SHUTDOWN)
 }
 
-// leave takes a task out of its slot without telling it to stop, until it has been silent for
-// long and its replacement has proved itself. Where nothing can replace it, it stays wanted.
+// leave takes a task out of its slot without shutting it down, until its node has been down for keepWanted and its
+// replacement is stable. If no replacement can run, the task keeps its desired state.
 func (w *work) leave(s *slot, i *item) {
 	i.spared = true
 	if w.expired(i) {
@@ -77,8 +76,8 @@ func (w *work) leave(s *slot, i *item) {
 	}
 }
 
-// proven reports whether the replacement of an old task has run for long enough to give that one up. It takes longer
-// where earlier replacements have failed: a task in a crash loop also runs for a while.
+// proven reports whether a replacement has run long enough for the old task to be shut down. The wait is longer if
+// earlier replacements have failed, because a task in a crash loop also runs for a while.
 func (w *work) proven(s *slot, replacement, old *item) bool {
 	wait := proofTime
 	if s.crashedAfter(old) {
@@ -87,7 +86,7 @@ func (w *work) proven(s *slot, replacement, old *item) bool {
 	return replacement.GetStatus().GetState() == api.TaskState_RUNNING && w.due(w.changed(replacement).Add(wait))
 }
 
-// crashedAfter reports whether a task that was made after i has started and failed.
+// crashedAfter reports whether a task that was created after i has started and failed.
 func (s *slot) crashedAfter(i *item) bool {
 	return slices.ContainsFunc(s.tasks[slices.Index(s.tasks, i)+1:], func(o *item) bool { return o.GetStatus().GetState() == api.TaskState_FAILED })
 }
@@ -95,8 +94,8 @@ func (s *slot) crashedAfter(i *item) bool {
 // settled reports whether a task's node has been back for long enough to have reported on it.
 func (w *work) settled(i *item) bool { return w.due(w.nodeSince(i.GetNodeId()).Add(settleTime)) }
 
-// dropStandIns removes the replacements of a newer revision that do not run yet when the old task turns out to. The
-// update then comes to the slot in its turn.
+// dropStandIns removes replacements of a newer revision that are not running yet if the old task turns out to be still
+// running. The update then reaches the slot in the normal order.
 func (w *work) dropStandIns(s *slot) {
 	for _, i := range s.live() {
 		if model.Replaces(i.Task) != "" && i.GetDesiredState() == api.TaskState_RUNNING &&
@@ -113,9 +112,8 @@ func (s *slot) diverged(old, replacement *item) bool {
 		replacement.GetStatus().GetState() == api.TaskState_RUNNING && !s.crashedAfter(old)
 }
 
-// reunite chooses between tasks of a slot that are all as wanted, which happens when a silent
-// node is back: the one that was there first goes on, and its replacements go, unless
-// one has diverged from it.
+// reunite resolves duplicate tasks in a slot, which occur when an unresponsive node returns. The original keeps
+// running and its replacements are removed, unless a replacement's data has diverged from it.
 func (w *work) reunite(s *slot, wanted func(*item) bool) {
 	var same []*item
 	for _, i := range s.tasks {
@@ -135,7 +133,7 @@ func (w *work) reunite(s *slot, wanted func(*item) bool) {
 		}
 		return
 	}
-	if !sameRevision(same[0], same[len(same)-1]) { // else all are as outdated as the first
+	if !sameRevision(same[0], same[len(same)-1]) { // otherwise all are equally outdated
 		same = slices.DeleteFunc(same, w.dirty)
 	}
 	if len(same) < 2 {

@@ -7,15 +7,15 @@ import (
 	"github.com/skep-dev/skep/api"
 )
 
-// slot is a place for one running task: a slot number, or a node in the global modes.
-// It keeps the tasks that had the place before.
+// slot is the position of one running task: a slot number, or a node in the global modes. It also holds the earlier
+// tasks of that position.
 type slot struct {
 	number uint64
 	node   string
 	tasks  []*item // oldest first
 }
 
-// place is what tells slots apart.
+// place identifies a slot.
 type place struct {
 	number uint64
 	node   string
@@ -23,8 +23,8 @@ type place struct {
 
 func (s *slot) key() place { return place{s.number, s.node} }
 
-// slots groups the tasks that are not on their way out by their place, in order, and
-// notes those that are.
+// slots groups the tasks by slot and returns the slots in order. Tasks that are being removed are left out; those that
+// may still be running are recorded in w.leaving.
 func (w *work) slots(byNode bool) []*slot {
 	w.leaving = make(map[place][]*item)
 	placeOf := func(i *item) place {
@@ -79,7 +79,7 @@ func (s *slot) live() []*item {
 	return out
 }
 
-// newest returns the task made last, nil in an empty slot.
+// newest returns the most recently created task, or nil if the slot is empty.
 func (s *slot) newest() *item {
 	for _, v := range slices.Backward(s.tasks) {
 		if !v.gone {
@@ -89,7 +89,7 @@ func (s *slot) newest() *item {
 	return nil
 }
 
-// running reports whether a task of the slot runs and is meant to.
+// running reports whether the slot has a live task that is running.
 func (s *slot) running() bool {
 	return slices.ContainsFunc(s.tasks, func(i *item) bool {
 		return i.live() && i.GetStatus().GetState() == api.TaskState_RUNNING

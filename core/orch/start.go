@@ -8,8 +8,8 @@ import (
 )
 
 const (
-	// stopTimeout is how much longer than its grace period a replacement waits for its
-	// predecessor to stop: then its node has failed to stop it.
+	// stopTimeout is how long a replacement waits for its predecessor to stop, beyond the grace period. After that, the
+	// node is assumed to have failed to stop it.
 	stopTimeout = time.Minute
 	// sharedStorageDelay is how long a node is down before a task that writes to storage is started elsewhere,
 	// besides the restart delay. Docker declares a node down up to 11 s later than Skep does, and applications on
@@ -17,7 +17,7 @@ const (
 	sharedStorageDelay = 11 * time.Second
 )
 
-// promote starts the tasks of a slot that were held back, once it is their turn.
+// promote starts a slot's held tasks once they are allowed to start.
 func (w *work) promote(s *slot, to api.TaskState) {
 	for _, i := range s.live() {
 		if i.GetDesiredState() == api.TaskState_READY && !i.stopped() && w.startable(s, i) && w.hasTurn(i) {
@@ -26,8 +26,8 @@ func (w *work) promote(s *slot, to api.TaskState) {
 	}
 }
 
-// hasTurn reports whether the limits of the stack have room for a task that is held back, beside what still runs
-// there. It waits for tasks that are to end, as long as for those of its own slot.
+// hasTurn reports whether the stack's quota has room for a held task next to the tasks that are still running. It
+// waits for terminating tasks with the same timeout as for those in its own slot.
 func (w *work) hasTurn(i *item) bool {
 	if w.Turn == nil {
 		return true
@@ -59,8 +59,8 @@ func (w *work) hasTurn(i *item) bool {
 	return false
 }
 
-// startable reports whether a task that is held back may start: its restart delay is over, and no other task of
-// its slot is in the way.
+// startable reports whether a held task may start: its restart delay has elapsed, and no other task in its slot blocks
+// it.
 func (w *work) startable(s *slot, i *item) bool {
 	if !w.delayOver(s, i) {
 		return false
@@ -86,8 +86,8 @@ func (w *work) delayOver(s *slot, i *item) bool {
 	return before == nil || !w.endedBefore(before, i) || w.due(w.changed(before).Add(w.restartDelay()))
 }
 
-// rivals returns the other tasks that have or had the place of i and have not ended. They include those that are being
-// removed, and those of a removed service of the same name.
+// rivals returns the other tasks of i's slot that have not terminated. They include tasks that are being removed, and
+// those of a removed service with the same name.
 func (w *work) rivals(s *slot, i *item) []*item {
 	var list []*item
 	for _, tasks := range [...][]*item{s.tasks, w.leaving[s.key()]} {
@@ -112,9 +112,9 @@ func (w *work) alone(s *slot, i *item) bool {
 	return true
 }
 
-// onlyWriter reports whether a task with a writable mount may start as far as the other writers of its slot are
-// concerned. No timeout lets it start beside one on the same node. Nodes enforce that too, but not Docker Engines and
-// older versions.
+// onlyWriter reports whether the other writers in its slot allow a task with a writable mount to start. There is no
+// timeout after which it starts next to a writer on the same node. Nodes enforce this too, but Docker Engines and
+// older versions do not.
 func (w *work) onlyWriter(s *slot, i *item) bool {
 	for _, t := range w.rivals(s, i) {
 		switch {
@@ -146,11 +146,10 @@ func (s *slot) before(i *item) *item {
 	return last
 }
 
-// endedBefore reports whether a task had ended on its own when its successor was made:
-// then the restart delay applies. It does not to one that was told to stop, or whose
-// node was lost or drained, nor where the successor is what is wanted now and the task was
-// not. The state says which it was: the times alone would not, as a task that is told to
-// stop may do so at the very instant its successor is made.
+// endedBefore reports whether a task had exited by itself when its successor was created, so that the restart delay
+// applies. The delay does not apply if the task was shut down, if its node was lost or drained, or if the task is
+// outdated and its successor is not. Timestamps alone cannot distinguish these cases, so the state is checked too: a
+// task that is shut down may stop at the very instant its successor is created.
 func (w *work) endedBefore(i, successor *item) bool {
 	return i.endedItself() && !w.changed(i).After(w.made(successor)) &&
 		!w.nodeDrained(i) && !w.nodeLost(i) && (!w.dirty(i) || w.dirty(successor))

@@ -10,15 +10,15 @@ import (
 	"github.com/skep-dev/skep/core/model"
 )
 
-// This file decides when the old task of a slot gives way to the new one: never before the new one is prepared, which
-// means that it has a node, its image and its secrets.
+// This file decides when a slot switches from its old task to the new one: never before the new task is prepared, that
+// is, has a node, its image and its secrets.
 
 // startsFirst reports whether a new task starts while the old one of its slot runs.
 func (w *work) startsFirst(fresh *item) bool {
 	return w.startFirst() && model.Replaces(fresh.Task) == ""
 }
 
-// replace adds a task of the wanted revision to a slot, and stops all tasks but the one that serves.
+// replace adds a task of the target revision to a slot, and stops all tasks except the one that is serving.
 func (w *work) replace(s *slot, startFirst bool) {
 	serving := s.serving()
 	for _, i := range s.live() {
@@ -41,7 +41,7 @@ func (w *work) settle(s *slot, keep *item) {
 		case !w.dirty(i) || w.dirty(keep) || w.nowhere(i) || w.takesOver(s, keep, i):
 			w.desire(i, api.TaskState_SHUTDOWN)
 		case w.startsFirst(keep) && w.inTheWay(i, keep):
-			// A task that is held back can be placed on what the old one holds.
+			// A held task can be scheduled onto the old task's resources.
 			w.discard(s, keep)
 			if !w.paused() {
 				w.replace(s, false)
@@ -61,7 +61,7 @@ func (w *work) takesOver(s *slot, fresh, old *item) bool {
 		return w.proven(s, fresh, old)
 	case old.GetStatus().GetState() < api.TaskState_STARTING: // it has never served
 		return true
-	case fresh.GetDesiredState() >= api.TaskState_RUNNING: // it stood in while the old one's node was silent
+	case fresh.GetDesiredState() >= api.TaskState_RUNNING: // it was started while the old task's node was down
 		return w.proven(s, fresh, old)
 	case state == api.TaskState_NEW: // the old task may hold the last address of a network
 		return lacksAddress(fresh, old)
@@ -77,12 +77,12 @@ func lacksAddress(fresh, old *item) bool {
 	})
 }
 
-// strandedAfter is how long a slot may be without a task because its new one is blocked, before that counts as a
-// failure of the update.
+// strandedAfter is how long a slot may be without a running task, because its new task is blocked, before that counts
+// as an update failure.
 const strandedAfter = 10 * time.Second
 
-// stranded returns the new task of a slot if it has no node or image while the old one has ended by itself, and the old
-// one. The old revision could run there, so the update must not keep the slot empty.
+// stranded returns a slot's new and old tasks if the new one has no node or image and the old one has exited by
+// itself. The old revision could run there, so the update must not keep the slot empty.
 func (w *work) stranded(s *slot) (fresh, old *item) {
 	live := s.live()
 	if len(live) != 1 || w.service.GetUpdateStatus().GetState() == api.UpdateStatus_ROLLBACK_PAUSED {
@@ -103,8 +103,8 @@ func (w *work) stranded(s *slot) (fresh, old *item) {
 	return fresh, old
 }
 
-// halt leaves no slot with two tasks while an update is paused. An old task that runs stays, unless the new one was
-// started beside it by the update and has proved itself.
+// halt reduces every slot to one task while an update is paused. A running old task is kept, unless the update started
+// the new task next to it and the new task is stable.
 func (w *work) halt(slots []*slot) {
 	for _, s := range slots {
 		if fresh, old := w.stranded(s); fresh != nil {
@@ -127,7 +127,7 @@ func (w *work) halt(slots []*slot) {
 	}
 }
 
-// outdatedBeside returns a task of an older revision that runs in the slot of a new one, nil if there is none.
+// outdatedBeside returns a running task of an older revision in the slot, other than fresh, or nil if there is none.
 func (w *work) outdatedBeside(s *slot, fresh *item) *item {
 	for _, i := range s.live() {
 		if i != fresh && i.GetStatus().GetState() == api.TaskState_RUNNING && !w.mustMove(i) && w.dirty(i) {

@@ -10,17 +10,16 @@ import (
 	"github.com/skep-dev/skep/core/model"
 )
 
-// Seen is when the leader that decides saw what happened to a task, by its own clock. Zero
-// means that it happened before this leader began.
+// Seen records when the current leader observed a task's events, by its own clock. A zero time means that the event
+// happened before this leader took over.
 type Seen struct {
 	Made    time.Time
-	Ran     time.Time // when it began to run; also of what ran before this leader began
-	Changed time.Time // when it got its observed state
-	Stopped time.Time // when it was told to stop
+	Ran     time.Time // when it started running; also set if that predates this leader
+	Changed time.Time // when its observed state last changed
+	Stopped time.Time // when its desired state changed to stop it
 }
 
-// Next returns what a leader that began at a time has seen of a task once it sees a change of
-// the task's record, now.
+// Next returns s updated for a change to the task's record, observed at now by a leader that took over at began.
 func (s Seen) Next(old, updated *api.Task, began, now time.Time) Seen {
 	if old.GetDesiredState() <= api.TaskState_COMPLETE && updated.GetDesiredState() > api.TaskState_COMPLETE {
 		s.Stopped = now
@@ -39,9 +38,9 @@ func (s Seen) Next(old, updated *api.Task, began, now time.Time) Seen {
 	return s
 }
 
-// UpdateStart returns what to write as the beginning of an update of a service with such tasks:
-// the time, or just after the newest of them was made, also where a clock was set back. What is
-// made later belongs to the update.
+// UpdateStart returns the start time to record for an update of a service with these tasks: now, or just after the
+// newest task's creation time if that is later, as it is after the clock was set back. Tasks created from then on
+// belong to the update.
 func UpdateStart(tasks iter.Seq[*api.Task], now time.Time) time.Time {
 	var newest time.Time
 	for t := range tasks {
@@ -55,8 +54,8 @@ func UpdateStart(tasks iter.Seq[*api.Task], now time.Time) time.Time {
 	return now
 }
 
-// created returns the stamp of when the task was made. It tells which task of a slot is newer,
-// and nothing else: create sees to it that it grows, whatever the clocks do.
+// created returns the task's creation timestamp. It is only reliable for ordering the tasks of a slot: create keeps it
+// increasing regardless of clock changes.
 func created(t *api.Task) time.Time {
 	if at := t.GetMeta().GetCreatedAt(); at != nil {
 		return at.AsTime()
@@ -64,13 +63,13 @@ func created(t *api.Task) time.Time {
 	return time.Time{}
 }
 
-// sinceBefore returns when something happened before a leader began, by that leader's clock. The
-// stamp is another clock's: one from the future says no more than that it has happened.
+// sinceBefore converts the timestamp of an event that predates a leader to that leader's clock. The timestamp comes
+// from another clock, so one in the future shows only that the event has happened, and is clamped to began.
 func sinceBefore(began, stamp time.Time) time.Time {
 	return began.Add(min(0, stamp.Sub(began)))
 }
 
-// made returns when the task was made, by the clock of the leader that decides.
+// made returns when the task was created, by the current leader's clock.
 func (w *work) made(i *item) time.Time {
 	switch seen := w.Seen[i.GetId()]; {
 	case i.old == nil:
@@ -82,7 +81,7 @@ func (w *work) made(i *item) time.Time {
 	}
 }
 
-// changed returns when the task got its observed state, by the clock of the leader that decides.
+// changed returns when the task's observed state last changed, by the current leader's clock.
 func (w *work) changed(i *item) time.Time {
 	switch seen := w.Seen[i.GetId()]; {
 	case i.old == nil:
@@ -94,8 +93,8 @@ func (w *work) changed(i *item) time.Time {
 	}
 }
 
-// heldSince returns since when this leader knows that a task waits for its turn. It compares no
-// clocks: what a wait protects may be worth more than the time that a new leader adds to it.
+// heldSince returns when this leader first saw the task being held. It does not compare clocks: the safety that the
+// wait provides matters more than the delay that a leader change adds to it.
 func (w *work) heldSince(i *item) time.Time {
 	if at := w.Seen[i.GetId()].Made; !at.IsZero() {
 		return at
@@ -106,7 +105,7 @@ func (w *work) heldSince(i *item) time.Time {
 	return w.Began
 }
 
-// stoppingSince returns since when this leader knows that a task's node has the order to stop it.
+// stoppingSince returns the earliest time at which this leader knows that the task's node was asked to stop it.
 func (w *work) stoppingSince(i *item) time.Time {
 	if i.old.GetDesiredState() <= api.TaskState_COMPLETE {
 		return w.now
@@ -121,7 +120,7 @@ func later(a, b time.Time) time.Time {
 	return a
 }
 
-// nodeSince returns since when a node is as it is, by the clock of the leader that decides.
+// nodeSince returns when a node entered its current state, by the current leader's clock.
 func (w *work) nodeSince(id string) time.Time {
 	if at, ok := w.NodeSince[id]; ok {
 		return at
@@ -129,8 +128,8 @@ func (w *work) nodeSince(id string) time.Time {
 	return w.Began
 }
 
-// madeApart returns when the task was made, as made does, but where the stamps are from the future
-// they all move back together: what lies between them stays as long as it was.
+// madeApart is like made, but shifts all timestamps back by the same amount if some are in the future, which
+// preserves the intervals between them.
 func (w *work) madeApart(i *item) time.Time {
 	if i.old == nil || !w.Seen[i.GetId()].Made.IsZero() {
 		return w.made(i)
@@ -138,8 +137,7 @@ func (w *work) madeApart(i *item) time.Time {
 	return sinceBefore(w.Began, created(i.Task).Add(-w.ahead))
 }
 
-// changedApart returns when the task got its observed state, as changed does, but as far from when tasks were made as
-// it was.
+// changedApart is like changed, but applies the same shift as madeApart.
 func (w *work) changedApart(i *item) time.Time {
 	if i.old == nil || !w.Seen[i.GetId()].Changed.IsZero() {
 		return w.changed(i)
@@ -147,9 +145,9 @@ func (w *work) changedApart(i *item) time.Time {
 	return sinceBefore(w.Began, model.StatusTime(i.Task).Add(-w.ahead))
 }
 
-// measure finds out how far the clock that wrote the stamps was ahead, and the stamp for what the
-// plan makes: the time, or just after all that the records say, lest what is newer seem older
-// once a clock was set back.
+// measure determines how far ahead the clock that wrote the stored timestamps was, and chooses the timestamp for new
+// records: the current time, or just after the latest stored timestamp, so that records stay in order after the clock
+// was set back.
 func (w *work) measure() {
 	if w.Began.IsZero() {
 		w.Began = w.now

@@ -11,13 +11,12 @@ import (
 	"github.com/skep-dev/skep/core/model"
 )
 
-// monitorMargin lengthens a monitor that would end before the next step begins.
+// monitorMargin extends a monitor period that would end before the next batch begins.
 const monitorMargin = time.Second
 
-// update brings the tasks in slots to the service's current revision, some at a time,
-// and keeps the service's update status. Everything it needs to go on is in the store:
-// the tasks of the new revision, made since the update began, say how far it has come.
-// It reports whether it rolled the service's spec back, so that all is to be decided anew.
+// update rolls the tasks in slots to the service's current revision in batches, and maintains the service's update
+// status. All its state is in the store: the tasks of the new revision that were created since the update began show
+// its progress. It reports whether it rolled the service's spec back, in which case the caller must start over.
 func (w *work) update(slots []*slot) (rolledBack bool) {
 	var dirty []*slot
 	if !w.paused() {
@@ -36,15 +35,14 @@ func (w *work) update(slots []*slot) (rolledBack bool) {
 		w.advance(slots, dirty, retries)
 	}
 	w.tell(slots)
-	// What was left to do may have been to stop an old task beside one that runs.
+	// The only remaining step may have been to stop an old task next to a running one.
 	if w.updating() && !retries.pending && !slices.ContainsFunc(dirty, w.slotDirty) {
 		w.complete(slots)
 	}
 	return false
 }
 
-// begin returns the slots that have something to replace, and says that an update runs if
-// there are some.
+// begin returns the slots that have a task to replace, and marks an update as in progress if there are any.
 func (w *work) begin(slots []*slot) []*slot {
 	var dirty []*slot
 	for _, s := range slots {
@@ -71,13 +69,13 @@ func (w *work) paused() bool {
 	return state == api.UpdateStatus_PAUSED || state == api.UpdateStatus_ROLLBACK_PAUSED
 }
 
-// updating reports whether an update or rollback runs.
+// updating reports whether an update or rollback is in progress.
 func (w *work) updating() bool {
 	state := w.service.GetUpdateStatus().GetState()
 	return state == api.UpdateStatus_UPDATING || state == api.UpdateStatus_ROLLBACK_STARTED
 }
 
-// config returns the settings that apply now.
+// config returns the update or rollback settings that currently apply.
 func (w *work) config() *api.UpdateConfig {
 	c := w.service.GetSpec().GetUpdate()
 	if state := w.service.GetUpdateStatus().GetState(); state == api.UpdateStatus_ROLLBACK_STARTED || state == api.UpdateStatus_ROLLBACK_PAUSED {
@@ -101,23 +99,23 @@ func (w *work) monitor() time.Duration {
 	return m
 }
 
-// startFirst reports whether a slot's new task starts before the old one stops. Where
-// two must never run, it does not, whatever the settings say.
+// startFirst reports whether a slot's new task starts before the old one stops. Fenced services always stop first,
+// regardless of the configured order.
 func (w *work) startFirst() bool {
 	return w.config().GetOrder() == api.UpdateConfig_START_FIRST && !fenced(w.service)
 }
 
-// slotDirty reports whether a slot has something to replace, and may.
+// slotDirty reports whether a slot has a task to replace and attempts left to do so.
 func (w *work) slotDirty(s *slot) bool { return w.outdated(s) && !w.exhausted(s) }
 
-// outdated reports whether a slot has not just one task of the wanted revision.
+// outdated reports whether a slot has more than one current task, or one of an older revision.
 func (w *work) outdated(s *slot) bool {
 	current := s.current()
 	return len(current) > 1 || len(current) == 1 && w.dirty(current[0])
 }
 
-// exhausted reports whether a slot's old task stays, as the new one, that was to start
-// first, failed as often as the restart policy allows.
+// exhausted reports whether a slot keeps its old task because the new task of a start-first update has used up its
+// restart attempts.
 func (w *work) exhausted(s *slot) bool {
 	newest := s.newest()
 	return len(s.live()) > 0 && w.keeper(s) == nil && w.ours(newest) && newest.stopped() &&
@@ -136,7 +134,7 @@ func (s *slot) current() []*item {
 	return nil
 }
 
-// ours reports whether a task was made by the update that runs.
+// ours reports whether a task was created by the current update.
 func (w *work) ours(i *item) bool {
 	u := w.service.GetUpdateStatus()
 	return i.GetSpecVersion().GetIndex() == w.service.GetSpecVersion().GetIndex() &&
@@ -149,8 +147,8 @@ func (w *work) watched(i *item) bool {
 		w.config().GetFailureAction() != api.UpdateConfig_CONTINUE
 }
 
-// failed reports whether a task of the update ended before it had run for the monitor. Exit code 0 is no failure
-// where the restart policy asks for one successful run.
+// failed reports whether a task of the update exited within the monitor period. Exit code 0 is not a failure if the
+// restart policy asks for one successful run.
 func (w *work) failed(i *item) bool {
 	if !i.endedItself() || completedTask(i) && runsOnce(i.Task) {
 		return false
@@ -159,7 +157,7 @@ func (w *work) failed(i *item) bool {
 	if since := w.Seen[i.GetId()].Ran; !since.IsZero() {
 		return end.Sub(since) <= w.monitor()
 	}
-	// Nobody saw it run. One that was replaced already was judged when that was done.
+	// The leader never saw the task running. If it has already been replaced, it was evaluated at that time.
 	handled := i.old != nil && i.old.GetDesiredState() > api.TaskState_RUNNING
 	return !handled || end.Sub(w.made(i)) <= w.monitor()
 }
@@ -170,15 +168,14 @@ func runsOnce(t *api.Task) bool {
 	return policy != nil && policy.GetCondition() != api.RestartPolicy_ANY
 }
 
-// finished reports whether a slot's new task started first and has completed, and that
-// is all the restart policy wants of it.
+// finished reports whether the new task of a start-first update has completed and will not be restarted.
 func (w *work) finished(s *slot) bool {
 	newest := s.newest()
 	return w.ours(newest) && completedTask(newest) && !w.restartable(s, newest)
 }
 
-// judge acts on failures of the update: it may pause it or roll it back. It reports
-// whether the service's spec changed.
+// judge applies the update's failure action: it may pause the update or roll it back. It reports whether the service's
+// spec changed.
 func (w *work) judge(slots []*slot, dirty int) (rolledBack bool) {
 	config := w.config()
 	if config.GetFailureAction() == api.UpdateConfig_CONTINUE {
@@ -260,8 +257,8 @@ func (w *work) advance(slots, dirty []*slot, r retries) {
 			w.settle(s, keep)
 			continue
 		}
-		// Another attempt, beside an old task that still runs, is part of what is under way.
-		// Where nothing serves, there is nothing to go carefully about.
+		// A retry next to a still-running old task belongs to a step that is already in progress. A slot that is not
+		// serving has no availability to protect. Neither needs a free place in the batch.
 		switch {
 		case w.finished(s):
 			w.shutdown(s)
@@ -274,7 +271,7 @@ func (w *work) advance(slots, dirty []*slot, r retries) {
 	}
 }
 
-// room returns how many tasks the limits of the stack allow besides one in each place.
+// room returns how many tasks the stack's quota allows in addition to one per slot.
 func (w *work) room() int {
 	if w.Most == nil {
 		return math.MaxInt
@@ -282,8 +279,8 @@ func (w *work) room() int {
 	return max(0, int(min(*w.Most, math.MaxInt32))-w.places)
 }
 
-// serving returns the live task of a slot that has come furthest. A new one that starts
-// first has only that one beside it, and no leftovers of updates that were overtaken.
+// serving returns the slot's live task with the most advanced state. A start-first task runs next to only this task,
+// not next to leftovers of superseded updates.
 func (s *slot) serving() *item {
 	var best *item
 	for _, i := range s.live() {
@@ -316,7 +313,7 @@ func (w *work) busy(s *slot) bool {
 	return !arrived || !w.due(at.Add(w.config().GetDelay().AsDuration()))
 }
 
-// keeper returns the task of the wanted revision that a slot is to keep, if any.
+// keeper returns the task of the target revision that a slot should keep, if any.
 func (w *work) keeper(s *slot) *item {
 	var keep *item
 	for _, i := range s.live() {
@@ -330,7 +327,7 @@ func (w *work) keeper(s *slot) *item {
 	return keep
 }
 
-// complete ends an update once its last tasks have started and run for the monitor.
+// complete marks an update as completed once its last tasks have run for the monitor period.
 func (w *work) complete(slots []*slot) {
 	monitor := w.monitor()
 	for _, s := range slots {

@@ -7,50 +7,48 @@ import (
 	"github.com/skep-dev/skep/core/model"
 )
 
-// View is all that a decider may look at. It is not changed.
+// View is the complete input of a decider, which does not modify it.
 type View struct {
-	// ServiceID names the service, also once it is gone.
+	// ServiceID identifies the service, even after it has been removed.
 	ServiceID string
 	// Service is nil when it was removed.
 	Service *api.Service
 	// Tasks are all tasks of the service, in any order.
 	Tasks []*api.Task
-	// Former are the tasks of removed services that had this one's name.
+	// Former are the tasks of removed services that had the same name.
 	Former []*api.Task
-	// Nodes by id. Needed are the nodes that Tasks and Former are on; for the global modes, all.
-	// A node that is missing here does not exist.
+	// Nodes maps IDs to nodes. It must contain the nodes of Tasks and Former, and all nodes for the global modes.
+	// A node that is missing is treated as removed.
 	Nodes map[string]*api.Node
 	// Cluster holds the defaults and may be nil.
 	Cluster *api.Cluster
-	// Began is when the leader that decides began to. This and the times that follow are by
-	// its own clock, which never jumps, as is the time that a decider is given; stamps in
-	// records are of whatever clock wrote them.
+	// Began is when the current leader took over. Like the times below and the time passed to a decider, it comes from
+	// the leader's monotonic clock. Timestamps in records come from whichever clock wrote them.
 	Began time.Time
-	// Seen says by task id what this leader saw happen.
+	// Seen holds the events that this leader has observed, by task ID.
 	Seen map[string]Seen
-	// NodeSince says by id since when nodes are there, silent or lost, if that changed since
-	// Began.
+	// NodeSince holds, by node ID, when each node entered its current state, if that was after Began.
 	NodeSince map[string]time.Time
-	// Clock is the time to write on new records; zero means the time that decides.
+	// Clock is the timestamp for new records; zero means the time passed to the decider.
 	Clock time.Time
-	// NewID makes ids for new tasks. The same sequence of ids gives the same plan.
+	// NewID generates IDs for new tasks. The same sequence of IDs gives the same plan.
 	NewID func() string
-	// Most is how many tasks the limits of the service's stack leave room for; nil for any number.
+	// Most is the number of tasks that the stack's quota allows the service; nil means unlimited.
 	Most *uint64
-	// Turn says what of the service may start now, beside what still runs in its stack. It is asked at most once, when
-	// something is to start. Nil, or an answer of nil, means anything.
+	// Turn returns how many of the service's tasks may start now, given what still runs in its stack. It is called at
+	// most once, when a task is ready to start. A nil function or a nil result means no limit.
 	Turn func() *Turn
-	// Limit bounds the number of changes; zero means no bound. A plan that was cut
-	// short wakes at once (its Wake is now plus a nanosecond).
+	// Limit bounds the number of changes; zero means no bound. A truncated plan wakes immediately (its Wake is now
+	// plus a nanosecond).
 	Limit int
 }
 
-// A Turn is what the limits of a stack leave for tasks of one of its services that are held back.
+// A Turn is the capacity that a stack's quota leaves for the held tasks of one of its services.
 type Turn struct {
 	// Tasks is how many may start.
 	Tasks int
-	// Passing is how many tasks of the stack's other services are in the way for a while only: they are told to stop, or
-	// run beside those that they replace.
+	// Passing is the number of tasks of the stack's other services that use capacity only temporarily: they are
+	// stopping, or run next to the tasks that they replace.
 	Passing int
 	// Grace is the longest that one of them may take to stop.
 	Grace time.Duration

@@ -12,23 +12,22 @@ import (
 	"github.com/skep-dev/skep/core/model"
 )
 
-// item is one task while a plan is being made: as it is now, and as it was.
+// item is a task while a plan is being built, with both its edited and its original version.
 type item struct {
 	*api.Task
 	old *api.Task // nil for a task that the plan creates
 	// gone is set when the plan deletes the record.
 	gone bool
-	// spared is set while another task has the place of this one, which stays wanted as its
-	// node may come back.
+	// spared is set while a replacement has this task's slot. The task keeps its desired state because its node may
+	// return.
 	spared bool
-	// compared is what the task was last compared with, and differs the outcome: a decision
-	// asks for it several times.
+	// compared and differs cache the input and result of the last comparison with the service, which a decision needs
+	// several times.
 	compared comparison
 	differs  bool
 }
 
-// comparison is what the outcome of comparing a task with its service depends on and may
-// change in the course of a decision.
+// comparison holds the inputs to the comparison of a task with its service that can change during a decision.
 type comparison struct {
 	spec    *api.ServiceSpec
 	desired api.TaskState
@@ -39,18 +38,18 @@ func (i *item) live() bool {
 	return !i.gone && !i.spared && i.GetDesiredState() <= api.TaskState_RUNNING
 }
 
-// heldBack reports whether the task has never been told to start, or to stop.
+// heldBack reports whether the task is held: its desired state is still READY.
 func (i *item) heldBack() bool { return i.GetDesiredState() == api.TaskState_READY }
 
 // stopped reports whether the task has ended.
 func (i *item) stopped() bool { return model.Terminal(i.GetStatus().GetState()) }
 
-// mayRun reports whether a node has the task and has not said that it ended.
+// mayRun reports whether the task is assigned to a node that has not reported it as terminated.
 func (i *item) mayRun() bool {
 	return !i.gone && !i.stopped() && i.GetStatus().GetState() >= api.TaskState_ASSIGNED
 }
 
-// endedItself reports whether the task ended without being told to.
+// endedItself reports whether the task terminated without being shut down.
 func (i *item) endedItself() bool {
 	switch i.GetStatus().GetState() {
 	case api.TaskState_COMPLETE, api.TaskState_FAILED, api.TaskState_REJECTED:
@@ -60,25 +59,25 @@ func (i *item) endedItself() bool {
 	}
 }
 
-// work is a plan in the making.
+// work is a plan under construction.
 type work struct {
 	View
 	now     time.Time
 	service *api.Service // edited copy once touched
 	touched bool
 	tasks   []*item // oldest first
-	// leaving are tasks to be removed that may still run, by the place they had. View.Former are among them.
+	// leaving holds, by slot, the tasks marked for removal that may still be running. It includes View.Former.
 	leaving map[place][]*item
-	homes   []*item       // that later tasks have to follow to their nodes
-	places  int           // that have tasks which are meant to run
-	crowded string        // why old tasks stop before those that were to start first
-	ahead   time.Duration // by which the clock that wrote the stamps was
+	homes   []*item       // tasks that pin later tasks of their slots to a node
+	places  int           // number of slots with tasks that are meant to run
+	crowded string        // why a start-first update falls back to stop-first
+	ahead   time.Duration // skew of the clock that wrote the stored timestamps
 	wake    time.Time
 	notes   []model.Note
-	// turn is what is left of View.Turn once it was asked.
+	// turn is the unused part of the result of View.Turn, once that has been called.
 	turn  *Turn
 	asked bool
-	// revisions compares tasks with what the service asks for.
+	// revisions caches comparisons of tasks with the service's spec.
 	revisions revisions
 }
 
@@ -89,7 +88,7 @@ func newWork(v View, now time.Time) *work {
 	return w
 }
 
-// reset forgets what was decided about tasks, but not about the service.
+// reset discards the changes to tasks, but keeps those to the service.
 func (w *work) reset() {
 	w.tasks = make([]*item, 0, len(w.Tasks))
 	w.wake, w.notes, w.asked = time.Time{}, nil, false
@@ -99,14 +98,14 @@ func (w *work) reset() {
 	slices.SortFunc(w.tasks, func(a, b *item) int {
 		return cmp.Or(
 			created(a.Task).Compare(created(b.Task)),
-			// At one instant: what is to end was there before what takes its place.
+			// On equal timestamps, a task that is stopping precedes its replacement.
 			cmp.Compare(b.GetDesiredState(), a.GetDesiredState()),
 			cmp.Compare(a.GetId(), b.GetId()),
 		)
 	})
 }
 
-// due reports whether an instant has come; if not, the plan wakes then.
+// due reports whether the time at has been reached. If not, the plan wakes then.
 func (w *work) due(at time.Time) bool {
 	if at.After(w.now) {
 		w.wake = model.Earlier(w.wake, at)
@@ -119,7 +118,7 @@ func (w *work) note(subject, format string, args ...any) {
 	w.notes = append(w.notes, model.Note{Subject: subject, Text: fmt.Sprintf(format, args...)})
 }
 
-// desire moves the desired state of a task up; it never goes down.
+// desire raises a task's desired state. It never lowers it.
 func (w *work) desire(i *item, to api.TaskState) {
 	if i.gone || i.GetDesiredState() >= to {
 		return
@@ -127,7 +126,7 @@ func (w *work) desire(i *item, to api.TaskState) {
 	w.edit(i).DesiredState = to
 }
 
-// edit returns the task of an item for replacing fields.
+// edit returns a shallow copy of an item's task, whose fields may be replaced.
 func (w *work) edit(i *item) *api.Task {
 	if i.Task == i.old {
 		i.Task = model.CopyTask(i.old)
@@ -135,7 +134,7 @@ func (w *work) edit(i *item) *api.Task {
 	return i.Task
 }
 
-// editService returns the service for changing.
+// editService returns a mutable copy of the service.
 func (w *work) editService() *api.Service {
 	if !w.touched {
 		w.service, w.touched = model.Clone(w.service), true
@@ -143,8 +142,7 @@ func (w *work) editService() *api.Service {
 	return w.service
 }
 
-// create adds a task to a slot. It is held back: promote starts it, in the same plan
-// unless something has to be waited for.
+// create adds a held task to a slot. promote starts it, in the same plan unless it has to wait.
 func (w *work) create(s *slot) *item {
 	var earlier *item
 	for _, t := range s.tasks {
@@ -167,8 +165,8 @@ func (w *work) add(s *slot) *item {
 	return i
 }
 
-// NewTask makes a task of a service as it is now: in a slot, or for the global modes
-// on a node. It shares with the service what that asks for.
+// NewTask returns a task with the service's current spec, for a slot or, in the global modes, for a node. The task
+// shares the spec's messages with the service.
 func NewTask(s *api.Service, c *api.Cluster, slot uint64, nodeID string, desired api.TaskState, id string, now time.Time) *api.Task {
 	stamp := timestamppb.New(now)
 	t := &api.Task{
@@ -210,15 +208,15 @@ func isJob(s *api.Service) bool {
 	return s.GetSpec().GetReplicatedJob() != nil || s.GetSpec().GetGlobalJob() != nil
 }
 
-// removeAll is for a service that is gone.
+// removeAll marks all tasks of a removed service for removal.
 func (w *work) removeAll() {
 	for _, i := range w.tasks {
 		w.desire(i, api.TaskState_REMOVE)
 	}
 }
 
-// plan lists what differs from the view: the service first, since it says what the
-// other changes are for, then tasks, oldest first.
+// plan returns the changes relative to the view: first the service, because the other changes follow from it, then
+// the tasks, oldest first.
 func (w *work) plan() model.Plan {
 	p := model.Plan{Wake: w.wake, Notes: w.notes}
 	if w.touched {
