@@ -1,12 +1,11 @@
-// Package sched decides which task goes on which node, and says why not on the others.
+// Package sched is the scheduler. It assigns tasks to nodes, and explains why other nodes were rejected.
 //
-// State holds what is needed for that, kept up to date from store events: each node's
-// free resources and tasks, and the tasks that wait. It belongs to its caller's
-// goroutine. Its decisions depend only on what it was told and the time it is given;
-// nothing blocks. Proposing the decisions, and telling the State what became of them
-// (by the events that follow), is the caller's part.
+// State holds each node's free resources and tasks, and the pending tasks. The caller keeps it up to date with store
+// events and must use it from only one goroutine. Its decisions depend only on its inputs and the time passed in, and
+// nothing blocks. The caller proposes the decisions, and reports their outcome to the State through the resulting
+// events.
 //
-// The cost of one placement does not grow with the number of nodes: tasks of one
-// revision are placed as a group that looks at every node once, and a single task is
-// placed by walking the nodes from the least loaded one up to the first that fits.
+// The cost of one placement does not grow with the number of nodes: the tasks of one revision are placed as a group
+// that examines each node once, and a single task is placed by scanning the nodes in order of increasing load until
+// one fits.
 package sched

@@ -11,19 +11,18 @@ import (
 	"github.com/skep-dev/skep/core/ports"
 )
 
-// The filters whose refusals have figures.
+// The filters whose rejections come with shortages.
 const (
 	resourceFilter = "Resource"
 	portFilter     = "HostPort"
 )
 
-// filter is one reason to pass over nodes.
+// filter is one criterion for rejecting nodes.
 type filter struct {
 	name string
-	// reason says that n nodes were passed over.
+	// reason formats the explanation for n rejected nodes.
 	reason func(n int) string
-	// fits reports whether the node may take the task. Nil means that the filter has
-	// nothing to say about this task.
+	// fits reports whether the node may take the task. It is nil if the filter does not apply to the task.
 	fits func(*node) bool
 }
 
@@ -79,7 +78,7 @@ func (p pipeline) refusedBy(n *node) int {
 	return -1
 }
 
-// explain turns counts of refused nodes, by filter, into the text for the task.
+// explain formats the per-filter counts of rejected nodes as the task's error message.
 func (p pipeline) explain(counts []int) string {
 	type part struct {
 		text  string
@@ -130,7 +129,7 @@ type amount struct {
 	value int64
 }
 
-// amounts sums up reservations by kind, in the order in which the kinds come.
+// amounts sums reservations by kind, in order of first appearance.
 func amounts(list []*api.GenericResource) []amount {
 	var out []amount
 	for _, g := range list {
@@ -148,8 +147,8 @@ func amounts(list []*api.GenericResource) []amount {
 	return out
 }
 
-// plugins refuses nodes without the drivers that a task needs: a filter for each driver, so that
-// the reason names what is missing. A node that has not described its engine may have any.
+// plugins rejects nodes without the drivers that a task needs. There is one filter per driver, so that the reason
+// names the missing one. A node that has not described its engine is assumed to have all drivers.
 func plugins(t *api.Task) []filter {
 	var out []filter
 	need := func(kind, name string, fits func(*api.EngineDescription) bool) {
@@ -172,8 +171,8 @@ func plugins(t *api.Task) []filter {
 	}
 	for _, a := range t.GetNetworks() {
 		name := a.GetNetwork().GetDriverState().GetName()
-		// A node makes its part of such a network by itself, unless it has it anyway. Skep's nodes before 0.5.0 do not,
-		// and have no macvlan either.
+		// A node creates such a bridge network locally, unless it is predefined. Skep nodes before 0.5.0 cannot, and
+		// are recognized by their lack of macvlan.
 		makes := name == "bridge" && !model.PredefinedNetwork(a.GetNetwork().GetSpec().GetAnnotations().GetName())
 		if name != "" && name != "overlay" {
 			need("network plugin", name, func(e *api.EngineDescription) bool {
@@ -196,8 +195,8 @@ func hasPlugin(e *api.EngineDescription, kind, name string) bool {
 	})
 }
 
-// unshared names the first of a task's overlay networks that Docker Engines cannot take part
-// in and says why; it is empty without one.
+// unshared names the first of a task's overlay networks that Docker Engines cannot join, with the reason. It returns
+// "" if there is none.
 func unshared(t *api.Task) string {
 	for _, a := range t.GetNetworks() {
 		n := a.GetNetwork()
@@ -208,7 +207,7 @@ func unshared(t *api.Task) string {
 	return ""
 }
 
-// overlays keeps tasks off Docker Engines that are on a network which does not reach these.
+// overlays rejects Docker Engines for a task on a network that they cannot join.
 func overlays(t *api.Task) func(*node) bool {
 	if unshared(t) == "" {
 		return nil
@@ -242,12 +241,12 @@ func platforms(t *api.Task) func(*node) bool {
 	}
 }
 
-// wantedPlatforms says what a task's image is for, as the end of a format.
+// wantedPlatforms returns a format string suffix that lists the platforms of a task's image.
 func wantedPlatforms(t *api.Task) string {
 	var names []string
 	for _, p := range t.GetSpec().GetPlacement().GetPlatforms() {
 		name := cmp.Or(strings.ToLower(p.GetOs()), "any") + "/" + cmp.Or(model.Architecture(p.GetArchitecture()), "any")
-		if p.GetOs() != "unknown" && !slices.Contains(names, name) { // attestations are for no machine
+		if p.GetOs() != "unknown" && !slices.Contains(names, name) { // attestations have no platform
 			names = append(names, name)
 		}
 	}
@@ -272,7 +271,7 @@ func freePorts(t *api.Task) func(*node) bool {
 	}
 }
 
-// boundPorts refuses nodes that would publish a task's ports at every address although they are bound to some.
+// boundPorts rejects nodes that would ignore a task's port bindings and publish its ports on every address.
 func boundPorts(t *api.Task) filter {
 	if bound, err := ports.ReadBindings(t.GetServiceAnnotations().GetLabels()); err == nil && len(bound) == 0 {
 		return filter{}
@@ -290,7 +289,7 @@ func maxReplicas(t *api.Task) func(*node) bool {
 	return func(n *node) bool { return uint64(n.byService[t.GetServiceId()]) < most }
 }
 
-// encryption returns how a task's networks are encrypted, each way once.
+// encryption lists the distinct encryption methods of a task's networks.
 func encryption(t *api.Task) string {
 	var ways []string
 	for _, a := range t.GetNetworks() {
@@ -303,8 +302,8 @@ func encryption(t *api.Task) string {
 	return strings.Join(slices.Compact(ways), ", ")
 }
 
-// encrypts refuses nodes that cannot encrypt one of a task's networks as it is encrypted:
-// Docker Engines among them, which do not tell how they can.
+// encrypts rejects nodes that do not support the encryption method of one of a task's networks. That includes Docker
+// Engines, which advertise none.
 func encrypts(t *api.Task) func(*node) bool {
 	if !slices.ContainsFunc(t.GetNetworks(), func(a *api.NetworkAttachment) bool { return model.Encrypted(a.GetNetwork()) }) {
 		return nil
@@ -319,7 +318,7 @@ func encrypts(t *api.Task) func(*node) bool {
 	}
 }
 
-// clusterVolumes refuses cluster volumes everywhere: no node can publish one yet.
+// clusterVolumes rejects every node for a task with cluster volumes, which no node can publish yet.
 func clusterVolumes(t *api.Task) func(*node) bool {
 	wanted := slices.ContainsFunc(t.GetSpec().GetContainer().GetMounts(), func(m *api.Mount) bool {
 		return m.GetType() == api.Mount_CLUSTER

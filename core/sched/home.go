@@ -15,10 +15,10 @@ import (
 // OutageLimit is how long a task without the label skep.stay waits for the node that holds its volumes.
 const OutageLimit = time.Minute
 
-// outageNote ends the reason of such a task.
+// outageNote is appended to the error message of such a task.
 const outageNote = ", which has a minute to return"
 
-// slot is a place among the replicas of a service.
+// slot identifies one replica of a service.
 type slot struct {
 	service string
 	number  uint64
@@ -26,13 +26,13 @@ type slot struct {
 
 func slotOf(t *api.Task) slot { return slot{t.GetServiceId(), t.GetSlot()} }
 
-// before orders the tasks of a slot as they were made.
+// before orders the tasks of a slot by creation time.
 func before(a, b *api.Task) bool {
 	return cmp.Or(a.GetMeta().GetCreatedAt().AsTime().Compare(b.GetMeta().GetCreatedAt().AsTime()), cmp.Compare(a.GetId(), b.GetId())) < 0
 }
 
-// noteHome remembers the newest task of a slot that has run, if its node keeps something of it. It
-// serves slots that have no volume record.
+// noteHome records the newest started task of a slot, if it may have left data on its node. This is the fallback for
+// slots without a volume record.
 func (s *State) noteHome(t *api.Task) {
 	if !model.Started(t) || t.GetSlot() == 0 {
 		return
@@ -51,8 +51,8 @@ func (s *State) forgetHome(t *api.Task) {
 	}
 }
 
-// Volumes says how to find the volume record of a slot, nil if it has none. With again, what waits is tried again, as
-// records have changed.
+// Volumes sets the function that returns a slot's volume record, or nil if it has none. Set again if records have
+// changed, to retry pending tasks.
 func (s *State) Volumes(find func(service string, slot uint64) *skepv1.SlotVolumes, again bool) {
 	if s.record = find; again {
 		s.tryAll()
@@ -63,7 +63,7 @@ func (s *State) Volumes(find func(service string, slot uint64) *skepv1.SlotVolum
 type home struct {
 	id, name string
 	node     *node // nil if it is not in the swarm, as after a restore
-	stay     bool  // the task may go nowhere else
+	stay     bool  // the task is pinned to this node
 }
 
 // home returns the home of a task, nil if it has none: nothing ran in its slot yet, or the slot was released.
@@ -92,7 +92,7 @@ func (h *home) away() bool {
 	return h.node == nil || h.node.GetStatus().GetState() != api.NodeStatus_READY && h.node.GetSpec().GetAvailability() != api.NodeSpec_DRAIN
 }
 
-// filter refuses all other nodes.
+// filter rejects all other nodes.
 func (h *home) filter() filter {
 	why := "its data is on node " + h.name
 	switch {
@@ -111,10 +111,10 @@ func (h *home) filter() filter {
 	return filter{"Stay", func(int) string { return why }, func(n *node) bool { return n == h.node }}
 }
 
-// awaited reports whether a task without the label skep.stay still waits for its home, which is away.
+// awaited reports whether a task without the label skep.stay should keep waiting for its unreachable home node.
 func (s *State) awaited(h *home, now time.Time) bool {
 	if h.node != nil && h.node.GetStatus().GetState() != api.NodeStatus_DOWN {
-		return true // it is about to be ready, or down
+		return true // it will soon be either ready or down
 	}
 	if _, ok := s.absent[h.id]; !ok {
 		s.absent[h.id] = now
@@ -130,13 +130,13 @@ func (s *State) awaited(h *home, now time.Time) bool {
 // Wake returns when Expire should be called; zero for never.
 func (s *State) Wake() time.Time { return s.wake }
 
-// Expire has the tasks tried again whose wait for a node may be over.
+// Expire schedules a retry of pending tasks, whose wait for a node may have timed out.
 func (s *State) Expire() {
 	s.wake = time.Time{}
 	s.tryAll()
 }
 
-// pipeline is newPipeline with the home that a waiting task is bound to.
+// pipeline is like newPipeline, but adds a filter for the home node that a pending task is bound to.
 func (s *State) pipeline(t *api.Task) pipeline {
 	p := s.newPipeline(t)
 	if h := s.home(t); h != nil && (h.stay || strings.Contains(t.GetStatus().GetErr(), outageNote)) {

@@ -8,8 +8,7 @@ import (
 	"github.com/skep-dev/skep/core/model"
 )
 
-// KeepImages says which images no registry has, by their digests in order. What waits is tried again if
-// they changed.
+// KeepImages sets the sorted digests of the images that are in no registry. Pending tasks are retried if they changed.
 func (s *State) KeepImages(digests []string) {
 	if slices.Equal(s.keptImages, digests) {
 		return
@@ -18,7 +17,7 @@ func (s *State) KeepImages(digests []string) {
 	s.tryAll()
 }
 
-// keptImage refuses nodes that cannot get a task's image from other nodes, if no registry has it.
+// keptImage rejects nodes that cannot fetch a task's image from other nodes, if the image is in no registry.
 func (s *State) keptImage(t *api.Task) []filter {
 	name, digest, _ := strings.Cut(t.GetSpec().GetContainer().GetImage(), "@")
 	if _, kept := slices.BinarySearch(s.keptImages, digest); !kept {

@@ -5,11 +5,11 @@ import (
 	"github.com/skep-dev/skep/core/model"
 )
 
-// KernelFilter is the name of the filters that refuse nodes for what their machines lack.
+// KernelFilter is the name of the filters that reject nodes for missing host features.
 const KernelFilter = "Kernel"
 
-// kernels refuses nodes that say that their machine lacks what a task needs of it: a filter for
-// each need, so that the reason names what is missing.
+// kernels rejects nodes that report a missing host feature that the task needs. There is one filter per feature, so
+// that the reason names the missing one.
 func kernels(t *api.Task) []filter {
 	need := func(name, what, why string) filter {
 		label := model.LacksLabel + name

@@ -10,7 +10,7 @@ import (
 	"github.com/skep-dev/skep/api"
 )
 
-// node is one node and what its tasks hold of it.
+// node is a node with the resources that its tasks hold.
 type node struct {
 	*api.Node
 	tasks     map[string]*api.Task // those that hold resources
@@ -41,7 +41,7 @@ type failure struct {
 	at   time.Time
 }
 
-// pool is what is left of one kind of generic resource: an amount or named pieces.
+// pool is the free part of one kind of generic resource: an amount or named instances.
 type pool struct {
 	amount int64
 	names  []string // sorted
@@ -110,7 +110,7 @@ func (p *pool) free() int64 {
 // active reports whether a task that holds resources counts for ranking.
 func active(t *api.Task) bool { return t.GetDesiredState() <= api.TaskState_COMPLETE }
 
-// count adds (sign 1) or takes away (sign -1) what a task holds.
+// count adds (sign 1) or subtracts (sign -1) the resources that a task holds.
 func (n *node) count(t *api.Task, sign int) {
 	want := t.GetSpec().GetResources().GetReservations()
 	n.cpu -= int64(sign) * want.GetNanoCpus()
@@ -176,8 +176,7 @@ func hostPorts(t *api.Task) []hostPort {
 	return out
 }
 
-// claim chooses generic resources for a task that fits: named pieces as long as there are
-// any, in order, then an amount.
+// claim chooses generic resources for a task that fits: named instances first, in order, then an amount for the rest.
 func (n *node) claim(t *api.Task) []*api.GenericResource {
 	var out []*api.GenericResource
 	for _, want := range amounts(t.GetSpec().GetResources().GetReservations().GetGeneric()) {
@@ -202,7 +201,7 @@ func (n *node) claim(t *api.Task) []*api.GenericResource {
 const (
 	// failureWindow is how long a failure counts against a node.
 	failureWindow = 5 * time.Minute
-	// failureLimit is how many failures of a revision make a node less wanted.
+	// failureLimit is the number of failures of a revision at which a node is penalized.
 	failureLimit = 5
 )
 
@@ -211,7 +210,7 @@ func (n *node) penalty(r revision, now time.Time) int {
 	count := 0
 	for i := range n.failures[r] {
 		f := &n.failures[r][i]
-		if f.at.After(now) { // a clock was set back since, or another leader's was ahead
+		if f.at.After(now) { // the clock was set back, or another leader's clock was ahead
 			f.at = now
 		}
 		if now.Sub(f.at) < failureWindow {

@@ -10,7 +10,7 @@ import (
 	"github.com/skep-dev/skep/core/policy"
 )
 
-// Obey says which rules the swarm has for services. What waits is tried again if they changed.
+// Obey sets the swarm's admission rules. Pending tasks are retried if they changed.
 func (s *State) Obey(rules policy.Set) {
 	if s.rules.Equal(rules) {
 		return
@@ -19,10 +19,10 @@ func (s *State) Obey(rules policy.Set) {
 	s.tryAll()
 }
 
-// Harden says what containers get by default. Tasks that have a node stay as they are.
+// Harden sets the default security options for containers. It does not affect tasks that are already assigned.
 func (s *State) Harden(d model.Defaults) { s.defaults = d }
 
-// tryAll has everything that waits tried again.
+// tryAll marks all pending tasks for a retry.
 func (s *State) tryAll() {
 	s.freshAll = true
 	for node := range s.preassigned {
@@ -30,8 +30,8 @@ func (s *State) tryAll() {
 	}
 }
 
-// optionsOf reads the options of a task's service. Those that cannot be read were written by a manager
-// that does not know them: the task's node refuses them and says why.
+// optionsOf parses the options of a task's service. Invalid options were stored by a manager that does not support
+// them, and are ignored here: the task's node rejects them with an explanation.
 func optionsOf(t *api.Task) *model.Options {
 	o, err := model.ReadOptions(t.GetServiceAnnotations().GetLabels())
 	if err != nil {
@@ -40,7 +40,7 @@ func optionsOf(t *api.Task) *model.Options {
 	return o
 }
 
-// consent refuses every node while the swarm does not allow what a service's labels ask for.
+// consent rejects every node while a service's options need a consent that has not been granted.
 func (s *State) consent(t *api.Task) filter {
 	powers := optionsOf(t).Powers()
 	if len(powers) == 0 {
@@ -54,7 +54,7 @@ func (s *State) consent(t *api.Task) filter {
 	return filter{"Consent", func(int) string { return why }, func(*node) bool { return false }}
 }
 
-// checksRoot refuses nodes that would start a container as root without looking, if a rule is against it.
+// checksRoot rejects nodes that cannot check whether a container starts as root, if a rule forbids that.
 func (s *State) checksRoot(t *api.Task) filter {
 	if s.rules.OnNode(t) != policy.Enforce {
 		return filter{}
@@ -64,8 +64,7 @@ func (s *State) checksRoot(t *api.Task) filter {
 	}}
 }
 
-// options refuse nodes that would ignore labels of a service, and those without the devices that it
-// asks for.
+// options rejects nodes that would ignore a service's option labels, and nodes without the requested devices.
 func options(t *api.Task) []filter {
 	labels := model.OptionLabels(t.GetServiceAnnotations().GetLabels())
 	if len(labels) == 0 {
@@ -76,10 +75,10 @@ func options(t *api.Task) []filter {
 	out := []filter{
 		{"Option", plural("Docker Engine ignores the label " + labels[0] + " on %s"), func(n *node) bool { return ours(n) || !model.Foreign(n.GetDescription()) }},
 	}
-	asked := 0 // the newest generation of options that is asked about
+	asked := 0 // the newest generation of options that has a filter
 	for _, label := range labels {
 		if model.OptionGeneration(label) <= asked {
-			continue // nodes know it with that one
+			continue // an earlier filter covers this generation
 		}
 		asked = model.OptionGeneration(label)
 		out = append(out, filter{"Option", plural("an older version of Skep ignores the label " + label + " on %s"), func(n *node) bool {

@@ -14,7 +14,7 @@ import (
 	"github.com/skep-dev/skep/core/policy"
 )
 
-// Messages of a scheduled task, which people and tests of other programs look for.
+// The status messages of a scheduled task. Users and other programs' tests match on them.
 const (
 	assignedMessage  = "scheduler assigned task to node"
 	confirmedMessage = "scheduler confirmed task can run on preassigned node"
@@ -25,9 +25,9 @@ const (
 // nodes in order of load, rather than with a list of nodes made for the group.
 const smallGroup = 4
 
-// Schedule decides about the tasks that came, or may fit by now, since the last call.
-// The decisions count at once, as if they were in the store already: if one does not
-// get there, the event that says what happened to the task instead, or Refuse, undoes it.
+// Schedule places the tasks that are new since the last call, or may fit now. Its decisions take effect in the State
+// immediately, as if they were already stored. A decision that is not committed is undone by the next event for the
+// task, or by Refuse.
 func (s *State) Schedule(now time.Time) model.Plan {
 	var p model.Plan
 	for _, id := range slices.Sorted(maps.Keys(s.obsolete)) {
@@ -47,10 +47,10 @@ func (s *State) Schedule(now time.Time) model.Plan {
 	return p
 }
 
-// Refuse puts back a task whose decision did not reach the store.
+// Refuse reverts a task to its stored version after its decision failed to commit.
 func (s *State) Refuse(stored *api.Task) { s.setTask(stored) }
 
-// confirm checks the tasks that were made for one node.
+// confirm checks the tasks that are preassigned to a node.
 func (s *State) confirm(p *model.Plan, nodeID string, now time.Time) {
 	n := s.nodes[nodeID]
 	for _, id := range slices.Sorted(maps.Keys(s.preassigned[nodeID])) {
@@ -95,7 +95,7 @@ func (s *State) group(p *model.Plan, r revision, now time.Time) {
 			for _, t := range tasks[k:] {
 				s.refuse(p, t, why, now)
 			}
-			if s.pipes[r] == nil { // else placeSuccessors has asked for more
+			if s.pipes[r] == nil { // otherwise placeSuccessors has set a broader retry condition
 				s.pipes[r] = pipe
 			}
 			return
@@ -121,8 +121,8 @@ func (s *State) walk(pipe pipeline, r revision, now time.Time) func() *node {
 	}
 }
 
-// oneEach returns a function like that of tree, for tasks without preferences. It first hands out the nodes that none
-// beats, one task each, so that a group costs what it places and not what the swarm has.
+// oneEach is like tree, for tasks without placement preferences. It first returns the unbeaten nodes, one task each,
+// so that the cost of a group depends on its size and not on the size of the swarm.
 func (s *State) oneEach(pipe pipeline, tasks []*api.Task, r revision, now time.Time) func() *node {
 	var first []*node
 	fewest := s.fewest(r.service)
@@ -146,8 +146,8 @@ func (s *State) oneEach(pipe pipeline, tasks []*api.Task, r revision, now time.T
 	}
 }
 
-// unbeaten reports whether no node with more load is better for a task of a revision. fewest is how many tasks of the
-// service the node with the fewest has.
+// unbeaten reports whether no node with a higher load can be a better choice for a task of a revision. fewest is the
+// minimum number of the service's tasks on any node.
 func (n *node) unbeaten(r revision, fewest int, now time.Time) bool {
 	return n.byService[r.service] <= fewest && n.penalty(r, now) == 0
 }
@@ -181,7 +181,7 @@ func (s *State) assign(p *model.Plan, old *api.Task, n *node, message string, no
 	p.Changes = append(p.Changes, model.Change{Kind: model.Update, Object: t})
 }
 
-// refuse writes on a task why it has no node, unless that is known.
+// refuse records on a task why it cannot be scheduled, unless the task already has that error.
 func (s *State) refuse(p *model.Plan, old *api.Task, why string, now time.Time) {
 	p.Notes = append(p.Notes, model.Note{Subject: old.GetId(), Text: why})
 	if old.GetStatus().GetErr() == why {
@@ -200,7 +200,7 @@ func status(t *api.Task, state api.TaskState, message, why string, now time.Time
 	return st
 }
 
-// why says what keeps a task from every node.
+// why explains why no node fits a task.
 func (s *State) why(pipe pipeline) string {
 	counts := make([]int, len(pipe))
 	for _, n := range s.nodes {
@@ -211,17 +211,16 @@ func (s *State) why(pipe pipeline) string {
 	return pipe.explain(counts)
 }
 
-// Refusal is one filter and the nodes that it refused.
+// Refusal is one filter and the nodes that it rejected.
 type Refusal struct {
 	Filter string
 	Reason string
 	Nodes  []string // ids, sorted
-	// Shortages are the figures, in the order of the nodes.
+	// Shortages are the requested and free amounts, in the order of the nodes.
 	Shortages []Shortage
 }
 
-// Explain says for each filter which nodes it keeps a task from, and which nodes would
-// take it now.
+// Explain returns the nodes that each filter rejects for a task, and the nodes that would accept it now.
 func (s *State) Explain(t *api.Task) (refusals []Refusal, suitable []string) {
 	s.without(s.replaced(t), func() { refusals, suitable = s.explain(t) })
 	return refusals, suitable

@@ -9,8 +9,8 @@ import (
 	"github.com/skep-dev/skep/core/reach"
 )
 
-// Close says which networks are closed, by their ids, and where services may go outside: tasks keep a copy of
-// a network of the time when they got their addresses. What waits is tried again if that changed.
+// Close sets the IDs of the closed networks and the egress rules. The copies of networks in tasks cannot be used for
+// this, because they date from address allocation. Pending tasks are retried if anything changed.
 func (s *State) Close(networks []string, outward reach.Rules) {
 	if slices.Equal(s.closed, networks) && s.outward.Equal(outward) {
 		return
@@ -19,8 +19,7 @@ func (s *State) Close(networks []string, outward reach.Rules) {
 	s.tryAll()
 }
 
-// policies refuse nodes that would not keep to the policies of a task's networks, or let it out
-// where it may not go.
+// policies rejects nodes that would not enforce a task's closed networks or egress restrictions.
 func (s *State) policies(t *api.Task) []filter {
 	what := ""
 	for _, a := range t.GetNetworks() {

@@ -7,16 +7,15 @@ import (
 	"github.com/skep-dev/skep/api"
 )
 
-// Shortage is something of which a task wants more than a node has free.
+// Shortage is a resource of which a task requests more than a node has free.
 type Shortage struct {
 	Node string // its id
-	// What is "memory" in bytes, "cpu" in billionths of a processor, a kind of generic resources, or a port, of which
-	// there is one.
+	// What is "memory" in bytes, "cpu" in nano-CPUs, a generic resource kind, or a port, which counts as one unit.
 	What         string
 	Wanted, Free int64
 }
 
-// shortages returns the figures behind the refusal of a node by a filter. Most filters have none.
+// shortages returns the amounts behind a filter's rejection of a node. Most filters have none.
 func (n *node) shortages(filter string, t *api.Task) []Shortage {
 	var list []Shortage
 	add := func(what string, wanted, free int64) {

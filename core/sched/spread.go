@@ -14,8 +14,8 @@ type branch struct {
 	total   int // active tasks of the service on any of its nodes, and those placed since
 	rank    int // of its first suitable node, the least loaded one first; 0 without any
 	byValue map[string]*branch
-	all     []*branch       // the values of byValue, as they came
-	open    ranked[*branch] // those below it that have room, the emptiest first
+	all     []*branch       // the values of byValue, in insertion order
+	open    ranked[*branch] // children with capacity, fewest tasks first
 	leaf    ranked[*node]   // suitable nodes, the best first
 }
 
@@ -48,7 +48,7 @@ func (l label) value(n *node) string {
 	return n.GetSpec().GetAnnotations().GetLabels()[l.key]
 }
 
-// spreads returns the preferences of a task that can be followed.
+// spreads returns a task's valid spread preferences.
 func spreads(t *api.Task) []label {
 	const nodeLabels, engineLabels = "node.labels.", "engine.labels."
 	var out []label
@@ -84,8 +84,8 @@ func (s *State) tree(pipe pipeline, t *api.Task, r revision, now time.Time) func
 	}
 }
 
-// branches sorts the nodes into branches. Nodes that refuse the task count too: what runs
-// there already is where it is.
+// branches sorts the nodes into branches. Nodes that reject the task are counted too, because the tasks that already
+// run there affect the spread.
 func (s *State) branches(pipe pipeline, labels []label, service string) *branch {
 	root := new(branch)
 	suitable := 0
@@ -110,7 +110,7 @@ func (s *State) branches(pipe pipeline, labels []label, service string) *branch 
 	return root
 }
 
-// settle gives what changed with the last placement its new place.
+// settle restores the order of the heaps along path after a placement.
 func settle(path []*branch, pipe pipeline) {
 	if len(path) == 0 {
 		return
@@ -154,8 +154,8 @@ func (b *branch) init(less func(x, y *node) bool) {
 	heap.Init(&b.open)
 }
 
-// best appends the way from b to the leaf that the next task goes to: at each fork the
-// branch with the fewest tasks that still has room. Without room it returns nil.
+// best appends the path from b to the leaf for the next task, choosing at each level the branch with the fewest tasks
+// that still has capacity. It returns nil if there is no capacity.
 func (b *branch) best(path []*branch) []*branch {
 	path = append(path, b)
 	if len(b.leaf.items) > 0 {

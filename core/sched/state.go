@@ -16,46 +16,46 @@ import (
 	"github.com/skep-dev/skep/core/reach"
 )
 
-// State is what scheduling depends on. Make it with New; it belongs to one goroutine.
+// State is the scheduler's view of the cluster. Create it with New. It is not safe for concurrent use.
 type State struct {
 	nodes map[string]*node
 	// order holds the nodes by load, so that the least loaded is found at once.
 	order *btree.BTreeG[*node]
-	// known holds the tasks that hold resources or wait, as last seen or decided.
+	// known holds the tasks that hold resources or are pending, as last observed or decided.
 	known map[string]*api.Task
 	// waiting holds tasks without a node by group; preassigned those with one, by node.
 	waiting     map[revision]map[string]*api.Task
-	pipes       map[revision]pipeline // of groups that were refused; tasks of a group have one spec
+	pipes       map[revision]pipeline // of unschedulable groups; the tasks of a group share one spec
 	preassigned map[string]map[string]*api.Task
-	// obsolete holds tasks that wait but are no longer wanted.
+	// obsolete holds pending tasks that are no longer desired.
 	obsolete map[string]*api.Task
-	// Worth another look: groups; tasks made for a node; everything that waits.
+	// The fresh fields mark what to retry: groups, the preassigned tasks of nodes, or all pending tasks.
 	freshGroups map[revision]bool
 	freshNodes  map[string]bool
 	freshAll    bool
-	// freed nodes have more room than when something was last refused: what waits is
-	// worth another look if it fits there.
+	// freed holds the nodes that have gained capacity since the last rejection. A pending group is retried if it fits
+	// on one of them.
 	freed map[string]bool
-	// spread says of each service that has active tasks how many nodes have how many.
+	// spread holds a histogram of active tasks per node for each service that has any.
 	spread map[string]*tally
 	// homes holds the newest task that has run in each slot, where its node may keep its data.
 	homes map[slot]*api.Task
 	// record finds the volume record of a slot; nil if the swarm has none.
 	record func(service string, slot uint64) *skepv1.SlotVolumes
-	// absent says since when tasks have waited for nodes that are down or not in the swarm, and wake when the first
-	// such wait ends.
+	// absent holds when tasks began to wait for each node that is down or not in the swarm. wake is when the first
+	// such wait times out.
 	absent map[string]time.Time
 	wake   time.Time
-	// rules are those that the swarm has for services.
+	// rules are the swarm's admission rules.
 	rules policy.Set
-	// defaults say how closely containers are confined that say nothing about it.
+	// defaults are the default security options for containers.
 	defaults model.Defaults
-	// keptImages are the digests of images that no registry has, in order.
+	// keptImages are the sorted digests of the images that are in no registry.
 	keptImages []string
-	// closed are the ids of closed networks, outward says where services may go outside.
+	// closed holds the IDs of the closed networks, and outward the egress rules.
 	closed  []string
 	outward reach.Rules
-	// untrusted says why an image must not run, "" if it may; nil if all may.
+	// untrusted returns why an image must not run, or "" if it may. It is nil if all images may run.
 	untrusted func(image string) string
 }
 
@@ -87,7 +87,7 @@ func New(nodes iter.Seq[*api.Node], tasks iter.Seq[*api.Task]) *State {
 	return s
 }
 
-// Apply takes note of a change in the store.
+// Apply updates the State with a store event.
 func (s *State) Apply(e model.Event) {
 	switch o := cmp.Or[any](objectOf(e.New), objectOf(e.Old)).(type) {
 	case *api.Node:
@@ -114,7 +114,7 @@ func objectOf(o model.Object) any {
 	return o
 }
 
-// setNode takes note of a node as it is in the store.
+// setNode adds or updates a node from its stored record.
 func (s *State) setNode(stored *api.Node) {
 	description := relevant(stored)
 	if stored.GetStatus().GetState() != api.NodeStatus_DOWN {
@@ -124,7 +124,7 @@ func (s *State) setNode(stored *api.Node) {
 	if n == nil {
 		n = newNode(description)
 		s.nodes[description.GetId()] = n
-		for id, t := range s.known { // tasks that came before their node
+		for id, t := range s.known { // tasks that were observed before their node
 			if t.GetNodeId() == description.GetId() && model.HoldsResources(t) {
 				n.tasks[id] = t
 			}
@@ -145,9 +145,8 @@ func (s *State) setNode(stored *api.Node) {
 	s.change(n, func() { n.reset(description) })
 }
 
-// relevant returns what scheduling may depend on of a node. Filters see nothing else, and when any
-// of it changes the tasks that wait are tried again. A filter that needs another field of a node
-// has it once it stands here.
+// relevant returns a copy of a node with only the fields that scheduling depends on. Filters see nothing else, and
+// pending tasks are retried when any of these fields changes. If a filter needs another field, add it here.
 func relevant(n *api.Node) *api.Node {
 	return &api.Node{
 		Id:   n.GetId(),
@@ -172,10 +171,10 @@ func (s *State) removeNode(id string) {
 	}
 	delete(s.nodes, id)
 	delete(s.absent, id)
-	s.freshAll = true // the reasons that waiting tasks show count this node
+	s.freshAll = true // the error messages of pending tasks count this node
 }
 
-// change edits a node and keeps its place in the order.
+// change edits a node and updates its position in the load order.
 func (s *State) change(n *node, edit func()) {
 	s.order.Delete(n)
 	for service, count := range n.byService {
@@ -188,10 +187,10 @@ func (s *State) change(n *node, edit func()) {
 	s.order.Set(n)
 }
 
-// tally is how many nodes have how many active tasks of a service.
+// tally is a histogram of a service's active tasks per node.
 type tally struct {
 	nodes int         // with at least one
-	by    map[int]int // number of tasks, from 1: number of nodes
+	by    map[int]int // maps a task count, at least 1, to the number of nodes with that count
 }
 
 // tally notes that a node has a new number of active tasks of a service.
@@ -229,7 +228,7 @@ func (s *State) fewest(service string) int {
 	return fewest
 }
 
-// count adds or takes away one task of a node.
+// count adds a task to a node (sign 1) or removes it (sign -1).
 func (s *State) count(n *node, t *api.Task, sign int) {
 	moves := active(t)
 	service := t.GetServiceId()
@@ -299,7 +298,7 @@ func (s *State) setTask(t *api.Task) {
 	}
 }
 
-// sameHold reports whether two versions of a task count the same.
+// sameHold reports whether two versions of a task are equivalent for resource accounting.
 func sameHold(a, b *api.Task) bool {
 	return a.GetNodeId() == b.GetNodeId() && active(a) == active(b) && a.GetServiceId() == b.GetServiceId() &&
 		sameResources(a, b)
@@ -319,7 +318,7 @@ func drop[K comparable](index map[K]map[string]*api.Task, key K, id string) {
 	}
 }
 
-// forget takes a task out of the account.
+// forget removes a task from the State and releases its resources.
 func (s *State) forget(id string) {
 	t := s.known[id]
 	if t == nil {
@@ -347,7 +346,7 @@ func (s *State) Pending() bool {
 		len(s.waiting) > 0 && (s.freshAll || len(s.freed) > 0)
 }
 
-// groups returns the groups worth a look, in order, and clears the marks.
+// groups returns the groups to retry, in order, and clears the marks.
 func (s *State) groups() []revision {
 	var list []revision
 	for r := range s.waiting {
@@ -369,7 +368,7 @@ func (s *State) groups() []revision {
 	return list
 }
 
-// fitsFreed reports whether a node with more room than before takes a task of a group.
+// fitsFreed reports whether a task of a group fits on a node that has gained capacity.
 func (s *State) fitsFreed(r revision) bool {
 	pipe := s.pipes[r]
 	for id := range s.freed {

@@ -10,10 +10,10 @@ import (
 	"github.com/skep-dev/skep/core/model"
 )
 
-// This file places the tasks that depend on what their slot had before: data on a node, or a task that they replace.
+// This file places the tasks that depend on their slot's history: data on a node, or a task that they replace.
 
-// replaced returns the task whose resources a waiting task can count on, nil if there is none. The orchestrator holds
-// such a task back until the other has stopped.
+// replaced returns the task whose resources a pending task can reuse, or nil if there is none. The orchestrator holds
+// the pending task until the other has stopped.
 func (s *State) replaced(t *api.Task) *api.Task {
 	old := s.known[model.Replaces(t)]
 	if t.GetDesiredState() != api.TaskState_READY || !model.HoldsResources(old) {
@@ -22,7 +22,7 @@ func (s *State) replaced(t *api.Task) *api.Task {
 	return old
 }
 
-// without runs f while a task that holds resources, or nil, does not count on its node.
+// without runs f with a task's resources temporarily released on its node. t must hold resources or be nil.
 func (s *State) without(t *api.Task, f func()) {
 	if n := s.nodes[t.GetNodeId()]; n != nil {
 		counted := n.tasks[t.GetId()]
@@ -32,7 +32,7 @@ func (s *State) without(t *api.Task, f func()) {
 	f()
 }
 
-// placeSuccessors decides about those tasks of a group that have a home or replace a task, and returns the others.
+// placeSuccessors places the tasks of a group that have a home node or replace a task, and returns the others.
 func (s *State) placeSuccessors(p *model.Plan, tasks []*api.Task, now time.Time) []*api.Task {
 	var replaced []*api.Task
 	rest := slices.DeleteFunc(tasks, func(t *api.Task) bool {
@@ -45,7 +45,7 @@ func (s *State) placeSuccessors(p *model.Plan, tasks []*api.Task, now time.Time)
 		}
 		s.without(old, func() { s.placeSuccessor(p, t, h, s.nodes[old.GetNodeId()], now) })
 		if old != nil && active(old) && model.HoldsResources(s.known[t.GetId()]) {
-			// For the rest of the group it counts as stopping, or its slot would weigh on two nodes.
+			// Count it as stopping for the rest of the group, or its slot would add to the load of two nodes.
 			stopping := model.CopyTask(old)
 			stopping.DesiredState = api.TaskState_SHUTDOWN
 			s.recount(stopping)
@@ -59,14 +59,14 @@ func (s *State) placeSuccessors(p *model.Plan, tasks []*api.Task, now time.Time)
 	return rest
 }
 
-// recount counts another version of a task that holds resources.
+// recount replaces the counted version of a task that holds resources.
 func (s *State) recount(t *api.Task) {
 	n := s.nodes[t.GetNodeId()]
 	s.count(n, n.tasks[t.GetId()], -1)
 	s.count(n, t, 1)
 }
 
-// placeSuccessor decides about one task. Its home and own, the node of the task that it replaces, may be nil.
+// placeSuccessor places one task. Both h, its home, and own, the node of the task that it replaces, may be nil.
 func (s *State) placeSuccessor(p *model.Plan, t *api.Task, h *home, own *node, now time.Time) {
 	pipe, r := s.newPipeline(t), revisionOf(t)
 	var n *node
@@ -87,12 +87,12 @@ func (s *State) placeSuccessor(p *model.Plan, t *api.Task, h *home, own *node, n
 		return
 	}
 	s.refuse(p, t, s.why(pipe), now)
-	s.pipes[r] = pipeline{} // whatever is freed, it may be what the task lacks besides that which it counts on
+	s.pipes[r] = pipeline{} // retry when anything is freed: with the old task's resources it may be enough
 }
 
-// fitsSoon reports whether a task fits on a node, which may be nil, once the tasks have stopped that were told to, or
-// whose replacements are there. The old task of its own start-first update counts as one: if the new one is refused,
-// the orchestrator falls back to stop-first.
+// fitsSoon reports whether a task will fit on a node, which may be nil, once the tasks that are stopping or have a
+// replacement there are gone. That includes the old task of its own start-first update: if the new task is
+// unschedulable, the orchestrator falls back to stop-first.
 func (s *State) fitsSoon(t *api.Task, pipe pipeline, n *node) bool {
 	if n == nil {
 		return false

@@ -5,15 +5,15 @@ import (
 	"github.com/skep-dev/skep/core/model"
 )
 
-// Trust says which images may run: untrusted returns why one must not, or "". With again, what waits is tried
-// again, as the answers may have changed.
+// Trust sets the function that returns why an image must not run, or "" if it may. Set again if its results may have
+// changed, to retry pending tasks.
 func (s *State) Trust(untrusted func(image string) string, again bool) {
 	if s.untrusted = untrusted; again {
 		s.tryAll()
 	}
 }
 
-// signature refuses every node while a task's image lacks a signature that the swarm asks for.
+// signature rejects every node while one of a task's images lacks a required signature.
 func (s *State) signature(t *api.Task) filter {
 	if s.untrusted == nil {
 		return filter{}
