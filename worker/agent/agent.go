@@ -30,7 +30,7 @@ type Engine interface {
 	Storage
 }
 
-// Storage is the part of an engine that has images and volumes.
+// Storage is the part of an engine that manages images and volumes.
 type Storage interface {
 	Images
 	runtime.VolumeIdentifier
@@ -44,44 +44,43 @@ type Execs interface {
 	ExecInspect(ctx context.Context, execID string) (*container.ExecInspectResponse, error)
 }
 
-// Images is the part of an engine that has images.
+// Images is the part of an engine that manages images.
 type Images interface {
 	Puller
 	runtime.ImageSharer
-	// Signatures is that of runtime.Registries.
+	// Signatures is as in runtime.Registries.
 	Signatures(ctx context.Context, ref string, auth *registry.AuthConfig) ([]*skepv1.ImageSignature, error)
 }
 
-// Config is what an Agent works with. All fields are required but Keys, Networks,
-// Attachments, Trust, Leases, Tunnels, Clock and Registerer.
+// Config configures an Agent. All fields are required except Keys, Networks, Attachments, Trust, Leases, Tunnels,
+// Clock and Registerer.
 type Config struct {
 	NodeID   string
 	Hostname string
 	// Dir holds the task database.
 	Dir string
-	// Keys seal the task database; nil leaves it in the clear.
+	// Keys encrypt the task database; nil leaves it unencrypted.
 	Keys   Keys
 	Engine Engine
-	// Connect reaches a manager for one session; done gives the connection back and says
-	// whether the agent itself ended the session, to open another one.
+	// Connect connects to a manager for one session. done releases the connection; again is true if the agent ended
+	// the session itself in order to open a new one.
 	Connect func(ctx context.Context) (conn grpc.ClientConnInterface, done func(again bool), err error)
 	// Describe returns the node's description.
 	Describe func(ctx context.Context) (*api.NodeDescription, error)
-	// Networks programs the swarm's networks. Nil for a node that can run no task of them.
+	// Networks programs the swarm's networks. It is nil if the node cannot run tasks on them.
 	Networks Networks
-	// Attachments connects containers that are no tasks to networks of the swarm. Nil for a
-	// node that has no such containers.
+	// Attachments connects standalone containers to swarm networks. It is nil if the node has no such containers.
 	Attachments *Attachments
-	// Trust checks the images of such containers. Nil for a node that has none.
+	// Trust verifies the images of standalone containers. It is nil if the node has none.
 	Trust *Trust
-	// Leases ends fenced tasks that no manager hears of. Nil for a node that cannot: then the
-	// managers replace no fenced task of it before they know more.
+	// Leases stops fenced tasks when the node loses contact with the managers. It is nil if the node cannot do so;
+	// the managers then cannot rely on lease expiry to replace the node's fenced tasks.
 	Leases Leases
-	// Tunnels serve what managers ask this node for, by the names of the handlers.
+	// Tunnels are the handlers for tunnels that managers open to this node, by name.
 	Tunnels map[string]tunnel.Handler
-	// OnSession hears every message of the session: managers, the node itself, the root.
+	// OnSession is called with every session message, which carries the managers, this node and the root CA.
 	OnSession func(*api.SessionMessage)
-	// Clock stamps what the agent reports; nil means time.Now. The agent waits without it.
+	// Clock provides the timestamps in reports; nil means time.Now. Timers do not use it.
 	Clock      func() time.Time
 	Log        *slog.Logger
 	Registerer prometheus.Registerer
@@ -91,7 +90,8 @@ const (
 	callTimeout  = 5 * time.Second
 	backoffBase  = 100 * time.Millisecond
 	backoffLimit = 8 * time.Second
-	// backoffNews is worth telling: a manager that starts takes about a second to answer its own node.
+	// backoffNews is the backoff above which failures are logged at info level. A starting manager takes about a
+	// second to respond to its own node.
 	backoffNews = time.Second
 	// describeEvery is how often the description is compared with what was reported.
 	describeEvery = 20 * time.Second
@@ -110,11 +110,11 @@ type Agent struct {
 	faults          faults
 
 	mu        sync.Mutex
-	conn      grpc.ClientConnInterface // of the session of now, else nil
+	conn      grpc.ClientConnInterface // of the current session, or nil
 	id        string                   // of the last session
 	connected chan struct{}            // closed when conn is set
-	leaving   chan struct{}            // closed when the managers were told that this node leaves
-	telling   sync.WaitGroup           // calls that need conn after its session; added to under mu
+	leaving   chan struct{}            // closed when Leave is called
+	telling   sync.WaitGroup           // calls that use conn beyond its session; Add under mu
 }
 
 // New returns an Agent that does nothing before Run.
@@ -127,7 +127,7 @@ func New(cfg Config) *Agent {
 	return a
 }
 
-// setConn notes the connection and id of a session.
+// setConn records the connection and ID of a new session.
 func (a *Agent) setConn(conn grpc.ClientConnInterface, id string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -136,7 +136,7 @@ func (a *Agent) setConn(conn grpc.ClientConnInterface, id string) {
 	close(a.connected)
 }
 
-// dropConn notes that a session is over. Then its connection may be closed.
+// dropConn records the end of a session, and returns when its connection may be closed.
 func (a *Agent) dropConn() {
 	a.mu.Lock()
 	a.conn, a.connected = nil, make(chan struct{})
@@ -144,7 +144,8 @@ func (a *Agent) dropConn() {
 	a.telling.Wait()
 }
 
-// DescriptionChanged tells the manager soon what changed, for example the certificate.
+// DescriptionChanged signals that the node's description, such as its certificate, may have changed and should be
+// sent to the manager.
 func (a *Agent) DescriptionChanged() {
 	select {
 	case a.described <- struct{}{}:
@@ -152,8 +153,8 @@ func (a *Agent) DescriptionChanged() {
 	}
 }
 
-// Run resumes the tasks of the database and keeps a session with some manager until ctx
-// ends. Tasks keep running then.
+// Run resumes the tasks in the database and maintains a session with a manager until ctx is done. Containers keep
+// running after it returns.
 func (a *Agent) Run(ctx context.Context) error {
 	db, err := openDatabase(a.cfg.Dir, a.cfg.Keys)
 	if err != nil {
@@ -219,7 +220,7 @@ func (a *Agent) Run(ctx context.Context) error {
 // errDescribed ends a session to open one with a new description.
 var errDescribed = errors.New("the node's description changed")
 
-// group runs functions until the first returns, then ends the others.
+// group runs functions concurrently and cancels the rest when the first returns.
 type group struct {
 	sync.WaitGroup
 	cancel context.CancelCauseFunc

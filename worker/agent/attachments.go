@@ -23,39 +23,37 @@ import (
 	"github.com/skep-dev/skep/worker/runtime"
 )
 
-// attachWait bounds how long a container waits for its place in a network of the swarm.
+// attachWait is the timeout for attaching a container to a swarm network.
 const attachWait = 20 * time.Second
 
-// Attachments is the network of a node's containers as their runtime sees it. Containers
-// that are no tasks get their addresses in networks of the swarm through it: each such
-// place is a task without a service, made when the container starts and removed when it has
-// ended. It outlives swarms; who is in one binds its agent.
+// Attachments is the runtime.Network for a node's containers. It obtains addresses in swarm networks for standalone
+// containers. Each attachment is a task without a service, created when the container starts and removed when it
+// exits. Attachments outlives swarm membership; an Agent binds itself to it while it runs.
 type Attachments struct {
 	next runtime.Network
-	// bridges are the node's own networks, which next connects to by itself; nil for none.
+	// bridges are the node-local networks, which next handles on its own; may be nil.
 	bridges runtime.Bridges
 
 	mu      sync.Mutex
 	agent   *Agent // nil while the node is in no swarm
 	changed chan struct{}
-	// here are the places that running containers have, by container id.
+	// here holds the attachments of running containers, by container ID.
 	here map[string][]runtime.OverlayRequest
-	// asking counts the calls that ask for places, by container id: what they get is kept
-	// until they are done.
+	// asking counts the Attach calls in progress, by container ID. Their attachments are retained until they return.
 	asking map[string]int
-	// settled is set once the runtime has told which containers a former process left.
+	// settled is set once the runtime has reported which containers survived from the previous daemon.
 	settled bool
 }
 
-// NewAttachments returns Attachments that connect containers through next, which knows the
-// networks of the node alone; bridges may be nil.
+// NewAttachments returns Attachments that connect containers through next, which does not contact the managers.
+// bridges may be nil.
 func NewAttachments(next runtime.Network, bridges runtime.Bridges) *Attachments {
 	return &Attachments{
 		next: next, bridges: bridges, changed: make(chan struct{}), here: map[string][]runtime.OverlayRequest{}, asking: map[string]int{},
 	}
 }
 
-// bind makes a the agent that asks for places, nil for none.
+// bind sets the agent that requests attachments; nil unbinds it.
 func (t *Attachments) bind(a *Agent) {
 	if t == nil {
 		return
@@ -66,7 +64,7 @@ func (t *Attachments) bind(a *Agent) {
 	t.notify()
 }
 
-// notify wakes those who wait for a change. Callers hold mu.
+// notify wakes the goroutines waiting on t.changed. Callers hold mu.
 func (t *Attachments) notify() {
 	close(t.changed)
 	t.changed = make(chan struct{})
@@ -148,7 +146,7 @@ func (t *Attachments) Retain(ctx context.Context, containerIDs []string) error {
 	return err
 }
 
-// ask gets a container a place in a network.
+// ask requests a network attachment for a container from the managers.
 func (t *Attachments) ask(ctx context.Context, req *runtime.SandboxRequest, o runtime.OverlayRequest) (runtime.OverlayRequest, error) {
 	ctx, cancel := context.WithTimeout(ctx, attachWait)
 	defer cancel()
@@ -193,15 +191,14 @@ func (t *Attachments) ask(ctx context.Context, req *runtime.SandboxRequest, o ru
 		return o, model.Wrap(model.Unavailable, err, "Could not attach to network "+o.Name+": the swarm gave the container no address in time")
 	}
 	place.Aliases, place.EndpointOptions = o.Aliases, o.EndpointOptions
-	if place.Make != nil { // else the managers have chosen among them
+	if place.Make != nil { // otherwise the managers have assigned the address
 		place.Wanted = o.Wanted
 	}
 	return place, nil
 }
 
-// rename tells all nodes the name that a container has from now on. Nothing changes where the
-// managers cannot be told. Those that run an older Skep know of no such change: then the name is
-// new on this node alone, as it was with that one.
+// rename publishes a container's new name to all nodes. The rename fails if the managers are unreachable. Managers
+// that run an older Skep do not support it; the name then changes on this node only, as it did in that version.
 func (t *Attachments) rename(ctx context.Context, req runtime.SandboxRequest) error {
 	asked, err := t.tellNames(ctx, &req, attachWait)
 	switch {
@@ -211,13 +208,13 @@ func (t *Attachments) rename(ctx context.Context, req runtime.SandboxRequest) er
 		return model.Wrap(model.Invalid, err, "tell the swarm the container's new name")
 	}
 	err = model.Wrap(model.Unavailable, err, "tell the swarm the container's new name")
-	if asked { // they may have noted it all the same
+	if asked { // the managers may have applied it anyway
 		err = errors.Join(err, t.unname(ctx, req))
 	}
 	return err
 }
 
-// unname tells all nodes the former name of a container again, whose renaming failed.
+// unname restores a container's former name in the swarm after a failed rename.
 func (t *Attachments) unname(ctx context.Context, req runtime.SandboxRequest) error {
 	req.Name = req.Former
 	_, err := t.tellNames(context.WithoutCancel(ctx), &req, callTimeout)
@@ -227,8 +224,8 @@ func (t *Attachments) unname(ctx context.Context, req runtime.SandboxRequest) er
 	return fmt.Errorf("tell the swarm the container's former name again: %w", err)
 }
 
-// tellNames tells the managers the names by which others find a container, if it has places in
-// networks of the swarm, and reports whether they were asked.
+// tellNames sends a container's DNS names to the managers, if it is attached to swarm networks. asked reports
+// whether the RPC was attempted.
 func (t *Attachments) tellNames(ctx context.Context, req *runtime.SandboxRequest, timeout time.Duration) (asked bool, err error) {
 	t.mu.Lock()
 	a := t.agent
@@ -250,7 +247,7 @@ func (t *Attachments) tellNames(ctx context.Context, req *runtime.SandboxRequest
 	return true, err
 }
 
-// namesOf returns the names that a container shall have, at each of its attachments.
+// namesOf returns a container's desired DNS names for each of its attachments.
 func (w *worker) namesOf(req *runtime.SandboxRequest) []*skepv1.AttachmentNames {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -269,15 +266,15 @@ func (w *worker) namesOf(req *runtime.SandboxRequest) []*skepv1.AttachmentNames 
 	return out
 }
 
-// aliases are the names by which other nodes find a container in a network.
+// aliases returns a container's DNS names in a network.
 func aliases(req *runtime.SandboxRequest, o runtime.OverlayRequest) []string {
 	names := slices.Concat(o.Aliases, []string{strings.TrimPrefix(req.Name, "/"), req.Hostname, req.ContainerID[:min(12, len(req.ContainerID))]})
 	slices.Sort(names)
 	return slices.DeleteFunc(slices.Compact(names), func(n string) bool { return n == "" })
 }
 
-// holds reports whether the container of an attachment has its place, and whether it has
-// none and will get none. The channel closes when that may have changed.
+// holds reports whether an attachment's container is connected, and whether it is disconnected for good. The
+// channel is closed when either may have changed.
 func (t *Attachments) holds(task *api.Task) (connected, over bool, changed <-chan struct{}) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -289,7 +286,7 @@ func (t *Attachments) holds(task *api.Task) (connected, over bool, changed <-cha
 	return connected, !connected && t.settled && t.asking[task.GetSpec().GetAttachment().GetContainerId()] == 0, t.changed
 }
 
-// allocator returns the client of the session of now, and waits for one.
+// allocator returns a client on the current session's connection, waiting for a session if needed.
 func (a *Agent) allocator(ctx context.Context) (api.ResourceAllocatorClient, error) {
 	conn, err := a.connection(ctx)
 	if err != nil {
@@ -298,7 +295,7 @@ func (a *Agent) allocator(ctx context.Context) (api.ResourceAllocatorClient, err
 	return api.NewResourceAllocatorClient(conn), nil
 }
 
-// connection returns that of the session of now, and waits for one.
+// connection returns the current session's connection, waiting for a session if needed.
 func (a *Agent) connection(ctx context.Context) (grpc.ClientConnInterface, error) {
 	for {
 		a.mu.Lock()
@@ -315,7 +312,7 @@ func (a *Agent) connection(ctx context.Context) (grpc.ClientConnInterface, error
 	}
 }
 
-// detach gives an attachment back.
+// detach releases an attachment.
 func (a *Agent) detach(ctx context.Context, task *api.Task) error {
 	client, err := a.allocator(ctx)
 	if err != nil {
@@ -329,7 +326,7 @@ func (a *Agent) detach(ctx context.Context, task *api.Task) error {
 	return err
 }
 
-// place waits until an attachment was assigned to this node with its address.
+// place waits until an attachment is assigned to this node, and returns it with its address.
 func (a *Agent) place(ctx context.Context, id string) (runtime.OverlayRequest, error) {
 	for {
 		a.worker.mu.Lock()
@@ -351,7 +348,7 @@ func (a *Agent) place(ctx context.Context, id string) (runtime.OverlayRequest, e
 
 func placeOf(a *api.NetworkAttachment) (runtime.OverlayRequest, error) {
 	o := runtime.OverlayRequest{NetworkID: a.GetNetwork().GetId(), Name: a.GetNetwork().GetSpec().GetAnnotations().GetName()}
-	if ofNode(a.GetNetwork()) { // the node has the addresses
+	if ofNode(a.GetNetwork()) { // addresses are assigned locally
 		o.Make = nodeNetwork(a.GetNetwork().GetSpec())
 		return o, nil
 	}
@@ -372,8 +369,8 @@ func placeOf(a *api.NetworkAttachment) (runtime.OverlayRequest, error) {
 	return o, nil
 }
 
-// doAttachment performs one action of an attachment: there is no container to care for, but
-// one that others made and whose end ends the attachment.
+// doAttachment performs one action of an attachment task. The task does not manage a container; it tracks a
+// standalone one and ends when that exits.
 func (m *managed) doAttachment(ctx context.Context, task *api.Task, action lifecycle.Action) (*api.TaskStatus, error) {
 	now := task.GetStatus()
 	switch action { //nolint:exhaustive // the rest is as for other tasks
@@ -396,7 +393,7 @@ func (m *managed) doAttachment(ctx context.Context, task *api.Task, action lifec
 			if err := m.w.detach(ctx, task); err != nil {
 				return nil, model.Wrap(model.Unavailable, err, "give place in network back")
 			}
-			<-ctx.Done() // the manager takes the task away
+			<-ctx.Done() // the manager removes the task
 			return nil, ctx.Err()
 		}
 		select {
@@ -407,8 +404,8 @@ func (m *managed) doAttachment(ctx context.Context, task *api.Task, action lifec
 	}
 }
 
-// lose disconnects the container of an attachment that the managers took away, for example
-// since the node was away for long: its address may be another's by now.
+// lose disconnects the container of an attachment that the managers removed, for example after a long outage of the
+// node. Its address may have been reassigned.
 func (m *managed) lose(ctx context.Context, task *api.Task) {
 	if m.w.cfg.Attachments == nil {
 		return

@@ -21,7 +21,7 @@ import (
 	"github.com/skep-dev/skep/worker/runtime"
 )
 
-// Labels by which containers of tasks are known.
+// Labels that identify task containers.
 const (
 	labelTaskID      = model.TaskIDLabel
 	labelTaskName    = "com.docker.swarm.task.name"
@@ -29,7 +29,7 @@ const (
 	labelServiceName = model.ServiceNameLabel
 )
 
-// convert describes the container of a task to the runtime.
+// convert builds the runtime's create options for a task's container.
 func (w *worker) convert(task *api.Task) (*runtime.CreateOptions, error) {
 	node := w.templateNode()
 	spec, err := lifecycle.Expand(task, node)
@@ -108,7 +108,7 @@ func (w *worker) convert(task *api.Task) (*runtime.CreateOptions, error) {
 	return &runtime.CreateOptions{Name: model.TaskName(task), Config: config, HostConfig: host, Networking: networking, Files: files}, nil
 }
 
-// templateNode is this node as templates see it: what its description says.
+// templateNode returns the node fields available to templates, matching the node's description.
 func (w *worker) templateNode() lifecycle.TemplateNode {
 	node := lifecycle.TemplateNode{ID: w.cfg.NodeID, Hostname: w.cfg.Hostname}
 	node.Platform.OS = "linux"
@@ -119,7 +119,7 @@ func (w *worker) templateNode() lifecycle.TemplateNode {
 	return node
 }
 
-// labels returns the container's labels; those of the system win.
+// labels returns the container's labels; system labels override the user's.
 func (w *worker) labels(task *api.Task, spec *api.ContainerSpec) map[string]string {
 	labels := maps.Clone(spec.GetLabels())
 	if labels == nil {
@@ -133,8 +133,7 @@ func (w *worker) labels(task *api.Task, spec *api.ContainerSpec) map[string]stri
 	return labels
 }
 
-// attachments returns Docker's network mode for a task's attachments, and the networks of
-// the swarm that its container is connected to besides.
+// attachments returns the Docker network mode for a task, and the swarm networks that its container also joins.
 func attachments(task *api.Task) (string, *network.NetworkingConfig, error) {
 	mode := "bridge"
 	endpoints := map[string]*network.EndpointSettings{}
@@ -165,7 +164,7 @@ func attachments(task *api.Task) (string, *network.NetworkingConfig, error) {
 	return mode, &network.NetworkingConfig{EndpointsConfig: endpoints}, nil
 }
 
-// endpoint describes one attachment with the address that the swarm gave.
+// endpoint returns the endpoint settings for one attachment, with its allocated addresses.
 func endpoint(a *api.NetworkAttachment) (*network.EndpointSettings, error) {
 	e := &network.EndpointSettings{
 		NetworkID: a.GetNetwork().GetId(), Aliases: a.GetAliases(), DriverOpts: a.GetDriverAttachmentOpts(), IPAMConfig: &network.EndpointIPAMConfig{},
@@ -214,15 +213,14 @@ func hostPorts(task *api.Task) (network.PortSet, network.PortMap, error) {
 		if addrs == nil {
 			addrs = []netip.Addr{{}}
 		}
-		for _, a := range slices.Backward(addrs) { // ::1 before 127.0.0.1, which would also take it
+		for _, a := range slices.Backward(addrs) { // ::1 before 127.0.0.1, which would also bind it
 			bindings[port] = append(bindings[port], network.PortBinding{HostIP: a, HostPort: published})
 		}
 	}
 	return exposed, bindings, nil
 }
 
-// kernelHas reports whether this node's kernel opens sockets of a protocol; asking loads
-// its module.
+// kernelHas reports whether the kernel supports a socket protocol. The check loads the protocol's module.
 func kernelHas(protocol int) bool {
 	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, protocol)
 	if err != nil {
@@ -232,7 +230,7 @@ func kernelHas(protocol int) bool {
 	return true
 }
 
-// portStatus reports the host ports that a running task really has.
+// portStatus returns the host ports actually bound for a running task.
 func portStatus(task *api.Task, c *container.InspectResponse) *api.PortStatus {
 	if c.NetworkSettings == nil || len(task.GetEndpoint().GetSpec().GetPorts()) == 0 {
 		return nil
@@ -274,7 +272,7 @@ func taskFiles(spec *api.ContainerSpec, secrets, configs map[string][]byte) ([]r
 		}
 		name := target.GetName()
 		if !path.IsAbs(name) {
-			name = path.Join(dir, name) // "../x" leads out of it, as with Docker
+			name = path.Join(dir, name) // "../x" escapes dir, as in Docker
 		}
 		files = append(files, runtime.File{Path: name, UID: uid, GID: gid, Mode: target.GetMode() & 0o7777, Data: data})
 		return nil
@@ -298,7 +296,7 @@ func taskFiles(spec *api.ContainerSpec, secrets, configs map[string][]byte) ([]r
 	return files, nil
 }
 
-// genericEnv tells the container which generic resources it got.
+// genericEnv returns the environment variables that list the task's assigned generic resources.
 func genericEnv(assigned []*api.GenericResource) []string {
 	values := map[string][]string{}
 	for _, g := range assigned {
@@ -326,7 +324,7 @@ func healthcheck(h *api.HealthConfig) *container.HealthConfig {
 	}
 }
 
-// resources returns the limits. Swap is twice the memory unless said otherwise.
+// resources returns the resource limits. By default, memory plus swap is limited to twice the memory limit.
 func resources(task *api.Task, spec *api.ContainerSpec) container.Resources {
 	var r container.Resources
 	req := task.GetSpec().GetResources()
@@ -410,7 +408,7 @@ func addPrivileges(host *container.HostConfig, p *api.Privileges) error {
 	return nil
 }
 
-// mounts converts and checks mounts; the texts are those that tasks are rejected with.
+// mounts validates and converts mounts. Its errors become the error messages of rejected tasks.
 func mounts(in []*api.Mount) ([]mount.Mount, error) {
 	var out []mount.Mount
 	for _, m := range in {
@@ -471,8 +469,8 @@ func mounts(in []*api.Mount) ([]mount.Mount, error) {
 	return out, nil
 }
 
-// entrypoint returns a task's entrypoint. One empty word removes that of the image. Without arguments, the image's
-// command then runs, which the runtime takes an empty list to mean.
+// entrypoint returns a task's entrypoint. A single empty string clears the image's entrypoint. Without arguments the
+// image's command then runs, which the runtime expresses as an empty list.
 func entrypoint(spec *api.ContainerSpec) []string {
 	if slices.Equal(spec.GetCommand(), []string{""}) && len(spec.GetArgs()) == 0 {
 		return []string{}

@@ -25,24 +25,23 @@ const (
 	keyAssigned = "assigned"
 )
 
-// Keys seal the records of the task database, which hold what services hold: names,
-// labels, environment. They are kept by others.
+// Keys provides the keys that encrypt the task database, whose records contain service names, labels and
+// environment variables.
 type Keys interface {
-	// TaskKeys returns the key to seal with and behind it others that records may be sealed
-	// with.
+	// TaskKeys returns the current key, followed by older keys that records may still be encrypted with.
 	TaskKeys() ([][]byte, error)
-	// ForgetOldTaskKey says that all records are sealed with the first of the keys.
+	// ForgetOldTaskKey discards the older keys. It is called once all records use the current key.
 	ForgetOldTaskKey() error
 }
 
-// database is what a node knows of its tasks across restarts.
+// database persists a node's tasks across restarts.
 type database struct {
 	db   *bbolt.DB
-	keys Keys  // nil leaves the records in the clear
-	lost error // why tasks of before are missing, nil otherwise
+	keys Keys  // nil leaves the records unencrypted
+	lost error // why earlier tasks were lost; nil if they were not
 }
 
-// seal returns a record as it is written.
+// seal encrypts a record for storage.
 func (d *database) seal(record []byte) ([]byte, error) {
 	if d.keys == nil {
 		return record, nil
@@ -54,8 +53,8 @@ func (d *database) seal(record []byte) ([]byte, error) {
 	return disk.Seal(keys[0], record)
 }
 
-// open returns a record that was read. One in the clear was written by Docker Engine or an
-// older Skep. fresh says that it is sealed with the key to seal with.
+// open decrypts a stored record. Unencrypted records were written by Docker Engine or an older Skep. fresh reports
+// that the record does not need re-encrypting.
 func (d *database) open(record []byte) (plain []byte, fresh bool, err error) {
 	if d.keys == nil {
 		return record, true, nil
@@ -74,16 +73,16 @@ func (d *database) open(record []byte) (plain []byte, fresh bool, err error) {
 	return plain, false, err
 }
 
-// sealed reports whether a record is a sealed one: those begin with their algorithm and a
-// ciphertext, where a task has its id and a status its time or state.
+// sealed reports whether a record is encrypted. Encrypted records begin with an algorithm and a ciphertext, whereas
+// a task begins with its ID and a status with its time or state.
 func sealed(record []byte) bool {
 	var r api.MaybeEncryptedRecord
 	return proto.Unmarshal(record, &r) == nil && len(r.ProtoReflect().GetUnknown()) == 0 &&
 		r.GetAlgorithm() == api.MaybeEncryptedRecord_SECRETBOX_SALSA20_POLY1305 && len(r.GetNonce()) == 24
 }
 
-// stale reports whether any record is in the clear or sealed with an old key. What cannot
-// be opened does not count; load reports it.
+// stale reports whether any record is unencrypted or encrypted with an old key. Records that cannot be decrypted are
+// ignored; load reports them.
 func (d *database) stale() (found bool, err error) {
 	err = d.db.View(func(tx *bbolt.Tx) error {
 		return tasksOf(tx).ForEachBucket(func(id []byte) error {
@@ -97,8 +96,8 @@ func (d *database) stale() (found bool, err error) {
 	return found, err
 }
 
-// reseal replaces a database that holds stale records by one that is sealed throughout. A
-// new file, for the pages that an old one gave up would keep what was written to them.
+// reseal re-encrypts the database with the current key if it has stale records. It writes a new file, because freed
+// pages in the old one would retain their contents.
 func (d *database) reseal(path string) error {
 	stale, err := d.stale()
 	if err != nil {
@@ -118,7 +117,7 @@ func (d *database) reseal(path string) error {
 	return err
 }
 
-// copyTo writes the tasks, sealed, to a new database.
+// copyTo writes the tasks, encrypted with the current key, to a new database.
 func (d *database) copyTo(path string) error {
 	to, err := openFile(path, nil)
 	if err != nil {
@@ -149,8 +148,8 @@ func (d *database) copyTo(path string) error {
 	return errors.Join(err, to.Close())
 }
 
-// openDatabase opens dir/tasks.db and makes it if it is missing. A damaged one is set aside,
-// as load says: the managers have the tasks.
+// openDatabase opens dir/tasks.db, creating it if needed. A corrupt file is set aside, which load reports; the
+// managers assign the tasks again.
 func openDatabase(dir string, keys Keys) (*database, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, fmt.Errorf("open task database: %w", err)
@@ -170,8 +169,8 @@ func openDatabase(dir string, keys Keys) (*database, error) {
 	return d, keys.ForgetOldTaskKey()
 }
 
-// openFile opens a task database and makes its buckets. lost is told what was set aside,
-// where somebody wants to know.
+// openFile opens a task database and creates its buckets. If a corrupt file was set aside and lost is not nil, the
+// reason is stored in *lost.
 func openFile(path string, lost *error) (*bbolt.DB, error) {
 	db, damage, err := bolt.Open(path)
 	if err != nil {
@@ -201,7 +200,7 @@ func tasksOf(tx *bbolt.Tx) *bbolt.Bucket {
 	return tx.Bucket([]byte(keyVersion)).Bucket([]byte(keyTasks))
 }
 
-// put writes tasks and their statuses, all or none.
+// put writes tasks and their statuses atomically.
 func (d *database) put(tasks ...*api.Task) error {
 	type record struct{ id, data, status []byte }
 	records := make([]record, 0, len(tasks))
@@ -256,7 +255,7 @@ func (d *database) putStatus(id string, status *api.TaskStatus) error {
 	})
 }
 
-// remove forgets a task.
+// remove deletes a task.
 func (d *database) remove(id string) error {
 	return d.db.Batch(func(tx *bbolt.Tx) error {
 		if err := tasksOf(tx).DeleteBucket([]byte(id)); err != nil && !errors.Is(err, bbolt.ErrBucketNotFound) { //nolint:staticcheck // the name is kept for compatibility
@@ -275,8 +274,8 @@ func (d *database) read(b *bbolt.Bucket, key string, into proto.Message) error {
 	return proto.Unmarshal(plain, into)
 }
 
-// load returns the tasks that are assigned, with their last status. Records that cannot
-// be read are left out and returned as errors, as is the loss of all.
+// load returns the assigned tasks with their last status. broken has an error for each unreadable record, and for
+// the loss of the whole database.
 func (d *database) load() (tasks []*api.Task, broken []error) {
 	if d.lost != nil {
 		broken = append(broken, d.lost)

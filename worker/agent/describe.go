@@ -9,8 +9,8 @@ import (
 	"github.com/skep-dev/skep/worker/runtime/docker"
 )
 
-// Describe makes the description of a node from what its runtime knows.
-// Labels, which it may change, are the engine's; generic are resources that somebody gave the node.
+// Describe builds a node description from the runtime's info. labels are the engine labels, which Describe may
+// modify; generic are the generic resources configured for the node.
 func Describe(info runtime.Info, hostname, version string, labels map[string]string, generic []*api.GenericResource, tls *api.NodeTLSInfo) *api.NodeDescription {
 	var plugins []*api.PluginDescription
 	for _, driver := range docker.LogDrivers() {

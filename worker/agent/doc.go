@@ -1,8 +1,7 @@
-// Package agent runs on every node: it keeps a session with a manager, holds the tasks
-// that the node was given in a database, and steps each through its life with a container
-// runtime.
+// Package agent runs on every node. It maintains a session with a manager, stores the node's assigned tasks in a
+// database, and drives each through its lifecycle on a container runtime.
 //
-// One loop owns each task; the session and the tasks meet only in the worker, which guards
-// its maps by a mutex. Tasks go on without a manager and outlive the process: a restarted
-// agent finds their containers by label. What to do next with a task is core/lifecycle's.
+// One goroutine owns each task. The session and the tasks share state only through the worker, whose maps are
+// guarded by a mutex. Tasks keep running without a manager and outlive the process: a restarted agent finds their
+// containers by label. core/lifecycle decides each task's next action.
 package agent

@@ -80,7 +80,7 @@ func (m *managed) lateOOM(ctx context.Context, id string) bool {
 	return err == nil && c.State.OOMKilled
 }
 
-// lastLines returns the end of a container's log; nothing if it keeps none.
+// lastLines returns the last lines of a container's log, or nil if the log cannot be read.
 func (m *managed) lastLines(ctx context.Context, id string) []string {
 	ctx, cancel := context.WithTimeout(ctx, exitLogTimeout)
 	defer cancel()

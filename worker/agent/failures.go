@@ -7,22 +7,22 @@ import (
 	"github.com/skep-dev/skep/platform/backoff"
 )
 
-// failures remembers what went wrong with images or volumes. A task that could not have one fails, so that
-// an update notices and another node may try. The next task that wants the same here waits, longer every
-// time. The zero value is ready, and may be used from any goroutine.
+// failures tracks failed image pulls or volume mounts. The task fails immediately, so that an update detects it and
+// another node can try, but later tasks that need the same image or volume back off exponentially. The zero value is
+// ready for use and safe for concurrent use.
 type failures struct {
 	lock   sync.Mutex
 	failed map[string]*failure
 }
 
-// failure is something that a task could not have.
+// failure is the backoff state of one image or volume.
 type failure struct {
 	retry *backoff.Backoff
-	until time.Time // when it may be asked for again
+	until time.Time // earliest time of the next attempt
 	err   error
 }
 
-// laterError is the error of something that is asked for again after a while.
+// laterError is an error that should be retried after a delay.
 type laterError struct {
 	after time.Duration
 	err   error
@@ -32,7 +32,7 @@ func (l *laterError) Error() string { return l.err.Error() }
 
 func (l *laterError) Unwrap() error { return l.err }
 
-// tooEarly returns an error for something that could not be had a moment ago.
+// tooEarly returns a laterError if key is still in backoff.
 func (f *failures) tooEarly(key string) error {
 	f.lock.Lock()
 	defer f.lock.Unlock()
@@ -44,10 +44,10 @@ func (f *failures) tooEarly(key string) error {
 	return nil
 }
 
-// maxFailed bounds what is remembered; more are asked for without a pause.
+// maxFailed bounds the number of tracked failures; others are retried without backoff.
 const maxFailed = 1000
 
-// note remembers an outcome.
+// note records the outcome of an attempt.
 func (f *failures) note(key string, err error) {
 	f.lock.Lock()
 	defer f.lock.Unlock()

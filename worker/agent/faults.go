@@ -42,7 +42,7 @@ type LogForwarder interface {
 	LogError(containerID string) error
 }
 
-// faults remembers since when the faults of this node exist, across sessions.
+// faults tracks this node's faults and when each began, across sessions.
 type faults struct {
 	mu           sync.Mutex
 	tasks        []*skepv1.TaskFault
@@ -62,8 +62,7 @@ func (f *faults) programmed(err error) {
 	}
 }
 
-// setTasks replaces the faults of tasks. One that was known keeps its time and its detail, so that a report is
-// sent once for it.
+// setTasks replaces the task faults. A known fault keeps its time and detail, so that it is reported only once.
 func (f *faults) setTasks(found []*skepv1.TaskFault) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -16,10 +16,10 @@ import (
 	"github.com/skep-dev/skep/worker/runtime"
 )
 
-// hooksOf returns the options of a task's service, which a container that exists was made with.
+// hooksOf returns the service options that a task's existing container was created with.
 func hooksOf(task *api.Task) *model.Options {
 	o, err := model.ReadOptions(task.GetServiceAnnotations().GetLabels())
-	if err != nil { // then the container was made by a version that knows other options
+	if err != nil { // created by a version that supports other options
 		return new(model.Options)
 	}
 	return o
@@ -27,9 +27,9 @@ func hooksOf(task *api.Task) *model.Options {
 
 func preStop(task *api.Task) []model.Hook { return hooksOf(task).PreStop }
 
-// postStart runs what the service wants done in a container that has just started. If that fails, the
-// container is stopped. A daemon that ends meanwhile begins anew, so a hook may run twice, but none does
-// once all are done: the task's status has the container's process from then on.
+// postStart runs the service's post_start hooks in a newly started container, and stops the container if one fails.
+// If the daemon restarts partway, the hooks start over, so one may run twice. They never rerun once all have
+// finished, which is recorded by the PID in the task's status.
 func (m *managed) postStart(ctx context.Context, task *api.Task, id string) error {
 	hooks := hooksOf(task).PostStart
 	if len(hooks) == 0 || m.status().GetContainer().GetPid() != 0 {
@@ -46,7 +46,7 @@ func (m *managed) postStart(ctx context.Context, task *api.Task, id string) erro
 	}
 	switch {
 	case !c.State.Running && c.State.ExitCode != 0:
-		return nil // why the program ended says more than why its hook did
+		return nil // the exit status is more informative than the hook's error
 	case failed == nil:
 		s := newStatus(m.status(), api.TaskState_STARTING, m.w.cfg.Clock())
 		s.RuntimeStatus = containerStatus(c)
@@ -60,8 +60,8 @@ func (m *managed) postStart(ctx context.Context, task *api.Task, id string) erro
 	return failed
 }
 
-// end stops a task's container. The hooks of its service come before the stop signal, and all of it happens
-// within the grace period. What went wrong with a hook is returned as a text: the container stops all the same.
+// end runs the pre_stop hooks and then signals the task's container, all within the grace period. A hook failure is
+// returned as a message in said; the container is stopped regardless.
 func (m *managed) end(ctx context.Context, task *api.Task, id string) (said string, err error) {
 	var left *time.Duration // nil is the whole grace period
 	if hooks := preStop(task); len(hooks) > 0 {
@@ -80,14 +80,14 @@ func (m *managed) end(ctx context.Context, task *api.Task, id string) (said stri
 	return said, nil
 }
 
-// beforeStop begins the grace period with the hooks, and says what went wrong with one.
+// beforeStop starts the grace period and runs the hooks. It returns the message of a hook failure, or "".
 func (m *managed) beforeStop(ctx context.Context, task *api.Task, id string, hooks []model.Hook) string {
 	grace := model.DefaultStopGrace
 	if g := task.GetSpec().GetContainer().GetStopGracePeriod(); g != nil {
 		grace = g.AsDuration()
 	}
 	m.stopBy = time.Now().Add(grace)
-	// The program must have some time for its signal, whatever the hooks do.
+	// Reserve part of the grace period for the stop signal, however long the hooks take.
 	limited, cancel := context.WithDeadline(ctx, m.stopBy.Add(-grace/5))
 	defer cancel()
 	failed := m.runHooks(limited, "pre_stop", id, hooks)
@@ -126,7 +126,7 @@ func (m *managed) runHooks(ctx context.Context, when, id string, hooks []model.H
 	return nil
 }
 
-// maxTail bounds what a task's error has of a hook's output.
+// maxTail is the maximum number of bytes of hook output in a task's error.
 const maxTail = 400
 
 // tail keeps the last bytes written to it. It may be written to from several goroutines.

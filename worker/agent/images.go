@@ -24,11 +24,11 @@ import (
 	"github.com/skep-dev/skep/worker/runtime"
 )
 
-// imagePart is how many bytes of a file of an image travel in one message.
+// imagePart is the chunk size for transferring image files, in bytes.
 const imagePart = 256 << 10
 
-// TakeImage gets an image from other nodes, by a reference with digest. With onlyKept it does so only if
-// the swarm keeps the image, and else returns NotFound. progress may be nil.
+// TakeImage copies an image from other nodes; ref must include a digest. With onlyKept, it returns NotFound unless
+// the swarm stores the image itself. progress may be nil.
 func (a *Agent) TakeImage(ctx context.Context, ref string, onlyKept bool, progress func(runtime.Progress)) error {
 	image := copies.Digest(ref)
 	return a.cfg.Engine.TakeImage(ctx, ref, func(ctx context.Context, file string, offset int64) (ocispec.Descriptor, io.ReadCloser, error) {
@@ -40,7 +40,7 @@ func (a *Agent) TakeImage(ctx context.Context, ref string, onlyKept bool, progre
 	})
 }
 
-// NeededImages returns which of some images the swarm's services need here, by their digests.
+// NeededImages returns those of the image digests that the swarm's services need on this node.
 func (a *Agent) NeededImages(ctx context.Context, digests []string) ([]string, error) {
 	a.mu.Lock()
 	conn := a.conn
@@ -51,7 +51,7 @@ func (a *Agent) NeededImages(ctx context.Context, digests []string) ([]string, e
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	resp, err := skepv1.NewImagesClient(conn).Needed(ctx, &skepv1.NeededImagesRequest{Digests: digests})
-	if status.Code(err) == codes.Unimplemented { // managers that keep no images
+	if status.Code(err) == codes.Unimplemented { // managers without image distribution
 		return nil, nil
 	}
 	return resp.GetDigests(), wire.FromStatus(err)
@@ -107,7 +107,7 @@ func (f *fileStream) Close() error {
 	return nil
 }
 
-// withOwn adds what the agent itself serves to the handlers of its node's tunnels.
+// withOwn returns the tunnel handlers in others plus the agent's own.
 func (a *Agent) withOwn(others map[string]tunnel.Handler) map[string]tunnel.Handler {
 	all := maps.Clone(others)
 	if all == nil {
@@ -117,8 +117,8 @@ func (a *Agent) withOwn(others map[string]tunnel.Handler) map[string]tunnel.Hand
 	return all
 }
 
-// ownImage describes an image that was built or loaded on this node. Those that it has from a registry are
-// what that says.
+// ownImage describes an image that was built or loaded on this node. It returns NotFound for pulled images, for
+// which the registry is authoritative.
 func (a *Agent) ownImage(ctx context.Context, name string) (*skepv1.FoundImage, error) {
 	found, pulled, err := a.cfg.Engine.LocalImage(ctx, name)
 	if err != nil {
@@ -136,7 +136,7 @@ func (a *Agent) ownImage(ctx context.Context, name string) (*skepv1.FoundImage, 
 	return out, nil
 }
 
-// serveImages answers one call of a manager for this node's images.
+// serveImages serves one ImageCall from a manager.
 func (a *Agent) serveImages(ctx context.Context, conn *tunnel.Conn) error {
 	call := new(skepv1.ImageCall)
 	if err := protodelim.UnmarshalFrom(bufio.NewReader(conn), call); err != nil {

@@ -16,8 +16,7 @@ import (
 	"github.com/skep-dev/skep/core/model"
 )
 
-// Leases ends containers whose time is over, whether a daemon runs or not. *keeper.Keeper
-// implements it and says more.
+// Leases stops containers whose lease has expired, even while no daemon runs. See *keeper.Keeper, which implements it.
 type Leases interface {
 	// Now reads the clock of the leases.
 	Now() time.Duration
@@ -27,15 +26,15 @@ type Leases interface {
 }
 
 const (
-	// leaseEvery is how often managers are asked for more time, as a part of the time given.
+	// leaseEvery is the number of renewals per lease duration.
 	leaseEvery = 10
-	// leaseAgain is the pause after a renewal that failed here, and the shortest one.
+	// leaseAgain is the delay after a local renewal failure, and the minimum interval between renewals.
 	leaseAgain = time.Second
-	// leaseIdle is the pause while no task needs a lease. One that does ends it.
+	// leaseIdle is the interval while no task needs a lease. A task that needs one interrupts the wait.
 	leaseIdle = time.Hour
 )
 
-// fence keeps the leases of this node's fenced tasks.
+// fence renews the leases of this node's fenced tasks.
 type fence struct {
 	leases Leases
 	worker *worker
@@ -43,11 +42,11 @@ type fence struct {
 	clock  func() time.Duration // the boot clock
 
 	mu      sync.Mutex
-	until   time.Duration   // what managers have granted, by clock; zero while nobody asks them
+	until   time.Duration   // expiry granted by the managers, on clock; zero while idle
 	holds   map[string]bool // containers that have a lease
 	kept    bool            // whether all fenced containers have one
 	granted chan struct{}   // closed and replaced when until has moved
-	wanted  chan struct{}   // has a value when a container has or needs its first lease
+	wanted  chan struct{}   // signaled when a container gets or needs its first lease
 }
 
 func newFence(cfg *Config, w *worker) *fence {
@@ -74,8 +73,8 @@ func (f *fence) containers() []string {
 	return ids
 }
 
-// resume finds out whether the containers that run already have their leases, as they do unless
-// what keeps them ended together with the last daemon.
+// resume checks whether the running containers still have leases. They do unless the keeper exited along with the
+// previous daemon.
 func (f *fence) resume(ctx context.Context) {
 	leases, err := f.leases.Leases(ctx)
 	if err != nil {
@@ -103,12 +102,12 @@ func (f *fence) keeps() bool {
 	return f.kept
 }
 
-// run asks the manager of a session for time as long as there are fenced tasks.
+// run renews the lease with the session's manager while there are fenced tasks.
 func (f *fence) run(ctx context.Context, conn grpc.ClientConnInterface, session string, changed func()) error {
 	client := skepv1.NewPresenceClient(conn)
 	for {
 		wait, err := f.extend(ctx, client, session, changed)
-		if status.Code(err) == codes.Unimplemented { // a Docker manager replaces without asking
+		if status.Code(err) == codes.Unimplemented { // Docker managers do not support leases
 			<-ctx.Done()
 			return ctx.Err()
 		}
@@ -127,8 +126,8 @@ func (f *fence) run(ctx context.Context, conn grpc.ClientConnInterface, session 
 	}
 }
 
-// extend asks for more time if there is a lease or need for one, and returns when to look again.
-// It calls changed once managers may rely on the leases.
+// extend renews the lease if one is held or needed, and returns the delay until the next renewal. It calls changed
+// when the managers can begin to rely on the leases.
 func (f *fence) extend(ctx context.Context, client skepv1.PresenceClient, session string, changed func()) (time.Duration, error) {
 	ids, kept := f.containers(), f.keeps()
 	f.mu.Lock()
@@ -140,7 +139,7 @@ func (f *fence) extend(ctx context.Context, client skepv1.PresenceClient, sessio
 	if idle {
 		return leaseIdle, nil
 	}
-	// Before the call: the manager counts from its answer, and so ends later.
+	// Read the clock before the call. The manager counts from its response, so the lease expires here first.
 	asked := f.clock()
 	call, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
@@ -159,7 +158,7 @@ func (f *fence) extend(ctx context.Context, client skepv1.PresenceClient, sessio
 	return max(leaseAgain, lease/leaseEvery), nil
 }
 
-// renew moves the end of all leases, and forgets those of containers that ended.
+// renew extends all leases to until, and releases those of containers that have exited.
 func (f *fence) renew(ctx context.Context, until time.Duration, ids []string) error {
 	if len(ids) > 0 {
 		if err := f.leases.Renew(ctx, until, ids...); err != nil {
@@ -187,8 +186,8 @@ func (f *fence) renew(ctx context.Context, until time.Duration, ids []string) er
 	return f.leases.Release(ctx, ended...)
 }
 
-// begin gives a task's container its first lease, if the task is fenced. It waits until a manager has
-// granted time, as a fenced task must not start on a node that none hears.
+// begin gives a fenced task's container its first lease. It waits for a manager to grant one, because a fenced task
+// must not start on a node that is cut off from the managers.
 func (f *fence) begin(ctx context.Context, task *api.Task, id string) error {
 	if f == nil || !fenced(task) {
 		return nil
@@ -204,7 +203,7 @@ func (f *fence) begin(ctx context.Context, task *api.Task, id string) error {
 			f.mu.Lock()
 			f.holds[id] = true
 			f.mu.Unlock()
-			f.want() // little of that time may be left
+			f.want() // the current lease may be about to expire
 			return nil
 		}
 		f.want()
@@ -216,10 +215,10 @@ func (f *fence) begin(ctx context.Context, task *api.Task, id string) error {
 	}
 }
 
-// want has a manager asked for time soon.
+// want triggers a lease renewal.
 func (f *fence) want() {
 	select {
 	case f.wanted <- struct{}{}:
-	default: // it is about to be
+	default: // already triggered
 	}
 }

@@ -10,10 +10,10 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 )
 
-// Leave tells the managers that this node's daemon stops on purpose, and whether its containers
-// stop as well. If they run on, the managers replace none of them while they expect the daemon
-// back. The agent opens no further session: Run's context is to end next. Without a session there
-// is nobody to tell, and with Docker's managers no way to; both are no error.
+// Leave notifies the managers of a planned daemon shutdown, and of whether the containers stop too. If they keep
+// running, the managers do not replace them while waiting for the daemon to return. The agent opens no further
+// sessions; the caller should cancel Run's context next. Leave returns nil if there is no session or the managers
+// are Docker's, which do not support the call.
 func (a *Agent) Leave(ctx context.Context, containersStop bool) error {
 	a.mu.Lock()
 	conn, id := a.conn, a.id
@@ -24,7 +24,7 @@ func (a *Agent) Leave(ctx context.Context, containersStop bool) error {
 		a.mu.Unlock()
 		return nil
 	}
-	// The manager ends the session before it answers.
+	// The manager ends the session before it responds.
 	a.telling.Add(1)
 	defer a.telling.Done()
 	a.mu.Unlock()
@@ -35,7 +35,7 @@ func (a *Agent) Leave(ctx context.Context, containersStop bool) error {
 	return nil
 }
 
-// left reports whether the managers were told that this node leaves.
+// left reports whether Leave was called.
 func (a *Agent) left() bool {
 	select {
 	case <-a.leaving:

@@ -26,13 +26,13 @@ import (
 const (
 	// logHold is how long a new line waits for older ones of other tasks.
 	logHold = 100 * time.Millisecond
-	// logBeat is how often a node says that it still looks, when it has nothing else to say.
+	// logBeat is the keepalive interval of an idle log stream.
 	logBeat = time.Second
-	// logProgress is how often a reader says how far it is while it finds nothing.
+	// logProgress is how often a reader reports its position while it finds no matching lines.
 	logProgress = 250 * time.Millisecond
 )
 
-// serveLogs answers one LogQuery of a manager.
+// serveLogs serves one LogQuery from a manager.
 func (a *Agent) serveLogs(ctx context.Context, conn *tunnel.Conn) error {
 	q := new(skepv1.LogQuery)
 	if err := protodelim.UnmarshalFrom(bufio.NewReader(conn), q); err != nil {
@@ -53,7 +53,7 @@ func (a *Agent) serveLogs(ctx context.Context, conn *tunnel.Conn) error {
 	return r.merger.Run(ctx, func(lines *skepv1.LogLines) error { return sendLines(out, lines) })
 }
 
-// sendLines writes a message behind its length.
+// sendLines writes a length-prefixed message.
 func sendLines(out io.Writer, lines *skepv1.LogLines) error {
 	var b bytes.Buffer
 	if _, err := protodelim.MarshalTo(&b, lines); err != nil {
@@ -71,7 +71,7 @@ type lineReader struct {
 	merger *logflow.Merger
 }
 
-// tasks adds a source for each task of the query; with follow also for those to come.
+// tasks adds a source for each task that the query selects and, with follow, for tasks that start later.
 func (r *lineReader) tasks(ctx context.Context, tell logflow.Tell) error {
 	selector := &api.LogSelector{ServiceIds: r.query.GetServiceIds(), TaskIds: r.query.GetTaskIds()}
 	if r.query.GetAll() {
@@ -104,7 +104,7 @@ func (r *lineReader) tasks(ctx context.Context, tell logflow.Tell) error {
 	}
 }
 
-// settled reports whether each task that is selected by itself is being read, or ended without a container.
+// settled reports whether every task selected by ID is being read or ended without a container.
 func settled(s *api.LogSelector, tasks []*managed, began map[string]bool) bool {
 	n := 0
 	for _, m := range tasks {
@@ -116,7 +116,8 @@ func settled(s *api.LogSelector, tasks []*managed, began map[string]bool) bool {
 	return n == len(s.GetTaskIds())
 }
 
-// source reads the log of one task. Of a task that began later all is new, whatever the query's tail.
+// source returns the source for one task's log. tail is false for tasks that started after the query, which are read
+// from the beginning.
 func (r *lineReader) source(task *api.Task, tail bool) logflow.Source {
 	t := &taskLog{
 		lineReader: r, task: task, lines: make(chan *skepv1.LogLines, logBatch/4), told: time.Now(),
@@ -150,14 +151,14 @@ type taskLog struct {
 	task   *api.Task
 	filter logs.Filter
 	lines  chan *skepv1.LogLines
-	place  runtime.LogPlace // behind the last line that was read
-	// earlier is how many of the next lines that are found are older than the last ones that were asked for.
+	place  runtime.LogPlace // position after the last line read
+	// earlier is the number of upcoming matches to skip because they precede the requested tail.
 	earlier int
 	any     bool // a line was sent
 	told    time.Time
 }
 
-// gather adds to a message what came meanwhile.
+// gather appends queued messages to m without blocking.
 func (t *taskLog) gather(m *skepv1.LogLines) *skepv1.LogLines {
 	for size := proto.Size(m); len(m.GetLines()) < logBatch && size < longestLine; {
 		select {
@@ -194,7 +195,7 @@ func (t *taskLog) read(ctx context.Context, tail bool) error {
 		}
 		t.place = from
 	}
-	// First what there is, so that others know when this is all.
+	// Read the existing lines first, so that the end of the backlog can be signaled.
 	if err := t.pass(ctx, runtime.LogOptions{From: from, Tail: last}, t.next(ctx)); err != nil {
 		return err
 	}
@@ -219,7 +220,7 @@ func (t *taskLog) read(ctx context.Context, tail bool) error {
 	return err
 }
 
-// start returns where the last lines begin: as a place, or as a number of lines from the end.
+// start returns where the requested tail begins, either as a position or as a number of lines from the end.
 func (t *taskLog) start(ctx context.Context, tail int) (from runtime.LogPlace, last int, err error) {
 	if tail > 0 && t.find == nil && t.query.GetUntil() == nil && t.query.GetStdout() && t.query.GetStderr() && !t.endsWithLongLines(ctx, tail) {
 		return from, tail, nil // the engine counts lines faster
@@ -229,7 +230,7 @@ func (t *taskLog) start(ctx context.Context, tail int) (from runtime.LogPlace, l
 		ends.Next(tail > 0 && t.found(l), l.Place)
 		return nil
 	}
-	if tail == 0 { // the last line tells where the end is, whoever wrote it
+	if tail == 0 { // the last line of either stream gives the end position
 		err = t.agent.cfg.Engine.Logs(ctx, t.container(), runtime.LogOptions{Stdout: true, Stderr: true, Tail: 1}, look)
 	} else {
 		err = t.pass(ctx, runtime.LogOptions{Tail: -1}, look)
@@ -260,13 +261,13 @@ func (t *taskLog) endsWithLongLines(ctx context.Context, n int) (long bool) {
 	return long
 }
 
-// found reports whether a line is one that was asked for.
+// found reports whether a line matches the query.
 func (t *taskLog) found(l runtime.LogLine) bool {
 	since, until := t.query.GetSince(), t.query.GetUntil()
 	return (since == nil || !l.Time.Before(since.AsTime())) && (until == nil || !l.Time.After(until.AsTime())) && t.find.In(l.Data)
 }
 
-// next returns what takes each line.
+// next returns the callback that filters and sends each line.
 func (t *taskLog) next(ctx context.Context) func(runtime.LogLine) error {
 	return func(l runtime.LogLine) error {
 		t.place = l.Place

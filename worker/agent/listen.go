@@ -16,27 +16,26 @@ import (
 )
 
 const (
-	// lookFirst and lookLast are the pauses between looks at a task that is to listen: they
-	// double, since most listen at once and a few never do.
+	// lookFirst and lookLast bound the interval for polling a task's listening sockets. It doubles, because most
+	// tasks listen immediately and a few never do.
 	lookFirst = 5 * time.Millisecond
 	lookLast  = 100 * time.Millisecond
 )
 
-// listening waits, for a bounded time, until a task that others are led to listens, or has
-// ended. Its state tells managers that they may lead there and stop the task that it
-// replaces, or the next one of an update, so it is the state that waits.
+// listening waits, with a timeout, until a load-balanced task listens on its ports or exits. This delays the RUNNING
+// state, on which the managers route traffic to the task, stop the task it replaces and continue an update.
 func (m *managed) listening(ctx context.Context, task *api.Task, c *container.InspectResponse, exit <-chan runtime.WaitResult) (*container.InspectResponse, error) {
 	expected := lifecycle.Expected(task, exposed(c))
 	started, err := time.Parse(time.RFC3339Nano, c.State.StartedAt)
 	if m.w.cfg.Networks == nil || !spansNodes(task) || expected.None() || err != nil {
 		return c, nil
 	}
-	late := time.NewTimer(min(time.Until(started.Add(lifecycle.ListenWait)), lifecycle.ListenWait)) // clocks are set
+	late := time.NewTimer(min(time.Until(started.Add(lifecycle.ListenWait)), lifecycle.ListenWait)) // the wall clock may have been changed
 	defer late.Stop()
 	poll := backoff.New(backoff.Policy{First: lookFirst, Max: lookLast})
 	for {
 		sockets, err := m.w.cfg.Networks.Listening(c.ID)
-		if err != nil { // of a container that ended, or on a kernel that does not tell
+		if err != nil { // the container exited, or the kernel does not list sockets
 			m.log.Debug("cannot see whether the task listens", slog.Any("error", err))
 			return m.w.cfg.Engine.Inspect(ctx, c.ID)
 		}
@@ -56,7 +55,7 @@ func (m *managed) listening(ctx context.Context, task *api.Task, c *container.In
 	}
 }
 
-// exposed are the ports that a container's image and configuration expose.
+// exposed returns the ports that a container's image and configuration expose.
 func exposed(c *container.InspectResponse) []lifecycle.Port {
 	if c.Config == nil {
 		return nil

@@ -21,7 +21,7 @@ import (
 )
 
 const (
-	// logBatch and logDelay bound how many lines, and for how long, are gathered.
+	// logBatch and logDelay are the maximum size and delay of a batch of lines.
 	logBatch = 256
 	logDelay = 50 * time.Millisecond
 )
@@ -68,9 +68,9 @@ func (a *Agent) logs(ctx context.Context, conn grpc.ClientConnInterface) error {
 	}
 }
 
-// openPublisher opens a stream to publish logs on. Docker's managers end it without the
-// response that the protocol has, which is an error to a client of a method with one; as a
-// stream of responses it is an end like any other.
+// openPublisher opens a PublishLogs stream. Docker managers close it without the response that the protocol
+// specifies, which gRPC treats as an error for a client-streaming method. Declaring the stream bidirectional turns
+// that into a normal EOF.
 func openPublisher(ctx context.Context, conn grpc.ClientConnInterface) (grpc.ClientStreamingClient[api.PublishLogsMessage, api.PublishLogsResponse], error) {
 	desc := &grpc.StreamDesc{StreamName: "PublishLogs", ClientStreams: true, ServerStreams: true}
 	stream, err := conn.NewStream(ctx, desc, api.LogBroker_PublishLogs_FullMethodName)
@@ -108,8 +108,8 @@ func (a *Agent) publish(ctx context.Context, conn grpc.ClientConnInterface, sub 
 	return err
 }
 
-// readAll starts a reader for each selected task; with follow also for those to come. None come if
-// tasks are named and all of them are here.
+// readAll starts a reader for each selected task and, with follow, for tasks that start later. It returns early if
+// the selector names only tasks and all of them are being read.
 func (a *Agent) readAll(ctx context.Context, sub *api.SubscriptionMessage, readers *sync.WaitGroup, lines chan<- *api.LogMessage) {
 	began := map[string]bool{}
 	for {

@@ -2,7 +2,7 @@ package agent
 
 import "github.com/skep-dev/skep/worker/runtime"
 
-// longestLine is the size at which a log line is passed on although it continues.
+// longestLine is the size at which an incomplete log line is emitted anyway.
 const longestLine = 1 << 20
 
 // lineJoiner joins the entries in which the engine stores a long line. A joined line has the time and place of its last

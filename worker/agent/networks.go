@@ -18,43 +18,43 @@ import (
 	"github.com/skep-dev/skep/core/model"
 )
 
-// Networks makes this node's kernel match what the swarm says of its networks.
+// Networks reconciles this node's kernel with the desired state of the swarm's networks.
 type Networks interface {
-	// Apply takes an update over and returns nil when the kernel matches it. Updates come in
-	// order, from one goroutine; one without content only has the kernel checked.
+	// Apply applies an update and returns nil once the kernel matches it. Updates arrive in order from one goroutine;
+	// an empty update only triggers reconciliation.
 	Apply(ctx context.Context, u *skepv1.NetworkUpdate) error
-	// Digest is netplan.Digest of what the updates told.
+	// Digest returns the netplan.Digest of the state received in updates.
 	Digest() []byte
-	// Refused returns what network policies refused lately.
+	// Refused returns the connections that network policies recently denied.
 	Refused(ctx context.Context) ([]*skepv1.RefusedConnection, error)
-	// Examine compares the kernel with it, mends what differs and tells each difference.
+	// Examine compares the kernel with the desired state, repairs any differences and returns them.
 	Examine(ctx context.Context) ([]*skepv1.NetworkDifference, error)
-	// Repairs counts the differences mended since the process began.
+	// Repairs returns the number of differences repaired since the process started.
 	Repairs() uint64
-	// Listening returns the sockets of a running container, in a namespace of its own, that
-	// take what comes from others.
+	// Listening returns the externally reachable listening sockets of a running container that has its own network
+	// namespace.
 	Listening(containerID string) ([]lifecycle.Socket, error)
 }
 
 const (
-	// withdrawWait bounds how long a task that is to stop runs on for other nodes to lead
-	// their connections elsewhere. It is enough for most daemons that restart.
+	// withdrawWait is the longest a stopping task keeps running while other nodes stop routing traffic to it. It
+	// covers most daemon restarts.
 	withdrawWait = 15 * time.Second
-	// enginesWait is how long Docker Engines, which report nothing, have to hear by gossip that
-	// a task is to stop. It is as long as they give each other.
+	// enginesWait is the time allowed for Docker Engines, which send no acknowledgement, to learn by gossip that a
+	// task is stopping. It is the delay that they use among themselves.
 	enginesWait = 2 * time.Second
-	// lingerWait is how much longer than all nodes lead there a task runs, for the connections
-	// that were led to it last to bring their requests: servers that are told to stop drop those
-	// that have not. It is enough for TLS over a long way, and little beside a container's start.
+	// lingerWait is how long a task keeps running after all nodes have stopped routing to it, so that the last
+	// connections can deliver their requests: servers drop connections without a request when they shut down. It
+	// covers a TLS handshake over a high-latency link and is short compared with a container's start.
 	lingerWait = 300 * time.Millisecond
-	// programAgain is the pause before an update that failed is tried again.
+	// programAgain is the delay before a failed update is retried.
 	programAgain = time.Second
-	// repairsEvery is how often differences that the node mended by itself are reported.
+	// repairsEvery is how often the node's automatic repairs are reported.
 	repairsEvery = 10 * time.Second
 )
 
-// networks applies what the manager says of networks and reports what was programmed. A
-// manager that does not know the service (Docker's) has no such networks for this node.
+// networks applies the manager's network updates and reports what was programmed. A manager that does not implement
+// the service, such as Docker's, has no overlay networks for this node.
 func (a *Agent) networks(ctx context.Context, conn grpc.ClientConnInterface, session string) error {
 	client := skepv1.NewNetworksClient(conn)
 	stream, err := client.Watch(ctx, &skepv1.WatchNetworksRequest{SessionId: session})
@@ -171,8 +171,7 @@ func (a *Agent) answerCheck(ctx context.Context, client skepv1.NetworksClient, a
 	}
 }
 
-// withdraw notes the tasks that no node of Skep's leads connections to any longer. A complete
-// update names all of them.
+// withdraw records the tasks that Skep nodes have stopped routing traffic to. A complete update lists all of them.
 func (w *worker) withdraw(u *skepv1.NetworkUpdate) {
 	if len(u.GetWithdrawn()) == 0 && u.GetNode() == nil && !u.GetComplete() {
 		return
@@ -191,8 +190,8 @@ func (w *worker) withdraw(u *skepv1.NetworkUpdate) {
 	w.notify()
 }
 
-// awaitWithdrawal waits until a task may be stopped without anybody losing a request, for a
-// bounded time: a swarm without leader must not keep a task from stopping.
+// awaitWithdrawal waits until a task can be stopped without dropping requests. It times out, because a swarm without
+// a leader must not prevent a task from stopping.
 func (w *worker) awaitWithdrawal(ctx context.Context, task *api.Task) {
 	if w.cfg.Networks == nil || !spansNodes(task) {
 		return
@@ -229,22 +228,22 @@ func (w *worker) awaitWithdrawal(ctx context.Context, task *api.Task) {
 	}
 }
 
-// sharedWithEngines reports whether Docker Engines may lead connections to a task.
+// sharedWithEngines reports whether Docker Engines may route traffic to a task.
 func sharedWithEngines(task *api.Task) bool {
 	return slices.ContainsFunc(task.GetNetworks(), func(a *api.NetworkAttachment) bool {
 		return model.Overlay(a.GetNetwork()) && model.Unshared(a.GetNetwork()) == ""
 	})
 }
 
-// overlays is what the agent knows of its swarm's overlay networks.
+// overlays identifies which implementation controls the swarm's overlay networks.
 type overlays int
 
 const (
-	// overlaysUnknown is so until a manager has answered.
+	// overlaysUnknown means that no manager has responded yet.
 	overlaysUnknown overlays = iota
-	// overlaysServed are Skep's: the managers say what the networks hold.
+	// overlaysServed means that Skep managers distribute the network state.
 	overlaysServed
-	// overlaysForeign are Docker Engine's, which learn that from each other.
+	// overlaysForeign means that Docker Engines exchange the network state by gossip.
 	overlaysForeign
 )
 
@@ -264,8 +263,8 @@ func (w *worker) foreign() bool {
 	return w.overlays == overlaysForeign
 }
 
-// checkOverlays refuses a task of an overlay network that this node cannot take part in.
-// It waits until the managers are known.
+// checkOverlays rejects a task on an overlay network that this node cannot join. It waits until it is known whether
+// the managers run Skep.
 func (w *worker) checkOverlays(ctx context.Context, task *api.Task) error {
 	if w.cfg.Networks == nil || !spansNodes(task) {
 		return nil

@@ -10,13 +10,13 @@ import (
 	"github.com/skep-dev/skep/core/model"
 )
 
-// ofNode reports whether a network of the swarm is one that each node makes by itself, as those of Docker's drivers
-// bridge, macvlan and ipvlan are. Its containers reach those on their node, and what the driver leads to.
+// ofNode reports whether a swarm network is node-local, as with Docker's bridge, macvlan and ipvlan drivers. Each
+// node creates its own instance, whose containers reach each other and whatever the driver connects them to.
 func ofNode(n *api.Network) bool {
 	return slices.Contains(model.NodeDrivers(), n.GetDriverState().GetName()) && !model.PredefinedNetwork(n.GetSpec().GetAnnotations().GetName())
 }
 
-// made returns how to make this node's part of a network, as its tasks have it; nil if there is none to make.
+// made returns the request that creates this node's instance of a node-local network used by its tasks, or nil.
 func (t *Attachments) made(id string) *network.CreateRequest {
 	t.mu.Lock()
 	a := t.agent
@@ -27,7 +27,7 @@ func (t *Attachments) made(id string) *network.CreateRequest {
 	return a.worker.nodeNetwork(id)
 }
 
-// nodeNetwork finds a network among those of the services' tasks here, which all know it alike.
+// nodeNetwork looks up a node-local network among this node's service tasks, which all have the same spec for it.
 func (w *worker) nodeNetwork(id string) *network.CreateRequest {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -45,7 +45,7 @@ func (w *worker) nodeNetwork(id string) *network.CreateRequest {
 	return nil
 }
 
-// nodeNetwork returns the request by which a person would make the network on one node.
+// nodeNetwork returns the request that a user would send to create the network on one node.
 func nodeNetwork(spec *api.NetworkSpec) *network.CreateRequest {
 	six := spec.GetIpv6Enabled()
 	req := &network.CreateRequest{
@@ -59,7 +59,7 @@ func nodeNetwork(spec *api.NetworkSpec) *network.CreateRequest {
 	req.IPAM = new(network.IPAM)
 	for _, c := range spec.GetIpam().GetConfigs() {
 		one := network.IPAMConfig{}
-		one.Subnet, _ = netip.ParsePrefix(c.GetSubnet()) // the managers have checked them; none is none
+		one.Subnet, _ = netip.ParsePrefix(c.GetSubnet()) // validated by the managers; empty yields the zero value
 		one.IPRange, _ = netip.ParsePrefix(c.GetRange())
 		one.Gateway, _ = netip.ParseAddr(c.GetGateway())
 		req.IPAM.Config = append(req.IPAM.Config, one)

@@ -13,7 +13,7 @@ import (
 	"github.com/skep-dev/skep/core/model"
 )
 
-// addOptions gives a task's container what the labels of its service ask for.
+// addOptions applies the container options in the labels of a task's service.
 func addOptions(config *container.Config, host *container.HostConfig, task *api.Task) error {
 	o, err := model.ReadOptions(task.GetServiceAnnotations().GetLabels())
 	if err != nil {
@@ -41,8 +41,8 @@ func addOptions(config *container.Config, host *container.HostConfig, task *api.
 	return nil
 }
 
-// addMAC gives a task the MAC address that its service wants in the node's own network, which all tasks are in
-// but those of the networks host and none. In networks of the swarm it follows from the IP address.
+// addMAC sets the MAC address that the service requests on the node's default bridge, which all tasks join except
+// those on the host and none networks. On swarm networks, the MAC address is derived from the IP address.
 func addMAC(networking *network.NetworkingConfig, mode string, task *api.Task) (*network.NetworkingConfig, error) {
 	o, err := model.ReadOptions(task.GetServiceAnnotations().GetLabels())
 	if err != nil || o.MAC == "" || mode != "bridge" {

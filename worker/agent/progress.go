@@ -15,13 +15,13 @@ import (
 	"github.com/skep-dev/skep/worker/runtime"
 )
 
-// How often a task says how far the download of its image is. Each time costs the managers a write.
+// Intervals between a task's reports of image pull progress. Each report costs the managers a write.
 const (
 	firstProgress = 5 * time.Second
 	nextProgress  = 15 * time.Second
 )
 
-// telling is an engine whose downloads tell how far they are.
+// telling is a Puller that reports the progress of its pulls.
 type telling struct {
 	Puller
 
@@ -40,15 +40,15 @@ func (e telling) Pull(ctx context.Context, ref, platform string, auth *registry.
 	})
 }
 
-// counter returns a function that adds up the progress of one transfer and reports it from time to time, behind a
-// prefix. Any goroutine may call it.
+// counter returns a function that sums the progress of one transfer and reports it periodically, with a prefix. The
+// function is safe for concurrent use.
 func (e telling) counter(ctx context.Context, prefix string) func(runtime.Progress) {
 	var mu sync.Mutex
 	parts, next := map[string]runtime.Progress{}, e.now().Add(firstProgress)
 	return func(p runtime.Progress) {
 		mu.Lock()
 		defer mu.Unlock()
-		if p.Total == 0 { // a layer that is complete, or a line about the whole
+		if p.Total == 0 { // a completed layer, or a status line for the whole image
 			p.Current, p.Total = parts[p.ID].Total, parts[p.ID].Total
 		}
 		parts[p.ID] = p
@@ -74,7 +74,7 @@ func (f *countingFile) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// downloaded says how much there is of an image whose layers have begun to come.
+// downloaded formats the progress of the layers whose download has started.
 func downloaded(parts map[string]runtime.Progress) string {
 	var have, all int64
 	for _, p := range parts {
@@ -86,10 +86,10 @@ func downloaded(parts map[string]runtime.Progress) string {
 	return fmt.Sprintf("%s of %s of the image are here", units.HumanSize(float64(have)), units.HumanSize(float64(all)))
 }
 
-// tellProgress has the task say how far its preparation is.
+// tellProgress adds a progress message to the task's status.
 func (m *managed) tellProgress(text string) {
 	now := m.status()
-	s := proto.CloneOf(now) // with its time: it is preparing since then
+	s := proto.CloneOf(now) // keep the timestamp: the state has not changed
 	s.Message = lifecycle.Message(now.GetState()) + ": " + text
 	m.record(s)
 }

@@ -20,24 +20,24 @@ import (
 	"github.com/skep-dev/skep/worker/runtime"
 )
 
-// Puller is the part of an engine that gets images.
+// Puller is the part of an engine that pulls images.
 type Puller interface {
 	Pull(ctx context.Context, ref, platform string, auth *registry.AuthConfig, progress func(runtime.Progress)) error
 	InspectImage(ctx context.Context, ref string) (*image.InspectResponse, error)
 }
 
-// offlinePull bounds how long a registry may take to answer for an image that is here already, or that
-// another node may have. The download that may follow takes as long as it takes.
+// offlinePull is the timeout for a registry's first response when the image is already local or another node may
+// have it. The download itself has no timeout.
 const offlinePull = 15 * time.Second
 
-// pullsAtOnce bounds the images that are asked for at one time.
+// pullsAtOnce is the maximum number of concurrent pulls.
 const pullsAtOnce = 8
 
-// pulls gets the images of a node's tasks. It remembers what could not be got: the next task of a
-// slot wants the same image, a few seconds later.
+// pulls fetches the images of a node's tasks. It tracks failures, because the slot's next task requests the same
+// image a few seconds later.
 type pulls struct {
-	slots chan struct{} // one for each image that is asked for; others wait
-	// swarm gets an image from other nodes, or only if the swarm keeps it. Nil if there are none.
+	slots chan struct{} // semaphore that limits concurrent pulls
+	// swarm copies an image from other nodes, as Agent.TakeImage does. It may be nil.
 	swarm func(ctx context.Context, ref string, onlyKept bool, progress func(runtime.Progress)) error
 
 	failures
@@ -49,10 +49,10 @@ func newPulls() *pulls {
 	return &pulls{slots: make(chan struct{}, pullsAtOnce)}
 }
 
-// pull makes a task's image available. A reference with digest is fetched only if it is
-// not here, once for all tasks that wait for it. A tag is looked up each time, and the local image serves
-// if no registry answers; if there is none, the failure of the pull is the error.
-// copied, which may be nil, gets the progress of a copy from another node.
+// pull makes a task's image available. A reference with a digest is fetched only if missing, and once for all tasks
+// that wait for it. A tag is resolved every time, falling back to the local image if the registry does not respond;
+// without a local image, the pull error is returned. copied, which may be nil, receives the progress of a copy from
+// another node.
 func (p *pulls) pull(ctx context.Context, engine Puller, spec *api.ContainerSpec, copied func(runtime.Progress), log *slog.Logger) error {
 	ref := spec.GetImage()
 	pinned := strings.Contains(ref, "@")
@@ -104,7 +104,7 @@ func imageSpecs(c *api.ContainerSpec) []*api.ContainerSpec {
 	return out
 }
 
-// has reports whether an image is here.
+// has reports whether an image is present locally.
 func has(ctx context.Context, engine Puller, ref string) (bool, error) {
 	_, err := engine.InspectImage(ctx, ref)
 	if model.KindOf(err) == model.NotFound {
@@ -113,16 +113,16 @@ func has(ctx context.Context, engine Puller, ref string) (bool, error) {
 	return err == nil, err
 }
 
-// fromAnywhere fetches an image that is pinned by its digest, so that it does not matter who gives it. What
-// the swarm keeps is in no registry, as far as anybody knows. For all other images the registry comes
-// first, and a node that has the image serves if the registry fails or does not answer.
+// fromAnywhere fetches an image that is pinned by digest, so any source will do. Images that the swarm stores are
+// assumed to be in no registry and are copied from other nodes. For other images it tries the registry first, and
+// falls back to another node if the registry fails or times out.
 func (p *pulls) fromAnywhere(ctx context.Context, engine Puller, spec *api.ContainerSpec, copied func(runtime.Progress), log *slog.Logger) error {
 	ref, key := spec.GetImage(), pullKey(spec)
 	kept := p.swarm(ctx, ref, true, copied)
 	switch model.KindOf(kept) {
-	case model.Unavailable: // it is kept, but not to be had: somebody may have pushed it meanwhile
+	case model.Unavailable: // stored but unavailable; it may have been pushed since
 	case model.NotFound, model.Unimplemented, model.Denied:
-		kept = nil // it is not kept, or by managers that do not keep any
+		kept = nil // not stored, or the managers do not store images
 	default: // nil, or the copying failed
 		return kept
 	}
@@ -150,10 +150,10 @@ func (p *pulls) fromAnywhere(ctx context.Context, engine Puller, spec *api.Conta
 	case failure != nil:
 		return failure
 	}
-	return p.fromRegistry(ctx, engine, spec) // it is slow, and nobody else has the image
+	return p.fromRegistry(ctx, engine, spec) // the registry is slow, but no other node has the image
 }
 
-// fromRegistry fetches an image, unless that failed a moment ago.
+// fromRegistry pulls an image, unless it is in backoff after a failure.
 func (p *pulls) fromRegistry(ctx context.Context, engine Puller, spec *api.ContainerSpec) error {
 	key := pullKey(spec)
 	if err := p.tooEarly(key); err != nil {
@@ -168,13 +168,13 @@ func (p *pulls) fromRegistry(ctx context.Context, engine Puller, spec *api.Conta
 	return err
 }
 
-// pullKey is what a failure is remembered by: with other credentials an image may be there.
+// pullKey returns the key for tracking pull failures. It includes the credentials, because others may succeed.
 func pullKey(spec *api.ContainerSpec) string {
 	return spec.GetImage() + " " + spec.GetPullOptions().GetRegistryAuth()
 }
 
-// refresh looks whether a tag means another image by now. Once the registry has answered, the image
-// that it has is the one asked for: a download that fails is an error.
+// refresh pulls a tag in case it now refers to a different image. Once the registry has responded, its image is
+// authoritative, and a failed download is an error.
 func refresh(ctx context.Context, engine Puller, spec *api.ContainerSpec, log *slog.Logger) error {
 	answered, err := ask(ctx, engine, spec)
 	switch {
@@ -192,15 +192,15 @@ func refresh(ctx context.Context, engine Puller, spec *api.ContainerSpec, log *s
 // errSilent is the error of a registry that did not answer in time.
 var errSilent = model.Errorf(model.Unavailable, "the registry does not answer")
 
-// ask fetches an image from a registry that may be silent for a while only. answered tells whether it had
-// begun to send.
+// ask pulls an image, with a timeout of offlinePull for the registry's first response. answered reports whether the
+// registry had started to send.
 func ask(ctx context.Context, engine Puller, spec *api.ContainerSpec) (answered bool, err error) {
 	call, cancel := context.WithCancel(ctx)
 	defer cancel()
 	silence := time.AfterFunc(offlinePull, cancel)
 	defer silence.Stop()
 	err = engine.Pull(call, spec.GetImage(), "", decodeAuth(spec.GetPullOptions().GetRegistryAuth()), func(runtime.Progress) {
-		if !answered { // calls follow one another
+		if !answered { // calls are sequential
 			answered = silence.Stop()
 		}
 	})
@@ -210,9 +210,9 @@ func ask(ctx context.Context, engine Puller, spec *api.ContainerSpec) (answered 
 	return answered, err
 }
 
-// pullError says why an image cannot be got. The reason comes first: clients show the beginning.
-// Most are final, whatever they were: the next task of the slot tries again, as the restart policy
-// says, and an update sees that this one failed. A registry that limits requests is waited for.
+// pullError describes a failed pull, with the reason first because clients truncate messages. Most failures are
+// fatal to the task, whatever their kind: the restart policy retries with the slot's next task, and an update detects
+// the failure. Only rate limiting by the registry is retried.
 func pullError(ref string, err error) error {
 	if err == nil {
 		return nil
@@ -234,7 +234,7 @@ func pullError(ref string, err error) error {
 	return &model.Error{Kind: kind, Text: reason + ": " + ref + ": " + err.Error()}
 }
 
-// decodeAuth reads a registry credential; what cannot be read means anonymous.
+// decodeAuth decodes registry credentials. It returns nil, meaning anonymous, if they are malformed.
 func decodeAuth(text string) *registry.AuthConfig {
 	if text == "" {
 		return nil
@@ -252,5 +252,5 @@ func decodeAuth(text string) *registry.AuthConfig {
 	return auth
 }
 
-// fileMode turns Go's file mode bits, as the wire has them, into an [os.FileMode].
+// fileMode converts Go file mode bits, as sent on the wire, to an [os.FileMode].
 func fileMode(bits uint32) os.FileMode { return os.FileMode(bits) }

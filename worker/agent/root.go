@@ -6,8 +6,9 @@ import (
 	"github.com/skep-dev/skep/core/policy"
 )
 
-// rootRule returns what is done about a task's container that would start as root, nil if no rule is about
-// that. It fails if that was refused a moment ago: the next task of the slot has the same image.
+// rootRule returns the callback that enforces the no-root policy when a task's container would run as root, or nil
+// if the policy is off. It also returns an error during the backoff after a refusal, because the slot's next task has
+// the same image.
 func (m *managed) rootRule(task *api.Task) (func() error, error) {
 	switch policy.Mode(task.GetAnnotations().GetLabels()[model.NoRootLabel]) {
 	case "", policy.Off:

@@ -17,8 +17,8 @@ import (
 	"github.com/skep-dev/skep/core/model"
 )
 
-// session registers with a manager and serves the session until something of it fails.
-// id is the last session's id and becomes the new one's.
+// session registers with a manager and serves the session until any part of it fails. *id holds the previous
+// session's ID and is set to the new one.
 func (a *Agent) session(ctx context.Context, id *string) (registered bool, err error) {
 	conn, done, err := a.cfg.Connect(ctx)
 	if err != nil {
@@ -74,7 +74,7 @@ func (a *Agent) session(ctx context.Context, id *string) (registered bool, err e
 	return true, context.Cause(ctx)
 }
 
-// describe returns the node's description, with what the agent itself can do.
+// describe returns the node's description, with labels for the agent's capabilities.
 func (a *Agent) describe(ctx context.Context) (*api.NodeDescription, error) {
 	d, err := a.cfg.Describe(ctx)
 	if err != nil {
@@ -95,7 +95,7 @@ func (a *Agent) describe(ctx context.Context) (*api.NodeDescription, error) {
 	return d, nil
 }
 
-// messages receives what the manager says about the node and the managers.
+// messages receives session messages, which update the node and the list of managers.
 func (a *Agent) messages(stream grpc.ServerStreamingClient[api.SessionMessage], id string) error {
 	for {
 		msg, err := stream.Recv()
@@ -154,14 +154,14 @@ func (a *Agent) assignments(ctx context.Context, client api.DispatcherClient, id
 	}
 }
 
-// A node sends reportBurst reports at once, enough for all states of a task, and then one every reportPause: each is a
-// write to the disks of all managers.
+// Status reports are rate limited, because each is a disk write on every manager. The burst of reportBurst covers
+// all states of a task; after that, one report is sent every reportPause.
 const (
 	reportBurst = 6
 	reportPause = 25 * time.Millisecond
 )
 
-// report sends statuses as they come; what comes while a call is under way, or waits for its turn, goes together.
+// report sends task statuses as they change, batching those that arrive during a call or while rate limited.
 func (a *Agent) report(ctx context.Context, client api.DispatcherClient, id string) error {
 	turns := rate.NewLimiter(rate.Every(reportPause), reportBurst)
 	for {
@@ -189,7 +189,7 @@ func (a *Agent) report(ctx context.Context, client api.DispatcherClient, id stri
 	}
 }
 
-// watchDescription ends the session when the node is not as it was described.
+// watchDescription ends the session when the node's description differs from the one reported.
 func (a *Agent) watchDescription(ctx context.Context, reported *api.NodeDescription) error {
 	tick := time.NewTicker(describeEvery)
 	defer tick.Stop()

@@ -11,8 +11,8 @@ import (
 	"github.com/skep-dev/skep/worker/runtime"
 )
 
-// pull makes an image of the task available. A tag without a digest falls back to the node's copy when its registry
-// fails, so that tasks restart during an outage of the registry. If that copy came from the registry, the task says so.
+// pull makes one of the task's images available. A tag without a digest falls back to the local copy if the registry
+// fails, so that tasks can restart during a registry outage. If that copy was pulled, the task's status notes it.
 func (m *managed) pull(ctx context.Context, spec *api.ContainerSpec) error {
 	teller := telling{m.w.cfg.Engine, m.tellProgress, m.w.cfg.Clock}
 	engine, copied := &lastPull{Puller: teller}, teller.counter(ctx, "copying from another node: ")

@@ -20,7 +20,7 @@ import (
 	"github.com/skep-dev/skep/worker/runtime"
 )
 
-// retries says how long to wait after errors that may pass.
+// retries returns the backoff for transient errors.
 func retries() *backoff.Backoff {
 	return backoff.New(backoff.Policy{First: 500 * time.Millisecond, Max: 30 * time.Second, Jitter: 0.2})
 }
@@ -31,22 +31,22 @@ type managed struct {
 	w    *worker
 	id   string
 	log  *slog.Logger
-	wake chan struct{} // has a value when task or removed changed
-	// retry belongs to run's goroutine.
+	wake chan struct{} // signaled when task or removed changes
+	// retry, like the next four fields, is owned by run's goroutine.
 	retry *backoff.Backoff
-	// asRoot belongs to it as well: the container starts as root, and a rule warns of that.
+	// asRoot is set if the container runs as root and the policy warns about that.
 	asRoot bool
-	// imageNote belongs to it as well: why the image may not be the one that its tag means now.
+	// imageNote explains why the image may be out of date for its tag.
 	imageNote string
-	// stopBy belongs to it as well: when the container is killed. Zero until hooks run before its stop.
+	// stopBy is the deadline for killing the container. It is zero until pre_stop hooks start.
 	stopBy time.Time
-	// unhealthy belongs to it as well: the container is being stopped because it failed its health check.
+	// unhealthy is set if the container is being stopped because it failed its health check.
 	unhealthy bool
 
 	mu      sync.Mutex
-	task    *api.Task // replaced, never changed, but for Status which run replaces
+	task    *api.Task // immutable; replaced on each change
 	removed bool
-	// cancel ends the running operation.
+	// cancel cancels the operation in progress.
 	cancel context.CancelFunc
 }
 
@@ -64,8 +64,8 @@ func (m *managed) current() (task *api.Task, removed bool) {
 	return m.task, m.removed
 }
 
-// update takes a newer assignment over. Only the desired state can change a task that
-// exists, and the credentials for an image that it has yet to pull; a container is never changed.
+// update applies a newer assignment. Only the desired state can change, and the registry credentials if the image has
+// not been pulled yet; a container is never modified.
 func (m *managed) update(task *api.Task) {
 	m.mu.Lock()
 	known := m.task
@@ -83,7 +83,7 @@ func (m *managed) update(task *api.Task) {
 	m.task = next
 	cancel := m.cancel
 	if task.GetDesiredState() == known.GetDesiredState() || task.GetDesiredState() < api.TaskState_SHUTDOWN {
-		cancel = nil // a pull goes on; one that waits is tried again
+		cancel = nil // a pull continues; one in backoff is retried
 	}
 	m.mu.Unlock()
 	if err := m.w.db.put(next); err != nil {
@@ -92,7 +92,7 @@ func (m *managed) update(task *api.Task) {
 	m.interrupt(cancel)
 }
 
-// remove has the container removed and the task forgotten.
+// remove asks the task's loop to remove the container and delete the task.
 func (m *managed) remove() {
 	m.mu.Lock()
 	m.removed = true
@@ -139,7 +139,7 @@ func (m *managed) run(ctx context.Context) {
 		op, cancel := context.WithCancel(ctx)
 		m.mu.Lock()
 		if m.cancel = cancel; action == lifecycle.Stop && len(preStop(task)) > 0 {
-			m.cancel = nil // a stop that has begun goes on, whatever else is decided, so that no hook runs twice
+			m.cancel = nil // a stop in progress is never canceled, so that no hook runs twice
 		}
 		stale := m.task != task || m.removed
 		m.mu.Unlock()
@@ -161,7 +161,7 @@ func (m *managed) apply(ctx context.Context, task *api.Task, status *api.TaskSta
 		m.retry.Reset()
 		return
 	case err != nil && (cancelled || ctx.Err() != nil):
-		return // what is wanted has changed: decide anew
+		return // the desired state changed; choose the next action again
 	case err != nil && temporary(err):
 		after := m.retry.NextAfter(wanted(err))
 		m.log.Warn("task action failed, trying again", slog.Any("error", err), slog.Duration("after", after))
@@ -182,7 +182,7 @@ func (m *managed) apply(ctx context.Context, task *api.Task, status *api.TaskSta
 	m.record(status)
 }
 
-// pause waits, until something else is wanted of the task.
+// pause waits for d, or until the task is updated or removed.
 func (m *managed) pause(ctx context.Context, d time.Duration) {
 	t := time.NewTimer(d)
 	defer t.Stop()
@@ -193,8 +193,8 @@ func (m *managed) pause(ctx context.Context, d time.Duration) {
 	}
 }
 
-// wanted returns how long to leave a registry alone that limits requests, or lacks an image; zero for
-// other errors.
+// wanted returns the minimum retry delay that err specifies, from a registry's rate limit or the backoff after a
+// failure. It is zero for other errors.
 func wanted(err error) time.Duration {
 	if later, ok := errors.AsType[*laterError](err); ok {
 		return later.after
@@ -215,7 +215,7 @@ func (m *managed) record(status *api.TaskStatus) {
 	m.w.report(m.id, status)
 }
 
-// temporary reports whether an error may pass by itself.
+// temporary reports whether err is transient.
 func temporary(err error) bool {
 	if slow, ok := errors.AsType[*runtime.MountError](err); ok && slow.Slow {
 		return true
@@ -253,7 +253,7 @@ func (m *managed) do(ctx context.Context, task *api.Task, action lifecycle.Actio
 	}
 }
 
-// slot waits for one of the places for starting tasks.
+// slot acquires the semaphore slots.
 func (m *managed) slot(ctx context.Context, slots chan struct{}) (release func(), err error) {
 	select {
 	case slots <- struct{}{}:
@@ -295,7 +295,7 @@ func (m *managed) prepare(ctx context.Context, task *api.Task) (*api.TaskStatus,
 	return s, nil
 }
 
-// create makes the task's container, with its image.
+// create pulls the task's images and creates its container.
 func (m *managed) create(ctx context.Context, task *api.Task) (string, error) {
 	opts, err := m.w.convert(task)
 	if err != nil {
@@ -312,7 +312,7 @@ func (m *managed) create(ctx context.Context, task *api.Task) (string, error) {
 			return "", err
 		}
 	}
-	release, err := m.slot(ctx, m.w.creating) // not before: a download must not hold up other tasks
+	release, err := m.slot(ctx, m.w.creating) // after the pull, which must not block other tasks
 	if err != nil {
 		return "", err
 	}
@@ -361,7 +361,7 @@ func (m *managed) start(ctx context.Context, task *api.Task) (*api.TaskStatus, e
 	return s, nil
 }
 
-// launch starts a task's container, once the leader has agreed where it has to.
+// launch starts a task's container, after obtaining any required volume claims and lease from the leader.
 func (m *managed) launch(ctx context.Context, task *api.Task, id string) error {
 	if err := m.claimVolumes(ctx, task); err != nil {
 		return err
@@ -370,7 +370,7 @@ func (m *managed) launch(ctx context.Context, task *api.Task, id string) error {
 		return err
 	}
 	m.waitBecause("")
-	release, err := m.slot(ctx, m.w.starting) // not before: the wait for a manager must not hold up other tasks
+	release, err := m.slot(ctx, m.w.starting) // after the manager calls, which must not block other tasks
 	if err != nil {
 		return err
 	}
@@ -382,8 +382,8 @@ func (m *managed) launch(ctx context.Context, task *api.Task, id string) error {
 	return nil
 }
 
-// up waits until a container is healthy, if it can tell, else until it listens where others
-// are led to it, or has ended.
+// up waits until a container is healthy or, if it has no health check, listens on its ports. It also returns when the
+// container exits.
 func (m *managed) up(ctx context.Context, task *api.Task, id string) (*container.InspectResponse, error) {
 	exit, err := m.w.cfg.Engine.Wait(ctx, id, container.WaitConditionNotRunning)
 	if err != nil {
@@ -421,7 +421,7 @@ func (m *managed) killUnhealthy(ctx context.Context, task *api.Task, id string) 
 	return m.w.cfg.Engine.Inspect(ctx, id)
 }
 
-// observe waits for the end of the container.
+// observe waits for the container to exit.
 func (m *managed) observe(ctx context.Context, task *api.Task) (*api.TaskStatus, error) {
 	c, err := m.find(ctx, task)
 	if err != nil {
@@ -488,7 +488,7 @@ func (m *managed) ended(ctx context.Context, task *api.Task, c *container.Inspec
 	return s, nil
 }
 
-// stop ends the container by its signal and grace period.
+// stop stops the container with its stop signal and grace period.
 func (m *managed) stop(ctx context.Context, task *api.Task) (*api.TaskStatus, error) {
 	c, err := m.find(ctx, task)
 	if err != nil {
@@ -511,7 +511,7 @@ func (m *managed) stop(ctx context.Context, task *api.Task) (*api.TaskStatus, er
 	return s, nil
 }
 
-// dispose removes the container and forgets the task. It reports whether that is done.
+// dispose removes the container and deletes the task. It reports whether it succeeded.
 func (m *managed) dispose(ctx context.Context) bool {
 	release, err := m.slot(ctx, m.w.removing)
 	if err != nil {

@@ -27,29 +27,29 @@ import (
 )
 
 const (
-	// trustTimeout is how long a manager may take to tell the rules. Then those of before count, and for
-	// trustPause nobody is asked again: docker run must not become slow because the swarm has no leader.
+	// trustTimeout is the timeout for fetching the rules from a manager. After a failure the cached rules apply and
+	// no request is made for trustPause, so that docker run stays fast while the swarm has no leader.
 	trustTimeout = 2 * time.Second
 	trustPause   = 10 * time.Second
-	// signatureTimeout is how long a registry may take to give signatures.
+	// signatureTimeout is the timeout for fetching signatures from a registry.
 	signatureTimeout = 15 * time.Second
-	// mostRemembered bounds the images whose signatures a node remembers.
+	// mostRemembered is the maximum number of images whose signatures a node caches.
 	mostRemembered = 256
 	trustFile      = "trust"
 )
 
-// Trust checks the images of containers that are no tasks by the rules of the node's swarm, and knows its rules for
-// services. It outlives swarms; who is in one binds its agent.
+// Trust verifies the images of standalone containers against the swarm's trust rules, and caches the swarm's
+// admission rules for services. It outlives swarm membership; an Agent binds itself to it while it runs.
 type Trust struct {
 	mu    sync.Mutex
 	agent *Agent // nil while the node is in no swarm
-	// last is what is on the disk; nil before it was read.
+	// last is the cache as stored on disk; nil until it is loaded.
 	last *skepv1.RememberedTrust
-	// silent is until when no manager is asked.
+	// silent is the time until which requests to managers are suspended.
 	silent time.Time
 }
 
-// bind makes a the agent that knows the rules, nil for none.
+// bind sets the agent through which rules are fetched; nil unbinds it.
 func (t *Trust) bind(a *Agent) {
 	if t == nil {
 		return
@@ -59,8 +59,8 @@ func (t *Trust) bind(a *Agent) {
 	t.agent, t.last, t.silent = a, nil, time.Time{}
 }
 
-// Check returns the digest that an image must have on this node, "" for any, or why it must not run. The
-// image is a reference or an id.
+// Check returns the digest that an image must have on this node, "" if any is allowed, or an error if the image must
+// not run. image is a reference or an ID.
 func (t *Trust) Check(ctx context.Context, image string) (digest string, err error) {
 	t.mu.Lock()
 	a := t.agent
@@ -89,7 +89,7 @@ func (t *Trust) Check(ctx context.Context, image string) (digest string, err err
 		digest = cmp.Or(here.Descriptor.Annotations[runtime.IndexAnnotation], own)
 		pinned, _, _ := strings.Cut(name, "@")
 		if err := t.check(ctx, a, rule, pinned+"@"+digest); err != nil {
-			if digest == own || t.check(ctx, a, rule, pinned+"@"+own) != nil { // one platform may be signed by itself
+			if digest == own || t.check(ctx, a, rule, pinned+"@"+own) != nil { // a platform manifest may be signed on its own
 				return "", err
 			}
 			digest = own
@@ -98,7 +98,7 @@ func (t *Trust) Check(ctx context.Context, image string) (digest string, err err
 	return digest, nil
 }
 
-// Admission returns the swarm's rules for services, as Check heard of them last; nil for none.
+// Admission returns the swarm's admission rules for services as last fetched, or nil if there are none.
 func (t *Trust) Admission() *skepv1.AdmissionRules {
 	t.mu.Lock()
 	a := t.agent
@@ -109,8 +109,8 @@ func (t *Trust) Admission() *skepv1.AdmissionRules {
 	return t.change(a, nil).GetAdmission()
 }
 
-// namesOf returns the names by which rules know an image: the one that was asked for, or all that an image has
-// which was asked for by its id.
+// namesOf returns the names to match against rules: the requested reference or, for an image requested by ID, all of
+// its names.
 func (a *Agent) namesOf(ctx context.Context, image string) ([]string, error) {
 	found, err := a.cfg.Engine.InspectImage(ctx, image)
 	if err != nil {
@@ -123,7 +123,7 @@ func (a *Agent) namesOf(ctx context.Context, image string) ([]string, error) {
 	return all, nil
 }
 
-// check looks for a signature by a rule where one may be: at the managers, on the disk, and in the registry.
+// check looks for a signature that satisfies rule, from the managers, the local cache and then the registry.
 func (t *Trust) check(ctx context.Context, a *Agent, rule *skepv1.TrustRule, image string) error {
 	digest := image[strings.LastIndexByte(image, '@')+1:]
 	_, known := t.ask(ctx, a, digest)
@@ -141,8 +141,8 @@ func (t *Trust) check(ctx context.Context, a *Agent, rule *skepv1.TrustRule, ima
 	return model.Errorf(model.Denied, "%s", why)
 }
 
-// Learn remembers the signatures of an image that was just pulled, with the credentials that only the one
-// who pulls has. Without them, Check says what is missing.
+// Learn caches the signatures of an image that was just pulled, using the registry credentials that are available
+// only during the pull. If that fails, Check later reports what is missing.
 func (t *Trust) Learn(ctx context.Context, image string, auth *registry.AuthConfig) {
 	t.mu.Lock()
 	a := t.agent
@@ -164,7 +164,7 @@ func (t *Trust) Learn(ctx context.Context, image string, auth *registry.AuthConf
 	}
 }
 
-// fetch asks the registry for signatures of an image and remembers them.
+// fetch fetches an image's signatures from the registry and caches them.
 func (t *Trust) fetch(ctx context.Context, a *Agent, image string, auth *registry.AuthConfig) ([]*skepv1.ImageSignature, error) {
 	ctx, cancel := context.WithTimeout(ctx, signatureTimeout)
 	defer cancel()
@@ -183,8 +183,7 @@ func (t *Trust) fetch(ctx context.Context, a *Agent, image string, auth *registr
 	return found, nil
 }
 
-// ask returns the rules, and the signatures that are known of an image: from a manager, or what this node
-// remembers if none answers.
+// ask returns the rules and an image's known signatures. It queries a manager and falls back to the local cache.
 func (t *Trust) ask(ctx context.Context, a *Agent, digest string) ([]*skepv1.TrustRule, []*skepv1.ImageSignature) {
 	a.mu.Lock()
 	conn := a.conn
@@ -200,7 +199,7 @@ func (t *Trust) ask(ctx context.Context, a *Agent, digest string) ([]*skepv1.Tru
 		ctx, cancel := context.WithTimeout(ctx, trustTimeout)
 		defer cancel()
 		answer, err = skepv1.NewTrustClient(conn).AskTrust(ctx, &skepv1.AskTrustRequest{Digest: digest})
-		if status.Code(err) == codes.Unimplemented { // managers that have no rules
+		if status.Code(err) == codes.Unimplemented { // managers without trust rules
 			answer, err = new(skepv1.AskTrustResponse), nil
 		}
 		if err != nil {
@@ -224,8 +223,8 @@ func (t *Trust) ask(ctx context.Context, a *Agent, digest string) ([]*skepv1.Tru
 	return last.GetRules(), known
 }
 
-// change edits what the node remembers, if edit is not nil, and returns it. What cannot be read counts as
-// nothing, and what cannot be written is tried again with the next change.
+// change applies edit, if not nil, to the cache and returns the result. An unreadable cache file is treated as
+// empty, and a failed write is retried with the next change.
 func (t *Trust) change(a *Agent, edit func(*skepv1.RememberedTrust)) *skepv1.RememberedTrust {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -13,8 +13,8 @@ import (
 	"github.com/skep-dev/skep/platform/tunnel"
 )
 
-// tunnels are those that this node accepted over one connection. They outlive a session that ends
-// only to describe the node anew.
+// tunnels are the tunnels that this node accepted over one connection. They outlive a session that ends only to
+// update the node's description.
 type tunnels struct {
 	agent  *Agent
 	conn   grpc.ClientConnInterface
@@ -28,8 +28,7 @@ func (a *Agent) newTunnels(ctx context.Context, conn grpc.ClientConnInterface) *
 	return &tunnels{agent: a, conn: conn, ctx: ctx, cancel: cancel}
 }
 
-// end lets go of the connection: at once, which breaks the tunnels off, or when the last of them
-// is over.
+// end releases the connection: immediately, which aborts the tunnels, or, if later is set, after the last one ends.
 func (t *tunnels) end(later bool, release func()) {
 	if !later {
 		t.cancel()

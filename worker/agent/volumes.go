@@ -17,10 +17,10 @@ import (
 	"github.com/skep-dev/skep/platform/backoff"
 )
 
-// volumesRetry is the pause before a claim or a report of volumes is repeated.
+// volumesRetry is the delay before a volume claim or report is retried.
 const volumesRetry = 2 * time.Second
 
-// identify returns the local volumes of a task with the ids that they have here. One that is not here has none.
+// identify returns a task's local volumes with their IDs on this node. The ID of a missing volume is empty.
 func (w *worker) identify(ctx context.Context, task *api.Task) ([]*skepv1.LocalVolume, error) {
 	if !model.HasLocalVolume(task.GetSpec()) {
 		return nil, nil
@@ -36,8 +36,8 @@ func (w *worker) identify(ctx context.Context, task *api.Task) ([]*skepv1.LocalV
 	return list, nil
 }
 
-// claimVolumes has the leader check and record the volumes that a task is about to start on. It waits for as long as
-// the leader cannot be reached, or has a reason.
+// claimVolumes asks the leader to check and record the volumes that a task is about to use. It retries for as long as
+// the leader is unreachable or responds with a reason to wait.
 func (m *managed) claimVolumes(ctx context.Context, task *api.Task) error {
 	if !model.HasLocalVolume(task.GetSpec()) && !model.Stays(task.GetServiceAnnotations()) {
 		return nil

@@ -17,11 +17,11 @@ import (
 )
 
 const (
-	// createsAtOnce and startsAtOnce bound the containers that are created, and started, at one time; others wait. The
-	// first waits for the disk, where many share a write, and the second for processors. So each has its own queue.
+	// createsAtOnce and startsAtOnce limit concurrent container creations and starts; others wait. The limits are
+	// separate because creation is disk-bound and benefits from batched writes, whereas starting is CPU-bound.
 	createsAtOnce = 24
 	startsAtOnce  = 8
-	// stopsAtOnce bounds the removals at one time.
+	// stopsAtOnce limits concurrent removals.
 	stopsAtOnce = 16
 )
 
@@ -33,15 +33,15 @@ type worker struct {
 	starting chan struct{}
 	removing chan struct{}
 	pulls    *pulls
-	roots    failures // images that rules refuse, as they start as root
-	volumes  failures // to mount them
+	roots    failures // images refused by the no-root policy
+	volumes  failures // volumes that failed to mount
 	fence    *fence   // nil without leases
-	// dirty has a value when there are statuses to report.
+	// dirty is signaled when there are statuses to report.
 	dirty chan struct{}
 	group sync.WaitGroup
 	// start runs a task's loop for as long as the agent runs: tasks outlive sessions.
 	start func(*managed)
-	// detach gives an attachment back to the managers.
+	// detach releases an attachment through the managers.
 	detach func(context.Context, *api.Task) error
 	// claim sends a claim of volumes to the leader.
 	claim func(context.Context, *skepv1.ClaimVolumesRequest) (*skepv1.ClaimVolumesResponse, error)
@@ -55,11 +55,11 @@ type worker struct {
 	// complete is set once this process knows all secrets and configs of its tasks.
 	complete bool
 	reports  map[string]*api.TaskStatus // not yet sent, the latest of each task
-	// withdrawn says since when no node of Skep's leads connections to a task any longer.
+	// withdrawn records when the Skep nodes stopped routing traffic to each task.
 	withdrawn map[string]time.Time
 	engines   bool // whether the swarm has Docker Engines
 	overlays  overlays
-	changed   chan struct{} // closed and replaced when a task came, went, started or was withdrawn, and with overlays
+	changed   chan struct{} // closed and replaced when tasks, withdrawn or overlays change
 }
 
 // newWorker returns a worker whose tasks' loops end with ctx.
@@ -86,7 +86,7 @@ func newWorker(ctx context.Context, cfg *Config, db *database) *worker {
 // wait returns when all loops have ended.
 func (w *worker) wait() { w.group.Wait() }
 
-// resume goes on with the tasks of the database.
+// resume restarts the loops of the tasks in the database.
 func (w *worker) resume() {
 	tasks, broken := w.db.load()
 	for _, err := range broken {
@@ -108,7 +108,7 @@ func (w *worker) begin(task *api.Task) {
 	w.start(m)
 }
 
-// notify wakes those who wait for a change of the tasks. Callers hold mu.
+// notify wakes the goroutines waiting on w.changed. Callers hold mu.
 func (w *worker) notify() {
 	close(w.changed)
 	w.changed = make(chan struct{})
@@ -118,7 +118,7 @@ func (w *worker) notify() {
 func (w *worker) assignAll(ctx context.Context, changes []*api.AssignmentChange) {
 	keep := map[string]bool{}
 	w.mu.Lock()
-	// In one step: a task that starts meanwhile must not miss what it had.
+	// Replace them under one lock, so that a task starting concurrently still finds its secrets and configs.
 	w.secrets, w.configs = map[string]*api.Secret{}, map[string]*api.Config{}
 	w.take(changes)
 	w.complete = true
@@ -169,7 +169,7 @@ func (w *worker) assign(changes []*api.AssignmentChange) {
 	w.beginAll(fresh)
 }
 
-// beginAll starts new tasks, once the database has them.
+// beginAll stores new tasks in the database and then starts them.
 func (w *worker) beginAll(tasks []*api.Task) {
 	if len(tasks) == 0 {
 		return
@@ -187,7 +187,7 @@ func (w *worker) beginAll(tasks []*api.Task) {
 	}
 }
 
-// take notes secrets and configs, and forgets those removed. Callers hold mu.
+// take applies the changes to secrets and configs. Callers hold mu.
 func (w *worker) take(changes []*api.AssignmentChange) {
 	for _, c := range changes {
 		remove := c.GetAction() == api.AssignmentChange_REMOVE
@@ -208,7 +208,7 @@ func (w *worker) take(changes []*api.AssignmentChange) {
 	}
 }
 
-// finished forgets a task whose container was removed.
+// finished deletes a task whose container was removed.
 func (w *worker) finished(id string) {
 	if err := w.db.remove(id); err != nil {
 		w.cfg.Log.Error("task not removed from database", slog.String("task_id", id), slog.Any("error", err))
@@ -235,8 +235,8 @@ func (w *worker) report(id string, s *api.TaskStatus) {
 	w.wakeReporter()
 }
 
-// passing reports whether a status only tells what the node is about to do. The disk is spared those: a daemon that
-// starts with the status before comes to this one again.
+// passing reports whether a status is transitional, announcing only the node's next action. Such statuses are not
+// persisted: a daemon that restarts from the previous status reaches them again.
 func passing(s *api.TaskStatus) bool {
 	return s.GetState() < api.TaskState_READY || s.GetState() == api.TaskState_STARTING && s.GetContainer().GetPid() == 0
 }
@@ -271,7 +271,7 @@ func (w *worker) takeReports() []*api.UpdateTaskStatusRequest_TaskStatusUpdate {
 	return updates
 }
 
-// sweep removes containers that say they are tasks of this node but are not.
+// sweep removes orphaned containers: those labelled as this node's tasks whose task is unknown.
 func (w *worker) sweep(ctx context.Context, keep map[string]bool) {
 	containers, err := w.cfg.Engine.List(ctx)
 	if err != nil {
@@ -307,8 +307,7 @@ type payload struct {
 	limit          int // of the data after expansion
 }
 
-// gather returns the secrets and configs of a task, or an error that names the one that is
-// not here.
+// gather returns the secrets and configs of a task, or an error that names a missing one.
 func (w *worker) gather(task *api.Task, spec *api.ContainerSpec) ([]payload, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -362,8 +361,8 @@ func (w *worker) dependencies(task *api.Task, spec *api.ContainerSpec, node life
 	return expanded["secret"], expanded["config"], nil
 }
 
-// missing is the error of a task that refers to something that is not here. It may pass
-// while a restarted agent has not heard from a manager. Callers hold mu.
+// missing returns the error for a secret or config that the node does not have. It is transient until a restarted
+// agent has received its assignments. Callers hold mu.
 func (w *worker) missing(kind, name string) error {
 	reason := model.Internal
 	if !w.complete {

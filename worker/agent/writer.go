@@ -14,8 +14,8 @@ import (
 // This file enforces, whatever the leader has decided, that a task with a writable mount or a fence does not start
 // while a container of the same service name and slot runs on this node.
 
-// slotPrefix returns what the names of all tasks in a task's slot begin with, also those of an earlier service with the
-// same name.
+// slotPrefix returns the name prefix shared by all tasks in a task's slot, including those of an earlier service with
+// the same name.
 func slotPrefix(task *api.Task) string {
 	name := model.TaskName(task)
 	if task.GetSlot() == 0 { // the rest is the node's id, which changes when the host joins again
@@ -24,8 +24,8 @@ func slotPrefix(task *api.Task) string {
 	return strings.ToLower(strings.TrimSuffix(name, task.GetId()))
 }
 
-// exclusively waits until no container runs that a task must not run beside, and calls start. No other task of the
-// slot starts meanwhile.
+// exclusively waits until no conflicting container is running, then calls start. No other task of the slot can start
+// in between.
 func (m *managed) exclusively(ctx context.Context, task *api.Task, start func() error) error {
 	if !model.HasWritableMount(task.GetSpec()) && !fenced(task) {
 		return start()
@@ -51,7 +51,7 @@ func (m *managed) exclusively(ctx context.Context, task *api.Task, start func() 
 	}
 }
 
-// startUnlessRival returns a container that the task must not run beside, or calls start if there is none.
+// startUnlessRival returns a running container that conflicts with the task, or calls start if there is none.
 func (m *managed) startUnlessRival(ctx context.Context, task *api.Task, start func() error) (*container.InspectResponse, error) {
 	prefix := slotPrefix(task)
 	unlock, err := m.w.slots.Lock(ctx, prefix)
@@ -59,7 +59,7 @@ func (m *managed) startUnlessRival(ctx context.Context, task *api.Task, start fu
 		return nil, err
 	}
 	defer unlock()
-	// Containers, not tasks: one may outlast its task's record, or what the task last reported.
+	// List containers rather than tasks: a container may outlive its task's record or last reported status.
 	all, err := m.w.cfg.Engine.List(ctx)
 	if err != nil {
 		return nil, model.Wrap(model.Unavailable, err, "look for other tasks of the slot")
@@ -108,7 +108,7 @@ func (w *worker) task(id string) *api.Task {
 	return nil
 }
 
-// waitBecause reports why a task does not get further; "" that it does.
+// waitBecause reports in the task's status why it is blocked; "" clears the reason.
 func (m *managed) waitBecause(reason string) {
 	if now := m.status(); now.GetErr() != reason {
 		s := newStatus(now, now.GetState(), m.w.cfg.Clock())
