@@ -23,69 +23,64 @@ import (
 )
 
 const (
-	// maxBroadcasts bounds the node and network events that wait to be passed on.
+	// maxBroadcasts bounds the queue of node and network events to broadcast.
 	maxBroadcasts = 4096
-	// maxMembers bounds the nodes that memberlist takes for alive, maxName their names.
+	// maxMembers limits the number of live members, and maxName the length of their names.
 	maxMembers = 1 << 14
 	maxName    = 256
-	// maxAnswers is how many bulk synchronizations are answered at once; further ones wait, one
-	// for each node that asked.
+	// maxAnswers limits concurrent responses to bulk syncs. Further requests are queued, one per node.
 	maxAnswers = 8
-	// maxEarly bounds the nodes that asked before they are known, of which more are all
-	// forgotten, and those that wait, of which more are not answered. earlyAge is how long the
-	// former are remembered.
+	// maxEarly bounds two sets of bulk sync requests: those from nodes that are not yet known, which are all dropped
+	// on overflow, and queued ones, where the excess is dropped. The former expire after earlyAge.
 	maxEarly = 256
 	earlyAge = 30 * time.Second
-	// gossipNodes is how many members of a network hear of its events at a time.
+	// gossipNodes is the fan-out: how many members of a network receive its events per round.
 	gossipNodes = 3
-	// syncTries is how many members of a network are asked in turn when rows are compared.
+	// syncTries is how many members of a network are tried in turn for a periodic bulk sync.
 	syncTries = 2
 	syncWait  = 30 * time.Second
-	// askTries is how often a member is asked for all rows of a network that this node has
-	// joined, and askWait how long each time.
+	// askTries is the number of attempts at a bulk sync with a member after joining a network, and askWait the
+	// timeout of each.
 	askTries = 3
 	askWait  = 3 * time.Second
-	// leaveWait bounds how long others are waited for to hear that this node leaves.
+	// leaveWait is the time allowed for this node's departure to propagate.
 	leaveWait = time.Second
 )
 
-// The periods of what is done again and again, as in Docker.
+// Intervals of the periodic tasks, as in Docker.
 const (
 	gossipEvery = 200 * time.Millisecond
 	reapEvery   = 5 * time.Second
 	syncEvery   = 30 * time.Second
 	returnEvery = time.Second
-	// Peers out of reach are tried again after the first of these pauses, then after twice as
-	// long each time, up to the second.
+	// Unreachable peers are retried with exponential backoff from rejoinFirst to rejoinLast.
 	rejoinFirst, rejoinLast = time.Second, time.Minute
 )
 
-// cluster is this node as a member.
+// cluster is this node's membership in the gossip cluster.
 type cluster struct {
 	log        *slog.Logger
 	name       string
 	list       *memberlist.Memberlist
 	keyring    *memberlist.Keyring
 	broadcasts *memberlist.TransmitLimitedQueue
-	answers    chan struct{} // holds a token for each answer under way
+	answers    chan struct{} // semaphore that limits bulk sync responses
 	tasks      sync.WaitGroup
-	end        context.CancelFunc // of connections to others
+	end        context.CancelFunc // closes connections to other nodes
 	size       atomic.Int64       // how many members there are
 
 	mu     sync.Mutex
 	db     *netdb.DB
-	closed bool // no task begins any more
-	// members are the nodes in reach.
+	closed bool // no new tasks may start
+	// members are the reachable nodes.
 	members map[string]*memberlist.Node
-	// waiting are bulk synchronizations without an answer, by the node asked.
+	// waiting are this node's bulk syncs that await a response, by peer.
 	waiting map[string][]*asked
-	// early are bulk synchronizations of nodes that are not known yet, by node: they are
-	// answered when it is.
+	// early are bulk sync requests from nodes that are not yet known, by node. They are served when the node joins.
 	early map[string]early
-	// late are those that wait for others to be answered, by node.
+	// late are bulk sync requests queued because of maxAnswers, by node.
 	late map[string]*netdb.Sync
-	// fresh are networks whose members are to be asked for all rows, with the event by which
-	// this node joined.
+	// fresh are newly joined networks that still need a bulk sync, each with this node's join event.
 	fresh map[string]netdb.Broadcast
 }
 
@@ -95,7 +90,7 @@ type asked struct {
 	done chan struct{}
 }
 
-// open makes this node a member of a cluster of its own, which others can join.
+// open creates a single-member cluster that other nodes can join.
 func (g *Gossip) open(ctx context.Context, w wish) (*cluster, error) {
 	ring := w.session.ring()
 	keyring, err := memberlist.NewKeyring(ring, ring[0])
@@ -130,7 +125,7 @@ func (g *Gossip) open(ctx context.Context, w wish) (*cluster, error) {
 // retransmitMult is Docker's, for node and network events.
 const retransmitMult = 4
 
-// run does what a member does until ctx ends or this node shall be no member, or another.
+// run performs a member's periodic tasks until ctx is done, or this node must leave or rejoin with another identity.
 func (c *cluster) run(whole context.Context, first wish, wished func() wish) error {
 	group, ctx := errgroup.WithContext(whole)
 	defer context.AfterFunc(ctx, c.end)()
@@ -176,14 +171,14 @@ func (c *cluster) run(whole context.Context, first wish, wished func() wish) err
 	err := group.Wait()
 	if left.Load() {
 		err = nil
-		if whole.Err() == nil { // else the daemon ends, and its containers go on
+		if whole.Err() == nil { // otherwise the daemon is stopping, but its containers keep running
 			c.leave()
 		}
 	}
 	return errors.Join(err, c.close())
 }
 
-// close ends the membership without a word, as a restart does: others find out.
+// close shuts down without announcing a departure, as for a restart; peers notice through failure detection.
 func (c *cluster) close() error {
 	c.end()
 	err := c.list.Shutdown()
@@ -197,7 +192,7 @@ func (c *cluster) close() error {
 	return nil
 }
 
-// leave tells others that this node is no member any more.
+// leave announces that this node is leaving the cluster.
 func (c *cluster) leave() {
 	c.mu.Lock()
 	b, members := c.db.Depart(), len(c.members)
@@ -220,7 +215,7 @@ func (c *cluster) announce() netdb.Broadcast {
 	return c.db.Announce()
 }
 
-// setKeys makes the keys those given, of which the first is sent with.
+// setKeys replaces the keyring's keys with ring. The first key is the primary, used for sending.
 func (c *cluster) setKeys(ring [][]byte) error {
 	for _, k := range ring {
 		if err := c.keyring.AddKey(k); err != nil {
@@ -241,8 +236,7 @@ func (c *cluster) setKeys(ring [][]byte) error {
 	return nil
 }
 
-// setRows makes this node's networks and rows those given, and reports whether there are
-// networks that it has just joined.
+// setRows replaces this node's networks and rows, and reports whether any newly joined network needs a bulk sync.
 func (c *cluster) setRows(r Rows) bool {
 	now := time.Now()
 	var events []netdb.Broadcast
@@ -267,7 +261,7 @@ func (c *cluster) setRows(r Rows) bool {
 	return fresh
 }
 
-// peersOf are the addresses of nodes that this one shall find.
+// peersOf returns the addresses of the nodes that this node should join.
 func (c *cluster) peersOf(w wish) []netip.Addr {
 	all := slices.DeleteFunc(slices.Concat(w.rows.Peers, w.session.Managers), func(a netip.Addr) bool {
 		return !a.IsValid() || a == w.session.Advertise
@@ -276,7 +270,7 @@ func (c *cluster) peersOf(w wish) []netip.Addr {
 	return slices.Compact(all)
 }
 
-// isFresh reports whether there are members to ask for all rows.
+// isFresh reports whether a newly joined network has members to bulk sync with.
 func (c *cluster) isFresh() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -307,7 +301,7 @@ func (c *cluster) memberAt(addr string) (name string, common map[string][]byte) 
 	return "", nil
 }
 
-// rejoin joins the peers that are not in reach, again and again, and compares rows with each.
+// rejoin keeps trying to join unreachable peers, and bulk syncs with each one that it reaches.
 func (c *cluster) rejoin(ctx context.Context, peers <-chan []netip.Addr) error {
 	var known []netip.Addr
 	retry := backoff.New(backoff.Policy{First: rejoinFirst, Max: rejoinLast})
@@ -342,7 +336,7 @@ func (c *cluster) rejoin(ctx context.Context, peers <-chan []netip.Addr) error {
 	}
 }
 
-// missing returns those addresses of which no node is in reach.
+// missing returns the peers that are not the address of any reachable member.
 func (c *cluster) missing(peers []netip.Addr) []netip.Addr {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -355,7 +349,7 @@ func (c *cluster) missing(peers []netip.Addr) []netip.Addr {
 	return slices.DeleteFunc(slices.Clone(peers), func(a netip.Addr) bool { return here[a.Unmap()] })
 }
 
-// callBack tries one node that failed.
+// callBack tries to reconnect to one random failed node.
 func (c *cluster) callBack(ctx context.Context) {
 	c.mu.Lock()
 	failed := c.db.Failed()
@@ -373,7 +367,7 @@ func (c *cluster) callBack(ctx context.Context) {
 	}
 }
 
-// gossip tells some members of each network what changed in it.
+// gossip sends each network's pending events to a few random members of it.
 func (c *cluster) gossip() {
 	c.mu.Lock()
 	messages := c.db.Gossip()
@@ -412,7 +406,7 @@ func (c *cluster) stats() netdb.Stats {
 	return c.db.Stats()
 }
 
-// every calls f again and again, first after a random part of the period, until ctx ends.
+// every calls f periodically until ctx is done, starting after a random fraction of the period.
 func every(ctx context.Context, period time.Duration, f func()) error {
 	timer := time.NewTimer(rand.N(period))
 	defer timer.Stop()
@@ -434,7 +428,7 @@ func poke(c chan struct{}) {
 	}
 }
 
-// replace makes the one value of a channel that only the caller sends to v.
+// replace replaces the value buffered in c with v. The caller must be the only sender.
 func replace[T any](c chan T, v T) {
 	select {
 	case <-c:

@@ -10,8 +10,8 @@ import (
 	"github.com/skep-dev/skep/core/netdb"
 )
 
-// The methods by which memberlist asks and tells a cluster. It calls them from goroutines of
-// its own, some while it holds its lock: they take the cluster's lock and never call back.
+// These are memberlist's callbacks. It calls them from its own goroutines, some while holding its lock, so they take
+// the cluster's lock but must never call back into memberlist.
 
 // NodeMeta implements memberlist.Delegate.
 func (c *cluster) NodeMeta(int) []byte { return []byte{} }
@@ -60,7 +60,7 @@ func (c *cluster) MergeRemoteState(state []byte, _ bool) {
 	}
 }
 
-// NotifyAlive implements memberlist.AliveDelegate: what it refuses is as if it had not come.
+// NotifyAlive implements memberlist.AliveDelegate. An error makes memberlist ignore the node's alive message.
 func (c *cluster) NotifyAlive(n *memberlist.Node) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -77,7 +77,7 @@ func (c *cluster) NotifyJoin(n *memberlist.Node) {
 	if n.Name == c.name {
 		return
 	}
-	known := *n // memberlist changes its own
+	known := *n // copy, because memberlist mutates n
 	c.members[n.Name] = &known
 	c.size.Store(int64(len(c.members)))
 	c.db.NodeUp(n.Name, n.Address(), time.Now())
@@ -106,7 +106,7 @@ func (c *cluster) NotifyUpdate(n *memberlist.Node) {
 	}
 }
 
-// broadcast is an event on its way to all nodes.
+// broadcast is an event queued for all nodes.
 type broadcast struct{ netdb.Broadcast }
 
 // Invalidates implements memberlist.Broadcast.
@@ -124,7 +124,7 @@ func (b broadcast) Message() []byte { return b.Msg }
 // Finished implements memberlist.Broadcast.
 func (b broadcast) Finished() {}
 
-// pass queues events for all nodes. Too many drop the oldest: those are told by push and pull.
+// pass queues events for all nodes. On overflow the oldest are dropped; push/pull sync delivers their state instead.
 func (c *cluster) pass(list ...netdb.Broadcast) {
 	for _, b := range list {
 		c.broadcasts.QueueBroadcast(broadcast{b})

@@ -1,9 +1,8 @@
-// Package gossip tells Docker Engines in the swarm of this node's endpoints, in their own way:
-// it is a member of their memberlist and keeps core/netdb's replica of their tables.
+// Package gossip publishes this node's endpoints to the Docker Engines in the swarm using their own protocol: it
+// joins their memberlist cluster and maintains core/netdb's replica of their tables.
 //
-// Gossip.Run owns everything: while somebody is there to hear, it has the port open and makes
-// what is published what it was last told (SetSession, SetRows); otherwise it has nothing open
-// and does nothing. What Docker's nodes publish can be read (Others), but programs no kernel:
-// Skep's nodes hear of all endpoints from their managers. docs/format/gossip.md describes
-// the messages, docs/decisions why it is so.
+// Gossip.Run owns all state. While the swarm has Docker Engines, it listens on the gossip port and publishes the
+// latest state from SetSession and SetRows; otherwise it is idle and has no open sockets. Rows from Docker nodes are
+// replicated but never programmed into the kernel: Skep nodes receive all endpoints from their managers.
+// docs/format/gossip.md describes the messages, and docs/decisions the rationale.
 package gossip

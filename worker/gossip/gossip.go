@@ -20,28 +20,28 @@ import (
 	"github.com/skep-dev/skep/platform/backoff"
 )
 
-// Port is where Docker's nodes gossip, over TCP and UDP. They know no other.
+// Port is the TCP and UDP port on which Docker nodes gossip. It is not configurable in Docker.
 const Port = 7946
 
-// Config is what a Gossip works with. Log is required.
+// Config configures a Gossip. Log is required.
 type Config struct {
 	Log *slog.Logger
-	// Registerer takes the metrics; nil keeps them to the Gossip.
+	// Registerer registers the metrics; it may be nil.
 	Registerer prometheus.Registerer
 }
 
-// Key protects the messages.
+// Key is a gossip encryption key.
 type Key struct {
 	// Time orders the keys of a swarm, and identifies each.
 	Time uint64
 	Key  []byte
 }
 
-// keysWanted is how many keys a swarm has: the newest, which nobody sends with yet, the one in
-// use, and the one before.
+// keysWanted is the number of keys that a swarm has: the next, which is not yet used for sending, the current and
+// the previous one.
 const keysWanted = 3
 
-// Session is what the swarm tells a node of itself and of the managers.
+// Session is the information about this node and the managers that comes from the agent's session.
 type Session struct {
 	NodeID string
 	// Bind is the address to listen at; unspecified or zero for all.
@@ -59,21 +59,21 @@ func (s Session) equal(o Session) bool {
 		slices.EqualFunc(s.Keys, o.Keys, func(a, b Key) bool { return a.Time == b.Time && bytes.Equal(a.Key, b.Key) })
 }
 
-// Rows are what a node publishes, and for whom.
+// Rows are the table entries that a node publishes, and the peers to publish them to.
 type Rows struct {
-	// NodeID is this node's in the swarm, empty while that has no Docker Engines. Without it, or
-	// in the session of another swarm, this node takes no part.
+	// NodeID is this node's ID, or empty while the swarm has no Docker Engines. The node gossips only if it is set
+	// and matches Session.NodeID.
 	NodeID string
-	// Peers are the addresses of some of them.
+	// Peers are the addresses of some of the Docker Engines.
 	Peers []netip.Addr
 	// Networks are those that this node is in, with its rows in each.
 	Networks map[string][]netdb.Row
 }
 
-// Gossip is this node's part in Docker's gossip. Its methods may be called from any goroutine.
+// Gossip is this node's participant in Docker's gossip protocol. It is safe for concurrent use.
 type Gossip struct {
 	cfg Config
-	// transport opens the port; tests have a network of their own.
+	// transport opens the port. Tests replace it.
 	transport func(ctx context.Context, s Session, logger *log.Logger) (memberlist.Transport, error)
 
 	mu      sync.Mutex
@@ -92,7 +92,7 @@ func New(cfg Config) *Gossip {
 	return g
 }
 
-// SetSession takes over what the swarm says; the zero Session is that of a node in none.
+// SetSession updates the session. The zero Session means that the node is not in a swarm.
 func (g *Gossip) SetSession(s Session) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -102,7 +102,7 @@ func (g *Gossip) SetSession(s Session) {
 	}
 }
 
-// SetRows takes over what to publish. The caller leaves r as it is from then on.
+// SetRows sets the rows to publish. The caller must not modify r afterwards.
 func (g *Gossip) SetRows(r Rows) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -113,7 +113,7 @@ func (g *Gossip) SetRows(r Rows) {
 	g.wake()
 }
 
-// wake tells Run of a change. Callers hold mu.
+// wake notifies Run of a change. Callers hold mu.
 func (g *Gossip) wake() {
 	close(g.changed)
 	g.changed = make(chan struct{})
@@ -125,7 +125,7 @@ func (g *Gossip) current() *cluster {
 	return g.now
 }
 
-// wish is what there shall be.
+// wish is a snapshot of the desired state.
 type wish struct {
 	session Session
 	rows    Rows
@@ -138,33 +138,32 @@ func (g *Gossip) wish() wish {
 	return wish{g.session, g.rows, g.changed}
 }
 
-// on reports whether this node shall take part, and can.
+// on reports whether this node should gossip and has the address and keys to do so.
 func (w wish) on() bool {
 	return w.rows.NodeID != "" && w.rows.NodeID == w.session.NodeID && w.session.Advertise.IsValid() && len(w.session.Keys) == keysWanted
 }
 
-// name is this node's among the others: 12 hex digits as Docker's, the same after a restart,
-// so that nobody takes it for another. A node that moves gets another, since Docker's nodes
-// give no name a second address.
+// name returns this node's member name: 12 hex digits, as in Docker. It is stable across restarts, so that peers
+// recognize the node, but changes with the address, because Docker nodes reject a new address for a known name.
 func (s Session) name() string {
 	sum := sha256.Sum256([]byte("gossip " + s.NodeID + " " + s.Advertise.String()))
 	return hex.EncodeToString(sum[:6])
 }
 
-// ring returns the keys in the order in which memberlist is to try them. Docker's nodes send
-// with the one in the middle: all have it by then.
+// ring returns the keys in the order in which memberlist should try them. Docker nodes send with the middle key,
+// which every node has received by then.
 func (s Session) ring() [][]byte {
 	keys := slices.SortedFunc(slices.Values(s.Keys), func(a, b Key) int { return cmp.Compare(a.Time, b.Time) })
 	return [][]byte{keys[1].Key, keys[0].Key, keys[2].Key}
 }
 
-// The pause after an attempt to take part that failed, which doubles with each that follows.
+// Bounds of the exponential backoff after gossip fails.
 const (
 	againFirst = 5 * time.Second
 	againLast  = 5 * time.Minute
 )
 
-// Run takes part whenever there is somebody to gossip with, until ctx ends.
+// Run gossips whenever the swarm has Docker Engines, until ctx is done.
 func (g *Gossip) Run(ctx context.Context) error {
 	retry := backoff.New(backoff.Policy{First: againFirst, Max: againLast})
 	for ctx.Err() == nil {
@@ -191,7 +190,7 @@ func (g *Gossip) Run(ctx context.Context) error {
 	return nil
 }
 
-// rest waits for a time, or until this node shall not take part as it tried to.
+// rest waits for pause, or until gossip is disabled or the session differs from the failed attempt's.
 func (g *Gossip) rest(ctx context.Context, tried wish, pause time.Duration) {
 	again := time.NewTimer(pause)
 	defer again.Stop()
@@ -206,7 +205,7 @@ func (g *Gossip) rest(ctx context.Context, tried wish, pause time.Duration) {
 	}
 }
 
-// takePart is a member of the cluster until ctx ends or it shall not be one, or not so.
+// takePart runs as a cluster member until ctx is done, gossip is disabled, or the node's name or bind address changes.
 func (g *Gossip) takePart(ctx context.Context, w wish) error {
 	c, err := g.open(ctx, w)
 	if err != nil {

@@ -6,7 +6,7 @@ import (
 	"github.com/skep-dev/skep/core/netdb"
 )
 
-// collector shows what a Gossip holds now.
+// collector exports a Gossip's current state as metrics.
 type collector struct {
 	g                      *Gossip
 	members, rows, refused *prometheus.Desc

@@ -15,8 +15,8 @@ import (
 	"github.com/skep-dev/skep/core/netdb"
 )
 
-// syncFresh asks all members of networks that this node joined for all rows. Networks without
-// members wait for some, which may say what a former process of this node published.
+// syncFresh bulk syncs newly joined networks with all their members. A network without members stays pending until it
+// has some, because they may hold rows that a previous process of this node published.
 func (c *cluster) syncFresh(ctx context.Context, wake <-chan struct{}) error {
 	var group errgroup.Group
 	group.SetLimit(maxAnswers)
@@ -35,8 +35,7 @@ func (c *cluster) syncFresh(ctx context.Context, wake <-chan struct{}) error {
 	}
 }
 
-// takeFresh returns which members are to be asked for the rows of which networks, with the
-// events by which this node joined those.
+// takeFresh returns, for each member to sync with, the networks to sync and this node's join event for each.
 func (c *cluster) takeFresh() map[string]map[string][]byte {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -56,8 +55,8 @@ func (c *cluster) takeFresh() map[string]map[string][]byte {
 	return out
 }
 
-// askAll exchanges all rows of networks with a member. That does not answer while it holds
-// this node for failed, as it may after a restart.
+// askAll bulk syncs networks with a member, with retries: the member does not respond while it considers this node
+// failed, as it may after a restart.
 func (c *cluster) askAll(ctx context.Context, name string, events map[string][]byte) {
 	networks := slices.Sorted(maps.Keys(events))
 	defer func() {
@@ -84,7 +83,7 @@ func (c *cluster) askAll(ctx context.Context, name string, events map[string][]b
 	}
 }
 
-// syncAll compares the rows of each network with some other member's.
+// syncAll bulk syncs each network with one random member.
 func (c *cluster) syncAll(ctx context.Context) {
 	c.mu.Lock()
 	networks := c.db.Networks()
@@ -114,7 +113,7 @@ func (c *cluster) syncAll(ctx context.Context) {
 	}
 }
 
-// sync exchanges all rows of networks with a node, which may take so long.
+// sync exchanges all rows of networks with a node, and waits up to limit for its response.
 func (c *cluster) sync(ctx context.Context, name string, networks []string, limit time.Duration) error {
 	c.mu.Lock()
 	msg, at := c.db.Sync(networks, true, time.Now())
@@ -144,7 +143,7 @@ func (c *cluster) sync(ctx context.Context, name string, networks []string, limi
 	}
 }
 
-// answered ends the waiting for a node's rows.
+// answered wakes the sync calls that s responds to.
 func (c *cluster) answered(s *netdb.Sync) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -155,27 +154,27 @@ func (c *cluster) answered(s *netdb.Sync) {
 	}
 }
 
-// answer sends this node's rows to a node that sent its own. One that has just joined may ask
-// before this node has heard of it, and joins a network only when all its members have answered.
-// Callers hold mu.
+// answer handles a bulk sync request by sending this node's rows. A request from an unknown node is held rather than
+// dropped: a new node may send it before this one learns of the node, and completes joining a network only when all
+// members have responded. Callers hold mu.
 func (c *cluster) answer(s *netdb.Sync) {
 	if c.members[s.From] != nil {
 		c.respond(s)
 		return
 	}
-	if len(c.early) >= maxEarly { // who has not come by now may ask again
+	if len(c.early) >= maxEarly { // dropped nodes can retry
 		clear(c.early)
 	}
 	c.early[s.From] = early{s, time.Now()}
 }
 
-// early is a bulk synchronization of a node that is not known yet.
+// early is a bulk sync request from a node that is not yet known.
 type early struct {
 	sync *netdb.Sync
 	at   time.Time
 }
 
-// respond answers, or has it done when others have been. Callers hold mu.
+// respond sends the response to a bulk sync, or queues it if maxAnswers are in progress. Callers hold mu.
 func (c *cluster) respond(s *netdb.Sync) {
 	if c.closed {
 		return
@@ -202,7 +201,7 @@ func (c *cluster) respond(s *netdb.Sync) {
 	})
 }
 
-// takeLate returns an answer that waits to be given, nil without any.
+// takeLate dequeues a bulk sync request, or returns nil if there is none.
 func (c *cluster) takeLate() *netdb.Sync {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -15,30 +15,31 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// What strangers can cost: before its first message nobody has shown that he has a key.
+// Limits on the resources that unauthenticated peers can use. A peer proves that it has a key only with its first
+// complete message.
 const (
-	// maxStreams bounds the connections of others that are open at once, maxStreamsOfOne those
-	// of one address. Further ones are closed.
+	// maxStreams limits the open inbound connections, and maxStreamsOfOne those from one address. Further ones are
+	// closed.
 	maxStreams      = 128
 	maxStreamsOfOne = 8
-	// maxUnread bounds what all of them together announce to send.
+	// maxUnread limits the total message length declared on all inbound connections, in bytes.
 	maxUnread = 64 << 20
 )
 
-// What everything begins with that is encrypted as Docker's nodes do. memberlist panics at
-// other things, even those of whoever has a key.
+// The header of messages encrypted the way Docker nodes do it. memberlist panics on other formats, even from a peer
+// that has a key.
 const (
-	// version is of AES-GCM without padding, overhead what it adds to a message, of which there
-	// is at least one byte.
+	// version denotes AES-GCM without padding, and overhead is the number of bytes that it adds to a message. A
+	// message has at least one byte of payload.
 	version  = 1
 	overhead = 29
-	// encrypted is the type of a message in a stream, before its length.
+	// encrypted is the message type that precedes the length in a stream.
 	encrypted = 10
 	headSize  = 6
 )
 
-// transport is memberlist's, whose connections end with a context: a daemon that stops does
-// not wait for nodes that do not answer.
+// transport wraps memberlist's transport so that its connections close when a context is done. A stopping daemon
+// then does not wait for unresponsive nodes.
 type transport struct {
 	*memberlist.NetTransport
 
@@ -50,8 +51,8 @@ type transport struct {
 	stop    func()
 
 	mu   sync.Mutex
-	all  int                // connections of others that are open
-	from map[netip.Addr]int // of these, by address
+	all  int                // open inbound connections
+	from map[netip.Addr]int // the same, by source address
 }
 
 func newTransport(ctx context.Context, s Session, logger *log.Logger) (memberlist.Transport, error) {
@@ -69,8 +70,8 @@ func newTransport(ctx context.Context, s Session, logger *log.Logger) (memberlis
 	return t, nil
 }
 
-// bind is the address to listen at. Docker's default is all addresses of IPv4, which a node
-// that others reach by IPv6 does not have in mind.
+// bind returns the address to listen on. Docker's default is all IPv4 addresses, which does not suit a node that
+// advertises an IPv6 address.
 func (s Session) bind() netip.Addr {
 	switch {
 	case s.Bind.IsValid() && !s.Bind.IsUnspecified():
@@ -82,8 +83,8 @@ func (s Session) bind() netip.Addr {
 	}
 }
 
-// accept hands connections of others on. It takes them until memberlist's transport has
-// stopped, which waits for that.
+// accept passes inbound connections to memberlist. It keeps receiving them until the inner transport has stopped,
+// because that transport's shutdown would otherwise block.
 func (t *transport) accept() {
 	for {
 		select {
@@ -92,7 +93,7 @@ func (t *transport) accept() {
 		case conn := <-t.NetTransport.StreamCh():
 			free, ok := t.admit(conn.RemoteAddr())
 			if !ok {
-				_ = conn.Close() // nothing was said yet
+				_ = conn.Close() // nothing was written
 				continue
 			}
 			c := t.ending(conn, free)
@@ -100,7 +101,7 @@ func (t *transport) accept() {
 			select {
 			case t.streams <- c:
 			case <-t.until().Done():
-				_ = c.Close() // nothing was said yet
+				_ = c.Close() // nothing was written
 			}
 		}
 	}
@@ -134,7 +135,7 @@ func hostOf(addr net.Addr) netip.Addr {
 	return at.Addr().Unmap()
 }
 
-// receive hands packets on that can be what others send.
+// receive passes packets with a valid encryption header to memberlist.
 func (t *transport) receive() {
 	for {
 		select {
@@ -196,17 +197,17 @@ func (t *transport) ending(conn net.Conn, free func()) *endingConn {
 	return c
 }
 
-// endingConn is a connection by which nothing comes but what is encrypted.
+// endingConn is a connection that accepts only an encrypted message and closes with the transport's context.
 type endingConn struct {
 	net.Conn
 
 	ended func()
-	head  []byte // what was looked at and is to be read; it belongs to the reader
-	known bool   // the beginning was looked at
+	head  []byte // header bytes inspected but not yet returned; owned by the reader
+	known bool   // the header has been checked
 
 	mu        sync.Mutex
-	budget    *atomic.Int64 // of what others announce; nil without one
-	announced int64         // what was taken of it
+	budget    *atomic.Int64 // total length declared on inbound connections; nil if outbound
+	announced int64         // this connection's share of budget
 }
 
 // Read implements [io.Reader].
@@ -229,7 +230,7 @@ func (c *endingConn) Read(b []byte) (int, error) {
 	return c.Conn.Read(b)
 }
 
-// look refuses what a message cannot begin with, and one that there is no room for.
+// look rejects an invalid header, or a message that would exceed maxUnread.
 func (c *endingConn) look(head []byte) error {
 	length := int64(binary.BigEndian.Uint32(head[1:]))
 	if head[0] != encrypted || length <= overhead || head[5] != version {
