@@ -11,16 +11,16 @@ import (
 	"github.com/skep-dev/skep/worker/runtime"
 )
 
-// counters are what the kernel says of a container or the machine at one moment. What it does not say is -1.
+// counters is one reading of the kernel's counters for a container or the host. Unavailable values are -1.
 type counters struct {
 	cpu            int64 // nanoseconds
 	memory         int64 // bytes
 	received, sent int64 // bytes
 }
 
-// reader reads the kernel's files. It keeps its buffer, so that reading leaves no garbage.
+// reader reads cgroup and proc files. It reuses its buffer to avoid allocations.
 type reader struct {
-	root string // of the machine's files; "" but in tests
+	root string // path prefix; "" except in tests
 	v2   bool
 	buf  []byte
 }
@@ -29,7 +29,7 @@ func newReader(root string) *reader {
 	return &reader{root: root, v2: unix.Access(root+"/sys/fs/cgroup/cgroup.controllers", unix.F_OK) == nil, buf: make([]byte, 4096)}
 }
 
-// read returns what a file has until the next call, nil if there is no such file.
+// read returns a file's contents, valid until the next call, or nil if the file cannot be read.
 func (r *reader) read(path ...string) []byte {
 	fd, err := unix.Open(r.root+filepath.Join(path...), unix.O_RDONLY|unix.O_CLOEXEC, 0)
 	if err != nil {
@@ -58,7 +58,7 @@ func (r *reader) read(path ...string) []byte {
 func (r *reader) container(c runtime.RunningContainer) counters {
 	const cgroups = "/sys/fs/cgroup"
 	out := counters{cpu: -1, memory: -1, received: -1, sent: -1}
-	var total, cache int64 // of memory; the kernel can drop what it caches of files
+	var total, cache int64 // memory; the file cache is reclaimable
 	if r.v2 {
 		if usec := field(r.read(cgroups, c.Cgroup, "cpu.stat"), "usage_usec"); usec >= 0 {
 			out.cpu = usec * 1000
@@ -79,13 +79,13 @@ func (r *reader) container(c runtime.RunningContainer) counters {
 	return out
 }
 
-// machine reads the counters of the machine. Links are the names of the network interfaces that count.
+// machine reads the host's counters. links names the network interfaces to include.
 func (r *reader) machine(links map[string]bool) counters {
 	out := counters{cpu: -1, memory: -1}
 	line, _, _ := bytes.Cut(r.read("/proc/stat"), []byte("\n"))
 	if f := bytes.Fields(line); len(f) > 7 {
 		out.cpu = 0
-		for _, i := range []int{1, 2, 3, 6, 7} { // user, nice, system, irq, softirq: not idle, nor what other machines stole
+		for _, i := range []int{1, 2, 3, 6, 7} { // user, nice, system, irq, softirq; not idle or steal
 			const tick = 1e9 / 100
 			out.cpu += max(number(f[i]), 0) * tick
 		}
@@ -105,13 +105,13 @@ func number(b []byte) int64 {
 		digits++
 	}
 	n, err := strconv.ParseInt(string(b[:digits]), 10, 64)
-	if err != nil { // none, or more than anything counts
+	if err != nil { // no digits, or overflow
 		return -1
 	}
 	return n
 }
 
-// field returns the number behind a name at the beginning of a line, -1 if there is none.
+// field returns the number that follows name at the start of a line, or -1 if there is none.
 func field(b []byte, name string) int64 {
 	for line := range bytes.Lines(b) {
 		if rest, ok := bytes.CutPrefix(line, []byte(name)); ok && len(rest) > 0 && rest[0] == ' ' {
@@ -121,7 +121,7 @@ func field(b []byte, name string) int64 {
 	return -1
 }
 
-// traffic sums up the bytes that some interfaces received and sent, by a file like /proc/net/dev.
+// traffic sums the bytes received and sent by the selected interfaces, given the contents of /proc/net/dev.
 func traffic(b []byte, counts func(name []byte) bool) (received, sent int64) {
 	if b == nil {
 		return -1, -1

@@ -1,9 +1,9 @@
-// Package load keeps how busy a node and each of its containers were in the last hour, and tells managers when
-// they ask.
+// Package load records the resource usage of a node and its containers over the last hour, and reports it to
+// managers on request.
 //
-// Every ten seconds it reads the kernel's counters: two or three small files for each container, and none of
-// containerd's. The figures stay in memory, 8 bytes for each ten seconds and thing, so the hour begins anew when
-// the daemon starts. No clock has to be right: figures are numbered by the time since then.
+// Every ten seconds it reads the kernel's counters directly, without containerd: a few small files per container.
+// Samples are kept in memory only, at 8 bytes each, so the history is lost when the daemon restarts. They are indexed
+// by the time since startup and do not depend on the wall clock.
 //
-// One goroutine, Run's, reads and writes; Answer may be called from any.
+// Only Run's goroutine takes and stores samples; Answer may be called concurrently.
 package load

@@ -2,11 +2,11 @@ package load
 
 import "math/bits"
 
-// figure is a number in 16 bits: 5 for the exponent of two, 11 for what it multiplies. It is wrong by 0.05% at
-// most, and holds up to 4·10¹².
+// figure is a 16-bit floating-point number with a 5-bit binary exponent and an 11-bit mantissa. Its relative error is
+// at most 0.05% and its maximum about 4·10¹².
 type figure uint16
 
-// unknown is what nobody measured.
+// unknown marks a value that was not measured.
 const unknown figure = 1<<16 - 1
 
 const mantissa = 11
@@ -29,15 +29,15 @@ func newFigure(n uint64) figure {
 // value returns the number that a figure stands for.
 func (f figure) value() uint64 { return uint64(f&(1<<mantissa-1)) << (f >> mantissa) }
 
-// Units of figures, so that each kind has room.
+// Units of figures, chosen so that each metric fits the range.
 const (
-	cpuUnit    = 1000 // figures a processor
-	memoryUnit = 4096 // bytes a figure
+	cpuUnit    = 1000 // units per CPU
+	memoryUnit = 4096 // bytes per unit
 )
 
-// sample is what something used in ten seconds, or at their end.
+// sample is the resource usage of one interval: average rates, and the memory in use at its end.
 type sample struct {
-	cpu    figure // thousandths of a processor
+	cpu    figure // thousandths of a CPU
 	memory figure // pages
 	// received and sent are bytes a second.
 	received, sent figure

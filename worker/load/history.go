@@ -2,19 +2,18 @@ package load
 
 import "github.com/skep-dev/skep/api/skepv1"
 
-// kept is how many samples a history has room for: an hour.
+// kept is the capacity of a history: one hour of samples.
 const kept = 360
 
-// history has the samples of one thing, by the numbers of their steps of ten seconds. It takes as much memory as
-// it has samples, for the many containers that do not live long.
+// history is a ring buffer of samples, indexed by ten-second step. It grows on demand, because many containers are
+// short-lived.
 type history struct {
 	ring  []sample
 	first int64 // the step of the first sample ever, which is at 0 in the ring
 	next  int64 // the step after the last
 }
 
-// add notes a sample for n steps of which step is the last. Steps before these, back to the last sample, stay
-// unknown.
+// add records s for the n steps ending at step. Any gap since the previous sample is marked unknown.
 func (h *history) add(step, n int64, s sample) {
 	if len(h.ring) == 0 || step-h.next >= kept {
 		h.ring, h.first, h.next = h.ring[:0], step-min(n, kept)+1, step-min(n, kept)+1
@@ -33,7 +32,7 @@ func (h *history) add(step, n int64, s sample) {
 	}
 }
 
-// grow makes room for more, but never for more than an hour.
+// grow increases the ring's capacity if it is full, up to kept.
 func (h *history) grow() {
 	if len(h.ring) == cap(h.ring) {
 		h.ring = append(make([]sample, 0, min(max(2*len(h.ring), 4), kept)), h.ring...)
@@ -48,7 +47,7 @@ func (h *history) at(step int64) sample {
 	return h.ring[(step-h.first)%kept]
 }
 
-// hour returns the figures of the n steps up to one.
+// hour returns the samples of the n steps ending at last.
 func (h *history) hour(last int64, n int) *skepv1.LoadHour {
 	out := &skepv1.LoadHour{
 		Cpus: make([]float32, n), MemoryBytes: make([]float32, n), ReceivedBytesPerSecond: make([]float32, n), SentBytesPerSecond: make([]float32, n),

@@ -12,19 +12,19 @@ import (
 )
 
 const (
-	// Every is how long a figure is about.
+	// Every is the sampling interval.
 	Every = 10 * time.Second
-	// lookAgain is after how many samples the machine's network interfaces are looked for again.
+	// lookAgain is the number of samples between scans of the host's network interfaces.
 	lookAgain = 30
-	// maxKept bounds the containers that are remembered: those that ended first go first. All that run are kept.
+	// maxKept bounds the containers tracked. Those that exited earliest are evicted first, running ones never.
 	maxKept = 1000
 )
 
-// Keeper keeps the figures.
+// Keeper collects and stores the usage history of a node and its containers.
 type Keeper struct {
 	running func() []runtime.RunningContainer
 
-	// These are Run's alone.
+	// Owned by Run.
 	reader *reader
 	links  map[string]bool
 	before moment // of the last sample
@@ -35,7 +35,8 @@ type Keeper struct {
 	containers map[string]*thing // by id
 }
 
-// thing is the node or a container. Only Run's goroutine writes it, under the mutex where others read.
+// thing tracks the node or one container. Only Run's goroutine writes it, holding the mutex for fields that Answer
+// reads.
 type thing struct {
 	runtime.RunningContainer
 
@@ -52,7 +53,7 @@ type moment struct {
 	ok bool
 }
 
-// New returns a Keeper that knows nothing yet.
+// New returns a Keeper with an empty history.
 func New(containers runtime.Lister) *Keeper { return newKeeper(containers.Running, "") }
 
 func newKeeper(running func() []runtime.RunningContainer, root string) *Keeper {
@@ -112,7 +113,7 @@ func (k *Keeper) sample(now time.Duration) {
 	k.forget()
 }
 
-// forget removes those that ended first, if there are too many.
+// forget evicts the containers that exited earliest if there are more than maxKept.
 func (k *Keeper) forget() {
 	if len(k.containers) <= maxKept {
 		return
@@ -129,9 +130,9 @@ func (k *Keeper) forget() {
 	}
 }
 
-// count notes what a thing used since it was counted before. Last is when all were. What is fresh, a container with
-// another process than then, began after that. Its counters may have begun at zero, or go on: a container that
-// restarts can keep its network.
+// count records t's usage since its previous reading. last is the time of the previous sampling round. fresh marks a
+// container whose process started after that. Its counters may have restarted at zero or continued, because a
+// restarted container can keep its network namespace.
 func (k *Keeper) count(t *thing, now counters, step int64, last moment, fresh bool) {
 	since, before := t.at, t.counted
 	t.at, t.counted = k.before, now
@@ -149,7 +150,7 @@ func (k *Keeper) count(t *thing, now counters, step int64, last moment, fresh bo
 			switch {
 			case now < 0 || before < 0 && !fresh:
 				return unknown
-			case now < before && !fresh: // an interface went away, and with it what it had counted
+			case now < before && !fresh: // an interface was removed, along with its counters
 				return unknown
 			case now < before || before < 0:
 				before = 0
@@ -165,7 +166,7 @@ func (k *Keeper) count(t *thing, now counters, step int64, last moment, fresh bo
 	t.history.add(step, steps, s)
 }
 
-// Answer tells what a manager asks for.
+// Answer returns the usage history that q selects.
 func (k *Keeper) Answer(q *skepv1.LoadQuery) *skepv1.LoadAnswer {
 	n := min(int(q.GetFigures()), kept)
 	k.mu.Lock()

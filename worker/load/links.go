@@ -7,9 +7,9 @@ import (
 	"github.com/vishvananda/netlink"
 )
 
-// outerLinks returns the network interfaces by which the machine talks to others: its cards. Bridges, tunnels
-// and containers' links carry the same bytes once more. In a network namespace, which has no cards, the links
-// that lead out of it count.
+// outerLinks returns the host's physical network interfaces. Bridges, tunnels and container links are excluded
+// because they would count the same traffic twice. In a network namespace without physical interfaces, it returns
+// the veth links that are not attached to a bridge.
 func outerLinks() map[string]bool {
 	all, err := netlink.LinkList()
 	if err != nil && !errors.Is(err, netlink.ErrDumpInterrupted) {

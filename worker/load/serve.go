@@ -12,10 +12,10 @@ import (
 	"github.com/skep-dev/skep/platform/tunnel"
 )
 
-// maxQuery bounds a manager's question. It may name many services.
+// maxQuery is the maximum size of a query, which may list many services.
 const maxQuery = 4 << 20
 
-// Serve answers one question of a manager.
+// Serve serves one LoadQuery from a manager.
 func (k *Keeper) Serve(_ context.Context, c *tunnel.Conn) error {
 	data, err := io.ReadAll(io.LimitReader(c, maxQuery))
 	if err != nil {
