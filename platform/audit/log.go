@@ -5,7 +5,6 @@
 // one, so modifying or removing a record breaks the chain. Files are rotated to bound the log's size. One
 // goroutine, Run, owns the files; others submit records and block until they are written. Changes that the swarm
 // makes on its own and calls to other daemons are not recorded.
-// what other daemons were told, is not here.
 package audit
 
 import (

@@ -39,7 +39,7 @@ type Record struct {
 	Outcome string `json:"outcome"`
 	// Status is the HTTP status of the response, if any.
 	Status int `json:"status,omitempty"`
-	// Reason says why a call was refused.
+	// Reason is why a call was refused.
 	Reason string `json:"reason,omitempty"`
 	// Skipped counts calls before this one that are not in the log: refused ones beyond the
 	// rate that is recorded, and those that could not be written.

@@ -20,7 +20,7 @@ import (
 	"github.com/skep-dev/skep/platform/process"
 )
 
-// Config says where dev swarms live and what their nodes run.
+// Config sets where dev swarms are stored and what their nodes run.
 type Config struct {
 	// Dir holds a directory for each swarm. Keep it short: it contains sockets, whose paths are limited to 107 bytes.
 	Dir string
@@ -103,7 +103,7 @@ func checkName(name string) error {
 
 func (c Config) dir(name string) string { return filepath.Join(c.Dir, name) }
 
-// runDir tells swarms of the same name in different directories apart.
+// runDir returns a directory that is unique even among swarms of the same name in different directories.
 func (c Config) runDir(name string) string {
 	sum := sha256.Sum256([]byte(c.dir(name)))
 	return filepath.Join("/run/skep-dev", hex.EncodeToString(sum[:4]))

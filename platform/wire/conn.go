@@ -49,8 +49,8 @@ func NewServer(guard *Guard) *grpc.Server {
 		grpc.WriteBufferSize(writeBuffer),
 		grpc.StaticStreamWindowSize(streamWindow),
 		grpc.StaticConnWindowSize(connWindow),
-		// Keepalives detect a dead peer in about 20 s; heartbeats detect a lost node sooner. A shorter timeout could make
-		// a busy manager drop healthy nodes, which would then all reconnect.
+		// Keepalives detect a dead peer in about 20 s; heartbeats detect a lost node sooner. A shorter timeout could
+		// make a busy manager drop healthy nodes, which would then all reconnect.
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: 10 * time.Second, Timeout: 10 * time.Second}),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: time.Second, PermitWithoutStream: true}),
 	)...)
