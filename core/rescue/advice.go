@@ -6,13 +6,13 @@ import (
 	"time"
 )
 
-// Advice is one thing that can be done.
+// Advice is one recovery step, with the commands to run.
 type Advice struct {
 	Text     string   `json:"text"`
 	Commands []string `json:"commands,omitempty"`
 }
 
-// Advise says what can be done with a node, in the order to try it.
+// Advise returns the recovery steps for a node, in the order to try them.
 func Advise(f Facts, now time.Time) []Advice {
 	switch {
 	case !f.InSwarm && len(f.Damage) > 0:
@@ -100,7 +100,7 @@ func manager(f Facts, now time.Time) []Advice {
 	}
 }
 
-// at names where the other managers are, if that is known.
+// at returns a message suffix that lists the other managers' addresses, or "" if none is known.
 func at(l *Log) string {
 	if others := addresses(l); len(others) > 0 {
 		return ", at " + strings.Join(others, ", ")
@@ -108,7 +108,7 @@ func at(l *Log) string {
 	return ""
 }
 
-// addresses are where the other managers are.
+// addresses returns the addresses of the other managers.
 func addresses(l *Log) []string {
 	var list []string
 	for _, m := range l.Members {

@@ -1,4 +1,4 @@
-// Package rescue decides what can be done with a node whose swarm is in trouble: from what
-// its data root says, in Facts, it makes advice with the commands to type. It reads no
-// disk and owns no state; its functions are pure and may be called from any goroutine.
+// Package rescue recommends how to recover a node whose swarm is not working. It turns the
+// Facts read from the node's data root into advice with the commands to run. It does no
+// I/O and has no state; its functions are pure and may be called from any goroutine.
 package rescue
