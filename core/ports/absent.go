@@ -9,10 +9,10 @@ import (
 	"github.com/skep-dev/skep/core/store"
 )
 
-// Absent describes the ports of a service that are bound to an IPv4 address which no node has. It says nothing if a
-// node that could have one does not report its addresses.
+// Absent describes the ports of a service that are bound to an IPv4 address which no node has. It returns nil if a
+// node that could have the address does not report its addresses.
 func Absent(s *store.Snapshot, spec *api.ServiceSpec) []string {
-	bindings, _ := ReadBindings(spec.GetAnnotations().GetLabels()) // a bad value is reported as such
+	bindings, _ := ReadBindings(spec.GetAnnotations().GetLabels()) // an invalid value is reported separately
 	if len(bindings) == 0 {
 		return nil
 	}
@@ -38,7 +38,7 @@ func Absent(s *store.Snapshot, spec *api.ServiceSpec) []string {
 	return out
 }
 
-// AbsentWarnings is Absent for a service that is being written.
+// AbsentWarnings returns the result of Absent as warnings for a service that is being created or updated.
 func AbsentWarnings(s *store.Snapshot, spec *api.ServiceSpec) []string {
 	list := Absent(s, spec)
 	for i, text := range list {

@@ -12,14 +12,14 @@ import (
 	"github.com/skep-dev/skep/core/model"
 )
 
-// Bindings are the addresses that published ports are restricted to. A port that is not listed is published at all.
+// Bindings maps published ports to the addresses they are restricted to. An unlisted port is open on all addresses.
 type Bindings map[Port][]netip.Addr
 
-// Of returns the port at which a configuration publishes.
+// Of returns the published port of a port configuration.
 func Of(c *api.PortConfig) Port { return Port{c.GetProtocol(), c.GetPublishedPort()} }
 
-// ReadBindings reads model.PublishAddressLabel among the labels of a service. After an error, callers publish none of
-// the service's ports: it is not known which were meant.
+// ReadBindings parses model.PublishAddressLabel from a service's labels. On error, callers publish none of the
+// service's ports, because it is unknown which of them should be restricted.
 func ReadBindings(labels map[string]string) (Bindings, error) {
 	value := labels[model.PublishAddressLabel]
 	if strings.TrimSpace(value) == "" {
@@ -66,7 +66,7 @@ func readBinding(entry string) (port Port, addr netip.Addr, err error) {
 	return port, addr, nil
 }
 
-// Unpublished returns the bound ports that a service does not ask for, sorted.
+// Unpublished returns the bound ports that a service's spec does not publish, sorted.
 func (b Bindings) Unpublished(spec *api.ServiceSpec) []Port {
 	var out []Port
 	for port := range b {

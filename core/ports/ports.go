@@ -74,7 +74,7 @@ func Reserved(s *store.Snapshot) Set {
 		r[UDP(uint32(number))] = encrypted
 	}
 	r[UDP(cmp.Or(s.Cluster().GetVXLANUDPPort(), model.DefaultVXLANPort))] = "overlay networks (VXLAN)"
-	delete(r, TCP(0)) // of certificates and networks that have no port
+	delete(r, TCP(0)) // added by certificates and networks that have no port
 	delete(r, UDP(0))
 	return r
 }
@@ -101,7 +101,7 @@ func (r Set) Conflicts(service *api.Service) []Conflict {
 	return out
 }
 
-// Published returns the ports that a service asks for or was assigned, each once.
+// Published returns the ports that a service requests or was assigned, without duplicates.
 func Published(service *api.Service) []Port {
 	var out []Port
 	seen := map[Port]bool{}
