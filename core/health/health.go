@@ -27,7 +27,7 @@ const (
 )
 
 const (
-	// Grace is how long a state that normally passes may last before it is a problem.
+	// Grace is how long a transient state may last before it is a problem.
 	Grace = 10 * time.Second
 	// stuckAfter is how long a task may make no progress while others serve.
 	stuckAfter = 5 * time.Minute
@@ -35,12 +35,12 @@ const (
 
 // Input is what the model evaluates. Only State is required.
 type Input struct {
-	// State may be limited to a user's scope; the report then names nothing outside of it.
+	// State may be limited to a user's scope; the report then mentions nothing outside that scope.
 	State *store.Snapshot
 	// Members are the members of raft, and Voters those of them that have a vote.
 	Members, Voters []*api.RaftMember
 	Observed        *skepv1.Observations
-	// Extra are problems that the caller found, because they depend on who asks.
+	// Extra are problems supplied by the caller, because they depend on the requesting user.
 	Extra []*skepv1.Problem
 }
 
@@ -117,8 +117,8 @@ func (e *evaluation) degrade(problems []*skepv1.Problem) {
 	}
 }
 
-// lasted reports whether a state that began at since has lasted for d, and otherwise notes when it will have. A
-// beginning that is unknown, or in the future by another leader's clock, earns no grace.
+// lasted reports whether a state that began at since has lasted for d. If not, it limits validUntil to the time when
+// it will have. A start time that is unknown, or in the future because of clock skew between leaders, gets no grace.
 func (e *evaluation) lasted(since time.Time, d time.Duration) bool {
 	end := since.Add(d)
 	if since.IsZero() || since.After(e.now.Add(Grace)) || !end.After(e.now) {

@@ -10,8 +10,8 @@ import (
 	"github.com/skep-dev/skep/core/store"
 )
 
-// waitsForStack says why tasks of a service are held back: others of its stack, which are told to stop, still use what
-// the limits allow. It is empty if none are.
+// waitsForStack returns the reason why a service's tasks are held back because stopping tasks of its stack still
+// count against the stack's limits. It returns "" if none are held back for that reason.
 func waitsForStack(s *store.Snapshot, service *api.Service) string {
 	l := limits.Of(s, service.GetSpec().GetAnnotations().GetName())
 	held := func(t *api.Task) bool {

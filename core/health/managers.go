@@ -27,8 +27,8 @@ func reachable(m *api.RaftMember) bool {
 	return m.GetStatus().GetReachability() == api.RaftMemberStatus_REACHABLE
 }
 
-// quorum counts the voters. A node with the role of a manager may be none: it has not joined yet, or the cluster
-// was recreated without it.
+// quorum counts the voters. A node with the manager role is not a voter if it has not joined yet, or if the
+// cluster was recreated without it.
 func (e *evaluation) quorum() *skepv1.Quorum {
 	q := new(skepv1.Quorum)
 	for _, m := range e.Voters {
@@ -40,7 +40,7 @@ func (e *evaluation) quorum() *skepv1.Quorum {
 	return q
 }
 
-// withoutVote reports whether a node should be a voter and is none.
+// withoutVote reports whether a node should be a voter but is not.
 func (e *evaluation) withoutVote(n *api.Node) bool {
 	return len(e.Voters) > 0 && n.GetSpec().GetDesiredRole() == api.NodeRole_MANAGER && memberOn(n, e.Voters) == nil
 }
@@ -69,7 +69,7 @@ func (e *evaluation) firstLostVoter() *api.Node {
 	return nil
 }
 
-// managersAmong returns the consequences for the managers of some nodes being down.
+// managersAmong returns the quorum and manager problems caused by the given nodes being down.
 func (e *evaluation) managersAmong(down []*api.Node) []*skepv1.Problem {
 	var list []*skepv1.Problem
 	if slices.Contains(down, e.firstLostVoter()) {
@@ -124,8 +124,8 @@ func managerProblems(e *evaluation) []*skepv1.Problem {
 	})...)
 }
 
-// distanceProblems reports managers that are farther apart than elections allow for. A timeout has to last ten
-// round trips.
+// distanceProblems reports round trip times between managers that are too high for the election timeout, which
+// must cover ten round trips.
 func distanceProblems(e *evaluation) []*skepv1.Problem {
 	trip, set := time.Duration(e.Observed.GetManagerRoundTripMs())*time.Millisecond, model.Distance(e.State.Cluster())
 	if 10*trip <= 7*model.TickFor(set) || set == model.MaxDistance {

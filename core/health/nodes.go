@@ -16,7 +16,7 @@ import (
 
 func isDown(n *api.Node) bool { return n.GetStatus().GetState() == api.NodeStatus_DOWN }
 
-// nodeSince returns when a node entered its state. If an earlier leader saw that, it is the last change of the record.
+// nodeSince returns when a node entered its state, or its record's update time if that was under an earlier leader.
 func (e *evaluation) nodeSince(n *api.Node) time.Time {
 	return timeOf(cmp.Or(e.Observed.GetNodeSince()[n.GetId()], n.GetMeta().GetUpdatedAt()))
 }
@@ -27,7 +27,7 @@ func (e *evaluation) nodeHealth(n *api.Node) string {
 		return Down
 	case state == api.NodeStatus_UNKNOWN && e.lasted(e.nodeSince(n), Grace):
 		return Unknown
-	case state != api.NodeStatus_READY: // it looks for a new leader, or its daemon restarts while its tasks run
+	case state != api.NodeStatus_READY: // looking for a new leader, or restarting its daemon while its tasks run
 		return Changing
 	case n.GetSpec().GetAvailability() != api.NodeSpec_ACTIVE:
 		return Idle
@@ -49,7 +49,7 @@ func (e *evaluation) nodes() []*skepv1.NodeOverview {
 		if m := memberOn(n, e.Members); m != nil {
 			o.Leader, o.Reachability = m.GetStatus().GetLeader(), strings.ToLower(m.GetStatus().GetReachability().String())
 			if at, err := netip.ParseAddrPort(m.GetAddr()); err == nil && o.GetAddress() == "" {
-				o.Address = at.Addr().String() // its session is with itself and has no address
+				o.Address = at.Addr().String() // its session is local and has no remote address
 			}
 		}
 		fenced := false
@@ -59,7 +59,7 @@ func (e *evaluation) nodes() []*skepv1.NodeOverview {
 				o.RunningTasks++
 			}
 		}
-		if !fenced { // its other tasks may well run
+		if !fenced { // its tasks are not fenced and may still be running
 			o.Message = strings.TrimSuffix(o.GetMessage(), orch.LeasesOver)
 		}
 		list = append(list, o)
@@ -101,7 +101,7 @@ func nodeProblems(e *evaluation) []*skepv1.Problem {
 	})...)
 }
 
-// machineProblems reports what the hosts of the nodes lack.
+// machineProblems reports unmet host requirements.
 func machineProblems(e *evaluation) []*skepv1.Problem {
 	var lacks Groups
 	for n := range e.State.Nodes() {

@@ -15,11 +15,11 @@ import (
 const (
 	// MaxFaults bounds the faults of each kind in a node's report.
 	MaxFaults = 100
-	// stopMemory is how long the end of a task's service is remembered. Later, the time of its status is near enough.
+	// stopMemory is how long the time when a task stopped serving is kept. After that, its status time is close enough.
 	stopMemory = 10 * time.Minute
 )
 
-// Observer remembers what a leader observes during its term. It is not safe for concurrent use.
+// Observer records a leader's observations during its term. It is not safe for concurrent use.
 type Observer struct {
 	reports map[string]*skepv1.NodeReport
 	nodes   map[string]*timestamppb.Timestamp
@@ -40,7 +40,7 @@ func (o *Observer) Apply(e model.Event, now time.Time) {
 			delete(o.nodes, old.GetId())
 			delete(o.reports, old.GetId())
 		case n.GetStatus().GetState() == old.GetStatus().GetState():
-		case isDown(n) && old.GetStatus().GetState() != api.NodeStatus_READY: // it has been away since that state began
+		case isDown(n) && old.GetStatus().GetState() != api.NodeStatus_READY: // it has been unavailable since the previous state began
 			o.nodes[n.GetId()] = cmp.Or(o.nodes[n.GetId()], old.GetMeta().GetUpdatedAt(), stamp(now))
 		default:
 			o.nodes[n.GetId()] = stamp(now)

@@ -10,8 +10,8 @@ import (
 	"github.com/skep-dev/skep/core/store"
 )
 
-// ProbesLabel is the engine label of nodes that answer probes of the data path. Docker Engines and older versions
-// of Skep do not, so their silence means nothing.
+// ProbesLabel is the engine label of nodes that answer data path probes. Docker Engines and older versions of
+// Skep do not, so a missing reply from them is not a fault.
 const ProbesLabel = "skep.probes"
 
 // AnswersProbes reports whether a node is expected to answer probes now.
@@ -24,7 +24,7 @@ func PathText(s *store.Snapshot, from *api.Node, f *skepv1.PathFault) string {
 	return pathText(s, f, []string{pairName(from, s.Node(f.GetPeerId()), f)}, f.GetNetworkIds())
 }
 
-// pairName names the ends of a path, in the same order whichever end reports.
+// pairName describes the two ends of a path, in the same order regardless of which end reported it.
 func pairName(from, to *api.Node, f *skepv1.PathFault) string {
 	ends := []string{fmt.Sprintf("%s (%s)", model.NodeName(from), f.GetAddr()), fmt.Sprintf("%s (%s)", model.NodeName(to), f.GetPeerAddr())}
 	slices.Sort(ends)
@@ -94,7 +94,7 @@ func networkProblems(e *evaluation) []*skepv1.Problem {
 			failed.Add("", model.NodeName(n), since)
 		}
 	}
-	// The error may name networks outside of the user's scope; `skep net check` shows it to those who may see it.
+	// The error may name networks outside the user's scope; `skep net check` shows it to authorized users.
 	return failed.Problems(Type{"network-error", Impaired, OfNodes}, func(_ string, names []string) *skepv1.Problem {
 		return &skepv1.Problem{Text: subject("node", names) + " cannot apply changes of the networks: `skep net check` shows the error", Command: "skep net check"}
 	})

@@ -72,7 +72,7 @@ func (g *Groups) Add(key, name string, since time.Time) {
 	g.since[key] = model.Earlier(g.since[key], since)
 }
 
-// Each calls f for the most frequent groups, and returns how many it left out.
+// Each calls f for the maxGroups largest groups, and returns the number of groups omitted.
 func (g *Groups) Each(f func(key string, names []string)) (left int) {
 	slices.SortStableFunc(g.order, func(a, b string) int { return cmp.Compare(len(g.names[b]), len(g.names[a])) })
 	for i, key := range g.order {
@@ -99,7 +99,7 @@ func (g *Groups) Problems(t Type, describe func(key string, names []string) *ske
 	return list
 }
 
-// FewOf sorts names and lists the first ones, with the number of the others.
+// FewOf sorts names in place and lists the first MaxNamed, followed by a count of the rest.
 func FewOf(names []string) string {
 	slices.Sort(names)
 	if len(names) > MaxNamed {

@@ -11,12 +11,12 @@ import (
 	"github.com/skep-dev/skep/core/store"
 )
 
-// Rollout says how far the current spec of a service has come.
+// Rollout describes the progress of a service towards its current spec.
 type Rollout struct {
 	// Wanted is the number of tasks that are to run or complete.
 	Wanted int
-	// Running counts the slots that a task of the current spec serves, also those that are about to be removed.
-	// Completed counts those whose task succeeded and is not restarted soon, Succeeded those in which any has.
+	// Running counts the slots served by a task of the current spec, including those about to be removed. Completed
+	// counts those whose task succeeded and is not restarted soon, and Succeeded those in which any task succeeded.
 	Running, Completed, Succeeded int
 	// Old counts the tasks of an earlier spec that still serve.
 	Old int
@@ -26,7 +26,7 @@ type Rollout struct {
 	Updating bool
 	// Waiting is the state of the task that is furthest behind, with its error or progress.
 	Waiting string
-	// Unschedulable is why no node can run a task; "" if all have one.
+	// Unschedulable is the reason why no node can run a task, or "" if no task is unschedulable.
 	Unschedulable string
 	// GaveUp is a failed task that the restart policy does not replace, or nil.
 	GaveUp *api.Task
@@ -36,7 +36,7 @@ type Rollout struct {
 	Failures []*api.Task
 }
 
-// RolloutOf returns how far the current spec of a service has come.
+// RolloutOf returns the progress of a service towards its current spec.
 func RolloutOf(state *store.Snapshot, record *api.Service, now time.Time) Rollout {
 	e := &evaluation{Input: Input{State: state}, now: now}
 	v := e.service(record)
@@ -67,7 +67,7 @@ func RolloutOf(state *store.Snapshot, record *api.Service, now time.Time) Rollou
 		r.Waiting = model.StateName(slowest.GetStatus().GetState())
 		if err := slowest.GetStatus().GetErr(); err != "" {
 			r.Waiting += ": " + err
-		} else if message := slowest.GetStatus().GetMessage(); strings.HasPrefix(message, r.Waiting+": ") { // the progress of its image
+		} else if message := slowest.GetStatus().GetMessage(); strings.HasPrefix(message, r.Waiting+": ") { // image pull progress
 			r.Waiting = message
 		}
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/skep-dev/skep/core/pki"
 )
 
-// rotationProblems says which nodes a rotation of the root certificate waits for.
+// rotationProblems reports the nodes that a root certificate rotation is waiting for.
 func rotationProblems(e *evaluation) []*skepv1.Problem {
 	s := e.State
 	rotation := s.Cluster().GetRootCa().GetRootRotation()

@@ -18,11 +18,11 @@ type service struct {
 	*skepv1.ServiceOverview
 
 	record *api.Service
-	// slots are those that count, surplus those that are about to be removed.
+	// slots are those that count towards the total; surplus are about to be removed.
 	slots, surplus []*slot
 	// total is the number of tasks that are to run or complete.
 	total uint64
-	// code is that of the service's problem; "" if it has none, or only one of its update.
+	// code is the service's problem code. It is "" if there is no problem, or if only the update has one.
 	code string
 	down *api.Node // the node whose loss causes the problem
 	// update describes an update that is paused, blocked or rolled back.
@@ -189,8 +189,8 @@ func (e *evaluation) judgeShortfall(v *service) {
 	}
 }
 
-// worstSlot returns a slot with the worst state and its most frequent reason, and since when any slot has been
-// without a task. It returns nil if the missing tasks have no slots yet.
+// worstSlot returns a slot with the worst state and that state's most frequent reason, and the earliest time since
+// which a slot has been unserved. It returns nil if the missing tasks have no slots yet.
 func (v *service) worstSlot() (worst *slot, since time.Time) {
 	frequency := map[string]int{}
 	cause := func(s *slot) string { return lifecycle.WithoutLog(s.reason) }
@@ -207,7 +207,7 @@ func (v *service) worstSlot() (worst *slot, since time.Time) {
 	return worst, since
 }
 
-// counts describes how many tasks a service has, to follow its name.
+// counts describes a service's task counts, as a phrase to follow its name.
 func (v *service) counts() string {
 	if isJob(v.record) {
 		return fmt.Sprintf("completed %d of %d tasks", v.GetCompleted(), v.total)
@@ -242,7 +242,7 @@ func (v *service) problemType() Type {
 	return Type{v.code, Outage, OfServices}
 }
 
-// groupServices returns the problems of some services, one for all that have the same type and key.
+// groupServices returns one problem for each group of services that have the same problem type and key.
 func groupServices(services []*service, key func(*service) string, text func(first *service, names []string) string) []*skepv1.Problem {
 	var types []Type
 	groups, byName := map[Type]*Groups{}, map[string]*service{}

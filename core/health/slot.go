@@ -20,26 +20,26 @@ const (
 	serving   slotState = iota
 	completed           // its task succeeded and is not restarted
 	sleeping            // its task succeeded and runs again after a long restart delay
-	starting            // a task is on its way, and nothing has failed
-	failing             // a task is on its way after a failure, or cannot proceed
+	starting            // a task is pending or starting, and nothing has failed
+	failing             // a task is starting after a failure, or cannot proceed
 	gaveUp              // the restart policy allows no further task
 )
 
 const (
-	// periodicDelay is the restart delay from which a task that exits with 0 is taken for a periodic one.
+	// periodicDelay is the minimum restart delay at which a task that exits with 0 is considered periodic.
 	periodicDelay = time.Minute
-	// shortLived is the lifetime, beyond the restart delay, up to which a task does not end an outage.
+	// shortLived is the lifetime, excluding the restart delay, below which a crashed task does not end an outage.
 	shortLived   = time.Minute
 	beingCreated = "tasks are being created"
 )
 
-// slot is where tasks replace one another: a replica, or a node in the global modes.
+// slot is a series of tasks that replace one another: a replica, or a node in the global modes.
 type slot struct {
 	tasks []*api.Task // oldest first
 	state slotState
-	// task is the one that serves, completed, is on its way or ended last; nil in a slot without tasks.
+	// task is the one that is serving, completed, is starting or ended last. It is nil in a slot without tasks.
 	task *api.Task
-	// The rest is set for the states from starting on.
+	// The remaining fields are set for the states starting, failing and gaveUp.
 	reason string
 	since  time.Time
 	down   *api.Node // the node whose loss is the cause
@@ -66,7 +66,7 @@ func hasFailed(t *api.Task) bool {
 	return t.GetStatus().GetState() == api.TaskState_FAILED || t.GetStatus().GetState() == api.TaskState_REJECTED
 }
 
-// serves reports whether a task gets traffic. One that is told to stop does not, although it still runs.
+// serves reports whether a task receives traffic. A task that is stopping does not, although it is still running.
 func (e *evaluation) serves(t *api.Task) bool {
 	return wanted(t) && orch.Runs(t, e.State.Node(t.GetNodeId()))
 }
@@ -138,8 +138,8 @@ func (s *slot) last(match func(*api.Task) bool) *api.Task {
 // runsAgain reports whether a slot's last task to end had finished its work, as that of a migration does.
 func (s *slot) runsAgain() bool { return finished(s.last(ended)) }
 
-// byEnd returns the slot with its tasks in the order in which they ended, and then those that are wanted. A task that an
-// update prepared and gave up is newer than the one that went on serving, and ended before it.
+// byEnd returns a copy of the slot with past tasks ordered by end time, followed by those still wanted. This differs
+// from creation order: a task that an update prepared and abandoned is newer than the serving one, but ended first.
 func (s *slot) byEnd() *slot {
 	var past, present []*api.Task
 	for _, t := range s.tasks {
@@ -153,7 +153,7 @@ func (s *slot) byEnd() *slot {
 		if ended(t) {
 			return model.StatusTime(t)
 		}
-		return timeOf(t.GetMeta().GetUpdatedAt()) // when it was told to stop
+		return timeOf(t.GetMeta().GetUpdatedAt()) // when the stop was requested
 	}
 	slices.SortStableFunc(past, func(a, b *api.Task) int { return end(a).Compare(end(b)) })
 	return &slot{tasks: append(past, present...)}
@@ -176,7 +176,7 @@ func (e *evaluation) judge(v *api.Service, s *slot) {
 	previous := past.last(func(t *api.Task) bool { return ended(t) || lost(t) || stopping(t) })
 	policy := newest.GetSpec().GetRestart()
 	never := restartCondition(newest.GetSpec()) == api.RestartPolicy_NONE
-	// The orchestrator stops wanting a task and creates its replacement in one step, so this slot gets none.
+	// The orchestrator shuts a task down and creates its replacement in one step, so no replacement is coming.
 	abandoned := s.last(wanted) == nil && (never || policy.GetMaxAttempts() > 0) && (hasFailed(newest) || succeeded(newest) || !isGlobal(v))
 	s.state, s.task, s.since = failing, cmp.Or(next, newest), e.unservedSince(past)
 	switch {
@@ -218,7 +218,7 @@ func endOf(t *api.Task) string {
 	}
 }
 
-// progress describes a task that is on its way.
+// progress describes a task that is pending or starting.
 func progress(s *slot, next *api.Task) string {
 	if next.GetDesiredState() == api.TaskState_READY && s.last(stopping) != nil {
 		return "waiting for the previous task to stop"
@@ -226,8 +226,8 @@ func progress(s *slot, next *api.Task) string {
 	return cmp.Or(next.GetStatus().GetMessage(), model.StateName(next.GetStatus().GetState()))
 }
 
-// stuck describes a task that should start and has made no progress for long; "" for any other. A download that
-// proceeds updates the task's status.
+// stuck describes a task that should start but has made no progress for a long time, and returns "" for any other.
+// An image pull that is progressing updates the task's status, so it does not count as stuck.
 func (e *evaluation) stuck(t *api.Task) string {
 	state := t.GetStatus().GetState()
 	if state >= api.TaskState_RUNNING || state == api.TaskState_READY && t.GetDesiredState() == api.TaskState_READY {
@@ -240,7 +240,7 @@ func (e *evaluation) stuck(t *api.Task) string {
 	return fmt.Sprintf("a task has been in the state %s for more than %s", model.StateName(state), limit)
 }
 
-// unservedSince returns when a slot stopped serving, as far as its task history reaches. Tasks that failed soon
+// unservedSince returns when a slot stopped serving, as far back as its task history goes. Tasks that failed soon
 // after they started do not interrupt an outage.
 func (e *evaluation) unservedSince(s *slot) time.Time {
 	var since time.Time

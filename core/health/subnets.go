@@ -12,10 +12,10 @@ import (
 	"github.com/skep-dev/skep/core/model"
 )
 
-// subnetProblems reports overlay networks that hide a node's LAN from tasks that run on it.
+// subnetProblems reports overlay networks that overlap a node's LAN and so hide it from the node's tasks.
 func subnetProblems(e *evaluation) []*skepv1.Problem {
 	var nodes Groups
-	overlapping := map[string]map[string]string{} // by the nodes' label, which most share
+	overlapping := map[string]map[string]string{} // cached by label value, which most nodes share
 	for n := range e.State.Nodes() {
 		label := n.GetDescription().GetEngine().GetLabels()[model.SubnetsLabel]
 		if overlapping[label] == nil {
@@ -40,7 +40,7 @@ func subnetProblems(e *evaluation) []*skepv1.Problem {
 	})
 }
 
-// overlapping describes the overlay networks that overlap one of some subnets, by their ids.
+// overlapping describes the overlay networks that overlap any of subnets, by network ID.
 func (e *evaluation) overlapping(subnets []netip.Prefix) map[string]string {
 	out := map[string]string{}
 	for n := range e.State.Networks() {

@@ -6,7 +6,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 )
 
-// summarize returns the health of the swarm, and the same in a few words.
+// summarize returns the health of the swarm and a short summary of it.
 func summarize(r *skepv1.OverviewResponse) (health, summary string) {
 	services, nodesDown := map[string]int{}, 0
 	for _, v := range r.GetServices() {

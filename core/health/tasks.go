@@ -13,7 +13,7 @@ import (
 	"github.com/skep-dev/skep/core/model"
 )
 
-// oomNotice is how long the kill of a process in a task that keeps running is a problem. Explain keeps the note.
+// oomNotice is how long an OOM kill in a task that keeps running is a problem. `skep explain` keeps the note longer.
 const oomNotice = 10 * time.Minute
 
 // reports yields the reports of the nodes that are ready, by node id. Those of others are out of date.
@@ -54,7 +54,7 @@ func faultText(f *skepv1.TaskFault) string {
 	}
 }
 
-// taskProblems reports failing health checks, killed processes and log servers that are away.
+// taskProblems reports failing health checks, OOM-killed processes and unreachable log servers.
 func taskProblems(e *evaluation) []*skepv1.Problem {
 	var unhealthy, killed, unlogged Groups
 	details := map[string]string{} // the output of health checks differs between the tasks of a service

@@ -11,9 +11,9 @@ import (
 	"github.com/skep-dev/skep/core/model"
 )
 
-// update is what there is to say about a service's update.
+// update is the evaluation of a service's update.
 type update struct {
-	// code is set if it is a problem. An update that was rolled back is none: the service runs as before.
+	// code is set if the update is a problem. A rolled back update is not: the service runs as before.
 	code  string
 	text  string
 	since time.Time
@@ -47,7 +47,7 @@ func (e *evaluation) judgeUpdate(v *service) {
 			u.text = "the update was rolled back: " + u.failure
 		}
 	case api.UpdateStatus_UPDATING, api.UpdateStatus_ROLLBACK_STARTED:
-		// The orchestrator appends to its message what an update waits for.
+		// The orchestrator appends what the update is waiting for to the status message.
 		_, u.text, _ = strings.Cut(status.GetMessage(), "; ")
 		if why, since := e.blocked(v); why != "" {
 			u.code, u.text, u.since = "update-blocked", "the update cannot proceed: "+why, since
@@ -105,7 +105,7 @@ func updateProblems(e *evaluation) []*skepv1.Problem {
 				continue
 			}
 			text := v.update.text
-			if v.code != "" && v.update.failure != "" && strings.Contains(v.GetReason(), v.update.failure) { // its own problem has the cause
+			if v.code != "" && v.update.failure != "" && strings.Contains(v.GetReason(), v.update.failure) { // the service's own problem already gives the cause
 				text = strings.TrimSuffix(text, ": "+v.update.failure)
 			}
 			advice := "deploy a fix, or run `skep rollback SERVICE`"

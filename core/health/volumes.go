@@ -48,7 +48,7 @@ func volumeNotes(s *store.Snapshot, service string) []string {
 	return notes[:min(len(notes), MaxNamed)]
 }
 
-// otherwise names the commands that let a slot start without its node.
+// otherwise returns advice on the commands that let a slot start without its node.
 func otherwise(record *skepv1.SlotVolumes) string {
 	return fmt.Sprintf("name another node that has the data with `skep volume assign %s NODE`, or start without the data with `skep volume release %[1]s`", volumes.SlotName(record))
 }
