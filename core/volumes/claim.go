@@ -65,7 +65,7 @@ func Claim(tx *store.Tx, random io.Reader, t *api.Task, claimed []*skepv1.LocalV
 // maxIDLength bounds the ids that nodes send.
 const maxIDLength = 64
 
-// identified gives mounted volumes the ids that their node sent. The node has no say in which volumes these are.
+// identified sets the IDs that a node sent on the mounted volumes. The node cannot change which volumes are listed.
 func identified(mounted, sent []*skepv1.LocalVolume) []*skepv1.LocalVolume {
 	for _, v := range mounted {
 		if id := named(sent, v.GetName()).GetId(); len(id) <= maxIDLength {
@@ -89,14 +89,14 @@ func reclaim(tx *store.Tx, record *skepv1.SlotVolumes, have []*skepv1.LocalVolum
 	case current.GetLost():
 		return fmt.Sprintf("volume %s on node %s was deleted or replaced, so the task does not start: restore its data, or accept it as it is, with `skep volume assign %s %s`",
 			Names(lost), current.GetHostname(), SlotName(record), current.GetHostname())
-	case len(lost.GetVolumes()) > 0 && !recreated: // to remove a service and its volume is the usual way to reset it
+	case len(lost.GetVolumes()) > 0 && !recreated: // removing a service and its volume is the usual way to reset it
 		addOther(record, lost)
 	}
 	update(current, have)
 	return ""
 }
 
-// update notes the volumes that a node has. Those without an id are not on its disk.
+// update records the volumes that a node has. A volume without an ID is not on its disk.
 func update(c *skepv1.VolumeCopy, have []*skepv1.LocalVolume) {
 	for _, v := range have {
 		switch known := named(c.GetVolumes(), v.GetName()); {

@@ -17,7 +17,7 @@ import (
 func Assign(tx *store.Tx, random io.Reader, record *skepv1.SlotVolumes, node *api.Node) error {
 	current, known, runs := record.GetCurrent(), other(record, node.GetId()), runningOn(tx.Snapshot(), record)
 	switch {
-	case current.GetNodeId() == node.GetId() && runs != nil: // it has the volumes open, so they are the recorded ones
+	case current.GetNodeId() == node.GetId() && runs != nil: // the running task has the volumes open, so they are the recorded ones
 	case current.GetNodeId() == node.GetId():
 		use(record, withoutIDs(node, current))
 	case known.GetLeftAt() != nil && !known.GetLost(): // a choice between two copies
@@ -37,7 +37,7 @@ func Assign(tx *store.Tx, random io.Reader, record *skepv1.SlotVolumes, node *ap
 	return redirect(tx, random, record, func(t *api.Task) bool { return t.GetNodeId() != node.GetId() })
 }
 
-// withoutIDs returns a copy on a node with the volumes of another copy, which may be nil. Its next claim brings the ids.
+// withoutIDs returns a copy on node with the volumes of like, which may be nil. The next claim fills in the IDs.
 func withoutIDs(node *api.Node, like *skepv1.VolumeCopy) *skepv1.VolumeCopy {
 	c := newCopy(node)
 	for _, v := range like.GetVolumes() {
@@ -46,7 +46,7 @@ func withoutIDs(node *api.Node, like *skepv1.VolumeCopy) *skepv1.VolumeCopy {
 	return c
 }
 
-// runningOn returns the node on which a slot's task runs, nil if none does on a node that can be reached.
+// runningOn returns the node that runs a slot's task, or nil if no reachable node does.
 func runningOn(s *store.Snapshot, record *skepv1.SlotVolumes) *api.Node {
 	for _, t := range tasksOf(s, record) {
 		if node := s.Node(t.GetNodeId()); wanted(t) && t.GetStatus().GetState() == api.TaskState_RUNNING && !down(node) {
@@ -67,17 +67,17 @@ func Release(tx *store.Tx, random io.Reader, record *skepv1.SlotVolumes) error {
 			SlotName(record), model.NodeName(node), record.GetService())
 	}
 	record.Current, record.Others = nil, nil
-	// The task on a silent node must not go on when that returns: the record no longer protects its data.
+	// A task on a down node must not continue when the node returns, because the record no longer protects its data.
 	return redirect(tx, random, record, func(t *api.Task) bool { return down(s.Node(t.GetNodeId())) })
 }
 
-// Dismiss forgets the copies that a slot has left behind.
+// Dismiss removes the copies that a slot has left behind from its record.
 func Dismiss(tx *store.Tx, random io.Reader, record *skepv1.SlotVolumes) error {
 	record.Others = slices.DeleteFunc(record.Others, func(c *skepv1.VolumeCopy) bool { return c.GetLeftAt() != nil })
 	return Put(tx, random, record)
 }
 
-// ReleaseNode releases the slots whose data is on a node that is being removed. Their records keep naming the copy.
+// ReleaseNode releases the slots whose data is on a node that is being removed. Their records still list the copy.
 func ReleaseNode(tx *store.Tx, random io.Reader, nodeID string) error {
 	for _, record := range List(tx.Snapshot(), "") {
 		if record.GetCurrent().GetNodeId() != nodeID {

@@ -12,7 +12,7 @@ import (
 	"github.com/skep-dev/skep/core/model"
 )
 
-// maxOthers bounds the other copies in a record; the oldest is forgotten first.
+// maxOthers bounds the other copies in a record; the oldest is dropped first.
 const maxOthers = 8
 
 func newCopy(n *api.Node) *skepv1.VolumeCopy {
@@ -70,7 +70,7 @@ func addOther(record *skepv1.SlotVolumes, c *skepv1.VolumeCopy) {
 	record.Others = record.Others[max(0, len(record.Others)-maxOthers):]
 }
 
-// leave makes the current copy one that the slot has left.
+// leave marks the current copy as left behind and moves it to the other copies.
 func leave(record *skepv1.SlotVolumes, now time.Time) {
 	if c := record.GetCurrent(); c != nil {
 		c.LeftAt = timestamppb.New(now)
@@ -85,7 +85,7 @@ func use(record *skepv1.SlotVolumes, c *skepv1.VolumeCopy) {
 	record.Current = c
 }
 
-// belongTo notes which service has the record's name.
+// belongTo associates the record with the service that currently has its name.
 func belongTo(record *skepv1.SlotVolumes, s *api.Service) {
 	if record.GetServiceId() != s.GetId() {
 		record.ServiceId, record.After = s.GetId(), nil
@@ -95,7 +95,7 @@ func belongTo(record *skepv1.SlotVolumes, s *api.Service) {
 
 func createdAt(t *api.Task) time.Time { return t.GetMeta().GetCreatedAt().AsTime() }
 
-// wanted reports whether a task has neither ended nor been told to stop.
+// wanted reports whether a task has not ended and is not being stopped.
 func wanted(t *api.Task) bool {
 	return t.GetDesiredState() <= api.TaskState_COMPLETE && !model.Terminal(t.GetStatus().GetState())
 }

@@ -15,8 +15,8 @@ import (
 	"github.com/skep-dev/skep/core/store"
 )
 
-// Observe returns the records of a service that differ from where its tasks run, as they should be stored. It also
-// makes the records of tasks that started without a claim: on an older node, or before the swarm kept records.
+// Observe returns updated records for the slots of a service whose tasks do not run where recorded. It also creates
+// records for tasks that started without a claim: on an older node, or before the swarm kept records.
 func Observe(s *store.Snapshot, service *api.Service, now time.Time) []*skepv1.SlotVolumes {
 	if service == nil || !Tracked(service.GetSpec()) {
 		return nil
@@ -60,7 +60,7 @@ func origin(tasks []*api.Task) *api.Task {
 }
 
 // follow moves a record to the newest task that runs or has completed on another node. While a task on the record's
-// own node is still wanted, it is open which of the two goes on, and the record only notes the second copy.
+// own node is still wanted, either of the two may continue, so the record only notes the second copy.
 func follow(s *store.Snapshot, record *skepv1.SlotVolumes, tasks []*api.Task, now time.Time) {
 	home := record.GetCurrent().GetNodeId()
 	contested := slices.ContainsFunc(tasks, func(t *api.Task) bool { return t.GetNodeId() == home && wanted(t) })

@@ -59,7 +59,7 @@ func Concerns(e model.Event) bool {
 	return slotRecords().Concerns(e)
 }
 
-// Put stores a record, unless it is stored as it is. Ids are taken from random.
+// Put stores a record unless it is unchanged. IDs are taken from random.
 func Put(tx *store.Tx, random io.Reader, record *skepv1.SlotVolumes) error {
 	if proto.Equal(record, Find(tx.Snapshot(), record.GetService(), record.GetSlot())) {
 		return nil

@@ -11,9 +11,9 @@ import (
 	"github.com/skep-dev/skep/core/store"
 )
 
-// Report returns the records that change because a node has these local volumes, as they should be stored. Missing
-// ids are filled in, and copies follow a host that has joined again under a new node id. With repeat, a later report
-// may change more.
+// Report returns the records updated by a node's report of its local volumes. Missing IDs are filled in, and copies
+// follow a host that has rejoined under a new node ID. If repeat is true, repeating the report later may change
+// more records.
 func Report(s *store.Snapshot, node *api.Node, have []*skepv1.LocalVolume) (changed []*skepv1.SlotVolumes, repeat bool) {
 	ids := make(map[string]string, len(have))
 	for _, v := range have {
@@ -53,8 +53,8 @@ func fillIDs(c *skepv1.VolumeCopy, ids map[string]string) {
 	}
 }
 
-// sameHost reports whether a node is the host that holds a copy. Former is the copy's node, nil if the swarm no
-// longer has it. While it has, ids alone prove nothing: a cloned disk has the same ids and older data.
+// sameHost reports whether node is the host that holds a copy. former is the copy's node, or nil if it was removed.
+// While former exists, matching IDs alone prove nothing, because a cloned disk has the same IDs and older data.
 func sameHost(c *skepv1.VolumeCopy, former, node *api.Node, ids map[string]string) bool {
 	sameName := c.GetHostname() == model.NodeName(node)
 	if former != nil && !sameName && former.GetStatus().GetAddr() != node.GetStatus().GetAddr() {
@@ -66,8 +66,8 @@ func sameHost(c *skepv1.VolumeCopy, former, node *api.Node, ids map[string]strin
 	return sameName && !slices.ContainsFunc(c.GetVolumes(), func(v *skepv1.LocalVolume) bool { return ids[v.GetName()] == "" })
 }
 
-// Obsolete returns the records on a node that protect nothing any longer: their service was removed, did not have the
-// label skep.stay, and none of its volumes is among those that the node has.
+// Obsolete returns the records on a node that no longer protect any data: their service was removed, did not have the
+// label skep.stay, and none of its volumes is still on the node.
 func Obsolete(s *store.Snapshot, nodeID string, have []*skepv1.LocalVolume) []*skepv1.SlotVolumes {
 	return slices.DeleteFunc(List(s, ""), func(record *skepv1.SlotVolumes) bool {
 		c := record.GetCurrent()
