@@ -58,7 +58,7 @@ func NetworkWarnings(a *api.Annotations) []string {
 	return about(Network, a, ignored(Network, a.GetLabels()))
 }
 
-// about puts the object's name before each text.
+// about prefixes each text with the object's kind and name.
 func about(on Object, a *api.Annotations, texts []string) []string {
 	var out []string
 	for _, text := range texts {
@@ -117,7 +117,7 @@ func find(key string) (Label, bool) {
 	return Label{}, false
 }
 
-// nearest returns the label for users that is spelled most like one of ownKeys, or "" if none is close.
+// nearest returns the user-settable label spelled most like key, which must come from ownKeys, or "" if none is close.
 func nearest(key string) string {
 	var names []string
 	for _, l := range All() {
