@@ -1,14 +1,13 @@
-// Package keeper does what containers need every second whether a daemon runs or not: it
-// answers their questions for names, and ends those whose lease was not renewed. One small
-// process a node, the keeper, does it; a Keeper is the daemon's side of it.
+// Package keeper provides the services that containers need even while no daemon runs: it serves their DNS queries
+// and kills those whose lease has expired. One small process per node, the keeper, does this; a Keeper is the
+// daemon's client for it.
 //
-// The daemon opens the sockets of each container's resolver and hands them over, so that no
-// question is lost when either of the two ends: it waits in the socket for the next to read
-// it. Both know everything that the keeper needs. A daemon that starts finds the keeper by
-// its socket, takes the sockets back, and replaces it if another program is installed. A
-// keeper ends by itself when it has nothing to do and no daemon, or when its socket is
-// removed.
+// The daemon opens each container's resolver sockets and passes them to the keeper, so queries are not lost when
+// either process exits: they queue in the socket for the next reader. Both processes hold the keeper's full state.
+// A starting daemon finds the keeper by its control socket, recovers the resolver sockets, and replaces the keeper
+// if a different binary is installed. The keeper exits when it is idle and no daemon is connected, or when its
+// control socket is removed.
 //
-// Every method may be called from any goroutine. What names mean is package names', who may
-// run how long the caller's to decide.
+// All methods are safe for concurrent use. Package names defines how names resolve; the caller decides which
+// containers get leases and for how long.
 package keeper

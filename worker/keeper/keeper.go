@@ -19,18 +19,18 @@ import (
 )
 
 const (
-	// callTimeout bounds one exchange with a keeper.
+	// callTimeout is the timeout for one request to the keeper.
 	callTimeout = 5 * time.Second
-	// askEvery is how often a keeper has to show that it works.
+	// askEvery is the interval between health checks of the keeper.
 	askEvery = 10 * time.Second
 )
 
-// Config says what a Keeper's program is. Without one the Keeper itself answers
-// names, as long as it is open, in the network namespace of the thread that calls New.
+// Config configures a Keeper. Without a Program, the Keeper serves DNS in process until it is closed, using the
+// network namespace of the thread that calls New.
 type Config struct {
-	// Program, with its first arguments, runs ServeArgs.
+	// Program is the path and leading arguments of a command that calls ServeArgs.
 	Program []string
-	// Socket is where the program is found, LogFile gets its output.
+	// Socket is the keeper's control socket; LogFile receives its output.
 	Socket, LogFile string
 	// Log is required.
 	Log *slog.Logger
@@ -41,7 +41,7 @@ type held struct {
 	Sandbox
 	sockets
 
-	// claimed is set once this daemon has asked for it.
+	// claimed is set once this daemon has called Answer for the sandbox.
 	claimed bool
 }
 
@@ -49,9 +49,9 @@ type held struct {
 type Keeper struct {
 	cfg   Config
 	space int           // network namespace of the host
-	here  *server       // answers without a program; else nil
-	found *net.UnixConn // to a keeper that ran already, until Run has it
-	work  chan struct{} // has a value when there is something to do for a keeper
+	here  *server       // in-process server if there is no Program; else nil
+	found *net.UnixConn // connection to an existing keeper, until Run takes it
+	work  chan struct{} // signaled when a keeper is needed
 
 	mu        sync.Mutex
 	names     names.Table
@@ -61,9 +61,9 @@ type Keeper struct {
 	linked    chan struct{} // closed and replaced when link is set
 }
 
-// New returns a Keeper. It takes over the sockets and leases of a keeper that runs, which goes
-// on answering. Run has to follow, but for a Keeper without a program, and ends the answering for
-// sandboxes that nobody has asked for by then.
+// New returns a Keeper. If a keeper is already running, New recovers its sockets and leases while it continues to
+// serve. Unless Program is empty, the caller must then call Run, which drops the recovered sandboxes that have not
+// been claimed with Answer.
 func New(cfg Config) (*Keeper, error) {
 	k := &Keeper{cfg: cfg, work: make(chan struct{}, 1), sandboxes: map[string]*held{}, leases: map[string]time.Duration{}, linked: make(chan struct{})}
 	var err error
@@ -93,7 +93,7 @@ func New(cfg Config) (*Keeper, error) {
 	return k, nil
 }
 
-// takeBack learns what a keeper does.
+// takeBack recovers the sandboxes and leases of a running keeper.
 func (k *Keeper) takeBack(c *net.UnixConn) error {
 	if err := errors.Join(c.SetDeadline(time.Now().Add(callTimeout)), send(c, request{ID: 1, Tell: true})); err != nil {
 		return err
@@ -115,7 +115,7 @@ func (k *Keeper) takeBack(c *net.UnixConn) error {
 	}
 }
 
-// Close leaves the keeper to itself, or ends the answering where there is none. Run must have
+// Close releases the daemon's resources. A keeper process keeps running; an in-process server stops. Run must have
 // returned.
 func (k *Keeper) Close() error {
 	k.mu.Lock()
@@ -135,7 +135,7 @@ func (k *Keeper) Close() error {
 	return errors.Join(errs...)
 }
 
-// End ends the keeper for good. Run must have returned.
+// End stops the keeper process. Run must have returned.
 func (k *Keeper) End(ctx context.Context) error {
 	if k.here != nil {
 		return nil
@@ -146,7 +146,8 @@ func (k *Keeper) End(ctx context.Context) error {
 	return nil
 }
 
-// Learn changes what names mean. With wait it returns when they are answered so.
+// Learn applies an update to the DNS records. With wait, it blocks until the keeper has applied it or callTimeout
+// has passed.
 func (k *Keeper) Learn(u names.Update, wait bool) {
 	if u.Empty() {
 		return
@@ -154,14 +155,14 @@ func (k *Keeper) Learn(u names.Update, wait bool) {
 	k.mu.Lock()
 	if k.here != nil {
 		k.mu.Unlock()
-		_ = k.here.handle(&request{Names: &u}, nil) // names cannot fail
+		_ = k.here.handle(&request{Names: &u}, nil) // a name update cannot fail
 		return
 	}
 	k.names.Merge(u)
 	l := k.link
 	if l == nil {
 		k.mu.Unlock()
-		return // nobody answers, and the next keeper is told everything
+		return // no keeper runs; the next one gets the full state
 	}
 	if l.blank {
 		u, l.blank = k.names.Snapshot(), false
@@ -176,14 +177,13 @@ func (k *Keeper) Learn(u names.Update, wait bool) {
 	select {
 	case <-done:
 	case <-l.ended:
-	case <-late.C: // Run ends a keeper that does not answer
+	case <-late.C: // Run restarts an unresponsive keeper
 	}
 }
 
-// Answer has the questions of a sandbox answered that come to an address in its network
-// namespace, which is open as space, and returns the ports there. It waits for no keeper:
-// questions wait in their socket until there is one. A sandbox that a former daemon had keeps
-// its ports.
+// Answer starts serving DNS for a sandbox on the address at, in the network namespace whose descriptor is space, and
+// returns the ports. It does not wait for a keeper: queries queue in the sockets until one runs. A sandbox recovered
+// from a previous daemon keeps its ports.
 func (k *Keeper) Answer(space int, at netip.Addr, b Sandbox) (Ports, error) {
 	k.mu.Lock()
 	had := k.sandboxes[b.ID]
@@ -207,7 +207,7 @@ func (k *Keeper) Answer(space int, at netip.Addr, b Sandbox) (Ports, error) {
 	}
 	k.sandboxes[b.ID] = &held{Sandbox: b, sockets: s, claimed: true}
 	if k.here == nil && k.link == nil {
-		k.wake() // who comes is told everything
+		k.wake() // the new keeper gets the full state
 		return s.ports(), err
 	}
 	files, dup := duplicates(s)
@@ -221,7 +221,7 @@ func (k *Keeper) Answer(space int, at netip.Addr, b Sandbox) (Ports, error) {
 	return s.ports(), nil
 }
 
-// Forget ends the answering for a sandbox.
+// Forget stops serving DNS for a sandbox.
 func (k *Keeper) Forget(id string) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -238,7 +238,8 @@ func (k *Keeper) Forget(id string) error {
 	return h.close()
 }
 
-// Answered counts questions by who answered them: skep, host, nobody or failed.
+// Answered returns the number of DNS queries by outcome: skep (resolved locally), host (forwarded), nobody (unknown
+// and not forwarded) or failed.
 func (k *Keeper) Answered(ctx context.Context) (map[string]uint64, error) {
 	if k.here != nil {
 		return k.here.counts.all(), nil
@@ -253,9 +254,9 @@ func (k *Keeper) Answered(ctx context.Context) (map[string]uint64, error) {
 	return r.Answered, err
 }
 
-// Renew lets containers run until a time of the boot clock (Now). The first call for a
-// container begins its lease. When it returns nil the keeper has it: at that time it kills all
-// processes of the container, whether a daemon runs or not, unless a later call moved it.
+// Renew starts or extends the leases of containers to until, a time on the boot clock (see Now). A nil error means
+// that the keeper has recorded them: unless a lease is renewed, the keeper kills all of the container's processes at
+// that time, whether or not a daemon is running.
 func (k *Keeper) Renew(ctx context.Context, until time.Duration, containerIDs ...string) error {
 	if k.here != nil {
 		return errors.New("this node has no process that could end containers without its daemon")
@@ -277,8 +278,8 @@ func (k *Keeper) Renew(ctx context.Context, until time.Duration, containerIDs ..
 	return nil
 }
 
-// Release ends leases without killing; unknown ids are no error. A container that has ended
-// is released as well.
+// Release cancels leases without killing the containers; unknown IDs are ignored. It is also called for containers
+// that have exited.
 func (k *Keeper) Release(ctx context.Context, containerIDs ...string) error {
 	k.mu.Lock()
 	known := false
@@ -297,8 +298,7 @@ func (k *Keeper) Release(ctx context.Context, containerIDs ...string) error {
 	return nil
 }
 
-// Leases returns the leases that there are, by container id: what a daemon that has just
-// started finds.
+// Leases returns the expiry of each lease by container ID, including leases recovered from a previous daemon.
 func (k *Keeper) Leases(ctx context.Context) (map[string]time.Duration, error) {
 	k.mu.Lock()
 	none := len(k.leases) == 0
@@ -313,17 +313,17 @@ func (k *Keeper) Leases(ctx context.Context) (map[string]time.Duration, error) {
 	return r.Leases, nil
 }
 
-// wake has a keeper started if none runs. Callers hold mu.
+// wake asks Run to start a keeper if none is running. Callers hold mu.
 func (k *Keeper) wake() {
 	select {
 	case k.work <- struct{}{}:
-	default: // it is about to be
+	default: // already signaled
 	}
 }
 
-// everything queues what a keeper has to know. Callers hold mu.
+// everything queues the full state for a keeper. Callers hold mu.
 func (k *Keeper) everything(l *link) error {
-	l.blank = k.names.Empty() // nobody has told this daemon yet, and the keeper may know more
+	l.blank = k.names.Empty() // this daemon has no records yet; keep the keeper's
 	if !l.blank {
 		all := k.names.Snapshot()
 		l.put(&request{Names: &all})

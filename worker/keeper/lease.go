@@ -17,8 +17,7 @@ import (
 	"github.com/skep-dev/skep/platform/process"
 )
 
-// Now reads the boot clock: the time since the machine started, suspended time included. It
-// never steps.
+// Now returns CLOCK_BOOTTIME: the monotonic time since boot, including time spent suspended.
 func Now() time.Duration {
 	var t unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &t); err != nil {
@@ -27,26 +26,26 @@ func Now() time.Duration {
 	return time.Duration(t.Nano())
 }
 
-// Now reads the clock that leases are counted on.
+// Now reads the clock that lease expiries refer to.
 func (*Keeper) Now() time.Duration { return Now() }
 
 const (
-	// looks is how often a container whose lease ended is looked for again: what was being
-	// started then may come to life later.
+	// looks is how many times a container is killed after its lease expires, because a process that was being
+	// started may appear later.
 	looks = 5
-	// lookAgain is the time between two looks, and before a kill that failed is tried again.
+	// lookAgain is the interval between those kills, and the delay before a failed kill is retried.
 	lookAgain = time.Second
 )
 
-// leases ends containers when their time has come.
+// leases kills containers whose lease has expired.
 type leases struct {
 	log *slog.Logger
 	// timer runs on the boot clock, since Go's timers stand still while a machine is suspended.
 	timer *os.File
 
 	mu    sync.Mutex
-	until map[string]time.Duration // by container
-	ended map[string]int           // how often to look for those whose lease ended, until they are looked for again
+	until map[string]time.Duration // expiry by container ID
+	ended map[string]int           // remaining kills, by ID of an expired container
 }
 
 func newLeases(log *slog.Logger) (*leases, error) {
@@ -57,7 +56,7 @@ func newLeases(log *slog.Logger) (*leases, error) {
 	return &leases{log: log, timer: os.NewFile(uintptr(fd), "timer"), until: map[string]time.Duration{}, ended: map[string]int{}}, nil
 }
 
-// renew sets when leases end; release ends them without a kill.
+// renew sets the expiry of leases.
 func (l *leases) renew(until map[string]time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -84,7 +83,7 @@ func (l *leases) all() map[string]time.Duration {
 	return maps.Clone(l.until)
 }
 
-// wind sets the timer to the first end. Callers hold mu.
+// wind sets the timer to the earliest expiry. Callers hold mu.
 func (l *leases) wind() {
 	var at unix.ItimerSpec
 	if len(l.until) > 0 {
@@ -104,7 +103,7 @@ func (l *leases) wind() {
 	}
 }
 
-// run kills until the timer is closed.
+// run kills expired containers until the timer is closed.
 func (l *leases) run(ctx context.Context) {
 	for {
 		var ticks [8]byte
@@ -117,7 +116,7 @@ func (l *leases) run(ctx context.Context) {
 	}
 }
 
-// end kills the containers whose lease has ended.
+// end kills the containers whose lease has expired.
 func (l *leases) end(ctx context.Context) {
 	l.mu.Lock()
 	now := Now()
@@ -160,8 +159,7 @@ func (l *leases) end(ctx context.Context) {
 	l.wind()
 }
 
-// killContainers kills all processes in the cgroups of containers, which have their ids for
-// names, and below.
+// killContainers kills all processes in and below the containers' cgroups, which are named after the container IDs.
 func killContainers(ctx context.Context, ids map[string]bool) error {
 	return process.KillAll(ctx, func(e process.Entry) bool {
 		return slices.ContainsFunc(e.Cgroups, func(path string) bool {

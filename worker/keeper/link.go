@@ -16,19 +16,19 @@ import (
 	"github.com/skep-dev/skep/platform/resident"
 )
 
-// link is what the daemon has to say to one keeper. The Keeper's mutex guards it. Its queue is
-// bounded by time: a keeper that does not answer is ended.
+// link holds the daemon's requests to one keeper process. The Keeper's mutex guards it. The queue is bounded only by
+// time: an unresponsive keeper is stopped.
 type link struct {
 	queue   []outgoing
-	ready   chan struct{} // has a value while the queue is not empty
+	ready   chan struct{} // signaled when requests are queued
 	waiting map[uint64]chan reply
 	last    uint64
 	ended   chan struct{}
-	// blank is set until the keeper was told names by this daemon.
+	// blank is set until this daemon has sent DNS records to the keeper.
 	blank bool
 }
 
-// outgoing is a request with copies of its sockets, since others may close theirs.
+// outgoing is a request with duplicates of its sockets, because the originals may be closed before it is sent.
 type outgoing struct {
 	*request
 
@@ -39,7 +39,7 @@ func newLink() *link {
 	return &link{ready: make(chan struct{}, 1), waiting: map[uint64]chan reply{}, ended: make(chan struct{})}
 }
 
-// put queues a request with its sockets, and returns where its reply comes.
+// put queues a request with its sockets, and returns the channel for its reply.
 func (l *link) put(r *request, files ...int) <-chan reply {
 	l.last++
 	r.ID = l.last
@@ -66,7 +66,7 @@ func duplicates(s sockets) ([]int, error) {
 	return out, nil
 }
 
-// call tells the keeper something and returns its reply. It waits for a keeper to run.
+// call sends a request to the keeper and returns its reply. It waits until a keeper is running.
 func (k *Keeper) call(ctx context.Context, r *request) (reply, error) {
 	for {
 		k.mu.Lock()
@@ -98,8 +98,7 @@ func (k *Keeper) call(ctx context.Context, r *request) (reply, error) {
 	}
 }
 
-// Run keeps a keeper running as long as there is something for it to do, until ctx ends. The
-// keeper goes on then.
+// Run keeps a keeper process running while there is work for it, until ctx is done. The keeper outlives Run.
 func (k *Keeper) Run(ctx context.Context) error {
 	if k.here != nil {
 		<-ctx.Done()
@@ -137,7 +136,7 @@ func (k *Keeper) Run(ctx context.Context) error {
 	}
 }
 
-// serve finds or starts a keeper, tells it everything, and goes on telling until it ends.
+// serve finds or starts a keeper, sends it the full state, and then sends requests until the connection ends.
 func (k *Keeper) serve(ctx context.Context) error {
 	l := newLink()
 	k.mu.Lock()
@@ -169,13 +168,13 @@ func (k *Keeper) serve(ctx context.Context) error {
 	go func() { ended <- k.write(ctx, l, c) }()
 	go func() { ended <- k.read(l, c) }()
 	if old != nil && old != c {
-		select { // both answer until the new one knows everything
+		select { // both serve until the new one has the full state
 		case <-told:
 		case <-l.ended:
 		case err = <-ended:
 			ended <- err
 		}
-		_ = send(old, request{End: true}) // it ends too when it finds its socket gone
+		_ = send(old, request{End: true}) // it also exits once its socket is replaced
 		_ = old.Close()
 	}
 	err = k.watch(ctx, l, ended)
@@ -183,7 +182,7 @@ func (k *Keeper) serve(ctx context.Context) error {
 	return err
 }
 
-// unlink ends a link; who waits for a reply does not get one.
+// unlink closes a link; pending requests get no reply.
 func (k *Keeper) unlink(l *link) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -195,7 +194,7 @@ func (k *Keeper) unlink(l *link) {
 	close(l.ended)
 }
 
-// watch returns when the link breaks, or the keeper does not answer.
+// watch returns when the connection breaks or the keeper fails a health check.
 func (k *Keeper) watch(ctx context.Context, l *link, ended <-chan error) error {
 	tick := time.NewTicker(askEvery)
 	defer tick.Stop()
@@ -246,7 +245,7 @@ func (k *Keeper) write(ctx context.Context, l *link, c *net.UnixConn) error {
 	}
 }
 
-// read hands replies to who waits for them.
+// read delivers replies to the waiting callers.
 func (k *Keeper) read(l *link, c *net.UnixConn) error {
 	for {
 		var r reply
@@ -254,7 +253,7 @@ func (k *Keeper) read(l *link, c *net.UnixConn) error {
 		if err != nil {
 			return err
 		}
-		_ = closeAll(files) // none are asked for
+		_ = closeAll(files) // none are expected
 		if r.Error != "" {
 			k.cfg.Log.Warn("the process that outlives the daemon could not do something", slog.String("error", r.Error))
 		}
@@ -273,7 +272,7 @@ func (k *Keeper) start(ctx context.Context) (*net.UnixConn, error) {
 	p := k.cfg.Program
 	return resident.Start(ctx, process.Command{
 		Path: p[0], Args: append(p[1:len(p):len(p)], k.cfg.Socket), Dir: "/", Log: k.cfg.LogFile,
-		Env:   []string{}, // the daemon's may hold what is nobody else's business
+		Env:   []string{}, // the daemon's environment may contain secrets
 		Enter: func() error { return unix.Setns(k.space, unix.CLONE_NEWNET) },
 	}, k.cfg.Socket)
 }

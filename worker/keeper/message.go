@@ -17,25 +17,25 @@ import (
 	"github.com/skep-dev/skep/core/names"
 )
 
-// Messages are JSON after their length in four bytes; sockets go with the length. Daemon and
-// keeper may be of different versions: fields are added, and never change their meaning.
+// Messages are JSON with a four-byte length prefix; file descriptors are sent with the prefix. The daemon and the
+// keeper may be of different versions, so fields may be added but must never change meaning.
 
-// maxMessage bounds what a reader takes: more than all names of a large swarm.
+// maxMessage is the maximum message size. It exceeds the DNS records of a large swarm.
 const maxMessage = 1 << 30
 
-// Sandbox is a container that asks for names.
+// Sandbox is the DNS configuration of one container.
 type Sandbox struct {
 	ID string
-	// Networks are those whose names it knows, in the order in which they are looked through.
+	// Networks are the networks whose names the container can resolve, in search order.
 	Networks []string
-	// Own are the container's names for itself, in lower case: they lead to it before anybody
-	// else may be led there.
+	// Own maps the container's own names, in lower case, to its addresses. They resolve for the container itself
+	// even before they are published to others.
 	Own map[string][]netip.Addr `json:",omitempty"`
-	// Links are names that only this container knows, in lower case, with what they mean to others.
+	// Links maps aliases private to this container, in lower case, to their target names.
 	Links map[string]string `json:",omitempty"`
-	// Outside is set when names that no network knows are asked of others.
+	// Outside enables forwarding of names that no network knows to upstream servers.
 	Outside bool `json:",omitempty"`
-	// Servers are those others, asked from inside the container; the host's without any.
+	// Servers are the upstream servers, queried from the container's namespace. If empty, the host's are used.
 	Servers []netip.Addr `json:",omitempty"`
 }
 
@@ -47,32 +47,32 @@ func (s Sandbox) equal(o Sandbox) bool {
 	return same
 }
 
-// request tells the keeper something. Its parts are done in the order of the fields.
+// request is a message from the daemon to the keeper. Its fields are processed in order.
 type request struct {
-	// ID is the reply's; zero wants none.
+	// ID is echoed in the reply; zero means that no reply is wanted.
 	ID    uint64        `json:",omitempty"`
 	Names *names.Update `json:",omitempty"`
 	// Sandbox comes with its two sockets, for UDP and TCP.
 	Sandbox *Sandbox `json:",omitempty"`
-	// Drop names sandboxes that are no more.
+	// Drop lists sandboxes to remove.
 	Drop []string `json:",omitempty"`
-	// Only names all sandboxes that there are.
+	// Only, if not nil, lists all sandboxes; any others are removed.
 	Only *[]string `json:",omitempty"`
-	// Leases are times of the boot clock by container.
+	// Leases are expiries on the boot clock, by container ID.
 	Leases  map[string]time.Duration `json:",omitempty"`
 	Release []string                 `json:",omitempty"`
-	// Tell wants a reply for each sandbox, with its sockets, before the last one.
+	// Tell requests one reply per sandbox, with its sockets, before the final reply.
 	Tell bool `json:",omitempty"`
-	// End wants the keeper to answer what it was asked, and nothing more.
+	// End asks the keeper to finish the queries in flight and exit.
 	End bool `json:",omitempty"`
 }
 
 type reply struct {
 	ID uint64 `json:",omitempty"`
-	// Sandbox is set in those before the last.
+	// Sandbox is set in the per-sandbox replies to Tell.
 	Sandbox *Sandbox                 `json:",omitempty"`
 	Leases  map[string]time.Duration `json:",omitempty"`
-	// Answered counts questions by who answered them.
+	// Answered counts DNS queries by outcome.
 	Answered map[string]uint64 `json:",omitempty"`
 	Error    string            `json:",omitempty"`
 }
@@ -93,7 +93,7 @@ func send(c *net.UnixConn, message any, files ...int) error {
 	return err
 }
 
-// receive reads a message and the sockets that came with it, which are the caller's.
+// receive reads a message and its sockets, which the caller must close.
 func receive(c *net.UnixConn, message any) (files []int, err error) {
 	header, rights := make([]byte, 4), make([]byte, unix.CmsgSpace(2*4))
 	n, rn, _, _, err := c.ReadMsgUnix(header, rights)

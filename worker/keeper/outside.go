@@ -15,23 +15,22 @@ import (
 )
 
 const (
-	// maxForwards bounds the questions that wait for other resolvers; more are refused with
-	// SERVFAIL.
+	// maxForwards limits concurrent forwarded queries; further ones fail with SERVFAIL.
 	maxForwards = 1024
-	// patience is how long a resolver has before another is asked as well.
+	// patience is how long to wait for one server before also querying the next.
 	patience = time.Second
-	// forwardTimeout is for one answer.
+	// forwardTimeout is the timeout for one upstream query.
 	forwardTimeout = 4 * time.Second
-	// attempts is how often a question is asked at least, since packets get lost.
+	// attempts is the minimum number of attempts before a query fails, since packets get lost.
 	attempts = 3
 )
 
-// outside asks other resolvers what no network knows.
+// outside forwards queries for unknown names to upstream DNS servers.
 type outside struct {
 	space  int           // the host's network namespace
-	tokens chan struct{} // one for each question that waits
-	// files name the host's resolvers, read for each question as they may change at any time.
-	// The second names what a resolver on this machine asks itself, should that not answer.
+	tokens chan struct{} // semaphore that limits forwarded queries
+	// files list the host's resolvers. They are read for every query, because they may change at any time. The
+	// second lists the upstreams of a local stub resolver, as a fallback if the stub does not respond.
 	files []string
 	port  uint16 // of all resolvers
 }
@@ -43,8 +42,7 @@ func newOutside(space int) *outside {
 	}
 }
 
-// servers returns the host's resolvers in the order in which to ask them; Docker's choice where
-// it has none.
+// servers returns the host's resolvers in query order, or Docker's defaults if the host has none.
 func (o *outside) servers() []netip.Addr {
 	var out []netip.Addr
 	for _, file := range o.files {
@@ -76,15 +74,14 @@ type told struct {
 	err    error
 }
 
-// good reports whether an answer is one: a resolver that fails or refuses has none, and
-// another may.
+// good reports whether a response is usable. After an error, SERVFAIL or REFUSED, another server may do better.
 func (t told) good() bool {
 	return t.err == nil && t.answer.Rcode != dns.RcodeServerFailure && t.answer.Rcode != dns.RcodeRefused
 }
 
-// ask passes a question on: to servers from the network namespace space, or, without any, to
-// the host's resolvers from the host. They are asked one after the other, the next when one
-// fails or takes its time; the first good answer counts.
+// ask forwards a query to servers from the network namespace space or, if servers is empty, to the host's resolvers
+// from the host's namespace. It queries the next server when one fails or is slow, and returns the first usable
+// response.
 func (o *outside) ask(space int, servers []netip.Addr, q *dns.Msg, tcp bool) (*dns.Msg, error) {
 	select {
 	case o.tokens <- struct{}{}:
@@ -135,7 +132,7 @@ func (o *outside) ask(space int, servers []netip.Addr, q *dns.Msg, tcp bool) (*d
 	return nil, last.err
 }
 
-// askOne asks one server. Truncated answers are asked for again by TCP.
+// askOne queries one server, and retries over TCP if the response is truncated.
 func askOne(space int, server netip.AddrPort, q *dns.Msg, tcp bool) (*dns.Msg, error) {
 	network := "udp"
 	if tcp {

@@ -22,14 +22,13 @@ import (
 )
 
 const (
-	// quiet is how long a resolver may sleep without a question.
+	// quiet is the UDP read timeout. It is long so that an idle resolver rarely wakes.
 	quiet = 24 * time.Hour
-	// finishTimeout bounds how long a resolver that another has replaced goes on, for answers
-	// that it waits for itself and connections that were made to it.
+	// finishTimeout is how long a replaced resolver may take to drain its forwarded queries and open connections.
 	finishTimeout = 15 * time.Second
 )
 
-// resolver answers the questions of one sandbox.
+// resolver serves DNS for one sandbox.
 type resolver struct {
 	Sandbox
 
@@ -37,14 +36,14 @@ type resolver struct {
 	lookup  func(f func(t *names.Table))
 	outside *outside
 	counts  *counts
-	space   int // the sandbox's network namespace, from which Servers are asked; else -1
+	space   int // the sandbox's network namespace, for querying Servers; else -1
 
 	udp, tcp *dns.Server
 	listener net.Listener
 	done     sync.WaitGroup
 }
 
-// start serves the sockets, which are the resolver's from now on.
+// start starts serving on the sockets and takes ownership of them.
 func (r *resolver) start() error {
 	r.space = -1
 	if len(r.Servers) > 0 {
@@ -72,7 +71,7 @@ func (r *resolver) start() error {
 	return nil
 }
 
-// adopt connects to a copy of a descriptor.
+// adopt calls connect with a duplicate of fd.
 func adopt[C any](fd int, connect func(*os.File) (C, error)) (c C, err error) {
 	own, err := unix.FcntlInt(uintptr(fd), unix.F_DUPFD_CLOEXEC, 0)
 	if err != nil {
@@ -83,7 +82,7 @@ func adopt[C any](fd int, connect func(*os.File) (C, error)) (c C, err error) {
 	return connect(f)
 }
 
-// close ends the answering; the container is gone, or has another resolver.
+// close stops the resolver of a sandbox that was dropped.
 func (r *resolver) close() {
 	for _, server := range []*dns.Server{r.udp, r.tcp} {
 		_ = server.Shutdown() // the server was started, so there is no error
@@ -91,12 +90,12 @@ func (r *resolver) close() {
 	r.free()
 }
 
-// finish answers what was asked and leaves what comes next to who has the sockets too.
+// finish drains the queries in flight and leaves new ones to the resolver that shares the sockets.
 func (r *resolver) finish() {
 	ctx, cancel := context.WithTimeout(context.Background(), finishTimeout) //nolint:forbidigo // bounded; there is no caller to cancel it
 	defer cancel()
-	_ = r.listener.Close()         // connections that were taken go on until they are idle
-	_ = r.udp.ShutdownContext(ctx) // waits for the answers
+	_ = r.listener.Close()         // accepted connections continue until idle
+	_ = r.udp.ShutdownContext(ctx) // waits for queries in flight
 	ended := make(chan struct{})
 	go func() {
 		r.done.Wait()
@@ -127,7 +126,7 @@ func (r *resolver) ServeDNS(w dns.ResponseWriter, q *dns.Msg) {
 		}
 		m.Truncate(size)
 	}
-	_ = w.WriteMsg(m) // who asked is gone, or asks again
+	_ = w.WriteMsg(m) // the client is gone or will retry
 }
 
 func (r *resolver) answer(q *dns.Msg, tcp bool) *dns.Msg {
@@ -151,7 +150,7 @@ func (r *resolver) answer(q *dns.Msg, tcp bool) *dns.Msg {
 		return m
 	}
 	if !r.Outside {
-		// Who is only on internal networks learns nothing of the outside, nor tells it anything.
+		// A container with only internal networks must neither resolve external names nor leak queries.
 		r.counts.nobody.Add(1)
 		m.Rcode = dns.RcodeNameError
 		return m
@@ -166,9 +165,9 @@ func (r *resolver) answer(q *dns.Msg, tcp bool) *dns.Msg {
 	return answer
 }
 
-// ours answers a question about the swarm's names; false for others.
+// ours answers a query for one of the swarm's names. It returns false for other names.
 func (r *resolver) ours(m *dns.Msg, question dns.Question) bool {
-	header := dns.RR_Header{Name: question.Name, Rrtype: question.Qtype, Class: dns.ClassINET} // time to live zero: nothing may be kept
+	header := dns.RR_Header{Name: question.Name, Rrtype: question.Qtype, Class: dns.ClassINET} // TTL 0: do not cache
 	if addr, ok := parseReverse(question.Name); ok {
 		var name string
 		var known bool
@@ -199,7 +198,7 @@ func (r *resolver) ours(m *dns.Msg, question dns.Question) bool {
 	if !answer.Known {
 		return false
 	}
-	// Who takes the first takes any.
+	// Shuffle, so that clients that use the first address spread their load.
 	rand.Shuffle(len(answer.Addrs), func(i, j int) { answer.Addrs[i], answer.Addrs[j] = answer.Addrs[j], answer.Addrs[i] })
 	for _, a := range answer.Addrs {
 		switch {
@@ -212,7 +211,8 @@ func (r *resolver) ours(m *dns.Msg, question dns.Question) bool {
 	return true
 }
 
-// stack returns the stack of the container. Its name tells that before the managers have announced its endpoints.
+// stack returns the container's stack. It uses the container's own names, which are known before the managers have
+// published its endpoints.
 func (r *resolver) stack(t *names.Table) string {
 	for name := range r.Own {
 		if stack := t.StackOf(name); stack != "" {

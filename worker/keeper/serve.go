@@ -15,12 +15,11 @@ import (
 // Command is the first argument of a program that runs ServeArgs.
 const Command = "keeper"
 
-// oomScore makes the keeper the last process that the kernel kills for want of memory: it
-// needs little, and all containers need it.
+// oomScore makes the keeper one of the OOM killer's last choices: it uses little memory and all containers need it.
 const oomScore = "-999"
 
-// ServeArgs runs a keeper with the arguments that a Keeper gives to the program: the socket at
-// which it is found. It returns when there is nothing to do for it any more.
+// ServeArgs runs a keeper with the arguments that a Keeper passes to the program: the path of the control socket. It
+// returns when the keeper is no longer needed.
 func ServeArgs(ctx context.Context, args []string, log *slog.Logger) error {
 	if len(args) != 1 {
 		return errors.New("wants SOCKET")
@@ -58,8 +57,8 @@ func ServeArgs(ctx context.Context, args []string, log *slog.Logger) error {
 	return nil
 }
 
-// accept serves daemons, of which there is mostly one, until the listener is closed. It sends
-// to ended when one wants the keeper to end, or the last one leaves it with nothing to do.
+// accept serves daemon connections, usually one, until the listener is closed. It signals ended when a daemon asks
+// the keeper to exit, or when the last daemon disconnects from an idle keeper.
 func (s *server) accept(ctx context.Context, l *net.UnixListener, ended chan<- struct{}) {
 	var daemons atomic.Int64
 	for {
@@ -77,14 +76,14 @@ func (s *server) accept(ctx context.Context, l *net.UnixListener, ended chan<- s
 			if left := daemons.Add(-1); end || left == 0 && s.idle() {
 				select {
 				case ended <- struct{}{}:
-				default: // it is ending
+				default: // already signaled
 				}
 			}
 		}()
 	}
 }
 
-// converse does what a daemon says until it goes or wants the keeper to end.
+// converse handles a daemon's requests until it disconnects or asks the keeper to exit.
 func (s *server) converse(c *net.UnixConn) (end bool, err error) {
 	for {
 		var r request

@@ -8,14 +8,14 @@ import (
 	"github.com/skep-dev/skep/core/names"
 )
 
-// counts are questions by who answered them.
+// counts holds the number of DNS queries by outcome.
 type counts struct{ skep, host, nobody, failed atomic.Uint64 }
 
 func (c *counts) all() map[string]uint64 {
 	return map[string]uint64{"skep": c.skep.Load(), "host": c.host.Load(), "nobody": c.nobody.Load(), "failed": c.failed.Load()}
 }
 
-// server does what a keeper does.
+// server implements the keeper: DNS resolvers and leases.
 type server struct {
 	log     *slog.Logger
 	outside *outside
@@ -27,7 +27,7 @@ type server struct {
 	sandboxes map[string]*resolver
 }
 
-// newServer returns one for a host whose network namespace is open as space.
+// newServer returns a server. space is a descriptor of the host's network namespace.
 func newServer(space int, log *slog.Logger) (*server, error) {
 	l, err := newLeases(log)
 	if err != nil {
@@ -42,7 +42,7 @@ func (s *server) lookup(f func(t *names.Table)) {
 	f(&s.names)
 }
 
-// handle does what a request says, but for Tell and End. The sockets are the server's.
+// handle applies a request, except for Tell and End. It takes ownership of files.
 func (s *server) handle(r *request, files []int) error {
 	if r.Names != nil {
 		s.mu.Lock()
@@ -68,8 +68,7 @@ func (s *server) handle(r *request, files []int) error {
 	return err
 }
 
-// serve answers a sandbox's questions. One that is answered at the same socket in the same way
-// is left alone.
+// serve starts a resolver for a sandbox, unless one with the same sockets and configuration is already running.
 func (s *server) serve(b Sandbox, at sockets) error {
 	s.mu.RLock()
 	had := s.sandboxes[b.ID]
@@ -101,7 +100,7 @@ func (s *server) drop(ids []string) {
 	}
 	s.mu.Unlock()
 	for _, r := range gone {
-		go r.close() // it may wait for others' answers
+		go r.close() // it may wait for upstream responses
 	}
 }
 
@@ -129,10 +128,10 @@ func (s *server) all() []*resolver {
 	return out
 }
 
-// idle reports whether nobody needs the server.
+// idle reports whether the server has no sandboxes and no leases.
 func (s *server) idle() bool { return len(s.all()) == 0 && len(s.leases.all()) == 0 }
 
-// finish answers what was asked, leaves the rest to the next keeper, and kills nobody any more.
+// finish stops enforcing leases and drains the queries in flight, leaving new ones to the next keeper.
 func (s *server) finish() {
 	_ = s.leases.timer.Close()
 	var all sync.WaitGroup

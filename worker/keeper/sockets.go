@@ -12,15 +12,15 @@ import (
 // Ports are where a container's resolver listens. Zero without one.
 type Ports struct{ UDP, TCP uint16 }
 
-// sockets are those of one container's resolver. The daemon holds them as plain descriptors:
-// nothing shall wake it when the keeper gets a question.
+// sockets are the sockets of one container's resolver. The daemon holds them as raw descriptors, outside Go's
+// poller, so that queries to the keeper do not wake it.
 type sockets struct{ udp, tcp int }
 
 func (s sockets) files() []int { return []int{s.udp, s.tcp} }
 
 func (s sockets) close() error { return closeAll(s.files()) }
 
-// openSockets opens sockets at any port of an address of the calling thread's namespace.
+// openSockets binds sockets to ephemeral ports on an address in the calling thread's network namespace.
 func openSockets(at netip.Addr) (s sockets, err error) {
 	const flags = unix.SOCK_CLOEXEC | unix.SOCK_NONBLOCK
 	s = sockets{-1, -1}
@@ -62,8 +62,8 @@ func (s sockets) ports() Ports {
 	return Ports{port(s.udp), port(s.tcp)}
 }
 
-// in reports whether the sockets are in the calling thread's network namespace: one of the
-// same name may have been made anew.
+// in reports whether the sockets are in the calling thread's network namespace, which may have been recreated under
+// the same name.
 func (s sockets) in() bool {
 	ns, err := spaceOf(s.udp)
 	if err != nil {
