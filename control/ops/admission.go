@@ -17,7 +17,7 @@ import (
 	"github.com/skep-dev/skep/core/store"
 )
 
-// Policies keeps the rules for services. It implements skepv1.PoliciesServer.
+// Policies manages the admission rules for services. It implements skepv1.PoliciesServer.
 type Policies struct {
 	skepv1.UnimplementedPoliciesServer
 
@@ -30,7 +30,7 @@ func NewPolicies(all replica.State, random io.Reader) *Policies {
 	return &Policies{state: sighted{all}, random: random}
 }
 
-// ListPolicies says which rules there are, how they are set, and who breaks them.
+// ListPolicies returns the rules, their settings and the services that violate them.
 func (p *Policies) ListPolicies(ctx context.Context, _ *skepv1.ListPoliciesRequest) (*skepv1.ListPoliciesResponse, error) {
 	s, err := p.state.Read(ctx)
 	if err != nil {
@@ -41,7 +41,7 @@ func (p *Policies) ListPolicies(ctx context.Context, _ *skepv1.ListPoliciesReque
 	if sight == nil {
 		return resp, fail(err)
 	}
-	for _, p := range resp.GetPolicies() { // without the names of others' stacks
+	for _, p := range resp.GetPolicies() { // hide the names of stacks outside the user's scope
 		others := func(stack string) bool { return !sight.holdsStack(stack) }
 		limited := len(p.GetStacks()) > 0
 		p.Stacks, p.Except = slices.DeleteFunc(slices.Clone(p.GetStacks()), others), slices.DeleteFunc(slices.Clone(p.GetExcept()), others)
@@ -52,7 +52,7 @@ func (p *Policies) ListPolicies(ctx context.Context, _ *skepv1.ListPoliciesReque
 	return resp, nil
 }
 
-// ChangePolicies sets rules and takes them back.
+// ChangePolicies sets and removes rules.
 func (p *Policies) ChangePolicies(ctx context.Context, req *skepv1.ChangePoliciesRequest) (*skepv1.ListPoliciesResponse, error) {
 	change := ruleChange{random: p.random, only: req.GetOnly()}
 	for _, given := range req.GetSet() {
@@ -98,13 +98,13 @@ func (p *Policies) ChangePolicies(ctx context.Context, req *skepv1.ChangePolicie
 	return resp, nil
 }
 
-// ruleChange is a change of the rules for services. The consents that hold for the whole swarm have a record
-// of their own, which managers know that do not know the rules.
+// ruleChange is a change to the admission rules. Swarm-wide consents are stored in a separate record, which
+// is also understood by managers that predate the rules.
 type ruleChange struct {
 	random io.Reader
 	set    []*skepv1.RuleSetting
 	remove []string
-	// only takes back all rules that are not set.
+	// only removes all rules that are not in set.
 	only bool
 }
 
@@ -112,7 +112,7 @@ func (c ruleChange) apply(tx *store.Tx) error {
 	was := policy.Of(tx.Snapshot())
 	if c.only {
 		for _, r := range policy.Rules() {
-			if r.Consent == "" { // what a list does not say of consents stays as it is: it gives power over nodes
+			if r.Consent == "" { // unlisted consent rules stay: removing one would grant access to nodes
 				c.remove = append(c.remove, r.Name)
 			}
 		}
@@ -137,7 +137,7 @@ func (c ruleChange) apply(tx *store.Tx) error {
 		if r.Consent != "" {
 			allowed = slices.DeleteFunc(allowed, func(c model.Consent) bool { return c == r.Consent })
 			if proto.Equal(set, &skepv1.RuleSetting{Rule: r.Name}) {
-				continue // so it is without a record
+				continue // this is the default, which needs no record
 			}
 		}
 		set = model.Clone(set)
@@ -157,7 +157,7 @@ func (c ruleChange) apply(tx *store.Tx) error {
 	return nil
 }
 
-// policyList shows all rules, with what breaks them among the services that are there.
+// policyList returns all rules, with their violations among the existing services.
 func policyList(s *store.Snapshot) *skepv1.ListPoliciesResponse {
 	set := policy.Of(s)
 	found := map[string][]*skepv1.PolicyFinding{}
@@ -179,13 +179,13 @@ func policyList(s *store.Snapshot) *skepv1.ListPoliciesResponse {
 	return resp
 }
 
-// ruleNotes says what of a service breaks rules. The service was there before them, or they only warn.
+// ruleNotes describes a service's rule violations. These exist if the service predates a rule, or the rule only warns.
 func ruleNotes(s *store.Snapshot, service *api.Service) []string {
 	found := slices.Concat(policy.Of(s).Check(service.GetSpec(), service.GetSpec()), rootTasks(s, service))
 	return policy.Warnings(service.GetSpec().GetAnnotations().GetName(), found)
 }
 
-// rootTasks is what nodes reported of a service whose containers start as root, where a rule warns of it.
+// rootTasks returns a finding if a node reported that the service's containers run as root despite a warning rule.
 func rootTasks(s *store.Snapshot, service *api.Service) []policy.Finding {
 	for t := range s.TasksByService(service.GetId()) {
 		if orch.Runs(t, s.Node(t.GetNodeId())) && strings.HasSuffix(t.GetStatus().GetMessage(), model.RootNote) {
@@ -195,9 +195,9 @@ func rootTasks(s *store.Snapshot, service *api.Service) []policy.Finding {
 	return nil
 }
 
-// admitServices refuses services that a write makes, or changes, against the rules.
+// admitServices rejects a write that creates or changes a service in violation of the rules.
 func admitServices(tx *store.Tx) error {
-	var set *policy.Set // read for the first service
+	var set *policy.Set // loaded when the first service needs it
 	for _, e := range tx.Events() {
 		service, ok := e.New.(*api.Service)
 		if !ok {

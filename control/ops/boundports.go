@@ -10,8 +10,8 @@ import (
 	"github.com/skep-dev/skep/core/store"
 )
 
-// checkBoundPorts refuses a change that binds ports to addresses where that would not work. What was stored before
-// blocks no other change: a node that cannot bind a port is never told of it. old is nil for a new service.
+// checkBoundPorts rejects a change that binds ports to addresses where that would not work. A stored binding does not
+// block other changes, since it is never sent to a node that cannot apply it. old is nil for a new service.
 func checkBoundPorts(ctx context.Context, s *store.Snapshot, old, service *api.Service) error {
 	spec := service.GetSpec()
 	name := spec.GetAnnotations().GetName()
@@ -40,8 +40,8 @@ func checkBoundPorts(ctx context.Context, s *store.Snapshot, old, service *api.S
 	return nil
 }
 
-// cannotBind says why the swarm cannot bind ports of a mode to addresses, and what to do; empty if it can. In host mode
-// the scheduler passes over the nodes that cannot.
+// cannotBind explains why the swarm cannot bind ports of a mode to addresses, and what to do; it returns "" if it
+// can. In host mode the scheduler skips the nodes that cannot.
 func cannotBind(s *store.Snapshot, mode api.PortConfig_PublishMode) string {
 	version := model.SinceVersion(model.LevelHosts)
 	if !s.Allows(model.LevelHosts) {

@@ -130,8 +130,8 @@ func validateCluster(spec *api.ClusterSpec) error {
 	return nil
 }
 
-// lock gives the managers an unlock key, another one if rotate is set, or takes it away, as
-// the cluster's spec says.
+// lock creates or removes the managers' unlock key to match the cluster's autolock setting, and
+// replaces an existing key if rotate is set.
 func (o *Ops) lock(c *api.Cluster, rotate bool) error {
 	on, has := c.GetSpec().GetEncryptionConfig().GetAutoLockManagers(), pki.ManagersKEK(c) != nil
 	if on == has && (!on || !rotate) {

@@ -98,7 +98,7 @@ func (o *Ops) UpdateConfig(ctx context.Context, req *api.UpdateConfigRequest) (*
 	return &api.UpdateConfigResponse{Config: updated}, nil
 }
 
-// updateConfig writes an update, and returns the config that has the name then. A new version gets newID.
+// updateConfig writes an update and returns the config that now holds the name. A new version gets newID.
 func updateConfig(tx *store.Tx, old, updated *api.Config, newID string) (*api.Config, error) {
 	v := configVersions()
 	if err := v.checkFormer(updated.GetSpec().GetAnnotations(), old.GetSpec().GetAnnotations()); err != nil {

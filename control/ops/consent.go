@@ -14,8 +14,8 @@ import (
 	"github.com/skep-dev/skep/core/store"
 )
 
-// Consents keeps what services may do to machines beyond Docker's swarm. It implements
-// skepv1.ConsentsServer.
+// Consents manages the kinds of host access that services may have beyond what Docker's swarm mode
+// offers. It implements skepv1.ConsentsServer.
 type Consents struct {
 	skepv1.UnimplementedConsentsServer
 
@@ -28,7 +28,7 @@ func NewConsents(all replica.State, random io.Reader) *Consents {
 	return &Consents{state: sighted{all}, random: random}
 }
 
-// ListConsents says what is allowed, and who asks for it.
+// ListConsents returns each consent, whether it is granted, and the services that need it.
 func (c *Consents) ListConsents(ctx context.Context, _ *skepv1.ListConsentsRequest) (*skepv1.ListConsentsResponse, error) {
 	s, err := c.state.Read(ctx)
 	if err != nil {
@@ -37,7 +37,7 @@ func (c *Consents) ListConsents(ctx context.Context, _ *skepv1.ListConsentsReque
 	return consentList(s), nil
 }
 
-// ChangeConsents gives consents and withdraws them.
+// ChangeConsents grants and revokes consents.
 func (c *Consents) ChangeConsents(ctx context.Context, req *skepv1.ChangeConsentsRequest) (*skepv1.ListConsentsResponse, error) {
 	for _, name := range slices.Concat(req.GetAllow(), req.GetDisallow()) {
 		if !slices.Contains(model.Consents(), model.Consent(name)) {
@@ -53,7 +53,7 @@ func (c *Consents) ChangeConsents(ctx context.Context, req *skepv1.ChangeConsent
 		for _, name := range req.GetAllow() {
 			change.remove = append(change.remove, ruleOf(name))
 		}
-		for _, name := range req.GetDisallow() { // the last word if a request has both
+		for _, name := range req.GetDisallow() { // takes precedence if a request has both
 			change.remove = slices.DeleteFunc(change.remove, func(rule string) bool { return rule == ruleOf(name) })
 			change.set = append(change.set, &skepv1.RuleSetting{Rule: ruleOf(name)})
 		}
@@ -69,7 +69,7 @@ func (c *Consents) ChangeConsents(ctx context.Context, req *skepv1.ChangeConsent
 	return resp, nil
 }
 
-// ruleOf returns the name of the rule about a consent that there is.
+// ruleOf returns the name of the rule for a valid consent.
 func ruleOf(consent string) string {
 	r, _ := policy.ForConsent(model.Consent(consent))
 	return r.Name

@@ -7,8 +7,8 @@ import (
 	"github.com/skep-dev/skep/core/model"
 )
 
-// insertDefaults shows in a spec, which it changes, what applies: to the next tasks, as for what the swarm
-// has for all containers.
+// insertDefaults modifies spec to show the values that apply to new tasks, including the swarm's
+// defaults for containers.
 func insertDefaults(spec *api.ServiceSpec, swarm model.Defaults) {
 	if c := spec.GetTask().GetContainer(); c != nil {
 		swarm.For(spec.GetAnnotations(), spec.GetTask()).Apply(c)

@@ -74,7 +74,7 @@ func portConflict(wanted map[portKey]api.PortConfig_PublishMode, p *api.PortConf
 	return invalid("port '%d' is already in use by %s as %s", p.GetPublishedPort(), other, as)
 }
 
-// nameIn names a service, unless the state is looked at by somebody who may not know of it.
+// nameIn describes a service for an error message, without naming it if it is outside the user's scope.
 func nameIn(s *store.Snapshot, service *api.Service) string {
 	if !s.Sees(service) {
 		return "a service of another stack"

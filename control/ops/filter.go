@@ -10,7 +10,7 @@ func within[T comparable](value T, wanted []T) bool {
 	return len(wanted) == 0 || slices.Contains(wanted, value)
 }
 
-// begins reports whether prefixes is empty or one of them begins value.
+// begins reports whether prefixes is empty or value starts with one of them.
 func begins(value string, prefixes []string) bool {
 	return len(prefixes) == 0 || slices.ContainsFunc(prefixes, func(p string) bool { return strings.HasPrefix(value, p) })
 }
@@ -27,8 +27,8 @@ func labelled(labels, wanted map[string]string) bool {
 	return true
 }
 
-// named is the filter that secrets, configs, networks, clusters and resources share:
-// names, name prefixes and id prefixes are alternatives, and names have no case.
+// named is the filter that secrets, configs, networks, clusters and resources share.
+// Names, name prefixes and ID prefixes are alternatives, and names are case-insensitive.
 type named interface {
 	GetNames() []string
 	GetIdPrefixes() []string

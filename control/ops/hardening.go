@@ -19,7 +19,7 @@ import (
 	"github.com/skep-dev/skep/platform/wire"
 )
 
-// Defaults keeps how closely the containers of services are confined that say nothing about it. It
+// Defaults manages the default security options for services that do not set their own. It
 // implements skepv1.DefaultsServer.
 type Defaults struct {
 	skepv1.UnimplementedDefaultsServer
@@ -33,7 +33,7 @@ func NewDefaults(all replica.State, random io.Reader) *Defaults {
 	return &Defaults{state: sighted{all}, random: random}
 }
 
-// ListDefaults says which defaults hold, and what they mean for each service that they change.
+// ListDefaults returns the defaults and their effect on each affected service.
 func (d *Defaults) ListDefaults(ctx context.Context, _ *skepv1.ListDefaultsRequest) (*skepv1.ListDefaultsResponse, error) {
 	s, err := d.state.Read(ctx)
 	if err != nil {
@@ -42,8 +42,8 @@ func (d *Defaults) ListDefaults(ctx context.Context, _ *skepv1.ListDefaultsReque
 	return defaultsList(s, s.Defaults()), nil
 }
 
-// ChangeDefaults sets defaults and removes them. With DryRun it writes nothing, and answers what would
-// hold, with the services whose next containers would differ.
+// ChangeDefaults sets and removes defaults. With DryRun it writes nothing, and returns the resulting
+// defaults and the services whose new containers would differ.
 func (d *Defaults) ChangeDefaults(ctx context.Context, req *skepv1.ChangeDefaultsRequest) (*skepv1.ListDefaultsResponse, error) {
 	added, err := model.ReadHardening(req.GetSet())
 	if err != nil {
@@ -95,7 +95,7 @@ func (d *Defaults) ChangeDefaults(ctx context.Context, req *skepv1.ChangeDefault
 	return resp, nil
 }
 
-// defaultsList says what defaults mean for the services that they change, and for those that do without.
+// defaultsList describes the effect of defaults on the services that they change and on those that opt out.
 func defaultsList(s *store.Snapshot, d model.Defaults) *skepv1.ListDefaultsResponse {
 	resp := new(skepv1.ListDefaultsResponse)
 	for _, stack := range slices.Sorted(maps.Keys(d)) {
@@ -145,8 +145,8 @@ func hardened(s *store.Snapshot, service *api.Service, d model.Defaults) *skepv1
 	return out
 }
 
-// hardeningNotes says for `skep explain` what a service gets by default, and which of its tasks do not
-// have it yet.
+// hardeningNotes returns notes for `skep explain` on the defaults that apply to a service, and on how many
+// of its tasks predate them.
 func hardeningNotes(s *store.Snapshot, service *api.Service) []string {
 	d := s.Defaults()
 	if len(d) == 0 {
@@ -163,8 +163,8 @@ func hardeningNotes(s *store.Snapshot, service *api.Service) []string {
 	return list
 }
 
-// checkNoDefault refuses that somebody who is no admin has a service do without a default that holds. Who
-// scales or updates a service that does so already may.
+// checkNoDefault allows only an admin to opt a service out of an active default. Other users may still
+// scale or update a service that has already opted out.
 func checkNoDefault(ctx context.Context, s *store.Snapshot, old, spec *api.ServiceSpec) error {
 	label := spec.GetAnnotations().GetLabels()[model.NoDefaultLabel]
 	if label == "" || label == old.GetAnnotations().GetLabels()[model.NoDefaultLabel] {

@@ -13,14 +13,14 @@ import (
 	"github.com/skep-dev/skep/core/store"
 )
 
-// History tells how services were and brings them back. It implements skepv1.HistoryServer.
+// History lists the revisions of services and stacks, and rolls back to them. It implements skepv1.HistoryServer.
 type History struct {
 	skepv1.UnimplementedHistoryServer
 
 	ops *Ops
 }
 
-// NewHistory returns a History that changes services by o.
+// NewHistory returns a History that changes services through o.
 func NewHistory(o *Ops) *History { return &History{ops: o} }
 
 // ListRevisions implements skepv1.HistoryServer.
@@ -63,7 +63,7 @@ func numbered(service *api.Service, list []history.Revision, number uint64) (his
 	return list[i], nil
 }
 
-// settingChanges says what differs between two specifications of a service.
+// settingChanges returns the differences between two specs of a service.
 func settingChanges(s *store.Snapshot, from, to *api.ServiceSpec) []*skepv1.SettingChange {
 	var list []*skepv1.SettingChange
 	for _, d := range history.Changes(s, from, to) {

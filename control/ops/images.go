@@ -17,17 +17,17 @@ import (
 
 type rememberedKey struct{}
 
-// remembered returns the context of a write that gives services what the swarm remembers of them, or that only tries:
-// nobody gets an image by it that the stack never had.
+// remembered marks a write that restores services from their history, or is only a dry run. Such a write cannot give
+// a user access to an image that the stack never had.
 func remembered(ctx context.Context) context.Context {
 	return context.WithValue(ctx, rememberedKey{}, true)
 }
 
-// checkImages refuses images that are new to a service of a person with a scope and not for that person: nodes have
-// what they pulled, or were given, for others.
+// checkImages rejects images that a scoped user adds to a service without having access to them, since nodes hold
+// images that were pulled or loaded for other users.
 //
-// The leader cannot ask a registry within the write. So the manager that was asked does, and says with the call which
-// images the person may read. What it does not name is refused, by whatever way the call came.
+// The leader cannot query a registry inside the transaction. So the manager that received the request does, and lists
+// in the call the images that the user may read. An unlisted image is rejected, however the call arrived.
 func (v *sight) checkImages(ctx context.Context, s *store.Snapshot, old *api.Service, spec *api.ServiceSpec) error {
 	had := slices.Concat(model.ImagesOf(old.GetSpec().GetTask().GetContainer()), model.ImagesOf(old.GetPreviousSpec().GetTask().GetContainer()))
 	kept := copies.Kept(s)

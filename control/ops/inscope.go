@@ -11,8 +11,8 @@ import (
 	"github.com/skep-dev/skep/core/store"
 )
 
-// finder finds what the specification of a service refers to: what is in sight, and what the service has
-// already. Only somebody who sees it can have given it that.
+// finder resolves the references in a service's spec: objects in the user's scope, and objects that the service
+// already uses. Only a user with access to those can have added them.
 type finder struct {
 	s   *store.Snapshot
 	old *api.ServiceSpec
@@ -32,8 +32,8 @@ func refersTo(spec *api.ServiceSpec, id string) bool {
 		slices.ContainsFunc(networksOf(spec), func(a *api.NetworkAttachmentConfig) bool { return a.GetTarget() == id })
 }
 
-// checkReach refuses services that a person with a scope makes use what is out of scope, also by returning to a
-// specification from before. What is out of scope is not there, so the answer is the same as for what is not.
+// checkReach rejects a write by a scoped user that makes a service use an object outside the scope, including by a
+// rollback. Such an object is reported as not found, so that the error does not reveal its existence.
 func (v *sight) checkReach(ctx context.Context, s *store.Snapshot, events []model.Event) error {
 	s = s.For(v)
 	for _, e := range events {
@@ -64,8 +64,8 @@ func (v *sight) checkReach(ctx context.Context, s *store.Snapshot, events []mode
 	return nil
 }
 
-// checkVolumes refuses volumes whose names are not in the scope, but for those that a service has already. All
-// are the stacks of all scopes.
+// checkVolumes rejects volumes whose names are outside the scope, unless the service already mounts them. all
+// lists the stacks of all scopes.
 func (v *sight) checkVolumes(old, spec *api.ServiceSpec, all []string) error {
 	for _, m := range spec.GetTask().GetContainer().GetMounts() {
 		if m.GetType() != api.Mount_VOLUME || m.GetSource() == "" || model.MountedImage(m) != "" ||
@@ -79,20 +79,20 @@ func (v *sight) checkVolumes(old, spec *api.ServiceSpec, all []string) error {
 	return nil
 }
 
-// holdsName reports whether a name is in the scope, whatever the templates in it stand for.
+// holdsName reports whether a name is in the scope, whatever its templates expand to.
 func (v *sight) holdsName(source, service string, all []string) bool {
 	name, _, templated := strings.Cut(strings.ReplaceAll(source, "{{.Service.Name}}", service), "{{")
 	if !templated {
 		return v.scope.Holds(name)
 	}
-	return v.scope.Holds(name+"x") && !slices.ContainsFunc(all, func(stack string) bool { // which the name could still become one of
+	return v.scope.Holds(name+"x") && !slices.ContainsFunc(all, func(stack string) bool { // another stack that the name could expand into
 		return !slices.Contains(v.scope.Stacks(), stack) && strings.HasPrefix(stack+"_", strings.ToLower(name))
 	})
 }
 
-// ownNames keeps a service that a person with a scope makes from answering to the names of others: on a network that
-// is not of the scope, it has no aliases but those that are. Clients give each service an alias without the stack's
-// name, "web", which several teams may have.
+// ownNames keeps a scoped user's service from claiming the DNS names of other stacks: on a network outside the scope,
+// new aliases that are not in the scope are dropped. They are not an error, because clients give each service an
+// alias without the stack's name, such as "web", which several teams may use.
 func ownNames(ctx context.Context, s *store.Snapshot, old, spec *api.ServiceSpec) error {
 	s = s.Whole()
 	v, err := sightOf(ctx, s)

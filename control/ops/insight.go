@@ -18,11 +18,11 @@ import (
 	"github.com/skep-dev/skep/core/store"
 )
 
-// maxExplained bounds the tasks of one explanation: the newest ones say most.
+// maxExplained limits the tasks in one explanation; the newest are the most informative.
 const maxExplained = 500
 
-// Insight answers why things are as they are. It implements skepv1.InsightServer, and keeps the
-// observations of the health model in memory while this manager leads.
+// Insight explains the state of services, tasks and the swarm. It implements skepv1.InsightServer, and keeps
+// the observations of the health model in memory while this manager is the leader.
 type Insight struct {
 	skepv1.UnimplementedInsightServer
 
@@ -43,7 +43,7 @@ func NewInsight(all replica.State, members Membership) *Insight {
 	return &Insight{state: sighted{all}, members: members, observer: health.NewObserver()}
 }
 
-// Explain says where the tasks of a service stand and why, or one task.
+// Explain returns the state of a service's tasks, or of one task, and the reasons for it.
 func (i *Insight) Explain(ctx context.Context, req *skepv1.ExplainRequest) (*skepv1.ExplainResponse, error) {
 	s, err := i.state.Read(ctx)
 	if err != nil {
@@ -56,7 +56,7 @@ func (i *Insight) Explain(ctx context.Context, req *skepv1.ExplainRequest) (*ske
 	return resp, nil
 }
 
-// Explain says where the tasks of a service stand in one snapshot and why, or one task. Observed may be nil.
+// Explain explains a service's tasks, or one task, in one snapshot. observed may be nil.
 func Explain(s *store.Snapshot, typed string, observed *skepv1.Observations) (*skepv1.ExplainResponse, error) {
 	service, task, err := target(s, typed)
 	if err != nil {
@@ -77,7 +77,7 @@ func Explain(s *store.Snapshot, typed string, observed *skepv1.Observations) (*s
 		tasks = tasks[:maxExplained]
 	}
 	refuse := refusals(s)
-	lacking := make(map[string]bool) // nodes that a task waits for, as their machines lack something
+	lacking := make(map[string]bool) // nodes that a pending task cannot use because the host lacks a feature
 	for _, t := range tasks {
 		e := explain(s, t)
 		if waiting(t) {
@@ -160,15 +160,15 @@ func target(s *store.Snapshot, typed string) (*api.Service, *api.Task, error) {
 	}
 }
 
-// notes says what goes on with a service, most important first. Nodes in lacking cannot have a task of it
-// for what their machines lack.
+// notes returns notes about a service, most important first. The nodes in lacking cannot run its tasks because
+// their hosts lack a feature.
 func notes(s *store.Snapshot, service *api.Service, lacking map[string]bool, observed *skepv1.Observations) []string {
 	list := health.Notes(health.Input{State: s, Observed: observed}, service, nowOf(observed))
 	return slices.Concat(list, limitNotes(s, service), hardeningNotes(s, service), ruleNotes(s, service), machineNotes(s, service, lacking))
 }
 
-// machineNotes says what the machines of a service's tasks lack, what others lack to have one, and for a
-// service with ports in the routing mesh what keeps any node from answering there.
+// machineNotes lists the features missing on the hosts that run a service's tasks, and on those rejected for them.
+// For a service in the routing mesh, it also lists what keeps any node from serving its ports.
 func machineNotes(s *store.Snapshot, service *api.Service, lacking map[string]bool) []string {
 	nodes := make(map[string]bool)
 	for t := range s.TasksByService(service.GetId()) {

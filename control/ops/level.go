@@ -14,7 +14,7 @@ import (
 	"github.com/skep-dev/skep/core/store"
 )
 
-// levelOverview says which level the swarm's records have and which managers hold it back.
+// levelOverview returns the swarm's record level and the managers that hold it back.
 func levelOverview(s *store.Snapshot) *skepv1.LevelOverview {
 	_, newest, behind := model.CommonLevel(s.Nodes())
 	o := &skepv1.LevelOverview{Level: uint32(s.Level()), Newest: uint32(max(newest, s.Level()))}
@@ -28,7 +28,7 @@ func engineVersion(n *api.Node) string {
 	return cmp.Or(n.GetDescription().GetEngine().GetEngineVersion(), "of an unknown version")
 }
 
-// levelProblems names managers that were put back to a version which is too old for the swarm.
+// levelProblems lists the managers that were downgraded to a version that is too old for the swarm.
 func levelProblems(s *store.Snapshot) []string {
 	var list []string
 	for n := range s.Nodes() {
@@ -40,8 +40,8 @@ func levelProblems(s *store.Snapshot) []string {
 	return list
 }
 
-// checkKnown refuses settings that this manager, which leads, is too old for, and those that others are
-// too old for: it would answer that they are set, and nobody would act on them.
+// checkKnown rejects settings that the leader or another manager is too old to support. Otherwise the
+// request would succeed but have no effect.
 func checkKnown(tx *store.Tx) error {
 	for _, e := range tx.Events() {
 		if e.New == nil {
@@ -62,11 +62,11 @@ func checkKnown(tx *store.Tx) error {
 	return nil
 }
 
-// levelWait bounds what a request waits for the record that all managers know a level.
+// levelWait limits how long a request waits for the leader to raise the record level.
 const levelWait = 10 * time.Second
 
-// awaitPolicies waits until the swarm has a level that all its managers know. The leader records that within
-// seconds of the swarm's beginning, or of the last manager's upgrade, when people may be faster.
+// awaitPolicies waits for the swarm to reach model.LevelPolicies, unless a manager holds it back. The leader raises
+// the level within seconds of the swarm's creation or the last manager's upgrade, but a request may arrive sooner.
 func awaitPolicies(ctx context.Context, state replica.State) {
 	ctx, cancel := context.WithTimeout(ctx, levelWait)
 	defer cancel()
@@ -80,7 +80,7 @@ func awaitPolicies(ctx context.Context, state replica.State) {
 	}
 }
 
-// needLevel refuses records of a level that not all managers know, and names those who do not.
+// needLevel returns an error, naming the outdated managers, if the swarm has not reached a level.
 func needLevel(s *store.Snapshot, level model.Level, what string) error {
 	if s.Allows(level) {
 		return nil

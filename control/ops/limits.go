@@ -14,7 +14,7 @@ import (
 	"github.com/skep-dev/skep/core/store"
 )
 
-// Limits keeps what the services of stacks may ask for. It implements skepv1.LimitsServer.
+// Limits manages the resource quotas of stacks. It implements skepv1.LimitsServer.
 type Limits struct {
 	skepv1.UnimplementedLimitsServer
 
@@ -27,7 +27,7 @@ func NewLimits(all replica.State, random io.Reader) *Limits {
 	return &Limits{state: sighted{all}, random: random}
 }
 
-// ListLimits tells the limits of the stacks that the caller may know of.
+// ListLimits returns the limits of the stacks in the caller's scope.
 func (o *Limits) ListLimits(ctx context.Context, _ *skepv1.ListLimitsRequest) (*skepv1.ListLimitsResponse, error) {
 	s, err := o.state.Read(ctx)
 	if err != nil {
@@ -51,7 +51,7 @@ func limitInfo(s *store.Snapshot, l *skepv1.StackLimit) *skepv1.LimitInfo {
 	return &skepv1.LimitInfo{Stack: l.GetStack(), Most: l.GetMost(), Used: used, Problems: problems}
 }
 
-// SetLimit changes the limits of a stack, or tells what they would refuse.
+// SetLimit changes the limits of a stack. With DryRun it only reports their effect.
 func (o *Limits) SetLimit(ctx context.Context, req *skepv1.SetLimitRequest) (*skepv1.LimitInfo, error) {
 	if err := checkLimit(req); err != nil {
 		return nil, fail(err)
@@ -137,7 +137,7 @@ func (o *Limits) RemoveLimit(ctx context.Context, req *skepv1.RemoveLimitRequest
 	return new(skepv1.RemoveLimitResponse), nil
 }
 
-// limitNotes says what keeps a service from growing, because its stack uses more than its limits allow.
+// limitNotes explains why a service cannot grow if its stack exceeds its limits.
 func limitNotes(s *store.Snapshot, service *api.Service) []string {
 	l := limits.Of(s, service.GetSpec().GetAnnotations().GetName())
 	if l == nil {

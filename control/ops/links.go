@@ -13,7 +13,7 @@ import (
 	"github.com/skep-dev/skep/core/store"
 )
 
-// link gives a user a link for browsers in the place of a certificate, and keeps the user.
+// link gives a user a browser login link instead of a certificate, and stores the user.
 func (o *People) link(tx *store.Tx, u *skepv1.User, req *skepv1.CertificateRequest) (*skepv1.UserCertificateResponse, error) {
 	life := req.GetLife().AsDuration()
 	switch {
@@ -24,7 +24,7 @@ func (o *People) link(tx *store.Tx, u *skepv1.User, req *skepv1.CertificateReque
 	case req.GetHost() != "" && !isHost(req.GetHost()):
 		return nil, invalid("user %s: %q is no name or address of a manager", u.GetName(), req.GetHost())
 	}
-	// It signs the certificates of managers that were given none.
+	// The authority signs the server certificates of managers that have none configured.
 	if _, err := people.NeedAuthority(tx, o.random, tx.Now()); err != nil {
 		return nil, err
 	}
@@ -40,8 +40,8 @@ func isDigest(text string) bool {
 	return err == nil && len(sum) == 32
 }
 
-// OpenLink gives a browser the session of a link. If a second one comes with the same link, one of the two
-// is a stranger's, so the link ends.
+// OpenLink exchanges a link for a browser session. If the link is used a second time, one of the two
+// browsers is unauthorized, so the link and its session are revoked.
 func (o *People) OpenLink(ctx context.Context, req *skepv1.OpenLinkRequest) (*skepv1.OpenLinkResponse, error) {
 	resp := new(skepv1.OpenLinkResponse)
 	err := o.state.update(ctx, func(tx *store.Tx) error {
@@ -66,7 +66,7 @@ func (o *People) OpenLink(ctx context.Context, req *skepv1.OpenLinkRequest) (*sk
 	return resp, nil
 }
 
-// removeEndedLinks forgets users whose link has ended: nobody renews one.
+// removeEndedLinks removes the users whose link has expired, since links cannot be renewed.
 func removeEndedLinks(tx *store.Tx) error {
 	for _, u := range people.Users(tx.Snapshot()) {
 		if link := people.LinkOf(u); link != nil && !link.GetEnds().AsTime().After(tx.Now()) {

@@ -17,7 +17,7 @@ import (
 	"github.com/skep-dev/skep/core/store"
 )
 
-// Logins keeps the credentials by which a swarm pulls images. It implements skepv1.RegistriesServer.
+// Logins manages the registry credentials that a swarm pulls images with. It implements skepv1.RegistriesServer.
 type Logins struct {
 	skepv1.UnimplementedRegistriesServer
 
@@ -30,7 +30,7 @@ func NewLogins(all replica.State, random io.Reader) *Logins {
 	return &Logins{state: sighted{all}, random: random}
 }
 
-// SetLogin keeps credentials for a registry. Whoever asks has tried them.
+// SetLogin stores credentials for a registry. The caller must have verified them.
 func (o *Logins) SetLogin(ctx context.Context, req *skepv1.SetLoginRequest) (*skepv1.SetLoginResponse, error) {
 	l := req.GetLogin()
 	switch {
@@ -79,7 +79,7 @@ func (o *Logins) ListLogins(ctx context.Context, _ *skepv1.ListLoginsRequest) (*
 	return resp, nil
 }
 
-// RemoveLogin forgets credentials.
+// RemoveLogin deletes credentials.
 func (o *Logins) RemoveLogin(ctx context.Context, req *skepv1.RemoveLoginRequest) (*skepv1.RemoveLoginResponse, error) {
 	err := o.state.update(ctx, func(tx *store.Tx) error { return logins.Remove(tx, req.GetRegistry(), req.GetStack()) })
 	if err != nil {
@@ -88,8 +88,8 @@ func (o *Logins) RemoveLogin(ctx context.Context, req *skepv1.RemoveLoginRequest
 	return new(skepv1.RemoveLoginResponse), nil
 }
 
-// FindLogin tells a manager the credentials for an image that the person who asks may use: with a scope, those of its
-// stacks and of the whole swarm.
+// FindLogin returns to a manager the credentials for an image that the requesting user may use. For a scoped user,
+// these are the credentials of the user's stacks and of the whole swarm.
 func (o *Logins) FindLogin(ctx context.Context, req *skepv1.FindLoginRequest) (*skepv1.FindLoginResponse, error) {
 	s := o.state.all.View()
 	sight, err := sightOf(ctx, s)
@@ -100,7 +100,7 @@ func (o *Logins) FindLogin(ctx context.Context, req *skepv1.FindLoginRequest) (*
 		return &skepv1.FindLoginResponse{Login: logins.First(s, req.GetImage(), sight.scope.Stacks())}, nil
 	}
 	l := logins.First(s, req.GetImage(), nil)
-	if l == nil { // whoever sees all stacks may ask as any of them
+	if l == nil { // an unscoped user may use the credentials of any stack
 		l = logins.First(s, req.GetImage(), logins.Stacks(s, req.GetImage()))
 	}
 	return &skepv1.FindLoginResponse{Login: l}, nil

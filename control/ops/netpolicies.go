@@ -19,8 +19,8 @@ import (
 	"github.com/skep-dev/skep/core/store"
 )
 
-// NetPolicies closes networks and says who may reach whom. It implements skepv1.NetPoliciesServer and
-// has no state.
+// NetPolicies manages network policies: closed networks and egress rules. It implements
+// skepv1.NetPoliciesServer and has no state.
 type NetPolicies struct {
 	skepv1.UnimplementedNetPoliciesServer
 
@@ -33,7 +33,7 @@ func NewNetPolicies(all replica.State, random io.Reader) *NetPolicies {
 	return &NetPolicies{state: sighted{all}, random: random}
 }
 
-// ListNetPolicies says which networks are closed, and who is let in there.
+// ListNetPolicies returns which networks are closed, and the sources that each service allows on them.
 func (p *NetPolicies) ListNetPolicies(ctx context.Context, _ *skepv1.ListNetPoliciesRequest) (*skepv1.ListNetPoliciesResponse, error) {
 	s, err := p.state.Read(ctx)
 	if err != nil {
@@ -47,7 +47,7 @@ func (p *NetPolicies) ListNetPolicies(ctx context.Context, _ *skepv1.ListNetPoli
 	return resp, fail(err)
 }
 
-// ChangeNetPolicies closes and opens networks, and limits the way out. A dry run does it on a copy of the state.
+// ChangeNetPolicies closes and opens networks, and sets egress rules. A dry run works on a copy of the state.
 func (p *NetPolicies) ChangeNetPolicies(ctx context.Context, req *skepv1.ChangeNetPoliciesRequest) (*skepv1.ListNetPoliciesResponse, error) {
 	awaitPolicies(ctx, p.state.all)
 	state := p.state
@@ -77,7 +77,7 @@ func (p *NetPolicies) ChangeNetPolicies(ctx context.Context, req *skepv1.ChangeN
 	return resp, nil
 }
 
-// change writes what a request asks for and returns the ids of the networks that it is about.
+// change applies a request and returns the IDs of the networks that it selects.
 func (p *NetPolicies) change(tx *store.Tx, req *skepv1.ChangeNetPoliciesRequest) (map[string]bool, error) {
 	about := map[string]bool{}
 	s := tx.Snapshot()
@@ -151,7 +151,7 @@ func networksNamed(s *store.Snapshot, names []string, all bool) ([]*api.Network,
 
 func closable(n *api.Network) bool { return !model.Ingress(n) && !isPredefined(n) }
 
-// setClosed writes the label of a network, unless it says so already.
+// setClosed sets or clears a network's closed label, if that changes it.
 func setClosed(tx *store.Tx, n *api.Network, closed bool) error {
 	if model.Closed(n) == closed {
 		return nil
@@ -178,7 +178,7 @@ func enforced(s *store.Snapshot) bool {
 	return false
 }
 
-// netPolicies tells of some networks, and of what holds for all.
+// netPolicies returns the policies of the selected networks, and the swarm-wide settings.
 func netPolicies(s *store.Snapshot, which func(*api.Network) bool) *skepv1.ListNetPoliciesResponse {
 	policy := s.NetPolicy()
 	resp := &skepv1.ListNetPoliciesResponse{ClosesNew: policy.GetClosesNew(), Outward: policy.GetOutward()}
@@ -212,7 +212,7 @@ func netPolicies(s *store.Snapshot, which func(*api.Network) bool) *skepv1.ListN
 
 func fullName(s *api.Service) string { return s.GetSpec().GetAnnotations().GetName() }
 
-// sourcesOf reads whom a service lets in. A label that cannot be read lets nobody in.
+// sourcesOf returns the sources that a service allows. An invalid label allows none.
 func sourcesOf(s *api.Service) []reach.Source {
 	a := s.GetSpec().GetAnnotations()
 	sources, err := reach.ParseSources(a.GetLabels()[model.ReachLabel], stackname.OfService(a))
@@ -222,7 +222,7 @@ func sourcesOf(s *api.Service) []reach.Source {
 	return sources
 }
 
-// letIn says whom a service lets in, and which others of its network it does not: a few of them.
+// letIn returns the sources that a service allows, and the first few other services on its network that it denies.
 func letIn(service *api.Service, others []*api.Service) (allowed, refused []string) {
 	sources := sourcesOf(service)
 	for _, source := range sources {
@@ -246,7 +246,7 @@ func letIn(service *api.Service, others []*api.Service) (allowed, refused []stri
 	return allowed, refused
 }
 
-// unknownSources says which names of a service's label no service has.
+// unknownSources returns warnings for an invalid reach label, or for names in it that match no service.
 func unknownSources(s *store.Snapshot, spec *api.ServiceSpec) []string {
 	a := spec.GetAnnotations()
 	if a.GetLabels()[model.ReachLabel] == "" {
@@ -265,7 +265,7 @@ func unknownSources(s *store.Snapshot, spec *api.ServiceSpec) []string {
 	return out
 }
 
-// leaving says which nodes lose tasks since they enforce no policies.
+// leaving lists the nodes that will lose tasks because they do not enforce network policies.
 func leaving(s *store.Snapshot) []string {
 	rules := reach.RulesOf(s.NetPolicy())
 	var out []string
@@ -302,7 +302,7 @@ func sortedNames(set map[string]bool) []string {
 	return names
 }
 
-// closeNew closes a network that is being made if all new ones are closed.
+// closeNew closes a new network if the swarm closes networks by default.
 func closeNew(s *store.Snapshot, spec *api.NetworkSpec) error {
 	if !s.NetPolicy().GetClosesNew() || spec.GetIngress() {
 		return nil
@@ -319,7 +319,7 @@ func closeNew(s *store.Snapshot, spec *api.NetworkSpec) error {
 	return nil
 }
 
-// spell writes a service's name as the label of another one may have it.
+// spell formats a service's name as an entry for the reach label of a service in stack.
 func spell(name, stack string) string {
 	if rest, same := strings.CutPrefix(name, stack+"_"); stack != "" && same && !strings.Contains(rest, "_") {
 		return rest

@@ -10,7 +10,7 @@ import (
 	"github.com/skep-dev/skep/core/store"
 )
 
-// validateClosed refuses what only looks as if it closed a network.
+// validateClosed rejects settings that appear to close a network but would have no effect.
 func validateClosed(spec *api.NetworkSpec) error {
 	name := spec.GetAnnotations().GetName()
 	if _, on := spec.GetDriverConfig().GetOptions()[model.ClosedLabel]; on {
@@ -32,8 +32,8 @@ func awaitNetPolicy(ctx context.Context, state replica.State, a *api.Annotations
 	}
 }
 
-// checkNetPolicy refuses policies that not all managers know, and those that nobody can keep to. It looks at
-// what a write changes.
+// checkNetPolicy rejects network policies that not all managers support, and those that cannot be enforced.
+// It checks one event of a write.
 func checkNetPolicy(s *store.Snapshot, e model.Event) error {
 	switch now := e.New.(type) {
 	case *api.Network:

@@ -109,12 +109,12 @@ func (o *Ops) CreateNetwork(ctx context.Context, req *api.CreateNetworkRequest) 
 	return &api.CreateNetworkResponse{Network: n}, nil
 }
 
-// checkRoom refuses a network whose subnets or numbers another one has.
+// checkRoom rejects a network whose subnets or VXLAN IDs conflict with another network's.
 func checkRoom(s *store.Snapshot, spec *api.NetworkSpec) error {
 	if err := alloc.Conflict(spec, s.Networks()); err != nil {
 		return err
 	}
-	if alloc.Conflict(spec, s.Whole().Networks()) != nil { // the reason names a network that is out of sight
+	if alloc.Conflict(spec, s.Whole().Networks()) != nil { // its error would name a network outside the scope
 		return invalid("network %s: its subnet or VXLAN network identifier is in use by a network of another stack: choose another one, or leave it out", spec.GetAnnotations().GetName())
 	}
 	return nil
@@ -158,8 +158,8 @@ func validateNetwork(spec *api.NetworkSpec) error {
 	return alloc.Check(spec)
 }
 
-// validateNodeNetwork checks a network that each node makes by itself. What its options mean, each node decides: their
-// interfaces may differ.
+// validateNodeNetwork checks a node-local network, which each node creates itself. Its options are left to the nodes
+// to validate, since their interfaces may differ.
 func validateNodeNetwork(spec *api.NetworkSpec) error {
 	if name := spec.GetAnnotations().GetName(); spec.GetIngress() {
 		return invalid("network %s: the ingress network needs the driver overlay", name)
@@ -247,7 +247,7 @@ func checkNetworkUnused(s *store.Snapshot, n *api.Network) error {
 	return nil
 }
 
-// idIn tells what an object is, and its id unless the state is looked at by somebody who may not know of it.
+// idIn describes an object for an error message, without its ID if it is outside the user's scope.
 func idIn(s *store.Snapshot, o model.Object) string {
 	if !s.Sees(o) {
 		return "a " + model.TableOf(o).String() + " of another stack"

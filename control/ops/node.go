@@ -104,7 +104,7 @@ func (o *Ops) UpdateNode(ctx context.Context, req *api.UpdateNodeRequest) (*api.
 func checkPromotion(s *store.Snapshot, n *api.Node, spec *api.NodeSpec) error {
 	promoted := spec.GetDesiredRole() == api.NodeRole_MANAGER && n.GetSpec().GetDesiredRole() != api.NodeRole_MANAGER
 	switch {
-	case !promoted || n.GetDescription().GetEngine() == nil: // unknown yet: it is asked when it joins the managers
+	case !promoted || n.GetDescription().GetEngine() == nil: // not known yet: checked when it joins raft
 		return nil
 	case model.Foreign(n.GetDescription()):
 		return model.Errorf(model.Precondition, "node %s runs Docker Engine %s, which can be a worker of a Skep swarm but not a manager: promote a Skep node",
@@ -114,9 +114,9 @@ func checkPromotion(s *store.Snapshot, n *api.Node, spec *api.NodeSpec) error {
 	}
 }
 
-// checkDemotion refuses what would end the swarm. It counts wanted managers, not
-// present ones, so that demotions under way are taken into account. A node whose promotion
-// has failed is no member, and can be demoted.
+// checkDemotion rejects a demotion that would leave no manager or no quorum. It counts desired
+// roles, not current ones, so that demotions in progress are taken into account. A node whose
+// promotion failed is not a raft member, and can be demoted.
 func checkDemotion(s *store.Snapshot, nodeID string, members, voters []*api.RaftMember) error {
 	managers := 0
 	for n := range s.Nodes() {
@@ -127,14 +127,14 @@ func checkDemotion(s *store.Snapshot, nodeID string, members, voters []*api.Raft
 	if managers <= 1 {
 		return model.Errorf(model.Precondition, "attempting to demote the last manager of the swarm")
 	}
-	// New members get their vote in a moment; the old one is removed only then.
+	// Learners become voters shortly; the old member is removed only then.
 	if voter := memberOf(nodeID, voters); voter != nil && !quorumWithout(voter, voters) && !quorumWithout(voter, members) {
 		return model.Errorf(model.Precondition, "can't remove member from the raft: this would result in a loss of quorum")
 	}
 	return nil
 }
 
-// quorumWithout reports whether most of some members would be reachable without one of them.
+// quorumWithout reports whether a majority of the remaining members would be reachable after a removal.
 func quorumWithout(removed *api.RaftMember, members []*api.RaftMember) bool {
 	reachable := 0
 	for _, m := range members {
@@ -180,7 +180,7 @@ func (o *Ops) RemoveNode(ctx context.Context, req *api.RemoveNodeRequest) (*api.
 	return new(api.RemoveNodeResponse), nil
 }
 
-// blacklist refuses a removed node's certificate, and has those who stay change the keys of
+// blacklist revokes a removed node's certificate, and requests a rotation of the keys of
 // encrypted networks.
 func (o *Ops) blacklist(tx *store.Tx, n *api.Node) error {
 	old := tx.Snapshot().Cluster()

@@ -12,20 +12,20 @@ import (
 	"github.com/skep-dev/skep/core/store"
 )
 
-// NodeMove is what a change of a node does to the tasks that a service has there.
+// NodeMove is the effect of a node change on one service's tasks on that node.
 type NodeMove struct {
 	Service string `json:"service"`
-	// Leave counts tasks that the node stops. Global says that no other node gets them.
+	// Leave counts the tasks that the node stops. Global reports that they are not rescheduled.
 	Leave  int  `json:"leave"`
 	Global bool `json:"global"`
-	// Wait counts those of Leave that no other node would take, and Why says why.
+	// Wait counts the tasks in Leave that no other node would accept, and Why gives the reason.
 	Wait int    `json:"wait,omitempty"`
 	Why  string `json:"why,omitempty"`
-	// Start counts tasks that the node gets at once, of services that have one on every node.
+	// Start counts the tasks of a global service that the node would start.
 	Start int `json:"start"`
 }
 
-// PlanNode returns what the tasks of a node would do if the node became as updated says, by service.
+// PlanNode returns, for each service, what would happen to its tasks on a node if the node were updated.
 func PlanNode(s *store.Snapshot, updated *api.Node, now time.Time) []NodeMove {
 	v := orch.NodeView{Node: updated, Services: map[string]*api.Service{}, Closed: map[string]bool{}, Outward: reach.RulesOf(s.NetPolicy())}
 	there := map[string]int{}
@@ -54,7 +54,7 @@ func PlanNode(s *store.Snapshot, updated *api.Node, now time.Time) []NodeMove {
 	}
 	moves := map[string]*NodeMove{}
 	for id, t := range left {
-		if v.Services[t.GetServiceId()] == nil { // a container by itself, or what is left of a service
+		if v.Services[t.GetServiceId()] == nil { // a standalone container, or a task of a removed service
 			delete(left, id)
 			continue
 		}
@@ -81,7 +81,7 @@ func PlanNode(s *store.Snapshot, updated *api.Node, now time.Time) []NodeMove {
 	return list
 }
 
-// settle has the scheduler find nodes for the successors of tasks that have left a node, and notes which of them wait.
+// settle schedules replacements for the tasks that leave a node, and records in moves which would stay pending.
 func settle(s *store.Snapshot, updated *api.Node, left map[string]*api.Task, moves map[string]*NodeMove, now time.Time) {
 	heirs := map[string]*api.Task{} // by id
 	for id, t := range left {

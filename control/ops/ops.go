@@ -17,7 +17,7 @@ type Membership interface {
 	// Members lists the members of raft with their status as this leader sees it. It is
 	// never called inside a transaction.
 	Members() []*api.RaftMember
-	// Voters lists those of them that have a vote.
+	// Voters lists the members that are voters.
 	Voters() []*api.RaftMember
 }
 
@@ -60,7 +60,7 @@ func New(config Config) *Ops {
 
 func (o *Ops) newID() (string, error) { return model.NewID(o.random) }
 
-// update runs one transaction for whoever makes the call.
+// update runs one transaction on behalf of the caller.
 func (o *Ops) update(ctx context.Context, fn func(*store.Tx) error) error {
 	return o.state.update(ctx, fn)
 }
@@ -92,8 +92,8 @@ func needUpdate(id string, version *api.Version, hasSpec bool) error {
 	return nil
 }
 
-// at returns a clone's meta with the version that the caller read, so that the store
-// compares it.
+// at returns a copy of meta with the version that the caller read, so that the store can
+// detect a conflicting update.
 func at(meta *api.Meta, version *api.Version) *api.Meta {
 	m := model.Clone(meta)
 	if m == nil {

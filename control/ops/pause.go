@@ -15,8 +15,8 @@ import (
 	"github.com/skep-dev/skep/platform/wire"
 )
 
-// SetPaused implements skepv1.HistoryServer. An update that goes on counts failures anew: those that made it pause do
-// not make it pause again.
+// SetPaused implements skepv1.HistoryServer. Resuming an update resets its failure count, so the failures that paused
+// it do not pause it again.
 func (h *History) SetPaused(ctx context.Context, req *skepv1.SetPausedRequest) (*skepv1.SetPausedResponse, error) {
 	if err := needID(req.GetServiceId()); err != nil {
 		return nil, fail(err)
@@ -47,7 +47,7 @@ func (h *History) SetPaused(ctx context.Context, req *skepv1.SetPausedRequest) (
 	return resp, nil
 }
 
-// otherPace returns the state of an update that is paused or goes on, and how that is said; "" if it cannot.
+// otherPace returns an update's state and message after pausing or resuming it. The message is "" if that is invalid.
 func otherPace(state api.UpdateStatus_UpdateState, pause bool) (api.UpdateStatus_UpdateState, string) {
 	switch {
 	case pause && state == api.UpdateStatus_UPDATING:

@@ -52,7 +52,7 @@ func (o *Ops) removePayload(ctx context.Context, table model.Table, id string, u
 	})
 }
 
-// referencedBy lists the names of the services whose specs satisfy uses. Those that are out of sight have none.
+// referencedBy lists the names of the services whose specs satisfy uses. Those outside the scope share one placeholder.
 func referencedBy(s *store.Snapshot, uses func(*api.ContainerSpec) bool) []string {
 	var names []string
 	hidden := false

@@ -24,17 +24,17 @@ import (
 )
 
 const (
-	// usersPort is where managers serve users unless somebody chooses another port.
+	// usersPort is the default port of the users' API on managers.
 	usersPort = ports.Users
 	// maxUserLife is the longest that a user's certificate is valid.
 	maxUserLife = 730 * 24 * time.Hour
 	// minLinkLife and maxLinkLife are how long a link for browsers can be valid.
 	minLinkLife, maxLinkLife = time.Minute, 90 * 24 * time.Hour
-	// maxUserCertificates bounds the valid certificates of one user. The oldest end first.
+	// maxUserCertificates limits the valid certificates of one user. The oldest are revoked first.
 	maxUserCertificates = 10
 )
 
-// People keeps the swarm's users. It implements skepv1.PeopleServer.
+// People manages the swarm's users. It implements skepv1.PeopleServer.
 type People struct {
 	skepv1.UnimplementedPeopleServer
 
@@ -97,7 +97,7 @@ func (o *People) AddUser(ctx context.Context, req *skepv1.AddUserRequest) (*skep
 	return resp, nil
 }
 
-// madeBy names who adds a user, without the process that did it.
+// madeBy returns the identity of the caller who adds a user, without the process ID.
 func madeBy(p *skepv1.Person) string {
 	who, _, _ := strings.Cut(p.GetWho(), " pid=")
 	return who
@@ -138,7 +138,7 @@ func (o *People) RenewUser(ctx context.Context, req *skepv1.RenewUserRequest) (*
 		if people.LinkOf(u) != nil || req.GetCertificate().GetLink() != "" {
 			return invalid("user %s: a link cannot be renewed, nor take the place of a file: remove it, and add another one with `skep ui link add`", u.GetName())
 		}
-		// Where the user reaches managers stays as it was, unless the request says otherwise.
+		// Keep the user's host and port for reaching the managers, unless the request overrides them.
 		want := model.Clone(req.GetCertificate())
 		if last := len(u.GetCertificates()) - 1; last >= 0 && want != nil {
 			was := u.GetCertificates()[last]
@@ -159,8 +159,8 @@ func (o *People) RenewUser(ctx context.Context, req *skepv1.RenewUserRequest) (*
 	return resp, nil
 }
 
-// RotateAuthority replaces the authority that signs users' certificates, for when somebody may know its key. The files
-// of all users end, and so do managers' certificates by the one before. Links stay.
+// RotateAuthority replaces the CA that signs users' certificates, for when its key may be compromised. This invalidates
+// all users' credential files, and the manager certificates signed by the old CA. Links remain valid.
 func (o *People) RotateAuthority(ctx context.Context, req *skepv1.RotateAuthorityRequest) (*skepv1.RotateAuthorityResponse, error) {
 	if req.GetDryRun() {
 		s, err := o.state.Read(ctx)
@@ -187,7 +187,7 @@ func (o *People) RotateAuthority(ctx context.Context, req *skepv1.RotateAuthorit
 			if people.LinkOf(u) != nil {
 				continue
 			}
-			for _, c := range u.GetCertificates() { // they stay until the next renewal, which takes over where the user reaches managers
+			for _, c := range u.GetCertificates() { // expire but keep them: the next renewal reuses their host and port
 				if c.GetEnds().AsTime().After(tx.Now()) {
 					c.Ends = timestamppb.New(tx.Now())
 				}
@@ -209,7 +209,7 @@ func (o *People) RotateAuthority(ctx context.Context, req *skepv1.RotateAuthorit
 	return resp, nil
 }
 
-// withFiles returns the names of users who have a file that is valid.
+// withFiles returns the names of the users who have a valid credential file.
 func withFiles(s *store.Snapshot, now time.Time) []string {
 	var names []string
 	for _, u := range people.Users(s) {
@@ -220,7 +220,7 @@ func withFiles(s *store.Snapshot, now time.Time) []string {
 	return names
 }
 
-// RemoveUser forgets a user.
+// RemoveUser deletes a user.
 func (o *People) RemoveUser(ctx context.Context, req *skepv1.RemoveUserRequest) (*skepv1.RemoveUserResponse, error) {
 	err := o.change(ctx, func(tx *store.Tx) error { return people.Remove(tx, req.GetName()) })
 	if err != nil {
@@ -229,7 +229,7 @@ func (o *People) RemoveUser(ctx context.Context, req *skepv1.RemoveUserRequest) 
 	return new(skepv1.RemoveUserResponse), nil
 }
 
-// change writes for somebody who may change users by what the swarm says at that moment.
+// change runs fn in a transaction, after checking in the same transaction that the caller may manage users.
 func (o *People) change(ctx context.Context, fn func(*store.Tx) error) error {
 	awaitPolicies(ctx, o.state.all)
 	return o.state.update(ctx, func(tx *store.Tx) error {
@@ -250,7 +250,7 @@ func (o *People) change(ctx context.Context, fn func(*store.Tx) error) error {
 	})
 }
 
-// checkAccess refuses what no user can be given, and puts stacks in order.
+// checkAccess validates a user's role and stacks, and sorts and deduplicates the stacks.
 func checkAccess(u *skepv1.User) error {
 	role, ok := people.RoleNamed(u.GetRole())
 	if !ok || role == people.NoRole {
@@ -269,7 +269,7 @@ func checkAccess(u *skepv1.User) error {
 	return nil
 }
 
-// certify gives a user another certificate and keeps the user.
+// certify issues another certificate to a user, and stores the user.
 func (o *People) certify(tx *store.Tx, u *skepv1.User, req *skepv1.CertificateRequest) (*skepv1.UserCertificateResponse, error) {
 	life, host := req.GetLife().AsDuration(), cmp.Or(req.GetHost(), req.GetManager())
 	switch {
@@ -327,7 +327,7 @@ func portOfUsers(s *store.Snapshot) uint32 {
 	return best
 }
 
-// userProblems tells admins which users need a new certificate.
+// userProblems reports, to admins only, which users need a new certificate.
 func userProblems(ctx context.Context, s *store.Snapshot) []string {
 	if access, err := people.AccessOf(s, wire.PersonOf(ctx)); err != nil || access.Role < people.Admin {
 		return nil
@@ -336,7 +336,7 @@ func userProblems(ctx context.Context, s *store.Snapshot) []string {
 	var ended, ending []string
 	for _, u := range people.Users(s) {
 		switch {
-		case people.LinkOf(u) != nil: // it was made to end
+		case people.LinkOf(u) != nil: // links are meant to expire
 		case !people.Ends(u).After(now):
 			ended = append(ended, u.GetName())
 		case people.EndsSoon(u, now):

@@ -31,10 +31,10 @@ import (
 	"github.com/skep-dev/skep/core/store"
 )
 
-// Plans tells what a deployment would change. It implements skepv1.PlansServer and has no state.
+// Plans previews what a deployment would change. It implements skepv1.PlansServer and has no state.
 //
-// It does the deployment on a copy of the state, by the same use cases that do it in earnest. So a plan
-// is refused where the deployment would be, with the same words.
+// It runs the deployment on a copy of the state, through the same use cases as a real one. So a plan
+// fails where the deployment would, with the same error.
 type Plans struct {
 	skepv1.UnimplementedPlansServer
 
@@ -44,7 +44,7 @@ type Plans struct {
 // NewPlans returns a Plans; Random is not used.
 func NewPlans(config Config) *Plans { return &Plans{config: config} }
 
-// plans returns a Plans that tries what o does.
+// plans returns a Plans with the same configuration as o.
 func (o *Ops) plans() *Plans {
 	return NewPlans(Config{State: o.state.all, Membership: o.members, SecretDriver: o.secretDriver, External: o.external})
 }
@@ -121,12 +121,12 @@ func each[M proto.Message](encoded [][]byte, do func(M)) error {
 	return err
 }
 
-// stackTrial deploys one stack on a copy of the state and notes what comes of it.
+// stackTrial deploys one stack on a copy of the state and records the resulting steps.
 type stackTrial struct {
 	*Ops
 
 	ctx     context.Context //nolint:containedctx // it lives as long as the request
-	stack   string          // "" for services by themselves
+	stack   string          // "" for services outside a stack
 	before  *store.Snapshot
 	steps   []*skepv1.PlannedStep
 	refused bool // whether something was refused that services may refer to
@@ -136,12 +136,12 @@ type stackTrial struct {
 	asked []*api.ServiceSpec
 	// inactive are the services that the files define in profiles that are not active.
 	inactive []string
-	// id sums up what was asked and what it would change. Its key is a secret of the swarm: nobody can
-	// guess by it what a stack's secrets are.
+	// id is an HMAC of the request and the state that it would change. It is keyed with a swarm secret,
+	// so that it cannot be used to guess the stack's secrets.
 	id hash.Hash
 }
 
-// sum adds to the plan's id what is asked for an object, and how it was.
+// sum adds an object's requested and current specs to the plan's ID.
 func (t *stackTrial) sum(messages ...proto.Message) {
 	for _, m := range messages {
 		data, err := proto.MarshalOptions{Deterministic: true}.Marshal(m)
@@ -153,7 +153,7 @@ func (t *stackTrial) sum(messages ...proto.Message) {
 	}
 }
 
-// add notes a step and returns it. An error makes it one that is refused.
+// add appends a step and returns it. A non-nil err marks the step as refused.
 func (t *stackTrial) add(kind, name string, action string, err error) *skepv1.PlannedStep {
 	step := &skepv1.PlannedStep{Kind: kind, Name: name, Action: action}
 	if err != nil {
@@ -163,7 +163,7 @@ func (t *stackTrial) add(kind, name string, action string, err error) *skepv1.Pl
 	return step
 }
 
-// foreign is the error for an object that has the name of one of the stack's and is not the stack's.
+// foreign returns an error if an existing object with a requested name does not belong to the stack.
 func (t *stackTrial) foreign(kind string, a *api.Annotations) error {
 	if stackname.FromLabel(a) == t.stack || t.stack == "" {
 		return nil
@@ -215,7 +215,7 @@ func checkProtection(have *api.Network, want *api.NetworkSpec) error {
 		"give the network another name in the file, or remove the stack first", model.NameOf(have), strings.Join(differs, " and "))
 }
 
-// sameNetwork reports whether a network is as a file asks for, as far as the file does.
+// sameNetwork reports whether a network matches the settings that a file specifies.
 func sameNetwork(have, want *api.NetworkSpec) bool {
 	for key, value := range want.GetDriverConfig().GetOptions() {
 		if had, ok := have.GetDriverConfig().GetOptions()[key]; !ok || had != value {
@@ -239,7 +239,7 @@ func (t *stackTrial) asks(name string) bool {
 	return slices.ContainsFunc(t.asked, func(s *api.ServiceSpec) bool { return s.GetAnnotations().GetName() == name })
 }
 
-// others notes the services of the stack that are not asked for.
+// others adds steps for the stack's services that are not in the request.
 func (t *stackTrial) others(action string) {
 	for s := range t.before.Services() {
 		a := s.GetSpec().GetAnnotations()
@@ -266,7 +266,7 @@ func (t *stackTrial) service(asked *api.ServiceSpec) {
 	spec := model.Clone(asked)
 	name := spec.GetAnnotations().GetName()
 	if t.refused {
-		// What the service refers to is not there, which would be one more error without a new reason.
+		// Its references may be missing, which would only repeat the earlier error.
 		t.add("service", name, model.PlanKeep, nil).Note = "not examined, because something that services can refer to is refused"
 		return
 	}
@@ -293,7 +293,7 @@ func (t *stackTrial) service(asked *api.ServiceSpec) {
 	if c := spec.GetTask().GetContainer(); c != nil {
 		c.PullOptions = old.GetSpec().GetTask().GetContainer().GetPullOptions()
 	}
-	if spec.GetTask() != nil && t.stack != "" { // files do not say it
+	if spec.GetTask() != nil && t.stack != "" { // Compose files do not set it
 		spec.Task.ForceUpdate = old.GetSpec().GetTask().GetForceUpdate()
 	}
 	made, err := t.UpdateService(t.ctx, &api.UpdateServiceRequest{ServiceId: old.GetId(), ServiceVersion: old.GetMeta().GetVersion(), Spec: spec})
@@ -318,13 +318,13 @@ func newImages(old, spec *api.ServiceSpec) []string {
 	return slices.DeleteFunc(model.ImagesOf(spec.GetTask().GetContainer()), func(image string) bool { return slices.Contains(had, image) })
 }
 
-// warnings are those about labels, those of rules that admit a service all the same, and those about data.
+// warnings returns the warnings about a service's labels, ports, non-blocking rule violations and data.
 func (t *stackTrial) warnings(old, spec *api.ServiceSpec) []string {
 	rules := policy.Warnings(spec.GetAnnotations().GetName(), policy.Of(t.before).Check(old, spec))
 	return slices.Concat(labels.ServiceWarnings(spec), ports.AbsentWarnings(t.before, spec), rules, WriterWarnings(spec), DataWarnings(old, spec))
 }
 
-// resolve gives what a service refers to by name its id.
+// resolve fills in the IDs of the objects that a service refers to by name.
 func (t *stackTrial) resolve(spec *api.ServiceSpec) error {
 	now, err := t.state.Read(t.ctx)
 	if err != nil || t.rollback {
@@ -348,7 +348,7 @@ func (t *stackTrial) resolve(spec *api.ServiceSpec) error {
 	return nil
 }
 
-// compare says what an update does to a service and its tasks.
+// compare records in step what an update does to a service and its tasks.
 func (t *stackTrial) compare(step *skepv1.PlannedStep, old, updated *api.Service) {
 	if step.Changes = settingChanges(t.state.all.View(), old.GetSpec(), updated.GetSpec()); len(step.GetChanges()) > 0 {
 		step.Action = model.PlanUpdate
@@ -409,11 +409,11 @@ func (t *stackTrial) startedAgain(updated *api.Service) uint32 {
 	return n
 }
 
-// place notes why no node would take a task of the service.
+// place records the scheduler's reasons if no node would accept a task of the service.
 func (t *stackTrial) place(step *skepv1.PlannedStep, s *api.Service) {
 	others := func(yield func(*api.Task) bool) {
 		for task := range t.before.Whole().Tasks() {
-			if task.GetServiceId() != s.GetId() && !yield(task) { // its own ones make room
+			if task.GetServiceId() != s.GetId() && !yield(task) { // its own tasks would free their resources
 				return
 			}
 		}
@@ -426,7 +426,7 @@ func (t *stackTrial) place(step *skepv1.PlannedStep, s *api.Service) {
 	step.Refusals = toldRefusals(t.before, refused)
 }
 
-// present are the tasks of a service that are to run.
+// present yields the tasks of a service that should be running.
 func present(s *store.Snapshot, serviceID string) iter.Seq[*api.Task] {
 	return func(yield func(*api.Task) bool) {
 		for t := range s.TasksByService(serviceID) {
@@ -440,7 +440,7 @@ func present(s *store.Snapshot, serviceID string) iter.Seq[*api.Task] {
 // replicas returns how many tasks a replicated service has.
 func replicas(s *api.ServiceSpec) uint32 { return uint32(min(s.GetReplicated().GetReplicas(), 1<<31)) }
 
-// sequence gives the same ids to the same trial.
+// sequence is a deterministic source of IDs, so that the same trial gets the same IDs.
 type sequence struct{ n uint64 }
 
 // Read implements [io.Reader].

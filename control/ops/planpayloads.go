@@ -53,7 +53,7 @@ func (t *stackTrial) payload(kind, name string, action string, err error) *skepv
 	return t.add(kind, name, action, err)
 }
 
-// updated says what an update did to a secret or config, and which services keep the former version.
+// updated records in step what an update did to a secret or config, and which services keep the former version.
 func (t *stackTrial) updated(step *skepv1.PlannedStep, v versions, old, now model.Object, uses func(*api.ContainerSpec, string) bool) {
 	if !maps.Equal(specOf(old).GetAnnotations().GetLabels(), specOf(now).GetAnnotations().GetLabels()) {
 		step.Action = model.PlanUpdate

@@ -8,9 +8,9 @@ import (
 	"github.com/skep-dev/skep/core/store"
 )
 
-// checkPolicies decides about a write by what it changes: it runs inside the write, on the leader, after
-// everything else. So two writes at once cannot pass a limit together, and no way leads round it.
-// wire.PersonOf(ctx) says who asks.
+// checkPolicies enforces the swarm's policies on the changes of a write. It runs last inside the transaction,
+// on the leader, so concurrent writes cannot exceed a limit together and no API can bypass it.
+// wire.PersonOf(ctx) identifies the user.
 func checkPolicies(ctx context.Context, tx *store.Tx) error {
 	for _, e := range tx.Events() {
 		if err := checkLabels(ctx, e); err != nil {

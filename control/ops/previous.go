@@ -16,8 +16,8 @@ import (
 )
 
 // This file maintains a service's PreviousSpec, the target of automatic rollbacks and of `docker service rollback`.
-// It holds the last version that ran. It refers to the current values of rotated secrets, unless the update that has
-// not succeeded brought the new value.
+// It holds the last version that ran. It refers to the current values of rotated secrets, unless the new value was
+// introduced by the unsuccessful update itself.
 
 // replaceSpec gives a service a new spec, whose version is that of the service before the update. The replaced spec
 // becomes the previous one if it differs and has run.
@@ -128,7 +128,7 @@ func restored(s *store.Snapshot, revision *api.ServiceSpec) *api.ServiceSpec {
 	if failedRotation(s, service, time.Now()) && history.Same(revision, service.GetPreviousSpec()) {
 		return model.Clone(revision)
 	}
-	// A service that was rolled back to a former value of a secret keeps that: the current one may have failed it.
+	// A service that was rolled back to a former secret value keeps it: the current value may have caused the failure.
 	spec, has := withCurrentPayloads(s, revision), secretIDs(service.GetSpec().GetTask().GetContainer())
 	for _, r := range spec.GetTask().GetContainer().GetSecrets() {
 		r.SecretId = cmp.Or(has[r.GetSecretName()], r.GetSecretId())

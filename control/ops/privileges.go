@@ -11,8 +11,8 @@ import (
 	"github.com/skep-dev/skep/platform/wire"
 )
 
-// CheckPrivileges refuses a service that reaches its machines if an operator makes or changes it: who may do that is
-// admin. Old is nil for a new service.
+// CheckPrivileges rejects creating or changing a service with access to its hosts, unless the user is an admin.
+// old is nil for a new service.
 func CheckPrivileges(ctx context.Context, s *store.Snapshot, old, spec *api.ServiceSpec) error {
 	who := wire.PersonOf(ctx)
 	access, err := people.AccessOf(s, who)

@@ -16,10 +16,10 @@ import (
 	"github.com/skep-dev/skep/core/store"
 )
 
-// outside is what people call everything beyond the swarm.
+// outside is the name that users give for anything outside the swarm.
 const outside = "outside"
 
-// ExplainReach says whether one service may reach another, and why.
+// ExplainReach reports whether one service may reach another, and why.
 func (p *NetPolicies) ExplainReach(ctx context.Context, req *skepv1.ExplainReachRequest) (*skepv1.ExplainReachResponse, error) {
 	s, err := p.state.Read(ctx)
 	if err != nil {
@@ -75,18 +75,18 @@ func addressOf(text string) (netip.AddrPort, bool) {
 	return at, err == nil
 }
 
-// question is whether from reaches to, and what there is to say about it.
+// question is a reachability query and its result.
 type question struct {
 	s     *store.Snapshot
 	rules reach.Rules
-	// from is nil for everybody outside of the swarm.
+	// from is nil for clients outside the swarm.
 	from, to *api.Service
 	ports    []reach.Port // none for any
 	answer   *skepv1.ExplainReachResponse
 }
 
 func (q *question) yes(format string, args ...any) {
-	if !q.answer.GetReachable() { // why other ways are closed is of no interest then
+	if !q.answer.GetReachable() { // the reasons why other paths are blocked no longer matter
 		q.answer.Reachable, q.answer.Reasons = true, nil
 	}
 	q.answer.Reasons = append(q.answer.Reasons, fmt.Sprintf(format, args...))
@@ -101,7 +101,7 @@ func (q *question) no(format string, args ...any) {
 // httpsPort is a port for examples.
 const httpsPort = 443
 
-// wayOut answers about an address outside, and a TCP port there if that is not 0.
+// wayOut evaluates egress to an external address, and to a TCP port on it unless that is 0.
 func (q *question) wayOut(at netip.AddrPort) {
 	a, addr, protocol := q.from.GetSpec().GetAnnotations(), at.Addr(), uint32(reach.TCP)
 	q.answer.From, q.answer.To = a.GetName(), at.String()
@@ -133,7 +133,7 @@ func (q *question) wayOut(at netip.AddrPort) {
 	}
 }
 
-// decide looks at all ways between two services.
+// decide evaluates all paths between two services.
 func (q *question) decide() {
 	q.answer.From, q.answer.To = outside, fullName(q.to)
 	if q.from != nil {
@@ -167,12 +167,12 @@ func (q *question) decide() {
 	}
 }
 
-// everywhere reports whether who asks may go everywhere outside, the nodes included.
+// everywhere reports whether the source has unrestricted egress, including to the nodes.
 func (q *question) everywhere() bool {
 	return q.from == nil || q.rules.OutwardOf(q.from.GetSpec().GetAnnotations()).Everywhere()
 }
 
-// onNode answers about a service that has the network of its nodes.
+// onNode evaluates a destination on the host network.
 func (q *question) onNode() {
 	if q.everywhere() {
 		q.yes("it is in the network of its nodes: everybody who reaches these gets to all its ports")
@@ -181,7 +181,7 @@ func (q *question) onNode() {
 	q.no("it is in the network of its nodes, but %s may not go everywhere outside", fullName(q.from))
 }
 
-// join says how to put both into one network.
+// join suggests a command that puts both services on one network.
 func (q *question) join() {
 	for _, a := range networksOf(q.to.GetSpec()) {
 		if n := q.s.Network(a.GetTarget()); n != nil && closable(n) && q.from != nil {
@@ -191,7 +191,7 @@ func (q *question) join() {
 	}
 }
 
-// within answers about a network that both are in.
+// within evaluates a network that both services are on.
 func (q *question) within(n *api.Network) {
 	name, to, from := n.GetSpec().GetAnnotations().GetName(), fullName(q.to), fullName(q.from)
 	if !model.Closed(n) {
@@ -237,7 +237,7 @@ func (q *question) lets(s reach.Source) bool {
 	return len(q.ports) == 0 || slices.ContainsFunc(q.ports, func(p reach.Port) bool { return s.Lets(p.Protocol, p.From) && s.Lets(p.Protocol, p.To) })
 }
 
-// published answers about the ports that lead to a service from outside, and so from everywhere.
+// published evaluates the destination's published ports, which are reachable from anywhere.
 func (q *question) published() {
 	bound, _ := ports.ReadBindings(q.to.GetSpec().GetAnnotations().GetLabels()) // a bad value is reported by status
 	for _, p := range q.to.GetEndpoint().GetPorts() {

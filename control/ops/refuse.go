@@ -14,7 +14,7 @@ import (
 	"github.com/skep-dev/skep/core/volumes"
 )
 
-// scheduler returns what the scheduler knows in a snapshot if the swarm has these tasks.
+// scheduler returns the scheduler's state for a snapshot, with the given tasks.
 func scheduler(s *store.Snapshot, tasks iter.Seq[*api.Task]) *sched.State {
 	state := sched.New(s.Nodes(), tasks)
 	state.Volumes(volumes.Finder(s), false)
@@ -26,10 +26,10 @@ func scheduler(s *store.Snapshot, tasks iter.Seq[*api.Task]) *sched.State {
 	return state
 }
 
-// refusals returns what tells for a task without node which nodes each filter of the scheduler
-// refuses, in one snapshot.
+// refusals returns a function that reports, for an unassigned task, which nodes each scheduler
+// filter rejects in one snapshot.
 func refusals(s *store.Snapshot) func(*api.Task) []*skepv1.Refusal {
-	var state *sched.State // made for the first task that waits: most explanations need none
+	var state *sched.State // built lazily: most explanations have no pending task
 	return func(t *api.Task) []*skepv1.Refusal {
 		if state == nil {
 			state = scheduler(s, s.Whole().Tasks())
@@ -39,7 +39,7 @@ func refusals(s *store.Snapshot) func(*api.Task) []*skepv1.Refusal {
 	}
 }
 
-// toldRefusals are the scheduler's refusals with the names of nodes.
+// toldRefusals converts the scheduler's refusals to API messages, adding node names.
 func toldRefusals(s *store.Snapshot, refused []sched.Refusal) []*skepv1.Refusal {
 	var list []*skepv1.Refusal
 	for _, r := range refused {

@@ -65,7 +65,7 @@ func (o *Ops) RemoveExtension(ctx context.Context, req *api.RemoveExtensionReque
 	return new(api.RemoveExtensionResponse), nil
 }
 
-// notOwn refuses what others want to do with an extension or a resource of Skep's.
+// notOwn rejects client changes to an extension or resource that is reserved for Skep.
 func notOwn(what, name string) error {
 	if model.IsOwn(name) {
 		return model.Errorf(model.Denied, `%s %s is Skep's own, like all whose names begin with "skep.": change it with the skep command`, what, name)

@@ -13,14 +13,14 @@ import (
 	"github.com/skep-dev/skep/platform/cfssl"
 )
 
-// rootChange is what an update of the cluster makes of the root with a certain content.
+// rootChange is a planned change of the root CA. It is valid only while the root still equals from.
 type rootChange struct {
 	from, to *api.RootCA
 }
 
-// planRoot works out what an update makes of the root, and has the new root of a rotation
-// signed by the present one, which may mean to ask others: so it is done before the
-// transaction. The zero rootChange changes nothing.
+// planRoot computes how an update changes the root CA, and has the current root cross-sign the
+// new one of a rotation. That may involve an external CA, so it runs before the transaction.
+// The zero rootChange changes nothing.
 func (o *Ops) planRoot(ctx context.Context, req *api.UpdateClusterRequest) (rootChange, error) {
 	cluster := o.state.all.View().Cluster()
 	want := req.GetSpec().GetCaConfig()
@@ -74,8 +74,8 @@ func (o *Ops) crossSign(ctx context.Context, ca *api.RootCA, to *pki.Root, exter
 	return cross, pki.CheckCross(present, to, cross, now)
 }
 
-// adoptRoot puts a planned root into a cluster, unless its root changed meanwhile. What
-// was given to sign with is kept in the root alone, never in the spec.
+// adoptRoot puts a planned root into a cluster, unless its root has changed meanwhile. The
+// signing certificate and key are stored only in the root, never in the spec.
 func adoptRoot(updated, old *api.Cluster, change rootChange) error {
 	if ca := updated.Spec.GetCaConfig(); ca != nil {
 		ca.SigningCaCert, ca.SigningCaKey = nil, nil

@@ -162,8 +162,8 @@ func moveServices(tx *store.Tx, from string, to *api.Secret, skip []string) ([]*
 	return moved, nil
 }
 
-// spare marks the tasks of a service that a rotation skips, and unmarks those of others. It reports whether they run on
-// without the new value.
+// spare marks the tasks of a service that a rotation skips, and unmarks those of other services. It reports whether the
+// tasks keep running without the new value.
 func spare(tx *store.Tx, service *api.Service, secretID string, skip bool) (bool, error) {
 	if err := needLevel(tx.Snapshot(), model.LevelHosts, "rotations that skip a service"); skip && err != nil {
 		return false, err

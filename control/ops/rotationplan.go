@@ -10,7 +10,7 @@ import (
 	"github.com/skep-dev/skep/core/model"
 )
 
-// PlanRotation tries a rotation or its rollback on a copy of the state.
+// PlanRotation previews a rotation or its rollback on a copy of the state.
 func (r *Secrets) PlanRotation(ctx context.Context, req *skepv1.PlanRotationRequest) (*skepv1.StackPlan, error) {
 	before, err := r.state.Read(ctx)
 	if err != nil {

@@ -11,15 +11,15 @@ import (
 	"github.com/skep-dev/skep/platform/wire"
 )
 
-// userRPCs says what managers may call for the users of the swarm: the least role, then whether also for users
-// with a scope, then the service and its methods. TestRPCs names methods without a line.
+// userRPCs lists the RPCs that managers may call on behalf of users. Each line has the minimum role, the scope
+// class, the service and its methods. TestRPCs reports methods that are missing.
 //
-//   - scoped: the method reads and writes through the user's sight.
-//   - shared: it is about nothing that belongs to a stack, or the manager that was asked has checked what it is
-//     about. Nobody but managers can call it.
-//   - whole: it is for users of the whole swarm.
+//   - scoped: the method reads and writes only within the user's scope.
+//   - shared: the method involves nothing that belongs to a stack, or the manager that received the request has
+//     already checked the scope. Only managers can call it.
+//   - whole: the method is only for users without a scope.
 //
-// The role "node" is for what nodes ask by themselves, never for people.
+// The role "node" marks RPCs that nodes make on their own behalf, never for a user.
 const userRPCs = `
 	viewer   scoped docker.swarmkit.v1.Control GetNode ListNodes GetTask ListTasks GetService ListServices ListServiceStatuses
 	viewer   scoped docker.swarmkit.v1.Control GetNetwork ListNetworks GetCluster ListClusters GetSecret ListSecrets GetConfig ListConfigs
@@ -102,8 +102,8 @@ func newUserRPCs() map[string]userRPC {
 	return table
 }
 
-// AdmitUsers returns what decides on a manager about every call that another one makes for a user of the swarm,
-// by the state that this manager has. So none is a way round what the swarm knows of its users.
+// AdmitUsers returns a function that authorizes every call that another manager makes on behalf of a user,
+// against this manager's own state. So no RPC can bypass the swarm's user records.
 func AdmitUsers(all replica.State) func(ctx context.Context, method string) error {
 	table := newUserRPCs()
 	return func(ctx context.Context, method string) error {
@@ -128,8 +128,8 @@ func AdmitUsers(all replica.State) func(ctx context.Context, method string) erro
 	}
 }
 
-// CheckLogs refuses a selection of logs that is not in the scope of the person who makes the call. What is out
-// of scope is not there.
+// CheckLogs returns a function that rejects a log selector outside the calling user's scope. Objects outside
+// the scope are reported as not found.
 func CheckLogs(all replica.State) func(ctx context.Context, selector *api.LogSelector) error {
 	return func(ctx context.Context, selector *api.LogSelector) error {
 		view, err := sightOf(ctx, all.View())

@@ -14,14 +14,14 @@ import (
 	"github.com/skep-dev/skep/platform/wire"
 )
 
-// sight is what a user of the swarm with a scope sees and changes. It implements store.Sight.
+// sight defines what a scoped user may see and change. It implements store.Sight.
 type sight struct {
 	user  string
 	scope people.Scope
 }
 
-// sightOf returns the sight of the person for whom a call is made. It is nil, which sees all, for who has no
-// scope and for nodes.
+// sightOf returns the scope of the user on whose behalf a call is made. It returns nil, meaning
+// unrestricted, for unscoped users and for nodes.
 func sightOf(ctx context.Context, s *store.Snapshot) (*sight, error) {
 	p := wire.PersonOf(ctx)
 	access, err := people.AccessOf(s, p)
@@ -31,7 +31,7 @@ func sightOf(ctx context.Context, s *store.Snapshot) (*sight, error) {
 	return &sight{user: p.GetUser(), scope: access.Scope}, nil
 }
 
-// Sees implements store.Sight: what has a name in the scope, what everybody uses, and the machines.
+// Sees implements store.Sight. A user sees objects named within the scope, shared objects, and the nodes.
 func (v *sight) Sees(o model.Object) bool {
 	switch o := o.(type) {
 	case *api.Service, *api.Secret, *api.Config, *api.Volume:
@@ -54,7 +54,7 @@ func (v *sight) Sees(o model.Object) bool {
 
 // Refuse implements store.Sight.
 func (v *sight) Refuse(old, updated model.Object) error {
-	if n, ok := old.(*api.Network); ok && !v.scope.Holds(model.NameOf(n)) { // it is in sight, so it is shared
+	if n, ok := old.(*api.Network); ok && !v.scope.Holds(model.NameOf(n)) { // visible but outside the scope, so it is shared
 		return model.Errorf(model.Denied, "network %s: user %s may use it, as all stacks may, but not change it: ask an admin", model.NameOf(n), v.user)
 	}
 	for _, o := range []model.Object{old, updated} {
@@ -72,7 +72,7 @@ func (v *sight) Refuse(old, updated model.Object) error {
 	return nil
 }
 
-// owns refuses what does not belong to the scope. Whether there is such an object, the answer does not tell.
+// owns returns an error for an object outside the scope. The error does not reveal whether the object exists.
 func (v *sight) owns(o model.Object) error {
 	table, name := model.TableOf(o), model.NameOf(o)
 	switch o := o.(type) {

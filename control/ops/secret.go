@@ -86,7 +86,7 @@ func checkSecretData(templating *api.Driver, data []byte) error {
 	return lifecycle.CheckPayload(templating, data)
 }
 
-// validateDriver checks a secret whose value a plugin on the managers' machines knows.
+// validateDriver checks a secret whose value comes from a plugin on the managers' hosts.
 func (o *Ops) validateDriver(ctx context.Context, spec *api.SecretSpec) error {
 	name := spec.GetDriver().GetName()
 	switch {
@@ -112,7 +112,7 @@ func (o *Ops) UpdateSecret(ctx context.Context, req *api.UpdateSecretRequest) (*
 	if err != nil {
 		return nil, fail(err)
 	}
-	if req.GetSpec().GetDriver() != nil { // which asks the plugin, so not in the transaction
+	if req.GetSpec().GetDriver() != nil { // this calls the plugin, so it must be outside the transaction
 		if old, _, err := read[*api.Secret](ctx, o, model.Secrets, req.GetSecretId()); err == nil && secretVersions().followsFile(old, &api.Secret{Spec: req.GetSpec()}) {
 			if err := o.validateDriver(ctx, req.GetSpec()); err != nil {
 				return nil, fail(err)
@@ -128,7 +128,7 @@ func (o *Ops) UpdateSecret(ctx context.Context, req *api.UpdateSecretRequest) (*
 		updated = model.Clone(old)
 		updated.Meta = at(old.GetMeta(), req.GetSecretVersion())
 		updated.Spec = model.Clone(req.GetSpec())
-		if updated.Spec.Data == nil && updated.GetSpec().GetDriver() == nil { // what was read has none
+		if updated.Spec.Data == nil && updated.GetSpec().GetDriver() == nil { // secrets are read without their data
 			updated.Spec.Data = old.GetSpec().GetData()
 		}
 		updated, err = updateSecret(tx, old, updated, id, len(req.GetSpec().GetData()) > 0)
@@ -140,8 +140,8 @@ func (o *Ops) UpdateSecret(ctx context.Context, req *api.UpdateSecretRequest) (*
 	return &api.UpdateSecretResponse{Secret: redacted(updated)}, nil
 }
 
-// updateSecret writes an update, and returns the secret that has the name then. A new version gets newID. withData is set
-// if the request had the secret's data.
+// updateSecret writes an update and returns the secret that now holds the name. A new version gets newID. withData is
+// set if the request included the secret's data.
 func updateSecret(tx *store.Tx, old, updated *api.Secret, newID string, withData bool) (*api.Secret, error) {
 	v, past := secretVersions(), pastOf(tx.Snapshot(), old)
 	if err := v.checkFormer(updated.GetSpec().GetAnnotations(), old.GetSpec().GetAnnotations()); err != nil {

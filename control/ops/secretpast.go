@@ -11,7 +11,7 @@ import (
 	"github.com/skep-dev/skep/core/store"
 )
 
-// secretPast is what keeps a deployment from undoing a rotation: digests of values that the secret had. It is stored in
+// secretPast holds digests of a secret's earlier values, so that a deployment cannot undo a rotation. It is stored in
 // the indices of the current version's annotations, which no API returns.
 type secretPast struct {
 	// deployed is the value that the secret's file had last; "" if that is unknown.
@@ -32,7 +32,7 @@ func valueDigest(secret *api.Secret) string {
 	return hex.EncodeToString(sum[:16])
 }
 
-// pastOf returns the past of a secret. One that never had another version has the value that it was deployed with.
+// pastOf returns a secret's history. If there was never another version, the current value is the deployed one.
 func pastOf(s *store.Snapshot, secret *api.Secret) (p secretPast) {
 	for _, entry := range secret.GetSpec().GetAnnotations().GetIndices() {
 		switch entry.GetKey() {
@@ -45,7 +45,7 @@ func pastOf(s *store.Snapshot, secret *api.Secret) (p secretPast) {
 	if p.deployed != "" {
 		return p
 	}
-	// Skep before 0.7.0 recorded nothing, so only the former values themselves tell.
+	// Skep before 0.7.0 recorded no digests, so derive them from the former values.
 	former := secretVersions().former(s, model.NameOf(secret))
 	if len(former) == 0 && secretVersions().labelled(secret) <= 1 {
 		p.deployed = valueDigest(secret)

@@ -43,8 +43,8 @@ func (o *Ops) CreateService(ctx context.Context, req *api.CreateServiceRequest) 
 	return &api.CreateServiceResponse{Service: service}, nil
 }
 
-// GetService returns a service; with InsertDefaults its spec says what applies where
-// the user said nothing.
+// GetService returns a service. With InsertDefaults, unset fields of its spec are filled in
+// with their defaults.
 func (o *Ops) GetService(ctx context.Context, req *api.GetServiceRequest) (*api.GetServiceResponse, error) {
 	service, state, err := read[*api.Service](ctx, o, model.Services, req.GetServiceId())
 	if err != nil {
@@ -120,7 +120,7 @@ func (o *Ops) UpdateService(ctx context.Context, req *api.UpdateServiceRequest) 
 	return &api.UpdateServiceResponse{Service: updated}, nil
 }
 
-// checkUnchanged refuses an update of what a service keeps for its life.
+// checkUnchanged rejects an update of a service's immutable fields.
 func checkUnchanged(old, spec *api.ServiceSpec) error {
 	if old.GetAnnotations().GetName() != spec.GetAnnotations().GetName() {
 		return model.Errorf(model.Unimplemented, "renaming services is not supported")

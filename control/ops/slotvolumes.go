@@ -146,7 +146,7 @@ func nodeNamed(s *store.Snapshot, name string) (*api.Node, error) {
 	return nil, model.Errorf(model.Invalid, "%d nodes have the host name %s: use one of the ids %s", len(all), name, strings.Join(ids, ", "))
 }
 
-// forUsers returns copies of records without the ids of volumes, by which a node proves that it has them.
+// forUsers returns copies of records without the volume IDs, which nodes use to prove that they have a volume.
 func forUsers(list []*skepv1.SlotVolumes) *skepv1.SlotVolumesResponse {
 	resp := proto.CloneOf(&skepv1.SlotVolumesResponse{Slots: list})
 	for _, record := range resp.GetSlots() {

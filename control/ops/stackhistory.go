@@ -28,7 +28,7 @@ func (h *History) ListStackRevisions(ctx context.Context, req *skepv1.ListStackR
 	return &skepv1.ListStackRevisionsResponse{Revisions: list}, nil
 }
 
-// StackRevisions tells how a stack changed, the newest change first.
+// StackRevisions returns a stack's revisions with their changes, newest first.
 func StackRevisions(s *store.Snapshot, stack string) ([]*skepv1.StackRevisionInfo, error) {
 	list, err := stackRevisions(s, stack)
 	if err != nil {
@@ -53,13 +53,13 @@ func stackRevisions(s *store.Snapshot, stack string) ([]history.StackRevision, e
 	}
 	for service := range s.Services() {
 		if stackname.FromLabel(service.GetSpec().GetAnnotations()) == stack {
-			return nil, nil // it is there, and nobody has changed it yet
+			return nil, nil // the stack exists but has no recorded revisions yet
 		}
 	}
 	return nil, notFound("stack", stack)
 }
 
-// stackSteps says what differs between the services of two revisions.
+// stackSteps returns the differences between the services of two revisions.
 func stackSteps(s *store.Snapshot, from, to []*api.ServiceSpec) []*skepv1.PlannedStep {
 	named := func(list []*api.ServiceSpec, name string) *api.ServiceSpec {
 		i := slices.IndexFunc(list, func(spec *api.ServiceSpec) bool { return spec.GetAnnotations().GetName() == name })
@@ -160,7 +160,7 @@ func stackRevision(s *store.Snapshot, stack string, number uint64) (history.Stac
 	return list[wanted], nil
 }
 
-// carryOut does one step of a plan to return to a revision. before is the state that the plan is about.
+// carryOut executes one step of a rollback plan. before is the state that the plan was computed from.
 func (h *History) carryOut(ctx context.Context, before *store.Snapshot, step *skepv1.PlannedStep, spec *api.ServiceSpec) error {
 	old := before.Service(before.IDByName(model.Services, step.GetName()))
 	switch {
@@ -176,8 +176,8 @@ func (h *History) carryOut(ctx context.Context, before *store.Snapshot, step *sk
 	return h.bringBack(ctx, old, spec)
 }
 
-// bringBack gives a service an earlier specification, with the credentials that it has by now. The swarm itself writes
-// to services too: that does not matter as long as nobody else changed what the service is to be.
+// bringBack restores an earlier spec of a service, keeping its current registry credentials. The controllers also write
+// to services, so it retries on a version conflict as long as the spec itself is unchanged.
 func (h *History) bringBack(ctx context.Context, seen *api.Service, spec *api.ServiceSpec) error {
 	spec = model.Clone(spec)
 	if c := spec.GetTask().GetContainer(); c != nil {

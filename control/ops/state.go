@@ -10,11 +10,11 @@ import (
 	"github.com/skep-dev/skep/platform/wire"
 )
 
-// sighted is what the use cases of this package see of the replicated state: through the eyes of who asks. So
-// a use case that forgets about scopes shows too little, not too much.
+// sighted restricts the replicated state to the calling user's scope. All use cases access the state through it,
+// so one that ignores scopes shows too little rather than too much.
 type sighted struct{ all replica.State }
 
-// Read returns what the person who makes the call may know of the newest state.
+// Read returns the part of the newest state that the calling user may see.
 func (s sighted) Read(ctx context.Context) (*store.Snapshot, error) {
 	whole, err := s.all.Read(ctx)
 	if err != nil {
@@ -23,7 +23,7 @@ func (s sighted) Read(ctx context.Context) (*store.Snapshot, error) {
 	return Seen(ctx, whole)
 }
 
-// Seen returns what the person for whom a call is made may know of a state.
+// Seen returns the part of a state that the calling user may see.
 func Seen(ctx context.Context, whole *store.Snapshot) (*store.Snapshot, error) {
 	sight, err := sightOf(ctx, whole)
 	if err != nil || sight == nil {
@@ -32,8 +32,8 @@ func Seen(ctx context.Context, whole *store.Snapshot) (*store.Snapshot, error) {
 	return whole.For(sight), nil
 }
 
-// update runs one transaction for whoever makes the call, unless it sets what not all managers know, or
-// the swarm's policies refuse it. All that people ask for is written by it.
+// update runs one transaction on behalf of the caller. It fails if the transaction uses a setting that not all
+// managers support, or violates the swarm's policies. Writes requested by users go through it.
 func (s sighted) update(ctx context.Context, fn func(*store.Tx) error) error {
 	_, err := s.all.Update(ctx, func(tx *store.Tx) error {
 		sight, err := sightOf(ctx, tx.Snapshot())

@@ -30,8 +30,8 @@ func serviceStatus(s *store.Snapshot, id string) *api.ListServiceStatusesRespons
 	}
 	spec := service.GetSpec()
 	status.DesiredTasks = spec.GetReplicated().GetReplicas() + spec.GetReplicatedJob().GetMaxConcurrent()
-	// Docker counts these of jobs only. Without them nobody could tell a service that ran once and
-	// ended well from one that does not run.
+	// Docker counts completed tasks only for jobs. Without the count, a service that ran once and
+	// succeeded would look like one that is not running.
 	status.CompletedTasks = min(orch.Finished(service, s.TasksByService(id)), spec.GetReplicated().GetReplicas())
 	for t := range s.TasksByService(id) {
 		if isJob(spec) && t.GetJobIteration().GetIndex() != service.GetJobStatus().GetJobIteration().GetIndex() {

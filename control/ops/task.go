@@ -52,7 +52,7 @@ func candidates(s *store.Snapshot, f *api.ListTasksRequest_Filters) func(func(*a
 	}
 }
 
-// runtimeOf returns the runtime by which filters call a task or service.
+// runtimeOf returns the runtime name that filters match for a task or service.
 func runtimeOf(spec *api.TaskSpec) string {
 	switch r := spec.GetRuntime().(type) {
 	case *api.TaskSpec_Attachment:

@@ -23,7 +23,7 @@ const (
 	voidMemory = 7 * 24 * time.Hour
 )
 
-// Tokens keeps join tokens that end by themselves. It implements skepv1.TokensServer.
+// Tokens manages expiring join tokens. It implements skepv1.TokensServer.
 type Tokens struct {
 	skepv1.UnimplementedTokensServer
 
@@ -70,8 +70,8 @@ func (o *Tokens) CreateToken(ctx context.Context, req *skepv1.CreateTokenRequest
 	return resp, nil
 }
 
-// room makes the kind of resource that tokens are, and forgets tokens that ended long ago: as many as one
-// entry takes, the others with the next new tokens.
+// room defines the resource kind for tokens, removes long-expired tokens and enforces maxTokens. It removes
+// as many as fit in one entry, and leaves the rest to later calls.
 func (o *Tokens) room(tx *store.Tx) error {
 	if tx.Snapshot().Cluster() == nil {
 		return model.ErrNoLeader
@@ -116,7 +116,7 @@ func tokenInfo(s *store.Snapshot, r *api.Resource, now time.Time) *skepv1.TokenI
 	return info
 }
 
-// ListTokens describes all limited tokens, those that end first before the others.
+// ListTokens describes all limited tokens, in order of expiry.
 func (o *Tokens) ListTokens(ctx context.Context, _ *skepv1.ListTokensRequest) (*skepv1.ListTokensResponse, error) {
 	s, err := o.state.Read(ctx)
 	if err != nil {
@@ -132,7 +132,7 @@ func (o *Tokens) ListTokens(ctx context.Context, _ *skepv1.ListTokensRequest) (*
 	return resp, nil
 }
 
-// RemoveToken makes a limited token void.
+// RemoveToken revokes a limited token.
 func (o *Tokens) RemoveToken(ctx context.Context, req *skepv1.RemoveTokenRequest) (*skepv1.RemoveTokenResponse, error) {
 	if err := needID(req.GetId()); err != nil {
 		return nil, fail(err)

@@ -23,8 +23,8 @@ import (
 // maxRules bounds the rules, all of which go to nodes.
 const maxRules = 256
 
-// Trust keeps which images need a signature, and the signatures themselves. It implements
-// skepv1.TrustServer.
+// Trust manages the rules for which images need a signature, and the signatures themselves. It
+// implements skepv1.TrustServer.
 type Trust struct {
 	skepv1.UnimplementedTrustServer
 
@@ -37,7 +37,7 @@ func NewTrust(all replica.State, random io.Reader) *Trust {
 	return &Trust{state: sighted{all}, random: random}
 }
 
-// ListTrust says which rules there are, and which services they refuse.
+// ListTrust returns the rules and the services that they reject.
 func (o *Trust) ListTrust(ctx context.Context, _ *skepv1.ListTrustRequest) (*skepv1.ListTrustResponse, error) {
 	s, err := o.state.Read(ctx)
 	if err != nil {
@@ -46,7 +46,7 @@ func (o *Trust) ListTrust(ctx context.Context, _ *skepv1.ListTrustRequest) (*ske
 	return trustList(s), nil
 }
 
-// errTrial ends a write that was only to tell what it would do.
+// errTrial aborts the transaction of a dry run.
 var errTrial = model.Errorf(model.Internal, "this was a trial")
 
 // ChangeTrust changes the rule for one pattern.
@@ -95,7 +95,7 @@ func (o *Trust) ChangeTrust(ctx context.Context, req *skepv1.ChangeTrustRequest)
 	return resp, nil
 }
 
-// changedRules returns the rules after a change of the one for a pattern. The old ones stay as they are.
+// changedRules returns the rules after changing the one for a pattern. It does not modify its input.
 func changedRules(rules []*skepv1.TrustRule, pattern string, req *skepv1.ChangeTrustRequest) ([]*skepv1.TrustRule, error) {
 	at := slices.IndexFunc(rules, func(r *skepv1.TrustRule) bool { return r.GetImages() == pattern })
 	rules = slices.Clone(rules)
@@ -123,7 +123,7 @@ func changedRules(rules []*skepv1.TrustRule, pattern string, req *skepv1.ChangeT
 				return nil, model.Errorf(model.NotFound, "the rule for %s has no key %s: skep trust ls lists its keys", pattern, k.GetName())
 			}
 		}
-		if len(r.GetKeys()) == 0 { // without keys it would let all images run, which nobody has asked for
+		if len(r.GetKeys()) == 0 { // a rule without keys would silently allow all images
 			return nil, model.Errorf(model.Precondition, "this is the last key of the rule for %s: add another one first, or remove the rule with `skep trust rm '%s'`", pattern, pattern)
 		}
 	default:
@@ -137,7 +137,7 @@ func changedRules(rules []*skepv1.TrustRule, pattern string, req *skepv1.ChangeT
 	return rules, nil
 }
 
-// sameKey reports whether somebody means a key: by the key itself, its name, or the beginning of its
+// sameKey reports whether meant identifies the key has: by its DER encoding, its name, or a prefix of its
 // fingerprint.
 func sameKey(has, meant *skepv1.TrustedKey) bool {
 	if len(meant.GetDer()) > 0 {
@@ -147,8 +147,8 @@ func sameKey(has, meant *skepv1.TrustedKey) bool {
 	return has.GetName() == meant.GetName() || len(meant.GetName()) >= enough && strings.HasPrefix(trust.Fingerprint(has), meant.GetName())
 }
 
-// KeepSignatures keeps signatures of an image. A manager found them for somebody who may not write such
-// records, so this write is the manager's own.
+// KeepSignatures stores signatures of an image. A manager fetched them on behalf of a user who may not write
+// such records, so the write bypasses the user's scope.
 func (o *Trust) KeepSignatures(ctx context.Context, req *skepv1.KeepSignaturesRequest) (*skepv1.KeepSignaturesResponse, error) {
 	_, err := o.state.all.Update(ctx, func(tx *store.Tx) error {
 		if err := needLevel(tx.Snapshot(), model.LevelPolicies, "signatures of images"); err != nil {
@@ -162,7 +162,7 @@ func (o *Trust) KeepSignatures(ctx context.Context, req *skepv1.KeepSignaturesRe
 	return new(skepv1.KeepSignaturesResponse), nil
 }
 
-// AskTrust tells a node the rules, and what is known of one image.
+// AskTrust returns to a node the rules and the known signatures of one image.
 func (o *Trust) AskTrust(_ context.Context, req *skepv1.AskTrustRequest) (*skepv1.AskTrustResponse, error) {
 	s := o.state.all.View()
 	return &skepv1.AskTrustResponse{Rules: trust.Rules(s), Known: trust.Known(s, req.GetDigest()), Admission: s.Admission()}, nil
@@ -195,8 +195,8 @@ func trustList(s *store.Snapshot) *skepv1.ListTrustResponse {
 	return resp
 }
 
-// checkTrust refuses a service whose image lacks a signature that the swarm asks for. Old is nil for a new one.
-// A service that has it from before may still be scaled: that stops none of its tasks.
+// checkTrust rejects a service whose image lacks a required signature. old is nil for a new service.
+// An existing service may still be changed outside its task spec, such as by scaling, which replaces no tasks.
 func checkTrust(s *store.Snapshot, old, spec *api.ServiceSpec) error {
 	if old != nil && proto.Equal(old.GetTask(), spec.GetTask()) {
 		return nil
@@ -209,7 +209,7 @@ func checkTrust(s *store.Snapshot, old, spec *api.ServiceSpec) error {
 	return nil
 }
 
-// trustProblems says which services get no new tasks because of their images' signatures.
+// trustProblems reports the services that get no new tasks because of their images' signatures.
 func trustProblems(s *store.Snapshot) []*skepv1.Problem {
 	if len(trust.Rules(s)) == 0 {
 		return nil

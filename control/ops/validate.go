@@ -17,7 +17,7 @@ const (
 	minHealth   = time.Millisecond
 )
 
-// validateService checks what a spec alone can tell; checkService the rest, and checkLabels the values of labels.
+// validateService checks a spec in isolation. checkService checks it against the state, and checkLabels checks labels.
 func validateService(spec *api.ServiceSpec) error {
 	if spec == nil {
 		return invalid("no service spec given")
@@ -49,7 +49,7 @@ func validateTask(t *api.TaskSpec) error {
 		return invalid("TaskSpec: restart-window cannot be negative")
 	}
 	if _, err := model.ParseConstraints(t.GetPlacement().GetConstraints()); err != nil {
-		// Docker answers these without a code.
+		// Docker returns these errors without a status code.
 		return model.Errorf(model.Internal, "%v", err)
 	}
 	switch r := t.GetRuntime().(type) {

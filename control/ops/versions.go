@@ -109,7 +109,7 @@ func (v versions) checkFormer(a, old *api.Annotations) error {
 	return invalid("label %s of %s %s is reserved: %s", v.formerLabel, v.table, a.GetName(), by)
 }
 
-// retire renames an object that gives its name to another version, and returns its new name.
+// retire renames the current version to free its name for another, and returns its new name.
 func (v versions) retire(tx *store.Tx, current model.Object, number uint64) (string, error) {
 	old := model.Clone(current)
 	a := specOf(old).GetAnnotations()
@@ -127,7 +127,7 @@ func (v versions) retire(tx *store.Tx, current model.Object, number uint64) (str
 	return former, tx.Update(old)
 }
 
-// succession is what came of storing a new version.
+// succession is the result of storing a new version.
 type succession struct {
 	number     uint64
 	formerName string
@@ -242,7 +242,7 @@ func configIDs(c *api.ContainerSpec) map[string]string {
 	return ids
 }
 
-// contentChange describes that the current version gives way to the one with a number.
+// contentChange describes the replacement of the current version by the one with the given number.
 func (v versions) contentChange(s *store.Snapshot, current model.Object, number uint64) []*skepv1.SettingChange {
 	return []*skepv1.SettingChange{{What: "content", From: fmt.Sprintf("version %d", v.number(s, current)), To: fmt.Sprintf("version %d", number)}}
 }
