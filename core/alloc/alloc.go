@@ -1,11 +1,11 @@
-// Package alloc gives networks, services, tasks and nodes what they need of the network:
-// subnets, network identifiers, gateways, virtual and own addresses, published ports.
+// Package alloc allocates network resources for networks, services, tasks and nodes: subnets, VXLAN network
+// identifiers (VNIs), gateways, virtual IPs, task and node addresses, and published ports.
 //
-// A State knows what is taken. It is made from the stored records, kept up to date by
-// their changes, and belongs to one goroutine, its controller's. Its deciders return
-// edited copies of stored records and hold what they gave out; the controller proposes
-// the copies and, when one was refused, says with Set what is stored instead. Nothing
-// else is remembered: a State made from the store holds what the former leader's held.
+// A State tracks what is allocated. It is built from the stored records, kept up to date with their changes, and owned
+// by its controller's goroutine. Its deciders return edited copies of stored records and reserve what they allocated.
+// The controller proposes the copies and, if one is rejected, calls Set with the record that is stored instead. There
+// is no other state, so a State built from the store holds the same allocations as the previous leader's.
+//
 // The cost of a decision does not grow with the number of records.
 package alloc
 
@@ -23,9 +23,9 @@ import (
 	"github.com/skep-dev/skep/core/ports"
 )
 
-// What a BlockedError may wait for besides the addresses of a network.
+// The values of BlockedError.On other than a network ID.
 const (
-	// AnyNetwork waits until some network is made, allocated or removed.
+	// AnyNetwork waits until any network is created, allocated or removed.
 	AnyNetwork = ""
 	// Ports, Subnets and VNIs wait until one of them is free again.
 	Ports   = "published ports"
@@ -35,11 +35,9 @@ const (
 
 // BlockedError says why something cannot be allocated now.
 type BlockedError struct {
-	// On is the id of a network, or one of the constants above: once Released mentions
-	// it, trying again may help.
+	// On is a network ID or one of the constants above. A retry may succeed once Released includes it.
 	On string
-	// Text tells people what is missing and what to do. It is empty for what passes by
-	// itself.
+	// Text explains to the user what is missing and what to do. It is empty for transient conditions.
 	Text string
 }
 
@@ -62,26 +60,25 @@ const (
 	vniOption = "com.docker.network.driver.overlay.vxlanid_list"
 )
 
-// owner is a stored record.
+// owner identifies the stored record that holds a claim.
 type owner struct {
 	table model.Table
 	id    string
 }
 
-// claim is a number of a pool that an owner holds.
+// claim is a number that an owner holds in a pool.
 type claim struct {
 	pool  *pool
 	value uint64
 }
 
-// State is what is taken of everything there is to allocate.
+// State tracks all allocated network resources.
 type State struct {
 	// Reserved returns the swarm's own ports, which are never assigned automatically. It may be nil.
 	Reserved func() ports.Set
 
 	cluster *api.Cluster
-	// auto are the pools of subnets, in the order in which they are used; ula are those
-	// of IPv6.
+	// auto are the default subnet pools, in order of use. ula is the pool for IPv6.
 	auto []*subnetPool
 	ula  *subnetPool
 	// subnets are all networks' subnets.
@@ -105,7 +102,7 @@ type subnetPool struct {
 	*pool
 }
 
-// New returns the State that follows from stored records.
+// New builds a State from stored records.
 func New(cluster *api.Cluster, networks iter.Seq[*api.Network], services iter.Seq[*api.Service], nodes iter.Seq[*api.Node], tasks iter.Seq[*api.Task]) *State {
 	s := &State{
 		subnets: newPrefixes(), vnis: newPool(VNIs, firstVNI, lastVNI),
@@ -137,8 +134,8 @@ func New(cluster *api.Cluster, networks iter.Seq[*api.Network], services iter.Se
 	return s
 }
 
-// recall lets rest what a task had that has ended, and notes for each pool the greatest
-// number that was given for networks which are gone, but which a task still has.
+// recall queues the addresses of a terminated task for late reuse. For removed networks that the task still refers to,
+// it records the greatest number allocated from each pool.
 func (s *State) recall(t *api.Task, greatest map[*pool]uint64) {
 	for _, a := range t.GetNetworks() {
 		if n := s.networks[a.GetNetwork().GetId()]; n != nil {
@@ -160,8 +157,8 @@ func (s *State) recall(t *api.Task, greatest map[*pool]uint64) {
 	}
 }
 
-// resume lets each pool go on after the greatest number that it is known to have given,
-// so that what was given back last is not given first.
+// resume makes each pool continue after the greatest number that it is known to have allocated, so that recently
+// released numbers are not reused first.
 func (s *State) resume(greatest map[*pool]uint64) {
 	pools := []*pool{s.vnis, s.ula.pool}
 	for _, a := range s.auto {
@@ -191,7 +188,7 @@ func (s *State) resume(greatest map[*pool]uint64) {
 	}
 }
 
-// Set notes what is stored under an id; nil when nothing is.
+// Set updates the State with the record stored under an ID. Pass nil if there is none.
 func (s *State) Set(table model.Table, id string, stored model.Object) {
 	switch table { //nolint:exhaustive // the others hold nothing
 	case model.Clusters:
@@ -213,8 +210,8 @@ func (s *State) Set(table model.Table, id string, stored model.Object) {
 	}
 }
 
-// Released returns what became free since the last call, as BlockedError.On names it.
-// The caller must not keep the map.
+// Released returns the set of resources freed since the last call, keyed like BlockedError.On. The caller must not
+// retain the map.
 func (s *State) Released() map[string]bool {
 	if len(s.released) == 0 {
 		return nil
@@ -242,16 +239,16 @@ func (s *State) setClaims(o owner, now []claim) {
 	}
 }
 
-// grant collects what one record is given, until it is complete.
+// grant accumulates the allocations for one record until they are kept or undone.
 type grant struct {
 	*State
 	owner owner
 	added []claim
-	// taken says which of added were chosen, rather than asked for.
+	// taken records which entries of added were assigned automatically rather than requested.
 	taken []bool
 }
 
-// has counts how often the owner holds a number already.
+// has returns how many claims the owner already has on a number.
 func (g *grant) has(p *pool, v uint64) (n uint32) {
 	for _, list := range [][]claim{g.claims[g.owner], g.added} {
 		for _, c := range list {
@@ -263,7 +260,7 @@ func (g *grant) has(p *pool, v uint64) (n uint32) {
 	return n
 }
 
-// hold gives the owner a number that it may hold already.
+// hold claims a number for the owner, unless the owner already holds it.
 func (g *grant) hold(p *pool, v uint64) {
 	if g.has(p, v) == 0 {
 		p.hold(v)
@@ -271,7 +268,7 @@ func (g *grant) hold(p *pool, v uint64) {
 	}
 }
 
-// want gives the owner a number unless somebody else holds it.
+// want claims a number for the owner, unless another owner holds it.
 func (g *grant) want(p *pool, v uint64) bool {
 	if p.held[v] > g.has(p, v) {
 		return false
@@ -280,7 +277,7 @@ func (g *grant) want(p *pool, v uint64) bool {
 	return true
 }
 
-// take gives the owner any number.
+// take claims any free number for the owner.
 func (g *grant) take(p *pool) (uint64, bool) { return g.takeIf(p, nil) }
 
 // takeIf is take for numbers that accept allows; nil allows all.
@@ -292,15 +289,14 @@ func (g *grant) takeIf(p *pool, accept func(uint64) bool) (uint64, bool) {
 	return v, ok
 }
 
-// keep ends a grant: the owner holds what it held and what was added, until Set tells
-// what it has come to.
+// keep commits a grant: the owner holds both its previous and its new claims until Set reports the stored record.
 func (g *grant) keep() {
 	if len(g.added) > 0 {
 		g.claims[g.owner] = append(slices.Clip(g.claims[g.owner]), g.added...)
 	}
 }
 
-// undo takes back all that was added after the first n.
+// undo releases all added claims except the first n.
 func (g *grant) undo(n int) {
 	for i := len(g.added) - 1; i >= n; i-- {
 		c := g.added[i]
@@ -313,7 +309,7 @@ func (g *grant) undo(n int) {
 	g.added, g.taken = g.added[:n], g.taken[:n]
 }
 
-// setCluster takes over the default pools. They only change when a swarm is founded.
+// setCluster loads the default address pools. They change only when a swarm is initialized.
 func (s *State) setCluster(c *api.Cluster) {
 	if s.ula != nil && c.GetId() == s.cluster.GetId() && c.GetSubnetSize() == s.cluster.GetSubnetSize() &&
 		strings.Join(c.GetDefaultAddressPool(), ",") == strings.Join(s.cluster.GetDefaultAddressPool(), ",") {
@@ -367,7 +363,7 @@ func (s *State) holdSubnet(p netip.Prefix) {
 	}
 }
 
-// dropSubnet is the reverse.
+// dropSubnet returns a subnet to the default pools.
 func (s *State) dropSubnet(p netip.Prefix) {
 	for _, a := range append(slices.Clip(s.auto), s.ula) {
 		if v, ok := a.index(p); ok {

@@ -10,8 +10,8 @@ import (
 	"github.com/skep-dev/skep/core/model"
 )
 
-// Check says what is wrong with the subnets that a network asks for, one line for each
-// fault, as Docker does; nil when nothing is. The error is of kind Invalid.
+// Check validates the subnets in a network spec. It returns an Invalid error with one line per problem, as Docker
+// does.
 func Check(spec *api.NetworkSpec) error {
 	var faults []error
 	var subnets []netip.Prefix
@@ -49,7 +49,7 @@ func Check(spec *api.NetworkSpec) error {
 	return nil
 }
 
-// checkRange checks the part of a subnet that addresses are to come from.
+// checkRange validates the IP range of a subnet.
 func checkRange(text string, subnet netip.Prefix) error {
 	if text == "" {
 		return nil
@@ -95,8 +95,7 @@ func familyName(p netip.Prefix) string {
 	return "IPv6"
 }
 
-// CheckVNIs says what is wrong with the VXLAN network identifiers that a network asks
-// for; nil when nothing is. The error is of kind Invalid.
+// CheckVNIs validates the VXLAN network identifiers that a network spec requests. Errors are of kind Invalid.
 func CheckVNIs(spec *api.NetworkSpec) error {
 	list, given := spec.GetDriverConfig().GetOptions()[vniOption]
 	if !given {

@@ -29,8 +29,8 @@ func subnetsLabel(n *api.Node) string {
 	return n.GetDescription().GetEngine().GetLabels()[model.SubnetsLabel]
 }
 
-// freeSubnet finds a subnet in the default pools. It is only held once the network is. It avoids everything that the
-// nodes route; if that leaves nothing, only their LANs; and last, nothing, so that no node can block new networks.
+// freeSubnet finds a free subnet in the default pools. It is not reserved until the network is. It tries to avoid every
+// prefix that the nodes route, then only their LANs, and finally nothing, so that no node can block new networks.
 func (s *State) freeSubnet(from []*subnetPool) (netip.Prefix, bool) {
 	routed, lans := newPrefixes(), newPrefixes()
 	for _, n := range s.present {

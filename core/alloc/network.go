@@ -16,8 +16,7 @@ import (
 // network is a network of the swarm as it is stored.
 type network struct {
 	record *api.Network
-	// reserved is set while the record was edited and not yet stored: nothing may
-	// depend on it.
+	// reserved is set while the record is allocated but not yet stored. Nothing may depend on it until then.
 	reserved bool
 	subnets  []*subnet
 	vnis     []uint64
@@ -31,7 +30,7 @@ type subnet struct {
 	*pool
 }
 
-// Local reports whether a network driver works on each node by itself.
+// Local reports whether a network driver is node-local.
 func Local(driver string) bool {
 	switch driver {
 	case "bridge", "host", "none", "null", "ipvlan", "macvlan":
@@ -40,7 +39,7 @@ func Local(driver string) bool {
 	return false
 }
 
-// Predefined returns the edited copy of a network that every node has.
+// Predefined returns an allocated copy of a node-local network.
 func Predefined(n *api.Network) *api.Network {
 	n = model.Clone(n)
 	n.DriverState = &api.Driver{Name: n.GetSpec().GetDriverConfig().GetName()}
@@ -48,7 +47,7 @@ func Predefined(n *api.Network) *api.Network {
 	return n
 }
 
-// allocated reports whether a network has what it needs.
+// allocated reports whether a network has been allocated.
 func allocated(n *api.Network) bool {
 	return n.GetDriverState() != nil && n.GetIpam().GetDriver() != nil
 }
@@ -68,7 +67,7 @@ func (s *State) find(idOrName string) *network {
 	return s.networks[s.byName[strings.ToLower(idOrName)]]
 }
 
-// setNetwork notes the stored record of a network.
+// setNetwork updates the State with the stored record of a network.
 func (s *State) setNetwork(id string, stored *api.Network) {
 	before := s.networks[id]
 	if before != nil {
@@ -96,7 +95,7 @@ func (s *State) setNetwork(id string, stored *api.Network) {
 	}
 }
 
-// holdNetwork takes what an allocated network has. Subnets that stay keep their pools.
+// holdNetwork reserves the subnets and VNIs of an allocated network. Unchanged subnets keep their address pools.
 func (s *State) holdNetwork(n, before *network) {
 	if !n.overlay() {
 		return
@@ -120,7 +119,7 @@ func (s *State) holdNetwork(n, before *network) {
 	}
 }
 
-// releaseNetwork gives back what a network has.
+// releaseNetwork releases the subnets and VNIs of a network.
 func (s *State) releaseNetwork(n *network) {
 	for _, sub := range n.subnets {
 		s.subnets.add(sub.prefix, -1)
@@ -171,7 +170,7 @@ func newSubnet(key string, p netip.Prefix, c *api.IPAMConfig) *subnet {
 	return sub
 }
 
-// number returns the number of an address in the subnet.
+// number returns the offset of an address in the subnet.
 func (s *subnet) number(a netip.Addr) (uint64, bool) {
 	if !s.prefix.Contains(a) {
 		return 0, false
@@ -179,7 +178,7 @@ func (s *subnet) number(a netip.Addr) (uint64, bool) {
 	return minus(a, s.prefix.Addr())
 }
 
-// host reports whether a number is neither the network's own nor its broadcast address.
+// host reports whether an offset is neither the network address nor the broadcast address.
 func (s *subnet) host(v uint64) bool {
 	most := last(s.prefix)
 	return most < 2 || v > 0 && (v < most || s.prefix.Addr().Is6())
@@ -253,8 +252,8 @@ func (s *State) network(n *api.Network) (*api.Network, *BlockedError) {
 	return n, nil
 }
 
-// networkEncryption says how a network is encrypted, and on which port, unless its creator did. It
-// stays so.
+// networkEncryption chooses a network's encryption method and port, unless the user specified them. The choice is
+// permanent.
 func (s *State) networkEncryption(n *api.Network) *BlockedError {
 	options := n.GetDriverState().GetOptions()
 	if options[model.EncryptionOption] == "" {
@@ -292,7 +291,7 @@ func (s *State) networkEncryption(n *api.Network) *BlockedError {
 	return blocked(AnyNetwork, "network %s: no UDP port is left of %d to 65535: remove encrypted networks that are not used", nameOf(n), model.FirstWireGuardPort)
 }
 
-// commonEncryption returns the first method that every node of Skep's that is not lost can do.
+// commonEncryption returns the first method that every Skep node that is not down supports.
 func (s *State) commonEncryption() string {
 	var nodes []*api.Node
 	for _, n := range s.present {
@@ -383,7 +382,7 @@ func (s *State) networkVNIs(n *api.Network) *BlockedError {
 	}
 	var taken []uint64
 	defer func() {
-		for _, v := range slices.Backward(taken) { // held again with the network
+		for _, v := range slices.Backward(taken) { // reserved again by holdNetwork
 			s.vnis.back(v)
 		}
 	}()
@@ -410,8 +409,8 @@ func (s *State) networkVNIs(n *api.Network) *BlockedError {
 	return nil
 }
 
-// Conflict says why a network cannot be added to others, given as they are stored; nil
-// when it can. The error is of the kind that its caller's caller should see.
+// Conflict returns an error if a new network's subnets or VNIs conflict with those of stored networks. The error's kind
+// is the one to return to the API client.
 func Conflict(spec *api.NetworkSpec, others iter.Seq[*api.Network]) error {
 	var mine []netip.Prefix
 	for _, c := range spec.GetIpam().GetConfigs() {

@@ -1,21 +1,20 @@
 package alloc
 
-// pool hands out numbers: host parts of a subnet, subnets of a larger prefix, network
-// identifiers, ports. Numbers come serially; one that was given back rests until all
-// others were given, and then the one that rested longest is next.
+// pool allocates numbers: host offsets in a subnet, subnets of a larger prefix, VNIs, or ports. Numbers are allocated
+// sequentially. A released number is not reused until all others have been allocated, and released numbers are then
+// reused in FIFO order.
 //
-// Each number from lo to hi is held, resting, or fresh: not yet looked at.
+// Each number from lo to hi is held, resting (released and queued for reuse), or fresh (not yet visited).
 type pool struct {
-	// key is what Released says when a number comes back.
+	// key is the key that Released reports when a number is freed.
 	key string
 	// lo and hi bound what take gives out; hold accepts any number.
 	lo, hi uint64
 	// next is the first fresh number, fresh how many there are, wrapping from hi to lo.
 	next, fresh uint64
-	// held counts the holders of a number. Two only meet in a store that others wrote.
+	// held counts the holders of a number. More than one occurs only in a store that another implementation wrote.
 	held map[uint64]uint32
-	// resting maps a number to its place in queue. Places whose number has gone
-	// elsewhere are skipped.
+	// resting maps a number to its position in queue. Queue entries that no longer match are stale and are skipped.
 	resting map[uint64]uint64
 	queue   []rested
 	places  uint64
@@ -37,7 +36,7 @@ func (p *pool) hold(v uint64) {
 	delete(p.resting, v)
 }
 
-// drop takes a holder away and reports whether the number is free now.
+// drop removes a holder and reports whether the number is now free.
 func (p *pool) drop(v uint64) bool {
 	if p.held[v] > 1 {
 		p.held[v]--
@@ -48,7 +47,7 @@ func (p *pool) drop(v uint64) bool {
 	return true
 }
 
-// rest puts a free number last in the queue.
+// rest appends a free number to the reuse queue.
 func (p *pool) rest(v uint64) {
 	if v < p.lo || v > p.hi || p.held[v] > 0 {
 		return
@@ -67,7 +66,7 @@ func (p *pool) rest(v uint64) {
 	}
 }
 
-// begin makes v the number after the last that was given, as far as that is known.
+// begin makes allocation continue after v, the last number known to have been allocated.
 func (p *pool) begin(v uint64) {
 	if v < p.lo || v >= p.hi {
 		v = p.lo
@@ -111,8 +110,7 @@ func (p *pool) take(ok func(uint64) bool) (uint64, bool) {
 	return 0, false
 }
 
-// back undoes the latest takes that were not undone, in reverse order: the number was
-// never used, so it is the next again.
+// back undoes a take. Takes must be undone in reverse order. The number was never used, so it is allocated next.
 func (p *pool) back(v uint64) {
 	if p.held[v] > 1 {
 		p.held[v]--

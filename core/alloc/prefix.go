@@ -5,11 +5,10 @@ import (
 	"net/netip"
 )
 
-// prefixes is a set of prefixes, with repetition, that finds overlaps in as many steps
-// as a prefix has bits.
+// prefixes is a multiset of prefixes, stored as a binary trie. Finding an overlap takes one step per prefix bit.
 type prefixes struct{ v4, v6 *branch }
 
-// branch is one bit of a prefix: how many prefixes end here, and how many further down.
+// branch is a trie node. It counts the prefixes that end at it, and those that end below it.
 type branch struct {
 	here, below int
 	next        [2]*branch
@@ -78,7 +77,7 @@ func plus(a netip.Addr, n uint64) netip.Addr {
 	return netip.AddrFrom16(b)
 }
 
-// minus returns how far a is after base, if that is a number.
+// minus returns the offset of a from base, and whether that offset is representable as a uint64.
 func minus(a, base netip.Addr) (uint64, bool) {
 	if a.Is4() && base.Is4() {
 		x, y := a.As4(), base.As4()
@@ -89,7 +88,7 @@ func minus(a, base netip.Addr) (uint64, bool) {
 	return binary.BigEndian.Uint64(x[8:]) - binary.BigEndian.Uint64(y[8:]), same && a.Is6() == base.Is6() && !a.Less(base)
 }
 
-// last returns the number of the last address of a prefix, at most 2^63-1.
+// last returns the offset of the last address of a prefix, at most 2^63-1.
 func last(p netip.Prefix) uint64 { return 1<<min(p.Addr().BitLen()-p.Bits(), 63) - 1 }
 
 // nth returns the nth prefix of a length within p.

@@ -31,7 +31,7 @@ func meshed(s *api.Service) bool {
 	return false
 }
 
-// setService notes the stored record of a service.
+// setService updates the State with the stored record of a service.
 func (s *State) setService(id string, stored *api.Service) {
 	var now []claim
 	for _, p := range stored.GetEndpoint().GetPorts() {
@@ -66,8 +66,8 @@ func (s *State) Service(v *api.Service) (*api.Service, error) {
 	}
 	g.keep()
 	have := v.GetEndpoint()
-	// A service that needs neither ports nor addresses stays as somebody made it: who has read
-	// it can update it.
+	// A service that needs neither ports nor addresses is left unchanged, so that a client that has just read it can
+	// update it without a version conflict.
 	if have == nil && len(want.GetPorts()) == 0 && len(want.GetVirtualIps()) == 0 || have != nil && proto.Equal(want, have) {
 		return nil, nil //nolint:nilnil // documented
 	}
@@ -76,8 +76,8 @@ func (s *State) Service(v *api.Service) (*api.Service, error) {
 	return v, nil
 }
 
-// publish gives a service's ports in ingress mode their numbers: first those that it asks
-// for, then those that it had, then any.
+// publish assigns a service's published ports in ingress mode: first the requested numbers, then those that it had
+// before, then any free ones.
 func (g *grant) publish(v *api.Service, want *api.Endpoint) error {
 	given := make(map[claim]bool)
 	for _, wanted := range want.GetSpec().GetPorts() {
@@ -121,8 +121,8 @@ func (g *grant) publish(v *api.Service, want *api.Endpoint) error {
 
 func protocolOf(p *api.PortConfig) string { return strings.ToLower(p.GetProtocol().String()) }
 
-// former returns the number that a port without one of its own had until now, unless it
-// was given to another of the service's ports.
+// former returns the number that was previously assigned to a dynamic port, unless another of the service's ports has
+// it now.
 func (g *grant) former(v *api.Service, p *api.PortConfig, pool *pool, given map[claim]bool) (uint64, bool) {
 	for _, old := range v.GetEndpoint().GetPorts() {
 		n := uint64(old.GetPublishedPort())
@@ -134,7 +134,7 @@ func (g *grant) former(v *api.Service, p *api.PortConfig, pool *pool, given map[
 	return 0, false
 }
 
-// virtual gives a service an address in each of its networks.
+// virtual allocates a service's virtual IP in each of its networks.
 func (g *grant) virtual(v *api.Service, want *api.Endpoint) error {
 	var networks []*network
 	if meshed(v) {
@@ -222,8 +222,8 @@ func (n *network) addresses(cidr string) []claim {
 	return nil
 }
 
-// addresses gives the owner one address of each of a network's families. present are
-// those that it has already, or asks for: they are kept where that is possible.
+// addresses allocates one address for each of a network's address families. The addresses in present, which the owner
+// already has or requests, are kept if possible.
 func (g *grant) addresses(n *network, present []string) ([]string, error) {
 	var out []string
 	before := len(g.added)
@@ -269,7 +269,7 @@ func (g *grant) kept(n *network, family api.IPAMConfig_AddressFamily, present []
 	return ""
 }
 
-// any takes an address from the first subnet that has room.
+// any allocates an address from the first subnet that has a free one.
 func (g *grant) any(n *network, family api.IPAMConfig_AddressFamily) string {
 	for _, sub := range n.subnets {
 		if sub.family() != family {

@@ -39,7 +39,7 @@ func (s *State) attachmentClaims(attachments []*api.NetworkAttachment) []claim {
 	return out
 }
 
-// setTask notes the stored record of a task.
+// setTask updates the State with the stored record of a task.
 func (s *State) setTask(id string, stored *api.Task) {
 	o := owner{model.Tasks, id}
 	switch {
@@ -50,7 +50,7 @@ func (s *State) setTask(id string, stored *api.Task) {
 	}
 }
 
-// setNode notes the stored record of a node.
+// setNode updates the State with the stored record of a node.
 func (s *State) setNode(id string, stored *api.Node) {
 	if stored == nil || stored.GetStatus().GetState() == api.NodeStatus_DOWN {
 		delete(s.present, id)
@@ -60,11 +60,10 @@ func (s *State) setNode(id string, stored *api.Node) {
 	s.setClaims(owner{model.Nodes, id}, s.attachmentClaims(stored.GetAttachments()))
 }
 
-// Task gives a new task of a service (nil for a task without one) its endpoint and
-// networks and moves it from NEW to PENDING. service is the error that Service returned
-// for it. If the task cannot be served, its status says why, it stays NEW and the error
-// is a *BlockedError. Task edits t, which must not be stored, and reports whether it
-// changed anything.
+// Task allocates the endpoint and network attachments of a new task, and moves it from NEW to PENDING. v is the task's
+// service, or nil if it has none, and service is the error that Service returned for v. If allocation is blocked, the
+// task stays NEW, its status says why, and the error is a *BlockedError. Task edits t in place, so t must not be a
+// stored record, and reports whether it changed anything.
 func (s *State) Task(t *api.Task, v *api.Service, service error, now time.Time) (bool, error) {
 	if t.GetStatus().GetState() != api.TaskState_NEW {
 		return false, nil
@@ -142,8 +141,7 @@ func (g *grant) attach(t *api.Task, v *api.Service) ([]*api.NetworkAttachment, e
 	return out, nil
 }
 
-// requested gives the owner the addresses that it asks for, and any of the families for
-// which it asks none.
+// requested allocates the addresses that the owner requests, and any free address for the remaining families.
 func (g *grant) requested(n *network, texts []string) ([]string, error) {
 	var wanted []string
 	for _, text := range texts {
@@ -171,11 +169,10 @@ func (g *grant) requested(n *network, texts []string) ([]string, error) {
 	return g.addresses(n, wanted)
 }
 
-// Node returns the edited copy of a node that lacks an address in the ingress network or in
-// one of others, or that has one in another network; nil when there is nothing to do. Others
-// are the networks of a Docker Engine's tasks: it balances from an address in each. It has
-// none in networks that it cannot take part in. The error is a *BlockedError; the copy then
-// has what there was.
+// Node returns an edited copy of a node that has an address in exactly the ingress network and the networks in others,
+// or nil if the node needs no change. For a Docker Engine, others are the networks of its tasks: it needs a load
+// balancer address in each. A node gets no address in networks that it cannot join. The error is a *BlockedError; the
+// copy then has the addresses that could be allocated.
 func (s *State) Node(v *api.Node, others ...string) (*api.Node, error) {
 	ids := []string{s.ingress}
 	for _, id := range others {
