@@ -25,7 +25,7 @@ const ExitLines = 3
 const (
 	// maxQuoted bounds each quotation, in bytes. Errors are stored in the raft log, with every task.
 	maxQuoted = 300
-	// minSecret is the length from which the value of a secret is redacted; shorter ones match ordinary text.
+	// minSecret is the minimum length of a secret value that is redacted; shorter ones match ordinary text.
 	minSecret = 4
 	logMark   = "; last log lines: "
 )

@@ -7,17 +7,17 @@ import (
 	"unicode"
 )
 
-// texter is a function of templates that returns a text for a name.
+// texter is a template function that looks up a string by name.
 type texter func(name string) (string, error)
 
-// maxMade bounds the texts that the functions of one template make, all together.
+// maxMade bounds the total size of the strings that one template's function calls produce.
 const maxMade = 16 * maxExpanded
 
-// growth counts these texts, which can be far longer than what the template writes in the end:
-// {{$x = print $x $x}} doubles a text each time.
+// growth is the remaining budget for those strings, which can be far longer than the template's output:
+// {{$x = print $x $x}} doubles a string each time.
 type growth struct{ left int }
 
-// take fails if a text of n more bytes is too much.
+// take charges n bytes to the budget, or fails if they exceed it.
 func (g *growth) take(n int) error {
 	if n > g.left {
 		return errTooLong()
@@ -28,8 +28,8 @@ func (g *growth) take(n int) error {
 
 func errTooLong() error { return fmt.Errorf("template expands to more than %d bytes", maxExpanded) }
 
-// funcs returns the functions that templates can call, those of text/template included that make
-// texts, and more.
+// funcs returns the functions that templates can call: bounded versions of the string-producing builtins of
+// text/template, join, and those in more.
 func (g *growth) funcs(more map[string]texter) template.FuncMap {
 	all := template.FuncMap{
 		"printf":   g.printf,
@@ -61,8 +61,8 @@ func (g *growth) funcs(more map[string]texter) template.FuncMap {
 	return all
 }
 
-// bounded returns f, which makes a text that is a few times as long as its arguments, with a
-// bound to their length and to the text's.
+// bounded wraps f, whose result is at most a few times as long as its arguments, and charges both the arguments and
+// the result to the budget.
 func (g *growth) bounded(f func(...any) string) func(...any) (string, error) {
 	return func(args ...any) (string, error) {
 		for _, a := range args {
@@ -75,8 +75,8 @@ func (g *growth) bounded(f func(...any) string) func(...any) (string, error) {
 	}
 }
 
-// printf is [fmt.Sprintf] for a format whose result has an acceptable length: the format's own, and
-// for each verb that of the longest argument and the width or precision.
+// printf is like [fmt.Sprintf], but first checks an estimate of the result's length against the budget: the length of
+// the format plus, for each verb, that of the longest argument and the width or precision.
 func (g *growth) printf(format string, args ...any) (string, error) {
 	longest, widest := 0, 0
 	for _, a := range args {

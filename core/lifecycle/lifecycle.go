@@ -1,7 +1,7 @@
-// Package lifecycle decides how a task lives on its node: what to do next, given what the
-// swarm wants and how far the task is, and what a container's end means for its task.
+// Package lifecycle is the state machine of a task on its node. It decides the next action from the desired and
+// observed states, and maps a container's exit to a task status.
 //
-// It is pure; doing it is worker/agent's.
+// The package is pure; worker/agent executes the actions.
 package lifecycle
 
 import (
@@ -15,25 +15,25 @@ type Action int
 
 // The actions.
 const (
-	// Rest: nothing, until the desired state changes.
+	// Rest does nothing until the desired state changes.
 	Rest Action = iota
-	// Accept notes that the node knows the task.
+	// Accept acknowledges the task.
 	Accept
-	// BeginPrepare notes that preparing starts.
+	// BeginPrepare moves the task to PREPARING.
 	BeginPrepare
 	// Prepare pulls the image and creates the container.
 	Prepare
-	// BeginStart notes that starting starts.
+	// BeginStart moves the task to STARTING.
 	BeginStart
-	// Start starts the container and waits until it is up, and healthy if it can tell.
+	// Start starts the container and waits until it is up, and healthy if it has a health check.
 	Start
-	// Observe waits for the container's end.
+	// Observe waits for the container to exit.
 	Observe
 	// Stop stops the container.
 	Stop
 )
 
-// Next is the table of a task's life on its node.
+// Next returns the next action for a task with the given desired and observed states.
 func Next(desired, state api.TaskState) Action {
 	if desired >= api.TaskState_SHUTDOWN {
 		if state >= api.TaskState_COMPLETE {
@@ -65,7 +65,7 @@ func Next(desired, state api.TaskState) Action {
 	}
 }
 
-// Message returns what a status says when a task enters a state.
+// Message returns the status message of a task that enters a state.
 func Message(state api.TaskState) string {
 	switch state {
 	case api.TaskState_ACCEPTED:
@@ -87,7 +87,7 @@ func Message(state api.TaskState) string {
 	}
 }
 
-// Failed returns the state of a task whose action in a state failed for good.
+// Failed returns the terminal state of a task whose action in the given state failed permanently.
 func Failed(state api.TaskState) api.TaskState {
 	if state < api.TaskState_STARTING {
 		return api.TaskState_REJECTED
@@ -95,7 +95,7 @@ func Failed(state api.TaskState) api.TaskState {
 	return api.TaskState_FAILED
 }
 
-// Ended returns the state and error text of a task whose container ended by itself.
+// Ended returns the state and error text of a task whose container exited by itself.
 func Ended(exitCode int, unhealthy bool) (api.TaskState, string) {
 	switch {
 	case unhealthy:
@@ -107,8 +107,8 @@ func Ended(exitCode int, unhealthy bool) (api.TaskState, string) {
 	}
 }
 
-// Replaces reports whether an assignment for a known task must be acted on: it wants more
-// than what is known, or describes the task differently. The desired state never sinks.
+// Replaces reports whether an update to a known task must be applied. The desired state never decreases, so an update
+// with a lower one is ignored.
 func Replaces(known, update *api.Task) bool {
 	return update.GetDesiredState() >= known.GetDesiredState()
 }

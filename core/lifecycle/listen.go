@@ -8,43 +8,41 @@ import (
 	"github.com/skep-dev/skep/api"
 )
 
-// ListenWait is how long after its start a task without a health check is held back at most
-// because it does not listen yet. Most servers listen within a second; one that takes longer
-// can say so by a check, and one that never listens where it was expected to, since images
-// expose more than they serve, must not look as if it hung.
+// ListenWait is the maximum time after its start that a task without a health check is kept from receiving traffic
+// because it is not listening yet. Most servers listen within a second, and slower ones can define a health check.
+// Images expose more ports than they serve, so a task that never listens where expected must not appear to hang.
 const ListenWait = 5 * time.Second
 
-// Port is a port of a container, by the number of the IP protocol.
+// Port is a container port with its IP protocol number.
 type Port struct {
 	Protocol uint8
 	Number   uint16
 }
 
-// Socket takes what comes to an address, unspecified for all, and a port: it listens, or for
-// datagrams is bound and not connected.
+// Socket is a listening socket or, for datagrams, one that is bound and not connected. An unspecified address matches
+// all addresses.
 type Socket struct {
 	Protocol uint8
 	Addr     netip.AddrPort
-	Only6    bool // it takes nothing of IPv4
+	Only6    bool // it does not accept IPv4
 }
 
-// IP protocols whose sockets tell whether a task listens.
+// The IP protocols whose sockets show whether a task is listening.
 const (
 	tcp = 6
 	udp = 17
 )
 
-// Listeners is where a task is expected to listen before anybody is led to it. The zero value
-// expects nothing.
+// Listeners is the set of ports that a task must listen on before traffic is routed to it. The zero value expects
+// nothing.
 type Listeners struct {
 	ports []Port
-	all   bool // at all ports, not just one of them
-	six   bool // others reach the task by IPv6 as well
+	all   bool // all ports are required, not just one of them
+	six   bool // the task is also reachable over IPv6
 }
 
-// Expected returns where a task listens as far as can be known: at the target of every port
-// that its service publishes, else at one at least of those that its image exposes. A job
-// serves nobody.
+// Expected returns where a task is expected to listen: on the target of every port that its service publishes, or else
+// on at least one of the ports that its image exposes. A job is not expected to listen.
 func Expected(task *api.Task, exposed []Port) Listeners {
 	if task.GetJobIteration() != nil {
 		return Listeners{}
@@ -78,9 +76,8 @@ func reached6(task *api.Task) bool {
 // None reports whether nothing is expected.
 func (l Listeners) None() bool { return len(l.ports) == 0 }
 
-// Met reports whether the sockets of a task are those expected. What listens on loopback only
-// is not, since no other task reaches it, and neither is what takes IPv6 only where the task has
-// no such address.
+// Met reports whether a task's sockets meet the expectation. Loopback sockets do not count, because other tasks cannot
+// reach them. Neither do IPv6-only sockets if the task has no IPv6 address.
 func (l Listeners) Met(sockets []Socket) bool {
 	listens := func(p Port) bool {
 		return slices.ContainsFunc(sockets, func(s Socket) bool {

@@ -8,7 +8,7 @@ import (
 	"github.com/skep-dev/skep/core/model"
 )
 
-// TemplateDriver is the one template driver of secrets and configs that there is.
+// TemplateDriver is the only supported template driver for secrets and configs.
 const TemplateDriver = "golang"
 
 // Payloads is what the templates in one task's secrets and configs may refer to.
@@ -20,15 +20,14 @@ type Payloads struct {
 	secrets, configs map[string][]byte // by id
 }
 
-// NewPayloads returns the payloads of a task. container is its spec as Expand made it;
-// secrets and configs hold the data by id. Nothing is changed.
+// NewPayloads returns the payloads of a task. container is its spec as returned by Expand; secrets and configs hold
+// the data by ID. The arguments are not modified.
 func NewPayloads(task *api.Task, container *api.ContainerSpec, node TemplateNode, secrets, configs map[string][]byte) *Payloads {
 	return &Payloads{task: task, container: container, node: node, secrets: secrets, configs: configs}
 }
 
-// Expand returns the data of a secret or config with its placeholders replaced; without
-// templating it is what it was. What a template takes from another secret or config is not
-// expanded itself.
+// Expand returns the data of a secret or config with its template expanded, or unchanged if templating is nil. Data
+// that a template includes from another secret or config is not expanded.
 func (p *Payloads) Expand(templating *api.Driver, data []byte) ([]byte, error) {
 	if templating == nil {
 		return data, nil
@@ -74,14 +73,14 @@ func (p *Payloads) env(name string) (string, error) {
 	return "", missing("environment variable " + name)
 }
 
-// missing is what a template asked for in vain.
+// missing is the error for a secret, config or variable that a template refers to and that does not exist.
 type missing string
 
-// Error says so.
+// Error names the missing object.
 func (m missing) Error() string { return string(m) + " not found" }
 
-// CheckPayload refuses what Expand would refuse of every task: an unknown driver, or data
-// that is no template.
+// CheckPayload returns the errors that Expand would return for every task: an unknown driver, or data that is not a
+// valid template.
 func CheckPayload(templating *api.Driver, data []byte) error {
 	if templating == nil {
 		return nil
@@ -101,8 +100,8 @@ func checkDriver(templating *api.Driver) error {
 	return nil
 }
 
-// quiet keeps what a template says out of its error: a secret can be a template, and errors
-// are shown and logged. Only the place and the kind of the fault are left.
+// quiet removes template content from an error, because a secret can be a template and errors are displayed and
+// logged. Only the line number and the kind of error remain.
 func quiet(err error) error {
 	if err == nil {
 		return nil

@@ -15,7 +15,7 @@ import (
 	"github.com/skep-dev/skep/core/model"
 )
 
-// TemplateNode is what templates may say about the node.
+// TemplateNode is the node data that is available to templates.
 type TemplateNode struct {
 	ID, Hostname string
 	Platform     struct{ Architecture, OS string }
@@ -34,7 +34,7 @@ type templateData struct {
 // maxExpanded bounds the text that one template can grow to.
 const maxExpanded = 1 << 20
 
-// limited is a writer that refuses more than maxExpanded bytes.
+// limited is a writer that fails beyond maxExpanded bytes.
 type limited struct{ strings.Builder }
 
 // Write appends p or fails.
@@ -45,8 +45,8 @@ func (l *limited) Write(p []byte) (int, error) {
 	return l.Builder.Write(p)
 }
 
-// parseTemplate reads a template, to be executed once, that may call more functions than the
-// common ones.
+// parseTemplate parses a template that may call the functions in more as well as the common ones. The result must be
+// executed only once.
 func parseTemplate(text string, more map[string]texter) (*template.Template, error) {
 	t, err := template.New("expansion").Option("missingkey=error").Funcs((&growth{left: maxMade}).funcs(more)).Parse(text)
 	if err != nil {
@@ -79,11 +79,11 @@ func execute(t *template.Template, data templateData) (string, error) {
 	return out.String(), nil
 }
 
-// maxRanges is how many ranges may be within each other. A service can have thousands of labels.
+// maxRanges is the maximum nesting depth of range actions. A service can have thousands of labels.
 const maxRanges = 2
 
-// endless reports whether a template may keep its reader busy: "range 1000000000000", many
-// ranges within each other, or templates that call themselves. Ranges are those around list.
+// endless reports whether a template could run for an unbounded time: "range 1000000000000", deeply nested ranges, or
+// template calls, which could recurse. ranges is the number of range actions that enclose list.
 func endless(list *parse.ListNode, ranges int) bool {
 	if list == nil {
 		return false
@@ -133,8 +133,8 @@ func Expand(task *api.Task, node TemplateNode) (*api.ContainerSpec, error) {
 	return spec, nil
 }
 
-// CheckTemplates tries the templates in a container spec, with empty values: it finds syntax
-// errors and unknown fields when a service is created, instead of on every node.
+// CheckTemplates executes the templates in a container spec with empty values, to report syntax errors and unknown
+// fields when a service is created instead of on every node.
 func CheckTemplates(spec *api.ContainerSpec) error {
 	return eachTemplate(proto.CloneOf(spec), func(text string) (string, error) {
 		if !strings.Contains(text, "{{") {
@@ -148,8 +148,7 @@ func CheckTemplates(spec *api.ContainerSpec) error {
 	})
 }
 
-// eachTemplate replaces every text of a container spec that may be a template by what f
-// makes of it.
+// eachTemplate replaces every string in a container spec that may be a template with the result of f.
 func eachTemplate(spec *api.ContainerSpec, f func(string) (string, error)) error {
 	for i, env := range spec.GetEnv() {
 		name, value, ok := strings.Cut(env, "=")
