@@ -6,15 +6,15 @@ import (
 	"github.com/skep-dev/skep/core/store"
 )
 
-// Access is what somebody may do, and with what.
+// Access is a caller's permissions: a role and the scope in which it applies.
 type Access struct {
 	Role  Role
 	Scope Scope
 }
 
-// AccessOf returns what the person who asks may do by a state of the swarm: inside a write, by the state
-// that the write sees. Nil is a node that asks by itself, or a manager that does not say for whom: it may
-// do all. A user whom the swarm does not know any more, or whose certificate it withdrew, is Denied.
+// AccessOf returns a caller's permissions according to s. Inside a write, pass the transaction's snapshot. A nil p is
+// a node acting on its own behalf, or a manager that forwards no identity, and has full access. AccessOf returns a
+// Denied error if the user has been removed or the certificate has been revoked.
 func AccessOf(s *store.Snapshot, p *skepv1.Person) (Access, error) {
 	if p == nil {
 		return Access{Role: Admin}, nil
@@ -34,7 +34,7 @@ func AccessOf(s *store.Snapshot, p *skepv1.Person) (Access, error) {
 	return Access{Role: role, Scope: NewScope(u.GetStacks(), Stacks(s))}, nil
 }
 
-// CertificateOf returns what the swarm keeps of a user's certificate, nil for one that is not the user's.
+// CertificateOf returns the stored record of the user's certificate with a digest, or nil if the user has none.
 func CertificateOf(u *skepv1.User, digest string) *skepv1.UserCertificate {
 	for _, c := range u.GetCertificates() {
 		if c.GetDigest() == digest && digest != "" {

@@ -17,7 +17,7 @@ func authoritySetting() store.Setting[*skepv1.UserAuthority] {
 	}
 }
 
-// Authority returns what signs the certificates of a swarm's users; nil if the swarm never had any.
+// Authority returns the CA that signs user certificates, or nil if none has been created.
 func Authority(s *store.Snapshot) (*pki.Root, error) {
 	stored, err := authoritySetting().Read(s)
 	if stored == nil {
@@ -26,7 +26,7 @@ func Authority(s *store.Snapshot) (*pki.Root, error) {
 	return pki.ParseRoot(stored.GetCertificate(), stored.GetKey())
 }
 
-// NeedAuthority is Authority, but makes one where there is none. Ids and keys are taken from random.
+// NeedAuthority is like Authority, but creates the CA if there is none. IDs and keys are taken from random.
 func NeedAuthority(tx *store.Tx, random io.Reader, now time.Time) (*pki.Root, error) {
 	if root, err := Authority(tx.Snapshot()); root != nil || err != nil {
 		return root, err
@@ -34,7 +34,7 @@ func NeedAuthority(tx *store.Tx, random io.Reader, now time.Time) (*pki.Root, er
 	return NewAuthority(tx, random, now)
 }
 
-// NewAuthority makes an authority in the place of the one that there is, whose certificates are worth nothing then.
+// NewAuthority creates a CA for users. It replaces any existing one, which invalidates that CA's certificates.
 func NewAuthority(tx *store.Tx, random io.Reader, now time.Time) (*pki.Root, error) {
 	root, err := pki.NewUsersRoot(random, now)
 	if err != nil {

@@ -1,6 +1,6 @@
-// Package people decides what the users of a swarm may do: their role, and the stacks that are theirs. It
-// reads and writes the swarm's records of them.
+// Package people implements access control for the users of a swarm: their roles, and the stacks in their scope. It
+// also reads and writes the user records.
 //
-// The functions read an immutable snapshot or write within a transaction, and keep no state. Whether a
-// certificate has ended is checked by the manager that was asked, which has a clock.
+// The functions read an immutable snapshot or write within a transaction, and keep no state. Certificate expiry is
+// checked by the manager that receives the request, which has a clock.
 package people

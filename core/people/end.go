@@ -6,10 +6,10 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 )
 
-// soon is the longest time before the end of a certificate at which people are told of it.
+// soon is the maximum time before a certificate expires at which users are warned.
 const soon = 14 * 24 * time.Hour
 
-// last returns the certificate of a user that ends last, nil without any.
+// last returns the user's certificate that expires last, or nil if there is none.
 func last(u *skepv1.User) *skepv1.UserCertificate {
 	var last *skepv1.UserCertificate
 	for _, c := range u.GetCertificates() {
@@ -20,11 +20,11 @@ func last(u *skepv1.User) *skepv1.UserCertificate {
 	return last
 }
 
-// Ends returns when the last certificate of a user ends.
+// Ends returns when a user's last certificate expires.
 func Ends(u *skepv1.User) time.Time { return last(u).GetEnds().AsTime() }
 
-// EndsSoon reports whether a user needs another certificate: two weeks before the last one ends, or in the
-// last quarter of one that is short.
+// EndsSoon reports whether a user needs a new certificate: the last one expires within two weeks, or within a quarter
+// of its lifetime if that is shorter.
 func EndsSoon(u *skepv1.User, now time.Time) bool {
 	ends := Ends(u)
 	return !ends.Add(-min(soon, ends.Sub(last(u).GetMade().AsTime())/4)).After(now)

@@ -10,7 +10,7 @@ import (
 	"github.com/skep-dev/skep/core/store"
 )
 
-// LinkOf returns what a user has who gets in by a link; nil for users with files.
+// LinkOf returns the credential of a user who signs in with a link, or nil for a user with credential files.
 func LinkOf(u *skepv1.User) *skepv1.UserCertificate {
 	for _, c := range u.GetCertificates() {
 		if c.GetLink() != "" {
@@ -20,17 +20,17 @@ func LinkOf(u *skepv1.User) *skepv1.UserCertificate {
 	return nil
 }
 
-// LinkText returns the code of a link, or a browser's session: the user's name, and random text behind it.
+// LinkText returns a link's code or a browser session token: the user's name, a dot, and the random text.
 func LinkText(user, random string) string { return user + "." + random }
 
-// LinkDigest returns the SHA-256 of a text that LinkText made, as the swarm keeps it.
+// LinkDigest returns the SHA-256 digest of a LinkText token, which is the form that the swarm stores.
 func LinkDigest(text string) string {
 	sum := sha256.Sum256([]byte(text))
 	return hex.EncodeToString(sum[:])
 }
 
-// FindLink returns whose a text of LinkText is, while that link is valid; nil for nobody. Whether the text
-// is the right one, the digests in the link tell.
+// FindLink returns the user that a LinkText token names and that user's link, or nil if there is no unexpired link.
+// It does not authenticate the token: the caller must compare it with the digests in the link.
 func FindLink(s *store.Snapshot, text string, now time.Time) (*skepv1.User, *skepv1.UserCertificate) {
 	dot := strings.LastIndexByte(text, '.')
 	if dot < 0 {

@@ -22,24 +22,24 @@ func records() store.Collection[*skepv1.User] {
 	}
 }
 
-// Read returns the user that a resource is; nil for other resources.
+// Read decodes a user from a resource. It returns nil for other kinds of resources.
 func Read(r *api.Resource) *skepv1.User {
 	return records().Decode(r)
 }
 
-// Find returns the user of a name, nil if there is none.
+// Find returns the user with a name, or nil if there is none.
 func Find(s *store.Snapshot, name string) *skepv1.User {
 	return records().Get(s.Whole(), name)
 }
 
-// Users returns all users, by name.
+// Users returns all users, sorted by name.
 func Users(s *store.Snapshot) []*skepv1.User {
 	users := records().List(s.Whole(), "")
 	slices.SortFunc(users, func(a, b *skepv1.User) int { return cmp.Compare(a.GetName(), b.GetName()) })
 	return users
 }
 
-// Stacks returns the names of all stacks that are in somebody's scope, in lower case and sorted.
+// Stacks returns the names of all stacks that are in any user's scope, in lower case and sorted.
 func Stacks(s *store.Snapshot) []string {
 	var stacks []string
 	for _, u := range Users(s) {
@@ -48,7 +48,7 @@ func Stacks(s *store.Snapshot) []string {
 	return stackname.Keys(stacks)
 }
 
-// Put keeps a user, in the place of the one with that name. Ids are taken from random.
+// Put creates a user or replaces the one with the same name. IDs are taken from random.
 func Put(tx *store.Tx, random io.Reader, u *skepv1.User) error {
 	if proto.Equal(Find(tx.Snapshot(), u.GetName()), u) {
 		return nil
@@ -56,7 +56,7 @@ func Put(tx *store.Tx, random io.Reader, u *skepv1.User) error {
 	return records().Put(tx, random, strings.ToLower(u.GetName()), u)
 }
 
-// Remove forgets a user.
+// Remove deletes a user.
 func Remove(tx *store.Tx, name string) error {
 	r := records().Resource(tx.Snapshot().Whole(), name)
 	if r == nil {
@@ -65,7 +65,7 @@ func Remove(tx *store.Tx, name string) error {
 	return tx.Remove(model.Resources, r.GetId())
 }
 
-// NotFound is the error for a user that the swarm does not have.
+// NotFound returns the error for an unknown user.
 func NotFound(name string) error {
 	return model.Errorf(model.NotFound, "this swarm has no user %s: `skep user ls` lists them", name)
 }

@@ -1,16 +1,16 @@
 package people
 
-// Role is what somebody may do. A greater role may do all that a smaller one may.
+// Role is a user's permission level. Each role includes the permissions of the lower ones.
 type Role int
 
-// The roles, from nothing to everything.
+// The roles, from least to most privileged.
 const (
 	NoRole Role = iota
-	// Viewer reads, but no keys, tokens, and nothing out of containers.
+	// Viewer has read access, except to keys, tokens and the contents of containers.
 	Viewer
 	// Operator changes services, networks, secrets and configs of the swarm.
 	Operator
-	// Admin does everything, which makes it root on every node.
+	// Admin has full access, which is equivalent to root on every node.
 	Admin
 )
 

@@ -6,16 +6,16 @@ import (
 	"github.com/skep-dev/skep/core/stackname"
 )
 
-// Scope is the part of a swarm that somebody sees and changes: what belongs to certain stacks. The zero
-// value is the whole swarm.
+// Scope is the part of a swarm that a user can read and modify: the objects of certain stacks. The zero value is the
+// whole swarm.
 type Scope struct {
-	// own are the stacks of the scope, and longer those of others whose names begin with one of them and an
-	// underscore, or what parts names of images. Both are in lower case.
+	// own are the scope's stacks. longer are other scopes' stacks whose names begin with one of own, followed by an
+	// underscore or an image name separator. Both are in lower case.
 	own, longer []string
 }
 
-// NewScope returns the scope of stacks; without any it is the whole swarm. Known are the stacks of all
-// scopes of the swarm.
+// NewScope returns the scope that consists of stacks, or the whole swarm if stacks is empty. known lists the stacks of
+// all scopes in the swarm.
 func NewScope(stacks, known []string) Scope {
 	s := Scope{own: stackname.Keys(stacks)}
 	for _, stack := range stackname.Keys(known) {
@@ -32,8 +32,8 @@ func (s Scope) Whole() bool { return len(s.own) == 0 }
 // Stacks returns the names of the scope's stacks in lower case, sorted; none means the whole swarm.
 func (s Scope) Stacks() []string { return slices.Clone(s.own) }
 
-// Holds reports whether an object is in the scope: whether a stack of the scope owns its name, among the stacks of all
-// scopes.
+// Holds reports whether an object is in the scope: among the stacks of all scopes, the longest one that matches its
+// name must belong to this scope.
 func (s Scope) Holds(name string) bool {
 	own := stackname.Owner(name, s.own)
 	return s.Whole() || own != "" && len(own) > len(stackname.Owner(name, s.longer))
