@@ -1,8 +1,7 @@
-// Package limits decides how much the services of a stack may ask for: processors, memory, tasks and published
-// ports.
+// Package limits enforces per-stack quotas on CPUs, memory, tasks and published ports.
 //
-// The functions read an immutable snapshot or write within a transaction, and keep no state. A service counts for
-// the stack that its name begins with, as in stackname.Owner.
+// The functions read an immutable snapshot or write within a transaction, and keep no state. A service counts toward
+// the stack that its name begins with, as determined by stackname.Owner.
 package limits
 
 import (
@@ -20,7 +19,7 @@ import (
 	"github.com/skep-dev/skep/core/store"
 )
 
-// Amount is one of the things that are limited.
+// Amount is a kind of resource that a quota can limit.
 type Amount int
 
 // The amounts.
@@ -35,12 +34,12 @@ const (
 // Amounts returns all amounts, in the order in which they are shown.
 func Amounts() []Amount { return []Amount{CPUs, Memory, Tasks, Ports} }
 
-// String returns the name that commands have for it.
+// String returns the amount's name on the command line.
 func (a Amount) String() string {
 	return [...]string{"cpus", "memory", "tasks", "ports"}[a]
 }
 
-// Text writes a number of it for people: processors and memory as commands take them.
+// Text formats a quantity for display. CPUs and memory use the command line's notation.
 func (a Amount) Text(n int64) string {
 	switch a {
 	case CPUs:
@@ -52,7 +51,7 @@ func (a Amount) Text(n int64) string {
 	}
 }
 
-// enough writes a limit that allows n, as commands take it.
+// enough formats a limit that allows n, in the command line's notation.
 func (a Amount) enough(n int64) string {
 	if a == Memory { // Text rounds
 		return strconv.FormatInt((n+1<<20-1)>>20, 10) + "m"
@@ -60,12 +59,12 @@ func (a Amount) enough(n int64) string {
 	return a.Text(n)
 }
 
-// what names it after a number.
+// what returns the words that follow a quantity in messages.
 func (a Amount) what() string {
 	return [...]string{"processors", "of memory", "tasks", "published ports"}[a]
 }
 
-// Of returns a number of the message; ok is false if it is absent.
+// Of returns this amount's field of m. If the field is unset, ok is false.
 func (a Amount) Of(m *skepv1.Amounts) (n int64, ok bool) {
 	p := a.field(m)
 	if p == nil || *p == nil {
@@ -74,7 +73,7 @@ func (a Amount) Of(m *skepv1.Amounts) (n int64, ok bool) {
 	return **p, true
 }
 
-// Set changes a number of the message, and removes it if n is nil.
+// Set sets this amount's field of m, or clears it if n is nil.
 func (a Amount) Set(m *skepv1.Amounts, n *int64) { *a.field(m) = n }
 
 func (a Amount) field(m *skepv1.Amounts) **int64 {
@@ -93,7 +92,7 @@ func (u *use) add(o use, sign int64) {
 	}
 }
 
-// message is the use as it is told.
+// message converts the usage to its API form.
 func (u use) message() *skepv1.Amounts {
 	m := new(skepv1.Amounts)
 	for _, a := range Amounts() {
@@ -102,12 +101,12 @@ func (u use) message() *skepv1.Amounts {
 	return m
 }
 
-// useOf returns what a service asks for when all its tasks run. An update starts tasks beside these only where Room
-// has some.
+// useOf returns a service's usage when all its tasks are running. An update starts additional tasks only if Room
+// allows them.
 func useOf(s *store.Snapshot, spec *api.ServiceSpec) use { return useOfTasks(spec, tasksOf(s, spec)) }
 
-// useOfTasks returns what n tasks of a service ask for. What a task may use is its limit, or its reservation if that
-// is more; without a limit it is nothing.
+// useOfTasks returns the usage of n tasks of a service. Each task counts with the greater of its limit and its
+// reservation, or with zero if it has no limit.
 func useOfTasks(spec *api.ServiceSpec, n int64) use {
 	limit, reserved := spec.GetTask().GetResources().GetLimits(), spec.GetTask().GetResources().GetReservations()
 	u := use{Tasks: n, Ports: int64(len(spec.GetEndpoint().GetPorts()))}
@@ -120,7 +119,7 @@ func useOfTasks(spec *api.ServiceSpec, n int64) use {
 	return u
 }
 
-// times multiplies, and does not exceed what fits when many services are summed up.
+// times multiplies with saturation, so that a sum over many services does not overflow.
 func times(n, each int64) int64 {
 	const most = 1 << 50
 	if each > 0 && n > most/each {
@@ -129,7 +128,7 @@ func times(n, each int64) int64 {
 	return n * each
 }
 
-// cpuLimit returns how many billionths of a processor a task may use; 0 for all.
+// cpuLimit returns a task's CPU limit in nano-CPUs, or 0 if it is unlimited.
 func cpuLimit(spec *api.ServiceSpec) int64 {
 	if n := spec.GetTask().GetResources().GetLimits().GetNanoCpus(); n > 0 {
 		return n
@@ -168,7 +167,7 @@ func tasksOf(s *store.Snapshot, spec *api.ServiceSpec) int64 {
 	return n
 }
 
-// stacks returns the names that decide which stack a service is of.
+// stacks returns the stack names that are used to attribute services to stacks.
 func stacks(s *store.Snapshot, all []*skepv1.StackLimit) []string {
 	known := people.Stacks(s.Whole())
 	for _, l := range all {
@@ -181,13 +180,13 @@ func isOf(service *api.Service, stack string, known []string) bool {
 	return stackname.Owner(service.GetSpec().GetAnnotations().GetName(), known) == stackname.Key(stack)
 }
 
-// Of returns the limits that hold for the service with a name; nil for none.
+// Of returns the limits that apply to the service with a name, or nil if there are none.
 func Of(s *store.Snapshot, service string) *skepv1.StackLimit {
 	l, _ := of(s, service)
 	return l
 }
 
-// of returns the limits that hold for the service with a name, nil for none, and the stacks by which names are parted.
+// of is like Of, but also returns the stack names that it used for attribution.
 func of(s *store.Snapshot, service string) (*skepv1.StackLimit, []string) {
 	all := All(s)
 	if len(all) == 0 {
@@ -197,7 +196,7 @@ func of(s *store.Snapshot, service string) (*skepv1.StackLimit, []string) {
 	return Find(s, stackname.Owner(service, known)), known
 }
 
-// Used returns what the services of a stack use, and what its limits would refuse among them.
+// Used returns the usage of a stack's services, and a description of each violation of its limits.
 func Used(s *store.Snapshot, l *skepv1.StackLimit) (*skepv1.Amounts, []string) {
 	s = s.Whole()
 	known := stacks(s, append(All(s), l))
@@ -220,8 +219,8 @@ func Used(s *store.Snapshot, l *skepv1.StackLimit) (*skepv1.Amounts, []string) {
 	return total.message(), problems
 }
 
-// Room returns how many tasks a service may have at once, by what the limits of its stack leave after the other
-// services there; nil for any number.
+// Room returns how many tasks a service may run at once within its stack's limits, after subtracting the stack's other
+// services. It returns nil if there is no limit.
 func Room(s *store.Snapshot, service *api.Service) *uint64 {
 	l, known := of(s, service.GetSpec().GetAnnotations().GetName())
 	if l == nil {
@@ -247,7 +246,7 @@ func Room(s *store.Snapshot, service *api.Service) *uint64 {
 	return room
 }
 
-// unsaid returns the limited amounts of which nobody knows how much a service may use.
+// unsaid returns the amounts that the stack limits and for which the service sets no per-task limit.
 func unsaid(l *skepv1.StackLimit, spec *api.ServiceSpec) []Amount {
 	var missing []Amount
 	if _, limited := CPUs.Of(l.GetMost()); limited && cpuLimit(spec) == 0 {
@@ -259,9 +258,9 @@ func unsaid(l *skepv1.StackLimit, spec *api.ServiceSpec) []Amount {
 	return missing
 }
 
-// Check refuses a write by which the services of a stack would use more than its limits allow. It looks at what the
-// write made of the state, so that two at once cannot pass together. What uses too much from before may stay, and
-// become less.
+// Check rejects a write that would make a stack's services exceed its limits. It examines the state after the write,
+// so two concurrent writes cannot exceed a limit together. Usage that was already over a limit may stay the same or
+// decrease.
 func Check(s *store.Snapshot, events []model.Event) error {
 	if !slices.ContainsFunc(events, func(e model.Event) bool { return e.Table == model.Services && e.New != nil }) {
 		return nil
@@ -280,7 +279,7 @@ func Check(s *store.Snapshot, events []model.Event) error {
 }
 
 func check(s *store.Snapshot, events []model.Event, l *skepv1.StackLimit, known []string) error {
-	var more use // than before
+	var more use // the increase caused by the write
 	changed := ""
 	for _, e := range events {
 		old, _ := e.Old.(*api.Service)

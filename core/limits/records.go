@@ -23,24 +23,24 @@ func Find(s *store.Snapshot, stack string) *skepv1.StackLimit {
 	return records().Get(s.Whole(), stack)
 }
 
-// All returns all limits, by stack.
+// All returns all limits, sorted by stack.
 func All(s *store.Snapshot) []*skepv1.StackLimit {
 	all := records().List(s.Whole(), "")
 	slices.SortFunc(all, func(a, b *skepv1.StackLimit) int { return cmp.Compare(a.GetStack(), b.GetStack()) })
 	return all
 }
 
-// Concerns reports whether a change is one of limits.
+// Concerns reports whether an event changes a stack's limits.
 func Concerns(e model.Event) bool {
 	return records().Concerns(e)
 }
 
-// Put keeps the limits of a stack, in the place of those that are there. Ids are taken from random.
+// Put creates or replaces the limits of a stack. IDs are taken from random.
 func Put(tx *store.Tx, random io.Reader, l *skepv1.StackLimit) error {
 	return records().Put(tx, random, stackname.Key(l.GetStack()), l)
 }
 
-// Remove lifts the limits of a stack.
+// Remove deletes the limits of a stack.
 func Remove(tx *store.Tx, stack string) error {
 	r := records().Resource(tx.Snapshot(), stack)
 	if r == nil {

@@ -13,10 +13,10 @@ import (
 	"github.com/skep-dev/skep/core/store"
 )
 
-// TurnOf returns what of a service may start beside all that still runs in its stack; nil for anything. Tasks count
-// until their nodes have said that they ended, so that what is told to stop and started anew never exceeds a limit for
-// long. Gone are the ids of removed services, which may still have tasks; planned are tasks that are about to be
-// written.
+// TurnOf returns how many of a service's tasks may start, given what still runs in its stack, or nil if there is no
+// limit. A task counts until its node reports it as terminated, so that stopping and recreating tasks never exceeds a
+// limit for long. gone yields the IDs of removed services, which may still have tasks; planned holds tasks that are
+// about to be written.
 func TurnOf(s *store.Snapshot, service *api.Service, gone iter.Seq[string], planned map[string]*api.Task) *orch.Turn {
 	s = s.Whole()
 	l, known := of(s, service.GetSpec().GetAnnotations().GetName())
@@ -44,12 +44,12 @@ func TurnOf(s *store.Snapshot, service *api.Service, gone iter.Seq[string], plan
 type running struct {
 	s       *store.Snapshot
 	planned map[string]*api.Task
-	// wanted is what the services ask for, used what their tasks have.
+	// wanted is the usage according to the service specs, and used is that of the actual tasks.
 	wanted, used use
 	turn         orch.Turn
 }
 
-// add counts a service that asks for something. It is the one that has something to start, or another one.
+// add counts a service whose spec requests wanted. other is false for the service that has tasks to start.
 func (r *running) add(id string, wanted use, other bool) {
 	var used use
 	stopping, ports := 0, int64(0)
@@ -66,7 +66,7 @@ func (r *running) add(id string, wanted use, other bool) {
 		stopping++
 		ports = 0
 		for _, p := range t.GetEndpoint().GetSpec().GetPorts() {
-			if p.GetPublishMode() == api.PortConfig_HOST { // the others are free at once
+			if p.GetPublishMode() == api.PortConfig_HOST { // ingress ports are released immediately
 				ports++
 			}
 		}
@@ -89,7 +89,7 @@ func (r *running) add(id string, wanted use, other bool) {
 	}
 }
 
-// runs reports whether a task may run on a node, or is free to. What is on a lost node is replaced and does not count.
+// runs reports whether a task may be running or is allowed to start. Tasks on lost nodes are replaced and do not count.
 func (r *running) runs(t *api.Task) bool {
 	if model.Terminal(t.GetStatus().GetState()) || t.GetNodeId() != "" && orch.Lost(r.s.Node(t.GetNodeId())) {
 		return false
@@ -100,8 +100,8 @@ func (r *running) runs(t *api.Task) bool {
 	return t.GetDesiredState() >= api.TaskState_RUNNING
 }
 
-// leave returns how many tasks find room, each of which uses so much. What exceeds the limits since before they were
-// set may be replaced.
+// leave returns how many more tasks fit, given the usage of each. A stack that already exceeded its limits when they
+// were set may still replace its tasks.
 func (r *running) leave(l *skepv1.StackLimit, each use) *orch.Turn {
 	r.turn.Tasks = 1 << 30
 	for _, a := range Amounts() {
@@ -111,7 +111,7 @@ func (r *running) leave(l *skepv1.StackLimit, each use) *orch.Turn {
 		}
 		free := max(0, max(most, r.wanted[a])-r.used[a])
 		switch {
-		case a != Ports: // which all tasks of a service share
+		case a != Ports: // ports are shared by all tasks of a service
 			r.turn.Tasks = min(r.turn.Tasks, int(min(free/each[a], 1<<30)))
 		case r.used[a] > max(most, r.wanted[a]):
 			r.turn.Tasks = 0
