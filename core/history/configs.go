@@ -8,7 +8,7 @@ import (
 	"github.com/skep-dev/skep/core/store"
 )
 
-// NeedsConfig reports whether a service, a task that is to run, or a revision refers to a config.
+// NeedsConfig reports whether a service, a non-terminal task, or a revision refers to a config.
 func NeedsConfig(s *store.Snapshot, id string) bool {
 	uses := func(spec *api.TaskSpec) bool {
 		return slices.ContainsFunc(spec.GetContainer().GetConfigs(), func(r *api.ConfigReference) bool { return r.GetConfigId() == id })
@@ -32,7 +32,7 @@ func NeedsConfig(s *store.Snapshot, id string) bool {
 	return false
 }
 
-// releaseConfigs removes the former versions of configs that only a forgotten revision needed.
+// releaseConfigs removes the previous versions of configs that only a deleted revision referred to.
 func releaseConfigs(tx *store.Tx, forgotten *api.ServiceSpec) error {
 	for _, r := range forgotten.GetTask().GetContainer().GetConfigs() {
 		config := tx.Snapshot().Config(r.GetConfigId())

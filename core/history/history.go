@@ -1,8 +1,8 @@
-// Package history remembers how services and stacks were. Each change of a service is a resource of a kind of its
-// own, and the oldest ones make room. What a stack was follows from what its services were.
+// Package history records the revisions of services and stacks. Each change to a service is stored as a resource of a
+// dedicated kind, and the oldest revisions are overwritten. A stack's revisions are derived from those of its services.
 //
-// The functions read an immutable snapshot or write within a transaction, and keep no state. Who asked for a
-// change is found out elsewhere.
+// The functions read an immutable snapshot or write within a transaction, and keep no state. The caller supplies the
+// author of a change.
 package history
 
 import (
@@ -23,36 +23,36 @@ import (
 	"github.com/skep-dev/skep/core/store"
 )
 
-// Kept is how many revisions of a service are remembered.
+// Kept is the number of revisions retained for each service.
 const Kept = 10
 
-// ServiceLabel is on the resource of a revision, and names the service; StackLabel on that of a stack.
+// ServiceLabel names the service on a revision's resource. StackLabel names the stack on a stack's resource.
 const (
 	ServiceLabel = "service"
 	StackLabel   = "stack"
 )
 
-// Revision is how a service was from one change to the next.
+// Revision is one version of a service's spec.
 type Revision struct {
 	Number uint64
-	Spec   *api.ServiceSpec // without credentials of registries
+	Spec   *api.ServiceSpec // without registry credentials
 	At     *timestamppb.Timestamp
-	Who    string // "" if that is not known
+	Who    string // the author; "" if unknown
 	// Incomplete is set if the revision was replaced or rolled back before its update had succeeded.
 	Incomplete bool
 
 	stack   uint64 // the revision of its stack that it belongs to
-	removed bool   // the service ended with it
+	removed bool   // this revision records the service's removal
 }
 
-// place returns the resource that has a revision: each takes the place of the one that is Kept older.
+// place returns the resource for a revision number, and its name. The resources form a ring buffer of size Kept.
 func place(s *store.Snapshot, serviceID string, number uint64) (r *api.Resource, name string) {
 	name = model.RevisionKind + "/" + serviceID + "/" + strconv.FormatUint(number%Kept, 10)
 	r, _ = s.Get(model.Resources, s.IDByName(model.Resources, name)).(*api.Resource)
 	return r, name
 }
 
-// Of returns the revisions of a service that the swarm remembers, the newest first.
+// Of returns the retained revisions of a service, newest first.
 func Of(s *store.Snapshot, serviceID string) []Revision {
 	var list []Revision
 	for i := range uint64(Kept) {
@@ -65,7 +65,8 @@ func Of(s *store.Snapshot, serviceID string) []Revision {
 	return list
 }
 
-// All returns the revisions of all services in no order, also of removed services that a stack can return to.
+// All yields the revisions of all services in no particular order, including removed services that a stack rollback
+// can restore.
 func All(s *store.Snapshot) iter.Seq[Revision] {
 	return func(yield func(Revision) bool) {
 		for r := range s.Below(model.RevisionKind) {
@@ -87,19 +88,19 @@ func decode(r *api.Resource) (Revision, bool) {
 	}, true
 }
 
-// Current returns which of its revisions a service has, -1 if it has none of them. It need not be the newest:
-// leaders before 0.6.0 did not record automatic rollbacks.
+// Current returns the index of the revision that matches a service's spec, or -1. It need not be the newest: leaders
+// before 0.6.0 did not record automatic rollbacks.
 func Current(service *api.Service, list []Revision) int {
 	return slices.IndexFunc(list, func(r Revision) bool { return Same(r.Spec, service.GetSpec()) })
 }
 
-// Changes says what differs between two specifications of a service, with the networks' names.
+// Changes returns the differences between two specs of a service, with network IDs resolved to names.
 func Changes(s *store.Snapshot, from, to *api.ServiceSpec) []model.SpecChange {
 	name := func(id string) string { return cmp.Or(s.Network(id).GetSpec().GetAnnotations().GetName(), id) }
 	return model.SpecChanges(model.Normal(from), model.Normal(to), name)
 }
 
-// Record notes what a transaction did to services, and who asked for it.
+// Record adds revisions, with who as their author, for a transaction's changes to services.
 func Record(tx *store.Tx, who string) error {
 	for _, e := range slices.Clone(tx.Events()) {
 		before, _ := e.Old.(*api.Service)
@@ -137,8 +138,7 @@ func RecordRollbacks(tx *store.Tx) error {
 	return nil
 }
 
-// add remembers a change of a service. The first one that is remembered brings with it how the service was
-// before.
+// add records a change to a service. If the service has no history yet, it also records the spec before the change.
 func add(tx *store.Tx, before, after *api.Service, who string) error {
 	var newest uint64
 	if known := Of(tx.Snapshot(), after.GetId()); len(known) > 0 {
@@ -206,7 +206,7 @@ func put(tx *store.Tx, service *api.Service, r Revision) error {
 	return tx.Create(&api.Resource{Id: id, Annotations: a, Kind: model.RevisionKind, Payload: payload})
 }
 
-// ids is what the id of a thing with a unique name is made of.
+// ids returns a deterministic source for the ID of an object with a unique name.
 func ids(name string) *bytes.Reader {
 	sum := sha256.Sum256([]byte(name))
 	return bytes.NewReader(sum[:])
@@ -223,7 +223,7 @@ func forget(tx *store.Tx, serviceID string) error {
 	return nil
 }
 
-// bare returns a specification without the credentials for its image.
+// bare returns a spec without its registry credentials.
 func bare(spec *api.ServiceSpec) *api.ServiceSpec {
 	if spec.GetTask().GetContainer().GetPullOptions() == nil {
 		return spec

@@ -11,7 +11,7 @@ import (
 	"github.com/skep-dev/skep/core/store"
 )
 
-// Same reports whether two specs ask for the same, apart from registry credentials.
+// Same reports whether two specs are equivalent, ignoring registry credentials.
 func Same(a, b *api.ServiceSpec) bool {
 	return proto.Equal(model.Normal(bare(a)), model.Normal(bare(b)))
 }

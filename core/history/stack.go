@@ -18,24 +18,24 @@ import (
 )
 
 const (
-	// together is how far apart changes of a stack's services can be that are one change of the stack: tools
-	// deploy one service after another, and may wait for each.
+	// together is the maximum gap between service changes that are grouped into one stack revision. Tools deploy
+	// services one after another, and may wait for each.
 	together = 2 * time.Minute
-	// keptRemoved is how many removed services of a stack are remembered.
+	// keptRemoved is the number of removed services whose history is retained for each stack.
 	keptRemoved = 10
 )
 
-// StackRevision is which services a stack had from one change to the next.
+// StackRevision is one version of a stack: the specs of its services.
 type StackRevision struct {
 	Number uint64
 	At     *timestamppb.Timestamp // of the last change that belongs to it
 	Who    string
-	Specs  []*api.ServiceSpec // by name, without credentials of registries
+	Specs  []*api.ServiceSpec // sorted by name, without registry credentials
 	// Incomplete is set if one of Specs never ran.
 	Incomplete bool
 }
 
-// OfStack returns the revisions of a stack of which the swarm remembers all services, the newest first.
+// OfStack returns the revisions of a stack for which the specs of all services are still retained, newest first.
 func OfStack(s *store.Snapshot, stack string) []StackRevision {
 	_, record := stackRecord(s, stack)
 	var members [][]Revision
@@ -59,7 +59,7 @@ func OfStack(s *store.Snapshot, stack string) []StackRevision {
 			at := slices.IndexFunc(list, func(one Revision) bool { return one.stack <= r.Number })
 			switch {
 			case at < 0:
-				whole = whole && list[len(list)-1].Number == 1 // it came later; else nobody knows what it was
+				whole = whole && list[len(list)-1].Number == 1 // added later; otherwise its spec is lost
 			case !list[at].removed:
 				r.Specs = append(r.Specs, list[at].Spec)
 				r.Incomplete = r.Incomplete || list[at].Incomplete
@@ -76,7 +76,7 @@ func OfStack(s *store.Snapshot, stack string) []StackRevision {
 	return out
 }
 
-// CurrentOfStack returns which of its revisions a stack has, -1 if none of them.
+// CurrentOfStack returns the index of the revision that matches a stack's current services, or -1.
 func CurrentOfStack(s *store.Snapshot, stack string, list []StackRevision) int {
 	now := map[string]*api.ServiceSpec{}
 	for service := range s.Services() {
@@ -93,7 +93,7 @@ func CurrentOfStack(s *store.Snapshot, stack string, list []StackRevision) int {
 
 func stackOf(spec *api.ServiceSpec) string { return stackname.FromLabel(spec.GetAnnotations()) }
 
-// stackRecord returns what is remembered of a stack as a whole, and the resource that has it; nil if nothing is.
+// stackRecord returns a stack's history resource and its decoded record. Each is nil if there is none.
 func stackRecord(s *store.Snapshot, stack string) (*api.Resource, *skepv1.StackHistory) {
 	r, _ := s.Get(model.Resources, s.IDByName(model.Resources, model.StackKind+"/"+stack)).(*api.Resource)
 	record := new(skepv1.StackHistory)
@@ -103,8 +103,8 @@ func stackRecord(s *store.Snapshot, stack string) (*api.Resource, *skepv1.StackH
 	return r, record
 }
 
-// enter notes that a service of a stack changes, and returns the stack's revision to which that belongs: the newest one,
-// if the same person has just begun it and it has not changed this service yet.
+// enter records a change to a service of a stack, and returns the stack revision that it belongs to. The change joins
+// the newest revision if that is recent, has the same author, and has not changed this service yet.
 func enter(tx *store.Tx, service *api.Service, who string, removed bool) (uint64, error) {
 	stack := stackOf(service.GetSpec())
 	if stack == "" {
@@ -127,7 +127,7 @@ func enter(tx *store.Tx, service *api.Service, who string, removed bool) (uint64
 	return record.GetNewest(), keepStack(tx, stack, resource, record)
 }
 
-// move forgets that a service was in a stack: it has the label of another one.
+// move removes a service from the history of its previous stack after its stack label has changed.
 func move(tx *store.Tx, before *api.Service) error {
 	stack := stackOf(before.GetSpec())
 	resource, record := stackRecord(tx.Snapshot(), stack)
@@ -141,7 +141,7 @@ func move(tx *store.Tx, before *api.Service) error {
 	return clean(tx, stack)
 }
 
-// leave notes that a service was removed. It is forgotten with its stack, at once if it had none.
+// leave records a service's removal. Its history is deleted with that of its stack, or immediately if it has no stack.
 func leave(tx *store.Tx, service *api.Service, who string) error {
 	stack := stackOf(service.GetSpec())
 	if stack == "" {
@@ -152,7 +152,7 @@ func leave(tx *store.Tx, service *api.Service, who string) error {
 		return err
 	}
 	known := Of(tx.Snapshot(), service.GetId())
-	if len(known) == 0 { // it was made before the swarm remembered
+	if len(known) == 0 { // the service predates revision history
 		before := Revision{Number: 1, Spec: service.GetSpec(), At: service.GetMeta().GetUpdatedAt()}
 		if err := put(tx, service, before); err != nil {
 			return err
@@ -166,7 +166,7 @@ func leave(tx *store.Tx, service *api.Service, who string) error {
 	return clean(tx, stack)
 }
 
-// clean forgets a stack without services, and the first removed ones of a stack that had many.
+// clean deletes the history of a stack without services, and that of the oldest removed services beyond keptRemoved.
 func clean(tx *store.Tx, stack string) error {
 	resource, record := stackRecord(tx.Snapshot(), stack)
 	removed := slices.DeleteFunc(slices.Clone(record.GetMembers()), func(m *skepv1.StackMember) bool { return !m.GetRemoved() })
