@@ -5,9 +5,9 @@ import (
 	"github.com/skep-dev/skep/core/model"
 )
 
-// CheckContainer returns what breaks the rules of a container that somebody starts on a node, described as a service.
-// AsRoot is whether its image starts as root, as far as is known. Consents are not needed for it: only admins start
-// such containers, and they give them.
+// CheckContainer returns the rule violations of a standalone container, described as a service spec. asRoot reports
+// whether its image is known to start as root. Consents are not required: only administrators start such containers,
+// and they are the ones who grant consents.
 func (s Set) CheckContainer(spec *api.ServiceSpec, asRoot bool) []Finding {
 	s.Allowed, s.containers = model.Consents(), true
 	found := s.Check(nil, spec)

@@ -12,12 +12,12 @@ import (
 	"github.com/skep-dev/skep/core/model"
 )
 
-// stackImage is the label by which services of stacks say which image the file names. Clients add a digest to
-// that name by themselves.
+// stackImage is the label that holds the image of a stack's service as written in the Compose file. Clients add a
+// digest to the image in the spec automatically.
 const stackImage = "com.docker.stack.image"
 
-// named returns the images of a service, mounted ones too, each with its tag, which is "latest" if it names neither tag
-// nor digest. Those that cannot be read are left out: others refuse them.
+// named returns a service's images, including mounted ones, with the tag "latest" added where there is neither a tag
+// nor a digest. Invalid references are skipped; they are rejected elsewhere.
 func named(spec *api.ServiceSpec) []reference.Named {
 	var out []reference.Named
 	for _, image := range model.ImagesOf(spec.GetTask().GetContainer()) {
@@ -28,7 +28,7 @@ func named(spec *api.ServiceSpec) []reference.Named {
 	return out
 }
 
-// shown is an image as people wrote it: without the digest that a client added to its tag.
+// shown formats an image as the user wrote it: without the digest that a client added to its tag.
 func shown(n reference.Named) string {
 	if t, ok := n.(reference.Tagged); ok {
 		return reference.FamiliarName(n) + ":" + t.Tag()
@@ -36,7 +36,7 @@ func shown(n reference.Named) string {
 	return reference.FamiliarString(n)
 }
 
-// dockerHub are other names of Docker's own registry.
+// dockerHub lists the aliases of docker.io.
 const dockerHub = " index.docker.io registry-1.docker.io registry.hub.docker.com hub.docker.com "
 
 func readRegistry(v string) (string, error) {
@@ -87,7 +87,7 @@ func floatingTags(_ Set, spec *api.ServiceSpec, values []string) []Finding {
 		}
 		if d, pinned := n.(reference.Digested); pinned {
 			_, written, _ := strings.Cut(spec.GetAnnotations().GetLabels()[stackImage], "@")
-			if written == d.Digest().String() { // by the compose file, not by a client
+			if written == d.Digest().String() { // pinned by the Compose file, not by a client
 				continue
 			}
 		}

@@ -11,13 +11,13 @@ import (
 	"github.com/skep-dev/skep/core/model"
 )
 
-// serviceFields lists every field of a service's specification, by the message it is in. Whoever
-// adds a field decides here whether a service may use it to reach the machines that it runs on:
+// serviceFields lists every field of a service spec, by message. When you add a field, record here whether a service
+// can use it to gain access to the host:
 //
-//   - A field with a ? may, depending on its value: HostAccess looks at it and at all below it.
-//   - An operator may give any value to the others. Fields that are messages have a line of their own.
+//   - A field marked ? can, depending on its value. HostAccess inspects it and everything nested in it.
+//   - An operator may set the other fields to any value. Message-typed fields have a line of their own.
 //
-// A field that is missing here is for admins alone, and TestServiceFields names it.
+// A field that is missing here is restricted to administrators, and TestServiceFields reports it.
 const serviceFields = `
 	ServiceSpec: annotations task replicated global replicated_job global_job update rollback networks endpoint
 	Annotations: name labels indices
@@ -58,8 +58,8 @@ const serviceFields = `
 	Mount.TmpfsOptions: size_bytes mode options
 `
 
-// fieldDecisions are those of serviceFields, by the full name of the field. The value says whether
-// HostAccess looks at the field.
+// fieldDecisions is the parsed form of serviceFields, keyed by full field name. The value reports whether HostAccess
+// inspects the field.
 type fieldDecisions map[protoreflect.FullName]bool
 
 func newFieldDecisions() fieldDecisions {
@@ -75,7 +75,7 @@ func newFieldDecisions() fieldDecisions {
 	return decisions
 }
 
-// undecided returns the fields that are set in m, and in the messages in it, without a decision.
+// undecided returns the fields that are set in m or its nested messages and are missing from serviceFields.
 func (d fieldDecisions) undecided(m protoreflect.Message) []string {
 	var fields []string
 	m.Range(func(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {
@@ -97,14 +97,14 @@ func (d fieldDecisions) undecided(m protoreflect.Message) []string {
 	return fields
 }
 
-// hasFields reports whether the fields below f need decisions of their own: it is a message, and no
-// common one such as a duration.
+// hasFields reports whether the fields nested in f need entries of their own: f is a message, and not a well-known
+// type such as a duration.
 func hasFields(f protoreflect.FieldDescriptor) bool {
 	return f.Message() != nil && !f.IsMap() && f.Message().ParentFile().Package() == f.ParentFile().Package()
 }
 
-// HostAccess lists what gives the tasks of a service access to the machines that they run on;
-// nothing for most services. shared is the id of the network "host".
+// HostAccess lists the settings that give a service's tasks access to their hosts. It is empty for most services.
+// shared is the ID of the "host" network.
 func HostAccess(spec *api.ServiceSpec, shared string) []string {
 	var by []string
 	c := spec.GetTask().GetContainer()
@@ -142,11 +142,11 @@ func HostAccess(spec *api.ServiceSpec, shared string) []string {
 	return by
 }
 
-// reachingLabels returns the labels by which a service asks for more than Docker's fields give it.
+// reachingLabels describes the option labels that give a service access to its hosts.
 func reachingLabels(spec *api.ServiceSpec) []string {
 	labels := spec.GetAnnotations().GetLabels()
 	o, err := model.ReadOptions(labels)
-	if err != nil { // the managers refuse it
+	if err != nil { // managers reject such a spec
 		return []string{"a label that cannot be read"}
 	}
 	var by []string
@@ -156,7 +156,7 @@ func reachingLabels(spec *api.ServiceSpec) []string {
 	return by
 }
 
-// restrictions returns those of the privileges that only take something from a container.
+// restrictions returns the subset of privilege settings that only restrict a container.
 func restrictions(p *api.Privileges) *api.Privileges {
 	if p == nil {
 		return nil
@@ -164,9 +164,9 @@ func restrictions(p *api.Privileges) *api.Privileges {
 	return &api.Privileges{NoNewPrivileges: p.GetNoNewPrivileges()}
 }
 
-// NeedsAdmin returns what of a service only an admin may give it: "" if an operator may write it. Of a service that an
-// admin made so, an operator may change the number of tasks and have them made anew. Old is nil for a new service, and
-// shared as for HostAccess.
+// NeedsAdmin returns a setting of a service that requires the admin role, or "" if an operator may write the service.
+// An operator may still scale such a service and force its tasks to be recreated. old is nil for a new service, and
+// shared is as for HostAccess.
 func NeedsAdmin(old, spec *api.ServiceSpec, shared string) string {
 	if old != nil && onlyScaled(old, spec) {
 		return ""
@@ -181,8 +181,8 @@ func NeedsAdmin(old, spec *api.ServiceSpec, shared string) string {
 	return by[0]
 }
 
-// onlyScaled reports whether two specs differ at most in the number of tasks, in what forces new ones, in credentials
-// for the same image, and in the values of secrets: a rotation gives the name of a secret to another one.
+// onlyScaled reports whether two specs differ at most in the replica count, the force-update counter, registry
+// credentials for the same image, and secret IDs. A rotation moves a secret's name to a new ID.
 func onlyScaled(old, spec *api.ServiceSpec) bool {
 	old, spec = model.Clone(old), model.Clone(spec)
 	for _, s := range []*api.ServiceSpec{old, spec} {

@@ -1,9 +1,9 @@
-// Package policy decides which services a swarm admits. It has the ready-made rules: what each refuses,
-// what people can write instead, and what nodes have to check themselves. An administrator says which of
-// them are set, how, and for which stacks; the consents to what Docker's services cannot have are rules too.
+// Package policy implements admission control for services. It defines the built-in rules: what each rejects, what
+// users can write instead, and what nodes must check themselves. An administrator chooses which rules are enabled, in
+// which mode, and for which stacks. Consents to privileges that Docker's services cannot have are rules too.
 //
-// It is a pure function of a service's specification and the swarm's settings, and keeps no state. Others
-// store the settings, call it inside writes, and tell people what it found.
+// Its checks are pure functions of a service spec and the swarm's settings, and it keeps no state. Callers store the
+// settings, run the checks inside writes, and report the findings to users.
 package policy
 
 import (
@@ -32,23 +32,23 @@ const (
 
 // Set says which rules apply, and how. The zero value is that of a new swarm.
 type Set struct {
-	// Admission are the rules that somebody set; nil for none.
+	// Admission holds the configured rules; nil if there are none.
 	Admission *skepv1.AdmissionRules
-	// Allowed are the consents that hold for the whole swarm: their rules are off.
+	// Allowed are the consents granted for the whole swarm. Their rules are off.
 	Allowed []model.Consent
-	// HostNetwork is the id of the network that services share with their node; "" if there is none.
+	// HostNetwork is the ID of the "host" network, or "" if there is none.
 	HostNetwork string
 
-	// containers is set for what is no service.
+	// containers is set when checking a standalone container rather than a service.
 	containers bool
 }
 
-// Of returns what applies in a swarm.
+// Of returns the rules that apply in a swarm.
 func Of(s *store.Snapshot) Set {
 	return Set{Admission: s.Admission(), Allowed: s.Consents(), HostNetwork: s.Whole().IDByName(model.Networks, hostNetwork)}
 }
 
-// FromInfo returns the rules that a list of them tells.
+// FromInfo reconstructs a Set from an API listing of the rules.
 func FromInfo(list []*skepv1.PolicyInfo) Set {
 	s := Set{Admission: new(skepv1.AdmissionRules)}
 	for _, p := range list {
@@ -63,12 +63,12 @@ func FromInfo(list []*skepv1.PolicyInfo) Set {
 	return s
 }
 
-// Equal reports whether two sets decide alike.
+// Equal reports whether two sets have the same settings.
 func (s Set) Equal(o Set) bool {
 	return s.HostNetwork == o.HostNetwork && slices.Equal(s.Allowed, o.Allowed) && proto.Equal(s.Admission, o.Admission)
 }
 
-// Setting returns how somebody set a rule, nil if nobody did.
+// Setting returns a rule's configuration, or nil if it has not been set.
 func (s Set) Setting(rule string) *skepv1.RuleSetting {
 	for _, r := range s.Admission.GetRules() {
 		if r.GetRule() == rule {
@@ -87,7 +87,7 @@ func (s Set) Mode(r Rule, service string) Mode {
 	return s.Applies(r)
 }
 
-// Applies returns how a rule applies where it does.
+// Applies returns a rule's mode for the services that it covers.
 func (s Set) Applies(r Rule) Mode {
 	set := s.Setting(r.Name)
 	switch {
@@ -107,7 +107,7 @@ func covers(names []string, service string) bool {
 	})
 }
 
-// Consents returns the consents that a service has, by its name.
+// Consents returns the consents granted to the service with a name.
 func (s Set) Consents(service string) []model.Consent {
 	var given []model.Consent
 	for _, c := range model.Consents() {
@@ -118,26 +118,26 @@ func (s Set) Consents(service string) []model.Consent {
 	return given
 }
 
-// Finding is something of a service that breaks a rule.
+// Finding is one violation of a rule.
 type Finding struct {
 	Rule string
 	// What breaks the rule: "image nginx:latest".
 	What string
 	// Instead says what to do about it: "write a tag like nginx:1.29".
 	Instead string
-	// Refused is whether the swarm refuses the service for it; else people get a warning.
+	// Refused reports whether the violation rejects the service. Otherwise it is a warning.
 	Refused bool
 
-	// Two findings of a rule with one key are about the same. It gets worse if the amount grows.
+	// Findings of a rule with the same key describe the same violation. A greater amount is a worse violation.
 	key    string
 	amount int64
-	// consent is the one that is missing, for rules about these.
+	// consent is the missing consent, for consent rules.
 	consent model.Consent
-	// container is set if it is about a container that is no task.
+	// container is set if the finding is about a standalone container.
 	container bool
 }
 
-// Text is what people read about a finding of a service, or of a container that is no task.
+// Text returns the user-facing message for a finding about a service or a standalone container.
 func (f Finding) Text(service string) string {
 	if f.container {
 		return "container" + strings.TrimPrefix(f.text(service), "service")
@@ -156,9 +156,9 @@ func (f Finding) text(service string) string {
 	}
 }
 
-// Check returns what of a service breaks the rules that apply to it. Old is the service before an update, nil
-// for a new one. What it had already is no reason to refuse the update: then a service could be neither
-// mended step by step nor scaled down.
+// Check returns a service's violations of the rules that apply to it. old is the spec before an update, or nil for a
+// new service. Existing violations do not reject an update; otherwise the service could be neither fixed step by step
+// nor scaled down.
 func (s Set) Check(old, spec *api.ServiceSpec) []Finding {
 	var out []Finding
 	name := spec.GetAnnotations().GetName()
@@ -185,12 +185,12 @@ func (s Set) Check(old, spec *api.ServiceSpec) []Finding {
 	return out
 }
 
-// sameTasks reports whether an update leaves a service's tasks as they are. Others would need a consent anew.
+// sameTasks reports whether an update leaves a service's tasks unchanged. New tasks would need consent again.
 func sameTasks(old, spec *api.ServiceSpec) bool {
 	return model.SameOptions(old.GetAnnotations().GetLabels(), spec.GetAnnotations().GetLabels()) && proto.Equal(old.GetTask(), spec.GetTask())
 }
 
-// Values returns what a rule allows or asks for.
+// Values returns a rule's configured values, or its defaults.
 func (s Set) Values(r Rule) []string {
 	if values := s.Setting(r.Name).GetValues(); len(values) > 0 {
 		return values
@@ -198,7 +198,7 @@ func (s Set) Values(r Rule) []string {
 	return r.Default
 }
 
-// Refusal returns the error for a service that the rules refuse, nil if they do not.
+// Refusal returns the error for a service that the findings reject, or nil if they do not.
 func Refusal(service string, found []Finding) error {
 	var texts []string
 	for _, f := range found {
@@ -212,7 +212,7 @@ func Refusal(service string, found []Finding) error {
 	return model.Errorf(model.Denied, "%s", strings.Join(texts, "\n"))
 }
 
-// Warnings returns what people should know of a service that the rules admit.
+// Warnings returns the messages of the findings that do not reject the service.
 func Warnings(service string, found []Finding) []string {
 	var texts []string
 	for _, f := range found {

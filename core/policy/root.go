@@ -10,10 +10,10 @@ import (
 	"github.com/skep-dev/skep/core/model"
 )
 
-// The managers do not know as whom a container starts if the service leaves that to its image. So the rule
-// no-root travels with the task, and its node checks it when it has the image.
+// Managers do not know a container's user if the service leaves that to the image. The no-root rule is therefore
+// recorded on the task, and the node checks it once it has the image.
 
-// StartsAs tells whether a user is root. It is known if the user is a number, or called root.
+// StartsAs reports whether a user is root. The answer is known only if the user is numeric or named root.
 func StartsAs(user string) (root, known bool) {
 	name, _, _ := strings.Cut(user, ":")
 	if name == "root" {
@@ -31,7 +31,7 @@ func explicitRoot(_ Set, spec *api.ServiceSpec, _ []string) []Finding {
 	}
 	o, err := model.ReadOptions(spec.GetAnnotations().GetLabels())
 	if err != nil {
-		return out // such a service is refused for its label
+		return out // the invalid label is rejected elsewhere
 	}
 	for _, h := range slices.Concat(o.PostStart, o.PreStop) {
 		if root, _ := StartsAs(h.User); root {
@@ -41,12 +41,12 @@ func explicitRoot(_ Set, spec *api.ServiceSpec, _ []string) []Finding {
 	return out
 }
 
-// ImageRoot is what is wrong with a container that starts as root since its image says so.
+// ImageRoot returns the finding for a container whose image starts it as root.
 func ImageRoot(image string) Finding {
 	return Finding{Rule: NoRoot, What: "the user root of image " + image, Instead: "set user in the compose file (docker service create --user), or build the image with a USER"}
 }
 
-// OnNode returns how the node of a task has to check that its container does not start as root.
+// OnNode returns the mode in which a task's node must check that its container does not start as root.
 func (s Set) OnNode(t *api.Task) Mode {
 	c := t.GetSpec().GetContainer()
 	if c == nil || s.Setting(NoRoot) == nil {
@@ -65,15 +65,15 @@ func (s Set) OnNode(t *api.Task) Mode {
 	return mode
 }
 
-// Spare notes in a new setting of the rule no-root what services run already. Their tasks may have to start
-// anew on another node, and a rule ends nothing that runs.
+// Spare exempts existing services in a new setting of the no-root rule. Their tasks may have to be recreated on another
+// node, and a new rule must not take down a running service.
 func (s Set) Spare(set *skepv1.RuleSetting, services func(yield func(*api.Service) bool)) {
 	r, err := ByName(set.GetRule())
 	if err != nil || !r.OnNodes || set.GetWarn() {
 		return
 	}
 	for service := range services {
-		if s.Mode(r, service.GetSpec().GetAnnotations().GetName()) == Enforce { // the rule has decided already
+		if s.Mode(r, service.GetSpec().GetAnnotations().GetName()) == Enforce { // already enforced: keep only its exemptions
 			for _, i := range s.Setting(set.GetRule()).GetSpared() {
 				if i.GetServiceId() == service.GetId() {
 					set.Spared = append(set.Spared, i)

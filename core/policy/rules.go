@@ -12,25 +12,24 @@ import (
 	"github.com/skep-dev/skep/core/model"
 )
 
-// Rule is one of the ready-made rules.
+// Rule is a built-in admission rule.
 type Rule struct {
 	Name string
-	// Meaning is what the rule refuses.
+	// Meaning describes what the rule rejects.
 	Meaning string
-	// Values is how help texts call what the rule takes; "" if it takes nothing. ValuesMean says what
-	// they do.
+	// Values is the placeholder for the rule's arguments in help text, or "" if it takes none. ValuesMean describes
+	// them.
 	Values, ValuesMean string
 	// Default are the values of a rule that was set without any. A rule that takes some and has no default
 	// can be set without values only if Bare is set.
 	Default []string
 	Bare    bool
-	// Consent is the one that a rule about consents is for. Such a rule applies unless somebody takes it
-	// back.
+	// Consent is the consent that a consent rule guards. Such a rule applies until an administrator grants it.
 	Consent model.Consent
 	// OnNodes is whether nodes check the rule as well, when they have the image.
 	OnNodes bool
 
-	// read brings a value into the form in which it is stored; nil takes none.
+	// read validates and normalizes a value. It is nil if the rule takes no values.
 	read func(value string) (string, error)
 	find func(s Set, spec *api.ServiceSpec, values []string) []Finding
 }
@@ -94,7 +93,7 @@ func ByName(name string) (Rule, error) {
 	return Rules()[i], nil
 }
 
-// ForConsent returns the rule about a consent.
+// ForConsent returns the rule that guards a consent.
 func ForConsent(c model.Consent) (Rule, bool) {
 	i := slices.IndexFunc(Rules(), func(r Rule) bool { return r.Consent == c && c != "" })
 	if i < 0 {
@@ -103,7 +102,7 @@ func ForConsent(c model.Consent) (Rule, bool) {
 	return Rules()[i], true
 }
 
-// Read checks a setting that somebody wrote, and brings it into the form in which it is stored.
+// Read validates a user-supplied rule setting and normalizes it for storage.
 func Read(given *skepv1.RuleSetting) (*skepv1.RuleSetting, error) {
 	r, err := ByName(given.GetRule())
 	if err != nil {
@@ -205,8 +204,8 @@ func bindMounts(_ Set, spec *api.ServiceSpec, values []string) []Finding {
 	return out
 }
 
-// nodeFolder returns which folder of its node a mount shows, and how to call it; what is "" for a mount that
-// shows none. Of some volumes nobody can tell the folder.
+// nodeFolder returns the host directory that a mount exposes, and a description of the mount. what is "" if the mount
+// exposes none. For some volumes the directory cannot be determined, and folder is "".
 func nodeFolder(m *api.Mount) (folder, what string) {
 	switch m.GetType() { //nolint:exhaustive // others show nothing of the node
 	case api.Mount_BIND:
@@ -257,7 +256,7 @@ func readPort(v string) (string, error) {
 	return strconv.FormatUint(n, 10), nil
 }
 
-// firstHighPort is the first port that programs of machines need no rights for.
+// firstHighPort is the first unprivileged port.
 const firstHighPort = 1024
 
 func lowPorts(_ Set, spec *api.ServiceSpec, values []string) []Finding {
@@ -307,13 +306,13 @@ func manyReplicas(_ Set, spec *api.ServiceSpec, values []string) []Finding {
 
 func consentRuleName(c model.Consent) string { return "no-" + string(c) }
 
-// consentRule is the rule about a power that Docker's services cannot have.
+// consentRule returns the rule for a privilege that Docker's services cannot have.
 func consentRule(c model.Consent, meaning string) Rule {
 	return Rule{Name: consentRuleName(c), Meaning: meaning, Consent: c, find: func(_ Set, spec *api.ServiceSpec, _ []string) []Finding {
 		labels := spec.GetAnnotations().GetLabels()
 		o, err := model.ReadOptions(labels)
 		if err != nil {
-			return nil // such a service is refused for its label
+			return nil // the invalid label is rejected elsewhere
 		}
 		var out []Finding
 		for _, p := range o.Powers() {
