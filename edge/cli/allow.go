@@ -16,7 +16,7 @@ const consentsPath = "/skep/v1/consents"
 func (a *app) allowCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "allow [CONSENT...]",
-		Short: "Allow services what Docker's swarm cannot give them",
+		Short: "Allow privileged mode, devices or host namespaces for services",
 		Long: `Allow services of this swarm what Docker's swarm cannot give them. Nothing of it is allowed in a new
 swarm, since whoever may create such a service can take over the nodes that it runs on:
 
@@ -45,7 +45,7 @@ allowed, and the services that ask for it.`,
 func (a *app) disallowCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "disallow CONSENT...",
-		Short: "Withdraw what skep allow gave",
+		Short: "Revoke privileges granted with skep allow",
 		Long: `Withdraw what skep allow gave. Tasks that run go on as they are. New tasks that need the consent wait,
 and docker service ps says why: to stop the others as well, remove or change their services.`,
 		Example:           `  skep disallow devices`,

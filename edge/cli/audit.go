@@ -20,7 +20,7 @@ import (
 func (a *app) auditCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "audit",
-		Short: "Show who changed what through a daemon, and check that record",
+		Short: "Show and verify the audit log",
 		Long: `Show who changed what through a daemon, and check that nobody altered that record. Every daemon
 writes an audit log of its own: the calls to its API that changed something, and those that it
 refused. skep audit ls --all shows those of all managers.`,
@@ -38,7 +38,7 @@ func (a *app) auditListCommand() *cobra.Command {
 	)
 	c := &cobra.Command{
 		Use:   "ls",
-		Short: "List the newest calls that changed something or were refused",
+		Short: "List recent changes and denied requests",
 		Long: `List the newest records of the audit log of the daemon that the command talks to, oldest first.
 Each says who called, from where, what for, and how it ended. Only admins may read it.
 

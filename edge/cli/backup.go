@@ -254,7 +254,7 @@ func (a *app) backupKeygen() *cobra.Command {
 	var out string
 	c := &cobra.Command{
 		Use:   "keygen [-o FILE]",
-		Short: "Make a key pair for backups and print the public key",
+		Short: "Generate a key pair for backups and print the public key",
 		Long: `Make a key pair for backups. The command writes the private key to FILE, in the format of age, and
 prints the public key, which skep backup create takes with -r. Without FILE, the private key goes to
 standard output.

@@ -13,7 +13,7 @@ func (a *app) checkCommand() *cobra.Command {
 	var dataRoot, format string
 	c := &cobra.Command{
 		Use:   "check",
-		Short: "Tell whether a node can run on this machine, and what to mend",
+		Short: "Check this host's prerequisites",
 		Long: `Look at this machine and tell what a node would find on it: the kernel, ports, firewalls, the clock,
 the disk, the OCI runtime and other engines. The command needs no daemon. It installs and changes
 nothing and asks no other machine, but the kernel may load modules.

@@ -17,7 +17,7 @@ const defaultsPath = "/skep/v1/defaults"
 func (a *app) defaultsCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "defaults",
-		Short: "Confine the containers of services more closely by default",
+		Short: "Manage default security options for services",
 		Long: `Say what the containers of services get that say nothing about it. A new swarm has no defaults, so
 services run as Docker runs them:
 
@@ -45,7 +45,7 @@ holds.`,
 func (a *app) defaultsLsCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:     "ls",
-		Short:   "List the defaults, and which services run without them",
+		Short:   "List the defaults and the services that are exempt",
 		Long:    `List the defaults, the services that get something by them, and how many of their tasks began before.`,
 		Example: `  skep defaults ls`,
 		Args:    args(0, 0),

@@ -27,7 +27,7 @@ func (a *app) devCommand() *cobra.Command {
 	o := &devOptions{}
 	c := &cobra.Command{
 		Use:   "dev",
-		Short: "Run a swarm of several nodes on this machine, to try things out and for tests",
+		Short: "Run a multi-node swarm on this host for development and tests",
 		Long: `Run a swarm of several nodes on this machine. It needs root.
 
 Every node is a full daemon in its own network namespace, with its own address, containerd and
@@ -277,7 +277,7 @@ func (a *app) onNode(o *devOptions, help cobra.Command, run func(ctx context.Con
 func (a *app) devExec(o *devOptions) *cobra.Command {
 	c := a.onNode(o, cobra.Command{
 		Use:   "exec NODE [--] CMD [ARG…]",
-		Short: "Run a command in the network of a node",
+		Short: "Run a command in the network namespace of a node",
 		Long: `Run a command in the network namespace of a node, with DOCKER_HOST set to the socket of the node. Flags
 after the name of the node belong to the command.`,
 		Example: `  skep dev exec m1 docker service ls
@@ -330,7 +330,7 @@ func (a *app) devStart(o *devOptions) *cobra.Command {
 	var daemonArgs []string
 	c := a.onNode(o, cobra.Command{
 		Use:     "start NODE",
-		Short:   "Start the daemon of a killed node again",
+		Short:   "Restart the daemon of a killed node",
 		Long:    `Start the daemon of a node that skep dev kill killed, with the same flags, address and data.`,
 		Example: `  skep dev start w1`,
 	}, func(ctx context.Context, s *devnet.Swarm, n devnet.Node) error {
@@ -366,7 +366,7 @@ one other node is cut.`,
 func (a *app) devHeal(o *devOptions) *cobra.Command {
 	return a.onNode(o, cobra.Command{
 		Use:     "heal NODE",
-		Short:   "Connect a node to the others again",
+		Short:   "Reconnect a node to the others",
 		Long:    `Connect a node to the others again: undo every skep dev cut of it.`,
 		Example: `  skep dev heal w2`,
 	}, func(_ context.Context, s *devnet.Swarm, n devnet.Node) error {

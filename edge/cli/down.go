@@ -27,7 +27,7 @@ func (a *app) downCommand() *cobra.Command {
 	var keep bool
 	c := &cobra.Command{
 		Use:   "down",
-		Short: "Stop the node on this machine and everything that it runs",
+		Short: "Stop the node on this host and all its containers",
 		Long: `Stop the node that skep up started, with its tasks and its containerd, and remove its mounts,
 bridge and firewall rules, its systemd unit and its docker context. The data stay: after the next
 skep up it is the same node of the same swarm, with its images, volumes and secrets.

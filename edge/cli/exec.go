@@ -24,7 +24,7 @@ func (a *app) execCommand() *cobra.Command {
 	var o client.ExecCreateOptions
 	c := &cobra.Command{
 		Use:   "exec SERVICE|TASK [COMMAND…]",
-		Short: "Run a command in a container of a service, on whichever node it is",
+		Short: "Run a command in a container of a service, on any node",
 		Long: `Run a command in the container of a running task. Of a service's tasks, skep takes one on the node that it
 talks to, if there is one, else that with the lowest number. SERVICE.2 is the task with the number 2, and
 the id or the name of a task that one.

@@ -20,7 +20,7 @@ import (
 func (a *app) explainCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "explain SERVICE|TASK [SERVICE[:PORT]|ADDRESS]",
-		Short: "Explain why the tasks of a service run, or whom they reach",
+		Short: "Explain a service's task placement or connectivity",
 		Long: `Explain a service or one task: where each task runs, since when, and what its last error was. For a
 task that waits for a node, the command says which rule refuses which nodes, and why. If a program could
 not bear how closely its container is confined, the command finds that in its log.

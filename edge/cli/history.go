@@ -130,7 +130,7 @@ func (a *app) serviceRollbackCommand() *cobra.Command {
 	var timeout time.Duration
 	c := &cobra.Command{
 		Use:   "rollback SERVICE|STACK [REVISION]",
-		Short: "Return a service or stack to how it was",
+		Short: "Roll back a service or stack to an earlier revision",
 		Long: `Return a service to one of its revisions, which skep history lists, and wait until its tasks run. Without
 a revision, the service returns to the last one that ran before the current one. Image, settings and
 number of tasks return; rotated secrets keep their current value, unless the rotation itself failed. The

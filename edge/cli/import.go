@@ -32,7 +32,7 @@ func (a *app) importCommand() *cobra.Command {
 	var o importOptions
 	c := &cobra.Command{
 		Use:   "import [DOCKER]",
-		Short: "Take images, volumes, networks and services over from Docker Engine",
+		Short: "Migrate images, volumes, networks and services from Docker Engine",
 		Long: `Take over what a Docker Engine and its swarm have: networks, configs, labels of nodes, images, volumes
 with their data, and services. DOCKER is a docker context or an address (unix:///PATH, tcp://HOST:PORT,
 ssh://USER@HOST); without it, the command reads the Docker Engine of this machine. Everything goes to the

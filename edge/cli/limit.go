@@ -22,7 +22,7 @@ const limitsPath = "/skep/v1/limits"
 func (a *app) limitCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "limit",
-		Short: "Limit what the services of a stack may use",
+		Short: "Manage resource limits of stacks",
 		Long: `Limit what the services of a stack may use: processors, memory, tasks, published ports. A service
 belongs to the stack that its name begins with: shop_web to shop. The limits hold for everybody who
 creates or changes these services, admins too.`,
@@ -153,7 +153,7 @@ func readAmount(amount limits.Amount, text string) (n int64, err error) {
 func (a *app) limitLsCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "ls",
-		Short: "List the limits of stacks and what is used",
+		Short: "List the limits and usage of stacks",
 		Long: `List the limits of stacks, each as USED/LIMIT. Users with a scope see the limits of their own stacks.
 A ! marks stacks of which something runs that the limits would refuse; --json tells what.`,
 		Example: `  skep limit ls`,
@@ -201,7 +201,7 @@ func (a *app) printLimits(list ...*skepv1.LimitInfo) error {
 func (a *app) limitRmCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:     "rm STACK...",
-		Short:   "Lift all limits of stacks",
+		Short:   "Remove all limits from stacks",
 		Long:    `Lift all limits of stacks. To lift one limit, run skep limit set STACK with none as its value.`,
 		Example: `  skep limit rm shop`,
 		Args:    args(1, -1),

@@ -29,7 +29,7 @@ that a published port does not answer. To create and remove networks, use docker
 func (a *app) rotateKeysCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "rotate-keys",
-		Short: "Change the keys of all encrypted networks now",
+		Short: "Rotate the keys of all encrypted networks now",
 		Long: `Change the keys of all encrypted networks now. The leader does this by itself every 12 hours, and
 when a node is removed. Use the command if somebody may have learned the keys.
 

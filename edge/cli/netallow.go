@@ -15,7 +15,7 @@ func (a *app) netAllowCommand() *cobra.Command {
 	var off bool
 	c := &cobra.Command{
 		Use:   "allow",
-		Short: "Let containers and other nodes through the other firewalls of this node",
+		Short: "Allow container and swarm traffic through this host's firewalls",
 		Long: `Let packets of containers and of other nodes through the other firewalls of this node: those of
 Docker, ufw, firewalld, iptables and nftables. If one of them drops forwarded packets, containers
 reach nothing outside of their node and published ports do not answer. If it drops the swarm's

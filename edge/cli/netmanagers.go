@@ -18,7 +18,7 @@ import (
 func (a *app) netFindCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "find ADDRESS",
-		Short: "Tell this node the new address of a manager",
+		Short: "Give this node the new address of a manager",
 		Long: `Tell this node where one manager of its swarm is now. The node checks that manager's certificate, and
 learns the other addresses from it.
 
@@ -53,7 +53,7 @@ on the other managers, then on the workers.`,
 func (a *app) netDistanceCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "distance [ROUND-TRIP]",
-		Short: "Show or set how far apart the managers are",
+		Short: "Show or set the election timing for distant managers",
 		Long: `Show or set the round-trip time between managers that elections allow for, up to 500ms. The default, 0,
 suits up to 70ms. With more, managers may hold needless elections, and skep status says so.
 

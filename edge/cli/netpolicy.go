@@ -16,7 +16,7 @@ const policiesPath = "/skep/v1/networks/policies"
 func (a *app) netPolicyCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "policy",
-		Short: "Say who may reach which service, and where services may go",
+		Short: "Manage network policies and egress rules",
 		Long: `Say who may reach which service, and where services may go outside of the swarm. Without a command, list
 the networks and who is let in.
 
@@ -45,7 +45,7 @@ func (a *app) closeCommand() *cobra.Command {
 	var all, dry bool
 	c := &cobra.Command{
 		Use:   "close NETWORK...",
-		Short: "Close networks: only whom a service names reaches it",
+		Short: "Close networks, so that services accept traffic only from listed sources",
 		Long: `Close networks: only whom a service names with its label skep.reach reaches it there. Connections that
 nobody allows end. With --all, new networks are closed as well.
 
@@ -67,7 +67,7 @@ func (a *app) openCommand() *cobra.Command {
 	var all bool
 	c := &cobra.Command{
 		Use:   "open NETWORK...",
-		Short: "Open networks: all services in them reach each other",
+		Short: "Open networks, so that all their services can reach each other",
 		Long: `Open networks that are closed: all services in them reach all ports of each other. The labels of the
 services stay, and count again when the network is closed. With --all, new networks are open as well.`,
 		Example: `  skep net policy open shop_default`,
@@ -85,7 +85,7 @@ func (a *app) outwardCommand() *cobra.Command {
 	var dry bool
 	c := &cobra.Command{
 		Use:   "outward RULE...",
-		Short: "Limit where services may go outside of the swarm",
+		Short: "Set egress rules for services",
 		Long: `Limit where services may go outside of the swarm: to the Internet, to other machines, to the nodes
 themselves. The rule holds for all services, or for those of one stack, whatever their label skep.outward
 says. Services can only limit themselves further. The rule for all services also holds for containers

@@ -61,7 +61,7 @@ func (a *app) tokenCommand() *cobra.Command {
 	var rotate bool
 	c := &cobra.Command{
 		Use:   "token [worker|manager]",
-		Short: "Print the command that adds another machine to the swarm",
+		Short: "Print the command that joins another node to the swarm",
 		Long: `Print the command that adds another machine to the swarm, as a worker unless you ask for a
 manager. The join token in it admits any number of machines until it is rotated. For a token that
 expires, see skep token create.`,

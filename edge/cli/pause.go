@@ -25,7 +25,7 @@ that run are not touched. skep resume goes on, skep rollback goes back.`,
 func (a *app) resumeCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "resume SERVICE",
-		Short: "Go on with a paused update of a service",
+		Short: "Resume a paused update of a service",
 		Long: `Go on with an update or rollback that is paused, be it by skep pause or because tasks failed. Failures are
 counted anew from then on.`,
 		Example: `  skep resume shop_web`,

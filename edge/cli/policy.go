@@ -20,7 +20,7 @@ const rulesPath = "/skep/v1/policies"
 func (a *app) policyCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "policy",
-		Short: "Say which services may run: images, limits, mounts, ports, root",
+		Short: "Manage admission rules for images, limits, mounts, ports and root",
 		Long: `Set rules that services have to keep. A new swarm has none, but for those that skep allow takes back. The
 swarm then refuses new services that break a rule, and changes that break one, whoever asks and by whatever
 tool. With --warn it lets them pass and tells the person. What runs already is listed, and runs on.
@@ -74,7 +74,7 @@ func completeRules(*cobra.Command, []string, string) ([]string, cobra.ShellCompD
 func (a *app) policyLsCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "ls [RULE...]",
-		Short: "List the rules, how they are set, and the services that break them",
+		Short: "List the rules, their settings and the services that violate them",
 		Long: `List all rules: whether they are set, with which values and for which stacks, and which services break them.
 With the names of rules, the command says of each service what breaks them and what to write instead.`,
 		Example: `  skep policy ls

@@ -80,7 +80,7 @@ func (a *app) sayRules(dry bool, names ...string) func([]*skepv1.PolicyInfo) err
 func (a *app) policyRmCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "rm RULE...",
-		Short: "Take rules back",
+		Short: "Remove rules",
 		Long: `Take rules back, with their exceptions. For the rules about privileged containers, devices and the node's
 namespaces this is the same as skep allow: services may then take over the nodes that they run on.`,
 		Example:           `  skep policy rm no-floating-tags`,
@@ -95,7 +95,7 @@ namespaces this is the same as skep allow: services may then take over the nodes
 func (a *app) policyExportCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "export",
-		Short: "Print the rules that are set, as a file",
+		Short: "Export the configured rules as a file",
 		Long: `Print the rules that are set, one a line, as skep policy set takes them. Keep the file with your compose
 files: skep policy test tries these by it, and skep policy apply gives it to a swarm.`,
 		Example: `  skep policy export > rules.txt`,
@@ -117,7 +117,7 @@ func (a *app) policyApplyCommand() *cobra.Command {
 	var dry bool
 	c := &cobra.Command{
 		Use:   "apply FILE",
-		Short: "Set exactly the rules of a file",
+		Short: "Replace the rules with those of a file",
 		Long: `Set the rules of a file that skep policy export wrote, and take back all others. "-" reads standard input.
 What skep allow gave stays, unless the file has the rule against it.`,
 		Example: `  skep policy apply --dry-run rules.txt

@@ -34,7 +34,7 @@ func (a *app) policyTestCommand() *cobra.Command {
 	var t policyTest
 	c := &cobra.Command{
 		Use:   "test [FILE...]",
-		Short: "Try compose files by the rules, without a swarm",
+		Short: "Test compose files against the rules, without a swarm",
 		Long: `Say which services of compose files break which rules, and what to write instead. The files are read as
 skep deploy reads them; no swarm is needed, and nothing is deployed. The rules are those of --rules, those of
 --rule, or with --swarm those of the swarm. If a rule refuses a service, the command fails.

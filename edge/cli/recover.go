@@ -20,7 +20,7 @@ func (a *app) recoverCommand() *cobra.Command {
 	var keyFile string
 	c := &cobra.Command{
 		Use:   "recover [DIR]",
-		Short: "Explain the data directory of a node, and how to get the node working",
+		Short: "Inspect a node's data root and suggest how to recover the node",
 		Long: `Explain the data directory of a node, ` + DefaultDataRoot + ` unless DIR names another. It is for
 the case that a manager does not start, or that the swarm has lost its quorum.
 

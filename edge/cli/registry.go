@@ -22,7 +22,7 @@ const registriesPath = "/skep/v1/registries"
 func (a *app) registryCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "registry",
-		Short: "Keep credentials of private registries for the swarm's services",
+		Short: "Manage registry credentials for services",
 		Long: `Keep credentials of private registries in the swarm. Its services then pull from them without
 --with-registry-auth, whoever deploys them and from wherever. A node gets the credentials only with a
 task whose image needs them. To pull or push on this machine, use docker login.`,
@@ -41,7 +41,7 @@ func (a *app) registryLoginCommand() *cobra.Command {
 	)
 	c := &cobra.Command{
 		Use:   "login [REGISTRY]",
-		Short: "Keep a user name and a password for a registry",
+		Short: "Store credentials for a registry",
 		Long: `Ask for the password of a registry's user, and keep both in the swarm. REGISTRY is written as in the
 names of images; without it, Docker Hub is meant. The manager that answers tries the password first.
 What the swarm had for the registry is replaced, which restarts no task.
@@ -150,7 +150,7 @@ func (a *app) registryLogoutCommand() *cobra.Command {
 	var stack string
 	c := &cobra.Command{
 		Use:   "logout [REGISTRY]",
-		Short: "Forget the credentials for a registry",
+		Short: "Remove the credentials for a registry",
 		Long: `Forget the credentials that the swarm has for a registry, Docker Hub if none is named. Tasks run on. New
 ones cannot pull a private image from there unless their service has credentials of its own.`,
 		Example: `  skep registry logout registry.example`,

@@ -20,7 +20,7 @@ func (a *app) restartCommand() *cobra.Command {
 	var timeout time.Duration
 	c := &cobra.Command{
 		Use:   "restart",
-		Short: "Restart the daemon of the node on this machine, without its containers",
+		Short: "Restart this node's daemon while its containers keep running",
 		Long: `Restart the daemon of the node on this machine, with the flags that skep up gave it. Containers run
 on, and names are answered meanwhile. The packages do this after each upgrade.
 

@@ -75,7 +75,7 @@ func New(env Env) *cobra.Command {
 	a := &app{Env: env}
 	root := &cobra.Command{
 		Use:   "skep",
-		Short: "Turn Linux machines into a swarm that the docker command drives",
+		Short: "A container orchestrator for the docker client",
 		Long: `Skep turns Linux machines into a swarm that the docker command drives.
 
 Every command talks to one daemon. It takes the first of these that is set: --host, SKEP_HOST,
@@ -133,7 +133,7 @@ With --json a command prints JSON and nothing else. Errors go to standard error.
 		RunE:        func(c *cobra.Command, given []string) error { return a.WireGuard(c.Context(), given) },
 	})
 	root.AddCommand(&cobra.Command{
-		Use: compose.ReadAloneCommand + " NAME", Short: "Read a compose file for a page (the daemon starts it)", Hidden: true, Args: args(1, 1),
+		Use: compose.ReadAloneCommand + " NAME", Short: "Parse a compose file for the web UI (the daemon starts it)", Hidden: true, Args: args(1, 1),
 		RunE: func(c *cobra.Command, given []string) error { return compose.ReadAlone(c.Context(), given[0], a.Out) },
 	})
 	a.completeNames(root)

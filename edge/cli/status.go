@@ -62,7 +62,7 @@ func (q quorum) canLose() int { return max(0, q.Reachable-q.Needed) }
 func (a *app) statusCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "status",
-		Short: "Show the nodes, the services, and what is wrong",
+		Short: "Show nodes, services and problems",
 		Long: `Show the state of the whole swarm on one screen: this node, the managers and how many of them may
 fail, all nodes, and all services with their running and wanted tasks. At the end stands what is
 wrong and what to do about it.

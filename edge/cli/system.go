@@ -12,7 +12,7 @@ import (
 func (a *app) systemCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "system",
-		Short: "Connect others to the API",
+		Short: "Connect clients to the API",
 		Long:  `Connect others to the API of a daemon.`,
 		Example: `  # What the docker client runs on the server of an ssh:// host
   skep system dial-stdio`,

@@ -31,7 +31,7 @@ func (a *app) tokenCreateCommand() *cobra.Command {
 	)
 	c := &cobra.Command{
 		Use:   "create",
-		Short: "Make an expiring join token",
+		Short: "Create an expiring join token",
 		Long: `Make a join token that expires after a time and admits a limited number of nodes. The command
 shows the token once; the swarm stores only its digest. Machines join with it as with any other
 token: skep up --join TOKEN ADDR, or docker swarm join --token TOKEN ADDR.`,

@@ -42,7 +42,7 @@ func (a *app) topCommand() *cobra.Command {
 	var once, hour bool
 	c := &cobra.Command{
 		Use:   "top [SERVICE]",
-		Short: "Show how busy nodes and tasks are",
+		Short: "Show the resource usage of nodes and tasks",
 		Long: `Show what nodes and tasks use of processors, memory and network, beside what is reserved for them and
 what they may use at most. CPUS 0.5 means that half a processor is busy. All figures are means over ten
 seconds, memory is without files that the kernel can drop.

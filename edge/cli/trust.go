@@ -22,7 +22,7 @@ const trustPath = "/skep/v1/trust"
 func (a *app) trustCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "trust",
-		Short: "Run only images that somebody you trust has signed",
+		Short: "Manage image signature verification",
 		Long: `Run only images that somebody you trust has signed. A rule says for which images the swarm wants a
 signature, and by which keys. cosign makes keys and signatures; no Internet is needed.
 
@@ -48,7 +48,7 @@ func (a *app) trustAddCommand() *cobra.Command {
 	)
 	c := &cobra.Command{
 		Use:   "add IMAGES",
-		Short: "Want a signature for some images",
+		Short: "Require a signature for matching images",
 		Long: `Want a signature for some images. IMAGES is a repository, such as registry.example/shop/web, or the
 beginning of several with * at the end: 'registry.example/shop/*', or '*' for all images. Put it in
 quotation marks, or the shell may replace the *. If several rules name an image, the longest counts.
@@ -100,7 +100,7 @@ func (a *app) trustRmCommand() *cobra.Command {
 	)
 	c := &cobra.Command{
 		Use:   "rm IMAGES",
-		Short: "Remove a rule, or a key of it",
+		Short: "Remove a rule or one of its keys",
 		Long: `Remove the rule for some images, or with --key a key of it that you do not trust any more. Tasks that
 run go on. New tasks of services whose images only that key has signed wait, also those that take the
 place of others that have ended, and the command lists these services. Sign their images with another
@@ -211,7 +211,7 @@ func (a *app) printTrust(l *skepv1.ListTrustResponse) error {
 func (a *app) trustCheckCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "check IMAGE",
-		Short: "Tell whether an image may run, and by whose signature",
+		Short: "Check whether an image may run, and show who signed it",
 		Long: `Tell which rule is for an image, which signatures its registry has, and which key made the one that
 counts. The exit code is 1 if the swarm refuses the image.`,
 		Example: `  skep trust check registry.example/shop/web:1`,

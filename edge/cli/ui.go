@@ -22,7 +22,7 @@ func (a *app) uiCommand() *cobra.Command {
 	var noOpen bool
 	c := &cobra.Command{
 		Use:   "ui [CONTEXT…]",
-		Short: "Show the swarm in your browser",
+		Short: "Open the web UI",
 		Long: `Show the swarm in your browser: what is wrong, since when, what changed just before, all services and
 nodes with their tasks. The page follows the swarm while the command runs. Its buttons show what would
 happen, and do it once you agree.

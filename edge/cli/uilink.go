@@ -20,7 +20,7 @@ import (
 func (a *app) uiLinkCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "link",
-		Short: "Let others see the swarm in their browsers, by links",
+		Short: "Manage access links for the web UI",
 		Long: `Let others see the swarm in their browsers, each by a link with a role, stacks and an end. They need
 nothing but a browser. The daemons of the managers serve them at the address of --ui-addr.`,
 		Example: `  skep ui link add alice --role viewer --for 8h
@@ -40,7 +40,7 @@ func (a *app) uiLinkAddCommand() *cobra.Command {
 	)
 	c := &cobra.Command{
 		Use:   "add NAME",
-		Short: "Make a link by which somebody sees the swarm in a browser",
+		Short: "Create an access link for the web UI",
 		Long: `Make a link by which somebody sees the swarm in a browser. Roles:
 ` + rolesHelp + `
 
@@ -104,7 +104,7 @@ func hostAndPort(text string) (host string, port uint16, err error) {
 func (a *app) uiLinkLsCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "ls",
-		Short: "List the links for browsers",
+		Short: "List the access links for the web UI",
 		Long: `List the links for browsers: what each lets do, until when, who made it, and whether somebody has opened
 it. The links themselves are not shown.`,
 		Example: `  skep ui link ls`,

@@ -38,7 +38,7 @@ func (a *app) lockShare() *cobra.Command {
 	var n, threshold int
 	c := &cobra.Command{
 		Use:   "share",
-		Short: "Split the unlock key into shares for several people",
+		Short: "Split the unlock key into shares",
 		Long: `Split the unlock key into shares by Shamir's scheme, and print them, one a line. Give each share to
 another person. Any --threshold of them together unlock a manager with skep unlock --provider shares;
 fewer reveal nothing about the key.

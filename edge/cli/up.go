@@ -53,7 +53,7 @@ func (a *app) upCommand() *cobra.Command {
 	var o upOptions
 	c := &cobra.Command{
 		Use:   "up [--join TOKEN ADDR…]",
-		Short: "Start a node on this machine and make it part of a swarm",
+		Short: "Start a node on this host, and create or join a swarm",
 		Long: `Start a node on this machine and wait until it is ready. The node begins a new swarm, or joins
 one with --join. The command also makes the docker context "skep", which points at the node.
 

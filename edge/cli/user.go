@@ -31,7 +31,7 @@ const usersPath = "/skep/v1/users"
 func (a *app) userCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "user",
-		Short: "Give people access to the swarm, each with a role and stacks",
+		Short: "Manage users, their roles and their stacks",
 		Long: `Give people access to the swarm from their own machines. Each user has a role, may be limited to
 certain stacks, and gets a file that docker context import reads. The managers serve users at port
 2376 as soon as there is one, by certificates of their own: nothing else is to be set up.`,
@@ -162,7 +162,7 @@ func (a *app) userAddCommand() *cobra.Command {
 	)
 	c := &cobra.Command{
 		Use:   "add NAME",
-		Short: "Add a user, and write the file by which docker reaches the swarm",
+		Short: "Add a user and write their Docker context file",
 		Long: `Add a user of the swarm, and write a file for docker context import on the user's machine. Roles:
 ` + rolesHelp + `
 
@@ -325,7 +325,7 @@ func (a *app) userRenewCommand() *cobra.Command {
 	)
 	c := &cobra.Command{
 		Use:   "renew USER",
-		Short: "Write a new file for a user",
+		Short: "Write a new Docker context file for a user",
 		Long: `Write a new file for a user, who imports it under a new name, or after docker context rm. The files before
 work until they end. If one was lost or stolen, --revoke ends them all at once.`,
 		Example: `  skep user renew alice
@@ -370,7 +370,7 @@ have are closed, those for logs and events included. What they deployed runs on.
 func (a *app) whoamiCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "whoami",
-		Short: "Show who you are to the swarm, and what you may do",
+		Short: "Show your identity and permissions",
 		Long: `Show who you are to the daemon that answers: your role, the stacks that you see, and until when. Users of
 the swarm name their docker context by DOCKER_CONTEXT or docker context use.`,
 		Example: `  skep whoami`,

@@ -17,7 +17,7 @@ func (a *app) userCACommand() *cobra.Command {
 	var rotate bool
 	c := &cobra.Command{
 		Use:   "ca",
-		Short: "Show or replace the authority that signs users' certificates",
+		Short: "Show or replace the CA that signs user certificates",
 		Long: `Show the authority that signs the certificates of the swarm's users, and who has a file by it. It is not
 that of the nodes, which docker swarm ca shows.
 
