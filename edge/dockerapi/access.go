@@ -24,21 +24,21 @@ const (
 	Admin    = people.Admin
 )
 
-// Caller is who makes a request.
+// Caller identifies the client that makes a request.
 type Caller struct {
 	// Who names the caller, From its address.
 	Who, From string
 	Role      Role
-	// User and Certificate name a user of the swarm, and Scope is what that one sees and changes.
+	// User and Certificate identify a user of the swarm; Scope limits what that user may read and change.
 	User, Certificate string
 	Scope             people.Scope
-	// ends is when the certificate or the link of a user ends.
+	// ends is when the user's certificate or link expires.
 	ends time.Time
-	// refusal is why the caller may do nothing at all; nil for most.
+	// refusal, if not nil, is why all of the caller's requests are denied.
 	refusal error
 }
 
-// person is the caller as managers tell each other.
+// person returns the caller's identity in the form passed between managers.
 func (c Caller) person() *skepv1.Person {
 	return &skepv1.Person{Who: strings.ToValidUTF8(c.Who, "?"), Role: c.Role.String(), User: c.User, Certificate: c.Certificate}
 }
@@ -50,7 +50,7 @@ type RoleRules struct {
 }
 
 type roleRule struct {
-	field, name string // "cn" or "ou"; "*" is everybody whom no other rule knows
+	field, name string // "cn" or "ou"; "*" applies when no other rule matches
 	role        Role
 }
 
@@ -83,9 +83,9 @@ func badRule(text string) error {
 	return model.Errorf(model.Invalid, "role rule %q must be cn=NAME:ROLE, ou=NAME:ROLE or *:ROLE, and ROLE must be admin, operator, viewer or none", text)
 }
 
-// RoleOf returns the role of a verified client certificate: the greatest that its units and
-// the rules for its names give; else that of the rule for everybody; else none, unless there
-// are no rules at all: then whoever has a certificate is admin, as with Docker.
+// RoleOf returns the role of a verified client certificate: the highest granted by its organizational units and
+// the matching rules, otherwise that of the "*" rule, otherwise none. If there are no rules at all, the fallback
+// is admin, as in Docker.
 func (r RoleRules) RoleOf(cert *x509.Certificate) Role {
 	var found []Role
 	everybody := NoRole
@@ -116,14 +116,12 @@ func (r RoleRules) RoleOf(cert *x509.Certificate) Role {
 
 type peerKey struct{}
 
-// WithPeer notes who is at the other end of a local socket, for the requests of its
-// connection.
+// WithPeer records the identity of a local socket's peer for the requests on that connection.
 func WithPeer(ctx context.Context, who string) context.Context {
 	return context.WithValue(ctx, peerKey{}, who)
 }
 
-// identify returns the caller of a request. Who reaches a socket of the machine, or a host
-// that was opened to everybody, is admin.
+// identify returns the caller of a request. Clients of a local socket or of an unauthenticated listener are admins.
 func (a *API) identify(r *http.Request) Caller {
 	if who, ok := r.Context().Value(peerKey{}).(string); ok {
 		return Caller{Who: who, From: "local", Role: Admin}

@@ -15,33 +15,33 @@ import (
 	"github.com/skep-dev/skep/platform/audit"
 )
 
-// requestTimeout bounds what a request waits for the leader. Docker's clients know
-// the error that follows without a quorum.
+// requestTimeout bounds how long a request waits for the leader. Docker's clients recognize
+// the resulting error when there is no quorum.
 const requestTimeout = 20 * time.Second
 
 // infoTimeout bounds the same for `docker info`, which many commands call first.
 const infoTimeout = 2 * time.Second
 
-// Config says what an API speaks for.
+// Config holds the dependencies and settings of an API.
 type Config struct {
 	// Daemon, Swarm and Manager must be set; one value may be all three.
 	Daemon  Daemon
 	Swarm   Swarm
 	Manager Manager
-	// Local may be nil: then there is nothing to tell of containers and images.
+	// Local provides this node's containers and images. It may be nil.
 	Local Local
 	// Backups may be nil: then the endpoints for them refuse.
 	Backups Backups
-	// Experimental is told to clients.
+	// Experimental is reported to clients.
 	Experimental bool
 	Log          *slog.Logger
 	// Registerer gets the metrics; nil for none.
 	Registerer prometheus.Registerer
 	// Users knows the swarm's users; nil for none.
 	Users Users
-	// Browsers may be nil: then nobody can be given a link.
+	// Browsers may be nil, in which case no web UI links can be issued.
 	Browsers Browsers
-	// Roles say what the certificates of clients may do.
+	// Roles maps client certificates to roles.
 	Roles RoleRules
 	// Audit gets every write and every refusal; nil for none.
 	Audit *audit.Log

@@ -12,7 +12,7 @@ import (
 // maxAuditTail bounds the records of one answer.
 const maxAuditTail = 10000
 
-// routeAudit adds how the audit log of this daemon is read.
+// routeAudit adds the endpoint that reads this daemon's audit log.
 func (a *API) routeAudit() {
 	a.router.Handle("GET", "/skep/v1/audit", func(w http.ResponseWriter, r *http.Request) error {
 		if a.config.Audit == nil {

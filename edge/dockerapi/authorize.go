@@ -37,7 +37,7 @@ func objectOf(r *http.Request) string {
 	return ""
 }
 
-// authorize holds every request to the table of grants, and records it where that says so. It
+// authorize checks a request against the grants table and audits it if the table requires that. It
 // implements httpapi.Gate.
 func (a *API) authorize(r *http.Request, method, pattern string) (*http.Request, func(int, error), error) {
 	route := method + " " + pattern
@@ -85,7 +85,7 @@ func (a *API) authorize(r *http.Request, method, pattern string) (*http.Request,
 	}, nil
 }
 
-// Needs says what the caller of an admitted request lacks to call another route, "" if nothing.
+// Needs describes the permission that the caller of an admitted request lacks for another route, or returns "".
 func (a *API) Needs(ctx context.Context, route string) string {
 	switch needs := a.grants.of(route).role; {
 	case callerOf(ctx).Role < needs:
@@ -114,7 +114,7 @@ func (a *API) record(r audit.Record) {
 	}
 }
 
-// adviceFor says what somebody can do whose role is too low for a route.
+// adviceFor suggests an alternative to a caller whose role is too low for a route.
 func adviceFor(route string) string {
 	switch route {
 	case "POST /containers/create":

@@ -17,25 +17,24 @@ import (
 // maxBackup bounds what a restore reads, in bytes.
 const maxBackup = 4 << 30
 
-// Backups copies swarms, as the endpoints below /skep/v1 offer it.
+// Backups backs up and restores the swarm for the endpoints below /skep/v1.
 type Backups interface {
-	// Backup returns the whole state of the swarm, in the clear: everything that was
-	// acknowledged before the call, or with stale what this manager has.
+	// Backup returns the whole state of the swarm, unencrypted: everything acknowledged
+	// before the call or, if stale is set, this manager's local copy.
 	Backup(ctx context.Context, stale bool) ([]byte, error)
 	// Restore makes this node, which must be in no swarm, the only manager of a swarm that
-	// goes on from a backup.
+	// is restored from a backup.
 	Restore(ctx context.Context, data []byte, req RestoreRequest) (Restored, error)
 }
 
-// RestoreRequest says how a swarm goes on. Addresses are as those of swarm init, and empty
-// means the same.
+// RestoreRequest configures a restore. The addresses, empty ones included, mean the same as in swarm init.
 type RestoreRequest struct {
 	ListenAddr, AdvertiseAddr, DataPathAddr string
 	// Alone removes the workers as well: the new swarm begins without nodes.
 	Alone bool
 }
 
-// Restored says what became of a backup.
+// Restored is the result of a restore.
 type Restored struct {
 	NodeID    string    `json:"node_id"`
 	ClusterID string    `json:"cluster_id"`
@@ -44,7 +43,7 @@ type Restored struct {
 	RemovedManagers int `json:"removed_managers"`
 	RemovedWorkers  int `json:"removed_workers"`
 	OrphanedTasks   int `json:"orphaned_tasks"`
-	// Locked says that the swarm locks its managers.
+	// Locked reports whether autolock is enabled.
 	Locked bool `json:"locked"`
 	// Warnings name the data and the labels of the nodes that were removed.
 	Warnings []string `json:"warnings,omitempty"`
@@ -59,8 +58,7 @@ func errNoBackups() error {
 	return model.Errorf(model.Unimplemented, "this daemon stores no swarm, so it cannot make or restore backups")
 }
 
-// createBackup answers with a backup that only the owners of the recipients' private keys
-// can read: in the clear it leaves this process nowhere.
+// createBackup responds with a backup encrypted to the recipients. The backup never leaves this process unencrypted.
 func (a *API) createBackup(w http.ResponseWriter, r *http.Request) error {
 	if a.config.Backups == nil {
 		return errNoBackups()
@@ -86,7 +84,7 @@ func (a *API) createBackup(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	// What is cut short cannot be opened: each chunk and the end are authenticated.
+	// A truncated backup fails to decrypt: each chunk and the end are authenticated.
 	if _, err := sealed.Write(data); err != nil {
 		return err
 	}

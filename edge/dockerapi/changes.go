@@ -21,12 +21,12 @@ import (
 	"github.com/skep-dev/skep/platform/tunnel"
 )
 
-// Every daemon writes an audit log of its own. What was done in the swarm is in those of all managers.
+// Each daemon writes its own audit log, so the swarm's change history is spread over the logs of all managers.
 
 // AuditHandler is the name of the tunnels by which managers read each other's audit logs.
 const AuditHandler = "audit"
 
-// auditPatience is how long a manager may take to send its records.
+// auditPatience is the timeout for fetching one manager's records.
 const auditPatience = 3 * time.Second
 
 type auditRequest struct {
@@ -48,7 +48,7 @@ func AuditServer(dir string) tunnel.Handler {
 	}
 }
 
-// routeChanges adds how the audit logs of all managers are read.
+// routeChanges adds the endpoint that merges the audit logs of all managers.
 func (a *API) routeChanges() {
 	a.router.Handle("GET", "/skep/v1/changes", func(w http.ResponseWriter, r *http.Request) error {
 		n, err := tailOf(r)
@@ -101,7 +101,7 @@ func (a *API) changes(ctx context.Context, n int) (*audit.Changes, error) {
 		for i, list := range logs {
 			logs[i] = slices.DeleteFunc(list, func(c audit.Change) bool { return !seenBy(caller.Scope, c) })
 			for j := range logs[i] {
-				logs[i][j].From = "" // where people are is for admins
+				logs[i][j].From = "" // only admins may see client addresses
 			}
 		}
 	}
@@ -135,7 +135,7 @@ func (a *API) recordsOf(ctx context.Context, node *api.Node, n int) ([]audit.Rec
 	return records, json.NewDecoder(conn).Decode(&records)
 }
 
-// why says shortly why a manager is silent.
+// why briefly explains why a manager returned no records.
 func why(err error) string {
 	switch {
 	case model.KindOf(err) == model.Unimplemented:
@@ -159,8 +159,8 @@ func nameIn(s *store.Snapshot, id string) string {
 	return ""
 }
 
-// seenBy reports whether somebody who is no admin may know of a change: of what was done with services,
-// secrets, configs and networks, in a scope if there is one.
+// seenBy reports whether a non-admin may see a change: only completed changes to services, secrets, configs and
+// networks are visible, limited to the scope if there is one.
 func seenBy(scope people.Scope, c audit.Change) bool {
 	method, pattern, _ := strings.Cut(c.What, " ")
 	object := strings.HasPrefix(pattern, "/services/") || strings.HasPrefix(pattern, "/secrets/") || strings.HasPrefix(pattern, "/configs/") ||

@@ -12,7 +12,7 @@ import (
 // maxConsentRequest bounds the body of a request to change consents.
 const maxConsentRequest = 4 << 10
 
-// routeConsents adds the endpoints of what services may do to machines beyond Docker's swarm.
+// routeConsents adds the endpoints for consents, which allow services host access beyond what Docker's swarm offers.
 func (a *API) routeConsents() {
 	a.router.Handle("GET", "/skep/v1/consents", func(w http.ResponseWriter, r *http.Request) error {
 		return answer(w, r, a.manager.Consents, func(ctx context.Context, c skepv1.ConsentsClient) (proto.Message, error) {

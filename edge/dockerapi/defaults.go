@@ -12,7 +12,7 @@ import (
 // maxDefaultsRequest bounds the body of a request to change defaults.
 const maxDefaultsRequest = 4 << 10
 
-// routeDefaults adds the endpoints of how closely containers are confined by default.
+// routeDefaults adds the endpoints for the default security options of containers.
 func (a *API) routeDefaults() {
 	a.router.Handle("GET", "/skep/v1/defaults", func(w http.ResponseWriter, r *http.Request) error {
 		return answer(w, r, a.manager.Defaults, func(ctx context.Context, c skepv1.DefaultsClient) (proto.Message, error) {

@@ -3,8 +3,9 @@
 // the daemon (info, version, events), and Skep's own under /skep/v1. It decodes,
 // converts (package convert), calls the leader through the node, and encodes.
 //
-// The package owns no state: every request reads the leader's or, for events, this
-// manager's copy. An API may be used from any goroutine; Register only before it
-// serves. Containers, images and volumes of this node are package local's; HTTP
-// itself is package httpapi's; what is allowed is control/ops'.
+// Swarm state is read from the leader or from this manager's replica. An API itself
+// holds only in-memory state: the locations of execs on other nodes, recent swarm
+// events, a cache of image lookups and the role rules. It is safe for concurrent use,
+// but Register must be called before it serves. Package local serves this node's
+// containers, images and volumes, httpapi handles HTTP, and control/ops validates changes.
 package dockerapi

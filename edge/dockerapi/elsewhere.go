@@ -17,8 +17,8 @@ import (
 	"github.com/skep-dev/skep/edge/dockerapi/reach"
 )
 
-// Endpoints of containers are the node's own. Where it has no such container, a manager looks
-// whether a task of the swarm has it, and passes the request on to the task's node.
+// Container endpoints are served locally. If the container is not on this node, a manager looks
+// for a task that owns it and forwards the request to that task's node.
 
 // maxRepeated bounds the body of a request that may have to be read twice.
 const maxRepeated = 1 << 20
@@ -51,7 +51,7 @@ func (a *API) elsewhere(method, pattern string, h httpapi.Handler) httpapi.Handl
 		if notManager != nil {
 			return a.askManager(typed, err)
 		}
-		// `docker inspect` asks for a container first and for a task last: a task's id is the task's.
+		// `docker inspect` tries containers first and tasks last, so a task id must not resolve to a container.
 		t, found := findContainer(cursor.Snapshot(), typed, method+" "+pattern != "GET /containers/{name...}/json")
 		switch {
 		case found != nil:
@@ -96,7 +96,7 @@ func isMissing(err error) bool {
 // taskLike matches the names of tasks' containers, their ids, and those of tasks.
 var taskLike = regexp.MustCompile(`^/?(.+\.[0-9a-z]+\.)?[0-9a-z]{25}$|^[0-9a-f]{12}$|^[0-9a-f]{64}$`)
 
-// askManager adds to a worker's error where a task's container may be found.
+// askManager extends a worker's not-found error with a hint to ask a manager.
 func (a *API) askManager(typed string, missing error) error {
 	if a.swarm.Status().LocalNodeState != swarm.LocalNodeStateActive || !taskLike.MatchString(typed) {
 		return missing
@@ -199,10 +199,10 @@ func (b *repeated) again() bool {
 	return true
 }
 
-// maxExecs bounds the commands on other nodes that a manager remembers: the latest.
+// maxExecs bounds the remote execs that a manager tracks; the oldest are evicted.
 const maxExecs = 4096
 
-// execs knows where the commands are that clients of this manager began on other nodes.
+// execs tracks the location of execs that this manager's clients created on other nodes.
 type execs struct {
 	mu     sync.Mutex
 	places map[string]place // by exec id

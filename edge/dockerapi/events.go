@@ -46,7 +46,7 @@ type eventSources struct {
 	failed <-chan error
 	past   []events.Message // of this node
 	swarm  follower
-	before []events.Message // of the swarm; what swarm tells may be among them
+	before []events.Message // past swarm events; may overlap with those from swarm
 }
 
 func (a *API) subscribe(ctx context.Context, since time.Time) eventSources {
@@ -72,7 +72,7 @@ func eventWindow(r *http.Request) (since, until time.Time, err error) {
 	if until, err = httpapi.Time(q.Get("until")); err != nil {
 		return since, until, model.Errorf(model.Invalid, "invalid value for \"until\": %v", err)
 	}
-	if since.IsZero() && q.Get("since") != "" { // 0 means all that is known, as it was long ago
+	if since.IsZero() && q.Get("since") != "" { // 0 means the epoch: all known events
 		since = time.Unix(0, 0)
 	}
 	if until.IsZero() && q.Get("until") != "" {
@@ -103,7 +103,7 @@ func (a *API) newEventStream(w http.ResponseWriter, r *http.Request, f httpapi.F
 	}
 }
 
-// run sends what this node and the swarm tell until ctx ends.
+// run streams local and swarm events until ctx is done.
 func (s *eventStream) run(ctx context.Context, a *API, from eventSources, until time.Time) error {
 	both := slices.Concat(from.past, from.before)
 	slices.SortStableFunc(both, func(a, b events.Message) int { return cmp.Compare(a.TimeNano, b.TimeNano) })

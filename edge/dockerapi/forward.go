@@ -20,12 +20,12 @@ import (
 	"github.com/skep-dev/skep/edge/dockerapi/reach"
 )
 
-// forward has the node of a container answer a request for it.
+// forward proxies a request to the node that runs the container.
 func (a *API) forward(w http.ResponseWriter, r *http.Request, pattern string, at place) error {
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
 	takesOver := pattern == "/exec/{id}/start" || pattern == "/containers/{name...}/attach"
-	if takesOver { // a client that has no more input has not gone
+	if takesOver { // a client that closes its input is still connected
 		ctx, cancel = context.WithCancel(context.WithoutCancel(r.Context()))
 		defer cancel()
 	}
@@ -70,7 +70,7 @@ func (a *API) forward(w http.ResponseWriter, r *http.Request, pattern string, at
 	return relay(w, r, resp)
 }
 
-// unreached says what to do where a container cannot be reached.
+// unreached returns the error for an unreachable container.
 func unreached(at place, err error) error {
 	if model.KindOf(err) == model.Unimplemented {
 		return model.Errorf(model.Unimplemented, "container %s is out of reach: %w. Use the docker client on that node, for example `ssh %s docker ...`", at.task, err, at.node)
@@ -78,7 +78,7 @@ func unreached(at place, err error) error {
 	return model.Errorf(model.Unavailable, "container %s is out of reach: %w", at.task, err)
 }
 
-// rememberExec notes where the command is that an answer tells of.
+// rememberExec records the location of the exec whose id is in resp.
 func (a *API) rememberExec(resp *http.Response, at place) error {
 	data, err := io.ReadAll(io.LimitReader(resp.Body, 1<<16))
 	if err != nil {
@@ -93,7 +93,7 @@ func (a *API) rememberExec(resp *http.Response, at place) error {
 	return nil
 }
 
-// relay passes an answer on as it comes.
+// relay streams a response to the client.
 func relay(w http.ResponseWriter, r *http.Request, resp *http.Response) error {
 	for key, values := range resp.Header {
 		if key != "Connection" {
@@ -126,7 +126,7 @@ func relay(w http.ResponseWriter, r *http.Request, resp *http.Response) error {
 			_, _ = io.WriteString(httpapi.Frames(w, httpapi.System), err.Error()+"\n") // the client may have gone
 			return err
 		case err != nil:
-			// The answer must not look whole: without its end the client knows.
+			// Omit the final chunk so that the client detects the truncation.
 			return errors.Join(err, control.SetWriteDeadline(time.Unix(1, 0)))
 		}
 	}
@@ -140,7 +140,7 @@ func (a *API) join(w http.ResponseWriter, r *http.Request, resp *http.Response, 
 		return err
 	}
 	go func() { // ends when the client's connection is closed
-		_, _ = io.Copy(node, client) // however the input ended, it has
+		_, _ = io.Copy(node, client) // an error also ends the input
 		if half, ok := node.(interface{ CloseWrite() error }); ok {
 			_ = half.CloseWrite() // the node may have ended first
 		}

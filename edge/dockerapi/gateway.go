@@ -10,8 +10,8 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 )
 
-// gatewayNetwork is what Docker calls the bridge by which tasks reach the world. Here that is the node's
-// own bridge; scripts read its addresses by this name.
+// gatewayNetwork is Docker's name for the bridge that carries the egress traffic of tasks. In Skep it is an alias
+// of the node's default bridge, because scripts look up its addresses by this name.
 const gatewayNetwork = "docker_gwbridge"
 
 // withGateway adds that name of the node's own bridge to its networks while the node is in a swarm.

@@ -2,16 +2,16 @@ package dockerapi
 
 import "strings"
 
-// grant is what a route asks of its caller.
+// grant is the access and audit rule of a route.
 type grant struct {
-	// role is the least that may call the route.
+	// role is the minimum role required.
 	role Role
-	// recorded calls are in the audit log, long ones from their beginning.
+	// recorded calls are audited when they end; long calls are also audited when they begin.
 	recorded, long bool
 }
 
 // grants are those of all routes, as "METHOD /pattern". docs/operate/access.md says what the roles
-// are for; a test holds this table against the router.
+// are for; a test checks this table against the router.
 type grants map[string]grant
 
 // of returns the grant of a route; one that is not in the table is for admins alone.
@@ -22,7 +22,7 @@ func (g grants) of(route string) grant {
 	return grant{role: Admin, recorded: true}
 }
 
-// viewerRoutes read what the swarm and this node are and do. What people do on pages calls other routes of this table.
+// viewerRoutes read the state of the swarm and this node. Web UI actions call other routes of this table.
 const viewerRoutes = `
 	GET /_ping  HEAD /_ping
 	GET /info
@@ -212,8 +212,8 @@ const adminRoutes = `
 	DELETE /plugins/{name...}
 `
 
-// newGrants makes the table. Writes are recorded, and what only admins may read; so that a
-// terminal leaves no flood, the changes of its size are not.
+// newGrants builds the table. Writes and admin-only reads are audited, except terminal
+// resizes, which would flood the log.
 func newGrants() grants {
 	g := grants{}
 	for role, routes := range map[Role]string{Viewer: viewerRoutes, Operator: operatorRoutes, Admin: adminRoutes} {

@@ -12,7 +12,7 @@ import (
 	"github.com/skep-dev/skep/core/model"
 )
 
-// routeHistory adds how services and stacks were, the way back, and who sets the pace of updates.
+// routeHistory adds the endpoints for revision history, rollback, and pausing and resuming updates.
 func (a *API) routeHistory() {
 	a.handle("GET", "/skep/v1/services/{id}/history", func(ctx context.Context, c api.ControlClient, w http.ResponseWriter, r *http.Request) error {
 		service, err := findService(ctx, c, r.PathValue("id"), false)
@@ -64,7 +64,7 @@ func (a *API) setPaused(paused bool) onLeader {
 	}
 }
 
-// returnStackTo brings a revision of a stack back, if its plan passes and its images exist.
+// returnStackTo rolls a stack back to a revision, if its plan passes and its images exist.
 func (a *API) returnStackTo(_ context.Context, control api.ControlClient, w http.ResponseWriter, r *http.Request) error {
 	req := &skepv1.ReturnStackToRequest{Stack: r.PathValue("name"), PlanId: r.URL.Query().Get("plan"), DryRun: true}
 	if err := readNumbers(r, map[string]*uint64{"revision": &req.Number}); err != nil {
@@ -87,7 +87,7 @@ func (a *API) returnStackTo(_ context.Context, control api.ControlClient, w http
 	})
 }
 
-// returnTo brings a revision of a service back, if its images exist.
+// returnTo rolls a service back to a revision, if its images exist.
 func (a *API) returnTo(ctx context.Context, control api.ControlClient, w http.ResponseWriter, r *http.Request) error {
 	service, err := findService(ctx, control, r.PathValue("id"), false)
 	if err != nil {

@@ -54,8 +54,8 @@ func (a *API) info(w http.ResponseWriter, r *http.Request) error {
 	return writeInfo(w, info, httpapi.RequestVersion(r))
 }
 
-// registryConfig says how registries are treated: those on loopback may lack TLS, and
-// those that the daemon was told of.
+// registryConfig returns the registry settings. Loopback registries and those configured as
+// insecure may be used without TLS.
 func registryConfig(r Registries) *registry.ServiceConfig {
 	c := &registry.ServiceConfig{
 		InsecureRegistryCIDRs: []netip.Prefix{netip.MustParsePrefix("::1/128"), netip.MustParsePrefix("127.0.0.0/8")},
@@ -84,7 +84,7 @@ func (a *API) swarmInfo(ctx context.Context) swarm.Info {
 	if !info.ControlAvailable {
 		return info
 	}
-	// What is wrong with the node itself explains why it has no leader.
+	// Keep the node's own error, which explains why it has no leader.
 	if err := a.clusterInfo(ctx, &info); err != nil && info.Error == "" {
 		info.Error = err.Error()
 	}

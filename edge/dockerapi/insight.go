@@ -42,8 +42,8 @@ func (a *API) routeInsight() {
 	})
 }
 
-// addLacks adds what the machines of checked nodes lack for their networks: a kernel can be as it
-// should be, and a firewall drops the packets all the same.
+// addLacks adds each checked node's host-level network problems to the report: a firewall can drop
+// packets even if the kernel is configured correctly.
 func (a *API) addLacks(ctx context.Context, report *skepv1.CheckNetworksResponse) error {
 	control, err := a.manager.Control()
 	if err != nil {
@@ -69,7 +69,7 @@ func (a *API) addLacks(ctx context.Context, report *skepv1.CheckNetworksResponse
 	return nil
 }
 
-// answer asks a service of skep.v1 and answers with the JSON form of what it says.
+// answer calls a skep.v1 service and writes its response as JSON.
 func answer[C any](w http.ResponseWriter, r *http.Request, service func() (C, error), ask func(context.Context, C) (proto.Message, error)) error {
 	c, err := service()
 	if err != nil {

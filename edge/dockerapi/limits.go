@@ -12,7 +12,7 @@ import (
 // maxLimitRequest bounds the body of a request to limit a stack.
 const maxLimitRequest = 4 << 10
 
-// routeLimits adds the endpoints of what the services of stacks may ask for.
+// routeLimits adds the endpoints for the resource limits of stacks.
 func (a *API) routeLimits() {
 	a.router.Handle("GET", "/skep/v1/limits", func(w http.ResponseWriter, r *http.Request) error {
 		return answer(w, r, a.manager.Limits, func(ctx context.Context, c skepv1.LimitsClient) (proto.Message, error) {

@@ -7,7 +7,7 @@ import (
 	"github.com/skep-dev/skep/edge/dockerapi/httpapi"
 )
 
-// routeLoad adds what tells how busy nodes and tasks are. Any manager asks the nodes.
+// routeLoad adds the endpoint for the resource usage of nodes and tasks. Any manager can query the nodes.
 func (a *API) routeLoad() {
 	a.router.Handle("GET", "/skep/v1/load", func(w http.ResponseWriter, r *http.Request) error {
 		cursor, err := a.manager.Follow()

@@ -30,8 +30,8 @@ func InitClusterSpec(s swarm.Spec) (*api.ClusterSpec, error) {
 	})
 }
 
-// MergeClusterSpec puts the members of a swarm spec that are not zero over base, which
-// it changes and returns: `swarm init` chooses over defaults.
+// MergeClusterSpec overlays the non-zero fields of a swarm spec on base, which it modifies
+// and returns. `swarm init` uses it to override the defaults.
 func MergeClusterSpec(s swarm.Spec, base *api.ClusterSpec) (*api.ClusterSpec, error) {
 	base.Annotations = storeAnnotations(s.Annotations)
 	switch base.Annotations.Name {
@@ -126,7 +126,7 @@ func DockerSwarm(c *api.Cluster) swarm.Swarm {
 	return out
 }
 
-// tlsInfo tells the root that nodes trust and the issuer that they should have: the new
+// tlsInfo returns the root that nodes trust and the issuer that they should have: the new
 // root while one is being rotated to.
 func tlsInfo(ca *api.RootCA) swarm.TLSInfo {
 	info := swarm.TLSInfo{TrustRoot: string(ca.GetCaCert())}

@@ -77,7 +77,7 @@ func storeAnnotations(a swarm.Annotations) *api.Annotations {
 	return &api.Annotations{Name: a.Name, Labels: maps.Clone(a.Labels)}
 }
 
-// dockerAnnotations never returns nil labels: clients read them without looking.
+// dockerAnnotations never returns nil labels, because clients do not check for nil.
 func dockerAnnotations(a *api.Annotations) swarm.Annotations {
 	labels := maps.Clone(a.GetLabels())
 	if labels == nil {
@@ -100,7 +100,7 @@ func dockerDriver(d *api.Driver) *swarm.Driver {
 	return &swarm.Driver{Name: d.GetName(), Options: maps.Clone(d.GetOptions())}
 }
 
-// each converts a list and keeps nil nil.
+// each converts the elements of a list. A nil list stays nil.
 func each[A, B any](list []A, convert func(A) B) []B {
 	if list == nil {
 		return nil

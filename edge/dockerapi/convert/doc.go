@@ -3,6 +3,6 @@
 // values it does not know; Docker… functions make what clients read. What a client
 // stores it reads back: nil and empty, units and enums keep their meaning.
 //
-// Everything is a function of its arguments; results share no memory that anybody may
-// change. What is allowed in a swarm beyond well-formedness is control/ops' to say.
+// All functions are pure, and their results share no mutable memory. Validation beyond
+// well-formedness is left to control/ops.
 package convert

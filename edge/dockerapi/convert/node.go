@@ -34,9 +34,8 @@ func StoreAvailability(a swarm.NodeAvailability) (api.NodeSpec_Availability, err
 	return enum[api.NodeSpec_Availability](api.NodeSpec_Availability_value, string(a), "Availability")
 }
 
-// ListedNode returns what clients read of a node in a list. `docker node ls` has no column for what a
-// machine lacks. So the version of a node that cannot have every task ends with that, in the form
-// which semantic versions have for additions: 1.2.3+lacks.memory.
+// ListedNode converts a node for a list response. `docker node ls` has no column for missing host features, so
+// those that restrict tasks are appended to the version as semver build metadata: 1.2.3+lacks.memory.
 func ListedNode(n *api.Node) swarm.Node {
 	out := DockerNode(n)
 	added := []string{"lacks"}
@@ -55,8 +54,8 @@ func ListedNode(n *api.Node) swarm.Node {
 	return out
 }
 
-// DockerNode returns what clients read of a node. The message of one that is ready says what its
-// machine lacks, which `docker node inspect --pretty` shows.
+// DockerNode converts a node to its API form. The status message of a ready node lists its missing
+// host features, which `docker node inspect --pretty` shows.
 func DockerNode(n *api.Node) swarm.Node {
 	out := swarm.Node{
 		ID: n.GetId(), Meta: meta(n.GetMeta()),

@@ -48,9 +48,8 @@ func StatusOf(err error) int {
 	return statusOfKind(model.KindOf(err))
 }
 
-// TextOf returns what people read of an error. What the swarm's policies refuse is Skep's own, and begins with what it
-// is about, and so does what one says of a leader that vanished. Docker's own texts, which name the code further on,
-// stay as scripts know them.
+// TextOf returns the user-facing text of an error. It strips the gRPC prefix from Skep's own errors: policy denials
+// and the loss of the leader during a call. Other errors keep it, because scripts match Docker's texts.
 func TextOf(err error) string {
 	var withStatus interface{ GRPCStatus() *status.Status }
 	if errors.As(err, &withStatus) {

@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// matcher is a route's pattern. Two hundred regular expressions would do the same, for half a megabyte
-// and a part of each daemon's start.
+// matcher is a parsed route pattern. Using two hundred regular expressions instead would cost half a megabyte
+// and slow down daemon startup.
 type matcher struct {
 	begin      string // what comes before the first parameter
 	parameters []parameter

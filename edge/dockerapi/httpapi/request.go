@@ -36,7 +36,7 @@ func readJSON(w http.ResponseWriter, r *http.Request, v any, required bool) erro
 		}
 		return nil
 	}
-	// People send files, which editors may have saved in UTF-16 or with a byte order mark.
+	// The body may come from a file that an editor saved in UTF-16 or with a byte order mark.
 	text := transform.NewReader(http.MaxBytesReader(w, r.Body, maxBody), unicode.BOMOverride(transform.Nop))
 	body := json.NewDecoder(text)
 	// A chunked body may turn out to be empty, which needs no content type.

@@ -17,7 +17,7 @@ import (
 // unless the answer has begun; then it is logged. Path parameters are r.PathValue's.
 type Handler func(w http.ResponseWriter, r *http.Request) error
 
-// Config says what a Router tells about itself.
+// Config configures a Router.
 type Config struct {
 	// ServerVersion appears in the Server header: "Docker/<version> (linux)".
 	ServerVersion string
@@ -29,9 +29,8 @@ type Config struct {
 	Registerer prometheus.Registerer
 	// Wrap, which may be nil, returns what serves a route in place of the handler that was added.
 	Wrap func(method, pattern string, h Handler) Handler
-	// Gate decides about every request to a route before its handler; its error is the
-	// answer. leave, which may be nil, is called with the status of the answer and the handler's error. Nil lets
-	// everybody in.
+	// Gate authorizes each request before its handler runs; its error becomes the response. The leave function that
+	// it returns, if not nil, is called with the response status and the handler's error. A nil Gate admits all.
 	Gate Gate
 }
 
@@ -183,7 +182,7 @@ func (rt *Router) finish(w *response, r *http.Request, version string, err error
 	case err == nil || w.status != 0 || w.hijacked:
 		return max(w.status, http.StatusOK)
 	case errors.Is(err, context.Canceled) && r.Context().Err() != nil:
-		return 499 // the client went away; nobody reads an answer
+		return 499 // the client disconnected, so no response is written
 	}
 	status := StatusOf(err)
 	if status == http.StatusNotModified {

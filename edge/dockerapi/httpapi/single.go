@@ -33,7 +33,7 @@ func (*single) Close() error { return nil }
 // Addr implements [net.Listener].
 func (*single) Addr() net.Addr { return &net.UnixAddr{Net: "unix"} }
 
-// watched is a connection that tells when it is closed.
+// watched is a connection that signals when it is closed.
 type watched struct {
 	net.Conn
 
@@ -41,7 +41,7 @@ type watched struct {
 	closed chan struct{}
 }
 
-// CloseWrite ends what is sent, and not what is received.
+// CloseWrite shuts down the writing side of the connection.
 func (w *watched) CloseWrite() error {
 	if half, ok := w.Conn.(interface{ CloseWrite() error }); ok {
 		return half.CloseWrite()

@@ -24,7 +24,7 @@ const (
 	composeService = "com.docker.compose.service"
 )
 
-// admit refuses a container that breaks the swarm's rules for services, and returns what these warn of.
+// admit rejects a container that violates the swarm's admission rules, and returns their warnings.
 func (a *API) admit(ctx context.Context, name string, req *createRequest) ([]string, error) {
 	if a.cfg.Trust == nil {
 		return nil, nil

@@ -40,8 +40,7 @@ func (a *API) build(w http.ResponseWriter, r *http.Request, path string) error {
 	return builder.Build(w, r, path)
 }
 
-// pruneBuilds removes what is kept between builds. `docker system prune` asks for it on every node, also where
-// nothing was ever built.
+// pruneBuilds prunes the build cache. `docker system prune` calls it even on nodes that never built an image.
 func (a *API) pruneBuilds(w http.ResponseWriter, r *http.Request) error {
 	records, err := a.buildCache(r)
 	if err != nil {
@@ -58,7 +57,7 @@ func (a *API) pruneBuilds(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
-// buildCache lists what is kept between builds.
+// buildCache lists the build cache records.
 func (a *API) buildCache(r *http.Request) ([]build.CacheRecord, error) {
 	if builder, ok := a.cfg.Engine.(runtime.Builder); ok && httpapi.SightOf(r.Context()) == nil {
 		return builder.BuildCache(r.Context())
@@ -66,8 +65,8 @@ func (a *API) buildCache(r *http.Request) ([]build.CacheRecord, error) {
 	return nil, nil
 }
 
-// refuseBuilds tells buildx why there are no builds, by the protocol that it asked for. If this request
-// failed, buildx would start a privileged container with a builder of its own instead, without a word.
+// refuseBuilds reports to buildx, over the protocol that it requested, why builds are unavailable. If the request
+// simply failed, buildx would silently start its own builder in a privileged container.
 func (a *API) refuseBuilds(w http.ResponseWriter, r *http.Request, why error) error {
 	if r.Header.Get("Upgrade") != "h2c" {
 		return why
@@ -89,7 +88,7 @@ func (a *API) refuseBuilds(w http.ResponseWriter, r *http.Request, why error) er
 	return nil
 }
 
-// buildUsage sums up what is kept between builds. What images share with it is not freed by removing it.
+// buildUsage sums the build cache. Records shared with images are not reclaimable.
 func buildUsage(records []build.CacheRecord) *build.DiskUsage {
 	u := &build.DiskUsage{Items: records, TotalCount: int64(len(records))}
 	for _, r := range records {

@@ -108,14 +108,14 @@ func healthOf(c *container.InspectResponse) string {
 	return string(c.State.Health.Status)
 }
 
-// descent returns the ids of the images that one of the wanted ones is or that were built on it. One
-// that is not here has no descendants.
+// descent returns the ids of the wanted images and of the images built on them. An image that is not
+// present locally has no descendants.
 func (a *API) descent(ctx context.Context, wants []string, all []*container.InspectResponse) (map[string]bool, error) {
 	out := map[string]bool{}
 	for _, want := range wants {
 		base, err := a.engine.InspectImage(ctx, want)
 		if model.KindOf(err) == model.NotFound {
-			for _, c := range all { // its name may be another image's by now, or nobody's
+			for _, c := range all { // the image's name may have been moved or removed
 				out[c.Image] = out[c.Image] || strings.HasPrefix(strings.TrimPrefix(c.Image, "sha256:"), strings.TrimPrefix(want, "sha256:"))
 			}
 			continue

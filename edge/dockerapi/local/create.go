@@ -16,7 +16,7 @@ import (
 	"github.com/skep-dev/skep/worker/runtime"
 )
 
-// createRequest is a container to be made, with what clients before API 1.44 say elsewhere.
+// createRequest is a container create request, including the legacy field of clients before API 1.44.
 type createRequest struct {
 	container.CreateRequest
 	// MacAddress is that of the container in the network of its mode.

@@ -14,7 +14,7 @@ import (
 	"github.com/skep-dev/skep/edge/dockerapi/httpapi"
 )
 
-// usage is the answer of GET /system/df: the members of today and those of old.
+// usage is the response of GET /system/df, with both current and legacy fields.
 type usage struct {
 	*system.DiskUsage
 	LayersSize int64

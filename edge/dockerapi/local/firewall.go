@@ -8,9 +8,9 @@ import (
 	"github.com/skep-dev/skep/edge/dockerapi/httpapi"
 )
 
-// firewall is what can let containers' packets through the other firewalls of a node.
+// firewall allows container traffic through the host's other firewalls.
 type firewall interface {
-	// Allow lets them pass, or no longer, and returns the chains that have rules for it.
+	// Allow enables or disables that and returns the chains that have rules for it.
 	Allow(ctx context.Context, on bool) ([]string, error)
 }
 
