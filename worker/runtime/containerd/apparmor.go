@@ -28,10 +28,10 @@ func (e *Engine) ensureProfile(name string) error {
 	return nil
 }
 
-// ensureDefaultProfile loads Docker's profile if the kernel lacks it: updates of a machine unload what is in no package.
+// ensureDefaultProfile loads Docker's profile if the kernel lacks it: host upgrades unload unpackaged profiles.
 // Each daemon also replaces it once, because earlier versions loaded a weaker one under that name.
 func (e *Engine) ensureDefaultProfile() error {
-	loaded, _ := apparmor.IsLoaded(ocispec.DefaultAppArmor) // loading tells what is wrong
+	loaded, _ := apparmor.IsLoaded(ocispec.DefaultAppArmor) // InstallDefault reports any problem
 	if loaded && e.profileReplaced.Swap(true) {
 		return nil
 	}

@@ -30,7 +30,7 @@ func newBuilder(e *Engine, address string) *build.Builder {
 	})
 }
 
-// buildGateway returns what host-gateway stands for in builds, where it is one address; zero leaves the choice.
+// buildGateway returns the single address that host-gateway resolves to in builds; zero selects the default.
 func (e *Engine) buildGateway() netip.Addr {
 	for _, a := range e.settings.Load().HostGateways {
 		if a.Is4() || len(e.settings.Load().HostGateways) == 1 {

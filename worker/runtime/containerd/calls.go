@@ -16,7 +16,7 @@ import (
 const (
 	// outage is how long a call waits for a containerd that is being started again.
 	outage = 15 * time.Second
-	// longestStep bounds a change at containerd, which the end of a context does not cut short.
+	// longestStep is the timeout of a mutating containerd call, which ignores context cancellation.
 	longestStep = 2 * time.Minute
 )
 
@@ -30,9 +30,9 @@ func dialOptions() []grpc.DialOption {
 	}
 }
 
-// changes reports whether a method makes, alters or removes something. containerd and shims finish such
-// a request even if the client gives up. The client could not clean up after it, because nothing is there
-// yet. So these calls ignore that their context ends, and the caller's next call fails instead.
+// changes reports whether a method is mutating. containerd and shims complete such a request even if the client
+// cancels it, and the client could not clean up, because the object does not exist yet. These calls therefore
+// ignore context cancellation, and the caller's next call fails instead.
 func changes(method string) bool {
 	switch path.Base(method) {
 	case "Prepare", "View", "Commit", "Remove", "Create", "Start", "Delete", "DeleteProcess", "Exec", "Kill", "Pause", "Resume", "Stop", "Shutdown", "Update":
@@ -56,11 +56,11 @@ func unaryCall(ctx context.Context, method string, req, reply any, cc *grpc.Clie
 	})
 }
 
-// restarted is what the error says if containerd ended before it answered a change.
+// restarted is the error text for a mutating call that containerd did not answer before it exited.
 const restarted = "containerd ended meanwhile and is started again"
 
-// answer counts an operation that a user asked for. If it failed only because containerd ended, the error
-// tells the user to try again.
+// answer records the metrics of a user-requested operation. If it failed only because containerd exited, the error
+// is marked as retryable.
 func (e *Engine) answer(operation string, begin time.Time, err *error) {
 	if *err != nil && strings.Contains((*err).Error(), restarted) {
 		*err = model.Wrap(model.Unavailable, *err, "try again")
@@ -76,8 +76,8 @@ func streamCall(ctx context.Context, desc *grpc.StreamDesc, cc *grpc.ClientConn,
 	return stream, err
 }
 
-// lost reports whether a call may be repeated, because containerd ended before it answered. A change may
-// be repeated only if it was never sent, or it could be done twice.
+// lost reports whether a call may be retried because containerd exited before it responded. A mutating call is
+// retried only if it was never sent; otherwise it could be applied twice.
 func lost(err error, change bool) bool {
 	if status.Code(err) != codes.Unavailable { // which is also the answer about a shim that is gone
 		return false
@@ -87,7 +87,7 @@ func lost(err error, change bool) bool {
 		!change && (strings.Contains(text, "error reading from server") || strings.Contains(text, "transport is closing"))
 }
 
-// patiently repeats a call until containerd answers it, for as long as outage.
+// patiently retries a call until containerd responds or the outage timeout expires.
 func patiently(ctx context.Context, cc *grpc.ClientConn, change bool, call func() error) error {
 	end := time.NewTimer(outage)
 	defer end.Stop()

@@ -12,11 +12,10 @@ import (
 	"github.com/skep-dev/skep/core/model"
 )
 
-// CDIDirs returns where programs describe the devices of this machine by CDI, the Container Device
-// Interface.
+// CDIDirs returns the directories that hold this host's Container Device Interface (CDI) specs.
 func CDIDirs() []string { return []string{"/etc/cdi", "/var/run/cdi"} }
 
-// describedDevices reads the descriptions anew: they are few and small, and most machines have none.
+// describedDevices rereads the CDI specs on every call: they are few and small, and most hosts have none.
 func (e *Engine) describedDevices() (*cdi.Cache, error) {
 	dirs := e.cfg.CDIDirs
 	if dirs == nil {
@@ -25,8 +24,8 @@ func (e *Engine) describedDevices() (*cdi.Cache, error) {
 	return cdi.NewCache(cdi.WithSpecDirs(dirs...), cdi.WithAutoRefresh(false))
 }
 
-// cdiDevices returns the names of the devices that are described, sorted. A description that cannot be
-// read counts as none: who asks for its devices learns what is wrong with it.
+// cdiDevices returns the sorted names of the CDI devices. An unreadable spec is skipped; its error is reported
+// when a container requests one of its devices.
 func (e *Engine) cdiDevices() []string {
 	described, err := e.describedDevices()
 	if err != nil {

@@ -8,13 +8,13 @@ import (
 	"github.com/moby/moby/api/types/container"
 )
 
-// mountpoints are what a container's own mounts leave in its root file system, where the image has nothing
-// at their place.
+// mountpoints returns the paths that a container's built-in mounts create in its root file system if the image
+// lacks them.
 func mountpoints() []string {
 	return []string{"/etc/" + hostnameFile, "/etc/" + hostsFile, "/etc/" + resolvFile, "/dev", "/proc", "/sys"}
 }
 
-// withoutMountpoints takes away the changes that nobody made: the places of mounts, and the directories that
+// withoutMountpoints removes the changes that the container did not make: mount points, and the directories that
 // changed only because of them.
 func withoutMountpoints(changes []container.FilesystemChange) []container.FilesystemChange {
 	own := mountpoints()

@@ -9,13 +9,13 @@ import (
 )
 
 const (
-	// checkEvery is how often containerd has to answer.
+	// checkEvery is the interval between containerd health checks.
 	checkEvery = 30 * time.Second
-	// checkPatience is how long it may take: longer than it needs to start again.
+	// checkPatience is the timeout of a check. It is longer than a containerd restart takes.
 	checkPatience = 10 * time.Second
 )
 
-// Checks are what the runtime adds to the checks of a machine: that containerd works.
+// Checks returns the runtime's node checks, which verify that containerd works.
 func (e *Engine) Checks() []checks.Check {
 	remedy := "look at the containerd that --containerd names"
 	if e.own != nil {

@@ -76,7 +76,7 @@ func (e *Engine) Rename(ctx context.Context, ref, name string) error {
 	if old == name {
 		return model.Errorf(model.Invalid, "Renaming a container with the same name as its current name")
 	}
-	// Both names are its own until it is certain which one it has: others may be asked for long.
+	// Hold both names until the rename succeeds or fails: updating the networks can be slow.
 	e.mu.Lock()
 	err = e.index.Reserve(c.id, name)
 	e.mu.Unlock()
@@ -84,7 +84,7 @@ func (e *Engine) Rename(ctx context.Context, ref, name string) error {
 		return err
 	}
 	next.Name = name
-	if len(next.Overlays) > 0 { // others find it by its name there
+	if len(next.Overlays) > 0 { // those networks resolve the container by name
 		err = e.reconnect(ctx, c, &next)
 	} else {
 		err = e.change(c, func(s *saved) { s.Name = name })

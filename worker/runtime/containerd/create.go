@@ -120,7 +120,7 @@ func (e *Engine) Create(ctx context.Context, opts runtime.CreateOptions) (_ stri
 	if err := os.MkdirAll(e.containerDir(id), 0o710); err != nil {
 		return "", nil, fmt.Errorf("make container directory: %w", err)
 	}
-	defer e.volumes.Release(context.WithoutCancel(ctx), id) // its record claims them then; a rollback comes later and may remove them
+	defer e.volumes.Release(context.WithoutCancel(ctx), id) // the record holds them by then; a rollback runs later and may remove them
 	if c.Mounts, c.Anon, err = e.volumes.Mounts(ctx, volumes.Request{
 		Container: id, Config: cfg, Host: host, Rootfs: c.rootfs, Journal: e.volumeJournal(id), MountsOf: e.mountsOf,
 		Image: func(ctx context.Context, ref string) (*volumes.Image, error) {
@@ -168,7 +168,7 @@ func (e *Engine) prepareRoot(ctx context.Context, id, ref string, img *images.Im
 	return rootfs, nil
 }
 
-// mountWarnings tells whoever wants to mount something for the machine inside a container that it does not get there.
+// mountWarnings warns about shared mounts whose propagation from the container to the host will not work.
 func (e *Engine) mountWarnings(mounts []volumes.Mount) []string {
 	var out []string
 	for _, m := range mounts {
@@ -206,7 +206,7 @@ func (e *Engine) reserve(name string) (string, string, error) {
 	return id, name, e.index.Add(id, name)
 }
 
-// rollbackCreate takes back what Create did before it failed.
+// rollbackCreate undoes a failed Create.
 func (e *Engine) rollbackCreate(ctx context.Context, c *record) error {
 	var errs []error
 	for _, v := range c.Anon { // first, as removeFiles removes their list
@@ -237,7 +237,7 @@ func (e *Engine) removeFiles(ctx context.Context, c *record) error {
 	return errors.Join(errs...)
 }
 
-// validate refuses what cannot be done and completes host with defaults.
+// validate rejects invalid configurations and fills in the defaults of host.
 func (e *Engine) validate(cfg *container.Config, host *container.HostConfig, opts runtime.CreateOptions) ([]string, error) {
 	if len(docker.Argv(cfg)) == 0 {
 		return nil, model.Errorf(model.Invalid, "no command specified")

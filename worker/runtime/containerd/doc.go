@@ -1,28 +1,27 @@
-// Package containerd runs containers through containerd: its own, which it supervises as
-// a child that outlives it, or one that is there already. What it holds itself is the life
-// of a container: record.go and load.go (what is known of it), create.go, start.go, exit.go,
-// stop.go, exec.go, health.go, networks.go, and reconcile.go and sweep.go, which put right what
-// was cut short. Everything else is a room of its own that knows nothing of containers:
+// Package containerd runs containers through containerd: either its own, a supervised child process that
+// outlives the daemon, or an external one. The package itself implements the container lifecycle: record.go and
+// load.go (container state), create.go, start.go, exit.go, stop.go, exec.go, health.go, networks.go, and
+// reconcile.go and sweep.go, which recover from interrupted operations. Everything else is in subpackages that
+// do not depend on the engine:
 //
-//   - archive: files that are copied out of a container and into it
-//   - build: builds of images, by a program of its own
+//   - archive: copying files to and from containers
+//   - build: image builds, run by a separate program
 //   - images: images and their names
 //   - ocispec: the specification that the OCI runtime makes a container from
-//   - records: the database of what outlives the daemon, with copies
-//   - registries: how registries are reached
+//   - records: the database of persistent state, with backup copies
+//   - registries: registry access
 //   - secrets: secrets and configs, in memory
-//   - shortfilter: compiled seccomp filters, made quicker
-//   - spool: output on its way to a slow client
+//   - shortfilter: optimization of compiled seccomp filters
+//   - spool: output buffering for slow clients
 //   - supervise: containerd's process, and the choice of the OCI runtime
-//   - volumes: volumes, and all that a container has mounted
+//   - volumes: volumes and all other container mounts
 //
 // A container is a snapshot and a record. Only while it runs does containerd know a
 // container and a task for it, made from the record at start and deleted at exit. Tasks
 // are grouped in sandboxes, one shim process to each (package shim).
 //
-// Engine.mu guards what is in memory and is never held across I/O. A room may hold its own lock
-// while it asks the engine who uses something, so nobody calls a room with Engine.mu held.
-// Whoever steps a container from one state to the next (start, exit, pause, removal) acquires
-// it, so that steps follow one another; stopping only sends signals and waits, and does not.
-// Networks are the runtime.Network's business.
+// Engine.mu guards in-memory state and is never held across I/O. A subpackage may hold its own lock while it
+// calls back into the engine to find an object's users, so subpackages must not be called with Engine.mu held.
+// Every state transition (start, exit, pause, removal) acquires the container, which serializes transitions;
+// stopping only sends signals and waits, so it does not. Networking is left to runtime.Network.
 package containerd

@@ -39,16 +39,15 @@ import (
 
 const (
 	snapshotter = "overlayfs"
-	// parallel is how many starts, and how many exits, are worked on at a time. More would only wait for
-	// one another.
+	// parallel is the maximum number of concurrent starts, and of concurrent exits. More would only contend.
 	parallel = 8
 )
 
-// Config says where an engine lives and what it uses. Root and Programs must be set.
+// Config configures an Engine. Root and Programs must be set.
 type Config struct {
 	// Root holds what must survive a reboot: images, records, logs, volumes.
 	Root string
-	// State holds sockets and what dies with the machine. Keep it short: a socket's
+	// State holds sockets and other state that does not survive a reboot. Keep it short: a socket's
 	// path has at most 108 bytes. Empty is Root/run.
 	State string
 	// Address is the socket of a running containerd. Empty means to supervise our own.
@@ -61,11 +60,11 @@ type Config struct {
 	Runtime string
 	// CgroupParent is the cgroup under which containers get theirs; empty is "/skep".
 	CgroupParent string
-	// CDIDirs are where the machine's devices are described; nil is CDIDirs().
+	// CDIDirs are the directories of CDI specs; nil is CDIDirs().
 	CDIDirs []string
 	// GroupSize is the most containers one shim serves; zero is 48.
 	GroupSize int
-	// Settings are those to begin with; Configure changes them.
+	// Settings are the initial settings; Configure changes them.
 	Settings Settings
 	// Network connects containers; nil gives every container an empty network
 	// namespace, except those of mode "host".
@@ -78,30 +77,30 @@ type Config struct {
 	Registerer prometheus.Registerer
 }
 
-// Settings are what may change while an engine works. What is made or started from then on follows.
+// Settings are the options that can change at run time. Changes apply to containers created or started afterwards.
 type Settings struct {
-	// Registries say how registries are reached.
+	// Registries configures registry access.
 	Registries registries.Settings
 	// Ulimits are the limits of containers that do not set these themselves.
 	Ulimits []*container.Ulimit
-	// Init gives an init process to containers that do not say whether they want one.
+	// Init enables an init process by default.
 	Init bool
-	// NoNewPrivileges keeps processes of containers that do not say from getting more rights.
+	// NoNewPrivileges enables no-new-privileges by default.
 	NoNewPrivileges bool
-	// Seccomp is the seccomp profile of containers that name none, as ocispec.ReadProfile returns it for SeccompName.
+	// Seccomp is the default seccomp profile, as ocispec.ReadProfile returns it for SeccompName.
 	Seccomp, SeccompName string
-	// ShmSize is the size of /dev/shm of containers that name none; zero is 64 MiB.
+	// ShmSize is the default size of /dev/shm in bytes; zero is 64 MiB.
 	ShmSize int64
-	// Log is the log driver of containers that name none, and the options of those that log by it.
+	// Log is the default log driver, and the default options of containers that use that driver.
 	Log container.LogConfig
-	// DNS, DNSSearch and DNSOptions are the servers, domains and options for names of containers that name
-	// none; without any, those of the machine.
+	// DNS, DNSSearch and DNSOptions are the default DNS servers, search domains and resolver options; if empty, the
+	// host's are used.
 	DNS                   []netip.Addr
 	DNSSearch, DNSOptions []string
 	// HostGateways are the addresses that host-gateway stands for; without any, the gateway of the local network.
 	HostGateways []netip.Addr
-	// PublishAt is the address of the machine for ports of containers on the local network that name none;
-	// zero and unspecified are all.
+	// PublishAt is the default host address for published ports of containers on the local network; the zero and
+	// unspecified addresses mean all addresses.
 	PublishAt netip.Addr
 }
 
@@ -110,11 +109,11 @@ func (e *Engine) Configure(s Settings) { e.settings.Store(&s) }
 
 // Engine runs containers.
 type Engine struct {
-	runtime.Volumes // the engine's are those of volumes
+	runtime.Volumes // implemented by volumes
 	runtime.VolumeIdentifier
-	runtime.Images // those of images, but for Pull
+	runtime.Images // implemented by images, except Pull
 	runtime.ImageEditor
-	runtime.ImageSharer // but for TakeImage
+	runtime.ImageSharer // except TakeImage
 
 	cfg      Config
 	settings atomic.Pointer[Settings] // never nil
@@ -135,7 +134,7 @@ type Engine struct {
 	oci        supervise.Runtime     // the node's; see runtimes for those of containers
 	// shim and init are the paths of containerd-shim-skep-v1 and skep-init.
 	shim, init string
-	masked     []string // paths of this machine that containers do not see
+	masked     []string // host paths hidden from containers
 	// capabilities returns those of this process, which never changes them.
 	capabilities func() ([]string, error)
 
@@ -150,17 +149,17 @@ type Engine struct {
 	life     context.Context //nolint:containedctx // ends with Close; for work that outlives its caller
 	end      context.CancelFunc
 	wg       sync.WaitGroup              // goroutines that outlive their caller, and steps that Close must not cut short
-	found    []func(ctx context.Context) // what New has to do for the containers that it found
+	found    []func(ctx context.Context) // work that New must do for the containers it loaded
 
 	mu         sync.Mutex
 	index      *docker.Index
 	containers map[string]*record
 	execs      map[string]*execRecord
 	closed     bool
-	halting    bool            // Halt was called: nothing starts by itself any more
+	halting    bool            // Halt was called: no more automatic restarts
 	connected  map[string]bool // ids of containers whose network could not be freed
 	keys       runtime.Keys    // nil before Unseal
-	lastKeys   [][]byte        // as keys told last
+	lastKeys   [][]byte        // the last result of keys.TaskKeys
 }
 
 var (
@@ -282,9 +281,9 @@ func New(ctx context.Context, cfg Config) (_ *Engine, err error) {
 // longestBoot bounds how long New waits for the containers that are to run again.
 const longestBoot = 15 * time.Second
 
-// finishFound records the end of the containers that ended while no daemon ran, and starts those that
-// are to run again. It returns when all have been tried, so that who depends on containers with a
-// restart policy finds them, as with Docker.
+// finishFound records the exit of containers that exited while the daemon was down, and restarts those that need
+// it. It returns once all have been attempted, so that dependents of containers with a restart policy find them
+// running, as with Docker.
 func (e *Engine) finishFound(ctx context.Context) {
 	var all sync.WaitGroup
 	for _, f := range e.found {
@@ -458,7 +457,7 @@ func (e *Engine) containerDir(id string) string { return filepath.Join(e.cfg.Roo
 // Directories below Config.State. Their names are short, because the path of a socket has at most 108
 // bytes.
 const (
-	attachDir  = "a" // sockets of shims, for who attaches to a container
+	attachDir  = "a" // shim sockets for attach
 	buildDir   = "b" // what skep-buildkit keeps while it runs
 	secretsDir = "f" // secrets and configs
 	shmDir     = "h" // /dev/shm of containers that share theirs

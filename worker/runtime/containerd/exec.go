@@ -175,7 +175,7 @@ func (e *Engine) runExec(ctx context.Context, x *execRecord, s saved, stdio runt
 			}()
 		}}
 	}
-	defer close(ready) // one that has not started would lose it
+	defer close(ready) // a process that has not started would miss the EOF
 	process, err = task.Exec(ctx, x.id, spec, e.execIO(x.req.Tty, input, stdio, attached))
 	if err != nil {
 		return nil, startError(err)
@@ -203,7 +203,7 @@ func (e *Engine) runExec(ctx context.Context, x *execRecord, s saved, stdio runt
 	return &execRun{x: x, process: process, exit: exit}, nil
 }
 
-// eofNotifier tells when its reader has ended.
+// eofNotifier calls notify once, when its reader returns EOF or another error.
 type eofNotifier struct {
 	r      io.Reader
 	notify func()
@@ -219,7 +219,7 @@ func (n *eofNotifier) Read(p []byte) (int, error) {
 	return k, err
 }
 
-// execIO connects the streams of an exec. Output that nobody attached to is read and dropped, or the
+// execIO connects the streams of an exec. Unattached output is read and discarded, or the
 // process would block on it.
 func (e *Engine) execIO(tty bool, input io.Reader, stdio runtime.Stdio, attached bool) cio.Creator {
 	if !attached && !tty { // shims copy a terminal's output to a pipe only
@@ -318,8 +318,8 @@ func (e *Engine) finishExec(x *execRecord, code int) {
 	e.emit(x.c, events.ActionExecDie, "execID", x.id, "exitCode", strconv.Itoa(code))
 }
 
-// retireExecs forgets the execs of a container that has ended, some time later: who started one asks for its
-// exit code then.
+// retireExecs expires the execs of an exited container after a delay, so that clients can still read their exit
+// codes.
 func (e *Engine) retireExecs(c *record) {
 	e.mu.Lock()
 	defer e.mu.Unlock()

@@ -71,7 +71,7 @@ func (e *Engine) follow(ctx context.Context, messages <-chan *ctdevents.Envelope
 func (e *Engine) handle(ctx context.Context, event any) {
 	switch v := event.(type) {
 	case *eventtypes.TaskExit:
-		if e.groups.condemn(v.ContainerID) { // containerd tells the death of a shim so
+		if e.groups.condemn(v.ContainerID) { // this is how containerd reports the death of a shim
 			e.shimDied(ctx, v.ContainerID)
 		} else if v.ContainerID == v.ID {
 			e.exitLater(v.ContainerID, shim.Exit{PID: int(v.Pid), Code: v.ExitStatus, At: v.ExitedAt.AsTime()})
@@ -112,13 +112,13 @@ func (e *Engine) exitLater(id string, x shim.Exit) {
 }
 
 // finishRun cleans up after a container whose main process is gone. Its output is complete and its
-// network free before anybody learns of the exit. The caller has acquired the container.
+// network released before the exit is reported. The caller has acquired the container.
 func (e *Engine) finishRun(ctx context.Context, c *record, x shim.Exit) error {
 	s := e.view(c)
 	if !isRunning(s) || x.PID != 0 && x.PID != s.Pid {
-		return nil // finished already, or news of an earlier run: a clock that was set cannot tell
+		return nil // already finished, or an earlier run's event; timestamps are unreliable if the clock was set
 	}
-	if x.PID == 0 { // a shim that died may not have told whose end it was
+	if x.PID == 0 { // a dead shim may not have reported which process exited
 		if t, err := e.task(ctx, c.id); err != nil || alive(t) {
 			return err
 		}
@@ -150,8 +150,8 @@ func (e *Engine) finishRun(ctx context.Context, c *record, x shim.Exit) error {
 	return errors.Join(errs...)
 }
 
-// shimDied ends the containers of a shim that was killed. Nobody reads their output any more, and nobody
-// would learn of their exit.
+// shimDied terminates the containers of a killed shim. Their output is no longer read, and their exit would never
+// be reported.
 func (e *Engine) shimDied(ctx context.Context, group string) {
 	e.log.LogAttrs(ctx, slog.LevelError, "shim died and its containers with it", slog.String("group_id", group))
 	for _, c := range e.all() {
@@ -170,7 +170,7 @@ func (e *Engine) purge(ctx context.Context, id string) {
 	}
 }
 
-// recordExit writes an exit to the container's record and tells everybody.
+// recordExit saves an exit in the container's record, emits the event and notifies waiters.
 func (e *Engine) recordExit(c *record, x shim.Exit) error {
 	e.stopHealth(c)
 	code := int(x.Code)
@@ -189,7 +189,7 @@ func (e *Engine) recordExit(c *record, x shim.Exit) error {
 	s := c.saved
 	held := c.held > 0
 	if !held && wantsRestart(s) {
-		e.restartLater(c) // before anybody sees that it has exited
+		e.restartLater(c) // before the exited state becomes visible
 	}
 	e.mu.Unlock()
 	err := e.save(s)
@@ -220,13 +220,13 @@ func (e *Engine) markLost(id string) {
 	}
 }
 
-// stateAfterExit is what a record will say after an exit, as far as restarts depend on it.
+// stateAfterExit returns the record as it will be after an exit, in the fields that affect restarts.
 func stateAfterExit(s saved, x shim.Exit) saved {
 	s.ExitCode = int(x.Code)
 	return s
 }
 
-// removeLater removes a container that wants to be removed at its end.
+// removeLater removes an auto-remove container in the background.
 func (e *Engine) removeLater(c *record) {
 	e.background(func(ctx context.Context) {
 		if err := e.Remove(ctx, c.id, true, true); err != nil {

@@ -29,7 +29,7 @@ type filterCache struct {
 	dir     string
 	runtime supervise.Runtime
 	choice  supervise.Choice
-	library string // the libseccomp that compiles, which knows the calls of its time only
+	library string // the libseccomp that compiles filters; it knows only the syscalls of its release
 
 	compiling keyed.Locks // by key
 	known     sync.Map    // base64 by key
@@ -106,8 +106,8 @@ func (f *filterCache) load(ctx context.Context, key string, profile *specs.Linux
 	return b, errors.Join(os.MkdirAll(f.dir, 0o700), os.WriteFile(path, append(sum[:], b...), 0o600))
 }
 
-// readFilter reads a kept filter, which has its digest before it. With one bit changed a filter would let
-// other system calls through, or the kernel would refuse it for every container.
+// readFilter reads a cached filter and verifies the digest that precedes it. A single flipped bit could allow
+// other system calls, or make the kernel reject the filter for every container.
 func readFilter(path string) ([]byte, error) {
 	b, err := os.ReadFile(path)
 	if err != nil {

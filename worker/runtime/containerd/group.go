@@ -23,14 +23,14 @@ import (
 	"github.com/skep-dev/skep/worker/runtime/containerd/ocispec"
 )
 
-// idleGroup is how long the newest shim stays when it serves nothing.
+// idleGroup is how long the newest shim is kept while it has no containers.
 const idleGroup = time.Minute
 
 // groups keeps the shims. Each serves a group of at most Config.GroupSize containers. New containers go
 // to the newest; an older one ends when its last container has.
 type groups struct {
 	e     *Engine
-	sem   chan struct{} // holds one token, for who makes a group
+	sem   chan struct{} // one token; serializes group creation
 	mu    sync.Mutex
 	all   map[string]*group
 	focus *group // nil when the next container needs a new one
@@ -40,7 +40,7 @@ type groups struct {
 type group struct {
 	id    string
 	n     int
-	empty time.Time // since when nothing is in it
+	empty time.Time // when the group became empty
 	bad   bool
 }
 
@@ -52,8 +52,8 @@ func newGroups(e *Engine) *groups {
 
 func (g *groups) socket(id string) string { return filepath.Join(g.e.stateDir(attachDir), id) }
 
-// join returns a group with room for one more and counts the caller in.
-// When many start at once, one of them makes the next group while the others fill the last places.
+// join reserves a slot in a group with free capacity.
+// When many containers start at once, one creates the next group while the others fill the remaining slots.
 func (g *groups) join(ctx context.Context) (*group, error) {
 	size := g.e.cfg.GroupSize
 	early := size - min(len(g.e.starts)-1, size/4)
@@ -122,7 +122,7 @@ func (g *groups) adopt(id string) {
 	x.n++
 }
 
-// leave counts a container out. With bad set, no other joins the group any more.
+// leave releases a container's slot. If bad is set, the group accepts no more containers.
 func (g *groups) leave(id string, bad bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -195,8 +195,7 @@ func (g *groups) stop(ctx context.Context, id string) {
 	}
 }
 
-// killShim ends the process of a shim that does not serve: containerd knows no other way
-// to end one than to ask it.
+// killShim kills the process of an unresponsive shim; containerd can only stop a shim through its API.
 func (e *Engine) killShim(ctx context.Context, id string) {
 	procs, err := filepath.Glob("/proc/[0-9]*/cmdline")
 	if err != nil {

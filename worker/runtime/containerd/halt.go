@@ -36,7 +36,7 @@ func (e *Engine) Halt(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// markShutDown records of a task's container that it ends because the node does.
+// markShutDown records that a task's container is stopping because the node is shutting down.
 func (e *Engine) markShutDown(id string) {
 	c, err := e.find(id)
 	if err != nil {

@@ -55,7 +55,7 @@ func (e *Engine) stopHealth(c *record) {
 	}
 }
 
-// checkHealth probes until ctx ends. Its periods count from started, by the clock that is never set.
+// checkHealth probes until ctx is done. Periods are measured from started on the monotonic clock.
 func (e *Engine) checkHealth(ctx context.Context, c *record, check docker.Check, started time.Time) {
 	for {
 		h := e.view(c).Health
@@ -153,7 +153,7 @@ func (e *Engine) runProbe(ctx context.Context, c *record, s saved, argv []string
 	if err != nil {
 		return 0, err
 	}
-	// It is not among the container's execs, where probes would hide those that people started.
+	// The probe is not added to the container's execs, where probes would crowd out those that users started.
 	x := &execRecord{id: id, c: c, req: &container.ExecCreateRequest{Cmd: argv}, started: true}
 	run, err := e.runExec(ctx, x, s, runtime.Stdio{Stdout: out, Stderr: out}, true)
 	if err != nil {

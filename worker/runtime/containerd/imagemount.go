@@ -12,11 +12,11 @@ import (
 	"github.com/skep-dev/skep/worker/runtime/containerd/volumes"
 )
 
-// keepsSnapshot begins the labels by which a snapshot keeps others from containerd's garbage collection.
+// keepsSnapshot is the prefix of labels by which a snapshot protects others from containerd's garbage collection.
 const keepsSnapshot = "containerd.io/gc.ref.snapshot." + snapshotter + "/"
 
-// mountedImage finds an image whose files a container is to see. The container's root file system keeps its layers:
-// they are there as long as it is, whatever becomes of the image's names. An empty digest is any.
+// mountedImage resolves an image to mount in a container. The container's root snapshot references the image's
+// layers, so they live as long as it does, even if the image is untagged. An empty digest matches any image.
 func (e *Engine) mountedImage(ctx context.Context, id, ref, digest string) (*volumes.Image, error) {
 	img, err := e.images.Resolve(ctx, ref)
 	if model.KindOf(err) == model.NotFound { // else clients would pull the container's image and try again
@@ -36,7 +36,7 @@ func (e *Engine) mountedImage(ctx context.Context, id, ref, digest string) (*vol
 	if _, err := snap.Update(ctx, snapshots.Info{Name: id, Labels: map[string]string{label: img.Chain}}, "labels."+label); err != nil {
 		return nil, fmt.Errorf("keep image %s: %w", ref, err)
 	}
-	view := id + "-view" // tells where the layers are
+	view := id + "-view" // a temporary view, to find the layer directories
 	mounts, err := snap.View(ctx, view, img.Chain)
 	if errdefs.IsNotFound(err) {
 		return nil, model.Errorf(model.Internal, "image %s is not unpacked: %w", ref, err)

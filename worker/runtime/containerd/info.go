@@ -16,11 +16,11 @@ import (
 	"github.com/skep-dev/skep/worker/runtime/docker"
 )
 
-// versionPatience is how long containerd may take to tell its version.
+// versionPatience is the timeout of containerd's version request.
 const versionPatience = 2 * time.Second
 
-// Info implements runtime.Engine. It does not need containerd, so that managers and people learn what is
-// wrong with a node whose containerd does not work: only the version is missing then.
+// Info implements runtime.Engine. It works without containerd, so that managers and users can diagnose a node
+// whose containerd is down; only the version is missing then.
 func (e *Engine) Info(ctx context.Context) (runtime.Info, error) {
 	ask, cancel := context.WithTimeout(e.ns(ctx), versionPatience)
 	defer cancel()

@@ -147,11 +147,10 @@ func networkSettings(s *saved) *container.NetworkSettings {
 	return n
 }
 
-// localNetwork names the network of the node alone that a container is on: bridge, host or none. It is
-// empty if there is none.
+// localNetwork returns the node-local network of a container: bridge, host or none. It returns "" if there is none.
 func localNetwork(s *saved) string {
 	switch {
-	case len(s.Overlays) > 0 && !onBridge(s), s.OffBridge: // the local network is only their way out
+	case len(s.Overlays) > 0 && !onBridge(s), s.OffBridge: // the local network only provides egress
 		return ""
 	case s.OnBridge || docker.OnBridge(s.Host.NetworkMode):
 		return "bridge"
@@ -161,7 +160,7 @@ func localNetwork(s *saved) string {
 	return string(s.Host.NetworkMode)
 }
 
-// wantedAddresses are those that somebody asked for; nil without any.
+// wantedAddresses returns the addresses that the user requested, or nil if there are none.
 func wantedAddresses(o runtime.OverlayRequest) *network.EndpointIPAMConfig {
 	if len(o.Wanted) == 0 {
 		return nil

@@ -17,12 +17,11 @@ import (
 	"github.com/skep-dev/skep/worker/runtime/containerd/volumes"
 )
 
-// What a container shares with another one, which its modes name: "container:ID".
+// This file handles namespaces and /dev/shm shared with another container through a "container:ID" mode.
 
 const shmPath = "/dev/shm"
 
-// resolveDonors puts the ids of the containers that host names in the place of their names, which may
-// change.
+// resolveDonors replaces the container names in host's modes with IDs, because names can change.
 func (e *Engine) resolveDonors(host *container.HostConfig) error {
 	if host.PidMode.IsContainer() {
 		c, err := e.find(host.PidMode.Container())
@@ -39,7 +38,7 @@ func (e *Engine) resolveDonors(host *container.HostConfig) error {
 		host.IpcMode = container.IpcMode("container:" + c.id)
 	}
 	if host.NetworkMode.IsContainer() {
-		if c, err := e.find(host.NetworkMode.ConnectedContainer()); err == nil { // else the start tells
+		if c, err := e.find(host.NetworkMode.ConnectedContainer()); err == nil { // otherwise Start reports the error
 			host.NetworkMode = container.NetworkMode("container:" + c.id)
 		}
 	}
@@ -111,7 +110,7 @@ func (e *Engine) shareMemory(s *saved, undo *undoList) error {
 		}
 		s.Shm = d.Shm
 	case mode.IsShareable() && !slices.ContainsFunc(s.Mounts, func(m volumes.Mount) bool { return m.Destination == shmPath }):
-		if err := e.dropShm(s.ID); err != nil { // of a run whose end failed
+		if err := e.dropShm(s.ID); err != nil { // left by a run whose cleanup failed
 			return err
 		}
 		undo.add(func(context.Context) error { return e.dropShm(s.ID) })

@@ -11,7 +11,7 @@ import (
 // directories that make it up, topmost first.
 type layers []string
 
-// errBelow says that a layer has nothing to say about a file, so that the one below counts.
+// errBelow means that a layer has no entry for a file, so the lookup continues in the layer below.
 var errBelow = errors.New("not in this layer")
 
 // Open implements [fs.FS]. It opens a regular file in the topmost layer that has it, and nothing that

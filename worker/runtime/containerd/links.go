@@ -14,10 +14,10 @@ import (
 	"github.com/skep-dev/skep/worker/runtime/docker"
 )
 
-// Links on the local network, which has no names: a container finds another one by a line in /etc/hosts and by variables.
-// On other networks, links are names that only this container knows, and the resolver answers them.
+// The local network has no DNS, so links there use /etc/hosts entries and environment variables.
+// On other networks, a link is an alias private to the container, served by the DNS resolver.
 
-// link is one container that another one finds by a name of its own.
+// link refers to another container by an alias.
 type link struct{ ID, Alias string }
 
 // takeLinks moves the links of a new container from host to where they take effect: to the network that its mode names,
@@ -79,7 +79,7 @@ func (e *Engine) linkable(name string) (string, error) {
 	}
 }
 
-// checkLinks refuses links of an endpoint that nobody can read.
+// checkLinks rejects malformed endpoint links.
 func checkLinks(texts []string) error {
 	for _, text := range texts {
 		if _, _, err := docker.ParseLink(text); err != nil {
@@ -89,14 +89,14 @@ func checkLinks(texts []string) error {
 	return nil
 }
 
-// linked is a container behind a link.
+// linked is the target container of a link.
 type linked struct {
 	saved
 
 	alias string
 }
 
-// linkedTo returns those that a container has links to and that are still there.
+// linkedTo returns the link targets of a container that still exist.
 func (e *Engine) linkedTo(s *saved) []linked {
 	if len(s.Links) == 0 {
 		return nil
@@ -112,7 +112,7 @@ func (e *Engine) linkedTo(s *saved) []linked {
 	return out
 }
 
-// address returns where it is on the local network; empty while it is not there.
+// address returns the container's IP address on the local network, or "" if it has none.
 func (l *linked) address() string {
 	if ep := l.Sandbox.Endpoint; isRunning(l.saved) && ep != nil && ep.IPAddress.IsValid() {
 		return ep.IPAddress.String()
@@ -120,7 +120,7 @@ func (l *linked) address() string {
 	return ""
 }
 
-// awaitedLinks refuses to start a container before those that it has links to.
+// awaitedLinks returns an error unless all link targets are running on the local network.
 func (e *Engine) awaitedLinks(s *saved) error {
 	for _, l := range e.linkedTo(s) {
 		switch {
@@ -160,7 +160,7 @@ func (e *Engine) linkedConfig(s *saved) *container.Config {
 	return &cfg
 }
 
-// tellLinked writes /etc/hosts of running containers anew that have a link to one whose address changed.
+// tellLinked rewrites /etc/hosts in the running containers that link to id, whose address has changed.
 func (e *Engine) tellLinked(id string) {
 	e.mu.Lock()
 	var whose []*record

@@ -23,8 +23,8 @@ func containerRecords() records.Kind {
 	}}
 }
 
-// lostContainer stands for a container whose settings are lost. It counts as running, so that one
-// that does is left alone; what is on its file system can be copied out.
+// lostContainer returns a placeholder for a container whose record is lost. It is marked running so that a live
+// container is left alone; its files can still be copied out.
 func lostContainer(id string, created time.Time) saved {
 	const lost = "(lost)"
 	return saved{
@@ -62,7 +62,7 @@ func (e *Engine) load() error {
 		if len(s.Sealed) > 0 {
 			s.standIn()
 		}
-		if err := e.index.Add(s.ID, s.Name); err != nil { // a container more or less is no reason not to start
+		if err := e.index.Add(s.ID, s.Name); err != nil { // one bad record must not prevent startup
 			e.log.Warn("container is called by its id, since another one has its name", slog.String("container_id", s.ID), slog.Any("error", err))
 			s.Name = s.ID
 			if err := e.index.Add(s.ID, s.Name); err != nil {

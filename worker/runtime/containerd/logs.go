@@ -25,7 +25,7 @@ func (e *Engine) exitPath(id string) string { return filepath.Join(e.containerDi
 
 func (e *Engine) logPath(id string) string { return filepath.Join(e.containerDir(id), id+"-json.log") }
 
-// streams says where a task's output goes.
+// streams returns the shim's I/O configuration for a task.
 func (e *Engine) streams(s *saved, group string) (shim.Spec, error) {
 	cfg, err := docker.LogOptions(s.Host.LogConfig)
 	if err != nil {
@@ -54,7 +54,7 @@ func logSource(s *saved) jsonlog.Source {
 	}
 }
 
-// forward sends a container's log to its log server, if it has one, from where it was left.
+// forward sends a container's log to its log server, if it has one, resuming at the saved position.
 func (e *Engine) forward(c *record) {
 	s := e.view(c)
 	if s.locked || s.Started.IsZero() || !docker.ForwardsLog(s.Host.LogConfig) {
@@ -124,7 +124,7 @@ func (e *Engine) logEnd(ctx context.Context, c *record) <-chan struct{} {
 	return end
 }
 
-// awaitAttached gives those who attached before the start a moment to be connected.
+// awaitAttached waits briefly for clients that attached before the start to connect.
 func (e *Engine) awaitAttached(ctx context.Context, c *record) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()

@@ -22,7 +22,7 @@ import (
 	"github.com/skep-dev/skep/worker/runtime/containerd/ocispec"
 )
 
-// machine finds out what the specifications of containers depend on.
+// machine returns the host properties that container specs depend on.
 func (e *Engine) machine() (*ocispec.Machine, error) {
 	caps, err := e.capabilities()
 	if err != nil {
@@ -50,8 +50,8 @@ func (e *Engine) machine() (*ocispec.Machine, error) {
 	}, nil
 }
 
-// throttles are the files that count how often each processor was too hot. From them a container could
-// tell what others on the machine compute.
+// throttles returns the per-CPU thermal throttle counters. They are a side channel that would let a container
+// infer what other workloads on the host compute.
 func throttles() []string {
 	found, _ := filepath.Glob("/sys/devices/system/cpu/cpu[0-9]*/thermal_throttle") // its only error is a bad pattern
 	return found
@@ -74,8 +74,8 @@ func swapLimit() bool {
 	return err == nil
 }
 
-// blkioWeight reports whether containers can have weights for the use of disks: the kernel needs
-// something that goes by them. The root of cgroup v2 has no weight itself, so groups below it tell.
+// blkioWeight reports whether block I/O weights are supported, which needs a kernel scheduler or controller that
+// honors them. The cgroup v2 root has no weight file, so its children are checked.
 func blkioWeight() bool {
 	files := []string{"/sys/fs/cgroup/blkio/blkio.weight", "/sys/fs/cgroup/blkio/blkio.bfq.weight"}
 	if !cgroupV1() {
@@ -100,8 +100,8 @@ func unameArch() string {
 	return runtime.GOARCH
 }
 
-// maxRlimits are the highest limits that this process may give: the kernel's for open files and,
-// where a machine's root is not almighty, the process's own.
+// maxRlimits returns the highest rlimits that this process can grant: the kernel's limit on open files and,
+// without CAP_SYS_RESOURCE, the process's own hard limits.
 func maxRlimits(caps []string) map[string]uint64 {
 	most := map[string]uint64{}
 	if b, err := os.ReadFile("/proc/sys/fs/nr_open"); err == nil {

@@ -8,7 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// metrics are the engine's; a nil registerer keeps them to itself.
+// metrics holds the engine's metrics. With a nil registerer they are not exported.
 type metrics struct {
 	registerer prometheus.Registerer
 	duration   *prometheus.HistogramVec

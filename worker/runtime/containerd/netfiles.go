@@ -12,7 +12,7 @@ import (
 	"github.com/skep-dev/skep/worker/runtime/docker"
 )
 
-// The files that name things in a container, kept in its directory on the host.
+// The name resolution files of a container, stored in its directory on the host.
 const (
 	hostsFile    = "hosts"
 	hostnameFile = "hostname"
@@ -83,13 +83,13 @@ func hostsText(s *saved, links string, gateways []netip.Addr) (string, error) {
 	return b.String(), nil
 }
 
-// naming is how a container finds names, as far as it does not do as its machine does.
+// naming is a container's DNS configuration where it overrides the host's.
 type naming struct {
 	servers         []netip.Addr
 	search, options []string
 }
 
-// naming returns what a container says itself, or else what the daemon was told for all.
+// naming returns the container's own DNS settings, falling back to the daemon's defaults.
 func (e *Engine) naming(s *saved) naming {
 	set := e.settings.Load()
 	n := naming{s.Host.DNS, s.Host.DNSSearch, s.Host.DNSOptions}
@@ -115,7 +115,7 @@ func resolvText(s *saved, n naming) string {
 		return string(own)
 	}
 	servers, search, options := sb.Nameservers, sb.Search, sb.Options
-	if len(n.servers) > 0 && len(s.Overlays) == 0 { // else the network's resolver asks them
+	if len(n.servers) > 0 && len(s.Overlays) == 0 { // otherwise the network's resolver forwards to them
 		servers = nil
 		for _, a := range n.servers {
 			servers = append(servers, a.String())

@@ -22,23 +22,23 @@ import (
 type wanted struct {
 	// overlays are those besides the local one, in the order of their names.
 	overlays []runtime.OverlayRequest
-	// onBridge says that it is also on the local one although its network mode names another, offBridge that it is
-	// not although its mode names no other.
+	// onBridge is set if the container also joins the local network although its network mode names another;
+	// offBridge if it does not join it although its mode names no other.
 	onBridge, offBridge bool
-	// bridge is what it wants there.
+	// bridge holds the endpoint options on the local network.
 	bridge runtime.EndpointOptions
-	// bridgeLinks are its links there.
+	// bridgeLinks are the links on the local network.
 	bridgeLinks []string
 }
 
-// wantedNetworks reads them. Containers of tasks bring the addresses that the swarm gave them.
+// wantedNetworks parses the requested networks. Task containers come with addresses allocated by the swarm.
 func wantedNetworks(mode container.NetworkMode, n *network.NetworkingConfig) (out wanted, err error) {
 	endpoints := map[string]*network.EndpointSettings{}
 	if n != nil {
 		maps.Copy(endpoints, n.EndpointsConfig)
 	}
-	// The mode names a network only if nothing else does: a container that left the network of its mode can be made
-	// anew from what inspect shows, and tools join networks one by one, with the settings that they read.
+	// The mode selects a network only if no endpoint does: a container that left the network of its mode can be
+	// recreated from its inspect output, and tools connect networks one by one with the settings that they read.
 	if own := string(mode); len(endpoints) == 0 && !docker.BuiltinNetwork(own) && !mode.IsContainer() {
 		endpoints[own] = nil
 	}
@@ -129,8 +129,8 @@ func checkEndpoint(name string, ep *network.EndpointSettings) error {
 	return err
 }
 
-// onBridge reports whether a container is on the local network because somebody wanted it there. A task
-// is there only to reach the world, which does not count.
+// onBridge reports whether a container is on the local network at the user's request. A task is attached to it
+// only for egress, which does not count.
 func onBridge(s *saved) bool {
 	task := slices.ContainsFunc(s.Overlays, func(o runtime.OverlayRequest) bool { return o.Address.IsValid() })
 	return s.OnBridge || docker.OnBridge(s.Host.NetworkMode) && !s.OffBridge && !task
@@ -220,7 +220,7 @@ func (e *Engine) Disconnect(ctx context.Context, ref string, from runtime.Overla
 		s.OnBridge, s.OffBridge = false, true
 	case isRunning(s):
 		return model.Errorf(model.Denied, "container %s is not connected to network %s", s.ID, cmp.Or(from.Name, from.NetworkID))
-	default: // Docker's words, which tools look for
+	default: // Docker's message, which tools match on
 		return model.Errorf(model.Denied, "container %s is not connected to the network %s", s.ID, cmp.Or(from.Name, from.NetworkID))
 	}
 	if err := e.reconnect(ctx, c, &s); err != nil {
@@ -281,8 +281,8 @@ func (e *Engine) saveNetworks(c *record, next *saved) error {
 	})
 }
 
-// restoreName gives a container whose renaming failed its former name in its networks again, or others
-// would look for it by one that it does not have. It returns err, which is nil if nothing failed.
+// restoreName restores a container's former name in its networks after a failed rename; otherwise DNS would serve
+// a name that it does not have. It returns err, which is nil if nothing failed.
 func (e *Engine) restoreName(ctx context.Context, req runtime.SandboxRequest, err error) error {
 	if err == nil || req.Former == "" {
 		return err

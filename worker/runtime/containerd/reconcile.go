@@ -48,7 +48,7 @@ func (e *Engine) reconcile(ctx context.Context, first bool) error {
 
 // reconcileOne compares one container with its task. It reports whether the container runs.
 func (e *Engine) reconcileOne(ctx context.Context, c *record, t *tasktypes.Process, first bool) bool {
-	if !first { // a step that is under way takes care itself
+	if !first { // a transition in progress handles the container itself
 		if !c.tryAcquire() {
 			return true
 		}
@@ -63,7 +63,7 @@ func (e *Engine) reconcileOne(ctx context.Context, c *record, t *tasktypes.Proce
 	}
 	switch {
 	case !isRunning(s) && first && alive(t):
-		// The former daemon died before it recorded the start. Nobody was told of it, so it is undone.
+		// The previous daemon died before it recorded the start. The start was never reported, so undo it.
 		if err := e.deleteTask(ctx, c.id); err != nil {
 			e.log.LogAttrs(ctx, slog.LevelError, "leftover task was not deleted", slog.String("container_id", c.id), slog.Any("error", err))
 		}
@@ -89,7 +89,7 @@ func (e *Engine) reconcileOne(ctx context.Context, c *record, t *tasktypes.Proce
 			if c.acquire(ctx) == nil {
 				e.finishOrLog(ctx, c, x)
 				c.release()
-				e.restart(ctx, c) // if that is what it waits for by now
+				e.restart(ctx, c) // if a restart is now pending
 			}
 		})
 		return false
@@ -116,8 +116,8 @@ func (e *Engine) task(ctx context.Context, id string) (*tasktypes.Process, error
 // alive reports whether a task has a process.
 func alive(t *tasktypes.Process) bool { return t != nil && t.Status != tasktypes.Status_STOPPED }
 
-// lostExit finds out how a container ended while nobody looked. It returns false if that is not known,
-// and then exit code 255, as Docker has it.
+// lostExit determines how a container exited when its exit event was missed. If that is unknown, the exit code is
+// 255, as in Docker. It returns false if the task still exists but has no exit status yet.
 func (e *Engine) lostExit(s saved, t *tasktypes.Process) (shim.Exit, bool) {
 	if t != nil && t.ExitedAt.IsValid() && t.ExitedAt.AsTime().Unix() > 0 {
 		return shim.Exit{PID: s.Pid, Code: t.ExitStatus, At: t.ExitedAt.AsTime()}, true
@@ -182,11 +182,10 @@ func (e *Engine) adoptNetwork(ctx context.Context, c *record, s *saved) error {
 	return nil
 }
 
-// resume does for a container that does not run what a start of the daemon is to do. It starts one that
-// was waiting for its restart, and one with the policy "always", also if somebody had stopped it. It
-// removes one with --rm that has ended or never started.
+// resume handles a stopped container at daemon startup. It starts a container with a pending restart or with the
+// "always" policy, even if a user had stopped it. It removes a --rm container that has exited or never started.
 func (e *Engine) resume(c *record, s saved) {
-	e.forward(c) // what it wrote last may not be sent
+	e.forward(c) // its last output may not have been sent
 	ended := s.Status == container.StateExited || s.Status == container.StateRestarting
 	switch {
 	case ended && (wantsRestart(s) || s.Host.RestartPolicy.IsAlways()):

@@ -36,9 +36,9 @@ type saved struct {
 	// OnBridge is set if it is on the local network although its network mode names another one, OffBridge
 	// if it was disconnected from the local network that its mode names.
 	OnBridge, OffBridge bool
-	// BridgeOptions are what somebody wants of its end in the local network.
+	// BridgeOptions are the requested options of its endpoint on the local network.
 	BridgeOptions runtime.EndpointOptions
-	// Links lead to others on the local network.
+	// Links are its links to other containers on the local network.
 	Links []link `json:",omitempty"`
 	// Limited is set if its root file system has the limit that Host.StorageOpt names. Older records have none.
 	Limited bool `json:",omitempty"`
@@ -66,7 +66,7 @@ type saved struct {
 // record is one container. Engine.mu guards everything but id and sem.
 type record struct {
 	id  string
-	sem chan struct{} // holds one token, for who steps the container from one state to the next
+	sem chan struct{} // one token; serializes state transitions
 	saved
 
 	rootfs   []rootMount // how to mount the snapshot
@@ -80,7 +80,7 @@ type record struct {
 	execs    map[string]*execRecord
 	timer    *time.Timer        // a pending restart
 	retry    *backoff.Backoff   // delays of restarts; nil before the first run of this process
-	began    time.Time          // when the current run began, by the clock that is never set
+	began    time.Time          // start of the current run, on the monotonic clock
 	watching context.CancelFunc // ends health checks
 }
 
@@ -90,7 +90,7 @@ func newRecord(s saved) *record {
 	return c
 }
 
-// acquire waits until nobody else steps the container. The caller releases it.
+// acquire waits for exclusive access to the container's state transitions. The caller must release it.
 func (c *record) acquire(ctx context.Context) error {
 	select {
 	case <-c.sem:
@@ -100,7 +100,7 @@ func (c *record) acquire(ctx context.Context) error {
 	}
 }
 
-// tryAcquire does not wait. It is for work that whoever steps the container does as well.
+// tryAcquire is a non-blocking acquire, for work that a transition in progress would do anyway.
 func (c *record) tryAcquire() bool {
 	select {
 	case <-c.sem:

@@ -17,8 +17,8 @@ import (
 	"github.com/skep-dev/skep/worker/runtime/containerd/volumes"
 )
 
-// Remount gives running containers that mounted a file of the host the one that has taken its place.
-// Else they keep the old one: a socket at which nobody answers any more.
+// Remount updates the bind mounts of a host file in running containers after the file was replaced.
+// Otherwise they would keep the old inode, such as a socket that no longer has a listener.
 func (e *Engine) Remount(ctx context.Context, file string) error {
 	file, err := filepath.EvalSymlinks(file)
 	if err != nil {
@@ -57,7 +57,7 @@ func remount(pid int, id, file string, m volumes.Mount) error {
 	defer space.Close() //nolint:errcheck // a handle
 	root, err := archive.OpenRunning(pid, id)
 	if err != nil {
-		return nil // it has ended, and the number is another's
+		return nil // it has exited and the PID was reused
 	}
 	defer root.Close() //nolint:errcheck // a handle
 	tree, err := unix.OpenTree(unix.AT_FDCWD, file, unix.OPEN_TREE_CLONE|unix.OPEN_TREE_CLOEXEC)
@@ -73,7 +73,7 @@ func remount(pid int, id, file string, m volumes.Mount) error {
 	go func() {
 		runtime.LockOSThread() // and never unlocked: the thread ends with the goroutine
 		done <- func() error {
-			if err := unix.Unshare(unix.CLONE_FS); err != nil { // or it could not enter
+			if err := unix.Unshare(unix.CLONE_FS); err != nil { // setns fails otherwise
 				return fmt.Errorf("leave the process's root: %w", err)
 			}
 			if err := unix.Setns(int(space.Fd()), unix.CLONE_NEWNS); err != nil {

@@ -17,8 +17,7 @@ func wantsRestart(s saved) bool {
 		p.IsOnFailure() && s.ExitCode != 0 && (p.MaximumRetryCount == 0 || s.Restarts < p.MaximumRetryCount))
 }
 
-// restarts says how long a container waits for its restart: longer every time, until it has run for ten
-// seconds.
+// restarts returns the restart backoff. The delay grows until the container has run for ten seconds.
 func restarts() *backoff.Backoff {
 	return backoff.New(backoff.Policy{First: 100 * time.Millisecond, Max: time.Minute, Good: 10 * time.Second})
 }
@@ -37,8 +36,8 @@ func (e *Engine) restartLater(c *record) {
 	})
 }
 
-// newsOf returns the level at which to tell that a container does not restart. The first seconds are
-// no news: a network of the swarm appears shortly after the daemon's start.
+// newsOf returns the log level for a failed restart. Failures in the first seconds are expected: swarm networks
+// appear shortly after the daemon starts.
 func (e *Engine) newsOf(c *record) slog.Level {
 	e.mu.Lock()
 	defer e.mu.Unlock()

@@ -21,7 +21,7 @@ type ociRuntime struct {
 type runtimes struct {
 	choice    supervise.Choice
 	filterDir string
-	usual     *ociRuntime // of containers that name none
+	usual     *ociRuntime // the default runtime
 
 	mu    sync.Mutex  // held while the other one is tried
 	other *ociRuntime // nil until a container has asked for it and it has passed its test

@@ -36,7 +36,7 @@ func (s *saved) hide() hidden {
 	return h
 }
 
-// standIn fills the gaps of a record that is sealed, until a key opens it.
+// standIn fills a sealed record with placeholders until a key decrypts it.
 func (s *saved) standIn() {
 	s.locked, s.Name = true, s.ID
 	s.Config = &container.Config{Image: s.ImageID, Cmd: []string{"(locked)"}, Labels: map[string]string{model.TaskLabel: ""}}
@@ -67,7 +67,7 @@ func (s *saved) ofTask() bool {
 // are sealed.
 func (e *Engine) onDisk(s saved) (saved, error) {
 	if s.locked {
-		_ = s.hide() // stands for what Sealed holds
+		_ = s.hide() // drop the placeholders; Sealed holds the real values
 		return s, nil
 	}
 	if !s.ofTask() {
@@ -152,7 +152,7 @@ func (e *Engine) unseal(ctx context.Context, c *record, keys [][]byte) error {
 	}
 	h.Mounts = e.relocate(h.Mounts)
 	e.mu.Lock()
-	if e.index.Add(c.id, h.Name) != nil { // somebody took the name meanwhile
+	if e.index.Add(c.id, h.Name) != nil { // another container took the name in the meantime
 		h.Name = c.id
 	}
 	c.reveal(h)

@@ -20,8 +20,8 @@ func (e *Engine) ContainerUsage(ctx context.Context, id string) (written, all in
 	return sizes[id], all, nil
 }
 
-// ImageLayers returns the sizes of an image's layers, by names that images which share a layer have in
-// common. One that is not unpacked has none.
+// ImageLayers returns the sizes of an image's layers, keyed by snapshot name, which is the same in all images that
+// share a layer. It returns nil for an image that is not unpacked.
 func (e *Engine) ImageLayers(ctx context.Context, ref string) (map[string]int64, error) {
 	img, err := e.images.Resolve(e.ns(ctx), ref)
 	if err != nil {
@@ -37,7 +37,7 @@ func (e *Engine) ImageLayers(ctx context.Context, ref string) (map[string]int64,
 	return sizes, nil
 }
 
-// chain returns the sizes of a snapshot and of those that it lies on.
+// chain returns the sizes of a snapshot and its ancestors.
 func (e *Engine) chain(ctx context.Context, key string) (map[string]int64, error) {
 	ctx = e.ns(ctx)
 	sn, sizes := e.client.SnapshotService(snapshotter), map[string]int64{}

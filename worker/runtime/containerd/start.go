@@ -82,7 +82,7 @@ func (e *Engine) start(ctx context.Context, c *record, again bool) error {
 	err := e.startMounted(ctx, c)
 	e.mu.Lock()
 	c.starting = false
-	if err != nil { // who attached before the start is let go, as with Docker
+	if err != nil { // release clients that attached before the start, as Docker does
 		c.Group = ""
 		select {
 		case <-c.ready:
@@ -109,8 +109,8 @@ func (e *Engine) start(ctx context.Context, c *record, again bool) error {
 	return errors.Join(err, cerr)
 }
 
-// mountPatience is how long a start waits for the volumes with options. Those of tasks are tried again, and
-// must not hold up others meanwhile.
+// mountPatience returns the timeout for mounting volumes with options. It is short for tasks, which are retried
+// and must not block others in the meantime.
 func mountPatience(s *saved) time.Duration {
 	if s.ofTask() {
 		return 2 * time.Second
@@ -118,8 +118,8 @@ func mountPatience(s *saved) time.Duration {
 	return 2 * time.Minute
 }
 
-// startMounted mounts a container's volumes and starts it. A server of one that does not answer holds up
-// this container alone: it takes none of the places for starts.
+// startMounted mounts a container's volumes and starts it. An unresponsive volume server blocks only this
+// container, because mounting does not hold a start slot.
 func (e *Engine) startMounted(ctx context.Context, c *record) error {
 	s := e.view(c)
 	defer e.volumes.Release(context.WithoutCancel(ctx), c.id)
@@ -171,7 +171,7 @@ func (e *Engine) startTask(ctx context.Context, c *record) (err error) {
 	if err := e.writeNetFiles(&s); err != nil {
 		return err
 	}
-	if _, err := os.Stat(filepath.Join(e.runtimeState(), c.id)); err == nil { // of a run whose end failed
+	if _, err := os.Stat(filepath.Join(e.runtimeState(), c.id)); err == nil { // left by a run whose cleanup failed
 		if err := e.endRun(ctx, c.id); err != nil {
 			return err
 		}
@@ -245,7 +245,7 @@ func (e *Engine) rootMounts(ctx context.Context, c *record) ([]rootMount, error)
 	return m, nil
 }
 
-// undoList holds what takes a start back if it fails, in the order of the steps that it undoes.
+// undoList holds the rollback actions of a start, in the order of the steps that they undo.
 type undoList struct {
 	ctx   context.Context //nolint:containedctx // lives for one start
 	steps []func(context.Context) error
@@ -263,13 +263,13 @@ func (u *undoList) run() error {
 	return errors.Join(errs...)
 }
 
-// startError puts what the OCI runtime said into Docker's words.
+// startError translates an OCI runtime error into Docker's message.
 func startError(err error) error {
 	text := err.Error()
 	if strings.Contains(text, "executable file") && strings.Contains(text, "not found in $PATH") || strings.Contains(text, "executable file `") {
 		return model.Wrap(model.Invalid, err, "OCI runtime create failed: executable file not found in $PATH")
 	}
-	if strings.Contains(text, "open executable") { // crun, of a directory or a file without the right
+	if strings.Contains(text, "open executable") { // crun, for a directory or a non-executable file
 		err = fmt.Errorf("%w: the command is not an executable file; a config or secret needs the mode 0555", err)
 		return model.Wrap(model.Internal, err, "OCI runtime create failed: permission denied")
 	}
@@ -317,7 +317,7 @@ func (e *Engine) sandboxRequest(s *saved) (runtime.SandboxRequest, error) {
 		return req, nil
 	}
 	everywhere := netip.IPv4Unspecified()
-	if at := e.settings.Load().PublishAt; at.IsValid() && onBridge(s) { // other networks are not asked, as with Docker
+	if at := e.settings.Load().PublishAt; at.IsValid() && onBridge(s) { // does not apply to other networks, as in Docker
 		everywhere = at
 	}
 	for port, bindings := range s.Host.PortBindings {
@@ -410,7 +410,7 @@ func (e *Engine) createTask(ctx context.Context, c *record, rootfs []rootMount, 
 		ID: c.id, Spec: specAny, SandboxID: group, Snapshotter: snapshotter, SnapshotKey: c.id,
 		Runtime: containers.RuntimeInfo{Name: e.shim, Options: runcOptions},
 	}
-	if _, err = e.client.ContainerService().Create(ctx, own); errdefs.IsAlreadyExists(err) { // of a run whose end failed
+	if _, err = e.client.ContainerService().Create(ctx, own); errdefs.IsAlreadyExists(err) { // left by a run whose cleanup failed
 		if err = e.endRun(ctx, c.id); err == nil {
 			_, err = e.client.ContainerService().Create(ctx, own)
 		}

@@ -133,7 +133,7 @@ func (e *Engine) keepStopped(ctx context.Context, c *record) (<-chan struct{}, e
 	}
 }
 
-// markStopped notes that a person wants the container stopped, unless Halt does, and returns the
+// markStopped records a manual stop, unless the engine is halting, and returns the
 // channel that closes at its exit, nil if it does not run.
 func (e *Engine) markStopped(c *record) <-chan struct{} {
 	e.mu.Lock()

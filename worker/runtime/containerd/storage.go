@@ -18,7 +18,7 @@ func limitRoot(c *record) error {
 		return err
 	}
 	dirs := writable(c.rootfs)
-	disk, _, _ := strings.Cut(dirs[0], "/io.containerd.") // what people know of the path
+	disk, _, _ := strings.Cut(dirs[0], "/io.containerd.") // the part of the path that users recognize
 	if err := quota.Possible(disk); err != nil {
 		return err
 	}
@@ -31,8 +31,8 @@ func (e *Engine) limitsStorage() bool {
 	return quota.Possible(filepath.Join(e.cfg.Root, "containerd")) == nil
 }
 
-// removeRoot removes the root file system that was made for an id, if there is one. Limited says that it may have a
-// limit. That goes first: the file system is how it is found.
+// removeRoot removes the root file system of id, if there is one. If limited is set it may have a quota, which is
+// freed first because it is found through the file system.
 func (e *Engine) removeRoot(ctx context.Context, id string, limited bool) error {
 	sn := e.client.SnapshotService(snapshotter)
 	if limited {
@@ -54,7 +54,7 @@ func (e *Engine) removeRoot(ctx context.Context, id string, limited bool) error 
 	return nil
 }
 
-// freeAfter is how long no root file system has to be removed before containerd is asked to delete their files.
+// freeAfter is the quiet period after the last root file system removal before garbage collection is requested.
 const freeAfter = 2 * time.Second
 
 // freeSpace has containerd delete the files of removed root file systems, until ctx ends. It does so by itself, but

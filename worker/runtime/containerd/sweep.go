@@ -19,7 +19,7 @@ import (
 	"github.com/skep-dev/skep/worker/runtime/docker"
 )
 
-// sweepEvery is how often the node is searched for what belongs to no container.
+// sweepEvery is the interval between scans for orphaned resources.
 const sweepEvery = time.Minute
 
 // keepClean sweeps until ctx ends.
@@ -41,8 +41,8 @@ func (e *Engine) keepClean(ctx context.Context) error {
 // Sweep removes what was left on the node when something was cut short: the daemon or containerd was
 // killed, or cleaning up failed. Run calls it every minute.
 //
-// A container's id is in the index before anything is made for it, and until all of it is gone. So Sweep
-// looks first for what is there and then into the index: what has no owner then never gets one.
+// A container's ID is in the index from before its first resource is created until the last is removed. Sweep
+// therefore lists resources first and checks the index second: a resource without an owner then is an orphan.
 func (e *Engine) Sweep(ctx context.Context) error {
 	ctx = e.ns(ctx)
 	remains, err := e.remains(ctx)
@@ -67,7 +67,7 @@ func (e *Engine) Sweep(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// remains finds the ids for which there is something on the node. The value says whether a run left it.
+// remains returns the IDs that have resources on the node. The value reports whether a run left them.
 func (e *Engine) remains(ctx context.Context) (map[string]bool, error) {
 	out := map[string]bool{}
 	known, err := e.client.ContainerService().List(ctx)
@@ -151,7 +151,7 @@ func (e *Engine) clear(ctx context.Context, id string) error {
 // clearRun removes what a run has left of a container that does not run.
 func (e *Engine) clearRun(ctx context.Context, c *record) error {
 	if !c.tryAcquire() {
-		return nil // whoever steps it takes care
+		return nil // the transition in progress cleans up
 	}
 	defer c.release()
 	if isRunning(e.view(c)) {

@@ -13,8 +13,8 @@ import (
 	"github.com/skep-dev/skep/core/model"
 )
 
-// Decompress returns what an archive holds that people packed with gzip, bzip2, xz or zstd, or not at all.
-// Callers close it.
+// Decompress returns the contents of an archive that is uncompressed or compressed with gzip, bzip2, xz or zstd.
+// The caller must close the result.
 func Decompress(r io.Reader) (io.ReadCloser, error) {
 	buffered := bufio.NewReaderSize(r, 32<<10)
 	head, err := buffered.Peek(10)

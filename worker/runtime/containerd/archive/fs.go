@@ -18,7 +18,7 @@ import (
 	"github.com/skep-dev/skep/core/model"
 )
 
-// FS says where the files of one container are. Paths given to its methods are those that the
+// FS locates the files of one container. Paths given to its methods are those that the
 // container uses; a last symbolic link is followed if the path ends in a slash or a dot.
 type FS struct {
 	// Name is what the user calls the container; errors repeat it.
@@ -51,10 +51,10 @@ func OpenRunning(pid int, id string) (*os.File, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open root of container: %w", err)
 	}
-	// The number may be another process's by now: ours is in the container's cgroup.
+	// Guard against PID reuse: the right process is in the container's cgroup.
 	cgroup, err := os.ReadFile(fmt.Sprintf("/proc/%d/cgroup", pid))
 	if err != nil || !strings.Contains(string(cgroup), id) {
-		_ = root.Close() // of another
+		_ = root.Close() // another process's root
 		return nil, model.Errorf(model.Conflict, "container %s is not running", id)
 	}
 	return root, nil
@@ -105,9 +105,9 @@ func (c *FS) CopyFrom(ctx context.Context, name string, begin func(*container.Pa
 
 // Options say how to unpack.
 type Options struct {
-	// KeepKind refuses to replace a directory by something else and the reverse.
+	// KeepKind forbids replacing a directory with a non-directory, and vice versa.
 	KeepKind bool
-	// Owner gets everything; nil leaves it to whom the archive names.
+	// Owner owns all extracted files; nil keeps the owners in the archive.
 	Owner *Owner
 }
 
@@ -214,7 +214,7 @@ func (v Volume) visit(clean string, p place, f func(place) error) error {
 	return f(p)
 }
 
-// pathError puts an error about a path into Docker's words.
+// pathError translates a path error into Docker's message.
 func (c *FS) pathError(err error, name string) error {
 	switch {
 	case errors.Is(err, fs.ErrNotExist), errors.Is(err, unix.ENOTDIR), errors.Is(err, unix.ELOOP), errors.Is(err, unix.EXDEV):

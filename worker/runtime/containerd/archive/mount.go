@@ -36,7 +36,7 @@ func (c *FS) mounted(write bool, f func(root *os.File) error) (err error) {
 	if err := mount.All(mounts, dir); err != nil {
 		return fmt.Errorf("mount root file system: %w", err)
 	}
-	// What is mounted in it is nobody else's business.
+	// Keep mounts made below it from propagating.
 	if err := unix.Mount("", dir, "", unix.MS_PRIVATE, ""); err != nil {
 		return fmt.Errorf("mount root file system: %w", err)
 	}
@@ -71,9 +71,9 @@ func Clean(scratch string) error {
 	return errors.Join(errs...)
 }
 
-// bindVolumes mounts the container's volumes in its mounted root file system. Where a place for one is
-// missing it is made, as it would be when the container starts. What is mounted below a volume on the
-// host stays away: it would be unmounted there as well when ours goes.
+// bindVolumes mounts the container's volumes in its mounted root file system. Missing mount points are created, as
+// they would be at container start. The binds are not recursive: unmounting ours would also unmount a volume's
+// submounts on the host.
 func (c *FS) bindVolumes(root *os.File) error {
 	inner := slices.SortedStableFunc(slices.Values(c.Volumes), func(a, b Volume) int { return cmp.Compare(len(a.Target), len(b.Target)) })
 	for _, v := range inner {

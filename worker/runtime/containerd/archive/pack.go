@@ -168,7 +168,7 @@ func (t *packer) file(f *os.File, name string) error {
 	if err := t.header(info, "", name, records); err != nil {
 		return err
 	}
-	// The header has said the size. A file that has grown since is cut, one that has shrunk is filled up.
+	// The header fixes the size: truncate a file that has grown since, and pad one that has shrunk.
 	n, err := io.CopyN(t.w, f, info.Size())
 	if err != nil && !errors.Is(err, io.EOF) {
 		return fmt.Errorf("pack %s: %w", name, err)

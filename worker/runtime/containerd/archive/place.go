@@ -16,13 +16,12 @@ type place struct {
 	rel  string
 	// follow is set when a last symbolic link is to be followed.
 	follow bool
-	// alone is set when root is a volume without the container around it: what a link that leads out
-	// of it means cannot be told, so it is not followed.
+	// alone is set when root is a volume outside its container. A link that leaves the volume cannot be
+	// resolved, so it is not followed.
 	alone bool
 }
 
-// manyTries is how often a path is looked up while others move or mount something on the way, which
-// may make the kernel give up.
+// manyTries is the number of lookup attempts. The kernel may abort a lookup that races with a rename or a mount.
 const manyTries = 100
 
 // open opens what is there without reading it. The kernel keeps every symbolic link
