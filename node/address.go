@@ -12,7 +12,7 @@ import (
 	"github.com/skep-dev/skep/core/model"
 )
 
-// defaultPort is where managers listen unless told otherwise.
+// defaultPort is the port that managers listen on by default.
 const defaultPort = 2377
 
 // link is one network interface of this machine, as far as choosing an address needs it.
@@ -64,9 +64,9 @@ func resolveListen(links []link, spec string) (netip.AddrPort, error) {
 		"listen address must be an IP address or network interface (with optional port number)")
 }
 
-// resolveAdvertise chooses the address under which others reach this manager: what the
-// user said, else the listen address if it is one, else the machine's only address.
-// The port is the listener's unless said otherwise.
+// resolveAdvertise chooses the address at which other nodes reach this manager: spec if set,
+// else the listen address if it is specific, else the host's only address.
+// The port defaults to the listener's.
 func resolveAdvertise(links []link, spec string, listen netip.AddrPort) (netip.AddrPort, error) {
 	if spec != "" {
 		return parseAdvertise(links, spec, listen.Port())
@@ -81,7 +81,7 @@ func resolveAdvertise(links []link, spec string, listen netip.AddrPort) (netip.A
 	return netip.AddrPortFrom(addr, listen.Port()), nil
 }
 
-// advertised is where others reach a node: addr is HOST:PORT, whose host may be a DNS name, and ip what it means.
+// advertised is a node's advertised address: addr is HOST:PORT, whose host may be a DNS name, and ip its IP address.
 type advertised struct {
 	addr string
 	ip   netip.Addr
@@ -121,8 +121,8 @@ func isHostName(host string) bool {
 	return len(host) <= 253 && regexp.MustCompile(`^([a-zA-Z0-9_-]+\.)*[a-zA-Z][a-zA-Z0-9_-]*\.?$`).MatchString(host)
 }
 
-// addressOfName chooses among the addresses of a node's name: one of the machine's own first, and IPv4 before IPv6. Many
-// distributions map the machine's name to a loopback address, which says nothing.
+// addressOfName chooses among the addresses of a node's name: local addresses first, and IPv4 before IPv6. Many
+// distributions map the host name to a loopback address, which other nodes cannot use.
 func addressOfName(links []link, found []netip.Addr) (netip.Addr, error) {
 	var best netip.Addr
 	rank := func(a netip.Addr) (n int) {
@@ -145,7 +145,7 @@ func addressOfName(links []link, found []netip.Addr) (netip.Addr, error) {
 	return onlyAddress(links)
 }
 
-// parseAdvertise reads what the user said; port is the one without a word.
+// parseAdvertise parses a user-supplied advertise address; port is the default port.
 func parseAdvertise(links []link, spec string, port uint16) (netip.AddrPort, error) {
 	invalid := model.Errorf(model.Invalid,
 		"advertise address must be a non-zero IP address or network interface (with optional port number)")

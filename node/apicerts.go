@@ -27,8 +27,8 @@ func (a *apiCerts) reload(files *Settings) error {
 	return a.read(files)
 }
 
-// read reads the files. Without a CA that the clients' certificates must come from, nobody
-// is a safe audience, so one is demanded unless the configuration says that anybody may call.
+// read loads the certificate files. Without a client CA, any client gets root access, so a CA is
+// required unless the configuration explicitly allows any client.
 func (a *apiCerts) read(files *Settings) error {
 	cfg := a.cfg
 	switch {
@@ -59,7 +59,7 @@ func (a *apiCerts) read(files *Settings) error {
 	return nil
 }
 
-// readKeyPair reads a certificate and its key from files that a person made.
+// readKeyPair reads a certificate and its key from user-supplied files.
 func readKeyPair(certFile, keyFile string) (tls.Certificate, error) {
 	cert, err := os.ReadFile(certFile)
 	if err != nil {
@@ -84,8 +84,8 @@ func (a *apiCerts) server() *tls.Config {
 	}
 }
 
-// trustIn returns the certificates in PEM by which clients know the tcp hosts: the CA of the clients if it
-// made the hosts' certificate too, as in Docker's manual, else what the file of that ends with.
+// trustIn returns the PEM certificates with which clients verify the tcp hosts: the client CA if it also
+// issued the server certificate, as in Docker's manual, else the last certificate in the server's file.
 func trustIn(files *Settings) ([]byte, error) {
 	data, err := os.ReadFile(files.TLSCert)
 	if err != nil {

@@ -15,7 +15,7 @@ func startAudit(ctx context.Context, cfg *Config) (stop func(), err error) {
 	if err != nil {
 		return nil, err
 	}
-	// What is written elsewhere proves later that the end of the log was not cut off.
+	// Recording the head in another log makes later truncation of the audit log detectable.
 	cfg.Log.Info("audit log continues", slog.String("head", cfg.audit.Head().String()))
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	done := make(chan error, 1)

@@ -26,28 +26,28 @@ import (
 )
 
 const (
-	// backupEvery is how often a manager makes a backup by itself, and backupAgain when it tries
-	// again if that failed.
+	// backupEvery is the interval between a manager's automatic backups, and backupAgain the retry
+	// delay after a failure.
 	backupEvery = 24 * time.Hour
 	backupAgain = 10 * time.Minute
-	// backupLook is when a node looks again whether it is a manager with a backup to make.
+	// backupLook is how often a node checks whether it is a manager with a backup due.
 	backupLook = time.Minute
-	// upgradeBackups is how many backups from before an upgrade stay.
+	// upgradeBackups is the number of pre-upgrade backups to keep.
 	upgradeBackups = 3
-	// versionFile has the version of the daemon that last worked with the data root.
+	// versionFile holds the version of the daemon that last used the data root.
 	versionFile = "version"
-	// backupDir has, in the data root, the backups that nobody wants elsewhere.
+	// backupDir is the default backup directory, relative to the data root.
 	backupDir = "backups"
 )
 
-// Backups says what a manager does by itself so that its swarm can be restored.
+// Backups configures a manager's automatic backups.
 type Backups struct {
-	// Keys are the public keys of age that a daily backup is encrypted to. Without any there is
-	// none.
+	// Keys are the age public keys that daily backups are encrypted to. Without a key, no daily
+	// backup is made.
 	Keys []string
 	// Dir is where daily backups go, which may be on another machine; empty means below DataRoot.
 	Dir string
-	// Keep is how many daily backups of this node stay; zero means 7.
+	// Keep is the number of this node's daily backups to keep; zero means 7.
 	Keep int
 }
 
@@ -64,7 +64,7 @@ func (b Backups) recipients() ([]age.Recipient, error) {
 	return to, nil
 }
 
-// backupFault is why this node's own backups are not made, for `skep status`.
+// backupFault holds the error of this node's automatic backups, for `skep status`.
 type backupFault struct {
 	mu  sync.Mutex
 	err error
@@ -82,7 +82,7 @@ func (f *backupFault) get() error {
 	return f.err
 }
 
-// check reports the last backup that failed, until one works.
+// check reports the last failed backup until one succeeds.
 func (f *backupFault) check() checks.Check {
 	return checks.Check{
 		Name: "backup", Lost: "this node could not back up the swarm", Remedy: "mend that, and make a backup with `skep backup create` until then",
@@ -90,8 +90,8 @@ func (f *backupFault) check() checks.Check {
 	}
 }
 
-// shelfKey is the passphrase of the key for backups that nobody named a key for: people have it
-// who may unlock the managers.
+// shelfKey returns the passphrase that protects the default backup key. It is the swarm's unlock key,
+// so administrators who can unlock the managers have it.
 func shelfKey(kek []byte) string {
 	if kek == nil {
 		return ""
@@ -99,18 +99,18 @@ func shelfKey(kek []byte) string {
 	return pki.EncodeUnlockKey(kek)
 }
 
-// shelf is where this machine keeps backups unless somebody wants them elsewhere.
+// shelf returns this node's default backup store.
 func (c Config) shelf() shelf.Shelf { return shelf.Shelf{Dir: filepath.Join(c.DataRoot, backupDir)} }
 
-// protectBackups seals the key that opens this node's own backups as the swarm locks its managers.
+// protectBackups seals this node's backup key with the current unlock key, following the autolock setting.
 func (r *managerRole) protectBackups(was []byte) {
 	if err := r.shelf.Protect(shelfKey(was), shelfKey(r.keys.KEK())); err != nil {
 		r.log.Warn("the key of backups from before an upgrade stays sealed with a former unlock key", slog.Any("error", err))
 	}
 }
 
-// beforeUpgrade saves the state of a manager whose daemon starts with another version than the one
-// before, as that one left it. Whatever fails is told, and does not keep the daemon from working.
+// beforeUpgrade backs up a manager's state, as the previous version left it, when the daemon starts
+// with a different version. Failures are reported and do not prevent startup.
 func (s *membership) beforeUpgrade(kek []byte) {
 	was, err := os.ReadFile(filepath.Join(s.cfg.DataRoot, versionFile))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -135,15 +135,15 @@ func (s *membership) beforeUpgrade(kek []byte) {
 	s.noteVersion()
 }
 
-// noteVersion notes that this version worked with the data root.
+// noteVersion records that this version has used the data root.
 func (s *membership) noteVersion() {
 	if err := atomicfile.Write(filepath.Join(s.cfg.DataRoot, versionFile), []byte(s.cfg.Version+"\n"), 0o600); err != nil {
 		s.cfg.Log.Warn("cannot note which version works here", slog.Any("error", err))
 	}
 }
 
-// saveStored writes a backup of what the raft log on the disk has. The disk is this machine's: no
-// other one may hold up the start.
+// saveStored writes a backup of the raft log on disk. It writes to the local disk so that a remote
+// host cannot delay startup.
 func (s *membership) saveStored(kek []byte) (string, error) {
 	to, err := s.cfg.Backups.recipients()
 	if err != nil {
@@ -176,7 +176,7 @@ func (s *membership) saveStored(kek []byte) (string, error) {
 	return s.cfg.shelf().Put("upgrade", "to-"+s.cfg.Version, time.Now(), data, upgradeBackups, to...)
 }
 
-// backUpDaily makes a backup every day while this node is a manager, if somebody gave a key for it.
+// backUpDaily makes a backup every day while this node is a manager, if a backup key is configured.
 func (s *membership) backUpDaily(ctx context.Context) error {
 	to, err := s.cfg.Backups.recipients()
 	if err != nil || len(to) == 0 {
@@ -208,7 +208,7 @@ func (s *membership) backUpDaily(ctx context.Context) error {
 }
 
 // backupDue reports whether this node is a manager whose newest backup is a day old, or cannot be
-// found. After a clock was put back it is not waited for.
+// found. A backup dated in the future, after the clock was set back, also makes one due.
 func (s *membership) backupDue(where shelf.Shelf, kind string) bool {
 	if _, err := s.role(); err != nil {
 		return false
@@ -218,8 +218,8 @@ func (s *membership) backupDue(where shelf.Shelf, kind string) bool {
 	return err != nil || since < 0 || since >= backupEvery
 }
 
-// saveNow writes a backup of what the swarm has now. One without a leader gets what this manager
-// has: it may be needed soon.
+// saveNow writes a backup of the swarm's current state. Without a leader it backs up this manager's
+// possibly stale copy, which may be needed soon.
 func (s *membership) saveNow(ctx context.Context, where shelf.Shelf, kind string, keep int, to []age.Recipient) error {
 	data, err := s.Backup(ctx, false)
 	if err != nil {

@@ -23,7 +23,7 @@ import (
 	"github.com/skep-dev/skep/platform/keystore"
 )
 
-// catchUpTimeout bounds how long a backup waits for this manager to have what the leader has.
+// catchUpTimeout bounds how long a backup waits for this manager to catch up with the leader.
 const catchUpTimeout = 30 * time.Second
 
 // Backup implements dockerapi.Backups.
@@ -119,8 +119,8 @@ func (s *membership) Restore(ctx context.Context, data []byte, req dockerapi.Res
 	}, nil
 }
 
-// placeRestored writes what a manager that goes on from a state starts from. What says
-// that the node is in a swarm comes last.
+// placeRestored writes the files from which a manager starts with a restored state. The file that
+// marks the node as a swarm member is written last.
 func (s *membership) placeRestored(cluster *api.Cluster, state *api.Snapshot, index uint64, saved savedState, id keystore.Identity) (*member, error) {
 	if err := errors.Join(os.MkdirAll(s.dir, 0o700), s.keys.SaveManager(id, pki.ManagersKEK(cluster), cluster.GetMeta().GetVersion().GetIndex())); err != nil {
 		return nil, err
@@ -136,7 +136,7 @@ func (s *membership) placeRestored(cluster *api.Cluster, state *api.Snapshot, in
 	return m, saved.save(s.dir)
 }
 
-// restoredIdentity makes the first manager of a restored swarm a certificate, signed by
+// restoredIdentity issues a certificate for the first manager of a restored swarm, signed by
 // the swarm's own CA.
 func restoredIdentity(cluster *api.Cluster) (keystore.Identity, error) {
 	ca := cluster.GetRootCa()

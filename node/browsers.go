@@ -26,17 +26,17 @@ import (
 	"github.com/skep-dev/skep/platform/wire"
 )
 
-// browsers serves the pages to people who have a link. Links and sessions are in the swarm's state, so that
-// every manager knows them. It implements uigate.Door and dockerapi.Browsers.
+// browsers serves the web UI to users who have a login link. Links and sessions are stored in the swarm's
+// state, so every manager knows them. It implements uigate.Door and dockerapi.Browsers.
 type browsers struct {
 	users *users
-	// people reaches the leader.
+	// people returns a client for the leader's user service.
 	people func() (skepv1.PeopleClient, error)
-	// given is the certificate of the configuration; nil leaves it to the authority of the swarm's users.
+	// given is the configured certificate; if nil, the swarm's user CA issues one.
 	given atomic.Pointer[tls.Certificate]
 }
 
-// serve serves the address of the configuration until ctx ends, if there is one.
+// serve serves the web UI at the configured address, if any, until ctx ends.
 func (b *browsers) serve(ctx context.Context, group *errgroup.Group, handler http.Handler) error {
 	cfg := b.users.cfg
 	if cfg.UIAddr == "" {
@@ -57,7 +57,7 @@ func (b *browsers) serve(ctx context.Context, group *errgroup.Group, handler htt
 	return serveTCP(ctx, group, cfg, cfg.UIAddr, func(l net.Listener) net.Listener { return tls.NewListener(l, config) }, uigate.Team(b, handler))
 }
 
-// read reads the certificate of the configuration.
+// read loads the configured certificate.
 func (b *browsers) read(files *Settings) error {
 	if b.users.cfg.UIAddr == "" || files.TLSCert == "" {
 		b.given.Store(nil)
@@ -74,7 +74,7 @@ func (b *browsers) read(files *Settings) error {
 	return nil
 }
 
-// namesOf lists what a certificate is for.
+// namesOf returns a certificate's DNS names and IP addresses.
 func namesOf(cert *x509.Certificate) []string {
 	names := append([]string{}, cert.DNSNames...)
 	for _, ip := range cert.IPAddresses {
@@ -136,13 +136,13 @@ func (b *browsers) Page(host string, port uint32, manager string) (page string, 
 // entering is how long a new link or session may take to reach this manager's copy of the state.
 const entering = 3 * time.Second
 
-// What people read who have no session, and whom a node cannot know.
+// Messages for a user without a session, and for when this node has no user data.
 const (
 	noSession = "You have no access, or it has ended. Ask an administrator for a link."
 	noManager = "This node is no manager at the moment, or nobody has a link yet. Try another manager."
 )
 
-// stranger says why somebody is not known here.
+// stranger returns the message for an unauthenticated user.
 func (b *browsers) stranger() string {
 	if b.users.known.Load() == nil {
 		return noManager
@@ -150,7 +150,7 @@ func (b *browsers) stranger() string {
 	return noSession
 }
 
-// find returns whose link or session a text is, by a digest that the link has.
+// find returns the user and link that a link code or session token belongs to; digest selects the field to match.
 func (b *browsers) find(text string, digest func(*skepv1.UserCertificate) string) (*skepv1.User, *skepv1.UserCertificate) {
 	k := b.users.known.Load()
 	if k == nil {
@@ -163,7 +163,7 @@ func (b *browsers) find(text string, digest func(*skepv1.UserCertificate) string
 	return u, link
 }
 
-// await is find for what the leader has just written.
+// await is like find, but waits for a recent write by the leader to be replicated.
 func (b *browsers) await(ctx context.Context, text string, digest func(*skepv1.UserCertificate) string) *skepv1.User {
 	ctx, cancel := context.WithTimeout(ctx, entering)
 	defer cancel()
@@ -203,7 +203,7 @@ func (b *browsers) Enter(ctx context.Context, code, had string) (session, refusa
 	return session, ""
 }
 
-// open has the leader give a session to the first browser that brings the code of a link.
+// open asks the leader to create a session for the first browser that presents a link's code.
 func (b *browsers) open(ctx context.Context, u *skepv1.User, code, session string) (used bool, err error) {
 	leader, err := b.people()
 	if err != nil {
@@ -224,8 +224,8 @@ func (b *browsers) open(ctx context.Context, u *skepv1.User, code, session strin
 	return resp.GetUsed(), nil
 }
 
-// visit is a request of a browser. It ends when what the person may do changes, and with the link: requests
-// can last for days.
+// visit is an in-flight browser request. It is canceled when the user's permissions change or the link
+// expires, because requests can last for days.
 type visit struct {
 	rights func() string
 	was    string
@@ -264,7 +264,7 @@ func (b *browsers) Session(r *http.Request, session string) (whose *http.Request
 	b.users.mu.Lock()
 	b.users.visits[v] = struct{}{}
 	b.users.mu.Unlock()
-	if v.outdated() { // changed while nobody watched this request
+	if v.outdated() { // changed before the request was registered
 		cancel()
 	}
 	return r.WithContext(ctx), func() {

@@ -11,11 +11,11 @@ import (
 	"github.com/skep-dev/skep/platform/keystore"
 )
 
-// findRootPause is how often at most a node looks for a root that it missed.
+// findRootPause is the minimum interval between attempts to fetch a missed root certificate.
 const findRootPause = 5 * time.Second
 
 // renewExpired gets a new identity from any other manager for a node whose certificate expired
-// while it was off. ok is false on a manager that needs nobody else, being the only one.
+// while it was down. ok is false on the only manager of a swarm, which needs no other node.
 func (m *member) renewExpired(ctx context.Context) (id keystore.Identity, ok bool, err error) {
 	if role := m.manager.Load(); role != nil && role.isReady() && role.replica.Votes() && len(role.replica.Voters()) == 1 {
 		return keystore.Identity{}, false, nil
@@ -36,8 +36,8 @@ func (m *member) renewExpired(ctx context.Context) (id keystore.Identity, ok boo
 	return keystore.Identity{}, false, err
 }
 
-// findRoot looks for the swarm's root where managers show certificates from one that this
-// node does not know: it was off when the last rotation ended.
+// findRoot fetches the swarm's root certificate when managers present certificates from an unknown
+// root, which means that this node was down when the last CA rotation finished.
 func (m *member) findRoot(ctx context.Context) {
 	for {
 		select {
@@ -61,9 +61,9 @@ func (m *member) findRoot(ctx context.Context) {
 	}
 }
 
-// adoptUnproven takes over a root that nobody vouches for, if it is the one that signed
-// this node's own certificate: only who holds its key can serve it with that effect. A
-// bundle might hold a stranger's root beside the right one, so it must be a single one.
+// adoptUnproven adopts an unauthenticated root if it signed this node's own certificate, which
+// only the holder of its key can have done. A bundle could hold an attacker's root next to the
+// real one, so exactly one certificate is required.
 func (m *member) adoptUnproven(rootPEM []byte) {
 	root, err := pki.ParseRoot(rootPEM, nil)
 	if err != nil || len(root.Certs) != 1 {

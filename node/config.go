@@ -21,7 +21,7 @@ import (
 	"github.com/skep-dev/skep/worker/runtime"
 )
 
-// Config says what one daemon is and works with.
+// Config holds a daemon's settings and dependencies.
 type Config struct {
 	// DataRoot keeps what must survive a reboot, ExecRoot what need not. Required.
 	DataRoot, ExecRoot string
@@ -32,9 +32,9 @@ type Config struct {
 	Group string
 	// DockerSocket serves the API too; nil for none.
 	DockerSocket *DockerSocket
-	// Deploy reads compose files that people drop on pages.
+	// Deploy parses compose files uploaded to the web UI.
 	Deploy ui.ReadDeployment
-	// Listeners serve the API too, in clear: they are the caller's to guard. The daemon
+	// Listeners also serve the API, unencrypted: the caller must control access to them. The daemon
 	// closes them.
 	Listeners []net.Listener
 	// Network connects the nodes of the swarm; nil is TCP.
@@ -43,7 +43,7 @@ type Config struct {
 	// signed by it.
 	TLSCert, TLSKey, TLSCACert string
 	// AnyClient lets clients without a certificate use tcp hosts, and Clear serves these
-	// without TLS: both make everybody who reaches one root on this machine.
+	// without TLS. Either gives root access on this host to any client that can connect.
 	AnyClient, Clear bool
 	// Roles give roles to the certificates of the API's clients: cn=NAME:ROLE, ou=NAME:ROLE
 	// or *:ROLE.
@@ -52,22 +52,22 @@ type Config struct {
 	AdvertiseAddr, ListenAddr string
 	// Labels are engine labels, key=value.
 	Labels []string
-	// Generic are resources of the machine that services can reserve, by kinds that people choose.
+	// Generic are the node's user-defined resources that services can reserve.
 	Generic []*api.GenericResource
-	// Abilities returns engine labels that only the managers are told: what this node can do.
-	// Nil means none. AbilitiesChanged has a value when it returns others than before.
+	// Abilities returns engine labels that describe this node's capabilities and are reported only to
+	// the managers. Nil means none. AbilitiesChanged receives a value when the labels change.
 	Abilities        func() []string
 	AbilitiesChanged <-chan struct{}
-	// Machine is what this machine is checked for; nil for nothing.
+	// Machine holds the host checks; nil for none.
 	Machine *checks.List
-	// MetricsAddr serves /metrics in clear; empty serves none.
+	// MetricsAddr serves /metrics over plain HTTP; empty disables it.
 	MetricsAddr string
-	// UIAddr serves the pages to browsers, by TLS with TLSCert if there is one; empty serves none.
+	// UIAddr serves the web UI over TLS, with TLSCert if it is set; empty disables it.
 	UIAddr string
-	// UnlockProvider is asked for the unlock key when this manager starts locked: a
-	// unlock.Provider's text; empty asks nobody.
+	// UnlockProvider supplies the unlock key when this manager starts locked. It is the text form
+	// of an unlock.Provider; empty means none.
 	UnlockProvider string
-	// Backups are those that a manager makes every day.
+	// Backups configures a manager's daily backups.
 	Backups Backups
 	// Ready is called when the API answers, Stopping when the daemon begins to stop containers, with the
 	// longest time that they may take. Both may be nil.
@@ -76,10 +76,10 @@ type Config struct {
 	// StopTasks stops all containers when the daemon stops.
 	StopTasks bool
 	Debug     bool
-	// Registries are what the API says about how the engine reaches registries.
+	// Registries are the engine's registry settings, as the API reports them.
 	Registries dockerapi.Registries
-	// Clock shows the time that this node writes on records and on what it reports, and by which
-	// it judges certificates; nil means time.Now. Nothing waits by it.
+	// Clock returns the time used for records, reports and certificate validation; nil means
+	// time.Now. Timers do not use it.
 	Clock func() time.Time
 	// Hostname is this node's name; required.
 	Hostname string
@@ -92,19 +92,18 @@ type Config struct {
 	Engine runtime.Engine
 	// Networks programs the swarm's networks; nil for a node without them.
 	Networks agent.Networks
-	// Gossip tells Docker Engines in the swarm of this node's networks; nil for a node that
-	// does not.
+	// Gossip announces this node's networks to Docker Engines in the swarm; nil disables it.
 	Gossip Gossip
-	// Attachments connects containers that are no tasks to networks of the swarm; nil for a
-	// node without such containers.
+	// Attachments connects standalone containers to swarm networks; nil for a node without
+	// standalone containers.
 	Attachments *agent.Attachments
-	// Leases ends fenced tasks whose managers are silent, also without a daemon; nil for a node
-	// without.
+	// Leases stops fenced tasks when the managers are unreachable, even while the daemon is down;
+	// nil disables it.
 	Leases agent.Leases
-	// Bridges keeps the networks of this node alone; nil for a node without any.
+	// Bridges manages node-local networks; nil for a node without any.
 	Bridges runtime.Bridges
-	// Reload receives a value when the configuration shall be read again, which Reread does. Without
-	// Reread only the certificates of the API are. Both may be nil.
+	// Reload receives a value to request a configuration reload, which Reread performs. Without
+	// Reread, only the API's certificates are reloaded. Both may be nil.
 	Reload     <-chan struct{}
 	Reread     func() (*Settings, error)
 	Log        *slog.Logger
@@ -115,11 +114,11 @@ type Config struct {
 	audit *audit.Log
 	// users serves the API to the swarm's users; nil in tests that have none.
 	users *users
-	// tunnels serve what managers ask this node for, by name.
+	// tunnels are the handlers, by name, for tunnels that managers open to this node.
 	tunnels map[string]tunnel.Handler
-	// trust checks the images of containers that are no tasks; nil before Run.
+	// trust verifies the images of standalone containers; nil before Run.
 	trust *agent.Trust
-	// live are the settings that hold; nil before Run.
+	// live holds the settings in effect; nil before Run.
 	live *atomic.Pointer[Settings]
 }
 
@@ -131,11 +130,11 @@ type Settings struct {
 	Registries                 dockerapi.Registries
 	TLSCert, TLSKey, TLSCACert string
 	Debug                      bool
-	// Take changes the parts that the caller made. It is called when all of the above was found right.
+	// Take applies the settings to the caller's components. It is called after the fields above are validated.
 	Take func()
 }
 
-// now returns the settings that hold.
+// now returns the settings in effect.
 func (c *Config) now() *Settings {
 	if c.live != nil {
 		return c.live.Load()

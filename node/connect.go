@@ -18,7 +18,7 @@ func (m *member) connectSession(context.Context) (grpc.ClientConnInterface, func
 	}
 	m.remotes.setSession(k)
 	return conn, func(again bool) {
-		if !again { // it counts against its manager, however well it went
+		if !again { // counts as a failure of the manager, however well the session went
 			m.remotes.setSession(remote{})
 			m.remotes.fail(k)
 		}
@@ -32,7 +32,7 @@ func (m *member) connectCall(context.Context) (grpc.ClientConnInterface, func(),
 	return conn, done, err
 }
 
-// connect reaches a manager: the own one if this node is one, else one of those known, which it returns too.
+// connect connects to a manager: the local one if this node is a manager, else a known one, which it also returns.
 func (m *member) connect() (_ grpc.ClientConnInterface, _ remote, done func(), _ error) {
 	role := m.manager.Load()
 	ready := role != nil && role.isReady()
@@ -40,7 +40,7 @@ func (m *member) connect() (_ grpc.ClientConnInterface, _ remote, done func(), _
 	if ready && role.replica.Votes() && !m.lostLeader(role) {
 		return role.route(), remote{}, func() {}, nil
 	}
-	// A manager without a vote may be one no more, and know of no leader.
+	// A non-voting manager may have been demoted, and may not know a leader.
 	k, ok := m.remotes.pick(m.saved.AdvertiseAddr)
 	switch {
 	case !ok && ready:
@@ -56,8 +56,8 @@ func (m *member) connect() (_ grpc.ClientConnInterface, _ remote, done func(), _
 	return conn, k, func() { _ = conn.Close() }, nil
 }
 
-// lostLeader reports whether a manager has no leader, and has hints where other managers are: those
-// that it counts on may have been demoted.
+// lostLeader reports whether a manager has no leader but has hints about other managers' addresses.
+// The peers that it knows may have been demoted.
 func (m *member) lostLeader(role *managerRole) bool {
 	_, _, led := role.replica.Leader()
 	return !led && m.remotes.hasHints()

@@ -39,8 +39,8 @@ import (
 // shutdownTimeout bounds what requests may take to finish when the daemon stops.
 const shutdownTimeout = 3 * time.Second
 
-// Run is a whole daemon, from start until ctx ends. Containers keep running then, unless
-// the configuration says otherwise. The caller holds the Lock of its directories.
+// Run runs a daemon until ctx ends. Containers keep running afterwards, unless the
+// configuration stops them. The caller must hold the Lock of its directories.
 func Run(ctx context.Context, cfg Config) error {
 	if cfg.Registry == nil {
 		cfg.Registry = prometheus.NewRegistry()
@@ -89,7 +89,7 @@ func Run(ctx context.Context, cfg Config) error {
 
 		dockerapi.AuditHandler: dockerapi.AuditServer(cfg.audit.Dir()),
 	}
-	if containers, ok := cfg.Engine.(runtime.Lister); ok { // those of tests use nothing
+	if containers, ok := cfg.Engine.(runtime.Lister); ok { // test engines have no resource usage
 		keeper := load.New(containers)
 		cfg.tunnels[asked.Handler] = keeper.Serve
 		group.Go(func() error { return keeper.Run(ctx) })
@@ -173,8 +173,8 @@ func Run(ctx context.Context, cfg Config) error {
 	return err
 }
 
-// reloads answers wishes to read the configuration again, until ctx ends. If anything in it is wrong,
-// all stays as it was.
+// reloads handles configuration reload requests until ctx ends. An invalid configuration changes
+// nothing.
 func reloads(ctx context.Context, cfg *Config, take func(*Settings, dockerapi.RoleRules) error) {
 	for {
 		select {
@@ -306,7 +306,7 @@ type daemonFacts struct {
 	id  string
 }
 
-// Facts tells what the daemon is.
+// Facts describes the daemon.
 func (d *daemonFacts) Facts() dockerapi.Facts {
 	now := d.cfg.now()
 	return dockerapi.Facts{
@@ -316,7 +316,7 @@ func (d *daemonFacts) Facts() dockerapi.Facts {
 	}
 }
 
-// warnings are what is wrong with the machine.
+// warnings returns the problems found by the host checks.
 func (d *daemonFacts) warnings() (texts []string) {
 	for _, f := range d.cfg.Machine.Findings() {
 		texts = append(texts, f.Text)

@@ -21,13 +21,13 @@ import (
 )
 
 const (
-	// managedFile is there once a node has been a manager: others may know it as one.
+	// managedFile exists once a node has been a manager: other nodes may still list it as one.
 	managedFile = "was-manager"
 	// listenAgainAfter is the pause of a demoted node whose port is taken.
 	listenAgainAfter = 10 * time.Second
 
-	// lostAfter is how many attempts to have a session in a row make a node look for managers
-	// that it does not know.
+	// lostAfter is the number of consecutive session attempts after which a node starts to look for
+	// managers that it does not know.
 	lostAfter = 3
 	// A lost node asks at a random time within a pause, which doubles each time: managers
 	// without a quorum make all nodes lost at once.
@@ -38,7 +38,7 @@ const (
 	directorySize    = 16 << 10
 )
 
-// directory answers where the managers are.
+// directory serves the managers' addresses.
 type directory struct {
 	skepv1.UnimplementedDirectoryServer
 
@@ -54,7 +54,7 @@ func (d directory) Managers(context.Context, *skepv1.ManagersRequest) (*skepv1.M
 	return resp, nil
 }
 
-// rootOnly serves the root certificate, of a certificate authority's calls.
+// rootOnly implements only the CA service's root certificate call.
 type rootOnly struct {
 	api.UnimplementedCAServer
 
@@ -66,15 +66,15 @@ func (r rootOnly) GetRootCACertificate(context.Context, *api.GetRootCACertificat
 	return &api.GetRootCACertificateResponse{Certificate: r.creds.Current().Root.CertPEM}, nil
 }
 
-// noteManaged remembers for good that this node was a manager.
+// noteManaged records on disk that this node has been a manager.
 func (m *member) noteManaged() {
 	if err := atomicfile.Write(filepath.Join(m.dir, managedFile), nil, 0o600); err != nil {
 		m.cfg.Log.Warn("cannot record that this node was a manager", slog.Any("error", err))
 	}
 }
 
-// beWorker returns when the role may have changed. Where this node was a manager before, it
-// tells nodes which still believe that where the managers are: they may know nobody else.
+// beWorker returns when the role may have changed. On a former manager, it serves the current
+// managers' addresses to nodes that still list it as a manager: they may know no other.
 func (m *member) beWorker(ctx context.Context) {
 	if _, err := os.Stat(filepath.Join(m.dir, managedFile)); errors.Is(err, fs.ErrNotExist) {
 		m.waitRole(ctx, nil)
@@ -107,12 +107,12 @@ func (m *member) serveDirectory(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// Who was removed is not known here, and nothing is passed on to the leader.
+	// A worker does not know which nodes were removed, and forwards nothing to the leader.
 	server := wire.NewServer(&wire.Guard{
 		Credentials: m.creds, Removed: func(string) bool { return false }, Leading: func() bool { return true }, Refused: m.recordRefusal,
 	})
 	skepv1.RegisterDirectoryServer(server, directory{managers: m.remotes.list})
-	// A node that was away when the root was replaced believes nobody's certificate before.
+	// A node that was down during a root rotation cannot verify any peer until it has the new root.
 	api.RegisterCAServer(server, rootOnly{creds: m.creds})
 	served := make(chan error, 1)
 	go func() { served <- server.Serve(listen) }()
@@ -130,7 +130,7 @@ func (m *member) serveDirectory(ctx context.Context) error {
 	return nil
 }
 
-// attempt notes that this node tries to reach a manager. It may be lost, when it tried often.
+// attempt counts an attempt to reach a manager, and signals lost after lostAfter attempts.
 func (m *member) attempt() {
 	if m.attempts.Add(1) < lostAfter {
 		return
@@ -141,11 +141,11 @@ func (m *member) attempt() {
 	}
 }
 
-// isLost reports whether this node tried often to have a session, in vain.
+// isLost reports whether this node has repeatedly failed to open a session.
 func (m *member) isLost() bool { return m.attempts.Load() >= lostAfter }
 
-// findManagers asks the nodes that this one knows as managers, while it reaches none, where
-// the managers are.
+// findManagers asks the nodes listed as managers for the current managers' addresses while this
+// node cannot reach any.
 func (m *member) findManagers(ctx context.Context) {
 	tries := backoff.New(backoff.Policy{First: firstFindPause, Max: maxFindPause, Jitter: 1})
 	for {
@@ -168,8 +168,8 @@ func (m *member) findManagers(ctx context.Context) {
 	}
 }
 
-// askManagers asks all those at once that the last session listed: also one that was a manager when it
-// was last asked, as it may have been about to be demoted.
+// askManagers concurrently queries all managers that the last session listed. That includes any that was
+// still a manager at the last query, as it may have been demoted since.
 func (m *member) askManagers(ctx context.Context) {
 	var group sync.WaitGroup
 	for _, k := range m.remotes.others(m.saved.AdvertiseAddr) {

@@ -1,6 +1,6 @@
 // Package node assembles one process: its identity and membership of a swarm, the
 // roles that follow from its certificate, the servers, the agent and the APIs, and their
-// orderly start and end. What the parts do is theirs.
+// orderly startup and shutdown. The components' behavior is left to their own packages.
 //
 // A mutex guards the state of the membership (inactive, pending, active, locked, error),
 // so that the API can read it at any time. Requests that change it wait for each other.

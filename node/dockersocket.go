@@ -17,18 +17,18 @@ import (
 	"github.com/skep-dev/skep/platform/backoff"
 )
 
-// DockerSocket is the socket at which programs look for Docker. Skep answers there only while nobody
-// else does and Docker Engine is not installed.
+// DockerSocket is the socket at which programs expect Docker. Skep serves it only while no other
+// program does and Docker Engine is not installed.
 type DockerSocket struct {
 	path   string
 	groups []int
 	log    *slog.Logger
-	// engine says how Docker Engine shows that it is installed; empty if it is not.
+	// engine returns evidence that Docker Engine is installed; empty if it is not.
 	engine func() string
 
 	own    fs.FileInfo       // of the socket that this process made last; nil if it made none
-	listen *net.UnixListener // of a new socket that nobody serves yet
-	said   string            // why somebody else has the path, as it was logged
+	listen *net.UnixListener // a new socket that is not served yet
+	said   string            // the last logged reason why the path is unavailable
 }
 
 // OpenDockerSocket makes Docker's socket at path if it is free, so that containers which mount it can
@@ -49,14 +49,14 @@ func (d *DockerSocket) Close() {
 		return
 	}
 	if d.listen != nil {
-		_ = d.listen.Close() // nobody was served
+		_ = d.listen.Close() // never served
 	}
 	if d.mine() {
 		_ = os.Remove(d.path) // the next daemon replaces one that is left
 	}
 }
 
-// serve answers at the socket until ctx ends, and looks whether the path is still Skep's.
+// serve serves the socket until ctx ends, and periodically checks that Skep still owns the path.
 func (d *DockerSocket) serve(ctx context.Context, group *errgroup.Group, handler http.Handler, made func(socket string)) {
 	group.Go(func() error {
 		for {
@@ -74,7 +74,7 @@ func (d *DockerSocket) serve(ctx context.Context, group *errgroup.Group, handler
 	})
 }
 
-// look makes the socket if nobody else has a claim to it, and gives it up to somebody who has.
+// look creates the socket if no other program claims the path, and releases it if one does.
 func (d *DockerSocket) look(ctx context.Context) {
 	mine, reason := d.mine(), d.engine()
 	if reason == "" && !mine {
@@ -93,7 +93,7 @@ func (d *DockerSocket) look(ctx context.Context) {
 		d.said = reason
 		return
 	}
-	err := os.Remove(d.path) // what a program that is gone left
+	err := os.Remove(d.path) // a stale socket or empty directory
 	if errors.Is(err, fs.ErrNotExist) {
 		err = nil
 	}
@@ -102,7 +102,7 @@ func (d *DockerSocket) look(ctx context.Context) {
 		listen, err = listenUnix(ctx, d.path, d.groups)
 	}
 	if err == nil {
-		listen.SetUnlinkOnClose(false) // the path may be somebody else's by then
+		listen.SetUnlinkOnClose(false) // another program may own the path by then
 		d.own, err = os.Lstat(d.path)
 	}
 	if err != nil {
@@ -125,8 +125,8 @@ func (d *DockerSocket) mine() bool {
 	return err == nil && os.SameFile(info, d.own)
 }
 
-// taken says who has the path; empty if nobody has. A socket at which nobody answers is free, and so is
-// the empty directory that Docker makes for a container which mounts a path that is not there.
+// taken returns why the path is in use; empty if it is free. A socket without a listener is free, and so is
+// the empty directory that Docker creates when a container mounts a path that does not exist.
 func (d *DockerSocket) taken() string {
 	info, err := os.Lstat(d.path)
 	switch {
@@ -147,7 +147,7 @@ func (d *DockerSocket) taken() string {
 		return ""
 	}
 	if err == nil {
-		_ = c.Close() // only to see whether somebody answers
+		_ = c.Close() // only a probe for a listener
 	}
 	return "another program answers there"
 }

@@ -11,11 +11,11 @@ import (
 	"github.com/skep-dev/skep/control/replica"
 )
 
-// goneTicks is how many ticks of raft a manager that led may take to say that it lives.
+// goneTicks is how many raft ticks a former leader has to respond to a liveness check.
 const goneTicks = 2
 
-// leaveGoneLeaders closes the connection to a manager that leads no longer and does not answer: its machine is gone, and
-// who waits for its answers would do so until the network gives up.
+// leaveGoneLeaders closes the connection to a former leader that does not respond. Its host is down, and
+// pending calls would otherwise block until the connection times out.
 func (r *managerRole) leaveGoneLeaders(ctx context.Context) {
 	led := ""
 	for {
@@ -51,5 +51,5 @@ func (r *managerRole) leaveIfGone(ctx context.Context, addr string) {
 		delete(r.conns, addr)
 	}
 	r.mu.Unlock()
-	_ = conn.Close() // what it was asked fails at once
+	_ = conn.Close() // pending calls fail immediately
 }

@@ -10,11 +10,11 @@ import (
 
 // Gossip is this node's part in the gossip of Docker Engines.
 type Gossip interface {
-	// SetSession takes over what the swarm says; the zero Session is that of a node in none.
+	// SetSession applies the swarm's gossip settings; the zero Session means that the node is in no swarm.
 	SetSession(s gossip.Session)
 }
 
-// gossipSession is what a message of the session says to gossip.
+// gossipSession extracts the gossip settings from a session message.
 func (m *member) gossipSession(msg *api.SessionMessage) gossip.Session {
 	s := gossip.Session{NodeID: msg.GetNode().GetId(), Bind: hostAddr(m.saved.ListenAddr), Advertise: hostAddr(msg.GetNode().GetStatus().GetAddr())}
 	if !s.Advertise.IsValid() || s.Advertise.IsUnspecified() {

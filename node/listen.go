@@ -19,12 +19,12 @@ import (
 	"github.com/skep-dev/skep/platform/backoff"
 )
 
-// lookForSocket is how often a socket's file is looked for.
+// lookForSocket is how often the daemon checks that a socket file still exists.
 const lookForSocket = 2 * time.Second
 
-// serveTCP serves HTTP on one address until ctx ends. An address that this machine does not
-// have yet, or that somebody else listens on, is waited for: the node's containers need their
-// daemon meanwhile, which other addresses reach.
+// serveTCP serves HTTP on one address until ctx ends. If the address is not assigned yet or is in
+// use, it retries in the background: the node's containers need the daemon meanwhile, and its
+// other addresses still work.
 func serveTCP(ctx context.Context, group *errgroup.Group, cfg *Config, addr string, protect func(net.Listener) net.Listener, handler http.Handler) error {
 	listen, err := listenTCP(ctx, cfg, addr, protect)
 	if err == nil {
@@ -49,7 +49,7 @@ func serveTCP(ctx context.Context, group *errgroup.Group, cfg *Config, addr stri
 	return nil
 }
 
-// listenTCP listens on an address. Protect puts TLS over it; nil leaves it in clear.
+// listenTCP listens on an address. Protect wraps the listener in TLS; nil leaves it unencrypted.
 func listenTCP(ctx context.Context, cfg *Config, addr string, protect func(net.Listener) net.Listener) (net.Listener, error) {
 	listen, err := cfg.listen(ctx, nil, addr)
 	if err != nil {
@@ -61,8 +61,8 @@ func listenTCP(ctx context.Context, cfg *Config, addr string, protect func(net.L
 	return listen, nil
 }
 
-// serveSocket serves HTTP on a Unix socket until ctx ends, on a new one where somebody removed
-// its file. It tells each to made.
+// serveSocket serves HTTP on a Unix socket until ctx ends, and recreates the socket if its file is
+// removed. It calls made for each socket that it creates.
 func serveSocket(ctx context.Context, group *errgroup.Group, log *slog.Logger, path string, groups []int, handler http.Handler, made func(socket string)) error {
 	listen, err := listenUnix(ctx, path, groups)
 	if err != nil {
@@ -81,7 +81,7 @@ func serveSocket(ctx context.Context, group *errgroup.Group, log *slog.Logger, p
 				continue
 			}
 			log.Warn("somebody removed the API's socket, which has been created again", slog.String("socket", path))
-			listen.SetUnlinkOnClose(false) // the file is the next one's
+			listen.SetUnlinkOnClose(false) // the file now belongs to the new listener
 			listen = next
 			serveListener(ctx, group, next, handler)
 			made(path)
@@ -111,7 +111,7 @@ func listenUnix(ctx context.Context, path string, groups []int) (*net.UnixListen
 	return listen, nil
 }
 
-// removeSocket deletes what a killed daemon left; a live one is refused.
+// removeSocket deletes a stale socket left by a killed daemon. It fails if the socket is in use.
 func removeSocket(path string) error {
 	info, err := os.Lstat(path)
 	if errors.Is(err, fs.ErrNotExist) {

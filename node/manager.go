@@ -54,7 +54,7 @@ type managerRole struct {
 	keys    *keystore.Store
 	// renew asks for a certificate with a new private key.
 	renew func(role string)
-	// credential is the file of what this manager is unlocked for by the others.
+	// credential is the file holding the credential that this manager presents to be unlocked by its peers.
 	credential string
 	shelf      shelf.Shelf
 	// users follows the swarm's users in this manager's state until ctx ends; nil in tests that have none.
@@ -62,7 +62,7 @@ type managerRole struct {
 	// registry holds the metrics of this role.
 	registry *prometheus.Registry
 
-	// peers are those that are connected.
+	// peers tracks incoming connections.
 	peers wire.Conns
 
 	mu    sync.Mutex
@@ -251,7 +251,7 @@ func (r *managerRole) run(ctx context.Context) error {
 	return err
 }
 
-// followLock keeps this manager's key file sealed as the swarm wants it.
+// followLock keeps this manager's key file sealed according to the swarm's autolock setting.
 func (r *managerRole) followLock(ctx context.Context) error {
 	select {
 	case <-r.replica.Ready():
@@ -271,7 +271,7 @@ func (r *managerRole) followLock(ctx context.Context) error {
 				r.log.Info("locking of this manager changed", slog.Bool("autolock", now))
 			}
 			if locked {
-				r.renew(pki.ManagerRole) // the private key lay readable on the disk
+				r.renew(pki.ManagerRole) // the private key was stored unencrypted
 			}
 			r.protectBackups(kek)
 		}
@@ -281,11 +281,11 @@ func (r *managerRole) followLock(ctx context.Context) error {
 	}
 }
 
-// leadPause is how long a leader waits that could not write for the moment.
+// leadPause is the retry delay of a leader that temporarily cannot write.
 const leadPause = 200 * time.Millisecond
 
-// runTerm does a leader's work for one term. What fails because raft takes no writes, as
-// while leadership is being handed over, begins again if this manager still leads then.
+// runTerm runs the leader's components for one term. If they fail because raft rejects writes, as
+// during a leadership transfer, they are restarted as long as this manager is still the leader.
 func (r *managerRole) runTerm(ctx context.Context) error {
 	r.log.Info("this manager leads", slog.String("node_id", r.creds.NodeID()))
 	for {
@@ -306,7 +306,7 @@ func (r *managerRole) runTerm(ctx context.Context) error {
 	}
 }
 
-// recordRefusal records a call of the swarm's port that its caller had no right to make.
+// recordRefusal audits an unauthorized call on the swarm port.
 func (m *member) recordRefusal(caller wire.Identity, method string, err error) {
 	if m.cfg.audit == nil {
 		return
@@ -335,7 +335,7 @@ func (r *managerRole) leading() bool {
 	return leading
 }
 
-// removed reports whether a node's certificate is void.
+// removed reports whether a node's certificate is revoked.
 func (r *managerRole) removed(nodeID string) bool {
 	_, ok := r.replica.View().Cluster().GetBlacklistedCertificates()[nodeID]
 	return ok
@@ -369,7 +369,7 @@ func (r *managerRole) closeRevokedConns(ctx context.Context) {
 	}
 }
 
-// voids reports whether a change may have made a certificate void.
+// voids reports whether a change may have revoked a certificate.
 func voids(e model.Event) bool {
 	switch was := e.Old.(type) {
 	case *api.Cluster:
@@ -383,9 +383,9 @@ func voids(e model.Event) bool {
 	}
 }
 
-// leader connects to the leader, with nil when that is this manager: then the caller's own
-// identity must not be lost on the way through the local connection. It waits a little
-// while there is none.
+// leader returns a connection to the leader, or nil if this manager is the leader: going through
+// the local connection would lose the caller's identity. If there is no leader, it waits up to
+// wire.LeaderWait for one.
 func (r *managerRole) leader(ctx context.Context) (grpc.ClientConnInterface, error) {
 	deadline := time.NewTimer(wire.LeaderWait)
 	defer deadline.Stop()

@@ -39,25 +39,25 @@ type member struct {
 	saved savedState
 	keys  *keystore.Store
 	creds *wire.Credentials
-	// remotes are the managers as the last session message listed them, and others were told.
+	// remotes are the managers listed by the last session message, plus addresses learned elsewhere.
 	remotes *remotes
 	renewer *enroll.Renewer
 	agent   *agent.Agent
 	// founding is set on the first manager of a new swarm.
 	founding *manager.Bootstrap
 	forceNew bool
-	// joining is set while the request to join the swarm has no answer: until then what
-	// goes wrong is told to whoever asked, and not tried again.
+	// joining is set while the join request is unanswered. Until then, failures are returned to
+	// the client and not retried.
 	joining atomic.Bool
 
-	// role has a value when the certificate changed, or the role that the swarm wants.
+	// role is signaled when the certificate or the desired role changes.
 	role    chan struct{}
 	manager atomic.Pointer[managerRole]
-	// unknown has a value when a manager showed a certificate from a root that this node
+	// unknown is signaled when a manager presents a certificate from a root that this node
 	// does not know.
 	unknown chan struct{}
-	// attempts counts those to reach a manager since the last message of a session; lost has a
-	// value when they are many.
+	// attempts counts attempts to reach a manager since the last session message; lost is
+	// signaled when they reach lostAfter.
 	attempts atomic.Int32
 	lost     chan struct{}
 	// joined is closed at the first message of the first session.
@@ -65,18 +65,18 @@ type member struct {
 	joinedOnce sync.Once
 
 	mu sync.Mutex
-	// demanded is the role that a renewal was asked for and has not brought yet.
+	// demanded is the role requested by a pending renewal.
 	demanded string
-	// wanted is the role that this node is to have, by the last session message; "" before.
+	// wanted is the desired role from the last session message; "" before the first.
 	wanted string
-	// refusal is why this node is no manager although it was promoted, nil otherwise.
+	// refusal is why this node is not a manager although it was promoted; nil otherwise.
 	refusal error
-	// fault is why its part as a manager, or the way to one, does not run and is tried again;
-	// nil while it runs.
+	// fault is the error being retried while starting or running the manager role; nil while
+	// the role runs.
 	fault error
-	// clock is set while this node reaches no manager since their clocks are too far apart.
+	// clock is set while clock skew prevents this node from reaching a manager.
 	clock error
-	// manages says that this node is a manager, whether that part runs or not.
+	// manages is set if this node is a manager, whether or not the role is running.
 	manages bool
 }
 
@@ -155,8 +155,8 @@ func (m *member) run(ctx context.Context) error {
 	return group.Wait()
 }
 
-// runRoles runs a manager as long as the certificate says that this node is one. What fails
-// is tried again until ctx ends, while the node's tasks go on.
+// runRoles runs a manager as long as the certificate has the manager role. Failures are
+// retried until ctx ends, while the node's tasks keep running.
 func (m *member) runRoles(ctx context.Context) {
 	t := newTrial(m.cfg.Log, "manager")
 	for ctx.Err() == nil {
@@ -167,13 +167,13 @@ func (m *member) runRoles(ctx context.Context) {
 		m.setFault(err)
 		again := time.After(t.failed(err))
 		if _, old := errors.AsType[*model.TooOldError](err); old {
-			again = nil // only another program can do it
+			again = nil // only an upgrade can fix it
 		}
 		m.waitRole(ctx, again)
 	}
 }
 
-// runRole does what the certificate says until that may have changed.
+// runRole runs the certificate's role until the role may have changed.
 func (m *member) runRole(ctx context.Context, t *trial) error {
 	if m.creds.Role() != pki.ManagerRole {
 		if err := m.forgetRaft(); err != nil {
@@ -206,13 +206,13 @@ func (m *member) runRole(ctx context.Context, t *trial) error {
 	if err := m.forgetRaft(); err != nil {
 		return err
 	}
-	// The session was lost with the manager; the next one says what this node is to be.
+	// The session ended with the manager; the next session reports this node's desired role.
 	m.waitRole(ctx, time.After(joinAgainAfter))
 	return nil
 }
 
-// lostLog returns an error where this node was a manager, has no raft log, and knows nobody
-// who could say more: the swarm's state is gone from here, which nobody may take for a swarm
+// lostLog returns an error if this node was a manager, has no raft log, and knows no other
+// manager to recover from. The swarm's state is lost, which must not be mistaken for a swarm
 // without services.
 func (m *member) lostLog() error {
 	if len(m.remotes.others(m.saved.AdvertiseAddr)) > 0 {
@@ -226,8 +226,8 @@ func (m *member) lostLog() error {
 		"put the files back, or run `docker swarm leave --force` and then `skep backup restore`", m.raftDir())
 }
 
-// checkSwarm refuses to make this node a manager beside Docker's, which promoted it without
-// asking. The node goes on as a worker.
+// checkSwarm refuses to make this node a manager alongside Docker managers, which promote it
+// without a compatibility check. The node continues as a worker.
 func (m *member) checkSwarm(ctx context.Context) error {
 	var refusal error
 	if k, ok := m.remotes.pick(m.saved.AdvertiseAddr); ok && !m.hasRaft() && m.founding == nil {
@@ -245,22 +245,22 @@ func (m *member) setRefusal(err error) {
 	m.refusal = err
 }
 
-// refused returns why this node is no manager although its certificate is a manager's.
+// refused returns why this node is not a manager although it has a manager's certificate.
 func (m *member) refused() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.refusal
 }
 
-// setFault notes why this node's part as a manager does not run, nil that it does.
+// setFault records why the manager role is not running; nil means that it is.
 func (m *member) setFault(err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.fault = err
 }
 
-// faulted returns why the part as a manager does not run, nil if nothing is wrong with it, and
-// whether this node is a manager already: else it is on its way to become one, and a worker
+// faulted returns why the manager role is not running (nil if it is healthy), and whether this
+// node is already a manager. If it is not, it is being promoted and acts as a worker
 // meanwhile.
 func (m *member) faulted() (fault error, manages bool) {
 	m.mu.Lock()
@@ -274,8 +274,8 @@ func (m *member) setManages(manages bool) {
 	m.manages = manages
 }
 
-// isManager reports whether the others count this node as a manager. One that was promoted is
-// none before it has joined them.
+// isManager reports whether the other managers count this node as a manager. A promoted node
+// is not one until it has joined the raft group.
 func (m *member) isManager() bool {
 	if m.creds.Role() != pki.ManagerRole || m.refused() != nil {
 		return false
@@ -287,7 +287,7 @@ func (m *member) isManager() bool {
 	return role != nil && role.isReady() && role.replica.Votes()
 }
 
-// joinAgainAfter is the pause of a manager that was taken out.
+// joinAgainAfter is how long a manager that was removed from raft waits before it rejoins.
 const joinAgainAfter = time.Second
 
 // waitRole returns when the role may have changed, after has a value, or ctx ends.
@@ -299,9 +299,9 @@ func (m *member) waitRole(ctx context.Context, after <-chan time.Time) {
 	}
 }
 
-// mayJoin reports whether a node with the certificate of a manager may run as one. Without
-// raft's state it may have been demoted without having got its new certificate; then it
-// waits until the swarm says which role it is to have.
+// mayJoin reports whether a node with a manager's certificate may run as a manager. Without
+// raft state it may have been demoted before it received its new certificate, so it waits
+// until a session reports its desired role.
 func (m *member) mayJoin() bool {
 	if m.hasRaft() || m.founding != nil || m.joining.Load() {
 		return true
@@ -311,7 +311,7 @@ func (m *member) mayJoin() bool {
 	return m.wanted == pki.ManagerRole
 }
 
-// runManager runs the manager until the certificate says otherwise, which returns nil.
+// runManager runs the manager until the certificate's role changes, and then returns nil.
 func (m *member) runManager(ctx context.Context, t *trial) error {
 	if m.hasRaft() {
 		m.setManages(true)
@@ -354,8 +354,8 @@ func (m *member) runManager(ctx context.Context, t *trial) error {
 	}
 }
 
-// founded notes that a manager took part in raft: when it starts again it continues what it
-// has, and neither founds its swarm again nor takes it over once more.
+// founded records that a manager has taken part in raft, so that on restart it resumes from its
+// state and repeats neither the bootstrap nor force-new-cluster.
 func (m *member) founded(role *managerRole) {
 	if !role.isReady() {
 		return
@@ -426,8 +426,8 @@ func saveManager(ctx context.Context, keys *keystore.Store, id keystore.Identity
 	return keys.SaveManager(id, kek, version)
 }
 
-// checkClock says that this node's clock is wrong, where that keeps it from the managers. It
-// asks one of them.
+// checkClock compares this node's clock with a manager's, and reports skew that prevents the
+// node from connecting.
 func (m *member) checkClock(ctx context.Context) {
 	k, ok := m.remotes.pick(m.saved.AdvertiseAddr)
 	if !ok {
@@ -438,7 +438,7 @@ func (m *member) checkClock(ctx context.Context) {
 	}
 }
 
-// setClock notes what is wrong with the clock, nil for nothing, and reports whether that is news.
+// setClock records the clock error, or nil, and reports whether the error appeared or cleared.
 func (m *member) setClock(err error) (news bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -453,7 +453,7 @@ func (m *member) clockFault() error {
 	return m.clock
 }
 
-// onSession follows what the swarm says about this node, its managers and its root.
+// onSession applies a session message: this node's record, the managers and the root certificate.
 func (m *member) onSession(msg *api.SessionMessage) {
 	m.attempts.Store(0)
 	m.setClock(nil)
@@ -478,9 +478,9 @@ func (m *member) onSession(msg *api.SessionMessage) {
 	m.requestRenewal(want, want != m.creds.Role() || rotate)
 }
 
-// requestRenewal asks for a renewal that brings the role wanted, once for each change of what is
-// wanted. Where none is needed, it takes back a demand for the other role: that would be
-// made until it is met, which can be never, and keep the certificate from being renewed.
+// requestRenewal requests a certificate with the role want, once for each change of the desired
+// role. If no renewal is needed, it withdraws a pending request for the other role, which would
+// be retried, possibly forever, and block regular renewal.
 func (m *member) requestRenewal(want string, needed bool) {
 	m.mu.Lock()
 	before := m.demanded
@@ -497,7 +497,7 @@ func (m *member) requestRenewal(want string, needed bool) {
 	}
 }
 
-// roleChanged has runRoles look again.
+// roleChanged wakes runRoles to check the role again.
 func (m *member) roleChanged() {
 	select {
 	case m.role <- struct{}{}:
@@ -505,7 +505,7 @@ func (m *member) roleChanged() {
 	}
 }
 
-// adoptRoot takes over a new root bundle if this node's own certificate fits it.
+// adoptRoot adopts a new root bundle if it verifies this node's own certificate.
 func (m *member) adoptRoot(rootPEM []byte) {
 	now := m.creds.Current()
 	if len(rootPEM) == 0 || string(rootPEM) == string(now.Root.CertPEM) {
@@ -558,7 +558,7 @@ func (m *member) describe(ctx context.Context) (*api.NodeDescription, error) {
 	return agent.Describe(info, m.cfg.Hostname, m.cfg.Version, labels, m.cfg.now().Generic, m.tlsInfo()), nil
 }
 
-// tlsInfo tells the swarm which root and issuer this node's certificate has.
+// tlsInfo returns the root and issuer of this node's certificate, for reporting to the swarm.
 func (m *member) tlsInfo() *api.NodeTLSInfo {
 	now := m.creds.Current()
 	info := &api.NodeTLSInfo{TrustRoot: now.Root.CertPEM}

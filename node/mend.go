@@ -24,12 +24,12 @@ import (
 	"github.com/skep-dev/skep/platform/keystore"
 )
 
-// mendTimeout bounds what a manager is asked for a root certificate.
+// mendTimeout bounds fetching a root certificate from the managers.
 const mendTimeout = 3 * time.Second
 
-// mendIdentity gets back a root certificate or a certificate of this node that is missing or
-// damaged, as fault says: from the raft log of a manager, and a worker's root from a manager.
-// Only the key has no other copy.
+// mendIdentity recovers the missing or damaged root or node certificate that fault reports:
+// a manager reads them from its raft log, and a worker fetches the root from a manager.
+// Only the private key cannot be recovered.
 func (s *membership) mendIdentity(ctx context.Context, kek []byte, saved savedState, fault error) (keystore.Identity, error) {
 	if _, ok := errors.AsType[*keystore.DamageError](fault); !ok {
 		return keystore.Identity{}, fault
@@ -84,7 +84,7 @@ func (s *membership) identityInLog(key crypto.Signer, deks [][]byte) (rootPEM, c
 	for _, e := range p.Disk.Entries {
 		var req api.InternalRaftRequest
 		if proto.Unmarshal(e.GetData(), &req) != nil {
-			continue // a change of members
+			continue // a membership change
 		}
 		for _, a := range req.GetAction() {
 			see(a.GetCluster(), a.GetNode())
@@ -93,8 +93,8 @@ func (s *membership) identityInLog(key crypto.Signer, deks [][]byte) (rootPEM, c
 	return rootPEM, chainPEM
 }
 
-// rootOfManagers asks the managers that this node knows for the root certificate, nil where
-// none has the one that signed this node's own: only who holds its key can serve that.
+// rootOfManagers fetches the root certificate from the known managers. It accepts only the root
+// that signed this node's certificate, which cannot be forged, and returns nil if none has it.
 func (s *membership) rootOfManagers(ctx context.Context, saved savedState) []byte {
 	chain, err := s.keys.Chain()
 	if err != nil {
@@ -110,7 +110,7 @@ func (s *membership) rootOfManagers(ctx context.Context, saved savedState) []byt
 		}
 		root, err := pki.ParseRoot(rootPEM, nil)
 		if err != nil || len(root.Certs) != 1 {
-			continue // a stranger's root may stand beside the right one
+			continue // a bundle could include an attacker's root
 		}
 		if _, err := root.Verify(chain, s.cfg.machine().Now()); err == nil {
 			return rootPEM
@@ -119,8 +119,8 @@ func (s *membership) rootOfManagers(ctx context.Context, saved savedState) []byt
 	return nil
 }
 
-// mendState works out anew how this node takes part in its swarm, where the file that says so
-// is missing or, as broken says, damaged. That one is set aside.
+// mendState rebuilds the node's saved state when its file is missing or, as broken reports,
+// damaged. A damaged file is renamed and kept.
 func (s *membership) mendState(ctx context.Context, kek []byte, broken error) (savedState, error) {
 	path := filepath.Join(s.dir, stateFile)
 	if broken != nil {
@@ -135,7 +135,7 @@ func (s *membership) mendState(ctx context.Context, kek []byte, broken error) (s
 			req.AdvertiseAddr = p.Self.GetAddr()
 			for _, m := range p.Members {
 				if m.GetRaftId() == p.Self.GetRaftId() && m.GetAddr() != "" {
-					req.AdvertiseAddr = m.GetAddr() // the log's own record is of its beginning
+					req.AdvertiseAddr = m.GetAddr() // the log's own record holds only the initial address
 				}
 			}
 		}

@@ -25,7 +25,7 @@ func (g gatherer) Gather() ([]*dto.MetricFamily, error) {
 	return all.Gather()
 }
 
-// nodeFacts tells, under Docker's names, which node of which swarm this is.
+// nodeFacts exports the node's swarm ID, node ID and role under Docker's metric names.
 type nodeFacts struct {
 	swarm   *membership
 	info    *prometheus.Desc

@@ -32,11 +32,11 @@ import (
 // errMoved ends a member whose addresses have changed, so that it starts again with the new ones.
 var errMoved = errors.New("this node's address has changed")
 
-// origins says where a node's addresses came from.
+// origins records where a node's addresses came from.
 type origins struct {
 	// Interfaces has the interface of each address that follows one.
 	Interfaces map[string]string `json:",omitempty"`
-	// Configured is the daemon's --advertise-addr when the node last looked.
+	// Configured is the daemon's --advertise-addr at the last check.
 	Configured string `json:",omitempty"`
 }
 
@@ -112,7 +112,7 @@ func (s savedState) advertising(links []link, to advertised) savedState {
 	return s
 }
 
-// currentAddresses returns a state with the addresses that hold now, and saves it if they are new.
+// currentAddresses returns the state with the node's current addresses, and saves it if they changed.
 func (s *membership) currentAddresses(ctx context.Context, saved savedState) (savedState, error) {
 	if s.cfg.Network != nil { // the addresses are not this machine's
 		return saved, nil
@@ -153,7 +153,7 @@ func (s *membership) currentAddresses(ctx context.Context, saved savedState) (sa
 	return now, nil
 }
 
-// watchEvery is how often a node looks whether it still has its addresses.
+// watchEvery is how often a node checks that it still has its addresses.
 const watchEvery = 2 * time.Second
 
 // watchAddresses returns errMoved when an address of the node has changed, and nil when ctx ends.
@@ -186,7 +186,7 @@ func lacksAny(addrs map[string]string) bool {
 	return false
 }
 
-// findTimeout bounds the check of an address at which a manager is said to be.
+// findTimeout bounds the check of a candidate manager address.
 const findTimeout = 5 * time.Second
 
 // FindManager implements dockerapi.Swarm.
@@ -253,7 +253,7 @@ func (m *member) identify(ctx context.Context, addr string) (string, error) {
 		return "", err
 	}
 	defer conn.Close() //nolint:errcheck // nothing is lost
-	// The handshake tells who is there, whether or not the call is allowed.
+	// The TLS handshake identifies the peer, whether or not the call is allowed.
 	var answered peer.Peer
 	_, err = api.NewHealthClient(conn).Check(ctx, &api.HealthCheckRequest{Service: replica.HealthRaft}, grpc.Peer(&answered))
 	info, _ := answered.AuthInfo.(credentials.TLSInfo)

@@ -28,14 +28,14 @@ func (s *membership) foundingRoot(ca *api.CAConfig) (*pki.Root, error) {
 	if err != nil {
 		return nil, err
 	}
-	// Without its key and an external CA a root is of no use; one may be left of a join.
+	// A root is unusable without its key or an external CA; a join may have left one behind.
 	if cert != nil && (key != nil || len(cfssl.For(ca.GetExternalCas(), cert, cert)) > 0) {
 		return pki.GivenRoot(now, cert, key)
 	}
 	return pki.NewRoot(rand.Reader, now)
 }
 
-// found makes the identity of a new swarm's first manager, and what the swarm begins with at the time now.
+// found creates the identity of a new swarm's first manager, and the swarm's bootstrap state as of now.
 func found(ctx context.Context, now time.Time, spec *api.ClusterSpec, root *pki.Root) (keystore.Identity, *manager.Bootstrap, error) {
 	var ids [2]string
 	var err error

@@ -22,15 +22,15 @@ import (
 // state that the first request sees should be final, where that does not take long.
 const openWait = time.Second
 
-// refusedAgainAfter is the least pause after the swarm refused this node, which only a person or
-// a clock that is set right can end.
+// refusedAgainAfter is the minimum retry delay after the swarm rejected this node, which only an
+// administrator or a corrected clock can resolve.
 const refusedAgainAfter = time.Minute
 
-// errInactive says that this node is in no swarm.
+// errInactive reports that this node is not in a swarm.
 var errInactive = errors.New("this node is in no swarm")
 
-// openMembership goes on with the swarm that this node is in, if any. What keeps it from that
-// is told by Status: the node's own containers need no swarm.
+// openMembership resumes this node's swarm membership, if any. Failures are reported by Status
+// and are not fatal, because standalone containers do not need the swarm.
 func openMembership(ctx context.Context, cfg *Config) *membership {
 	dir := filepath.Join(cfg.DataRoot, "swarm")
 	s := &membership{
@@ -53,9 +53,9 @@ func openMembership(ctx context.Context, cfg *Config) *membership {
 	return s
 }
 
-// load returns a member of the swarm that the files of this node tell of, after it mended
-// those that can be. kek opens a locked manager's key file. It fails with errInactive without
-// a swarm, and with pki.ErrLocked where another kek is needed, which Unlock brings.
+// load returns the member described by this node's files, after repairing those that it can.
+// kek opens a locked manager's key file. It returns errInactive if the node is not in a swarm,
+// and pki.ErrLocked if another kek is needed, which Unlock supplies.
 func (s *membership) load(ctx context.Context, kek []byte) (*member, error) {
 	if err := errors.Join(os.RemoveAll(s.left()), s.keys.Prepare()); err != nil {
 		return nil, err
@@ -64,11 +64,11 @@ func (s *membership) load(ctx context.Context, kek []byte) (*member, error) {
 	id, err := s.keys.Load(kek)
 	switch {
 	case errors.Is(err, keystore.ErrNone) && (!ok && broken == nil || saved.JoinInProgress):
-		return nil, errInactive // a join that a restart forgot
+		return nil, errInactive // a join interrupted by a restart
 	case errors.Is(err, keystore.ErrNone):
 		return nil, s.lostKey(err)
 	case !ok && broken == nil && !s.tookPart():
-		return nil, errInactive // what a swarm begins with was being written
+		return nil, errInactive // interrupted while writing the initial files
 	case errors.Is(err, pki.ErrLocked):
 		s.mu.Lock()
 		s.state, s.pending, s.fault = swarm.LocalNodeStateLocked, saved, lockedText
@@ -91,7 +91,7 @@ func (s *membership) load(ctx context.Context, kek []byte) (*member, error) {
 	return newMember(s.cfg, s.dir, saved, s.keys, id)
 }
 
-// left is where the directory of a swarm goes that this node left, to be deleted.
+// left returns the path that the swarm directory is moved to for deletion after leaving.
 func (s *membership) left() string { return s.dir + ".left" }
 
 // tookPart reports whether this node has run as a part of a swarm.
@@ -104,7 +104,7 @@ func (s *membership) tookPart() bool {
 	return false
 }
 
-// lostKey says what to do without the private key of this node.
+// lostKey wraps err with recovery instructions for a lost private key.
 func (s *membership) lostKey(err error) error {
 	return model.Wrap(model.Internal, err, "this node's private key, of which there is no copy, is missing or damaged: "+
 		"put the file back, or run `docker swarm leave --force` and join again (without another manager: `skep backup restore`)")
@@ -113,8 +113,8 @@ func (s *membership) lostKey(err error) error {
 // start runs a member until it is stopped.
 func (s *membership) start(m *member) { s.startOr(m, nil) }
 
-// startOr is start, or where fault kept the member from being made, tries to make it until it
-// is stopped.
+// startOr is like start, but if fault prevented creating the member, it retries the creation
+// until it is stopped.
 func (s *membership) startOr(m *member, fault error) {
 	ctx, cancel := context.WithCancel(s.ctx)
 	done := make(chan struct{})
@@ -131,8 +131,8 @@ func (s *membership) startOr(m *member, fault error) {
 	}()
 }
 
-// keep runs a member until ctx ends. Where it ends before, or fault kept it from being made,
-// it is made anew from what is on the disk.
+// keep runs a member until ctx ends. If the member exits early, or fault prevented its creation,
+// it is recreated from disk.
 func (s *membership) keep(ctx context.Context, m *member, fault error) {
 	t := newTrial(s.cfg.Log, "swarm")
 	for {
@@ -155,7 +155,7 @@ func (s *membership) keep(ctx context.Context, m *member, fault error) {
 		}
 		var next *member
 		if next, fault = s.load(ctx, s.keys.KEK()); errors.Is(fault, errInactive) || errors.Is(fault, pki.ErrLocked) {
-			return // the state says so
+			return // reported by the membership state
 		}
 		if fault == nil {
 			if m != nil {
@@ -169,7 +169,7 @@ func (s *membership) keep(ctx context.Context, m *member, fault error) {
 	}
 }
 
-// runMember runs a member until it ends, and says that all is well once it has run a while.
+// runMember runs a member until it exits, and marks it healthy once it has run for a while.
 func (s *membership) runMember(ctx context.Context, m *member, t *trial) error {
 	ended := make(chan error, 1)
 	go func() { ended <- m.run(ctx) }()
@@ -187,8 +187,8 @@ func (s *membership) runMember(ctx context.Context, m *member, t *trial) error {
 	}
 }
 
-// leaveForNow tells the managers that this node's daemon stops, so that they do not take it for
-// lost while it restarts.
+// leaveForNow notifies the managers that this daemon is stopping, so that they do not mark the node
+// down while it restarts.
 func (s *membership) leaveForNow(ctx context.Context, containersStop bool) {
 	m := s.current()
 	if m == nil {
@@ -201,20 +201,20 @@ func (s *membership) leaveForNow(ctx context.Context, containersStop bool) {
 	}
 }
 
-// leaveTimeout bounds what the managers may take to hear that this daemon stops.
+// leaveTimeout bounds the shutdown notification to the managers.
 const leaveTimeout = 2 * time.Second
 
-// tell makes it known why this node takes no part in its swarm.
+// tell puts the membership in the error state, with fault as the reason.
 func (s *membership) tell(fault error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.state, s.fault = swarm.LocalNodeStateError, fault.Error()
 }
 
-// clear forgets the swarm.
+// clear stops the member and deletes the swarm state.
 func (s *membership) clear() error {
 	s.stop()
-	// In one step: half of what a swarm left would look like damage.
+	// Rename atomically: a partly deleted directory would look like corruption.
 	err := os.Rename(s.dir, s.left())
 	if errors.Is(err, fs.ErrNotExist) {
 		err = nil

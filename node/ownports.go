@@ -44,7 +44,7 @@ func (c *Config) listen(ctx context.Context, network wire.Network, addr string) 
 	return l, err
 }
 
-// setManagerPort tells the data plane, which may open it in other firewalls, the port for cluster management.
+// setManagerPort passes the cluster management port to the data plane, which may open it in other firewalls.
 func (c *Config) setManagerPort(port uint16) {
 	if networks, ok := c.Networks.(interface{ SetManagerPort(port uint16) }); ok {
 		networks.SetManagerPort(port)

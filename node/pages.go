@@ -18,7 +18,7 @@ import (
 	"github.com/skep-dev/skep/edge/ui"
 )
 
-// pages says what the pages of this node are made of: its own copy of the state.
+// pages returns the configuration of the web UI, which reads this node's own copy of the state.
 func (s *membership) pages(front *dockerapi.API) ui.Config {
 	observed := &observationCache{membership: s}
 	return ui.Config{
@@ -58,8 +58,8 @@ func (s *membership) pages(front *dockerapi.API) ui.Config {
 	}
 }
 
-// seenMembers are the managers as their nodes' states tell: a manager that does not lead hears of the
-// others by the state only.
+// seenMembers lists the managers with reachability derived from node status, because a follower learns
+// about the other managers only through the replicated state.
 type seenMembers struct {
 	membership *membership
 	state      *store.Snapshot
@@ -100,7 +100,7 @@ func reachableByState(list []*api.RaftMember, state *store.Snapshot) []*api.Raft
 // observationsEvery is how often the web UI of a manager asks the leader for its observations, and how long it waits.
 const observationsEvery = time.Second
 
-// observationCache holds the leader's observations for all open pages.
+// observationCache holds the leader's observations for all web UI clients.
 type observationCache struct {
 	membership *membership
 

@@ -15,14 +15,14 @@ import (
 	"github.com/skep-dev/skep/platform/unlock"
 )
 
-// Bounds of the pause between two questions to somebody who has no key yet.
+// Bounds of the backoff between requests for the unlock key.
 const (
 	providerPause    = time.Second
 	providerMaxPause = time.Minute
 )
 
-// unlockBy unlocks a manager that starts locked by asking somebody, until that succeeded or a
-// person was faster. [errNobody] ends it.
+// unlockBy unlocks a manager that starts locked by calling ask until it succeeds or an
+// administrator unlocks the manager first. It gives up on [errNobody].
 func (s *membership) unlockBy(ctx context.Context, who string, ask func(context.Context) error) error {
 	tries := backoff.New(backoff.Policy{First: providerPause, Max: providerMaxPause})
 	for s.Status().LocalNodeState == swarm.LocalNodeStateLocked {
@@ -39,7 +39,7 @@ func (s *membership) unlockBy(ctx context.Context, who string, ask func(context.
 	return nil
 }
 
-// errNobody says that there is nobody to ask.
+// errNobody reports that there is no source for the unlock key.
 var errNobody = errors.New("nobody to ask for the key")
 
 // unlockByProvider unlocks a manager that starts locked with the key that a provider has.

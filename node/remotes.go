@@ -20,14 +20,14 @@ import (
 	"github.com/skep-dev/skep/platform/atomicfile"
 )
 
-// Bounds of a manager's weight and what an attempt to talk to it counts, as SwarmKit has it.
+// The limit of a manager's weight, and the values of a successful and a failed attempt, as in SwarmKit.
 const (
 	weightLimit     = 256
 	observedSuccess = 10
 	observedFailure = -10
 )
 
-// remotes are the managers that this node knows, with weights by experience. They are kept
+// remotes are the managers that this node knows, weighted by past successes and failures. They are kept
 // in state.json.
 type remotes struct {
 	path string
@@ -35,10 +35,10 @@ type remotes struct {
 
 	mu      sync.Mutex
 	weights map[remote]float64
-	// hints are addresses of managers that a former manager gave us since the last session
-	// message, by its own address. It may be lying.
+	// hints are manager addresses received from former managers since the last session message,
+	// keyed by the sender's address. They are untrusted.
 	hints map[string][]string
-	// session is the manager that the agent's session goes to, zero without one; answers says that it has answered.
+	// session is the manager of the agent's session, zero without one; answers is set once it has responded.
 	session remote
 	answers bool
 	// failed are those that have failed since the last session, oldest first.
@@ -91,7 +91,7 @@ func (r *remotes) add(addr string) {
 	r.weights[remote{Addr: addr}] = observedSuccess
 }
 
-// prefer makes a manager's new address known, also to the next start, and the next one to try.
+// prefer records and persists a manager's new address, and makes it the next one to try.
 func (r *remotes) prefer(manager remote) {
 	r.mu.Lock()
 	maps.DeleteFunc(r.weights, func(k remote, _ float64) bool { return k.NodeID == manager.NodeID })
@@ -218,16 +218,16 @@ func (r *remotes) others(self string) []remote {
 	return slices.DeleteFunc(r.list(), func(k remote) bool { return k.Addr == self })
 }
 
-// setSession notes which manager the agent asks for a session; zero says that the session has ended.
+// setSession records the manager that the agent requests a session from; zero means that the session has ended.
 func (r *remotes) setSession(k remote) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.session, r.answers = k, false
 }
 
-// pick chooses a manager, without those at excluded addresses: the one that serves the session, as it is known to
-// live, and else one by weight. A hint weighs as much as a manager that fails, once for each former manager that gave
-// it: so none of them can keep this node from trying what another one says.
+// pick chooses a manager that is not at an excluded address: the one that serves the session, as it is known to be
+// alive, or else one by weight. A hint weighs as much as a failing manager, once for each former manager that sent
+// it, so no sender can keep this node from trying another sender's hints.
 func (r *remotes) pick(exclude ...string) (remote, bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

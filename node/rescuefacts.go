@@ -19,7 +19,7 @@ import (
 	"github.com/skep-dev/skep/platform/keystore"
 )
 
-// Examine says what a data root holds. It changes nothing, and the daemon of the directory
+// Examine reports the contents of a data root. It changes nothing, and the daemon of the directory
 // may run. unlockKey opens a locked one and may be empty.
 func Examine(dataRoot, unlockKey string) (rescue.Facts, error) {
 	f := rescue.Facts{Dir: dataRoot}

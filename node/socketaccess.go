@@ -14,7 +14,7 @@ import (
 	"github.com/skep-dev/skep/core/model"
 )
 
-// dockerGroup is the group to which people and their scripts add users who may use Docker. skepGroup
+// dockerGroup is the group to which administrators and scripts add users who may use Docker. skepGroup
 // comes with Skep's packages.
 const dockerGroup, skepGroup = "docker", "skep"
 
@@ -33,7 +33,7 @@ func socketGroups(name string) ([]int, error) {
 		}
 		switch {
 		case err == nil:
-		case name == "" || name == dockerGroup: // nobody has to have Docker's group, as in dockerd
+		case name == "" || name == dockerGroup: // the docker group is optional, as in dockerd
 			continue
 		default:
 			return nil, model.Errorf(model.Invalid, "--group %s: this machine has no such group; to make it: groupadd --system %s", n, n)
@@ -47,8 +47,8 @@ func socketGroups(name string) ([]int, error) {
 	return ids, nil
 }
 
-// hidden lets nobody but root use a socket from the moment at which it is bound: the kernel takes the
-// mode of its file from it.
+// hidden restricts a socket to root from the moment it is bound: the kernel takes the file's mode
+// from the socket.
 func hidden(_, _ string, c syscall.RawConn) error {
 	var err error
 	return errors.Join(c.Control(func(fd uintptr) { err = unix.Fchmod(int(fd), 0o600) }), err)
@@ -69,7 +69,7 @@ func admit(socket string, groups []int) error {
 	return os.Chmod(socket, 0o660)
 }
 
-// accessList encodes an access list by which root, the file's group and other groups may read and write.
+// accessList encodes a POSIX ACL that grants read and write access to root, the file's group and groups.
 func accessList(groups []int) []byte {
 	const version, owner, ownGroup, group, mask, others = 2, 0x01, 0x04, 0x08, 0x10, 0x20
 	const readWrite, nobody = 6, 0xffffffff

@@ -26,8 +26,8 @@ type savedState struct {
 	JoinInProgress     bool
 	// Origins is nil in files from before Skep 0.7.0. It is not part of the sum, so that those versions can read the file.
 	Origins *origins `json:",omitempty"`
-	// Sum is that of all the others, since a damaged address can look like one. Docker leaves it out, and
-	// so may somebody who edits the file.
+	// Sum is a checksum of the other fields, since a corrupted address can still look valid. Docker omits it,
+	// and so may an administrator who edits the file.
 	Sum string `json:",omitempty"`
 }
 

@@ -13,7 +13,7 @@ import (
 // as if StopTasks were set.
 var ErrStopTasks = errors.New("the daemon and its tasks shall stop")
 
-// stopsTasks reports whether the containers go with the daemon.
+// stopsTasks reports whether the containers stop with the daemon.
 func (c *Config) stopsTasks(ctx context.Context) bool {
 	return c.StopTasks || errors.Is(context.Cause(ctx), ErrStopTasks)
 }
@@ -42,5 +42,5 @@ func stopContainers(ctx context.Context, cfg *Config) error {
 	return cfg.Engine.Halt(ctx)
 }
 
-// stopMargin is what the end of many containers and of their networks may take besides their grace.
+// stopMargin is the time allowed, beyond the grace period, for tearing down many containers and their networks.
 const stopMargin = time.Minute

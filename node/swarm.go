@@ -31,12 +31,12 @@ import (
 )
 
 const (
-	// activateTimeout bounds what init and join wait for the node to take part.
+	// activateTimeout bounds how long init and join wait for the node to become active.
 	activateTimeout = 20 * time.Second
 	// unlockTimeout bounds the same for unlock.
 	unlockTimeout = 5 * time.Second
 	lockedText    = `Swarm is encrypted and needs to be unlocked before it can be used. Please use "docker swarm unlock" to unlock it.`
-	// defaultListen is what Docker's client sends when nobody says otherwise.
+	// defaultListen is the listen address that Docker's client sends by default.
 	defaultListen = "0.0.0.0:2377"
 )
 
@@ -46,7 +46,7 @@ type membership struct {
 	cfg  *Config
 	dir  string
 	keys *keystore.Store
-	// ctx is what the members run with. It outlives the daemon's, which ends them by stop.
+	// ctx is the members' context. It outlives the daemon's context; the daemon ends members with stop.
 	ctx context.Context //nolint:containedctx // members outlive the requests that make them
 	// changing holds a value while init, join, leave or unlock is under way.
 	changing chan struct{}
@@ -58,8 +58,8 @@ type membership struct {
 	member *member
 	cancel context.CancelFunc
 	done   chan struct{} // closed when the member has ended
-	// pending is the join that goes on, in state pending, or what waits to be unlocked, in
-	// state locked.
+	// pending holds the addresses of the join in progress (state pending) or of the node waiting to
+	// be unlocked (state locked).
 	pending savedState
 }
 
@@ -81,7 +81,7 @@ func (s *membership) current() *member {
 	return s.member
 }
 
-// begin makes the caller the only one who changes the membership until end is called.
+// begin gives the caller the exclusive right to change the membership until end is called.
 func (s *membership) begin(ctx context.Context) (end func(), err error) {
 	select {
 	case s.changing <- struct{}{}:
@@ -143,7 +143,7 @@ func (s *membership) Init(ctx context.Context, req swarm.InitRequest) (string, e
 	}
 	boot.SubnetSize, boot.VXLANUDPPort = req.SubnetSize, req.DataPathPort
 	saved.DefaultAddressPool, saved.SubnetSize, saved.DataPathPort = boot.DefaultAddressPool, req.SubnetSize, req.DataPathPort
-	// What says that the node is in a swarm comes last.
+	// The file that marks the node as a swarm member is written last.
 	if err := errors.Join(s.keys.SaveManager(id, kek, 0), s.keys.ForgetBroughtKey()); err != nil {
 		return "", err
 	}
@@ -181,7 +181,7 @@ func (s *membership) forceNewCluster(ctx context.Context, req swarm.InitRequest)
 	if err := replica.Reclaim(old.raftDir()); err != nil {
 		return "", err
 	}
-	// The other managers are none any more.
+	// The other managers are no longer members.
 	if err := errors.Join(saved.save(s.dir), forgetRemotes(s.dir)); err != nil {
 		return "", err
 	}
@@ -200,8 +200,7 @@ func (s *membership) forceNewCluster(ctx context.Context, req swarm.InitRequest)
 	return m.creds.NodeID(), s.active(wait, m)
 }
 
-// movedAddresses returns a node's addresses with those that a request names in the place of
-// what it had.
+// movedAddresses returns the addresses in had, overridden by those set in the request.
 func (s *membership) movedAddresses(ctx context.Context, req swarm.InitRequest, had savedState) (savedState, error) {
 	listen, advertise, dataPath := req.ListenAddr, req.AdvertiseAddr, req.DataPathAddr
 	if (listen == "" || listen == defaultListen) && advertise == "" && dataPath == "" {
@@ -228,8 +227,8 @@ func (s *membership) movedAddresses(ctx context.Context, req swarm.InitRequest, 
 	return had.advertising(links, advertised{moved.AdvertiseAddr, hostAddr(moved.LocalAddr)}).followed(links), nil
 }
 
-// faultOf returns why a member does not run, nil while nothing is known to be wrong. It is
-// tried again; whoever asked for the member decides whether to wait.
+// faultOf returns why a member is not running, or nil if no fault is known. The member keeps
+// retrying; the caller decides whether to wait.
 func (s *membership) faultOf(m *member) error {
 	if fault, _ := m.faulted(); fault != nil {
 		return fault
@@ -285,7 +284,7 @@ func (s *membership) addresses(ctx context.Context, listen, advertiseAt, dataPat
 		return savedState{}, err
 	}
 	if s.cfg.ListenAddr != "" && listen == defaultListen {
-		listen = s.cfg.ListenAddr // the client's default gives way to the daemon's setting
+		listen = s.cfg.ListenAddr // the daemon's setting overrides the client's default
 	}
 	l, err := resolveListen(links, listen)
 	if err != nil {
@@ -411,7 +410,7 @@ func (s *membership) join(ctx context.Context, done chan struct{}, saved savedSt
 			return fail(fmt.Errorf("%w. Join with the token that `docker swarm join-token worker` shows there, and remove what this attempt left: docker node rm %s", err, m.creds.NodeID()))
 		}
 	}
-	// What says that the node is in a swarm comes last.
+	// The file that marks the node as a swarm member is written last.
 	if err := m.saveJoined(ctx, id); err != nil {
 		return fail(err)
 	}
@@ -434,7 +433,7 @@ func (s *membership) join(ctx context.Context, done chan struct{}, saved savedSt
 	return nil
 }
 
-// saveJoined makes the identity that a join brought durable.
+// saveJoined persists the identity obtained by a join.
 func (m *member) saveJoined(ctx context.Context, id keystore.Identity) error {
 	if m.creds.Role() != pki.ManagerRole {
 		return m.keys.SaveWorker(id)
@@ -467,7 +466,7 @@ func (s *membership) Leave(ctx context.Context, force bool) error {
 	return errors.Join(removeTasks(ctx, s.cfg), releaseNetworks(ctx, s.cfg))
 }
 
-// leaveRefusal says what a manager's leaving would cost.
+// leaveRefusal returns an error that explains the consequences of this manager leaving.
 func leaveRefusal(m *member) error {
 	const begin = "You are attempting to leave the swarm on a node that is participating as a manager. "
 	const restore = "The only way to restore a swarm that has lost consensus is to reinitialize it with `--force-new-cluster`. "
@@ -505,7 +504,7 @@ func removeTasks(ctx context.Context, cfg *Config) error {
 	})
 }
 
-// loseNetworks takes a container that is no task off the networks of a swarm that was left.
+// loseNetworks disconnects a standalone container from the networks of a swarm that the node has left.
 func loseNetworks(ctx context.Context, cfg *Config, c *container.InspectResponse) error {
 	if c.NetworkSettings == nil {
 		return nil
@@ -635,7 +634,7 @@ func hostOf(addr string) string {
 	return addr
 }
 
-// role returns the running manager, or the error that Docker's users know.
+// role returns the running manager, or the error that Docker returns in the same situation.
 func (s *membership) role() (*managerRole, error) {
 	status := s.Status()
 	m := s.current()

@@ -7,18 +7,18 @@ import (
 	"github.com/skep-dev/skep/platform/backoff"
 )
 
-// steady is how long a part of the node has to run until it is said to work again.
+// steady is how long a component must run before it is considered recovered.
 const steady = 2 * time.Second
 
-// trial is a part of this node that is tried again until it works. It belongs to one
+// trial tracks the retries of a component that is restarted until it works. It belongs to one
 // goroutine.
 type trial struct {
 	log   *slog.Logger
 	tries *backoff.Backoff
-	fault string // said last
+	fault string // the last logged error
 }
 
-// newTrial returns the trial of a part, which has a name for the log.
+// newTrial returns a trial for the component that part names in the log.
 func newTrial(log *slog.Logger, part string) *trial {
 	return &trial{
 		log:   log.With(slog.String("part", part)),
@@ -26,8 +26,8 @@ func newTrial(log *slog.Logger, part string) *trial {
 	}
 }
 
-// failed notes a failure and returns how long to wait before the next attempt. The log hears
-// of each reason once: a full disk needs no more lines.
+// failed records a failure and returns the delay before the next attempt. A repeated error is
+// logged only once, so as not to add to a full disk.
 func (t *trial) failed(err error) time.Duration {
 	if text := err.Error(); text != t.fault {
 		t.fault = text
@@ -36,7 +36,7 @@ func (t *trial) failed(err error) time.Duration {
 	return t.tries.Next()
 }
 
-// works notes that the part runs.
+// works records that the component is running.
 func (t *trial) works() {
 	if t.fault != "" {
 		t.fault = ""

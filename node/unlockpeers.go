@@ -31,8 +31,8 @@ const registerPause = 2 * time.Second
 // registerTimeout bounds one attempt.
 const registerTimeout = 10 * time.Second
 
-// credentialFile is where the manager of a swarm directory keeps, in clear, what others
-// unlock it for.
+// credentialFile returns the path of the unencrypted credential that a manager presents to its
+// peers to be unlocked.
 func credentialFile(dir string) string { return filepath.Join(dir, "certificates", "unlock-peers") }
 
 // readCredential returns the credential in a file, an error that is [fs.ErrNotExist] when there is none.
@@ -48,7 +48,7 @@ func readCredential(path string) ([]byte, error) {
 	return credential, nil
 }
 
-// forgetCredential deletes it.
+// forgetCredential deletes the credential file.
 func forgetCredential(path string) error {
 	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("delete credential: %w", err)
@@ -97,8 +97,8 @@ func (r *managerRole) followPeers(ctx context.Context) {
 	}
 }
 
-// registerCredential makes a credential. It is on the disk before the others take it; a crash
-// between leaves the manager to be unlocked by hand.
+// registerCredential creates and registers a credential. It is written to disk before it is registered;
+// after a crash in between, the manager must be unlocked manually.
 func (r *managerRole) registerCredential(ctx context.Context) (digest []byte, index uint64, err error) {
 	credential := make([]byte, pki.PeerCredentialSize)
 	if _, err := rand.Read(credential); err != nil {
@@ -148,7 +148,7 @@ func (s *membership) unlockByPeers(ctx context.Context) error {
 	})
 }
 
-// tellLocked says more about why this node is still locked.
+// tellLocked adds the reason why this node is still locked to its status.
 func (s *membership) tellLocked(why string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -10,19 +10,19 @@ import (
 	"time"
 )
 
-// userConn is a connection that a user of the swarm may have, below TLS. It is closed when what the user
-// may do changes, and when the certificate ends: requests can last for days.
+// userConn is a connection, below TLS, that may belong to a swarm user. It is closed when the user's
+// permissions change or the certificate expires, because requests can last for days.
 type userConn struct {
 	net.Conn
 
 	users *users
-	// cert is the user's, and rights what it gave with the first request; nil before, and for everybody else.
+	// cert and rights are the user's certificate and permissions at the first request; unset before, and for non-users.
 	cert   atomic.Pointer[x509.Certificate]
 	rights string
 	ends   *time.Timer
 }
 
-// Close closes the connection, whoever took it over from HTTP.
+// Close closes the connection, even if it was hijacked from the HTTP server.
 func (c *userConn) Close() error {
 	c.users.mu.Lock()
 	delete(c.users.conns, c)
@@ -34,7 +34,7 @@ func (c *userConn) Close() error {
 	return c.Conn.Close()
 }
 
-// userListener makes connections that users may have.
+// userListener wraps accepted connections in userConn.
 type userListener struct {
 	net.Listener
 
@@ -54,14 +54,14 @@ func (l userListener) Accept() (net.Conn, error) {
 	return c, nil
 }
 
-// protect returns what puts TLS over a listener whose connections users may have.
+// protect returns a function that wraps a listener in user connection tracking and TLS.
 func (u *users) protect(config func() *tls.Config) func(net.Listener) net.Listener {
 	return func(l net.Listener) net.Listener { return tls.NewListener(userListener{l, u}, config()) }
 }
 
 type userConnKey struct{}
 
-// withUserConn notes the connection of requests that may be a user's.
+// withUserConn stores conn in the context if it may belong to a user.
 func withUserConn(ctx context.Context, conn net.Conn) context.Context {
 	if over, ok := conn.(*tls.Conn); ok {
 		if c, ok := over.NetConn().(*userConn); ok {
@@ -71,7 +71,7 @@ func withUserConn(ctx context.Context, conn net.Conn) context.Context {
 	return ctx
 }
 
-// watched notes whose a connection is with its first request, before that is answered.
+// watched records a connection's user on its first request, before that request is handled.
 func (u *users) watched(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		c, ok := r.Context().Value(userConnKey{}).(*userConn)
@@ -97,7 +97,7 @@ func (c *userConn) note(cert *x509.Certificate) {
 	}
 	c.users.mu.Unlock()
 	c.cert.Store(cert)
-	if c.users.rights(cert) != c.rights { // changed while nobody watched this connection
+	if c.users.rights(cert) != c.rights { // changed before the connection was tracked
 		_ = c.Close()
 	}
 }

@@ -37,9 +37,9 @@ import (
 // implements dockerapi.Users.
 type users struct {
 	cfg *Config
-	// known is what this manager's copy of the state says about users; nil while it has none.
+	// known is the user data from this manager's copy of the state; nil while there is none.
 	known atomic.Pointer[knownUsers]
-	// changed has a value when known says something new about ports.
+	// changed is signaled when the ports in known may have changed.
 	changed chan struct{}
 	// server is the certificate by which this manager serves users.
 	server atomic.Pointer[serverCert]
@@ -50,7 +50,7 @@ type users struct {
 	visits map[*visit]struct{}
 }
 
-// knownUsers is what a state of the swarm says about where its users are served.
+// knownUsers describes where users are served, according to one snapshot of the state.
 type knownUsers struct {
 	// view returns the newest state.
 	view func() *store.Snapshot
@@ -103,7 +103,7 @@ func aboutUsers(e model.Event) bool {
 	return false
 }
 
-// knowUsers returns what a state says; nil where there is no user.
+// knowUsers extracts the user data from a snapshot; nil if there are no users.
 func knowUsers(s *store.Snapshot, saved savedState) (*knownUsers, error) {
 	root, err := people.Authority(s)
 	if root == nil || err != nil {
@@ -118,7 +118,7 @@ func knowUsers(s *store.Snapshot, saved savedState) (*knownUsers, error) {
 			if c.GetHost() != "" { // a link may have none
 				k.hosts = append(k.hosts, c.GetHost())
 			}
-			if c.GetPort() != 0 { // links are served where the configuration says
+			if c.GetPort() != 0 { // links are served at the configured web UI address
 				k.ports = append(k.ports, c.GetPort())
 			}
 		}
@@ -129,8 +129,8 @@ func knowUsers(s *store.Snapshot, saved savedState) (*knownUsers, error) {
 	return k, nil
 }
 
-// learn takes over what the state says, and closes the connections of users who may do something else by
-// it than before: what runs on them, such as logs, was begun with the rights of then.
+// learn applies new user data and closes the connections of users whose permissions changed: requests
+// running on them, such as log streams, were authorized under the old permissions.
 func (u *users) learn(k *knownUsers) {
 	u.known.Store(k)
 	select {
@@ -152,7 +152,7 @@ func (u *users) learn(k *knownUsers) {
 	}
 }
 
-// rights says in one text what the user of a certificate may do.
+// rights returns the permissions of a certificate's user as a comparable string.
 func (u *users) rights(cert *x509.Certificate) string {
 	caller, ok := u.Identify(cert)
 	if !ok {
@@ -169,7 +169,7 @@ func (u *users) Identify(cert *x509.Certificate) (dockerapi.User, bool) {
 	if !pki.OfUser(cert) {
 		return dockerapi.User{}, false
 	}
-	// From here on it is a user or nobody: a connection can be older than what this node knows of users.
+	// From here on the client is a user or is rejected: a connection can predate this node's user data.
 	p := &skepv1.Person{User: cert.Subject.CommonName, Certificate: pki.Digest(cert)}
 	found := dockerapi.User{Name: p.GetUser(), Certificate: p.GetCertificate(), Ends: cert.NotAfter}
 	k := u.known.Load()
@@ -207,7 +207,7 @@ func (u *users) Serving(ctx context.Context, port uint32) (trust []byte, err err
 	}
 }
 
-// check reports a port that users need and that this manager cannot have.
+// check reports a port that users need and that this manager cannot bind.
 func (u *users) check() checks.Check {
 	return checks.Check{
 		Name: "users", Lost: "the swarm's users cannot reach this manager", Remedy: "free the port, or give them files with another one: skep user renew NAME --port PORT",
@@ -263,7 +263,7 @@ func (u *users) run(ctx context.Context, group *errgroup.Group, handler http.Han
 	}
 }
 
-// serve serves users at one address until ctx ends. What keeps it from that is told, and tried again.
+// serve serves users at one address until ctx ends. Failures are recorded and retried.
 func (u *users) serve(ctx context.Context, group *errgroup.Group, addr string, handler http.Handler) {
 	if u.hasHost(addr) {
 		u.tell(ctx, addr, nil)
@@ -285,7 +285,7 @@ func (u *users) serve(ctx context.Context, group *errgroup.Group, addr string, h
 	}
 }
 
-// tell notes whether users are served at an address, unless ctx has ended: then nobody wants it any more.
+// tell records whether users are served at an address, unless ctx has ended and the address is no longer needed.
 func (u *users) tell(ctx context.Context, addr string, err error) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -307,13 +307,13 @@ func (u *users) hasHost(at string) bool {
 	return !u.cfg.Clear && slices.ContainsFunc(u.cfg.Hosts, func(host string) bool {
 		network, addr, _ := strings.Cut(host, "://")
 		name, p, err := net.SplitHostPort(addr)
-		ip, _ := netip.ParseAddr(name) // a name is none
+		ip, _ := netip.ParseAddr(name) // zero for a host name
 		return network == "tcp" && err == nil && p == port && (!ip.IsLoopback() || name == listen)
 	})
 }
 
-// tls is how users are served. Every certificate is taken, and judged with the request: TLS could not
-// say why it refuses one.
+// tls returns the TLS configuration for users. It accepts any client certificate, which is then verified per
+// request, because a TLS alert cannot explain a rejection.
 func (u *users) tls() *tls.Config {
 	return &tls.Config{
 		MinVersion: tls.VersionTLS12, NextProtos: []string{"http/1.1"},
@@ -332,7 +332,7 @@ func (u *users) admit(config *tls.Config) *tls.Config {
 	}
 	config = config.Clone()
 	if config.ClientCAs == nil {
-		config.ClientAuth = tls.RequestClientCert // everybody may come, but users come as themselves
+		config.ClientAuth = tls.RequestClientCert // any client may connect, but users are still identified
 		return config
 	}
 	config.ClientCAs = config.ClientCAs.Clone()
@@ -348,7 +348,7 @@ type serverCert struct {
 	until time.Time // when the next one is due
 }
 
-// certificate returns one that has the name by which a user came, if that is one of the managers', and the
+// certificate returns a server certificate for the managers' known host names and the connection's local
 // address.
 func (u *users) certificate(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
 	k := u.known.Load()

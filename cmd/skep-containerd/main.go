@@ -1,6 +1,6 @@
 // Command skep-containerd is the containerd that the daemon starts for itself: containerd's own
-// program with the plugins that Skep uses. Its version is that of the library in go.mod. It has a name
-// of its own, so that it never stands in for a containerd that others use.
+// program with the plugins that Skep uses. Its version is that of the library in go.mod. It has a
+// distinct name so that it never shadows a containerd that other software uses.
 package main
 
 import (

@@ -1,6 +1,6 @@
 package main
 
-// The parts of containerd that the daemon asks for, and those that these need.
+// The containerd plugins that the daemon uses, and their dependencies.
 import (
 	_ "github.com/containerd/containerd/api/types/runc/options" // which shims are told
 	_ "github.com/containerd/containerd/v2/core/runtime/v2"

@@ -1,8 +1,8 @@
-// Command skep-keeper runs the processes of a node that outlive its daemon: the one that
-// answers the containers' questions for names and ends those whose lease was not renewed
-// (package keeper), and one for each network that userspace WireGuard encrypts (package
-// wireguard). The daemon starts them and tells them what to do. `skep` can do the same; this
-// is a program of its own because they are always there and so have to be small.
+// Command skep-keeper runs the processes of a node that outlive its daemon: one that serves
+// DNS for containers and stops those whose lease was not renewed (package keeper), and one
+// for each network that userspace WireGuard encrypts (package wireguard). The daemon starts
+// and configures them. `skep` can run them too; this is a separate program because they
+// run permanently and so must be small.
 package main
 
 import (

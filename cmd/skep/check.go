@@ -11,8 +11,8 @@ import (
 	"github.com/skep-dev/skep/worker/dataplane"
 )
 
-// machineChecks are what `skep check` looks at: what a daemon checks all the time, and what it finds
-// out itself when it starts.
+// machineChecks returns the checks of `skep check`: those that a daemon runs continuously, and those that
+// it makes at startup.
 func machineChecks(s checks.System, dataRoot string) []checks.Check {
 	if proc, there := s.Proc(); !there {
 		return []checks.Check{proc}

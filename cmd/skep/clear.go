@@ -12,8 +12,8 @@ import (
 	"github.com/skep-dev/skep/worker/dataplane"
 )
 
-// clearNetwork removes what a daemon that has ended left of its networks on the machine: the
-// bridge, links, namespaces and tables of rules. They are found by the names of its directories.
+// clearNetwork removes the network state that a stopped daemon left on the host: the bridge,
+// links, namespaces and rule tables. They are identified by the names of its directories.
 func clearNetwork(ctx context.Context, dataRoot, execRoot string) error {
 	dir := filepath.Join(dataRoot, "network")
 	if _, err := os.Stat(dir); errors.Is(err, os.ErrNotExist) {

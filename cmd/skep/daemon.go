@@ -47,7 +47,7 @@ func runDaemon(ctx context.Context, d cli.Daemon) error {
 	if err := os.Unsetenv(notifySocket); err != nil {
 		return fmt.Errorf("forget systemd's socket: %w", err)
 	}
-	// The memory holds keys and secrets: no core dump of it, and no look into it but root's.
+	// Process memory holds keys and secrets: disable core dumps, and let only root inspect it.
 	if err := unix.Prctl(unix.PR_SET_DUMPABLE, 0, 0, 0, 0); err != nil {
 		return fmt.Errorf("forbid core dumps: %w", err)
 	}
@@ -66,8 +66,8 @@ func runDaemon(ctx context.Context, d cli.Daemon) error {
 	if len(d.Unused) > 0 {
 		log.Warn("the configuration file has settings of Docker's without effect here", slog.String("file", d.Config), slog.String("settings", strings.Join(d.Unused, "; ")))
 	}
-	bridge, _ := netip.ParsePrefix(d.BridgeIP) // judgeSettings has looked at it; empty is none
-	// containerd's client tells every attempt at a registry; errors reach us anyway.
+	bridge, _ := netip.ParsePrefix(d.BridgeIP) // validated by judgeSettings; empty gives the zero prefix
+	// containerd's client logs every registry attempt; errors are returned to us anyway.
 	if err := ctdlog.SetLevel("warn"); err != nil {
 		return fmt.Errorf("set log level: %w", err)
 	}
@@ -174,7 +174,7 @@ func runDaemon(ctx context.Context, d cli.Daemon) error {
 		BuildTime: built.time,
 		Machine:   machine,
 		Deploy:    readDeployment(executable),
-		// What the flags say.
+		// Settings from flags.
 		DataRoot:      d.DataRoot,
 		ExecRoot:      d.ExecRoot,
 		Hosts:         d.Hosts,
@@ -231,11 +231,11 @@ func runDaemon(ctx context.Context, d cli.Daemon) error {
 	return errors.Join(err, network.Close(), keep.Close())
 }
 
-// notifySocket is the variable by which systemd says where a service reports.
+// notifySocket is the environment variable that holds the address of systemd's notification socket.
 const notifySocket = "NOTIFY_SOCKET"
 
-// endWith returns a context for the daemon that ends after ctx, which a signal ends: with the
-// containers if the machine goes down, since they have their network and mounts only until then.
+// endWith returns a context for the daemon that is canceled after ctx, which a signal cancels. If the host is
+// shutting down, the cause is ErrStopTasks: containers have their network and mounts only until the daemon exits.
 func endWith(ctx context.Context) (context.Context, context.CancelCauseFunc) {
 	daemon, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
 	stop := context.AfterFunc(ctx, func() {
@@ -249,8 +249,8 @@ func endWith(ctx context.Context) (context.Context, context.CancelCauseFunc) {
 	return daemon, cancel
 }
 
-// outliving returns the program that runs a process which outlives the daemon: the small one, or
-// this one itself where that is not installed.
+// outliving returns the command line of a process that outlives the daemon. It uses skep-keeper, or
+// this executable if skep-keeper is not installed.
 func outliving(companions programs.Finder, executable, command string) []string {
 	if small, err := companions.Find(programs.Keeper); err == nil {
 		return []string{small[0], command}
@@ -258,8 +258,8 @@ func outliving(companions programs.Finder, executable, command string) []string 
 	return []string{executable, command}
 }
 
-// namespace returns the daemon's namespace in containerd. One that it shares with others
-// may serve several daemons, each of which would remove what it does not know.
+// namespace returns the daemon's containerd namespace. A shared containerd may serve several
+// daemons, each of which would remove resources that it does not know, so each gets its own.
 func namespace(d cli.Daemon) string {
 	if d.Containerd == "" {
 		return "skep"
@@ -268,8 +268,8 @@ func namespace(d cli.Daemon) string {
 	return "skep-" + hex.EncodeToString(sum[:4])
 }
 
-// relaySignals turns SIGHUP into a wish to read the configuration again, and SIGUSR1
-// into the end of the daemon with its tasks, until ctx ends.
+// relaySignals turns SIGHUP into a configuration reload request, and SIGUSR1 into a
+// shutdown of the daemon and its tasks, until ctx ends.
 func relaySignals(ctx context.Context, cancel context.CancelCauseFunc, reload chan<- struct{}) {
 	signals := make(chan os.Signal, 4)
 	signal.Notify(signals, syscall.SIGHUP, syscall.SIGUSR1)
@@ -285,7 +285,7 @@ func relaySignals(ctx context.Context, cancel context.CancelCauseFunc, reload ch
 			}
 			select {
 			case reload <- struct{}{}:
-			default: // one wish is pending already
+			default: // a reload is already pending
 			}
 		}
 	}

@@ -9,30 +9,30 @@ import (
 	"sync"
 )
 
-// maxLogFile is how large the log of a daemon in the background may grow; one former file of
-// that size is kept beside it.
+// maxLogFile is the maximum size of a background daemon's log. One rotated file of that size
+// is kept next to it.
 const maxLogFile = 32 << 20
 
-// boundedLog writes to a log file that was opened for appending, and empties it when it has
-// reached limit bytes, after its content was copied to FILE.1. The file stays the same one,
-// since a panic is written to its descriptor. What is no regular file is only written to.
+// boundedLog writes to a log file opened for appending. When the file reaches limit bytes, it is
+// copied to FILE.1 and truncated. It is not replaced, because panics are written to its
+// descriptor. Only regular files are rotated.
 type boundedLog struct {
 	file  *os.File
 	limit int64
 
 	mu      sync.Mutex
-	written int64 // since the size was looked at
+	written int64 // bytes since the last size check
 }
 
 // Write implements [io.Writer].
 func (l *boundedLog) Write(line []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.written += int64(len(line)); l.written > l.limit/64 { // so that not every line costs a look
+	if l.written += int64(len(line)); l.written > l.limit/64 { // avoids a stat for every line
 		l.written = 0
 		if info, err := l.file.Stat(); err == nil && info.Mode().IsRegular() && info.Size() > l.limit {
 			if err := errors.Join(l.keep(), l.file.Truncate(0)); err != nil {
-				_, _ = fmt.Fprintf(l.file, "the former log is lost: %s\n", err) // a full disk needs the room more
+				_, _ = fmt.Fprintf(l.file, "the former log is lost: %s\n", err) // on a full disk, freeing space matters more
 			}
 		}
 	}

@@ -42,8 +42,8 @@ func toJournal() bool {
 	return is && err == nil
 }
 
-// journalHandler writes lines as systemd's journal reads them: each begins with its priority, by which
-// journalctl -p chooses, and has no time, which the journal adds.
+// journalHandler formats lines for systemd's journal: each begins with its priority, which
+// journalctl -p filters on, and has no timestamp, because the journal adds one.
 type journalHandler struct {
 	debug, info, warn, err slog.Handler // one for each priority
 }
@@ -96,7 +96,7 @@ func (h *journalHandler) each(f func(slog.Handler) slog.Handler) *journalHandler
 	return &journalHandler{debug: f(h.debug), info: f(h.info), warn: f(h.warn), err: f(h.err)}
 }
 
-// prefixed writes a prefix before every line, both at once. Handlers write whole lines.
+// prefixed prepends a prefix to every line, in a single write. Handlers write whole lines.
 type prefixed struct {
 	out    io.Writer
 	prefix string

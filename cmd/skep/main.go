@@ -1,6 +1,6 @@
-// Command skep is a node of a swarm (`skep daemon`) and the commands with which a person
-// starts, fills and questions one. It only wires package cli to the process: streams,
-// environment, signals and exit code, and to package node, which is the daemon.
+// Command skep is both a swarm node (`skep daemon`) and the CLI that starts, manages and
+// inspects a swarm. It only wires package cli to the process (streams, environment,
+// signals and exit code) and to package node, which is the daemon.
 package main
 
 import (
@@ -23,8 +23,8 @@ import (
 	"github.com/skep-dev/skep/worker/keeper"
 )
 
-// The process's first thread stays in the namespaces in which the process began, since others take
-// these for the whole process's. So no goroutine that enters another one may get it.
+// The main thread must stay in the process's original namespaces, because other processes treat its
+// namespaces as those of the whole process. Locking it keeps goroutines that switch namespaces off it.
 func init() { runtime.LockOSThread() } //nolint:gochecknoinits // main may run on another thread already
 
 func main() { os.Exit(run()) }
@@ -79,14 +79,14 @@ func await(ctx context.Context, stop func(), ended <-chan int) int {
 		return code
 	case <-ctx.Done():
 	}
-	stop() // the next signal does what signals do
+	stop() // restore default signal handling
 	select {
 	case code := <-ended:
 		return code
 	case <-time.After(interruptGrace):
 	}
 	if err == nil {
-		_ = term.Restore(int(os.Stdin.Fd()), terminal) // it may have been told not to show what is typed
+		_ = term.Restore(int(os.Stdin.Fd()), terminal) // the command may have disabled echo
 	}
 	return interrupted
 }
@@ -101,12 +101,12 @@ func exitCode(ctx context.Context, command *cobra.Command, err error) int {
 		return 0
 	case errors.As(err, &exit):
 		return exit.Code
-	case ctx.Err() != nil && command.Name() != "daemon": // its error is that it was ended, in whatever words
+	case ctx.Err() != nil && command.Name() != "daemon": // any error is a result of the cancellation
 		return interrupted
 	default:
 		priority := ""
 		if toJournal() {
-			priority = "<3>" // of an error
+			priority = "<3>" // syslog priority err
 		}
 		fmt.Fprintln(os.Stderr, priority+"skep: "+err.Error())
 		return 1

@@ -10,7 +10,7 @@ import (
 	"github.com/skep-dev/skep/edge/ui"
 )
 
-// readDeployment returns what reads compose files that people drop on pages. Another process of this program does it.
+// readDeployment returns a function that parses compose files uploaded to the web UI, in a subprocess.
 func readDeployment(executable string) ui.ReadDeployment {
 	return func(ctx context.Context, api *client.Client, file, name string, beside map[string][]byte) (ui.Deployment, error) {
 		stack, err := compose.LoadAlone(ctx, executable, file, name, beside)

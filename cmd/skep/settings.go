@@ -22,7 +22,7 @@ import (
 	"github.com/skep-dev/skep/worker/runtime/docker"
 )
 
-// judgeSettings refuses settings that only the parts of a daemon can judge.
+// judgeSettings validates the settings that only the daemon's components can check.
 func judgeSettings(d *cli.Daemon) error {
 	if d.BridgeIP != "" {
 		if bridge, err := netip.ParsePrefix(d.BridgeIP); err != nil || !bridge.Addr().Is4() {
@@ -55,15 +55,15 @@ func judgeSettings(d *cli.Daemon) error {
 		return nil
 	}
 	for flag, file := range map[string]string{"tlscert": d.TLSCert, "tlskey": d.TLSKey, "tlscacert": d.TLSCACert} {
-		if _, err := os.Stat(file); file != "" && errors.Is(err, fs.ErrNotExist) { // whether it can be read, only root knows
+		if _, err := os.Stat(file); file != "" && errors.Is(err, fs.ErrNotExist) { // only root can check that it is readable
 			return blame(flag, file, fmt.Errorf("--%s %s does not exist", flag, file))
 		}
 	}
 	return nil
 }
 
-// judgeRegistries refuses mirrors and proxies that cannot be asked. The errors do not repeat a proxy, which may
-// have a password.
+// judgeRegistries validates registry mirrors and proxies. Errors omit the proxy URL, which may
+// contain a password.
 func judgeRegistries(d *cli.Daemon) error {
 	for _, m := range d.Mirrors {
 		if err := registries.CheckMirror(m); err != nil {
@@ -78,7 +78,7 @@ func judgeRegistries(d *cli.Daemon) error {
 	return nil
 }
 
-// engineSettings are what the engine may be told while it works. judgeSettings has looked at them.
+// engineSettings returns the engine's reloadable settings, which judgeSettings has validated.
 func engineSettings(d *cli.Daemon) (containerd.Settings, error) {
 	ulimits, err := d.DefaultUlimits()
 	if err != nil {
@@ -101,12 +101,12 @@ func engineSettings(d *cli.Daemon) (containerd.Settings, error) {
 	}, err
 }
 
-// networkSettings are what the data plane may be told while it works.
+// networkSettings returns the data plane's reloadable settings.
 func networkSettings(n cli.NetworkDefaults) dataplane.Settings {
 	return dataplane.Settings{Pools: n.Pools, MTU: n.MTU, NoICC: !n.ICC, BridgeOptions: n.BridgeOptions, OverlayMTU: n.OverlayMTU}
 }
 
-// registrySettings say how registries are reached.
+// registrySettings returns the settings for connecting to registries.
 func registrySettings(d *cli.Daemon) registries.Settings {
 	return registries.Settings{
 		Insecure: d.Insecure, Mirrors: d.Mirrors, CertsDirs: d.RegistryCerts,
@@ -114,7 +114,7 @@ func registrySettings(d *cli.Daemon) registries.Settings {
 	}
 }
 
-// registryFacts are what docker info shows of them. Proxies appear without their passwords.
+// registryFacts returns the registry settings that docker info shows, with proxy passwords masked.
 func registryFacts(d *cli.Daemon) dockerapi.Registries {
 	p := registrySettings(d).Proxies.InForce()
 	return dockerapi.Registries{
@@ -135,8 +135,8 @@ func logConfig(d *cli.Daemon, opts ...string) container.LogConfig {
 	return out
 }
 
-// reread returns a function that reads a running daemon's configuration again. What the node takes over
-// itself is in its answer; the rest changes when the node has found all of it right.
+// reread returns a function that reloads a running daemon's configuration. Its result holds the settings that
+// the node applies itself; the others are applied once the node has validated the whole configuration.
 func reread(d *cli.Daemon, level *slog.LevelVar, engine *containerd.Engine, network *dataplane.Dataplane, log *slog.Logger) func() (*node.Settings, error) {
 	if d.Reread == nil {
 		return nil

@@ -5,24 +5,24 @@ import (
 	"runtime/debug"
 )
 
-// version is that of Skep, said here and nowhere else.
+// version is Skep's version. It is defined only here.
 const version = "0.7.0"
 
-// build says which source a program was made from.
+// build identifies the source that a binary was built from.
 type build struct {
 	// version is that of Skep, with the commit as build metadata of a semantic version:
 	// 0.3.0+47ddac7. Tools that compare versions ignore what is behind the plus.
 	version string
-	// commit is "unknown" and time empty where nobody said them.
+	// commit is "unknown" and time is empty if the build did not record them.
 	commit, time string
 }
 
-// pseudoVersion finds time and commit in the version that `go install …@main` notes.
+// pseudoVersion matches the time and commit in the version that `go install …@main` records.
 var pseudoVersion = regexp.MustCompile(`[-.]\d{14}-([0-9a-f]{12})$`)
 
 // linkedCommit is the commit that `make build` was run at, and linkedTime its time. The toolchain
-// notes both for `go build` and `go install`, but not in a git worktree, and with them what depends
-// on the clone: packages have to have the same bytes everywhere.
+// records both for `go build` and `go install`, but not in a git worktree, and it also records data
+// that depends on the clone, while packages must be reproducible.
 var linkedCommit, linkedTime string //nolint:gochecknoglobals // the linker sets them
 
 // thisBuild describes the running program.
