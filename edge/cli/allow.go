@@ -17,16 +17,17 @@ func (a *app) allowCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "allow [CONSENT...]",
 		Short: "Allow privileged mode, devices or host namespaces for services",
-		Long: `Allow services of this swarm what Docker's swarm cannot give them. Nothing of it is allowed in a new
-swarm, since whoever may create such a service can take over the nodes that it runs on:
+		Long: `Allow services in this swarm to use features that Docker swarm mode does not offer. A new swarm
+allows none of them, because any user who can create such a service can take over the nodes it runs
+on:
 
-  privileged       run privileged containers, which can do all that root of the node can
-  devices          use devices of the node, GPUs among them
-  host-namespaces  share the node's processes, memory, name and cgroups
+  privileged       run privileged containers, which have full root access to the node
+  devices          use the node's devices, including GPUs
+  host-namespaces  share the node's PID, IPC, UTS and cgroup namespaces
 
-Services ask for it by labels, such as skep.privileged=true, or by the keys of compose files. Only
-admins can set these labels and run this command. Without arguments the command lists what is
-allowed, and the services that ask for it.`,
+Services request these features with labels, such as skep.privileged=true, or with compose file
+keys. Only admins can set these labels and run this command. Without arguments, the command lists
+the allowed features and the services that request them.`,
 		Example: `  # List what is allowed
   skep allow
 
@@ -46,8 +47,9 @@ func (a *app) disallowCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "disallow CONSENT...",
 		Short: "Revoke privileges granted with skep allow",
-		Long: `Withdraw what skep allow gave. Tasks that run go on as they are. New tasks that need the consent wait,
-and docker service ps says why: to stop the others as well, remove or change their services.`,
+		Long: `Revoke permissions granted with skep allow. Running tasks are not affected. New tasks that need the
+permission stay pending, and docker service ps shows why. To stop the running tasks as well, remove or
+update their services.`,
 		Example:           `  skep disallow devices`,
 		Args:              args(1, -1),
 		ValidArgsFunction: completeConsents,

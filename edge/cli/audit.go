@@ -21,9 +21,9 @@ func (a *app) auditCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "audit",
 		Short: "Show and verify the audit log",
-		Long: `Show who changed what through a daemon, and check that nobody altered that record. Every daemon
-writes an audit log of its own: the calls to its API that changed something, and those that it
-refused. skep audit ls --all shows those of all managers.`,
+		Long: `Show who changed what through a daemon, and verify that the record has not been tampered with. Each
+daemon writes its own audit log of the API calls that changed something or were refused. skep audit
+ls --all shows the logs of all managers.`,
 		Example: `  skep audit ls --all --tail 20
   skep audit verify`,
 	}
@@ -39,12 +39,12 @@ func (a *app) auditListCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "ls",
 		Short: "List recent changes and denied requests",
-		Long: `List the newest records of the audit log of the daemon that the command talks to, oldest first.
-Each says who called, from where, what for, and how it ended. Only admins may read it.
+		Long: `List the latest records in the audit log of the connected daemon, oldest first. Each record shows
+the caller, source address, action and outcome. Only admins can read the log.
 
-With --all, the records of all managers come in the order of time, and the command names managers that
-do not answer. Who is no admin sees what was done with services, secrets, configs and networks, in the
-own stacks.`,
+With --all, the records of all managers are merged chronologically, and managers that do not respond
+are reported. Non-admin users see the actions on services, secrets, configs and networks in their own
+stacks.`,
 		Example: `  skep audit ls --tail 20
 
   # Who changed what in the swarm?
@@ -134,12 +134,12 @@ func (a *app) auditVerifyCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "verify",
 		Short: "Check that no record of the audit log was changed or removed",
-		Long: `Check the audit log of a daemon on this machine: that every record is as the daemon wrote it, and
-that none is missing between two others.
+		Long: `Verify the audit log of a daemon on this host: check that no record was modified and that the
+sequence has no gaps.
 
-The command prints the head of the log, SEQ:HASH. Keep it on another machine. Later, --expect with
-that head proves that nothing up to this record was changed, replaced or cut off. Without it, nobody
-can tell whether someone with root access wrote the whole log anew.`,
+The command prints the head of the log, SEQ:HASH. Store it on another host. Passing it to --expect
+later proves that nothing up to that record was modified, replaced or truncated. Without it, a
+rewrite of the entire log by a user with root access cannot be detected.`,
 		Example: `  skep audit verify
   skep audit verify --expect 4711:5d41402a…`,
 		Args: args(0, 0),
@@ -175,6 +175,6 @@ can tell whether someone with root access wrote the whole log anew.`,
 		},
 	}
 	c.Flags().StringVar(&dataRoot, "data-root", DefaultDataRoot, "data directory of the daemon")
-	c.Flags().StringVar(&expect, "expect", "", "head, SEQ:HASH, that an earlier check printed and that must be in the log")
+	c.Flags().StringVar(&expect, "expect", "", "head (SEQ:HASH) printed by an earlier run, which the log must contain")
 	return c
 }

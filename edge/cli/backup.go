@@ -33,10 +33,10 @@ the swarm.`,
 		Example: `  # On a machine outside of the swarm: make a key pair and print the public key
   skep backup keygen -o backup.key
 
-  # On any manager, while the swarm works
+  # On any manager, while the swarm is running
   skep backup create -r age1… -o swarm.backup
 
-  # On a node that is in no swarm
+  # On a node that is not part of a swarm
   skep backup restore -i backup.key swarm.backup`,
 	}
 	c.AddCommand(a.backupCreate(), a.backupRestore(), a.backupKeygen())
@@ -50,11 +50,11 @@ func (a *app) backupCreate() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "create -r RECIPIENT [-o FILE]",
 		Short: "Write an encrypted backup of the swarm",
-		Long: `Write a backup of the swarm, encrypted to public keys of age (age1…), which skep backup keygen or
-age-keygen makes.
+		Long: `Write a backup of the swarm, encrypted to age public keys (age1…). Generate keys with skep backup
+keygen or age-keygen.
 
-The backup is consistent: it is the state at one moment, with every change that the swarm had
-acknowledged before. The swarm keeps working meanwhile. Volumes and images are not in it.
+The backup is a consistent point-in-time snapshot that includes every change the swarm has
+acknowledged. The swarm keeps running during the backup. Volumes and images are not included.
 
 An existing FILE is replaced only when the whole backup is written.`,
 		Example: `  skep backup create -r age1… -o swarm.backup
@@ -97,7 +97,7 @@ An existing FILE is replaced only when the whole backup is written.`,
 	}
 	c.Flags().StringArrayVarP(&recipients, "recipient", "r", nil, "age public key that the backup is encrypted to (repeatable)")
 	c.Flags().StringVarP(&out, "output", "o", "", "file, device or pipe to write to (default: standard output)")
-	c.Flags().BoolVar(&stale, "stale", false, "save the state that this manager has, which may be old; for a swarm that has lost its quorum")
+	c.Flags().BoolVar(&stale, "stale", false, "back up this manager's local state, which may be stale; for a swarm that has lost its quorum")
 	return c
 }
 
@@ -109,18 +109,18 @@ func (a *app) backupRestore() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "restore -i IDENTITY FILE",
 		Short: "Restore a swarm from a backup, with this node as its only manager",
-		Long: `Restore a swarm from a backup, with this node as its only manager. The node must be in no swarm; if
-it is in one, run docker swarm leave --force first.
+		Long: `Restore a swarm from a backup, with this node as its only manager. The node must not be part of a
+swarm; if it is, run docker swarm leave --force first.
 
-The other managers of the backup are removed from the swarm, and it refuses their certificates. Where
-such a machine still exists, let it leave and join again.
+The other managers in the backup are removed from the swarm, and their certificates are rejected. Any
+of them that still exist must leave and rejoin.
 
-Workers stay in the swarm. They come back by themselves if this node has the address of a manager that
-they knew; let others leave and join again. With --alone, the swarm begins without workers, for a copy
-on other machines.
+Workers stay in the swarm. They reconnect automatically if this node has the address of a manager they
+knew; otherwise they must leave and rejoin. With --alone, the swarm starts without workers, for a copy
+on other hosts.
 
-The file backups/backup.key in the data directory of a manager opens the backups that it made before an
-upgrade. If the swarm locked its managers, the file is locked too: then name the unlock key.
+The file backups/backup.key in a manager's data directory decrypts its pre-upgrade backups. If autolock
+was enabled, that file is locked too, and you must provide the unlock key.
 
 Two swarms that were restored from one backup trust each other's certificates. Never run both, or
 replace the CA of one with docker swarm ca --rotate.`,
@@ -192,7 +192,7 @@ replace the CA of one with docker swarm ca --rotate.`,
 	}
 	c.Flags().StringVarP(&identity, "identity", "i", "", "file with the age private key that decrypts the backup")
 	c.Flags().StringVar(&unlockKey, "unlock-key", "", "file with the unlock key, for the locked backup.key of a manager; - is standard input")
-	c.Flags().StringVar(&advertise, "advertise-addr", "", "address or interface at which other nodes reach this one")
+	c.Flags().StringVar(&advertise, "advertise-addr", "", "address or interface to advertise to other nodes")
 	c.Flags().StringVar(&listen, "listen-addr", "", "address and port to listen on for other nodes")
 	c.Flags().StringVar(&dataPath, "data-path-addr", "", "address or interface for the traffic between containers")
 	c.Flags().BoolVar(&alone, "alone", false, "remove the workers from the swarm as well")
@@ -255,9 +255,9 @@ func (a *app) backupKeygen() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "keygen [-o FILE]",
 		Short: "Generate a key pair for backups and print the public key",
-		Long: `Make a key pair for backups. The command writes the private key to FILE, in the format of age, and
-prints the public key, which skep backup create takes with -r. Without FILE, the private key goes to
-standard output.
+		Long: `Generate a key pair for backups. The command writes the private key to FILE in age format and prints
+the public key, which you pass to skep backup create with -r. Without FILE, the private key is
+written to standard output.
 
 Run it on a machine outside of the swarm, and keep the private key there: anyone who has it can
 read every backup.`,

@@ -14,21 +14,21 @@ func (a *app) checkCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "check",
 		Short: "Check this host's prerequisites",
-		Long: `Look at this machine and tell what a node would find on it: the kernel, ports, firewalls, the clock,
-the disk, the OCI runtime and other engines. The command needs no daemon. It installs and changes
-nothing and asks no other machine, but the kernel may load modules.
+		Long: `Check whether this host is ready to run a node: the kernel, ports, firewalls, clock, disk, OCI
+runtime and other container engines. The command needs no daemon. It installs and changes nothing
+and contacts no other host, but the kernel may load modules.
 
 Each line begins with one of these words:
 
-  ok        nothing has to be done
-  warning   something is slower, weaker or not tested
+  ok        no action is needed
+  warning   something is slower, weaker or untested
   missing   something does not work
-  unknown   only root can see it
+  unknown   the check requires root
 
-Behind a warning or what is missing stand the reason and the command that mends it on this
+Each warning or missing item is followed by the reason and the command that fixes it on this
 distribution. The exit code is 1 if anything is missing.
 
-Where a node runs already, skep status tells what is wrong with it.`,
+To diagnose a node that is already running, use skep status.`,
 		Example: `  skep check
   skep check --format json | jq '.checks[] | select(.state == "missing")'`,
 		Args: args(0, 0),

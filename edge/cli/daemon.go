@@ -143,39 +143,39 @@ func (d *Daemon) flags(fs *pflag.FlagSet) {
 	fs.StringVar(&d.ExecRoot, "exec-root", DefaultExecRoot, "directory for runtime state, which may be lost at a reboot: sockets, pid files, mounts")
 	fs.StringVar(&d.Containerd, "containerd", "", "socket of a running containerd to use (default: start the bundled one)")
 	fs.StringVar(&d.Runtime, "runtime", "", "OCI runtime: runc or crun (default: crun if it works on this machine, else runc)")
-	fs.StringVar(&d.AdvertiseAddr, "advertise-addr", "", "address or interface at which other nodes reach this one, for swarm init and join (default: the address of the default route)")
+	fs.StringVar(&d.AdvertiseAddr, "advertise-addr", "", "address or interface to advertise to other nodes, for swarm init and join (default: the address of the default route)")
 	fs.StringVar(&d.ListenAddr, "listen-addr", "0.0.0.0:2377", "address and port to listen on for other nodes, for swarm init and join")
 	fs.StringArrayVar(&d.Labels, "label", nil, "engine label, key=value, for constraints on engine.labels.key (repeatable)")
 	fs.StringArrayVar(&d.Generic, "node-generic-resource", nil, "resource of this node that services reserve with --generic-resource: an amount, fpga=2, or a name, gpu=UUID (repeatable)")
 	fs.StringVar(&d.MetricsAddr, "metrics-addr", "", "address to serve /metrics for Prometheus at, without encryption (default: none)")
-	fs.StringVar(&d.LogLevel, "log-level", "info", "what to log: debug (everything), info, warn or error")
+	fs.StringVar(&d.LogLevel, "log-level", "info", "log level: debug (everything), info, warn or error")
 	fs.StringVar(&d.LogFormat, "log-format", "text", "format of the log: text or json")
 	fs.BoolVar(&d.StopTasks, "stop-tasks", false, "stop the tasks when the daemon stops (default: they keep running)")
-	fs.StringVar(&d.UnlockProvider, "unlock-provider", "", "where a manager that starts locked gets the unlock key: program exec:/PATH or socket unix:/PATH (default: nowhere)")
-	fs.BoolVar(&d.NoFastPath, "no-fast-path", false, "enforce network policies by nftables alone, without the BPF program that makes them faster")
+	fs.StringVar(&d.UnlockProvider, "unlock-provider", "", "provider of the unlock key for a manager that starts locked: program exec:/PATH or socket unix:/PATH (default: none)")
+	fs.BoolVar(&d.NoFastPath, "no-fast-path", false, "enforce network policies with nftables only, without the BPF fast path")
 	fs.StringVar(&d.BridgeIP, "bip", "", "address of the node's own bridge, e.g. 172.30.0.1/16 (default: a free private one)")
 	d.networkFlags(fs)
 	fs.StringVar(&d.CgroupParent, "cgroup-parent", DefaultCgroupParent, "parent cgroup of the containers")
-	fs.StringArrayVar(&d.Insecure, "insecure-registry", nil, "registry, HOST[:PORT] or a network as CIDR, that may lack TLS or a valid certificate; registries on loopback always may (repeatable)")
-	fs.StringArrayVar(&d.Mirrors, "registry-mirror", nil, "URL that is asked for images of Docker Hub first, e.g. https://mirror.example (repeatable)")
+	fs.StringArrayVar(&d.Insecure, "insecure-registry", nil, "registry (HOST[:PORT] or CIDR) allowed without TLS or a valid certificate; loopback registries are always allowed (repeatable)")
+	fs.StringArrayVar(&d.Mirrors, "registry-mirror", nil, "URL of a mirror to try first for Docker Hub images, e.g. https://mirror.example (repeatable)")
 	fs.StringArrayVar(&d.RegistryCerts, "registry-certs", []string{"/etc/skep/certs.d", "/etc/docker/certs.d"}, "directory with a directory HOST[:PORT] for each registry that has its own CA (*.crt), client certificates (*.cert, *.key) or a hosts.toml (repeatable)")
 	fs.StringVar(&d.HTTPProxy, "http-proxy", "", "proxy for registries without TLS (default: HTTP_PROXY of the environment)")
 	fs.StringVar(&d.HTTPSProxy, "https-proxy", "", "proxy for registries with TLS (default: HTTPS_PROXY of the environment)")
-	fs.StringVar(&d.NoProxy, "no-proxy", "", "hosts, domains and networks that are reached without a proxy, with commas between (default: NO_PROXY of the environment)")
+	fs.StringVar(&d.NoProxy, "no-proxy", "", "comma-separated hosts, domains and networks that bypass the proxy (default: NO_PROXY of the environment)")
 	fs.StringArrayVar(&d.Ulimits, "default-ulimit", nil, "default ulimit of containers, NAME=SOFT[:HARD], e.g. nofile=1024:524288 (repeatable)")
-	fs.BoolVar(&d.Init, "init", false, "give containers an init process that forwards signals and reaps processes, unless they say otherwise")
-	fs.StringVar(&d.SeccompProfile, "seccomp-profile", "builtin", "seccomp profile of containers that name none: a JSON file, builtin or unconfined")
-	fs.BoolVar(&d.NoNewPrivileges, "no-new-privileges", false, "keep processes in containers from getting more rights, as by sudo, unless the container says otherwise")
-	fs.StringVar(&d.ShmSize, "default-shm-size", "64m", "size of /dev/shm in containers that name none, e.g. 256m")
-	fs.StringVar(&d.LogDriver, "log-driver", "json-file", "log driver of containers that name none: json-file, local, syslog, journald, fluentd, gelf or none")
-	fs.StringArrayVar(&d.LogOpts, "log-opt", nil, "option of containers that log by that driver, unless they set it, e.g. max-size=10m (repeatable)")
-	fs.DurationVar(&d.RemoveUnusedImages, "remove-unused-images", 0, "remove images that came from a registry and that no container has used for this time, e.g. 168h; 0 keeps all")
+	fs.BoolVar(&d.Init, "init", false, "run an init process in containers by default, to forward signals and reap processes")
+	fs.StringVar(&d.SeccompProfile, "seccomp-profile", "builtin", "default seccomp profile of containers: a JSON file, builtin or unconfined")
+	fs.BoolVar(&d.NoNewPrivileges, "no-new-privileges", false, "by default, prevent container processes from gaining privileges, e.g. through sudo")
+	fs.StringVar(&d.ShmSize, "default-shm-size", "64m", "default size of /dev/shm in containers, e.g. 256m")
+	fs.StringVar(&d.LogDriver, "log-driver", "json-file", "default log driver of containers: json-file, local, syslog, journald, fluentd, gelf or none")
+	fs.StringArrayVar(&d.LogOpts, "log-opt", nil, "default option for containers that use the default log driver, e.g. max-size=10m (repeatable)")
+	fs.DurationVar(&d.RemoveUnusedImages, "remove-unused-images", 0, "remove pulled images that no container has used for this long, e.g. 168h; 0 keeps all")
 	fs.StringArrayVar(&d.BackupKeys, "backup-key", nil, "age public key that a manager encrypts a daily backup of the swarm to (repeatable; default: no daily backups)")
 	fs.StringVar(&d.BackupDir, "backup-dir", "", "directory for daily backups, which may be on another machine (default: backups in the data directory)")
 	fs.IntVar(&d.BackupKeep, "backup-keep", 7, "number of daily backups to keep")
 	fs.BoolVarP(&d.Debug, "debug", "D", false, "log at level debug, and serve profiles at /debug/pprof/")
-	fs.StringVar(&d.Config, "config", DefaultConfig, "configuration file, in which each flag can stand under its own name; flags win. Empty for none")
-	fs.BoolVar(&d.BoundLog, boundLogFlag, false, "limit the size of the log file that is standard error")
+	fs.StringVar(&d.Config, "config", DefaultConfig, "configuration file, which can set any flag by name; flags take precedence. Empty for none")
+	fs.BoolVar(&d.BoundLog, boundLogFlag, false, "limit the size of the log file that standard error is redirected to")
 	_ = fs.MarkHidden(boundLogFlag) // this and the following flags exist
 	for _, name := range []string{"config", boundLogFlag} {
 		_ = fs.SetAnnotation(name, conffile.FlagOnly, []string{})
@@ -190,8 +190,8 @@ func (d *Daemon) flags(fs *pflag.FlagSet) {
 func (d *Daemon) hostFlags(fs *pflag.FlagSet) {
 	fs.StringArrayVarP(&d.Hosts, "host", "H", []string{DefaultHost}, "where the API listens: unix:///PATH or tcp://HOST:PORT (repeatable)")
 	fs.StringVar(&d.Group, "group", "", "group with access to the API's unix sockets, which is root access to this machine (default: docker and skep, where they exist)")
-	fs.StringVar(&d.DockerSocket, "docker-socket", "", "also answer at Docker's socket, /var/run/docker.sock, while Docker Engine is not installed (default: do not)")
-	fs.StringVar(&d.UIAddr, "ui-addr", "", "address and port at which browsers see the swarm, for people with a link of skep ui link add; with TLS (default: none)")
+	fs.StringVar(&d.DockerSocket, "docker-socket", "", "also listen on Docker's socket, /var/run/docker.sock, as long as Docker Engine is not installed (default: off)")
+	fs.StringVar(&d.UIAddr, "ui-addr", "", "address and port to serve the web UI on, with TLS, for links from skep ui link add (default: none)")
 	fs.StringVar(&d.TLSCert, "tlscert", "", "file with the server certificate for tcp hosts and --ui-addr")
 	fs.StringVar(&d.TLSKey, "tlskey", "", "file with the private key of that certificate")
 	fs.StringVar(&d.TLSCACert, "tlscacert", "", "file with the CA that signs the certificates of clients")
@@ -389,17 +389,19 @@ func (a *app) daemonCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "daemon",
 		Short: "Run a node in the foreground",
-		Long: `Run a node in the foreground, for a service manager or a container. On a machine of your own, skep
-up does more. The node is ready when it logs "daemon is ready" and its API answers /_ping.
+		Long: `Run a node in the foreground, under a service manager or in a container. On a regular host, skep up
+does more of the setup. The node is ready when it logs "daemon is ready" and its API responds to
+/_ping.
 
 Every flag can also stand in the configuration file, ` + DefaultConfig + ` or that of --config, under
-its own name. Flags win. With --validate the command only says whether the file and the flags are
-right, and prints what they set. It needs no root for that. The exit code is 1 if something is wrong.
+its own name. Flags take precedence. With --validate, the command only validates the file and the
+flags and prints the resulting settings. This does not require root. The exit code is 1 if they are
+invalid.
 
 SIGTERM and SIGINT stop the daemon. Its tasks keep running, and the next daemon with the same
 directories takes them over. With --stop-tasks, or on SIGUSR1, the daemon stops its tasks first.
-On SIGHUP it reads the configuration file and the certificates of tcp hosts again. Its log names
-what it took over, and what waits for a restart. If the file is wrong, nothing changes.
+On SIGHUP it reloads the configuration file and the certificates of tcp hosts, and logs which
+settings were applied and which require a restart. If the file is invalid, nothing changes.
 
 Anyone who can use the API has root access to the machine. So a tcp host needs --tlscert, --tlskey
 and --tlscacert, and its clients need a certificate from that CA. --api-role limits what a
@@ -413,7 +415,7 @@ namespace or swarm port.`,
   # Check the configuration file
   skep daemon --validate
 
-  # Show what a file of Docker's means to Skep
+  # Show how Skep interprets a Docker configuration file
   skep daemon --validate --config /etc/docker/daemon.json
 
   # Serve the API to other machines as well, with read-only access for most certificates
@@ -436,6 +438,6 @@ namespace or swarm port.`,
 		},
 	}
 	c.Flags().AddFlagSet(new(Daemon).daemonFlags())
-	c.Flags().BoolVar(&validate, "validate", false, "say whether the configuration is right, and start nothing")
+	c.Flags().BoolVar(&validate, "validate", false, "validate the configuration and exit")
 	return c
 }

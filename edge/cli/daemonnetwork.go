@@ -35,15 +35,15 @@ type NetworkDefaults struct {
 
 // networkFlags declares the flags for what containers and networks get that name nothing themselves.
 func (d *Daemon) networkFlags(fs *pflag.FlagSet) {
-	fs.StringArrayVar(&d.DNS, "dns", nil, "DNS server of containers that name none (repeatable; default: those of this machine)")
-	fs.StringArrayVar(&d.DNSSearch, "dns-search", nil, "DNS search domain of containers that name none (repeatable; default: those of this machine)")
-	fs.StringArrayVar(&d.DNSOptions, "dns-opt", nil, "DNS option of containers that name none, e.g. timeout:2 (repeatable; default: those of this machine)")
-	fs.StringVar(&d.IP, "ip", "0.0.0.0", "address of this machine at which containers on the network bridge publish ports that name none")
-	fs.StringArrayVar(&d.HostGateways, "host-gateway-ip", nil, "address that host-gateway stands for in --add-host and extra_hosts; one of IPv4 and one of IPv6 (repeatable; default: the gateway of the network bridge)")
-	fs.StringArrayVar(&d.Pools, "default-address-pool", nil, "range that networks of this node get their subnets from, e.g. base=172.30.0.0/16,size=24 (repeatable; default: free private ones)")
-	fs.IntVar(&d.MTU, "mtu", 0, "MTU of the network bridge, by which all containers reach other machines; 0 follows the default route of this machine, up to 1500")
-	fs.BoolVar(&d.ICC, "icc", true, "let containers on the network bridge reach each other at ports that are not published")
-	fs.StringArrayVar(&d.NetworkOpts, "default-network-opt", nil, "option of networks that do not set it, DRIVER=KEY=VALUE, e.g. bridge=com.docker.network.bridge.host_binding_ipv4=127.0.0.1 (repeatable)")
+	fs.StringArrayVar(&d.DNS, "dns", nil, "default DNS server of containers (repeatable; default: those of this host)")
+	fs.StringArrayVar(&d.DNSSearch, "dns-search", nil, "default DNS search domain of containers (repeatable; default: those of this host)")
+	fs.StringArrayVar(&d.DNSOptions, "dns-opt", nil, "default DNS option of containers, e.g. timeout:2 (repeatable; default: those of this host)")
+	fs.StringVar(&d.IP, "ip", "0.0.0.0", "default host address for ports published by containers on the bridge network")
+	fs.StringArrayVar(&d.HostGateways, "host-gateway-ip", nil, "address that host-gateway resolves to in --add-host and extra_hosts; one IPv4 and one IPv6 (repeatable; default: the gateway of the bridge network)")
+	fs.StringArrayVar(&d.Pools, "default-address-pool", nil, "address pool for the subnets of node-local networks, e.g. base=172.30.0.0/16,size=24 (repeatable; default: free private ranges)")
+	fs.IntVar(&d.MTU, "mtu", 0, "MTU of the bridge network, through which all containers reach other hosts; 0 follows the host's default route, up to 1500")
+	fs.BoolVar(&d.ICC, "icc", true, "allow containers on the bridge network to reach each other on unpublished ports")
+	fs.StringArrayVar(&d.NetworkOpts, "default-network-opt", nil, "default network option, DRIVER=KEY=VALUE, e.g. bridge=com.docker.network.bridge.host_binding_ipv4=127.0.0.1 (repeatable)")
 }
 
 // readLinkDefaults adds the MTU, ICC and the default options of networks to out.

@@ -18,19 +18,19 @@ func (a *app) defaultsCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "defaults",
 		Short: "Manage default security options for services",
-		Long: `Say what the containers of services get that say nothing about it. A new swarm has no defaults, so
-services run as Docker runs them:
+		Long: `Set default security options for the containers of services. A new swarm has no defaults, so
+services run as they do on Docker:
 
-  no-new-privileges  no program gets more rights than the one that started it, as by sudo
+  no-new-privileges  processes cannot gain privileges, e.g. through sudo
   read-only          the root file system is read-only; /tmp, /run and /var/tmp are writable and in memory
-  cap-drop=ALL       root in the container has no capabilities; cap-drop=NET_RAW,MKNOD takes only some
+  cap-drop=ALL       root in the container has no capabilities; cap-drop=NET_RAW,MKNOD drops only some
 
-A service gets a default with its next tasks: those that run go on as they are. Begin with --dry-run,
-which lists the services that would change.
+Defaults apply to new tasks; running tasks are not affected. Start with --dry-run, which lists the
+services that would change.
 
-What a service says itself comes first, such as cap_add in its compose file. Its label
-skep.no-default=read-only lets it do without a default; only admins can set the label while the default
-holds.`,
+A service's own settings, such as cap_add in its compose file, take precedence. The label
+skep.no-default=read-only exempts a service from a default; only admins can set the label while that
+default is in effect.`,
 		Example: `  # Which services would this change?
   skep defaults set no-new-privileges read-only cap-drop=ALL --dry-run
 
@@ -46,7 +46,7 @@ func (a *app) defaultsLsCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:     "ls",
 		Short:   "List the defaults and the services that are exempt",
-		Long:    `List the defaults, the services that get something by them, and how many of their tasks began before.`,
+		Long:    `List the defaults, the services they affect, and how many of their tasks predate them.`,
 		Example: `  skep defaults ls`,
 		Args:    args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -60,8 +60,8 @@ func (a *app) defaultsSetCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "set DEFAULT...",
 		Short: "Set defaults",
-		Long: `Set defaults for the whole swarm, or with --stack for the services of one stack, which get both.
-Tasks that run go on as they are; the next tasks of each service get the defaults.`,
+		Long: `Set defaults for the whole swarm, or with --stack for one stack, whose services then get both sets.
+Defaults apply to new tasks; running tasks are not affected.`,
 		Example:           `  skep defaults set no-new-privileges read-only --dry-run`,
 		Args:              args(1, -1),
 		ValidArgsFunction: completeDefaults,
@@ -79,7 +79,7 @@ func (a *app) defaultsRmCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:               "rm NAME...",
 		Short:             "Remove defaults",
-		Long:              `Remove defaults by their names, or with the name all each of them. Tasks that run go on as they are.`,
+		Long:              `Remove defaults by name, or specify all to remove every one. Running tasks are not affected.`,
 		Example:           `  skep defaults rm read-only --stack shop`,
 		Args:              args(1, -1),
 		ValidArgsFunction: completeDefaults,
@@ -105,7 +105,7 @@ type defaultsChange struct {
 
 func (d *defaultsChange) flags(c *cobra.Command) {
 	c.Flags().StringVar(&d.Stack, "stack", "", "change the defaults of the services of this stack only")
-	c.Flags().BoolVar(&d.DryRun, "dry-run", false, "change nothing, and list the services whose next tasks would differ")
+	c.Flags().BoolVar(&d.DryRun, "dry-run", false, "list the services whose new tasks would differ, without changing anything")
 }
 
 func completeDefaults(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {

@@ -47,17 +47,18 @@ the key and changes nothing.
 A service that has build and no image is built on the node first, as STACK-SERVICE, and the swarm copies
 the image to the nodes that need it.
 
-Services are created in the order of depends_on: each when those before it run, are healthy if they have
-a health check, or are complete if they are jobs. If one of those fails, a plain depends_on and one with
-required: false continue with a warning; a condition such as service_healthy stops the deployment.
+Services are created in depends_on order: each waits until its dependencies are running, healthy (if
+they have a health check) or complete (if they are jobs). If a dependency fails, a plain depends_on or
+one with required: false continues with a warning; a condition such as service_healthy stops the
+deployment.
 
 A service or job whose definition did not change is left alone, and the command fails if its update is
 paused. A secret or config whose file changed gets a new version, and its services are updated. A
 deployment never brings back a value that skep secret rotate has replaced.
 
-The command first asks the swarm what it would do. If the swarm refuses any part, the command names every
-refusal and changes nothing. --plan only shows the answer: what would be created, changed and removed, and
-which tasks restart for it. --as-planned deploys only if the plan is still the same.
+The command first requests a plan from the swarm. If the swarm rejects any part, the command reports every
+rejection and changes nothing. --plan only shows the plan: what would be created, changed and removed, and
+which tasks would restart. --as-planned deploys only if the plan is still the same.
 
 With --wait, the command shows the progress until all tasks run and have stayed up for the
 update_config.monitor of their service, 5 seconds by default. It fails with the reason if an update
@@ -65,7 +66,7 @@ pauses or rolls back, if three tasks of a service fail, or after --timeout.`,
 		Example: `  # Deploy, and fail if a service does not come up
   skep deploy --wait compose.yaml
 
-  # Look first, then deploy exactly that
+  # Review the plan, then deploy exactly that
   skep deploy --plan compose.yaml
   skep deploy --as-planned 4f1c2a77b0c93d5e compose.yaml
 
@@ -87,12 +88,12 @@ pauses or rolls back, if three tasks of a service fail, or after --timeout.`,
 	c.Flags().StringArrayVar(&o.compose.Profiles, "profile", nil, "include the services of this profile (repeatable)")
 	c.Flags().StringArrayVar(&o.load, "load", nil, "load the images of this archive onto this node first (repeatable)")
 	c.Flags().BoolVar(&o.auth, "with-registry-auth", false, "send your registry credentials to the swarm, so that every node can pull the images")
-	c.Flags().StringVar(&o.resolve, "resolve-image", "auto", "when to ask the registry for the digest of an image: always, changed (if the file names another image), never, or auto (always, but not for images from --load)")
-	c.Flags().BoolVar(&o.compose.Build, "build", false, "also build the services that name an image; with --plan, build first")
-	c.Flags().BoolVar(&o.noBuild, "no-build", false, "build nothing, and use the images that were built before")
+	c.Flags().StringVar(&o.resolve, "resolve-image", "auto", "when to query the registry for an image's digest: always, changed (if the file names another image), never, or auto (always, except for images from --load)")
+	c.Flags().BoolVar(&o.compose.Build, "build", false, "also build services that specify an image; with --plan, build first")
+	c.Flags().BoolVar(&o.noBuild, "no-build", false, "do not build; use previously built images")
 	c.MarkFlagsMutuallyExclusive("build", "no-build")
 	c.Flags().BoolVar(&o.plan, "plan", false, "show what would change, and change nothing")
-	c.Flags().StringVar(&o.planned, "as-planned", "", "deploy only if this is still the plan: the id that --plan printed")
+	c.Flags().StringVar(&o.planned, "as-planned", "", "deploy only if the plan still has this id, as printed by --plan")
 	c.MarkFlagsMutuallyExclusive("plan", "as-planned")
 	c.MarkFlagsMutuallyExclusive("plan", "load")
 	c.MarkFlagsMutuallyExclusive("plan", "wait")

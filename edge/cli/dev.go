@@ -336,7 +336,7 @@ func (a *app) devStart(o *devOptions) *cobra.Command {
 	}, func(ctx context.Context, s *devnet.Swarm, n devnet.Node) error {
 		return s.Start(ctx, n.Name, daemonArgs...)
 	})
-	c.Flags().StringArrayVar(&daemonArgs, "daemon-arg", nil, "further argument for the daemon, for this start only (repeatable)")
+	c.Flags().StringArrayVar(&daemonArgs, "daemon-arg", nil, "additional daemon argument, for this start only (repeatable)")
 	return c
 }
 

@@ -32,11 +32,11 @@ func (a *app) downCommand() *cobra.Command {
 bridge and firewall rules, its systemd unit and its docker context. The data stay: after the next
 skep up it is the same node of the same swarm, with its images, volumes and secrets.
 
-With --keep-data=false the node first leaves its swarm. If it is a manager and others remain, it is
-demoted before. Then the command deletes everything in the data directory.
+With --keep-data=false, the node first leaves its swarm. A manager is demoted first if other
+managers remain. The command then deletes everything in the data directory.
 
-Stop a daemon that you started with skep daemon yourself. Then this command, with the --data-root
-and --exec-root of that daemon, removes what it left on the machine.`,
+If you started the daemon with skep daemon, stop it yourself. Then run this command with that
+daemon's --data-root and --exec-root to clean up what it left on the host.`,
 		Example: `  # Stop the node and keep its data
   skep down
 
@@ -55,7 +55,7 @@ and --exec-root of that daemon, removes what it left on the machine.`,
 			return a.down(ctx, dataRoot, execRoot, keep)
 		},
 	}
-	c.Flags().StringVar(&dataRoot, "data-root", DefaultDataRoot, "data directory of the node, as skep up was given it")
+	c.Flags().StringVar(&dataRoot, "data-root", DefaultDataRoot, "data directory of the node, as passed to skep up")
 	c.Flags().StringVar(&execRoot, "exec-root", DefaultExecRoot, "exec directory of a daemon that skep up did not start")
 	c.Flags().BoolVar(&keep, "keep-data", true, "keep images, volumes and the state of the swarm; if false, leave the swarm and delete them")
 	return c

@@ -25,12 +25,13 @@ func (a *app) execCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "exec SERVICE|TASK [COMMAND…]",
 		Short: "Run a command in a container of a service, on any node",
-		Long: `Run a command in the container of a running task. Of a service's tasks, skep takes one on the node that it
-talks to, if there is one, else that with the lowest number. SERVICE.2 is the task with the number 2, and
-the id or the name of a task that one.
+		Long: `Run a command in the container of a running task. Given a service, skep prefers a task on the connected
+node, and otherwise picks the lowest-numbered task. SERVICE.2 selects task number 2; a task id or name
+selects that task.
 
-Without COMMAND, a shell starts: bash if the image has it, else sh. If skep runs in a terminal, the command
-gets one too. The exit code is the command's. Options stand before SERVICE: what follows it is the command.`,
+Without COMMAND, a shell starts: bash if the image has it, otherwise sh. If skep runs in a terminal, the
+command gets a TTY. The exit code is the command's. Options go before SERVICE; everything after it is the
+command.`,
 		Example: `  skep exec shop_web
   skep exec shop_web.2 ls -l /data
   skep exec -i shop_db psql -U postgres < dump.sql`,
@@ -70,8 +71,8 @@ gets one too. The exit code is the command's. Options stand before SERVICE: what
 	}
 	f := c.Flags()
 	f.SetInterspersed(false) // what follows the command is the command's
-	f.BoolVarP(&o.AttachStdin, "interactive", "i", false, "pass the input on to the command (default: in a terminal)")
-	f.BoolVarP(&o.TTY, "tty", "t", false, "give the command a terminal (default: in a terminal)")
+	f.BoolVarP(&o.AttachStdin, "interactive", "i", false, "forward standard input to the command (default: on in a terminal)")
+	f.BoolVarP(&o.TTY, "tty", "t", false, "allocate a TTY (default: on in a terminal)")
 	f.StringVarP(&o.User, "user", "u", "", "run the command as this user: NAME or UID, and :GROUP")
 	f.StringVarP(&o.WorkingDir, "workdir", "w", "", "run the command in this directory of the container")
 	f.StringArrayVarP(&o.Env, "env", "e", nil, "set an environment variable of the command: NAME=VALUE")

@@ -21,13 +21,13 @@ func (a *app) explainCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "explain SERVICE|TASK [SERVICE[:PORT]|ADDRESS]",
 		Short: "Explain a service's task placement or connectivity",
-		Long: `Explain a service or one task: where each task runs, since when, and what its last error was. For a
-task that waits for a node, the command says which rule refuses which nodes, and why. If a program could
-not bear how closely its container is confined, the command finds that in its log.
+		Long: `Explain a service or a task: where each task runs, since when, and its last error. For a pending task,
+the command shows which rule excludes which nodes, and why. If a program failed because of its
+container's security restrictions, the command detects that from its log.
 
-With a second service, the command says whether the first one may reach it, by which network and rule,
-and what to run if it may not. The second one can also be an address outside of the swarm, and the first
-one the word outside. If the answer is no, the exit code is 1.`,
+With a second service, the command shows whether the first is allowed to reach it, through which network
+and rule, and what to run if it is not. The destination can also be an address outside the swarm, and
+the source can be the word outside. If access is denied, the exit code is 1.`,
 		Example: `  skep explain shop_web
   skep explain shop_web shop_db:5432
   skep explain outside shop_web:80`,

@@ -22,17 +22,15 @@ func (a *app) historyCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "history SERVICE|STACK [FROM TO]",
 		Short: "Show what changed in a service or stack, when, and by whom",
-		Long: `Show the last changes of a service: when each was made, by whom, and which settings it changed. Values
-of environment variables are not shown. The swarm remembers ten revisions of each service, from the
-moment on when all its managers run Skep 0.5.0. With the numbers of two revisions of a service, the command
-says what differs between them.
+		Long: `Show the recent changes to a service: when each was made, by whom, and which settings it changed. Values of
+environment variables are not shown. The swarm keeps ten revisions of each service, once all its managers
+run Skep 0.5.0. Given two revision numbers of a service, the command shows their differences.
 
-For a stack, a revision is what one person changed in its services in one go. The swarm remembers it as long
-as it remembers all its services.
+For a stack, a revision is a set of changes that one user made to its services in one operation. It is kept
+as long as the revisions of all its services are.
 
-The revision with a * is what the service or stack has. Automatic rollbacks and secret rotations are
-revisions too. A revision that "did not complete" was replaced or rolled back before its update had
-succeeded.`,
+A * marks the current revision. Automatic rollbacks and secret rotations are revisions too. A
+revision that "did not complete" was replaced or rolled back before its update succeeded.`,
 		Example: `  skep history shop_web
   skep history shop_web 3 7
   skep history shop`,
@@ -131,15 +129,14 @@ func (a *app) serviceRollbackCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "rollback SERVICE|STACK [REVISION]",
 		Short: "Roll back a service or stack to an earlier revision",
-		Long: `Return a service to one of its revisions, which skep history lists, and wait until its tasks run. Without
-a revision, the service returns to the last one that ran before the current one. Image, settings and
-number of tasks return; rotated secrets keep their current value, unless the rotation itself failed. The
-tasks are replaced as in any update. If neither a node nor the registry has the image any more, the
-command refuses.
+		Long: `Roll a service back to a revision listed by skep history, and wait until its tasks are running. The
+default is the last revision that ran before the current one. The image, settings and number of tasks are
+restored; rotated secrets keep their current value, unless the rotation itself failed. Tasks are replaced
+as in any update. The command fails if the image is no longer on any node or in the registry.
 
-A stack returns as a whole: services that came later are removed, and removed ones are created again. Its
-configs get the content that they had; networks and secrets stay as they are. If the swarm refuses any part,
-nothing is changed.`,
+A stack is rolled back as a whole: services added later are removed, and removed ones are recreated. Configs
+get their previous content; networks and secrets are unchanged. If the swarm rejects any part, nothing is
+changed.`,
 		Example: `  skep rollback shop_web --plan
   skep rollback shop_web 4
   skep rollback shop 2`,

@@ -33,33 +33,33 @@ func (a *app) importCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "import [DOCKER]",
 		Short: "Migrate images, volumes, networks and services from Docker Engine",
-		Long: `Take over what a Docker Engine and its swarm have: networks, configs, labels of nodes, images, volumes
-with their data, and services. DOCKER is a docker context or an address (unix:///PATH, tcp://HOST:PORT,
-ssh://USER@HOST); without it, the command reads the Docker Engine of this machine. Everything goes to the
-Skep node of this machine, or to the one that -H or SKEP_HOST names.
+		Long: `Import networks, configs, node labels, images, volumes with their data, and services from a Docker Engine
+and its swarm. DOCKER is a docker context or an address (unix:///PATH, tcp://HOST:PORT, ssh://USER@HOST);
+the default is the local Docker Engine. The destination is the local Skep node, or the one given by -H or
+SKEP_HOST.
 
-The command shows what it will do and asks first. It only reads from Docker, and Docker's services run on,
-unless you give --stop-source. What is on Skep already stays as it is, so you can run the command again at
-any time: it goes on where it was.
+The command shows its plan and asks for confirmation. Unless you pass --stop-source, it only reads from
+Docker, and the services there keep running. Objects that already exist on Skep are left unchanged, so you
+can rerun the command at any time to resume.
 
-Services come without tasks at first. To move them, run the command with --stop-source and --start: it
-stops the services on Docker, copies their volumes, and starts them on Skep. With --back it stops them on
-Skep and starts them on Docker again; what they wrote meanwhile stays on Skep.
+Services are first imported without tasks. To migrate them, run the command with --stop-source and
+--start: it stops the services on Docker, copies their volumes, and starts them on Skep. --back stops
+them on Skep and restarts them on Docker; data written in the meantime stays on Skep.
 
-Nobody can read the value of a secret through the API. The command prints, for each secret, the command
-that gives it its value.
+Secret values cannot be read through the API. For each secret, the output includes a command that sets
+its value.
 
 With --json the command prints the plan, and does nothing without --yes.`,
-		Example: `  # See what would come over
+		Example: `  # See what would be imported
   skep import --dry-run
 
-  # Copy what can be copied while Docker works
+  # Copy what can be copied while Docker is running
   skep import
 
   # Move the services
   skep import --stop-source --start
 
-  # Change your mind
+  # Switch back to Docker
   skep import --back`,
 		Args: args(0, 1),
 		RunE: func(c *cobra.Command, given []string) error {
@@ -74,16 +74,16 @@ With --json the command prints the plan, and does nothing without --yes.`,
 		},
 	}
 	c.Flags().BoolVar(&o.dryRun, "dry-run", false, "show what would be done, and do nothing")
-	c.Flags().BoolVarP(&o.yes, "yes", "y", false, "do not ask")
+	c.Flags().BoolVarP(&o.yes, "yes", "y", false, "do not prompt for confirmation")
 	c.Flags().BoolVar(&o.StopSource, "stop-source", false, "stop the services on Docker first, so that their volumes can be copied")
-	c.Flags().BoolVar(&o.partial, "partial", false, "stop the services that can move, though others cannot yet")
+	c.Flags().BoolVar(&o.partial, "partial", false, "stop the services that can be migrated, even if others cannot yet")
 	c.Flags().BoolVar(&o.Start, "start", false, "start the services on Skep, and wait until they run")
-	c.Flags().BoolVar(&o.Live, "live", false, "for a trial: copy volumes while containers write to them, and start services that run on Docker as well")
-	c.Flags().BoolVar(&o.ReplaceVolumes, "replace-volumes", false, "copy volumes again that Skep has already, and delete what it has of them")
+	c.Flags().BoolVar(&o.Live, "live", false, "for a trial: copy volumes while containers write to them, and start services that are still running on Docker")
+	c.Flags().BoolVar(&o.ReplaceVolumes, "replace-volumes", false, "copy volumes that already exist on Skep again, deleting their current contents")
 	c.Flags().BoolVar(&o.back, "back", false, "stop the services on Skep, and start them on Docker again")
-	c.Flags().BoolVar(&o.Jobs, "jobs", false, "take jobs over, too; they run again")
-	c.Flags().BoolVar(&o.AllImages, "all-images", false, "copy all images that have a name, not only those that services and containers use")
-	c.Flags().StringArrayVar(&o.nodes, "node", nil, "node that takes the place of one of Docker's, OLD=NEW by host name, for constraints and labels (repeatable)")
+	c.Flags().BoolVar(&o.Jobs, "jobs", false, "also import jobs; they run again")
+	c.Flags().BoolVar(&o.AllImages, "all-images", false, "copy all named images, not only those used by services and containers")
+	c.Flags().StringArrayVar(&o.nodes, "node", nil, "map a Docker node to a Skep node, OLD=NEW by host name, for constraints and labels (repeatable)")
 	c.Flags().BoolVar(&o.auth, "with-registry-auth", false, "send your registry credentials to the swarm, so that every node can pull the images")
 	c.Flags().DurationVar(&o.timeout, "timeout", 5*time.Minute, "give up waiting for the services after this time")
 	return c

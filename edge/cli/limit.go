@@ -23,13 +23,13 @@ func (a *app) limitCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "limit",
 		Short: "Manage resource limits of stacks",
-		Long: `Limit what the services of a stack may use: processors, memory, tasks, published ports. A service
-belongs to the stack that its name begins with: shop_web to shop. The limits hold for everybody who
-creates or changes these services, admins too.`,
-		Example: `  # At most 4 processors, 8 GiB of memory and 50 tasks
+		Long: `Limit the CPUs, memory, tasks and published ports that the services of a stack can use. A service
+belongs to the stack whose name is its prefix: shop_web belongs to shop. The limits apply to every
+user who creates or updates these services, including admins.`,
+		Example: `  # At most 4 CPUs, 8 GiB of memory and 50 tasks
   skep limit set shop --cpus 4 --memory 8g --tasks 50
 
-  # The limits, and what is used of them
+  # Show limits and usage
   skep limit ls`,
 	}
 	c.AddCommand(a.limitSetCommand(), a.limitLsCommand(), a.limitRmCommand())
@@ -42,21 +42,21 @@ func (a *app) limitSetCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "set STACK",
 		Short: "Set limits of a stack",
-		Long: `Set limits of a stack. Limits that the command does not name stay as they are; none lifts one.
+		Long: `Set the limits of a stack. Limits that you omit are unchanged; the value none removes a limit.
 
-What counts is what the services ask for when all their tasks run: the number of tasks, times the
-limit of processors and memory of each. So in a stack with such a limit each service needs
---limit-cpu or --limit-memory, in compose files deploy.resources.limits. A global service counts
-once for each node that its constraints allow.
+Usage is calculated as if all tasks were running: the number of tasks times the CPU and memory limit
+of each. In a stack with such a limit, every service therefore needs --limit-cpu or --limit-memory
+(deploy.resources.limits in compose files). A global service counts once for each node that its
+constraints allow.
 
-Nothing that runs is stopped. Services that use too much can stay and shrink, and not grow. With
---dry-run the command changes nothing, and tells what the limits would refuse among what runs.`,
+Running tasks are never stopped. Services over the limit can stay or shrink, but not grow. With
+--dry-run, the command changes nothing and shows which running services the limits would reject.`,
 		Example: `  skep limit set shop --cpus 4 --memory 8g --tasks 50 --ports 3
 
   # What would it refuse?
   skep limit set shop --memory 2g --dry-run
 
-  # No limit of processors any more
+  # Remove the CPU limit
   skep limit set shop --cpus none`,
 		Args: args(1, 1),
 		RunE: func(c *cobra.Command, names []string) error {
@@ -89,12 +89,12 @@ Nothing that runs is stopped. Services that use too much can stay and shrink, an
 	}
 	for _, amount := range limits.Amounts() {
 		help := map[limits.Amount]string{
-			limits.CPUs: "processors for all tasks together, such as 1.5", limits.Memory: "memory for all tasks together, such as 512m or 8g",
+			limits.CPUs: "total CPUs of all tasks, such as 1.5", limits.Memory: "total memory of all tasks, such as 512m or 8g",
 			limits.Tasks: "number of tasks", limits.Ports: "number of published ports",
 		}[amount]
-		given[amount] = c.Flags().String(amount.String(), "", help+"; none lifts the limit")
+		given[amount] = c.Flags().String(amount.String(), "", help+"; none removes the limit")
 	}
-	c.Flags().BoolVar(&dry, "dry-run", false, "change nothing, and tell what the limits would refuse")
+	c.Flags().BoolVar(&dry, "dry-run", false, "show what the limits would reject, without changing anything")
 	return c
 }
 
@@ -154,8 +154,8 @@ func (a *app) limitLsCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "ls",
 		Short: "List the limits and usage of stacks",
-		Long: `List the limits of stacks, each as USED/LIMIT. Users with a scope see the limits of their own stacks.
-A ! marks stacks of which something runs that the limits would refuse; --json tells what.`,
+		Long: `List the limits of stacks, each as USED/LIMIT. Scoped users see the limits of their own stacks. A !
+marks stacks running something that the limits would reject; --json has the details.`,
 		Example: `  skep limit ls`,
 		Args:    args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -202,7 +202,7 @@ func (a *app) limitRmCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:     "rm STACK...",
 		Short:   "Remove all limits from stacks",
-		Long:    `Lift all limits of stacks. To lift one limit, run skep limit set STACK with none as its value.`,
+		Long:    `Remove all limits of stacks. To remove one limit, run skep limit set STACK with the value none.`,
 		Example: `  skep limit rm shop`,
 		Args:    args(1, -1),
 		RunE: func(c *cobra.Command, given []string) error {

@@ -27,12 +27,12 @@ func (a *app) logsCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "logs SERVICE|STACK|NODE|TASK…",
 		Short: "Print and search the logs of services, stacks, nodes or tasks",
-		Long: `Print what containers wrote to standard output and standard error, in the order of time. Before each line
-stands the task that wrote it, and its node.
+		Long: `Print the standard output and standard error of containers in chronological order. Each line is prefixed
+with its task and node.
 
-With --grep, each node looks through all that it keeps, and sends only the lines that match. If a node does
-not answer, the command names it and goes on with the others; then its exit code is 1, unless it follows
-the logs. Following goes on when another manager becomes the leader.`,
+With --grep, each node searches all its retained logs and sends only matching lines. If a node does not
+respond, the command reports it and continues with the others; the exit code is then 1, unless it is
+following the logs. Following continues across a leader change.`,
 		Example: `  skep logs shop_web
   skep logs -f --tail 20 --since 10m shop_web
   skep logs --grep 'status=5\d\d' -C 3 shop
@@ -63,11 +63,11 @@ the logs. Following goes on when another manager becomes the leader.`,
 	f := c.Flags()
 	f.BoolVarP(&o.follow, "follow", "f", false, "keep printing new lines")
 	f.StringVarP(&o.tail, "tail", "n", "all", "number of lines from the end of the log of each task, or all")
-	f.StringVar(&o.since, "since", "", "print only lines after this time (2006-01-02T15:04:05Z), or as old as this duration (10m)")
+	f.StringVar(&o.since, "since", "", "print only lines after this time (2006-01-02T15:04:05Z), or newer than this duration (10m)")
 	f.StringVar(&o.until, "until", "", "print only lines before this time, or older than this duration")
 	f.StringVar(&o.grep, "grep", "", "print only lines that match this regular expression (RE2)")
-	f.BoolVarP(&o.fixed, "fixed-strings", "F", false, "take the text of --grep as it is, not as a regular expression")
-	f.BoolVarP(&o.ignoreCase, "ignore-case", "i", false, "let --grep find upper and lower case")
+	f.BoolVarP(&o.fixed, "fixed-strings", "F", false, "treat the --grep pattern as a literal string, not a regular expression")
+	f.BoolVarP(&o.ignoreCase, "ignore-case", "i", false, "make --grep case-insensitive")
 	f.IntVarP(&o.around, "context", "C", 0, "number of lines of the same task to print around each line that --grep finds")
 	f.BoolVar(&o.stdout, "stdout", false, "print only what went to standard output")
 	f.BoolVar(&o.stderr, "stderr", false, "print only what went to standard error")

@@ -23,9 +23,9 @@ func (a *app) lsCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "ls [STACK]",
 		Short: "List services",
-		Long: `List the services of the swarm, or of one stack, with the number of running and wanted tasks. A
-job or a service that runs once ends as complete or failed. A service with a problem is marked as
-down or degraded: skep status says why.`,
+		Long: `List the services of the swarm, or of one stack, with the number of running and desired tasks. A job
+or a service that runs once ends as complete or failed. A service with a problem is marked as down
+or degraded; skep status shows why.`,
 		Example: `  skep ls
   skep ls shop`,
 		Args: args(0, 1),

@@ -15,8 +15,8 @@ func (a *app) netCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "net",
 		Short: "Check and repair the networks of the swarm",
-		Long: `Check and repair the networks of the swarm, for the case that containers do not reach each other or
-that a published port does not answer. To create and remove networks, use docker network.`,
+		Long: `Check and repair the swarm's networks when containers cannot reach each other or a published port
+does not respond. To create and remove networks, use docker network.`,
 		Example: `  skep net check
   skep net allow
   skep net policy`,
@@ -30,11 +30,11 @@ func (a *app) rotateKeysCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "rotate-keys",
 		Short: "Rotate the keys of all encrypted networks now",
-		Long: `Change the keys of all encrypted networks now. The leader does this by itself every 12 hours, and
-when a node is removed. Use the command if somebody may have learned the keys.
+		Long: `Rotate the keys of all encrypted networks now. The leader does this automatically every 12 hours and
+when a node is removed. Use this command if the keys may have been compromised.
 
-No packet is lost. A rotation waits until all running nodes use the keys of the one before, for two
-minutes at most.`,
+No packets are lost. A rotation waits up to two minutes for all running nodes to use the keys from
+the previous rotation.`,
 		Example: `  skep net rotate-keys`,
 		Args:    args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {

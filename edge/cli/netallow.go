@@ -16,10 +16,10 @@ func (a *app) netAllowCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "allow",
 		Short: "Allow container and swarm traffic through this host's firewalls",
-		Long: `Let packets of containers and of other nodes through the other firewalls of this node: those of
-Docker, ufw, firewalld, iptables and nftables. If one of them drops forwarded packets, containers
-reach nothing outside of their node and published ports do not answer. If it drops the swarm's
-ports, nodes cannot join and overlay networks do not work. skep status and skep net check report that.
+		Long: `Allow container and inter-node traffic through the other firewalls on this node: Docker, ufw,
+firewalld, iptables and nftables. If one of them drops forwarded packets, containers cannot reach
+anything outside their node and published ports do not respond. If it blocks the swarm's ports, nodes
+cannot join and overlay networks do not work. skep status and skep net check report these problems.
 
 The node adds rules to the chains that drop these packets. The rules accept:
 

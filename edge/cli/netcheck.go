@@ -19,22 +19,23 @@ func (a *app) netCheckCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "check [NETWORK|SERVICE]",
 		Short: "Check the networks on every node, and repair them",
-		Long: `Check on every node whether its kernel has the links, addresses and rules that the networks need,
-and repair what differs. Each node also does this by itself every ten seconds. The command asks all
-nodes now and shows what they found, and what a machine lacks: a firewall that accepts the packets, a
-free port, a part of the kernel.
+		Long: `Check that each node's kernel has the links, addresses and rules that the networks need, and repair
+any drift. Each node also does this automatically every ten seconds. The command queries all nodes
+now and shows their findings and any missing host requirements: a firewall that accepts the packets,
+a free port, a kernel feature.
 
 Each node also sends a small and a full-size packet to the nodes that it shares a network with, over
 the port and the encryption that containers use. If one is lost, the command names the two nodes, the
 port and the fix.
 
-With a network or service, it checks only what belongs to that.
+Given a network or service, the command checks only that network or service.
 
-It also lists what network policies refused during the last hour: who wanted to reach whom.
+It also lists the source and destination of connections that network policies denied in the last
+hour.
 
-The exit code is 1 if anything differed, even if it is repaired, if a probe was lost, if a machine
-lacks something, or if a node did not answer. Nodes that are down and nodes with Docker Engine are
-listed but not checked.`,
+The exit code is 1 if there was any drift (even if repaired), a probe was lost, a host requirement
+is missing, or a node did not respond. Nodes that are down or run Docker Engine are listed but not
+checked.`,
 		Example: `  skep net check
   skep net check shop_web`,
 		Args: args(0, 1),

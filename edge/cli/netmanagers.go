@@ -19,12 +19,12 @@ func (a *app) netFindCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "find ADDRESS",
 		Short: "Give this node the new address of a manager",
-		Long: `Tell this node where one manager of its swarm is now. The node checks that manager's certificate, and
-learns the other addresses from it.
+		Long: `Give this node the current address of one manager of its swarm. The node verifies that manager's
+certificate and learns the other addresses from it.
 
-Nodes follow a manager that moves by themselves. The command is needed only when all managers have new
-addresses at once and advertise no DNS names. Choose one manager, and run the command with its address
-on the other managers, then on the workers.`,
+Nodes automatically follow a manager whose address changes. This command is needed only when all
+managers change address at once and advertise no DNS names. Choose one manager, and run the command
+with its address on the other managers, then on the workers.`,
 		Example: `  skep net find 10.20.0.5`,
 		Args:    args(1, 1),
 		RunE: func(c *cobra.Command, given []string) error {
@@ -54,8 +54,8 @@ func (a *app) netDistanceCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "distance [ROUND-TRIP]",
 		Short: "Show or set the election timing for distant managers",
-		Long: `Show or set the round-trip time between managers that elections allow for, up to 500ms. The default, 0,
-suits up to 70ms. With more, managers may hold needless elections, and skep status says so.
+		Long: `Show or set the round-trip time between managers that elections tolerate, up to 500ms. The default, 0,
+suits up to 70ms. Above that, managers may hold unnecessary elections, which skep status reports.
 
 The leader then sends a heartbeat every 1.5 round trips, and is replaced after 7 to 13 missed ones. So a
 longer distance also means a longer failover. The change takes effect at once.`,

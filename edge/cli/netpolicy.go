@@ -17,19 +17,19 @@ func (a *app) netPolicyCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "policy",
 		Short: "Manage network policies and egress rules",
-		Long: `Say who may reach which service, and where services may go outside of the swarm. Without a command, list
-the networks and who is let in.
+		Long: `Control which clients can reach each service, and restrict egress from the swarm. Without a subcommand,
+list the networks and their allowed clients.
 
-All services in a network reach all ports of each other, unless it is closed. In a closed network, a
-service is reached only by whom its label skep.reach names:
+Unless a network is closed, its services can reach each other on all ports. In a closed network, a
+service accepts only the clients listed in its skep.reach label:
 
   web:5432               the service web of the same stack, at port 5432
   *                      all services of the same stack
   monitoring_prometheus  a service of another stack; monitoring_* for all of them
-  /traefik               a service without stack
-  /*                     everybody in the network
+  /traefik               a service that is not in a stack
+  /*                     all clients in the network
 
-Entries are separated by commas. The label skep.outward of a service limits where it may go outside.`,
+Entries are separated by commas. The skep.outward label restricts a service's egress.`,
 		Example: `  skep net policy
   skep net policy close shop_default --dry-run
   docker service update --label-add skep.reach=web:5432 shop_db
@@ -46,11 +46,11 @@ func (a *app) closeCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "close NETWORK...",
 		Short: "Close networks, so that services accept traffic only from listed sources",
-		Long: `Close networks: only whom a service names with its label skep.reach reaches it there. Connections that
-nobody allows end. With --all, new networks are closed as well.
+		Long: `Close networks: in a closed network, a service accepts only the clients listed in its skep.reach
+label. Connections that are not allowed are terminated. With --all, new networks are closed as well.
 
-Ports that are published stay reachable from outside. Tasks leave nodes that cannot enforce this: those
-with Docker Engine or an older version of Skep.`,
+Published ports stay reachable from outside. Tasks are moved off nodes that cannot enforce the policy:
+those running Docker Engine or an older version of Skep.`,
 		Example: `  skep net policy close shop_default --dry-run
   skep net policy close --all`,
 		Args: someOrAll(&all),
@@ -58,8 +58,8 @@ with Docker Engine or an older version of Skep.`,
 			return a.policies(c, map[string]any{"close": given, "close_all": all, "dry_run": dry})
 		},
 	}
-	c.Flags().BoolVar(&all, "all", false, "close all networks, and those to come")
-	c.Flags().BoolVar(&dry, "dry-run", false, "only show who would reach whom")
+	c.Flags().BoolVar(&all, "all", false, "close all networks, including future ones")
+	c.Flags().BoolVar(&dry, "dry-run", false, "only show which connections would be allowed")
 	return c
 }
 
@@ -68,15 +68,15 @@ func (a *app) openCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "open NETWORK...",
 		Short: "Open networks, so that all their services can reach each other",
-		Long: `Open networks that are closed: all services in them reach all ports of each other. The labels of the
-services stay, and count again when the network is closed. With --all, new networks are open as well.`,
+		Long: `Open closed networks, so that their services can reach each other on all ports. Service labels are kept
+and apply again when the network is closed. With --all, new networks are open as well.`,
 		Example: `  skep net policy open shop_default`,
 		Args:    someOrAll(&all),
 		RunE: func(c *cobra.Command, given []string) error {
 			return a.policies(c, map[string]any{"open": given, "open_all": all})
 		},
 	}
-	c.Flags().BoolVar(&all, "all", false, "open all networks, and those to come")
+	c.Flags().BoolVar(&all, "all", false, "open all networks, including future ones")
 	return c
 }
 
@@ -86,16 +86,15 @@ func (a *app) outwardCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "outward RULE...",
 		Short: "Set egress rules for services",
-		Long: `Limit where services may go outside of the swarm: to the Internet, to other machines, to the nodes
-themselves. The rule holds for all services, or for those of one stack, whatever their label skep.outward
-says. Services can only limit themselves further. The rule for all services also holds for containers
-of docker run.
+		Long: `Restrict egress from services to the Internet, other hosts and the nodes themselves. The rule applies to
+all services, or to those of one stack, regardless of their skep.outward label, which can only restrict
+them further. The rule for all services also applies to containers started with docker run.
 
   198.51.100.0/24        only to these addresses; several are possible
-  198.51.100.0/24:443    only to this port there; all:443 means it everywhere
-  not 198.51.100.7       everywhere but there
-  private                the addresses that the Internet does not have
-  not cloud-credentials  never to where clouds tell machines their credentials
+  198.51.100.0/24:443    only to this port at these addresses; all:443 allows the port everywhere
+  not 198.51.100.7       everywhere except this address
+  private                addresses that are not routed on the Internet
+  not cloud-credentials  never to the cloud metadata endpoints that serve credentials
   none                   nowhere
   all                    everywhere: this removes the rule`,
 		Example: `  skep net policy outward not cloud-credentials
@@ -108,7 +107,7 @@ of docker run.
 		},
 	}
 	c.Flags().StringVar(&stack, "stack", "", "only for services of this `STACK`")
-	c.Flags().BoolVar(&dry, "dry-run", false, "only show which tasks would leave their nodes")
+	c.Flags().BoolVar(&dry, "dry-run", false, "only show which tasks would be moved off their nodes")
 	return c
 }
 

@@ -112,7 +112,7 @@ expires, see skep token create.`,
 			return nil
 		},
 	}
-	c.Flags().BoolVar(&rotate, "rotate", false, "make a new token first; the old one stops working")
+	c.Flags().BoolVar(&rotate, "rotate", false, "generate a new token first; the old one stops working")
 	c.AddCommand(a.tokenCommands()...)
 	return c
 }

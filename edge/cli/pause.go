@@ -14,8 +14,8 @@ func (a *app) pauseCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "pause SERVICE",
 		Short: "Pause the update of a service",
-		Long: `Pause the update or rollback of a service: tasks that were replaced stay so, and no further one is. Tasks
-that run are not touched. skep resume goes on, skep rollback goes back.`,
+		Long: `Pause the update or rollback of a service. Tasks already replaced are kept, and no more are replaced.
+Running tasks are not affected. Continue with skep resume, or revert with skep rollback.`,
 		Example: `  skep pause shop_web`,
 		Args:    args(1, 1),
 		RunE:    func(c *cobra.Command, given []string) error { return a.setPace(c, given[0], "pause") },
@@ -26,8 +26,8 @@ func (a *app) resumeCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "resume SERVICE",
 		Short: "Resume a paused update of a service",
-		Long: `Go on with an update or rollback that is paused, be it by skep pause or because tasks failed. Failures are
-counted anew from then on.`,
+		Long: `Resume an update or rollback that was paused by skep pause or by task failures. The failure count is
+reset.`,
 		Example: `  skep resume shop_web`,
 		Args:    args(1, 1),
 		RunE:    func(c *cobra.Command, given []string) error { return a.setPace(c, given[0], "resume") },

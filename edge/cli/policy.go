@@ -21,17 +21,17 @@ func (a *app) policyCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "policy",
 		Short: "Manage admission rules for images, limits, mounts, ports and root",
-		Long: `Set rules that services have to keep. A new swarm has none, but for those that skep allow takes back. The
-swarm then refuses new services that break a rule, and changes that break one, whoever asks and by whatever
-tool. With --warn it lets them pass and tells the person. What runs already is listed, and runs on.
+		Long: `Set rules that services must comply with. A new swarm has none, except those that skep allow lifts. The
+swarm rejects new services and updates that violate a rule, from any user and any tool. With --warn, it
+accepts them and warns the user. Existing services that violate a rule are listed and keep running.
 
 ` + ruleTexts() + `
 Only admins can change rules.`,
-		Example: `  # See whom a rule would hit, then set it
+		Example: `  # See which services a rule would affect, then set it
   skep policy set no-floating-tags --dry-run
   skep policy set no-floating-tags
 
-  # Try a compose file, also on a machine without a swarm
+  # Test a compose file; no swarm is required
   skep policy test compose.yaml`,
 	}
 	c.AddCommand(a.policyLsCommand(), a.policySetCommand(), a.policyRmCommand(), a.policyTestCommand(), a.policyExportCommand(), a.policyApplyCommand())
@@ -75,8 +75,8 @@ func (a *app) policyLsCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "ls [RULE...]",
 		Short: "List the rules, their settings and the services that violate them",
-		Long: `List all rules: whether they are set, with which values and for which stacks, and which services break them.
-With the names of rules, the command says of each service what breaks them and what to write instead.`,
+		Long: `List all rules: whether they are set, with which values and for which stacks, and which services violate
+them. Given rule names, the command shows each service's violation and how to fix it.`,
 		Example: `  skep policy ls
   skep policy ls no-floating-tags`,
 		ValidArgsFunction: completeRules,

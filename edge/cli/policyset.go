@@ -18,12 +18,12 @@ import (
 
 // ruleFlags add to a rule's setting what its values do not say.
 func ruleFlags(f *pflag.FlagSet, s *skepv1.RuleSetting) {
-	f.BoolVar(&s.Warn, "warn", false, "let services that break the rule pass, and tell the person")
+	f.BoolVar(&s.Warn, "warn", false, "accept services that violate the rule, with a warning")
 	f.StringSliceVar(&s.Stacks, "stack", nil, "apply the rule to this stack or service only (repeatable)")
 	f.StringSliceVar(&s.Except, "except", nil, "do not apply the rule to this stack or service (repeatable)")
 }
 
-const dryRunText = "change nothing, and say which services would break it"
+const dryRunText = "show which services would violate it, without changing anything"
 
 func (a *app) policySetCommand() *cobra.Command {
 	var dry bool
@@ -31,15 +31,15 @@ func (a *app) policySetCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "set RULE [VALUE...]",
 		Short: "Set a rule for services",
-		Long: `Set a rule, or replace how it was set. These rules take values:
+		Long: `Set a rule, or replace its settings. These rules take values:
 
 ` + valueTexts() + `
-A service belongs to a stack by its name: --except monitoring leaves out all services whose names begin
-with monitoring_, and one that is called monitoring.
+A service belongs to a stack by its name: --except monitoring exempts all services whose names begin
+with monitoring_, and a service named monitoring.
 
-Services that are there run on, and the command lists those that break the rule. They can still be scaled
-and changed, unless the change itself breaks the rule.`,
-		Example: `  # Look first whom it would hit
+Existing services keep running, and the command lists those that violate the rule. They can still be
+scaled and updated, unless the update itself violates the rule.`,
+		Example: `  # Preview which services it would affect
   skep policy set limits-required memory --dry-run
 
   skep policy set allowed-registries registry.example.com docker.io/library
@@ -81,8 +81,8 @@ func (a *app) policyRmCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "rm RULE...",
 		Short: "Remove rules",
-		Long: `Take rules back, with their exceptions. For the rules about privileged containers, devices and the node's
-namespaces this is the same as skep allow: services may then take over the nodes that they run on.`,
+		Long: `Remove rules and their exceptions. For the rules on privileged containers, devices and host namespaces,
+this is the same as skep allow: services can then take over the nodes that they run on.`,
 		Example:           `  skep policy rm no-floating-tags`,
 		Args:              args(1, -1),
 		ValidArgsFunction: completeRules,
@@ -96,8 +96,8 @@ func (a *app) policyExportCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "export",
 		Short: "Export the configured rules as a file",
-		Long: `Print the rules that are set, one a line, as skep policy set takes them. Keep the file with your compose
-files: skep policy test tries these by it, and skep policy apply gives it to a swarm.`,
+		Long: `Print the rules that are set, one per line, in the syntax of skep policy set. Keep the file with your
+compose files: skep policy test checks them against it, and skep policy apply applies it to a swarm.`,
 		Example: `  skep policy export > rules.txt`,
 		Args:    args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -118,8 +118,8 @@ func (a *app) policyApplyCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "apply FILE",
 		Short: "Replace the rules with those of a file",
-		Long: `Set the rules of a file that skep policy export wrote, and take back all others. "-" reads standard input.
-What skep allow gave stays, unless the file has the rule against it.`,
+		Long: `Set the rules in a file written by skep policy export, and remove all others. "-" reads standard input.
+Permissions granted with skep allow are kept, unless the file contains the rule that forbids them.`,
 		Example: `  skep policy apply --dry-run rules.txt
   skep policy apply rules.txt`,
 		Args: args(1, 1),

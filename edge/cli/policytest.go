@@ -35,30 +35,30 @@ func (a *app) policyTestCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "test [FILE...]",
 		Short: "Test compose files against the rules, without a swarm",
-		Long: `Say which services of compose files break which rules, and what to write instead. The files are read as
-skep deploy reads them; no swarm is needed, and nothing is deployed. The rules are those of --rules, those of
---rule, or with --swarm those of the swarm. If a rule refuses a service, the command fails.
+		Long: `Report which services in compose files violate which rules, and how to fix them. The files are read as by
+skep deploy; no swarm is needed, and nothing is deployed. The rules come from --rules, from --rule, or with
+--swarm from the swarm. If a rule rejects a service, the command fails.
 
-Without any of these, the command tries all rules that need no values, and only reports.
+Without these flags, the command tests all rules that need no values, and only reports the results.
 
-As whom a container starts is often known to its image alone. Then only the nodes can check no-root.`,
-		Example: `  # What would a strict swarm say?
+A container's user is often set only in its image. In that case only the nodes can check no-root.`,
+		Example: `  # Test against all rules that need no values
   skep policy test compose.yaml
 
   # In a pipeline
   skep policy test --rules rules.txt compose.yaml
   skep policy test --rule no-floating-tags --rule "limits-required memory" compose.yaml
 
-  # By the rules of the swarm
+  # Test against the swarm's rules
   skep policy test --swarm compose.yaml`,
 		RunE: func(c *cobra.Command, given []string) error {
 			t.compose.Files, t.compose.Env = given, a.Environ()
 			return a.testPolicies(c.Context(), t)
 		},
 	}
-	c.Flags().StringArrayVar(&t.rules, "rule", nil, "rule to try, written as for skep policy set (repeatable)")
+	c.Flags().StringArrayVar(&t.rules, "rule", nil, "rule to test, in the syntax of skep policy set (repeatable)")
 	c.Flags().StringVar(&t.file, "rules", "", "file with rules, as skep policy export prints them")
-	c.Flags().BoolVar(&t.swarm, "swarm", false, "take the rules of the swarm")
+	c.Flags().BoolVar(&t.swarm, "swarm", false, "use the swarm's rules")
 	c.Flags().StringVar(&t.compose.Name, "name", "", "name of the stack (default: COMPOSE_PROJECT_NAME, the key name in the file, or the name of its directory)")
 	c.Flags().StringArrayVar(&t.compose.EnvFiles, "env-file", nil, "file with variables, in place of .env (repeatable)")
 	c.Flags().StringArrayVar(&t.compose.Profiles, "profile", nil, "include the services of this profile (repeatable)")

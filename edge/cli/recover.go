@@ -21,12 +21,12 @@ func (a *app) recoverCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "recover [DIR]",
 		Short: "Inspect a node's data root and suggest how to recover the node",
-		Long: `Explain the data directory of a node, ` + DefaultDataRoot + ` unless DIR names another. It is for
-the case that a manager does not start, or that the swarm has lost its quorum.
+		Long: `Diagnose the data directory of a node, ` + DefaultDataRoot + ` unless DIR is given. Use this when
+a manager does not start or the swarm has lost its quorum.
 
-The command shows which node of which swarm it is, whether it is locked, how far its log goes and
-who the managers are. Then it lists what you can do, with the commands to type. It changes nothing
-and works without a daemon.
+The command shows the node and its swarm, whether it is locked, the extent of its log, and the
+managers. It then lists your options, with the commands to run. It changes nothing and works without
+a daemon.
 
 To read the log of a locked manager, the command needs the unlock key: from a file, or from standard
 input with --unlock-key -.`,

@@ -23,9 +23,9 @@ func (a *app) registryCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "registry",
 		Short: "Manage registry credentials for services",
-		Long: `Keep credentials of private registries in the swarm. Its services then pull from them without
---with-registry-auth, whoever deploys them and from wherever. A node gets the credentials only with a
-task whose image needs them. To pull or push on this machine, use docker login.`,
+		Long: `Store credentials for private registries in the swarm. Services then pull from them without
+--with-registry-auth, regardless of who deploys them and from where. A node receives the credentials
+only with a task whose image needs them. To pull or push on this host, use docker login.`,
 		Example: `  skep registry login registry.example
   skep registry ls
   skep registry logout registry.example`,
@@ -42,22 +42,21 @@ func (a *app) registryLoginCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "login [REGISTRY]",
 		Short: "Store credentials for a registry",
-		Long: `Ask for the password of a registry's user, and keep both in the swarm. REGISTRY is written as in the
-names of images; without it, Docker Hub is meant. The manager that answers tries the password first.
-What the swarm had for the registry is replaced, which restarts no task.
+		Long: `Prompt for a registry user's password, and store the credentials in the swarm. REGISTRY is written
+as in image names; the default is Docker Hub. The connected manager verifies the password first.
+Existing credentials for the registry are replaced, without restarting any task.
 
-With --stack, only the services of that stack use it. From then on, people who are limited to stacks
-can run an image of this registry only if the registry lets them read it: nodes keep what they have
-pulled for others.
+With --stack, only the services of that stack use the credentials. From then on, users who are
+limited to stacks can run an image from this registry only if the registry grants them read access,
+because nodes cache images pulled for other users.
 
-Give the services an account of their own that can only read. The swarm keeps the password encrypted
-on the disks of its managers, and shows it to nobody. A service that was created with
---with-registry-auth goes on with the credentials that it got.`,
+Use a dedicated read-only account. The swarm stores the password encrypted on the managers' disks
+and never shows it. A service created with --with-registry-auth keeps using its own credentials.`,
 		Example: `  skep registry login registry.example -u deploy
 
   skep registry login registry.example -u shop --stack shop
 
-  # In scripts, and for registries whose passwords expire: run this by cron before they do
+  # In scripts; if the registry's passwords expire, run this from cron before they do
   aws ecr get-login-password | skep registry login 123456789012.dkr.ecr.eu-west-1.amazonaws.com -u AWS --password-stdin`,
 		Args: args(0, 1),
 		RunE: func(c *cobra.Command, given []string) error {
@@ -101,9 +100,9 @@ on the disks of its managers, and shows it to nobody. A service that was created
 		},
 	}
 	c.Flags().StringVarP(&user, "username", "u", "", "user of the registry")
-	c.Flags().StringVar(&stack, "stack", "", "stack whose services use it (default all services)")
+	c.Flags().StringVar(&stack, "stack", "", "stack whose services use the credentials (default all services)")
 	c.Flags().BoolVar(&stdin, "password-stdin", false, "read the password from standard input")
-	c.Flags().BoolVar(&unchecked, "unchecked", false, "do not try the password first, for a registry that managers cannot reach")
+	c.Flags().BoolVar(&unchecked, "unchecked", false, "do not verify the password, for a registry that managers cannot reach")
 	return c
 }
 
@@ -151,8 +150,8 @@ func (a *app) registryLogoutCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "logout [REGISTRY]",
 		Short: "Remove the credentials for a registry",
-		Long: `Forget the credentials that the swarm has for a registry, Docker Hub if none is named. Tasks run on. New
-ones cannot pull a private image from there unless their service has credentials of its own.`,
+		Long: `Remove the swarm's credentials for a registry, Docker Hub by default. Running tasks are not affected.
+New tasks cannot pull private images from it unless their service has its own credentials.`,
 		Example: `  skep registry logout registry.example`,
 		Args:    args(0, 1),
 		RunE: func(c *cobra.Command, given []string) error {
@@ -166,6 +165,6 @@ ones cannot pull a private image from there unless their service has credentials
 			return d.Close()
 		},
 	}
-	c.Flags().StringVar(&stack, "stack", "", "stack whose own credentials are meant (default those of all services)")
+	c.Flags().StringVar(&stack, "stack", "", "stack whose credentials to remove (default those for all services)")
 	return c
 }

@@ -21,11 +21,11 @@ func (a *app) restartCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "restart",
 		Short: "Restart this node's daemon while its containers keep running",
-		Long: `Restart the daemon of the node on this machine, with the flags that skep up gave it. Containers run
-on, and names are answered meanwhile. The packages do this after each upgrade.
+		Long: `Restart the daemon on this host with the flags from skep up. Containers keep running, and DNS keeps
+working during the restart. The packages run this after each upgrade.
 
 If no node runs here, the command changes nothing.`,
-		Example: `  # After new programs were copied over the old ones
+		Example: `  # After replacing the binaries
   skep restart`,
 		Args: args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -37,7 +37,7 @@ If no node runs here, the command changes nothing.`,
 			return a.restart(ctx, dataRoot)
 		},
 	}
-	c.Flags().StringVar(&dataRoot, "data-root", DefaultDataRoot, "data directory of the node, as skep up was given it")
+	c.Flags().StringVar(&dataRoot, "data-root", DefaultDataRoot, "data directory of the node, as passed to skep up")
 	c.Flags().DurationVar(&timeout, "timeout", 2*time.Minute, "give up after this time")
 	return c
 }

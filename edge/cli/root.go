@@ -76,7 +76,7 @@ func New(env Env) *cobra.Command {
 	root := &cobra.Command{
 		Use:   "skep",
 		Short: "A container orchestrator for the docker client",
-		Long: `Skep turns Linux machines into a swarm that the docker command drives.
+		Long: `Skep turns Linux hosts into a swarm that you manage with the docker command.
 
 Every command talks to one daemon. It takes the first of these that is set: --host, SKEP_HOST,
 DOCKER_HOST, the current docker context (DOCKER_CONTEXT or docker context use). Otherwise it uses

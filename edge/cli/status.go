@@ -63,14 +63,14 @@ func (a *app) statusCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "status",
 		Short: "Show nodes, services and problems",
-		Long: `Show the state of the whole swarm on one screen: this node, the managers and how many of them may
-fail, all nodes, and all services with their running and wanted tasks. At the end stands what is
-wrong and what to do about it.
+		Long: `Show the state of the whole swarm on one screen: this node, the managers and how many failures they
+can tolerate, all nodes, and all services with their running and desired tasks. Problems and
+suggested fixes are listed at the end.
 
 Tasks that are stopping, and tasks on a node that is down, do not count as running. A job or a
-service that runs once ends as complete or failed. Consequences are listed with their cause. Of more
-than 50 services, the screen shows those with problems first; skep ls shows all. On a worker, the
-command shows that node only.
+service that runs once ends as complete or failed. Symptoms are listed with their cause. With more
+than 50 services, those with problems are shown first; skep ls shows all. On a worker, the command
+shows only that node.
 
 With --json, the field health is healthy, changing, degraded or down, and unknown on a worker that
 has no problem itself.`,

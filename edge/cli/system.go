@@ -13,7 +13,7 @@ func (a *app) systemCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "system",
 		Short: "Connect clients to the API",
-		Long:  `Connect others to the API of a daemon.`,
+		Long:  `Connect other programs to a daemon's API.`,
 		Example: `  # What the docker client runs on the server of an ssh:// host
   skep system dial-stdio`,
 	}
@@ -22,13 +22,13 @@ func (a *app) systemCommand() *cobra.Command {
 		Short: "Connect standard input and output to the API",
 		Long: `Connect standard input and output to the API of a daemon, until either side closes the connection.
 
-It does the same as docker system dial-stdio, which the docker client runs by SSH on a server that is
-named by ssh://. On servers without the docker client, make a link named docker to skep, in a
-directory that is in PATH for users who log in by SSH.`,
+This is equivalent to docker system dial-stdio, which the docker client runs over SSH on an ssh://
+host. On servers without the docker client, create a link named docker that points to skep, in a
+directory on the PATH of SSH users.`,
 		Example: `  # What the docker client runs on the server of an ssh:// host
   skep system dial-stdio
 
-  # Let docker clients of other machines do so where docker is not installed
+  # Support remote docker clients on a host without docker
   sudo ln -s /usr/bin/skep /usr/local/bin/docker`,
 		Args:        args(0, 0),
 		Annotations: map[string]string{service: "yes"},

@@ -73,8 +73,8 @@ func (a *app) tokenLsCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "ls",
 		Short: "List the expiring join tokens",
-		Long: `List the join tokens that skep token create made: how many nodes joined with each, when it expires,
-and whether it still works. The tokens themselves are not shown.`,
+		Long: `List the join tokens made by skep token create: how many nodes joined with each, when it expires,
+and whether it is still valid. The tokens themselves are not shown.`,
 		Example: `  skep token ls`,
 		Args:    args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -113,8 +113,8 @@ func (a *app) tokenRmCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "rm TOKEN-ID...",
 		Short: "Revoke expiring join tokens",
-		Long: `Revoke expiring join tokens at once. Nodes that joined with them stay in the swarm. TOKEN-ID is the
-id, or its beginning, that skep token ls shows.`,
+		Long: `Revoke expiring join tokens immediately. Nodes that joined with them stay in the swarm. TOKEN-ID is
+the id shown by skep token ls, or a prefix of it.`,
 		Example: `  skep token rm 3q6f8k2m9x1z`,
 		Args:    args(1, -1),
 		RunE: func(c *cobra.Command, given []string) error {

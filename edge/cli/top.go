@@ -43,15 +43,15 @@ func (a *app) topCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "top [SERVICE]",
 		Short: "Show the resource usage of nodes and tasks",
-		Long: `Show what nodes and tasks use of processors, memory and network, beside what is reserved for them and
-what they may use at most. CPUS 0.5 means that half a processor is busy. All figures are means over ten
-seconds, memory is without files that the kernel can drop.
+		Long: `Show the CPU, memory and network usage of nodes and tasks, with their reservations and limits. CPUS 0.5
+means that half a CPU is busy. All values are ten-second averages; memory excludes reclaimable file
+cache.
 
-On a terminal, the command goes on to show the newest figures until you end it with Ctrl-C. Elsewhere,
-and with --no-stream, it prints them once.
+On a terminal, the display refreshes until you press Ctrl-C. Otherwise, and with --no-stream, the
+statistics are printed once.
 
-Containers that are no tasks of the swarm are listed without a reservation. Nodes that run Docker Engine
-or a version of Skep before 0.5.0 have no figures.`,
+Containers that are not swarm tasks are listed without a reservation. Nodes that run Docker Engine or a
+version of Skep before 0.5.0 report no statistics.`,
 		Example: `  skep top
   skep top shop_web
   skep top --node w1 --sort memory
@@ -76,8 +76,8 @@ or a version of Skep before 0.5.0 have no figures.`,
 	c.Flags().StringVar(&stack, "stack", "", "show only the services of this stack")
 	c.Flags().StringVar(&node, "node", "", "show only this node and its tasks")
 	c.Flags().StringVar(&order, "sort", "cpu", "sort tasks by cpu, memory, network or name")
-	c.Flags().BoolVar(&hour, "hour", false, "also show the processors of the last hour; with --json, all its figures")
-	c.Flags().BoolVar(&once, "no-stream", false, "print the figures once")
+	c.Flags().BoolVar(&hour, "hour", false, "also show CPU usage over the last hour; with --json, all statistics for that hour")
+	c.Flags().BoolVar(&once, "no-stream", false, "print the statistics once")
 	return c
 }
 

@@ -23,12 +23,12 @@ func (a *app) trustCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "trust",
 		Short: "Manage image signature verification",
-		Long: `Run only images that somebody you trust has signed. A rule says for which images the swarm wants a
-signature, and by which keys. cosign makes keys and signatures; no Internet is needed.
+		Long: `Run only images signed with keys that you trust. A rule specifies which images require a signature,
+and from which keys. Create keys and signatures with cosign; no Internet access is needed.
 
-A manager looks for the signature in the image's registry when somebody creates or updates a service,
-and gives the service the image's digest. Each node checks both again before it runs a task. docker run
-obeys the rules as well. Without rules every image may run.`,
+When a service is created or updated, a manager looks up the signature in the image's registry and pins
+the service to the image's digest. Each node verifies both again before it runs a task. The rules also
+apply to docker run. Without rules, any image can run.`,
 		Example: `  # Make a key and sign an image
   cosign generate-key-pair
   cosign sign --key cosign.key registry.example/shop/web@sha256:...
@@ -49,17 +49,17 @@ func (a *app) trustAddCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "add IMAGES",
 		Short: "Require a signature for matching images",
-		Long: `Want a signature for some images. IMAGES is a repository, such as registry.example/shop/web, or the
-beginning of several with * at the end: 'registry.example/shop/*', or '*' for all images. Put it in
-quotation marks, or the shell may replace the *. If several rules name an image, the longest counts.
+		Long: `Require a signature for images. IMAGES is a repository, such as registry.example/shop/web, or a
+prefix followed by *: 'registry.example/shop/*', or '*' for all images. Quote it so that the shell
+does not expand the *. If several rules match an image, the longest wins.
 
-A key is a public key in a PEM file. One of several keys is enough. For a rule that is there already,
-the command adds keys. Tasks that run go on. New tasks of services whose images are not signed wait,
-and the command lists these services: try it with --dry-run first.`,
+A key is a public key in a PEM file. A signature from any one of the keys is enough. If the rule
+already exists, the keys are added to it. Running tasks are not affected. New tasks of services with
+unsigned images stay pending, and the command lists these services: try --dry-run first.`,
 		Example: `  skep trust add 'registry.example/shop/*' --key cosign.pub --dry-run
   skep trust add 'registry.example/shop/*' --key cosign.pub
 
-  # All images need a signature, but those of Docker's own library do not
+  # Require a signature for all images except Docker's official library
   skep trust add '*' --key cosign.pub
   skep trust add 'docker.io/library/*' --unsigned`,
 		Args: args(1, 1),
@@ -88,7 +88,7 @@ and the command lists these services: try it with --dry-run first.`,
 		},
 	}
 	c.Flags().StringArrayVar(&files, "key", nil, "file with a public key; may be given several times")
-	c.Flags().BoolVar(&exempt, "unsigned", false, "these images need no signature, though a rule for more images wants one")
+	c.Flags().BoolVar(&exempt, "unsigned", false, "exempt these images from a broader rule that requires a signature")
 	c.Flags().BoolVar(&dryRun, "dry-run", false, "only list the services that would get no new tasks")
 	return c
 }
@@ -101,10 +101,10 @@ func (a *app) trustRmCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "rm IMAGES",
 		Short: "Remove a rule or one of its keys",
-		Long: `Remove the rule for some images, or with --key a key of it that you do not trust any more. Tasks that
-run go on. New tasks of services whose images only that key has signed wait, also those that take the
-place of others that have ended, and the command lists these services. Sign their images with another
-key, then run docker service update --force for each.`,
+		Long: `Remove the rule for images, or with --key remove a key that you no longer trust. Running tasks are
+not affected. New tasks of services whose images are signed only with that key stay pending,
+including replacements for tasks that exit, and the command lists these services. Sign their images
+with another key, then run docker service update --force for each.`,
 		Example: `  skep trust rm 'registry.example/shop/*' --key old.pub --dry-run
   skep trust rm 'registry.example/shop/*'`,
 		Args: args(1, 1),
@@ -137,8 +137,8 @@ func (a *app) trustLsCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "ls",
 		Short: "List the rules, their keys, and the services that they refuse",
-		Long: `List the rules with their keys and the services that they are for. Services follow whose images are
-not signed as their rule wants: their tasks run on, but new ones wait.`,
+		Long: `List the rules with their keys and the services they apply to, followed by the services whose images
+lack the required signature. Their tasks keep running, but new ones stay pending.`,
 		Example: `  skep trust ls`,
 		Args:    args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -212,8 +212,8 @@ func (a *app) trustCheckCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "check IMAGE",
 		Short: "Check whether an image may run, and show who signed it",
-		Long: `Tell which rule is for an image, which signatures its registry has, and which key made the one that
-counts. The exit code is 1 if the swarm refuses the image.`,
+		Long: `Show which rule applies to an image, which signatures its registry has, and which key made the
+accepted one. The exit code is 1 if the swarm rejects the image.`,
 		Example: `  skep trust check registry.example/shop/web:1`,
 		Args:    args(1, 1),
 		RunE: func(c *cobra.Command, given []string) error {

@@ -23,15 +23,15 @@ func (a *app) uiCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "ui [CONTEXT…]",
 		Short: "Open the web UI",
-		Long: `Show the swarm in your browser: what is wrong, since when, what changed just before, all services and
-nodes with their tasks. The page follows the swarm while the command runs. Its buttons show what would
-happen, and do it once you agree.
+		Long: `Open the web UI in your browser. It shows current problems, when they started and what changed just
+before, and all services and nodes with their tasks. It updates live while the command runs. Actions
+show a preview and run after you confirm.
 
-The command listens on this machine only and reaches the swarm as every other command does: by a socket,
-TLS or SSH. So the page may show and change what you may. Name several docker contexts, of several
-managers, and the page goes on if one manager fails.
+The command listens on localhost only and connects to the swarm like every other command: over a socket,
+TLS or SSH. The web UI therefore has your permissions. Specify the docker contexts of several managers
+to fail over between them.
 
-The printed link works once, for a minute. Press Enter for another one.`,
+The printed link is single-use and expires after a minute. Press Enter for a new one.`,
 		Example: `  skep ui
   skep ui prod-1 prod-2
 
@@ -45,8 +45,8 @@ The printed link works once, for a minute. Press Enter for another one.`,
 			return a.serveUI(c.Context(), ways, port, noOpen)
 		},
 	}
-	c.Flags().Uint16Var(&port, "port", 0, "port on this machine; 0 takes a free one")
-	c.Flags().BoolVar(&noOpen, "no-open", false, "print the link, and open no browser")
+	c.Flags().Uint16Var(&port, "port", 0, "local port to listen on; 0 picks a free one")
+	c.Flags().BoolVar(&noOpen, "no-open", false, "print the link without opening a browser")
 	c.AddCommand(a.uiLinkCommand())
 	return c
 }

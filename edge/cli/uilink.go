@@ -21,8 +21,8 @@ func (a *app) uiLinkCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "link",
 		Short: "Manage access links for the web UI",
-		Long: `Let others see the swarm in their browsers, each by a link with a role, stacks and an end. They need
-nothing but a browser. The daemons of the managers serve them at the address of --ui-addr.`,
+		Long: `Give other users access to the web UI through links, each with a role, stacks and an expiry. They
+need only a browser. The managers serve the web UI at the address set by --ui-addr.`,
 		Example: `  skep ui link add alice --role viewer --for 8h
   skep ui link ls
   skep ui link rm alice`,
@@ -41,14 +41,14 @@ func (a *app) uiLinkAddCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "add NAME",
 		Short: "Create an access link for the web UI",
-		Long: `Make a link by which somebody sees the swarm in a browser. Roles:
+		Long: `Create a link that grants access to the web UI. Roles:
 ` + rolesHelp + `
 
-The link opens in one browser. If it is opened in a second one, it ends for both: one of the two may be a
-stranger's. The command shows it once.`,
+The link works in one browser. Opening it in a second one revokes it for both, since either could belong
+to an attacker. The link is shown only once.`,
 		Example: `  skep ui link add alice --role viewer --for 8h
 
-  # Somebody who deploys the stack shop, for a month
+  # A user who deploys the stack shop, for a month
   skep ui link add bob --role operator --stack shop --for 720h`,
 		Args: args(1, 1),
 		RunE: func(c *cobra.Command, given []string) error {
@@ -81,10 +81,10 @@ stranger's. The command shows it once.`,
 			return nil
 		},
 	}
-	c.Flags().StringVar(&role, "role", "viewer", "what the person may do: viewer, operator or admin")
-	c.Flags().StringSliceVar(&stacks, "stack", nil, "stack that the person sees and changes (repeatable; default the whole swarm)")
-	c.Flags().DurationVar(&life, "for", 8*time.Hour, "time until the link ends, at most 2160h")
-	c.Flags().StringVar(&host, "manager", "", "name or address, and port if it is another, at which the browser reaches managers (default a name in the certificate)")
+	c.Flags().StringVar(&role, "role", "viewer", "role of the user: viewer, operator or admin")
+	c.Flags().StringSliceVar(&stacks, "stack", nil, "stack that the user can access (repeatable; default the whole swarm)")
+	c.Flags().DurationVar(&life, "for", 8*time.Hour, "time until the link expires, at most 2160h")
+	c.Flags().StringVar(&host, "manager", "", "name or address, with the port if it differs, at which the browser reaches managers (default a name in the certificate)")
 	return c
 }
 
@@ -105,8 +105,8 @@ func (a *app) uiLinkLsCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "ls",
 		Short: "List the access links for the web UI",
-		Long: `List the links for browsers: what each lets do, until when, who made it, and whether somebody has opened
-it. The links themselves are not shown.`,
+		Long: `List the web UI links with their permissions, expiry and creator, and whether they have been opened. The
+links themselves are not shown.`,
 		Example: `  skep ui link ls`,
 		Args:    args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -157,7 +157,7 @@ it. The links themselves are not shown.`,
 func (a *app) uiLinkRmCommand() *cobra.Command {
 	c := a.userRmCommand()
 	c.Use, c.Short = "rm USER...", "End links for browsers"
-	c.Long = `End links for browsers, opened or not. Within seconds no manager answers these browsers any more.`
+	c.Long = `Revoke web UI links, opened or not. All managers reject their sessions within seconds.`
 	c.Example = `  skep ui link rm alice`
 	remove := c.RunE
 	c.RunE = func(c *cobra.Command, given []string) error {

@@ -24,9 +24,9 @@ func (a *app) lockCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "lock",
 		Short: "Choose who can unlock restarted managers",
-		Long: `Choose who can unlock a manager that was restarted: people who together hold enough shares of the
-unlock key, or the other managers. This matters only in a swarm that locks its managers, which
-docker swarm update --autolock=true turns on.`,
+		Long: `Choose how a restarted manager can be unlocked: by users who together hold enough shares of the
+unlock key, or by the other managers. This applies only to a swarm with autolock, which docker swarm
+update --autolock=true enables.`,
 		Example: `  skep lock share --shares 5 --threshold 3
   skep lock peers on`,
 	}
@@ -39,9 +39,9 @@ func (a *app) lockShare() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "share",
 		Short: "Split the unlock key into shares",
-		Long: `Split the unlock key into shares by Shamir's scheme, and print them, one a line. Give each share to
-another person. Any --threshold of them together unlock a manager with skep unlock --provider shares;
-fewer reveal nothing about the key.
+		Long: `Split the unlock key with Shamir's secret sharing, and print the shares, one per line. Give each
+share to a different person. Any --threshold of them together unlock a manager with skep unlock
+--provider shares; fewer reveal nothing about the key.
 
 Shares stop working when the key is rotated with docker swarm unlock-key --rotate. If you split the
 key again, the old shares still work.`,
@@ -96,17 +96,17 @@ func (a *app) unlockCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "unlock",
 		Short: "Unlock a restarted manager",
-		Long: `Unlock the manager that the command talks to. It was restarted and waits for the unlock key of the
-swarm. The command reads the key from the terminal or from standard input, as docker swarm unlock
-does, or gets it from a provider:
+		Long: `Unlock the connected manager, which is waiting for the swarm's unlock key after a restart. The
+command reads the key from the terminal or standard input, as docker swarm unlock does, or gets it
+from a provider:
 
-    shares       what skep lock share printed, one share a line, until there are enough
+    shares       shares from skep lock share, one per line, until the threshold is reached
     exec:/PATH   a program, which prints the key
     unix:/PATH   a service that listens at a unix socket
 
-The program reads one line of JSON from its standard input, and the service from the connection. The
-line has the fields op ("unlock"), cluster_id, node_id and kek_version. The answer is one line, the key.
-A daemon that runs with --unlock-provider asks the provider by itself when it starts.`,
+The program reads one line of JSON from its standard input; the service reads it from the connection.
+The line has the fields op ("unlock"), cluster_id, node_id and kek_version. The response is one line
+containing the key. A daemon started with --unlock-provider queries the provider automatically.`,
 		Example: `  skep unlock
   skep unlock --provider shares
   skep unlock --provider exec:/usr/local/bin/fetch-key`,

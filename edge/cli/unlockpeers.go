@@ -17,13 +17,14 @@ func (a *app) lockPeers() *cobra.Command {
 		Use:       "peers on|off|status",
 		Short:     "Let running managers unlock restarted ones",
 		ValidArgs: []string{"on", "off", "status"},
-		Long: `Let running managers unlock a restarted one, so that nobody has to type the key. This is off by
-default. Each manager keeps a credential on its disk, not encrypted. When it restarts, a quorum of
-managers accepts the credential once, only from the address of that manager, and sends the unlock key.
+		Long: `Let running managers unlock a restarted one, so that the key does not have to be entered manually.
+This is off by default. Each manager stores an unencrypted credential on its disk. When it restarts, a
+quorum of managers accepts the credential once, only from that manager's address, and sends the unlock
+key.
 
-This protects a disk that was copied, or that was taken out of the network. It does not protect a disk
-in the hands of someone who can use the address of the manager. If that may have happened, remove the
-node at once, or rotate the unlock key.`,
+This protects a disk that was copied or removed from the network. It does not protect against an
+attacker who has the disk and can use the manager's address. If that may have happened, remove the
+node immediately or rotate the unlock key.`,
 		Example: `  skep lock peers on
   skep lock peers status`,
 		Args: args(1, 1),

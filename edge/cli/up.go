@@ -54,8 +54,8 @@ func (a *app) upCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "up [--join TOKEN ADDR…]",
 		Short: "Start a node on this host, and create or join a swarm",
-		Long: `Start a node on this machine and wait until it is ready. The node begins a new swarm, or joins
-one with --join. The command also makes the docker context "skep", which points at the node.
+		Long: `Start a node on this host and wait until it is ready. The node initializes a new swarm, or joins one
+with --join. The command also creates the docker context "skep", which points at the node.
 
 Where systemd runs, the node is a systemd unit that starts at boot. The unit manages only the
 daemon: containers keep running when it restarts. Elsewhere the node is a background process. Its
@@ -64,10 +64,10 @@ log is skep.log in the data directory; at 32 MB it is moved to skep.log.1.
 The command takes every flag of skep daemon, and the daemon reads its configuration file. If the
 node runs already, the command changes nothing. To change the flags of a running node, run skep down
 and then skep up again.`,
-		Example: `  # Begin a swarm with this machine as its first manager
+		Example: `  # Create a swarm with this host as its first manager
   skep up
 
-  # Begin a swarm on a machine with several addresses
+  # Create a swarm on a host with several addresses
   skep up --advertise-addr 10.0.0.5
 
   # Join a swarm; skep token prints this command with the token and the address
@@ -95,8 +95,8 @@ and then skep up again.`,
 		},
 	}
 	c.Flags().AddFlagSet(new(Daemon).daemonFlags())
-	c.Flags().StringVar(&o.join, "join", "", "join the swarm that this join token is for, instead of beginning one")
-	c.Flags().BoolVar(&o.noSwarm, "no-swarm", false, "neither begin nor join a swarm; docker swarm init or join does it later")
+	c.Flags().StringVar(&o.join, "join", "", "join an existing swarm with this join token instead of creating one")
+	c.Flags().BoolVar(&o.noSwarm, "no-swarm", false, "do not create or join a swarm; run docker swarm init or join later")
 	c.Flags().BoolVar(&o.encrypt, "encrypt-all", false, "encrypt every overlay network of the new swarm, including the ingress network, as --opt encrypted does for one")
 	c.Flags().Uint32Var(&o.dataPort, "data-path-port", 0, "UDP port of the new swarm's overlay networks, from 1024 to 49151 (default 4789)")
 	c.Flags().StringVar(&o.unit, "unit", packagedUnit, "name of the systemd unit")

@@ -32,9 +32,9 @@ func (a *app) userCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "user",
 		Short: "Manage users, their roles and their stacks",
-		Long: `Give people access to the swarm from their own machines. Each user has a role, may be limited to
-certain stacks, and gets a file that docker context import reads. The managers serve users at port
-2376 as soon as there is one, by certificates of their own: nothing else is to be set up.`,
+		Long: `Give users remote access to the swarm. Each user has a role, can be limited to certain stacks, and
+gets a file for docker context import. As soon as a user exists, the managers serve the API on port
+2376 with their own certificates; no other setup is needed.`,
 		Example: `  skep user add alice --role operator --stack shop
   skep user ls
   skep user renew alice
@@ -53,9 +53,9 @@ type userFile struct {
 
 func (f *userFile) flags(c *cobra.Command) {
 	c.Flags().StringVarP(&f.out, "output", "o", "", "file to write, which must not exist; - is standard output (default NAME.dockercontext)")
-	c.Flags().StringVar(&f.manager, "manager", "", "name or address at which the user reaches managers (default the address of the manager that answers)")
+	c.Flags().StringVar(&f.manager, "manager", "", "name or address at which the user reaches managers (default the address of the connected manager)")
 	c.Flags().Uint16Var(&f.port, "port", 0, "port at which managers serve the user (default that of the other users, or 2376)")
-	c.Flags().IntVar(&f.days, "days", 90, "days until the user needs a new file")
+	c.Flags().IntVar(&f.days, "days", 90, "days until the user's file expires")
 }
 
 // path returns where the file goes, and refuses a place that is taken before anything is changed.
@@ -145,13 +145,13 @@ func mayDo(u *skepv1.User) string {
 }
 
 const rolesHelp = `
-  viewer    reads what there is and what it does, logs included
+  viewer    reads objects and their state, including logs
   operator  also changes services, networks, secrets and configs: deploys stacks
-  admin     does everything, which is root on every node
+  admin     has full access, equivalent to root on every node
 
-With --stack, the user sees and changes only what belongs to these stacks: whatever has a name that
-begins with the stack's name and an underscore, such as shop_web. If that fits the stacks of several
-users, the longest counts: with users of shop and of shop_x, shop_x_web belongs to shop_x alone.`
+With --stack, the user can see and change only objects in these stacks: those whose name begins with
+the stack's name and an underscore, such as shop_web. If a name matches the stacks of several users,
+the longest match wins: with users of shop and of shop_x, shop_x_web belongs only to shop_x.`
 
 func (a *app) userAddCommand() *cobra.Command {
 	var (
@@ -166,11 +166,11 @@ func (a *app) userAddCommand() *cobra.Command {
 		Long: `Add a user of the swarm, and write a file for docker context import on the user's machine. Roles:
 ` + rolesHelp + `
 
-The file names one manager. To go on working when that one is down, give with --manager a DNS name that
-has the addresses of all managers: docker tries them in turn.`,
+The file contains one manager address. For failover, pass --manager a DNS name that resolves to all
+managers: docker tries them in turn.`,
 		Example: `  skep user add alice --role operator --stack shop
 
-  # See first what she would get
+  # Preview the user's access
   skep user add alice --role operator --stack shop --dry-run
 
   # Write the file on another machine
@@ -183,9 +183,9 @@ has the addresses of all managers: docker tries them in turn.`,
 			return file.write(c.Context(), a, given[0], usersPath, map[string]any{"name": given[0], "role": role, "stacks": stacks})
 		},
 	}
-	c.Flags().StringVar(&role, "role", "viewer", "what the user may do: viewer, operator or admin")
-	c.Flags().StringSliceVar(&stacks, "stack", nil, "stack that the user sees and changes (repeatable; default the whole swarm)")
-	c.Flags().BoolVar(&dry, "dry-run", false, "add nobody, and show which services the user would see")
+	c.Flags().StringVar(&role, "role", "viewer", "role of the user: viewer, operator or admin")
+	c.Flags().StringSliceVar(&stacks, "stack", nil, "stack that the user can access (repeatable; default the whole swarm)")
+	c.Flags().BoolVar(&dry, "dry-run", false, "show which services the user would see, without adding the user")
 	file.flags(c)
 	return c
 }
@@ -229,7 +229,7 @@ func (a *app) userLsCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:     "ls",
 		Short:   "List the users of the swarm",
-		Long:    `List the users of the swarm: what each may do, until when, and who added them.`,
+		Long:    `List the users of the swarm with their permissions, expiry, and who added them.`,
 		Example: `  skep user ls`,
 		Args:    args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -284,8 +284,8 @@ func (a *app) userSetCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "set USER",
 		Short: "Change the role or the stacks of a user",
-		Long: `Change what a user may do, within seconds and on all managers. The user keeps the file. Connections that
-the user has are closed. Roles:
+		Long: `Change a user's permissions. The change takes effect on all managers within seconds. The user's file
+stays valid, but open connections are closed. Roles:
 ` + rolesHelp,
 		Example: `  skep user set alice --role viewer
   skep user set alice --stack shop --stack blog`,
@@ -312,8 +312,8 @@ the user has are closed. Roles:
 			return nil
 		},
 	}
-	c.Flags().StringVar(&role, "role", "", "what the user may do: viewer, operator or admin")
-	c.Flags().StringSliceVar(&stacks, "stack", nil, "stack that the user sees and changes, in the place of those before (repeatable)")
+	c.Flags().StringVar(&role, "role", "", "role of the user: viewer, operator or admin")
+	c.Flags().StringSliceVar(&stacks, "stack", nil, "stack that the user can access, replacing the previous stacks (repeatable)")
 	c.Flags().BoolVar(&whole, "whole-swarm", false, "let the user see and change all stacks")
 	return c
 }
@@ -326,8 +326,8 @@ func (a *app) userRenewCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "renew USER",
 		Short: "Write a new Docker context file for a user",
-		Long: `Write a new file for a user, who imports it under a new name, or after docker context rm. The files before
-work until they end. If one was lost or stolen, --revoke ends them all at once.`,
+		Long: `Write a new file for a user, who imports it under a new name or after docker context rm. Earlier files
+stay valid until they expire. If one was lost or stolen, --revoke revokes them all immediately.`,
 		Example: `  skep user renew alice
 
   # Her laptop was stolen
@@ -337,7 +337,7 @@ work until they end. If one was lost or stolen, --revoke ends them all at once.`
 			return file.write(c.Context(), a, given[0], usersPath+"/"+url.PathEscape(given[0])+"/renew", map[string]any{"revoke": revoke})
 		},
 	}
-	c.Flags().BoolVar(&revoke, "revoke", false, "end all files that the user has")
+	c.Flags().BoolVar(&revoke, "revoke", false, "revoke all of the user's existing files")
 	file.flags(c)
 	return c
 }
@@ -346,8 +346,8 @@ func (a *app) userRmCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "rm USER...",
 		Short: "Remove users",
-		Long: `Remove users from the swarm. Within seconds no manager answers them any more, and connections that they
-have are closed, those for logs and events included. What they deployed runs on.`,
+		Long: `Remove users from the swarm. Within seconds, all managers reject them and close their connections,
+including log and event streams. Their services keep running.`,
 		Example: `  skep user rm alice`,
 		Args:    args(1, -1),
 		RunE: func(c *cobra.Command, given []string) error {
@@ -371,8 +371,8 @@ func (a *app) whoamiCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "whoami",
 		Short: "Show your identity and permissions",
-		Long: `Show who you are to the daemon that answers: your role, the stacks that you see, and until when. Users of
-the swarm name their docker context by DOCKER_CONTEXT or docker context use.`,
+		Long: `Show your identity on the connected daemon: your role, your stacks, and when your access expires. Swarm
+users select their docker context with DOCKER_CONTEXT or docker context use.`,
 		Example: `  skep whoami`,
 		Args:    args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {

@@ -18,16 +18,17 @@ func (a *app) userCACommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "ca",
 		Short: "Show or replace the CA that signs user certificates",
-		Long: `Show the authority that signs the certificates of the swarm's users, and who has a file by it. It is not
-that of the nodes, which docker swarm ca shows.
+		Long: `Show the CA that signs user certificates, and the users who have a file issued by it. It is separate
+from the node CA, which docker swarm ca shows.
 
---rotate replaces it. Do so if somebody may know its key: who had access to the disk of an unlocked
-manager, or to a backup and its key. All users' files end at once, so each user needs a new one by
-skep user renew. Links for browsers stay. Nothing that runs in the swarm notices.`,
+--rotate replaces the CA. Do this if its key may be compromised, through access to the disk of an
+unlocked manager or to a backup and its key. All user files are revoked immediately, so each user
+needs a new one from skep user renew. Web UI links stay valid, and running workloads are not
+affected.`,
 		Example: `  skep user ca
 
   # Replace it, then make a new file for each user
-  skep user ca --rotate
+  # Replace it, then issue a new file for each user
   skep user renew alice`,
 		Args: args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -63,6 +64,6 @@ skep user renew. Links for browsers stay. Nothing that runs in the swarm notices
 			return nil
 		},
 	}
-	c.Flags().BoolVar(&rotate, "rotate", false, "replace the authority, which ends the files of all users")
+	c.Flags().BoolVar(&rotate, "rotate", false, "replace the CA, which revokes the files of all users")
 	return c
 }
