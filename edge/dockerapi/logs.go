@@ -84,8 +84,8 @@ func logOptions(r *http.Request) (*api.LogSubscriptionOptions, error) {
 	return options, nil
 }
 
-// streamLogs reads the logs on all nodes and writes one frame a line. Errors after the answer has begun are told
-// inside the stream.
+// streamLogs reads the logs from all nodes and writes one frame per line. Errors after the response has begun are
+// reported in the stream.
 func (a *API) streamLogs(w http.ResponseWriter, r *http.Request, selector *api.LogSelector, tty bool) error {
 	options, err := logOptions(r)
 	if err != nil {
@@ -123,7 +123,7 @@ func (a *API) streamLogs(w http.ResponseWriter, r *http.Request, selector *api.L
 	return endLogs(r.Context(), out, tty, err)
 }
 
-// unscheduled names the selected tasks that are nowhere.
+// unscheduled returns a problem for each selected task that has no node.
 func unscheduled(s *store.Snapshot, selector *api.LogSelector) (problems []string) {
 	look := func(t *api.Task) {
 		if t != nil && t.GetNodeId() == "" {
@@ -174,7 +174,7 @@ func endLogs(ctx context.Context, out io.Writer, tty bool, err error) error {
 	return fmt.Errorf("stream logs: %w", err)
 }
 
-// lineFormat says what stands before a message.
+// lineFormat selects the prefixes of a log message.
 type lineFormat struct{ timestamps, details bool }
 
 // line returns "[timestamp SP][details SP]message".

@@ -19,7 +19,7 @@ import (
 // maxPolicyRequest bounds the body of a request to change network policies.
 const maxPolicyRequest = 1 << 20
 
-// routeNetPolicies adds the endpoints of closed networks and of the way out.
+// routeNetPolicies adds the endpoints for closed networks and egress policies.
 func (a *API) routeNetPolicies() {
 	a.router.Handle("GET", "/skep/v1/networks/policies", func(w http.ResponseWriter, r *http.Request) error {
 		return answer(w, r, a.manager.NetPolicies, func(ctx context.Context, c skepv1.NetPoliciesClient) (proto.Message, error) {
@@ -44,8 +44,8 @@ func (a *API) routeNetPolicies() {
 	})
 }
 
-// reachWarnings tells of names in the label skep.reach that no service has. Those of the same stack may come
-// with the next request, so a new service is not told of them.
+// reachWarnings warns of unknown services in the label skep.reach. For a new service it skips those of the same
+// stack, which the next requests may create.
 func reachWarnings(ctx context.Context, c api.ControlClient, spec *api.ServiceSpec, fresh bool) (out []string) {
 	a := spec.GetAnnotations()
 	stack := stackname.OfService(a)

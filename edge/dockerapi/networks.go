@@ -244,8 +244,8 @@ func (a *API) predefinedCopy(w http.ResponseWriter, r *http.Request, name string
 	})
 }
 
-// networkID replaces the name or id prefix of a swarm network in a service spec. What
-// only nodes have cannot be used, but for the predefined networks.
+// networkID resolves the name or id prefix of a swarm network in a service spec. Node-local
+// networks are rejected, except the predefined ones.
 func (a *API) networkID(ctx context.Context, c api.ControlClient, typed string) (string, error) {
 	resp, err := c.ListNetworks(ctx, new(api.ListNetworksRequest))
 	if err != nil {
@@ -275,7 +275,7 @@ func (a *API) networkID(ctx context.Context, c api.ControlClient, typed string) 
 		return "", notForServices(n.Name)
 	}
 	if scopedOf(ctx) != nil && len(typed) == model.IDLength {
-		return typed, nil // an admin may have given the service a network that its team does not see: the leader knows
+		return typed, nil // an admin may have attached a network outside the caller's scope; the leader checks it
 	}
 	return "", model.Errorf(model.Internal, "network %s not found", typed)
 }
@@ -370,8 +370,8 @@ func (a *API) createLocalNetwork(w http.ResponseWriter, r *http.Request, req net
 	return httpapi.WriteJSON(w, http.StatusCreated, network.CreateResponse{ID: id, Warning: a.local.NetworkWarning(req)})
 }
 
-// allocationTimeout bounds how long a client waits for what a new network or service gets.
-// That comes as fast as the log takes it; what cannot be had is said by the tasks that wait for it.
+// allocationTimeout bounds how long a client waits for allocation for a new network or service.
+// Allocation is as fast as a Raft commit; failures are reported by the tasks that wait for it.
 const allocationTimeout = time.Second
 
 // awaitNetwork returns once a network has its subnets, or after allocationTimeout.
@@ -382,7 +382,7 @@ func awaitNetwork(ctx context.Context, c api.ControlClient, id string) {
 	})
 }
 
-// awaitAllocation asks until something is done, or for allocationTimeout.
+// awaitAllocation polls until done returns true or allocationTimeout elapses.
 func awaitAllocation(ctx context.Context, done func(context.Context) bool) {
 	ctx, cancel := context.WithTimeout(ctx, allocationTimeout)
 	defer cancel()

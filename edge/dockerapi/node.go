@@ -32,7 +32,7 @@ type Swarm interface { //nolint:interfacebloat // a method for each route about 
 	Unlock(ctx context.Context, req swarm.UnlockRequest) error
 	// UnlockKey returns the key, "SWMKEY-1-…", or "" when autolock is off.
 	UnlockKey(ctx context.Context) (string, error)
-	// FindManager tells this node of an address at which a manager of its swarm answers, and returns which one does.
+	// FindManager gives this node the address of a manager of its swarm and returns that manager's node id.
 	FindManager(ctx context.Context, addr string) (nodeID string, err error)
 	// Status is the local part of `docker info`'s swarm block: everything but Nodes,
 	// Managers, Cluster and Warnings. It never blocks.
@@ -51,37 +51,37 @@ type Manager interface { //nolint:interfacebloat // a method for each service of
 	Insight() (skepv1.InsightClient, error)
 	// Networks asks the leader about the networks of all nodes.
 	Networks() (skepv1.NetworksClient, error)
-	// NetPolicies says on the leader who may reach whom.
+	// NetPolicies returns the leader's client for network policies.
 	NetPolicies() (skepv1.NetPoliciesClient, error)
-	// Tokens keeps limited join tokens, on the leader.
+	// Tokens returns the leader's client for limited join tokens.
 	Tokens() (skepv1.TokensClient, error)
-	// Defaults keeps on the leader how closely containers are confined by default.
+	// Defaults returns the leader's client for default security options.
 	Defaults() (skepv1.DefaultsClient, error)
-	// Policies keeps on the leader which rules services have to keep.
+	// Policies returns the leader's client for admission rules.
 	Policies() (skepv1.PoliciesClient, error)
-	// Consents keeps on the leader what services may do to machines.
+	// Consents returns the leader's client for the host access allowed to services.
 	Consents() (skepv1.ConsentsClient, error)
-	// Users keeps the swarm's users, on the leader.
+	// Users returns the leader's client for user management.
 	Users() (skepv1.PeopleClient, error)
-	// Limits keeps on the leader what the services of stacks may ask for.
+	// Limits returns the leader's client for the resource limits of stacks.
 	Limits() (skepv1.LimitsClient, error)
-	// SlotVolumes keeps on the leader where the slots of services have their data.
+	// SlotVolumes returns the leader's client for the placement of slot volumes.
 	SlotVolumes() (skepv1.VolumesClient, error)
-	// Unlocking sets on the leader whether managers unlock each other.
+	// Unlocking returns the leader's client that configures whether managers unlock each other.
 	Unlocking() (skepv1.UnlockClient, error)
 	// Secrets changes the values of secrets on the leader.
 	Secrets() (skepv1.SecretsClient, error)
-	// History tells how services were, and brings it back, on the leader.
+	// History returns the leader's client for revision history and rollback.
 	History() (skepv1.HistoryClient, error)
-	// Plans tells what a deployment would change, on the leader.
+	// Plans returns the leader's client for deployment plans.
 	Plans() (skepv1.PlansClient, error)
-	// Images keeps images that no registry has, on the leader.
+	// Images returns the leader's client for images that are in no registry.
 	Images() (skepv1.ImagesClient, error)
-	// Reach opens a connection to what serves a name on any node, as tunnel.Open does.
+	// Reach opens a tunnel to the named handler on any node, as tunnel.Open does.
 	Reach(ctx context.Context, nodeID, name string) (net.Conn, error)
-	// Registries keeps credentials of registries on the leader.
+	// Registries returns the leader's client for registry credentials.
 	Registries() (skepv1.RegistriesClient, error)
-	// Trust keeps on the leader which images need a signature, and the signatures.
+	// Trust returns the leader's client for image signature rules and signatures.
 	Trust() (skepv1.TrustClient, error)
 	// Follow returns a cursor over this manager's own copy of the state.
 	Follow() (*replica.Cursor, error)
@@ -103,7 +103,7 @@ type Facts struct {
 	Registries Registries
 	// GenericResources of this node.
 	GenericResources []swarm.GenericResource
-	// Warnings are what is wrong with the machine, each a sentence that says what to do.
+	// Warnings describe problems with the host, each with its remedy.
 	Warnings []string
 }
 
@@ -115,7 +115,7 @@ type Registries struct {
 	HTTPProxy, HTTPSProxy, NoProxy string
 }
 
-// Daemon tells the facts, which may change when the configuration is read again.
+// Daemon provides the facts, which may change when the configuration is reloaded.
 type Daemon interface{ Facts() Facts }
 
 // Local is what this package needs of the endpoints of one node (containers, images, …),
@@ -134,15 +134,15 @@ type Local interface {
 	LocalNetworks
 }
 
-// LocalImages is the part of Local that tells which image a reference means.
+// LocalImages is the part of Local that resolves image references.
 type LocalImages interface {
 	// Distribution asks a registry for an image's descriptor and platforms.
 	Distribution(ctx context.Context, ref string, auth *registry.AuthConfig) (*registry.DistributionInspect, error)
-	// LocalImage describes an image that is here as a registry would, and tells whether it came from one.
+	// LocalImage describes a local image as a registry would, and reports whether it was pulled from one.
 	LocalImage(ctx context.Context, ref string) (found *registry.DistributionInspect, pulled bool, err error)
-	// PinImage has an image that is here found by its digest also when another takes its tag.
+	// PinImage keeps a local image addressable by digest even if its tag moves to another image.
 	PinImage(ctx context.Context, ref string) error
-	// Signatures returns what the registry of an image has of its signatures, by a reference with digest.
+	// Signatures fetches an image's signatures from its registry. The reference must have a digest.
 	Signatures(ctx context.Context, ref string, auth *registry.AuthConfig) ([]*skepv1.ImageSignature, error)
 	// Login asks a registry whether it accepts credentials; if not, the error is Denied.
 	Login(ctx context.Context, auth registry.AuthConfig) (identityToken string, err error)
@@ -163,7 +163,7 @@ type LocalNetworks interface {
 }
 
 // NotManager is the error of an endpoint that only managers answer, for a node in the
-// given state. worker tells a node without manager role (or one that is still joining)
+// given state. worker distinguishes a node without manager role (or one that is still joining)
 // from a manager that is not up yet.
 func NotManager(state swarm.LocalNodeState, worker bool, reason string) error {
 	switch {

@@ -12,7 +12,7 @@ import (
 	"github.com/skep-dev/skep/edge/dockerapi/httpapi"
 )
 
-// routeNodePlan adds what an update of a node would do to tasks. This manager's copy of the state tells.
+// routeNodePlan adds the endpoint that previews a node update's effect on tasks, using this manager's replica.
 func (a *API) routeNodePlan() {
 	a.router.Handle("POST", "/skep/v1/nodes/{id}/plan", func(w http.ResponseWriter, r *http.Request) error {
 		var spec swarm.NodeSpec

@@ -27,7 +27,7 @@ type planBody struct {
 	Inactive []string
 }
 
-// routePlan adds what tells the consequences of a deployment, which Docker does not know.
+// routePlan adds the endpoint that previews a deployment. Docker has no equivalent.
 func (a *API) routePlan() {
 	a.handle("POST", "/skep/v1/plan", func(ctx context.Context, c api.ControlClient, w http.ResponseWriter, r *http.Request) error {
 		var body planBody

@@ -16,7 +16,7 @@ import (
 // maxRuleRequest bounds the body of a request to change the rules for services.
 const maxRuleRequest = 1 << 20
 
-// routePolicies adds the endpoints of the rules that services have to keep.
+// routePolicies adds the endpoints for the admission rules of services.
 func (a *API) routePolicies() {
 	a.router.Handle("GET", "/skep/v1/policies", func(w http.ResponseWriter, r *http.Request) error {
 		return answer(w, r, a.manager.Policies, func(ctx context.Context, c skepv1.PoliciesClient) (proto.Message, error) {
@@ -42,8 +42,8 @@ func (a *API) routePolicies() {
 	})
 }
 
-// ruleWarnings reports labels that have no effect, and rules that a service breaks and that admit it all the same. Old
-// is the service before an update, nil for a new one. The leader has decided already, so this manager's state is new
+// ruleWarnings reports labels that have no effect, and rule violations that do not block admission. Old is the
+// service before an update, nil for a new one. The leader has already decided, so this manager's replica is recent
 // enough.
 func (a *API) ruleWarnings(old, spec *api.ServiceSpec) []string {
 	warnings := labels.ServiceWarnings(spec)

@@ -39,7 +39,7 @@ func (a *API) routeRegistries() {
 	})
 }
 
-// setLogin keeps credentials once this node's registry has accepted them, or at once with unchecked.
+// setLogin stores credentials after this node has verified them with the registry, or immediately if unchecked.
 func (a *API) setLogin(w http.ResponseWriter, r *http.Request) error {
 	l := new(skepv1.RegistryLogin)
 	if err := readMessage(w, r, maxLogin, l); err != nil {
@@ -50,7 +50,7 @@ func (a *API) setLogin(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	if _, err := a.manager.Registries(); err != nil {
-		return err // before anybody sees the password
+		return err // fail before the password is sent anywhere
 	}
 	if a.local != nil && !unchecked {
 		_, err := a.local.Login(r.Context(), registry.AuthConfig{Username: l.GetUsername(), Password: l.GetPassword(), ServerAddress: l.GetRegistry()})
@@ -102,20 +102,20 @@ func (a *API) registryAuth(ctx context.Context, r *http.Request, image string) *
 	}
 	c, err := a.manager.Registries()
 	if err != nil {
-		return nil // no manager, which has none to give
+		return nil // only managers have stored credentials
 	}
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	found, err := c.FindLogin(ctx, &skepv1.FindLoginRequest{Image: image})
 	if err != nil || found.GetLogin() == nil {
-		return nil // the registry says what it misses
+		return nil // the registry reports missing credentials
 	}
 	return &registry.AuthConfig{Username: found.GetLogin().GetUsername(), Password: found.GetLogin().GetPassword()}
 }
 
-// withImages refuses images of a service that their registry does not let a person with a scope read, where the registry
-// has credentials of stacks: nodes have images that they pulled for others. The calls of the context that it returns
-// tell the leader which images the person may read, as the leader decides by that.
+// withImages rejects a service's images that the registry does not let a scoped user read, if per-stack credentials
+// exist for that registry: nodes cache images that they pulled for other users. The returned context carries the
+// images that the user may read, which the leader's decision relies on.
 func (a *API) withImages(ctx context.Context, old, spec *api.ServiceSpec, r *http.Request) (context.Context, error) {
 	if scopedOf(ctx) == nil || a.local == nil {
 		return ctx, nil
@@ -130,15 +130,15 @@ func (a *API) withImages(ctx context.Context, old, spec *api.ServiceSpec, r *htt
 			return ctx, err
 		}
 		p.Images = append(p.Images, image)
-		if copies.Digest(image) == "" { // as it is once it has one
+		if copies.Digest(image) == "" { // also allow the normalized name, as it appears once pinned
 			p.Images = append(p.Images, strings.TrimSuffix(withDigest(image, ""), "@"))
 		}
 	}
 	return wire.WithPerson(ctx, p), nil
 }
 
-// loginFor returns what finds the credentials for one of a service's images. Those that came with the service are for
-// the registry of its own image, and no other registry gets to see them.
+// loginFor returns a function that finds the credentials for one of a service's images. Credentials supplied with the
+// service are sent only to the registry of its main image.
 func (a *API) loginFor(ctx context.Context, r *http.Request, c *api.ContainerSpec, image string) func() *registry.AuthConfig {
 	return func() *registry.AuthConfig {
 		if logins.Registry(image) == logins.Registry(c.GetImage()) {

@@ -28,8 +28,8 @@ const (
 	askedAtOnce = 16
 )
 
-// addRootUsers adds to the rule no-root which services run as root by the word of their images. The managers
-// do not know that, so one node is asked for each image.
+// addRootUsers adds to the no-root rule's findings the services whose images default to root. Managers
+// do not know an image's user, so one node is queried per image.
 func (a *API) addRootUsers(r *http.Request, list *skepv1.ListPoliciesResponse) error {
 	i := slices.IndexFunc(list.GetPolicies(), func(p *skepv1.PolicyInfo) bool { return p.GetRule() == policy.NoRoot })
 	if i < 0 || list.GetPolicies()[i].GetMode() == string(policy.Off) {
@@ -108,7 +108,7 @@ func (a *API) containerUser(r *http.Request, containerID string) (string, error)
 	return c.Config.User, nil
 }
 
-// answered keeps what a route of this API answers to the API itself.
+// answered records the response to an internal request to this API.
 type answered struct {
 	header http.Header
 	body   bytes.Buffer
@@ -120,5 +120,5 @@ func (w *answered) Header() http.Header { return w.header }
 // Write implements [http.ResponseWriter].
 func (w *answered) Write(b []byte) (int, error) { return w.body.Write(b) }
 
-// WriteHeader implements [http.ResponseWriter]; errors have no configuration, which tells enough.
+// WriteHeader implements [http.ResponseWriter]. It ignores the status: an error body is recognized by its nil Config.
 func (w *answered) WriteHeader(int) {}

@@ -18,7 +18,7 @@ type rotationBody struct {
 	Skip []string
 }
 
-// routeRotation adds how a secret gets a new value, which Docker does not know.
+// routeRotation adds the endpoints for secret rotation. Docker has no equivalent.
 func (a *API) routeRotation() {
 	a.handle("POST", "/skep/v1/secrets/{id}/rotate", func(ctx context.Context, c api.ControlClient, w http.ResponseWriter, r *http.Request) error {
 		var body rotationBody

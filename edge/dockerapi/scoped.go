@@ -24,14 +24,14 @@ import (
 	"github.com/skep-dev/skep/worker/runtime/docker"
 )
 
-// scoped is what a caller sees whose scope is some stacks. It implements httpapi.Sight.
+// scoped is the view of a caller who is limited to some stacks. It implements httpapi.Sight.
 type scoped struct {
 	scope people.Scope
-	// state is this manager's copy of the swarm's state, through the caller's sight.
+	// state is this manager's replica, filtered by the caller's scope.
 	state *store.Snapshot
 }
 
-// scopedFor returns what the person of a request sees; nil for who sees the whole swarm.
+// scopedFor returns the view of a request's user, or nil if the user is unrestricted.
 func (a *API) scopedFor(ctx context.Context) (*scoped, error) {
 	p := wire.PersonOf(ctx)
 	if p.GetUser() == "" {
@@ -51,7 +51,7 @@ func (a *API) scopedFor(ctx context.Context) (*scoped, error) {
 
 type scopedKey struct{}
 
-// scopedOf returns what the caller of an admitted request sees; nil for who sees the whole swarm.
+// scopedOf returns the view of an admitted request's caller, or nil if the caller is unrestricted.
 func scopedOf(ctx context.Context) *scoped {
 	s, _ := ctx.Value(scopedKey{}).(*scoped)
 	return s
@@ -110,7 +110,7 @@ func imageNames(images []string) []string {
 	return names
 }
 
-// event reports whether something that happened is in sight.
+// event reports whether an event is visible to the caller.
 func (s *scoped) event(m events.Message) bool {
 	switch m.Type {
 	case events.NodeEventType:
@@ -126,14 +126,13 @@ func (s *scoped) event(m events.Message) bool {
 	}
 }
 
-// network reports whether a network of this node is in sight: what somebody made for containers of this node alone
-// is not.
+// network reports whether a network of this node is visible. User-created node-local networks are not.
 func (s *scoped) network(n network.Inspect) bool {
 	return n.Scope == "swarm" || n.Name == gatewayNetwork || model.PredefinedNetwork(n.Name)
 }
 
-// serveScoped serves a route about one container to a caller with a scope: the container is looked for among those
-// of the caller's tasks, so nothing tells whether there are others.
+// serveScoped serves a single-container route to a scoped caller. Only the caller's tasks are searched, so the
+// response does not reveal whether other containers exist.
 func (a *API) serveScoped(w http.ResponseWriter, r *http.Request, s *scoped, method, pattern string, h httpapi.Handler) error {
 	typed := r.PathValue("name")
 	t, err := findContainer(s.state, typed, method+" "+pattern != "GET /containers/{name...}/json")
@@ -155,8 +154,8 @@ func (a *API) serveScoped(w http.ResponseWriter, r *http.Request, s *scoped, met
 	return a.serveElsewhere(w, r, method, pattern, newPlace(s.state, t))
 }
 
-// admitEntry refuses to let an operator into a container that reaches its machine, which only an admin can have made,
-// and to start a command with more privileges than the container has.
+// admitEntry denies an operator entry to a container with host access, which only an admin can have created,
+// and denies privileged execs.
 func admitEntry(r *http.Request, s *scoped, t *api.Task, pattern string) error {
 	host := s.state.IDByName(model.Networks, "host")
 	spec := &api.ServiceSpec{Annotations: t.GetServiceAnnotations(), Task: t.GetSpec()}
@@ -172,7 +171,7 @@ func admitEntry(r *http.Request, s *scoped, t *api.Task, pattern string) error {
 	}
 	r.Body = io.NopCloser(strings.NewReader(string(data)))
 	var asked container.ExecCreateRequest
-	if err := json.Unmarshal(data, &asked); err == nil && asked.Privileged { // what cannot be read, the node refuses
+	if err := json.Unmarshal(data, &asked); err == nil && asked.Privileged { // the node rejects malformed bodies
 		return model.Errorf(model.Denied, "permission denied: a privileged command in container %s needs the role admin: leave out --privileged", model.TaskName(t))
 	}
 	return nil

@@ -2,21 +2,21 @@ package dockerapi
 
 import "strings"
 
-// scopeRule says what of a route somebody has whose scope is some stacks, not the whole swarm.
+// scopeRule defines how a route treats a caller who is limited to some stacks.
 type scopeRule int
 
 const (
 	// refused routes are for users of the whole swarm.
 	refused scopeRule = iota
-	// kept routes answer about what is in the scope, or about nothing that belongs to anybody.
+	// kept routes return only objects in the scope, or data that has no owner.
 	kept
-	// entered routes work in the containers of tasks in the scope: for operators, where others need to be admin.
+	// entered routes operate inside task containers in the scope. Scoped operators may call them; others must be admins.
 	entered
 )
 
-// keptRoutes are those on which callers with a scope see and change what is in it. Most answer from the swarm's
-// state, which the leader and scoped show through the caller's sight; those about one container find it there; those
-// about a node's containers, volumes and images ask the engine through httpapi.SightOf.
+// keptRoutes let scoped callers read and change objects in their scope. Most are served from the swarm's state,
+// which the leader and scoped filter by scope; single-container routes look the container up there; routes for a
+// node's containers, volumes and images filter the engine through httpapi.SightOf.
 const keptRoutes = `
 	GET /_ping  HEAD /_ping
 	GET /info
@@ -109,8 +109,8 @@ const keptRoutes = `
 	GET /images/search
 `
 
-// enteredRoutes reach into containers. Who may give a container any program and any of the scope's secrets gains
-// nothing by them, unless an admin gave the container more: admitEntry looks at that.
+// enteredRoutes reach into containers. An operator who can run any program with any of the scope's secrets gains
+// no privileges from them, unless an admin gave the container more, which admitEntry checks.
 const enteredRoutes = `
 	POST /containers/{name...}/attach
 	GET /containers/{name...}/attach/ws

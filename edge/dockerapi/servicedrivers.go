@@ -10,7 +10,7 @@ import (
 	"github.com/skep-dev/skep/worker/runtime/docker"
 )
 
-// driverWarnings tells of volume and log drivers that no node has, and of options that the volume driver local
+// driverWarnings warns of volume and log drivers that no node has, and of options that the volume driver local
 // does not have. The service is accepted, as Docker does: a node with the plugin may join.
 func driverWarnings(ctx context.Context, c api.ControlClient, spec *api.ServiceSpec) (out []string) {
 	type driver struct{ kind, plugin, name string }
@@ -47,7 +47,7 @@ func driverWarnings(ctx context.Context, c api.ControlClient, spec *api.ServiceS
 	return out
 }
 
-// drivers returns the names of all plugins of a kind that nodes have. They are known if every node tells its own.
+// drivers returns the names of the nodes' plugins of a kind. The list is known only if every node reports some.
 func drivers(nodes []*api.Node, kind string) (names []string, known bool) {
 	for _, n := range nodes {
 		tells := false

@@ -28,15 +28,15 @@ import (
 )
 
 const (
-	// pulledPatience is how long a registry may take to tell what an image is that this node has from one,
-	// ownPatience the same for an image that was built or loaded here: most of these are in no registry.
+	// pulledPatience is the registry lookup timeout for an image that this node pulled. ownPatience is the
+	// timeout for one that was built or loaded here, since most of those are in no registry.
 	pulledPatience = 10 * time.Second
 	ownPatience    = 3 * time.Second
 	// askedFor is how long a client may take to create a service after it has asked for its image.
 	askedFor = 10 * time.Minute
 )
 
-// askedImages remembers what came of the images that clients asked for, until they create or update their service.
+// askedImages caches the results of clients' image lookups until they create or update their service.
 type askedImages struct {
 	mu  sync.Mutex
 	all map[string]askedImage // by digest, and by name for the registry's last answer
@@ -86,9 +86,9 @@ func (a *askedImages) get(digest string) (i askedImage, known bool) {
 	return i, time.Now().Before(i.until)
 }
 
-// distribution tells which image a reference means: what its registry says, or else what this node has, or
-// else what another node has. An image that this node pulled never stands in for a registry that refuses.
-// Clients ask before they create or update a service, and give it the digest.
+// distribution resolves an image reference in its registry, else on this node, else on another node. A copy
+// that this node pulled is never used if the registry refuses the tag.
+// Clients call it before they create or update a service, to pin the digest.
 func (a *API) distribution(w http.ResponseWriter, r *http.Request) error {
 	found, err := a.findImage(r.Context(), r.PathValue("name"), a.registryAuth(r.Context(), r, r.PathValue("name")))
 	if err != nil {
@@ -139,8 +139,8 @@ func (a *API) locateImage(ctx context.Context, ref string, auth *registry.AuthCo
 	return here, nil
 }
 
-// findFarImage tells what an image is that this node does not have: what its registry says. If that does not
-// know it, or does not answer soon, an image counts that was built or loaded on another node.
+// findFarImage resolves an image that this node lacks. If the registry does not have it or is slow to
+// respond, it falls back to an image that was built or loaded on another node.
 func (a *API) findFarImage(ctx context.Context, ref string, auth *registry.AuthConfig) (*registry.DistributionInspect, error) {
 	type answer struct {
 		found *registry.DistributionInspect

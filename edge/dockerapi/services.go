@@ -172,8 +172,8 @@ func (a *API) createService(ctx context.Context, c api.ControlClient, w http.Res
 	return httpapi.WriteJSON(w, http.StatusCreated, swarm.ServiceCreateResponse{ID: resp.GetService().GetId(), Warnings: warnings})
 }
 
-// admitForOlder refuses what an operator may not give a service while managers before 0.5.0 are there, which do not ask
-// who makes a service when they lead.
+// admitForOlder checks an operator's privileges locally while the swarm has managers before 0.5.0, which do not
+// check the caller when they lead.
 func (a *API) admitForOlder(ctx context.Context, old, spec *api.ServiceSpec) error {
 	cursor, err := a.manager.Follow()
 	if err != nil || cursor.Snapshot().Allows(model.LevelPolicies) {
@@ -183,7 +183,7 @@ func (a *API) admitForOlder(ctx context.Context, old, spec *api.ServiceSpec) err
 }
 
 // awaitEndpoint returns once a new service has its ports and addresses, or after
-// allocationTimeout: they change the service, and whoever reads it next wants to update it.
+// allocationTimeout. Allocation changes the service's version, which would fail a client's next update.
 func awaitEndpoint(ctx context.Context, c api.ControlClient, s *api.Service) {
 	spec := s.GetSpec()
 	networks := spec.GetEndpoint().GetMode() == api.EndpointSpec_VIP && slices.ContainsFunc(spec.GetTask().GetNetworks(), func(a *api.NetworkAttachmentConfig) bool {

@@ -12,7 +12,7 @@ import (
 // maxVolumeRequest bounds the body of a request about a slot's volumes.
 const maxVolumeRequest = 4 << 10
 
-// routeSlotVolumes adds the endpoints of where the slots of services have their data.
+// routeSlotVolumes adds the endpoints for the placement of slot volumes.
 func (a *API) routeSlotVolumes() {
 	a.router.Handle("GET", "/skep/v1/volumes", func(w http.ResponseWriter, r *http.Request) error {
 		return answer(w, r, a.manager.SlotVolumes, func(ctx context.Context, c skepv1.VolumesClient) (proto.Message, error) {

@@ -111,8 +111,8 @@ func (a *API) unlockKey(w http.ResponseWriter, r *http.Request) error {
 	return httpapi.WriteJSON(w, http.StatusOK, swarm.UnlockKeyResponse{UnlockKey: key})
 }
 
-// hiddenToken stands where others see a join token. `docker swarm join-token` asks for the whole swarm, which operators
-// and viewers may see, and prints what it finds there.
+// hiddenToken replaces join tokens for non-admins. `docker swarm join-token` reads the swarm object, which operators
+// and viewers may see, and prints the token field as is.
 const hiddenToken = "(permission denied: join tokens need the role admin: ask an admin)"
 
 func getSwarm(ctx context.Context, c api.ControlClient, w http.ResponseWriter, _ *http.Request) error {
@@ -121,7 +121,7 @@ func getSwarm(ctx context.Context, c api.ControlClient, w http.ResponseWriter, _
 		return err
 	}
 	out := convert.DockerSwarm(cluster)
-	if callerOf(ctx).Role < Admin { // who has a token can add a node, which then gets secrets
+	if callerOf(ctx).Role < Admin { // a token allows adding a node, which then receives secrets
 		out.JoinTokens = swarm.JoinTokens{Worker: hiddenToken, Manager: hiddenToken}
 	}
 	return httpapi.WriteJSON(w, http.StatusOK, out)

@@ -33,8 +33,8 @@ func (f follower) changed() <-chan struct{} {
 	return f.cursor.Changed()
 }
 
-// take returns the events since the last call. After a restored raft snapshot what
-// happened between is not known and nothing is told of it.
+// take returns the events since the last call. Changes skipped by restoring a Raft
+// snapshot are unknown and produce no events.
 func (f follower) take(now time.Time) []events.Message {
 	changes, _ := f.cursor.Drain()
 	var list []events.Message

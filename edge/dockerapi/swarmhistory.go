@@ -13,8 +13,8 @@ import (
 // are forgotten. Docker's engine keeps as many.
 const maxHistory = 256
 
-// rememberSoon is how often a node looks whether others made it a manager: what happens
-// before it has noticed is not remembered. One that was told to be one here knows at once.
+// rememberSoon is how often a node checks whether it was promoted; events before it notices are
+// not recorded. Init, join and unlock on this node start recording immediately.
 const rememberSoon = time.Second
 
 // swarmHistory holds the swarm's last events, for streams that ask for what has happened.
@@ -41,8 +41,8 @@ func (a *API) Run(ctx context.Context) error {
 	}
 }
 
-// attach begins to follow this node's state if there is some and nobody follows it, and
-// ends when there is none.
+// attach starts following this node's state if it is available and not yet followed, and
+// stops following when it is unavailable.
 func (h *swarmHistory) attach(follow func() follower) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -72,7 +72,7 @@ func (h *swarmHistory) catchUp() {
 	h.remember()
 }
 
-// remember takes what the source tells. Callers hold mu.
+// remember appends the source's pending events. Callers hold mu.
 func (h *swarmHistory) remember() {
 	if !h.source.live() {
 		return
@@ -95,8 +95,8 @@ func (h *swarmHistory) since(t time.Time) []events.Message {
 	return list
 }
 
-// sameEvent reports whether two followers tell of one change. An object is removed once,
-// but each follower notes its own time of it.
+// sameEvent reports whether events from two followers describe the same change. An object is
+// removed only once, but each follower timestamps the removal itself.
 func sameEvent(a, b events.Message) bool {
 	return a.Type == b.Type && a.Action == b.Action && a.Actor.ID == b.Actor.ID &&
 		(a.TimeNano == b.TimeNano || a.Action == events.ActionRemove)

@@ -12,7 +12,7 @@ import (
 // maxTokenRequest bounds the body of a request for a join token.
 const maxTokenRequest = 64 << 10
 
-// routeTokens adds the endpoints of join tokens that end by themselves.
+// routeTokens adds the endpoints for expiring join tokens.
 func (a *API) routeTokens() {
 	a.router.Handle("GET", "/skep/v1/tokens", func(w http.ResponseWriter, r *http.Request) error {
 		return answer(w, r, a.manager.Tokens, func(ctx context.Context, c skepv1.TokensClient) (proto.Message, error) {

@@ -26,7 +26,7 @@ import (
 const (
 	// maxTrustRequest bounds the body of a request with public keys.
 	maxTrustRequest = 256 << 10
-	// signaturePatience is how long a registry may take to give the signatures of an image.
+	// signaturePatience is the timeout for fetching an image's signatures from its registry.
 	signaturePatience = 10 * time.Second
 	// registriesAtOnce bounds the images whose signatures are looked for at one time.
 	registriesAtOnce = 8
@@ -43,8 +43,8 @@ func (a *API) routeTrust() {
 	a.router.Handle("GET", "/skep/v1/trust/check", a.judgeImage)
 }
 
-// changeTrust changes a rule. Before, it looks for the signatures of the services' images that the rule is
-// for, so that their tasks can go on starting.
+// changeTrust changes a rule. It first fetches the signatures of the service images that the rule
+// covers, so that their tasks can still start.
 func (a *API) changeTrust(w http.ResponseWriter, r *http.Request) error {
 	req := new(skepv1.ChangeTrustRequest)
 	if err := readMessage(w, r, maxTrustRequest, req); err != nil {
@@ -129,9 +129,9 @@ func (a *API) serviceAuth(ctx context.Context, r *http.Request, c *api.Container
 	return a.registryAuth(ctx, r, c.GetImage())
 }
 
-// vouch has the swarm know the signatures of a service's images, if a rule asks for one, and gives them their
-// digests, which signatures are for. The leader decides: inside the write, where no registry can be asked.
-// So the error only adds to what the leader says, by because.
+// vouch fetches and stores the signatures of a service's images where a rule requires one, and pins those images to
+// the digests that signatures cover. The leader verifies them inside the write, where it cannot contact a registry.
+// The returned error is therefore only used to annotate the leader's refusal; see because.
 func (a *API) vouch(ctx context.Context, spec *api.ServiceSpec, r *http.Request) error {
 	container := spec.GetTask().GetContainer()
 	if container.GetImage() == "" {
@@ -193,7 +193,7 @@ func (a *API) vouchFor(ctx context.Context, image string, login func() *registry
 	return image, err
 }
 
-// because adds to the error of a service that was refused why nobody could find a signature.
+// because annotates a PermissionDenied error with the reason, silent, why no signature could be fetched.
 func because(err, silent error) error {
 	if s := status.Convert(err); err != nil && silent != nil && s.Code() == codes.PermissionDenied {
 		return status.Errorf(s.Code(), "%s. %v", s.Message(), silent)
@@ -209,7 +209,7 @@ func withDigest(name, digest string) string {
 	return name + "@" + digest
 }
 
-// judgeImage tells which rule is for an image, and whether a key of it signed the image.
+// judgeImage reports which rule covers an image, and whether one of its keys signed the image.
 func (a *API) judgeImage(w http.ResponseWriter, r *http.Request) error {
 	image := r.URL.Query().Get("image")
 	if image == "" {

@@ -24,34 +24,34 @@ const (
 
 // Users knows the swarm's users.
 type Users interface {
-	// Identify returns whose certificate it is; ok is false for one that is not a user's.
+	// Identify returns the user that a certificate belongs to; ok is false if it is not a user certificate.
 	Identify(cert *x509.Certificate) (u User, ok bool)
-	// Serving waits until this manager serves users at a port, and returns an error if it does not. Trust
-	// has the certificates, in PEM, by which clients know it there besides the authority of users.
+	// Serving waits until this manager serves users on a port, and returns an error if it does not. Trust holds
+	// the PEM certificates, besides the user CA, that clients need to verify the manager there.
 	Serving(ctx context.Context, port uint32) (trust []byte, err error)
 }
 
 // User is a user of the swarm by a certificate.
 type User struct {
 	Name string
-	// Certificate is its digest, Ends when it ends.
+	// Certificate is the certificate's digest, and Ends its expiry.
 	Certificate string
 	Ends        time.Time
 	Access      people.Access
-	// Err is why the user may do nothing; nil for most.
+	// Err, if not nil, is why all of the user's requests are denied.
 	Err error
 }
 
-// Browsers are those of people whom an administrator gave a link.
+// Browsers provides web UI access for users to whom an administrator gave a link.
 type Browsers interface {
-	// Page returns the address at which they reach the pages of this daemon, and what will bother them there.
-	// Host and port are "" and 0 unless somebody chose them; manager is where the daemon is reached.
+	// Page returns the URL of this daemon's web UI, and warnings about using it.
+	// Host and port are "" and 0 unless set explicitly; manager is the daemon's address.
 	Page(host string, port uint32, manager string) (page string, warnings []string, err error)
 }
 
 type sessionKey struct{}
 
-// WithSession says for whom a browser sends the request that has ctx.
+// WithSession returns a context that identifies the user of a browser session.
 func WithSession(ctx context.Context, u User) context.Context {
 	return context.WithValue(ctx, sessionKey{}, u)
 }
@@ -65,15 +65,15 @@ func callerOfUser(u User, from string) Caller {
 
 type forUsersKey struct{}
 
-// ForUsers returns a handler that serves nobody but the swarm's users.
+// ForUsers returns a handler that serves only the swarm's users.
 func ForUsers(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		next.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), forUsersKey{}, true)))
 	})
 }
 
-// userOf returns the user of the swarm who makes a request. Where only users are served, everybody else is
-// a caller who may do nothing.
+// userOf returns the swarm user who makes a request. On a users-only listener, any other client is returned
+// as a caller whose requests are denied.
 func (a *API) userOf(r *http.Request) (c Caller, ok bool) {
 	if u, ok := r.Context().Value(sessionKey{}).(User); ok {
 		return callerOfUser(u, r.RemoteAddr), true
@@ -150,7 +150,7 @@ func (a *API) routeUsers() {
 	})
 }
 
-// certified answers with a user's new certificate, and with what keeps the user from using it here.
+// certified responds with a user's new certificate, and warns if this manager cannot serve the user yet.
 func (a *API) certified(w http.ResponseWriter, r *http.Request, req *skepv1.CertificateRequest,
 	ask func(context.Context, skepv1.PeopleClient) (*skepv1.UserCertificateResponse, error),
 ) error {
@@ -162,7 +162,7 @@ func (a *API) certified(w http.ResponseWriter, r *http.Request, req *skepv1.Cert
 		return a.linked(w, r, req, ask)
 	}
 	if host, _, err := net.SplitHostPort(r.Host); err == nil && r.TLS != nil {
-		req.Manager = host // whoever asks from afar reaches this manager so, which others will as well
+		req.Manager = host // the address that a remote client used should work for other users too
 	}
 	return answer(w, r, a.manager.Users, func(ctx context.Context, c skepv1.PeopleClient) (proto.Message, error) {
 		resp, err := ask(ctx, c)
@@ -180,7 +180,7 @@ func (a *API) certified(w http.ResponseWriter, r *http.Request, req *skepv1.Cert
 	})
 }
 
-// linked answers with where a new link leads.
+// linked responds with the web UI address for a new link.
 func (a *API) linked(w http.ResponseWriter, r *http.Request, req *skepv1.CertificateRequest,
 	ask func(context.Context, skepv1.PeopleClient) (*skepv1.UserCertificateResponse, error),
 ) error {
@@ -201,7 +201,7 @@ func (a *API) linked(w http.ResponseWriter, r *http.Request, req *skepv1.Certifi
 	})
 }
 
-// whoami says who the caller is and may do.
+// whoami returns the caller's identity and permissions.
 func (a *API) whoami(r *http.Request) *skepv1.WhoAmI {
 	c := callerOf(r.Context())
 	me := &skepv1.WhoAmI{Who: c.Who, Role: c.Role.String(), User: c.User, Stacks: c.Scope.Stacks()}

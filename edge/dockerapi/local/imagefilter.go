@@ -14,10 +14,10 @@ import (
 	"github.com/skep-dev/skep/edge/dockerapi/httpapi"
 )
 
-// imageSelector reports whether a list shows an image, and takes away the names that it does not show.
+// imageSelector reports whether an image passes the filters, and removes its names that do not match.
 type imageSelector func(ctx context.Context, i *image.Summary) (bool, error)
 
-// newImageSelector returns what the filters of a list of images mean.
+// newImageSelector builds the selector for the filters of an image list request.
 func (a *API) newImageSelector(ctx context.Context, f httpapi.Filters) (imageSelector, error) {
 	dangling, err := f.Bool("dangling", false)
 	if err != nil {
@@ -71,7 +71,7 @@ func (a *API) newImageSelector(ctx context.Context, f httpapi.Filters) (imageSel
 	}, nil
 }
 
-// imageDate returns when the first image of a filter was made; zero without one, or if it does not say.
+// imageDate returns the creation time of the first image in refs, or zero if refs is empty or the time is unknown.
 func (a *API) imageDate(ctx context.Context, refs []string) (time.Time, error) {
 	if len(refs) == 0 {
 		return time.Time{}, nil
@@ -87,8 +87,8 @@ func (a *API) imageDate(ctx context.Context, refs []string) (time.Time, error) {
 	return t, nil
 }
 
-// named returns when an image got a name here the last time: an old image that was pulled a minute ago
-// is new to this node, and no clean-up of old ones may take it.
+// named returns when an image was last tagged on this node. An old image that was pulled a minute ago
+// counts as new, so that a cleanup by age does not remove it.
 func (a *API) named(ctx context.Context, i *image.Summary) (time.Time, error) {
 	full, err := a.engine.InspectImage(ctx, i.ID)
 	if model.KindOf(err) == model.NotFound {
@@ -103,8 +103,8 @@ func (a *API) named(ctx context.Context, i *image.Summary) (time.Time, error) {
 	return time.Unix(i.Created, 0), nil
 }
 
-// onlyNamed leaves an image the names that match one of the shell patterns, and reports whether any does.
-// Scripts remove what a list names, so it must not name others.
+// onlyNamed keeps only the image's names that match one of the shell patterns, and reports whether any remain.
+// Scripts remove the names that are listed, so others must not appear.
 func onlyNamed(i *image.Summary, patterns []string) bool {
 	repos := map[string]bool{}
 	i.RepoTags = slices.DeleteFunc(slices.Clone(i.RepoTags), func(tag string) bool {

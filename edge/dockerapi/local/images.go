@@ -75,7 +75,7 @@ func (a *API) askedManifests(r *http.Request) (map[string][]image.ManifestSummar
 	return a.engine.ImageManifests(r.Context())
 }
 
-// legacyImage is an image with the members that clients of old look for.
+// legacyImage is an image with the fields that older clients expect.
 type legacyImage struct {
 	image.Summary
 	VirtualSize int64 `json:",omitempty"`
@@ -235,7 +235,7 @@ func (a *API) pruneContainers(w http.ResponseWriter, r *http.Request) error {
 			size = 0 // it is removed all the same
 		}
 		if err := a.engine.Remove(r.Context(), c.ID, false, false); err != nil {
-			// One that was started or removed meanwhile is no fault, and none keeps the others.
+			// A container started or removed concurrently is not an error, and no failure stops the prune.
 			if kind := model.KindOf(err); kind != model.NotFound && kind != model.Conflict {
 				a.log.Warn("container was not pruned", slog.String("container_id", c.ID), slog.Any("error", err))
 			}

@@ -42,7 +42,7 @@ func (a *API) Info(ctx context.Context, info *system.Info) error {
 			info.ContainersStopped++
 		}
 	}
-	// Without containerd there is no list, and what else there is says why.
+	// Listing fails without containerd; the rest of the info explains why.
 	if images, err := a.engine.ListImages(ctx); err == nil {
 		info.Images = len(images)
 	}
@@ -107,17 +107,17 @@ func (a *API) Distribution(ctx context.Context, ref string, auth *registry.AuthC
 	return a.engine.Distribution(ctx, ref, auth)
 }
 
-// Signatures returns what the registry of an image has of its signatures, by a reference with digest.
+// Signatures fetches an image's signatures from its registry. The reference must have a digest.
 func (a *API) Signatures(ctx context.Context, ref string, auth *registry.AuthConfig) ([]*skepv1.ImageSignature, error) {
 	return a.engine.Signatures(ctx, ref, auth)
 }
 
-// LocalImage describes an image that is here as a registry would, and tells whether it came from one.
+// LocalImage describes a local image as a registry would, and reports whether it was pulled from one.
 func (a *API) LocalImage(ctx context.Context, ref string) (found *registry.DistributionInspect, pulled bool, err error) {
 	return a.engine.LocalImage(ctx, ref)
 }
 
-// PinImage has an image that is here found by its digest also when another takes its tag.
+// PinImage keeps a local image addressable by digest even if its tag moves to another image.
 func (a *API) PinImage(ctx context.Context, ref string) error { return a.engine.PinImage(ctx, ref) }
 
 // Networks lists this node's own networks with the containers on them, then the networks

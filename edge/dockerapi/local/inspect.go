@@ -71,7 +71,7 @@ type legacyConfig struct {
 	MacAddress string `json:",omitempty"`
 }
 
-// chosenMAC is the hardware address of a container in the network of its mode, if somebody chose it.
+// chosenMAC returns the container's MAC address on the network of its network mode, if the user set it.
 func chosenMAC(c *container.InspectResponse) string {
 	ep := c.NetworkSettings.Networks[string(c.HostConfig.NetworkMode)]
 	if ep == nil || derived(ep.MacAddress, ep.IPAddress) {

@@ -51,8 +51,8 @@ func grace(r *http.Request) (*time.Duration, error) {
 	return &d, nil
 }
 
-// unasked returns the context of a stop. Once it has begun, it goes on without the client that asked for it,
-// unless it may last for ever.
+// unasked returns the context for a stop. The stop continues if the client disconnects, unless its
+// timeout is unlimited.
 func unasked(r *http.Request, grace *time.Duration) context.Context {
 	if grace != nil && *grace < 0 {
 		return r.Context()
@@ -154,7 +154,7 @@ func (a *API) waitContainer(w http.ResponseWriter, r *http.Request) error {
 			delivered()
 		}
 		answer := container.WaitResponse{StatusCode: int64(got.ExitCode)}
-		if got.Err != nil && got.ExitCode == 0 { // who started a container in vain has been told why
+		if got.Err != nil && got.ExitCode == 0 { // a failed start was already reported by the start request
 			answer.Error = &container.WaitExitError{Message: got.Err.Error()}
 		}
 		data, err := httpapi.Encode(answer)

@@ -66,7 +66,7 @@ func (a *API) listContainers(w http.ResponseWriter, r *http.Request) error {
 	return httpapi.WriteJSON(w, http.StatusOK, out)
 }
 
-// linkNames returns by what names links make containers known: "/web/db" for the container behind the link db of web.
+// linkNames returns the extra names that links give containers: "/web/db" for the target of web's link db.
 func linkNames(all []*container.InspectResponse) map[string][]string {
 	out := map[string][]string{}
 	for _, c := range all {

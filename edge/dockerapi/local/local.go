@@ -36,23 +36,23 @@ const (
 type Trust interface {
 	// Check returns the digest that an image must have on this node, "" for any, or why it must not run.
 	Check(ctx context.Context, image string) (digest string, err error)
-	// Admission returns the swarm's rules for services, as Check heard of them last; nil for none.
+	// Admission returns the swarm's admission rules as last received by Check, or nil if there are none.
 	Admission() *skepv1.AdmissionRules
 	// Learn remembers the signatures of an image that was just pulled with credentials.
 	Learn(ctx context.Context, image string, auth *registry.AuthConfig)
 }
 
-// Config says what an API speaks for. All fields but Bridges, Trust and Machine are required.
+// Config configures an API. All fields but Bridges, Trust and Machine are required.
 type Config struct {
 	Engine runtime.Engine
-	// Bridges keeps the networks of this node alone; nil refuses them.
+	// Bridges manages node-local networks. If nil, they cannot be created.
 	Bridges runtime.Bridges
 	// Trust may be nil: then every image may run.
 	Trust Trust
 	Log   *slog.Logger
 	// DaemonID and DaemonName appear in the daemon's own events.
 	DaemonID, DaemonName string
-	// Machine is what this machine is checked for; nil for nothing.
+	// Machine holds the host checks. It may be nil.
 	Machine *checks.List
 }
 

@@ -59,7 +59,7 @@ func (a *API) importImage(w http.ResponseWriter, r *http.Request) error {
 	return s.end(nil)
 }
 
-// newImage reads what both say of the new image.
+// newImage parses the query parameters shared by commit and import.
 func newImage(r *http.Request) (runtime.NewImage, error) {
 	q := r.URL.Query()
 	img := runtime.NewImage{Platform: q.Get("platform"), Author: q.Get("author"), Changes: q["changes"]}

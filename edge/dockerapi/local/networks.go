@@ -45,8 +45,8 @@ func (a *API) Connect(ctx context.Context, container string, to network.Inspect,
 	return a.engine.Connect(ctx, container, o)
 }
 
-// chosen returns what somebody may choose of a container's end in a network. Tools that make a container
-// anew hand on all that they read of the old one, also what it was given.
+// chosen returns only the user-configurable endpoint settings. Tools that recreate a container pass
+// back everything they inspected, including assigned values.
 func chosen(ep *network.EndpointSettings) *network.EndpointSettings {
 	if ep == nil {
 		return nil
@@ -60,8 +60,7 @@ func chosen(ep *network.EndpointSettings) *network.EndpointSettings {
 	return out
 }
 
-// derived reports whether a hardware address was made from the IP address beside it, as those are that
-// nobody chose.
+// derived reports whether a MAC address was generated from the IP address, which is the default.
 func derived(mac network.HardwareAddr, addr netip.Addr) bool {
 	return len(mac) == 6 && addr.Is4() && string(mac[2:]) == string(addr.AsSlice())
 }

@@ -41,12 +41,12 @@ func (a *API) searchImages(w http.ResponseWriter, r *http.Request) error {
 		if limit, err = strconv.Atoi(text); err != nil || limit < 0 || limit > mostResults {
 			return model.Errorf(model.Invalid, "limit %s is outside the range of [1, %d]", text, mostResults)
 		}
-		if limit == 0 { // as clients say that nobody chose one
+		if limit == 0 { // clients send 0 for the default
 			limit = usualResults
 		}
 	}
 	out := []registry.SearchResult{}
-	if automated { // Docker Hub tells of none any more
+	if automated { // Docker Hub no longer reports automated builds
 		return httpapi.WriteJSON(w, http.StatusOK, out)
 	}
 	found, err := a.engine.Search(r.Context(), r.URL.Query().Get("term"), limit)

@@ -14,8 +14,8 @@ import (
 	"github.com/skep-dev/skep/worker/runtime/docker"
 )
 
-// sighted is the engine as the caller of a request may see it: what is out of sight is not there. Requests for
-// one container name it by an id that the caller may know, which the API of the swarm has checked.
+// sighted filters the engine by the caller's scope: objects outside it appear not to exist. Requests for a
+// single container are not filtered here, because the parent package has already checked its id.
 type sighted struct{ runtime.Engine }
 
 // List implements runtime.Inspector.

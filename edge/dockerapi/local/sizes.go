@@ -9,7 +9,7 @@ import (
 	"github.com/skep-dev/skep/core/model"
 )
 
-// sizer is an engine that knows what is on its disk.
+// sizer is an engine that reports disk usage.
 type sizer interface {
 	// ContainerUsage returns what a container has written over its image, and its whole root file system.
 	ContainerUsage(ctx context.Context, id string) (written, all int64, err error)
@@ -27,8 +27,7 @@ func (a *API) written(ctx context.Context, c *container.InspectResponse) (int64,
 	return *c.SizeRw, nil
 }
 
-// addSizes completes what is known of a container by what it takes on the disk; nothing if it is removed
-// in the meantime.
+// addSizes fills in a container's disk usage. The sizes are zero if it is removed concurrently.
 func (a *API) addSizes(ctx context.Context, c *container.InspectResponse) error {
 	if c.SizeRw != nil {
 		return nil
@@ -46,7 +45,7 @@ func (a *API) addSizes(ctx context.Context, c *container.InspectResponse) error 
 	return nil
 }
 
-// sharedSizes returns for each image how much of it others have too, and what all take on the disk.
+// sharedSizes returns the bytes that each image shares with others, and the total disk usage of all images.
 func (a *API) sharedSizes(ctx context.Context, all []image.Summary) (shared map[string]int64, total int64, err error) {
 	shared = map[string]int64{}
 	engine, ok := a.cfg.Engine.(sizer)

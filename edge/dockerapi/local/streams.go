@@ -123,7 +123,7 @@ func (a *API) attachContainer(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
-// replay sends a container's log of now.
+// replay sends a container's existing log without following it.
 func (a *API) replay(ctx context.Context, id string, tty bool, to runtime.Stdio) error {
 	// Docker's library for Python loses what arrives together with the headers.
 	if err := backoff.Sleep(ctx, 20*time.Millisecond); err != nil {
@@ -222,7 +222,7 @@ func (a *API) startExec(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	// The exec has a terminal if its creation asked for one. How its output is framed its start says.
+	// The create request decides whether the exec has a TTY; the start request decides how output is framed.
 	terminal := exec.ProcessConfig != nil && exec.ProcessConfig.Tty
 	if req.ConsoleSize != nil && terminal { // an exec that has not started remembers it
 		_ = a.engine.ExecResize(r.Context(), id, uint32(req.ConsoleSize[1]), uint32(req.ConsoleSize[0]))

@@ -163,7 +163,7 @@ func (a *API) loadImages(w http.ResponseWriter, r *http.Request) error {
 	return s.end(nil)
 }
 
-// withTags puts all tags that are here in the place of names without a tag, as `docker save` has it.
+// withTags expands each name without a tag to all of its local tags, as `docker save` does.
 func (a *API) withTags(ctx context.Context, refs []string) ([]string, error) {
 	all, err := a.engine.ListImages(ctx)
 	if err != nil {

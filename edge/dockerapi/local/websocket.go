@@ -16,8 +16,8 @@ import (
 	"github.com/skep-dev/skep/edge/dockerapi/httpapi"
 )
 
-// attachWebsocket attaches a client that speaks WebSocket, as programs in a browser do. The streams come as they are,
-// without frames that tell output from errors.
+// attachWebsocket attaches a WebSocket client, such as a browser. The streams are not multiplexed, so stdout and
+// stderr are indistinguishable.
 func (a *API) attachWebsocket(w http.ResponseWriter, r *http.Request) error {
 	c, keys, err := a.attachable(r)
 	if err != nil {
@@ -59,8 +59,8 @@ func (a *API) attachWebsocket(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
-// sameOrigin refuses pages of other servers: a browser would let any page that somebody visits use an API that this
-// machine can reach.
+// sameOrigin rejects cross-origin requests. Browsers would otherwise let any site that the user visits open a
+// WebSocket to an API reachable from that host.
 func sameOrigin(r *http.Request) error {
 	origin := r.Header.Get("Origin")
 	if origin == "" {
@@ -81,7 +81,7 @@ func (t taken) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	if err := conn.SetDeadline(time.Time{}); err != nil { // that of requests
+	if err := conn.SetDeadline(time.Time{}); err != nil { // clear the request's deadline
 		return nil, nil, errors.Join(err, conn.Close())
 	}
 	return conn, rw, nil

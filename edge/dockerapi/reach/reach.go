@@ -1,8 +1,8 @@
 // Package reach serves the containers of a node's tasks to the swarm's managers: the part of the
 // node's own Docker API that looks into containers and works in them, over a tunnel.
 //
-// Each tunnel carries one request. Who may make it, the manager that a person talks to has
-// decided; this side checks that it is about a task. It keeps no state.
+// Each tunnel carries one request. The manager that received it has already authorized the
+// caller; this side checks only that it targets a task. The package keeps no state.
 package reach
 
 import (
@@ -38,7 +38,7 @@ func Serves(method, pattern string) bool {
 		"HEAD /containers/{name...}/archive",
 		"PUT /containers/{name...}/archive",
 		"POST /containers/{name...}/attach",
-		"POST /containers/{name...}/kill", // programs take orders by signals, and an attached client passes them on
+		"POST /containers/{name...}/kill", // signals control programs, and an attached client forwards them
 		"POST /containers/{name...}/resize",
 		"POST /containers/{name...}/wait",
 		"POST /containers/{name...}/exec",
@@ -60,7 +60,7 @@ func Server(engine Engine, add func(*httpapi.Router), version string, log *slog.
 	return func(_ context.Context, c *tunnel.Conn) error { return serve(c, handler) }
 }
 
-// router has the node's own routes, but lets requests pass only to some and for tasks.
+// router returns the node's own routes, restricted to those that Serves lists and to task containers.
 func router(engine Engine, add func(*httpapi.Router), version string, log *slog.Logger) *httpapi.Router {
 	r := httpapi.NewRouter(httpapi.Config{ServerVersion: version, Log: log, Gate: func(r *http.Request, method, pattern string) (*http.Request, func(int, error), error) {
 		if !Serves(method, pattern) {
@@ -98,7 +98,7 @@ func aboutTask(r *http.Request, engine Engine) error {
 // serve answers one request and returns when its connection is closed.
 func serve(c net.Conn, handler http.Handler) error {
 	server := &http.Server{Handler: handler, ReadHeaderTimeout: 10 * time.Second}
-	server.SetKeepAlivesEnabled(false) // so nobody gets a second request past the manager
+	server.SetKeepAlivesEnabled(false) // prevents a second request that the manager did not authorize
 	if err := server.Serve(httpapi.Single(c)); !errors.Is(err, net.ErrClosed) {
 		return err
 	}
