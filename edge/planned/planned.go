@@ -1,5 +1,5 @@
-// Package planned says in words what a plan of the swarm would do, why nodes refuse tasks, and who did something, the
-// same on a terminal and on a page.
+// Package planned formats deployment plans, scheduling refusals and caller identities as text, shared by the CLI and
+// the web UI.
 //
 // Its functions keep no state.
 package planned
@@ -18,13 +18,13 @@ import (
 	"github.com/skep-dev/skep/core/model"
 )
 
-// Line is what happens to one part, and more about it.
+// Line describes what happens to one object, with details in More.
 type Line struct {
 	Text string
 	More []string
 }
 
-// Lines describe the steps of a plan that people should look at, and count the parts that stay as they are.
+// Lines describes the steps of a plan that need review, and counts the unchanged objects.
 func Lines(plan *skepv1.StackPlan) (lines []Line, same int) {
 	for _, s := range plan.GetSteps() {
 		if s.GetAction() == model.PlanKeep && s.GetNote() == "" && len(s.GetWarnings()) == 0 {
@@ -73,7 +73,7 @@ func ShortDigests(text string) string {
 	return regexp.MustCompile(`(@sha256:[0-9a-f]{12})[0-9a-f]{52}`).ReplaceAllString(text, "$1")
 }
 
-// Steps says shortly what steps did: "shop_web: image: app:1 → app:2; remove shop_db".
+// Steps summarizes what steps did: "shop_web: image: app:1 → app:2; remove shop_db".
 func Steps(steps []*skepv1.PlannedStep) string {
 	texts := make([]string, 0, len(steps))
 	for _, s := range steps {
@@ -132,7 +132,7 @@ func tasks(s *skepv1.PlannedStep) string {
 
 // Change says what a change does to one setting of a service.
 func Change(c *skepv1.SettingChange) string {
-	const set = "set" // what is said of a value that is not shown
+	const set = "set" // placeholder for a hidden value
 	switch {
 	case c.GetFrom() == "" && c.GetTo() == set:
 		return c.GetWhat() + " is new"
@@ -148,7 +148,7 @@ func Change(c *skepv1.SettingChange) string {
 	return fmt.Sprintf("%s: %s → %s", c.GetWhat(), c.GetFrom(), c.GetTo())
 }
 
-// Shortages says what nodes have too little of, and how much each has free, the most first.
+// Shortages describes the resources that nodes lack and how much each node has free, in descending order.
 func Shortages(r *skepv1.Refusal) []string {
 	var order []string
 	of := map[string][]*skepv1.Shortage{}
@@ -184,7 +184,7 @@ func Shortages(r *skepv1.Refusal) []string {
 	return lines
 }
 
-// amount writes an amount of something as people do.
+// amount formats a resource quantity in human-readable form.
 func amount(what string, n int64) string {
 	switch what {
 	case "memory":
@@ -196,7 +196,7 @@ func amount(what string, n int64) string {
 	}
 }
 
-// Person names who made a call, as the audit log has it, in a few words: "uid=0 gid=0 pid=7 (docker)" is root.
+// Person shortens a caller from the audit log: "uid=0 gid=0 pid=7 (docker)" becomes "root (docker)".
 func Person(who string) string {
 	uid, rest, local := strings.Cut(strings.TrimPrefix(who, "uid="), " gid=")
 	if !local {

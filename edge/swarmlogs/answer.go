@@ -26,11 +26,11 @@ import (
 )
 
 const (
-	// beat is how often a quiet stream says that it lives, so that clients know it from a lost one.
+	// beat is the heartbeat interval of an idle stream, by which clients detect a lost connection.
 	beat = 2 * time.Second
-	// mostLast bounds the last lines of all tasks together, which have to be kept until all nodes have answered.
+	// mostLast bounds the combined tail of all tasks, which is buffered until all nodes have responded.
 	mostLast = 50000
-	// mostAround bounds the lines around each that was found.
+	// mostAround bounds the context lines around each match.
 	mostAround = 1000
 )
 
@@ -47,18 +47,18 @@ type Line struct {
 	Line   string `json:"line,omitempty"`
 	// Bytes is the line as it was written, if that is no text in UTF-8.
 	Bytes []byte `json:"bytes,omitempty"`
-	// Beside is set for a line that was not looked for, but stands beside one that was.
+	// Beside marks a context line, which is adjacent to a match but does not match itself.
 	Beside bool `json:"beside,omitempty"`
-	// Place tells the line from all others of its task.
+	// Place uniquely identifies the line within its task.
 	Place string `json:"place,omitempty"`
-	// Live is set alone, once: all lines that there were have been sent.
+	// Live is sent once, on its own, after all existing lines.
 	Live bool `json:"live,omitempty"`
-	// Note is set alone, but for the Node that it is about. Error is why the stream ends too early.
+	// Note is sent on its own, with the Node that it concerns. Error is why the stream ends early.
 	Note  string `json:"note,omitempty"`
 	Error string `json:"error,omitempty"`
 }
 
-// request is what somebody asks for.
+// request is a parsed log request.
 type request struct {
 	query *skepv1.LogQuery
 	// last is the number of last lines of all tasks together to begin with, limit that of all lines; 0 for all.
@@ -203,13 +203,13 @@ type answer struct {
 
 	out   *logflow.Pulse
 	names names
-	kept  []*skepv1.LogLine // until all that there was has come, if only the last of it is wanted
+	kept  []*skepv1.LogLine // buffers the tail until all existing lines have arrived
 	live  bool
 	count int
 	full  bool // the limit is reached
 }
 
-// errFull ends a reading that has brought enough.
+// errFull stops a read that has reached the limit.
 var errFull = model.Errorf(model.Exhausted, "enough lines")
 
 func (a *answer) take(p Part) error {
@@ -272,7 +272,7 @@ func (a *answer) write(lines []Line) error {
 	return err
 }
 
-// print writes a line for people.
+// print writes a line as plain text.
 func (l Line) print(b *bytes.Buffer) {
 	switch {
 	case l.Live:
@@ -291,10 +291,10 @@ func (l Line) print(b *bytes.Buffer) {
 	}
 }
 
-// taskName is how people know a task.
+// taskName holds the display names of a task.
 type taskName struct{ service, task, node string }
 
-// names knows the tasks whose lines came.
+// names caches the display names of tasks.
 type names struct {
 	reader *Reader
 	tasks  map[string]taskName // by id

@@ -20,14 +20,14 @@ import (
 )
 
 const (
-	// settle is how long an older node may say nothing before all that it has counts as read.
+	// settle is the idle time after which an older node's existing lines count as fully read.
 	settle = 700 * time.Millisecond
-	// mostKept bounds the lines that are kept of an older node to find the last of those that were asked for.
+	// mostKept bounds the lines buffered from an older node to compute the tail of the matches.
 	mostKept = 10000
 )
 
-// older has an older node send the logs of its tasks by the protocol that it knows, and looks for the lines
-// here. Tasks that it gets later are asked for when they come.
+// older reads the logs of an older node's tasks over the SwarmKit protocol and filters them locally.
+// Tasks assigned to the node later are subscribed to as they appear.
 func (n *nodeLog) older(ctx context.Context, seen *store.Snapshot) error {
 	cursor, err := n.manager.Follow()
 	if err != nil {
@@ -70,7 +70,7 @@ type olderLog struct {
 	filter logs.Filter
 	find   *logs.Finder
 	all    bool // whatever the query's tail
-	// last is the time of the last line that came, and same how many had that time: where to go on.
+	// last is the timestamp of the last line received, and same the number of lines with it: the resume point.
 	last time.Time
 	same int
 }
@@ -111,7 +111,7 @@ func (o *olderLog) read(ctx context.Context, tell logflow.Tell) error {
 	}
 }
 
-// missing names the node if its lines could not be had.
+// missing reports the node, once, if its lines could not be read.
 func (o *olderLog) missing(ctx context.Context, cause error) (err error) {
 	if cause == nil || ctx.Err() != nil {
 		return ctx.Err()
@@ -122,7 +122,7 @@ func (o *olderLog) missing(ctx context.Context, cause error) (err error) {
 	return err
 }
 
-// subscribe reads the log on from where it was left.
+// subscribe resumes reading the log where it left off.
 func (o *olderLog) subscribe(ctx context.Context, follow bool, tell logflow.Tell) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -187,7 +187,7 @@ func (o *olderLog) subscribe(ctx context.Context, follow bool, tell logflow.Tell
 	}
 }
 
-// lines returns those of a message that are asked for, without the first ones that came before.
+// lines returns the matching lines of a message, skipping those already received.
 func (o *olderLog) lines(m *api.SubscribeLogsMessage, skip *int) *skepv1.LogLines {
 	out := new(skepv1.LogLines)
 	for _, l := range m.GetMessages() {

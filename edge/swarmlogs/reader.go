@@ -29,13 +29,13 @@ import (
 const (
 	// hold is how long a new line waits for older ones of other nodes.
 	hold = 250 * time.Millisecond
-	// silence is how long a node may say nothing before it is named. Nodes say something each second.
+	// silence is how long a node may be idle before it is reported. Nodes send a heartbeat each second.
 	silence = 3 * time.Second
-	// patience is how long a silent node is asked again if nobody follows the logs.
+	// patience is how long an unresponsive node is retried when not following.
 	patience = 8 * time.Second
 	// slow is how long others wait for a node that is still looking for its first lines.
 	slow = 10 * time.Second
-	// pause is the time before a node is asked again, which grows up to the limit.
+	// pause and pauseLimit are the initial and maximum retry backoff.
 	pause, pauseLimit = 200 * time.Millisecond, 5 * time.Second
 )
 
@@ -43,7 +43,7 @@ const (
 type Manager interface {
 	// Follow returns a cursor over this manager's own copy of the state, or why there is none.
 	Follow() (*replica.Cursor, error)
-	// Reach opens a connection to what serves a name on a node.
+	// Reach opens a tunnel to the named handler on a node.
 	Reach(ctx context.Context, nodeID, name string) (net.Conn, error)
 	// Logs subscribes on the leader to the logs of older nodes.
 	Logs() (api.LogsClient, error)
@@ -55,7 +55,7 @@ type Reader struct{ manager Manager }
 // New returns a Reader.
 func New(manager Manager) *Reader { return &Reader{manager} }
 
-// Selection is whose logs are read.
+// Selection identifies the services, tasks and nodes whose logs are read.
 type Selection struct {
 	Services, Tasks, Nodes []string // ids
 }
@@ -63,10 +63,10 @@ type Selection struct {
 // Part is some of what a Reader reads.
 type Part struct {
 	Lines []*skepv1.LogLine
-	// Live is set once, when all lines that there were have been passed on.
+	// Live is set once, after all existing lines have been emitted.
 	Live bool
-	// Note tells about a node, in a sentence; NodeID is its id. Problem is the same as an older client knows it,
-	// "" if the node answers again.
+	// Note is a status message about the node NodeID. Problem is the equivalent for older clients, or ""
+	// if the node has recovered.
 	Note, NodeID, Problem string
 }
 
@@ -208,12 +208,12 @@ type nodeLog struct {
 	id, name string
 	query    *skepv1.LogQuery
 	tell     logflow.Tell
-	places   map[string]*skepv1.LogPlace // behind what came of each task
+	places   map[string]*skepv1.LogPlace // resume position of each task
 	live     bool
-	quiet    bool      // it was named as silent
-	heard    time.Time // when something came last
-	moved    time.Time // when that brought lines, or said how far the node is
-	missed   sync.Once // an older node is named
+	quiet    bool      // reported as unresponsive
+	heard    time.Time // time of the last message
+	moved    time.Time // time of the last message with lines or progress
+	missed   sync.Once // reports an older node only once
 }
 
 // node returns the source of one node's lines.
@@ -253,13 +253,13 @@ func (r *reading) node(id string, seen *store.Snapshot) logflow.Source {
 	}
 }
 
-// isDown reports whether the swarm holds the node for down.
+// isDown reports whether the node's status is down.
 func (n *nodeLog) isDown() bool {
 	now, err := n.manager.Follow()
 	return err == nil && now.Snapshot().Node(n.id).GetStatus().GetState() == api.NodeStatus_DOWN
 }
 
-// silent names the node, once, and lets nobody wait for it.
+// silent reports the node as unresponsive, once, and stops the merger from waiting for it.
 func (n *nodeLog) silent(problem string) error {
 	if n.quiet {
 		return nil
@@ -323,7 +323,7 @@ func (n *nodeLog) receive(ctx context.Context, q *skepv1.LogQuery, got chan<- *s
 	}
 }
 
-// take passes on what comes, and names the node when nothing does.
+// take forwards the node's messages, and reports the node if none arrive in time.
 func (n *nodeLog) take(ctx context.Context, got <-chan *skepv1.LogLines, ended <-chan error) error {
 	quiet := time.NewTimer(time.Until(n.heard.Add(silence)))
 	defer quiet.Stop()
@@ -375,7 +375,7 @@ func (n *nodeLog) got(m *skepv1.LogLines) error {
 	return n.tell(m)
 }
 
-// behind returns the place behind a line, where the last place of its task was another.
+// behind returns the resume position after a line, given its task's previous position.
 func behind(l *skepv1.LogLine, last *skepv1.LogPlace, after uint32) *skepv1.LogPlace {
 	p := &skepv1.LogPlace{TaskId: l.GetTaskId(), File: l.GetFile(), Offset: l.GetOffset(), Owed: after}
 	if l.GetBeside() {

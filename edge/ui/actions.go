@@ -17,31 +17,31 @@ import (
 	"github.com/skep-dev/skep/edge/planned"
 )
 
-// How to add something that people can do on a page:
+// To add an action to the web UI:
 //
-//  1. A line in actions: its name, what stands on its button, the route of the API that carries it out, and the function
-//     that plans it. Whoever may not call the route has the button off.
-//  2. The function gets what the form says, and a client of the API that acts for whoever asks: with their role, their
-//     scope and their name in the audit log, by the routes that commands use. It returns a plan: what would change in
-//     words, and the function that does it. It changes nothing itself.
-//  3. The button: sight.button(NAME, "key", "value", …) in the data of a template, and {{template "button" .}} there.
-//     The keys and values come back in the form, beside the fields that the plan asks for.
+//  1. Add an entry to actions: its name, its button label, the API route that performs it, and its plan function.
+//     The button is disabled for users who may not call the route.
+//  2. The plan function gets the form and an API client that acts as the user: with their role, their scope and their
+//     name in the audit log, over the same routes as the CLI. It returns a plan: a description of the changes, and
+//     the function that applies them. It must not change anything itself.
+//  3. Add the button: sight.button(NAME, "key", "value", …) in a template's data, and {{template "button" .}} in the
+//     template. The keys and values are posted with the form, along with the plan's fields.
 //
-// Everything else is done here. The button shows the plan in a dialog, or as a page where no script runs, and [Apply]
-// sends the same form with plan.Seen. The plan is then made again: if it says anything else, nothing is done and people
-// see the plan as it is by then. So Seen has to change with all that the decision of a person rests on.
+// This file does the rest. The button shows the plan in a dialog, or as a page without JavaScript, and [Apply] posts
+// the same form with plan.Seen. The plan is then recomputed: if it differs, nothing is applied and the user sees the
+// new plan. Seen must therefore change with everything that the user's decision depends on.
 
-// action is something that people can do on a page.
+// action is an operation that users can perform in the web UI.
 type action struct {
 	// Name is in its address, Label on its button.
 	Name, Label string
-	// Route is what the API calls it in the table of grants.
+	// Route is the action's key in the API's grants table.
 	Route string
 	// Plan says what the action would do. With an error it can return a plan that has Fields, for another try.
 	Plan func(ctx context.Context, c *caller, form url.Values) (*plan, error)
 }
 
-// actions are all there are.
+// actions returns all actions.
 func actions() []action {
 	const update, updateNode = "POST /services/{id}/update", "POST /nodes/{id}/update"
 	return []action{
@@ -69,18 +69,18 @@ func actions() []action {
 // plan is what an action would do.
 type plan struct {
 	Title string
-	// Fields are what people can say about it. The form has their values.
+	// Fields are the user's inputs. Their values are in the form.
 	Fields []field
-	// Text is what there is to read, for an action that only shows something.
+	// Text is the output of a read-only action.
 	Text string
 	// Lines say what changes, and Command is how to do the same on a terminal, "" if there is no way.
 	Lines   []planned.Line
 	Command string
-	// Seen stands for the state in which the plan is right.
+	// Seen is a fingerprint of the state that the plan is valid for.
 	Seen string
 	// Back is the page to return to.
 	Back string
-	// Apply does it. It is nil if there is nothing to do. Most return ""; a text is shown once, and kept nowhere.
+	// Apply performs the plan; nil if there is nothing to do. Any text that it returns is shown once and not stored.
 	Apply func(ctx context.Context) (text string, err error)
 }
 
@@ -92,13 +92,13 @@ type field struct {
 	Options     []string
 }
 
-// pair is a value that a form sends and nobody sees.
+// pair is a hidden form field.
 type pair struct{ Name, Value string }
 
 // button begins an action.
 type button struct {
 	ID, Action, Label string
-	// Needs says why the person may not do it, "" if they may.
+	// Needs is the permission that the user lacks, or "".
 	Needs  string
 	Hidden []pair
 }
@@ -131,7 +131,7 @@ func (u *UI) plan(w http.ResponseWriter, r *http.Request) error {
 	return u.answer(w, r, a, form, p, err, "")
 }
 
-// apply does what a plan says, if that is still the plan.
+// apply performs an action if its plan has not changed since the user saw it.
 func (u *UI) apply(w http.ResponseWriter, r *http.Request) error {
 	a, form, err := u.readAction(w, r)
 	if err != nil {
@@ -149,7 +149,7 @@ func (u *UI) apply(w http.ResponseWriter, r *http.Request) error {
 		}
 		text, err := p.Apply(r.Context())
 		if outdated(err) && attempt < attempts {
-			continue // the swarm itself writes to objects too: what people see of it may be the same
+			continue // the swarm also updates objects, so the visible plan may be unchanged
 		}
 		if err != nil || text != "" {
 			return u.answer(w, r, a, form, p, err, text)
@@ -160,7 +160,7 @@ func (u *UI) apply(w http.ResponseWriter, r *http.Request) error {
 	}
 }
 
-// outdated reports whether somebody changed an object between reading and writing.
+// outdated reports whether err is a conflict with a concurrent update.
 func outdated(err error) bool {
 	return err != nil && (model.KindOf(err) == model.Conflict || strings.Contains(err.Error(), "update out of sequence"))
 }
@@ -242,7 +242,7 @@ func sortedKeys(form url.Values) []string {
 	return keys
 }
 
-// plain is an error without the words that clients and transports add.
+// plain returns an error's text without the prefixes that clients and transports add.
 func plain(err error) string {
 	text := err.Error()
 	if _, after, ok := strings.Cut(text, " desc = "); ok {

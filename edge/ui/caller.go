@@ -17,8 +17,8 @@ import (
 	"github.com/skep-dev/skep/edge/dockerapi/httpapi"
 )
 
-// caller calls the API for whoever made a request. The API finds out by the request who that is, and treats
-// what the page does as it treats what they type.
+// caller calls the API on behalf of a request's user. The API identifies the user from that request, and
+// authorizes web UI actions just like CLI commands.
 type caller struct {
 	*client.Client
 
@@ -29,7 +29,7 @@ type caller struct {
 	rollouts *rollouts
 }
 
-// as returns a caller for whoever made a request.
+// as returns a caller that acts as the user of r.
 func (u *UI) as(r *http.Request) *caller {
 	h := &http.Client{Transport: inside{u.api, r}}
 	c, err := client.New(client.WithHTTPClient(h), client.WithAPIVersion(httpapi.MaxVersion))
@@ -61,7 +61,7 @@ func (c *caller) get(ctx context.Context, path string, answer any) error {
 	return model.Wrap(model.Internal, json.Unmarshal(data, answer), "read the answer of "+path)
 }
 
-// postJSON is get for a route that is given something.
+// postJSON is like get, but posts a body.
 func (c *caller) postJSON(ctx context.Context, path string, body, answer any) error {
 	data, err := c.call(ctx, http.MethodPost, path, body)
 	if err != nil {
@@ -106,11 +106,11 @@ func (c *caller) call(ctx context.Context, method, path string, body any) ([]byt
 // inside hands requests to the API of this process. It implements [http.RoundTripper].
 type inside struct {
 	api http.Handler
-	// from is the request of the person for whom all is done.
+	// from is the user's original request.
 	from *http.Request
 }
 
-// RoundTrip implements [http.RoundTripper]. The answer is whole when it returns, so it is not for streams.
+// RoundTrip implements [http.RoundTripper]. It buffers the whole response, so it does not support streams.
 func (t inside) RoundTrip(r *http.Request) (*http.Response, error) {
 	in := r.Clone(r.Context())
 	in.TLS, in.RemoteAddr, in.RequestURI = t.from.TLS, t.from.RemoteAddr, r.URL.RequestURI()
@@ -125,7 +125,7 @@ func (t inside) RoundTrip(r *http.Request) (*http.Response, error) {
 	}, nil
 }
 
-// memory keeps an answer. It implements [http.ResponseWriter].
+// memory buffers a response. It implements [http.ResponseWriter].
 type memory struct {
 	header http.Header
 	status int

@@ -15,11 +15,11 @@ type comparison struct {
 	From, To uint64
 	All      []change
 	What     []string
-	// Lost is set if the swarm remembers one of them no more.
+	// Lost is set if either revision is no longer in the history.
 	Lost bool
 }
 
-// comparePage compares any two revisions of a service: if nobody chose, the newest two.
+// comparePage compares two revisions of a service, by default the newest two.
 func comparePage(v *sight, query url.Values) []section {
 	name := query.Get("name")
 	id := v.s.IDByName(model.Services, name)

@@ -15,25 +15,25 @@ import (
 // maxDeeds bounds the page of changes.
 const maxDeeds = 200
 
-// oneCall is the longest time between the record of a call and the revision that it made: they are written
-// by two machines.
+// oneCall is the maximum time between a call's audit record and the revision that it created, which are
+// written by different hosts.
 const oneCall = 5 * time.Second
 
-// deed is something that somebody did, or was not allowed to do.
+// deed is an audit entry: an operation that was performed, failed or was denied.
 type deed struct {
 	At        time.Time
 	Who, From string
-	// Text says what was done with Object, a service's name if Service is set. What tells the settings that changed.
+	// Text describes the operation on Object, a service's name if Service is set. What lists the changed settings.
 	Text, Object string
 	Service      bool
 	What         []string
-	// Failed says that it was not done, and why.
+	// Failed is the outcome and reason if the operation did not succeed.
 	Failed string
 	// Node is the manager that was asked.
 	Node string
 }
 
-// deeds are the newest, from the audit logs of all managers and the history of services.
+// deeds holds the newest entries from the audit logs of all managers and the history of services.
 type deeds struct {
 	List   []deed
 	Silent []audit.Silent
@@ -65,7 +65,7 @@ func (v *sight) deeds() deeds {
 		}
 		out.List = append(out.List, d)
 	}
-	for _, e := range revisions { // older than the logs, or of a manager that is silent
+	for _, e := range revisions { // older than the audit logs, or from an unresponsive manager
 		out.List = append(out.List, deed{At: e.At, Who: e.Who, Text: "changed service", Object: e.Service, Service: true, What: e.What})
 	}
 	slices.SortStableFunc(out.List, func(a, b deed) int { return b.At.Compare(a.At) })
@@ -73,7 +73,7 @@ func (v *sight) deeds() deeds {
 	return out
 }
 
-// words say what calls of the API do. The name of the object follows.
+// words maps API routes to descriptions. The object's name follows the description.
 const words = `
 POST /services/create = made service
 POST /services/{id}/update = changed service
@@ -119,7 +119,7 @@ POST /images/create = pulled image
 DELETE /images/{name...} = removed image
 `
 
-// inWords says what a call does; for calls that few people make, how the API names it.
+// inWords returns the description of a route, or the route itself if it has none.
 func inWords(what string) string {
 	for line := range strings.Lines(words) {
 		if call, text, ok := strings.Cut(strings.TrimSpace(line), " = "); ok && call == what {

@@ -27,13 +27,13 @@ type Deployment interface {
 	Stack() (name string, notes []string)
 	// Request is what the endpoint for plans takes.
 	Request() any
-	// Apply deploys it, if the plan is still the one with this id. Services wait for those that they depend on; tell hears
-	// where these stand.
+	// Apply deploys the stack if the plan still has this id. Services wait for their dependencies; tell receives
+	// progress reports.
 	Apply(ctx context.Context, planned string, tell func(where string)) error
 }
 
-// ReadDeployment reads a compose file for somebody for whom api acts. name is the stack's, "" if the file says it.
-// beside are the files that came with it, by their paths relative to it.
+// ReadDeployment reads a compose file as the user of api. name is the stack's name, or "" to take it from the file.
+// beside holds the files uploaded with it, by relative path.
 type ReadDeployment func(ctx context.Context, api *client.Client, file, name string, beside map[string][]byte) (Deployment, error)
 
 // planDeploy deploys a compose file.

@@ -1,7 +1,7 @@
-// Package ui makes the pages that show a swarm to people: what is wrong, why, and the way back.
+// Package ui serves the web UI, which shows a swarm's problems and their causes, and offers actions such as rollback.
 //
-// A page is made of blocks of HTML. Each comes from the manager's own copy of the state, so that pages work
-// without a leader. While a page is open, one stream tells it which blocks have changed: the newest state,
-// never a queue. Templates make all of the text; the one script replaces blocks and keeps what people
-// opened, and pages can be read without it.
+// A page consists of HTML blocks rendered from the manager's replica of the state, so pages work without a
+// leader. While a page is open, one event stream sends the blocks that changed: always the latest state,
+// never a backlog. Templates render all text; the single script replaces blocks and preserves the elements
+// that the user expanded. Pages are readable without it.
 package ui

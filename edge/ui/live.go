@@ -14,12 +14,12 @@ import (
 )
 
 const (
-	// interval is the least time between two looks at the state. When a lot changes, pages get the newest
-	// state so often, never a queue.
+	// interval is the minimum time between renders. Under frequent changes, pages get the latest
+	// state at this rate, never a backlog.
 	interval = 250 * time.Millisecond
-	// beat tells a page that it is still live.
+	// beat is the heartbeat interval of a stream.
 	beat = 2 * time.Second
-	// again is how often a page is made anew although nothing changed: some of it depends on the time.
+	// again is how often a page is rendered even without changes, because some content depends on the time.
 	again = 10 * time.Second
 )
 
@@ -27,21 +27,21 @@ const (
 type message struct {
 	ID   string `json:"id"`
 	HTML string `json:"html,omitempty"`
-	// Moves is set if something would be at another place than before.
+	// Moves is set if the update would shift the layout.
 	Moves bool `json:"moves,omitempty"`
 	// Marks and Tally come instead of HTML where nothing else has changed.
 	Marks string `json:"marks,omitempty"`
 	Tally string `json:"tally,omitempty"`
 }
 
-// shown is what a page has of a block, or of a section: then order lists its blocks.
+// shown is the browser's version of a block or section. For a section, order lists its blocks.
 type shown struct {
 	sum   uint64
 	order string
 	quick quick // without Rest
 }
 
-// stream is what one open page has.
+// stream tracks the content of one open page.
 type stream struct {
 	templates
 
@@ -49,11 +49,11 @@ type stream struct {
 	// had are the sums of the sections that the page was loaded with. Those that are still the same are not sent.
 	had   []string
 	seen  map[string]shown
-	quick []message // they go together
+	quick []message // sent as one batch
 	out   strings.Builder
 }
 
-// update writes what of some sections is not on the page as it should be.
+// update writes the parts of the sections that differ from what the browser has.
 func (st *stream) update(sections []section) error {
 	st.quick = nil
 	for _, s := range sections {
@@ -87,7 +87,7 @@ func (st *stream) update(sections []section) error {
 	return st.emit("marks", st.quick)
 }
 
-// sumOf stands for a section as it is on a page.
+// sumOf returns the checksum of a rendered section.
 func sumOf(seed maphash.Seed, id string, html []byte) string {
 	return strconv.FormatUint(maphash.String(seed, id)^maphash.Bytes(seed, html), 36)
 }

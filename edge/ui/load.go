@@ -16,8 +16,8 @@ import (
 	"github.com/skep-dev/skep/control/load"
 )
 
-// What nodes used in the last hour is no part of the swarm's state: the nodes are asked for it. So a page has only a
-// link to it. The script puts what is behind the link in its place while the section is in view, and asks again every
+// The last hour's resource usage is not part of the swarm's state; it is fetched from the nodes. A page therefore
+// contains only a link, which the script replaces with its target while the section is in view and refreshes every
 // ten seconds.
 
 const (
@@ -37,7 +37,7 @@ func loadSection(kind, name string) section {
 	return section{ID: "all-load", Title: "Load, last hour", Blocks: []block{{ID: "load", Template: "loadlater", Data: address}}}
 }
 
-// loadView is what somebody sees of the last hour.
+// loadView is the template data for the last hour's resource usage.
 type loadView struct {
 	Build, Title string
 	Rows         []loadRow
@@ -54,10 +54,10 @@ type loadRow struct {
 // plot is the last hour of one figure, and what it says in words.
 type plot struct {
 	Now, Words string
-	// Quarters are means of a quarter of an hour each, for those who do not see the plot.
+	// Quarters holds the 15-minute means, as a text alternative to the plot.
 	Quarters string
 	Area     string
-	// Reserved is where the line of what is reserved stands, "" for nowhere.
+	// Reserved is the y coordinate of the reservation line, or "" for none.
 	Reserved string
 }
 
@@ -83,7 +83,7 @@ func (u *UI) load(w http.ResponseWriter, r *http.Request) error {
 	return send(w, r, "text/html; charset=utf-8", html)
 }
 
-// busy is something with an hour of load.
+// busy is a node, service or task with an hour of usage data.
 type busy struct {
 	row             loadRow
 	used            *skepv1.LoadFigures
@@ -127,7 +127,7 @@ func newLoadView(answer *skepv1.LoadResponse, q load.Query) loadView {
 	return v
 }
 
-// plots draws the hours of some things. What has no limit is drawn as high as the highest of these.
+// plots draws the rows. Rows without a limit share one scale, set by the highest value among them.
 func plots(list []busy) []loadRow {
 	cpus := func(n float64) string { return strconv.FormatFloat(math.Round(n*100)/100, 'f', -1, 64) }
 	rate := func(n float64) string { return units.HumanSizeWithPrecision(n, 3) + "/s" }

@@ -11,7 +11,7 @@ import (
 	"github.com/skep-dev/skep/core/stackname"
 )
 
-// lines answers the page of logs with lines. Another page may not read them.
+// lines serves log lines to the logs page. It rejects cross-origin requests.
 func (u *UI) lines(w http.ResponseWriter, r *http.Request) error {
 	if site := r.Header.Get("Sec-Fetch-Site"); site != "" && site != "same-origin" {
 		return model.Errorf(model.Denied, "another page may not read the logs of this swarm")

@@ -22,7 +22,7 @@ const justBefore = 30 * time.Minute
 // verdict is the first line of the overview.
 type verdict struct {
 	State    State
-	Text     string // a few words, which people read from afar
+	Text     string // a short headline
 	Since    time.Time
 	Detail   string
 	Managers string
@@ -77,21 +77,21 @@ type mark struct {
 	Name  string
 }
 
-// sight is what a page shows: one state of the swarm, at one moment.
+// sight is the data that a page is rendered from: the user's view of one snapshot at one time.
 type sight struct {
 	s        *store.Snapshot
 	now      time.Time
-	until    time.Time // when it has to be made anew, even if nothing changes
+	until    time.Time // when to render again, even if nothing changes
 	leader   string    // id of the node that leads, "" if none does
 	lost     func() (since time.Time, silent []string)
 	overview *skepv1.OverviewResponse
 	// explainer says why tasks are where they are.
 	explainer func(s *store.Snapshot, target string) (*skepv1.ExplainResponse, error)
-	// needs says what the person who looks lacks to call a route of the API.
+	// needs returns the permission that the user lacks to call an API route, or "".
 	needs func(route string) string
-	// found are the problems, nil until somebody asks for them.
+	// found caches the problems; nil until first computed.
 	found []problem
-	// get reads the JSON of one of Skep's own routes, for the person who looks.
+	// get fetches JSON from one of Skep's own routes as the user.
 	get func(path string, answer any) error
 	// rollout returns the deployment of a stack that goes on, or has failed; nil without one.
 	rollout func(stack string) *rollout
@@ -106,7 +106,7 @@ func (v *sight) wrong() int {
 	return n
 }
 
-// verdict says in few words how the swarm is.
+// verdict summarizes the swarm's health.
 func (v *sight) verdict() verdict {
 	out := verdict{State: stateOf(v.overview.GetHealth()), Text: v.overview.GetSummary(), Managers: v.managers()}
 	if v.leader == "" { // the state that was evaluated is out of date
@@ -167,7 +167,7 @@ func (v *sight) problems() []problem {
 	return list
 }
 
-// keys names all problems, to see whether they are still the same.
+// keys concatenates the problems' keys, to detect changes to the list.
 func keys(problems []problem) string {
 	var out strings.Builder
 	for _, p := range problems {
@@ -176,8 +176,8 @@ func keys(problems []problem) string {
 	return out.String()
 }
 
-// changeBefore returns the last change of a service before a moment, if it can have been the reason, and
-// the way back to what was before.
+// changeBefore returns the last change of a service before a time, if it may have caused the problem, and
+// the button that rolls it back.
 func (v *sight) changeBefore(service string, at time.Time) (*change, button) {
 	if at.IsZero() {
 		return nil, button{}
@@ -246,7 +246,7 @@ func updateText(state string) string {
 	return strings.ReplaceAll(state, "_", " ")
 }
 
-// quiet is 1 for services that nobody has to look at.
+// quiet returns 1 for states that need no attention, otherwise 0.
 func quiet(s State) int {
 	if s == Runs || s == Off {
 		return 1

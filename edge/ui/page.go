@@ -42,15 +42,15 @@ type block struct {
 	// ID is the element's. Template makes what is in it, of Data.
 	ID, Template string
 	Data         any
-	// Order changes when what people look at would move.
+	// Order changes when the block's content would move on screen.
 	Order string
 	// Quick is set if most changes of the block need no new HTML.
 	Quick *quick
 }
 
-// quick is what a page can change in a block by itself.
+// quick holds the parts of a block that the script can update without new HTML.
 type quick struct {
-	Rest  string // stands for all else in the block
+	Rest  string // fingerprint of the rest of the block
 	Marks string // the states of the tasks in it, a letter for each
 	Tally string
 }
@@ -82,7 +82,7 @@ type page struct {
 	ID   string
 	Name string // in the navigation; "" for one that is not there
 	Make func(v *sight, query url.Values) []section
-	// Every is how often a page is made that asks other nodes; others are made when the state changes.
+	// Every is the refresh interval of a page that queries other nodes. Other pages refresh when the state changes.
 	Every time.Duration
 }
 
@@ -107,8 +107,8 @@ func allPages() []page {
 	}
 }
 
-// maxOpen is how many services the overview lists at once. Others are there to open: people look for those that they
-// know, and browsers take long for long lists.
+// maxOpen is how many services the overview shows expanded. The rest are collapsed: users look for services that
+// they know, and browsers render long lists slowly.
 const maxOpen = 25
 
 func single(id, title, name string, data any) []section {

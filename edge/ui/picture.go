@@ -11,7 +11,7 @@ const (
 	perRow = 10
 )
 
-// drawing is all marks of one state in a node's picture: browsers take far longer for an element each.
+// drawing is one SVG path for all marks of a state on a node. One element per mark would render far more slowly.
 type drawing struct {
 	State State
 	Path  string // of SVG
@@ -46,12 +46,12 @@ func (n nodeBlock) Drawn() []drawing {
 	return out
 }
 
-// Box is the part of the plane on which the tasks of a node are drawn.
+// Box returns the SVG viewBox of a node's tasks.
 func (n nodeBlock) Box() string {
 	return fmt.Sprintf("0 0 %d %d", perRow*cell, (len(n.Tasks)+perRow-1)/perRow*cell)
 }
 
-// Names are those of the tasks, by which the script tells which one somebody points at.
+// Names returns the task names, which the script uses to identify the task under the pointer.
 func (n nodeBlock) Names() string {
 	names := make([]string, len(n.Tasks))
 	for i, t := range n.Tasks {

@@ -9,9 +9,9 @@ import (
 )
 
 const (
-	// prompt is how long a form waits for its deployment. One that takes longer goes on, and the stack's page tells of it.
+	// prompt is how long a form waits for its deployment. A longer one continues and is shown on the stack's page.
 	prompt = 3 * time.Second
-	// rolloutLook is how often that page looks where the deployment is.
+	// rolloutLook is how often that page refreshes the deployment's progress.
 	rolloutLook = time.Second
 )
 
@@ -33,7 +33,7 @@ type rollouts struct {
 	closed bool
 }
 
-// Run ends what goes on behind the pages when ctx ends.
+// Run waits until ctx is done, then cancels the background deployments and waits for them.
 func (u *UI) Run(ctx context.Context) error {
 	<-ctx.Done()
 	u.rollouts.mu.Lock()
@@ -50,7 +50,7 @@ func (u *UI) Run(ctx context.Context) error {
 	return nil
 }
 
-// begin deploys a stack and waits for a moment. What ends by then is answered at once, and its error is the caller's.
+// begin starts deploying a stack. If that finishes within prompt, begin returns its error; otherwise it returns nil.
 func (r *rollouts) begin(ctx context.Context, stack string, apply func(ctx context.Context, tell func(where string)) error) error {
 	one := &rollout{ended: make(chan struct{})}
 	ctx, one.end = context.WithCancel(context.WithoutCancel(ctx)) // it outlives the request
@@ -70,7 +70,7 @@ func (r *rollouts) begin(ctx context.Context, stack string, apply func(ctx conte
 	go func() {
 		defer close(one.ended)
 		defer one.end()
-		if before != nil { // whoever deploys a stack again wants no rest of the former deployment
+		if before != nil { // a new deployment supersedes the previous one
 			before.end()
 			<-before.ended
 		}
@@ -91,7 +91,7 @@ func (r *rollouts) begin(ctx context.Context, stack string, apply func(ctx conte
 	select {
 	case err := <-result:
 		if err != nil {
-			r.forget(stack, one) // the form tells it
+			r.forget(stack, one) // the form reports the result
 		}
 		return err
 	case <-time.After(prompt):

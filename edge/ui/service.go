@@ -137,7 +137,7 @@ func (v *sight) progress(service *api.Service) progress {
 	return p
 }
 
-// settings are those that people look for. Values of environment variables are not shown.
+// settings returns the most commonly needed settings. Values of environment variables are not shown.
 func (v *sight) settings(service *api.Service) []setting {
 	spec := service.GetSpec()
 	var list []setting

@@ -21,7 +21,7 @@ import (
 	"github.com/skep-dev/skep/edge/planned"
 )
 
-// serviceButtons are what people can do with a service as it is.
+// serviceButtons returns the actions available in a service's current state.
 func (v *sight) serviceButtons(s *api.Service) []button {
 	name := s.GetSpec().GetAnnotations().GetName()
 	var list []button
@@ -58,7 +58,7 @@ func (c *caller) serviceOf(ctx context.Context, form url.Values, title string) (
 	return found.Service, &plan{Title: title + " " + name, Back: "service?name=" + url.QueryEscape(name)}, nil
 }
 
-// planUpdate completes the plan of an update: the swarm says what the specification that s has by now would do.
+// planUpdate completes the plan of an update by asking the swarm what the modified spec in s would change.
 func (c *caller) planUpdate(ctx context.Context, s swarm.Service, p *plan) (*plan, error) {
 	var answer skepv1.StackPlan
 	if err := c.ask(ctx, http.MethodPost, "/skep/v1/plan", map[string]any{"Services": []swarm.ServiceSpec{s.Spec}}, &answer); err != nil {
@@ -175,7 +175,7 @@ func planUndo(ctx context.Context, c *caller, form url.Values) (*plan, error) {
 	return p, err
 }
 
-// planPace returns what plans to pause an update, or to go on with one.
+// planPace returns the plan function that pauses or resumes an update.
 func planPace(how, title, text string) func(context.Context, *caller, url.Values) (*plan, error) {
 	return func(ctx context.Context, c *caller, form url.Values) (*plan, error) {
 		s, p, err := c.serviceOf(ctx, form, title)
@@ -238,7 +238,7 @@ const (
 	lineTime  = 5 * time.Second
 )
 
-// showLines shows the last lines that a task wrote. Nobody reads logs until somebody asks.
+// showLines shows the last log lines of a task. Logs are fetched only on request.
 func showLines(ctx context.Context, c *caller, form url.Values) (*plan, error) {
 	ctx, cancel := context.WithTimeout(ctx, lineTime)
 	defer cancel()

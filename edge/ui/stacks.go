@@ -59,7 +59,7 @@ func stacksPage(v *sight) []section {
 	}}}
 }
 
-// stackPage shows one stack: its services, and the way back.
+// stackPage shows one stack: its services, and its revisions for rollback.
 func stackPage(v *sight, query url.Values) []section {
 	name := query.Get("name")
 	line := stackLine{Name: name}
@@ -73,13 +73,13 @@ func stackPage(v *sight, query url.Values) []section {
 	}
 	revisions, err := ops.StackRevisions(v.s, name)
 	if err != nil {
-		revisions = nil // it went this moment
+		revisions = nil // the stack was just removed
 	}
 	line.Rollout = v.rollout(name)
 	if r := line.Rollout; r != nil && r.Error == "" {
 		v.until = v.now.Add(rolloutLook)
 	} else if r != nil && len(revisions) > 0 && revisions[0].GetAt().AsTime().After(r.At) {
-		line.Rollout = nil // somebody has changed the stack since
+		line.Rollout = nil // the stack has changed since the failure
 	}
 	var changes []stackChange
 	for _, r := range revisions {

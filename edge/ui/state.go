@@ -11,7 +11,7 @@ import (
 	"github.com/skep-dev/skep/core/orch"
 )
 
-// State is how a task, a service or a node is. Each has a mark, a colour and a word.
+// State is the displayed health of a task, service or node. Each has a mark, a colour and a label.
 type State string
 
 // The states, the worst first.
@@ -39,7 +39,7 @@ func taskState(t *api.Task, n *api.Node) State {
 	case orch.Runs(t, n):
 		return Runs
 	case state == api.TaskState_RUNNING || state == api.TaskState_ORPHANED:
-		return Unknown // its node is silent
+		return Unknown // its node is unresponsive
 	case state == api.TaskState_FAILED || state == api.TaskState_REJECTED:
 		return Down
 	case state > api.TaskState_RUNNING:

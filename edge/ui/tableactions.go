@@ -20,7 +20,7 @@ import (
 	"github.com/skep-dev/skep/edge/planned"
 )
 
-// nodeButtons are what people can do with a node.
+// nodeButtons returns the actions available for a node.
 func (v *sight) nodeButtons(n *api.Node) []button {
 	var names []string
 	if n.GetSpec().GetAvailability() != api.NodeSpec_ACTIVE {
@@ -44,7 +44,7 @@ func (v *sight) nodeButtons(n *api.Node) []button {
 	return list
 }
 
-// planNode returns what plans an update of a node: change makes it, and says how to do the same by `docker node`.
+// planNode returns the plan function of a node update. change edits the spec and returns the `docker node` arguments.
 func planNode(verb string, change func(spec *swarm.NodeSpec, form url.Values, p *plan) (command string, err error)) func(context.Context, *caller, url.Values) (*plan, error) {
 	return func(ctx context.Context, c *caller, form url.Values) (*plan, error) {
 		found, err := c.NodeInspect(ctx, form.Get("node"), client.NodeInspectOptions{})
@@ -203,7 +203,7 @@ func quoted(text string) string {
 	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
 }
 
-// planJoin makes a join token that ends by itself, and shows the command for the other machine once.
+// planJoin creates an expiring join token, and shows the join command once.
 func planJoin(_ context.Context, c *caller, form url.Values) (*plan, error) {
 	role, hours, uses := form.Get("role"), form.Get("hours"), form.Get("uses")
 	if !form.Has("role") {
@@ -248,9 +248,9 @@ func planJoin(_ context.Context, c *caller, form url.Values) (*plan, error) {
 	return p, nil
 }
 
-// planRotate gives a secret a new value. No answer has the value, nor the one before.
+// planRotate rotates a secret. No response contains the new or the old value.
 func planRotate(ctx context.Context, c *caller, form url.Values) (*plan, error) {
-	// The field is there in every answer, so that its value is in none.
+	// Always include the field, or its value would be echoed as a hidden input.
 	p := &plan{Title: "New value for a secret", Back: "secrets", Fields: []field{{Name: "value", Label: "New value", Type: "textarea"}}}
 	found, err := c.SecretInspect(ctx, form.Get("secret"), client.SecretInspectOptions{})
 	if err != nil {

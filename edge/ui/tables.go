@@ -20,7 +20,7 @@ type nodeLine struct {
 	Reserved                 string // of what the node has
 	Lacks                    []string
 	Labels                   []string
-	// CertificateEnds is when the node must have another one, which it gets by itself.
+	// CertificateEnds is when the node's certificate expires. The node renews it automatically.
 	CertificateEnds time.Time
 	Buttons         []button
 }
@@ -41,7 +41,7 @@ func (v *sight) nodeTable() nodesView {
 			System: strings.TrimSpace(d.GetPlatform().GetOs() + " " + d.GetPlatform().GetArchitecture()),
 		}
 		used := new(api.Resources)
-		for t := range v.s.Whole().TasksByNode(b.ID) { // what a node has left is the same for everybody
+		for t := range v.s.Whole().TasksByNode(b.ID) { // reservations are counted regardless of the user's scope
 			if r := t.GetSpec().GetResources().GetReservations(); model.HoldsResources(t) {
 				used.NanoCpus += r.GetNanoCpus()
 				used.MemoryBytes += r.GetMemoryBytes()
@@ -120,7 +120,7 @@ func (v *sight) events() []event {
 	return list
 }
 
-// tally says a number of things: "5 run, 1 is down".
+// tally counts tasks by state: "5 run, 1 failed".
 func tally(marks []mark) string {
 	words := map[State]string{Runs: "run", Changing: "start", Short: "wait", Down: "failed", Unknown: "are silent", Off: "ended"}
 	counts := map[State]int{}

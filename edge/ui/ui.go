@@ -21,19 +21,19 @@ import (
 	"github.com/skep-dev/skep/edge/dockerapi/httpapi"
 )
 
-// Config says what pages are made of.
+// Config holds the data sources of the web UI.
 type Config struct {
 	// Follow returns a cursor over this manager's own copy of the state, or why there is none.
 	Follow func() (*replica.Cursor, error)
 	// Leader returns the id of the node that leads, "" if none does.
 	Leader func() string
-	// Lost returns since when no node leads, and the ids of the managers that do not answer this one.
+	// Lost returns when the leader was lost, and the ids of the managers that this one cannot reach.
 	Lost func() (since time.Time, silent []string)
 	// Seen, Overview and Explain are those of control/ops.
 	Seen     func(ctx context.Context, whole *store.Snapshot) (*store.Snapshot, error)
 	Overview func(ctx context.Context, s *store.Snapshot) *skepv1.OverviewResponse
 	Explain  func(s *store.Snapshot, target string) (*skepv1.ExplainResponse, error)
-	// Needs says what the person for whom ctx is lacks to call a route of the API, "" if nothing.
+	// Needs returns the permission that the user of ctx lacks to call an API route, or "".
 	Needs func(ctx context.Context, route string) string
 	// Load asks the nodes how busy they are, as control/load does.
 	Load func(ctx context.Context, whole *store.Snapshot, q load.Query) (*skepv1.LoadResponse, error)
@@ -41,7 +41,7 @@ type Config struct {
 	Lines httpapi.Handler
 	// Deploy reads compose files.
 	Deploy ReadDeployment
-	// Version is the program's: browsers keep its files as long as it stays the same.
+	// Version is the build version. Browsers cache static files until it changes.
 	Version string
 }
 
@@ -49,7 +49,7 @@ type Config struct {
 type UI struct {
 	cfg       Config
 	templates templates
-	seed      maphash.Seed // of the sums by which a stream knows what its page has
+	seed      maphash.Seed // for section checksums
 	api       http.Handler // actions call it
 	rollouts  rollouts
 }
@@ -73,10 +73,10 @@ func (u *UI) Register(router *httpapi.Router) {
 	router.Handle("GET", "/skep/v1/ui/lines", u.lines)
 }
 
-// policy is what browsers may do with a page.
+// policy is the Content-Security-Policy of all pages.
 const policy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'"
 
-// look returns what the person who makes a request may see of the state at a cursor.
+// look returns the requesting user's view of the state at a cursor.
 func (u *UI) look(r *http.Request, cursor *replica.Cursor, now time.Time) (*sight, error) {
 	ctx := r.Context()
 	s, err := u.cfg.Seen(ctx, cursor.Snapshot())
@@ -105,7 +105,7 @@ func findPage(r *http.Request) (page, error) {
 	return page{}, model.Errorf(model.NotFound, "there is no page %s", r.PathValue("page"))
 }
 
-// page answers with a page, or says on one why there is none.
+// page serves a page, or an error page.
 func (u *UI) page(w http.ResponseWriter, r *http.Request) error {
 	html, err := u.whole(r)
 	status := http.StatusOK
@@ -182,7 +182,7 @@ func (u *UI) frame(v *sight, shown page, query url.Values) any {
 	return frame
 }
 
-// send answers with a document, compressed for who can read that.
+// send writes a document, compressed if the client accepts gzip.
 func send(w http.ResponseWriter, r *http.Request, kind string, data []byte) error {
 	return sendStatus(w, r, http.StatusOK, kind, data)
 }
@@ -227,7 +227,7 @@ func (u *UI) file(w http.ResponseWriter, r *http.Request) error {
 	return send(w, r, kind, data)
 }
 
-// joined returns a file and all others of its kind behind it, so that a browser asks once.
+// joined returns a file followed by all others with the same extension, so that the browser needs one request.
 func joined(name string) ([]byte, error) {
 	data, err := files.ReadFile("pages/" + name)
 	if err != nil {
@@ -250,7 +250,7 @@ func joined(name string) ([]byte, error) {
 	return data, nil
 }
 
-// wrong answers with the number of problems, for a page that nobody sees.
+// wrong responds with the number of problems, for pages in background tabs.
 func (u *UI) wrong(w http.ResponseWriter, r *http.Request) error {
 	cursor, err := u.cfg.Follow()
 	if err != nil {

@@ -25,10 +25,10 @@ const cookieName = "skep"
 // pages is where managers serve the pages.
 const pages = "/skep/v1/ui/"
 
-// Gate serves one person.
+// Gate is a local proxy that serves the web UI to a single user.
 type Gate struct {
-	host   string // what browsers must ask for
-	prefix string // of all pages: nobody else knows it
+	host   string // the required Host header
+	prefix string // secret path prefix of all pages
 	proxy  http.Handler
 	rules  rules
 
@@ -36,11 +36,10 @@ type Gate struct {
 	code    string // of the newest link; "" once it was used
 	made    time.Time
 	used    map[string]bool // codes that were used
-	session string          // "" while nobody is let in
+	session string          // "" if there is no session
 }
 
-// New returns a gate at an address of this machine, to managers that ways connect to. If one fails, the
-// next is asked.
+// New returns a gate for a local address. It reaches managers through ways, trying the next if one fails.
 func New(addr string, ways []Dial) *Gate {
 	g := &Gate{host: addr, prefix: "/" + rand.Text() + "/", used: map[string]bool{}}
 	g.rules = rules{names: g.names, pages: g.prefix, enter: g.enter, serve: g.serve}
@@ -78,18 +77,18 @@ func New(addr string, ways []Dial) *Gate {
 	return g
 }
 
-// Link returns a link that lets in whoever uses it first, within a minute. Earlier ones end.
+// Link returns a single-use login link that expires after a minute. It invalidates earlier links.
 func (g *Gate) Link() string {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.code, g.made = rand.Text(), time.Now()
-	return "http://" + g.host + "/#" + g.code // browsers send to nobody what is behind the #
+	return "http://" + g.host + "/#" + g.code // browsers do not send the fragment
 }
 
 // ServeHTTP implements [http.Handler].
 func (g *Gate) ServeHTTP(w http.ResponseWriter, r *http.Request) { g.rules.ServeHTTP(w, r) }
 
-// names refuses names that are not this machine's.
+// names rejects Host headers other than the gate's local address.
 func (g *Gate) names(host string) string {
 	_, port, _ := net.SplitHostPort(g.host)
 	if host == g.host || host == "localhost:"+port {
@@ -98,7 +97,7 @@ func (g *Gate) names(host string) string {
 	return "This is http://" + g.host + ", and not " + host + ". To forward another port of your machine to it, give both the same number: skep ui --port"
 }
 
-// enter lets in who has the code. A code that comes twice was seen by somebody else, so nobody stays in.
+// enter exchanges a code for a session. A reused code has leaked, so it ends the current session.
 func (g *Gate) enter(w http.ResponseWriter, r *http.Request) {
 	code := r.FormValue("code")
 	if code == "" {

@@ -1,9 +1,8 @@
-// Package uigate stands between browsers and a swarm's pages: it lets in who has a link, and carries
-// nothing but these pages. Gate serves one person on the own machine, Team whoever an administrator gave a
-// link.
+// Package uigate authenticates browsers by login link and forwards only their web UI requests. Gate serves
+// a single user on the local host; Team serves all users to whom an administrator gave a link.
 //
-// Others can reach the port, and other pages in the browser can send requests to it. So a link works once,
-// only names are answered that belong to the gate, and nothing is written for other pages.
+// Other users can reach the port, and other sites can send requests to it through the browser. Links are
+// therefore single-use, the Host header must belong to the gate, and cross-origin writes are rejected.
 package uigate
 
 import (
@@ -18,11 +17,11 @@ var enterPage []byte
 //go:embed enter.js
 var enterScript []byte
 
-// rules are what every gate holds browsers to.
+// rules are the checks that every gate applies to requests.
 type rules struct {
-	// names says why browsers may not ask for a host, "" if they may: somebody else's name can lead here.
+	// names returns why a Host header is rejected, or "". This guards against DNS rebinding.
 	names func(host string) string
-	// pages is what the paths of all pages begin with. Serve gets these, enter the codes of links.
+	// pages is the path prefix of the web UI. serve handles those paths, and enter handles login codes.
 	pages        string
 	enter, serve http.HandlerFunc
 	origin       http.CrossOriginProtection
@@ -42,7 +41,7 @@ func (g *rules) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	switch {
-	case strings.HasPrefix(r.URL.Path, g.pages) && !strings.Contains(r.URL.Path, ".."): // which leads out of the pages
+	case strings.HasPrefix(r.URL.Path, g.pages) && !strings.Contains(r.URL.Path, ".."): // ".." would escape the prefix
 		g.serve(w, r)
 	case r.URL.Path == "/" && r.Method == http.MethodPost:
 		r.Body = http.MaxBytesReader(w, r.Body, maxCode)

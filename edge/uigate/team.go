@@ -5,23 +5,23 @@ import (
 	"net/http"
 )
 
-// teamCookie has the session of a browser. By its name, browsers take it from nobody but this host, and
-// send it only with TLS.
+// teamCookie holds a browser's session. The __Host- prefix makes browsers accept it only from this host and
+// send it only over TLS.
 const teamCookie = "__Host-skep"
 
-// Door is the swarm behind the gate of a team.
+// Door is the authentication backend of a team gate.
 type Door interface {
-	// Foreign says why browsers may not ask for a host, "" if the gate's certificate has it.
+	// Foreign returns why a Host header is rejected, or "" if the gate's certificate covers it.
 	Foreign(host string) string
-	// Enter returns the session that a browser gets for the code of a link. Had is the session that the
-	// browser has, "" without one, and code is "" for who comes without a link. A refusal is for the person.
+	// Enter exchanges a link's code for a session. Had is the browser's current session, or "", and code is ""
+	// if the browser has no link. A refusal is shown to the user.
 	Enter(ctx context.Context, code, had string) (session, refusal string)
-	// Session returns r as the request of the person whose session it is, and what to call after the
-	// answer; or why the session is none.
+	// Session returns r authenticated as the session's user, and a function to call after the
+	// response; or why the session is invalid.
 	Session(r *http.Request, session string) (whose *http.Request, done func(), refusal string)
 }
 
-// Team returns a gate for everybody who was given a link. Requests for pages go to next.
+// Team returns a gate for all users who were given a link. Web UI requests go to next.
 func Team(door Door, next http.Handler) http.Handler {
 	return &rules{
 		names: door.Foreign, pages: pages,
@@ -31,7 +31,7 @@ func Team(door Door, next http.Handler) http.Handler {
 				http.Error(w, refusal, http.StatusForbidden)
 				return
 			}
-			// Lax: people send each other links to pages. Nothing is written by following one.
+			// Lax, because users share links to pages. Following one changes nothing.
 			http.SetCookie(w, &http.Cookie{Name: teamCookie, Value: session, Path: "/", Secure: true, HttpOnly: true, SameSite: http.SameSiteLaxMode})
 			_, _ = w.Write([]byte(pages + "overview")) // the browser is gone if it cannot be written
 		},
