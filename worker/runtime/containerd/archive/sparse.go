@@ -6,14 +6,14 @@ import (
 	"os"
 )
 
-// holeBytes is the unit in which a file may lack blocks; larger than the blocks of file systems.
+// holeBytes is the granularity of holes in sparse files; it is larger than file system blocks.
 const holeBytes = 64 << 10
 
-// writeSparse writes what r has to a new file. Where that is all zeros the file gets no blocks: archives
-// hold the holes of databases and disk images as zeros, which may be more than the disk has room for.
+// writeSparse copies r to a new file and turns runs of zeros into holes. Archives store the holes of databases and
+// disk images as zeros, which may exceed the free disk space.
 func writeSparse(f *os.File, r io.Reader) error {
 	buffer, zeros := make([]byte, holeBytes), make([]byte, holeBytes)
-	hole := false // at the end so far
+	hole := false // the data so far ends in a hole
 	for {
 		n, err := io.ReadFull(r, buffer)
 		if n > 0 {
@@ -27,7 +27,7 @@ func writeSparse(f *os.File, r io.Reader) error {
 				return writeErr
 			}
 		}
-		// These are ReadFull's own. One that r wraps says that r is cut off.
+		// Only ReadFull's own errors mean end of input. One wrapped by r means that r is truncated.
 		if err == io.EOF || err == io.ErrUnexpectedEOF {
 			break
 		}

@@ -67,7 +67,7 @@ func (u *unpacker) unpack(ctx context.Context, archive io.Reader) error {
 // inside returns a name of the archive relative to where it is unpacked.
 func inside(name string) string { return path.Clean("/" + name)[1:] }
 
-// content is what the archive holds of a member; that it cannot be read is the archive's fault.
+// content reads the data of an archive member and reports read errors as invalid input.
 type content struct{ io.Reader }
 
 func (c content) Read(p []byte) (int, error) {
@@ -78,8 +78,8 @@ func (c content) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// memberError says which member of the archive an error is about. What can only come from names
-// and types that do not fit one another, or the container, is the fault of who sent the archive.
+// memberError adds the archive member's name to an error. Errors that can only come from names and types that
+// conflict with each other or with the container are reported as invalid input.
 func memberError(err error, name string) error {
 	for _, e := range []error{
 		unix.ENOENT, unix.ENOTDIR, unix.EISDIR, unix.EEXIST, unix.ELOOP, unix.EXDEV, unix.ENAMETOOLONG, unix.EINVAL, unix.EMLINK, unix.ENOTEMPTY,
@@ -249,7 +249,7 @@ func regular(h *tar.Header, dir *os.Root, name string, r io.Reader, uid, gid int
 	return nil
 }
 
-// link gives a file that is there a second name.
+// link creates a hard link to an existing file.
 func (u *unpacker) link(h *tar.Header, dir *os.Root, name string) error {
 	to := inside(h.Linkname)
 	from, err := u.open(path.Dir(to))

@@ -23,22 +23,22 @@ import (
 	"github.com/skep-dev/skep/worker/runtime/docker"
 )
 
-// Headers of a request to a registry that the program has sent to us. buildkit/skep-buildkit/registry.go sets
-// them.
+// Headers of the registry requests that skep-buildkit proxies through the daemon. They are set in
+// buildkit/skep-buildkit/registry.go.
 const (
 	registryHeader = "Skep-Registry"
 	machineHeader  = "Skep-Machine"
 	schemeHeader   = "Skep-Scheme"
-	// errorHeader says in our answer why the registry could not be reached.
+	// errorHeader is the response header that reports why the registry could not be reached.
 	errorHeader = "Skep-Error"
 )
 
-// answers are given to what the program asks.
+// answers serves the requests that skep-buildkit sends to the daemon.
 type answers struct {
 	cfg *Config
 
 	mu         sync.Mutex
-	registries map[string][]ctddocker.RegistryHost // as they were last asked for
+	registries map[string][]ctddocker.RegistryHost // result of the last lookup, by registry
 }
 
 func (a *answers) routes() http.Handler {
@@ -102,7 +102,7 @@ func (a *answers) gateway(ctx context.Context) (string, error) {
 	return s.Endpoint.Gateway.String(), nil
 }
 
-// sandbox connects a build step to the network as long as the program reads the answer.
+// sandbox connects a build step to the network for as long as skep-buildkit keeps the response open.
 func (a *answers) sandbox(w http.ResponseWriter, r *http.Request) {
 	var asked struct{ Network string }
 	err := json.NewDecoder(r.Body).Decode(&asked)
@@ -143,14 +143,14 @@ func (a *answers) image(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// machine is what the program needs to know of a machine that has a registry's images.
+// machine describes a registry endpoint to skep-buildkit.
 type machine struct {
 	Scheme, Host, Path string
 	Header             http.Header
 	Capabilities       ctddocker.HostCapabilities
 }
 
-// registry says which machines have the images of a registry.
+// registry returns the endpoints that serve a registry's images.
 func (a *answers) registry(w http.ResponseWriter, r *http.Request) {
 	var host string
 	err := json.NewDecoder(r.Body).Decode(&host)
@@ -175,7 +175,7 @@ func (a *answers) registry(w http.ResponseWriter, r *http.Request) {
 	_ = json.NewEncoder(w).Encode(out) // it fails if the program has ended
 }
 
-// passOn sends a request to a registry as this node reaches it: with its certificates, through its proxies.
+// passOn proxies a request to a registry, using this node's certificates and proxies.
 func (a *answers) passOn(w http.ResponseWriter, r *http.Request) {
 	a.mu.Lock()
 	machines := a.registries[r.Header.Get(registryHeader)]

@@ -34,7 +34,7 @@ type Config struct {
 	Program func() (string, error)
 	// Command returns the command line that runs a program where the OCI runtime works.
 	Command func(program string, args ...string) []string
-	// Dir holds the cache, State sockets and what dies with the program. A socket's path has at most 108 bytes.
+	// Dir holds the cache, State sockets and other transient state. A socket's path has at most 108 bytes.
 	Dir, State string
 	// Containerd is the socket of containerd, where images are in Namespace, unpacked by Snapshotter.
 	Containerd, Namespace, Snapshotter string
@@ -42,7 +42,7 @@ type Config struct {
 	Runtime, CgroupParent string
 	// AppArmor makes sure that the profile of build steps is loaded and returns its name; empty for none.
 	AppArmor func() (string, error)
-	// HostGateway returns the address for the word host-gateway; zero leaves the choice.
+	// HostGateway returns the address that host-gateway resolves to; zero selects the default.
 	HostGateway func() netip.Addr
 	// Proxies returns the environment variables with the proxies for sources that are URLs or Git repositories.
 	Proxies func() []string
@@ -50,7 +50,7 @@ type Config struct {
 	Network runtime.Network
 	// Name gives an image that was built a name.
 	Name func(ctx context.Context, name string, target ocispec.Descriptor) error
-	// Registry returns the machines that have the images of a registry.
+	// Registry returns the endpoints that serve a registry's images.
 	Registry func(ctx context.Context, host string) ([]ctddocker.RegistryHost, error)
 	Log      *slog.Logger
 }
@@ -60,7 +60,7 @@ type Builder struct {
 	cfg Config
 
 	mu      sync.Mutex // also held while the program is started, which takes milliseconds
-	process *process   // nil if none was started, or after it was ended for want of requests
+	process *process   // nil if never started or stopped when idle
 	users   int        // requests in progress
 	idle    *time.Timer
 	cache   []build.CacheRecord // as the last program left it; nil if that is not known
@@ -70,7 +70,7 @@ type Builder struct {
 // New returns a Builder. Nothing runs until a request comes.
 func New(cfg Config) *Builder { return &Builder{cfg: cfg} }
 
-// use returns the running program, started if need be. It is not ended for want of requests before done is
+// use returns the running process, starting it if necessary. The idle timeout does not stop it before done is
 // called.
 func (b *Builder) use(ctx context.Context) (_ *process, done func(), err error) {
 	b.mu.Lock()
@@ -103,8 +103,7 @@ func (b *Builder) leave() {
 	}
 }
 
-// rest ends the program if nobody uses it. What it says of the cache stays known, so that `docker system df`
-// need not start it again.
+// rest stops the process if it is idle. Its cache listing is kept, so that `docker system df` need not restart it.
 func (b *Builder) rest() {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute) //nolint:forbidigo // a timer has none
 	defer cancel()
@@ -143,7 +142,7 @@ func (b *Builder) Close() {
 	}
 }
 
-// Serve passes a request on and its answer back. It fails only before the answer has begun.
+// Serve proxies a request to skep-buildkit. It returns an error only before the response has started.
 func (b *Builder) Serve(w http.ResponseWriter, r *http.Request, path string) error {
 	p, done, err := b.use(r.Context())
 	if err != nil {
@@ -156,7 +155,7 @@ func (b *Builder) Serve(w http.ResponseWriter, r *http.Request, path string) err
 			to.Out.URL = &url.URL{Scheme: "http", Host: "skep-buildkit", Path: path, RawQuery: to.In.URL.RawQuery}
 		},
 		Transport:     p.transport,
-		FlushInterval: -1, // people watch
+		FlushInterval: -1, // users follow the progress live
 		ErrorHandler:  func(_ http.ResponseWriter, _ *http.Request, err error) { failed = p.explain(r.Context(), err) },
 		ErrorLog:      slog.NewLogLogger(b.cfg.Log.Handler(), slog.LevelDebug),
 	}
@@ -169,19 +168,19 @@ func (b *Builder) Serve(w http.ResponseWriter, r *http.Request, path string) err
 		}
 	}
 	if cutShort(&proxy, w, r) && r.Context().Err() == nil && path == "/build" {
-		// The answer is a stream of lines, of which the last says how it went: without one, all would seem well.
+		// The last line of the streamed response carries the result; without one, the client would assume success.
 		text := p.explain(r.Context(), io.ErrUnexpectedEOF).Error()
 		_ = json.NewEncoder(w).Encode(map[string]any{"error": text, "errorDetail": map[string]string{"message": text}})
 	}
 	return failed
 }
 
-// cutShort passes a request on and reports whether the answer ended before its end.
+// cutShort proxies a request and reports whether the response was truncated.
 func cutShort(proxy *httputil.ReverseProxy, w http.ResponseWriter, r *http.Request) (cut bool) {
 	defer func() {
 		switch why := recover(); why {
 		case nil:
-		case http.ErrAbortHandler: // by which the proxy says so
+		case http.ErrAbortHandler: // how the proxy signals truncation
 			cut = true
 		default:
 			panic(why)
@@ -191,7 +190,7 @@ func cutShort(proxy *httputil.ReverseProxy, w http.ResponseWriter, r *http.Reque
 	return false
 }
 
-// Cache returns what is kept between builds.
+// Cache returns the build cache records.
 func (b *Builder) Cache(ctx context.Context) ([]build.CacheRecord, error) {
 	b.mu.Lock()
 	known, running := b.cache, b.process != nil && !b.process.hasEnded()
@@ -213,7 +212,7 @@ func (b *Builder) Cache(ctx context.Context) ([]build.CacheRecord, error) {
 	return p.cache(ctx)
 }
 
-// cache asks the program what it keeps.
+// cache requests the build cache records from the process.
 func (p *process) cache(ctx context.Context) ([]build.CacheRecord, error) {
 	r, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://skep-buildkit/build/cache", http.NoBody)
 	if err != nil {

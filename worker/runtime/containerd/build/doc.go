@@ -1,10 +1,9 @@
-// Package build has images built by skep-buildkit, a program of its own that is BuildKit on the node's
-// containerd.
+// Package build builds images with skep-buildkit, a separate program that runs BuildKit on the node's containerd.
 //
-// A Builder starts the program when the first request comes, passes requests on to it, and ends it when none
-// came for a while. It may be used from any goroutine. The program runs in namespaces of its own for processes
-// and mounts, so that nothing of a build is left when it ends, in whatever way; and it ends with the daemon.
+// A Builder starts the program on the first request, proxies requests to it, and stops it when it is idle. It is
+// safe for concurrent use. The program runs in its own PID and mount namespaces, so a build leaves nothing behind
+// however the program exits. It exits with the daemon.
 //
-// Parts: builder.go passes requests on; process.go is the running program; answers.go answers what the program
-// asks: for networks, names of images, and registries.
+// Files: builder.go proxies requests; process.go manages the process; answers.go serves the program's requests for
+// networks, image names and registries.
 package build

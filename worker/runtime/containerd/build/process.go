@@ -27,7 +27,7 @@ const endTimeout = 10 * time.Second
 // process is a running skep-buildkit.
 type process struct {
 	cmd *exec.Cmd
-	// input is its standard input: the program ends when it is closed, also by our own end.
+	// input is its standard input. The program exits when that is closed, including by the daemon's exit.
 	input     io.Closer
 	transport *http.Transport
 	answers   *http.Server
@@ -142,7 +142,7 @@ func (p *process) run(ctx context.Context, cfg *Config, program string, s settin
 	go func() {
 		err := p.cmd.Wait()
 		cfg.Log.LogAttrs(ctx, slog.LevelDebug, "skep-buildkit ended", slog.Any("error", err))
-		_ = p.answers.Close() // with it end the networks of build steps that were cut short
+		_ = p.answers.Close() // this also releases the networks of interrupted build steps
 		p.transport.CloseIdleConnections()
 		removeCgroups(cfg.CgroupParent)
 		close(p.ended)

@@ -10,8 +10,8 @@ import (
 	"github.com/skep-dev/skep/core/model"
 )
 
-// Built gives an image that was built a name, as containerd has it. One that is to have no name comes with the
-// hidden one.
+// Built names a newly built image. name is in containerd's form; an untagged image is passed with its hidden
+// dangling name.
 func (s *Store) Built(ctx context.Context, name string, target ocispec.Descriptor) error {
 	ctx = s.ns(ctx)
 	named, err := reference.ParseNormalizedNamed(name)

@@ -18,7 +18,7 @@ import (
 	"github.com/skep-dev/skep/core/model"
 )
 
-// damagedError says that a file of an image is not what its digest says.
+// damagedError reports that an image blob does not match its digest.
 type damagedError struct {
 	digest digest.Digest
 	cause  error
@@ -32,17 +32,16 @@ func (d *damagedError) Unwrap() error { return d.cause }
 
 var errChanged = errors.New("it does not have its digest")
 
-// intact reads the small files of images and compares them with their digests, which containerd does
-// only when a file arrives.
+// intact reads small image blobs and verifies their digests, which containerd does only on ingest.
 type intact struct{ content.Provider }
 
-// wholeFile is a file that was read and compared.
+// wholeFile is a blob that has been read and verified.
 type wholeFile struct{ *bytes.Reader }
 
 func (wholeFile) Close() error { return nil }
 
-// ReaderAt implements content.Provider. Its error is a damagedError if containerd has the file in its
-// list, but not as it was.
+// ReaderAt implements content.Provider. It returns a damagedError if containerd lists the blob but its content is
+// missing or corrupt.
 func (p intact) ReaderAt(ctx context.Context, d ocispec.Descriptor) (content.ReaderAt, error) {
 	r, err := p.Provider.ReaderAt(ctx, d)
 	if err != nil {
@@ -75,9 +74,8 @@ func readDigested(r content.ReaderAt, want digest.Digest, to io.Writer) error {
 	}
 }
 
-// dropDamaged removes an image that nothing can be started from, so that it is fetched again like one
-// that was never there: as long as containerd has a file in its list, it fetches no other. Containers
-// of the image keep their file systems. The error that it returns says that there is no such image.
+// dropDamaged removes a corrupt image so that it is fetched again; containerd does not refetch a blob that it
+// still lists. Containers of the image keep their file systems. After the removal it returns a NotFound error.
 func (s *Store) dropDamaged(ctx context.Context, target ocispec.Descriptor, damage *damagedError) error {
 	if err := s.cfg.Client.ContentStore().Delete(ctx, damage.digest); err != nil && !errdefs.IsNotFound(err) {
 		return fmt.Errorf("remove damaged file of an image: %w", err)
@@ -98,8 +96,8 @@ func (s *Store) dropDamaged(ctx context.Context, target ocispec.Descriptor, dama
 	return model.Wrap(model.NotFound, damage, "No such image")
 }
 
-// checkLayers reads the layers of an image as they arrived. Containers do not need them, since they are
-// unpacked; who saves or pushes the image does. A damaged one is dropped, so that it can come again.
+// checkLayers verifies the layer blobs of an image. Containers use the unpacked snapshots, but save and push need
+// the blobs. A corrupt blob is deleted so that it can be fetched again.
 func (s *Store) checkLayers(ctx context.Context, i *Image) error {
 	store := s.cfg.Client.ContentStore()
 	for _, layer := range i.manifest.Layers {

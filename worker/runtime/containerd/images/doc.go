@@ -1,15 +1,14 @@
-// Package images shows what containerd keeps of images as Docker does: with ids, names and tags,
-// pulled from registries and pushed to them, loaded and saved as archives.
+// Package images presents containerd's images in Docker's model: with IDs, names and tags, pulled from and pushed
+// to registries, loaded and saved as archives.
 //
-// containerd owns images, their content and what is unpacked of it; a Store caches what cannot change
-// and counts how long an image has had no container. It may be used from any goroutine. Containers are
-// its callers': Config.Users tells it who uses an image.
+// containerd owns images, their content and their snapshots; a Store caches immutable data and tracks how long each
+// image has been unused. It is safe for concurrent use. Containers are left to the caller: Config.Users reports
+// which ones use an image.
 //
-// Parts: images.go finds an image by any of its names; inspect.go describes images; names.go gives names,
-// and keeps an image that has lost its last one; remove.go and unused.go remove; pull.go, push.go
-// and registry.go ask registries, which the package registries reaches; pulls.go lets all who want an image wait
-// for one pull; platform.go compares processors; tar.go reads and writes archives; share.go gives images to
-// other nodes and takes theirs; damage.go removes what is not as it arrived; inventory.go notices what
-// containerd has lost; lease.go keeps what is fetched until it is used, and drops what is not; unpack.go keeps an
-// image unnamed until it is unpacked, and repairs one that is not.
+// Files: images.go resolves references; inspect.go describes images; names.go tags images and keeps dangling ones;
+// remove.go and unused.go remove images; pull.go, push.go and registry.go access registries through package
+// registries; pulls.go deduplicates concurrent pulls; platform.go matches platforms; tar.go reads and writes
+// archives; share.go copies images between nodes; damage.go removes corrupt content; inventory.go detects images
+// that containerd has lost; lease.go protects fetched content until it is used and frees the rest; unpack.go keeps
+// an image unnamed until it is unpacked, and repairs one that is not.
 package images

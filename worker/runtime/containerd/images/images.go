@@ -42,7 +42,7 @@ type Config struct {
 	Namespace, Snapshotter string
 	// Users returns the containers of each image, by image id.
 	Users func() map[string][]User
-	// Publish tells everybody of an event.
+	// Publish publishes an event.
 	Publish func(events.Message)
 	// Unused are records of the kind that Unused returns.
 	Unused *records.Bucket
@@ -50,7 +50,7 @@ type Config struct {
 	Inventory *records.Bucket
 	// RemoveUnused removes images from registries that no container has used for so long; zero keeps all.
 	RemoveUnused time.Duration
-	// Registries reaches registries.
+	// Registries is the registry client.
 	Registries *registries.Client
 	Log        *slog.Logger
 }
@@ -61,7 +61,7 @@ type User struct {
 	Running bool
 }
 
-// Image is what an image's immutable content says.
+// Image holds the data derived from an image's immutable content.
 type Image struct {
 	// ID is the digest of the configuration.
 	ID     string
@@ -91,14 +91,14 @@ type namedImage struct {
 type Store struct {
 	cfg     Config
 	pulls   *pulls
-	changed chan struct{} // has a value when images came or went that are not noted yet
+	changed chan struct{} // signaled when the inventory is out of date
 	// repairing has a value while EnsureUnpacked unpacks an image.
 	repairing chan struct{}
 
 	mu     sync.Mutex               // guards what follows
 	known  map[digest.Digest]*Image // by target; dropped when the image is removed
 	sizes  map[string]int64         // by chain
-	needed runtime.NeededImages     // nil if nobody else needs images
+	needed runtime.NeededImages     // nil until KeepImages sets it
 	waste  time.Time                // when the last transfer failed, which may have left something; zero once that is removed
 	leases []string                 // to be ended
 }

@@ -12,14 +12,14 @@ import (
 	"github.com/skep-dev/skep/worker/runtime/containerd/records"
 )
 
-// Inventory is the kind of record that says which images were here, by containerd's name.
+// Inventory returns the record kind that lists this node's images, by containerd name.
 func Inventory() records.Kind { return records.Kind{Name: "images"} }
 
 // listed is an image that was here.
 type listed struct{ Digest string }
 
-// KeepInventory notes which images are here, until ctx ends. It begins with those that are gone though
-// nobody removed them: containerd believes its list, also where that is an older copy of itself.
+// KeepInventory records the node's images until ctx is done. It first reports images that vanished without being
+// removed: containerd trusts its database even if that was replaced by an older copy.
 func (s *Store) KeepInventory(ctx context.Context) error {
 	gone, err := s.takeInventory(ctx)
 	if len(gone) > 0 {
@@ -39,7 +39,7 @@ func (s *Store) KeepInventory(ctx context.Context) error {
 	}
 }
 
-// takeInventory notes the images that are here, and returns the names of those that were and are not.
+// takeInventory records the current images and returns the names of those that have disappeared.
 func (s *Store) takeInventory(ctx context.Context) (gone []string, err error) {
 	list, err := s.cfg.Client.ImageService().List(s.ns(ctx))
 	if err != nil {
@@ -48,7 +48,7 @@ func (s *Store) takeInventory(ctx context.Context) (gone []string, err error) {
 	before := map[string]string{}
 	if err := s.cfg.Inventory.Load(func(name string, decode func(any) error) error {
 		var l listed
-		if decode(&l) == nil { // else it is noted anew
+		if decode(&l) == nil { // otherwise it is recorded again
 			before[name] = l.Digest
 		}
 		return nil
@@ -76,10 +76,10 @@ func (s *Store) takeInventory(ctx context.Context) (gone []string, err error) {
 	return gone, nil
 }
 
-// noteChange has the images noted again.
+// noteChange schedules an inventory update.
 func (s *Store) noteChange() {
 	select {
 	case s.changed <- struct{}{}:
-	default: // they will be
+	default: // already scheduled
 	}
 }

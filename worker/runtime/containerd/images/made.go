@@ -98,7 +98,7 @@ func (s *Store) Import(ctx context.Context, archive io.Reader, m Made) (id strin
 		return "", err
 	}
 	id, err = s.assemble(ctx, m, layer, diff)
-	if err != nil && (strings.Contains(err.Error(), "archive/tar: ") || strings.Contains(err.Error(), "unexpected EOF")) { // containerd told it
+	if err != nil && (strings.Contains(err.Error(), "archive/tar: ") || strings.Contains(err.Error(), "unexpected EOF")) { // containerd's error arrives as text
 		return "", model.Errorf(model.Invalid, "read archive of a file system: %w", err)
 	}
 	return id, err

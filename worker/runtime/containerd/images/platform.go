@@ -60,11 +60,11 @@ func (i *Image) For(ref, platform string) error {
 	return model.Errorf(model.NotFound, "image with reference %s was found but does not provide the specified platform (%s)", ref, platforms.Format(wanted))
 }
 
-// Runs returns an error if the image's programs are for another processor, and nothing on this machine
-// translates them. ref is what the error calls the image.
+// Runs returns an error if the image is for another CPU architecture and this host has no emulator for it.
+// ref is the image's name in the error.
 func (i *Image) Runs(ref string) error { return i.runs(ref, "/proc/sys/fs/binfmt_misc") }
 
-// runs is Runs with the directory in which the kernel lists the programs that start others.
+// runs is Runs with the binfmt_misc directory as a parameter.
 func (i *Image) runs(ref, translators string) error {
 	p := i.Config.Platform
 	if p.Architecture == "" || platforms.Default().Match(platforms.Normalize(p)) {
@@ -78,7 +78,7 @@ func (i *Image) runs(ref, translators string) error {
 	return foreignError(ref, platforms.Format(p))
 }
 
-// foreignError says that an image is for other machines.
+// foreignError reports that an image is for another platform.
 func foreignError(ref, wants string) error {
 	return model.Errorf(model.Precondition, "image %s is for %s, and this machine is %s: use an image for it, or a node with another processor",
 		ref, wants, platforms.DefaultString())

@@ -23,8 +23,8 @@ import (
 	"github.com/skep-dev/skep/worker/runtime"
 )
 
-// Pull implements runtime.Images. Who wants an image that is being pulled waits for that pull: it goes on
-// until nobody wants it. Cancel ctx and wait for Pull before the client is closed.
+// Pull implements runtime.Images. Concurrent callers share one pull, which continues until all have cancelled.
+// Cancel ctx and wait for Pull before the client is closed.
 func (s *Store) Pull(ctx context.Context, ref, platform string, auth *registry.AuthConfig, progress func(runtime.Progress)) error {
 	named, err := reference.ParseDockerRef(ref)
 	if err != nil {
@@ -59,7 +59,7 @@ func (s *Store) pull(ctx context.Context, named reference.Named, platform string
 	}
 	defer func() { done(err) }()
 
-	if _, err := s.all(ctx); err != nil { // removes what is damaged, which would pass for being there
+	if _, err := s.all(ctx); err != nil { // removes corrupt images, which would count as present
 		return fmt.Errorf("pull %s: %w", ref, err)
 	}
 	r := s.cfg.Registries.Resolver(ctx, named, auth)
@@ -177,14 +177,14 @@ func (s *Store) offered(ctx context.Context, named reference.Named, wanted ocisp
 		platforms.Format(wanted), reference.FamiliarString(named), names)
 }
 
-// offers lists platforms as people read them, and reports whether one of them is wanted.
+// offers formats platforms for display and reports whether one of them matches.
 func offers(there []ocispec.Platform, wanted platforms.Matcher) (names string, found bool) {
 	var list []string
 	for _, p := range there {
 		if wanted.Match(platforms.Normalize(p)) {
 			return "", true
 		}
-		if p.OS != "unknown" { // attestations are for no machine
+		if p.OS != "unknown" { // attestations have no platform
 			list = append(list, platforms.Format(p))
 		}
 	}

@@ -9,8 +9,7 @@ import (
 	"github.com/skep-dev/skep/worker/runtime"
 )
 
-// pullKey is what two requests have in common that one pull can serve. Other credentials may get another
-// answer.
+// pullKey identifies the requests that one pull can serve. Different credentials may get a different result.
 type pullKey struct {
 	name, platform string
 	auth           registry.AuthConfig
@@ -24,8 +23,8 @@ type pulls struct {
 
 func newPulls() *pulls { return &pulls{all: map[pullKey]*sharedPull{}} }
 
-// sharedPull is a pull that several may wait for. Each reads its progress at a pace of its own, so that a
-// client that does not read holds nobody else up.
+// sharedPull is a pull with several waiters. Each reads the progress at its own pace, so a stalled client does not
+// block the others.
 type sharedPull struct {
 	cancel context.CancelFunc
 	done   chan struct{} // closed when err is set
@@ -38,19 +37,19 @@ type sharedPull struct {
 	changed chan struct{} // closed and replaced with each line
 }
 
-// numbered is a line of progress with its number. A line that only counts on replaces the one before.
+// numbered is a progress line with its sequence number. A line that only updates a counter replaces the previous one.
 type numbered struct {
 	runtime.Progress
 	number int
 }
 
-// join returns when do has ended for this key, or ctx has. do runs once for all who want the same, and is
-// cancelled when nobody waits any more; the last to leave waits for it.
+// join returns when do has finished for this key or ctx is done. do runs once for all callers with the same key and
+// is cancelled when none is left; the last caller to leave waits for it.
 func (p *pulls) join(ctx context.Context, key pullKey, progress func(runtime.Progress), do func(context.Context, func(runtime.Progress)) error) error {
 	p.mu.Lock()
 	f := p.all[key]
 	if f == nil {
-		work, cancel := context.WithCancel(context.WithoutCancel(ctx)) // it may outlive the first who wants it
+		work, cancel := context.WithCancel(context.WithoutCancel(ctx)) // it may outlive the first caller
 		f = &sharedPull{cancel: cancel, done: make(chan struct{}), changed: make(chan struct{})}
 		p.all[key] = f
 		go func() {
@@ -69,7 +68,7 @@ func (p *pulls) join(ctx context.Context, key pullKey, progress func(runtime.Pro
 	f.users--
 	last := f.users == 0
 	if last && p.all[key] == f {
-		delete(p.all, key) // nobody may join a pull that is being cancelled
+		delete(p.all, key) // new callers must not join a cancelled pull
 	}
 	p.mu.Unlock()
 	if last {
@@ -87,7 +86,7 @@ func (p *pulls) forget(key pullKey, f *sharedPull) {
 	}
 }
 
-// say adds a line.
+// say appends a progress line.
 func (f *sharedPull) say(line runtime.Progress) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -132,7 +131,7 @@ func (f *sharedPull) follow(ctx context.Context, progress func(runtime.Progress)
 		}
 		select {
 		case <-f.done:
-			ended = true // and what it said last
+			ended = true // loop once more for the final lines
 		case <-changed:
 		case <-ctx.Done():
 			return false

@@ -59,7 +59,7 @@ func (s *Store) PushAll(ctx context.Context, repository, platform string, auth *
 	return nil
 }
 
-// noLocalTag is what Docker says of an image that cannot be pushed because it is not here.
+// noLocalTag returns Docker's error for pushing an image that does not exist locally.
 func noLocalTag(named reference.Named) error {
 	return model.Errorf(model.NotFound, "An image does not exist locally with the tag: %s", reference.FamiliarName(named))
 }
@@ -87,7 +87,7 @@ func (s *Store) push(ctx context.Context, named reference.Named, platform string
 		}
 	} else {
 		if target, err = s.pushable(ctx, target); images.IsIndexType(target.MediaType) {
-			matcher = platforms.All // also what a build says of its sources, which is for no platform
+			matcher = platforms.All // include build attestations, which have no platform
 		}
 	}
 	if err != nil {

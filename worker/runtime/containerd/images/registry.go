@@ -22,7 +22,7 @@ import (
 	"github.com/skep-dev/skep/worker/runtime/containerd/registries"
 )
 
-// registryError translates what a registry answered into Docker's words.
+// registryError translates a registry error into Docker's message.
 func registryError(named reference.Named, err error) error {
 	var status interface{ HTTPStatus() int }
 	err = registries.Explain(reference.Domain(named), err)
@@ -50,7 +50,7 @@ func registryError(named reference.Named, err error) error {
 	return fmt.Errorf("transfer image %s: %w", reference.FamiliarString(named), err)
 }
 
-// pushError is registryError for images that go to a registry, whose refusal has other words.
+// pushError is registryError for pushes, which have a different access-denied message.
 func pushError(named reference.Named, err error) error {
 	explained := registryError(named, err)
 	if model.KindOf(explained) == model.Denied {

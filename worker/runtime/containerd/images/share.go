@@ -73,7 +73,7 @@ func (s *Store) ImageFile(ctx context.Context, image, file string, offset int64)
 	return d, out, nil
 }
 
-// whole returns an error unless all files are here that this machine needs of an image.
+// whole returns an error unless all blobs of the image for this platform are present.
 func (s *Store) whole(ctx context.Context, target ocispec.Descriptor) error {
 	i, err := s.info(ctx, target)
 	if errdefs.IsNotFound(err) {
@@ -92,7 +92,7 @@ func (s *Store) whole(ctx context.Context, target ocispec.Descriptor) error {
 	return nil
 }
 
-// fileOf finds a file in what an image consists of: nobody gets another one by naming this image.
+// fileOf looks up a blob among an image's descriptors, so that naming an image gives no access to other blobs.
 func (s *Store) fileOf(ctx context.Context, d ocispec.Descriptor, file digest.Digest) (ocispec.Descriptor, error) {
 	if d.Digest == file {
 		return d, nil
@@ -117,8 +117,8 @@ func (s *Store) fileOf(ctx context.Context, d ocispec.Descriptor, file digest.Di
 	return d, missing
 }
 
-// sharedFile reads a file of an image and compares it with its digest on the way. A damaged one is
-// dropped, so that whoever wants it asks elsewhere next time.
+// sharedFile verifies a blob's digest while it is read. A corrupt blob is deleted, so that the next request for it
+// goes to another node.
 type sharedFile struct {
 	io.Reader
 
@@ -157,23 +157,23 @@ func (s *Store) TakeImage(ctx context.Context, ref string, from runtime.ImageSou
 		return fmt.Errorf("copy %s: %w", ref, err)
 	}
 	defer func() { done(err) }()
-	if _, err := s.all(ctx); err != nil { // removes what is damaged, which would pass for being there
+	if _, err := s.all(ctx); err != nil { // removes corrupt images, which would count as present
 		return fmt.Errorf("copy %s: %w", ref, err)
 	}
 	staging, err := s.staging()
 	if err != nil {
 		return fmt.Errorf("copy %s: %w", ref, err)
 	}
-	// Fetch gets all layers, Pull only those that are not unpacked already: this node is to give them away.
+	// Fetch gets all layers, Pull only those not yet unpacked; this node must be able to serve them to others.
 	source := &neighbour{ref: named.String(), image: pinned.Digest(), open: from}
 	img, err := staging.Fetch(ctx, named.String(), ctd.WithResolver(source), ctd.WithPlatformMatcher(platforms.Default()), ctd.WithMaxConcurrentDownloads(2))
-	if errdefs.IsFailedPrecondition(err) { // a file is not what its digest says, and would be gone on with
+	if errdefs.IsFailedPrecondition(err) { // digest mismatch; a retry would resume the corrupt download
 		for _, d := range source.fetched() {
-			_ = s.cfg.Client.ContentStore().Abort(ctx, remotes.MakeRefKey(ctx, d)) // those that are complete are no more to be aborted
+			_ = s.cfg.Client.ContentStore().Abort(ctx, remotes.MakeRefKey(ctx, d)) // fails for blobs that are complete
 		}
 	}
 	if failure := source.failure.Load(); err != nil && failure != nil {
-		return *failure // people see the beginning of it, which is not to be containerd's
+		return *failure // users see the start of the message, so omit containerd's prefix
 	}
 	if err != nil {
 		return fmt.Errorf("copy %s: %w", ref, err)
@@ -237,8 +237,8 @@ func (s *Store) PinImage(ctx context.Context, ref string) error {
 	return s.setName(ctx, named.String(), list[0].Target)
 }
 
-// neighbour is another node in the part of a registry. containerd compares what comes with its digests,
-// asks for nothing that is here, and goes on with a file of which it has a part.
+// neighbour presents another node as a registry. containerd verifies digests, skips blobs that are present, and
+// resumes partial downloads.
 type neighbour struct {
 	ref   string
 	image digest.Digest
@@ -303,7 +303,7 @@ func (n *neighbour) Fetch(ctx context.Context, d ocispec.Descriptor) (io.ReadClo
 // remoteFile is opened by the first Read, at the place that Seek chose.
 type remoteFile struct {
 	open   func(offset int64) (io.ReadCloser, error)
-	note   func(error) // is told why the file ended early
+	note   func(error) // receives the error if the transfer is interrupted
 	offset int64
 	r      io.ReadCloser
 }
@@ -347,7 +347,7 @@ func (s *Store) KeepImages(needed runtime.NeededImages) {
 	s.needed = needed
 }
 
-// keeps returns which of some images stay because others need them, by their ids.
+// keeps reports, by image ID, which of the images must be kept because the swarm needs them.
 func (s *Store) keeps(ctx context.Context, list []*namedImage) map[string]bool {
 	s.mu.Lock()
 	ask := s.needed

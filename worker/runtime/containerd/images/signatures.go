@@ -85,7 +85,7 @@ func (s *signatureSearch) get(ctx context.Context, path, accept string) []byte {
 // referrers reads the manifests that refer to the image and may be signatures.
 func (s *signatureSearch) referrers(ctx context.Context) {
 	pages, err := s.in.Pages(ctx, "referrers/"+s.image.String(), ocispec.MediaTypeImageIndex, maxMetadata)
-	if err != nil { // older registries answer in many ways that they have no such list: then clients write one, with a tag
+	if err != nil { // older registries reject the referrers API in many ways; clients then store the list under a tag
 		pages, err = s.in.Pages(ctx, "manifests/"+tagOf(s.image), ocispec.MediaTypeImageIndex, maxMetadata)
 	}
 	s.note(err)

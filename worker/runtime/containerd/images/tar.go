@@ -24,7 +24,7 @@ import (
 	files "github.com/skep-dev/skep/worker/runtime/containerd/archive"
 )
 
-// packed is an archive whose errors say that they are its own.
+// packed wraps read errors to identify them as archive corruption.
 type packed struct{ io.Reader }
 
 func (p packed) Read(b []byte) (int, error) {
@@ -54,7 +54,7 @@ func (s *Store) Load(ctx context.Context, r io.Reader) (_ []string, err error) {
 		return nil, fmt.Errorf("load images: %w", err)
 	}
 	defer func() { done(err) }()
-	if _, err := s.all(ctx); err != nil { // removes what is damaged, which would pass for being there
+	if _, err := s.all(ctx); err != nil { // removes corrupt images, which would count as present
 		return nil, err
 	}
 	staging, err := s.staging()
@@ -104,10 +104,10 @@ func (s *Store) Load(ctx context.Context, r io.Reader) (_ []string, err error) {
 	return refs, nil
 }
 
-// unpackWhole unpacks the images of an archive, which in is the rest of. It refuses them if any has damage:
-// nothing could be started from that image, or it could not be saved.
+// unpackWhole unpacks the imported images; in is the unread rest of their archive. It rejects all of them if any
+// is corrupt, since that image could not be started or saved.
 func (s *Store) unpackWhole(ctx context.Context, in io.Reader, imported []images.Image) error {
-	// Packers write their checksums last. What may stand behind a whole gzip file, gzip passes over as well.
+	// Compression formats put their checksums last. Trailing data after a gzip stream is ignored, as gzip does.
 	if _, err := io.Copy(io.Discard, in); err != nil && !errors.Is(err, gzip.ErrHeader) {
 		return model.Errorf(model.Invalid, "load images: %w", err)
 	}

@@ -54,7 +54,7 @@ func (s *Store) countUnused(ctx context.Context, passed time.Duration) error {
 	before := map[string]unused{}
 	if err := s.cfg.Unused.Load(func(id string, decode func(any) error) error {
 		var u unused
-		if decode(&u) == nil { // else it is counted anew
+		if decode(&u) == nil { // otherwise the count restarts
 			before[id] = u
 		}
 		return nil
@@ -87,7 +87,7 @@ func (s *Store) countUnused(ctx context.Context, passed time.Duration) error {
 		if s.keeps(ctx, []*namedImage{n})[id] {
 			continue // it is asked about again the next time
 		}
-		if _, err := s.RemoveImage(ctx, id, true); err != nil && model.KindOf(err) != model.Conflict { // a container has it since
+		if _, err := s.RemoveImage(ctx, id, true); err != nil && model.KindOf(err) != model.Conflict { // Conflict: a container uses it now
 			return fmt.Errorf("remove unused image: %w", err)
 		}
 		s.cfg.Log.LogAttrs(ctx, slog.LevelInfo, "removed an image that no container has used",
@@ -99,8 +99,8 @@ func (s *Store) countUnused(ctx context.Context, passed time.Duration) error {
 	return nil
 }
 
-// pulled reports whether an image came from a registry, which has it when it is wanted again. What
-// somebody loaded or committed exists nowhere else.
+// pulled reports whether an image came from a registry and so can be pulled again. A loaded or committed image
+// exists nowhere else.
 func (s *Store) pulled(ctx context.Context, n *namedImage) bool {
 	labels := s.labels(ctx, n)
 	for label := range labels {

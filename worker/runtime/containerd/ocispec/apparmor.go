@@ -9,8 +9,8 @@ import (
 const (
 	// Unconfined is the name for no AppArmor profile.
 	Unconfined = "unconfined"
-	// DefaultAppArmor is the AppArmor profile of containers that ask for nothing else. It has
-	// Docker's name, by which people's tools and profiles of other programs know it.
+	// DefaultAppArmor is the default AppArmor profile of containers. It has Docker's name, which existing tools and
+	// other profiles refer to.
 	DefaultAppArmor = "docker-default"
 )
 

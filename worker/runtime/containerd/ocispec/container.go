@@ -44,7 +44,7 @@ type Machine struct {
 	AppArmor bool
 	// NoSeccomp is set where the kernel cannot filter system calls.
 	NoSeccomp bool
-	// Seccomp is the profile of containers that name none: in JSON, "unconfined", or empty for the built-in one.
+	// Seccomp is the default seccomp profile: JSON, "unconfined", or empty for the built-in one.
 	Seccomp string
 	// Masked are paths of this machine that containers do not see, besides docker.MaskedPaths.
 	Masked []string
@@ -59,9 +59,9 @@ type Machine struct {
 	CgroupParent string
 	// Ulimits are the limits of containers that do not set these themselves.
 	Ulimits []*container.Ulimit
-	// Init gives an init process to containers that do not say whether they want one.
+	// Init enables an init process by default.
 	Init bool
-	// NoNewPrivileges is what holds for containers that do not say.
+	// NoNewPrivileges enables no-new-privileges by default.
 	NoNewPrivileges bool
 	// InitProgram is the path of the init process on the machine.
 	InitProgram string

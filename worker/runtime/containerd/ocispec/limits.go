@@ -8,8 +8,8 @@ import (
 	"github.com/skep-dev/skep/core/model"
 )
 
-// CompleteLimits refuses limits that cannot be, fills in those that follow from others, and takes
-// away what this machine cannot enforce, with a warning for each.
+// CompleteLimits rejects invalid limits, fills in derived ones, and drops those that this host cannot enforce,
+// with a warning for each.
 func CompleteLimits(host *container.HostConfig, m *Machine) (warnings []string, err error) {
 	r := &host.Resources
 	const minMemory = 6 << 20
@@ -69,8 +69,8 @@ func dropUnsupported(r *container.Resources, m *Machine) (warnings []string) {
 
 const cfsPeriod = 100_000 // µs
 
-// Resources translates a container's limits. Those that it does not have stay unset: crun 1.8 writes the -1
-// that would say so as a huge number, which the kernel refuses.
+// Resources translates a container's limits. Absent limits stay unset: crun 1.8 writes -1 (unlimited) as a huge
+// number, which the kernel rejects.
 func Resources(r container.Resources, m *Machine) *specs.LinuxResources {
 	out := &specs.LinuxResources{CPU: &specs.LinuxCPU{Cpus: r.CpusetCpus, Mems: r.CpusetMems}, Memory: &specs.LinuxMemory{}}
 	if r.CPUShares > 0 {

@@ -19,9 +19,8 @@ func oomScore(host *container.HostConfig, m *Machine) *int {
 	return new(host.OomScoreAdj)
 }
 
-// openFiles are the limits of open files that a container gets unless it asks for others, as
-// systemd gives them to services. The daemon's own are high, and programs that close every
-// descriptor they might have take seconds with such; who needs more raises the soft limit.
+// Default limits on open files, as systemd sets them for services. The daemon's own are high, and programs that
+// close every possible descriptor would take seconds with them. A program that needs more raises its soft limit.
 const (
 	openFiles    = 1024
 	maxOpenFiles = 1 << 20

@@ -79,13 +79,13 @@ func checkActions(filter *specs.LinuxSeccomp) error {
 	return nil
 }
 
-// withoutDoubles returns a profile that says each thing once. Docker refuses one with both
+// withoutDoubles removes redundant fields from a profile. Docker refuses one with both
 // architectures and archMap, and a rule with both name and names; Skep before 0.2.0 took them, and
 // containers with such a profile still have to start.
 func withoutDoubles(profile string) string {
 	var p seccomp.Seccomp
 	if json.Unmarshal([]byte(profile), &p) != nil {
-		return profile // who reads it next says why
+		return profile // LoadProfile reports the error
 	}
 	if len(p.ArchMap) > 0 {
 		p.Architectures = nil

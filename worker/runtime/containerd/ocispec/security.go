@@ -11,7 +11,7 @@ import (
 	"github.com/skep-dev/skep/worker/runtime/docker"
 )
 
-// security is what HostConfig.SecurityOpt says.
+// security is the parsed form of HostConfig.SecurityOpt.
 type security struct {
 	noNewPrivileges bool
 	seccomp         string // "unconfined", a profile in JSON, or empty or "builtin" for the default
@@ -89,8 +89,7 @@ func (s security) writesCgroups(host *container.HostConfig) bool {
 	return host.Privileged
 }
 
-// hidePaths keeps a container from reading or writing files of the kernel that tell of the machine
-// or change it.
+// hidePaths masks or write-protects the kernel files that expose or modify the host.
 func (s security) hidePaths(spec *specs.Spec, host *container.HostConfig, m *Machine) {
 	if s.openPaths {
 		return

@@ -46,7 +46,7 @@ func quotactl[T any](f *os.File, command int, project uint32, data *T) error {
 	return result(errno)
 }
 
-// knowsQuotactl reports whether the kernel has the call that quotactl makes: others say ENOSYS for no quotas, too.
+// knowsQuotactl reports whether the kernel has quotactl_fd. ENOSYS from a real call can also mean "no quotas".
 func knowsQuotactl() bool {
 	_, _, errno := unix.Syscall6(unix.SYS_QUOTACTL_FD, ^uintptr(0), 0, 0, 0, 0, 0)
 	return errno != syscall.ENOSYS

@@ -1,8 +1,8 @@
-// Package quota limits what directories take on their disk, by the project quotas of xfs and ext4.
+// Package quota limits the disk usage of directories with the project quotas of xfs and ext4.
 //
-// Files belong to projects, which are numbers, and a file system that is mounted with the option prjquota bounds what
-// the files of each take. New files belong to the project of their directory. The file system is the only list of the
-// numbers in use: it keeps them over restarts, and those that others take stay theirs.
+// Files belong to numbered projects, and a file system mounted with the prjquota option limits each project's usage.
+// New files inherit the project of their directory. The file system is the only record of the project IDs in use:
+// it persists them across restarts, and IDs that other programs use are left alone.
 package quota
 
 import (
@@ -35,7 +35,7 @@ func Size(options map[string]string) (int64, error) {
 	return size, nil
 }
 
-// Possible returns nil if the file system of a directory can limit others there, else what it lacks.
+// Possible returns nil if dir's file system enforces project quotas, or an error that describes what is missing.
 func Possible(dir string) error {
 	d, err := os.Open(dir)
 	if err != nil {
@@ -55,10 +55,10 @@ func Possible(dir string) error {
 		"the file system of %s has to be xfs or ext4 and mounted with the option prjquota", dir)
 }
 
-// Limit bounds what empty directories take together, with all that comes into them.
+// Limit sets a shared quota of size bytes on empty directories and their future contents.
 func Limit(size int64, dirs ...string) error {
 	for range 100 {
-		project := 1<<30 + rand.Uint32N(1<<30) // far from those that people choose
+		project := 1<<30 + rand.Uint32N(1<<30) // far from manually assigned IDs
 		free, err := unused(dirs[0], project)
 		if err != nil {
 			return err
@@ -106,7 +106,7 @@ func unused(dir string, project uint32) (bool, error) {
 	defer func() { _ = d.Close() }() // nothing was written
 	var l limits
 	err = quotactl(d, qGetQuota, project, &l)
-	if errors.Is(err, syscall.ENOENT) { // what xfs says of a project that nobody has used
+	if errors.Is(err, syscall.ENOENT) { // xfs returns this for an unused project
 		return true, nil
 	}
 	if err != nil {
@@ -121,7 +121,7 @@ func assign(dir string, project uint32) error {
 	if err != nil {
 		return fmt.Errorf("limit directory: %w", err)
 	}
-	defer func() { _ = d.Close() }() // errors of ioctl tell
+	defer func() { _ = d.Close() }() // the ioctl errors are checked
 	var a attributes
 	if err := ioctl(d, fsGetXattr, &a); err != nil {
 		return fmt.Errorf("read project of %s: %w", dir, err)
@@ -139,7 +139,7 @@ func set(dir string, project uint32, size int64) error {
 	if err != nil {
 		return fmt.Errorf("limit directory: %w", err)
 	}
-	defer func() { _ = d.Close() }() // errors of quotactl tell
+	defer func() { _ = d.Close() }() // the quotactl error is checked
 	blocks := uint64(size+blockSize-1) / blockSize
 	if err := quotactl(d, qSetQuota, project, &limits{HardSpace: blocks, SoftSpace: blocks, Valid: validSpace}); err != nil {
 		return fmt.Errorf("limit %s to %d bytes: %w", dir, size, err)

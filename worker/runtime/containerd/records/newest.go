@@ -17,10 +17,9 @@ import (
 	"github.com/skep-dev/skep/platform/bolt"
 )
 
-// digestBucket has the digest of each record, since the database does not notice a changed bit, which makes
-// another name or path of a record. It also counts the changes of the database. The newest number is noted
-// beside the copies: by that an older copy of the database is known, which somebody put back and which is
-// whole, but lacks what came later.
+// digestBucket holds the digest of each record, because the database does not detect a flipped bit, which could
+// change a name or path in a record. Its sequence also counts database changes. The latest number is stored beside
+// the copies, to detect a database restored from an older copy, which is intact but lacks later changes.
 const digestBucket = "digests"
 
 func digestKey(kind, key string) []byte { return []byte(kind + "/" + key) }
@@ -122,8 +121,8 @@ func newest(root string) uint64 {
 	return number
 }
 
-// refuseOlder sets a database aside that lacks changes which were noted, and returns a new one and the
-// damage then.
+// refuseOlder moves aside a database that lacks recorded changes. In that case it returns a new database and an
+// error value that describes the damage.
 func refuseOlder(root string, db *bbolt.DB) (*bbolt.DB, *bolt.DamageError, error) {
 	has := uint64(0)
 	err := db.View(func(tx *bbolt.Tx) error {

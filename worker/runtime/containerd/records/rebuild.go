@@ -95,7 +95,7 @@ func (d *DB) replaceLost(tx *bbolt.Tx, k Kind) (n int, err error) {
 	return n, nil
 }
 
-// decode reads a record, or its copy if the record is damaged, and mends the copy.
+// decode reads a record, or its copy if the record is damaged, and repairs an outdated copy.
 func (b *Bucket) decode(tx *bbolt.Tx, key string, text []byte, into any) error {
 	kept, cerr := os.ReadFile(b.d.copyPath(b.name, key))
 	err := checkDigest(tx, b.name, key, text, kept)

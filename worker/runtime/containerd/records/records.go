@@ -1,9 +1,9 @@
-// Package records keeps what the runtime knows of its containers, volumes and images between two
-// runs of the daemon: a JSON text for each, in a database, containers.db.
+// Package records persists the runtime's container, volume and image state across daemon restarts, as one JSON
+// document per object in the database containers.db.
 //
-// Losing that file must lose nobody's container. So each record that matters has a copy in a file of
-// its own, and a database that is damaged, gone or an older copy (newest.go) is made again from the copies
-// (rebuild.go). What a record says is its owner's business; a Bucket belongs to one, and may be used from any goroutine.
+// Losing that file must not lose containers. Each essential record therefore has a copy in its own file, and a
+// database that is corrupt, missing or outdated (newest.go) is rebuilt from the copies (rebuild.go). Record contents
+// are opaque to this package. A Bucket has one owner and is safe for concurrent use.
 package records
 
 import (
@@ -25,11 +25,11 @@ import (
 
 // Kind is one kind of records.
 type Kind struct {
-	// Name is what the bucket in the database is called, the folder with the copies, and the folder in
-	// the data root where each record's own folder is, called as its key.
+	// Name is the name of the database bucket, of the directory of copies, and of the directory in the data root
+	// that has a subdirectory for each record, named by its key.
 	Name string
-	// Lost makes a record for such a folder whose record and copy are both lost, nil if it is none.
-	// The kind has no copies if Lost is nil: its records can be done without.
+	// Lost returns a placeholder for such a subdirectory whose record and copy are both lost, or nil to skip it.
+	// If Lost is nil, the kind has no copies: its records are expendable.
 	Lost func(folder fs.FileInfo) any
 }
 

@@ -42,13 +42,13 @@ func ask(ctx context.Context, m ctddocker.RegistryHost, path string) (*http.Resp
 			return resp, nil
 		}
 		if len(answers) > 1 && r.Header.Get("Authorization") != "" {
-			return resp, nil // it knows the credentials, and wants others
+			return resp, nil // the credentials were sent and rejected
 		}
 		err = m.Authorizer.AddResponses(ctx, answers)
 		if errdefs.IsNotImplemented(err) {
-			return resp, nil // it wants none that we know
+			return resp, nil // unsupported authentication scheme
 		}
-		_, _ = io.Copy(io.Discard, io.LimitReader(resp.Body, maxPage)) // so that the connection serves again
+		_, _ = io.Copy(io.Discard, io.LimitReader(resp.Body, maxPage)) // so that the connection can be reused
 		if err = errors.Join(err, resp.Body.Close()); err != nil {
 			return nil, err
 		}

@@ -8,8 +8,7 @@ import (
 	"github.com/skep-dev/skep/core/model"
 )
 
-// Explain adds to an error what the owner of this machine can do about it, if it is about how a registry is
-// reached.
+// Explain adds a remedy for the administrator to an error that is caused by a registry's TLS configuration.
 func Explain(host string, err error) error {
 	if err == nil {
 		return nil

@@ -15,7 +15,7 @@ import (
 	"github.com/moby/moby/api/types/registry"
 )
 
-// Repository is one repository of a registry, with the machines that have it.
+// Repository is one repository of a registry, with the endpoints that serve it.
 type Repository struct {
 	host, path string
 	machines   []ctddocker.RegistryHost
@@ -30,13 +30,13 @@ func (c *Client) Repository(ctx context.Context, named reference.Named, auth *re
 	return &Repository{host: reference.Domain(named), path: reference.Path(named), machines: machines}, nil
 }
 
-// ErrTooLarge says that a file has more bytes than the caller accepts.
+// ErrTooLarge reports that a file exceeds the caller's size limit.
 var ErrTooLarge = errors.New("too large")
 
 // maxPages bounds the pages of one list.
 const maxPages = 16
 
-// Get returns a file of the repository, such as manifests/TAG, of at most limit bytes: from the first machine
+// Get returns a file of the repository, such as manifests/TAG, of at most limit bytes: from the first endpoint
 // that has it. accept lists media types, and may be empty. The error is ErrNotFound if the registry itself lacks it,
 // also while a mirror is down.
 func (r *Repository) Get(ctx context.Context, path, accept string, limit int64) ([]byte, error) {

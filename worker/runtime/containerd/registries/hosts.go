@@ -33,15 +33,13 @@ import (
 const Hub = "docker.io"
 
 const (
-	// dialTimeout bounds how long a machine may take to accept a connection: one that does not is absent.
+	// dialTimeout is the connection timeout, after which an endpoint counts as unreachable.
 	dialTimeout = 10 * time.Second
-	// answerTimeout bounds how long a registry may take to begin an answer. One that fetches from another
-	// first takes minutes.
+	// answerTimeout is the timeout for response headers. A pull-through cache can take minutes.
 	answerTimeout = 3 * time.Minute
 )
 
-// Settings say how registries are reached. The zero value asks each directly, with the machine's
-// certificates.
+// Settings configures registry access. The zero value connects directly and uses the host's certificates.
 type Settings struct {
 	// Insecure may speak plain HTTP or show any certificate: each is a host, host:port or network in CIDR
 	// notation.
@@ -51,11 +49,11 @@ type Settings struct {
 	// CertsDirs have a directory for each registry, with certificates or a hosts.toml. The first that
 	// knows a registry counts.
 	CertsDirs []string
-	// Proxies for the environment's, where they are set.
+	// Proxies override those of the environment, where set.
 	Proxies Proxies
 }
 
-// Proxies say which proxy leads to registries. Empty fields mean those of the environment.
+// Proxies configures the proxies for registries. Empty fields default to the environment.
 type Proxies struct {
 	// HTTP and HTTPS are URLs, for registries without and with TLS.
 	HTTP, HTTPS string
@@ -97,26 +95,26 @@ func (p Proxies) choose() func(*http.Request) (*url.URL, error) {
 	return func(r *http.Request) (*url.URL, error) { return find(r.URL) }
 }
 
-// Client reaches registries.
+// Client connects to registries.
 type Client struct {
 	settings func() Settings
 	limits   *limits
 }
 
-// New returns a Client that asks for its settings whenever it reaches out.
+// New returns a Client that calls settings at the start of each operation.
 func New(settings func() Settings) *Client {
 	return &Client{settings: settings, limits: newLimits()}
 }
 
 // Resolver returns containerd's client of the registry that named is in, for one transfer. auth may be nil.
 func (c *Client) Resolver(ctx context.Context, named reference.Named, auth *registry.AuthConfig) remotes.Resolver {
-	// The library asks for each step, and what it got has the tokens of the steps before.
+	// The library looks up the hosts for each step; reusing the result keeps the tokens of earlier steps.
 	find := sync.OnceValues(func() ([]ctddocker.RegistryHost, error) { return c.hosts(ctx, reference.Domain(named), auth) })
 	return ctddocker.NewResolver(ctddocker.ResolverOptions{Hosts: func(string) ([]ctddocker.RegistryHost, error) { return find() }})
 }
 
-// Machines returns the machines that have the images of a registry, the registry itself last, for who speaks
-// to them without this package. They get no credentials.
+// Machines returns the endpoints that serve a registry's images, the registry itself last, for callers that send
+// their own requests. The endpoints carry no credentials.
 func (c *Client) Machines(ctx context.Context, host string) ([]ctddocker.RegistryHost, error) {
 	return c.unlimited().hosts(ctx, host, nil)
 }
@@ -124,7 +122,7 @@ func (c *Client) Machines(ctx context.Context, host string) ([]ctddocker.Registr
 // unlimited returns a Client that knows of no rate limit, for requests that bring their own credentials.
 func (c *Client) unlimited() *Client { return New(c.settings) }
 
-// hosts returns the machines that have the images of a registry, the registry itself last.
+// hosts returns the endpoints that serve a registry's images, the registry itself last.
 func (c *Client) hosts(ctx context.Context, host string, auth *registry.AuthConfig) ([]ctddocker.RegistryHost, error) {
 	s := c.settings()
 	creds := &credentials{auth: auth, host: host}
@@ -142,7 +140,7 @@ func (c *Client) hosts(ctx context.Context, host string, auth *registry.AuthConf
 		own.Header.Set("Authorization", "Bearer "+auth.RegistryToken)
 		own.Authorizer = nil
 	}
-	if host != Hub || len(found) > 1 { // who wrote a hosts.toml has named the mirrors there
+	if host != Hub || len(found) > 1 { // mirrors in a hosts.toml take precedence
 		return found, nil
 	}
 	var mirrors []ctddocker.RegistryHost
@@ -166,7 +164,7 @@ func (c *Client) hosts(ctx context.Context, host string, auth *registry.AuthConf
 	return append(mirrors, found...), nil
 }
 
-// reach returns the machines of a registry as its directory of certificates names them, at least one.
+// reach returns the endpoints of a registry as configured in its certificate directory, at least one.
 func (c *Client) reach(ctx context.Context, s Settings, host string, auth *registry.AuthConfig, opts ...ctddocker.AuthorizerOpt) ([]ctddocker.RegistryHost, error) {
 	first := true
 	o := config.HostOptions{
@@ -221,7 +219,7 @@ func certsDir(dirs []string, host string) (string, error) {
 	return common, nil
 }
 
-// credentials are those of one registry. No mirror gets them, and no machine that the registry sends us to.
+// credentials holds the credentials of one registry. They are not sent to mirrors or redirect targets.
 type credentials struct {
 	auth *registry.AuthConfig // nil for none
 	// host is the registry's name, server the machine that it is on.
@@ -239,8 +237,8 @@ func (c *credentials) of(machine string) (user, secret string, err error) {
 	return c.auth.Username, c.auth.Password, nil
 }
 
-// complaints returns a context in which the reader of certificates says what is wrong with a file, and the
-// function that returns it. The reader itself goes on without the file.
+// complaints returns a context that captures the errors that containerd's certificate loader logs, and a function
+// that returns them. The loader itself only skips the bad file.
 func complaints(ctx context.Context) (context.Context, func() error) {
 	var text bytes.Buffer
 	logger := logrus.New()
@@ -262,13 +260,13 @@ func (*plainFormatter) Format(e *logrus.Entry) ([]byte, error) {
 	return fmt.Appendf(nil, "%s: %v\n", e.Message, e.Data[logrus.ErrorKey]), nil
 }
 
-// CheckProxy says what is wrong with the URL of a proxy. The error does not repeat it: it may have a password.
+// CheckProxy validates a proxy URL. The error omits the URL, which may contain a password.
 func CheckProxy(text string) error {
 	if text == "" {
 		return nil
 	}
 	if !strings.Contains(text, "://") {
-		text = "http://" + text // as everybody reads it
+		text = "http://" + text // the conventional default
 	}
 	u, err := url.Parse(text)
 	if err != nil || u.Host == "" || !slices.Contains([]string{"http", "https", "socks5", "socks5h"}, u.Scheme) {
@@ -290,7 +288,7 @@ func Masked(proxy string) string {
 	return u.String()
 }
 
-// CheckMirror says what is wrong with the URL of a mirror.
+// CheckMirror validates a mirror URL.
 func CheckMirror(text string) error {
 	u, err := url.Parse(text)
 	switch {

@@ -31,7 +31,7 @@ func (s *Settings) insecure(ctx context.Context, host string) bool {
 	} else {
 		ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 		defer cancel()
-		addrs, _ = net.DefaultResolver.LookupNetIP(ctx, "ip", name) // a name that nobody knows fails later, and says so
+		addrs, _ = net.DefaultResolver.LookupNetIP(ctx, "ip", name) // an unresolvable name fails later with its own error
 	}
 	return slices.ContainsFunc(addrs, func(addr netip.Addr) bool {
 		addr = addr.Unmap()

@@ -32,17 +32,17 @@ type limits struct {
 	all map[limitKey]*limit
 }
 
-// limitKey says who is limited: registries count anonymous requests by address, and others by account.
+// limitKey identifies a rate limit: registries count anonymous requests by address, and others by account.
 type limitKey struct {
 	host        string
 	credentials [sha256.Size]byte // zero for none
 }
 
-// limit is what a registry asked for.
+// limit is a rate limit that a registry has imposed.
 type limit struct {
 	until time.Time
 	text  string
-	retry *backoff.Backoff // for those that do not say how long
+	retry *backoff.Backoff // for responses without Retry-After
 }
 
 func newLimits() *limits { return &limits{all: map[limitKey]*limit{}} }

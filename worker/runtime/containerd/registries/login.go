@@ -52,12 +52,12 @@ func (c *Client) Login(ctx context.Context, creds registry.AuthConfig) (identity
 	return try.identityToken, nil
 }
 
-// trial authorizes the requests by which credentials are tried. It asks for tokens as Docker does, so that the
-// same registries answer with an identity token: other tools read what Docker's client writes down then.
+// trial authorizes the requests that verify credentials. It requests tokens as Docker does, so that the same
+// registries return an identity token: other tools read what the Docker client then stores.
 type trial struct {
 	auth          registry.AuthConfig
 	client        *http.Client
-	header        string // what a request says
+	header        string // the Authorization header
 	identityToken string
 }
 
@@ -108,7 +108,7 @@ func (t *trial) token(ctx context.Context, o auth.TokenOptions) error {
 	return nil
 }
 
-// refusal turns the answer of a server that gives tokens into Docker's words.
+// refusal translates a token server's error into Docker's message.
 func refusal(m ctddocker.RegistryHost, err error) error {
 	status, ok := errors.AsType[remoteerrors.ErrUnexpectedStatus](err)
 	refused := ok && (status.StatusCode == http.StatusUnauthorized || status.StatusCode == http.StatusForbidden)
@@ -118,13 +118,13 @@ func refusal(m ctddocker.RegistryHost, err error) error {
 	return model.Errorf(model.Denied, "Get %q: unauthorized: %s", m.Scheme+"://"+m.Host+m.Path+"/", cmp.Or(message(status.Body), "incorrect username or password"))
 }
 
-// message finds what a registry says in the body of a refusal.
+// message extracts the message from the body of a registry's error response.
 func message(body []byte) string {
 	var said struct {
 		Errors  []struct{ Message string }
 		Details any
 	}
-	_ = json.Unmarshal(body, &said) // what is no JSON says nothing
+	_ = json.Unmarshal(body, &said) // a non-JSON body has no message
 	if len(said.Errors) > 0 && said.Errors[0].Message != "" {
 		return said.Errors[0].Message
 	}
@@ -132,8 +132,8 @@ func message(body []byte) string {
 	return text
 }
 
-// Host returns the name of a registry as images have it, from an address as people and the files of
-// Docker's client write it: with a scheme, with a path, or empty for Docker Hub.
+// Host returns a registry's name as used in image references, given an address as users or the Docker client's
+// configuration write it: with a scheme, with a path, or empty for Docker Hub.
 func Host(address string) string {
 	host := strings.TrimSpace(address)
 	if _, rest, ok := strings.Cut(host, "://"); ok {

@@ -15,7 +15,7 @@ import (
 	"github.com/skep-dev/skep/core/model"
 )
 
-// index is the machine of Docker Hub that answers searches, as docker search asks for them.
+// index is the Docker Hub host that serves docker search.
 const index = "index.docker.io"
 
 // Search asks Docker Hub for repositories, at most limit. Other registries answer no searches: their protocol has none.

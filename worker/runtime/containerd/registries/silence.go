@@ -8,13 +8,11 @@ import (
 	"time"
 )
 
-// silence is how long a registry may send nothing in the middle of an answer. However slow it is, a
-// transfer that makes progress goes on.
+// silence is the idle timeout of a response body. A transfer that makes progress continues, however slow it is.
 const silence = time.Minute
 
-// listening returns next, which ends answers that fall silent as if the connection had broken. Whoever
-// reads a layer then asks for the rest of it by a new connection. Routers that forget a connection tell
-// neither side.
+// listening wraps next so that a stalled response fails like a broken connection. The reader of a layer then
+// requests the rest over a new connection. Routers that drop a connection's state notify neither side.
 func listening(next http.RoundTripper) http.RoundTripper {
 	return roundTripper(func(r *http.Request) (*http.Response, error) {
 		ctx, cancel := context.WithCancelCause(r.Context())
@@ -24,13 +22,13 @@ func listening(next http.RoundTripper) http.RoundTripper {
 			return nil, err
 		}
 		alarm := time.AfterFunc(silence, func() { cancel(io.ErrUnexpectedEOF) })
-		alarm.Stop() // until somebody reads
+		alarm.Stop() // armed only during Read
 		resp.Body = &heard{ReadCloser: resp.Body, request: ctx, cancel: cancel, alarm: alarm}
 		return resp, nil
 	})
 }
 
-// heard is the body of an answer that may not fall silent.
+// heard is a response body with an idle timeout.
 type heard struct {
 	io.ReadCloser
 	request context.Context //nolint:containedctx // says why the body ended

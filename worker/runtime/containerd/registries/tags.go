@@ -22,7 +22,7 @@ func (c *Client) Tags(ctx context.Context, host, repository string, auth *regist
 	if err != nil {
 		return nil, err
 	}
-	m := machines[len(machines)-1] // a mirror may lack what nobody has asked for
+	m := machines[len(machines)-1] // a mirror may list only the tags that it has cached
 	var all []string
 	for next := "/" + repository + "/tags/list"; next != ""; {
 		page, further, err := tagsPage(ctx, m, next)

@@ -24,7 +24,7 @@ import (
 type Config struct {
 	// Dir holds containerd's data, its configuration, its log and the file with its process id.
 	Dir string
-	// State holds its sockets and what dies with the machine. A socket's path has at most 108 bytes.
+	// State holds its sockets and other transient state. A socket's path has at most 108 bytes.
 	State string
 	// Program is the containerd to start.
 	Program string
@@ -38,31 +38,31 @@ type Config struct {
 type Containerd struct {
 	cfg     Config
 	runtime Runtime
-	met     process.Process // the one that was seen with its socket; Run has it once it runs
+	met     process.Process // the process last seen with its socket; owned by Run once it runs
 	ending  atomic.Bool     // Stop was called: it is not started again
-	// unsteady is when it was started again last after several quick ends; nil if it never was.
+	// unsteady is the time of the last restart in a crash loop; nil if there was none.
 	unsteady atomic.Pointer[time.Time]
 }
 
-// New returns a containerd whose containers r makes. Start starts it.
+// New returns a Containerd that uses the OCI runtime r. Start starts it.
 func New(cfg Config, r Runtime) *Containerd { return &Containerd{cfg: cfg, runtime: r} }
 
-// Address is the socket at which it answers.
+// Address returns the path of its socket.
 func (c *Containerd) Address() string { return filepath.Join(c.cfg.State, "containerd.sock") }
 
 // LogPath is the file that it writes its log to.
 func (c *Containerd) LogPath() string { return filepath.Join(c.cfg.Dir, "containerd.log") }
 
-// Ending reports whether Stop was called, so that nobody need wonder when it does not answer.
+// Ending reports whether Stop was called, in which case connection errors are expected.
 func (c *Containerd) Ending() bool { return c.ending.Load() }
 
 const (
-	// manyRestarts is how many in quick succession are trouble, troubled for how long that is told.
+	// manyRestarts quick restarts count as a crash loop, which is reported for the duration troubled.
 	manyRestarts = 3
 	troubled     = 5 * time.Minute
 )
 
-// Unsteady reports whether it was lately started again and again.
+// Unsteady reports whether containerd was recently in a crash loop.
 func (c *Containerd) Unsteady() bool {
 	last := c.unsteady.Load()
 	return last != nil && time.Since(*last) < troubled
@@ -109,7 +109,7 @@ func (c *Containerd) Start(ctx context.Context) error {
 	return nil
 }
 
-// answer waits until containerd does.
+// answer waits until containerd responds.
 func (c *Containerd) answer(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 60*time.Second)
 	defer cancel()
@@ -143,7 +143,7 @@ func (c *Containerd) pid() int {
 	if err != nil || pid <= 1 {
 		return 0
 	}
-	// The number may belong to another process by now: ours names our configuration.
+	// Guard against PID reuse: our process has our configuration file on its command line.
 	cmdline, err := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid))
 	if err != nil || !strings.Contains(string(cmdline), c.config()) {
 		return 0

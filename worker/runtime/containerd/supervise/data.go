@@ -12,9 +12,9 @@ import (
 	"github.com/skep-dev/skep/platform/bolt"
 )
 
-// checkData looks at containerd's databases before it starts. If one is damaged or lost, containerd would
-// take all images and the file systems of all containers for garbage, and delete them. So all of its data
-// is set aside, and it begins anew.
+// checkData checks containerd's databases before it starts. If one is corrupt or missing, containerd would
+// garbage-collect all images and container file systems. All of its data is therefore moved aside, and it starts
+// empty.
 func (c *Containerd) checkData(ctx context.Context) error {
 	root := filepath.Join(c.cfg.Dir, "root")
 	if _, err := os.Stat(root); errors.Is(err, fs.ErrNotExist) {

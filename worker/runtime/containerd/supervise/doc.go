@@ -1,10 +1,9 @@
-// Package supervise keeps what runs containers for a node: a containerd of Skep's own, and the OCI
-// runtime that is chosen for the machine.
+// Package supervise manages a node's container runtime: Skep's own containerd, and the OCI runtime chosen for the
+// host.
 //
-// A Containerd is one process on the machine, which outlives ours. Start and Run belong to one
-// caller, one after the other; everything else may be called from any goroutine. Its containers are
-// not this package's business: whoever ends it for good has removed them.
+// A Containerd is one process, which outlives the daemon. A single caller calls Start and then Run; all other
+// methods are safe for concurrent use. Containers are left to the caller, which must remove them before Stop.
 //
-// Parts: containerd.go finds or starts the process; run.go starts it again when it ends or loses its
-// socket, and ends it; data.go checks its databases before a start; runtime.go tries crun and runc.
+// Files: containerd.go finds or starts the process; run.go restarts it when it exits or loses its socket, and
+// stops it; data.go checks its databases before a start; runtime.go probes crun and runc.
 package supervise

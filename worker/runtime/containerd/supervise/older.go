@@ -16,8 +16,8 @@ import (
 	"github.com/skep-dev/skep/platform/bolt"
 )
 
-// saveUnlisted sets the file systems aside that containerd's database of them does not have, since it is
-// older: containerd would refuse to make others in their place. It must not run meanwhile.
+// saveUnlisted moves aside the snapshots that are missing from an outdated snapshot database; containerd would
+// fail to create new ones in their place. containerd must not be running.
 func (c *Containerd) saveUnlisted(ctx context.Context, snapshotterDir string) error {
 	db, err := bbolt.Open(filepath.Join(snapshotterDir, "metadata.db"), 0o600, &bbolt.Options{ReadOnly: true, Timeout: 10 * time.Second})
 	if errors.Is(err, fs.ErrNotExist) {

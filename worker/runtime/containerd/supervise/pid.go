@@ -64,8 +64,7 @@ func (c *Containerd) checkNotMoved(proc string, args []string) error {
 	return model.Errorf(model.Precondition, "containerd still uses the data root under its former path %s: restart the machine, or move the directory back and run `skep down --data-root %s` before moving it", former, former)
 }
 
-// writePID writes the file whole or not at all: who reads it at that moment must not think that there is no
-// containerd.
+// writePID writes the pid file atomically, so that a concurrent reader does not conclude that containerd is down.
 func (c *Containerd) writePID(pid int) error {
 	if err := atomicfile.Write(filepath.Join(c.cfg.Dir, "pid"), []byte(strconv.Itoa(pid)+"\n"), 0o600); err != nil {
 		return fmt.Errorf("write containerd pid: %w", err)

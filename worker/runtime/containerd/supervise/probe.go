@@ -17,7 +17,7 @@ import (
 	"github.com/skep-dev/skep/worker/runtime/containerd/ocispec"
 )
 
-// tryRuntime runs a container that does nothing and wants it to end well.
+// tryRuntime runs a no-op container and checks that it exits successfully.
 func tryRuntime(ctx context.Context, cfg Choice, r Runtime) error {
 	return probe(ctx, cfg, r, "run", nil, func(string) error { return nil })
 }

@@ -14,18 +14,18 @@ import (
 	"github.com/skep-dev/skep/platform/process"
 )
 
-// errNoSocket says why a containerd that runs is ended.
+// errNoSocket is the reason for stopping a running containerd whose socket has disappeared.
 var errNoSocket = errors.New("the socket of containerd is gone")
 
 const (
 	// longestStart is how long containerd may take to make its socket: it looks for all shims before.
 	longestStart = 2 * time.Minute
-	// stopPatience is how long containerd may take to end before it is killed.
+	// stopPatience is how long containerd may take to exit before it is killed.
 	stopPatience = 10 * time.Second
 )
 
-// reachable returns nil once containerd has its socket. If it had one and has lost it, nobody can reach
-// it: then it is ended, and the error is errNoSocket. Containers run on.
+// reachable returns nil once containerd's socket exists. If the socket existed and is gone, containerd is
+// unreachable: it is stopped, and the error is errNoSocket. Containers keep running.
 func (c *Containerd) reachable(ctx context.Context, p process.Process) error {
 	for {
 		_, err := os.Lstat(c.Address())
@@ -42,8 +42,8 @@ func (c *Containerd) reachable(ctx context.Context, p process.Process) error {
 	}
 }
 
-// Run starts containerd again whenever it ends, or has lost its socket, until ctx ends. If that
-// happens again soon, it waits longer and longer. It calls started before each start.
+// Run restarts containerd whenever it exits or loses its socket, until ctx is done. Repeated failures back off.
+// It calls started before each start.
 func (c *Containerd) Run(ctx context.Context, started func()) error {
 	retry := backoff.New(backoff.Policy{First: 100 * time.Millisecond, Max: 10 * time.Second, Good: 10 * time.Second})
 	for {

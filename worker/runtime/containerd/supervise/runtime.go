@@ -112,10 +112,10 @@ func runtimeVersion(ctx context.Context, path string) string {
 // Command returns the command line that runs the runtime in the mounts it needs.
 func (r Runtime) Command(args ...string) []string { return r.wrap(r.Path, args...) }
 
-// Apart reports whether containers get mounts of their own, in which those of the machine appear, but not the reverse.
+// Apart reports whether containers run in a separate mount namespace, to which host mounts propagate one way.
 func (r Runtime) Apart() bool { return r.enter != "" }
 
-// Beside returns a command line that runs another program in those mounts, which runs the runtime itself.
+// Beside returns a command line that runs a program in that namespace, for programs that invoke the runtime.
 func (r Runtime) Beside(program string, args ...string) []string { return r.wrap(program, args...) }
 
 // wrap returns a command line that runs a program in those mounts.

@@ -15,7 +15,7 @@ import (
 	"github.com/skep-dev/skep/worker/runtime/docker"
 )
 
-// anonymousLabel marks volumes that nobody named, as Docker does.
+// anonymousLabel marks anonymous volumes, as in Docker.
 const anonymousLabel = "com.docker.volume.anonymous"
 
 // anonymous names the volume of a request that names none.
@@ -30,8 +30,8 @@ func anonymous(req volume.CreateRequest) (volume.CreateRequest, error) {
 	return req, nil
 }
 
-// note writes an anonymous volume into a request's journal before it exists, for a daemon that finds a
-// container which its predecessor did not finish.
+// note adds an anonymous volume to a request's journal before the volume is created, so that the next daemon can
+// clean up after an interrupted container creation.
 func note(journal, name string) error {
 	f, err := os.OpenFile(journal, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
 	if err != nil {

@@ -22,15 +22,15 @@ import (
 	"github.com/skep-dev/skep/worker/runtime/docker"
 )
 
-// A volume with the options "type" and "device" is a file system that is mounted while a container uses
-// it. Whether it is mounted only the kernel knows, and who uses it Config.Running: nothing is counted, so
-// nothing is wrong after a restart of the daemon.
+// A volume with the options "type" and "device" is a file system that is mounted while a container uses it. The
+// kernel is the source of truth for mounts, and Config.Running for users. There are no reference counts that could
+// be wrong after a daemon restart.
 //
-// A server that does not answer may hold up mount(2) for minutes. So each mount and unmount has a
-// goroutine of its own, of which a volume has one at a time; callers wait as long as they like.
+// An unresponsive server can block mount(2) for minutes. Each mount and unmount therefore runs in its own
+// goroutine, one at a time per volume, and callers choose their own timeout.
 
 const (
-	// resolveTime bounds the search for a server's address.
+	// resolveTime is the timeout for resolving a server's address.
 	resolveTime = 10 * time.Second
 	// unmountTime is how long callers wait for an unmount. It goes on after that.
 	unmountTime = 5 * time.Second
@@ -43,8 +43,8 @@ type operation struct {
 }
 
 // Mount mounts the volumes among mounts for a container that is about to start, and claims them until
-// [Store.Release]. It gives up waiting when ctx ends. wanted are the container's mounts as it asked for
-// them: they know passwords that are not on disk.
+// [Store.Release]. It stops waiting when ctx is done. wanted are the mounts as the container requested them,
+// which include passwords that are not stored on disk.
 func (s *Store) Mount(ctx context.Context, container string, mounts []Mount, wanted []mount.Mount) error {
 	for _, m := range mounts {
 		if m.Type != mount.TypeVolume {
@@ -124,8 +124,8 @@ func (s *Store) begin(name string, f func() error) *operation {
 
 func (s *Store) data(name string) string { return filepath.Join(s.dir(name), "_data") }
 
-// mount does the work of attach. Where the file system is to be there is no directory while it is not
-// mounted: nothing can be written beside it.
+// mount does the work of attach. The mount point exists only while the file system is mounted, so that no data can
+// be written to the local disk by mistake.
 func (s *Store) mount(v *record) error {
 	path := s.data(v.Name)
 	if on, err := s.mounted(); err != nil || len(on[v.Name]) > 0 {
@@ -153,8 +153,8 @@ func (s *Store) mount(v *record) error {
 		path, shown["device"], path, shown["o"], err, advice(v.Options, err))}
 }
 
-// mountAlone mounts m so that what happens below path stays there. Else the mount of a directory is the twin
-// of the one that it comes from, and to unmount it takes away what others have mounted in that directory.
+// mountAlone mounts m as a slave mount. Otherwise a bind mount would be a peer of its source, and unmounting it
+// would also remove the mounts below the source directory.
 func mountAlone(m ctdmount.Mount, path string) error {
 	if err := m.Mount(path); err != nil {
 		return err
@@ -165,7 +165,7 @@ func mountAlone(m ctdmount.Mount, path string) error {
 	return nil
 }
 
-// advice says what an error number of mount(2) leaves open.
+// advice returns a hint that explains an error from mount(2), or "".
 func advice(options map[string]string, err error) string {
 	kind := options["type"]
 	switch {
@@ -200,7 +200,7 @@ func (s *Store) mounted() (map[string][]string, error) {
 	return out, nil
 }
 
-// Unmount unmounts the volumes among mounts that nobody else uses, when a container has ended.
+// Unmount unmounts those volumes of an exited container that no other container uses.
 func (s *Store) Unmount(ctx context.Context, container string, mounts []Mount) {
 	for _, m := range mounts {
 		if m.Type == mount.TypeVolume {
@@ -209,7 +209,7 @@ func (s *Store) Unmount(ctx context.Context, container string, mounts []Mount) {
 	}
 }
 
-// UnmountIdle unmounts every volume that nobody uses: what was cut short left it.
+// UnmountIdle unmounts all unused volumes, which interrupted operations may have left mounted.
 func (s *Store) UnmountIdle(ctx context.Context) {
 	s.mu.Lock()
 	var names []string
@@ -233,7 +233,7 @@ func (s *Store) UnmountIdle(ctx context.Context) {
 	}
 }
 
-// detachIdle unmounts a volume unless another container than one uses it.
+// detachIdle unmounts a volume unless a container other than the given one uses it.
 func (s *Store) detachIdle(ctx context.Context, name, container string) {
 	s.mu.Lock()
 	v := s.all[name]
@@ -263,7 +263,7 @@ func (s *Store) unmount(name string) error {
 	if err != nil {
 		return err
 	}
-	for _, point := range on[name] { // somebody may have mounted there by hand: see mountAlone
+	for _, point := range on[name] { // may include manual mounts; see mountAlone
 		if err := unix.Mount("", point, "", unix.MS_SLAVE, ""); err != nil {
 			return fmt.Errorf("separate mount %s: %w", point, err)
 		}

@@ -5,18 +5,18 @@ import (
 	"slices"
 )
 
-// A container that is being created has no record yet, so Config.Users cannot tell of it. Until it has
-// one, or is given up, it claims its volumes here: nobody removes them meanwhile. So does a container
-// whose start mounts volumes, and `docker cp`: nobody unmounts them.
+// A container that is being created has no record yet, so Config.Users does not report it. Until it has one or its
+// creation fails, it claims its volumes, which prevents their removal. Starting containers and `docker cp` also
+// claim volumes, which prevents unmounting.
 
-// claim makes a volume one that a container uses which is being created.
+// claim marks a volume as in use by a container until Release.
 func (s *Store) claim(name, container string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.claims[name] = append(s.claims[name], container)
 }
 
-// Release ends the claims of a container, and unmounts what was mounted for them and nobody uses.
+// Release drops a container's claims and unmounts the claimed volumes that are now unused.
 func (s *Store) Release(ctx context.Context, container string) {
 	for _, name := range s.release(container) {
 		s.detachIdle(ctx, name, "")

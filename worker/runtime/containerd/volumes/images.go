@@ -24,7 +24,7 @@ type Image struct {
 // mostOverlay is how long the list of an overlay's layers may be: the kernel takes the options of a mount on one page.
 const mostOverlay = 4000
 
-// image adds the files of an image, or what is at a path in it. Nobody can write there.
+// image adds a read-only mount of an image or of a path in it.
 func (p *plan) image(ctx context.Context, m *mount.Mount, point container.MountPoint) error {
 	subpath := ""
 	if o := m.ImageOptions; o != nil {

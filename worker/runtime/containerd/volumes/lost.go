@@ -10,8 +10,8 @@ import (
 	"github.com/skep-dev/skep/core/model"
 )
 
-// CheckMounts refuses mounts of a volume whose directory is gone. With an empty one in its place a
-// database would begin anew, and nobody would notice.
+// CheckMounts rejects mounts of a volume whose directory is missing. Given an empty directory instead, a database
+// would silently reinitialize.
 func (s *Store) CheckMounts(mounts []Mount) error {
 	for _, m := range mounts {
 		if v := s.get(m.Name); m.Type != mount.TypeVolume || v != nil && mountable(v.Options) { // or it has been mounted

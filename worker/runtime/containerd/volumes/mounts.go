@@ -45,9 +45,9 @@ type Request struct {
 	Journal string
 	// OnlyTop leaves what is mounted below a read-only mount writable, unless the mount asks for more.
 	OnlyTop bool
-	// Patience is how long a volume with options may take to mount.
+	// Patience is the timeout for mounting a volume with options.
 	Patience time.Duration
-	// Warn is told what is not as the request wants it, but no reason to refuse it.
+	// Warn receives non-fatal deviations from the request.
 	Warn func(string)
 	// Image finds an image, and keeps its layers for as long as the container is there.
 	Image func(ctx context.Context, ref string) (*Image, error)
@@ -55,7 +55,7 @@ type Request struct {
 	MountsOf func(ref string) ([]Mount, error)
 }
 
-// volumeMode is what Docker shows as the mode of a volume for which nobody gave one.
+// volumeMode is the mode that Docker shows for a volume without an explicit one.
 const volumeMode = "z"
 
 // plan collects the mounts of a request.
@@ -170,7 +170,7 @@ func (p *plan) bind(ctx context.Context, spec string) error {
 		return p.volume(ctx, volume.CreateRequest{Name: parts[0], Driver: p.Host.VolumeDriver}, point, "", nocopy)
 	}
 	if _, err := os.Stat(parts[0]); errors.Is(err, fs.ErrNotExist) {
-		if hint := dockerHint(parts[0]); hint != "" { // a directory in its place would help nobody
+		if hint := dockerHint(parts[0]); hint != "" { // creating a directory there would not help
 			return model.Errorf(model.Invalid, "invalid mount config for type \"bind\": bind source path does not exist: %s%s", parts[0], hint)
 		}
 		if err := os.MkdirAll(parts[0], 0o755); err != nil {
@@ -180,7 +180,7 @@ func (p *plan) bind(ctx context.Context, spec string) error {
 	return p.hostPath(parts[0], point, nil)
 }
 
-// dockerHint says what to do if a path that is not there is Docker's socket; nothing for other paths.
+// dockerHint returns a remedy if the missing path is Docker's socket, and "" otherwise.
 func dockerHint(path string) string {
 	switch filepath.Clean(path) {
 	case "/var/run/docker.sock", "/run/docker.sock":
@@ -294,7 +294,7 @@ func (p *plan) hostPath(source string, point container.MountPoint, o *mount.Bind
 		o = &mount.BindOptions{}
 	}
 	opts, propagation := []string{"rbind"}, string(point.Propagation)
-	if o.NonRecursive { // crun takes what is below along if any option is recursive
+	if o.NonRecursive { // crun includes submounts if any option is recursive
 		opts, propagation = []string{"bind"}, strings.TrimPrefix(propagation, "r")
 	}
 	readonly, err := p.readOnly(source, true, point.RW, o)
@@ -305,9 +305,8 @@ func (p *plan) hostPath(source string, point container.MountPoint, o *mount.Bind
 	return p.add(Mount{MountPoint: point, HostPath: point.Source, Options: opts})
 }
 
-// readOnly returns the options that keep a container from writing to a mount and to everything mounted
-// below it. Below it they do so only if o does not say otherwise, and kernel and OCI runtime can. A source
-// that is not there yet will be a directory.
+// readOnly returns the options that make a mount read-only. They cover submounts too, unless o disables that or
+// the kernel or OCI runtime lacks support. A source that does not exist yet will be a directory.
 func (p *plan) readOnly(source string, there, writable bool, o *mount.BindOptions) ([]string, error) {
 	conflict := func(what string) error { return model.Errorf(model.Invalid, "mount options conflict: %s", what) }
 	switch {

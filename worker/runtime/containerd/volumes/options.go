@@ -50,8 +50,8 @@ func same(a, b map[string]string) bool {
 	return maps.Equal(a, b)
 }
 
-// ofMount are words that mount(8) and systemd keep for themselves. People copy them from /etc/fstab; the
-// kernel would refuse them.
+// ofMount reports whether an option is meant for mount(8) or systemd. Users copy these from /etc/fstab, and the
+// kernel would reject them.
 func ofMount(option string) bool {
 	switch option {
 	case "defaults", "_netdev", "nofail", "auto", "noauto", "user", "nouser", "users", "owner", "group":
@@ -77,8 +77,8 @@ func resolve(ctx context.Context, host string) (netip.Addr, error) {
 	return all[0], nil
 }
 
-// source returns what to hand to the kernel. The kernel knows no names of hosts and no files with
-// credentials, so their content takes their place.
+// source returns the mount to pass to the kernel. The kernel neither resolves host names nor reads credential
+// files, so both are substituted here.
 func source(ctx context.Context, options map[string]string, find lookup) (ctdmount.Mount, error) {
 	m := ctdmount.Mount{Type: options["type"], Source: options["device"]}
 	if o := options["o"]; o != "" {
@@ -109,7 +109,7 @@ func source(ctx context.Context, options map[string]string, find lookup) (ctdmou
 		key, server, _ = strings.Cut(m.Options[at], "=")
 	}
 	if server == "" {
-		return m, nil // the kernel says what it lacks
+		return m, nil // the kernel reports what is missing
 	}
 	address, err := netip.ParseAddr(server)
 	if err != nil {

@@ -27,7 +27,7 @@ import (
 
 var _ runtime.Volumes = (*Store)(nil)
 
-// Config says where volumes are and who is concerned. All fields must be set.
+// Config configures a Store. All fields must be set.
 type Config struct {
 	// Dir holds a directory for each volume, called as the volume is, with its files in "_data".
 	Dir string
@@ -36,9 +36,9 @@ type Config struct {
 	// Users returns the ids of the containers that mount a volume, sorted. It must not call the Store.
 	Users func(name string) []string
 	// Running reports whether a container other than except mounts a volume and runs, or is being started.
-	// It says yes if it cannot know. It must not call the Store.
+	// It returns true if that is unknown. It must not call the Store.
 	Running func(name, except string) bool
-	// Publish tells everybody of an event.
+	// Publish publishes an event.
 	Publish func(events.Message)
 	// RecursiveReadOnly returns nil if a mount can be made read-only with all that is mounted below it.
 	RecursiveReadOnly func() error
@@ -78,7 +78,7 @@ type record struct {
 
 func lost(name string, created time.Time) *record {
 	v := &record{Name: name, Created: created.UTC()}
-	if docker.IsContainerID(name) { // nobody chooses such a name
+	if docker.IsContainerID(name) { // such names are generated
 		v.Labels = map[string]string{anonymousLabel: ""}
 	}
 	return v
