@@ -65,7 +65,7 @@ type API struct {
 	logs    *swarmlogs.Reader
 }
 
-// SetRoles changes what the certificates of clients may do, from the next request on.
+// SetRoles replaces the role rules for client certificates, effective from the next request.
 func (a *API) SetRoles(rules RoleRules) { a.roles.Store(&rules) }
 
 // New returns an API with all routes of this package.
@@ -115,8 +115,7 @@ func New(config Config) *API {
 // Register lets another package add its routes. It must be called before Handler.
 func (a *API) Register(add func(*httpapi.Router)) { add(a.router) }
 
-// Handler returns what serves the API. Endpoints that Docker has and nobody added
-// answer 501.
+// Handler returns the API's HTTP handler. Docker endpoints that were not registered respond with 501.
 func (a *API) Handler() http.Handler {
 	a.routeUnsupported()
 	return a.router

@@ -14,7 +14,7 @@ import (
 
 type objectKey struct{}
 
-// setObject names what a request is about, for the audit log, where its path does not.
+// setObject sets the object of a request's audit record when the path does not name it.
 func setObject(r *http.Request, name string) {
 	if object, ok := r.Context().Value(objectKey{}).(*string); ok {
 		*object = name

@@ -33,7 +33,7 @@ type auditRequest struct {
 	Tail int `json:"tail"`
 }
 
-// AuditServer returns what serves the audit log in a directory to the swarm's managers.
+// AuditServer returns the tunnel handler that serves the audit log in dir to the swarm's managers.
 func AuditServer(dir string) tunnel.Handler {
 	return func(_ context.Context, c *tunnel.Conn) error {
 		var asked auditRequest

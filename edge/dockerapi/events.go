@@ -35,7 +35,7 @@ func (a *API) events(w http.ResponseWriter, r *http.Request) error {
 		ctx, cancel = context.WithDeadline(ctx, until)
 		defer cancel()
 	}
-	// What happens once the client has the headers must reach it: subscribe first.
+	// Subscribe before sending the headers, so that the client misses no event after it receives them.
 	sources := a.subscribe(ctx, since)
 	return a.newEventStream(w, r, f).run(ctx, a, sources, until)
 }

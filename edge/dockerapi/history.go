@@ -50,7 +50,7 @@ func readNumbers(r *http.Request, values map[string]*uint64) (err error) {
 	return nil
 }
 
-// setPaused pauses the update of a service, or lets it go on.
+// setPaused returns a handler that pauses or resumes a service's update.
 func (a *API) setPaused(paused bool) onLeader {
 	return func(ctx context.Context, c api.ControlClient, w http.ResponseWriter, r *http.Request) error {
 		service, err := findService(ctx, c, r.PathValue("id"), false)

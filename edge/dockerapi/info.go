@@ -189,7 +189,7 @@ func kernelVersion(info *system.Info) string {
 	}
 	release, err := os.ReadFile("/proc/sys/kernel/osrelease")
 	if err != nil {
-		return "" // not Linux, or no /proc: nothing to tell
+		return "" // not Linux, or no /proc
 	}
 	return string(release[:max(len(release)-1, 0)])
 }

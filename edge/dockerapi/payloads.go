@@ -48,7 +48,7 @@ func getSecret(ctx context.Context, c api.ControlClient, w http.ResponseWriter, 
 	return httpapi.WriteJSON(w, http.StatusOK, convert.DockerSecret(s))
 }
 
-// checkTemplating refuses what clients before 1.37 cannot mean.
+// checkTemplating rejects templating for API versions before 1.37.
 func checkTemplating(r *http.Request, templating *swarm.Driver) error {
 	if templating != nil && httpapi.RequestVersion(r).Before(37) {
 		return model.Errorf(model.Invalid, "templating is not supported on the specified API version %d.%d",

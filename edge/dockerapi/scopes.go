@@ -10,7 +10,8 @@ const (
 	refused scopeRule = iota
 	// kept routes return only objects in the scope, or data that has no owner.
 	kept
-	// entered routes operate inside task containers in the scope. Scoped operators may call them; others must be admins.
+	// entered routes operate inside task containers in the scope. Scoped operators may call them; unscoped
+	// callers must be admins.
 	entered
 )
 

@@ -37,7 +37,7 @@ func driverWarnings(ctx context.Context, c api.ControlClient, spec *api.ServiceS
 	}
 	nodes, err := c.ListNodes(ctx, new(api.ListNodesRequest))
 	if err != nil {
-		return out // the service is there all the same, and its tasks say what they wait for
+		return out // the warning is optional; pending tasks report missing drivers
 	}
 	for _, d := range wanted {
 		if have, known := drivers(nodes.GetNodes(), d.plugin); known && !slices.Contains(have, d.name) && !slices.Contains(have, d.name+":latest") {

@@ -8,7 +8,7 @@ import (
 	"github.com/skep-dev/skep/edge/dockerapi/httpapi"
 )
 
-// routeSystem adds what is about the daemon.
+// routeSystem adds the daemon's endpoints.
 func (a *API) routeSystem() {
 	a.router.Handle("GET", "/_ping", a.ping)
 	a.router.Handle("HEAD", "/_ping", a.ping)

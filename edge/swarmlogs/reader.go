@@ -201,7 +201,7 @@ func (r *reading) queryFor(nodeID string, seen *store.Snapshot) *skepv1.LogQuery
 	return q
 }
 
-// nodeLog is what a reading knows of one node.
+// nodeLog is the state of reading one node's logs.
 type nodeLog struct {
 	*reading
 

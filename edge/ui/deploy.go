@@ -23,9 +23,9 @@ import (
 
 // Deployment is a compose file that was read and can be deployed.
 type Deployment interface {
-	// Stack returns the stack's name, and what in the file has no effect.
+	// Stack returns the stack's name, and notes about settings in the file that have no effect.
 	Stack() (name string, notes []string)
-	// Request is what the endpoint for plans takes.
+	// Request returns the request body for the plan endpoint.
 	Request() any
 	// Apply deploys the stack if the plan still has this id. Services wait for their dependencies; tell receives
 	// progress reports.

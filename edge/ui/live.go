@@ -23,7 +23,7 @@ const (
 	again = 10 * time.Second
 )
 
-// message says that a block of a page has other content.
+// message carries new content for a block.
 type message struct {
 	ID   string `json:"id"`
 	HTML string `json:"html,omitempty"`
@@ -92,7 +92,7 @@ func sumOf(seed maphash.Seed, id string, html []byte) string {
 	return strconv.FormatUint(maphash.String(seed, id)^maphash.Bytes(seed, html), 36)
 }
 
-// block writes what has changed in a block. If its section was written, the page has it.
+// block writes a block's changes, unless its whole section was just written.
 func (st *stream) block(b block, written bool) error {
 	had := st.seen[b.ID]
 	now := shown{order: b.Order}
@@ -138,7 +138,7 @@ func (st *stream) send(w http.ResponseWriter) bool {
 	return err == nil && http.NewResponseController(w).Flush() == nil
 }
 
-// live streams what changes on a page: first all of it.
+// live streams a page's updates as server-sent events, starting with the sections that the browser lacks.
 func (u *UI) live(w http.ResponseWriter, r *http.Request) error {
 	p, err := findPage(r)
 	if err != nil {

@@ -223,7 +223,7 @@ func newPlot(hour []float32, high, limit, reserved float64, text func(float64) s
 	return p
 }
 
-// area returns the path of what is below a curve: a piece for each time without gaps.
+// area returns the SVG path of the area under a curve, with one subpath per run of known values.
 func area(hour []float32, y func(float64) string) string {
 	var d strings.Builder
 	x, open := 0, false

@@ -93,7 +93,7 @@ type sight struct {
 	found []problem
 	// get fetches JSON from one of Skep's own routes as the user.
 	get func(path string, answer any) error
-	// rollout returns the deployment of a stack that goes on, or has failed; nil without one.
+	// rollout returns a stack's running or failed deployment, or nil.
 	rollout func(stack string) *rollout
 }
 
@@ -211,7 +211,7 @@ func (v *sight) changes(serviceID string) []change {
 	return out
 }
 
-// changeText says one change shortly: "image app:1 → app:2".
+// changeText summarizes one change: "image app:1 → app:2".
 func changeText(d model.SpecChange) string {
 	switch {
 	case d.From == d.To:
@@ -238,7 +238,7 @@ func (v *sight) services() []serviceLine {
 	return list
 }
 
-// updateText says how an update stands; nothing for one that is done.
+// updateText returns the display text of an update state, or "" if the update has completed.
 func updateText(state string) string {
 	if state == "completed" {
 		return ""

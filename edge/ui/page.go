@@ -39,7 +39,7 @@ func (t templates) make(name string, data any) ([]byte, error) {
 
 // block is a part of a page that changes as a whole.
 type block struct {
-	// ID is the element's. Template makes what is in it, of Data.
+	// ID is the element's id. Template renders its content from Data.
 	ID, Template string
 	Data         any
 	// Order changes when the block's content would move on screen.

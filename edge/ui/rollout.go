@@ -15,7 +15,7 @@ const (
 	rolloutLook = time.Second
 )
 
-// rollout is a deployment that goes on after its form was answered: services wait for those that they depend on.
+// rollout is a deployment that continues after its form was answered, because services wait for their dependencies.
 type rollout struct {
 	Where string // what it waits for
 	// Error says why it has stopped, At when.
@@ -107,7 +107,7 @@ func (r *rollouts) forget(stack string, one *rollout) {
 	}
 }
 
-// of returns the deployment of a stack that goes on, or has failed; nil if there is none.
+// of returns a stack's running or failed deployment, or nil.
 func (r *rollouts) of(stack string) *rollout {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -105,7 +105,7 @@ func (v *sight) service(name string, explained *skepv1.ExplainResponse) serviceV
 	}
 	slices.SortStableFunc(out.Tasks, func(a, b taskLine) int { return cmp.Compare(btoi(a.Past), btoi(b.Past)) })
 	if out.Progress = v.progress(service); out.Progress.Text != "" {
-		out.Notes = slices.DeleteFunc(out.Notes, func(note string) bool { return strings.HasPrefix(note, "update ") }) // it says the same
+		out.Notes = slices.DeleteFunc(out.Notes, func(note string) bool { return strings.HasPrefix(note, "update ") }) // duplicates the progress text
 	}
 	out.Buttons = v.serviceButtons(service)
 	return out

@@ -74,7 +74,7 @@ func (c *caller) planUpdate(ctx context.Context, s swarm.Service, p *plan) (*pla
 	return p, nil
 }
 
-// show puts what the swarm would do into a plan, which apply does if there is anything to do and nothing is refused.
+// show fills p from the swarm's plan. It sets p.Apply only if there are changes and none is refused.
 func (p *plan) show(answer *skepv1.StackPlan, apply func(context.Context) (string, error)) {
 	var same int
 	p.Lines, same = planned.Lines(answer)

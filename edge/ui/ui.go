@@ -157,7 +157,7 @@ func (u *UI) whole(r *http.Request) ([]byte, error) {
 	return out.Bytes(), nil
 }
 
-// frame is what is around the content of a page.
+// frame returns the template data for a page's header and navigation.
 func (u *UI) frame(v *sight, shown page, query url.Values) any {
 	type link struct {
 		Page, Name string

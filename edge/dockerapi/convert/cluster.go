@@ -111,7 +111,7 @@ func mergeCA(c swarm.CAConfig, base *api.ClusterSpec) error {
 	return nil
 }
 
-// DockerSwarm returns what clients read of the cluster, join tokens included.
+// DockerSwarm converts the cluster to the Docker API form, including join tokens.
 func DockerSwarm(c *api.Cluster) swarm.Swarm {
 	ca := c.GetRootCa()
 	out := swarm.Swarm{

@@ -11,7 +11,7 @@ import (
 	"github.com/skep-dev/skep/api"
 )
 
-// DockerNetwork returns what clients read of a network inside a task.
+// DockerNetwork converts a network inside a task to the Docker API form.
 func DockerNetwork(n *api.Network) swarm.Network {
 	spec := n.GetSpec()
 	out := swarm.Network{
@@ -75,7 +75,7 @@ func DockerSwarmNetwork(n *api.Network) network.Network {
 	return out
 }
 
-// StoreNetworkSpec returns what is stored of a network that a client asks for.
+// StoreNetworkSpec converts a network create request to a stored spec.
 func StoreNetworkSpec(req network.CreateRequest) *api.NetworkSpec {
 	out := &api.NetworkSpec{
 		Annotations:  &api.Annotations{Name: req.Name, Labels: maps.Clone(req.Labels)},

@@ -13,7 +13,7 @@ import (
 	"github.com/skep-dev/skep/core/model"
 )
 
-// StoreNodeSpec returns what is stored of a node spec.
+// StoreNodeSpec converts a node spec to its stored form.
 func StoreNodeSpec(s swarm.NodeSpec) (*api.NodeSpec, error) {
 	role, err := enum[api.NodeRole](api.NodeRole_value, string(s.Role), "Role")
 	if err != nil {

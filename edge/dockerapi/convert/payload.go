@@ -8,7 +8,7 @@ import (
 	"github.com/skep-dev/skep/api"
 )
 
-// StoreSecretSpec returns what is stored of a secret spec.
+// StoreSecretSpec converts a secret spec to its stored form.
 func StoreSecretSpec(s swarm.SecretSpec) *api.SecretSpec {
 	return &api.SecretSpec{
 		Annotations: storeAnnotations(s.Annotations), Data: slices.Clone(s.Data),
@@ -16,7 +16,7 @@ func StoreSecretSpec(s swarm.SecretSpec) *api.SecretSpec {
 	}
 }
 
-// DockerSecret returns what clients read of a secret: never its data.
+// DockerSecret converts a secret to the Docker API form, without its data.
 func DockerSecret(s *api.Secret) swarm.Secret {
 	return swarm.Secret{
 		ID: s.GetId(), Meta: meta(s.GetMeta()),
@@ -27,14 +27,14 @@ func DockerSecret(s *api.Secret) swarm.Secret {
 	}
 }
 
-// StoreConfigSpec returns what is stored of a config spec.
+// StoreConfigSpec converts a config spec to its stored form.
 func StoreConfigSpec(s swarm.ConfigSpec) *api.ConfigSpec {
 	return &api.ConfigSpec{
 		Annotations: storeAnnotations(s.Annotations), Data: slices.Clone(s.Data), Templating: storeDriver(s.Templating),
 	}
 }
 
-// DockerConfig returns what clients read of a config.
+// DockerConfig converts a config to the Docker API form.
 func DockerConfig(c *api.Config) swarm.Config {
 	return swarm.Config{
 		ID: c.GetId(), Meta: meta(c.GetMeta()),

@@ -128,7 +128,7 @@ func dockerPort(p *api.PortConfig) swarm.PortConfig {
 	}
 }
 
-// DockerService returns what clients read of a service.
+// DockerService converts a service to the Docker API form.
 func DockerService(s *api.Service) swarm.Service {
 	out := swarm.Service{
 		ID: s.GetId(), Meta: meta(s.GetMeta()), Spec: DockerServiceSpec(s.GetSpec()),
@@ -183,7 +183,7 @@ func UpdateState(s api.UpdateStatus_UpdateState) swarm.UpdateState {
 	}
 }
 
-// DockerServiceSpec returns what clients read of a service spec. The registry
+// DockerServiceSpec converts a service spec to the Docker API form. The registry
 // credentials stored with it are not shown.
 func DockerServiceSpec(s *api.ServiceSpec) swarm.ServiceSpec {
 	out := swarm.ServiceSpec{

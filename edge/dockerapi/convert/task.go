@@ -45,7 +45,7 @@ func storeTaskSpec(t swarm.TaskSpec) (*api.TaskSpec, error) {
 	return out, nil
 }
 
-// StoreAttachmentConfig returns what is stored of a reference to a network.
+// StoreAttachmentConfig converts a reference to a network to its stored form.
 func StoreAttachmentConfig(n swarm.NetworkAttachmentConfig) *api.NetworkAttachmentConfig {
 	return &api.NetworkAttachmentConfig{Target: n.Target, Aliases: clone(n.Aliases), DriverAttachmentOpts: maps.Clone(n.DriverOpts)}
 }
@@ -105,7 +105,7 @@ func dockerAmounts(r *api.Resources) swarm.Resources {
 	return swarm.Resources{NanoCPUs: r.GetNanoCpus(), MemoryBytes: r.GetMemoryBytes(), GenericResources: each(r.GetGeneric(), dockerGeneric)}
 }
 
-// GenericResources returns what clients read of generic resources.
+// GenericResources converts generic resources to the Docker API form.
 func GenericResources(list []*api.GenericResource) []swarm.GenericResource {
 	return each(list, dockerGeneric)
 }
@@ -221,7 +221,7 @@ func dockerTaskSpec(t *api.TaskSpec) swarm.TaskSpec {
 	return out
 }
 
-// DockerTask returns what clients read of a task.
+// DockerTask converts a task to the Docker API form.
 func DockerTask(t *api.Task) swarm.Task {
 	out := swarm.Task{
 		ID: t.GetId(), Meta: meta(t.GetMeta()), Annotations: dockerAnnotations(t.GetAnnotations()),

@@ -14,7 +14,7 @@ import (
 	"github.com/skep-dev/skep/worker/runtime"
 )
 
-// Error is an error with a status of its own, for what model.Kind does not tell apart.
+// Error is an error with an explicit HTTP status, for cases that model.Kind does not distinguish.
 type Error struct {
 	Status int
 	Text   string

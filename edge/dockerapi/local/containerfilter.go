@@ -15,7 +15,7 @@ import (
 	"github.com/skep-dev/skep/worker/runtime/docker"
 )
 
-// newSelector returns what the filters of a list of containers mean.
+// newSelector builds the predicate for the filters of a container list request.
 func (a *API) newSelector(ctx context.Context, f httpapi.Filters, all []*container.InspectResponse) (func(*container.InspectResponse) bool, error) {
 	isTask, err := f.Bool("is-task", false)
 	if err != nil {

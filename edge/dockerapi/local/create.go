@@ -40,7 +40,7 @@ func (a *API) createContainer(w http.ResponseWriter, r *http.Request) error {
 	if n := req.NetworkingConfig; n != nil && len(n.EndpointsConfig) > 1 && httpapi.RequestVersion(r).Before(44) {
 		return model.Errorf(model.Invalid, "Container cannot be created with multiple network endpoints: %s", strings.Join(slices.Sorted(maps.Keys(n.EndpointsConfig)), ", "))
 	}
-	if httpapi.RequestVersion(r).Before(40) && req.HostConfig.IpcMode.IsEmpty() { // what clients of then expect
+	if httpapi.RequestVersion(r).Before(40) && req.HostConfig.IpcMode.IsEmpty() { // the default in those API versions
 		req.HostConfig.IpcMode = container.IPCModeShareable
 	}
 	digest, err := a.signedDigest(r.Context(), req.Image)
@@ -63,7 +63,7 @@ func (a *API) createContainer(w http.ResponseWriter, r *http.Request) error {
 	id, warnings, err := a.engine.Create(r.Context(), runtime.CreateOptions{
 		Digest: digest, Mounted: mounted, Name: r.URL.Query().Get("name"), Platform: r.URL.Query().Get("platform"),
 		Config: req.Config, HostConfig: req.HostConfig, Networking: req.networking(),
-		OnlyTop: httpapi.RequestVersion(r).Before(44), // as clients of then expect
+		OnlyTop: httpapi.RequestVersion(r).Before(44), // as older clients expect
 	})
 	if err != nil {
 		return err
@@ -79,7 +79,7 @@ func (a *API) signedDigest(ctx context.Context, image string) (string, error) {
 	return a.cfg.Trust.Check(ctx, image)
 }
 
-// networking returns what the request chooses of the container's networks; nil if it says nothing.
+// networking returns the network settings of the request, or nil if it has none.
 func (c *createRequest) networking() *network.NetworkingConfig {
 	out := &network.NetworkingConfig{EndpointsConfig: map[string]*network.EndpointSettings{}}
 	if c.NetworkingConfig != nil {

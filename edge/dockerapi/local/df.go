@@ -149,7 +149,7 @@ func (a *API) volumeUsage(r *http.Request) (*volume.DiskUsage, error) {
 	}
 	u := &volume.DiskUsage{Items: []volume.Volume{}}
 	for _, v := range all {
-		if len(v.Options) > 0 { // what it holds is elsewhere
+		if len(v.Options) > 0 { // its data is stored elsewhere
 			continue
 		}
 		bytes, users, err := a.engine.VolumeUsage(r.Context(), v.Name)

@@ -180,7 +180,7 @@ func (a *API) withTags(ctx context.Context, refs []string) ([]string, error) {
 				}
 			}
 		}
-		if len(out) == n { // an id, or a name that says which
+		if len(out) == n { // an id, or a name with a tag or digest
 			out = append(out, ref)
 		}
 	}
