@@ -13,8 +13,8 @@ type Archives interface {
 	// StatPath describes what is at a path, without following a last symbolic link
 	// unless the path ends in a slash or a dot. NotFound when nothing is there.
 	StatPath(ctx context.Context, id, path string) (*container.PathStat, error)
-	// CopyFrom writes a tar archive of what is at a path to what begin returns, once
-	// it is known that it can be read.
+	// CopyFrom writes a tar archive of a path to the writer that begin returns. It calls begin
+	// once the path is known to be readable.
 	CopyFrom(ctx context.Context, id, path string, begin func(*container.PathStat) io.Writer) error
 	// CopyTo unpacks a tar archive, compressed or not, into a directory that exists.
 	CopyTo(ctx context.Context, id, path string, archive io.Reader, opts CopyOptions) error
@@ -24,10 +24,10 @@ type Archives interface {
 	Changes(ctx context.Context, id string) ([]container.FilesystemChange, error)
 }
 
-// CopyOptions says how to unpack.
+// CopyOptions controls how an archive is unpacked.
 type CopyOptions struct {
 	// KeepKind refuses to replace a directory by something else and the reverse.
 	KeepKind bool
-	// OwnByUser gives everything to the container's user instead of the archive's.
+	// OwnByUser makes the container's user the owner of all files, instead of the owners in the archive.
 	OwnByUser bool
 }

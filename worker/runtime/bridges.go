@@ -6,7 +6,7 @@ import (
 	"github.com/moby/moby/api/types/network"
 )
 
-// Bridges keeps the networks of one node that people made (driver bridge). All methods may
+// Bridges manages a node's user-defined networks (driver bridge). All methods may
 // be called from any goroutine.
 type Bridges interface {
 	// CreateBridge makes a network and returns its id, 64 hex digits. Exists "network with
@@ -18,9 +18,9 @@ type Bridges interface {
 	ListBridges() []network.Network
 	// OwnBridge describes the network that every node has, called bridge.
 	OwnBridge() network.Network
-	// SwarmNetworks describes the networks of the swarm that containers of this node are on, and the ingress
-	// network, as far as managers tell a node. Labels they do not.
+	// SwarmNetworks describes the swarm networks that this node's containers are on, and the ingress
+	// network, with the fields that managers send to a node. Labels are not included.
 	SwarmNetworks() []network.Network
-	// Bridge reports whether a request means one of them.
+	// Bridge reports whether a request refers to one of the bridge networks.
 	Bridge(o OverlayRequest) bool
 }

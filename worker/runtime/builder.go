@@ -9,8 +9,8 @@ import (
 
 // Builder builds images, which are then among those of Images. A runtime need not have it.
 type Builder interface {
-	// Build answers a request of the Docker API that has to do with builds. path is the request's without the
-	// version. It fails only before it has begun to answer.
+	// Build serves a build-related Docker API request. path is the request's path without the version
+	// prefix. It returns an error only if it has not started the response.
 	Build(w http.ResponseWriter, r *http.Request, path string) error
 	// BuildCache lists what is kept between builds.
 	BuildCache(ctx context.Context) ([]build.CacheRecord, error)

@@ -9,7 +9,7 @@ import (
 	"github.com/moby/moby/api/types/network"
 )
 
-// Containers creates containers and steps them through their lives.
+// Containers creates containers and manages their lifecycle.
 // An id argument is a full id, a name (with or without slash) or a unique id prefix.
 type Containers interface {
 	// Create prepares a container from an image that is present and returns its
@@ -18,9 +18,9 @@ type Containers interface {
 	// Start starts a created or exited container. It returns ErrNotModified when the
 	// container runs already.
 	Start(ctx context.Context, id string) error
-	// Stop asks with the container's stop signal (or signal, if not empty), waits
-	// for timeout (nil means the container's own, 10 s by default; negative means
-	// for ever) and then kills. ErrNotModified when it does not run.
+	// Stop sends the container's stop signal (or signal, if not empty), waits for
+	// timeout (nil means the container's own, 10 s by default; negative means
+	// forever) and then kills it. It returns ErrNotModified if it is not running.
 	Stop(ctx context.Context, id, signal string, timeout *time.Duration) error
 	// Kill sends one signal, by name or number.
 	Kill(ctx context.Context, id, signal string) error
@@ -37,9 +37,9 @@ type CreateOptions struct {
 	// Platform is the one that the image must be for, as OS/ARCH[/VARIANT]; empty is any that the image has
 	// here.
 	Platform string
-	// Digest is the one that the image must have, as its registry calls it; empty is any.
+	// Digest is the registry digest that the image must have; empty means any.
 	Digest string
-	// Mounted are the digests that images must have which the container mounts, by their references.
+	// Mounted maps the references of images that the container mounts to the digests that they must have.
 	Mounted map[string]string
 	// Config and HostConfig are not changed and must not be changed afterwards.
 	Config     *container.Config
@@ -49,10 +49,10 @@ type CreateOptions struct {
 	Networking *network.NetworkingConfig
 	// Files appear inside the container on a tmpfs of its own, never on disk.
 	Files []File
-	// OnlyTop leaves what is mounted below read-only mounts writable, unless a mount asks for more.
+	// OnlyTop leaves submounts of read-only mounts writable, unless a mount requests recursive read-only.
 	OnlyTop bool
-	// OnRoot is called if the container's program would start as root, as whoever the user of Config or of
-	// the image is. Its error ends the creation. It may be nil.
+	// OnRoot is called if the container's process would start as root, whether the user comes from Config
+	// or from the image. An error aborts the creation. It may be nil.
 	OnRoot func() error
 }
 
@@ -74,8 +74,8 @@ type WaitResult struct {
 	Err error
 }
 
-// Connector changes the networks of containers. Those that run leave them and join them at once. Of others
-// it only changes what they will be on.
+// Connector changes the networks of containers. Running containers join and leave networks immediately;
+// for others, the change takes effect at the next start.
 type Connector interface {
 	// Connect adds a network; "bridge" is the local one. If the container is on it already and runs, it
 	// is Denied "endpoint with name X already exists in network Y", or Exists "X is already attached to
@@ -90,8 +90,8 @@ type Connector interface {
 
 // Restarter restarts containers.
 type Restarter interface {
-	// Restart stops a container as Stop does, if it runs, and starts it. One that removes itself at its end
-	// stays.
+	// Restart stops a container as Stop does, if it is running, and starts it. A container with
+	// AutoRemove is not removed.
 	Restart(ctx context.Context, id, signal string, timeout *time.Duration) error
 }
 

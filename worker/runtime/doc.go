@@ -1,14 +1,14 @@
 // Package runtime runs containers on one machine. It defines what the agent and the Docker API need
 // of a container runtime, in Docker's vocabulary (the types of github.com/moby/moby/api):
 //
-//   - engine.go: Engine, the sum of all that follows
-//   - containers.go: the lives of containers, their networks, what is known of them
+//   - engine.go: Engine, the union of the interfaces below
+//   - containers.go: container lifecycle, networks and inspection
 //   - streams.go: logs, attached clients, execs
-//   - archives.go: files copied out of containers and in
-//   - images.go, volumes.go: what containers are made from and keep
-//   - sandbox.go, bridges.go: what a runtime needs of the network, which worker/dataplane gives
-//   - seal.go: the node's keys for what it keeps of the swarm's tasks
-//   - wait.go: those who wait for the end of a container, for implementations
+//   - archives.go: copying files to and from containers
+//   - images.go, volumes.go: images and volumes
+//   - sandbox.go, bridges.go: the networking that a runtime needs, which worker/dataplane provides
+//   - seal.go: the node's keys for encrypting task records
+//   - wait.go: a helper with which implementations track callers waiting for a container to exit
 //
 // There are two implementations: package containerd, and package fake for tests. Package docker holds
 // the rules that both follow, package conformance the tests that both pass.

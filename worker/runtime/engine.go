@@ -20,8 +20,8 @@ type Engine interface { //nolint:interfacebloat // the sum of the parts below, f
 	Volumes
 	VolumeIdentifier
 	Info(ctx context.Context) (Info, error)
-	// Halt stops all running containers by their signals and grace periods, for a daemon that ends
-	// with them. They do not count as stopped by a person: the next daemon applies their restart policy.
+	// Halt stops all running containers with their stop signals and grace periods, for a daemon shutdown.
+	// They do not count as stopped by a user: the next daemon applies their restart policy.
 	// Containers of tasks get the error lifecycle.NodeShutDown.
 	Halt(ctx context.Context) error
 	// Run supervises the runtime (its containerd, health checks, log rotation, exit
@@ -44,7 +44,7 @@ type Info struct {
 	KernelVersion     string
 	OperatingSystem   string
 	Warnings          []string
-	// Protections are what confines containers that ask for nothing else, among model.Protections.
+	// Protections are the security features, from model.Protections, that confine containers by default.
 	Protections []string
 	// SeccompProfile is the file of the default seccomp profile, "unconfined", or empty for the built-in one.
 	SeccompProfile string

@@ -6,20 +6,20 @@ import (
 	"time"
 )
 
-// ErrNotModified says that a container was in the wanted state already.
+// ErrNotModified reports that a container was already in the requested state.
 var ErrNotModified = errors.New("not modified")
 
-// LimitedError is the cause of a failed transfer when a registry answers fewer requests than it gets.
+// LimitedError is the cause of a transfer that failed because of a registry's rate limit.
 // Its kind is Exhausted.
 type LimitedError struct {
 	Registry string
-	// After is how long the registry wants to be left alone.
+	// After is how long the registry asks clients to wait before retrying.
 	After time.Duration
 	// Text is the registry's explanation; it may be empty.
 	Text string
 }
 
-// Error says who wants to be left alone, and for how long.
+// Error names the registry and the retry delay.
 func (l *LimitedError) Error() string {
 	text := fmt.Sprintf("%s limits requests and wants none for %v", l.Registry, l.After.Round(time.Second))
 	if l.Text != "" {
@@ -28,11 +28,11 @@ func (l *LimitedError) Error() string {
 	return text
 }
 
-// MountError is the cause if the file system of a volume could not be mounted. It may pass: a server that
-// is away comes back, a device appears.
+// MountError reports that the file system of a volume could not be mounted. It may be transient: a server
+// can come back, or a device can appear.
 type MountError struct {
 	Volume string
-	// Slow is set if the mount goes on: whoever asks again may find it done.
+	// Slow is set if the mount is still in progress; a retry may find it complete.
 	Slow bool
 	// Text names the device and the reason, without passwords.
 	Text string

@@ -42,9 +42,9 @@ type ImageEditor interface {
 	Distribution(ctx context.Context, ref string, auth *registry.AuthConfig) (*registry.DistributionInspect, error)
 }
 
-// Registries are asked about more than one image.
+// Registries covers the registry operations other than transferring a single image.
 type Registries interface {
-	// Signatures returns what the registry of an image has of its signatures, by a reference with digest.
+	// Signatures returns the signatures that an image's registry holds for it, given a reference with digest.
 	// None of them is verified.
 	Signatures(ctx context.Context, ref string, auth *registry.AuthConfig) ([]*skepv1.ImageSignature, error)
 	// Login asks the registry at auth.ServerAddress, Docker Hub if that is empty, whether it accepts
@@ -57,22 +57,22 @@ type Registries interface {
 	PushAll(ctx context.Context, repository, platform string, auth *registry.AuthConfig, progress func(Progress)) error
 }
 
-// ImageSharer gives images to other nodes and takes them from there, file by file. Images and files are
-// named by their digests, and the file with the image's own says what others it has.
+// ImageSharer transfers images between nodes, file by file. Images and files are identified by digest;
+// the file with the image's own digest lists the others.
 type ImageSharer interface {
-	// ImageFile opens a file of an image from an offset on. NotFound if the image is not here, or not
-	// whole when its first file is asked for. A file that does not have its digest ends with an error.
+	// ImageFile opens a file of an image at an offset. NotFound if the image is absent, or incomplete when
+	// its first file is requested. Reading a file that does not match its digest ends with an error.
 	ImageFile(ctx context.Context, image, file string, offset int64) (ocispec.Descriptor, io.ReadCloser, error)
-	// TakeImage gets an image, by a reference with digest, from somewhere else. Each file is compared with
-	// its digest; what is here is not asked for.
+	// TakeImage fetches an image from a source, given a reference with digest. Each file is verified against
+	// its digest; files that are already present are not requested.
 	TakeImage(ctx context.Context, ref string, from ImageSource) error
 	// PinImage gives an image that is here a name with its digest, by which it is found also when
 	// another image takes its tag.
 	PinImage(ctx context.Context, ref string) error
-	// KeepImages has images stay that others need: prunes and the removal of unused images pass over them.
-	// needed returns those among digests. If it fails, images stay that no registry has.
+	// KeepImages protects images from prunes and from the removal of unused images. needed selects the
+	// digests to protect. If it fails, images that no registry has are kept.
 	KeepImages(needed NeededImages)
-	// LocalImage describes an image that is here as its registry would, and tells whether it came from
+	// LocalImage describes a local image as its registry would, and reports whether it was pulled from
 	// one. NotFound "No such image: X".
 	LocalImage(ctx context.Context, ref string) (found *registry.DistributionInspect, pulled bool, err error)
 }
@@ -90,7 +90,7 @@ const (
 // ImageSource opens a file of one image from an offset on.
 type ImageSource func(ctx context.Context, file string, offset int64) (ocispec.Descriptor, io.ReadCloser, error)
 
-// NeededImages returns those of some images, by their digests, that others need.
+// NeededImages returns the subset of digests whose images must be kept.
 type NeededImages func(ctx context.Context, digests []string) ([]string, error)
 
 // Progress is one line of a transfer's progress, as Docker clients show it.
@@ -105,7 +105,7 @@ type Progress struct {
 
 // PruneOptions selects what a prune removes.
 type PruneOptions struct {
-	// All also removes what has a name but no user.
+	// All also removes unused objects that have a name.
 	All bool
 	// Until keeps what is younger; zero keeps nothing.
 	Until time.Time

@@ -17,7 +17,7 @@ type ImageMaker interface {
 	ImportImage(ctx context.Context, archive io.Reader, img NewImage) (id string, err error)
 }
 
-// NewImage says what an image is besides its files.
+// NewImage holds the metadata of an image to create.
 type NewImage struct {
 	// Name is a reference; empty gives it none.
 	Name string

@@ -1,11 +1,11 @@
 package runtime
 
-// A Lister tells which containers run, from memory: it may be asked often.
+// A Lister lists running containers from memory, so it is cheap to call often.
 type Lister interface {
 	Running() []RunningContainer
 }
 
-// RunningContainer says where the kernel counts what a container uses.
+// RunningContainer identifies a container and where the kernel accounts for its resource usage.
 type RunningContainer struct {
 	ID, Name string
 	// TaskID and ServiceID are empty for a container that is no task of the swarm.

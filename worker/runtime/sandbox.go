@@ -10,9 +10,9 @@ import (
 // Network gives containers their network. The runtime calls it; worker/dataplane
 // implements it. All methods are idempotent and may be called from any goroutine.
 type Network interface {
-	// Attach makes the network namespace of a container and connects it, or finds
-	// what a former process made and mends it. A container that is connected is made to have
-	// the networks of the request and no others. Conflict when a host port is taken:
+	// Attach creates and connects the network namespace of a container, or finds and repairs one
+	// that a previous process created. A connected container is reconciled to have exactly
+	// the networks of the request. Conflict when a host port is taken:
 	// "port is already allocated".
 	Attach(ctx context.Context, req SandboxRequest) (Sandbox, error)
 	// Detach disconnects a container and frees its addresses and ports. Unknown ids are no error.
@@ -21,15 +21,15 @@ type Network interface {
 	Retain(ctx context.Context, containerIDs []string) error
 }
 
-// SandboxRequest says what network a container wants.
+// SandboxRequest describes the networking that a container needs.
 type SandboxRequest struct {
 	ContainerID string
 	Name        string
-	// Former is the name that a container that is connected had until now; empty if it keeps its.
+	// Former is the previous name of a connected container that is being renamed; empty otherwise.
 	Former   string
 	Hostname string
 	// Service is the id of the service that the container is a task of; empty without one. Limited is set
-	// if a network policy says where it may go outside: it has to be known before the container is connected.
+	// if a network policy restricts its egress, which must be known before the container is connected.
 	Service string
 	Limited bool
 	// Mode is Docker's network mode: "bridge" (or empty, "default"), "host", "none".
@@ -37,12 +37,12 @@ type SandboxRequest struct {
 	// Ports are published on the host; a zero HostPort asks for an ephemeral one.
 	Ports []PortBinding
 	// Overlays are the swarm's networks that the container is attached to, besides Mode
-	// "bridge", which then only gives a way out.
+	// "bridge", which then only provides egress.
 	Overlays []OverlayRequest
-	// Local says that, with Overlays, the container is on the local network for its own sake
-	// too: also where none of Overlays leads outside.
+	// Local attaches a container with Overlays to the local network in its own right, even if none
+	// of Overlays allows egress.
 	Local bool
-	// LocalOptions are what the container wants of its end in the local network.
+	// LocalOptions are the options of the container's endpoint in the local network.
 	LocalOptions EndpointOptions
 	// DNS are servers to ask instead of the host's; only with Overlays.
 	DNS []netip.Addr
@@ -50,7 +50,7 @@ type SandboxRequest struct {
 
 // OverlayRequest attaches a container to a network of the swarm.
 type OverlayRequest struct {
-	// NetworkID is empty as long as only Name, as somebody typed it, is known.
+	// NetworkID is empty as long as only Name, as the user typed it, is known.
 	NetworkID string
 	// Name of the network, under which it appears in inspect.
 	Name string
@@ -61,23 +61,23 @@ type OverlayRequest struct {
 	Address6 netip.Prefix
 	// Aliases are further names of the container in this network.
 	Aliases []string
-	// Links are names that only this container knows others by, as "NAME:ALIAS" or "NAME".
+	// Links are aliases for other containers that only this container resolves, as "NAME:ALIAS" or "NAME".
 	Links []string `json:",omitempty"`
-	// Wanted are the addresses to ask for where Address is zero; none leaves the choice.
+	// Wanted are the addresses to request if Address is zero; empty means any.
 	Wanted []netip.Addr `json:",omitempty"`
-	// Make is set for a network of the swarm whose driver works on each node by itself: this node's part is made from it
-	// unless it is there, and goes with the last container.
+	// Make is set for a swarm network with a node-local driver. The local network is created from it if it does
+	// not exist, and is removed with its last container.
 	Make *network.CreateRequest `json:"-"`
 	EndpointOptions
 }
 
-// EndpointOptions are what somebody may want of a container's end in a network.
+// EndpointOptions are the user's options for a container's endpoint in a network.
 type EndpointOptions struct {
-	// MAC is its hardware address; none leaves the choice. Networks of the swarm allow none.
+	// MAC is its hardware address; empty means any. Swarm networks do not allow setting it.
 	MAC network.HardwareAddr `json:",omitempty"`
 	// DriverOpts are Docker's options of endpoints, by their labels. Unknown ones do nothing.
 	DriverOpts map[string]string `json:",omitempty"`
-	// GwPriority says which of its networks a container leaves by: that with the highest.
+	// GwPriority selects the default gateway: the network with the highest priority provides it.
 	GwPriority int `json:",omitempty"`
 }
 

@@ -4,19 +4,19 @@ import (
 	"context"
 )
 
-// A Sealer keeps the records of the containers of tasks sealed on disk, because what they
-// are made of belongs to the swarm.
+// A Sealer encrypts the on-disk records of task containers, because their configuration is
+// the swarm's data.
 type Sealer interface {
-	// Unseal gives the keys, which are asked again whenever a record is written. Until then
-	// containers of tasks run on, without names and labels, and cannot be started. When it
-	// returns without an error, all records that can be opened are sealed with the first
+	// Unseal supplies the keys, which are queried again whenever a record is written. Until then,
+	// task containers keep running, without names and labels, and cannot be started. When it
+	// returns without an error, all records that can be decrypted are sealed with the first
 	// key.
 	Unseal(ctx context.Context, keys Keys) error
 }
 
-// Keys are the node's own keys for what it keeps of the swarm's tasks.
+// Keys are the node's own keys for encrypting task records.
 type Keys interface {
-	// TaskKeys returns the key to seal with and behind it others that records may be sealed
+	// TaskKeys returns the key to seal with, followed by others that existing records may be sealed
 	// with.
 	TaskKeys() ([][]byte, error)
 }

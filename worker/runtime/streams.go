@@ -22,7 +22,7 @@ type Streams interface {
 	// ExecStart runs a prepared command; with a zero Stdio it returns at once (detached),
 	// else when the command has ended and its output was written.
 	ExecStart(ctx context.Context, execID string, io Stdio) error
-	// ExecInspect tells the state of a command.
+	// ExecInspect returns the state of a command.
 	ExecInspect(ctx context.Context, execID string) (*container.ExecInspectResponse, error)
 }
 
@@ -67,8 +67,8 @@ type LogLine struct {
 	// Partial is set when the line was cut at 16 KiB and goes on in the next.
 	Partial bool
 	Data    []byte
-	// Attrs is what the container's log options ask to have told with each line; usually nil.
+	// Attrs are the attributes that the container's log options add to each line; usually nil.
 	Attrs map[string]string
-	// Place is behind the line.
+	// Place is the position after the line.
 	Place LogPlace
 }

@@ -10,13 +10,13 @@ import (
 	"github.com/skep-dev/skep/core/model"
 )
 
-// Waiters are those who wait for the end of one container. The container's owner guards them with
+// Waiters tracks the callers waiting for one container to exit. The container's owner guards them with
 // the lock that it hands to Add.
 type Waiters struct {
 	next, removed Waiting
 }
 
-// Waiting is a set of waiters that are told one result.
+// Waiting is a set of waiters that receive the same result.
 type Waiting []chan WaitResult
 
 // Add adds a waiter and returns its channel, which yields one result. ended is how a container that
@@ -49,7 +49,7 @@ func (w *Waiters) Add(ctx context.Context, mu sync.Locker, condition container.W
 	return ch, nil
 }
 
-// Exited removes and returns those who wait for the next exit.
+// Exited removes and returns the waiters for the next exit.
 func (w *Waiters) Exited() Waiting {
 	out := w.next
 	w.next = nil

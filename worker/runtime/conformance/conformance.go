@@ -35,7 +35,7 @@ type TB interface {
 type Programs struct {
 	// Image is a reference whose image is present.
 	Image string
-	// Forever runs until it is told to stop, and then ends within a second.
+	// Forever runs until it receives a stop signal, and then exits within a second.
 	Forever []string
 	// Deaf runs until it is killed.
 	Deaf []string
@@ -84,7 +84,7 @@ func Cases() []Case {
 	}
 }
 
-// bench wraps an engine with what cases do all the time.
+// bench wraps an engine with helpers that the cases share.
 type bench struct {
 	TB
 	e   runtime.Engine
@@ -213,7 +213,7 @@ func names(t TB, e runtime.Engine, p Programs) {
 	b.remove(b.create("queen", p.Forever, nil))
 }
 
-// root asks whoever creates a container about one that starts as root, and about no other.
+// root: OnRoot is called for a container that starts as root, and for no other.
 func root(t TB, e runtime.Engine, p Programs) {
 	b := newBench(t, e, p)
 	refusal := errors.New("not as root")
@@ -290,7 +290,7 @@ func kill(t TB, e runtime.Engine, p Programs) {
 	id := b.run("", p.Forever)
 	b.kind(e.Kill(b.ctx, id, "NOPE"), model.Invalid, "invalid signal: NOPE")
 	b.must(e.Kill(b.ctx, id, "KILL"))
-	if s := b.state(id); s.Running || s.ExitCode != 137 { // who kills a container may remove it next
+	if s := b.state(id); s.Running || s.ExitCode != 137 { // the caller of Kill may remove the container next
 		t.Errorf("a killed container: %+v", s)
 	}
 	b.kind(e.Kill(b.ctx, id, "KILL"), model.Conflict, "is not running")
@@ -370,7 +370,7 @@ func rename(t TB, e runtime.Engine, p Programs) {
 	b.remove(id, other)
 }
 
-// update: a limit of 0 leaves what is there, but for that of processes, which a pointer tells from none.
+// update: a limit of 0 keeps the current value, except the PID limit, whose pointer distinguishes 0 from unset.
 func update(t TB, e runtime.Engine, p Programs) {
 	b := newBench(t, e, p)
 	id := b.create("", p.Forever, nil)
@@ -424,7 +424,7 @@ func logs(t TB, e runtime.Engine, p Programs) {
 	b.remove(id)
 }
 
-// logServers: a log server that is away holds up nobody, and the node keeps the log for `docker logs`.
+// logServers: an unreachable log server blocks nothing, and the node keeps the log for `docker logs`.
 func logServers(t TB, e runtime.Engine, p Programs) {
 	b := newBench(t, e, p)
 	for _, hidden := range []string{"false", "true"} {
@@ -471,7 +471,7 @@ func exec(t TB, e runtime.Engine, p Programs) {
 	b.must(e.Stop(b.ctx, id, "", nil))
 	_, err = e.ExecCreate(b.ctx, id, &container.ExecCreateRequest{Cmd: p.Exit(0)})
 	b.kind(err, model.Conflict, "is not running")
-	if i, err := e.ExecInspect(b.ctx, x); err != nil || i.ExitCode == nil { // who started it asks for its exit code
+	if i, err := e.ExecInspect(b.ctx, x); err != nil || i.ExitCode == nil { // the client that started it queries its exit code
 		t.Errorf("after the end of the container: %+v, %v", i, err)
 	}
 	b.kind(e.ExecResize(b.ctx, x, 80, 25), model.Conflict, "is not running")
@@ -568,7 +568,7 @@ func volumes(t TB, e runtime.Engine, p Programs) {
 	}
 }
 
-// volumeOptions: a file system is mounted while a container uses it, and nobody but who names it removes it.
+// volumeOptions: a file system is mounted while a container uses it, and is removed only explicitly, by name.
 func volumeOptions(t TB, e runtime.Engine, p Programs) {
 	b := newBench(t, e, p)
 	tmpfs := map[string]string{"type": "tmpfs", "device": "tmpfs", "o": "size=1m,mode=0750"}
@@ -615,7 +615,7 @@ func order(t TB, e runtime.Engine, p Programs) {
 	b.remove(ids...)
 }
 
-// defaults: clients read what holds for a container although nobody said so.
+// defaults: inspect shows the effective defaults of settings that the client left unset.
 func defaults(t TB, e runtime.Engine, p Programs) {
 	b := newBench(t, e, p)
 	id := b.create("", p.Forever, nil)
@@ -653,7 +653,7 @@ func restarting(t TB, e runtime.Engine, p Programs) {
 	b.remove(id)
 }
 
-// restart: a container that removes itself at its end is there for its next run.
+// restart: a container with AutoRemove survives a restart.
 func restart(t TB, e runtime.Engine, p Programs) {
 	b := newBench(t, e, p)
 	id := b.create("", p.Forever, &container.HostConfig{AutoRemove: true})

@@ -15,8 +15,8 @@ import (
 	"github.com/skep-dev/skep/core/model"
 )
 
-// Change changes cfg by instructions of Dockerfiles, as `docker commit --change` and `docker import --change`
-// take them. What cfg points to stays as it is.
+// Change applies Dockerfile instructions to cfg, as `docker commit --change` and `docker import --change`
+// do. It does not modify the values that cfg's fields point to.
 func Change(cfg *container.Config, instructions []string) error {
 	c := change{Config: cfg}
 	for _, line := range instructions {
@@ -47,7 +47,7 @@ func (c *change) apply(name, rest string) error {
 		c.Cmd, c.hasCmd = c.command(rest), true
 	case "ENTRYPOINT":
 		c.Entrypoint = c.command(rest)
-		if !c.hasCmd { // it was meant for the former one
+		if !c.hasCmd { // it was meant for the previous entrypoint
 			c.Cmd = nil
 		}
 	case "HEALTHCHECK":
@@ -78,7 +78,7 @@ func (c *change) apply(name, rest string) error {
 	return nil
 }
 
-// set changes a member that is one text.
+// set changes a string field.
 func (c *change) set(name, rest string) error {
 	words, err := c.words(rest)
 	if err != nil {
@@ -214,7 +214,7 @@ func (c *change) pairs(rest string) ([][2]string, error) {
 	return out, nil
 }
 
-// words splits a text at blanks that are not quoted, and puts variables of the environment in.
+// words splits a text at unquoted whitespace and expands environment variables.
 func (c *change) words(text string) ([]string, error) {
 	var out []string
 	var word strings.Builder
@@ -299,7 +299,7 @@ func (c *change) env(name string) string {
 	return ""
 }
 
-// list reads a list of texts in JSON; nil if it is none.
+// list parses a JSON array of strings; nil if text is not one.
 func list(text string) []string {
 	var out []string
 	if !strings.HasPrefix(text, "[") || json.Unmarshal([]byte(text), &out) != nil {

@@ -1,8 +1,8 @@
-// Package docker holds Docker's rules that are the same whatever runs the containers, and the texts
-// that people and scripts know:
+// Package docker holds Docker's rules that are independent of the container runtime, and the messages
+// that users and scripts rely on:
 //
 //   - name.go, id.go, index.go: names, random names, ids, and what they mean
-//   - missing.go: the errors for what is not there
+//   - missing.go: not-found errors
 //   - merge.go, update.go: a container's configuration from its image's, and changes to it
 //   - drivers.go, logoptions.go: log drivers and their options
 //   - network.go: the networks that every node has

@@ -24,7 +24,7 @@ func LogDrivers() []string {
 // ForwardsLog reports whether a container's log goes to a log server.
 func ForwardsLog(l container.LogConfig) bool { return slices.Contains(forwarder.Drivers(), l.Type) }
 
-// LogReadable refuses to read logs that the node does not keep, or was told not to show.
+// LogReadable returns an error if the node does not keep a container's log, or its log cache is disabled.
 func LogReadable(l container.LogConfig) error {
 	disabled, _ := strconv.ParseBool(l.Config["cache-disabled"]) // checked by LogOptions
 	if l.Type == "none" || ForwardsLog(l) && disabled {

@@ -8,13 +8,13 @@ import (
 	"github.com/skep-dev/skep/worker/runtime"
 )
 
-// Docker's options of endpoints. Others are for drivers that are not here, and do nothing.
+// Docker's endpoint options. Other options belong to drivers that Skep does not have, and are ignored.
 const (
 	endpointName    = "com.docker.network.endpoint.ifname"
 	endpointSysctls = "com.docker.network.endpoint.sysctls"
 )
 
-// Interface is what options of an endpoint say about the container's interface.
+// Interface holds the settings of a container's interface, taken from endpoint options.
 type Interface struct {
 	// Name is empty if any will do.
 	Name string
@@ -38,7 +38,7 @@ func ParseInterface(network string, o runtime.EndpointOptions) (Interface, error
 	if text == "" {
 		return out, nil
 	}
-	// Docker's client writes what it reads in lower case.
+	// Docker's client converts the option to lower case.
 	known := regexp.MustCompile(`^(net\.(?:ipv4|ipv6)\.(?:conf|neigh))\.(?i:IFNAME)\.([a-z0-9_]+)$`)
 	for setting := range strings.SplitSeq(text, ",") {
 		key, value, ok := strings.Cut(strings.TrimSpace(setting), "=")

@@ -6,7 +6,7 @@ import (
 	"github.com/skep-dev/skep/core/model"
 )
 
-// CheckHost refuses what no container can have in its HostConfig, on whichever machine.
+// CheckHost rejects HostConfig values that are invalid on every host.
 func CheckHost(h *container.HostConfig) error {
 	if _, ok := h.Annotations[""]; ok {
 		return model.Errorf(model.Invalid, "invalid Annotations: the empty string is not permitted as an annotation key")

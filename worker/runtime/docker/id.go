@@ -8,5 +8,5 @@ func IsContainerID(name string) bool {
 	return len(name) == 64 && strings.Trim(name, "0123456789abcdef") == ""
 }
 
-// ShortID returns the twelve digits by which people know an image, given its id.
+// ShortID returns the twelve-digit short form of an image id.
 func ShortID(image string) string { return strings.TrimPrefix(image, "sha256:")[:12] }

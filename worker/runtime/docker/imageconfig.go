@@ -6,7 +6,7 @@ import (
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 )
 
-// ImageConfig returns what an image remembers of the configuration of a container that it was made from. It is
+// ImageConfig returns the configuration of an image created from a container with configuration c. It is
 // the reverse of [Merge].
 func ImageConfig(c *container.Config) dockerspec.DockerOCIImageConfig {
 	out := dockerspec.DockerOCIImageConfig{

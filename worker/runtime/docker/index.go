@@ -31,8 +31,8 @@ func (x *Index) Add(id, name string) error {
 	return nil
 }
 
-// Reserve takes a name for a container that keeps the one it has until Add gives it the new
-// one, or Release gives that back. It fails as Add does.
+// Reserve reserves a new name for a container, which keeps its current name until Add commits the
+// new one or Release cancels the reservation. It fails as Add does.
 func (x *Index) Reserve(id, name string) error {
 	if err := x.free(id, name); err != nil {
 		return err
@@ -41,8 +41,7 @@ func (x *Index) Reserve(id, name string) error {
 	return nil
 }
 
-// Release gives a name back that was reserved for a container. One that the container has by
-// now stays.
+// Release cancels the reservation of a name. It does nothing if the container has taken the name.
 func (x *Index) Release(id, name string) {
 	if x.names[name] == id && x.ids[id] != name {
 		delete(x.names, name)

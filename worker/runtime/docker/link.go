@@ -31,8 +31,8 @@ func ParseLink(text string) (name, alias string, err error) {
 	return name, alias, nil
 }
 
-// LinkEnvironment is what a container finds set for one that it has a link to, which has the given address: own is the
-// name of the container with the link.
+// LinkEnvironment returns the environment variables that a container gets for a linked container at the given address.
+// own is the name of the container that has the link.
 func LinkEnvironment(own, alias, address string, to *container.Config) []string {
 	prefix := strings.ToUpper(strings.ReplaceAll(alias, "-", "_"))
 	var out []string

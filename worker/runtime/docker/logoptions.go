@@ -16,7 +16,7 @@ import (
 	"github.com/skep-dev/skep/worker/runtime/jsonlog"
 )
 
-// logFiles is what the options of a log driver say of its files on the node.
+// logFiles holds a log driver's options for the log files on the node.
 type logFiles struct {
 	jsonlog.Config
 	// prefix is before the names of the options: "cache-" if the files are a log server's cache.
@@ -35,7 +35,7 @@ func filesOf(driver string) logFiles {
 }
 
 // LogOptions reads a container's log driver and its options, and returns how the node writes the log. For
-// drivers that send it elsewhere that is a cache. What the options say of attributes is left to
+// drivers that forward the log, that is a cache. Options about attributes are left to
 // [jsonlog.Attributes].
 func LogOptions(l container.LogConfig) (jsonlog.Config, error) {
 	driver := cmp.Or(l.Type, DefaultLogDriver)
@@ -86,7 +86,7 @@ func checkOthers(driver string, options map[string]string) error {
 	return nil
 }
 
-// read takes over an option if it is about the files.
+// read applies an option if it concerns the log files.
 func (f *logFiles) read(key, value string) (known bool, err error) {
 	if key == "mode" || key == "max-buffer-size" {
 		return true, nil // see checkMode
@@ -114,7 +114,7 @@ func (f *logFiles) read(key, value string) (known bool, err error) {
 	return true, nil
 }
 
-// checkMode reads the options that say whether the container waits for its log.
+// checkMode reads the options that select blocking or non-blocking logging.
 func (f *logFiles) checkMode(options map[string]string) error {
 	mode, text := options["mode"], options["max-buffer-size"]
 	if mode != "" && mode != "blocking" && mode != "non-blocking" {
@@ -137,8 +137,8 @@ func (f *logFiles) checkMode(options map[string]string) error {
 	return nil
 }
 
-// WithLogDefaults completes a container's log driver by the daemon's, and its options if it logs by the
-// same one.
+// WithLogDefaults fills in the daemon's default log driver, and the default options if the container uses
+// that driver.
 func WithLogDefaults(l, defaults container.LogConfig) container.LogConfig {
 	usual := cmp.Or(defaults.Type, DefaultLogDriver)
 	out := container.LogConfig{Type: cmp.Or(l.Type, usual), Config: maps.Clone(l.Config)}

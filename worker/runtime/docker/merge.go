@@ -15,7 +15,7 @@ import (
 const DefaultPath = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
 // Merge returns a container's configuration completed from its image's, as Docker does:
-// what the container says wins; environment, labels, volumes and ports are united; an
+// the container's values win; environment, labels, volumes and ports are merged; an
 // entrypoint given by the container discards the image's command. Neither argument is changed.
 func Merge(cfg *container.Config, img *dockerspec.DockerOCIImageConfig) *container.Config {
 	out := *cfg

@@ -2,7 +2,7 @@ package docker
 
 import "github.com/skep-dev/skep/core/model"
 
-// NoSuchContainer is the error for a container that is not there, by what it was asked for.
+// NoSuchContainer returns the not-found error for a container reference.
 func NoSuchContainer(ref string) error {
 	return model.Errorf(model.NotFound, "No such container: %s", ref)
 }

@@ -6,8 +6,8 @@ import (
 	"github.com/moby/moby/api/types/storage"
 )
 
-// MaskedPaths are the files of the kernel that a container cannot see unless it asks for it: they tell
-// of the machine.
+// MaskedPaths returns the kernel files that are hidden from a container by default, because they expose
+// information about the host.
 func MaskedPaths() []string {
 	return []string{
 		"/proc/acpi", "/proc/asound", "/proc/interrupts", "/proc/kcore", "/proc/keys", "/proc/latency_stats",
@@ -15,23 +15,23 @@ func MaskedPaths() []string {
 	}
 }
 
-// ReadonlyPaths are those that it cannot write unless it asks for it: they change the machine.
+// ReadonlyPaths returns the kernel files that are read-only by default, because writes affect the host.
 func ReadonlyPaths() []string {
 	return []string{"/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger"}
 }
 
-// DefaultRuntime is how containers call the OCI runtime of their node, whichever it is. A container can so be
-// made anew elsewhere.
+// DefaultRuntime is the name that containers report for their node's OCI runtime, whichever it is, so that
+// they can be recreated on another node.
 const DefaultRuntime = "runc"
 
-// Defaults are what holds on a machine for containers that do not say.
+// Defaults holds the host's values for settings that a container leaves unset.
 type Defaults struct {
 	StorageDriver string
 	CgroupV1      bool
 }
 
-// Show completes what is known of a container by what holds for it although nobody said so. Clients read
-// these members, and make the container anew from them. It changes r and what its members point to.
+// Show fills in the effective defaults in a container's inspect response. Clients read these fields and
+// recreate the container from them. It modifies r and the values that its fields point to.
 func (d Defaults) Show(r *container.InspectResponse) {
 	r.GraphDriver = &storage.DriverData{Name: d.StorageDriver, Data: map[string]string{}}
 	r.Storage = &storage.Storage{RootFS: &storage.RootFSStorage{Snapshot: &storage.RootFSStorageSnapshot{Name: d.StorageDriver}}}
@@ -74,7 +74,7 @@ func (d Defaults) showHost(h *container.HostConfig) {
 	}
 	h.DNS, h.DNSOptions, h.DNSSearch = orList(h.DNS), orList(h.DNSOptions), orList(h.DNSSearch)
 	if h.Privileged {
-		return // it sees and writes all of them
+		return // no paths are masked or read-only
 	}
 	if h.MaskedPaths == nil {
 		h.MaskedPaths = MaskedPaths()

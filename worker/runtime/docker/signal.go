@@ -54,8 +54,8 @@ func realtime(base int, offset string) (unix.Signal, bool) {
 	return unix.Signal(base), base >= sigRTMin && base <= sigRTMax
 }
 
-// Stops reports whether a person who sends a signal to a container wants it to stop, so that it does not
-// restart: SIGKILL and the container's own stop signal do. SIGHUP and the like ask programs for other things.
+// Stops reports whether a user who sends sig to a container means to stop it, so that it must not restart.
+// That holds for SIGKILL and the container's stop signal; SIGHUP and the like have other meanings.
 func Stops(sig unix.Signal, own string) bool {
 	if sig == unix.SIGKILL {
 		return true

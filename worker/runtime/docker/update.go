@@ -5,8 +5,8 @@ import (
 	"github.com/moby/moby/api/types/container"
 )
 
-// UpdateResources changes host as `docker update` asks: members of u that are zero
-// leave what is there. A limit of processes that is not positive takes theirs away, which shows as 0.
+// UpdateResources applies `docker update` to host. Zero fields of u keep the current value.
+// A PID limit that is not positive removes the limit, which is then shown as 0.
 func UpdateResources(host *container.HostConfig, u container.UpdateConfig) {
 	r := &host.Resources
 	set(&r.CPUShares, u.CPUShares)

@@ -10,7 +10,7 @@ import (
 	"github.com/skep-dev/skep/core/model"
 )
 
-// CheckVolumeOptions refuses options that the driver "local" does not have, and those that lack another one.
+// CheckVolumeOptions rejects options unknown to the "local" driver, and options that require a missing one.
 func CheckVolumeOptions(options map[string]string) error {
 	needs := map[string][]string{"type": {"device"}, "device": {"type"}, "o": {"device", "type"}, "size": nil}
 	for _, name := range slices.Sorted(maps.Keys(options)) {
@@ -46,7 +46,7 @@ var password = regexp.MustCompile(`(?i)(^|,)(pass|passwd|password2?)=((?:,,|[^,]
 // HasPassword reports whether a volume's options hold a password.
 func HasPassword(options map[string]string) bool { return password.MatchString(options["o"]) }
 
-// HidePasswords returns a volume's options as they may be shown. It leaves those alone that it was given.
+// HidePasswords returns a volume's options with passwords masked. It does not modify its argument.
 func HidePasswords(options map[string]string) map[string]string {
 	if !HasPassword(options) {
 		return options

@@ -43,7 +43,7 @@ type record struct {
 	finishedAt time.Time
 	restarts   int
 	manualStop bool
-	held       bool // it does not remove itself while it is restarted
+	held       bool // suppresses AutoRemove during a restart
 	epoch      int  // counts runs, so that timers of an old run do nothing
 	timer      *time.Timer
 	ports      []runtime.PortBinding

@@ -33,8 +33,8 @@ type Config struct {
 	Images []Image
 	// Registry lists what can be pulled; nil means that every reference can be.
 	Registry []Image
-	// PullTime, StartTime and StopTime are how long a pull, a start and an obeyed stop
-	// signal take; zero is at once.
+	// PullTime, StartTime and StopTime are how long a pull, a start and an exit after a stop
+	// signal take; zero means immediately.
 	PullTime, StartTime, StopTime time.Duration
 	// Random makes ids and names; nil is crypto/rand.
 	Random io.Reader
@@ -47,7 +47,7 @@ type Config struct {
 type Image struct {
 	// Ref is any reference, "web:1" or "registry.example/web@sha256:…".
 	Ref string
-	// Script is what its containers do if their command does not say; see Script.
+	// Script is what its containers do if their command is not a script; see Script.
 	Script string
 	// Size in bytes; zero is 1 MiB.
 	Size int64
@@ -65,7 +65,7 @@ type Engine struct {
 	containers map[string]*record // by full id
 	halting    bool               // Halt was called: nothing starts by itself any more
 	execs      map[string]*execRecord
-	needed     runtime.NeededImages                // nil if nobody else needs images
+	needed     runtime.NeededImages                // nil until KeepImages is called
 	images     map[string]*imageRecord             // by id
 	registry   map[string]*imageRecord             // by canonical name:tag and name@digest; nil means everything
 	pullErrors map[string]error                    // by canonical reference

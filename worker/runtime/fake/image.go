@@ -516,7 +516,7 @@ func (e *Engine) PushAll(ctx context.Context, repository, platform string, auth 
 	return nil
 }
 
-// tagsOf returns those of some canonical names that are tags of a repository.
+// tagsOf returns the canonical names that are tags of a repository.
 func tagsOf(repository string, names iter.Seq[string]) []string {
 	prefix := strings.TrimSuffix(canonical(repository), "latest")
 	return slices.Sorted(func(yield func(string) bool) {

@@ -21,7 +21,7 @@ type fluentd struct {
 	tag     string
 	record  map[string]any // the same for all lines
 	precise bool
-	patient time.Duration // how long to wait for an answer; zero for ever
+	patient time.Duration // read timeout for acknowledgments; zero means none
 }
 
 func newFluentd(options map[string]string, o Origin, tag string, extra map[string]string) (*fluentd, error) {
@@ -79,7 +79,7 @@ func (f *fluentd) send(ctx context.Context, m message) error {
 	return nil
 }
 
-// confirm reads the answer to a message.
+// confirm reads the acknowledgment of a message.
 func (f *fluentd) confirm(ctx context.Context, chunk string) error {
 	until := time.Time{}
 	if f.patient > 0 {
@@ -101,11 +101,11 @@ func (f *fluentd) confirm(ctx context.Context, chunk string) error {
 	return nil
 }
 
-// text returns the line without its end.
+// text returns the line without its newline.
 func (m message) text() []byte { return bytes.TrimSuffix(m.Data, []byte{'\n'}) }
 
-// Demanded returns an error if a container demands a log server that does not answer: fluentd-async=false says so. It is
-// Docker's default, which would keep services from starting while the server is away.
+// Demanded returns an error if a container requires its log server, with fluentd-async=false, and it is unreachable.
+// Docker defaults to that, which would keep services from starting while the server is down.
 func Demanded(ctx context.Context, driver string, options map[string]string) error {
 	async, err := strconv.ParseBool(options["fluentd-async"])
 	if driver != "fluentd" || err != nil || async {

@@ -18,15 +18,15 @@ import (
 )
 
 const (
-	// saveEvery is how often the place in a log is written to disk, at most. Lines that were sent after it
-	// are sent again if the daemon is killed.
+	// saveEvery is the minimum interval between writes of the log position to disk. Lines sent after the
+	// last write are sent again if the daemon is killed.
 	saveEvery = time.Second
-	// lastWait is how long the removal of a container waits until its log is sent, and lastTime how long
-	// the rest of the log file is tried after it.
+	// lastWait is how long the removal of a container waits for its log to be sent, and lastTime how long
+	// sending the rest continues after that.
 	lastWait, lastTime = 2 * time.Second, 30 * time.Second
 )
 
-// Config says how to reach what is on the node itself.
+// Config holds the node's local log sockets and the Forwarder's dependencies.
 type Config struct {
 	// Journal is the socket of systemd's journal; Syslog are the sockets that the local syslog may have.
 	Journal string
@@ -52,7 +52,7 @@ type Log struct {
 	// Driver and Options are the container's; [Check] has accepted them.
 	Driver  string
 	Options map[string]string
-	// Path is the log, as package jsonlog writes it. Place is a file for how far it was sent.
+	// Path is the log, as package jsonlog writes it. Place is the file that stores the sent position.
 	Path, Place string
 	// End returns a channel that closes when the container has written its last line for now.
 	End func(context.Context) <-chan struct{}
@@ -109,8 +109,8 @@ type part struct {
 	last    bool
 }
 
-// Follow sends a log from where it was left, until the container has ended and everything is sent. For a
-// container that is followed already it does nothing.
+// Follow sends a log from its saved position until the container has exited and everything is sent. It does
+// nothing for a container that is already followed.
 func (f *Forwarder) Follow(l Log) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -146,7 +146,7 @@ func (f *Forwarder) Remove(ctx context.Context, id string) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.gone = true
-	if j.cancel != nil { // the file that it reads stays until it is closed
+	if j.cancel != nil { // the open file stays readable after removal
 		time.AfterFunc(lastTime, j.cancel)
 	}
 }
@@ -196,7 +196,7 @@ func (j *job) run(ctx context.Context) {
 		if err != nil {
 			j.log.LogAttrs(ctx, slog.LevelWarn, "log cannot be read, trying again", slog.Any("error", err))
 		}
-		_ = backoff.Sleep(ctx, 100*time.Millisecond) // the loop looks itself
+		_ = backoff.Sleep(ctx, 100*time.Millisecond) // the loop checks ctx
 	}
 	if j.target != nil {
 		j.target.close()
@@ -298,7 +298,7 @@ func (f *Forwarder) open(l Log) (target, error) {
 	return nil, fmt.Errorf("no log driver named '%s' is registered", l.Driver)
 }
 
-// save writes down how far the log was sent: now, or if the last time is a while ago.
+// save persists the sent position, at most once per saveEvery unless now is set.
 func (j *job) save(now bool) {
 	j.mu.Lock()
 	defer j.mu.Unlock()

@@ -14,7 +14,7 @@ import (
 	"github.com/docker/go-units"
 )
 
-// check refuses the value of an option.
+// check validates the value of an option.
 type check func(value string) error
 
 // Drivers lists the log drivers of this package, sorted.
@@ -49,8 +49,8 @@ func shared() map[string]check {
 	}
 }
 
-// Check refuses options that a driver does not have, and values that cannot work. What the options of the
-// cache and "tag" say is left to others.
+// Check rejects options that a driver does not have, and invalid values. The values of the cache
+// options and of "tag" are validated elsewhere.
 func Check(driver string, options map[string]string) error {
 	own := drivers()[driver]
 	for _, key := range slices.Sorted(maps.Keys(options)) {
@@ -103,7 +103,7 @@ func compressionLevel(v string) error {
 	return numeric(err, v)
 }
 
-// numeric says what could not be read without the name of a Go function.
+// numeric replaces a parse error with one that does not name a Go function.
 func numeric(err error, v string) error {
 	if err != nil {
 		return fmt.Errorf("%q cannot be read", v)
@@ -139,7 +139,7 @@ type address struct {
 	tls              bool
 }
 
-// String returns the address as people write it.
+// String returns the address in the URL form that log options use.
 func (a address) String() string {
 	switch {
 	case strings.HasPrefix(a.network, "unix"):

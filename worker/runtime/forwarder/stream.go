@@ -19,7 +19,7 @@ const (
 type stream struct {
 	address
 	config *tls.Config // for TLS
-	// replies is set if the server answers, and the caller reads that.
+	// replies is set if the server sends responses, which the caller reads.
 	replies bool
 	// timeout bounds a write; zero is writeTimeout.
 	timeout time.Duration
@@ -84,7 +84,7 @@ func (s *stream) dial(ctx context.Context) (err error) {
 
 func (s *stream) close() {
 	if s.conn != nil {
-		_ = s.conn.Close() // what was written is with the kernel
+		_ = s.conn.Close() // written data is already in the kernel's buffer
 	}
 	s.conn, s.gone = nil, nil
 }

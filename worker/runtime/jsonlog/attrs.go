@@ -20,7 +20,7 @@ type Source struct {
 	Labels map[string]string
 	Env    []string
 	// ID is the container's full id, Name its name without slash, ImageID the full id of its
-	// image with the algorithm, ImageName what it was asked for by.
+	// image with the algorithm, ImageName the reference that it was created with.
 	ID, Name, ImageID, ImageName string
 	// Argv is what the container runs, with its arguments.
 	Argv    []string

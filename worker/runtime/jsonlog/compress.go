@@ -14,7 +14,7 @@ import (
 
 func zipped(path string, i int) string { return numbered(path, i) + ".gz" }
 
-// compress replaces the youngest file that was rotated. It runs beside the writer, which waits for it
+// compress gzips the most recently rotated file. It runs concurrently with the writer, which waits for it
 // before the next rotation.
 func compress(path string) error {
 	from, to := numbered(path, 1), zipped(path, 1)
@@ -63,7 +63,7 @@ func openPart(path string, i int) (part, error) {
 	return part{File: f}, err
 }
 
-// text returns what is in the file, from its beginning. It may be called again, and then starts anew.
+// text returns a reader of the file's content. Each call starts again from the beginning.
 func (p part) text() (io.Reader, error) {
 	whole := io.NewSectionReader(p.File, 0, 1<<62)
 	if !p.zipped {

@@ -41,7 +41,7 @@ func newQueue(limit int64, write func(...Entry) error, trouble func(error)) *que
 	return q
 }
 
-// put takes copies of the entries that have room.
+// put queues copies of the entries that fit.
 func (q *queue) put(entries []Entry) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -57,7 +57,7 @@ func (q *queue) put(entries []Entry) {
 	q.changed.Signal()
 }
 
-// take returns what waits, nil when the queue is closed and empty.
+// take returns the queued entries; nil when the queue is closed and empty.
 func (q *queue) take() ([]Entry, int) {
 	q.mu.Lock()
 	defer q.mu.Unlock()

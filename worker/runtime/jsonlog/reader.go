@@ -18,15 +18,15 @@ import (
 	"time"
 )
 
-// poll is how often a following reader looks for more; files need no watch that could overflow.
+// poll is how often a following reader checks for new data. Polling avoids a file watch, which could overflow.
 const poll = 50 * time.Millisecond
 
 // maxEncoded bounds one encoded line: every byte may take six characters.
 const maxEncoded = 6*MaxLine + MaxAttrs + 256
 
-// A Place is how far somebody has read a log. The zero value is its beginning.
+// A Place is a read position in a log. The zero value is the beginning.
 type Place struct {
-	// File tells the file from others: it is made of its first line, so compression does not change it.
+	// File identifies the file. It is derived from the first line, so compression does not change it.
 	File string
 	// Offset is the bytes of the file that were read, as they are without compression.
 	Offset int64
@@ -41,8 +41,8 @@ type Options struct {
 	Follow <-chan struct{}
 }
 
-// ReadOn is like Read for somebody who goes on where he stopped, and follows the log until end closes. He
-// gets with each entry the place behind it. Where the log has lost entries that he has not read, gap is called.
+// ReadOn is like Read, but resumes at from and follows the log until end is closed. It passes each entry
+// together with the position after it. It calls gap if unread entries have been lost.
 func ReadOn(ctx context.Context, path string, from Place, end <-chan struct{}, each func(Entry, Place) error, gap func()) error {
 	r := &reader{ctx: ctx, path: path, opts: Options{Tail: -1, Follow: end}, slow: true}
 	r.each = func(e Entry) error { return each(e, r.place) }
@@ -58,8 +58,8 @@ func Read(ctx context.Context, path string, opts Options, each func(Entry) error
 	return r.read()
 }
 
-// ReadFrom is Read for somebody who may go on later. He gets with each entry the place behind it, and names the
-// place to begin at; then the whole rest is read, whatever the Tail.
+// ReadFrom is like Read for callers that may resume later. It passes each entry together with the position
+// after it. If from is not zero, it reads everything after from and ignores Tail.
 func ReadFrom(ctx context.Context, path string, from Place, opts Options, each func(Entry, Place) error) error {
 	if from != (Place{}) {
 		opts.Tail = -1
@@ -75,8 +75,8 @@ type reader struct {
 	opts Options
 	each func(Entry) error
 
-	// For ReadOn: place is behind the entry that each is called with, gap is called before others.
-	slow  bool // an entry may wait for a second if there were none for a while
+	// For ReadOn: place is the position after the current entry, and gap is called when entries were lost.
+	slow  bool // poll less often, down to once a second, while the log is idle
 	place Place
 	gap   func()
 }
@@ -137,8 +137,8 @@ func (r *reader) read() error {
 // settleTime is how long a step of a rotation may take; if nothing changes for longer, gaps are what a crash left.
 const settleTime = time.Second
 
-// open opens every file of the log, oldest first. While a rotation is going on names are
-// missing or change hands; then everything is opened anew.
+// open opens every file of the log, oldest first. During a rotation, names are missing or refer
+// to different files; in that case it reopens everything.
 func (r *reader) open() ([]part, error) {
 	var before []os.FileInfo
 	var changed time.Time
@@ -271,7 +271,7 @@ func newTail(f part) (*tailFile, error) {
 	return &tailFile{part: f, buf: bufio.NewReaderSize(text, 64<<10)}, nil
 }
 
-// id tells a file from the others of its log, also when it has been compressed. It is empty as long as
+// id identifies a file within its log, even after compression. It is empty as long as
 // the file has no line.
 func (p part) id() string {
 	text, err := p.text()
@@ -335,7 +335,7 @@ func (r *reader) line(line []byte) error {
 		return nil
 	}
 	if !r.opts.Until.IsZero() && e.Time.After(r.opts.Until) {
-		return nil // later lines may be older: clocks are set
+		return nil // later lines may be older if the clock was set back
 	}
 	return r.each(e)
 }
@@ -421,7 +421,7 @@ func (r *reader) next(t *tailFile) (part, error) {
 		f, err := openPart(r.path, n-1)
 		if !t.is(r.path, n) {
 			if err == nil {
-				_ = f.Close() // of another time
+				_ = f.Close() // opened during a rotation, so possibly the wrong file
 			}
 			continue
 		}

@@ -11,7 +11,7 @@ import (
 	"unicode"
 )
 
-// tagFields is what a tag's template may ask for, by the names Docker gives them.
+// tagFields holds the fields available to a tag template, under Docker's names.
 type tagFields struct {
 	ContainerID, ContainerName, ContainerImageID, ContainerImageName, Command, DaemonName string
 	ContainerLabels                                                                       map[string]string

@@ -25,12 +25,12 @@ type Config struct {
 	MaxFiles int
 	// Compress has every file but the current one compressed.
 	Compress bool
-	// Buffer is the most bytes that wait for the disk, after which new entries are dropped; zero lets
-	// whoever writes wait.
+	// Buffer is the maximum number of bytes queued for the disk, beyond which new entries are dropped;
+	// zero makes writes blocking.
 	Buffer int64
 	// Attrs is written beside every entry.
 	Attrs map[string]string
-	// Trouble is told of what went wrong after a write; it may be nil.
+	// Trouble is called with errors that occur after a write has returned; it may be nil.
 	Trouble func(error)
 }
 
@@ -40,7 +40,7 @@ type Writer struct {
 	attrs []byte // encoded
 
 	compressing sync.WaitGroup
-	queue       *queue // nil if whoever writes waits for the disk
+	queue       *queue // nil if writes are blocking
 
 	mu     sync.Mutex
 	file   *os.File // nil when closed, or when a rotation failed
@@ -77,7 +77,7 @@ func (w *Writer) open() error {
 	}
 	info, err := f.Stat()
 	if err != nil {
-		_ = f.Close() // the error of Stat counts
+		_ = f.Close() // the error from Stat takes precedence
 		return fmt.Errorf("open log: %w", err)
 	}
 	w.file, w.size = f, info.Size()
@@ -121,8 +121,8 @@ func (w *Writer) write(entries ...Entry) error {
 	return err
 }
 
-// flush writes the first n bytes of the buffer. What does not fit on the disk is lost, but
-// leaves no half of a line for the next to continue.
+// flush writes the first n bytes of the buffer. Data that does not fit on the disk is lost, but
+// no partial line is left for the next write to continue.
 func (w *Writer) flush(n int) error {
 	if n == 0 {
 		return nil
@@ -175,12 +175,12 @@ func (w *Writer) rotate() error {
 	return w.open()
 }
 
-// shift makes file i-1 file i, which goes.
+// shift renames file i-1 to file i, replacing it.
 func (w *Writer) shift(i int) error {
 	from, to := numbered(w.cfg.Path, i-1), numbered(w.cfg.Path, i)
 	err := os.Rename(from, to)
 	switch {
-	case err == nil: // the file that went may have been compressed
+	case err == nil: // the replaced file may have been compressed
 		err = os.Remove(to + ".gz")
 	case errors.Is(err, fs.ErrNotExist) && i > 1:
 		if err = os.Rename(from+".gz", to+".gz"); err == nil {
@@ -200,8 +200,8 @@ func numbered(path string, i int) string {
 	return path + "." + strconv.Itoa(i)
 }
 
-// Close closes the log; later writes fail. After it, nobody changes the log's files: a container that starts again
-// has another writer.
+// Close closes the log; later writes fail. After it returns, the Writer no longer touches the log's files,
+// because a restarted container gets a new Writer.
 func (w *Writer) Close() error {
 	if w.queue != nil {
 		w.queue.close()

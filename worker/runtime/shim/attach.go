@@ -26,7 +26,7 @@ const (
 
 // client is one attached connection.
 type client struct {
-	mu   sync.Mutex // makes frames whole
+	mu   sync.Mutex // keeps frames from interleaving
 	conn net.Conn
 }
 
@@ -145,7 +145,7 @@ type Conn struct {
 	mu   sync.Mutex
 }
 
-// ErrGone says that the shim does not know the task, or that it has ended.
+// ErrGone reports that the shim does not know the task, or that it has exited.
 var ErrGone = errors.New("task has no streams")
 
 // Dial attaches to task id over the socket of its group.
@@ -166,7 +166,7 @@ func Dial(socket, id string) (*Conn, error) {
 		err = ErrGone
 	}
 	if err != nil {
-		_ = conn.Close() // the first error counts
+		_ = conn.Close() // the first error takes precedence
 		return nil, fmt.Errorf("attach to streams: %w", err)
 	}
 	return c, nil

@@ -12,7 +12,7 @@ import (
 
 // EnterCommand is the first argument that makes the shim binary run the command that
 // follows in a mount namespace of its own, without the empty cgroup2 hierarchy that some
-// machines mount beside cgroup v1 and that crun refuses to live with. Mounts made by the
+// hosts mount beside cgroup v1 and that crun does not support. Mounts made by the
 // host later still appear in it, for it is a slave of the host's.
 const EnterCommand = "enter"
 
@@ -21,7 +21,7 @@ const (
 	unified = "unified" // the hierarchy of cgroup2 in it
 )
 
-// Enter does what EnterCommand says. It returns only if it fails.
+// Enter implements EnterCommand. It returns only if it fails.
 func Enter(argv []string) error {
 	if len(argv) == 0 {
 		return errors.New("enter: no command")
@@ -36,7 +36,7 @@ func Enter(argv []string) error {
 	return nil
 }
 
-// LeaveUnified gives the calling thread, which must be locked, the mount namespace that EnterCommand speaks of.
+// LeaveUnified moves the calling thread, which must be locked, to the mount namespace that EnterCommand describes.
 func LeaveUnified() error {
 	if err := unix.Unshare(unix.CLONE_NEWNS | unix.CLONE_FS); err != nil {
 		return fmt.Errorf("enter: unshare: %w", err)
@@ -53,8 +53,8 @@ func LeaveUnified() error {
 	return nil
 }
 
-// remakeCgroups moves all other hierarchies to a new directory in the place of the machine's. To unmount the one is not
-// enough: crun takes the bare directory for a hierarchy, and leaves files of every container in it.
+// remakeCgroups moves all other hierarchies to a new directory that replaces the host's. Unmounting cgroup2 is not
+// enough: crun mistakes the bare directory for a hierarchy, and leaves files of every container in it.
 func remakeCgroups() error {
 	old, err := os.Open(cgroups)
 	if err != nil {

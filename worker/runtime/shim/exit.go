@@ -11,13 +11,13 @@ import (
 
 // Exit is how a container's main process ended.
 type Exit struct {
-	PID  int // of the process, which tells one run from another; zero if it is not known
+	PID  int // distinguishes one run from another; zero if unknown
 	Code uint32
 	At   time.Time
 }
 
-// WriteExit replaces the file at path. It does not sync: after a power cut the machine's
-// containers have ended otherwise anyway.
+// WriteExit replaces the file at path. It does not sync: a power failure ends all of the host's
+// containers anyway.
 func WriteExit(path string, e Exit) error {
 	b, err := json.Marshal(e)
 	if err != nil {

@@ -10,9 +10,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// forget does what `crun delete` does with a container that has ended: it removes the container's cgroups and the
-// directory with its state. It reports whether it did. What is unusual is left to the runtime: another state than crun's,
-// hooks after the end, and cgroups that are systemd's or not empty.
+// forget does what `crun delete` does for an exited container: it removes the container's cgroups and state
+// directory. It reports whether it did. Unusual cases are left to the runtime: state not written by crun,
+// poststop hooks, and cgroups that are managed by systemd or not empty.
 func forget(dir, cgroupRoot string) bool {
 	files, err := os.ReadDir(dir)
 	unusual := func(f os.DirEntry) bool {

@@ -16,9 +16,9 @@ import (
 // they are, and its own fields have low numbers.
 const specField protowire.Number = 7537
 
-// HandOver returns a specification for containerd, which says nothing, and options for the task that take the real one
-// to the shim. containerd would parse that several times, and write it to its database, from where environments and
-// labels would never go away again.
+// HandOver returns a placeholder specification for containerd, and task options that carry the real one to the
+// shim. containerd would parse the real one several times and write it to its database, where environment
+// variables and labels would persist indefinitely.
 func HandOver(spec *specs.Spec, options *anypb.Any) (*specs.Spec, *anypb.Any, error) {
 	text, err := json.Marshal(spec)
 	if err != nil {
@@ -49,8 +49,8 @@ func takeSpec(options *anypb.Any) []byte {
 	}
 }
 
-// placeSpec puts the real specification into a bundle, which lies in memory. It comes from the task's options or, with
-// a key, from the sealed one that is there.
+// placeSpec writes the real specification to a bundle, which is in memory. It takes it from the task's options or,
+// given a key, unseals the one already in the bundle.
 func placeSpec(bundle string, options *anypb.Any, key []byte) error {
 	path := filepath.Join(bundle, "config.json")
 	text := takeSpec(options)

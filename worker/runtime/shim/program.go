@@ -13,9 +13,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// sealed holds copies of the OCI runtime in memory that nobody can change. crun and runc insist on running from
-// such a copy, since a container could reach the file otherwise. Without one they make it with every command, and
-// start anew from it.
+// sealed holds immutable in-memory copies of the OCI runtime. crun and runc insist on running from such a
+// copy, since a container could otherwise reach the binary. Without one, they create it for every command and
+// re-execute themselves from it.
 type sealed struct {
 	mu       sync.Mutex
 	programs map[string]sealedProgram // by path
@@ -30,7 +30,7 @@ type sealedProgram struct {
 func (s *sealed) use(cmd *exec.Cmd) {
 	is, err := os.Stat(cmd.Path)
 	if err != nil {
-		return // as whoever starts it will notice
+		return // starting the command will report the error
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()

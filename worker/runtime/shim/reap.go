@@ -10,10 +10,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// reap collects ended children until ctx ends. Each signal has a goroutine of its own: one
-// that tells of an exit waits up to a second for whoever is behind with earlier ones, and
-// what that one waits for may be the exit that comes next. Goroutines are bounded by the
-// children there were.
+// reap collects exited children until ctx ends. Each signal gets its own goroutine: reporting an
+// exit blocks for up to a second on a subscriber that is behind with earlier exits, and that
+// subscriber may itself be waiting for the next exit. The number of goroutines is bounded by
+// the number of children.
 func reap(ctx context.Context) {
 	ended := make(chan os.Signal, 32)
 	signal.Notify(ended, unix.SIGCHLD)

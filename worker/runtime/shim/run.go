@@ -21,8 +21,8 @@ import (
 // RuntimeName is the name under which containerd knows the shim.
 const RuntimeName = "io.containerd.skep.v1"
 
-// Run is the shim's main: it follows the command line that containerd gives and does
-// not return to a shim that serves before its tasks are gone.
+// Run is the shim's main function. It runs the command line that containerd passes; in a serving
+// shim, it does not return until the tasks are gone.
 func Run(ctx context.Context) {
 	// Packages linked in register plugins of the server, which must not start here.
 	registry.Reset()

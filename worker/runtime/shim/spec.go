@@ -11,7 +11,7 @@ import (
 // Scheme is the scheme of output URIs that the shim handles itself.
 const Scheme = "skep"
 
-// Spec is what a task's output URI tells the shim.
+// Spec holds the settings that a task's output URI passes to the shim.
 type Spec struct {
 	// LogPath is the log file; empty keeps no log.
 	LogPath  string
@@ -29,7 +29,7 @@ type Spec struct {
 	Stdin bool
 	// StdinOnce closes it when the first such client ends.
 	StdinOnce bool
-	// Key opens the specification that containerd was given; empty when that is not sealed.
+	// Key decrypts the specification that containerd was given; empty when that is not sealed.
 	Key []byte
 	// LogAttrs is written beside every line of the log.
 	LogAttrs map[string]string

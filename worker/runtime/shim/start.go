@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// starter starts and deletes containers without a program. `crun start` only writes a byte to the FIFO at which the
+// starter starts and deletes containers without running crun. `crun start` only writes a byte to the FIFO at which the
 // container's first process waits, and `crun delete` only removes directories. Running crun for that takes a fifth of
 // the time of a start, and of a removal. All else is left to the runtime.
 type starter struct {
@@ -48,7 +48,7 @@ func (s starter) Wait(cmd *exec.Cmd, ended chan runc.Exit) (int, error) {
 	return s.ProcessMonitor.Wait(cmd, ended)
 }
 
-// doItself does what a command of the runtime is to do, and reports whether it could.
+// doItself performs a runtime command in process, and reports whether it could.
 func doItself(args []string) bool {
 	root, n := slices.Index(args, "--root"), len(args)
 	if root < 0 || root+3 >= n {
@@ -70,8 +70,8 @@ func withoutHooks(dir, kind string) bool {
 	return err == nil && !bytes.Contains(spec, []byte(`"`+kind+`"`))
 }
 
-// letGo starts the container whose state is in dir. It reports whether it did: a runtime that starts otherwise has
-// nobody who reads from the FIFO, and hooks after the start are the runtime's.
+// letGo starts the container whose state is in dir, and reports whether it did. It does not if the FIFO has no
+// reader, as with a runtime that starts containers differently, or if there are poststart hooks for the runtime to run.
 func letGo(dir string) bool {
 	if !withoutHooks(dir, "poststart") {
 		return false
@@ -86,5 +86,5 @@ func letGo(dir string) bool {
 		return false
 	}
 	_, err = unix.Write(fifo, []byte{0})
-	return err == nil // else the process has ended, as the runtime will say
+	return err == nil // otherwise the process has exited, which the runtime will report
 }

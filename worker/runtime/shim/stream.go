@@ -23,7 +23,7 @@ type stream struct {
 	done sync.WaitGroup  // the output copiers
 
 	outputs []io.Closer // the FIFOs; closed by finish
-	// endInput makes the task service let go of the input FIFO, of which it is a writer too.
+	// endInput makes the task service close its own write end of the input FIFO.
 	endInput func()
 
 	mu      sync.Mutex
@@ -64,7 +64,7 @@ func newStream(spec Spec, bundle string, terminal bool, endInput func()) (s *str
 	if err != nil {
 		for _, c := range []io.Closer{out, errs} {
 			if c != nil {
-				_ = c.Close() // the first error counts
+				_ = c.Close() // the first error takes precedence
 			}
 		}
 		s.closeLog()
@@ -115,8 +115,8 @@ func (s *stream) copy(from io.ReadCloser, stderr bool) {
 	})
 }
 
-// broadcast hands p to every attached client. A client that does not read holds the
-// container up, as Docker's does; one that went away is forgotten.
+// broadcast sends p to every attached client. A client that does not read blocks the
+// container, as in Docker; a disconnected client is dropped.
 func (s *stream) broadcast(p []byte, stderr bool) {
 	s.mu.Lock()
 	clients := make([]*client, 0, len(s.clients))
@@ -171,7 +171,7 @@ func (s *stream) closeInput() {
 	}
 }
 
-// finish waits until the output was copied, at most for patience, and lets every client go.
+// finish waits for the output to be copied, up to the timeout patience, and disconnects every client.
 func (s *stream) finish(patience time.Duration) {
 	copied := make(chan struct{})
 	go func() {
@@ -182,7 +182,7 @@ func (s *stream) finish(patience time.Duration) {
 	defer t.Stop()
 	select {
 	case <-copied:
-	case <-t.C: // somebody outside the container holds its output open
+	case <-t.C: // a process outside the container holds its output open
 	}
 	for _, o := range s.outputs {
 		_ = o.Close() // only read from

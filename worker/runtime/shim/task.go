@@ -24,7 +24,7 @@ import (
 // drainTime is how long a deleted task's output may take to arrive.
 const drainTime = 2 * time.Second
 
-// deleteTime bounds the deletion of a task that nobody waits for.
+// deleteTime bounds the background deletion of a task.
 const deleteTime = 30 * time.Second
 
 // Tasks is the task service. It may be called from any goroutine.
@@ -37,8 +37,8 @@ type Tasks struct {
 
 	mu      sync.Mutex
 	streams map[string]*stream // by task id
-	// mains are the main processes by task id, held so that no signal reaches another
-	// process that got the number of one that is gone.
+	// mains are the main processes by task id. Holding the handles keeps a signal from reaching
+	// another process that reuses the PID.
 	mains map[string]*os.Process
 	// making are the tasks that are being created.
 	making map[string]*creation
@@ -47,7 +47,7 @@ type Tasks struct {
 // creation is a task that is being created. Tasks.mu guards unwanted.
 type creation struct {
 	done     chan struct{}
-	unwanted bool // somebody wanted to delete it, and could not wait
+	unwanted bool // a Delete call gave up waiting for the creation
 }
 
 // NewTasks wraps containerd's task service for one shim that lives as long as ctx.
@@ -84,7 +84,7 @@ func (t *Tasks) Create(ctx context.Context, r *taskapi.CreateTaskRequest) (*task
 		log.G(ctx).WithError(err).Error("serve streams")
 	}
 	s, stdin, stdout, stderr, err := newStream(spec, r.Bundle, r.Terminal, func() {
-		// A task that is gone has let go already.
+		// A task that is gone has already closed it.
 		_, _ = t.CloseIO(t.ctx, &taskapi.CloseIORequest{ID: r.ID, Stdin: true})
 	})
 	if err != nil {
@@ -116,8 +116,8 @@ func (t *Tasks) Create(ctx context.Context, r *taskapi.CreateTaskRequest) (*task
 	return resp, nil
 }
 
-// created ends the creation of a task. containerd asks to delete a task whose creation it has given
-// up, and does not ask again: such a task would stay for ever, before the start of its program.
+// created finishes the creation of a task. containerd asks only once to delete a task whose creation
+// it abandoned, so such a task would otherwise stay in the created state forever.
 func (t *Tasks) created(id string, made *creation) {
 	t.mu.Lock()
 	delete(t.making, id)
@@ -134,8 +134,8 @@ func (t *Tasks) created(id string, made *creation) {
 	}
 }
 
-// awaitCreated waits until a task is not being created. When ctx ends first, whoever creates the
-// task deletes it.
+// awaitCreated waits until a task is not being created. If ctx ends first, the goroutine that
+// creates the task deletes it.
 func (t *Tasks) awaitCreated(ctx context.Context, id string) error {
 	t.mu.Lock()
 	made := t.making[id]
@@ -224,9 +224,9 @@ func (t *Tasks) Delete(ctx context.Context, r *taskapi.DeleteRequest) (*taskapi.
 	return resp, err
 }
 
-// Kill signals a task's main process itself. The runtime's kill would be a program more to
-// run for each task, and containerd's service keeps the task locked meanwhile, which
-// holds up the exits of all others.
+// Kill signals a task's main process directly. The runtime's kill command would cost one more
+// process for each task, and containerd's service keeps the task locked meanwhile, which
+// delays the exits of all other tasks.
 func (t *Tasks) Kill(ctx context.Context, r *taskapi.KillRequest) (*emptypb.Empty, error) {
 	if r.All || r.ExecID != "" {
 		return t.TTRPCTaskService.Kill(ctx, r)
@@ -248,8 +248,8 @@ func (t *Tasks) Kill(ctx context.Context, r *taskapi.KillRequest) (*emptypb.Empt
 	return &emptypb.Empty{}, nil
 }
 
-// Pids lists a task's processes. A restarted containerd takes a task without any for
-// leaked and forgets its exit status; so a stopped one answers its former main process.
+// Pids lists a task's processes. A restarted containerd treats a task without any as leaked
+// and discards its exit status, so a stopped task reports its former main process.
 func (t *Tasks) Pids(ctx context.Context, r *taskapi.PidsRequest) (*taskapi.PidsResponse, error) {
 	resp, err := t.TTRPCTaskService.Pids(ctx, r)
 	if err == nil && len(resp.Processes) > 0 {
