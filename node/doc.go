@@ -5,7 +5,7 @@
 // A mutex guards the state of the membership (inactive, pending, active, locked, error),
 // so that the API can read it at any time. Requests that change it wait for each other.
 //
-// The parts of every node are made in cmd/skep/daemon.go and given by Config: the
-// container runtime, the data plane, the network. What a manager runs besides is made in
-// manager.go.
+// The components that every node has are created in cmd/skep/daemon.go and passed in
+// Config: the container runtime, the data plane and the network. A manager's additional
+// components are created in manager.go.
 package node

@@ -2,7 +2,7 @@ package main
 
 // The containerd plugins that the daemon uses, and their dependencies.
 import (
-	_ "github.com/containerd/containerd/api/types/runc/options" // which shims are told
+	_ "github.com/containerd/containerd/api/types/runc/options" // the options that are passed to shims
 	_ "github.com/containerd/containerd/v2/core/runtime/v2"
 	_ "github.com/containerd/containerd/v2/plugins/content/local/plugin"
 	_ "github.com/containerd/containerd/v2/plugins/diff/walking/plugin"
