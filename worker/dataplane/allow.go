@@ -15,9 +15,9 @@ import (
 	"github.com/skep-dev/skep/worker/dataplane/kernel"
 )
 
-// Allow lets what containers and other nodes send pass the other firewalls of this machine, or no longer,
-// and keeps it so. It returns the chains that have rules of ours for that. The error says what
-// still drops packets.
+// Allow adds (on) or removes the rules that accept traffic of containers and other nodes in the host's other
+// firewalls, and persists the choice. It returns the chains that contain such rules. The error reports what still
+// drops packets.
 func (d *Dataplane) Allow(_ context.Context, on bool) ([]string, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -43,15 +43,14 @@ func (d *Dataplane) Allow(_ context.Context, on bool) ([]string, error) {
 	return d.firewalls.Opened()
 }
 
-// Blocked says which packets of containers other firewalls of this machine drop, and where; empty
-// if they drop none.
+// Blocked describes which container packets the host's other firewalls drop, and where; empty if they drop none.
 func (d *Dataplane) Blocked() string {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.firewalls.Blocked()
 }
 
-// passing returns what other firewalls must let pass. Callers hold mu.
+// passing returns the traffic that other firewalls must accept. Callers hold mu.
 func (d *Dataplane) passing() firewall.Ways {
 	w := firewall.Ways{
 		Container: d.state.Address.Addr().Next(), Allowed: d.state.Through, Ports: d.inputPorts(), Peers: d.peers(), PortsAllowed: d.state.PortsOpen,
@@ -68,7 +67,7 @@ func (d *Dataplane) passing() firewall.Ways {
 	return w
 }
 
-// SetManagerPort tells the TCP port on which this node listens for cluster management; zero for none.
+// SetManagerPort sets the TCP port on which this node listens for cluster management; zero for none.
 func (d *Dataplane) SetManagerPort(port uint16) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

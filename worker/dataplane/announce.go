@@ -15,15 +15,15 @@ import (
 // announcements is how often an address is announced: a link that has just come up may lose the first.
 const announcements = 2
 
-// announced is what neighbours were told of this node's address.
+// announced records how often this node's address has been announced.
 type announced struct {
 	addr  netip.Addr
 	times int
 }
 
-// announceAddress tells the neighbours by which hardware address this node has its address. A machine that
-// takes the place of another, with its address, is lost to those that remember the other one for
-// up to half a minute otherwise. Of IPv6 nothing is told. Callers hold mu.
+// announceAddress sends a gratuitous ARP for this node's address. Without it, a host that takes over the address of
+// another is unreachable for up to half a minute from neighbours with a stale ARP entry. IPv6 addresses are not
+// announced. Callers hold mu.
 func (d *Dataplane) announceAddress() error {
 	addr, err := netip.ParseAddr(d.want.Node().GetDataAddr())
 	if err != nil || !addr.Is4() {
@@ -56,7 +56,7 @@ func (d *Dataplane) announceAddress() error {
 	return nil
 }
 
-// sendARP sends an announcement as RFC 5227 describes it: a question for the sender's own address.
+// sendARP sends an ARP announcement (RFC 5227): a request for the sender's own address.
 func sendARP(index int, hardware [6]byte, addr netip.Addr) error {
 	proto := binary.NativeEndian.Uint16(binary.BigEndian.AppendUint16(nil, unix.ETH_P_ARP))
 	fd, err := unix.Socket(unix.AF_PACKET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0) // it receives nothing

@@ -17,9 +17,9 @@ import (
 	"github.com/skep-dev/skep/worker/dataplane/kernel"
 )
 
-// Apply takes over an update of the managers and returns when the kernel matches it. An
-// error says what could not be programmed; the update counts all the same, and the next
-// one or the next check tries again. Updates must come one after the other, in order.
+// Apply applies an update from the managers and returns when the kernel matches it. An error reports what could not
+// be programmed; the update is still recorded, and the next update or periodic check retries. Updates must be applied
+// sequentially, in order.
 func (d *Dataplane) Apply(ctx context.Context, u *skepv1.NetworkUpdate) error {
 	start := time.Now()
 	d.mu.Lock()
@@ -38,7 +38,7 @@ func (d *Dataplane) Apply(ctx context.Context, u *skepv1.NetworkUpdate) error {
 	return nil
 }
 
-// Version returns the version of the last update taken over; zero before the first.
+// Version returns the version of the last update applied; zero before the first.
 func (d *Dataplane) Version() uint64 {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -53,8 +53,8 @@ func (d *Dataplane) apply(u *skepv1.NetworkUpdate) error {
 		d.cfg.Log.Warn("neighbours not told of this node's address", slog.Any("error", err))
 	}
 	whole := u.GetComplete() || p.Node || len(p.Networks) > 0 || d.broken
-	// Written before anything is taken away: a name must not come back with the next process.
-	// New ways lead nobody anywhere yet.
+	// The journal is written before anything is removed, so that a restart cannot restore a removed name.
+	// New forwarding entries carry no traffic yet, so they need not wait for it.
 	written := make(chan error, 1)
 	go func() { written <- d.journal.add(p.Update, d.want) }()
 	var errs []error
@@ -88,7 +88,7 @@ func (d *Dataplane) apply(u *skepv1.NetworkUpdate) error {
 	return errors.Join(errs...)
 }
 
-// forward programs the ways to some endpoints. Callers hold mu.
+// forward programs the forwarding entries of the given endpoints. Callers hold mu.
 func (d *Dataplane) forward(list []netplan.Forward) error {
 	entries := map[*kernel.Switch][]netplan.Entry{}
 	for _, f := range list {
@@ -104,8 +104,7 @@ func (d *Dataplane) forward(list []netplan.Forward) error {
 	return errors.Join(errs...)
 }
 
-// unforward removes the ways to some endpoints, where nothing else is in their place by now. Callers
-// hold mu.
+// unforward removes the forwarding entries of the given endpoints, unless they have been replaced. Callers hold mu.
 func (d *Dataplane) unforward(list []netplan.Forward) error {
 	entries := map[*kernel.Switch][]netplan.Entry{}
 	for _, f := range list {
@@ -129,8 +128,7 @@ func (d *Dataplane) forwarding(n *skepv1.OverlayNetwork, vni uint32) *kernel.Swi
 	return in
 }
 
-// entriesOf yields what the way to an endpoint becomes in the kernel: through a tunnel, nodes
-// are known by their addresses there.
+// entriesOf yields the kernel's forwarding entries for an endpoint. In a tunnel, nodes have their tunnel addresses.
 func (d *Dataplane) entriesOf(n *skepv1.OverlayNetwork, f netplan.Forward) iter.Seq[netplan.Entry] {
 	if d.transport(n).Tunnel {
 		f.Node = netplan.TunnelAddr(f.NodeID)
@@ -162,8 +160,8 @@ func (d *Dataplane) balance(list []netplan.Balance) error {
 	return errors.Join(errs...)
 }
 
-// end ends connections to what is gone, in the sandboxes that could have some, and at the
-// node's edge. Callers hold mu.
+// end terminates connections to removed endpoints, in the sandboxes that may have any and at the node's edge.
+// Callers hold mu.
 func (d *Dataplane) end(list []netplan.End) error {
 	if len(list) == 0 {
 		return nil
@@ -202,7 +200,7 @@ func (d *Dataplane) end(list []netplan.End) error {
 	return errors.Join(errs...)
 }
 
-// converge compares everything with the plan and mends it if x allows. Callers hold mu.
+// converge compares the kernel with the desired state, and repairs it if x.Repair is set. Callers hold mu.
 func (d *Dataplane) converge(x *kernel.Report) error {
 	x.Whole = true
 	defer d.forgetSeen()
@@ -238,7 +236,7 @@ func (d *Dataplane) converge(x *kernel.Report) error {
 	return errors.Join(errs...)
 }
 
-// forgetSeen ends a comparison: what was seen may change from now on.
+// forgetSeen ends a comparison and discards the kernel state cached for it.
 func (d *Dataplane) forgetSeen() {
 	for _, f := range d.looked {
 		f.EndLook()
@@ -246,7 +244,7 @@ func (d *Dataplane) forgetSeen() {
 	d.looked = nil
 }
 
-// Check compares the kernel with the plan and names every difference, without mending any.
+// Check compares the kernel with the desired state and reports every difference without repairing it.
 func (d *Dataplane) Check(ctx context.Context) ([]string, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err

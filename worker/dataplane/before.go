@@ -23,8 +23,7 @@ import (
 	"github.com/skep-dev/skep/worker/dataplane/mesh"
 )
 
-// ClientAddressCheck tries out whether tasks of this machine can answer clients of published ports by
-// their own addresses.
+// ClientAddressCheck tests whether this host can preserve the source addresses of clients at published ports.
 func ClientAddressCheck() checks.Check {
 	return checks.Check{
 		Name: "client-addresses", Minor: true, For: "tasks see the addresses of their clients at published ports",
@@ -58,8 +57,8 @@ func answersInNewNamespace() error {
 	return mesh.ProbeAnswering(ns)
 }
 
-// FirewallChecks say what other firewalls of this machine would do with packets of containers and of other nodes, for a
-// node that keeps its leases in dir. That node need not run. They change nothing.
+// FirewallChecks report how the host's other firewalls would treat packets of containers and other nodes, for a node
+// that stores its leases in dir. The node need not be running. The checks are read-only.
 func FirewallChecks(dir string) []checks.Check {
 	probe := func(found func(*firewall.Others) string) func(context.Context) error {
 		return func(context.Context) error {
@@ -86,7 +85,7 @@ func FirewallChecks(dir string) []checks.Check {
 	}
 }
 
-// lookAtFirewalls judges the other firewalls for the default ports of a manager.
+// lookAtFirewalls evaluates the other firewalls for a manager's default ports.
 func lookAtFirewalls(dir string) (*firewall.Others, error) {
 	if os.Geteuid() != 0 {
 		return nil, checks.ErrUnseen

@@ -26,39 +26,39 @@ import (
 	"github.com/skep-dev/skep/worker/runtime"
 )
 
-// bridgeVNI is the first number of networks of this node alone. No VXLAN has it: it tells
-// such a network's bridge in the switch from the others.
+// bridgeVNI is the first VNI of node-local networks. It is outside the VXLAN range, which distinguishes their
+// bridges in the switch from those of overlay networks.
 const bridgeVNI = 1 << 24
 
-// bridgeIDLen is the length of their ids, which those of the swarm's networks have not.
+// bridgeIDLen is the length of a node-local network's ID. IDs of swarm networks have a different length.
 const bridgeIDLen = 64
 
-// plainMTU is that of links that nothing is wrapped around.
+// plainMTU is the MTU of links without encapsulation.
 const plainMTU = 1500
 
-// bridge is a network of this node alone, made by a person: a bridge in the switch without a
-// VXLAN device. To names, links and rules it is like any network of the swarm.
+// bridge is a user-defined, node-local network: a bridge in the switch without a VXLAN device. DNS, links and rules
+// treat it like any swarm network.
 type bridge struct {
 	ID, Name  string
 	Created   time.Time
 	Subnet    netip.Prefix
 	Gateway   netip.Addr
-	Range     netip.Prefix          `json:",omitzero"`  // whose addresses containers get; zero for all of Subnet
-	Reserved  map[string]netip.Addr `json:",omitempty"` // which they do not get, by name
+	Range     netip.Prefix          `json:",omitzero"`  // allocation range for containers; zero for all of Subnet
+	Reserved  map[string]netip.Addr `json:",omitempty"` // excluded from allocation, by name
 	IPv6      *bridgeIPv6           `json:",omitempty"`
 	From      string                `json:",omitempty"` // the configuration that it was made from
 	Driver    string                `json:",omitempty"` // empty for bridge
-	Parent    string                `json:",omitempty"` // the machine's interface that a network with the driver macvlan or ipvlan is behind
+	Parent    string                `json:",omitempty"` // host interface of a macvlan or ipvlan network
 	Internal  bool                  `json:",omitempty"`
 	Labels    map[string]string     `json:",omitempty"`
 	Options   map[string]string     `json:",omitempty"`
-	Attach    bool                  `json:",omitempty"` // what was asked for; any container may join
+	Attach    bool                  `json:",omitempty"` // as requested; any container may join regardless
 	VNI       uint32
-	Last      netip.Addr            // handed out last: a freed address rests as long as possible
+	Last      netip.Addr            // last allocated, to delay the reuse of freed addresses
 	Addresses map[string]netip.Addr // by container id
 }
 
-// bridgeIPv6 is a bridge's part with IPv6, by which containers reach one another.
+// bridgeIPv6 is a bridge's IPv6 configuration, for traffic between its containers.
 type bridgeIPv6 struct {
 	Subnet    netip.Prefix
 	Gateway   netip.Addr
@@ -136,7 +136,7 @@ func (d *Dataplane) createBridge(id string, req network.CreateRequest) (string, 
 	return b.ID, nil
 }
 
-// nameTaken reports whether a network or configuration of this node has a name. Callers hold mu.
+// nameTaken reports whether a node-local network or configuration already uses name. Callers hold mu.
 func (d *Dataplane) nameTaken(name string) bool {
 	for _, b := range d.bridges {
 		if b.Name == name {
@@ -206,7 +206,7 @@ func (d *Dataplane) ListBridges() []network.Network {
 	return out
 }
 
-// ofSwarm reports whether it is this node's part of a network of the swarm.
+// ofSwarm reports whether b is this node's instance of a swarm-scoped network.
 func (b *bridge) ofSwarm() bool { return len(b.ID) == model.IDLength }
 
 func (b *bridge) scope() string {
@@ -223,7 +223,7 @@ func (d *Dataplane) Bridge(o runtime.OverlayRequest) bool {
 	return d.bridgeOf(o) != nil || d.configurationOf(o.Name) != nil
 }
 
-// bridgeOf returns the network of this node that a request means, or nil. Callers hold mu.
+// bridgeOf returns the node-local network that a request refers to, or nil. Callers hold mu.
 func (d *Dataplane) bridgeOf(o runtime.OverlayRequest) *bridge {
 	for _, named := range []string{o.NetworkID, o.Name} {
 		if b := d.bridges[named]; b != nil {
@@ -235,7 +235,7 @@ func (d *Dataplane) bridgeOf(o runtime.OverlayRequest) *bridge {
 			}
 		}
 	}
-	for _, b := range d.bridges { // clients show the first twelve digits; what is shorter may be a name of the swarm's
+	for _, b := range d.bridges { // clients show 12 digits; a shorter prefix may be a swarm network's name
 		if len(o.Name) >= 10 && strings.HasPrefix(b.ID, o.Name) {
 			return b
 		}
@@ -243,7 +243,7 @@ func (d *Dataplane) bridgeOf(o runtime.OverlayRequest) *bridge {
 	return nil
 }
 
-// placeBridges gives a container its addresses in networks of this node. Callers hold mu.
+// placeBridges allocates a container's addresses in node-local networks. Callers hold mu.
 func (d *Dataplane) placeBridges(containerID string, overlays []runtime.OverlayRequest) ([]runtime.OverlayRequest, error) {
 	if err := d.refuseConfigurations(overlays); err != nil {
 		return overlays, err
@@ -279,8 +279,7 @@ func (d *Dataplane) placeBridges(containerID string, overlays []runtime.OverlayR
 	return out, d.saveBridges()
 }
 
-// takePlaces gives a container its addresses in networks of this node, and waits for those
-// of the swarm.
+// takePlaces allocates a container's addresses in node-local networks and waits for its swarm networks.
 func (d *Dataplane) takePlaces(ctx context.Context, req *runtime.SandboxRequest) error {
 	d.mu.Lock()
 	var err error
@@ -301,7 +300,7 @@ func (d *Dataplane) takePlaces(ctx context.Context, req *runtime.SandboxRequest)
 	return errors.Join(err, d.retract(req.ContainerID, fresh))
 }
 
-// announce makes a container known to its neighbours in networks of this node. Callers hold mu.
+// announce registers a container's endpoints in node-local networks. Callers hold mu.
 func (d *Dataplane) announce(id string, l lease) {
 	u := new(skepv1.NetworkUpdate)
 	for _, o := range l.Overlays {
@@ -325,7 +324,7 @@ func (d *Dataplane) bridgeEndpoint(id string, l lease, o runtime.OverlayRequest)
 	return e
 }
 
-// retract takes back what announce told, and frees the addresses. Callers hold mu.
+// retract removes the endpoints that announce registered, and frees their addresses. Callers hold mu.
 func (d *Dataplane) retract(id string, overlays []runtime.OverlayRequest) error {
 	u, changed := new(skepv1.NetworkUpdate), false
 	for _, o := range overlays {
@@ -352,14 +351,14 @@ func (d *Dataplane) retract(id string, overlays []runtime.OverlayRequest) error 
 	return d.saveBridges()
 }
 
-// know merges what only this node knows. Callers hold mu.
+// know merges a node-local update into the desired state and DNS. Callers hold mu.
 func (d *Dataplane) know(u *skepv1.NetworkUpdate) {
 	u.Version = d.want.Version()
 	d.names.Merge(d.want.Merge(u))
 }
 
-// withBridges adds to a complete update of the managers what only this node knows, which
-// they do not list. Callers hold mu.
+// withBridges adds node-local networks and endpoints to a complete update from the managers, which omits them.
+// Callers hold mu.
 func (d *Dataplane) withBridges(u *skepv1.NetworkUpdate) *skepv1.NetworkUpdate {
 	if !u.GetComplete() || len(d.bridges) == 0 {
 		return u
@@ -379,7 +378,7 @@ func (d *Dataplane) withBridges(u *skepv1.NetworkUpdate) *skepv1.NetworkUpdate {
 	return u
 }
 
-// withoutBridges takes that away again from what is known.
+// withoutBridges removes node-local networks and their endpoints from u.
 func withoutBridges(u *skepv1.NetworkUpdate) *skepv1.NetworkUpdate {
 	own := map[string]bool{}
 	for _, n := range u.GetNetworks() {
@@ -390,7 +389,7 @@ func withoutBridges(u *skepv1.NetworkUpdate) *skepv1.NetworkUpdate {
 	return u
 }
 
-// ensureBridgeNetwork makes or mends the bridge of a network of this node. Callers hold mu.
+// ensureBridgeNetwork creates or repairs the bridge of a node-local network. Callers hold mu.
 func (d *Dataplane) ensureBridgeNetwork(f *kernel.Switch, n *skepv1.OverlayNetwork, x *kernel.Report) error {
 	vni := n.GetSubnets()[0].GetVni()
 	if d.behindParent(n.GetId()) != nil {
@@ -416,7 +415,7 @@ func (d *Dataplane) saveBridges() error {
 	return atomicfile.Write(d.bridgesPath(), data, 0o600)
 }
 
-// loadBridges reads them, and forgets what no container holds any more. Callers hold mu.
+// loadBridges reads the node-local networks and frees the addresses that no container holds. Callers hold mu.
 func (d *Dataplane) loadBridges() error {
 	var kept map[string]*bridge
 	known, err := d.read(d.bridgesPath(), &kept)
@@ -450,14 +449,14 @@ func (d *Dataplane) loadBridges() error {
 	return nil
 }
 
-// observeBridges makes the networks of this node anew that containers are on and that no file
-// tells of. What nobody knows any more, as their labels, is lost. Callers hold mu.
+// observeBridges reconstructs the node-local networks that have containers but are missing from the state file.
+// Anything that the leases do not record, such as labels, is lost. Callers hold mu.
 func (d *Dataplane) observeBridges() {
 	for _, id := range sortedKeys(d.state.Leases) {
 		l := d.state.Leases[id]
 		for _, o := range l.Overlays {
 			if len(o.NetworkID) != bridgeIDLen || !o.Address.Addr().Is4() {
-				continue // the swarm's
+				continue // a swarm network
 			}
 			b := d.bridges[o.NetworkID]
 			if b == nil {
@@ -466,7 +465,7 @@ func (d *Dataplane) observeBridges() {
 				d.bridges[b.ID] = b
 				d.cfg.Log.Warn("network of this node was made anew from what its containers have", slog.String("network", b.Name), slog.String("subnet", subnet.String()))
 			}
-			b.Internal = b.Internal || !l.Addr.IsValid() && b.Parent == "" // it has no way out
+			b.Internal = b.Internal || !l.Addr.IsValid() && b.Parent == "" // no external connectivity
 			if _, held := b.Addresses[id]; !held {
 				if b.Addresses == nil {
 					b.Addresses = map[string]netip.Addr{}

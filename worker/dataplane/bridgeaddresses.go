@@ -19,7 +19,7 @@ import (
 // their own.
 const nameOption = "com.docker.network.bridge.name"
 
-// checkBridge refuses what a network of one node cannot be.
+// checkBridge rejects requests that are invalid or unsupported for a node-local network.
 func checkBridge(req *network.CreateRequest) error {
 	refuse := func(what string) error {
 		return model.Errorf(model.Unimplemented, "network %s: %s not implemented by skep for bridge networks", req.Name, what)
@@ -34,7 +34,7 @@ func checkBridge(req *network.CreateRequest) error {
 	}
 	for _, key := range slices.Sorted(maps.Keys(req.Options)) {
 		if !strings.HasPrefix(key, "com.docker.network.") || key == nameOption {
-			continue // for other drivers, or a note of somebody's: Docker's bridges keep it and do nothing
+			continue // another driver's option or a user's annotation: Docker's bridge driver stores and ignores it
 		}
 		if err := model.CheckNetworkOption("bridge", key, req.Options[key]); err != nil {
 			return fmt.Errorf("network %s: %w", req.Name, err)
@@ -46,7 +46,7 @@ func checkBridge(req *network.CreateRequest) error {
 	return nil
 }
 
-// wantedSubnets returns what somebody wants of a network's IPv4 and IPv6.
+// wantedSubnets returns the requested IPv4 and IPv6 configuration of a network.
 func wantedSubnets(req *network.CreateRequest) (four, six network.IPAMConfig, err error) {
 	if req.IPAM == nil {
 		return four, six, nil
@@ -112,8 +112,8 @@ func (d *Dataplane) addressBridge(b *bridge, req *network.CreateRequest) error {
 	return d.addressIPv6(b, six)
 }
 
-// gatewayIn returns the gateway of a subnet, the one that somebody wants if it can be that. Behind an interface of the
-// machine, only people know of one.
+// gatewayIn returns the gateway of a subnet: want if it is valid there, or the first address by default. A network
+// with a parent interface has no default, since only the user knows its gateway.
 func (b *bridge) gatewayIn(subnet netip.Prefix, want netip.Addr) (netip.Addr, error) {
 	if !want.IsValid() && b.Parent != "" {
 		return want, nil
@@ -127,8 +127,8 @@ func (b *bridge) gatewayIn(subnet netip.Prefix, want netip.Addr) (netip.Addr, er
 	return want, nil
 }
 
-// addressIPv6 gives a network its IPv6 subnet, a private one that follows from its id unless somebody wants
-// another. Callers hold mu.
+// addressIPv6 assigns a network's IPv6 subnet: the requested one, or a unique local prefix derived from its ID.
+// Callers hold mu.
 func (d *Dataplane) addressIPv6(b *bridge, want network.IPAMConfig) error {
 	six := &bridgeIPv6{Subnet: want.Subnet.Masked(), Addresses: map[string]netip.Addr{}}
 	if !want.Subnet.IsValid() {
@@ -154,7 +154,7 @@ func (d *Dataplane) addressIPv6(b *bridge, want network.IPAMConfig) error {
 	return err
 }
 
-// ipam describes a network's addresses to people.
+// ipam returns the network's IPAM configuration for the API.
 func (b *bridge) ipam() []network.IPAMConfig {
 	out := []network.IPAMConfig{{Subnet: b.Subnet, Gateway: b.Gateway, IPRange: b.Range, AuxAddress: maps.Clone(b.Reserved)}}
 	if b.IPv6 != nil {
@@ -203,7 +203,7 @@ func (b *bridge) place(id string, wanted []netip.Addr) error {
 	return nil
 }
 
-// wanted returns the address that somebody asks for, if it can be had; zero if none is asked for.
+// wanted validates a requested address and returns it; zero if none was requested.
 func (b *bridge) wanted(a netip.Addr, subnet netip.Prefix, used map[netip.Addr]bool) (netip.Addr, error) {
 	switch {
 	case !a.IsValid():
@@ -248,7 +248,7 @@ func (b *bridge) placeIPv6(id string, four, want netip.Addr) error {
 	return nil
 }
 
-// free takes a container's addresses back.
+// free releases a container's addresses.
 func (b *bridge) free(id string) {
 	delete(b.Addresses, id)
 	if b.IPv6 != nil {

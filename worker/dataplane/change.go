@@ -72,7 +72,7 @@ func (l lease) interfaces(had lease) map[string]string {
 // more. Callers hold mu and have saved the new lease.
 func (d *Dataplane) leaveNetworks(id string, had, l lease) error {
 	if !kernel.Pinned(d.netns(id)) {
-		return nil // it had not got far
+		return nil // its namespace was never created
 	}
 	var errs []error
 	left := had
@@ -90,7 +90,7 @@ func (d *Dataplane) leaveNetworks(id string, had, l lease) error {
 		}
 	}
 	if s := d.sandboxes[id]; s != nil && !sameNetworks(had, l) {
-		// Its resolver answers for the networks that it had; the next one is made with the rest.
+		// The resolver serves the old set of networks; it is recreated with the sandbox.
 		s.dns.Close()
 		s.dns = nil
 		s.balancer.v4.Recheck() // the rules name its ports
@@ -143,14 +143,13 @@ func (b *balancer) remove(ns netns.NsHandle) error {
 	return errors.Join(errs...)
 }
 
-// restore takes back a change of a connected container's networks that failed half-way.
-// Callers hold mu.
+// restore rolls back a partly failed change of a connected container's networks. Callers hold mu.
 func (d *Dataplane) restore(id string, had, l lease) error {
 	d.state.Leases[id] = had
 	return errors.Join(d.save(), d.leaveNetworks(id, l, had), d.attach(id, had))
 }
 
-// isolate takes a container off all networks that it is on.
+// isolate disconnects a container from all its networks.
 func (d *Dataplane) isolate(id string) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()

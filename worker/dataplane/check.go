@@ -10,7 +10,7 @@ import (
 	"github.com/skep-dev/skep/worker/dataplane/kernel"
 )
 
-// Repairs returns how many differences were found and mended since the process began.
+// Repairs returns the number of differences found and repaired since the process started.
 func (d *Dataplane) Repairs() uint64 { return d.metrics.repairs.total.Load() }
 
 // Digest returns netplan.Digest of what this node knows of the swarm's networks.
@@ -20,8 +20,8 @@ func (d *Dataplane) Digest() []byte {
 	return netplan.Digest(withoutBridges(d.want.Snapshot()))
 }
 
-// Examine compares the kernel with the plan, mends what differs, and tells each difference.
-// The error says what could not be compared or mended.
+// Examine compares the kernel with the desired state, repairs it, and returns each difference. The error reports what
+// could not be compared or repaired.
 func (d *Dataplane) Examine(ctx context.Context) ([]*skepv1.NetworkDifference, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
@@ -33,7 +33,7 @@ func (d *Dataplane) Examine(ctx context.Context) ([]*skepv1.NetworkDifference, e
 	if len(first.Found) == 0 && err == nil {
 		return nil, nil
 	}
-	// What is mended can show more: the ways of a network whose bridge was missing.
+	// A repair can reveal more differences, such as the forwarding entries of a network whose bridge was missing.
 	mend := &kernel.Report{Repair: true, Count: d.metrics.repairs.count}
 	err = d.converge(mend)
 	d.broken = err != nil

@@ -14,8 +14,8 @@ import (
 	"github.com/skep-dev/skep/worker/dataplane/mesh"
 )
 
-// ensureSource makes or mends what a sandbox in the ingress network needs to see and answer clients by
-// their own addresses, if the kernel can. Callers hold mu.
+// ensureSource creates or repairs what a sandbox in the ingress network needs to preserve client source addresses,
+// if the kernel supports that. Callers hold mu.
 func (d *Dataplane) ensureSource(ns netns.NsHandle, h *netlink.Handle, s *sandbox, x *kernel.Report) error {
 	if !d.keepsSource {
 		return nil
@@ -42,13 +42,13 @@ func (d *Dataplane) ensureSource(ns netns.NsHandle, h *netlink.Handle, s *sandbo
 	return nil
 }
 
-// probeSource tries the rules for that out in a namespace of their own.
+// probeSource tests the rules for source address preservation in a temporary namespace.
 func (d *Dataplane) probeSource() error {
 	return kernel.TryWithin(filepath.Join(d.cfg.ExecDir, ".probe"), mesh.ProbeAnswering)
 }
 
-// ensureArrivals makes or mends the rules of a sandbox in the ingress network, or removes them
-// where there is nothing for them to do. Callers hold mu.
+// ensureArrivals creates or repairs the arrival rules of a sandbox in the ingress network, or removes them if they
+// are not needed. Callers hold mu.
 func (d *Dataplane) ensureArrivals(ns netns.NsHandle, s *sandbox, x *kernel.Report) error {
 	for _, o := range s.Overlays {
 		if !d.want.Network(o.NetworkID).GetIngress() {
@@ -67,8 +67,8 @@ func (d *Dataplane) ensureArrivals(ns netns.NsHandle, s *sandbox, x *kernel.Repo
 	return nil
 }
 
-// updateArrivals does so for all sandboxes in the ingress network if an update may matter to
-// them. Callers hold mu.
+// updateArrivals calls ensureArrivals for all sandboxes in the ingress network if the update may affect them.
+// Callers hold mu.
 func (d *Dataplane) updateArrivals(p netplan.Plan) error {
 	if !p.Engines && (len(p.Publish) == 0 || len(d.want.Engines()) == 0) {
 		return nil // where there are no engines, and were none, no sandbox has rules

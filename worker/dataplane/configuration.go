@@ -14,8 +14,7 @@ import (
 	"github.com/skep-dev/skep/worker/runtime"
 )
 
-// configuration is what networks of this node can be made from (`docker network create --config-only`). It is
-// no network itself.
+// configuration is a template for node-local networks (`docker network create --config-only`), not a network itself.
 type configuration struct {
 	ID      string
 	Created time.Time
@@ -67,7 +66,7 @@ func (d *Dataplane) configurationOf(ref string) *configuration {
 	return nil
 }
 
-// createConfiguration keeps one, after the checks that a network has to pass. Callers hold mu.
+// createConfiguration stores a configuration that has passed the checks for networks. Callers hold mu.
 func (d *Dataplane) createConfiguration(id string, req network.CreateRequest) (string, error) {
 	c := &configuration{ID: id, Created: time.Now().UTC(), Request: req}
 	d.configurations[c.ID] = c
@@ -78,7 +77,7 @@ func (d *Dataplane) createConfiguration(id string, req network.CreateRequest) (s
 	return c.ID, nil
 }
 
-// removeConfiguration forgets one unless a network was made from it. Callers hold mu.
+// removeConfiguration deletes a configuration unless a network uses it. Callers hold mu.
 func (d *Dataplane) removeConfiguration(c *configuration) error {
 	for _, b := range d.bridges {
 		if b.From == c.Request.Name {
@@ -112,8 +111,7 @@ func (c *configuration) describe() network.Network {
 	return n
 }
 
-// refuseConfigurations returns an error if a container wants to join something that is no network. Callers
-// hold mu.
+// refuseConfigurations returns an error if a container tries to join a configuration-only network. Callers hold mu.
 func (d *Dataplane) refuseConfigurations(overlays []runtime.OverlayRequest) error {
 	for _, o := range overlays {
 		if d.configurationOf(o.Name) != nil || d.configurationOf(o.NetworkID) != nil {

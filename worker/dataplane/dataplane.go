@@ -1,25 +1,25 @@
-// Package dataplane gives the containers of a node their network: a namespace each, the swarm's overlay
-// networks with names and balancing, a local bridge as the way out, ports published on the host and
-// through the routing mesh. docs/understand/networks.md describes it.
+// Package dataplane provides networking for a node's containers: a namespace each, overlay networks with DNS and
+// load balancing, a local bridge for egress, and ports published on the host and through the routing mesh. See
+// docs/understand/networks.md.
 //
-// The manager's updates say what should be (core/netplan), the kernel is compared with that and mended,
-// and two small files remember who has what. One mutex guards all of it, the rooms below too; every method
-// may be called from any goroutine and twice. Only Skep's own namespaces, links and nftables tables are
-// ever touched, and others' rules after `skep net allow`.
+// Updates from the managers define the desired state (core/netplan), the kernel is reconciled with it, and two small
+// files record the leases. One mutex guards all state, including that of the subpackages; every method is safe for
+// concurrent use and may be repeated. Only Skep's own namespaces, links and nftables tables are modified, and the
+// rules of other firewalls only after `skep net allow`.
 //
-// This package keeps the order (apply, converge), what each container has (leases, sandbox, change) and the
-// overlay networks (overlays, vip). Its rooms know nothing of it:
+// This package owns the order of operations (apply, converge), per-container state (leases, sandbox, change) and the
+// overlay networks (overlays, vip). Its subpackages do not depend on it:
 //
-//   - kernel: namespaces, links, forwarding, tracked connections, and the Report of what differs
-//   - nft: tables of rules as data; testdata/rules shows each as nft prints it
-//   - local: the bridge of one machine, and the ports that its containers publish there
-//   - mesh: published ports of the whole swarm
-//   - dns: what names mean, for the keeper that answers containers
-//   - policy: what containers of closed networks may send and get
-//   - fastpath: spares most packets those rules
-//   - encrypt: one interface, and a package for each method
+//   - kernel: namespaces, links, forwarding, connection tracking, and the Report of differences
+//   - nft: rule tables as data; testdata/rules shows each as nft prints it
+//   - local: the host's local bridge and the ports that containers publish on the host
+//   - mesh: ports published across the swarm
+//   - dns: the records for the keeper, which answers containers' DNS queries
+//   - policy: network policy rules for containers on closed networks
+//   - fastpath: lets most packets bypass those rules
+//   - encrypt: one interface, and a package for each encryption method
 //   - probe: test packets between nodes
-//   - firewall: other firewalls of the machine
+//   - firewall: the host's other firewalls.
 package dataplane
 
 import (
@@ -64,7 +64,7 @@ import (
 // leasesFile is the name of the file that holds the state.
 const leasesFile = "leases.json"
 
-// checkEvery is how often the kernel is compared with what should be there.
+// checkEvery is how often the kernel is compared with the desired state.
 const checkEvery = 10 * time.Second
 
 // Config says where a Dataplane works. Dir, ExecDir and Log are required.
@@ -75,18 +75,18 @@ type Config struct {
 	Bridge string
 	// Address is the bridge's address and prefix; zero chooses a free private network.
 	Address netip.Prefix
-	// Settings hold until Configure is called.
+	// Settings apply until Configure is called.
 	Settings Settings
 	Log      *slog.Logger
-	// Registerer takes the metrics; nil keeps them to the Dataplane.
+	// Registerer registers the metrics; nil leaves them unregistered.
 	Registerer prometheus.Registerer
-	// Keeper answers the containers' questions for names, also without this process; nil answers
-	// them here, until Close.
+	// Keeper answers containers' DNS queries, even while this process is down. If nil, they are answered in this
+	// process until Close.
 	Keeper *keeper.Keeper
 	// WireGuard is the program, with its first arguments, that runs a userspace WireGuard
 	// device (device.ServeArgs); empty for a node without.
 	WireGuard []string
-	// NoFastPath has nftables judge all packets of closed networks: no BPF program is loaded.
+	// NoFastPath makes nftables filter all packets of closed networks: no BPF program is loaded.
 	NoFastPath bool
 }
 
@@ -95,22 +95,22 @@ type Dataplane struct {
 	cfg     Config
 	bridge  string
 	metrics *metrics
-	hostNS  netns.NsHandle // the namespace of whoever called New
+	hostNS  netns.NsHandle // the network namespace in which New was called
 	host    *netlink.Handle
 	names   dns.Directory
-	// keepsSource is set when the kernel can answer clients by their own addresses.
+	// keepsSource is set when the kernel can preserve client source addresses.
 	keepsSource bool
 	// answersProbes is set when the kernel has packet sockets.
 	answersProbes bool
-	// enforces is set when the kernel can keep to network policies.
+	// enforces is set when the kernel can enforce network policies.
 	enforces  bool
-	ended     chan struct{} // has a value when all is to be compared soon
-	described chan struct{} // has a value when Labels returns others than before
+	ended     chan struct{} // signalled to request a full comparison
+	described chan struct{} // signalled when the result of Labels changes
 	prober    probe.Prober
 
 	mu        sync.Mutex
 	state     state
-	lasting   *lasting // what of it outlives a reboot
+	lasting   *lasting // the part of state that survives a reboot
 	settings  Settings
 	subnets   string       // the value of model.SubnetsLabel
 	addresses string       // that of model.AddressesLabel
@@ -119,15 +119,15 @@ type Dataplane struct {
 	changed   chan struct{} // closed and replaced when an update came
 	published chan struct{} // closed and replaced when what gossip publishes may have changed
 	journal   *journal
-	bridges   map[string]*bridge // networks of this node alone, by id
-	// configurations are what such networks can be made from, by id.
+	bridges   map[string]*bridge // node-local networks, by id
+	// configurations are the templates for node-local networks, by id.
 	configurations map[string]*configuration
 	sandboxes      map[string]*sandbox // those on overlay networks, by container id
 	overlaySwitch  *kernel.Switch      // nil until there is an overlay network
 	fast           *fastpath.Path      // of that switch; nil without one
 	fastFailed     time.Time           // when it failed; zero while it works
 	under          underlay
-	// encryption carries all overlay networks between nodes, also those in clear.
+	// encryption carries all overlay networks between nodes, including unencrypted ones.
 	encryption encrypt.Methods
 	looked     []*kernel.Switch // those that are being compared
 	guarded    map[*kernel.Switch]*guarding
@@ -138,22 +138,21 @@ type Dataplane struct {
 	router     *local.Router
 	told       announced
 	probed     probedPeers
-	// freed are local addresses of containers that went after the last check, lingering of those before.
+	// freed holds the local addresses of containers removed since the last check, lingering those removed before it.
 	freed, lingering []netip.Addr
 	ready            bool // the local bridge was found or made
-	broken           bool // the kernel did not match when last looked at
+	broken           bool // the last reconciliation failed
 }
 
 // state is what leases.json holds.
 type state struct {
 	// Address is the bridge's.
 	Address netip.Prefix
-	// Last is the address handed out last; the next comes after it, so that a freed one
-	// rests for as long as possible.
+	// Last is the most recently allocated address. Allocation continues after it, to delay the reuse of freed ones.
 	Last netip.Addr
 	// Mesh is the routing mesh's address in the local network; zero until it has one.
 	Mesh netip.Addr
-	// Through is set when a person has let containers' packets through other firewalls.
+	// Through is set when an administrator has allowed container traffic through other firewalls.
 	Through bool `json:",omitempty"`
 	// PortsOpen extends that to the swarm's own ports. Versions before 0.7.0 did not ask for it.
 	PortsOpen bool `json:",omitempty"`
@@ -162,7 +161,7 @@ type state struct {
 	Leases      map[string]lease // by container id
 }
 
-// lease is what one container has.
+// lease records a container's addresses, ports and networks.
 type lease struct {
 	// Addr is in the local network; zero for containers on internal networks only.
 	Addr  netip.Addr
@@ -173,7 +172,7 @@ type lease struct {
 	Service  string                   `json:",omitempty"` // its id, of a container that is a task
 	Overlays []runtime.OverlayRequest `json:",omitempty"`
 	DNS      []netip.Addr             `json:",omitempty"`
-	// Local are what the container wants of its end in the local network.
+	// Local holds the options of the container's endpoint in the local network.
 	Local runtime.EndpointOptions `json:",omitzero"`
 	// Interfaces names the container's ends of its links by network id; nil means in order.
 	Interfaces map[string]string `json:",omitempty"`
@@ -185,9 +184,8 @@ func bridgeName(dir string) string {
 	return "skep" + hex.EncodeToString(sum[:4])
 }
 
-// New returns a Dataplane that works in the calling thread's network namespace. What a
-// former process left is compared with what that process knew, and mended; containers'
-// questions are answered when New returns.
+// New returns a Dataplane that works in the calling thread's network namespace. Kernel state left by a previous
+// process is reconciled with that process's saved state. DNS for containers is available when New returns.
 func New(cfg Config) (*Dataplane, error) {
 	d := &Dataplane{
 		cfg: cfg, settings: cfg.Settings, bridge: cfg.Bridge, names: dns.Directory{Keeper: cfg.Keeper},
@@ -246,7 +244,7 @@ func New(cfg Config) (*Dataplane, error) {
 	return d, nil
 }
 
-// Labels returns the engine labels that tell managers what this node's network can do.
+// Labels returns the engine labels that report this node's network capabilities to the managers.
 func (d *Dataplane) Labels() []string {
 	var out []string
 	if d.answersProbes {
@@ -270,7 +268,7 @@ func (d *Dataplane) Labels() []string {
 	return append(out, d.encryption.Labels()...)
 }
 
-// LabelsChanged has a value when Labels returns others than before.
+// LabelsChanged returns a channel that is signalled when the result of Labels changes.
 func (d *Dataplane) LabelsChanged() <-chan struct{} { return d.described }
 
 // recover takes over what a former process left.
@@ -330,14 +328,14 @@ func (d *Dataplane) answerFirst() error {
 	return errors.Join(errs...)
 }
 
-// Close frees what the process holds. Kernel and keeper go on, for the next process.
+// Close releases the process's resources. Kernel state and the keeper remain for the next process.
 func (d *Dataplane) Close() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.ports.Close()
 	d.mesh.Close()
 	d.releaseSwitch()
-	_ = d.lasting.wait() // it has said what failed
+	_ = d.lasting.wait() // failures are already logged
 	err := errors.Join(d.prober.Close(), d.encryption.Close(false))
 	if d.cfg.Keeper == nil {
 		err = errors.Join(err, d.names.Close())
@@ -448,7 +446,7 @@ func (d *Dataplane) lease(req runtime.SandboxRequest) (lease, error) {
 	return l, d.save()
 }
 
-// internal reports whether no network of a container leads outside.
+// internal reports whether a container has networks and all of them are internal.
 func (d *Dataplane) internal(overlays []runtime.OverlayRequest) bool {
 	for _, o := range overlays {
 		if !d.want.Network(o.NetworkID).GetInternal() {
@@ -481,7 +479,7 @@ func (d *Dataplane) attach(id string, l lease) error {
 		return nil
 	}
 	err := d.join(id, l)
-	if err != nil { // perhaps somebody removed our bridge or table since
+	if err != nil { // our bridge or table may have been removed externally
 		if err = d.ensureBridge(&kernel.Report{Repair: true, Count: d.metrics.repairs.count}); err == nil {
 			err = d.join(id, l)
 		}
@@ -530,8 +528,7 @@ func (d *Dataplane) allocate() (netip.Addr, error) {
 	return at, nil
 }
 
-// nextFree returns the first address of an IPv4 network after last that is not used, so that a
-// freed one rests for as long as possible.
+// nextFree returns the first unused address of an IPv4 network after last, which delays the reuse of freed addresses.
 func nextFree(p netip.Prefix, last netip.Addr, used map[netip.Addr]bool) (netip.Addr, bool) {
 	at := last
 	if !p.Contains(at) {
@@ -564,7 +561,7 @@ func (d *Dataplane) Detach(_ context.Context, containerID string) error {
 	return d.drop(containerID)
 }
 
-// drop frees everything of a container. Callers hold mu.
+// drop releases all of a container's resources. Callers hold mu.
 func (d *Dataplane) drop(containerID string) error {
 	l, known := d.state.Leases[containerID]
 	var errs []error
@@ -592,8 +589,8 @@ func (d *Dataplane) drop(containerID string) error {
 	return errors.Join(errs...)
 }
 
-// leave takes a container out of its networks: what is elsewhere now is forwarded, and
-// networks without containers go away. Callers hold mu.
+// leave disconnects a container from its networks: addresses that have moved to other nodes are forwarded there, and
+// networks without containers are torn down. Callers hold mu.
 func (d *Dataplane) leave(id string, l lease) error {
 	errs := []error{d.retract(id, l.Overlays)}
 	moved := d.unsetLocals(l)
@@ -653,8 +650,8 @@ func (d *Dataplane) Retain(_ context.Context, containerIDs []string) error {
 	return errors.Join(errs...)
 }
 
-// Run compares the kernel with what should be there, now and then and when somebody
-// removes tables of rules, and mends it, until ctx ends. Containers keep their network then.
+// Run reconciles the kernel with the desired state, periodically and whenever a rule table is deleted, until ctx is
+// done. Containers keep their networking after it returns.
 func (d *Dataplane) Run(ctx context.Context) error {
 	removed, watched := make(chan struct{}, 1), make(chan error, 1)
 	go func() { watched <- nft.WatchTables(ctx, d.hostNS, removed) }()
@@ -670,7 +667,7 @@ func (d *Dataplane) Run(ctx context.Context) error {
 				return <-watched
 			}
 			return nil
-		case err := <-watched: // what it would tell is found by the next check
+		case err := <-watched: // the periodic check finds what the watch would have reported
 			watched = nil
 			if err != nil {
 				d.cfg.Log.LogAttrs(ctx, slog.LevelWarn, "removed tables are noticed only every ten seconds", slog.Any("error", err))
@@ -684,7 +681,7 @@ func (d *Dataplane) Run(ctx context.Context) error {
 	}
 }
 
-// check compares and mends once.
+// check runs one reconciliation.
 func (d *Dataplane) check(ctx context.Context) {
 	x := &kernel.Report{Repair: true, Count: d.metrics.repairs.count}
 	d.mu.Lock()
@@ -701,8 +698,8 @@ func (d *Dataplane) check(ctx context.Context) {
 	}
 }
 
-// reap removes the local links of containers that were gone at the last check. To wait for the kernel
-// costs less than to remove each at once. Callers hold mu.
+// reap removes the local links of containers that were already gone at the last check. Waiting for the kernel to
+// remove them is cheaper than deleting each immediately. Callers hold mu.
 func (d *Dataplane) reap() error {
 	var errs []error
 	inUse := leases(d.state.Leases)

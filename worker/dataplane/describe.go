@@ -59,7 +59,7 @@ func describeOverlay(n *skepv1.OverlayNetwork) network.Network {
 		if err != nil {
 			continue // no link was made for it either
 		}
-		gateway, _ := netip.ParseAddr(s.GetGateway()) // none is none
+		gateway, _ := netip.ParseAddr(s.GetGateway()) // zero if there is no gateway
 		out.IPAM.Config = append(out.IPAM.Config, network.IPAMConfig{Subnet: subnet, Gateway: gateway})
 		out.EnableIPv6 = out.EnableIPv6 || subnet.Addr().Is6()
 		if s.GetVni() != 0 {

@@ -10,8 +10,8 @@ import (
 	"github.com/skep-dev/skep/worker/dataplane/kernel"
 )
 
-// openEncryption makes the methods of encryption, which take over what a former process left. A new
-// method has its line here.
+// openEncryption creates the encryption methods, which adopt the state left by a previous process. Register new
+// methods here.
 func (d *Dataplane) openEncryption() error {
 	node := encrypt.Node{
 		Namespace: d.hostNS, Links: d.host, Dir: d.cfg.Dir, ExecDir: d.cfg.ExecDir, Table: d.bridge, Log: d.cfg.Log,
@@ -29,11 +29,11 @@ func (d *Dataplane) openEncryption() error {
 	return nil
 }
 
-// wake gives a channel its value, unless it has one.
+// wake signals c without blocking.
 func wake(c chan<- struct{}) {
 	select {
 	case c <- struct{}{}:
-	default: // somebody is about to look
+	default: // a signal is already pending
 	}
 }
 
@@ -53,13 +53,13 @@ func (d *Dataplane) updateEncryption(p netplan.Plan, all bool) (held bool, err e
 	return d.encryption.Update(d.encryptionPlan(&kernel.Report{Repair: true}), p, all)
 }
 
-// refuse says why this node does not serve a network, nil if it does.
+// refuse returns the reason why this node cannot serve a network, or nil.
 func (d *Dataplane) refuse(n *skepv1.OverlayNetwork) error {
 	_, err := d.encryption.Transport(d.want.Node(), n)
 	return err
 }
 
-// refuseMesh says why this node takes no part in an ingress network, nil if it does.
+// refuseMesh returns the reason why this node cannot join an ingress network, or nil.
 func (d *Dataplane) refuseMesh(in *skepv1.OverlayNetwork) error {
 	t, err := d.encryption.Transport(d.want.Node(), in)
 	if err != nil {
@@ -70,11 +70,11 @@ func (d *Dataplane) refuseMesh(in *skepv1.OverlayNetwork) error {
 
 // transport returns how a network's packets get to other nodes.
 func (d *Dataplane) transport(n *skepv1.OverlayNetwork) encrypt.Transport {
-	t, _ := d.encryption.Transport(d.want.Node(), n) // whoever makes links asks for the error
+	t, _ := d.encryption.Transport(d.want.Node(), n) // the error is checked where links are created
 	return t
 }
 
-// inSwitch reports whether a network is in the switch that most share.
+// inSwitch reports whether a network is in the shared switch.
 func (d *Dataplane) inSwitch(n *skepv1.OverlayNetwork) bool { return !d.transport(n).Apart }
 
 // switchOf returns the open switch that a network's links are in, nil without one.

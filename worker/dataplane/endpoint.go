@@ -21,8 +21,8 @@ func (l lease) localMAC() network.HardwareAddr {
 	return network.HardwareAddr(kernel.LocalMAC(l.Addr))
 }
 
-// hardwareOf is the hardware address of a container in one of its other networks. Only networks of this
-// node let somebody choose it: other nodes derive it from the IP address.
+// hardwareOf returns a container's MAC address in one of its other networks. Only node-local networks accept a custom
+// address; in overlay networks, other nodes derive it from the IP address.
 func hardwareOf(o runtime.OverlayRequest) [6]byte {
 	if len(o.MAC) == 6 && len(o.NetworkID) == bridgeIDLen {
 		return [6]byte(o.MAC)
@@ -30,7 +30,7 @@ func hardwareOf(o runtime.OverlayRequest) [6]byte {
 	return netplan.MAC(o.Address.Addr())
 }
 
-// wantedNames are the names that somebody chose for a container's interfaces, by network id.
+// wantedNames returns the user-specified names of a container's interfaces, by network id.
 func (l lease) wantedNames() map[string]string {
 	out := map[string]string{}
 	add := func(id string, o runtime.EndpointOptions) {
@@ -45,7 +45,7 @@ func (l lease) wantedNames() map[string]string {
 	return out
 }
 
-// setUpInterface gives a container's interface the settings that somebody wants.
+// setUpInterface applies the requested sysctls to a container's interface.
 func setUpInterface(ns netns.NsHandle, network, name string, o runtime.EndpointOptions) error {
 	i, err := docker.ParseInterface(network, o)
 	if err != nil || len(i.Sysctls) == 0 {

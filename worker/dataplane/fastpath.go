@@ -13,11 +13,11 @@ import (
 	"github.com/skep-dev/skep/worker/dataplane/mesh"
 )
 
-// fastRetry is how long a node does without the fast path after it has failed.
+// fastRetry is how long the fast path stays disabled after a failure.
 const fastRetry = 10 * time.Minute
 
-// followFast makes the fast path match links and policies; relinked says that links may be new. Networks work without
-// it, so an error only ends it. Callers hold mu.
+// followFast syncs the fast path with links and policies; relinked means that links may be new. The fast path is
+// optional, so an error only disables it. Callers hold mu.
 func (d *Dataplane) followFast(relinked bool) {
 	if d.cfg.NoFastPath || time.Since(d.fastFailed) < fastRetry {
 		return
@@ -55,8 +55,8 @@ func (d *Dataplane) closeFast() {
 	}
 }
 
-// fastPorts returns all ports of the bridges that have a guarded one, in overlay networks in clear. Packets of encrypted
-// networks need the rules of their bridges.
+// fastPorts returns all ports of the bridges that have a guarded port, in unencrypted overlay networks. Packets of
+// encrypted networks must pass through the rules of their bridges.
 func (d *Dataplane) fastPorts() []fastpath.Port {
 	if g := d.guarded[d.overlaySwitch]; g == nil || len(g.ports) == 0 {
 		return nil

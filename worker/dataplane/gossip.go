@@ -10,11 +10,10 @@ import (
 	"github.com/skep-dev/skep/worker/gossip"
 )
 
-// publishPause is how long changes are collected before Docker Engines hear of them.
+// publishPause is how long changes are batched before they are sent to Docker Engines.
 const publishPause = 50 * time.Millisecond
 
-// Publish tells g what Docker Engines shall know of this node's containers, and of each
-// change, until ctx ends.
+// Publish advertises this node's containers, and each change to them, to Docker Engines through g until ctx is done.
 func (d *Dataplane) Publish(ctx context.Context, g *gossip.Gossip) error {
 	var p netplan.Publisher
 	pause := time.NewTimer(0)
@@ -36,7 +35,7 @@ func (d *Dataplane) Publish(ctx context.Context, g *gossip.Gossip) error {
 	}
 }
 
-// rows returns what to publish now, and what is closed when that may have changed.
+// rows returns the rows to publish, and a channel that is closed when they may have changed.
 func (d *Dataplane) rows(p *netplan.Publisher) (gossip.Rows, <-chan struct{}) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -50,7 +49,7 @@ func (d *Dataplane) rows(p *netplan.Publisher) (gossip.Rows, <-chan struct{}) {
 		s := d.sandboxes[id]
 		for _, o := range s.Overlays {
 			if d.bridges[o.NetworkID] != nil {
-				continue // a network of this node alone
+				continue // a node-local network
 			}
 			names := slices.Concat([]string{id[:min(len(id), 12)], s.Hostname}, o.Aliases)
 			names = slices.DeleteFunc(names, func(name string) bool { return name == "" })
@@ -67,7 +66,7 @@ func (d *Dataplane) rows(p *netplan.Publisher) (gossip.Rows, <-chan struct{}) {
 	return r, d.published
 }
 
-// publishAgain has Publish look again. Callers hold mu.
+// publishAgain wakes Publish to recompute its rows. Callers hold mu.
 func (d *Dataplane) publishAgain() {
 	close(d.published)
 	d.published = make(chan struct{})

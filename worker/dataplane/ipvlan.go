@@ -10,8 +10,8 @@ import (
 	"github.com/skep-dev/skep/core/model"
 )
 
-// With the driver ipvlan all containers have the hardware address of the parent: networks that let no second one
-// through, as those of clouds, let them through. The kernel tells them apart by their IP addresses.
+// With the ipvlan driver all containers share the parent's MAC address, so they work on networks that allow only one
+// per port, as cloud networks do. The kernel demultiplexes by IP address.
 
 const (
 	ipvlanDriver     = "ipvlan"
@@ -31,7 +31,7 @@ func ipvlanFlags() map[string]netlink.IPVlanFlag {
 	}
 }
 
-// ipvlan returns how the kernel tells the network's containers apart.
+// ipvlan returns the network's ipvlan mode and flag.
 func (b *bridge) ipvlan() (netlink.IPVlanMode, netlink.IPVlanFlag) {
 	return ipvlanModes()[b.Options[ipvlanModeOption]], ipvlanFlags()[b.Options[ipvlanFlagOption]]
 }
@@ -67,7 +67,8 @@ func (d *Dataplane) chooseIPvlan(b *bridge) error {
 	return d.knowsIPvlan()
 }
 
-// knowsIPvlan asks the kernel for an interface that cannot be: behind lo. One without the driver says so first.
+// knowsIPvlan tests for kernel support by requesting an invalid ipvlan interface, with lo as its parent. A kernel
+// without the driver returns EOPNOTSUPP before it validates the request.
 func (d *Dataplane) knowsIPvlan() error {
 	lo, err := d.host.LinkByName("lo")
 	if err != nil {

@@ -15,9 +15,8 @@ import (
 	"github.com/skep-dev/skep/platform/atomicfile"
 )
 
-// journal keeps what the node knows of networks beside the namespaces, in memory that a
-// reboot clears as it clears those. It is a list of updates, each after its length in
-// four bytes, so that one change costs one small write.
+// journal stores the node's network state next to the namespaces, on a memory file system that a reboot clears along
+// with them. It is a sequence of updates, each with a four-byte length prefix, so that a change costs one small write.
 type journal struct {
 	path string
 	// appended counts updates since the file was written whole.
@@ -27,7 +26,7 @@ type journal struct {
 
 func newJournal(dir string) *journal { return &journal{path: filepath.Join(dir, ".state")} }
 
-// load merges what a former process left. A torn last record is as if it had not come.
+// load replays the journal of a previous process. A torn last record is ignored.
 func (j *journal) load(merge func(*skepv1.NetworkUpdate)) error {
 	data, err := os.ReadFile(j.path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -50,7 +49,7 @@ func (j *journal) load(merge func(*skepv1.NetworkUpdate)) error {
 	return nil
 }
 
-// add writes an update, or from time to time everything instead.
+// add appends an update, or periodically rewrites the file as a snapshot instead.
 func (j *journal) add(u *skepv1.NetworkUpdate, s *netplan.State) error {
 	if j.appended >= 256 && j.appended*64 > j.size || j.size == 0 {
 		return j.rewrite(s)

@@ -10,11 +10,10 @@ import (
 	"github.com/skep-dev/skep/worker/dataplane/firewall"
 )
 
-// maxTold bounds how many ports are named: managers store what is told.
+// maxTold limits the number of ports in a report, because managers store it.
 const maxTold = 10
 
-// Checks are this node's part of the list of what a machine should offer: a way for packets, and
-// free ports.
+// Checks returns the data plane's host checks: firewalls that pass its traffic, and free ports.
 func (d *Dataplane) Checks() []checks.Check {
 	return []checks.Check{
 		{
@@ -36,7 +35,7 @@ func (d *Dataplane) Checks() []checks.Check {
 	}
 }
 
-// takenPorts names the published ports that something else of this node has.
+// takenPorts reports the published ports that are already in use on this node.
 func (d *Dataplane) takenPorts() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()

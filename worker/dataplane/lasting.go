@@ -9,22 +9,22 @@ import (
 	"github.com/skep-dev/skep/platform/atomicfile"
 )
 
-// saveDelay is how long the disk may be behind: containers that start at the same time are written together.
+// saveDelay is how long a write is deferred, so that containers that start together share one write.
 const saveDelay = 100 * time.Millisecond
 
-// lasting is the file with what has to outlive a reboot. It is written behind the back of containers that start, as a
-// slow disk takes longer for it than all else that connects them: until it is written, memory knows as much.
+// lasting is the file with the state that must survive a reboot. It is written asynchronously, because on a slow disk
+// the write takes longer than the rest of connecting a container. Until then, the copy in memory has the same data.
 type lasting struct {
 	path string
 	log  *slog.Logger
 
 	mu      sync.Mutex
-	next    *state        // what is to be written; nil if all is
-	written chan struct{} // closed when all is; nil while nothing is to be written
-	err     error         // of the last time
+	next    *state        // pending state; nil if there is none
+	written chan struct{} // closed when all writes are done; nil while idle
+	err     error         // result of the last write
 }
 
-// put has a state written soon, which nobody changes any more.
+// put schedules a write of s, which the caller must not modify afterwards.
 func (l *lasting) put(s *state) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -61,7 +61,7 @@ func (l *lasting) write() {
 	}
 }
 
-// wait returns when all has been written, or could not be.
+// wait blocks until pending writes have completed or failed.
 func (l *lasting) wait() error {
 	l.mu.Lock()
 	written := l.written

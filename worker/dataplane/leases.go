@@ -24,9 +24,9 @@ import (
 // swarm and so must not lie on the disk of a manager that may be locked.
 func (d *Dataplane) attachmentsPath() string { return filepath.Join(d.cfg.ExecDir, ".leases") }
 
-// load finds out who has what. Memory knows it best, as it was written first and knows all of it;
-// the disk knows it after a reboot. What neither can tell is taken from the kernel, so that
-// running containers keep their addresses and no other gets them. Callers hold mu.
+// load restores the leases. The copy on the memory file system takes precedence, as it is written first and is
+// complete; the copy on disk is used after a reboot. Whatever both lack is read from the kernel, so that running
+// containers keep their addresses and none is allocated twice. Callers hold mu.
 func (d *Dataplane) load() error {
 	var kept state
 	if known, err := d.read(d.lasting.path, &kept); err != nil {
@@ -46,8 +46,7 @@ func (d *Dataplane) load() error {
 	return d.observeLeases()
 }
 
-// read reads a file that can be made anew, and reports whether it told anything. One that is
-// damaged is set aside.
+// read decodes a file that can be rebuilt, and reports whether it held any data. A corrupt file is moved aside.
 func (d *Dataplane) read(path string, into any) (bool, error) {
 	data, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -69,8 +68,8 @@ func (d *Dataplane) read(path string, into any) (bool, error) {
 	return false, nil
 }
 
-// observeLeases completes the leases by what the kernel has: the bridge's address, and those of
-// containers that nobody remembers. Callers hold mu.
+// observeLeases completes the leases from the kernel: the bridge's address, and the addresses of containers without
+// a recorded lease. Callers hold mu.
 func (d *Dataplane) observeLeases() error {
 	own, err := d.addressesOf(d.host, d.bridge)
 	if err != nil {
@@ -171,8 +170,8 @@ func (d *Dataplane) addressesOf(h *netlink.Handle, name string) ([]netip.Prefix,
 	return out, nil
 }
 
-// save writes the leases: all of them to memory that a reboot clears with the namespaces, and soon to disk what does
-// not say what they are for. Callers hold mu.
+// save writes the complete leases to the memory file system, which a reboot clears along with the namespaces, and
+// schedules a disk write of the fields that do not reveal what they are used for. Callers hold mu.
 func (d *Dataplane) save() error {
 	d.publishAgain()
 	whole, err := json.Marshal(d.state.Leases)

@@ -22,15 +22,15 @@ const (
 	sockRequestBytes = 56
 	sockAnswerBytes  = 24
 	sockMessageBytes = 72
-	// attrOnly6 is INET_DIAG_SKV6ONLY, which the kernel tells of sockets of IPv6 without being asked.
+	// attrOnly6 is INET_DIAG_SKV6ONLY, which the kernel reports for IPv6 sockets without being asked.
 	attrOnly6 = 11
-	// States of sockets; one of datagrams that is not connected has that of a closed one.
+	// Socket states. An unconnected datagram socket is in state TCP_CLOSE.
 	stateListen = 10
 	stateBound  = 7
 )
 
-// Listening returns the sockets of a container that listen, or take datagrams of anybody.
-// The kernel is asked for these only, so that it need not look at every connection there is.
+// Listening returns a container's listening TCP sockets and unconnected UDP sockets. Only these states are requested,
+// so that the kernel need not walk every connection.
 func (d *Dataplane) Listening(containerID string) ([]lifecycle.Socket, error) {
 	ns, err := netns.GetFromPath(d.netns(containerID))
 	if err != nil {
@@ -66,7 +66,7 @@ func (d *Dataplane) Listening(containerID string) ([]lifecycle.Socket, error) {
 	return out, nil
 }
 
-// socketOf reads a socket as the kernel tells it.
+// socketOf parses an inet_diag_msg.
 func socketOf(protocol byte, body []byte) (lifecycle.Socket, bool) {
 	if len(body) < sockAnswerBytes {
 		return lifecycle.Socket{}, false
@@ -79,7 +79,7 @@ func socketOf(protocol byte, body []byte) (lifecycle.Socket, bool) {
 	return lifecycle.Socket{Protocol: protocol, Addr: netip.AddrPortFrom(addr, port), Only6: only6(body)}, true
 }
 
-// only6 reports whether a socket takes nothing of IPv4, as far as the kernel says so.
+// only6 reports whether the kernel marks a socket as IPv6-only.
 func only6(body []byte) bool {
 	if len(body) < sockMessageBytes {
 		return false

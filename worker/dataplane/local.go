@@ -12,7 +12,7 @@ import (
 
 var _ runtime.Network = (*Dataplane)(nil)
 
-// localPlan returns what the local network shall be. Callers hold mu.
+// localPlan returns the desired state of the local network. Callers hold mu.
 func (d *Dataplane) localPlan() local.Plan {
 	p := local.Plan{Address: d.state.Address, MTU: d.settings.MTU}
 	for _, id := range sortedKeys(d.state.Leases) {
@@ -31,7 +31,7 @@ func (d *Dataplane) localPlan() local.Plan {
 func (d *Dataplane) localLink(id string, l lease) local.Link {
 	link := local.Link{
 		Path: d.netns(id), Addr: netip.PrefixFrom(l.Addr, d.state.Address.Bits()), Name: l.interfaceOf(wayOut), MAC: l.Local.MAC,
-		// Who shares no network with a container that has networks must not reach it on this one.
+		// A container with its own networks must not be reachable over the local network from containers that share none.
 		Apart: len(l.Overlays) > 0 || d.settings.NoICC, Publishes: len(l.Ports) > 0,
 	}
 	for _, o := range l.Overlays {
@@ -54,5 +54,5 @@ func (d *Dataplane) connect(id string, l lease) error {
 	return kernel.WithinPath(link.Path, func(ns netns.NsHandle) error { return setUpInterface(ns, "bridge", link.Name, l.Local) })
 }
 
-// ensureBridge makes or mends the local network. Callers hold mu.
+// ensureBridge creates or repairs the local network. Callers hold mu.
 func (d *Dataplane) ensureBridge(x *kernel.Report) error { return d.local.Ensure(d.localPlan(), x) }

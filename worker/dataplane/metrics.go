@@ -9,7 +9,7 @@ import (
 	"github.com/skep-dev/skep/worker/dataplane/dns"
 )
 
-// repairCounter counts what was mended, by kind and in all.
+// repairCounter counts repairs, by kind and in total.
 type repairCounter struct {
 	*prometheus.CounterVec
 
@@ -21,7 +21,7 @@ func (c *repairCounter) count(kind string) {
 	c.total.Add(1)
 }
 
-// metrics are the data plane's; a nil registerer keeps them to itself.
+// metrics holds the data plane's metrics; a nil registerer leaves them unregistered.
 type metrics struct {
 	repairs *repairCounter
 	apply   prometheus.Histogram

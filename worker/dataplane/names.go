@@ -12,7 +12,7 @@ import (
 	"github.com/skep-dev/skep/worker/runtime/docker"
 )
 
-// listen has the questions of a sandbox answered. Callers hold mu.
+// listen starts DNS resolution for a sandbox. Callers hold mu.
 func (d *Dataplane) listen(ns netns.NsHandle, s *sandbox) (*dns.Resolver, error) {
 	b := keeper.Sandbox{ID: s.id, Networks: s.networks(), Own: map[string][]netip.Addr{}, Links: map[string]string{}, Outside: d.leadsOut(s.lease), Servers: s.DNS}
 	for _, o := range s.Overlays {

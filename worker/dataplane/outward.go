@@ -22,7 +22,7 @@ type outwardRules struct {
 	none bool
 }
 
-// serviceOf returns the service of a container: what managers say of its addresses, else what its labels do.
+// serviceOf returns a container's service: the one that managers report for its addresses, else the one in its labels.
 func (d *Dataplane) serviceOf(l lease) string {
 	for _, o := range l.Overlays {
 		if id, _ := d.want.Closed(o.NetworkID, o.Address.Addr()); id != "" {
@@ -32,7 +32,7 @@ func (d *Dataplane) serviceOf(l lease) string {
 	return l.Service
 }
 
-// legs returns the links to the local network of containers that policies say something about. Callers hold mu.
+// legs returns the local network links of the containers that policies apply to. Callers hold mu.
 func (d *Dataplane) legs() []policy.Leg {
 	var out []policy.Leg
 	for _, id := range sortedKeys(d.state.Leases) {
@@ -63,8 +63,8 @@ func (d *Dataplane) legs() []policy.Leg {
 	return out
 }
 
-// enforceOutward makes the rules for the local network match what is known, or compares them. It comes
-// before containers' links to it. Callers hold mu.
+// enforceOutward reconciles the local network's policy rules, or only compares them if x.Repair is not set. It must
+// run before containers are linked to that network. Callers hold mu.
 func (d *Dataplane) enforceOutward(x *kernel.Report) error {
 	legs := d.legs()
 	t, p := policy.OutwardTables(d.bridge)
@@ -90,7 +90,7 @@ func (d *Dataplane) enforceOutward(x *kernel.Report) error {
 	return nil
 }
 
-// awaitPolicy waits until the managers have told of the policy of a container's service, if it has one.
+// awaitPolicy waits until the managers have sent the policy of a container's service, if it has one.
 func (d *Dataplane) awaitPolicy(ctx context.Context, req *runtime.SandboxRequest) error {
 	if !req.Limited {
 		return nil

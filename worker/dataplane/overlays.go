@@ -70,7 +70,7 @@ func (d *Dataplane) closeSwitch() error {
 	if f == nil {
 		return kernel.RemoveNamespace(d.switchNS())
 	}
-	// The namespace's end is asynchronous; VXLAN identifiers are free only without its links.
+	// Namespace teardown is asynchronous, so delete the links first to free their VNIs.
 	errs := []error{f.KeepOnly(nil, &kernel.Report{Repair: true})}
 	d.releaseSwitch()
 	return errors.Join(append(errs, kernel.RemoveNamespace(d.switchNS()))...)
@@ -140,9 +140,9 @@ func (d *Dataplane) lookUpUnderlay() (src netip.Addr, port, mtu int, err error) 
 // enginesExtra is what Docker Engines leave for VXLAN.
 const enginesExtra = 50
 
-// insideMTU returns the MTU in a network on this node: what it says, else what its transport leaves
-// where that much is left inside VXLAN. Docker Engines take it from what the
-// network says is between nodes, 1500 if it says nothing: what is larger would not arrive there.
+// insideMTU returns a network's MTU on this node: the configured value, or else vxlan (the MTU inside VXLAN) less the
+// transport's overhead. Docker Engines derive theirs from the network's configured underlay MTU, 1500 by default, so
+// larger packets would not reach them.
 func (d *Dataplane) insideMTU(n *skepv1.OverlayNetwork, vxlan int) int {
 	mtu := d.transport(n).MTU(vxlan)
 	if n.GetMtu() != 0 {
@@ -160,8 +160,8 @@ func (d *Dataplane) insideMTU(n *skepv1.OverlayNetwork, vxlan int) int {
 	return min(mtu, engines-enginesExtra)
 }
 
-// ensureNetwork makes or mends bridge and VXLAN device of each segment of a network, which is
-// encrypted by now if it is to be. Callers hold mu.
+// ensureNetwork creates or repairs the bridge and VXLAN device of each segment of a network. Encryption, if
+// required, must already be set up. Callers hold mu.
 func (d *Dataplane) ensureNetwork(f *kernel.Switch, n *skepv1.OverlayNetwork, x *kernel.Report) error {
 	if isBridge(n) {
 		return d.ensureBridgeNetwork(f, n, x)
@@ -186,7 +186,7 @@ func (d *Dataplane) ensureNetwork(f *kernel.Switch, n *skepv1.OverlayNetwork, x 
 	if t.Port != 0 {
 		port = t.Port
 	}
-	// Checksums are not left out: without them userspace WireGuard hands packets on one by one.
+	// Checksums stay enabled: without them, userspace WireGuard cannot batch packets.
 	want := netlink.Vxlan{LinkAttrs: netlink.NewLinkAttrs(), SrcAddr: src.AsSlice(), Port: port}
 	want.MTU = d.insideMTU(n, mtu)
 	return f.EnsureSegments(n, t.Device, want, x)
@@ -213,8 +213,8 @@ func (d *Dataplane) needed() []*skepv1.OverlayNetwork {
 	return out
 }
 
-// ensureNetworks makes or mends all networks that this node takes part in: what encrypts them, then
-// their links and the ways to other nodes. Callers hold mu.
+// ensureNetworks creates or repairs all networks that this node takes part in: first their encryption, then their
+// links and forwarding entries. Callers hold mu.
 func (d *Dataplane) ensureNetworks(needed []*skepv1.OverlayNetwork, x *kernel.Report) error {
 	if slices.ContainsFunc(needed, d.inSwitch) {
 		if err := d.openSwitch(); err != nil {
@@ -239,8 +239,7 @@ func (d *Dataplane) ensureNetworks(needed []*skepv1.OverlayNetwork, x *kernel.Re
 	return errors.Join(errs...)
 }
 
-// openNetworks makes the networks of a container, whose lease is saved, as far as they are not there.
-// Callers hold mu.
+// openNetworks creates the missing networks of a container whose lease is saved. Callers hold mu.
 func (d *Dataplane) openNetworks(l lease, x *kernel.Report) error {
 	var fresh []*skepv1.OverlayNetwork
 	for _, o := range l.Overlays {
@@ -250,7 +249,7 @@ func (d *Dataplane) openNetworks(l lease, x *kernel.Report) error {
 				return err
 			}
 		}
-		// One that routes has no links of its own, and hears of every container.
+		// A routed network has no links of its own and is updated for every container.
 		if f := d.switchOf(n); f == nil || slices.Contains(f.Segments(n), kernel.Segment{}) {
 			fresh = append(fresh, n)
 		}
@@ -280,7 +279,7 @@ func (d *Dataplane) openNetworks(l lease, x *kernel.Report) error {
 			changed[f] = append(changed[f], n)
 		}
 	}
-	// A network's first sandbox brings all its entries; another one only takes away its own.
+	// A network's first sandbox installs all its forwarding entries; later ones only remove the entries for themselves.
 	var errs []error
 	for f, networks := range changed {
 		errs = append(errs, f.SyncForwards(networks, d.ways, x))
@@ -288,7 +287,7 @@ func (d *Dataplane) openNetworks(l lease, x *kernel.Report) error {
 	return errors.Join(errs...)
 }
 
-// ways returns how packets of a network go to other nodes.
+// ways returns a network's forwarding entries for other nodes.
 func (d *Dataplane) ways(n *skepv1.OverlayNetwork) netplan.Ways {
 	w := d.want.Ways(n.GetId())
 	if d.transport(n).Tunnel {
@@ -297,7 +296,7 @@ func (d *Dataplane) ways(n *skepv1.OverlayNetwork) netplan.Ways {
 	return w
 }
 
-// openSwitch opens the switch namespace that most networks share, unless it is open. Callers hold mu.
+// openSwitch opens the shared switch namespace unless it is already open. Callers hold mu.
 func (d *Dataplane) openSwitch() error {
 	if d.overlaySwitch != nil && kernel.Pinned(d.switchNS()) {
 		return nil

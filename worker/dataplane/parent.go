@@ -17,13 +17,12 @@ import (
 	"github.com/skep-dev/skep/worker/dataplane/kernel"
 )
 
-// A network of this node with the driver macvlan or ipvlan puts its containers into the network that the machine itself
-// is in, behind an interface of the machine, the parent. Addresses and names are those of any network of this node.
-// Without a parent there is nothing but the containers, which a bridge connects.
+// A macvlan or ipvlan network attaches its containers to the host's own network through a host interface, the parent.
+// Addresses and DNS work as in any node-local network. Without a parent, a bridge connects only the containers.
 
 const parentOption = "parent"
 
-// hasParent reports whether networks with a driver are behind an interface of the machine.
+// hasParent reports whether a driver's networks use a parent interface.
 func hasParent(driver string) bool { return driver == macvlanDriver || driver == ipvlanDriver }
 
 // chooseParent reads the options of a new network behind an interface. Callers hold mu.
@@ -59,8 +58,8 @@ func (d *Dataplane) chooseParent(b *bridge, driver string) error {
 	return nil
 }
 
-// behindParent returns the network of this node by its id if its containers are behind an interface of the machine,
-// else nil. Callers hold mu.
+// behindParent returns the node-local network with the given id if it has a parent interface, else nil. Callers hold
+// mu.
 func (d *Dataplane) behindParent(id string) *bridge {
 	if b := d.bridges[id]; b != nil && b.Parent != "" {
 		return b
@@ -68,7 +67,7 @@ func (d *Dataplane) behindParent(id string) *bridge {
 	return nil
 }
 
-// ensurePort makes or mends a container's link to one of its networks. Callers hold mu.
+// ensurePort creates or repairs a container's link to one of its networks. Callers hold mu.
 func (d *Dataplane) ensurePort(p *port, in *kernel.Space, n *skepv1.OverlayNetwork, x *kernel.Report) error {
 	b := d.behindParent(p.overlay.NetworkID)
 	if b == nil {
@@ -97,7 +96,7 @@ func (d *Dataplane) ensurePort(p *port, in *kernel.Space, n *skepv1.OverlayNetwo
 		return err
 	}
 	if d.leavesBy(p.lease) != b {
-		return nil // it leaves by another network, or not at all
+		return nil // its default route uses another network, or it has none
 	}
 	for _, gateway := range b.gateways() {
 		if err := ensureGateway(in, link, gateway, x, what); err != nil {
@@ -107,7 +106,7 @@ func (d *Dataplane) ensurePort(p *port, in *kernel.Space, n *skepv1.OverlayNetwo
 	return nil
 }
 
-// addBehind makes a container's interface behind the parent. It goes with the container's namespace.
+// addBehind creates a container's interface on the parent. It is deleted with the container's namespace.
 func (d *Dataplane) addBehind(b *bridge, p *port, in *kernel.Space) error {
 	parent, err := d.host.LinkByName(b.Parent)
 	if err != nil {
@@ -136,8 +135,8 @@ func (d *Dataplane) addBehind(b *bridge, p *port, in *kernel.Space) error {
 	return nil
 }
 
-// gateways are the routers that the network's containers use, if somebody named them. An unspecified address stands for
-// the interface itself, behind which the machine routes.
+// gateways returns the gateways that the user configured for the network. An unspecified address means an on-link
+// route through the interface, for modes in which the host does the routing.
 func (b *bridge) gateways() []netip.Addr {
 	var out []netip.Addr
 	if b.routes() {
@@ -156,8 +155,8 @@ func (b *bridge) gateways() []netip.Addr {
 	return out
 }
 
-// leavesBy returns the network behind a parent by whose gateway a container leaves, nil if it leaves by the local
-// network. All other networks lead there. Callers hold mu.
+// leavesBy returns the macvlan or ipvlan network that provides a container's default route, or nil if the local
+// network does. All other networks use the local network for egress. Callers hold mu.
 func (d *Dataplane) leavesBy(l lease) *bridge {
 	var out *bridge
 	most := math.MinInt
@@ -177,10 +176,10 @@ func (d *Dataplane) leavesBy(l lease) *bridge {
 	return out
 }
 
-// spare is the metric of default routes that serve once the container has left the network that it prefers.
+// spare is the metric of fallback default routes, used once the container has left its preferred network.
 const spare = 1000
 
-// ensureGateway gives a container its default route by a link, and makes others spare ones.
+// ensureGateway sets a container's default route through link and demotes other default routes to fallbacks.
 func ensureGateway(in *kernel.Space, link netlink.Link, gateway netip.Addr, x *kernel.Report, what string) error {
 	family, everywhere := netlink.FAMILY_V4, netip.PrefixFrom(netip.IPv4Unspecified(), 0)
 	if gateway.Is6() {
@@ -219,7 +218,7 @@ func ensureGateway(in *kernel.Space, link netlink.Link, gateway netip.Addr, x *k
 	return nil
 }
 
-// leadsOut reports whether a container reaches others than its neighbours. Callers hold mu.
+// leadsOut reports whether a container has external connectivity. Callers hold mu.
 func (d *Dataplane) leadsOut(l lease) bool {
 	for _, o := range l.Overlays {
 		if b := d.behindParent(o.NetworkID); b != nil && !b.Internal && len(b.gateways()) > 0 {
@@ -229,7 +228,7 @@ func (d *Dataplane) leadsOut(l lease) bool {
 	return l.Addr.IsValid()
 }
 
-// showGateways adds the gateways behind parents to what people see of a container's networks. Callers hold mu.
+// showGateways adds the gateways of macvlan and ipvlan networks to a container's endpoint settings. Callers hold mu.
 func (d *Dataplane) showGateways(l lease, shown map[string]*network.EndpointSettings) {
 	for _, o := range l.Overlays {
 		b := d.behindParent(o.NetworkID)

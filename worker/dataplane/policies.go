@@ -17,7 +17,7 @@ import (
 	"github.com/skep-dev/skep/worker/dataplane/policy"
 )
 
-// guarding is what one namespace of links has of network policies.
+// guarding is the network policy state of one switch namespace.
 type guarding struct {
 	rules nft.Watched
 	// ports are those of closed networks there, guards what protects their services.
@@ -60,8 +60,8 @@ func (d *Dataplane) guards(ports []policy.Port) []*netplan.Guard {
 	return out
 }
 
-// enforce makes the rules of network policies match what is known, or compares them if x does not let it
-// mend. It comes before the links of containers, so that no packet is earlier. Callers hold mu.
+// enforce reconciles the network policy rules, or only compares them if x.Repair is not set. It must run before
+// containers' links are created, so that no packet bypasses the rules. Callers hold mu.
 func (d *Dataplane) enforce(x *kernel.Report) error {
 	wanted := d.guardedPorts()
 	errs := []error{d.unguard(wanted, x)}
@@ -122,7 +122,7 @@ type refusedFlows struct {
 // MatchConntrackFlow implements netlink.CustomConntrackFilter.
 func (r refusedFlows) MatchConntrackFlow(f *netlink.ConntrackFlow) bool {
 	from, _ := netip.AddrFromSlice(f.Forward.SrcIP)
-	to, _ := netip.AddrFromSlice(f.Reverse.SrcIP) // a service's address led there
+	to, _ := netip.AddrFromSlice(f.Reverse.SrcIP) // the backend, if the destination was a VIP
 	switch from, to = from.Unmap(), to.Unmap(); r.own {
 	case from:
 		return to != r.own && !r.guard.Allows(to, false, f.Forward.Protocol, f.Reverse.SrcPort)
@@ -132,7 +132,7 @@ func (r refusedFlows) MatchConntrackFlow(f *netlink.ConntrackFlow) bool {
 	return false
 }
 
-// strayFlows matches connections that a container began to where it may not go.
+// strayFlows matches a container's outbound connections to destinations that its policy denies.
 type strayFlows struct{ policy.Leg }
 
 // MatchConntrackFlow implements netlink.CustomConntrackFilter.
@@ -142,16 +142,15 @@ func (s strayFlows) MatchConntrackFlow(f *netlink.ConntrackFlow) bool {
 	return from.Unmap() == s.Addr && !s.Lets(to.Unmap(), uint32(f.Forward.Protocol), uint32(f.Forward.DstPort))
 }
 
-// endRefused ends the connections that policies allowed and no longer do. Their packets are dropped in
-// any case, unless the two may also connect the other way: but both ends shall know at once, instead of
-// waiting for each other. Callers hold mu.
+// endRefused terminates connections that policies no longer allow. Their packets are dropped anyway, unless the
+// opposite direction is allowed, but terminating them makes both ends fail at once instead of hanging. Callers hold mu.
 func (d *Dataplane) endRefused() error {
 	var errs []error
 	for f, g := range d.guarded {
 		for _, p := range g.ports {
 			for _, own := range []netip.Addr{p.Addr, p.Addr6} {
 				ended, err := d.endFlows(p.Container, own, refusedFlows{own, d.want.Guard(p.Network, p.Service)})
-				if ended > 0 { // what was sent to others is no question to them any more
+				if ended > 0 { // earlier packets must no longer count as requests that may be answered
 					err = errors.Join(err, policy.ForgetQuestions(f.NS, f.Routed, p))
 				}
 				errs = append(errs, err)
@@ -167,7 +166,7 @@ func (d *Dataplane) endRefused() error {
 	return errors.Join(errs...)
 }
 
-// endFlows ends the connections of a container that match, from or to an address of its.
+// endFlows terminates a container's matching connections from or to its address own.
 func (d *Dataplane) endFlows(container string, own netip.Addr, match netlink.CustomConntrackFilter) (ended int, err error) {
 	if !own.IsValid() || !kernel.Pinned(d.netns(container)) {
 		return 0, nil

@@ -62,7 +62,7 @@ func (d *Dataplane) refusedPackets() float64 {
 		if g.rules.Rules == nil {
 			continue
 		}
-		if n, err := policy.Count(f.NS, policy.Table(f.Routed)); err == nil { // else the next check says what is wrong
+		if n, err := policy.Count(f.NS, policy.Table(f.Routed)); err == nil { // otherwise the next check reports the problem
 			total += n
 		}
 	}
@@ -74,7 +74,7 @@ func (d *Dataplane) refusedPackets() float64 {
 	return float64(total)
 }
 
-// refusedOutside returns what containers wanted outside that they may not. Callers hold mu.
+// refusedOutside returns the egress connections that policies denied. Callers hold mu.
 func (d *Dataplane) refusedOutside(now time.Time) ([]*skepv1.RefusedConnection, error) {
 	if d.outward.packets.Rules == nil {
 		return nil, nil

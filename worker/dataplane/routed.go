@@ -16,22 +16,22 @@ import (
 	"github.com/skep-dev/skep/worker/dataplane/kernel"
 )
 
-// Some methods of encryption give a network a namespace that routes between the links of containers
-// and a way out, instead of a bridge (kernel.Switch.Routed).
+// Some encryption methods give a network a namespace that routes between containers' links and an uplink, instead of
+// a bridge (kernel.Switch.Routed).
 
-// router is the hardware address of the namespace's end of every link of an encrypted
-// network: containers know one neighbour, whoever is behind it.
+// router returns the MAC address of the namespace's end of every link of an encrypted network: containers see a
+// single neighbour for all destinations.
 func router() net.HardwareAddr { return net.HardwareAddr{0x02, 0x53, 0xff, 0, 0, 1} }
 
 // router6 is the router's address for IPv6.
 func router6() net.IP { return net.ParseIP("fe80::1") }
 
-// ensureRoutes makes the routes of a network that routes: those to the node's own containers, whose
-// links are there, and to everybody else by the way out. Callers hold mu.
+// ensureRoutes installs the routes of a routed network: to local containers whose links exist, and through the uplink
+// to all other addresses. Callers hold mu.
 func (d *Dataplane) ensureRoutes(n *skepv1.OverlayNetwork, x *kernel.Report) error {
 	f, out := d.switchOf(n), d.transport(n).Out
 	if f == nil || !f.Routed || out == 0 {
-		return nil // named already, or not one
+		return nil // already reported, or not a routed network
 	}
 	want := map[netip.Prefix]int{}
 	for _, s := range n.GetSubnets() {
@@ -81,8 +81,8 @@ func (d *Dataplane) ensureRoutes(n *skepv1.OverlayNetwork, x *kernel.Report) err
 	return errors.Join(errs...)
 }
 
-// ensureRouted sets up both ends of a container's link to an encrypted network: the
-// namespace answers for all others, and knows the container.
+// ensureRouted configures both ends of a container's link to an encrypted network: the namespace does proxy ARP for
+// all other addresses and has a neighbour entry for the container.
 func (p *port) ensureRouted(f *kernel.Switch, h *netlink.Handle, link, eth netlink.Link) error {
 	name := link.Attrs().Name
 	err := kernel.Within(f.NS, func() error {
@@ -110,7 +110,7 @@ func (p *port) ensureRouted(f *kernel.Switch, h *netlink.Handle, link, eth netli
 			return fmt.Errorf("set neighbour %s: %w", a, err)
 		}
 	}
-	// Should the link go, what is meant for the network must not take the way out.
+	// If the link disappears, traffic for the network must not follow the default route.
 	unreachable := &netlink.Route{Dst: kernel.IPNet(p.overlay.Address.Masked()), Type: unix.RTN_UNREACHABLE, Priority: math.MaxInt32}
 	if err := h.RouteReplace(unreachable); err != nil {
 		return fmt.Errorf("close the way out to %s: %w", p.overlay.Address.Masked(), err)
@@ -122,7 +122,7 @@ func (p *port) ensureRouted(f *kernel.Switch, h *netlink.Handle, link, eth netli
 	if err := h.RouteReplace(unreachable); err != nil {
 		return fmt.Errorf("close the way out to %s: %w", p.overlay.Address6.Masked(), err)
 	}
-	// Nobody answers for others in IPv6, so the container asks the router for everybody.
+	// IPv6 has no equivalent proxying here, so the container sends all of the network's traffic to the router.
 	index := eth.Attrs().Index
 	if err := h.NeighSet(&netlink.Neigh{LinkIndex: index, IP: router6(), HardwareAddr: router(), State: unix.NUD_PERMANENT}); err != nil {
 		return fmt.Errorf("set neighbour %s: %w", router6(), err)

@@ -18,7 +18,7 @@ func (d *Dataplane) hops() (host, inner mesh.Hop) {
 	return mesh.Ends(d.bridge, d.state.Address.Addr(), d.state.Mesh)
 }
 
-// meshPlan returns what this node's part of the routing mesh shall be. Callers hold mu.
+// meshPlan returns the desired state of this node's part of the routing mesh. Callers hold mu.
 func (d *Dataplane) meshPlan(x *kernel.Report) mesh.Plan {
 	p := mesh.Plan{State: d.want, Local: d.state.Address, Hop: d.state.Mesh, Claim: d.claimHop}
 	if in := d.want.Ingress(); in != nil {
@@ -44,7 +44,7 @@ func (d *Dataplane) claimHop() (netip.Addr, error) {
 	return addr, d.save()
 }
 
-// ensureMesh makes, mends or removes this node's part of the routing mesh. Callers hold mu.
+// ensureMesh creates, repairs or removes this node's part of the routing mesh. Callers hold mu.
 func (d *Dataplane) ensureMesh() error {
 	x := &kernel.Report{Repair: true}
 	return d.mesh.Ensure(d.meshPlan(x), x)

@@ -26,8 +26,7 @@ import (
 	"github.com/skep-dev/skep/worker/runtime"
 )
 
-// announceTimeout bounds how long a container waits for a network that the managers have
-// not told this node about yet.
+// announceTimeout limits how long a container waits for a network that the managers have not yet sent to this node.
 const announceTimeout = 20 * time.Second
 
 // sandbox is what this process holds of a container on overlay networks.
@@ -104,7 +103,7 @@ func (d *Dataplane) addOverlays(id string, l lease) error {
 	return errors.Join(errs...)
 }
 
-// setLocals tells the states that a container's addresses are here. It returns the ways that change.
+// setLocals marks a container's addresses as local in the desired state and DNS. It returns the affected forwards.
 func (d *Dataplane) setLocals(id string, l lease) []netplan.Forward {
 	var moved []netplan.Forward
 	for _, o := range l.Overlays {
@@ -114,7 +113,7 @@ func (d *Dataplane) setLocals(id string, l lease) []netplan.Forward {
 	return moved
 }
 
-// unsetLocals tells the states that they are here no longer.
+// unsetLocals reverses setLocals.
 func (d *Dataplane) unsetLocals(l lease) []netplan.Forward {
 	var moved []netplan.Forward
 	for _, o := range l.Overlays {
@@ -135,7 +134,7 @@ func ownNames(id string, l lease, o runtime.OverlayRequest) []string {
 	return names
 }
 
-// shownNames returns those that people know it by, its own first.
+// shownNames returns the DNS names to display for a container, its own name first.
 func shownNames(id string, l lease, o runtime.OverlayRequest) []string {
 	var out []string
 	for _, n := range slices.Concat([]string{strings.TrimPrefix(l.Name, "/")}, o.Aliases, []string{id[:min(12, len(id))], l.Hostname}) {
@@ -146,7 +145,7 @@ func shownNames(id string, l lease, o runtime.OverlayRequest) []string {
 	return out
 }
 
-// ensureSandbox makes or mends links, rules and resolver of a container. Callers hold mu.
+// ensureSandbox creates or repairs a container's links, rules and resolver. Callers hold mu.
 func (d *Dataplane) ensureSandbox(s *sandbox, x *kernel.Report) error {
 	in, err := kernel.OpenAt(d.netns(s.id))
 	if err != nil {
@@ -221,14 +220,14 @@ type port struct {
 	isolated bool
 }
 
-// ensure makes or mends both ends of the link.
+// ensure creates or repairs both ends of the link.
 func (p *port) ensure(f *kernel.Switch, ns netns.NsHandle, h *netlink.Handle, x *kernel.Report) error {
 	if f == nil {
-		return nil // it could not be opened, which was said
+		return nil // the failure to open the switch was already reported
 	}
 	bridge, ok := f.Links[p.vni]
 	if !ok {
-		return nil // the missing bridge was named already
+		return nil // the missing bridge was already reported
 	}
 	what := fmt.Sprintf("container %.12s, network %s", p.id, p.overlay.Name)
 	outer := portName(p.id, p.overlay.NetworkID)
@@ -316,7 +315,7 @@ func (p *port) make(f *kernel.Switch, ns netns.NsHandle, bridge int, stale netli
 	return link, nil
 }
 
-// address gives the container's end its addresses and raises it.
+// address assigns the addresses of the container's end and brings it up.
 func (p *port) address(ns netns.NsHandle, h *netlink.Handle, eth netlink.Link, routed bool, x *kernel.Report, what string) error {
 	have, err := kernel.Dump(func() ([]netlink.Addr, error) { return h.AddrList(eth, netlink.FAMILY_ALL) })
 	if err != nil {
@@ -332,7 +331,7 @@ func (p *port) address(ns netns.NsHandle, h *netlink.Handle, eth netlink.Link, r
 		}
 		flags := 0
 		if want.Addr().Is6() {
-			flags = unix.IFA_F_NODAD // the swarm gave it to nobody else
+			flags = unix.IFA_F_NODAD // the swarm allocates each address only once
 			if routed {
 				flags |= unix.IFA_F_NOPREFIXROUTE
 			}
@@ -358,7 +357,7 @@ func endpointID(containerID, network string) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// endpoints describes a container's networks to people.
+// endpoints returns a container's endpoint settings for the API.
 func endpoints(l lease, containerID string) map[string]*network.EndpointSettings {
 	if len(l.Overlays) == 0 {
 		return nil

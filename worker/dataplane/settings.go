@@ -13,7 +13,7 @@ import (
 
 // Settings are the part of the configuration that may change while the daemon runs.
 type Settings struct {
-	// Pools are where networks of this node get their subnets from; none are free private networks.
+	// Pools supply the subnets of node-local networks; if empty, free private ranges are used.
 	Pools []subnet.Pool
 	// MTU is that of the local network; zero follows the host's default route.
 	MTU int
@@ -57,8 +57,8 @@ func (d *Dataplane) separates(networkID string) bool {
 	return err == nil && !icc
 }
 
-// withHostBinding gives the ports that name no address that of the first of a container's networks which has a
-// default. Ports that are published already, among had, stay where they are. Callers hold mu.
+// withHostBinding gives ports without a host address the default binding of the container's first network that has
+// one. Ports that are already published (had) keep their address. Callers hold mu.
 func (d *Dataplane) withHostBinding(req runtime.SandboxRequest, had []runtime.PortBinding) []runtime.PortBinding {
 	var binding netip.Addr
 	for _, o := range req.Overlays {

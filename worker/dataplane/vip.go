@@ -25,9 +25,9 @@ const vipTable = "skep_vip"
 // vipRules returns the rules of one sandbox and family: from service addresses to backends, and from
 // the resolver's address to where it listens.
 //
-// The chain guard sees addresses after translation. What is still for a service's address then is for
-// one without backends, and is refused. The chains prerouting and forward do the same for packets that the
-// container forwards, as a VPN server does.
+// The guard chain sees addresses after DNAT. A packet still addressed to a VIP at that point is for a service without
+// backends, and is rejected. The prerouting and forward chains do the same for packets that the container forwards, as
+// a VPN server does.
 func vipRules(f nftables.TableFamily, balances []netplan.Balance, answers keeper.Ports) *nft.Ruleset {
 	t := &nftables.Table{Family: f, Name: vipTable}
 	vips, services := vipSets(t)
@@ -57,7 +57,7 @@ func vipRules(f nftables.TableFamily, balances []netplan.Balance, answers keeper
 	guard.Rules = []nft.Rule{
 		{Exprs: slices.Concat(forVIP, nft.Protocol(unix.IPPROTO_TCP), []expr.Any{&expr.Reject{Type: unix.NFT_REJECT_TCP_RST}})},
 	}
-	if f == nftables.TableFamilyIPv4 { // SCTP gives up at once only where its protocol is unreachable
+	if f == nftables.TableFamilyIPv4 { // SCTP fails immediately only on ICMP protocol unreachable
 		guard.Rules = append(guard.Rules, nft.Rule{Exprs: slices.Concat(forVIP, nft.Protocol(unix.IPPROTO_SCTP),
 			[]expr.Any{&expr.Reject{Type: unix.NFT_REJECT_ICMP_UNREACH, Code: 2}})})
 	}
@@ -142,11 +142,11 @@ func (b *balancer) compile() {
 	}
 }
 
-// update changes some services in one transaction a family. When the kernel's rules are
-// not what they were thought to be, all are written anew.
+// update changes some services, in one transaction per family. If the kernel's rules differ from what was expected,
+// all rules are rewritten.
 func (b *balancer) update(ns netns.NsHandle, changes []netplan.Balance) error {
 	if b.balances == nil {
-		return nil // not attached yet; the attachment will look
+		return nil // not attached yet; attaching reads the current state
 	}
 	fresh := false
 	for _, f := range []nftables.TableFamily{nftables.TableFamilyIPv4, nftables.TableFamilyIPv6} {
@@ -183,7 +183,7 @@ func (b *balancer) update(ns netns.NsHandle, changes []netplan.Balance) error {
 			b.balances[v.VIP] = v
 		}
 	}
-	// The rules as a whole are put together when they are next compared.
+	// The full ruleset is compiled at the next comparison.
 	if !fresh {
 		return nil
 	}
@@ -195,7 +195,7 @@ func (b *balancer) update(ns netns.NsHandle, changes []netplan.Balance) error {
 	return errors.Join(errs...)
 }
 
-// change adds to a transaction what makes one service right.
+// change adds the operations that update one service to a transaction.
 func (b *balancer) change(c *nftables.Conn, t *nftables.Table, v netplan.Balance) error {
 	vips, services := vipSets(t)
 	_, known := b.balances[v.VIP]
