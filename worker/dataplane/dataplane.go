@@ -271,7 +271,7 @@ func (d *Dataplane) Labels() []string {
 // LabelsChanged returns a channel that is signalled when the result of Labels changes.
 func (d *Dataplane) LabelsChanged() <-chan struct{} { return d.described }
 
-// recover takes over what a former process left.
+// recover adopts the state left by a previous process.
 func (d *Dataplane) recover() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -89,7 +89,7 @@ func (d *Dataplane) enforce(x *kernel.Report) error {
 	return nil
 }
 
-// unguard removes the rules where no port needs any, also those that a former process left.
+// unguard removes the rules where no port needs any, also those that a previous process left.
 func (d *Dataplane) unguard(wanted map[*kernel.Switch][]policy.Port, x *kernel.Report) error {
 	if !x.Repair || !x.Whole && len(d.guarded) == 0 {
 		return nil

@@ -16,13 +16,13 @@ import (
 	"github.com/skep-dev/skep/worker/keeper"
 )
 
-// Directory tells the keeper what names mean.
+// Directory sends DNS records to the keeper.
 type Directory struct{ *keeper.Keeper }
 
-// Leave takes away what a plan takes away: when it returns, nobody is led there any more.
+// Leave removes the records that a plan withdraws. When it returns, DNS no longer resolves to them.
 func (n Directory) Leave(p netplan.Plan) { n.Learn(meanings(p.Leaving), true) }
 
-// Merge takes over what an update says of names.
+// Merge applies the DNS changes of an update.
 func (n Directory) Merge(p netplan.Plan) { n.Learn(meanings(p.Update), true) }
 
 // SetLocal gives an address of this node its names in a network.
@@ -30,7 +30,7 @@ func (n Directory) SetLocal(network string, a netip.Addr, called []string) {
 	n.Learn(names.Update{Locals: []names.Local{{Place: names.Place{Network: network, Addr: a}, Names: called}}}, false)
 }
 
-// UnsetLocal takes them away again.
+// UnsetLocal removes the names that SetLocal added.
 func (n Directory) UnsetLocal(network string, a netip.Addr) {
 	n.Learn(names.Update{GoneLocals: []names.Place{{Network: network, Addr: a}}}, false)
 }
@@ -44,7 +44,7 @@ func (n Directory) Collect(ch chan<- prometheus.Metric) {
 	defer cancel()
 	answered, err := n.Answered(ctx)
 	if err != nil {
-		return // it is being started again
+		return // the keeper is restarting
 	}
 	for by, count := range answered {
 		ch <- prometheus.MustNewConstMetric(questions(), prometheus.CounterValue, float64(count), by)
@@ -55,7 +55,7 @@ func questions() *prometheus.Desc {
 	return prometheus.NewDesc("skep_network_dns_queries_total", "Questions of containers, by who answered.", []string{"answered"}, nil)
 }
 
-// meanings returns what an increment says of names.
+// meanings returns the DNS changes in an update.
 func meanings(u *skepv1.NetworkUpdate) names.Update {
 	out := names.Update{GoneNetworks: u.GetRemovedNetworks(), GoneServices: u.GetRemovedServices()}
 	for _, n := range u.GetNetworks() {
@@ -104,8 +104,8 @@ func bareAddr(text string) netip.Addr {
 	return a.Unmap()
 }
 
-// Resolver is where a sandbox's questions are answered. Rules lead port 53 there, so that the
-// container may have a server of its own on port 53.
+// Resolver serves a sandbox's DNS queries. NAT rules redirect port 53 to it, so that the container can run its own
+// server on port 53.
 type Resolver struct {
 	keeper *keeper.Keeper
 	log    *slog.Logger
@@ -121,7 +121,7 @@ func (r *Resolver) Ports() keeper.Ports {
 	return r.at
 }
 
-// Listen has the questions of a sandbox answered, whose namespace is ns.
+// Listen starts serving the DNS queries of the sandbox whose namespace is ns.
 func (n Directory) Listen(ns netns.NsHandle, b keeper.Sandbox, log *slog.Logger) (*Resolver, error) {
 	at, err := n.Answer(int(ns), ResolverAddr, b)
 	if err != nil {
@@ -130,7 +130,7 @@ func (n Directory) Listen(ns netns.NsHandle, b keeper.Sandbox, log *slog.Logger)
 	return &Resolver{n.Keeper, log, b.ID, at}, nil
 }
 
-// Close ends the answering; the container is gone, or is about to have another resolver.
+// Close stops the resolver, when the container is removed or its resolver is about to be replaced.
 func (r *Resolver) Close() {
 	if r == nil {
 		return
@@ -140,5 +140,5 @@ func (r *Resolver) Close() {
 	}
 }
 
-// ResolverAddr is where containers ask for names.
+// ResolverAddr is the DNS server address of containers.
 var ResolverAddr = netip.AddrFrom4([4]byte{127, 0, 0, 11}) //nolint:gochecknoglobals // a constant in all but syntax

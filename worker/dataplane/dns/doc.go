@@ -1,8 +1,8 @@
-// Package dns tells the keeper (worker/keeper) what names mean, has it answer the questions of sandboxes,
-// and reads the resolver settings of the machine. The keeper does the answering and outlives this process.
+// Package dns sends DNS records to the keeper (worker/keeper), registers sandboxes with it, and reads the host's
+// resolver settings. The keeper answers the queries and outlives this process.
 //
-//   - dns: updates of networks, services and tasks as names, and where a sandbox asks
-//   - resolv: the machine's resolv.conf
+//   - dns: converts updates of networks, services and tasks to records, and opens the resolvers of sandboxes
+//   - resolv: the host's resolv.conf
 //
-// It remembers nothing of its own; the data plane calls it under its own lock.
+// The package has no state of its own; the data plane calls it under its own lock.
 package dns

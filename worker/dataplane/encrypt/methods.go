@@ -11,11 +11,11 @@ import (
 	"github.com/skep-dev/skep/worker/dataplane/kernel"
 )
 
-// Methods are those of a node, in the order in which its label names them. They answer for every
-// overlay network: for one in clear without a Method, for each other one by the method it has.
+// Methods lists a node's methods in the order of its label. It handles every overlay network: an unencrypted one
+// directly, an encrypted one through its Method.
 type Methods []Named
 
-// Named is a Method with the name that networks have it by: that of a model.EncryptionMethod.
+// Named is a Method with the name by which networks refer to it, that of a model.EncryptionMethod.
 type Named struct {
 	Name string
 	Method
@@ -49,13 +49,13 @@ func (ms Methods) Transport(node *skepv1.LocalNode, n *skepv1.OverlayNetwork) (T
 			return m.Transport(node, n)
 		}
 	}
-	// It has no switch, so that nobody makes links for it in that of clear networks.
+	// It has no switch, so that its links are never created in the switch of unencrypted networks.
 	return Transport{Apart: true, MTU: clearMTU}, model.Errorf(model.Unimplemented, "network %s is encrypted by %q, which this node does not know", n.GetName(), n.GetEncryption())
 }
 
 func clearMTU(vxlan int) int { return vxlan }
 
-// Ensure is Method.Ensure for networks of all methods. Those in clear are ready as they are.
+// Ensure is Method.Ensure for networks of all methods. Unencrypted networks are always ready.
 func (ms Methods) Ensure(p Plan, networks []*skepv1.OverlayNetwork, r *kernel.Report) (ready []*skepv1.OverlayNetwork, err error) {
 	var errs []error
 	for _, n := range networks {

@@ -82,8 +82,8 @@ func (p *Path) Close() error {
 	return errors.Join(p.programs.Close(), p.entry.Close(), p.tables.close())
 }
 
-// Follow makes the path serve some ports, which are all that their bridges should have. relinked says that links may
-// have been made since the last call. After an error the path must be closed: it may allow what policies do not.
+// Follow syncs the path with ports, which must list all ports of their bridges. relinked means that links may have
+// been created since the last call. After an error the path must be closed: it may allow what policies do not.
 func (p *Path) Follow(ports []Port, relinked bool) error {
 	if relinked || p.links == nil {
 		if err := p.listLinks(); err != nil {
@@ -138,7 +138,7 @@ func (p *Path) listLinks() error {
 	return nil
 }
 
-// serve has a link run the program for what arrives there, in the place of a former process's.
+// serve attaches the program to a link's ingress, replacing that of a previous process.
 func (p *Path) serve(index int) error {
 	err := p.in.QdiscAdd(&netlink.Clsact{QdiscAttrs: netlink.QdiscAttrs{LinkIndex: index, Parent: netlink.HANDLE_CLSACT, Handle: netlink.MakeHandle(0xffff, 0)}})
 	if err == nil || errors.Is(err, unix.EEXIST) {

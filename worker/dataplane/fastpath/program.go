@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Registers that outlast calls.
+// Callee-saved registers.
 const (
 	packet = asm.R6 // the kernel's __sk_buff
 	from   = asm.R7 // its sender
@@ -24,7 +24,7 @@ const (
 	packetLink    = 40
 )
 
-// The stack holds a key, and the headers of Ethernet, IPv4 and TCP. They lie so that each field is aligned.
+// The stack holds a key and the Ethernet, IPv4 and TCP headers, at offsets that keep each field aligned.
 const (
 	key         = -8
 	headers     = -62
@@ -57,7 +57,7 @@ const (
 	toReceiver = "receiver"
 )
 
-// entry is the program at each port. It runs the one in a table of programs, while that is there.
+// entry returns the program attached to each port. It tail-calls the one in the program array, if there is one.
 func entry(programs *ebpf.Map) asm.Instructions {
 	return asm.Instructions{
 		asm.LoadMapPtr(asm.R2, programs.FD()), asm.Mov.Imm(asm.R3, 0), asm.FnTailCall.Call(),
@@ -78,7 +78,7 @@ func forward(t *tables) asm.Instructions {
 	)
 }
 
-// readHeaders copies the headers to the stack. It leaves all to the bridge but whole TCP segments in plain IPv4.
+// readHeaders copies the headers to the stack. All but unfragmented TCP in IPv4 without options goes to the bridge.
 func readHeaders() asm.Instructions {
 	const plainIPv4, fragmentBits = 0x45, 0x3fff
 	return asm.Instructions{
@@ -149,7 +149,7 @@ func within(port int16, entry asm.Register, offset uintptr, otherwise string) as
 		at := int16(offset) + 4*i
 		out = append(out,
 			asm.LoadMem(asm.R2, entry, at, asm.Half), asm.LoadMem(asm.R3, entry, at+2, asm.Half), asm.JEq.Imm(asm.R3, 0, otherwise),
-			// Without signs, port-From <= To-From says both.
+			// The unsigned comparison port-From <= To-From checks both bounds.
 			asm.Mov.Reg(asm.R4, asm.R1), asm.Sub.Reg(asm.R4, asm.R2), asm.Sub.Reg(asm.R3, asm.R2), asm.JLE.Reg(asm.R4, asm.R3, toReceiver))
 	}
 	return append(out, asm.Ja.Label(otherwise))
@@ -176,7 +176,7 @@ func field(into, of asm.Register, offset uintptr) asm.Instruction {
 	return asm.LoadMem(into, of, int16(offset), asm.Word)
 }
 
-// wire returns what a number in a header looks like once it is loaded.
+// wire returns the value that a register holds after loading n from a header in network byte order.
 func wire(n uint16) int32 {
 	return int32(binary.NativeEndian.Uint16(binary.BigEndian.AppendUint16(nil, n)))
 }

@@ -75,7 +75,7 @@ func (t *table[K, V]) open(name string, size uint32) (err error) {
 	return err
 }
 
-// write makes the table hold exactly some entries, by writing what differs. After an error it is of no use.
+// write syncs the table to want by writing only the differences. After an error the table is unusable.
 func (t *table[K, V]) write(want map[K]V) error {
 	for k := range t.has {
 		if _, stays := want[k]; stays {
@@ -102,8 +102,8 @@ type tables struct {
 	senders   table[uint32, sender]
 	receivers table[address, receiver]
 	peers     table[address, relation]
-	// guards numbers the services of closed networks. No number is used again, so that no packet is judged by another
-	// service's policy while the tables change.
+	// guards numbers the services of closed networks. Numbers are never reused, so that no packet is matched against
+	// another service's policy while the tables change.
 	guards    map[service]uint32
 	lastGuard uint32
 }
@@ -125,7 +125,7 @@ type placed struct {
 	link, bridge, uplink uint32
 }
 
-// write makes the tables say what holds for some ports. What is for other local addresses is left to the bridges.
+// write syncs the tables with ports. Packets for other local addresses are left to the bridges.
 func (t *tables) write(ports []placed, local []address) error {
 	senders, receivers, peers := map[uint32]sender{}, map[address]receiver{}, map[address]relation{}
 	guards := map[service]uint32{}

@@ -1,11 +1,11 @@
-// Package firewall finds out whether other firewalls of a machine drop what containers and other
-// nodes send, and lets it pass after an administrator has run `skep net allow`.
+// Package firewall detects whether the host's other firewalls drop traffic of containers and other nodes, and adds
+// rules that accept it once an administrator has run `skep net allow`.
 //
-//   - firewall: looks when any rule of the machine has changed, and opens chains that drop packets
-//   - passage: the packets that have to pass, as rules see them
+//   - firewall: re-evaluates whenever a rule on the host changes, and opens chains that drop packets
+//   - passage: the packets that must be accepted, as rules see them
 //   - input: the swarm's own ports, and the rules that open them
-//   - foreign: works out from the rules of others what they would do with a packet
-//   - legacy: the same for the old iptables, which the kernel keeps apart from nftables
+//   - foreign: simulates other firewalls' rules on a packet
+//   - legacy: the same for legacy iptables, which the kernel keeps separate from nftables
 //
-// An Others remembers what it saw last. The data plane owns it and calls it under its own lock.
+// An Others caches its last result. The data plane owns it and calls it under its own lock.
 package firewall

@@ -24,30 +24,30 @@ const AllowCommand = "skep net allow"
 // Others are the other firewalls of one machine. One goroutine uses them at a time.
 type Others struct {
 	host *kernel.Space
-	// mark begins the names of Skep's tables, and is the comment of its rules in others' chains.
+	// mark is the name prefix of Skep's tables, and the comment on its rules in other firewalls' chains.
 	mark string
 	// bridge and mesh are the links by which packets of containers pass this machine.
 	bridge, mesh string
 	log          *slog.Logger
 
-	gen     uint32 // of nftables' rules when they were looked at; zero: not yet
-	ways    Ways   // what they were asked about
+	gen     uint32 // nftables generation at the last evaluation; zero before the first
+	ways    Ways   // input of the last evaluation
 	found   findings
 	blocked string // what all firewalls drop, and where; empty if nothing
-	failed  string // why they could not be looked at or changed; empty if they could
+	failed  string // why they could not be read or changed; empty on success
 }
 
-// New returns what finds and changes the other firewalls of the machine that host belongs to. Skep's
-// tables begin with the name of its bridge; mesh is the link to the routing mesh.
+// New returns an Others that inspects and modifies the other firewalls in host. bridge is the name of Skep's bridge
+// and the prefix of its tables; mesh is the link to the routing mesh.
 func New(host *kernel.Space, bridge, mesh string, log *slog.Logger) *Others {
 	return &Others{host: host, mark: bridge, bridge: bridge, mesh: mesh, log: log}
 }
 
-// Ways are the addresses that containers' packets have on their way through this machine, and whether a
-// person has let them through.
+// Ways holds the addresses that container packets have as they cross this host, and whether an administrator has
+// allowed them.
 type Ways struct {
 	Container netip.Addr
-	// mesh and mesh6 are the routing mesh's; zero without one.
+	// Mesh and Mesh6 are the routing mesh's addresses; zero without one.
 	Mesh, Mesh6 netip.Addr
 	Allowed     bool
 
@@ -72,7 +72,7 @@ func (w Ways) allows(p passage) bool {
 type findings struct {
 	dropped string // of containers and of the swarm's nodes
 	closed  string // of nodes that may join
-	// pending is set if Skep may add rules for some of it, and has not because it only looked.
+	// pending is set if Skep may add rules for some of these packets, but has not because the check was read-only.
 	pending bool
 	// command lets everything pass firewalld, if only firewalld can change its table.
 	command string
@@ -84,7 +84,7 @@ func (o *Others) Closed() string { return o.found.closed }
 // Command returns what an administrator has to run because Skep cannot add its rules; empty if nothing.
 func (o *Others) Command() string { return o.found.command }
 
-// Knows reports whether the last look was told of a peer.
+// Knows reports whether the last evaluation included peer.
 func (o *Others) Knows(peer netip.Addr) bool {
 	_, ok := slices.BinarySearchFunc(o.ways.Peers, peer, netip.Addr.Compare)
 	return ok
@@ -93,7 +93,7 @@ func (o *Others) Knows(peer netip.Addr) bool {
 // Blocked says which packets of containers are dropped, and where; empty if none are.
 func (o *Others) Blocked() string { return o.blocked }
 
-// Recheck has the next look read all rules, even if nobody has changed any.
+// Recheck forces the next evaluation to read all rules, even if none has changed.
 func (o *Others) Recheck() { o.gen = 0 }
 
 // Opened returns the chains of others that have rules of ours.
@@ -115,8 +115,8 @@ func (o *Others) read() (*foreign, error) {
 	return readForeign(o.host.NS, func(t *nftables.Table) bool { return strings.HasPrefix(t.Name, o.mark) })
 }
 
-// Ensure looks what other firewalls do with containers' packets, when any rule of this machine has
-// changed. It lets them pass where a person has allowed it, else it says what is dropped.
+// Ensure evaluates how other firewalls treat container packets, if any rule on the host has changed. It adds accept
+// rules where an administrator has allowed that, and otherwise reports what is dropped.
 func (o *Others) Ensure(w Ways, x *kernel.Report) error {
 	var gen uint32
 	if err := kernel.Within(o.host.NS, func() (err error) { gen, err = nft.Generation(); return err }); err != nil {
@@ -129,7 +129,7 @@ func (o *Others) Ensure(w Ways, x *kernel.Report) error {
 		}
 		o.gen, o.ways, o.found = gen, w, found
 		if found.pending {
-			o.gen = 0 // it is mended by the next that may
+			o.gen = 0 // the next call with Repair set fixes it
 		}
 	}
 	legacy, err := o.openLegacy(w, x)
@@ -154,8 +154,8 @@ func (o *Others) Ensure(w Ways, x *kernel.Report) error {
 	return nil
 }
 
-// Watch is ensure for the regular comparison. What others do must never keep this node from its own
-// work, so a failure is only said.
+// Watch calls Ensure for the periodic check. Other firewalls must never block this node's own work, so a failure is
+// only logged.
 func (o *Others) Watch(w Ways, x *kernel.Report) {
 	text := ""
 	if err := o.Ensure(w, x); err != nil {
@@ -168,10 +168,10 @@ func (o *Others) Watch(w Ways, x *kernel.Report) {
 	o.failed = text
 }
 
-// maxOpened bounds how many rules that drop packets are passed by for one kind of packet.
+// maxOpened limits how many drop rules are bypassed for one kind of packet.
 const maxOpened = 16
 
-// openAll returns what is dropped, after it has let pass what may.
+// openAll adds the accept rules that are allowed, and returns what is still dropped.
 func (o *Others) openAll(w Ways, x *kernel.Report) (found findings, err error) {
 	f, err := o.read()
 	if err != nil {
@@ -238,7 +238,7 @@ func describe(dropped map[string][]string) string {
 		kinds := dropped[chain]
 		slices.Sort(kinds)
 		kinds = slices.Compact(kinds)
-		if len(kinds) > 1 { // without connections there are no answers
+		if len(kinds) > 1 { // replies are irrelevant if the connections themselves are dropped
 			kinds = slices.DeleteFunc(kinds, func(k string) bool { return k == answersText })
 		}
 		text := strings.Join(kinds, " and ")
@@ -291,7 +291,7 @@ func (o *Others) Close() error {
 	return nil
 }
 
-// outside names the link that leads to the rest of the world.
+// outside returns the name of the host's uplink.
 func (o *Others) outside() string {
 	const usual = "eth0"
 	routes, err := kernel.Dump(func() ([]netlink.Route, error) { return o.host.Handle.RouteList(nil, netlink.FAMILY_V4) })

@@ -18,9 +18,8 @@ import (
 	"github.com/skep-dev/skep/worker/dataplane/nft"
 )
 
-// Another firewall of this machine can drop what containers send and get: in nftables a packet
-// needs the consent of every table. What the tables of others would do is worked out from their
-// rules, without sending anything.
+// Another firewall on the host can drop container traffic, because in nftables every table must accept a packet. The
+// verdict of other tables is computed from their rules, without sending any packet.
 
 // obstacle is where a firewall drops a packet.
 type obstacle struct {
@@ -101,7 +100,7 @@ func (f *foreign) stops(base *nftables.Chain, p passage) (*obstacle, error) {
 	return nil, nil //nolint:nilnil // nothing stops it
 }
 
-// outcome is what a chain says: accept, drop (somewhere), or return.
+// outcome is a chain's verdict: accept, drop (with its location), or return.
 type outcome struct {
 	verdict expr.VerdictKind
 	at      *obstacle
@@ -152,11 +151,11 @@ func (f *foreign) walk(ch *nftables.Chain, p passage, depth int) (outcome, error
 	return passed, nil
 }
 
-// next is the verdict of a rule that says nothing about a packet.
+// next returns the verdict of a rule that does not match a packet.
 func next() expr.Verdict { return expr.Verdict{Kind: expr.VerdictContinue} }
 
-// judge returns what a rule does with a packet. A rule that asks for what is not known of the
-// packet, as its mark, is taken to mean others.
+// judge returns a rule's verdict for a packet. A rule that tests an unknown property of the packet, such as its mark,
+// is assumed not to match.
 func (f *foreign) judge(r *nftables.Rule, p passage) expr.Verdict {
 	registers := map[uint32][]byte{}
 	for _, e := range r.Exprs {
@@ -254,7 +253,7 @@ func (f *foreign) lookUp(t *nftables.Table, l *expr.Lookup, value []byte) (nftab
 	key := fmt.Sprintf("%d %s %s", t.Family, t.Name, l.SetName)
 	s, known := f.sets[key]
 	if !known {
-		// What cannot be read, as it is of a kind that nobody here knows, holds nothing that is known.
+		// A set that cannot be read, because its type is unsupported, is treated as empty.
 		if set, err := f.c.GetSetByName(t, l.SetName); err == nil {
 			s.elements, _ = f.c.GetSetElements(set)
 			s.intervals = set.Interval
@@ -298,8 +297,7 @@ func (s knownSet) index(value []byte) int {
 	return at
 }
 
-// verdictOf reads the verdict that a map has for an element: its code and the chain, each after
-// four bytes that say what follows.
+// verdictOf parses a map element's verdict: its code and chain, each after a four-byte attribute header.
 func verdictOf(e nftables.SetElement) expr.Verdict {
 	if e.VerdictData != nil {
 		return *e.VerdictData
@@ -314,7 +312,7 @@ func verdictOf(e nftables.SetElement) expr.Verdict {
 	return v
 }
 
-// open puts rules in front of what drops a packet. Their comment says whose they are.
+// open inserts rules ahead of the obstacle. The comment identifies them as Skep's.
 func (f *foreign) open(o *obstacle, rules []nft.Rule, comment string) error {
 	for _, r := range rules {
 		added := &nftables.Rule{Table: o.chain.Table, Chain: o.chain, Exprs: r.Exprs, UserData: userdata.AppendString(nil, userdata.TypeComment, comment)}

@@ -14,8 +14,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Rules of the old iptables live apart from nftables in the kernel, which tells them by socket
-// options. Only the program that wrote them can change them with reason.
+// The kernel keeps legacy iptables rules separate from nftables, and exposes them through socket options. The only
+// practical way to change them is the program that wrote them.
 
 // LegacyProgram is that program.
 const LegacyProgram = "iptables-legacy"
@@ -30,15 +30,14 @@ const (
 	hookForward         = 2
 )
 
-// legacyUsed reports whether somebody has used the old iptables' filter in the calling thread's
-// namespace.
+// legacyUsed reports whether the legacy iptables filter table exists in the calling thread's namespace.
 func legacyUsed() bool {
 	names, err := os.ReadFile("/proc/thread-self/net/ip_tables_names")
 	return err == nil && slices.Contains(strings.Fields(string(names)), "filter")
 }
 
-// legacyDrops reports whether the old iptables of the calling thread's namespace drops what no rule
-// lets pass, and has none that lets our links pass.
+// legacyDrops reports whether legacy iptables in the calling thread's namespace has a FORWARD policy of DROP and no
+// rules that accept our links.
 func legacyDrops(links ...string) (bool, error) {
 	if !legacyUsed() { // asking for the table would make it
 		return false, nil
@@ -98,7 +97,7 @@ func dropsForward(entries []byte, first, last int, links []string) bool {
 	return false
 }
 
-// changeLegacy adds to the old iptables' rules what lets links pass, or removes it.
+// changeLegacy adds or removes the legacy iptables rules that accept traffic of links.
 func changeLegacy(on bool, comment string, links ...string) error {
 	var errs []error
 	for _, link := range links {

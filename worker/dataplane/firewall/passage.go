@@ -38,7 +38,7 @@ func (p passage) input() bool { return p.port.Protocol != 0 }
 
 func (p passage) protocol() byte { return cmp.Or(p.port.Protocol, unix.IPPROTO_TCP) }
 
-// passages returns what has to pass, by way of the link that leads outside.
+// passages returns the packets that must be accepted, with outside as the uplink.
 func (o *Others) passages(w Ways, outside string) []passage {
 	// Addresses reserved for documentation stand for the rest of the world.
 	anywhere, anywhere6 := netip.MustParseAddr("192.0.2.99"), netip.MustParseAddr("2001:db8::99")
@@ -65,7 +65,7 @@ func (o *Others) passages(w Ways, outside string) []passage {
 // fromNodes follows the ports of packets to the machine.
 const fromNodes = " from other nodes"
 
-// answersText names packets that begin no connection.
+// answersText describes reply packets.
 const answersText = "answers that containers and their clients wait for"
 
 func (p passage) String() string {
@@ -122,7 +122,7 @@ func (p passage) fib(e *expr.Fib) []byte {
 	return nil
 }
 
-// meta returns what a packet is like, nil if that is not known.
+// meta returns a packet's metadata for key, or nil if it is unknown.
 func (p passage) meta(key expr.MetaKey) []byte {
 	link := func(name string) []byte { return append([]byte(name), make([]byte, unix.IFNAMSIZ-len(name))...) }
 	switch key { //nolint:exhaustive // the rest is not known

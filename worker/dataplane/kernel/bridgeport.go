@@ -14,10 +14,9 @@ import (
 // portFlags are what a bridge does at one of its ports.
 type portFlags struct{ learning, unknown, multicast, broadcast, suppress bool }
 
-// A bridge knows what is behind the ports of containers and sends them nothing that is not
-// for them. What it does not know goes to the VXLAN device and nowhere else. That answers
-// questions for addresses of other nodes, and drops what it does not know either, and what
-// is for all.
+// A bridge has static entries for container ports and never floods unknown unicast to them. Unknown destinations go
+// only to the VXLAN device, which answers ARP and neighbour solicitations for remote addresses, and drops broadcasts
+// and destinations that it does not know either.
 func containerPort() portFlags { return portFlags{multicast: true, broadcast: true} }
 func vxlanPort() portFlags     { return portFlags{unknown: true, multicast: true, broadcast: true} }
 
@@ -30,11 +29,11 @@ func (p *portFlags) each(f func(kind uint16, value *bool)) {
 	f(unix.IFLA_BRPORT_NEIGH_SUPPRESS, &p.suppress)
 }
 
-// portsSeen is what the bridges of a switch held when they were looked at.
+// portsSeen is a snapshot of the state of a switch's bridges.
 type portsSeen struct {
 	flags map[int]portFlags
-	// known are the hardware addresses behind each port, true for those made by hand. It is
-	// nil until the forwarding was listed.
+	// known holds the MAC addresses behind each port, true for static entries. It is nil until the forwarding
+	// database has been listed.
 	known map[int]map[[6]byte]bool
 	// own are the neighbours of bridges themselves, by bridge.
 	own map[int][]netip.Addr
@@ -57,10 +56,10 @@ func (s *portsSeen) learn(n neighbour) {
 	s.known[n.index][n.mac] = n.state&unix.NUD_NOARP != 0
 }
 
-// EndLook forgets what look found: from now on others may change it.
+// EndLook discards the snapshot taken by Look, which may be stale from now on.
 func (f *Switch) EndLook() { f.seen = nil }
 
-// Look lists how the bridges treat their ports, for the comparison that ends with endLook.
+// Look takes a snapshot of the bridges' port flags, for a comparison that ends with EndLook.
 func (f *Switch) Look() error {
 	r, err := f.socket()
 	if err != nil {
@@ -80,7 +79,7 @@ func (f *Switch) Look() error {
 	return nil
 }
 
-// decodePort reads what the kernel tells of a port of a bridge.
+// decodePort parses a netlink message about a bridge port.
 func decodePort(body []byte) (index int, flags portFlags, ok bool) {
 	if len(body) < unix.SizeofIfInfomsg {
 		return 0, flags, false
@@ -102,7 +101,7 @@ func decodePort(body []byte) (index int, flags portFlags, ok bool) {
 	return index, flags, ok
 }
 
-// EnsurePort makes or mends what a bridge does at a port of a container, behind which is mac.
+// EnsurePort sets or repairs the bridge's settings for the port of the container with address mac.
 func (f *Switch) EnsurePort(index int, mac [6]byte, fresh bool, x *Report, what string) error {
 	var strange [][6]byte
 	if !fresh && f.seen != nil && f.seen.known != nil {
@@ -116,7 +115,7 @@ func (f *Switch) EnsurePort(index int, mac [6]byte, fresh bool, x *Report, what 
 		}
 	}
 	if !x.Repair {
-		return nil // it could not be listed, which was said
+		return nil // the failure to list it was already reported
 	}
 	r, err := f.socket()
 	if err != nil {
@@ -131,13 +130,13 @@ func (f *Switch) EnsurePort(index int, mac [6]byte, fresh bool, x *Report, what 
 	return r.flush("set up port of "+what, unix.ENOENT)
 }
 
-// ensureVXLANPort makes or mends what a bridge does at a VXLAN device.
+// ensureVXLANPort sets or repairs the bridge's settings for a VXLAN device.
 func (f *Switch) ensureVXLANPort(index int, fresh bool, x *Report, what string) error {
 	if !fresh && f.seen != nil && (f.seen.flags[index] == vxlanPort() || !x.Add(KindLink, "%s: the bridge sends its device more or less than it should", what)) {
 		return nil
 	}
 	if !x.Repair {
-		return nil // it could not be listed, which was said
+		return nil // the failure to list it was already reported
 	}
 	r, err := f.socket()
 	if err != nil {

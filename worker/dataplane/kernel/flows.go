@@ -12,9 +12,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// GoneAddrs matches connections whose answers come from an address that nothing has any more. It spares those that
-// both sides have closed. The kernel replaces such a connection when the client uses its port again, and often gives the
-// new one the same id: a deletion that was meant for the old one would hit it.
+// GoneAddrs matches connections whose replies come from a removed address, except those that both sides have closed.
+// The kernel replaces such a connection when the client reuses its port, often with the same id, so a deletion meant
+// for the old entry would hit the new one.
 type GoneAddrs map[netip.Addr]bool
 
 // MatchConntrackFlow implements netlink.CustomConntrackFilter.
@@ -28,9 +28,9 @@ func inState(f *netlink.ConntrackFlow, state uint8) bool {
 	return ok && tcp.State == state
 }
 
-// EndFlows ends the connections of a namespace to addresses that are gone, and returns those
-// of TCP that are open. Forgetting a connection lets its next segment reach another backend, which resets
-// it; clients that only wait must be told (EndSockets).
+// EndFlows deletes a namespace's conntrack entries for removed addresses, and returns the open TCP connections among
+// them. After the deletion, a connection's next segment reaches another backend, which resets it; clients that are
+// only waiting must be reset explicitly (EndSockets).
 func EndFlows(ns netns.NsHandle, g GoneAddrs) (ended []*netlink.ConntrackFlow, err error) {
 	families := map[netlink.InetFamily]bool{}
 	for a := range g {
@@ -78,7 +78,7 @@ func FlowsOf(f netlink.InetFamily, match netlink.CustomConntrackFilter) ([]*netl
 	return slices.DeleteFunc(flows, func(f *netlink.ConntrackFlow) bool { return !match.MatchConntrackFlow(f) }), nil
 }
 
-// EndSockets tells clients in a namespace that their connections have ended.
+// EndSockets resets the client sockets of flows in a namespace.
 func EndSockets(ns netns.NsHandle, flows []*netlink.ConntrackFlow) error {
 	if len(flows) == 0 {
 		return nil
@@ -91,7 +91,7 @@ func EndSockets(ns netns.NsHandle, flows []*netlink.ConntrackFlow) error {
 	})
 }
 
-// answers is who a flow's answers come from and go to.
+// answers holds the source and destination of a flow's replies.
 type answers struct{ from, to netip.AddrPort }
 
 // behind matches flows whose answers are those given.
@@ -105,8 +105,8 @@ func (b behind) MatchConntrackFlow(f *netlink.ConntrackFlow) bool {
 		b[answers{netip.AddrPortFrom(from.Unmap(), f.Reverse.SrcPort), netip.AddrPortFrom(to.Unmap(), f.Reverse.DstPort)}]
 }
 
-// EndClients tells clients in a namespace that their connections have ended. flows are these
-// connections as another namespace knows them, where they come from the addresses of host.
+// EndClients resets the connections of clients in a namespace. flows are the same connections as tracked in another
+// namespace, where their source is one of the addresses in host.
 func EndClients(ns netns.NsHandle, flows []*netlink.ConntrackFlow, host []netip.Addr) error {
 	list := map[netlink.InetFamily]behind{}
 	for _, f := range flows {
@@ -133,7 +133,7 @@ func EndClients(ns netns.NsHandle, flows []*netlink.ConntrackFlow, host []netip.
 	return errors.Join(errs...)
 }
 
-// toNode matches flows of datagrams to ports of this node that lead to the node itself.
+// toNode matches UDP flows to this node's ports that are delivered to the node itself, without translation.
 type toNode struct {
 	ports map[uint16]bool
 	own   map[netip.Addr]bool // the node's addresses
@@ -145,8 +145,8 @@ func (u toNode) MatchConntrackFlow(f *netlink.ConntrackFlow) bool {
 	return ok && f.Forward.Protocol == unix.IPPROTO_UDP && u.ports[f.Forward.DstPort] && (u.own[to.Unmap()] || to.IsLoopback()) && f.Reverse.SrcIP.Equal(f.Forward.DstIP)
 }
 
-// ForgetFlowsToNewPorts forgets where datagrams to ports went that lead somewhere only now: a client
-// that goes on sending from one port would never reach it.
+// ForgetFlowsToNewPorts deletes the conntrack entries of UDP flows to newly published ports. Otherwise a client that
+// keeps sending from the same port would never reach the new target.
 func ForgetFlowsToNewPorts(ns netns.NsHandle, ports map[uint16]bool) error {
 	if len(ports) == 0 {
 		return nil
@@ -170,7 +170,7 @@ func ForgetFlowsToNewPorts(ns netns.NsHandle, ports map[uint16]bool) error {
 	return ForgetFlows(ns, u)
 }
 
-// toTarget matches flows of datagrams to ports of this node that lead to the mesh or to a container.
+// toTarget matches UDP flows to this node's ports that are translated to the mesh or to a container.
 type toTarget struct {
 	ports map[uint16]bool
 	to    []netip.Addr
@@ -182,7 +182,7 @@ func (l toTarget) MatchConntrackFlow(f *netlink.ConntrackFlow) bool {
 	return ok && f.Forward.Protocol == unix.IPPROTO_UDP && l.ports[f.Forward.DstPort] && slices.Contains(l.to, to.Unmap())
 }
 
-// ForgetFlowsToRemovedPorts forgets where datagrams to ports went that are published no more.
+// ForgetFlowsToRemovedPorts deletes the conntrack entries of UDP flows to ports that are no longer published.
 func ForgetFlowsToRemovedPorts(ns netns.NsHandle, ports map[uint16]bool, to []netip.Addr) error {
 	if len(ports) == 0 {
 		return nil
@@ -199,7 +199,7 @@ func (p TranslatedTo) MatchConntrackFlow(f *netlink.ConntrackFlow) bool {
 	return ok && netip.Prefix(p).Contains(to.Unmap()) && !f.Reverse.SrcIP.Equal(f.Forward.DstIP)
 }
 
-// ForgetFlows forgets the flows of a namespace that match.
+// ForgetFlows deletes the matching conntrack entries of a namespace.
 func ForgetFlows(ns netns.NsHandle, match netlink.CustomConntrackFilter) error {
 	return Within(ns, func() error {
 		var errs []error

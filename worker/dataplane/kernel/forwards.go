@@ -14,7 +14,7 @@ import (
 	"github.com/skep-dev/skep/core/netplan"
 )
 
-// SyncForwards compares the forwarding of some networks with the plan, and mends it.
+// SyncForwards compares the forwarding entries of networks with the plan, and repairs them if x.Repair is set.
 func (f *Switch) SyncForwards(networks []*skepv1.OverlayNetwork, waysOf func(*skepv1.OverlayNetwork) netplan.Ways, x *Report) error {
 	if len(networks) == 0 {
 		return nil
@@ -168,7 +168,7 @@ func (f *Switch) observe(links map[uint32]Segment, seen func(netplan.Entry), hel
 			case family == unix.AF_BRIDGE && lasting:
 				seen(netplan.Entry{VNI: vni, MAC: n.mac, Node: n.addr})
 			case family == unix.AF_BRIDGE:
-				seen(netplan.Entry{VNI: vni, MAC: n.mac}) // it would be forgotten
+				seen(netplan.Entry{VNI: vni, MAC: n.mac}) // it would expire
 			}
 		})
 		if err != nil {
@@ -178,9 +178,9 @@ func (f *Switch) observe(links map[uint32]Segment, seen func(netplan.Entry), hel
 	return nil
 }
 
-// entry encodes a change to the ways to one endpoint. Only the VXLAN device knows them: the
-// node of a hardware address, and the hardware address of an address, for which it answers.
-// The bridge sends it all that it does not know itself.
+// entry encodes a change to the forwarding of one endpoint. Only the VXLAN device has these entries: the node for a
+// MAC address, and the MAC address for an IP address, which it answers for as a proxy. The bridge sends it all unknown
+// destinations.
 func (r *Socket) entry(e netplan.Entry, at Segment, put bool) {
 	kind, flags := uint16(unix.RTM_NEWNEIGH), uint16(unix.NLM_F_CREATE|unix.NLM_F_REPLACE)
 	if !put {

@@ -24,8 +24,8 @@ func LocalMAC(a netip.Addr) net.HardwareAddr {
 	return net.HardwareAddr{0x02, 0x53, b[0], b[1], b[2], b[3]}
 }
 
-// EnsureNeighbour makes or mends what a link knows of the hardware address of one address; the
-// rest says what it means that it does not.
+// EnsureNeighbour creates or repairs a link's neighbour entry for an address. format and args describe the difference
+// for the report.
 func EnsureNeighbour(h *netlink.Handle, index int, a netip.Addr, hardware net.HardwareAddr, x *Report, format string, args ...any) error {
 	family := netlink.FAMILY_V4
 	if a.Is6() {
@@ -50,7 +50,7 @@ func EnsureNeighbour(h *netlink.Handle, index int, a netip.Addr, hardware net.Ha
 // Single returns the network that consists of one address.
 func Single(a netip.Addr) *net.IPNet { return IPNet(netip.PrefixFrom(a, a.BitLen())) }
 
-// EnsureMTU mends the MTU of a link, which changes with that of the link between nodes.
+// EnsureMTU repairs a link's MTU, which follows that of the underlay.
 func EnsureMTU(h *netlink.Handle, link netlink.Link, mtu int, x *Report, what string) error {
 	if link.Attrs().MTU == mtu || !x.Add(KindLink, "%s: %s has MTU %d instead of %d", what, link.Attrs().Name, link.Attrs().MTU, mtu) {
 		return nil
@@ -61,8 +61,8 @@ func EnsureMTU(h *netlink.Handle, link netlink.Link, mtu int, x *Report, what st
 	return nil
 }
 
-// Veth describes a link as attrs say, whose other end is in another namespace. Both have one queue: otherwise the kernel
-// makes one for each processor, takes all but one away again, and waits for all processors to notice.
+// Veth describes a veth pair with attrs whose peer is in another namespace. Both ends have one queue: otherwise the
+// kernel allocates one per CPU, removes all but one, and waits for all CPUs to synchronize.
 func Veth(attrs netlink.LinkAttrs, far netns.NsHandle, name string, hardware net.HardwareAddr) *netlink.Veth {
 	attrs.NumTxQueues, attrs.NumRxQueues = 1, 1
 	return &netlink.Veth{LinkAttrs: attrs, PeerName: name, PeerHardwareAddr: hardware, PeerNamespace: netlink.NsFd(int(far))}
@@ -89,7 +89,7 @@ func (s *Space) Remove(link netlink.Link) error {
 	}
 	err := s.Handle.LinkDel(link)
 	if errors.Is(err, unix.ENODEV) {
-		return nil // its other end took it along
+		return nil // already deleted with its peer
 	}
 	return err
 }

@@ -110,8 +110,8 @@ func WithinPath(path string, f func(ns netns.NsHandle) error) error {
 	return Within(ns, func() error { return f(ns) })
 }
 
-// TryWithin runs f in a new namespace that is gone afterwards. One that is there was left by a
-// process that ended meanwhile, with what f is about to make.
+// TryWithin runs f in a temporary namespace. An existing one at path is removed first: it was left by a process that
+// exited midway, and may contain what f is about to create.
 func TryWithin(path string, f func(ns netns.NsHandle) error) error {
 	if err := errors.Join(RemoveNamespace(path), MakeNamespace(path)); err != nil {
 		return err
@@ -154,11 +154,11 @@ func (s *Space) Close() {
 	_ = s.NS.Close() // a read-only descriptor
 }
 
-// dumpTries bounds how often a list is asked for that changes while it is read.
+// dumpTries limits the attempts at a netlink dump that is interrupted by concurrent changes.
 const dumpTries = 20
 
-// Dump asks the kernel for a list, again if it changed meanwhile: others change theirs in
-// the host's namespace, and the kernel settles addresses by itself.
+// Dump runs a netlink dump and retries it if it is interrupted: other programs change the host's namespace, and the
+// kernel updates addresses on its own.
 func Dump[T any](list func() ([]T, error)) (out []T, err error) {
 	err = RetryDump(func() (err error) { out, err = list(); return err })
 	return out, err

@@ -7,7 +7,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// StaticEntry is the state of a forwarding entry that was made by hand and never gets old.
+// StaticEntry is the state of a static forwarding entry, which never expires.
 const StaticEntry = unix.NUD_NOARP | unix.NUD_REACHABLE
 
 // neighbour is one entry of a forwarding table, of a bridge (with a master) or of a device,
@@ -38,7 +38,7 @@ func (r *Socket) neighbour(kind, flags uint16, n neighbour) {
 	r.end()
 }
 
-// decodeNeighbour reads what the kernel tells of one.
+// decodeNeighbour parses a netlink message about a neighbour.
 func decodeNeighbour(body []byte) (n neighbour, ok bool) {
 	if len(body) < unix.SizeofNdMsg {
 		return n, false

@@ -14,13 +14,12 @@ const (
 	KindNames   = "names"
 )
 
-// Report collects how the kernel differs from the plan while it is compared, and says whether
-// differences are to be mended. One goroutine uses it at a time.
+// Report collects the differences between the kernel and the plan during a comparison, and controls whether they are
+// repaired. It is not safe for concurrent use.
 type Report struct {
-	// Repair lets differences be mended; else they are only named.
+	// Repair enables repairs; otherwise differences are only recorded.
 	Repair bool
-	// Count is told the kind of each difference that is mended; nil while something is made for
-	// the first time.
+	// Count is called with the kind of each repaired difference. It is nil during initial creation.
 	Count func(kind string)
 	// Whole is set while everything is compared: what is there already was not just made.
 	Whole bool
@@ -31,7 +30,7 @@ type Report struct {
 	networks []string
 }
 
-// At names the networks that everything belongs to that is looked at from now on.
+// At attributes the differences recorded from now on to networks.
 func (x *Report) At(networks ...string) { x.networks = networks }
 
 // note records a difference, whatever is done about it.
@@ -41,7 +40,7 @@ func (x *Report) note(kind, format string, args ...any) {
 	x.Details = append(x.Details, &skepv1.NetworkDifference{Kind: kind, NetworkIds: x.networks, Text: text})
 }
 
-// Add records a difference and reports whether to mend it.
+// Add records a difference and reports whether to repair it.
 func (x *Report) Add(kind, format string, args ...any) bool {
 	x.note(kind, format, args...)
 	if x.Repair && x.Count != nil {
@@ -50,7 +49,7 @@ func (x *Report) Add(kind, format string, args ...any) bool {
 	return x.Repair
 }
 
-// Say records a difference that Skep cannot mend. A comparison that mends leaves it out.
+// Say records a difference that Skep cannot repair. It is omitted if Repair is set.
 func (x *Report) Say(kind, format string, args ...any) {
 	if !x.Repair {
 		x.note(kind, format, args...)

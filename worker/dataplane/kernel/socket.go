@@ -18,17 +18,16 @@ const (
 	// batchBytes is how large a write of requests is at most; the kernel takes up to some
 	// 200 kB.
 	batchBytes = 64 << 10
-	// answerBytes is room for one answer of the kernel, which writes up to 32 kB at once.
+	// answerBytes is the buffer size for one reply; the kernel writes up to 32 kB at once.
 	answerBytes = 64 << 10
-	// answerRoom holds the refusals of a whole batch: each takes some 1 kB of it.
+	// answerRoom is the receive buffer size. It holds the errors of a whole batch, at about 1 kB each.
 	answerRoom = 4 << 20
 	// answerTimeout is more than the kernel ever needs.
 	answerTimeout = 10 * time.Second
 )
 
-// Socket is a netlink socket in one namespace. Requests are encoded one after the other and written
-// together; the kernel answers refusals only, and the last request of each write. One goroutine
-// uses it at a time.
+// Socket is a netlink socket in one namespace. Requests are encoded in sequence and written as a batch; the kernel
+// replies only to failed requests and to the last one of each batch. It is not safe for concurrent use.
 type Socket struct {
 	fd   int
 	seq  uint32
@@ -40,7 +39,7 @@ type Socket struct {
 
 func openRTNL(ns netns.NsHandle) (*Socket, error) { return OpenSocket(ns, unix.NETLINK_ROUTE) }
 
-// OpenSocket opens a socket for one of the kernel's subjects.
+// OpenSocket opens a socket for the netlink protocol subject.
 func OpenSocket(ns netns.NsHandle, subject int) (*Socket, error) {
 	r := &Socket{fd: -1}
 	err := Within(ns, func() (err error) {
@@ -107,7 +106,7 @@ func (r *Socket) address(kind uint16, a netip.Addr) {
 // full reports whether it is time to write.
 func (r *Socket) full() bool { return len(r.out) > batchBytes-256 }
 
-// flush writes what was requested, and returns the refusals that ignore does not.
+// flush writes the pending requests and returns their errors, except those in ignore.
 func (r *Socket) flush(what string, ignore ...unix.Errno) error {
 	if len(r.out) == 0 {
 		return nil
@@ -176,7 +175,7 @@ func (r *Socket) write() error {
 	return nil
 }
 
-// answers reads messages until each says that it was the last.
+// answers reads messages until the callback reports the last one.
 func (r *Socket) answers(each func(kind, flags uint16, seq uint32, body []byte) (last bool, err error)) error {
 	if r.in == nil {
 		r.in = make([]byte, answerBytes)

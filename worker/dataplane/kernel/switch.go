@@ -18,8 +18,7 @@ import (
 // BridgeName names the bridge of a segment.
 func BridgeName(vni uint32) string { return fmt.Sprintf("br%d", vni) }
 
-// DeviceName names the VXLAN device of a segment. The first two letters say how its packets get to
-// other nodes.
+// DeviceName returns the name of a segment's VXLAN device. The two-letter prefix identifies its transport.
 func DeviceName(letters string, vni uint32) string { return fmt.Sprintf("%s%d", letters, vni) }
 
 // Switch is an open namespace whose bridges and VXLAN devices carry networks: one bridge and one
@@ -37,8 +36,8 @@ type Switch struct {
 	seen    *portsSeen // set while everything is compared
 }
 
-// BridgesOnly sets up the calling thread's namespace for bridges. Frames of networks with the
-// same addresses must not meet in one connection table, and bridges talk to nobody themselves.
+// BridgesOnly configures the calling thread's namespace for bridges. Frames of networks with overlapping addresses
+// must not share a conntrack table, and the bridges themselves must send no traffic.
 func BridgesOnly() error {
 	return Sysctls(
 		[2]string{"net/bridge/bridge-nf-call-iptables", "0"}, [2]string{"net/bridge/bridge-nf-call-ip6tables", "0"},
@@ -68,8 +67,7 @@ func (f *Switch) Close() {
 	f.Space.Close()
 }
 
-// EnsureSegments makes or mends a bridge and a VXLAN device like the one given for each segment
-// of a network.
+// EnsureSegments creates or repairs a bridge and a VXLAN device, modelled on want, for each segment of a network.
 func (f *Switch) EnsureSegments(n *skepv1.OverlayNetwork, letters string, want netlink.Vxlan, x *Report) error {
 	var errs []error
 	for _, g := range netplan.Segments(n) {
@@ -114,8 +112,7 @@ func (s *Space) Find(name string) (netlink.Link, error) {
 	return link, nil
 }
 
-// EnsureBridge makes or mends the bridge of a segment. It returns nil if there is none and none may
-// be made.
+// EnsureBridge creates or repairs a segment's bridge. It returns nil if the bridge is missing and x.Repair is not set.
 func (f *Switch) EnsureBridge(vni uint32, mtu int, x *Report, what string) (netlink.Link, error) {
 	name := BridgeName(vni)
 	link, err := f.Find(name)
@@ -128,8 +125,7 @@ func (f *Switch) EnsureBridge(vni uint32, mtu int, x *Report, what string) (netl
 		}
 		attrs := netlink.NewLinkAttrs()
 		attrs.Name, attrs.MTU = name, mtu
-		// Without one of its own, a bridge takes its ports' addresses in turn and forgets its
-		// neighbours each time.
+		// Without a fixed MAC address, a bridge adopts those of its ports and flushes its neighbours at each change.
 		attrs.HardwareAddr = net.HardwareAddr{0x02, 0x53, 0x00, byte(vni >> 16), byte(vni >> 8), byte(vni)}
 		off := false
 		if err := f.Handle.LinkAdd(&netlink.Bridge{LinkAttrs: attrs, MulticastSnooping: &off}); err != nil && !errors.Is(err, syscall.EEXIST) {
@@ -194,7 +190,7 @@ func (f *Switch) ensureVXLAN(bridge netlink.Link, want *netlink.Vxlan, x *Report
 		made.Namespace, made.PortLow, made.PortHigh = netlink.NsFd(int(f.NS)), FirstSourcePort, LastSourcePort
 		switch err := f.sockets.LinkAdd(&made); {
 		case errors.Is(err, syscall.EEXIST), errors.Is(err, syscall.EADDRINUSE):
-			// The kernel hands packets to one device only for each port and number of a network.
+			// The kernel delivers packets to only one device for each port and VNI.
 			return nil, fmt.Errorf("make %s: UDP port %d of this machine belongs to another program's overlay networks, probably those of Docker's swarm mode: "+
 				"end that with `docker swarm leave`, or begin this swarm with another --data-path-port: %w", want.Name, want.Port, err)
 		case err != nil:
@@ -221,8 +217,8 @@ func (f *Switch) ensureVXLAN(bridge netlink.Link, want *netlink.Vxlan, x *Report
 	return link, nil
 }
 
-// KeepOnly removes the links of segments that are not named. A network that is made anew in
-// another way has its number: what is left of the former one must not stay in its bridge.
+// KeepOnly removes the segment links that are not in names. A network that is recreated with another transport keeps
+// its VNI, so the old one's devices must not remain in its bridge.
 func (f *Switch) KeepOnly(names map[string]bool, x *Report) error {
 	links, err := Dump(func() ([]netlink.Link, error) { return f.Handle.LinkList() })
 	if err != nil {
@@ -245,9 +241,9 @@ func (f *Switch) KeepOnly(names map[string]bool, x *Report) error {
 	return errors.Join(errs...)
 }
 
-// Encapsulated packets leave from these ports, the last one excluded, each connection inside
-// from one of them: enough for links and queues that hash ports. From one of all ports the
-// host's connection table would have two entries for each connection, for half a minute.
+// Source port range of encapsulated packets, excluding the last. Each inner connection uses one port, and the range is
+// wide enough for links and queues that hash on ports. With the full range, the host's conntrack table would hold two
+// entries per connection for half a minute.
 const (
 	FirstSourcePort = 49152
 	LastSourcePort  = FirstSourcePort + 32

@@ -34,8 +34,8 @@ func Sysctls(settings ...[2]string) error {
 	return errors.Join(errs...)
 }
 
-// WithoutIPv6 switches IPv6 off for a link of a namespace. The link loses its IPv6 addresses and routes. It takes
-// none from routers either, if somebody switches IPv6 on for all links.
+// WithoutIPv6 disables IPv6 on a link of a namespace. The link loses its IPv6 addresses and routes, and ignores router
+// advertisements even if IPv6 is later enabled for all links.
 func WithoutIPv6(ns netns.NsHandle, link string) error {
 	conf := "net/ipv6/conf/" + link
 	return Within(ns, func() error {
@@ -56,8 +56,8 @@ func LinkHasIPv6(ns netns.NsHandle, link string) (has bool, err error) {
 	return has, err
 }
 
-// ForwardIPv6 lets the calling thread's namespace forward IPv6. A host that forwards takes no
-// routes from routers' advertisements any more unless each link says so.
+// ForwardIPv6 enables IPv6 forwarding in the calling thread's namespace. A forwarding host ignores router
+// advertisements unless they are explicitly enabled on each link.
 func ForwardIPv6() error {
 	const all = "net/ipv6/conf/all/forwarding"
 	if data, err := os.ReadFile(filepath.Join("/proc/sys", all)); err != nil || len(data) > 0 && data[0] != '0' {

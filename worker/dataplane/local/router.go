@@ -81,7 +81,7 @@ func routerSet(t *nftables.Table, f nftables.TableFamily) *nft.Set {
 	return &nft.Set{Set: &nftables.Set{Table: t, Name: name, KeyType: nftables.TypeIFName}}
 }
 
-// Recover learns from the kernel what a former process closed.
+// Recover learns from the kernel what a previous process closed.
 func (r *Router) Recover() error {
 	c, err := nft.Open(r.host.NS)
 	if err != nil {

@@ -21,13 +21,13 @@ const arrivalsTable = "skep_arrivals"
 type Arrivals struct {
 	nft.Watched
 
-	looked bool // whether a former process left some is known
+	looked bool // whether a previous process left some is known
 }
 
 // NewArrivals returns the rules of a sandbox whose namespace is new, where no former process left any.
 func NewArrivals() Arrivals { return Arrivals{looked: true} }
 
-// Apply makes or mends the rules.
+// Apply creates or repairs the rules.
 func (a *Arrivals) Apply(ns netns.NsHandle, rules *nft.Ruleset, x *kernel.Report, what string) error {
 	a.Want(rules)
 	return a.Ensure(ns, x, what)

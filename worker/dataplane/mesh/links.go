@@ -104,7 +104,7 @@ func setMeshSysctls() error {
 		[2]string{"net/ipv4/conf/all/rp_filter", "0"}, [2]string{"net/ipv4/conf/default/rp_filter", "0"})
 }
 
-// ensureLinks makes or mends the pair between host and mesh, and the mesh's leg into
+// ensureLinks creates or repairs the pair between host and mesh, and the mesh's leg into
 // the ingress network, which is the bridge given in f.
 func (m *Mesh) ensureLinks(space *kernel.Space, f *kernel.Switch, bridge int, addr netip.Prefix, x *kernel.Report) error {
 	mtu, err := m.plan.MTU()
@@ -136,7 +136,7 @@ func (m *Mesh) ensureLinks(space *kernel.Space, f *kernel.Switch, bridge int, ad
 	}))
 }
 
-// ensurePair makes or mends the links between host and mesh.
+// ensurePair creates or repairs the links between host and mesh.
 func (m *Mesh) ensurePair(space *kernel.Space, mtu int, x *kernel.Report) error {
 	out, name := &kernel.Space{NS: m.host.NS, Handle: m.host.Handle}, m.link
 	host, inner := m.hops()
@@ -185,7 +185,7 @@ func (m *Mesh) ensurePair(space *kernel.Space, mtu int, x *kernel.Report) error 
 	return errors.Join(errs...)
 }
 
-// ensureLeg makes or mends the pair of links between mesh and ingress network.
+// ensureLeg creates or repairs the pair of links between mesh and ingress network.
 func (m *Mesh) ensureLeg(space *kernel.Space, f *kernel.Switch, bridge, mtu int, addr netip.Prefix, x *kernel.Report) error {
 	outer, err := f.Find(ToIngress)
 	if err != nil {
@@ -285,7 +285,7 @@ func (e end) raise(x *kernel.Report) error {
 	return nil
 }
 
-// ways makes or mends the routes to the other end and over it, and its hardware address.
+// ways creates or repairs the routes to the other end and over it, and its hardware address.
 func (e end) ways(x *kernel.Report, other netip.Addr) error {
 	index, family := e.link.Attrs().Index, netlink.FAMILY_V4
 	if other.Is6() {

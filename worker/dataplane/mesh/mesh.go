@@ -495,7 +495,7 @@ func changeMesh(ns netns.NsHandle, t *nftables.Table, ports []netplan.Published,
 	return c.Flush()
 }
 
-// Ensure makes or mends the mesh's namespace, links and rules, or removes all when there
+// Ensure creates or repairs the mesh's namespace, links and rules, or removes all when there
 // is no ingress network.
 func (m *Mesh) Ensure(p Plan, x *kernel.Report) error {
 	m.plan = p

@@ -145,7 +145,7 @@ func egressRules(eth string) *nft.Ruleset {
 	}}}}}}
 }
 
-// Ensure makes or mends what a sandbox needs.
+// Ensure creates or repairs what a sandbox needs.
 func (s *Answering) Ensure(ns netns.NsHandle, h *netlink.Handle, x *kernel.Report, what string) error {
 	if s.rules.Rules == nil {
 		s.rules.Want(sourceRules(nftables.TableFamilyIPv4, s))

@@ -1,38 +1,36 @@
-// Package esp encrypts overlay networks by the kernel's IPsec (RFC 4303).
+// Package esp encrypts overlay networks with the kernel's IPsec (RFC 4303).
 //
-// Such a network is a VXLAN in the node's switch like a clear one, on UDP port 21819. The host encrypts
-// its packets with AES-128-GCM in transport mode, by one association for each direction between two
-// nodes, whatever number of networks they share.
+// Such a network is a VXLAN in the node's switch, like an unencrypted one, on UDP port 21819. The host encrypts its
+// packets with AES-128-GCM in transport mode, using one security association per direction between two nodes,
+// regardless of how many networks they share.
 //
-// Three locks keep clear packets out and in:
+// Three safeguards prevent plaintext from being sent or accepted:
 //
-//   - What a container sends gets a mark in the switch. Only with the mark the host encrypts packets to
-//     the port, and a policy refuses all others: those of the host's processes, of containers that
-//     use their way out, and forwarded ones. The mark is gone once a packet is in another namespace.
-//   - What arrives at the port must have come by an association of ours, which takes only such packets
-//     from that node.
-//   - Rules of the host close what policies do not see: packets of the host to itself, sockets whose
-//     owner may set marks, and what is sent after somebody has removed the policies.
+//   - The switch marks what containers send. The host encrypts packets to the port only if they have the mark, and a
+//     policy blocks all others: those of host processes, container egress traffic, and forwarded packets. The mark is
+//     cleared when a packet enters another namespace.
+//   - Packets that arrive at the port must have come through one of our associations, each of which accepts only such
+//     packets from its node.
+//   - Host nftables rules cover what policies do not see: packets from the host to itself, sockets whose owner may set
+//     marks, and packets sent after the policies were removed externally.
 //
-// Keys. The leader derives a key for each direction between two nodes, in three generations: the newest,
-// the one that is sent with, and the one before. A node receives with all three, so two nodes understand
-// each other while only one has heard of a rotation. Only the two nodes are told a key, and none is ever
-// written to disk, so a node that was removed knows nothing that others still use.
+// Keys. The leader derives a key for each direction between two nodes, in three generations: the newest, the one used
+// for sending, and the previous one. A node receives with all three, so two nodes can communicate while only one has
+// received a rotation. A key is sent only to its two nodes and is never written to disk, so a removed node knows no
+// key that others still use.
 //
-// A key must never be used again from its first number on. So an association that comes back goes on
-// counting (memory), and a node whose kernel has lost associations reports another random number, its
-// epoch, from which its keys follow as well. Until new keys come, what was lost stays lost. A key that
-// comes back after another one took its place counts as lost, too: leaders of two versions may derive
-// keys differently.
+// A key must never be reused with a restarted sequence number. A recreated association therefore resumes its counters
+// (memory), and a node whose kernel has lost associations reports a new random number, its epoch, which is an input to
+// key derivation. Lost associations are not recreated until new keys arrive. A key that reappears after it was replaced
+// also counts as lost, because leaders of different versions may derive keys differently.
 //
-// The kernel finds an association by an index of 32 bits and an address. Two nodes whose indexes are the
-// same for a third cannot be told apart until the next rotation, nor can two nodes with one address
-// until one of them is lost: the log and `skep net check` name them (netplan.ESP.Clashes).
+// The kernel looks up an association by a 32-bit SPI and an address. Two nodes whose SPIs collide at a third cannot be
+// distinguished until the next rotation, nor can two nodes with the same address until one of them is lost: the log and
+// `skep net check` report them (netplan.ESP.Clashes).
 //
-// The Method owns the associations, policies and rules of its node, the file .esp beside the namespaces,
-// and what it knows of the kernel. Its parts are rules.go (nftables), memory.go (how far associations
-// have counted), known.go (what the kernel has, so that a change of one node costs the same beside any
-// number of others) and package xfrm (IPsec).
+// The Method owns its node's associations, policies and rules, the file .esp next to the namespaces, and a cache of
+// kernel state. Its parts are rules.go (nftables), memory.go (sequence counters), known.go (the cache, which makes the
+// cost of changing one node independent of the number of nodes) and package xfrm (IPsec).
 package esp
 
 import (
@@ -54,7 +52,7 @@ import (
 	"github.com/skep-dev/skep/worker/dataplane/nft"
 )
 
-// device begins the names of the networks' VXLAN devices.
+// device is the name prefix of the networks' VXLAN devices.
 const device = "es"
 
 // Method implements encrypt.Method.
@@ -71,14 +69,14 @@ type Method struct {
 	clashes []string // that were logged
 }
 
-// New finds out whether the kernel has ESP, and takes over what a former process left.
+// New detects kernel support for ESP and adopts the state left by a previous process.
 func New(node encrypt.Node) (*Method, error) {
 	m := &Method{node: node, memory: &memory{}, present: true}
 	m.able = m.probe() == nil
 	return m, m.recover()
 }
 
-// probe makes all that ESP needs in a namespace of its own.
+// probe creates everything that ESP needs in a temporary namespace.
 func (m *Method) probe() error {
 	families := []netip.Addr{netip.MustParseAddr("192.0.2.1")}
 	if kernel.HasIPv6() {
@@ -127,8 +125,8 @@ func (m *Method) Transport(node *skepv1.LocalNode, n *skepv1.OverlayNetwork) (en
 	return t, nil
 }
 
-// mtu returns the MTU inside VXLAN that ESP encrypts, where that inside clear VXLAN is known: ESP
-// adds 24 bytes, and fills what it encrypts with two bytes of its own up to a multiple of four.
+// mtu returns the inner MTU of VXLAN over ESP, given that of unencrypted VXLAN. ESP adds 24 bytes, and pads the
+// payload plus its two-byte trailer to a multiple of four.
 func mtu(vxlan int) int {
 	const headers = 30 // UDP, VXLAN and Ethernet, which are encrypted
 	return (vxlan+headers-24)&^3 - headers - 2
@@ -189,7 +187,7 @@ func (m *Method) Ensure(p encrypt.Plan, networks []*skepv1.OverlayNetwork, r *ke
 	return ready, errors.Join(errs...)
 }
 
-// ensure makes or mends what encrypts and guards all networks. It comes before their devices.
+// ensure creates or repairs the associations, policies and rules of all networks. It must precede their devices.
 func (m *Method) ensure(p encrypt.Plan, r *kernel.Report) error {
 	m.present = true
 	return m.within(p, func(x *xfrm.Handle, local netip.Addr) error {
@@ -221,7 +219,7 @@ func (m *Method) ensure(p encrypt.Plan, r *kernel.Report) error {
 	})
 }
 
-// sync makes associations and ways those wanted; without all it holds removals back.
+// sync reconciles associations and outbound policies with want. Unless all is set, it defers removals.
 func (m *Method) sync(x *xfrm.Handle, have xfrm.Observed, local netip.Addr, want netplan.ESP, all bool, r *kernel.Report) (held bool, err error) {
 	for _, text := range want.Clashes {
 		r.Say(kernel.KindForward, "ESP: %s, until keys are changed: skep net rotate-keys", text)
@@ -230,7 +228,7 @@ func (m *Method) sync(x *xfrm.Handle, have xfrm.Observed, local netip.Addr, want
 		}
 	}
 	m.clashes = want.Clashes
-	if r.Repair && m.memory.Local != local { // else what is of another address is still to be removed
+	if r.Repair && m.memory.Local != local { // otherwise the state of the previous address remains to be removed
 		m.memory.Local, m.memory.anew = local, true
 	}
 	ops := want.Diff(have.ESP)
@@ -285,7 +283,7 @@ func (m *Method) do(x *xfrm.Handle, op netplan.ESPOp, r *kernel.Report) (done bo
 	return err == nil, err
 }
 
-// put makes an association, which goes on counting from where it was.
+// put creates an association, resuming its sequence numbers.
 func (m *Method) put(x *xfrm.Handle, sa netplan.SA, r *kernel.Report) (done bool, err error) {
 	const missing = "ESP: association %#08x from %s to %s is missing or another"
 	if !r.Repair {
@@ -294,8 +292,7 @@ func (m *Method) put(x *xfrm.Handle, sa netplan.SA, r *kernel.Report) (done bool
 	}
 	c, usable := m.memory.counters(sa)
 	if !usable {
-		// With the same key, packets would be sent under numbers that were used before. The node has
-		// asked the managers for other keys.
+		// Reusing the key would repeat sequence numbers. The node has requested new keys from the managers.
 		return false, nil
 	}
 	r.Add(kernel.KindForward, missing, sa.SPI, sa.Src, sa.Dst)
@@ -306,11 +303,11 @@ func (m *Method) put(x *xfrm.Handle, sa netplan.SA, r *kernel.Report) (done bool
 	return true, nil
 }
 
-// remove removes an association and remembers how far it had counted.
+// remove deletes an association and records its sequence numbers.
 func (m *Method) remove(x *xfrm.Handle, sa netplan.SA) error {
 	is, c, err := x.Look(sa.SAID)
 	switch {
-	case errors.Is(err, unix.ESRCH): // somebody was faster
+	case errors.Is(err, unix.ESRCH): // already removed externally
 		m.memory.vanished(saidText(sa.SAID))
 		return nil
 	case err != nil:
@@ -365,7 +362,7 @@ func (m *Method) removeAll(x *xfrm.Handle, local netip.Addr, r *kernel.Report) e
 	return errors.Join(errs...)
 }
 
-// leaveFamily removes what is of this node's former address, if that was of the other family.
+// leaveFamily removes the state of this node's previous address, if that was in the other address family.
 func (m *Method) leaveFamily(local netip.Addr, r *kernel.Report) error {
 	was := m.memory.Local
 	if !was.IsValid() || was.Is6() == local.Is6() {

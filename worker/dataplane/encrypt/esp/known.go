@@ -12,18 +12,17 @@ import (
 	"github.com/skep-dev/skep/worker/dataplane/kernel"
 )
 
-// known is what the kernel has of ESP as far as this process knows: what it had when all was
-// compared, and what was done since. With it a change of one node costs the same beside any number
-// of others; what somebody else did meanwhile is found by the next comparison.
+// known caches the kernel's ESP state: the result of the last full comparison plus the operations since. It makes the
+// cost of changing one node independent of the number of nodes. The next comparison detects external changes.
 type known struct {
 	local netip.Addr
 	nodes map[string]netplan.ESP // by the other node
-	// sas and ways name the other node of each.
+	// sas and ways map each association and outbound policy to its peer node.
 	sas  map[netplan.SAID]string
 	ways map[netip.Addr]string
 }
 
-// know returns what the kernel has, nil where that is not all wanted, and of one node each.
+// know builds the cache. It returns nil unless all kernel state is wanted and each item belongs to exactly one node.
 func know(local netip.Addr, have, want netplan.ESP) *known {
 	if len(want.Clashes) > 0 {
 		return nil
@@ -45,7 +44,7 @@ func know(local netip.Addr, have, want netplan.ESP) *known {
 	return k
 }
 
-// did notes an operation for another node.
+// did records an operation for a peer node.
 func (k *known) did(node string, op netplan.ESPOp) {
 	e, known := k.nodes[node]
 	if !known {
@@ -68,8 +67,8 @@ func (k *known) did(node string, op netplan.ESPOp) {
 	}
 }
 
-// plan returns what the kernel shall hold of each of some other nodes; nil where that does not
-// follow from them alone: little is known, or one of them and another node shall have the same.
+// plan returns the desired kernel state for each of the given peers. It returns nil if that needs a full comparison:
+// the cache is unusable, or one of the peers collides with another node.
 func (k *known) plan(s *netplan.State, local netip.Addr, networks, nodes []string) map[string]netplan.ESP {
 	if k == nil || k.local != local {
 		return nil
@@ -121,7 +120,7 @@ func (m *Method) Update(p encrypt.Plan, u netplan.Plan, all bool) (held bool, er
 	return held || err != nil && !all, err
 }
 
-// peersOf returns the other nodes that an update says something of in some networks, sorted.
+// peersOf returns the peers that an update mentions in the given networks, sorted.
 func peersOf(u *skepv1.NetworkUpdate, networks []string) []string {
 	var out []string
 	for _, p := range u.GetPeers() {
@@ -138,7 +137,7 @@ func peersOf(u *skepv1.NetworkUpdate, networks []string) []string {
 	return slices.Compact(out)
 }
 
-// syncNodes does what sync does for some other nodes alone, by what is known.
+// syncNodes is like sync, but covers only the given peers and uses the cache.
 func (m *Method) syncNodes(x *xfrm.Handle, nodes []string, wants map[string]netplan.ESP, all bool) (held bool, err error) {
 	r := &kernel.Report{Repair: true}
 	var errs []error
@@ -157,7 +156,7 @@ func (m *Method) syncNodes(x *xfrm.Handle, nodes []string, wants map[string]netp
 	}
 	errs = append(errs, m.save())
 	if err = errors.Join(errs...); err != nil {
-		m.known = nil // the kernel has something else
+		m.known = nil // the cache no longer matches the kernel
 	}
 	return held, err
 }

@@ -21,22 +21,21 @@ import (
 	"github.com/skep-dev/skep/worker/dataplane/encrypt/esp/xfrm"
 )
 
-// memory is what a node remembers of its associations, beside the namespaces and as long as
-// they last. A key is never used again from the first number on: an association that comes back
-// goes on counting, and when the kernel has lost one, the node takes another epoch, from which
-// other keys follow.
+// memory is a node's record of its associations. It is stored next to the namespaces and has the same lifetime. A key
+// is never reused with a restarted sequence number: a recreated association resumes its counters, and if the kernel
+// has lost one, the node chooses a new epoch, which yields new keys.
 type memory struct {
-	// Boot is the run of the kernel that this is about.
+	// Boot is the ID of the boot that this record belongs to.
 	Boot string
-	// Epoch is the random number that managers are told.
+	// Epoch is the random number reported to the managers.
 	Epoch string
 	// Local is the address that associations were made for.
 	Local netip.Addr
-	// Seen are those of them that are in the kernel or may come back, by saidText.
+	// Seen holds the associations that are in the kernel or may be recreated, by saidText.
 	Seen map[string]seen
 
-	// changed are those of Seen that the file does not hold as they are; anew is set when it must
-	// be written whole. Else it grows by what changed, which was appended so often since.
+	// changed holds the keys of Seen with unsaved changes. anew is set when the file must be rewritten; otherwise
+	// changes are appended, and appended counts them since the last rewrite.
 	changed  map[string]bool
 	anew     bool
 	appended int
@@ -49,34 +48,33 @@ type seen struct {
 	// Key is its key's fingerprint.
 	Key        string
 	Generation uint64
-	// Gone is set for one that was removed, Counters is how far it had counted. Lost is set for
-	// one that disappeared, which is not made again.
+	// Gone is set for an association that was removed; Counters holds its last sequence numbers. Lost is set for one
+	// that disappeared, which is not recreated.
 	Gone, Lost bool
 	Counters   xfrm.Counters
-	// Former are the fingerprints of keys that it had before, the newest of them last. How far it
-	// had counted with these is not known any more.
+	// Former holds the fingerprints of its previous keys, oldest first. Their sequence numbers are no longer known.
 	Former []string `json:",omitempty"`
 }
 
-// note is a change of Seen, as the file holds it: a line of its own after that of the whole.
+// note is a change to Seen in the file: one line, appended after the snapshot line.
 type note struct {
 	ID   string
 	Seen *seen // nil for one that was forgotten
 }
 
-// sentMeanwhile is how far a sender's counter leaps when it comes back, for what it had sent
-// between the last look at it and its removal.
+// sentMeanwhile is added to the send counter of a recreated association, to cover the packets sent between the last
+// read of its counters and its removal.
 const sentMeanwhile = 1 << 20
 
-// formerKeys is how many former keys of an association are remembered. It has one more with each
-// epoch of an end, and with each leader of another version that derives keys otherwise.
+// formerKeys is how many previous keys of an association are recorded. One is added with each new epoch of either
+// node, and with each leader of another version that derives keys differently.
 const formerKeys = 32
 
 func saidText(id netplan.SAID) string { return fmt.Sprintf("%s %08x", id.Dst, id.SPI) }
 
 func (m *Method) path() string { return filepath.Join(m.node.ExecDir, ".esp") }
 
-// recover takes over what a former process left.
+// recover adopts the state left by a previous process.
 func (m *Method) recover() error {
 	if !m.able {
 		return nil
@@ -108,7 +106,7 @@ func (m *Method) recover() error {
 	return m.save()
 }
 
-// begin makes what was read fit for use in a run of the kernel: another run has no associations.
+// begin prepares a loaded record for the current boot. A record from another boot is reset: its associations are gone.
 func (m *memory) begin(boot string) (err error) {
 	if m.Boot != boot || m.Epoch == "" {
 		*m = memory{Boot: boot, Local: m.Local}
@@ -133,7 +131,7 @@ func (m *memory) found(have map[netplan.SAID]netplan.SA) {
 		if !known || s.Gone || s.Lost || another {
 			m.made(sa)
 		}
-		m.lost = m.lost || another // neither that key nor the one remembered shall come back
+		m.lost = m.lost || another // neither that key nor the recorded one may be reused
 	}
 	for text := range m.Seen {
 		if !there[text] {
@@ -142,8 +140,8 @@ func (m *memory) found(have map[netplan.SAID]netplan.SA) {
 	}
 }
 
-// decodeMemory reads what a file holds. A torn file is none, and a torn last line as if it had not
-// come: it is noted again what the kernel has.
+// decodeMemory parses the file. A torn snapshot yields an empty record, and a torn last line is ignored: the kernel's
+// state is recorded again.
 func decodeMemory(data []byte) (m memory) {
 	first := true
 	for line := range bytes.Lines(data) {
@@ -175,7 +173,7 @@ func (m *memory) note(text string, s seen) {
 	m.touch(text)
 }
 
-// touch says that the file does not hold an association as it is.
+// touch marks an association as having unsaved changes.
 func (m *memory) touch(text string) {
 	if m.changed == nil {
 		m.changed = map[string]bool{}
@@ -183,7 +181,7 @@ func (m *memory) touch(text string) {
 	m.changed[text] = true
 }
 
-// made notes an association that was made.
+// made records a newly created association.
 func (m *memory) made(sa netplan.SA) {
 	key := fingerprint(sa.Key)
 	was, known := m.Seen[saidText(sa.SAID)]
@@ -195,8 +193,8 @@ func (m *memory) made(sa netplan.SA) {
 	m.note(saidText(sa.SAID), seen{Key: key, Generation: sa.Generation, Former: former})
 }
 
-// told completes what is known of those that were found in the kernel and are wanted: the kernel
-// does not tell their generation, and not everybody their key.
+// told completes the records of wanted associations that were found in the kernel, which does not report their
+// generation and may withhold their key.
 func (m *memory) told(want, have map[netplan.SAID]netplan.SA) {
 	for id, sa := range want {
 		is, there := have[id]
@@ -207,7 +205,7 @@ func (m *memory) told(want, have map[netplan.SAID]netplan.SA) {
 	}
 }
 
-// removed notes one that was removed, and how far it had counted.
+// removed records a removed association and its sequence numbers.
 func (m *memory) removed(sa netplan.SA, c xfrm.Counters) {
 	text := saidText(sa.SAID)
 	s, known := m.Seen[text]
@@ -216,14 +214,14 @@ func (m *memory) removed(sa netplan.SA, c xfrm.Counters) {
 		s = seen{Key: fingerprint(sa.Key), Generation: sa.Generation, Gone: true, Counters: c}
 	case s.Key == fingerprint(sa.Key) || sa.Key == netplan.ESPKey{}:
 		s.Gone, s.Counters = true, c
-	case !s.Gone: // somebody put another one in its place
+	case !s.Gone: // replaced externally
 		s.Lost, m.lost = true, true
 	}
 	m.note(text, s)
 }
 
-// vanished notes that the kernel has an association no more, by saidText: if nobody removed it on
-// purpose, how far it had counted is lost.
+// vanished records that the association with the given saidText is no longer in the kernel. Unless it was removed
+// deliberately, its sequence numbers are lost.
 func (m *memory) vanished(text string) {
 	if s, known := m.Seen[text]; known && !s.Gone && !s.Lost {
 		s.Lost, m.lost = true, true
@@ -231,15 +229,14 @@ func (m *memory) vanished(text string) {
 	}
 }
 
-// counters returns from where an association goes on counting that is to be made, and whether
-// it may be: not when the kernel had it and has lost it, nor with a key that it had before its
-// last one.
+// counters returns the sequence numbers with which to create an association, and whether it may be created: not if
+// the kernel has lost it, nor with one of its previous keys.
 func (m *memory) counters(sa netplan.SA) (xfrm.Counters, bool) {
 	text := saidText(sa.SAID)
 	s, known := m.Seen[text]
 	switch {
 	case known && s.Key != fingerprint(sa.Key) && slices.Contains(s.Former, fingerprint(sa.Key)):
-		if !s.Lost { // other keys are asked for once
+		if !s.Lost { // request new keys only once
 			s.Lost, m.lost = true, true
 			m.note(text, s)
 		}
@@ -261,8 +258,8 @@ func (m *memory) counters(sa netplan.SA) (xfrm.Counters, bool) {
 	return xfrm.Counters{}, false
 }
 
-// forget drops what cannot come back: what is not in the kernel and older than all keys that
-// managers tell of. One of which no manager has told yet is none of these.
+// forget drops the records that cannot be needed again: those not in the kernel and older than all keys that the
+// managers send. Records that no manager has mentioned yet are kept.
 func (m *memory) forget(want, have map[netplan.SAID]netplan.SA) {
 	if len(want) == 0 {
 		return
@@ -286,7 +283,7 @@ func (m *memory) forget(want, have map[netplan.SAID]netplan.SA) {
 	}
 }
 
-// save takes another epoch where that is due, and writes what changed.
+// save chooses a new epoch if one is due, and writes the changes.
 func (m *Method) save() error {
 	if m.memory.lost {
 		epoch, err := newEpoch()
@@ -359,13 +356,13 @@ func (m *Method) removeFile() error {
 	return nil
 }
 
-// fingerprint names a key without telling it.
+// fingerprint identifies a key without revealing it.
 func fingerprint(k netplan.ESPKey) string {
 	sum := sha256.Sum256(k[:])
 	return hex.EncodeToString(sum[:16])
 }
 
-// newEpoch makes the random number from which the node's keys follow.
+// newEpoch returns a new random input for the derivation of the node's keys.
 func newEpoch() (string, error) {
 	var b [16]byte
 	if _, err := rand.Read(b[:]); err != nil {
@@ -374,7 +371,7 @@ func newEpoch() (string, error) {
 	return hex.EncodeToString(b[:]), nil
 }
 
-// bootID names this run of the kernel; empty if the kernel does not tell.
+// bootID returns the kernel's boot ID; empty if it is unavailable.
 func bootID() string {
 	data, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	if err != nil {

@@ -49,9 +49,9 @@ func marks() *nft.Ruleset {
 //	  }
 //	}
 //
-// A packet gets to the output before it is encrypted, with its route, which says whether it will
-// be: without policies it would not. What the switch marks has lost its mark there: only who
-// marks packets himself is caught by that.
+// A packet reaches the output hook before encryption, and its route shows whether it will be encrypted: without
+// policies it would not be. Packets marked by the switch have lost their mark by then, so the mark rule catches only
+// processes that set the mark themselves.
 func (m *Method) hostRules(local netip.Addr) *nft.Ruleset {
 	t := &nftables.Table{Family: nft.Family(local), Name: m.node.Table + "_esp"}
 	toPort := slices.Concat(nft.Protocol(17), nft.DestinationPort(model.ESPPort))

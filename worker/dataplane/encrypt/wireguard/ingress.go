@@ -14,22 +14,22 @@ import (
 )
 
 const (
-	// extra is what WireGuard adds to a packet more than VXLAN: 60 and 50 bytes.
+	// extra is how much WireGuard's overhead (60 bytes) exceeds that of VXLAN (50 bytes).
 	extra = 10
 	// vxlanExtra6 is what VXLAN adds to a packet over IPv6.
 	vxlanExtra6 = 70
 	// leastMTU6 is the smallest that a link with IPv6 may have.
 	leastMTU6 = 1280
-	// block is what WireGuard fills packets up to, within the link's MTU.
+	// block is the multiple to which WireGuard pads packets, up to the link's MTU.
 	block = 16
 )
 
-// routedMTU returns the MTU of a network whose packets go straight through WireGuard, where so much is
-// left inside of clear VXLAN.
+// routedMTU returns the MTU of a network that is routed directly through WireGuard, given the inner MTU of unencrypted
+// VXLAN.
 func routedMTU(vxlan int) int { return vxlan - extra }
 
-// bridgedMTU returns that of the ingress network. A link with IPv6 cannot have less than 1280, and would
-// let packets be filled up beyond what is left.
+// bridgedMTU returns the MTU of the ingress network. An IPv6 link cannot have an MTU below 1280, so on a smaller path
+// padding could exceed the available size.
 func bridgedMTU(vxlan int) int {
 	left := vxlan - extra
 	if left < leastMTU6 {
@@ -38,7 +38,7 @@ func bridgedMTU(vxlan int) int {
 	return left - vxlanExtra6
 }
 
-// ensureAddress gives the device of the ingress network the node's address, and the way to the others.
+// ensureAddress gives the ingress network's device the node's tunnel address and a route to the other nodes.
 func (w *network) ensureAddress(own netip.Addr, r *kernel.Report) error {
 	have, err := kernel.Dump(func() ([]netlink.Addr, error) { return w.Handle.AddrList(w.link, netlink.FAMILY_V6) })
 	if err != nil {

@@ -68,8 +68,8 @@ func (m *Method) ensureLink(w *network, mtu int, r *kernel.Report) (netlink.Link
 	return link, nil
 }
 
-// start makes the device of a network: the kernel's, which is nil, or a process. One that runs without
-// its link, old if it is not nil, ends first.
+// start creates a network's device and returns its process, or nil for a kernel device. If old is not nil, it is a
+// process that has lost its link and is stopped first.
 func (m *Method) start(w *network, old *device.Process, mtu int) (*device.Process, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout) //nolint:forbidigo // bounded; there is no caller to cancel it
 	defer cancel()
@@ -115,13 +115,13 @@ func (m *Method) remove(path string) error {
 	return errors.Join(append(errs, kernel.RemoveNamespace(path))...)
 }
 
-// want returns what the device of a network shall have, and where its peers are.
+// want returns the desired configuration of a network's device, and the endpoints of its peers.
 func (m *Method) want(p encrypt.Plan, n *skepv1.OverlayNetwork) (device.Config, map[device.Key]netip.AddrPort) {
 	want := device.Config{Private: m.private, Port: uint16(n.GetEncryptionPort()), Peers: map[device.Key]device.Peer{}}
 	at := map[device.Key]netip.AddrPort{}
 	for _, p := range p.Peers(n.GetId()) {
 		if len(p.Public) != len(device.Key{}) || !p.Addr.IsValid() {
-			continue // a node that cannot say how to encrypt to it is sent nothing
+			continue // a node without usable encryption parameters is sent nothing
 		}
 		peer := device.Peer{Endpoint: netip.AddrPortFrom(p.Addr, want.Port)}
 		if len(p.Preshared) == len(peer.Preshared) {
@@ -140,8 +140,8 @@ func (m *Method) want(p encrypt.Plan, n *skepv1.OverlayNetwork) (device.Config, 
 	return want, at
 }
 
-// ensurePeers makes a network's device have the peers it shall have. Unless all is set, what is gone
-// stays for those who are still led there, which is reported.
+// ensurePeers reconciles the peers of a network's device. Unless all is set, removals are deferred because traffic
+// may still be routed there; held reports whether any were.
 func (m *Method) ensurePeers(w *network, p encrypt.Plan, n *skepv1.OverlayNetwork, all bool, r *kernel.Report) (held bool, err error) {
 	have, err := w.device.Read()
 	if err != nil {
@@ -167,7 +167,7 @@ func (m *Method) ensurePeers(w *network, p encrypt.Plan, n *skepv1.OverlayNetwor
 	case errors.Is(err, unix.EADDRINUSE):
 		err = model.Errorf(model.Conflict, "network %s: UDP port %d is in use on this node: free it, or create the network with another --opt %s",
 			w.name, want.Port, model.EncryptionPortOption)
-		if n.GetIngress() { // every node is in it, and nobody shall wait for this one
+		if n.GetIngress() { // every node is in it, and the others must not wait for this one
 			w.blocked, err = err, nil
 		}
 		return !all, err
@@ -178,8 +178,8 @@ func (m *Method) ensurePeers(w *network, p encrypt.Plan, n *skepv1.OverlayNetwor
 	return held, nil
 }
 
-// additions returns changes without what they take away, and whether that is anything. An address that
-// moves is given to its new peer, which takes it from the old one.
+// additions returns c without its removals, and whether it had any. An address that moves is added to its new peer,
+// which implicitly removes it from the old one.
 func additions(c device.Changes) (added device.Changes, held bool) {
 	held = len(c.Remove) > 0
 	c.Remove = nil

@@ -1,26 +1,25 @@
 // Package wireguard encrypts overlay networks by WireGuard.
 //
-// Each network has a namespace of its own on each node, with a WireGuard device and the links of the
-// node's containers. The namespace routes between them, answers for everybody who is elsewhere, and has
-// no other way out. So there is no VXLAN device that takes forged packets, networks with the same subnet
-// never meet, and without the device there is no route. A node takes from another only packets of
-// endpoints that the managers say are there, and from a container only those with its own address.
+// Each network has its own namespace on each node, with a WireGuard device and the links of the node's containers.
+// The namespace routes between them, does proxy ARP for remote endpoints, and has no other uplink. So there is no VXLAN
+// device that accepts forged packets, networks with the same subnet stay separate, and without the device there is no
+// route. A node accepts from a peer only packets of endpoints that the managers have placed there, and from a container
+// only packets with its own source address.
 //
-// The ingress network carries clients' addresses and tells tasks, by hardware addresses, which node an
-// answer goes to. So its namespace has bridges and VXLAN devices like the switch of clear networks. Their
-// packets go from node to node through WireGuard, in which each node has an address that follows from its
-// id. The VXLAN devices' sockets are in that namespace, so there is no other way to them.
+// The ingress network carries client addresses, and uses MAC addresses to identify the node that a task must reply to.
+// Its namespace therefore has bridges and VXLAN devices, like the switch of unencrypted networks. Their packets travel
+// through WireGuard, in which each node has an address derived from its id. The VXLAN devices' sockets are in that
+// namespace, so they are reachable only through the tunnel.
 //
-// Keys. A node makes its private key itself and keeps it in memory, where the devices have it: a daemon
-// that starts again reads it from them, and a node that reboots makes a new one. Each two nodes of a
-// network also share a preshared key, which the leader derives. Sessions are made anew every two minutes
-// with the preshared key of then, and carry on while keys change.
+// Keys. A node generates its own private key and keeps it only in memory, in the devices: a restarted daemon reads it
+// back from them, and a rebooted node generates a new one. Each pair of nodes in a network also shares a preshared key,
+// which the leader derives. Sessions are rekeyed every two minutes with the current preshared key, and keep working
+// during key rotation.
 //
-// Where the kernel has no WireGuard, a process does the work (package device), one for each network. It
-// outlives the daemon.
+// If the kernel has no WireGuard, each network gets a userspace process (package device), which outlives the daemon.
 //
-// The Method owns the namespaces .wg-ID with all that is in them, but for the links of containers and
-// the VXLAN devices, which the data plane makes.
+// The Method owns the namespaces .wg-ID and everything in them, except the links of containers and the VXLAN devices,
+// which the data plane creates.
 package wireguard
 
 import (
@@ -42,14 +41,14 @@ import (
 	"github.com/skep-dev/skep/worker/dataplane/kernel"
 )
 
-// prefix begins the names of the networks' namespaces.
+// prefix is the name prefix of the networks' namespaces.
 const prefix = ".wg-"
 
 // Method implements encrypt.Method.
 type Method struct {
 	node     encrypt.Node
 	program  []string // runs a userspace device
-	can      []string // the ways that the node has: model.WireGuard, model.UserspaceWireGuard
+	can      []string // available implementations: model.WireGuard, model.UserspaceWireGuard
 	ipv6     bool     // the kernel has IPv6, which the ingress network needs
 	private  device.Key
 	networks map[string]*network // the open ones, by id
@@ -63,8 +62,8 @@ type network struct {
 	device   Device
 	link     netlink.Link                  // the device's, when last looked at; nil without one
 	blocked  error                         // why the node takes no part in the ingress network; nil if it does
-	peers    map[device.Key]netip.AddrPort // where the managers say they are
-	unwatch  func()                        // nil while the device's end is not watched for
+	peers    map[device.Key]netip.AddrPort // endpoints received from the managers
+	unwatch  func()                        // nil unless the device's process is being watched
 }
 
 // Device is a running WireGuard device.
@@ -73,9 +72,9 @@ type Device interface {
 	Write(c device.Changes) error
 }
 
-// New finds out how the node can run WireGuard, and takes over the key that the devices of a former
-// process have. The program, with its first arguments, runs a userspace device (device.ServeArgs); a node
-// without one has only the kernel's.
+// New detects the available WireGuard implementations and recovers the private key from the devices of a previous
+// process. program is the command that runs a userspace device (device.ServeArgs); without it, only kernel WireGuard
+// is available.
 func New(node encrypt.Node, program []string) (*Method, error) {
 	m := &Method{node: node, program: program, ipv6: kernel.HasIPv6(), networks: map[string]*network{}}
 	if m.probe() == nil {
@@ -125,7 +124,7 @@ func (m *Method) path(id string) string {
 // socket is where the process of a namespace's device is programmed.
 func socket(path string) string { return path + ".sock" }
 
-// Labels implements encrypt.Method. The key is told by nodes that have no WireGuard as well.
+// Labels implements encrypt.Method. Nodes without WireGuard also report their public key.
 func (m *Method) Labels() []string {
 	public := m.private.Public()
 	labels := []string{fmt.Sprintf("%s=%x", model.WireGuardKeyLabel, public[:])}
@@ -173,8 +172,7 @@ func (m *Method) Ensure(p encrypt.Plan, networks []*skepv1.OverlayNetwork, r *ke
 	return ready, errors.Join(errs...)
 }
 
-// ensure makes or mends namespace and device of a network, and reports whether its containers can be
-// connected.
+// ensure creates or repairs a network's namespace and device, and reports whether its containers can be connected.
 func (m *Method) ensure(p encrypt.Plan, n *skepv1.OverlayNetwork, r *kernel.Report) (encrypted bool, err error) {
 	t, err := m.Transport(p.Node(), n)
 	if err != nil {
@@ -241,8 +239,8 @@ func (m *Method) open(n *skepv1.OverlayNetwork, r *kernel.Report) (*network, err
 	return w, nil
 }
 
-// routesOnly sets up the calling thread's namespace for an encrypted network. It routes, answers
-// for whom it has a way to, and takes packets from nobody but those whose way leads back.
+// routesOnly configures the calling thread's namespace for an encrypted network: it forwards, does proxy ARP for the
+// addresses it has routes to, and applies reverse path filtering.
 func routesOnly() error {
 	return kernel.Sysctls(
 		[2]string{"net/ipv4/ip_forward", "1"}, [2]string{"net/ipv6/conf/all/forwarding", "1"},
@@ -256,7 +254,7 @@ func (m *Method) Update(p encrypt.Plan, u netplan.Plan, all bool) (held bool, er
 	for _, id := range u.Encrypted {
 		n, w := p.Network(id), m.networks[id]
 		if n == nil || w == nil || w.link == nil {
-			continue // nobody here is in it
+			continue // this node is not in the network
 		}
 		more, err := m.ensurePeers(w, p, n, all, &kernel.Report{Repair: true})
 		held, errs = held || more, append(errs, err)

@@ -2,8 +2,8 @@
 // association for each direction between two nodes, a policy that encrypts what goes to a node, and
 // two policies that guard the UDP port.
 //
-// Nothing here remembers anything: a Handle reads and changes what the kernel has, in one namespace
-// and for one family of addresses. One goroutine uses it at a time.
+// The package is stateless: a Handle reads and modifies kernel state for one namespace and one address family. It is
+// not safe for concurrent use.
 package xfrm
 
 import (
@@ -32,8 +32,8 @@ const (
 	cipherName = "rfc4106(gcm(aes))"
 	icvBits    = 64
 
-	// replayWindow is how late a packet may come, in packets: as much as kernels can remember.
-	// Several processors send at once, and the wire may mix what they send.
+	// replayWindow is the anti-replay window in packets, the largest that kernels support. Several CPUs send
+	// concurrently, and the network may reorder packets.
 	replayWindow = 4096
 
 	// Priorities of our policies. Lower ones come first, and those of others are far above.
@@ -44,7 +44,7 @@ const (
 // Counters are the sequence numbers of an association: the last sent, and the last received.
 type Counters struct{ OSeq, OSeqHi, Seq, SeqHi uint32 }
 
-// Handle is an open way to the kernel's IPsec in one namespace, for one family of addresses.
+// Handle is a connection to the kernel's IPsec in one namespace, for one address family.
 type Handle struct {
 	h      *netlink.Handle
 	socket *nl.SocketHandle
@@ -92,14 +92,14 @@ func (x *Handle) request(kind, flags int) *nl.NetlinkRequest {
 	return req
 }
 
-// Put makes an association that goes on counting from c.
+// Put creates an association whose sequence numbers resume from c.
 func (x *Handle) Put(sa netplan.SA, c Counters) error {
 	msg := &nl.XfrmUsersaInfo{Family: uint16(x.family()), Mode: uint8(netlink.XFRM_MODE_TRANSPORT), Reqid: requestID, Flags: nl.XFRM_STATE_ESN}
 	msg.Id.Daddr.FromIP(sa.Dst.AsSlice())
 	msg.Id.Proto, msg.Id.Spi = unix.IPPROTO_ESP, nl.Swap32(sa.SPI)
 	msg.Saddr.FromIP(sa.Src.AsSlice())
 	msg.Lft = nl.XfrmLifetimeCfg{SoftByteLimit: nl.XFRM_INF, HardByteLimit: nl.XFRM_INF, SoftPacketLimit: nl.XFRM_INF, HardPacketLimit: nl.XFRM_INF}
-	// Nothing else than VXLAN comes through it, whatever the other node sends.
+	// The selector admits only VXLAN, whatever the peer sends.
 	msg.Sel = nl.XfrmSelector{
 		Family: uint16(x.family()), PrefixlenD: uint8(sa.Dst.BitLen()), PrefixlenS: uint8(sa.Src.BitLen()), Proto: unix.IPPROTO_UDP,
 		Dport: nl.Swap16(model.ESPPort), DportMask: ^uint16(0),
@@ -139,7 +139,7 @@ func decodeCounters(b []byte) Counters {
 	return Counters{OSeq: word(1), Seq: word(2), OSeqHi: word(3), SeqHi: word(4)}
 }
 
-// Look returns an association as it is, and how far it has counted; unix.ESRCH if it is not there.
+// Look returns an association and its sequence numbers, or unix.ESRCH if it does not exist.
 func (x *Handle) Look(id netplan.SAID) (netplan.SA, Counters, error) {
 	msg := &nl.XfrmUsersaId{Spi: nl.Swap32(id.SPI), Family: uint16(x.family()), Proto: unix.IPPROTO_ESP}
 	msg.Daddr.FromIP(id.Dst.AsSlice())
@@ -184,7 +184,7 @@ func (x *Handle) PutWay(w netplan.ESPWay) error {
 	return nil
 }
 
-// RemoveWay ends that; a way that is not there is no error.
+// RemoveWay removes the policy added by PutWay. A missing policy is not an error.
 func (x *Handle) RemoveWay(w netplan.ESPWay) error {
 	if err := x.h.XfrmPolicyDel(x.way(w)); err != nil && !errors.Is(err, unix.ENOENT) && !errors.Is(err, unix.ESRCH) {
 		return fmt.Errorf("stop encrypting to %s: %w", w.Dst, err)
@@ -192,8 +192,7 @@ func (x *Handle) RemoveWay(w netplan.ESPWay) error {
 	return nil
 }
 
-// Guards are the policies that let nothing out to the port that is not encrypted, and nothing in
-// that was not.
+// Guards returns the policies that block unencrypted packets to the port, both outbound and inbound.
 func (x *Handle) Guards() []*netlink.XfrmPolicy {
 	zero := x.anywhere().IP
 	block := &netlink.XfrmPolicy{
@@ -207,7 +206,7 @@ func (x *Handle) Guards() []*netlink.XfrmPolicy {
 	return []*netlink.XfrmPolicy{block, require}
 }
 
-// Observed is what the kernel has of ours.
+// Observed is Skep's IPsec state in the kernel.
 type Observed struct {
 	netplan.ESP
 
@@ -217,7 +216,7 @@ type Observed struct {
 	Others bool
 }
 
-// Observe returns what the kernel has of ours, of a node with some addresses.
+// Observe returns Skep's IPsec state in the kernel for the node with the given addresses.
 func (x *Handle) Observe(mine map[netip.Addr]bool) (Observed, error) {
 	out := Observed{ESP: netplan.NewESP()}
 	messages, err := kernel.Dump(func() ([][]byte, error) {
@@ -297,7 +296,7 @@ func addrOf(ip net.IP) netip.Addr {
 	return a.Unmap()
 }
 
-// readSA reads an association as the kernel tells it, and whether it is one of ours.
+// readSA parses an association from a netlink message, and reports whether it is one of ours.
 func readSA(m []byte) (netplan.SA, Counters, bool) {
 	var sa netplan.SA
 	var c Counters

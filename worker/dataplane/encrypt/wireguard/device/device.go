@@ -42,8 +42,7 @@ type Peer struct {
 	Preshared Key
 	// Endpoint is where its packets go.
 	Endpoint netip.AddrPort
-	// Allowed are the addresses behind it, sorted: packets to them go there, and it may
-	// send packets from no others.
+	// Allowed are the peer's allowed IPs, sorted: packets to them are sent to it, and it may use no other source.
 	Allowed []netip.Prefix
 }
 
@@ -74,10 +73,9 @@ type Change struct {
 	Add, Drop []netip.Prefix
 }
 
-// greeting are the intervals of keepalives that a new peer gets one after the other: the first has the
-// device begin a session at once, the second sends no more of them. Two nodes hear of each other at different
-// times. What the first one sends is lost until the other knows it, and a device waits 5 s before it tries
-// again; so the one that hears last begins as well.
+// greeting returns the keepalive intervals that are set on a new peer in sequence: the first triggers an immediate
+// handshake, the second turns keepalives off again. Two nodes learn of each other at different times. The first one's
+// handshake is dropped until the other knows it, and is retried only after 5 s, so the later node initiates as well.
 func greeting() []time.Duration { return []time.Duration{time.Second, 0} }
 
 // Empty reports whether there is nothing to change about the peer.
@@ -90,10 +88,9 @@ func (c Changes) Empty() bool {
 	return c.Private.IsZero() && c.Port == 0 && len(c.Remove)+len(c.Peers) == 0
 }
 
-// Diff returns what makes a device that has one Config have another. A peer without
-// preshared key in want keeps the one it has; where there is none yet it is left out, since
-// its handshakes could not succeed. Where a peer's packets come from is learnt by the device,
-// so its endpoint is no difference unless moved names it.
+// Diff returns the changes that turn have into want. A peer without a preshared key in want keeps its current one, or
+// is omitted if it has none yet, since its handshakes could not succeed. The device learns endpoints from incoming
+// packets, so a differing endpoint is ignored unless the peer is in moved.
 func Diff(want, have Config, moved map[Key]bool) Changes {
 	var c Changes
 	if want.Private != have.Private {

@@ -2,7 +2,7 @@
 // else one in a process of its own that outlives the daemon. A device lives in the network
 // namespace of one encrypted network; its UDP socket is in the host's.
 //
-// A Device is read from and written to whatever runs it, so nothing here remembers what a
-// device has; the caller compares and mends. Methods may be called from any goroutine, one
-// at a time for each device. Which peers and addresses there are is the caller's business.
+// A Device reads from and writes to the running device, so nothing here caches its configuration; the caller
+// reconciles it. Methods may be called from any goroutine, one at a time for each device. The caller decides which
+// peers and addresses exist.
 package device

@@ -91,7 +91,7 @@ func (k *Kernel) Write(changes Changes) error {
 	for _, key := range changes.Remove {
 		config.Peers = append(config.Peers, wgtypes.PeerConfig{PublicKey: wgtypes.Key(key), Remove: true})
 	}
-	// Kernels before 6.16 cannot drop single addresses: the others are said again.
+	// Kernels before 6.16 cannot remove single addresses, so the whole list is replaced.
 	for _, p := range changes.Peers {
 		if len(p.Drop) > 0 {
 			config.Peers = append(config.Peers, wgtypes.PeerConfig{

@@ -58,9 +58,8 @@ func ServeArgs(ctx context.Context, args []string) error {
 	return Serve(ctx, Serving{Namespace: args[0], Socket: args[1], MTU: mtu})
 }
 
-// Serve runs a userspace device with its UDP socket in the calling process's network
-// namespace until ctx ends, the link is removed, or the socket is: who removes the files
-// of a node ends its devices with them.
+// Serve runs a userspace device, with its UDP socket in the calling process's network namespace, until ctx is done or
+// the link or control socket is removed. Deleting a node's files therefore also stops its devices.
 func Serve(ctx context.Context, s Serving) error {
 	link, err := makeLink(s)
 	if err != nil {
@@ -99,11 +98,11 @@ func Serve(ctx context.Context, s Serving) error {
 	}
 }
 
-// logged bounds the lines that a device may write: whoever cannot reach another would go on
-// for ever, and nobody turns its log over.
+// logged limits the lines that a device may log: one that cannot reach a peer would log forever, and its log is not
+// rotated.
 const logged = 1000
 
-// complaints returns a function that writes lines, the first so many.
+// complaints returns a logging function that writes only the first left lines.
 func complaints(w io.Writer, left int64) func(format string, args ...any) {
 	var count atomic.Int64
 	return func(format string, args ...any) {
@@ -113,8 +112,8 @@ func complaints(w io.Writer, left int64) func(format string, args ...any) {
 	}
 }
 
-// makeLink makes the TUN link in its namespace. The thread returns to its own: by the main
-// thread's others see where the process belongs.
+// makeLink creates the TUN link in its namespace. The thread then returns to its original namespace, because other
+// programs identify a process's namespace by that of its main thread.
 func makeLink(s Serving) (link tun.Device, err error) {
 	runtime.LockOSThread()
 	own, err := netns.Get()
@@ -151,7 +150,7 @@ type distant struct {
 	events chan tun.Event
 }
 
-// stay makes a distant of a link of the thread's namespace.
+// stay wraps a link of the calling thread's namespace in a distant.
 func stay(link tun.Device) (tun.Device, error) {
 	h, err := netlink.NewHandle(unix.NETLINK_ROUTE)
 	if err != nil {
@@ -169,12 +168,12 @@ func stay(link tun.Device) (tun.Device, error) {
 	return d, nil
 }
 
-// Events leaves out when the link goes up or down: the device is up as long as its process runs. It would hear of the
-// link later than of its first peers, and begin no session with them.
+// Events omits link up and down events: the device is up as long as its process runs. Otherwise the up event would
+// arrive after the first peers were added, and the device would start no handshake with them.
 func (d *distant) Events() <-chan tun.Event { return d.events }
 
-// MTU looks where the link is. The device itself looks for it where the process is, finds
-// none, takes another for granted, and makes full packets too large.
+// MTU reads the MTU in the link's namespace. The default implementation looks in the process's namespace, finds no
+// link, and falls back to a default that makes full-size packets too large.
 func (d *distant) MTU() (int, error) {
 	link, err := d.h.LinkByName(Link)
 	if err != nil {
@@ -218,7 +217,7 @@ func (p *Process) Watch(ended func()) (stop func(), err error) {
 		return nil, fmt.Errorf("reach userspace WireGuard: %w", err)
 	}
 	go func() {
-		_, _ = io.Copy(io.Discard, c) // it says nothing unasked; only the end matters
+		_, _ = io.Copy(io.Discard, c) // the device sends nothing unprompted; wait for EOF
 		_ = c.Close()
 		ended()
 	}()
