@@ -67,7 +67,7 @@ func completeConsents(*cobra.Command, []string, string) ([]string, cobra.ShellCo
 	return names, cobra.ShellCompDirectiveNoFileComp
 }
 
-// consents changes the consents, unless change is nil, and lists them.
+// consents updates the allowed features, unless change is nil, and lists them.
 func (a *app) consents(c *cobra.Command, change map[string][]string) error {
 	var answer skepv1.ListConsentsResponse
 	method, body := http.MethodGet, any(nil)

@@ -90,7 +90,7 @@ stacks.`,
 
 const auditColumns = "TIME\tWHO\tROLE\tFROM\tWHAT\tOBJECT\tOUTCOME"
 
-// auditRow is a record as people read it, with tabs between the columns.
+// auditRow formats a record as a tab-separated table row.
 func auditRow(r audit.Record, object string) string {
 	outcome := r.Outcome + nonEmpty(": ", r.Reason)
 	if r.Status >= 400 {
@@ -113,7 +113,7 @@ func (a *app) auditOfAll(ctx context.Context, d *client.Client, query url.Values
 		return fmt.Errorf("read audit logs: %w", err)
 	}
 	for _, s := range answer.Silent {
-		_, _ = fmt.Fprintf(a.Err, "WARNING: the records of manager %s are missing: %s\n", s.Node, s.Reason) // nobody to tell if standard error is gone
+		_, _ = fmt.Fprintf(a.Err, "WARNING: the records of manager %s are missing: %s\n", s.Node, s.Reason) // a write error cannot be reported
 	}
 	if a.json {
 		return a.printJSON(answer.Records)

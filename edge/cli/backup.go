@@ -200,7 +200,7 @@ replace the CA of one with docker swarm ca --rotate.`,
 	return c
 }
 
-// openBackup returns what a backup holds, in the clear.
+// openBackup returns the decrypted content of a backup.
 func (a *app) openBackup(path, identityPath, unlockKeyPath string) (io.Reader, func(), error) {
 	identities, err := a.readIdentities(identityPath, unlockKeyPath)
 	if err != nil {

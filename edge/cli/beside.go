@@ -12,12 +12,11 @@ import (
 	"github.com/skep-dev/skep/platform/checks"
 )
 
-// portOwner says which program has a port of this machine: empty for the kernel.
+// portOwner returns the program that holds a local port, or "" for the kernel.
 type portOwner func(protocol string, number int) (program string, taken bool)
 
-// checkPorts refuses to begin a swarm at ports that others have. Docker's swarm mode wants the same two, and
-// a swarm keeps those that it began with. A node that joins is told only: it may be a worker, and its swarm may
-// have another port.
+// checkPorts refuses to create a swarm on ports that are in use. Docker swarm mode uses the same two, and a swarm keeps
+// its initial ports. A joining node only gets a warning: it may be a worker, and its swarm may use another port.
 func (a *app) checkPorts(o upOptions, owner portOwner) error {
 	if o.noSwarm || exists(filepath.Join(o.daemon.DataRoot, "swarm", "certificates")) {
 		return nil
@@ -35,7 +34,7 @@ func (a *app) checkPorts(o upOptions, owner portOwner) error {
 	var taken, flags []string
 	host, text, err := net.SplitHostPort(o.daemon.ListenAddr)
 	port, numberErr := strconv.Atoi(text)
-	if err == nil && numberErr == nil { // else the daemon says what is wrong with it
+	if err == nil && numberErr == nil { // otherwise the daemon reports the error
 		if by, is := owner("tcp", port); is {
 			taken = append(taken, fmt.Sprintf("TCP port %d, where managers listen, belongs to %s", port, taker(by)))
 			flags = append(flags, "--listen-addr "+net.JoinHostPort(host, strconv.Itoa(freeFrom(owner, "tcp", port))))
@@ -51,9 +50,9 @@ func (a *app) checkPorts(o upOptions, owner portOwner) error {
 	return errors.New(strings.Join(taken, "\n") + "\nstop that, or give the swarm other ports: skep up " + strings.Join(flags, " "))
 }
 
-// vxlanOwner says who keeps this node from having overlay networks at a port. The kernel serves several
-// VXLAN devices there as long as their numbers differ. Those of Docker's swarm mode do not: they begin where
-// ours do.
+// vxlanOwner returns what prevents this node from using a port for overlay networks. The kernel allows several VXLAN
+// devices on one port if their VNIs differ. Those of Docker swarm mode collide, since they start at the same VNI as
+// ours.
 func vxlanOwner(owner portOwner, port int) (program string, taken bool) {
 	const gossip = 7946 // where each node of a Docker swarm listens
 	program, taken = owner("udp", port)
@@ -71,7 +70,7 @@ func taker(program string) string {
 	return program
 }
 
-// freeFrom returns the first port after one that nobody has.
+// freeFrom returns the first free port after the given one.
 func freeFrom(owner portOwner, protocol string, port int) int {
 	for port++; port < 1<<16-1; port++ {
 		if _, taken := owner(protocol, port); !taken {

@@ -16,14 +16,14 @@ import (
 	"github.com/skep-dev/skep/platform/devnet"
 )
 
-// completionTime is how long a person waits for names after the tab key, if no daemon answers.
+// completionTime is the timeout for shell completion if the daemon does not respond.
 const completionTime = time.Second
 
-// placeholder finds what an argument stands for in a usage line: SERVICE|TASK, [STACK], SERVICE=N….
+// placeholder matches an argument placeholder in a usage line: SERVICE|TASK, [STACK], SERVICE=N….
 var placeholder = regexp.MustCompile(`[A-Z]+(-[A-Z]+)*`)
 
-// completeNames lets the shell complete the arguments of c and the commands below it. The usage
-// line of a command says what they name; arguments that are files are left to the shell.
+// completeNames sets up shell completion for the arguments of c and its subcommands. A command's usage line determines
+// the kind of each argument; file arguments are left to the shell.
 func (a *app) completeNames(c *cobra.Command) {
 	for _, sub := range c.Commands() {
 		a.completeNames(sub)
@@ -64,8 +64,8 @@ func (a *app) completeNames(c *cobra.Command) {
 	}
 }
 
-// names returns the names of all objects of a kind, as usage lines call it. It is silent: a person
-// who types a command has not asked yet what is wrong with the swarm.
+// names returns the names of all objects of a kind, as spelled in usage lines. It ignores errors, which would only
+// disturb a user who is still typing.
 func (a *app) names(ctx context.Context, c *cobra.Command, kind string) (names []string) {
 	if kind == "NODE" && c.Flag("name") != nil { // a node of `skep dev`
 		o := devOptions{name: c.Flag("name").Value.String(), dir: c.Flag("dir").Value.String()}
@@ -83,7 +83,7 @@ func (a *app) names(ctx context.Context, c *cobra.Command, kind string) (names [
 	defer d.Close() //nolint:errcheck // only idle connections
 	switch kind {
 	case "SERVICE", "STACK":
-		list, _ := d.ServiceList(ctx, client.ServiceListOptions{}) // see above: nothing is said of errors
+		list, _ := d.ServiceList(ctx, client.ServiceListOptions{}) // errors are ignored, see above
 		for _, s := range list.Items {
 			if kind == "STACK" {
 				names = append(names, s.Spec.Labels[stackname.Label])

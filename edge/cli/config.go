@@ -18,11 +18,11 @@ import (
 // DefaultConfig is the configuration file that a daemon reads if it is there.
 const DefaultConfig = "/etc/skep/skep.yaml"
 
-// pathFlag marks a flag with the path of a file. A relative one begins where it was written: at the
-// command's directory, or that of the configuration file.
+// pathFlag marks a flag whose value is a file path. A relative path is resolved against the working directory, or
+// against the configuration file's directory if it is set there.
 const pathFlag = "path"
 
-// SettingError is about a value that a flag of the daemon cannot have.
+// SettingError reports an invalid value for a daemon flag.
 type SettingError struct {
 	Flag, Value string
 	Err         error
@@ -31,7 +31,7 @@ type SettingError struct {
 // Error implements error.
 func (w *SettingError) Error() string { return w.Err.Error() }
 
-// Unwrap returns what is wrong.
+// Unwrap returns the underlying error.
 func (w *SettingError) Unwrap() error { return w.Err }
 
 // blame returns a SettingError with a formatted text.
@@ -47,8 +47,7 @@ func (d *Daemon) daemonFlags() *pflag.FlagSet {
 	return set
 }
 
-// configure returns the configuration that the daemon's flags, as arguments, and the file say together.
-// Flags win.
+// configure merges the daemon's flags, given as arguments, with the configuration file. Flags take precedence.
 func (a *app) configure(given []string) (Daemon, error) {
 	var file *conffile.File
 	for {
@@ -79,11 +78,11 @@ func (a *app) configure(given []string) (Daemon, error) {
 		if !file.Docker {
 			return d, fmt.Errorf("%s:%d: %s: %s", file.Name, line, setting.Key, text)
 		}
-		file.Drop(bad.Flag, bad.Value, text) // what Docker can and Skep cannot keeps no machine from moving over
+		file.Drop(bad.Flag, bad.Value, text) // an unsupported Docker setting must not block a migration
 	}
 }
 
-// complete returns the configuration with what is known only now.
+// complete fills in the settings that are known only at run time.
 func (d *Daemon) complete(file *conffile.File, flags *pflag.FlagSet) Daemon {
 	out := *d
 	out.set = flags
@@ -96,7 +95,7 @@ func (d *Daemon) complete(file *conffile.File, flags *pflag.FlagSet) Daemon {
 	return out
 }
 
-// readConfig reads the file that a daemon's flags name. Only one that was named must be there.
+// readConfig reads the daemon's configuration file. It must exist only if it was named explicitly.
 func readConfig(d *Daemon, flags *pflag.FlagSet) (*conffile.File, error) {
 	if d.Config == "" {
 		return new(conffile.File), nil
@@ -143,7 +142,7 @@ func daemonArgs(given *pflag.FlagSet) (out []string) {
 		}
 		for _, v := range values {
 			if ours.Annotations[pathFlag] != nil && v != "" {
-				if path, err := filepath.Abs(v); err == nil { // else there is no current directory, and the daemon says what it misses
+				if path, err := filepath.Abs(v); err == nil { // otherwise there is no working directory, and the daemon reports the missing file
 					v = path
 				}
 			}
@@ -153,11 +152,10 @@ func daemonArgs(given *pflag.FlagSet) (out []string) {
 	return out
 }
 
-// validated says that a configuration is right, and what it sets. What it prints is a file for
-// `skep daemon` itself.
+// validated reports that a configuration is valid and prints its settings, as a configuration file for `skep daemon`.
 func (a *app) validated(d *Daemon) error {
 	if len(d.Unused) > 0 {
-		_, _ = fmt.Fprintf(a.Err, "Docker's settings without effect here:\n  %s\n", strings.Join(d.Unused, "\n  ")) // nobody to tell if the terminal is gone
+		_, _ = fmt.Fprintf(a.Err, "Docker's settings without effect here:\n  %s\n", strings.Join(d.Unused, "\n  ")) // a write error cannot be reported
 	}
 	if a.json {
 		return a.printJSON(conffile.Values(d.set))
@@ -171,7 +169,7 @@ func (a *app) validated(d *Daemon) error {
 	return err
 }
 
-// LiveFlags returns the flags that a running daemon takes over from its configuration file, sorted.
+// LiveFlags returns the flags that a running daemon can reload from its configuration file, sorted.
 func LiveFlags() []string {
 	return []string{
 		"api-role", "debug", "default-address-pool", "default-network-opt", "default-shm-size", "default-ulimit", "dns", "dns-opt", "dns-search",
@@ -180,8 +178,8 @@ func LiveFlags() []string {
 	}
 }
 
-// TakeOver notes that a running daemon has the settings of next, as far as it can take them over. It
-// returns those that changed, and those that wait for a restart.
+// TakeOver records that a running daemon has applied the reloadable settings of next. It returns the settings that
+// changed, and those that require a restart.
 func (d *Daemon) TakeOver(next *Daemon) (taken, waiting []string, err error) {
 	for _, key := range conffile.Keys(d.set) {
 		have, want := d.set.Lookup(key).Value, next.set.Lookup(key).Value

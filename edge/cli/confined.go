@@ -14,13 +14,13 @@ import (
 )
 
 const (
-	// lastLines are enough to find what a program says when it gives up.
+	// lastLines is enough log lines to include a program's exit message.
 	lastLines = "50"
-	// logPatience is how long an explanation waits for them.
+	// logPatience is the timeout for reading them.
 	logPatience = 5 * time.Second
 )
 
-// A symptom is what programs print that a container confines more closely than they can bear.
+// A symptom is a message that programs print when a container's security restrictions break them.
 type symptom struct {
 	text   string // in lower case
 	remedy string
@@ -33,8 +33,8 @@ func symptoms() []symptom {
 	}
 }
 
-// explainConfined looks into the log of the newest task that failed, and says if the program there could
-// not bear how its container is confined. It says nothing if the log cannot be read.
+// explainConfined reads the log of the latest failed task and reports whether the container's security restrictions
+// caused the failure. It prints nothing if the log cannot be read.
 func (a *app) explainConfined(ctx context.Context, d *client.Client, e *skepv1.ExplainResponse) {
 	failed := slices.Clone(e.GetTasks())
 	failed = slices.DeleteFunc(failed, func(t *skepv1.TaskExplanation) bool { return t.GetState() != "failed" })
@@ -50,13 +50,13 @@ func (a *app) explainConfined(ctx context.Context, d *client.Client, e *skepv1.E
 	}
 	defer stream.Close() //nolint:errcheck // only read
 	var log bytes.Buffer
-	_, _ = stdcopy.StdCopy(&log, &log, stream) // a terminal's log has another form, and what was read before an error counts
+	_, _ = stdcopy.StdCopy(&log, &log, stream) // a TTY log has a different format; use what was read before an error
 	if line, remedy := findSymptom(log.String()); line != "" {
 		a.say("\n%s said: %s\n  %s", newest.GetName(), line, remedy)
 	}
 }
 
-// findSymptom returns the last line of a log that has a symptom, and what helps.
+// findSymptom returns the last log line that matches a symptom, and the remedy.
 func findSymptom(log string) (line, remedy string) {
 	const most = 200 // characters
 	for l := range strings.Lines(log) {

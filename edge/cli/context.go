@@ -34,7 +34,7 @@ func (a *app) dockerDir() (string, error) {
 		return dir, nil
 	}
 	home := a.Getenv("HOME")
-	if home == "" { // as for what cloud-init and systemd start
+	if home == "" { // e.g. when started by cloud-init or systemd
 		u, err := user.Current()
 		if err != nil || u.HomeDir == "" {
 			return "", errors.New("find docker configuration: set HOME or DOCKER_CONFIG")
@@ -100,7 +100,7 @@ func (a *app) readContext(name string) (endpoint, error) {
 	return e, nil
 }
 
-// contextMeta reads what the docker client keeps of a context.
+// contextMeta reads the docker client's metadata for a context.
 func (a *app) contextMeta(name string) (meta dockerMeta, err error) {
 	dir, err := a.dockerDir()
 	if err != nil {
@@ -119,11 +119,11 @@ func (a *app) contextMeta(name string) (meta dockerMeta, err error) {
 	return meta, nil
 }
 
-// contextDescription tells the context that `skep up` made from one that a person called the same.
+// contextDescription distinguishes the context created by `skep up` from a user's context of the same name.
 const contextDescription = "the Skep node on this machine"
 
-// writeContext makes the docker context skep, or replaces the one that it made before. Which context the
-// docker command uses stays as it is.
+// writeContext creates the docker context skep, or replaces the one it created earlier. It does not change the current
+// context.
 func (a *app) writeContext(host string) error {
 	dir, err := a.dockerDir()
 	if err != nil {

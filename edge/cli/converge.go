@@ -20,14 +20,14 @@ import (
 )
 
 const (
-	// failuresAllowed is how many tasks of a service may fail before waiting for it is
-	// given up: one may be bad luck, three are a reason.
+	// failuresAllowed is the number of task failures at which waiting for a service is abandoned. A single failure may
+	// be transient.
 	failuresAllowed = 3
 	pollEvery       = 200 * time.Millisecond
 )
 
-// converge shows the progress of services until all have what they want and kept it for
-// their monitor time. It fails with the reason as soon as waiting has no point.
+// converge shows the progress of services until all have reached their desired state and held it for their monitor
+// time. It fails with the reason as soon as a service cannot converge.
 func (a *app) converge(ctx context.Context, d *client.Client, ids []string) error {
 	watches := make([]*watch, len(ids))
 	for i, id := range ids {
@@ -36,7 +36,7 @@ func (a *app) converge(ctx context.Context, d *client.Client, ids []string) erro
 	return a.follow(ctx, d, watches)
 }
 
-// follow is converge for services that are looked at in another way.
+// follow is like converge, with custom watches.
 func (a *app) follow(ctx context.Context, d *client.Client, watches []*watch) error {
 	out := a.live()
 	for {
@@ -70,7 +70,7 @@ func (a *app) follow(ctx context.Context, d *client.Client, watches []*watch) er
 	}
 }
 
-// late says what is missing when the time is over.
+// late reports what has not converged at the timeout.
 func (a *app) late(ctx context.Context, watches []*watch) error {
 	if !errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		return fmt.Errorf("wait for services: %w", context.Cause(ctx))
@@ -92,32 +92,32 @@ func oneLine(s string) string {
 // watch follows one service.
 type watch struct {
 	id       string
-	keep     time.Duration // that it must have what it wants; negative means the service's own monitor time
-	ended    bool          // whether it is to complete, not to run
-	homeless time.Duration // after which it is given up if no node can run it; 0 means never
+	keep     time.Duration // how long the desired state must hold; negative means the service's monitor time
+	ended    bool          // whether it must complete rather than keep running
+	homeless time.Duration // timeout while no node can run it; 0 means none
 	// unchanged is set if the command left the service alone, so that an earlier rollback is not its failure.
 	unchanged bool
 	progress  progress
 	known     map[string]bool // tasks that had failed before we looked, or were counted
 	failures  int
 	looked    bool
-	since     time.Time // since when it has what it wants; zero if it has not
-	nowhere   time.Time // since when no node can run a task of it; zero if one can
+	since     time.Time // when it reached the desired state; zero if it has not
+	nowhere   time.Time // when a task became unschedulable; zero if none is
 	done      bool
 }
 
 func newWatch(id string) *watch { return &watch{id: id, keep: -1, known: map[string]bool{}} }
 
-// progress is where a service stands.
+// progress is a service's progress toward its desired state.
 type progress struct {
 	name          string
 	running, want int
 	old           int    // tasks of an earlier spec that still run
-	verb          string // what tasks do when it is well: running, complete
-	state         string // what is going on or wrong
+	verb          string // the desired task state: running, complete
+	state         string // current activity or problem
 }
 
-// String is one line for people.
+// String formats the progress as one line.
 func (p progress) String() string {
 	s := fmt.Sprintf("%s: %d/%d %s", p.name, p.running, p.want, p.verb)
 	if p.old > 0 {
@@ -129,7 +129,7 @@ func (p progress) String() string {
 	return s
 }
 
-// look reads the service and its tasks once. An error means that waiting has no point.
+// look reads the service and its tasks once. An error means that the service cannot converge.
 func (w *watch) look(ctx context.Context, d *client.Client) error {
 	s, err := d.ServiceInspect(ctx, w.id, client.ServiceInspectOptions{InsertDefaults: true})
 	if err != nil {
@@ -164,20 +164,20 @@ func withCause(message, failure string) string {
 	return message + "; last failure: " + failure
 }
 
-// patience keeps waiting through errors that pass, such as a change of leader.
+// patience tolerates transient errors, such as a leader change.
 func (w *watch) patience(ctx context.Context, err error) error {
 	if w.progress.name != "" && ctx.Err() == nil && (errdefs.IsUnavailable(err) || errdefs.IsInternal(err) || client.IsErrConnectionFailed(err)) {
 		w.progress.state = oneLine(err.Error())
 		return nil
 	}
 	if ctx.Err() != nil && w.progress.name != "" {
-		return nil // the caller says what is missing
+		return nil // the caller reports what has not converged
 	}
 	return err
 }
 
-// judge decides from one observation where the service stands, by the health model. Current are its tasks that are
-// up to date, and former the others.
+// judge derives the service's progress from one observation, using the health model. Current holds its up-to-date
+// tasks, and former the others.
 func (w *watch) judge(s swarm.Service, current, former []swarm.Task, nodes []swarm.Node, now time.Time) error {
 	state, service, err := convert.RolloutState(s, current, former, nodes)
 	if err != nil {
@@ -211,7 +211,7 @@ func (w *watch) judge(s swarm.Service, current, former []swarm.Task, nodes []swa
 		}
 	}
 	if w.progress.verb == "complete" || w.progress.want == 0 {
-		keep = 0 // what is complete stays complete
+		keep = 0 // completion is final
 	}
 	w.done = now.Sub(w.since) >= keep && r.Stopping == 0
 	switch {
@@ -225,7 +225,7 @@ func (w *watch) judge(s swarm.Service, current, former []swarm.Task, nodes []swa
 	return nil
 }
 
-// fails reports why the service will not become what was asked for.
+// fails reports why the service cannot reach its desired state.
 func (w *watch) fails(s swarm.Service, r health.Rollout, now time.Time) error {
 	name := s.Spec.Name
 	if u := s.UpdateStatus; u != nil {
@@ -247,7 +247,7 @@ func (w *watch) fails(s swarm.Service, r health.Rollout, now time.Time) error {
 			continue
 		}
 		w.known[t.GetId()] = true
-		// What failed before we looked belongs to an earlier deployment of the same spec.
+		// Failures from before the first observation belong to an earlier deployment of the same spec.
 		if !w.looked && (w.unchanged || now.Sub(t.GetMeta().GetCreatedAt().AsTime()) > 30*time.Second) {
 			continue
 		}

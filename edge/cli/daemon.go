@@ -21,12 +21,12 @@ import (
 	"github.com/skep-dev/skep/platform/unlock"
 )
 
-// Where a daemon keeps things unless it is told otherwise.
+// Default locations used by a daemon.
 const (
 	DefaultDataRoot = "/var/lib/skep"
 	DefaultExecRoot = "/run/skep"
 	DefaultHost     = "unix:///run/skep/skep.sock"
-	// DefaultCgroupParent is the cgroup above those of all containers.
+	// DefaultCgroupParent is the default parent cgroup of all containers.
 	DefaultCgroupParent = "/skep"
 )
 
@@ -34,7 +34,7 @@ const (
 // have 42 characters.
 const maxExecRoot = 42 - len("/c/s")
 
-// Daemon is the configuration of one daemon, as its flags say it.
+// Daemon is the configuration of one daemon, as set by its flags.
 type Daemon struct {
 	// DataRoot keeps what must survive a reboot, ExecRoot what need not.
 	DataRoot, ExecRoot string
@@ -46,8 +46,7 @@ type Daemon struct {
 	// TLSCert, TLSKey and TLSCACert protect tcp hosts, which need all three: clients must
 	// show a certificate signed by the CA.
 	TLSCert, TLSKey, TLSCACert string
-	// TLS serves tcp hosts with TLS, TLSVerify demands a certificate of their clients. Both
-	// flags are on unless a person says otherwise.
+	// TLS serves tcp hosts with TLS, and TLSVerify requires client certificates. Both are on by default.
 	TLS, TLSVerify bool
 	// Roles give roles to the certificates of clients: cn=NAME:ROLE, ou=NAME:ROLE or *:ROLE.
 	Roles []string
@@ -59,34 +58,34 @@ type Daemon struct {
 	AdvertiseAddr, ListenAddr string
 	// Labels are engine labels, each key=value.
 	Labels []string
-	// MetricsAddr serves /metrics in clear; empty serves none.
+	// MetricsAddr is where /metrics is served, unencrypted; empty disables it.
 	MetricsAddr string
 	// LogLevel is debug, info, warn or error; LogFormat is text or json.
 	LogLevel, LogFormat string
 	// StopTasks stops the tasks when the daemon stops.
 	StopTasks bool
-	// UnlockProvider is asked for the unlock key when a manager starts locked; empty asks nobody.
+	// UnlockProvider supplies the unlock key when a manager starts locked; empty means none.
 	UnlockProvider string
 	// BridgeIP is the address and prefix of the local bridge; empty chooses one.
 	BridgeIP string
-	// NoFastPath has nftables judge all packets of closed networks.
+	// NoFastPath makes nftables filter all packets of closed networks.
 	NoFastPath bool
-	// DNS, DNSSearch and DNSOptions are how containers find names that do not say it, IP is where they
-	// publish ports, and Pools are where networks of this node get their subnets from. NetworkDefaults reads them.
+	// DNS, DNSSearch and DNSOptions are the default DNS settings of containers, IP is the default address for published
+	// ports, and Pools supply the subnets of node-local networks. NetworkDefaults parses them.
 	DNS, DNSSearch, DNSOptions []string
 	IP                         string
 	Pools                      []string
-	// MTU and ICC are those of the network bridge, NetworkOpts the defaults of other networks, each DRIVER=KEY=VALUE.
+	// MTU and ICC apply to the bridge network. NetworkOpts are the defaults of other networks, each DRIVER=KEY=VALUE.
 	MTU         int
 	ICC         bool
 	NetworkOpts []string
-	// HostGateways are the addresses that the word host-gateway stands for; none leaves the choice.
+	// HostGateways are the addresses that host-gateway resolves to; empty selects the default.
 	HostGateways []string
-	// CgroupParent is the cgroup above those of the containers.
+	// CgroupParent is the parent cgroup of the containers.
 	CgroupParent string
 	// Insecure are registries that may lack TLS or a valid certificate: hosts and networks.
 	Insecure []string
-	// Mirrors are URLs that are asked for images of Docker Hub first.
+	// Mirrors are URLs that are tried first for Docker Hub images.
 	Mirrors []string
 	// RegistryCerts are directories with a directory for each registry: its certificates, or a hosts.toml.
 	RegistryCerts []string
@@ -94,25 +93,22 @@ type Daemon struct {
 	HTTPProxy, HTTPSProxy, NoProxy string
 	// Ulimits are the defaults for containers, each NAME=SOFT[:HARD].
 	Ulimits []string
-	// Init gives containers an init process that do not say whether they want one.
+	// Init runs an init process in containers by default.
 	Init bool
-	// NoNewPrivileges keeps the processes of containers that do not say from getting more rights than
-	// they start with.
+	// NoNewPrivileges prevents container processes from gaining privileges by default.
 	NoNewPrivileges bool
-	// SeccompProfile is the seccomp profile of containers that name none: a file, "builtin" or "unconfined".
+	// SeccompProfile is the default seccomp profile: a file, "builtin" or "unconfined".
 	SeccompProfile string
-	// ShmSize is the size of /dev/shm of containers that name none.
+	// ShmSize is the default size of /dev/shm in containers.
 	ShmSize string
-	// LogDriver is the log driver of containers that name none; LogOpts are options, each KEY=VALUE,
-	// of containers that log by it.
+	// LogDriver is the default log driver. LogOpts are the default options, each KEY=VALUE, of containers that use it.
 	LogDriver string
 	LogOpts   []string
 	// Generic are resources that services can reserve, each KIND=AMOUNT or KIND=NAME.
 	Generic []string
-	// RemoveUnusedImages is how long no container may have used an image from a registry until
-	// it is removed; zero keeps all.
+	// RemoveUnusedImages is how long a pulled image must be unused before it is removed; zero keeps all.
 	RemoveUnusedImages time.Duration
-	// BackupKeys are public keys of age that a manager encrypts daily backups to; none makes none.
+	// BackupKeys are the age public keys that a manager encrypts daily backups to; empty disables daily backups.
 	BackupKeys []string
 	// BackupDir is where they go, if not below DataRoot; BackupKeep is how many are kept.
 	BackupDir  string
@@ -121,20 +117,20 @@ type Daemon struct {
 	Debug bool
 	// Config is the configuration file; empty for none.
 	Config string
-	// Unused are settings of Docker's in the file that have no effect here, with the reason.
+	// Unused lists the Docker settings in the file that have no effect on Skep, with the reason.
 	Unused []string
-	// UIAddr serves the pages of the swarm to the browsers of whoever has a link; empty serves none.
+	// UIAddr is where the web UI is served to users with a link; empty disables it.
 	UIAddr string
-	// BoundLog keeps standard error, a file that `skep up` opened, from growing for ever.
+	// BoundLog limits the size of standard error, a file that `skep up` opened.
 	BoundLog bool
 
-	// Reread returns the configuration as command line and file say it now.
+	// Reread reloads the configuration from the command line and the file.
 	Reread func() (Daemon, error)
 
-	set *pflag.FlagSet // what command line and file say, to show it and to compare it with a later one
+	set *pflag.FlagSet // the merged settings, for display and for comparison on reload
 }
 
-// boundLogFlag is given by `skep up` where nobody else rotates the log.
+// boundLogFlag is passed by `skep up` when nothing else rotates the log.
 const boundLogFlag = "bound-log"
 
 // flags declares the daemon's flags on fs.
@@ -204,7 +200,7 @@ func (d *Daemon) hostFlags(fs *pflag.FlagSet) {
 	}
 }
 
-// checkDirs refuses directories that cannot be a daemon's own.
+// checkDirs rejects directories that a daemon cannot own exclusively.
 func (d *Daemon) checkDirs() error {
 	for flag, dir := range map[string]string{"data-root": d.DataRoot, "exec-root": d.ExecRoot} {
 		if !filepath.IsAbs(dir) {
@@ -225,7 +221,7 @@ func (d *Daemon) checkDirs() error {
 	return nil
 }
 
-// check refuses what cannot work before anything is started.
+// check validates the configuration before anything is started.
 func (a *app) check(d *Daemon) error {
 	if err := d.check(); err != nil || a.Judge == nil {
 		return err
@@ -233,7 +229,7 @@ func (a *app) check(d *Daemon) error {
 	return a.Judge(d)
 }
 
-// check refuses what can be told from the text of the settings.
+// check validates the settings without inspecting the host.
 func (d *Daemon) check() error {
 	if err := d.checkDirs(); err != nil {
 		return err
@@ -325,7 +321,7 @@ func (d *Daemon) check() error {
 	return nil
 }
 
-// GenericResources returns Generic as the swarm takes them.
+// GenericResources returns Generic in the swarm's format.
 func (d *Daemon) GenericResources() ([]*api.GenericResource, error) {
 	list, bad, err := model.ReadGenericResources(d.Generic)
 	if err != nil {
@@ -334,7 +330,7 @@ func (d *Daemon) GenericResources() ([]*api.GenericResource, error) {
 	return list, nil
 }
 
-// DefaultUlimits returns Ulimits as containers take them.
+// DefaultUlimits returns Ulimits in the format used for containers.
 func (d *Daemon) DefaultUlimits() ([]*units.Ulimit, error) {
 	var out []*units.Ulimit
 	for _, text := range d.Ulimits {
@@ -347,7 +343,7 @@ func (d *Daemon) DefaultUlimits() ([]*units.Ulimit, error) {
 	return out, nil
 }
 
-// DefaultShmSize returns the size of /dev/shm of containers that name none, in bytes.
+// DefaultShmSize returns the default size of /dev/shm in containers, in bytes.
 func (d *Daemon) DefaultShmSize() (int64, error) {
 	size, err := units.RAMInBytes(d.ShmSize)
 	if err != nil || size <= 0 {

@@ -13,27 +13,27 @@ import (
 	"github.com/skep-dev/skep/platform/subnet"
 )
 
-// NetworkDefaults are what containers and networks get that name nothing themselves.
+// NetworkDefaults are the default network settings of containers and networks.
 type NetworkDefaults struct {
-	// DNS are the servers that containers ask for names; none means those of the machine.
+	// DNS lists the DNS servers of containers; empty means those of the host.
 	DNS []netip.Addr
 	// Publish is the address at which ports are published; unspecified for all.
 	Publish netip.Addr
-	// HostGateways are what host-gateway stands for in names of containers: at most one address of each kind.
+	// HostGateways are the addresses that host-gateway resolves to in containers: at most one per address family.
 	HostGateways []netip.Addr
-	// Pools are where the node's networks get their subnets from; none leaves the choice.
+	// Pools supply the subnets of node-local networks; empty selects the default.
 	Pools []subnet.Pool
 	// MTU is that of the containers' links to the host; zero follows the host's.
 	MTU int
-	// ICC lets containers on the network bridge reach each other.
+	// ICC lets containers on the bridge network reach each other.
 	ICC bool
 	// BridgeOptions are the options of new bridge networks that do not set them.
 	BridgeOptions map[string]string
-	// OverlayMTU limits the packets of overlay networks between nodes; zero does not.
+	// OverlayMTU limits the size of overlay packets between nodes; zero means no limit.
 	OverlayMTU int
 }
 
-// networkFlags declares the flags for what containers and networks get that name nothing themselves.
+// networkFlags declares the flags for the default network settings.
 func (d *Daemon) networkFlags(fs *pflag.FlagSet) {
 	fs.StringArrayVar(&d.DNS, "dns", nil, "default DNS server of containers (repeatable; default: those of this host)")
 	fs.StringArrayVar(&d.DNSSearch, "dns-search", nil, "default DNS search domain of containers (repeatable; default: those of this host)")
@@ -70,7 +70,7 @@ func (d *Daemon) readLinkDefaults(out *NetworkDefaults) error {
 	return nil
 }
 
-// NetworkDefaults returns the settings for containers and networks that name nothing themselves.
+// NetworkDefaults returns the default network settings of containers and networks.
 func (d *Daemon) NetworkDefaults() (out NetworkDefaults, err error) {
 	for _, text := range d.DNS {
 		server, err := netip.ParseAddr(strings.TrimSpace(text))

@@ -110,7 +110,7 @@ func (a *app) deploy(ctx context.Context, o deployOptions) error {
 		return err
 	}
 	for _, text := range stack.Notes {
-		_, _ = fmt.Fprintln(a.Err, "note: "+text) // nobody to tell if the terminal is gone
+		_, _ = fmt.Fprintln(a.Err, "note: "+text) // a write error cannot be reported
 	}
 	d, _, err := a.manager(ctx)
 	if err != nil {
@@ -174,7 +174,7 @@ type deployment struct {
 	order []string                 // keys of the services as they were deployed
 	// awaited holds the results of waiting for services that others depend on.
 	awaited map[awaited]error
-	// built are the images that the deployment builds, or takes as built. No registry is asked for them.
+	// built are the images that the deployment builds or assumes are built. They are not looked up in a registry.
 	built []string
 	// newSecrets are the secrets that got a new value.
 	newSecrets []string

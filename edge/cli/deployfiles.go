@@ -12,7 +12,7 @@ import (
 	"github.com/skep-dev/skep/edge/cli/compose"
 )
 
-// files makes the stack's secrets and configs and puts their ids into the references.
+// files creates the stack's secrets and configs and puts their ids into the references.
 func (p *deployment) files(ctx context.Context) error {
 	secrets, configs := map[string]string{}, map[string]string{}
 	for _, s := range p.stack.Secrets {

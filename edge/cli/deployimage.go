@@ -35,11 +35,11 @@ func keepImage(spec *swarm.ServiceSpec, have swarm.ServiceSpec) bool {
 	return true
 }
 
-// pin gives a service the digest that its image has now, so that all its tasks run the same. What is
-// not to be asked, or cannot be, keeps the digest that it runs already. It fails if the registry reports that
-// the image does not exist, and this node does not have it either.
+// pin pins a service to its image's current digest, so that all its tasks run the same image. If the registry must not
+// or cannot be queried, the service keeps its current digest. It fails if the registry reports that the image does not
+// exist, and this node does not have it either.
 func (p *deployment) pin(ctx context.Context, s *readyService) error {
-	container := *s.spec.TaskTemplate.ContainerSpec // of the stack, which stays as the files say
+	container := *s.spec.TaskTemplate.ContainerSpec // a copy, so that the stack still matches the files
 	s.spec.TaskTemplate.ContainerSpec = &container
 	if named, err := reference.ParseNormalizedNamed(container.Image); err == nil {
 		container.Image = reference.FamiliarString(reference.TagNameOnly(named))
@@ -80,9 +80,8 @@ func pinnedWithoutPlatforms(have swarm.TaskSpec, image string) bool {
 	return have.ContainerSpec != nil && have.ContainerSpec.Image == image && (have.Placement == nil || len(have.Placement.Platforms) == 0)
 }
 
-// runs reports whether a service runs what this node has under the name of its image, or whether the node
-// has nothing. An image that was built or loaded anew under the same name has another digest, which the
-// swarm takes if the service names none.
+// runs reports whether a service runs the image that this node has under that name, or the node has no such image. An
+// image rebuilt or reloaded under the same name has a new digest, which the swarm uses if the service specifies none.
 func (p *deployment) runs(ctx context.Context, image string, have swarm.ServiceSpec) bool {
 	here, err := p.d.ImageInspect(ctx, image)
 	_, digest, pinned := strings.Cut(have.TaskTemplate.ContainerSpec.Image, "@")
@@ -105,8 +104,8 @@ func withDigest(image string, d digest.Digest) string {
 	return reference.FamiliarString(pinned)
 }
 
-// imagePlatforms returns for which machines an image is, as the scheduler compares it. Nodes with
-// 32-bit ARM processors say their variant, which images do not, so these name no architecture.
+// imagePlatforms returns an image's platforms in the form that the scheduler compares. 32-bit ARM nodes report their
+// variant and images do not, so the architecture is omitted for those images.
 func imagePlatforms(given []ocispec.Platform) []swarm.Platform {
 	var out []swarm.Platform
 	for _, p := range given {
@@ -121,7 +120,7 @@ func imagePlatforms(given []ocispec.Platform) []swarm.Platform {
 	return out
 }
 
-// setPlatforms says where a service can run, without touching what others hold.
+// setPlatforms sets the platforms a service can run on, without modifying shared data.
 func setPlatforms(spec *swarm.ServiceSpec, platforms []swarm.Platform) {
 	placement := swarm.Placement{}
 	if spec.TaskTemplate.Placement != nil {
@@ -131,7 +130,7 @@ func setPlatforms(spec *swarm.ServiceSpec, platforms []swarm.Platform) {
 	spec.TaskTemplate.Placement = &placement
 }
 
-// asks reports whether to ask the registry which digest an image has now.
+// asks reports whether to query the registry for an image's current digest.
 func (p *deployment) asks(ctx context.Context, image string) bool {
 	switch {
 	case slices.Contains(p.built, image):

@@ -19,12 +19,12 @@ import (
 	"github.com/skep-dev/skep/edge/planned"
 )
 
-// consider asks the swarm what the deployment would do, and reports whether that is all that was wanted.
-// It fails if the swarm refuses a part, or if the plan is not the one to carry out.
+// consider requests the deployment's plan from the swarm, and reports whether only the plan was wanted. It fails if the
+// swarm rejects a part, or if the plan is not the expected one.
 func (p *deployment) consider(ctx context.Context) (done bool, err error) {
 	plan, data, err := p.askPlan(ctx)
 	if errors.Is(err, errNotSupported) && !p.o.plan && p.o.planned == "" {
-		return false, nil // an older manager says what it refuses while it deploys
+		return false, nil // an older manager reports rejections during the deployment
 	}
 	if err != nil {
 		return false, err
@@ -99,7 +99,7 @@ func refused(what string, plan *skepv1.StackPlan) error {
 	return errors.New("the swarm refuses the " + what + ", and nothing was changed\n" + strings.Join(list, "\n"))
 }
 
-// planRequest is the stack as the endpoint for plans takes it.
+// planRequest returns the stack as a request for the plan endpoint.
 type planRequest struct {
 	Stack    string
 	Prune    bool
@@ -133,7 +133,7 @@ func (p *deployment) request() planRequest {
 	return r
 }
 
-// externals fails if the swarm lacks something that the files say it has.
+// externals fails if the swarm lacks an object that the files declare as external.
 func (p *deployment) externals(ctx context.Context) error {
 	for _, n := range p.stack.Networks {
 		if !n.External {
@@ -162,7 +162,7 @@ func (p *deployment) externals(ctx context.Context) error {
 	return nil
 }
 
-// printPlan shows a plan to people: what changes first, then how to carry it out.
+// printPlan prints a plan: first the changes, then how to apply it.
 func (p *deployment) printPlan(plan *skepv1.StackPlan) {
 	p.printLines(plan)
 	switch {

@@ -17,20 +17,20 @@ import (
 	"github.com/skep-dev/skep/edge/cli/compose"
 )
 
-// readyService is a service as the swarm will get it.
+// readyService is a service ready to be submitted to the swarm.
 type readyService struct {
 	spec swarm.ServiceSpec
 	// auth are the credentials for its image, for the API; "" for none.
 	auth string
-	// before is the service as it is, nil if there is none.
+	// before is the existing service, or nil.
 	before *swarm.Service
-	// unresolved is set if the registry did not answer for its image, so that it keeps the one that it runs.
+	// unresolved is set if the registry did not respond, so the service keeps its current image.
 	unresolved bool
 	// unchanged is set if the plan found that before has this spec, and left if the deployment then left it alone.
 	unchanged, left bool
 }
 
-// prepare looks at the services that are there, and asks registries for the digests of images.
+// prepare inspects the existing services and resolves image digests.
 func (p *deployment) prepare(ctx context.Context) error {
 	if err := p.externals(ctx); err != nil {
 		return err

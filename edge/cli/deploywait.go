@@ -10,7 +10,7 @@ import (
 	"github.com/skep-dev/skep/edge/cli/compose"
 )
 
-// services creates and updates services, each after those that it depends on run.
+// services creates and updates services, each once its dependencies are running.
 func (p *deployment) services(ctx context.Context) error {
 	left := slices.Clone(p.stack.Services)
 	for len(left) > 0 {
@@ -55,11 +55,11 @@ func (p *deployment) has(key string) bool {
 	return slices.ContainsFunc(p.stack.Services, func(s compose.Service) bool { return s.Key == key })
 }
 
-// homelessFor is how long a deployment waits for a service that no node can run. A machine may be about
-// to come, and the containers of a former stack to leave their ports.
+// homelessFor is how long a deployment waits for an unschedulable service. A node may be about to join, or the
+// containers of a previous stack about to release their ports.
 const homelessFor = 30 * time.Second
 
-// awaitOthers waits until the services that s depends on run, or have completed if it wants that.
+// awaitOthers waits until the dependencies of s are running, or complete if s requires that.
 func (p *deployment) awaitOthers(ctx context.Context, s compose.Service) error {
 	for _, key := range s.After {
 		if p.ids[key] == "" {
@@ -99,8 +99,8 @@ func (p *deployment) await(ctx context.Context, what awaited) error {
 	return p.awaited[what]
 }
 
-// stuck reports why waiting for a service has no point although none of its tasks failed of late: no node
-// can run it, or its restart policy has given up.
+// stuck reports why a service cannot converge despite having no recent task failures: no node can run it, or its
+// restart policy has given up.
 func (w *watch) stuck(name string, r health.Rollout, now time.Time) error {
 	switch {
 	case r.GaveUp != nil:

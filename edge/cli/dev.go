@@ -121,8 +121,8 @@ func nameFlag(name string) string {
 	return " --name " + name
 }
 
-// form makes one swarm of started nodes: the first begins it, the other managers join
-// one after the other, the workers all at once.
+// form builds a swarm from started nodes: the first initializes it, the other managers join one at a time, and the
+// workers join concurrently.
 func (a *app) form(ctx context.Context, s *devnet.Swarm, encrypt bool) error {
 	first := s.Nodes[0]
 	c, err := dial(endpoint{host: "unix://" + first.Socket})
@@ -173,7 +173,7 @@ func (a *app) form(ctx context.Context, s *devnet.Swarm, encrypt bool) error {
 	return awaitReady(ctx, c, len(s.Nodes))
 }
 
-// awaitReady waits until a swarm counts as many nodes ready.
+// awaitReady waits until the given number of nodes are ready.
 func awaitReady(ctx context.Context, c *client.Client, want int) error {
 	for {
 		nodes, err := c.NodeList(ctx, client.NodeListOptions{})
@@ -247,7 +247,7 @@ the default name, the command lists the names of the others.`,
 	}
 }
 
-// onNode makes a command that does something with one node.
+// onNode builds a command that acts on one node.
 func (a *app) onNode(o *devOptions, help cobra.Command, run func(ctx context.Context, s *devnet.Swarm, n devnet.Node) error) *cobra.Command {
 	return &cobra.Command{
 		Use:     help.Use,

@@ -116,7 +116,7 @@ func (a *app) down(ctx context.Context, dataRoot, execRoot string, keep bool) er
 	return nil
 }
 
-// clear removes what a daemon left that `skep up` did not start and that has ended.
+// clear cleans up after an exited daemon that `skep up` did not start.
 func (a *app) clear(ctx context.Context, dataRoot, execRoot string, keep bool) error {
 	d := Daemon{DataRoot: dataRoot, ExecRoot: execRoot}
 	if err := d.checkDirs(); err != nil {
@@ -126,7 +126,7 @@ func (a *app) clear(ctx context.Context, dataRoot, execRoot string, keep bool) e
 	if err != nil {
 		return err
 	}
-	emptied := keep || !exists(filepath.Join(dataRoot, lockFile)) // other directories than a daemon's are left alone
+	emptied := keep || !exists(filepath.Join(dataRoot, lockFile)) // directories that are not a daemon's are left alone
 	if entries, err := os.ReadDir(execRoot); emptied && len(left) == 0 && (errors.Is(err, os.ErrNotExist) || err == nil && len(entries) == 0) {
 		a.say("there is no node to stop: %s does not exist, and %s is empty", recordFile(dataRoot), execRoot)
 		return nil
@@ -152,7 +152,7 @@ func (a *app) leave(ctx context.Context, i installed) error {
 	defer c.Close() //nolint:errcheck // only idle connections
 	info, err := c.Info(ctx, client.InfoOptions{})
 	if err != nil {
-		return nil // it does not run, so nothing can be said to its swarm
+		return nil // the daemon is not running, so it cannot notify its swarm
 	}
 	s := info.Info.Swarm
 	if s.LocalNodeState == swarm.LocalNodeStateInactive || s.LocalNodeState == "" {
@@ -221,15 +221,15 @@ func awaitInactive(ctx context.Context, unit string) error {
 	for systemctl(soft, "is-active", "--quiet", unit) == nil {
 		select {
 		case <-soft.Done():
-			return nil // systemd's own time limit decides what happens next
+			return nil // systemd's own timeout decides what happens next
 		case <-time.After(200 * time.Millisecond):
 		}
 	}
 	return nil
 }
 
-// cleanUp ends and removes what a daemon may have left: its containerd and shims with
-// what runs below them, networks, mounts, cgroups, sockets.
+// cleanUp stops and removes what a daemon may have left: its containerd, shims and their child processes, networks,
+// mounts, cgroups and sockets.
 func (a *app) cleanUp(ctx context.Context, i installed) error {
 	if err := process.KillAll(ctx, func(e process.Entry) bool { return helperOf(e, i.ExecRoot, i.DataRoot) }); err != nil {
 		return fmt.Errorf("end containerd: %w", err)
@@ -252,8 +252,7 @@ func (a *app) cleanUp(ctx context.Context, i installed) error {
 	return removeFile(i.socket())
 }
 
-// helperOf reports whether a process is a containerd, shim, WireGuard device or keeper of names
-// that works below one of dirs.
+// helperOf reports whether a process is a containerd, shim, WireGuard device or DNS helper running under one of dirs.
 func helperOf(e process.Entry, dirs ...string) bool {
 	if len(e.Args) == 0 {
 		return false
@@ -274,8 +273,8 @@ func helperOf(e process.Entry, dirs ...string) bool {
 	return false
 }
 
-// emptyDir removes what is in a directory but not the directory, which may be a mount. The
-// daemon's lock, which the caller holds, goes last: no daemon begins while there are data.
+// emptyDir removes a directory's contents but not the directory, which may be a mount point. The daemon's lock, which
+// the caller holds, is removed last so that no daemon starts while data remains.
 func emptyDir(dir string) error {
 	entries, err := os.ReadDir(dir)
 	if errors.Is(err, os.ErrNotExist) {

@@ -80,7 +80,7 @@ command.`,
 	return c
 }
 
-// terminalOf returns the terminal that a stream is, nil if it is none.
+// terminalOf returns the stream's terminal, or nil if it is not one.
 func terminalOf(stream any) *os.File {
 	if f, ok := stream.(*os.File); ok && term.IsTerminal(int(f.Fd())) {
 		return f
@@ -88,7 +88,7 @@ func terminalOf(stream any) *os.File {
 	return nil
 }
 
-// pickTask returns the running task that a person means, of several one on the given node.
+// pickTask returns the running task that the user named. If several match, it prefers one on the given node.
 func pickTask(ctx context.Context, d *client.Client, typed, node string) (swarm.Task, error) {
 	service, slot := typed, ""
 	s, err := d.ServiceInspect(ctx, service, client.ServiceInspectOptions{})
@@ -173,7 +173,7 @@ func (a *app) exec(ctx context.Context, d *client.Client, container string, o cl
 	}
 	if o.AttachStdin {
 		go func() { // ends with the input or with this process
-			_, _ = io.Copy(stream.Conn, a.In) // however the input ends, it has
+			_, _ = io.Copy(stream.Conn, a.In) // a read error is treated as end of input
 			_ = stream.CloseWrite()           // the command may have ended first
 		}()
 	}
@@ -194,7 +194,7 @@ func (a *app) exec(ctx context.Context, d *client.Client, container string, o cl
 		return fmt.Errorf("ask how %s ended: %w", o.Cmd[0], err)
 	case ended.Running && (!o.TTY || !o.AttachStdin):
 		return fmt.Errorf("the connection was lost while %s was still running, so its output is incomplete: run it again", o.Cmd[0])
-	case ended.Running || ended.ExitCode == 0: // it runs on when somebody typed the keys that detach
+	case ended.Running || ended.ExitCode == 0: // still running if the user typed the detach keys
 		return nil
 	default:
 		return ExitError{Code: ended.ExitCode}
@@ -213,8 +213,7 @@ func sizeOf(screen *os.File) client.ConsoleSize {
 	return client.ConsoleSize{Width: uint(width), Height: uint(height)}
 }
 
-// followSize gives a command's terminal the size of this one, whenever that changes, until the
-// function that it returns is called.
+// followSize propagates terminal resizes to the command until the returned function is called.
 func followSize(ctx context.Context, d *client.Client, exec string, screen *os.File) (stop func()) {
 	if screen == nil {
 		return func() {}
@@ -231,7 +230,7 @@ func followSize(ctx context.Context, d *client.Client, exec string, screen *os.F
 				return
 			case <-changes:
 				size := sizeOf(screen)
-				// The command may have ended, or not begun: the next change tells its size again.
+				// The command may have exited or not started yet; the next resize sends the size again.
 				_, _ = d.ExecResize(ctx, exec, client.ExecResizeOptions(size))
 			}
 		}

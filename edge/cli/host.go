@@ -20,7 +20,7 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// endpoint is where a daemon's API is and how to speak with it.
+// endpoint is the address of a daemon's API and its connection settings.
 type endpoint struct {
 	host          string
 	ca, cert, key string // TLS files of a context; empty means none
@@ -112,7 +112,7 @@ func (a *app) manager(ctx context.Context) (*client.Client, swarm.Info, error) {
 	return c, s, nil
 }
 
-// unreachable says what to do when no daemon answers.
+// unreachable returns the error, with advice, for a daemon that does not respond.
 func unreachable(c *client.Client, err error) error {
 	if errors.Is(err, os.ErrPermission) || client.IsErrConnectionFailed(err) && strings.Contains(err.Error(), "permission denied") {
 		return fmt.Errorf("no permission for %s: run the command with sudo, or add your user to the group docker or skep, which gives it root access to this machine", c.DaemonHost())
@@ -124,8 +124,8 @@ func unreachable(c *client.Client, err error) error {
 	return fmt.Errorf("no daemon answers at %s: start one with `skep up`, or choose another with -H or SKEP_HOST", c.DaemonHost())
 }
 
-// ask calls an endpoint of a manager that answers with a message of skep.v1. It returns the
-// connection, which the caller closes, and the answer's JSON as well.
+// ask calls a manager endpoint that responds with a skep.v1 message. It returns the connection, which the caller
+// closes, and the raw JSON response.
 func (a *app) ask(ctx context.Context, method, path string, query url.Values, body any, answer proto.Message) (*client.Client, []byte, error) {
 	d, _, err := a.manager(ctx)
 	if err != nil {
@@ -135,7 +135,7 @@ func (a *app) ask(ctx context.Context, method, path string, query url.Values, bo
 	if err == nil {
 		err = protojson.UnmarshalOptions{DiscardUnknown: true}.Unmarshal(data, answer)
 	} else if _, text, ok := strings.Cut(err.Error(), " desc = "); ok {
-		err = errors.New(text) // without the words that the transport adds
+		err = errors.New(text) // strip the transport's prefix
 	}
 	if err != nil {
 		return nil, nil, errors.Join(err, d.Close())
@@ -171,10 +171,10 @@ func call(ctx context.Context, c *client.Client, method, path string, query url.
 	return data, nil
 }
 
-// errNotSupported is what a daemon does with an endpoint that it does not know.
+// errNotSupported is returned when the daemon does not know an endpoint.
 var errNotSupported = errors.New("does not support")
 
-// open calls one of Skep's own endpoints and returns its answer, which the caller closes.
+// open calls one of Skep's own endpoints and returns the response body, which the caller closes.
 func open(ctx context.Context, c *client.Client, method, path string, query url.Values, contentType string, body io.Reader) (io.ReadCloser, error) {
 	dialer := c.Dialer()
 	transport := &http.Transport{

@@ -113,14 +113,14 @@ func (a *app) takeOver(ctx context.Context, docker string, o importOptions) erro
 		return a.takeBack(ctx, from, to, o)
 	}
 	again := a.importAgain(docker)
-	// On a terminal, one line shows what goes on, until there is something to say.
+	// On a terminal, a status line shows progress until there is output to print.
 	width := 0
 	if !a.json {
 		width = terminalWidth(a.Out)
 	}
 	progress := func(text string) {
 		if width > 0 {
-			_, _ = fmt.Fprint(a.Out, "\r\x1b[2K"+cut(text, width-1)) // nobody to tell if the terminal is gone
+			_, _ = fmt.Fprint(a.Out, "\r\x1b[2K"+cut(text, width-1)) // a write error cannot be reported
 		}
 	}
 	o.Progress = func(format string, values ...any) { progress(fmt.Sprintf(format, values...)) }
@@ -278,7 +278,7 @@ func waiting(steps []takeover.Step) (n int) {
 	return n
 }
 
-// showWarnings says what would keep services from being reached.
+// showWarnings prints what would make services unreachable.
 func (a *app) showWarnings(to *takeover.Side) {
 	for _, w := range to.Info.Warnings {
 		if strings.Contains(w, "skep net allow") {
@@ -287,7 +287,7 @@ func (a *app) showWarnings(to *takeover.Side) {
 	}
 }
 
-// showNext says what the person can do next.
+// showNext prints the next steps.
 func (a *app) showNext(steps []takeover.Step, o importOptions, again string) {
 	var commands []string
 	rests := false
@@ -310,12 +310,12 @@ func (a *app) showNext(steps []takeover.Step, o importOptions, again string) {
 	}
 }
 
-// confirm asks the person to go on.
+// confirm prompts the user for confirmation.
 func (a *app) confirm(yes bool) error {
 	if yes {
 		return nil
 	}
-	_, _ = fmt.Fprint(a.Out, "\nGo on? [y/N] ") // nobody to ask if the terminal is gone
+	_, _ = fmt.Fprint(a.Out, "\nGo on? [y/N] ") // a failed prompt cannot be reported
 	answer, err := bufio.NewReader(a.In).ReadString('\n')
 	if err != nil && !errors.Is(err, io.EOF) {
 		return fmt.Errorf("read the answer: %w", err)
@@ -326,7 +326,7 @@ func (a *app) confirm(yes bool) error {
 	return nil
 }
 
-// takeBack returns the services to Docker.
+// takeBack moves the services back to Docker.
 func (a *app) takeBack(ctx context.Context, from, to *takeover.Side, o importOptions) error {
 	a.say("Services that were moved stop on Skep and start on Docker again, with the data that Docker has.")
 	if err := a.confirm(o.yes); err != nil {

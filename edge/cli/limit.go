@@ -98,7 +98,7 @@ Running tasks are never stopped. Services over the limit can stay or shrink, but
 	return c
 }
 
-// addLimits adds to a request what the flags say.
+// addLimits adds the limits from the flags to a request.
 func addLimits(body map[string]any, given map[limits.Amount]*string) error {
 	most, lift := map[string]int64{}, []string{}
 	keys := map[limits.Amount]string{limits.CPUs: "nano_cpus", limits.Memory: "memory_bytes", limits.Tasks: "tasks", limits.Ports: "ports"}

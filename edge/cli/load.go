@@ -40,7 +40,7 @@ services need them on every node that may run them, or in a registry.`,
 	}
 }
 
-// load loads one archive and says which images it held.
+// load loads one archive and prints the images it contained.
 func (a *app) load(ctx context.Context, d *client.Client, file string) error {
 	in := a.In
 	if file != "-" {

@@ -15,7 +15,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// logsFlags are what somebody asks of logs.
+// logsFlags are the flags of the logs command.
 type logsFlags struct {
 	follow, timestamps, raw, stdout, stderr, fixed, ignoreCase bool
 	tail, since, until, grep                                   string
@@ -76,7 +76,7 @@ following the logs. Following continues across a leader change.`,
 	return c
 }
 
-// query says it as managers want it.
+// query encodes the flags as a query for a manager.
 func (o *logsFlags) query(given []string, now time.Time) (url.Values, error) {
 	if o.grep == "" && (o.fixed || o.ignoreCase || o.around != 0) {
 		return nil, errors.New("--fixed-strings, --ignore-case and --context say how --grep looks: add --grep TEXT")
@@ -129,7 +129,7 @@ func parseMoment(flag, s string, now time.Time) (string, error) {
 
 func unixSeconds(t time.Time) string { return fmt.Sprintf("%d.%09d", t.Unix(), t.Nanosecond()) }
 
-// logLine is a line of a manager's answer.
+// logLine is one line of a manager's response.
 type logLine struct {
 	Time, Task, Node, Stream, Line, Note, Error string
 
@@ -178,7 +178,7 @@ func (a *app) logs(ctx context.Context, d *client.Client, query url.Values, o *l
 	}
 }
 
-// print lays out a line.
+// print formats and prints a line.
 func (l *logLine) print(asJSON bool, o *logsFlags) []byte {
 	origin := l.Task + "@" + l.Node
 	if asJSON {

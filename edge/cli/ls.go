@@ -81,7 +81,7 @@ func taskCounts(ctx context.Context, d *client.Client) map[string]string {
 	return counts
 }
 
-// running says how many tasks of a service run, by Docker's counts.
+// running formats a service's number of running tasks, from Docker's counts.
 func running(s swarm.Service) string {
 	switch status := s.ServiceStatus; {
 	case status == nil:
@@ -106,7 +106,7 @@ func modeName(m swarm.ServiceMode) string {
 	}
 }
 
-// image returns a task's image without the digest, which people do not read.
+// image returns a task's image without the digest, for readability.
 func image(t swarm.TaskSpec) string {
 	if t.ContainerSpec == nil {
 		return ""

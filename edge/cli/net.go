@@ -60,7 +60,7 @@ the previous rotation.`,
 	}
 }
 
-// askRotation asks for a change of keys and returns how many people have asked for.
+// askRotation requests a key rotation and returns the number of manual rotations requested so far.
 func askRotation(ctx context.Context, d *client.Client) (count uint64, err error) {
 	s, err := d.SwarmInspect(ctx, client.SwarmInspectOptions{})
 	if err != nil {
@@ -68,7 +68,7 @@ func askRotation(ctx context.Context, d *client.Client) (count uint64, err error
 	}
 	spec := s.Swarm.Spec
 	if count, err = strconv.ParseUint(spec.Labels[model.RotateLabel], 10, 64); err != nil {
-		count = 0 // the first time; or somebody wrote something else, which is replaced
+		count = 0 // the first rotation, or an invalid value, which is replaced
 	}
 	count++
 	labels := maps.Clone(spec.Labels)

@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// firewallPath is where a node is told what its other firewalls may do.
+// firewallPath is the endpoint that configures a node's rules in its other firewalls.
 const firewallPath = "/skep/v1/firewall"
 
 func (a *app) netAllowCommand() *cobra.Command {

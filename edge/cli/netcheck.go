@@ -63,7 +63,7 @@ checked.`,
 	}
 }
 
-// wrong reports whether a node's networks were not as they should be, or nobody knows.
+// wrong reports whether a node's networks had problems or their state is unknown.
 func wrong(n *skepv1.NodeNetworks) bool {
 	return n.GetMissing() || n.GetError() != "" || len(n.GetDifferences()) > 0 || len(n.GetPaths()) > 0
 }
@@ -106,7 +106,7 @@ func (a *app) printNetworks(report *skepv1.CheckNetworksResponse) {
 // endText names one end of a refused connection.
 func endText(e *skepv1.RefusedEnd) string { return cmp.Or(e.GetName(), e.GetAddress()) }
 
-// portText says which port somebody wanted to reach.
+// portText formats the destination port of a refused connection.
 func portText(r *skepv1.RefusedConnection) string {
 	protocols := map[uint32]string{6: "tcp", 17: "udp", 132: "sctp"}
 	if name := protocols[r.GetProtocol()]; name != "" {

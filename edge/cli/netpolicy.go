@@ -111,7 +111,7 @@ them further. The rule for all services also applies to containers started with 
 	return c
 }
 
-// someOrAll wants names, or the flag for all.
+// someOrAll requires either names or the --all flag.
 func someOrAll(all *bool) cobra.PositionalArgs {
 	return func(c *cobra.Command, given []string) error {
 		if *all {
@@ -184,7 +184,7 @@ func (a *app) printPolicies(answer *skepv1.ListNetPoliciesResponse, all bool) {
 	}
 }
 
-// explainReach says whether one service may reach another.
+// explainReach reports whether one service is allowed to reach another.
 func (a *app) explainReach(c *cobra.Command, from, to string) error {
 	var answer skepv1.ExplainReachResponse
 	d, data, err := a.ask(c.Context(), http.MethodGet, "/skep/v1/networks/reach", url.Values{"from": {from}, "to": {to}}, nil, &answer)

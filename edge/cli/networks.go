@@ -11,7 +11,7 @@ import (
 	"github.com/skep-dev/skep/core/stackname"
 )
 
-// networks makes the stack's networks that are not there yet.
+// networks creates the stack's missing networks.
 func (p *deployment) networks(ctx context.Context) error {
 	for _, n := range p.stack.Networks {
 		name := n.Spec.Name

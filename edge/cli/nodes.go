@@ -102,7 +102,7 @@ expires, see skep token create.`,
 			if role == "manager" {
 				token = s.Swarm.JoinTokens.Manager
 			}
-			if !strings.HasPrefix(token, "SWMTKN-") { // the manager does not show it to everybody
+			if !strings.HasPrefix(token, "SWMTKN-") { // the manager redacts it for some roles
 				return errors.New("permission denied: join tokens need the role admin: ask an admin")
 			}
 			if a.json {

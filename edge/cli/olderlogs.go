@@ -20,7 +20,7 @@ const (
 	labelNode = "com.docker.swarm.node.id"
 )
 
-// olderLogs prints the logs of a service or task that a manager sends which knows Docker's requests only.
+// olderLogs prints the logs of a service or task from a manager that supports only Docker's log requests.
 func (a *app) olderLogs(ctx context.Context, d *client.Client, name string, o client.ServiceLogsOptions, raw bool) error {
 	source, err := findLogs(ctx, d, name)
 	if err != nil {
@@ -48,7 +48,7 @@ func (a *app) olderLogs(ctx context.Context, d *client.Client, name string, o cl
 		}
 		_, err = stdcopy.StdCopy(p.to(a.Out, "stdout"), p.to(a.Err, "stderr"), stream)
 	}
-	if ctx.Err() != nil { // whatever the stream says of its end
+	if ctx.Err() != nil { // regardless of the stream's error
 		return ctx.Err()
 	}
 	if err != nil {
@@ -122,7 +122,7 @@ type writerFunc func([]byte) (int, error)
 // Write calls the function.
 func (f writerFunc) Write(b []byte) (int, error) { return f(b) }
 
-// line lays out one frame: [timestamp SP]details SP message.
+// line formats one frame: [timestamp SP]details SP message.
 func (p *prefixer) line(frame []byte, stream string) []byte {
 	if p.raw && !p.json {
 		return frame
@@ -151,7 +151,7 @@ func (p *prefixer) line(frame []byte, stream string) []byte {
 	return b.Bytes()
 }
 
-// origin reads details, k=v pairs in URL escapes joined by commas.
+// origin parses details: comma-separated, URL-escaped k=v pairs.
 func (p *prefixer) origin(details string) string {
 	labels := parseDetails(details)
 	task := labels[labelTask]

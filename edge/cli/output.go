@@ -24,7 +24,7 @@ func (a *app) printJSON(v any) error {
 	return nil
 }
 
-// jsonLine returns a value as one line of JSON; strings and maps of them always can be.
+// jsonLine returns a value as one line of JSON. Encoding cannot fail for strings and maps of strings.
 func jsonLine(v any) []byte {
 	data, err := json.Marshal(v)
 	if err != nil {
@@ -54,14 +54,14 @@ func (a *app) table(header []string, rows [][]string) error {
 	return nil
 }
 
-// say prints one line for the person; scripts that asked for JSON get nothing.
+// say prints one line for the user, unless JSON output was requested.
 func (a *app) say(format string, values ...any) {
 	if !a.json {
-		_, _ = fmt.Fprintf(a.Out, format+"\n", values...) // nobody to tell if the terminal is gone
+		_, _ = fmt.Fprintf(a.Out, format+"\n", values...) // a write error cannot be reported
 	}
 }
 
-// terminalWidth returns the width of the terminal that w is, 0 if it is none.
+// terminalWidth returns the width of w, or 0 if it is not a terminal.
 func terminalWidth(w io.Writer) int {
 	f, ok := w.(*os.File)
 	if !ok || !term.IsTerminal(int(f.Fd())) {
@@ -74,7 +74,7 @@ func terminalWidth(w io.Writer) int {
 	return width
 }
 
-// terminalHeight returns how many lines the terminal that w is has, 0 if it is none.
+// terminalHeight returns the height of w in lines, or 0 if it is not a terminal.
 func terminalHeight(w io.Writer) int {
 	f, ok := w.(*os.File)
 	if !ok {
@@ -91,8 +91,8 @@ func terminalHeight(w io.Writer) int {
 type live struct {
 	w     io.Writer
 	width int      // 0 when w is no terminal
-	shown []string // what stands there now
-	// told hears the lines in place of w, if it is set.
+	shown []string // the lines currently displayed
+	// told, if set, receives the lines instead of w.
 	told func(lines []string)
 }
 
@@ -126,7 +126,7 @@ func (l *live) show(lines []string) {
 		lines = append(lines, "")
 	}
 	l.shown = append([]string(nil), lines...)
-	_, _ = io.WriteString(l.w, b.String()) // nobody to tell if the terminal is gone
+	_, _ = io.WriteString(l.w, b.String()) // a write error cannot be reported
 }
 
 // cut shortens s to at most n characters.
@@ -138,7 +138,7 @@ func cut(s string, n int) string {
 	return string(r[:max(0, n-1)]) + "…"
 }
 
-// short returns the part of an id that people see.
+// short truncates an id for display.
 func short(id string) string {
 	if len(id) > 12 {
 		return id[:12]
@@ -146,7 +146,7 @@ func short(id string) string {
 	return id
 }
 
-// ago says how long something is past.
+// ago formats the time elapsed since an event.
 func ago(t time.Time) string {
 	if t.IsZero() {
 		return "-"

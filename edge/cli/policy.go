@@ -47,7 +47,7 @@ func ruleTexts() string {
 	return b.String()
 }
 
-// valueTexts lists for help texts what rules take.
+// valueTexts lists the values that rules take, for help texts.
 func valueTexts() string {
 	var b strings.Builder
 	for _, r := range policy.Rules() {
@@ -102,7 +102,7 @@ them. Given rule names, the command shows each service's violation and how to fi
 	}
 }
 
-// askRules asks for the rules, and changes them first unless change is nil; then it shows the answer.
+// askRules fetches and prints the rules, updating them first unless change is nil.
 func (a *app) askRules(ctx context.Context, change *skepv1.ChangePoliciesRequest, show func([]*skepv1.PolicyInfo) error) error {
 	var answer skepv1.ListPoliciesResponse
 	method, body := http.MethodGet, any(nil)
@@ -152,7 +152,7 @@ func dash(text string) string {
 	return text
 }
 
-// reach says which stacks a rule is for.
+// reach describes which stacks a rule applies to.
 func reach(p *skepv1.PolicyInfo) string {
 	if p.GetMode() == string(policy.Off) {
 		return ""
@@ -167,7 +167,7 @@ func reach(p *skepv1.PolicyInfo) string {
 	return text
 }
 
-// howSet says in a line how a rule applies.
+// howSet describes in one line how a rule applies.
 func howSet(p *skepv1.PolicyInfo) string {
 	text := "rule " + p.GetRule() + " "
 	switch policy.Mode(p.GetMode()) {
@@ -188,7 +188,7 @@ func howSet(p *skepv1.PolicyInfo) string {
 	return text
 }
 
-// sayFindings says what breaks a rule among the services that are there.
+// sayFindings prints the violations of a rule by existing services.
 func (a *app) sayFindings(p *skepv1.PolicyInfo) {
 	if len(p.GetFindings()) == 0 {
 		if p.GetMode() != string(policy.Off) {

@@ -16,7 +16,7 @@ import (
 	"github.com/skep-dev/skep/edge/cli/textfile"
 )
 
-// ruleFlags add to a rule's setting what its values do not say.
+// ruleFlags are the settings of a rule other than its values.
 func ruleFlags(f *pflag.FlagSet, s *skepv1.RuleSetting) {
 	f.BoolVar(&s.Warn, "warn", false, "accept services that violate the rule, with a warning")
 	f.StringSliceVar(&s.Stacks, "stack", nil, "apply the rule to this stack or service only (repeatable)")
@@ -61,7 +61,7 @@ scaled and updated, unless the update itself violates the rule.`,
 	return c
 }
 
-// sayRules returns what tells how the named rules are set, or would be.
+// sayRules returns a function that prints how the named rules are set, or would be.
 func (a *app) sayRules(dry bool, names ...string) func([]*skepv1.PolicyInfo) error {
 	return func(list []*skepv1.PolicyInfo) error {
 		for _, p := range list {
@@ -178,7 +178,7 @@ func (a *app) readRules(name string) ([]*skepv1.RuleSetting, error) {
 	return parseRules(name, string(data))
 }
 
-// parseRules reads rules, one a line; what follows a # is for people.
+// parseRules parses rules, one per line; # starts a comment.
 func parseRules(name, text string) ([]*skepv1.RuleSetting, error) {
 	var rules []*skepv1.RuleSetting
 	n := 0

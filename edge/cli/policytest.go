@@ -101,7 +101,7 @@ func (a *app) testPolicies(ctx context.Context, t policyTest) error {
 	return errors.Join(append([]error{err}, refused...)...)
 }
 
-// sayTest says what people should know besides the refusals, which are the command's error.
+// sayTest prints the results other than rejections, which are the command's error.
 func (a *app) sayTest(services int, found []testFinding, report bool) {
 	for _, f := range found {
 		if !f.Refused {
@@ -143,7 +143,7 @@ func (a *app) rulesToTry(ctx context.Context, t policyTest) (policy.Set, error) 
 		}
 	}
 	set := policy.Set{Admission: rules}
-	for _, r := range policy.Rules() { // what nobody names is not tried
+	for _, r := range policy.Rules() { // rules that are not named are not tested
 		if r.Consent != "" && set.Setting(r.Name) == nil {
 			set.Allowed = append(set.Allowed, r.Consent)
 		}

@@ -123,7 +123,7 @@ func readTasks(ctx context.Context, d *client.Client, services []string) ([]swar
 	return tasks, names, nil
 }
 
-// slotOf identifies what a task stands for: a slot, or a node of a global service.
+// slotOf identifies a task's slot, or its node for a global service.
 func slotOf(t swarm.Task) string {
 	if t.Slot > 0 {
 		return fmt.Sprintf("%s.%d", t.ServiceID, t.Slot)
@@ -131,8 +131,8 @@ func slotOf(t swarm.Task) string {
 	return t.ServiceID + "." + t.NodeID
 }
 
-// current keeps the tasks that are wanted or still there. The error of a task's latest
-// predecessor is kept with it, as that is what someone who looks wants to know.
+// current keeps the tasks that are desired or still present. Each keeps the error of its latest predecessor, which is
+// usually what the user is looking for.
 func current(tasks []swarm.Task) []swarm.Task {
 	out := []swarm.Task{}
 	for _, t := range tasks {
@@ -143,7 +143,7 @@ func current(tasks []swarm.Task) []swarm.Task {
 			out = append(out, t)
 		case last < 0 || slotOf(out[last]) != slotOf(t):
 			if t.Status.State == swarm.TaskStateFailed || t.Status.State == swarm.TaskStateRejected {
-				out = append(out, t) // nothing took its place
+				out = append(out, t) // it was not replaced
 			}
 		case out[last].Status.Err == "" && t.Status.Err != "" && out[last].Status.State != swarm.TaskStateRunning:
 			out[last].Status.Err = "before: " + t.Status.Err

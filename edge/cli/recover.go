@@ -84,7 +84,7 @@ func (a *app) readKey(path string) (string, error) {
 	return "", errors.Join(errors.New("read unlock key: the input has no key"), lines.Err())
 }
 
-// typed reads what a person may have saved with an editor that writes UTF-16 or a byte order mark.
+// typed decodes text that an editor may have saved as UTF-16 or with a byte order mark.
 func typed(in io.Reader) io.Reader {
 	return transform.NewReader(in, unicode.BOMOverride(transform.Nop))
 }

@@ -106,7 +106,7 @@ and never shows it. A service created with --with-registry-auth keeps using its 
 	return c
 }
 
-// registryName returns the registry that an argument names, as names of images have it.
+// registryName returns the registry that an argument names, as spelled in image names.
 func registryName(given []string) string {
 	if len(given) == 0 {
 		return logins.Hub

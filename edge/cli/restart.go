@@ -11,8 +11,8 @@ import (
 	"github.com/skep-dev/skep/platform/process"
 )
 
-// readyTime is how long `skep restart` waits for a unit. systemd goes on starting it without us, and
-// the upgrade of a package must not fail because a manager is locked.
+// readyTime is how long `skep restart` waits for a unit. systemd keeps starting it afterwards, and a package upgrade
+// must not fail because a manager is locked.
 const readyTime = time.Minute
 
 func (a *app) restartCommand() *cobra.Command {

@@ -68,7 +68,7 @@ func (a *app) removeStack(ctx context.Context, d *client.Client, stack string, d
 			return err
 		}
 	}
-	var errs []error // what other services use stays, and the rest goes all the same
+	var errs []error // objects used by other services stay; the rest is still removed
 	for _, s := range secrets.Items {
 		_, err := d.SecretRemove(ctx, s.ID, client.SecretRemoveOptions{})
 		errs = append(errs, a.removed(err, "secret", s.Spec.Name))
@@ -77,7 +77,7 @@ func (a *app) removeStack(ctx context.Context, d *client.Client, stack string, d
 		_, err := d.ConfigRemove(ctx, c.ID, client.ConfigRemoveOptions{})
 		errs = append(errs, a.removed(err, "config", c.Spec.Name))
 	}
-	for _, n := range networks.Items { // tasks that are still stopping do not hinder it
+	for _, n := range networks.Items { // tasks that are still stopping do not block the removal
 		_, err := d.NetworkRemove(ctx, n.ID, client.NetworkRemoveOptions{})
 		errs = append(errs, a.removed(err, "network", n.Name))
 	}
@@ -99,7 +99,7 @@ func (a *app) removed(err error, kind, name string) error {
 	return nil
 }
 
-// noStack says what the name may have meant.
+// noStack returns the error for an unknown stack, with a hint at what the name may refer to.
 func noStack(ctx context.Context, d *client.Client, stack string) error {
 	if _, err := d.ServiceInspect(ctx, stack, client.ServiceInspectOptions{}); err == nil {
 		return fmt.Errorf("%s is a service, not a stack: remove it with `docker service rm %s`", stack, stack)

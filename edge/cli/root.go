@@ -22,9 +22,10 @@ type Env struct {
 	Environ func() []string
 	// Executable is the path of the skep program, to start daemons with.
 	Executable string
-	// Version says which build this is.
+	// Version identifies this build.
 	Version string
-	// Judge refuses settings of a daemon that only its parts can judge, by a SettingError. It needs no root.
+	// Judge validates the daemon settings that only its components can check, and returns a SettingError for an invalid
+	// one. It does not require root.
 	Judge func(d *Daemon) error
 	// Daemon runs a daemon until ctx ends.
 	Daemon func(ctx context.Context, cfg Daemon) error
@@ -34,39 +35,38 @@ type Env struct {
 	// Examine looks at a data root without changing it. unlockKey opens a locked one and
 	// may be empty.
 	Examine func(dir, unlockKey string) (rescue.Facts, error)
-	// Lock takes the directories of a daemon as the daemon does, so that none can run there
-	// until release. It fails while one runs.
+	// Lock locks a daemon's directories as the daemon does, so that none can run there until release. It fails while
+	// one is running.
 	Lock func(dataRoot, execRoot string) (release func(), err error)
-	// ClearNetwork removes the links, namespaces and firewall rules that a daemon which has
-	// ended left on the machine.
+	// ClearNetwork removes the links, namespaces and firewall rules that an exited daemon left on the host.
 	ClearNetwork func(ctx context.Context, dataRoot, execRoot string) error
-	// Checks returns what a machine is checked for that may get a node with this data root.
+	// Checks returns the preflight checks for a node with this data root.
 	Checks func(s checks.System, dataRoot string) []checks.Check
 }
 
 // WireGuardCommand is the command by which the daemon starts userspace WireGuard.
 const WireGuardCommand = "wireguard"
 
-// service marks a command that runs until it is told to end, and then ends in its own time.
+// service marks a command that runs until it is signaled and then handles its own shutdown.
 const service = "service"
 
-// EndsItself reports whether a command is such a service. The others may be ended soon after
-// a signal, wherever they are.
+// EndsItself reports whether a command is such a service. Other commands may be terminated at any point soon after a
+// signal.
 func EndsItself(c *cobra.Command) bool { return c.Annotations[service] != "" }
 
-// ExitError ends the program with a code of its own and without a message.
+// ExitError exits the program with a specific code and no message.
 type ExitError struct{ Code int }
 
-// Error says the code.
+// Error formats the exit code.
 func (e ExitError) Error() string { return fmt.Sprintf("exit status %d", e.Code) }
 
-// app is one run of the program: its environment and what the global flags say.
+// app is one run of the program: its environment and global flags.
 type app struct {
 	Env
 
 	host string
 	json bool
-	// told hears the lines that change on a terminal, if this is no command.
+	// told receives the live progress lines when the app is not run as a command.
 	told func(lines []string)
 }
 
@@ -148,7 +148,7 @@ With --json a command prints JSON and nothing else. Errors go to standard error.
 	return root
 }
 
-// wantCommand is a command that only has others: alone it shows them, and refuses what it has not.
+// wantCommand is for a command that only groups subcommands: it lists them when run alone, and rejects unknown ones.
 func wantCommand(c *cobra.Command, given []string) error {
 	if len(given) == 0 {
 		return c.Help()

@@ -18,8 +18,8 @@ import (
 // lockFile is what a daemon holds locked in each of its directories while it runs.
 const lockFile = "daemon.lock"
 
-// alone waits until no other `skep up` or `skep down` works on a data root, and keeps others
-// out until unlock. What is locked is the directory itself, which `skep down` does not remove.
+// alone waits until no other `skep up` or `skep down` is using a data root, and excludes them until unlock. It locks
+// the directory itself, which `skep down` does not remove.
 func (a *app) alone(ctx context.Context, dataRoot string) (unlock func(), err error) {
 	if err := os.MkdirAll(dataRoot, 0o711); err != nil {
 		return nil, fmt.Errorf("make directory: %w", err)
@@ -81,14 +81,14 @@ func (i installed) running() (process.Process, error) {
 	return e.Process, nil
 }
 
-// lockHolder returns the process that has a directory's daemon.lock open: a daemon that does not
-// get the lock ends at once.
+// lockHolder returns the process that has a directory's daemon.lock open. A daemon that fails to get the lock exits
+// immediately.
 func lockHolder(dir string) (holder process.Entry, found bool) {
 	lock, err := os.Stat(filepath.Join(dir, lockFile))
 	if err != nil {
 		return process.Entry{}, false
 	}
-	_, _ = process.Select(func(e process.Entry) bool { // without /proc nobody is found
+	_, _ = process.Select(func(e process.Entry) bool { // without /proc no process is found
 		fds := filepath.Join("/proc", strconv.Itoa(e.PID), "fd")
 		entries, err := os.ReadDir(fds)
 		if err != nil || found {
@@ -96,7 +96,7 @@ func lockHolder(dir string) (holder process.Entry, found bool) {
 		}
 		for _, fd := range entries {
 			path := filepath.Join(fds, fd.Name())
-			// Looking at the name first spares asking file systems that may not answer.
+			// Checking the name first avoids touching file systems that may hang.
 			if name, err := os.Readlink(path); err != nil || filepath.Base(name) != lockFile {
 				continue
 			}

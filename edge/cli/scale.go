@@ -102,8 +102,7 @@ func (a *app) scale(ctx context.Context, d *client.Client, name string, count ui
 	return id, err
 }
 
-// retryConflict runs f again when somebody else, maybe the swarm itself, changed the
-// object between reading and writing.
+// retryConflict retries f when another client, or the swarm itself, changed the object between the read and the write.
 func retryConflict(ctx context.Context, f func() error) error {
 	for attempt := 0; ; attempt++ {
 		err := f()

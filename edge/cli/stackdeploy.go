@@ -12,7 +12,7 @@ import (
 	"github.com/skep-dev/skep/edge/cli/compose"
 )
 
-// StackDeploy deploys a stack as `skep deploy` does, for whoever has read its files already.
+// StackDeploy deploys a stack as `skep deploy` does, for callers that have already read its files.
 type StackDeploy struct {
 	p    *deployment
 	said *bytes.Buffer
@@ -49,11 +49,11 @@ func (s *StackDeploy) Stack() (name string, notes []string) {
 	return s.p.stack.Name, slices.Concat(notes, s.p.stack.Notes, s.p.warned)
 }
 
-// Request is what to ask the endpoint for plans.
+// Request returns the request for the plan endpoint.
 func (s *StackDeploy) Request() any { return s.p.request() }
 
-// Apply deploys the stack if it is still as the plan with this id says. While services wait for others, tell hears where
-// these stand.
+// Apply deploys the stack if the plan with this id is still current. While services wait for dependencies, tell
+// receives their progress.
 func (s *StackDeploy) Apply(ctx context.Context, planned string, tell func(where string)) error {
 	s.p.o.planned = planned
 	s.p.told = func(lines []string) { tell(strings.Join(lines, "; ")) }

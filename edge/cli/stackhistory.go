@@ -26,7 +26,7 @@ func (a *app) isStack(ctx context.Context, name string) (bool, error) {
 	defer d.Close() //nolint:errcheck // only idle connections
 	s, err := d.ServiceInspect(ctx, name, client.ServiceInspectOptions{})
 	if err != nil && !errdefs.IsNotFound(err) || err == nil && s.Service.Spec.Name == name {
-		return false, nil // who asks for the service gets the error
+		return false, nil // the service request reports the error
 	}
 	list, err := d.ServiceList(ctx, client.ServiceListOptions{Filters: ofStack(name)})
 	if err != nil {

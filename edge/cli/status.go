@@ -33,7 +33,7 @@ type status struct {
 	Problems []string `json:"problems"`
 
 	overview *skepv1.OverviewResponse
-	cutOff   bool // the node reports an error of its membership
+	cutOff   bool // the node reports a membership error
 }
 
 type nodeStatus struct {
@@ -48,7 +48,7 @@ type nodeStatus struct {
 	Running int    `json:"containers_running"`
 }
 
-// quorum says how the managers stand.
+// quorum is the state of the manager quorum.
 type quorum struct {
 	Total     int  `json:"total"`
 	Reachable int  `json:"reachable"`
@@ -136,7 +136,7 @@ func (s *status) health() string {
 	}
 }
 
-// tidyProblems says everything once and without the words that the transport adds.
+// tidyProblems removes duplicates and the transport's error prefixes.
 func (s *status) tidyProblems() {
 	out := []string{}
 	for _, p := range s.Problems {
@@ -263,10 +263,10 @@ func (a *app) printSwarm(s status, o *skepv1.OverviewResponse) {
 	}
 }
 
-// printLevel says which managers hold newer kinds of records back, as between the upgrades of two.
+// printLevel prints which managers hold back newer record kinds, as during a rolling upgrade.
 func (a *app) printLevel(l *skepv1.LevelOverview) {
 	switch {
-	case l.GetLevel() == 0: // the leader is older than levels are
+	case l.GetLevel() == 0: // the leader predates levels
 	case l.GetLevel() >= l.GetNewest():
 		a.say("Level      %d, which all managers know", l.GetLevel())
 	default:
@@ -274,7 +274,7 @@ func (a *app) printLevel(l *skepv1.LevelOverview) {
 	}
 }
 
-// printProtections says what protects the containers of all nodes that tell, and what some machines lack.
+// printProtections prints the container protections on all reporting nodes, and those that some hosts lack.
 func (a *app) printProtections(nodes []*skepv1.NodeOverview) {
 	without, told := map[string][]string{}, false
 	for _, n := range nodes {
@@ -292,7 +292,7 @@ func (a *app) printProtections(nodes []*skepv1.NodeOverview) {
 		switch {
 		case len(without[name]) == 0:
 			by = append(by, name)
-		case name != model.ProtectionNoNewPrivileges: // that is a choice, which no machine lacks
+		case name != model.ProtectionNoNewPrivileges: // an option, not a host capability
 			missing = append(missing, "no "+name+" on "+someOf(without[name])+why[name])
 		}
 	}

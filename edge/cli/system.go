@@ -7,8 +7,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// systemCommand has the name of docker's, since ssh:// hosts run `docker system dial-stdio`: where docker
-// is not installed, a link of that name to skep does.
+// systemCommand has the same name as docker's, since ssh:// hosts run `docker system dial-stdio`. Where docker is not
+// installed, a link named docker that points to skep works instead.
 func (a *app) systemCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "system",
@@ -44,7 +44,7 @@ directory on the PATH of SSH users.`,
 			}
 			defer conn.Close() //nolint:errcheck // both sides are done
 			go func() {
-				_, _ = io.Copy(conn, a.In) // the other direction tells what went wrong
+				_, _ = io.Copy(conn, a.In) // the other direction reports the error
 				if half, ok := conn.(interface{ CloseWrite() error }); ok {
 					_ = half.CloseWrite()
 				}

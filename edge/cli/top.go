@@ -18,10 +18,10 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 )
 
-// topEvery is how often the tables are read again. Nodes have new figures every ten seconds, each at its own time.
+// topEvery is the refresh interval. Nodes sample every ten seconds, unsynchronized.
 const topEvery = 5 * time.Second
 
-// topOrders are what tasks can be sorted by: the highest figure first, but names from a to z.
+// topOrders are the sort keys for tasks: numbers descending, names ascending.
 func topOrders() map[string]func(a, b *skepv1.TaskLoad) int {
 	by := func(of func(*skepv1.LoadFigures) float32) func(a, b *skepv1.TaskLoad) int {
 		return func(a, b *skepv1.TaskLoad) int { return cmp.Compare(of(b.GetUsed()), of(a.GetUsed())) }
@@ -184,8 +184,8 @@ func (a *app) printTop(answer *skepv1.LoadResponse) error {
 	return nil
 }
 
-// bars draws an hour in letters of three minutes each, as high as most, or without that as the highest figure.
-// A dot is a time of which nobody knows.
+// bars draws an hour as a sparkline with three minutes per character, scaled to most or, without it, to the highest
+// value. A dot marks missing data.
 func bars(hour []float32, most float64) string {
 	const letters = 20
 	var out strings.Builder
@@ -215,7 +215,7 @@ func bars(hour []float32, most float64) string {
 	return out.String()
 }
 
-// outOf says what is used, and what there is or may be used of it unless that is zero.
+// outOf formats usage, with the capacity or limit unless that is zero.
 func outOf(f *skepv1.LoadFigures, used float32, most float64, text func(float64) string) string {
 	out := "-"
 	if f != nil && used >= 0 {

@@ -112,7 +112,7 @@ with another key, then run docker service update --force for each.`,
 			req := &skepv1.ChangeTrustRequest{Change: skepv1.ChangeTrustRequest_REMOVE, Images: given[0], DryRun: dryRun}
 			for _, key := range keys {
 				data, err := os.ReadFile(key)
-				if errors.Is(err, fs.ErrNotExist) { // who removes a key may have no file of it
+				if errors.Is(err, fs.ErrNotExist) { // a key can be removed without having its file
 					req.Keys = append(req.Keys, &skepv1.TrustedKey{Name: key})
 					continue
 				}
@@ -156,7 +156,7 @@ lack the required signature. Their tasks keep running, but new ones stay pending
 	}
 }
 
-// changeTrust has a manager change a rule, and prints what holds then.
+// changeTrust updates a rule on a manager and prints the result.
 func (a *app) changeTrust(c *cobra.Command, req *skepv1.ChangeTrustRequest) error {
 	var answer skepv1.ListTrustResponse
 	d, data, err := a.ask(c.Context(), http.MethodPost, trustPath, nil, req, &answer)

@@ -110,12 +110,12 @@ func (a *app) serveUI(ctx context.Context, ways []uigate.Dial, port uint16, noOp
 	return nil
 }
 
-// openBrowser opens a link where there is a screen. The link is printed in any case.
+// openBrowser opens a link if there is a display. The link is printed in any case.
 func (a *app) openBrowser(ctx context.Context, link string) {
 	if a.Getenv("DISPLAY") == "" && a.Getenv("WAYLAND_DISPLAY") == "" {
 		return
 	}
 	if path, err := exec.LookPath("xdg-open"); err == nil {
-		_ = exec.CommandContext(ctx, path, link).Start() // a browser that does not open is seen
+		_ = exec.CommandContext(ctx, path, link).Start() // the user notices if no browser opens
 	}
 }

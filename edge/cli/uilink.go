@@ -67,7 +67,7 @@ to an attacker. The link is shown only once.`,
 			}
 			defer d.Close() //nolint:errcheck // only idle connections
 			for _, w := range answer.GetWarnings() {
-				_, _ = fmt.Fprintln(a.Err, "WARNING: "+w) // nobody to tell if standard error is gone
+				_, _ = fmt.Fprintln(a.Err, "WARNING: "+w) // a write error cannot be reported
 			}
 			user, ends, link := answer.GetUser(), answer.GetInfo().GetEnds().AsTime(), answer.GetPage()+"#"+code
 			if a.json {

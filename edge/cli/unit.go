@@ -38,11 +38,11 @@ func systemctl(ctx context.Context, args ...string) error {
 
 func unitPath(unit string) string { return filepath.Join(unitDir, unit+".service") }
 
-// dropInPath is the file with which `skep up` changes the unit of a package.
+// dropInPath is the drop-in file with which `skep up` overrides a packaged unit.
 func dropInPath(unit string) string { return filepath.Join(unitDir, unit+".service.d", "skep-up.conf") }
 
-// exemptions returns the files with which `skep up` keeps needrestart from a unit's containers, and network managers
-// from its links. Packages have their own.
+// exemptions returns the files with which `skep up` exempts a unit's containers from needrestart, and its links from
+// network managers. Packages ship their own.
 func exemptions(unit string) map[string]string {
 	name := "skep-up-" + unit
 	return map[string]string{
@@ -52,7 +52,8 @@ func exemptions(unit string) map[string]string {
 	}
 }
 
-// reloadNetworkManagers makes those that run read the exemptions. One that fails reads them when it next starts.
+// reloadNetworkManagers makes running network managers reload the exemptions. One that fails reads them at its next
+// start.
 func reloadNetworkManagers(ctx context.Context) {
 	for unit, reload := range map[string][]string{"NetworkManager": {"systemctl", "reload", "NetworkManager"}, "systemd-networkd": {"networkctl", "reload"}} {
 		if systemctl(ctx, "is-active", "--quiet", unit) == nil {
@@ -164,6 +165,6 @@ func stopUnit(ctx context.Context, unit string) error {
 			return err
 		}
 	}
-	_ = os.Remove(filepath.Dir(dropInPath(unit))) // stays while it has files of others
+	_ = os.Remove(filepath.Dir(dropInPath(unit))) // stays if it contains other files
 	return systemctl(ctx, "daemon-reload")
 }

@@ -156,12 +156,12 @@ func (a *app) keyFrom(c *cobra.Command, provider string) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("%w, or %s", err, sharesProvider)
 	}
-	// Which node asks is known to its daemon only, which does not tell while it is locked.
+	// Only the daemon knows the node's identity, and it does not report it while locked.
 	kek, err := p.Key(c.Context(), unlock.Request{})
 	return pki.EncodeUnlockKey(kek), err
 }
 
-// askShares reads shares until they are enough. A person may correct one with a mistake.
+// askShares reads shares until the threshold is reached. The user can re-enter a mistyped share.
 func (a *app) askShares() ([]byte, error) {
 	in, person := bufio.NewScanner(typed(a.In)), terminalWidth(a.Out) > 0
 	var shares []pki.Share
@@ -194,7 +194,7 @@ func (a *app) askShares() ([]byte, error) {
 	}
 }
 
-// askSecret reads a line, which a terminal does not show.
+// askSecret reads a line without echoing it on a terminal.
 func (a *app) askSecret(prompt string) (string, error) {
 	if f, ok := a.In.(*os.File); ok && term.IsTerminal(int(f.Fd())) {
 		a.say("%s", prompt)

@@ -157,7 +157,7 @@ func (a *app) launch(ctx context.Context, want installed) error {
 	if process.Ping(ctx, want.socket()) == nil {
 		have, err := readInstalled(want.DataRoot)
 		if errors.Is(err, os.ErrNotExist) && want.Unit != "" && systemctl(ctx, "is-active", "--quiet", want.Unit) == nil {
-			// systemctl started it, as the package has it.
+			// systemctl started it, with the packaged unit.
 			have = want
 			have.Args = want.Args[:1]
 			err = have.record()
@@ -230,7 +230,7 @@ func (a *app) startProcess(ctx context.Context, want installed) error {
 	return nil
 }
 
-// awaitPing waits until the API answers; alive says whether there is still hope.
+// awaitPing waits until the API responds; alive reports whether the daemon is still running.
 func (a *app) awaitPing(ctx context.Context, want installed, alive func() bool) error {
 	for process.Ping(ctx, want.socket()) != nil {
 		if !alive() {
@@ -245,7 +245,7 @@ func (a *app) awaitPing(ctx context.Context, want installed, alive func() bool) 
 	return nil
 }
 
-// enlist makes the node part of a swarm unless it is.
+// enlist creates or joins a swarm, unless the node is already in one.
 func (a *app) enlist(ctx context.Context, c *client.Client, o upOptions, managers []string) error {
 	info, err := c.Info(ctx, client.InfoOptions{})
 	if err != nil {
@@ -302,7 +302,7 @@ func advertiseHint(err error, what string) error {
 	}
 }
 
-// announce says what there is now and what to do with it.
+// announce prints the result and the next steps.
 func (a *app) announce(ctx context.Context, c *client.Client, i installed) error {
 	info, err := c.Info(ctx, client.InfoOptions{})
 	if err != nil {

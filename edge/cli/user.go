@@ -44,7 +44,7 @@ gets a file for docker context import. As soon as a user exists, the managers se
 	return c
 }
 
-// userFile is how a user's file is made: for a new user and for one who needs another.
+// userFile holds the options for writing a user's file, for a new user or a renewal.
 type userFile struct {
 	out, manager string
 	port         uint16
@@ -58,7 +58,7 @@ func (f *userFile) flags(c *cobra.Command) {
 	c.Flags().IntVar(&f.days, "days", 90, "days until the user's file expires")
 }
 
-// path returns where the file goes, and refuses a place that is taken before anything is changed.
+// path returns the file's destination, and rejects an existing one before anything is changed.
 func (f *userFile) path(a *app, name string) (string, error) {
 	out := cmp.Or(f.out, name+".dockercontext")
 	switch {
@@ -74,8 +74,8 @@ func (f *userFile) path(a *app, name string) (string, error) {
 	return out, nil
 }
 
-// write makes a key and has the swarm certify it for a user: by a request to path with more in its body.
-// The key goes into the file and nowhere else.
+// write generates a key and has the swarm certify it for a user, by a request to path with more added to its body. The
+// key is written only to the file.
 func (f *userFile) write(ctx context.Context, a *app, name, path string, body map[string]any) error {
 	out, err := f.path(a, name)
 	if err != nil {
@@ -109,7 +109,7 @@ func (f *userFile) write(ctx context.Context, a *app, name, path string, body ma
 		return err
 	}
 	for _, w := range answer.GetWarnings() {
-		_, _ = fmt.Fprintln(a.Err, "WARNING: "+w) // nobody to tell if standard error is gone
+		_, _ = fmt.Fprintln(a.Err, "WARNING: "+w) // a write error cannot be reported
 	}
 	if standardOutput(out) {
 		if _, err := a.Out.Write(data); err != nil {
@@ -132,7 +132,7 @@ func (f *userFile) write(ctx context.Context, a *app, name, path string, body ma
 	return nil
 }
 
-// mayDo says role and stacks of a user.
+// mayDo formats a user's role and stacks.
 func mayDo(u *skepv1.User) string {
 	switch stacks := u.GetStacks(); len(stacks) {
 	case 0:
@@ -190,7 +190,7 @@ managers: docker tries them in turn.`,
 	return c
 }
 
-// userPreview shows what a user would see of what runs.
+// userPreview shows which running services a user would see.
 func (a *app) userPreview(ctx context.Context, name, role string, stacks []string) error {
 	var answer skepv1.ListUsersResponse
 	d, _, err := a.ask(ctx, http.MethodGet, usersPath, nil, nil, &answer)
@@ -259,7 +259,7 @@ func (a *app) userLsCommand() *cobra.Command {
 	}
 }
 
-// userEnd says until when a user can use the swarm, and what to do if that is soon.
+// userEnd formats a user's expiry, with advice if it is near.
 func userEnd(u *skepv1.User, now time.Time) string {
 	ends := people.Ends(u)
 	if people.LinkOf(u) != nil {

@@ -14,17 +14,16 @@ import (
 	"github.com/skep-dev/skep/platform/atomicfile"
 )
 
-// writeFile writes what path names, following symbolic links, and returns the size of the
-// content. A regular file is there whole and durable, or as it was before; with fresh it must
-// not exist yet. Into devices, pipes and this process's own descriptors (/dev/stdout) the
-// content is written; they are never replaced. Directories, sockets and disks are refused.
+// writeFile writes to path, following symbolic links, and returns the size of the content. A regular file is replaced
+// atomically and durably; with fresh it must not exist yet. Devices, pipes and this process's own descriptors
+// (/dev/stdout) are written to, never replaced. Directories, sockets and disks are rejected.
 func writeFile(path string, perm os.FileMode, fresh bool, content io.Reader) (int64, error) {
 	target, err := followed(path)
 	if err != nil {
 		return 0, fmt.Errorf("write %s: %w", path, err)
 	}
 	if fd, own := ownDescriptor(target); own {
-		// Opening the name anew would write at the beginning of what `>>` appends to.
+		// Reopening the path would write at the start of a file that `>>` appends to.
 		if fd, err = unix.FcntlInt(uintptr(fd), unix.F_DUPFD_CLOEXEC, 0); err != nil {
 			return 0, fmt.Errorf("write %s: %w", path, err)
 		}
@@ -97,7 +96,7 @@ func standardOutput(path string) bool {
 	return err == nil && own && fd == 1
 }
 
-// into writes to what is no regular file, which cannot always be synced.
+// into writes to a non-regular file, which cannot always be synced.
 func into(f *os.File, content io.Reader) (int64, error) {
 	size, err := io.Copy(f, content)
 	if err = errors.Join(err, f.Close()); err != nil {
@@ -106,7 +105,7 @@ func into(f *os.File, content io.Reader) (int64, error) {
 	return size, nil
 }
 
-// place makes a regular file, or puts it in the place of one.
+// place creates or replaces a regular file.
 func place(path string, perm os.FileMode, fresh bool, content io.Reader) (size int64, err error) {
 	var f *os.File
 	if fresh {
