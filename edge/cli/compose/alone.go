@@ -19,35 +19,35 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// ReadAloneCommand is the command by which LoadAlone starts the program again.
+// ReadAloneCommand is the subcommand with which LoadAlone re-executes the program.
 const ReadAloneCommand = "read-compose"
 
 const (
-	// aloneTime and aloneSize bound what reading one file takes and gives.
+	// aloneTime and aloneSize limit the duration and the output size of reading one file.
 	aloneTime = 10 * time.Second
 	aloneSize = 64 << 20
 	nobody    = 65534
-	// besideFD is the descriptor by which the process gets the files that came with the compose file.
+	// besideFD is the file descriptor on which the child process receives the files sent with the compose file.
 	besideFD = 3
 )
 
-// answer is what the process that reads a file says of it.
+// answer is the result that the child process returns.
 type answer struct {
 	Stack *Stack
 	Error string
 }
 
-// LoadAlone reads a compose file that somebody sent over the network. A compose file can name other files, and those
-// of this machine are not the sender's: so a process reads it that has no rights, and no files but those that came with
-// it. These are beside, by their paths relative to the compose file. program is the path of the program, whose command
-// ReadAloneCommand calls ReadAlone.
+// LoadAlone reads a compose file received over the network. A compose file can reference other files, and the
+// sender must not read those of this host, so it is parsed by an unprivileged process that sees only the files
+// sent with it. These are in beside, keyed by path relative to the compose file. program is the path of the
+// executable whose ReadAloneCommand subcommand calls ReadAlone.
 func LoadAlone(ctx context.Context, program, text, name string, beside map[string][]byte) (*Stack, error) {
 	empty, err := os.MkdirTemp("", "skep-compose-")
 	if err != nil {
 		return nil, fmt.Errorf("read compose file: %w", err)
 	}
 	defer os.Remove(empty)                         //nolint:errcheck // it is empty
-	if err := os.Chmod(empty, 0o755); err != nil { // who has no rights finds nothing there, too
+	if err := os.Chmod(empty, 0o755); err != nil { // the unprivileged process must be able to search it
 		return nil, fmt.Errorf("read compose file: %w", err)
 	}
 	ctx, cancel := context.WithTimeout(ctx, aloneTime)
@@ -62,7 +62,7 @@ func LoadAlone(ctx context.Context, program, text, name string, beside map[strin
 	defer sent.Close() //nolint:errcheck // it is in memory
 	c.ExtraFiles = []*os.File{sent}
 	if len(beside) > 0 {
-		c.SysProcAttr = &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNS} // the files are in none but its own file system
+		c.SysProcAttr = &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNS} // only its own mount namespace has the files
 	}
 	if err := c.Run(); err != nil {
 		return nil, fmt.Errorf("read compose file: %w: %s", err, strings.TrimSpace(faults.String()))
@@ -80,7 +80,7 @@ func LoadAlone(ctx context.Context, program, text, name string, beside map[strin
 	return a.Stack, nil
 }
 
-// inMemory writes files to one that is on no disk: they may hold secrets.
+// inMemory writes files to an in-memory file, because they may contain secrets.
 func inMemory(files map[string][]byte) (*os.File, error) {
 	data, err := json.Marshal(files)
 	if err != nil {
@@ -97,7 +97,8 @@ func inMemory(files map[string][]byte) (*os.File, error) {
 	return f, nil
 }
 
-// unpack puts the files that came with a compose file into the current directory, in memory that ends with this process.
+// unpack extracts the files sent with a compose file into the current directory, in memory that is freed when the
+// process exits.
 func unpack() error {
 	var files map[string][]byte
 	if err := json.NewDecoder(os.NewFile(besideFD, "files")).Decode(&files); err != nil || len(files) == 0 {
@@ -116,7 +117,7 @@ func unpack() error {
 	}
 	defer root.Close() //nolint:errcheck // it was only written to
 	for _, name := range slices.Sorted(maps.Keys(files)) {
-		path := filepath.Clean("/" + name)[1:] // there will be nothing above this directory
+		path := filepath.Clean("/" + name)[1:] // this directory becomes the root
 		if err := errors.Join(root.MkdirAll(filepath.Dir(path), 0o755), root.WriteFile(path, files[name], 0o644)); err != nil {
 			return err
 		}
@@ -124,8 +125,8 @@ func unpack() error {
 	return nil
 }
 
-// ReadAlone gives up all files and rights of the process, reads a compose file from standard input and writes what it
-// says. The current directory must be empty.
+// ReadAlone drops the privileges and file system access of the process, reads a compose file from standard input
+// and writes the result. The current directory must be empty.
 func ReadAlone(ctx context.Context, name string, out io.Writer) error {
 	if err := unpack(); err != nil {
 		return fmt.Errorf("take the files that came with it: %w", err)

@@ -10,13 +10,13 @@ import (
 	"github.com/moby/moby/api/types/container"
 )
 
-// Build says how to build the image of a service.
+// Build describes how to build the image of a service.
 type Build struct {
 	// Needed is set if the service names no image, so that there is nothing to pull.
 	Needed bool
 	// Context is an absolute path, or the URL of a Git repository or an archive.
 	Context string
-	// Dockerfile is relative to Context, or absolute. Inline is its text, if the compose file has that.
+	// Dockerfile is relative to Context, or absolute. Inline is its content, if the compose file embeds it.
 	Dockerfile, Inline string
 
 	Target, Network, Platform string
@@ -33,7 +33,7 @@ type Build struct {
 // builtImage returns the name that Docker Compose gives the image of a service.
 func builtImage(stack, service string) string { return strings.ToLower(stack + "-" + service) }
 
-// buildOf converts the key build; nil without one.
+// buildOf converts the build key. It returns nil if there is none.
 func buildOf(c types.ServiceConfig) *Build {
 	b := c.Build
 	if b == nil {
@@ -57,7 +57,7 @@ func buildOf(c types.ServiceConfig) *Build {
 	return out
 }
 
-// noteUnbuilt adds a note about the services that have both an image and the key build.
+// noteUnbuilt adds a note about the services that have both an image and a build key.
 func (s *Stack) noteUnbuilt() {
 	var paths []string
 	for _, one := range s.Services {

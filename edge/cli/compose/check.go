@@ -9,8 +9,8 @@ import (
 	"github.com/compose-spec/compose-go/v2/types"
 )
 
-// table finds rules: by the mapping that has a key, then by the key. Mappings without rules have keys
-// that people choose, or are taken as they are.
+// table indexes rules by mapping, then by key. Mappings without rules have user-defined keys or are accepted as
+// they are.
 type table map[string]map[string]rule
 
 func newTable() table {
@@ -26,7 +26,7 @@ func newTable() table {
 	return t
 }
 
-// below returns where the rules are for what a key holds: a name that people choose counts as *.
+// below returns the rule path for the value of a key. A user-defined name counts as *.
 func (t table) below(at, key string) string {
 	if _, known := t[at][key]; !known && at != "" {
 		key = "*"
@@ -34,15 +34,15 @@ func (t table) below(at, key string) string {
 	return strings.TrimPrefix(at+"."+key, ".")
 }
 
-// finding is a key in a file that people should know something about.
+// finding is a key in a file that must be reported to the user.
 type finding struct {
-	path string // with the names and numbers of the file
+	path string // with the file's names and indexes
 	key  string
 	rule
-	said string // what to tell about this one, in place of what the rule says
+	said string // overrides the rule's message
 }
 
-// find returns the keys that have a value and are refused or worth a note, sorted by path.
+// find returns the keys that have a value and are rejected or need a note, sorted by path.
 func (t table) find(model map[string]any) []finding {
 	var found []finding
 	t.walk(&found, "", "", model)
@@ -57,7 +57,7 @@ func (t table) walk(found *[]finding, at, path string, value any) {
 			here := strings.TrimPrefix(path+"."+key, ".")
 			r, known := t[at][key]
 			switch {
-			case strings.HasPrefix(key, "x-"): // a person's own key
+			case strings.HasPrefix(key, "x-"): // an extension key
 			case t[at] != nil && !known && !isZero(below):
 				*found = append(*found, finding{path: here, key: key, rule: rule{skep: refused, why: "Skep does not support this key"}})
 			case known && (r.skep == refused || r.skep == noted) && !isZero(below):
@@ -73,7 +73,7 @@ func (t table) walk(found *[]finding, at, path string, value any) {
 	}
 }
 
-// selected reports whether a path is not about a service that no profile selects.
+// selected reports whether a path is outside all services of inactive profiles.
 func selected(path string, p *types.Project) bool {
 	rest, ok := strings.CutPrefix(path, "services.")
 	if !ok {
@@ -94,7 +94,7 @@ func refuse(found []finding) error {
 	return errors.Join(errs...)
 }
 
-// notes says once for each key why it has no effect, and where it is.
+// notes returns one note per key, with its locations and the reason why it has no effect.
 func notes(found []finding) []string {
 	paths, why := map[string][]string{}, map[string]string{}
 	var order, out []string
@@ -125,7 +125,7 @@ func some(paths []string) string {
 	return strings.Join(paths, ", ")
 }
 
-// isZero reports whether a value asks for nothing.
+// isZero reports whether a value is equivalent to unset.
 func isZero(value any) bool {
 	switch v := value.(type) {
 	case nil:

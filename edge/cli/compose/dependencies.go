@@ -33,7 +33,7 @@ func takeDependencies(services any) (dependencies, error) {
 	return out, nil
 }
 
-// restore puts the dependencies into a project, and refuses unknown services and cycles.
+// restore adds the dependencies to a project, and rejects unknown services and cycles.
 func (d dependencies) restore(p *types.Project) error {
 	for _, services := range []types.Services{p.Services, p.DisabledServices} {
 		for name, c := range services {
@@ -76,8 +76,8 @@ func (d dependencies) check(p *types.Project, path []string, done map[string]boo
 	return nil
 }
 
-// dependOn records the services that this one waits for. A task with a health check counts as running only when it is
-// healthy, so service_started waits for that too, but does not insist on it.
+// dependOn records the services that this one waits for. A task with a health check counts as running only when it
+// is healthy, so service_started also waits for health, but does not require it.
 func (s *Service) dependOn(at string, c types.ServiceConfig) error {
 	for _, key := range slices.Sorted(maps.Keys(c.DependsOn)) {
 		on := c.DependsOn[key]
@@ -99,8 +99,8 @@ func (s *Service) dependOn(at string, c types.ServiceConfig) error {
 	return nil
 }
 
-// awaited reports whether another service waits for the end of this one, which then runs once: a swarm
-// starts what ended again unless it is told otherwise.
+// awaited reports whether another service waits for this one to complete. If so, it runs once; by default a swarm
+// restarts tasks that exit.
 func awaited(p *types.Project, name string) bool {
 	for _, services := range []types.Services{p.Services, p.DisabledServices} {
 		for _, c := range services {

@@ -17,8 +17,8 @@ import (
 	"github.com/skep-dev/skep/edge/cli/textfile"
 )
 
-// readEnvFiles has the loader read the env_file and label_file of services as this package reads .env, and
-// those of the format raw as `docker stack deploy` reads all.
+// readEnvFiles makes the loader parse env_file and label_file as this package parses .env, and files in raw format
+// as `docker stack deploy` parses all env files.
 var readEnvFiles = sync.OnceFunc(func() { //nolint:gochecknoglobals // the loader's table of formats is global
 	dotenv.RegisterFormat(rawFormat, func(r io.Reader, name string, found map[string]string, lookup func(string) (string, bool)) error {
 		data, err := io.ReadAll(r)
@@ -59,8 +59,8 @@ func variables(name string, data []byte, found map[string]string, lookup func(st
 // rawFormat is the name of the format in which quotes, # and $ are parts of a value.
 const rawFormat = "raw"
 
-// literal adds the variables of an env file with their values as they stand there. One without a value
-// gets that which lookup has.
+// literal adds the variables of an env file with their values verbatim. A variable without a value is resolved
+// through lookup.
 func literal(name string, data []byte, found map[string]string, lookup func(string) (string, bool)) error {
 	data, err := textfile.Decode(name, data)
 	if err != nil {
@@ -87,7 +87,7 @@ func literal(name string, data []byte, found map[string]string, lookup func(stri
 	return nil
 }
 
-// readOtherwise notes the env files of services whose values `docker stack deploy` reads in another way.
+// readOtherwise reports the env files of services whose values `docker stack deploy` parses differently.
 func readOtherwise(services any, values types.Mapping) []finding {
 	var out []finding
 	all, _ := services.(map[string]any)
@@ -109,8 +109,8 @@ func readOtherwise(services any, values types.Mapping) []finding {
 	return out
 }
 
-// differing returns the variables of an env file whose values depend on who reads it. Errors are for the
-// loader to tell.
+// differing returns the variables of an env file whose values depend on the parser. Errors are left to the loader
+// to report.
 func differing(path string, lookup func(string) (string, bool)) []string {
 	data, err := os.ReadFile(path)
 	if err != nil {
@@ -124,7 +124,7 @@ func differing(path string, lookup func(string) (string, bool)) []string {
 	return slices.Sorted(maps.Keys(ours))
 }
 
-// dotEnv adds the variables of the env files that the environment has not.
+// dotEnv adds the variables from the env files that are not set in the environment.
 func dotEnv(o *cli.ProjectOptions) error {
 	found := types.Mapping{}
 	for _, file := range o.EnvFiles {

@@ -10,7 +10,7 @@ import (
 	"github.com/skep-dev/skep/edge/cli/textfile"
 )
 
-// explain says in a person's words what the loader refused: the key, and what it wants.
+// explain rewrites a loader error for users, naming the key and what it expects.
 func explain(err error) error {
 	text := err.Error()
 	if m := regexp.MustCompile(`(?:^|: ) ?(\S+)\.([^\s.]+) false schema$`).FindStringSubmatch(text); m != nil {
@@ -30,7 +30,7 @@ func explain(err error) error {
 	return fmt.Errorf("read compose file: %w", err)
 }
 
-// unknownKey names a key that compose files do not have, and the most similar one that they have.
+// unknownKey reports an unknown key and suggests the most similar valid one.
 func unknownKey(path, key string) error {
 	t, place := newTable(), ""
 	if path != "" {

@@ -16,12 +16,12 @@ import (
 	"github.com/skep-dev/skep/edge/cli/textfile"
 )
 
-// includes lets compose files include others in any encoding, with env files in any encoding. The
-// loader reads what is included by itself, and its env files only in UTF-8. So it gets copies in UTF-8,
-// and compose files that name the copies. They are in memory because env files hold passwords.
+// includes supports included compose files and their env files in any encoding. The loader reads included files
+// directly, and env files only as UTF-8, so it is given UTF-8 copies and compose files that reference them. The
+// copies are in memory because env files contain passwords.
 type includes struct {
-	copies map[string]*os.File // by the path of the file that they stand for
-	known  map[string]string   // what to read in place of a compose file that was looked at
+	copies map[string]*os.File // by the path of the original
+	known  map[string]string   // replacement path of each visited compose file
 }
 
 func newIncludes() *includes {
@@ -31,13 +31,13 @@ func newIncludes() *includes {
 // close removes the copies.
 func (c *includes) close() {
 	for _, f := range c.copies {
-		_ = f.Close() // it is gone with the process at the latest
+		_ = f.Close() // released at process exit in any case
 	}
 }
 
 func pathOf(f *os.File) string { return fmt.Sprintf("/proc/self/fd/%d", f.Fd()) }
 
-// named returns an error of the loader with the names of the files that people know.
+// named replaces the paths of copies in a loader error with the original file names.
 func (c *includes) named(err error) error {
 	text := err.Error()
 	for name, f := range c.copies {
@@ -49,8 +49,8 @@ func (c *includes) named(err error) error {
 	return errors.New(text)
 }
 
-// rewrite returns a compose file in dir that includes copies where that is needed, else data itself.
-// What is no YAML is for the loader to refuse.
+// rewrite returns a compose file in dir with its includes redirected to copies where needed, or data unchanged.
+// Invalid YAML is left to the loader to reject.
 func (c *includes) rewrite(data []byte, dir string) ([]byte, error) {
 	var out bytes.Buffer
 	encoder := yaml.NewEncoder(&out)
@@ -81,7 +81,7 @@ func (c *includes) rewrite(data []byte, dir string) ([]byte, error) {
 	return out.Bytes(), encoder.Close()
 }
 
-// entry lets one element of include name copies, if one of its files or of those below it needs that.
+// entry redirects one include element to copies, if any of its files or their nested includes needs one.
 func (c *includes) entry(n *yaml.Node, dir string) (changed bool, err error) {
 	within := func(dir string, paths []string) []string {
 		for i, path := range paths {
@@ -128,7 +128,7 @@ func (c *includes) composeFile(name, root string) (string, error) {
 	if path, ok := c.known[name]; ok {
 		return path, nil
 	}
-	c.known[name] = name // files that include each other are for the loader to refuse
+	c.known[name] = name // the loader rejects include cycles
 	data, err := os.ReadFile(name)
 	if err != nil {
 		return name, nil //nolint:nilerr // the loader says so
@@ -185,7 +185,7 @@ func valueOf(n *yaml.Node, key string) *yaml.Node {
 	return nil
 }
 
-// textsOf returns a text, or the texts of a list.
+// textsOf returns a string, or the strings of a list.
 func textsOf(n *yaml.Node) []string {
 	switch {
 	case n == nil:

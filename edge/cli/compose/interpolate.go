@@ -16,25 +16,25 @@ import (
 	"go.yaml.in/yaml/v4"
 )
 
-// hash begins a password's hash as crypt, bcrypt, htpasswd and argon2 write it.
+// hash matches the prefix of a password hash from crypt, bcrypt, htpasswd or argon2.
 const hash = `\$(?:1|2[abxy]?|5|6|7|y|apr1|sha1|argon2(?:id|i|d))\$`
 
-// keepHashes has hashes of passwords that are the default of a variable, ${HASH:-$2y$05$…}, taken as they
-// are. `docker stack deploy` does so; the loader would take what follows a $ for a variable.
+// keepHashes preserves password hashes that are the default of a variable, as in ${HASH:-$2y$05$…}. `docker stack
+// deploy` does the same; the loader would treat the text after each $ as a variable.
 func keepHashes(data []byte) []byte {
 	return regexp.MustCompile(`(\$\{\w+:?-)([^{}$]*`+hash+`[^{}]*)\}`).ReplaceAllFunc(data, func(found []byte) []byte {
 		name, value, _ := bytes.Cut(found, []byte("-"))
 		if bytes.Contains(value, []byte("$$")) {
-			return found // somebody took care of it
+			return found // the author has already handled it
 		}
 		return slices.Concat(name, []byte("-"), bytes.ReplaceAll(value, []byte("$"), []byte("$$")))
 	})
 }
 
-// listener takes the place of the loader's log, whose lines name no key and come many times over.
+// listener captures the loader's log, whose lines name no key and are often repeated.
 type listener struct{ lines []string }
 
-// listen hears the loader until stop is called.
+// listen captures the loader's log until stop is called.
 func listen() (l *listener, stop func()) {
 	l = new(listener)
 	log := logrus.StandardLogger()
@@ -55,13 +55,13 @@ func (l *listener) Fire(e *logrus.Entry) error {
 	return nil
 }
 
-// missing are the places where variables that are not set leave a gap, by the variable.
+// missing maps each unset variable to the places where it expands to nothing.
 type missing map[string][]string
 
-// unset is how the loader begins to say that a variable is not set; its name follows.
+// unset is the prefix of the loader's warning about an unset variable. The variable's name follows.
 var unset = regexp.MustCompile(`^The ("(?:[^"\\]|\\.)*") variable is not set`)
 
-// look adds the places in a compose file. What is no YAML is for the loader to refuse.
+// look records the places in a compose file. Invalid YAML is left to the loader to reject.
 func (m missing) look(l *listener, data []byte, values types.Mapping) {
 	for d := yaml.NewDecoder(bytes.NewReader(data)); ; {
 		var document yaml.Node
@@ -83,7 +83,7 @@ func (m missing) walk(l *listener, path string, n *yaml.Node, values types.Mappi
 			return
 		}
 		before := len(l.lines)
-		_, _ = template.Substitute(n.Value, values.Resolve) // the loader tells errors
+		_, _ = template.Substitute(n.Value, values.Resolve) // the loader reports errors
 		for _, line := range l.lines[before:] {
 			if name := unset.FindStringSubmatch(line); name != nil {
 				m.add(name[1], path, n.Value)
@@ -100,7 +100,7 @@ func (m missing) walk(l *listener, path string, n *yaml.Node, values types.Mappi
 	}
 }
 
-// add notes a place. What looks like a part of a password's hash is named nowhere.
+// add records a place. Text that looks like part of a password hash is never reported.
 func (m missing) add(quoted, path, value string) {
 	name, err := strconv.Unquote(quoted)
 	if err != nil {
@@ -114,7 +114,7 @@ func (m missing) add(quoted, path, value string) {
 	}
 }
 
-// notes says once for each variable where it is missing, and passes on what else the loader said.
+// notes returns one note per unset variable with its places, and the loader's other messages.
 func (m missing) notes(l *listener, p *types.Project) []string {
 	var out []string
 	for _, name := range slices.Sorted(maps.Keys(m)) {

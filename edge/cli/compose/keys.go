@@ -1,27 +1,27 @@
 package compose
 
-// effect says what `skep deploy` does with a key.
+// effect describes how `skep deploy` treats a key.
 type effect string
 
 const (
-	// used keys become part of what the swarm is asked for.
+	// used keys become part of the specs sent to the swarm.
 	used effect = "yes"
-	// fixed keys have one value that a swarm can honour: what containers have without them. Others are refused.
+	// fixed keys support only one value, the container default. Other values are rejected.
 	fixed effect = "only the default"
-	// idle keys change nothing in a swarm, and nobody misses anything.
+	// idle keys have no effect in a swarm and need no warning.
 	idle effect = "no effect"
-	// noted keys change nothing either; people are told why, once.
+	// noted keys have no effect either; the user gets one note with the reason.
 	noted effect = "no effect, with a note"
-	// refused keys would change what a service does, and cannot.
+	// refused keys would change a service's behaviour, but are not supported.
 	refused effect = "refused"
 )
 
-// rule says what becomes of keys of compose files.
+// rule defines how a set of compose file keys is handled.
 type rule struct {
 	at   string // the mapping that has the keys; a * stands for any name, and lists are not mentioned
 	keys string // separated by spaces
 	skep effect
-	// why says more: what to do instead, or how the key is honoured.
+	// why explains what to do instead, or how the key is honoured.
 	why string
 	// both is a key that has the same effect with `docker stack deploy`. Labels are not mentioned.
 	both string
@@ -35,8 +35,8 @@ const (
 	noModels    = "a swarm runs no models: run one as a service"
 )
 
-// rules is the whole table: check.go obeys it. Tests compare it with the specification of compose files, use
-// each key with both tools, and write what they saw to docs/use/stacks.md.
+// rules is the complete table, which check.go enforces. Tests compare it with the Compose specification, try each
+// key with both tools, and write the results to docs/use/stacks.md.
 func rules() []rule {
 	const (
 		service = "services.*"

@@ -16,7 +16,7 @@ import (
 	"github.com/skep-dev/skep/edge/cli/textfile"
 )
 
-// location is where the files of a project are, and its variables.
+// location holds the file paths and variables of a project.
 type location struct {
 	*cli.ProjectOptions
 

@@ -67,8 +67,8 @@ func (s *Stack) mount(p *types.Project, at string, v types.ServiceVolumeConfig) 
 	return m, err
 }
 
-// bindOptions leaves create_host_path aside: in a swarm the directory must be there on
-// the node, and the task is rejected with its path if it is not.
+// bindOptions ignores create_host_path: in a swarm the directory must exist on the node, or the task is rejected
+// with an error that names the path.
 func bindOptions(at string, b *types.ServiceVolumeBind) (*mount.BindOptions, error) {
 	if b == nil {
 		return nil, nil //nolint:nilnil // nothing was asked for
@@ -192,7 +192,8 @@ func target(f types.FileReferenceConfig) fileTarget {
 	return out
 }
 
-// noteMode adds a note about a mode that is probably not meant. Under Compose a script keeps the mode of its file.
+// noteMode adds a note about a mode that is probably unintended. Under Compose a script keeps the mode of its
+// file.
 func (s *Stack) noteMode(at string, r types.FileReferenceConfig, file string) {
 	if r.Mode != nil {
 		if *r.Mode > 0o777 && *r.Mode <= 777 {

@@ -14,8 +14,8 @@ import (
 	"go.yaml.in/yaml/v4"
 )
 
-// renamed tells if a stack is not called as its files or their directory are: the loader drops what names cannot
-// have. Two files could become one stack that way.
+// renamed returns a note if a stack's name differs from the name of its files or their directory because the loader
+// dropped invalid characters. Two files could otherwise map to the same stack.
 func renamed(name, dir string, files []types.ConfigFile, values types.Mapping) []finding {
 	wanted := cmp.Or(declared(files, values), filepath.Base(dir))
 	if strings.ToLower(wanted) == name {
@@ -29,23 +29,23 @@ func declared(files []types.ConfigFile, values types.Mapping) string {
 	var file struct{ Name string }
 	for _, f := range files {
 		for d := yaml.NewDecoder(bytes.NewReader(f.Content)); d.Decode(&file) == nil; {
-			// The last document counts, as with the loader.
+			// The last document wins, as in the loader.
 		}
 	}
 	name, err := template.Substitute(file.Name, values.Resolve)
-	if err != nil { // the loader told it
+	if err != nil { // the loader has reported it
 		return file.Name
 	}
 	return name
 }
 
-// scoped returns the name in the swarm of a service or network that a file calls key.
+// scoped returns the swarm name of the service or network with the given key.
 func (s *Stack) scoped(key string) string { return s.Name + "_" + withoutDots(key) }
 
-// withoutDots makes a name of Compose one of a swarm, where services and networks have no dots in theirs.
+// withoutDots converts a Compose name to a swarm name: service and network names cannot contain dots.
 func withoutDots(name string) string { return strings.ReplaceAll(name, ".", "-") }
 
-// noteRenamed adds notes about the names that had dots, and refuses two that became the same.
+// noteRenamed adds notes about names that contained dots, and rejects names that now collide.
 func (s *Stack) noteRenamed(p *types.Project) error {
 	services, networks := map[string]string{}, map[string]string{}
 	for key := range p.AllServices() {

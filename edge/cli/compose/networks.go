@@ -17,7 +17,7 @@ import (
 	"github.com/skep-dev/skep/core/model"
 )
 
-// Network is a network to make, or an external one that must be there.
+// Network is a network to create, or an external one that must exist.
 type Network struct {
 	Spec     network.CreateRequest
 	External bool
@@ -45,8 +45,8 @@ func (s *Stack) networks(p *types.Project) ([]Network, error) {
 	return out, errors.Join(errs...)
 }
 
-// networkKeys returns the networks of a service; one that names none is in the default one, unless it
-// has that of its node, or none at all.
+// networkKeys returns the networks of a service. A service that lists none uses the default network, unless it
+// uses the host network or has networking disabled.
 func networkKeys(c types.ServiceConfig) []string {
 	switch {
 	case c.NetworkMode == "host" || c.NetworkMode == "none":
@@ -120,7 +120,7 @@ func (s *Stack) replaceBridge(at string, c *types.NetworkConfig) error {
 	c.Driver, c.DriverOpts = "", maps.Clone(c.DriverOpts)
 	for _, option := range slices.Sorted(maps.Keys(c.DriverOpts)) {
 		name, ofBridges := strings.CutPrefix(option, "com.docker.network.bridge.")
-		on, _ := strconv.ParseBool(c.DriverOpts[option]) // anything else is not true
+		on, _ := strconv.ParseBool(c.DriverOpts[option]) // any other value means false
 		var instead string
 		switch {
 		case !ofBridges:
@@ -142,7 +142,7 @@ func (s *Stack) replaceBridge(at string, c *types.NetworkConfig) error {
 	return nil
 }
 
-// parsed reads an address or prefix that may be missing.
+// parsed parses an optional address or prefix.
 func parsed[T any](errs *[]error, at, text string, parse func(string) (T, error)) (none T) {
 	if text == "" {
 		return none
@@ -154,7 +154,7 @@ func parsed[T any](errs *[]error, at, text string, parse func(string) (T, error)
 	return v
 }
 
-// interfaceOption is Docker's option of a service in a network for the name of its interface.
+// interfaceOption is Docker's attachment option that sets the interface name.
 const interfaceOption = "com.docker.network.endpoint.ifname"
 
 // attachments returns the networks that a service's tasks are in, under the service's
@@ -187,8 +187,8 @@ func (s *Stack) attachments(p *types.Project, c types.ServiceConfig) []swarm.Net
 	return out
 }
 
-// link gives services the other names by which some link to them. In a swarm a name is there for a whole
-// network, so it can mean but one service.
+// link adds the aliases under which other services link to a service. In a swarm an alias applies to a whole
+// network, so it can refer to only one service.
 func (s *Stack) link(p *types.Project) error {
 	means := map[string]string{}
 	for name := range p.Services {

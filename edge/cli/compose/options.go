@@ -16,8 +16,8 @@ import (
 	"github.com/skep-dev/skep/core/model"
 )
 
-// options returns the labels that stand for what the API of services has no field for. Each means
-// what the flag of `docker run` means that it is called after.
+// options returns labels for the settings that the service API has no field for. Each label has the meaning of the
+// `docker run` flag that it is named after.
 func options(at string, c types.ServiceConfig, d *types.DeployConfig) (map[string]string, error) {
 	out := map[string]string{}
 	set := func(flag, value string) {
@@ -103,7 +103,7 @@ func options(at string, c types.ServiceConfig, d *types.DeployConfig) (map[strin
 	return out, errors.Join(errs...)
 }
 
-// hooks writes commands that run in containers as their label has them.
+// hooks encodes lifecycle hook commands in the format of their label.
 func hooks(given []types.ServiceHook) string {
 	if len(given) == 0 {
 		return ""
@@ -113,7 +113,7 @@ func hooks(given []types.ServiceHook) string {
 	}))
 }
 
-// device writes a device as `docker run --device` takes it. Those with a name in CDI have no path.
+// device formats a device for `docker run --device`. CDI devices have a name and no path.
 func device(d types.DeviceMapping) string {
 	switch {
 	case !filepath.IsAbs(d.Source):
@@ -127,7 +127,7 @@ func device(d types.DeviceMapping) string {
 	}
 }
 
-// gpuRequest writes a request as `docker run --gpus` takes it.
+// gpuRequest formats a request for `docker run --gpus`.
 func gpuRequest(r types.DeviceRequest) string {
 	switch {
 	case len(r.IDs) > 0:
@@ -139,8 +139,8 @@ func gpuRequest(r types.DeviceRequest) string {
 	}
 }
 
-// security parts security options into those that the API of services has fields for, and others, which
-// become a label. Profiles of seccomp are read from their files, relative to dir.
+// security splits security options into those that the service API has fields for and the rest, which become a
+// label. Seccomp profiles are read from their files, relative to dir.
 func security(at, dir string, given []string) (*swarm.Privileges, []string, error) {
 	var out swarm.Privileges
 	var others []string
@@ -173,7 +173,7 @@ func security(at, dir string, given []string) (*swarm.Privileges, []string, erro
 	return &out, others, nil
 }
 
-// checkModes refuses what containers of a swarm cannot share or choose.
+// checkModes rejects sharing modes and other choices that swarm containers do not support.
 func checkModes(at string, c types.ServiceConfig) error {
 	var errs []error
 	refuse := func(key, why string) { errs = append(errs, fmt.Errorf("%s.%s: %s", at, key, why)) }

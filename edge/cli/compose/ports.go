@@ -16,7 +16,7 @@ import (
 	"github.com/skep-dev/skep/core/model"
 )
 
-// ports returns a service's published ports, and the addresses that some are bound to as entries of their label.
+// ports returns a service's published ports, and their bind addresses as label entries.
 func (s *Stack) ports(at string, c types.ServiceConfig) (ports []swarm.PortConfig, addresses []string, err error) {
 	if c.NetworkMode == "host" && len(c.Ports) > 0 {
 		s.Notes = append(s.Notes, at+".ports: no effect: the service is in the network of its node, where all its ports are open")
@@ -54,7 +54,7 @@ func (s *Stack) ports(at string, c types.ServiceConfig) (ports []swarm.PortConfi
 		}
 	}
 	slices.SortFunc(ports, swarm.PortConfig.Compare)
-	// One port at several addresses is one port of the swarm.
+	// A port bound to several addresses is a single swarm port.
 	return slices.CompactFunc(ports, func(a, b swarm.PortConfig) bool { return a == b && a.PublishedPort != 0 }), addresses, nil
 }
 
@@ -82,7 +82,7 @@ func (s *Stack) port(at string, p types.ServicePortConfig) (swarm.PortConfig, er
 	return out, nil
 }
 
-// bindPorts adds the addresses of ports to those that a service's labels have.
+// bindPorts adds the bind addresses of ports to those in a service's labels.
 func bindPorts(labels map[string]string, addresses []string) {
 	if len(addresses) == 0 {
 		return
@@ -96,8 +96,8 @@ func bindPorts(labels map[string]string, addresses []string) {
 	labels[model.PublishAddressLabel] = strings.Join(all, ",")
 }
 
-// endpointOf returns an endpoint also for a service that asks for none, as Docker's client does: tools such as Traefik
-// read its mode.
+// endpointOf returns an endpoint even for a service that specifies none, as Docker's client does: tools such as
+// Traefik read its mode.
 func endpointOf(at string, d *types.DeployConfig, ports []swarm.PortConfig) (*swarm.EndpointSpec, error) {
 	mode := cmp.Or(swarm.ResolutionMode(d.EndpointMode), swarm.ResolutionModeVIP)
 	if mode != swarm.ResolutionModeVIP && mode != swarm.ResolutionModeDNSRR {

@@ -9,7 +9,7 @@ import (
 	"github.com/compose-spec/compose-go/v2/types"
 )
 
-// activeProfiles returns the profiles that --profile, or else COMPOSE_PROFILES, switches on.
+// activeProfiles returns the profiles enabled by --profile, or else by COMPOSE_PROFILES.
 func activeProfiles(o Options, values types.Mapping) []string {
 	if len(o.Profiles) > 0 {
 		return o.Profiles
@@ -26,8 +26,8 @@ func activeProfiles(o Options, values types.Mapping) []string {
 	return list
 }
 
-// skipInactive records the services of inactive profiles, and drops the secrets and configs that only they use: their
-// files need not exist, and the swarm keeps what it has of them.
+// skipInactive records the services of inactive profiles, and drops the secrets and configs that only they use:
+// their files need not exist, and the swarm keeps its stored copies.
 func (s *Stack) skipInactive(p *types.Project) {
 	for _, key := range slices.Sorted(maps.Keys(p.DisabledServices)) {
 		s.Inactive = append(s.Inactive, s.scoped(key))

@@ -73,7 +73,7 @@ func (s *Stack) service(p *types.Project, c types.ServiceConfig) (Service, error
 	maps.Copy(own, d.Labels)
 	bindPorts(own, addresses)
 	if own[model.OptionLabel("oom-score-adj")] != "" {
-		spec.OomScoreAdj = 0 // as `docker stack deploy` has it, which drops the key
+		spec.OomScoreAdj = 0 // like `docker stack deploy`, which drops the key
 	}
 	labels := s.labels(own)
 	labels[LabelImage] = c.Image
@@ -88,7 +88,7 @@ func (s *Stack) service(p *types.Project, c types.ServiceConfig) (Service, error
 	return out, nil
 }
 
-// container returns what the service's containers are, and the security options that are left for a label.
+// container returns the service's container spec, and the security options that must go into a label.
 func (s *Stack) container(p *types.Project, at string, c types.ServiceConfig) (*swarm.ContainerSpec, []string, error) {
 	var errs []error
 	note := func(err error) { errs = append(errs, err) }
@@ -116,8 +116,8 @@ func (s *Stack) container(p *types.Project, at string, c types.ServiceConfig) (*
 	}, others, errors.Join(errs...)
 }
 
-// entrypoint converts an entrypoint. The API cannot tell an empty list from none, so one empty word replaces it, as
-// with `docker run --entrypoint ""`.
+// entrypoint converts an entrypoint. The API cannot distinguish an empty list from an unset one, so a single empty
+// string replaces it, as with `docker run --entrypoint ""`.
 func entrypoint(words types.ShellCommand) []string {
 	if words != nil && len(words) == 0 {
 		return []string{""}
@@ -140,8 +140,8 @@ func (s *Stack) literal(at string, env []string) []string {
 	return env
 }
 
-// environment has variables without a value that are not set for this process as names alone: the
-// container does not get them from its image either.
+// environment converts the variables. One that has no value and is not set in this process is kept as a bare name,
+// so that the container does not inherit it from the image either.
 func environment(m types.MappingWithEquals) []string {
 	var out []string
 	for name, value := range m {
@@ -180,7 +180,7 @@ func hosts(h types.HostsList) []string {
 	return out
 }
 
-// capabilities spells capabilities as the API wants them: CAP_X, each once, or ALL alone.
+// capabilities normalizes capabilities for the API: CAP_X without duplicates, or ALL alone.
 func capabilities(names []string) []string {
 	var out []string
 	for _, n := range names {
@@ -299,8 +299,8 @@ func resourcesOf(at string, c types.ServiceConfig, d *types.DeployConfig) (*swar
 	return out, nil
 }
 
-// nano converts CPUs; the specification has them as 32-bit floats, so it rounds to
-// thousandths, which is what people write.
+// nano converts a CPU count. The specification uses 32-bit floats, so it rounds to thousandths, the precision that
+// users write.
 func nano(cpus float32) int64 { return int64(float64(cpus)*1000+0.5) * 1_000_000 }
 
 func restartOf(at string, c types.ServiceConfig, d *types.DeployConfig) (*swarm.RestartPolicy, error) {

@@ -1,10 +1,9 @@
-// Package compose turns compose files into what a swarm takes: service, secret and
-// config specs and networks, named and labelled as `docker stack deploy` does, so that both tools see
-// the same stack. What a swarm cannot do yet is refused by the name of its key.
+// Package compose converts compose files into service, secret and config specs and networks. It names and labels
+// them as `docker stack deploy` does, so that both tools see the same stack. Unsupported settings are rejected
+// with the name of their key.
 //
-// It reads files and environment variables that the caller names and changes nothing;
-// it has no state. Finding the ids of secrets and configs, and telling the swarm, are
-// left to the caller.
+// The package is stateless. It reads the files and environment variables that the caller specifies and modifies
+// nothing. The caller resolves the ids of secrets and configs and sends the specs to the swarm.
 package compose
 
 import (
@@ -25,16 +24,16 @@ import (
 	"github.com/skep-dev/skep/edge/cli/textfile"
 )
 
-// LabelImage is the label in which `docker stack deploy` notes a service's image as the compose file has it.
+// LabelImage is the label in which `docker stack deploy` records a service's image as written in the compose file.
 const LabelImage = "com.docker.stack.image"
 
-// Options says what to load.
+// Options specifies what to load.
 type Options struct {
 	// Files are merged in order; "-" is standard input, empty takes COMPOSE_FILE or looks for compose.yaml.
 	Files []string
 	// EnvFiles replace .env beside the first file.
 	EnvFiles []string
-	// Profiles switch on services that name them.
+	// Profiles enable the services that list them.
 	Profiles []string
 	// Name is the stack; empty takes COMPOSE_PROJECT_NAME, the file's name key, or its directory's name.
 	Name string
@@ -44,19 +43,19 @@ type Options struct {
 	Build bool
 }
 
-// Stack is what compose files ask for.
+// Stack is the desired state that compose files describe.
 type Stack struct {
 	Name     string
 	Services []Service
 	Networks []Network
 	Secrets  []Secret
 	Configs  []Config
-	// Notes are for people: what in the files has no effect, and why.
+	// Notes explain to the user which settings have no effect, and why.
 	Notes []string
 	// Inactive names the services of profiles that are not active. A deployment leaves them as they are.
 	Inactive []string `json:",omitempty"`
-	// FormerName is the name that Skep derived before 0.6.0, if that is another one. Former is the stack under that
-	// name, or nil if the files do not load so.
+	// FormerName is the name that Skep derived before 0.6.0, if it differs. Former is the stack under that name, or
+	// nil if the files do not load under it.
 	FormerName string `json:",omitempty"`
 	Former     *Stack `json:",omitempty"`
 }
@@ -70,21 +69,21 @@ type Service struct {
 	// After are the keys of the services that must run, or for jobs be complete, before
 	// this one is created.
 	After []string
-	// AfterEnd are those of After that must have completed, also if they are no jobs.
+	// AfterEnd is the subset of After that must have completed, even if they are not jobs.
 	AfterEnd []string
 	// Optional are those of After whose failure does not stop the deployment.
 	Optional []string `json:",omitempty"`
-	// Build says how to build the image, nil if the service has no key build.
+	// Build describes how to build the image. It is nil if the service has no build key.
 	Build *Build `json:",omitempty"`
 }
 
-// Secret is a secret to make, or an external one that must be there.
+// Secret is a secret to create, or an external one that must exist.
 type Secret struct {
 	Spec     swarm.SecretSpec
 	External bool
 }
 
-// Config is a config to make, or an external one that must be there.
+// Config is a config to create, or an external one that must exist.
 type Config struct {
 	Spec     swarm.ConfigSpec
 	External bool
@@ -139,7 +138,7 @@ type source struct {
 	included *includes
 }
 
-// read finds and reads the files, and shows each to see.
+// read finds and reads the files, and calls see for each.
 func read(ctx context.Context, o Options, included *includes, see func(text []byte, values types.Mapping)) (*source, error) {
 	for _, f := range o.Files {
 		if f == "-" {
@@ -183,8 +182,8 @@ func read(ctx context.Context, o Options, included *includes, see func(text []by
 	return &source{location: l, dir: dir, details: details, included: included}, nil
 }
 
-// project parses the files under a name; "" takes that of the files or their directory. found are the keys that a
-// swarm does not honour, of inactive services as well.
+// project parses the files under the given name; "" uses the name from the files or their directory. found lists
+// the keys that a swarm does not honour, including those of inactive services.
 func (s *source) project(ctx context.Context, o Options, name string) (project *types.Project, found []finding, err error) {
 	details := *s.details
 	details.ConfigFiles, details.Environment = slices.Clone(details.ConfigFiles), maps.Clone(s.Environment) // the loader writes to both
@@ -225,8 +224,8 @@ func (s *source) project(ctx context.Context, o Options, name string) (project *
 	return project, found, nil
 }
 
-// driven names a file for secrets that a driver has: the loader wants to know where each comes from, and does not
-// count drivers. Nobody reads the file.
+// driven sets a placeholder file on secrets that come from a driver: the loader requires a source for each secret
+// and does not accept a driver as one. The file is never read.
 func driven(secrets any) {
 	all, _ := secrets.(map[string]any)
 	for _, one := range all {
@@ -268,7 +267,7 @@ func stackOf(p *types.Project) (*Stack, error) {
 	return s, nil
 }
 
-// labels returns labels with the stack's mark.
+// labels returns labels with the stack label added.
 func (s *Stack) labels(given map[string]string) map[string]string {
 	out := map[string]string{stackname.Label: s.Name}
 	maps.Copy(out, given)

@@ -13,13 +13,13 @@ import (
 	"github.com/skep-dev/skep/edge/cli/textfile"
 )
 
-// maxDepth is far above what people write. What lies deeper costs the loader time that grows with a
-// power of the depth: minutes for a few kilobytes.
+// maxDepth is far above the nesting of real files. The loader's time grows with a power of the depth: minutes for
+// a few kilobytes.
 const maxDepth = 64
 
-// checkFile refuses a compose file, and those that it includes or extends, whose values are
-// nested too deeply or whose characters nobody can tell: the loader reads what it includes by
-// itself. What is no YAML or not there passes: the loader says what is wrong with it.
+// checkFile rejects a compose file that is nested too deeply or has an unknown encoding. It also checks included
+// and extended files, which the loader reads directly. Missing files and invalid YAML are left to the loader to
+// report.
 func checkFile(name string, data []byte, dir string, seen map[string]bool) error {
 	d := yaml.NewDecoder(bytes.NewReader(data))
 	for {
@@ -56,8 +56,8 @@ func checkFile(name string, data []byte, dir string, seen map[string]bool) error
 	}
 }
 
-// others returns the files that a compose file includes, and those that it extends, as it names
-// them. What has another form is for the loader to refuse.
+// others returns the files that a compose file includes and extends, with the paths as written. Malformed entries
+// are left to the loader to reject.
 func others(document *yaml.Node) (files []string) {
 	var top struct {
 		Include  []yaml.Node

@@ -1,9 +1,8 @@
-// Package conffile reads the configuration file of a daemon onto the daemon's flags. Each flag is a
-// key under its own name, so there is no second list of settings. Docker's names for the same
-// things are understood as well, and what else Docker's daemon.json may say is told apart from a
-// misspelt key.
+// Package conffile applies a daemon's configuration file to its flags. Each flag is a key of the same name, so
+// there is no second list of settings. Docker's names for the same settings are accepted too, and the other keys
+// of Docker's daemon.json are distinguished from misspelt keys.
 //
-// It only looks at the text that it is given. A File and the flags belong to one goroutine.
+// The package reads only the text that it is given. A File and the flags are not safe for concurrent use.
 package conffile
 
 import (
@@ -20,13 +19,13 @@ import (
 	"github.com/skep-dev/skep/edge/cli/textfile"
 )
 
-// Annotations of flags that the file treats in their own way.
+// Flag annotations that change how the file treats a flag.
 const (
-	// FlagOnly marks a flag that cannot stand in a file.
+	// FlagOnly marks a flag that is not allowed in a file.
 	FlagOnly = "flag-only"
 	// Pairs marks a flag whose values are KEY=VALUE: the file may write them as KEY: VALUE.
 	Pairs = "pairs"
-	// Installed marks a flag that the file of the packages sets, to the annotation's value.
+	// Installed marks a flag that the packaged file sets to the annotation's value.
 	Installed = "installed"
 )
 
@@ -36,20 +35,20 @@ type Value struct {
 	Line int
 }
 
-// Setting is what a file says of one flag.
+// Setting is a file's entry for one flag.
 type Setting struct {
-	// Key is the file's word for it.
+	// Key is the name used in the file.
 	Key    string
 	Flag   string
 	Line   int
 	Values []Value
 }
 
-// Unused is a key of Docker's that has no effect.
+// Unused is a Docker key that has no effect.
 type Unused struct {
 	Key  string
 	Line int
-	// Why says what there is instead; empty if there is nothing to say.
+	// Why describes the alternative. It may be empty.
 	Why string
 }
 
@@ -61,24 +60,24 @@ func (u Unused) String() string {
 	return u.Key + " (" + u.Why + ")"
 }
 
-// File is a configuration file that was understood.
+// File is a parsed configuration file.
 type File struct {
 	Name string
-	// Docker says that the file is one of Docker Engine's.
+	// Docker is set if the file is a Docker Engine configuration file.
 	Docker   bool
 	Settings []Setting
 	Unused   []Unused
 }
 
-// Surroundings are what the meaning of a file depends on besides its text.
+// Surroundings are the facts about the host that affect how a file is interpreted.
 type Surroundings struct {
-	// DockerInstalled says that Docker Engine is on this machine, whose addresses are its own.
+	// DockerInstalled is set if Docker Engine is installed on this host and therefore owns its addresses.
 	DockerInstalled bool
-	// DefaultHost is where the API listens besides the hosts of a file of Docker's.
+	// DefaultHost is where the API listens in addition to the hosts in a Docker file.
 	DefaultHost string
 }
 
-// Parse reads a file for the given flags. The error names all that is wrong, a line each.
+// Parse reads a file for the given flags. The error lists every problem, one per line.
 func Parse(name string, data []byte, flags *pflag.FlagSet, around Surroundings) (*File, error) {
 	text, err := textfile.Decode(name, data)
 	if err != nil {
@@ -129,7 +128,7 @@ func document(name string, text []byte) (*yaml.Node, error) {
 	return top, nil
 }
 
-// reader collects what a file says.
+// reader collects the settings of a file.
 type reader struct {
 	file   *File
 	flags  *pflag.FlagSet
@@ -142,7 +141,7 @@ func (r *reader) refuse(line int, format string, values ...any) {
 	r.errs = append(r.errs, fmt.Errorf("%s:%d: %s", r.file.Name, line, fmt.Sprintf(format, values...)))
 }
 
-// read takes in one key.
+// read processes one key.
 func (r *reader) read(key, value *yaml.Node) {
 	value = named(value)
 	name := strings.TrimSpace(key.Value)
@@ -162,7 +161,7 @@ func (r *reader) read(key, value *yaml.Node) {
 		}
 	}
 	f := r.flags.Lookup(s.Flag)
-	if r.file.Docker && !r.takes(s.Flag) { // a newer key of Docker's, which refuses what it does not know itself
+	if r.file.Docker && !r.takes(s.Flag) { // a newer Docker key: Docker itself rejects unknown keys
 		r.file.Unused = append(r.file.Unused, Unused{Key: name, Line: key.Line})
 		return
 	}
@@ -184,7 +183,7 @@ func (r *reader) read(key, value *yaml.Node) {
 	}
 }
 
-// named returns the value that an alias stands for, which is none itself.
+// named resolves an alias. The result is never an alias.
 func named(n *yaml.Node) *yaml.Node {
 	if n.Kind == yaml.AliasNode {
 		return n.Alias
@@ -192,7 +191,7 @@ func named(n *yaml.Node) *yaml.Node {
 	return n
 }
 
-// translate turns a key of Docker's into a setting, and returns its value; nil if it has no effect.
+// translate converts a Docker key to a setting and returns its value, or nil if it has no effect.
 func (r *reader) translate(s *Setting, m meaning, value *yaml.Node) *yaml.Node {
 	switch {
 	case m.same:
@@ -208,7 +207,7 @@ func (r *reader) translate(s *Setting, m meaning, value *yaml.Node) *yaml.Node {
 	return value
 }
 
-// takes reports whether a flag can stand in a file.
+// takes reports whether a flag is allowed in a file.
 func (r *reader) takes(flag string) bool {
 	f := r.flags.Lookup(flag)
 	return f != nil && f.Annotations[FlagOnly] == nil
@@ -226,7 +225,7 @@ func (r *reader) unknown(line int, key string, isFlag bool) {
 	r.refuse(line, "there is no key %q: the keys are the names of the flags that `skep daemon --help` lists", key)
 }
 
-// Keys returns the names of the flags that can stand in a file, sorted.
+// Keys returns the sorted names of the flags that are allowed in a file.
 func Keys(flags *pflag.FlagSet) (keys []string) {
 	flags.VisitAll(func(f *pflag.Flag) {
 		if f.Annotations[FlagOnly] == nil {
@@ -278,7 +277,7 @@ func (r *reader) values(s *Setting, f *pflag.Flag, value *yaml.Node) ([]Value, b
 	}
 	before := f.Value.String()
 	err := f.Value.Set(out[0].Text)
-	_ = f.Value.Set(before) // it came from there
+	_ = f.Value.Set(before) // the flag held this value before
 	if err != nil {
 		r.refuse(s.Line, "%s: %q is not possible: it must be %s", s.Key, out[0].Text, form(f))
 		return nil, false
@@ -286,7 +285,7 @@ func (r *reader) values(s *Setting, f *pflag.Flag, value *yaml.Node) ([]Value, b
 	return out, true
 }
 
-// scalar returns a value as the flag reads it. For switches YAML has more words than flags.
+// scalar returns a value in the flag's syntax. YAML has more spellings of booleans than flags do.
 func scalar(f *pflag.Flag, value *yaml.Node) string {
 	if f.Value.Type() != "bool" {
 		return value.Value
@@ -300,7 +299,7 @@ func scalar(f *pflag.Flag, value *yaml.Node) string {
 	return strings.ToLower(value.Value)
 }
 
-// form says in words what a flag takes.
+// form describes the values that a flag accepts.
 func form(f *pflag.Flag) string {
 	switch f.Value.Type() {
 	case "bool":
@@ -320,7 +319,7 @@ func example(f *pflag.Flag) string {
 	return "…"
 }
 
-// empty reports whether a value is the one that Docker takes for not set.
+// empty reports whether Docker treats a value as unset.
 func empty(n *yaml.Node) bool {
 	return n.Kind == yaml.ScalarNode && (n.Value == "" || n.Tag == "!!null") || n.Kind != yaml.ScalarNode && len(n.Content) == 0
 }
@@ -365,7 +364,7 @@ func (f *File) Find(flag, value string) (s Setting, line int, ok bool) {
 	return s, line, true
 }
 
-// Drop takes a value out of the file's settings, or all values of the flag if value is not among them.
+// Drop removes a value from the file's settings, or all values of the flag if value is not among them.
 func (f *File) Drop(flag, value, why string) {
 	i := slices.IndexFunc(f.Settings, func(s Setting) bool { return s.Flag == flag })
 	if i < 0 {

@@ -10,46 +10,46 @@ import (
 	"github.com/skep-dev/skep/core/model"
 )
 
-// ofDocker reports whether a file is one of Docker Engine's: then its directories, and the addresses
-// of an engine that is still there, belong to Docker.
+// ofDocker reports whether a file is a Docker Engine configuration file. If so, its directories belong to Docker,
+// and so do its addresses while that engine is still installed.
 func ofDocker(name string) bool {
 	return strings.HasSuffix(filepath.Base(name), "daemon.json") || filepath.Base(filepath.Dir(name)) == "docker"
 }
 
-// meaning is what a key of Docker's says to Skep.
+// meaning describes how Skep interprets a Docker key.
 type meaning struct {
 	// flag takes the value, or value if that is not nil.
 	flag  string
 	value *yaml.Node
-	// same says that Skep does what the key asks for anyway.
+	// same is set if Skep already behaves as the key requests.
 	same bool
 	// why explains a key without effect.
 	why string
 }
 
-// dockerKey finds out what a key means with a value.
+// dockerKey returns the meaning of a key for a given value.
 type dockerKey func(r *reader, value *yaml.Node) meaning
 
-// as is a key that has another name here.
+// as defines a key that has a different name in Skep.
 func as(flag string) dockerKey {
 	return func(*reader, *yaml.Node) meaning { return meaning{flag: flag, why: "not supported"} }
 }
 
-// without is a key that has no effect here. Those that switch something on are only worth a word if they do.
+// without defines a key that has no effect in Skep. A key that enables a feature is reported only if it is on.
 func without(why string) dockerKey {
 	return func(_ *reader, v *yaml.Node) meaning {
 		return meaning{same: v.Kind == yaml.ScalarNode && (v.Value == "false" || v.Value == "0"), why: why}
 	}
 }
 
-// always is a key that Skep does what is asked by some of its values; without any, by all.
+// always defines a key whose listed values match Skep's behaviour. With no values listed, all of them match.
 func always(why string, values ...string) dockerKey {
 	return func(_ *reader, v *yaml.Node) meaning {
 		return meaning{same: len(values) == 0 || v.Kind == yaml.ScalarNode && slices.Contains(values, v.Value), why: why}
 	}
 }
 
-// address is a key with an address that only one engine of a machine can have.
+// address defines a key with an address that only one engine per host can use.
 func address(flag string) dockerKey {
 	return func(r *reader, v *yaml.Node) meaning {
 		if r.file.Docker && r.around.DockerInstalled {
@@ -60,7 +60,7 @@ func address(flag string) dockerKey {
 		}
 		hosts := []string{r.around.DefaultHost}
 		for _, h := range append(slices.Clone(v.Content), v) {
-			// Docker's own socket is not the API's address but a second name for it, which the service has anyway.
+			// Docker's socket is not the API's address but an alias for it, which the service already provides.
 			if h.Kind == yaml.ScalarNode && strings.HasPrefix(h.Value, "tcp://") {
 				hosts = append(hosts, h.Value)
 			}
@@ -69,7 +69,7 @@ func address(flag string) dockerKey {
 	}
 }
 
-// list makes a YAML list of texts.
+// list builds a YAML list of strings.
 func list(line int, texts ...string) *yaml.Node {
 	n := &yaml.Node{Kind: yaml.SequenceNode, Line: line}
 	for _, t := range texts {
@@ -78,7 +78,7 @@ func list(line int, texts ...string) *yaml.Node {
 	return n
 }
 
-// member returns a member of a mapping, by its name in any case, as Docker reads them.
+// member looks up a key of a mapping case-insensitively, as Docker does.
 func member(n *yaml.Node, name string) string {
 	for i := 0; i+1 < len(n.Content) && n.Kind == yaml.MappingNode; i += 2 {
 		if strings.EqualFold(n.Content[i].Value, name) {
@@ -179,24 +179,24 @@ func execOpts(_ *reader, v *yaml.Node) meaning {
 	return meaning{same: true}
 }
 
-// dockerKeys are the keys of Docker's daemon.json that are not the name of a flag here, or mean
-// something else in a file of Docker's.
+// dockerKeys are the keys of Docker's daemon.json that match no Skep flag, or have a different meaning in a Docker
+// file.
 func dockerKeys() map[string]dockerKey {
 	own := without("what is Docker's own stays so")
 	return map[string]dockerKey{
-		// Other names.
+		// Renamed keys.
 		"labels": as("label"), "insecure-registries": as("insecure-registry"), "registry-mirrors": as("registry-mirror"), "swarm-default-advertise-addr": as("advertise-addr"),
 		"default-ulimits": ulimits, "log-level": logLevel, "log-opts": as("log-opt"), "dns-opts": as("dns-opt"), "host-gateway-ips": as("host-gateway-ip"),
 		"default-address-pools": pools, "default-network-opts": networkOpts, "node-generic-resources": as("node-generic-resource"),
 		"hosts": address("host"), "metrics-addr": address("metrics-addr"), "bip": address("bip"), "cgroup-parent": cgroupParent,
-		// True here anyway, or for some values.
+		// Skep's behaviour already, for all or some values.
 		"live-restore": always(""), "userland-proxy": always(""), "userland-proxy-path": always(""), "ip6tables": always(""), "tls": always("", "true"),
 		"iptables":   always("Skep needs its firewall rules", "true"),
 		"ip-masq":    always("containers reach other machines by the address of this one", "true"),
 		"ip-forward": always("Skep needs forwarding and switches it on", "true"), "storage-driver": always("it is always overlayfs", "overlay2", "overlayfs"),
 		"default-runtime":       always("runtime in Skep's file chooses between crun and runc", "runc", "io.containerd.runc.v2"),
 		"default-cgroupns-mode": always("", "private"), "default-ipc-mode": always("", "private"), "features": features, "exec-opts": execOpts,
-		// Docker's own.
+		// Specific to Docker.
 		"data-root": own, "exec-root": own, "graph": own, "pidfile": own, "containerd": own, "containerd-namespace": own, "containerd-plugins-namespace": own, "containerd-plugin-namespace": own,
 		// Without effect.
 		"authorization-plugins": without("api-role limits what a certificate may do"),

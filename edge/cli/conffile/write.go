@@ -10,7 +10,7 @@ import (
 	"go.yaml.in/yaml/v4"
 )
 
-// Write returns a file with the flags that are set to something else than their defaults.
+// Write returns a file with the flags that differ from their defaults.
 func Write(flags *pflag.FlagSet) ([]byte, error) {
 	var out bytes.Buffer
 	for _, key := range Keys(flags) {
@@ -46,8 +46,7 @@ func Values(flags *pflag.FlagSet) map[string]any {
 	return out
 }
 
-// Sample returns a file that says of every flag what it does. Settings are commented out, but for those
-// that are marked as Installed.
+// Sample returns a file that documents every flag. Settings are commented out, except those marked as Installed.
 func Sample(flags *pflag.FlagSet) (string, error) {
 	var out strings.Builder
 	for _, key := range Keys(flags) {
@@ -70,7 +69,7 @@ func Sample(flags *pflag.FlagSet) (string, error) {
 	return out.String(), nil
 }
 
-// line returns a setting as it stands in a file.
+// line formats a setting as a line of the file.
 func line(key string, value pflag.Value) (string, error) {
 	n := &yaml.Node{Kind: yaml.ScalarNode, Value: value.String()}
 	if many, ok := value.(pflag.SliceValue); ok {
@@ -90,7 +89,7 @@ func line(key string, value pflag.Value) (string, error) {
 	return key + ": " + text + "\n", nil
 }
 
-// wrap breaks a text into lines of at most width letters.
+// wrap breaks text into lines of at most width characters.
 func wrap(text string, width int) (lines []string) {
 	for word := range strings.FieldsSeq(text) {
 		if n := len(lines); n > 0 && len(lines[n-1])+1+len(word) <= width {

@@ -1,15 +1,13 @@
-// Package takeover copies what a Docker Engine has to a Skep node, by the API of both: networks, configs,
-// images, volumes with their data, and services.
+// Package takeover copies networks, configs, images, volumes with their data, and services from a Docker Engine to
+// a Skep node, through the APIs of both.
 //
-// [New] compares the two sides and says what would be done; [Move.Run] does that. What is there already
-// stays as it is, so that a takeover which was interrupted goes on when it is run again. All that is to be
-// remembered is in the objects themselves: a service that rests has the label [RestLabel], and a volume that
-// is not complete has a container beside it which never runs.
+// [New] compares the two sides and returns a plan; [Move.Run] executes it. Existing objects are left unchanged, so
+// an interrupted takeover resumes when it is run again. All progress is stored in the objects themselves: a
+// suspended service has the label [RestLabel], and an incomplete volume has a helper container that never runs.
 //
-// The source is only read, unless [Options.StopSource] asks to stop its services: they get no tasks then, and
-// [Back] gives them what they had. The caller owns the clients, and nothing here is used by several
-// goroutines at once.
+// The source is only read, unless [Options.StopSource] is set: its services are then left without tasks, and
+// [Back] restores them. The caller owns the clients. Nothing in this package is safe for concurrent use.
 //
-// Parts: side.go reads an engine; plan.go decides; service.go turns a service into what it is here; rest.go
-// stops and wakes services; images.go and volumes.go copy data; secret.go says how a secret gets its value.
+// Files: side.go reads an engine; plan.go plans; service.go translates a service for the target; rest.go suspends
+// and resumes services; images.go and volumes.go copy data; secret.go tells the user how to set a secret's value.
 package takeover

@@ -14,21 +14,21 @@ import (
 	"github.com/moby/moby/client"
 )
 
-// A fate is what a takeover does with one service of the source.
+// A fate is the decision about one service of the source.
 type fate struct {
 	s     *swarm.Service
 	state State
 	why   string
-	stop  bool // takes its tasks on the source away
+	stop  bool // stop its tasks on the source
 }
 
-// fates decides about all services. None is stopped that could not start here afterwards.
+// fates returns the decisions for all services. It never stops a service that could not start on the target.
 func (m *Move) fates() []*fate {
 	var out []*fate
 	for i := range m.from.services {
 		out = append(out, m.fate(&m.from.services[i]))
 	}
-	// A service that stays where it is keeps its volumes, and with them others that use these.
+	// A service that stays on the source keeps its volumes there, and with them the other services that use them.
 	for changed := true; changed; {
 		changed = false
 		for _, f := range out {
@@ -79,8 +79,8 @@ func (m *Move) fate(s *swarm.Service) *fate {
 	return f
 }
 
-// elsewhere says on which other machine of the source a service has volumes. Those that are mounted are
-// wherever the service is.
+// elsewhere reports on which other host of the source a service has volumes. Volumes backed by a mount are
+// available wherever the service runs.
 func (m *Move) elsewhere(s *swarm.Service) string {
 	kept := slices.DeleteFunc(volumesOf(s), func(name string) bool {
 		return slices.ContainsFunc(s.Spec.TaskTemplate.ContainerSpec.Mounts, func(o mount.Mount) bool {
@@ -111,16 +111,16 @@ func volumesOf(s *swarm.Service) (out []string) {
 	return out
 }
 
-// serviceLabel is what Docker gives the containers of tasks.
+// serviceLabel is the label that Docker sets on task containers.
 const serviceLabel = "com.docker.swarm.service.name"
 
-// user is a running container that has a volume.
+// user is a running container that uses a volume.
 type user struct {
 	name    string
 	service bool
 }
 
-// users returns who has a volume of an engine now.
+// users returns the containers of an engine that currently use a volume.
 func (s *Side) users(volume string) (out []user) {
 	for _, c := range s.containers {
 		active := c.State == container.StateRunning || c.State == container.StatePaused || c.State == container.StateRestarting
@@ -143,7 +143,7 @@ func containerName(c container.Summary) string {
 	return strings.TrimPrefix(c.Names[0], "/")
 }
 
-// stop plans to take the tasks of services of the source away.
+// stop plans to stop the tasks of the source's services.
 func (m *Move) stop(fates []*fate) {
 	stopping := map[string]string{}
 	for _, f := range fates {
@@ -171,7 +171,7 @@ func (m *Move) stop(fates []*fate) {
 	}
 }
 
-// start plans what services become on the target.
+// start plans the services on the target.
 func (m *Move) start(fates []*fate) {
 	for _, f := range fates {
 		s := Step{Kind: "service", Name: f.s.Spec.Name, State: f.state, Why: f.why}
@@ -182,9 +182,9 @@ func (m *Move) start(fates []*fate) {
 	}
 }
 
-// makeService makes a service on the target, or starts one that rests there as the source has it by now.
+// makeService creates a service on the target, or starts a suspended one with the source's current spec.
 func (m *Move) makeService(ctx context.Context, s *swarm.Service, start bool) error {
-	to, err := Read(ctx, m.to.API, m.to.Docker...) // what was copied has ids by now
+	to, err := Read(ctx, m.to.API, m.to.Docker...) // copied objects now have ids
 	if err != nil {
 		return err
 	}
@@ -224,8 +224,8 @@ func (m *Move) makeService(ctx context.Context, s *swarm.Service, start bool) er
 	return m.awaitTask(ctx, id)
 }
 
-// awaitTask waits a moment for a service's first task. How many a global service should have is known by
-// its tasks alone, so that one without any passes for complete.
+// awaitTask waits briefly for a service's first task. The desired count of a global service is derived from its
+// tasks, so one without tasks would appear complete.
 func (m *Move) awaitTask(ctx context.Context, service string) error {
 	for range 30 {
 		tasks, err := m.to.API.TaskList(ctx, client.TaskListOptions{Filters: client.Filters{}.Add("service", service).Add("desired-state", "running")})

@@ -18,10 +18,10 @@ import (
 	"github.com/moby/moby/client"
 )
 
-// registryPatience is how long a registry may take to deliver, or to say that it cannot.
+// registryPatience is the timeout for a registry to deliver an image or return an error.
 const registryPatience = 15 * time.Minute
 
-// images plans to get those that services and containers use.
+// images plans to fetch the images that services and containers use.
 func (m *Move) images(ctx context.Context) error {
 	wanted := map[string]bool{}
 	for _, s := range m.from.services {
@@ -58,13 +58,13 @@ func (m *Move) images(ctx context.Context) error {
 	return nil
 }
 
-// isID reports whether a container's image has no name any more: then Docker shows its id.
+// isID reports whether a container's image has lost its name, in which case Docker shows its id.
 func isID(image string) bool {
 	_, err := hex.DecodeString(strings.TrimPrefix(image, "sha256:"))
 	return err == nil && len(image) >= 12
 }
 
-// image plans to get one image.
+// image plans to fetch one image.
 func (m *Move) image(ctx context.Context, ref string) (Step, error) {
 	s := Step{Kind: "image", Name: ref, State: Copy}
 	there, err := layers(ctx, m.from.API, ref)
@@ -100,7 +100,7 @@ func (m *Move) image(ctx context.Context, ref string) (Step, error) {
 	return s, nil
 }
 
-// layers returns what an image consists of, nil if the engine does not have it.
+// layers returns the layers of an image, or nil if the engine does not have it.
 func layers(ctx context.Context, api *client.Client, ref string) ([]string, error) {
 	i, err := api.ImageInspect(ctx, ref)
 	if errdefs.IsNotFound(err) {
@@ -112,7 +112,7 @@ func layers(ctx context.Context, api *client.Client, ref string) ([]string, erro
 	return append([]string{}, i.RootFS.Layers...), nil
 }
 
-// getImage pulls an image that has a digest, which other nodes can then do too, and copies it if no
+// getImage pulls an image that has a digest, so that other nodes can pull it too. It copies the image if no
 // registry delivers it.
 func (m *Move) getImage(ctx context.Context, ref string, there bool) error {
 	if _, digested := copyNames(ref); !digested {
@@ -140,9 +140,8 @@ func (m *Move) getImage(ctx context.Context, ref string, there bool) error {
 	return err
 }
 
-// copyNames returns what a copy of an image may be called, which has lost the digest that its registry
-// gave it: the tag, or the tag with the digest's beginning where another image has that tag. ok is false
-// for a reference without digest.
+// copyNames returns the candidate names for a copy of an image, which loses its registry digest: the tag, or the
+// tag with a prefix of the digest if another image has that tag. ok is false for a reference without a digest.
 func copyNames(ref string) (names []string, ok bool) {
 	named, err := reference.ParseNormalizedNamed(ref)
 	if err != nil {
@@ -160,7 +159,7 @@ func copyNames(ref string) (names []string, ok bool) {
 	return []string{tag, tag + "-" + digested.Digest().Encoded()[:12]}, true
 }
 
-// nameOfCopy returns the name that a copy with this content has on the target, or may get.
+// nameOfCopy returns the existing or available name on the target for a copy with this content.
 func (m *Move) nameOfCopy(ctx context.Context, ref string, content []string) (name string, has bool, err error) {
 	names, _ := copyNames(ref)
 	for _, name := range names {
@@ -203,7 +202,7 @@ func (m *Move) pull(ctx context.Context, ref string) error {
 	return err
 }
 
-// copyImage copies an image from engine to engine, and calls it tag there.
+// copyImage copies an image between engines and tags it as tag on the target.
 func (m *Move) copyImage(ctx context.Context, ref, tag string) error {
 	found, err := m.from.API.ImageInspect(ctx, ref)
 	if err != nil {
@@ -231,7 +230,7 @@ func (m *Move) copyImage(ctx context.Context, ref, tag string) error {
 	return nil
 }
 
-// loadedImage reads the answer to the load of one image without a name, and returns its id.
+// loadedImage parses the response to loading one untagged image, and returns its id.
 func loadedImage(r io.Reader) (id string, err error) {
 	lines := bufio.NewScanner(io.LimitReader(r, 1<<20))
 	for lines.Scan() {

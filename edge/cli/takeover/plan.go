@@ -16,41 +16,41 @@ import (
 	"github.com/moby/moby/client"
 )
 
-// Options say how far a takeover goes.
+// Options configure a takeover.
 type Options struct {
-	// StopSource takes the tasks of the source's services away before their volumes are copied.
+	// StopSource stops the tasks of the source's services before their volumes are copied.
 	StopSource bool
-	// Start gives the services their tasks on the target.
+	// Start starts the services' tasks on the target.
 	Start bool
-	// Live does not mind that containers of the source run: volumes are copied while they are written,
+	// Live proceeds although containers of the source are running: volumes are copied while they are being written,
 	// and services run on both sides.
 	Live bool
-	// ReplaceVolumes copies volumes again that the target has, if nobody uses them there.
+	// ReplaceVolumes copies volumes that already exist on the target again, if they are not in use there.
 	ReplaceVolumes bool
-	// Jobs takes jobs over, which run when they are created.
+	// Jobs includes jobs, which run when they are created.
 	Jobs bool
 	// AllImages also copies images that neither a service nor a container uses.
 	AllImages bool
-	// Nodes names the node of the target that takes the place of one of the source, by host name.
+	// Nodes maps nodes of the source to their replacements on the target, by host name.
 	Nodes map[string]string
-	// Auth returns credentials for the registry of an image, encoded for the API, or nothing.
+	// Auth returns credentials for the registry of an image, encoded for the API, or "".
 	Auth func(image string) (string, error)
-	// Say tells the person what has been done, Progress what is being done.
+	// Say reports completed steps to the user; Progress reports the current one.
 	Say, Progress func(format string, values ...any)
 }
 
-// A State is what becomes of an object.
+// A State is the outcome for an object.
 type State string
 
 // States of steps.
 const (
 	Copy  State = "copy"
-	There State = "there" // already; nothing is done
+	There State = "there" // already exists; nothing is done
 	Start State = "start"
 	Stop  State = "stop"
-	Waits State = "waits" // for something that Why says
-	Left  State = "left"  // does not come over
-	Yours State = "yours" // the person has to do it
+	Waits State = "waits" // blocked; Why has the reason
+	Left  State = "left"  // is not imported
+	Yours State = "yours" // the user must do it
 )
 
 // A Step is what a takeover does with one object.
@@ -59,7 +59,7 @@ type Step struct {
 	Name  string `json:"name"`
 	State State  `json:"action"`
 	Why   string `json:"why,omitempty"`
-	// Command is what the person can run, for steps that are theirs.
+	// Command is the command for the user to run, for manual steps.
 	Command string `json:"command,omitempty"`
 
 	do func(context.Context) error
@@ -73,7 +73,7 @@ type Move struct {
 	o        Options
 	copied   map[string]string // image of the source to its name on the target, where that differs
 	started  []string          // ids of the services on the target that were started
-	silent   map[string]bool   // registries that did not answer
+	silent   map[string]bool   // registries that did not respond
 }
 
 // New plans a takeover, and changes nothing.
@@ -102,13 +102,13 @@ func New(ctx context.Context, from, to *Side, o Options) (*Move, error) {
 
 func (m *Move) add(s Step) { m.Steps = append(m.Steps, s) }
 
-// coming reports whether the takeover will make an object.
+// coming reports whether the takeover will create an object.
 func (m *Move) coming(kind, name string) bool {
 	return slices.ContainsFunc(m.Steps, func(s Step) bool { return s.Kind == kind && s.Name == name && s.State == Copy })
 }
 
-// Run does what is planned, in order. It stops at the first error: what is done stays done, and a new
-// takeover goes on from there. It returns the ids of the services that it started.
+// Run executes the plan in order. It stops at the first error without undoing completed steps, and a new takeover
+// resumes from there. It returns the ids of the services that it started.
 func (m *Move) Run(ctx context.Context) ([]string, error) {
 	for i := range m.Steps {
 		s := &m.Steps[i]
@@ -124,10 +124,10 @@ func (m *Move) Run(ctx context.Context) ([]string, error) {
 
 func compareNames(a, b swarm.Annotations) int { return cmp.Compare(a.Name, b.Name) }
 
-// vniOption has the numbers that Docker gave an overlay network; Skep chooses its own.
+// vniOption holds the VNIs that Docker assigned to an overlay network; Skep allocates its own.
 const vniOption = "com.docker.network.driver.overlay.vxlanid_list"
 
-// networks plans those of the swarm. Networks of one machine are made by who runs containers there.
+// networks plans the swarm-scoped networks. Local networks are left to the users who run containers on that host.
 func (m *Move) networks() {
 	list := slices.Clone(m.from.networks)
 	slices.SortFunc(list, func(a, b network.Summary) int { return cmp.Compare(a.Name, b.Name) })
@@ -151,7 +151,7 @@ func (m *Move) networks() {
 	}
 }
 
-// overlap says which network of the target has addresses of n.
+// overlap reports which network of the target overlaps n.
 func (m *Move) overlap(n network.Summary) string {
 	for _, mine := range subnets(n) {
 		for _, o := range m.to.networks {
@@ -213,7 +213,7 @@ func (m *Move) configs() {
 	}
 }
 
-// labels plans the labels of nodes, which constraints ask for.
+// labels plans the node labels, which constraints refer to.
 func (m *Move) labels() {
 	for _, n := range m.from.nodes {
 		if len(n.Spec.Labels) == 0 {

@@ -16,18 +16,17 @@ import (
 )
 
 const (
-	// RestLabel marks a service that a takeover keeps without tasks. Its value is how many it had, or
-	// restGlobal.
+	// RestLabel marks a service that a takeover has suspended. Its value is the previous task count, or restGlobal.
 	RestLabel  = "skep.import"
 	restGlobal = "global"
-	// nowhere is a constraint that no node meets: a global service rests by it.
+	// nowhere is a constraint that no node satisfies. It suspends a global service.
 	nowhere = "node.id==" + RestLabel
 )
 
-// resting reports whether a takeover keeps the service without tasks.
+// resting reports whether a takeover has suspended the service.
 func resting(spec *swarm.ServiceSpec) bool { return spec.Labels[RestLabel] != "" }
 
-// rest takes a service's tasks away, and notes how many there were.
+// rest suspends a service: it removes the tasks and records their count.
 func rest(spec *swarm.ServiceSpec) {
 	if resting(spec) {
 		return
@@ -79,7 +78,7 @@ func wake(spec *swarm.ServiceSpec) error {
 	return nil
 }
 
-// change updates a service by f, again if somebody else updated it meanwhile.
+// change updates a service with f, and retries after a concurrent update.
 func change(ctx context.Context, api *client.Client, id string, f func(*swarm.ServiceSpec) error) error {
 	for attempt := 1; ; attempt++ {
 		s, err := api.ServiceInspect(ctx, id, client.ServiceInspectOptions{})
@@ -111,8 +110,8 @@ func pause(ctx context.Context, d time.Duration) error {
 	}
 }
 
-// awaitEnd waits until no task of these services runs. Nobody can tell of nodes that are down, so
-// their tasks do not count.
+// awaitEnd waits until no task of these services is running. Tasks on nodes that are down are ignored, because
+// their state is unknown.
 func awaitEnd(ctx context.Context, api *client.Client, services map[string]string) error {
 	for {
 		nodes, err := api.NodeList(ctx, client.NodeListOptions{})
@@ -151,8 +150,8 @@ func ended(state swarm.TaskState) bool {
 	}
 }
 
-// Back stops here what a takeover stopped there, and starts it there again. It returns the names of the
-// services that run there again.
+// Back rolls back a takeover: it stops on the target the services that were stopped on the source, and restarts
+// them on the source. It returns the names of the restarted services.
 func Back(ctx context.Context, from, to *Side, say func(format string, values ...any)) ([]string, error) {
 	stopping := map[string]string{}
 	var names []string
@@ -171,7 +170,7 @@ func Back(ctx context.Context, from, to *Side, say func(format string, values ..
 		stopping[here.ID] = s.Spec.Name
 		say("stopping service %s on Skep", s.Spec.Name)
 	}
-	// Two databases must not work for the same clients, nor two services want the same port.
+	// Two databases must not serve the same clients, and two services must not claim the same port.
 	if err := awaitEnd(ctx, to.API, stopping); err != nil {
 		return nil, err
 	}
@@ -193,8 +192,8 @@ func Back(ctx context.Context, from, to *Side, say func(format string, values ..
 	return names, errors.Join(errs...)
 }
 
-// restHere lets a service of the target rest. Published ports would lead to it all the same, and no
-// longer to Docker's on this machine.
+// restHere suspends a service on the target. Its published ports would otherwise keep routing traffic to it
+// instead of to Docker's service on this host.
 func restHere(spec *swarm.ServiceSpec) {
 	rest(spec)
 	if spec.EndpointSpec != nil {

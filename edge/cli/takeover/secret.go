@@ -10,7 +10,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 )
 
-// secrets plans what the person has to do for each secret, whose value no API tells.
+// secrets plans a manual step for each secret, because no API returns secret values.
 func (m *Move) secrets() {
 	for _, s := range m.from.secrets {
 		step := Step{Kind: "secret", Name: s.Spec.Name, State: There}
@@ -21,8 +21,8 @@ func (m *Move) secrets() {
 	}
 }
 
-// secretCommand returns the command by which a person gives the secret its value: from a container on this
-// machine that has it, or from a file. The value is in neither a file nor a command line of ours.
+// secretCommand returns the command with which the user sets the secret's value, from a local container that has
+// it or from a file. Skep never puts the value into a file or a command line.
 func (m *Move) secretCommand(s swarm.Secret) string {
 	create := append(slices.Clone(m.to.Docker), "secret", "create")
 	for _, k := range slices.Sorted(maps.Keys(s.Spec.Labels)) {
@@ -41,7 +41,7 @@ func (m *Move) secretCommand(s swarm.Secret) string {
 	return shell(create) + " FILE"
 }
 
-// holder returns a running container of the source that has a secret, and the file in it.
+// holder returns a running container of the source that mounts a secret, and the secret's path in it.
 func (m *Move) holder(secret string) (id, file string) {
 	for _, s := range m.from.services {
 		c := s.Spec.TaskTemplate.ContainerSpec
@@ -66,7 +66,7 @@ func (m *Move) holder(secret string) (id, file string) {
 	return "", ""
 }
 
-// shell writes a command so that a shell takes it word for word.
+// shell quotes a command for a shell.
 func shell(words []string) string {
 	out := make([]string, len(words))
 	for i, w := range words {

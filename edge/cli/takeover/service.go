@@ -10,8 +10,8 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 )
 
-// translate returns what a service of the source is on the target, with the tasks that it has when it does
-// not rest. Problems are why it cannot run there yet, notes what is different there.
+// translate converts a service of the source for the target, with the task count that it has when not suspended.
+// Problems explain why it cannot run there yet; notes describe what differs there.
 func (m *Move) translate(s *swarm.Service) (spec swarm.ServiceSpec, problems, notes []string) {
 	if err := clone(s.Spec, &spec); err != nil {
 		return spec, []string{err.Error()}, nil
@@ -40,7 +40,7 @@ func (m *Move) translate(s *swarm.Service) (spec swarm.ServiceSpec, problems, no
 	return spec, t.problems, t.notes
 }
 
-// clone copies a value and all that it points to.
+// clone returns a deep copy of a value.
 func clone(from, to any) error {
 	data, err := json.Marshal(from)
 	if err != nil {
@@ -52,7 +52,7 @@ func clone(from, to any) error {
 	return nil
 }
 
-// translation is one call of translate.
+// translation holds the state of one call to translate.
 type translation struct {
 	m               *Move
 	problems, notes []string
@@ -62,7 +62,7 @@ func (t *translation) problem(format string, values ...any) {
 	t.problems = append(t.problems, fmt.Sprintf(format, values...))
 }
 
-// networks names the service's networks, whose ids are others on the target.
+// networks refers to the service's networks by name, because their ids differ on the target.
 func (t *translation) networks(spec *swarm.ServiceSpec) {
 	for i := range spec.TaskTemplate.Networks {
 		n := &spec.TaskTemplate.Networks[i]
@@ -77,7 +77,7 @@ func (t *translation) networks(spec *swarm.ServiceSpec) {
 	}
 }
 
-// files names secrets and configs by what they are on the target.
+// files maps secret and config references to the objects on the target.
 func (t *translation) files(c *swarm.ContainerSpec) {
 	for _, r := range c.Secrets {
 		if have := t.m.to.secret(r.SecretName); have != nil {
@@ -120,7 +120,7 @@ func (t *translation) mounts(list []mount.Mount) {
 	}
 }
 
-// constraint names the nodes of the target in a constraint about nodes of the source.
+// constraint rewrites a constraint on nodes of the source to refer to nodes of the target.
 func (t *translation) constraint(text string) string {
 	operator := "=="
 	key, value, ok := strings.Cut(text, operator)
@@ -150,8 +150,8 @@ func (t *translation) constraint(text string) string {
 	return key + operator + here.Description.Hostname
 }
 
-// nodeHere returns the node of the target that takes the place of one of the source: the one that the
-// person named, the one with the same name, or the only one if both swarms have just one.
+// nodeHere returns the target node that replaces a source node: the one that the user specified, the one with the
+// same name, or the only one if both swarms have a single node.
 func (m *Move) nodeHere(hostname string) *swarm.Node {
 	name, named := m.o.Nodes[hostname]
 	if !named {
@@ -166,8 +166,7 @@ func (m *Move) nodeHere(hostname string) *swarm.Node {
 	return nil
 }
 
-// imageHere names a service's image as the target knows it. One that was copied has lost the digest that
-// its registry gave it.
+// imageHere returns the name of a service's image on the target. A copied image has lost its registry digest.
 func (m *Move) imageHere(ref string) string {
 	if m.copied[ref] == "" {
 		return ref

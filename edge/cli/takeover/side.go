@@ -13,13 +13,13 @@ import (
 	"github.com/moby/moby/client"
 )
 
-// A Side is one engine, with what its API tells. What belongs to a swarm is empty unless the engine
-// manages one.
+// A Side is one engine and the state that its API reports. The swarm fields are empty unless the engine is a
+// manager.
 type Side struct {
 	API *client.Client
-	// Host is where the engine's API is: unix:///PATH, for one.
+	// Host is the address of the engine's API, such as unix:///PATH.
 	Host string
-	// Docker are the first words of docker commands for this engine.
+	// Docker is the prefix of docker commands that address this engine.
 	Docker []string
 	Info   system.Info
 
@@ -33,7 +33,7 @@ type Side struct {
 	containers []container.Summary
 }
 
-// Read asks an engine for all that a takeover needs to know of it.
+// Read fetches the state that a takeover needs from an engine.
 func Read(ctx context.Context, api *client.Client, docker ...string) (*Side, error) {
 	s := &Side{API: api, Host: api.DaemonHost(), Docker: docker}
 	info, err := api.Info(ctx, client.InfoOptions{})
@@ -62,10 +62,10 @@ func Read(ctx context.Context, api *client.Client, docker ...string) (*Side, err
 	return s, s.readSwarm(ctx)
 }
 
-// Manages reports whether the engine is a manager of a swarm, and so tells about it.
+// Manages reports whether the engine is a swarm manager and therefore reports the swarm's state.
 func (s *Side) Manages() bool { return s.Info.Swarm.ControlAvailable }
 
-// machine returns what an engine has without its swarm.
+// machine returns an engine's local state, without its swarm.
 func (s *Side) machine() *Side {
 	return &Side{API: s.API, Host: s.Host, Docker: s.Docker, Info: s.Info, volumes: s.volumes, containers: s.containers}
 }
@@ -118,7 +118,7 @@ func (s *Side) volume(name string) *volume.Volume {
 	return find(s.volumes, func(o volume.Volume) bool { return o.Name == name })
 }
 
-// hostname returns the name of a node, or its id if nobody knows it.
+// hostname returns the name of a node, or its id if the name is unknown.
 func (s *Side) hostname(nodeID string) string {
 	if n := find(s.nodes, func(o swarm.Node) bool { return o.ID == nodeID }); n != nil {
 		return n.Description.Hostname
@@ -126,7 +126,7 @@ func (s *Side) hostname(nodeID string) string {
 	return nodeID
 }
 
-// find returns the first that fits, or nil.
+// find returns the first match, or nil.
 func find[T any](list []T, fits func(T) bool) *T {
 	if i := slices.IndexFunc(list, fits); i >= 0 {
 		return &list[i]

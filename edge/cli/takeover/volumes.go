@@ -19,17 +19,17 @@ import (
 
 const (
 	localDriver = "local"
-	// inside is where a helper container has the volume. The archive begins with the directory itself, so
-	// that its owner and mode come along.
+	// inside is where a helper container mounts the volume. The archive begins with the directory itself, so that its
+	// owner and mode are preserved.
 	inside = "/skep-import"
-	// anonymous is the length of names that Docker made up.
+	// anonymous is the length of the names that Docker generates.
 	anonymousLength = 64
 )
 
-// helperName names the container beside a volume. It is there for as long as the volume is not complete.
+// helperName returns the name of a volume's helper container, which exists as long as the copy is incomplete.
 func helperName(volume string) string { return "skep-import." + volume }
 
-// volumes plans to copy those with a name.
+// volumes plans to copy the named volumes.
 func (m *Move) volumes(fates []*fate) {
 	list := slices.Clone(m.from.volumes)
 	slices.SortFunc(list, func(a, b volume.Volume) int { return cmp.Compare(a.Name, b.Name) })
@@ -48,18 +48,18 @@ func (m *Move) volumes(fates []*fate) {
 	}
 }
 
-// mounted reports whether the options of a volume say where its data are: on a server, a disk or in a directory.
+// mounted reports whether a volume's options specify where its data is: on a server, a disk or in a directory.
 func mounted(options map[string]string) bool { return options["type"] != "" && options["device"] != "" }
 
-// describeVolume makes a volume that mounts the same as Docker's. The options may hold a password.
+// describeVolume creates a volume with the same mount as Docker's. The options may contain a password.
 func (m *Move) describeVolume(ctx context.Context, v volume.Volume) error {
 	_, err := m.to.API.VolumeCreate(ctx, client.VolumeCreateOptions{Name: v.Name, Driver: localDriver, DriverOpts: v.Options, Labels: v.Labels})
 	return err
 }
 
-// volume decides what to do with one. It is copied while nobody writes to it, and once: what a volume has
-// here is never replaced unless the person asks for that. Of a volume that is mounted only the options come.
-// Both engines then have the same data, which must not be written from both sides, not even for a trial.
+// volume plans the step for one volume. It is copied once, while nothing writes to it: data on the target is
+// replaced only if the user requests that. For a volume backed by a mount, only the options are copied. Both
+// engines then share the data, which must not be written from both sides, not even for a trial.
 func (m *Move) volume(v *volume.Volume, fates []*fate) (State, string) {
 	if v.Driver != localDriver {
 		return Left, "it comes from the driver " + v.Driver
@@ -98,8 +98,8 @@ func (m *Move) volume(v *volume.Volume, fates []*fate) (State, string) {
 	return Copy, ""
 }
 
-// copyVolume copies a volume's data through a container on each side, which never runs. An attempt that
-// was interrupted is begun anew.
+// copyVolume copies a volume's data through a container on each side, which never runs. An interrupted copy starts
+// over.
 func (m *Move) copyVolume(ctx context.Context, v volume.Volume) error {
 	begin := time.Now()
 	image, err := m.anyImage(ctx, m.from)
@@ -114,7 +114,7 @@ func (m *Move) copyVolume(ctx context.Context, v volume.Volume) error {
 	if err := removeHelper(ctx, m.to, helperName(v.Name)); err != nil {
 		return err
 	}
-	if m.to.volume(v.Name) != nil { // what came of an attempt that was interrupted, or is to be replaced
+	if m.to.volume(v.Name) != nil { // left by an interrupted attempt, or to be replaced
 		if _, err := m.to.API.VolumeRemove(ctx, v.Name, client.VolumeRemoveOptions{}); err != nil && !errdefs.IsNotFound(err) {
 			return err
 		}
@@ -142,7 +142,7 @@ func (m *Move) copyVolume(ctx context.Context, v volume.Volume) error {
 	return nil
 }
 
-// makeHelper makes the container that reaches a volume.
+// makeHelper creates the container through which a volume is accessed.
 func makeHelper(ctx context.Context, at *Side, image, name string, readOnly bool, labels map[string]string) (string, error) {
 	made, err := at.API.ContainerCreate(ctx, client.ContainerCreateOptions{
 		Name:   helperName(name),
@@ -174,7 +174,7 @@ func removeHelper(ctx context.Context, at *Side, id string) error {
 	return err
 }
 
-// anyImage returns an image that the engine has: a container cannot be without, even if it never runs.
+// anyImage returns an image that the engine has: a container needs one even if it never runs.
 func (m *Move) anyImage(ctx context.Context, at *Side) (string, error) {
 	list, err := at.API.ImageList(ctx, client.ImageListOptions{})
 	if err != nil {
@@ -186,11 +186,11 @@ func (m *Move) anyImage(ctx context.Context, at *Side) (string, error) {
 	return list.Items[0].ID, nil
 }
 
-// counter tells how much has been read, once a second.
+// counter reports the amount read, once per second.
 type counter struct {
 	r    io.Reader
 	n    int64
-	err  error // of reading
+	err  error // the read error
 	last time.Time
 	tell func(n int64)
 }

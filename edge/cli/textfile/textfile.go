@@ -1,6 +1,6 @@
-// Package textfile reads text files that people typed or saved: in the encodings and with the line
-// ends of all systems. What it cannot tell for sure it refuses, with the line and what to do. It
-// knows nothing of what the files say, keeps no state, and may be used by several goroutines.
+// Package textfile reads user-edited text files in the encodings and line endings of all systems. It rejects input
+// that it cannot decode unambiguously, and reports the line and the remedy. It does not interpret the contents, is
+// stateless, and is safe for concurrent use.
 package textfile
 
 import (
@@ -15,11 +15,11 @@ import (
 	"github.com/skep-dev/skep/core/spelling"
 )
 
-// maxFile is far above what people write.
+// maxFile is far above the size of hand-written files.
 const maxFile = 16 << 20
 
-// Decode returns a text file as UTF-8 without a byte order mark, with line feeds. Files in
-// UTF-16 are converted; for other encodings nobody can tell what their characters are.
+// Decode returns a text file as UTF-8 with LF line endings and no byte order mark. UTF-16 is converted; other
+// encodings cannot be identified reliably.
 func Decode(name string, data []byte) ([]byte, error) {
 	if len(data) > maxFile {
 		return nil, fmt.Errorf("%s has %d MB, but such a file may have at most %d", name, len(data)>>20, maxFile>>20)
@@ -44,10 +44,10 @@ func Decode(name string, data []byte) ([]byte, error) {
 	return nil, fmt.Errorf("%s: line %d is not UTF-8, perhaps it uses a Windows or Latin code page: save the file as UTF-8", name, line)
 }
 
-// halves is a character as JSON writes it that takes two units of UTF-16, such as an emoji.
+// halves matches a JSON-escaped UTF-16 surrogate pair, such as an emoji.
 var halves = regexp.MustCompile(`(?i)\\u(d[89ab][0-9a-f]{2})\\u(d[c-f][0-9a-f]{2})`)
 
-// joinHalves writes such characters themselves in a JSON text, since YAML parsers refuse the halves.
+// joinHalves replaces escaped surrogate pairs in JSON text with their characters, since YAML parsers reject them.
 func joinHalves(data []byte) []byte {
 	if !bytes.HasPrefix(bytes.TrimLeft(data, " \t\r\n"), []byte("{")) {
 		return data
@@ -59,14 +59,14 @@ func joinHalves(data []byte) []byte {
 	})
 }
 
-// wide returns the byte order of a text in UTF-16, without its mark; nil if it is none.
+// wide returns the byte order of UTF-16 text and strips its byte order mark. The order is nil for other text.
 func wide(data []byte) (binary.ByteOrder, []byte) {
 	switch {
 	case bytes.HasPrefix(data, []byte{0xff, 0xfe}):
 		return binary.LittleEndian, data[2:]
 	case bytes.HasPrefix(data, []byte{0xfe, 0xff}):
 		return binary.BigEndian, data[2:]
-	case len(data) > 1 && data[0] != 0 && data[1] == 0: // no text in UTF-8 has a zero
+	case len(data) > 1 && data[0] != 0 && data[1] == 0: // UTF-8 text has no zero bytes
 		return binary.LittleEndian, data
 	case len(data) > 1 && data[0] == 0 && data[1] != 0:
 		return binary.BigEndian, data
@@ -82,9 +82,9 @@ func fromUTF16(data []byte, order binary.ByteOrder) []byte {
 	return []byte(string(utf16.Decode(units)))
 }
 
-// Invisible blames a tab or a no-break space, which people do not see, for an error of the YAML parser:
-// one in the line that the error names last, or in the line before. It returns nil if there is none:
-// then the parser's own error says what is wrong.
+// Invisible attributes a YAML parser error to a tab or a no-break space, which users cannot see, in the last line
+// that the error names or in the line before. It returns nil if there is none; the parser's own error applies
+// then.
 func Invisible(name string, data []byte, err error) error {
 	found := regexp.MustCompile(`line (\d+)`).FindAllStringSubmatch(err.Error(), -1)
 	if len(found) == 0 {
@@ -108,6 +108,5 @@ func Invisible(name string, data []byte, err error) error {
 	return nil
 }
 
-// Similar returns the word of a list that somebody who typed another one probably meant; empty if
-// none is near.
+// Similar returns the word in a list that is the most likely correction of a mistyped one, or "" if none is close.
 func Similar(typed string, words []string) string { return spelling.Nearest(typed, words) }
