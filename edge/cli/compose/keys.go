@@ -75,7 +75,7 @@ func rules() []rule {
 		{service, "external_links", refused, "put both services into one external network, where they reach each other by name", ""},
 		{service, "volumes_from", refused, tasksMove, ""},
 		{service, "mac_address", used, "in the node's own network, and for one task on a node", ""},
-		{service, "storage_opt", used, "but only `size`, on nodes with [quotas](containers.md#how-do-i-limit-what-a-container-writes)", ""},
+		{service, "storage_opt", used, "but only `size`, on nodes with [quotas](containers.md#disk-quotas)", ""},
 		{service, "pre_start", refused, noInit, ""},
 		{service, "provider", refused, "a swarm runs containers only", ""},
 		{service, "models", refused, noModels, ""},
