@@ -114,11 +114,11 @@ func damages() []damage {
 func (r *dataRoot) testDamage(t *testing.T, d damage) {
 	turns := map[int][]string{}
 	files := r.files(t)
-	for file, fate := range r.fates(t, files) {
+	for file, outcome := range r.outcomes(t, files) {
 		switch {
-		case strings.HasPrefix(file, "swarm/raft/"), strings.HasPrefix(file, "volumes/"), fate == "data" && strings.HasPrefix(file, "containerd/"):
+		case strings.HasPrefix(file, "swarm/raft/"), strings.HasPrefix(file, "volumes/"), outcome == "data" && strings.HasPrefix(file, "containerd/"):
 			// These have tests of their own, in packages and in TestManagersReplaced.
-		case fate == "swarm":
+		case outcome == "swarm":
 			turns[2] = append(turns[2], file)
 		case strings.HasPrefix(file, "records/"), strings.HasPrefix(file, "swarm/certificates/"), file == "swarm/state.json", file == "swarm/worker/tasks.db":
 			turns[1] = append(turns[1], file)
@@ -273,16 +273,16 @@ func (r *dataRoot) files(t *testing.T) map[string][]byte {
 	return files
 }
 
-// fates reads what happens to each file from docs/format/data-root.md. A file without a fate is an error,
+// outcomes reads what happens to each file from docs/format/data-root.md. A file without a fate is an error,
 // but for those that were set aside.
-func (r *dataRoot) fates(t *testing.T, files map[string][]byte) map[string]string {
+func (r *dataRoot) outcomes(t *testing.T, files map[string][]byte) map[string]string {
 	t.Helper()
 	page, err := os.ReadFile("../docs/format/data-root.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	rows := regexp.MustCompile("(?m)^\\| `([^`]+)` \\| (mended|anew|swarm|data) \\|").FindAllStringSubmatch(string(page), -1)
-	fates := map[string]string{}
+	outcomes := map[string]string{}
 	for _, file := range slices.Sorted(maps.Keys(files)) {
 		if strings.Contains(file, ".damaged") || strings.HasSuffix(file, ".unreadable") {
 			continue
@@ -292,9 +292,9 @@ func (r *dataRoot) fates(t *testing.T, files map[string][]byte) map[string]strin
 			t.Errorf("docs/format/data-root.md states no fate for %s", file)
 			continue
 		}
-		fates[file] = rows[i][2]
+		outcomes[file] = rows[i][2]
 	}
-	return fates
+	return outcomes
 }
 
 // matches reports whether a file fits a pattern, in which ** stands for all that is below.

@@ -39,8 +39,8 @@ func encryptionTests() string {
 	if os.Getenv("SKEP_FULL") != "" {
 		return "^(TestEncrypted|TestClosedEncrypted|TestFastPath|TestESP|TestSCTP|TestIPvlan|TestMacvlan)"
 	}
-	return "^(TestEncrypted(AcrossNodes|Probes|KeysRotate|IsMended|TakesOnlyItsOwn|KeepsForgedOut|ByESP(IsMended|ComesAndGoes))|" +
-		"TestEncryptedIngress(KeepsClientAddress|KeysRotate|IsMended|WithoutEncryption|ByESP)|TestClosedEncryptedNetwork|TestFastPath|TestESPOneChangeIsFlat|TestSCTP)$"
+	return "^(TestEncrypted(AcrossNodes|Probes|KeysRotate|IsRepaired|TakesOnlyItsOwn|KeepsForgedOut|ByESP(IsRepaired|ComesAndGoes))|" +
+		"TestEncryptedIngress(KeepsClientAddress|KeysRotate|IsRepaired|WithoutEncryption|ByESP)|TestClosedEncryptedNetwork|TestFastPath|TestESPOneChangeIsFlat|TestSCTP)$"
 }
 
 // TestGuestKernel runs the data plane's tests of encryption, and a swarm of daemons that encrypts

@@ -29,15 +29,15 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/static"
 )
 
-// shelf is a registry that every node of a swarm finds on its own loopback.
-type shelf struct {
+// signedRegistry is a registry that every node of a swarm finds on its own loopback.
+type signedRegistry struct {
 	host string // as nodes name it
 	door string // as the test reaches it
 	base v1.Image
 }
 
 // push writes an image that differs from all others by a label, and returns its digest.
-func (s *shelf) push(t *testing.T, repository, label string) v1.Hash {
+func (s *signedRegistry) push(t *testing.T, repository, label string) v1.Hash {
 	t.Helper()
 	f, err := s.base.ConfigFile()
 	if err != nil {
@@ -57,7 +57,7 @@ func (s *shelf) push(t *testing.T, repository, label string) v1.Hash {
 	return digest
 }
 
-func (s *shelf) write(t *testing.T, ref string, img v1.Image) {
+func (s *signedRegistry) write(t *testing.T, ref string, img v1.Image) {
 	t.Helper()
 	tag, err := name.NewTag(s.door + "/" + ref)
 	if err == nil {
@@ -69,7 +69,7 @@ func (s *shelf) write(t *testing.T, ref string, img v1.Image) {
 }
 
 // sign puts a signature beside an image, as cosign does.
-func (s *shelf) sign(t *testing.T, repository string, digest v1.Hash, key *ecdsa.PrivateKey) {
+func (s *signedRegistry) sign(t *testing.T, repository string, digest v1.Hash, key *ecdsa.PrivateKey) {
 	t.Helper()
 	payload := fmt.Appendf(nil, `{"critical":{"identity":{"docker-reference":"%s/%s"},"image":{"docker-manifest-digest":"%s"},"type":"cosign container image signature"},"optional":null}`,
 		s.host, repository, digest)
@@ -126,7 +126,7 @@ func TestTrustedImages(t *testing.T) {
 		t.Cleanup(func() { _ = server.Close() })
 		servers = append(servers, server)
 	}
-	here := &shelf{host: host, door: strings.TrimPrefix(door.URL, "http://"), base: savedImage(t, s, m)}
+	here := &signedRegistry{host: host, door: strings.TrimPrefix(door.URL, "http://"), base: savedImage(t, s, m)}
 	file := filepath.Join(t.TempDir(), "cosign.pub")
 	key, stranger := publicKey(t, file), publicKey(t, filepath.Join(t.TempDir(), "other.pub"))
 	here.sign(t, "shop/signed", here.push(t, "shop/signed", "signed"), key)

@@ -143,7 +143,7 @@ func (u *upgrade) work() {
 	for _, n := range u.nodes {
 		now := u.untouched(n.Name)
 		if slow { // its tasks may have moved to any node
-			t.Logf("a daemon was away for longer than %s: the tasks of its node may have been replaced", oldPatience)
+			t.Logf("a daemon was away for longer than %s: the tasks of its node may have been replaced", oldTimeout)
 			u.steady[n.Name] = now
 		}
 		if now != u.steady[n.Name] {

@@ -26,8 +26,8 @@ import (
 // oldCommit is the version that TestUpgrade begins with.
 const oldCommit = "49b6e73"
 
-// oldPatience is how long a leader of that version waits for a node before it replaces its tasks.
-const oldPatience = 4 * time.Second
+// oldTimeout is how long a leader of that version waits for a node before it replaces its tasks.
+const oldTimeout = 4 * time.Second
 
 // oldVersion returns the skep program of that version.
 func oldVersion(t *testing.T) string {
@@ -98,7 +98,7 @@ func (u *upgrade) stopFor(node, program string) (start func()) {
 	})
 	return func() {
 		run(u.t, program, "dev", "start", "--name", u.name, node)
-		u.slow[node] = time.Since(begin) > oldPatience
+		u.slow[node] = time.Since(begin) > oldTimeout
 		u.moved[node] = append(u.moved[node], move{time.Now(), program == u.old})
 		if was == u.old || program == u.old {
 			u.away[node] = append(u.away[node], away{begin, time.Now()})

@@ -20,9 +20,9 @@ import (
 	"github.com/skep-dev/skep/core/pki"
 	"github.com/skep-dev/skep/platform/atomicfile"
 	"github.com/skep-dev/skep/platform/backoff"
+	"github.com/skep-dev/skep/platform/backupstore"
 	"github.com/skep-dev/skep/platform/checks"
 	"github.com/skep-dev/skep/platform/disk"
-	"github.com/skep-dev/skep/platform/shelf"
 )
 
 const (
@@ -90,21 +90,23 @@ func (f *backupFault) check() checks.Check {
 	}
 }
 
-// shelfKey returns the passphrase that protects the default backup key. It is the swarm's unlock key,
+// backupKey returns the passphrase that protects the default backup key. It is the swarm's unlock key,
 // so administrators who can unlock the managers have it.
-func shelfKey(kek []byte) string {
+func backupKey(kek []byte) string {
 	if kek == nil {
 		return ""
 	}
 	return pki.EncodeUnlockKey(kek)
 }
 
-// shelf returns this node's default backup store.
-func (c Config) shelf() shelf.Shelf { return shelf.Shelf{Dir: filepath.Join(c.DataRoot, backupDir)} }
+// backupStore returns this node's default backup store.
+func (c Config) backupStore() backupstore.Store {
+	return backupstore.Store{Dir: filepath.Join(c.DataRoot, backupDir)}
+}
 
 // protectBackups seals this node's backup key with the current unlock key, following the autolock setting.
 func (r *managerRole) protectBackups(was []byte) {
-	if err := r.shelf.Protect(shelfKey(was), shelfKey(r.keys.KEK())); err != nil {
+	if err := r.backupStore.Protect(backupKey(was), backupKey(r.keys.KEK())); err != nil {
 		r.log.Warn("the key of backups from before an upgrade stays sealed with a former unlock key", slog.Any("error", err))
 	}
 }
@@ -150,7 +152,7 @@ func (s *membership) saveStored(kek []byte) (string, error) {
 		return "", err
 	}
 	if len(to) == 0 {
-		key, err := s.cfg.shelf().Key(shelfKey(kek))
+		key, err := s.cfg.backupStore().Key(backupKey(kek))
 		if err != nil {
 			return "", err
 		}
@@ -173,7 +175,7 @@ func (s *membership) saveStored(kek []byte) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	return s.cfg.shelf().Put("upgrade", "to-"+s.cfg.Version, time.Now(), data, upgradeBackups, to...)
+	return s.cfg.backupStore().Put("upgrade", "to-"+s.cfg.Version, time.Now(), data, upgradeBackups, to...)
 }
 
 // backUpDaily makes a backup every day while this node is a manager, if a backup key is configured.
@@ -182,7 +184,7 @@ func (s *membership) backUpDaily(ctx context.Context) error {
 	if err != nil || len(to) == 0 {
 		return err
 	}
-	where, keep := s.cfg.shelf(), s.cfg.Backups.Keep
+	where, keep := s.cfg.backupStore(), s.cfg.Backups.Keep
 	if s.cfg.Backups.Dir != "" {
 		where.Dir = s.cfg.Backups.Dir
 	}
@@ -209,7 +211,7 @@ func (s *membership) backUpDaily(ctx context.Context) error {
 
 // backupDue reports whether this node is a manager whose newest backup is a day old, or cannot be
 // found. A backup dated in the future, after the clock was set back, also makes one due.
-func (s *membership) backupDue(where shelf.Shelf, kind string) bool {
+func (s *membership) backupDue(where backupstore.Store, kind string) bool {
 	if _, err := s.role(); err != nil {
 		return false
 	}
@@ -220,7 +222,7 @@ func (s *membership) backupDue(where shelf.Shelf, kind string) bool {
 
 // saveNow writes a backup of the swarm's current state. Without a leader it backs up this manager's
 // possibly stale copy, which may be needed soon.
-func (s *membership) saveNow(ctx context.Context, where shelf.Shelf, kind string, keep int, to []age.Recipient) error {
+func (s *membership) saveNow(ctx context.Context, where backupstore.Store, kind string, keep int, to []age.Recipient) error {
 	data, err := s.Backup(ctx, false)
 	if err != nil {
 		if data, err = s.Backup(ctx, true); err != nil {

@@ -33,10 +33,10 @@ import (
 	"github.com/skep-dev/skep/core/model"
 	"github.com/skep-dev/skep/core/pki"
 	"github.com/skep-dev/skep/platform/audit"
+	"github.com/skep-dev/skep/platform/backupstore"
 	"github.com/skep-dev/skep/platform/cfssl"
 	"github.com/skep-dev/skep/platform/keystore"
 	"github.com/skep-dev/skep/platform/plugin"
-	"github.com/skep-dev/skep/platform/shelf"
 	"github.com/skep-dev/skep/platform/tunnel"
 	"github.com/skep-dev/skep/platform/wire"
 )
@@ -55,8 +55,8 @@ type managerRole struct {
 	// renew asks for a certificate with a new private key.
 	renew func(role string)
 	// credential is the file holding the credential that this manager presents to be unlocked by its peers.
-	credential string
-	shelf      shelf.Shelf
+	credential  string
+	backupStore backupstore.Store
 	// users follows the swarm's users in this manager's state until ctx ends; nil in tests that have none.
 	users func(ctx context.Context)
 	// registry holds the metrics of this role.
@@ -85,7 +85,7 @@ func (m *member) newManagerRole(ctx context.Context) (*managerRole, error) {
 	}
 	role := &managerRole{
 		log: log, creds: m.creds, listen: listen, health: new(replica.Health), keys: m.keys, renew: m.renewer.Force,
-		credential: credentialFile(m.dir), shelf: m.cfg.shelf(),
+		credential: credentialFile(m.dir), backupStore: m.cfg.backupStore(),
 		registry: prometheus.NewRegistry(), conns: map[string]*grpc.ClientConn{},
 	}
 	joinAddr := ""

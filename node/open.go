@@ -75,12 +75,12 @@ func (s *membership) load(ctx context.Context, kek []byte) (*member, error) {
 		s.mu.Unlock()
 		return nil, err
 	case err != nil:
-		if id, err = s.mendIdentity(ctx, kek, saved, err); err != nil {
+		if id, err = s.repairIdentity(ctx, kek, saved, err); err != nil {
 			return nil, err
 		}
 	}
 	if !ok {
-		if saved, err = s.mendState(ctx, kek, broken); err != nil {
+		if saved, err = s.repairState(ctx, kek, broken); err != nil {
 			return nil, err
 		}
 	}

@@ -103,7 +103,7 @@ func logFacts(f *rescue.Facts, dir string, keys keystore.Peeked) error {
 	f.Log = &rescue.Log{
 		RaftID: raftID(p.Self), Term: p.Disk.HardState.GetTerm(), Commit: p.Disk.HardState.GetCommit(), Last: p.Disk.Last,
 		SnapshotIndex: meta.GetIndex(), SnapshotTerm: meta.GetTerm(), SnapshotTime: p.Disk.SnapshotTime,
-		Rotating: keys.Rotating, Lost: p.Word.Lost, Acknowledged: p.Word.Agreed,
+		Rotating: keys.Rotating, Lost: p.VoteState.Lost, Acknowledged: p.VoteState.Agreed,
 	}
 	for _, votes := range p.Votes {
 		if votes {

@@ -14,7 +14,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/control/backup"
 	"github.com/skep-dev/skep/node"
-	"github.com/skep-dev/skep/platform/shelf"
+	"github.com/skep-dev/skep/platform/backupstore"
 )
 
 // backedUp returns the backups of a kind in a directory, the oldest first.
@@ -69,7 +69,7 @@ func TestBackupBeforeUpgrade(t *testing.T) {
 			t.Errorf("a worker has backups: %q", files)
 		}
 		for _, m := range w.machines[:3] {
-			s := shelf.Shelf{Dir: filepath.Join(m.dir, "data", "backups")}
+			s := backupstore.Store{Dir: filepath.Join(m.dir, "data", "backups")}
 			key, err := s.Key("")
 			if err != nil {
 				t.Fatal(err)
@@ -85,11 +85,11 @@ func TestBackupBeforeUpgrade(t *testing.T) {
 		// The swarm locks its managers: nobody reads the older ones without the unlock key.
 		unlock := w.lock(w.machines[:3])
 		for _, m := range w.machines[:3] {
-			file := filepath.Join(m.dir, "data", "backups", shelf.KeyFile)
+			file := filepath.Join(m.dir, "data", "backups", backupstore.KeyFile)
 			w.await("the key of "+m.name+" is sealed", time.Minute, func() error {
 				data, err := os.ReadFile(file)
-				if err == nil && shelf.Sealed(data) {
-					_, err = shelf.Open(data, unlock)
+				if err == nil && backupstore.Sealed(data) {
+					_, err = backupstore.Open(data, unlock)
 					return err
 				}
 				return fmt.Errorf("it is not: %w", err)

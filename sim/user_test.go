@@ -76,13 +76,13 @@ func (u *user) live(length time.Duration) {
 	w.await("all services converge after healing", 5*time.Minute, func() error {
 		return errors.Join(w.converged(), u.kept())
 	})
-	patience := time.Millisecond
+	timeout := time.Millisecond
 	if u.restless {
-		patience = time.Minute // for a moment at which no task is being replaced
+		timeout = time.Minute // for a moment at which no task is being replaced
 	}
 	for range 3 {
 		w.sleep(5 * time.Second)
-		w.await("what had converged stays so", patience, func() error {
+		w.await("what had converged stays so", timeout, func() error {
 			return errors.Join(w.converged(), u.kept())
 		})
 	}

@@ -17,9 +17,9 @@ const (
 	// rotateWindow bounds the nodes that renew for a rotation at one time: each costs its
 	// manager a few signatures, and all others go on working meanwhile.
 	rotateWindow = 100
-	// rotatePatience is how long a node that was asked to renew occupies a slot in the window. After
+	// rotateTimeout is how long a node that was asked to renew occupies a slot in the window. After
 	// that it is not asked again, but the rotation still waits for it.
-	rotatePatience = 10 * time.Second
+	rotateTimeout = 10 * time.Second
 	// rotatePause is the delay for batching node changes before the next nodes are asked to renew.
 	rotatePause = 200 * time.Millisecond
 )
@@ -114,7 +114,7 @@ func (r *rotation) note(e model.Event) {
 // next returns the nodes to ask now, at most as many as there is room for.
 func (r *rotation) next(view *store.Snapshot, now time.Time) []string {
 	for id, since := range r.asked {
-		if now.Sub(since) > rotatePatience {
+		if now.Sub(since) > rotateTimeout {
 			delete(r.asked, id)
 		}
 	}

@@ -141,7 +141,7 @@ func TestRotationIsPaced(t *testing.T) {
 		if n := asked(); n != rotateWindow {
 			t.Errorf("%d nodes renew at one time, want %d", n, rotateWindow)
 		}
-		time.Sleep(rotatePatience + 2*time.Second)
+		time.Sleep(rotateTimeout + 2*time.Second)
 		if n := asked(); n != len(ids) {
 			t.Errorf("%d of %d were asked while the first do not answer", n, len(ids))
 		}

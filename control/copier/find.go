@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	// findPatience is the timeout for looking up an image by name. It is short because service creation waits for it.
-	findPatience = 3 * time.Second
+	// findTimeout is the timeout for looking up an image by name. It is short because service creation waits for it.
+	findTimeout = 3 * time.Second
 	// findAtOnce is how many nodes are asked at a time.
 	findAtOnce = 64
 )
@@ -37,7 +37,7 @@ func (c *Copier) Find(ctx context.Context, req *skepv1.FindImageRequest) (*skepv
 	if req.GetAnyCopy() {
 		find = c.findCopy
 	}
-	ask, cancel := context.WithTimeout(ctx, findPatience)
+	ask, cancel := context.WithTimeout(ctx, findTimeout)
 	defer cancel()
 	for n := range s.Nodes() {
 		if !copies.Up(n) || !model.TakesImages(n.GetDescription()) {

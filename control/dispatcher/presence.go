@@ -18,15 +18,15 @@ import (
 )
 
 const (
-	// restartPatience is the time allowed for a planned daemon restart: enough for an upgrade and
+	// restartGracePeriod is the time allowed for a planned daemon restart: enough for an upgrade and
 	// startup on a slow host.
-	restartPatience = 40 * time.Second
+	restartGracePeriod = 40 * time.Second
 	// fewest is the minimum size of a mass outage. If at least this many nodes, and more than half of
 	// all, become unresponsive together, their tasks are not rescheduled.
 	fewest = 3
 	// fenceLease is how long fenced tasks keep running while their node cannot reach a manager: as
 	// long as a daemon restart may take.
-	fenceLease = restartPatience
+	fenceLease = restartGracePeriod
 	// leaseMargin is added to a lease to allow for clock drift between the hosts, and for the time
 	// it takes to kill tasks.
 	leaseMargin = 5 * time.Second
@@ -65,7 +65,7 @@ func absentIn(view *store.Snapshot, now time.Time) absent {
 		a.relyOn(n.GetId(), n.GetDescription(), now)
 		switch {
 		case n.GetStatus().GetState() == api.NodeStatus_DISCONNECTED:
-			a.away[n.GetId()] = now.Add(restartPatience)
+			a.away[n.GetId()] = now.Add(restartGracePeriod)
 		case orch.Held(n):
 			a.held[n.GetId()] = time.Time{}
 		}
@@ -333,16 +333,16 @@ func (p *presence) Leave(ctx context.Context, req *skepv1.LeaveRequest) (*skepv1
 	if err != nil {
 		return nil, err
 	}
-	patience := restartPatience
+	gracePeriod := restartGracePeriod
 	report := &nodeReport{state: api.NodeStatus_DISCONNECTED, message: restartMessage}
 	if req.GetContainersStop() {
-		patience, report = 0, &nodeReport{state: api.NodeStatus_DOWN, message: stoppedMessage}
+		gracePeriod, report = 0, &nodeReport{state: api.NodeStatus_DOWN, message: stoppedMessage}
 	}
 	d.mu.Lock()
 	if t.nodes[nodeID] == n {
 		d.endSession(t, nodeID, n)
-		if patience > 0 {
-			t.away[nodeID] = time.Now().Add(patience)
+		if gracePeriod > 0 {
+			t.away[nodeID] = time.Now().Add(gracePeriod)
 		}
 	}
 	d.mu.Unlock()
@@ -350,7 +350,7 @@ func (p *presence) Leave(ctx context.Context, req *skepv1.LeaveRequest) (*skepv1
 		return nil, err
 	}
 	d.cfg.Log.Info("a node's daemon stops", slog.String("node_id", nodeID), slog.Bool("containers_stop", req.GetContainersStop()))
-	return &skepv1.LeaveResponse{Patience: durationpb.New(patience)}, nil
+	return &skepv1.LeaveResponse{Patience: durationpb.New(gracePeriod)}, nil
 }
 
 // Lease renews the lease of the calling node's fenced tasks.

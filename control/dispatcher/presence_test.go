@@ -31,9 +31,9 @@ func (r *rig) wantNode(id string, state api.NodeStatus_State, message string) {
 func TestDaemonThatRestartsIsWaitedFor(t *testing.T) {
 	inTerm(t, func(r *rig) {
 		c, id := r.register("n1")
-		patience, err := r.leave("n1", id, false)
-		if err != nil || patience != restartPatience {
-			t.Fatalf("left with patience %v, %v", patience, err)
+		gracePeriod, err := r.leave("n1", id, false)
+		if err != nil || gracePeriod != restartGracePeriod {
+			t.Fatalf("left with patience %v, %v", gracePeriod, err)
 		}
 		r.wantNode("n1", api.NodeStatus_DISCONNECTED, restartMessage)
 		c.ended(codes.Aborted, "node must disconnect")
@@ -46,7 +46,7 @@ func TestDaemonThatRestartsIsWaitedFor(t *testing.T) {
 		if _, err := r.leave("n1", id, false); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(restartPatience + time.Second)
+		time.Sleep(restartGracePeriod + time.Second)
 		r.wantNode("n1", api.NodeStatus_DOWN, overdueMessage)
 	})
 }
@@ -54,8 +54,8 @@ func TestDaemonThatRestartsIsWaitedFor(t *testing.T) {
 func TestDaemonThatStopsItsContainersIsNotWaitedFor(t *testing.T) {
 	inTerm(t, func(r *rig) {
 		_, id := r.register("n1")
-		if patience, err := r.leave("n1", id, true); err != nil || patience != 0 {
-			t.Errorf("left with patience %v, %v", patience, err)
+		if gracePeriod, err := r.leave("n1", id, true); err != nil || gracePeriod != 0 {
+			t.Errorf("left with patience %v, %v", gracePeriod, err)
 		}
 		r.wantNode("n1", api.NodeStatus_DOWN, stoppedMessage)
 		_, err := r.leave("n1", id, true)
@@ -78,7 +78,7 @@ func TestNewLeaderWaitsForDaemonsThatRestart(t *testing.T) {
 		defer func() { r.stop() }()
 		time.Sleep(30 * time.Second)
 		r.wantNode("n1", api.NodeStatus_DISCONNECTED, restartMessage)
-		time.Sleep(restartPatience)
+		time.Sleep(restartGracePeriod)
 		r.wantNode("n1", api.NodeStatus_DOWN, overdueMessage)
 	})
 }

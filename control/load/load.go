@@ -34,8 +34,8 @@ const (
 	// Hour is the number of ten-second samples in an hour.
 	Hour = 360
 
-	// patience is the timeout for querying one node.
-	patience = 5 * time.Second
+	// responseTimeout is the timeout for querying one node.
+	responseTimeout = 5 * time.Second
 	// atOnce bounds the nodes that are asked at the same time.
 	atOnce = 32
 	// maxAnswer limits the size of a node's response: enough for an hour of samples from thousands of containers.
@@ -89,7 +89,7 @@ func Ask(ctx context.Context, whole *store.Snapshot, q Query, reach Reach) (*ske
 
 // ask asks one node.
 func ask(ctx context.Context, n *api.Node, q *skepv1.LoadQuery, reach Reach) (*skepv1.LoadAnswer, error) {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, responseTimeout)
 	defer cancel()
 	answer, err := exchange(ctx, n.GetId(), q, reach)
 	switch {

@@ -21,7 +21,7 @@ func steps() []time.Duration {
 func TestRestartWhateverTheClocksShow(t *testing.T) {
 	run(t, 2, func(s *swarm) {
 		failures := 0
-		s.fate = func(task *api.Task) (api.TaskState, time.Duration) {
+		s.taskOutcome = func(task *api.Task) (api.TaskState, time.Duration) {
 			if failures > 0 && task.GetStatus().GetState() == api.TaskState_RUNNING {
 				failures--
 				return api.TaskState_FAILED, 0

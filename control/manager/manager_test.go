@@ -32,9 +32,9 @@ type swarm struct {
 	ctx   context.Context //nolint:containedctx // the test's
 	state *replica.Memory
 	stop  func() // ends the term
-	// fate says how a task ends: the state it goes to once it would be running, after a
+	// taskOutcome says how a task ends: the state it goes to once it would be running, after a
 	// while; RUNNING means that it runs until it is told to stop.
-	fate func(*api.Task) (api.TaskState, time.Duration)
+	taskOutcome func(*api.Task) (api.TaskState, time.Duration)
 	// taken waits for nodes to take up keys; nil waits for nobody.
 	taken func(context.Context, uint64) error
 	// deaf nodes do nothing.
@@ -50,7 +50,7 @@ func run(t *testing.T, nodes int, f func(*swarm)) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &swarm{T: t, ctx: t.Context(), state: replica.NewMemory(store.Empty()), deaf: make(map[string]bool)}
 		s.state.Clock = s.clock
-		s.fate = func(*api.Task) (api.TaskState, time.Duration) { return api.TaskState_RUNNING, 0 }
+		s.taskOutcome = func(*api.Task) (api.TaskState, time.Duration) { return api.TaskState_RUNNING, 0 }
 		s.update(func(tx *store.Tx) error {
 			for i := range nodes {
 				if err := tx.Create(readyNode(i)); err != nil {
@@ -171,7 +171,7 @@ func (s *swarm) next(snap *store.Snapshot, t *api.Task, ends *agenda, now time.T
 	case state == api.TaskState_READY && t.GetDesiredState() >= api.TaskState_RUNNING:
 		return to(api.TaskState_RUNNING)
 	case state == api.TaskState_RUNNING:
-		end, after := s.fate(t)
+		end, after := s.taskOutcome(t)
 		if end == api.TaskState_RUNNING {
 			return nil
 		}
@@ -298,7 +298,7 @@ func TestCreateScaleRemove(t *testing.T) {
 func TestRestartWaitsForTheDelay(t *testing.T) {
 	run(t, 2, func(s *swarm) {
 		failed := false
-		s.fate = func(*api.Task) (api.TaskState, time.Duration) {
+		s.taskOutcome = func(*api.Task) (api.TaskState, time.Duration) {
 			if failed {
 				return api.TaskState_RUNNING, 0
 			}
@@ -316,7 +316,7 @@ func TestRestartWaitsForTheDelay(t *testing.T) {
 
 func TestMaxAttemptsSurviveLeaders(t *testing.T) {
 	run(t, 1, func(s *swarm) {
-		s.fate = func(*api.Task) (api.TaskState, time.Duration) { return api.TaskState_FAILED, time.Second }
+		s.taskOutcome = func(*api.Task) (api.TaskState, time.Duration) { return api.TaskState_FAILED, time.Second }
 		svc := service(1, "a")
 		svc.Spec.Task.Restart = &api.RestartPolicy{
 			Condition: api.RestartPolicy_ON_FAILURE, MaxAttempts: 3, Delay: durationpb.New(2 * time.Second),
@@ -441,7 +441,7 @@ func TestFailingUpdateRollsBack(t *testing.T) {
 	for _, order := range []api.UpdateConfig_UpdateOrder{api.UpdateConfig_STOP_FIRST, api.UpdateConfig_START_FIRST} {
 		t.Run(order.String(), func(t *testing.T) {
 			run(t, 3, func(s *swarm) {
-				s.fate = func(t *api.Task) (api.TaskState, time.Duration) {
+				s.taskOutcome = func(t *api.Task) (api.TaskState, time.Duration) {
 					if t.GetSpec().GetContainer().GetImage() == "bad" {
 						return api.TaskState_FAILED, time.Second
 					}
@@ -470,7 +470,7 @@ func TestFailingUpdateRollsBack(t *testing.T) {
 
 func TestFailingUpdatePauses(t *testing.T) {
 	run(t, 3, func(s *swarm) {
-		s.fate = func(t *api.Task) (api.TaskState, time.Duration) {
+		s.taskOutcome = func(t *api.Task) (api.TaskState, time.Duration) {
 			if t.GetSpec().GetContainer().GetImage() == "bad" {
 				return api.TaskState_FAILED, time.Second
 			}
@@ -537,7 +537,7 @@ func TestGlobalFollowsNodes(t *testing.T) {
 
 func TestJobs(t *testing.T) {
 	run(t, 3, func(s *swarm) {
-		s.fate = func(*api.Task) (api.TaskState, time.Duration) { return api.TaskState_COMPLETE, time.Second }
+		s.taskOutcome = func(*api.Task) (api.TaskState, time.Duration) { return api.TaskState_COMPLETE, time.Second }
 		svc := service(0, "a")
 		svc.Spec.Mode = &api.ServiceSpec_ReplicatedJob{ReplicatedJob: &api.ReplicatedJob{MaxConcurrent: 2, TotalCompletions: 5}}
 		svc.JobStatus = &api.JobStatus{JobIteration: &api.Version{}}

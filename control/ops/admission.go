@@ -21,13 +21,13 @@ import (
 type Policies struct {
 	skepv1.UnimplementedPoliciesServer
 
-	state  sighted
+	state  scopedState
 	random io.Reader
 }
 
 // NewPolicies returns a Policies that takes ids from random.
 func NewPolicies(all replica.State, random io.Reader) *Policies {
-	return &Policies{state: sighted{all}, random: random}
+	return &Policies{state: scopedState{all}, random: random}
 }
 
 // ListPolicies returns the rules, their settings and the services that violate them.
@@ -37,12 +37,12 @@ func (p *Policies) ListPolicies(ctx context.Context, _ *skepv1.ListPoliciesReque
 		return nil, fail(err)
 	}
 	resp := policyList(s)
-	sight, err := sightOf(ctx, s.Whole())
-	if sight == nil {
+	visibility, err := visibilityOf(ctx, s.Whole())
+	if visibility == nil {
 		return resp, fail(err)
 	}
 	for _, p := range resp.GetPolicies() { // hide the names of stacks outside the user's scope
-		others := func(stack string) bool { return !sight.holdsStack(stack) }
+		others := func(stack string) bool { return !visibility.holdsStack(stack) }
 		limited := len(p.GetStacks()) > 0
 		p.Stacks, p.Except = slices.DeleteFunc(slices.Clone(p.GetStacks()), others), slices.DeleteFunc(slices.Clone(p.GetExcept()), others)
 		if limited && len(p.GetStacks()) == 0 {
@@ -78,7 +78,7 @@ func (p *Policies) ChangePolicies(ctx context.Context, req *skepv1.ChangePolicie
 		if err != nil {
 			return nil, fail(err)
 		}
-		state = sighted{replica.NewMemory(now.Whole())}
+		state = scopedState{replica.NewMemory(now.Whole())}
 	}
 	awaitPolicies(ctx, p.state.all)
 	var resp *skepv1.ListPoliciesResponse

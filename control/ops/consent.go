@@ -19,13 +19,13 @@ import (
 type Consents struct {
 	skepv1.UnimplementedConsentsServer
 
-	state  sighted
+	state  scopedState
 	random io.Reader
 }
 
 // NewConsents returns a Consents that takes ids from random.
 func NewConsents(all replica.State, random io.Reader) *Consents {
-	return &Consents{state: sighted{all}, random: random}
+	return &Consents{state: scopedState{all}, random: random}
 }
 
 // ListConsents returns each consent, whether it is granted, and the services that need it.

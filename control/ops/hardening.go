@@ -24,13 +24,13 @@ import (
 type Defaults struct {
 	skepv1.UnimplementedDefaultsServer
 
-	state  sighted
+	state  scopedState
 	random io.Reader
 }
 
 // NewDefaults returns a Defaults that takes ids from random.
 func NewDefaults(all replica.State, random io.Reader) *Defaults {
-	return &Defaults{state: sighted{all}, random: random}
+	return &Defaults{state: scopedState{all}, random: random}
 }
 
 // ListDefaults returns the defaults and their effect on each affected service.

@@ -28,7 +28,7 @@ func remembered(ctx context.Context) context.Context {
 //
 // The leader cannot query a registry inside the transaction. So the manager that received the request does, and lists
 // in the call the images that the user may read. An unlisted image is rejected, however the call arrived.
-func (v *sight) checkImages(ctx context.Context, s *store.Snapshot, old *api.Service, spec *api.ServiceSpec) error {
+func (v *visibility) checkImages(ctx context.Context, s *store.Snapshot, old *api.Service, spec *api.ServiceSpec) error {
 	had := slices.Concat(model.ImagesOf(old.GetSpec().GetTask().GetContainer()), model.ImagesOf(old.GetPreviousSpec().GetTask().GetContainer()))
 	kept := copies.Kept(s)
 	for _, image := range model.ImagesOf(spec.GetTask().GetContainer()) {

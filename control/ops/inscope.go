@@ -34,7 +34,7 @@ func refersTo(spec *api.ServiceSpec, id string) bool {
 
 // checkReach rejects a write by a scoped user that makes a service use an object outside the scope, including by a
 // rollback. Such an object is reported as not found, so that the error does not reveal its existence.
-func (v *sight) checkReach(ctx context.Context, s *store.Snapshot, events []model.Event) error {
+func (v *visibility) checkReach(ctx context.Context, s *store.Snapshot, events []model.Event) error {
 	s = s.For(v)
 	for _, e := range events {
 		service, ok := e.New.(*api.Service)
@@ -66,7 +66,7 @@ func (v *sight) checkReach(ctx context.Context, s *store.Snapshot, events []mode
 
 // checkVolumes rejects volumes whose names are outside the scope, unless the service already mounts them. all
 // lists the stacks of all scopes.
-func (v *sight) checkVolumes(old, spec *api.ServiceSpec, all []string) error {
+func (v *visibility) checkVolumes(old, spec *api.ServiceSpec, all []string) error {
 	for _, m := range spec.GetTask().GetContainer().GetMounts() {
 		if m.GetType() != api.Mount_VOLUME || m.GetSource() == "" || model.MountedImage(m) != "" ||
 			slices.ContainsFunc(old.GetTask().GetContainer().GetMounts(), func(had *api.Mount) bool { return had.GetSource() == m.GetSource() }) {
@@ -80,7 +80,7 @@ func (v *sight) checkVolumes(old, spec *api.ServiceSpec, all []string) error {
 }
 
 // holdsName reports whether a name is in the scope, whatever its templates expand to.
-func (v *sight) holdsName(source, service string, all []string) bool {
+func (v *visibility) holdsName(source, service string, all []string) bool {
 	name, _, templated := strings.Cut(strings.ReplaceAll(source, "{{.Service.Name}}", service), "{{")
 	if !templated {
 		return v.scope.Holds(name)
@@ -95,7 +95,7 @@ func (v *sight) holdsName(source, service string, all []string) bool {
 // alias without the stack's name, such as "web", which several teams may use.
 func ownNames(ctx context.Context, s *store.Snapshot, old, spec *api.ServiceSpec) error {
 	s = s.Whole()
-	v, err := sightOf(ctx, s)
+	v, err := visibilityOf(ctx, s)
 	if err != nil || v == nil {
 		return err
 	}

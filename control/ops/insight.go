@@ -26,7 +26,7 @@ const maxExplained = 500
 type Insight struct {
 	skepv1.UnimplementedInsightServer
 
-	state   sighted
+	state   scopedState
 	members Membership
 	// Clock is the one that stamps the records; nil means time.Now. Set it before the first call.
 	Clock func() time.Time
@@ -40,7 +40,7 @@ type Insight struct {
 
 // NewInsight returns an Insight.
 func NewInsight(all replica.State, members Membership) *Insight {
-	return &Insight{state: sighted{all}, members: members, observer: health.NewObserver()}
+	return &Insight{state: scopedState{all}, members: members, observer: health.NewObserver()}
 }
 
 // Explain returns the state of a service's tasks, or of one task, and the reasons for it.

@@ -18,13 +18,13 @@ import (
 type Limits struct {
 	skepv1.UnimplementedLimitsServer
 
-	state  sighted
+	state  scopedState
 	random io.Reader
 }
 
 // NewLimits returns a Limits that takes ids from random.
 func NewLimits(all replica.State, random io.Reader) *Limits {
-	return &Limits{state: sighted{all}, random: random}
+	return &Limits{state: scopedState{all}, random: random}
 }
 
 // ListLimits returns the limits of the stacks in the caller's scope.
@@ -33,13 +33,13 @@ func (o *Limits) ListLimits(ctx context.Context, _ *skepv1.ListLimitsRequest) (*
 	if err != nil {
 		return nil, fail(err)
 	}
-	sight, err := sightOf(ctx, s.Whole())
+	visibility, err := visibilityOf(ctx, s.Whole())
 	if err != nil {
 		return nil, fail(err)
 	}
 	resp := new(skepv1.ListLimitsResponse)
 	for _, l := range limits.All(s) {
-		if sight == nil || sight.holdsStack(l.GetStack()) {
+		if visibility == nil || visibility.holdsStack(l.GetStack()) {
 			resp.Limits = append(resp.Limits, limitInfo(s, l))
 		}
 	}

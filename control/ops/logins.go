@@ -21,13 +21,13 @@ import (
 type Logins struct {
 	skepv1.UnimplementedRegistriesServer
 
-	state  sighted
+	state  scopedState
 	random io.Reader
 }
 
 // NewLogins returns a Logins that takes ids from random.
 func NewLogins(all replica.State, random io.Reader) *Logins {
-	return &Logins{state: sighted{all}, random: random}
+	return &Logins{state: scopedState{all}, random: random}
 }
 
 // SetLogin stores credentials for a registry. The caller must have verified them.
@@ -92,12 +92,12 @@ func (o *Logins) RemoveLogin(ctx context.Context, req *skepv1.RemoveLoginRequest
 // these are the credentials of the user's stacks and of the whole swarm.
 func (o *Logins) FindLogin(ctx context.Context, req *skepv1.FindLoginRequest) (*skepv1.FindLoginResponse, error) {
 	s := o.state.all.View()
-	sight, err := sightOf(ctx, s)
+	visibility, err := visibilityOf(ctx, s)
 	if err != nil {
 		return nil, fail(err)
 	}
-	if sight != nil {
-		return &skepv1.FindLoginResponse{Login: logins.First(s, req.GetImage(), sight.scope.Stacks())}, nil
+	if visibility != nil {
+		return &skepv1.FindLoginResponse{Login: logins.First(s, req.GetImage(), visibility.scope.Stacks())}, nil
 	}
 	l := logins.First(s, req.GetImage(), nil)
 	if l == nil { // an unscoped user may use the credentials of any stack

@@ -24,13 +24,13 @@ import (
 type NetPolicies struct {
 	skepv1.UnimplementedNetPoliciesServer
 
-	state  sighted
+	state  scopedState
 	random io.Reader
 }
 
 // NewNetPolicies returns a NetPolicies that takes ids from random.
 func NewNetPolicies(all replica.State, random io.Reader) *NetPolicies {
-	return &NetPolicies{state: sighted{all}, random: random}
+	return &NetPolicies{state: scopedState{all}, random: random}
 }
 
 // ListNetPolicies returns which networks are closed, and the sources that each service allows on them.
@@ -40,9 +40,9 @@ func (p *NetPolicies) ListNetPolicies(ctx context.Context, _ *skepv1.ListNetPoli
 		return nil, fail(err)
 	}
 	resp := netPolicies(s, func(*api.Network) bool { return true })
-	sight, err := sightOf(ctx, s.Whole())
-	if sight != nil {
-		resp.Outward = slices.DeleteFunc(slices.Clone(resp.GetOutward()), func(r *skepv1.OutwardRule) bool { return r.GetStack() != "" && !sight.holdsStack(r.GetStack()) })
+	visibility, err := visibilityOf(ctx, s.Whole())
+	if visibility != nil {
+		resp.Outward = slices.DeleteFunc(slices.Clone(resp.GetOutward()), func(r *skepv1.OutwardRule) bool { return r.GetStack() != "" && !visibility.holdsStack(r.GetStack()) })
 	}
 	return resp, fail(err)
 }
@@ -56,7 +56,7 @@ func (p *NetPolicies) ChangeNetPolicies(ctx context.Context, req *skepv1.ChangeN
 		if err != nil {
 			return nil, fail(err)
 		}
-		state = sighted{replica.NewMemory(s.Whole())}
+		state = scopedState{replica.NewMemory(s.Whole())}
 	}
 	var resp *skepv1.ListNetPoliciesResponse
 	err := state.update(ctx, func(tx *store.Tx) error {

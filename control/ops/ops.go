@@ -39,7 +39,7 @@ type Config struct {
 type Ops struct {
 	api.UnimplementedControlServer
 
-	state   sighted
+	state   scopedState
 	members Membership
 	random  io.Reader
 	// secretDriver is nil when there are no drivers.
@@ -54,7 +54,7 @@ func New(config Config) *Ops {
 		config.Random = rand.Reader
 	}
 	return &Ops{
-		state: sighted{config.State}, members: config.Membership, random: config.Random, external: config.External, secretDriver: config.SecretDriver,
+		state: scopedState{config.State}, members: config.Membership, random: config.Random, external: config.External, secretDriver: config.SecretDriver,
 	}
 }
 

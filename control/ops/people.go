@@ -38,13 +38,13 @@ const (
 type People struct {
 	skepv1.UnimplementedPeopleServer
 
-	state  sighted
+	state  scopedState
 	random io.Reader
 }
 
 // NewPeople returns a People that takes ids and keys from random.
 func NewPeople(all replica.State, random io.Reader) *People {
-	return &People{state: sighted{all}, random: random}
+	return &People{state: scopedState{all}, random: random}
 }
 
 // ListUsers describes all users, by name.

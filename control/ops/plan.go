@@ -59,7 +59,7 @@ func (p *Plans) plan(ctx context.Context, req *skepv1.PlanStackRequest, rollback
 	if req.GetStack() == "" && (req.GetPrune() || len(req.GetNetworks())+len(req.GetSecrets())+len(req.GetConfigs()) > 0) {
 		return nil, fail(invalid("no stack given"))
 	}
-	state, err := sighted{p.config.State}.Read(ctx)
+	state, err := scopedState{p.config.State}.Read(ctx)
 	if err != nil {
 		return nil, fail(err)
 	}

@@ -22,13 +22,13 @@ import (
 type Secrets struct {
 	skepv1.UnimplementedSecretsServer
 
-	state  sighted
+	state  scopedState
 	random io.Reader
 }
 
 // NewSecrets returns a Secrets that takes ids from random.
 func NewSecrets(all replica.State, random io.Reader) *Secrets {
-	return &Secrets{state: sighted{all}, random: random}
+	return &Secrets{state: scopedState{all}, random: random}
 }
 
 // Rotate stores a new value.

@@ -132,7 +132,7 @@ func AdmitUsers(all replica.State) func(ctx context.Context, method string) erro
 // the scope are reported as not found.
 func CheckLogs(all replica.State) func(ctx context.Context, selector *api.LogSelector) error {
 	return func(ctx context.Context, selector *api.LogSelector) error {
-		view, err := sightOf(ctx, all.View())
+		view, err := visibilityOf(ctx, all.View())
 		if err != nil || view == nil {
 			return err
 		}

@@ -14,25 +14,25 @@ import (
 	"github.com/skep-dev/skep/platform/wire"
 )
 
-// sight defines what a scoped user may see and change. It implements store.Sight.
-type sight struct {
+// visibility defines what a scoped user may see and change. It implements store.Visibility.
+type visibility struct {
 	user  string
 	scope people.Scope
 }
 
-// sightOf returns the scope of the user on whose behalf a call is made. It returns nil, meaning
+// visibilityOf returns the scope of the user on whose behalf a call is made. It returns nil, meaning
 // unrestricted, for unscoped users and for nodes.
-func sightOf(ctx context.Context, s *store.Snapshot) (*sight, error) {
+func visibilityOf(ctx context.Context, s *store.Snapshot) (*visibility, error) {
 	p := wire.PersonOf(ctx)
 	access, err := people.AccessOf(s, p)
 	if err != nil || access.Scope.Whole() {
 		return nil, err
 	}
-	return &sight{user: p.GetUser(), scope: access.Scope}, nil
+	return &visibility{user: p.GetUser(), scope: access.Scope}, nil
 }
 
-// Sees implements store.Sight. A user sees objects named within the scope, shared objects, and the nodes.
-func (v *sight) Sees(o model.Object) bool {
+// Sees implements store.Visibility. A user sees objects named within the scope, shared objects, and the nodes.
+func (v *visibility) Sees(o model.Object) bool {
 	switch o := o.(type) {
 	case *api.Service, *api.Secret, *api.Config, *api.Volume:
 		return v.scope.Holds(model.NameOf(o))
@@ -52,8 +52,8 @@ func (v *sight) Sees(o model.Object) bool {
 	}
 }
 
-// Refuse implements store.Sight.
-func (v *sight) Refuse(old, updated model.Object) error {
+// Refuse implements store.Visibility.
+func (v *visibility) Refuse(old, updated model.Object) error {
 	if n, ok := old.(*api.Network); ok && !v.scope.Holds(model.NameOf(n)) { // visible but outside the scope, so it is shared
 		return model.Errorf(model.Denied, "network %s: user %s may use it, as all stacks may, but not change it: ask an admin", model.NameOf(n), v.user)
 	}
@@ -73,7 +73,7 @@ func (v *sight) Refuse(old, updated model.Object) error {
 }
 
 // owns returns an error for an object outside the scope. The error does not reveal whether the object exists.
-func (v *sight) owns(o model.Object) error {
+func (v *visibility) owns(o model.Object) error {
 	table, name := model.TableOf(o), model.NameOf(o)
 	switch o := o.(type) {
 	case *api.Service, *api.Secret, *api.Config, *api.Network:
@@ -94,17 +94,17 @@ func (v *sight) owns(o model.Object) error {
 }
 
 // holdsStack reports whether a stack is in the scope.
-func (v *sight) holdsStack(name string) bool {
+func (v *visibility) holdsStack(name string) bool {
 	return slices.Contains(v.scope.Stacks(), strings.ToLower(name))
 }
 
 // outside is the error for a name that is not in the scope.
-func (v *sight) outside(kind, name string) error {
+func (v *visibility) outside(kind, name string) error {
 	return model.Errorf(model.Denied, "%s %s: the scope of user %s refuses the name: begin it with %s_, or have an admin add its stack to the scope (skep user set %s)",
 		kind, name, v.user, strings.Join(v.scope.Stacks(), "_ or "), v.user)
 }
 
-func (v *sight) names() string { return strings.Join(v.scope.Stacks(), ", ") }
+func (v *visibility) names() string { return strings.Join(v.scope.Stacks(), ", ") }
 
 func labelsOf(o model.Object) map[string]string {
 	if n, ok := o.(*api.Network); ok {

@@ -21,13 +21,13 @@ import (
 type SlotVolumes struct {
 	skepv1.UnimplementedVolumesServer
 
-	state  sighted
+	state  scopedState
 	random io.Reader
 }
 
 // NewSlotVolumes returns a SlotVolumes that takes ids from random.
 func NewSlotVolumes(all replica.State, random io.Reader) *SlotVolumes {
-	return &SlotVolumes{state: sighted{all}, random: random}
+	return &SlotVolumes{state: scopedState{all}, random: random}
 }
 
 // ListSlotVolumes implements skepv1.VolumesServer.

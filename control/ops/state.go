@@ -10,12 +10,12 @@ import (
 	"github.com/skep-dev/skep/platform/wire"
 )
 
-// sighted restricts the replicated state to the calling user's scope. All use cases access the state through it,
+// scopedState restricts the replicated state to the calling user's scope. All use cases access the state through it,
 // so one that ignores scopes shows too little rather than too much.
-type sighted struct{ all replica.State }
+type scopedState struct{ all replica.State }
 
 // Read returns the part of the newest state that the calling user may see.
-func (s sighted) Read(ctx context.Context) (*store.Snapshot, error) {
+func (s scopedState) Read(ctx context.Context) (*store.Snapshot, error) {
 	whole, err := s.all.Read(ctx)
 	if err != nil {
 		return nil, err
@@ -25,25 +25,25 @@ func (s sighted) Read(ctx context.Context) (*store.Snapshot, error) {
 
 // Seen returns the part of a state that the calling user may see.
 func Seen(ctx context.Context, whole *store.Snapshot) (*store.Snapshot, error) {
-	sight, err := sightOf(ctx, whole)
-	if err != nil || sight == nil {
+	visibility, err := visibilityOf(ctx, whole)
+	if err != nil || visibility == nil {
 		return whole, err
 	}
-	return whole.For(sight), nil
+	return whole.For(visibility), nil
 }
 
 // update runs one transaction on behalf of the caller. It fails if the transaction uses a setting that not all
 // managers support, or violates the swarm's policies. Writes requested by users go through it.
-func (s sighted) update(ctx context.Context, fn func(*store.Tx) error) error {
+func (s scopedState) update(ctx context.Context, fn func(*store.Tx) error) error {
 	_, err := s.all.Update(ctx, func(tx *store.Tx) error {
-		sight, err := sightOf(ctx, tx.Snapshot())
+		visibility, err := visibilityOf(ctx, tx.Snapshot())
 		if err != nil {
 			return err
 		}
-		if sight == nil {
+		if visibility == nil {
 			err = fn(tx)
-		} else if err = tx.As(sight, fn); err == nil {
-			err = sight.checkReach(ctx, tx.Snapshot(), tx.Events())
+		} else if err = tx.As(visibility, fn); err == nil {
+			err = visibility.checkReach(ctx, tx.Snapshot(), tx.Events())
 		}
 		if err != nil {
 			return err

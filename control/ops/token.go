@@ -27,11 +27,11 @@ const (
 type Tokens struct {
 	skepv1.UnimplementedTokensServer
 
-	state sighted
+	state scopedState
 }
 
 // NewTokens returns a Tokens on a state.
-func NewTokens(all replica.State) *Tokens { return &Tokens{state: sighted{all}} }
+func NewTokens(all replica.State) *Tokens { return &Tokens{state: scopedState{all}} }
 
 // CreateToken makes a join token.
 func (o *Tokens) CreateToken(ctx context.Context, req *skepv1.CreateTokenRequest) (*skepv1.CreateTokenResponse, error) {

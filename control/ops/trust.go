@@ -28,13 +28,13 @@ const maxRules = 256
 type Trust struct {
 	skepv1.UnimplementedTrustServer
 
-	state  sighted
+	state  scopedState
 	random io.Reader
 }
 
 // NewTrust returns a Trust that takes ids from random.
 func NewTrust(all replica.State, random io.Reader) *Trust {
-	return &Trust{state: sighted{all}, random: random}
+	return &Trust{state: scopedState{all}, random: random}
 }
 
 // ListTrust returns the rules and the services that they reject.

@@ -47,13 +47,13 @@ func confIDs(conf *raftpb.ConfState) []uint64 {
 	return slices.Concat(conf.GetVoters(), conf.GetLearners())
 }
 
-// mendConf repairs a snapshot's ConfState to match the membership at its index. Older leaders sent,
+// repairConf repairs a snapshot's ConfState to match the membership at its index. Older leaders sent,
 // and their followers stored, snapshots with the membership at the time of sending. The changes in
 // between follow as entries, and applying them a second time can remove every voter, which makes raft
 // panic. If this member is missing it is added as a learner, because raft rejects a snapshot that does
 // not list its receiver. It is unknown whether a member removed later was a voter, so it is treated as
 // one until its removal is applied.
-func mendConf(s *raftpb.Snapshot, self uint64) error {
+func repairConf(s *raftpb.Snapshot, self uint64) error {
 	membership, err := membershipIn(s.GetData())
 	if err != nil {
 		return err
@@ -64,18 +64,18 @@ func mendConf(s *raftpb.Snapshot, self uint64) error {
 	if len(ros.members) == 0 || slices.Equal(given, ros.ids()) {
 		return nil
 	}
-	mended := new(raftpb.ConfState)
+	repaired := new(raftpb.ConfState)
 	for _, id := range ros.ids() {
 		if slices.Contains(conf.GetLearners(), id) {
-			mended.Learners = append(mended.Learners, id)
+			repaired.Learners = append(repaired.Learners, id)
 		} else {
-			mended.Voters = append(mended.Voters, id)
+			repaired.Voters = append(repaired.Voters, id)
 		}
 	}
 	if ros.members[self] == nil && slices.Contains(given, self) {
-		mended.Learners = append(mended.Learners, self)
+		repaired.Learners = append(repaired.Learners, self)
 	}
-	s.Metadata = &raftpb.SnapshotMetadata{ConfState: mended, Index: s.GetMetadata().Index, Term: s.GetMetadata().Term}
+	s.Metadata = &raftpb.SnapshotMetadata{ConfState: repaired, Index: s.GetMetadata().Index, Term: s.GetMetadata().Term}
 	return nil
 }
 

@@ -60,7 +60,7 @@ func Restore(dir string, keys Keys, nodeID, addr string, state *api.Snapshot, in
 	if err != nil {
 		return fmt.Errorf("get raft log key: %w", err)
 	}
-	if err := errors.Join(disk.RemoveAll(dir), forgetWord(dir)); err != nil {
+	if err := errors.Join(disk.RemoveAll(dir), removeVoteState(dir)); err != nil {
 		return err
 	}
 	l, err := disk.Create(dir, self, key, log)

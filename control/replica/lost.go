@@ -27,7 +27,7 @@ var ErrLost = errors.New("this manager lost entries of its raft log that it had 
 var errLostEnd = errors.New("the raft log lacks acknowledged entries")
 
 // giveUp moves the log aside. This member no longer participates in raft.
-func (r *Replica) giveUp(w Word) error {
+func (r *Replica) giveUp(w VoteState) error {
 	w.Lost = true
 	if err := w.save(r.cfg.Dir); err != nil { // first, to record why the log is missing
 		return err
@@ -41,7 +41,7 @@ func (r *Replica) giveUp(w Word) error {
 }
 
 // replace asks the other members to remove the member that lost its log, and joins as a new one.
-func (r *Replica) replace(ctx context.Context, old Word) (*member, error) {
+func (r *Replica) replace(ctx context.Context, old VoteState) (*member, error) {
 	if err := disk.SetAside(r.cfg.Dir); err != nil { // the previous attempt may have been interrupted
 		return nil, err
 	}
@@ -51,7 +51,7 @@ func (r *Replica) replace(ctx context.Context, old Word) (*member, error) {
 	if err := r.askToRemove(ctx, old.RaftID); err != nil {
 		return nil, fmt.Errorf("%w. The others do not remove its old member %x yet: %w", ErrLost, old.RaftID, err)
 	}
-	if err := forgetWord(r.cfg.Dir); err != nil {
+	if err := removeVoteState(r.cfg.Dir); err != nil {
 		return nil, err
 	}
 	return r.join(ctx)
@@ -60,7 +60,7 @@ func (r *Replica) replace(ctx context.Context, old Word) (*member, error) {
 // Reclaim restores a log that was moved aside, for --force-new-cluster. The entries that it lacks are
 // then lost for good. Without such a log, Reclaim does nothing.
 func Reclaim(dir string) error {
-	w, err := LoadWord(dir)
+	w, err := LoadVoteState(dir)
 	if err != nil || !w.Lost {
 		return nil //nolint:nilerr // without a readable file nothing is known to be set aside
 	}
@@ -105,10 +105,10 @@ func recoverRaft(err *error) {
 		"If the others run, let it leave (`docker swarm leave --force`) and join again; else see `skep recover`", fault)
 }
 
-// checkWord verifies the log against this member's recorded vote and acknowledgements, and raises hard's
+// checkVoteState verifies the log against this member's recorded vote and acknowledgements, and raises hard's
 // commit index to the recorded one. A sole manager continues with what is left, since no other copy exists.
-func (m *member) checkWord(loaded *disk.Loaded, hard *raftpb.HardState) error {
-	w, last := m.word, loaded.Snapshot.GetMetadata().GetIndex()
+func (m *member) checkVoteState(loaded *disk.Loaded, hard *raftpb.HardState) error {
+	w, last := m.voteState, loaded.Snapshot.GetMetadata().GetIndex()
 	if n := len(loaded.Entries); n > 0 {
 		last = loaded.Entries[n-1].GetIndex()
 	}
@@ -134,7 +134,7 @@ func (m *member) stepRaft(msg *raftpb.Message) (err error) {
 		defer func() {
 			fault := recover()
 			if _, lost := fault.(raftError); lost {
-				m.word.RaftID, m.word.Agreed = m.id, msg.GetCommit()
+				m.voteState.RaftID, m.voteState.Agreed = m.id, msg.GetCommit()
 				m.failure = errLostEnd
 			} else if fault != nil {
 				panic(fault)

@@ -197,7 +197,7 @@ func TestDamagedLog(t *testing.T) {
 				damage(t, files[0])
 				n = s.restart(n)
 				waitFor(t, "it gives up its seat", func() bool { return n.ended(ErrLost) })
-				if w, err := LoadWord(n.dir); err != nil || !w.Lost || disk.Exists(n.dir) {
+				if w, err := LoadVoteState(n.dir); err != nil || !w.Lost || disk.Exists(n.dir) {
 					t.Errorf("its word is %+v, %v", w, err)
 				}
 				n = s.revive(n)
@@ -215,7 +215,7 @@ func TestDamagedLogAlone(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, s *testSwarm) {
 		s.configure(nil)
 		s.write(names("c", 50)...)
-		time.Sleep(2 * wordAfter)
+		time.Sleep(2 * voteStateAfter)
 		n := s.nodes[0]
 		n.stop()
 		files, err := filepath.Glob(filepath.Join(n.dir, "wal-v3-encrypted", "*.wal"))
@@ -319,7 +319,7 @@ func TestForceNewClusterOfLostManager(t *testing.T) {
 		for _, o := range s.nodes {
 			o.stop()
 		}
-		w, err := LoadWord(n.dir)
+		w, err := LoadVoteState(n.dir)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -347,7 +347,7 @@ func TestDamagedFilesBesideTheLog(t *testing.T) {
 		s.write("before")
 		n := s.followers()[0]
 		n.stop()
-		for _, name := range []string{joinedFile, wordFile} {
+		for _, name := range []string{joinedFile, voteStateFile} {
 			if err := os.WriteFile(filepath.Join(n.dir, name), []byte("damaged"), 0o600); err != nil {
 				t.Fatal(err)
 			}
@@ -355,8 +355,8 @@ func TestDamagedFilesBesideTheLog(t *testing.T) {
 		n = s.restart(n)
 		s.write("after")
 		s.mustHave(n, "before", "after")
-		time.Sleep(2 * wordAfter)
-		if w, err := LoadWord(n.dir); err != nil || w.RaftID != n.members.Load().self {
+		time.Sleep(2 * voteStateAfter)
+		if w, err := LoadVoteState(n.dir); err != nil || w.RaftID != n.members.Load().self {
 			t.Errorf("its word is %+v, %v", w, err)
 		}
 	})

@@ -45,13 +45,13 @@ type member struct {
 	heard   heard
 	unheard int // ticks since the last message from the leader
 	// unsure counts down the ticks during which a restarted member withholds its vote.
-	unsure    int
-	writes    writes
-	word      Word // as persisted on disk
-	tried     Word // the last one whose write was attempted
-	wordDue   bool // wordTimer is running
-	wordNow   bool // wordTimer has fired
-	wordTimer *time.Timer
+	unsure         int
+	writes         writes
+	voteState      VoteState // as persisted on disk
+	tried          VoteState // the last one whose write was attempted
+	voteStateDue   bool      // voteStateTimer is running
+	voteStateNow   bool      // voteStateTimer has fired
+	voteStateTimer *time.Timer
 	// After a leader fails, this member campaigns when standTimer fires; see death.go.
 	standTimer *time.Timer
 	standEvery time.Duration
@@ -77,12 +77,12 @@ func (r *Replica) Run(ctx context.Context) (err error) {
 	if err := m.takePart(ctx); !errors.Is(err, errLostEnd) {
 		return err
 	}
-	return r.giveUp(m.word)
+	return r.giveUp(m.voteState)
 }
 
 func (m *member) takePart(ctx context.Context) error {
 	defer m.close()
-	m.tried = m.word
+	m.tried = m.voteState
 	if err := m.beginRotation(); err != nil { // requested while we were not running
 		return err
 	}
@@ -98,12 +98,12 @@ func (m *member) close() {
 	close(m.r.stopping)
 	m.snap.wait.Wait()
 	m.awaitDisk()
-	if m.wordNow = true; m.failure == nil {
-		if word := m.nextWord(nil); word != nil {
-			m.r.write(m.log, nil, word)
+	if m.voteStateNow = true; m.failure == nil {
+		if voteState := m.nextVoteState(nil); voteState != nil {
+			m.r.write(m.log, nil, voteState)
 		}
 	}
-	m.wordTimer.Stop()
+	m.voteStateTimer.Stop()
 	m.standTimer.Stop()
 	m.dropPending()
 	m.dropReads()
@@ -182,8 +182,8 @@ func (m *member) loop(ctx context.Context) error {
 			m.read(done)
 		case f := <-m.r.calls:
 			f(m)
-		case <-m.wordTimer.C:
-			m.wordNow = true
+		case <-m.voteStateTimer.C:
+			m.voteStateNow = true
 		case <-m.standTimer.C:
 			if err := m.stand(); err != nil {
 				m.r.cfg.Log.Debug("stand for election", slog.Any("error", err))

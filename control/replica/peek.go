@@ -24,15 +24,15 @@ type Peeked struct {
 	Disk    *disk.Peeked
 	// Votes reports which members are voters. If no key decrypts the log, it comes from the snapshot.
 	Votes map[uint64]bool
-	// Word is the recorded vote state. Aside reports that the log lacked acknowledged entries and was moved aside.
-	Word  Word
-	Aside bool
+	// VoteState is the recorded vote state. Aside reports that the log lacked acknowledged entries and was moved aside.
+	VoteState VoteState
+	Aside     bool
 }
 
 // Peek reads the log in dir, as far as keys decrypt it, without modifying anything.
 func Peek(dir string, log *slog.Logger, keys ...[]byte) (*Peeked, error) {
-	word, _ := LoadWord(dir) // a corrupt file counts as empty until it is rewritten
-	aside := word.Lost && !disk.Exists(dir)
+	voteState, _ := LoadVoteState(dir) // a corrupt file counts as empty until it is rewritten
+	aside := voteState.Lost && !disk.Exists(dir)
 	if aside {
 		dir = disk.Aside(dir)
 	}
@@ -40,17 +40,17 @@ func Peek(dir string, log *slog.Logger, keys ...[]byte) (*Peeked, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := &Peeked{Self: new(api.RaftMember), Disk: raw, Word: word, Aside: aside}
+	p := &Peeked{Self: new(api.RaftMember), Disk: raw, VoteState: voteState, Aside: aside}
 	if err := proto.Unmarshal(raw.Metadata, p.Self); err != nil {
 		return nil, fmt.Errorf("decode raft metadata: %w", err)
 	}
 	if !raw.Sealed && raw.Snapshot != nil {
-		if err := mendConf(raw.Snapshot, p.Self.GetRaftId()); err != nil {
+		if err := repairConf(raw.Snapshot, p.Self.GetRaftId()); err != nil {
 			return nil, err
 		}
 	}
-	if word.RaftID == p.Self.GetRaftId() && word.keeps(raw.Last, raw.HardState) {
-		raw.HardState.Commit = new(max(raw.HardState.GetCommit(), word.Agreed))
+	if voteState.RaftID == p.Self.GetRaftId() && voteState.keeps(raw.Last, raw.HardState) {
+		raw.HardState.Commit = new(max(raw.HardState.GetCommit(), voteState.Agreed))
 	}
 	if p.Votes, err = votesAfter(raw.Snapshot, raw.Entries, raw.HardState.GetCommit()); err != nil {
 		return nil, err

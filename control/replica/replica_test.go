@@ -541,7 +541,7 @@ func TestJoinedWithoutLog(t *testing.T) {
 		first, second := s.nodes[0], s.nodes[1]
 		first.stop()
 		second.stop()
-		if err := errors.Join(disk.RemoveAll(second.dir), forgetWord(second.dir)); err != nil {
+		if err := errors.Join(disk.RemoveAll(second.dir), removeVoteState(second.dir)); err != nil {
 			t.Fatal(err)
 		}
 		createLog(t, second.dir, &api.RaftMember{RaftId: second.members.Load().self, NodeId: second.id, Addr: second.addr})

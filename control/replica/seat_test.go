@@ -43,30 +43,30 @@ func lose(t *testing.T, n *testNode) {
 func TestGiveUpCutShort(t *testing.T) {
 	steps := []struct {
 		name string
-		do   func(*testing.T, *testSwarm, *testNode, Word)
+		do   func(*testing.T, *testSwarm, *testNode, VoteState)
 	}{
-		{"it is noted", func(t *testing.T, _ *testSwarm, n *testNode, w Word) {
+		{"it is noted", func(t *testing.T, _ *testSwarm, n *testNode, w VoteState) {
 			w.Lost = true
 			if err := w.save(n.dir); err != nil {
 				t.Fatal(err)
 			}
 		}},
-		{"the log is aside", func(t *testing.T, _ *testSwarm, n *testNode, _ Word) {
+		{"the log is aside", func(t *testing.T, _ *testSwarm, n *testNode, _ VoteState) {
 			if err := disk.SetAside(n.dir); err != nil {
 				t.Fatal(err)
 			}
 		}},
-		{"the others removed it", func(t *testing.T, s *testSwarm, _ *testNode, w Word) {
+		{"the others removed it", func(t *testing.T, s *testSwarm, _ *testNode, w VoteState) {
 			if err := s.leader().RemoveMember(t.Context(), w.RaftID); err != nil {
 				t.Fatal(err)
 			}
 		}},
-		{"the word is forgotten", func(t *testing.T, _ *testSwarm, n *testNode, _ Word) {
-			if err := forgetWord(n.dir); err != nil {
+		{"the word is forgotten", func(t *testing.T, _ *testSwarm, n *testNode, _ VoteState) {
+			if err := removeVoteState(n.dir); err != nil {
 				t.Fatal(err)
 			}
 		}},
-		{"it joined", func(t *testing.T, s *testSwarm, n *testNode, _ Word) {
+		{"it joined", func(t *testing.T, s *testSwarm, n *testNode, _ VoteState) {
 			if _, err := s.leader().AddMember(t.Context(), n.id, n.addr); err != nil {
 				t.Fatal(err)
 			}
@@ -80,7 +80,7 @@ func TestGiveUpCutShort(t *testing.T) {
 				n := s.followers()[0]
 				s.mustHave(n, ids...)
 				n.stop()
-				w, err := LoadWord(n.dir)
+				w, err := LoadVoteState(n.dir)
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -179,14 +179,14 @@ func TestTwoLostAtOnce(t *testing.T) {
 
 // What a node acknowledged as another member says nothing about the log that it has: a program of
 // before leaves that file where it is.
-func TestWordOfAnotherMember(t *testing.T) {
+func TestVoteStateOfAnotherMember(t *testing.T) {
 	inBubble(t, 3, func(t *testing.T, s *testSwarm) {
 		s.write("before")
 		for _, n := range s.nodes {
 			n.stop()
 		}
 		for i, n := range s.nodes {
-			if err := (Word{RaftID: 1, Term: 1 << 20, Vote: 1, Agreed: 1 << 20}).save(n.dir); err != nil {
+			if err := (VoteState{RaftID: 1, Term: 1 << 20, Vote: 1, Agreed: 1 << 20}).save(n.dir); err != nil {
 				t.Fatal(err)
 			}
 			s.nodes[i] = s.restart(n)

@@ -110,7 +110,7 @@ func (r *Replica) receive(ctx context.Context, msg *raftpb.Message) error {
 		return nil
 	}
 	if msg.GetType() == raftpb.MsgSnap {
-		if err := mendConf(msg.GetSnapshot(), ros.self); err != nil {
+		if err := repairConf(msg.GetSnapshot(), ros.self); err != nil {
 			return err
 		}
 	}

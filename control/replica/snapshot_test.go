@@ -136,7 +136,7 @@ func TestSnapshotOfOlderLeader(t *testing.T) {
 }
 
 // What an older leader sends is made one moment by the receiver, whatever it holds.
-func TestMendConf(t *testing.T) {
+func TestRepairConf(t *testing.T) {
 	const self = 9
 	snapshot := func(conf *raftpb.ConfState, members ...uint64) *raftpb.Snapshot {
 		ros := newRoster(0)
@@ -162,7 +162,7 @@ func TestMendConf(t *testing.T) {
 		"nothing of members": {&raftpb.ConfState{Voters: []uint64{2, self}}, nil, []uint64{2, self}, nil},
 	} {
 		s := snapshot(tt.given, tt.members...)
-		if err := mendConf(s, self); err != nil {
+		if err := repairConf(s, self); err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
 		conf := s.GetMetadata().GetConfState()
@@ -170,7 +170,7 @@ func TestMendConf(t *testing.T) {
 			t.Errorf("%s: got %v", name, s.GetMetadata())
 		}
 	}
-	if err := mendConf(&raftpb.Snapshot{Data: []byte("no snapshot")}, self); err == nil {
+	if err := repairConf(&raftpb.Snapshot{Data: []byte("no snapshot")}, self); err == nil {
 		t.Error("what cannot be decoded is accepted")
 	}
 }

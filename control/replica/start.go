@@ -32,28 +32,28 @@ func (r *Replica) start(ctx context.Context) (*member, error) {
 			return nil, err
 		}
 	}
-	word, err := LoadWord(r.cfg.Dir)
-	word.Alone = word.Alone || r.cfg.ForceNewCluster
+	voteState, err := LoadVoteState(r.cfg.Dir)
+	voteState.Alone = voteState.Alone || r.cfg.ForceNewCluster
 	if err != nil {
 		r.cfg.Log.Warn("cannot check whether the raft log lacks what this manager acknowledged", slog.Any("error", err))
 	}
 	switch {
-	case word.Lost:
-		return r.replace(ctx, word)
+	case voteState.Lost:
+		return r.replace(ctx, voteState)
 	case disk.Exists(r.cfg.Dir):
-		m, err := r.restart(ctx, word)
-		if errors.Is(err, errLostEnd) || errors.Is(err, disk.ErrDamaged) && word.RaftID != raft.None && !word.Alone {
+		m, err := r.restart(ctx, voteState)
+		if errors.Is(err, errLostEnd) || errors.Is(err, disk.ErrDamaged) && voteState.RaftID != raft.None && !voteState.Alone {
 			r.cfg.Log.Error("cannot use the raft log", slog.Any("error", err))
-			return nil, r.giveUp(word)
+			return nil, r.giveUp(voteState)
 		}
 		if errors.Is(err, disk.ErrDamaged) {
 			err = fmt.Errorf("%w. If other managers run, give this node up (`docker swarm leave --force`) and let it join again; "+
 				"else go on from a backup (`skep backup restore`)", err)
 		}
 		return m, err
-	case word.RaftID != raft.None && !word.Alone:
-		return nil, r.giveUp(word) // its files are gone
-	case word.RaftID != raft.None || disk.Missing(r.cfg.Dir):
+	case voteState.RaftID != raft.None && !voteState.Alone:
+		return nil, r.giveUp(voteState) // its files are gone
+	case voteState.RaftID != raft.None || disk.Missing(r.cfg.Dir):
 		return nil, model.Errorf(model.Internal, "the files of the raft log in %s are gone: put them back from a copy of the disk, "+
 			"or give the node up (`docker swarm leave --force`) and go on from a backup (`skep backup restore`) or join again", r.cfg.Dir)
 	case r.cfg.JoinAddr != "":
@@ -134,7 +134,7 @@ func loadJoined(dir string) (*api.ClusterSnapshot, error) {
 
 // restart resumes from the log on disk. It returns errLostEnd if the log lacks entries that this
 // member had acknowledged.
-func (r *Replica) restart(ctx context.Context, word Word) (*member, error) {
+func (r *Replica) restart(ctx context.Context, voteState VoteState) (*member, error) {
 	log, loaded, rotating, err := r.load()
 	if err != nil {
 		return nil, err
@@ -144,7 +144,7 @@ func (r *Replica) restart(ctx context.Context, word Word) (*member, error) {
 		return nil, fmt.Errorf("decode raft metadata: %w", err)
 	}
 	m := r.newMember(self.GetRaftId())
-	m.log, m.word = log, word
+	m.log, m.voteState = log, voteState
 	// If the log was rolled back, a leader's heartbeat reveals it within this time. A vote based on
 	// such a log must not elect a leader.
 	m.unsure = unsureTicks
@@ -165,7 +165,7 @@ func (m *member) continueFrom(ctx context.Context, loaded *disk.Loaded) error {
 	}
 	m.joined = joined
 	if loaded.Snapshot != nil {
-		if err := mendConf(loaded.Snapshot, m.id); err != nil {
+		if err := repairConf(loaded.Snapshot, m.id); err != nil {
 			return err
 		}
 		kept := &raftpb.Snapshot{Metadata: loaded.Snapshot.GetMetadata(), Data: forOthers(loaded.Snapshot.GetMetadata(), loaded.Snapshot.GetData())}
@@ -183,7 +183,7 @@ func (m *member) continueFrom(ctx context.Context, loaded *disk.Loaded) error {
 	}
 	ros := m.known().clone()
 	hard := raiseState(loaded.HardState, loaded.Snapshot)
-	if err := m.checkWord(loaded, hard); err != nil {
+	if err := m.checkVoteState(loaded, hard); err != nil {
 		return err
 	}
 	if m.r.cfg.ForceNewCluster {
@@ -267,7 +267,7 @@ func (r *Replica) load() (log *disk.Log, loaded *disk.Loaded, rotating []byte, e
 func (r *Replica) newMember(id uint64) *member {
 	return &member{
 		r: r, id: id, storage: raft.NewMemoryStorage(), state: store.Empty(), ros: newRoster(id), moves: map[uint64]string{},
-		wordTimer: stoppedTimer(), standTimer: stoppedTimer(),
+		voteStateTimer: stoppedTimer(), standTimer: stoppedTimer(),
 	}
 }
 

@@ -25,10 +25,10 @@ const (
 	peerQueue = 4096
 	// sendWatchdog ends a call that makes no progress.
 	sendWatchdog = 2 * time.Second
-	// patience is how long to wait for a response before sending the next message. On a low-latency
+	// pipelineDelay is how long to wait for a response before sending the next message. On a low-latency
 	// network the response arrives first, which keeps messages in order and concurrent calls few. On a
 	// high-latency one, responses take longer than the heartbeat interval, and waiting would build a backlog.
-	patience = 10 * time.Millisecond
+	pipelineDelay = 10 * time.Millisecond
 	// maxUnanswered bounds the calls to one peer; further messages stay in its queue.
 	maxUnanswered = 256
 	// maxMessage is the largest gRPC message that a receiver accepts.
@@ -222,7 +222,7 @@ func (p *peer) run(ctx context.Context) {
 	defer calls.Wait()
 	calls.Go(func() { p.watch(ctx, conn) })
 	unanswered := make(chan struct{}, maxUnanswered)
-	slow := time.NewTimer(patience)
+	slow := time.NewTimer(pipelineDelay)
 	defer slow.Stop()
 	redial := &redial{conn: conn}
 	for {
@@ -252,7 +252,7 @@ func (p *peer) run(ctx context.Context) {
 			}
 			<-unanswered
 		})
-		slow.Reset(patience)
+		slow.Reset(pipelineDelay)
 		select {
 		case <-answered:
 		case <-slow.C:

@@ -25,9 +25,9 @@ type writes struct {
 
 // written is the result of a write.
 type written struct {
-	msgs []*raftpb.Message
-	word *Word // nil if it is the same as before, or could not be written
-	err  error
+	msgs      []*raftpb.Message
+	voteState *VoteState // nil if it is the same as before, or could not be written
+	err       error
 }
 
 // write starts writing whatever is queued, unless a write is in progress.
@@ -36,29 +36,29 @@ func (m *member) write() {
 		return
 	}
 	msgs := m.writes.next
-	word := m.nextWord(msgs)
-	if len(msgs) == 0 && word == nil {
+	voteState := m.nextVoteState(msgs)
+	if len(msgs) == 0 && voteState == nil {
 		return
 	}
 	done := make(chan written, 1)
 	m.writes = writes{done: done}
-	go func() { done <- m.r.write(m.log, msgs, word) }()
+	go func() { done <- m.r.write(m.log, msgs, voteState) }()
 }
 
 // write persists msgs and then the vote state, which must never be ahead of the log.
-func (r *Replica) write(log durable, msgs []*raftpb.Message, word *Word) written {
+func (r *Replica) write(log durable, msgs []*raftpb.Message, voteState *VoteState) written {
 	if r.cfg.slowDisk != nil {
 		r.cfg.slowDisk()
 	}
 	w := written{msgs: msgs, err: keep(log, msgs)}
-	if w.err != nil || word == nil {
+	if w.err != nil || voteState == nil {
 		return w
 	}
-	if err := word.save(r.cfg.Dir); err != nil { // not fatal: the log holds the same information
+	if err := voteState.save(r.cfg.Dir); err != nil { // not fatal: the log holds the same information
 		r.cfg.Log.Warn("cannot record what this manager has acknowledged", slog.Any("error", err))
 		return w
 	}
-	w.word = word
+	w.voteState = voteState
 	return w
 }
 
@@ -108,8 +108,8 @@ func (m *member) noteWritten(w written) error {
 	if w.err != nil {
 		return w.err
 	}
-	if w.word != nil {
-		m.word = *w.word
+	if w.voteState != nil {
+		m.voteState = *w.voteState
 	}
 	for _, msg := range w.msgs {
 		if err := m.remember(msg); err != nil {
@@ -186,8 +186,8 @@ func (m *member) awaitDisk() {
 		return
 	}
 	w := <-m.writes.done
-	if w.word != nil {
-		m.word = *w.word
+	if w.voteState != nil {
+		m.voteState = *w.voteState
 	}
 	for _, msg := range w.msgs {
 		if hard := hardState(msg); hard != nil && w.err == nil {

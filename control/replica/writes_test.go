@@ -69,11 +69,12 @@ func TestDiskHangs(t *testing.T) {
 	})
 }
 
-// TestWordCannotBeWritten: a manager that cannot note its vote takes part all the same, and tries again after a while.
-func TestWordCannotBeWritten(t *testing.T) {
+// TestVoteStateCannotBeWritten: a manager that cannot note its vote takes part all the same, and tries again after a
+// while.
+func TestVoteStateCannotBeWritten(t *testing.T) {
 	inBubble(t, 3, func(t *testing.T, s *testSwarm) {
 		n, old := s.followers()[0], s.leader()
-		inTheWay := filepath.Join(n.dir, wordFile)
+		inTheWay := filepath.Join(n.dir, voteStateFile)
 		if err := errors.Join(os.Remove(inTheWay), os.MkdirAll(filepath.Join(inTheWay, "x"), 0o700)); err != nil {
 			t.Fatal(err)
 		}

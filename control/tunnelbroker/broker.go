@@ -25,11 +25,11 @@ import (
 )
 
 const (
-	// listenPatience is how long to wait for a ready node to start listening: after a leader change,
+	// listenTimeout is how long to wait for a ready node to start listening: after a leader change,
 	// all nodes have to reconnect.
-	listenPatience = 3 * time.Second
-	// acceptPatience is how long a node may take to accept a tunnel.
-	acceptPatience = 10 * time.Second
+	listenTimeout = 3 * time.Second
+	// acceptTimeout is how long a node may take to accept a tunnel.
+	acceptTimeout = 10 * time.Second
 )
 
 // Config is what a Broker works with; all fields are required.
@@ -147,7 +147,7 @@ func (b *Broker) Open(stream skepv1.Tunnels_OpenServer) error {
 			t.abandon()
 		}
 	}()
-	timer := time.NewTimer(acceptPatience)
+	timer := time.NewTimer(acceptTimeout)
 	defer timer.Stop()
 	select {
 	case <-t.accepted:
@@ -207,7 +207,7 @@ func (b *Broker) ask(ctx context.Context, nodeID, handler string) (*relay, error
 		return nil, model.Errorf(model.NotFound, "node %s not found", nodeID)
 	}
 	name := cmp.Or(node.GetDescription().GetHostname(), nodeID)
-	patience, cancel := context.WithTimeout(ctx, listenPatience)
+	listenCtx, cancel := context.WithTimeout(ctx, listenTimeout)
 	defer cancel()
 	for {
 		b.mu.Lock()
@@ -239,7 +239,7 @@ func (b *Broker) ask(ctx context.Context, nodeID, handler string) (*relay, error
 		case <-came:
 		case <-term.Done():
 			return nil, errStopped()
-		case <-patience.Done():
+		case <-listenCtx.Done():
 			return nil, model.Errorf(model.Unavailable, "node %s has no connection to the managers at the moment", name)
 		}
 	}

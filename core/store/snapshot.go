@@ -22,8 +22,8 @@ type Snapshot struct {
 	hostnames tree[struct{}]
 	// tasksByService holds "<service id>\x00<task id>", tasksByNode likewise.
 	tasksByService, tasksByNode tree[*api.Task]
-	// sight hides out-of-scope records from all methods except Len and OnlyOf; nil hides none.
-	sight Sight
+	// visibility hides out-of-scope records from all methods except Len and OnlyOf; nil hides none.
+	visibility Visibility
 }
 
 // Empty returns the state of a swarm before its first entry.
@@ -55,7 +55,7 @@ func (s *Snapshot) Len(table model.Table) int { return s.tables[table].len() }
 // clusters, volumes, extensions and resources have unique names.
 func (s *Snapshot) IDByName(table model.Table, name string) string {
 	id, _ := s.names[table].get(strings.ToLower(name))
-	if s.sight != nil && s.Get(table, id) == nil {
+	if s.visibility != nil && s.Get(table, id) == nil {
 		return ""
 	}
 	return id

@@ -43,7 +43,7 @@ func contents(s *Snapshot) map[string]any {
 	for i := range fields.NumField() {
 		name, field := fields.Type().Field(i).Name, fields.Field(i)
 		switch {
-		case name == "index" || name == "self" || name == "sight":
+		case name == "index" || name == "self" || name == "visibility":
 		case field.Kind() == reflect.Array:
 			for k := range field.Len() {
 				dump(out, fmt.Sprint(name, " ", k, " "), field.Index(k))

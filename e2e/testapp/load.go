@@ -18,12 +18,12 @@ const loadTimeout = 5 * time.Second
 
 // load asks a URL at a rate until a time is over and prints how many requests there were,
 // how many failed or took longer than patience, and the failures. Every other worker keeps its connections.
-func load(ctx context.Context, url, duration, perSecond, patience string) error {
+func load(ctx context.Context, url, duration, perSecond, requestTimeout string) error {
 	length, err := time.ParseDuration(duration)
 	if err != nil {
 		return err
 	}
-	timeout, err := time.ParseDuration(patience)
+	timeout, err := time.ParseDuration(requestTimeout)
 	if err != nil {
 		return err
 	}

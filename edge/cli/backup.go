@@ -17,7 +17,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/skep-dev/skep/core/pki"
-	"github.com/skep-dev/skep/platform/shelf"
+	"github.com/skep-dev/skep/platform/backupstore"
 )
 
 func (a *app) backupCommand() *cobra.Command {
@@ -227,7 +227,7 @@ func (a *app) readIdentities(path, unlockKeyPath string) ([]age.Identity, error)
 	if err != nil {
 		return nil, fmt.Errorf("read identity: %w", err)
 	}
-	if shelf.Sealed(data) {
+	if backupstore.Sealed(data) {
 		if unlockKeyPath == "" {
 			return nil, fmt.Errorf("identity %s is locked like the manager that it is from: name a file with the swarm's unlock key with --unlock-key", path)
 		}
@@ -239,7 +239,7 @@ func (a *app) readIdentities(path, unlockKeyPath string) ([]age.Identity, error)
 		if err != nil {
 			return nil, fmt.Errorf("read unlock key: %w", err)
 		}
-		if data, err = shelf.Open(data, pki.EncodeUnlockKey(key)); err != nil {
+		if data, err = backupstore.Open(data, pki.EncodeUnlockKey(key)); err != nil {
 			return nil, fmt.Errorf("the unlock key does not open %s: it may be of another time: %w", path, err)
 		}
 	}

@@ -14,7 +14,7 @@ import (
 	"filippo.io/age"
 
 	"github.com/skep-dev/skep/core/pki"
-	"github.com/skep-dev/skep/platform/shelf"
+	"github.com/skep-dev/skep/platform/backupstore"
 )
 
 // TestOpenBackup: the key file may come from any editor.
@@ -73,7 +73,7 @@ func TestOpenBackup(t *testing.T) {
 
 // TestLockedIdentity opens a backup with the key of a locked manager.
 func TestLockedIdentity(t *testing.T) {
-	dir := shelf.Shelf{Dir: t.TempDir()}
+	dir := backupstore.Store{Dir: t.TempDir()}
 	unlock := pki.EncodeUnlockKey(bytes.Repeat([]byte{7}, 32))
 	identity, err := dir.Key(unlock)
 	if err != nil {
@@ -83,7 +83,7 @@ func TestLockedIdentity(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	key := filepath.Join(dir.Dir, shelf.KeyFile)
+	key := filepath.Join(dir.Dir, backupstore.KeyFile)
 	for text, want := range map[string]string{
 		"": "--unlock-key", unlock + "\r\n": "", pki.EncodeUnlockKey(bytes.Repeat([]byte{8}, 32)): "does not open", "no key": "unlock key",
 	} {

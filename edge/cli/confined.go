@@ -16,8 +16,8 @@ import (
 const (
 	// lastLines is enough log lines to include a program's exit message.
 	lastLines = "50"
-	// logPatience is the timeout for reading them.
-	logPatience = 5 * time.Second
+	// logTimeout is the timeout for reading them.
+	logTimeout = 5 * time.Second
 )
 
 // A symptom is a message that programs print when a container's security restrictions break them.
@@ -42,7 +42,7 @@ func (a *app) explainConfined(ctx context.Context, d *client.Client, e *skepv1.E
 		return
 	}
 	newest := slices.MaxFunc(failed, func(x, y *skepv1.TaskExplanation) int { return x.GetSince().AsTime().Compare(y.GetSince().AsTime()) })
-	ctx, cancel := context.WithTimeout(ctx, logPatience)
+	ctx, cancel := context.WithTimeout(ctx, logTimeout)
 	defer cancel()
 	stream, err := d.TaskLogs(ctx, newest.GetTaskId(), client.TaskLogsOptions{ShowStdout: true, ShowStderr: true, Tail: lastLines})
 	if err != nil {

@@ -133,20 +133,20 @@ func (p progress) String() string {
 func (w *watch) look(ctx context.Context, d *client.Client) error {
 	s, err := d.ServiceInspect(ctx, w.id, client.ServiceInspectOptions{InsertDefaults: true})
 	if err != nil {
-		return w.patience(ctx, fmt.Errorf("follow service: %w", err))
+		return w.tolerate(ctx, fmt.Errorf("follow service: %w", err))
 	}
 	// All tasks are listed first, so that one created between the two calls does not count as old.
 	all, err := d.TaskList(ctx, client.TaskListOptions{Filters: client.Filters{}.Add("service", w.id)})
 	if err != nil {
-		return w.patience(ctx, fmt.Errorf("follow tasks of %s: %w", s.Service.Spec.Name, err))
+		return w.tolerate(ctx, fmt.Errorf("follow tasks of %s: %w", s.Service.Spec.Name, err))
 	}
 	current, err := d.TaskList(ctx, client.TaskListOptions{Filters: client.Filters{}.Add("service", w.id).Add("_up-to-date", "true")})
 	if err != nil {
-		return w.patience(ctx, fmt.Errorf("follow tasks of %s: %w", s.Service.Spec.Name, err))
+		return w.tolerate(ctx, fmt.Errorf("follow tasks of %s: %w", s.Service.Spec.Name, err))
 	}
 	nodes, err := d.NodeList(ctx, client.NodeListOptions{})
 	if err != nil {
-		return w.patience(ctx, fmt.Errorf("follow nodes: %w", err))
+		return w.tolerate(ctx, fmt.Errorf("follow nodes: %w", err))
 	}
 	upToDate := make(map[string]bool, len(current.Items))
 	for _, t := range current.Items {
@@ -164,8 +164,8 @@ func withCause(message, failure string) string {
 	return message + "; last failure: " + failure
 }
 
-// patience tolerates transient errors, such as a leader change.
-func (w *watch) patience(ctx context.Context, err error) error {
+// tolerate tolerates transient errors, such as a leader change.
+func (w *watch) tolerate(ctx context.Context, err error) error {
 	if w.progress.name != "" && ctx.Err() == nil && (errdefs.IsUnavailable(err) || errdefs.IsInternal(err) || client.IsErrConnectionFailed(err)) {
 		w.progress.state = oneLine(err.Error())
 		return nil

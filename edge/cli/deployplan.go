@@ -16,7 +16,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/core/model"
-	"github.com/skep-dev/skep/edge/planned"
+	"github.com/skep-dev/skep/edge/planfmt"
 )
 
 // consider requests the deployment's plan from the swarm, and reports whether only the plan was wanted. It fails if the
@@ -47,7 +47,7 @@ func (p *deployment) consider(ctx context.Context) (done bool, err error) {
 		if step.GetNote() != "" {
 			p.warn(fmt.Sprintf("note: %s %s: %s", step.GetKind(), step.GetName(), step.GetNote()))
 		}
-		for _, text := range planned.Unplaced(step) {
+		for _, text := range planfmt.Unplaced(step) {
 			p.warn(fmt.Sprintf("note: %s %s: %s", step.GetKind(), step.GetName(), text))
 		}
 		p.warn(step.GetWarnings()...)
@@ -166,7 +166,7 @@ func (p *deployment) externals(ctx context.Context) error {
 func (p *deployment) printPlan(plan *skepv1.StackPlan) {
 	p.printLines(plan)
 	switch {
-	case planned.Refused(plan):
+	case planfmt.Refused(plan):
 	case len(p.built) > 0 && !p.o.compose.Build && !p.o.noBuild:
 		p.say("\nthe images are not built yet, so more tasks may restart: add --build for an exact plan")
 	default:

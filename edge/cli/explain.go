@@ -14,7 +14,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/core/model"
-	"github.com/skep-dev/skep/edge/planned"
+	"github.com/skep-dev/skep/edge/planfmt"
 )
 
 func (a *app) explainCommand() *cobra.Command {
@@ -78,7 +78,7 @@ func (a *app) printExplanation(e *skepv1.ExplainResponse) {
 		}
 		for _, r := range t.GetRefusals() {
 			a.say("  %s refused %s (%s): %s", r.GetFilter(), plural(len(r.GetNodeIds()), "node"), someOf(r.GetNodeNames()), r.GetReason())
-			for _, text := range planned.Shortages(r) {
+			for _, text := range planfmt.Shortages(r) {
 				a.say("    %s", text)
 			}
 		}

@@ -15,7 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/edge/planned"
+	"github.com/skep-dev/skep/edge/planfmt"
 )
 
 func (a *app) historyCommand() *cobra.Command {
@@ -78,7 +78,7 @@ func (a *app) printCompared(given []string, changes []*skepv1.SettingChange) {
 	}
 	a.say("service %s, from revision %s to %s:", given[0], given[1], given[2])
 	for _, change := range changes {
-		a.say("  %s", planned.Change(change))
+		a.say("  %s", planfmt.Change(change))
 	}
 }
 
@@ -110,7 +110,7 @@ func (a *app) printHistory(service string, list []*skepv1.RevisionInfo) error {
 		if r.GetAt() != nil {
 			when = ago(r.GetAt().AsTime())
 		}
-		rows = append(rows, []string{number, when, dash(planned.Person(r.GetWho())), planned.ShortDigests(changes)})
+		rows = append(rows, []string{number, when, dash(planfmt.Person(r.GetWho())), planfmt.ShortDigests(changes)})
 	}
 	return a.table([]string{"REVISION", "CHANGED", "BY", "WHAT"}, rows)
 }
@@ -118,7 +118,7 @@ func (a *app) printHistory(service string, list []*skepv1.RevisionInfo) error {
 func changeTexts(changes []*skepv1.SettingChange) string {
 	texts := make([]string, len(changes))
 	for i, c := range changes {
-		texts[i] = planned.Change(c)
+		texts[i] = planfmt.Change(c)
 	}
 	return strings.Join(texts, "; ")
 }
@@ -186,12 +186,12 @@ func (a *app) rollBack(ctx context.Context, service string, query url.Values, de
 	default:
 		a.say("service %s, revision %d:", service, done.GetNumber())
 		for _, change := range done.GetChanges() {
-			a.say("  %s", planned.Change(change))
+			a.say("  %s", planfmt.Change(change))
 		}
-		if lines, _ := planned.Lines(done.GetPlan()); len(lines) > 0 { // only --plan has them
+		if lines, _ := planfmt.Lines(done.GetPlan()); len(lines) > 0 { // only --plan has them
 			a.say("%s", lines[0].Text)
 			for _, step := range done.GetPlan().GetSteps() {
-				for _, text := range slices.Concat(step.GetWarnings(), planned.Unplaced(step)) {
+				for _, text := range slices.Concat(step.GetWarnings(), planfmt.Unplaced(step)) {
 					a.say("  %s", text)
 				}
 			}

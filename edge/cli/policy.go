@@ -12,7 +12,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/core/policy"
-	"github.com/skep-dev/skep/edge/planned"
+	"github.com/skep-dev/skep/edge/planfmt"
 )
 
 const rulesPath = "/skep/v1/policies"
@@ -134,7 +134,7 @@ func (a *app) policyTable(list []*skepv1.PolicyInfo) error {
 		if p.GetMode() == string(policy.Off) {
 			values = ""
 		}
-		rows = append(rows, []string{p.GetRule(), p.GetMode(), dash(values), dash(reach(p)), p.GetMeaning(), strings.Join(planned.FirstFew(slices.Compact(breakers)), ", ")})
+		rows = append(rows, []string{p.GetRule(), p.GetMode(), dash(values), dash(reach(p)), p.GetMeaning(), strings.Join(planfmt.FirstFew(slices.Compact(breakers)), ", ")})
 	}
 	if err := a.table([]string{"RULE", "MODE", "VALUES", "STACKS", "REFUSES", "BROKEN BY"}, rows); err != nil {
 		return err

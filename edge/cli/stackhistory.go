@@ -14,7 +14,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/core/model"
-	"github.com/skep-dev/skep/edge/planned"
+	"github.com/skep-dev/skep/edge/planfmt"
 )
 
 // isStack reports whether a name is a stack's and no service's.
@@ -59,7 +59,7 @@ func (a *app) stackHistory(ctx context.Context, stack string) error {
 		if r.GetAt() != nil {
 			when = ago(r.GetAt().AsTime())
 		}
-		rows = append(rows, []string{number, when, dash(planned.Person(r.GetWho())), dash(planned.ShortDigests(planned.Steps(r.GetSteps())))})
+		rows = append(rows, []string{number, when, dash(planfmt.Person(r.GetWho())), dash(planfmt.ShortDigests(planfmt.Steps(r.GetSteps())))})
 	}
 	return a.table([]string{"REVISION", "CHANGED", "BY", "WHAT"}, rows)
 }
@@ -101,7 +101,7 @@ func (a *app) rollBackStack(ctx context.Context, stack string, query url.Values,
 
 // printLines shows the steps of a plan.
 func (a *app) printLines(plan *skepv1.StackPlan) {
-	lines, same := planned.Lines(plan)
+	lines, same := planfmt.Lines(plan)
 	for _, l := range lines {
 		a.say("%s", l.Text)
 		for _, text := range l.More {

@@ -365,7 +365,7 @@ func TestConvergeKeepsWatchingThroughALeaderChange(t *testing.T) {
 	if err := w.judge(s, allRun(&s), nil, []swarm.Node{node}, now); err != nil || w.done || w.progress.state != "staying up" {
 		t.Fatalf("%v %+v", err, w)
 	}
-	if err := w.patience(t.Context(), errors.New("refused")); err == nil {
+	if err := w.tolerate(t.Context(), errors.New("refused")); err == nil {
 		t.Error("an error that stays was passed over")
 	}
 	if err := w.judge(s, nil, nil, []swarm.Node{node}, now.Add(time.Second)); err != nil || w.done || w.progress.running != 0 {

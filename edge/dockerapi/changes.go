@@ -26,8 +26,8 @@ import (
 // AuditHandler is the name of the tunnels by which managers read each other's audit logs.
 const AuditHandler = "audit"
 
-// auditPatience is the timeout for fetching one manager's records.
-const auditPatience = 3 * time.Second
+// auditTimeout is the timeout for fetching one manager's records.
+const auditTimeout = 3 * time.Second
 
 type auditRequest struct {
 	Tail int `json:"tail"`
@@ -121,7 +121,7 @@ func (a *API) recordsOf(ctx context.Context, node *api.Node, n int) ([]audit.Rec
 	if node.GetStatus().GetState() == api.NodeStatus_DOWN {
 		return nil, model.Errorf(model.Unavailable, "it is down")
 	}
-	ctx, cancel := context.WithTimeout(ctx, auditPatience)
+	ctx, cancel := context.WithTimeout(ctx, auditTimeout)
 	defer cancel()
 	conn, err := a.manager.Reach(ctx, node.GetId(), AuditHandler)
 	if err != nil {
@@ -141,7 +141,7 @@ func why(err error) string {
 	case model.KindOf(err) == model.Unimplemented:
 		return "it needs version 0.5.0"
 	case errors.Is(err, context.DeadlineExceeded):
-		return fmt.Sprintf("it did not answer within %s", auditPatience)
+		return fmt.Sprintf("it did not answer within %s", auditTimeout)
 	}
 	return err.Error()
 }

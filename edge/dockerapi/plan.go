@@ -95,7 +95,7 @@ func (a *API) planRequest(ctx context.Context, c api.ControlClient, r *http.Requ
 			old = nil
 		}
 		found[i] = append(a.resolveImage(ctx, old.GetSpec(), spec, r), a.pinMounts(ctx, old.GetSpec(), spec, r)...)
-		_ = a.vouch(ctx, spec, r) // the plan says what the leader refuses
+		_ = a.fetchServiceSignatures(ctx, spec, r) // the plan says what the leader refuses
 	})
 	for i, spec := range specs {
 		warnings[spec.GetAnnotations().GetName()] = found[i]

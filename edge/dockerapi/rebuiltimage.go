@@ -58,7 +58,7 @@ func (a *API) rebuilt(ctx context.Context, running, wanted string, login func() 
 			before, err = a.imageElsewhere(ctx, running)
 		}
 	} else {
-		ask, cancel := context.WithTimeout(ctx, pulledPatience)
+		ask, cancel := context.WithTimeout(ctx, pulledImageTimeout)
 		defer cancel()
 		before, err = a.local.Distribution(ask, running, login())
 	}

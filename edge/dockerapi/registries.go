@@ -156,7 +156,7 @@ func (a *API) mayReadImage(ctx context.Context, image string, login func() *regi
 	if _, pulled, err := a.local.LocalImage(ctx, image); err == nil && !pulled {
 		return nil
 	}
-	ask, cancel := context.WithTimeout(ctx, pulledPatience)
+	ask, cancel := context.WithTimeout(ctx, pulledImageTimeout)
 	defer cancel()
 	if _, err = a.local.Distribution(ask, image, login()); err == nil {
 		return nil

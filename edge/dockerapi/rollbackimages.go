@@ -58,9 +58,9 @@ func (a *API) checkImages(ctx context.Context, container *api.ContainerSpec, ima
 		if missing == nil && (!keep || kept[copies.Digest(image)] != nil) {
 			continue
 		}
-		timeout := pulledPatience
+		timeout := pulledImageTimeout
 		if missing == nil {
-			timeout = ownPatience
+			timeout = localImageTimeout
 		}
 		ask, cancel := context.WithTimeout(ctx, timeout)
 		_, err := a.local.Distribution(ask, image, a.loginFor(ctx, new(http.Request), container, image)())

@@ -24,7 +24,7 @@ import (
 	"github.com/skep-dev/skep/worker/runtime/docker"
 )
 
-// scoped is the view of a caller who is limited to some stacks. It implements httpapi.Sight.
+// scoped is the view of a caller who is limited to some stacks. It implements httpapi.Visibility.
 type scoped struct {
 	scope people.Scope
 	// state is this manager's replica, filtered by the caller's scope.
@@ -62,22 +62,23 @@ func withScoped(ctx context.Context, s *scoped) context.Context {
 	if s == nil {
 		return ctx
 	}
-	return httpapi.WithSight(context.WithValue(ctx, scopedKey{}, s), s)
+	return httpapi.WithVisibility(context.WithValue(ctx, scopedKey{}, s), s)
 }
 
 // serviceLabel is on the containers of tasks. The runtime sets it, whatever labels a service asks for.
 const serviceLabel = "com.docker.swarm.service.name"
 
-// Container implements httpapi.Sight.
+// Container implements httpapi.Visibility.
 func (s *scoped) Container(labels map[string]string) bool {
 	_, task := labels[model.TaskLabel]
 	return task && s.scope.Holds(labels[serviceLabel])
 }
 
-// Volume implements httpapi.Sight.
+// Volume implements httpapi.Visibility.
 func (s *scoped) Volume(name string) bool { return s.scope.Holds(name) }
 
-// Image implements httpapi.Sight: images that belong to the scope, and those that its services are made of or mount.
+// Image implements httpapi.Visibility: images that belong to the scope, and those that its services are made of or
+// mount.
 func (s *scoped) Image(names []string) bool {
 	if slices.ContainsFunc(names, s.scope.HoldsImage) {
 		return true

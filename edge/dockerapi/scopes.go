@@ -17,7 +17,7 @@ const (
 
 // keptRoutes let scoped callers read and change objects in their scope. Most are served from the swarm's state,
 // which the leader and scoped filter by scope; single-container routes look the container up there; routes for a
-// node's containers, volumes and images filter the engine through httpapi.SightOf.
+// node's containers, volumes and images filter the engine through httpapi.VisibilityOf.
 const keptRoutes = `
 	GET /_ping  HEAD /_ping
 	GET /info

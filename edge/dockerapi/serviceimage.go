@@ -28,10 +28,10 @@ import (
 )
 
 const (
-	// pulledPatience is the registry lookup timeout for an image that this node pulled. ownPatience is the
+	// pulledImageTimeout is the registry lookup timeout for an image that this node pulled. localImageTimeout is the
 	// timeout for one that was built or loaded here, since most of those are in no registry.
-	pulledPatience = 10 * time.Second
-	ownPatience    = 3 * time.Second
+	pulledImageTimeout = 10 * time.Second
+	localImageTimeout  = 3 * time.Second
 	// askedFor is how long a client may take to create a service after it has asked for its image.
 	askedFor = 10 * time.Minute
 )
@@ -118,11 +118,11 @@ func (a *API) locateImage(ctx context.Context, ref string, auth *registry.AuthCo
 	if err != nil {
 		return a.findFarImage(ctx, ref, auth)
 	}
-	patience := ownPatience
+	timeout := localImageTimeout
 	if pulled {
-		patience = pulledPatience
+		timeout = pulledImageTimeout
 	}
-	ask, cancel := context.WithTimeout(ctx, patience)
+	ask, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	found, err := a.askRegistry(ask, ref, auth)
 	if ctx.Err() != nil {
@@ -153,7 +153,7 @@ func (a *API) findFarImage(ctx context.Context, ref string, auth *registry.AuthC
 		found, err := a.askRegistry(ask, ref, auth)
 		answers <- answer{found, err}
 	}()
-	soon := time.NewTimer(ownPatience)
+	soon := time.NewTimer(localImageTimeout)
 	defer soon.Stop()
 	var said *answer
 	select {

@@ -160,7 +160,7 @@ func (a *API) createService(ctx context.Context, c api.ControlClient, w http.Res
 		return err
 	}
 	warnings := slices.Concat(a.pinImage(ctx, nil, spec, r), a.pinMounts(ctx, nil, spec, r), driverWarnings(ctx, c, spec), reachWarnings(ctx, c, spec, true))
-	silent := a.vouch(ctx, spec, r)
+	silent := a.fetchServiceSignatures(ctx, spec, r)
 	warnings = append(warnings, a.keepMounts(ctx, spec)...)
 	resp, err := createNamed(ctx, c, spec)
 	if err != nil {
@@ -266,7 +266,7 @@ func (a *API) updateService(ctx context.Context, c api.ControlClient, w http.Res
 		return err
 	}
 	warnings := slices.Concat(a.pinImage(ctx, old.GetSpec(), spec, r), a.pinMounts(ctx, old.GetSpec(), spec, r), driverWarnings(ctx, c, spec), reachWarnings(ctx, c, spec, false))
-	silent := a.vouch(ctx, spec, r)
+	silent := a.fetchServiceSignatures(ctx, spec, r)
 	warnings = append(warnings, a.keepMounts(ctx, spec)...)
 	resp, err := c.UpdateService(ctx, &api.UpdateServiceRequest{ServiceId: old.GetId(), ServiceVersion: version, Spec: spec, Rollback: rollback})
 	if err != nil {

@@ -26,8 +26,8 @@ import (
 const (
 	// maxTrustRequest bounds the body of a request with public keys.
 	maxTrustRequest = 256 << 10
-	// signaturePatience is the timeout for fetching an image's signatures from its registry.
-	signaturePatience = 10 * time.Second
+	// signatureTimeout is the timeout for fetching an image's signatures from its registry.
+	signatureTimeout = 10 * time.Second
 	// registriesAtOnce bounds the images whose signatures are looked for at one time.
 	registriesAtOnce = 8
 )
@@ -112,7 +112,7 @@ func (a *API) signaturesOf(ctx context.Context, images map[string]*api.Container
 }
 
 func (a *API) signatures(ctx context.Context, image string, auth *registry.AuthConfig) ([]*skepv1.ImageSignature, error) {
-	ctx, cancel := context.WithTimeout(ctx, signaturePatience)
+	ctx, cancel := context.WithTimeout(ctx, signatureTimeout)
 	defer cancel()
 	return a.local.Signatures(ctx, image, auth)
 }
@@ -129,15 +129,15 @@ func (a *API) serviceAuth(ctx context.Context, r *http.Request, c *api.Container
 	return a.registryAuth(ctx, r, c.GetImage())
 }
 
-// vouch fetches and stores the signatures of a service's images where a rule requires one, and pins those images to
-// the digests that signatures cover. The leader verifies them inside the write, where it cannot contact a registry.
-// The returned error is therefore only used to annotate the leader's refusal; see because.
-func (a *API) vouch(ctx context.Context, spec *api.ServiceSpec, r *http.Request) error {
+// fetchServiceSignatures fetches and stores the signatures of a service's images where a rule requires one, and pins
+// those images to the digests that signatures cover. The leader verifies them inside the write, where it cannot contact
+// a registry. The returned error is therefore only used to annotate the leader's refusal; see because.
+func (a *API) fetchServiceSignatures(ctx context.Context, spec *api.ServiceSpec, r *http.Request) error {
 	container := spec.GetTask().GetContainer()
 	if container.GetImage() == "" {
 		return nil
 	}
-	image, err := a.vouchFor(ctx, container.GetImage(), a.loginFor(ctx, r, container, container.GetImage()))
+	image, err := a.fetchImageSignatures(ctx, container.GetImage(), a.loginFor(ctx, r, container, container.GetImage()))
 	if err != nil {
 		return err
 	}
@@ -147,15 +147,15 @@ func (a *API) vouch(ctx context.Context, spec *api.ServiceSpec, r *http.Request)
 		if mounted == "" {
 			continue
 		}
-		if m.Source, err = a.vouchFor(ctx, mounted, a.loginFor(ctx, r, container, mounted)); err != nil {
+		if m.Source, err = a.fetchImageSignatures(ctx, mounted, a.loginFor(ctx, r, container, mounted)); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// vouchFor is vouch for one image. It returns the image's name, with its digest if it needs a signature.
-func (a *API) vouchFor(ctx context.Context, image string, login func() *registry.AuthConfig) (string, error) {
+// fetchImageSignatures is vouch for one image. It returns the image's name, with its digest if it needs a signature.
+func (a *API) fetchImageSignatures(ctx context.Context, image string, login func() *registry.AuthConfig) (string, error) {
 	c, err := a.manager.Trust()
 	if err != nil {
 		return image, err

@@ -31,8 +31,8 @@ const (
 	hold = 250 * time.Millisecond
 	// silence is how long a node may be idle before it is reported. Nodes send a heartbeat each second.
 	silence = 3 * time.Second
-	// patience is how long an unresponsive node is retried when not following.
-	patience = 8 * time.Second
+	// retryTimeout is how long an unresponsive node is retried when not following.
+	retryTimeout = 8 * time.Second
 	// slow is how long others wait for a node that is still looking for its first lines.
 	slow = 10 * time.Second
 	// pause and pauseLimit are the initial and maximum retry backoff.
@@ -139,7 +139,7 @@ func (r *reading) nodes(ctx context.Context, tell logflow.Tell) error {
 			}
 		}
 		if len(r.selection.Services)+len(r.selection.Nodes) == 0 && r.selection.ended(s) {
-			time.AfterFunc(patience, r.stop) // the nodes end by themselves, unless one has forgotten its task
+			time.AfterFunc(retryTimeout, r.stop) // the nodes end by themselves, unless one has forgotten its task
 			return nil
 		}
 		if _, _, err := r.cursor.Next(ctx); err != nil {
@@ -243,7 +243,7 @@ func (r *reading) node(id string, seen *store.Snapshot) logflow.Source {
 					return err
 				}
 			}
-			if !r.query.GetFollow() && (n.isDown() || time.Since(n.heard) > patience) {
+			if !r.query.GetFollow() && (n.isDown() || time.Since(n.heard) > retryTimeout) {
 				return nil
 			}
 			if err := retry.Wait(ctx); err != nil {
@@ -338,13 +338,13 @@ func (n *nodeLog) take(ctx context.Context, got <-chan *skepv1.LogLines, ended <
 		case err := <-ended:
 			return err
 		case <-quiet.C:
-			if !n.query.GetFollow() && time.Since(n.heard) > patience {
+			if !n.query.GetFollow() && time.Since(n.heard) > retryTimeout {
 				return model.Errorf(model.Unavailable, "node %s is not available", n.id)
 			}
 			if err := n.silent("node " + n.id + " is not available"); err != nil {
 				return err
 			}
-			quiet.Reset(patience)
+			quiet.Reset(retryTimeout)
 		case <-ctx.Done():
 			return ctx.Err()
 		}

@@ -96,7 +96,7 @@ func lines(task string, texts ...string) *skepv1.LogLines {
 }
 
 // read reads the logs of service s, with tasks t1 on node n1 and t2 on n2, for a time or until its end.
-func read(t *testing.T, nodes map[string][]script, older api.LogsClient, q *skepv1.LogQuery, patience time.Duration) (got string, took time.Duration, err error) {
+func read(t *testing.T, nodes map[string][]script, older api.LogsClient, q *skepv1.LogQuery, retryTimeout time.Duration) (got string, took time.Duration, err error) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		s := &swarm{Memory: replica.NewMemory(store.Empty()), nodes: nodes, older: older}
@@ -111,7 +111,7 @@ func read(t *testing.T, nodes map[string][]script, older api.LogsClient, q *skep
 		}); err != nil {
 			t.Fatal(err)
 		}
-		ctx, cancel := context.WithTimeout(t.Context(), patience)
+		ctx, cancel := context.WithTimeout(t.Context(), retryTimeout)
 		begin := time.Now()
 		err = New(s).Read(ctx, Selection{Services: []string{"s"}}, q, func(p Part) error {
 			for _, l := range p.Lines {

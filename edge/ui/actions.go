@@ -14,7 +14,7 @@ import (
 
 	"github.com/skep-dev/skep/core/model"
 	"github.com/skep-dev/skep/edge/dockerapi/httpapi"
-	"github.com/skep-dev/skep/edge/planned"
+	"github.com/skep-dev/skep/edge/planfmt"
 )
 
 // To add an action to the web UI:
@@ -24,7 +24,7 @@ import (
 //  2. The plan function gets the form and an API client that acts as the user: with their role, their scope and their
 //     name in the audit log, over the same routes as the CLI. It returns a plan: a description of the changes, and
 //     the function that applies them. It must not change anything itself.
-//  3. Add the button: sight.button(NAME, "key", "value", …) in a template's data, and {{template "button" .}} in the
+//  3. Add the button: pageState.button(NAME, "key", "value", …) in a template's data, and {{template "button" .}} in the
 //     template. The keys and values are posted with the form, along with the plan's fields.
 //
 // This file does the rest. The button shows the plan in a dialog, or as a page without JavaScript, and [Apply] posts
@@ -74,7 +74,7 @@ type plan struct {
 	// Text is the output of a read-only action.
 	Text string
 	// Lines say what changes, and Command is how to do the same on a terminal, "" if there is no way.
-	Lines   []planned.Line
+	Lines   []planfmt.Line
 	Command string
 	// Seen is a fingerprint of the state that the plan is valid for.
 	Seen string
@@ -104,7 +104,7 @@ type button struct {
 }
 
 // button returns the button of an action, for pairs of keys and values that say what it is about.
-func (v *sight) button(name string, about ...string) button {
+func (v *pageState) button(name string, about ...string) button {
 	b := button{ID: "do-" + name, Action: name}
 	for i := 0; i+1 < len(about); i += 2 {
 		b.Hidden = append(b.Hidden, pair{about[i], about[i+1]})
@@ -211,7 +211,7 @@ func (u *UI) answer(w http.ResponseWriter, r *http.Request, a action, form url.V
 	for _, part := range []struct {
 		name string
 		data any
-	}{{"top", u.frame(&sight{leader: u.cfg.Leader()}, page{Name: data.Title}, nil)}, {"plan", data}, {"bottom", nil}} {
+	}{{"top", u.frame(&pageState{leader: u.cfg.Leader()}, page{Name: data.Title}, nil)}, {"plan", data}, {"bottom", nil}} {
 		html, err := u.templates.make(part.name, part.data)
 		if err != nil {
 			return err

@@ -20,7 +20,7 @@ type comparison struct {
 }
 
 // comparePage compares two revisions of a service, by default the newest two.
-func comparePage(v *sight, query url.Values) []section {
+func comparePage(v *pageState, query url.Values) []section {
 	name := query.Get("name")
 	id := v.s.IDByName(model.Services, name)
 	c := comparison{Name: name, All: v.changes(id)}

@@ -18,7 +18,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/core/model"
-	"github.com/skep-dev/skep/edge/planned"
+	"github.com/skep-dev/skep/edge/planfmt"
 )
 
 // Deployment is a compose file that was read and can be deployed.
@@ -45,7 +45,7 @@ func planDeploy(ctx context.Context, c *caller, form url.Values) (*plan, error) 
 		{Name: besideField, Label: "Files that it names, such as env files", Type: "file"},
 	}}
 	if strings.TrimSpace(file) == "" {
-		p.Lines = []planned.Line{{Text: "The plan stands here as soon as there is a file."}}
+		p.Lines = []planfmt.Line{{Text: "The plan stands here as soon as there is a file."}}
 		return p, nil
 	}
 	beside, err := readBeside(c.files)
@@ -66,10 +66,10 @@ func planDeploy(ctx context.Context, c *caller, form url.Values) (*plan, error) 
 		return "", c.rollouts.begin(ctx, stack, func(ctx context.Context, tell func(string)) error { return d.Apply(ctx, answer.GetId(), tell) })
 	})
 	for _, n := range notes {
-		p.Lines = append(p.Lines, planned.Line{Text: n})
+		p.Lines = append(p.Lines, planfmt.Line{Text: n})
 	}
 	if len(beside) > 0 {
-		p.Lines = append(p.Lines, planned.Line{Text: "read with " + strings.Join(slices.Sorted(maps.Keys(beside)), ", ")})
+		p.Lines = append(p.Lines, planfmt.Line{Text: "read with " + strings.Join(slices.Sorted(maps.Keys(beside)), ", ")})
 	}
 	return p, nil
 }

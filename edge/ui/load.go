@@ -247,7 +247,7 @@ func area(hour []float32, y func(float64) string) string {
 }
 
 // nodePage shows one node: its tasks, and how busy they are.
-func nodePage(v *sight, query url.Values) []section {
+func nodePage(v *pageState, query url.Values) []section {
 	name := query.Get("name")
 	for _, n := range v.nodes() {
 		if strings.EqualFold(n.Name, name) || n.ID == name {

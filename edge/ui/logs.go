@@ -30,7 +30,7 @@ type logsView struct {
 }
 
 // logsPage shows the logs of what a name means: a service, stack, task or node.
-func logsPage(v *sight, query url.Values) []section {
+func logsPage(v *pageState, query url.Values) []section {
 	view := logsView{Name: query.Get("name")}
 	for s := range v.s.Services() {
 		name, stack := s.GetSpec().GetAnnotations().GetName(), stackname.FromLabel(s.GetSpec().GetAnnotations())

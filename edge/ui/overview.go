@@ -13,7 +13,7 @@ import (
 	"github.com/skep-dev/skep/core/history"
 	"github.com/skep-dev/skep/core/model"
 	"github.com/skep-dev/skep/core/store"
-	"github.com/skep-dev/skep/edge/planned"
+	"github.com/skep-dev/skep/edge/planfmt"
 )
 
 // justBefore is how long before a problem a change may have been its reason.
@@ -77,8 +77,8 @@ type mark struct {
 	Name  string
 }
 
-// sight is the data that a page is rendered from: the user's view of one snapshot at one time.
-type sight struct {
+// pageState is the data that a page is rendered from: the user's view of one snapshot at one time.
+type pageState struct {
 	s        *store.Snapshot
 	now      time.Time
 	until    time.Time // when to render again, even if nothing changes
@@ -98,7 +98,7 @@ type sight struct {
 }
 
 // wrong returns how many problems there are.
-func (v *sight) wrong() int {
+func (v *pageState) wrong() int {
 	n := len(v.problems())
 	if v.leader == "" {
 		n++
@@ -107,7 +107,7 @@ func (v *sight) wrong() int {
 }
 
 // verdict summarizes the swarm's health.
-func (v *sight) verdict() verdict {
+func (v *pageState) verdict() verdict {
 	out := verdict{State: stateOf(v.overview.GetHealth()), Text: v.overview.GetSummary(), Managers: v.managers()}
 	if v.leader == "" { // the state that was evaluated is out of date
 		out.State, out.Text, out.Detail = Down, "No manager leads", "Tasks run on, but nothing can be changed."
@@ -117,7 +117,7 @@ func (v *sight) verdict() verdict {
 				silent[i] = model.NodeName(v.s.Node(id))
 			}
 			slices.Sort(silent)
-			out.Detail += fmt.Sprintf(" No answer from %s.", strings.Join(planned.FirstFew(silent), ", "))
+			out.Detail += fmt.Sprintf(" No answer from %s.", strings.Join(planfmt.FirstFew(silent), ", "))
 		}
 	}
 	return out
@@ -131,7 +131,7 @@ func count(n int, what string) string {
 }
 
 // managers says how many managers may fail.
-func (v *sight) managers() string {
+func (v *pageState) managers() string {
 	q := v.overview.GetQuorum()
 	all := count(int(q.GetVoters()), "manager")
 	switch {
@@ -147,7 +147,7 @@ func (v *sight) managers() string {
 }
 
 // problems lists what is wrong, with the change that came just before.
-func (v *sight) problems() []problem {
+func (v *pageState) problems() []problem {
 	if v.found != nil {
 		return v.found
 	}
@@ -178,7 +178,7 @@ func keys(problems []problem) string {
 
 // changeBefore returns the last change of a service before a time, if it may have caused the problem, and
 // the button that rolls it back.
-func (v *sight) changeBefore(service string, at time.Time) (*change, button) {
+func (v *pageState) changeBefore(service string, at time.Time) (*change, button) {
 	if at.IsZero() {
 		return nil, button{}
 	}
@@ -196,12 +196,12 @@ func (v *sight) changeBefore(service string, at time.Time) (*change, button) {
 }
 
 // changes lists the revisions of a service, the newest first.
-func (v *sight) changes(serviceID string) []change {
+func (v *pageState) changes(serviceID string) []change {
 	list := history.Of(v.s, serviceID)
 	current := history.Current(v.s.Service(serviceID), list)
 	out := make([]change, len(list))
 	for i, r := range list {
-		out[i] = change{Number: r.Number, At: r.At.AsTime(), Who: planned.Person(r.Who), Current: i == current}
+		out[i] = change{Number: r.Number, At: r.At.AsTime(), Who: planfmt.Person(r.Who), Current: i == current}
 		if i+1 < len(list) {
 			for _, d := range history.Changes(v.s, list[i+1].Spec, r.Spec) {
 				out[i].What = append(out[i].What, changeText(d))
@@ -226,7 +226,7 @@ func changeText(d model.SpecChange) string {
 }
 
 // services lists those that need a look first, each group by name.
-func (v *sight) services() []serviceLine {
+func (v *pageState) services() []serviceLine {
 	list := make([]serviceLine, 0, len(v.overview.GetServices()))
 	for _, o := range v.overview.GetServices() {
 		list = append(list, serviceLine{
@@ -264,7 +264,7 @@ func imageName(image string) string {
 }
 
 // nodes lists all nodes by name, so that each keeps its place.
-func (v *sight) nodes() []nodeBlock {
+func (v *pageState) nodes() []nodeBlock {
 	var list []nodeBlock
 	for _, o := range v.overview.GetNodes() {
 		n := v.s.Node(o.GetId())

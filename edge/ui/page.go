@@ -81,7 +81,7 @@ func (t templates) section(s section) ([]byte, error) {
 type page struct {
 	ID   string
 	Name string // in the navigation; "" for one that is not there
-	Make func(v *sight, query url.Values) []section
+	Make func(v *pageState, query url.Values) []section
 	// Every is the refresh interval of a page that queries other nodes. Other pages refresh when the state changes.
 	Every time.Duration
 }
@@ -90,15 +90,17 @@ type page struct {
 func allPages() []page {
 	return []page{
 		{ID: "overview", Name: "Overview", Make: overviewPage},
-		{ID: "stacks", Name: "Stacks", Make: func(v *sight, _ url.Values) []section { return stacksPage(v) }},
-		{ID: "nodes", Name: "Nodes", Make: func(v *sight, _ url.Values) []section {
+		{ID: "stacks", Name: "Stacks", Make: func(v *pageState, _ url.Values) []section { return stacksPage(v) }},
+		{ID: "nodes", Name: "Nodes", Make: func(v *pageState, _ url.Values) []section {
 			return append(single("table", "Nodes", "nodetable", v.nodeTable()), loadSection("", ""))
 		}},
-		{ID: "secrets", Name: "Secrets and configs", Make: func(v *sight, _ url.Values) []section {
+		{ID: "secrets", Name: "Secrets and configs", Make: func(v *pageState, _ url.Values) []section {
 			secrets, configs := v.payloads()
 			return append(single("secrets", "Secrets", "payloads", secrets), single("configs", "Configs", "payloads", configs)...)
 		}},
-		{ID: "changes", Name: "Changes", Every: 5 * time.Second, Make: func(v *sight, _ url.Values) []section { return single("deeds", "Changes", "deeds", v.deeds()) }},
+		{ID: "changes", Name: "Changes", Every: 5 * time.Second, Make: func(v *pageState, _ url.Values) []section {
+			return single("deeds", "Changes", "deeds", v.auditEntries())
+		}},
 		{ID: "logs", Name: "Logs", Make: logsPage},
 		{ID: "service", Make: servicePage},
 		{ID: "node", Make: nodePage},
@@ -115,7 +117,7 @@ func single(id, title, name string, data any) []section {
 	return []section{{ID: id + "-all", Title: title, Blocks: []block{{ID: id, Template: name, Data: data}}}}
 }
 
-func overviewPage(v *sight, query url.Values) []section {
+func overviewPage(v *pageState, query url.Values) []section {
 	problems, services := v.problems(), v.services()
 	list := struct {
 		Any, Open         bool
@@ -156,7 +158,7 @@ func overviewPage(v *sight, query url.Values) []section {
 	return append(out, section{ID: "nodes-as", Blocks: []block{{ID: "other-form", Template: "otherform", Data: as == table}}})
 }
 
-func servicePage(v *sight, query url.Values) []section {
+func servicePage(v *pageState, query url.Values) []section {
 	name := query.Get("name")
 	s := v.service(name, v.explain(name))
 	if !s.Known {
@@ -172,7 +174,7 @@ func servicePage(v *sight, query url.Values) []section {
 }
 
 // explain returns why the tasks of a service are where they are; nothing for one that is not there.
-func (v *sight) explain(service string) *skepv1.ExplainResponse {
+func (v *pageState) explain(service string) *skepv1.ExplainResponse {
 	resp, err := v.explainer(v.s, service)
 	if err != nil {
 		return nil

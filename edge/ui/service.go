@@ -14,7 +14,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/core/model"
 	swarmports "github.com/skep-dev/skep/core/ports"
-	"github.com/skep-dev/skep/edge/planned"
+	"github.com/skep-dev/skep/edge/planfmt"
 )
 
 // serviceView is all that the page of a service shows.
@@ -54,7 +54,7 @@ type setting struct{ Name, Value string }
 // maxPast bounds the ended tasks on the page.
 const maxPast = 20
 
-func (v *sight) service(name string, explained *skepv1.ExplainResponse) serviceView {
+func (v *pageState) service(name string, explained *skepv1.ExplainResponse) serviceView {
 	id := v.s.IDByName(model.Services, name)
 	out := serviceView{serviceLine: serviceLine{Name: name}}
 	service := v.s.Service(id)
@@ -87,9 +87,9 @@ func (v *sight) service(name string, explained *skepv1.ExplainResponse) serviceV
 			line.Error = strings.TrimPrefix(line.Error+fmt.Sprintf("; exit code %d", exit), "; ")
 		}
 		for _, r := range e.GetRefusals() {
-			short := planned.Shortages(r)
+			short := planfmt.Shortages(r)
 			if len(short) == 0 {
-				short = []string{fmt.Sprintf("%s: %s", strings.Join(planned.FirstFew(r.GetNodeNames()), ", "), r.GetReason())}
+				short = []string{fmt.Sprintf("%s: %s", strings.Join(planfmt.FirstFew(r.GetNodeNames()), ", "), r.GetReason())}
 			}
 			line.Refusals = append(line.Refusals, short...)
 		}
@@ -119,7 +119,7 @@ func btoi(b bool) int {
 }
 
 // progress counts the tasks that are as the service wants them.
-func (v *sight) progress(service *api.Service) progress {
+func (v *pageState) progress(service *api.Service) progress {
 	u := service.GetUpdateStatus()
 	if u == nil || u.GetState() == api.UpdateStatus_COMPLETED || u.GetState() == api.UpdateStatus_ROLLBACK_COMPLETED {
 		return progress{}
@@ -138,7 +138,7 @@ func (v *sight) progress(service *api.Service) progress {
 }
 
 // settings returns the most commonly needed settings. Values of environment variables are not shown.
-func (v *sight) settings(service *api.Service) []setting {
+func (v *pageState) settings(service *api.Service) []setting {
 	spec := service.GetSpec()
 	var list []setting
 	add := func(name string, values ...string) {

@@ -18,11 +18,11 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/core/model"
-	"github.com/skep-dev/skep/edge/planned"
+	"github.com/skep-dev/skep/edge/planfmt"
 )
 
 // serviceButtons returns the actions available in a service's current state.
-func (v *sight) serviceButtons(s *api.Service) []button {
+func (v *pageState) serviceButtons(s *api.Service) []button {
 	name := s.GetSpec().GetAnnotations().GetName()
 	var list []button
 	add := func(actions ...string) {
@@ -77,13 +77,13 @@ func (c *caller) planUpdate(ctx context.Context, s swarm.Service, p *plan) (*pla
 // show fills p from the swarm's plan. It sets p.Apply only if there are changes and none is refused.
 func (p *plan) show(answer *skepv1.StackPlan, apply func(context.Context) (string, error)) {
 	var same int
-	p.Lines, same = planned.Lines(answer)
+	p.Lines, same = planfmt.Lines(answer)
 	p.Seen = answer.GetId()
 	if len(p.Lines) > 0 && same > 0 {
-		p.Lines = append(p.Lines, planned.Line{Text: count(same, "part") + " as before"})
+		p.Lines = append(p.Lines, planfmt.Line{Text: count(same, "part") + " as before"})
 	}
 	for _, step := range answer.GetSteps() {
-		if step.GetAction() != model.PlanKeep && step.GetAction() != model.PlanLeave && !planned.Refused(answer) {
+		if step.GetAction() != model.PlanKeep && step.GetAction() != model.PlanLeave && !planfmt.Refused(answer) {
 			p.Apply = apply
 		}
 	}
@@ -182,7 +182,7 @@ func planPace(how, title, text string) func(context.Context, *caller, url.Values
 		if err != nil {
 			return nil, err
 		}
-		p.Lines = []planned.Line{{Text: text}}
+		p.Lines = []planfmt.Line{{Text: text}}
 		p.Command = "skep " + how + " " + s.Spec.Name
 		if s.UpdateStatus != nil {
 			p.Lines[0].More = []string{s.UpdateStatus.Message}

@@ -10,7 +10,7 @@ import (
 	"github.com/skep-dev/skep/control/ops"
 	"github.com/skep-dev/skep/core/model"
 	"github.com/skep-dev/skep/core/stackname"
-	"github.com/skep-dev/skep/edge/planned"
+	"github.com/skep-dev/skep/edge/planfmt"
 )
 
 // stackLine is a stack in the list.
@@ -32,7 +32,7 @@ type stackChange struct {
 }
 
 // stacks lists the stacks by name, with their services.
-func (v *sight) stacks() []stackLine {
+func (v *pageState) stacks() []stackLine {
 	var list []stackLine
 	for _, line := range v.services() {
 		s := v.s.Service(v.s.IDByName(model.Services, line.Name))
@@ -52,7 +52,7 @@ func (v *sight) stacks() []stackLine {
 	return list
 }
 
-func stacksPage(v *sight) []section {
+func stacksPage(v *pageState) []section {
 	return []section{{ID: "all-stacks", Title: "Stacks", Blocks: []block{
 		{ID: "actions", Template: "buttons", Data: []button{v.button("deploy")}},
 		{ID: "stacks", Template: "stacks", Data: v.stacks()},
@@ -60,7 +60,7 @@ func stacksPage(v *sight) []section {
 }
 
 // stackPage shows one stack: its services, and its revisions for rollback.
-func stackPage(v *sight, query url.Values) []section {
+func stackPage(v *pageState, query url.Values) []section {
 	name := query.Get("name")
 	line := stackLine{Name: name}
 	for _, l := range v.stacks() {
@@ -84,7 +84,7 @@ func stackPage(v *sight, query url.Values) []section {
 	var changes []stackChange
 	for _, r := range revisions {
 		changes = append(changes, stackChange{
-			Number: r.GetNumber(), At: r.GetAt().AsTime(), Who: planned.Person(r.GetWho()), What: planned.Steps(r.GetSteps()), Current: r.GetCurrent(),
+			Number: r.GetNumber(), At: r.GetAt().AsTime(), Who: planfmt.Person(r.GetWho()), What: planfmt.Steps(r.GetSteps()), Current: r.GetCurrent(),
 			Back: v.button("stackback", "stack", name, "revision", strconv.FormatUint(r.GetNumber(), 10)),
 		})
 	}

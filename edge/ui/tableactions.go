@@ -17,11 +17,11 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/control/ops"
 	"github.com/skep-dev/skep/core/model"
-	"github.com/skep-dev/skep/edge/planned"
+	"github.com/skep-dev/skep/edge/planfmt"
 )
 
 // nodeButtons returns the actions available for a node.
-func (v *sight) nodeButtons(n *api.Node) []button {
+func (v *pageState) nodeButtons(n *api.Node) []button {
 	var names []string
 	if n.GetSpec().GetAvailability() != api.NodeSpec_ACTIVE {
 		names = append(names, "activate")
@@ -79,11 +79,11 @@ func planNode(verb string, change func(spec *swarm.NodeSpec, form url.Values, p 
 }
 
 // nodeChanges says what differs between two specifications of a node.
-func nodeChanges(old, updated swarm.NodeSpec) []planned.Line {
-	var list []planned.Line
+func nodeChanges(old, updated swarm.NodeSpec) []planfmt.Line {
+	var list []planfmt.Line
 	add := func(what, from, to string) {
 		if from != to {
-			list = append(list, planned.Line{Text: planned.Change(&skepv1.SettingChange{What: what, From: from, To: to})})
+			list = append(list, planfmt.Line{Text: planfmt.Change(&skepv1.SettingChange{What: what, From: from, To: to})})
 		}
 	}
 	add("availability", string(old.Availability), string(updated.Availability))
@@ -98,29 +98,29 @@ func nodeChanges(old, updated swarm.NodeSpec) []planned.Line {
 		case had && has:
 			add("label "+key, strconv.Quote(from), strconv.Quote(to))
 		case had:
-			list = append(list, planned.Line{Text: "label " + key + " is removed"})
+			list = append(list, planfmt.Line{Text: "label " + key + " is removed"})
 		default:
-			list = append(list, planned.Line{Text: "label " + key + "=" + to + " is new"})
+			list = append(list, planfmt.Line{Text: "label " + key + "=" + to + " is new"})
 		}
 	}
 	return list
 }
 
 // moved says what tasks do when their node changes.
-func moved(moves []ops.NodeMove) []planned.Line {
+func moved(moves []ops.NodeMove) []planfmt.Line {
 	tasks := func(n int, one, many string) string {
 		if n == 1 {
 			return "1 task " + one
 		}
 		return fmt.Sprintf("%d tasks %s", n, many)
 	}
-	var list []planned.Line
+	var list []planfmt.Line
 	for _, m := range moves {
 		switch {
 		case m.Start > 0:
-			list = append(list, planned.Line{Text: m.Service + ": " + tasks(m.Start, "starts", "start")})
+			list = append(list, planfmt.Line{Text: m.Service + ": " + tasks(m.Start, "starts", "start")})
 		case m.Global:
-			list = append(list, planned.Line{Text: m.Service + ": " + tasks(m.Leave, "stops", "stop")})
+			list = append(list, planfmt.Line{Text: m.Service + ": " + tasks(m.Leave, "stops", "stop")})
 		case m.Wait > 0:
 			text := m.Service + ": " + tasks(m.Leave, "leaves the node", "leave the node") + ", and "
 			switch {
@@ -131,9 +131,9 @@ func moved(moves []ops.NodeMove) []planned.Line {
 			default:
 				text += "all"
 			}
-			list = append(list, planned.Line{Text: text + " would wait", More: []string{m.Why}})
+			list = append(list, planfmt.Line{Text: text + " would wait", More: []string{m.Why}})
 		default:
-			list = append(list, planned.Line{Text: m.Service + ": " + tasks(m.Leave, "moves to another node", "move to other nodes")})
+			list = append(list, planfmt.Line{Text: m.Service + ": " + tasks(m.Leave, "moves to another node", "move to other nodes")})
 		}
 	}
 	return list
@@ -222,7 +222,7 @@ func planJoin(_ context.Context, c *caller, form url.Values) (*plan, error) {
 	if err != nil || life == 0 {
 		return p, model.Errorf(model.Invalid, "%q is not a number of hours", hours)
 	}
-	p.Lines = []planned.Line{{Text: fmt.Sprintf("a join token admits %s as %s for %s", count(int(n), "machine"), role, count(int(life), "hour"))}}
+	p.Lines = []planfmt.Line{{Text: fmt.Sprintf("a join token admits %s as %s for %s", count(int(n), "machine"), role, count(int(life), "hour"))}}
 	p.Command = fmt.Sprintf("skep token create --role %s --uses %d --ttl %dh", role, n, life)
 	p.Seen = p.Command
 	p.Apply = func(ctx context.Context) (string, error) {
@@ -262,10 +262,10 @@ func planRotate(ctx context.Context, c *caller, form url.Values) (*plan, error) 
 	if err != nil {
 		return p, err
 	}
-	p.Lines = []planned.Line{{Text: name + " gets another value; the present one is kept until the next time"}}
+	p.Lines = []planfmt.Line{{Text: name + " gets another value; the present one is kept until the next time"}}
 	for _, s := range services.Items {
 		if spec := s.Spec.TaskTemplate.ContainerSpec; spec != nil && slices.ContainsFunc(spec.Secrets, func(r *swarm.SecretReference) bool { return r.SecretID == found.Secret.ID }) {
-			p.Lines = append(p.Lines, planned.Line{Text: s.Spec.Name + ": all tasks restart, as its update settings say"})
+			p.Lines = append(p.Lines, planfmt.Line{Text: s.Spec.Name + ": all tasks restart, as its update settings say"})
 		}
 	}
 	p.Seen = fmt.Sprint(p.Lines)

@@ -31,7 +31,7 @@ type nodesView struct {
 	Join  button
 }
 
-func (v *sight) nodeTable() nodesView {
+func (v *pageState) nodeTable() nodesView {
 	var list []nodeLine
 	for _, b := range v.nodes() {
 		n := v.s.Node(b.ID)
@@ -73,7 +73,7 @@ type payload struct {
 }
 
 // payloads lists secrets and configs with the services that use them.
-func (v *sight) payloads() (secrets, configs []payload) {
+func (v *pageState) payloads() (secrets, configs []payload) {
 	users := map[string][]string{}
 	for s := range v.s.Services() {
 		name, c := s.GetSpec().GetAnnotations().GetName(), s.GetSpec().GetTask().GetContainer()
@@ -110,7 +110,7 @@ type event struct {
 }
 
 // events lists the changes of all services.
-func (v *sight) events() []event {
+func (v *pageState) events() []event {
 	var list []event
 	for s := range v.s.Services() {
 		for _, c := range v.changes(s.GetId()) {

@@ -77,7 +77,7 @@ func (u *UI) Register(router *httpapi.Router) {
 const policy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'"
 
 // look returns the requesting user's view of the state at a cursor.
-func (u *UI) look(r *http.Request, cursor *replica.Cursor, now time.Time) (*sight, error) {
+func (u *UI) look(r *http.Request, cursor *replica.Cursor, now time.Time) (*pageState, error) {
 	ctx := r.Context()
 	s, err := u.cfg.Seen(ctx, cursor.Snapshot())
 	if err != nil {
@@ -87,7 +87,7 @@ func (u *UI) look(r *http.Request, cursor *replica.Cursor, now time.Time) (*sigh
 	if at := overview.GetValidUntil(); at != nil && at.AsTime().After(now) {
 		until = model.Earlier(until, at.AsTime())
 	}
-	return &sight{
+	return &pageState{
 		s: s, now: now, until: until, leader: u.cfg.Leader(), lost: u.cfg.Lost, overview: overview, explainer: u.cfg.Explain,
 		needs: func(route string) string { return u.cfg.Needs(ctx, route) },
 		get:   func(path string, answer any) error { return u.as(r).get(ctx, path, answer) },
@@ -158,7 +158,7 @@ func (u *UI) whole(r *http.Request) ([]byte, error) {
 }
 
 // frame returns the template data for a page's header and navigation.
-func (u *UI) frame(v *sight, shown page, query url.Values) any {
+func (u *UI) frame(v *pageState, shown page, query url.Values) any {
 	type link struct {
 		Page, Name string
 		Here       bool

@@ -46,7 +46,7 @@ func TestJitterOnlyShortens(t *testing.T) {
 	}
 }
 
-func TestGoodAttemptBeginsAnew(t *testing.T) {
+func TestGoodAttemptResets(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := New(Policy{First: time.Second, Max: time.Hour, Good: time.Minute})
 		var got []time.Duration

@@ -14,8 +14,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// patience is the timeout for acquiring a database's file lock from another process.
-const patience = 10 * time.Second
+// lockTimeout is the timeout for acquiring a database's file lock from another process.
+const lockTimeout = 10 * time.Second
 
 // DamageError reports that a database was corrupt.
 type DamageError struct {
@@ -90,7 +90,7 @@ func Check(path string) error {
 }
 
 func open(path string) (*bbolt.DB, error) {
-	db, err := bbolt.Open(path, 0o600, &bbolt.Options{Timeout: patience, NoFreelistSync: true})
+	db, err := bbolt.Open(path, 0o600, &bbolt.Options{Timeout: lockTimeout, NoFreelistSync: true})
 	if err != nil {
 		return nil, fmt.Errorf("open database %s: %w", path, err)
 	}
@@ -122,7 +122,7 @@ func examine(path string, size int64) (db *bbolt.DB, damage, err error) {
 
 // lock waits until no other process has the database open, because concurrent writes would look like corruption.
 func lock(f *os.File) error {
-	for end := time.Now().Add(patience); ; time.Sleep(50 * time.Millisecond) {
+	for end := time.Now().Add(lockTimeout); ; time.Sleep(50 * time.Millisecond) {
 		err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB)
 		switch {
 		case err == nil:

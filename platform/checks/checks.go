@@ -24,8 +24,8 @@ import (
 const (
 	// again is the interval at which failed checks are retried.
 	again = 30 * time.Second
-	// patience is the probe timeout. A probe that hangs counts as failed until it returns.
-	patience = 20 * time.Second
+	// probeTimeout is the probe timeout. A probe that hangs counts as failed until it returns.
+	probeTimeout = 20 * time.Second
 )
 
 // A Check tests one host requirement.
@@ -144,9 +144,9 @@ func (l *List) begin(now time.Time, start func(*entry)) time.Duration {
 // probe runs one check and records the result. A probe that times out is recorded as failed until it returns its
 // own result.
 func (l *List) probe(ctx context.Context, e *entry) {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	slow := time.AfterFunc(patience+time.Second, func() { l.note(e, errors.New("there is no answer")) })
+	slow := time.AfterFunc(probeTimeout+time.Second, func() { l.note(e, errors.New("there is no answer")) })
 	err := e.Probe(ctx)
 	slow.Stop()
 	if err != nil && ctx.Err() != nil && context.Cause(ctx) != context.DeadlineExceeded { //nolint:errorlint // the cause is never wrapped

@@ -76,7 +76,7 @@ func TestProbeThatHangs(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		ended := make(chan error)
 		go func() { ended <- l.Run(ctx) }()
-		time.Sleep(patience + 2*time.Second)
+		time.Sleep(probeTimeout + 2*time.Second)
 		if d := cmp.Diff([]string{"skep.lacks.disk=disk: there is no answer; see"}, l.Labels()); d != "" {
 			t.Error(d)
 		}

@@ -36,7 +36,7 @@ func Look(ctx context.Context, list []Check) []Result {
 	var probes sync.WaitGroup
 	for i, c := range list {
 		probes.Go(func() {
-			ctx, cancel := context.WithTimeout(ctx, patience)
+			ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 			defer cancel()
 			answer := make(chan error, 1)
 			go func() { answer <- c.Probe(ctx) }()

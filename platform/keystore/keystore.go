@@ -181,9 +181,9 @@ func (s *Store) Keys(kek []byte) (key crypto.Signer, deks [][]byte, err error) {
 	return file.Key, deks, nil
 }
 
-// Mend repairs an identity whose key is intact by replacing its root bundle and certificate. A nil argument leaves
+// Repair repairs an identity whose key is intact by replacing its root bundle and certificate. A nil argument leaves
 // that file unchanged.
-func (s *Store) Mend(rootPEM, chainPEM []byte) error {
+func (s *Store) Repair(rootPEM, chainPEM []byte) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if rootPEM != nil {

@@ -49,7 +49,7 @@ func UnmountBelow(dir string) error {
 // RemoveTree unmounts everything under dir and removes it recursively. It retries on EBUSY, because other processes
 // may mount or unmount there concurrently.
 func RemoveTree(dir string) error {
-	for end := time.Now().Add(patience); ; time.Sleep(10 * time.Millisecond) {
+	for end := time.Now().Add(busyTimeout); ; time.Sleep(10 * time.Millisecond) {
 		if err := UnmountBelow(dir); err != nil {
 			return err
 		}
@@ -63,8 +63,8 @@ func RemoveTree(dir string) error {
 	}
 }
 
-// patience is the timeout for removing a busy directory.
-const patience = 2 * time.Second
+// busyTimeout is the timeout for removing a busy directory.
+const busyTimeout = 2 * time.Second
 
 // unescape undoes mountinfo's octal escapes.
 func unescape(s string) string {

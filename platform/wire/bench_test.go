@@ -48,16 +48,16 @@ func BenchmarkCall(b *testing.B) {
 	defer conn.Close()
 	client := api.NewDispatcherClient(conn)
 	b.ReportAllocs()
-	before := processorTime(b)
+	before := cpuTime(b)
 	for b.Loop() {
 		if _, err := client.Heartbeat(b.Context(), new(api.HeartbeatRequest)); err != nil {
 			b.Fatal(err)
 		}
 	}
-	b.ReportMetric(float64((processorTime(b)-before).Microseconds())/float64(b.N), "cpu-µs/op")
+	b.ReportMetric(float64((cpuTime(b)-before).Microseconds())/float64(b.N), "cpu-µs/op")
 }
 
-func processorTime(b *testing.B) time.Duration {
+func cpuTime(b *testing.B) time.Duration {
 	b.Helper()
 	var u syscall.Rusage
 	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {

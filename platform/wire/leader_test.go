@@ -193,21 +193,21 @@ func (r *refusing) NewStream(ctx context.Context, _ *grpc.StreamDesc, name strin
 // that is sooner, and other failures are not waited for.
 func TestNoNextLeader(t *testing.T) {
 	for name, c := range map[string]struct {
-		patience time.Duration
-		leader   error
-		want     time.Duration
-		code     codes.Code
+		timeout time.Duration
+		leader  error
+		want    time.Duration
+		code    codes.Code
 	}{
-		"nobody is reached":     {patience: time.Minute, want: LeaderWait, code: codes.Unavailable},
-		"the caller gives up":   {patience: time.Second, want: time.Second, code: codes.Unavailable},
-		"there is no leader":    {patience: time.Minute, leader: model.ErrNoLeader, code: codes.Unknown},
-		"something else breaks": {patience: time.Minute, leader: errors.New("broken"), code: codes.Unknown},
+		"nobody is reached":     {timeout: time.Minute, want: LeaderWait, code: codes.Unavailable},
+		"the caller gives up":   {timeout: time.Second, want: time.Second, code: codes.Unavailable},
+		"there is no leader":    {timeout: time.Minute, leader: model.ErrNoLeader, code: codes.Unknown},
+		"something else breaks": {timeout: time.Minute, leader: errors.New("broken"), code: codes.Unknown},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				conn := new(refusing)
 				r := &Route{Leading: func() bool { return false }, Leader: func(context.Context) (grpc.ClientConnInterface, error) { return conn, c.leader }}
-				ctx, cancel := context.WithTimeout(t.Context(), c.patience)
+				ctx, cancel := context.WithTimeout(t.Context(), c.timeout)
 				defer cancel()
 				begin := time.Now()
 				err := callCA(ctx, r)

@@ -34,14 +34,14 @@ func (d *Dataplane) Examine(ctx context.Context) ([]*skepv1.NetworkDifference, e
 		return nil, nil
 	}
 	// A repair can reveal more differences, such as the forwarding entries of a network whose bridge was missing.
-	mend := &kernel.Report{Repair: true, Count: d.metrics.repairs.count}
-	err = d.converge(mend)
+	repair := &kernel.Report{Repair: true, Count: d.metrics.repairs.count}
+	err = d.converge(repair)
 	d.broken = err != nil
 	left := &kernel.Report{}
 	if err == nil {
 		err = d.converge(left)
 	}
-	all := append(first.Details, mend.Details...)
+	all := append(first.Details, repair.Details...)
 	var out []*skepv1.NetworkDifference
 	seen := map[string]bool{}
 	for _, x := range all {

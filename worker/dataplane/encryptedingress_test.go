@@ -382,7 +382,7 @@ func TestEncryptedIngressOutlivesTheDaemon(t *testing.T) {
 	wantWhoSoon(t, outside, "192.0.2.3:8080", "web.2", "192.0.2.50")
 }
 
-func TestEncryptedIngressIsMended(t *testing.T) {
+func TestEncryptedIngressIsRepaired(t *testing.T) {
 	l, outside, _ := sealedEdge(t)
 	l.tell(&skepv1.NetworkUpdate{RemovedEndpoints: []*skepv1.EndpointKey{{NetworkId: "ingress", TaskId: "web.1"}}})
 	n := l.nodes[2]
@@ -440,9 +440,9 @@ func TestEncryptedIngressIsMended(t *testing.T) {
 	}
 }
 
-// TestEncryptedIngressIsMadeAnew removes the ingress network and makes it clear, encrypted, and
+// TestEncryptedIngressIsRecreated removes the ingress network and makes it clear, encrypted, and
 // clear again. Nothing is left of the former one.
-func TestEncryptedIngressIsMadeAnew(t *testing.T) {
+func TestEncryptedIngressIsRecreated(t *testing.T) {
 	l, outside, _ := sealedEdge(t)
 	for i, list := range [][]*skepv1.OverlayNetwork{nets(), sealedIngress(), nets()} {
 		list[0].Id = fmt.Sprint("ingress-", i+2)

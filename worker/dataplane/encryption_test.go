@@ -484,7 +484,7 @@ func rotate(t *testing.T, l *lab, networks []*skepv1.OverlayNetwork, loads ...*l
 	t.Logf("%d datagrams there and back under ten rotations", count)
 }
 
-func TestEncryptedIsMended(t *testing.T) {
+func TestEncryptedIsRepaired(t *testing.T) {
 	l, in := sealedLab(t, way{how: model.WireGuard})
 	n := l.nodes[0]
 	spoil := map[string]func(space) error{

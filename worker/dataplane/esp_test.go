@@ -360,7 +360,7 @@ func keepsForgedOut(t *testing.T, six bool) {
 	l.wantClean()
 }
 
-func TestEncryptedByESPIsMended(t *testing.T) {
+func TestEncryptedByESPIsRepaired(t *testing.T) {
 	l, in := sealedMixed(t, false)
 	n := l.nodes[0]
 	x, err := xfrm.Open(n.hostNS, false)

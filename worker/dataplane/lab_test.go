@@ -307,10 +307,10 @@ func dialIn(path, network, to string) (net.Conn, error) {
 	return dialWithin(path, network, to, 3*time.Second)
 }
 
-func dialWithin(path, network, to string, patience time.Duration) (net.Conn, error) {
+func dialWithin(path, network, to string, timeout time.Duration) (net.Conn, error) {
 	var c net.Conn
 	err := kernel.WithinPath(path, func(netns.NsHandle) (err error) {
-		c, err = (&net.Dialer{Timeout: patience}).Dial(network, to)
+		c, err = (&net.Dialer{Timeout: timeout}).Dial(network, to)
 		return err
 	})
 	return c, err
@@ -328,8 +328,8 @@ func whoIn(path, network, to string) (name, seen string, err error) {
 
 func whoOver(c net.Conn) (name, seen string, err error) { return whoWithin(c, 3*time.Second) }
 
-func whoWithin(c net.Conn, patience time.Duration) (name, seen string, err error) {
-	if err := c.SetDeadline(time.Now().Add(patience)); err != nil {
+func whoWithin(c net.Conn, timeout time.Duration) (name, seen string, err error) {
+	if err := c.SetDeadline(time.Now().Add(timeout)); err != nil {
 		return "", "", err
 	}
 	if _, err := io.WriteString(c, "who\n"); err != nil {

@@ -293,8 +293,8 @@ func TestLegInTheHostsNamespaceIsTakenOver(t *testing.T) {
 	l.wantClean()
 }
 
-// TestIngressNetworkMadeAnew: with another subnet, in one update and in two.
-func TestIngressNetworkMadeAnew(t *testing.T) {
+// TestIngressNetworkIsRecreated: with another subnet, in one update and in two.
+func TestIngressNetworkIsRecreated(t *testing.T) {
 	l := newLab(t, 1)
 	n := l.nodes[0]
 	outside := l.host("outside", netip.MustParseAddr("192.0.2.50"))

@@ -297,8 +297,8 @@ func testConnectionsEnd(t *testing.T, l *lab, ns map[string]string) {
 	l.wantClean()
 }
 
-// TestClosedNetworkIsMended: rules outlive the daemon, hold for containers from before it, and come back.
-func TestClosedNetworkIsMended(t *testing.T) {
+// TestClosedNetworkIsRepaired: rules outlive the daemon, hold for containers from before it, and come back.
+func TestClosedNetworkIsRepaired(t *testing.T) {
 	l, ns := guardedLab(t, allow("web", "n1", []uint32{80}, "client"))
 	n := l.nodes[0]
 	if err := n.Close(); err != nil {

@@ -15,7 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/skep-dev/skep/core/names"
-	"github.com/skep-dev/skep/platform/resident"
+	"github.com/skep-dev/skep/platform/detached"
 )
 
 const (
@@ -76,7 +76,7 @@ func New(cfg Config) (*Keeper, error) {
 		}
 		return k, nil
 	}
-	c, err := resident.Dial(cfg.Socket)
+	c, err := detached.Dial(cfg.Socket)
 	if err != nil {
 		return k, nil // none runs
 	}
@@ -84,7 +84,7 @@ func New(cfg Config) (*Keeper, error) {
 		cfg.Log.Warn("the process that answers containers' names does not work and is replaced", slog.Any("error", err))
 		ctx, cancel := context.WithTimeout(context.Background(), 2*callTimeout) //nolint:forbidigo // bounded; there is no caller to cancel it
 		defer cancel()
-		if err := errors.Join(c.Close(), resident.End(ctx, cfg.Socket)); err != nil {
+		if err := errors.Join(c.Close(), detached.End(ctx, cfg.Socket)); err != nil {
 			cfg.Log.Error("the process that answers containers' names does not end", slog.Any("error", err))
 		}
 		return k, nil
@@ -140,7 +140,7 @@ func (k *Keeper) End(ctx context.Context) error {
 	if k.here != nil {
 		return nil
 	}
-	if err := resident.End(ctx, k.cfg.Socket); err != nil {
+	if err := detached.End(ctx, k.cfg.Socket); err != nil {
 		return fmt.Errorf("end the process that answers containers' names: %w", err)
 	}
 	return nil

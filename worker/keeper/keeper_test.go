@@ -20,8 +20,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/skep-dev/skep/core/names"
+	"github.com/skep-dev/skep/platform/detached"
 	"github.com/skep-dev/skep/platform/process"
-	"github.com/skep-dev/skep/platform/resident"
 )
 
 // keeperCommand makes this test's program a keeper.
@@ -60,7 +60,7 @@ func newNode(t *testing.T) *node {
 	}}
 	n.space = newSpace(t)
 	t.Cleanup(func() {
-		if err := resident.End(context.Background(), n.config.Socket); err != nil {
+		if err := detached.End(context.Background(), n.config.Socket); err != nil {
 			t.Error(err)
 		}
 		if t.Failed() {
@@ -258,12 +258,12 @@ func web(addr string) names.Update {
 
 func (n *node) keeper() process.Process {
 	n.t.Helper()
-	c, err := resident.Dial(n.config.Socket)
+	c, err := detached.Dial(n.config.Socket)
 	if err != nil {
 		n.t.Fatal(err)
 	}
 	defer c.Close()
-	p, err := resident.Peer(c)
+	p, err := detached.Peer(c)
 	if err != nil {
 		n.t.Fatal(err)
 	}

@@ -12,8 +12,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/skep-dev/skep/platform/backoff"
+	"github.com/skep-dev/skep/platform/detached"
 	"github.com/skep-dev/skep/platform/process"
-	"github.com/skep-dev/skep/platform/resident"
 )
 
 // link holds the daemon's requests to one keeper process. The Keeper's mutex guards it. The queue is bounded only by
@@ -207,7 +207,7 @@ func (k *Keeper) watch(ctx context.Context, l *link, ended <-chan error) error {
 			return err
 		case <-tick.C:
 			if asked != nil {
-				return errors.Join(errors.New("it does not answer"), resident.End(ctx, k.cfg.Socket))
+				return errors.Join(errors.New("it does not answer"), detached.End(ctx, k.cfg.Socket))
 			}
 			k.mu.Lock()
 			asked = l.put(&request{})
@@ -270,7 +270,7 @@ func (k *Keeper) read(l *link, c *net.UnixConn) error {
 // start starts a keeper in the host's network namespace.
 func (k *Keeper) start(ctx context.Context) (*net.UnixConn, error) {
 	p := k.cfg.Program
-	return resident.Start(ctx, process.Command{
+	return detached.Start(ctx, process.Command{
 		Path: p[0], Args: append(p[1:len(p):len(p)], k.cfg.Socket), Dir: "/", Log: k.cfg.LogFile,
 		Env:   []string{}, // the daemon's environment may contain secrets
 		Enter: func() error { return unix.Setns(k.space, unix.CLONE_NEWNET) },
@@ -279,7 +279,7 @@ func (k *Keeper) start(ctx context.Context) (*net.UnixConn, error) {
 
 // current reports whether a keeper runs the program that is installed.
 func (k *Keeper) current(c *net.UnixConn) bool {
-	p, err := resident.Peer(c)
+	p, err := detached.Peer(c)
 	if err != nil {
 		return false
 	}

@@ -17,8 +17,8 @@ import (
 const (
 	// maxForwards limits concurrent forwarded queries; further ones fail with SERVFAIL.
 	maxForwards = 1024
-	// patience is how long to wait for one server before also querying the next.
-	patience = time.Second
+	// hedgeDelay is how long to wait for one server before also querying the next.
+	hedgeDelay = time.Second
 	// forwardTimeout is the timeout for one upstream query.
 	forwardTimeout = 4 * time.Second
 	// attempts is the minimum number of attempts before a query fails, since packets get lost.
@@ -94,7 +94,7 @@ func (o *outside) ask(space int, servers []netip.Addr, q *dns.Msg, tcp bool) (*d
 	}
 	count := max(len(servers), attempts)
 	answers := make(chan told, count)
-	slow := time.NewTimer(patience)
+	slow := time.NewTimer(hedgeDelay)
 	defer slow.Stop()
 	asked, waiting := 0, 0
 	next := func() {
@@ -108,7 +108,7 @@ func (o *outside) ask(space int, servers []netip.Addr, q *dns.Msg, tcp bool) (*d
 			answer, err := askOne(space, server, q, tcp)
 			answers <- told{answer, err}
 		}()
-		slow.Reset(patience)
+		slow.Reset(hedgeDelay)
 	}
 	var last told
 	for next(); waiting > 0; {

@@ -9,7 +9,7 @@ import (
 	"os"
 	"sync/atomic"
 
-	"github.com/skep-dev/skep/platform/resident"
+	"github.com/skep-dev/skep/platform/detached"
 )
 
 // Command is the first argument of a program that runs ServeArgs.
@@ -36,12 +36,12 @@ func ServeArgs(ctx context.Context, args []string, log *slog.Logger) error {
 		return err
 	}
 	go s.leases.run(ctx)
-	l, err := resident.Listen(args[0])
+	l, err := detached.Listen(args[0])
 	if err != nil {
 		return err
 	}
 	defer l.Close() //nolint:errcheck // the process ends
-	removed, err := resident.Removed(ctx, args[0])
+	removed, err := detached.Removed(ctx, args[0])
 	if err != nil {
 		return err
 	}

@@ -18,8 +18,8 @@ import (
 	"github.com/moby/moby/client"
 )
 
-// registryPatience is the timeout for a registry to deliver an image or return an error.
-const registryPatience = 15 * time.Minute
+// registryTimeout is the timeout for a registry to deliver an image or return an error.
+const registryTimeout = 15 * time.Minute
 
 // images plans to fetch the images that services and containers use.
 func (m *Move) images(ctx context.Context) error {
@@ -183,7 +183,7 @@ func (m *Move) pull(ctx context.Context, ref string) error {
 	if m.silent[registry] {
 		return fmt.Errorf("registry %s did not answer", registry)
 	}
-	ctx, cancel := context.WithTimeout(ctx, registryPatience)
+	ctx, cancel := context.WithTimeout(ctx, registryTimeout)
 	defer cancel()
 	o := client.ImagePullOptions{}
 	if m.o.Auth != nil {

@@ -93,10 +93,10 @@ func New(ctx context.Context, from, to *Side, o Options) (*Move, error) {
 	if err := m.images(ctx); err != nil {
 		return nil, err
 	}
-	fates := m.fates()
-	m.stop(fates)
-	m.volumes(fates)
-	m.start(fates)
+	decisions := m.decisions()
+	m.stop(decisions)
+	m.volumes(decisions)
+	m.start(decisions)
 	return m, nil
 }
 

@@ -102,8 +102,8 @@ func TestRest(t *testing.T) {
 	}
 }
 
-// TestFates: what happens to services, and to their volumes with them.
-func TestFates(t *testing.T) {
+// TestDecisions: what happens to services, and to their volumes with them.
+func TestDecisions(t *testing.T) {
 	db := service("db", withVolume("data"))
 	for _, c := range []struct {
 		name   string
@@ -175,11 +175,11 @@ func TestFates(t *testing.T) {
 				from.containers = []container.Summary{running("db.1", "db", "data")}
 				c.change(from, to)
 			})
-			fates := m.fates()
-			if len(fates) != len(c.want) {
-				t.Fatalf("%d services, want %v", len(fates), c.want)
+			decisions := m.decisions()
+			if len(decisions) != len(c.want) {
+				t.Fatalf("%d services, want %v", len(decisions), c.want)
 			}
-			for i, f := range fates {
+			for i, f := range decisions {
 				got := f.s.Spec.Name + " " + string(f.state)
 				if f.stop {
 					got += "!"
@@ -189,7 +189,7 @@ func TestFates(t *testing.T) {
 					t.Errorf("%s (%s), want %s", got, f.why, c.want[i])
 				}
 			}
-			if state, why := m.volume(&m.from.volumes[0], fates); state != c.volume {
+			if state, why := m.volume(&m.from.volumes[0], decisions); state != c.volume {
 				t.Errorf("the volume: %s (%s), want %s", state, why, c.volume)
 			}
 		})

@@ -30,7 +30,7 @@ const (
 func helperName(volume string) string { return "skep-import." + volume }
 
 // volumes plans to copy the named volumes.
-func (m *Move) volumes(fates []*fate) {
+func (m *Move) volumes(decisions []*decision) {
 	list := slices.Clone(m.from.volumes)
 	slices.SortFunc(list, func(a, b volume.Volume) int { return cmp.Compare(a.Name, b.Name) })
 	for _, v := range list {
@@ -38,7 +38,7 @@ func (m *Move) volumes(fates []*fate) {
 			continue
 		}
 		s := Step{Kind: "volume", Name: v.Name}
-		if s.State, s.Why = m.volume(&v, fates); s.State == Copy {
+		if s.State, s.Why = m.volume(&v, decisions); s.State == Copy {
 			s.do = func(ctx context.Context) error { return m.copyVolume(ctx, v) }
 			if mounted(v.Options) {
 				s.do = func(ctx context.Context) error { return m.describeVolume(ctx, v) }
@@ -60,7 +60,7 @@ func (m *Move) describeVolume(ctx context.Context, v volume.Volume) error {
 // volume plans the step for one volume. It is copied once, while nothing writes to it: data on the target is
 // replaced only if the user requests that. For a volume backed by a mount, only the options are copied. Both
 // engines then share the data, which must not be written from both sides, not even for a trial.
-func (m *Move) volume(v *volume.Volume, fates []*fate) (State, string) {
+func (m *Move) volume(v *volume.Volume, decisions []*decision) (State, string) {
 	if v.Driver != localDriver {
 		return Left, "it comes from the driver " + v.Driver
 	}
@@ -80,7 +80,7 @@ func (m *Move) volume(v *volume.Volume, fates []*fate) (State, string) {
 		}
 	}
 	for _, w := range writers {
-		stops := slices.ContainsFunc(fates, func(f *fate) bool { return f.stop && w.service && f.s.Spec.Name == w.name })
+		stops := slices.ContainsFunc(decisions, func(f *decision) bool { return f.stop && w.service && f.s.Spec.Name == w.name })
 		switch {
 		case m.o.Live && !shared || stops:
 		case w.service:

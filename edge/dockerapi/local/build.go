@@ -59,7 +59,7 @@ func (a *API) pruneBuilds(w http.ResponseWriter, r *http.Request) error {
 
 // buildCache lists the build cache records.
 func (a *API) buildCache(r *http.Request) ([]build.CacheRecord, error) {
-	if builder, ok := a.cfg.Engine.(runtime.Builder); ok && httpapi.SightOf(r.Context()) == nil {
+	if builder, ok := a.cfg.Engine.(runtime.Builder); ok && httpapi.VisibilityOf(r.Context()) == nil {
 		return builder.BuildCache(r.Context())
 	}
 	return nil, nil

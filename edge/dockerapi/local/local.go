@@ -75,7 +75,7 @@ type subscriber struct {
 
 // New returns an API; register its routes and run it.
 func New(cfg Config) *API {
-	return &API{engine: sighted{cfg.Engine}, log: cfg.Log, cfg: cfg, subs: map[*subscriber]struct{}{}}
+	return &API{engine: scopedEngine{cfg.Engine}, log: cfg.Log, cfg: cfg, subs: map[*subscriber]struct{}{}}
 }
 
 // Register adds the routes to a router.

@@ -28,8 +28,8 @@ const (
 	localClients = 1024
 	// localIdle is how long a port answers a client of UDP that says nothing.
 	localIdle = 90 * time.Second
-	// localPatience bounds how long a container may take to accept.
-	localPatience = 10 * time.Second
+	// localTimeout bounds how long a container may take to accept.
+	localTimeout = 10 * time.Second
 )
 
 // Localhost serves one published port at ::1, or at another IPv6 address.
@@ -109,7 +109,7 @@ func (l *Localhost) close() {
 // dial connects to where the port leads.
 func (l *Localhost) dial(ctx context.Context, network string) (c net.Conn, err error) {
 	err = kernel.Within(l.ns, func() error {
-		dialer := net.Dialer{Timeout: localPatience}
+		dialer := net.Dialer{Timeout: localTimeout}
 		c, err = dialer.DialContext(ctx, network, l.to.Load().String())
 		return err
 	})

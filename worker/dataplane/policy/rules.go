@@ -29,8 +29,8 @@ const (
 const LinkPrefix = "p"
 
 const (
-	// patience is how long after a question by UDP its answer may come. Each further question counts anew.
-	patience = time.Minute
+	// udpReplyTimeout is how long after a question by UDP its answer may come. Each further question counts anew.
+	udpReplyTimeout = time.Minute
 	// maxAsked bounds who was asked by the tasks of one service, from which port. Beyond it, answers to new
 	// questions are dropped until old ones are forgotten.
 	maxAsked = 1 << 17
@@ -216,7 +216,7 @@ func (b *builder) receiver(g *netplan.Guard) {
 		set := nft.Roomy(nftables.Set{Table: b.Table, Name: "peers" + f.digit + "_" + id, IsMap: true, KeyType: f.key, DataType: nftables.TypeVerdict}, size)
 		peers[f.digit] = set
 		dynamic := &nft.Set{Filled: true, Set: &nftables.Set{
-			Table: b.Table, Name: asked(f, id), Dynamic: true, HasTimeout: true, Timeout: patience, Size: maxAsked, Concatenation: true,
+			Table: b.Table, Name: asked(f, id), Dynamic: true, HasTimeout: true, Timeout: udpReplyTimeout, Size: maxAsked, Concatenation: true,
 			KeyType: nftables.MustConcatSetType(f.key, nftables.TypeInetService, f.key),
 		}}
 		b.Sets = append(b.Sets, set, dynamic)

@@ -11,8 +11,8 @@ import (
 const (
 	// checkEvery is the interval between containerd health checks.
 	checkEvery = 30 * time.Second
-	// checkPatience is the timeout of a check. It is longer than a containerd restart takes.
-	checkPatience = 10 * time.Second
+	// checkTimeout is the timeout of a check. It is longer than a containerd restart takes.
+	checkTimeout = 10 * time.Second
 )
 
 // Checks returns the runtime's node checks, which verify that containerd works.
@@ -27,7 +27,7 @@ func (e *Engine) Checks() []checks.Check {
 }
 
 func (e *Engine) checkContainerd(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(e.ns(ctx), checkPatience)
+	ctx, cancel := context.WithTimeout(e.ns(ctx), checkTimeout)
 	defer cancel()
 	if _, err := e.client.Version(ctx); err != nil {
 		return errors.New("containerd does not answer") // the error itself differs from one time to the next

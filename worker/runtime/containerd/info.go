@@ -16,13 +16,13 @@ import (
 	"github.com/skep-dev/skep/worker/runtime/docker"
 )
 
-// versionPatience is the timeout of containerd's version request.
-const versionPatience = 2 * time.Second
+// versionTimeout is the timeout of containerd's version request.
+const versionTimeout = 2 * time.Second
 
 // Info implements runtime.Engine. It works without containerd, so that managers and users can diagnose a node
 // whose containerd is down; only the version is missing then.
 func (e *Engine) Info(ctx context.Context) (runtime.Info, error) {
-	ask, cancel := context.WithTimeout(e.ns(ctx), versionPatience)
+	ask, cancel := context.WithTimeout(e.ns(ctx), versionTimeout)
 	defer cancel()
 	v, err := e.client.Version(ask)
 	if err != nil && ctx.Err() != nil {

@@ -109,9 +109,9 @@ func (e *Engine) start(ctx context.Context, c *record, again bool) error {
 	return errors.Join(err, cerr)
 }
 
-// mountPatience returns the timeout for mounting volumes with options. It is short for tasks, which are retried
+// mountTimeoutFor returns the timeout for mounting volumes with options. It is short for tasks, which are retried
 // and must not block others in the meantime.
-func mountPatience(s *saved) time.Duration {
+func mountTimeoutFor(s *saved) time.Duration {
 	if s.ofTask() {
 		return 2 * time.Second
 	}
@@ -123,7 +123,7 @@ func mountPatience(s *saved) time.Duration {
 func (e *Engine) startMounted(ctx context.Context, c *record) error {
 	s := e.view(c)
 	defer e.volumes.Release(context.WithoutCancel(ctx), c.id)
-	patient, cancel := context.WithTimeout(ctx, mountPatience(&s))
+	patient, cancel := context.WithTimeout(ctx, mountTimeoutFor(&s))
 	defer cancel()
 	if err := e.volumes.Mount(patient, c.id, s.Mounts, s.Host.Mounts); err != nil {
 		return err

@@ -172,13 +172,13 @@ func (s *stream) closeInput() {
 }
 
 // finish waits for the output to be copied, up to the timeout patience, and disconnects every client.
-func (s *stream) finish(patience time.Duration) {
+func (s *stream) finish(timeout time.Duration) {
 	copied := make(chan struct{})
 	go func() {
 		s.done.Wait()
 		close(copied)
 	}()
-	t := time.NewTimer(patience)
+	t := time.NewTimer(timeout)
 	defer t.Stop()
 	select {
 	case <-copied:

@@ -172,7 +172,7 @@ func (t *Tasks) deleteCreated(ctx context.Context, r *taskapi.DeleteRequest) (*t
 }
 
 // drop forgets a task and closes its streams.
-func (t *Tasks) drop(id string, patience time.Duration) {
+func (t *Tasks) drop(id string, timeout time.Duration) {
 	t.mu.Lock()
 	s := t.streams[id]
 	if main := t.mains[id]; main != nil {
@@ -182,7 +182,7 @@ func (t *Tasks) drop(id string, patience time.Duration) {
 	delete(t.mains, id)
 	t.mu.Unlock()
 	if s != nil {
-		s.finish(patience)
+		s.finish(timeout)
 	}
 }
 

@@ -229,7 +229,7 @@ func (m *Method) sync(x *xfrm.Handle, have xfrm.Observed, local netip.Addr, want
 	}
 	m.clashes = want.Clashes
 	if r.Repair && m.memory.Local != local { // otherwise the state of the previous address remains to be removed
-		m.memory.Local, m.memory.anew = local, true
+		m.memory.Local, m.memory.needsRewrite = local, true
 	}
 	ops := want.Diff(have.ESP)
 	if !all {

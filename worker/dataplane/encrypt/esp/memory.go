@@ -36,9 +36,9 @@ type memory struct {
 
 	// changed holds the keys of Seen with unsaved changes. anew is set when the file must be rewritten; otherwise
 	// changes are appended, and appended counts them since the last rewrite.
-	changed  map[string]bool
-	anew     bool
-	appended int
+	changed      map[string]bool
+	needsRewrite bool
+	appended     int
 	// lost is set when the epoch must change.
 	lost bool
 }
@@ -114,7 +114,7 @@ func (m *memory) begin(boot string) (err error) {
 			return err
 		}
 	}
-	if m.anew = true; m.Seen == nil {
+	if m.needsRewrite = true; m.Seen == nil {
 		m.Seen = map[string]seen{}
 	}
 	return nil
@@ -290,7 +290,7 @@ func (m *Method) save() error {
 		if err != nil {
 			return err
 		}
-		m.memory.Epoch, m.memory.lost, m.memory.anew = epoch, false, true
+		m.memory.Epoch, m.memory.lost, m.memory.needsRewrite = epoch, false, true
 		m.node.Log.Warn("the kernel has lost ESP associations: asking managers for other keys")
 		m.node.Relabel()
 	}
@@ -300,9 +300,9 @@ func (m *Method) save() error {
 // write brings the file up to date.
 func (m *memory) write(path string) (err error) {
 	switch {
-	case m.anew || m.appended > len(m.Seen)+256:
+	case m.needsRewrite || m.appended > len(m.Seen)+256:
 		if err = m.rewrite(path); err == nil {
-			m.anew, m.appended = false, 0
+			m.needsRewrite, m.appended = false, 0
 		}
 	case len(m.changed) > 0:
 		if err = m.append(path); err == nil {
@@ -310,7 +310,7 @@ func (m *memory) write(path string) (err error) {
 		}
 	}
 	if err != nil {
-		m.anew = true
+		m.needsRewrite = true
 		return fmt.Errorf("write ESP state: %w", err)
 	}
 	clear(m.changed)

@@ -20,8 +20,8 @@ var errNoSocket = errors.New("the socket of containerd is gone")
 const (
 	// longestStart is how long containerd may take to make its socket: it looks for all shims before.
 	longestStart = 2 * time.Minute
-	// stopPatience is how long containerd may take to exit before it is killed.
-	stopPatience = 10 * time.Second
+	// stopTimeout is how long containerd may take to exit before it is killed.
+	stopTimeout = 10 * time.Second
 )
 
 // reachable returns nil once containerd's socket exists. If the socket existed and is gone, containerd is
@@ -34,7 +34,7 @@ func (c *Containerd) reachable(ctx context.Context, p process.Process) error {
 			return nil // what else is wrong shows when it is used
 		}
 		if c.met == p || p.Age() > longestStart {
-			return errors.Join(errNoSocket, p.Stop(ctx, stopPatience))
+			return errors.Join(errNoSocket, p.Stop(ctx, stopTimeout))
 		}
 		if err := backoff.Sleep(ctx, 200*time.Millisecond); err != nil {
 			return err

@@ -45,8 +45,8 @@ type Request struct {
 	Journal string
 	// OnlyTop leaves what is mounted below a read-only mount writable, unless the mount asks for more.
 	OnlyTop bool
-	// Patience is the timeout for mounting a volume with options.
-	Patience time.Duration
+	// MountTimeout is the timeout for mounting a volume with options.
+	MountTimeout time.Duration
 	// Warn receives non-fatal deviations from the request.
 	Warn func(string)
 	// Image finds an image, and keeps its layers for as long as the container is there.
@@ -398,7 +398,7 @@ func (p *plan) volume(ctx context.Context, req volume.CreateRequest, point conta
 
 // attach mounts a volume for as long as the container claims it.
 func (p *plan) attach(ctx context.Context, name string) error {
-	ctx, cancel := context.WithTimeout(ctx, p.Patience)
+	ctx, cancel := context.WithTimeout(ctx, p.MountTimeout)
 	defer cancel()
 	return p.s.attach(ctx, name)
 }

@@ -20,8 +20,8 @@ import (
 	wgdevice "golang.zx2c4.com/wireguard/device"
 	"golang.zx2c4.com/wireguard/tun"
 
+	"github.com/skep-dev/skep/platform/detached"
 	"github.com/skep-dev/skep/platform/process"
-	"github.com/skep-dev/skep/platform/resident"
 )
 
 const (
@@ -70,7 +70,7 @@ func Serve(ctx context.Context, s Serving) error {
 	if err := d.Up(); err != nil {
 		return fmt.Errorf("open UDP socket: %w", err)
 	}
-	listen, err := resident.Listen(s.Socket)
+	listen, err := detached.Listen(s.Socket)
 	if err != nil {
 		return err
 	}
@@ -84,7 +84,7 @@ func Serve(ctx context.Context, s Serving) error {
 			go d.IpcHandle(c)
 		}
 	}()
-	removed, err := resident.Removed(ctx, s.Socket)
+	removed, err := detached.Removed(ctx, s.Socket)
 	if err != nil {
 		return err
 	}
@@ -187,7 +187,7 @@ type Process struct{ socket string }
 
 // Find returns the device that is programmed at socket, if one runs.
 func Find(socket string) (*Process, bool) {
-	c, err := resident.Dial(socket)
+	c, err := detached.Dial(socket)
 	if err != nil {
 		return nil, false
 	}
@@ -199,7 +199,7 @@ func Find(socket string) (*Process, bool) {
 // namespace of its UDP socket, and returns when it can be programmed. Its output goes to
 // the file log.
 func Start(ctx context.Context, program []string, host netns.NsHandle, s Serving, log string) (*Process, error) {
-	c, err := resident.Start(ctx, process.Command{
+	c, err := detached.Start(ctx, process.Command{
 		Path: program[0], Args: append(program[1:len(program):len(program)], s.args()...), Dir: "/", Log: log,
 		Enter: func() error { return netns.Set(host) },
 	}, s.Socket)
@@ -212,7 +212,7 @@ func Start(ctx context.Context, program []string, host netns.NsHandle, s Serving
 // Watch calls ended once, on a goroutine, when the device's process ends or the returned
 // function is called.
 func (p *Process) Watch(ended func()) (stop func(), err error) {
-	c, err := resident.Dial(p.socket)
+	c, err := detached.Dial(p.socket)
 	if err != nil {
 		return nil, fmt.Errorf("reach userspace WireGuard: %w", err)
 	}
@@ -226,7 +226,7 @@ func (p *Process) Watch(ended func()) (stop func(), err error) {
 
 // exchange sends a request and hands the answer to read.
 func (p *Process) exchange(request string, read func(io.Reader) error) error {
-	c, err := resident.Dial(p.socket)
+	c, err := detached.Dial(p.socket)
 	if err != nil {
 		return fmt.Errorf("reach userspace WireGuard: %w", err)
 	}
@@ -262,7 +262,7 @@ func (p *Process) Write(c Changes) error {
 
 // Close ends the device and waits until it is gone.
 func (p *Process) Close(ctx context.Context) error {
-	if err := resident.End(ctx, p.socket); err != nil {
+	if err := detached.End(ctx, p.socket); err != nil {
 		return fmt.Errorf("end userspace WireGuard: %w", err)
 	}
 	return nil

@@ -8,19 +8,19 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/core/model"
-	"github.com/skep-dev/skep/edge/planned"
+	"github.com/skep-dev/skep/edge/planfmt"
 	"github.com/skep-dev/skep/platform/audit"
 )
 
-// maxDeeds bounds the page of changes.
-const maxDeeds = 200
+// maxAuditEntries bounds the page of changes.
+const maxAuditEntries = 200
 
 // oneCall is the maximum time between a call's audit record and the revision that it created, which are
 // written by different hosts.
 const oneCall = 5 * time.Second
 
-// deed is an audit entry: an operation that was performed, failed or was denied.
-type deed struct {
+// auditEntry is an audit entry: an operation that was performed, failed or was denied.
+type auditEntry struct {
 	At        time.Time
 	Who, From string
 	// Text describes the operation on Object, a service's name if Service is set. What lists the changed settings.
@@ -33,17 +33,17 @@ type deed struct {
 	Node string
 }
 
-// deeds holds the newest entries from the audit logs of all managers and the history of services.
-type deeds struct {
-	List   []deed
+// auditEntries holds the newest entries from the audit logs of all managers and the history of services.
+type auditEntries struct {
+	List   []auditEntry
 	Silent []audit.Silent
 	Error  string
 }
 
-func (v *sight) deeds() deeds {
+func (v *pageState) auditEntries() auditEntries {
 	var logs audit.Changes
-	var out deeds
-	if err := v.get(fmt.Sprintf("/skep/v1/changes?tail=%d", maxDeeds), &logs); err != nil {
+	var out auditEntries
+	if err := v.get(fmt.Sprintf("/skep/v1/changes?tail=%d", maxAuditEntries), &logs); err != nil {
 		out.Error = "The audit logs cannot be read: " + plain(err)
 	}
 	out.Silent = logs.Silent
@@ -52,7 +52,7 @@ func (v *sight) deeds() deeds {
 		if c.Who == "daemon" || c.Outcome == audit.Begun {
 			continue
 		}
-		d := deed{At: c.Time, Who: planned.Person(c.Who), From: c.From, Text: inWords(c.What), Object: cmp.Or(c.Name, c.Object), Node: c.Node}
+		d := auditEntry{At: c.Time, Who: planfmt.Person(c.Who), From: c.From, Text: inWords(c.What), Object: cmp.Or(c.Name, c.Object), Node: c.Node}
 		if c.Outcome != audit.Done {
 			d.Failed = strings.TrimSuffix(c.Outcome+": "+c.Reason, ": ")
 		}
@@ -66,10 +66,10 @@ func (v *sight) deeds() deeds {
 		out.List = append(out.List, d)
 	}
 	for _, e := range revisions { // older than the audit logs, or from an unresponsive manager
-		out.List = append(out.List, deed{At: e.At, Who: e.Who, Text: "changed service", Object: e.Service, Service: true, What: e.What})
+		out.List = append(out.List, auditEntry{At: e.At, Who: e.Who, Text: "changed service", Object: e.Service, Service: true, What: e.What})
 	}
-	slices.SortStableFunc(out.List, func(a, b deed) int { return b.At.Compare(a.At) })
-	out.List = out.List[:min(len(out.List), maxDeeds)]
+	slices.SortStableFunc(out.List, func(a, b auditEntry) int { return b.At.Compare(a.At) })
+	out.List = out.List[:min(len(out.List), maxAuditEntries)]
 	return out
 }
 

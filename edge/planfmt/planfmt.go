@@ -1,8 +1,8 @@
-// Package planned formats deployment plans, scheduling refusals and caller identities as text, shared by the CLI and
+// Package planfmt formats deployment plans, scheduling refusals and caller identities as text, shared by the CLI and
 // the web UI.
 //
 // Its functions keep no state.
-package planned
+package planfmt
 
 import (
 	"cmp"

@@ -1,9 +1,9 @@
-// Package resident runs detached processes that outlive the daemon that started them. Each is identified by its
+// Package detached runs detached processes that outlive the daemon that started them. Each is identified by its
 // control socket, through which a restarted daemon finds it. The process exits when the socket is removed or
 // replaced, so deleting a node's files also stops its processes.
 //
 // The package has no state and is safe for concurrent use. It does not define the protocol on the socket.
-package resident
+package detached
 
 import (
 	"context"

@@ -14,19 +14,19 @@ import (
 	"github.com/moby/moby/client"
 )
 
-// A fate is the decision about one service of the source.
-type fate struct {
+// A decision is the decision about one service of the source.
+type decision struct {
 	s     *swarm.Service
 	state State
 	why   string
 	stop  bool // stop its tasks on the source
 }
 
-// fates returns the decisions for all services. It never stops a service that could not start on the target.
-func (m *Move) fates() []*fate {
-	var out []*fate
+// decisions returns the decisions for all services. It never stops a service that could not start on the target.
+func (m *Move) decisions() []*decision {
+	var out []*decision
 	for i := range m.from.services {
-		out = append(out, m.fate(&m.from.services[i]))
+		out = append(out, m.decision(&m.from.services[i]))
 	}
 	// A service that stays on the source keeps its volumes there, and with them the other services that use them.
 	for changed := true; changed; {
@@ -47,8 +47,8 @@ func (m *Move) fates() []*fate {
 	return out
 }
 
-func (m *Move) fate(s *swarm.Service) *fate {
-	f := &fate{s: s, state: Copy}
+func (m *Move) decision(s *swarm.Service) *decision {
+	f := &decision{s: s, state: Copy}
 	here := m.to.service(s.Spec.Name)
 	_, problems, notes := m.translate(s)
 	job := s.Spec.Mode.ReplicatedJob != nil || s.Spec.Mode.GlobalJob != nil
@@ -144,9 +144,9 @@ func containerName(c container.Summary) string {
 }
 
 // stop plans to stop the tasks of the source's services.
-func (m *Move) stop(fates []*fate) {
+func (m *Move) stop(decisions []*decision) {
 	stopping := map[string]string{}
-	for _, f := range fates {
+	for _, f := range decisions {
 		if !f.stop {
 			continue
 		}
@@ -172,8 +172,8 @@ func (m *Move) stop(fates []*fate) {
 }
 
 // start plans the services on the target.
-func (m *Move) start(fates []*fate) {
-	for _, f := range fates {
+func (m *Move) start(decisions []*decision) {
+	for _, f := range decisions {
 		s := Step{Kind: "service", Name: f.s.Spec.Name, State: f.state, Why: f.why}
 		if f.state == Copy || f.state == Start {
 			s.do = func(ctx context.Context) error { return m.makeService(ctx, f.s, f.state == Start) }

@@ -14,56 +14,56 @@ import (
 	"github.com/skep-dev/skep/worker/runtime/docker"
 )
 
-// sighted filters the engine by the caller's scope: objects outside it appear not to exist. Requests for a
+// scopedEngine filters the engine by the caller's scope: objects outside it appear not to exist. Requests for a
 // single container are not filtered here, because the parent package has already checked its id.
-type sighted struct{ runtime.Engine }
+type scopedEngine struct{ runtime.Engine }
 
 // List implements runtime.Inspector.
-func (e sighted) List(ctx context.Context) ([]*container.InspectResponse, error) {
+func (e scopedEngine) List(ctx context.Context) ([]*container.InspectResponse, error) {
 	all, err := e.Engine.List(ctx)
-	if s := httpapi.SightOf(ctx); s != nil {
+	if s := httpapi.VisibilityOf(ctx); s != nil {
 		all = slices.DeleteFunc(slices.Clone(all), func(c *container.InspectResponse) bool { return !s.Container(c.Config.Labels) })
 	}
 	return all, err
 }
 
 // ListVolumes implements runtime.Volumes.
-func (e sighted) ListVolumes(ctx context.Context) ([]*volume.Volume, error) {
+func (e scopedEngine) ListVolumes(ctx context.Context) ([]*volume.Volume, error) {
 	all, err := e.Engine.ListVolumes(ctx)
-	if s := httpapi.SightOf(ctx); s != nil {
+	if s := httpapi.VisibilityOf(ctx); s != nil {
 		all = slices.DeleteFunc(slices.Clone(all), func(v *volume.Volume) bool { return !s.Volume(v.Name) })
 	}
 	return all, err
 }
 
 // InspectVolume implements runtime.Volumes.
-func (e sighted) InspectVolume(ctx context.Context, name string) (*volume.Volume, error) {
-	if s := httpapi.SightOf(ctx); s != nil && !s.Volume(name) {
+func (e scopedEngine) InspectVolume(ctx context.Context, name string) (*volume.Volume, error) {
+	if s := httpapi.VisibilityOf(ctx); s != nil && !s.Volume(name) {
 		return nil, docker.NoSuchVolume(name)
 	}
 	return e.Engine.InspectVolume(ctx, name)
 }
 
 // ListImages implements runtime.Images.
-func (e sighted) ListImages(ctx context.Context) ([]image.Summary, error) {
+func (e scopedEngine) ListImages(ctx context.Context) ([]image.Summary, error) {
 	all, err := e.Engine.ListImages(ctx)
-	if s := httpapi.SightOf(ctx); s != nil {
+	if s := httpapi.VisibilityOf(ctx); s != nil {
 		all = slices.DeleteFunc(slices.Clone(all), func(i image.Summary) bool { return !s.Image(slices.Concat(i.RepoTags, i.RepoDigests)) })
 	}
 	return all, err
 }
 
 // InspectImage implements runtime.Images.
-func (e sighted) InspectImage(ctx context.Context, ref string) (*image.InspectResponse, error) {
+func (e scopedEngine) InspectImage(ctx context.Context, ref string) (*image.InspectResponse, error) {
 	i, err := e.Engine.InspectImage(ctx, ref)
-	if s := httpapi.SightOf(ctx); s != nil && err == nil && !s.Image(slices.Concat(i.RepoTags, i.RepoDigests)) {
+	if s := httpapi.VisibilityOf(ctx); s != nil && err == nil && !s.Image(slices.Concat(i.RepoTags, i.RepoDigests)) {
 		return nil, docker.NoSuchImage(ref)
 	}
 	return i, err
 }
 
 // History implements runtime.Images.
-func (e sighted) History(ctx context.Context, ref string) ([]image.HistoryResponseItem, error) {
+func (e scopedEngine) History(ctx context.Context, ref string) ([]image.HistoryResponseItem, error) {
 	if _, err := e.InspectImage(ctx, ref); err != nil {
 		return nil, err
 	}
@@ -71,9 +71,9 @@ func (e sighted) History(ctx context.Context, ref string) ([]image.HistoryRespon
 }
 
 // ExecInspect implements runtime.Streams.
-func (e sighted) ExecInspect(ctx context.Context, id string) (*container.ExecInspectResponse, error) {
+func (e scopedEngine) ExecInspect(ctx context.Context, id string) (*container.ExecInspectResponse, error) {
 	found, err := e.Engine.ExecInspect(ctx, id)
-	s := httpapi.SightOf(ctx)
+	s := httpapi.VisibilityOf(ctx)
 	if s == nil || err != nil {
 		return found, err
 	}
@@ -88,8 +88,8 @@ func (e sighted) ExecInspect(ctx context.Context, id string) (*container.ExecIns
 }
 
 // ExecResize implements runtime.ExecResizer.
-func (e sighted) ExecResize(ctx context.Context, id string, width, height uint32) error {
-	if httpapi.SightOf(ctx) != nil {
+func (e scopedEngine) ExecResize(ctx context.Context, id string, width, height uint32) error {
+	if httpapi.VisibilityOf(ctx) != nil {
 		if _, err := e.ExecInspect(ctx, id); err != nil {
 			return err
 		}

@@ -24,13 +24,13 @@ import (
 	"github.com/skep-dev/skep/platform/keystore"
 )
 
-// mendTimeout bounds fetching a root certificate from the managers.
-const mendTimeout = 3 * time.Second
+// repairTimeout bounds fetching a root certificate from the managers.
+const repairTimeout = 3 * time.Second
 
-// mendIdentity recovers the missing or damaged root or node certificate that fault reports:
+// repairIdentity recovers the missing or damaged root or node certificate that fault reports:
 // a manager reads them from its raft log, and a worker fetches the root from a manager.
 // Only the private key cannot be recovered.
-func (s *membership) mendIdentity(ctx context.Context, kek []byte, saved savedState, fault error) (keystore.Identity, error) {
+func (s *membership) repairIdentity(ctx context.Context, kek []byte, saved savedState, fault error) (keystore.Identity, error) {
 	if _, ok := errors.AsType[*keystore.DamageError](fault); !ok {
 		return keystore.Identity{}, fault
 	}
@@ -42,7 +42,7 @@ func (s *membership) mendIdentity(ctx context.Context, kek []byte, saved savedSt
 	if rootPEM == nil {
 		rootPEM = s.rootOfManagers(ctx, saved)
 	}
-	if err := s.keys.Mend(rootPEM, chainPEM); err != nil {
+	if err := s.keys.Repair(rootPEM, chainPEM); err != nil {
 		return keystore.Identity{}, err
 	}
 	id, err := s.keys.Load(kek)
@@ -100,7 +100,7 @@ func (s *membership) rootOfManagers(ctx context.Context, saved savedState) []byt
 	if err != nil {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, mendTimeout)
+	ctx, cancel := context.WithTimeout(ctx, repairTimeout)
 	defer cancel()
 	for _, k := range openRemotes(s.dir, saved.RemoteAddr, s.cfg.Log).others(saved.AdvertiseAddr) {
 		rootPEM, err := enroll.FetchRoot(ctx, s.cfg.Network, k.Addr)
@@ -119,9 +119,9 @@ func (s *membership) rootOfManagers(ctx context.Context, saved savedState) []byt
 	return nil
 }
 
-// mendState rebuilds the node's saved state when its file is missing or, as broken reports,
+// repairState rebuilds the node's saved state when its file is missing or, as broken reports,
 // damaged. A damaged file is renamed and kept.
-func (s *membership) mendState(ctx context.Context, kek []byte, broken error) (savedState, error) {
+func (s *membership) repairState(ctx context.Context, kek []byte, broken error) (savedState, error) {
 	path := filepath.Join(s.dir, stateFile)
 	if broken != nil {
 		if err := os.Rename(path, path+damagedSuffix); err != nil && !errors.Is(err, fs.ErrNotExist) {

@@ -1,4 +1,4 @@
-package shelf
+package backupstore
 
 import (
 	"bytes"
@@ -25,7 +25,7 @@ func newKey(t *testing.T) *age.X25519Identity {
 
 // TestPut: the newest of each kind stay, and each can be opened.
 func TestPut(t *testing.T) {
-	s, key := Shelf{Dir: filepath.Join(t.TempDir(), "new")}, newKey(t)
+	s, key := Store{Dir: filepath.Join(t.TempDir(), "new")}, newKey(t)
 	if made, err := s.Newest("daily-a"); err != nil || !made.IsZero() {
 		t.Errorf("the newest of none is %s, %v", made, err)
 	}
@@ -102,7 +102,7 @@ func TestFull(t *testing.T) {
 	if err := os.WriteFile(old, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := (Shelf{Dir: dir}).Put("daily", "", time.Now(), nil, 1, newKey(t).Recipient()); !errors.Is(err, unix.ENOSPC) {
+	if _, err := (Store{Dir: dir}).Put("daily", "", time.Now(), nil, 1, newKey(t).Recipient()); !errors.Is(err, unix.ENOSPC) {
 		t.Errorf("on a small disk: %v", err)
 	}
 	if _, err := os.Stat(old); err != nil {
@@ -113,7 +113,7 @@ func TestFull(t *testing.T) {
 // TestKey follows the key as a swarm begins to lock its managers, changes the unlock key and ends
 // to lock them.
 func TestKey(t *testing.T) {
-	s := Shelf{Dir: filepath.Join(t.TempDir(), "new")}
+	s := Store{Dir: filepath.Join(t.TempDir(), "new")}
 	if err := s.Protect("", "one"); err != nil {
 		t.Errorf("without a key: %v", err)
 	}

@@ -2,8 +2,8 @@ package store
 
 import "github.com/skep-dev/skep/core/model"
 
-// Sight is an access scope: the part of the state that a user may read and modify.
-type Sight interface {
+// Visibility is an access scope: the part of the state that a user may read and modify.
+type Visibility interface {
 	// Sees reports whether a record is in scope. A record that is out of scope appears not to exist: lookups by ID and
 	// by name do not find it.
 	Sees(o model.Object) bool
@@ -13,35 +13,37 @@ type Sight interface {
 }
 
 // For returns a view of the same state restricted to a scope. A nil scope is unrestricted.
-func (s *Snapshot) For(sight Sight) *Snapshot {
+func (s *Snapshot) For(visibility Visibility) *Snapshot {
 	c := *s
-	c.sight = sight
+	c.visibility = visibility
 	return &c
 }
 
 // Whole returns the unrestricted state, for swarm-wide checks such as which ports are taken or which services use a
 // secret. Callers must check Sees before they reveal a record to a user.
 func (s *Snapshot) Whole() *Snapshot {
-	if s.sight == nil {
+	if s.visibility == nil {
 		return s
 	}
 	return s.For(nil)
 }
 
 // Sees reports whether a record is in the snapshot's scope.
-func (s *Snapshot) Sees(o model.Object) bool { return s.sight == nil || o != nil && s.sight.Sees(o) }
+func (s *Snapshot) Sees(o model.Object) bool {
+	return s.visibility == nil || o != nil && s.visibility.Sees(o)
+}
 
 // As runs fn with the transaction's reads and writes restricted to a scope. Afterwards the transaction is
 // unrestricted again.
-func (tx *Tx) As(sight Sight, fn func(*Tx) error) error {
-	tx.head.sight = sight
-	defer func() { tx.head.sight = nil }()
+func (tx *Tx) As(visibility Visibility, fn func(*Tx) error) error {
+	tx.head.visibility = visibility
+	defer func() { tx.head.visibility = nil }()
 	return fn(tx)
 }
 
 func (tx *Tx) refuse(old, updated model.Object) error {
-	if tx.head.sight == nil {
+	if tx.head.visibility == nil {
 		return nil
 	}
-	return tx.head.sight.Refuse(old, updated)
+	return tx.head.visibility.Refuse(old, updated)
 }

@@ -15,10 +15,10 @@ import (
 	"github.com/skep-dev/skep/platform/atomicfile"
 )
 
-// Word is a member's vote state: its vote and the entries it has acknowledged, which the other members
+// VoteState is a member's vote state: its vote and the entries it has acknowledged, which the other members
 // rely on. It is stored in a separate file next to the log, so that a truncated log is detected before
 // the member votes again.
-type Word struct {
+type VoteState struct {
 	// RaftID is the member's ID, or 0 if there is no file.
 	RaftID uint64 `json:"raft_id,string"`
 	// Term is the member's latest term, and Vote the candidate it voted for in that term.
@@ -34,16 +34,16 @@ type Word struct {
 }
 
 const (
-	wordFile = "word.json"
-	// wordAfter is the longest delay before a new commit index is recorded. Votes are recorded before
+	voteStateFile = "word.json"
+	// voteStateAfter is the longest delay before a new commit index is recorded. Votes are recorded before
 	// they are sent.
-	wordAfter = time.Second
+	voteStateAfter = time.Second
 )
 
-// LoadWord returns the vote state of the member whose log is in dir, or the zero Word if there is no file.
-func LoadWord(dir string) (Word, error) {
-	var w Word
-	data, err := os.ReadFile(filepath.Join(dir, wordFile))
+// LoadVoteState returns the vote state of the member whose log is in dir, or the zero VoteState if there is no file.
+func LoadVoteState(dir string) (VoteState, error) {
+	var w VoteState
+	data, err := os.ReadFile(filepath.Join(dir, voteStateFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return w, nil
 	}
@@ -51,35 +51,35 @@ func LoadWord(dir string) (Word, error) {
 		err = json.Unmarshal(data, &w)
 	}
 	if err != nil {
-		return Word{}, fmt.Errorf("read %s: %w", filepath.Join(dir, wordFile), err)
+		return VoteState{}, fmt.Errorf("read %s: %w", filepath.Join(dir, voteStateFile), err)
 	}
 	return w, nil
 }
 
-func (w Word) save(dir string) error {
+func (w VoteState) save(dir string) error {
 	data, err := json.Marshal(w)
 	if err != nil {
-		return fmt.Errorf("write %s: %w", wordFile, err)
+		return fmt.Errorf("write %s: %w", voteStateFile, err)
 	}
-	return atomicfile.Write(filepath.Join(dir, wordFile), data, 0o600)
+	return atomicfile.Write(filepath.Join(dir, voteStateFile), data, 0o600)
 }
 
-func forgetWord(dir string) error {
-	if err := os.Remove(filepath.Join(dir, wordFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+func removeVoteState(dir string) error {
+	if err := os.Remove(filepath.Join(dir, voteStateFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("forget raft member: %w", err)
 	}
 	return nil
 }
 
 // keeps reports whether a log with the given last index and hard state contains everything that w records.
-func (w Word) keeps(last uint64, hard *raftpb.HardState) bool {
+func (w VoteState) keeps(last uint64, hard *raftpb.HardState) bool {
 	voted := w.Term == hard.GetTerm() && w.Vote != raft.None && w.Vote != hard.GetVote()
 	return w.Agreed <= last && w.Term <= hard.GetTerm() && !voted
 }
 
-// nextWord returns the vote state to persist along with msgs, or nil if it is unchanged or can wait. Votes are
-// recorded before they are sent; a new commit index, or the retry of a failed write, waits for wordAfter.
-func (m *member) nextWord(msgs []*raftpb.Message) *Word {
+// nextVoteState returns the vote state to persist along with msgs, or nil if it is unchanged or can wait. Votes are
+// recorded before they are sent; a new commit index, or the retry of a failed write, waits for voteStateAfter.
+func (m *member) nextVoteState(msgs []*raftpb.Message) *VoteState {
 	hard, _, err := m.storage.InitialState()
 	if err != nil {
 		return nil // MemoryStorage never fails here
@@ -89,17 +89,17 @@ func (m *member) nextWord(msgs []*raftpb.Message) *Word {
 			hard = next
 		}
 	}
-	w := Word{RaftID: m.id, Term: hard.GetTerm(), Vote: hard.GetVote(), Agreed: min(hard.GetCommit(), m.last), Alone: m.alone()}
+	w := VoteState{RaftID: m.id, Term: hard.GetTerm(), Vote: hard.GetVote(), Agreed: min(hard.GetCommit(), m.last), Alone: m.alone()}
 	switch {
-	case w == m.word:
+	case w == m.voteState:
 		return nil
-	case !m.wordNow && w.Term == m.tried.Term && w.Vote == m.tried.Vote && w.Alone == m.tried.Alone:
-		if !m.wordDue {
-			m.wordDue = true
-			m.wordTimer.Reset(wordAfter)
+	case !m.voteStateNow && w.Term == m.tried.Term && w.Vote == m.tried.Vote && w.Alone == m.tried.Alone:
+		if !m.voteStateDue {
+			m.voteStateDue = true
+			m.voteStateTimer.Reset(voteStateAfter)
 		}
 		return nil
 	}
-	m.tried, m.wordDue, m.wordNow = w, false, false
+	m.tried, m.voteStateDue, m.voteStateNow = w, false, false
 	return &w
 }

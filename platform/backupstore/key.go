@@ -1,4 +1,4 @@
-package shelf
+package backupstore
 
 import (
 	"bytes"
@@ -26,7 +26,7 @@ const workFactor = 10
 
 // Key returns the default backup key, generating it if needed. The file is encrypted with passphrase; if that is
 // empty, it is protected only by its permissions.
-func (s Shelf) Key(passphrase string) (*age.X25519Identity, error) {
+func (s Store) Key(passphrase string) (*age.X25519Identity, error) {
 	path := filepath.Join(s.Dir, KeyFile)
 	data, err := os.ReadFile(path)
 	switch {
@@ -50,7 +50,7 @@ func (s Shelf) Key(passphrase string) (*age.X25519Identity, error) {
 }
 
 // Protect changes the passphrase of the key file, if it exists, from was to now.
-func (s Shelf) Protect(was, now string) error {
+func (s Store) Protect(was, now string) error {
 	data, err := os.ReadFile(filepath.Join(s.Dir, KeyFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -70,7 +70,7 @@ func (s Shelf) Protect(was, now string) error {
 	return s.writeKey(key, now)
 }
 
-func (s Shelf) newKey(passphrase string) (*age.X25519Identity, error) {
+func (s Store) newKey(passphrase string) (*age.X25519Identity, error) {
 	key, err := age.GenerateX25519Identity()
 	if err != nil {
 		return nil, fmt.Errorf("make key of backups: %w", err)
@@ -78,7 +78,7 @@ func (s Shelf) newKey(passphrase string) (*age.X25519Identity, error) {
 	return key, s.writeKey(key, passphrase)
 }
 
-func (s Shelf) writeKey(key *age.X25519Identity, passphrase string) error {
+func (s Store) writeKey(key *age.X25519Identity, passphrase string) error {
 	text := fmt.Sprintf("# public key: %s\n%s\n", key.Recipient(), key)
 	if passphrase != "" {
 		to, err := age.NewScryptRecipient(passphrase)

@@ -10,7 +10,7 @@ import (
 )
 
 // The sample in docs/format/raft.md is read and written as it stands there.
-func TestWordFormat(t *testing.T) {
+func TestVoteStateFormat(t *testing.T) {
 	page, err := os.ReadFile("../../docs/format/raft.md")
 	if err != nil {
 		t.Fatal(err)
@@ -18,24 +18,24 @@ func TestWordFormat(t *testing.T) {
 	_, sample, _ := strings.Cut(string(page), "```word\n")
 	sample, _, _ = strings.Cut(sample, "\n```")
 	dir := t.TempDir()
-	if err := os.WriteFile(filepath.Join(dir, wordFile), []byte(sample), 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(dir, voteStateFile), []byte(sample), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	w, err := LoadWord(dir)
-	if want := (Word{RaftID: 1193046, Term: 7, Vote: 1193046, Agreed: 10250}); err != nil || w != want {
+	w, err := LoadVoteState(dir)
+	if want := (VoteState{RaftID: 1193046, Term: 7, Vote: 1193046, Agreed: 10250}); err != nil || w != want {
 		t.Errorf("read %+v, %v", w, err)
 	}
 	if err := w.save(dir); err != nil {
 		t.Fatal(err)
 	}
-	if written, err := os.ReadFile(filepath.Join(dir, wordFile)); err != nil || string(written) != sample {
+	if written, err := os.ReadFile(filepath.Join(dir, voteStateFile)); err != nil || string(written) != sample {
 		t.Errorf("wrote %s, %v", written, err)
 	}
 }
 
-func TestWordKeeps(t *testing.T) {
+func TestVoteStateKeeps(t *testing.T) {
 	hard := func(term, vote uint64) *raftpb.HardState { return &raftpb.HardState{Term: new(term), Vote: new(vote)} }
-	w := Word{RaftID: 1, Term: 7, Vote: 2, Agreed: 100}
+	w := VoteState{RaftID: 1, Term: 7, Vote: 2, Agreed: 100}
 	for name, tt := range map[string]struct {
 		last uint64
 		hard *raftpb.HardState

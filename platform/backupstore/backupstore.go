@@ -1,4 +1,4 @@
-package shelf
+package backupstore
 
 import (
 	"bytes"
@@ -24,12 +24,12 @@ const room = 256 << 20
 // stamp is the layout of the UTC timestamp in a backup's file name.
 const stamp = "20060102T150405Z"
 
-// Shelf is a directory of backups.
-type Shelf struct{ Dir string }
+// Store is a directory of backups.
+type Store struct{ Dir string }
 
 // Put writes a backup of the given kind, encrypted to the recipients, and returns its path. It then deletes all but
 // the newest keep backups of that kind. note, which may be empty, becomes part of the file name.
-func (s Shelf) Put(kind, note string, now time.Time, data []byte, keep int, to ...age.Recipient) (string, error) {
+func (s Store) Put(kind, note string, now time.Time, data []byte, keep int, to ...age.Recipient) (string, error) {
 	if err := os.MkdirAll(s.Dir, 0o700); err != nil {
 		return "", fmt.Errorf("make directory for backups: %w", err)
 	}
@@ -67,7 +67,7 @@ func (s Shelf) Put(kind, note string, now time.Time, data []byte, keep int, to .
 	return path, err
 }
 
-func (s Shelf) checkRoom(size int) error {
+func (s Store) checkRoom(size int) error {
 	var free unix.Statfs_t
 	if err := unix.Statfs(s.Dir, &free); err != nil {
 		return fmt.Errorf("look at the space in %s: %w", s.Dir, err)
@@ -79,7 +79,7 @@ func (s Shelf) checkRoom(size int) error {
 }
 
 // Newest returns when the newest backup of a kind was made, the zero time if there is none.
-func (s Shelf) Newest(kind string) (time.Time, error) {
+func (s Store) Newest(kind string) (time.Time, error) {
 	all, err := s.list(kind)
 	if err != nil || len(all) == 0 {
 		return time.Time{}, err
@@ -92,7 +92,7 @@ func (s Shelf) Newest(kind string) (time.Time, error) {
 }
 
 // list returns the names of the backups of a kind, the oldest first.
-func (s Shelf) list(kind string) ([]string, error) {
+func (s Store) list(kind string) ([]string, error) {
 	entries, err := os.ReadDir(s.Dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("list backups: %w", err)
