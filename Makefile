@@ -58,7 +58,7 @@ test-deps: # other firewalls, beside which the data plane is tested; neither is 
 full: export SKEP_SEED := $(shell date +%s)
 full: deps test-deps check ## everything: test with emulated machines, upgrades, five minutes of crashes and of chaos, interop, race detector, a long simulation, 35 minutes of faults
 	$(MAKE) packages ARCH=amd64 FORMATS=deb
-	SKEP_FULL=1 $(GO) test -count=1 -run '^TestKeys$$' ./edge/cli/compose
+	SKEP_FULL=1 $(GO) test -count=1 -run '^TestKeys$$' ./internal/edge/cli/compose
 	SKEP_FULL=1 SKEP_CRASH_TIME=5m SKEP_CHAOS_TIME=5m $(MAKE) e2e E2E_TIMEOUT=240m
 	$(MAKE) interop race sim soak
 
@@ -143,11 +143,11 @@ bench-quick: deps build ## print the figures that changes spoil most easily, in 
 .PHONY: sim
 sim: ## simulate whole swarms with faults for FOR (default 30m of their time) from SEED (default: the clock)
 	@seed=$(or $(SEED),$$(date +%s)); echo "seed $$seed"; \
-	$(GO) test -count=1 -timeout 60m ./sim -run '^TestRandom(Safety)?$$' -seed $$seed -for $(or $(FOR),30m)
+	$(GO) test -count=1 -timeout 60m ./internal/sim -run '^TestRandom(Safety)?$$' -seed $$seed -for $(or $(FOR),30m)
 
 .PHONY: mutants
 mutants: ## revert each safety fix in turn, and want the simulation to notice; 15 minutes
-	$(GO) test -count=1 -timeout 45m -v ./sim -run '^TestMutants$$' -mutants
+	$(GO) test -count=1 -timeout 45m -v ./internal/sim -run '^TestMutants$$' -mutants
 
 .PHONY: fuzz
 fuzz: ## run every fuzz target for FUZZTIME (default 20s)
@@ -156,7 +156,7 @@ fuzz: ## run every fuzz target for FUZZTIME (default 20s)
 .PHONY: generate
 generate: ## regenerate api from its .proto files, and docs/reference/cli from the help texts
 	./api/generate.sh
-	$(GO) test -count=1 ./edge/cli -run '^TestReference$$' -update
+	$(GO) test -count=1 ./internal/edge/cli -run '^TestReference$$' -update
 
 $(BIN)/golangci-lint: tools/golangci-lint/go.mod
 	@mkdir -p $(BIN)

@@ -50,7 +50,7 @@ func isImpure(path string) bool {
 }
 
 type file struct {
-	dir  string // slash-separated, relative to the root
+	dir  string // slash-separated, relative to internal or else to the root
 	path string
 	ast  *ast.File
 	test bool
@@ -76,7 +76,7 @@ func parse(t *testing.T) []file {
 		if err != nil {
 			return err
 		}
-		files = append(files, file{dir: filepath.ToSlash(filepath.Dir(path)), path: path, ast: f, test: strings.HasSuffix(path, "_test.go")})
+		files = append(files, file{dir: strings.TrimPrefix(filepath.ToSlash(filepath.Dir(path)), "internal/"), path: path, ast: f, test: strings.HasSuffix(path, "_test.go")})
 		return nil
 	})
 	if err != nil {
@@ -110,6 +110,7 @@ func TestImports(t *testing.T) {
 				t.Errorf("%s: shipped code must not import testing", f.path)
 			}
 			local, ok := strings.CutPrefix(path, module)
+			local = strings.TrimPrefix(local, "internal/")
 			if !ok || local == f.dir || local == "edge/dockerapi/convert" || local == "core/stackname" { // which import no layer
 				continue
 			}

@@ -21,13 +21,13 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/core/model"
-	"github.com/skep-dev/skep/core/pki"
-	"github.com/skep-dev/skep/core/store"
-	"github.com/skep-dev/skep/platform/backoff"
-	"github.com/skep-dev/skep/platform/enroll"
-	"github.com/skep-dev/skep/platform/keystore"
-	"github.com/skep-dev/skep/platform/wire"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/pki"
+	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/platform/backoff"
+	"github.com/skep-dev/skep/internal/platform/enroll"
+	"github.com/skep-dev/skep/internal/platform/keystore"
+	"github.com/skep-dev/skep/internal/platform/wire"
 )
 
 const (

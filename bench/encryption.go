@@ -12,8 +12,8 @@ import (
 	"github.com/vishvananda/netns"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/core/model"
-	wireguard "github.com/skep-dev/skep/worker/dataplane/encrypt/wireguard/device"
+	"github.com/skep-dev/skep/internal/core/model"
+	wireguard "github.com/skep-dev/skep/internal/worker/dataplane/encrypt/wireguard/device"
 )
 
 // encryption measures an encrypted network between two nodes against the clear one between

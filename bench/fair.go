@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/skep-dev/skep/platform/backoff"
+	"github.com/skep-dev/skep/internal/platform/backoff"
 )
 
 // settle waits until the machine is idle, for five seconds at most. Engines and the kernel go on tidying up after

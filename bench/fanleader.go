@@ -14,12 +14,12 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/control/dispatcher"
-	"github.com/skep-dev/skep/core/model"
-	"github.com/skep-dev/skep/core/store"
 	"github.com/skep-dev/skep/e2e/testimage"
-	"github.com/skep-dev/skep/platform/backoff"
-	"github.com/skep-dev/skep/worker/dataplane/kernel"
+	"github.com/skep-dev/skep/internal/control/dispatcher"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/platform/backoff"
+	"github.com/skep-dev/skep/internal/worker/dataplane/kernel"
 )
 
 // fanLeader returns how long a change of an endpoint takes from its write at the leader to

@@ -14,7 +14,7 @@ import (
 	"github.com/moby/moby/client"
 	"golang.org/x/sys/unix"
 
-	"github.com/skep-dev/skep/platform/backoff"
+	"github.com/skep-dev/skep/internal/platform/backoff"
 )
 
 const (

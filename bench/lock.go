@@ -19,10 +19,10 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/control/replica"
-	"github.com/skep-dev/skep/core/store"
-	"github.com/skep-dev/skep/platform/disk"
-	"github.com/skep-dev/skep/platform/wire"
+	"github.com/skep-dev/skep/internal/control/replica"
+	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/platform/disk"
+	"github.com/skep-dev/skep/internal/platform/wire"
 )
 
 // unlock measures the time from giving a restarted manager its key to its first answer

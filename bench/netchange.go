@@ -12,7 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/platform/backoff"
+	"github.com/skep-dev/skep/internal/platform/backoff"
 )
 
 const (

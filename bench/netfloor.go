@@ -11,8 +11,8 @@ import (
 	"github.com/vishvananda/netns"
 	"golang.org/x/sys/unix"
 
-	"github.com/skep-dev/skep/worker/dataplane/kernel"
-	"github.com/skep-dev/skep/worker/dataplane/nft"
+	"github.com/skep-dev/skep/internal/worker/dataplane/kernel"
+	"github.com/skep-dev/skep/internal/worker/dataplane/nft"
 )
 
 // bareRouter is the least that can stand between a client and a server on another machine: a host that routes into plain

@@ -17,9 +17,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/worker/dataplane"
-	"github.com/skep-dev/skep/worker/dataplane/kernel"
-	wruntime "github.com/skep-dev/skep/worker/runtime"
+	"github.com/skep-dev/skep/internal/worker/dataplane"
+	"github.com/skep-dev/skep/internal/worker/dataplane/kernel"
+	wruntime "github.com/skep-dev/skep/internal/worker/runtime"
 )
 
 // inNS runs f in a network namespace, on a thread that ends with it.

@@ -24,9 +24,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/skep-dev/skep/e2e/testimage"
-	"github.com/skep-dev/skep/platform/programs"
-	"github.com/skep-dev/skep/worker/runtime/containerd/ocispec"
-	"github.com/skep-dev/skep/worker/runtime/shim"
+	"github.com/skep-dev/skep/internal/platform/programs"
+	"github.com/skep-dev/skep/internal/worker/runtime/containerd/ocispec"
+	"github.com/skep-dev/skep/internal/worker/runtime/shim"
 )
 
 // sandbox makes the network namespace of a container, with a link to host.

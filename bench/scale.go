@@ -22,10 +22,10 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/skep-dev/skep/core/model"
-	"github.com/skep-dev/skep/core/pki"
-	"github.com/skep-dev/skep/platform/backoff"
-	"github.com/skep-dev/skep/platform/wire"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/pki"
+	"github.com/skep-dev/skep/internal/platform/backoff"
+	"github.com/skep-dev/skep/internal/platform/wire"
 )
 
 const (

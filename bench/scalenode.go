@@ -12,13 +12,13 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/core/model"
-	"github.com/skep-dev/skep/core/netmap"
-	"github.com/skep-dev/skep/core/pki"
-	"github.com/skep-dev/skep/platform/backoff"
-	"github.com/skep-dev/skep/platform/wire"
-	"github.com/skep-dev/skep/worker/agent"
-	"github.com/skep-dev/skep/worker/runtime"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netmap"
+	"github.com/skep-dev/skep/internal/core/pki"
+	"github.com/skep-dev/skep/internal/platform/backoff"
+	"github.com/skep-dev/skep/internal/platform/wire"
+	"github.com/skep-dev/skep/internal/worker/agent"
+	"github.com/skep-dev/skep/internal/worker/runtime"
 )
 
 // simulate is one node: a connection, a session, heartbeats, an assignment stream, and for

@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/skep-dev/skep/platform/backoff"
+	"github.com/skep-dev/skep/internal/platform/backoff"
 )
 
 // pulse counts the heartbeats of all simulated nodes.

@@ -17,8 +17,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/core/pki"
-	"github.com/skep-dev/skep/platform/wire"
+	"github.com/skep-dev/skep/internal/core/pki"
+	"github.com/skep-dev/skep/internal/platform/wire"
 )
 
 // lightNode is a node's end of its session with a manager. It speaks as much of gRPC as that takes,

@@ -18,8 +18,8 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/core/model"
-	"github.com/skep-dev/skep/core/store"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/store"
 )
 
 // What a page may cost. Times are those of the browser's processor, which are longer beside others. So the test allows

@@ -15,8 +15,8 @@ import (
 	"github.com/chromedp/chromedp"
 	"github.com/moby/moby/client"
 
-	"github.com/skep-dev/skep/core/model"
-	"github.com/skep-dev/skep/edge/ui"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/edge/ui"
 )
 
 // drop lets go of files and folders of this machine above the page, as people do with a mouse.

@@ -17,14 +17,14 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/control/load"
-	"github.com/skep-dev/skep/control/ops"
-	"github.com/skep-dev/skep/control/replica"
-	revisions "github.com/skep-dev/skep/core/history"
-	"github.com/skep-dev/skep/core/model"
-	"github.com/skep-dev/skep/core/store"
-	"github.com/skep-dev/skep/edge/dockerapi/httpapi"
-	"github.com/skep-dev/skep/edge/ui"
+	"github.com/skep-dev/skep/internal/control/load"
+	"github.com/skep-dev/skep/internal/control/ops"
+	"github.com/skep-dev/skep/internal/control/replica"
+	revisions "github.com/skep-dev/skep/internal/core/history"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/edge/dockerapi/httpapi"
+	"github.com/skep-dev/skep/internal/edge/ui"
 )
 
 // pages are those of a state that a test makes up, as a manager would serve them.

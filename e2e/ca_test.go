@@ -20,8 +20,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skep-dev/skep/core/pki"
 	"github.com/skep-dev/skep/e2e/testimage"
+	"github.com/skep-dev/skep/internal/core/pki"
 )
 
 // TestCA replaces the root certificate of a swarm under a running service: with all nodes

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/e2e/testimage"
-	"github.com/skep-dev/skep/sim/seed"
+	"github.com/skep-dev/skep/internal/sim/seed"
 )
 
 // chaosServices are the services that TestNetworkChaos plays with.

@@ -18,7 +18,7 @@ import (
 
 	"github.com/google/nftables"
 
-	"github.com/skep-dev/skep/platform/process"
+	"github.com/skep-dev/skep/internal/platform/process"
 )
 
 // machine is where a person types skep commands: a network namespace with nothing in it,

@@ -23,7 +23,7 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/e2e/testimage"
-	"github.com/skep-dev/skep/platform/process"
+	"github.com/skep-dev/skep/internal/platform/process"
 )
 
 // daemon is a `skep daemon` that a test starts by hand.

@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/e2e/testimage"
-	"github.com/skep-dev/skep/sim/seed"
+	"github.com/skep-dev/skep/internal/sim/seed"
 )
 
 // TestDataRoot damages the files that a daemon leaves, each in every way, and holds the page that

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skep-dev/skep/core/rescue"
 	"github.com/skep-dev/skep/e2e/testimage"
+	"github.com/skep-dev/skep/internal/core/rescue"
 )
 
 // TestDisasters loses the quorum of a locked swarm, goes on with what one manager has, and

@@ -16,7 +16,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/skep-dev/skep/platform/process"
+	"github.com/skep-dev/skep/internal/platform/process"
 )
 
 // dockerEngine is Debian's Docker Engine as one more machine of a dev swarm: in a network

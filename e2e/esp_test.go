@@ -14,8 +14,8 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
-	"github.com/skep-dev/skep/core/model"
 	"github.com/skep-dev/skep/e2e/testimage"
+	"github.com/skep-dev/skep/internal/core/model"
 )
 
 // TestESP takes a swarm of daemons on a kernel that has ESP through what TestEncryption does with

@@ -68,8 +68,8 @@ func TestGuestKernel(t *testing.T) {
 	guestRoot(t, root, kernel)
 	guestSwarm(t, root)
 	for _, p := range []guestProgram{
-		{"dataplane", "../worker/dataplane", "-test.run " + encryptionTests() + " -test.timeout " + guestDataplane.String()},
-		{"xfrm", "../worker/dataplane/encrypt/esp/xfrm", "-test.run ^TestKernel$"},
+		{"dataplane", "../internal/worker/dataplane", "-test.run " + encryptionTests() + " -test.timeout " + guestDataplane.String()},
+		{"xfrm", "../internal/worker/dataplane/encrypt/esp/xfrm", "-test.run ^TestKernel$"},
 		{"e2e", ".", "-test.run ^TestESP$ -test.timeout " + guestSwarmTest.String()},
 	} {
 		p.add(t, root)

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/e2e/testimage"
-	"github.com/skep-dev/skep/platform/programs"
+	"github.com/skep-dev/skep/internal/platform/programs"
 )
 
 // TestGoInstall: `go install` alone makes programs that run a service with a published port.

@@ -57,7 +57,7 @@ func packageFiles(t *testing.T, dir string) {
 func machineFiles(t *testing.T, dir string) {
 	t.Helper()
 	packageFiles(t, dir)
-	run(t, "go", "test", "-c", "-o", filepath.Join(dir, "quota.test"), "../worker/runtime/containerd/quota")
+	run(t, "go", "test", "-c", "-o", filepath.Join(dir, "quota.test"), "../internal/worker/runtime/containerd/quota")
 	if err := testimage.Write(t.Context(), filepath.Join(dir, "images.tar")); err != nil {
 		t.Fatal(err)
 	}

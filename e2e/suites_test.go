@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/e2e/testimage"
-	"github.com/skep-dev/skep/platform/process"
+	"github.com/skep-dev/skep/internal/platform/process"
 )
 
 // needsHub is the reason of tests that ask Docker Hub.

@@ -20,7 +20,7 @@ import (
 	"google.golang.org/protobuf/testing/protocmp"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/control/backup"
+	"github.com/skep-dev/skep/internal/control/backup"
 )
 
 // oldCommit is the version that TestUpgrade begins with.

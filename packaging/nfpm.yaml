@@ -19,9 +19,9 @@ contents:
   - {src: "${TREE}", dst: /usr, type: tree, expand: true}
   - {dst: /etc/skep, type: dir}
   - {src: packaging/skep.yaml, dst: /etc/skep/skep.yaml, type: config|noreplace, file_info: {mode: 0644}}
-  - {src: packaging/systemd/needrestart.conf, dst: /etc/needrestart/conf.d/skep.conf, type: config|noreplace, file_info: {mode: 0644}}
-  - {src: packaging/systemd/networkmanager.conf, dst: /usr/lib/NetworkManager/conf.d/90-skep.conf, file_info: {mode: 0644}}
-  - {src: packaging/systemd/skep.network, dst: /usr/lib/systemd/network/05-skep.network, file_info: {mode: 0644}}
+  - {src: internal/platform/systemd/unitfiles/needrestart.conf, dst: /etc/needrestart/conf.d/skep.conf, type: config|noreplace, file_info: {mode: 0644}}
+  - {src: internal/platform/systemd/unitfiles/networkmanager.conf, dst: /usr/lib/NetworkManager/conf.d/90-skep.conf, file_info: {mode: 0644}}
+  - {src: internal/platform/systemd/unitfiles/skep.network, dst: /usr/lib/systemd/network/05-skep.network, file_info: {mode: 0644}}
 scripts:
   postinstall: packaging/scripts/postinstall.sh
   preremove: packaging/scripts/preremove.sh

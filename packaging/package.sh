@@ -37,7 +37,7 @@ for format in "$@"; do
 	if [ "$format" != deb ]; then cat "$RUNC.copyright" >> "$TREE/share/doc/skep/copyright"; fi
 	case $format in
 	tar.gz) install -m 644 packaging/skep.yaml "$TREE/share/doc/skep/" ;;
-	deb | rpm) install -D -m 644 -t "$TREE/lib/systemd/system" packaging/systemd/*.service ;;&
+	deb | rpm) install -D -m 644 -t "$TREE/lib/systemd/system" internal/platform/systemd/unitfiles/*.service ;;&
 	deb) mv "$TREE/share/zsh/site-functions" "$TREE/share/zsh/vendor-completions" ;; # where Debian's zsh looks
 	rpm) ;;
 	*)

@@ -8,7 +8,7 @@ import (
 	"fmt"
 	"os"
 
-	"github.com/skep-dev/skep/worker/runtime/shim"
+	"github.com/skep-dev/skep/internal/worker/runtime/shim"
 )
 
 func main() {

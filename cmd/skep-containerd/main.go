@@ -12,7 +12,7 @@ import (
 	"github.com/containerd/containerd/v2/cmd/containerd/command"
 	"github.com/containerd/containerd/v2/version"
 
-	"github.com/skep-dev/skep/platform/memory"
+	"github.com/skep-dev/skep/internal/platform/memory"
 )
 
 func main() {

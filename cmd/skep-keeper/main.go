@@ -15,8 +15,8 @@ import (
 	"runtime"
 	"syscall"
 
-	wireguard "github.com/skep-dev/skep/worker/dataplane/encrypt/wireguard/device"
-	"github.com/skep-dev/skep/worker/keeper"
+	wireguard "github.com/skep-dev/skep/internal/worker/dataplane/encrypt/wireguard/device"
+	"github.com/skep-dev/skep/internal/worker/keeper"
 )
 
 // The first thread stays in the namespaces in which the process began: see cmd/skep.

@@ -6,9 +6,9 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/skep-dev/skep/platform/checks"
-	"github.com/skep-dev/skep/platform/programs"
-	"github.com/skep-dev/skep/worker/dataplane"
+	"github.com/skep-dev/skep/internal/platform/checks"
+	"github.com/skep-dev/skep/internal/platform/programs"
+	"github.com/skep-dev/skep/internal/worker/dataplane"
 )
 
 // machineChecks returns the checks of `skep check`: those that a daemon runs continuously, and those that

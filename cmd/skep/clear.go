@@ -9,7 +9,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/skep-dev/skep/worker/dataplane"
+	"github.com/skep-dev/skep/internal/worker/dataplane"
 )
 
 // clearNetwork removes the network state that a stopped daemon left on the host: the bridge,

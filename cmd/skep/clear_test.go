@@ -11,7 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sys/unix"
 
-	"github.com/skep-dev/skep/worker/dataplane"
+	"github.com/skep-dev/skep/internal/worker/dataplane"
 )
 
 // TestClearNetwork: a daemon that had ended once left its bridge and tables for good.

@@ -8,8 +8,8 @@ import (
 
 	"github.com/coreos/go-systemd/v22/journal"
 
-	"github.com/skep-dev/skep/core/model"
-	"github.com/skep-dev/skep/edge/cli"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/edge/cli"
 )
 
 // logger returns the log that the flags describe. Its level can be changed later.

@@ -17,10 +17,10 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
 
-	"github.com/skep-dev/skep/edge/cli"
-	"github.com/skep-dev/skep/node"
-	wireguard "github.com/skep-dev/skep/worker/dataplane/encrypt/wireguard/device"
-	"github.com/skep-dev/skep/worker/keeper"
+	"github.com/skep-dev/skep/internal/edge/cli"
+	"github.com/skep-dev/skep/internal/node"
+	wireguard "github.com/skep-dev/skep/internal/worker/dataplane/encrypt/wireguard/device"
+	"github.com/skep-dev/skep/internal/worker/keeper"
 )
 
 // The main thread must stay in the process's original namespaces, because other processes treat its

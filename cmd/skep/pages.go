@@ -5,9 +5,9 @@ import (
 
 	"github.com/moby/moby/client"
 
-	"github.com/skep-dev/skep/edge/cli"
-	"github.com/skep-dev/skep/edge/cli/compose"
-	"github.com/skep-dev/skep/edge/ui"
+	"github.com/skep-dev/skep/internal/edge/cli"
+	"github.com/skep-dev/skep/internal/edge/cli/compose"
+	"github.com/skep-dev/skep/internal/edge/ui"
 )
 
 // readDeployment returns a function that parses compose files uploaded to the web UI, in a subprocess.

@@ -12,14 +12,14 @@ import (
 
 	"github.com/moby/moby/api/types/container"
 
-	"github.com/skep-dev/skep/edge/cli"
-	"github.com/skep-dev/skep/edge/dockerapi"
-	"github.com/skep-dev/skep/node"
-	"github.com/skep-dev/skep/worker/dataplane"
-	"github.com/skep-dev/skep/worker/runtime/containerd"
-	"github.com/skep-dev/skep/worker/runtime/containerd/ocispec"
-	"github.com/skep-dev/skep/worker/runtime/containerd/registries"
-	"github.com/skep-dev/skep/worker/runtime/docker"
+	"github.com/skep-dev/skep/internal/edge/cli"
+	"github.com/skep-dev/skep/internal/edge/dockerapi"
+	"github.com/skep-dev/skep/internal/node"
+	"github.com/skep-dev/skep/internal/worker/dataplane"
+	"github.com/skep-dev/skep/internal/worker/runtime/containerd"
+	"github.com/skep-dev/skep/internal/worker/runtime/containerd/ocispec"
+	"github.com/skep-dev/skep/internal/worker/runtime/containerd/registries"
+	"github.com/skep-dev/skep/internal/worker/runtime/docker"
 )
 
 // judgeSettings validates the settings that only the daemon's components can check.

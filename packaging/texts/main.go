@@ -10,7 +10,7 @@ import (
 
 	"github.com/spf13/cobra/doc"
 
-	"github.com/skep-dev/skep/edge/cli"
+	"github.com/skep-dev/skep/internal/edge/cli"
 )
 
 func main() {

@@ -1,0 +1,30 @@
+package backup_test
+
+import (
+	"crypto/rand"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/control/backup"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/people"
+	"github.com/skep-dev/skep/internal/core/store"
+)
+
+// TestRestoreNamesUsers: a user who was removed after the backup has access again.
+func TestRestoreNamesUsers(t *testing.T) {
+	tx := store.Begin(store.Empty(), 1, time.Now())
+	if err := tx.RaiseLevel(rand.Reader, model.LevelPolicies, ""); err != nil {
+		t.Fatal(err)
+	}
+	if err := people.Put(tx, rand.Reader, &skepv1.User{Name: "alice"}); err != nil {
+		t.Fatal(err)
+	}
+	got := backup.Warnings(nil, &api.Snapshot{Store: store.Encode(tx.Commit(1))})
+	if len(got) != 1 || !strings.Contains(got[0], "alice") {
+		t.Errorf("the warnings are %q", got)
+	}
+}

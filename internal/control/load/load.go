@@ -1,0 +1,224 @@
+// Package load collects the resource usage of nodes and their containers on behalf of a user.
+//
+// It is stateless: each call queries the relevant nodes concurrently and reports those that have no metrics.
+// The response omits whatever is outside the user's scope. Package worker/load takes the measurements.
+package load
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/control/ops"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/stackname"
+	"github.com/skep-dev/skep/internal/core/store"
+)
+
+const (
+	// Handler is the name of the tunnels' handler.
+	Handler = "load"
+	// Since is the first version of Skep whose nodes collect usage metrics.
+	Since = "0.5.0"
+	// Hour is the number of ten-second samples in an hour.
+	Hour = 360
+
+	// responseTimeout is the timeout for querying one node.
+	responseTimeout = 5 * time.Second
+	// atOnce bounds the nodes that are asked at the same time.
+	atOnce = 32
+	// maxAnswer limits the size of a node's response: enough for an hour of samples from thousands of containers.
+	maxAnswer = 64 << 20
+)
+
+// Reach opens a connection to the named handler on a node, as tunnel.Open does.
+type Reach func(ctx context.Context, nodeID, name string) (net.Conn, error)
+
+// Query selects whose load to report. The filters that are set must all match; the zero value selects everything.
+type Query struct {
+	// Service and Node are ids or names, Stack is a name.
+	Service, Stack, Node string
+	// Hour requests the series for the last hour and per-service sums, instead of only the latest sample.
+	Hour bool
+	// NodesOnly leaves out the tasks.
+	NodesOnly bool
+}
+
+// Ask queries the nodes of a swarm, within the scope of the calling user.
+func Ask(ctx context.Context, whole *store.Snapshot, q Query, reach Reach) (*skepv1.LoadResponse, error) {
+	seen, err := ops.Seen(ctx, whole)
+	if err != nil {
+		return nil, err
+	}
+	a, err := newAsking(seen, q)
+	if err != nil {
+		return nil, err
+	}
+	answers := make([]*skepv1.LoadAnswer, len(a.nodes))
+	failures := make([]error, len(a.nodes))
+	slots := make(chan struct{}, atOnce)
+	var all sync.WaitGroup
+	for i, n := range a.nodes {
+		if n.GetStatus().GetState() == api.NodeStatus_DOWN {
+			failures[i] = model.Errorf(model.Unavailable, "node %s is down", model.NodeName(n))
+			continue
+		}
+		all.Go(func() {
+			slots <- struct{}{}
+			defer func() { <-slots }()
+			answers[i], failures[i] = ask(ctx, n, a.query, reach)
+		})
+	}
+	all.Wait()
+	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
+	return a.response(answers, failures), nil
+}
+
+// ask asks one node.
+func ask(ctx context.Context, n *api.Node, q *skepv1.LoadQuery, reach Reach) (*skepv1.LoadAnswer, error) {
+	ctx, cancel := context.WithTimeout(ctx, responseTimeout)
+	defer cancel()
+	answer, err := exchange(ctx, n.GetId(), q, reach)
+	switch {
+	case err == nil:
+		return answer, nil
+	case model.KindOf(err) == model.Unimplemented && model.Foreign(n.GetDescription()):
+		return nil, model.Errorf(model.Unimplemented, "node %s runs Docker Engine, which keeps no figures", model.NodeName(n))
+	case model.KindOf(err) == model.Unimplemented:
+		return nil, model.Errorf(model.Unimplemented, "node %s has no figures: it needs version %s of Skep and runs %s",
+			model.NodeName(n), Since, cmp.Or(n.GetDescription().GetEngine().GetEngineVersion(), "an older one"))
+	case errors.Is(err, context.DeadlineExceeded) || ctx.Err() != nil:
+		return nil, model.Errorf(model.Unavailable, "node %s does not answer", model.NodeName(n))
+	default:
+		return nil, err
+	}
+}
+
+// exchange sends a query to a node and reads its response.
+func exchange(ctx context.Context, nodeID string, q *skepv1.LoadQuery, reach Reach) (*skepv1.LoadAnswer, error) {
+	question, err := proto.Marshal(q)
+	if err != nil {
+		return nil, fmt.Errorf("ask node %s about load: %w", nodeID, err)
+	}
+	c, err := reach(ctx, nodeID, Handler)
+	if err != nil {
+		return nil, err
+	}
+	defer c.Close() //nolint:errcheck // all was read, or nobody wants it
+	if _, err := c.Write(question); err != nil {
+		return nil, fmt.Errorf("ask node %s about load: %w", nodeID, err)
+	}
+	if half, ok := c.(interface{ CloseWrite() error }); ok {
+		if err := half.CloseWrite(); err != nil {
+			return nil, fmt.Errorf("ask node %s about load: %w", nodeID, err)
+		}
+	}
+	data, err := io.ReadAll(io.LimitReader(c, maxAnswer))
+	if err != nil {
+		return nil, err
+	}
+	answer := new(skepv1.LoadAnswer)
+	if err := proto.Unmarshal(data, answer); err != nil {
+		return nil, fmt.Errorf("read the load of node %s: %w", nodeID, err)
+	}
+	return answer, nil
+}
+
+// asking is the state of one query.
+type asking struct {
+	state *store.Snapshot
+	hour  bool
+	nodes []*api.Node // by name
+	query *skepv1.LoadQuery
+	// services are the selected services; nil means all.
+	services map[string]bool
+	// others is set if the response may include containers that are not tasks.
+	others bool
+}
+
+func newAsking(s *store.Snapshot, q Query) (*asking, error) {
+	a := &asking{state: s, hour: q.Hour, query: &skepv1.LoadQuery{Figures: 1}}
+	if q.Hour {
+		a.query.Figures = Hour
+	}
+	if err := a.choose(q); err != nil {
+		return nil, err
+	}
+	// A user with a limited scope does not see standalone containers.
+	whole := s == s.Whole()
+	a.others = whole && a.services == nil
+	if !whole && a.services == nil {
+		a.services = map[string]bool{}
+		for service := range s.Services() {
+			a.services[service.GetId()] = true
+		}
+	}
+	for id := range a.services {
+		a.query.ServiceIds = append(a.query.ServiceIds, id)
+	}
+	if q.NodesOnly || a.services != nil && len(a.services) == 0 {
+		a.query.ServiceIds = []string{"none"} // an empty list means all
+	}
+	slices.Sort(a.query.ServiceIds)
+	slices.SortFunc(a.nodes, func(x, y *api.Node) int {
+		return cmp.Or(cmp.Compare(model.NodeName(x), model.NodeName(y)), cmp.Compare(x.GetId(), y.GetId()))
+	})
+	return a, nil
+}
+
+// choose finds the services and nodes that a query selects.
+func (a *asking) choose(q Query) error {
+	for s := range a.state.Services() {
+		name, stack := s.GetSpec().GetAnnotations().GetName(), stackname.FromLabel(s.GetSpec().GetAnnotations())
+		if (q.Service == "" || q.Service == s.GetId() || strings.EqualFold(q.Service, name)) && (q.Stack == "" || q.Stack == stack) && (q.Service != "" || q.Stack != "") {
+			if a.services == nil {
+				a.services = map[string]bool{}
+			}
+			a.services[s.GetId()] = true
+		}
+	}
+	switch {
+	case a.services != nil || q.Service == "" && q.Stack == "":
+	case q.Service != "":
+		return model.Errorf(model.NotFound, "service %s not found", q.Service)
+	default:
+		return model.Errorf(model.NotFound, "stack %s not found", q.Stack)
+	}
+	for n := range a.state.Nodes() {
+		if q.Node != "" && q.Node != n.GetId() && !strings.EqualFold(q.Node, n.GetDescription().GetHostname()) {
+			continue
+		}
+		if a.services == nil || a.has(n) {
+			a.nodes = append(a.nodes, n)
+		} else if q.Node != "" {
+			return model.Errorf(model.NotFound, "node %s has none of these tasks", q.Node)
+		}
+	}
+	if q.Node != "" && len(a.nodes) == 0 {
+		return model.Errorf(model.NotFound, "node %s not found", q.Node)
+	}
+	return nil
+}
+
+// has reports whether a node has or had tasks of the chosen services.
+func (a *asking) has(n *api.Node) bool {
+	for t := range a.state.TasksByNode(n.GetId()) {
+		if a.services[t.GetServiceId()] {
+			return true
+		}
+	}
+	return false
+}

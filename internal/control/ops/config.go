@@ -1,0 +1,130 @@
+package ops
+
+import (
+	"context"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/history"
+	"github.com/skep-dev/skep/internal/core/lifecycle"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/store"
+)
+
+// GetConfig returns a config with its data.
+func (o *Ops) GetConfig(ctx context.Context, req *api.GetConfigRequest) (*api.GetConfigResponse, error) {
+	c, _, err := read[*api.Config](ctx, o, model.Configs, req.GetConfigId())
+	if err != nil {
+		return nil, fail(err)
+	}
+	return &api.GetConfigResponse{Config: c}, nil
+}
+
+// ListConfigs returns the configs that match.
+func (o *Ops) ListConfigs(ctx context.Context, req *api.ListConfigsRequest) (*api.ListConfigsResponse, error) {
+	resp := new(api.ListConfigsResponse)
+	state, err := o.state.Read(ctx)
+	if err != nil {
+		return nil, fail(err)
+	}
+	for c := range state.Configs() {
+		a := c.GetSpec().GetAnnotations()
+		if matchNamed(req.GetFilters(), c.GetId(), a.GetName(), a.GetLabels()) {
+			resp.Configs = append(resp.Configs, c)
+		}
+	}
+	return resp, nil
+}
+
+// CreateConfig stores a config.
+func (o *Ops) CreateConfig(ctx context.Context, req *api.CreateConfigRequest) (*api.CreateConfigResponse, error) {
+	spec := model.Clone(req.GetSpec())
+	if err := validateConfig(spec); err != nil {
+		return nil, fail(err)
+	}
+	if err := configVersions().checkFormer(spec.GetAnnotations(), nil); err != nil {
+		return nil, fail(err)
+	}
+	id, err := o.newID()
+	if err != nil {
+		return nil, fail(err)
+	}
+	config := &api.Config{Id: id, Spec: spec}
+	if err := o.createNamed(ctx, config); err != nil {
+		return nil, fail(err)
+	}
+	return &api.CreateConfigResponse{Config: config}, nil
+}
+
+func validateConfig(spec *api.ConfigSpec) error {
+	if spec == nil {
+		return invalid("no config spec given")
+	}
+	if err := validPayloadName(spec.GetAnnotations()); err != nil {
+		return err
+	}
+	if n := len(spec.GetData()); n == 0 || n > model.MaxConfig {
+		return invalid("config data must be larger than 0 and less than %d bytes", model.MaxConfig+1)
+	}
+	return lifecycle.CheckPayload(spec.GetTemplating(), spec.GetData())
+}
+
+// UpdateConfig changes a config's labels. A config of a stack also takes new content, as a new version.
+func (o *Ops) UpdateConfig(ctx context.Context, req *api.UpdateConfigRequest) (*api.UpdateConfigResponse, error) {
+	if err := needUpdate(req.GetConfigId(), req.GetConfigVersion(), req.GetSpec() != nil); err != nil {
+		return nil, fail(err)
+	}
+	id, err := o.newID()
+	if err != nil {
+		return nil, fail(err)
+	}
+	var updated *api.Config
+	err = o.update(ctx, func(tx *store.Tx) error {
+		old, err := lookup[*api.Config](tx.Snapshot(), model.Configs, req.GetConfigId())
+		if err != nil {
+			return err
+		}
+		updated = model.Clone(old)
+		updated.Meta = at(old.GetMeta(), req.GetConfigVersion())
+		updated.Spec = model.Clone(req.GetSpec())
+		if updated.Spec.Data == nil {
+			updated.Spec.Data = old.GetSpec().GetData()
+		}
+		updated, err = updateConfig(tx, old, updated, id)
+		return err
+	})
+	if err != nil {
+		return nil, fail(err)
+	}
+	return &api.UpdateConfigResponse{Config: updated}, nil
+}
+
+// updateConfig writes an update and returns the config that now holds the name. A new version gets newID.
+func updateConfig(tx *store.Tx, old, updated *api.Config, newID string) (*api.Config, error) {
+	v := configVersions()
+	if err := v.checkFormer(updated.GetSpec().GetAnnotations(), old.GetSpec().GetAnnotations()); err != nil {
+		return nil, err
+	}
+	if !v.followsFile(old, updated) {
+		if err := onlyLabels(old.GetSpec(), updated.GetSpec()); err != nil {
+			return nil, err
+		}
+		v.keepNumber(old, updated)
+		return updated, tx.Update(updated)
+	}
+	if err := validateConfig(updated.GetSpec()); err != nil {
+		return nil, err
+	}
+	current := model.Clone(old)
+	current.Meta = updated.GetMeta() // with the version that the caller read
+	stored, err := v.deploy(tx, current, &api.Config{Id: newID, Spec: updated.GetSpec()}, func(id string) bool { return history.NeedsConfig(tx.Snapshot(), id) })
+	config, _ := stored.(*api.Config)
+	return config, err
+}
+
+// RemoveConfig deletes a config that no service's spec uses.
+func (o *Ops) RemoveConfig(ctx context.Context, req *api.RemoveConfigRequest) (*api.RemoveConfigResponse, error) {
+	if err := o.removePayload(ctx, model.Configs, req.GetConfigId(), usesConfig); err != nil {
+		return nil, fail(err)
+	}
+	return new(api.RemoveConfigResponse), nil
+}

@@ -1,0 +1,186 @@
+package ops
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/control/replica"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/orch"
+	"github.com/skep-dev/skep/internal/core/people"
+	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/platform/wire"
+)
+
+// Defaults manages the default security options for services that do not set their own. It
+// implements skepv1.DefaultsServer.
+type Defaults struct {
+	skepv1.UnimplementedDefaultsServer
+
+	state  scopedState
+	random io.Reader
+}
+
+// NewDefaults returns a Defaults that takes ids from random.
+func NewDefaults(all replica.State, random io.Reader) *Defaults {
+	return &Defaults{state: scopedState{all}, random: random}
+}
+
+// ListDefaults returns the defaults and their effect on each affected service.
+func (d *Defaults) ListDefaults(ctx context.Context, _ *skepv1.ListDefaultsRequest) (*skepv1.ListDefaultsResponse, error) {
+	s, err := d.state.Read(ctx)
+	if err != nil {
+		return nil, fail(err)
+	}
+	return defaultsList(s, s.Defaults()), nil
+}
+
+// ChangeDefaults sets and removes defaults. With DryRun it writes nothing, and returns the resulting
+// defaults and the services whose new containers would differ.
+func (d *Defaults) ChangeDefaults(ctx context.Context, req *skepv1.ChangeDefaultsRequest) (*skepv1.ListDefaultsResponse, error) {
+	added, err := model.ReadHardening(req.GetSet())
+	if err != nil {
+		return nil, fail(err)
+	}
+	if _, err := added.Without(req.GetRemove()); err != nil {
+		return nil, fail(err)
+	}
+	awaitPolicies(ctx, d.state.all)
+	change := func(s *store.Snapshot) (was, now model.Defaults, err error) {
+		if err := needLevel(s, model.LevelPolicies, "defaults"); err != nil {
+			return nil, nil, err
+		}
+		was = s.Defaults()
+		if now = maps.Clone(was); now == nil {
+			now = model.Defaults{}
+		}
+		stack := now.Merge(req.GetStack())
+		h, err := now[stack].Without(req.GetRemove())
+		now[stack] = h.With(added)
+		return was, now, err
+	}
+	if req.GetDryRun() {
+		s, err := d.state.Read(ctx)
+		if err != nil {
+			return nil, fail(err)
+		}
+		was, now, err := change(s)
+		if err != nil {
+			return nil, fail(err)
+		}
+		return defaultsDifference(s, was, now), nil
+	}
+	var resp *skepv1.ListDefaultsResponse
+	err = d.state.update(ctx, func(tx *store.Tx) error {
+		_, now, err := change(tx.Snapshot())
+		if err != nil {
+			return err
+		}
+		if err := tx.SetDefaults(d.random, now); err != nil {
+			return err
+		}
+		resp = defaultsList(tx.Snapshot(), now)
+		return nil
+	})
+	if err != nil {
+		return nil, fail(err)
+	}
+	return resp, nil
+}
+
+// defaultsList describes the effect of defaults on the services that they change and on those that opt out.
+func defaultsList(s *store.Snapshot, d model.Defaults) *skepv1.ListDefaultsResponse {
+	resp := new(skepv1.ListDefaultsResponse)
+	for _, stack := range slices.Sorted(maps.Keys(d)) {
+		if values := d[stack].Values(); len(values) > 0 {
+			resp.Defaults = append(resp.Defaults, &skepv1.StackDefaults{Stack: stack, Values: values})
+		}
+	}
+	if len(resp.GetDefaults()) == 0 {
+		return resp
+	}
+	for service := range s.Services() {
+		if h := hardened(s, service, d); len(h.GetGets())+len(h.GetWithout()) > 0 {
+			resp.Services = append(resp.Services, h)
+		}
+	}
+	slices.SortFunc(resp.GetServices(), func(a, b *skepv1.HardenedService) int { return cmp.Compare(a.GetName(), b.GetName()) })
+	return resp
+}
+
+// defaultsDifference is defaultsList for the services whose next containers a change of defaults changes.
+func defaultsDifference(s *store.Snapshot, was, now model.Defaults) *skepv1.ListDefaultsResponse {
+	resp := defaultsList(s, now)
+	resp.Services = nil
+	for service := range s.Services() {
+		a, task := service.GetSpec().GetAnnotations(), service.GetSpec().GetTask()
+		if !slices.Equal(was.For(a, task).Values(), now.For(a, task).Values()) {
+			resp.Services = append(resp.Services, hardened(s, service, now))
+		}
+	}
+	slices.SortFunc(resp.GetServices(), func(a, b *skepv1.HardenedService) int { return cmp.Compare(a.GetName(), b.GetName()) })
+	return resp
+}
+
+func hardened(s *store.Snapshot, service *api.Service, d model.Defaults) *skepv1.HardenedService {
+	a := service.GetSpec().GetAnnotations()
+	gets := d.For(a, service.GetSpec().GetTask())
+	out := &skepv1.HardenedService{Name: a.GetName(), Gets: gets.Values(), Without: model.NoDefaults(a.GetLabels())}
+	for t := range s.TasksByService(service.GetId()) {
+		if !orch.Runs(t, s.Node(t.GetNodeId())) {
+			continue
+		}
+		out.Running++
+		if !model.HardeningOf(t).Covers(gets) {
+			out.Behind++
+		}
+	}
+	return out
+}
+
+// hardeningNotes returns notes for `skep explain` on the defaults that apply to a service, and on how many
+// of its tasks predate them.
+func hardeningNotes(s *store.Snapshot, service *api.Service) []string {
+	d := s.Defaults()
+	if len(d) == 0 {
+		return nil
+	}
+	h := hardened(s, service, d)
+	var list []string
+	if len(h.GetGets()) > 0 {
+		list = append(list, fmt.Sprintf("its containers get by default: %s (see `skep defaults ls`)", strings.Join(h.GetGets(), ", ")))
+	}
+	if h.GetBehind() > 0 {
+		list = append(list, fmt.Sprintf("%d of %d tasks began before that; they get it with `docker service update --force %s`", h.GetBehind(), h.GetRunning(), h.GetName()))
+	}
+	return list
+}
+
+// checkNoDefault allows only an admin to opt a service out of an active default. Other users may still
+// scale or update a service that has already opted out.
+func checkNoDefault(ctx context.Context, s *store.Snapshot, old, spec *api.ServiceSpec) error {
+	label := spec.GetAnnotations().GetLabels()[model.NoDefaultLabel]
+	if label == "" || label == old.GetAnnotations().GetLabels()[model.NoDefaultLabel] {
+		return nil
+	}
+	if access, err := people.AccessOf(s, wire.PersonOf(ctx)); err != nil || access.Role >= people.Admin {
+		return err
+	}
+	without := model.Clone(spec)
+	delete(without.GetAnnotations().GetLabels(), model.NoDefaultLabel)
+	d := s.Defaults()
+	has := d.For(spec.GetAnnotations(), spec.GetTask())
+	lost := slices.DeleteFunc(d.For(without.GetAnnotations(), spec.GetTask()).Values(), func(v string) bool { return slices.Contains(has.Values(), v) })
+	if len(lost) == 0 {
+		return nil
+	}
+	return model.Errorf(model.Denied, "service %s: default %s refuses label %s=%s: leave the label out, or have an admin deploy the service or change the default (skep defaults)",
+		spec.GetAnnotations().GetName(), lost[0], model.NoDefaultLabel, label)
+}

@@ -1,0 +1,142 @@
+package ops
+
+import (
+	"cmp"
+	"context"
+	"io"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/control/replica"
+	"github.com/skep-dev/skep/internal/core/logins"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/store"
+)
+
+// Logins manages the registry credentials that a swarm pulls images with. It implements skepv1.RegistriesServer.
+type Logins struct {
+	skepv1.UnimplementedRegistriesServer
+
+	state  scopedState
+	random io.Reader
+}
+
+// NewLogins returns a Logins that takes ids from random.
+func NewLogins(all replica.State, random io.Reader) *Logins {
+	return &Logins{state: scopedState{all}, random: random}
+}
+
+// SetLogin stores credentials for a registry. The caller must have verified them.
+func (o *Logins) SetLogin(ctx context.Context, req *skepv1.SetLoginRequest) (*skepv1.SetLoginResponse, error) {
+	l := req.GetLogin()
+	switch {
+	case l.GetRegistry() == "" || strings.ContainsAny(l.GetRegistry(), "/ \t\n"):
+		return nil, fail(invalid("a registry is a host with or without a port, like registry.example:5000, not %q", l.GetRegistry()))
+	case l.GetUsername() == "" || l.GetPassword() == "":
+		return nil, fail(invalid("registry %s needs a user name and a password", l.GetRegistry()))
+	case l.GetStack() != "" && !nameForm.MatchString(l.GetStack()):
+		return nil, fail(invalid("%q is not the name of a stack: it has letters, digits, - and _ only, and begins and ends with a letter or digit", l.GetStack()))
+	}
+	level, what := model.LevelClients, "credentials of registries"
+	if l.GetStack() != "" {
+		awaitPolicies(ctx, o.state.all)
+		level, what = model.LevelPolicies, "credentials of stacks"
+	}
+	err := o.state.update(ctx, func(tx *store.Tx) error {
+		if tx.Snapshot().Cluster() == nil {
+			return model.ErrNoLeader
+		}
+		if err := needLevel(tx.Snapshot(), level, what); err != nil {
+			return err
+		}
+		return logins.Put(tx, o.random, l)
+	})
+	if err != nil {
+		return nil, fail(err)
+	}
+	return new(skepv1.SetLoginResponse), nil
+}
+
+// ListLogins describes all credentials, by registry.
+func (o *Logins) ListLogins(ctx context.Context, _ *skepv1.ListLoginsRequest) (*skepv1.ListLoginsResponse, error) {
+	s, err := o.state.Read(ctx)
+	if err != nil {
+		return nil, fail(err)
+	}
+	resp := new(skepv1.ListLoginsResponse)
+	for r := range resources(s) {
+		if l := logins.Read(r); l != nil {
+			resp.Logins = append(resp.Logins, &skepv1.LoginInfo{Registry: l.GetRegistry(), Username: l.GetUsername(), Changed: r.GetMeta().GetUpdatedAt(), Stack: l.GetStack()})
+		}
+	}
+	slices.SortFunc(resp.GetLogins(), func(a, b *skepv1.LoginInfo) int {
+		return cmp.Or(cmp.Compare(a.GetRegistry(), b.GetRegistry()), cmp.Compare(a.GetStack(), b.GetStack()))
+	})
+	return resp, nil
+}
+
+// RemoveLogin deletes credentials.
+func (o *Logins) RemoveLogin(ctx context.Context, req *skepv1.RemoveLoginRequest) (*skepv1.RemoveLoginResponse, error) {
+	err := o.state.update(ctx, func(tx *store.Tx) error { return logins.Remove(tx, req.GetRegistry(), req.GetStack()) })
+	if err != nil {
+		return nil, fail(err)
+	}
+	return new(skepv1.RemoveLoginResponse), nil
+}
+
+// FindLogin returns to a manager the credentials for an image that the requesting user may use. For a scoped user,
+// these are the credentials of the user's stacks and of the whole swarm.
+func (o *Logins) FindLogin(ctx context.Context, req *skepv1.FindLoginRequest) (*skepv1.FindLoginResponse, error) {
+	s := o.state.all.View()
+	visibility, err := visibilityOf(ctx, s)
+	if err != nil {
+		return nil, fail(err)
+	}
+	if visibility != nil {
+		return &skepv1.FindLoginResponse{Login: logins.First(s, req.GetImage(), visibility.scope.Stacks())}, nil
+	}
+	l := logins.First(s, req.GetImage(), nil)
+	if l == nil { // an unscoped user may use the credentials of any stack
+		l = logins.First(s, req.GetImage(), logins.Stacks(s, req.GetImage()))
+	}
+	return &skepv1.FindLoginResponse{Login: l}, nil
+}
+
+// SetServiceLogin replaces the credentials of a service and leaves its tasks and its update alone.
+func (o *Logins) SetServiceLogin(ctx context.Context, req *skepv1.SetServiceLoginRequest) (*skepv1.SetServiceLoginResponse, error) {
+	err := o.state.update(ctx, func(tx *store.Tx) error {
+		old, err := lookup[*api.Service](tx.Snapshot(), model.Services, req.GetServiceId())
+		if err != nil {
+			return err
+		}
+		service := model.Clone(old)
+		registry := logins.Registry(old.GetSpec().GetTask().GetContainer().GetImage())
+		for _, spec := range []*api.ServiceSpec{service.GetSpec(), service.GetPreviousSpec()} {
+			if c := spec.GetTask().GetContainer(); c != nil && logins.Registry(c.GetImage()) == registry {
+				c.PullOptions = &api.ContainerSpec_PullOptions{RegistryAuth: req.GetRegistryAuth()}
+			}
+		}
+		if proto.Equal(old, service) {
+			return nil
+		}
+		return tx.Update(service)
+	})
+	if err != nil {
+		return nil, fail(err)
+	}
+	return new(skepv1.SetServiceLoginResponse), nil
+}
+
+// withoutKeys returns a resource as the API shows it: without credentials and private keys.
+func withoutKeys(r *api.Resource) *api.Resource {
+	if r.GetKind() != logins.Kind && r.GetKind() != model.UserAuthorityKind {
+		return r
+	}
+	shown := model.Clone(r)
+	shown.Payload = nil
+	return shown
+}

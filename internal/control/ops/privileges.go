@@ -1,0 +1,27 @@
+package ops
+
+import (
+	"context"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/people"
+	"github.com/skep-dev/skep/internal/core/policy"
+	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/platform/wire"
+)
+
+// CheckPrivileges rejects creating or changing a service with access to its hosts, unless the user is an admin.
+// old is nil for a new service.
+func CheckPrivileges(ctx context.Context, s *store.Snapshot, old, spec *api.ServiceSpec) error {
+	who := wire.PersonOf(ctx)
+	access, err := people.AccessOf(s, who)
+	if err != nil || access.Role >= people.Admin {
+		return err
+	}
+	by := policy.NeedsAdmin(old, spec, policy.Of(s).HostNetwork)
+	if by == "" {
+		return nil
+	}
+	return model.Errorf(model.Denied, "permission denied: %s has the role %s, but a service with %s needs the role admin", who.GetWho(), access.Role, by)
+}

@@ -1,0 +1,24 @@
+package ops
+
+import (
+	"context"
+	"slices"
+
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/health"
+	"github.com/skep-dev/skep/internal/core/store"
+)
+
+// maxNamed bounds the objects that one message names.
+const maxNamed = health.MaxNamed
+
+// fewOf lists a few names, and how many there are besides.
+func fewOf(names []string) string { return health.FewOf(names) }
+
+// adminProblems returns the problems that this package finds in addition to core/health, for the user that ctx names.
+func adminProblems(ctx context.Context, s *store.Snapshot) []*skepv1.Problem {
+	return slices.Concat(
+		health.Type{Code: "manager-too-old", Severity: health.Impaired, Kind: health.OfManagers}.Plain(levelProblems(s)...),
+		trustProblems(s),
+		health.Type{Code: "user-certificate", Severity: health.Soon, Kind: health.OfSwarm}.Plain(userProblems(ctx, s)...))
+}

@@ -1,0 +1,210 @@
+package ops
+
+import (
+	"cmp"
+	"context"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/control/replica"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/store"
+)
+
+// Secrets changes the values of secrets. It implements skepv1.SecretsServer and has no
+// state.
+//
+// A rotation stores a new version of the secret. In the same transaction the services that use it
+// refer to the new one, and roll by their own update settings. One former value is kept for a rollback.
+type Secrets struct {
+	skepv1.UnimplementedSecretsServer
+
+	state  scopedState
+	random io.Reader
+}
+
+// NewSecrets returns a Secrets that takes ids from random.
+func NewSecrets(all replica.State, random io.Reader) *Secrets {
+	return &Secrets{state: scopedState{all}, random: random}
+}
+
+// Rotate stores a new value.
+func (r *Secrets) Rotate(ctx context.Context, req *skepv1.RotateSecretRequest) (*skepv1.RotateSecretResponse, error) {
+	if err := needID(req.GetSecretId()); err != nil {
+		return nil, fail(err)
+	}
+	id, err := model.NewID(r.random)
+	if err != nil {
+		return nil, fail(err)
+	}
+	var resp *skepv1.RotateSecretResponse
+	err = r.state.update(ctx, func(tx *store.Tx) error {
+		resp = new(skepv1.RotateSecretResponse)
+		old, err := rotatable(tx.Snapshot(), req.GetSecretId())
+		if err != nil {
+			return err
+		}
+		if err := checkSecretData(old.GetSpec().GetTemplating(), req.GetData()); err != nil {
+			return err
+		}
+		next := &api.Secret{Id: id, Spec: model.Clone(old.GetSpec())}
+		next.Spec.Data = slices.Clone(req.GetData())
+		pastOf(tx.Snapshot(), old).replace(old).store(tx.Snapshot(), next)
+		done, err := secretVersions().succeed(tx, old, next, func(id string) bool { return inAnyUse(tx, id) })
+		if err != nil {
+			return err
+		}
+		resp.SecretId, resp.Version, resp.FormerName, resp.Removed = id, done.number, done.formerName, done.removed
+		resp.Services, err = moveServices(tx, old.GetId(), next, req.GetSkip())
+		return err
+	})
+	if err != nil {
+		return nil, fail(err)
+	}
+	return resp, nil
+}
+
+// Rollback exchanges a secret with its newest former value.
+func (r *Secrets) Rollback(ctx context.Context, req *skepv1.RollbackSecretRequest) (*skepv1.RotateSecretResponse, error) {
+	if err := needID(req.GetSecretId()); err != nil {
+		return nil, fail(err)
+	}
+	var resp *skepv1.RotateSecretResponse
+	err := r.state.update(ctx, func(tx *store.Tx) error {
+		resp = new(skepv1.RotateSecretResponse)
+		now, err := rotatable(tx.Snapshot(), req.GetSecretId())
+		if err != nil {
+			return err
+		}
+		name := now.GetSpec().GetAnnotations().GetName()
+		former := secretVersions().former(tx.Snapshot(), name)
+		if len(former) == 0 {
+			return model.Errorf(model.Precondition, "secret %s has no former value: it was never rotated", name)
+		}
+		newest := slices.MaxFunc(former, func(a, b model.Object) int {
+			return cmp.Compare(a.GetMeta().GetVersion().GetIndex(), b.GetMeta().GetVersion().GetIndex())
+		})
+		back := model.Clone(tx.Snapshot().Secret(newest.GetId()))
+		back.Spec.Annotations.Name = name
+		pastOf(tx.Snapshot(), now).replace(now).store(tx.Snapshot(), back)
+		if _, resp.FormerName, err = secretVersions().revive(tx, now, newest, back.GetSpec().GetAnnotations()); err != nil {
+			return err
+		}
+		resp.SecretId, resp.Version = back.GetId(), secretVersions().labelled(back)
+		resp.Services, err = moveServices(tx, now.GetId(), back, req.GetSkip())
+		return err
+	})
+	if err != nil {
+		return nil, fail(err)
+	}
+	return resp, nil
+}
+
+// rotatable returns the secret whose value can be changed.
+func rotatable(s *store.Snapshot, id string) (*api.Secret, error) {
+	secret := s.Secret(id)
+	if secret == nil {
+		return nil, notFound("secret", id)
+	}
+	a := secret.GetSpec().GetAnnotations()
+	if d := secret.GetSpec().GetDriver(); d != nil {
+		return nil, model.Errorf(model.Precondition, "secret %s gets its value from the driver %s: change it there, and run `docker service update --force` on the services that use it", a.GetName(), d.GetName())
+	}
+	if of := a.GetLabels()[model.FormerSecretLabel]; of != "" {
+		return nil, model.Errorf(model.Precondition, "secret %s is a former value of %s: use the name of the current one", a.GetName(), of)
+	}
+	return secret, nil
+}
+
+// moveServices makes the services that use a secret refer to its new value, also those that a failed rotation left
+// with an older one. The running tasks of the services that skip names stay.
+func moveServices(tx *store.Tx, from string, to *api.Secret, skip []string) ([]*skepv1.RotatedService, error) {
+	name := to.GetSpec().GetAnnotations().GetName()
+	outdated := func(r *api.SecretReference) bool {
+		return r.GetSecretId() == from || r.GetSecretName() == name && rotatedAway(tx.Snapshot(), r)
+	}
+	var moved []*skepv1.RotatedService
+	for _, old := range slices.Collect(tx.Snapshot().Services()) {
+		uses := slices.ContainsFunc(old.GetSpec().GetTask().GetContainer().GetSecrets(), outdated)
+		if !uses && !slices.ContainsFunc(old.GetPreviousSpec().GetTask().GetContainer().GetSecrets(), outdated) {
+			continue
+		}
+		service := model.Clone(old)
+		if uses {
+			spec := model.Clone(old.GetSpec())
+			for _, ref := range spec.GetTask().GetContainer().GetSecrets() {
+				if outdated(ref) {
+					ref.SecretId, ref.SecretName = to.GetId(), name
+				}
+			}
+			// A job's iteration stays: a rotation is no reason to run it again.
+			replaceSpec(tx, service, spec, old.GetMeta().GetVersion())
+			skipped, err := spare(tx, service, to.GetId(), slices.Contains(skip, model.NameOf(old)))
+			if err != nil {
+				return nil, err
+			}
+			moved = append(moved, &skepv1.RotatedService{Id: old.GetId(), Name: model.NameOf(old), Job: isJob(spec), Skipped: skipped})
+		} else if !refreshPrevious(tx.Snapshot(), service) {
+			continue
+		}
+		if err := tx.Update(service); err != nil {
+			return nil, err
+		}
+	}
+	for _, service := range skip {
+		if !slices.ContainsFunc(moved, func(s *skepv1.RotatedService) bool { return s.GetName() == service }) {
+			return nil, invalid("cannot skip %s: no service of this name uses secret %s; `skep secret rotate %[2]s --plan` lists those that do", service, name)
+		}
+	}
+	return moved, nil
+}
+
+// spare marks the tasks of a service that a rotation skips, and unmarks those of other services. It reports whether the
+// tasks keep running without the new value.
+func spare(tx *store.Tx, service *api.Service, secretID string, skip bool) (bool, error) {
+	if err := needLevel(tx.Snapshot(), model.LevelHosts, "rotations that skip a service"); skip && err != nil {
+		return false, err
+	}
+	for _, old := range slices.Collect(tx.Snapshot().TasksByService(service.GetId())) {
+		ids := model.ListOf(old.GetAnnotations().GetLabels()[model.SkippedLabel])
+		replaced := old.GetDesiredState() > api.TaskState_RUNNING && old.GetStatus().GetState() != api.TaskState_COMPLETE
+		if replaced || slices.Contains(ids, secretID) == skip {
+			continue
+		}
+		ids = slices.DeleteFunc(ids, func(id string) bool { return id == secretID || tx.Snapshot().Whole().Secret(id) == nil })
+		if skip {
+			ids = append(ids, secretID)
+		}
+		task := model.Clone(old)
+		task.Annotations = cmp.Or(task.GetAnnotations(), new(api.Annotations))
+		setLabel(task.GetAnnotations(), model.SkippedLabel, strings.Join(ids, ","))
+		if err := tx.Update(task); err != nil {
+			return false, err
+		}
+	}
+	return skip || slices.ContainsFunc(service.GetSpec().GetTask().GetContainer().GetSecrets(), func(r *api.SecretReference) bool {
+		return r.GetSecretId() == secretID && model.Spared(service.GetSpec(), nil, r)
+	}), nil
+}
+
+// inAnyUse reports whether a service refers to a secret, or a task or the rollback of a failed rotation may need it.
+func inAnyUse(tx *store.Tx, id string) bool {
+	s := tx.Snapshot()
+	for service := range s.Whole().Services() {
+		if usesSecret(service.GetPreviousSpec().GetTask().GetContainer(), id) && failedRotation(s.Whole(), service, tx.Now()) {
+			return true
+		}
+	}
+	if len(referencedBy(s, func(c *api.ContainerSpec) bool { return usesSecret(c, id) })) > 0 {
+		return true
+	}
+	for t := range s.Whole().Tasks() {
+		if t.GetDesiredState() <= api.TaskState_RUNNING && t.GetStatus().GetState() <= api.TaskState_RUNNING && usesSecret(t.GetSpec().GetContainer(), id) {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,328 @@
+package ops_test
+
+import (
+	"context"
+	"crypto/rand"
+	"slices"
+	"testing"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/reflect/protoregistry"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/control/ops"
+	"github.com/skep-dev/skep/internal/control/replica"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/people"
+	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/platform/wire"
+)
+
+// teams returns a swarm with two teams, and the calls of an operator of shop.
+func teams(t *testing.T) (context.Context, *ops.Ops, *replica.Memory) {
+	t.Helper()
+	named := func(name string, labels map[string]string) *api.Annotations {
+		return &api.Annotations{Name: name, Labels: labels}
+	}
+	state := fill(t,
+		aCluster(), aNode("n1", api.NodeRole_MANAGER, api.NodeStatus_READY),
+		service("s1", "shop_web", publish(port(api.PortConfig_INGRESS, 80, 80))), service("s2", "blog_web", publish(port(api.PortConfig_INGRESS, 81, 80)), in(func(c *api.ContainerSpec) {
+			c.Secrets = []*api.SecretReference{{SecretId: "x1", SecretName: "shop_key", Target: &api.SecretReference_File{File: &api.FileTarget{Name: "k"}}}}
+		})),
+		&api.Task{Id: "t1", ServiceId: "s1", ServiceAnnotations: named("shop_web", nil), Slot: 1},
+		&api.Task{Id: "t2", ServiceId: "s2", ServiceAnnotations: named("blog_web", nil), Slot: 1},
+		&api.Secret{Id: "x1", Spec: &api.SecretSpec{Annotations: named("shop_key", nil), Data: []byte("a")}},
+		&api.Secret{Id: "x2", Spec: &api.SecretSpec{Annotations: named("blog_key", nil), Data: []byte("b")}},
+		&api.Config{Id: "c2", Spec: &api.ConfigSpec{Annotations: named("blog_conf", nil), Data: []byte("b")}},
+		&api.Network{Id: "ing", Spec: &api.NetworkSpec{Annotations: named("ingress", nil), Ingress: true}},
+		&api.Network{Id: "w1", Spec: &api.NetworkSpec{Annotations: named("shop_default", nil)}},
+		&api.Network{Id: "w2", Spec: &api.NetworkSpec{Annotations: named("blog_default", nil), Ipam: &api.IPAMOptions{Configs: []*api.IPAMConfig{{Subnet: "10.9.0.0/24"}}}}},
+		&api.Network{Id: "w3", Spec: &api.NetworkSpec{Annotations: named("proxy", map[string]string{model.SharedLabel: "true"})}},
+	)
+	_, err := state.Update(t.Context(), func(tx *store.Tx) error {
+		if err := tx.RaiseLevel(rand.Reader, model.LevelPolicies, ""); err != nil {
+			return err
+		}
+		for name, stack := range map[string]string{"anna": "shop", "bert": "blog"} {
+			u := &skepv1.User{Name: name, Role: "operator", Stacks: []string{stack}, Certificates: []*skepv1.UserCertificate{{Digest: name}}}
+			if err := people.Put(tx, rand.Reader, u); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return as(t.Context(), "anna"), ops.New(ops.Config{State: state, Membership: members{member(1, "m", true)}}), state
+}
+
+func as(ctx context.Context, user string) context.Context {
+	return wire.WithPerson(ctx, &skepv1.Person{Who: user, User: user, Role: "operator", Certificate: user})
+}
+
+func TestListsKeepToTheScope(t *testing.T) {
+	t.Parallel()
+	ctx, o, _ := teams(t)
+	got := map[string][]string{}
+	add := func(kind string, err error, names ...string) {
+		if err != nil {
+			t.Errorf("%s: %v", kind, err)
+		}
+		slices.Sort(names)
+		got[kind] = names
+	}
+	services, err := o.ListServices(ctx, new(api.ListServicesRequest))
+	add("services", err, namesOf(services.GetServices())...)
+	secrets, err := o.ListSecrets(ctx, new(api.ListSecretsRequest))
+	add("secrets", err, namesOf(secrets.GetSecrets())...)
+	configs, err := o.ListConfigs(ctx, new(api.ListConfigsRequest))
+	add("configs", err, namesOf(configs.GetConfigs())...)
+	networks, err := o.ListNetworks(ctx, new(api.ListNetworksRequest))
+	add("networks", err, namesOf(networks.GetNetworks())...)
+	tasks, err := o.ListTasks(ctx, &api.ListTasksRequest{Filters: &api.ListTasksRequest_Filters{ServiceIds: []string{"s2"}}})
+	add("tasks of others", err, idsOf(tasks.GetTasks())...)
+	tasks, err = o.ListTasks(ctx, new(api.ListTasksRequest))
+	add("tasks", err, idsOf(tasks.GetTasks())...)
+	resources, err := o.ListResources(ctx, new(api.ListResourcesRequest))
+	add("resources", err, namesOf(resources.GetResources())...)
+	want := map[string][]string{
+		"services": {"shop_web"}, "secrets": {"shop_key"}, "configs": nil, "networks": {"ingress", "proxy", "shop_default"},
+		"tasks": {"t1"}, "tasks of others": nil, "resources": nil,
+	}
+	for kind, names := range want {
+		if !slices.Equal(got[kind], names) {
+			t.Errorf("%s: got %q, want %q", kind, got[kind], names)
+		}
+	}
+}
+
+func namesOf[T model.Object](list []T) (names []string) {
+	for _, o := range list {
+		names = append(names, model.NameOf(o))
+	}
+	return names
+}
+
+func idsOf[T model.Object](list []T) (ids []string) {
+	for _, o := range list {
+		ids = append(ids, o.GetId())
+	}
+	return ids
+}
+
+// TestNamesOutsideTellNothing compares the answers for what others have with those for what nobody has.
+func TestNamesOutsideTellNothing(t *testing.T) {
+	t.Parallel()
+	ctx, o, state := teams(t)
+	secret := func(id, name string) func(*api.ServiceSpec) {
+		return in(func(c *api.ContainerSpec) {
+			c.Secrets = []*api.SecretReference{{SecretId: id, SecretName: name, Target: &api.SecretReference_File{File: &api.FileTarget{Name: "k"}}}}
+		})
+	}
+	config := func(id, name string) func(*api.ServiceSpec) {
+		return in(func(c *api.ContainerSpec) {
+			c.Configs = []*api.ConfigReference{{ConfigId: id, ConfigName: name, Target: &api.ConfigReference_File{File: &api.FileTarget{Name: "k"}}}}
+		})
+	}
+	network := func(id string) func(*api.ServiceSpec) {
+		return func(s *api.ServiceSpec) { s.Task.Networks = []*api.NetworkAttachmentConfig{{Target: id}} }
+	}
+	volume := func(source string) func(*api.ServiceSpec) {
+		return in(func(c *api.ContainerSpec) {
+			c.Mounts = []*api.Mount{{Type: api.Mount_VOLUME, Source: source, Target: "/d"}}
+		})
+	}
+	create := func(s *api.ServiceSpec) error {
+		_, err := o.CreateService(ctx, &api.CreateServiceRequest{Spec: s})
+		return err
+	}
+	const named = "the scope of user anna refuses the name: begin it with shop_, or have an admin add its stack to the scope…"
+	for _, test := range []struct {
+		name string
+		err  error
+		code codes.Code
+		text string
+	}{
+		{"a service of others", get(o.GetService(ctx, &api.GetServiceRequest{ServiceId: "s2"})), codes.NotFound, "service s2 not found"},
+		{"no service", get(o.GetService(ctx, &api.GetServiceRequest{ServiceId: "s9"})), codes.NotFound, "service s9 not found"},
+		{"a task of others", get(o.GetTask(ctx, &api.GetTaskRequest{TaskId: "t2"})), codes.NotFound, "task t2 not found"},
+		{"remove others' service", get(o.RemoveService(ctx, &api.RemoveServiceRequest{ServiceId: "s2"})), codes.NotFound, "service s2 not found"},
+		{"update others' service", get(o.UpdateService(ctx, &api.UpdateServiceRequest{ServiceId: "s2", ServiceVersion: version(t, state, model.Services, "s2"), Spec: spec("blog_web")})), codes.NotFound, "service s2 not found"},
+		{"remove others' secret", get(o.RemoveSecret(ctx, &api.RemoveSecretRequest{SecretId: "x2"})), codes.NotFound, "secret x2 not found"},
+		{"remove others' network", get(o.RemoveNetwork(ctx, &api.RemoveNetworkRequest{NetworkId: "w2"})), codes.NotFound, "network w2 not found"},
+		{"a name that others have", create(spec("blog_web")), codes.PermissionDenied, "service blog_web: " + named},
+		{"a name that nobody has", create(spec("blog_api")), codes.PermissionDenied, "service blog_api: " + named},
+		{"a name without a stack", create(spec("web")), codes.PermissionDenied, "service web: " + named},
+		{"a secret of others", create(spec("shop_a", secret("x2", "blog_key"))), codes.InvalidArgument, "secret not found: blog_key"},
+		{"no secret", create(spec("shop_a", secret("x9", "blog_no"))), codes.InvalidArgument, "secret not found: blog_no"},
+		{"a config of others", create(spec("shop_a", config("c2", "blog_conf"))), codes.InvalidArgument, "config not found: blog_conf"},
+		{"a network of others", create(spec("shop_a", network("w2"))), codes.NotFound, "network w2 not found"},
+		{"a volume of others", create(spec("shop_a", volume("blog_data"))), codes.PermissionDenied, "service shop_a: volume blog_data: " + named},
+		{"a template for a volume of others", create(spec("shop_a", volume(`{{index .Service.Labels "v"}}`))), codes.PermissionDenied, "service shop_a: volume {{index .Service.Labels \"v\"}}: " + named},
+		{"a port of others", create(spec("shop_a", publish(port(api.PortConfig_INGRESS, 81, 1)))), codes.InvalidArgument, "port '81' is already in use by a service of another stack as an ingress port"},
+		{"an own port", create(spec("shop_a", publish(port(api.PortConfig_INGRESS, 80, 1)))), codes.InvalidArgument, "port '80' is already in use by service 'shop_web' (s1) as an ingress port"},
+		{"a subnet of others", get(o.CreateNetwork(ctx, &api.CreateNetworkRequest{Spec: &api.NetworkSpec{
+			Annotations: &api.Annotations{Name: "shop_b"}, Ipam: &api.IPAMOptions{Configs: []*api.IPAMConfig{{Subnet: "10.9.0.0/16"}}},
+		}})), codes.InvalidArgument, "network shop_b: its subnet or VXLAN network identifier is in use by a network of another stack…"},
+		{"share a network", get(o.CreateNetwork(ctx, &api.CreateNetworkRequest{Spec: &api.NetworkSpec{
+			Annotations: &api.Annotations{Name: "shop_b", Labels: map[string]string{model.SharedLabel: "true"}},
+		}})), codes.PermissionDenied, "network shop_b: user anna may not share it with other stacks…"},
+		{"remove a shared network", get(o.RemoveNetwork(ctx, &api.RemoveNetworkRequest{NetworkId: "w3"})), codes.PermissionDenied, "network proxy: user anna may use it, as all stacks may, but not change it: ask an admin"},
+		{"a secret that others use", get(o.RemoveSecret(ctx, &api.RemoveSecretRequest{SecretId: "x1"})), codes.InvalidArgument, "secret 'shop_key' is in use by the following service: one of another stack"},
+		{"a node", get(o.RemoveNode(ctx, &api.RemoveNodeRequest{NodeId: "n1", Force: true})), codes.PermissionDenied, "…"},
+		{"own things", create(spec("shop_a", secret("x1", "shop_key"), network("w3"), volume("shop_{{.Task.Slot}}"))), codes.OK, ""},
+		{"a volume by the service's name", create(spec("shop_c", volume("{{.Service.Name}}_data"))), codes.OK, ""},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			t.Parallel()
+			wantStatus(t, test.err, test.code, test.text)
+		})
+	}
+}
+
+func get[T any](_ T, err error) error { return err }
+
+// TestScopeFollowsTheUser shows that a user who was removed can do nothing, whatever the manager that was asked
+// still believes.
+func TestScopeFollowsTheUser(t *testing.T) {
+	t.Parallel()
+	ctx, o, state := teams(t)
+	if _, err := state.Update(t.Context(), func(tx *store.Tx) error { return people.Remove(tx, "anna") }); err != nil {
+		t.Fatal(err)
+	}
+	wantStatus(t, get(o.ListServices(ctx, new(api.ListServicesRequest))), codes.PermissionDenied, "user anna was removed from this swarm…")
+	wantStatus(t, get(o.RemoveService(ctx, &api.RemoveServiceRequest{ServiceId: "s1"})), codes.PermissionDenied, "user anna was removed from this swarm…")
+}
+
+// TestRollbackKeepsToTheScope shows that a former specification is no way to what an admin took away.
+func TestRollbackKeepsToTheScope(t *testing.T) {
+	t.Parallel()
+	ctx, o, state := teams(t)
+	if _, err := state.Update(t.Context(), func(tx *store.Tx) error {
+		s := model.Clone(tx.Snapshot().Service("s1"))
+		s.PreviousSpec = spec("shop_web", func(s *api.ServiceSpec) { s.Task.Networks = []*api.NetworkAttachmentConfig{{Target: "w2"}} })
+		return tx.Update(s)
+	}); err != nil {
+		t.Fatal(err)
+	}
+	_, err := o.UpdateService(ctx, &api.UpdateServiceRequest{
+		ServiceId: "s1", ServiceVersion: version(t, state, model.Services, "s1"), Spec: spec("shop_web"), Rollback: api.UpdateServiceRequest_PREVIOUS,
+	})
+	wantStatus(t, err, codes.NotFound, "network w2 not found")
+}
+
+// TestTeamsKeepWhatAdminsGave shows that a team can scale a service to which an admin gave something of others.
+func TestTeamsKeepWhatAdminsGave(t *testing.T) {
+	t.Parallel()
+	ctx, o, state := teams(t)
+	given := func(replicas uint64, secret string) *api.ServiceSpec {
+		return spec("shop_db", in(func(c *api.ContainerSpec) {
+			c.Secrets = []*api.SecretReference{{SecretId: secret, SecretName: secret, Target: &api.SecretReference_File{File: &api.FileTarget{Name: "k"}}}}
+			c.Mounts = []*api.Mount{{Type: api.Mount_VOLUME, Source: "blog_data", Target: "/d"}}
+		}), func(s *api.ServiceSpec) {
+			s.Task.Networks = []*api.NetworkAttachmentConfig{{Target: "w2"}}
+			s.Mode = &api.ServiceSpec_Replicated{Replicated: &api.ReplicatedService{Replicas: replicas}}
+		})
+	}
+	made, err := o.CreateService(t.Context(), &api.CreateServiceRequest{Spec: given(1, "x2")})
+	if err != nil {
+		t.Fatal(err)
+	}
+	id := made.GetService().GetId()
+	_, err = o.UpdateService(ctx, &api.UpdateServiceRequest{ServiceId: id, ServiceVersion: version(t, state, model.Services, id), Spec: given(2, "x2")})
+	wantStatus(t, err, codes.OK, "")
+	_, err = o.CreateService(ctx, &api.CreateServiceRequest{Spec: spec("shop_copy", in(func(c *api.ContainerSpec) { c.Secrets = given(1, "x2").GetTask().GetContainer().GetSecrets() }))})
+	wantStatus(t, err, codes.InvalidArgument, "secret not found: x2")
+}
+
+// TestNamesOnSharedNetworks shows that a team's services do not answer to the names of others there.
+func TestNamesOnSharedNetworks(t *testing.T) {
+	t.Parallel()
+	ctx, o, _ := teams(t)
+	on := func(network, host string, aliases ...string) *api.ServiceSpec {
+		return spec("shop_x", in(func(c *api.ContainerSpec) { c.Hostname = host }), func(s *api.ServiceSpec) {
+			s.Task.Networks = []*api.NetworkAttachmentConfig{{Target: network, Aliases: aliases}}
+		})
+	}
+	for _, test := range []struct {
+		network string
+		want    []string
+	}{{"w1", []string{"web", "blog_web", "shop_web"}}, {"w3", []string{"shop_web"}}} {
+		made, err := o.CreateService(ctx, &api.CreateServiceRequest{Spec: on(test.network, "", "web", "blog_web", "shop_web")})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := made.GetService().GetSpec().GetTask().GetNetworks()[0].GetAliases(); !slices.Equal(got, test.want) {
+			t.Errorf("on network %s the aliases are %q, want %q", test.network, got, test.want)
+		}
+		if _, err := o.RemoveService(ctx, &api.RemoveServiceRequest{ServiceId: made.GetService().GetId()}); err != nil {
+			t.Error(err)
+		}
+	}
+	_, err := o.CreateService(ctx, &api.CreateServiceRequest{Spec: on("w3", "blog_web")})
+	wantStatus(t, err, codes.PermissionDenied, "service shop_x: hostname blog_web on network proxy: the scope of user anna refuses the name…")
+	_, err = o.CreateService(ctx, &api.CreateServiceRequest{Spec: on("w3", "shop_{{.Task.Slot}}")})
+	wantStatus(t, err, codes.OK, "")
+}
+
+// TestRPCs wants a decision for every method of a manager, and none for methods that are not there.
+func TestRPCs(t *testing.T) {
+	t.Parallel()
+	decided := ops.UserRPCs()
+	protoregistry.GlobalFiles.RangeFiles(func(f protoreflect.FileDescriptor) bool {
+		if p := f.Package(); p != "docker.swarmkit.v1" && p != "skep.v1" {
+			return true
+		}
+		for i := range f.Services().Len() {
+			s := f.Services().Get(i)
+			for j := range s.Methods().Len() {
+				name := "/" + string(s.FullName()) + "/" + string(s.Methods().Get(j).Name())
+				if _, ok := decided[name]; !ok {
+					t.Errorf("userRPCs in control/ops/rpcs.go says nothing about %s: who may have managers call it, and with a scope?", name)
+				}
+				delete(decided, name)
+			}
+		}
+		return true
+	})
+	for name := range decided {
+		t.Errorf("userRPCs in control/ops/rpcs.go decides about %s, which does not exist", name)
+	}
+}
+
+func TestUsersAreHeldToTheirRPCs(t *testing.T) {
+	t.Parallel()
+	ctx, _, state := teams(t)
+	admit := ops.AdmitUsers(state)
+	for method, text := range map[string]string{
+		"/docker.swarmkit.v1.Control/CreateService":   "",
+		"/docker.swarmkit.v1.Control/UpdateNode":      "permission denied: user anna has the role operator, but /docker.swarmkit.v1.Control/UpdateNode needs the role admin",
+		"/docker.swarmkit.v1.Watch/Watch":             "permission denied: user anna has the scope shop, but /docker.swarmkit.v1.Watch/Watch is about the whole swarm: ask an admin",
+		"/docker.swarmkit.v1.Dispatcher/Tasks":        "permission denied: /docker.swarmkit.v1.Dispatcher/Tasks is not for people",
+		"/docker.swarmkit.v1.Control/SomethingForNew": "permission denied: /docker.swarmkit.v1.Control/SomethingForNew is not for people",
+	} {
+		if err := admit(ctx, method); (err == nil) != (text == "") || err != nil && err.Error() != text {
+			t.Errorf("%s: got %v, want %q", method, err, text)
+		}
+	}
+	if err := admit(t.Context(), "/docker.swarmkit.v1.Dispatcher/Tasks"); err != nil {
+		t.Errorf("a node's own call: %v", err)
+	}
+	check := ops.CheckLogs(state)
+	for _, test := range []struct {
+		selector *api.LogSelector
+		ok       bool
+	}{
+		{&api.LogSelector{ServiceIds: []string{"s1"}, TaskIds: []string{"t1"}}, true},
+		{&api.LogSelector{ServiceIds: []string{"s1", "s2"}}, false},
+		{&api.LogSelector{TaskIds: []string{"t2"}}, false},
+		{&api.LogSelector{NodeIds: []string{"n1"}}, false},
+	} {
+		if err := check(ctx, test.selector); (err == nil) != test.ok {
+			t.Errorf("logs of %v: %v", test.selector, err)
+		}
+	}
+}

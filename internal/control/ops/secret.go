@@ -1,0 +1,189 @@
+package ops
+
+import (
+	"context"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/lifecycle"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/store"
+)
+
+// redacted returns a secret without its data.
+func redacted(s *api.Secret) *api.Secret {
+	c := model.Clone(s)
+	if c.GetSpec() != nil {
+		c.Spec.Data = nil
+	}
+	if a := c.GetSpec().GetAnnotations(); a != nil {
+		a.Indices = nil // digests of its values
+	}
+	return c
+}
+
+// GetSecret returns a secret without its data.
+func (o *Ops) GetSecret(ctx context.Context, req *api.GetSecretRequest) (*api.GetSecretResponse, error) {
+	s, _, err := read[*api.Secret](ctx, o, model.Secrets, req.GetSecretId())
+	if err != nil {
+		return nil, fail(err)
+	}
+	return &api.GetSecretResponse{Secret: redacted(s)}, nil
+}
+
+// ListSecrets returns the secrets that match, without data and without internal ones.
+func (o *Ops) ListSecrets(ctx context.Context, req *api.ListSecretsRequest) (*api.ListSecretsResponse, error) {
+	resp := new(api.ListSecretsResponse)
+	state, err := o.state.Read(ctx)
+	if err != nil {
+		return nil, fail(err)
+	}
+	for s := range state.Secrets() {
+		a := s.GetSpec().GetAnnotations()
+		if !s.GetInternal() && matchNamed(req.GetFilters(), s.GetId(), a.GetName(), a.GetLabels()) {
+			resp.Secrets = append(resp.Secrets, redacted(s))
+		}
+	}
+	return resp, nil
+}
+
+// CreateSecret stores a secret.
+func (o *Ops) CreateSecret(ctx context.Context, req *api.CreateSecretRequest) (*api.CreateSecretResponse, error) {
+	spec := model.Clone(req.GetSpec())
+	if err := o.validateSecret(ctx, spec); err != nil {
+		return nil, fail(err)
+	}
+	if err := secretVersions().checkFormer(spec.GetAnnotations(), nil); err != nil {
+		return nil, fail(err)
+	}
+	id, err := o.newID()
+	if err != nil {
+		return nil, fail(err)
+	}
+	secret := &api.Secret{Id: id, Spec: spec}
+	if err := o.createNamed(ctx, secret); err != nil {
+		return nil, fail(err)
+	}
+	return &api.CreateSecretResponse{Secret: redacted(secret)}, nil
+}
+
+func (o *Ops) validateSecret(ctx context.Context, spec *api.SecretSpec) error {
+	if spec == nil {
+		return invalid("no secret spec given")
+	}
+	if err := validPayloadName(spec.GetAnnotations()); err != nil {
+		return err
+	}
+	if spec.GetDriver() != nil {
+		return o.validateDriver(ctx, spec)
+	}
+	return checkSecretData(spec.GetTemplating(), spec.GetData())
+}
+
+func checkSecretData(templating *api.Driver, data []byte) error {
+	if n := len(data); n == 0 || n > model.MaxSecret {
+		return invalid("secret data must be larger than 0 and less than %d bytes", model.MaxSecret+1)
+	}
+	return lifecycle.CheckPayload(templating, data)
+}
+
+// validateDriver checks a secret whose value comes from a plugin on the managers' hosts.
+func (o *Ops) validateDriver(ctx context.Context, spec *api.SecretSpec) error {
+	name := spec.GetDriver().GetName()
+	switch {
+	case name == "":
+		return invalid("secret driver must have a name")
+	case len(spec.GetData()) > 0:
+		return invalid("secret %s has a driver, so it cannot have data: the driver %s gives its value", spec.GetAnnotations().GetName(), name)
+	case o.secretDriver == nil:
+		return model.Errorf(model.Internal, "plugin %q not found", name)
+	}
+	if err := lifecycle.CheckPayload(spec.GetTemplating(), nil); err != nil {
+		return err
+	}
+	return o.secretDriver(ctx, name)
+}
+
+// UpdateSecret changes a secret's labels. A secret of a stack also takes a new value, as a new version.
+func (o *Ops) UpdateSecret(ctx context.Context, req *api.UpdateSecretRequest) (*api.UpdateSecretResponse, error) {
+	if err := needUpdate(req.GetSecretId(), req.GetSecretVersion(), req.GetSpec() != nil); err != nil {
+		return nil, fail(err)
+	}
+	id, err := o.newID()
+	if err != nil {
+		return nil, fail(err)
+	}
+	if req.GetSpec().GetDriver() != nil { // this calls the plugin, so it must be outside the transaction
+		if old, _, err := read[*api.Secret](ctx, o, model.Secrets, req.GetSecretId()); err == nil && secretVersions().followsFile(old, &api.Secret{Spec: req.GetSpec()}) {
+			if err := o.validateDriver(ctx, req.GetSpec()); err != nil {
+				return nil, fail(err)
+			}
+		}
+	}
+	var updated *api.Secret
+	err = o.update(ctx, func(tx *store.Tx) error {
+		old, err := lookup[*api.Secret](tx.Snapshot(), model.Secrets, req.GetSecretId())
+		if err != nil {
+			return err
+		}
+		updated = model.Clone(old)
+		updated.Meta = at(old.GetMeta(), req.GetSecretVersion())
+		updated.Spec = model.Clone(req.GetSpec())
+		if updated.Spec.Data == nil && updated.GetSpec().GetDriver() == nil { // secrets are read without their data
+			updated.Spec.Data = old.GetSpec().GetData()
+		}
+		updated, err = updateSecret(tx, old, updated, id, len(req.GetSpec().GetData()) > 0)
+		return err
+	})
+	if err != nil {
+		return nil, fail(err)
+	}
+	return &api.UpdateSecretResponse{Secret: redacted(updated)}, nil
+}
+
+// updateSecret writes an update and returns the secret that now holds the name. A new version gets newID. withData is
+// set if the request included the secret's data.
+func updateSecret(tx *store.Tx, old, updated *api.Secret, newID string, withData bool) (*api.Secret, error) {
+	v, past := secretVersions(), pastOf(tx.Snapshot(), old)
+	if err := v.checkFormer(updated.GetSpec().GetAnnotations(), old.GetSpec().GetAnnotations()); err != nil {
+		return nil, err
+	}
+	if v.followsFile(old, updated) && withData && past.had(updated) {
+		updated.Spec.Data, withData = old.GetSpec().GetData(), false // a deployment never undoes a rotation
+	}
+	known := past.deployed != ""
+	if withData {
+		past.deployed = valueDigest(updated)
+	}
+	if !v.followsFile(old, updated) {
+		if err := onlyLabels(old.GetSpec(), updated.GetSpec()); err != nil {
+			return nil, err
+		}
+		v.keepNumber(old, updated)
+		past.store(tx.Snapshot(), updated)
+		return updated, tx.Update(updated)
+	}
+	if !known && withData {
+		return nil, model.Errorf(model.Precondition, "secret %s was rotated before Skep 0.7.0, so it is unknown whether its file is newer than the rotation: "+
+			"give both the same value once, by changing the file or with `skep secret rotate %[1]s < FILE`", model.NameOf(old))
+	}
+	if updated.GetSpec().GetDriver() == nil {
+		if err := checkSecretData(updated.GetSpec().GetTemplating(), updated.GetSpec().GetData()); err != nil {
+			return nil, err
+		}
+	}
+	next := &api.Secret{Id: newID, Spec: updated.GetSpec()}
+	past.store(tx.Snapshot(), next)
+	current := model.Clone(old)
+	current.Meta = updated.GetMeta() // with the version that the caller read
+	stored, err := v.deploy(tx, current, next, func(id string) bool { return inAnyUse(tx, id) })
+	secret, _ := stored.(*api.Secret)
+	return secret, err
+}
+
+// RemoveSecret deletes a secret that no service's spec uses.
+func (o *Ops) RemoveSecret(ctx context.Context, req *api.RemoveSecretRequest) (*api.RemoveSecretResponse, error) {
+	if err := o.removePayload(ctx, model.Secrets, req.GetSecretId(), usesSecret); err != nil {
+		return nil, fail(err)
+	}
+	return new(api.RemoveSecretResponse), nil
+}

@@ -1,0 +1,60 @@
+package replica
+
+import (
+	"runtime"
+	"sync"
+	"testing"
+	"weak"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/store"
+)
+
+// TestSlowFollowersKeepNoStates has somebody follow who is slow. It gets every change later, and keeps no state in
+// memory but its own: each has its own part of the tables, and a busy leader makes hundreds in a minute.
+func TestSlowFollowersKeepNoStates(t *testing.T) {
+	f := newFeed(store.Empty())
+	slow, first := f.follow(), f.view()
+	var old []weak.Pointer[store.Snapshot]
+	for range 10 {
+		s := store.Empty()
+		old = append(old, weak.Make(s))
+		f.publish(s, []model.Event{{Kind: model.Create, Table: model.Nodes, New: new(api.Node)}}, false)
+	}
+	runtime.GC()
+	for i, p := range old[:len(old)-1] {
+		if p.Value() != nil {
+			t.Errorf("state %d is still in memory", i)
+		}
+	}
+	if slow.Snapshot() != first {
+		t.Error("the follower lost its state")
+	}
+	if events, reset := slow.Drain(); len(events) != 10 || reset || slow.Snapshot() != f.view() {
+		t.Errorf("%d events, %v", len(events), reset)
+	}
+}
+
+// TestFollowersAndPublisher has many read while states are published.
+func TestFollowersAndPublisher(t *testing.T) {
+	const states = 20_000
+	f := newFeed(store.Empty())
+	var group sync.WaitGroup
+	for range 4 {
+		c := f.follow()
+		group.Go(func() {
+			for seen := 0; seen < states; {
+				events, _, err := c.Next(t.Context())
+				if seen += len(events); err != nil || c.Snapshot() == nil || f.view() == nil {
+					t.Errorf("after %d changes: %v", seen, err)
+					return
+				}
+			}
+		})
+	}
+	for range states {
+		f.publish(store.Empty(), make([]model.Event, 1), false)
+	}
+	group.Wait()
+}

@@ -1,0 +1,150 @@
+package health
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/store"
+)
+
+// The values of the health fields of a swarm, a node and a service.
+const (
+	Healthy  = "healthy"
+	Idle     = "idle"     // nothing is meant to run now
+	Complete = "complete" // all tasks succeeded, and none is restarted
+	Changing = "changing" // starting or updating, without a failure
+	Unknown  = "unknown"  // the leader has no current information
+	Degraded = "degraded" // works, but has a problem
+	Failed   = "failed"   // a job, or a service that runs once, did not succeed
+	Down     = "down"
+)
+
+const (
+	// Grace is how long a transient state may last before it is a problem.
+	Grace = 10 * time.Second
+	// stuckAfter is how long a task may make no progress while others serve.
+	stuckAfter = 5 * time.Minute
+)
+
+// Input is what the model evaluates. Only State is required.
+type Input struct {
+	// State may be limited to a user's scope; the report then mentions nothing outside that scope.
+	State *store.Snapshot
+	// Members are the members of raft, and Voters those of them that have a vote.
+	Members, Voters []*api.RaftMember
+	Observed        *skepv1.Observations
+	// Extra are problems supplied by the caller, because they depend on the requesting user.
+	Extra []*skepv1.Problem
+}
+
+// sources returns the functions that find problems. Problems of equal severity are listed in this order.
+func sources() []func(*evaluation) []*skepv1.Problem {
+	return []func(*evaluation) []*skepv1.Problem{
+		managerProblems, nodeProblems, pathProblems, networkProblems, serviceProblems, updateProblems, taskProblems,
+		volumeProblems, secretProblems, machineProblems, rotationProblems,
+		labelProblems, portProblems, bindingProblems, subnetProblems, distanceProblems,
+	}
+}
+
+// evaluation is one run of the model.
+type evaluation struct {
+	Input
+
+	now        time.Time
+	validUntil time.Time
+	services   []*service // by name
+}
+
+// Evaluate reports the health of a swarm at a time.
+func Evaluate(in Input, now time.Time) *skepv1.OverviewResponse {
+	e := &evaluation{Input: in, now: now}
+	for v := range in.State.Services() {
+		e.services = append(e.services, e.service(v))
+	}
+	slices.SortFunc(e.services, func(a, b *service) int { return cmp.Compare(a.GetName(), b.GetName()) })
+	r := &skepv1.OverviewResponse{ClusterId: in.State.Cluster().GetId(), RaftIndex: in.State.Index(), Nodes: e.nodes(), Quorum: e.quorum()}
+	for _, m := range in.Members {
+		if m.GetStatus().GetLeader() {
+			r.LeaderId = m.GetNodeId()
+		}
+	}
+	for _, source := range sources() {
+		r.Details = append(r.Details, source(e)...)
+	}
+	r.Details = append(r.Details, in.Extra...)
+	slices.SortStableFunc(r.GetDetails(), func(a, b *skepv1.Problem) int { return cmp.Compare(a.GetSeverity(), b.GetSeverity()) })
+	e.degrade(r.GetDetails())
+	for _, p := range r.GetDetails() {
+		p.Names = p.GetNames()[:min(len(p.GetNames()), MaxNamed)]
+		r.Problems = append(r.Problems, p.GetText())
+	}
+	for _, v := range e.services {
+		r.Services = append(r.Services, v.ServiceOverview)
+	}
+	r.Health, r.Summary = summarize(r)
+	r.ValidUntil = stamp(e.validUntil)
+	return r
+}
+
+// Notes describes the health of one service in sentences, the most important first.
+func Notes(in Input, v *api.Service, now time.Time) []string {
+	e := &evaluation{Input: in, now: now}
+	s := e.service(v)
+	return slices.Concat(s.notes(), e.taskNotes(s), volumeNotes(in.State, s.GetName()))
+}
+
+// degrade marks the services that have all their tasks but are named by a problem.
+func (e *evaluation) degrade(problems []*skepv1.Problem) {
+	named := map[string]*skepv1.Problem{}
+	for _, p := range slices.Backward(problems) {
+		if p.GetKind() == OfServices && p.GetSeverity() != Soon {
+			for _, name := range p.GetNames() {
+				named[name] = p
+			}
+		}
+	}
+	for _, v := range e.services {
+		if p := named[v.GetName()]; p != nil && (v.GetHealth() == Healthy || v.GetHealth() == Changing) {
+			v.Health, v.Reason = Degraded, strings.TrimPrefix(p.GetText(), "service "+v.GetName()+": ")
+		}
+	}
+}
+
+// lasted reports whether a state that began at since has lasted for d. If not, it limits validUntil to the time when
+// it will have. A start time that is unknown, or in the future because of clock skew between leaders, gets no grace.
+func (e *evaluation) lasted(since time.Time, d time.Duration) bool {
+	end := since.Add(d)
+	if since.IsZero() || since.After(e.now.Add(Grace)) || !end.After(e.now) {
+		return true
+	}
+	e.validUntil = model.Earlier(e.validUntil, end)
+	return false
+}
+
+func stamp(t time.Time) *timestamppb.Timestamp {
+	if t.IsZero() {
+		return nil
+	}
+	return timestamppb.New(t)
+}
+
+func timeOf(t *timestamppb.Timestamp) time.Time {
+	if t == nil {
+		return time.Time{}
+	}
+	return t.AsTime()
+}
+
+func later(a, b time.Time) time.Time {
+	if b.After(a) {
+		return b
+	}
+	return a
+}

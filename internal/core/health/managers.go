@@ -1,0 +1,138 @@
+package health
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/model"
+)
+
+// promotionGrace is how long a promoted node may take to get its certificate, join raft and catch up.
+const promotionGrace = 15 * time.Second
+
+func memberOn(n *api.Node, members []*api.RaftMember) *api.RaftMember {
+	for _, m := range members {
+		if m.GetNodeId() == n.GetId() {
+			return m
+		}
+	}
+	return nil
+}
+
+func reachable(m *api.RaftMember) bool {
+	return m.GetStatus().GetReachability() == api.RaftMemberStatus_REACHABLE
+}
+
+// quorum counts the voters. A node with the manager role is not a voter if it has not joined yet, or if the
+// cluster was recreated without it.
+func (e *evaluation) quorum() *skepv1.Quorum {
+	q := new(skepv1.Quorum)
+	for _, m := range e.Voters {
+		if q.Voters++; reachable(m) {
+			q.Reachable++
+		}
+	}
+	q.Needed = q.GetVoters()/2 + 1
+	return q
+}
+
+// withoutVote reports whether a node should be a voter but is not.
+func (e *evaluation) withoutVote(n *api.Node) bool {
+	return len(e.Voters) > 0 && n.GetSpec().GetDesiredRole() == api.NodeRole_MANAGER && memberOn(n, e.Voters) == nil
+}
+
+// quorumRisk reports that the quorum is lost, or that one more failure loses it.
+func (e *evaluation) quorumRisk() []*skepv1.Problem {
+	q := e.quorum()
+	reached := fmt.Sprintf("%d of %d managers are reachable: ", q.GetReachable(), q.GetVoters())
+	switch {
+	case q.GetReachable() == q.GetVoters() || q.GetReachable() > q.GetNeeded():
+		return nil
+	case q.GetReachable() == q.GetNeeded():
+		return Type{"quorum-at-risk", Impaired, OfSwarm}.Plain(reached + "losing one more stops all changes; bring managers back or demote the lost ones")
+	default:
+		return Type{"quorum-lost", Outage, OfSwarm}.Plain(reached + "the swarm accepts no changes; bring managers back, or see `skep recover`; if their addresses have changed, run `skep net find ADDRESS`")
+	}
+}
+
+// firstLostVoter returns the node under which the risk to the quorum is reported; nil if no voter's node is down.
+func (e *evaluation) firstLostVoter() *api.Node {
+	for _, m := range e.Voters {
+		if n := e.State.Node(m.GetNodeId()); !reachable(m) && isDown(n) {
+			return n
+		}
+	}
+	return nil
+}
+
+// managersAmong returns the quorum and manager problems caused by the given nodes being down.
+func (e *evaluation) managersAmong(down []*api.Node) []*skepv1.Problem {
+	var list []*skepv1.Problem
+	if slices.Contains(down, e.firstLostVoter()) {
+		list = e.quorumRisk()
+	}
+	var former Groups
+	for _, n := range down {
+		if e.withoutVote(n) {
+			former.Add("", model.NodeName(n), time.Time{})
+		}
+	}
+	return append(list, former.Problems(Type{"manager-without-vote", Impaired, OfManagers}, func(_ string, names []string) *skepv1.Problem {
+		return &skepv1.Problem{Text: subject("manager", names) + " cannot vote: if the loss is permanent, run `docker node demote` and `docker node rm`"}
+	})...)
+}
+
+// managerProblems reports the managers that are unreachable or have no vote although their nodes are not down.
+func managerProblems(e *evaluation) []*skepv1.Problem {
+	var unreachable, promoted Groups
+	for n := range e.State.Nodes() {
+		voter, changed := memberOn(n, e.Voters), timeOf(n.GetMeta().GetUpdatedAt())
+		switch {
+		case isDown(n):
+		case voter != nil && !reachable(voter):
+			unreachable.Add("", nameAndID(n), time.Time{})
+		case e.withoutVote(n) && e.lasted(changed, promotionGrace):
+			promoted.Add(cmp.Or(memberOn(n, e.Members).GetAddr(), "port 2377 of "+cmp.Or(n.GetStatus().GetAddr(), "the node")), model.NodeName(n), changed)
+		}
+	}
+	list := unreachable.Problems(Type{"manager-unreachable", Outage, OfManagers}, func(_ string, names []string) *skepv1.Problem {
+		if len(names) == 1 {
+			return &skepv1.Problem{Text: fmt.Sprintf("manager %s is unreachable: check the machine and port 2377", names[0])}
+		}
+		return &skepv1.Problem{Text: fmt.Sprintf("%d managers are unreachable: %s: check the machines and port 2377", len(names), FewOf(names))}
+	})
+	switch {
+	case e.firstLostVoter() != nil: // nodeProblems reports the risk
+	case len(list) > 0:
+		attach(list[0], e.quorumRisk())
+	default:
+		list = e.quorumRisk()
+	}
+	if q := e.quorum(); q.GetVoters() == 2 && q.GetReachable() == 2 {
+		list = append(list, Type{"two-managers", Soon, OfSwarm}.Plain("two managers: losing either stops all changes; add a third manager or demote one")...)
+	}
+	return append(list, promoted.Problems(Type{"manager-without-vote", Impaired, OfManagers}, func(addr string, names []string) *skepv1.Problem {
+		return &skepv1.Problem{
+			Text: fmt.Sprintf("%s has the role of a manager but no vote: check that the other managers can reach %s over TCP, "+
+				"and `skep status` on that node; `docker node demote` undoes the promotion", subject("node", names), addr),
+			Command: "docker node demote " + names[0],
+		}
+	})...)
+}
+
+// distanceProblems reports round trip times between managers that are too high for the election timeout, which
+// must cover ten round trips.
+func distanceProblems(e *evaluation) []*skepv1.Problem {
+	trip, set := time.Duration(e.Observed.GetManagerRoundTripMs())*time.Millisecond, model.Distance(e.State.Cluster())
+	if 10*trip <= 7*model.TickFor(set) || set == model.MaxDistance {
+		return nil
+	}
+	command := fmt.Sprint("skep net distance ", min(model.MaxDistance, (trip*6/5).Round(10*time.Millisecond)))
+	list := Type{"managers-distant", Soon, OfSwarm}.Plain(fmt.Sprintf("a round trip between managers takes %s, which can cause needless elections: run `%s`", trip, command))
+	list[0].Command = command
+	return list
+}

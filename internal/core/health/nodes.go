@@ -1,0 +1,115 @@
+package health
+
+import (
+	"cmp"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/orch"
+)
+
+func isDown(n *api.Node) bool { return n.GetStatus().GetState() == api.NodeStatus_DOWN }
+
+// nodeSince returns when a node entered its state, or its record's update time if that was under an earlier leader.
+func (e *evaluation) nodeSince(n *api.Node) time.Time {
+	return timeOf(cmp.Or(e.Observed.GetNodeSince()[n.GetId()], n.GetMeta().GetUpdatedAt()))
+}
+
+func (e *evaluation) nodeHealth(n *api.Node) string {
+	switch state := n.GetStatus().GetState(); {
+	case state == api.NodeStatus_DOWN:
+		return Down
+	case state == api.NodeStatus_UNKNOWN && e.lasted(e.nodeSince(n), Grace):
+		return Unknown
+	case state != api.NodeStatus_READY: // looking for a new leader, or restarting its daemon while its tasks run
+		return Changing
+	case n.GetSpec().GetAvailability() != api.NodeSpec_ACTIVE:
+		return Idle
+	default:
+		return Healthy
+	}
+}
+
+// nodes returns the overview of all nodes, by host name.
+func (e *evaluation) nodes() []*skepv1.NodeOverview {
+	var list []*skepv1.NodeOverview
+	for n := range e.State.Nodes() {
+		o := &skepv1.NodeOverview{
+			Id: n.GetId(), Hostname: n.GetDescription().GetHostname(), Role: strings.ToLower(n.GetRole().String()),
+			State: strings.ToLower(n.GetStatus().GetState().String()), Availability: strings.ToLower(n.GetSpec().GetAvailability().String()),
+			Address: n.GetStatus().GetAddr(), Message: n.GetStatus().GetMessage(), Health: e.nodeHealth(n),
+		}
+		o.ProtectedBy, o.UnprotectedBy = model.ProtectionsOf(n.GetDescription())
+		if m := memberOn(n, e.Members); m != nil {
+			o.Leader, o.Reachability = m.GetStatus().GetLeader(), strings.ToLower(m.GetStatus().GetReachability().String())
+			if at, err := netip.ParseAddrPort(m.GetAddr()); err == nil && o.GetAddress() == "" {
+				o.Address = at.Addr().String() // its session is local and has no remote address
+			}
+		}
+		fenced := false
+		for t := range e.State.TasksByNode(n.GetId()) {
+			fenced = fenced || !ended(t) && model.Fenced(t.GetServiceAnnotations())
+			if orch.Runs(t, n) {
+				o.RunningTasks++
+			}
+		}
+		if !fenced { // its tasks are not fenced and may still be running
+			o.Message = strings.TrimSuffix(o.GetMessage(), orch.LeasesOver)
+		}
+		list = append(list, o)
+	}
+	slices.SortFunc(list, func(a, b *skepv1.NodeOverview) int {
+		return cmp.Or(cmp.Compare(a.GetHostname(), b.GetHostname()), cmp.Compare(a.GetId(), b.GetId()))
+	})
+	return list
+}
+
+func nameAndID(n *api.Node) string {
+	return fmt.Sprintf("%s (%s)", n.GetDescription().GetHostname(), n.GetId())
+}
+
+// nodeProblems reports the nodes that are down, with their consequences, and those whose state is unknown.
+func nodeProblems(e *evaluation) []*skepv1.Problem {
+	var down, unknown Groups
+	lost := map[string][]*api.Node{}
+	for n := range e.State.Nodes() {
+		switch e.nodeHealth(n) {
+		case Down:
+			why := cmp.Or(strings.TrimSuffix(n.GetStatus().GetMessage(), orch.LeasesOver), "no reason is known")
+			down.Add(why, nameAndID(n), e.nodeSince(n))
+			lost[why] = append(lost[why], n)
+		case Unknown:
+			unknown.Add("", nameAndID(n), e.nodeSince(n))
+		}
+	}
+	list := down.Problems(Type{"node-down", Outage, OfNodes}, func(why string, names []string) *skepv1.Problem {
+		p := &skepv1.Problem{Severity: Outage, Text: fmt.Sprintf("%d nodes are down: %s: %s", len(names), why, FewOf(names))}
+		if len(names) == 1 {
+			p.Text = fmt.Sprintf("node %s is down: %s", names[0], why)
+		}
+		attach(p, slices.Concat(e.servicesHitBy(lost[why]), e.managersAmong(lost[why])))
+		return p
+	})
+	return append(list, unknown.Problems(Type{"node-unknown", Impaired, OfNodes}, func(_ string, names []string) *skepv1.Problem {
+		return &skepv1.Problem{Text: fmt.Sprintf("the state of %s and of the tasks there is unknown: no contact with the current leader yet", subject("node", names))}
+	})...)
+}
+
+// machineProblems reports unmet host requirements.
+func machineProblems(e *evaluation) []*skepv1.Problem {
+	var lacks Groups
+	for n := range e.State.Nodes() {
+		for _, l := range model.Lacks(n.GetDescription()) {
+			lacks.Add(l.Text, model.NodeName(n), time.Time{})
+		}
+	}
+	return lacks.Problems(Type{"host-requirement", Soon, OfNodes}, func(text string, names []string) *skepv1.Problem {
+		return &skepv1.Problem{Text: subject("node", names) + ": " + text}
+	})
+}

@@ -1,0 +1,101 @@
+package health
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/store"
+)
+
+// ProbesLabel is the engine label of nodes that answer data path probes. Docker Engines and older versions of
+// Skep do not, so a missing reply from them is not a fault.
+const ProbesLabel = "skep.probes"
+
+// AnswersProbes reports whether a node is expected to answer probes now.
+func AnswersProbes(n *api.Node) bool {
+	return n.GetStatus().GetState() == api.NodeStatus_READY && n.GetDescription().GetEngine().GetLabels()[ProbesLabel] == "true"
+}
+
+// PathText describes a fault that a node found, with its fix.
+func PathText(s *store.Snapshot, from *api.Node, f *skepv1.PathFault) string {
+	return pathText(s, f, []string{pairName(from, s.Node(f.GetPeerId()), f)}, f.GetNetworkIds())
+}
+
+// pairName describes the two ends of a path, in the same order regardless of which end reported it.
+func pairName(from, to *api.Node, f *skepv1.PathFault) string {
+	ends := []string{fmt.Sprintf("%s (%s)", model.NodeName(from), f.GetAddr()), fmt.Sprintf("%s (%s)", model.NodeName(to), f.GetPeerAddr())}
+	slices.Sort(ends)
+	return ends[0] + " and " + ends[1]
+}
+
+func transportOf(f *skepv1.PathFault) string {
+	if f.GetEncryption() == model.ESP {
+		return "IP protocol 50 (ESP)"
+	}
+	return fmt.Sprintf("UDP port %d", f.GetPort())
+}
+
+func pathText(s *store.Snapshot, f *skepv1.PathFault, pairs, networkIDs []string) string {
+	var names []string
+	for _, id := range networkIDs {
+		if n := s.Network(id); n != nil { // in the user's scope
+			names = append(names, model.NameOf(n))
+		}
+	}
+	slices.Sort(names)
+	networks := "overlay networks"
+	if names = slices.Compact(names); len(names) > 0 {
+		networks = subject("network", names)
+	}
+	if f.GetLargest() == 0 {
+		return fmt.Sprintf("no packet of %s passes between %s: allow %s in both directions, in the firewalls of the hosts and of the network between them",
+			networks, FewOf(pairs), transportOf(f))
+	}
+	return fmt.Sprintf("large packets of %s are lost between %s on %s: %d bytes pass, but the MTU is %d; set the MTU of the hosts' interfaces "+
+		"to that of the path, or recreate the network with --opt com.docker.network.driver.mtu=%[4]d", networks, FewOf(pairs), transportOf(f), f.GetLargest(), f.GetMtu())
+}
+
+// pathProblems reports the pairs of nodes between which probes are lost.
+func pathProblems(e *evaluation) []*skepv1.Problem {
+	var blocked, narrow Groups
+	worst, networks := map[string]*skepv1.PathFault{}, map[string][]string{}
+	for n, report := range e.reports() {
+		for _, f := range report.GetPaths() {
+			// A fault from before the peer came back is confirmed or withdrawn within the grace period.
+			peer, since := e.State.Node(f.GetPeerId()), timeOf(f.GetSince())
+			if back := timeOf(e.Observed.GetNodeSince()[f.GetPeerId()]); !AnswersProbes(peer) || since.Before(back) && !e.lasted(back, Grace) {
+				continue
+			}
+			groups, key := &blocked, transportOf(f)
+			if f.GetLargest() > 0 {
+				groups, key = &narrow, key+" MTU"
+			}
+			groups.Add(key, pairName(n, peer, f), since)
+			networks[key] = append(networks[key], f.GetNetworkIds()...)
+			if worst[key] == nil || f.GetLargest() < worst[key].GetLargest() {
+				worst[key] = f
+			}
+		}
+	}
+	describe := func(key string, pairs []string) *skepv1.Problem {
+		return &skepv1.Problem{Text: pathText(e.State, worst[key], pairs, networks[key]), Command: "skep net check"}
+	}
+	return append(blocked.Problems(Type{"path-blocked", Outage, OfNodes}, describe), narrow.Problems(Type{"path-mtu", Impaired, OfNodes}, describe)...)
+}
+
+// networkProblems reports the nodes that cannot program their networks.
+func networkProblems(e *evaluation) []*skepv1.Problem {
+	var failed Groups
+	for n, report := range e.reports() {
+		if since := timeOf(report.GetNetworkErrorSince()); report.GetNetworkError() != "" && e.lasted(since, Grace) {
+			failed.Add("", model.NodeName(n), since)
+		}
+	}
+	// The error may name networks outside the user's scope; `skep net check` shows it to authorized users.
+	return failed.Problems(Type{"network-error", Impaired, OfNodes}, func(_ string, names []string) *skepv1.Problem {
+		return &skepv1.Problem{Text: subject("node", names) + " cannot apply changes of the networks: `skep net check` shows the error", Command: "skep net check"}
+	})
+}

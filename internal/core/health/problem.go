@@ -1,0 +1,132 @@
+package health
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/model"
+)
+
+const (
+	// MaxNamed bounds the nodes or services that one problem names.
+	MaxNamed = 8
+	// maxGroups bounds the problems of one type.
+	maxGroups = 20
+)
+
+// The severities of problems.
+const (
+	Outage   = skepv1.Severity_SEVERITY_DOWN
+	Impaired = skepv1.Severity_SEVERITY_SHORT
+	Soon     = skepv1.Severity_SEVERITY_SOON
+)
+
+// The kinds of objects that have problems. A problem of the kind OfServices that is more severe than Soon makes
+// the services that it names degraded.
+const (
+	OfSwarm    = "swarm"
+	OfManagers = "manager"
+	OfNodes    = "node"
+	OfServices = "service"
+)
+
+// Type is what all problems with one code have in common.
+type Type struct {
+	Code     string
+	Severity skepv1.Severity
+	Kind     string
+}
+
+// Plain returns one problem for each text.
+func (t Type) Plain(texts ...string) []*skepv1.Problem {
+	list := make([]*skepv1.Problem, len(texts))
+	for i, text := range texts {
+		list[i] = &skepv1.Problem{Code: t.Code, Severity: t.Severity, Kind: t.Kind, Text: text}
+	}
+	return list
+}
+
+// Groups collects the names of the objects that have the same problem. The zero value is ready to use.
+type Groups struct {
+	order []string
+	names map[string][]string
+	since map[string]time.Time
+}
+
+// Add records that an object has the problem with a key, since a time that is zero if unknown.
+func (g *Groups) Add(key, name string, since time.Time) {
+	if g.names == nil {
+		g.names, g.since = map[string][]string{}, map[string]time.Time{}
+	}
+	names := g.names[key]
+	if len(names) == 0 {
+		g.order = append(g.order, key)
+	}
+	if len(names) == 0 || names[len(names)-1] != name {
+		g.names[key] = append(names, name)
+	}
+	g.since[key] = model.Earlier(g.since[key], since)
+}
+
+// Each calls f for the maxGroups largest groups, and returns the number of groups omitted.
+func (g *Groups) Each(f func(key string, names []string)) (left int) {
+	slices.SortStableFunc(g.order, func(a, b string) int { return cmp.Compare(len(g.names[b]), len(g.names[a])) })
+	for i, key := range g.order {
+		if i == maxGroups {
+			return len(g.order) - i
+		}
+		slices.Sort(g.names[key])
+		f(key, slices.Compact(g.names[key]))
+	}
+	return 0
+}
+
+// Problems returns one problem for each group. The function describe sets its text and command.
+func (g *Groups) Problems(t Type, describe func(key string, names []string) *skepv1.Problem) []*skepv1.Problem {
+	var list []*skepv1.Problem
+	left := g.Each(func(key string, names []string) {
+		p := describe(key, names)
+		p.Code, p.Severity, p.Kind, p.Names, p.Since = t.Code, t.Severity, t.Kind, names, stamp(g.since[key])
+		list = append(list, p)
+	})
+	if left > 0 {
+		list = append(list, t.Plain(fmt.Sprintf("%d more problems of this kind", left))...)
+	}
+	return list
+}
+
+// FewOf sorts names in place and lists the first MaxNamed, followed by a count of the rest.
+func FewOf(names []string) string {
+	slices.Sort(names)
+	if len(names) > MaxNamed {
+		return strings.Join(names[:MaxNamed], ", ") + fmt.Sprintf(", %d more", len(names)-MaxNamed)
+	}
+	return strings.Join(names, ", ")
+}
+
+// subject names one object, as in "service web", or several, as in "2 services (db, web)".
+func subject(noun string, names []string) string {
+	if len(names) == 1 {
+		return noun + " " + names[0]
+	}
+	return fmt.Sprintf("%s (%s)", count(len(names), noun), FewOf(names))
+}
+
+// attach makes problems the consequences of a cause, and adds them to its text.
+func attach(cause *skepv1.Problem, consequences []*skepv1.Problem) {
+	for i, c := range consequences {
+		joint := "; "
+		if i == 0 {
+			joint = "; as a result, "
+		}
+		c.Names = c.GetNames()[:min(len(c.GetNames()), MaxNamed)]
+		cause.Text += joint + c.GetText()
+		cause.Severity = min(cause.GetSeverity(), c.GetSeverity())
+		cause.Command = cmp.Or(cause.GetCommand(), c.GetCommand())
+	}
+	cause.Consequences = consequences
+}

@@ -1,0 +1,48 @@
+package health
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/model"
+)
+
+// formerSecret returns the name of a secret of which a spec uses a former value, "" if there is none.
+func (e *evaluation) formerSecret(spec *api.TaskSpec) string {
+	for _, r := range spec.GetContainer().GetSecrets() {
+		if model.FormerValueOf(e.State.Secret(r.GetSecretId())) == r.GetSecretName() {
+			return r.GetSecretName()
+		}
+	}
+	return ""
+}
+
+// rotatedSecret returns the name of a secret whose rotation is the service's last change, "" if there is none.
+func (e *evaluation) rotatedSecret(v *service) string {
+	name := e.formerSecret(v.record.GetPreviousSpec().GetTask())
+	if name == "" || !slices.ContainsFunc(v.record.GetSpec().GetTask().GetContainer().GetSecrets(), func(r *api.SecretReference) bool { return r.GetSecretName() == name }) {
+		return ""
+	}
+	return name
+}
+
+// secretProblems reports the services that have a secret's former value: they were rolled back, or not deployed
+// with the new one.
+func secretProblems(e *evaluation) []*skepv1.Problem {
+	var stale Groups
+	for _, v := range e.services {
+		if name := e.formerSecret(v.record.GetSpec().GetTask()); name != "" {
+			stale.Add(name, v.GetName(), time.Time{})
+		}
+	}
+	return stale.Problems(Type{"secret-rotation-undone", Soon, OfServices}, func(secret string, names []string) *skepv1.Problem {
+		return &skepv1.Problem{
+			Text: fmt.Sprintf("%s: a former value of secret %s is in use there, and the next deployment brings the current one: if that is wrong, run `skep secret rollback %[2]s`",
+				subject("service", names), secret),
+			Command: "skep secret rollback " + secret,
+		}
+	})
+}

@@ -1,0 +1,60 @@
+package health
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/labels"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/ports"
+)
+
+// labelProblems reports invalid label values that an older version has stored.
+func labelProblems(e *evaluation) []*skepv1.Problem {
+	var services Groups
+	for _, v := range e.services {
+		for _, bad := range labels.BadValues(labels.Service, v.record.GetSpec().GetAnnotations()) {
+			services.Add(bad.Text, v.GetName(), time.Time{})
+		}
+	}
+	list := services.Problems(Type{"invalid-label", Impaired, OfServices}, func(text string, names []string) *skepv1.Problem {
+		return &skepv1.Problem{Text: fmt.Sprintf("%s: %s; the label may have no effect until you correct it", subject("service", names), text)}
+	})
+	var networks []string
+	for n := range e.State.Networks() {
+		for _, bad := range labels.BadValues(labels.Network, n.GetSpec().GetAnnotations()) {
+			networks = append(networks, fmt.Sprintf("network %s: %s; the label may have no effect until you recreate the network", model.NameOf(n), bad.Text))
+		}
+	}
+	slices.Sort(networks)
+	return append(list, Type{"invalid-label", Impaired, OfSwarm}.Plain(networks[:min(len(networks), maxGroups)]...)...)
+}
+
+// portProblems reports services that an older version has stored with one of the swarm's own ports.
+func portProblems(e *evaluation) []*skepv1.Problem {
+	var services Groups
+	reserved := ports.Reserved(e.State)
+	for _, v := range e.services {
+		for _, c := range reserved.Conflicts(v.record) {
+			services.Add(c.String(), v.GetName(), time.Time{})
+		}
+	}
+	return services.Problems(Type{"reserved-port", Impaired, OfServices}, func(text string, names []string) *skepv1.Problem {
+		return &skepv1.Problem{Text: fmt.Sprintf("%s: %s; nodes that need the port do not publish it", subject("service", names), text)}
+	})
+}
+
+// bindingProblems reports ports that are bound to an address which no node has.
+func bindingProblems(e *evaluation) []*skepv1.Problem {
+	var services Groups
+	for _, v := range e.services {
+		for _, text := range ports.Absent(e.State, v.record.GetSpec()) {
+			services.Add(text, v.GetName(), time.Time{})
+		}
+	}
+	return services.Problems(Type{"port-address-absent", Impaired, OfServices}, func(text string, names []string) *skepv1.Problem {
+		return &skepv1.Problem{Text: subject("service", names) + ": " + text}
+	})
+}

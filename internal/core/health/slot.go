@@ -1,0 +1,288 @@
+package health
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/lifecycle"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/orch"
+)
+
+// slotState is the outcome of a slot's tasks.
+type slotState int
+
+const (
+	serving   slotState = iota
+	completed           // its task succeeded and is not restarted
+	sleeping            // its task succeeded and runs again after a long restart delay
+	starting            // a task is pending or starting, and nothing has failed
+	failing             // a task is starting after a failure, or cannot proceed
+	gaveUp              // the restart policy allows no further task
+)
+
+const (
+	// periodicDelay is the minimum restart delay at which a task that exits with 0 is considered periodic.
+	periodicDelay = time.Minute
+	// shortLived is the lifetime, excluding the restart delay, below which a crashed task does not end an outage.
+	shortLived   = time.Minute
+	beingCreated = "tasks are being created"
+)
+
+// slot is a series of tasks that replace one another: a replica, or a node in the global modes.
+type slot struct {
+	tasks []*api.Task // oldest first
+	state slotState
+	// task is the one that is serving, completed, is starting or ended last. It is nil in a slot without tasks.
+	task *api.Task
+	// The remaining fields are set for the states starting, failing and gaveUp.
+	reason string
+	since  time.Time
+	down   *api.Node // the node whose loss is the cause
+}
+
+func created(t *api.Task) time.Time { return timeOf(t.GetMeta().GetCreatedAt()) }
+
+func wanted(t *api.Task) bool { return t.GetDesiredState() <= api.TaskState_COMPLETE }
+
+func ended(t *api.Task) bool { return model.Terminal(t.GetStatus().GetState()) }
+
+func stopping(t *api.Task) bool {
+	return !wanted(t) && t.GetStatus().GetState() == api.TaskState_RUNNING
+}
+
+func succeeded(t *api.Task) bool { return t.GetStatus().GetState() == api.TaskState_COMPLETE }
+
+// finished reports whether a task succeeded and is not restarted.
+func finished(t *api.Task) bool {
+	return succeeded(t) && restartCondition(t.GetSpec()) != api.RestartPolicy_ANY
+}
+
+func hasFailed(t *api.Task) bool {
+	return t.GetStatus().GetState() == api.TaskState_FAILED || t.GetStatus().GetState() == api.TaskState_REJECTED
+}
+
+// serves reports whether a task receives traffic. A task that is stopping does not, although it is still running.
+func (e *evaluation) serves(t *api.Task) bool {
+	return wanted(t) && orch.Runs(t, e.State.Node(t.GetNodeId()))
+}
+
+func isJob(v *api.Service) bool {
+	return v.GetSpec().GetReplicatedJob() != nil || v.GetSpec().GetGlobalJob() != nil
+}
+
+func isGlobal(v *api.Service) bool {
+	return v.GetSpec().GetGlobal() != nil || v.GetSpec().GetGlobalJob() != nil
+}
+
+func restartCondition(t *api.TaskSpec) api.RestartPolicy_RestartCondition {
+	if t.GetRestart() == nil {
+		return model.DefaultRestartCondition
+	}
+	return t.GetRestart().GetCondition()
+}
+
+// current reports whether a task has the spec that its service wants now.
+func (e *evaluation) current(v *api.Service, t *api.Task) bool {
+	return isJob(v) || !orch.Dirty(v, t, e.State.Node(t.GetNodeId()))
+}
+
+// slots groups the tasks of a service, in a stable order. For a job these are the tasks of its latest run.
+func (e *evaluation) slots(v *api.Service) []*slot {
+	type place struct {
+		number uint64
+		node   string
+	}
+	places := map[place]*slot{}
+	for t := range e.State.TasksByService(v.GetId()) {
+		if t.GetDesiredState() >= api.TaskState_REMOVE || isJob(v) && t.GetJobIteration().GetIndex() != v.GetJobStatus().GetJobIteration().GetIndex() {
+			continue
+		}
+		at := place{number: t.GetSlot()}
+		if isGlobal(v) {
+			at = place{node: t.GetNodeId()}
+		}
+		if places[at] == nil {
+			places[at] = new(slot)
+		}
+		places[at].tasks = append(places[at].tasks, t)
+	}
+	var list []*slot
+	for _, at := range slices.SortedFunc(maps.Keys(places), func(a, b place) int {
+		return cmp.Or(cmp.Compare(a.number, b.number), cmp.Compare(a.node, b.node))
+	}) {
+		s := places[at]
+		slices.SortFunc(s.tasks, func(a, b *api.Task) int {
+			return cmp.Or(created(a).Compare(created(b)), model.StatusTime(a).Compare(model.StatusTime(b)), cmp.Compare(a.GetId(), b.GetId()))
+		})
+		e.judge(v, s)
+		list = append(list, s)
+	}
+	return list
+}
+
+// last returns the newest task of a slot that matches, or nil.
+func (s *slot) last(match func(*api.Task) bool) *api.Task {
+	for _, t := range slices.Backward(s.tasks) {
+		if match(t) {
+			return t
+		}
+	}
+	return nil
+}
+
+// runsAgain reports whether a slot's last task to end had finished its work, as that of a migration does.
+func (s *slot) runsAgain() bool { return finished(s.last(ended)) }
+
+// byEnd returns a copy of the slot with past tasks ordered by end time, followed by those still wanted. This differs
+// from creation order: a task that an update prepared and abandoned is newer than the serving one, but ended first.
+func (s *slot) byEnd() *slot {
+	var past, present []*api.Task
+	for _, t := range s.tasks {
+		if wanted(t) && !ended(t) {
+			present = append(present, t)
+		} else {
+			past = append(past, t)
+		}
+	}
+	end := func(t *api.Task) time.Time {
+		if ended(t) {
+			return model.StatusTime(t)
+		}
+		return timeOf(t.GetMeta().GetUpdatedAt()) // when the stop was requested
+	}
+	slices.SortStableFunc(past, func(a, b *api.Task) int { return end(a).Compare(end(b)) })
+	return &slot{tasks: append(past, present...)}
+}
+
+// judge sets the state of a slot.
+func (e *evaluation) judge(v *api.Service, s *slot) {
+	newest := s.tasks[len(s.tasks)-1]
+	if t := s.last(succeeded); t != nil && (isJob(v) || t == newest && finished(t)) {
+		s.state, s.task = completed, t
+		return
+	}
+	if t := s.last(e.serves); t != nil {
+		s.state, s.task = serving, t
+		return
+	}
+	lost := func(t *api.Task) bool { return isDown(e.State.Node(t.GetNodeId())) }
+	next := s.last(func(t *api.Task) bool { return wanted(t) && !ended(t) && !lost(t) })
+	past := s.byEnd()
+	previous := past.last(func(t *api.Task) bool { return ended(t) || lost(t) || stopping(t) })
+	policy := newest.GetSpec().GetRestart()
+	never := restartCondition(newest.GetSpec()) == api.RestartPolicy_NONE
+	// The orchestrator shuts a task down and creates its replacement in one step, so no replacement is coming.
+	abandoned := s.last(wanted) == nil && (never || policy.GetMaxAttempts() > 0) && (hasFailed(newest) || succeeded(newest) || !isGlobal(v))
+	s.state, s.task, s.since = failing, cmp.Or(next, newest), e.unservedSince(past)
+	switch {
+	case (abandoned || never && hasFailed(newest)) && e.current(v, newest):
+		s.state, s.reason = gaveUp, endOf(newest)+"; the restart policy allows no further attempt"
+	case previous != nil && lost(previous):
+		s.down = e.State.Node(previous.GetNodeId())
+		s.reason = "node " + model.NodeName(s.down) + " is down"
+		if err := next.GetStatus().GetErr(); err != "" {
+			s.reason += "; " + err
+		}
+	case next.GetStatus().GetErr() != "":
+		s.reason = next.GetStatus().GetErr()
+	case previous != nil && succeeded(previous) && policy.GetDelay().AsDuration() >= periodicDelay:
+		s.state = sleeping
+	case previous != nil && (hasFailed(previous) || succeeded(previous) && restartCondition(previous.GetSpec()) == api.RestartPolicy_ANY) && e.current(v, previous):
+		s.reason = endOf(previous)
+	case next == nil:
+		s.state, s.reason = starting, beingCreated
+	default:
+		s.state, s.reason = starting, progress(s, next)
+		if stuck := e.stuck(next); stuck != "" {
+			s.state, s.reason = failing, stuck
+		}
+	}
+}
+
+// endOf describes how a task ended.
+func endOf(t *api.Task) string {
+	switch {
+	case t.GetStatus().GetErr() != "":
+		return t.GetStatus().GetErr()
+	case succeeded(t):
+		return "the task exited with code 0"
+	case hasFailed(t):
+		return "the task failed"
+	default:
+		return "the task was stopped"
+	}
+}
+
+// progress describes a task that is pending or starting.
+func progress(s *slot, next *api.Task) string {
+	if next.GetDesiredState() == api.TaskState_READY && s.last(stopping) != nil {
+		return "waiting for the previous task to stop"
+	}
+	return cmp.Or(next.GetStatus().GetMessage(), model.StateName(next.GetStatus().GetState()))
+}
+
+// stuck describes a task that should start but has made no progress for a long time, and returns "" for any other.
+// An image pull that is progressing updates the task's status, so it does not count as stuck.
+func (e *evaluation) stuck(t *api.Task) string {
+	state := t.GetStatus().GetState()
+	if state >= api.TaskState_RUNNING || state == api.TaskState_READY && t.GetDesiredState() == api.TaskState_READY {
+		return ""
+	}
+	limit := stuckAfter + t.GetSpec().GetContainer().GetHealthcheck().GetStartPeriod().AsDuration()
+	if !e.lasted(later(model.StatusTime(t), timeOf(t.GetMeta().GetUpdatedAt())), limit) {
+		return ""
+	}
+	return fmt.Sprintf("a task has been in the state %s for more than %s", model.StateName(state), limit)
+}
+
+// unservedSince returns when a slot stopped serving, as far back as its task history goes. Tasks that failed soon
+// after they started do not interrupt an outage.
+func (e *evaluation) unservedSince(s *slot) time.Time {
+	var since time.Time
+	for _, t := range slices.Backward(s.tasks) {
+		node, stopped := e.State.Node(t.GetNodeId()), timeOf(e.Observed.GetTaskStopped()[t.GetId()])
+		running := t.GetStatus().GetState() == api.TaskState_RUNNING
+		switch {
+		case running && isDown(node):
+			return model.Earlier(stopped, e.nodeSince(node))
+		case running:
+			return cmp.Or(stopped, timeOf(t.GetMeta().GetUpdatedAt()))
+		case !ended(t):
+			since = created(t)
+			continue
+		case finished(t) && !since.IsZero(): // no task was wanted until the next one
+			return since
+		}
+		since = cmp.Or(stopped, model.StatusTime(t))
+		brief := since.Sub(created(t)) < shortLived+t.GetSpec().GetRestart().GetDelay().AsDuration()
+		if t.GetStatus().GetState() != api.TaskState_REJECTED && (!brief || !crashed(t) || !s.crashedBefore(t)) {
+			break
+		}
+	}
+	return since
+}
+
+// crashedBefore reports whether the task before t in its slot ended by a fault too.
+func (s *slot) crashedBefore(t *api.Task) bool {
+	i := slices.Index(s.tasks, t)
+	return i > 0 && (hasFailed(s.tasks[i-1]) || crashed(s.tasks[i-1]))
+}
+
+// crashed reports whether a task's own program ended when it should have kept running.
+func crashed(t *api.Task) bool {
+	if succeeded(t) {
+		return restartCondition(t.GetSpec()) == api.RestartPolicy_ANY && t.GetSpec().GetRestart().GetDelay().AsDuration() < periodicDelay
+	}
+	return t.GetStatus().GetState() == api.TaskState_FAILED && !lifecycle.NodeFault(t.GetStatus().GetErr()) && !leaseEnded(t)
+}
+
+// leaseEnded reports whether a fenced task was killed without another known cause, as happens when its lease ends.
+func leaseEnded(t *api.Task) bool {
+	_, killed := lifecycle.Ended(128+9, false)
+	return model.Fenced(t.GetServiceAnnotations()) && lifecycle.WithoutLog(t.GetStatus().GetErr()) == killed
+}

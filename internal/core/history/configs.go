@@ -1,0 +1,47 @@
+package history
+
+import (
+	"slices"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/store"
+)
+
+// NeedsConfig reports whether a service, a non-terminal task, or a revision refers to a config.
+func NeedsConfig(s *store.Snapshot, id string) bool {
+	uses := func(spec *api.TaskSpec) bool {
+		return slices.ContainsFunc(spec.GetContainer().GetConfigs(), func(r *api.ConfigReference) bool { return r.GetConfigId() == id })
+	}
+	s = s.Whole()
+	for service := range s.Services() {
+		if uses(service.GetSpec().GetTask()) || uses(service.GetPreviousSpec().GetTask()) {
+			return true
+		}
+	}
+	for r := range All(s) {
+		if uses(r.Spec.GetTask()) {
+			return true
+		}
+	}
+	for t := range s.Tasks() {
+		if !model.Terminal(t.GetStatus().GetState()) && uses(t.GetSpec()) {
+			return true
+		}
+	}
+	return false
+}
+
+// releaseConfigs removes the previous versions of configs that only a deleted revision referred to.
+func releaseConfigs(tx *store.Tx, forgotten *api.ServiceSpec) error {
+	for _, r := range forgotten.GetTask().GetContainer().GetConfigs() {
+		config := tx.Snapshot().Config(r.GetConfigId())
+		if config.GetSpec().GetAnnotations().GetLabels()[model.FormerConfigLabel] == "" || NeedsConfig(tx.Snapshot(), config.GetId()) {
+			continue
+		}
+		if err := tx.Remove(model.Configs, config.GetId()); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,234 @@
+// Package history records the revisions of services and stacks. Each change to a service is stored as a resource of a
+// dedicated kind, and the oldest revisions are overwritten. A stack's revisions are derived from those of its services.
+//
+// The functions read an immutable snapshot or write within a transaction, and keep no state. The caller supplies the
+// author of a change.
+package history
+
+import (
+	"bytes"
+	"cmp"
+	"crypto/sha256"
+	"iter"
+	"slices"
+	"strconv"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/anypb"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/store"
+)
+
+// Kept is the number of revisions retained for each service.
+const Kept = 10
+
+// ServiceLabel names the service on a revision's resource. StackLabel names the stack on a stack's resource.
+const (
+	ServiceLabel = "service"
+	StackLabel   = "stack"
+)
+
+// Revision is one version of a service's spec.
+type Revision struct {
+	Number uint64
+	Spec   *api.ServiceSpec // without registry credentials
+	At     *timestamppb.Timestamp
+	Who    string // the author; "" if unknown
+	// Incomplete is set if the revision was replaced or rolled back before its update had succeeded.
+	Incomplete bool
+
+	stack   uint64 // the revision of its stack that it belongs to
+	removed bool   // this revision records the service's removal
+}
+
+// place returns the resource for a revision number, and its name. The resources form a ring buffer of size Kept.
+func place(s *store.Snapshot, serviceID string, number uint64) (r *api.Resource, name string) {
+	name = model.RevisionKind + "/" + serviceID + "/" + strconv.FormatUint(number%Kept, 10)
+	r, _ = s.Get(model.Resources, s.IDByName(model.Resources, name)).(*api.Resource)
+	return r, name
+}
+
+// Of returns the retained revisions of a service, newest first.
+func Of(s *store.Snapshot, serviceID string) []Revision {
+	var list []Revision
+	for i := range uint64(Kept) {
+		r, _ := place(s, serviceID, i)
+		if revision, ok := decode(r); ok {
+			list = append(list, revision)
+		}
+	}
+	slices.SortFunc(list, func(a, b Revision) int { return cmp.Compare(b.Number, a.Number) })
+	return list
+}
+
+// All yields the revisions of all services in no particular order, including removed services that a stack rollback
+// can restore.
+func All(s *store.Snapshot) iter.Seq[Revision] {
+	return func(yield func(Revision) bool) {
+		for r := range s.Below(model.RevisionKind) {
+			if revision, ok := decode(r); ok && !yield(revision) {
+				return
+			}
+		}
+	}
+}
+
+func decode(r *api.Resource) (Revision, bool) {
+	stored, spec := new(skepv1.ServiceRevision), new(api.ServiceSpec)
+	if r.GetKind() != model.RevisionKind || r.GetPayload().UnmarshalTo(stored) != nil || proto.Unmarshal(stored.GetSpec(), spec) != nil {
+		return Revision{}, false
+	}
+	return Revision{
+		Number: stored.GetNumber(), Spec: spec, At: stored.GetAt(), Who: stored.GetWho(), Incomplete: stored.GetIncomplete(),
+		stack: stored.GetStackRevision(), removed: stored.GetRemoved(),
+	}, true
+}
+
+// Current returns the index of the revision that matches a service's spec, or -1. It need not be the newest: leaders
+// before 0.6.0 did not record automatic rollbacks.
+func Current(service *api.Service, list []Revision) int {
+	return slices.IndexFunc(list, func(r Revision) bool { return Same(r.Spec, service.GetSpec()) })
+}
+
+// Changes returns the differences between two specs of a service, with network IDs resolved to names.
+func Changes(s *store.Snapshot, from, to *api.ServiceSpec) []model.SpecChange {
+	name := func(id string) string { return cmp.Or(s.Network(id).GetSpec().GetAnnotations().GetName(), id) }
+	return model.SpecChanges(model.Normal(from), model.Normal(to), name)
+}
+
+// Record adds revisions, with who as their author, for a transaction's changes to services.
+func Record(tx *store.Tx, who string) error {
+	for _, e := range slices.Clone(tx.Events()) {
+		before, _ := e.Old.(*api.Service)
+		after, _ := e.New.(*api.Service)
+		switch {
+		case before == nil && after == nil:
+		case after == nil:
+			if err := leave(tx, before, who); err != nil {
+				return err
+			}
+		case before == nil || !Same(before.GetSpec(), after.GetSpec()):
+			if err := add(tx, before, after, who); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// AutomaticRollback is the author of the revisions that [RecordRollbacks] writes.
+const AutomaticRollback = "automatic rollback"
+
+// RecordRollbacks records the failed updates that the leader rolled back in a transaction.
+func RecordRollbacks(tx *store.Tx) error {
+	for _, e := range tx.Events() {
+		before, _ := e.Old.(*api.Service)
+		after, _ := e.New.(*api.Service)
+		if before.GetPreviousSpec() == nil || after == nil || after.GetPreviousSpec() != nil || !tx.Snapshot().Allows(model.LevelPolicies) {
+			continue // only an automatic rollback clears the previous spec
+		}
+		if err := add(tx, before, after, AutomaticRollback); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// add records a change to a service. If the service has no history yet, it also records the spec before the change.
+func add(tx *store.Tx, before, after *api.Service, who string) error {
+	var newest uint64
+	if known := Of(tx.Snapshot(), after.GetId()); len(known) > 0 {
+		newest = known[0].Number
+		if err := markIncomplete(tx, before, known); err != nil {
+			return err
+		}
+	} else if before != nil {
+		newest = 1
+		if err := put(tx, after, Revision{Number: newest, Spec: before.GetSpec(), At: before.GetMeta().GetUpdatedAt()}); err != nil {
+			return err
+		}
+	}
+	if before != nil && stackOf(before.GetSpec()) != stackOf(after.GetSpec()) {
+		if err := move(tx, before); err != nil {
+			return err
+		}
+	}
+	stack, err := enter(tx, after, who, false)
+	if err != nil {
+		return err
+	}
+	return put(tx, after, Revision{Number: newest + 1, Spec: after.GetSpec(), At: timestamppb.New(tx.Now()), Who: who, stack: stack})
+}
+
+// markIncomplete marks the current revision of a service that is being replaced, unless it has run.
+func markIncomplete(tx *store.Tx, service *api.Service, known []Revision) error {
+	i := Current(service, known)
+	if i < 0 || !tx.Snapshot().Allows(model.LevelSafety) || !Incomplete(tx.Snapshot(), service, tx.Now()) {
+		return nil
+	}
+	known[i].Incomplete = true
+	return put(tx, service, known[i])
+}
+
+func put(tx *store.Tx, service *api.Service, r Revision) error {
+	spec, err := proto.Marshal(bare(r.Spec))
+	if err != nil {
+		return model.Wrap(model.Invalid, err, "remember a service")
+	}
+	payload, err := anypb.New(&skepv1.ServiceRevision{
+		Number: r.Number, Spec: spec, At: r.At, Who: r.Who, StackRevision: r.stack, Removed: r.removed, Incomplete: r.Incomplete,
+	})
+	if err != nil {
+		return model.Wrap(model.Internal, err, "remember a service")
+	}
+	old, name := place(tx.Snapshot(), service.GetId(), r.Number)
+	if old != nil {
+		forgotten, _ := decode(old)
+		old = model.Clone(old)
+		old.Kind, old.Payload = model.RevisionKind, payload
+		if err := tx.Update(old); err != nil {
+			return err
+		}
+		return releaseConfigs(tx, forgotten.Spec)
+	}
+	if err := tx.DefineKind(ids(model.RevisionKind), model.RevisionKind, "how services were before, shown by skep history"); err != nil {
+		return err
+	}
+	id, err := model.NewID(ids(name))
+	if err != nil {
+		return err
+	}
+	a := &api.Annotations{Name: name, Labels: map[string]string{ServiceLabel: service.GetSpec().GetAnnotations().GetName()}}
+	return tx.Create(&api.Resource{Id: id, Annotations: a, Kind: model.RevisionKind, Payload: payload})
+}
+
+// ids returns a deterministic source for the ID of an object with a unique name.
+func ids(name string) *bytes.Reader {
+	sum := sha256.Sum256([]byte(name))
+	return bytes.NewReader(sum[:])
+}
+
+func forget(tx *store.Tx, serviceID string) error {
+	for i := range uint64(Kept) {
+		if r, _ := place(tx.Snapshot(), serviceID, i); r != nil {
+			if err := tx.Remove(model.Resources, r.GetId()); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// bare returns a spec without its registry credentials.
+func bare(spec *api.ServiceSpec) *api.ServiceSpec {
+	if spec.GetTask().GetContainer().GetPullOptions() == nil {
+		return spec
+	}
+	spec = model.Clone(spec)
+	spec.GetTask().GetContainer().PullOptions = nil
+	return spec
+}

@@ -1,0 +1,213 @@
+package history
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/anypb"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/stackname"
+	"github.com/skep-dev/skep/internal/core/store"
+)
+
+const (
+	// together is the maximum gap between service changes that are grouped into one stack revision. Tools deploy
+	// services one after another, and may wait for each.
+	together = 2 * time.Minute
+	// keptRemoved is the number of removed services whose history is retained for each stack.
+	keptRemoved = 10
+)
+
+// StackRevision is one version of a stack: the specs of its services.
+type StackRevision struct {
+	Number uint64
+	At     *timestamppb.Timestamp // of the last change that belongs to it
+	Who    string
+	Specs  []*api.ServiceSpec // sorted by name, without registry credentials
+	// Incomplete is set if one of Specs never ran.
+	Incomplete bool
+}
+
+// OfStack returns the revisions of a stack for which the specs of all services are still retained, newest first.
+func OfStack(s *store.Snapshot, stack string) []StackRevision {
+	_, record := stackRecord(s, stack)
+	var members [][]Revision
+	numbers := map[uint64]*StackRevision{}
+	for _, m := range record.GetMembers() {
+		list := slices.DeleteFunc(Of(s, m.GetServiceId()), func(r Revision) bool { return stackOf(r.Spec) != stack })
+		if len(list) == 0 {
+			continue
+		}
+		members = append(members, list)
+		for _, r := range list {
+			if n := numbers[r.stack]; n == nil || r.At.AsTime().After(n.At.AsTime()) {
+				numbers[r.stack] = &StackRevision{Number: r.stack, At: r.At, Who: r.Who}
+			}
+		}
+	}
+	var out []StackRevision
+	for _, r := range numbers {
+		whole := true
+		for _, list := range members {
+			at := slices.IndexFunc(list, func(one Revision) bool { return one.stack <= r.Number })
+			switch {
+			case at < 0:
+				whole = whole && list[len(list)-1].Number == 1 // added later; otherwise its spec is lost
+			case !list[at].removed:
+				r.Specs = append(r.Specs, list[at].Spec)
+				r.Incomplete = r.Incomplete || list[at].Incomplete
+			}
+		}
+		if whole {
+			slices.SortFunc(r.Specs, func(a, b *api.ServiceSpec) int {
+				return cmp.Compare(a.GetAnnotations().GetName(), b.GetAnnotations().GetName())
+			})
+			out = append(out, *r)
+		}
+	}
+	slices.SortFunc(out, func(a, b StackRevision) int { return cmp.Compare(b.Number, a.Number) })
+	return out
+}
+
+// CurrentOfStack returns the index of the revision that matches a stack's current services, or -1.
+func CurrentOfStack(s *store.Snapshot, stack string, list []StackRevision) int {
+	now := map[string]*api.ServiceSpec{}
+	for service := range s.Services() {
+		if stackOf(service.GetSpec()) == stack {
+			now[service.GetSpec().GetAnnotations().GetName()] = model.Normal(bare(service.GetSpec()))
+		}
+	}
+	return slices.IndexFunc(list, func(r StackRevision) bool {
+		return len(r.Specs) == len(now) && !slices.ContainsFunc(r.Specs, func(spec *api.ServiceSpec) bool {
+			return !proto.Equal(model.Normal(spec), now[spec.GetAnnotations().GetName()])
+		})
+	})
+}
+
+func stackOf(spec *api.ServiceSpec) string { return stackname.FromLabel(spec.GetAnnotations()) }
+
+// stackRecord returns a stack's history resource and its decoded record. Each is nil if there is none.
+func stackRecord(s *store.Snapshot, stack string) (*api.Resource, *skepv1.StackHistory) {
+	r, _ := s.Get(model.Resources, s.IDByName(model.Resources, model.StackKind+"/"+stack)).(*api.Resource)
+	record := new(skepv1.StackHistory)
+	if r.GetKind() != model.StackKind || r.GetPayload().UnmarshalTo(record) != nil {
+		return r, nil
+	}
+	return r, record
+}
+
+// enter records a change to a service of a stack, and returns the stack revision that it belongs to. The change joins
+// the newest revision if that is recent, has the same author, and has not changed this service yet.
+func enter(tx *store.Tx, service *api.Service, who string, removed bool) (uint64, error) {
+	stack := stackOf(service.GetSpec())
+	if stack == "" {
+		return 0, nil
+	}
+	resource, record := stackRecord(tx.Snapshot(), stack)
+	if record == nil {
+		record = new(skepv1.StackHistory)
+	}
+	at := slices.IndexFunc(record.GetMembers(), func(m *skepv1.StackMember) bool { return m.GetServiceId() == service.GetId() })
+	if at < 0 {
+		at = len(record.GetMembers())
+		record.Members = append(record.Members, &skepv1.StackMember{ServiceId: service.GetId()})
+	}
+	member := record.GetMembers()[at]
+	if record.GetNewest() == 0 || record.GetWho() != who || member.GetChanged() == record.GetNewest() || tx.Now().Sub(record.GetAt().AsTime()) > together {
+		record.Newest++
+	}
+	record.At, record.Who, member.Changed, member.Removed = timestamppb.New(tx.Now()), who, record.GetNewest(), removed
+	return record.GetNewest(), keepStack(tx, stack, resource, record)
+}
+
+// move removes a service from the history of its previous stack after its stack label has changed.
+func move(tx *store.Tx, before *api.Service) error {
+	stack := stackOf(before.GetSpec())
+	resource, record := stackRecord(tx.Snapshot(), stack)
+	if record == nil {
+		return nil
+	}
+	record.Members = slices.DeleteFunc(record.GetMembers(), func(m *skepv1.StackMember) bool { return m.GetServiceId() == before.GetId() })
+	if err := keepStack(tx, stack, resource, record); err != nil {
+		return err
+	}
+	return clean(tx, stack)
+}
+
+// leave records a service's removal. Its history is deleted with that of its stack, or immediately if it has no stack.
+func leave(tx *store.Tx, service *api.Service, who string) error {
+	stack := stackOf(service.GetSpec())
+	if stack == "" {
+		return forget(tx, service.GetId())
+	}
+	number, err := enter(tx, service, who, true)
+	if err != nil {
+		return err
+	}
+	known := Of(tx.Snapshot(), service.GetId())
+	if len(known) == 0 { // the service predates revision history
+		before := Revision{Number: 1, Spec: service.GetSpec(), At: service.GetMeta().GetUpdatedAt()}
+		if err := put(tx, service, before); err != nil {
+			return err
+		}
+		known = []Revision{before}
+	}
+	gone := Revision{Number: known[0].Number + 1, Spec: service.GetSpec(), At: timestamppb.New(tx.Now()), Who: who, stack: number, removed: true}
+	if err := put(tx, service, gone); err != nil {
+		return err
+	}
+	return clean(tx, stack)
+}
+
+// clean deletes the history of a stack without services, and that of the oldest removed services beyond keptRemoved.
+func clean(tx *store.Tx, stack string) error {
+	resource, record := stackRecord(tx.Snapshot(), stack)
+	removed := slices.DeleteFunc(slices.Clone(record.GetMembers()), func(m *skepv1.StackMember) bool { return !m.GetRemoved() })
+	slices.SortStableFunc(removed, func(a, b *skepv1.StackMember) int { return cmp.Compare(b.GetChanged(), a.GetChanged()) })
+	over := removed[min(len(removed), keptRemoved):]
+	if len(removed) == len(record.GetMembers()) {
+		over = removed
+	}
+	for _, m := range over {
+		if err := forget(tx, m.GetServiceId()); err != nil {
+			return err
+		}
+	}
+	switch {
+	case len(over) == len(record.GetMembers()):
+		return tx.Remove(model.Resources, resource.GetId())
+	case len(over) > 0:
+		record.Members = slices.DeleteFunc(record.GetMembers(), func(m *skepv1.StackMember) bool { return slices.Contains(over, m) })
+		return keepStack(tx, stack, resource, record)
+	}
+	return nil
+}
+
+func keepStack(tx *store.Tx, stack string, old *api.Resource, record *skepv1.StackHistory) error {
+	payload, err := anypb.New(record)
+	if err != nil {
+		return model.Wrap(model.Internal, err, "remember a stack")
+	}
+	if old != nil {
+		old = model.Clone(old)
+		old.Kind, old.Payload = model.StackKind, payload
+		return tx.Update(old)
+	}
+	name := model.StackKind + "/" + stack
+	if err := tx.DefineKind(ids(model.StackKind), model.StackKind, "which services stacks had, shown by skep history"); err != nil {
+		return err
+	}
+	id, err := model.NewID(ids(strings.ToLower(name)))
+	if err != nil {
+		return err
+	}
+	a := &api.Annotations{Name: name, Labels: map[string]string{StackLabel: stack}}
+	return tx.Create(&api.Resource{Id: id, Annotations: a, Kind: model.StackKind, Payload: payload})
+}

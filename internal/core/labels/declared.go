@@ -1,0 +1,181 @@
+// Package labels declares every label that begins with "skep.": its key, the objects that it belongs on, and its valid
+// values. It finds bad values, unknown keys and labels in the wrong place. The packages that act on a label read it
+// themselves, so a stored bad value keeps its meaning. The package keeps no state.
+package labels
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netmap"
+	"github.com/skep-dev/skep/internal/core/ports"
+	"github.com/skep-dev/skep/internal/core/reach"
+)
+
+// Object is a kind of object that has labels.
+type Object string
+
+// The objects that Skep's labels belong on. Engine is the daemon of a node, as in `docker node inspect`.
+const (
+	Service   Object = "service"
+	Container Object = "container"
+	Network   Object = "network"
+	Swarm     Object = "swarm"
+	Engine    Object = "engine"
+	Task      Object = "task"
+	Secret    Object = "secret"
+	Config    Object = "config"
+)
+
+// Label declares one label.
+type Label struct {
+	// Key is the label's name. If it ends in a dot, it stands for all names that begin with it.
+	Key string
+	On  []Object
+	// Values describes the valid values, in Markdown. It is empty for a label that only Skep sets.
+	Values string
+
+	// check returns an error that names the label and its valid values; nil accepts any value. stack is the name of
+	// the object's stack.
+	check func(key, value, stack string) error
+}
+
+// All returns the declarations of all labels.
+func All() []Label {
+	service, network, swarm := []Object{Service}, []Object{Network}, []Object{Swarm}
+	return slices.Concat([]Label{
+		{model.StayLabel, service, "`true`, `false`", checkBool},
+		{model.FenceLabel, service, "`true`, `false`", checkBool},
+		{model.NoDefaultLabel, service, "list of `read-only`, `no-new-privileges`, `cap-drop`, `all`", checkNoDefault},
+		{model.ReachLabel, service, "list of `SERVICE[:PORT]`", checkReach},
+		{model.OutwardLabel, service, "`none`, or a list of address ranges and ports", checkOutward},
+		{model.PublishAddressLabel, service, "list of `PORT[/PROTOCOL]=ADDRESS`", checkBindings},
+		{model.MeshSourceLabel, []Object{Service, Network, Engine}, "`keep`, `masquerade`", checkMeshSource},
+		{model.NoRestartLabel, service, "list of the service's secrets", nil},
+		{model.ClosedLabel, network, "`true`, `false`", checkBool},
+		{model.SharedLabel, network, "`true`, `false`", checkBool},
+		{model.EncryptLabel, swarm, "`all`", checkEncrypt},
+		{model.DistanceLabel, swarm, "time up to `500ms`", checkDistance},
+		{model.RotateLabel, swarm, "any value", nil},
+		{netmap.DataAddrLabel, []Object{Engine}, "IP address", nil},
+	}, options(), internal())
+}
+
+// options declares the labels that stand for flags of `docker run`. model.ReadOptions reads their values.
+func options() []Label {
+	var out []Label
+	for _, o := range []struct{ flag, values string }{
+		{"annotation", "list of `KEY=VALUE`"},
+		{"blkio-weight", "10 to 1000"},
+		{"blkio-weight-device", "list of `DEVICE:WEIGHT`"},
+		{"cgroup-parent", "cgroup path"},
+		{"cgroupns", "`private`, `host`"},
+		{"cpu-period", "1000 to 1000000 (µs)"},
+		{"cpu-quota", "at least 1000 (µs)"},
+		{"cpu-rt-period", "1 to 1000000 (µs)"},
+		{"cpu-rt-runtime", "1 to 1000000 (µs)"},
+		{"cpu-shares", "2 to 262144"},
+		{"cpuset-cpus", "numbers and ranges, such as `0-2,4`"},
+		{"cpuset-mems", "numbers and ranges, such as `0-2,4`"},
+		{"device", "list of `PATH[:PATH[:PERMISSIONS]]` or CDI names"},
+		{"device-cgroup-rule", "list of rules, such as `c 188:* rwm`"},
+		{"device-read-bps", "list of `DEVICE:SIZE`"},
+		{"device-read-iops", "list of `DEVICE:NUMBER`"},
+		{"device-write-bps", "list of `DEVICE:SIZE`"},
+		{"device-write-iops", "list of `DEVICE:NUMBER`"},
+		{"domainname", "domain name"},
+		{"gpus", "`all`, a number, or `device=0,1`"},
+		{"group-add", "list of group names or IDs"},
+		{"ipc", "`private`, `shareable`, `none`, `host`"},
+		{"mac-address", "unicast MAC address"},
+		{"oom-kill-disable", "`true`, `false`"},
+		{"oom-score-adj", "-1000 to 1000"},
+		{"pid", "`host`"},
+		{"post-start", "shell command, or a JSON list of hooks"},
+		{"pre-stop", "shell command, or a JSON list of hooks"},
+		{"privileged", "`true`, `false`"},
+		{"security-opt", "list of `no-new-privileges`, `seccomp=…`, `apparmor=PROFILE`, `label=disable`, `systempaths=unconfined`"},
+		{"shm-size", "size, such as `1g`"},
+		{"storage-opt", "`size=SIZE`"},
+		{"umask", "octal, 0 to 0777"},
+		{"uts", "`host`"},
+	} {
+		out = append(out, Label{model.OptionLabel(o.flag), []Object{Service}, o.values, checkOption})
+	}
+	return out
+}
+
+// internal declares the labels that only Skep sets.
+func internal() []Label {
+	var out []Label
+	add := func(on []Object, keys ...string) {
+		for _, key := range keys {
+			out = append(out, Label{Key: key, On: on})
+		}
+	}
+	add([]Object{Engine}, model.CDILabel, model.EncryptionLabel, model.ESPEpochLabel, model.ImagesLabel, model.LacksLabel,
+		model.LeaseLabel, model.LevelLabel, model.StorageLabel, ports.ManagerLabel, model.PoliciesLabel, model.OptionsLabel,
+		"skep.probes", model.AddressesLabel, model.SubnetsLabel, model.ProtectsLabel, model.WireGuardKeyLabel)
+	add([]Object{Engine, Task}, model.NoRootLabel)
+	add([]Object{Task}, model.AllowedLabel, model.HardenedLabel, model.ReplacesLabel, model.StartsBesideLabel, model.EvictedLabel, "skep.trust")
+	add([]Object{Secret}, model.FormerSecretLabel, model.SecretVersionLabel)
+	add([]Object{Config}, model.FormerConfigLabel, model.ConfigVersionLabel)
+	add([]Object{Task}, model.SkippedLabel)
+	add([]Object{Service, Container}, "skep.import")
+	return out
+}
+
+func checkBool(key, value, _ string) error {
+	if value != "true" && value != "false" {
+		return fmt.Errorf("label %s=%s must be true or false", key, value)
+	}
+	return nil
+}
+
+func checkOption(key, value, _ string) error {
+	_, err := model.ReadOptions(map[string]string{key: value})
+	return err
+}
+
+func checkBindings(key, value, _ string) error {
+	_, err := ports.ReadBindings(map[string]string{key: value})
+	return err
+}
+
+func checkMeshSource(key, value, _ string) error {
+	return model.CheckMeshSource(map[string]string{key: value})
+}
+
+func checkNoDefault(key, value, _ string) error {
+	if _, err := (model.Hardening{}).Without(model.NoDefaults(map[string]string{key: value})); err != nil {
+		return fmt.Errorf("label %s=%s: %w, or all", key, value, err)
+	}
+	return nil
+}
+
+func checkReach(key, value, stack string) error {
+	if _, err := reach.ParseSources(value, stack); err != nil {
+		return fmt.Errorf("label %s: %w", key, err)
+	}
+	return nil
+}
+
+func checkOutward(key, value, _ string) error {
+	if _, err := reach.ParseOutward(value); err != nil {
+		return fmt.Errorf("label %s: %w", key, err)
+	}
+	return nil
+}
+
+func checkDistance(_, value, _ string) error {
+	_, err := model.ParseDistance(value)
+	return err
+}
+
+func checkEncrypt(key, value, _ string) error {
+	if value != model.EncryptAll {
+		return fmt.Errorf("label %s=%s of the swarm: its only value is %s; to turn it off, remove the label", key, value, model.EncryptAll)
+	}
+	return nil
+}

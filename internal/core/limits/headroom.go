@@ -1,0 +1,121 @@
+package limits
+
+import (
+	"cmp"
+	"iter"
+	"time"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/orch"
+	"github.com/skep-dev/skep/internal/core/stackname"
+	"github.com/skep-dev/skep/internal/core/store"
+)
+
+// TurnOf returns how many of a service's tasks may start, given what still runs in its stack, or nil if there is no
+// limit. A task counts until its node reports it as terminated, so that stopping and recreating tasks never exceeds a
+// limit for long. gone yields the IDs of removed services, which may still have tasks; planned holds tasks that are
+// about to be written.
+func TurnOf(s *store.Snapshot, service *api.Service, gone iter.Seq[string], planned map[string]*api.Task) *orch.Turn {
+	s = s.Whole()
+	l, known := of(s, service.GetSpec().GetAnnotations().GetName())
+	if l == nil {
+		return nil
+	}
+	r := running{s: s, planned: planned}
+	for other := range s.Services() {
+		if isOf(other, l.GetStack(), known) {
+			r.add(other.GetId(), useOf(s, other.GetSpec()), other.GetId() != service.GetId())
+		}
+	}
+	for id := range gone {
+		for t := range s.TasksByService(id) {
+			if stackname.Owner(t.GetServiceAnnotations().GetName(), known) == stackname.Key(l.GetStack()) {
+				r.add(id, use{}, true)
+			}
+			break // the others are of the same service
+		}
+	}
+	return r.leave(l, useOfTasks(service.GetSpec(), 1))
+}
+
+// running sums up what runs in a stack.
+type running struct {
+	s       *store.Snapshot
+	planned map[string]*api.Task
+	// wanted is the usage according to the service specs, and used is that of the actual tasks.
+	wanted, used use
+	turn         orch.Turn
+}
+
+// add counts a service whose spec requests wanted. other is false for the service that has tasks to start.
+func (r *running) add(id string, wanted use, other bool) {
+	var used use
+	stopping, ports := 0, int64(0)
+	var longest time.Duration
+	count := func(t *api.Task) {
+		if !r.runs(t) {
+			return
+		}
+		u := useOfTasks(&api.ServiceSpec{Annotations: t.GetServiceAnnotations(), Task: t.GetSpec()}, 1)
+		used.add(u, 1)
+		if t.GetDesiredState() <= api.TaskState_COMPLETE {
+			return
+		}
+		stopping++
+		ports = 0
+		for _, p := range t.GetEndpoint().GetSpec().GetPorts() {
+			if p.GetPublishMode() == api.PortConfig_HOST { // ingress ports are released immediately
+				ports++
+			}
+		}
+		longest = max(longest, orch.Grace(t))
+	}
+	for t := range r.s.TasksByService(id) {
+		count(cmp.Or(r.planned[t.GetId()], t))
+	}
+	for _, t := range r.planned {
+		if t.GetServiceId() == id && r.s.Task(t.GetId()) == nil {
+			count(t)
+		}
+	}
+	used[Ports] = max(wanted[Ports], ports)
+	r.wanted.add(wanted, 1)
+	r.used.add(used, 1)
+	if other {
+		r.turn.Passing += stopping + int(max(0, used[Tasks]-int64(stopping)-wanted[Tasks]))
+		r.turn.Grace = max(r.turn.Grace, longest)
+	}
+}
+
+// runs reports whether a task may be running or is allowed to start. Tasks on lost nodes are replaced and do not count.
+func (r *running) runs(t *api.Task) bool {
+	if model.Terminal(t.GetStatus().GetState()) || t.GetNodeId() != "" && orch.Lost(r.s.Node(t.GetNodeId())) {
+		return false
+	}
+	if t.GetDesiredState() > api.TaskState_COMPLETE {
+		return t.GetStatus().GetState() >= api.TaskState_ASSIGNED
+	}
+	return t.GetDesiredState() >= api.TaskState_RUNNING
+}
+
+// leave returns how many more tasks fit, given the usage of each. A stack that already exceeded its limits when they
+// were set may still replace its tasks.
+func (r *running) leave(l *skepv1.StackLimit, each use) *orch.Turn {
+	r.turn.Tasks = 1 << 30
+	for _, a := range Amounts() {
+		most, limited := a.Of(l.GetMost())
+		if !limited || each[a] == 0 {
+			continue
+		}
+		free := max(0, max(most, r.wanted[a])-r.used[a])
+		switch {
+		case a != Ports: // ports are shared by all tasks of a service
+			r.turn.Tasks = min(r.turn.Tasks, int(min(free/each[a], 1<<30)))
+		case r.used[a] > max(most, r.wanted[a]):
+			r.turn.Tasks = 0
+		}
+	}
+	return &r.turn
+}

@@ -1,0 +1,118 @@
+package orch
+
+import (
+	"google.golang.org/protobuf/proto"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/model"
+)
+
+// dirty reports whether a task differs from the service's current spec.
+func (w *work) dirty(i *item) bool {
+	if now := (comparison{w.service.GetSpec(), i.GetDesiredState()}); now != i.compared {
+		i.compared, i.differs = now, w.revisions.dirty(w.service, i.Task, w.Nodes[i.GetNodeId()])
+	}
+	return i.differs
+}
+
+// Dirty reports whether a task differs from its service's current spec and must be replaced. n is the task's node and
+// may be nil.
+func Dirty(s *api.Service, t *api.Task, n *api.Node) bool { return new(revisions).dirty(s, t, n) }
+
+func (r *revisions) dirty(s *api.Service, t *api.Task, n *api.Node) bool {
+	if s.GetSpecVersion() != nil && t.GetSpecVersion() != nil &&
+		s.GetSpecVersion().GetIndex() == t.GetSpecVersion().GetIndex() {
+		return false
+	}
+	now, then := s.GetSpec().GetAnnotations().GetLabels(), t.GetServiceAnnotations().GetLabels()
+	// An unscheduled task is placed according to the labels that the service had when the task was created.
+	if t.GetNodeId() == "" && (now[model.StayLabel] != then[model.StayLabel] || now[model.OutwardLabel] != then[model.OutwardLabel]) {
+		return true
+	}
+	// A node keeps a lease only for a task that was fenced when it was created.
+	if model.Fenced(s.GetSpec().GetAnnotations()) != model.Fenced(t.GetServiceAnnotations()) && !model.Terminal(t.GetStatus().GetState()) {
+		return true
+	}
+	if !model.SameOptions(now, then) || now[model.NoDefaultLabel] != then[model.NoDefaultLabel] || now[model.PublishAddressLabel] != then[model.PublishAddressLabel] {
+		return true
+	}
+	if !sameEndpoint(s.GetSpec().GetEndpoint(), t.GetEndpoint().GetSpec()) {
+		return true
+	}
+	d := r.compare(s.GetSpec().GetTask(), withSpared(s, t))
+	state := t.GetStatus().GetState()
+	pulled := state == api.TaskState_COMPLETE || t.GetDesiredState() <= api.TaskState_RUNNING && state >= api.TaskState_READY && state <= api.TaskState_RUNNING
+	switch {
+	case d.other || d.pull && !pulled:
+		return true
+	case !d.placement:
+		return false
+	case n == nil:
+		return true
+	}
+	// A task can stay if its node also satisfies the new constraints.
+	constraints, err := model.ParseConstraints(s.GetSpec().GetTask().GetPlacement().GetConstraints())
+	return err != nil || !model.MatchAll(constraints, n)
+}
+
+func sameEndpoint(a, b *api.EndpointSpec) bool {
+	return proto.Equal(a, b) || proto.Equal(model.NormalEndpoint(a), model.NormalEndpoint(b))
+}
+
+// difference records which parts of two task specs differ.
+type difference struct {
+	pull      bool // registry credentials
+	placement bool
+	other     bool
+}
+
+func differs(want, have *api.TaskSpec) difference {
+	if proto.Equal(want, have) {
+		return difference{}
+	}
+	a, b := model.NormalTask(want), model.NormalTask(have)
+	d := difference{
+		pull:      !proto.Equal(a.GetContainer().GetPullOptions(), b.GetContainer().GetPullOptions()),
+		placement: !proto.Equal(a.GetPlacement(), b.GetPlacement()),
+	}
+	for _, spec := range [...]*api.TaskSpec{a, b} {
+		spec.Placement = nil
+		if c := spec.GetContainer(); c != nil {
+			c.PullOptions = nil
+		}
+	}
+	d.other = !proto.Equal(a, b)
+	return d
+}
+
+// revisions caches how the service's current task spec differs from earlier ones. Many tasks share a spec, and each
+// decision compares every task that is not of the newest version.
+type revisions struct {
+	want *api.TaskSpec
+	old  []revision
+}
+
+type revision struct {
+	spec *api.TaskSpec
+	difference
+}
+
+// maxRevisions bounds the cache. Evicted specs are compared again.
+const maxRevisions = 8
+
+func (r *revisions) compare(want, have *api.TaskSpec) difference {
+	if r.want != want {
+		*r = revisions{want: want}
+	}
+	for _, known := range r.old {
+		if proto.Equal(known.spec, have) {
+			return known.difference
+		}
+	}
+	d := differs(want, have)
+	if len(r.old) == maxRevisions {
+		r.old = r.old[1:]
+	}
+	r.old = append(r.old, revision{have, d})
+	return d
+}

@@ -1,0 +1,140 @@
+package orch
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/model"
+)
+
+// defaultHistory is the number of tasks kept in each slot if the cluster spec sets no limit.
+const defaultHistory = 5
+
+// historyLimit returns how many tasks a slot keeps; negative means all.
+func (w *work) historyLimit() int64 {
+	if most := w.service.GetSpec().GetTask().GetRestart().GetMaxAttempts(); most > 0 {
+		return keepFor(most)
+	}
+	if w.Cluster.GetSpec().GetOrchestration() == nil {
+		return defaultHistory
+	}
+	return w.Cluster.GetSpec().GetOrchestration().GetTaskHistoryRetentionLimit()
+}
+
+// keepFor returns the number of tasks that must be kept to determine whether a slot has used this many attempts.
+func keepFor(attempts uint64) int64 { return int64(min(attempts, 1<<31)) + 1 }
+
+// reap deletes task records that are no longer needed: tasks marked for removal that are on no node or have
+// terminated, and history beyond the limit.
+func (w *work) reap() {
+	w.homes = w.findHomes()
+	for _, i := range w.tasks {
+		state := i.GetStatus().GetState()
+		nowhere := state < api.TaskState_ASSIGNED || state >= api.TaskState_COMPLETE ||
+			i.GetNodeId() != "" && w.Nodes[i.GetNodeId()] == nil
+		if i.GetDesiredState() == api.TaskState_REMOVE && nowhere && !slices.Contains(w.homes, i) {
+			i.gone = true
+		}
+		if w.service == nil && state == api.TaskState_ORPHANED {
+			i.gone = true
+		}
+		if i.old == nil && i.GetDesiredState() > api.TaskState_COMPLETE { // created and dropped within this plan
+			i.gone = true
+		}
+	}
+	if w.service == nil {
+		return
+	}
+	limit := w.historyLimit()
+	if limit < 0 || !slices.ContainsFunc(w.tasks, (*item).over) {
+		return
+	}
+	for _, s := range w.slots(w.service.GetSpec().GetGlobal() != nil || w.service.GetSpec().GetGlobalJob() != nil) {
+		w.trim(s, limit)
+	}
+}
+
+// trim deletes a slot's oldest terminated tasks, down to the limit. It keeps the tasks that other decisions depend on
+// (see needed). Apart from the newest, tasks that have not terminated do not count toward the limit. Otherwise,
+// attempts that failed next to a still-running old task would be deleted before they reach the restart policy's
+// maximum.
+func (w *work) trim(s *slot, limit int64) {
+	newest := s.newest()
+	if newest == nil {
+		return
+	}
+	// Existing tasks keep their own restart policy when the service's changes, so their attempts still count.
+	if most := newest.GetSpec().GetRestart().GetMaxAttempts(); most > 0 {
+		limit = max(limit, keepFor(most))
+	}
+	excess := 1 - limit
+	for _, i := range s.tasks {
+		if i != newest && i.over() {
+			excess++
+		}
+	}
+	if excess <= 0 {
+		return
+	}
+	needed := w.needed(s, newest)
+	for _, i := range s.tasks {
+		if excess <= 0 {
+			return
+		}
+		if i.over() && !slices.Contains(needed, i) && !w.watched(i) {
+			i.gone = true
+			excess--
+		}
+	}
+}
+
+// findHomes returns the tasks that pin later tasks of their slots to a node. They outlive their slots, so a service
+// that is scaled to zero and back finds its data. Until the swarm has volume records, the scheduler (core/sched) uses
+// the node of the slot's newest started task.
+func (w *work) findHomes() []*item {
+	if !model.Stays(w.service.GetSpec().GetAnnotations()) {
+		return nil
+	}
+	newest := make(map[uint64]*item)
+	for _, i := range w.tasks { // oldest first
+		if model.Started(i.Task) {
+			newest[i.GetSlot()] = i
+		}
+	}
+	return slices.Collect(maps.Values(newest))
+}
+
+// needed returns the tasks of a slot that other decisions depend on:
+//   - the newest, which determines whether the slot is in use;
+//   - those that pin a slot to a node;
+//   - those whose restart delay a held task is waiting for;
+//   - the attempts that the newest task's restart policy counts;
+//   - those that the running update replaced;
+//   - completed job tasks.
+func (w *work) needed(s *slot, newest *item) []*item {
+	needed := append([]*item{newest}, w.homes...)
+	attempts := uint64(0)
+	for _, i := range slices.Backward(s.tasks) {
+		if i.live() && i.GetDesiredState() == api.TaskState_READY {
+			needed = append(needed, s.before(i))
+		}
+		if sameRevision(i, newest) && attempts <= newest.GetSpec().GetRestart().GetMaxAttempts() {
+			needed = append(needed, i)
+			attempts++
+		}
+		if before := s.before(i); before != nil && w.updating() && w.ours(i) && !w.ours(before) {
+			needed = append(needed, before) // determines whether the update waits for the slot
+		}
+		if isJob(w.service) && completedTask(i) {
+			needed = append(needed, i)
+		}
+	}
+	return needed
+}
+
+// over reports whether a task has terminated, or was shut down before it reached a node.
+func (i *item) over() bool {
+	unborn := i.GetStatus().GetState() < api.TaskState_ASSIGNED && i.GetDesiredState() > api.TaskState_COMPLETE
+	return !i.gone && !i.live() && (i.stopped() || unborn)
+}

@@ -1,0 +1,153 @@
+package orch
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/model"
+)
+
+// replicated reconciles a replicated service.
+func (w *work) replicated() {
+	occupied, dead := w.occupancy(w.slots(false))
+	for _, s := range occupied {
+		w.restart(s)
+	}
+	want := w.service.GetSpec().GetReplicated().GetReplicas()
+	switch have := uint64(len(occupied)); {
+	case have < want:
+		occupied = append(occupied, w.grow(occupied, dead, want-have)...)
+	case have > want:
+		occupied = w.shrink(occupied, want)
+	}
+	for _, s := range dead {
+		if len(s.live()) == 0 { // the slot was not reused
+			w.drop(s)
+		}
+	}
+	w.places = len(occupied)
+	if w.update(occupied) { // the spec was rolled back: start over
+		w.reset()
+		w.replicated()
+		return
+	}
+	for _, s := range occupied {
+		w.promote(s, api.TaskState_RUNNING)
+	}
+}
+
+// occupancy partitions the slots into used and unused. A slot whose last task will not be restarted remains in use.
+func (w *work) occupancy(all []*slot) (occupied, dead []*slot) {
+	for _, s := range all {
+		newest := s.newest()
+		switch {
+		case len(s.live()) > 0, model.Evicted(newest.Task):
+			occupied = append(occupied, s)
+		case !w.replaceable(s, newest):
+			occupied = append(occupied, s)
+		default:
+			dead = append(dead, s)
+		}
+	}
+	return occupied, dead
+}
+
+// replaceable reports whether a slot's last task gets a replacement: either the restart policy allows one, or a user
+// requested a rollback after the task was created.
+func (w *work) replaceable(s *slot, i *item) bool {
+	return w.restartable(s, i) || w.manualRollback() && !w.ours(i)
+}
+
+const manualRollback = "manually requested rollback"
+
+func (w *work) manualRollback() bool {
+	u := w.service.GetUpdateStatus()
+	return u.GetState() == api.UpdateStatus_ROLLBACK_STARTED && strings.HasPrefix(u.GetMessage(), manualRollback)
+}
+
+// grow fills n more slots, lowest free numbers first, and returns them.
+func (w *work) grow(occupied, dead []*slot, n uint64) []*slot {
+	used := make(map[uint64]bool, len(occupied))
+	for _, s := range occupied {
+		used[s.number] = true
+	}
+	old := make(map[uint64]*slot, len(dead))
+	for _, s := range dead {
+		old[s.number] = s
+	}
+	var out []*slot
+	for number := uint64(1); n > 0; number++ {
+		if used[number] {
+			continue
+		}
+		if w.Limit > 0 && len(out) >= w.Limit {
+			w.due(w.now.Add(1))
+			break
+		}
+		s := old[number]
+		if s == nil {
+			s = &slot{number: number}
+		}
+		w.create(s)
+		out = append(out, s)
+		n--
+	}
+	return out
+}
+
+// shrink keeps n slots and removes the others. With the label skep.stay these are the lowest, even if they do not run:
+// slots have data of their own, and scaling up and down again must not exchange one for another.
+func (w *work) shrink(occupied []*slot, n uint64) []*slot {
+	byNumber := func(a, b *slot) int { return cmp.Compare(a.number, b.number) }
+	if model.Stays(w.service.GetSpec().GetAnnotations()) {
+		slices.SortFunc(occupied, byNumber)
+	} else {
+		occupied = bestFirst(occupied)
+	}
+	for _, s := range occupied[n:] {
+		w.drop(s)
+	}
+	return slices.SortedFunc(slices.Values(occupied[:n]), byNumber)
+}
+
+// bestFirst orders slots by preference for keeping them: running slots first, and among those, the ones that spread
+// the tasks most evenly over the nodes.
+func bestFirst(occupied []*slot) []*slot {
+	slices.SortStableFunc(occupied, func(a, b *slot) int {
+		if a.running() != b.running() {
+			if a.running() {
+				return -1
+			}
+			return 1
+		}
+		return cmp.Compare(a.number, b.number)
+	})
+	type ranked struct {
+		*slot
+		rank int // 1 for the first slot on its node, and so on
+	}
+	perNode := make(map[string]int)
+	list := make([]ranked, 0, len(occupied))
+	for _, s := range occupied {
+		r := ranked{s, len(occupied) + 1}
+		if live := s.live(); len(live) == 1 && live[0].GetNodeId() != "" {
+			perNode[live[0].GetNodeId()]++
+			r.rank = perNode[live[0].GetNodeId()]
+		}
+		list = append(list, r)
+	}
+	slices.SortStableFunc(list, func(a, b ranked) int { return cmp.Compare(a.rank, b.rank) })
+	for i, r := range list {
+		occupied[i] = r.slot
+	}
+	return occupied
+}
+
+// drop removes all tasks of a slot.
+func (w *work) drop(s *slot) {
+	for _, i := range s.tasks {
+		w.desire(i, api.TaskState_REMOVE)
+	}
+}

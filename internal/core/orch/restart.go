@@ -1,0 +1,161 @@
+package orch
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/model"
+)
+
+// Grace returns how long a task may take to stop before it is killed.
+func Grace(t *api.Task) time.Duration {
+	if d := t.GetSpec().GetContainer().GetStopGracePeriod(); d != nil {
+		return d.AsDuration()
+	}
+	return model.DefaultStopGrace
+}
+
+// FenceLabel forbids two running tasks in a slot of a service.
+const FenceLabel = model.FenceLabel
+
+// fenced reports whether a service forbids two running tasks in a slot.
+func fenced(s *api.Service) bool { return model.Fenced(s.GetSpec().GetAnnotations()) }
+
+// nodeLost reports whether what runs on the task's node must be considered dead.
+func (w *work) nodeLost(i *item) bool {
+	if i.GetNodeId() == "" {
+		return false
+	}
+	return Lost(w.Nodes[i.GetNodeId()])
+}
+
+func (w *work) nodeDrained(i *item) bool {
+	n := w.Nodes[i.GetNodeId()]
+	return n.GetSpec().GetAvailability() == api.NodeSpec_DRAIN
+}
+
+// mustMove reports whether a task that should run must be replaced: it terminated, or its node is lost or drained.
+func (w *work) mustMove(i *item) bool {
+	return i.stopped() || w.nodeLost(i) || w.nodeDrained(i)
+}
+
+func (w *work) restartDelay() time.Duration {
+	if d := w.service.GetSpec().GetTask().GetRestart().GetDelay(); d != nil {
+		return d.AsDuration()
+	}
+	return model.DefaultRestartDelay
+}
+
+// restartable reports whether the restart policy replaces a task after it terminates.
+func (w *work) restartable(s *slot, i *item) bool {
+	if model.Evicted(i.Task) {
+		return true
+	}
+	policy := i.GetSpec().GetRestart()
+	condition := model.DefaultRestartCondition
+	if policy != nil {
+		condition = policy.GetCondition()
+	}
+	complete := i.GetStatus().GetState() == api.TaskState_COMPLETE
+	switch condition {
+	case api.RestartPolicy_NONE:
+		return false
+	case api.RestartPolicy_ON_FAILURE:
+		if complete {
+			return false
+		}
+	case api.RestartPolicy_ANY:
+		if complete && isJob(w.service) {
+			return false
+		}
+	}
+	most := policy.GetMaxAttempts()
+	return most == 0 || w.attempts(s, i) < most
+}
+
+// attempts counts a slot's restarts at the task's revision within the policy's window, excluding restart delays. The
+// window ends when the task exited. For a task that did not exit by itself, it ends when the task was created, so that
+// stopping a task does not earn another attempt. The history limit retains enough tasks for the count.
+func (w *work) attempts(s *slot, i *item) uint64 {
+	var since time.Time
+	if window := i.GetSpec().GetRestart().GetWindow(); window != nil && window.AsDuration() > 0 {
+		end := w.madeApart(i)
+		if i.endedItself() {
+			end = w.changedApart(i)
+		}
+		// The delay before each attempt does not count. Otherwise a window shorter than the delay would allow
+		// unlimited attempts.
+		waited := time.Duration(min(i.GetSpec().GetRestart().GetMaxAttempts(), 1<<16)) * w.restartDelay()
+		since = end.Add(-window.AsDuration() - waited)
+	}
+	var count uint64
+	first := true
+	for _, t := range s.tasks {
+		if t.gone || !sameRevision(t, i) {
+			continue
+		}
+		if first { // the first task is not a restart
+			first = false
+			continue
+		}
+		if !w.madeApart(t).Before(since) {
+			count++
+		}
+	}
+	return count
+}
+
+// sameRevision reports whether two tasks have the same spec version and job iteration.
+func sameRevision(a, b *item) bool {
+	return a.GetSpecVersion().GetIndex() == b.GetSpecVersion().GetIndex() &&
+		a.GetJobIteration().GetIndex() == b.GetJobIteration().GetIndex()
+}
+
+// restart replaces the tasks of a slot that ended or must move.
+func (w *work) restart(s *slot) {
+	w.reunite(s, (*item).live)
+	w.dropStandIns(s)
+	for _, i := range s.live() {
+		if !w.mustMove(i) {
+			continue
+		}
+		// A replacement that failed while it was held still waits out the restart delay. Otherwise a task that
+		// cannot be prepared would be replaced in a tight loop.
+		if i.GetDesiredState() == api.TaskState_READY && i.stopped() && !w.delayOver(s, i) {
+			continue
+		}
+		again := w.replaceable(s, i)
+		w.release(s, i)
+		if !again || len(s.live()) > 0 {
+			continue
+		}
+		w.succeed(s, i)
+	}
+	if newest := s.newest(); newest != nil && len(s.live()) == 0 && model.Evicted(newest.Task) {
+		w.succeed(s, newest)
+	}
+}
+
+// succeed creates the replacement of a task. If a paused update has not reached the slot, the replacement keeps the
+// revision that ran there: a crash or a lost node is no reason to roll out a revision that has failed elsewhere.
+func (w *work) succeed(s *slot, i *item) {
+	t := w.create(s).Task
+	if w.service.GetUpdateStatus().GetState() != api.UpdateStatus_PAUSED || !w.dirty(i) ||
+		!slices.ContainsFunc(s.tasks, func(o *item) bool { return model.Started(o.Task) && sameRevision(o, i) }) {
+		return
+	}
+	t.Spec, t.SpecVersion, t.LogDriver = i.GetSpec(), i.GetSpecVersion(), i.GetLogDriver()
+	t.Endpoint = &api.Endpoint{Spec: i.GetEndpoint().GetSpec()}
+	// These labels affect placement, and can change without replacing tasks.
+	labels := map[string]string{}
+	maps.Copy(labels, i.GetServiceAnnotations().GetLabels())
+	for _, key := range [...]string{model.StayLabel, model.OutwardLabel} {
+		delete(labels, key)
+		if value, ok := t.GetServiceAnnotations().GetLabels()[key]; ok {
+			labels[key] = value
+		}
+	}
+	t.ServiceAnnotations = &api.Annotations{Name: t.GetServiceAnnotations().GetName(), Labels: labels}
+}

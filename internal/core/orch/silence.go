@@ -1,0 +1,160 @@
+package orch
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/model"
+)
+
+const (
+	// keepWanted is how long the tasks of an unresponsive node keep their desired state next to their replacements.
+	// A dead host is indistinguishable from a network partition or a killed daemon.
+	keepWanted = time.Minute
+	// settleTime is how long a node must be back before the replacements of its tasks are removed. Within that time it
+	// reports which of its tasks are still running.
+	settleTime = 5 * time.Second
+	// proofTime is how long a replacement must run before the original, which may still be running, is shut down.
+	proofTime = model.DefaultUpdateMonitor
+)
+
+// HeldMessage is the status message of a node that stopped responding together with most others. The node is down,
+// but its tasks are not replaced.
+const HeldMessage = "heartbeat failure together with most nodes, so nothing is replaced"
+
+// Held reports whether a node's tasks are not replaced although the node is down. Draining the node ends the hold.
+func Held(n *api.Node) bool {
+	return n.GetStatus().GetState() == api.NodeStatus_DOWN && strings.HasPrefix(n.GetStatus().GetMessage(), HeldMessage) &&
+		n.GetSpec().GetAvailability() != api.NodeSpec_DRAIN
+}
+
+// LeasesOver is appended to the status message of an unresponsive node once the leases of its fenced tasks have
+// expired. Those tasks have stopped: the node enforces lease expiry even if its daemon is no longer running.
+const LeasesOver = "; its fenced tasks have stopped"
+
+// expired reports whether a fenced task on an unresponsive node has stopped because its lease expired.
+func (w *work) expired(i *item) bool {
+	n := w.Nodes[i.GetNodeId()]
+	return n.GetStatus().GetState() == api.NodeStatus_DOWN && strings.HasSuffix(n.GetStatus().GetMessage(), LeasesOver) &&
+		model.Fenced(i.GetServiceAnnotations())
+}
+
+// Lost reports whether a node is presumed dead, so that its tasks must be replaced. n is nil for a removed node.
+func Lost(n *api.Node) bool {
+	return n == nil || n.GetStatus().GetState() == api.NodeStatus_DOWN && !Held(n)
+}
+
+// away reports whether a task that should run is on an unresponsive node that may return. Such a task keeps its
+// desired state while a replacement takes its place.
+func (w *work) away(i *item) bool {
+	return i.GetNodeId() != "" && !i.stopped() && w.Nodes[i.GetNodeId()] != nil && w.nodeLost(i) && !w.nodeDrained(i)
+}
+
+// release gives up a task that must be replaced, either permanently or until its node returns.
+func (w *work) release(s *slot, i *item) {
+	if w.away(i) {
+		w.leave(s, i)
+		return
+	}
+	w.desire(i, api.TaskState_SHUTDOWN)
+}
+
+// leave takes a task out of its slot without shutting it down, until its node has been down for keepWanted and its
+// replacement is stable. If no replacement can run, the task keeps its desired state.
+func (w *work) leave(s *slot, i *item) {
+	i.spared = true
+	if w.expired(i) {
+		w.desire(i, api.TaskState_SHUTDOWN)
+		return
+	}
+	if slices.ContainsFunc(s.tasks, func(o *item) bool {
+		return o != i && !o.spared && !w.nodeLost(o) && o.GetDesiredState() <= api.TaskState_COMPLETE && w.proven(s, o, i)
+	}) && w.due(w.nodeSince(i.GetNodeId()).Add(keepWanted)) {
+		w.desire(i, api.TaskState_SHUTDOWN)
+	}
+}
+
+// proven reports whether a replacement has run long enough for the old task to be shut down. The wait is longer if
+// earlier replacements have failed, because a task in a crash loop also runs for a while.
+func (w *work) proven(s *slot, replacement, old *item) bool {
+	wait := proofTime
+	if s.crashedAfter(old) {
+		wait = keepWanted
+	}
+	return replacement.GetStatus().GetState() == api.TaskState_RUNNING && w.due(w.changed(replacement).Add(wait))
+}
+
+// crashedAfter reports whether a task that was created after i has started and failed.
+func (s *slot) crashedAfter(i *item) bool {
+	return slices.ContainsFunc(s.tasks[slices.Index(s.tasks, i)+1:], func(o *item) bool { return o.GetStatus().GetState() == api.TaskState_FAILED })
+}
+
+// settled reports whether a task's node has been back for long enough to have reported on it.
+func (w *work) settled(i *item) bool { return w.due(w.nodeSince(i.GetNodeId()).Add(settleTime)) }
+
+// dropStandIns removes replacements of a newer revision that are not running yet if the old task turns out to be still
+// running. The update then reaches the slot in the normal order.
+func (w *work) dropStandIns(s *slot) {
+	for _, i := range s.live() {
+		if model.Replaces(i.Task) != "" && i.GetDesiredState() == api.TaskState_RUNNING &&
+			i.GetStatus().GetState() < api.TaskState_RUNNING && !w.dirty(i) {
+			w.withdraw(s, i)
+		}
+	}
+}
+
+// diverged reports whether a replacement of an old task runs on another copy of its local volumes. Clients have written
+// to that copy since, so going back would lose data a second time. A replacement in a crash loop does not count.
+func (s *slot) diverged(old, replacement *item) bool {
+	return model.HasLocalVolume(old.GetSpec()) && model.Replaces(replacement.Task) != "" && replacement.GetNodeId() != old.GetNodeId() &&
+		replacement.GetStatus().GetState() == api.TaskState_RUNNING && !s.crashedAfter(old)
+}
+
+// reunite resolves duplicate tasks in a slot, which occur when an unresponsive node returns. The original keeps
+// running and its replacements are removed, unless a replacement's data has diverged from it.
+func (w *work) reunite(s *slot, wanted func(*item) bool) {
+	var same []*item
+	for _, i := range s.tasks {
+		if wanted(i) && !w.mustMove(i) {
+			same = append(same, i)
+		}
+	}
+	if len(same) < 2 {
+		return
+	}
+	if newest := same[len(same)-1]; s.diverged(same[0], newest) {
+		for _, i := range same[:len(same)-1] {
+			i.spared = true
+			if w.proven(s, newest, i) {
+				w.desire(i, api.TaskState_SHUTDOWN)
+			}
+		}
+		return
+	}
+	if !sameRevision(same[0], same[len(same)-1]) { // otherwise all are equally outdated
+		same = slices.DeleteFunc(same, w.dirty)
+	}
+	if len(same) < 2 {
+		return
+	}
+	keep, standIn := same[0], same[len(same)-1]
+	for _, i := range same[1:] {
+		if i.GetStatus().GetState() == api.TaskState_RUNNING && keep.GetStatus().GetState() != api.TaskState_RUNNING {
+			keep = i
+		}
+	}
+	if keep == standIn {
+		standIn = same[0]
+	}
+	settled := w.settled(keep)
+	for _, i := range same {
+		switch {
+		case settled && i != keep:
+			w.discard(s, i)
+		case !settled && i != standIn:
+			i.spared = true
+		}
+	}
+}

@@ -1,0 +1,156 @@
+package orch
+
+import (
+	"time"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/model"
+)
+
+const (
+	// stopTimeout is how long a replacement waits for its predecessor to stop, beyond the grace period. After that, the
+	// node is assumed to have failed to stop it.
+	stopTimeout = time.Minute
+	// sharedStorageDelay is how long a node is down before a task that writes to storage is started elsewhere,
+	// besides the restart delay. Docker declares a node down up to 11 s later than Skep does, and applications on
+	// shared storage are tuned to that.
+	sharedStorageDelay = 11 * time.Second
+)
+
+// promote starts a slot's held tasks once they are allowed to start.
+func (w *work) promote(s *slot, to api.TaskState) {
+	for _, i := range s.live() {
+		if i.GetDesiredState() == api.TaskState_READY && !i.stopped() && w.startable(s, i) && w.hasTurn(i) {
+			w.desire(i, to)
+		}
+	}
+}
+
+// hasTurn reports whether the stack's quota has room for a held task next to the tasks that are still running. It
+// waits for terminating tasks with the same timeout as for those in its own slot.
+func (w *work) hasTurn(i *item) bool {
+	if w.Turn == nil {
+		return true
+	}
+	if !w.asked {
+		w.turn, w.asked = nil, true
+		if t := w.Turn(); t != nil {
+			w.turn = new(*t)
+		}
+	}
+	t := w.turn
+	if t == nil {
+		return true
+	}
+	if t.Tasks > 0 {
+		t.Tasks--
+		return true
+	}
+	since, wait, passing := w.heldSince(i), t.Grace, t.Passing
+	for _, own := range w.tasks {
+		if own.mayRun() && own.GetDesiredState() > api.TaskState_COMPLETE && !w.nodeLost(own) {
+			since, wait, passing = later(since, w.stoppingSince(own)), max(wait, Grace(own.Task)), passing+1
+		}
+	}
+	if passing == 0 || w.due(since.Add(wait+stopTimeout)) {
+		return true
+	}
+	w.note(i.GetId(), "waits for tasks of its stack to stop, as the limit of the stack has no room beside them")
+	return false
+}
+
+// startable reports whether a held task may start: its restart delay has elapsed, and no other task in its slot blocks
+// it.
+func (w *work) startable(s *slot, i *item) bool {
+	if !w.delayOver(s, i) {
+		return false
+	}
+	if fenced(w.service) {
+		return w.alone(s, i)
+	}
+	for _, t := range s.tasks {
+		switch {
+		case t == i || !t.mayRun() || w.nodeLost(t):
+		case t.heldBack() || t.live() && w.startsFirst(i):
+		case t.live() || !w.due(w.stoppingSince(t).Add(Grace(t.Task)+stopTimeout)):
+			w.note(i.GetId(), "waits for task %s to stop", t.GetId())
+			return false
+		}
+	}
+	return !model.HasWritableMount(i.GetSpec()) || w.onlyWriter(s, i)
+}
+
+// delayOver reports whether a task's restart delay is over, or does not apply.
+func (w *work) delayOver(s *slot, i *item) bool {
+	before := s.before(i)
+	return before == nil || !w.endedBefore(before, i) || w.due(w.changed(before).Add(w.restartDelay()))
+}
+
+// rivals returns the other tasks of i's slot that have not terminated. They include tasks that are being removed, and
+// those of a removed service with the same name.
+func (w *work) rivals(s *slot, i *item) []*item {
+	var list []*item
+	for _, tasks := range [...][]*item{s.tasks, w.leaving[s.key()]} {
+		for _, t := range tasks {
+			if t != i && !t.heldBack() && (t.live() && !t.stopped() || t.mayRun()) {
+				list = append(list, t)
+			}
+		}
+	}
+	return list
+}
+
+// alone reports whether no other task of a fenced slot runs or is meant to. That includes tasks on lost nodes, until
+// their leases have expired.
+func (w *work) alone(s *slot, i *item) bool {
+	for _, t := range w.rivals(s, i) {
+		if !w.expired(t) {
+			w.note(i.GetId(), "waits until task %s on node %s is known to have stopped", t.GetId(), t.GetNodeId())
+			return false
+		}
+	}
+	return true
+}
+
+// onlyWriter reports whether the other writers in its slot allow a task with a writable mount to start. There is no
+// timeout after which it starts next to a writer on the same node. Nodes enforce this too, but Docker Engines and
+// older versions do not.
+func (w *work) onlyWriter(s *slot, i *item) bool {
+	for _, t := range w.rivals(s, i) {
+		switch {
+		case t.live() && w.startsFirst(i):
+		case i.GetNodeId() == "": // it may be placed on the node of t
+			return false
+		case i.GetNodeId() == t.GetNodeId(), !w.nodeLost(t) && t.GetDesiredState() <= api.TaskState_COMPLETE:
+			w.note(i.GetId(), "waits for task %s to stop, as both write to the same mounts", t.GetId())
+			return false
+		case w.nodeLost(t) && !w.due(w.nodeSince(t.GetNodeId()).Add(sharedStorageDelay+w.restartDelay())):
+			w.note(i.GetId(), "waits for node %s to return, as task %s may still write to the same storage", t.GetNodeId(), t.GetId())
+			return false
+		}
+	}
+	return true
+}
+
+// before returns the task that had the slot before i.
+func (s *slot) before(i *item) *item {
+	var last *item
+	for _, t := range s.tasks {
+		if t == i {
+			return last
+		}
+		if !t.gone {
+			last = t
+		}
+	}
+	return last
+}
+
+// endedBefore reports whether a task had exited by itself when its successor was created, so that the restart delay
+// applies. The delay does not apply if the task was shut down, if its node was lost or drained, or if the task is
+// outdated and its successor is not. Timestamps alone cannot distinguish these cases, so the state is checked too: a
+// task that is shut down may stop at the very instant its successor is created.
+func (w *work) endedBefore(i, successor *item) bool {
+	return i.endedItself() && !w.changed(i).After(w.made(successor)) &&
+		!w.nodeDrained(i) && !w.nodeLost(i) && (!w.dirty(i) || w.dirty(successor))
+}

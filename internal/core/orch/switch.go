@@ -1,0 +1,155 @@
+package orch
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/model"
+)
+
+// This file decides when a slot switches from its old task to the new one: never before the new task is prepared, that
+// is, has a node, its image and its secrets.
+
+// startsFirst reports whether a new task starts while the old one of its slot runs.
+func (w *work) startsFirst(fresh *item) bool {
+	return w.startFirst() && model.Replaces(fresh.Task) == ""
+}
+
+// replace adds a task of the target revision to a slot, and stops all tasks except the one that is serving.
+func (w *work) replace(s *slot, startFirst bool) {
+	serving := s.serving()
+	for _, i := range s.live() {
+		if i != serving || w.nowhere(i) {
+			w.desire(i, api.TaskState_SHUTDOWN)
+		}
+	}
+	if startFirst && serving != nil && serving.live() {
+		model.SetTaskLabel(w.add(s).Task, model.StartsBesideLabel, serving.GetId())
+		return
+	}
+	w.settle(s, w.create(s))
+}
+
+// settle stops the other tasks of a slot, each once keep can take over from it.
+func (w *work) settle(s *slot, keep *item) {
+	for _, i := range s.live() {
+		switch {
+		case i == keep:
+		case !w.dirty(i) || w.dirty(keep) || w.nowhere(i) || w.takesOver(s, keep, i):
+			w.desire(i, api.TaskState_SHUTDOWN)
+		case w.startsFirst(keep) && w.inTheWay(i, keep):
+			// A held task can be scheduled onto the old task's resources.
+			w.discard(s, keep)
+			if !w.paused() {
+				w.replace(s, false)
+			}
+			return
+		}
+	}
+}
+
+// takesOver reports whether the old task of a slot may stop in favour of the new one.
+func (w *work) takesOver(s *slot, fresh, old *item) bool {
+	state := fresh.GetStatus().GetState()
+	switch {
+	case w.startsFirst(fresh) && !w.paused():
+		return state == api.TaskState_RUNNING
+	case w.startsFirst(fresh):
+		return w.proven(s, fresh, old)
+	case old.GetStatus().GetState() < api.TaskState_STARTING: // it has never served
+		return true
+	case fresh.GetDesiredState() >= api.TaskState_RUNNING: // it was started while the old task's node was down
+		return w.proven(s, fresh, old)
+	case state == api.TaskState_NEW: // the old task may hold the last address of a network
+		return lacksAddress(fresh, old)
+	default:
+		return state == api.TaskState_READY && w.delayOver(s, fresh)
+	}
+}
+
+// lacksAddress reports whether a new task waits for an address in a full network of which the old one has one.
+func lacksAddress(fresh, old *item) bool {
+	return slices.ContainsFunc(old.GetNetworks(), func(a *api.NetworkAttachment) bool {
+		return strings.Contains(fresh.GetStatus().GetErr(), "network "+model.NameOf(a.GetNetwork())+" "+model.NoFreeAddress)
+	})
+}
+
+// strandedAfter is how long a slot may be without a running task, because its new task is blocked, before that counts
+// as an update failure.
+const strandedAfter = 10 * time.Second
+
+// stranded returns a slot's new and old tasks if the new one has no node or image and the old one has exited by
+// itself. The old revision could run there, so the update must not keep the slot empty.
+func (w *work) stranded(s *slot) (fresh, old *item) {
+	live := s.live()
+	if len(live) != 1 || w.service.GetUpdateStatus().GetState() == api.UpdateStatus_ROLLBACK_PAUSED {
+		return nil, nil
+	}
+	fresh = live[0]
+	at := slices.IndexFunc(s.tasks, func(i *item) bool {
+		return i.GetId() == cmp.Or(model.Replaces(fresh.Task), model.StartsBeside(fresh.Task))
+	})
+	if at < 0 || fresh.GetStatus().GetState() >= api.TaskState_READY || fresh.GetStatus().GetErr() == "" || w.dirty(fresh) {
+		return nil, nil
+	}
+	old = s.tasks[at]
+	if !old.endedItself() || !w.dirty(old) || !model.Started(old.Task) || !w.restartable(s, old) ||
+		!model.TakesTasks(w.Nodes[old.GetNodeId()]) || !w.due(w.changed(old).Add(strandedAfter)) {
+		return nil, nil
+	}
+	return fresh, old
+}
+
+// halt reduces every slot to one task while an update is paused. A running old task is kept, unless the update started
+// the new task next to it and the new task is stable.
+func (w *work) halt(slots []*slot) {
+	for _, s := range slots {
+		if fresh, old := w.stranded(s); fresh != nil {
+			w.desire(fresh, api.TaskState_SHUTDOWN)
+			w.succeed(s, old)
+		}
+		if len(s.live()) < 2 {
+			continue
+		}
+		keep, serving := w.keeper(s), s.serving()
+		switch {
+		case keep == nil && serving == nil:
+		case keep == nil:
+			w.settle(s, serving)
+		case !w.startsFirst(keep) && w.outdatedBeside(s, keep) != nil:
+			w.withdraw(s, keep)
+		default:
+			w.settle(s, keep)
+		}
+	}
+}
+
+// outdatedBeside returns a running task of an older revision in the slot, other than fresh, or nil if there is none.
+func (w *work) outdatedBeside(s *slot, fresh *item) *item {
+	for _, i := range s.live() {
+		if i != fresh && i.GetStatus().GetState() == api.TaskState_RUNNING && !w.mustMove(i) && w.dirty(i) {
+			return i
+		}
+	}
+	return nil
+}
+
+// withdraw removes a new task in favour of the old one beside it, once that one's node has had time to report whether
+// it still runs. A new task that has failed stays, as the record of its failure.
+func (w *work) withdraw(s *slot, fresh *item) {
+	if old := w.outdatedBeside(s, fresh); old != nil && !fresh.stopped() && w.settled(old) {
+		w.discard(s, fresh)
+	}
+}
+
+// discard takes a task out of its slot as if it had never been there.
+func (w *work) discard(s *slot, i *item) {
+	w.desire(i, api.TaskState_REMOVE)
+	s.tasks = slices.DeleteFunc(s.tasks, func(o *item) bool { return o == i })
+	if i.mayRun() {
+		w.leaving[s.key()] = append(w.leaving[s.key()], i)
+	}
+}

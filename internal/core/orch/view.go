@@ -1,0 +1,74 @@
+package orch
+
+import (
+	"time"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/model"
+)
+
+// View is the complete input of a decider, which does not modify it.
+type View struct {
+	// ServiceID identifies the service, even after it has been removed.
+	ServiceID string
+	// Service is nil when it was removed.
+	Service *api.Service
+	// Tasks are all tasks of the service, in any order.
+	Tasks []*api.Task
+	// Former are the tasks of removed services that had the same name.
+	Former []*api.Task
+	// Nodes maps IDs to nodes. It must contain the nodes of Tasks and Former, and all nodes for the global modes.
+	// A node that is missing is treated as removed.
+	Nodes map[string]*api.Node
+	// Cluster holds the defaults and may be nil.
+	Cluster *api.Cluster
+	// Began is when the current leader took over. Like the times below and the time passed to a decider, it comes from
+	// the leader's monotonic clock. Timestamps in records come from whichever clock wrote them.
+	Began time.Time
+	// Seen holds the events that this leader has observed, by task ID.
+	Seen map[string]Seen
+	// NodeSince holds, by node ID, when each node entered its current state, if that was after Began.
+	NodeSince map[string]time.Time
+	// Clock is the timestamp for new records; zero means the time passed to the decider.
+	Clock time.Time
+	// NewID generates IDs for new tasks. The same sequence of IDs gives the same plan.
+	NewID func() string
+	// Most is the number of tasks that the stack's quota allows the service; nil means unlimited.
+	Most *uint64
+	// Turn returns how many of the service's tasks may start now, given what still runs in its stack. It is called at
+	// most once, when a task is ready to start. A nil function or a nil result means no limit.
+	Turn func() *Turn
+	// Limit bounds the number of changes; zero means no bound. A truncated plan wakes immediately (its Wake is now
+	// plus a nanosecond).
+	Limit int
+}
+
+// A Turn is the capacity that a stack's quota leaves for the held tasks of one of its services.
+type Turn struct {
+	// Tasks is how many may start.
+	Tasks int
+	// Passing is the number of tasks of the stack's other services that use capacity only temporarily: they are
+	// stopping, or run next to the tasks that they replace.
+	Passing int
+	// Grace is the longest that one of them may take to stop.
+	Grace time.Duration
+}
+
+// Decide returns what to do for one service of any mode at time now.
+func Decide(v View, now time.Time) model.Plan {
+	w := newWork(v, now)
+	switch {
+	case v.Service == nil:
+		w.removeAll()
+	case v.Service.GetSpec().GetReplicated() != nil:
+		w.replicated()
+	case v.Service.GetSpec().GetGlobal() != nil:
+		w.global()
+	case v.Service.GetSpec().GetReplicatedJob() != nil:
+		w.replicatedJob()
+	case v.Service.GetSpec().GetGlobalJob() != nil:
+		w.globalJob()
+	}
+	w.reap()
+	return w.plan()
+}

@@ -1,0 +1,241 @@
+package orch
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/model"
+)
+
+// item is a task while a plan is being built, with both its edited and its original version.
+type item struct {
+	*api.Task
+	old *api.Task // nil for a task that the plan creates
+	// gone is set when the plan deletes the record.
+	gone bool
+	// spared is set while a replacement has this task's slot. The task keeps its desired state because its node may
+	// return.
+	spared bool
+	// compared and differs cache the input and result of the last comparison with the service, which a decision needs
+	// several times.
+	compared comparison
+	differs  bool
+}
+
+// comparison holds the inputs to the comparison of a task with its service that can change during a decision.
+type comparison struct {
+	spec    *api.ServiceSpec
+	desired api.TaskState
+}
+
+// live reports whether the task is meant to run, now or soon.
+func (i *item) live() bool {
+	return !i.gone && !i.spared && i.GetDesiredState() <= api.TaskState_RUNNING
+}
+
+// heldBack reports whether the task is held: its desired state is still READY.
+func (i *item) heldBack() bool { return i.GetDesiredState() == api.TaskState_READY }
+
+// stopped reports whether the task has ended.
+func (i *item) stopped() bool { return model.Terminal(i.GetStatus().GetState()) }
+
+// mayRun reports whether the task is assigned to a node that has not reported it as terminated.
+func (i *item) mayRun() bool {
+	return !i.gone && !i.stopped() && i.GetStatus().GetState() >= api.TaskState_ASSIGNED
+}
+
+// endedItself reports whether the task terminated without being shut down.
+func (i *item) endedItself() bool {
+	switch i.GetStatus().GetState() {
+	case api.TaskState_COMPLETE, api.TaskState_FAILED, api.TaskState_REJECTED:
+		return true
+	default:
+		return false
+	}
+}
+
+// work is a plan under construction.
+type work struct {
+	View
+	now     time.Time
+	service *api.Service // edited copy once touched
+	touched bool
+	tasks   []*item // oldest first
+	// leaving holds, by slot, the tasks marked for removal that may still be running. It includes View.Former.
+	leaving map[place][]*item
+	homes   []*item       // tasks that pin later tasks of their slots to a node
+	places  int           // number of slots with tasks that are meant to run
+	crowded string        // why a start-first update falls back to stop-first
+	ahead   time.Duration // skew of the clock that wrote the stored timestamps
+	wake    time.Time
+	notes   []model.Note
+	// turn is the unused part of the result of View.Turn, once that has been called.
+	turn  *Turn
+	asked bool
+	// revisions caches comparisons of tasks with the service's spec.
+	revisions revisions
+}
+
+func newWork(v View, now time.Time) *work {
+	w := &work{View: v, now: now, service: v.Service}
+	w.measure()
+	w.reset()
+	return w
+}
+
+// reset discards the changes to tasks, but keeps those to the service.
+func (w *work) reset() {
+	w.tasks = make([]*item, 0, len(w.Tasks))
+	w.wake, w.notes, w.asked = time.Time{}, nil, false
+	for _, t := range w.Tasks {
+		w.tasks = append(w.tasks, &item{Task: t, old: t})
+	}
+	slices.SortFunc(w.tasks, func(a, b *item) int {
+		return cmp.Or(
+			created(a.Task).Compare(created(b.Task)),
+			// On equal timestamps, a task that is stopping precedes its replacement.
+			cmp.Compare(b.GetDesiredState(), a.GetDesiredState()),
+			cmp.Compare(a.GetId(), b.GetId()),
+		)
+	})
+}
+
+// due reports whether the time at has been reached. If not, the plan wakes then.
+func (w *work) due(at time.Time) bool {
+	if at.After(w.now) {
+		w.wake = model.Earlier(w.wake, at)
+		return false
+	}
+	return true
+}
+
+func (w *work) note(subject, format string, args ...any) {
+	w.notes = append(w.notes, model.Note{Subject: subject, Text: fmt.Sprintf(format, args...)})
+}
+
+// desire raises a task's desired state. It never lowers it.
+func (w *work) desire(i *item, to api.TaskState) {
+	if i.gone || i.GetDesiredState() >= to {
+		return
+	}
+	w.edit(i).DesiredState = to
+}
+
+// edit returns a shallow copy of an item's task, whose fields may be replaced.
+func (w *work) edit(i *item) *api.Task {
+	if i.Task == i.old {
+		i.Task = model.CopyTask(i.old)
+	}
+	return i.Task
+}
+
+// editService returns a mutable copy of the service.
+func (w *work) editService() *api.Service {
+	if !w.touched {
+		w.service, w.touched = model.Clone(w.service), true
+	}
+	return w.service
+}
+
+// create adds a held task to a slot. promote starts it, in the same plan unless it has to wait.
+func (w *work) create(s *slot) *item {
+	var earlier *item
+	for _, t := range s.tasks {
+		if t.mayRun() && !t.heldBack() && (earlier == nil || t.GetDesiredState() <= earlier.GetDesiredState()) {
+			earlier = t
+		}
+	}
+	i := w.add(s)
+	if earlier != nil {
+		model.SetTaskLabel(i.Task, model.ReplacesLabel, earlier.GetId())
+	}
+	return i
+}
+
+// add is create without a label that names an earlier task.
+func (w *work) add(s *slot) *item {
+	i := &item{Task: NewTask(w.service, w.Cluster, s.number, s.node, api.TaskState_READY, w.NewID(), w.Clock)}
+	w.tasks = append(w.tasks, i)
+	s.tasks = append(s.tasks, i)
+	return i
+}
+
+// NewTask returns a task with the service's current spec, for a slot or, in the global modes, for a node. The task
+// shares the spec's messages with the service.
+func NewTask(s *api.Service, c *api.Cluster, slot uint64, nodeID string, desired api.TaskState, id string, now time.Time) *api.Task {
+	stamp := timestamppb.New(now)
+	t := &api.Task{
+		Id:                 id,
+		Meta:               &api.Meta{CreatedAt: stamp, UpdatedAt: stamp},
+		ServiceAnnotations: s.GetSpec().GetAnnotations(),
+		Spec:               s.GetSpec().GetTask(),
+		SpecVersion:        s.GetSpecVersion(),
+		ServiceId:          s.GetId(),
+		Slot:               slot,
+		NodeId:             nodeID,
+		Status: &api.TaskStatus{
+			State:     api.TaskState_NEW,
+			Timestamp: stamp,
+			Message:   "created",
+		},
+		Endpoint:     &api.Endpoint{},
+		DesiredState: desired,
+	}
+	if t.Spec == nil {
+		t.Spec = &api.TaskSpec{}
+	}
+	if e := s.GetSpec().GetEndpoint(); e != nil {
+		t.Endpoint.Spec = e
+	}
+	switch {
+	case t.Spec.GetLogDriver() != nil:
+		t.LogDriver = t.Spec.GetLogDriver()
+	case c.GetSpec().GetTaskDefaults().GetLogDriver() != nil:
+		t.LogDriver = c.GetSpec().GetTaskDefaults().GetLogDriver()
+	}
+	if isJob(s) {
+		t.JobIteration = &api.Version{Index: s.GetJobStatus().GetJobIteration().GetIndex()}
+	}
+	return t
+}
+
+func isJob(s *api.Service) bool {
+	return s.GetSpec().GetReplicatedJob() != nil || s.GetSpec().GetGlobalJob() != nil
+}
+
+// removeAll marks all tasks of a removed service for removal.
+func (w *work) removeAll() {
+	for _, i := range w.tasks {
+		w.desire(i, api.TaskState_REMOVE)
+	}
+}
+
+// plan returns the changes relative to the view: first the service, because the other changes follow from it, then
+// the tasks, oldest first.
+func (w *work) plan() model.Plan {
+	p := model.Plan{Wake: w.wake, Notes: w.notes}
+	if w.touched {
+		p.Changes = append(p.Changes, model.Change{Kind: model.Update, Object: w.service})
+	}
+	for _, i := range w.tasks {
+		if w.Limit > 0 && len(p.Changes) >= w.Limit {
+			p.Wake = w.now.Add(1)
+			break
+		}
+		switch {
+		case i.gone && i.old == nil:
+		case i.gone:
+			p.Changes = append(p.Changes, model.Change{Kind: model.Remove, Object: i.old})
+		case i.old == nil:
+			p.Changes = append(p.Changes, model.Change{Kind: model.Create, Object: i.Task})
+		case i.Task != i.old:
+			p.Changes = append(p.Changes, model.Change{Kind: model.Update, Object: i.Task})
+		}
+	}
+	return p
+}

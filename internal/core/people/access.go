@@ -1,0 +1,45 @@
+package people
+
+import (
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/store"
+)
+
+// Access is a caller's permissions: a role and the scope in which it applies.
+type Access struct {
+	Role  Role
+	Scope Scope
+}
+
+// AccessOf returns a caller's permissions according to s. Inside a write, pass the transaction's snapshot. A nil p is
+// a node acting on its own behalf, or a manager that forwards no identity, and has full access. AccessOf returns a
+// Denied error if the user has been removed or the certificate has been revoked.
+func AccessOf(s *store.Snapshot, p *skepv1.Person) (Access, error) {
+	if p == nil {
+		return Access{Role: Admin}, nil
+	}
+	if p.GetUser() == "" {
+		role, _ := RoleNamed(p.GetRole())
+		return Access{Role: role}, nil
+	}
+	u := Find(s, p.GetUser())
+	if u == nil {
+		return Access{}, model.Errorf(model.Denied, "user %s was removed from this swarm: ask an admin for a new file (skep user add %s)", p.GetUser(), p.GetUser())
+	}
+	if CertificateOf(u, p.GetCertificate()) == nil {
+		return Access{}, model.Errorf(model.Denied, "this certificate of user %s was withdrawn: ask an admin for a new file (skep user renew %s)", u.GetName(), u.GetName())
+	}
+	role, _ := RoleNamed(u.GetRole())
+	return Access{Role: role, Scope: NewScope(u.GetStacks(), Stacks(s))}, nil
+}
+
+// CertificateOf returns the stored record of the user's certificate with a digest, or nil if the user has none.
+func CertificateOf(u *skepv1.User, digest string) *skepv1.UserCertificate {
+	for _, c := range u.GetCertificates() {
+		if c.GetDigest() == digest && digest != "" {
+			return c
+		}
+	}
+	return nil
+}

@@ -1,0 +1,44 @@
+package people
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"strings"
+	"time"
+
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/store"
+)
+
+// LinkOf returns the credential of a user who signs in with a link, or nil for a user with credential files.
+func LinkOf(u *skepv1.User) *skepv1.UserCertificate {
+	for _, c := range u.GetCertificates() {
+		if c.GetLink() != "" {
+			return c
+		}
+	}
+	return nil
+}
+
+// LinkText returns a link's code or a browser session token: the user's name, a dot, and the random text.
+func LinkText(user, random string) string { return user + "." + random }
+
+// LinkDigest returns the SHA-256 digest of a LinkText token, which is the form that the swarm stores.
+func LinkDigest(text string) string {
+	sum := sha256.Sum256([]byte(text))
+	return hex.EncodeToString(sum[:])
+}
+
+// FindLink returns the user that a LinkText token names and that user's link, or nil if there is no unexpired link.
+// It does not authenticate the token: the caller must compare it with the digests in the link.
+func FindLink(s *store.Snapshot, text string, now time.Time) (*skepv1.User, *skepv1.UserCertificate) {
+	dot := strings.LastIndexByte(text, '.')
+	if dot < 0 {
+		return nil, nil
+	}
+	u := Find(s, text[:dot])
+	if link := LinkOf(u); link != nil && link.GetEnds().AsTime().After(now) {
+		return u, link
+	}
+	return nil, nil
+}

@@ -1,0 +1,22 @@
+package policy
+
+import (
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/model"
+)
+
+// CheckContainer returns the rule violations of a standalone container, described as a service spec. asRoot reports
+// whether its image is known to start as root. Consents are not required: only administrators start such containers,
+// and they are the ones who grant consents.
+func (s Set) CheckContainer(spec *api.ServiceSpec, asRoot bool) []Finding {
+	s.Allowed, s.containers = model.Consents(), true
+	found := s.Check(nil, spec)
+	c := spec.GetTask().GetContainer()
+	mode := s.Mode(Rule{Name: NoRoot}, spec.GetAnnotations().GetName())
+	if asRoot && c.GetUser() == "" && mode != Off {
+		f := ImageRoot(c.GetImage())
+		f.Instead, f.Refused, f.container = "set user in the compose file (docker run --user), or build the image with a USER", mode == Enforce, true
+		found = append(found, f)
+	}
+	return found
+}

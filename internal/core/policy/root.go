@@ -1,0 +1,91 @@
+package policy
+
+import (
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/model"
+)
+
+// Managers do not know a container's user if the service leaves that to the image. The no-root rule is therefore
+// recorded on the task, and the node checks it once it has the image.
+
+// StartsAs reports whether a user is root. The answer is known only if the user is numeric or named root.
+func StartsAs(user string) (root, known bool) {
+	name, _, _ := strings.Cut(user, ":")
+	if name == "root" {
+		return true, true
+	}
+	id, err := strconv.ParseUint(name, 10, 32)
+	return err == nil && id == 0, err == nil
+}
+
+func explicitRoot(_ Set, spec *api.ServiceSpec, _ []string) []Finding {
+	var out []Finding
+	c := spec.GetTask().GetContainer()
+	if root, _ := StartsAs(c.GetUser()); root {
+		out = append(out, Finding{key: c.GetUser() + " " + c.GetImage(), What: "the user " + c.GetUser(), Instead: "name another user"})
+	}
+	o, err := model.ReadOptions(spec.GetAnnotations().GetLabels())
+	if err != nil {
+		return out // the invalid label is rejected elsewhere
+	}
+	for _, h := range slices.Concat(o.PostStart, o.PreStop) {
+		if root, _ := StartsAs(h.User); root {
+			out = append(out, Finding{key: "hook " + h.User, What: "a hook with the user " + h.User, Instead: "name another user"})
+		}
+	}
+	return out
+}
+
+// ImageRoot returns the finding for a container whose image starts it as root.
+func ImageRoot(image string) Finding {
+	return Finding{Rule: NoRoot, What: "the user root of image " + image, Instead: "set user in the compose file (docker service create --user), or build the image with a USER"}
+}
+
+// OnNode returns the mode in which a task's node must check that its container does not start as root.
+func (s Set) OnNode(t *api.Task) Mode {
+	c := t.GetSpec().GetContainer()
+	if c == nil || s.Setting(NoRoot) == nil {
+		return Off
+	}
+	root, known := StartsAs(c.GetUser())
+	if known && !root {
+		return Off
+	}
+	mode := s.Mode(Rule{Name: NoRoot}, t.GetServiceAnnotations().GetName())
+	if mode == Enforce && slices.ContainsFunc(s.Setting(NoRoot).GetSpared(), func(i *skepv1.SparedImage) bool {
+		return i.GetServiceId() == t.GetServiceId() && i.GetImage() == c.GetImage() && i.GetUser() == c.GetUser()
+	}) {
+		return Warn
+	}
+	return mode
+}
+
+// Spare exempts existing services in a new setting of the no-root rule. Their tasks may have to be recreated on another
+// node, and a new rule must not take down a running service.
+func (s Set) Spare(set *skepv1.RuleSetting, services func(yield func(*api.Service) bool)) {
+	r, err := ByName(set.GetRule())
+	if err != nil || !r.OnNodes || set.GetWarn() {
+		return
+	}
+	for service := range services {
+		if s.Mode(r, service.GetSpec().GetAnnotations().GetName()) == Enforce { // already enforced: keep only its exemptions
+			for _, i := range s.Setting(set.GetRule()).GetSpared() {
+				if i.GetServiceId() == service.GetId() {
+					set.Spared = append(set.Spared, i)
+				}
+			}
+			continue
+		}
+		for _, spec := range []*api.ServiceSpec{service.GetSpec(), service.GetPreviousSpec()} {
+			c := spec.GetTask().GetContainer()
+			if root, known := StartsAs(c.GetUser()); c != nil && (root || !known) {
+				set.Spared = append(set.Spared, &skepv1.SparedImage{ServiceId: service.GetId(), Image: c.GetImage(), User: c.GetUser()})
+			}
+		}
+	}
+}

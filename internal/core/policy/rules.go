@@ -1,0 +1,326 @@
+package policy
+
+import (
+	"fmt"
+	"path"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/model"
+)
+
+// Rule is a built-in admission rule.
+type Rule struct {
+	Name string
+	// Meaning describes what the rule rejects.
+	Meaning string
+	// Values is the placeholder for the rule's arguments in help text, or "" if it takes none. ValuesMean describes
+	// them.
+	Values, ValuesMean string
+	// Default are the values of a rule that was set without any. A rule that takes some and has no default
+	// can be set without values only if Bare is set.
+	Default []string
+	Bare    bool
+	// Consent is the consent that a consent rule guards. Such a rule applies until an administrator grants it.
+	Consent model.Consent
+	// OnNodes is whether nodes check the rule as well, when they have the image.
+	OnNodes bool
+
+	// read validates and normalizes a value. It is nil if the rule takes no values.
+	read func(value string) (string, error)
+	find func(s Set, spec *api.ServiceSpec, values []string) []Finding
+}
+
+// NoRoot is the name of the rule that nodes check.
+const NoRoot = "no-root"
+
+// Rules returns all rules, in the order in which they are shown.
+func Rules() []Rule {
+	return []Rule{
+		{
+			Name: "allowed-registries", Meaning: "images from other registries", find: otherRegistries, read: readRegistry,
+			Values: "REGISTRY[/PATH]...", ValuesMean: "where images may come from: registry.example.com:5000, ghcr.io/acme, docker.io/library",
+		},
+		{
+			Name: "no-floating-tags", Meaning: "images without a version: no tag, or one that moves", find: floatingTags, read: readTag,
+			Values: "TAG...", ValuesMean: "tags that move; * stands for any characters", Default: []string{"latest"}, Bare: true,
+		},
+		{
+			Name: "limits-required", Meaning: "tasks without limits", find: missingLimits, read: oneOf("memory", "cpus", "pids"),
+			Values: "LIMIT...", ValuesMean: "the limits that tasks need, of memory, cpus and pids", Default: []string{"memory", "cpus"}, Bare: true,
+		},
+		{
+			Name: "no-bind-mounts", Meaning: "mounts of the node's folders", find: bindMounts, read: readFolder,
+			Values: "FOLDER...", ValuesMean: "folders that may be mounted all the same, with all in them", Bare: true,
+		},
+		{
+			Name: "no-added-capabilities", Meaning: "capabilities beyond the default ones", find: addedCapabilities, read: readCapability,
+			Values: "CAPABILITY...", ValuesMean: "capabilities that may be added all the same", Bare: true,
+		},
+		{
+			Name: "no-low-ports", Meaning: "published ports below 1024", find: lowPorts, read: readPort,
+			Values: "PORT...", ValuesMean: "ports that may be published all the same", Bare: true,
+		},
+		{
+			Name: "no-host-network", Meaning: "services in the node's own network", find: sharesNetwork,
+		},
+		{
+			Name: "max-replicas", Meaning: "more tasks of a service than this", find: manyReplicas, read: readCount,
+			Values: "NUMBER", ValuesMean: "how many tasks a service may have",
+		},
+		{
+			Name: NoRoot, Meaning: "containers whose program starts as root", find: explicitRoot, OnNodes: true,
+		},
+		consentRule(model.ConsentPrivileged, "privileged containers, which are root on their node"),
+		consentRule(model.ConsentDevices, "devices of the node, GPUs among them"),
+		consentRule(model.ConsentHostNamespaces, "the node's processes, memory, name and cgroups"),
+	}
+}
+
+// ByName returns a rule.
+func ByName(name string) (Rule, error) {
+	i := slices.IndexFunc(Rules(), func(r Rule) bool { return r.Name == name })
+	if i < 0 {
+		names := make([]string, len(Rules()))
+		for i, r := range Rules() {
+			names[i] = r.Name
+		}
+		return Rule{}, model.Errorf(model.Invalid, "there is no rule %q: choose from %s", name, strings.Join(names, ", "))
+	}
+	return Rules()[i], nil
+}
+
+// ForConsent returns the rule that guards a consent.
+func ForConsent(c model.Consent) (Rule, bool) {
+	i := slices.IndexFunc(Rules(), func(r Rule) bool { return r.Consent == c && c != "" })
+	if i < 0 {
+		return Rule{}, false
+	}
+	return Rules()[i], true
+}
+
+// Read validates a user-supplied rule setting and normalizes it for storage.
+func Read(given *skepv1.RuleSetting) (*skepv1.RuleSetting, error) {
+	r, err := ByName(given.GetRule())
+	if err != nil {
+		return nil, err
+	}
+	out := &skepv1.RuleSetting{Rule: r.Name, Warn: given.GetWarn()}
+	for _, text := range given.GetValues() {
+		if r.read == nil {
+			return nil, model.Errorf(model.Invalid, "rule %s takes no values, but got %q", r.Name, text)
+		}
+		value, err := r.read(strings.TrimSpace(text))
+		if err != nil {
+			return nil, model.Errorf(model.Invalid, "rule %s: %w", r.Name, err)
+		}
+		out.Values = append(out.Values, value)
+	}
+	switch {
+	case len(out.GetValues()) == 0 && r.read != nil && !r.Bare:
+		return nil, model.Errorf(model.Invalid, "rule %s needs to know %s: write skep policy set %s %s", r.Name, r.ValuesMean, r.Name, r.Values)
+	case len(out.GetValues()) > 1 && !strings.HasSuffix(r.Values, "..."):
+		return nil, model.Errorf(model.Invalid, "rule %s takes one value, but got %s", r.Name, strings.Join(out.GetValues(), " and "))
+	}
+	for _, list := range []struct{ from, to *[]string }{{&given.Stacks, &out.Stacks}, {&given.Except, &out.Except}} {
+		for _, name := range *list.from {
+			if name = strings.TrimSpace(name); name == "" || strings.ContainsAny(name, " \t\n,*/") {
+				return nil, model.Errorf(model.Invalid, "rule %s: %q is not the name of a stack or service", r.Name, name)
+			}
+			*list.to = append(*list.to, name)
+		}
+	}
+	for _, list := range []*[]string{&out.Values, &out.Stacks, &out.Except} {
+		slices.Sort(*list)
+		*list = slices.Compact(*list)
+	}
+	return out, nil
+}
+
+func oneOf(choices ...string) func(string) (string, error) {
+	return func(v string) (string, error) {
+		if !slices.Contains(choices, strings.ToLower(v)) {
+			return "", fmt.Errorf("%q must be one of %s", v, strings.Join(choices, ", "))
+		}
+		return strings.ToLower(v), nil
+	}
+}
+
+func missingLimits(s Set, spec *api.ServiceSpec, values []string) []Finding {
+	limits := spec.GetTask().GetResources().GetLimits()
+	o, err := model.ReadOptions(spec.GetAnnotations().GetLabels())
+	if err != nil {
+		o = new(model.Options)
+	}
+	has := map[string]bool{
+		"memory": limits.GetMemoryBytes() > 0,
+		"cpus":   limits.GetNanoCpus() > 0 || o.CPUQuota > 0,
+		"pids":   spec.GetTask().GetContainer().GetPidsLimit() > 0,
+	}
+	flags := map[string]string{"memory": "--limit-memory", "cpus": "--limit-cpu", "pids": "--limit-pids"}
+	if s.containers {
+		flags = map[string]string{"memory": "--memory", "cpus": "--cpus", "pids": "--pids-limit"}
+	}
+	var out []Finding
+	for _, v := range values {
+		if !has[v] {
+			out = append(out, Finding{
+				key: v, What: "tasks without a limit for " + v,
+				Instead: fmt.Sprintf("set deploy.resources.limits.%s in the compose file, or %s", v, flags[v]),
+			})
+		}
+	}
+	return out
+}
+
+func readFolder(v string) (string, error) {
+	if !path.IsAbs(v) {
+		return "", fmt.Errorf("%q is not an absolute path", v)
+	}
+	return path.Clean(v), nil
+}
+
+func bindMounts(_ Set, spec *api.ServiceSpec, values []string) []Finding {
+	var out []Finding
+	for _, m := range spec.GetTask().GetContainer().GetMounts() {
+		folder, what := nodeFolder(m)
+		allowed := func(v string) bool { return folder == v || v == "/" || strings.HasPrefix(folder, v+"/") }
+		if what == "" || folder != "" && slices.ContainsFunc(values, allowed) {
+			continue
+		}
+		instead := "use a volume"
+		if len(values) > 0 {
+			instead += ", or a folder in " + strings.Join(values, ", ")
+		}
+		f := Finding{key: what, What: what, Instead: instead}
+		if !m.GetReadonly() {
+			f.amount = 1
+		}
+		out = append(out, f)
+	}
+	return out
+}
+
+// nodeFolder returns the host directory that a mount exposes, and a description of the mount. what is "" if the mount
+// exposes none. For some volumes the directory cannot be determined, and folder is "".
+func nodeFolder(m *api.Mount) (folder, what string) {
+	switch m.GetType() { //nolint:exhaustive // others show nothing of the node
+	case api.Mount_BIND:
+		folder = path.Clean(m.GetSource())
+		return folder, "the bind mount of " + folder
+	case api.Mount_VOLUME:
+		d := m.GetVolumeOptions().GetDriverConfig()
+		if d.GetName() != "" && d.GetName() != "local" || len(d.GetOptions()) == 0 {
+			return "", ""
+		}
+		switch kind, device := d.GetOptions()["type"], d.GetOptions()["device"]; {
+		case slices.Contains([]string{"nfs", "nfs4", "cifs", "smb3", "tmpfs", "ceph"}, kind):
+			return "", ""
+		case path.IsAbs(device):
+			folder = path.Clean(device)
+			return folder, "a volume that mounts " + folder
+		case device != "" || kind != "":
+			return "", fmt.Sprintf("a volume that mounts %s of type %q", device, kind)
+		}
+	}
+	return "", ""
+}
+
+func readCapability(v string) (string, error) {
+	name := strings.TrimPrefix(strings.ToUpper(v), "CAP_")
+	if name == "" || strings.Trim(name, "ABCDEFGHIJKLMNOPQRSTUVWXYZ_") != "" {
+		return "", fmt.Errorf("%q is not the name of a capability, such as NET_ADMIN", v)
+	}
+	return name, nil
+}
+
+func addedCapabilities(_ Set, spec *api.ServiceSpec, values []string) []Finding {
+	var out []Finding
+	for _, c := range spec.GetTask().GetContainer().GetCapabilityAdd() {
+		name := strings.TrimPrefix(strings.ToUpper(c), "CAP_")
+		if !slices.Contains(values, name) {
+			out = append(out, Finding{key: name, What: "the capability " + name, Instead: "leave it out of cap_add"})
+		}
+	}
+	return out
+}
+
+func readPort(v string) (string, error) {
+	n, err := strconv.ParseUint(v, 10, 16)
+	if err != nil || n == 0 {
+		return "", fmt.Errorf("%q is not the number of a port", v)
+	}
+	return strconv.FormatUint(n, 10), nil
+}
+
+// firstHighPort is the first unprivileged port.
+const firstHighPort = 1024
+
+func lowPorts(_ Set, spec *api.ServiceSpec, values []string) []Finding {
+	var out []Finding
+	for _, p := range spec.GetEndpoint().GetPorts() {
+		n := strconv.FormatUint(uint64(p.GetPublishedPort()), 10)
+		if p.GetPublishedPort() == 0 || p.GetPublishedPort() >= firstHighPort || slices.Contains(values, n) {
+			continue
+		}
+		out = append(out, Finding{
+			key: n + "/" + strings.ToLower(p.GetProtocol().String()), What: "the published port " + n,
+			Instead: fmt.Sprintf("publish a port from %d on", firstHighPort),
+		})
+	}
+	return out
+}
+
+// hostNetwork is the name of the network that containers share with their node.
+const hostNetwork = "host"
+
+func sharesNetwork(s Set, spec *api.ServiceSpec, _ []string) []Finding {
+	for _, n := range slices.Concat(spec.GetTask().GetNetworks(), spec.GetNetworks()) { //nolint:staticcheck // old members still write it
+		if n.GetTarget() == hostNetwork || s.HostNetwork != "" && n.GetTarget() == s.HostNetwork {
+			return []Finding{{What: "the network host", Instead: "publish ports, and use networks of the swarm"}}
+		}
+	}
+	return nil
+}
+
+func readCount(v string) (string, error) {
+	n, err := strconv.ParseUint(v, 10, 32)
+	if err != nil || n == 0 {
+		return "", fmt.Errorf("%q is not a number of tasks", v)
+	}
+	return strconv.FormatUint(n, 10), nil
+}
+
+func manyReplicas(_ Set, spec *api.ServiceSpec, values []string) []Finding {
+	n := max(spec.GetReplicated().GetReplicas(), spec.GetReplicatedJob().GetMaxConcurrent())
+	for _, v := range values {
+		if most, err := strconv.ParseUint(v, 10, 32); err == nil && n > most {
+			return []Finding{{What: fmt.Sprintf("%d replicas", n), Instead: "use at most " + v, amount: int64(min(n, 1<<31))}}
+		}
+	}
+	return nil
+}
+
+func consentRuleName(c model.Consent) string { return "no-" + string(c) }
+
+// consentRule returns the rule for a privilege that Docker's services cannot have.
+func consentRule(c model.Consent, meaning string) Rule {
+	return Rule{Name: consentRuleName(c), Meaning: meaning, Consent: c, find: func(_ Set, spec *api.ServiceSpec, _ []string) []Finding {
+		labels := spec.GetAnnotations().GetLabels()
+		o, err := model.ReadOptions(labels)
+		if err != nil {
+			return nil // the invalid label is rejected elsewhere
+		}
+		var out []Finding
+		for _, p := range o.Powers() {
+			if p.Consent == c {
+				what := "label " + p.Shown(labels)
+				out = append(out, Finding{key: what, What: what, Instead: "remove it, or the key of the compose file that it comes from"})
+			}
+		}
+		return out
+	}}
+}

@@ -1,0 +1,115 @@
+// Package ports lists the ports on which a swarm's own traffic arrives. Services must not publish them: the routing
+// mesh or a task would take the port from the daemon. It also reads which addresses a service's ports are bound to.
+// The package keeps no state.
+package ports
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/people"
+	"github.com/skep-dev/skep/internal/core/store"
+)
+
+// Default ports. They are reserved even if the swarm uses others, because a new manager or user may need them.
+const (
+	Manager = 2377
+	Users   = 2376
+	Gossip  = 7946
+)
+
+// ManagerLabel is the engine label that lists a node's ports for cluster management, separated by commas. It is
+// absent if the node uses the default port.
+const ManagerLabel = "skep.manager-port"
+
+// Port is a port of one protocol.
+type Port struct {
+	Protocol api.PortConfig_Protocol
+	Number   uint32
+}
+
+// TCP returns a TCP port.
+func TCP(number uint32) Port { return Port{api.PortConfig_TCP, number} }
+
+// UDP returns a UDP port.
+func UDP(number uint32) Port { return Port{api.PortConfig_UDP, number} }
+
+// String returns the port as in "2377/tcp".
+func (p Port) String() string {
+	return fmt.Sprintf("%d/%s", p.Number, strings.ToLower(p.Protocol.String()))
+}
+
+// Set maps each reserved port to its purpose, such as "cluster management".
+type Set map[Port]string
+
+// Reserved returns the ports that a swarm uses itself. Its cost grows with the number of nodes, networks and users.
+func Reserved(s *store.Snapshot) Set {
+	const management, users, encrypted = "cluster management", "the users' API", "encrypted overlay networks"
+	s = s.Whole()
+	r := Set{
+		TCP(Manager): management, TCP(Users): users, TCP(Gossip): "gossip", UDP(Gossip): "gossip", UDP(model.ESPPort): encrypted,
+	}
+	for _, u := range people.Users(s) {
+		for _, c := range u.GetCertificates() {
+			r[TCP(c.GetPort())] = users
+		}
+	}
+	for n := range s.Nodes() {
+		if n.GetRole() != api.NodeRole_MANAGER && n.GetSpec().GetDesiredRole() != api.NodeRole_MANAGER {
+			continue // a worker is not trusted to block ports for the whole swarm
+		}
+		for text := range strings.SplitSeq(n.GetDescription().GetEngine().GetLabels()[ManagerLabel], ",") {
+			if number, err := strconv.ParseUint(text, 10, 16); err == nil {
+				r[TCP(uint32(number))] = management
+			}
+		}
+	}
+	for n := range s.Networks() {
+		_, number := model.Encryption(n)
+		r[UDP(uint32(number))] = encrypted
+	}
+	r[UDP(cmp.Or(s.Cluster().GetVXLANUDPPort(), model.DefaultVXLANPort))] = "overlay networks (VXLAN)"
+	delete(r, TCP(0)) // added by certificates and networks that have no port
+	delete(r, UDP(0))
+	return r
+}
+
+// Conflict is a reserved port that a service publishes.
+type Conflict struct {
+	Port    Port
+	Purpose string
+}
+
+// String describes the conflict and its fix. The caller names the service.
+func (c Conflict) String() string {
+	return fmt.Sprintf("port %s is reserved for %s: publish another port", c.Port, c.Purpose)
+}
+
+// Conflicts returns the reserved ports that a service publishes, in ingress or host mode.
+func (r Set) Conflicts(service *api.Service) []Conflict {
+	var out []Conflict
+	for _, p := range Published(service) {
+		if purpose := r[p]; purpose != "" {
+			out = append(out, Conflict{p, purpose})
+		}
+	}
+	return out
+}
+
+// Published returns the ports that a service requests or was assigned, without duplicates.
+func Published(service *api.Service) []Port {
+	var out []Port
+	seen := map[Port]bool{}
+	for _, c := range slices.Concat(service.GetSpec().GetEndpoint().GetPorts(), service.GetEndpoint().GetPorts()) {
+		if p := Of(c); p.Number != 0 && !seen[p] {
+			seen[p] = true
+			out = append(out, p)
+		}
+	}
+	return out
+}

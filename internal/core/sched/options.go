@@ -1,0 +1,105 @@
+package sched
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/policy"
+)
+
+// Obey sets the swarm's admission rules. Pending tasks are retried if they changed.
+func (s *State) Obey(rules policy.Set) {
+	if s.rules.Equal(rules) {
+		return
+	}
+	s.rules = rules
+	s.tryAll()
+}
+
+// Harden sets the default security options for containers. It does not affect tasks that are already assigned.
+func (s *State) Harden(d model.Defaults) { s.defaults = d }
+
+// tryAll marks all pending tasks for a retry.
+func (s *State) tryAll() {
+	s.freshAll = true
+	for node := range s.preassigned {
+		s.freshNodes[node] = true
+	}
+}
+
+// optionsOf parses the options of a task's service. Invalid options were stored by a manager that does not support
+// them, and are ignored here: the task's node rejects them with an explanation.
+func optionsOf(t *api.Task) *model.Options {
+	o, err := model.ReadOptions(t.GetServiceAnnotations().GetLabels())
+	if err != nil {
+		return new(model.Options)
+	}
+	return o
+}
+
+// consent rejects every node while a service's options need a consent that has not been granted.
+func (s *State) consent(t *api.Task) filter {
+	powers := optionsOf(t).Powers()
+	if len(powers) == 0 {
+		return filter{}
+	}
+	p, missing := model.Missing(powers, s.rules.Consents(t.GetServiceAnnotations().GetName()))
+	if !missing {
+		return filter{}
+	}
+	why := fmt.Sprintf("label %s needs an administrator's consent: run `skep allow %s`", p.Label, p.Consent)
+	return filter{"Consent", func(int) string { return why }, func(*node) bool { return false }}
+}
+
+// checksRoot rejects nodes that cannot check whether a container starts as root, if a rule forbids that.
+func (s *State) checksRoot(t *api.Task) filter {
+	if s.rules.OnNode(t) != policy.Enforce {
+		return filter{}
+	}
+	return filter{"Rule", plural("rule " + policy.NoRoot + " cannot be checked on %s"), func(n *node) bool {
+		return n.GetDescription().GetEngine().GetLabels()[model.NoRootLabel] != ""
+	}}
+}
+
+// options rejects nodes that would ignore a service's option labels, and nodes without the requested devices.
+func options(t *api.Task) []filter {
+	labels := model.OptionLabels(t.GetServiceAnnotations().GetLabels())
+	if len(labels) == 0 {
+		return nil
+	}
+	o := optionsOf(t)
+	ours := func(n *node) bool { return n.GetDescription().GetEngine().GetLabels()[model.OptionsLabel] != "" }
+	out := []filter{
+		{"Option", plural("Docker Engine ignores the label " + labels[0] + " on %s"), func(n *node) bool { return ours(n) || !model.Foreign(n.GetDescription()) }},
+	}
+	asked := 0 // the newest generation of options that has a filter
+	for _, label := range labels {
+		if model.OptionGeneration(label) <= asked {
+			continue // an earlier filter covers this generation
+		}
+		asked = model.OptionGeneration(label)
+		out = append(out, filter{"Option", plural("an older version of Skep ignores the label " + label + " on %s"), func(n *node) bool {
+			return model.KnowsOption(n.GetDescription().GetEngine().GetLabels(), label)
+		}})
+	}
+	for _, device := range o.CDI {
+		out = append(out, filter{"Device", plural("missing device " + strings.ReplaceAll(device, "%", "%%") + " on %s"), func(n *node) bool {
+			return slices.Contains(model.CDIDevices(n.GetDescription()), device)
+		}})
+	}
+	if g := o.GPUs; g != nil {
+		out = append(out, filter{"Device", plural("missing " + strings.ReplaceAll(g.String(), "%", "%%") + " on %s"), func(n *node) bool {
+			_, ok := g.Choose(model.CDIDevices(n.GetDescription()))
+			return ok
+		}})
+	}
+	if o.StorageSize > 0 {
+		out = append(out, filter{"Option", plural("label " + model.OptionLabel("storage-opt") + " needs xfs or ext4 with the mount option prjquota on %s"), func(n *node) bool {
+			return n.GetDescription().GetEngine().GetLabels()[model.StorageLabel] != ""
+		}})
+	}
+	return out
+}

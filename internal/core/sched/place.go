@@ -1,0 +1,255 @@
+package sched
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/policy"
+)
+
+// The status messages of a scheduled task. Users and other programs' tests match on them.
+const (
+	assignedMessage  = "scheduler assigned task to node"
+	confirmedMessage = "scheduler confirmed task can run on preassigned node"
+	obsoleteMessage  = "shutdown requested before the task was scheduled"
+)
+
+// smallGroup is the size up to which tasks are placed one by one, by a walk over the
+// nodes in order of load, rather than with a list of nodes made for the group.
+const smallGroup = 4
+
+// Schedule places the tasks that are new since the last call, or may fit now. Its decisions take effect in the State
+// immediately, as if they were already stored. A decision that is not committed is undone by the next event for the
+// task, or by Refuse.
+func (s *State) Schedule(now time.Time) model.Plan {
+	var p model.Plan
+	for _, id := range slices.Sorted(maps.Keys(s.obsolete)) {
+		t := model.CopyTask(s.obsolete[id])
+		t.Status = status(t, api.TaskState_SHUTDOWN, obsoleteMessage, "", now)
+		s.forget(id)
+		p.Changes = append(p.Changes, model.Change{Kind: model.Update, Object: t})
+	}
+	fresh := slices.Sorted(maps.Keys(s.freshNodes))
+	clear(s.freshNodes)
+	for _, id := range fresh {
+		s.confirm(&p, id, now)
+	}
+	for _, r := range s.groups() {
+		s.group(&p, r, now)
+	}
+	return p
+}
+
+// Refuse reverts a task to its stored version after its decision failed to commit.
+func (s *State) Refuse(stored *api.Task) { s.setTask(stored) }
+
+// confirm checks the tasks that are preassigned to a node.
+func (s *State) confirm(p *model.Plan, nodeID string, now time.Time) {
+	n := s.nodes[nodeID]
+	for _, id := range slices.Sorted(maps.Keys(s.preassigned[nodeID])) {
+		t := s.preassigned[nodeID][id]
+		if n == nil {
+			continue // its service's orchestrator removes it
+		}
+		s.without(s.replaced(t), func() {
+			if pipe := s.newPipeline(t); pipe.refusedBy(n) >= 0 {
+				counts := make([]int, len(pipe))
+				counts[pipe.refusedBy(n)] = 1
+				s.refuse(p, t, pipe.explain(counts), now)
+				return
+			}
+			s.assign(p, t, n, confirmedMessage, now)
+		})
+	}
+}
+
+// group places the tasks of one revision.
+func (s *State) group(p *model.Plan, r revision, now time.Time) {
+	tasks := slices.SortedFunc(maps.Values(s.waiting[r]), func(a, b *api.Task) int {
+		return cmp.Or(cmp.Compare(a.GetSlot(), b.GetSlot()), cmp.Compare(a.GetId(), b.GetId()))
+	})
+	delete(s.pipes, r)
+	tasks = s.placeSuccessors(p, tasks, now)
+	if len(tasks) == 0 {
+		return
+	}
+	pipe := s.newPipeline(tasks[0])
+	next := s.walk(pipe, r, now)
+	switch {
+	case len(spreads(tasks[0])) > 0:
+		next = s.tree(pipe, tasks[0], r, now)
+	case len(tasks) > smallGroup:
+		next = s.oneEach(pipe, tasks, r, now)
+	}
+	for k, t := range tasks {
+		n := next()
+		if n == nil {
+			why := s.why(pipe)
+			for _, t := range tasks[k:] {
+				s.refuse(p, t, why, now)
+			}
+			if s.pipes[r] == nil { // otherwise placeSuccessors has set a broader retry condition
+				s.pipes[r] = pipe
+			}
+			return
+		}
+		s.assign(p, t, n, assignedMessage, now)
+	}
+}
+
+// walk returns a function that finds the best node for one more task of a revision by
+// going through the nodes in order of load.
+func (s *State) walk(pipe pipeline, r revision, now time.Time) func() *node {
+	return func() *node {
+		var best *node
+		fewest := s.fewest(r.service)
+		s.order.Scan(func(n *node) bool {
+			if best != nil && !better(n, best, r, now) || pipe.refusedBy(n) >= 0 {
+				return true
+			}
+			best = n
+			return !n.unbeaten(r, fewest, now)
+		})
+		return best
+	}
+}
+
+// oneEach is like tree, for tasks without placement preferences. It first returns the unbeaten nodes, one task each,
+// so that the cost of a group depends on its size and not on the size of the swarm.
+func (s *State) oneEach(pipe pipeline, tasks []*api.Task, r revision, now time.Time) func() *node {
+	var first []*node
+	fewest := s.fewest(r.service)
+	s.order.Scan(func(n *node) bool {
+		if n.unbeaten(r, fewest, now) && pipe.refusedBy(n) < 0 {
+			first = append(first, n)
+		}
+		return len(first) < len(tasks)
+	})
+	var rest func() *node
+	return func() *node {
+		if len(first) > 0 {
+			n := first[0]
+			first = first[1:]
+			return n
+		}
+		if rest == nil {
+			rest = s.tree(pipe, tasks[0], r, now)
+		}
+		return rest()
+	}
+}
+
+// unbeaten reports whether no node with a higher load can be a better choice for a task of a revision. fewest is the
+// minimum number of the service's tasks on any node.
+func (n *node) unbeaten(r revision, fewest int, now time.Time) bool {
+	return n.byService[r.service] <= fewest && n.penalty(r, now) == 0
+}
+
+// better reports whether a is to be preferred to b for a task of a revision.
+func better(a, b *node, r revision, now time.Time) bool {
+	return cmp.Or(
+		cmp.Compare(a.penalty(r, now), b.penalty(r, now)),
+		cmp.Compare(a.byService[r.service], b.byService[r.service]),
+		cmp.Compare(a.total, b.total),
+		cmp.Compare(a.GetId(), b.GetId()),
+	) < 0
+}
+
+// assign puts a task on a node.
+func (s *State) assign(p *model.Plan, old *api.Task, n *node, message string, now time.Time) {
+	t := model.CopyTask(old)
+	t.Annotations = model.Clone(old.GetAnnotations())
+	t.NodeId = n.GetId()
+	t.AssignedGenericResources = n.claim(t)
+	model.SetAllowed(t, model.NeededConsents(optionsOf(t).Powers()))
+	if !s.outward.OutwardOf(t.GetServiceAnnotations()).Everywhere() {
+		model.SetLimited(t)
+	}
+	model.SetHardening(t, s.defaults.For(t.GetServiceAnnotations(), t.GetSpec()))
+	if mode := s.rules.OnNode(t); mode != policy.Off {
+		model.SetTaskLabel(t, model.NoRootLabel, string(mode))
+	}
+	t.Status = status(t, api.TaskState_ASSIGNED, message, "", now)
+	s.setTask(t)
+	p.Changes = append(p.Changes, model.Change{Kind: model.Update, Object: t})
+}
+
+// refuse records on a task why it cannot be scheduled, unless the task already has that error.
+func (s *State) refuse(p *model.Plan, old *api.Task, why string, now time.Time) {
+	p.Notes = append(p.Notes, model.Note{Subject: old.GetId(), Text: why})
+	if old.GetStatus().GetErr() == why {
+		return
+	}
+	t := model.CopyTask(old)
+	t.Status = status(t, api.TaskState_PENDING, t.GetStatus().GetMessage(), why, now)
+	s.setTask(t)
+	p.Changes = append(p.Changes, model.Change{Kind: model.Update, Object: t})
+}
+
+func status(t *api.Task, state api.TaskState, message, why string, now time.Time) *api.TaskStatus {
+	st := model.Clone(t.GetStatus())
+	st.State, st.Message, st.Err = state, message, why
+	st.Timestamp = timestamppb.New(now)
+	return st
+}
+
+// why explains why no node fits a task.
+func (s *State) why(pipe pipeline) string {
+	counts := make([]int, len(pipe))
+	for _, n := range s.nodes {
+		if f := pipe.refusedBy(n); f >= 0 {
+			counts[f]++
+		}
+	}
+	return pipe.explain(counts)
+}
+
+// Refusal is one filter and the nodes that it rejected.
+type Refusal struct {
+	Filter string
+	Reason string
+	Nodes  []string // ids, sorted
+	// Shortages are the requested and free amounts, in the order of the nodes.
+	Shortages []Shortage
+}
+
+// Explain returns the nodes that each filter rejects for a task, and the nodes that would accept it now.
+func (s *State) Explain(t *api.Task) (refusals []Refusal, suitable []string) {
+	s.without(s.replaced(t), func() { refusals, suitable = s.explain(t) })
+	return refusals, suitable
+}
+
+func (s *State) explain(t *api.Task) (refusals []Refusal, suitable []string) {
+	pipe := s.pipeline(t)
+	refused, short := make([][]string, len(pipe)), make([][]Shortage, len(pipe))
+	for _, id := range slices.Sorted(maps.Keys(s.nodes)) {
+		n := s.nodes[id]
+		if t.GetNodeId() != "" && t.GetNodeId() != id {
+			continue
+		}
+		if f := pipe.refusedBy(n); f >= 0 {
+			refused[f] = append(refused[f], id)
+			short[f] = append(short[f], n.shortages(pipe[f].name, t)...)
+		} else {
+			suitable = append(suitable, id)
+		}
+	}
+	for f, ids := range refused {
+		if len(ids) > 0 {
+			refusals = append(refusals, Refusal{pipe[f].name, pipe[f].reason(len(ids)), ids, short[f]})
+		}
+	}
+	return refusals, suitable
+}
+
+func sameResources(a, b *api.Task) bool {
+	return a.GetSpec().GetResources().GetReservations() == b.GetSpec().GetResources().GetReservations() ||
+		proto.Equal(a.GetSpec().GetResources().GetReservations(), b.GetSpec().GetResources().GetReservations())
+}

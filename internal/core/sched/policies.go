@@ -1,0 +1,46 @@
+package sched
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/reach"
+)
+
+// Close sets the IDs of the closed networks and the egress rules. The copies of networks in tasks cannot be used for
+// this, because they date from address allocation. Pending tasks are retried if anything changed.
+func (s *State) Close(networks []string, outward reach.Rules) {
+	if slices.Equal(s.closed, networks) && s.outward.Equal(outward) {
+		return
+	}
+	s.closed, s.outward = slices.Clone(networks), outward
+	s.tryAll()
+}
+
+// policies rejects nodes that would not enforce a task's closed networks or egress restrictions.
+func (s *State) policies(t *api.Task) []filter {
+	what := ""
+	for _, a := range t.GetNetworks() {
+		if slices.Contains(s.closed, a.GetNetwork().GetId()) {
+			what = "network " + a.GetNetwork().GetSpec().GetAnnotations().GetName() + " is closed"
+			break
+		}
+	}
+	if what == "" && !s.outward.OutwardOf(t.GetServiceAnnotations()).Everywhere() {
+		what = "the way out is limited"
+	}
+	if what == "" {
+		return nil
+	}
+	what = strings.ReplaceAll(what, "%", "%%")
+	return []filter{
+		{"Policy", plural(what + ", and Docker Engine enforces no policies on %s"), func(n *node) bool {
+			return model.EnforcesPolicies(n.GetDescription()) || !model.Foreign(n.GetDescription())
+		}},
+		{"Policy", plural(what + ", and an older version of Skep enforces no policies on %s"), func(n *node) bool {
+			return model.EnforcesPolicies(n.GetDescription())
+		}},
+	}
+}

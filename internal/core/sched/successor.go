@@ -1,0 +1,111 @@
+package sched
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/model"
+)
+
+// This file places the tasks that depend on their slot's history: data on a node, or a task that they replace.
+
+// replaced returns the task whose resources a pending task can reuse, or nil if there is none. The orchestrator holds
+// the pending task until the other has stopped.
+func (s *State) replaced(t *api.Task) *api.Task {
+	old := s.known[model.Replaces(t)]
+	if t.GetDesiredState() != api.TaskState_READY || !model.HoldsResources(old) {
+		return nil
+	}
+	return old
+}
+
+// without runs f with a task's resources temporarily released on its node. t must hold resources or be nil.
+func (s *State) without(t *api.Task, f func()) {
+	if n := s.nodes[t.GetNodeId()]; n != nil {
+		counted := n.tasks[t.GetId()]
+		s.count(n, counted, -1)
+		defer s.count(n, counted, 1)
+	}
+	f()
+}
+
+// placeSuccessors places the tasks of a group that have a home node or replace a task, and returns the others.
+func (s *State) placeSuccessors(p *model.Plan, tasks []*api.Task, now time.Time) []*api.Task {
+	var replaced []*api.Task
+	rest := slices.DeleteFunc(tasks, func(t *api.Task) bool {
+		h, old := s.home(t), s.replaced(t)
+		if n := s.nodes[old.GetNodeId()]; n == nil || !ready(n) {
+			old = nil
+		}
+		if h == nil && old == nil {
+			return false
+		}
+		s.without(old, func() { s.placeSuccessor(p, t, h, s.nodes[old.GetNodeId()], now) })
+		if old != nil && active(old) && model.HoldsResources(s.known[t.GetId()]) {
+			// Count it as stopping for the rest of the group, or its slot would add to the load of two nodes.
+			stopping := model.CopyTask(old)
+			stopping.DesiredState = api.TaskState_SHUTDOWN
+			s.recount(stopping)
+			replaced = append(replaced, old)
+		}
+		return true
+	})
+	for _, old := range replaced {
+		s.recount(old)
+	}
+	return rest
+}
+
+// recount replaces the counted version of a task that holds resources.
+func (s *State) recount(t *api.Task) {
+	n := s.nodes[t.GetNodeId()]
+	s.count(n, n.tasks[t.GetId()], -1)
+	s.count(n, t, 1)
+}
+
+// placeSuccessor places one task. Both h, its home, and own, the node of the task that it replaces, may be nil.
+func (s *State) placeSuccessor(p *model.Plan, t *api.Task, h *home, own *node, now time.Time) {
+	pipe, r := s.newPipeline(t), revisionOf(t)
+	var n *node
+	switch {
+	case h != nil && h.node != nil && pipe.refusedBy(h.node) < 0:
+		n = h.node
+	case h != nil && (h.stay || h.away() && s.awaited(h, now) || s.fitsSoon(t, pipe, h.node)):
+		pipe = slices.Insert(pipe, 0, h.filter())
+	case len(spreads(t)) > 0:
+		n = s.tree(pipe, t, r, now)()
+	case own != nil && own.unbeaten(r, s.fewest(r.service), now) && pipe.refusedBy(own) < 0:
+		n = own
+	default:
+		n = s.walk(pipe, r, now)()
+	}
+	if n != nil {
+		s.assign(p, t, n, assignedMessage, now)
+		return
+	}
+	s.refuse(p, t, s.why(pipe), now)
+	s.pipes[r] = pipeline{} // retry when anything is freed: with the old task's resources it may be enough
+}
+
+// fitsSoon reports whether a task will fit on a node, which may be nil, once the tasks that are stopping or have a
+// replacement there are gone. That includes the old task of its own start-first update: if the new task is
+// unschedulable, the orchestrator falls back to stop-first.
+func (s *State) fitsSoon(t *api.Task, pipe pipeline, n *node) bool {
+	if n == nil {
+		return false
+	}
+	leaving := map[string]bool{model.StartsBeside(t): true}
+	for _, other := range n.tasks {
+		leaving[cmp.Or(model.Replaces(other), model.StartsBeside(other))] = true
+	}
+	for _, other := range slices.Collect(maps.Values(n.tasks)) {
+		if !active(other) || leaving[other.GetId()] {
+			s.count(n, other, -1)
+			defer s.count(n, other, 1)
+		}
+	}
+	return pipe.refusedBy(n) < 0
+}

@@ -1,0 +1,35 @@
+package store
+
+import (
+	"io"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/model"
+)
+
+// DefineKind creates the extension that resources of a kind require, unless it exists. Its ID is taken from random.
+func (tx *Tx) DefineKind(random io.Reader, kind, description string) error {
+	if tx.Snapshot().IDByName(model.Extensions, kind) != "" {
+		return nil
+	}
+	id, err := model.NewID(random)
+	if err != nil {
+		return err
+	}
+	return tx.Create(&api.Extension{Id: id, Annotations: &api.Annotations{Name: kind}, Description: description})
+}
+
+// OnlyOf returns the singleton resource of a kind, which is named after the kind. A resource of another kind with
+// that name is returned as foreign. Each result is nil if there is no such resource.
+func (s *Snapshot) OnlyOf(kind string) (only, foreign *api.Resource) {
+	s = s.Whole() // Skep's internal resources are not subject to scopes
+	r, ok := s.Get(model.Resources, s.IDByName(model.Resources, kind)).(*api.Resource)
+	switch {
+	case !ok:
+		return nil, nil
+	case r.GetKind() != kind:
+		return nil, r
+	default:
+		return r, nil
+	}
+}

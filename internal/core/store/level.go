@@ -1,0 +1,141 @@
+package store
+
+import (
+	"errors"
+	"fmt"
+	"io"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/model"
+)
+
+func levelSetting() Setting[*skepv1.SwarmLevel] {
+	return Setting[*skepv1.SwarmLevel]{
+		Kind:        model.LevelKind,
+		Description: "which kinds of records all managers know",
+	}
+}
+
+// Level returns the swarm's feature level: the newest that all managers support.
+func (s *Snapshot) Level() model.Level {
+	r, _ := s.OnlyOf(model.LevelKind)
+	level, err := levelIn(r)
+	if err != nil {
+		return model.LevelBase // undecodable: use the base level, so that nothing newer is written
+	}
+	return max(model.Level(level.GetLevel()), model.LevelBase)
+}
+
+// Allows reports whether the records and fields that a level introduces may be written. In a transaction, call it on
+// the transaction's Snapshot.
+func (s *Snapshot) Allows(l model.Level) bool { return s.Level() >= l }
+
+// CheckManager returns an error if a node cannot be a manager because it does not support the swarm's level.
+func (s *Snapshot) CheckManager(name string, knows model.Level) error {
+	r, _ := s.OnlyOf(model.LevelKind)
+	err := checkLevel(r, knows)
+	if old, ok := errors.AsType[*model.TooOldError](err); ok {
+		return model.Errorf(model.Precondition, "node %s cannot be a manager: its version of Skep is too old for this swarm (%s). Install %s on it first",
+			name, old.Why(), old.Install())
+	}
+	return err
+}
+
+func levelIn(r *api.Resource) (*skepv1.SwarmLevel, error) {
+	level := new(skepv1.SwarmLevel)
+	if r == nil {
+		return level, nil
+	}
+	return level, r.GetPayload().UnmarshalTo(level)
+}
+
+// RaiseLevel raises the swarm's level. It never lowers it. IDs are taken from random.
+func (tx *Tx) RaiseLevel(random io.Reader, to model.Level, since string) error {
+	if tx.Snapshot().Allows(to) {
+		return nil
+	}
+	return levelSetting().Put(tx, random, &skepv1.SwarmLevel{Level: uint32(to), Since: since})
+}
+
+// checkKind rejects internal resources of a kind that not all managers support.
+func (tx *Tx) checkKind(o model.Object) error {
+	kind := ""
+	switch o := o.(type) {
+	case *api.Resource:
+		kind = o.GetKind()
+	case *api.Extension:
+		kind = o.GetAnnotations().GetName()
+	}
+	if !model.IsOwn(kind) || kind == model.LevelKind {
+		return nil
+	}
+	needed, ok := model.KindLevel(kind)
+	switch {
+	case !ok:
+		return model.Errorf(model.Internal, "resources of kind %s belong to no level: add the kind to Levels in core/model", kind)
+	case !tx.Snapshot().Allows(needed):
+		return model.Errorf(model.Precondition, "not all managers know resources of kind %s: upgrade those that `skep status` names", kind)
+	default:
+		return nil
+	}
+}
+
+// CheckEntry returns a model.TooOldError if a manager that supports level known cannot apply a raft log entry the way
+// newer managers do. Unknown fields in records are not an error, because they are preserved.
+func CheckEntry(entry *api.InternalRaftRequest, known model.Level) error {
+	if hasUnknown(entry) {
+		return unread(known, "an entry of the raft log has unknown parts")
+	}
+	for _, a := range entry.GetAction() {
+		if hasUnknown(a) || a.GetAction() > api.StoreActionKind_STORE_ACTION_REMOVE {
+			return unread(known, "an entry of the raft log changes the state in an unknown way")
+		}
+		if a.GetAction() == api.StoreActionKind_STORE_ACTION_REMOVE {
+			continue
+		}
+		if err := checkLevel(a.GetResource(), known); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// CheckState is like CheckEntry, but for a complete state from a raft snapshot or a backup.
+func CheckState(state *api.Snapshot, known model.Level) error {
+	for _, r := range state.GetStore().GetResources() { // first, because this error names the required version
+		if err := checkLevel(r, known); err != nil {
+			return err
+		}
+	}
+	switch {
+	case state.GetVersion() != api.Snapshot_V0:
+		return unread(known, fmt.Sprintf("a snapshot has the unknown format %d", state.GetVersion()))
+	case hasUnknown(state), state.GetStore() != nil && hasUnknown(state.GetStore()), state.GetMembership() != nil && hasUnknown(state.GetMembership()):
+		return unread(known, "a snapshot has unknown parts")
+	default:
+		return nil
+	}
+}
+
+func checkLevel(r *api.Resource, known model.Level) error {
+	if r.GetKind() != model.LevelKind {
+		return nil
+	}
+	level, err := levelIn(r)
+	if err != nil {
+		return unread(known, "the level of the swarm's records is written in an unknown way")
+	}
+	if model.Level(level.GetLevel()) > known {
+		return &model.TooOldError{Swarm: model.Level(level.GetLevel()), Knows: known, Since: level.GetSince()}
+	}
+	return nil
+}
+
+func hasUnknown(m proto.Message) bool { return len(m.ProtoReflect().GetUnknown()) > 0 }
+
+func unread(known model.Level, what string) error {
+	return &model.TooOldError{Knows: known, Unread: what}
+}

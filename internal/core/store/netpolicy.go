@@ -1,0 +1,39 @@
+package store
+
+import (
+	"io"
+	"slices"
+
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/model"
+)
+
+func netPolicySetting() Setting[*skepv1.SwarmNetPolicy] {
+	return Setting[*skepv1.SwarmNetPolicy]{
+		Kind:        model.NetPolicyKind,
+		Description: "which networks are closed and where services may go, set by skep net policy",
+	}
+}
+
+// NetPolicy returns the swarm-wide network policy.
+func (s *Snapshot) NetPolicy() *skepv1.SwarmNetPolicy {
+	r, _ := s.OnlyOf(model.NetPolicyKind)
+	return model.NetPolicyOf(r)
+}
+
+// SetNetPolicy stores the swarm-wide network policy. IDs are taken from random.
+func (tx *Tx) SetNetPolicy(random io.Reader, p *skepv1.SwarmNetPolicy) error {
+	return netPolicySetting().Put(tx, random, p)
+}
+
+// ClosedNetworks returns the ids of the closed networks, sorted.
+func (s *Snapshot) ClosedNetworks() []string {
+	var out []string
+	for n := range s.Networks() {
+		if model.Closed(n) {
+			out = append(out, n.GetId())
+		}
+	}
+	slices.Sort(out)
+	return out
+}

@@ -1,0 +1,90 @@
+package volumes_test
+
+import (
+	"crypto/rand"
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/volumes"
+)
+
+func node(id, hostname, addr string, state api.NodeStatus_State) *api.Node {
+	return &api.Node{Id: id, Description: &api.NodeDescription{Hostname: hostname}, Status: &api.NodeStatus{State: state, Addr: addr}}
+}
+
+func data(id string) []*skepv1.LocalVolume {
+	return []*skepv1.LocalVolume{{Source: "data", Name: "data", Id: id}}
+}
+
+// state returns a swarm in which slot db.1 has its volumes on the node "old", of host w1, which may be nil.
+func state(t *testing.T, old *api.Node, stay bool, recorded []*skepv1.LocalVolume) *store.Snapshot {
+	t.Helper()
+	tx := store.Begin(store.Empty(), 1, time.Unix(1e9, 0))
+	err := errors.Join(tx.RaiseLevel(rand.Reader, model.LevelSafety, ""), volumes.Put(tx, rand.Reader, &skepv1.SlotVolumes{
+		Service: "db", Slot: 1, Stay: stay, Current: &skepv1.VolumeCopy{NodeId: "old", Hostname: "w1", Volumes: recorded},
+	}))
+	if old != nil {
+		err = errors.Join(err, tx.Create(old))
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return tx.Commit(1)
+}
+
+func TestRecordFollowsItsHost(t *testing.T) {
+	const ready, down = api.NodeStatus_READY, api.NodeStatus_DOWN
+	lost := func() *api.Node { return node("old", "w1", "10.0.0.1", down) }
+	same, other := node("new", "w1", "10.0.0.9", ready), node("new", "w9", "10.0.0.9", ready)
+	tests := []struct {
+		name           string
+		old, reporter  *api.Node
+		recorded, have []*skepv1.LocalVolume
+		moves, repeat  bool
+	}{
+		{name: "joined again", old: lost(), reporter: same, recorded: data("a"), have: data("a"), moves: true},
+		{name: "joined again under another name", old: lost(), reporter: node("new", "w9", "10.0.0.1", ready), recorded: data("a"), have: data("a"), moves: true},
+		{name: "joined before its former node is down", old: node("old", "w1", "10.0.0.1", ready), reporter: same, recorded: data("a"), have: data("a"), repeat: true},
+		{name: "its disk in another host, after a restore", reporter: other, recorded: data("a"), have: data("a"), moves: true},
+		{name: "a clone of its disk", old: lost(), reporter: other, recorded: data("a"), have: data("a")},
+		{name: "installed again", old: lost(), reporter: same, recorded: data("a")},
+		{name: "another volume of that name", reporter: same, recorded: data("a"), have: data("b")},
+		{name: "a record without ids", reporter: same, recorded: data(""), have: data("b"), moves: true},
+		{name: "a record without ids, and no volume", reporter: same, recorded: data("")},
+		{name: "bind mounts only", old: lost(), reporter: same, moves: true},
+		{name: "bind mounts only, and another host", reporter: other},
+	}
+	for _, tt := range tests {
+		t.Run(tt.name, func(t *testing.T) {
+			changed, repeat := volumes.Report(state(t, tt.old, true, tt.recorded), tt.reporter, tt.have)
+			if moves := len(changed) == 1 && changed[0].GetCurrent().GetNodeId() == "new"; moves != tt.moves || repeat != tt.repeat {
+				t.Errorf("changed %v, repeat %v; want a move %v, repeat %v", changed, repeat, tt.moves, tt.repeat)
+			}
+		})
+	}
+}
+
+func TestObsolete(t *testing.T) {
+	tests := []struct {
+		name string
+		stay bool
+		have []*skepv1.LocalVolume
+		want int
+	}{
+		{"the service and its volume were removed", false, nil, 1},
+		{"the volume is still there", false, data("a"), 0},
+		{"skep.stay", true, nil, 0},
+	}
+	for _, tt := range tests {
+		t.Run(tt.name, func(t *testing.T) {
+			if got := volumes.Obsolete(state(t, nil, tt.stay, data("a")), "old", tt.have); len(got) != tt.want {
+				t.Errorf("obsolete are %v, want %d", got, tt.want)
+			}
+		})
+	}
+}

@@ -1,0 +1,180 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/url"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"text/tabwriter"
+
+	"github.com/moby/moby/client"
+	"github.com/spf13/cobra"
+
+	"github.com/skep-dev/skep/internal/platform/audit"
+)
+
+func (a *app) auditCommand() *cobra.Command {
+	c := &cobra.Command{
+		Use:   "audit",
+		Short: "Show and verify the audit log",
+		Long: `Show who changed what through a daemon, and verify that the record has not been tampered with. Each
+daemon writes its own audit log of the API calls that changed something or were refused. skep audit
+ls --all shows the logs of all managers.`,
+		Example: `  skep audit ls --all --tail 20
+  skep audit verify`,
+	}
+	c.AddCommand(a.auditListCommand(), a.auditVerifyCommand())
+	return c
+}
+
+func (a *app) auditListCommand() *cobra.Command {
+	var (
+		tail int
+		all  bool
+	)
+	c := &cobra.Command{
+		Use:   "ls",
+		Short: "List recent changes and denied requests",
+		Long: `List the latest records in the audit log of the connected daemon, oldest first. Each record shows
+the caller, source address, action and outcome. Only admins can read the log.
+
+With --all, the records of all managers are merged chronologically, and managers that do not respond
+are reported. Non-admin users see the actions on services, secrets, configs and networks in their own
+stacks.`,
+		Example: `  skep audit ls --tail 20
+
+  # Who changed what in the swarm?
+  skep audit ls --all
+  skep --json audit ls | jq '.[] | select(.outcome == "refused")'`,
+		Args: args(0, 0),
+		RunE: func(c *cobra.Command, _ []string) error {
+			d, err := a.connect()
+			if err != nil {
+				return err
+			}
+			defer d.Close() //nolint:errcheck // only idle connections
+			query := url.Values{"tail": {strconv.Itoa(tail)}}
+			if all {
+				return a.auditOfAll(c.Context(), d, query)
+			}
+			data, err := get(c.Context(), d, "/skep/v1/audit", query)
+			if err != nil {
+				return err
+			}
+			if a.json {
+				return a.printJSON(json.RawMessage(data))
+			}
+			var records []audit.Record
+			if err := json.Unmarshal(data, &records); err != nil {
+				return fmt.Errorf("read audit log: %w", err)
+			}
+			w := tabwriter.NewWriter(a.Out, 0, 8, 2, ' ', 0)
+			table := []string{"SEQ\t" + auditColumns}
+			for _, r := range records {
+				table = append(table, fmt.Sprintf("%d\t%s", r.Seq, auditRow(r, r.Object)))
+			}
+			if _, err := fmt.Fprintln(w, strings.Join(table, "\n")); err != nil {
+				return err
+			}
+			return w.Flush()
+		},
+	}
+	c.Flags().IntVar(&tail, "tail", 100, "number of records to show")
+	c.Flags().BoolVar(&all, "all", false, "show the records of all managers")
+	return c
+}
+
+const auditColumns = "TIME\tWHO\tROLE\tFROM\tWHAT\tOBJECT\tOUTCOME"
+
+// auditRow formats a record as a tab-separated table row.
+func auditRow(r audit.Record, object string) string {
+	outcome := r.Outcome + nonEmpty(": ", r.Reason)
+	if r.Status >= 400 {
+		outcome = fmt.Sprintf("%s (%d)%s", r.Outcome, r.Status, nonEmpty(": ", r.Reason))
+	}
+	if r.Skipped > 0 {
+		outcome += fmt.Sprintf("; %d calls before it are not in the log", r.Skipped)
+	}
+	return fmt.Sprintf("%s\t%q\t%s\t%s\t%s\t%q\t%s", r.Time.Local().Format("2006-01-02 15:04:05"), r.Who, r.Role, r.From, r.What, object, outcome)
+}
+
+// auditOfAll prints the records of all managers.
+func (a *app) auditOfAll(ctx context.Context, d *client.Client, query url.Values) error {
+	data, err := get(ctx, d, "/skep/v1/changes", query)
+	if err != nil {
+		return err
+	}
+	var answer audit.Changes
+	if err := json.Unmarshal(data, &answer); err != nil {
+		return fmt.Errorf("read audit logs: %w", err)
+	}
+	for _, s := range answer.Silent {
+		_, _ = fmt.Fprintf(a.Err, "WARNING: the records of manager %s are missing: %s\n", s.Node, s.Reason) // a write error cannot be reported
+	}
+	if a.json {
+		return a.printJSON(answer.Records)
+	}
+	w := tabwriter.NewWriter(a.Out, 0, 8, 2, ' ', 0)
+	table := []string{"MANAGER\t" + auditColumns}
+	for _, c := range answer.Records {
+		table = append(table, c.Node+"\t"+auditRow(c.Record, cmp.Or(c.Name, c.Object)))
+	}
+	if _, err := fmt.Fprintln(w, strings.Join(table, "\n")); err != nil {
+		return err
+	}
+	return w.Flush()
+}
+
+func (a *app) auditVerifyCommand() *cobra.Command {
+	var dataRoot, expect string
+	c := &cobra.Command{
+		Use:   "verify",
+		Short: "Check that no record of the audit log was changed or removed",
+		Long: `Verify the audit log of a daemon on this host: check that no record was modified and that the
+sequence has no gaps.
+
+The command prints the head of the log, SEQ:HASH. Store it on another host. Passing it to --expect
+later proves that nothing up to that record was modified, replaced or truncated. Without it, a
+rewrite of the entire log by a user with root access cannot be detected.`,
+		Example: `  skep audit verify
+  skep audit verify --expect 4711:5d41402a…`,
+		Args: args(0, 0),
+		RunE: func(*cobra.Command, []string) error {
+			var head *audit.Head
+			if expect != "" {
+				h, err := audit.ParseHead(expect)
+				if err != nil {
+					return fmt.Errorf("--expect: %w", err)
+				}
+				head = &h
+			}
+			report, err := audit.Verify(filepath.Join(dataRoot, "audit"), head)
+			if err != nil {
+				return err
+			}
+			if a.json {
+				return a.printJSON(struct {
+					audit.Report
+					First uint64 `json:"first"`
+					Head  string `json:"head"`
+				}{report, report.First.Seq, report.Last.String()})
+			}
+			if report.Records == 0 {
+				return fmt.Errorf("there is no audit log in %s", filepath.Join(dataRoot, "audit"))
+			}
+			a.say("%s in %s are intact, from %d to %d", plural(report.Records, "record"), plural(report.Files, "file"), report.First.Seq, report.Last.Seq)
+			if report.Skipped > 0 {
+				a.say("%s counted but not written to the log", plural(int(report.Skipped), "call"))
+			}
+			a.say("head %s", report.Last)
+			return nil
+		},
+	}
+	c.Flags().StringVar(&dataRoot, "data-root", DefaultDataRoot, "data directory of the daemon")
+	c.Flags().StringVar(&expect, "expect", "", "head (SEQ:HASH) printed by an earlier run, which the log must contain")
+	return c
+}

@@ -1,0 +1,288 @@
+package cli
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"os"
+	"strings"
+	"time"
+
+	"filippo.io/age"
+	"github.com/docker/go-units"
+	"github.com/spf13/cobra"
+
+	"github.com/skep-dev/skep/internal/core/pki"
+	"github.com/skep-dev/skep/internal/platform/backupstore"
+)
+
+func (a *app) backupCommand() *cobra.Command {
+	c := &cobra.Command{
+		Use:   "backup",
+		Short: "Back up the state of the swarm, and restore it",
+		Long: `Back up the state of the swarm, and restore it.
+
+A backup holds the whole state of the swarm: services, networks, secrets, configs, the key of its CA,
+the join tokens and the unlock key. It does not hold volumes and images. It is encrypted to one or
+more public keys. Anyone with one of the private keys can read all of it, so keep these outside of
+the swarm.`,
+		Example: `  # On a machine outside of the swarm: make a key pair and print the public key
+  skep backup keygen -o backup.key
+
+  # On any manager, while the swarm is running
+  skep backup create -r age1… -o swarm.backup
+
+  # On a node that is not part of a swarm
+  skep backup restore -i backup.key swarm.backup`,
+	}
+	c.AddCommand(a.backupCreate(), a.backupRestore(), a.backupKeygen())
+	return c
+}
+
+func (a *app) backupCreate() *cobra.Command {
+	var recipients []string
+	var out string
+	var stale bool
+	c := &cobra.Command{
+		Use:   "create -r RECIPIENT [-o FILE]",
+		Short: "Write an encrypted backup of the swarm",
+		Long: `Write a backup of the swarm, encrypted to age public keys (age1…). Generate keys with skep backup
+keygen or age-keygen.
+
+The backup is a consistent point-in-time snapshot that includes every change the swarm has
+acknowledged. The swarm keeps running during the backup. Volumes and images are not included.
+
+An existing FILE is replaced only when the whole backup is written.`,
+		Example: `  skep backup create -r age1… -o swarm.backup
+  skep backup create -r age1… | ssh backups 'cat > swarm.backup'`,
+		Args: args(0, 0),
+		RunE: func(c *cobra.Command, _ []string) error {
+			if len(recipients) == 0 {
+				return errors.New("a backup holds every secret of the swarm, so it must be encrypted: name a public key with -r; `skep backup keygen` makes one")
+			}
+			d, _, err := a.manager(c.Context())
+			if err != nil {
+				return err
+			}
+			defer d.Close() //nolint:errcheck // only idle connections
+			query := url.Values{"recipient": recipients}
+			if stale {
+				query.Set("stale", "1")
+			}
+			data, err := open(c.Context(), d, http.MethodPost, "/skep/v1/backup", query, "", http.NoBody)
+			if err != nil {
+				return err
+			}
+			defer data.Close() //nolint:errcheck // read to the end below
+			if standardOutput(out) {
+				if terminalWidth(a.Out) > 0 {
+					return errors.New("a backup is not text and would garble the terminal: name a file with -o, or redirect the output")
+				}
+				if _, err := io.Copy(a.Out, data); err != nil {
+					return fmt.Errorf("write backup: %w", err)
+				}
+				return nil
+			}
+			size, err := writeFile(out, 0o600, false, data)
+			if err != nil {
+				return fmt.Errorf("save the backup: %w", err)
+			}
+			a.say("wrote %s (%s)", out, units.HumanSize(float64(size)))
+			return nil
+		},
+	}
+	c.Flags().StringArrayVarP(&recipients, "recipient", "r", nil, "age public key that the backup is encrypted to (repeatable)")
+	c.Flags().StringVarP(&out, "output", "o", "", "file, device or pipe to write to (default: standard output)")
+	c.Flags().BoolVar(&stale, "stale", false, "back up this manager's local state, which may be stale; for a swarm that has lost its quorum")
+	return c
+}
+
+func (a *app) backupRestore() *cobra.Command {
+	var identity, unlockKey string
+	query := url.Values{}
+	var listen, advertise, dataPath string
+	var alone bool
+	c := &cobra.Command{
+		Use:   "restore -i IDENTITY FILE",
+		Short: "Restore a swarm from a backup, with this node as its only manager",
+		Long: `Restore a swarm from a backup, with this node as its only manager. The node must not be part of a
+swarm; if it is, run docker swarm leave --force first.
+
+The other managers in the backup are removed from the swarm, and their certificates are rejected. Any
+of them that still exist must leave and rejoin.
+
+Workers stay in the swarm. They reconnect automatically if this node has the address of a manager they
+knew; otherwise they must leave and rejoin. With --alone, the swarm starts without workers, for a copy
+on other hosts.
+
+The file backups/backup.key in a manager's data directory decrypts its pre-upgrade backups. If autolock
+was enabled, that file is locked too, and you must provide the unlock key.
+
+Two swarms that were restored from one backup trust each other's certificates. Never run both, or
+replace the CA of one with docker swarm ca --rotate.`,
+		Example: `  skep backup restore -i backup.key swarm.backup
+
+  # The state before the last upgrade
+  skep backup restore -i /var/lib/skep/backups/backup.key /var/lib/skep/backups/upgrade-20260102T030405Z-to-0.3.0.backup
+
+  # A copy of the swarm on other machines
+  skep backup restore -i backup.key --alone --advertise-addr 10.1.0.5 swarm.backup`,
+		Args: args(1, 1),
+		RunE: func(c *cobra.Command, given []string) error {
+			data, closeFile, err := a.openBackup(given[0], identity, unlockKey)
+			if err != nil {
+				return err
+			}
+			defer closeFile()
+			d, err := a.connect()
+			if err != nil {
+				return err
+			}
+			defer d.Close() //nolint:errcheck // only idle connections
+			for key, value := range map[string]string{"listen": listen, "advertise": advertise, "datapath": dataPath} {
+				if value != "" {
+					query.Set(key, value)
+				}
+			}
+			if alone {
+				query.Set("alone", "1")
+			}
+			stream, err := open(c.Context(), d, http.MethodPost, "/skep/v1/restore", query, "application/octet-stream", data)
+			if err != nil {
+				return err
+			}
+			defer stream.Close() //nolint:errcheck // read to the end below
+			answer, err := io.ReadAll(stream)
+			if err != nil {
+				return fmt.Errorf("read answer: %w", err)
+			}
+			if a.json {
+				return a.printJSON(json.RawMessage(answer))
+			}
+			var r struct {
+				NodeID          string    `json:"node_id"`
+				ClusterID       string    `json:"cluster_id"`
+				CreatedAt       time.Time `json:"created_at"`
+				RemovedManagers int       `json:"removed_managers"`
+				RemovedWorkers  int       `json:"removed_workers"`
+				OrphanedTasks   int       `json:"orphaned_tasks"`
+				Locked          bool      `json:"locked"`
+				Warnings        []string  `json:"warnings"`
+			}
+			if err := json.Unmarshal(answer, &r); err != nil {
+				return fmt.Errorf("read answer: %w", err)
+			}
+			a.say("restored swarm %s as it was on %s; this node, %s, is its only manager", short(r.ClusterID), r.CreatedAt.UTC().Format(time.RFC3339), short(r.NodeID))
+			if gone := r.RemovedManagers + r.RemovedWorkers; gone > 0 {
+				a.say("removed %s and %s; the swarm replaces %s of theirs", plural(r.RemovedManagers, "manager"), plural(r.RemovedWorkers, "worker"), plural(r.OrphanedTasks, "task"))
+			}
+			for _, warning := range r.Warnings {
+				a.say("warning: %s", warning)
+			}
+			if r.Locked {
+				a.say("the swarm locks its managers, with the unlock key from the backup; docker swarm unlock-key shows it")
+			}
+			a.say("\nTo add a manager: skep token manager")
+			return nil
+		},
+	}
+	c.Flags().StringVarP(&identity, "identity", "i", "", "file with the age private key that decrypts the backup")
+	c.Flags().StringVar(&unlockKey, "unlock-key", "", "file with the unlock key, for the locked backup.key of a manager; - is standard input")
+	c.Flags().StringVar(&advertise, "advertise-addr", "", "address or interface to advertise to other nodes")
+	c.Flags().StringVar(&listen, "listen-addr", "", "address and port to listen on for other nodes")
+	c.Flags().StringVar(&dataPath, "data-path-addr", "", "address or interface for the traffic between containers")
+	c.Flags().BoolVar(&alone, "alone", false, "remove the workers from the swarm as well")
+	_ = c.MarkFlagRequired("identity") // it exists
+	return c
+}
+
+// openBackup returns the decrypted content of a backup.
+func (a *app) openBackup(path, identityPath, unlockKeyPath string) (io.Reader, func(), error) {
+	identities, err := a.readIdentities(identityPath, unlockKeyPath)
+	if err != nil {
+		return nil, nil, err
+	}
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, nil, fmt.Errorf("read backup: %w", err)
+	}
+	data, err := age.Decrypt(f, identities...)
+	if err != nil {
+		_ = f.Close() // only read
+		if _, none := errors.AsType[*age.NoIdentityMatchError](err); none {
+			return nil, nil, fmt.Errorf("the key in %[2]s does not decrypt %[1]s: it is encrypted to another one", path, identityPath)
+		}
+		return nil, nil, fmt.Errorf("%s is not a backup, or is damaged: %w", path, err)
+	}
+	return data, func() { _ = f.Close() }, nil
+}
+
+// readIdentities reads the private keys in a file, which may be locked as a manager's own is.
+func (a *app) readIdentities(path, unlockKeyPath string) ([]age.Identity, error) {
+	data, err := os.ReadFile(path)
+	if err != nil {
+		return nil, fmt.Errorf("read identity: %w", err)
+	}
+	if backupstore.Sealed(data) {
+		if unlockKeyPath == "" {
+			return nil, fmt.Errorf("identity %s is locked like the manager that it is from: name a file with the swarm's unlock key with --unlock-key", path)
+		}
+		text, err := a.readKey(unlockKeyPath)
+		if err != nil {
+			return nil, err
+		}
+		key, err := pki.ParseUnlockKey(text)
+		if err != nil {
+			return nil, fmt.Errorf("read unlock key: %w", err)
+		}
+		if data, err = backupstore.Open(data, pki.EncodeUnlockKey(key)); err != nil {
+			return nil, fmt.Errorf("the unlock key does not open %s: it may be of another time: %w", path, err)
+		}
+	}
+	identities, err := age.ParseIdentities(typed(bytes.NewReader(data)))
+	if err != nil {
+		return nil, fmt.Errorf("read identity %s: %w", path, err)
+	}
+	return identities, nil
+}
+
+func (a *app) backupKeygen() *cobra.Command {
+	var out string
+	c := &cobra.Command{
+		Use:   "keygen [-o FILE]",
+		Short: "Generate a key pair for backups and print the public key",
+		Long: `Generate a key pair for backups. The command writes the private key to FILE in age format and prints
+the public key, which you pass to skep backup create with -r. Without FILE, the private key is
+written to standard output.
+
+Run it on a machine outside of the swarm, and keep the private key there: anyone who has it can
+read every backup.`,
+		Example: `  skep backup keygen -o backup.key`,
+		Args:    args(0, 0),
+		RunE: func(*cobra.Command, []string) error {
+			identity, err := age.GenerateX25519Identity()
+			if err != nil {
+				return fmt.Errorf("make key: %w", err)
+			}
+			text := fmt.Sprintf("# created: %s\n# public key: %s\n%s\n", time.Now().UTC().Format(time.RFC3339), identity.Recipient(), identity)
+			if standardOutput(out) {
+				_, err := io.WriteString(a.Out, text)
+				return err
+			}
+			if _, err := writeFile(out, 0o600, true, strings.NewReader(text)); err != nil {
+				return fmt.Errorf("save the key: %w", err)
+			}
+			if a.json {
+				return a.printJSON(map[string]string{"public_key": identity.Recipient().String()})
+			}
+			a.say("%s", identity.Recipient())
+			return nil
+		},
+	}
+	c.Flags().StringVarP(&out, "output", "o", "", "file to write the private key to; it must not exist yet (default: standard output)")
+	return c
+}

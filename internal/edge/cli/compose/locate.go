@@ -1,0 +1,93 @@
+package compose
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/compose-spec/compose-go/v2/cli"
+	"github.com/compose-spec/compose-go/v2/consts"
+	"github.com/compose-spec/compose-go/v2/loader"
+	"github.com/compose-spec/compose-go/v2/types"
+
+	"github.com/skep-dev/skep/internal/edge/cli/textfile"
+)
+
+// location holds the file paths and variables of a project.
+type location struct {
+	*cli.ProjectOptions
+
+	// first are the variables that were known before the compose files were found.
+	first types.Mapping
+	// listed is set if COMPOSE_FILE named the files.
+	listed bool
+	found  []finding
+}
+
+// locate finds the compose files and variables in the order of Compose: the environment, then the env files or the
+// .env of the working directory, which may set COMPOSE_FILE, then the .env beside the first compose file.
+func locate(o Options) (*location, error) {
+	options, err := cli.NewProjectOptions(o.Files, cli.WithEnv(o.Env), cli.WithEnvFiles(o.EnvFiles...), dotEnv)
+	if err != nil {
+		return nil, err
+	}
+	l := &location{ProjectOptions: options, first: maps.Clone(options.Environment)}
+	if l.listed = len(o.Files) == 0 && l.first[consts.ComposeFilePath] != ""; l.listed {
+		if err := cli.WithConfigFileEnv(options); err != nil {
+			return nil, err
+		}
+	}
+	if err := cli.WithDefaultConfigPath(options); err != nil || len(o.EnvFiles) > 0 {
+		return l, err
+	}
+	read := options.EnvFiles
+	if err := cli.WithEnvFiles()(options); err != nil || slices.Equal(read, options.EnvFiles) {
+		return l, err
+	}
+	if err := dotEnv(options); err != nil {
+		return nil, err
+	}
+	if len(o.Files) == 0 && !l.listed && options.Environment[consts.ComposeFilePath] != "" {
+		l.found = append(l.found, finding{path: consts.ComposeFilePath, said: fmt.Sprintf(
+			"no effect in %s, which is not in the working directory: run the command in %s", options.EnvFiles[0], filepath.Dir(options.EnvFiles[0]))})
+	}
+	return l, nil
+}
+
+// givenName returns the name that --name or COMPOSE_PROJECT_NAME sets, or "".
+func (l *location) givenName(o Options) (string, error) {
+	name := cmp.Or(o.Name, l.Environment[consts.ComposeProjectName])
+	switch {
+	case name == loader.NormalizeProjectName(name):
+		return name, nil
+	case o.Name == "":
+		return "", fmt.Errorf("%s=%q is not a valid name of a stack: use only a-z, 0-9, _ and -, or set the name with --name", consts.ComposeProjectName, name)
+	}
+	return "", fmt.Errorf("%q is not a valid name of a stack: use only a-z, 0-9, _ and -", name)
+}
+
+// formerName returns the name that Skep derived before 0.6.0, when it ignored COMPOSE_PROJECT_NAME, COMPOSE_FILE and
+// the .env of a parent directory. It is "" where that version found no file.
+func (l *location) formerName(dir string, files []types.ConfigFile) string {
+	if l.listed {
+		found, err := cli.NewProjectOptions(nil, cli.WithDefaultConfigPath)
+		if err != nil || len(found.ConfigPaths) == 0 {
+			return ""
+		}
+		dir, files = filepath.Dir(found.ConfigPaths[0]), nil
+		for _, path := range found.ConfigPaths {
+			data, err := os.ReadFile(path)
+			if err == nil {
+				data, err = textfile.Decode(path, data)
+			}
+			if err != nil {
+				return ""
+			}
+			files = append(files, types.ConfigFile{Content: data})
+		}
+	}
+	return loader.NormalizeProjectName(cmp.Or(declared(files, l.first), filepath.Base(dir)))
+}

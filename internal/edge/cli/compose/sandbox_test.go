@@ -1,0 +1,86 @@
+package compose_test
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/skep-dev/skep/internal/edge/cli/compose"
+)
+
+// TestMain lets the test program be the one that reads files alone.
+func TestMain(m *testing.M) {
+	if len(os.Args) == 4 && os.Args[1] == compose.ReadAloneCommand {
+		if err := compose.ReadAlone(context.Background(), os.Args[3], os.Stdout); err != nil {
+			fmt.Fprintln(os.Stderr, err)
+			os.Exit(1)
+		}
+		os.Exit(0)
+	}
+	os.Exit(m.Run())
+}
+
+// TestLoadAlone: a file from the network is read like any other, and sees none of this machine's files.
+func TestLoadAlone(t *testing.T) {
+	if os.Geteuid() != 0 {
+		t.Skip("only root can leave the file system")
+	}
+	t.Setenv("TMPDIR", t.TempDir())
+	program, err := os.Executable()
+	if err != nil {
+		t.Fatal(err)
+	}
+	const web = "services:\n  web:\n    image: app:1\n    configs: [c]\nconfigs:\n  c: {content: hello}\n"
+	stack, err := compose.LoadAlone(t.Context(), program, "name: shop\n"+web, "", nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if stack.Name != "shop" || stack.Services[0].Spec.Name != "shop_web" || string(stack.Configs[0].Spec.Data) != "hello" || stack.Networks[0].Spec.Name != "shop_default" {
+		t.Errorf("%+v", stack)
+	}
+	if stack, err := compose.LoadAlone(t.Context(), program, web, "other", nil); err != nil || stack.Name != "other" {
+		t.Errorf("with a name from outside: %v %v", stack, err)
+	}
+	if _, err := compose.LoadAlone(t.Context(), program, web, "", nil); err == nil || !strings.Contains(err.Error(), "name") {
+		t.Errorf("without a name: %v", err)
+	}
+	// Files that came with it. Nothing of them stays on this machine.
+	const both = `name: shop
+services:
+  web: {image: "app:$TAG", env_file: [./conf/web.env, ../all.env], secrets: [s], configs: [c]}
+secrets: {s: {file: password}}
+configs: {c: {file: ./conf/c}}
+`
+	files := map[string][]byte{".env": []byte("TAG=7\n"), "conf/web.env": []byte("GREETING=hello\n"), "password": []byte("hidden"), "conf/c": []byte("x"), "../all.env": []byte("TO=all\n")}
+	stack, err = compose.LoadAlone(t.Context(), program, both, "", files)
+	if err != nil {
+		t.Fatal(err)
+	}
+	container := stack.Services[0].Spec.TaskTemplate.ContainerSpec
+	if container.Image != "app:7" || !slices.Equal(container.Env, []string{"GREETING=hello", "TO=all"}) || string(stack.Secrets[0].Spec.Data) != "hidden" || string(stack.Configs[0].Spec.Data) != "x" {
+		t.Errorf("with other files: %+v %+v", stack, container)
+	}
+	delete(files, "conf/web.env")
+	if _, err := compose.LoadAlone(t.Context(), program, both, "", files); err == nil || !strings.Contains(err.Error(), "conf/web.env") {
+		t.Errorf("without a file that it needs: %v", err)
+	}
+	if left, err := filepath.Glob(filepath.Join(os.TempDir(), "skep-compose-*")); err != nil || len(left) > 0 {
+		t.Errorf("files stay behind: %v %v", left, err)
+	}
+	// Files that are there, and that root can read.
+	for what, text := range map[string]string{
+		"env_file": "services: {web: {image: a, env_file: /etc/passwd}}",
+		"secret":   "services: {web: {image: a, secrets: [s]}}\nsecrets: {s: {file: /etc/passwd}}",
+		"config":   "services: {web: {image: a, configs: [s]}}\nconfigs: {s: {file: /etc/passwd}}",
+		"include":  "include: [/etc/passwd]\nservices: {web: {image: a}}",
+		"extends":  "services: {web: {image: a, extends: {file: /etc/passwd, service: x}}}",
+	} {
+		if stack, err := compose.LoadAlone(t.Context(), program, "name: shop\n"+text, "", nil); err == nil || !strings.Contains(err.Error(), "did not come with the compose file") {
+			t.Errorf("%s: %+v, %v", what, stack, err)
+		}
+	}
+}

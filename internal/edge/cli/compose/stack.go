@@ -1,0 +1,341 @@
+// Package compose converts compose files into service, secret and config specs and networks. It names and labels
+// them as `docker stack deploy` does, so that both tools see the same stack. Unsupported settings are rejected
+// with the name of their key.
+//
+// The package is stateless. It reads the files and environment variables that the caller specifies and modifies
+// nothing. The caller resolves the ids of secrets and configs and sends the specs to the swarm.
+package compose
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/compose-spec/compose-go/v2/loader"
+	"github.com/compose-spec/compose-go/v2/types"
+	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/skep-dev/skep/internal/core/stackname"
+	"github.com/skep-dev/skep/internal/edge/cli/textfile"
+)
+
+// LabelImage is the label in which `docker stack deploy` records a service's image as written in the compose file.
+const LabelImage = "com.docker.stack.image"
+
+// Options specifies what to load.
+type Options struct {
+	// Files are merged in order; "-" is standard input, empty takes COMPOSE_FILE or looks for compose.yaml.
+	Files []string
+	// EnvFiles replace .env beside the first file.
+	EnvFiles []string
+	// Profiles enable the services that list them.
+	Profiles []string
+	// Name is the stack; empty takes COMPOSE_PROJECT_NAME, the file's name key, or its directory's name.
+	Name string
+	// Env is the environment of the process, each KEY=value.
+	Env []string
+	// Build is set if the caller also builds the services that name an image.
+	Build bool
+}
+
+// Stack is the desired state that compose files describe.
+type Stack struct {
+	Name     string
+	Services []Service
+	Networks []Network
+	Secrets  []Secret
+	Configs  []Config
+	// Notes explain to the user which settings have no effect, and why.
+	Notes []string
+	// Inactive names the services of profiles that are not active. A deployment leaves them as they are.
+	Inactive []string `json:",omitempty"`
+	// FormerName is the name that Skep derived before 0.6.0, if it differs. Former is the stack under that name, or
+	// nil if the files do not load under it.
+	FormerName string `json:",omitempty"`
+	Former     *Stack `json:",omitempty"`
+}
+
+// Service is one service. The references to secrets and configs in Spec have names but
+// no ids.
+type Service struct {
+	// Key is the service's name in the file; Spec.Name is its name in the swarm.
+	Key  string
+	Spec swarm.ServiceSpec
+	// After are the keys of the services that must run, or for jobs be complete, before
+	// this one is created.
+	After []string
+	// AfterEnd is the subset of After that must have completed, even if they are not jobs.
+	AfterEnd []string
+	// Optional are those of After whose failure does not stop the deployment.
+	Optional []string `json:",omitempty"`
+	// Build describes how to build the image. It is nil if the service has no build key.
+	Build *Build `json:",omitempty"`
+}
+
+// Secret is a secret to create, or an external one that must exist.
+type Secret struct {
+	Spec     swarm.SecretSpec
+	External bool
+}
+
+// Config is a config to create, or an external one that must exist.
+type Config struct {
+	Spec     swarm.ConfigSpec
+	External bool
+}
+
+// Load reads compose files. Errors name the file, service and key that they are about.
+func Load(ctx context.Context, o Options) (*Stack, error) {
+	heard, stop := listen()
+	defer stop()
+	gaps := missing{}
+	included := newIncludes()
+	defer included.close()
+	src, err := read(ctx, o, included, func(text []byte, values types.Mapping) { gaps.look(heard, text, values) })
+	if err != nil {
+		return nil, fmt.Errorf("read compose file: %w", err)
+	}
+	name, err := src.givenName(o)
+	if err != nil {
+		return nil, err
+	}
+	project, found, err := src.project(ctx, o, name)
+	if err != nil {
+		return nil, err
+	}
+	found = slices.DeleteFunc(found, func(f finding) bool { return !selected(f.path, project) })
+	if err := refuse(found); err != nil {
+		return nil, err
+	}
+	s, err := stackOf(project)
+	if err != nil {
+		return nil, err
+	}
+	if !o.Build {
+		s.noteUnbuilt()
+	}
+	s.Notes = slices.Concat(gaps.notes(heard, project), notes(found), s.Notes)
+	if former := src.formerName(src.dir, src.details.ConfigFiles); o.Name == "" && former != "" && former != s.Name {
+		s.FormerName = former
+		if project, _, err := src.project(ctx, o, former); err == nil {
+			s.Former, _ = stackOf(project) // documented
+		}
+	}
+	return s, nil
+}
+
+// source holds the contents of the compose files. They are read once, since they can be pipes.
+type source struct {
+	*location
+
+	dir      string
+	details  *types.ConfigDetails
+	included *includes
+}
+
+// read finds and reads the files, and calls see for each.
+func read(ctx context.Context, o Options, included *includes, see func(text []byte, values types.Mapping)) (*source, error) {
+	for _, f := range o.Files {
+		if f == "-" {
+			continue
+		}
+		if _, err := os.Stat(f); err != nil {
+			return nil, err
+		}
+	}
+	readEnvFiles()
+	if dir, err := os.Getwd(); err == nil { // shells set it, but sudo and cron may not
+		o.Env = append([]string{"PWD=" + dir}, o.Env...)
+	}
+	l, err := locate(o)
+	if err != nil {
+		return nil, err
+	}
+	dir, err := l.GetWorkingDir()
+	if err != nil {
+		return nil, err
+	}
+	details, err := l.ReadConfigFiles(ctx, dir, l.ProjectOptions)
+	if err != nil {
+		return nil, err
+	}
+	for i, f := range details.ConfigFiles {
+		text, err := textfile.Decode(f.Filename, f.Content)
+		if err == nil {
+			text = keepHashes(text)
+			see(text, l.Environment)
+			err = checkFile(f.Filename, text, dir, map[string]bool{})
+		}
+		if err == nil {
+			text, err = included.rewrite(text, dir)
+		}
+		if err != nil {
+			return nil, err
+		}
+		details.ConfigFiles[i].Content = text
+	}
+	return &source{location: l, dir: dir, details: details, included: included}, nil
+}
+
+// project parses the files under the given name; "" uses the name from the files or their directory. found lists
+// the keys that a swarm does not honour, including those of inactive services.
+func (s *source) project(ctx context.Context, o Options, name string) (project *types.Project, found []finding, err error) {
+	details := *s.details
+	details.ConfigFiles, details.Environment = slices.Clone(details.ConfigFiles), maps.Clone(s.Environment) // the loader writes to both
+	derived := name == ""
+	given := !derived
+	if derived {
+		name = loader.NormalizeProjectName(filepath.Base(s.dir))
+	}
+	settings := func(l *loader.Options) {
+		l.SetProjectName(name, given)
+		l.Profiles = activeProfiles(o, s.Environment)
+	}
+	model, err := loader.LoadModelWithContext(ctx, details, settings)
+	if err != nil {
+		return nil, nil, explain(s.included.named(err))
+	}
+	if chosen, ok := model["name"].(string); ok {
+		name, given = chosen, true
+	}
+	if name == "" {
+		return nil, nil, errors.New("the stack has no name: set it with --name, or with the key name in the file")
+	}
+	found = slices.Concat(s.found, newTable().find(model), readOtherwise(model["services"], details.Environment)) // before the model is consumed
+	if derived {
+		found = append(found, renamed(name, s.dir, details.ConfigFiles, details.Environment)...)
+	}
+	driven(model["secrets"])
+	dependencies, err := takeDependencies(model["services"])
+	if err == nil {
+		project, err = loader.ModelToProject(model, loader.ToOptions(&details, []func(*loader.Options){settings}), details)
+	}
+	if err == nil {
+		err = dependencies.restore(project)
+	}
+	if err != nil {
+		return nil, nil, fmt.Errorf("read compose file: %w", err)
+	}
+	return project, found, nil
+}
+
+// driven sets a placeholder file on secrets that come from a driver: the loader requires a source for each secret
+// and does not accept a driver as one. The file is never read.
+func driven(secrets any) {
+	all, _ := secrets.(map[string]any)
+	for _, one := range all {
+		if s, ok := one.(map[string]any); ok && s["driver"] != nil && s["file"] == nil && s["environment"] == nil {
+			s["file"] = os.DevNull
+		}
+	}
+}
+
+func stackOf(p *types.Project) (*Stack, error) {
+	s := &Stack{Name: p.Name}
+	s.skipInactive(p)
+	var errs []error
+	for _, key := range slices.Sorted(maps.Keys(p.Secrets)) {
+		one, err := s.secret(key, types.FileObjectConfig(p.Secrets[key]))
+		s.Secrets = append(s.Secrets, one)
+		errs = append(errs, err)
+	}
+	for _, key := range slices.Sorted(maps.Keys(p.Configs)) {
+		one, err := s.config(key, types.FileObjectConfig(p.Configs[key]))
+		s.Configs = append(s.Configs, one)
+		errs = append(errs, err)
+	}
+	var err error
+	s.Networks, err = s.networks(p)
+	errs = append(errs, err)
+	for _, key := range slices.Sorted(maps.Keys(p.Services)) {
+		one, err := s.service(p, p.Services[key])
+		s.Services = append(s.Services, one)
+		errs = append(errs, err)
+	}
+	errs = append(errs, s.link(p), s.noteRenamed(p))
+	if err := errors.Join(errs...); err != nil {
+		return nil, err
+	}
+	if len(s.Services) == 0 {
+		return nil, errors.New("the compose files have no service to deploy; services with profiles need --profile")
+	}
+	return s, nil
+}
+
+// labels returns labels with the stack label added.
+func (s *Stack) labels(given map[string]string) map[string]string {
+	out := map[string]string{stackname.Label: s.Name}
+	maps.Copy(out, given)
+	out[stackname.Label] = s.Name
+	return out
+}
+
+func (s *Stack) secret(key string, f types.FileObjectConfig) (Secret, error) {
+	at := "secrets." + key
+	out := Secret{External: bool(f.External), Spec: swarm.SecretSpec{Annotations: swarm.Annotations{Name: f.Name}}}
+	if out.External {
+		return out, nil
+	}
+	out.Spec.Labels = s.labels(f.Labels)
+	if f.TemplateDriver != "" {
+		out.Spec.Templating = &swarm.Driver{Name: f.TemplateDriver}
+	}
+	if f.Driver != "" {
+		out.Spec.Driver = &swarm.Driver{Name: f.Driver, Options: f.DriverOpts}
+		return out, nil
+	}
+	var err error
+	out.Spec.Data, err = data(at, f)
+	return out, err
+}
+
+func (s *Stack) config(key string, f types.FileObjectConfig) (Config, error) {
+	at := "configs." + key
+	out := Config{External: bool(f.External), Spec: swarm.ConfigSpec{Annotations: swarm.Annotations{Name: f.Name}}}
+	if out.External {
+		return out, nil
+	}
+	out.Spec.Labels = s.labels(f.Labels)
+	if f.TemplateDriver != "" {
+		out.Spec.Templating = &swarm.Driver{Name: f.TemplateDriver}
+	}
+	var err error
+	out.Spec.Data, err = data(at, f)
+	return out, err
+}
+
+// data returns the content of a secret or config.
+func data(at string, f types.FileObjectConfig) ([]byte, error) {
+	switch {
+	case f.File != "":
+		content, err := os.ReadFile(f.File)
+		if err != nil {
+			return nil, fmt.Errorf("%s.file: %w", at, err)
+		}
+		if len(content) == 0 {
+			return nil, fmt.Errorf("%s.file: %s is empty, but a swarm needs a value", at, f.File)
+		}
+		return content, nil
+	case f.Content != "":
+		return []byte(f.Content), nil // the loader has put an environment variable here, too
+	case f.Environment != "":
+		return nil, fmt.Errorf("%s.environment: variable %s is not set", at, f.Environment)
+	default:
+		return nil, fmt.Errorf("%s: it needs one of file, environment, content or external: true", at)
+	}
+}
+
+// orNil returns nil for an empty slice: two deploys of one file must compare equal.
+func orNil[T any](s []T) []T {
+	if len(s) == 0 {
+		return nil
+	}
+	return s
+}
+
+func trimmed(s string) string { return strings.TrimSpace(s) }

@@ -1,0 +1,276 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/containerd/errdefs"
+	"github.com/moby/moby/api/types/swarm"
+	"github.com/moby/moby/client"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/health"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/edge/dockerapi/convert"
+)
+
+const (
+	// failuresAllowed is the number of task failures at which waiting for a service is abandoned. A single failure may
+	// be transient.
+	failuresAllowed = 3
+	pollEvery       = 200 * time.Millisecond
+)
+
+// converge shows the progress of services until all have reached their desired state and held it for their monitor
+// time. It fails with the reason as soon as a service cannot converge.
+func (a *app) converge(ctx context.Context, d *client.Client, ids []string) error {
+	watches := make([]*watch, len(ids))
+	for i, id := range ids {
+		watches[i] = newWatch(id)
+	}
+	return a.follow(ctx, d, watches)
+}
+
+// follow is like converge, with custom watches.
+func (a *app) follow(ctx context.Context, d *client.Client, watches []*watch) error {
+	out := a.live()
+	for {
+		lines := make([]string, len(watches))
+		all := true
+		var errs []error
+		for i, w := range watches {
+			err := w.look(ctx, d)
+			if err != nil && w.progress.name == "" {
+				return err
+			}
+			lines[i] = w.progress.String()
+			all = all && w.done
+			if err != nil {
+				lines[i] += ": " + oneLine(err.Error())
+				errs = append(errs, err)
+			}
+		}
+		out.show(lines)
+		switch {
+		case len(errs) > 0:
+			return errors.Join(errs...)
+		case all:
+			return nil
+		}
+		select {
+		case <-ctx.Done():
+			return a.late(ctx, watches)
+		case <-time.After(pollEvery):
+		}
+	}
+}
+
+// late reports what has not converged at the timeout.
+func (a *app) late(ctx context.Context, watches []*watch) error {
+	if !errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		return fmt.Errorf("wait for services: %w", context.Cause(ctx))
+	}
+	var missing []string
+	for _, w := range watches {
+		if !w.done {
+			missing = append(missing, w.progress.String())
+		}
+	}
+	return fmt.Errorf("timed out before all services ran: %s\n`skep explain SERVICE` says why", strings.Join(missing, "; "))
+}
+
+func oneLine(s string) string {
+	first, _, _ := strings.Cut(s, "\n")
+	return first
+}
+
+// watch follows one service.
+type watch struct {
+	id       string
+	keep     time.Duration // how long the desired state must hold; negative means the service's monitor time
+	ended    bool          // whether it must complete rather than keep running
+	homeless time.Duration // timeout while no node can run it; 0 means none
+	// unchanged is set if the command left the service alone, so that an earlier rollback is not its failure.
+	unchanged bool
+	progress  progress
+	known     map[string]bool // tasks that had failed before we looked, or were counted
+	failures  int
+	looked    bool
+	since     time.Time // when it reached the desired state; zero if it has not
+	nowhere   time.Time // when a task became unschedulable; zero if none is
+	done      bool
+}
+
+func newWatch(id string) *watch { return &watch{id: id, keep: -1, known: map[string]bool{}} }
+
+// progress is a service's progress toward its desired state.
+type progress struct {
+	name          string
+	running, want int
+	old           int    // tasks of an earlier spec that still run
+	verb          string // the desired task state: running, complete
+	state         string // current activity or problem
+}
+
+// String formats the progress as one line.
+func (p progress) String() string {
+	s := fmt.Sprintf("%s: %d/%d %s", p.name, p.running, p.want, p.verb)
+	if p.old > 0 {
+		s = fmt.Sprintf("%s: %d/%d updated, %s running", p.name, p.running, p.want, plural(p.old, "old task"))
+	}
+	if p.state != "" {
+		s += " (" + p.state + ")"
+	}
+	return s
+}
+
+// look reads the service and its tasks once. An error means that the service cannot converge.
+func (w *watch) look(ctx context.Context, d *client.Client) error {
+	s, err := d.ServiceInspect(ctx, w.id, client.ServiceInspectOptions{InsertDefaults: true})
+	if err != nil {
+		return w.tolerate(ctx, fmt.Errorf("follow service: %w", err))
+	}
+	// All tasks are listed first, so that one created between the two calls does not count as old.
+	all, err := d.TaskList(ctx, client.TaskListOptions{Filters: client.Filters{}.Add("service", w.id)})
+	if err != nil {
+		return w.tolerate(ctx, fmt.Errorf("follow tasks of %s: %w", s.Service.Spec.Name, err))
+	}
+	current, err := d.TaskList(ctx, client.TaskListOptions{Filters: client.Filters{}.Add("service", w.id).Add("_up-to-date", "true")})
+	if err != nil {
+		return w.tolerate(ctx, fmt.Errorf("follow tasks of %s: %w", s.Service.Spec.Name, err))
+	}
+	nodes, err := d.NodeList(ctx, client.NodeListOptions{})
+	if err != nil {
+		return w.tolerate(ctx, fmt.Errorf("follow nodes: %w", err))
+	}
+	upToDate := make(map[string]bool, len(current.Items))
+	for _, t := range current.Items {
+		upToDate[t.ID] = true
+	}
+	former := slices.DeleteFunc(all.Items, func(t swarm.Task) bool { return upToDate[t.ID] })
+	return w.judge(s.Service, current.Items, former, nodes.Items, time.Now())
+}
+
+// withCause adds the error of the task that failed to the message of an update, unless it is there already.
+func withCause(message, failure string) string {
+	if strings.Contains(message, oneLine(failure)) {
+		return message
+	}
+	return message + "; last failure: " + failure
+}
+
+// tolerate tolerates transient errors, such as a leader change.
+func (w *watch) tolerate(ctx context.Context, err error) error {
+	if w.progress.name != "" && ctx.Err() == nil && (errdefs.IsUnavailable(err) || errdefs.IsInternal(err) || client.IsErrConnectionFailed(err)) {
+		w.progress.state = oneLine(err.Error())
+		return nil
+	}
+	if ctx.Err() != nil && w.progress.name != "" {
+		return nil // the caller reports what has not converged
+	}
+	return err
+}
+
+// judge derives the service's progress from one observation, using the health model. Current holds its up-to-date
+// tasks, and former the others.
+func (w *watch) judge(s swarm.Service, current, former []swarm.Task, nodes []swarm.Node, now time.Time) error {
+	state, service, err := convert.RolloutState(s, current, former, nodes)
+	if err != nil {
+		return fmt.Errorf("follow service %s: %w", s.Spec.Name, err)
+	}
+	r := health.RolloutOf(state, service, now)
+	w.progress = progress{name: s.Spec.Name, running: r.Running + r.Completed, want: r.Wanted, old: r.Old, verb: "running", state: r.Waiting}
+	if w.ended || s.Spec.Mode.ReplicatedJob != nil || s.Spec.Mode.GlobalJob != nil {
+		w.progress.verb, w.progress.running = "complete", r.Succeeded
+	} else if r.Completed > 0 && r.Completed == r.Wanted {
+		w.progress.verb = "complete"
+	}
+	if err := w.fails(s, r, now); err != nil {
+		return err
+	}
+	if err := w.stuck(s.Spec.Name, r, now); err != nil {
+		return err
+	}
+	if r.Updating || w.progress.running != w.progress.want {
+		w.since, w.done = time.Time{}, false
+		return nil
+	}
+	if w.since.IsZero() {
+		w.since = now
+	}
+	keep := w.keep
+	if keep < 0 {
+		keep = model.DefaultUpdateMonitor
+		if u := s.Spec.UpdateConfig; u != nil && u.Monitor > 0 {
+			keep = u.Monitor
+		}
+	}
+	if w.progress.verb == "complete" || w.progress.want == 0 {
+		keep = 0 // completion is final
+	}
+	w.done = now.Sub(w.since) >= keep && r.Stopping == 0
+	switch {
+	case w.done:
+		w.progress.state = "converged"
+	case r.Stopping > 0:
+		w.progress.state = "stopping " + plural(r.Stopping, "task")
+	default:
+		w.progress.state = "staying up"
+	}
+	return nil
+}
+
+// fails reports why the service cannot reach its desired state.
+func (w *watch) fails(s swarm.Service, r health.Rollout, now time.Time) error {
+	name := s.Spec.Name
+	if u := s.UpdateStatus; u != nil {
+		switch u.State {
+		case swarm.UpdateStatePaused:
+			return fmt.Errorf("service %s: the update is paused: %s", name, withCause(strings.TrimPrefix(u.Message, "update paused due to "), r.UpdateFailure))
+		case swarm.UpdateStateRollbackPaused:
+			return fmt.Errorf("service %s: the rollback is paused: %s", name, withCause(u.Message, r.UpdateFailure))
+		case swarm.UpdateStateRollbackCompleted:
+			if !w.unchanged && (u.CompletedAt == nil || now.Sub(*u.CompletedAt) < time.Minute) {
+				return fmt.Errorf("service %s was rolled back: %s", name, withCause(u.Message, r.UpdateFailure))
+			}
+		case swarm.UpdateStateUpdating, swarm.UpdateStateCompleted, swarm.UpdateStateRollbackStarted:
+		}
+	}
+	var last *api.Task
+	for _, t := range r.Failures {
+		if w.known[t.GetId()] {
+			continue
+		}
+		w.known[t.GetId()] = true
+		// Failures from before the first observation belong to an earlier deployment of the same spec.
+		if !w.looked && (w.unchanged || now.Sub(t.GetMeta().GetCreatedAt().AsTime()) > 30*time.Second) {
+			continue
+		}
+		w.failures++
+		last = t
+	}
+	w.looked = true
+	switch {
+	case last == nil:
+		return nil
+	case w.failures >= failuresAllowed || restartsNever(s):
+		return fmt.Errorf("service %s: %s\nsee `skep logs %s` and `skep explain %s`", name, failureText(last), name, name)
+	default:
+		w.progress.state = last.GetStatus().GetErr()
+		return nil
+	}
+}
+
+func failureText(t *api.Task) string {
+	return fmt.Sprintf("task %s: %s", model.StateName(t.GetStatus().GetState()), cmp.Or(t.GetStatus().GetErr(), t.GetStatus().GetMessage()))
+}
+
+func restartsNever(s swarm.Service) bool {
+	r := s.Spec.TaskTemplate.RestartPolicy
+	return r != nil && r.Condition == swarm.RestartPolicyConditionNone
+}

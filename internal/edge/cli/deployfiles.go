@@ -1,0 +1,130 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/containerd/errdefs"
+	"github.com/moby/moby/client"
+
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/edge/cli/compose"
+)
+
+// files creates the stack's secrets and configs and puts their ids into the references.
+func (p *deployment) files(ctx context.Context) error {
+	secrets, configs := map[string]string{}, map[string]string{}
+	for _, s := range p.stack.Secrets {
+		id, err := p.secret(ctx, s)
+		if err != nil {
+			return err
+		}
+		secrets[s.Spec.Name] = id
+	}
+	for _, c := range p.stack.Configs {
+		id, err := p.config(ctx, c)
+		if err != nil {
+			return err
+		}
+		configs[c.Spec.Name] = id
+	}
+	for _, s := range p.stack.Services {
+		for _, r := range s.Spec.TaskTemplate.ContainerSpec.Secrets {
+			r.SecretID = secrets[r.SecretName]
+		}
+		for _, r := range s.Spec.TaskTemplate.ContainerSpec.Configs {
+			r.ConfigID = configs[r.ConfigName]
+		}
+	}
+	return nil
+}
+
+func (p *deployment) secret(ctx context.Context, s compose.Secret) (string, error) {
+	have, err := p.d.SecretInspect(ctx, s.Spec.Name, client.SecretInspectOptions{})
+	switch {
+	case errdefs.IsNotFound(err) && s.External:
+		return "", missing("secret", s.Spec.Name)
+	case errdefs.IsNotFound(err):
+		made, err := p.d.SecretCreate(ctx, client.SecretCreateOptions{Spec: s.Spec})
+		if err != nil {
+			return "", fmt.Errorf("create secret %s: %w", s.Spec.Name, err)
+		}
+		p.say("created secret %s", s.Spec.Name)
+		return made.ID, nil
+	case err != nil:
+		return "", fmt.Errorf("find secret %s: %w", s.Spec.Name, err)
+	case s.External:
+		return have.Secret.ID, nil
+	}
+	// The content of a secret cannot be read back, so the swarm decides whether it is new.
+	if _, err = p.d.SecretUpdate(ctx, have.Secret.ID, client.SecretUpdateOptions{Version: have.Secret.Version, Spec: s.Spec}); err != nil {
+		return "", notUpdated(err, "secret", s.Spec.Name)
+	}
+	now, err := p.d.SecretInspect(ctx, s.Spec.Name, client.SecretInspectOptions{})
+	if err != nil {
+		return "", fmt.Errorf("find secret %s: %w", s.Spec.Name, err)
+	}
+	if now.Secret.ID != have.Secret.ID {
+		p.newSecrets = append(p.newSecrets, s.Spec.Name)
+		p.say("updated secret %s to version %s", s.Spec.Name, now.Secret.Spec.Labels[model.SecretVersionLabel])
+	}
+	return now.Secret.ID, nil
+}
+
+func (p *deployment) config(ctx context.Context, c compose.Config) (string, error) {
+	have, err := p.d.ConfigInspect(ctx, c.Spec.Name, client.ConfigInspectOptions{})
+	switch {
+	case errdefs.IsNotFound(err) && c.External:
+		return "", missing("config", c.Spec.Name)
+	case errdefs.IsNotFound(err):
+		made, err := p.d.ConfigCreate(ctx, client.ConfigCreateOptions{Spec: c.Spec})
+		if err != nil {
+			return "", fmt.Errorf("create config %s: %w", c.Spec.Name, err)
+		}
+		p.say("created config %s", c.Spec.Name)
+		return made.ID, nil
+	case err != nil:
+		return "", fmt.Errorf("find config %s: %w", c.Spec.Name, err)
+	case c.External:
+		return have.Config.ID, nil
+	}
+	if _, err = p.d.ConfigUpdate(ctx, have.Config.ID, client.ConfigUpdateOptions{Version: have.Config.Version, Spec: c.Spec}); err != nil {
+		return "", notUpdated(err, "config", c.Spec.Name)
+	}
+	now, err := p.d.ConfigInspect(ctx, c.Spec.Name, client.ConfigInspectOptions{})
+	if err != nil {
+		return "", fmt.Errorf("find config %s: %w", c.Spec.Name, err)
+	}
+	if now.Config.ID != have.Config.ID {
+		p.say("updated config %s to version %s", c.Spec.Name, now.Config.Spec.Labels[model.ConfigVersionLabel])
+	}
+	return now.Config.ID, nil
+}
+
+// afterNewSecrets adds to the error of a deployment that a rollback leaves its new secrets in place.
+func (p *deployment) afterNewSecrets(err error) error {
+	if len(p.newSecrets) == 0 {
+		return err
+	}
+	return hint(err, fmt.Sprintf("this deployment gave %s a new value, which `skep rollback` keeps: if it is wrong, restore the file and deploy again", strings.Join(p.newSecrets, ", ")))
+}
+
+// notUpdated is the error for a secret or config that the swarm does not update.
+func notUpdated(err error, kind, name string) error {
+	return fmt.Errorf("update %s %s: %s", kind, name, explainImmutable(err.Error(), kind, name))
+}
+
+// explainImmutable adds the next step to a refusal to change the content of a secret or config.
+func explainImmutable(refusal, kind, name string) string {
+	if !strings.Contains(refusal, "only updates to Labels") {
+		return refusal
+	}
+	return fmt.Sprintf("%s\nthe %s exists with other content, and belongs to another stack or to none: choose another name, for example `name: %s_2`, or write external: true. "+
+		"Before Skep 0.7.0, managers change no secret or config", refusal, kind, name)
+}
+
+// missing is the error for a secret or config that only the swarm can have.
+func missing(kind, name string) error {
+	return fmt.Errorf("%s %s is external in the compose file but does not exist: create it with `docker %s create`", kind, name, kind)
+}

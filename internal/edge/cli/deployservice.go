@@ -1,0 +1,155 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"reflect"
+	"slices"
+
+	"github.com/containerd/errdefs"
+	"github.com/moby/moby/api/types/swarm"
+	"github.com/moby/moby/client"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/stackname"
+	"github.com/skep-dev/skep/internal/edge/cli/compose"
+)
+
+// readyService is a service ready to be submitted to the swarm.
+type readyService struct {
+	spec swarm.ServiceSpec
+	// auth are the credentials for its image, for the API; "" for none.
+	auth string
+	// before is the existing service, or nil.
+	before *swarm.Service
+	// unresolved is set if the registry did not respond, so the service keeps its current image.
+	unresolved bool
+	// unchanged is set if the plan found that before has this spec, and left if the deployment then left it alone.
+	unchanged, left bool
+}
+
+// prepare inspects the existing services and resolves image digests.
+func (p *deployment) prepare(ctx context.Context) error {
+	if err := p.externals(ctx); err != nil {
+		return err
+	}
+	if err := p.checkBoundPorts(ctx); err != nil {
+		return err
+	}
+	p.ready = make(map[string]*readyService, len(p.stack.Services))
+	var unknown []error
+	for _, s := range p.stack.Services {
+		one := &readyService{spec: s.Spec}
+		p.ready[s.Key] = one
+		if p.o.auth {
+			var err error
+			if one.auth, err = credentials(s.Spec.TaskTemplate.ContainerSpec.Image); err != nil {
+				return err
+			}
+		}
+		have, err := p.d.ServiceInspect(ctx, s.Spec.Name, client.ServiceInspectOptions{})
+		switch {
+		case errdefs.IsNotFound(err):
+		case err != nil:
+			return fmt.Errorf("find service %s: %w", s.Spec.Name, err)
+		case have.Service.Spec.Labels[stackname.Label] != p.stack.Name:
+			return fmt.Errorf("service %s already exists and does not belong to the stack %s: choose another --name, or remove the service", s.Spec.Name, p.stack.Name)
+		default:
+			one.before = &have.Service
+		}
+		unknown = append(unknown, p.pin(ctx, one))
+	}
+	return hint(errors.Join(unknown...), "nothing was changed: correct the name or push the image. If the nodes have it, use --resolve-image never")
+}
+
+// checkBoundPorts refuses ports that are bound to an address if a manager is too old to refuse them itself: it would
+// publish them at every address.
+func (p *deployment) checkBoundPorts(ctx context.Context) error {
+	i := slices.IndexFunc(p.stack.Services, func(s compose.Service) bool { return s.Spec.Labels[model.PublishAddressLabel] != "" })
+	if i < 0 {
+		return nil
+	}
+	managers, err := p.d.NodeList(ctx, client.NodeListOptions{Filters: client.Filters{}.Add("role", "manager")})
+	if err != nil {
+		return fmt.Errorf("list managers: %w", err)
+	}
+	for _, n := range managers.Items {
+		if model.LevelOf(&api.NodeDescription{Engine: &api.EngineDescription{Labels: n.Description.Engine.Labels}}) < model.LevelHosts {
+			return fmt.Errorf("services.%s.ports: manager %s cannot bind a port to an address: upgrade it to Skep %s, or leave the port out",
+				p.stack.Services[i].Key, n.Description.Hostname, model.SinceVersion(model.LevelHosts))
+		}
+	}
+	return nil
+}
+
+func (p *deployment) prune(ctx context.Context) error {
+	have, err := p.d.ServiceList(ctx, client.ServiceListOptions{Filters: ofStack(p.stack.Name)})
+	if err != nil {
+		return fmt.Errorf("list services: %w", err)
+	}
+	for _, s := range have.Items {
+		if slices.Contains(p.stack.Inactive, s.Spec.Name) || slices.ContainsFunc(p.stack.Services, func(w compose.Service) bool { return w.Spec.Name == s.Spec.Name }) {
+			continue
+		}
+		if _, err := p.d.ServiceRemove(ctx, s.ID, client.ServiceRemoveOptions{}); err != nil && !errdefs.IsNotFound(err) {
+			return fmt.Errorf("remove service %s: %w", s.Spec.Name, err)
+		}
+		p.say("removed service %s", s.Spec.Name)
+	}
+	return nil
+}
+
+// service creates or updates one service and returns its id.
+func (p *deployment) service(ctx context.Context, s compose.Service) (string, error) {
+	ready := p.ready[s.Key]
+	spec := ready.spec
+	var id string
+	var warnings []string
+	done := "updated"
+	err := retryConflict(ctx, func() error {
+		have, err := p.d.ServiceInspect(ctx, s.Spec.Name, client.ServiceInspectOptions{})
+		if p.o.planned != "" && (err == nil) != (ready.before != nil) {
+			return fmt.Errorf("service %s came or went while this was deployed: run `skep deploy --plan` again", s.Spec.Name)
+		}
+		switch {
+		case errdefs.IsNotFound(err):
+			made, err := p.d.ServiceCreate(ctx, client.ServiceCreateOptions{Spec: spec, EncodedRegistryAuth: ready.auth})
+			if err != nil {
+				return fmt.Errorf("create service %s: %w", s.Spec.Name, err)
+			}
+			id, warnings, done = made.ID, made.Warnings, "created"
+			return nil
+		case err != nil:
+			return fmt.Errorf("find service %s: %w", s.Spec.Name, err)
+		case p.o.planned != "" && !reflect.DeepEqual(have.Service.Spec, ready.before.Spec):
+			return fmt.Errorf("somebody changed service %s while this was deployed: run `skep deploy --plan` again", s.Spec.Name)
+		}
+		id = have.Service.ID
+		if ready.unchanged && reflect.DeepEqual(have.Service.Spec, ready.before.Spec) {
+			if left, err := p.leave(ctx, have.Service, ready); left || err != nil {
+				return err
+			}
+		}
+		spec.TaskTemplate.ForceUpdate = have.Service.Spec.TaskTemplate.ForceUpdate
+		o := client.ServiceUpdateOptions{Version: have.Service.Version, Spec: spec, EncodedRegistryAuth: ready.auth}
+		if ready.auth == "" {
+			o.RegistryAuthFrom = swarm.RegistryAuthFromSpec
+		}
+		updated, err := p.d.ServiceUpdate(ctx, id, o)
+		if err != nil {
+			return fmt.Errorf("update service %s: %w", s.Spec.Name, err)
+		}
+		warnings = updated.Warnings
+		return nil
+	})
+	if err != nil {
+		return "", err
+	}
+	p.warn(warnings...)
+	if !ready.left {
+		p.say("%s service %s", done, s.Spec.Name)
+	}
+	return id, nil
+}

@@ -1,0 +1,222 @@
+package cli
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math/big"
+	"net/http"
+	"net/url"
+	"strconv"
+	"strings"
+
+	units "github.com/docker/go-units"
+	"github.com/spf13/cobra"
+
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/limits"
+)
+
+const limitsPath = "/skep/v1/limits"
+
+func (a *app) limitCommand() *cobra.Command {
+	c := &cobra.Command{
+		Use:   "limit",
+		Short: "Manage resource limits of stacks",
+		Long: `Limit the CPUs, memory, tasks and published ports that the services of a stack can use. A service
+belongs to the stack whose name is its prefix: shop_web belongs to shop. The limits apply to every
+user who creates or updates these services, including admins.`,
+		Example: `  # At most 4 CPUs, 8 GiB of memory and 50 tasks
+  skep limit set shop --cpus 4 --memory 8g --tasks 50
+
+  # Show limits and usage
+  skep limit ls`,
+	}
+	c.AddCommand(a.limitSetCommand(), a.limitLsCommand(), a.limitRmCommand())
+	return c
+}
+
+func (a *app) limitSetCommand() *cobra.Command {
+	given := map[limits.Amount]*string{}
+	dry := false
+	c := &cobra.Command{
+		Use:   "set STACK",
+		Short: "Set limits of a stack",
+		Long: `Set the limits of a stack. Limits that you omit are unchanged; the value none removes a limit.
+
+Usage is calculated as if all tasks were running: the number of tasks times the CPU and memory limit
+of each. In a stack with such a limit, every service therefore needs --limit-cpu or --limit-memory
+(deploy.resources.limits in compose files). A global service counts once for each node that its
+constraints allow.
+
+Running tasks are never stopped. Services over the limit can stay or shrink, but not grow. With
+--dry-run, the command changes nothing and shows which running services the limits would reject.`,
+		Example: `  skep limit set shop --cpus 4 --memory 8g --tasks 50 --ports 3
+
+  # What would it refuse?
+  skep limit set shop --memory 2g --dry-run
+
+  # Remove the CPU limit
+  skep limit set shop --cpus none`,
+		Args: args(1, 1),
+		RunE: func(c *cobra.Command, names []string) error {
+			body := map[string]any{"stack": names[0], "dry_run": dry}
+			if err := addLimits(body, given); err != nil {
+				return err
+			}
+			var answer skepv1.LimitInfo
+			d, data, err := a.ask(c.Context(), http.MethodPost, limitsPath, nil, body, &answer)
+			if err != nil {
+				return err
+			}
+			defer d.Close() //nolint:errcheck // only idle connections
+			if a.json {
+				return a.printJSON(json.RawMessage(data))
+			}
+			if err := a.printLimits(&answer); err != nil {
+				return err
+			}
+			switch {
+			case dry && len(answer.GetProblems()) == 0:
+				a.say("\nThe limits would refuse nothing that runs. Run the command without --dry-run to set them.")
+			case dry:
+				a.say("\nThe limits would refuse this if it were created today:\n  %s", strings.Join(answer.GetProblems(), "\n  "))
+			case len(answer.GetProblems()) > 0:
+				a.say("\nThis runs on, but cannot grow:\n  %s", strings.Join(answer.GetProblems(), "\n  "))
+			}
+			return nil
+		},
+	}
+	for _, amount := range limits.Amounts() {
+		help := map[limits.Amount]string{
+			limits.CPUs: "total CPUs of all tasks, such as 1.5", limits.Memory: "total memory of all tasks, such as 512m or 8g",
+			limits.Tasks: "number of tasks", limits.Ports: "number of published ports",
+		}[amount]
+		given[amount] = c.Flags().String(amount.String(), "", help+"; none removes the limit")
+	}
+	c.Flags().BoolVar(&dry, "dry-run", false, "show what the limits would reject, without changing anything")
+	return c
+}
+
+// addLimits adds the limits from the flags to a request.
+func addLimits(body map[string]any, given map[limits.Amount]*string) error {
+	most, lift := map[string]int64{}, []string{}
+	keys := map[limits.Amount]string{limits.CPUs: "nano_cpus", limits.Memory: "memory_bytes", limits.Tasks: "tasks", limits.Ports: "ports"}
+	for _, amount := range limits.Amounts() {
+		text := strings.TrimSpace(*given[amount])
+		switch text {
+		case "":
+			continue
+		case "none":
+			lift = append(lift, amount.String())
+			continue
+		}
+		n, err := readAmount(amount, text)
+		if err != nil {
+			return err
+		}
+		most[keys[amount]] = n
+	}
+	if len(most)+len(lift) == 0 {
+		return errors.New("no limit given: name at least one of --cpus, --memory, --tasks and --ports")
+	}
+	body["most"], body["lift"] = most, lift
+	return nil
+}
+
+func readAmount(amount limits.Amount, text string) (n int64, err error) {
+	wants := "a whole number"
+	switch amount {
+	case limits.CPUs:
+		wants = "a number such as 4 or 1.5"
+		r, ok := new(big.Rat).SetString(text)
+		if ok = ok && !strings.ContainsAny(text, "/eEpPxX_"); ok {
+			r.Mul(r, big.NewRat(1e9, 1))
+			ok = r.IsInt() && r.Num().IsInt64()
+		}
+		if !ok {
+			return 0, fmt.Errorf("--cpus %s: it must be %s, or none", text, wants)
+		}
+		n = r.Num().Int64()
+	case limits.Memory:
+		wants = "a size such as 512m or 8g"
+		n, err = units.RAMInBytes(text)
+	default:
+		n, err = strconv.ParseInt(text, 10, 32)
+	}
+	if err != nil || n < 0 {
+		return 0, fmt.Errorf("--%s %s: it must be %s, or none", amount, text, wants)
+	}
+	return n, nil
+}
+
+func (a *app) limitLsCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:   "ls",
+		Short: "List the limits and usage of stacks",
+		Long: `List the limits of stacks, each as USED/LIMIT. Scoped users see the limits of their own stacks. A !
+marks stacks running something that the limits would reject; --json has the details.`,
+		Example: `  skep limit ls`,
+		Args:    args(0, 0),
+		RunE: func(c *cobra.Command, _ []string) error {
+			var answer skepv1.ListLimitsResponse
+			d, data, err := a.ask(c.Context(), http.MethodGet, limitsPath, nil, nil, &answer)
+			if err != nil {
+				return err
+			}
+			defer d.Close() //nolint:errcheck // only idle connections
+			if a.json {
+				return a.printJSON(json.RawMessage(data))
+			}
+			if len(answer.GetLimits()) == 0 {
+				a.say("No stack has limits. To begin: skep limit set STACK --cpus 4 --memory 8g")
+				return nil
+			}
+			return a.printLimits(answer.GetLimits()...)
+		},
+	}
+}
+
+func (a *app) printLimits(list ...*skepv1.LimitInfo) error {
+	var rows [][]string
+	for _, l := range list {
+		name := l.GetStack()
+		if len(l.GetProblems()) > 0 {
+			name += " !"
+		}
+		row := []string{name}
+		for _, amount := range limits.Amounts() {
+			used, _ := amount.Of(l.GetUsed())
+			cell := amount.Text(used)
+			if most, ok := amount.Of(l.GetMost()); ok {
+				cell += "/" + amount.Text(most)
+			}
+			row = append(row, cell)
+		}
+		rows = append(rows, row)
+	}
+	return a.table([]string{"STACK", "CPUS", "MEMORY", "TASKS", "PORTS"}, rows)
+}
+
+func (a *app) limitRmCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:     "rm STACK...",
+		Short:   "Remove all limits from stacks",
+		Long:    `Remove all limits of stacks. To remove one limit, run skep limit set STACK with the value none.`,
+		Example: `  skep limit rm shop`,
+		Args:    args(1, -1),
+		RunE: func(c *cobra.Command, given []string) error {
+			var errs []error
+			for _, stack := range given {
+				d, _, err := a.ask(c.Context(), http.MethodDelete, limitsPath+"/"+url.PathEscape(stack), nil, nil, new(skepv1.RemoveLimitResponse))
+				if err != nil {
+					errs = append(errs, err)
+					continue
+				}
+				errs = append(errs, d.Close())
+				a.say("%s", stack)
+			}
+			return errors.Join(errs...)
+		},
+	}
+}

@@ -1,0 +1,93 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"os"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/skep-dev/skep/internal/platform/process"
+)
+
+// readyTime is how long `skep restart` waits for a unit. systemd keeps starting it afterwards, and a package upgrade
+// must not fail because a manager is locked.
+const readyTime = time.Minute
+
+func (a *app) restartCommand() *cobra.Command {
+	var dataRoot string
+	var timeout time.Duration
+	c := &cobra.Command{
+		Use:   "restart",
+		Short: "Restart this node's daemon while its containers keep running",
+		Long: `Restart the daemon on this host with the flags from skep up. Containers keep running, and DNS keeps
+working during the restart. The packages run this after each upgrade.
+
+If no node runs here, the command changes nothing.`,
+		Example: `  # After replacing the binaries
+  skep restart`,
+		Args: args(0, 0),
+		RunE: func(c *cobra.Command, _ []string) error {
+			if err := needRoot("restarting a node"); err != nil {
+				return err
+			}
+			ctx, cancel := context.WithTimeout(c.Context(), timeout)
+			defer cancel()
+			return a.restart(ctx, dataRoot)
+		},
+	}
+	c.Flags().StringVar(&dataRoot, "data-root", DefaultDataRoot, "data directory of the node, as passed to skep up")
+	c.Flags().DurationVar(&timeout, "timeout", 2*time.Minute, "give up after this time")
+	return c
+}
+
+func (a *app) restart(ctx context.Context, dataRoot string) error {
+	i, err := readInstalled(dataRoot)
+	if errors.Is(err, os.ErrNotExist) && systemdRuns() && dataRoot == DefaultDataRoot {
+		i, err = installed{Unit: packagedUnit}, nil // systemctl may have started it
+	}
+	if errors.Is(err, os.ErrNotExist) {
+		a.say("there is no node to restart: %s does not exist", recordFile(dataRoot))
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	if i.Unit != "" {
+		if systemctl(ctx, "is-active", "--quiet", i.Unit) != nil {
+			a.say("there is no node to restart: the systemd unit %s does not run", i.Unit)
+			return nil
+		}
+		a.say("restarting the systemd unit %s; containers run on", i.Unit)
+		soft, cancel := context.WithTimeout(ctx, readyTime)
+		defer cancel()
+		if err := addExemptions(i.Unit); err != nil {
+			return err
+		}
+		err := systemctl(soft, "restart", i.Unit)
+		if err != nil && soft.Err() != nil && ctx.Err() == nil {
+			a.say("the daemon is not ready yet; a locked manager waits for `docker swarm unlock`. Look with: journalctl -u %s", i.Unit)
+			return nil
+		}
+		return hint(err, "look with: journalctl -u "+i.Unit)
+	}
+	unlock, err := a.alone(ctx, dataRoot)
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	p, err := i.process()
+	if errors.Is(err, process.ErrNotRunning) {
+		a.say("there is no node to restart: it is stopped")
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	a.say("restarting the daemon; containers run on")
+	if err := p.Stop(ctx, stopGrace); err != nil {
+		return err
+	}
+	return a.startProcess(ctx, i)
+}

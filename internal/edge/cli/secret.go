@@ -1,0 +1,164 @@
+package cli
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/model"
+)
+
+func (a *app) secretCommand() *cobra.Command {
+	c := &cobra.Command{
+		Use:   "secret",
+		Short: "Replace the value of a secret while services use it",
+		Long: `Replace the value of a secret while services use it, or restore its previous value. To create, list
+and remove secrets, use docker secret.`,
+		Example: `  skep secret rotate db_password < new-password.txt
+  skep secret rollback db_password`,
+	}
+	c.AddCommand(a.rotateCommand(), a.rollbackCommand())
+	return c
+}
+
+func (a *app) rotateCommand() *cobra.Command {
+	var w rotationOptions
+	c := &cobra.Command{
+		Use:   "rotate SECRET < FILE",
+		Short: "Give a secret a new value and update the services that use it",
+		Long: `Read a new value for a secret from standard input, and update the services that use the secret. Each
+service is updated by its own update settings, and the command waits until all have the new value.
+Jobs get it with their next run. --plan shows which tasks would restart, and reads no value.
+
+--skip leaves the tasks of a service running, such as a database that reads its password only once. Its
+later tasks get the new value. The service label skep.secret.no-restart=SECRET does that for every
+rotation and deployment.
+
+From then on, the name SECRET means the new value. The swarm keeps the previous one as SECRET.N until
+the next rotation, so that skep secret rollback can restore it.`,
+		Example: `  skep secret rotate db_password --plan
+  skep secret rotate db_password --skip db < new-password.txt`,
+		Args: args(1, 1),
+		RunE: func(c *cobra.Command, given []string) error {
+			if w.plan {
+				return a.rotate(c.Context(), w, given[0], "rotate", nil)
+			}
+			data, err := io.ReadAll(io.LimitReader(a.In, model.MaxSecret+2))
+			if err != nil {
+				return fmt.Errorf("read the new value: %w", err)
+			}
+			if len(bytes.TrimSpace(data)) == 0 {
+				return errors.New("standard input is empty: run `skep secret rotate " + given[0] + " < FILE`")
+			}
+			return a.rotate(c.Context(), w, given[0], "rotate", data)
+		},
+	}
+	w.flags(c)
+	return c
+}
+
+func (a *app) rollbackCommand() *cobra.Command {
+	var w rotationOptions
+	c := &cobra.Command{
+		Use:   "rollback SECRET",
+		Short: "Restore the previous value of a secret and update the services that use it",
+		Long: `Restore the value that a secret had before the last rotation, and update the services that use the
+secret. A second rollback undoes the first.`,
+		Example: `  skep secret rollback db_password`,
+		Args:    args(1, 1),
+		RunE: func(c *cobra.Command, given []string) error {
+			return a.rotate(c.Context(), w, given[0], "rollback", nil)
+		},
+	}
+	w.flags(c)
+	return c
+}
+
+// rotationOptions are the flags of a rotation and of its rollback.
+type rotationOptions struct {
+	plan    bool
+	skip    []string
+	detach  bool
+	timeout time.Duration
+}
+
+func (w *rotationOptions) flags(c *cobra.Command) {
+	c.Flags().BoolVar(&w.plan, "plan", false, "show which tasks would restart, and change nothing")
+	c.Flags().StringSliceVar(&w.skip, "skip", nil, "do not restart the tasks of this service (repeatable)")
+	c.Flags().BoolVarP(&w.detach, "detach", "d", false, "do not wait until the services are updated")
+	c.Flags().DurationVar(&w.timeout, "timeout", 5*time.Minute, "give up waiting after this time")
+}
+
+// planRotation asks what a rotation would do, and shows that if the user asked for it.
+func (a *app) planRotation(ctx context.Context, w rotationOptions, secret string, rollback bool) error {
+	var plan skepv1.StackPlan
+	d, data, err := a.ask(ctx, http.MethodPost, "/skep/v1/secrets/"+url.PathEscape(secret)+"/plan", nil, map[string]any{"Rollback": rollback, "Skip": w.skip}, &plan)
+	if err != nil {
+		return err
+	}
+	defer d.Close() //nolint:errcheck // only idle connections
+	switch {
+	case !w.plan:
+	case a.json:
+		return a.printJSON(json.RawMessage(data))
+	default:
+		a.printLines(&plan)
+	}
+	return nil
+}
+
+// rotate calls one of the two endpoints and waits until the services have converged.
+func (a *app) rotate(ctx context.Context, w rotationOptions, secret, action string, value []byte) error {
+	// An older manager would ignore --skip. It has no plans either, so asking for one fails first.
+	if w.plan || len(w.skip) > 0 {
+		if err := a.planRotation(ctx, w, secret, action == "rollback"); err != nil || w.plan {
+			return err
+		}
+	}
+	var answer skepv1.RotateSecretResponse
+	body := map[string]any{"Data": value, "Skip": w.skip}
+	d, data, err := a.ask(ctx, http.MethodPost, "/skep/v1/secrets/"+url.PathEscape(secret)+"/"+action, nil, body, &answer)
+	if err != nil {
+		return err
+	}
+	defer d.Close() //nolint:errcheck // only idle connections
+	var ids []string
+	for _, s := range answer.GetServices() {
+		if !s.GetJob() && !s.GetSkipped() {
+			ids = append(ids, s.GetId())
+		}
+	}
+	if a.json {
+		if err := a.printJSON(json.RawMessage(data)); err != nil {
+			return err
+		}
+	} else {
+		a.say("%s has value %d; the previous one is kept as %s", secret, answer.GetVersion(), answer.GetFormerName())
+		for _, name := range answer.GetRemoved() {
+			a.say("removed %s, which no service uses any more", name)
+		}
+		for _, s := range answer.GetServices() {
+			switch {
+			case s.GetJob():
+				a.say("the job %s gets the value with its next run", s.GetName())
+			case s.GetSkipped():
+				a.say("service %s is not restarted; its next tasks get the value", s.GetName())
+			}
+		}
+	}
+	if w.detach || len(ids) == 0 {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, w.timeout)
+	defer cancel()
+	return hint(a.converge(ctx, d, ids), "to restore the previous value, run `skep secret rollback "+secret+"`")
+}

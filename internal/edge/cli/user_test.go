@@ -1,0 +1,151 @@
+package cli
+
+import (
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/json"
+	"encoding/pem"
+	"fmt"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/pki"
+)
+
+// serveUsers answers about users: it certifies whoever is asked for, and lists two.
+func (f *fakeSwarm) serveUsers(w http.ResponseWriter, r *http.Request, path string) {
+	if r.Method == http.MethodGet {
+		now := time.Now()
+		_, _ = w.Write([]byte(`{"users":[` +
+			`{"user":{"name":"alice","role":"operator","stacks":["shop","blog"],"madeBy":"uid=0","certificates":[{"digest":"1","made":"2020-01-01T00:00:00Z","ends":"2099-01-02T12:00:00Z"}]},"created":"2020-01-01T12:00:00Z"},` +
+			`{"user":{"name":"bob","role":"admin","certificates":[{"digest":"2","made":"2020-01-01T00:00:00Z","ends":"` + now.Add(time.Hour).UTC().Format(time.RFC3339) + `"}]},"created":"2020-01-01T12:00:00Z"},` +
+			`{"user":{"name":"carol","role":"viewer","certificates":[{"digest":"3","made":"2020-01-01T00:00:00Z","ends":"2020-02-02T12:00:00Z"}]},"created":"2020-01-01T12:00:00Z"},` +
+			`{"user":{"name":"dan","role":"viewer","certificates":[{"link":"4","digest":"5","made":"2020-01-01T00:00:00Z","ends":"2099-01-02T12:00:00Z"}]},"created":"2020-01-01T12:00:00Z"}]}`))
+		return
+	}
+	var req struct {
+		Name, Role  string
+		Stacks      []string
+		Certificate struct {
+			CSR        []byte
+			Life, Host string
+			Link       string
+			Port       int
+		}
+	}
+	if err := json.NewDecoder(r.Body).Decode(&req); err != nil && r.Method != http.MethodDelete {
+		refuse(w, 400, "%v", err)
+		return
+	}
+	if req.Certificate.Link != "" {
+		_, _ = fmt.Fprintf(w, `{"user":{"name":%q,"role":%q},"info":{"ends":"2099-01-02T12:00:00Z"},"page":"https://%s:%d/"}`,
+			req.Name, req.Role, req.Certificate.Host, req.Certificate.Port)
+		return
+	}
+	if len(req.Certificate.CSR) == 0 { // to change or remove one
+		_, _ = w.Write([]byte(`{"user":{"name":"alice","role":"viewer"}}`))
+		return
+	}
+	now := time.Now()
+	root, err := pki.NewUsersRoot(rand.Reader, now)
+	if err != nil {
+		refuse(w, 500, "%v", err)
+		return
+	}
+	life, _ := time.ParseDuration(req.Certificate.Life)
+	certPEM, cert, err := root.IssueUser(rand.Reader, now, req.Certificate.CSR, req.Name, life)
+	if err != nil {
+		refuse(w, 400, "%v", err)
+		return
+	}
+	data, _ := protojson.Marshal(&skepv1.UserCertificateResponse{
+		Certificate: certPEM, Authority: root.CertPEM, User: &skepv1.User{Name: req.Name, Role: req.Role, Stacks: req.Stacks}, Warnings: []string{"the port is taken"},
+		Info: &skepv1.UserCertificate{Digest: pki.Digest(cert), Ends: timestamppb.New(cert.NotAfter), Host: "10.0.0.1", Port: 2376},
+	})
+	_, _ = w.Write(data)
+}
+
+// TestUserFile: what `skep user add` writes, the docker client imports.
+func TestUserFile(t *testing.T) {
+	_, host := newFake(t)
+	file := filepath.Join(t.TempDir(), "alice.dockercontext")
+	out, err := skepReading(t, "", host, "user", "add", "alice", "--role", "operator", "--stack", "shop,blog", "--days", "30", "-o", file)
+	until := time.Now().Add(30 * 24 * time.Hour).Local().Format(time.DateOnly)
+	if err != nil || !strings.Contains(out, "User alice is operator of the stacks shop, blog, until "+until) {
+		t.Fatalf("%s, %v", out, err)
+	}
+	if info, err := os.Stat(file); err != nil || info.Mode().Perm() != 0o600 {
+		t.Errorf("%v, %v", info, err)
+	}
+	if out, err := skepReading(t, "", host, "user", "renew", "alice", "-o", file); err == nil || !strings.Contains(err.Error(), "exists: remove it, or name another file with -o") {
+		t.Errorf("over a file: %s, %v", out, err)
+	}
+	docker, err := exec.LookPath("docker")
+	if err != nil {
+		t.Skip("the docker client is not installed")
+	}
+	dir := t.TempDir()
+	if out, err := exec.CommandContext(t.Context(), docker, "--config", dir, "context", "import", "swarm", file).CombinedOutput(); err != nil {
+		t.Fatalf("%s, %v", out, err)
+	}
+	read := func(name string) []byte {
+		t.Helper()
+		data, err := os.ReadFile(filepath.Join(dir, "contexts", "tls", contextID("swarm"), "docker", name))
+		if err != nil {
+			t.Fatal(err)
+		}
+		return data
+	}
+	pair, err := tls.X509KeyPair(read("cert.pem"), read("key.pem"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	block, _ := pem.Decode(read("ca.pem"))
+	ca, err := x509.ParseCertificate(block.Bytes)
+	if err != nil || pair.Leaf.Subject.CommonName != "alice" || pair.Leaf.CheckSignatureFrom(ca) != nil {
+		t.Errorf("%v by %v, %v", pair.Leaf.Subject, ca, err)
+	}
+	listed, err := exec.CommandContext(t.Context(), docker, "--config", dir, "context", "ls", "--format", "{{.DockerEndpoint}} {{.Description}}").CombinedOutput()
+	if err != nil || !strings.Contains(string(listed), "tcp://10.0.0.1:2376 Skep swarm, as user alice (operator of the stacks shop, blog)\n") {
+		t.Errorf("%s, %v", listed, err)
+	}
+}
+
+func TestUserCommands(t *testing.T) {
+	_, host := newFake(t)
+	for _, c := range []struct{ args, want string }{
+		{"user ls", "alice   operator   shop,blog   2099-01-02"},
+		{"user ls", "(soon: skep user renew bob)"},
+		{"user ls", "(ended: skep user renew carol)"},
+		{"user set alice --role viewer", "User alice is viewer of the whole swarm."},
+		{"user set alice", "what shall change?"},
+		{"user set alice --stack x --whole-swarm", "exclude each other"},
+		{"user rm alice bob", "alice\nbob"},
+		{"user add dave --json -o -", "standard output cannot have both the file and JSON"},
+		{"user ls", "(a link: skep ui link ls)"},
+		{"ui link ls", "dan    viewer   all      2099-01-02"},
+		{"ui link add eve --manager swarm.example:443 --for 1h", "    https://swarm.example:443/#eve."},
+		{"ui link add eve --manager swarm.example:https", "is neither HOST nor HOST:PORT"},
+		{"ui link rm dan", "dan"},
+		{"ui link rm alice", "alice has no link, but a file for docker: `skep user rm alice`"},
+		{"whoami", "You are user alice, operator of the stack shop.\nYour certificate is valid until 2099-01-02."},
+	} {
+		out, err := skepReading(t, "", host, strings.Fields(c.args)...)
+		if err != nil {
+			out += err.Error()
+		}
+		if !strings.Contains(out, c.want) {
+			t.Errorf("%s: %s", c.args, out)
+		}
+	}
+}

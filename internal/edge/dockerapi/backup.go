@@ -1,0 +1,113 @@
+package dockerapi
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"time"
+
+	"filippo.io/age"
+
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/edge/dockerapi/httpapi"
+)
+
+// maxBackup bounds what a restore reads, in bytes.
+const maxBackup = 4 << 30
+
+// Backups backs up and restores the swarm for the endpoints below /skep/v1.
+type Backups interface {
+	// Backup returns the whole state of the swarm, unencrypted: everything acknowledged
+	// before the call or, if stale is set, this manager's local copy.
+	Backup(ctx context.Context, stale bool) ([]byte, error)
+	// Restore makes this node, which must be in no swarm, the only manager of a swarm that
+	// is restored from a backup.
+	Restore(ctx context.Context, data []byte, req RestoreRequest) (Restored, error)
+}
+
+// RestoreRequest configures a restore. The addresses, empty ones included, mean the same as in swarm init.
+type RestoreRequest struct {
+	ListenAddr, AdvertiseAddr, DataPathAddr string
+	// Alone removes the workers as well: the new swarm begins without nodes.
+	Alone bool
+}
+
+// Restored is the result of a restore.
+type Restored struct {
+	NodeID    string    `json:"node_id"`
+	ClusterID string    `json:"cluster_id"`
+	CreatedAt time.Time `json:"created_at"`
+	// What is not in the restored swarm.
+	RemovedManagers int `json:"removed_managers"`
+	RemovedWorkers  int `json:"removed_workers"`
+	OrphanedTasks   int `json:"orphaned_tasks"`
+	// Locked reports whether autolock is enabled.
+	Locked bool `json:"locked"`
+	// Warnings name the data and the labels of the nodes that were removed.
+	Warnings []string `json:"warnings,omitempty"`
+}
+
+func (a *API) routeBackups() {
+	a.router.Handle("POST", "/skep/v1/backup", a.createBackup)
+	a.router.Handle("POST", "/skep/v1/restore", a.restoreBackup)
+}
+
+func errNoBackups() error {
+	return model.Errorf(model.Unimplemented, "this daemon stores no swarm, so it cannot make or restore backups")
+}
+
+// createBackup responds with a backup encrypted to the recipients. The backup never leaves this process unencrypted.
+func (a *API) createBackup(w http.ResponseWriter, r *http.Request) error {
+	if a.config.Backups == nil {
+		return errNoBackups()
+	}
+	query := r.URL.Query()
+	recipients := make([]age.Recipient, 0, len(query["recipient"]))
+	for _, text := range query["recipient"] {
+		recipient, err := age.ParseX25519Recipient(text)
+		if err != nil {
+			return model.Errorf(model.Invalid, "recipient %q is not a public key of age, which begins with age1", text)
+		}
+		recipients = append(recipients, recipient)
+	}
+	if len(recipients) == 0 {
+		return model.Errorf(model.Invalid, "a backup holds every secret of the swarm, so it must be encrypted: name at least one recipient")
+	}
+	data, err := a.config.Backups.Backup(r.Context(), httpapi.Bool(r, "stale"))
+	if err != nil {
+		return err
+	}
+	w.Header().Set("Content-Type", "application/octet-stream")
+	sealed, err := age.Encrypt(w, recipients...)
+	if err != nil {
+		return err
+	}
+	// A truncated backup fails to decrypt: each chunk and the end are authenticated.
+	if _, err := sealed.Write(data); err != nil {
+		return err
+	}
+	return sealed.Close()
+}
+
+func (a *API) restoreBackup(w http.ResponseWriter, r *http.Request) error {
+	if a.config.Backups == nil {
+		return errNoBackups()
+	}
+	data, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxBackup))
+	if err != nil {
+		if _, large := errors.AsType[*http.MaxBytesError](err); large {
+			return httpapi.Errorf(http.StatusRequestEntityTooLarge, "the backup is larger than %d bytes", maxBackup)
+		}
+		return fmt.Errorf("read backup: %w", err)
+	}
+	query := r.URL.Query()
+	restored, err := a.config.Backups.Restore(r.Context(), data, RestoreRequest{
+		ListenAddr: query.Get("listen"), AdvertiseAddr: query.Get("advertise"), DataPathAddr: query.Get("datapath"), Alone: httpapi.Bool(r, "alone"),
+	})
+	if err != nil {
+		return err
+	}
+	return httpapi.WriteJSON(w, http.StatusOK, restored)
+}

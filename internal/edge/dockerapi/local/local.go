@@ -1,0 +1,242 @@
+// Package local serves the part of the Docker Engine API that concerns one node:
+// containers, exec, images, volumes, disk usage and local events, over a runtime.Engine.
+//
+// It keeps no state but the last local events, which one goroutine, Run, gathers.
+// Everything else is asked of the engine at each request. The router and the endpoints of
+// the swarm are the parent package's and httpapi's.
+package local
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"sync"
+	"time"
+
+	"github.com/moby/moby/api/types/events"
+	"github.com/moby/moby/api/types/registry"
+
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/edge/dockerapi/httpapi"
+	"github.com/skep-dev/skep/internal/platform/checks"
+	"github.com/skep-dev/skep/internal/worker/runtime"
+)
+
+const (
+	// remembered is how many events can be replayed.
+	remembered = 256
+	// subscriberQueue bounds what a subscriber may lag behind; then its stream ends.
+	subscriberQueue = 4096
+)
+
+// Trust checks the images of containers by the rules of the node's swarm.
+type Trust interface {
+	// Check returns the digest that an image must have on this node, "" for any, or why it must not run.
+	Check(ctx context.Context, image string) (digest string, err error)
+	// Admission returns the swarm's admission rules as last received by Check, or nil if there are none.
+	Admission() *skepv1.AdmissionRules
+	// Learn remembers the signatures of an image that was just pulled with credentials.
+	Learn(ctx context.Context, image string, auth *registry.AuthConfig)
+}
+
+// Config configures an API. All fields but Bridges, Trust and Machine are required.
+type Config struct {
+	Engine runtime.Engine
+	// Bridges manages node-local networks. If nil, they cannot be created.
+	Bridges runtime.Bridges
+	// Trust may be nil: then every image may run.
+	Trust Trust
+	Log   *slog.Logger
+	// DaemonID and DaemonName appear in the daemon's own events.
+	DaemonID, DaemonName string
+	// Machine holds the host checks. It may be nil.
+	Machine *checks.List
+}
+
+// API serves one node's endpoints.
+type API struct {
+	engine runtime.Engine
+	log    *slog.Logger
+	cfg    Config
+	runs   attachedRuns
+
+	mu     sync.Mutex
+	recent []events.Message
+	subs   map[*subscriber]struct{}
+}
+
+type subscriber struct {
+	messages chan events.Message
+	errs     chan error
+}
+
+// New returns an API; register its routes and run it.
+func New(cfg Config) *API {
+	return &API{engine: scopedEngine{cfg.Engine}, log: cfg.Log, cfg: cfg, subs: map[*subscriber]struct{}{}}
+}
+
+// Register adds the routes to a router.
+func (a *API) Register(r *httpapi.Router) {
+	for _, route := range []struct {
+		method, pattern string
+		handler         httpapi.Handler
+	}{
+		{"GET", "/containers/json", a.listContainers},
+		{"POST", "/containers/create", a.createContainer},
+		{"POST", "/containers/prune", a.pruneContainers},
+		{"GET", "/containers/{name...}/archive", a.getArchive},
+		{"HEAD", "/containers/{name...}/archive", a.statArchive},
+		{"PUT", "/containers/{name...}/archive", a.putArchive},
+		{"GET", "/containers/{name...}/changes", a.containerChanges},
+		{"GET", "/containers/{name...}/export", a.exportContainer},
+		{"GET", "/containers/{name...}/json", a.inspectContainer},
+		{"GET", "/containers/{name...}/logs", a.containerLogs},
+		{"GET", "/containers/{name...}/stats", a.containerStats},
+		{"GET", "/containers/{name...}/top", a.containerTop},
+		{"GET", "/containers/{name...}/attach/ws", a.attachWebsocket},
+		{"POST", "/containers/{name...}/attach", a.attachContainer},
+		{"POST", "/containers/{name...}/exec", a.createExec},
+		{"POST", "/containers/{name...}/kill", a.killContainer},
+		{"POST", "/containers/{name...}/pause", a.pauseContainer},
+		{"POST", "/containers/{name...}/unpause", a.unpauseContainer},
+		{"POST", "/containers/{name...}/rename", a.renameContainer},
+		{"POST", "/containers/{name...}/resize", a.resizeContainer},
+		{"POST", "/containers/{name...}/restart", a.restartContainer},
+		{"POST", "/containers/{name...}/start", a.startContainer},
+		{"POST", "/containers/{name...}/stop", a.stopContainer},
+		{"POST", "/containers/{name...}/update", a.updateContainer},
+		{"POST", "/containers/{name...}/wait", a.waitContainer},
+		{"DELETE", "/containers/{name...}", a.removeContainer},
+		{"GET", "/exec/{id}/json", a.inspectExec},
+		{"POST", "/exec/{id}/start", a.startExec},
+		{"POST", "/exec/{id}/resize", a.resizeExec},
+		{"GET", "/images/json", a.listImages},
+		{"GET", "/images/search", a.searchImages},
+		{"GET", "/images/get", a.saveImages},
+		{"GET", "/images/{name...}/get", a.saveImages},
+		{"GET", "/images/{name...}/history", a.imageHistory},
+		{"GET", "/images/{name...}/json", a.inspectImage},
+		{"POST", "/commit", a.commitContainer},
+		{"POST", "/images/create", a.pullImage},
+		{"POST", "/images/load", a.loadImages},
+		{"POST", "/images/prune", a.pruneImages},
+		{"POST", "/images/{name...}/push", a.pushImage},
+		{"POST", "/images/{name...}/tag", a.tagImage},
+		{"DELETE", "/images/{name...}", a.removeImage},
+		{"POST", "/auth", a.login},
+		{"GET", "/volumes", a.listVolumes},
+		{"GET", "/volumes/{name...}", a.inspectVolume},
+		{"POST", "/volumes/create", a.createVolume},
+		{"POST", "/volumes/prune", a.pruneVolumes},
+		{"DELETE", "/volumes/{name...}", a.removeVolume},
+		{"GET", "/system/df", a.diskUsage},
+		{"POST", "/skep/v1/firewall", a.allowThroughFirewalls},
+	} {
+		r.Handle(route.method, route.pattern, route.handler)
+	}
+	a.registerBuilds(r)
+}
+
+// Run gathers local events until ctx ends.
+func (a *API) Run(ctx context.Context) error {
+	for ctx.Err() == nil {
+		messages, errs := a.engine.Events(ctx)
+		if err := a.gather(ctx, messages, errs); err != nil && ctx.Err() == nil {
+			a.log.Warn("lost the events of the container runtime, reading them again", slog.Any("error", err))
+			select {
+			case <-ctx.Done():
+			case <-time.After(time.Second):
+			}
+		}
+	}
+	return nil
+}
+
+func (a *API) gather(ctx context.Context, messages <-chan events.Message, errs <-chan error) error {
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case err := <-errs:
+			return err
+		case m, ok := <-messages:
+			if !ok {
+				return nil
+			}
+			if name := m.Actor.Attributes["name"]; m.Type == events.NetworkEventType && m.Actor.ID == "" && model.PredefinedNetwork(name) {
+				m.Actor.ID = localID(a.cfg.DaemonID, name)
+			}
+			a.emit(m)
+		}
+	}
+}
+
+func (a *API) emit(m events.Message) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if len(a.recent) >= remembered {
+		a.recent = append(a.recent[:0:0], a.recent[len(a.recent)-remembered+1:]...)
+	}
+	a.recent = append(a.recent, m)
+	for s := range a.subs {
+		select {
+		case s.messages <- m:
+		default:
+			s.errs <- fmt.Errorf("the client is more than %d events behind", subscriberQueue)
+			delete(a.subs, s)
+		}
+	}
+}
+
+// Reloaded emits the event that the daemon has read its configuration again.
+func (a *API) Reloaded() {
+	now := time.Now()
+	a.emit(events.Message{
+		Type: events.DaemonEventType, Action: events.ActionReload, Scope: "local",
+		Actor: events.Actor{ID: a.cfg.DaemonID, Attributes: map[string]string{"name": a.cfg.DaemonName}},
+		Time:  now.Unix(), TimeNano: now.UnixNano(),
+	})
+}
+
+// Events streams what happens on this node until ctx ends.
+func (a *API) Events(ctx context.Context) (<-chan events.Message, <-chan error) {
+	s := &subscriber{messages: make(chan events.Message, subscriberQueue), errs: make(chan error, 1)}
+	a.mu.Lock()
+	a.subs[s] = struct{}{}
+	a.mu.Unlock()
+	context.AfterFunc(ctx, func() {
+		a.mu.Lock()
+		defer a.mu.Unlock()
+		delete(a.subs, s)
+	})
+	return s.messages, s.errs
+}
+
+// Replay returns the events since a time, oldest first, as far as remembered.
+func (a *API) Replay(sinceNano int64) []events.Message {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	var out []events.Message
+	for _, m := range a.recent {
+		if m.TimeNano >= sinceNano {
+			out = append(out, m)
+		}
+	}
+	return out
+}
+
+// target returns the object that a request is about.
+func target(r *http.Request) string { return r.PathValue("name") }
+
+// writeLine sends one JSON object of a stream.
+func writeLine(w interface{ Write([]byte) (int, error) }, v any) error {
+	data, err := json.Marshal(v)
+	if err != nil {
+		return err
+	}
+	_, err = w.Write(append(data, '\r', '\n'))
+	return err
+}

@@ -1,0 +1,106 @@
+// Package reach serves the containers of a node's tasks to the swarm's managers: the part of the
+// node's own Docker API that looks into containers and works in them, over a tunnel.
+//
+// Each tunnel carries one request. The manager that received it has already authorized the
+// caller; this side checks only that it targets a task. The package keeps no state.
+package reach
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"net"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/moby/moby/api/types/container"
+
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/edge/dockerapi/httpapi"
+	"github.com/skep-dev/skep/internal/platform/tunnel"
+	"github.com/skep-dev/skep/internal/worker/runtime/docker"
+)
+
+// Handler is the name of the tunnels' handler.
+const Handler = "containers"
+
+// Serves reports whether a route of the Docker API reaches containers on other nodes.
+func Serves(method, pattern string) bool {
+	return slices.Contains([]string{
+		"GET /containers/{name...}/json",
+		"GET /containers/{name...}/logs",
+		"GET /containers/{name...}/stats",
+		"GET /containers/{name...}/top",
+		"GET /containers/{name...}/changes",
+		"GET /containers/{name...}/export",
+		"GET /containers/{name...}/archive",
+		"HEAD /containers/{name...}/archive",
+		"PUT /containers/{name...}/archive",
+		"POST /containers/{name...}/attach",
+		"POST /containers/{name...}/kill", // signals control programs, and an attached client forwards them
+		"POST /containers/{name...}/resize",
+		"POST /containers/{name...}/wait",
+		"POST /containers/{name...}/exec",
+		"GET /exec/{id}/json",
+		"POST /exec/{id}/start",
+		"POST /exec/{id}/resize",
+	}, method+" "+pattern)
+}
+
+// Engine is what this package asks of the node's container runtime.
+type Engine interface {
+	Inspect(ctx context.Context, id string) (*container.InspectResponse, error)
+	ExecInspect(ctx context.Context, execID string) (*container.ExecInspectResponse, error)
+}
+
+// Server returns what serves the tunnels of managers. add adds the node's own routes.
+func Server(engine Engine, add func(*httpapi.Router), version string, log *slog.Logger) tunnel.Handler {
+	handler := router(engine, add, version, log)
+	return func(_ context.Context, c *tunnel.Conn) error { return serve(c, handler) }
+}
+
+// router returns the node's own routes, restricted to those that Serves lists and to task containers.
+func router(engine Engine, add func(*httpapi.Router), version string, log *slog.Logger) *httpapi.Router {
+	r := httpapi.NewRouter(httpapi.Config{ServerVersion: version, Log: log, Gate: func(r *http.Request, method, pattern string) (*http.Request, func(int, error), error) {
+		if !Serves(method, pattern) {
+			return r, nil, model.Errorf(model.Denied, "%s %s is not for containers on other nodes", method, pattern)
+		}
+		return r, nil, aboutTask(r, engine)
+	}})
+	add(r)
+	return r
+}
+
+// aboutTask refuses a request that is not about a container of a task.
+func aboutTask(r *http.Request, engine Engine) error {
+	id := r.PathValue("name")
+	if exec := r.PathValue("id"); exec != "" {
+		e, err := engine.ExecInspect(r.Context(), exec)
+		if err != nil {
+			return err
+		}
+		id = e.ContainerID
+	}
+	c, err := engine.Inspect(r.Context(), id)
+	if err != nil {
+		return err
+	}
+	if c.Config == nil {
+		return docker.NoSuchContainer(id)
+	}
+	if _, task := c.Config.Labels[model.TaskLabel]; !task {
+		return docker.NoSuchContainer(id)
+	}
+	return nil
+}
+
+// serve answers one request and returns when its connection is closed.
+func serve(c net.Conn, handler http.Handler) error {
+	server := &http.Server{Handler: handler, ReadHeaderTimeout: 10 * time.Second}
+	server.SetKeepAlivesEnabled(false) // prevents a second request that the manager did not authorize
+	if err := server.Serve(httpapi.Single(c)); !errors.Is(err, net.ErrClosed) {
+		return err
+	}
+	return nil
+}

@@ -1,0 +1,213 @@
+// Package planfmt formats deployment plans, scheduling refusals and caller identities as text, shared by the CLI and
+// the web UI.
+//
+// Its functions keep no state.
+package planfmt
+
+import (
+	"cmp"
+	"fmt"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/docker/go-units"
+
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/model"
+)
+
+// Line describes what happens to one object, with details in More.
+type Line struct {
+	Text string
+	More []string
+}
+
+// Lines describes the steps of a plan that need review, and counts the unchanged objects.
+func Lines(plan *skepv1.StackPlan) (lines []Line, same int) {
+	for _, s := range plan.GetSteps() {
+		if s.GetAction() == model.PlanKeep && s.GetNote() == "" && len(s.GetWarnings()) == 0 {
+			same++
+			continue
+		}
+		line := Line{Text: fmt.Sprintf("%-7s %s %s", s.GetAction(), s.GetKind(), s.GetName())}
+		if s.GetAction() == model.PlanLeave && s.GetNote() == "" {
+			line.Text += ": it is not in the files; --prune removes it"
+		}
+		if text := tasks(s); text != "" {
+			line.Text += ": " + text
+		}
+		for _, c := range s.GetChanges() {
+			line.More = append(line.More, Change(c))
+		}
+		for _, text := range []string{s.GetRefusal(), s.GetNote()} {
+			if text != "" {
+				line.More = append(line.More, text)
+			}
+		}
+		for _, text := range s.GetWarnings() {
+			line.More = append(line.More, "warning: "+text)
+		}
+		line.More = append(line.More, Unplaced(s)...)
+		lines = append(lines, line)
+	}
+	return lines, same
+}
+
+// Unplaced says why no node would run the service of a step; nothing if one would.
+func Unplaced(s *skepv1.PlannedStep) []string {
+	var lines []string
+	for _, r := range s.GetRefusals() {
+		lines = append(lines, fmt.Sprintf("no node would run it: %s (%s)", r.GetReason(), strings.Join(FirstFew(r.GetNodeNames()), ", ")))
+		lines = append(lines, Shortages(r)...)
+	}
+	if len(lines) > 0 && s.GetReplaced() > 0 {
+		lines = append(lines, "its tasks keep running as they are until a node can take the new ones")
+	}
+	return lines
+}
+
+// ShortDigests abbreviates the digests of images in a text, for the rows of a table.
+func ShortDigests(text string) string {
+	return regexp.MustCompile(`(@sha256:[0-9a-f]{12})[0-9a-f]{52}`).ReplaceAllString(text, "$1")
+}
+
+// Steps summarizes what steps did: "shop_web: image: app:1 → app:2; remove shop_db".
+func Steps(steps []*skepv1.PlannedStep) string {
+	texts := make([]string, 0, len(steps))
+	for _, s := range steps {
+		text := s.GetAction() + " " + s.GetName()
+		if len(s.GetChanges()) > 0 {
+			var changes []string
+			for _, c := range s.GetChanges() {
+				changes = append(changes, Change(c))
+			}
+			text = s.GetName() + ": " + strings.Join(changes, ", ")
+		}
+		texts = append(texts, text)
+	}
+	return strings.Join(texts, "; ")
+}
+
+// Refused reports whether the swarm refuses a part of a plan. Then nothing of it is done.
+func Refused(plan *skepv1.StackPlan) bool {
+	return slices.ContainsFunc(plan.GetSteps(), func(s *skepv1.PlannedStep) bool { return s.GetAction() == model.PlanRefuse })
+}
+
+// FirstFew shortens a list of names for one line.
+func FirstFew(names []string) []string {
+	if len(names) <= 5 {
+		return names
+	}
+	return append(slices.Clone(names[:4]), fmt.Sprintf("%d more", len(names)-4))
+}
+
+// tasks says what happens to the tasks of a service.
+func tasks(s *skepv1.PlannedStep) string {
+	if s.GetKind() != "service" || s.GetAction() == model.PlanRefuse {
+		return ""
+	}
+	if s.GetRunsAgain() {
+		return "the job runs again"
+	}
+	var list []string
+	for _, one := range []struct {
+		n    uint32
+		what string
+	}{{s.GetReplaced(), "restart"}, {s.GetAdded(), "start"}, {s.GetRemoved(), "stop"}} {
+		switch one.n {
+		case 0:
+		case 1:
+			list = append(list, "1 task "+one.what+"s")
+		default:
+			list = append(list, fmt.Sprintf("%d tasks %s", one.n, one.what))
+		}
+	}
+	if len(list) == 0 && s.GetAction() == model.PlanUpdate {
+		return "no task restarts"
+	}
+	return strings.Join(list, ", ")
+}
+
+// Change says what a change does to one setting of a service.
+func Change(c *skepv1.SettingChange) string {
+	const set = "set" // placeholder for a hidden value
+	switch {
+	case c.GetFrom() == "" && c.GetTo() == set:
+		return c.GetWhat() + " is new"
+	case c.GetTo() == "" && c.GetFrom() == set:
+		return c.GetWhat() + " is no longer set"
+	case c.GetFrom() == "":
+		return c.GetWhat() + " is set to " + c.GetTo()
+	case c.GetTo() == "":
+		return c.GetWhat() + " is no longer set; it was " + c.GetFrom()
+	case c.GetFrom() == c.GetTo():
+		return c.GetWhat() + " has another value"
+	}
+	return fmt.Sprintf("%s: %s → %s", c.GetWhat(), c.GetFrom(), c.GetTo())
+}
+
+// Shortages describes the resources that nodes lack and how much each node has free, in descending order.
+func Shortages(r *skepv1.Refusal) []string {
+	var order []string
+	of := map[string][]*skepv1.Shortage{}
+	for _, s := range r.GetShortages() {
+		if of[s.GetWhat()] == nil {
+			order = append(order, s.GetWhat())
+		}
+		of[s.GetWhat()] = append(of[s.GetWhat()], s)
+	}
+	var lines []string
+	for _, what := range order {
+		list := of[what]
+		slices.SortStableFunc(list, func(a, b *skepv1.Shortage) int { return cmp.Compare(b.GetFree(), a.GetFree()) })
+		port := strings.HasPrefix(what, "port ")
+		var nodes []string
+		for _, s := range list {
+			name := cmp.Or(s.GetNodeName(), s.GetNodeId())
+			if !port {
+				name = amount(what, s.GetFree()) + " on " + name
+			}
+			nodes = append(nodes, name)
+		}
+		few := FirstFew(nodes)
+		if port {
+			lines = append(lines, fmt.Sprintf("%s is taken: %s", what, strings.Join(few, ", ")))
+			continue
+		}
+		if len(few) < len(nodes) {
+			few[len(few)-1] = fmt.Sprintf("no more than that on %d other nodes", len(nodes)-len(few)+1)
+		}
+		lines = append(lines, fmt.Sprintf("needs %s %s; free: %s", amount(what, list[0].GetWanted()), what, strings.Join(few, ", ")))
+	}
+	return lines
+}
+
+// amount formats a resource quantity in human-readable form.
+func amount(what string, n int64) string {
+	switch what {
+	case "memory":
+		return units.BytesSize(float64(n))
+	case "cpu":
+		return strconv.FormatFloat(float64(n)/1e9, 'g', 3, 64)
+	default:
+		return strconv.FormatInt(n, 10)
+	}
+}
+
+// Person shortens a caller from the audit log: "uid=0 gid=0 pid=7 (docker)" becomes "root (docker)".
+func Person(who string) string {
+	uid, rest, local := strings.Cut(strings.TrimPrefix(who, "uid="), " gid=")
+	if !local {
+		return who
+	}
+	name := "uid " + uid
+	if uid == "0" {
+		name = "root"
+	}
+	if _, program, ok := strings.Cut(rest, " ("); ok {
+		name += " (" + program
+	}
+	return name
+}

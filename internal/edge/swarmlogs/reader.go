@@ -1,0 +1,385 @@
+package swarmlogs
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"slices"
+	"sync"
+	"time"
+
+	"google.golang.org/protobuf/encoding/protodelim"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/control/ops"
+	"github.com/skep-dev/skep/internal/control/replica"
+	"github.com/skep-dev/skep/internal/core/logs"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/platform/backoff"
+	"github.com/skep-dev/skep/internal/platform/logflow"
+)
+
+const (
+	// hold is how long a new line waits for older ones of other nodes.
+	hold = 250 * time.Millisecond
+	// silence is how long a node may be idle before it is reported. Nodes send a heartbeat each second.
+	silence = 3 * time.Second
+	// retryTimeout is how long an unresponsive node is retried when not following.
+	retryTimeout = 8 * time.Second
+	// slow is how long others wait for a node that is still looking for its first lines.
+	slow = 10 * time.Second
+	// pause and pauseLimit are the initial and maximum retry backoff.
+	pause, pauseLimit = 200 * time.Millisecond, 5 * time.Second
+)
+
+// Manager is how a Reader reaches the swarm from a manager.
+type Manager interface {
+	// Follow returns a cursor over this manager's own copy of the state, or why there is none.
+	Follow() (*replica.Cursor, error)
+	// Reach opens a tunnel to the named handler on a node.
+	Reach(ctx context.Context, nodeID, name string) (net.Conn, error)
+	// Logs subscribes on the leader to the logs of older nodes.
+	Logs() (api.LogsClient, error)
+}
+
+// Reader reads the logs of a swarm.
+type Reader struct{ manager Manager }
+
+// New returns a Reader.
+func New(manager Manager) *Reader { return &Reader{manager} }
+
+// Selection identifies the services, tasks and nodes whose logs are read.
+type Selection struct {
+	Services, Tasks, Nodes []string // ids
+}
+
+// Part is some of what a Reader reads.
+type Part struct {
+	Lines []*skepv1.LogLine
+	// Live is set once, after all existing lines have been emitted.
+	Live bool
+	// Note is a status message about the node NodeID. Problem is the equivalent for older clients, or ""
+	// if the node has recovered.
+	Note, NodeID, Problem string
+}
+
+// Read passes the lines that a query asks for to emit, one call after the other, until there are no more. The
+// query's own selection is not used.
+func (r *Reader) Read(ctx context.Context, from Selection, query *skepv1.LogQuery, emit func(Part) error) error {
+	if _, err := logs.NewFinder(query.GetPattern()); err != nil {
+		return err
+	}
+	cursor, err := r.manager.Follow()
+	if err != nil {
+		return err
+	}
+	work, stop := context.WithCancel(ctx)
+	defer stop()
+	one := &reading{Reader: r, selection: from, query: query, cursor: cursor, merger: logflow.NewMerger(hold), emit: emit, asked: map[string]bool{}, stop: stop}
+	one.merger.Add(one.nodes)
+	err = one.merger.Run(work, func(m *skepv1.LogLines) error {
+		if len(m.GetLines()) == 0 && !m.GetLive() {
+			return nil
+		}
+		return one.pass(Part{Lines: m.GetLines(), Live: m.GetLive()})
+	})
+	if work.Err() != nil {
+		return ctx.Err()
+	}
+	return err
+}
+
+// reading is one call of Read.
+type reading struct {
+	*Reader
+
+	selection Selection
+	query     *skepv1.LogQuery
+	cursor    *replica.Cursor
+	merger    *logflow.Merger
+	asked     map[string]bool // nodes, by id
+	stop      func()          // ends all sources
+
+	passing sync.Mutex // held while emit runs
+	emit    func(Part) error
+}
+
+func (r *reading) pass(p Part) error {
+	r.passing.Lock()
+	defer r.passing.Unlock()
+	return r.emit(p)
+}
+
+// nodes adds a source for each node that has tasks of the selection; with follow also for those that get some.
+func (r *reading) nodes(ctx context.Context, tell logflow.Tell) error {
+	for first := true; ; first = false {
+		s, err := ops.Seen(ctx, r.cursor.Snapshot())
+		if err != nil {
+			return err
+		}
+		for _, id := range r.selection.nodes(s) {
+			if !r.asked[id] {
+				r.asked[id] = true
+				r.merger.Add(r.node(id, s))
+			}
+		}
+		if !r.query.GetFollow() {
+			return nil
+		}
+		if first {
+			if err := tell(logflow.Patient()); err != nil {
+				return err
+			}
+		}
+		if len(r.selection.Services)+len(r.selection.Nodes) == 0 && r.selection.ended(s) {
+			time.AfterFunc(retryTimeout, r.stop) // the nodes end by themselves, unless one has forgotten its task
+			return nil
+		}
+		if _, _, err := r.cursor.Next(ctx); err != nil {
+			return err
+		}
+	}
+}
+
+// nodes returns the ids of the nodes that have or had tasks of a selection.
+func (s Selection) nodes(state *store.Snapshot) []string {
+	var ids []string
+	add := func(t *api.Task) {
+		if t.GetNodeId() != "" {
+			ids = append(ids, t.GetNodeId())
+		}
+	}
+	for _, id := range s.Services {
+		for t := range state.TasksByService(id) {
+			add(t)
+		}
+	}
+	for _, id := range s.Tasks {
+		if t := state.Task(id); t != nil {
+			add(t)
+		}
+	}
+	return append(ids, s.Nodes...)
+}
+
+// ended reports whether all tasks that are selected by themselves have ended.
+func (s Selection) ended(state *store.Snapshot) bool {
+	for _, id := range s.Tasks {
+		if t := state.Task(id); t != nil && !model.Terminal(t.GetStatus().GetState()) {
+			return false
+		}
+	}
+	return true
+}
+
+// queryFor returns what to ask a node for.
+func (r *reading) queryFor(nodeID string, seen *store.Snapshot) *skepv1.LogQuery {
+	q, scoped := proto.CloneOf(r.query), seen.Whole() != seen
+	q.ServiceIds = slices.Clone(r.selection.Services)
+	for _, id := range r.selection.Tasks {
+		if seen.Task(id).GetNodeId() == nodeID {
+			q.TaskIds = append(q.TaskIds, id)
+		}
+	}
+	for _, id := range r.selection.Nodes {
+		if id != nodeID {
+			continue
+		}
+		if q.All = !scoped; scoped {
+			for s := range seen.Services() {
+				q.ServiceIds = append(q.ServiceIds, s.GetId())
+			}
+		}
+	}
+	return q
+}
+
+// nodeLog is the state of reading one node's logs.
+type nodeLog struct {
+	*reading
+
+	id, name string
+	query    *skepv1.LogQuery
+	tell     logflow.Tell
+	places   map[string]*skepv1.LogPlace // resume position of each task
+	live     bool
+	quiet    bool      // reported as unresponsive
+	heard    time.Time // time of the last message
+	moved    time.Time // time of the last message with lines or progress
+	missed   sync.Once // reports an older node only once
+}
+
+// node returns the source of one node's lines.
+func (r *reading) node(id string, seen *store.Snapshot) logflow.Source {
+	return func(ctx context.Context, tell logflow.Tell) error {
+		n := &nodeLog{
+			reading: r, id: id, name: cmp.Or(seen.Node(id).GetDescription().GetHostname(), id), query: r.queryFor(id, seen), tell: tell,
+			places: map[string]*skepv1.LogPlace{}, heard: time.Now(), moved: time.Now(),
+		}
+		retry := backoff.New(backoff.Policy{First: pause, Max: pauseLimit})
+		for {
+			before := n.heard
+			err := n.ask(ctx)
+			switch {
+			case err == nil || ctx.Err() != nil:
+				return ctx.Err()
+			case model.KindOf(err) == model.Unimplemented && !n.live && len(n.places) == 0:
+				return n.older(ctx, seen)
+			case model.KindOf(err) == model.Invalid:
+				return err
+			}
+			if n.heard.After(before) {
+				retry.Reset()
+			}
+			if n.isDown() || time.Since(n.heard) > silence {
+				if err := n.silent(err.Error()); err != nil {
+					return err
+				}
+			}
+			if !r.query.GetFollow() && (n.isDown() || time.Since(n.heard) > retryTimeout) {
+				return nil
+			}
+			if err := retry.Wait(ctx); err != nil {
+				return err
+			}
+		}
+	}
+}
+
+// isDown reports whether the node's status is down.
+func (n *nodeLog) isDown() bool {
+	now, err := n.manager.Follow()
+	return err == nil && now.Snapshot().Node(n.id).GetStatus().GetState() == api.NodeStatus_DOWN
+}
+
+// silent reports the node as unresponsive, once, and stops the merger from waiting for it.
+func (n *nodeLog) silent(problem string) error {
+	if n.quiet {
+		return nil
+	}
+	n.quiet = true
+	text := "does not answer"
+	if n.isDown() {
+		text = "is down"
+	}
+	if err := n.tell(nil); err != nil {
+		return err
+	}
+	return n.pass(Part{Note: fmt.Sprintf("node %s %s: its lines are missing", n.name, text), NodeID: n.id, Problem: problem})
+}
+
+// ask opens a tunnel to the node and takes its lines until it has no more, or the tunnel breaks.
+func (n *nodeLog) ask(ctx context.Context) error {
+	ctx, cancel := context.WithCancel(ctx)
+	got, ended := make(chan *skepv1.LogLines), make(chan error, 1)
+	go func() { ended <- n.receive(ctx, n.rest(), got) }()
+	err := n.take(ctx, got, ended)
+	cancel()
+	return err
+}
+
+// rest returns the query for what has not come yet.
+func (n *nodeLog) rest() *skepv1.LogQuery {
+	q := proto.CloneOf(n.query)
+	if n.live {
+		q.Tail = nil // tasks that had no line before have new ones only
+	}
+	for _, p := range n.places {
+		q.Places = append(q.Places, proto.CloneOf(p))
+	}
+	return q
+}
+
+func (n *nodeLog) receive(ctx context.Context, q *skepv1.LogQuery, got chan<- *skepv1.LogLines) error {
+	conn, err := n.manager.Reach(ctx, n.id, logflow.Handler)
+	if err != nil {
+		return err
+	}
+	defer conn.Close() //nolint:errcheck // nothing is buffered
+	if _, err := protodelim.MarshalTo(conn, q); err != nil {
+		return err
+	}
+	in := bufio.NewReaderSize(conn, 32<<10)
+	for {
+		m := new(skepv1.LogLines)
+		if err := (protodelim.UnmarshalOptions{MaxSize: 64 << 20}).UnmarshalFrom(in, m); err != nil {
+			if errors.Is(err, io.EOF) {
+				return nil
+			}
+			return err
+		}
+		select {
+		case got <- m:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
+// take forwards the node's messages, and reports the node if none arrive in time.
+func (n *nodeLog) take(ctx context.Context, got <-chan *skepv1.LogLines, ended <-chan error) error {
+	quiet := time.NewTimer(time.Until(n.heard.Add(silence)))
+	defer quiet.Stop()
+	for {
+		select {
+		case m := <-got:
+			if err := n.got(m); err != nil {
+				return err
+			}
+			n.heard = time.Now() // its lines may have waited for others
+			quiet.Reset(silence)
+		case err := <-ended:
+			return err
+		case <-quiet.C:
+			if !n.query.GetFollow() && time.Since(n.heard) > retryTimeout {
+				return model.Errorf(model.Unavailable, "node %s is not available", n.id)
+			}
+			if err := n.silent("node " + n.id + " is not available"); err != nil {
+				return err
+			}
+			quiet.Reset(retryTimeout)
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
+// got takes one message of the node.
+func (n *nodeLog) got(m *skepv1.LogLines) error {
+	if n.quiet {
+		n.quiet = false
+		if err := n.pass(Part{Note: fmt.Sprintf("node %s answers again", n.name), NodeID: n.id}); err != nil {
+			return err
+		}
+	}
+	n.live = n.live || m.GetLive()
+	for _, p := range m.GetPlaces() {
+		n.places[p.GetTaskId()] = p
+	}
+	for _, l := range m.GetLines() {
+		n.places[l.GetTaskId()] = behind(l, n.places[l.GetTaskId()], n.query.GetAfter())
+	}
+	if len(m.GetLines()) > 0 || m.GetThrough() != nil || n.live {
+		n.moved = time.Now()
+	}
+	if time.Since(n.moved) > slow {
+		return n.tell(nil)
+	}
+	return n.tell(m)
+}
+
+// behind returns the resume position after a line, given its task's previous position.
+func behind(l *skepv1.LogLine, last *skepv1.LogPlace, after uint32) *skepv1.LogPlace {
+	p := &skepv1.LogPlace{TaskId: l.GetTaskId(), File: l.GetFile(), Offset: l.GetOffset(), Owed: after}
+	if l.GetBeside() {
+		p.Owed = last.GetOwed() - min(1, last.GetOwed())
+	}
+	return p
+}

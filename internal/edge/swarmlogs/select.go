@@ -1,0 +1,116 @@
+package swarmlogs
+
+import (
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/stackname"
+	"github.com/skep-dev/skep/internal/core/store"
+)
+
+// newSelection finds what a request names: services, stacks, tasks and nodes, or with "of" whichever has the name.
+func newSelection(state *store.Snapshot, q url.Values) (Selection, error) {
+	var s Selection
+	kinds := []struct {
+		name string
+		find func(*store.Snapshot, string) (Selection, error)
+	}{{"service", findService}, {"stack", findStack}, {"task", findTask}, {"node", findNode}}
+	add := func(found Selection) {
+		s.Services, s.Tasks, s.Nodes = append(s.Services, found.Services...), append(s.Tasks, found.Tasks...), append(s.Nodes, found.Nodes...)
+	}
+	for _, k := range kinds {
+		for _, typed := range q[k.name] {
+			found, err := k.find(state, typed)
+			if err != nil {
+				return s, err
+			}
+			if found.empty() {
+				return s, model.Errorf(model.NotFound, "there is no %s %s", k.name, typed)
+			}
+			add(found)
+		}
+	}
+	for _, typed := range q["of"] {
+		found := Selection{}
+		for _, k := range kinds {
+			var err error
+			if found, err = k.find(state, typed); err != nil {
+				return s, err
+			}
+			if !found.empty() {
+				break
+			}
+		}
+		if found.empty() {
+			return s, model.Errorf(model.NotFound, "there is no service, stack, task or node %s", typed)
+		}
+		add(found)
+	}
+	if s.empty() {
+		return s, model.Errorf(model.Invalid, "name a service, stack, task or node")
+	}
+	return s, nil
+}
+
+func (s Selection) empty() bool { return len(s.Services)+len(s.Tasks)+len(s.Nodes) == 0 }
+
+// one returns the object that a typed text means: by its id, else by its name, else by how its id begins.
+func one[T model.Object](what, typed string, all func(func(T) bool), named func(T) bool) ([]string, error) {
+	var names, begins []string
+	for o := range all {
+		switch {
+		case o.GetId() == typed:
+			return []string{typed}, nil
+		case named(o):
+			names = append(names, o.GetId())
+		case strings.HasPrefix(o.GetId(), typed):
+			begins = append(begins, o.GetId())
+		}
+	}
+	if len(names) == 0 {
+		names = begins
+	}
+	if len(names) > 1 {
+		return nil, model.Errorf(model.Invalid, "%s %s is ambiguous (%d matches found)", what, typed, len(names))
+	}
+	return names, nil
+}
+
+func findService(state *store.Snapshot, typed string) (Selection, error) {
+	ids, err := one("service", typed, state.Services(), func(s *api.Service) bool { return s.GetSpec().GetAnnotations().GetName() == typed })
+	return Selection{Services: ids}, err
+}
+
+func findStack(state *store.Snapshot, typed string) (Selection, error) {
+	var s Selection
+	for service := range state.Services() {
+		if stackname.FromLabel(service.GetSpec().GetAnnotations()) == typed {
+			s.Services = append(s.Services, service.GetId())
+		}
+	}
+	return s, nil
+}
+
+// findTask finds a task also by "service.slot", which are all tasks that the slot has had.
+func findTask(state *store.Snapshot, typed string) (Selection, error) {
+	var slot []string
+	for t := range state.Tasks() {
+		if t.GetSlot() != 0 && slotName(t) == typed {
+			slot = append(slot, t.GetId())
+		}
+	}
+	if len(slot) > 0 {
+		slices.Sort(slot)
+		return Selection{Tasks: slot}, nil
+	}
+	ids, err := one("task", typed, state.Tasks(), func(t *api.Task) bool { return model.TaskName(t) == typed })
+	return Selection{Tasks: ids}, err
+}
+
+func findNode(state *store.Snapshot, typed string) (Selection, error) {
+	ids, err := one("node", typed, state.Nodes(), func(n *api.Node) bool { return n.GetDescription().GetHostname() == typed })
+	return Selection{Nodes: ids}, err
+}

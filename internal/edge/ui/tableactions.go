@@ -1,0 +1,280 @@
+package ui
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/moby/moby/api/types/swarm"
+	"github.com/moby/moby/client"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/control/ops"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/edge/planfmt"
+)
+
+// nodeButtons returns the actions available for a node.
+func (v *pageState) nodeButtons(n *api.Node) []button {
+	var names []string
+	if n.GetSpec().GetAvailability() != api.NodeSpec_ACTIVE {
+		names = append(names, "activate")
+	}
+	if n.GetSpec().GetAvailability() != api.NodeSpec_DRAIN {
+		names = append(names, "drain")
+	}
+	if n.GetSpec().GetAvailability() == api.NodeSpec_ACTIVE {
+		names = append(names, "pause")
+	}
+	if n.GetSpec().GetDesiredRole() == api.NodeRole_MANAGER {
+		names = append(names, "demote")
+	} else {
+		names = append(names, "promote")
+	}
+	var list []button
+	for _, name := range append(names, "labels") {
+		list = append(list, v.button(name, "node", n.GetId()))
+	}
+	return list
+}
+
+// planNode returns the plan function of a node update. change edits the spec and returns the `docker node` arguments.
+func planNode(verb string, change func(spec *swarm.NodeSpec, form url.Values, p *plan) (command string, err error)) func(context.Context, *caller, url.Values) (*plan, error) {
+	return func(ctx context.Context, c *caller, form url.Values) (*plan, error) {
+		found, err := c.NodeInspect(ctx, form.Get("node"), client.NodeInspectOptions{})
+		if err != nil {
+			return nil, err
+		}
+		node, spec := found.Node, found.Node.Spec
+		spec.Labels = maps.Clone(spec.Labels)
+		name := node.Description.Hostname
+		p := &plan{Title: verb + " " + name, Back: "nodes"}
+		command, err := change(&spec, form, p)
+		if err != nil {
+			return p, err
+		}
+		lines := nodeChanges(node.Spec, spec)
+		if len(lines) == 0 {
+			return p, nil
+		}
+		p.Command = "docker node " + command + " " + name
+		var moves []ops.NodeMove
+		if err := c.postJSON(ctx, "/skep/v1/nodes/"+url.PathEscape(node.ID)+"/plan", spec, &moves); err != nil {
+			return p, err
+		}
+		p.Lines = append(lines, moved(moves)...)
+		p.Seen = fmt.Sprint(p.Lines)
+		p.Apply = func(ctx context.Context) (string, error) {
+			_, err := c.NodeUpdate(ctx, node.ID, client.NodeUpdateOptions{Version: node.Version, Spec: spec})
+			return "", err
+		}
+		return p, nil
+	}
+}
+
+// nodeChanges says what differs between two specifications of a node.
+func nodeChanges(old, updated swarm.NodeSpec) []planfmt.Line {
+	var list []planfmt.Line
+	add := func(what, from, to string) {
+		if from != to {
+			list = append(list, planfmt.Line{Text: planfmt.Change(&skepv1.SettingChange{What: what, From: from, To: to})})
+		}
+	}
+	add("availability", string(old.Availability), string(updated.Availability))
+	add("role", string(old.Role), string(updated.Role))
+	keys := slices.Collect(maps.Keys(old.Labels))
+	keys = slices.AppendSeq(keys, maps.Keys(updated.Labels))
+	slices.Sort(keys)
+	for _, key := range slices.Compact(keys) {
+		from, had := old.Labels[key]
+		to, has := updated.Labels[key]
+		switch {
+		case had && has:
+			add("label "+key, strconv.Quote(from), strconv.Quote(to))
+		case had:
+			list = append(list, planfmt.Line{Text: "label " + key + " is removed"})
+		default:
+			list = append(list, planfmt.Line{Text: "label " + key + "=" + to + " is new"})
+		}
+	}
+	return list
+}
+
+// moved says what tasks do when their node changes.
+func moved(moves []ops.NodeMove) []planfmt.Line {
+	tasks := func(n int, one, many string) string {
+		if n == 1 {
+			return "1 task " + one
+		}
+		return fmt.Sprintf("%d tasks %s", n, many)
+	}
+	var list []planfmt.Line
+	for _, m := range moves {
+		switch {
+		case m.Start > 0:
+			list = append(list, planfmt.Line{Text: m.Service + ": " + tasks(m.Start, "starts", "start")})
+		case m.Global:
+			list = append(list, planfmt.Line{Text: m.Service + ": " + tasks(m.Leave, "stops", "stop")})
+		case m.Wait > 0:
+			text := m.Service + ": " + tasks(m.Leave, "leaves the node", "leave the node") + ", and "
+			switch {
+			case m.Wait < m.Leave:
+				text += fmt.Sprintf("%d of them", m.Wait)
+			case m.Wait == 1:
+				text += "it"
+			default:
+				text += "all"
+			}
+			list = append(list, planfmt.Line{Text: text + " would wait", More: []string{m.Why}})
+		default:
+			list = append(list, planfmt.Line{Text: m.Service + ": " + tasks(m.Leave, "moves to another node", "move to other nodes")})
+		}
+	}
+	return list
+}
+
+func availability(a swarm.NodeAvailability) func(*swarm.NodeSpec, url.Values, *plan) (string, error) {
+	return func(spec *swarm.NodeSpec, _ url.Values, _ *plan) (string, error) {
+		spec.Availability = a
+		return "update --availability " + string(a), nil
+	}
+}
+
+func role(role swarm.NodeRole, command string) func(*swarm.NodeSpec, url.Values, *plan) (string, error) {
+	return func(spec *swarm.NodeSpec, _ url.Values, _ *plan) (string, error) {
+		spec.Role = role
+		return command, nil
+	}
+}
+
+// labels takes the labels that a form has, one a line.
+func labels(spec *swarm.NodeSpec, form url.Values, p *plan) (string, error) {
+	had := spec.Labels
+	text := strings.ReplaceAll(form.Get("labels"), "\r\n", "\n")
+	if !form.Has("labels") {
+		var lines []string
+		for key, value := range had {
+			lines = append(lines, key+"="+value)
+		}
+		slices.Sort(lines)
+		text = strings.Join(lines, "\n")
+	}
+	p.Fields = []field{{Name: "labels", Label: "Labels, KEY=VALUE, one a line", Type: "textarea", Value: text}}
+	spec.Labels = map[string]string{}
+	command := []string{"update"}
+	for line := range strings.Lines(text) {
+		line = strings.TrimSpace(line)
+		if line == "" {
+			continue
+		}
+		key, value, _ := strings.Cut(line, "=")
+		if key = strings.TrimSpace(key); key == "" || strings.ContainsAny(key, " \t") {
+			return "", model.Errorf(model.Invalid, "%q is not of the form KEY=VALUE", line)
+		}
+		if _, twice := spec.Labels[key]; twice {
+			return "", model.Errorf(model.Invalid, "the label %s is there twice", key)
+		}
+		spec.Labels[key] = strings.TrimSpace(value)
+		if before, is := had[key]; !is || before != spec.Labels[key] {
+			command = append(command, "--label-add", quoted(key+"="+spec.Labels[key]))
+		}
+	}
+	for _, key := range slices.Sorted(maps.Keys(had)) {
+		if _, still := spec.Labels[key]; !still {
+			command = append(command, "--label-rm", quoted(key))
+		}
+	}
+	return strings.Join(command, " "), nil
+}
+
+// quoted is a text as a shell reads it.
+func quoted(text string) string {
+	if !strings.ContainsFunc(text, func(r rune) bool {
+		return !strings.ContainsRune("=-_./:,@+", r) && (r < '0' || r > '9') && (r < 'a' || r > 'z') && (r < 'A' || r > 'Z')
+	}) {
+		return text
+	}
+	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
+}
+
+// planJoin creates an expiring join token, and shows the join command once.
+func planJoin(_ context.Context, c *caller, form url.Values) (*plan, error) {
+	role, hours, uses := form.Get("role"), form.Get("hours"), form.Get("uses")
+	if !form.Has("role") {
+		role, hours, uses = "worker", "1", "1"
+	}
+	p := &plan{Title: "Add a machine", Back: "nodes", Fields: []field{
+		{Name: "role", Label: "Role", Type: "select", Value: role, Options: []string{"worker", "manager"}},
+		{Name: "uses", Label: "Machines", Type: "number", Value: uses},
+		{Name: "hours", Label: "Hours until the command stops working", Type: "number", Value: hours},
+	}}
+	n, err := strconv.ParseUint(uses, 10, 16)
+	if err != nil || n == 0 {
+		return p, model.Errorf(model.Invalid, "%q is not a number of machines", uses)
+	}
+	life, err := strconv.ParseUint(hours, 10, 16)
+	if err != nil || life == 0 {
+		return p, model.Errorf(model.Invalid, "%q is not a number of hours", hours)
+	}
+	p.Lines = []planfmt.Line{{Text: fmt.Sprintf("a join token admits %s as %s for %s", count(int(n), "machine"), role, count(int(life), "hour"))}}
+	p.Command = fmt.Sprintf("skep token create --role %s --uses %d --ttl %dh", role, n, life)
+	p.Seen = p.Command
+	p.Apply = func(ctx context.Context) (string, error) {
+		info, err := c.Info(ctx, client.InfoOptions{})
+		if err != nil {
+			return "", err
+		}
+		self, err := c.NodeInspect(ctx, info.Info.Swarm.NodeID, client.NodeInspectOptions{})
+		if err != nil {
+			return "", err
+		}
+		addr := info.Info.Swarm.NodeAddr
+		if m := self.Node.ManagerStatus; m != nil && m.Addr != "" {
+			addr = m.Addr
+		}
+		var answer skepv1.CreateTokenResponse
+		body := map[string]any{"role": role, "ttl": fmt.Sprintf("%ds", life*3600), "uses": n}
+		if err := c.ask(ctx, http.MethodPost, "/skep/v1/tokens", body, &answer); err != nil {
+			return "", err
+		}
+		return fmt.Sprintf("Run this on the other machine:\n\nskep up --join %s %s", answer.GetToken(), addr), nil
+	}
+	return p, nil
+}
+
+// planRotate rotates a secret. No response contains the new or the old value.
+func planRotate(ctx context.Context, c *caller, form url.Values) (*plan, error) {
+	// Always include the field, or its value would be echoed as a hidden input.
+	p := &plan{Title: "New value for a secret", Back: "secrets", Fields: []field{{Name: "value", Label: "New value", Type: "textarea"}}}
+	found, err := c.SecretInspect(ctx, form.Get("secret"), client.SecretInspectOptions{})
+	if err != nil {
+		return p, err
+	}
+	name := found.Secret.Spec.Name
+	p.Title, p.Command = "New value for "+name, "skep secret rotate "+quoted(name)+" < FILE"
+	services, err := c.ServiceList(ctx, client.ServiceListOptions{})
+	if err != nil {
+		return p, err
+	}
+	p.Lines = []planfmt.Line{{Text: name + " gets another value; the present one is kept until the next time"}}
+	for _, s := range services.Items {
+		if spec := s.Spec.TaskTemplate.ContainerSpec; spec != nil && slices.ContainsFunc(spec.Secrets, func(r *swarm.SecretReference) bool { return r.SecretID == found.Secret.ID }) {
+			p.Lines = append(p.Lines, planfmt.Line{Text: s.Spec.Name + ": all tasks restart, as its update settings say"})
+		}
+	}
+	p.Seen = fmt.Sprint(p.Lines)
+	value := strings.ReplaceAll(form.Get("value"), "\r\n", "\n") // as browsers send lines
+	if strings.TrimSpace(value) == "" {
+		return p, nil
+	}
+	p.Apply = func(ctx context.Context) (string, error) {
+		return "", c.ask(ctx, http.MethodPost, "/skep/v1/secrets/"+url.PathEscape(found.Secret.ID)+"/rotate", map[string][]byte{"Data": []byte(value)}, new(skepv1.RotateSecretResponse))
+	}
+	return p, nil
+}

@@ -1,0 +1,313 @@
+package ui_test
+
+import (
+	"bufio"
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net/http"
+	"net/http/httptest"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/control/ops"
+	"github.com/skep-dev/skep/internal/control/replica"
+	"github.com/skep-dev/skep/internal/core/history"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/edge/dockerapi/httpapi"
+	"github.com/skep-dev/skep/internal/edge/ui"
+)
+
+// alone is a swarm of one manager.
+type alone struct{}
+
+func (alone) Members() []*api.RaftMember { return nil }
+func (alone) Voters() []*api.RaftMember  { return nil }
+
+// bench serves the pages of a state.
+type bench struct {
+	*replica.Memory
+	*httptest.Server
+
+	leader string
+}
+
+func newBench(t testing.TB, objects ...model.Object) *bench {
+	t.Helper()
+	b := newHandler(t, objects...)
+	b.Start()
+	return b
+}
+
+// newHandler returns a bench of which only the handler is there yet.
+func newHandler(t testing.TB, objects ...model.Object) *bench {
+	t.Helper()
+	b := &bench{Memory: replica.NewMemory(store.Empty()), leader: "n1"}
+	b.change(t, func(tx *store.Tx) error {
+		for _, o := range objects {
+			if err := tx.Create(o); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	router := httpapi.NewRouter(httpapi.Config{Log: slog.New(slog.DiscardHandler)})
+	ui.New(ui.Config{
+		Follow: func() (*replica.Cursor, error) { return b.Follow(), nil }, Leader: func() string { return b.leader }, Explain: explainStored, Version: "1",
+		Lost: func() (time.Time, []string) { return time.Date(2026, 12, 24, 3, 12, 0, 0, time.UTC), []string{"n1"} },
+		Seen: ops.Seen, Load: busy, Needs: func(context.Context, string) string { return "" },
+		Overview: func(ctx context.Context, s *store.Snapshot) *skepv1.OverviewResponse {
+			return ops.Overview(ctx, s, alone{}, nil)
+		},
+	}).Register(router)
+	b.Server = httptest.NewUnstartedServer(router)
+	t.Cleanup(b.Close)
+	return b
+}
+
+func (b *bench) change(t testing.TB, fn func(*store.Tx) error) {
+	t.Helper()
+	if _, err := b.Update(t.Context(), fn); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func (b *bench) page(t testing.TB, path string) string {
+	t.Helper()
+	resp, err := http.Get(b.URL + "/skep/v1/ui/" + path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	body, err := io.ReadAll(resp.Body)
+	if err != nil || resp.StatusCode != http.StatusOK {
+		t.Fatalf("page %s: %d %s %v", path, resp.StatusCode, body, err)
+	}
+	return string(body)
+}
+
+func node(id string) *api.Node {
+	return &api.Node{
+		Id: id, Role: api.NodeRole_MANAGER, Spec: &api.NodeSpec{}, Description: &api.NodeDescription{Hostname: "host-" + id},
+		Status: &api.NodeStatus{State: api.NodeStatus_READY},
+	}
+}
+
+func service(name string, replicas uint64) *api.Service {
+	return &api.Service{Id: "id-" + name, Spec: &api.ServiceSpec{
+		Annotations: &api.Annotations{Name: name}, Mode: &api.ServiceSpec_Replicated{Replicated: &api.ReplicatedService{Replicas: replicas}},
+		Task: &api.TaskSpec{Runtime: &api.TaskSpec_Container{Container: &api.ContainerSpec{Image: "app:1"}}},
+	}}
+}
+
+func task(id string, s *api.Service, slot uint64, state api.TaskState) *api.Task {
+	return &api.Task{
+		Id: id, ServiceId: s.GetId(), ServiceAnnotations: s.GetSpec().GetAnnotations(), Slot: slot, NodeId: "n1", Spec: s.GetSpec().GetTask(),
+		DesiredState: api.TaskState_RUNNING, Status: &api.TaskStatus{State: state},
+	}
+}
+
+// TestNames: what users name something is text on every page, whatever it looks like.
+func TestNames(t *testing.T) {
+	const evil = `<img src=x onerror=alert(1)>`
+	s := service(evil, 1)
+	broken := task("t1", s, 1, api.TaskState_FAILED)
+	broken.Status.Err = evil
+	n := node("n1")
+	n.Description.Hostname = evil
+	b := newBench(t, n, s, broken, &api.Secret{Id: "s", Spec: &api.SecretSpec{Annotations: &api.Annotations{Name: evil}}})
+	for _, path := range []string{"overview", "nodes", "secrets", "changes", "service?name=%3Cimg%20src=x%20onerror=alert(1)%3E", "service?name=" + "%3Cimg%3E"} {
+		page := b.page(t, path)
+		if strings.Contains(page, "<img") {
+			t.Errorf("%s has a tag that is a name", path)
+		}
+		if strings.Contains(page, " style=") || regexp.MustCompile(`\son[a-z]+="`).MatchString(page) {
+			t.Errorf("%s has what its policy forbids", path)
+		}
+	}
+}
+
+func TestVerdict(t *testing.T) {
+	web, db := service("web", 2), service("db", 1)
+	old := time.Now().Add(-time.Hour)
+	b := newBench(t, node("n1"), web, db, task("t1", web, 1, api.TaskState_RUNNING), task("t2", web, 2, api.TaskState_RUNNING), task("t3", db, 1, api.TaskState_RUNNING))
+	if page := b.page(t, "overview"); !strings.Contains(page, "Nothing is wrong") || !strings.Contains(page, "2 services run") {
+		t.Errorf("a swarm in which all is well:\n%s", page)
+	}
+	b.change(t, func(tx *store.Tx) error {
+		failed := model.Clone(tx.Snapshot().Task("t3"))
+		failed.Status = &api.TaskStatus{State: api.TaskState_REJECTED, Err: "no such image", Timestamp: timestamppb.New(old)}
+		return tx.Update(failed)
+	})
+	page := b.page(t, "overview")
+	for _, want := range []string{"1 of 2 services is down", "no such image", old.UTC().Format("2006-01-02 15:04"), "skep explain db", "1 other service runs"} {
+		if !strings.Contains(page, want) {
+			t.Errorf("a service that is down: no %q in\n%s", want, page)
+		}
+	}
+	b.leader = ""
+	page = b.page(t, "overview")
+	for _, want := range []string{"No manager leads", `Since <time datetime="2026-12-24T03:12:00Z">`, "No answer from host-n1."} {
+		if !strings.Contains(page, want) {
+			t.Errorf("a swarm without a leader: no %q in\n%s", want, page)
+		}
+	}
+}
+
+// TestWayBack: a service that a change broke has the button that undoes the change.
+func TestWayBack(t *testing.T) {
+	web := service("web", 1)
+	b := newBench(t, node("n1"))
+	b.Clock = func() time.Time { return time.Now().Add(-2 * time.Minute) }
+	b.change(t, func(tx *store.Tx) error { return tx.RaiseLevel(rand.Reader, model.LevelNewest, "") })
+	b.change(t, func(tx *store.Tx) error { return errors.Join(tx.Create(web), history.Record(tx, "cn=ann")) })
+	b.change(t, func(tx *store.Tx) error {
+		next := model.Clone(tx.Snapshot().Service(web.GetId()))
+		next.Spec.GetTask().GetContainer().Image = "app:broken"
+		failed := task("t1", next, 1, api.TaskState_REJECTED)
+		failed.Status.Err, failed.Status.Timestamp = "no such image", timestamppb.New(time.Now().Add(-time.Minute))
+		return errors.Join(tx.Update(next), tx.Create(failed), history.Record(tx, "cn=ann"))
+	})
+	const back = `name="revision" value="1"`
+	if page := b.page(t, "overview"); !strings.Contains(page, back) || !strings.Contains(page, "app:1 → app:broken") {
+		t.Errorf("no way back in\n%s", page)
+	}
+}
+
+// follow opens the stream of the overview, and returns what reads the ids of the blocks that come before the next beat.
+func (b *bench) follow(t *testing.T, query, lastEvent string) (next func() []string) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	t.Cleanup(cancel)
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, b.URL+"/skep/v1/ui/live/overview"+query, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if lastEvent != "" {
+		req.Header.Set("Last-Event-ID", lastEvent)
+	}
+	resp, err := http.DefaultClient.Do(req)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = resp.Body.Close() })
+	lines := bufio.NewScanner(resp.Body)
+	lines.Buffer(nil, 1<<20)
+	return func() (ids []string) {
+		t.Helper()
+		for lines.Scan() {
+			data, ok := strings.CutPrefix(lines.Text(), "data: ")
+			if !ok {
+				continue
+			}
+			var m struct{ ID, HTML string }
+			if err := json.Unmarshal([]byte(data), &m); err != nil {
+				t.Fatal(err)
+			}
+			if m.ID == "" {
+				return ids
+			}
+			ids = append(ids, m.ID)
+		}
+		t.Fatalf("the stream ended: %v", lines.Err())
+		return nil
+	}
+}
+
+// TestLive: a stream brings all sections once, then only the blocks that changed, a few times a second.
+func TestLive(t *testing.T) {
+	web := service("web", 1)
+	b := newBench(t, node("n1"), node("n2"), web, task("t1", web, 1, api.TaskState_STARTING))
+	next := b.follow(t, "", "")
+	if got := fmt.Sprint(next()); got != "[top wrong all-services nodes nodes-as]" {
+		t.Errorf("first come %s", got)
+	}
+	for i := range 50 { // a burst is one change
+		b.change(t, func(tx *store.Tx) error {
+			n := model.Clone(tx.Snapshot().Node("n2"))
+			n.Status.Message = fmt.Sprint("message ", i)
+			return tx.Update(n)
+		})
+	}
+	var got []string
+	for len(got) == 0 || got[len(got)-1] != "node-n2" {
+		got = append(got, next()...)
+	}
+	if len(got) > 3 || strings.Contains(fmt.Sprint(got), "n1") {
+		t.Errorf("one node changed, and the page got %v", got)
+	}
+}
+
+// TestLoaded: what a page was loaded with does not come again, unless the page was connected before.
+func TestLoaded(t *testing.T) {
+	b := newBench(t, node("n1"))
+	var sums []string
+	for _, m := range regexp.MustCompile(` data-sum="([^"]+)"`).FindAllStringSubmatch(b.page(t, "overview"), -1) {
+		sums = append(sums, m[1])
+	}
+	have := "?have=" + strings.Join(sums, ".")
+	if got := b.follow(t, have, "")(); len(got) > 0 {
+		t.Errorf("the page gets %s again", got)
+	}
+	if got := b.follow(t, have, "1")(); len(got) != len(sums) {
+		t.Errorf("after a lost connection the page gets %s", got)
+	}
+	b.change(t, func(tx *store.Tx) error { return tx.Create(node("n2")) })
+	if got := fmt.Sprint(b.follow(t, have, "")()); got != "[nodes]" {
+		t.Errorf("another node came, and the page gets %s", got)
+	}
+}
+
+// TestSorry: a browser gets a page that says why it cannot have the one it asked for.
+func TestSorry(t *testing.T) {
+	b := newBench(t, node("n1"))
+	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, b.URL+"/skep/v1/ui/nothing", nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	req.Header.Set("Accept", "text/html")
+	resp, err := http.DefaultClient.Do(req)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	body, err := io.ReadAll(resp.Body)
+	if err != nil || resp.StatusCode != http.StatusNotFound || !strings.Contains(string(body), "<p>there is no page nothing</p>") {
+		t.Errorf("%d %s %v", resp.StatusCode, body, err)
+	}
+}
+
+// explainStored explains a service without the observations of a leader.
+func explainStored(s *store.Snapshot, target string) (*skepv1.ExplainResponse, error) {
+	return ops.Explain(s, target, nil)
+}
+
+// TestVerdictOfJobsAndLostNodes: a finished job is no outage, and a lost node is not blamed on a service's change.
+func TestVerdictOfJobsAndLostNodes(t *testing.T) {
+	job, db := service("job", 1), service("db", 1)
+	job.Spec.Mode = &api.ServiceSpec_ReplicatedJob{ReplicatedJob: &api.ReplicatedJob{MaxConcurrent: 1, TotalCompletions: 1}}
+	b := newBench(t, node("n1"), job, db, task("t1", job, 0, api.TaskState_COMPLETE), task("t2", db, 1, api.TaskState_RUNNING))
+	if page := b.page(t, "overview"); !strings.Contains(page, `"verdict runs"`) {
+		t.Errorf("with a finished job:\n%s", page)
+	}
+	b.change(t, func(tx *store.Tx) error {
+		n := model.Clone(tx.Snapshot().Node("n1"))
+		n.Status.State = api.NodeStatus_DOWN
+		return tx.Update(n)
+	})
+	page := b.page(t, "overview")
+	if strings.Count(page, "data-problem=") != 1 || !strings.Contains(page, "as a result, service db is down") || strings.Contains(page, "Changed just before") {
+		t.Errorf("with a lost node:\n%s", page)
+	}
+}

@@ -1,0 +1,282 @@
+package node
+
+import (
+	"context"
+	"net"
+	"net/netip"
+	"regexp"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/skep-dev/skep/internal/core/model"
+)
+
+// defaultPort is the port that managers listen on by default.
+const defaultPort = 2377
+
+// link is one network interface of this machine, as far as choosing an address needs it.
+type link struct {
+	name     string
+	loopback bool
+	addrs    []netip.Addr
+}
+
+// systemLinks lists the interfaces that are up.
+func systemLinks() ([]link, error) {
+	interfaces, err := net.Interfaces()
+	if err != nil {
+		return nil, model.Wrap(model.Internal, err, "list network interfaces")
+	}
+	var links []link
+	for _, i := range interfaces {
+		if i.Flags&net.FlagUp == 0 {
+			continue
+		}
+		addrs, err := i.Addrs()
+		if err != nil {
+			return nil, model.Wrap(model.Internal, err, "list addresses of "+i.Name)
+		}
+		l := link{name: i.Name, loopback: i.Flags&net.FlagLoopback != 0}
+		for _, a := range addrs {
+			if prefix, err := netip.ParsePrefix(a.String()); err == nil {
+				l.addrs = append(l.addrs, prefix.Addr().Unmap())
+			}
+		}
+		links = append(links, l)
+	}
+	return links, nil
+}
+
+// resolveListen turns the user's listen address (IP or interface, port optional) into
+// host and port. An empty one is refused with Docker's text.
+func resolveListen(links []link, spec string) (netip.AddrPort, error) {
+	if spec == "" {
+		return netip.AddrPort{}, model.Errorf(model.Invalid, `invalid ListenAddr "": invalid empty address`)
+	}
+	host, port, err := splitHostPort(spec)
+	if err == nil {
+		if addr, ok := resolveHost(links, host); ok {
+			return netip.AddrPortFrom(addr, port), nil
+		}
+	}
+	return netip.AddrPort{}, model.Errorf(model.Invalid,
+		"listen address must be an IP address or network interface (with optional port number)")
+}
+
+// resolveAdvertise chooses the address at which other nodes reach this manager: spec if set,
+// else the listen address if it is specific, else the host's only address.
+// The port defaults to the listener's.
+func resolveAdvertise(links []link, spec string, listen netip.AddrPort) (netip.AddrPort, error) {
+	if spec != "" {
+		return parseAdvertise(links, spec, listen.Port())
+	}
+	if !listen.Addr().IsUnspecified() {
+		return listen, nil
+	}
+	addr, err := onlyAddress(links)
+	if err != nil {
+		return netip.AddrPort{}, err
+	}
+	return netip.AddrPortFrom(addr, listen.Port()), nil
+}
+
+// advertised is a node's advertised address: addr is HOST:PORT, whose host may be a DNS name, and ip its IP address.
+type advertised struct {
+	addr string
+	ip   netip.Addr
+}
+
+// lookupTimeout bounds the lookup of a name to advertise.
+const lookupTimeout = 5 * time.Second
+
+// advertise is resolveAdvertise, but also takes a DNS name, which stays a name.
+func advertise(ctx context.Context, links []link, spec string, listen netip.AddrPort) (advertised, error) {
+	at, err := resolveAdvertise(links, spec, listen)
+	host, port, badPort := splitHostPort(spec)
+	if err == nil || badPort != nil || !isHostName(host) {
+		return advertised{at.String(), at.Addr()}, err
+	}
+	if _, _, hasPort := cutPort(spec); !hasPort {
+		port = listen.Port()
+	}
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+	defer cancel()
+	found, lookupErr := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
+	if lookupErr != nil && !strings.Contains(host, ".") {
+		return advertised{}, err // more likely a misspelt interface
+	}
+	if lookupErr != nil {
+		return advertised{}, model.Errorf(model.Invalid, "%w, or a name that resolves: %w", err, lookupErr)
+	}
+	ip, err := addressOfName(links, found)
+	if err != nil {
+		return advertised{}, model.Errorf(model.Invalid, "%s resolves to a loopback address on this machine, and %w: correct /etc/hosts", host, err)
+	}
+	return advertised{net.JoinHostPort(host, strconv.Itoa(int(port))), ip}, nil
+}
+
+// isHostName reports whether a text has the form of a DNS name, and not that of an address.
+func isHostName(host string) bool {
+	return len(host) <= 253 && regexp.MustCompile(`^([a-zA-Z0-9_-]+\.)*[a-zA-Z][a-zA-Z0-9_-]*\.?$`).MatchString(host)
+}
+
+// addressOfName chooses among the addresses of a node's name: local addresses first, and IPv4 before IPv6. Many
+// distributions map the host name to a loopback address, which other nodes cannot use.
+func addressOfName(links []link, found []netip.Addr) (netip.Addr, error) {
+	var best netip.Addr
+	rank := func(a netip.Addr) (n int) {
+		if hasAddress(links, a) {
+			n += 2
+		}
+		if a.Is4() {
+			n++
+		}
+		return n
+	}
+	for _, a := range found {
+		if a = a.Unmap(); a.IsGlobalUnicast() && (!best.IsValid() || rank(a) > rank(best)) {
+			best = a
+		}
+	}
+	if best.IsValid() {
+		return best, nil
+	}
+	return onlyAddress(links)
+}
+
+// parseAdvertise parses a user-supplied advertise address; port is the default port.
+func parseAdvertise(links []link, spec string, port uint16) (netip.AddrPort, error) {
+	invalid := model.Errorf(model.Invalid,
+		"advertise address must be a non-zero IP address or network interface (with optional port number)")
+	host, said, err := splitHostPort(spec)
+	if err != nil {
+		return netip.AddrPort{}, invalid
+	}
+	if _, _, hasPort := cutPort(spec); hasPort {
+		port = said
+	}
+	addr, ok := resolveHost(links, host)
+	if !ok || addr.IsUnspecified() {
+		return netip.AddrPort{}, invalid
+	}
+	return netip.AddrPortFrom(addr, port), nil
+}
+
+// resolveDataPath checks the address for overlay traffic; empty means the advertised one.
+func resolveDataPath(links []link, spec string) (string, error) {
+	if spec == "" {
+		return "", nil
+	}
+	if addr, ok := resolveHost(links, spec); ok && !addr.IsUnspecified() {
+		return addr.String(), nil
+	}
+	return "", model.Errorf(model.Invalid,
+		"data path address must be a non-zero IP address or network interface (without a port number)")
+}
+
+// onlyAddress returns the machine's address if there is no choice. IPv4 goes before IPv6.
+func onlyAddress(links []link) (netip.Addr, error) {
+	for _, want4 := range []bool{true, false} {
+		var found netip.Addr
+		var on string
+		for _, l := range links {
+			if l.loopback || internalLink(l.name) {
+				continue
+			}
+			for _, a := range l.addrs {
+				if a.Is4() != want4 || !a.IsGlobalUnicast() {
+					continue
+				}
+				switch {
+				case !found.IsValid():
+					found, on = a, l.name
+				case on == l.name:
+					return netip.Addr{}, model.Errorf(model.Invalid,
+						"could not choose an IP address to advertise since this system has multiple addresses on interface %s (%s and %s)", on, found, a)
+				default:
+					return netip.Addr{}, model.Errorf(model.Invalid,
+						"could not choose an IP address to advertise since this system has multiple addresses on different interfaces (%s on %s and %s on %s)", found, on, a, l.name)
+				}
+			}
+		}
+		if found.IsValid() {
+			return found, nil
+		}
+	}
+	return netip.Addr{}, model.Errorf(model.Invalid, "could not find the system's IP address")
+}
+
+// internalLink reports whether an interface belongs to container networks.
+func internalLink(name string) bool {
+	for _, prefix := range []string{"docker", "skep", "br-", "veth"} {
+		if strings.HasPrefix(name, prefix) {
+			return true
+		}
+	}
+	mesh, is := strings.CutPrefix(name, "ing") // and what follows skep in the local bridge's name
+	return is && len(mesh) == 8
+}
+
+// resolveHost turns an IP address or interface name into an address. A name stands for
+// the interface's only IPv4 address, else its only IPv6 address.
+func resolveHost(links []link, host string) (netip.Addr, bool) {
+	if addr, err := netip.ParseAddr(host); err == nil {
+		return addr.Unmap(), true
+	}
+	for _, l := range links {
+		if l.name != host {
+			continue
+		}
+		var best netip.Addr
+		for _, a := range l.addrs {
+			if !best.IsValid() || (a.Is4() && !best.Is4()) {
+				best = a
+			}
+		}
+		return best, best.IsValid()
+	}
+	return netip.Addr{}, false
+}
+
+// splitHostPort splits host[:port]; without a port it is defaultPort.
+func splitHostPort(spec string) (host string, port uint16, err error) {
+	host, text, ok := cutPort(spec)
+	if !ok {
+		return host, defaultPort, nil
+	}
+	n, err := strconv.ParseUint(text, 10, 16)
+	if err != nil {
+		return "", 0, model.Errorf(model.Invalid, "port %q is not a number below 65536", text)
+	}
+	return host, uint16(n), nil
+}
+
+// cutPort cuts the port off, if there is one. IPv6 addresses with a port need brackets.
+func cutPort(spec string) (host, port string, ok bool) {
+	if h, p, err := net.SplitHostPort(spec); err == nil {
+		return h, p, true
+	}
+	return strings.Trim(spec, "[]"), "", false
+}
+
+// checkRemotes refuses addresses of managers without a host, with Docker's text: they would
+// mean this machine.
+func checkRemotes(addrs []string) error {
+	for _, addr := range addrs {
+		if host, _, _ := cutPort(strings.TrimSpace(addr)); host == "" {
+			return model.Errorf(model.Invalid, "invalid remoteAddr %q: invalid empty address", addr)
+		}
+	}
+	return nil
+}
+
+// withDefaultPort returns addr, an IP address or host name, with the default port if it
+// has none.
+func withDefaultPort(addr string) string {
+	host, port, ok := cutPort(addr)
+	if !ok {
+		port = strconv.Itoa(defaultPort)
+	}
+	return net.JoinHostPort(host, port)
+}

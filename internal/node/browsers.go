@@ -1,0 +1,277 @@
+package node
+
+import (
+	"context"
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/people"
+	"github.com/skep-dev/skep/internal/edge/dockerapi"
+	"github.com/skep-dev/skep/internal/edge/uigate"
+	"github.com/skep-dev/skep/internal/platform/audit"
+	"github.com/skep-dev/skep/internal/platform/backoff"
+	"github.com/skep-dev/skep/internal/platform/wire"
+)
+
+// browsers serves the web UI to users who have a login link. Links and sessions are stored in the swarm's
+// state, so every manager knows them. It implements uigate.Door and dockerapi.Browsers.
+type browsers struct {
+	users *users
+	// people returns a client for the leader's user service.
+	people func() (skepv1.PeopleClient, error)
+	// given is the configured certificate; if nil, the swarm's user CA issues one.
+	given atomic.Pointer[tls.Certificate]
+}
+
+// serve serves the web UI at the configured address, if any, until ctx ends.
+func (b *browsers) serve(ctx context.Context, group *errgroup.Group, handler http.Handler) error {
+	cfg := b.users.cfg
+	if cfg.UIAddr == "" {
+		return nil
+	}
+	if err := b.read(cfg.now()); err != nil {
+		return err
+	}
+	config := &tls.Config{
+		MinVersion: tls.VersionTLS12, NextProtos: []string{"h2", "http/1.1"},
+		GetCertificate: func(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
+			if given := b.given.Load(); given != nil {
+				return given, nil
+			}
+			return b.users.certificate(hello)
+		},
+	}
+	return serveTCP(ctx, group, cfg, cfg.UIAddr, func(l net.Listener) net.Listener { return tls.NewListener(l, config) }, uigate.Team(b, handler))
+}
+
+// read loads the configured certificate.
+func (b *browsers) read(files *Settings) error {
+	if b.users.cfg.UIAddr == "" || files.TLSCert == "" {
+		b.given.Store(nil)
+		return nil
+	}
+	pair, err := readKeyPair(files.TLSCert, files.TLSKey)
+	if err != nil {
+		return fmt.Errorf("read certificate for browsers: %w", err)
+	}
+	if len(namesOf(pair.Leaf)) == 0 {
+		return model.Errorf(model.Invalid, "%s is for no name or address, so browsers refuse it: make a certificate with a subjectAltName", files.TLSCert)
+	}
+	b.given.Store(&pair)
+	return nil
+}
+
+// namesOf returns a certificate's DNS names and IP addresses.
+func namesOf(cert *x509.Certificate) []string {
+	names := append([]string{}, cert.DNSNames...)
+	for _, ip := range cert.IPAddresses {
+		names = append(names, ip.String())
+	}
+	return names
+}
+
+// Foreign implements uigate.Door.
+func (b *browsers) Foreign(host string) string {
+	name := host
+	if h, _, err := net.SplitHostPort(host); err == nil {
+		name = h
+	}
+	if given := b.given.Load(); given != nil {
+		if given.Leaf.VerifyHostname(name) == nil {
+			return ""
+		}
+		return fmt.Sprintf("This page is not %s, but %s. An administrator can add the name to the certificate that the daemon has by --tlscert.",
+			name, strings.Join(namesOf(given.Leaf), ", "))
+	}
+	if made := b.users.server.Load(); made != nil && made.tls.Leaf.VerifyHostname(name) == nil {
+		return ""
+	}
+	return fmt.Sprintf("This page is not known as %s. An administrator can change that: skep ui link add --manager %s", name, name)
+}
+
+// Page implements dockerapi.Browsers.
+func (b *browsers) Page(host string, port uint32, manager string) (page string, warnings []string, err error) {
+	addr := b.users.cfg.UIAddr
+	if addr == "" {
+		return "", nil, model.Errorf(model.Precondition, "this daemon serves no browsers: start it with --ui-addr 0.0.0.0:2378, or ask a manager that has an address for them")
+	}
+	if given := b.given.Load(); given == nil {
+		warnings = []string{"browsers warn of the certificate, which the swarm made itself: give the managers one that browsers trust with --tlscert and --tlskey"}
+	} else if host == "" {
+		for _, name := range namesOf(given.Leaf) {
+			if !strings.HasPrefix(name, "*") {
+				host = name
+				break
+			}
+		}
+		if host == "" {
+			return "", nil, model.Errorf(model.Invalid, "the certificate of --tlscert is for %s: say which name the browser shall use, with --manager", strings.Join(namesOf(given.Leaf), ", "))
+		}
+	} else if given.Leaf.VerifyHostname(host) != nil {
+		return "", nil, model.Errorf(model.Invalid, "the certificate of --tlscert is for %s, and not for %s", strings.Join(namesOf(given.Leaf), ", "), host)
+	}
+	if host == "" {
+		host = manager
+	}
+	_, at, _ := net.SplitHostPort(addr) // the configuration was checked
+	if port != 0 {
+		at = strconv.Itoa(int(port))
+	}
+	return "https://" + net.JoinHostPort(host, at) + "/", warnings, nil
+}
+
+// entering is how long a new link or session may take to reach this manager's copy of the state.
+const entering = 3 * time.Second
+
+// Messages for a user without a session, and for when this node has no user data.
+const (
+	noSession = "You have no access, or it has ended. Ask an administrator for a link."
+	noManager = "This node is no manager at the moment, or nobody has a link yet. Try another manager."
+)
+
+// stranger returns the message for an unauthenticated user.
+func (b *browsers) stranger() string {
+	if b.users.known.Load() == nil {
+		return noManager
+	}
+	return noSession
+}
+
+// find returns the user and link that a link code or session token belongs to; digest selects the field to match.
+func (b *browsers) find(text string, digest func(*skepv1.UserCertificate) string) (*skepv1.User, *skepv1.UserCertificate) {
+	k := b.users.known.Load()
+	if k == nil {
+		return nil, nil
+	}
+	u, link := people.FindLink(k.view(), text, b.users.cfg.machine().Now())
+	if link == nil || digest(link) != people.LinkDigest(text) {
+		return nil, nil
+	}
+	return u, link
+}
+
+// await is like find, but waits for a recent write by the leader to be replicated.
+func (b *browsers) await(ctx context.Context, text string, digest func(*skepv1.UserCertificate) string) *skepv1.User {
+	ctx, cancel := context.WithTimeout(ctx, entering)
+	defer cancel()
+	for {
+		if u, _ := b.find(text, digest); u != nil || backoff.Sleep(ctx, 50*time.Millisecond) != nil {
+			return u
+		}
+	}
+}
+
+// Enter implements uigate.Door.
+func (b *browsers) Enter(ctx context.Context, code, had string) (session, refusal string) {
+	owner, open := b.find(had, (*skepv1.UserCertificate).GetDigest)
+	switch {
+	case code == "" && owner == nil:
+		return "", b.stranger()
+	case code == "" || owner != nil && open.GetLink() == people.LinkDigest(code): // the same browser again
+		return had, ""
+	}
+	u := b.await(ctx, code, (*skepv1.UserCertificate).GetLink)
+	if b.users.known.Load() == nil {
+		return "", noManager
+	}
+	if u == nil {
+		return "", "This link does not work any more. Ask an administrator for another one."
+	}
+	session = people.LinkText(u.GetName(), rand.Text())
+	used, err := b.open(ctx, u, code, session)
+	switch {
+	case err != nil:
+		return "", "The link cannot be opened: " + wire.FromStatus(err).Error()
+	case used:
+		return "", "This link was used before, so it has ended for everybody. Ask an administrator for another one."
+	case b.await(ctx, session, (*skepv1.UserCertificate).GetDigest) == nil:
+		return "", "This manager lags behind the others. Ask an administrator for another link."
+	}
+	return session, ""
+}
+
+// open asks the leader to create a session for the first browser that presents a link's code.
+func (b *browsers) open(ctx context.Context, u *skepv1.User, code, session string) (used bool, err error) {
+	leader, err := b.people()
+	if err != nil {
+		return false, err
+	}
+	resp, err := leader.OpenLink(ctx, &skepv1.OpenLinkRequest{Name: u.GetName(), Link: people.LinkDigest(code), Session: people.LinkDigest(session)})
+	if err != nil {
+		return false, err
+	}
+	record := audit.Record{Who: "user " + u.GetName(), Role: u.GetRole(), What: "open link", Object: u.GetName(), Outcome: audit.Done}
+	if resp.GetUsed() {
+		record.Outcome, record.Reason = audit.Refused, "the link was opened before, so it has ended"
+		b.users.cfg.Log.Warn("somebody opened a link a second time, so it has ended", slog.String("user", u.GetName()))
+	}
+	if b.users.cfg.audit != nil {
+		b.users.cfg.audit.Add(record)
+	}
+	return resp.GetUsed(), nil
+}
+
+// visit is an in-flight browser request. It is canceled when the user's permissions change or the link
+// expires, because requests can last for days.
+type visit struct {
+	rights func() string
+	was    string
+	end    context.CancelFunc
+}
+
+func (v *visit) outdated() bool { return v.rights() != v.was }
+
+// Session implements uigate.Door.
+func (b *browsers) Session(r *http.Request, session string) (whose *http.Request, done func(), refusal string) {
+	u, link := b.find(session, (*skepv1.UserCertificate).GetDigest)
+	if u == nil {
+		return nil, nil, b.stranger()
+	}
+	who := dockerapi.User{Name: u.GetName(), Certificate: link.GetDigest(), Ends: link.GetEnds().AsTime()}
+	person := &skepv1.Person{User: who.Name, Certificate: who.Certificate}
+	access := func() (people.Access, error) {
+		k := b.users.known.Load()
+		if k == nil {
+			return people.Access{}, model.ErrNoLeader
+		}
+		return people.AccessOf(k.view(), person)
+	}
+	if who.Access, who.Err = access(); who.Err != nil {
+		return nil, nil, noSession
+	}
+	ctx, cancel := context.WithCancel(dockerapi.WithSession(r.Context(), who))
+	v := &visit{was: fmt.Sprint(who.Access), end: cancel, rights: func() string {
+		now, err := access()
+		if err != nil {
+			return err.Error()
+		}
+		return fmt.Sprint(now)
+	}}
+	ends := time.AfterFunc(who.Ends.Sub(b.users.cfg.machine().Now()), cancel)
+	b.users.mu.Lock()
+	b.users.visits[v] = struct{}{}
+	b.users.mu.Unlock()
+	if v.outdated() { // changed before the request was registered
+		cancel()
+	}
+	return r.WithContext(ctx), func() {
+		ends.Stop()
+		cancel()
+		b.users.mu.Lock()
+		delete(b.users.visits, v)
+		b.users.mu.Unlock()
+	}, ""
+}

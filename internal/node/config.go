@@ -1,0 +1,161 @@
+package node
+
+import (
+	"log/slog"
+	"net"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/edge/dockerapi"
+	"github.com/skep-dev/skep/internal/edge/ui"
+	"github.com/skep-dev/skep/internal/platform/audit"
+	"github.com/skep-dev/skep/internal/platform/checks"
+	"github.com/skep-dev/skep/internal/platform/tunnel"
+	"github.com/skep-dev/skep/internal/platform/wire"
+	"github.com/skep-dev/skep/internal/worker/agent"
+	"github.com/skep-dev/skep/internal/worker/runtime"
+)
+
+// Config holds a daemon's settings and dependencies.
+type Config struct {
+	// DataRoot keeps what must survive a reboot, ExecRoot what need not. Required.
+	DataRoot, ExecRoot string
+	// Hosts are where the API listens: unix://PATH or tcp://HOST:PORT.
+	Hosts []string
+	// Group has access to the unix sockets of the API: a name or number. Empty means the groups docker
+	// and skep, where the machine has them.
+	Group string
+	// DockerSocket serves the API too; nil for none.
+	DockerSocket *DockerSocket
+	// Deploy parses compose files uploaded to the web UI.
+	Deploy ui.ReadDeployment
+	// Listeners also serve the API, unencrypted: the caller must control access to them. The daemon
+	// closes them.
+	Listeners []net.Listener
+	// Network connects the nodes of the swarm; nil is TCP.
+	Network wire.Network
+	// TLSCert and TLSKey protect tcp hosts; with TLSCACert, clients must show a certificate
+	// signed by it.
+	TLSCert, TLSKey, TLSCACert string
+	// AnyClient lets clients without a certificate use tcp hosts, and Clear serves these
+	// without TLS. Either gives root access on this host to any client that can connect.
+	AnyClient, Clear bool
+	// Roles give roles to the certificates of the API's clients: cn=NAME:ROLE, ou=NAME:ROLE
+	// or *:ROLE.
+	Roles []string
+	// AdvertiseAddr and ListenAddr are the defaults of swarm init and join.
+	AdvertiseAddr, ListenAddr string
+	// Labels are engine labels, key=value.
+	Labels []string
+	// Generic are the node's user-defined resources that services can reserve.
+	Generic []*api.GenericResource
+	// Abilities returns engine labels that describe this node's capabilities and are reported only to
+	// the managers. Nil means none. AbilitiesChanged receives a value when the labels change.
+	Abilities        func() []string
+	AbilitiesChanged <-chan struct{}
+	// Machine holds the host checks; nil for none.
+	Machine *checks.List
+	// MetricsAddr serves /metrics over plain HTTP; empty disables it.
+	MetricsAddr string
+	// UIAddr serves the web UI over TLS, with TLSCert if it is set; empty disables it.
+	UIAddr string
+	// UnlockProvider supplies the unlock key when this manager starts locked. It is the text form
+	// of an unlock.Provider; empty means none.
+	UnlockProvider string
+	// Backups configures a manager's daily backups.
+	Backups Backups
+	// Ready is called when the API answers, Stopping when the daemon begins to stop containers, with the
+	// longest time that they may take. Both may be nil.
+	Ready    func()
+	Stopping func(atMost time.Duration)
+	// StopTasks stops all containers when the daemon stops.
+	StopTasks bool
+	Debug     bool
+	// Registries are the engine's registry settings, as the API reports them.
+	Registries dockerapi.Registries
+	// Clock returns the time used for records, reports and certificate validation; nil means
+	// time.Now. Timers do not use it.
+	Clock func() time.Time
+	// Hostname is this node's name; required.
+	Hostname string
+	// Version, Commit and BuildTime describe the program. Version is a semantic version.
+	Version, Commit, BuildTime string
+	// Level is the newest level of the swarm's records that this node knows as a manager; zero is
+	// model.LevelNewest. With another one it acts like another version of Skep.
+	Level model.Level
+	// Engine runs the containers. Required.
+	Engine runtime.Engine
+	// Networks programs the swarm's networks; nil for a node without them.
+	Networks agent.Networks
+	// Gossip announces this node's networks to Docker Engines in the swarm; nil disables it.
+	Gossip Gossip
+	// Attachments connects standalone containers to swarm networks; nil for a node without
+	// standalone containers.
+	Attachments *agent.Attachments
+	// Leases stops fenced tasks when the managers are unreachable, even while the daemon is down;
+	// nil disables it.
+	Leases agent.Leases
+	// Bridges manages node-local networks; nil for a node without any.
+	Bridges runtime.Bridges
+	// Reload receives a value to request a configuration reload, which Reread performs. Without
+	// Reread, only the API's certificates are reloaded. Both may be nil.
+	Reload     <-chan struct{}
+	Reread     func() (*Settings, error)
+	Log        *slog.Logger
+	Registry   *prometheus.Registry
+	Components map[string]string
+
+	// audit is the daemon's audit log; nil in tests that have none.
+	audit *audit.Log
+	// users serves the API to the swarm's users; nil in tests that have none.
+	users *users
+	// tunnels are the handlers, by name, for tunnels that managers open to this node.
+	tunnels map[string]tunnel.Handler
+	// trust verifies the images of standalone containers; nil before Run.
+	trust *agent.Trust
+	// live holds the settings in effect; nil before Run.
+	live *atomic.Pointer[Settings]
+}
+
+// Settings are the parts of a configuration that may change while the daemon runs.
+type Settings struct {
+	// These mean what they mean in Config.
+	Labels, Roles              []string
+	Generic                    []*api.GenericResource
+	Registries                 dockerapi.Registries
+	TLSCert, TLSKey, TLSCACert string
+	Debug                      bool
+	// Take applies the settings to the caller's components. It is called after the fields above are validated.
+	Take func()
+}
+
+// now returns the settings in effect.
+func (c *Config) now() *Settings {
+	if c.live != nil {
+		return c.live.Load()
+	}
+	return &Settings{
+		Labels: c.Labels, Generic: c.Generic, Roles: c.Roles, Registries: c.Registries,
+		TLSCert: c.TLSCert, TLSKey: c.TLSKey, TLSCACert: c.TLSCACert, Debug: c.Debug,
+	}
+}
+
+func (c Config) machine() wire.Machine { return wire.Machine{Network: c.Network, Clock: c.Clock} }
+
+// ability returns the value of one of the labels of Abilities; empty without it.
+func (c *Config) ability(key string) string {
+	if c.Abilities == nil {
+		return ""
+	}
+	for _, label := range c.Abilities() {
+		if value, ok := strings.CutPrefix(label, key+"="); ok {
+			return value
+		}
+	}
+	return ""
+}

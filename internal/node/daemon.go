@@ -1,0 +1,342 @@
+package node
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"net"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/collectors"
+	"github.com/prometheus/client_golang/prometheus/promhttp"
+	"golang.org/x/sync/errgroup"
+
+	asked "github.com/skep-dev/skep/internal/control/load"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/edge/dockerapi"
+	"github.com/skep-dev/skep/internal/edge/dockerapi/convert"
+	"github.com/skep-dev/skep/internal/edge/dockerapi/local"
+	"github.com/skep-dev/skep/internal/edge/dockerapi/reach"
+	"github.com/skep-dev/skep/internal/edge/ui"
+	"github.com/skep-dev/skep/internal/platform/atomicfile"
+	"github.com/skep-dev/skep/internal/platform/checks"
+	"github.com/skep-dev/skep/internal/platform/tunnel"
+	"github.com/skep-dev/skep/internal/platform/unlock"
+	"github.com/skep-dev/skep/internal/worker/agent"
+	"github.com/skep-dev/skep/internal/worker/load"
+	"github.com/skep-dev/skep/internal/worker/runtime"
+)
+
+// shutdownTimeout bounds what requests may take to finish when the daemon stops.
+const shutdownTimeout = 3 * time.Second
+
+// Run runs a daemon until ctx ends. Containers keep running afterwards, unless the
+// configuration stops them. The caller must hold the Lock of its directories.
+func Run(ctx context.Context, cfg Config) error {
+	if cfg.Registry == nil {
+		cfg.Registry = prometheus.NewRegistry()
+	}
+	cfg.Registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	begin := cfg.now()
+	cfg.live = new(atomic.Pointer[Settings])
+	cfg.live.Store(begin)
+	id, err := daemonID(cfg.DataRoot)
+	if err != nil {
+		return err
+	}
+	group, ctx := errgroup.WithContext(ctx)
+	// The engine outlives the rest, which needs it to stop.
+	engineCtx, stopEngine := context.WithCancel(context.WithoutCancel(ctx))
+	engineDone := make(chan error, 1)
+	go func() {
+		err := cfg.Engine.Run(engineCtx)
+		engineDone <- err
+	}()
+	defer func() {
+		stopEngine()
+		if err := <-engineDone; err != nil && !errors.Is(err, context.Canceled) {
+			cfg.Log.Warn("container runtime ended", slog.Any("error", err))
+		}
+	}()
+	roles, err := dockerapi.ParseRoleRules(cfg.Roles)
+	if err != nil {
+		return fmt.Errorf("read --api-role: %w", err)
+	}
+	stopAudit, err := startAudit(ctx, &cfg)
+	if err != nil {
+		return err
+	}
+	defer stopAudit()
+	if cfg.Machine != nil {
+		cfg.Machine.Add(checks.Space(cfg.DataRoot, cfg.Log))
+		group.Go(func() error { return cfg.Machine.Run(ctx) })
+	}
+	cfg.trust = new(agent.Trust)
+	endpoints := local.New(local.Config{
+		Engine: cfg.Engine, Bridges: cfg.Bridges, Trust: cfg.trust, Log: cfg.Log, DaemonID: id, DaemonName: cfg.Hostname,
+	})
+	cfg.tunnels = map[string]tunnel.Handler{
+		reach.Handler: reach.Server(cfg.Engine, endpoints.Register, cfg.Version, cfg.Log),
+
+		dockerapi.AuditHandler: dockerapi.AuditServer(cfg.audit.Dir()),
+	}
+	if containers, ok := cfg.Engine.(runtime.Lister); ok { // test engines have no resource usage
+		keeper := load.New(containers)
+		cfg.tunnels[asked.Handler] = keeper.Serve
+		group.Go(func() error { return keeper.Run(ctx) })
+	}
+	cfg.users = newUsers(&cfg)
+	swarm := openMembership(ctx, &cfg)
+	defer swarm.stop()
+	cfg.Engine.KeepImages(swarm.neededImages)
+	cfg.Registry.MustRegister(newNodeFacts(swarm))
+	if cfg.Machine != nil {
+		cfg.Machine.Add(swarm.backups.check())
+		cfg.Machine.Add(cfg.users.check())
+	}
+	facts := &daemonFacts{cfg: &cfg, id: id}
+	browsers := &browsers{users: cfg.users, people: swarm.Users}
+	front := dockerapi.New(dockerapi.Config{
+		Daemon: facts, Swarm: swarm, Manager: swarm, Backups: swarm, Local: endpoints, Log: cfg.Log, Registerer: cfg.Registry,
+		Roles: roles, Audit: cfg.audit, Users: cfg.users, Browsers: browsers,
+	})
+	front.Register(endpoints.Register)
+	pages := ui.New(swarm.pages(front))
+	front.Register(pages.Register)
+	group.Go(func() error { return pages.Run(ctx) })
+	group.Go(func() error { return endpoints.Run(ctx) })
+	group.Go(func() error { return front.Run(ctx) })
+	certs := &apiCerts{cfg: &cfg}
+	handler := cfg.users.watched(front.Handler())
+	if err := serve(ctx, group, &cfg, certs, handler); err != nil {
+		return err
+	}
+	group.Go(func() error { return cfg.users.run(ctx, group, handler) })
+	if err := browsers.serve(ctx, group, handler); err != nil {
+		return err
+	}
+	if cfg.MetricsAddr != "" {
+		mux := http.NewServeMux()
+		mux.Handle("GET /metrics", promhttp.HandlerFor(gatherer{cfg.Registry, swarm}, promhttp.HandlerOpts{}))
+		if err := serveTCP(ctx, group, &cfg, cfg.MetricsAddr, nil, mux); err != nil {
+			return err
+		}
+	}
+	group.Go(func() error {
+		reloads(ctx, &cfg, func(next *Settings, roles dockerapi.RoleRules) error {
+			if err := errors.Join(browsers.read(next), certs.reload(next)); err != nil {
+				return err
+			}
+			cfg.live.Store(next)
+			front.SetRoles(roles)
+			if m := swarm.current(); m != nil {
+				m.agent.DescriptionChanged()
+			}
+			endpoints.Reloaded()
+			return nil
+		})
+		return nil
+	})
+	if cfg.UnlockProvider != "" {
+		provider, err := unlock.Parse(cfg.UnlockProvider)
+		if err != nil {
+			return err
+		}
+		group.Go(func() error { return swarm.unlockByProvider(ctx, provider) })
+	}
+	group.Go(func() error { return swarm.unlockByPeers(ctx) })
+	group.Go(func() error { return swarm.backUpDaily(ctx) })
+	group.Go(func() error {
+		<-ctx.Done()
+		swarm.leaveForNow(context.WithoutCancel(ctx), cfg.stopsTasks(ctx))
+		swarm.stop()
+		return nil
+	})
+	cfg.Log.Info("daemon is ready", slog.String("data_root", cfg.DataRoot), slog.Any("hosts", cfg.Hosts), slog.String("version", cfg.Version))
+	if cfg.Ready != nil {
+		cfg.Ready()
+	}
+	err = group.Wait()
+	if cfg.stopsTasks(ctx) {
+		err = errors.Join(err, stopContainers(context.WithoutCancel(ctx), &cfg))
+	}
+	cfg.Log.Info("daemon stopped")
+	return err
+}
+
+// reloads handles configuration reload requests until ctx ends. An invalid configuration changes
+// nothing.
+func reloads(ctx context.Context, cfg *Config, take func(*Settings, dockerapi.RoleRules) error) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-cfg.Reload:
+		}
+		reread := cfg.Reread
+		if reread == nil {
+			reread = func() (*Settings, error) { return cfg.now(), nil }
+		}
+		next, err := reread()
+		var roles dockerapi.RoleRules
+		if err == nil {
+			roles, err = dockerapi.ParseRoleRules(next.Roles)
+		}
+		if err == nil {
+			err = take(next, roles)
+		}
+		if err != nil {
+			cfg.Log.Error("cannot reload the configuration: nothing was changed", slog.Any("error", err))
+			continue
+		}
+		cfg.Log.Info("configuration reloaded")
+		if next.Take != nil {
+			next.Take()
+		}
+	}
+}
+
+// serve opens the API's listeners.
+func serve(ctx context.Context, group *errgroup.Group, cfg *Config, certs *apiCerts, handler http.Handler) error {
+	for _, listen := range cfg.Listeners {
+		serveListener(ctx, group, listen, handler)
+	}
+	groups, err := socketGroups(cfg.Group)
+	if err != nil {
+		return err
+	}
+	made := func(socket string) { remount(ctx, cfg, socket) }
+	if cfg.DockerSocket != nil {
+		cfg.DockerSocket.serve(ctx, group, handler, made)
+	}
+	for _, host := range cfg.Hosts {
+		network, addr, ok := strings.Cut(host, "://")
+		if !ok {
+			return model.Errorf(model.Invalid, "host %q must be unix://PATH or tcp://HOST:PORT", host)
+		}
+		var protect func(net.Listener) net.Listener
+		switch network {
+		case "unix":
+			if err := removeSocket(addr); err != nil {
+				return err
+			}
+			if err := serveSocket(ctx, group, cfg.Log, addr, groups, handler, made); err != nil {
+				return err
+			}
+			continue
+		case "tcp":
+			if cfg.Clear || cfg.AnyClient {
+				cfg.Log.Warn("anyone who can reach this address has root access to this machine", slog.String("host", host))
+			}
+			if cfg.Clear {
+				break
+			}
+			if err := certs.read(cfg.now()); err != nil {
+				return err
+			}
+			protect = cfg.users.protect(certs.server)
+		default:
+			return model.Errorf(model.Invalid, "host %q must be unix://PATH or tcp://HOST:PORT", host)
+		}
+		if err := serveTCP(ctx, group, cfg, addr, protect, handler); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// remount gives a new socket of the API to the containers that mounted the one before.
+func remount(ctx context.Context, cfg *Config, socket string) {
+	engine, ok := cfg.Engine.(interface {
+		Remount(ctx context.Context, file string) error
+	})
+	if !ok { // the containers of tests have no mounts
+		return
+	}
+	if err := engine.Remount(ctx, socket); err != nil {
+		cfg.Log.Warn("a container that mounted the API's socket cannot reach the API until it is restarted", slog.Any("error", err))
+	}
+}
+
+// serveListener serves HTTP on a listener until ctx ends, and closes it.
+func serveListener(ctx context.Context, group *errgroup.Group, listen net.Listener, handler http.Handler) {
+	// Streams end with the daemon, not with their clients.
+	base, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	server := &http.Server{
+		Handler: handler, ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 10 * time.Minute,
+		BaseContext: func(net.Listener) context.Context { return base },
+		ConnContext: func(ctx context.Context, c net.Conn) context.Context {
+			if who := localPeer(c); who != "" {
+				return dockerapi.WithPeer(ctx, who)
+			}
+			return withUserConn(ctx, c)
+		},
+	}
+	group.Go(func() error {
+		defer cancel()
+		if err := server.Serve(listen); !errors.Is(err, http.ErrServerClosed) {
+			return fmt.Errorf("serve %s: %w", listen.Addr(), err)
+		}
+		return nil
+	})
+	group.Go(func() error {
+		<-ctx.Done()
+		cancel()
+		stop, done := context.WithTimeout(context.WithoutCancel(ctx), shutdownTimeout)
+		defer done()
+		if err := server.Shutdown(stop); err != nil {
+			return server.Close()
+		}
+		return nil
+	})
+}
+
+// daemonFacts implements dockerapi.Daemon.
+type daemonFacts struct {
+	cfg *Config
+	id  string
+}
+
+// Facts describes the daemon.
+func (d *daemonFacts) Facts() dockerapi.Facts {
+	now := d.cfg.now()
+	return dockerapi.Facts{
+		ID: d.id, Name: d.cfg.Hostname, RootDir: d.cfg.DataRoot,
+		Version: d.cfg.Version, Commit: d.cfg.Commit, BuildTime: d.cfg.BuildTime, Labels: now.Labels, GenericResources: convert.GenericResources(now.Generic), Debug: now.Debug,
+		Registries: now.Registries, Warnings: d.warnings(),
+	}
+}
+
+// warnings returns the problems found by the host checks.
+func (d *daemonFacts) warnings() (texts []string) {
+	for _, f := range d.cfg.Machine.Findings() {
+		texts = append(texts, f.Text)
+	}
+	return texts
+}
+
+// daemonID returns the daemon's own id, made at its first start.
+func daemonID(dir string) (string, error) {
+	path := filepath.Join(dir, "engine-id")
+	data, err := os.ReadFile(path)
+	if err == nil && len(data) > 0 {
+		return strings.TrimSpace(string(data)), nil
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return "", fmt.Errorf("read daemon id: %w", err)
+	}
+	id, err := model.NewID(rand.Reader)
+	if err != nil {
+		return "", err
+	}
+	return id, atomicfile.Write(path, []byte(id+"\n"), 0o600)
+}

@@ -1,0 +1,203 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/platform/atomicfile"
+	"github.com/skep-dev/skep/internal/platform/backoff"
+	"github.com/skep-dev/skep/internal/platform/wire"
+)
+
+const (
+	// managedFile exists once a node has been a manager: other nodes may still list it as one.
+	managedFile = "was-manager"
+	// listenAgainAfter is the pause of a demoted node whose port is taken.
+	listenAgainAfter = 10 * time.Second
+
+	// lostAfter is the number of consecutive session attempts after which a node starts to look for
+	// managers that it does not know.
+	lostAfter = 3
+	// A lost node asks at a random time within a pause, which doubles each time: managers
+	// without a quorum make all nodes lost at once.
+	firstFindPause = 5 * time.Second
+	maxFindPause   = time.Minute
+	// directoryTimeout and directorySize bound the answer of one node.
+	directoryTimeout = 3 * time.Second
+	directorySize    = 16 << 10
+)
+
+// directory serves the managers' addresses.
+type directory struct {
+	skepv1.UnimplementedDirectoryServer
+
+	managers func() []remote
+}
+
+// Managers implements skepv1.DirectoryServer.
+func (d directory) Managers(context.Context, *skepv1.ManagersRequest) (*skepv1.ManagersResponse, error) {
+	resp := new(skepv1.ManagersResponse)
+	for _, k := range d.managers() {
+		resp.Addrs = append(resp.Addrs, k.Addr)
+	}
+	return resp, nil
+}
+
+// rootOnly implements only the CA service's root certificate call.
+type rootOnly struct {
+	api.UnimplementedCAServer
+
+	creds *wire.Credentials
+}
+
+// GetRootCACertificate implements api.CAServer.
+func (r rootOnly) GetRootCACertificate(context.Context, *api.GetRootCACertificateRequest) (*api.GetRootCACertificateResponse, error) {
+	return &api.GetRootCACertificateResponse{Certificate: r.creds.Current().Root.CertPEM}, nil
+}
+
+// noteManaged records on disk that this node has been a manager.
+func (m *member) noteManaged() {
+	if err := atomicfile.Write(filepath.Join(m.dir, managedFile), nil, 0o600); err != nil {
+		m.cfg.Log.Warn("cannot record that this node was a manager", slog.Any("error", err))
+	}
+}
+
+// beWorker returns when the role may have changed. On a former manager, it serves the current
+// managers' addresses to nodes that still list it as a manager: they may know no other.
+func (m *member) beWorker(ctx context.Context) {
+	if _, err := os.Stat(filepath.Join(m.dir, managedFile)); errors.Is(err, fs.ErrNotExist) {
+		m.waitRole(ctx, nil)
+		return
+	}
+	for warned := false; ; {
+		err := m.serveDirectory(ctx)
+		if err == nil {
+			return
+		}
+		if !warned {
+			m.cfg.Log.Warn("cannot listen on the swarm port; returning nodes will not find the managers through this node",
+				slog.String("addr", m.saved.ListenAddr), slog.Any("error", err))
+			warned = true
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-m.role:
+			return
+		case <-time.After(listenAgainAfter):
+		}
+	}
+}
+
+// serveDirectory answers at the swarm port until the role may have changed or ctx ends; an
+// error means that it cannot. The port is free again when it returns.
+func (m *member) serveDirectory(ctx context.Context) error {
+	listen, err := m.cfg.listen(ctx, m.cfg.Network, m.saved.ListenAddr)
+	if err != nil {
+		return err
+	}
+	// A worker does not know which nodes were removed, and forwards nothing to the leader.
+	server := wire.NewServer(&wire.Guard{
+		Credentials: m.creds, Removed: func(string) bool { return false }, Leading: func() bool { return true }, Refused: m.recordRefusal,
+	})
+	skepv1.RegisterDirectoryServer(server, directory{managers: m.remotes.list})
+	// A node that was down during a root rotation cannot verify any peer until it has the new root.
+	api.RegisterCAServer(server, rootOnly{creds: m.creds})
+	served := make(chan error, 1)
+	go func() { served <- server.Serve(listen) }()
+	select {
+	case err := <-served:
+		server.Stop()
+		return err
+	case <-m.role:
+	case <-ctx.Done():
+	}
+	server.Stop()
+	if err := <-served; err != nil && !errors.Is(err, grpc.ErrServerStopped) {
+		m.cfg.Log.Warn("cannot tell other nodes where the managers are any longer", slog.Any("error", err))
+	}
+	return nil
+}
+
+// attempt counts an attempt to reach a manager, and signals lost after lostAfter attempts.
+func (m *member) attempt() {
+	if m.attempts.Add(1) < lostAfter {
+		return
+	}
+	select {
+	case m.lost <- struct{}{}:
+	default:
+	}
+}
+
+// isLost reports whether this node has repeatedly failed to open a session.
+func (m *member) isLost() bool { return m.attempts.Load() >= lostAfter }
+
+// findManagers asks the nodes listed as managers for the current managers' addresses while this
+// node cannot reach any.
+func (m *member) findManagers(ctx context.Context) {
+	tries := backoff.New(backoff.Policy{First: firstFindPause, Max: maxFindPause, Jitter: 1})
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-m.lost:
+		}
+		if tries.Wait(ctx) != nil {
+			return
+		}
+		if !m.isLost() {
+			tries.Reset()
+			continue
+		}
+		m.askManagers(ctx)
+		if m.isLost() {
+			m.checkClock(ctx)
+		}
+	}
+}
+
+// askManagers concurrently queries all managers that the last session listed. That includes any that was
+// still a manager at the last query, as it may have been demoted since.
+func (m *member) askManagers(ctx context.Context) {
+	var group sync.WaitGroup
+	for _, k := range m.remotes.others(m.saved.AdvertiseAddr) {
+		group.Go(func() {
+			addrs, err := askDirectory(ctx, m.creds, k.Addr)
+			switch {
+			case err != nil:
+				m.cfg.Log.Debug("cannot ask a node where the managers are", slog.String("addr", k.Addr), slog.Any("error", err))
+			case m.remotes.addHints(k.Addr, addrs, m.saved.AdvertiseAddr):
+				m.cfg.Log.Info("a former manager told this node where the managers are", slog.String("addr", k.Addr), slog.Int("managers", len(addrs)))
+			}
+		})
+	}
+	group.Wait()
+}
+
+// askDirectory asks a node of the swarm where the managers are. Only former managers answer.
+func askDirectory(ctx context.Context, creds *wire.Credentials, addr string) ([]string, error) {
+	conn, err := wire.Dial(creds, addr, wire.AnyRole)
+	if err != nil {
+		return nil, err
+	}
+	defer conn.Close() //nolint:errcheck // nothing is lost
+	ctx, cancel := context.WithTimeout(ctx, directoryTimeout)
+	defer cancel()
+	resp, err := skepv1.NewDirectoryClient(conn).Managers(ctx, new(skepv1.ManagersRequest), grpc.MaxCallRecvMsgSize(directorySize))
+	if err != nil {
+		return nil, fmt.Errorf("ask where the managers are: %w", err)
+	}
+	return resp.GetAddrs(), nil
+}

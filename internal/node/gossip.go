@@ -1,0 +1,40 @@
+package node
+
+import (
+	"net/netip"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/pki"
+	"github.com/skep-dev/skep/internal/worker/gossip"
+)
+
+// Gossip is this node's part in the gossip of Docker Engines.
+type Gossip interface {
+	// SetSession applies the swarm's gossip settings; the zero Session means that the node is in no swarm.
+	SetSession(s gossip.Session)
+}
+
+// gossipSession extracts the gossip settings from a session message.
+func (m *member) gossipSession(msg *api.SessionMessage) gossip.Session {
+	s := gossip.Session{NodeID: msg.GetNode().GetId(), Bind: hostAddr(m.saved.ListenAddr), Advertise: hostAddr(msg.GetNode().GetStatus().GetAddr())}
+	if !s.Advertise.IsValid() || s.Advertise.IsUnspecified() {
+		s.Advertise = hostAddr(m.saved.ip())
+	}
+	for _, k := range msg.GetNetworkBootstrapKeys() {
+		if k.GetSubsystem() == pki.GossipKeys {
+			s.Keys = append(s.Keys, gossip.Key{Time: k.GetLamportTime(), Key: k.GetKey()})
+		}
+	}
+	for _, p := range msg.GetManagers() {
+		if a := hostAddr(p.GetPeer().GetAddr()); a.IsValid() && p.GetPeer().GetNodeId() != s.NodeID {
+			s.Managers = append(s.Managers, a)
+		}
+	}
+	return s
+}
+
+// hostAddr returns the address of a host with or without a port; zero when it is none.
+func hostAddr(text string) netip.Addr {
+	a, _ := netip.ParseAddr(hostOf(text)) // zero if it is none
+	return a.Unmap()
+}

@@ -1,0 +1,131 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"net"
+	"net/http"
+	"os"
+	"path/filepath"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+	"golang.org/x/sys/unix"
+
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/platform/backoff"
+)
+
+// lookForSocket is how often the daemon checks that a socket file still exists.
+const lookForSocket = 2 * time.Second
+
+// serveTCP serves HTTP on one address until ctx ends. If the address is not assigned yet or is in
+// use, it retries in the background: the node's containers need the daemon meanwhile, and its
+// other addresses still work.
+func serveTCP(ctx context.Context, group *errgroup.Group, cfg *Config, addr string, protect func(net.Listener) net.Listener, handler http.Handler) error {
+	listen, err := listenTCP(ctx, cfg, addr, protect)
+	if err == nil {
+		serveListener(ctx, group, listen, handler)
+		return nil
+	}
+	if !errors.Is(err, unix.EADDRNOTAVAIL) && !errors.Is(err, unix.EADDRINUSE) {
+		return err
+	}
+	group.Go(func() error {
+		t := newTrial(cfg.Log, addr)
+		for err != nil {
+			if backoff.Sleep(ctx, t.failed(err)) != nil {
+				return nil //nolint:nilerr // asked to stop
+			}
+			listen, err = listenTCP(ctx, cfg, addr, protect)
+		}
+		t.works()
+		serveListener(ctx, group, listen, handler)
+		return nil
+	})
+	return nil
+}
+
+// listenTCP listens on an address. Protect wraps the listener in TLS; nil leaves it unencrypted.
+func listenTCP(ctx context.Context, cfg *Config, addr string, protect func(net.Listener) net.Listener) (net.Listener, error) {
+	listen, err := cfg.listen(ctx, nil, addr)
+	if err != nil {
+		return nil, fmt.Errorf("listen on %s: %w", addr, err)
+	}
+	if protect != nil {
+		listen = protect(listen)
+	}
+	return listen, nil
+}
+
+// serveSocket serves HTTP on a Unix socket until ctx ends, and recreates the socket if its file is
+// removed. It calls made for each socket that it creates.
+func serveSocket(ctx context.Context, group *errgroup.Group, log *slog.Logger, path string, groups []int, handler http.Handler, made func(socket string)) error {
+	listen, err := listenUnix(ctx, path, groups)
+	if err != nil {
+		return err
+	}
+	serveListener(ctx, group, listen, handler)
+	group.Go(func() error {
+		made(path)
+		for backoff.Sleep(ctx, lookForSocket) == nil {
+			if _, err := os.Lstat(path); !errors.Is(err, fs.ErrNotExist) {
+				continue
+			}
+			next, err := listenUnix(ctx, path, groups)
+			if err != nil {
+				log.Warn("somebody removed the API's socket, which cannot be created again yet", slog.String("socket", path), slog.Any("error", err))
+				continue
+			}
+			log.Warn("somebody removed the API's socket, which has been created again", slog.String("socket", path))
+			listen.SetUnlinkOnClose(false) // the file now belongs to the new listener
+			listen = next
+			serveListener(ctx, group, next, handler)
+			made(path)
+		}
+		return nil
+	})
+	return nil
+}
+
+// listenUnix makes a socket that root and groups may use.
+func listenUnix(ctx context.Context, path string, groups []int) (*net.UnixListener, error) {
+	if err := os.MkdirAll(filepath.Dir(path), 0o711); err != nil {
+		return nil, fmt.Errorf("listen on %s: %w", path, err)
+	}
+	lc := net.ListenConfig{Control: hidden}
+	l, err := lc.Listen(ctx, "unix", path)
+	if err != nil {
+		return nil, fmt.Errorf("listen on %s: %w", path, err)
+	}
+	listen, ok := l.(*net.UnixListener)
+	if !ok {
+		return nil, errors.Join(fmt.Errorf("listen on %s: it is a %T", path, l), l.Close())
+	}
+	if err := admit(path, groups); err != nil {
+		return nil, errors.Join(fmt.Errorf("listen on %s: %w", path, err), listen.Close())
+	}
+	return listen, nil
+}
+
+// removeSocket deletes a stale socket left by a killed daemon. It fails if the socket is in use.
+func removeSocket(path string) error {
+	info, err := os.Lstat(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return fmt.Errorf("listen on %s: %w", path, err)
+	}
+	if info.Mode()&fs.ModeSocket == 0 {
+		return model.Errorf(model.Invalid, "%s exists and is not a socket", path)
+	}
+	if c, err := net.DialTimeout("unix", path, time.Second); err == nil { //nolint:noctx // local and bounded
+		_ = c.Close()
+		return model.Errorf(model.Conflict, "another daemon listens on %s", path)
+	}
+	return os.Remove(path)
+}

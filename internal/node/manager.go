@@ -1,0 +1,429 @@
+package node
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"golang.org/x/sync/errgroup"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/status"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/control/ca"
+	"github.com/skep-dev/skep/internal/control/copier"
+	"github.com/skep-dev/skep/internal/control/dispatcher"
+	"github.com/skep-dev/skep/internal/control/logbroker"
+	"github.com/skep-dev/skep/internal/control/manager"
+	"github.com/skep-dev/skep/internal/control/ops"
+	"github.com/skep-dev/skep/internal/control/replica"
+	"github.com/skep-dev/skep/internal/control/tunnelbroker"
+	"github.com/skep-dev/skep/internal/core/copies"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/pki"
+	"github.com/skep-dev/skep/internal/platform/audit"
+	"github.com/skep-dev/skep/internal/platform/backupstore"
+	"github.com/skep-dev/skep/internal/platform/cfssl"
+	"github.com/skep-dev/skep/internal/platform/keystore"
+	"github.com/skep-dev/skep/internal/platform/plugin"
+	"github.com/skep-dev/skep/internal/platform/tunnel"
+	"github.com/skep-dev/skep/internal/platform/wire"
+)
+
+// managerRole is the manager part of a node.
+type managerRole struct {
+	log     *slog.Logger
+	creds   *wire.Credentials
+	replica *replica.Replica
+	listen  net.Listener
+	server  *grpc.Server
+	local   *wire.Local
+	lead    []func(context.Context) error
+	health  *replica.Health
+	keys    *keystore.Store
+	// renew asks for a certificate with a new private key.
+	renew func(role string)
+	// credential is the file holding the credential that this manager presents to be unlocked by its peers.
+	credential  string
+	backupStore backupstore.Store
+	// users follows the swarm's users in this manager's state until ctx ends; nil in tests that have none.
+	users func(ctx context.Context)
+	// registry holds the metrics of this role.
+	registry *prometheus.Registry
+
+	// peers tracks incoming connections.
+	peers wire.Conns
+
+	mu    sync.Mutex
+	conns map[string]*grpc.ClientConn // to leaders, by address
+}
+
+// newManagerRole binds the swarm port and puts the services together.
+func (m *member) newManagerRole(ctx context.Context) (*managerRole, error) {
+	log := m.cfg.Log
+	listen, err := m.cfg.listenReserved(ctx, m.saved.ListenAddr)
+	if errors.Is(err, syscall.EADDRNOTAVAIL) {
+		err = fmt.Errorf("%w; if this machine's address has changed, start the daemon with --advertise-addr NEW-ADDRESS", err)
+	}
+	if err != nil {
+		return nil, model.Wrap(model.Internal, err, "failed to listen on remote API address")
+	}
+	m.cfg.setManagerPort(portNumber(m.saved.ListenAddr))
+	if m.founding != nil {
+		m.founding.HostSubnets = m.cfg.ability(model.SubnetsLabel)
+	}
+	role := &managerRole{
+		log: log, creds: m.creds, listen: listen, health: new(replica.Health), keys: m.keys, renew: m.renewer.Force,
+		credential: credentialFile(m.dir), backupStore: m.cfg.backupStore(),
+		registry: prometheus.NewRegistry(), conns: map[string]*grpc.ClientConn{},
+	}
+	joinAddr := ""
+	if !m.hasRaft() && m.founding == nil {
+		k, ok := m.remotes.pick(m.saved.AdvertiseAddr)
+		if !ok {
+			_ = listen.Close()
+			return nil, model.Errorf(model.Unavailable, "no manager of the swarm is known to join it")
+		}
+		joinAddr = k.Addr
+	}
+	role.replica = replica.New(replica.Config{
+		NodeID: m.creds.NodeID(), Addr: m.saved.AdvertiseAddr, Dir: m.raftDir(), Keys: m.keys,
+		Dial: func(_ context.Context, addr string) (*grpc.ClientConn, error) {
+			return wire.Dial(m.creds, addr, pki.ManagerRole)
+		},
+		Caller: wire.CallerNode, CallerCertificate: wire.CallerCertificate, Log: log, Registerer: role.registry, JoinAddr: joinAddr, ForceNewCluster: m.forceNew, Clock: m.cfg.Clock,
+		Level: m.cfg.Level, Identify: m.identify,
+	})
+	guard := &wire.Guard{
+		Credentials: m.creds, Removed: role.removed, Role: role.roleOf, Conns: &role.peers, Leading: role.leading, Leader: role.leader,
+		Refused: m.recordRefusal, Users: ops.AdmitUsers(role.replica),
+	}
+	role.server = wire.NewServer(guard)
+	if role.local, err = wire.NewLocal(guard); err != nil {
+		_ = listen.Close()
+		return nil, err
+	}
+	if m.cfg.users != nil {
+		role.users = func(ctx context.Context) { m.cfg.users.follow(ctx, role.replica, m.saved) }
+	}
+	role.register(m)
+	return role, nil
+}
+
+// register makes the services and adds them to both servers.
+func (r *managerRole) register(m *member) {
+	registerer := r.registry
+	var plugins plugin.Finder
+	external := &cfssl.Client{Credentials: m.creds}
+	authority := ca.New(ca.Config{State: r.replica, Members: r.replica.Members, External: external, Log: r.log, Clock: m.cfg.Clock})
+	dispatch := dispatcher.New(dispatcher.Config{
+		State: r.replica, Members: r.replica.Members, MembersChanged: r.replica.MembersChanged,
+		NodeID: m.creds.NodeID(), Addr: m.saved.ip(), FormerLeader: r.replica.FormerLeader, Caller: wire.CallerNode, Secret: plugins.Secret,
+		Log: r.log, Registerer: registerer,
+	})
+	broker := logbroker.New(logbroker.Config{State: r.replica, Caller: wire.CallerNode, Allow: ops.CheckLogs(r.replica), Log: r.log})
+	images := copier.New(copier.Config{
+		State: r.replica, Caller: wire.CallerNode, Random: rand.Reader, Log: r.log,
+		Call: func(ctx context.Context, nodeID string) (io.ReadWriteCloser, error) {
+			return tunnel.Open(ctx, r.route(), nodeID, copies.Handler)
+		},
+	})
+	tunnels := tunnelbroker.New(tunnelbroker.Config{State: r.replica, Caller: wire.CallerNode, Log: r.log})
+	operations := ops.Config{State: r.replica, Membership: r.replica, External: external, SecretDriver: plugins.CheckSecretDriver}
+	control, plans := ops.New(operations), ops.NewPlans(operations)
+	insight := ops.NewInsight(r.replica, r.replica)
+	insight.Clock, insight.RoundTrip = m.cfg.Clock, r.replica.RoundTrip
+	registerer.MustRegister(insight.Metrics())
+	secrets, consents := ops.NewSecrets(r.replica, rand.Reader), ops.NewConsents(r.replica, rand.Reader)
+	logins, netPolicies := ops.NewLogins(r.replica, rand.Reader), ops.NewNetPolicies(r.replica, rand.Reader)
+	users := ops.NewPeople(r.replica, rand.Reader)
+	signatures := ops.NewTrust(r.replica, rand.Reader)
+	limits := ops.NewLimits(r.replica, rand.Reader)
+	defaults := ops.NewDefaults(r.replica, rand.Reader)
+	policies := ops.NewPolicies(r.replica, rand.Reader)
+	watcher, tokens := ops.NewWatcher(r.replica), ops.NewTokens(r.replica)
+	peers := ca.NewPeers(ca.PeersConfig{State: r.replica, Members: r.replica.Members, Asked: m.recordAsked, Log: r.log})
+	leader := manager.New(manager.Config{
+		State: r.replica, Membership: r.replica, NodeID: m.creds.NodeID(), Bootstrap: m.founding, Log: r.log, Registerer: registerer,
+		KeysTaken: dispatch.KeysTaken, Clock: m.cfg.Clock, Level: m.cfg.Level,
+	})
+	for _, s := range []*grpc.Server{r.server, r.local.Server} {
+		api.RegisterRaftServer(s, r.replica.RaftServer())
+		api.RegisterRaftMembershipServer(s, r.replica.MembershipServer())
+		api.RegisterHealthServer(s, r.health)
+		api.RegisterCAServer(s, authority)
+		api.RegisterNodeCAServer(s, authority)
+		api.RegisterDispatcherServer(s, dispatch)
+		api.RegisterResourceAllocatorServer(s, dispatch)
+		skepv1.RegisterNetworksServer(s, dispatch.Networks())
+		skepv1.RegisterPresenceServer(s, dispatch.Presence())
+		skepv1.RegisterNodeVolumesServer(s, dispatch.NodeVolumes())
+		api.RegisterLogBrokerServer(s, broker)
+		api.RegisterLogsServer(s, broker)
+		api.RegisterControlServer(s, control)
+		api.RegisterWatchServer(s, watcher)
+		skepv1.RegisterInsightServer(s, insight)
+		skepv1.RegisterTokensServer(s, tokens)
+		skepv1.RegisterEnrollmentServer(s, authority)
+		skepv1.RegisterSecretsServer(s, secrets)
+		skepv1.RegisterHistoryServer(s, ops.NewHistory(control))
+		skepv1.RegisterPlansServer(s, plans)
+		skepv1.RegisterRegistriesServer(s, logins)
+		skepv1.RegisterTrustServer(s, signatures)
+		skepv1.RegisterLimitsServer(s, limits)
+		skepv1.RegisterVolumesServer(s, ops.NewSlotVolumes(r.replica, rand.Reader))
+		skepv1.RegisterUnlockServer(s, peers)
+		skepv1.RegisterTunnelsServer(s, tunnels)
+		skepv1.RegisterConsentsServer(s, consents)
+		skepv1.RegisterNetPoliciesServer(s, netPolicies)
+		skepv1.RegisterPeopleServer(s, users)
+		skepv1.RegisterDefaultsServer(s, defaults)
+		skepv1.RegisterPoliciesServer(s, policies)
+		skepv1.RegisterImagesServer(s, images)
+	}
+	r.lead = []func(context.Context) error{leader.RunTerm, dispatch.Run, authority.Run, broker.Run, tunnels.Run, images.Run, insight.Run}
+}
+
+// run serves until ctx ends, this manager is removed, or something fails.
+func (r *managerRole) run(ctx context.Context) error {
+	group, ctx := errgroup.WithContext(ctx)
+	r.health.Set(replica.HealthRaft, true)
+	group.Go(func() error {
+		stop := context.AfterFunc(ctx, r.server.Stop)
+		defer stop()
+		err := r.server.Serve(r.listen)
+		if ctx.Err() != nil {
+			return nil
+		}
+		return err
+	})
+	group.Go(func() error { return r.local.Serve(ctx) })
+	group.Go(func() error {
+		r.closeRevokedConns(ctx)
+		return nil
+	})
+	group.Go(func() error {
+		r.leaveGoneLeaders(ctx)
+		return nil
+	})
+	group.Go(func() error {
+		err := r.replica.Run(ctx)
+		if err == nil && ctx.Err() == nil {
+			err = errors.New("raft ended")
+		}
+		return err
+	})
+	group.Go(func() error { return r.followLock(ctx) })
+	group.Go(func() error {
+		if r.users != nil {
+			r.users(ctx)
+		}
+		return nil
+	})
+	group.Go(func() error {
+		r.followPeers(ctx)
+		return nil
+	})
+	group.Go(func() error {
+		err := r.replica.RunTerms(ctx, r.runTerm)
+		if ctx.Err() != nil {
+			return nil //nolint:nilerr // asked to stop
+		}
+		return err
+	})
+	err := group.Wait()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, c := range r.conns {
+		_ = c.Close()
+	}
+	return err
+}
+
+// followLock keeps this manager's key file sealed according to the swarm's autolock setting.
+func (r *managerRole) followLock(ctx context.Context) error {
+	select {
+	case <-r.replica.Ready():
+	case <-ctx.Done():
+		return nil
+	}
+	r.protectBackups(nil)
+	var seen *api.Cluster
+	for at := r.replica.Follow(); ; {
+		if c := at.Snapshot().Cluster(); c != nil && c != seen {
+			seen = c
+			was, kek := r.keys.Locks(), r.keys.KEK()
+			locked, err := r.keys.Follow(pki.ManagersKEK(c), c.GetMeta().GetVersion().GetIndex())
+			if err != nil {
+				r.log.Error("cannot lock or unlock this manager's key file as the swarm's settings ask", slog.Any("error", err))
+			} else if now := r.keys.Locks(); now != was {
+				r.log.Info("locking of this manager changed", slog.Bool("autolock", now))
+			}
+			if locked {
+				r.renew(pki.ManagerRole) // the private key was stored unencrypted
+			}
+			r.protectBackups(kek)
+		}
+		if _, _, err := at.Next(ctx); err != nil {
+			return nil //nolint:nilerr // asked to stop
+		}
+	}
+}
+
+// leadPause is the retry delay of a leader that temporarily cannot write.
+const leadPause = 200 * time.Millisecond
+
+// runTerm runs the leader's components for one term. If they fail because raft rejects writes, as
+// during a leadership transfer, they are restarted as long as this manager is still the leader.
+func (r *managerRole) runTerm(ctx context.Context) error {
+	r.log.Info("this manager leads", slog.String("node_id", r.creds.NodeID()))
+	for {
+		group, work := errgroup.WithContext(ctx)
+		for _, f := range r.lead {
+			group.Go(func() error { return f(work) })
+		}
+		err := group.Wait()
+		if ctx.Err() != nil || model.KindOf(err) != model.Unavailable {
+			return err
+		}
+		r.log.Warn("the leader cannot write at the moment, trying again", slog.Any("error", err))
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-time.After(leadPause):
+		}
+	}
+}
+
+// recordRefusal audits an unauthorized call on the swarm port.
+func (m *member) recordRefusal(caller wire.Identity, method string, err error) {
+	if m.cfg.audit == nil {
+		return
+	}
+	who := "anonymous"
+	if caller.NodeID != "" {
+		who = fmt.Sprintf("node %s of %s (%s)", caller.NodeID, caller.ClusterID, strings.Join(caller.OUs, ", "))
+	}
+	m.cfg.audit.Add(audit.Record{
+		Who: who, From: caller.Addr, What: method, Outcome: audit.Refused, Reason: status.Convert(err).Message(),
+	})
+}
+
+// isReady reports whether the manager takes part in raft.
+func (r *managerRole) isReady() bool {
+	select {
+	case <-r.replica.Ready():
+		return true
+	default:
+		return false
+	}
+}
+
+func (r *managerRole) leading() bool {
+	leading, _ := r.replica.Leading()
+	return leading
+}
+
+// removed reports whether a node's certificate is revoked.
+func (r *managerRole) removed(nodeID string) bool {
+	_, ok := r.replica.View().Cluster().GetBlacklistedCertificates()[nodeID]
+	return ok
+}
+
+// roleOf returns the role that the swarm gives a node, "" for one that is not known.
+func (r *managerRole) roleOf(nodeID string) string {
+	n := r.replica.View().Node(nodeID)
+	if n == nil {
+		return ""
+	}
+	return pki.RoleOU(n.GetRole())
+}
+
+// closeRevokedConns closes the connections of nodes as they are removed or demoted.
+func (r *managerRole) closeRevokedConns(ctx context.Context) {
+	for at := r.replica.Follow(); ; {
+		events, reset, err := at.Next(ctx)
+		if err != nil {
+			return
+		}
+		if !reset && !slices.ContainsFunc(events, voids) {
+			continue
+		}
+		n := r.peers.CloseIf(func(peer wire.Identity) bool {
+			return r.removed(peer.NodeID) || peer.Is(pki.ManagerRole) && r.roleOf(peer.NodeID) == pki.WorkerRole
+		})
+		if n > 0 {
+			r.log.Info("closed connections of removed or demoted nodes", slog.Int("connections", n))
+		}
+	}
+}
+
+// voids reports whether a change may have revoked a certificate.
+func voids(e model.Event) bool {
+	switch was := e.Old.(type) {
+	case *api.Cluster:
+		now, ok := e.New.(*api.Cluster)
+		return ok && len(now.GetBlacklistedCertificates()) != len(was.GetBlacklistedCertificates())
+	case *api.Node:
+		now, ok := e.New.(*api.Node)
+		return !ok || now == nil || now.GetRole() != was.GetRole()
+	default:
+		return false
+	}
+}
+
+// leader returns a connection to the leader, or nil if this manager is the leader: going through
+// the local connection would lose the caller's identity. If there is no leader, it waits up to
+// wire.LeaderWait for one.
+func (r *managerRole) leader(ctx context.Context) (grpc.ClientConnInterface, error) {
+	deadline := time.NewTimer(wire.LeaderWait)
+	defer deadline.Stop()
+	for {
+		leading, changed := r.replica.Leading()
+		if leading {
+			return nil, nil //nolint:nilnil // nil is the answer "here"
+		}
+		nodeID, addr, ok := r.replica.Leader()
+		if ok && nodeID != r.creds.NodeID() {
+			return r.conn(addr)
+		}
+		select {
+		case <-changed:
+		case <-deadline.C:
+			return nil, model.ErrNoLeader
+		case <-ctx.Done():
+			return nil, model.ErrNoLeader
+		}
+	}
+}
+
+// conn returns the connection to a manager.
+func (r *managerRole) conn(addr string) (*grpc.ClientConn, error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if c := r.conns[addr]; c != nil {
+		return c, nil
+	}
+	c, err := wire.Dial(r.creds, addr, pki.ManagerRole)
+	if err != nil {
+		return nil, err
+	}
+	r.conns[addr] = c
+	return c, nil
+}
+
+// route is the connection by which this node reaches the leader's services.
+func (r *managerRole) route() grpc.ClientConnInterface {
+	return &wire.Route{Local: r.local.Conn, Leading: r.leading, Leader: r.leader}
+}

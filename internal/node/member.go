@@ -1,0 +1,570 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/control/manager"
+	"github.com/skep-dev/skep/internal/control/replica"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netmap"
+	"github.com/skep-dev/skep/internal/core/pki"
+	"github.com/skep-dev/skep/internal/platform/disk"
+	"github.com/skep-dev/skep/internal/platform/enroll"
+	"github.com/skep-dev/skep/internal/platform/keystore"
+	"github.com/skep-dev/skep/internal/platform/wire"
+	"github.com/skep-dev/skep/internal/worker/agent"
+	"github.com/skep-dev/skep/internal/worker/gossip"
+	"github.com/skep-dev/skep/internal/worker/runtime"
+)
+
+// member is this node's part in one swarm, from joining or start to leaving or stop.
+type member struct {
+	cfg   *Config
+	dir   string // <data root>/swarm
+	saved savedState
+	keys  *keystore.Store
+	creds *wire.Credentials
+	// remotes are the managers listed by the last session message, plus addresses learned elsewhere.
+	remotes *remotes
+	renewer *enroll.Renewer
+	agent   *agent.Agent
+	// founding is set on the first manager of a new swarm.
+	founding *manager.Bootstrap
+	forceNew bool
+	// joining is set while the join request is unanswered. Until then, failures are returned to
+	// the client and not retried.
+	joining atomic.Bool
+
+	// role is signaled when the certificate or the desired role changes.
+	role    chan struct{}
+	manager atomic.Pointer[managerRole]
+	// unknown is signaled when a manager presents a certificate from a root that this node
+	// does not know.
+	unknown chan struct{}
+	// attempts counts attempts to reach a manager since the last session message; lost is
+	// signaled when they reach lostAfter.
+	attempts atomic.Int32
+	lost     chan struct{}
+	// joined is closed at the first message of the first session.
+	joined     chan struct{}
+	joinedOnce sync.Once
+
+	mu sync.Mutex
+	// demanded is the role requested by a pending renewal.
+	demanded string
+	// wanted is the desired role from the last session message; "" before the first.
+	wanted string
+	// refusal is why this node is not a manager although it was promoted; nil otherwise.
+	refusal error
+	// fault is the error being retried while starting or running the manager role; nil while
+	// the role runs.
+	fault error
+	// clock is set while clock skew prevents this node from reaching a manager.
+	clock error
+	// manages is set if this node is a manager, whether or not the role is running.
+	manages bool
+}
+
+// newMember returns a member with an identity that is stored already.
+func newMember(cfg *Config, dir string, saved savedState, keys *keystore.Store, id keystore.Identity) (*member, error) {
+	root, err := pki.ParseRoot(id.RootPEM, nil)
+	if err != nil {
+		return nil, err
+	}
+	material, err := wire.NewMaterial(root, id.ChainPEM, id.Key)
+	if err != nil {
+		return nil, err
+	}
+	m := &member{
+		cfg: cfg, dir: dir, saved: saved, keys: keys, creds: &wire.Credentials{Machine: cfg.machine()},
+		remotes: openRemotes(dir, saved.RemoteAddr, cfg.Log),
+		role:    make(chan struct{}, 1), joined: make(chan struct{}), unknown: make(chan struct{}, 1), lost: make(chan struct{}, 1),
+	}
+	m.creds.Set(material)
+	m.creds.Unknown = func() {
+		select {
+		case m.unknown <- struct{}{}:
+		default:
+		}
+	}
+	m.renewer = enroll.NewRenewer(enroll.Renewer{
+		Credentials: m.creds, Save: m.saveIdentity, Return: m.renewExpired, Log: cfg.Log,
+		Connect: m.connectCall,
+	})
+	m.agent = agent.New(agent.Config{
+		NodeID: m.creds.NodeID(), Hostname: cfg.Hostname, Dir: filepath.Join(dir, "worker"),
+		Engine: cfg.Engine, Connect: m.connectSession, Describe: m.describe, OnSession: m.onSession, Networks: cfg.Networks, Attachments: cfg.Attachments, Trust: cfg.trust, Leases: cfg.Leases, Tunnels: cfg.tunnels,
+		Keys: keys, Clock: cfg.Clock, Log: cfg.Log, Registerer: cfg.Registry,
+	})
+	return m, nil
+}
+
+// run takes part in the swarm until ctx ends; any other end is an error.
+func (m *member) run(ctx context.Context) error {
+	if m.cfg.Gossip != nil {
+		defer m.cfg.Gossip.SetSession(gossip.Session{})
+	}
+	if engine, ok := m.cfg.Engine.(runtime.Sealer); ok {
+		if err := engine.Unseal(ctx, m.keys); err != nil {
+			return err
+		}
+	}
+	group, ctx := errgroup.WithContext(ctx)
+	group.Go(func() error { return m.renewer.Run(ctx) })
+	group.Go(func() error { return m.agent.Run(ctx) })
+	group.Go(func() error { return m.watchAddresses(ctx) })
+	group.Go(func() error {
+		m.findRoot(ctx)
+		return nil
+	})
+	group.Go(func() error {
+		m.findManagers(ctx)
+		return nil
+	})
+	group.Go(func() error {
+		m.runRoles(ctx)
+		return nil
+	})
+	group.Go(func() error {
+		for {
+			select {
+			case <-ctx.Done():
+				return nil
+			case <-m.cfg.AbilitiesChanged:
+				m.agent.DescriptionChanged()
+			case <-m.cfg.Machine.Changed():
+				m.agent.DescriptionChanged()
+			}
+		}
+	})
+	return group.Wait()
+}
+
+// runRoles runs a manager as long as the certificate has the manager role. Failures are
+// retried until ctx ends, while the node's tasks keep running.
+func (m *member) runRoles(ctx context.Context) {
+	t := newTrial(m.cfg.Log, "manager")
+	for ctx.Err() == nil {
+		err := m.runRole(ctx, t)
+		if err == nil || ctx.Err() != nil {
+			continue
+		}
+		m.setFault(err)
+		again := time.After(t.failed(err))
+		if _, old := errors.AsType[*model.TooOldError](err); old {
+			again = nil // only an upgrade can fix it
+		}
+		m.waitRole(ctx, again)
+	}
+}
+
+// runRole runs the certificate's role until the role may have changed.
+func (m *member) runRole(ctx context.Context, t *trial) error {
+	if m.creds.Role() != pki.ManagerRole {
+		if err := m.forgetRaft(); err != nil {
+			return err
+		}
+		t.works()
+		m.setFault(nil)
+		m.setRefusal(nil)
+		m.beWorker(ctx)
+		return nil
+	}
+	if !m.mayJoin() {
+		if err := m.lostLog(); err != nil {
+			return err
+		}
+		m.cfg.Log.Info("this node has a manager's certificate but no state: waiting for the swarm to say whether it is a manager", slog.String("node_id", m.creds.NodeID()))
+		m.waitRole(ctx, nil)
+		return nil
+	}
+	if err := m.checkSwarm(ctx); err != nil {
+		m.cfg.Log.Error("promotion refused", slog.Any("error", err))
+		m.waitRole(ctx, nil)
+		return nil
+	}
+	err := m.runManager(ctx, t)
+	if !errors.Is(err, replica.ErrRemoved) || ctx.Err() != nil {
+		return err
+	}
+	m.cfg.Log.Info("this manager was demoted", slog.String("node_id", m.creds.NodeID()))
+	if err := m.forgetRaft(); err != nil {
+		return err
+	}
+	// The session ended with the manager; the next session reports this node's desired role.
+	m.waitRole(ctx, time.After(joinAgainAfter))
+	return nil
+}
+
+// lostLog returns an error if this node was a manager, has no raft log, and knows no other
+// manager to recover from. The swarm's state is lost, which must not be mistaken for a swarm
+// without services.
+func (m *member) lostLog() error {
+	if len(m.remotes.others(m.saved.AdvertiseAddr)) > 0 {
+		return nil
+	}
+	if _, err := os.Stat(filepath.Join(m.dir, managedFile)); err != nil {
+		return nil //nolint:nilerr // never a manager
+	}
+	m.setManages(true)
+	return model.Errorf(model.NotFound, "the raft log in %s is gone, and with it the state of the swarm that only this manager had: "+
+		"put the files back, or run `docker swarm leave --force` and then `skep backup restore`", m.raftDir())
+}
+
+// checkSwarm refuses to make this node a manager alongside Docker managers, which promote it
+// without a compatibility check. The node continues as a worker.
+func (m *member) checkSwarm(ctx context.Context) error {
+	var refusal error
+	if k, ok := m.remotes.pick(m.saved.AdvertiseAddr); ok && !m.hasRaft() && m.founding == nil {
+		if err := enroll.CheckManager(ctx, m.creds, k.Addr); errors.Is(err, enroll.ErrDocker) {
+			refusal = fmt.Errorf("%w. This node continues as a worker; to correct its role, remove it from the swarm and join again", err)
+		}
+	}
+	m.setRefusal(refusal)
+	return refusal
+}
+
+func (m *member) setRefusal(err error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.refusal = err
+}
+
+// refused returns why this node is not a manager although it has a manager's certificate.
+func (m *member) refused() error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.refusal
+}
+
+// setFault records why the manager role is not running; nil means that it is.
+func (m *member) setFault(err error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.fault = err
+}
+
+// faulted returns why the manager role is not running (nil if it is healthy), and whether this
+// node is already a manager. If it is not, it is being promoted and acts as a worker
+// meanwhile.
+func (m *member) faulted() (fault error, manages bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.fault, m.manages
+}
+
+func (m *member) setManages(manages bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.manages = manages
+}
+
+// isManager reports whether the other managers count this node as a manager. A promoted node
+// is not one until it has joined the raft group.
+func (m *member) isManager() bool {
+	if m.creds.Role() != pki.ManagerRole || m.refused() != nil {
+		return false
+	}
+	if _, manages := m.faulted(); manages {
+		return true
+	}
+	role := m.manager.Load()
+	return role != nil && role.isReady() && role.replica.Votes()
+}
+
+// joinAgainAfter is how long a manager that was removed from raft waits before it rejoins.
+const joinAgainAfter = time.Second
+
+// waitRole returns when the role may have changed, after has a value, or ctx ends.
+func (m *member) waitRole(ctx context.Context, after <-chan time.Time) {
+	select {
+	case <-ctx.Done():
+	case <-m.role:
+	case <-after:
+	}
+}
+
+// mayJoin reports whether a node with a manager's certificate may run as a manager. Without
+// raft state it may have been demoted before it received its new certificate, so it waits
+// until a session reports its desired role.
+func (m *member) mayJoin() bool {
+	if m.hasRaft() || m.founding != nil || m.joining.Load() {
+		return true
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.wanted == pki.ManagerRole
+}
+
+// runManager runs the manager until the certificate's role changes, and then returns nil.
+func (m *member) runManager(ctx context.Context, t *trial) error {
+	if m.hasRaft() {
+		m.setManages(true)
+	}
+	role, err := m.newManagerRole(ctx)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	done := make(chan error, 1)
+	go func() { done <- role.run(ctx) }()
+	go m.locateManagers(ctx, role.replica)
+	m.manager.Store(role)
+	m.noteManaged()
+	defer m.manager.Store(nil)
+	ready := role.replica.Ready()
+	var runs <-chan time.Time
+	for {
+		select {
+		case err := <-done:
+			m.founded(role)
+			return err
+		case <-ready:
+			ready, runs = nil, time.After(steady)
+		case <-runs:
+			t.works()
+			m.setFault(nil)
+			m.founded(role)
+		case <-m.role:
+			if m.creds.Role() == pki.ManagerRole {
+				continue
+			}
+			cancel()
+			if err := <-done; err != nil && !errors.Is(err, context.Canceled) && !errors.Is(err, replica.ErrRemoved) {
+				m.cfg.Log.Warn("manager role ended", slog.Any("error", err))
+			}
+			return nil
+		}
+	}
+}
+
+// founded records that a manager has taken part in raft, so that on restart it resumes from its
+// state and repeats neither the bootstrap nor force-new-cluster.
+func (m *member) founded(role *managerRole) {
+	if !role.isReady() {
+		return
+	}
+	if role.replica.Votes() {
+		m.setManages(true)
+	}
+	m.forceNew = false
+	if role.replica.View().Node(m.creds.NodeID()) != nil {
+		m.founding = nil
+	}
+}
+
+// forgetRaft deletes what only a manager needs.
+func (m *member) forgetRaft() error {
+	if err := os.RemoveAll(m.raftDir()); err != nil {
+		return fmt.Errorf("delete raft state: %w", err)
+	}
+	m.founding, m.forceNew = nil, false
+	m.setManages(false)
+	return errors.Join(forgetCredential(credentialFile(m.dir)), m.keys.ForgetDEKs())
+}
+
+func (m *member) raftDir() string { return filepath.Join(m.dir, "raft") }
+
+func (m *member) hasRaft() bool { return disk.Exists(m.raftDir()) }
+
+// saveIdentity makes a renewed certificate durable and active.
+func (m *member) saveIdentity(ctx context.Context, id keystore.Identity) error {
+	root, err := pki.ParseRoot(id.RootPEM, nil)
+	if err != nil {
+		return err
+	}
+	material, err := wire.NewMaterial(root, id.ChainPEM, id.Key)
+	if err != nil {
+		return err
+	}
+	next := &wire.Credentials{Machine: m.cfg.machine()}
+	next.Set(material)
+	switch {
+	case next.Role() == m.creds.Role():
+		err = m.keys.Save(id)
+	case next.Role() == pki.ManagerRole:
+		k, ok := m.remotes.pick(m.saved.AdvertiseAddr)
+		if !ok {
+			return model.Errorf(model.Unavailable, "no manager is known to ask whether the swarm is locked")
+		}
+		err = saveManager(ctx, m.keys, id, next, k.Addr)
+	default:
+		err = m.keys.SaveWorker(id)
+	}
+	if err != nil {
+		return err
+	}
+	m.creds.Set(material)
+	m.roleChanged()
+	m.agent.DescriptionChanged()
+	return nil
+}
+
+// saveManager makes the first identity of a manager durable, sealed if the swarm locks its
+// managers. creds holds the identity, addr is another manager.
+func saveManager(ctx context.Context, keys *keystore.Store, id keystore.Identity, creds *wire.Credentials, addr string) error {
+	kek, version, err := enroll.UnlockKey(ctx, creds, addr)
+	if err != nil {
+		return fmt.Errorf("ask for the swarm's unlock key: %w", err)
+	}
+	return keys.SaveManager(id, kek, version)
+}
+
+// checkClock compares this node's clock with a manager's, and reports skew that prevents the
+// node from connecting.
+func (m *member) checkClock(ctx context.Context) {
+	k, ok := m.remotes.pick(m.saved.AdvertiseAddr)
+	if !ok {
+		return
+	}
+	if err := enroll.CheckClock(ctx, m.cfg.machine(), k.Addr); err != nil && m.setClock(err) {
+		m.cfg.Log.Error("this node reaches no manager", slog.String("addr", k.Addr), slog.Any("error", err))
+	}
+}
+
+// setClock records the clock error, or nil, and reports whether the error appeared or cleared.
+func (m *member) setClock(err error) (news bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	news = (m.clock == nil) != (err == nil)
+	m.clock = err
+	return news
+}
+
+func (m *member) clockFault() error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.clock
+}
+
+// onSession applies a session message: this node's record, the managers and the root certificate.
+func (m *member) onSession(msg *api.SessionMessage) {
+	m.attempts.Store(0)
+	m.setClock(nil)
+	m.joinedOnce.Do(func() { close(m.joined) })
+	m.remotes.replace(msg.GetManagers())
+	m.adoptRoot(msg.GetRootCA())
+	node := msg.GetNode()
+	if node == nil {
+		return
+	}
+	if m.cfg.Gossip != nil {
+		m.cfg.Gossip.SetSession(m.gossipSession(msg))
+	}
+	want := pki.RoleOU(node.GetSpec().GetDesiredRole())
+	rotate := node.GetCertificate().GetStatus().GetState() == api.IssuanceStatus_ROTATE
+	m.mu.Lock()
+	if m.wanted != want {
+		m.wanted = want
+		m.roleChanged()
+	}
+	m.mu.Unlock()
+	m.requestRenewal(want, want != m.creds.Role() || rotate)
+}
+
+// requestRenewal requests a certificate with the role want, once for each change of the desired
+// role. If no renewal is needed, it withdraws a pending request for the other role, which would
+// be retried, possibly forever, and block regular renewal.
+func (m *member) requestRenewal(want string, needed bool) {
+	m.mu.Lock()
+	before := m.demanded
+	m.demanded = ""
+	if needed {
+		m.demanded = want
+	}
+	m.mu.Unlock()
+	switch {
+	case needed && before != want:
+		m.renewer.Force(want)
+	case !needed && before != "" && before != want:
+		m.renewer.Force("")
+	}
+}
+
+// roleChanged wakes runRoles to check the role again.
+func (m *member) roleChanged() {
+	select {
+	case m.role <- struct{}{}:
+	default:
+	}
+}
+
+// adoptRoot adopts a new root bundle if it verifies this node's own certificate.
+func (m *member) adoptRoot(rootPEM []byte) {
+	now := m.creds.Current()
+	if len(rootPEM) == 0 || string(rootPEM) == string(now.Root.CertPEM) {
+		return
+	}
+	root, err := pki.ParseRoot(rootPEM, nil)
+	if err == nil {
+		_, err = root.Verify(now.ChainPEM, m.creds.Now())
+	}
+	if err == nil {
+		err = m.keys.SaveRoot(rootPEM)
+	}
+	if err != nil {
+		m.cfg.Log.Warn("cannot use the new root certificate", slog.Any("error", err))
+		return
+	}
+	next := *now
+	next.Root = root
+	m.creds.Set(&next)
+	m.cfg.Log.Info("root certificate replaced")
+	m.agent.DescriptionChanged()
+}
+
+// describe returns the node's description.
+func (m *member) describe(ctx context.Context) (*api.NodeDescription, error) {
+	info, err := m.cfg.Engine.Info(ctx)
+	if err != nil {
+		return nil, err
+	}
+	labels := map[string]string{}
+	var abilities []string
+	if m.cfg.Abilities != nil {
+		abilities = m.cfg.Abilities()
+	}
+	for _, l := range slices.Concat(abilities, m.cfg.Machine.Labels(), m.cfg.now().Labels) {
+		k, v, _ := strings.Cut(l, "=")
+		labels[k] = v
+	}
+	for _, name := range model.Protections() {
+		labels[model.ProtectsLabel+name] = "no"
+		if slices.Contains(info.Protections, name) {
+			labels[model.ProtectsLabel+name] = "yes"
+		}
+	}
+	if m.saved.DataPathAddr != "" {
+		labels[netmap.DataAddrLabel] = m.saved.DataPathAddr
+	}
+	announceManagerPorts(labels, m.saved.ListenAddr, m.saved.AdvertiseAddr)
+	labels[model.LevelLabel] = strconv.FormatUint(uint64(cmp.Or(m.cfg.Level, model.LevelNewest)), 10)
+	return agent.Describe(info, m.cfg.Hostname, m.cfg.Version, labels, m.cfg.now().Generic, m.tlsInfo()), nil
+}
+
+// tlsInfo returns the root and issuer of this node's certificate, for reporting to the swarm.
+func (m *member) tlsInfo() *api.NodeTLSInfo {
+	now := m.creds.Current()
+	info := &api.NodeTLSInfo{TrustRoot: now.Root.CertPEM}
+	if chain, err := pki.ParseCerts(now.ChainPEM); err == nil {
+		issuer := now.Root.SelfIssuer(chain)
+		info.CertIssuerSubject, info.CertIssuerPublicKey = issuer.Subject, issuer.PublicKey
+	}
+	return info
+}

@@ -1,0 +1,268 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"log/slog"
+	"maps"
+	"net"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/peer"
+	"google.golang.org/grpc/status"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/control/replica"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/pki"
+	"github.com/skep-dev/skep/internal/edge/dockerapi"
+	"github.com/skep-dev/skep/internal/platform/backoff"
+	"github.com/skep-dev/skep/internal/platform/wire"
+)
+
+// This file keeps a node's addresses current. An address that was the only one of its interface follows that
+// interface. Others, such as the address of a NAT, change only by the daemon's --advertise-addr.
+
+// errMoved ends a member whose addresses have changed, so that it starts again with the new ones.
+var errMoved = errors.New("this node's address has changed")
+
+// origins records where a node's addresses came from.
+type origins struct {
+	// Interfaces has the interface of each address that follows one.
+	Interfaces map[string]string `json:",omitempty"`
+	// Configured is the daemon's --advertise-addr at the last check.
+	Configured string `json:",omitempty"`
+}
+
+// ip returns the IP address at which others reach the node, also if it advertises a name.
+func (s savedState) ip() string {
+	if host := hostOf(s.AdvertiseAddr); hostAddr(host).IsValid() {
+		return host
+	}
+	return s.LocalAddr
+}
+
+// hasAddress reports whether an address is one of this machine's.
+func hasAddress(links []link, addr netip.Addr) bool {
+	return slices.ContainsFunc(links, func(l link) bool { return slices.Contains(l.addrs, addr) })
+}
+
+// sole returns an interface's address of the same family as like, if it has exactly one.
+func (l link) sole(like netip.Addr) (only netip.Addr) {
+	for _, a := range l.addrs {
+		if a.Is4() != like.Is4() || !a.IsGlobalUnicast() {
+			continue
+		}
+		if only.IsValid() {
+			return netip.Addr{}
+		}
+		only = a
+	}
+	return only
+}
+
+// followed returns the state with the addresses that its interfaces have now.
+func (s savedState) followed(links []link) savedState {
+	had := cmp.Or(s.Origins, new(origins))
+	s.Origins = &origins{Interfaces: map[string]string{}, Configured: had.Configured}
+	for _, field := range []*string{&s.LocalAddr, &s.ListenAddr, &s.AdvertiseAddr, &s.DataPathAddr} {
+		addr := hostAddr(*field)
+		name := had.Interfaces[addr.String()]
+		for _, l := range links {
+			switch now := l.sole(addr); {
+			case !now.IsValid():
+			case now == addr:
+				name = l.name
+			case l.name == name && !hasAddress(links, addr):
+				addr, *field = now, withHost(*field, now.String())
+			}
+		}
+		if name != "" {
+			s.Origins.Interfaces[addr.String()] = name
+		}
+	}
+	return s
+}
+
+// withHost replaces the host of HOST[:PORT].
+func withHost(addr, host string) string {
+	if _, port, err := net.SplitHostPort(addr); err == nil {
+		return net.JoinHostPort(host, port)
+	}
+	return host
+}
+
+// advertising returns the state with another advertised address. A listen or data path address that was the former one,
+// and that the machine has lost, changes with it.
+func (s savedState) advertising(links []link, to advertised) savedState {
+	if old := hostAddr(s.ip()); !hasAddress(links, old) && hasAddress(links, to.ip) {
+		for _, field := range []*string{&s.ListenAddr, &s.DataPathAddr} {
+			if hostOf(*field) == old.String() {
+				*field = withHost(*field, to.ip.String())
+			}
+		}
+	}
+	s.AdvertiseAddr, s.LocalAddr = to.addr, to.ip.String()
+	return s
+}
+
+// currentAddresses returns the state with the node's current addresses, and saves it if they changed.
+func (s *membership) currentAddresses(ctx context.Context, saved savedState) (savedState, error) {
+	if s.cfg.Network != nil { // the addresses are not this machine's
+		return saved, nil
+	}
+	links, err := systemLinks()
+	if err != nil {
+		return saved, err
+	}
+	now, configured := saved.followed(links), s.cfg.AdvertiseAddr
+	changed := now.Origins.Configured != configured
+	if saved.Origins == nil { // written before Skep 0.7.0, where the flag was only a default
+		changed = !hasAddress(links, hostAddr(saved.ip()))
+	}
+	wanted := ""
+	switch {
+	case changed && configured != "":
+		wanted = configured
+	case !hostAddr(now.AdvertiseAddr).IsValid() && !hasAddress(links, hostAddr(now.LocalAddr)):
+		wanted = now.AdvertiseAddr // a name, which may have another address by now
+	}
+	if wanted != "" {
+		if to, err := advertise(ctx, links, wanted, netip.AddrPortFrom(netip.IPv4Unspecified(), portNumber(now.AdvertiseAddr))); err != nil {
+			s.cfg.Log.Error("cannot use the address to advertise; keeping the former one", slog.String("addr", wanted), slog.Any("error", err))
+			configured = now.Origins.Configured // tried again at the next start
+		} else {
+			now = now.advertising(links, to).followed(links)
+		}
+	}
+	now.Origins.Configured = configured
+	if now.sum() != saved.sum() {
+		s.cfg.Log.Warn("this node's address has changed", slog.String("former", saved.ip()), slog.String("advertise_addr", now.AdvertiseAddr), slog.String("listen_addr", now.ListenAddr))
+	} else if had := saved.Origins; had != nil && had.Configured == configured && maps.Equal(had.Interfaces, now.Origins.Interfaces) {
+		return now, nil
+	}
+	if err := now.save(s.dir); err != nil { // as on a full disk; the next start finds the same
+		s.cfg.Log.Warn("cannot record this node's addresses", slog.Any("error", err))
+	}
+	return now, nil
+}
+
+// watchEvery is how often a node checks that it still has its addresses.
+const watchEvery = 2 * time.Second
+
+// watchAddresses returns errMoved when an address of the node has changed, and nil when ctx ends.
+func (m *member) watchAddresses(ctx context.Context) error {
+	if m.cfg.Network != nil || m.saved.Origins == nil || len(m.saved.Origins.Interfaces) == 0 {
+		return nil
+	}
+	for backoff.Sleep(ctx, watchEvery) == nil {
+		if !lacksAny(m.saved.Origins.Interfaces) {
+			continue // listing the addresses by interface costs much more
+		}
+		if links, err := systemLinks(); err == nil && m.saved.followed(links).sum() != m.saved.sum() {
+			return errMoved
+		}
+	}
+	return nil
+}
+
+// lacksAny reports whether the machine has lost one of some addresses.
+func lacksAny(addrs map[string]string) bool {
+	all, err := net.InterfaceAddrs()
+	if err != nil {
+		return false
+	}
+	for addr := range addrs {
+		if !slices.ContainsFunc(all, func(a net.Addr) bool { return strings.HasPrefix(a.String(), addr+"/") }) {
+			return true
+		}
+	}
+	return false
+}
+
+// findTimeout bounds the check of a candidate manager address.
+const findTimeout = 5 * time.Second
+
+// FindManager implements dockerapi.Swarm.
+func (s *membership) FindManager(ctx context.Context, addr string) (string, error) {
+	if err := checkRemotes([]string{addr}); err != nil {
+		return "", err
+	}
+	m := s.current()
+	if m == nil {
+		return "", dockerapi.NotManager(s.Status().LocalNodeState, true, "")
+	}
+	if _, _, err := splitHostPort(addr); err != nil {
+		return "", err
+	}
+	addr = withDefaultPort(addr)
+	ctx, cancel := context.WithTimeout(ctx, findTimeout)
+	defer cancel()
+	nodeID, err := m.identify(ctx, addr)
+	switch {
+	case err != nil:
+		return "", model.Errorf(model.Unavailable, "no manager of this swarm answers at %s: check the address, and TCP port %d: %w", addr, portNumber(addr), err)
+	case nodeID == m.creds.NodeID():
+		return "", model.Errorf(model.Invalid, "%s is this node: give the address of another manager", addr)
+	}
+	m.remotes.prefer(remote{NodeID: nodeID, Addr: addr})
+	if role := m.manager.Load(); role != nil && role.isReady() {
+		err = role.replica.Locate(ctx, addr)
+	}
+	return nodeID, err
+}
+
+// locateManagers has a manager without a leader try the addresses that this node knows and raft does not, such as one
+// from `skep net find` before a restart. It returns when ctx ends.
+func (m *member) locateManagers(ctx context.Context, raft *replica.Replica) {
+	for {
+		_, changed := raft.Leading()
+		var again <-chan time.Time
+		if _, _, led := raft.Leader(); !led {
+			again = time.After(watchEvery)
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-changed:
+			continue
+		case <-again:
+		}
+		for _, rm := range raft.Members() {
+			for _, k := range m.remotes.list() {
+				if k.NodeID == rm.GetNodeId() && k.Addr != rm.GetAddr() && rm.GetStatus().GetReachability() != api.RaftMemberStatus_REACHABLE {
+					try, cancel := context.WithTimeout(ctx, findTimeout)
+					_ = raft.Locate(try, k.Addr) // the address may be the older one
+					cancel()
+				}
+			}
+		}
+	}
+}
+
+// identify returns which manager of the swarm answers at an address.
+func (m *member) identify(ctx context.Context, addr string) (string, error) {
+	conn, err := wire.Dial(m.creds, addr, pki.ManagerRole)
+	if err != nil {
+		return "", err
+	}
+	defer conn.Close() //nolint:errcheck // nothing is lost
+	// The TLS handshake identifies the peer, whether or not the call is allowed.
+	var answered peer.Peer
+	_, err = api.NewHealthClient(conn).Check(ctx, &api.HealthCheckRequest{Service: replica.HealthRaft}, grpc.Peer(&answered))
+	info, _ := answered.AuthInfo.(credentials.TLSInfo)
+	if len(info.State.PeerCertificates) == 0 {
+		return "", model.Errorf(model.Unavailable, "%s", status.Convert(err).Message())
+	}
+	subject := info.State.PeerCertificates[0].Subject
+	if !slices.Contains(subject.Organization, m.creds.ClusterID()) {
+		return "", model.Errorf(model.Denied, "the manager there belongs to another swarm")
+	}
+	return subject.CommonName, nil
+}

@@ -1,0 +1,90 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/ports"
+	"github.com/skep-dev/skep/internal/platform/wire"
+)
+
+// portYielder is implemented by a Config.Networks whose routing mesh and tasks hold published ports.
+type portYielder interface {
+	// YieldPort releases a published TCP port while bind runs. If bind takes it, it stays unpublished on this node.
+	YieldPort(port uint16, bind func())
+	// ReclaimPort unpublishes a TCP port that a task of this node publishes in host mode.
+	ReclaimPort(port uint16) error
+}
+
+// listenReserved binds one of the swarm's own addresses. Its port is also taken from a task, of a service that was
+// stored before the port was reserved.
+func (c *Config) listenReserved(ctx context.Context, addr string) (net.Listener, error) {
+	if networks, ok := c.Networks.(portYielder); ok {
+		if err := networks.ReclaimPort(portNumber(addr)); err != nil {
+			return nil, err
+		}
+	}
+	return c.listen(ctx, c.Network, addr)
+}
+
+// listen binds a TCP address of the daemon. It takes precedence over a published port with the same number, which the
+// routing mesh restores before the daemon listens.
+func (c *Config) listen(ctx context.Context, network wire.Network, addr string) (l net.Listener, err error) {
+	bind := func() { l, err = wire.Listen(ctx, network, addr) }
+	if mesh, ok := c.Networks.(portYielder); ok {
+		mesh.YieldPort(portNumber(addr), bind)
+	} else {
+		bind()
+	}
+	return l, err
+}
+
+// setManagerPort passes the cluster management port to the data plane, which may open it in other firewalls.
+func (c *Config) setManagerPort(port uint16) {
+	if networks, ok := c.Networks.(interface{ SetManagerPort(port uint16) }); ok {
+		networks.SetManagerPort(port)
+	}
+}
+
+// portNumber returns the port of HOST:PORT, or zero.
+func portNumber(addr string) uint16 {
+	_, text, err := net.SplitHostPort(addr)
+	if err != nil {
+		return 0
+	}
+	number, err := strconv.ParseUint(text, 10, 16)
+	if err != nil {
+		return 0
+	}
+	return uint16(number)
+}
+
+// announceManagerPorts adds the node's ports for cluster management to its engine labels, unless they are the default.
+func announceManagerPorts(labels map[string]string, addrs ...string) {
+	var list []string
+	for _, addr := range addrs {
+		if number := portNumber(addr); number != 0 && number != ports.Manager {
+			list = append(list, strconv.Itoa(int(number)))
+		}
+	}
+	if len(list) > 0 {
+		labels[ports.ManagerLabel] = strings.Join(slices.Compact(list), ",")
+	}
+}
+
+// releaseNetworks removes the networks and published ports of a swarm that the node has left.
+func releaseNetworks(ctx context.Context, cfg *Config) error {
+	if cfg.Networks == nil {
+		return nil
+	}
+	cfg.setManagerPort(0)
+	if err := cfg.Networks.Apply(ctx, &skepv1.NetworkUpdate{Complete: true, Node: new(skepv1.LocalNode)}); err != nil {
+		return fmt.Errorf("the node has left the swarm, but not all of its networks and published ports were removed: %w", err)
+	}
+	return nil
+}

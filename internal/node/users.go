@@ -1,0 +1,382 @@
+package node
+
+import (
+	"context"
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"net"
+	"net/http"
+	"net/netip"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/control/replica"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/people"
+	"github.com/skep-dev/skep/internal/core/pki"
+	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/edge/dockerapi"
+	"github.com/skep-dev/skep/internal/platform/backoff"
+	"github.com/skep-dev/skep/internal/platform/checks"
+)
+
+// users serves the API to the swarm's users: while this node is a manager, and while there are any. It
+// implements dockerapi.Users.
+type users struct {
+	cfg *Config
+	// known is the user data from this manager's copy of the state; nil while there is none.
+	known atomic.Pointer[knownUsers]
+	// changed is signaled when the ports in known may have changed.
+	changed chan struct{}
+	// server is the certificate by which this manager serves users.
+	server atomic.Pointer[serverCert]
+
+	mu     sync.Mutex
+	served map[string]error // addresses that were tried, with why users are not served there
+	conns  map[*userConn]struct{}
+	visits map[*visit]struct{}
+}
+
+// knownUsers describes where users are served, according to one snapshot of the state.
+type knownUsers struct {
+	// view returns the newest state.
+	view func() *store.Snapshot
+	root *pki.Root
+	// hosts are the names and addresses at which users reach managers, ports where.
+	hosts []string
+	ports []uint32
+	// listen is the address at which this node listens for the swarm, without port.
+	listen string
+}
+
+// address returns where a port is on this node.
+func (k *knownUsers) address(port uint32) string {
+	return net.JoinHostPort(k.listen, strconv.Itoa(int(port)))
+}
+
+func newUsers(cfg *Config) *users {
+	return &users{cfg: cfg, changed: make(chan struct{}, 1), served: map[string]error{}, conns: map[*userConn]struct{}{}, visits: map[*visit]struct{}{}}
+}
+
+// follow keeps up with the users in a manager's state until ctx ends.
+func (u *users) follow(ctx context.Context, state replica.State, saved savedState) {
+	defer u.learn(nil)
+	at := state.Follow()
+	for relevant := true; ; {
+		if relevant {
+			k, err := knowUsers(at.Snapshot(), saved)
+			if err != nil {
+				u.cfg.Log.Error("the swarm's users cannot be served", slog.Any("error", err))
+			}
+			if k != nil {
+				k.view = state.View
+			}
+			u.learn(k)
+		}
+		events, reset, err := at.Next(ctx)
+		if err != nil {
+			return
+		}
+		relevant = reset || slices.ContainsFunc(events, aboutUsers)
+	}
+}
+
+func aboutUsers(e model.Event) bool {
+	for _, o := range []model.Object{e.Old, e.New} {
+		if r, ok := o.(*api.Resource); ok && (r.GetKind() == model.UserKind || r.GetKind() == model.UserAuthorityKind) {
+			return true
+		}
+	}
+	return false
+}
+
+// knowUsers extracts the user data from a snapshot; nil if there are no users.
+func knowUsers(s *store.Snapshot, saved savedState) (*knownUsers, error) {
+	root, err := people.Authority(s)
+	if root == nil || err != nil {
+		return nil, err
+	}
+	k := &knownUsers{root: root, hosts: []string{hostOf(saved.AdvertiseAddr)}, listen: hostOf(saved.ListenAddr)}
+	if ip, err := netip.ParseAddr(k.listen); err == nil && ip.IsUnspecified() {
+		k.listen = "" // all addresses, of IPv4 and IPv6
+	}
+	for _, u := range people.Users(s) {
+		for _, c := range u.GetCertificates() {
+			if c.GetHost() != "" { // a link may have none
+				k.hosts = append(k.hosts, c.GetHost())
+			}
+			if c.GetPort() != 0 { // links are served at the configured web UI address
+				k.ports = append(k.ports, c.GetPort())
+			}
+		}
+	}
+	slices.Sort(k.hosts)
+	slices.Sort(k.ports)
+	k.hosts, k.ports = slices.Compact(k.hosts), slices.Compact(k.ports)
+	return k, nil
+}
+
+// learn applies new user data and closes the connections of users whose permissions changed: requests
+// running on them, such as log streams, were authorized under the old permissions.
+func (u *users) learn(k *knownUsers) {
+	u.known.Store(k)
+	select {
+	case u.changed <- struct{}{}:
+	default:
+	}
+	u.mu.Lock()
+	conns, visits := slices.Collect(maps.Keys(u.conns)), slices.Collect(maps.Keys(u.visits))
+	u.mu.Unlock()
+	for _, v := range visits {
+		if v.outdated() {
+			v.end()
+		}
+	}
+	for _, c := range conns {
+		if cert := c.cert.Load(); cert != nil && u.rights(cert) != c.rights {
+			_ = c.Close()
+		}
+	}
+}
+
+// rights returns the permissions of a certificate's user as a comparable string.
+func (u *users) rights(cert *x509.Certificate) string {
+	caller, ok := u.Identify(cert)
+	if !ok {
+		return ""
+	}
+	if caller.Err != nil {
+		return caller.Err.Error()
+	}
+	return fmt.Sprint(caller.Access)
+}
+
+// Identify implements dockerapi.Users.
+func (u *users) Identify(cert *x509.Certificate) (dockerapi.User, bool) {
+	if !pki.OfUser(cert) {
+		return dockerapi.User{}, false
+	}
+	// From here on the client is a user or is rejected: a connection can predate this node's user data.
+	p := &skepv1.Person{User: cert.Subject.CommonName, Certificate: pki.Digest(cert)}
+	found := dockerapi.User{Name: p.GetUser(), Certificate: p.GetCertificate(), Ends: cert.NotAfter}
+	k := u.known.Load()
+	switch {
+	case k == nil:
+		found.Err = model.Errorf(model.Unavailable, "this node does not know the swarm's users at the moment: try again, or use another manager")
+	case !k.root.IssuedUser(cert):
+		found.Err = model.Errorf(model.Denied, "the certificate of user %s is another swarm's: ask an admin of this one for a file (skep user add %s)", p.GetUser(), p.GetUser())
+	case u.cfg.machine().Now().After(cert.NotAfter):
+		found.Err = model.Errorf(model.Denied, "the certificate of user %s ended on %s: ask an admin for a new file (skep user renew %s)",
+			p.GetUser(), cert.NotAfter.Format(time.DateOnly), p.GetUser())
+	default:
+		found.Access, found.Err = people.AccessOf(k.view(), p)
+	}
+	return found, true
+}
+
+// Serving implements dockerapi.Users.
+func (u *users) Serving(ctx context.Context, port uint32) (trust []byte, err error) {
+	for {
+		if k := u.known.Load(); k != nil {
+			u.mu.Lock()
+			err, tried := u.served[k.address(port)]
+			u.mu.Unlock()
+			if tried && err == nil && u.hasHost(k.address(port)) {
+				return trustIn(u.cfg.now())
+			}
+			if tried {
+				return nil, err
+			}
+		}
+		if backoff.Sleep(ctx, 20*time.Millisecond) != nil {
+			return nil, model.Errorf(model.Unavailable, "this manager does not serve users at port %d yet", port)
+		}
+	}
+}
+
+// check reports a port that users need and that this manager cannot bind.
+func (u *users) check() checks.Check {
+	return checks.Check{
+		Name: "users", Lost: "the swarm's users cannot reach this manager", Remedy: "free the port, or give them files with another one: skep user renew NAME --port PORT",
+		Fresh: 30 * time.Second, Probe: func(context.Context) error {
+			u.mu.Lock()
+			defer u.mu.Unlock()
+			for _, addr := range slices.Sorted(maps.Keys(u.served)) {
+				if err := u.served[addr]; err != nil {
+					return err
+				}
+			}
+			return nil
+		},
+	}
+}
+
+// run serves users where they need it until ctx ends.
+func (u *users) run(ctx context.Context, group *errgroup.Group, handler http.Handler) error {
+	open := map[string]context.CancelFunc{} // by address
+	for {
+		want := map[string]bool{}
+		if k := u.known.Load(); k != nil {
+			for _, port := range k.ports {
+				want[k.address(port)] = true
+			}
+		}
+		for addr, stop := range open {
+			if !want[addr] {
+				stop()
+				u.forget(addr)
+				delete(open, addr)
+			}
+		}
+		for addr := range want {
+			if open[addr] != nil {
+				continue
+			}
+			one, stop := context.WithCancel(ctx)
+			open[addr] = stop
+			group.Go(func() error {
+				u.serve(one, group, addr, handler)
+				return nil
+			})
+		}
+		select {
+		case <-ctx.Done():
+			for _, stop := range open {
+				stop()
+			}
+			return nil
+		case <-u.changed:
+		}
+	}
+}
+
+// serve serves users at one address until ctx ends. Failures are recorded and retried.
+func (u *users) serve(ctx context.Context, group *errgroup.Group, addr string, handler http.Handler) {
+	if u.hasHost(addr) {
+		u.tell(ctx, addr, nil)
+		return
+	}
+	t := newTrial(u.cfg.Log, "users of the swarm at "+addr)
+	for {
+		listen, err := u.cfg.listenReserved(ctx, addr)
+		u.tell(ctx, addr, err)
+		if err == nil {
+			t.works()
+			u.cfg.Log.Info("serving the API to the swarm's users", slog.String("addr", addr))
+			serveListener(ctx, group, u.protect(u.tls)(listen), dockerapi.ForUsers(handler))
+			return
+		}
+		if backoff.Sleep(ctx, t.failed(err)) != nil {
+			return
+		}
+	}
+}
+
+// tell records whether users are served at an address, unless ctx has ended and the address is no longer needed.
+func (u *users) tell(ctx context.Context, addr string, err error) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if ctx.Err() == nil {
+		u.served[addr] = err
+	}
+}
+
+func (u *users) forget(addr string) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	delete(u.served, addr)
+}
+
+// hasHost reports whether a tcp host of the configuration has the port of an address. It admits users as
+// well, unless only this machine reaches it.
+func (u *users) hasHost(at string) bool {
+	listen, port, _ := net.SplitHostPort(at)
+	return !u.cfg.Clear && slices.ContainsFunc(u.cfg.Hosts, func(host string) bool {
+		network, addr, _ := strings.Cut(host, "://")
+		name, p, err := net.SplitHostPort(addr)
+		ip, _ := netip.ParseAddr(name) // zero for a host name
+		return network == "tcp" && err == nil && p == port && (!ip.IsLoopback() || name == listen)
+	})
+}
+
+// tls returns the TLS configuration for users. It accepts any client certificate, which is then verified per
+// request, because a TLS alert cannot explain a rejection.
+func (u *users) tls() *tls.Config {
+	return &tls.Config{
+		MinVersion: tls.VersionTLS12, NextProtos: []string{"http/1.1"},
+		ClientAuth: tls.RequestClientCert, GetCertificate: u.certificate,
+	}
+}
+
+// admit returns the configuration of a tcp host that lets the swarm's users in as well.
+func (u *users) admit(config *tls.Config) *tls.Config {
+	if u == nil {
+		return config
+	}
+	k := u.known.Load()
+	if k == nil {
+		return config
+	}
+	config = config.Clone()
+	if config.ClientCAs == nil {
+		config.ClientAuth = tls.RequestClientCert // any client may connect, but users are still identified
+		return config
+	}
+	config.ClientCAs = config.ClientCAs.Clone()
+	config.ClientCAs.AddCert(k.root.Certs[0])
+	return config
+}
+
+// serverCert is a certificate of this manager with what it was made for.
+type serverCert struct {
+	tls   tls.Certificate
+	root  *pki.Root
+	hosts []string
+	until time.Time // when the next one is due
+}
+
+// certificate returns a server certificate for the managers' known host names and the connection's local
+// address.
+func (u *users) certificate(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
+	k := u.known.Load()
+	if k == nil {
+		return nil, errors.New("the swarm has no users")
+	}
+	hosts := slices.Clone(k.hosts)
+	if local, _, err := net.SplitHostPort(hello.Conn.LocalAddr().String()); err == nil {
+		hosts = append(hosts, local)
+	}
+	now := u.cfg.machine().Now()
+	had := u.server.Load()
+	if had != nil && string(had.root.CertPEM) == string(k.root.CertPEM) && now.Before(had.until) {
+		if !slices.ContainsFunc(hosts, func(host string) bool { return !slices.Contains(had.hosts, host) }) {
+			return &had.tls, nil
+		}
+		hosts = append(hosts, had.hosts...) // other addresses of this machine among them
+	}
+	slices.Sort(hosts)
+	hosts = slices.Compact(hosts)
+	certPEM, keyPEM, err := k.root.IssueServer(rand.Reader, now, hosts)
+	if err != nil {
+		return nil, err
+	}
+	next := &serverCert{root: k.root, hosts: hosts, until: now.Add(pki.ServerLife / 2)}
+	if next.tls, err = tls.X509KeyPair(certPEM, keyPEM); err != nil {
+		return nil, err
+	}
+	u.server.Store(next)
+	return &next.tls, nil
+}

@@ -1,0 +1,41 @@
+package sim
+
+import (
+	"flag"
+	"testing"
+	"time"
+)
+
+var (
+	seedFlag = flag.Uint64("seed", 0, "run the random simulation from this seed only")
+	forFlag  = flag.Duration("for", 0, "how much of the swarm's time the random simulation takes, before it heals")
+	logFlag  = flag.Bool("log", false, "print the logs of all nodes")
+)
+
+// TestRandom lets users and faults loose on swarms.
+func TestRandom(t *testing.T) {
+	simulate(t, []uint64{1, 2}, time.Minute, func(w *world, seed uint64, length time.Duration) {
+		w.found(3)
+		newUser(w, seed).live(length)
+	})
+}
+
+// simulate runs a simulation on five machines, from fixed seeds or the one asked for.
+func simulate(t *testing.T, seeds []uint64, length time.Duration, run func(w *world, seed uint64, length time.Duration)) {
+	t.Helper()
+	name := t.Name()
+	if *seedFlag != 0 {
+		seeds = []uint64{*seedFlag}
+	}
+	if *forFlag != 0 {
+		length = *forFlag
+	}
+	for _, seed := range seeds {
+		ok := t.Run("seed", func(t *testing.T) {
+			inWorld(t, seed, 5, func(w *world) { run(w, seed, length) })
+		})
+		if !ok {
+			t.Errorf("seed %d failed; again with: go test ./internal/sim -run '^%s$' -seed %d -for %v -log", seed, name, seed, length)
+		}
+	}
+}

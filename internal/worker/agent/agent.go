@@ -1,0 +1,231 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"math/rand/v2"
+	"sync"
+	"time"
+
+	"github.com/moby/moby/api/types/container"
+	"github.com/moby/moby/api/types/registry"
+	"github.com/moby/moby/api/types/volume"
+	"github.com/prometheus/client_golang/prometheus"
+	"google.golang.org/grpc"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/platform/tunnel"
+	"github.com/skep-dev/skep/internal/worker/runtime"
+)
+
+// Engine is the part of a container runtime that tasks need.
+type Engine interface {
+	runtime.Containers
+	runtime.Inspector
+	Logs(ctx context.Context, id string, opts runtime.LogOptions, write func(runtime.LogLine) error) error
+	Disconnect(ctx context.Context, id string, from runtime.OverlayRequest) error
+	Execs
+	Storage
+}
+
+// Storage is the part of an engine that manages images and volumes.
+type Storage interface {
+	Images
+	runtime.VolumeIdentifier
+	ListVolumes(ctx context.Context) ([]*volume.Volume, error)
+}
+
+// Execs is the part of an engine that runs commands in containers.
+type Execs interface {
+	ExecCreate(ctx context.Context, id string, config *container.ExecCreateRequest) (execID string, err error)
+	ExecStart(ctx context.Context, execID string, io runtime.Stdio) error
+	ExecInspect(ctx context.Context, execID string) (*container.ExecInspectResponse, error)
+}
+
+// Images is the part of an engine that manages images.
+type Images interface {
+	Puller
+	runtime.ImageSharer
+	// Signatures is as in runtime.Registries.
+	Signatures(ctx context.Context, ref string, auth *registry.AuthConfig) ([]*skepv1.ImageSignature, error)
+}
+
+// Config configures an Agent. All fields are required except Keys, Networks, Attachments, Trust, Leases, Tunnels,
+// Clock and Registerer.
+type Config struct {
+	NodeID   string
+	Hostname string
+	// Dir holds the task database.
+	Dir string
+	// Keys encrypt the task database; nil leaves it unencrypted.
+	Keys   Keys
+	Engine Engine
+	// Connect connects to a manager for one session. done releases the connection; again is true if the agent ended
+	// the session itself in order to open a new one.
+	Connect func(ctx context.Context) (conn grpc.ClientConnInterface, done func(again bool), err error)
+	// Describe returns the node's description.
+	Describe func(ctx context.Context) (*api.NodeDescription, error)
+	// Networks programs the swarm's networks. It is nil if the node cannot run tasks on them.
+	Networks Networks
+	// Attachments connects standalone containers to swarm networks. It is nil if the node has no such containers.
+	Attachments *Attachments
+	// Trust verifies the images of standalone containers. It is nil if the node has none.
+	Trust *Trust
+	// Leases stops fenced tasks when the node loses contact with the managers. It is nil if the node cannot do so;
+	// the managers then cannot rely on lease expiry to replace the node's fenced tasks.
+	Leases Leases
+	// Tunnels are the handlers for tunnels that managers open to this node, by name.
+	Tunnels map[string]tunnel.Handler
+	// OnSession is called with every session message, which carries the managers, this node and the root CA.
+	OnSession func(*api.SessionMessage)
+	// Clock provides the timestamps in reports; nil means time.Now. Timers do not use it.
+	Clock      func() time.Time
+	Log        *slog.Logger
+	Registerer prometheus.Registerer
+}
+
+const (
+	callTimeout  = 5 * time.Second
+	backoffBase  = 100 * time.Millisecond
+	backoffLimit = 8 * time.Second
+	// backoffNews is the backoff above which failures are logged at info level. A starting manager takes about a
+	// second to respond to its own node.
+	backoffNews = time.Second
+	// describeEvery is how often the description is compared with what was reported.
+	describeEvery = 20 * time.Second
+)
+
+// Agent is one node's agent.
+type Agent struct {
+	cfg    Config
+	worker *worker
+	fence  *fence // nil without leases
+	// described wakes the session when the description may have changed.
+	described chan struct{}
+	// volumesReported belongs to the session.
+	volumesReported bool
+	contact         contact
+	faults          faults
+
+	mu        sync.Mutex
+	conn      grpc.ClientConnInterface // of the current session, or nil
+	id        string                   // of the last session
+	connected chan struct{}            // closed when conn is set
+	leaving   chan struct{}            // closed when Leave is called
+	telling   sync.WaitGroup           // calls that use conn beyond its session; Add under mu
+}
+
+// New returns an Agent that does nothing before Run.
+func New(cfg Config) *Agent {
+	if cfg.Clock == nil {
+		cfg.Clock = time.Now
+	}
+	a := &Agent{cfg: cfg, described: make(chan struct{}, 1), connected: make(chan struct{}), leaving: make(chan struct{})}
+	a.cfg.Tunnels = a.withOwn(cfg.Tunnels)
+	return a
+}
+
+// setConn records the connection and ID of a new session.
+func (a *Agent) setConn(conn grpc.ClientConnInterface, id string) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.conn, a.id = conn, id
+	a.contact.established()
+	close(a.connected)
+}
+
+// dropConn records the end of a session, and returns when its connection may be closed.
+func (a *Agent) dropConn() {
+	a.mu.Lock()
+	a.conn, a.connected = nil, make(chan struct{})
+	a.mu.Unlock()
+	a.telling.Wait()
+}
+
+// DescriptionChanged signals that the node's description, such as its certificate, may have changed and should be
+// sent to the manager.
+func (a *Agent) DescriptionChanged() {
+	select {
+	case a.described <- struct{}{}:
+	default:
+	}
+}
+
+// Run resumes the tasks in the database and maintains a session with a manager until ctx is done. Containers keep
+// running after it returns.
+func (a *Agent) Run(ctx context.Context) error {
+	db, err := openDatabase(a.cfg.Dir, a.cfg.Keys)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	a.worker = newWorker(ctx, &a.cfg, db)
+	a.worker.detach, a.worker.claim = a.detach, a.claim
+	a.worker.pulls.swarm = a.TakeImage
+	defer func() {
+		cancel()
+		a.worker.wait()
+		if err := db.close(); err != nil {
+			a.cfg.Log.Error("close task database", slog.Any("error", err))
+		}
+	}()
+	a.cfg.Attachments.bind(a)
+	defer a.cfg.Attachments.bind(nil)
+	a.cfg.Trust.bind(a)
+	defer a.cfg.Trust.bind(nil)
+	if a.cfg.Leases != nil {
+		a.fence = newFence(&a.cfg, a.worker)
+		a.worker.fence = a.fence
+	}
+	a.worker.resume()
+	if a.fence != nil {
+		a.fence.resume(ctx)
+	}
+	session, backoff := "", time.Duration(0)
+	a.contact.failed(nil)
+	for ctx.Err() == nil {
+		if a.left() {
+			<-ctx.Done()
+			return nil
+		}
+		if backoff > 0 {
+			wait := time.NewTimer(rand.N(backoff))
+			select {
+			case <-ctx.Done():
+				wait.Stop()
+				return nil
+			case <-wait.C:
+			}
+		}
+		registered, err := a.session(ctx, &session)
+		if ctx.Err() != nil {
+			return nil
+		}
+		a.contact.failed(err)
+		if registered {
+			backoff = 0
+		}
+		backoff = min(backoffBase+2*backoff, backoffLimit)
+		level := slog.LevelDebug
+		if !registered && backoff > backoffNews {
+			level = slog.LevelInfo
+		}
+		a.cfg.Log.Log(ctx, level, "session ended, looking for a manager", slog.Any("error", err), slog.Duration("backoff", backoff))
+	}
+	return nil
+}
+
+// errDescribed ends a session to open one with a new description.
+var errDescribed = errors.New("the node's description changed")
+
+// group runs functions concurrently and cancels the rest when the first returns.
+type group struct {
+	sync.WaitGroup
+	cancel context.CancelCauseFunc
+}
+
+func (g *group) run(f func() error) {
+	g.Go(func() { g.cancel(f()) })
+}

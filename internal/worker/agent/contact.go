@@ -1,0 +1,58 @@
+package agent
+
+import (
+	"strings"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc/status"
+
+	"github.com/skep-dev/skep/internal/core/health"
+	"github.com/skep-dev/skep/internal/core/model"
+)
+
+// contact tracks whether the agent has a session, and why not.
+type contact struct {
+	mu   sync.Mutex
+	lost time.Time // since when there is no session; zero during one
+	err  error     // of the last attempt
+}
+
+func (c *contact) established() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.lost, c.err = time.Time{}, nil
+}
+
+// failed records the end of a session or of an attempt; err is nil before the first attempt.
+func (c *contact) failed(err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.err = err; c.lost.IsZero() {
+		c.lost = time.Now()
+	}
+}
+
+// SessionError returns why this node is not part of its swarm: it was removed, or has had no session with a manager
+// for longer than a change of leader takes. Otherwise it returns nil.
+func (a *Agent) SessionError() error {
+	c := &a.contact
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	why := "no manager answers"
+	if c.err != nil {
+		why, _, _ = strings.Cut(status.Convert(c.err).Message(), "\n")
+	}
+	const rejoin = "run `docker swarm leave`, then join again"
+	switch {
+	case strings.Contains(why, "was removed from swarm"):
+		return model.Errorf(model.Denied, "this node was removed from the swarm: %s", rejoin)
+	case c.lost.IsZero() || time.Since(c.lost) < health.Grace:
+		return nil
+	case strings.Contains(why, "node not found"):
+		return model.Errorf(model.NotFound, "the managers do not know this node, as after a restore from an older backup: %s", rejoin)
+	default:
+		return model.Errorf(model.Unavailable, "this node has had no session with a manager for %s, so its tasks may be replaced elsewhere: "+
+			"check the managers and their TCP port 2377; if all have new addresses, run `skep net find ADDRESS` here (last error: %s)", time.Since(c.lost).Round(time.Second), why)
+	}
+}

@@ -1,0 +1,48 @@
+package agent
+
+import (
+	"strings"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/worker/runtime"
+	"github.com/skep-dev/skep/internal/worker/runtime/docker"
+)
+
+// Describe builds a node description from the runtime's info. labels are the engine labels, which Describe may
+// modify; generic are the generic resources configured for the node.
+func Describe(info runtime.Info, hostname, version string, labels map[string]string, generic []*api.GenericResource, tls *api.NodeTLSInfo) *api.NodeDescription {
+	var plugins []*api.PluginDescription
+	for _, driver := range docker.LogDrivers() {
+		plugins = append(plugins, &api.PluginDescription{Type: "Log", Name: driver})
+	}
+	if len(info.CDIDevices) > 0 {
+		labels[model.CDILabel] = strings.Join(info.CDIDevices, ",")
+	}
+	if info.LimitsStorage {
+		labels[model.StorageLabel] = "true"
+	}
+	return &api.NodeDescription{
+		Hostname: hostname,
+		Platform: &api.Platform{Architecture: info.Architecture, Os: "linux"},
+		Resources: &api.Resources{
+			NanoCpus: int64(info.NCPU) * 1e9, MemoryBytes: info.MemTotal, Generic: generic,
+		},
+		Engine: &api.EngineDescription{
+			EngineVersion: version,
+			Labels:        labels,
+			Plugins: append(
+				plugins,
+				&api.PluginDescription{Type: "Network", Name: "bridge"},
+				&api.PluginDescription{Type: "Network", Name: "host"},
+				&api.PluginDescription{Type: "Network", Name: "ipvlan"},
+				&api.PluginDescription{Type: "Network", Name: "macvlan"},
+				&api.PluginDescription{Type: "Network", Name: "null"},
+				&api.PluginDescription{Type: "Network", Name: model.SkepOverlay},
+				&api.PluginDescription{Type: "Volume", Name: "local"},
+				&api.PluginDescription{Type: "Volume", Name: model.ImageVolumes},
+			),
+		},
+		TlsInfo: tls,
+	}
+}

@@ -1,0 +1,111 @@
+package agent
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"slices"
+	"time"
+
+	"github.com/moby/moby/api/types/container"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/lifecycle"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/worker/runtime"
+	"github.com/skep-dev/skep/internal/worker/runtime/docker"
+)
+
+const (
+	// exitLogTimeout bounds how long the report of a failure waits for the container's last log lines.
+	exitLogTimeout = 2 * time.Second
+	// oomDelay is how much later than a container's exit the runtime may learn that memory was the cause.
+	oomDelay = 200 * time.Millisecond
+)
+
+// exitStatus returns the state and the error of a task whose container has ended.
+func (m *managed) exitStatus(ctx context.Context, task *api.Task, c *container.InspectResponse) (api.TaskState, string) {
+	x := lifecycle.Exit{Code: c.State.ExitCode, Error: c.State.Error, OOMKilled: c.State.OOMKilled, Unhealthy: m.unhealthy || failedHealthCheck(c)}
+	if x.Code == 0 && !x.Unhealthy {
+		return x.Status()
+	}
+	if c.HostConfig != nil {
+		x.MemoryLimit = c.HostConfig.Memory
+	}
+	if probe := lastFailedProbe(c); probe != nil {
+		x.HealthOutput = probe.Output
+	}
+	if x.Code == 137 && x.MemoryLimit > 0 && !x.OOMKilled && !x.Unhealthy {
+		x.OOMKilled = m.lateOOM(ctx, c.ID)
+	}
+	var known bool
+	if x.Secrets, known = m.w.secretValues(task); known {
+		x.Log = m.lastLines(ctx, c.ID)
+	} else {
+		x.HealthOutput = "" // it cannot be redacted
+	}
+	return x.Status()
+}
+
+// failedHealthCheck reports whether a container has used up the retries of its health check. Its health status
+// does not show that: like Docker, the runtime marks every container that has ended as unhealthy.
+func failedHealthCheck(c *container.InspectResponse) bool {
+	if c.State.Health == nil || c.Config == nil {
+		return false
+	}
+	check, ok := docker.HealthCheck(c.Config.Healthcheck)
+	return ok && c.State.Health.FailingStreak >= check.Retries
+}
+
+// lastFailedProbe returns the newest failed probe of a container's health check, or nil.
+func lastFailedProbe(c *container.InspectResponse) *container.HealthcheckResult {
+	if c.State.Health == nil {
+		return nil
+	}
+	for _, probe := range slices.Backward(c.State.Health.Log) {
+		if probe.ExitCode != 0 {
+			return probe
+		}
+	}
+	return nil
+}
+
+// lateOOM reports whether an out-of-memory event arrives just after a container's exit.
+func (m *managed) lateOOM(ctx context.Context, id string) bool {
+	select {
+	case <-ctx.Done():
+	case <-time.After(oomDelay):
+	}
+	c, err := m.w.cfg.Engine.Inspect(ctx, id)
+	return err == nil && c.State.OOMKilled
+}
+
+// lastLines returns the last lines of a container's log, or nil if the log cannot be read.
+func (m *managed) lastLines(ctx context.Context, id string) []string {
+	ctx, cancel := context.WithTimeout(ctx, exitLogTimeout)
+	defer cancel()
+	var lines []string
+	opts := runtime.LogOptions{Stdout: true, Stderr: true, Tail: lifecycle.ExitLines}
+	if err := m.w.cfg.Engine.Logs(ctx, id, opts, func(l runtime.LogLine) error {
+		lines = append(lines, string(l.Data))
+		return nil
+	}); err != nil {
+		m.log.Debug("log of failed task not read", slog.Any("error", err))
+	}
+	return lines
+}
+
+// secretValues returns the values of a task's secrets, and whether the node has all of them now. It has none
+// between a restart of the daemon and its first session.
+func (w *worker) secretValues(task *api.Task) (values []string, known bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, ref := range task.GetSpec().GetContainer().GetSecrets() {
+		secret := cmp.Or(w.secrets[model.TaskSecretID(ref.GetSecretId(), task.GetId())], w.secrets[ref.GetSecretId()])
+		if secret == nil {
+			return nil, false
+		}
+		values = append(values, string(secret.GetSpec().GetData()))
+	}
+	return values, true
+}

@@ -1,0 +1,175 @@
+package agent
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/moby/moby/api/types/container"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/health"
+	"github.com/skep-dev/skep/internal/core/lifecycle"
+)
+
+const (
+	// faultsEvery is how often the node's report is compared with the last one sent.
+	faultsEvery = 2 * time.Second
+	// inspectEvery is how often the containers of running tasks are inspected for it.
+	inspectEvery = 2 * faultsEvery
+)
+
+// Prober is implemented by Networks that probe the data path to other nodes.
+type Prober interface {
+	// PathFaults returns the paths that keep failing their periodic probes.
+	PathFaults() []*skepv1.PathFault
+	// ProbePaths probes the paths now and returns those that fail.
+	ProbePaths(ctx context.Context) ([]*skepv1.PathFault, error)
+}
+
+// LogForwarder is implemented by engines that send logs to servers.
+type LogForwarder interface {
+	// LogError returns why a container's log server does not accept its log; nil if it does.
+	LogError(containerID string) error
+}
+
+// faults tracks this node's faults and when each began, across sessions.
+type faults struct {
+	mu           sync.Mutex
+	tasks        []*skepv1.TaskFault
+	networkError string
+	networkSince time.Time
+}
+
+// programmed records the outcome of programming the networks.
+func (f *faults) programmed(err error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	switch {
+	case err == nil:
+		f.networkError, f.networkSince = "", time.Time{}
+	case f.networkError == "":
+		f.networkError, f.networkSince = lifecycle.Quote(err.Error(), nil), time.Now()
+	}
+}
+
+// setTasks replaces the task faults. A known fault keeps its time and detail, so that it is reported only once.
+func (f *faults) setTasks(found []*skepv1.TaskFault) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for i, now := range found {
+		now.Since = stamp(time.Now())
+		if known := slices.IndexFunc(f.tasks, func(k *skepv1.TaskFault) bool {
+			return k.GetTaskId() == now.GetTaskId() && k.GetKind() == now.GetKind()
+		}); known >= 0 {
+			found[i] = f.tasks[known]
+		}
+	}
+	f.tasks = found
+}
+
+func (f *faults) report() *skepv1.NodeReport {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	r := &skepv1.NodeReport{Tasks: f.tasks, NetworkError: f.networkError}
+	if f.networkError != "" {
+		r.NetworkErrorSince = stamp(f.networkSince)
+	}
+	return r
+}
+
+// reportFaults sends the leader what only this node can observe, until the session ends. A failure to do so does
+// not end the session.
+func (a *Agent) reportFaults(ctx context.Context, conn grpc.ClientConnInterface) error {
+	client := skepv1.NewInsightClient(conn)
+	tick := time.NewTicker(faultsEvery)
+	defer tick.Stop()
+	var sent *skepv1.NodeReport
+	var inspected time.Time
+	for {
+		if time.Since(inspected) > inspectEvery-faultsEvery/2 {
+			inspected = time.Now()
+			found := a.worker.taskFaults(ctx)
+			if ctx.Err() != nil {
+				return ctx.Err() // the list is incomplete
+			}
+			a.faults.setTasks(found)
+		}
+		report := a.faults.report()
+		if p, ok := a.cfg.Networks.(Prober); ok {
+			report.Paths = p.PathFaults()
+		}
+		if !proto.Equal(report, sent) {
+			stamped := proto.CloneOf(report)
+			stamped.SentAt = stamp(time.Now())
+			call, cancel := context.WithTimeout(ctx, callTimeout)
+			_, err := client.Report(call, stamped)
+			cancel()
+			switch code := status.Code(err); {
+			case err == nil:
+				sent = report
+			case code == codes.Unimplemented || code == codes.PermissionDenied: // Docker's manager, or an older one
+				tick.Stop()
+			default:
+				sent = nil // it may have arrived
+				a.cfg.Log.Debug("faults not reported", slog.Any("error", err))
+			}
+		}
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-tick.C:
+		}
+	}
+}
+
+// taskFaults inspects the containers of the running tasks.
+func (w *worker) taskFaults(ctx context.Context) []*skepv1.TaskFault {
+	w.mu.Lock()
+	all := slices.SortedFunc(maps.Values(w.tasks), func(a, b *managed) int { return cmp.Compare(a.id, b.id) })
+	w.mu.Unlock()
+	var found []*skepv1.TaskFault
+	for _, m := range all {
+		task, _ := m.current()
+		id := task.GetStatus().GetContainer().GetContainerId()
+		if task.GetStatus().GetState() != api.TaskState_RUNNING || id == "" {
+			continue
+		}
+		if c, err := w.cfg.Engine.Inspect(ctx, id); err == nil && c.State.Running {
+			found = append(found, w.containerFaults(task, c)...)
+		}
+	}
+	return found[:min(len(found), health.MaxFaults)]
+}
+
+func (w *worker) containerFaults(task *api.Task, c *container.InspectResponse) []*skepv1.TaskFault {
+	var found []*skepv1.TaskFault
+	add := func(kind skepv1.TaskFault_Kind, detail string) {
+		found = append(found, &skepv1.TaskFault{TaskId: task.GetId(), Kind: kind, Detail: detail})
+	}
+	if probe := lastFailedProbe(c); probe != nil && c.State.Health.FailingStreak > 0 {
+		output := ""
+		if secrets, known := w.secretValues(task); known {
+			output = lifecycle.Quote(probe.Output, secrets)
+		}
+		add(skepv1.TaskFault_KIND_HEALTH_CHECK, output)
+	}
+	if c.State.OOMKilled && c.HostConfig != nil {
+		add(skepv1.TaskFault_KIND_OUT_OF_MEMORY, lifecycle.OutOfMemory(c.HostConfig.Memory))
+	}
+	if logs, ok := w.cfg.Engine.(LogForwarder); ok {
+		if err := logs.LogError(c.ID); err != nil {
+			add(skepv1.TaskFault_KIND_LOG_SERVER, lifecycle.Quote(err.Error(), nil))
+		}
+	}
+	return found
+}

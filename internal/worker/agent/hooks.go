@@ -1,0 +1,150 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/moby/moby/api/types/container"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/worker/runtime"
+)
+
+// hooksOf returns the service options that a task's existing container was created with.
+func hooksOf(task *api.Task) *model.Options {
+	o, err := model.ReadOptions(task.GetServiceAnnotations().GetLabels())
+	if err != nil { // created by a version that supports other options
+		return new(model.Options)
+	}
+	return o
+}
+
+func preStop(task *api.Task) []model.Hook { return hooksOf(task).PreStop }
+
+// postStart runs the service's post_start hooks in a newly started container, and stops the container if one fails.
+// If the daemon restarts partway, the hooks start over, so one may run twice. They never rerun once all have
+// finished, which is recorded by the PID in the task's status.
+func (m *managed) postStart(ctx context.Context, task *api.Task, id string) error {
+	hooks := hooksOf(task).PostStart
+	if len(hooks) == 0 || m.status().GetContainer().GetPid() != 0 {
+		return nil
+	}
+	m.tellProgress("its post_start hooks run")
+	failed := m.runHooks(ctx, "post_start", id, hooks)
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
+	c, err := m.w.cfg.Engine.Inspect(ctx, id)
+	if err != nil {
+		return err
+	}
+	switch {
+	case !c.State.Running && c.State.ExitCode != 0:
+		return nil // the exit status is more informative than the hook's error
+	case failed == nil:
+		s := newStatus(m.status(), api.TaskState_STARTING, m.w.cfg.Clock())
+		s.RuntimeStatus = containerStatus(c)
+		m.record(s)
+		return nil
+	case c.State.Running:
+		if err := m.w.cfg.Engine.Stop(ctx, id, "", nil); err != nil && !errors.Is(err, runtime.ErrNotModified) {
+			return err
+		}
+	}
+	return failed
+}
+
+// end runs the pre_stop hooks and then signals the task's container, all within the grace period. A hook failure is
+// returned as a message in said; the container is stopped regardless.
+func (m *managed) end(ctx context.Context, task *api.Task, id string) (said string, err error) {
+	var left *time.Duration // nil is the whole grace period
+	if hooks := preStop(task); len(hooks) > 0 {
+		if m.stopBy.IsZero() { // else they have run
+			said = m.beforeStop(ctx, task, id, hooks)
+		}
+		if ctx.Err() != nil {
+			return "", ctx.Err()
+		}
+		rest := max(0, time.Until(m.stopBy))
+		left = &rest
+	}
+	if err := m.w.cfg.Engine.Stop(ctx, id, "", left); err != nil && !errors.Is(err, runtime.ErrNotModified) {
+		return said, err
+	}
+	return said, nil
+}
+
+// beforeStop starts the grace period and runs the hooks. It returns the message of a hook failure, or "".
+func (m *managed) beforeStop(ctx context.Context, task *api.Task, id string, hooks []model.Hook) string {
+	grace := model.DefaultStopGrace
+	if g := task.GetSpec().GetContainer().GetStopGracePeriod(); g != nil {
+		grace = g.AsDuration()
+	}
+	m.stopBy = time.Now().Add(grace)
+	// Reserve part of the grace period for the stop signal, however long the hooks take.
+	limited, cancel := context.WithDeadline(ctx, m.stopBy.Add(-grace/5))
+	defer cancel()
+	failed := m.runHooks(limited, "pre_stop", id, hooks)
+	if limited.Err() != nil {
+		failed = fmt.Errorf("pre_stop hook took longer than four fifths of the grace period, %s", grace)
+	}
+	if kind := model.KindOf(failed); failed == nil || kind == model.Conflict || kind == model.NotFound { // the container ended by itself
+		return ""
+	}
+	m.log.Warn("hook failed before a stop", slog.Any("error", failed))
+	return failed.Error()
+}
+
+// runHooks runs hooks one after the other until one fails.
+func (m *managed) runHooks(ctx context.Context, when, id string, hooks []model.Hook) error {
+	for _, h := range hooks {
+		exec, err := m.w.cfg.Engine.ExecCreate(ctx, id, &container.ExecCreateRequest{
+			Cmd: h.Command, User: h.User, WorkingDir: h.WorkingDir, Env: h.Environment, Privileged: h.Privileged,
+			AttachStdout: true, AttachStderr: true,
+		})
+		out := new(tail)
+		if err == nil {
+			err = m.w.cfg.Engine.ExecStart(ctx, exec, runtime.Stdio{Stdout: out, Stderr: out})
+		}
+		if err != nil {
+			return fmt.Errorf("%s hook: %w", when, err)
+		}
+		ended, err := m.w.cfg.Engine.ExecInspect(ctx, exec)
+		if err != nil {
+			return fmt.Errorf("%s hook: %w", when, err)
+		}
+		if code := ended.ExitCode; code != nil && *code != 0 {
+			return errors.New(strings.TrimSuffix(fmt.Sprintf("%s hook exited with status %d: %s", when, *code, out), ": "))
+		}
+	}
+	return nil
+}
+
+// maxTail is the maximum number of bytes of hook output in a task's error.
+const maxTail = 400
+
+// tail keeps the last bytes written to it. It may be written to from several goroutines.
+type tail struct {
+	mu sync.Mutex
+	b  []byte
+}
+
+func (t *tail) Write(p []byte) (int, error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.b = append(t.b, p[max(0, len(p)-maxTail):]...)
+	t.b = t.b[max(0, len(t.b)-maxTail):]
+	return len(p), nil
+}
+
+func (t *tail) String() string {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return strings.TrimSpace(strings.ToValidUTF8(string(t.b), ""))
+}

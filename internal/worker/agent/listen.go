@@ -1,0 +1,74 @@
+package agent
+
+import (
+	"context"
+	"log/slog"
+	"time"
+
+	"github.com/moby/moby/api/types/container"
+	"github.com/moby/moby/api/types/network"
+	"golang.org/x/sys/unix"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/lifecycle"
+	"github.com/skep-dev/skep/internal/platform/backoff"
+	"github.com/skep-dev/skep/internal/worker/runtime"
+)
+
+const (
+	// lookFirst and lookLast bound the interval for polling a task's listening sockets. It doubles, because most
+	// tasks listen immediately and a few never do.
+	lookFirst = 5 * time.Millisecond
+	lookLast  = 100 * time.Millisecond
+)
+
+// listening waits, with a timeout, until a load-balanced task listens on its ports or exits. This delays the RUNNING
+// state, on which the managers route traffic to the task, stop the task it replaces and continue an update.
+func (m *managed) listening(ctx context.Context, task *api.Task, c *container.InspectResponse, exit <-chan runtime.WaitResult) (*container.InspectResponse, error) {
+	expected := lifecycle.Expected(task, exposed(c))
+	started, err := time.Parse(time.RFC3339Nano, c.State.StartedAt)
+	if m.w.cfg.Networks == nil || !spansNodes(task) || expected.None() || err != nil {
+		return c, nil
+	}
+	late := time.NewTimer(min(time.Until(started.Add(lifecycle.ListenWait)), lifecycle.ListenWait)) // the wall clock may have been changed
+	defer late.Stop()
+	poll := backoff.New(backoff.Policy{First: lookFirst, Max: lookLast})
+	for {
+		sockets, err := m.w.cfg.Networks.Listening(c.ID)
+		if err != nil { // the container exited, or the kernel does not list sockets
+			m.log.Debug("cannot see whether the task listens", slog.Any("error", err))
+			return m.w.cfg.Engine.Inspect(ctx, c.ID)
+		}
+		if expected.Met(sockets) {
+			return c, nil
+		}
+		select {
+		case <-exit:
+			return m.w.cfg.Engine.Inspect(ctx, c.ID)
+		case <-late.C:
+			m.log.Info("task does not listen where it publishes or exposes ports, and is led to all the same")
+			return c, nil
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		case <-time.After(poll.Next()):
+		}
+	}
+}
+
+// exposed returns the ports that a container's image and configuration expose.
+func exposed(c *container.InspectResponse) []lifecycle.Port {
+	if c.Config == nil {
+		return nil
+	}
+	var out []lifecycle.Port
+	for p := range c.Config.ExposedPorts {
+		switch p.Proto() {
+		case network.TCP:
+			out = append(out, lifecycle.Port{Protocol: unix.IPPROTO_TCP, Number: p.Num()})
+		case network.UDP:
+			out = append(out, lifecycle.Port{Protocol: unix.IPPROTO_UDP, Number: p.Num()})
+		case network.SCTP: // not watched
+		}
+	}
+	return out
+}

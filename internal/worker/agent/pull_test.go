@@ -1,0 +1,267 @@
+package agent
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"log/slog"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/moby/moby/api/types/image"
+	"github.com/moby/moby/api/types/registry"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/worker/runtime"
+)
+
+// shop is a registry with one image, of which the node may have an older one.
+type shop struct {
+	local          bool
+	answer, serves time.Duration // until the registry answers, and until all is here
+	err            error         // of the download
+	pulls          int
+	copied         *atomic.Bool // from another node, while tasks look for it; may be nil
+}
+
+func (s *shop) InspectImage(context.Context, string) (*image.InspectResponse, error) {
+	if s.local || s.copied != nil && s.copied.Load() {
+		return &image.InspectResponse{}, nil
+	}
+	return nil, model.Errorf(model.NotFound, "No such image")
+}
+
+func (s *shop) Pull(ctx context.Context, _, _ string, _ *registry.AuthConfig, progress func(runtime.Progress)) error {
+	s.pulls++
+	for i, wait := range []time.Duration{s.answer, s.serves} {
+		select {
+		case <-time.After(wait):
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+		if i == 0 && progress != nil {
+			progress(runtime.Progress{Status: "Pulling from shop"})
+		}
+	}
+	return s.err
+}
+
+func (s *shop) pull(t *testing.T, p *pulls) error {
+	t.Helper()
+	return p.pull(t.Context(), s, &api.ContainerSpec{Image: "shop:latest"}, nil, slog.New(slog.DiscardHandler))
+}
+
+// An update by tag whose download took longer than 15 s kept the old image and reported success.
+func TestRefreshOfATag(t *testing.T) {
+	for name, test := range map[string]struct {
+		shop shop
+		took time.Duration
+		err  string
+	}{
+		"the download takes its time":    {shop{answer: time.Second, serves: time.Hour}, time.Hour + time.Second, ""},
+		"the download fails":             {shop{serves: time.Minute, err: errors.New("connection reset")}, time.Minute, "cannot pull: shop:latest: connection reset"},
+		"the registry does not answer":   {shop{answer: time.Hour}, offlinePull, ""},
+		"the registry cannot be reached": {shop{answer: time.Hour, err: model.Errorf(model.Unavailable, "no route")}, offlinePull, ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				test.shop.local = true
+				begin := time.Now()
+				err := test.shop.pull(t, newPulls())
+				if took := time.Since(begin); took != test.took || test.err == "" && err != nil || test.err != "" && (err == nil || err.Error() != test.err) {
+					t.Errorf("%v after %v", err, took)
+				}
+			})
+		})
+	}
+}
+
+// The tasks of a slot follow one another every few seconds and ask for the same image each time.
+func TestMissingImageIsAskedForLessAndLess(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, p := &shop{err: model.Errorf(model.NotFound, "manifest unknown")}, newPulls()
+		for range 120 { // ten minutes
+			err := s.pull(t, p)
+			if err == nil || !strings.HasPrefix(err.Error(), "No such image: shop:latest: ") {
+				t.Fatal(err)
+			}
+			time.Sleep(5 * time.Second)
+		}
+		if s.pulls < 8 || s.pulls > 16 {
+			t.Errorf("asked %d times", s.pulls)
+		}
+		s.err = nil
+		time.Sleep(time.Minute)
+		if err := s.pull(t, p); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// A registry that limits requests is waited for: the task does not fail.
+func TestLimitedPullIsTemporary(t *testing.T) {
+	s := &shop{err: model.Wrap(model.Exhausted, &runtime.LimitedError{Registry: "shop", After: time.Minute}, "toomanyrequests")}
+	err := s.pull(t, newPulls())
+	if !temporary(err) || wanted(err) != time.Minute || !strings.HasPrefix(err.Error(), "registry limits pulls: shop:latest") {
+		t.Errorf("%v, wait %v", err, wanted(err))
+	}
+}
+
+// While images are fetched, tasks start whose image is here.
+func TestDownloadsHoldNobodyUp(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newPulls()
+		for range 2 * pullsAtOnce {
+			go func() { _ = (&shop{serves: time.Hour}).pull(t, p) }()
+		}
+		time.Sleep(time.Minute)
+		begin := time.Now()
+		spec := &api.ContainerSpec{Image: "shop@sha256:" + strings.Repeat("0", 64)}
+		if err := p.pull(t.Context(), &shop{local: true}, spec, nil, slog.New(slog.DiscardHandler)); err != nil || time.Since(begin) > 0 {
+			t.Errorf("%v after %v", err, time.Since(begin))
+		}
+		time.Sleep(3 * time.Hour)
+	})
+}
+
+// swarmOf is what other nodes answer: whether one has the image, and whether the swarm keeps it.
+type swarmOf struct {
+	kept, has bool
+	asked     int
+}
+
+func (s *swarmOf) take(_ context.Context, _ string, onlyKept bool, _ func(runtime.Progress)) error {
+	s.asked++
+	switch {
+	case onlyKept && !s.kept:
+		return model.Errorf(model.NotFound, "the swarm does not keep the image")
+	case s.has:
+		return nil
+	case s.kept:
+		return model.Errorf(model.Unavailable, "no node that is up has it")
+	default:
+		return model.Errorf(model.NotFound, "no other node has it")
+	}
+}
+
+// An image that is pinned comes from wherever it can be had, and nobody waits for a registry that is not
+// needed.
+func TestWhereAPinnedImageComesFrom(t *testing.T) {
+	dead := model.Errorf(model.Unavailable, "no route")
+	for name, test := range map[string]struct {
+		shop  shop
+		swarm swarmOf
+		took  time.Duration
+		pulls int
+		err   string
+	}{
+		"kept by the swarm":                       {shop{answer: time.Hour}, swarmOf{kept: true, has: true}, 0, 0, ""},
+		"in a registry":                           {shop{answer: time.Second, serves: time.Hour}, swarmOf{has: true}, time.Hour + time.Second, 1, ""},
+		"the registry fails, a node has it":       {shop{err: dead}, swarmOf{has: true}, 0, 1, ""},
+		"the registry is silent, a node has it":   {shop{answer: time.Hour}, swarmOf{has: true}, offlinePull, 1, ""},
+		"the registry is slow, no node has it":    {shop{answer: time.Minute}, swarmOf{}, offlinePull + time.Minute, 2, ""},
+		"the registry fails, no node has it":      {shop{err: dead}, swarmOf{}, 0, 1, "registry unreachable: shop@sha256:"},
+		"kept on nodes that are down":             {shop{err: dead}, swarmOf{kept: true}, 0, 1, "no node that is up has it"},
+		"kept on nodes that are down, and pushed": {shop{}, swarmOf{kept: true}, 0, 1, ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				p, begin := newPulls(), time.Now()
+				p.swarm = test.swarm.take
+				spec := &api.ContainerSpec{Image: "shop@sha256:" + strings.Repeat("0", 64)}
+				err := p.pull(t.Context(), &test.shop, spec, nil, slog.New(slog.DiscardHandler))
+				if took := time.Since(begin); took != test.took || test.shop.pulls != test.pulls ||
+					test.err == "" && err != nil || test.err != "" && (err == nil || !strings.Contains(err.Error(), test.err)) {
+					t.Errorf("%v after %v and %d pulls", err, took, test.shop.pulls)
+				}
+			})
+		})
+	}
+}
+
+// However many tasks wait for an image, it comes once.
+func TestOneCopyForAllTasks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, p, copies := &shop{copied: new(atomic.Bool)}, newPulls(), 0
+		p.swarm = func(context.Context, string, bool, func(runtime.Progress)) error {
+			copies++
+			time.Sleep(time.Minute)
+			s.copied.Store(true)
+			return nil
+		}
+		spec := &api.ContainerSpec{Image: "shop@sha256:" + strings.Repeat("0", 64)}
+		var tasks sync.WaitGroup
+		for range 3 * pullsAtOnce {
+			tasks.Go(func() {
+				if err := p.pull(t.Context(), s, spec, nil, slog.New(slog.DiscardHandler)); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		tasks.Wait()
+		if copies != 1 || s.pulls != 0 {
+			t.Errorf("%d copies, %d pulls", copies, s.pulls)
+		}
+	})
+}
+
+// A task says how far the download of its image is, seldom enough for thousands of nodes.
+func TestDownloadTellsHowFarItIs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var said []string
+		e := telling{new(layers), func(text string) { said = append(said, text) }, time.Now}
+		if err := e.Pull(t.Context(), "x", "", nil, nil); err != nil {
+			t.Fatal(err)
+		}
+		want := []string{"18MB of 30MB of the image are here", "30MB of 40MB of the image are here"}
+		if !slices.Equal(said, want) {
+			t.Errorf("%q, want %q", said, want)
+		}
+	})
+}
+
+// A slow copy from another node is reported after five seconds, and then every fifteen.
+func TestProgressOfCopy(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var said []string
+		teller, p := telling{new(shop), func(text string) { said = append(said, text) }, time.Now}, newPulls()
+		p.swarm = func(_ context.Context, _ string, _ bool, progress func(runtime.Progress)) error {
+			file := &countingFile{io.NopCloser(bytes.NewReader(make([]byte, 30e6))), runtime.Progress{ID: "a", Total: 30e6}, progress}
+			for buf := make([]byte, 1e6); ; {
+				time.Sleep(time.Second)
+				if n, _ := file.Read(buf); n == 0 {
+					return nil
+				}
+			}
+		}
+		spec := &api.ContainerSpec{Image: "shop@sha256:" + strings.Repeat("0", 64)}
+		err := p.pull(t.Context(), teller, spec, teller.counter(t.Context(), "copy: "), slog.New(slog.DiscardHandler))
+		if want := []string{"copy: 6MB of 30MB of the image are here", "copy: 22MB of 30MB of the image are here"}; err != nil || !slices.Equal(said, want) {
+			t.Errorf("%q, %v; want %q", said, err, want)
+		}
+	})
+}
+
+// layers is a registry that sends an image of two layers, one of which is known late.
+type layers struct{ shop }
+
+func (*layers) Pull(_ context.Context, _, _ string, _ *registry.AuthConfig, progress func(runtime.Progress)) error {
+	progress(runtime.Progress{Status: "Pulling from shop"})
+	for i := range int64(11) {
+		progress(runtime.Progress{ID: "a", Status: "Downloading", Current: 3e6 * i, Total: 30e6})
+		time.Sleep(time.Second)
+	}
+	progress(runtime.Progress{ID: "a", Status: "Pull complete"})
+	for range 12 {
+		progress(runtime.Progress{ID: "b", Status: "Downloading", Total: 10e6})
+		time.Sleep(time.Second)
+	}
+	return nil
+}

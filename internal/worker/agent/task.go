@@ -1,0 +1,552 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/moby/moby/api/types/container"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/lifecycle"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/trust"
+	"github.com/skep-dev/skep/internal/platform/backoff"
+	"github.com/skep-dev/skep/internal/worker/runtime"
+)
+
+// retries returns the backoff for transient errors.
+func retries() *backoff.Backoff {
+	return backoff.New(backoff.Policy{First: 500 * time.Millisecond, Max: 30 * time.Second, Jitter: 0.2})
+}
+
+// managed is one task of this node. Its loop, run, steps it; others may only update or
+// remove it.
+type managed struct {
+	w    *worker
+	id   string
+	log  *slog.Logger
+	wake chan struct{} // signaled when task or removed changes
+	// retry, like the next four fields, is owned by run's goroutine.
+	retry *backoff.Backoff
+	// asRoot is set if the container runs as root and the policy warns about that.
+	asRoot bool
+	// imageNote explains why the image may be out of date for its tag.
+	imageNote string
+	// stopBy is the deadline for killing the container. It is zero until pre_stop hooks start.
+	stopBy time.Time
+	// unhealthy is set if the container is being stopped because it failed its health check.
+	unhealthy bool
+
+	mu      sync.Mutex
+	task    *api.Task // immutable; replaced on each change
+	removed bool
+	// cancel cancels the operation in progress.
+	cancel context.CancelFunc
+}
+
+func stamp(t time.Time) *timestamppb.Timestamp { return timestamppb.New(t) }
+
+func (m *managed) status() *api.TaskStatus {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.task.GetStatus()
+}
+
+func (m *managed) current() (task *api.Task, removed bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.task, m.removed
+}
+
+// update applies a newer assignment. Only the desired state can change, and the registry credentials if the image has
+// not been pulled yet; a container is never modified.
+func (m *managed) update(task *api.Task) {
+	m.mu.Lock()
+	known := m.task
+	auth := task.GetSpec().GetContainer().GetPullOptions()
+	login := known.GetStatus().GetState() < api.TaskState_READY && auth != nil && !proto.Equal(auth, known.GetSpec().GetContainer().GetPullOptions())
+	if !lifecycle.Replaces(known, task) || task.GetDesiredState() == known.GetDesiredState() && !login {
+		m.mu.Unlock()
+		return
+	}
+	next := shallowTask(known)
+	next.DesiredState = task.GetDesiredState()
+	if c := next.GetSpec().GetContainer(); c != nil && login {
+		c.PullOptions = auth
+	}
+	m.task = next
+	cancel := m.cancel
+	if task.GetDesiredState() == known.GetDesiredState() || task.GetDesiredState() < api.TaskState_SHUTDOWN {
+		cancel = nil // a pull continues; one in backoff is retried
+	}
+	m.mu.Unlock()
+	if err := m.w.db.put(next); err != nil {
+		m.log.Error("task not stored", slog.Any("error", err))
+	}
+	m.interrupt(cancel)
+}
+
+// remove asks the task's loop to remove the container and delete the task.
+func (m *managed) remove() {
+	m.mu.Lock()
+	m.removed = true
+	cancel := m.cancel
+	m.mu.Unlock()
+	m.interrupt(cancel)
+}
+
+func (m *managed) interrupt(cancel context.CancelFunc) {
+	select {
+	case m.wake <- struct{}{}:
+	default:
+	}
+	if cancel != nil {
+		cancel()
+	}
+}
+
+func shallowTask(t *api.Task) *api.Task {
+	c := new(api.Task)
+	proto.Merge(c, t)
+	return c
+}
+
+// run steps the task until ctx ends or the task is removed.
+func (m *managed) run(ctx context.Context) {
+	for ctx.Err() == nil {
+		task, removed := m.current()
+		if removed {
+			if m.dispose(ctx) {
+				return
+			}
+			continue
+		}
+		action := lifecycle.Next(task.GetDesiredState(), task.GetStatus().GetState())
+		if action == lifecycle.Rest {
+			select {
+			case <-ctx.Done():
+				return
+			case <-m.wake:
+			}
+			continue
+		}
+		op, cancel := context.WithCancel(ctx)
+		m.mu.Lock()
+		if m.cancel = cancel; action == lifecycle.Stop && len(preStop(task)) > 0 {
+			m.cancel = nil // a stop in progress is never canceled, so that no hook runs twice
+		}
+		stale := m.task != task || m.removed
+		m.mu.Unlock()
+		if stale {
+			cancel()
+			continue
+		}
+		status, err := m.do(op, task, action)
+		cancelled := op.Err() != nil
+		cancel()
+		m.apply(ctx, task, status, err, cancelled)
+	}
+}
+
+// apply makes the outcome of an action the task's status.
+func (m *managed) apply(ctx context.Context, task *api.Task, status *api.TaskStatus, err error, cancelled bool) {
+	switch {
+	case err == nil && status == nil:
+		m.retry.Reset()
+		return
+	case err != nil && (cancelled || ctx.Err() != nil):
+		return // the desired state changed; choose the next action again
+	case err != nil && temporary(err):
+		after := m.retry.NextAfter(wanted(err))
+		m.log.Warn("task action failed, trying again", slog.Any("error", err), slog.Duration("after", after))
+		if now := task.GetStatus(); now.GetState() < api.TaskState_RUNNING && now.GetErr() != err.Error() {
+			status = newStatus(now, now.GetState(), m.w.cfg.Clock())
+			status.Err = err.Error()
+			m.record(status)
+		}
+		m.pause(ctx, after)
+		return
+	case err != nil:
+		now := task.GetStatus()
+		status = newStatus(now, lifecycle.Failed(now.GetState()), m.w.cfg.Clock())
+		status.Message, status.Err = lifecycle.Message(now.GetState()), err.Error()
+		m.log.Warn("task failed", slog.String("state", model.StateName(status.GetState())), slog.Any("error", err))
+	}
+	m.retry.Reset()
+	m.record(status)
+}
+
+// pause waits for d, or until the task is updated or removed.
+func (m *managed) pause(ctx context.Context, d time.Duration) {
+	t := time.NewTimer(d)
+	defer t.Stop()
+	select {
+	case <-ctx.Done():
+	case <-m.wake:
+	case <-t.C:
+	}
+}
+
+// wanted returns the minimum retry delay that err specifies, from a registry's rate limit or the backoff after a
+// failure. It is zero for other errors.
+func wanted(err error) time.Duration {
+	if later, ok := errors.AsType[*laterError](err); ok {
+		return later.after
+	}
+	if limited, ok := errors.AsType[*runtime.LimitedError](err); ok {
+		return limited.After
+	}
+	return 0
+}
+
+// record makes status the task's and reports it.
+func (m *managed) record(status *api.TaskStatus) {
+	m.mu.Lock()
+	next := shallowTask(m.task)
+	next.Status = status
+	m.task = next
+	m.mu.Unlock()
+	m.w.report(m.id, status)
+}
+
+// temporary reports whether err is transient.
+func temporary(err error) bool {
+	if slow, ok := errors.AsType[*runtime.MountError](err); ok && slow.Slow {
+		return true
+	}
+	return model.KindOf(err) == model.Unavailable || errors.Is(err, context.DeadlineExceeded) || wanted(err) > 0
+}
+
+// do performs one action and returns the new status; nil for none.
+func (m *managed) do(ctx context.Context, task *api.Task, action lifecycle.Action) (*api.TaskStatus, error) {
+	now := task.GetStatus()
+	switch action { //nolint:exhaustive // the rest follows
+	case lifecycle.Accept:
+		return newStatus(now, api.TaskState_ACCEPTED, m.w.cfg.Clock()), nil
+	case lifecycle.BeginPrepare:
+		return newStatus(now, api.TaskState_PREPARING, m.w.cfg.Clock()), nil
+	case lifecycle.BeginStart:
+		return newStatus(now, api.TaskState_STARTING, m.w.cfg.Clock()), nil
+	case lifecycle.Rest:
+		return nil, nil //nolint:nilnil // nothing to do
+	}
+	if task.GetSpec().GetAttachment() != nil {
+		return m.doAttachment(ctx, task, action)
+	}
+	switch action {
+	case lifecycle.Prepare:
+		return m.prepare(ctx, task)
+	case lifecycle.Start:
+		return m.start(ctx, task)
+	case lifecycle.Observe:
+		return m.observe(ctx, task)
+	case lifecycle.Stop:
+		return m.stop(ctx, task)
+	default:
+		return nil, fmt.Errorf("unknown action %d", action)
+	}
+}
+
+// slot acquires the semaphore slots.
+func (m *managed) slot(ctx context.Context, slots chan struct{}) (release func(), err error) {
+	select {
+	case slots <- struct{}{}:
+		return func() { <-slots }, nil
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+}
+
+// find returns the task's container, nil if there is none.
+func (m *managed) find(ctx context.Context, task *api.Task) (*container.InspectResponse, error) {
+	id := task.GetStatus().GetContainer().GetContainerId()
+	if id == "" {
+		id = model.TaskName(task)
+	}
+	c, err := m.w.cfg.Engine.Inspect(ctx, id)
+	if model.KindOf(err) == model.NotFound {
+		return nil, nil //nolint:nilnil // nil is the answer "none"
+	}
+	return c, err
+}
+
+func (m *managed) prepare(ctx context.Context, task *api.Task) (*api.TaskStatus, error) {
+	if err := m.w.checkOverlays(ctx, task); err != nil {
+		return nil, err
+	}
+	c, err := m.find(ctx, task)
+	if err != nil {
+		return nil, err
+	}
+	var id string
+	if c != nil {
+		id = c.ID
+	} else if id, err = m.create(ctx, task); err != nil {
+		return nil, err
+	}
+	s := newStatus(task.GetStatus(), api.TaskState_READY, m.w.cfg.Clock())
+	s.RuntimeStatus = &api.TaskStatus_Container{Container: &api.ContainerStatus{ContainerId: id}}
+	return s, nil
+}
+
+// create pulls the task's images and creates its container.
+func (m *managed) create(ctx context.Context, task *api.Task) (string, error) {
+	opts, err := m.w.convert(task)
+	if err != nil {
+		return "", err
+	}
+	if opts.Digest, err = trust.Check(task); err != nil {
+		return "", err
+	}
+	if opts.OnRoot, err = m.rootRule(task); err != nil {
+		return "", err
+	}
+	for _, one := range imageSpecs(task.GetSpec().GetContainer()) {
+		if err := m.pull(ctx, one); err != nil {
+			return "", err
+		}
+	}
+	release, err := m.slot(ctx, m.w.creating) // after the pull, which must not block other tasks
+	if err != nil {
+		return "", err
+	}
+	defer release()
+	var id string
+	var warnings []string
+	err = m.w.mounting(task, func() (err error) {
+		id, warnings, err = m.w.cfg.Engine.Create(ctx, *opts)
+		return err
+	})
+	for _, w := range warnings {
+		m.log.Warn("container created with a warning", slog.String("warning", w))
+	}
+	return id, err
+}
+
+func (m *managed) start(ctx context.Context, task *api.Task) (*api.TaskStatus, error) {
+	c, err := m.find(ctx, task)
+	if err != nil {
+		return nil, err
+	}
+	if c == nil {
+		return nil, errors.New("the task's container is gone")
+	}
+	if c.State.Status == container.StateCreated {
+		if err := m.exclusively(ctx, task, func() error { return m.launch(ctx, task, c.ID) }); err != nil {
+			return nil, err
+		}
+	}
+	if err := m.postStart(ctx, task, c.ID); err != nil {
+		return nil, err
+	}
+	if c, err = m.up(ctx, task, c.ID); err != nil {
+		return nil, err
+	}
+	if !c.State.Running {
+		return m.ended(ctx, task, c)
+	}
+	s := newStatus(task.GetStatus(), api.TaskState_RUNNING, m.w.cfg.Clock())
+	s.Message += m.imageNote
+	if m.asRoot {
+		s.Message += model.RootNote
+	}
+	s.RuntimeStatus = containerStatus(c)
+	s.PortStatus = portStatus(task, c)
+	return s, nil
+}
+
+// launch starts a task's container, after obtaining any required volume claims and lease from the leader.
+func (m *managed) launch(ctx context.Context, task *api.Task, id string) error {
+	if err := m.claimVolumes(ctx, task); err != nil {
+		return err
+	}
+	if err := m.w.fence.begin(ctx, task, id); err != nil {
+		return err
+	}
+	m.waitBecause("")
+	release, err := m.slot(ctx, m.w.starting) // after the manager calls, which must not block other tasks
+	if err != nil {
+		return err
+	}
+	defer release()
+	err = m.w.mounting(task, func() error { return m.w.cfg.Engine.Start(ctx, id) })
+	if err != nil && !errors.Is(err, runtime.ErrNotModified) {
+		return fmt.Errorf("starting container failed: %w", err)
+	}
+	return nil
+}
+
+// up waits until a container is healthy or, if it has no health check, listens on its ports. It also returns when the
+// container exits.
+func (m *managed) up(ctx context.Context, task *api.Task, id string) (*container.InspectResponse, error) {
+	exit, err := m.w.cfg.Engine.Wait(ctx, id, container.WaitConditionNotRunning)
+	if err != nil {
+		return nil, err
+	}
+	poll := backoff.New(backoff.Policy{First: 50 * time.Millisecond, Max: time.Second})
+	for {
+		c, err := m.w.cfg.Engine.Inspect(ctx, id)
+		if err != nil {
+			return nil, err
+		}
+		switch {
+		case c.State.Running && (c.State.Health == nil || c.State.Health.Status == container.NoHealthcheck):
+			return m.listening(ctx, task, c, exit)
+		case !c.State.Running, c.State.Health.Status == container.Healthy:
+			return c, nil
+		case c.State.Health.Status == container.Unhealthy:
+			return m.killUnhealthy(ctx, task, id)
+		}
+		select {
+		case <-exit:
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		case <-time.After(poll.Next()):
+		}
+	}
+}
+
+// killUnhealthy ends a container that failed its health check.
+func (m *managed) killUnhealthy(ctx context.Context, task *api.Task, id string) (*container.InspectResponse, error) {
+	m.unhealthy = true
+	if _, err := m.end(ctx, task, id); err != nil {
+		return nil, err
+	}
+	return m.w.cfg.Engine.Inspect(ctx, id)
+}
+
+// observe waits for the container to exit.
+func (m *managed) observe(ctx context.Context, task *api.Task) (*api.TaskStatus, error) {
+	c, err := m.find(ctx, task)
+	if err != nil {
+		return nil, err
+	}
+	if c == nil {
+		return nil, errors.New("the task's container is gone")
+	}
+	if c.State.Running {
+		exit, err := m.w.cfg.Engine.Wait(ctx, c.ID, container.WaitConditionNotRunning)
+		if err != nil {
+			return nil, err
+		}
+		if err := m.watch(ctx, task, c, exit); err != nil {
+			return nil, err
+		}
+		if c, err = m.w.cfg.Engine.Inspect(ctx, c.ID); err != nil {
+			return nil, err
+		}
+		if c.State.Running {
+			return nil, model.Errorf(model.Unavailable, "container %s was waited for but runs", c.ID)
+		}
+	}
+	return m.ended(ctx, task, c)
+}
+
+// watch returns when the container has ended; an unhealthy one is stopped.
+func (m *managed) watch(ctx context.Context, task *api.Task, c *container.InspectResponse, exit <-chan runtime.WaitResult) error {
+	if c.State.Health == nil {
+		select {
+		case <-exit:
+			return nil
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	tick := time.NewTicker(time.Second)
+	defer tick.Stop()
+	for {
+		select {
+		case <-exit:
+			return nil
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-tick.C:
+			now, err := m.w.cfg.Engine.Inspect(ctx, c.ID)
+			if err != nil {
+				return err
+			}
+			if now.State.Health != nil && now.State.Health.Status == container.Unhealthy {
+				_, err := m.killUnhealthy(ctx, task, c.ID)
+				return err
+			}
+		}
+	}
+}
+
+// ended returns the status of a task whose container ended by itself.
+func (m *managed) ended(ctx context.Context, task *api.Task, c *container.InspectResponse) (*api.TaskStatus, error) {
+	state, text := m.exitStatus(ctx, task, c)
+	s := newStatus(task.GetStatus(), state, m.w.cfg.Clock())
+	s.Err = text
+	s.RuntimeStatus = containerStatus(c)
+	return s, nil
+}
+
+// stop stops the container with its stop signal and grace period.
+func (m *managed) stop(ctx context.Context, task *api.Task) (*api.TaskStatus, error) {
+	c, err := m.find(ctx, task)
+	if err != nil {
+		return nil, err
+	}
+	s := newStatus(task.GetStatus(), api.TaskState_SHUTDOWN, m.w.cfg.Clock())
+	if c == nil {
+		return s, nil
+	}
+	if c.State.Running {
+		m.w.awaitWithdrawal(ctx, task)
+		if s.Err, err = m.end(ctx, task, c.ID); err != nil {
+			return nil, model.Wrap(model.Unavailable, err, "stop container")
+		}
+		if c, err = m.w.cfg.Engine.Inspect(ctx, c.ID); err != nil {
+			return nil, err
+		}
+	}
+	s.RuntimeStatus = containerStatus(c)
+	return s, nil
+}
+
+// dispose removes the container and deletes the task. It reports whether it succeeded.
+func (m *managed) dispose(ctx context.Context) bool {
+	release, err := m.slot(ctx, m.w.removing)
+	if err != nil {
+		return false
+	}
+	defer release()
+	task, _ := m.current()
+	if task.GetSpec().GetAttachment() != nil {
+		m.lose(ctx, task)
+		m.w.finished(m.id)
+		return true
+	}
+	c, err := m.find(ctx, task)
+	if err == nil && c != nil {
+		if c.State.Running {
+			_, err = m.end(ctx, task, c.ID)
+		}
+		if err == nil {
+			err = m.w.cfg.Engine.Remove(ctx, c.ID, true, true)
+		}
+	}
+	if err != nil && model.KindOf(err) != model.NotFound {
+		if ctx.Err() == nil {
+			after := m.retry.Next()
+			m.log.Warn("container not removed, trying again", slog.Any("error", err), slog.Duration("after", after))
+			m.pause(ctx, after)
+		}
+		return false
+	}
+	m.w.finished(m.id)
+	return true
+}
+
+func containerStatus(c *container.InspectResponse) *api.TaskStatus_Container {
+	return &api.TaskStatus_Container{Container: &api.ContainerStatus{
+		ContainerId: c.ID, Pid: int32(c.State.Pid), ExitCode: int32(c.State.ExitCode),
+	}}
+}

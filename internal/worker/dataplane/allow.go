@@ -1,0 +1,127 @@
+package dataplane
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"net/netip"
+	"slices"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netplan"
+	"github.com/skep-dev/skep/internal/worker/dataplane/firewall"
+	"github.com/skep-dev/skep/internal/worker/dataplane/kernel"
+)
+
+// Allow adds (on) or removes the rules that accept traffic of containers and other nodes in the host's other
+// firewalls, and persists the choice. It returns the chains that contain such rules. The error reports what still
+// drops packets.
+func (d *Dataplane) Allow(_ context.Context, on bool) ([]string, error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.state.Through, d.state.PortsOpen = on, on
+	if err := errors.Join(d.save(), d.lasting.wait()); err != nil {
+		return nil, err
+	}
+	if !on {
+		if err := d.firewalls.Close(); err != nil {
+			return nil, err
+		}
+	}
+	d.firewalls.Recheck()
+	if err := d.firewalls.Ensure(d.passing(), &kernel.Report{Repair: true}); err != nil {
+		return nil, err
+	}
+	if command := d.firewalls.Command(); on && command != "" {
+		return nil, model.Errorf(model.Precondition, "only firewalld can change its rules on this node; run: %s", command)
+	}
+	if blocked := d.firewalls.Blocked(); on && blocked != "" {
+		return nil, model.Errorf(model.Unavailable, "%s", blocked)
+	}
+	return d.firewalls.Opened()
+}
+
+// Blocked describes which container packets the host's other firewalls drop, and where; empty if they drop none.
+func (d *Dataplane) Blocked() string {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.firewalls.Blocked()
+}
+
+// passing returns the traffic that other firewalls must accept. Callers hold mu.
+func (d *Dataplane) passing() firewall.Ways {
+	w := firewall.Ways{
+		Container: d.state.Address.Addr().Next(), Allowed: d.state.Through, Ports: d.inputPorts(), Peers: d.peers(), PortsAllowed: d.state.PortsOpen,
+	}
+	w.Addr, _ = netip.ParseAddr(d.want.Node().GetDataAddr()) // zero outside of a swarm
+	if d.mesh.Space == nil {
+		return w
+	}
+	_, mesh := d.hops()
+	w.Mesh = mesh.V4
+	if d.want.Node().GetIngressAddr6() != "" {
+		w.Mesh6 = mesh.V6
+	}
+	return w
+}
+
+// SetManagerPort sets the TCP port on which this node listens for cluster management; zero for none.
+func (d *Dataplane) SetManagerPort(port uint16) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.state.ManagerPort == port {
+		return
+	}
+	d.state.ManagerPort = port
+	if err := d.save(); err != nil {
+		d.cfg.Log.Warn("port for cluster management not saved", slog.Any("error", err))
+	}
+	d.firewalls.Watch(d.passing(), &kernel.Report{Repair: true})
+}
+
+// inputPorts returns the ports at which other nodes reach this one. Callers hold mu.
+func (d *Dataplane) inputPorts() []firewall.Port {
+	var out []firewall.Port
+	add := func(p firewall.Port) {
+		if !slices.Contains(out, p) {
+			out = append(out, p)
+		}
+	}
+	if d.state.ManagerPort != 0 {
+		add(firewall.Port{Protocol: unix.IPPROTO_TCP, Number: d.state.ManagerPort, Public: true})
+	}
+	if d.want.Node().GetId() == "" { // most swarms that it may join use this one
+		add(firewall.Port{Protocol: unix.IPPROTO_UDP, Number: model.DefaultVXLANPort})
+	}
+	for _, p := range d.swarmPorts() {
+		port := firewall.Port{Protocol: unix.IPPROTO_UDP, Number: p.HostPort}
+		if p.Protocol == "tcp" {
+			port.Protocol = unix.IPPROTO_TCP
+		}
+		if add(port); p.HostPort == model.ESPPort {
+			add(firewall.Port{Protocol: unix.IPPROTO_ESP})
+		}
+	}
+	return out
+}
+
+// peers returns the addresses of the nodes that share a network with this one, sorted. Callers hold mu.
+func (d *Dataplane) peers() []netip.Addr {
+	var out []netip.Addr
+	for _, id := range d.want.Networks() {
+		for _, n := range d.want.Nodes(id) {
+			out = append(out, n.Addr)
+		}
+	}
+	slices.SortFunc(out, netip.Addr.Compare)
+	return slices.Compact(out)
+}
+
+// admitPeers opens the swarm's ports for the nodes of new endpoints, if that is allowed. Callers hold mu.
+func (d *Dataplane) admitPeers(routes []netplan.Forward) {
+	if d.state.PortsOpen && slices.ContainsFunc(routes, func(f netplan.Forward) bool { return !d.firewalls.Knows(f.Node) }) {
+		d.firewalls.Watch(d.passing(), &kernel.Report{Repair: true})
+	}
+}

@@ -1,0 +1,234 @@
+package local
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"net/netip"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"github.com/vishvananda/netns"
+	"golang.org/x/sys/unix"
+
+	"github.com/skep-dev/skep/internal/worker/dataplane/kernel"
+)
+
+// Programs that ask for localhost try ::1 first, and some nothing else. The kernel cannot lead IPv6
+// to a container that has IPv4 only, so this process passes on what comes to ::1, to 127.0.0.1,
+// where the rules lead it further. What is published at an IPv6 address alone goes to the container itself.
+
+const (
+	// localClients bounds who is served at one port at a time; others wait, or are not heard by UDP.
+	localClients = 1024
+	// localIdle is how long a port answers a client of UDP that says nothing.
+	localIdle = 90 * time.Second
+	// localTimeout bounds how long a container may take to accept.
+	localTimeout = 10 * time.Second
+)
+
+// Localhost serves one published port at ::1, or at another IPv6 address.
+type Localhost struct {
+	ns   netns.NsHandle // of the machine
+	to   atomic.Pointer[netip.AddrPort]
+	end  context.CancelFunc
+	done sync.WaitGroup
+}
+
+// ServeLocalhost begins to serve a port at ::1, or returns nil: for SCTP, without IPv6, and where
+// somebody else has that port of ::1, whose it stays.
+func (h *Ports) ServeLocalhost(protocol string, port uint16) *Localhost {
+	return h.serveAlso(protocol, netip.IPv6Loopback(), port)
+}
+
+// serveAlso serves a port that is published at 127.0.0.1 at an IPv6 address as well, if that is possible.
+func (h *Ports) serveAlso(protocol string, at netip.Addr, port uint16) *Localhost {
+	l, _, err := h.serve(protocol, netip.AddrPortFrom(at, port), netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, 1}), port), false)
+	if errors.Is(err, unix.EADDRINUSE) {
+		h.log.Info("published port does not answer by IPv6, as somebody else listens there", slog.String("address", at.String()), slog.String("port", fmt.Sprintf("%d/%s", port, protocol)))
+	}
+	return l
+}
+
+// serve passes on what comes to an IPv6 address. It returns the port there, which it chooses if that is 0.
+// With free, the machine need not have the address.
+func (h *Ports) serve(protocol string, at, to netip.AddrPort, free bool) (*Localhost, uint16, error) {
+	ctx, end := context.WithCancel(context.Background()) //nolint:forbidigo // it ends with the port
+	l := &Localhost{ns: h.host.NS, end: end}
+	l.to.Store(&to)
+	var bound string
+	err := kernel.Within(h.host.NS, func() error {
+		var lc net.ListenConfig
+		if free {
+			lc.Control = func(_, _ string, c syscall.RawConn) (err error) {
+				if failed := c.Control(func(fd uintptr) { err = bindFreely(int(fd)) }); failed != nil {
+					return failed
+				}
+				return err
+			}
+		}
+		switch protocol {
+		case "tcp":
+			listener, err := lc.Listen(ctx, "tcp6", at.String())
+			if err == nil {
+				bound = listener.Addr().String()
+				l.done.Go(func() { l.accept(ctx, listener) })
+			}
+			return err
+		case "udp":
+			socket, err := lc.ListenPacket(ctx, "udp6", at.String())
+			if err == nil {
+				bound = socket.LocalAddr().String()
+				l.done.Go(func() { l.receive(ctx, socket) })
+			}
+			return err
+		}
+		return errors.ErrUnsupported
+	})
+	if err != nil {
+		end()
+		return nil, 0, err
+	}
+	port, err := netip.ParseAddrPort(bound)
+	return l, port.Port(), err
+}
+
+// close ends the serving and all connections. A nil localhost has none.
+func (l *Localhost) close() {
+	if l != nil {
+		l.end()
+		l.done.Wait()
+	}
+}
+
+// dial connects to where the port leads.
+func (l *Localhost) dial(ctx context.Context, network string) (c net.Conn, err error) {
+	err = kernel.Within(l.ns, func() error {
+		dialer := net.Dialer{Timeout: localTimeout}
+		c, err = dialer.DialContext(ctx, network, l.to.Load().String())
+		return err
+	})
+	return c, err
+}
+
+func (l *Localhost) accept(ctx context.Context, listener net.Listener) {
+	stop := context.AfterFunc(ctx, func() { _ = listener.Close() })
+	defer stop()
+	places := make(chan struct{}, localClients)
+	for {
+		select {
+		case places <- struct{}{}:
+		case <-ctx.Done():
+			return
+		}
+		client, err := listener.Accept()
+		switch {
+		case ctx.Err() != nil:
+			return
+		case err != nil: // no descriptor is free, or the client went
+			<-places
+			select {
+			case <-time.After(10 * time.Millisecond):
+			case <-ctx.Done():
+			}
+			continue
+		}
+		l.done.Go(func() {
+			defer func() { <-places }()
+			l.join(ctx, client)
+		})
+	}
+}
+
+// join passes on what the two ends of a connection say until both have ended, or one broke off.
+func (l *Localhost) join(ctx context.Context, client net.Conn) {
+	server, err := l.dial(ctx, "tcp4")
+	if err != nil {
+		if c, ok := client.(*net.TCPConn); ok {
+			_ = c.SetLinger(0) // refused, not ended
+		}
+		_ = client.Close()
+		return
+	}
+	end := func() { _, _ = client.Close(), server.Close() }
+	stop := context.AfterFunc(ctx, end)
+	defer stop()
+	defer end()
+	pass := func(to, from net.Conn) {
+		if _, err := io.Copy(to, from); err != nil {
+			end()
+			return
+		}
+		if c, ok := to.(*net.TCPConn); ok {
+			_ = c.CloseWrite()
+		}
+	}
+	var back sync.WaitGroup
+	back.Go(func() { pass(client, server) })
+	pass(server, client)
+	back.Wait()
+}
+
+// receive passes datagrams on, those of each client from a socket of its own, and the answers back.
+func (l *Localhost) receive(ctx context.Context, socket net.PacketConn) {
+	stop := context.AfterFunc(ctx, func() { _ = socket.Close() })
+	defer stop()
+	var mu sync.Mutex
+	clients := map[string]net.Conn{}
+	buf := make([]byte, 1<<16)
+	for {
+		n, from, err := socket.ReadFrom(buf)
+		if ctx.Err() != nil {
+			return
+		}
+		if err != nil {
+			continue // of one datagram
+		}
+		mu.Lock()
+		server, many := clients[from.String()], len(clients) >= localClients
+		mu.Unlock()
+		if server == nil {
+			if many {
+				continue
+			}
+			if server, err = l.dial(ctx, "udp4"); err != nil {
+				continue
+			}
+			mu.Lock()
+			clients[from.String()] = server
+			mu.Unlock()
+			l.done.Go(func() {
+				l.answer(ctx, socket, from, server)
+				mu.Lock()
+				delete(clients, from.String())
+				mu.Unlock()
+			})
+		}
+		_ = server.SetReadDeadline(time.Now().Add(localIdle))
+		_, _ = server.Write(buf[:n]) // lost, as datagrams are
+	}
+}
+
+// answer passes a container's datagrams to one client, until neither has said anything for long.
+func (l *Localhost) answer(ctx context.Context, socket net.PacketConn, client net.Addr, server net.Conn) {
+	defer server.Close() //nolint:errcheck // nothing is buffered
+	stop := context.AfterFunc(ctx, func() { _ = server.Close() })
+	defer stop()
+	buf := make([]byte, 1<<16)
+	for {
+		n, err := server.Read(buf)
+		switch {
+		case errors.Is(err, unix.ECONNREFUSED):
+			continue // to one datagram; the container may listen later
+		case err != nil:
+			return
+		}
+		_ = server.SetReadDeadline(time.Now().Add(localIdle))
+		_, _ = socket.WriteTo(buf[:n], client)
+	}
+}

@@ -1,0 +1,268 @@
+package local
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/worker/dataplane/kernel"
+	"github.com/skep-dev/skep/internal/worker/runtime"
+)
+
+// Reservation holds one host port: a bound socket that does not listen, so that nobody
+// else can have the port and nothing answers where the rules do not reach.
+type Reservation struct {
+	fd   int // -1 if Six holds the port
+	port runtime.PortBinding
+	Six  *Localhost // serves the port at ::1 or another IPv6 address; nil if nobody does
+}
+
+// Close gives the port back.
+func (r *Reservation) Close() {
+	r.Six.close()
+	if r.fd >= 0 {
+		_ = unix.Close(r.fd)
+	}
+}
+
+// atLocalhost reports whether a port is published at 127.0.0.1.
+func (r *Reservation) atLocalhost() bool {
+	host := r.port.HostIP
+	return !host.IsValid() || host.IsUnspecified() || host == netip.AddrFrom4([4]byte{127, 0, 0, 1})
+}
+
+// Ports are the ports of a machine that its containers publish on it. Another process can have none of
+// them meanwhile.
+type Ports struct {
+	host *kernel.Space
+	log  *slog.Logger
+	Held map[string][]*Reservation // by container id
+}
+
+// NewPorts returns the published ports of a machine, none yet.
+func NewPorts(host *kernel.Space, log *slog.Logger) *Ports {
+	return &Ports{host: host, log: log, Held: map[string][]*Reservation{}}
+}
+
+// Holder returns the id of the container that publishes a port, empty if none does.
+func (h *Ports) Holder(protocol string, port uint16) string {
+	for id, held := range h.Held {
+		for _, r := range held {
+			if r.port.HostPort == port && r.port.Protocol == protocol {
+				return id
+			}
+		}
+	}
+	return ""
+}
+
+// Release gives back the ports of a container.
+func (h *Ports) Release(containerID string) {
+	for _, r := range h.Held[containerID] {
+		r.Close()
+	}
+	delete(h.Held, containerID)
+}
+
+// ReleasePort releases one port of a container, on all addresses.
+func (h *Ports) ReleasePort(containerID, protocol string, port uint16) {
+	h.Held[containerID] = slices.DeleteFunc(h.Held[containerID], func(r *Reservation) bool {
+		match := r.port.HostPort == port && r.port.Protocol == protocol
+		if match {
+			r.Close()
+		}
+		return match
+	})
+}
+
+// Close gives back all ports.
+func (h *Ports) Close() {
+	for id := range h.Held {
+		h.Release(id)
+	}
+}
+
+// Reserve holds the ports of a container with an address and chooses those that are open. fresh reports
+// whether anything was not held before.
+func (h *Ports) Reserve(containerID string, addr netip.Addr, want []runtime.PortBinding) (published []runtime.PortBinding, fresh bool, err error) {
+	held := h.Held[containerID]
+	var added []*Reservation
+	undo := func() {
+		for _, r := range added {
+			r.Close()
+		}
+	}
+	for _, p := range want {
+		if r := find(held, p); r != nil {
+			if atIPv6(p) {
+				r.Six.to.Store(new(netip.AddrPortFrom(addr, p.ContainerPort)))
+			}
+			published = append(published, r.port)
+			continue
+		}
+		r, err := h.reserve(addr, p)
+		if err != nil {
+			undo()
+			return nil, false, err
+		}
+		added = append(added, r)
+		published = append(published, r.port)
+	}
+	h.Held[containerID] = append(held, added...)
+	return published, len(added) > 0, nil
+}
+
+// atIPv6 reports whether a port is published at an IPv6 address of the machine, and nowhere else.
+func atIPv6(p runtime.PortBinding) bool { return p.HostIP.Is6() && !p.HostIP.IsUnspecified() }
+
+// reserve holds one port of a container.
+func (h *Ports) reserve(addr netip.Addr, p runtime.PortBinding) (r *Reservation, err error) {
+	if atIPv6(p) {
+		return firstFree(p, func(p runtime.PortBinding) (*Reservation, error) { return h.bindIPv6(addr, p, false) })
+	}
+	if err := kernel.Within(h.host.NS, func() (err error) { r, err = BindPort(p); return err }); err != nil {
+		return nil, err
+	}
+	switch {
+	case p.HostIP.Is6():
+		r.Six = h.serveAlso(r.port.Protocol, netip.IPv6Unspecified(), r.port.HostPort)
+	case r.atLocalhost():
+		r.Six = h.ServeLocalhost(r.port.Protocol, r.port.HostPort)
+	}
+	return r, nil
+}
+
+// bindIPv6 serves a port of a container at an IPv6 address of the machine, or with free at any.
+func (h *Ports) bindIPv6(addr netip.Addr, p runtime.PortBinding, free bool) (*Reservation, error) {
+	if p.Protocol == "" {
+		p.Protocol = "tcp"
+	}
+	at := netip.AddrPortFrom(p.HostIP, p.HostPort)
+	six, port, err := h.serve(p.Protocol, at, netip.AddrPortFrom(addr, p.ContainerPort), free)
+	switch {
+	case errors.Is(err, unix.EADDRINUSE):
+		return nil, model.Errorf(model.Conflict, "Bind for %s failed: port is already allocated", at)
+	case errors.Is(err, errors.ErrUnsupported):
+		return nil, model.Errorf(model.Unimplemented, "port %d/%s cannot be published at the IPv6 address %s, only TCP and UDP can", p.ContainerPort, p.Protocol, p.HostIP)
+	case err != nil:
+		return nil, fmt.Errorf("publish %s/%s: %w", at, p.Protocol, err)
+	}
+	p.HostPort = port
+	return &Reservation{fd: -1, port: p, Six: six}, nil
+}
+
+func find(held []*Reservation, p runtime.PortBinding) *Reservation {
+	for _, r := range held {
+		if r.port.Protocol == p.Protocol && r.port.HostIP == p.HostIP && r.port.ContainerPort == p.ContainerPort &&
+			p.Allows(r.port.HostPort) {
+			return r
+		}
+	}
+	return nil
+}
+
+// BindPort takes one host port; zero takes any that is free, a range the first that is.
+func BindPort(p runtime.PortBinding) (*Reservation, error) { return firstFree(p, bindPort) }
+
+// firstFree binds the first port of a range that is free.
+func firstFree(p runtime.PortBinding, bind func(runtime.PortBinding) (*Reservation, error)) (*Reservation, error) {
+	last := max(p.HostPort, p.LastPort)
+	for p.LastPort = 0; ; p.HostPort++ {
+		r, err := bind(p)
+		if model.KindOf(err) != model.Conflict || p.HostPort == last {
+			return r, err
+		}
+	}
+}
+
+func bindPort(p runtime.PortBinding) (*Reservation, error) {
+	if p.Protocol == "" {
+		p.Protocol = "tcp"
+	}
+	host := p.HostIP
+	if !host.IsValid() || host.IsUnspecified() {
+		host = netip.IPv4Unspecified()
+	}
+	return bindSocket(p, unix.AF_INET, &unix.SockaddrInet4{Port: int(p.HostPort), Addr: host.As4()}, false)
+}
+
+// HoldAt holds a port of the routing mesh at one address, also if the machine does not have that address now. If relay
+// is valid, what arrives is passed on to it.
+func (h *Ports) HoldAt(protocol string, at, relay netip.AddrPort) (r *Reservation, err error) {
+	p := runtime.PortBinding{Protocol: protocol, HostIP: at.Addr(), HostPort: at.Port()}
+	if relay.IsValid() {
+		p.ContainerPort = relay.Port()
+		return h.bindIPv6(relay.Addr(), p, true)
+	}
+	family, to := unix.AF_INET6, unix.Sockaddr(&unix.SockaddrInet6{Port: int(p.HostPort), Addr: p.HostIP.As16()})
+	if p.HostIP.Is4() {
+		family, to = unix.AF_INET, &unix.SockaddrInet4{Port: int(p.HostPort), Addr: p.HostIP.As4()}
+	}
+	err = kernel.Within(h.host.NS, func() (err error) { r, err = bindSocket(p, family, to, true); return err })
+	return r, err
+}
+
+// bindFreely lets a socket of either family be bound to an address that the machine does not have.
+func bindFreely(fd int) error { return unix.SetsockoptInt(fd, unix.IPPROTO_IP, unix.IP_FREEBIND, 1) }
+
+// BindPortIPv6 takes one port of all IPv6 addresses, and of those only.
+func BindPortIPv6(p runtime.PortBinding) (*Reservation, error) {
+	return bindSocket(p, unix.AF_INET6, &unix.SockaddrInet6{Port: int(p.HostPort)}, false)
+}
+
+func bindSocket(p runtime.PortBinding, family int, at unix.Sockaddr, free bool) (*Reservation, error) {
+	var kind, proto int
+	switch p.Protocol {
+	case "tcp":
+		kind, proto = unix.SOCK_STREAM, unix.IPPROTO_TCP
+	case "udp":
+		kind, proto = unix.SOCK_DGRAM, unix.IPPROTO_UDP
+	case "sctp":
+		kind, proto = unix.SOCK_STREAM, unix.IPPROTO_SCTP
+	default:
+		return nil, model.Errorf(model.Invalid, "invalid protocol %q", p.Protocol)
+	}
+	fd, err := unix.Socket(family, kind|unix.SOCK_CLOEXEC, proto)
+	if errors.Is(err, unix.EPROTONOSUPPORT) || errors.Is(err, unix.ESOCKTNOSUPPORT) {
+		return nil, model.Errorf(model.Unimplemented, "port %d/%s cannot be published: the kernel of this node has no %s", p.ContainerPort, p.Protocol, strings.ToUpper(p.Protocol))
+	}
+	if err != nil {
+		return nil, fmt.Errorf("publish port %d/%s: %w", p.HostPort, p.Protocol, err)
+	}
+	r := &Reservation{fd: fd, port: p}
+	if family == unix.AF_INET6 {
+		err = unix.SetsockoptInt(fd, unix.IPPROTO_IPV6, unix.IPV6_V6ONLY, 1)
+	}
+	if err == nil && free {
+		err = bindFreely(fd)
+	}
+	if err == nil {
+		err = unix.Bind(fd, at)
+	}
+	if err != nil {
+		r.Close()
+		host := p.HostIP
+		if !host.IsValid() {
+			host = netip.IPv4Unspecified()
+		}
+		if errors.Is(err, unix.EADDRINUSE) {
+			return nil, model.Errorf(model.Conflict, "Bind for %s:%d failed: port is already allocated", host, p.HostPort)
+		}
+		return nil, fmt.Errorf("publish %s:%d/%s: %w", host, p.HostPort, p.Protocol, err)
+	}
+	bound, err := unix.Getsockname(fd)
+	if err != nil {
+		r.Close()
+		return nil, fmt.Errorf("publish port %d/%s: %w", p.HostPort, p.Protocol, err)
+	}
+	if a, ok := bound.(*unix.SockaddrInet4); ok {
+		r.port.HostPort = uint16(a.Port)
+	}
+	return r, nil
+}

@@ -1,0 +1,173 @@
+package local
+
+import (
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+
+	"github.com/google/nftables"
+	"github.com/google/nftables/expr"
+	"golang.org/x/sys/unix"
+
+	"github.com/skep-dev/skep/internal/worker/dataplane/kernel"
+	"github.com/skep-dev/skep/internal/worker/dataplane/nft"
+)
+
+// table returns this daemon's own table: the way out of containers, and the ports that they publish
+// on this node.
+func (b *Bridge) table() *nftables.Table {
+	return &nftables.Table{Family: nftables.TableFamilyIPv4, Name: b.name}
+}
+
+// portMaps are the ports that are published at all addresses, and at particular ones.
+func portMaps(t *nftables.Table) (ports, bound *nftables.Set) {
+	target := nftables.MustConcatSetType(nftables.TypeIPAddr, nftables.TypeInetService)
+	ports = &nftables.Set{
+		Table: t, Name: "ports", IsMap: true, Concatenation: true, DataType: target,
+		KeyType: nftables.MustConcatSetType(nftables.TypeInetProto, nftables.TypeInetService),
+	}
+	bound = &nftables.Set{
+		Table: t, Name: "bound", IsMap: true, Concatenation: true, DataType: target,
+		KeyType: nftables.MustConcatSetType(nftables.TypeIPAddr, nftables.TypeInetProto, nftables.TypeInetService),
+	}
+	return ports, bound
+}
+
+// Ruleset returns the table with all published ports.
+func (b *Bridge) Ruleset(p Plan) *nft.Ruleset {
+	t := b.table()
+	open, bound := portMaps(t)
+	ports, narrow := &nft.Set{Set: open}, &nft.Set{Set: bound}
+	for _, c := range p.Containers {
+		o, n := elements(c)
+		ports.Elements, narrow.Elements = append(ports.Elements, o...), append(narrow.Elements, n...)
+	}
+	arrived := nft.NotLoopback(t.Family)
+	subnet := p.Address.Masked()
+	return &nft.Ruleset{Table: t, Sets: []*nft.Set{ports, narrow}, Chains: []*nft.Chain{
+		nft.LoopbackChain(t, b.name),
+		{Chain: nft.BaseChain(t, "prerouting", nftables.ChainTypeNAT, nftables.ChainHookPrerouting, nftables.ChainPriorityNATDest), Rules: []nft.Rule{
+			{Exprs: slices.Concat(arrived, dnat(true))}, {Exprs: slices.Concat(arrived, dnat(false))},
+		}},
+		{Chain: nft.BaseChain(t, "output", nftables.ChainTypeNAT, nftables.ChainHookOutput, nftables.ChainPriorityNATDest), Rules: []nft.Rule{{Exprs: dnat(true)}, {Exprs: dnat(false)}}},
+		{Chain: nft.BaseChain(t, "postrouting", nftables.ChainTypeNAT, nftables.ChainHookPostrouting, nftables.ChainPriorityNATSource), Rules: []nft.Rule{
+			// Containers to the world.
+			{Exprs: slices.Concat(nft.From(subnet), nft.LinkNamed(expr.MetaKeyOIFNAME, expr.CmpOpNeq, b.name), nft.Masquerade())},
+			// The host's loopback to a published port.
+			{Exprs: slices.Concat(nft.From(netip.MustParsePrefix("127.0.0.0/8")), nft.LinkNamed(expr.MetaKeyOIFNAME, expr.CmpOpEq, b.name), nft.Masquerade())},
+			// A container to a published port of a container.
+			{Exprs: slices.Concat(nft.From(subnet), nft.LinkNamed(expr.MetaKeyOIFNAME, expr.CmpOpEq, b.name), nft.Translated(), nft.Masquerade())},
+		}},
+		{Chain: nft.BaseChain(t, "forward", nftables.ChainTypeFilter, nftables.ChainHookForward, nftables.ChainPriorityFilter), Rules: append(
+			nft.ClampMSS(b.name),
+			nft.Rule{Exprs: slices.Concat(nft.LinkNamed(expr.MetaKeyOIFNAME, expr.CmpOpEq, b.name), nft.LinkNamed(expr.MetaKeyIIFNAME, expr.CmpOpNeq, b.name),
+				nft.NewFlow(), nft.Untranslated(), nft.Drop())},
+		)},
+	}}
+}
+
+// ensureRules creates or repairs the table.
+func (b *Bridge) ensureRules(p Plan, x *kernel.Report) error {
+	found := len(x.Found)
+	b.rules.Want(b.Ruleset(p))
+	if err := b.rules.Ensure(b.host.NS, x, "local network"); err != nil || !x.Repair || len(x.Found) == found {
+		return err
+	}
+	return kernel.ForgetFlowsToNewPorts(b.host.NS, udpPorts(p.Containers...))
+}
+
+// udpPorts returns the host's UDP ports that containers publish. The kernel remembers where the first datagram of a
+// sender went, so their flows must be forgotten whenever the rules change.
+func udpPorts(containers ...Published) map[uint16]bool {
+	out := map[uint16]bool{}
+	for _, c := range containers {
+		for _, p := range c.Ports {
+			if p.Protocol == "udp" {
+				out[p.HostPort] = true
+			}
+		}
+	}
+	return out
+}
+
+// Publish leads the ports of a container to it.
+func (b *Bridge) Publish(p Published) error {
+	if err := b.change(p, true); err != nil {
+		return err
+	}
+	return kernel.ForgetFlowsToNewPorts(b.host.NS, udpPorts(p))
+}
+
+// Unpublish leads them nowhere any more.
+func (b *Bridge) Unpublish(p Published) error {
+	if err := b.change(p, false); err != nil {
+		return err
+	}
+	return kernel.ForgetFlowsToRemovedPorts(b.host.NS, udpPorts(p), []netip.Addr{p.Addr})
+}
+
+func (b *Bridge) change(p Published, on bool) error {
+	c, err := nft.Open(b.host.NS)
+	if err != nil {
+		return err
+	}
+	ports, bound := portMaps(b.table())
+	open, narrow := elements(p)
+	for set, list := range map[*nftables.Set][]nftables.SetElement{ports: open, bound: narrow} {
+		if len(list) == 0 {
+			continue
+		}
+		change := c.SetAddElements
+		if !on {
+			change = c.SetDeleteElements
+		}
+		if err := change(set, list); err != nil {
+			return fmt.Errorf("publish ports: %w", err)
+		}
+	}
+	err = c.Flush()
+	if !on && errors.Is(err, unix.ENOENT) {
+		return nil // the table was flushed by somebody
+	}
+	if err != nil {
+		return fmt.Errorf("publish ports: %w", err)
+	}
+	return nil
+}
+
+// elements returns the map elements of a container: for all addresses, and for particular ones.
+func elements(c Published) (open, narrow []nftables.SetElement) {
+	for _, p := range c.Ports {
+		if atIPv6(p) {
+			continue // this process leads it
+		}
+		proto := map[string]byte{"tcp": unix.IPPROTO_TCP, "udp": unix.IPPROTO_UDP, "sctp": unix.IPPROTO_SCTP}[p.Protocol]
+		addr := c.Addr.As4()
+		e := nftables.SetElement{Key: nft.PortKey(proto, p.HostPort), Val: append(addr[:], nft.PadPort(p.ContainerPort)...)}
+		if p.HostIP.IsValid() && !p.HostIP.IsUnspecified() {
+			host := p.HostIP.As4()
+			e.Key = append(host[:], e.Key...)
+			narrow = append(narrow, e)
+			continue
+		}
+		open = append(open, e)
+	}
+	return open, narrow
+}
+
+// dnat sends what is for a published port of this host to its container.
+func dnat(narrow bool) []expr.Any {
+	exprs := nft.ToLocal()
+	name, proto, port := "ports", uint32(nft.Reg0), uint32(nft.Reg1)
+	if narrow {
+		name, proto, port = "bound", nft.Reg1, nft.Reg2
+		exprs = append(exprs, &expr.Payload{DestRegister: nft.Reg0, Base: expr.PayloadBaseNetworkHeader, Offset: 16, Len: 4})
+	}
+	return append(exprs,
+		&expr.Meta{Key: expr.MetaKeyL4PROTO, Register: proto},
+		&expr.Payload{DestRegister: port, Base: expr.PayloadBaseTransportHeader, Offset: 2, Len: 2},
+		&expr.Lookup{SourceRegister: nft.Reg0, DestRegister: nft.Reg0, IsDestRegSet: true, SetName: name},
+		&expr.NAT{Type: expr.NATTypeDestNAT, Family: unix.NFPROTO_IPV4, RegAddrMin: nft.Reg0, RegProtoMin: nft.Reg1, Specified: true},
+	)
+}

@@ -1,0 +1,55 @@
+package local
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+
+	"github.com/vishvananda/netlink"
+
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/platform/subnet"
+	"github.com/skep-dev/skep/internal/worker/dataplane/kernel"
+)
+
+// FreeNetwork chooses a network that overlaps none of those taken and no route of the main table. While that is
+// possible it also avoids those of avoid, and all other addresses and routes of this machine. It comes from the pools,
+// or is any private one if there are none.
+func FreeNetwork(h *netlink.Handle, pools []subnet.Pool, taken, avoid []netip.Prefix) (netip.Prefix, error) {
+	routes, err := kernel.Dump(func() ([]netlink.Route, error) { return h.RouteList(nil, netlink.FAMILY_V4) })
+	if err != nil {
+		return netip.Prefix{}, fmt.Errorf("list routes: %w", err)
+	}
+	own, err := kernel.Subnets(h)
+	if err != nil {
+		return netip.Prefix{}, err
+	}
+	halves := func(p netip.Prefix) bool { return p.Bits() == 1 } // of a VPN's default route
+	taken = slices.Concat(taken, slices.DeleteFunc(subnet.Routed(routes), halves))
+	candidates := slices.Values(privateNetworks())
+	if len(pools) > 0 {
+		candidates = subnet.Gateways(pools)
+	}
+	for _, used := range [][]netip.Prefix{slices.Concat(taken, avoid, own), taken} {
+		if free, ok := subnet.Free(used, candidates); ok {
+			return free, nil
+		}
+	}
+	if len(pools) > 0 {
+		return netip.Prefix{}, model.Errorf(model.Exhausted, "all predefined address pools have been fully subnetted: name another one with --default-address-pool of the daemon")
+	}
+	return netip.Prefix{}, model.Errorf(model.Exhausted, "no private network is free for containers; name one with --bip")
+}
+
+// privateNetworks returns the networks to choose from without pools. Docker takes the same networks from the lower end,
+// some of them again at each boot, so the upper end comes first. Many clouds have 172.31.0.0/16 themselves.
+func privateNetworks() []netip.Prefix {
+	var out []netip.Prefix
+	for i := 30; i >= 17; i-- {
+		out = append(out, netip.PrefixFrom(netip.AddrFrom4([4]byte{172, byte(i), 0, 1}), 16))
+	}
+	for i := 240; i >= 0; i -= 16 {
+		out = append(out, netip.PrefixFrom(netip.AddrFrom4([4]byte{192, 168, byte(i), 1}), 20))
+	}
+	return out
+}

@@ -1,0 +1,266 @@
+package mesh
+
+import (
+	"cmp"
+	"fmt"
+	"log/slog"
+	"maps"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netplan"
+	"github.com/skep-dev/skep/internal/worker/dataplane/kernel"
+	"github.com/skep-dev/skep/internal/worker/dataplane/local"
+	"github.com/skep-dev/skep/internal/worker/runtime"
+)
+
+// A published port is held on every node, so that no process of the node can be given it
+// and never hear from anybody. One that listens there already keeps it: on that node the
+// port is not published, which is said by name, until the process has gone.
+
+// meshPort names a published port: protocol and number.
+type meshPort [2]uint16
+
+func meshPortOf(p netplan.Published) meshPort { return meshPort{uint16(p.Protocol), p.Published} }
+
+func (p meshPort) String() string {
+	return fmt.Sprintf("%d/%s", p[1], p.protocol())
+}
+
+func (p meshPort) protocol() string {
+	return map[uint16]string{unix.IPPROTO_TCP: "tcp", unix.IPPROTO_UDP: "udp", unix.IPPROTO_SCTP: "sctp"}[p[0]]
+}
+
+// holding is what holds one published port.
+type holding struct {
+	addrs   []netip.Addr // nil for all
+	sockets []*local.Reservation
+}
+
+// bindAll holds a port at all addresses.
+func (m *Mesh) bindAll(p meshPort) (held []*local.Reservation, err error) {
+	err = kernel.Within(m.host.NS, func() error {
+		r, err := local.BindPort(runtime.PortBinding{Protocol: p.protocol(), HostPort: p[1]})
+		if err != nil {
+			return err
+		}
+		held = append(held, r)
+		if m.plan.State.Node().GetIngressAddr6() == "" {
+			return nil
+		}
+		if r, err = local.BindPortIPv6(runtime.PortBinding{Protocol: p.protocol(), HostPort: p[1], HostIP: netip.IPv6Unspecified()}); err == nil {
+			held = append(held, r)
+		}
+		return err
+	})
+	if err == nil && len(held) == 1 { // else the kernel leads what comes by IPv6
+		held[0].Six = m.reserved.ServeLocalhost(p.protocol(), p[1])
+	}
+	return held, err
+}
+
+// holdPort holds a published port and reports whether this node may publish it.
+func (m *Mesh) holdPort(want netplan.Published) bool {
+	p := meshPortOf(want)
+	if m.avoided[p] {
+		m.setTaken(p, taker{name: "the swarm itself"})
+		return false
+	}
+	had, holds := m.held[p]
+	if holds && slices.Equal(had.addrs, want.Addrs) || p.protocol() == "" {
+		return true
+	}
+	if holds {
+		m.freePort(p)
+		m.moved = true
+	}
+	var held []*local.Reservation
+	var err error
+	if want.Addrs == nil {
+		held, err = m.bindAll(p)
+	} else {
+		held, err = m.bindAddrs(p, want.Addrs)
+	}
+	if err == nil {
+		m.held[p] = holding{want.Addrs, held}
+		m.setTaken(p, taker{})
+		return true
+	}
+	for _, r := range held {
+		r.Close()
+	}
+	var by taker
+	if model.KindOf(err) == model.Conflict { // a kernel that cannot hold it has nobody who could listen either
+		by = m.holderOf(p)
+	}
+	m.setTaken(p, by)
+	return by.name == ""
+}
+
+// taker is who has a published port: a name, and the number of its socket if it has one.
+type taker struct {
+	name  string
+	inode uint32
+}
+
+// setTaken notes who has a published port, zero for nobody, and says so when it changes.
+func (m *Mesh) setTaken(p meshPort, by taker) {
+	switch had := m.takers[p]; {
+	case by.name == "" && had.name != "":
+		delete(m.takers, p)
+		m.moved = true
+		m.log.Info("port is published on this node now", slog.String("port", p.String()))
+	case by.name != "" && had.name == "":
+		m.moved = true
+		m.log.Warn("port is not published on this node: somebody else listens there; stop that, or publish another port",
+			slog.String("port", p.String()), slog.String("listener", by.name))
+		m.takers[p] = by
+	case by.name != "":
+		m.takers[p] = by
+	}
+	m.taken(len(m.takers))
+}
+
+// freePort gives a port back that is published no more.
+func (m *Mesh) freePort(p meshPort) {
+	for _, r := range m.held[p].sockets {
+		r.Close()
+	}
+	delete(m.held, p)
+	delete(m.takers, p)
+	m.taken(len(m.takers))
+}
+
+// Avoid releases ports that the swarm's own traffic needs. From the next Ensure on they are not published, until a
+// call omits them.
+func (m *Mesh) Avoid(ports []runtime.PortBinding) {
+	m.avoided = map[meshPort]bool{}
+	for _, b := range ports {
+		p := meshPort{unix.IPPROTO_UDP, b.HostPort}
+		if b.Protocol == "tcp" {
+			p[0] = unix.IPPROTO_TCP
+		}
+		if m.avoided[p] = true; m.held[p].sockets != nil {
+			m.freePort(p)
+		}
+	}
+}
+
+// ReleaseTCP closes the sockets that hold a published TCP port, and reports whether there were any. The next Ensure
+// holds the port again, or stops publishing it if a process listens there by then.
+func (m *Mesh) ReleaseTCP(port uint16) bool {
+	p := meshPort{unix.IPPROTO_TCP, port}
+	if m.held[p].sockets == nil {
+		return false
+	}
+	m.freePort(p)
+	return true
+}
+
+// open returns those of the published ports that this node may publish; ports that are
+// published no more are given back.
+func (m *Mesh) open(ports []netplan.Published) []netplan.Published {
+	wanted := map[meshPort]bool{}
+	var out []netplan.Published
+	for _, p := range ports {
+		wanted[meshPortOf(p)] = true
+		if m.holdPort(p) {
+			out = append(out, p)
+		}
+	}
+	for _, p := range slices.Concat(slices.Collect(maps.Keys(m.held)), slices.Collect(maps.Keys(m.takers))) {
+		if !wanted[p] {
+			m.freePort(p)
+		}
+	}
+	return out
+}
+
+// sortedTaken returns the ports that somebody else has, by number.
+func (m *Mesh) sortedTaken() []meshPort {
+	return slices.SortedFunc(maps.Keys(m.takers), func(a, b meshPort) int { return cmp.Or(cmp.Compare(a[1], b[1]), cmp.Compare(a[0], b[0])) })
+}
+
+// Taken says of each published port that somebody else has here who that is, by number.
+func (m *Mesh) Taken() []string {
+	var out []string
+	for _, p := range m.sortedTaken() {
+		out = append(out, fmt.Sprintf("%s has %s", m.takers[p].name, p))
+	}
+	return out
+}
+
+// sayTaken adds what is not published to what a check found.
+func (m *Mesh) sayTaken(x *kernel.Report) {
+	for _, p := range m.sortedTaken() {
+		x.Say(kernel.KindRules, "routing mesh: port %s is not published here: %s listens there", p, m.takers[p].name)
+	}
+}
+
+// holderOf says who has a port that cannot be bound, zero if nobody listens there: a
+// connection that left from it is no reason against publishing it.
+func (m *Mesh) holderOf(p meshPort) taker {
+	if id := m.reserved.Holder(p.protocol(), p[1]); id != "" {
+		return taker{name: fmt.Sprintf("container %.12s", id)}
+	}
+	var sockets []*netlink.Socket
+	err := kernel.Within(m.host.NS, func() error {
+		for _, family := range []uint8{unix.AF_INET, unix.AF_INET6} {
+			list := netlink.SocketDiagTCP
+			if p[0] == unix.IPPROTO_UDP {
+				list = netlink.SocketDiagUDP
+			}
+			some, err := list(family)
+			if err != nil {
+				return err
+			}
+			sockets = append(sockets, some...)
+		}
+		return nil
+	})
+	if err != nil { // kernels without the means to ask
+		return taker{name: someProcess}
+	}
+	const listening = 10 // TCP_LISTEN
+	for _, s := range sockets {
+		if s.ID.SourcePort == p[1] && (p[0] == unix.IPPROTO_UDP || s.State == listening) {
+			if had := m.takers[p]; had.inode == s.INode {
+				return had
+			}
+			return taker{processOf(s.INode), s.INode}
+		}
+	}
+	return taker{}
+}
+
+// someProcess is who has a port when its name cannot be found out.
+const someProcess = "a process of this node"
+
+// processOf names the process that has a socket.
+func processOf(inode uint32) string {
+	socket := "socket:[" + strconv.FormatUint(uint64(inode), 10) + "]"
+	links, err := filepath.Glob("/proc/[0-9]*/fd/*")
+	if err != nil {
+		return someProcess
+	}
+	for _, link := range links {
+		if to, err := os.Readlink(link); err != nil || to != socket {
+			continue
+		}
+		pid := strings.Split(link, "/")[2]
+		name, err := os.ReadFile(filepath.Join("/proc", pid, "comm"))
+		if err != nil {
+			break
+		}
+		return fmt.Sprintf("%s (process %s)", strings.TrimSpace(string(name)), pid)
+	}
+	return someProcess
+}

@@ -1,0 +1,159 @@
+package nft
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+
+	"github.com/google/nftables"
+	"github.com/vishvananda/netns"
+
+	"github.com/skep-dev/skep/internal/worker/dataplane/kernel"
+)
+
+// Change writes only what differs between the ruleset that was wanted until now and another one, in one
+// transaction. If the kernel's rules are not what they were thought to be, all are written anew.
+func (w *Watched) Change(ns netns.NsHandle, to *Ruleset) error {
+	from := w.Rules
+	w.Want(to)
+	if from == nil {
+		return w.Write(ns)
+	}
+	c, err := Open(ns)
+	if err != nil {
+		return err
+	}
+	changed, err := from.change(c, to)
+	if err != nil || !changed {
+		return err
+	}
+	w.gen = 0
+	if c.Flush() != nil {
+		return w.Write(ns)
+	}
+	return nil
+}
+
+// Follow makes the kernel match a ruleset that may be another than last time. What changed is written
+// alone; all is compared where x compares everything, or nothing was wanted yet.
+func (w *Watched) Follow(ns netns.NsHandle, to *Ruleset, x *kernel.Report, what string) error {
+	fresh := w.Rules == nil
+	if !fresh && x.Repair {
+		if err := w.Change(ns, to); err != nil {
+			return err
+		}
+	}
+	if !fresh && !x.Whole {
+		return nil
+	}
+	w.Want(to)
+	return w.Ensure(ns, x, what)
+}
+
+// change adds to a transaction what makes s into another ruleset of the same table. The order matters:
+// what is named has to be there, and what goes must not be named any more.
+func (s *Ruleset) change(c *nftables.Conn, to *Ruleset) (changed bool, err error) {
+	hadSets, hadChains := map[string]*Set{}, map[string]*Chain{}
+	for _, set := range s.Sets {
+		hadSets[set.Name] = set
+	}
+	for _, ch := range s.Chains {
+		hadChains[ch.Name] = ch
+	}
+	type edit struct {
+		set         *Set
+		add, remove []nftables.SetElement
+	}
+	edits := make([]edit, 0, len(to.Sets))
+	for _, set := range to.Sets {
+		e := edit{set: set, add: set.Elements}
+		if had := hadSets[set.Name]; had != nil {
+			e.add, e.remove = diffElements(had.Elements, set.Elements)
+			delete(hadSets, set.Name)
+		} else if err := c.AddSet(set.Set, nil); err != nil {
+			return false, fmt.Errorf("make nftables set %s: %w", set.Name, err)
+		} else {
+			changed = true
+		}
+		edits = append(edits, e)
+	}
+	var write []*Chain
+	for _, ch := range to.Chains {
+		had := hadChains[ch.Name]
+		delete(hadChains, ch.Name)
+		switch {
+		case had == nil:
+			c.AddChain(ch.Chain)
+		case slices.EqualFunc(had.Rules, ch.Rules, func(a, b Rule) bool { return bytes.Equal(a.Tag(), b.Tag()) }):
+			continue
+		default:
+			c.FlushChain(ch.Chain)
+		}
+		write = append(write, ch)
+	}
+	for _, e := range edits {
+		for some := range slices.Chunk(e.remove, MaxElements) {
+			if err := c.SetDeleteElements(e.set.Set, some); err != nil {
+				return false, fmt.Errorf("take from nftables set %s: %w", e.set.Name, err)
+			}
+		}
+		for some := range slices.Chunk(e.add, MaxElements) {
+			if err := c.SetAddElements(e.set.Set, some); err != nil {
+				return false, fmt.Errorf("fill nftables set %s: %w", e.set.Name, err)
+			}
+		}
+		changed = changed || len(e.add)+len(e.remove) > 0
+	}
+	for _, ch := range write {
+		for _, r := range ch.Rules {
+			if err := r.Add(c, ch.Chain); err != nil {
+				return false, err
+			}
+		}
+	}
+	for _, ch := range s.Chains { // in an order that is always the same
+		if hadChains[ch.Name] != nil {
+			c.FlushChain(ch.Chain)
+		}
+	}
+	for _, set := range s.Sets {
+		if hadSets[set.Name] != nil {
+			c.DelSet(set.Set)
+		}
+	}
+	for _, ch := range s.Chains {
+		if hadChains[ch.Name] != nil {
+			c.DelChain(ch.Chain)
+		}
+	}
+	return changed || len(write)+len(hadSets)+len(hadChains) > 0, nil
+}
+
+// diffElements returns what has to be added and removed so that one list becomes the other. An element
+// that leads elsewhere is both.
+func diffElements(had, want []nftables.SetElement) (add, remove []nftables.SetElement) {
+	text := func(e nftables.SetElement) string {
+		to := string(e.Val)
+		if e.VerdictData != nil {
+			to = e.VerdictData.Chain
+		}
+		return string(e.Key) + "\x00" + to
+	}
+	old := make(map[string]bool, len(had))
+	for _, e := range had {
+		old[text(e)] = true
+	}
+	for _, e := range want {
+		if k := text(e); old[k] {
+			delete(old, k)
+		} else {
+			add = append(add, e)
+		}
+	}
+	for _, e := range had {
+		if old[text(e)] {
+			remove = append(remove, e)
+		}
+	}
+	return add, remove
+}

@@ -1,0 +1,311 @@
+package dataplane
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"net/netip"
+	"path/filepath"
+	"slices"
+
+	"github.com/vishvananda/netlink"
+
+	skepv1 "github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netplan"
+	"github.com/skep-dev/skep/internal/worker/dataplane/kernel"
+	"github.com/skep-dev/skep/internal/worker/dataplane/policy"
+)
+
+// switchNS is the namespace that holds the bridges of overlay networks. Names that begin
+// with a dot are no containers.
+func (d *Dataplane) switchNS() string { return filepath.Join(d.cfg.ExecDir, ".switch") }
+
+// segmentNames returns the names of the links that are the segments of some networks.
+func (d *Dataplane) segmentNames(networks []*skepv1.OverlayNetwork) map[string]bool {
+	out := map[string]bool{}
+	for _, n := range networks {
+		for _, g := range netplan.Segments(n) {
+			out[kernel.BridgeName(g.VNI)] = true
+			if !isBridge(n) {
+				out[kernel.DeviceName(d.transport(n).Device, g.VNI)] = true
+			}
+		}
+	}
+	return out
+}
+
+// portName names the switch's end of a container's link to a network.
+func portName(containerID, network string) string {
+	sum := sha256.Sum256([]byte(containerID + "/" + network))
+	return policy.LinkPrefix + hex.EncodeToString(sum[:7])
+}
+
+// makeSwitch makes the switch namespace unless it is there. Callers hold mu and close it.
+func (d *Dataplane) makeSwitch() (*kernel.Switch, error) {
+	fresh := !kernel.Pinned(d.switchNS())
+	if err := kernel.MakeNamespace(d.switchNS()); err != nil {
+		return nil, err
+	}
+	s, err := kernel.OpenAt(d.switchNS())
+	if err != nil {
+		return nil, err
+	}
+	f := kernel.NewSwitch(s, d.host)
+	if !fresh {
+		return f, nil
+	}
+	if err := kernel.Within(s.NS, kernel.BridgesOnly); err != nil {
+		f.Close()
+		return nil, errors.Join(err, kernel.RemoveNamespace(d.switchNS()))
+	}
+	return f, nil
+}
+
+// closeSwitch removes the namespace with all networks.
+func (d *Dataplane) closeSwitch() error {
+	f := d.overlaySwitch
+	if f == nil {
+		return kernel.RemoveNamespace(d.switchNS())
+	}
+	// Namespace teardown is asynchronous, so delete the links first to free their VNIs.
+	errs := []error{f.KeepOnly(nil, &kernel.Report{Repair: true})}
+	d.releaseSwitch()
+	return errors.Join(append(errs, kernel.RemoveNamespace(d.switchNS()))...)
+}
+
+// releaseSwitch frees what this process holds of the switch. Its namespace stays.
+func (d *Dataplane) releaseSwitch() {
+	if d.overlaySwitch != nil {
+		d.closeFast()
+		d.overlaySwitch.Close()
+		d.overlaySwitch = nil
+	}
+}
+
+// underlay returns what VXLAN needs to know about this node: its address, port and the
+// MTU that is left inside. It is looked up once for each comparison: a node has links for
+// each container.
+func (d *Dataplane) underlay(x *kernel.Report) (src netip.Addr, port, mtu int, err error) {
+	if d.under.of != x {
+		u := underlay{of: x}
+		u.src, u.port, u.mtu, u.err = d.lookUpUnderlay()
+		d.under = u
+	}
+	return d.under.src, d.under.port, d.under.mtu, d.under.err
+}
+
+// underlay is what one comparison knows of the network between nodes.
+type underlay struct {
+	of        *kernel.Report
+	src       netip.Addr
+	port, mtu int
+	err       error
+}
+
+func (d *Dataplane) lookUpUnderlay() (src netip.Addr, port, mtu int, err error) {
+	node := d.want.Node()
+	if src, err = netip.ParseAddr(node.GetDataAddr()); err != nil {
+		return src, 0, 0, fmt.Errorf("address for data %q: %w", node.GetDataAddr(), err)
+	}
+	port = int(node.GetVxlanPort())
+	if port == 0 {
+		port = model.DefaultVXLANPort
+	}
+	mtu = 1500
+	addrs, err := kernel.Dump(func() ([]netlink.Addr, error) { return d.host.AddrList(nil, netlink.FAMILY_ALL) })
+	if err != nil {
+		return src, 0, 0, fmt.Errorf("list addresses: %w", err)
+	}
+	for _, a := range addrs {
+		if ip, ok := netip.AddrFromSlice(a.IP); ok && ip.Unmap() == src {
+			link, err := d.host.LinkByIndex(a.LinkIndex)
+			if err != nil {
+				return src, 0, 0, fmt.Errorf("find link of %s: %w", src, err)
+			}
+			mtu = link.Attrs().MTU
+			break
+		}
+	}
+	// A node that reaches itself over loopback learns nothing about the others' links.
+	mtu = min(mtu, 9000, cmp.Or(d.settings.OverlayMTU, mtu))
+	if src.Is4() {
+		return src, port, mtu - 50, nil
+	}
+	return src, port, mtu - 70, nil
+}
+
+// enginesExtra is what Docker Engines leave for VXLAN.
+const enginesExtra = 50
+
+// insideMTU returns a network's MTU on this node: the configured value, or else vxlan (the MTU inside VXLAN) less the
+// transport's overhead. Docker Engines derive theirs from the network's configured underlay MTU, 1500 by default, so
+// larger packets would not reach them.
+func (d *Dataplane) insideMTU(n *skepv1.OverlayNetwork, vxlan int) int {
+	mtu := d.transport(n).MTU(vxlan)
+	if n.GetMtu() != 0 {
+		mtu = int(n.GetMtu())
+	} else if isBridge(n) {
+		mtu = plainMTU
+	}
+	if isBridge(n) || !d.want.Shared(n.GetId()) {
+		return mtu
+	}
+	engines := plainMTU
+	if n.GetMtu() != 0 {
+		engines = int(n.GetMtu())
+	}
+	return min(mtu, engines-enginesExtra)
+}
+
+// ensureNetwork creates or repairs the bridge and VXLAN device of each segment of a network. Encryption, if
+// required, must already be set up. Callers hold mu.
+func (d *Dataplane) ensureNetwork(f *kernel.Switch, n *skepv1.OverlayNetwork, x *kernel.Report) error {
+	if isBridge(n) {
+		return d.ensureBridgeNetwork(f, n, x)
+	}
+	t, err := d.encryption.Transport(d.want.Node(), n)
+	if err != nil {
+		return err
+	}
+	if f.Routed {
+		for _, g := range netplan.Segments(n) {
+			f.Links[g.VNI] = kernel.Segment{}
+		}
+		return nil
+	}
+	src, port, mtu, err := d.underlay(x)
+	if err != nil {
+		return err
+	}
+	if t.Tunnel {
+		src = netplan.TunnelAddr(d.want.Node().GetId())
+	}
+	if t.Port != 0 {
+		port = t.Port
+	}
+	// Checksums stay enabled: without them, userspace WireGuard cannot batch packets.
+	want := netlink.Vxlan{LinkAttrs: netlink.NewLinkAttrs(), SrcAddr: src.AsSlice(), Port: port}
+	want.MTU = d.insideMTU(n, mtu)
+	return f.EnsureSegments(n, t.Device, want, x)
+}
+
+// needed returns the networks that this node takes part in now, sorted: those of its
+// sandboxes, and the ingress network if it can.
+func (d *Dataplane) needed() []*skepv1.OverlayNetwork {
+	used := map[string]bool{}
+	for _, l := range d.state.Leases {
+		for _, o := range l.Overlays {
+			used[o.NetworkID] = true
+		}
+	}
+	if in := d.want.Ingress(); in != nil && d.want.Node().GetIngressAddr() != "" && d.refuse(in) == nil {
+		used[in.GetId()] = true
+	}
+	var out []*skepv1.OverlayNetwork
+	for _, id := range d.want.Networks() {
+		if used[id] {
+			out = append(out, d.want.Network(id))
+		}
+	}
+	return out
+}
+
+// ensureNetworks creates or repairs all networks that this node takes part in: first their encryption, then their
+// links and forwarding entries. Callers hold mu.
+func (d *Dataplane) ensureNetworks(needed []*skepv1.OverlayNetwork, x *kernel.Report) error {
+	if slices.ContainsFunc(needed, d.inSwitch) {
+		if err := d.openSwitch(); err != nil {
+			return err
+		}
+	}
+	ready, err := d.encryption.Ensure(d.encryptionPlan(x), needed, x)
+	errs, in := []error{err}, map[*kernel.Switch][]*skepv1.OverlayNetwork{}
+	for _, n := range ready {
+		f := d.switchOf(n)
+		if in[f] == nil && !f.Routed {
+			errs = append(errs, kernel.RetryDump(f.Look)) // without it ports are set up as new ones
+			d.looked = append(d.looked, f)
+		}
+		in[f] = append(in[f], n)
+		x.At(n.GetId())
+		errs = append(errs, d.ensureNetwork(f, n, x))
+	}
+	for _, f := range d.looked {
+		errs = append(errs, f.SyncForwards(in[f], d.ways, x))
+	}
+	return errors.Join(errs...)
+}
+
+// openNetworks creates the missing networks of a container whose lease is saved. Callers hold mu.
+func (d *Dataplane) openNetworks(l lease, x *kernel.Report) error {
+	var fresh []*skepv1.OverlayNetwork
+	for _, o := range l.Overlays {
+		n := d.want.Network(o.NetworkID)
+		if d.inSwitch(n) {
+			if err := d.openSwitch(); err != nil {
+				return err
+			}
+		}
+		// A routed network has no links of its own and is updated for every container.
+		if f := d.switchOf(n); f == nil || slices.Contains(f.Segments(n), kernel.Segment{}) {
+			fresh = append(fresh, n)
+		}
+	}
+	ready, err := d.encryption.Ensure(d.encryptionPlan(x), fresh, x)
+	if err == nil && len(ready) < len(fresh) {
+		err = errors.New("a network is not encrypted yet")
+	}
+	if err != nil {
+		return err
+	}
+	changed := map[*kernel.Switch][]*skepv1.OverlayNetwork{}
+	for _, o := range l.Overlays {
+		n := d.want.Network(o.NetworkID)
+		if err := d.transport(n).Blocked; err != nil {
+			return err
+		}
+		if !d.inSwitch(n) && !slices.Contains(fresh, n) {
+			continue // the node itself is in it
+		}
+		f := d.switchOf(n)
+		before := f.Segments(n)
+		if err := d.ensureNetwork(f, n, x); err != nil {
+			return err
+		}
+		if !slices.Equal(before, f.Segments(n)) {
+			changed[f] = append(changed[f], n)
+		}
+	}
+	// A network's first sandbox installs all its forwarding entries; later ones only remove the entries for themselves.
+	var errs []error
+	for f, networks := range changed {
+		errs = append(errs, f.SyncForwards(networks, d.ways, x))
+	}
+	return errors.Join(errs...)
+}
+
+// ways returns a network's forwarding entries for other nodes.
+func (d *Dataplane) ways(n *skepv1.OverlayNetwork) netplan.Ways {
+	w := d.want.Ways(n.GetId())
+	if d.transport(n).Tunnel {
+		return w.InTunnel()
+	}
+	return w
+}
+
+// openSwitch opens the shared switch namespace unless it is already open. Callers hold mu.
+func (d *Dataplane) openSwitch() error {
+	if d.overlaySwitch != nil && kernel.Pinned(d.switchNS()) {
+		return nil
+	}
+	d.releaseSwitch()
+	f, err := d.makeSwitch()
+	if err != nil {
+		return err
+	}
+	d.overlaySwitch = f
+	return nil
+}

@@ -1,0 +1,134 @@
+package policy
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+
+	"github.com/google/nftables"
+	"github.com/google/nftables/binaryutil"
+	"github.com/google/nftables/expr"
+	"golang.org/x/sys/unix"
+
+	"github.com/skep-dev/skep/internal/core/netplan"
+	"github.com/skep-dev/skep/internal/core/reach"
+	"github.com/skep-dev/skep/internal/worker/dataplane/nft"
+)
+
+// Leg is a container's link to the local network, by which it gets out of its node.
+type Leg struct {
+	Container string
+	// Link is the bridge's end.
+	Link     string
+	Hardware [6]byte
+	Addr     netip.Addr
+	// Servers are those that it asks for names itself.
+	Servers []netip.Addr
+	reach.Outward
+}
+
+// OutwardTables returns the tables on the host for the local network of a bridge: of its frames, and of
+// packets from it.
+func OutwardTables(bridge string) (frames, packets *nftables.Table) {
+	return &nftables.Table{Family: nftables.TableFamilyBridge, Name: bridge + "_policy"}, &nftables.Table{Family: nftables.TableFamilyIPv4, Name: bridge + "_policy"}
+}
+
+// OutwardRules returns these tables with what protects containers of closed networks, and keeps those
+// with a limit to it. Connections are tracked there, since addresses are translated: answers to who came
+// from outside pass. Each other packet is judged by itself, so that a connection ends with its rule.
+func OutwardRules(bridge string, legs []Leg) (frames, packets *nft.Ruleset) {
+	t, p := OutwardTables(bridge)
+	return legFrames(t, legs), legPackets(p, bridge, legs)
+}
+
+// legFrames lets containers send what has their own addresses, to nobody but the node.
+func legFrames(t *nftables.Table, legs []Leg) *nft.Ruleset {
+	b := builder{Ruleset: &nft.Ruleset{Table: t}}
+	set := byLink(t, "senders")
+	inner := &nft.Set{Set: &nftables.Set{Table: t, Name: "closed", KeyType: nftables.TypeIFName, KeyByteOrder: binaryutil.NativeEndian}}
+	b.Sets = []*nft.Set{set, inner}
+	named := func(key expr.MetaKey, l *expr.Lookup) []expr.Any {
+		l.SourceRegister = nft.Reg0
+		return []expr.Any{&expr.Meta{Key: key, Register: nft.Reg0}, l}
+	}
+	b.chain(nft.BaseChain(t, "prerouting", nftables.ChainTypeFilter, nftables.ChainHookPrerouting, nftables.ChainPriorityFilter),
+		rule(named(expr.MetaKeyIIFNAME, &expr.Lookup{SetName: "senders", IsDestRegSet: true, DestRegister: unix.NFT_REG_VERDICT})))
+	b.chain(nft.BaseChain(t, "forward", nftables.ChainTypeFilter, nftables.ChainHookForward, nftables.ChainPriorityFilter),
+		rule(named(expr.MetaKeyIIFNAME, &expr.Lookup{SetName: "closed"}), nft.NotSentToHost(), nft.Drop()),
+		rule(named(expr.MetaKeyOIFNAME, &expr.Lookup{SetName: "closed"}), nft.NotSentToHost(), nft.Drop()))
+	for _, l := range legs {
+		name := make([]byte, unix.IFNAMSIZ)
+		copy(name, l.Link)
+		set.Elements = append(set.Elements, nftables.SetElement{Key: name, VerdictData: &expr.Verdict{Kind: expr.VerdictJump, Chain: "from_" + l.Link}})
+		inner.Elements = append(inner.Elements, nftables.SetElement{Key: name})
+		hardware := is(load(expr.PayloadBaseLLHeader, 6, 6, nft.Reg0), l.Hardware[:]...)
+		back := verdict(expr.VerdictReturn, "")
+		b.plain("from_"+l.Link,
+			rule(ether(unix.ETH_P_IP), hardware, is(families()[0].source(nft.Reg0), l.Addr.AsSlice()...), back),
+			rule(ether(unix.ETH_P_ARP), hardware, is(load(expr.PayloadBaseNetworkHeader, 14, 4, nft.Reg0), l.Addr.AsSlice()...), back),
+			rule(nft.Drop()))
+	}
+	return b.Ruleset
+}
+
+// legPackets judges where containers go, before addresses are translated.
+func legPackets(t *nftables.Table, bridge string, legs []Leg) *nft.Ruleset {
+	b := builder{Ruleset: &nft.Ruleset{Table: t}}
+	f := families()[0]
+	limited := &nft.Set{Set: &nftables.Set{Table: t, Name: "limited", IsMap: true, KeyType: f.key, DataType: nftables.TypeVerdict}}
+	closed := &nft.Set{Set: &nftables.Set{Table: t, Name: "closed", KeyType: f.key}}
+	b.Sets = []*nft.Set{limited, closed, {Set: refusedSet(t, f), Filled: true}}
+	came := nft.LinkNamed(expr.MetaKeyIIFNAME, expr.CmpOpEq, bridge)
+	b.chain(nft.BaseChain(t, "prerouting", nftables.ChainTypeFilter, nftables.ChainHookPrerouting, nftables.ChainPriorityMangle),
+		rule(came, []expr.Any{f.source(nft.Reg0), &expr.Lookup{SourceRegister: nft.Reg0, SetName: "limited", IsDestRegSet: true, DestRegister: unix.NFT_REG_VERDICT}}))
+	// The node would lead a packet back to the bridge, to a container that its sender cannot reach there.
+	b.chain(nft.BaseChain(t, "forward", nftables.ChainTypeFilter, nftables.ChainHookForward, nftables.ChainPriorityFilter),
+		rule(came, nft.LinkNamed(expr.MetaKeyOIFNAME, expr.CmpOpEq, bridge), []expr.Any{f.destination(nft.Reg0), &expr.Lookup{SourceRegister: nft.Reg0, SetName: "closed"}},
+			nft.Untranslated(), nft.Drop()))
+	b.plain(refused, b.remember(expr.MetaKeyIIFNAME)...)
+	made := map[string]bool{}
+	for _, l := range legs {
+		closed.Elements = append(closed.Elements, nftables.SetElement{Key: l.Addr.AsSlice()})
+		if l.Everywhere() {
+			continue
+		}
+		name := "out_" + digest(fmt.Sprint(l.Outward, l.Servers))
+		limited.Elements = append(limited.Elements, nftables.SetElement{Key: l.Addr.AsSlice(), VerdictData: &expr.Verdict{Kind: expr.VerdictGoto, Chain: name}})
+		if !made[name] {
+			made[name] = true
+			b.plain(name, outward(f, l)...)
+		}
+	}
+	return b.Ruleset
+}
+
+func outward(f family, l Leg) []nft.Rule {
+	const reply = 1
+	rules := []nft.Rule{rule(is(&expr.Ct{Key: expr.CtKeyDIRECTION, Register: nft.Reg0}, reply), accept())}
+	for _, s := range l.Servers {
+		if f.has(s) {
+			rules = append(rules, rule(is(f.destination(nft.Reg0), s.AsSlice()...), nft.Protocol(unix.IPPROTO_UDP), nft.DestinationPort(53), accept()),
+				rule(is(f.destination(nft.Reg0), s.AsSlice()...), nft.Protocol(unix.IPPROTO_TCP), nft.DestinationPort(53), accept()))
+		}
+	}
+	to := func(p reach.Place) []expr.Any {
+		match := masked(expr.CmpOpEq, f.destination(nft.Reg0), nft.Mask(p.Prefix), p.Addr().AsSlice())
+		if p.Port == (reach.Port{}) {
+			return match
+		}
+		return append(match, port(netplan.PortRange{Protocol: uint8(p.Port.Protocol), From: uint16(p.Port.From), To: uint16(p.Port.To)}, destinationPort)...)
+	}
+	four := func(list []reach.Place) []reach.Place {
+		return slices.DeleteFunc(slices.Clone(list), func(p reach.Place) bool { return !p.Addr().Is4() })
+	}
+	for _, p := range four(l.Denied) {
+		rules = append(rules, rule(to(p), verdict(expr.VerdictGoto, refused)))
+	}
+	if !l.Limited {
+		return rules
+	}
+	for _, p := range four(l.Allowed) {
+		rules = append(rules, rule(to(p), accept()))
+	}
+	return append(rules, rule(verdict(expr.VerdictGoto, refused)))
+}

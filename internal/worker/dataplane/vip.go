@@ -1,0 +1,238 @@
+package dataplane
+
+import (
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+
+	"github.com/google/nftables"
+	"github.com/google/nftables/expr"
+	"github.com/vishvananda/netns"
+	"golang.org/x/sys/unix"
+
+	"github.com/skep-dev/skep/internal/core/netplan"
+	"github.com/skep-dev/skep/internal/worker/dataplane/dns"
+	"github.com/skep-dev/skep/internal/worker/dataplane/kernel"
+	"github.com/skep-dev/skep/internal/worker/dataplane/nft"
+	"github.com/skep-dev/skep/internal/worker/keeper"
+)
+
+// vipTable is the table in every sandbox that turns service addresses into backends.
+const vipTable = "skep_vip"
+
+// vipRules returns the rules of one sandbox and family: from service addresses to backends, and from
+// the resolver's address to where it listens.
+//
+// The guard chain sees addresses after DNAT. A packet still addressed to a VIP at that point is for a service without
+// backends, and is rejected. The prerouting and forward chains do the same for packets that the container forwards, as
+// a VPN server does.
+func vipRules(f nftables.TableFamily, balances []netplan.Balance, answers keeper.Ports) *nft.Ruleset {
+	t := &nftables.Table{Family: f, Name: vipTable}
+	vips, services := vipSets(t)
+	s := &nft.Ruleset{Table: t, Sets: []*nft.Set{vips, services}}
+	output := &nft.Chain{Chain: nft.BaseChain(t, "output", nftables.ChainTypeNAT, nftables.ChainHookOutput, nftables.ChainPriorityNATDest)}
+	if f == nftables.TableFamilyIPv4 && answers.UDP != 0 {
+		resolver := dns.ResolverAddr.As4()
+		for proto, port := range map[byte]uint16{unix.IPPROTO_UDP: answers.UDP, unix.IPPROTO_TCP: answers.TCP} {
+			to := nft.ToBackend([]netip.Addr{dns.ResolverAddr}, port)
+			to.Exprs = slices.Concat([]expr.Any{nft.Destination(f), &expr.Cmp{Op: expr.CmpOpEq, Register: nft.Reg0, Data: resolver[:]}},
+				nft.Protocol(proto), nft.DestinationPort(53), to.Exprs)
+			output.Rules = append(output.Rules, to)
+		}
+		// Ranging over a map has no order; rules are compared in order.
+		slices.SortFunc(output.Rules, func(a, b nft.Rule) int { return slices.Compare(a.Tag(), b.Tag()) })
+	}
+	balance := nft.Rule{Exprs: []expr.Any{
+		nft.Destination(f), &expr.Lookup{SourceRegister: nft.Reg0, SetName: "services", IsDestRegSet: true, DestRegister: unix.NFT_REG_VERDICT},
+	}}
+	output.Rules = append(output.Rules, balance)
+	guard := &nft.Chain{Chain: nft.BaseChain(t, "guard", nftables.ChainTypeFilter, nftables.ChainHookOutput, nftables.ChainPriorityFilter)}
+	forVIP := []expr.Any{nft.Destination(f), &expr.Lookup{SourceRegister: nft.Reg0, SetName: "vips"}}
+	unreachable := &expr.Reject{Type: unix.NFT_REJECT_ICMP_UNREACH, Code: 3}
+	if f == nftables.TableFamilyIPv6 {
+		unreachable.Code = 4
+	}
+	guard.Rules = []nft.Rule{
+		{Exprs: slices.Concat(forVIP, nft.Protocol(unix.IPPROTO_TCP), []expr.Any{&expr.Reject{Type: unix.NFT_REJECT_TCP_RST}})},
+	}
+	if f == nftables.TableFamilyIPv4 { // SCTP fails immediately only on ICMP protocol unreachable
+		guard.Rules = append(guard.Rules, nft.Rule{Exprs: slices.Concat(forVIP, nft.Protocol(unix.IPPROTO_SCTP),
+			[]expr.Any{&expr.Reject{Type: unix.NFT_REJECT_ICMP_UNREACH, Code: 2}})})
+	}
+	guard.Rules = append(guard.Rules, nft.Rule{Exprs: slices.Concat(forVIP, []expr.Any{unreachable})})
+	s.Chains = append(s.Chains, output, guard,
+		&nft.Chain{Chain: nft.BaseChain(t, "prerouting", nftables.ChainTypeNAT, nftables.ChainHookPrerouting, nft.AfterOwnNAT()), Rules: []nft.Rule{balance}},
+		&nft.Chain{Chain: nft.BaseChain(t, "forward", nftables.ChainTypeFilter, nftables.ChainHookForward, nftables.ChainPriorityFilter), Rules: guard.Rules})
+	for _, b := range balances {
+		if nft.Family(b.VIP) != f {
+			continue
+		}
+		vips.Elements = append(vips.Elements, vipElement(b.VIP))
+		services.Elements = append(services.Elements, serviceElement(b.VIP))
+		s.Chains = append(s.Chains, serviceChain(t, b))
+	}
+	return s
+}
+
+func vipSets(t *nftables.Table) (vips, services *nft.Set) {
+	key := nftables.TypeIPAddr
+	if t.Family == nftables.TableFamilyIPv6 {
+		key = nftables.TypeIP6Addr
+	}
+	return &nft.Set{Set: &nftables.Set{Table: t, Name: "vips", KeyType: key}},
+		&nft.Set{Set: &nftables.Set{Table: t, Name: "services", IsMap: true, KeyType: key, DataType: nftables.TypeVerdict}}
+}
+
+func vipElement(vip netip.Addr) nftables.SetElement {
+	return nftables.SetElement{Key: vip.AsSlice()}
+}
+
+func serviceElement(vip netip.Addr) nftables.SetElement {
+	return nftables.SetElement{Key: vip.AsSlice(), VerdictData: &expr.Verdict{Kind: expr.VerdictJump, Chain: chainOf(vip)}}
+}
+
+func chainOf(vip netip.Addr) string { return "svc_" + hex.EncodeToString(vip.AsSlice()) }
+
+func serviceChain(t *nftables.Table, b netplan.Balance) *nft.Chain {
+	ch := &nft.Chain{Chain: &nftables.Chain{Name: chainOf(b.VIP), Table: t}}
+	if len(b.Backends) > 0 {
+		ch.Rules = []nft.Rule{nft.ToBackend(b.Backends, 0)}
+	}
+	return ch
+}
+
+// balancer holds the service rules of one sandbox.
+type balancer struct {
+	dns keeper.Ports
+	// by service address
+	balances map[netip.Addr]netplan.Balance
+	v4, v6   nft.Watched
+}
+
+// families returns the rulesets that the sandbox needs; IPv6 only with an address of it.
+func (b *balancer) families() []*nft.Watched {
+	if b.v6.Rules == nil {
+		return []*nft.Watched{&b.v4}
+	}
+	return []*nft.Watched{&b.v4, &b.v6}
+}
+
+// plan sets what the rules should be.
+func (b *balancer) plan(balances []netplan.Balance, dns keeper.Ports) {
+	b.balances, b.dns = map[netip.Addr]netplan.Balance{}, dns
+	for _, v := range balances {
+		b.balances[v.VIP] = v
+	}
+	b.compile()
+}
+
+func (b *balancer) compile() {
+	var list []netplan.Balance
+	six := b.v6.Rules != nil
+	for _, v := range b.balances {
+		list = append(list, v)
+		six = six || v.VIP.Is6()
+	}
+	slices.SortFunc(list, func(x, y netplan.Balance) int { return x.VIP.Compare(y.VIP) })
+	b.v4.Want(vipRules(nftables.TableFamilyIPv4, list, b.dns))
+	if six {
+		b.v6.Want(vipRules(nftables.TableFamilyIPv6, list, b.dns))
+	}
+}
+
+// update changes some services, in one transaction per family. If the kernel's rules differ from what was expected,
+// all rules are rewritten.
+func (b *balancer) update(ns netns.NsHandle, changes []netplan.Balance) error {
+	if b.balances == nil {
+		return nil // not attached yet; attaching reads the current state
+	}
+	fresh := false
+	for _, f := range []nftables.TableFamily{nftables.TableFamilyIPv4, nftables.TableFamilyIPv6} {
+		t := &nftables.Table{Family: f, Name: vipTable}
+		c, err := nft.Open(ns)
+		if err != nil {
+			return err
+		}
+		some := false
+		for _, v := range changes {
+			if nft.Family(v.VIP) != f {
+				continue
+			}
+			some = true
+			if err := b.change(c, t, v); err != nil {
+				return err
+			}
+		}
+		if !some {
+			continue
+		}
+		fresh = fresh || f == nftables.TableFamilyIPv6 && b.v6.Rules == nil
+		if fresh {
+			continue
+		}
+		if err := c.Flush(); err != nil {
+			fresh = true
+		}
+	}
+	for _, v := range changes {
+		if v.Gone {
+			delete(b.balances, v.VIP)
+		} else {
+			b.balances[v.VIP] = v
+		}
+	}
+	// The full ruleset is compiled at the next comparison.
+	if !fresh {
+		return nil
+	}
+	b.compile()
+	var errs []error
+	for _, w := range b.families() {
+		errs = append(errs, w.Write(ns))
+	}
+	return errors.Join(errs...)
+}
+
+// change adds the operations that update one service to a transaction.
+func (b *balancer) change(c *nftables.Conn, t *nftables.Table, v netplan.Balance) error {
+	vips, services := vipSets(t)
+	_, known := b.balances[v.VIP]
+	ch := serviceChain(t, v)
+	switch {
+	case v.Gone && !known:
+		return nil
+	case v.Gone:
+		if err := errors.Join(c.SetDeleteElements(services.Set, []nftables.SetElement{serviceElement(v.VIP)}),
+			c.SetDeleteElements(vips.Set, []nftables.SetElement{vipElement(v.VIP)})); err != nil {
+			return fmt.Errorf("remove service %s: %w", v.VIP, err)
+		}
+		c.FlushChain(ch.Chain)
+		c.DelChain(ch.Chain)
+		return nil
+	case known:
+		c.FlushChain(ch.Chain)
+	default:
+		c.AddChain(ch.Chain)
+		if err := errors.Join(c.SetAddElements(services.Set, []nftables.SetElement{serviceElement(v.VIP)}),
+			c.SetAddElements(vips.Set, []nftables.SetElement{vipElement(v.VIP)})); err != nil {
+			return fmt.Errorf("add service %s: %w", v.VIP, err)
+		}
+	}
+	for _, r := range ch.Rules {
+		if err := r.Add(c, ch.Chain); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// ensure compares the sandbox's rules with the plan.
+func (b *balancer) ensure(ns netns.NsHandle, x *kernel.Report, what string) error {
+	var errs []error
+	for _, w := range b.families() {
+		errs = append(errs, w.Ensure(ns, x, what))
+	}
+	return errors.Join(errs...)
+}

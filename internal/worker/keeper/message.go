@@ -1,0 +1,151 @@
+package keeper
+
+import (
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"net"
+	"net/netip"
+	"slices"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/skep-dev/skep/internal/core/names"
+)
+
+// Messages are JSON with a four-byte length prefix; file descriptors are sent with the prefix. The daemon and the
+// keeper may be of different versions, so fields may be added but must never change meaning.
+
+// maxMessage is the maximum message size. It exceeds the DNS records of a large swarm.
+const maxMessage = 1 << 30
+
+// Sandbox is the DNS configuration of one container.
+type Sandbox struct {
+	ID string
+	// Networks are the networks whose names the container can resolve, in search order.
+	Networks []string
+	// Own maps the container's own names, in lower case, to its addresses. They resolve for the container itself
+	// even before they are published to others.
+	Own map[string][]netip.Addr `json:",omitempty"`
+	// Links maps aliases private to this container, in lower case, to their target names.
+	Links map[string]string `json:",omitempty"`
+	// Outside enables forwarding of names that no network knows to upstream servers.
+	Outside bool `json:",omitempty"`
+	// Servers are the upstream servers, queried from the container's namespace. If empty, the host's are used.
+	Servers []netip.Addr `json:",omitempty"`
+}
+
+func (s Sandbox) equal(o Sandbox) bool {
+	same := s.ID == o.ID && slices.Equal(s.Networks, o.Networks) && s.Outside == o.Outside && slices.Equal(s.Servers, o.Servers) && maps.Equal(s.Links, o.Links) && len(s.Own) == len(o.Own)
+	for name, addrs := range s.Own {
+		same = same && slices.Equal(addrs, o.Own[name])
+	}
+	return same
+}
+
+// request is a message from the daemon to the keeper. Its fields are processed in order.
+type request struct {
+	// ID is echoed in the reply; zero means that no reply is wanted.
+	ID    uint64        `json:",omitempty"`
+	Names *names.Update `json:",omitempty"`
+	// Sandbox comes with its two sockets, for UDP and TCP.
+	Sandbox *Sandbox `json:",omitempty"`
+	// Drop lists sandboxes to remove.
+	Drop []string `json:",omitempty"`
+	// Only, if not nil, lists all sandboxes; any others are removed.
+	Only *[]string `json:",omitempty"`
+	// Leases are expiries on the boot clock, by container ID.
+	Leases  map[string]time.Duration `json:",omitempty"`
+	Release []string                 `json:",omitempty"`
+	// Tell requests one reply per sandbox, with its sockets, before the final reply.
+	Tell bool `json:",omitempty"`
+	// End asks the keeper to finish the queries in flight and exit.
+	End bool `json:",omitempty"`
+}
+
+type reply struct {
+	ID uint64 `json:",omitempty"`
+	// Sandbox is set in the per-sandbox replies to Tell.
+	Sandbox *Sandbox                 `json:",omitempty"`
+	Leases  map[string]time.Duration `json:",omitempty"`
+	// Answered counts DNS queries by outcome.
+	Answered map[string]uint64 `json:",omitempty"`
+	Error    string            `json:",omitempty"`
+}
+
+func send(c *net.UnixConn, message any, files ...int) error {
+	body, err := json.Marshal(message)
+	if err != nil {
+		return fmt.Errorf("encode message: %w", err)
+	}
+	var rights []byte
+	if len(files) > 0 {
+		rights = unix.UnixRights(files...)
+	}
+	if _, _, err := c.WriteMsgUnix(binary.BigEndian.AppendUint32(nil, uint32(len(body))), rights, nil); err != nil {
+		return err
+	}
+	_, err = c.Write(body)
+	return err
+}
+
+// receive reads a message and its sockets, which the caller must close.
+func receive(c *net.UnixConn, message any) (files []int, err error) {
+	header, rights := make([]byte, 4), make([]byte, unix.CmsgSpace(2*4))
+	n, rn, _, _, err := c.ReadMsgUnix(header, rights)
+	if err != nil {
+		return nil, err
+	}
+	if files, err = parseRights(rights[:rn]); err != nil {
+		return nil, err
+	}
+	defer func() {
+		if err != nil {
+			err = errors.Join(err, closeAll(files))
+			files = nil
+		}
+	}()
+	if n == 0 {
+		return files, io.EOF
+	}
+	if _, err := io.ReadFull(c, header[n:]); err != nil {
+		return files, err
+	}
+	size := binary.BigEndian.Uint32(header)
+	if size > maxMessage {
+		return files, fmt.Errorf("message of %d bytes", size)
+	}
+	body := make([]byte, size)
+	if _, err := io.ReadFull(c, body); err != nil {
+		return files, err
+	}
+	if err := json.Unmarshal(body, message); err != nil {
+		return files, fmt.Errorf("decode message: %w", err)
+	}
+	return files, nil
+}
+
+func parseRights(data []byte) (files []int, err error) {
+	messages, err := unix.ParseSocketControlMessage(data)
+	if err != nil {
+		return nil, fmt.Errorf("read sockets: %w", err)
+	}
+	for i := range messages {
+		if some, err := unix.ParseUnixRights(&messages[i]); err == nil {
+			files = append(files, some...)
+		}
+	}
+	return files, nil
+}
+
+func closeAll(files []int) error {
+	var errs []error
+	for _, fd := range files {
+		errs = append(errs, unix.Close(fd))
+	}
+	return errors.Join(errs...)
+}

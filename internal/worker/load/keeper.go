@@ -1,0 +1,185 @@
+package load
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/worker/runtime"
+)
+
+const (
+	// Every is the sampling interval.
+	Every = 10 * time.Second
+	// lookAgain is the number of samples between scans of the host's network interfaces.
+	lookAgain = 30
+	// maxKept bounds the containers tracked. Those that exited earliest are evicted first, running ones never.
+	maxKept = 1000
+)
+
+// Keeper collects and stores the usage history of a node and its containers.
+type Keeper struct {
+	running func() []runtime.RunningContainer
+
+	// Owned by Run.
+	reader *reader
+	links  map[string]bool
+	before moment // of the last sample
+
+	mu         sync.Mutex
+	step       int64 // of the last sample
+	node       thing
+	containers map[string]*thing // by id
+}
+
+// thing tracks the node or one container. Only Run's goroutine writes it, holding the mutex for fields that Answer
+// reads.
+type thing struct {
+	runtime.RunningContainer
+
+	history history
+	counted counters
+	at      moment // when it was last counted
+	runs    bool
+}
+
+// moment is a time since the daemon started; ok is false for never.
+type moment struct {
+	time.Duration
+
+	ok bool
+}
+
+// New returns a Keeper with an empty history.
+func New(containers runtime.Lister) *Keeper { return newKeeper(containers.Running, "") }
+
+func newKeeper(running func() []runtime.RunningContainer, root string) *Keeper {
+	return &Keeper{running: running, reader: newReader(root), containers: map[string]*thing{}}
+}
+
+// Run takes samples until ctx ends.
+func (k *Keeper) Run(ctx context.Context) error {
+	start := time.Now()
+	tick := time.NewTicker(Every)
+	defer tick.Stop()
+	for n := 0; ; n++ {
+		if n%lookAgain == 0 {
+			k.links = outerLinks()
+		}
+		k.sample(time.Since(start))
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return nil
+		}
+	}
+}
+
+// sample reads all counters, at a time since the start.
+func (k *Keeper) sample(now time.Duration) {
+	step := int64((now + Every/2) / Every) // ticks come a little late
+	last := k.before
+	k.before = moment{now, true}
+	k.count(&k.node, k.reader.machine(k.links), step, last, false)
+	running := k.running()
+	seen := make(map[string]bool, len(running))
+	for _, c := range running {
+		seen[c.ID] = true
+		t := k.containers[c.ID]
+		if t == nil {
+			t = new(thing)
+			k.mu.Lock()
+			k.containers[c.ID] = t
+			k.mu.Unlock()
+		}
+		fresh := t.Pid != c.Pid || !t.at.ok
+		k.mu.Lock()
+		t.RunningContainer, t.runs = c, true
+		k.mu.Unlock()
+		k.count(t, k.reader.container(c), step, last, fresh)
+	}
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.step = step
+	for id, t := range k.containers {
+		t.runs = seen[id]
+		if t.history.next <= step-kept {
+			delete(k.containers, id)
+		}
+	}
+	k.forget()
+}
+
+// forget evicts the containers that exited earliest if there are more than maxKept.
+func (k *Keeper) forget() {
+	if len(k.containers) <= maxKept {
+		return
+	}
+	var ended []*thing
+	for _, t := range k.containers {
+		if !t.runs {
+			ended = append(ended, t)
+		}
+	}
+	slices.SortFunc(ended, func(a, b *thing) int { return cmp.Compare(a.history.next, b.history.next) })
+	for _, t := range ended[:min(len(ended), len(k.containers)-maxKept)] {
+		delete(k.containers, t.ID)
+	}
+}
+
+// count records t's usage since its previous reading. last is the time of the previous sampling round. fresh marks a
+// container whose process started after that. Its counters may have restarted at zero or continued, because a
+// restarted container can keep its network namespace.
+func (k *Keeper) count(t *thing, now counters, step int64, last moment, fresh bool) {
+	since, before := t.at, t.counted
+	t.at, t.counted = k.before, now
+	if fresh {
+		since = last
+	}
+	s := unknownSample()
+	if now.memory >= 0 {
+		s.memory = newFigure((uint64(now.memory) + memoryUnit/2) / memoryUnit)
+	}
+	steps := int64(1)
+	if since.ok && k.before.Duration > since.Duration {
+		took := k.before.Duration - since.Duration
+		rate := func(before, now int64, each float64) figure {
+			switch {
+			case now < 0 || before < 0 && !fresh:
+				return unknown
+			case now < before && !fresh: // an interface was removed, along with its counters
+				return unknown
+			case now < before || before < 0:
+				before = 0
+			}
+			return newFigure(uint64(float64(now-before)/took.Seconds()*each + 0.5))
+		}
+		s.cpu = rate(before.cpu, now.cpu, cpuUnit/1e9)
+		s.received, s.sent = rate(before.received, now.received, 1), rate(before.sent, now.sent, 1)
+		steps = max(int64((took+Every/2)/Every), 1)
+	}
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	t.history.add(step, steps, s)
+}
+
+// Answer returns the usage history that q selects.
+func (k *Keeper) Answer(q *skepv1.LoadQuery) *skepv1.LoadAnswer {
+	n := min(int(q.GetFigures()), kept)
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	out := &skepv1.LoadAnswer{Node: k.node.history.hour(k.step, n)}
+	for _, t := range k.containers {
+		if len(q.GetServiceIds()) > 0 && !slices.Contains(q.GetServiceIds(), t.ServiceID) || t.history.next <= k.step+1-int64(n) {
+			continue
+		}
+		out.Containers = append(out.Containers, &skepv1.ContainerLoad{
+			Name: t.Name, TaskId: t.TaskID, ServiceId: t.ServiceID, Running: t.runs, Hour: t.history.hour(k.step, n),
+		})
+	}
+	slices.SortFunc(out.Containers, func(a, b *skepv1.ContainerLoad) int { return cmp.Compare(a.GetName(), b.GetName()) })
+	return out
+}

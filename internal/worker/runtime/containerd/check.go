@@ -1,0 +1,39 @@
+package containerd
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/skep-dev/skep/internal/platform/checks"
+)
+
+const (
+	// checkEvery is the interval between containerd health checks.
+	checkEvery = 30 * time.Second
+	// checkTimeout is the timeout of a check. It is longer than a containerd restart takes.
+	checkTimeout = 10 * time.Second
+)
+
+// Checks returns the runtime's node checks, which verify that containerd works.
+func (e *Engine) Checks() []checks.Check {
+	remedy := "look at the containerd that --containerd names"
+	if e.own != nil {
+		remedy = "its log " + e.own.LogPath() + " says why"
+	}
+	return []checks.Check{{
+		Name: "containerd", Lost: "containers cannot be started or stopped", Remedy: remedy, Fresh: checkEvery, Probe: e.checkContainerd,
+	}}
+}
+
+func (e *Engine) checkContainerd(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(e.ns(ctx), checkTimeout)
+	defer cancel()
+	if _, err := e.client.Version(ctx); err != nil {
+		return errors.New("containerd does not answer") // the error itself differs from one time to the next
+	}
+	if e.own != nil && e.own.Unsteady() {
+		return errors.New("containerd ends again and again")
+	}
+	return nil
+}

@@ -1,0 +1,236 @@
+package containerd
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"time"
+
+	eventtypes "github.com/containerd/containerd/api/events"
+	"github.com/containerd/containerd/api/services/tasks/v1"
+	ctdevents "github.com/containerd/containerd/v2/core/events"
+	"github.com/containerd/typeurl/v2"
+	"github.com/moby/moby/api/types/container"
+	"github.com/moby/moby/api/types/events"
+	"golang.org/x/sys/unix"
+
+	"github.com/skep-dev/skep/internal/core/lifecycle"
+	"github.com/skep-dev/skep/internal/worker/runtime"
+	"github.com/skep-dev/skep/internal/worker/runtime/shim"
+)
+
+// watch follows containerd's events until ctx ends. After every gap it compares what
+// containerd has with the records.
+func (e *Engine) watch(ctx context.Context) error {
+	for ctx.Err() == nil {
+		sub, cancel := context.WithCancel(ctx)
+		messages, errs := e.client.EventService().Subscribe(sub,
+			`topic=="/tasks/exit",namespace==`+e.cfg.Namespace, `topic=="/tasks/oom",namespace==`+e.cfg.Namespace)
+		err := e.reconcile(ctx, false)
+		if err == nil {
+			err = e.follow(ctx, messages, errs)
+		}
+		cancel()
+		if err != nil && ctx.Err() == nil {
+			level := slog.LevelWarn
+			if e.own != nil && e.own.Ending() {
+				level = slog.LevelDebug
+			}
+			e.log.LogAttrs(ctx, level, "containerd does not answer", slog.Any("error", err))
+			select {
+			case <-time.After(200 * time.Millisecond):
+			case <-ctx.Done():
+			}
+		}
+	}
+	return nil
+}
+
+func (e *Engine) follow(ctx context.Context, messages <-chan *ctdevents.Envelope, errs <-chan error) error {
+	for {
+		select {
+		case m := <-messages:
+			v, err := typeurl.UnmarshalAny(m.Event)
+			if err != nil {
+				e.log.LogAttrs(ctx, slog.LevelWarn, "unreadable containerd event", slog.Any("error", err))
+				continue
+			}
+			e.handle(ctx, v)
+		case err := <-errs:
+			return err
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
+func (e *Engine) handle(ctx context.Context, event any) {
+	switch v := event.(type) {
+	case *eventtypes.TaskExit:
+		if e.groups.condemn(v.ContainerID) { // this is how containerd reports the death of a shim
+			e.shimDied(ctx, v.ContainerID)
+		} else if v.ContainerID == v.ID {
+			e.exitLater(v.ContainerID, shim.Exit{PID: int(v.Pid), Code: v.ExitStatus, At: v.ExitedAt.AsTime()})
+		}
+	case *eventtypes.TaskOOM:
+		c, err := e.find(v.ContainerID)
+		if err != nil {
+			return
+		}
+		if err := e.change(c, func(s *saved) { s.OOMKilled = true }); err != nil {
+			e.log.LogAttrs(ctx, slog.LevelError, "out-of-memory mark was not saved", slog.Any("error", err))
+		}
+		e.emit(c, events.ActionOOM)
+	}
+}
+
+// exitLater finishes the run of a container's main process in the background.
+func (e *Engine) exitLater(id string, x shim.Exit) {
+	c, err := e.find(id)
+	if err != nil {
+		return // being removed, or not ours
+	}
+	e.background(func(ctx context.Context) {
+		select {
+		case e.exits <- struct{}{}:
+		case <-ctx.Done():
+			return
+		}
+		defer func() { <-e.exits }()
+		if err := c.acquire(ctx); err != nil {
+			return
+		}
+		defer c.release()
+		if err := e.finishRun(ctx, c, x); err != nil {
+			e.log.LogAttrs(ctx, slog.LevelError, "end of container was not recorded", slog.String("container_id", id), slog.Any("error", err))
+		}
+	})
+}
+
+// finishRun cleans up after a container whose main process is gone. Its output is complete and its
+// network released before the exit is reported. The caller has acquired the container.
+func (e *Engine) finishRun(ctx context.Context, c *record, x shim.Exit) error {
+	s := e.view(c)
+	if !isRunning(s) || x.PID != 0 && x.PID != s.Pid {
+		return nil // already finished, or an earlier run's event; timestamps are unreliable if the clock was set
+	}
+	if x.PID == 0 { // a dead shim may not have reported which process exited
+		if t, err := e.task(ctx, c.id); err != nil || alive(t) {
+			return err
+		}
+	}
+	begin := time.Now()
+	var errs []error
+	resp, err := e.client.TaskService().Delete(ctx, &tasks.DeleteTaskRequest{ContainerID: c.id})
+	switch err {
+	case nil:
+		if resp.ExitedAt.IsValid() && resp.ExitedAt.AsTime().Unix() > 0 {
+			x = shim.Exit{Code: resp.ExitStatus, At: resp.ExitedAt.AsTime()}
+		}
+	default: // its shim is gone, or containerd has given it up
+		e.purge(ctx, c.id)
+		errs = append(errs, e.deleteTask(ctx, c.id))
+	}
+	errs = append(errs, ignoreNotFound(e.client.ContainerService().Delete(ctx, c.id)), e.dropShm(c.id))
+	if s.HasNet {
+		errs = append(errs, e.detach(ctx, c.id))
+	}
+	e.groups.leave(s.Group, false)
+	e.volumes.Unmount(ctx, c.id, s.Mounts)
+	if s.HasFiles && !wantsRestart(stateAfterExit(s, x)) { // secrets are there for as long as they are used
+		errs = append(errs, e.secrets.Remove(c.id))
+	}
+	errs = append(errs, e.recordExit(c, x))
+	e.networkEvents(&s, events.ActionDisconnect)
+	e.metrics.observe("exit", begin, errors.Join(errs...))
+	return errors.Join(errs...)
+}
+
+// shimDied terminates the containers of a killed shim. Their output is no longer read, and their exit would never
+// be reported.
+func (e *Engine) shimDied(ctx context.Context, group string) {
+	e.log.LogAttrs(ctx, slog.LevelError, "shim died and its containers with it", slog.String("group_id", group))
+	for _, c := range e.all() {
+		if s := e.view(c); s.Group == group && isRunning(s) {
+			e.exitLater(c.id, shim.Exit{PID: s.Pid, Code: 128 + uint32(unix.SIGKILL), At: time.Now()})
+		}
+	}
+}
+
+// purge kills what is left of a container that containerd has lost.
+func (e *Engine) purge(ctx context.Context, id string) {
+	argv := e.runtimes.owner(ctx, filepath.Join(e.runtimeState(), id)).Command("--root", e.runtimeState(), "delete", "--force", id)
+	if out, err := exec.CommandContext(ctx, argv[0], argv[1:]...).CombinedOutput(); err != nil {
+		e.log.LogAttrs(ctx, slog.LevelDebug, "runtime knows nothing of lost container",
+			slog.String("container_id", id), slog.Any("error", err), slog.String("output", strings.TrimSpace(string(out))))
+	}
+}
+
+// recordExit saves an exit in the container's record, emits the event and notifies waiters.
+func (e *Engine) recordExit(c *record, x shim.Exit) error {
+	e.stopHealth(c)
+	code := int(x.Code)
+	e.mu.Lock()
+	c.Status, c.Pid, c.ExitCode, c.Finished = container.StateExited, 0, code, x.At.UTC()
+	c.Group, c.HasNet = "", false
+	if c.Health != nil {
+		h := *c.Health
+		h.Status = container.Unhealthy
+		c.Health = &h
+	}
+	c.ready = make(chan struct{})
+	waiting := c.waiters.Exited()
+	exited := c.exited
+	c.exited = nil
+	s := c.saved
+	held := c.held > 0
+	if !held && wantsRestart(s) {
+		e.restartLater(c) // before the exited state becomes visible
+	}
+	e.mu.Unlock()
+	err := e.save(s)
+	e.retireExecs(c)
+	if exited != nil {
+		close(exited)
+	}
+	e.emit(c, events.ActionDie, "exitCode", strconv.Itoa(code),
+		"execDuration", strconv.Itoa(int(max(0, s.Finished.Sub(s.Started))/time.Second)))
+	waiting.Tell(runtime.WaitResult{ExitCode: code})
+	if !held && s.Host.AutoRemove {
+		e.removeLater(c)
+	}
+	return err
+}
+
+// markLost records why a container's exit is unknown. The record is saved with the exit.
+func (e *Engine) markLost(id string) {
+	c, err := e.find(id)
+	if err != nil {
+		return
+	}
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	c.Error = lifecycle.ContainerLost
+	if c.BootID != e.bootID {
+		c.Error = lifecycle.NodeRestarted
+	}
+}
+
+// stateAfterExit returns the record as it will be after an exit, in the fields that affect restarts.
+func stateAfterExit(s saved, x shim.Exit) saved {
+	s.ExitCode = int(x.Code)
+	return s
+}
+
+// removeLater removes an auto-remove container in the background.
+func (e *Engine) removeLater(c *record) {
+	e.background(func(ctx context.Context) {
+		if err := e.Remove(ctx, c.id, true, true); err != nil {
+			e.log.LogAttrs(ctx, slog.LevelError, "container was not removed", slog.String("container_id", c.id), slog.Any("error", err))
+		}
+	})
+}

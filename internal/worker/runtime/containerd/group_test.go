@@ -1,0 +1,36 @@
+package containerd_test
+
+import (
+	"maps"
+	"slices"
+	"testing"
+
+	"github.com/moby/moby/api/types/container"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/skep-dev/skep/internal/worker/runtime/containerd"
+)
+
+// In a rush the next shim starts before the last is full. None gets more than its share, and none is started in vain.
+func TestShimsInARush(t *testing.T) {
+	const size, containers = 8, 24
+	b := newBench(t, func(c *containerd.Config) { c.GroupSize = size }).withBusybox(t)
+	var ids []string
+	for range containers {
+		ids = append(ids, b.create(t, &container.Config{Cmd: []string{"sleep", "1000"}}, nil))
+	}
+	var starts errgroup.Group
+	for _, id := range ids {
+		starts.Go(func() error { return b.Start(t.Context(), id) })
+	}
+	if err := starts.Wait(); err != nil {
+		t.Fatal(err)
+	}
+	served := map[int]int{}
+	for _, id := range ids {
+		served[b.shimOf(t, id)]++
+	}
+	if len(served) > containers/(size*3/4) || slices.Max(slices.Collect(maps.Values(served))) > size {
+		t.Errorf("shims serve %v", served)
+	}
+}

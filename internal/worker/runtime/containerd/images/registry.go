@@ -1,0 +1,120 @@
+package images
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/containerd/containerd/v2/core/images"
+	"github.com/containerd/containerd/v2/core/remotes"
+	"github.com/containerd/errdefs"
+	"github.com/distribution/reference"
+	"github.com/moby/moby/api/types/registry"
+	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
+
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/worker/runtime"
+	"github.com/skep-dev/skep/internal/worker/runtime/containerd/registries"
+)
+
+// registryError translates a registry error into Docker's message.
+func registryError(named reference.Named, err error) error {
+	var status interface{ HTTPStatus() int }
+	err = registries.Explain(reference.Domain(named), err)
+	text := err.Error()
+	name := reference.FamiliarName(named)
+	var netErr *net.OpError
+	var limited *runtime.LimitedError
+	switch {
+	case errors.As(err, &limited):
+		return model.Wrap(model.Exhausted, limited, "toomanyrequests")
+	case errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
+		return err
+	case errdefs.IsNotFound(err):
+		return model.Wrap(model.NotFound, withoutNotFoundSuffix(err), fmt.Sprintf("manifest for %s not found: manifest unknown", reference.FamiliarString(named)))
+	case errors.As(err, &status) && status.HTTPStatus() == http.StatusUnauthorized,
+		strings.Contains(text, "401 Unauthorized"), strings.Contains(text, "403 Forbidden"),
+		errdefs.IsUnauthorized(err), errdefs.IsPermissionDenied(err), strings.Contains(text, "authorization failed"), strings.Contains(text, "no basic auth credentials"):
+		return model.Wrap(model.Denied, err, fmt.Sprintf("pull access denied for %s, repository does not exist or may require 'docker login'", name))
+	case errors.As(err, &netErr):
+		return model.Wrap(model.Unavailable, err, "reach registry "+reference.Domain(named))
+	}
+	if model.KindOf(err) != model.Internal {
+		return err
+	}
+	return fmt.Errorf("transfer image %s: %w", reference.FamiliarString(named), err)
+}
+
+// pushError is registryError for pushes, which have a different access-denied message.
+func pushError(named reference.Named, err error) error {
+	explained := registryError(named, err)
+	if model.KindOf(explained) == model.Denied {
+		return model.Wrap(model.Denied, registries.Explain(reference.Domain(named), err), fmt.Sprintf("push access denied for %s, which may require 'docker login'", reference.FamiliarName(named)))
+	}
+	return explained
+}
+
+func withoutNotFoundSuffix(err error) error {
+	return errors.New(strings.TrimSuffix(err.Error(), ": not found"))
+}
+
+// Distribution implements runtime.ImageEditor.
+func (s *Store) Distribution(ctx context.Context, ref string, auth *registry.AuthConfig) (*registry.DistributionInspect, error) {
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute) // a registry that is slow is not absent
+	defer cancel()
+	named, err := reference.ParseDockerRef(ref)
+	if err != nil {
+		return nil, model.Errorf(model.Invalid, "invalid reference format: %w", err)
+	}
+	r := s.cfg.Registries.Resolver(ctx, named, auth)
+	name, target, err := r.Resolve(ctx, named.String())
+	if err != nil {
+		return nil, registryError(named, err)
+	}
+	fetcher, err := r.Fetcher(ctx, name)
+	if err != nil {
+		return nil, registryError(named, err)
+	}
+	out := &registry.DistributionInspect{Descriptor: ocispec.Descriptor{MediaType: target.MediaType, Digest: target.Digest, Size: target.Size}}
+	out.Descriptor.Annotations = map[string]string{runtime.ContentAnnotation: contentOf([]ocispec.Descriptor{target})}
+	if images.IsIndexType(target.MediaType) {
+		var index ocispec.Index
+		if err := fetchJSON(ctx, fetcher, target, &index); err != nil {
+			return nil, registryError(named, err)
+		}
+		out.Descriptor.Annotations[runtime.ContentAnnotation] = contentOf(index.Manifests)
+		for _, m := range index.Manifests {
+			if m.Platform != nil {
+				out.Platforms = append(out.Platforms, *m.Platform)
+			}
+		}
+		return out, nil
+	}
+	var m ocispec.Manifest
+	var p ocispec.Platform
+	if err := fetchJSON(ctx, fetcher, target, &m); err != nil {
+		return nil, registryError(named, err)
+	}
+	if err := fetchJSON(ctx, fetcher, m.Config, &p); err != nil {
+		return nil, registryError(named, err)
+	}
+	out.Platforms = []ocispec.Platform{p}
+	return out, nil
+}
+
+// maxMetadata bounds a manifest or configuration that a registry sends.
+const maxMetadata = 8 << 20
+
+func fetchJSON(ctx context.Context, f remotes.Fetcher, d ocispec.Descriptor, into any) error {
+	rc, err := f.Fetch(ctx, d)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = rc.Close() }() // only read from
+	return json.NewDecoder(http.MaxBytesReader(nil, rc, maxMetadata)).Decode(into)
+}

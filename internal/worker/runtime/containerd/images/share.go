@@ -1,0 +1,382 @@
+package images
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+
+	ctd "github.com/containerd/containerd/v2/client"
+	"github.com/containerd/containerd/v2/core/content"
+	"github.com/containerd/containerd/v2/core/images"
+	"github.com/containerd/containerd/v2/core/remotes"
+	"github.com/containerd/errdefs"
+	"github.com/containerd/platforms"
+	"github.com/distribution/reference"
+	"github.com/moby/moby/api/types/events"
+	"github.com/moby/moby/api/types/registry"
+	"github.com/opencontainers/go-digest"
+	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
+
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/worker/runtime"
+	"github.com/skep-dev/skep/internal/worker/runtime/docker"
+)
+
+// copyLabel is on images that came from other nodes.
+const copyLabel = "skep.copy"
+
+// ImageFile implements runtime.ImageSharer.
+func (s *Store) ImageFile(ctx context.Context, image, file string, offset int64) (ocispec.Descriptor, io.ReadCloser, error) {
+	ctx = s.ns(ctx)
+	var none ocispec.Descriptor
+	named, err := s.cfg.Client.ImageService().List(ctx, "target.digest=="+image)
+	if err != nil {
+		return none, nil, fmt.Errorf("find image %s: %w", image, err)
+	}
+	if len(named) == 0 {
+		return none, nil, model.Errorf(model.NotFound, "No such image: %s", image)
+	}
+	target := named[0].Target
+	if file == image {
+		if err := s.whole(ctx, target); err != nil {
+			return none, nil, err
+		}
+	}
+	d, err := s.fileOf(ctx, target, digest.Digest(file))
+	if err != nil {
+		return none, nil, err
+	}
+	if offset < 0 || offset > d.Size {
+		return none, nil, model.Errorf(model.Invalid, "file %s has %d bytes, and somebody asks for it from byte %d on", file, d.Size, offset)
+	}
+	r, err := s.cfg.Client.ContentStore().ReaderAt(ctx, d)
+	if errdefs.IsNotFound(err) {
+		return none, nil, model.Errorf(model.NotFound, "file %s of image %s is not here", file, image)
+	}
+	if err != nil {
+		return none, nil, fmt.Errorf("read %s: %w", file, err)
+	}
+	out := &sharedFile{Reader: io.NewSectionReader(r, offset, r.Size()-offset), at: r}
+	if offset == 0 {
+		out.verifier = d.Digest.Verifier()
+		out.damaged = func() error {
+			return errors.Join(&damagedError{d.Digest, errChanged}, s.cfg.Client.ContentStore().Delete(ctx, d.Digest))
+		}
+	}
+	return d, out, nil
+}
+
+// whole returns an error unless all blobs of the image for this platform are present.
+func (s *Store) whole(ctx context.Context, target ocispec.Descriptor) error {
+	i, err := s.info(ctx, target)
+	if errdefs.IsNotFound(err) {
+		return model.Errorf(model.NotFound, "image %s is not here for this platform", target.Digest)
+	}
+	if err != nil {
+		return err
+	}
+	for _, layer := range i.manifest.Layers {
+		if _, err := s.cfg.Client.ContentStore().Info(ctx, layer.Digest); errdefs.IsNotFound(err) {
+			return model.Errorf(model.NotFound, "image %s lacks layer %s here", target.Digest, layer.Digest)
+		} else if err != nil {
+			return fmt.Errorf("find layer %s: %w", layer.Digest, err)
+		}
+	}
+	return nil
+}
+
+// fileOf looks up a blob among an image's descriptors, so that naming an image gives no access to other blobs.
+func (s *Store) fileOf(ctx context.Context, d ocispec.Descriptor, file digest.Digest) (ocispec.Descriptor, error) {
+	if d.Digest == file {
+		return d, nil
+	}
+	missing := model.Errorf(model.NotFound, "the image has no file %s here", file)
+	if !images.IsIndexType(d.MediaType) && !images.IsManifestType(d.MediaType) {
+		return d, missing
+	}
+	children, err := images.Children(ctx, intact{s.cfg.Client.ContentStore()}, d)
+	if errdefs.IsNotFound(err) { // of another platform
+		return d, missing
+	}
+	if err != nil {
+		return d, fmt.Errorf("read %s: %w", d.Digest, err)
+	}
+	for _, child := range children {
+		found, err := s.fileOf(ctx, child, file)
+		if err == nil || model.KindOf(err) != model.NotFound {
+			return found, err
+		}
+	}
+	return d, missing
+}
+
+// sharedFile verifies a blob's digest while it is read. A corrupt blob is deleted, so that the next request for it
+// goes to another node.
+type sharedFile struct {
+	io.Reader
+
+	at       content.ReaderAt
+	verifier digest.Verifier // nil if the file is not read from its start
+	damaged  func() error
+}
+
+func (f *sharedFile) Read(p []byte) (int, error) {
+	n, err := f.Reader.Read(p)
+	if f.verifier == nil {
+		return n, err
+	}
+	_, _ = f.verifier.Write(p[:n]) // hashes do not fail
+	if errors.Is(err, io.EOF) && !f.verifier.Verified() {
+		return n, f.damaged()
+	}
+	return n, err
+}
+
+func (f *sharedFile) Close() error { return f.at.Close() }
+
+// TakeImage implements runtime.ImageSharer.
+func (s *Store) TakeImage(ctx context.Context, ref string, from runtime.ImageSource) (err error) {
+	ctx = s.ns(ctx)
+	named, err := reference.ParseDockerRef(ref)
+	if err != nil {
+		return model.Errorf(model.Invalid, "invalid reference format: %w", err)
+	}
+	pinned, ok := named.(reference.Digested)
+	if !ok {
+		return model.Errorf(model.Invalid, "image %s has no digest", ref)
+	}
+	ctx, done, err := s.lease(ctx)
+	if err != nil {
+		return fmt.Errorf("copy %s: %w", ref, err)
+	}
+	defer func() { done(err) }()
+	if _, err := s.all(ctx); err != nil { // removes corrupt images, which would count as present
+		return fmt.Errorf("copy %s: %w", ref, err)
+	}
+	staging, err := s.staging()
+	if err != nil {
+		return fmt.Errorf("copy %s: %w", ref, err)
+	}
+	// Fetch gets all layers, Pull only those not yet unpacked; this node must be able to serve them to others.
+	source := &neighbour{ref: named.String(), image: pinned.Digest(), open: from}
+	img, err := staging.Fetch(ctx, named.String(), ctd.WithResolver(source), ctd.WithPlatformMatcher(platforms.Default()), ctd.WithMaxConcurrentDownloads(2))
+	if errdefs.IsFailedPrecondition(err) { // digest mismatch; a retry would resume the corrupt download
+		for _, d := range source.fetched() {
+			_ = s.cfg.Client.ContentStore().Abort(ctx, remotes.MakeRefKey(ctx, d)) // fails for blobs that are complete
+		}
+	}
+	if failure := source.failure.Load(); err != nil && failure != nil {
+		return *failure // users see the start of the message, so omit containerd's prefix
+	}
+	if err != nil {
+		return fmt.Errorf("copy %s: %w", ref, err)
+	}
+	if err := s.unpack(ctx, img); err != nil {
+		return fmt.Errorf("unpack %s: %w", ref, err)
+	}
+	if _, err := s.cfg.Client.ContentStore().Update(ctx, content.Info{Digest: img.Target.Digest, Labels: map[string]string{copyLabel: "true"}}, "labels."+copyLabel); err != nil {
+		return fmt.Errorf("copy %s: %w", ref, err)
+	}
+	if err := s.setName(ctx, img.Name, img.Target); err != nil {
+		return err
+	}
+	i, err := s.info(ctx, img.Target)
+	if err != nil {
+		return fmt.Errorf("copy %s: %w", ref, err)
+	}
+	s.event(events.ActionPull, reference.FamiliarString(named), reference.FamiliarName(named), i.Config.Config.Labels)
+	s.cfg.Log.LogAttrs(ctx, slog.LevelInfo, "image copied from another node", slog.String("image", reference.FamiliarString(named)))
+	return nil
+}
+
+// LocalImage implements runtime.ImageSharer.
+func (s *Store) LocalImage(ctx context.Context, ref string) (*registry.DistributionInspect, bool, error) {
+	ctx = s.ns(ctx)
+	i, err := s.Resolve(ctx, ref)
+	if err != nil {
+		return nil, false, err
+	}
+	d := ocispec.Descriptor{MediaType: i.target.MediaType, Digest: i.target.Digest, Size: i.target.Size, Annotations: map[string]string{}}
+	d.Annotations[runtime.ContentAnnotation] = contentOf(s.manifestsOf(ctx, i))
+	if named, err := reference.ParseDockerRef(ref); err == nil {
+		if img, err := s.cfg.Client.ImageService().Get(ctx, named.String()); err == nil {
+			d.Annotations[runtime.NamedAnnotation] = strconv.FormatInt(img.UpdatedAt.UnixNano(), 10)
+		}
+	}
+	if i.index != "" {
+		d.Annotations[runtime.IndexAnnotation] = i.index
+	}
+	return &registry.DistributionInspect{Descriptor: d, Platforms: []ocispec.Platform{i.Config.Platform}}, s.pulled(ctx, &namedImage{Image: i}), nil
+}
+
+// PinImage implements runtime.ImageSharer.
+func (s *Store) PinImage(ctx context.Context, ref string) error {
+	ctx = s.ns(ctx)
+	named, err := reference.ParseDockerRef(ref)
+	if err != nil {
+		return model.Errorf(model.Invalid, "invalid reference format: %w", err)
+	}
+	pinned, ok := named.(reference.Digested)
+	if !ok {
+		return model.Errorf(model.Invalid, "image %s has no digest", ref)
+	}
+	list, err := s.cfg.Client.ImageService().List(ctx, "target.digest=="+pinned.Digest().String())
+	if err != nil {
+		return fmt.Errorf("find image %s: %w", ref, err)
+	}
+	if len(list) == 0 {
+		return docker.NoSuchImage(ref)
+	}
+	return s.setName(ctx, named.String(), list[0].Target)
+}
+
+// neighbour presents another node as a registry. containerd verifies digests, skips blobs that are present, and
+// resumes partial downloads.
+type neighbour struct {
+	ref   string
+	image digest.Digest
+	open  runtime.ImageSource
+	// failure is why a file did not come, nil if all did.
+	failure atomic.Pointer[error]
+
+	mu    sync.Mutex
+	files []ocispec.Descriptor // that were asked for
+}
+
+func (n *neighbour) fetched() []ocispec.Descriptor {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return slices.Clone(n.files)
+}
+
+// from opens a file and remembers why that failed.
+func (n *neighbour) from(ctx context.Context, file digest.Digest, offset int64) (ocispec.Descriptor, io.ReadCloser, error) {
+	d, r, err := n.open(ctx, file.String(), offset)
+	n.note(err)
+	return d, r, err
+}
+
+func (n *neighbour) note(err error) {
+	if err != nil {
+		n.failure.CompareAndSwap(nil, &err)
+	}
+}
+
+// Resolve implements remotes.Resolver.
+func (n *neighbour) Resolve(ctx context.Context, _ string) (string, ocispec.Descriptor, error) {
+	d, r, err := n.from(ctx, n.image, 0)
+	if err != nil {
+		return "", d, err
+	}
+	if d.Digest = n.image; d.Size < 0 || d.Size > maxMetadata {
+		err = model.Errorf(model.Invalid, "%s has %d bytes, which is no description of an image", n.image, d.Size)
+	}
+	return n.ref, d, errors.Join(err, r.Close())
+}
+
+// Fetcher implements remotes.Resolver.
+func (n *neighbour) Fetcher(context.Context, string) (remotes.Fetcher, error) { return n, nil }
+
+// Pusher implements remotes.Resolver.
+func (n *neighbour) Pusher(context.Context, string) (remotes.Pusher, error) {
+	return nil, model.Errorf(model.Unimplemented, "nothing is pushed to another node")
+}
+
+// Fetch implements remotes.Fetcher.
+func (n *neighbour) Fetch(ctx context.Context, d ocispec.Descriptor) (io.ReadCloser, error) {
+	n.mu.Lock()
+	n.files = append(n.files, d)
+	n.mu.Unlock()
+	return &remoteFile{note: n.note, open: func(offset int64) (io.ReadCloser, error) {
+		_, r, err := n.from(ctx, d.Digest, offset)
+		return r, err
+	}}, nil
+}
+
+// remoteFile is opened by the first Read, at the place that Seek chose.
+type remoteFile struct {
+	open   func(offset int64) (io.ReadCloser, error)
+	note   func(error) // receives the error if the transfer is interrupted
+	offset int64
+	r      io.ReadCloser
+}
+
+// Seek implements [io.Seeker] for a file of which nothing was read, from its start.
+func (f *remoteFile) Seek(offset int64, whence int) (int64, error) {
+	if f.r != nil || whence != io.SeekStart {
+		return 0, errors.New("a file of another node is read once, from front to back")
+	}
+	f.offset = offset
+	return offset, nil
+}
+
+func (f *remoteFile) Read(p []byte) (int, error) {
+	if f.r == nil {
+		r, err := f.open(f.offset)
+		if err != nil {
+			return 0, err
+		}
+		f.r = r
+	}
+	n, err := f.r.Read(p)
+	if err != nil && !errors.Is(err, io.EOF) {
+		err = model.Wrap(model.KindOf(err), err, "copying from another node was interrupted")
+		f.note(err)
+	}
+	return n, err
+}
+
+func (f *remoteFile) Close() error {
+	if f.r == nil {
+		return nil
+	}
+	return f.r.Close()
+}
+
+// KeepImages implements runtime.ImageSharer.
+func (s *Store) KeepImages(needed runtime.NeededImages) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.needed = needed
+}
+
+// keeps reports, by image ID, which of the images must be kept because the swarm needs them.
+func (s *Store) keeps(ctx context.Context, list []*namedImage) map[string]bool {
+	s.mu.Lock()
+	ask := s.needed
+	s.mu.Unlock()
+	out := map[string]bool{}
+	if ask == nil || len(list) == 0 {
+		return out
+	}
+	var digests []string
+	for _, n := range list {
+		digests = append(digests, n.pins()...)
+	}
+	needed, err := ask(ctx, digests)
+	if err != nil {
+		s.cfg.Log.LogAttrs(ctx, slog.LevelWarn, "images that no registry has stay, as the managers do not say whether services need them", slog.Any("error", err))
+	}
+	for _, n := range list {
+		out[n.ID] = slices.ContainsFunc(n.pins(), func(d string) bool { return slices.Contains(needed, d) }) || err != nil && !s.pulled(ctx, n)
+	}
+	return out
+}
+
+// pins returns the digests by which services may name an image.
+func (n *namedImage) pins() []string {
+	out := []string{n.target.Digest.String()}
+	for _, name := range n.digests {
+		if _, d, _ := strings.Cut(name, "@"); !slices.Contains(out, d) {
+			out = append(out, d)
+		}
+	}
+	return out
+}

@@ -1,0 +1,125 @@
+package images
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"strings"
+	"time"
+
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/worker/runtime/containerd/records"
+)
+
+const (
+	// lookAtImages is how often unused images are looked for.
+	lookAtImages = time.Hour
+	// sourceLabel begins the labels in which containerd notes from where it pulled something.
+	sourceLabel = "containerd.io/distribution.source."
+)
+
+// Unused is the kind of record that says for how long an image has been without a container, by id.
+func Unused() records.Kind { return records.Kind{Name: "unused"} }
+
+// unused is how long an image has had no container. It is counted, not computed from dates, so a
+// clock that is set removes nothing.
+type unused struct {
+	For time.Duration
+}
+
+// RemoveUnused removes images that no container has used for the configured time, until ctx ends.
+func (s *Store) RemoveUnused(ctx context.Context) error {
+	if s.cfg.RemoveUnused <= 0 {
+		return nil
+	}
+	every := min(lookAtImages, s.cfg.RemoveUnused)
+	tick := time.NewTicker(every)
+	defer tick.Stop()
+	for {
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return nil
+		}
+		if err := s.countUnused(ctx, every); err != nil && ctx.Err() == nil {
+			s.cfg.Log.LogAttrs(ctx, slog.LevelWarn, "unused images were not removed, trying again", slog.Any("error", err))
+		}
+	}
+}
+
+// countUnused adds passed to the time of each image that has no container, and removes those whose
+// time is up.
+func (s *Store) countUnused(ctx context.Context, passed time.Duration) error {
+	ctx = s.ns(ctx)
+	before := map[string]unused{}
+	if err := s.cfg.Unused.Load(func(id string, decode func(any) error) error {
+		var u unused
+		if decode(&u) == nil { // otherwise the count restarts
+			before[id] = u
+		}
+		return nil
+	}); err != nil {
+		return err
+	}
+	all, err := s.all(ctx)
+	if err != nil {
+		return err
+	}
+	users := s.cfg.Users()
+	for id := range before {
+		if all[id] == nil || len(users[id]) > 0 {
+			if err := s.cfg.Unused.Delete(id); err != nil {
+				return err
+			}
+		}
+	}
+	for id, n := range all {
+		if len(users[id]) > 0 || !s.pulled(ctx, n) && !s.copied(ctx, n) {
+			continue
+		}
+		idle := unused{For: before[id].For + passed}
+		if idle.For < s.cfg.RemoveUnused {
+			if err := s.cfg.Unused.Put(id, idle); err != nil {
+				return err
+			}
+			continue
+		}
+		if s.keeps(ctx, []*namedImage{n})[id] {
+			continue // it is asked about again the next time
+		}
+		if _, err := s.RemoveImage(ctx, id, true); err != nil && model.KindOf(err) != model.Conflict { // Conflict: a container uses it now
+			return fmt.Errorf("remove unused image: %w", err)
+		}
+		s.cfg.Log.LogAttrs(ctx, slog.LevelInfo, "removed an image that no container has used",
+			slog.String("image_id", id), slog.String("names", strings.Join(n.tags, ", ")), slog.Duration("for", idle.For))
+		if err := s.cfg.Unused.Delete(id); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// pulled reports whether an image came from a registry and so can be pulled again. A loaded or committed image
+// exists nowhere else.
+func (s *Store) pulled(ctx context.Context, n *namedImage) bool {
+	labels := s.labels(ctx, n)
+	for label := range labels {
+		if strings.HasPrefix(label, sourceLabel) {
+			return labels[copyLabel] == ""
+		}
+	}
+	return false
+}
+
+// copied reports whether an image came from another node.
+func (s *Store) copied(ctx context.Context, n *namedImage) bool {
+	return s.labels(ctx, n)[copyLabel] != ""
+}
+
+func (s *Store) labels(ctx context.Context, n *namedImage) map[string]string {
+	info, err := s.cfg.Client.ContentStore().Info(ctx, n.target.Digest)
+	if err != nil {
+		return nil
+	}
+	return info.Labels
+}

@@ -1,0 +1,150 @@
+package containerd
+
+import (
+	"context"
+	"slices"
+	"testing"
+
+	"github.com/moby/moby/api/types/container"
+	"github.com/moby/moby/api/types/events"
+	"github.com/moby/moby/api/types/network"
+
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/worker/runtime"
+)
+
+// created puts a container that has not been started into an engine without containerd.
+func created(t *testing.T, e *Engine, s saved) {
+	t.Helper()
+	s.ID, s.Name, s.Status, s.Config = "c0ffee", "web", container.StateCreated, &container.Config{Cmd: []string{"x"}}
+	e.containers[s.ID] = newRecord(s)
+	if err := e.index.Add(s.ID, s.Name); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// A container that does not run is only noted to be on other networks, whatever it was connected by.
+func TestConnectBeforeStart(t *testing.T) {
+	const local = "9374c5d43759e9bece23131658fd4afbf411b5701d59b5c6b8ec14ef7f90b319"
+	swarms := "abcdefghijklmnopqrstuvwxy"
+	e := recordsOnly(t, t.TempDir(), &asked{func(runtime.SandboxRequest) error { t.Error("the network is asked"); return nil }})
+	created(t, e, saved{
+		Host: &container.HostConfig{NetworkMode: "n1"}, Overlays: []runtime.OverlayRequest{{Name: "n1"}, {Name: swarms[:6]}, {Name: local[:12]}},
+	})
+	networks := func() (out []string) {
+		c, err := e.Inspect(t.Context(), "web")
+		if err != nil {
+			t.Fatal(err)
+		}
+		for name := range c.NetworkSettings.Networks {
+			out = append(out, name)
+		}
+		slices.Sort(out)
+		return out
+	}
+	for _, step := range []struct {
+		do   func(context.Context, string, runtime.OverlayRequest) error
+		n    runtime.OverlayRequest
+		want []string
+	}{
+		{e.Disconnect, runtime.OverlayRequest{Name: "n2", NetworkID: local}, []string{swarms[:6], "n1"}},
+		{e.Disconnect, runtime.OverlayRequest{Name: "n1", NetworkID: "0123"}, []string{swarms[:6]}},
+		{e.Connect, runtime.OverlayRequest{Name: "n1", NetworkID: "0123", Aliases: []string{"one"}}, []string{swarms[:6], "n1"}},
+		{e.Connect, runtime.OverlayRequest{Name: "n1", NetworkID: "0123", Aliases: []string{"two"}}, []string{swarms[:6], "n1"}},
+		{e.Connect, runtime.OverlayRequest{Name: "over", NetworkID: swarms, Aliases: []string{"two"}}, []string{"n1", "over"}},
+	} {
+		if err := step.do(t.Context(), "web", step.n); err != nil {
+			t.Fatalf("%+v: %v", step.n, err)
+		}
+		if got := networks(); !slices.Equal(got, step.want) {
+			t.Errorf("after %+v: %v, want %v", step.n, got, step.want)
+		}
+	}
+	c, err := e.Inspect(t.Context(), "web")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if n := c.NetworkSettings.Networks; !slices.Equal(n["n1"].Aliases, []string{"one"}) || !slices.Equal(n["over"].Aliases, []string{"two"}) {
+		t.Errorf("a local network keeps its settings and one of the swarm gets the new ones: %+v, %+v", n["n1"], n["over"])
+	}
+	err = e.Disconnect(t.Context(), "web", runtime.OverlayRequest{Name: "bridge"})
+	if want := "container c0ffee is not connected to the network bridge"; model.KindOf(err) != model.Denied || err.Error() != want {
+		t.Errorf("%v, want %s", err, want)
+	}
+}
+
+// What a tool chose of a container's networks is shown as it was chosen, so that it can make it anew.
+func TestChosenEndpointIsShown(t *testing.T) {
+	e := recordsOnly(t, t.TempDir(), nil)
+	mac := network.HardwareAddr{2, 0x42, 1, 2, 3, 4}
+	ep := &network.EndpointSettings{MacAddress: mac, DriverOpts: map[string]string{"com.docker.network.endpoint.ifname": "wan0"}}
+	got, err := wantedNetworks("bridge", &network.NetworkingConfig{EndpointsConfig: map[string]*network.EndpointSettings{"bridge": ep, "n1": ep}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	created(t, e, saved{Host: &container.HostConfig{NetworkMode: "bridge"}, Overlays: got.overlays, OnBridge: got.onBridge, BridgeOptions: got.bridge})
+	c, err := e.Inspect(t.Context(), "web")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, name := range []string{"bridge", "n1"} {
+		if n := c.NetworkSettings.Networks[name]; n == nil || n.MacAddress.String() != mac.String() || len(n.DriverOpts) != 1 || n.IPAMConfig != nil {
+			t.Errorf("%s: %+v", name, n)
+		}
+	}
+}
+
+// Watchtower creates a container with one of its networks and joins the others later. So the network of the mode must
+// not be there already, without the settings that come then.
+func TestModeJoinsOnlyIfNothingElseIsNamed(t *testing.T) {
+	for _, c := range []struct {
+		mode      container.NetworkMode
+		endpoints []string
+		want      []string
+	}{
+		{"n1", nil, []string{"n1"}},
+		{"n1", []string{"n1"}, []string{"n1"}},
+		{"n1", []string{"n2"}, []string{"n2"}},
+		{"n1", []string{"n1", "n2"}, []string{"n1", "n2"}},
+		{"n1", []string{"bridge", "n2"}, []string{"n2", "bridge"}},
+		{"bridge", nil, []string{"bridge"}},
+		{"default", []string{"default"}, []string{"bridge"}},
+		{"bridge", []string{"n1"}, []string{"n1"}},
+		{"bridge", []string{"bridge", "n1"}, []string{"n1", "bridge"}},
+	} {
+		n := &network.NetworkingConfig{EndpointsConfig: map[string]*network.EndpointSettings{}}
+		for _, name := range c.endpoints {
+			n.EndpointsConfig[name] = nil
+		}
+		got, err := wantedNetworks(c.mode, n)
+		if err != nil {
+			t.Fatal(err)
+		}
+		var names []string
+		for _, o := range got.overlays {
+			names = append(names, o.Name)
+		}
+		if onBridge(&saved{Host: &container.HostConfig{NetworkMode: c.mode}, Overlays: got.overlays, OnBridge: got.onBridge, OffBridge: got.offBridge}) {
+			names = append(names, "bridge")
+		}
+		if !slices.Equal(names, c.want) {
+			t.Errorf("mode %s with %v: %v, want %v", c.mode, c.endpoints, names, c.want)
+		}
+	}
+}
+
+// Tools follow containers by the networks that they join and leave.
+func TestNetworkEvents(t *testing.T) {
+	e := recordsOnly(t, t.TempDir(), nil)
+	messages, _ := e.bus.Subscribe(t.Context())
+	s := overlaid("c0ffee", "web")
+	s.OnBridge = true
+	s.Sandbox.Attached = []runtime.OverlayRequest{{Name: "net", NetworkID: "abcdefghijklmnopqrstuvwxy"}}
+	e.networkEvents(&s, events.ActionConnect)
+	for _, want := range [][3]string{{"abcdefghijklmnopqrstuvwxy", "net", "overlay"}, {"", "bridge", "bridge"}} {
+		m := <-messages
+		if got := [3]string{m.Actor.ID, m.Actor.Attributes["name"], m.Actor.Attributes["type"]}; got != want || m.Action != "connect" || m.Actor.Attributes["container"] != "c0ffee" {
+			t.Errorf("%+v, want %v", m, want)
+		}
+	}
+}

@@ -1,0 +1,73 @@
+package containerd
+
+import (
+	"context"
+	"log/slog"
+	"path/filepath"
+
+	"github.com/moby/moby/api/types/container"
+	specs "github.com/opencontainers/runtime-spec/specs-go"
+
+	"github.com/skep-dev/skep/internal/worker/runtime/containerd/archive"
+	"github.com/skep-dev/skep/internal/worker/runtime/containerd/ocispec"
+)
+
+// spec builds the OCI specification of a container that is about to start.
+func (e *Engine) spec(ctx context.Context, rootfs []rootMount, s *saved) (*specs.Spec, error) {
+	m, err := e.machine()
+	if err != nil {
+		return nil, err
+	}
+	oci := e.runtimeOf(ctx, s)
+	m.Runtime = oci.Name
+	c := &ocispec.Container{ID: s.ID, Config: e.linkedConfig(s), Host: s.Host, Shm: s.Shm}
+	if c.Join, err = e.namespacesToJoin(s); err != nil {
+		return nil, err
+	}
+	for _, mount := range s.Mounts {
+		c.Mounts = append(c.Mounts, mount.Spec())
+	}
+	if s.HasFiles {
+		files, err := e.secrets.Mounts(s.ID)
+		if err != nil {
+			return nil, err
+		}
+		c.Mounts = append(c.Mounts, files...)
+	}
+	for _, name := range []string{resolvFile, hostnameFile, hostsFile} {
+		c.Etc = append(c.Etc, filepath.Join(e.containerDir(s.ID), name))
+	}
+	spec, err := ocispec.New(c, m, layers(archive.Layers(rootfs)))
+	if err != nil {
+		return nil, err
+	}
+	if err := e.addRequested(spec, s.Host.DeviceRequests); err != nil {
+		return nil, err
+	}
+	if err := e.ensureProfile(spec.Process.ApparmorProfile); err != nil {
+		return nil, err
+	}
+	if err := oci.filters.annotate(ctx, spec); err != nil {
+		e.log.LogAttrs(ctx, slog.LevelWarn, "seccomp filter was not prepared", slog.String("container_id", s.ID), slog.Any("error", err))
+	}
+	return spec, nil
+}
+
+// runtimeOf returns the OCI runtime that starts a container.
+func (e *Engine) runtimeOf(ctx context.Context, s *saved) *ociRuntime {
+	oci, _ := e.runtimes.find(ctx, s.Host.Runtime) // Create has warned of a substitute
+	return oci
+}
+
+// execSpec describes the process of an exec.
+func (e *Engine) execSpec(req *container.ExecCreateRequest, rootfs []rootMount, s *saved) (*specs.Process, error) {
+	m, err := e.machine()
+	if err != nil {
+		return nil, err
+	}
+	p, err := ocispec.Exec(&ocispec.Container{ID: s.ID, Config: e.linkedConfig(s), Host: s.Host}, m, layers(archive.Layers(rootfs)), req)
+	if err != nil {
+		return nil, err
+	}
+	return p, e.ensureProfile(p.ApparmorProfile)
+}

@@ -1,0 +1,471 @@
+package containerd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/containerd/containerd/api/services/tasks/v1"
+	"github.com/containerd/containerd/v2/core/containers"
+	"github.com/containerd/containerd/v2/core/mount"
+	"github.com/containerd/errdefs"
+	"github.com/containerd/errdefs/pkg/errgrpc"
+	"github.com/containerd/typeurl/v2"
+	"github.com/moby/moby/api/types/container"
+	"github.com/moby/moby/api/types/events"
+	"github.com/moby/moby/api/types/network"
+	specs "github.com/opencontainers/runtime-spec/specs-go"
+
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/worker/runtime"
+	"github.com/skep-dev/skep/internal/worker/runtime/forwarder"
+	"github.com/skep-dev/skep/internal/worker/runtime/shim"
+)
+
+// Start implements runtime.Containers.
+func (e *Engine) Start(ctx context.Context, ref string) (err error) {
+	begin := time.Now()
+	defer e.answer("start", begin, &err)
+	ctx, done, err := e.step(ctx)
+	if err != nil {
+		return err
+	}
+	defer done()
+	c, err := e.acquire(ctx, ref)
+	if err != nil {
+		return err
+	}
+	defer c.release()
+	s := e.view(c)
+	switch s.Status {
+	case container.StatePaused:
+		return model.Errorf(model.Conflict, "cannot start a paused container, try unpause instead")
+	case container.StateRunning:
+		return runtime.ErrNotModified
+	case container.StateRemoving, container.StateDead:
+		return model.Errorf(model.Conflict, "container is marked for removal and cannot be started")
+	case container.StateCreated, container.StateRestarting, container.StateExited:
+	}
+	e.mu.Lock()
+	if c.timer != nil {
+		c.timer.Stop()
+	}
+	c.retry = restarts()
+	e.mu.Unlock()
+	if err := e.start(ctx, c, false); err != nil {
+		if s.Host.AutoRemove {
+			e.removeLater(c)
+		}
+		return err
+	}
+	return nil
+}
+
+// start runs a container; the caller has acquired it. When it fails, the container shows why. It has exited
+// then, unless the caller will try again.
+func (e *Engine) start(ctx context.Context, c *record, again bool) error {
+	if e.view(c).locked {
+		return errLockedContainer(c.id)
+	}
+	e.mu.Lock()
+	c.starting = true
+	e.mu.Unlock()
+	err := e.startMounted(ctx, c)
+	e.mu.Lock()
+	c.starting = false
+	if err != nil { // release clients that attached before the start, as Docker does
+		c.Group = ""
+		select {
+		case <-c.ready:
+		default:
+			close(c.ready)
+		}
+		c.ready = make(chan struct{})
+	}
+	e.mu.Unlock()
+	if err == nil {
+		return nil
+	}
+	code := exitCodeOf(err)
+	cerr := e.change(c, func(s *saved) {
+		s.ExitCode, s.Error, s.Finished = code, err.Error(), time.Now().UTC()
+		if s.Status != container.StateCreated && !again {
+			s.Status = container.StateExited
+		}
+	})
+	e.mu.Lock()
+	waiting := c.waiters.Exited()
+	e.mu.Unlock()
+	waiting.Tell(runtime.WaitResult{ExitCode: code, Err: err})
+	return errors.Join(err, cerr)
+}
+
+// mountTimeoutFor returns the timeout for mounting volumes with options. It is short for tasks, which are retried
+// and must not block others in the meantime.
+func mountTimeoutFor(s *saved) time.Duration {
+	if s.ofTask() {
+		return 2 * time.Second
+	}
+	return 2 * time.Minute
+}
+
+// startMounted mounts a container's volumes and starts it. An unresponsive volume server blocks only this
+// container, because mounting does not hold a start slot.
+func (e *Engine) startMounted(ctx context.Context, c *record) error {
+	s := e.view(c)
+	defer e.volumes.Release(context.WithoutCancel(ctx), c.id)
+	patient, cancel := context.WithTimeout(ctx, mountTimeoutFor(&s))
+	defer cancel()
+	if err := e.volumes.Mount(patient, c.id, s.Mounts, s.Host.Mounts); err != nil {
+		return err
+	}
+	select {
+	case e.starts <- struct{}{}:
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	defer func() { <-e.starts }()
+	return e.startTask(ctx, c)
+}
+
+// exitCodeOf returns the exit code Docker shows for a container that did not start.
+func exitCodeOf(err error) int {
+	text := err.Error()
+	switch {
+	case strings.Contains(text, "executable file not found"), strings.Contains(text, "no such file or directory"), strings.Contains(text, "not found"):
+		return 127
+	case strings.Contains(text, "permission denied"), strings.Contains(text, "not executable"), strings.Contains(text, "open executable"), strings.Contains(text, "exec format error"):
+		return 126
+	}
+	return 128
+}
+
+// startTask does the work of a start and undoes it if it fails.
+func (e *Engine) startTask(ctx context.Context, c *record) (err error) {
+	s := e.view(c)
+	if err := errors.Join(e.volumes.CheckMounts(s.Mounts), e.awaitedLinks(&s), forwarder.Demanded(ctx, s.Host.LogConfig.Type, s.Host.LogConfig.Config)); err != nil {
+		return err
+	}
+	rootfs, err := e.rootMounts(ctx, c)
+	if err != nil {
+		return err
+	}
+	undo := &undoList{ctx: context.WithoutCancel(ctx)}
+	defer func() {
+		if err != nil {
+			err = errors.Join(err, undo.run())
+		}
+	}()
+	if err := e.connect(ctx, &s, undo); err != nil {
+		return err
+	}
+	if err := e.writeNetFiles(&s); err != nil {
+		return err
+	}
+	if _, err := os.Stat(filepath.Join(e.runtimeState(), c.id)); err == nil { // left by a run whose cleanup failed
+		if err := e.endRun(ctx, c.id); err != nil {
+			return err
+		}
+	}
+	if err := os.Remove(e.exitPath(c.id)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("remove old exit status: %w", err)
+	}
+	if err := e.shareMemory(&s, undo); err != nil {
+		return err
+	}
+	spec, err := e.spec(ctx, rootfs, &s)
+	if err != nil {
+		return err
+	}
+	pid, group, err := e.newTask(ctx, c, rootfs, &s, spec, undo)
+	if err != nil {
+		return err
+	}
+	// Clients that attached before the start are connected now, before there is output to miss.
+	e.mu.Lock()
+	c.Group = group
+	close(c.ready)
+	wanted := c.attaches
+	e.mu.Unlock()
+	if wanted > 0 {
+		e.awaitAttached(ctx, c)
+	}
+	exited := make(chan struct{})
+	e.mu.Lock()
+	c.exited, c.began = exited, time.Now()
+	e.mu.Unlock()
+	if _, err := e.client.TaskService().Start(ctx, &tasks.StartRequest{ContainerID: c.id}); err != nil {
+		return startError(errgrpc.ToNative(err))
+	}
+	now := time.Now().UTC()
+	err = e.change(c, func(to *saved) {
+		to.Status, to.Pid, to.ExitCode, to.Error, to.OOMKilled = container.StateRunning, int(pid), 0, "", false
+		to.Started, to.Group, to.BootID, to.Sandbox, to.HasNet, to.ManualStop = now, group, e.bootID, s.Sandbox, s.HasNet, false
+		to.Shm = s.Shm
+		to.Health = initialHealth(s.Config)
+	})
+	if err != nil {
+		e.log.LogAttrs(ctx, slog.LevelError, "container runs but its record was not saved", slog.String("container_id", c.id), slog.Any("error", err))
+	}
+	e.tellLinked(c.id)
+	e.networkEvents(&s, events.ActionConnect)
+	e.emit(c, events.ActionStart)
+	e.forward(c)
+	e.watchHealth(c)
+	return nil
+}
+
+// rootMounts returns how to mount a container's root file system. It never changes.
+func (e *Engine) rootMounts(ctx context.Context, c *record) ([]rootMount, error) {
+	e.mu.Lock()
+	m := c.rootfs
+	e.mu.Unlock()
+	if m != nil {
+		return m, nil
+	}
+	m, err := e.client.SnapshotService(snapshotter).Mounts(ctx, c.id)
+	if errdefs.IsNotFound(err) {
+		return nil, model.Errorf(model.Precondition, "the file system of container %s is gone: create the container anew", c.id)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("find root file system: %w", err)
+	}
+	e.mu.Lock()
+	c.rootfs = m
+	e.mu.Unlock()
+	return m, nil
+}
+
+// undoList holds the rollback actions of a start, in the order of the steps that they undo.
+type undoList struct {
+	ctx   context.Context //nolint:containedctx // lives for one start
+	steps []func(context.Context) error
+}
+
+func (u *undoList) add(f func(context.Context) error) { u.steps = append(u.steps, f) }
+
+func (u *undoList) run() error {
+	ctx, cancel := context.WithTimeout(u.ctx, 30*time.Second)
+	defer cancel()
+	var errs []error
+	for _, v := range slices.Backward(u.steps) {
+		errs = append(errs, v(ctx))
+	}
+	return errors.Join(errs...)
+}
+
+// startError translates an OCI runtime error into Docker's message.
+func startError(err error) error {
+	text := err.Error()
+	if strings.Contains(text, "executable file") && strings.Contains(text, "not found in $PATH") || strings.Contains(text, "executable file `") {
+		return model.Wrap(model.Invalid, err, "OCI runtime create failed: executable file not found in $PATH")
+	}
+	if strings.Contains(text, "open executable") { // crun, for a directory or a non-executable file
+		err = fmt.Errorf("%w: the command is not an executable file; a config or secret needs the mode 0555", err)
+		return model.Wrap(model.Internal, err, "OCI runtime create failed: permission denied")
+	}
+	if strings.Contains(text, "missing dynamic library") { // crun, of a file whose interpreter is not there
+		err = fmt.Errorf("%w: if the command is a script, check that the image has the program of its first line, and that its lines do not end in CRLF", err)
+	}
+	return model.Wrap(model.Internal, err, "OCI runtime create failed")
+}
+
+// connect gives the container its network.
+func (e *Engine) connect(ctx context.Context, s *saved, undo *undoList) error {
+	s.Sandbox = runtime.Sandbox{}
+	s.HasNet = e.cfg.Network != nil && !s.Host.NetworkMode.IsContainer()
+	if !s.HasNet {
+		return nil
+	}
+	req, err := e.sandboxRequest(s)
+	if err != nil {
+		return err
+	}
+	undo.add(func(ctx context.Context) error { return e.detach(ctx, s.ID) })
+	s.Sandbox, err = e.cfg.Network.Attach(ctx, req)
+	if err != nil {
+		if model.KindOf(err) == model.Conflict {
+			return model.Wrap(model.Conflict, err, "driver failed programming external connectivity on endpoint "+s.Name)
+		}
+		return model.Wrap(model.KindOf(err), err, "failed to set up container networking")
+	}
+	return nil
+}
+
+func (e *Engine) sandboxRequest(s *saved) (runtime.SandboxRequest, error) {
+	req := runtime.SandboxRequest{
+		ContainerID: s.ID, Name: s.Name, Hostname: s.Config.Hostname, Mode: string(s.Host.NetworkMode), Overlays: wantedOverlays(s), Local: onBridge(s),
+		LocalOptions: s.BridgeOptions, Service: s.Config.Labels[model.ServiceIDLabel],
+	}
+	req.Limited = req.Service != "" && s.Config.Labels[model.OutwardLabel] != ""
+	switch {
+	case len(s.Overlays) > 0:
+		req.Mode, req.DNS = "bridge", e.naming(s).servers
+	case s.OnBridge:
+		req.Mode = "bridge"
+	case s.OffBridge: // it was taken off its last network
+		req.Mode = "none"
+		return req, nil
+	}
+	everywhere := netip.IPv4Unspecified()
+	if at := e.settings.Load().PublishAt; at.IsValid() && onBridge(s) { // does not apply to other networks, as in Docker
+		everywhere = at
+	}
+	for port, bindings := range s.Host.PortBindings {
+		if len(bindings) == 0 { // any port will do
+			bindings = []network.PortBinding{{}}
+		}
+		for _, b := range bindings {
+			first, last, err := hostPorts(b.HostPort)
+			if err != nil {
+				return req, err
+			}
+			ip := b.HostIP.Unmap()
+			if !ip.IsValid() {
+				ip = everywhere
+			}
+			req.Ports = append(req.Ports, runtime.PortBinding{
+				Protocol: string(port.Proto()), ContainerPort: port.Num(), HostIP: ip, HostPort: first, LastPort: last, DefaultIP: !b.HostIP.IsValid(),
+			})
+		}
+	}
+	if s.Host.PublishAllPorts {
+		for port := range s.Config.ExposedPorts {
+			if len(s.Host.PortBindings[port]) == 0 {
+				req.Ports = append(req.Ports, runtime.PortBinding{Protocol: string(port.Proto()), ContainerPort: port.Num(), HostIP: everywhere})
+			}
+		}
+	}
+	return req, nil
+}
+
+// hostPorts reads a host port, or a range of them such as 8000-8010. last is zero without a range.
+func hostPorts(text string) (first, last uint16, err error) {
+	if text == "" {
+		return 0, 0, nil
+	}
+	from, to, ranged := strings.Cut(text, "-")
+	a, err := strconv.ParseUint(from, 10, 16)
+	b := a
+	if ranged && err == nil {
+		b, err = strconv.ParseUint(to, 10, 16)
+	}
+	if err != nil || b < a || ranged && a == 0 {
+		return 0, 0, model.Errorf(model.Invalid, "invalid port specification: %q", text)
+	}
+	if a == b {
+		return uint16(a), 0, nil
+	}
+	return uint16(a), uint16(b), nil
+}
+
+// newTask makes containerd's container and task in a shim that has room. If the shim turns out to be dead,
+// it tries one other.
+func (e *Engine) newTask(ctx context.Context, c *record, rootfs []rootMount, s *saved, spec *specs.Spec, undo *undoList) (pid uint32, group string, err error) {
+	for attempt := 0; ; attempt++ {
+		g, err := e.groups.join(ctx)
+		if err != nil {
+			return 0, "", err
+		}
+		step := &undoList{ctx: undo.ctx}
+		step.add(func(context.Context) error { e.groups.leave(g.id, false); return nil })
+		pid, err = e.createTask(ctx, c, rootfs, s, spec, g.id, step)
+		if err == nil {
+			undo.steps = append(undo.steps, step.steps...)
+			return pid, g.id, nil
+		}
+		uerr := step.run()
+		gone := errdefs.IsUnavailable(err) || errdefs.IsNotFound(err) || strings.Contains(err.Error(), "ttrpc: closed")
+		if attempt == 0 && gone && ctx.Err() == nil {
+			_ = e.groups.condemn(g.id) // known: it was joined just now
+			continue
+		}
+		return 0, "", errors.Join(err, uerr)
+	}
+}
+
+func (e *Engine) createTask(ctx context.Context, c *record, rootfs []rootMount, s *saved, spec *specs.Spec, group string, undo *undoList) (uint32, error) {
+	runcOptions, err := typeurl.MarshalAnyToProto(e.runcOptions(e.runtimeOf(ctx, s).Path, spec.Process.User.UID, spec.Process.User.GID))
+	if err != nil {
+		return 0, fmt.Errorf("encode runtime options: %w", err)
+	}
+	blank, taskOptions, err := shim.HandOver(spec, runcOptions)
+	if err != nil {
+		return 0, err
+	}
+	specAny, err := typeurl.MarshalAny(blank)
+	if err != nil {
+		return 0, fmt.Errorf("encode container specification: %w", err)
+	}
+	own := containers.Container{
+		ID: c.id, Spec: specAny, SandboxID: group, Snapshotter: snapshotter, SnapshotKey: c.id,
+		Runtime: containers.RuntimeInfo{Name: e.shim, Options: runcOptions},
+	}
+	if _, err = e.client.ContainerService().Create(ctx, own); errdefs.IsAlreadyExists(err) { // left by a run whose cleanup failed
+		if err = e.endRun(ctx, c.id); err == nil {
+			_, err = e.client.ContainerService().Create(ctx, own)
+		}
+	}
+	if err != nil {
+		return 0, fmt.Errorf("create container: %w", err)
+	}
+	undo.add(func(ctx context.Context) error { return ignoreNotFound(e.client.ContainerService().Delete(ctx, c.id)) })
+	streams, err := e.streams(s, group)
+	if err != nil {
+		return 0, err
+	}
+	req := &tasks.CreateTaskRequest{
+		ContainerID: c.id, Terminal: s.Config.Tty, Stdout: streams.String(),
+		Rootfs: mount.ToProto(rootfs), Options: taskOptions,
+	}
+	if !s.Config.Tty {
+		req.Stderr = req.Stdout
+	}
+	undo.add(func(ctx context.Context) error { return e.endRun(ctx, c.id) })
+	resp, err := e.client.TaskService().Create(ctx, req)
+	if err != nil {
+		err = errgrpc.ToNative(err)
+		if errdefs.IsUnavailable(err) || strings.Contains(err.Error(), "ttrpc: closed") {
+			return 0, fmt.Errorf("create task: %w", err)
+		}
+		return 0, startError(err)
+	}
+	return resp.Pid, nil
+}
+
+func ignoreNotFound(err error) error {
+	if errdefs.IsNotFound(err) || errdefs.IsNotFound(errgrpc.ToNative(err)) {
+		return nil
+	}
+	return err
+}
+
+// deleteTask kills and deletes a task whatever its state.
+func (e *Engine) deleteTask(ctx context.Context, id string) error {
+	_, err := e.client.TaskService().Delete(ctx, &tasks.DeleteTaskRequest{ContainerID: id})
+	if ignoreNotFound(err) == nil {
+		return nil
+	}
+	if _, err := e.client.TaskService().Kill(ctx, &tasks.KillRequest{ContainerID: id, Signal: 9, All: true}); ignoreNotFound(err) != nil {
+		e.log.LogAttrs(ctx, slog.LevelDebug, "leftover task was not killed", slog.String("container_id", id), slog.Any("error", err))
+	}
+	for {
+		if _, err = e.client.TaskService().Delete(ctx, &tasks.DeleteTaskRequest{ContainerID: id}); ignoreNotFound(err) == nil {
+			return nil
+		}
+		select {
+		case <-time.After(20 * time.Millisecond):
+		case <-ctx.Done():
+			return fmt.Errorf("delete task %s: %w", id, err)
+		}
+	}
+}

@@ -1,0 +1,53 @@
+package volumes
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/moby/moby/api/types/volume"
+
+	"github.com/skep-dev/skep/internal/core/model"
+)
+
+func TestVolumeID(t *testing.T) {
+	n := newNode(t)
+	id := func(req volume.CreateRequest) string {
+		t.Helper()
+		if _, err := n.CreateVolume(t.Context(), req); err != nil {
+			t.Fatal(err)
+		}
+		id, err := n.VolumeID(t.Context(), req.Name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return id
+	}
+	data := volume.CreateRequest{Name: "data"}
+	first := id(data)
+	if again := id(data); first == "" || again != first {
+		t.Errorf("the id was %q, and is %q", first, again)
+	}
+	if err := os.WriteFile(filepath.Join(n.dir("data"), idFile), []byte("\xff damaged"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	second := id(data)
+	if second == first || !validID.MatchString(second) {
+		t.Errorf("a volume with a damaged id has the id %q", second)
+	}
+	if err := os.RemoveAll(n.data("data")); err != nil {
+		t.Fatal(err)
+	}
+	if got, err := n.VolumeID(t.Context(), "data"); model.KindOf(err) != model.NotFound {
+		t.Errorf("a volume whose data is gone has the id %q, %v", got, err)
+	}
+	if err := n.RemoveVolume(t.Context(), "data", false); err != nil {
+		t.Fatal(err)
+	}
+	if id(data) == second {
+		t.Error("a volume that was removed and created again keeps its id")
+	}
+	if got := id(volume.CreateRequest{Name: "nfs", DriverOpts: map[string]string{"type": "nfs", "device": ":/export", "o": "addr=192.0.2.1"}}); got != "" {
+		t.Errorf("a volume on shared storage has the id %q", got)
+	}
+}
