@@ -4,8 +4,8 @@
 # Is the file right?    skep daemon --validate
 # Use it:               systemctl reload skep (some settings wait for a restart; the log names them)
 
-# address or interface at which other nodes reach this one, for swarm init and join (default: the
-# address of the default route)
+# address or interface to advertise to other nodes, for swarm init and join (default: the address of
+# the default route)
 #advertise-addr: ""
 
 # role of client certificates: cn=NAME:ROLE, ou=NAME:ROLE or *:ROLE; ROLE is admin, operator, viewer
@@ -38,32 +38,31 @@
 # log at level debug, and serve profiles at /debug/pprof/
 #debug: false
 
-# range that networks of this node get their subnets from, e.g. base=172.30.0.0/16,size=24
-# (repeatable; default: free private ones)
+# address pool for the subnets of node-local networks, e.g. base=172.30.0.0/16,size=24 (repeatable;
+# default: free private ranges)
 #default-address-pool: []
 
-# option of networks that do not set it, DRIVER=KEY=VALUE, e.g.
+# default network option, DRIVER=KEY=VALUE, e.g.
 # bridge=com.docker.network.bridge.host_binding_ipv4=127.0.0.1
 #default-network-opt: []
 
-# size of /dev/shm in containers that name none, e.g. 256m
+# default size of /dev/shm in containers, e.g. 256m
 #default-shm-size: 64m
 
 # default ulimit of containers, NAME=SOFT[:HARD], e.g. nofile=1024:524288
 #default-ulimit: []
 
-# DNS server of containers that name none (repeatable; default: those of this machine)
+# default DNS server of containers (repeatable; default: those of this host)
 #dns: []
 
-# DNS option of containers that name none, e.g. timeout:2 (repeatable; default: those of this
-# machine)
+# default DNS option of containers, e.g. timeout:2 (repeatable; default: those of this host)
 #dns-opt: []
 
-# DNS search domain of containers that name none (repeatable; default: those of this machine)
+# default DNS search domain of containers (repeatable; default: those of this host)
 #dns-search: []
 
-# also answer at Docker's socket, /var/run/docker.sock, while Docker Engine is not installed
-# (default: do not)
+# also listen on Docker's socket, /var/run/docker.sock, as long as Docker Engine is not installed
+# (default: off)
 docker-socket: /var/run/docker.sock
 #docker-socket: ""
 
@@ -77,8 +76,8 @@ docker-socket: /var/run/docker.sock
 # where the API listens: unix:///PATH or tcp://HOST:PORT
 #host: ["unix:///run/skep/skep.sock"]
 
-# address that host-gateway stands for in --add-host and extra_hosts; one of IPv4 and one of IPv6
-# (repeatable; default: the gateway of the network bridge)
+# address that host-gateway resolves to in --add-host and extra_hosts; one IPv4 and one IPv6
+# (repeatable; default: the gateway of the bridge network)
 #host-gateway-ip: []
 
 # proxy for registries without TLS (default: HTTP_PROXY of the environment)
@@ -87,18 +86,17 @@ docker-socket: /var/run/docker.sock
 # proxy for registries with TLS (default: HTTPS_PROXY of the environment)
 #https-proxy: ""
 
-# let containers on the network bridge reach each other at ports that are not published
+# allow containers on the bridge network to reach each other on unpublished ports
 #icc: true
 
-# give containers an init process that forwards signals and reaps processes, unless they say
-# otherwise
+# run an init process in containers by default, to forward signals and reap processes
 #init: false
 
-# registry, HOST[:PORT] or a network as CIDR, that may lack TLS or a valid certificate; registries
-# on loopback always may
+# registry (HOST[:PORT] or CIDR) allowed without TLS or a valid certificate; loopback registries are
+# always allowed
 #insecure-registry: []
 
-# address of this machine at which containers on the network bridge publish ports that name none
+# default host address for ports published by containers on the bridge network
 #ip: 0.0.0.0
 
 # engine label, key=value, for constraints on engine.labels.key
@@ -107,34 +105,33 @@ docker-socket: /var/run/docker.sock
 # address and port to listen on for other nodes, for swarm init and join
 #listen-addr: 0.0.0.0:2377
 
-# log driver of containers that name none: json-file, local, syslog, journald, fluentd, gelf or none
+# default log driver of containers: json-file, local, syslog, journald, fluentd, gelf or none
 #log-driver: json-file
 
 # format of the log: text or json
 #log-format: text
 
-# what to log: debug (everything), info, warn or error
+# log level: debug (everything), info, warn or error
 #log-level: info
 
-# option of containers that log by that driver, unless they set it, e.g. max-size=10m
+# default option for containers that use the default log driver, e.g. max-size=10m
 #log-opt: []
 
 # address to serve /metrics for Prometheus at, without encryption (default: none)
 #metrics-addr: ""
 
-# MTU of the network bridge, by which all containers reach other machines; 0 follows the default
-# route of this machine, up to 1500
+# MTU of the bridge network, through which all containers reach other hosts; 0 follows the host's
+# default route, up to 1500
 #mtu: 0
 
-# enforce network policies by nftables alone, without the BPF program that makes them faster
+# enforce network policies with nftables only, without the BPF fast path
 #no-fast-path: false
 
-# keep processes in containers from getting more rights, as by sudo, unless the container says
-# otherwise
+# by default, prevent container processes from gaining privileges, e.g. through sudo
 #no-new-privileges: false
 
-# hosts, domains and networks that are reached without a proxy, with commas between (default:
-# NO_PROXY of the environment)
+# comma-separated hosts, domains and networks that bypass the proxy (default: NO_PROXY of the
+# environment)
 #no-proxy: ""
 
 # resource of this node that services reserve with --generic-resource: an amount, fpga=2, or a name,
@@ -145,17 +142,16 @@ docker-socket: /var/run/docker.sock
 # certificates (*.cert, *.key) or a hosts.toml
 #registry-certs: ["/etc/skep/certs.d", "/etc/docker/certs.d"]
 
-# URL that is asked for images of Docker Hub first, e.g. https://mirror.example
+# URL of a mirror to try first for Docker Hub images, e.g. https://mirror.example
 #registry-mirror: []
 
-# remove images that came from a registry and that no container has used for this time, e.g. 168h; 0
-# keeps all
+# remove pulled images that no container has used for this long, e.g. 168h; 0 keeps all
 #remove-unused-images: 0s
 
 # OCI runtime: runc or crun (default: crun if it works on this machine, else runc)
 #runtime: ""
 
-# seccomp profile of containers that name none: a JSON file, builtin or unconfined
+# default seccomp profile of containers: a JSON file, builtin or unconfined
 #seccomp-profile: builtin
 
 # stop the tasks when the daemon stops (default: they keep running)
@@ -177,10 +173,9 @@ docker-socket: /var/run/docker.sock
 # this machine
 #tlsverify: true
 
-# address and port at which browsers see the swarm, for people with a link of skep ui link add; with
-# TLS (default: none)
+# address and port to serve the web UI on, with TLS, for links from skep ui link add (default: none)
 #ui-addr: ""
 
-# where a manager that starts locked gets the unlock key: program exec:/PATH or socket unix:/PATH
-# (default: nowhere)
+# provider of the unlock key for a manager that starts locked: program exec:/PATH or socket
+# unix:/PATH (default: none)
 #unlock-provider: ""
