@@ -15,7 +15,7 @@ import (
 )
 
 // The kernel keeps legacy iptables rules separate from nftables, and exposes them through socket options. The only
-// practical way to change them is the program that wrote them.
+// practical way to change them is to run the program that wrote them.
 
 // LegacyProgram is that program.
 const LegacyProgram = "iptables-legacy"

@@ -146,7 +146,7 @@ func (f *Switch) ensureVXLANPort(index int, fresh bool, x *Report, what string) 
 	return r.flush("set up port of " + what)
 }
 
-// port requests what a bridge shall do at a port.
+// port encodes a request that sets the flags of a bridge port.
 func (r *Socket) port(index int, flags portFlags) {
 	r.request(unix.RTM_SETLINK, 0)
 	body := [unix.SizeofIfInfomsg]byte{unix.AF_BRIDGE}

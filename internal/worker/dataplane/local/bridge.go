@@ -17,8 +17,8 @@ import (
 	"github.com/skep-dev/skep/internal/worker/runtime"
 )
 
-// Bridge is the bridge by which the containers of one machine reach the rest of the world, with the
-// table of rules that leads published ports to them.
+// Bridge is the bridge that gives a host's containers external connectivity, together with the nftables table that
+// forwards published ports to them.
 type Bridge struct {
 	host   *kernel.Space
 	name   string
@@ -34,7 +34,7 @@ func NewBridge(host *kernel.Space, name string, r *Router) *Bridge {
 	return &Bridge{host: host, name: name, router: r}
 }
 
-// Plan is what the local network shall be.
+// Plan is the desired state of the local network.
 type Plan struct {
 	Address    netip.Prefix // the bridge's
 	Containers []Published
@@ -49,9 +49,9 @@ type Published struct {
 	Ports []runtime.PortBinding
 }
 
-// Claim chooses a free network, from the pools if there are any, and takes it by making the bridge, one daemon of
-// this network namespace after the other: two that looked at the same time, or before
-// either had a container, would choose the same. The address is valid as soon as one was chosen.
+// Claim chooses a free subnet, from the pools if there are any, and claims it by creating the bridge. A lock serializes
+// the daemons in this network namespace: two that chose concurrently, or before either had a container, would pick the
+// same subnet. The returned address is valid once one was chosen, even if err is not nil.
 func (b *Bridge) Claim(pools []subnet.Pool, mtu int) (address netip.Prefix, err error) {
 	if err := unix.Flock(int(b.host.NS), unix.LOCK_EX); err != nil {
 		return address, fmt.Errorf("lock network namespace: %w", err)
@@ -63,7 +63,7 @@ func (b *Bridge) Claim(pools []subnet.Pool, mtu int) (address netip.Prefix, err 
 	return address, b.Ensure(Plan{Address: address, MTU: mtu}, &kernel.Report{Repair: true})
 }
 
-// Ensure makes the bridge and the table, or mends them.
+// Ensure creates or repairs the bridge and the table.
 func (b *Bridge) Ensure(p Plan, x *kernel.Report) error {
 	mtu := b.MTU(p.MTU)
 	link, err := b.host.Handle.LinkByName(b.name)
@@ -112,9 +112,9 @@ func (b *Bridge) Ensure(p Plan, x *kernel.Report) error {
 	return errors.Join(b.ensureRules(p, x), b.ensureLinks(p.Links, mtu, x))
 }
 
-// ensureMAC gives the bridge a hardware address of its own. Without one it takes that of the
-// container with the lowest, and when that container goes all others lose their way out until they
-// have found out. Their neighbour tables are told of a change.
+// ensureMAC gives the bridge a fixed MAC address. Otherwise it adopts the lowest address of its ports, and when that
+// container is removed, all others lose connectivity until their ARP entries are refreshed. A change is propagated to
+// their neighbour tables.
 func (b *Bridge) ensureMAC(own netip.Addr, bridge netlink.Link, x *kernel.Report) error {
 	want := kernel.LocalMAC(own)
 	if slices.Equal(bridge.Attrs().HardwareAddr, want) ||
@@ -130,8 +130,8 @@ func (b *Bridge) ensureMAC(own netip.Addr, bridge netlink.Link, x *kernel.Report
 	return nil
 }
 
-// ensureOnlyIPv4 keeps IPv6 off the bridge. The machine would believe a container that calls itself a router, and
-// no rule of the local network looks at IPv6.
+// ensureOnlyIPv4 keeps IPv6 disabled on the bridge. The host would accept router advertisements from containers, and
+// the local network's rules do not filter IPv6.
 func (b *Bridge) ensureOnlyIPv4(x *kernel.Report) error {
 	if has, err := kernel.LinkHasIPv6(b.host.NS, b.name); err != nil || !has || !x.Add(kernel.KindLink, "local network: bridge has IPv6") {
 		return err
@@ -164,7 +164,7 @@ func (b *Bridge) removeLink() error {
 
 // removePort removes the link to a container that is gone.
 func (b *Bridge) removePort(port netlink.Link) error {
-	if err := b.host.Handle.LinkDel(port); err != nil && !errors.Is(err, syscall.ENODEV) { // the kernel came first
+	if err := b.host.Handle.LinkDel(port); err != nil && !errors.Is(err, syscall.ENODEV) { // the kernel already removed it
 		return fmt.Errorf("remove the link to a container that is gone: %w", err)
 	}
 	return nil

@@ -1,15 +1,15 @@
-// Package local is the network of one machine: the bridge that leads its containers to the rest of the
-// world, and the ports that they publish on this machine alone.
+// Package local implements a host's local network: the bridge that gives its containers external connectivity, and
+// the ports that they publish on this host only.
 //
 //   - bridge, links: the bridge, and the links of containers to it
-//   - subnets: chooses subnets that the machine does not use
-//   - mtu: their MTU, which follows the host's
+//   - subnets: chooses subnets that the host does not use
+//   - mtu: the MTU of bridge and links, which follows the host's
 //   - isolation: keeps containers without a common network from reaching each other
-//   - rules: the table that leads published ports to containers, and containers out
-//   - ports: holds published ports, so that no other process gets them
-//   - localhost: passes on what comes to a published port at ::1
-//   - router: lets the machine forward packets, and keeps it closed to everybody else
+//   - rules: the table that forwards published ports to containers and masquerades egress traffic
+//   - ports: reserves published ports, so that no other process can bind them
+//   - localhost: proxies published ports at ::1
+//   - router: enables IP forwarding on the host without opening it to other traffic
 //
-// The data plane says what shall be (Plan), keeps the addresses of containers, and calls everything here
-// under its own lock. Localhost alone has goroutines, which end when its port is given back.
+// The data plane provides the desired state (Plan), allocates container addresses, and calls everything here under its
+// own lock. Only Localhost has goroutines, which exit when its port is released.
 package local

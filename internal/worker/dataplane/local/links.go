@@ -14,7 +14,7 @@ import (
 	"github.com/skep-dev/skep/internal/worker/dataplane/kernel"
 )
 
-// Link is what a container has of the local network.
+// Link is a container's attachment to the local network.
 type Link struct {
 	Path string       // of the container's namespace
 	Addr netip.Prefix // its address, in the network
@@ -29,7 +29,7 @@ type Link struct {
 	MaxMTU int
 }
 
-// Connect links a container's namespace to the bridge, whose address is the way out. mtu is Plan.MTU.
+// Connect links a container's namespace to the bridge, with gateway as its default route. mtu is Plan.MTU.
 func (b *Bridge) Connect(l Link, gateway netip.Addr, mtu int) error {
 	in, err := kernel.OpenAt(l.Path)
 	if err != nil {
@@ -100,8 +100,8 @@ func (b *Bridge) addVeth(l Link, ns netns.NsHandle, mtu int) error {
 	if err := errors.Join(kernel.WithoutIPv6(b.host.NS, attrs.Name), kernel.WithoutIPv6(ns, l.Name)); err != nil {
 		return err
 	}
-	// A container may ask for its own published port at the node's address. The bridge has to send that
-	// back to where it came from, if packets on it pass the rules for IP.
+	// A container may connect to its own published port at the node's address. If bridged packets pass through the IP
+	// rules, the bridge must send them back out of the same port (hairpin mode).
 	if err := b.host.Handle.LinkSetHairpin(veth, true); err != nil {
 		return fmt.Errorf("let %s get back what it sends: %w", attrs.Name, err)
 	}
@@ -127,8 +127,8 @@ func (b *Bridge) ensureLinks(links []Link, mtu int, x *kernel.Report) error {
 	return errors.Join(errs...)
 }
 
-// Reap removes the link to a container that is gone, if it is there still. It goes with the container's
-// namespace, which the kernel keeps for minutes while the other side of a connection does not answer.
+// Reap deletes the link to a removed container if it still exists. It disappears with the container's namespace, but
+// the kernel keeps that for minutes while the peer of a connection does not respond.
 func (b *Bridge) Reap(addr netip.Addr) error {
 	link, err := b.host.Handle.LinkByName(b.PortTo(addr))
 	if _, gone := errors.AsType[netlink.LinkNotFoundError](err); gone {
@@ -146,7 +146,7 @@ func (b *Bridge) PortTo(addr netip.Addr) string {
 	return fmt.Sprintf("%.6s%02x%02x%02x%02x", VethPrefix(b.name), a[0], a[1], a[2], a[3])
 }
 
-// VethPrefix tells the links of several daemons in one namespace apart.
+// VethPrefix returns a link name prefix that distinguishes several daemons in one namespace.
 func VethPrefix(bridge string) string {
 	if len(bridge) > 4 {
 		return "sk" + bridge[len(bridge)-4:]

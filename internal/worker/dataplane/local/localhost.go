@@ -19,16 +19,16 @@ import (
 	"github.com/skep-dev/skep/internal/worker/dataplane/kernel"
 )
 
-// Programs that ask for localhost try ::1 first, and some nothing else. The kernel cannot lead IPv6
-// to a container that has IPv4 only, so this process passes on what comes to ::1, to 127.0.0.1,
-// where the rules lead it further. What is published at an IPv6 address alone goes to the container itself.
+// Programs that connect to localhost try ::1 first, and some try nothing else. The kernel cannot forward IPv6 to an
+// IPv4-only container, so this process proxies ::1 to 127.0.0.1, where the NAT rules take over. Ports that are
+// published only at an IPv6 address are proxied directly to the container.
 
 const (
-	// localClients bounds who is served at one port at a time; others wait, or are not heard by UDP.
+	// localClients limits the concurrent clients of one port. Further TCP clients wait; further UDP clients are dropped.
 	localClients = 1024
-	// localIdle is how long a port answers a client of UDP that says nothing.
+	// localIdle is the idle timeout of a UDP client.
 	localIdle = 90 * time.Second
-	// localTimeout bounds how long a container may take to accept.
+	// localTimeout is the timeout for connecting to a container.
 	localTimeout = 10 * time.Second
 )
 
@@ -40,8 +40,8 @@ type Localhost struct {
 	done sync.WaitGroup
 }
 
-// ServeLocalhost begins to serve a port at ::1, or returns nil: for SCTP, without IPv6, and where
-// somebody else has that port of ::1, whose it stays.
+// ServeLocalhost starts proxying a port at ::1. It returns nil for SCTP, without IPv6, and if another process has
+// bound that port at ::1, which then keeps it.
 func (h *Ports) ServeLocalhost(protocol string, port uint16) *Localhost {
 	return h.serveAlso(protocol, netip.IPv6Loopback(), port)
 }
@@ -55,8 +55,8 @@ func (h *Ports) serveAlso(protocol string, at netip.Addr, port uint16) *Localhos
 	return l
 }
 
-// serve passes on what comes to an IPv6 address. It returns the port there, which it chooses if that is 0.
-// With free, the machine need not have the address.
+// serve proxies traffic from an IPv6 address. It returns the bound port, which is ephemeral if that of at is 0. With
+// free, the host need not have the address.
 func (h *Ports) serve(protocol string, at, to netip.AddrPort, free bool) (*Localhost, uint16, error) {
 	ctx, end := context.WithCancel(context.Background()) //nolint:forbidigo // it ends with the port
 	l := &Localhost{ns: h.host.NS, end: end}
@@ -98,7 +98,7 @@ func (h *Ports) serve(protocol string, at, to netip.AddrPort, free bool) (*Local
 	return l, port.Port(), err
 }
 
-// close ends the serving and all connections. A nil localhost has none.
+// close stops the proxy and closes all its connections. It does nothing if l is nil.
 func (l *Localhost) close() {
 	if l != nil {
 		l.end()
@@ -106,7 +106,7 @@ func (l *Localhost) close() {
 	}
 }
 
-// dial connects to where the port leads.
+// dial connects to the proxy's target.
 func (l *Localhost) dial(ctx context.Context, network string) (c net.Conn, err error) {
 	err = kernel.Within(l.ns, func() error {
 		dialer := net.Dialer{Timeout: localTimeout}
@@ -130,7 +130,7 @@ func (l *Localhost) accept(ctx context.Context, listener net.Listener) {
 		switch {
 		case ctx.Err() != nil:
 			return
-		case err != nil: // no descriptor is free, or the client went
+		case err != nil: // out of file descriptors, or the client disconnected
 			<-places
 			select {
 			case <-time.After(10 * time.Millisecond):
@@ -145,12 +145,12 @@ func (l *Localhost) accept(ctx context.Context, listener net.Listener) {
 	}
 }
 
-// join passes on what the two ends of a connection say until both have ended, or one broke off.
+// join copies data in both directions until both ends have closed or one has failed.
 func (l *Localhost) join(ctx context.Context, client net.Conn) {
 	server, err := l.dial(ctx, "tcp4")
 	if err != nil {
 		if c, ok := client.(*net.TCPConn); ok {
-			_ = c.SetLinger(0) // refused, not ended
+			_ = c.SetLinger(0) // send RST instead of FIN
 		}
 		_ = client.Close()
 		return
@@ -174,7 +174,7 @@ func (l *Localhost) join(ctx context.Context, client net.Conn) {
 	back.Wait()
 }
 
-// receive passes datagrams on, those of each client from a socket of its own, and the answers back.
+// receive proxies datagrams and their replies, using a separate socket for each client.
 func (l *Localhost) receive(ctx context.Context, socket net.PacketConn) {
 	stop := context.AfterFunc(ctx, func() { _ = socket.Close() })
 	defer stop()
@@ -187,7 +187,7 @@ func (l *Localhost) receive(ctx context.Context, socket net.PacketConn) {
 			return
 		}
 		if err != nil {
-			continue // of one datagram
+			continue // the error affects only one datagram
 		}
 		mu.Lock()
 		server, many := clients[from.String()], len(clients) >= localClients
@@ -210,11 +210,11 @@ func (l *Localhost) receive(ctx context.Context, socket net.PacketConn) {
 			})
 		}
 		_ = server.SetReadDeadline(time.Now().Add(localIdle))
-		_, _ = server.Write(buf[:n]) // lost, as datagrams are
+		_, _ = server.Write(buf[:n]) // UDP is best-effort
 	}
 }
 
-// answer passes a container's datagrams to one client, until neither has said anything for long.
+// answer relays a container's datagrams to one client until both have been idle for localIdle.
 func (l *Localhost) answer(ctx context.Context, socket net.PacketConn, client net.Addr, server net.Conn) {
 	defer server.Close() //nolint:errcheck // nothing is buffered
 	stop := context.AfterFunc(ctx, func() { _ = server.Close() })
@@ -224,7 +224,7 @@ func (l *Localhost) answer(ctx context.Context, socket net.PacketConn, client ne
 		n, err := server.Read(buf)
 		switch {
 		case errors.Is(err, unix.ECONNREFUSED):
-			continue // to one datagram; the container may listen later
+			continue // one datagram was refused; the container may listen later
 		case err != nil:
 			return
 		}

@@ -15,15 +15,15 @@ import (
 	"github.com/skep-dev/skep/internal/worker/runtime"
 )
 
-// Reservation holds one host port: a bound socket that does not listen, so that nobody
-// else can have the port and nothing answers where the rules do not reach.
+// Reservation holds one host port with a socket that is bound but not listening, so that no other process can bind
+// the port and nothing answers traffic that the rules do not cover.
 type Reservation struct {
 	fd   int // -1 if Six holds the port
 	port runtime.PortBinding
-	Six  *Localhost // serves the port at ::1 or another IPv6 address; nil if nobody does
+	Six  *Localhost // proxies the port at ::1 or another IPv6 address; nil if there is no proxy
 }
 
-// Close gives the port back.
+// Close releases the port.
 func (r *Reservation) Close() {
 	r.Six.close()
 	if r.fd >= 0 {
@@ -37,8 +37,7 @@ func (r *Reservation) atLocalhost() bool {
 	return !host.IsValid() || host.IsUnspecified() || host == netip.AddrFrom4([4]byte{127, 0, 0, 1})
 }
 
-// Ports are the ports of a machine that its containers publish on it. Another process can have none of
-// them meanwhile.
+// Ports tracks the host ports that containers publish. No other process can bind them while they are held.
 type Ports struct {
 	host *kernel.Space
 	log  *slog.Logger
@@ -62,7 +61,7 @@ func (h *Ports) Holder(protocol string, port uint16) string {
 	return ""
 }
 
-// Release gives back the ports of a container.
+// Release releases a container's ports.
 func (h *Ports) Release(containerID string) {
 	for _, r := range h.Held[containerID] {
 		r.Close()
@@ -81,15 +80,15 @@ func (h *Ports) ReleasePort(containerID, protocol string, port uint16) {
 	})
 }
 
-// Close gives back all ports.
+// Close releases all ports.
 func (h *Ports) Close() {
 	for id := range h.Held {
 		h.Release(id)
 	}
 }
 
-// Reserve holds the ports of a container with an address and chooses those that are open. fresh reports
-// whether anything was not held before.
+// Reserve reserves the ports of the container at addr, allocating those that are unspecified. fresh reports whether
+// any port was newly reserved.
 func (h *Ports) Reserve(containerID string, addr netip.Addr, want []runtime.PortBinding) (published []runtime.PortBinding, fresh bool, err error) {
 	held := h.Held[containerID]
 	var added []*Reservation
@@ -167,7 +166,7 @@ func find(held []*Reservation, p runtime.PortBinding) *Reservation {
 	return nil
 }
 
-// BindPort takes one host port; zero takes any that is free, a range the first that is.
+// BindPort binds one host port: any free port for zero, or the first free port of a range.
 func BindPort(p runtime.PortBinding) (*Reservation, error) { return firstFree(p, bindPort) }
 
 // firstFree binds the first port of a range that is free.

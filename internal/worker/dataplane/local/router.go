@@ -17,12 +17,12 @@ import (
 	"github.com/skep-dev/skep/internal/worker/dataplane/nft"
 )
 
-// Containers need a machine that forwards packets, and then it does so between all its links. Where
-// Skep turned that on, what could not pass before still cannot: new connections between the links
-// that were there. Links that come later, as the bridges of other tools, are left alone.
+// Containers need IP forwarding, which applies to all of the host's links. If Skep enabled it, what was blocked before
+// stays blocked: new connections between the links that existed then. Links added later, such as the bridges of other
+// tools, are not restricted.
 
-// Router is the machine as a router. Other files name what Skep needs of it; here is what Skep closed
-// when it turned forwarding on.
+// Router manages IP forwarding on the host, and the rules that block the unrelated traffic that enabling it would
+// have allowed.
 type Router struct {
 	host *kernel.Space
 	name string   // of its table
@@ -33,8 +33,7 @@ type Router struct {
 	rules nft.Watched
 }
 
-// NewRouter returns the router that a machine is. Its table is called after name; own are the links of
-// Skep.
+// NewRouter returns a Router for host. Its table is named after name; own lists Skep's links.
 func NewRouter(host *kernel.Space, name string, log *slog.Logger, own ...string) *Router {
 	return &Router{host: host, name: name, own: own, log: log, links: map[nftables.TableFamily][]string{}}
 }
@@ -52,8 +51,7 @@ func Forwards(f nftables.TableFamily) bool {
 	return err != nil || strings.TrimSpace(string(data)) != "0" // without the family there is nothing to close
 }
 
-// ruleset returns the rules that keep the machine closed: between the links that were there before
-// Skep let it forward, nothing new passes.
+// ruleset returns the rules that drop new connections between the links that existed before Skep enabled forwarding.
 func (r *Router) ruleset() *nft.Ruleset {
 	t := &nftables.Table{Family: nftables.TableFamilyINet, Name: r.name + "_router"}
 	forward := &nft.Chain{Chain: nft.BaseChain(t, "forward", nftables.ChainTypeFilter, nftables.ChainHookForward, nftables.ChainPriorityFilter)}
@@ -81,7 +79,7 @@ func routerSet(t *nftables.Table, f nftables.TableFamily) *nft.Set {
 	return &nft.Set{Set: &nftables.Set{Table: t, Name: name, KeyType: nftables.TypeIFName}}
 }
 
-// Recover learns from the kernel what a previous process closed.
+// Recover reads from the kernel which links a previous process blocked.
 func (r *Router) Recover() error {
 	c, err := nft.Open(r.host.NS)
 	if err != nil {
@@ -100,8 +98,7 @@ func (r *Router) Recover() error {
 	return nil
 }
 
-// Start lets the machine forward packets for containers, and closes it to others before, unless it was a
-// router already.
+// Start enables forwarding for containers. Unless the host was already forwarding, it first blocks other traffic.
 func (r *Router) Start() error { return r.forward(false) }
 
 // StartIPv6 does so for both families.
@@ -141,8 +138,8 @@ func (r *Router) forward(six bool) error {
 	})
 }
 
-// otherLinks names the links of the machine between which nothing could pass until now. Tunnels are
-// left out: who sets up one as a way for others finds forwarding on and nothing to do.
+// otherLinks returns the host's links between which nothing was forwarded until now. Tunnels are excluded: an
+// administrator who sets one up as a gateway finds forwarding enabled and expects it to work.
 func (r *Router) otherLinks() ([]string, error) {
 	links, err := kernel.Dump(r.host.Handle.LinkList)
 	if err != nil {
@@ -169,7 +166,7 @@ func (r *Router) otherLinks() ([]string, error) {
 	return out, nil
 }
 
-// Ensure keeps closed what Skep closed.
+// Ensure repairs the rules that block forwarding between other links.
 func (r *Router) Ensure(x *kernel.Report) error {
 	if len(r.links[nftables.TableFamilyIPv4])+len(r.links[nftables.TableFamilyIPv6]) == 0 {
 		return nil
@@ -178,7 +175,7 @@ func (r *Router) Ensure(x *kernel.Report) error {
 	return r.rules.Ensure(r.host.NS, x, "forwarding between other links")
 }
 
-// Stop undoes start. Where links came since, somebody may need what they found turned on, so it stays.
+// Stop undoes Start. If links were added since, their owners may rely on forwarding, so it stays enabled.
 func (r *Router) Stop() error {
 	for _, f := range []nftables.TableFamily{nftables.TableFamilyIPv4, nftables.TableFamilyIPv6} {
 		closed := r.links[f]

@@ -14,8 +14,7 @@ import (
 	"github.com/skep-dev/skep/internal/worker/dataplane/nft"
 )
 
-// table returns this daemon's own table: the way out of containers, and the ports that they publish
-// on this node.
+// table returns this daemon's table, which handles container egress and the ports published on this node.
 func (b *Bridge) table() *nftables.Table {
 	return &nftables.Table{Family: nftables.TableFamilyIPv4, Name: b.name}
 }
@@ -91,7 +90,7 @@ func udpPorts(containers ...Published) map[uint16]bool {
 	return out
 }
 
-// Publish leads the ports of a container to it.
+// Publish adds the forwarding rules for a container's ports.
 func (b *Bridge) Publish(p Published) error {
 	if err := b.change(p, true); err != nil {
 		return err
@@ -99,7 +98,7 @@ func (b *Bridge) Publish(p Published) error {
 	return kernel.ForgetFlowsToNewPorts(b.host.NS, udpPorts(p))
 }
 
-// Unpublish leads them nowhere any more.
+// Unpublish removes the forwarding rules for a container's ports.
 func (b *Bridge) Unpublish(p Published) error {
 	if err := b.change(p, false); err != nil {
 		return err
@@ -128,7 +127,7 @@ func (b *Bridge) change(p Published, on bool) error {
 	}
 	err = c.Flush()
 	if !on && errors.Is(err, unix.ENOENT) {
-		return nil // the table was flushed by somebody
+		return nil // the table was flushed externally
 	}
 	if err != nil {
 		return fmt.Errorf("publish ports: %w", err)
@@ -140,7 +139,7 @@ func (b *Bridge) change(p Published, on bool) error {
 func elements(c Published) (open, narrow []nftables.SetElement) {
 	for _, p := range c.Ports {
 		if atIPv6(p) {
-			continue // this process leads it
+			continue // proxied by this process
 		}
 		proto := map[string]byte{"tcp": unix.IPPROTO_TCP, "udp": unix.IPPROTO_UDP, "sctp": unix.IPPROTO_SCTP}[p.Protocol]
 		addr := c.Addr.As4()

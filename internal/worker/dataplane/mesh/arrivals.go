@@ -13,15 +13,15 @@ import (
 	"github.com/skep-dev/skep/internal/worker/dataplane/nft"
 )
 
-// arrivalsTable is the table in the sandbox of a task in the ingress network, while there are
-// Docker Engines in it. What these lead to the task comes to the published port.
+// arrivalsTable is the table in the sandbox of a task in the ingress network, while that network includes Docker
+// Engines. Traffic that they forward to the task is addressed to the published port.
 const arrivalsTable = "skep_arrivals"
 
-// Arrivals are the rules of one sandbox for that.
+// Arrivals holds one sandbox's rules for that traffic.
 type Arrivals struct {
 	nft.Watched
 
-	looked bool // whether a previous process left some is known
+	looked bool // set once leftover rules of a previous process are ruled out
 }
 
 // NewArrivals returns the rules of a sandbox whose namespace is new, where no former process left any.
@@ -33,7 +33,7 @@ func (a *Arrivals) Apply(ns netns.NsHandle, rules *nft.Ruleset, x *kernel.Report
 	return a.Ensure(ns, x, what)
 }
 
-// Clear removes them where there is nothing for them to do, unless it is known that there are none.
+// Clear removes the rules when they are not needed, unless they are known to be absent.
 func (a *Arrivals) Clear(ns netns.NsHandle, rules *nft.Ruleset) error {
 	if a.looked && a.Rules == nil {
 		return nil
@@ -42,10 +42,10 @@ func (a *Arrivals) Clear(ns netns.NsHandle, rules *nft.Ruleset) error {
 	return rules.Remove(ns)
 }
 
-// ArrivalRules returns them.
+// ArrivalRules returns the rules that translate published ports to target ports for traffic from Docker Engines.
 //
-// Skep's nodes translate the port themselves. Only by where a packet comes from the two can be told
-// apart: one port of a service may be published as another's number.
+// Skep's nodes translate the port themselves. Only the source address distinguishes the two cases, because one of a
+// service's published ports may equal another's target port.
 func ArrivalRules(eth string, own netip.Addr, engines []netip.Addr, ports []netplan.Published) *nft.Ruleset {
 	t := &nftables.Table{Family: nftables.TableFamilyIPv4, Name: arrivalsTable}
 	set := &nft.Set{Set: &nftables.Set{Table: t, Name: "engines", KeyType: nftables.TypeIPAddr}}

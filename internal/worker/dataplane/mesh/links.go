@@ -17,8 +17,8 @@ import (
 	"github.com/skep-dev/skep/internal/worker/dataplane/kernel"
 )
 
-// The routing mesh works in a namespace of its own, so that nothing of the ingress network,
-// whose addresses a LAN may have too, lies in the host's. A pair of links joins both.
+// The routing mesh has its own namespace, which keeps the ingress network, whose subnet may overlap a LAN's, out of
+// the host's namespace. A veth pair connects the two.
 
 // Links of the mesh's namespace.
 const (
@@ -30,11 +30,10 @@ const (
 // link, is what everything else takes.
 const loopbackMetric = 2048
 
-// LinkName names the host's end of the pair. It carries the daemon's mark, as the local bridge does.
+// LinkName returns the name of the host's end of the pair. Like the local bridge's, it is unique to the daemon.
 func LinkName(bridge string) string { return "ing" + strings.TrimPrefix(bridge, "skep") }
 
-// Hop is one end of the pair between host and mesh: each end knows the other's address and
-// nothing besides, so no subnet is taken.
+// Hop is one end of the pair between host and mesh. The link is point-to-point, so it uses no subnet.
 type Hop struct{ V4, V6 netip.Addr }
 
 // Addrs returns both addresses.
@@ -94,10 +93,9 @@ func (m *Mesh) openSpace(x *kernel.Report) (*kernel.Space, error) {
 	return space, nil
 }
 
-// setMeshSysctls sets up the calling thread's namespace for the mesh. Its links have the addresses
-// that they are given and no others. Nothing is for itself, so looking for sockets and for the
-// way back of each packet would only take time; what begins elsewhere than at a published port
-// is dropped anyway.
+// setMeshSysctls configures the calling thread's namespace for the mesh. Its links get only explicitly assigned
+// addresses. No traffic is delivered locally, so early demux and reverse path filtering would only cost time;
+// connections that do not start at a published port are dropped anyway.
 func setMeshSysctls() error {
 	return kernel.Sysctls(
 		[2]string{"net/ipv6/conf/default/disable_ipv6", "1"}, [2]string{"net/ipv4/ip_early_demux", "0"},
@@ -131,7 +129,7 @@ func (m *Mesh) ensureLinks(space *kernel.Space, f *kernel.Switch, bridge int, ad
 		}
 		return err
 	}), kernel.Within(m.host.NS, func() error {
-		// The node's own loopback may ask for published ports.
+		// Allow connections from the node's loopback address to published ports.
 		return kernel.Sysctl("net/ipv4/conf/"+m.link+"/route_localnet", "1")
 	}))
 }
@@ -233,7 +231,7 @@ type end struct {
 
 	link       netlink.Link
 	own, other Hop
-	// all leads everything that no other route leads to the other end.
+	// all adds a default route through the other end.
 	all bool
 }
 
@@ -254,10 +252,10 @@ func (e end) address(x *kernel.Report, own netip.Prefix, peer netip.Addr) error 
 		a.Peer = kernel.Single(peer)
 	}
 	if own.Addr().Is6() {
-		a.Flags = unix.IFA_F_NODAD // nobody else has it
+		a.Flags = unix.IFA_F_NODAD // the address is unique
 		err := kernel.Within(e.NS, func() error {
 			conf := "net/ipv6/conf/" + e.name() + "/"
-			if peer.IsValid() { // its neighbour is known, so it needs no address to ask from
+			if peer.IsValid() { // the neighbour entry is static, so no link-local address is needed
 				const noAddress = "1" // IN6_ADDR_GEN_MODE_NONE
 				if err := kernel.Sysctl(conf+"addr_gen_mode", noAddress); err != nil {
 					return err
@@ -285,7 +283,7 @@ func (e end) raise(x *kernel.Report) error {
 	return nil
 }
 
-// ways creates or repairs the routes to the other end and over it, and its hardware address.
+// ways creates or repairs the routes to and through the other end, and its neighbour entry.
 func (e end) ways(x *kernel.Report, other netip.Addr) error {
 	index, family := e.link.Attrs().Index, netlink.FAMILY_V4
 	if other.Is6() {
@@ -312,9 +310,9 @@ func (e end) ways(x *kernel.Report, other netip.Addr) error {
 	return kernel.EnsureNeighbour(e.Handle, index, other, kernel.LocalMAC(e.other.V4), x, "routing mesh: %s does not know its neighbour %s", e.name(), other)
 }
 
-// loopback6 lets answers from the other end in that are for ::1, as the node's own connections
-// to its published ports find it translated back: the kernel looks for a route to ::1 by the
-// link that a packet came in at. From outside it takes none for ::1, whatever the routes.
+// loopback6 admits replies from the other end that are addressed to ::1 after reverse NAT, for the node's own
+// connections to its published ports: the kernel looks up a route to ::1 on the incoming link. It never accepts
+// external packets for ::1, whatever the routes.
 func (e end) loopback6(x *kernel.Report) error {
 	to := &netlink.Route{
 		LinkIndex: e.link.Attrs().Index, Dst: kernel.Single(netip.IPv6Loopback()), Type: unix.RTN_LOCAL, Table: unix.RT_TABLE_LOCAL,
@@ -335,7 +333,7 @@ func (e end) loopback6(x *kernel.Report) error {
 	return nil
 }
 
-// Remove removes what ensure made.
+// Remove removes what Ensure created.
 func (m *Mesh) Remove(p Plan, x *kernel.Report) error {
 	m.plan = p
 	return m.removeAll(x)
@@ -360,7 +358,7 @@ func (m *Mesh) removeAll(x *kernel.Report) error {
 		errs = append(errs, m.hostRules(f, nil).Remove(m.host.NS))
 	}
 	if space := m.Space; space != nil {
-		// The namespace's end is asynchronous; its leg must not be found afterwards.
+		// Namespace teardown is asynchronous, so delete the link to the ingress network explicitly.
 		leg, err := space.Find(ToIngress)
 		errs = append(errs, err, space.Remove(leg))
 		space.Close()

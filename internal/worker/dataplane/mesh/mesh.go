@@ -26,10 +26,10 @@ func (m *Mesh) HostTable() string { return m.name + "_mesh" }
 // portsTable is the table in the mesh's namespace.
 const portsTable = "skep_ports"
 
-// hostRules returns the rules that lead published ports from the host to the mesh.
+// hostRules returns the rules that forward published ports from the host to the mesh.
 //
-// A LAN may have the ingress network's addresses: the mesh could not tell such a client from a task, so
-// it sees the host instead.
+// A LAN may overlap the ingress network's subnet. The mesh could not distinguish such a client from a task, so the
+// client is masqueraded as the host.
 func (m *Mesh) hostRules(f nftables.TableFamily, ports []netplan.Published) *nft.Ruleset {
 	t := &nftables.Table{Family: f, Name: m.HostTable()}
 	published, bound := openSet(t), boundSet(t)
@@ -43,7 +43,7 @@ func (m *Mesh) hostRules(f nftables.TableFamily, ports []netplan.Published) *nft
 	_, inner := m.hops()
 	to := inner.of(f)
 	if !to.IsValid() {
-		to = netip.IPv4Unspecified() // it is removed, or only looked at
+		to = netip.IPv4Unspecified() // the table is only being removed or inspected
 	}
 	var own, arrived []nft.Rule // for the node's own packets, and for others
 	for _, match := range [][]expr.Any{portIn(published, nft.Reg0), boundIn(bound)} {
@@ -76,8 +76,8 @@ func portIn(set *nft.Set, reg uint32) []expr.Any {
 	}
 }
 
-// onlyPublished drops what nobody published and would go to a link, and what comes from there
-// without being an answer: untranslated, it would tell addresses that nobody knows.
+// onlyPublished drops unpublished traffic to a link, and traffic from it that is not a reply: without translation,
+// that would leak addresses that are unknown outside.
 func onlyPublished(link string) []nft.Rule {
 	return []nft.Rule{
 		{Exprs: slices.Concat(nft.LinkNamed(expr.MetaKeyOIFNAME, expr.CmpOpEq, link), nft.NewFlow(), nft.Untranslated(), nft.Drop())},
@@ -85,11 +85,11 @@ func onlyPublished(link string) []nft.Rule {
 	}
 }
 
-// meshRules returns the rules of the mesh's namespace: from a published port to one of its tasks.
-// keepers are the tasks that see who their clients are.
+// meshRules returns the rules of the mesh's namespace, which forward a published port to one of its tasks. keepers are
+// the tasks for which client addresses are preserved.
 //
-// What comes from the local network is masqueraded all the same: the node itself and its containers
-// have addresses that repeat on other nodes, and the task could not tell them from its own.
+// Traffic from the local network is always masqueraded: the addresses of the node and its containers are reused on
+// other nodes, and the task could not distinguish them from those of its own node.
 func (m *Mesh) meshRules(f nftables.TableFamily, ports []netplan.Published, keepers []netip.Addr) *nft.Ruleset {
 	t := &nftables.Table{Family: f, Name: portsTable}
 	published := publishedSet(t)
@@ -122,8 +122,8 @@ func (m *Mesh) meshRules(f nftables.TableFamily, ports []netplan.Published, keep
 	return s
 }
 
-// keptProtocols are those of which tasks see their clients. A datagram's answer needs a way
-// out before it is marked, which sandboxes have in IPv4 only.
+// keptProtocols returns the protocols for which client addresses are preserved. A UDP reply needs a default route
+// before it is marked, and sandboxes have one only for IPv4.
 func keptProtocols(f nftables.TableFamily) []byte {
 	if f == nftables.TableFamilyIPv6 {
 		return []byte{unix.IPPROTO_TCP}
@@ -131,7 +131,7 @@ func keptProtocols(f nftables.TableFamily) []byte {
 	return []byte{unix.IPPROTO_TCP, unix.IPPROTO_UDP}
 }
 
-// keep lets what goes to a task that shall see its client pass as it is.
+// keep returns the rule that exempts traffic to a keeper from masquerading.
 func (m *Mesh) keep(f nftables.TableFamily, proto byte) nft.Rule {
 	host, _ := m.hops()
 	local := m.plan.Local.Masked()
@@ -193,8 +193,7 @@ func publishedChainName(p netplan.Published) string {
 	return fmt.Sprintf("port_%d_%d", p.Protocol, p.Published)
 }
 
-// publishedChain translates to the backends; without any, the host answers that nothing
-// listens there.
+// publishedChain translates to the backends. Without backends, the host rejects the traffic as for a closed port.
 func publishedChain(t *nftables.Table, p netplan.Published) *nft.Chain {
 	ch := &nft.Chain{Chain: &nftables.Chain{Name: publishedChainName(p), Table: t}}
 	backends := p.Backends
@@ -207,7 +206,7 @@ func publishedChain(t *nftables.Table, p netplan.Published) *nft.Chain {
 	return ch
 }
 
-// Plan is what a node's part of the routing mesh shall be.
+// Plan is the desired state of a node's part of the routing mesh.
 type Plan struct {
 	State *netplan.State
 	Local netip.Prefix               // the local bridge's address, with its network
@@ -219,16 +218,16 @@ type Plan struct {
 	Refused error               // why this node takes no part; nil if it does
 }
 
-// Mesh is a node's part of the routing mesh: it leads published ports to tasks wherever they are.
+// Mesh is a node's part of the routing mesh: it forwards published ports to tasks on any node.
 type Mesh struct {
 	host     *kernel.Space
-	name     string // begins the names of its tables
+	name     string // name prefix of its tables
 	link     string // the host's end of the link to it
 	path     string // of its namespace
 	reserved *local.Ports
 	router   *local.Router
 	log      *slog.Logger
-	taken    func(ports int) // is told how many ports somebody else has
+	taken    func(ports int) // called with the number of ports in use by others
 
 	plan    Plan
 	avoided map[meshPort]bool // ports that the swarm's own traffic needs
@@ -252,11 +251,11 @@ type meshState struct {
 	takers  map[meshPort]taker
 	refused string     // why there is no mesh on this node; empty if there may be one
 	moved   bool       // a port was taken, or given up, since the rules were written
-	former  bool       // the host had another link, whose connections are to find their way anew
+	former  bool       // the host had an old-style link, whose connections must be rerouted
 	v4, v6  meshTables // v6 has no rules unless the ingress network has IPv6
 }
 
-// meshTables are the two tables of one family: the host's leads to the mesh's.
+// meshTables holds the two tables of one family: the host's forwards to the mesh's.
 type meshTables struct{ host, inner nft.Watched }
 
 // families returns the tables of the node's edge.
@@ -284,7 +283,7 @@ func newMeshState() meshState {
 	return meshState{held: map[meshPort]holding{}, takers: map[meshPort]taker{}}
 }
 
-// Close frees what the process holds. The kernel goes on leading.
+// Close releases the process's resources. The kernel keeps forwarding.
 func (m *Mesh) Close() {
 	m.open(nil)
 	if m.Space != nil {
@@ -342,7 +341,7 @@ func (m *Mesh) Update(p Plan, changes []netplan.Published, keep []netplan.Keeper
 	keep = slices.DeleteFunc(slices.Clone(keep), func(k netplan.Keeper) bool { return k.Gone != m.keepers[k.Addr] })
 	failed := false
 	for _, w := range m.families() {
-		// The rules as a whole are put together when they are next compared.
+		// The full ruleset is compiled at the next comparison.
 		w.inner.Recheck()
 		err := changeMesh(m.Space.NS, w.inner.Rules.Table, ports, known, keep)
 		if err == nil && moved {
@@ -366,13 +365,13 @@ func (m *Mesh) Update(p Plan, changes []netplan.Published, keep []netplan.Keeper
 			m.keepers[k.Addr] = true
 		}
 	}
-	if failed { // somebody changed our table: all of it is written anew
+	if failed { // our table was changed externally: rewrite all of it
 		return m.rewrite(before)
 	}
 	return m.redirect(before)
 }
 
-// rewrite writes all rules from the plan; before is how ports led until now.
+// rewrite writes all rules from the plan; before holds the previous port mappings.
 func (m *Mesh) rewrite(before map[meshPort]netplan.Published) error {
 	m.planRules()
 	if err := m.write(m.host.NS); err != nil {
@@ -381,8 +380,8 @@ func (m *Mesh) rewrite(before map[meshPort]netplan.Published) error {
 	return m.redirect(before)
 }
 
-// redirect lets datagrams that come from one port again and again find the way that ports
-// lead by now; before is how they led.
+// redirect deletes stale UDP conntrack entries, so that clients with a fixed source port follow the current port
+// mappings; before holds the previous ones.
 func (m *Mesh) redirect(before map[meshPort]netplan.Published) error {
 	published := func(netplan.Published) bool { return true }
 	_, inner := m.hops()
@@ -398,8 +397,8 @@ func (m *Mesh) redirect(before map[meshPort]netplan.Published) error {
 		kernel.ForgetFlowsToRemovedPorts(m.host.NS, gone, inner.Addrs()))
 }
 
-// forgetFormer forgets the connections over a link that was the leg into the ingress network itself, as
-// versions before cd7cfa0 made it. They find their way anew by the rules that are written.
+// forgetFormer deletes the conntrack entries from when the host's link led directly into the ingress network, as in
+// versions before cd7cfa0. The current rules then route those connections again.
 func (m *Mesh) forgetFormer() error {
 	p := m.ingressPrefix(nftables.TableFamilyIPv4)
 	if !m.former || !p.IsValid() {
@@ -409,7 +408,7 @@ func (m *Mesh) forgetFormer() error {
 	return kernel.ForgetFlows(m.host.NS, kernel.TranslatedTo(p))
 }
 
-// datagrams returns the ports of datagrams that are so in now and were not before.
+// datagrams returns the UDP ports that satisfy so in now but did not in before.
 func datagrams(before, now map[meshPort]netplan.Published, so func(netplan.Published) bool) map[uint16]bool {
 	out := map[uint16]bool{}
 	for at, p := range now {
@@ -514,7 +513,7 @@ func (m *Mesh) Ensure(p Plan, x *kernel.Report) error {
 	}
 	segment, ok := f.Links[netplan.VNI(in, addr.Addr())]
 	if !ok {
-		return nil // named already
+		return nil // already reported
 	}
 	m.refused = ""
 	space, err := m.openSpace(x)
@@ -552,8 +551,7 @@ func (m *Mesh) Ensure(p Plan, x *kernel.Report) error {
 	return errors.Join(errs...)
 }
 
-// reportNoMesh says why this node takes no part in the routing mesh, once in the log, and whenever
-// it is asked.
+// reportNoMesh reports why this node is not part of the routing mesh: once in the log, and in every check.
 func (m *Mesh) reportNoMesh(why error, x *kernel.Report) {
 	if m.refused != why.Error() {
 		m.log.Warn("node takes no part in the routing mesh: its published ports lead nowhere", slog.Any("error", why))

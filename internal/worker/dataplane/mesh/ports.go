@@ -22,9 +22,9 @@ import (
 	"github.com/skep-dev/skep/internal/worker/runtime"
 )
 
-// A published port is held on every node, so that no process of the node can be given it
-// and never hear from anybody. One that listens there already keeps it: on that node the
-// port is not published, which is said by name, until the process has gone.
+// A published port is reserved on every node, so that no local process can bind it and then receive no traffic. A
+// process that already listens there keeps the port: until it exits, the port is not published on that node, and the
+// process is reported by name.
 
 // meshPort names a published port: protocol and number.
 type meshPort [2]uint16
@@ -61,7 +61,7 @@ func (m *Mesh) bindAll(p meshPort) (held []*local.Reservation, err error) {
 		}
 		return err
 	})
-	if err == nil && len(held) == 1 { // else the kernel leads what comes by IPv6
+	if err == nil && len(held) == 1 { // otherwise the kernel forwards IPv6 traffic
 		held[0].Six = m.reserved.ServeLocalhost(p.protocol(), p[1])
 	}
 	return held, err
@@ -98,20 +98,20 @@ func (m *Mesh) holdPort(want netplan.Published) bool {
 		r.Close()
 	}
 	var by taker
-	if model.KindOf(err) == model.Conflict { // a kernel that cannot hold it has nobody who could listen either
+	if model.KindOf(err) == model.Conflict { // if the kernel cannot bind the port, no process can listen on it either
 		by = m.holderOf(p)
 	}
 	m.setTaken(p, by)
 	return by.name == ""
 }
 
-// taker is who has a published port: a name, and the number of its socket if it has one.
+// taker is the owner of a conflicting port: a name, and the inode of its socket if it has one.
 type taker struct {
 	name  string
 	inode uint32
 }
 
-// setTaken notes who has a published port, zero for nobody, and says so when it changes.
+// setTaken records the owner of a conflicting port, zero for none, and logs changes.
 func (m *Mesh) setTaken(p meshPort, by taker) {
 	switch had := m.takers[p]; {
 	case by.name == "" && had.name != "":
@@ -129,7 +129,7 @@ func (m *Mesh) setTaken(p meshPort, by taker) {
 	m.taken(len(m.takers))
 }
 
-// freePort gives a port back that is published no more.
+// freePort releases a port that is no longer published.
 func (m *Mesh) freePort(p meshPort) {
 	for _, r := range m.held[p].sockets {
 		r.Close()
@@ -165,8 +165,7 @@ func (m *Mesh) ReleaseTCP(port uint16) bool {
 	return true
 }
 
-// open returns those of the published ports that this node may publish; ports that are
-// published no more are given back.
+// open returns the published ports that this node can serve, and releases those that are no longer published.
 func (m *Mesh) open(ports []netplan.Published) []netplan.Published {
 	wanted := map[meshPort]bool{}
 	var out []netplan.Published
@@ -184,12 +183,12 @@ func (m *Mesh) open(ports []netplan.Published) []netplan.Published {
 	return out
 }
 
-// sortedTaken returns the ports that somebody else has, by number.
+// sortedTaken returns the ports that are in use by others, sorted by number.
 func (m *Mesh) sortedTaken() []meshPort {
 	return slices.SortedFunc(maps.Keys(m.takers), func(a, b meshPort) int { return cmp.Or(cmp.Compare(a[1], b[1]), cmp.Compare(a[0], b[0])) })
 }
 
-// Taken says of each published port that somebody else has here who that is, by number.
+// Taken describes each published port that is in use by others on this node, with its owner, sorted by number.
 func (m *Mesh) Taken() []string {
 	var out []string
 	for _, p := range m.sortedTaken() {
@@ -198,15 +197,15 @@ func (m *Mesh) Taken() []string {
 	return out
 }
 
-// sayTaken adds what is not published to what a check found.
+// sayTaken adds the ports that could not be published to the report.
 func (m *Mesh) sayTaken(x *kernel.Report) {
 	for _, p := range m.sortedTaken() {
 		x.Say(kernel.KindRules, "routing mesh: port %s is not published here: %s listens there", p, m.takers[p].name)
 	}
 }
 
-// holderOf says who has a port that cannot be bound, zero if nobody listens there: a
-// connection that left from it is no reason against publishing it.
+// holderOf returns the owner of a port that cannot be bound, or zero if nothing listens there: an outgoing connection
+// from the port does not prevent publishing it.
 func (m *Mesh) holderOf(p meshPort) taker {
 	if id := m.reserved.Holder(p.protocol(), p[1]); id != "" {
 		return taker{name: fmt.Sprintf("container %.12s", id)}
@@ -226,7 +225,7 @@ func (m *Mesh) holderOf(p meshPort) taker {
 		}
 		return nil
 	})
-	if err != nil { // kernels without the means to ask
+	if err != nil { // the kernel does not support the query
 		return taker{name: someProcess}
 	}
 	const listening = 10 // TCP_LISTEN
@@ -241,7 +240,7 @@ func (m *Mesh) holderOf(p meshPort) taker {
 	return taker{}
 }
 
-// someProcess is who has a port when its name cannot be found out.
+// someProcess describes the owner of a port whose process cannot be identified.
 const someProcess = "a process of this node"
 
 // processOf names the process that has a socket.

@@ -18,20 +18,19 @@ import (
 	"github.com/skep-dev/skep/internal/worker/dataplane/nft"
 )
 
-// A task sees who its clients at published ports are, and answers each through the node at
-// which the client came in. Nothing here is about a particular node: its leg's hardware
-// address is 02:42 and its address in the ingress network, and that address becomes the
-// mark of the connection. docs/decisions has why it is safe.
+// A task sees the addresses of its clients at published ports, and replies to each through the client's entry node.
+// Nothing here is specific to a node: the MAC address of its ingress link is 02:42 followed by its address in the
+// ingress network, and that address becomes the connection's mark. docs/decisions explains why this is safe.
 
 // sourceTable is the table in the sandbox of a task in the ingress network.
 const sourceTable = "skep_mesh"
 
-// sourceRoutes is the routing table that leads answers back to the ingress network, and the
-// preference of the rule that leads to it.
+// sourceRoutes is the routing table that routes replies back to the ingress network, and the priority of the rule
+// that selects it.
 const sourceRoutes = 91
 
-// viaEntry is the next hop of all answers. Nothing has the address: the egress rule puts
-// the entry node's hardware address in the place of its own.
+// viaEntry is the next hop of all replies. No host has this address: the egress rule replaces its MAC address with
+// that of the entry node.
 //
 //nolint:gochecknoglobals // constants in all but syntax
 var (
@@ -45,11 +44,11 @@ type Task struct {
 	Interface string       // its link to the ingress network
 	Subnet    netip.Prefix // of its address there
 	Local     netip.Addr   // its address in the local network, from which datagrams are answered
-	// subnet6 is that of its IPv6 address; zero without one.
+	// Subnet6 is the subnet of its IPv6 address; zero without one.
 	Subnet6 netip.Prefix
 }
 
-// Answering is what a sandbox needs to answer clients by their own addresses.
+// Answering holds the rules and routes that a sandbox needs to preserve client addresses.
 type Answering struct {
 	Task
 
@@ -59,22 +58,22 @@ type Answering struct {
 	index  int // of eth; with the link, the egress rules are gone
 }
 
-// NewAnswering returns what a sandbox shall have.
+// NewAnswering returns an Answering for a task's sandbox.
 func NewAnswering(p Task) *Answering { return &Answering{Task: p} }
 
-// ProbeAnswering tries the rules out in a namespace that is for nothing else.
+// ProbeAnswering tests the rules in ns, which must be a scratch namespace.
 func ProbeAnswering(ns netns.NsHandle) error {
 	s := NewAnswering(Task{Interface: "lo", Subnet: netip.MustParsePrefix("10.0.0.0/24"), Local: netip.MustParseAddr("10.0.0.1")})
 	return errors.Join(sourceRules(nftables.TableFamilyIPv4, s).Write(ns), egressRules(s.Interface).Write(ns))
 }
 
-// sourceRules returns the rules of one sandbox. They recognize what came in at another node by its
-// source outside of the ingress network and by the hardware address of that node, and mark the
-// connection with the node's address, so that answers find the way back.
+// sourceRules returns the rules of one sandbox. They recognize traffic that entered at another node by its source
+// outside the ingress network and by that node's MAC address, and mark the connection with the node's address so that
+// replies return through it.
 //
-// The zone keeps one port of a client at two entry nodes apart. A datagram's answer is given the address
-// of the way out before it is marked, so that is where the datagram goes as well. In IPv6 datagrams are
-// left out, and the mark is the node's IPv4 address there, too.
+// The conntrack zone separates connections from the same client port through two entry nodes. A UDP reply gets the
+// source address of the default route before it is marked, so the request is translated to that address as well. IPv6
+// excludes UDP, and also uses the node's IPv4 address as the mark.
 func sourceRules(f nftables.TableFamily, s *Answering) *nft.Ruleset {
 	t := &nftables.Table{Family: f, Name: sourceTable}
 	mask, net4 := nft.Mask(s.Subnet), s.Subnet.Masked().Addr().As4()
@@ -118,8 +117,8 @@ func sourceRules(f nftables.TableFamily, s *Answering) *nft.Ruleset {
 		}},
 		{Chain: nft.BaseChain(t, "answer", nftables.ChainTypeRoute, nftables.ChainHookOutput, mangle), Rules: []nft.Rule{answer}},
 	}}
-	// With a chain of its kind, if without rules, the kernel translates at all: it gives one
-	// of two equal answers another port.
+	// The kernel performs NAT only if a NAT chain exists, even an empty one. NAT gives one of two connections with
+	// identical reply tuples another port.
 	nat := &nft.Chain{Chain: nft.BaseChain(t, "local", nftables.ChainTypeNAT, nftables.ChainHookPrerouting, nft.AfterOwnNAT())}
 	if f == nftables.TableFamilyIPv4 {
 		nat.Rules = append(nat.Rules, local)
@@ -171,10 +170,10 @@ func (s *Answering) Ensure(ns netns.NsHandle, h *netlink.Handle, x *kernel.Repor
 	}
 	return kernel.Within(ns, func() error {
 		err := errors.Join(
-			kernel.Sysctl("net/ipv4/conf/"+s.Interface+"/src_valid_mark", "1"), // clients do not live where eth leads
+			kernel.Sysctl("net/ipv4/conf/"+s.Interface+"/src_valid_mark", "1"), // client addresses are not routed through eth
 			kernel.Sysctl("net/ipv4/tcp_fwmark_accept", "1"), kernel.Sysctl("net/ipv4/fwmark_reflect", "1"),
-			// Kernels before 6.3 would give what begins to the socket that its port meant before
-			// it was given another.
+			// Before 6.3, early demux would deliver a new connection to the socket that matched its port before NAT
+			// changed it.
 			kernel.Sysctls([2]string{"net/ipv4/tcp_early_demux", "0"}, [2]string{"net/ipv4/udp_early_demux", "0"}))
 		if s.Subnet6.IsValid() {
 			err = errors.Join(err, kernel.Sysctl("net/ipv6/fwmark_reflect", "1"))

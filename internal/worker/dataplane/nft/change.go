@@ -11,8 +11,8 @@ import (
 	"github.com/skep-dev/skep/internal/worker/dataplane/kernel"
 )
 
-// Change writes only what differs between the ruleset that was wanted until now and another one, in one
-// transaction. If the kernel's rules are not what they were thought to be, all are written anew.
+// Change writes only the differences between the current ruleset and to, in one transaction. If the kernel's rules
+// differ from what was expected, all rules are rewritten.
 func (w *Watched) Change(ns netns.NsHandle, to *Ruleset) error {
 	from := w.Rules
 	w.Want(to)
@@ -34,8 +34,8 @@ func (w *Watched) Change(ns netns.NsHandle, to *Ruleset) error {
 	return nil
 }
 
-// Follow makes the kernel match a ruleset that may be another than last time. What changed is written
-// alone; all is compared where x compares everything, or nothing was wanted yet.
+// Follow syncs the kernel with a ruleset that may have changed since the last call, writing only the differences. It
+// compares the whole table on the first call and during a full comparison.
 func (w *Watched) Follow(ns netns.NsHandle, to *Ruleset, x *kernel.Report, what string) error {
 	fresh := w.Rules == nil
 	if !fresh && x.Repair {
@@ -50,8 +50,8 @@ func (w *Watched) Follow(ns netns.NsHandle, to *Ruleset, x *kernel.Report, what 
 	return w.Ensure(ns, x, what)
 }
 
-// change adds to a transaction what makes s into another ruleset of the same table. The order matters:
-// what is named has to be there, and what goes must not be named any more.
+// change adds the operations that turn s into to, a ruleset of the same table, to a transaction. Order matters:
+// objects must exist before they are referenced, and be unreferenced before they are deleted.
 func (s *Ruleset) change(c *nftables.Conn, to *Ruleset) (changed bool, err error) {
 	hadSets, hadChains := map[string]*Set{}, map[string]*Chain{}
 	for _, set := range s.Sets {
@@ -129,8 +129,8 @@ func (s *Ruleset) change(c *nftables.Conn, to *Ruleset) (changed bool, err error
 	return changed || len(write)+len(hadSets)+len(hadChains) > 0, nil
 }
 
-// diffElements returns what has to be added and removed so that one list becomes the other. An element
-// that leads elsewhere is both.
+// diffElements returns the elements to add and remove to turn had into want. An element whose value changed is in
+// both lists.
 func diffElements(had, want []nftables.SetElement) (add, remove []nftables.SetElement) {
 	text := func(e nftables.SetElement) string {
 		to := string(e.Val)

@@ -56,8 +56,8 @@ func BaseChain(t *nftables.Table, name string, kind nftables.ChainType, hook *nf
 	return &nftables.Chain{Name: name, Table: t, Type: kind, Hooknum: hook, Priority: priority, Policy: &accept}
 }
 
-// ToBackend returns the rule that sends a flow to one of backends by chance, at a port unless that is
-// zero. Service addresses, published ports, clients' addresses and the resolver all lead by it.
+// ToBackend returns the rule that DNATs a flow to a random backend, and to port unless that is zero. It is used for
+// VIPs, published ports, client address preservation and the resolver.
 func ToBackend(backends []netip.Addr, port uint16) Rule {
 	var r Rule
 	f := Family(backends[0])
@@ -109,7 +109,7 @@ func Drop() []expr.Any {
 	return []expr.Any{&expr.Counter{}, &expr.Verdict{Kind: expr.VerdictDrop}}
 }
 
-// Mask returns the mask of a prefix, in the order of the wire.
+// Mask returns the mask of a prefix in network byte order.
 func Mask(p netip.Prefix) []byte { return net.CIDRMask(p.Bits(), p.Addr().BitLen()) }
 
 // PortKey is a protocol and a port as the key of a set.
@@ -132,16 +132,16 @@ func loopbackOf(f nftables.TableFamily) netip.Prefix {
 	return netip.MustParsePrefix("127.0.0.0/8")
 }
 
-// NotLoopback matches what is for no loopback address. Packets for one never arrive by a link, but
-// translation comes before the kernel drops those that a neighbour sends all the same: it would
-// lead them to what is published for this machine alone.
+// NotLoopback matches packets whose destination is not a loopback address. Packets for one should never arrive on a
+// link, but NAT runs before the kernel drops those that a neighbour forges, and would forward them to ports that are
+// published for this host only.
 func NotLoopback(f nftables.TableFamily) []expr.Any {
 	return compareDestination(expr.CmpOpNeq, loopbackOf(f))
 }
 
-// LoopbackChain drops what arrives by a link of ours to or from loopback addresses. The kernel lets
-// it in there, as the node's own connections over loopback to published ports need it (route_localnet).
-// Their answers are translated after this chain. Of IPv6 the kernel drops such packets in any case.
+// LoopbackChain drops packets to or from loopback addresses that arrive on one of our links. The kernel accepts them
+// there because the node's own loopback connections to published ports need route_localnet. Replies to those are
+// translated after this chain. For IPv6, the kernel always drops such packets.
 func LoopbackChain(t *nftables.Table, link string) *Chain {
 	arrives := LinkNamed(expr.MetaKeyIIFNAME, expr.CmpOpEq, link)
 	p := loopbackOf(t.Family)

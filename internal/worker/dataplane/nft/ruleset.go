@@ -42,13 +42,13 @@ type Set struct {
 	*nftables.Set
 
 	Elements []nftables.SetElement
-	// Filled is set where packets fill it: what is in it is not compared.
+	// Filled is set for a dynamic set that packets populate. Its elements are not compared.
 	Filled bool
 }
 
-// Roomy returns a set that some elements fit into. The kernel finds them faster if it knows the size from the
-// beginning, but then no more of them fit. So a set that has outgrown its size is replaced by another one, whose
-// name says how many fit.
+// Roomy returns a set with room for the given number of elements. Lookups are faster if the kernel knows the size in
+// advance, but the size is then a hard limit. A set that outgrows it is therefore replaced by a new one, whose name
+// includes its size.
 func Roomy(s nftables.Set, elements int) *Set {
 	s.Size = 1 << 6
 	for int(s.Size) < elements {
@@ -110,7 +110,7 @@ func (r Rule) Add(c *nftables.Conn, ch *nftables.Chain) error {
 		anonymous := &nftables.Set{
 			Table: ch.Table, Anonymous: true, Constant: true, IsMap: true, KeyType: nftables.TypeInteger, DataType: data,
 		}
-		// Elements given here would be all that the map can hold.
+		// Passing elements here would fix the map's size at their number.
 		if err := c.AddSet(anonymous, nil); err != nil {
 			return fmt.Errorf("make map: %w", err)
 		}
@@ -201,8 +201,7 @@ func (s *Ruleset) Write(ns netns.NsHandle) error {
 	return nil
 }
 
-// differs compares the kernel's table with the ruleset and says what is not as it should
-// be; empty when all is.
+// differs describes how the kernel's table differs from the ruleset; empty if they match.
 func (s *Ruleset) differs(ns netns.NsHandle) (string, error) {
 	c, err := Open(ns)
 	if err != nil {
@@ -254,8 +253,7 @@ func (s *Ruleset) differs(ns netns.NsHandle) (string, error) {
 	return "", nil
 }
 
-// ruleTags returns the tags of a table's rules, in order, by chain. A rule of somebody else
-// has none.
+// ruleTags returns the tags of a table's rules, in order, by chain. Rules added by others have no tag.
 func ruleTags(ns netns.NsHandle, t *nftables.Table) (map[string][][]byte, error) {
 	conn, err := mdnetlink.Dial(unix.NETLINK_NETFILTER, &mdnetlink.Config{NetNS: int(ns)})
 	if err != nil {

@@ -13,8 +13,7 @@ import (
 	"github.com/skep-dev/skep/internal/worker/dataplane/kernel"
 )
 
-// Generation returns the number of the last change to any rule of the calling thread's
-// namespace: while it stays, nobody has changed anything.
+// Generation returns the nftables generation of the calling thread's namespace, which changes whenever any rule does.
 func Generation() (uint32, error) {
 	req := nl.NewNetlinkRequest(unix.NFNL_SUBSYS_NFTABLES<<8|unix.NFT_MSG_GETGEN, 0)
 	req.AddRawData(make([]byte, 4)) // nfgenmsg
@@ -36,18 +35,17 @@ func Generation() (uint32, error) {
 	return 0, errors.New("read nftables generation: the kernel named none")
 }
 
-// Watched is a ruleset that is compared with the kernel's only after somebody has changed any rule
-// of the namespace: the kernel counts changes in its generation.
+// Watched is a ruleset that is compared with the kernel's only after the namespace's nftables generation has changed.
 type Watched struct {
 	Rules *Ruleset
-	gen   uint32 // when the kernel's rules were last found right; zero: not known
+	gen   uint32 // generation at which the kernel last matched; zero if unknown
 }
 
-// Recheck has the next ensure compare the rules even if nobody has changed any.
+// Recheck forces the next Ensure to compare the rules, even if the generation is unchanged.
 func (w *Watched) Recheck() { w.gen = 0 }
 
-// Want sets the ruleset. Other rules than before are compared with the kernel's although
-// nobody has touched those.
+// Want sets the desired ruleset. If it differs from the previous one, the next Ensure compares it with the kernel's
+// even if the generation is unchanged.
 func (w *Watched) Want(r *Ruleset) {
 	if !reflect.DeepEqual(w.Rules, r) {
 		w.gen = 0
@@ -77,8 +75,8 @@ func (w *Watched) Ensure(ns netns.NsHandle, x *kernel.Report, what string) error
 	return nil
 }
 
-// Write writes the ruleset. Another's change at the same time is not mistaken for ours:
-// the next check compares.
+// Write writes the ruleset. The next check compares again, so that a concurrent external change is not mistaken for
+// ours.
 func (w *Watched) Write(ns netns.NsHandle) error {
 	w.gen = 0
 	return w.Rules.Write(ns)

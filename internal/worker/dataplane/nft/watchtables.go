@@ -11,9 +11,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// WatchTables writes to removed once, and whenever a table of a namespace is removed, until ctx
-// ends: a firewall that is loaded anew often removes all of them, ours too. While removed has a
-// value, further removals add none.
+// WatchTables signals removed once at the start and whenever a table in the namespace is deleted, until ctx is done.
+// Reloading a firewall often deletes all tables, including ours. Signals are coalesced while one is pending.
 func WatchTables(ctx context.Context, ns netns.NsHandle, removed chan<- struct{}) error {
 	conn, err := mdnetlink.Dial(unix.NETLINK_NETFILTER, &mdnetlink.Config{NetNS: int(ns)})
 	if err != nil {
@@ -23,12 +22,12 @@ func WatchTables(ctx context.Context, ns netns.NsHandle, removed chan<- struct{}
 	if err := conn.JoinGroup(unix.NFNLGRP_NFTABLES); err != nil {
 		return fmt.Errorf("watch nftables: %w", err)
 	}
-	removed <- struct{}{} // what was removed until now, nobody has told
+	removed <- struct{}{} // deletions before the subscription were not reported
 	stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
 	defer stop()
 	for {
 		messages, err := conn.Receive()
-		gone := errors.Is(err, unix.ENOBUFS) // there was too much to tell
+		gone := errors.Is(err, unix.ENOBUFS) // events were lost to a buffer overflow
 		switch {
 		case ctx.Err() != nil || errors.Is(err, os.ErrClosed):
 			return nil

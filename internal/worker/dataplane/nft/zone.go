@@ -12,9 +12,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// ZoneOfOriginal puts a packet that has no connection yet into the conntrack zone whose
-// number is in reg0. The zone tells apart only the packets of those who began: the answers
-// of all zones share one table, in which the kernel gives two equal ones different ports.
+// ZoneOfOriginal assigns an untracked packet to the conntrack zone whose number is in Reg0. The zone applies only to
+// the original direction: replies of all zones share one table, in which the kernel gives identical tuples different
+// ports.
 //
 // The nftables library does not write the direction, so rules that hold this expression
 // are written by addZoneRule.

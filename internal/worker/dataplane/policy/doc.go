@@ -1,19 +1,18 @@
-// Package policy has the rules by which a node's switch lets packets to containers of closed networks,
-// and from them. They are a table in the namespace of the switch, where no container can change them.
+// Package policy builds the rules that filter traffic to and from containers on closed networks. They form a table in
+// the switch's namespace, where no container can change them.
 //
-// No connection is tracked there: kernels differ in whether they can do that for bridges, and what was
-// let in once would go on when its rule is gone. Each packet is judged by itself instead. It may pass if
-// the receiver lets the sender to its port, or if the sender lets the receiver to the port that the
-// packet comes from: then it is an answer. An answer does not open a connection, and one by UDP has to
-// follow a question.
+// The rules do not use connection tracking: kernel support for it on bridges varies, and an established connection
+// would outlive the rule that allowed it. Each packet is evaluated on its own instead. It passes if the receiver allows
+// the sender on the destination port, or if the sender allows the receiver on the source port, which makes it a reply.
+// A reply must not open a connection, and a UDP reply must follow a request.
 //
-// The rules know containers by the names of their links, which follow from their ids, so a table is
-// complete before a link is made. Addresses are elements of maps: a packet costs the same however many
-// there are, and a change adds or removes elements.
+// The rules identify containers by their link names, which derive from their ids, so a table is complete before a link
+// is created. Addresses are map elements: the cost per packet does not depend on their number, and a change only adds
+// or removes elements.
 //
 //   - rules: the table
-//   - match: what its rules are made of
-//   - refused: what it refused lately
+//   - match: the expressions in its rules
+//   - refused: recently denied traffic
 //
-// Nothing here keeps state or is called by several goroutines at once.
+// Nothing here keeps state or is called concurrently.
 package policy

@@ -13,7 +13,7 @@ import (
 	"github.com/skep-dev/skep/internal/worker/dataplane/nft"
 )
 
-// What the header of a TCP segment says: SYN, and ACK.
+// TCP header flags.
 const (
 	synFlag = 0x02
 	ackFlag = 0x10
@@ -43,7 +43,7 @@ func masked(op expr.CmpOp, loaded expr.Any, mask, data []byte) []expr.Any {
 	}
 }
 
-// ether matches what is inside of a frame.
+// ether matches a frame's EtherType.
 func ether(kind uint16) []expr.Any {
 	return is(&expr.Meta{Key: expr.MetaKeyPROTOCOL, Register: nft.Reg0}, binary.BigEndian.AppendUint16(nil, kind)...)
 }

@@ -15,14 +15,14 @@ import (
 	"github.com/skep-dev/skep/internal/worker/dataplane/nft"
 )
 
-// Leg is a container's link to the local network, by which it gets out of its node.
+// Leg is a container's link to the local network, which carries its egress traffic.
 type Leg struct {
 	Container string
 	// Link is the bridge's end.
 	Link     string
 	Hardware [6]byte
 	Addr     netip.Addr
-	// Servers are those that it asks for names itself.
+	// Servers are the container's own DNS servers.
 	Servers []netip.Addr
 	reach.Outward
 }
@@ -33,15 +33,15 @@ func OutwardTables(bridge string) (frames, packets *nftables.Table) {
 	return &nftables.Table{Family: nftables.TableFamilyBridge, Name: bridge + "_policy"}, &nftables.Table{Family: nftables.TableFamilyIPv4, Name: bridge + "_policy"}
 }
 
-// OutwardRules returns these tables with what protects containers of closed networks, and keeps those
-// with a limit to it. Connections are tracked there, since addresses are translated: answers to who came
-// from outside pass. Each other packet is judged by itself, so that a connection ends with its rule.
+// OutwardRules returns these tables with the rules that protect containers of closed networks and enforce egress
+// limits. The host tracks connections because it translates addresses, so replies to external clients pass. Every other
+// packet is evaluated on its own, so that a connection ends when its rule is removed.
 func OutwardRules(bridge string, legs []Leg) (frames, packets *nft.Ruleset) {
 	t, p := OutwardTables(bridge)
 	return legFrames(t, legs), legPackets(p, bridge, legs)
 }
 
-// legFrames lets containers send what has their own addresses, to nobody but the node.
+// legFrames allows containers to send only from their own addresses, and only to the node.
 func legFrames(t *nftables.Table, legs []Leg) *nft.Ruleset {
 	b := builder{Ruleset: &nft.Ruleset{Table: t}}
 	set := byLink(t, "senders")
@@ -71,7 +71,7 @@ func legFrames(t *nftables.Table, legs []Leg) *nft.Ruleset {
 	return b.Ruleset
 }
 
-// legPackets judges where containers go, before addresses are translated.
+// legPackets filters the destinations of containers before NAT.
 func legPackets(t *nftables.Table, bridge string, legs []Leg) *nft.Ruleset {
 	b := builder{Ruleset: &nft.Ruleset{Table: t}}
 	f := families()[0]
@@ -81,7 +81,7 @@ func legPackets(t *nftables.Table, bridge string, legs []Leg) *nft.Ruleset {
 	came := nft.LinkNamed(expr.MetaKeyIIFNAME, expr.CmpOpEq, bridge)
 	b.chain(nft.BaseChain(t, "prerouting", nftables.ChainTypeFilter, nftables.ChainHookPrerouting, nftables.ChainPriorityMangle),
 		rule(came, []expr.Any{f.source(nft.Reg0), &expr.Lookup{SourceRegister: nft.Reg0, SetName: "limited", IsDestRegSet: true, DestRegister: unix.NFT_REG_VERDICT}}))
-	// The node would lead a packet back to the bridge, to a container that its sender cannot reach there.
+	// The node would otherwise route a packet back to the bridge, to a container that is isolated from its sender.
 	b.chain(nft.BaseChain(t, "forward", nftables.ChainTypeFilter, nftables.ChainHookForward, nftables.ChainPriorityFilter),
 		rule(came, nft.LinkNamed(expr.MetaKeyOIFNAME, expr.CmpOpEq, bridge), []expr.Any{f.destination(nft.Reg0), &expr.Lookup{SourceRegister: nft.Reg0, SetName: "closed"}},
 			nft.Untranslated(), nft.Drop()))

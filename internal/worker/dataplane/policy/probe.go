@@ -10,8 +10,7 @@ import (
 	"github.com/skep-dev/skep/internal/worker/dataplane/kernel"
 )
 
-// Probe tries out, in a namespace that it makes at path and removes, whether the kernel can do all that
-// the rules need.
+// Probe tests whether the kernel supports everything that the rules need, in a temporary namespace at path.
 func Probe(path string) error {
 	ports := netplan.Reach{Ports: []netplan.PortRange{{Protocol: unix.IPPROTO_TCP, From: 1, To: 2}, {Protocol: unix.IPPROTO_UDP, From: 53, To: 53}}}
 	addrs := []netip.Addr{netip.MustParseAddr("192.0.2.2"), netip.MustParseAddr("2001:db8::2")}

@@ -15,14 +15,14 @@ import (
 )
 
 const (
-	// remembered is how long it is known that something was refused.
+	// remembered is how long a refusal is retained.
 	remembered = time.Hour
-	// maxRefused bounds how much is known. Beyond it, what is new is refused and only counted.
+	// maxRefused limits the recorded refusals. Beyond it, new ones are only counted.
 	maxRefused = 4096
 )
 
-// refusedSet is what was refused of a family: the receiver's link, or that of a sender with somebody
-// else's address, both addresses, the protocol and the port. Of ICMP it has type and code.
+// refusedSet returns the set of a family's refusals. Its key is the receiver's link (or that of a spoofing sender),
+// both addresses, the protocol and the port. For ICMP, the port holds type and code.
 func refusedSet(t *nftables.Table, f family) *nftables.Set {
 	return &nftables.Set{
 		Table: t, Name: refused + f.digit, Dynamic: true, HasTimeout: true, Timeout: remembered, Size: maxRefused, Concatenation: true,
@@ -41,7 +41,7 @@ func (b *builder) refuse() {
 
 func (b *builder) remember(link expr.MetaKey) []nft.Rule {
 	const name = unix.IFNAMSIZ / 4 // registers
-	// What kernels send to all by themselves is no attempt at anything.
+	// Multicast that kernels send on their own is not a connection attempt, so it is not recorded.
 	four, six := load(expr.PayloadBaseNetworkHeader, 16, 1, nft.Reg0), load(expr.PayloadBaseNetworkHeader, 24, 1, nft.Reg0)
 	rules := []nft.Rule{
 		rule(ether(unix.ETH_P_IP), masked(expr.CmpOpEq, four, []byte{0xf0}, []byte{0xe0}), verdict(expr.VerdictDrop, "")),
@@ -64,9 +64,9 @@ func (b *builder) remember(link expr.MetaKey) []nft.Rule {
 	return append(rules, rule(nft.Drop()))
 }
 
-// Refusal is what was refused of one sender to one port of one receiver.
+// Refusal summarizes the denied packets from one sender to one port of one receiver.
 type Refusal struct {
-	// Link is that of the receiver, or of a sender that used somebody else's address.
+	// Link is the receiver's link, or that of a sender that spoofed its address.
 	Link     string
 	From, To netip.Addr
 	// Port has type and code for ICMP.

@@ -21,7 +21,7 @@ import (
 const (
 	tableName = "skep_policy"
 	refused   = "refused"  // the chain that drops what a receiver does not accept
-	borrowed  = "borrowed" // and what does not have its sender's addresses
+	borrowed  = "borrowed" // the chain that drops packets with spoofed source addresses
 )
 
 // LinkPrefix begins the name of each link to a container, and of no other: what goes to another node or comes from there
@@ -29,10 +29,10 @@ const (
 const LinkPrefix = "p"
 
 const (
-	// udpReplyTimeout is how long after a question by UDP its answer may come. Each further question counts anew.
+	// udpReplyTimeout is how long after a UDP request its reply is accepted. Each further request restarts the timeout.
 	udpReplyTimeout = time.Minute
-	// maxAsked bounds who was asked by the tasks of one service, from which port. Beyond it, answers to new
-	// questions are dropped until old ones are forgotten.
+	// maxAsked limits the recorded UDP requests (peer and source port) of one service's tasks. Beyond it, replies to
+	// new requests are dropped until old entries expire.
 	maxAsked = 1 << 17
 )
 
@@ -111,7 +111,7 @@ func (b *builder) plain(name string, rules ...nft.Rule) {
 	b.chain(&nftables.Chain{Name: name, Table: b.Table}, rules...)
 }
 
-// sender lets a container send what has its own addresses, and notes whom it asks by UDP.
+// sender allows a container to send only from its own addresses, and records its UDP requests.
 func (b *builder) sender(p Port) {
 	var hardware []expr.Any
 	if !b.routed { // else hardware addresses end at the link
@@ -141,28 +141,28 @@ func (b *builder) sender(p Port) {
 		rules = append(rules, rule(nft.Protocol(unix.IPPROTO_UDP), from, asks), rule(from, hardware, verdict(expr.VerdictReturn, "")))
 	}
 	if !b.routed {
-		for _, a := range []netip.Addr{p.Addr, netip.IPv4Unspecified()} { // who asks whether an address is free has none
+		for _, a := range []netip.Addr{p.Addr, netip.IPv4Unspecified()} { // ARP probes have no sender address
 			says := append(is(load(expr.PayloadBaseNetworkHeader, 8, 6, nft.Reg0), p.Hardware[:]...), is(load(expr.PayloadBaseNetworkHeader, 14, 4, nft.Reg0), a.AsSlice()...)...)
 			rules = append(rules, rule(ether(unix.ETH_P_ARP), hardware, says, verdict(expr.VerdictReturn, "")))
 		}
 	}
-	if !p.Addr6.IsValid() { // what the kernel sends by itself is no attempt at anything
+	if !p.Addr6.IsValid() { // the kernel's own IPv6 traffic is not a connection attempt
 		rules = append(rules, rule(ether(unix.ETH_P_IPV6), verdict(expr.VerdictDrop, "")))
 	}
 	b.plain("from_"+p.Link, append(rules, rule(verdict(expr.VerdictGoto, borrowed)))...)
 }
 
-// frequent lets a container send TCP over IPv4 with its own addresses. The rules after it would, too: most packets are
-// spared them.
+// frequent accepts TCP over IPv4 from a container's own addresses. The later rules would too; this shortcut lets most
+// packets skip them.
 func (b *builder) frequent(f family, p Port) nft.Rule {
 	from := ether(f.ether)
-	if !b.routed { // the kind of a frame comes after the sender's address
+	if !b.routed { // the EtherType follows the source MAC address
 		from = is(load(expr.PayloadBaseLLHeader, 6, 8, nft.Reg0), binary.BigEndian.AppendUint16(p.Hardware[:], f.ether)...)
 	}
 	return rule(from, is(f.source(nft.Reg0), p.Addr.AsSlice()...), is(load(expr.PayloadBaseNetworkHeader, 9, 1, nft.Reg0), unix.IPPROTO_TCP), verdict(expr.VerdictReturn, ""))
 }
 
-// Messages by which IPv6 finds neighbours and routers.
+// ICMPv6 types of neighbour and router discovery.
 const (
 	routerAdvertisement   = 134
 	neighbourSolicitation = 135
@@ -170,7 +170,7 @@ const (
 	redirect              = 137
 )
 
-// discovery lets a container say which hardware address it has, and nobody else's. It is no router.
+// discovery allows a container to advertise only its own MAC address, and not to act as a router.
 func (b *builder) discovery(p Port) {
 	f := families()[1]
 	linkLocal := func(loaded expr.Any) []expr.Any {
@@ -199,7 +199,7 @@ func (b *builder) discovery(p Port) {
 
 func asked(f family, group string) string { return "asked" + f.digit + "_" + group }
 
-// receiver lets those to the tasks of a service who may reach them, and answers.
+// receiver accepts traffic to a service's tasks from allowed peers, and replies to the tasks.
 func (b *builder) receiver(g *netplan.Guard) {
 	id := group(g.Network, g.Service)
 	peers := map[string]*nft.Set{}
@@ -244,7 +244,7 @@ func (b *builder) receiver(g *netplan.Guard) {
 	}
 }
 
-// related accepts what may be reached of a service, answers of what it may reach, and what belongs to either.
+// related accepts packets to a service's allowed ports, replies from ports that it may reach, and related packets.
 func related(in, out netplan.Reach, group string) []nft.Rule {
 	if in.All {
 		return []nft.Rule{rule(accept())}
@@ -305,7 +305,7 @@ func answers(r netplan.Reach, group string) []nft.Rule {
 	return rules
 }
 
-// ForgetQuestions forgets whom the tasks of a port's service asked by UDP.
+// ForgetQuestions clears the recorded UDP requests of the tasks of a port's service.
 func ForgetQuestions(ns netns.NsHandle, routed bool, p Port) error {
 	c, err := nft.Open(ns)
 	if err != nil {

@@ -85,7 +85,7 @@ type target struct {
 	order   uint64    // random, so that nodes do not all probe the same peer
 	probed  time.Time // when a round last probed it
 	pending bool      // that round is not evaluated yet
-	// heard is when any reply last came, and passed when one for a full-size request did.
+	// heard is the time of the last reply, passed that of the last reply to a full-size request.
 	heard, passed time.Time
 	theirMTU      int
 	// largest is the largest request that was answered lately, at largestAt.

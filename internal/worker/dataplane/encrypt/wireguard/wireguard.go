@@ -205,7 +205,7 @@ func (m *Method) ensure(p encrypt.Plan, n *skepv1.OverlayNetwork, r *kernel.Repo
 	return true, err
 }
 
-// open returns the open namespace of a network; nil if it is not there and shall not be made.
+// open returns the open namespace of a network; nil if it is missing and r.Repair is not set.
 func (m *Method) open(n *skepv1.OverlayNetwork, r *kernel.Report) (*network, error) {
 	path := m.path(n.GetId())
 	if w := m.networks[n.GetId()]; w != nil {
