@@ -403,7 +403,7 @@ func (d *Dataplane) Attach(ctx context.Context, req runtime.SandboxRequest) (run
 	return s, nil
 }
 
-// lease finds or makes what a container has, and saves it. Callers hold mu.
+// lease finds or creates a container's lease, and saves it. Callers hold mu.
 func (d *Dataplane) lease(req runtime.SandboxRequest) (lease, error) {
 	l, known := d.state.Leases[req.ContainerID]
 	had := l

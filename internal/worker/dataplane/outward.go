@@ -48,7 +48,7 @@ func (d *Dataplane) legs() []policy.Leg {
 			continue
 		}
 		servers := l.DNS
-		if len(l.Overlays) == 0 { // nobody asks for it
+		if len(l.Overlays) == 0 { // without the embedded resolver, it queries the servers directly
 			names, _, _ := dns.ContainerSettings()
 			for _, text := range names {
 				if a, err := netip.ParseAddr(text); err == nil {

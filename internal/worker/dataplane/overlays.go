@@ -97,7 +97,7 @@ func (d *Dataplane) underlay(x *kernel.Report) (src netip.Addr, port, mtu int, e
 	return d.under.src, d.under.port, d.under.mtu, d.under.err
 }
 
-// underlay is what one comparison knows of the network between nodes.
+// underlay caches the underlay network's parameters for one comparison.
 type underlay struct {
 	of        *kernel.Report
 	src       netip.Addr
@@ -137,7 +137,7 @@ func (d *Dataplane) lookUpUnderlay() (src netip.Addr, port, mtu int, err error) 
 	return src, port, mtu - 70, nil
 }
 
-// enginesExtra is what Docker Engines leave for VXLAN.
+// enginesExtra is the VXLAN overhead that Docker Engines subtract from the MTU.
 const enginesExtra = 50
 
 // insideMTU returns a network's MTU on this node: the configured value, or else vxlan (the MTU inside VXLAN) less the

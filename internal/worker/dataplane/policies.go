@@ -20,7 +20,7 @@ import (
 // guarding is the network policy state of one switch namespace.
 type guarding struct {
 	rules nft.Watched
-	// ports are those of closed networks there, guards what protects their services.
+	// ports are the switch's ports in closed networks; guards are the policies of their services.
 	ports  []policy.Port
 	guards []*netplan.Guard
 }
@@ -46,7 +46,7 @@ func (d *Dataplane) guardedPorts() map[*kernel.Switch][]policy.Port {
 	return out
 }
 
-// guards returns what protects some ports.
+// guards returns the policies that protect ports.
 func (d *Dataplane) guards(ports []policy.Port) []*netplan.Guard {
 	type service struct{ network, id string }
 	of := map[service]bool{}

@@ -17,7 +17,7 @@ import (
 // mostRefused bounds what Refused returns.
 const mostRefused = 200
 
-// Refused returns what network policies refused on this node lately, the latest first.
+// Refused returns the connections that network policies recently denied on this node, newest first.
 func (d *Dataplane) Refused(ctx context.Context) ([]*skepv1.RefusedConnection, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err

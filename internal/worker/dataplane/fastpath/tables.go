@@ -22,7 +22,7 @@ const (
 // sender is what is known of the link that a packet comes by, whose index is the key.
 type sender struct {
 	Bridge uint32
-	Uplink uint32  // gets what is for no port of the bridge; zero leaves that to the bridge
+	Uplink uint32  // receives packets that match no port of the bridge; zero leaves them to the bridge
 	Addr   [4]byte // the only source that it may use; zero for any
 }
 

@@ -68,7 +68,7 @@ func (w Ways) allows(p passage) bool {
 	return w.Allowed
 }
 
-// findings are what the nftables of others do. The texts name chains and packets, and are empty if there are none.
+// findings is the result of evaluating other nftables tables. Its texts name chains and packets; empty means none.
 type findings struct {
 	dropped string // of containers and of the swarm's nodes
 	closed  string // of nodes that may join
@@ -78,7 +78,7 @@ type findings struct {
 	command string
 }
 
-// Closed says which ports a node that joins would find closed, and where; empty if none.
+// Closed describes which ports a joining node would find closed, and where; empty if none.
 func (o *Others) Closed() string { return o.found.closed }
 
 // Command returns what an administrator has to run because Skep cannot add its rules; empty if nothing.
@@ -90,7 +90,7 @@ func (o *Others) Knows(peer netip.Addr) bool {
 	return ok
 }
 
-// Blocked says which packets of containers are dropped, and where; empty if none are.
+// Blocked describes which container packets are dropped, and where; empty if none are.
 func (o *Others) Blocked() string { return o.blocked }
 
 // Recheck forces the next evaluation to read all rules, even if none has changed.
@@ -231,7 +231,7 @@ func (o *Others) pass(f *foreign, base *nftables.Chain, p passage, open bool, x 
 	}
 }
 
-// describe says which kinds of packets each chain drops.
+// describe lists the kinds of packets that each chain drops.
 func describe(dropped map[string][]string) string {
 	var told []string
 	for _, chain := range slices.Sorted(maps.Keys(dropped)) {
@@ -247,7 +247,7 @@ func describe(dropped map[string][]string) string {
 	return strings.Join(told, "; ")
 }
 
-// openLegacy does for the old iptables what openAll does.
+// openLegacy is openAll for legacy iptables.
 func (o *Others) openLegacy(w Ways, x *kernel.Report) (dropped string, err error) {
 	links := []string{o.bridge, o.mesh}
 	err = kernel.Within(o.host.NS, func() error {

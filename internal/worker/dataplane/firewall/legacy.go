@@ -39,7 +39,7 @@ func legacyUsed() bool {
 // legacyDrops reports whether legacy iptables in the calling thread's namespace has a FORWARD policy of DROP and no
 // rules that accept our links.
 func legacyDrops(links ...string) (bool, error) {
-	if !legacyUsed() { // asking for the table would make it
+	if !legacyUsed() { // querying the table would create it
 		return false, nil
 	}
 	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_RAW|unix.SOCK_CLOEXEC, unix.IPPROTO_RAW)

@@ -72,8 +72,8 @@ func (f *Switch) SyncForwards(networks []*skepv1.OverlayNetwork, waysOf func(*sk
 	return errors.Join(err, f.Put(put), f.Delete(remove))
 }
 
-// compareForwards reports whether what some segments forward is other than what is wanted. It
-// notes what their bridges know of ports.
+// compareForwards reports whether the forwarding entries of the segments differ from the desired ones. It also records
+// their bridges' entries for ports.
 func (f *Switch) compareForwards(served map[uint32]Segment, ways map[uint32]netplan.Ways) (differ bool, err error) {
 	wanted := 0
 	for vni := range served {

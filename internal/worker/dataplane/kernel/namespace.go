@@ -45,7 +45,7 @@ func MakeNamespace(path string) error {
 	return h.LinkSetUp(lo)
 }
 
-// RemoveNamespace unmounts and removes what makeNamespace made. A missing one is no error.
+// RemoveNamespace unmounts and removes a namespace created by MakeNamespace. A missing one is not an error.
 func RemoveNamespace(path string) error {
 	if err := unix.Unmount(path, unix.MNT_DETACH); err != nil && !errors.Is(err, unix.ENOENT) && !errors.Is(err, unix.EINVAL) {
 		return fmt.Errorf("remove network namespace: %w", err)
@@ -164,7 +164,7 @@ func Dump[T any](list func() ([]T, error)) (out []T, err error) {
 	return out, err
 }
 
-// RetryDump calls list again while what it lists changes meanwhile.
+// RetryDump retries list while its dump is interrupted by concurrent changes.
 func RetryDump(list func() error) (err error) {
 	for range dumpTries {
 		if err = list(); !errors.Is(err, netlink.ErrDumpInterrupted) {

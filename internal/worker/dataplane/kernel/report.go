@@ -21,7 +21,7 @@ type Report struct {
 	Repair bool
 	// Count is called with the kind of each repaired difference. It is nil during initial creation.
 	Count func(kind string)
-	// Whole is set while everything is compared: what is there already was not just made.
+	// Whole is set during a full comparison, when existing objects cannot be assumed to be newly created.
 	Whole bool
 	// Found holds a sentence for each difference, Details the same with kind and networks.
 	Found   []string

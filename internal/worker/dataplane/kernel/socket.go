@@ -130,8 +130,8 @@ func (r *Socket) flush(what string, ignore ...unix.Errno) error {
 	return errors.Join(append(errs, err)...)
 }
 
-// Dump writes a request for a list and gives each message of the answer to f, whose body is
-// good until f returns. netlink.ErrDumpInterrupted says that the list changed meanwhile.
+// Dump sends a dump request and calls f with each message of the reply; body is valid only until f returns. It
+// returns netlink.ErrDumpInterrupted if the list changed during the dump.
 func (r *Socket) Dump(kind uint16, body []byte, f func(kind uint16, body []byte)) error {
 	r.out = r.out[:0]
 	r.request(kind, unix.NLM_F_DUMP)

@@ -23,7 +23,7 @@ func Sysctl(file, value string) error {
 	return nil
 }
 
-// Sysctls gives files their values; what the kernel does not have is passed over.
+// Sysctls writes several settings, skipping those that the kernel does not have.
 func Sysctls(settings ...[2]string) error {
 	var errs []error
 	for _, s := range settings {

@@ -59,8 +59,8 @@ func Ends(bridge string, local netip.Addr, mesh netip.Addr) (host, inner Hop) {
 
 func (m *Mesh) hops() (host, inner Hop) { return Ends(m.name, m.plan.Local.Addr(), m.plan.Hop) }
 
-// openSpace makes the mesh's namespace unless it is there; nil if it is not and may not be
-// made.
+// openSpace opens the mesh's namespace, creating it if needed. It returns nil if the namespace is missing and x.Repair
+// is not set.
 func (m *Mesh) openSpace(x *kernel.Report) (*kernel.Space, error) {
 	if space := m.Space; space != nil && kernel.Pinned(m.path) {
 		return space, nil

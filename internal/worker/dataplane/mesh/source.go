@@ -55,7 +55,7 @@ type Answering struct {
 	rules  nft.Watched
 	rules6 nft.Watched
 	egress nft.Watched
-	index  int // of eth; with the link, the egress rules are gone
+	index  int // of Interface; deleting the link also deletes the egress rules
 }
 
 // NewAnswering returns an Answering for a task's sandbox.

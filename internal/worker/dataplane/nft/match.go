@@ -34,7 +34,7 @@ func Protocol(p byte) []expr.Any {
 	return []expr.Any{&expr.Meta{Key: expr.MetaKeyL4PROTO, Register: Reg0}, &expr.Cmp{Op: expr.CmpOpEq, Register: Reg0, Data: []byte{p}}}
 }
 
-// DestinationPort matches what goes to a port of any transport protocol.
+// DestinationPort matches packets to a port of any transport protocol.
 func DestinationPort(port uint16) []expr.Any {
 	return []expr.Any{
 		&expr.Payload{DestRegister: Reg0, Base: expr.PayloadBaseTransportHeader, Offset: 2, Len: 2},
@@ -42,7 +42,7 @@ func DestinationPort(port uint16) []expr.Any {
 	}
 }
 
-// ToLocal matches what is for an address of this machine.
+// ToLocal matches packets to an address of this host.
 func ToLocal() []expr.Any {
 	return []expr.Any{
 		&expr.Fib{Register: Reg0, FlagDADDR: true, ResultADDRTYPE: true},
@@ -150,10 +150,10 @@ func LoopbackChain(t *nftables.Table, link string) *Chain {
 	}}
 }
 
-// From matches what comes from a prefix.
+// From matches packets whose source is in a prefix.
 func From(p netip.Prefix) []expr.Any { return compareSource(expr.CmpOpEq, p) }
 
-// NotFrom matches what comes from anywhere else.
+// NotFrom matches packets whose source is outside a prefix.
 func NotFrom(p netip.Prefix) []expr.Any { return compareSource(expr.CmpOpNeq, p) }
 
 func compareSource(op expr.CmpOp, p netip.Prefix) []expr.Any {
@@ -180,7 +180,7 @@ func compareAddress(op expr.CmpOp, offset uint32, p netip.Prefix) []expr.Any {
 	}
 }
 
-// NewFlow matches what begins a connection.
+// NewFlow matches packets that start a connection.
 func NewFlow() []expr.Any { return InState(expr.CtStateBitNEW) }
 
 // InState matches packets whose connection is in one of some states.

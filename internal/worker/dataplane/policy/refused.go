@@ -30,7 +30,7 @@ func refusedSet(t *nftables.Table, f family) *nftables.Set {
 	}
 }
 
-// refuse drops what is not allowed, and remembers it.
+// refuse adds the chain that drops and records denied packets.
 func (b *builder) refuse() {
 	for _, f := range families() {
 		b.Sets = append(b.Sets, &nft.Set{Set: refusedSet(b.Table, f), Filled: true})
@@ -77,7 +77,7 @@ type Refusal struct {
 	Ago time.Duration
 }
 
-// Refused lists what the table of a namespace refused lately, in no order.
+// Refused lists the recent refusals of a namespace's table, in no particular order.
 func Refused(ns netns.NsHandle, t *nftables.Table) ([]Refusal, error) {
 	c, err := nft.Open(ns)
 	if err != nil {

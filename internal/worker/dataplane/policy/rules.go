@@ -20,12 +20,12 @@ import (
 
 const (
 	tableName = "skep_policy"
-	refused   = "refused"  // the chain that drops what a receiver does not accept
+	refused   = "refused"  // the chain that drops packets that a receiver does not accept
 	borrowed  = "borrowed" // the chain that drops packets with spoofed source addresses
 )
 
-// LinkPrefix begins the name of each link to a container, and of no other: what goes to another node or comes from there
-// is not looked up.
+// LinkPrefix is the name prefix of container links and of no others, so that the links to other nodes can skip the
+// lookup.
 const LinkPrefix = "p"
 
 const (
@@ -273,7 +273,7 @@ func related(in, out netplan.Reach, group string) []nft.Rule {
 	return rules
 }
 
-// answers accepts what comes from ports that the service may reach, unless it opens a connection.
+// answers accepts packets from ports that the service may reach, unless they open a connection.
 func answers(r netplan.Reach, group string) []nft.Rule {
 	ports := r.Ports
 	if r.All {

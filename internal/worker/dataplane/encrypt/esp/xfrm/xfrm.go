@@ -165,7 +165,7 @@ func (x *Handle) Remove(sa netplan.SA) error {
 	return nil
 }
 
-// way is the policy that encrypts what carries the mark. There is one for each other node.
+// way returns the outbound policy that encrypts marked packets. There is one for each peer.
 func (x *Handle) way(w netplan.ESPWay) *netlink.XfrmPolicy {
 	return &netlink.XfrmPolicy{
 		Src: kernel.Single(w.Src), Dst: kernel.Single(w.Dst), Proto: unix.IPPROTO_UDP, DstPort: model.ESPPort, Dir: netlink.XFRM_DIR_OUT, Priority: priorityEncrypt,
@@ -176,7 +176,7 @@ func (x *Handle) way(w netplan.ESPWay) *netlink.XfrmPolicy {
 	}
 }
 
-// PutWay encrypts what carries the mark and goes to a node.
+// PutWay installs the policy that encrypts marked packets to a node.
 func (x *Handle) PutWay(w netplan.ESPWay) error {
 	if err := x.h.XfrmPolicyUpdate(x.way(w)); err != nil {
 		return fmt.Errorf("encrypt to %s: %w", w.Dst, err)
@@ -212,7 +212,7 @@ type Observed struct {
 
 	// Guards says which of Handle.Guards are there.
 	Guards []bool
-	// Others is set if associations or ways like ours are of a node with another address.
+	// Others is set if there are similar associations or policies that belong to a node with another address.
 	Others bool
 }
 

@@ -62,7 +62,7 @@ type Changes struct {
 	Peers   []Change
 }
 
-// Change is what becomes of one peer.
+// Change describes the changes to one peer.
 type Change struct {
 	Key Key
 	// New is set for a peer that is to be made; others are only changed.
@@ -127,7 +127,7 @@ func Diff(want, have Config, moved map[Key]bool) Changes {
 	return c
 }
 
-// missing returns what of a is not in b.
+// missing returns the prefixes of a that are not in b.
 func missing(a, b []netip.Prefix) []netip.Prefix {
 	had := make(map[netip.Prefix]bool, len(b))
 	for _, p := range b {

@@ -41,7 +41,7 @@ func (k *Kernel) ask(f func(c *wgctrl.Client) error) error {
 	})
 }
 
-// Read returns what the device has.
+// Read returns the device's configuration.
 func (k *Kernel) Read() (Config, error) {
 	out := Config{Peers: map[Key]Peer{}}
 	err := k.ask(func(c *wgctrl.Client) error {

@@ -33,7 +33,7 @@ const (
 	callTimeout = 10 * time.Second
 )
 
-// Serving says where the process of a userspace device works.
+// Serving holds the parameters of a userspace device's process.
 type Serving struct {
 	// Namespace is the path of the network namespace of the link.
 	Namespace string
@@ -240,7 +240,7 @@ func (p *Process) exchange(request string, read func(io.Reader) error) error {
 	return read(c)
 }
 
-// Read returns what the device has.
+// Read returns the device's configuration.
 func (p *Process) Read() (c Config, err error) {
 	err = p.exchange("get=1\n\n", func(r io.Reader) (err error) { c, err = parse(r); return err })
 	return c, err
