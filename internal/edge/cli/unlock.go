@@ -100,7 +100,7 @@ func (a *app) unlockCommand() *cobra.Command {
 command reads the key from the terminal or standard input, as docker swarm unlock does, or gets it
 from a provider:
 
-    shares       shares from skep lock share, one per line, until the threshold is reached
+    shares       the parts from skep lock share, one per line, until the threshold is reached
     exec:/PATH   a program, which prints the key
     unix:/PATH   a service that listens at a unix socket
 

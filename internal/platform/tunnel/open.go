@@ -14,7 +14,7 @@ import (
 )
 
 // Handler serves one tunnel on a node. ctx is canceled when the other end goes away. When the handler returns, the
-// Conn is closed and the other end's reads return the handler's error, or io.EOF for nil.
+// Conn is closed and the other end's reads return the handler's error, or [io.EOF] for nil.
 type Handler func(ctx context.Context, c *Conn) error
 
 // Open opens a tunnel from a manager to a handler of a node, over a connection that reaches the

@@ -38,7 +38,7 @@ func codeOf(kind model.Kind) codes.Code {
 	}
 }
 
-// ToStatus converts err to a gRPC status error. It returns nil, io.EOF and status errors unchanged.
+// ToStatus converts err to a gRPC status error. It returns nil, [io.EOF] and status errors unchanged.
 func ToStatus(err error) error {
 	if err == nil || errors.Is(err, io.EOF) {
 		return err
