@@ -92,7 +92,7 @@ func (d *Dataplane) inputPorts() []firewall.Port {
 	if d.state.ManagerPort != 0 {
 		add(firewall.Port{Protocol: unix.IPPROTO_TCP, Number: d.state.ManagerPort, Public: true})
 	}
-	if d.want.Node().GetId() == "" { // most swarms that it may join use this one
+	if d.want.Node().GetId() == "" { // not in a swarm yet: most swarms use the default port
 		add(firewall.Port{Protocol: unix.IPPROTO_UDP, Number: model.DefaultVXLANPort})
 	}
 	for _, p := range d.swarmPorts() {

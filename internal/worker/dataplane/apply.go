@@ -119,7 +119,7 @@ func (d *Dataplane) unforward(list []netplan.Forward) error {
 	return errors.Join(errs...)
 }
 
-// forwarding returns the switch that has a segment of a network and forwards in it; nil if none does.
+// forwarding returns the switch that holds the forwarding entries of a network's segment; nil if there is none.
 func (d *Dataplane) forwarding(n *skepv1.OverlayNetwork, vni uint32) *kernel.Switch {
 	in := d.switchOf(n)
 	if in == nil || in.Routed || in.Links[vni] == (kernel.Segment{}) {
@@ -136,7 +136,7 @@ func (d *Dataplane) entriesOf(n *skepv1.OverlayNetwork, f netplan.Forward) iter.
 	return f.Entries()
 }
 
-// balance changes services in the sandboxes of their networks. Callers hold mu.
+// balance updates the backends of services in the sandboxes of their networks. Callers hold mu.
 func (d *Dataplane) balance(list []netplan.Balance) error {
 	if len(list) == 0 {
 		return nil
@@ -160,7 +160,7 @@ func (d *Dataplane) balance(list []netplan.Balance) error {
 	return errors.Join(errs...)
 }
 
-// end terminates connections to removed endpoints, in the sandboxes that may have any and at the node's edge.
+// end terminates connections to removed endpoints, in the sandboxes that may have any and in the routing mesh.
 // Callers hold mu.
 func (d *Dataplane) end(list []netplan.End) error {
 	if len(list) == 0 {

@@ -71,7 +71,7 @@ func isBridge(n *skepv1.OverlayNetwork) bool {
 
 func (b *bridge) record() *skepv1.OverlayNetwork {
 	n := &skepv1.OverlayNetwork{
-		Id: b.ID, Name: b.Name, Internal: b.Internal || b.Parent != "", // the local network is no part of it
+		Id: b.ID, Name: b.Name, Internal: b.Internal || b.Parent != "", // such networks do not use the local network
 		Subnets: []*skepv1.OverlaySubnet{{Subnet: b.Subnet.String(), Gateway: b.Gateway.String(), Vni: b.VNI}},
 	}
 	if six := b.IPv6; six != nil {
@@ -94,7 +94,7 @@ func (d *Dataplane) CreateBridge(_ context.Context, req network.CreateRequest) (
 	return d.createBridge(hex.EncodeToString(id), req)
 }
 
-// createBridge makes a network with an id, or a configuration. Callers hold mu.
+// createBridge creates a network, or a configuration-only network, with the given id. Callers hold mu.
 func (d *Dataplane) createBridge(id string, req network.CreateRequest) (string, error) {
 	if err := checkConfiguration(&req); err != nil {
 		return "", err
@@ -147,7 +147,7 @@ func (d *Dataplane) nameTaken(name string) bool {
 	return c != nil && c.Request.Name == name
 }
 
-// freeVNI returns a number that no network of this node has. Callers hold mu.
+// freeVNI returns a VNI that no node-local network has. Callers hold mu.
 func (d *Dataplane) freeVNI() uint32 {
 	vni := uint32(bridgeVNI)
 	for slices.ContainsFunc(slices.Collect(maps.Values(d.bridges)), func(o *bridge) bool { return o.VNI == vni }) {

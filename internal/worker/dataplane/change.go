@@ -12,11 +12,10 @@ import (
 	"github.com/skep-dev/skep/internal/worker/runtime"
 )
 
-// wayOut stands for the local network among the names of a container's interfaces.
+// wayOut is the key of the local network in the map of a container's interface names.
 const wayOut = ""
 
-// networkIDs are the networks of a lease in the order of a new container's interfaces: the
-// local one comes last.
+// networkIDs returns the networks of a lease in the order of a new container's interfaces. The local network is last.
 func (l lease) networkIDs() []string {
 	var out []string
 	for _, o := range l.Overlays {
@@ -33,13 +32,13 @@ func (l lease) interfaceOf(network string) string {
 	if l.Interfaces != nil {
 		return l.Interfaces[network]
 	}
-	if i := slices.Index(l.networkIDs(), network); i >= 0 { // leases of versions before ed385ae have no names
+	if i := slices.Index(l.networkIDs(), network); i >= 0 { // leases from before Skep 0.2.0 may have no names
 		return fmt.Sprintf("eth%d", i)
 	}
 	return ""
 }
 
-// interfaces names the interfaces of a lease: those that it had keep their names.
+// interfaces assigns names to the interfaces of a lease. Those that already exist in had keep their names.
 func (l lease) interfaces(had lease) map[string]string {
 	out, used := map[string]string{}, map[string]bool{}
 	ids := l.networkIDs()

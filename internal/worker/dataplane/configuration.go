@@ -53,7 +53,7 @@ func (d *Dataplane) configure(req *network.CreateRequest) error {
 	return nil
 }
 
-// configurationOf finds one by its name or id, nil for none. Callers hold mu.
+// configurationOf returns the configuration with the given name or id, or nil. Callers hold mu.
 func (d *Dataplane) configurationOf(ref string) *configuration {
 	if c := d.configurations[ref]; c != nil {
 		return c
@@ -92,7 +92,7 @@ func (d *Dataplane) removeConfiguration(c *configuration) error {
 	return nil
 }
 
-// describe shows it as Docker shows such networks.
+// describe returns the configuration as Docker's API shows configuration-only networks.
 func (c *configuration) describe() network.Network {
 	n := network.Network{
 		Name: c.Request.Name, ID: c.ID, Created: c.Created, Scope: "local", Driver: "null", ConfigOnly: true,
@@ -123,7 +123,7 @@ func (d *Dataplane) refuseConfigurations(overlays []runtime.OverlayRequest) erro
 
 func (d *Dataplane) configurationsPath() string { return d.lasting.path + ".configurations" }
 
-// saveConfigurations writes them. Callers hold mu.
+// saveConfigurations writes the configurations to disk. Callers hold mu.
 func (d *Dataplane) saveConfigurations() error {
 	data, err := json.Marshal(d.configurations)
 	if err != nil {
@@ -132,7 +132,7 @@ func (d *Dataplane) saveConfigurations() error {
 	return atomicfile.Write(d.configurationsPath(), data, 0o600)
 }
 
-// loadConfigurations reads them. Callers hold mu.
+// loadConfigurations reads the configurations from disk. Callers hold mu.
 func (d *Dataplane) loadConfigurations() error {
 	d.configurations = map[string]*configuration{}
 	if _, err := d.read(d.configurationsPath(), &d.configurations); err != nil {

@@ -138,7 +138,8 @@ type Dataplane struct {
 	router     *local.Router
 	told       announced
 	probed     probedPeers
-	// freed holds the local addresses of containers removed since the last check, lingering those removed before it.
+	// freed holds the local addresses of containers removed since the last check, and lingering those removed in the
+	// interval before.
 	freed, lingering []netip.Addr
 	ready            bool // the local bridge was found or made
 	broken           bool // the last reconciliation failed
@@ -166,15 +167,15 @@ type lease struct {
 	// Addr is in the local network; zero for containers on internal networks only.
 	Addr  netip.Addr
 	Ports []runtime.PortBinding
-	// The rest is set for containers on overlay networks.
+	// Name, Hostname, Overlays and DNS are set only for containers on overlay networks.
 	Name     string                   `json:",omitempty"`
 	Hostname string                   `json:",omitempty"`
-	Service  string                   `json:",omitempty"` // its id, of a container that is a task
+	Service  string                   `json:",omitempty"` // the service ID, if the container is a task
 	Overlays []runtime.OverlayRequest `json:",omitempty"`
 	DNS      []netip.Addr             `json:",omitempty"`
 	// Local holds the options of the container's endpoint in the local network.
 	Local runtime.EndpointOptions `json:",omitzero"`
-	// Interfaces names the container's ends of its links by network id; nil means in order.
+	// Interfaces holds the names of the container's interfaces by network id; nil means eth0, eth1 and so on.
 	Interfaces map[string]string `json:",omitempty"`
 }
 

@@ -13,7 +13,8 @@ import (
 const saveDelay = 100 * time.Millisecond
 
 // lasting is the file with the state that must survive a reboot. It is written asynchronously, because on a slow disk
-// the write takes longer than the rest of connecting a container. Until then, the copy in memory has the same data.
+// the write takes longer than the rest of connecting a container. Meanwhile the leases are already on the memory file
+// system.
 type lasting struct {
 	path string
 	log  *slog.Logger

@@ -20,8 +20,8 @@ import (
 	"github.com/skep-dev/skep/internal/worker/dataplane/kernel"
 )
 
-// attachmentsPath is the file with names of services and networks, which belong to the
-// swarm and so must not lie on the disk of a manager that may be locked.
+// attachmentsPath returns the path of the complete leases, on the memory file system. They include names of services
+// and networks, which are swarm data and must not be stored on the disk of a manager that may be locked.
 func (d *Dataplane) attachmentsPath() string { return filepath.Join(d.cfg.ExecDir, ".leases") }
 
 // load restores the leases. The copy on the memory file system takes precedence, as it is written first and is
@@ -171,7 +171,7 @@ func (d *Dataplane) addressesOf(h *netlink.Handle, name string) ([]netip.Prefix,
 }
 
 // save writes the complete leases to the memory file system, which a reboot clears along with the namespaces, and
-// schedules a disk write of the fields that do not reveal what they are used for. Callers hold mu.
+// schedules a disk write that has only the address and ports of each lease. Callers hold mu.
 func (d *Dataplane) save() error {
 	d.publishAgain()
 	whole, err := json.Marshal(d.state.Leases)

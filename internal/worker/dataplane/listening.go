@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	// Sizes of the kernel's struct inet_diag_req_v2, of what is read of inet_diag_msg, and of all
-	// of it, after which come attributes.
+	// Sizes of the kernel's struct inet_diag_req_v2, of the part of inet_diag_msg that is read, and of the whole
+	// inet_diag_msg, which is followed by attributes.
 	sockRequestBytes = 56
 	sockAnswerBytes  = 24
 	sockMessageBytes = 72

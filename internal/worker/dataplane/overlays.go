@@ -19,8 +19,8 @@ import (
 	"github.com/skep-dev/skep/internal/worker/dataplane/policy"
 )
 
-// switchNS is the namespace that holds the bridges of overlay networks. Names that begin
-// with a dot are no containers.
+// switchNS returns the path of the namespace that holds the bridges of overlay networks. The leading dot distinguishes
+// it from the namespaces of containers.
 func (d *Dataplane) switchNS() string { return filepath.Join(d.cfg.ExecDir, ".switch") }
 
 // segmentNames returns the names of the links that are the segments of some networks.
@@ -85,9 +85,8 @@ func (d *Dataplane) releaseSwitch() {
 	}
 }
 
-// underlay returns what VXLAN needs to know about this node: its address, port and the
-// MTU that is left inside. It is looked up once for each comparison: a node has links for
-// each container.
+// underlay returns this node's VXLAN source address, port and inner MTU. The result is cached for each comparison,
+// because the lookup gets slower with the number of containers.
 func (d *Dataplane) underlay(x *kernel.Report) (src netip.Addr, port, mtu int, err error) {
 	if d.under.of != x {
 		u := underlay{of: x}
@@ -129,7 +128,7 @@ func (d *Dataplane) lookUpUnderlay() (src netip.Addr, port, mtu int, err error) 
 			break
 		}
 	}
-	// A node that reaches itself over loopback learns nothing about the others' links.
+	// Cap the MTU: that of a loopback interface says nothing about the links to other nodes.
 	mtu = min(mtu, 9000, cmp.Or(d.settings.OverlayMTU, mtu))
 	if src.Is4() {
 		return src, port, mtu - 50, nil

@@ -19,8 +19,8 @@ import (
 // Some encryption methods give a network a namespace that routes between containers' links and an uplink, instead of
 // a bridge (kernel.Switch.Routed).
 
-// router returns the MAC address of the namespace's end of every link of an encrypted network: containers see a
-// single neighbour for all destinations.
+// router returns the MAC address of the namespace's end of every link of a routed network: containers see a single
+// neighbour for all destinations.
 func router() net.HardwareAddr { return net.HardwareAddr{0x02, 0x53, 0xff, 0, 0, 1} }
 
 // router6 is the router's address for IPv6.
@@ -81,8 +81,8 @@ func (d *Dataplane) ensureRoutes(n *skepv1.OverlayNetwork, x *kernel.Report) err
 	return errors.Join(errs...)
 }
 
-// ensureRouted configures both ends of a container's link to an encrypted network: the namespace does proxy ARP for
-// all other addresses and has a neighbour entry for the container.
+// ensureRouted configures both ends of a container's link to a routed network: the namespace does proxy ARP for all
+// other addresses and has a neighbour entry for the container.
 func (p *port) ensureRouted(f *kernel.Switch, h *netlink.Handle, link, eth netlink.Link) error {
 	name := link.Attrs().Name
 	err := kernel.Within(f.NS, func() error {

@@ -50,7 +50,7 @@ func (d *Dataplane) ensureMesh() error {
 	return d.mesh.Ensure(d.meshPlan(x), x)
 }
 
-// removeMesh removes it. Callers hold mu.
+// removeMesh removes this node's part of the routing mesh. Callers hold mu.
 func (d *Dataplane) removeMesh() error {
 	x := &kernel.Report{Repair: true}
 	return d.mesh.Remove(d.meshPlan(x), x)

@@ -182,7 +182,7 @@ func (d *Dataplane) ensureSandbox(s *sandbox, x *kernel.Report) error {
 	return errors.Join(errs...)
 }
 
-// balancesIn returns those of a list of balances that belong to one network of a sandbox, as the sandbox sees them.
+// balancesIn returns the balances in list that belong to one network of a sandbox, as the sandbox sees them.
 func (d *Dataplane) balancesIn(s *sandbox, o runtime.OverlayRequest, list []netplan.Balance) []netplan.Balance {
 	var out []netplan.Balance
 	for _, b := range list {
@@ -193,7 +193,7 @@ func (d *Dataplane) balancesIn(s *sandbox, o runtime.OverlayRequest, list []netp
 	return out
 }
 
-// ensureWayOut makes the link to the local network unless it is there.
+// ensureWayOut creates the link to the local network if it is missing.
 func (d *Dataplane) ensureWayOut(h *netlink.Handle, s *sandbox, x *kernel.Report) error {
 	name := s.interfaceOf(wayOut)
 	if _, err := h.LinkByName(name); err == nil || !s.Addr.IsValid() {
@@ -289,7 +289,7 @@ func (p *port) ensure(f *kernel.Switch, ns netns.NsHandle, h *netlink.Handle, x 
 	return p.ensureRouted(f, h, link, eth)
 }
 
-// make adds the pair of links; stale is an end whose other end is gone.
+// make creates the veth pair. stale, if not nil, is a leftover switch end, which is deleted first.
 func (p *port) make(f *kernel.Switch, ns netns.NsHandle, bridge int, stale netlink.Link) (netlink.Link, error) {
 	if stale != nil {
 		if err := f.Handle.LinkDel(stale); err != nil {

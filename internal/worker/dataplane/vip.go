@@ -111,7 +111,7 @@ type balancer struct {
 	v4, v6   nft.Watched
 }
 
-// families returns the rulesets that the sandbox needs; IPv6 only with an address of it.
+// families returns the rulesets that the sandbox needs; the IPv6 one only once it has had an IPv6 VIP.
 func (b *balancer) families() []*nft.Watched {
 	if b.v6.Rules == nil {
 		return []*nft.Watched{&b.v4}
@@ -228,7 +228,7 @@ func (b *balancer) change(c *nftables.Conn, t *nftables.Table, v netplan.Balance
 	return nil
 }
 
-// ensure compares the sandbox's rules with the plan.
+// ensure compares the sandbox's rules with the plan, and repairs them if x.Repair is set.
 func (b *balancer) ensure(ns netns.NsHandle, x *kernel.Report, what string) error {
 	var errs []error
 	for _, w := range b.families() {

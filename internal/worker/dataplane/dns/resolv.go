@@ -30,7 +30,8 @@ func parseResolvConf(text string) (servers, search, options []string) {
 // HostSettings returns the host's resolver settings.
 func HostSettings() (servers, search, options []string) { return readSettings(true) }
 
-// ContainerSettings returns them for a container, from which servers on loopback cannot be reached.
+// ContainerSettings returns the resolver settings for a container. It omits servers on loopback addresses, which a
+// container cannot reach, and falls back to Google's public servers if no others remain.
 func ContainerSettings() (servers, search, options []string) { return readSettings(false) }
 
 func readSettings(host bool) (servers, search, options []string) {

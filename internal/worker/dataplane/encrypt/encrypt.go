@@ -79,8 +79,8 @@ type Plan struct {
 
 // Transport is how the packets of one network get from node to node.
 type Transport struct {
-	// Apart is set for a network with a namespace of its own, which Switch is once it is open. The
-	// others share one.
+	// Apart is set for a network with its own namespace; Switch is that namespace once it is open. All other networks
+	// share one switch.
 	Apart  bool
 	Switch *kernel.Switch
 	// Out is the link to all other nodes in a Switch that routes. Other networks have VXLAN devices.

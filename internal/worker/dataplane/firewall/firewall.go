@@ -51,8 +51,8 @@ type Ways struct {
 	Mesh, Mesh6 netip.Addr
 	Allowed     bool
 
-	// Ports are where Peers, the other nodes in order, send to this node's address Addr. Without peers, a machine of the same
-	// network stands in for them.
+	// Ports are the ports at which Peers, the sorted addresses of other nodes, reach this node's address Addr. Without
+	// peers, another address of the same subnet stands in for them.
 	Ports []Port
 	Peers []netip.Addr
 	Addr  netip.Addr

@@ -84,8 +84,8 @@ func (o *Others) dataLink(addr netip.Addr, outside string) (link netlink.LinkAtt
 	return link, own
 }
 
-// admit returns the rule that accepts a packet to the machine. In a table of iptables it names the port by an extension:
-// versions before 1.8.8 refuse a table that does so natively.
+// admit returns the rule that accepts a packet to the host. In an iptables table it matches the port with an xtables
+// extension, because iptables before 1.8.8 rejects a table that matches it natively.
 func admit(p passage, base *nftables.Chain) []nft.Rule {
 	var match []expr.Any
 	if !p.port.Public {

@@ -204,8 +204,8 @@ func (p passage) matchesMultiport(info []byte) bool {
 	return found != (info[invertAt] != 0)
 }
 
-// passes returns the rules that let everything pass that comes from or goes to some links. They
-// are written so that iptables understands them, which lists some tables.
+// passes returns the rules that accept all traffic from or to links. They use only expressions that iptables
+// understands, because it manages some of the tables that they are added to.
 func passes(links ...string) []nft.Rule {
 	var out []nft.Rule
 	for _, link := range links {

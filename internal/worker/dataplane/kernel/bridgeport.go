@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// portFlags are what a bridge does at one of its ports.
+// portFlags are the learning and flooding settings of a bridge port.
 type portFlags struct{ learning, unknown, multicast, broadcast, suppress bool }
 
 // A bridge has static entries for container ports and never floods unknown unicast to them. Unknown destinations go
@@ -20,7 +20,7 @@ type portFlags struct{ learning, unknown, multicast, broadcast, suppress bool }
 func containerPort() portFlags { return portFlags{multicast: true, broadcast: true} }
 func vxlanPort() portFlags     { return portFlags{unknown: true, multicast: true, broadcast: true} }
 
-// each calls f with the kernel's number of each and where its value is.
+// each calls f with the netlink attribute type of each flag and a pointer to its value.
 func (p *portFlags) each(f func(kind uint16, value *bool)) {
 	f(unix.IFLA_BRPORT_LEARNING, &p.learning)
 	f(unix.IFLA_BRPORT_UNICAST_FLOOD, &p.unknown)
@@ -165,7 +165,7 @@ func (r *Socket) port(index int, flags portFlags) {
 	r.end()
 }
 
-// tidyBridge removes what a bridge knows of other nodes: versions before 793bdc5 let it learn.
+// tidyBridge removes a bridge's entries for other nodes: some versions before 0.2.0 let bridges learn them.
 func (f *Switch) tidyBridge(at Segment, x *Report, what string) error {
 	if f.seen == nil {
 		return nil

@@ -63,8 +63,8 @@ func endFamily(f netlink.InetFamily, g GoneAddrs) ([]*netlink.ConntrackFlow, err
 	return slices.DeleteFunc(ending, func(f *netlink.ConntrackFlow) bool { return !open(f) }), nil
 }
 
-// open reports whether a client may wait for the end of a connection. The kernel remembers closed
-// ones for two minutes: meanwhile the client may use the port for a new one, which must not end.
+// open reports whether a flow is a TCP connection on which a client may still be waiting. The kernel tracks closed ones
+// for two minutes, during which the client may reuse the port for a new connection, which must not be reset.
 func open(f *netlink.ConntrackFlow) bool {
 	return f.Forward.Protocol == unix.IPPROTO_TCP && !inState(f, nl.TCP_CONNTRACK_TIME_WAIT) && !inState(f, nl.TCP_CONNTRACK_CLOSE)
 }
@@ -212,8 +212,8 @@ func ForgetFlows(ns netns.NsHandle, match netlink.CustomConntrackFilter) error {
 	})
 }
 
-// EndConnections ends the connections of the calling thread's namespace that match, at whichever end of
-// them it is, and returns how many there were.
+// EndConnections terminates the matching connections of the calling thread's namespace, whether it is their client or
+// their server, and returns their number.
 func EndConnections(own netip.Addr, match netlink.CustomConntrackFilter) (int, error) {
 	family := netlink.InetFamily(unix.AF_INET)
 	if own.Is6() {

@@ -141,8 +141,8 @@ func (f *Switch) program(entries []netplan.Entry, put bool) error {
 	return errors.Join(errs...)
 }
 
-// observe calls seen with all that the segments forward to other nodes now, and held with
-// what their bridges hold: the hardware addresses behind ports, and neighbours of their own.
+// observe calls seen with each entry by which the segments forward to other nodes, and held with the entries of
+// bridges: the MAC addresses behind their ports, and their own neighbours.
 func (f *Switch) observe(links map[uint32]Segment, seen func(netplan.Entry), held func(neighbour)) error {
 	r, err := f.socket()
 	if err != nil {

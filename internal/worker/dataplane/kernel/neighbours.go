@@ -22,7 +22,7 @@ type neighbour struct {
 	hasMAC        bool
 }
 
-// neighbour begins a request about a neighbour; its attributes follow.
+// neighbour encodes a complete request about a neighbour entry.
 func (r *Socket) neighbour(kind, flags uint16, n neighbour) {
 	r.request(kind, flags)
 	r.out = append(r.out, n.family, 0, 0, 0)

@@ -19,9 +19,10 @@ const (
 type Report struct {
 	// Repair enables repairs; otherwise differences are only recorded.
 	Repair bool
-	// Count is called with the kind of each repaired difference. It is nil during initial creation.
+	// Count is called with the kind of each repaired difference. It is nil where differences are expected, as when an
+	// update is applied or a container is attached.
 	Count func(kind string)
-	// Whole is set during a full comparison, when existing objects cannot be assumed to be newly created.
+	// Whole is set during a full comparison, which checks the kernel even where the plan has not changed.
 	Whole bool
 	// Found holds a sentence for each difference, Details the same with kind and networks.
 	Found   []string

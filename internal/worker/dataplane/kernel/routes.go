@@ -64,7 +64,7 @@ func Subnets(h *netlink.Handle) ([]netip.Prefix, error) {
 	return out, nil
 }
 
-// HasIPv6 is false where it was switched off when the kernel was started.
+// HasIPv6 reports whether the kernel has IPv6, which can be disabled at boot.
 func HasIPv6() bool {
 	_, err := os.Stat("/proc/net/if_inet6")
 	return err == nil

@@ -28,9 +28,9 @@ type Switch struct {
 
 	// Links of the segments that are there, by VNI.
 	Links map[uint32]Segment
-	// Routed is set where containers' links are no ports of a bridge.
+	// Routed is set if the namespace routes between containers' links instead of bridging them.
 	Routed bool
-	// sockets is of the namespace that encapsulated packets leave from and come to.
+	// sockets is a handle in the namespace where encapsulated packets are sent and received.
 	sockets *netlink.Handle
 	rt      *Socket    // opened when it is needed
 	seen    *portsSeen // set while everything is compared

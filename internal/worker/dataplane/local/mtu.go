@@ -14,7 +14,7 @@ import (
 // ethernetMTU is the upper limit of a detected MTU. Hosts with jumbo frames rarely have them beyond their own network.
 const ethernetMTU = 1500
 
-// MTU returns the configured MTU, or that of the host's default route if it is zero.
+// MTU returns the configured MTU or, if that is zero, the MTU of the host's default route, capped at ethernetMTU.
 func (b *Bridge) MTU(configured int) int {
 	if configured != 0 {
 		return configured

@@ -137,7 +137,7 @@ func (h *Ports) reserve(addr netip.Addr, p runtime.PortBinding) (r *Reservation,
 	return r, nil
 }
 
-// bindIPv6 serves a port of a container at an IPv6 address of the machine, or with free at any.
+// bindIPv6 proxies a container's port at an IPv6 address. With free, the host need not have that address.
 func (h *Ports) bindIPv6(addr netip.Addr, p runtime.PortBinding, free bool) (*Reservation, error) {
 	if p.Protocol == "" {
 		p.Protocol = "tcp"

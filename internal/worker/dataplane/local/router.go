@@ -101,7 +101,7 @@ func (r *Router) Recover() error {
 // Start enables forwarding for containers. Unless the host was already forwarding, it first blocks other traffic.
 func (r *Router) Start() error { return r.forward(false) }
 
-// StartIPv6 does so for both families.
+// StartIPv6 is like Start, for both IPv4 and IPv6.
 func (r *Router) StartIPv6() error { return r.forward(true) }
 
 func (r *Router) forward(six bool) error {

@@ -12,9 +12,9 @@ import (
 	"github.com/skep-dev/skep/internal/worker/dataplane/kernel"
 )
 
-// FreeNetwork chooses a network that overlaps none of those taken and no route of the main table. While that is
-// possible it also avoids those of avoid, and all other addresses and routes of this machine. It comes from the pools,
-// or is any private one if there are none.
+// FreeNetwork chooses a subnet that overlaps neither taken nor any route in the main table. If possible, it also stays
+// clear of avoid and of the host's other addresses and routes. The subnet comes from pools, or from the private ranges
+// if there are none.
 func FreeNetwork(h *netlink.Handle, pools []subnet.Pool, taken, avoid []netip.Prefix) (netip.Prefix, error) {
 	routes, err := kernel.Dump(func() ([]netlink.Route, error) { return h.RouteList(nil, netlink.FAMILY_V4) })
 	if err != nil {

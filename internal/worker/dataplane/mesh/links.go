@@ -26,8 +26,8 @@ const (
 	ToIngress = "ingress" // both ends of its leg into the ingress network
 )
 
-// loopbackMetric is that of the host's second route to ::1: the first one, by the loopback
-// link, is what everything else takes.
+// loopbackMetric is the metric of the host's second route to ::1. All other traffic keeps using the first, through the
+// loopback interface.
 const loopbackMetric = 2048
 
 // LinkName returns the name of the host's end of the pair. Like the local bridge's, it is unique to the daemon.
@@ -46,8 +46,8 @@ func (h Hop) of(f nftables.TableFamily) netip.Addr {
 	return h.V4
 }
 
-// Ends returns the ends of the pair: the host's has the local bridge's address, the mesh's one of the
-// local network that no container gets.
+// Ends returns the ends of the pair. The host's end has the local bridge's address, and the mesh's end has an address
+// in the local network that is never given to a container.
 func Ends(bridge string, local netip.Addr, mesh netip.Addr) (host, inner Hop) {
 	sum := sha256.Sum256([]byte(bridge))
 	unique := [16]byte{0xfd} // a local address of RFC 4193

@@ -193,7 +193,8 @@ func publishedChainName(p netplan.Published) string {
 	return fmt.Sprintf("port_%d_%d", p.Protocol, p.Published)
 }
 
-// publishedChain translates to the backends. Without backends, the host rejects the traffic as for a closed port.
+// publishedChain returns the chain that translates a port to its backends. Without backends it is empty, so the traffic
+// is refused as for a closed port.
 func publishedChain(t *nftables.Table, p netplan.Published) *nft.Chain {
 	ch := &nft.Chain{Chain: &nftables.Chain{Name: publishedChainName(p), Table: t}}
 	backends := p.Backends
@@ -234,8 +235,8 @@ type Mesh struct {
 	meshState
 }
 
-// New returns the mesh of a machine. name is the local bridge's, path where its namespace is pinned,
-// reserved are the ports that containers publish on this node alone.
+// New returns the mesh of a host. name is the name of the local bridge, path is where the mesh's namespace is pinned,
+// and reserved holds the ports that containers publish on this node only.
 func New(host *kernel.Space, name, path string, reserved *local.Ports, router *local.Router, log *slog.Logger, taken func(ports int)) *Mesh {
 	return &Mesh{
 		host: host, name: name, link: LinkName(name), path: path, reserved: reserved, router: router, log: log, taken: taken, meshState: newMeshState(),
@@ -258,7 +259,7 @@ type meshState struct {
 // meshTables holds the two tables of one family: the host's forwards to the mesh's.
 type meshTables struct{ host, inner nft.Watched }
 
-// families returns the tables of the node's edge.
+// families returns the tables of each address family that has rules.
 func (m *Mesh) families() []*meshTables {
 	if m.v6.host.Rules == nil {
 		return []*meshTables{&m.v4}
@@ -398,7 +399,7 @@ func (m *Mesh) redirect(before map[meshPort]netplan.Published) error {
 }
 
 // forgetFormer deletes the conntrack entries from when the host's link led directly into the ingress network, as in
-// versions before cd7cfa0. The current rules then route those connections again.
+// some versions before 0.2.0. The current rules then route those connections again.
 func (m *Mesh) forgetFormer() error {
 	p := m.ingressPrefix(nftables.TableFamilyIPv4)
 	if !m.former || !p.IsValid() {
@@ -447,7 +448,7 @@ func changeOpen(ns netns.NsHandle, t *nftables.Table, ports []netplan.Published,
 	return c.Flush()
 }
 
-// changeMesh changes ports, known to the kernel or not, and keepers of one family.
+// changeMesh applies changes of ports and keepers to one family's table. known says which ports the kernel already has.
 func changeMesh(ns netns.NsHandle, t *nftables.Table, ports []netplan.Published, known map[meshPort]bool, keep []netplan.Keeper) error {
 	c, err := nft.Open(ns)
 	if err != nil {

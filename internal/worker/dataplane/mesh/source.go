@@ -19,8 +19,8 @@ import (
 )
 
 // A task sees the addresses of its clients at published ports, and replies to each through the client's entry node.
-// Nothing here is specific to a node: the MAC address of its ingress link is 02:42 followed by its address in the
-// ingress network, and that address becomes the connection's mark. docs/decisions explains why this is safe.
+// The rules need no list of nodes: the MAC address of a node's ingress link is 02:42 followed by the node's address in
+// the ingress network, and that address becomes the connection's mark. docs/decisions explains why this is safe.
 
 // sourceTable is the table in the sandbox of a task in the ingress network.
 const sourceTable = "skep_mesh"
@@ -39,11 +39,11 @@ var (
 	entryMAC  = net.HardwareAddr{0x02, 0x53, 0x5b, 0xff, 0xff, 0xff}
 )
 
-// Task is where a task is in the ingress network.
+// Task describes a task's attachment to the ingress network.
 type Task struct {
 	Interface string       // its link to the ingress network
-	Subnet    netip.Prefix // of its address there
-	Local     netip.Addr   // its address in the local network, from which datagrams are answered
+	Subnet    netip.Prefix // the subnet of its address there
+	Local     netip.Addr   // its address in the local network, which is the source of its UDP replies
 	// Subnet6 is the subnet of its IPv6 address; zero without one.
 	Subnet6 netip.Prefix
 }
@@ -72,8 +72,8 @@ func ProbeAnswering(ns netns.NsHandle) error {
 // replies return through it.
 //
 // The conntrack zone separates connections from the same client port through two entry nodes. A UDP reply gets the
-// source address of the default route before it is marked, so the request is translated to that address as well. IPv6
-// excludes UDP, and also uses the node's IPv4 address as the mark.
+// source address of the default route (Task.Local) before it is marked, so the request is DNATed to that address.
+// The IPv6 rules omit that translation, and also use the node's IPv4 address as the mark.
 func sourceRules(f nftables.TableFamily, s *Answering) *nft.Ruleset {
 	t := &nftables.Table{Family: f, Name: sourceTable}
 	mask, net4 := nft.Mask(s.Subnet), s.Subnet.Masked().Addr().As4()
@@ -113,7 +113,7 @@ func sourceRules(f nftables.TableFamily, s *Answering) *nft.Ruleset {
 				&expr.Ct{Key: expr.CtKeyMARK, Register: nft.Reg0, SourceRegister: true},
 				&expr.Meta{Key: expr.MetaKeyMARK, Register: nft.Reg0, SourceRegister: true},
 			})},
-			answer, // of a server that the task forwards the port to
+			answer, // for replies from a server that the task forwards the port to
 		}},
 		{Chain: nft.BaseChain(t, "answer", nftables.ChainTypeRoute, nftables.ChainHookOutput, mangle), Rules: []nft.Rule{answer}},
 	}}
@@ -127,8 +127,8 @@ func sourceRules(f nftables.TableFamily, s *Answering) *nft.Ruleset {
 	return rules
 }
 
-// egressRules returns the rule that puts the entry node's hardware address, from the mark, in the place
-// of entryMAC.
+// egressRules returns the rule that replaces the destination entryMAC with the entry node's MAC address, which it
+// derives from the packet's mark.
 func egressRules(eth string) *nft.Ruleset {
 	t := &nftables.Table{Family: nftables.TableFamilyNetdev, Name: sourceTable}
 	ch := nft.BaseChain(t, "egress", nftables.ChainTypeFilter, nftables.ChainHookEgress, nftables.ChainPriorityFilter)
@@ -144,7 +144,7 @@ func egressRules(eth string) *nft.Ruleset {
 	}}}}}}
 }
 
-// Ensure creates or repairs what a sandbox needs.
+// Ensure creates or repairs the sandbox's rules, routes and sysctls.
 func (s *Answering) Ensure(ns netns.NsHandle, h *netlink.Handle, x *kernel.Report, what string) error {
 	if s.rules.Rules == nil {
 		s.rules.Want(sourceRules(nftables.TableFamilyIPv4, s))
@@ -170,10 +170,10 @@ func (s *Answering) Ensure(ns netns.NsHandle, h *netlink.Handle, x *kernel.Repor
 	}
 	return kernel.Within(ns, func() error {
 		err := errors.Join(
-			kernel.Sysctl("net/ipv4/conf/"+s.Interface+"/src_valid_mark", "1"), // client addresses are not routed through eth
+			kernel.Sysctl("net/ipv4/conf/"+s.Interface+"/src_valid_mark", "1"), // only marked packets are routed to clients through this link
 			kernel.Sysctl("net/ipv4/tcp_fwmark_accept", "1"), kernel.Sysctl("net/ipv4/fwmark_reflect", "1"),
-			// Before 6.3, early demux would deliver a new connection to the socket that matched its port before NAT
-			// changed it.
+			// Before Linux 6.3, early demux would deliver a new connection to the socket that matched its port before
+			// NAT changed the port.
 			kernel.Sysctls([2]string{"net/ipv4/tcp_early_demux", "0"}, [2]string{"net/ipv4/udp_early_demux", "0"}))
 		if s.Subnet6.IsValid() {
 			err = errors.Join(err, kernel.Sysctl("net/ipv6/fwmark_reflect", "1"))

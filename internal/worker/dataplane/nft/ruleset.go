@@ -65,8 +65,7 @@ type Chain struct {
 	Rules []Rule
 }
 
-// Rule is a list of expressions; a Lookup without a name in it refers to choices, which
-// becomes an anonymous map.
+// Rule is a list of expressions. A Lookup without a set name refers to Choices, which becomes an anonymous map.
 type Rule struct {
 	Exprs   []expr.Any
 	Choices []nftables.SetElement

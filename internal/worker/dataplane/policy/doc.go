@@ -11,8 +11,10 @@
 // or removes elements.
 //
 //   - rules: the table
-//   - match: the expressions in its rules
+//   - outward: the host's tables for the local network, which do use connection tracking
+//   - match: the expressions in the rules
 //   - refused: recently denied traffic
+//   - probe: tests for kernel support
 //
 // Nothing here keeps state or is called concurrently.
 package policy

@@ -19,7 +19,7 @@ const (
 	ackFlag = 0x10
 )
 
-// sctpInit is the kind of the chunk that opens an association.
+// sctpInit is the type of the SCTP chunk that opens an association.
 const sctpInit = 1
 
 func load(base expr.PayloadBase, offset, size, register uint32) expr.Any {
@@ -34,7 +34,7 @@ func not(loaded expr.Any, data ...byte) []expr.Any {
 	return []expr.Any{loaded, &expr.Cmp{Op: expr.CmpOpNeq, Register: nft.Reg0, Data: data}}
 }
 
-// masked compares some bits of what was loaded, as many bytes as the mask has.
+// masked compares the loaded value with data after applying mask. It covers as many bytes as the mask has.
 func masked(op expr.CmpOp, loaded expr.Any, mask, data []byte) []expr.Any {
 	return []expr.Any{
 		loaded,
@@ -74,7 +74,7 @@ func families() [2]family {
 	}
 }
 
-// familiesOf returns those that a table sees.
+// familiesOf returns the address families whose packets a table sees.
 func familiesOf(t *nftables.Table) []family {
 	all := families()
 	if t.Family == nftables.TableFamilyIPv4 {
@@ -93,7 +93,7 @@ func (f family) destination(register uint32) expr.Any {
 	return load(expr.PayloadBaseNetworkHeader, f.to, f.size, register)
 }
 
-// laterFragment matches fragments but the first: they have no ports.
+// laterFragment matches all fragments except the first; they carry no ports.
 func (f family) laterFragment() []expr.Any {
 	offset := load(expr.PayloadBaseNetworkHeader, 6, 2, nft.Reg0)
 	mask := []byte{0x1f, 0xff}
@@ -109,7 +109,7 @@ func (f family) message(kind byte) []expr.Any {
 	return slices.Concat(ether(f.ether), nft.Protocol(f.icmp), is(load(expr.PayloadBaseTransportHeader, 0, 1, nft.Reg0), kind))
 }
 
-// Where the ports are in the headers of TCP, UDP and SCTP.
+// Offsets of the ports in the TCP, UDP and SCTP headers.
 const (
 	sourcePort      = 0
 	destinationPort = 2

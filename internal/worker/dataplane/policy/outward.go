@@ -27,15 +27,15 @@ type Leg struct {
 	reach.Outward
 }
 
-// OutwardTables returns the tables on the host for the local network of a bridge: of its frames, and of
-// packets from it.
+// OutwardTables returns the host's two tables for the local network on bridge: one filters bridged frames, the other
+// the IPv4 packets that come from the bridge.
 func OutwardTables(bridge string) (frames, packets *nftables.Table) {
 	return &nftables.Table{Family: nftables.TableFamilyBridge, Name: bridge + "_policy"}, &nftables.Table{Family: nftables.TableFamilyIPv4, Name: bridge + "_policy"}
 }
 
-// OutwardRules returns these tables with the rules that protect containers of closed networks and enforce egress
-// limits. The host tracks connections because it translates addresses, so replies to external clients pass. Every other
-// packet is evaluated on its own, so that a connection ends when its rule is removed.
+// OutwardRules returns the tables of OutwardTables with the rules that protect containers of closed networks and
+// enforce egress limits. The host tracks connections because it translates addresses, so replies to external clients
+// pass. Every other packet is evaluated on its own, so that a connection ends when its rule is removed.
 func OutwardRules(bridge string, legs []Leg) (frames, packets *nft.Ruleset) {
 	t, p := OutwardTables(bridge)
 	return legFrames(t, legs), legPackets(p, bridge, legs)

@@ -69,7 +69,7 @@ type Refusal struct {
 	// Link is the receiver's link, or that of a sender that spoofed its address.
 	Link     string
 	From, To netip.Addr
-	// Port has type and code for ICMP.
+	// Protocol is the IP protocol. Port is the destination port, or the type and code for ICMP.
 	Protocol uint8
 	Port     uint16
 	Packets  uint64
@@ -106,7 +106,7 @@ func Refused(ns netns.NsHandle, t *nftables.Table) ([]Refusal, error) {
 	return out, nil
 }
 
-// Count returns how many packets the table of a namespace has refused since it was made.
+// Count returns how many packets a namespace's table has refused since it was created.
 func Count(ns netns.NsHandle, t *nftables.Table) (uint64, error) {
 	c, err := nft.Open(ns)
 	if err != nil {
@@ -114,7 +114,7 @@ func Count(ns netns.NsHandle, t *nftables.Table) (uint64, error) {
 	}
 	total := uint64(0)
 	chains := []string{refused, borrowed}
-	if len(familiesOf(t)) == 1 { // addresses are checked before
+	if len(familiesOf(t)) == 1 { // the host's IPv4 table has no chain for spoofed packets
 		chains = chains[:1]
 	}
 	for _, name := range chains {

@@ -45,11 +45,11 @@ type Port struct {
 	Hardware [6]byte
 	Addr     netip.Addr
 	Addr6    netip.Addr // zero without one
-	// Network and Service name the Guard.
+	// Network and Service identify the netplan.Guard that applies.
 	Network, Service string
 }
 
-// Table returns the table of a namespace whose links are ports of bridges, or which routes between them.
+// Table returns the policy table of a namespace: a bridge table, or an inet table if the namespace routes.
 func Table(routed bool) *nftables.Table {
 	if routed {
 		return &nftables.Table{Family: nftables.TableFamilyINet, Name: tableName}
@@ -64,7 +64,7 @@ type builder struct {
 	routed bool
 }
 
-// Rules returns the table that protects some ports.
+// Rules returns the table that enforces guards on ports.
 func Rules(routed bool, ports []Port, guards []*netplan.Guard) *nft.Ruleset {
 	t := Table(routed)
 	b := builder{Ruleset: &nft.Ruleset{Table: t}, routed: routed}
@@ -114,7 +114,7 @@ func (b *builder) plain(name string, rules ...nft.Rule) {
 // sender allows a container to send only from its own addresses, and records its UDP requests.
 func (b *builder) sender(p Port) {
 	var hardware []expr.Any
-	if !b.routed { // else hardware addresses end at the link
+	if !b.routed { // in a routed network, MAC addresses have no effect beyond the link
 		hardware = is(load(expr.PayloadBaseLLHeader, 6, 6, nft.Reg0), p.Hardware[:]...)
 	}
 	var rules []nft.Rule
@@ -170,7 +170,8 @@ const (
 	redirect              = 137
 )
 
-// discovery allows a container to advertise only its own MAC address, and not to act as a router.
+// discovery filters a container's ICMPv6: it may send neighbour advertisements only for its own or link-local
+// addresses, and must not act as a router.
 func (b *builder) discovery(p Port) {
 	f := families()[1]
 	linkLocal := func(loaded expr.Any) []expr.Any {

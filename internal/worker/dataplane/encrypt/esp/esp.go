@@ -159,7 +159,7 @@ func (m *Method) within(p encrypt.Plan, f func(x *xfrm.Handle, local netip.Addr)
 	return f(x, local)
 }
 
-// mine are the addresses that this node's associations begin or end at.
+// mine returns the local addresses that this node's associations may use.
 func (m *Method) mine(local netip.Addr) map[netip.Addr]bool {
 	out := map[netip.Addr]bool{local: true}
 	if m.memory.Local.IsValid() {
@@ -342,7 +342,7 @@ func (m *Method) Tidy(p encrypt.Plan, r *kernel.Report) error {
 	})
 }
 
-// removeAll removes what the host's kernel has of ESP for the family of an address of this node.
+// removeAll removes this node's ESP state from the host's kernel, for the address family of local.
 func (m *Method) removeAll(x *xfrm.Handle, local netip.Addr, r *kernel.Report) error {
 	have, err := x.Observe(m.mine(local))
 	if err != nil {

@@ -21,21 +21,21 @@ import (
 	"github.com/skep-dev/skep/internal/worker/dataplane/encrypt/esp/xfrm"
 )
 
-// memory is a node's record of its associations. It is stored next to the namespaces and has the same lifetime. A key
-// is never reused with a restarted sequence number: a recreated association resumes its counters, and if the kernel
-// has lost one, the node chooses a new epoch, which yields new keys.
+// memory is a node's record of its security associations. It is stored next to the namespaces and has the same
+// lifetime. A key is never reused with a restarted sequence number: a recreated association resumes its counters, and
+// if the kernel has lost one, the node chooses a new epoch, which yields new keys.
 type memory struct {
 	// Boot is the ID of the boot that this record belongs to.
 	Boot string
-	// Epoch is the random number reported to the managers.
+	// Epoch is a random input to key derivation, which is reported to the managers.
 	Epoch string
-	// Local is the address that associations were made for.
+	// Local is the node address that the associations were created for.
 	Local netip.Addr
 	// Seen holds the associations that are in the kernel or may be recreated, by saidText.
 	Seen map[string]seen
 
-	// changed holds the keys of Seen with unsaved changes. anew is set when the file must be rewritten; otherwise
-	// changes are appended, and appended counts them since the last rewrite.
+	// changed holds the keys of Seen with unsaved changes. needsRewrite is set when the file must be rewritten;
+	// otherwise changes are appended, and appended counts them since the last rewrite.
 	changed      map[string]bool
 	needsRewrite bool
 	appended     int
@@ -43,7 +43,7 @@ type memory struct {
 	lost bool
 }
 
-// seen is one association.
+// seen is the record of one association.
 type seen struct {
 	// Key is its key's fingerprint.
 	Key        string
@@ -59,7 +59,7 @@ type seen struct {
 // note is a change to Seen in the file: one line, appended after the snapshot line.
 type note struct {
 	ID   string
-	Seen *seen // nil for one that was forgotten
+	Seen *seen // nil if the record was deleted
 }
 
 // sentMeanwhile is added to the send counter of a recreated association, to cover the packets sent between the last
@@ -120,7 +120,7 @@ func (m *memory) begin(boot string) (err error) {
 	return nil
 }
 
-// found compares what is remembered with the associations that the kernel has.
+// found reconciles the records with the associations that the kernel has.
 func (m *memory) found(have map[netplan.SAID]netplan.SA) {
 	there := map[string]bool{}
 	for id, sa := range have {
@@ -167,7 +167,7 @@ func decodeMemory(data []byte) (m memory) {
 	return m
 }
 
-// note changes what is remembered of an association.
+// note replaces the record of an association.
 func (m *memory) note(text string, s seen) {
 	m.Seen[text] = s
 	m.touch(text)
@@ -317,7 +317,7 @@ func (m *memory) write(path string) (err error) {
 	return nil
 }
 
-// rewrite writes all of it.
+// rewrite replaces the file with a snapshot of the whole record.
 func (m *memory) rewrite(path string) error {
 	data, err := json.Marshal(m)
 	if err != nil {
@@ -326,7 +326,7 @@ func (m *memory) rewrite(path string) error {
 	return atomicfile.Write(path, append(data, '\n'), 0o600)
 }
 
-// append adds what changed to a file that was written whole.
+// append appends the unsaved changes to the file, which must already hold a snapshot.
 func (m *memory) append(path string) error {
 	var lines []byte
 	for _, text := range slices.Sorted(maps.Keys(m.changed)) {
@@ -348,7 +348,7 @@ func (m *memory) append(path string) error {
 	return errors.Join(err, f.Close())
 }
 
-// removeFile removes what is remembered.
+// removeFile deletes the state file.
 func (m *Method) removeFile() error {
 	if err := os.Remove(m.path()); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("remove ESP state: %w", err)

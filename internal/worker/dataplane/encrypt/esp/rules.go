@@ -13,14 +13,14 @@ import (
 	"github.com/skep-dev/skep/internal/worker/dataplane/nft"
 )
 
-// metaKeySecpath loads whether a packet came by IPsec, rtKeyXfrm whether it is about to go by it;
-// the nftables library does not know them.
+// metaKeySecpath loads whether a packet arrived through IPsec, rtKeyXfrm whether its route will encrypt it. The
+// nftables library does not define them.
 const (
 	metaKeySecpath expr.MetaKey = 25
 	rtKeyXfrm      expr.RtKey   = 4
 )
 
-// marks are the rules of the switch, in nft's words:
+// marks returns the switch's rules, in nft syntax:
 //
 //	table bridge skep_esp {
 //	  chain forward { type filter hook forward priority 0; oifname "es*" meta mark set 0xe50000 }
@@ -38,7 +38,7 @@ func marks() *nft.Ruleset {
 	}}
 }
 
-// hostRules are those of the host, for the family of its address, in nft's words:
+// hostRules returns the host's rules for the family of its address, in nft syntax:
 //
 //	table ip skepXXXXXXXX_esp {
 //	  chain input  { type filter hook input priority -300; udp dport 21819 meta secpath missing drop }

@@ -16,9 +16,9 @@ import (
 const (
 	// extra is how much WireGuard's overhead (60 bytes) exceeds that of VXLAN (50 bytes).
 	extra = 10
-	// vxlanExtra6 is what VXLAN adds to a packet over IPv6.
+	// vxlanExtra6 is the overhead of VXLAN over IPv6.
 	vxlanExtra6 = 70
-	// leastMTU6 is the smallest that a link with IPv6 may have.
+	// leastMTU6 is the minimum MTU of an IPv6 link.
 	leastMTU6 = 1280
 	// block is the multiple to which WireGuard pads packets, up to the link's MTU.
 	block = 16
@@ -28,8 +28,9 @@ const (
 // VXLAN.
 func routedMTU(vxlan int) int { return vxlan - extra }
 
-// bridgedMTU returns the MTU of the ingress network. An IPv6 link cannot have an MTU below 1280, so on a smaller path
-// padding could exceed the available size.
+// bridgedMTU returns the MTU of the ingress network, which runs VXLAN over IPv6 inside WireGuard. The WireGuard link
+// cannot have an MTU below 1280, so on a smaller path it could pad packets beyond what fits; the available size is then
+// rounded down to a multiple of block.
 func bridgedMTU(vxlan int) int {
 	left := vxlan - extra
 	if left < leastMTU6 {

@@ -26,7 +26,7 @@ import (
 // timeout bounds starting and ending a userspace device.
 const timeout = 30 * time.Second
 
-// ensureLink finds, starts or starts again the device of a network, and returns its link.
+// ensureLink finds, starts or restarts the device of a network, and returns its link.
 func (m *Method) ensureLink(w *network, mtu int, r *kernel.Report) (netlink.Link, error) {
 	p, running := device.Find(socket(m.path(w.id)))
 	link, err := w.Find(device.Link)
@@ -130,7 +130,7 @@ func (m *Method) want(p encrypt.Plan, n *skepv1.OverlayNetwork) (device.Config, 
 		if n.GetIngress() {
 			p.Addresses = nil
 		}
-		// In other networks than the ingress network, only probes use the node's own address.
+		// Outside the ingress network, only probes use the node's tunnel address.
 		for _, a := range append(p.Addresses, netplan.TunnelAddr(p.Node)) {
 			peer.Allowed = append(peer.Allowed, netip.PrefixFrom(a, a.BitLen()))
 		}

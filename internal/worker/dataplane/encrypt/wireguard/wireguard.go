@@ -54,7 +54,7 @@ type Method struct {
 	networks map[string]*network // the open ones, by id
 }
 
-// network is one on this node.
+// network is the state of one encrypted network on this node.
 type network struct {
 	*kernel.Switch
 
@@ -103,13 +103,13 @@ func New(node encrypt.Node, program []string) (*Method, error) {
 	return m, err
 }
 
-// probe makes a device of the kernel in a namespace of its own.
+// probe tests for kernel WireGuard by creating a device in a temporary namespace.
 func (m *Method) probe() error {
 	return kernel.TryWithin(filepath.Join(m.node.ExecDir, ".probe-wg"), func(ns netns.NsHandle) error { return device.MakeKernel(m.node.Links, ns, 1420) })
 }
 
-// Open returns the device in the namespace of a network: that of a process if one runs, else the
-// kernel's, which may be missing.
+// Open returns the device of the network namespace at path: the userspace device if its process is running, otherwise
+// the kernel device, which may not exist.
 func Open(path string) Device {
 	if p, running := device.Find(socket(path)); running {
 		return p
@@ -121,7 +121,7 @@ func (m *Method) path(id string) string {
 	return filepath.Join(m.node.ExecDir, prefix+id[:min(12, len(id))])
 }
 
-// socket is where the process of a namespace's device is programmed.
+// socket returns the path of the control socket of a namespace's userspace device.
 func socket(path string) string { return path + ".sock" }
 
 // Labels implements encrypt.Method. Nodes without WireGuard also report their public key.
@@ -239,8 +239,8 @@ func (m *Method) open(n *skepv1.OverlayNetwork, r *kernel.Report) (*network, err
 	return w, nil
 }
 
-// routesOnly configures the calling thread's namespace for an encrypted network: it forwards, does proxy ARP for the
-// addresses it has routes to, and applies reverse path filtering.
+// routesOnly configures the calling thread's namespace for a routed network: it enables forwarding and reverse path
+// filtering, and disables ICMP redirects.
 func routesOnly() error {
 	return kernel.Sysctls(
 		[2]string{"net/ipv4/ip_forward", "1"}, [2]string{"net/ipv6/conf/all/forwarding", "1"},

@@ -23,9 +23,8 @@ import (
 )
 
 const (
-	// Mark is what VXLAN packets carry until they are encrypted, requestID ties policies to
-	// associations. They are not Docker's: a Docker Engine on the same machine removes all that has
-	// those when it starts.
+	// Mark is the packet mark of VXLAN packets that await encryption; requestID ties policies to associations. Both
+	// differ from Docker's, because a Docker Engine on the same host removes everything with its values when it starts.
 	Mark      = 0xe50000
 	requestID = 0x534b4550
 
@@ -117,8 +116,8 @@ func (x *Handle) Put(sa netplan.SA, c Counters) error {
 	return nil
 }
 
-// encode writes the counters as the kernel wants them. What was received before them counts as
-// received already.
+// encode returns the counters in the kernel's format. All sequence numbers up to the last received are marked as seen,
+// so that they cannot be replayed.
 func (c Counters) encode() []byte {
 	const words = replayWindow / 32
 	out := (&nl.XfrmReplayStateEsn{BmpLen: words, OSeq: c.OSeq, OSeqHi: c.OSeqHi, Seq: c.Seq, SeqHi: c.SeqHi, ReplayWindow: replayWindow}).Serialize()

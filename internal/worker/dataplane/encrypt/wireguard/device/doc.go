@@ -2,7 +2,7 @@
 // else one in a process of its own that outlives the daemon. A device lives in the network
 // namespace of one encrypted network; its UDP socket is in the host's.
 //
-// A Device reads from and writes to the running device, so nothing here caches its configuration; the caller
+// Kernel and Process read from and write to the running device, so nothing here caches its configuration; the caller
 // reconciles it. Methods may be called from any goroutine, one at a time for each device. The caller decides which
 // peers and addresses exist.
 package device

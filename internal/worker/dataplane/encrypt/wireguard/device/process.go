@@ -195,9 +195,8 @@ func Find(socket string) (*Process, bool) {
 	return &Process{socket}, true
 }
 
-// Start starts program with the arguments before those for ServeArgs, in the network
-// namespace of its UDP socket, and returns when it can be programmed. Its output goes to
-// the file log.
+// Start runs program, with the arguments for ServeArgs appended, in the namespace host, where its UDP socket will be.
+// It returns once the device can be configured. The output goes to the file log.
 func Start(ctx context.Context, program []string, host netns.NsHandle, s Serving, log string) (*Process, error) {
 	c, err := detached.Start(ctx, process.Command{
 		Path: program[0], Args: append(program[1:len(program):len(program)], s.args()...), Dir: "/", Log: log,

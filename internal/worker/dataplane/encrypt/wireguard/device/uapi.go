@@ -15,8 +15,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The text by which userspace devices are programmed, which all implementations of
-// WireGuard share: https://www.wireguard.com/xplatform/.
+// Userspace devices are configured through WireGuard's cross-platform text protocol:
+// https://www.wireguard.com/xplatform/.
 
 // encode returns the request for some changes.
 func encode(c Changes) string {
@@ -33,7 +33,7 @@ func encode(c Changes) string {
 		line("public_key", hex.EncodeToString(k[:]))
 		line("remove", "true")
 	}
-	// All that is dropped comes first: an address has one peer.
+	// Removals come first, because an address can belong to only one peer.
 	for _, p := range c.Peers {
 		if len(p.Drop) == 0 {
 			continue
