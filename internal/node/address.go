@@ -15,7 +15,7 @@ import (
 // defaultPort is the port that managers listen on by default.
 const defaultPort = 2377
 
-// link is one network interface of this machine, as far as choosing an address needs it.
+// link is a network interface of this host, with the fields needed to choose an address.
 type link struct {
 	name     string
 	loopback bool
@@ -48,8 +48,8 @@ func systemLinks() ([]link, error) {
 	return links, nil
 }
 
-// resolveListen turns the user's listen address (IP or interface, port optional) into
-// host and port. An empty one is refused with Docker's text.
+// resolveListen parses a listen address: an IP address or interface name, with an optional port. An empty one is
+// rejected with Docker's error message.
 func resolveListen(links []link, spec string) (netip.AddrPort, error) {
 	if spec == "" {
 		return netip.AddrPort{}, model.Errorf(model.Invalid, `invalid ListenAddr "": invalid empty address`)
@@ -90,7 +90,7 @@ type advertised struct {
 // lookupTimeout bounds the lookup of a name to advertise.
 const lookupTimeout = 5 * time.Second
 
-// advertise is resolveAdvertise, but also takes a DNS name, which stays a name.
+// advertise is like resolveAdvertise, but also accepts a DNS name, which is advertised unresolved.
 func advertise(ctx context.Context, links []link, spec string, listen netip.AddrPort) (advertised, error) {
 	at, err := resolveAdvertise(links, spec, listen)
 	host, port, badPort := splitHostPort(spec)
@@ -116,13 +116,14 @@ func advertise(ctx context.Context, links []link, spec string, listen netip.Addr
 	return advertised{net.JoinHostPort(host, strconv.Itoa(int(port))), ip}, nil
 }
 
-// isHostName reports whether a text has the form of a DNS name, and not that of an address.
+// isHostName reports whether host has the form of a DNS name rather than an IP address.
 func isHostName(host string) bool {
 	return len(host) <= 253 && regexp.MustCompile(`^([a-zA-Z0-9_-]+\.)*[a-zA-Z][a-zA-Z0-9_-]*\.?$`).MatchString(host)
 }
 
-// addressOfName chooses among the addresses of a node's name: local addresses first, and IPv4 before IPv6. Many
-// distributions map the host name to a loopback address, which other nodes cannot use.
+// addressOfName chooses among the addresses that a node's name resolves to: this host's own first, and IPv4 before
+// IPv6. Many distributions map the host name to a loopback address, which other nodes cannot use, so without a global
+// unicast address it falls back to onlyAddress.
 func addressOfName(links []link, found []netip.Addr) (netip.Addr, error) {
 	var best netip.Addr
 	rank := func(a netip.Addr) (n int) {
@@ -163,7 +164,7 @@ func parseAdvertise(links []link, spec string, port uint16) (netip.AddrPort, err
 	return netip.AddrPortFrom(addr, port), nil
 }
 
-// resolveDataPath checks the address for overlay traffic; empty means the advertised one.
+// resolveDataPath resolves the address for overlay traffic. An empty spec stays empty and means the advertised address.
 func resolveDataPath(links []link, spec string) (string, error) {
 	if spec == "" {
 		return "", nil
@@ -175,7 +176,8 @@ func resolveDataPath(links []link, spec string) (string, error) {
 		"data path address must be a non-zero IP address or network interface (without a port number)")
 }
 
-// onlyAddress returns the machine's address if there is no choice. IPv4 goes before IPv6.
+// onlyAddress returns the host's only global unicast IPv4 address, or its only such IPv6 address if it has no IPv4 one.
+// It fails if there are several or none. Loopback and container interfaces are ignored.
 func onlyAddress(links []link) (netip.Addr, error) {
 	for _, want4 := range []bool{true, false} {
 		var found netip.Addr
@@ -214,12 +216,12 @@ func internalLink(name string) bool {
 			return true
 		}
 	}
-	mesh, is := strings.CutPrefix(name, "ing") // and what follows skep in the local bridge's name
+	mesh, is := strings.CutPrefix(name, "ing") // the routing mesh's link: "ing" and the suffix of the local bridge's name
 	return is && len(mesh) == 8
 }
 
-// resolveHost turns an IP address or interface name into an address. A name stands for
-// the interface's only IPv4 address, else its only IPv6 address.
+// resolveHost turns an IP address or interface name into an address. A name resolves to the interface's first IPv4
+// address, or to its first IPv6 address if it has no IPv4 one. It is not an error for the interface to have several.
 func resolveHost(links []link, host string) (netip.Addr, bool) {
 	if addr, err := netip.ParseAddr(host); err == nil {
 		return addr.Unmap(), true
@@ -252,7 +254,7 @@ func splitHostPort(spec string) (host string, port uint16, err error) {
 	return host, uint16(n), nil
 }
 
-// cutPort cuts the port off, if there is one. IPv6 addresses with a port need brackets.
+// cutPort splits off the port, if there is one. IPv6 addresses with a port need brackets.
 func cutPort(spec string) (host, port string, ok bool) {
 	if h, p, err := net.SplitHostPort(spec); err == nil {
 		return h, p, true
@@ -260,8 +262,7 @@ func cutPort(spec string) (host, port string, ok bool) {
 	return strings.Trim(spec, "[]"), "", false
 }
 
-// checkRemotes refuses addresses of managers without a host, with Docker's text: they would
-// mean this machine.
+// checkRemotes rejects manager addresses without a host, which would refer to this host, with Docker's error message.
 func checkRemotes(addrs []string) error {
 	for _, addr := range addrs {
 		if host, _, _ := cutPort(strings.TrimSpace(addr)); host == "" {

@@ -104,7 +104,8 @@ func (c Config) backupStore() backupstore.Store {
 	return backupstore.Store{Dir: filepath.Join(c.DataRoot, backupDir)}
 }
 
-// protectBackups seals this node's backup key with the current unlock key, following the autolock setting.
+// protectBackups seals this node's backup key with the current unlock key, following the autolock setting. was is the
+// previous key-encryption key.
 func (r *managerRole) protectBackups(was []byte) {
 	if err := r.backupStore.Protect(backupKey(was), backupKey(r.keys.KEK())); err != nil {
 		r.log.Warn("the key of backups from before an upgrade stays sealed with a former unlock key", slog.Any("error", err))

@@ -180,7 +180,7 @@ func (b *browsers) Enter(ctx context.Context, code, had string) (session, refusa
 	switch {
 	case code == "" && owner == nil:
 		return "", b.stranger()
-	case code == "" || owner != nil && open.GetLink() == people.LinkDigest(code): // the same browser again
+	case code == "" || owner != nil && open.GetLink() == people.LinkDigest(code): // the same browser opens the link again
 		return had, ""
 	}
 	u := b.await(ctx, code, (*skepv1.UserCertificate).GetLink)

@@ -23,12 +23,12 @@ import (
 
 // Config holds a daemon's settings and dependencies.
 type Config struct {
-	// DataRoot keeps what must survive a reboot, ExecRoot what need not. Required.
+	// DataRoot holds the state that must survive a reboot, ExecRoot the state that need not. Required.
 	DataRoot, ExecRoot string
 	// Hosts are where the API listens: unix://PATH or tcp://HOST:PORT.
 	Hosts []string
-	// Group has access to the unix sockets of the API: a name or number. Empty means the groups docker
-	// and skep, where the machine has them.
+	// Group is the name or number of the group that may use the API's unix sockets. Empty means the groups docker and
+	// skep, if they exist.
 	Group string
 	// DockerSocket serves the API too; nil for none.
 	DockerSocket *DockerSocket
@@ -45,8 +45,7 @@ type Config struct {
 	// AnyClient lets clients without a certificate use tcp hosts, and Clear serves these
 	// without TLS. Either gives root access on this host to any client that can connect.
 	AnyClient, Clear bool
-	// Roles give roles to the certificates of the API's clients: cn=NAME:ROLE, ou=NAME:ROLE
-	// or *:ROLE.
+	// Roles map the certificates of API clients to roles: cn=NAME:ROLE, ou=NAME:ROLE or *:ROLE.
 	Roles []string
 	// AdvertiseAddr and ListenAddr are the defaults of swarm init and join.
 	AdvertiseAddr, ListenAddr string
@@ -69,8 +68,8 @@ type Config struct {
 	UnlockProvider string
 	// Backups configures a manager's daily backups.
 	Backups Backups
-	// Ready is called when the API answers, Stopping when the daemon begins to stop containers, with the
-	// longest time that they may take. Both may be nil.
+	// Ready is called once the API is being served. Stopping is called when the daemon begins to stop containers, with
+	// the longest time that this may take. Both may be nil.
 	Ready    func()
 	Stopping func(atMost time.Duration)
 	// StopTasks stops all containers when the daemon stops.
@@ -85,8 +84,8 @@ type Config struct {
 	Hostname string
 	// Version, Commit and BuildTime describe the program. Version is a semantic version.
 	Version, Commit, BuildTime string
-	// Level is the newest level of the swarm's records that this node knows as a manager; zero is
-	// model.LevelNewest. With another one it acts like another version of Skep.
+	// Level is the highest feature level that this node supports as a manager; zero means model.LevelNewest. Any other
+	// value makes it behave like another version of Skep.
 	Level model.Level
 	// Engine runs the containers. Required.
 	Engine runtime.Engine
@@ -147,7 +146,7 @@ func (c *Config) now() *Settings {
 
 func (c Config) machine() wire.Machine { return wire.Machine{Network: c.Network, Clock: c.Clock} }
 
-// ability returns the value of one of the labels of Abilities; empty without it.
+// ability returns the value of the label key in Abilities; empty if there is none.
 func (c *Config) ability(key string) string {
 	if c.Abilities == nil {
 		return ""

@@ -10,7 +10,7 @@ import (
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
 
-// connectSession reaches a manager for the agent's session.
+// connectSession connects to a manager for the agent's session.
 func (m *member) connectSession(context.Context) (grpc.ClientConnInterface, func(bool), error) {
 	conn, k, done, err := m.connect()
 	if err != nil {
@@ -26,13 +26,14 @@ func (m *member) connectSession(context.Context) (grpc.ClientConnInterface, func
 	}, nil
 }
 
-// connectCall reaches a manager for a few calls.
+// connectCall connects to a manager for a few calls.
 func (m *member) connectCall(context.Context) (grpc.ClientConnInterface, func(), error) {
 	conn, _, done, err := m.connect()
 	return conn, done, err
 }
 
-// connect connects to a manager: the local one if this node is a manager, else a known one, which it also returns.
+// connect connects to a manager: the local one if this node is a voting manager that has not lost its leader, otherwise
+// a known remote one, which it also returns.
 func (m *member) connect() (_ grpc.ClientConnInterface, _ remote, done func(), _ error) {
 	role := m.manager.Load()
 	ready := role != nil && role.isReady()

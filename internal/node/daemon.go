@@ -36,7 +36,7 @@ import (
 	"github.com/skep-dev/skep/internal/worker/runtime"
 )
 
-// shutdownTimeout bounds what requests may take to finish when the daemon stops.
+// shutdownTimeout limits how long requests may take to finish when the daemon stops.
 const shutdownTimeout = 3 * time.Second
 
 // Run runs a daemon until ctx ends. Containers keep running afterwards, unless the
@@ -54,7 +54,7 @@ func Run(ctx context.Context, cfg Config) error {
 		return err
 	}
 	group, ctx := errgroup.WithContext(ctx)
-	// The engine outlives the rest, which needs it to stop.
+	// The engine stops last, because the other components need it during their shutdown.
 	engineCtx, stopEngine := context.WithCancel(context.WithoutCancel(ctx))
 	engineDone := make(chan error, 1)
 	go func() {
@@ -254,7 +254,7 @@ func serve(ctx context.Context, group *errgroup.Group, cfg *Config, certs *apiCe
 	return nil
 }
 
-// remount gives a new socket of the API to the containers that mounted the one before.
+// remount mounts a recreated API socket into the containers that had mounted the previous one.
 func remount(ctx context.Context, cfg *Config, socket string) {
 	engine, ok := cfg.Engine.(interface {
 		Remount(ctx context.Context, file string) error
@@ -269,7 +269,7 @@ func remount(ctx context.Context, cfg *Config, socket string) {
 
 // serveListener serves HTTP on a listener until ctx ends, and closes it.
 func serveListener(ctx context.Context, group *errgroup.Group, listen net.Listener, handler http.Handler) {
-	// Streams end with the daemon, not with their clients.
+	// Streaming requests are canceled at shutdown, instead of running until their clients disconnect.
 	base, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	server := &http.Server{
 		Handler: handler, ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 10 * time.Minute,

@@ -23,17 +23,17 @@ import (
 const (
 	// managedFile exists once a node has been a manager: other nodes may still list it as one.
 	managedFile = "was-manager"
-	// listenAgainAfter is the pause of a demoted node whose port is taken.
+	// listenAgainAfter is the retry delay of a demoted node whose swarm port is in use.
 	listenAgainAfter = 10 * time.Second
 
 	// lostAfter is the number of consecutive session attempts after which a node starts to look for
 	// managers that it does not know.
 	lostAfter = 3
-	// A lost node asks at a random time within a pause, which doubles each time: managers
-	// without a quorum make all nodes lost at once.
+	// A lost node queries after a random delay, whose upper bound doubles each time: when the managers lose their
+	// quorum, all nodes become lost at once.
 	firstFindPause = 5 * time.Second
 	maxFindPause   = time.Minute
-	// directoryTimeout and directorySize bound the answer of one node.
+	// directoryTimeout and directorySize limit the duration and size of one node's response.
 	directoryTimeout = 3 * time.Second
 	directorySize    = 16 << 10
 )
@@ -100,8 +100,8 @@ func (m *member) beWorker(ctx context.Context) {
 	}
 }
 
-// serveDirectory answers at the swarm port until the role may have changed or ctx ends; an
-// error means that it cannot. The port is free again when it returns.
+// serveDirectory serves the managers' addresses on the swarm port until the role may have changed or ctx ends. It
+// returns an error if it cannot serve. The port is free again when it returns.
 func (m *member) serveDirectory(ctx context.Context) error {
 	listen, err := m.cfg.listen(ctx, m.cfg.Network, m.saved.ListenAddr)
 	if err != nil {
@@ -130,7 +130,7 @@ func (m *member) serveDirectory(ctx context.Context) error {
 	return nil
 }
 
-// attempt counts an attempt to reach a manager, and signals lost after lostAfter attempts.
+// attempt counts an attempt to reach a manager, and signals m.lost after lostAfter attempts.
 func (m *member) attempt() {
 	if m.attempts.Add(1) < lostAfter {
 		return

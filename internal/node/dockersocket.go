@@ -26,13 +26,13 @@ type DockerSocket struct {
 	// engine returns evidence that Docker Engine is installed; empty if it is not.
 	engine func() string
 
-	own    fs.FileInfo       // of the socket that this process made last; nil if it made none
+	own    fs.FileInfo       // the socket that this process created last; nil if it created none
 	listen *net.UnixListener // a new socket that is not served yet
 	said   string            // the last logged reason why the path is unavailable
 }
 
-// OpenDockerSocket makes Docker's socket at path if it is free, so that containers which mount it can
-// start. Requests wait until Run serves them. The group is that of Config.
+// OpenDockerSocket creates Docker's socket at path if the path is free, so that containers that mount it can start.
+// Requests wait until Run serves them. group has the same meaning as Config.Group.
 func OpenDockerSocket(ctx context.Context, path, group string, log *slog.Logger) (*DockerSocket, error) {
 	groups, err := socketGroups(group)
 	if err != nil {
@@ -152,7 +152,7 @@ func (d *DockerSocket) taken() string {
 	return "another program answers there"
 }
 
-// dockerEngine looks for Docker Engine on this machine, also for one that does not run.
+// dockerEngine returns evidence that Docker Engine is installed, whether or not it is running; empty if there is none.
 func dockerEngine() string {
 	if path, err := exec.LookPath("dockerd"); err == nil {
 		return path + " is installed"

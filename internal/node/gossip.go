@@ -33,8 +33,8 @@ func (m *member) gossipSession(msg *api.SessionMessage) gossip.Session {
 	return s
 }
 
-// hostAddr returns the address of a host with or without a port; zero when it is none.
+// hostAddr returns the IP address in HOST or HOST:PORT; zero if the host is not an IP address.
 func hostAddr(text string) netip.Addr {
-	a, _ := netip.ParseAddr(hostOf(text)) // zero if it is none
+	a, _ := netip.ParseAddr(hostOf(text)) // zero on error
 	return a.Unmap()
 }

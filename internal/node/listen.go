@@ -49,7 +49,7 @@ func serveTCP(ctx context.Context, group *errgroup.Group, cfg *Config, addr stri
 	return nil
 }
 
-// listenTCP listens on an address. Protect wraps the listener in TLS; nil leaves it unencrypted.
+// listenTCP listens on an address. protect wraps the listener in TLS; nil leaves it unencrypted.
 func listenTCP(ctx context.Context, cfg *Config, addr string, protect func(net.Listener) net.Listener) (net.Listener, error) {
 	listen, err := cfg.listen(ctx, nil, addr)
 	if err != nil {

@@ -9,8 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// localPeer names the process at the other end of a unix socket, as it was when it
-// connected; nothing for other connections.
+// localPeer describes the process at the other end of a unix socket, by its credentials when it connected. It returns
+// "" for other connections.
 func localPeer(c net.Conn) string {
 	conn, ok := c.(*net.UnixConn)
 	if !ok {

@@ -12,9 +12,9 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 )
 
-// Lock makes this process the only daemon of a data root and of an exec root until
-// release, and makes the directories if they are missing. It comes before anything that
-// opens them: a second daemon would take the first one's containers for leftovers.
+// Lock gives this process exclusive use of a data root and an exec root until release is called, and creates the
+// directories if they are missing. It must be called before anything opens them: a second daemon would mistake the
+// first one's containers for leftovers.
 func Lock(dataRoot, execRoot string) (release func(), err error) {
 	data, err := lockDir(dataRoot, "data-root")
 	if err != nil {

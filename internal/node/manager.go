@@ -69,7 +69,7 @@ type managerRole struct {
 	conns map[string]*grpc.ClientConn // to leaders, by address
 }
 
-// newManagerRole binds the swarm port and puts the services together.
+// newManagerRole binds the swarm port and assembles the manager's services.
 func (m *member) newManagerRole(ctx context.Context) (*managerRole, error) {
 	log := m.cfg.Log
 	listen, err := m.cfg.listenReserved(ctx, m.saved.ListenAddr)
@@ -121,7 +121,7 @@ func (m *member) newManagerRole(ctx context.Context) (*managerRole, error) {
 	return role, nil
 }
 
-// register makes the services and adds them to both servers.
+// register creates the services and registers them with both the network server and the local server.
 func (r *managerRole) register(m *member) {
 	registerer := r.registry
 	var plugins plugin.Finder
@@ -341,7 +341,7 @@ func (r *managerRole) removed(nodeID string) bool {
 	return ok
 }
 
-// roleOf returns the role that the swarm gives a node, "" for one that is not known.
+// roleOf returns a node's role in the swarm's state; empty for an unknown node.
 func (r *managerRole) roleOf(nodeID string) string {
 	n := r.replica.View().Node(nodeID)
 	if n == nil {
@@ -423,7 +423,7 @@ func (r *managerRole) conn(addr string) (*grpc.ClientConn, error) {
 	return c, nil
 }
 
-// route is the connection by which this node reaches the leader's services.
+// route returns the connection through which this node reaches the leader's services.
 func (r *managerRole) route() grpc.ClientConnInterface {
 	return &wire.Route{Local: r.local.Conn, Leading: r.leading, Leader: r.leader}
 }

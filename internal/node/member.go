@@ -32,7 +32,7 @@ import (
 	"github.com/skep-dev/skep/internal/worker/runtime"
 )
 
-// member is this node's part in one swarm, from joining or start to leaving or stop.
+// member is this node's participation in one swarm, from when it joins or starts until it leaves or stops.
 type member struct {
 	cfg   *Config
 	dir   string // <data root>/swarm
@@ -80,7 +80,7 @@ type member struct {
 	manages bool
 }
 
-// newMember returns a member with an identity that is stored already.
+// newMember returns a member for an identity that has already been stored.
 func newMember(cfg *Config, dir string, saved savedState, keys *keystore.Store, id keystore.Identity) (*member, error) {
 	root, err := pki.ParseRoot(id.RootPEM, nil)
 	if err != nil {
@@ -290,7 +290,7 @@ func (m *member) isManager() bool {
 // joinAgainAfter is how long a manager that was removed from raft waits before it rejoins.
 const joinAgainAfter = time.Second
 
-// waitRole returns when the role may have changed, after has a value, or ctx ends.
+// waitRole returns when the role may have changed, the channel after fires, or ctx ends.
 func (m *member) waitRole(ctx context.Context, after <-chan time.Time) {
 	select {
 	case <-ctx.Done():
@@ -369,7 +369,7 @@ func (m *member) founded(role *managerRole) {
 	}
 }
 
-// forgetRaft deletes what only a manager needs.
+// forgetRaft deletes the state that only a manager needs: the raft log, its keys and the unlock credential.
 func (m *member) forgetRaft() error {
 	if err := os.RemoveAll(m.raftDir()); err != nil {
 		return fmt.Errorf("delete raft state: %w", err)
@@ -416,8 +416,8 @@ func (m *member) saveIdentity(ctx context.Context, id keystore.Identity) error {
 	return nil
 }
 
-// saveManager makes the first identity of a manager durable, sealed if the swarm locks its
-// managers. creds holds the identity, addr is another manager.
+// saveManager persists a manager's first identity, sealed if the swarm has autolock enabled. creds holds that identity,
+// and addr is the address of another manager, which supplies the unlock key.
 func saveManager(ctx context.Context, keys *keystore.Store, id keystore.Identity, creds *wire.Credentials, addr string) error {
 	kek, version, err := enroll.UnlockKey(ctx, creds, addr)
 	if err != nil {

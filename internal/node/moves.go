@@ -40,7 +40,7 @@ type origins struct {
 	Configured string `json:",omitempty"`
 }
 
-// ip returns the IP address at which others reach the node, also if it advertises a name.
+// ip returns the IP address at which other nodes reach this one, even if it advertises a DNS name.
 func (s savedState) ip() string {
 	if host := hostOf(s.AdvertiseAddr); hostAddr(host).IsValid() {
 		return host
@@ -98,8 +98,8 @@ func withHost(addr, host string) string {
 	return host
 }
 
-// advertising returns the state with another advertised address. A listen or data path address that was the former one,
-// and that the machine has lost, changes with it.
+// advertising returns the state with a new advertised address. If the host no longer has the old address, listen and
+// data path addresses that were equal to it change as well.
 func (s savedState) advertising(links []link, to advertised) savedState {
 	if old := hostAddr(s.ip()); !hasAddress(links, old) && hasAddress(links, to.ip) {
 		for _, field := range []*string{&s.ListenAddr, &s.DataPathAddr} {
@@ -131,7 +131,7 @@ func (s *membership) currentAddresses(ctx context.Context, saved savedState) (sa
 	case changed && configured != "":
 		wanted = configured
 	case !hostAddr(now.AdvertiseAddr).IsValid() && !hasAddress(links, hostAddr(now.LocalAddr)):
-		wanted = now.AdvertiseAddr // a name, which may have another address by now
+		wanted = now.AdvertiseAddr // a DNS name, which may now resolve to another address
 	}
 	if wanted != "" {
 		if to, err := advertise(ctx, links, wanted, netip.AddrPortFrom(netip.IPv4Unspecified(), portNumber(now.AdvertiseAddr))); err != nil {
@@ -147,7 +147,7 @@ func (s *membership) currentAddresses(ctx context.Context, saved savedState) (sa
 	} else if had := saved.Origins; had != nil && had.Configured == configured && maps.Equal(had.Interfaces, now.Origins.Interfaces) {
 		return now, nil
 	}
-	if err := now.save(s.dir); err != nil { // as on a full disk; the next start finds the same
+	if err := now.save(s.dir); err != nil { // for example a full disk; the next start derives the same addresses
 		s.cfg.Log.Warn("cannot record this node's addresses", slog.Any("error", err))
 	}
 	return now, nil
@@ -172,7 +172,7 @@ func (m *member) watchAddresses(ctx context.Context) error {
 	return nil
 }
 
-// lacksAny reports whether the machine has lost one of some addresses.
+// lacksAny reports whether the host has lost any of the addresses that are the keys of addrs.
 func lacksAny(addrs map[string]string) bool {
 	all, err := net.InterfaceAddrs()
 	if err != nil {
@@ -218,8 +218,8 @@ func (s *membership) FindManager(ctx context.Context, addr string) (string, erro
 	return nodeID, err
 }
 
-// locateManagers has a manager without a leader try the addresses that this node knows and raft does not, such as one
-// from `skep net find` before a restart. It returns when ctx ends.
+// locateManagers makes a manager without a leader try the addresses that this node knows and raft does not, such as one
+// given to `skep net find` before a restart. It returns when ctx ends.
 func (m *member) locateManagers(ctx context.Context, raft *replica.Replica) {
 	for {
 		_, changed := raft.Leading()
@@ -238,7 +238,7 @@ func (m *member) locateManagers(ctx context.Context, raft *replica.Replica) {
 			for _, k := range m.remotes.list() {
 				if k.NodeID == rm.GetNodeId() && k.Addr != rm.GetAddr() && rm.GetStatus().GetReachability() != api.RaftMemberStatus_REACHABLE {
 					try, cancel := context.WithTimeout(ctx, findTimeout)
-					_ = raft.Locate(try, k.Addr) // the address may be the older one
+					_ = raft.Locate(try, k.Addr) // this address may be the outdated one
 					cancel()
 				}
 			}
@@ -246,7 +246,7 @@ func (m *member) locateManagers(ctx context.Context, raft *replica.Replica) {
 	}
 }
 
-// identify returns which manager of the swarm answers at an address.
+// identify returns the node ID of the swarm's manager that answers at addr.
 func (m *member) identify(ctx context.Context, addr string) (string, error) {
 	conn, err := wire.Dial(m.creds, addr, pki.ManagerRole)
 	if err != nil {

@@ -14,8 +14,8 @@ import (
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
 
-// foundingRoot returns the root that a new swarm begins with: the one of the request, the
-// one that lies in the certificate directory, or a new one.
+// foundingRoot returns the root CA of a new swarm: the one in the request, else the one in the certificate directory,
+// else a new one.
 func (s *membership) foundingRoot(ca *api.CAConfig) (*pki.Root, error) {
 	now := s.cfg.machine().Now()
 	if cert, key := ca.GetSigningCaCert(), ca.GetSigningCaKey(); len(cert)+len(key) > 0 {
@@ -70,7 +70,7 @@ func found(ctx context.Context, now time.Time, spec *api.ClusterSpec, root *pki.
 		},
 	}
 	if ca := spec.GetCaConfig(); ca != nil {
-		ca.SigningCaCert, ca.SigningCaKey = nil, nil // kept as the root only
+		ca.SigningCaCert, ca.SigningCaKey = nil, nil // stored only in RootCA
 	}
 	if spec.GetEncryptionConfig().GetAutoLockManagers() {
 		kek, err := pki.NewKEK(rand.Reader)
@@ -82,8 +82,8 @@ func found(ctx context.Context, now time.Time, spec *api.ClusterSpec, root *pki.
 	return keystore.Identity{RootPEM: root.CertPEM, ChainPEM: chain, Key: key}, boot, nil
 }
 
-// firstCertificate has the first manager's certificate signed: with the root's key where it
-// is at hand, for an external CA may know no manager yet.
+// firstCertificate issues the first manager's certificate. It prefers the root's key if that is available, because an
+// external CA may not know any manager yet.
 func firstCertificate(ctx context.Context, now time.Time, ca *api.CAConfig, root *pki.Root, csr []byte, leaf pki.Leaf) ([]byte, error) {
 	if root.Key != nil {
 		return root.Issue(rand.Reader, now, csr, leaf)

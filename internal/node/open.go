@@ -18,8 +18,8 @@ import (
 	"github.com/skep-dev/skep/internal/platform/keystore"
 )
 
-// openWait is how long the daemon's start waits for the node to take part in its swarm: the
-// state that the first request sees should be final, where that does not take long.
+// openWait is how long startup waits for the node to become active in its swarm, so that the first API request usually
+// sees the final state.
 const openWait = time.Second
 
 // refusedAgainAfter is the minimum retry delay after the swarm rejected this node, which only an
@@ -94,7 +94,7 @@ func (s *membership) load(ctx context.Context, kek []byte) (*member, error) {
 // left returns the path that the swarm directory is moved to for deletion after leaving.
 func (s *membership) left() string { return s.dir + ".left" }
 
-// tookPart reports whether this node has run as a part of a swarm.
+// tookPart reports whether this node has ever run as a swarm member.
 func (s *membership) tookPart() bool {
 	for _, name := range []string{managedFile, filepath.Join("worker", "tasks.db")} {
 		if _, err := os.Stat(filepath.Join(s.dir, name)); !errors.Is(err, fs.ErrNotExist) {
@@ -219,7 +219,7 @@ func (s *membership) clear() error {
 	if errors.Is(err, fs.ErrNotExist) {
 		err = nil
 	}
-	if err != nil { // as where the directory is a mount
+	if err != nil { // for example, the directory is a mount point
 		s.cfg.Log.Debug("cannot move the swarm's directory", slog.Any("error", err))
 		err = os.RemoveAll(s.dir)
 	}

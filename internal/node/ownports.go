@@ -21,8 +21,8 @@ type portYielder interface {
 	ReclaimPort(port uint16) error
 }
 
-// listenReserved binds one of the swarm's own addresses. Its port is also taken from a task, of a service that was
-// stored before the port was reserved.
+// listenReserved binds one of the swarm's own addresses. Unlike listen, it also takes the port from a task that
+// publishes it in host mode, which is possible if the service was created before the port was reserved.
 func (c *Config) listenReserved(ctx context.Context, addr string) (net.Listener, error) {
 	if networks, ok := c.Networks.(portYielder); ok {
 		if err := networks.ReclaimPort(portNumber(addr)); err != nil {

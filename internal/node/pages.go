@@ -83,8 +83,8 @@ func (m seenMembers) list(from func(*replica.Replica) []*api.RaftMember) []*api.
 	return reachableByState(list, m.state)
 }
 
-// reachableByState corrects what a follower knows of the members. It sends only to the leader, so its knowledge of the
-// others dates from when it last did, such as while one of them led.
+// reachableByState corrects a follower's view of the members from their node status. A follower sends only to the
+// leader, so what it knows of any other member dates from their last contact, such as when that member was the leader.
 func reachableByState(list []*api.RaftMember, state *store.Snapshot) []*api.RaftMember {
 	for _, member := range list {
 		switch {

@@ -51,9 +51,8 @@ type remote struct {
 	Addr   string `json:"addr"`
 }
 
-// openRemotes reads the managers of a swarm directory. Without the list, or with a damaged
-// one, the manager that the node joined through is the one to begin with: the first session
-// lists the others.
+// openRemotes reads the list of managers in a swarm directory. If the list is missing or damaged, it starts with
+// joined, the manager that the node joined through; the first session supplies the others.
 func openRemotes(dir, joined string, log *slog.Logger) *remotes {
 	r := &remotes{path: filepath.Join(dir, "state.json"), log: log, weights: map[remote]float64{}, hints: map[string][]string{}}
 	var known []remote
@@ -140,7 +139,7 @@ func (r *remotes) addHints(from string, addrs []string, self string) (news bool)
 	return news
 }
 
-// reachable reports whether addr can be a manager's: HOST:PORT, as managers list each other.
+// reachable reports whether addr is a plausible manager address of the form HOST:PORT.
 func reachable(addr string) bool {
 	if host := hostOf(addr); isHostName(host) && strings.Contains(host, ".") {
 		return portNumber(addr) != 0
@@ -156,7 +155,7 @@ func (r *remotes) hasHints() bool {
 	return len(r.hints) > 0
 }
 
-// replace makes the managers those that a session message lists.
+// replace sets the known managers to those that a session message lists.
 func (r *remotes) replace(managers []*api.WeightedPeer) {
 	if len(managers) == 0 {
 		return
@@ -213,7 +212,7 @@ func (r *remotes) list() []remote {
 	return r.sorted()
 }
 
-// others returns the managers but the one at an address.
+// others returns all managers except the one at the address self.
 func (r *remotes) others(self string) []remote {
 	return slices.DeleteFunc(r.list(), func(k remote) bool { return k.Addr == self })
 }
@@ -258,9 +257,9 @@ func (r *remotes) pick(exclude ...string) (remote, bool) {
 	return list[len(list)-1], true
 }
 
-// untried returns those of some managers that have not failed since the last session, or else the first to fail.
-// An attempt at a dead manager takes seconds, and after a few of them the leader declares this node down. Callers hold
-// mu.
+// untried returns the managers in list that have not failed since the last session or, if all have, the one that failed
+// first. An attempt at a dead manager takes seconds, and after a few of them the leader declares this node down.
+// Callers hold mu.
 func (r *remotes) untried(list []remote) []remote {
 	for len(r.failed) > 0 {
 		if rest := slices.DeleteFunc(slices.Clone(list), func(k remote) bool { return slices.Contains(r.failed, k) }); len(rest) > 0 {

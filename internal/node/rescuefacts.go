@@ -19,8 +19,8 @@ import (
 	"github.com/skep-dev/skep/internal/platform/keystore"
 )
 
-// Examine reports the contents of a data root. It changes nothing, and the daemon of the directory
-// may run. unlockKey opens a locked one and may be empty.
+// Examine reports the contents of a data root. It is read-only, and may be used while the daemon is running. unlockKey
+// opens the files of a locked manager and may be empty.
 func Examine(dataRoot, unlockKey string) (rescue.Facts, error) {
 	f := rescue.Facts{Dir: dataRoot}
 	var kek []byte
@@ -93,7 +93,7 @@ func certificateFacts(f *rescue.Facts, chainPEM []byte) error {
 	return nil
 }
 
-// logFacts reads the raft log, as far as the keys open it.
+// logFacts fills in the facts from the raft log, as far as the keys can decrypt it.
 func logFacts(f *rescue.Facts, dir string, keys keystore.Peeked) error {
 	p, err := replica.Peek(dir, slog.New(slog.DiscardHandler), keys.DEKs...)
 	if err != nil {

@@ -13,7 +13,7 @@ import (
 	"github.com/skep-dev/skep/internal/platform/atomicfile"
 )
 
-// savedState is docker-state.json: how this node takes part in its swarm.
+// savedState is the content of docker-state.json: this node's addresses and settings in its swarm.
 type savedState struct {
 	LocalAddr          string
 	RemoteAddr         string
@@ -24,7 +24,8 @@ type savedState struct {
 	SubnetSize         uint32
 	DataPathPort       uint32
 	JoinInProgress     bool
-	// Origins is nil in files from before Skep 0.7.0. It is not part of the sum, so that those versions can read the file.
+	// Origins is nil in files from before Skep 0.7.0. It is excluded from Sum, so that those versions can read the
+	// file.
 	Origins *origins `json:",omitempty"`
 	// Sum is a checksum of the other fields, since a corrupted address can still look valid. Docker omits it,
 	// and so may an administrator who edits the file.
@@ -51,7 +52,7 @@ func loadState(dir string) (s savedState, ok bool, err error) {
 	return s, true, nil
 }
 
-// sum returns the checksum of all members but Origins and Sum.
+// sum returns the checksum of all fields except Origins and Sum.
 func (s savedState) sum() string {
 	s.Origins, s.Sum = nil, ""
 	data, _ := json.Marshal(s) // there is nothing in it that could fail

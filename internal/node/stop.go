@@ -9,8 +9,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 )
 
-// ErrStopTasks is the cause to cancel Run's context with to have it stop the containers
-// as if StopTasks were set.
+// ErrStopTasks makes Run stop the containers as if StopTasks were set, if it is the cause of its context's end.
 var ErrStopTasks = errors.New("the daemon and its tasks shall stop")
 
 // stopsTasks reports whether the containers stop with the daemon.
@@ -18,8 +17,8 @@ func (c *Config) stopsTasks(ctx context.Context) bool {
 	return c.StopTasks || errors.Is(context.Cause(ctx), ErrStopTasks)
 }
 
-// stopContainers stops every running container by its signal and grace period. Those with a restart
-// policy run again with the next daemon.
+// stopContainers stops every running container with its stop signal and grace period. Those with a restart policy are
+// started again by the next daemon.
 func stopContainers(ctx context.Context, cfg *Config) error {
 	all, err := cfg.Engine.List(ctx)
 	if err != nil {

@@ -40,8 +40,8 @@ const (
 	defaultListen = "0.0.0.0:2377"
 )
 
-// membership is this daemon's relation to swarms: in none, or in one by a member. It
-// implements the API's Swarm and Manager.
+// membership tracks whether this daemon is in a swarm, and runs its member if it is. It implements dockerapi.Swarm and
+// dockerapi.Manager.
 type membership struct {
 	cfg  *Config
 	dir  string
@@ -54,7 +54,7 @@ type membership struct {
 
 	mu     sync.Mutex
 	state  swarm.LocalNodeState
-	fault  string // why, in state error or pending
+	fault  string // the reason for the state error or locked
 	member *member
 	cancel context.CancelFunc
 	done   chan struct{} // closed when the member has ended
@@ -165,8 +165,8 @@ func (s *membership) Init(ctx context.Context, req swarm.InitRequest) (string, e
 	return m.creds.NodeID(), nil
 }
 
-// forceNewCluster continues this manager's state as the only manager. Addresses that the
-// request names replace those of before, which may be why the quorum was lost.
+// forceNewCluster restarts this manager from its own state as the only manager. Addresses in the request replace the
+// previous ones, since an address change may be why the quorum was lost.
 func (s *membership) forceNewCluster(ctx context.Context, req swarm.InitRequest) (string, error) {
 	old := s.current()
 	if old == nil || old.creds.Role() != pki.ManagerRole {
@@ -241,8 +241,8 @@ func (s *membership) faultOf(m *member) error {
 	return nil
 }
 
-// active returns when the member takes part in its swarm: a manager of a swarm with a
-// leader has its node object, a worker has a session.
+// active waits until the member takes part in its swarm: it has a session and, if it is a manager, it votes, knows a
+// leader and has its node object.
 func (s *membership) active(ctx context.Context, m *member) error {
 	s.mu.Lock()
 	done := s.done
@@ -366,8 +366,8 @@ func (s *membership) Join(ctx context.Context, req swarm.JoinRequest) error {
 	return model.Errorf(model.Unavailable, `Timeout was reached before node joined. The attempt to join the swarm will continue in the background. Use the "docker info" command to see the current swarm status of your node.`)
 }
 
-// joinAddresses is addresses for a node that joins: without a clear choice it advertises
-// the address from which it reaches the manager.
+// joinAddresses is like addresses, for a joining node: unless an advertise address is set, it advertises the local
+// address from which it reaches the manager.
 func (s *membership) joinAddresses(ctx context.Context, req swarm.JoinRequest, remote string) (savedState, error) {
 	listen := req.ListenAddr
 	if listen == "" {
@@ -385,7 +385,7 @@ func (s *membership) joinAddresses(ctx context.Context, req swarm.JoinRequest, r
 	return s.addresses(ctx, listen, advertise, req.DataPathAddr)
 }
 
-// join enrolls this node and starts its part. It owns the pending state.
+// join enrolls this node and starts its member. It owns the pending state.
 func (s *membership) join(ctx context.Context, done chan struct{}, saved savedState, token string, availability api.NodeSpec_Availability) error {
 	fail := func(err error) error {
 		s.mu.Lock()

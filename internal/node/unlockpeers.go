@@ -35,7 +35,7 @@ const registerTimeout = 10 * time.Second
 // peers to be unlocked.
 func credentialFile(dir string) string { return filepath.Join(dir, "certificates", "unlock-peers") }
 
-// readCredential returns the credential in a file, an error that is [fs.ErrNotExist] when there is none.
+// readCredential returns the credential in a file. The error wraps [fs.ErrNotExist] if the file is missing.
 func readCredential(path string) ([]byte, error) {
 	data, err := os.ReadFile(path)
 	if err != nil {
@@ -56,8 +56,8 @@ func forgetCredential(path string) error {
 	return nil
 }
 
-// followPeers keeps a credential registered while managers unlock each other, a new one at
-// each start, after each use and for each unlock key, and none otherwise.
+// followPeers keeps a credential registered while peer unlocking is enabled, and deletes it otherwise. It registers a
+// new one at each start, after each use, and whenever the unlock key changes.
 func (r *managerRole) followPeers(ctx context.Context) {
 	select {
 	case <-r.replica.Ready():
@@ -130,8 +130,8 @@ func (m *member) recordAsked(nodeID, addr string, err error) {
 	m.cfg.audit.Add(record)
 }
 
-// unlockByPeers unlocks a manager that starts locked with the key that other managers give
-// for its credential.
+// unlockByPeers unlocks a manager that starts locked, with the key that other managers return in exchange for its
+// credential.
 func (s *membership) unlockByPeers(ctx context.Context) error {
 	return s.unlockBy(ctx, "other managers", func(ctx context.Context) error {
 		credential, err := readCredential(credentialFile(s.dir))

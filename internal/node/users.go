@@ -33,19 +33,19 @@ import (
 	"github.com/skep-dev/skep/internal/platform/checks"
 )
 
-// users serves the API to the swarm's users: while this node is a manager, and while there are any. It
-// implements dockerapi.Users.
+// users serves the API to the swarm's users while this node is a manager and the swarm has users. It implements
+// dockerapi.Users.
 type users struct {
 	cfg *Config
 	// known is the user data from this manager's copy of the state; nil while there is none.
 	known atomic.Pointer[knownUsers]
 	// changed is signaled when the ports in known may have changed.
 	changed chan struct{}
-	// server is the certificate by which this manager serves users.
+	// server is the TLS certificate that this manager presents to users.
 	server atomic.Pointer[serverCert]
 
 	mu     sync.Mutex
-	served map[string]error // addresses that were tried, with why users are not served there
+	served map[string]error // the result of listening on each address that was tried; nil means served
 	conns  map[*userConn]struct{}
 	visits map[*visit]struct{}
 }
@@ -55,14 +55,14 @@ type knownUsers struct {
 	// view returns the newest state.
 	view func() *store.Snapshot
 	root *pki.Root
-	// hosts are the names and addresses at which users reach managers, ports where.
+	// hosts are the names and addresses at which users reach managers, and ports the ports that they use.
 	hosts []string
 	ports []uint32
 	// listen is the address at which this node listens for the swarm, without port.
 	listen string
 }
 
-// address returns where a port is on this node.
+// address returns this node's listen address for a port.
 func (k *knownUsers) address(port uint32) string {
 	return net.JoinHostPort(k.listen, strconv.Itoa(int(port)))
 }
@@ -300,8 +300,8 @@ func (u *users) forget(addr string) {
 	delete(u.served, addr)
 }
 
-// hasHost reports whether a tcp host of the configuration has the port of an address. It admits users as
-// well, unless only this machine reaches it.
+// hasHost reports whether a configured TLS host of the API has the same port as at, and so already serves users. A host
+// on a loopback address counts only if at has that address too.
 func (u *users) hasHost(at string) bool {
 	listen, port, _ := net.SplitHostPort(at)
 	return !u.cfg.Clear && slices.ContainsFunc(u.cfg.Hosts, func(host string) bool {
@@ -321,7 +321,7 @@ func (u *users) tls() *tls.Config {
 	}
 }
 
-// admit returns the configuration of a tcp host that lets the swarm's users in as well.
+// admit extends the TLS configuration of a tcp host to accept the swarm's users as well.
 func (u *users) admit(config *tls.Config) *tls.Config {
 	if u == nil {
 		return config
@@ -340,7 +340,7 @@ func (u *users) admit(config *tls.Config) *tls.Config {
 	return config
 }
 
-// serverCert is a certificate of this manager with what it was made for.
+// serverCert is a server certificate of this manager, with the root and host names that it was issued for.
 type serverCert struct {
 	tls   tls.Certificate
 	root  *pki.Root
