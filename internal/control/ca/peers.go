@@ -21,13 +21,6 @@ import (
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
 
-func peersSetting() store.Setting[*skepv1.UnlockPeers] {
-	return store.Setting[*skepv1.UnlockPeers]{
-		Kind:        pki.PeersKind,
-		Description: "managers that others may unlock, see skep lock peers",
-	}
-}
-
 // Peers gives the unlock key to managers that were restarted. It implements
 // skepv1.UnlockServer on the leader.
 type Peers struct {
@@ -68,18 +61,13 @@ func (p *Peers) Configure(ctx context.Context, req *skepv1.ConfigureUnlockReques
 		case len(pki.ManagersKEK(s.Cluster())) == 0:
 			return model.Errorf(model.Unavailable, "this swarm does not lock its managers: docker swarm update --autolock=true")
 		}
-		return createPeers(tx)
+		return pki.EnablePeerUnlocking(tx, rand.Reader)
 	})
 	if err != nil {
 		return nil, err
 	}
 	p.log.Info("unlocking by other managers was set", slog.Bool("on", req.GetOn()))
 	return p.GetState(ctx, nil)
-}
-
-// createPeers makes the resource of kind PeersKind, and the kind.
-func createPeers(tx *store.Tx) error {
-	return peersSetting().Put(tx, rand.Reader, new(skepv1.UnlockPeers))
 }
 
 // GetState reports whether peer unlocking is enabled, and which managers are registered for it.

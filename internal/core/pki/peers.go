@@ -1,8 +1,10 @@
 package pki
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"crypto/subtle"
+	"io"
 
 	"google.golang.org/protobuf/types/known/anypb"
 
@@ -31,6 +33,18 @@ func SameDigest(digest, secret []byte) bool {
 	return len(secret) > 0 && subtle.ConstantTimeCompare(digest, PeerDigest(secret)) == 1
 }
 
+func peersSetting() store.Setting[*skepv1.UnlockPeers] {
+	return store.Setting[*skepv1.UnlockPeers]{
+		Kind:        PeersKind,
+		Description: "managers that others may unlock, see skep lock peers",
+	}
+}
+
+// EnablePeerUnlocking creates the resource of kind PeersKind, without credentials. IDs are taken from random.
+func EnablePeerUnlocking(tx *store.Tx, random io.Reader) error {
+	return peersSetting().Put(tx, random, new(skepv1.UnlockPeers))
+}
+
 // PeerUnlocking returns the resource of kind PeersKind and its payload. Both are nil if peer
 // unlocking is disabled.
 func PeerUnlocking(s *store.Snapshot) (*api.Resource, *skepv1.UnlockPeers) {
@@ -38,11 +52,7 @@ func PeerUnlocking(s *store.Snapshot) (*api.Resource, *skepv1.UnlockPeers) {
 	if r == nil {
 		return nil, nil
 	}
-	peers := new(skepv1.UnlockPeers)
-	if r.GetPayload().UnmarshalTo(peers) != nil {
-		peers = new(skepv1.UnlockPeers) // no credential is valid
-	}
-	return r, peers
+	return r, cmp.Or(peersSetting().Get(s), new(skepv1.UnlockPeers)) // if it cannot be decoded, no credential is valid
 }
 
 // PutPeers returns a copy of r with peers as its payload.
