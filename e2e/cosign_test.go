@@ -153,7 +153,7 @@ func wantSigned(t *testing.T, s *swarm, image, digest string, signed bool) {
 	for _, arch := range []string{"s390x", runtime.GOARCH} {
 		_, err := s.tryDocker(t, time.Minute, "m1", "create", "--platform", "linux/"+arch, image+":1")
 		refused := strings.Contains(text(err), "it has no signature")
-		// The check of the signature comes before that of the processor.
+		// The check of the signature comes before that of the CPU architecture.
 		if refused == signed || signed && err != nil && !strings.Contains(text(err), "is for linux/s390x") {
 			t.Errorf("%s for %s: %v", image, arch, err)
 		}

@@ -273,7 +273,7 @@ func (r *dataRoot) files(t *testing.T) map[string][]byte {
 	return files
 }
 
-// outcomes reads what happens to each file from docs/format/data-root.md. A file without a fate is an error,
+// outcomes reads what happens to each file from docs/format/data-root.md. A file without an outcome is an error,
 // but for those that were set aside.
 func (r *dataRoot) outcomes(t *testing.T, files map[string][]byte) map[string]string {
 	t.Helper()

@@ -33,7 +33,7 @@ func TestDaemonThatRestartsIsWaitedFor(t *testing.T) {
 		c, id := r.register("n1")
 		gracePeriod, err := r.leave("n1", id, false)
 		if err != nil || gracePeriod != restartGracePeriod {
-			t.Fatalf("left with patience %v, %v", gracePeriod, err)
+			t.Fatalf("left with grace period %v, %v", gracePeriod, err)
 		}
 		r.wantNode("n1", api.NodeStatus_DISCONNECTED, restartMessage)
 		c.ended(codes.Aborted, "node must disconnect")
@@ -55,7 +55,7 @@ func TestDaemonThatStopsItsContainersIsNotWaitedFor(t *testing.T) {
 	inTerm(t, func(r *rig) {
 		_, id := r.register("n1")
 		if gracePeriod, err := r.leave("n1", id, true); err != nil || gracePeriod != 0 {
-			t.Errorf("left with patience %v, %v", gracePeriod, err)
+			t.Errorf("left with grace period %v, %v", gracePeriod, err)
 		}
 		r.wantNode("n1", api.NodeStatus_DOWN, stoppedMessage)
 		_, err := r.leave("n1", id, true)

@@ -154,7 +154,8 @@ func (a *API) fetchServiceSignatures(ctx context.Context, spec *api.ServiceSpec,
 	return nil
 }
 
-// fetchImageSignatures is vouch for one image. It returns the image's name, with its digest if it needs a signature.
+// fetchImageSignatures is fetchServiceSignatures for one image. It returns the image's name, with its digest if it
+// needs a signature.
 func (a *API) fetchImageSignatures(ctx context.Context, image string, login func() *registry.AuthConfig) (string, error) {
 	c, err := a.manager.Trust()
 	if err != nil {

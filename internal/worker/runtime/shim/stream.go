@@ -171,7 +171,7 @@ func (s *stream) closeInput() {
 	}
 }
 
-// finish waits for the output to be copied, up to the timeout patience, and disconnects every client.
+// finish waits for the output to be copied, up to timeout, and disconnects every client.
 func (s *stream) finish(timeout time.Duration) {
 	copied := make(chan struct{})
 	go func() {
