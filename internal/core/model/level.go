@@ -30,9 +30,11 @@ const (
 	LevelSafety Level = 5
 	// LevelHosts adds what differs between hosts: ports that are bound to an address, and the timing of elections.
 	LevelHosts Level = 6
+	// LevelTeams adds teams, and the roles and settings that keep them apart.
+	LevelTeams Level = 7
 
 	// LevelNewest is the newest level that this version supports.
-	LevelNewest = LevelHosts
+	LevelNewest = LevelTeams
 )
 
 // LevelSpec lists what a level introduces.
@@ -62,6 +64,7 @@ func Levels() []LevelSpec {
 		},
 		{Level: LevelSafety, Since: "0.6.0", Kinds: []string{SlotVolumesKind}},
 		{Level: LevelHosts, Since: "0.7.0"},
+		{Level: LevelTeams, Since: "0.8.0", Kinds: []string{TeamKind}},
 	}
 }
 
@@ -71,6 +74,9 @@ func ReportedFields() []protoreflect.FullName { return nil }
 
 // SlotVolumesKind is the kind of the resources that record which node holds the volumes of a service's slot.
 const SlotVolumesKind = "skep.volumes"
+
+// TeamKind is the kind of the resources that hold teams.
+const TeamKind = "skep.team"
 
 // LevelKind is the kind and name of the resource that holds the swarm's level.
 const LevelKind = "skep.level"
