@@ -18,7 +18,13 @@ type AuditRecord struct {
 	// What is the HTTP method and route, or the RPC name.
 	What string `json:"what"`
 	// Object is the target of the call.
-	Object  string `json:"object,omitempty"`
+	Object string `json:"object,omitempty"`
+	// Service is the service of the container that the call is about.
+	Service string `json:"service,omitempty"`
+	// Change summarizes what the call changes, or the command of an exec. It has no secrets and no environment values.
+	Change string `json:"change,omitempty"`
+	// DryRun marks a call that only previewed its change.
+	DryRun  bool   `json:"dry_run,omitempty"`
 	Outcome string `json:"outcome"`
 	// Status is the HTTP status of the response, if any.
 	Status int `json:"status,omitempty"`

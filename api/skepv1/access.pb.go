@@ -27,15 +27,18 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// UserRole is the role of a user. Each includes the lower ones.
+// UserRole is the role of a user. ADMIN includes all others, and OPERATOR includes VIEWER.
 type Access_UserRole int32
 
 const (
 	// Only nodes call the method, on their own behalf.
-	Access_NONE     Access_UserRole = 0
+	Access_NONE Access_UserRole = 0
+	// Also admits auditors: the manager that serves an auditor decides what it passes on.
 	Access_VIEWER   Access_UserRole = 1
 	Access_OPERATOR Access_UserRole = 2
 	Access_ADMIN    Access_UserRole = 3
+	// Admits only auditors and admins.
+	Access_AUDITOR Access_UserRole = 4
 )
 
 // Enum value maps for Access_UserRole.
@@ -45,12 +48,14 @@ var (
 		1: "VIEWER",
 		2: "OPERATOR",
 		3: "ADMIN",
+		4: "AUDITOR",
 	}
 	Access_UserRole_value = map[string]int32{
 		"NONE":     0,
 		"VIEWER":   1,
 		"OPERATOR": 2,
 		"ADMIN":    3,
+		"AUDITOR":  4,
 	}
 )
 
@@ -185,20 +190,21 @@ var File_skep_v1_access_proto protoreflect.FileDescriptor
 
 const file_skep_v1_access_proto_rawDesc = "" +
 	"\n" +
-	"\x14skep/v1/access.proto\x12\askep.v1\x1a google/protobuf/descriptor.proto\"\xd8\x01\n" +
+	"\x14skep/v1/access.proto\x12\askep.v1\x1a google/protobuf/descriptor.proto\"\xe5\x01\n" +
 	"\x06Access\x12\x14\n" +
 	"\x05roles\x18\x01 \x03(\tR\x05roles\x12\x16\n" +
 	"\x06anyone\x18\x02 \x01(\bR\x06anyone\x12,\n" +
 	"\x04user\x18\x03 \x01(\x0e2\x18.skep.v1.Access.UserRoleR\x04user\x12\x16\n" +
 	"\x06scoped\x18\x04 \x01(\bR\x06scoped\x12\x1f\n" +
 	"\vany_manager\x18\x05 \x01(\bR\n" +
-	"anyManager\"9\n" +
+	"anyManager\"F\n" +
 	"\bUserRole\x12\b\n" +
 	"\x04NONE\x10\x00\x12\n" +
 	"\n" +
 	"\x06VIEWER\x10\x01\x12\f\n" +
 	"\bOPERATOR\x10\x02\x12\t\n" +
-	"\x05ADMIN\x10\x03:J\n" +
+	"\x05ADMIN\x10\x03\x12\v\n" +
+	"\aAUDITOR\x10\x04:J\n" +
 	"\x06access\x12\x1e.google.protobuf.MethodOptions\x18\xe9\xe5\x8d# \x01(\v2\x0f.skep.v1.AccessR\x06accessB%Z#github.com/skep-dev/skep/api/skepv1b\x06proto3"
 
 var (

@@ -393,7 +393,7 @@ const file_skep_v1_defaults_proto_rawDesc = "" +
 	"\adry_run\x18\x04 \x01(\bR\x06dryRun2\xda\x01\n" +
 	"\bDefaults\x12d\n" +
 	"\fListDefaults\x12\x1c.skep.v1.ListDefaultsRequest\x1a\x1d.skep.v1.ListDefaultsResponse\"\x17ʮ\xee\x98\x02\x11\n" +
-	"\rswarm-manager\x18\x03\x12h\n" +
+	"\rswarm-manager\x18\x04\x12h\n" +
 	"\x0eChangeDefaults\x12\x1e.skep.v1.ChangeDefaultsRequest\x1a\x1d.skep.v1.ListDefaultsResponse\"\x17ʮ\xee\x98\x02\x11\n" +
 	"\rswarm-manager\x18\x03B%Z#github.com/skep-dev/skep/api/skepv1b\x06proto3"
 

@@ -1359,7 +1359,7 @@ const file_skep_v1_people_proto_rawDesc = "" +
 	"\x04ends\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x04ends2\xae\x05\n" +
 	"\x06People\x12[\n" +
 	"\tListUsers\x12\x19.skep.v1.ListUsersRequest\x1a\x1a.skep.v1.ListUsersResponse\"\x17ʮ\xee\x98\x02\x11\n" +
-	"\rswarm-manager\x18\x03\x12]\n" +
+	"\rswarm-manager\x18\x04\x12]\n" +
 	"\aAddUser\x12\x17.skep.v1.AddUserRequest\x1a .skep.v1.UserCertificateResponse\"\x17ʮ\xee\x98\x02\x11\n" +
 	"\rswarm-manager\x18\x03\x12^\n" +
 	"\n" +

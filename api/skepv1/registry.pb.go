@@ -632,7 +632,7 @@ const file_skep_v1_registry_proto_rawDesc = "" +
 	"\rswarm-manager\x18\x03\x12^\n" +
 	"\n" +
 	"ListLogins\x12\x1a.skep.v1.ListLoginsRequest\x1a\x1b.skep.v1.ListLoginsResponse\"\x17ʮ\xee\x98\x02\x11\n" +
-	"\rswarm-manager\x18\x03\x12a\n" +
+	"\rswarm-manager\x18\x04\x12a\n" +
 	"\vRemoveLogin\x12\x1b.skep.v1.RemoveLoginRequest\x1a\x1c.skep.v1.RemoveLoginResponse\"\x17ʮ\xee\x98\x02\x11\n" +
 	"\rswarm-manager\x18\x03\x12]\n" +
 	"\tFindLogin\x12\x19.skep.v1.FindLoginRequest\x1a\x1a.skep.v1.FindLoginResponse\"\x19ʮ\xee\x98\x02\x13\n" +

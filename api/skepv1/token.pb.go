@@ -545,7 +545,7 @@ const file_skep_v1_token_proto_rawDesc = "" +
 	"\rswarm-manager\x18\x03\x12^\n" +
 	"\n" +
 	"ListTokens\x12\x1a.skep.v1.ListTokensRequest\x1a\x1b.skep.v1.ListTokensResponse\"\x17ʮ\xee\x98\x02\x11\n" +
-	"\rswarm-manager\x18\x03\x12a\n" +
+	"\rswarm-manager\x18\x04\x12a\n" +
 	"\vRemoveToken\x12\x1b.skep.v1.RemoveTokenRequest\x1a\x1c.skep.v1.RemoveTokenResponse\"\x17ʮ\xee\x98\x02\x11\n" +
 	"\rswarm-manager\x18\x03B%Z#github.com/skep-dev/skep/api/skepv1b\x06proto3"
 

@@ -489,7 +489,7 @@ const file_skep_v1_unlock_proto_rawDesc = "" +
 	"\tConfigure\x12\x1f.skep.v1.ConfigureUnlockRequest\x1a\x14.skep.v1.UnlockState\"\x17ʮ\xee\x98\x02\x11\n" +
 	"\rswarm-manager\x18\x03\x12Y\n" +
 	"\bGetState\x12\x1e.skep.v1.GetUnlockStateRequest\x1a\x14.skep.v1.UnlockState\"\x17ʮ\xee\x98\x02\x11\n" +
-	"\rswarm-manager\x18\x03\x12b\n" +
+	"\rswarm-manager\x18\x04\x12b\n" +
 	"\bRegister\x12\x1e.skep.v1.RegisterUnlockRequest\x1a\x1f.skep.v1.RegisterUnlockResponse\"\x15ʮ\xee\x98\x02\x0f\n" +
 	"\rswarm-manager\x12F\n" +
 	"\x03Ask\x12\x19.skep.v1.AskUnlockRequest\x1a\x1a.skep.v1.AskUnlockResponse\"\bʮ\xee\x98\x02\x02\x10\x01B%Z#github.com/skep-dev/skep/api/skepv1b\x06proto3"

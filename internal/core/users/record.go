@@ -53,6 +53,10 @@ func Put(tx *store.Tx, random io.Reader, u *skepv1.User) error {
 	if proto.Equal(Find(tx.Snapshot(), u.GetName()), u) {
 		return nil
 	}
+	if u.GetRole() == Auditor.String() && !tx.Snapshot().Allows(model.LevelTeams) {
+		return model.Errorf(model.Precondition, "user %s: the role auditor needs Skep %s on all managers: upgrade them first",
+			u.GetName(), model.SinceVersion(model.LevelTeams))
+	}
 	return records().Put(tx, random, strings.ToLower(u.GetName()), u)
 }
 

@@ -1,11 +1,14 @@
 package users
 
-// Role is a user's permission level. Each role includes the permissions of the lower ones.
+// Role is a set of permissions. Viewer, Operator and Admin each include the previous one. Auditor is not on that ladder:
+// it reads what only admins read, but less of the applications than a viewer. Use Includes to check a permission.
 type Role int
 
-// The roles, from least to most privileged.
+// The roles. Auditor is the lowest value, so that a comparison with another role never grants an auditor anything.
 const (
 	NoRole Role = iota
+	// Auditor reads the audit log and all settings, but no environment values, configs, secrets or logs.
+	Auditor
 	// Viewer has read access, except to keys, tokens and the contents of containers.
 	Viewer
 	// Operator changes services, networks, secrets and configs of the swarm.
@@ -14,11 +17,21 @@ const (
 	Admin
 )
 
+// Includes reports whether r has all permissions of other.
+func (r Role) Includes(other Role) bool {
+	if other == Auditor {
+		return r == Auditor || r == Admin
+	}
+	return r >= other
+}
+
 // String returns the role's name.
 func (r Role) String() string {
 	switch r {
 	case NoRole:
 		return "none"
+	case Auditor:
+		return "auditor"
 	case Viewer:
 		return "viewer"
 	case Operator:

@@ -43,45 +43,19 @@ func New(config Config) *Authorizer {
 // SetRoles replaces the role rules for client certificates, effective from the next request.
 func (a *Authorizer) SetRoles(rules RoleRules) { a.roles.Store(&rules) }
 
-type objectKey struct{}
-
-// SetObject sets the object of a request's audit record when the path does not name it.
-func SetObject(r *http.Request, name string) {
-	if object, ok := r.Context().Value(objectKey{}).(*string); ok {
-		*object = name
-	}
-}
-
-// objectOf returns what the path or the query of a request names.
-func objectOf(r *http.Request) string {
-	for _, key := range []string{"id", "name"} {
-		if v := r.PathValue(key); v != "" {
-			return v
-		}
-	}
-	query := r.URL.Query()
-	for _, key := range []string{"name", "fromImage", "target"} {
-		if v := query.Get(key); v != "" {
-			return v
-		}
-	}
-	return ""
-}
-
 // Gate authorizes a request for a route, and audits it as the route declares. It implements httpapi.Gate.
 func (a *Authorizer) Gate(r *http.Request, route *httpapi.Route) (*http.Request, func(int, error), error) {
 	caller := a.identify(r)
-	object := objectOf(r)
-	ctx := context.WithValue(context.WithValue(r.Context(), callerKey{}, caller), objectKey{}, &object)
+	record := &audit.Record{Who: caller.Who, Role: caller.Role.String(), From: caller.From, What: route.Pattern, Object: objectOf(r)}
+	ctx := context.WithValue(context.WithValue(r.Context(), callerKey{}, caller), recordKey{}, record)
 	ctx = wire.WithPrincipal(ctx, caller.principal())
 	view, err := a.viewFor(ctx)
 	r = r.WithContext(withView(ctx, view))
-	record := audit.Record{Who: caller.Who, Role: caller.Role.String(), From: caller.From, What: route.Pattern, Object: object}
 	switch needs := roleFor(route, view); {
 	case caller.refusal != nil:
 		err = caller.refusal
 	case err != nil:
-	case caller.Role < needs:
+	case !admits(route, caller.Role, needs):
 		record.Reason = "needs the role " + needs.String()
 		err = model.Errorf(model.Denied, "permission denied: %s has the role %s, but %s needs the role %s: %s",
 			caller.Who, caller.Role, route.Pattern, needs, cmp.Or(route.Advice, "ask an admin"))
@@ -91,21 +65,21 @@ func (a *Authorizer) Gate(r *http.Request, route *httpapi.Route) (*http.Request,
 	}
 	if err != nil {
 		record.Outcome, record.Status, record.Reason = audit.Refused, httpapi.StatusOf(err), cmp.Or(record.Reason, httpapi.TextOf(err))
-		a.record(record)
+		a.record(*record)
 		return r, nil, err
 	}
 	if route.Audit == httpapi.AuditSession {
-		begun := record
+		begun := *record
 		begun.Outcome = audit.Begun
 		a.record(begun)
 	}
 	return r, func(status int, failed error) {
-		record.Status, record.Outcome, record.Object = status, outcomeOf(status), object
+		record.Status, record.Outcome = status, cmp.Or(record.Outcome, outcomeOf(status))
 		if record.Outcome == audit.Refused && failed != nil {
-			record.Reason = httpapi.TextOf(failed)
+			record.Reason = cmp.Or(record.Reason, httpapi.TextOf(failed))
 		}
 		if route.Audited() || record.Outcome == audit.Refused {
-			a.record(record)
+			a.record(*record)
 		}
 	}, nil
 }
@@ -118,27 +92,21 @@ func roleFor(route *httpapi.Route, view *View) users.Role {
 	return route.Role
 }
 
+// admits reports whether a role may call a route that requires the role needs.
+func admits(route *httpapi.Route, role, needs users.Role) bool {
+	return role.Includes(needs) || role == users.Auditor && route.Auditors
+}
+
 // Needs describes the permission that the caller of an admitted request lacks for another route, or returns "".
 func Needs(ctx context.Context, route *httpapi.Route) string {
 	view := ViewOf(ctx)
 	switch needs := roleFor(route, view); {
-	case CallerOf(ctx).Role < needs:
+	case !admits(route, CallerOf(ctx).Role, needs):
 		return "Needs the role " + needs.String()
 	case view != nil && route.Scope == httpapi.WholeSwarm:
 		return "Needs a user of the whole swarm"
 	default:
 		return ""
-	}
-}
-
-func outcomeOf(status int) string {
-	switch {
-	case status == http.StatusForbidden || status == http.StatusUnauthorized:
-		return audit.Refused
-	case status >= http.StatusBadRequest:
-		return audit.Failed
-	default:
-		return audit.Done
 	}
 }
 

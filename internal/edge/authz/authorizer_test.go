@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"testing"
 
 	"github.com/skep-dev/skep/internal/core/model"
@@ -27,14 +28,20 @@ func TestGate(t *testing.T) {
 	a := New(Config{Audit: log})
 	refused := 0
 	update := &httpapi.Route{Pattern: "POST /services/{id}/update", Role: users.Operator}
-	for _, route := range []*httpapi.Route{{Pattern: "GET /nodes", Role: users.Viewer}, update, {Pattern: "GET /key", Role: users.Admin}} {
+	for route, admitted := range map[*httpapi.Route]string{
+		{Pattern: "GET /logs", Role: users.Viewer}:                  "viewer operator admin",
+		{Pattern: "GET /nodes", Role: users.Viewer, Auditors: true}: "auditor viewer operator admin",
+		{Pattern: "GET /users", Role: users.Auditor}:                "auditor admin",
+		{Pattern: "GET /key", Role: users.Admin}:                    "admin",
+		update:                                                      "operator admin",
+	} {
 		method := route.Method()
 		for role := users.NoRole; role <= users.Admin; role++ {
 			r := httptest.NewRequest(method, "https://x/x", nil)
 			r.TLS = &tls.ConnectionState{PeerCertificates: []*x509.Certificate{certOf("c", "skep-"+role.String())}}
 			r.TLS.VerifiedChains = [][]*x509.Certificate{r.TLS.PeerCertificates}
 			_, _, err := a.Gate(r, route)
-			if want := role >= route.Role; (err == nil) != want || err != nil && model.KindOf(err) != model.Denied {
+			if want := strings.Contains(admitted, role.String()); (err == nil) != want || err != nil && model.KindOf(err) != model.Denied {
 				t.Errorf("%s calls %s: %v", role, route.Pattern, err)
 			}
 			if err != nil {

@@ -10,7 +10,7 @@ import (
 )
 
 // RoleRules give roles to client certificates. The zero value knows only the organizational
-// units skep-admin, skep-operator and skep-viewer.
+// units skep-admin, skep-operator, skep-viewer and skep-auditor.
 type RoleRules struct {
 	rules []roleRule
 }
@@ -47,7 +47,7 @@ func ParseRoleRules(texts []string) (RoleRules, error) {
 
 func badRule(text string) error {
 	return model.Errorf(model.Invalid,
-		"role rule %q must be cn=NAME:ROLE, ou=NAME:ROLE or *:ROLE, and ROLE must be admin, operator, viewer or none", text)
+		"role rule %q must be cn=NAME:ROLE, ou=NAME:ROLE or *:ROLE, and ROLE must be admin, operator, viewer, auditor or none", text)
 }
 
 // RoleOf returns the role of a verified client certificate: the highest granted by its organizational units and

@@ -12,8 +12,11 @@ type Route struct {
 	// Pattern is the method and the path, as in "GET /services/{id}". "{id}" matches one path segment and "{name...}" one or
 	// more, also in the middle of a path. GET does not include HEAD. The audit log names the route by its pattern.
 	Pattern string
-	// Role is the minimum role of callers. It must be set.
+	// Role is the role that the caller's must include. It must be set. users.Auditor admits auditors and admins.
 	Role users.Role
+	// Auditors opens a route for viewers to auditors too. Their responses must contain no environment value, content of a
+	// config or output of a container.
+	Auditors bool
 	// Scope defines what callers who are limited to some stacks may do.
 	Scope Scope
 	// Audit defines which calls are written to the audit log. Denied calls always are.
@@ -46,7 +49,7 @@ const (
 type Audit int
 
 const (
-	// AuditChanges records every call of a route for admins, and the writes of a route for operators.
+	// AuditChanges records every call of a route for admins or auditors, and the writes of a route for operators.
 	AuditChanges Audit = iota
 	// AuditSession also records the start of a call, because it may last for hours.
 	AuditSession
@@ -69,5 +72,5 @@ func (r *Route) Path() string {
 // Audited reports whether calls that are not denied are written to the audit log.
 func (r *Route) Audited() bool {
 	reads := r.Method() == http.MethodGet || r.Method() == http.MethodHead
-	return r.Audit != AuditNothing && (r.Role == users.Admin || r.Role == users.Operator && !reads)
+	return r.Audit != AuditNothing && (r.Role == users.Admin || r.Role == users.Auditor || r.Role == users.Operator && !reads)
 }

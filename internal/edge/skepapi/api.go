@@ -65,7 +65,9 @@ func (a *API) Routes() []httpapi.Route {
 	var routes []httpapi.Route
 	for _, section := range a.Sections() {
 		for _, e := range section.Endpoints {
-			routes = append(routes, httpapi.Route{Pattern: e.Pattern, Role: e.Role, Scope: e.Scope, Summary: e.Summary, Handler: e.Handler})
+			routes = append(routes, httpapi.Route{
+				Pattern: e.Pattern, Role: e.Role, Auditors: e.Auditors, Scope: e.Scope, Summary: e.Summary, Handler: e.Handler,
+			})
 		}
 	}
 	return routes

@@ -17,14 +17,14 @@ const maxAuditTail = 10000
 func (a *API) auditEndpoints() []Endpoint {
 	return []Endpoint{
 		handle(Endpoint{
-			Pattern: "GET /skep/v1/audit", Role: users.Admin, AnyNode: true,
+			Pattern: "GET /skep/v1/audit", Role: users.Auditor, AnyNode: true,
 			Summary: "read the audit log",
 			Doc:     "Returns this daemon's audit log.",
 			Query:   []Param{{"tail", Integer, "The number of newest records, up to 10,000; by default 100."}},
 		}, a.auditLog),
 		handle(Endpoint{
-			Pattern: "GET /skep/v1/changes", Role: users.Viewer, Scope: httpapi.Filtered,
-			Doc:   "Returns the merged audit logs of all managers. Only admins get more than the changes to objects in their scope.",
+			Pattern: "GET /skep/v1/changes", Role: users.Viewer, Auditors: true, Scope: httpapi.Filtered,
+			Doc:   "Returns the merged audit logs of all managers. Viewers and operators get only the changes to objects in their scope.",
 			Query: []Param{{"tail", Integer, "The number of newest records, up to 10,000; by default 100."}},
 		}, a.changes),
 	}

@@ -88,11 +88,11 @@ func (a *API) changes(r *http.Request, _ *noBody) (*client.Changes, error) {
 		})
 	}
 	group.Wait()
-	if caller := authz.CallerOf(ctx); caller.Role < users.Admin {
+	if caller := authz.CallerOf(ctx); !caller.Role.Includes(users.Auditor) {
 		for i, list := range logs {
 			logs[i] = slices.DeleteFunc(list, func(c client.Change) bool { return !seenBy(caller.Scope, c) })
 			for j := range logs[i] {
-				logs[i][j].From = "" // only admins may see client addresses
+				logs[i][j].From = "" // only admins and auditors may see client addresses
 			}
 		}
 	}
@@ -150,7 +150,7 @@ func nameIn(s *store.Snapshot, id string) string {
 	return ""
 }
 
-// seenBy reports whether a non-admin may see a change: only completed changes to services, secrets, configs and
+// seenBy reports whether a viewer or an operator may see a change: only completed changes to services, secrets, configs and
 // networks are visible, limited to the scope if there is one.
 func seenBy(scope users.Scope, c client.Change) bool {
 	method, pattern, _ := strings.Cut(c.What, " ")
@@ -158,6 +158,7 @@ func seenBy(scope users.Scope, c client.Change) bool {
 		strings.HasPrefix(pattern, "/networks/") || strings.HasPrefix(pattern, "/skep/v1/services/") ||
 		strings.HasPrefix(pattern, "/skep/v1/secrets/")
 	return object && !strings.HasSuffix(pattern, "/plan") && method != http.MethodGet && c.Outcome == audit.Done &&
+		!c.DryRun &&
 		c.Object != "" && scope.Holds(cmp.Or(c.Name, c.Object))
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/users"
+	"github.com/skep-dev/skep/internal/edge/authz"
 	"github.com/skep-dev/skep/internal/edge/cluster"
 	"github.com/skep-dev/skep/internal/edge/httpapi"
 )
@@ -22,11 +23,12 @@ import (
 // Endpoint is a route below /skep/v1 with its documentation, from which the API reference and the OpenAPI document are
 // generated.
 type Endpoint struct {
-	// Pattern, Role, Scope and Summary are those of httpapi.Route.
-	Pattern string
-	Role    users.Role
-	Scope   httpapi.Scope
-	Summary string
+	// Pattern, Role, Auditors, Scope and Summary are those of httpapi.Route.
+	Pattern  string
+	Role     users.Role
+	Auditors bool
+	Scope    httpapi.Scope
+	Summary  string
 
 	// Doc says in one or two sentences what the endpoint does.
 	Doc string
@@ -88,6 +90,9 @@ func handle[Req, Resp any](e Endpoint, serve func(r *http.Request, req *Req) (Re
 			if err := e.readBody(w, r, req); err != nil {
 				return err
 			}
+		}
+		if preview, ok := any(req).(interface{ GetDryRun() bool }); ok {
+			authz.SetDryRun(r, preview.GetDryRun())
 		}
 		resp, err := serve(r, req)
 		if err != nil {

@@ -20,7 +20,7 @@ import (
 func (a *API) imageEndpoints() []Endpoint {
 	return []Endpoint{
 		forward(a, Endpoint{
-			Pattern: "GET /skep/v1/trust", Role: users.Viewer, Scope: httpapi.Filtered,
+			Pattern: "GET /skep/v1/trust", Role: users.Viewer, Auditors: true, Scope: httpapi.Filtered,
 			Doc: "Lists the rules that require signed images, and the services that they reject.",
 		}, skepv1.NewTrustClient, skepv1.TrustClient.ListTrust, nil),
 		handle(Endpoint{
@@ -34,7 +34,7 @@ func (a *API) imageEndpoints() []Endpoint {
 			Query: []Param{{"image", String, "The image. Required."}},
 		}, a.checkImage),
 		forward(a, Endpoint{
-			Pattern: "GET /skep/v1/registries", Role: users.Admin,
+			Pattern: "GET /skep/v1/registries", Role: users.Auditor,
 			Summary: "listed the registry credentials",
 			Doc:     "Lists the registries that the swarm has credentials for.",
 		}, skepv1.NewRegistriesClient, skepv1.RegistriesClient.ListLogins, nil),

@@ -32,7 +32,7 @@ func (a *API) networkEndpoints() []Endpoint {
 			Query:   []Param{{"target", String, "Only this network or service."}},
 		}, checkNetworks),
 		forward(a, Endpoint{
-			Pattern: "GET /skep/v1/networks/policies", Role: users.Viewer, Scope: httpapi.Filtered,
+			Pattern: "GET /skep/v1/networks/policies", Role: users.Viewer, Auditors: true, Scope: httpapi.Filtered,
 			Doc: "Lists the closed networks, who may connect in them, and the egress rules.",
 		}, skepv1.NewNetPoliciesClient, skepv1.NetPoliciesClient.ListNetPolicies, nil),
 		forward(a, Endpoint{
@@ -43,7 +43,7 @@ func (a *API) networkEndpoints() []Endpoint {
 			authz.SetObject(r, strings.Join(slices.Concat(req.GetClose(), req.GetOpen()), ","))
 		}),
 		forward(a, Endpoint{
-			Pattern: "GET /skep/v1/networks/reach", Role: users.Viewer, Scope: httpapi.Filtered,
+			Pattern: "GET /skep/v1/networks/reach", Role: users.Viewer, Auditors: true, Scope: httpapi.Filtered,
 			Doc: "Reports whether one service may connect to another, and why.",
 			Query: []Param{
 				{"from", String, "A service, or `outside`."},

@@ -24,7 +24,7 @@ func (a *API) nodeEndpoints() []Endpoint {
 			Doc: "Returns which tasks an update of a node would start, stop and move, and which of them would stay pending.",
 		}, a.planNode),
 		forward(a, Endpoint{
-			Pattern: "GET /skep/v1/tokens", Role: users.Admin,
+			Pattern: "GET /skep/v1/tokens", Role: users.Auditor,
 			Summary: "listed the join tokens",
 			Doc:     "Lists the expiring join tokens.",
 		}, skepv1.NewTokensClient, skepv1.TokensClient.ListTokens, nil),
@@ -41,7 +41,7 @@ func (a *API) nodeEndpoints() []Endpoint {
 			req.Id = r.PathValue("id")
 		}),
 		forward(a, Endpoint{
-			Pattern: "GET /skep/v1/unlocking", Role: users.Admin,
+			Pattern: "GET /skep/v1/unlocking", Role: users.Auditor,
 			Summary: "read the peer unlock setting",
 			Doc:     "Reports whether running managers unlock restarted ones.",
 		}, skepv1.NewUnlockClient, skepv1.UnlockClient.GetState, nil),

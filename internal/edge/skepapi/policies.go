@@ -15,7 +15,7 @@ import (
 func (a *API) policyEndpoints() []Endpoint {
 	return []Endpoint{
 		onLeader(a, Endpoint{
-			Pattern: "GET /skep/v1/policies", Role: users.Viewer, Scope: httpapi.Filtered,
+			Pattern: "GET /skep/v1/policies", Role: users.Viewer, Auditors: true, Scope: httpapi.Filtered,
 			Doc: "Lists the admission rules and the services that violate them.",
 		}, a.listPolicies),
 		onLeader(a, Endpoint{
@@ -24,7 +24,7 @@ func (a *API) policyEndpoints() []Endpoint {
 			Doc:     "Sets and removes admission rules, or previews the effect.",
 		}, a.changePolicies),
 		forward(a, Endpoint{
-			Pattern: "GET /skep/v1/consents", Role: users.Viewer, Scope: httpapi.Filtered,
+			Pattern: "GET /skep/v1/consents", Role: users.Viewer, Auditors: true, Scope: httpapi.Filtered,
 			Doc: "Lists the host access that services are allowed, and which services request it.",
 		}, skepv1.NewConsentsClient, skepv1.ConsentsClient.ListConsents, nil),
 		forward(a, Endpoint{
@@ -33,7 +33,7 @@ func (a *API) policyEndpoints() []Endpoint {
 			Doc:     "Grants or revokes host access.",
 		}, skepv1.NewConsentsClient, skepv1.ConsentsClient.ChangeConsents, nil),
 		forward(a, Endpoint{
-			Pattern: "GET /skep/v1/defaults", Role: users.Admin,
+			Pattern: "GET /skep/v1/defaults", Role: users.Auditor,
 			Summary: "listed the default security options",
 			Doc:     "Lists the default security options, and the containers that do not have them yet.",
 		}, skepv1.NewDefaultsClient, skepv1.DefaultsClient.ListDefaults, nil),
@@ -43,7 +43,7 @@ func (a *API) policyEndpoints() []Endpoint {
 			Doc:     "Sets and removes default security options.",
 		}, skepv1.NewDefaultsClient, skepv1.DefaultsClient.ChangeDefaults, nil),
 		forward(a, Endpoint{
-			Pattern: "GET /skep/v1/limits", Role: users.Viewer, Scope: httpapi.Filtered,
+			Pattern: "GET /skep/v1/limits", Role: users.Viewer, Auditors: true, Scope: httpapi.Filtered,
 			Doc: "Lists the resource quotas of stacks and their usage.",
 		}, skepv1.NewLimitsClient, skepv1.LimitsClient.ListLimits, nil),
 		forward(a, Endpoint{

@@ -50,7 +50,11 @@ func TestReference(t *testing.T) {
 			if e.AnyNode {
 				where = " *Any node.*"
 			}
-			fmt.Fprintf(&page, "| `%s` | %s | %s | %s%s |\n", e.Pattern, e.Role, scoped, e.Doc, where)
+			role := e.Role.String()
+			if e.Auditors {
+				role += ", auditor"
+			}
+			fmt.Fprintf(&page, "| `%s` | %s | %s | %s%s |\n", e.Pattern, role, scoped, e.Doc, where)
 		}
 	}
 	compareGenerated(t, "skep-api.md", page.String())

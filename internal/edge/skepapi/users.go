@@ -36,11 +36,11 @@ type Browsers interface {
 func (a *API) userEndpoints() []Endpoint {
 	return []Endpoint{
 		handle(Endpoint{
-			Pattern: "GET /skep/v1/whoami", Role: users.Viewer, Scope: httpapi.Filtered, AnyNode: true,
+			Pattern: "GET /skep/v1/whoami", Role: users.Viewer, Auditors: true, Scope: httpapi.Filtered, AnyNode: true,
 			Doc: "Returns the caller's identity and permissions.",
 		}, whoami),
 		forward(a, Endpoint{
-			Pattern: "GET /skep/v1/users", Role: users.Admin,
+			Pattern: "GET /skep/v1/users", Role: users.Auditor,
 			Summary: "listed the users",
 			Doc:     "Lists the users of the swarm.",
 		}, skepv1.NewPeopleClient, skepv1.PeopleClient.ListUsers, nil),

@@ -12,7 +12,7 @@ import (
 func (a *API) volumeEndpoints() []Endpoint {
 	return []Endpoint{
 		forward(a, Endpoint{
-			Pattern: "GET /skep/v1/volumes", Role: users.Viewer, Scope: httpapi.Filtered,
+			Pattern: "GET /skep/v1/volumes", Role: users.Viewer, Auditors: true, Scope: httpapi.Filtered,
 			Doc:   "Lists which node holds the volumes of each slot.",
 			Query: []Param{{"service", String, "Only this service."}},
 		}, skepv1.NewVolumesClient, skepv1.VolumesClient.ListSlotVolumes, func(r *http.Request, req *skepv1.ListSlotVolumesRequest) {

@@ -5,8 +5,8 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
+	"strings"
 	"time"
-	"unicode/utf8"
 
 	"github.com/skep-dev/skep/internal/core/model"
 )
@@ -34,8 +34,14 @@ type Record struct {
 	Role string `json:"role,omitempty"`
 	From string `json:"from,omitempty"`
 	// What is the HTTP method and route, or the RPC name. Object is the target of the call.
-	What    string `json:"what"`
-	Object  string `json:"object,omitempty"`
+	What   string `json:"what"`
+	Object string `json:"object,omitempty"`
+	// Service is the service of the container that the call is about.
+	Service string `json:"service,omitempty"`
+	// Change summarizes what the call changes, or the command of an exec. It has no secrets and no environment values.
+	Change string `json:"change,omitempty"`
+	// DryRun marks a call that only previewed its change.
+	DryRun  bool   `json:"dry_run,omitempty"`
 	Outcome string `json:"outcome"`
 	// Status is the HTTP status of the response, if any.
 	Status int `json:"status,omitempty"`
@@ -48,24 +54,31 @@ type Record struct {
 	Prev string `json:"prev"`
 }
 
-// maxText bounds each string field of a record, in bytes.
-const maxText = 256
+// The bounds of a record's strings, in bytes. maxEncodedChange keeps a line below maxLine even if JSON escapes every byte.
+const (
+	maxText          = 256
+	maxChange        = 4 << 10
+	maxEncodedChange = 5 << 10
+)
 
-func cut(s string) string {
-	if len(s) <= maxText {
+func cut(s string, limit int) string {
+	if len(s) <= limit {
 		return s
 	}
-	s = s[:maxText]
-	for len(s) > 0 && !utf8.ValidString(s) {
-		s = s[:len(s)-1]
-	}
-	return s + "…"
+	return strings.ToValidUTF8(s[:limit], "") + "…"
 }
 
-// bounded returns the record with its strings truncated to maxText.
+// bounded returns the record with its strings truncated.
 func (r Record) bounded() Record {
-	r.Who, r.Role, r.From, r.What, r.Object, r.Reason = cut(r.Who), cut(r.Role), cut(r.From), cut(r.What), cut(r.Object), cut(r.Reason)
-	return r
+	for _, text := range []*string{&r.Who, &r.Role, &r.From, &r.What, &r.Object, &r.Service, &r.Reason} {
+		*text = cut(*text, maxText)
+	}
+	for limit := maxChange; ; limit /= 2 {
+		r.Change = cut(r.Change, limit)
+		if encoded, err := json.Marshal(r.Change); err != nil || len(encoded) <= maxEncodedChange {
+			return r
+		}
+	}
 }
 
 // Head is the position of a record in the hash chain.

@@ -266,11 +266,15 @@ func (o *Server) change(ctx context.Context, fn func(*store.Tx) error) error {
 func checkAccess(u *skepv1.User) error {
 	role, ok := users.RoleNamed(u.GetRole())
 	if !ok || role == users.NoRole {
-		return model.Invalidf("user %s: there is no role %q: choose viewer, operator or admin", u.GetName(), u.GetRole())
+		return model.Invalidf("user %s: there is no role %q: choose viewer, operator, auditor or admin", u.GetName(), u.GetRole())
 	}
 	if role == users.Admin && len(u.GetStacks()) > 0 {
 		return model.Invalidf("user %s: an admin is root on every node, so stacks cannot limit one: "+
 			"choose the role operator or viewer, or leave the stacks out", u.GetName())
+	}
+	if role == users.Auditor && len(u.GetStacks()) > 0 {
+		return model.Invalidf("user %s: an auditor reads the audit log and the settings of the whole swarm: "+
+			"choose the role viewer, or leave the stacks out", u.GetName())
 	}
 	slices.SortFunc(u.GetStacks(), func(a, b string) int { return cmp.Compare(strings.ToLower(a), strings.ToLower(b)) })
 	u.Stacks = slices.CompactFunc(u.GetStacks(), strings.EqualFold)
