@@ -8,9 +8,16 @@
 # the default route)
 #advertise-addr: ""
 
-# role of client certificates: cn=NAME:ROLE, ou=NAME:ROLE or *:ROLE; ROLE is admin, operator, viewer
-# or none
+# role of client certificates: cn=NAME:ROLE, ou=NAME:ROLE or *:ROLE; ROLE is admin, operator,
+# viewer, auditor or none
 #api-role: []
+
+# log driver that the audit log is forwarded to: syslog, journald, fluentd or gelf (default: none)
+#audit-log-driver: ""
+
+# option of the audit log's driver, as for --log-opt, e.g.
+# syslog-address=tcp+tls://logs.example:6514
+#audit-log-opt: []
 
 # directory for daily backups, which may be on another machine (default: backups in the data
 # directory)

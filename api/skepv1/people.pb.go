@@ -1310,14 +1310,14 @@ const file_skep_v1_people_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04role\x18\x02 \x01(\tR\x04role\x12\x16\n" +
 	"\x06stacks\x18\x03 \x03(\tR\x06stacks\x12=\n" +
-	"\vcertificate\x18\x04 \x01(\v2\x1b.skep.v1.CertificateRequestR\vcertificate\"\xab\x01\n" +
+	"\vcertificate\x18\x04 \x01(\v2\x1b.skep.v1.CertificateRequestR\vcertificate\"\xb0\x01\n" +
 	"\x12CertificateRequest\x12\x10\n" +
 	"\x03csr\x18\x01 \x01(\fR\x03csr\x12-\n" +
 	"\x04life\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x04life\x12\x12\n" +
 	"\x04host\x18\x03 \x01(\tR\x04host\x12\x12\n" +
 	"\x04port\x18\x04 \x01(\rR\x04port\x12\x18\n" +
-	"\amanager\x18\x05 \x01(\tR\amanager\x12\x12\n" +
-	"\x04link\x18\x06 \x01(\tR\x04link\"\xda\x01\n" +
+	"\amanager\x18\x05 \x01(\tR\amanager\x12\x17\n" +
+	"\x04link\x18\x06 \x01(\tB\x03\x80\x01\x01R\x04link\"\xda\x01\n" +
 	"\x17UserCertificateResponse\x12 \n" +
 	"\vcertificate\x18\x01 \x01(\fR\vcertificate\x12\x1c\n" +
 	"\tauthority\x18\x02 \x01(\fR\tauthority\x12,\n" +

@@ -201,7 +201,9 @@ type PlannedStep struct {
 	// True for a service that already has the requested spec, apart from registry credentials.
 	Unchanged bool `protobuf:"varint,13,opt,name=unchanged,proto3" json:"unchanged,omitempty"`
 	// The images that a service would start to use.
-	Images        []string `protobuf:"bytes,14,rep,name=images,proto3" json:"images,omitempty"`
+	Images []string `protobuf:"bytes,14,rep,name=images,proto3" json:"images,omitempty"`
+	// True if the refusal is for lack of permission or by a policy, and not because the request is invalid.
+	Denied        bool `protobuf:"varint,15,opt,name=denied,proto3" json:"denied,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -334,6 +336,13 @@ func (x *PlannedStep) GetImages() []string {
 	return nil
 }
 
+func (x *PlannedStep) GetDenied() bool {
+	if x != nil {
+		return x.Denied
+	}
+	return false
+}
+
 type SettingChange struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The setting's name in compose files, such as "image".
@@ -412,7 +421,7 @@ const file_skep_v1_plan_proto_rawDesc = "" +
 	"\binactive\x18\a \x03(\tR\binactive\"G\n" +
 	"\tStackPlan\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12*\n" +
-	"\x05steps\x18\x02 \x03(\v2\x14.skep.v1.PlannedStepR\x05steps\"\x98\x03\n" +
+	"\x05steps\x18\x02 \x03(\v2\x14.skep.v1.PlannedStepR\x05steps\"\xb0\x03\n" +
 	"\vPlannedStep\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
@@ -429,7 +438,8 @@ const file_skep_v1_plan_proto_rawDesc = "" +
 	"\brefusals\x18\v \x03(\v2\x10.skep.v1.RefusalR\brefusals\x12\x1a\n" +
 	"\bwarnings\x18\f \x03(\tR\bwarnings\x12\x1c\n" +
 	"\tunchanged\x18\r \x01(\bR\tunchanged\x12\x16\n" +
-	"\x06images\x18\x0e \x03(\tR\x06images\"G\n" +
+	"\x06images\x18\x0e \x03(\tR\x06images\x12\x16\n" +
+	"\x06denied\x18\x0f \x01(\bR\x06denied\"G\n" +
 	"\rSettingChange\x12\x12\n" +
 	"\x04what\x18\x01 \x01(\tR\x04what\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\tR\x04from\x12\x0e\n" +

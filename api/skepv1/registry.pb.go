@@ -596,11 +596,11 @@ var File_skep_v1_registry_proto protoreflect.FileDescriptor
 
 const file_skep_v1_registry_proto_rawDesc = "" +
 	"\n" +
-	"\x16skep/v1/registry.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\"y\n" +
+	"\x16skep/v1/registry.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\"~\n" +
 	"\rRegistryLogin\x12\x1a\n" +
 	"\bregistry\x18\x01 \x01(\tR\bregistry\x12\x1a\n" +
-	"\busername\x18\x02 \x01(\tR\busername\x12\x1a\n" +
-	"\bpassword\x18\x03 \x01(\tR\bpassword\x12\x14\n" +
+	"\busername\x18\x02 \x01(\tR\busername\x12\x1f\n" +
+	"\bpassword\x18\x03 \x01(\tB\x03\x80\x01\x01R\bpassword\x12\x14\n" +
 	"\x05stack\x18\x04 \x01(\tR\x05stack\"?\n" +
 	"\x0fSetLoginRequest\x12,\n" +
 	"\x05login\x18\x01 \x01(\v2\x16.skep.v1.RegistryLoginR\x05login\"\x12\n" +

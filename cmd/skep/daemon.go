@@ -196,6 +196,7 @@ func runDaemon(ctx context.Context, d daemonconfig.Daemon) error {
 		Registries:    registryFacts(&d),
 		MetricsAddr:   d.MetricsAddr,
 		UIAddr:        d.UIAddr,
+		AuditLog:      auditLogConfig(&d),
 		StopTasks:     d.StopTasks,
 		Ready: func() {
 			if err := unit.Ready(); err != nil {

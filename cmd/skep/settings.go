@@ -21,6 +21,7 @@ import (
 	"github.com/skep-dev/skep/internal/worker/runtime/containerd/ocispec"
 	"github.com/skep-dev/skep/internal/worker/runtime/containerd/registries"
 	"github.com/skep-dev/skep/internal/worker/runtime/docker"
+	"github.com/skep-dev/skep/internal/worker/runtime/forwarder"
 )
 
 // judgeSettings validates the settings that only the daemon's components can check.
@@ -41,6 +42,9 @@ func judgeSettings(d *daemonconfig.Daemon) error {
 		if _, err := docker.LogOptions(logConfig(d, o)); err != nil {
 			return blame("log-opt", o, fmt.Errorf("--log-opt %q is invalid: %w", o, err))
 		}
+	}
+	if err := judgeAuditLog(d); err != nil {
+		return err
 	}
 	if _, err := ocispec.ReadProfile(d.SeccompProfile); err != nil && !errors.Is(err, fs.ErrPermission) { // root may be able to
 		return blame("seccomp-profile", d.SeccompProfile,
@@ -188,4 +192,36 @@ func reread(
 
 func blame(flag, value string, err error) error {
 	return &daemonconfig.SettingError{Flag: flag, Value: value, Err: err}
+}
+
+// auditLogConfig returns the log driver that the audit log is forwarded to.
+func auditLogConfig(d *daemonconfig.Daemon) container.LogConfig {
+	options := map[string]string{}
+	for _, o := range d.AuditLogOpts {
+		key, value, _ := strings.Cut(o, "=")
+		options[key] = value
+	}
+	return container.LogConfig{Type: d.AuditLogDriver, Config: options}
+}
+
+func judgeAuditLog(d *daemonconfig.Daemon) error {
+	for _, o := range d.AuditLogOpts {
+		switch {
+		case d.AuditLogDriver == "":
+			return blame("audit-log-opt", o, fmt.Errorf("--audit-log-opt %q needs --audit-log-driver", o))
+		case !strings.Contains(o, "="):
+			return blame("audit-log-opt", o, fmt.Errorf("--audit-log-opt %q is not of the form KEY=VALUE", o))
+		}
+	}
+	if d.AuditLogDriver == "" {
+		return nil
+	}
+	if !slices.Contains(forwarder.Drivers(), d.AuditLogDriver) {
+		return blame("audit-log-driver", d.AuditLogDriver,
+			fmt.Errorf("--audit-log-driver %q must be one of %s", d.AuditLogDriver, strings.Join(forwarder.Drivers(), ", ")))
+	}
+	if _, err := docker.LogOptions(auditLogConfig(d)); err != nil {
+		return blame("audit-log-driver", d.AuditLogDriver, fmt.Errorf("--audit-log-opt is invalid: %w", err))
+	}
+	return nil
 }

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/moby/moby/api/types/container"
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/skep-dev/skep/api"
@@ -64,6 +65,8 @@ type Config struct {
 	MetricsAddr string
 	// UIAddr serves the web UI over TLS, with TLSCert if it is set; empty disables it.
 	UIAddr string
+	// AuditLog is the log driver that the audit log is forwarded to, with its options; an empty Type disables forwarding.
+	AuditLog container.LogConfig
 	// UnlockProvider supplies the unlock key when this manager starts locked. It is the text form
 	// of an unlock.Provider; empty means none.
 	UnlockProvider string

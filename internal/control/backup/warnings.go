@@ -49,7 +49,8 @@ func Warnings(before []*api.Node, state *api.Snapshot) []string {
 	}
 	if len(names) > 0 {
 		list = append(list,
-			fmt.Sprintf("users have the access that they had at the time of the backup: %s. Repeat any later `skep user rm`, `set` or `renew`",
+			fmt.Sprintf("users have the access that they had at the time of the backup: %s. Files that were revoked since then work again. "+
+				"Repeat any later `skep user rm` or `set`, then run `skep user ca --rotate` and `skep user renew NAME` for each user",
 				strings.Join(names, ", ")))
 	}
 	return list

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/docker/go-units"
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/types/known/durationpb"
 
@@ -40,9 +41,9 @@ type SpecChange struct {
 	From, To string
 }
 
-// SpecChanges returns a human-readable diff between two specs of a service. It ignores registry credentials and
+// SpecChanges returns a human-readable diff between two specs of one type. It ignores registry credentials and
 // differences in notation. The name function resolves a network ID to its name.
-func SpecChanges(before, after *api.ServiceSpec, name func(id string) string) []SpecChange {
+func SpecChanges(before, after proto.Message, name func(id string) string) []SpecChange {
 	from, to := settings{name: name}, settings{name: name}
 	from.add("", before.ProtoReflect())
 	to.add("", after.ProtoReflect())
@@ -53,7 +54,7 @@ func SpecChanges(before, after *api.ServiceSpec, name func(id string) string) []
 			continue
 		}
 		d := SpecChange{What: key, From: was, To: is}
-		if strings.HasPrefix(key, variables) || holdsHooks(strings.TrimPrefix(key, "label ")) {
+		if strings.HasPrefix(key, variables) || HoldsHooks(strings.TrimPrefix(key, "label ")) {
 			d.From, d.To = hidden(was), hidden(is)
 		}
 		out = append(out, d)
@@ -183,6 +184,8 @@ func (s *settings) text(f protoreflect.FieldDescriptor, v protoreflect.Value) st
 	}
 	switch name := f.Name(); {
 	case f.Message() != nil:
+	case f.Kind() == protoreflect.BytesKind:
+		return fmt.Sprintf("%q", v.Bytes())
 	case strings.HasSuffix(string(name), "_bytes") && f.Kind() == protoreflect.Int64Kind:
 		return units.BytesSize(float64(v.Int()))
 	case name == "mode" && f.Kind() == protoreflect.Uint32Kind:

@@ -90,7 +90,7 @@ type Privilege struct {
 
 // Shown formats the option and its value in labels for display. Values that can contain passwords are omitted.
 func (p Privilege) Shown(labels map[string]string) string {
-	if holdsHooks(p.Label) {
+	if HoldsHooks(p.Label) {
 		return p.Label + " with privileged"
 	}
 	return p.Label + "=" + labels[p.Label]

@@ -26,8 +26,8 @@ const (
 	preStop   = "pre-stop"
 )
 
-// holdsHooks reports whether a label may have passwords in its value: hooks can have an environment.
-func holdsHooks(label string) bool {
+// HoldsHooks reports whether a label may have passwords in its value: hooks can have an environment.
+func HoldsHooks(label string) bool {
 	return label == OptionLabel(postStart) || label == OptionLabel(preStop)
 }
 

@@ -160,7 +160,7 @@ func ReadOptions(labels map[string]string) (*Options, error) {
 	readers := optionReaders(o)
 	for _, label := range names {
 		err := readers[strings.TrimPrefix(label, optionPrefix)](labels[label])
-		if err != nil && holdsHooks(label) {
+		if err != nil && HoldsHooks(label) {
 			return nil, Errorf(Invalid, "label %s: %v", label, err)
 		}
 		if err != nil {

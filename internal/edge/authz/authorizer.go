@@ -46,22 +46,17 @@ func (a *Authorizer) SetRoles(rules RoleRules) { a.roles.Store(&rules) }
 // Gate authorizes a request for a route, and audits it as the route declares. It implements httpapi.Gate.
 func (a *Authorizer) Gate(r *http.Request, route *httpapi.Route) (*http.Request, func(int, error), error) {
 	caller := a.identify(r)
-	record := &audit.Record{Who: caller.Who, Role: caller.Role.String(), From: caller.From, What: route.Pattern, Object: objectOf(r)}
-	ctx := context.WithValue(context.WithValue(r.Context(), callerKey{}, caller), recordKey{}, record)
+	c := &call{record: audit.Record{Who: caller.Who, Role: caller.Role.String(), From: caller.From, What: route.Pattern, Object: objectOf(r)}}
+	record := &c.record
+	ctx := context.WithValue(context.WithValue(r.Context(), callerKey{}, caller), callKey{}, c)
 	ctx = wire.WithPrincipal(ctx, caller.principal())
 	view, err := a.viewFor(ctx)
 	r = r.WithContext(withView(ctx, view))
-	switch needs := roleFor(route, view); {
-	case caller.refusal != nil:
-		err = caller.refusal
-	case err != nil:
-	case !admits(route, caller.Role, needs):
-		record.Reason = "needs the role " + needs.String()
-		err = model.Errorf(model.Denied, "permission denied: %s has the role %s, but %s needs the role %s: %s",
-			caller.Who, caller.Role, route.Pattern, needs, cmp.Or(route.Advice, "ask an admin"))
-	case view != nil && route.Scope == httpapi.WholeSwarm:
-		err = model.Errorf(model.Denied, "permission denied: %s has the scope %s, but %s is about the whole swarm: ask an admin",
-			caller.Who, strings.Join(view.Scope.Stacks(), ", "), route.Pattern)
+	if err = cmp.Or(caller.refusal, err); err == nil {
+		if route.Annotate != nil && caller.Role != users.NoRole {
+			route.Annotate(r)
+		}
+		record.Reason, err = refusal(caller, view, route, record.Object)
 	}
 	if err != nil {
 		record.Outcome, record.Status, record.Reason = audit.Refused, httpapi.StatusOf(err), cmp.Or(record.Reason, httpapi.TextOf(err))
@@ -74,14 +69,45 @@ func (a *Authorizer) Gate(r *http.Request, route *httpapi.Route) (*http.Request,
 		a.record(begun)
 	}
 	return r, func(status int, failed error) {
-		record.Status, record.Outcome = status, cmp.Or(record.Outcome, outcomeOf(status))
-		if record.Outcome == audit.Refused && failed != nil {
+		record.Status, record.Outcome = status, cmp.Or(record.Outcome, outcomeOf(status, failed))
+		switch {
+		case record.Outcome == audit.Refused && failed != nil:
 			record.Reason = cmp.Or(record.Reason, httpapi.TextOf(failed))
+		case view != nil && record.Outcome != audit.Refused:
+			if object := view.foreign(r, route, c.references, failed); object != "" {
+				record.Outcome, record.Reason = audit.Refused, object+" is outside the caller's scope"
+			}
 		}
 		if route.Audited() || record.Outcome == audit.Refused {
 			a.record(*record)
 		}
 	}, nil
+}
+
+// refusal returns the error for a caller who may not call a route, and a short reason if the error's text is not one.
+func refusal(caller Caller, view *View, route *httpapi.Route, object string) (reason string, err error) {
+	deny := func(format string, args ...any) error {
+		if action := route.Action(); action != "" {
+			format, args = "cannot %s: "+format, append([]any{strings.TrimSpace(action + " " + object)}, args...)
+		}
+		return model.Errorf(model.Denied, "permission denied: "+format, args...)
+	}
+	switch needs := roleFor(route, view); {
+	case !admits(route, caller.Role, needs):
+		advice := cmp.Or(route.Advice, "ask an admin")
+		if caller.Role == users.Auditor {
+			advice = "an auditor reads the audit log, settings and services, but no logs, containers, configs or secrets"
+		}
+		reason = "needs the role " + needs.String()
+		if needs == users.Auditor {
+			reason = "needs the role admin or auditor"
+		}
+		return reason, deny("%s has the role %s, but %s %s: %s", caller.Who, caller.Role, route.Pattern, reason, advice)
+	case view != nil && route.Scope == httpapi.WholeSwarm:
+		return "", deny("%s has the scope %s, but %s is about the whole swarm: ask an admin",
+			caller.Who, strings.Join(view.Scope.Stacks(), ", "), route.Pattern)
+	}
+	return "", nil
 }
 
 // roleFor returns the role that a route requires of a caller with a view, which is nil for an unscoped caller.

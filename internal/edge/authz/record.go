@@ -1,25 +1,43 @@
 package authz
 
 import (
+	"context"
+	"errors"
 	"net/http"
+	"strings"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/skep-dev/skep/internal/edge/httpapi"
 	"github.com/skep-dev/skep/internal/platform/audit"
+	"github.com/skep-dev/skep/internal/platform/wire"
 )
 
-type recordKey struct{}
-
-// recordOf returns the audit record of an admitted request. Only the handler's goroutine may change it.
-func recordOf(r *http.Request) *audit.Record {
-	if record, ok := r.Context().Value(recordKey{}).(*audit.Record); ok {
-		return record
-	}
-	return new(audit.Record)
+// call is what a request's handler adds to the audit log. Only the handler's goroutine may change it.
+type call struct {
+	record     audit.Record
+	references []objectRef
 }
+
+type callKey struct{}
+
+func callOf(r *http.Request) *call {
+	if c, ok := r.Context().Value(callKey{}).(*call); ok {
+		return c
+	}
+	return new(call) // the request came through a tunnel, and the manager audits it
+}
+
+func recordOf(r *http.Request) *audit.Record { return &callOf(r).record }
 
 // SetObject sets the object of a request's audit record when the path does not name it.
 func SetObject(r *http.Request, name string) { recordOf(r).Object = name }
 
-// SetChange sets the summary of what a request changes, such as "role: viewer -> operator". Auditors read it, so it must
+// SetService names the service of the container that a request is about.
+func SetService(r *http.Request, name string) { recordOf(r).Service = name }
+
+// SetChange sets the summary of what a request changes, such as "role: viewer → operator". Auditors read it, so it must
 // not contain a secret, an environment value or the content of a config.
 func SetChange(r *http.Request, summary string) { recordOf(r).Change = summary }
 
@@ -34,7 +52,7 @@ func SetRefused(r *http.Request, reason string) {
 
 // objectOf returns what the path or the query of a request names.
 func objectOf(r *http.Request) string {
-	for _, key := range []string{"id", "name"} {
+	for _, key := range []string{"id", "name", "registry"} {
 		if v := r.PathValue(key); v != "" {
 			return v
 		}
@@ -48,13 +66,25 @@ func objectOf(r *http.Request) string {
 	return ""
 }
 
-func outcomeOf(status int) string {
+// statusClientGone is the status of a request whose client disconnected before the response.
+const statusClientGone = 499
+
+// outcomeOf returns the outcome of a request by its status and its handler's error.
+func outcomeOf(code int, failed error) string {
 	switch {
-	case status == http.StatusForbidden || status == http.StatusUnauthorized:
+	case code == http.StatusForbidden || code == http.StatusUnauthorized:
 		return audit.Refused
-	case status >= http.StatusBadRequest:
+	case code == statusClientGone, code >= http.StatusInternalServerError && uncertain(failed):
+		return audit.Unknown
+	case code >= http.StatusBadRequest || errors.Is(failed, httpapi.ErrInStream):
 		return audit.Failed
 	default:
 		return audit.Done
 	}
+}
+
+// uncertain reports whether a call that returned err may still take effect.
+func uncertain(err error) bool {
+	return err != nil && (errors.Is(err, context.DeadlineExceeded) || status.Code(err) == codes.DeadlineExceeded ||
+		strings.Contains(err.Error(), wire.Uncertain))
 }

@@ -60,7 +60,7 @@ func (a *API) Routes() []httpapi.Route {
 		ofNode = a.local.Routes()
 	}
 	for i, route := range ofNode {
-		ofNode[i].Handler = a.elsewhere(route)
+		ofNode[i].Handler, ofNode[i].Annotate = a.elsewhere(route), a.annotateElsewhere(route)
 	}
 	return slices.Concat(
 		a.systemRoutes(), a.swarmRoutes(), a.nodeRoutes(), a.serviceRoutes(), a.taskRoutes(), a.payloadRoutes(), a.networkRoutes(),

@@ -87,12 +87,13 @@ func eventWindow(r *http.Request) (since, until time.Time, err error) {
 
 // eventStream writes one client's events. It belongs to the request's goroutine.
 type eventStream struct {
-	out     func([]byte) error
-	filters httpapi.Filters
-	facts   Facts
-	version httpapi.Version
-	sees    *authz.View
-	record  bool // each line begins with an ASCII record separator
+	out      func([]byte) error
+	filters  httpapi.Filters
+	facts    Facts
+	version  httpapi.Version
+	sees     *authz.View
+	redacted bool
+	record   bool // each line begins with an ASCII record separator
 }
 
 func (a *API) newEventStream(w http.ResponseWriter, r *http.Request, f httpapi.Filters) *eventStream {
@@ -101,7 +102,7 @@ func (a *API) newEventStream(w http.ResponseWriter, r *http.Request, f httpapi.F
 	return &eventStream{
 		out:     func(b []byte) error { _, err := out.Write(b); return err },
 		filters: f, facts: a.daemon.Facts(), version: httpapi.RequestVersion(r), sees: authz.ViewOf(r.Context()),
-		record: kind == types.MediaTypeJSONSequence,
+		redacted: redacts(r.Context()), record: kind == types.MediaTypeJSONSequence,
 	}
 }
 
@@ -175,7 +176,7 @@ type legacyEvent struct {
 }
 
 func (s *eventStream) send(m events.Message) error {
-	if s.sees != nil && !s.sees.Event(m) || !eventMatches(s.filters, m, s.facts) {
+	if s.sees != nil && !s.sees.Event(m) || s.redacted && !survivesRedaction(m) || !eventMatches(s.filters, m, s.facts) {
 		return nil
 	}
 	if m.Type == events.ImageEventType && m.Action == events.ActionCreate && s.version.Before(46) {

@@ -30,8 +30,8 @@ import (
 
 func (a *API) networkRoutes() []httpapi.Route {
 	return []httpapi.Route{
-		{Pattern: "GET /networks", Role: users.Viewer, Scope: httpapi.Filtered, Handler: a.listNetworks},
-		{Pattern: "GET /networks/{id...}", Role: users.Viewer, Scope: httpapi.Filtered, Handler: a.getNetwork},
+		{Pattern: "GET /networks", Role: users.Viewer, Auditors: true, Scope: httpapi.Filtered, Handler: a.listNetworks},
+		{Pattern: "GET /networks/{id...}", Role: users.Viewer, Auditors: true, Scope: httpapi.Filtered, Handler: a.getNetwork},
 		{Pattern: "POST /networks/create", Role: users.Operator, Scope: httpapi.Filtered, Summary: "created network", Handler: a.createNetwork},
 		{
 			Pattern: "DELETE /networks/{id...}", Role: users.Operator, Scope: httpapi.Filtered,
@@ -41,8 +41,11 @@ func (a *API) networkRoutes() []httpapi.Route {
 			Pattern: "POST /networks/prune", Role: users.Operator, Scope: httpapi.Filtered,
 			Summary: "removed unused networks", Handler: a.pruneNetworks,
 		},
-		{Pattern: "POST /networks/{id...}/connect", Role: users.Admin, Handler: a.connectContainer},
-		{Pattern: "POST /networks/{id...}/disconnect", Role: users.Admin, Handler: a.disconnectContainer},
+		{Pattern: "POST /networks/{id...}/connect", Role: users.Admin, Summary: "connected a container to network", Handler: a.connectContainer},
+		{
+			Pattern: "POST /networks/{id...}/disconnect", Role: users.Admin,
+			Summary: "disconnected a container from network", Handler: a.disconnectContainer,
+		},
 	}
 }
 
@@ -305,6 +308,7 @@ func (a *API) createNetwork(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	authz.SetObject(r, req.Name)
+	auditChange(r, nil, convert.StoreNetworkSpec(req))
 	switch {
 	case model.PredefinedNetwork(req.Name):
 		return model.Errorf(model.Denied, "operation is not permitted on predefined %s network", req.Name)

@@ -19,8 +19,8 @@ import (
 
 func (a *API) nodeRoutes() []httpapi.Route {
 	return []httpapi.Route{
-		{Pattern: "GET /nodes", Role: users.Viewer, Scope: httpapi.Filtered, Handler: a.onLeader(listNodes)},
-		{Pattern: "GET /nodes/{id}", Role: users.Viewer, Scope: httpapi.Filtered, Handler: a.onLeader(getNode)},
+		{Pattern: "GET /nodes", Role: users.Viewer, Auditors: true, Scope: httpapi.Filtered, Handler: a.onLeader(listNodes)},
+		{Pattern: "GET /nodes/{id}", Role: users.Viewer, Auditors: true, Scope: httpapi.Filtered, Handler: a.onLeader(getNode)},
 		{Pattern: "POST /nodes/{id}/update", Role: users.Admin, Summary: "updated node", Handler: a.onLeader(updateNode)},
 		{Pattern: "DELETE /nodes/{id}", Role: users.Admin, Summary: "removed node", Handler: a.onLeader(removeNode)},
 	}
@@ -80,6 +80,7 @@ func updateNode(ctx context.Context, c api.ControlClient, w http.ResponseWriter,
 	if err != nil {
 		return err
 	}
+	auditChange(r, n.GetSpec(), stored)
 	_, err = c.UpdateNode(ctx, &api.UpdateNodeRequest{NodeId: n.GetId(), NodeVersion: version, Spec: stored})
 	return err
 }

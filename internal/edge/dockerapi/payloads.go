@@ -88,6 +88,7 @@ func createSecret(ctx context.Context, c api.ControlClient, w http.ResponseWrite
 	if err := checkTemplating(r, spec.Templating); err != nil {
 		return err
 	}
+	auditChange(r, nil, convert.StoreSecretSpec(spec))
 	resp, err := c.CreateSecret(ctx, &api.CreateSecretRequest{Spec: convert.StoreSecretSpec(spec)})
 	if err != nil {
 		return err
@@ -109,6 +110,7 @@ func updateSecret(ctx context.Context, c api.ControlClient, w http.ResponseWrite
 		return err
 	}
 	authz.SetObject(r, s.GetSpec().GetAnnotations().GetName())
+	auditChange(r, s.GetSpec(), convert.StoreSecretSpec(spec))
 	_, err = c.UpdateSecret(ctx, &api.UpdateSecretRequest{SecretId: s.GetId(), SecretVersion: version, Spec: convert.StoreSecretSpec(spec)})
 	return err
 }
@@ -156,6 +158,7 @@ func createConfig(ctx context.Context, c api.ControlClient, w http.ResponseWrite
 	if err := checkTemplating(r, spec.Templating); err != nil {
 		return err
 	}
+	auditChange(r, nil, convert.StoreConfigSpec(spec))
 	resp, err := c.CreateConfig(ctx, &api.CreateConfigRequest{Spec: convert.StoreConfigSpec(spec)})
 	if err != nil {
 		return err
@@ -177,6 +180,10 @@ func updateConfig(ctx context.Context, c api.ControlClient, w http.ResponseWrite
 		return err
 	}
 	authz.SetObject(r, config.GetSpec().GetAnnotations().GetName())
+	if spec.Data == nil { // the content stays
+		config.GetSpec().Data = nil
+	}
+	auditChange(r, config.GetSpec(), convert.StoreConfigSpec(spec))
 	_, err = c.UpdateConfig(ctx, &api.UpdateConfigRequest{
 		ConfigId: config.GetId(), ConfigVersion: version, Spec: convert.StoreConfigSpec(spec),
 	})

@@ -26,8 +26,8 @@ import (
 
 func (a *API) serviceRoutes() []httpapi.Route {
 	return []httpapi.Route{
-		{Pattern: "GET /services", Role: users.Viewer, Scope: httpapi.Filtered, Handler: a.onLeader(listServices)},
-		{Pattern: "GET /services/{id}", Role: users.Viewer, Scope: httpapi.Filtered, Handler: a.onLeader(getService)},
+		{Pattern: "GET /services", Role: users.Viewer, Auditors: true, Scope: httpapi.Filtered, Handler: a.onLeader(listServices)},
+		{Pattern: "GET /services/{id}", Role: users.Viewer, Auditors: true, Scope: httpapi.Filtered, Handler: a.onLeader(getService)},
 		{
 			Pattern: "POST /services/create", Role: users.Operator, Scope: httpapi.Filtered,
 			Summary: "created service", Handler: a.onLeader(a.createService),
@@ -68,7 +68,7 @@ func listServices(ctx context.Context, c api.ControlClient, w http.ResponseWrite
 	out := make([]swarm.Service, 0, len(resp.GetServices()))
 	for _, s := range resp.GetServices() {
 		if f.Exact("mode", convert.ServiceMode(s.GetSpec())) {
-			out = append(out, convert.DockerService(s))
+			out = append(out, serviceFor(ctx, s))
 		}
 	}
 	if withStatus && len(out) > 0 {
@@ -110,7 +110,7 @@ func getService(ctx context.Context, c api.ControlClient, w http.ResponseWriter,
 	if err != nil {
 		return err
 	}
-	return httpapi.WriteJSON(w, http.StatusOK, convert.DockerService(s))
+	return httpapi.WriteJSON(w, http.StatusOK, serviceFor(ctx, s))
 }
 
 // serviceBody is a service spec with the network list of clients before 1.44.
@@ -135,6 +135,10 @@ func (a *API) readServiceSpec(ctx context.Context, c api.ControlClient, w http.R
 	if err != nil {
 		return nil, err
 	}
+	if r.PathValue("id") == "" {
+		authz.SetObject(r, spec.GetAnnotations().GetName())
+	}
+	noteReferences(r, spec)
 	for _, n := range spec.GetTask().GetNetworks() {
 		if n.Target, err = a.networkID(ctx, c, n.GetTarget()); err != nil {
 			return nil, err
@@ -163,7 +167,7 @@ func (a *API) createService(ctx context.Context, c api.ControlClient, w http.Res
 	if err != nil {
 		return err
 	}
-	authz.SetObject(r, spec.GetAnnotations().GetName())
+	a.auditService(r, nil, spec)
 	if err := a.admitForOlder(ctx, nil, spec); err != nil {
 		return err
 	}
@@ -179,6 +183,7 @@ func (a *API) createService(ctx context.Context, c api.ControlClient, w http.Res
 		return images.Annotate(err)
 	}
 	authz.SetObject(r, resp.GetService().GetSpec().GetAnnotations().GetName())
+	a.auditService(r, nil, resp.GetService().GetSpec())
 	awaitEndpoint(ctx, c, resp.GetService())
 	warnings := append(images.Warnings, a.serviceWarnings(ctx, c, nil, resp.GetService().GetSpec())...)
 	return httpapi.WriteJSON(w, http.StatusCreated, swarm.ServiceCreateResponse{ID: resp.GetService().GetId(), Warnings: warnings})
@@ -263,6 +268,7 @@ func (a *API) updateService(ctx context.Context, c api.ControlClient, w http.Res
 	if rollback == api.UpdateServiceRequest_PREVIOUS {
 		wanted = old.GetPreviousSpec()
 	}
+	a.auditService(r, old.GetSpec(), wanted)
 	if err := a.admitForOlder(ctx, old.GetSpec(), wanted); err != nil {
 		return err
 	}
@@ -285,6 +291,7 @@ func (a *API) updateService(ctx context.Context, c api.ControlClient, w http.Res
 		return images.Annotate(err)
 	}
 	stored := resp.GetService().GetSpec()
+	a.auditService(r, old.GetSpec(), stored)
 	warnings := append(images.Warnings, a.serviceWarnings(ctx, c, old.GetSpec(), stored)...)
 	if rollback == api.UpdateServiceRequest_PREVIOUS && history.Same(old.GetSpec(), stored) && !history.Same(wanted, stored) {
 		warnings = append(warnings, "the last change of service "+model.NameOf(old)+" was a secret rotation, which a rollback keeps: "+

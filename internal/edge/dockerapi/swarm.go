@@ -3,11 +3,13 @@ package dockerapi
 import (
 	"context"
 	"net/http"
+	"strings"
 
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/redact"
 	"github.com/skep-dev/skep/internal/core/users"
 	"github.com/skep-dev/skep/internal/edge/authz"
 	"github.com/skep-dev/skep/internal/edge/cluster"
@@ -22,7 +24,7 @@ func (a *API) swarmRoutes() []httpapi.Route {
 		{Pattern: "POST /swarm/leave", Role: users.Admin, Summary: "left the swarm", Handler: a.leaveSwarm},
 		{Pattern: "POST /swarm/unlock", Role: users.Admin, Summary: "unlocked a manager", Handler: a.unlockSwarm},
 		{Pattern: "GET /swarm/unlockkey", Role: users.Admin, Summary: "read the unlock key", Handler: a.unlockKey},
-		{Pattern: "GET /swarm", Role: users.Viewer, Scope: httpapi.Filtered, Handler: a.onLeader(getSwarm)},
+		{Pattern: "GET /swarm", Role: users.Viewer, Auditors: true, Scope: httpapi.Filtered, Handler: a.onLeader(getSwarm)},
 		{Pattern: "POST /swarm/update", Role: users.Admin, Summary: "updated the swarm", Handler: a.onLeader(updateSwarm)},
 	}
 }
@@ -136,8 +138,17 @@ func updateSwarm(ctx context.Context, c api.ControlClient, w http.ResponseWriter
 	if err != nil {
 		return err
 	}
+	auditChange(r, cluster.GetSpec(), stored, rotations(rotation)...)
 	_, err = c.UpdateCluster(ctx, &api.UpdateClusterRequest{
 		ClusterId: cluster.GetId(), ClusterVersion: version, Spec: stored, Rotation: rotation,
 	})
 	return err
+}
+
+// rotations describes the keys that an update replaces, for the audit log.
+func rotations(r *api.KeyRotation) []string {
+	if keys := redact.Describe(r); keys != "" {
+		return []string{"rotate " + strings.ReplaceAll(strings.ReplaceAll(keys, ": true", ""), ";", ",")}
+	}
+	return nil
 }

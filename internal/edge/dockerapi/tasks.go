@@ -11,14 +11,13 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/users"
 	"github.com/skep-dev/skep/internal/edge/cluster"
-	"github.com/skep-dev/skep/internal/edge/dockerapi/convert"
 	"github.com/skep-dev/skep/internal/edge/httpapi"
 )
 
 func (a *API) taskRoutes() []httpapi.Route {
 	return []httpapi.Route{
-		{Pattern: "GET /tasks", Role: users.Viewer, Scope: httpapi.Filtered, Handler: a.onLeader(listTasks)},
-		{Pattern: "GET /tasks/{id}", Role: users.Viewer, Scope: httpapi.Filtered, Handler: a.onLeader(getTask)},
+		{Pattern: "GET /tasks", Role: users.Viewer, Auditors: true, Scope: httpapi.Filtered, Handler: a.onLeader(listTasks)},
+		{Pattern: "GET /tasks/{id}", Role: users.Viewer, Auditors: true, Scope: httpapi.Filtered, Handler: a.onLeader(getTask)},
 		{Pattern: "GET /tasks/{id}/logs", Role: users.Viewer, Scope: httpapi.Filtered, Handler: a.taskLogs},
 	}
 }
@@ -36,7 +35,7 @@ func listTasks(ctx context.Context, c api.ControlClient, w http.ResponseWriter, 
 	if err != nil {
 		return err
 	}
-	return httpapi.WriteJSON(w, http.StatusOK, all(resp.GetTasks(), convert.DockerTask))
+	return httpapi.WriteJSON(w, http.StatusOK, all(resp.GetTasks(), func(t *api.Task) swarm.Task { return taskFor(ctx, t) }))
 }
 
 func taskFilters(ctx context.Context, c api.ControlClient, f httpapi.Filters) (*api.ListTasksRequest_Filters, error) {
@@ -76,5 +75,5 @@ func getTask(ctx context.Context, c api.ControlClient, w http.ResponseWriter, r 
 	if err != nil {
 		return err
 	}
-	return httpapi.WriteJSON(w, http.StatusOK, convert.DockerTask(t))
+	return httpapi.WriteJSON(w, http.StatusOK, taskFor(ctx, t))
 }

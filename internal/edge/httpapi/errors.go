@@ -24,6 +24,10 @@ type Error struct {
 // Error returns the text.
 func (e *Error) Error() string { return e.Text }
 
+// ErrInStream marks the error of an operation that failed after its response began, and that the handler has already
+// written into the stream.
+var ErrInStream = errors.New("reported in the response")
+
 // Errorf makes an Error.
 func Errorf(status int, format string, args ...any) error {
 	return &Error{Status: status, Text: fmt.Sprintf(format, args...)}

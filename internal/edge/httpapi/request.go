@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"bytes"
 	"encoding/base64"
 	"encoding/json"
 	"errors"
@@ -27,6 +28,21 @@ func ReadJSON(w http.ResponseWriter, r *http.Request, v any) error {
 // ReadOptionalJSON is ReadJSON that leaves v alone when there is no body.
 func ReadOptionalJSON(w http.ResponseWriter, r *http.Request, v any) error {
 	return readJSON(w, r, v, false)
+}
+
+// PeekJSON is ReadOptionalJSON that leaves the body to be read again.
+func PeekJSON(r *http.Request, v any) error {
+	if r.Body == nil {
+		return nil
+	}
+	var read bytes.Buffer
+	body, peek := r.Body, *r
+	peek.Body = io.NopCloser(io.TeeReader(body, &read))
+	r.Body = struct {
+		io.Reader
+		io.Closer
+	}{io.MultiReader(&read, body), body}
+	return readJSON(nil, &peek, v, false)
 }
 
 func readJSON(w http.ResponseWriter, r *http.Request, v any, required bool) error {

@@ -21,8 +21,12 @@ type Route struct {
 	Scope Scope
 	// Audit defines which calls are written to the audit log. Denied calls always are.
 	Audit Audit
-	// Summary describes a call in the web UI's audit log, where the object's name follows it: "created service".
+	// Summary describes a call in the web UI's audit log, where the object's name follows it: "created service". Refusals
+	// name the action by it.
 	Summary string
+	// Annotate, if not nil, adds to the audit record before the caller is authorized, so that a refusal has the details too.
+	// It must leave the body readable.
+	Annotate func(r *http.Request)
 	// Advice suggests an alternative to callers whose role is too low. The default is to ask an admin.
 	Advice string
 	// Remote marks a route of one container or exec that managers forward to the node that runs the task.

@@ -7,12 +7,15 @@ import (
 	"io"
 	"net/http"
 	"reflect"
+	"strings"
+	"time"
 
 	"filippo.io/age"
 
 	"github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/users"
+	"github.com/skep-dev/skep/internal/edge/authz"
 	"github.com/skep-dev/skep/internal/edge/httpapi"
 )
 
@@ -111,5 +114,6 @@ func (a *API) restoreBackup(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
+	authz.SetChange(r, "backup of "+restored.CreatedAt.UTC().Format(time.RFC3339)+"; "+strings.Join(restored.Warnings, "; "))
 	return httpapi.WriteJSON(w, http.StatusOK, restored)
 }

@@ -15,7 +15,6 @@ import (
 	"github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/users"
-	"github.com/skep-dev/skep/internal/edge/authz"
 	"github.com/skep-dev/skep/internal/edge/cluster"
 	"github.com/skep-dev/skep/internal/edge/httpapi"
 )
@@ -91,8 +90,8 @@ func handle[Req, Resp any](e Endpoint, serve func(r *http.Request, req *Req) (Re
 				return err
 			}
 		}
-		if preview, ok := any(req).(interface{ GetDryRun() bool }); ok {
-			authz.SetDryRun(r, preview.GetDryRun())
+		if body, ok := any(req).(proto.Message); ok && e.Request != nil {
+			auditBody(r, body)
 		}
 		resp, err := serve(r, req)
 		if err != nil {

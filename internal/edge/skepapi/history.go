@@ -2,6 +2,7 @@ package skepapi
 
 import (
 	"context"
+	"fmt"
 	"net/http"
 	"strconv"
 
@@ -11,6 +12,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/users"
+	"github.com/skep-dev/skep/internal/edge/authz"
 	"github.com/skep-dev/skep/internal/edge/httpapi"
 )
 
@@ -105,12 +107,15 @@ func (a *API) rollBackService(
 		return nil, err
 	}
 	history, dryRun := skepv1.NewHistoryClient(leader), r.URL.Query().Get("dry-run") == "true"
+	authz.SetDryRun(r, dryRun)
 	resp, err := history.ReturnTo(ctx, req)
 	if err != nil {
 		return nil, err
 	}
 	refused := planRefusal(resp.GetPlan()) != nil // the rollback itself returns that error, with its status
-	if a.Images.CheckPlan(ctx, api.NewControlClient(leader), resp.GetPlan(), !dryRun); dryRun {
+	a.Images.CheckPlan(ctx, api.NewControlClient(leader), resp.GetPlan(), !dryRun)
+	auditPlan(r, fmt.Sprintf("revision: %d", resp.GetNumber()), resp.GetPlan())
+	if dryRun {
 		return resp, nil
 	}
 	if err := planRefusal(resp.GetPlan()); err != nil && !refused {
@@ -128,11 +133,14 @@ func (a *API) rollBackStack(
 		return nil, err
 	}
 	history, dryRun := skepv1.NewHistoryClient(leader), r.URL.Query().Get("dry-run") == "true"
+	authz.SetDryRun(r, dryRun)
 	resp, err := history.ReturnStackTo(ctx, req)
 	if err != nil {
 		return nil, err
 	}
-	if a.Images.CheckPlan(ctx, api.NewControlClient(leader), resp.GetPlan(), !dryRun); dryRun {
+	a.Images.CheckPlan(ctx, api.NewControlClient(leader), resp.GetPlan(), !dryRun)
+	auditPlan(r, fmt.Sprintf("revision: %d", resp.GetNumber()), resp.GetPlan())
+	if dryRun {
 		return resp, nil
 	}
 	if err := planRefusal(resp.GetPlan()); err != nil {

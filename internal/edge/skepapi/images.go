@@ -3,12 +3,14 @@ package skepapi
 import (
 	"context"
 	"net/http"
+	"strings"
 
 	"github.com/moby/moby/api/types/registry"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/redact"
 	"github.com/skep-dev/skep/internal/core/trust"
 	"github.com/skep-dev/skep/internal/core/users"
 	"github.com/skep-dev/skep/internal/edge/authz"
@@ -51,6 +53,7 @@ func (a *API) imageEndpoints() []Endpoint {
 			Query:   []Param{{"stack", String, "The stack that the credentials are for."}},
 		}, skepv1.NewRegistriesClient, skepv1.RegistriesClient.RemoveLogin, func(r *http.Request, req *skepv1.RemoveLoginRequest) {
 			req.Registry, req.Stack = r.PathValue("registry"), r.URL.Query().Get("stack")
+			auditBody(r, req)
 		}),
 	}
 }
@@ -63,6 +66,8 @@ func (a *API) changeTrust(r *http.Request, req *skepv1.ChangeTrustRequest) (*ske
 		return nil, err
 	}
 	authz.SetObject(r, pattern)
+	keys := redact.Describe(&skepv1.ChangeTrustRequest{Keys: req.GetKeys()})
+	authz.SetChange(r, strings.TrimSpace(strings.ToLower(req.GetChange().String())+" "+keys))
 	leader, err := a.Manager.Conn()
 	if err != nil {
 		return nil, err
@@ -93,6 +98,7 @@ func (a *API) checkImage(r *http.Request, _ *noBody) (*skepv1.ImageVerdict, erro
 }
 
 func (a *API) setLogin(r *http.Request, l *skepv1.RegistryLogin) (*skepv1.SetLoginResponse, error) {
+	authz.SetObject(r, l.GetRegistry())
 	unchecked, err := httpapi.StrictBool(r, "unchecked")
 	if err != nil {
 		return nil, err

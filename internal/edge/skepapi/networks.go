@@ -2,6 +2,7 @@ package skepapi
 
 import (
 	"context"
+	"fmt"
 	"net/http"
 	"slices"
 	"strings"
@@ -97,6 +98,7 @@ func (a *API) setFirewall(r *http.Request, req *client.FirewallRequest) (*client
 	if req.Allow == nil {
 		return nil, model.Invalidf(`the request body must be {"allow": true} or {"allow": false}`)
 	}
+	authz.SetChange(r, fmt.Sprintf("allow: %t", *req.Allow))
 	if a.Firewall == nil {
 		return nil, model.Errorf(model.Unimplemented, "this node has no networks, so no firewall affects them")
 	}

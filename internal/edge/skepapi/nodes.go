@@ -1,6 +1,7 @@
 package skepapi
 
 import (
+	"fmt"
 	"net/http"
 	"time"
 
@@ -49,7 +50,9 @@ func (a *API) nodeEndpoints() []Endpoint {
 			Pattern: "POST /skep/v1/unlocking", Role: users.Admin,
 			Summary: "changed the peer unlock setting",
 			Doc:     "Sets whether running managers unlock restarted ones.",
-		}, skepv1.NewUnlockClient, skepv1.UnlockClient.Configure, nil),
+		}, skepv1.NewUnlockClient, skepv1.UnlockClient.Configure, func(r *http.Request, req *skepv1.ConfigureUnlockRequest) {
+			authz.SetChange(r, fmt.Sprintf("on: %t", req.GetOn()))
+		}),
 		handle(Endpoint{
 			Pattern: "POST /skep/v1/find-manager", Role: users.Admin, AnyNode: true,
 			Summary: "looked for a manager at",

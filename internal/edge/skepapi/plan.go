@@ -40,6 +40,7 @@ func (a *API) plan(
 	ctx context.Context, leader grpc.ClientConnInterface, r *http.Request, body *client.PlanRequest,
 ) (*skepv1.StackPlan, error) {
 	authz.SetObject(r, body.Stack)
+	authz.SetDryRun(r, true)
 	warnings := map[string][]string{}
 	req, err := a.planRequest(ctx, api.NewControlClient(leader), r, body, warnings)
 	if err != nil {
@@ -49,6 +50,7 @@ func (a *API) plan(
 	if err != nil {
 		return nil, err
 	}
+	auditPlan(r, "", plan)
 	for _, step := range plan.GetSteps() {
 		if step.GetKind() == "service" {
 			step.Warnings = append(step.Warnings, warnings[step.GetName()]...)

@@ -17,6 +17,8 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/policy"
 	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/users"
+	"github.com/skep-dev/skep/internal/edge/authz"
 	"github.com/skep-dev/skep/internal/edge/cluster"
 	"github.com/skep-dev/skep/internal/edge/httpapi"
 )
@@ -89,9 +91,14 @@ func runningTask(s *store.Snapshot, service string) *api.Task {
 	return nil
 }
 
-// containerUser returns the user of a task's container, wherever it is. The caller of r asks for it.
+// containerUser returns the user of a task's container, wherever it is. The caller of r asks for it, or the daemon for an
+// auditor, who may not inspect containers.
 func (a *API) containerUser(r *http.Request, containerID string) (string, error) {
-	req, err := http.NewRequestWithContext(r.Context(), http.MethodGet, "/containers/"+containerID+"/json", http.NoBody)
+	ctx := r.Context()
+	if authz.CallerOf(ctx).Role == users.Auditor {
+		ctx = authz.WithPeer(ctx, "daemon")
+	}
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "/containers/"+containerID+"/json", http.NoBody)
 	if err != nil {
 		return "", err
 	}

@@ -59,6 +59,7 @@ func rollBackSecret(
 func planRotation(
 	ctx context.Context, leader grpc.ClientConnInterface, r *http.Request, body *client.RotationRequest,
 ) (*skepv1.StackPlan, error) {
+	authz.SetDryRun(r, true)
 	id, err := secretOf(ctx, leader, r)
 	if err != nil {
 		return nil, err

@@ -55,12 +55,18 @@ func (v *pageState) auditEntries() auditEntries {
 		d := auditEntry{
 			At: c.Time, Who: planfmt.Caller(c.Who), From: c.From, Text: v.summary(c.What), Object: cmp.Or(c.Name, c.Object), Node: c.Node,
 		}
+		if c.DryRun {
+			d.Text = "dry run: " + d.Text
+		}
+		if c.Change != "" {
+			d.What = []string{c.Change}
+		}
 		if c.Outcome != audit.Done {
 			d.Failed = strings.TrimSuffix(c.Outcome+": "+c.Reason, ": ")
 		}
 		d.Service = strings.Contains(c.What, "/services/") && v.s.IDByName(model.Services, d.Object) != ""
 		if i := slices.IndexFunc(revisions, func(e event) bool {
-			return d.Service && d.Failed == "" && e.Service == d.Object && e.At.Sub(d.At).Abs() < oneCall
+			return d.Service && d.Failed == "" && !c.DryRun && e.Service == d.Object && e.At.Sub(d.At).Abs() < oneCall
 		}); i >= 0 {
 			d.What = revisions[i].What
 			revisions = slices.Delete(revisions, i, i+1)

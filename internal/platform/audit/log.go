@@ -1,5 +1,5 @@
 // Package audit keeps the audit log of one daemon's APIs: the caller and outcome of every write and every
-// refused call, but never the request or response body.
+// refused call, with a summary that has no secrets.
 //
 // The log is a directory of text files with one record per line. Each record contains the hash of the previous
 // one, so modifying or removing a record breaks the chain. Files are rotated to bound the log's size. One
@@ -54,6 +54,9 @@ type Log struct {
 	records *prometheus.CounterVec
 	lost    prometheus.Counter
 	w       writer // owned by Run
+	// appended wakes Forward, which begins after the record forwarded.
+	appended  chan struct{}
+	forwarded uint64
 }
 
 type entry struct {
@@ -79,7 +82,7 @@ func Open(cfg Config) (*Log, error) {
 		return nil, fmt.Errorf("open audit log: %w", err)
 	}
 	l := &Log{
-		cfg: cfg, queue: make(chan entry, queueLimit), done: make(chan struct{}),
+		cfg: cfg, queue: make(chan entry, queueLimit), done: make(chan struct{}), appended: make(chan struct{}, 1),
 		records: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "skep_audit_records_total", Help: "Calls that were written to the audit log, by outcome.",
 		}, []string{"outcome"}),
@@ -95,6 +98,7 @@ func Open(cfg Config) (*Log, error) {
 	if err := l.resume(); err != nil {
 		return nil, fmt.Errorf("open audit log: %w", err)
 	}
+	l.forwarded = l.readPosition()
 	return l, nil
 }
 
@@ -258,6 +262,10 @@ func (l *Log) write(e entry) {
 	}
 	l.w.head, l.w.skipped, l.w.dirty = head, 0, true
 	l.records.WithLabelValues(r.Outcome).Inc()
+	select {
+	case l.appended <- struct{}{}:
+	default:
+	}
 }
 
 func (l *Log) skip() {

@@ -19,11 +19,13 @@ const (
 	Done = "done"
 	// Failed is a call that was not carried out.
 	Failed = "failed"
+	// Unknown is a call that may or may not have been carried out: its client or the leader went away, or it timed out.
+	Unknown = "unknown"
 	// Refused is a call that the caller was not authorized to make.
 	Refused = "refused"
 )
 
-// Record describes one call. It never contains the request or response body.
+// Record describes one call. It never contains a secret or an environment value.
 type Record struct {
 	// Seq counts the records of a log from 1.
 	Seq  uint64    `json:"seq"`

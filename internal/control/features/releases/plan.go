@@ -14,6 +14,7 @@ import (
 	"strings"
 	"time"
 
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
@@ -155,7 +156,8 @@ func (t *stackTrial) sum(messages ...proto.Message) {
 func (t *stackTrial) add(kind, name string, action string, err error) *skepv1.PlannedStep {
 	step := &skepv1.PlannedStep{Kind: kind, Name: name, Action: action}
 	if err != nil {
-		step.Action, step.Refusal = model.PlanRefuse, status.Convert(wire.ToStatus(err)).Message()
+		refusal := status.Convert(wire.ToStatus(err))
+		step.Action, step.Refusal, step.Denied = model.PlanRefuse, refusal.Message(), refusal.Code() == codes.PermissionDenied
 	}
 	t.steps = append(t.steps, step)
 	return step

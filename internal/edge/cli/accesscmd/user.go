@@ -49,6 +49,7 @@ func describeAccess(u *skepv1.User) string {
 const rolesHelp = `
   viewer    reads objects and their state, including logs
   operator  also changes services, networks, secrets and configs: deploys stacks
+  auditor   reads the audit log and all settings, but no environment values, configs or secrets
   admin     has full access, equivalent to root on every node
 
 With --stack, the user can see and change only objects in these stacks: those whose name begins with
@@ -87,7 +88,7 @@ managers: docker tries them in turn.`,
 			})
 		},
 	}
-	c.Flags().StringVar(&role, "role", "viewer", "role of the user: viewer, operator or admin")
+	c.Flags().StringVar(&role, "role", "viewer", "role of the user: viewer, operator, auditor or admin")
 	c.Flags().StringSliceVar(&stacks, "stack", nil, "stack that the user can access (repeatable; default the whole swarm)")
 	c.Flags().BoolVar(&dry, "dry-run", false, "show which services the user would see, without adding the user")
 	file.flags(c)
@@ -204,7 +205,7 @@ stays valid, but open connections are closed. Roles:
 			})
 		},
 	}
-	c.Flags().StringVar(&role, "role", "", "role of the user: viewer, operator or admin")
+	c.Flags().StringVar(&role, "role", "", "role of the user: viewer, operator, auditor or admin")
 	c.Flags().StringSliceVar(&stacks, "stack", nil, "stack that the user can access, replacing the previous stacks (repeatable)")
 	c.Flags().BoolVar(&whole, "whole-swarm", false, "let the user see and change all stacks")
 	return c

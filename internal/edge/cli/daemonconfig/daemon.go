@@ -104,6 +104,9 @@ type Daemon struct {
 	// LogDriver is the default log driver. LogOpts are the default options, each KEY=VALUE, of containers that use it.
 	LogDriver string
 	LogOpts   []string
+	// AuditLogDriver forwards the audit log to a log server; empty disables that. AuditLogOpts are its options, each KEY=VALUE.
+	AuditLogDriver string
+	AuditLogOpts   []string
 	// Generic are resources that services can reserve, each KIND=AMOUNT or KIND=NAME.
 	Generic []string
 	// RemoveUnusedImages is how long a pulled image must be unused before it is removed; zero keeps all.
@@ -179,6 +182,10 @@ func (d *Daemon) flags(fs *pflag.FlagSet) {
 		"default log driver of containers: json-file, local, syslog, journald, fluentd, gelf or none")
 	fs.StringArrayVar(&d.LogOpts, "log-opt", nil,
 		"default option for containers that use the default log driver, e.g. max-size=10m (repeatable)")
+	fs.StringVar(&d.AuditLogDriver, "audit-log-driver", "",
+		"log driver that the audit log is forwarded to: syslog, journald, fluentd or gelf (default: none)")
+	fs.StringArrayVar(&d.AuditLogOpts, "audit-log-opt", nil,
+		"option of the audit log's driver, as for --log-opt, e.g. syslog-address=tcp+tls://logs.example:6514 (repeatable)")
 	fs.DurationVar(&d.RemoveUnusedImages, "remove-unused-images", 0,
 		"remove pulled images that no container has used for this long, e.g. 168h; 0 keeps all")
 	fs.StringArrayVar(&d.BackupKeys, "backup-key", nil,
@@ -194,7 +201,7 @@ func (d *Daemon) flags(fs *pflag.FlagSet) {
 	for _, name := range []string{"config", BoundLogFlag} {
 		_ = fs.SetAnnotation(name, conffile.FlagOnly, []string{})
 	}
-	for _, name := range []string{"label", "node-generic-resource", "default-ulimit", "log-opt"} {
+	for _, name := range []string{"label", "node-generic-resource", "default-ulimit", "log-opt", "audit-log-opt"} {
 		_ = fs.SetAnnotation(name, conffile.Pairs, []string{})
 	}
 	_ = fs.SetAnnotation("config", pathFlag, []string{})
@@ -216,7 +223,7 @@ func (d *Daemon) hostFlags(fs *pflag.FlagSet) {
 	fs.BoolVar(&d.TLSVerify, "tlsverify", true,
 		"require a client certificate at tcp hosts; if false, anyone who can connect has root access to this machine")
 	fs.StringArrayVar(&d.Roles, "api-role", nil,
-		"role of client certificates: cn=NAME:ROLE, ou=NAME:ROLE or *:ROLE; ROLE is admin, operator, viewer or none (repeatable)")
+		"role of client certificates: cn=NAME:ROLE, ou=NAME:ROLE or *:ROLE; ROLE is admin, operator, viewer, auditor or none (repeatable)")
 	_ = fs.SetAnnotation("docker-socket", conffile.Installed, []string{"/var/run/docker.sock"})
 	for _, name := range []string{"tlscert", "tlskey", "tlscacert"} {
 		_ = fs.SetAnnotation(name, pathFlag, []string{}) // they exist

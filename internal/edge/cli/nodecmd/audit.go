@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 	"text/tabwriter"
+	"unicode"
 
 	"github.com/spf13/cobra"
 
@@ -41,11 +42,12 @@ func auditListCommand(a *cmdutil.App) *cobra.Command {
 		Use:   "ls",
 		Short: "List recent changes and denied requests",
 		Long: `List the latest records in the audit log of the connected daemon, oldest first. Each record shows
-the caller, source address, action and outcome. Without --all, this needs the role admin.
+the caller, source address, action, outcome and change. Without --all, this needs the role auditor
+or admin.
 
 With --all, the records of all managers are merged chronologically, and managers that do not respond
-are reported. Non-admin users see the actions on services, secrets, configs and networks in their own
-stacks.`,
+are reported. Viewers and operators see the actions on services, secrets, configs and networks in
+their own stacks.`,
 		Example: `  skep audit ls --tail 20
 
   # Who changed what in the swarm?
@@ -74,7 +76,7 @@ stacks.`,
 	return c
 }
 
-const auditColumns = "TIME\tWHO\tROLE\tFROM\tWHAT\tOBJECT\tOUTCOME"
+const auditColumns = "TIME\tWHO\tROLE\tFROM\tWHAT\tOBJECT\tOUTCOME\tCHANGE"
 
 // auditRow formats a record as a tab-separated table row.
 func auditRow(r skepclient.AuditRecord, object string) string {
@@ -82,11 +84,28 @@ func auditRow(r skepclient.AuditRecord, object string) string {
 	if r.Status >= 400 {
 		outcome = fmt.Sprintf("%s (%d)%s", r.Outcome, r.Status, cmdutil.Prefixed(": ", r.Reason))
 	}
+	if r.DryRun {
+		outcome = "dry run, " + outcome
+	}
 	if r.Skipped > 0 {
 		outcome += fmt.Sprintf("; %d calls before it are not in the log", r.Skipped)
 	}
-	return fmt.Sprintf("%s\t%q\t%s\t%s\t%s\t%q\t%s", r.Time.Local().Format("2006-01-02 15:04:05"), r.Who, r.Role, r.From,
-		r.What, object, outcome)
+	change := r.Change
+	if r.Service != "" {
+		change = "service: " + r.Service + cmdutil.Prefixed("; ", change)
+	}
+	return fmt.Sprintf("%s\t%q\t%s\t%s\t%s\t%q\t%s\t%s", r.Time.Local().Format("2006-01-02 15:04:05"), r.Who, r.Role, r.From,
+		r.What, object, printable(outcome), printable(change))
+}
+
+// printable replaces the control characters in a text that a caller chose, so that it cannot forge rows.
+func printable(text string) string {
+	return strings.Map(func(r rune) rune {
+		if unicode.IsPrint(r) {
+			return r
+		}
+		return ' '
+	}, text)
 }
 
 // auditOfAll prints the records of all managers.

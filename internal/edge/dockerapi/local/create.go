@@ -12,6 +12,7 @@ import (
 	"github.com/moby/moby/api/types/network"
 
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/edge/authz"
 	"github.com/skep-dev/skep/internal/edge/httpapi"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 )
@@ -37,6 +38,7 @@ func (a *API) createContainer(w http.ResponseWriter, r *http.Request) error {
 	if req.HostConfig == nil {
 		req.HostConfig = new(container.HostConfig)
 	}
+	authz.SetChange(r, describeContainer(req.Image, req.HostConfig))
 	if n := req.NetworkingConfig; n != nil && len(n.EndpointsConfig) > 1 && httpapi.RequestVersion(r).Before(44) {
 		return model.Errorf(model.Invalid, "Container cannot be created with multiple network endpoints: %s",
 			strings.Join(slices.Sorted(maps.Keys(n.EndpointsConfig)), ", "))

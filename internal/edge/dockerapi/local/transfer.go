@@ -3,6 +3,7 @@ package local
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"io"
 	"net/http"
 	"path"
@@ -76,7 +77,7 @@ func (s *progressStream) end(err error) error {
 		return err
 	}
 	s.line(progressLine{Detail: &errorDetail{Message: err.Error()}, Error: err.Error()})
-	return nil
+	return errors.Join(httpapi.ErrInStream, err)
 }
 
 func (a *API) pullImage(w http.ResponseWriter, r *http.Request) error {

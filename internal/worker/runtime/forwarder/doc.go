@@ -7,5 +7,6 @@
 // used from any goroutine; it runs one goroutine for each container that uses such a driver, and no others.
 //
 // Parts: options.go defines the drivers and their options; forwarder.go follows the files;
-// stream.go is a connection; syslog.go, journald.go, fluentd.go and gelf.go implement the protocols.
+// sender.go retries, also for the audit log; stream.go is a connection; syslog.go, journald.go, fluentd.go and gelf.go
+// implement the protocols.
 package forwarder

@@ -74,19 +74,17 @@ func New(cfg Config) *Forwarder { return &Forwarder{cfg: cfg, jobs: map[string]*
 // job sends one container's log.
 type job struct {
 	Log
-	f     *Forwarder
-	log   *slog.Logger
-	done  chan struct{}
-	retry *backoff.Backoff
+	f      *Forwarder
+	log    *slog.Logger
+	done   chan struct{}
+	sender *Sender
 
 	// These belong to run's goroutine.
-	target target
-	place  jsonlog.Place
-	parts  [2]*part // of the line that is being continued, on standard output and error
+	place jsonlog.Place
+	parts [2]*part // of the line that is being continued, on standard output and error
 
 	mu     sync.Mutex
 	saved  time.Time
-	fault  error              // why the server does not accept the log; nil if it does
 	gone   bool               // the container's files are removed
 	cancel context.CancelFunc // nil before run
 }
@@ -94,6 +92,7 @@ type job struct {
 // target is a log server. It belongs to one goroutine.
 type target interface {
 	send(context.Context, message) error
+	requireAcks()
 	close()
 }
 
@@ -120,9 +119,9 @@ func (f *Forwarder) Follow(l Log) {
 	}
 	j := &job{
 		Log: l, f: f, done: make(chan struct{}),
-		retry: backoff.New(backoff.Policy{First: 500 * time.Millisecond, Max: 30 * time.Second, Jitter: 0.2}),
-		log:   f.cfg.Log.With(slog.String("container_id", id), slog.String("log_driver", l.Driver)),
+		log: f.cfg.Log.With(slog.String("container_id", id), slog.String("log_driver", l.Driver)),
 	}
+	j.sender = newSender(j.log, func() (target, error) { return f.open(l) })
 	f.jobs[id] = j
 	f.cfg.Go(j.run)
 }
@@ -160,9 +159,7 @@ func (f *Forwarder) Fault(id string) error {
 	if j == nil {
 		return nil
 	}
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	return j.fault
+	return j.sender.Fault()
 }
 
 func (j *job) run(ctx context.Context) {
@@ -177,7 +174,7 @@ func (j *job) run(ctx context.Context) {
 	}
 	for {
 		err := jsonlog.Resume(ctx, j.Path, j.place, j.End(ctx), func(e jsonlog.Entry, at jsonlog.Place) error {
-			if err := j.deliver(ctx, j.message(e, at)); err != nil {
+			if err := j.sender.deliver(ctx, j.message(e, at)); err != nil {
 				return err
 			}
 			j.place = at
@@ -199,9 +196,7 @@ func (j *job) run(ctx context.Context) {
 		}
 		_ = backoff.Sleep(ctx, 100*time.Millisecond) // the loop checks ctx
 	}
-	if j.target != nil {
-		j.target.close()
-	}
+	j.sender.Close()
 	if err := context.Cause(ctx); err != nil && j.isGone() {
 		j.log.LogAttrs(ctx, slog.LevelWarn, "the last log lines of a removed container were not sent")
 	}
@@ -233,44 +228,6 @@ func (j *job) message(e jsonlog.Entry, at jsonlog.Place) message {
 		j.parts[stream] = p
 	}
 	return message{e, p}
-}
-
-// deliver tries until the server has taken a line, or ctx ends.
-func (j *job) deliver(ctx context.Context, m message) error {
-	for {
-		err := j.try(ctx, m)
-		if err != nil || j.retry.Failures() > 0 {
-			j.mu.Lock()
-			j.fault = err
-			j.mu.Unlock()
-		}
-		if err == nil {
-			if j.retry.Failures() > 0 {
-				j.log.LogAttrs(ctx, slog.LevelInfo, "log server is accepting lines again")
-			}
-			j.retry.Reset()
-			return nil
-		}
-		if ctx.Err() != nil {
-			return ctx.Err()
-		}
-		if j.retry.Failures() == 0 {
-			j.log.LogAttrs(ctx, slog.LevelWarn, "cannot send log, trying again; it is buffered on the node", slog.Any("error", err))
-		}
-		if err := j.retry.Wait(ctx); err != nil {
-			return err
-		}
-	}
-}
-
-func (j *job) try(ctx context.Context, m message) (err error) {
-	if j.target == nil {
-		if j.target, err = j.f.open(j.Log); err != nil {
-			j.target = nil // not an interface with a nil pointer
-			return err
-		}
-	}
-	return j.target.send(ctx, m)
 }
 
 // open makes the target of a log. It connects to nothing.

@@ -23,6 +23,8 @@ type stream struct {
 	replies bool
 	// timeout bounds a write; zero is writeTimeout.
 	timeout time.Duration
+	// acked is set by requireAcks.
+	acked bool
 
 	conn net.Conn      // nil without a connection
 	gone chan struct{} // closed when the server has closed conn; nil if it replies
@@ -45,11 +47,15 @@ func (s *stream) write(ctx context.Context, p []byte) error {
 		limit = writeTimeout
 	}
 	conn := s.conn
-	err := conn.SetWriteDeadline(time.Now().Add(limit))
+	deadline := time.Now().Add(limit)
+	err := conn.SetWriteDeadline(deadline)
 	stop := context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) })
 	defer stop()
 	if err == nil {
 		_, err = conn.Write(p)
+	}
+	if err == nil && s.acked {
+		err = s.awaitAck(ctx, deadline)
 	}
 	if err != nil {
 		s.close()

@@ -1,0 +1,40 @@
+package redact
+
+import (
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/skep-dev/skep/internal/core/model"
+)
+
+// Changes describes how two messages of one type differ, as in "image: web:1 → web:2; environment TZ: changed". It shows
+// only the values that Copy keeps. before may be a nil pointer. network resolves the ID of a network to its name.
+func Changes[M proto.Message](before, after M, network func(id string) string) string {
+	shown := map[string]model.SpecChange{}
+	for _, c := range model.SpecChanges(Copy(before), Copy(after), network) {
+		shown[c.What] = c
+	}
+	var parts []string
+	for _, c := range model.SpecChanges(before, after, network) {
+		visible, ok := shown[c.What]
+		text := visible.From + " → " + visible.To
+		switch {
+		case c.To == "":
+			text = "removed"
+		case c.From == "" && (!ok || visible.To == Hidden):
+			text = "set"
+		case c.From == "":
+			text = visible.To
+		case !ok:
+			text = "changed"
+		}
+		parts = append(parts, c.What+": "+text)
+	}
+	return strings.Join(parts, "; ")
+}
+
+// Describe lists the settings of a message that refers to no network by ID, in the form of Changes.
+func Describe(m proto.Message) string {
+	return Changes(m.ProtoReflect().Type().Zero().Interface(), m, func(id string) string { return id })
+}

@@ -1,0 +1,65 @@
+package dockerapi
+
+import (
+	"cmp"
+	"net/http"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/redact"
+	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/edge/authz"
+	"github.com/skep-dev/skep/internal/edge/httpapi"
+)
+
+// auditChange records how a request changes a spec that refers to no networks.
+func auditChange[M proto.Message](r *http.Request, old, spec M, notes ...string) {
+	summary := redact.Changes(old, spec, func(id string) string { return id })
+	authz.SetChange(r, strings.Trim(strings.Join(append(notes, summary), "; "), "; "))
+}
+
+// auditService records how a request changes a service. old is nil for a new one.
+func (a *API) auditService(r *http.Request, old, spec *api.ServiceSpec) {
+	s := store.Empty()
+	if cursor, err := a.manager.Follow(); err == nil {
+		s = cursor.Snapshot()
+	}
+	network := func(id string) string { return cmp.Or(s.Network(id).GetSpec().GetAnnotations().GetName(), id) }
+	if old != nil {
+		old, spec = model.Normal(old), model.Normal(spec)
+	}
+	authz.SetChange(r, cmp.Or(redact.Changes(old, spec, network), "no settings"))
+}
+
+// noteReferences lists the objects that a requested service refers to for the audit log.
+func noteReferences(r *http.Request, spec *api.ServiceSpec) {
+	for _, n := range spec.GetTask().GetNetworks() {
+		authz.Refers(r, model.Networks, n.GetTarget())
+	}
+	for _, ref := range spec.GetTask().GetContainer().GetSecrets() {
+		authz.Refers(r, model.Secrets, ref.GetSecretName())
+	}
+	for _, ref := range spec.GetTask().GetContainer().GetConfigs() {
+		authz.Refers(r, model.Configs, ref.GetConfigName())
+	}
+}
+
+// annotateElsewhere extends a node's annotation of a route with the service of a container on another node.
+func (a *API) annotateElsewhere(route httpapi.Route) func(*http.Request) {
+	if route.Annotate == nil {
+		return nil
+	}
+	return func(r *http.Request) {
+		if at, ok := a.execs.find(r.PathValue("id")); ok {
+			authz.SetService(r, at.service)
+		}
+		if cursor, err := a.manager.Follow(); err == nil && r.PathValue("name") != "" {
+			t, _ := findContainer(cursor.Snapshot(), r.PathValue("name"), true) // the handler reports an ambiguous name
+			authz.SetService(r, t.GetServiceAnnotations().GetName())
+		}
+		route.Annotate(r)
+	}
+}

@@ -1,0 +1,39 @@
+package dockerapi
+
+import (
+	"context"
+
+	"github.com/moby/moby/api/types/events"
+	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/redact"
+	"github.com/skep-dev/skep/internal/core/users"
+	"github.com/skep-dev/skep/internal/edge/authz"
+	"github.com/skep-dev/skep/internal/edge/dockerapi/convert"
+)
+
+// redacts reports whether the caller may not read what containers are given or print.
+func redacts(ctx context.Context) bool { return !authz.CallerOf(ctx).Role.Includes(users.Viewer) }
+
+// serviceFor converts a service as the caller may see it.
+func serviceFor(ctx context.Context, s *api.Service) swarm.Service {
+	if redacts(ctx) {
+		s = redact.Copy(s)
+	}
+	return convert.DockerService(s)
+}
+
+// taskFor converts a task as the caller may see it.
+func taskFor(ctx context.Context, t *api.Task) swarm.Task {
+	if redacts(ctx) {
+		t = redact.Copy(t)
+	}
+	return convert.DockerTask(t)
+}
+
+// survivesRedaction reports whether an event is for callers that get redacted objects. The events of containers quote
+// commands.
+func survivesRedaction(m events.Message) bool {
+	return m.Scope == "swarm" && (m.Type == events.ServiceEventType || m.Type == events.NodeEventType || m.Type == events.NetworkEventType)
+}

@@ -1,0 +1,28 @@
+package httpapi
+
+import "strings"
+
+// Action returns the route's summary in the infinitive, for error messages: "remove service". It is empty if the route
+// has no summary.
+func (r *Route) Action() string {
+	verb, rest, _ := strings.Cut(r.Summary, " ")
+	switch verb {
+	case "":
+		return ""
+	case "read", "set":
+	case "left":
+		verb = "leave"
+	case "built":
+		verb = "build"
+	case "applied", "copied":
+		verb = strings.TrimSuffix(verb, "ied") + "y"
+	case "planned", "stopped", "tagged", "committed":
+		verb = verb[:len(verb)-len("ned")]
+	case "changed", "created", "paused", "released", "removed", "renamed", "restored", "resumed", "revoked", "rotated", "saved",
+		"stored", "unpaused", "updated":
+		verb = strings.TrimSuffix(verb, "d")
+	default:
+		verb = strings.TrimSuffix(verb, "ed")
+	}
+	return strings.TrimSpace(verb + " " + rest)
+}
