@@ -29,7 +29,8 @@ type contestant interface {
 // The names of contestants in the flag -engines.
 const (
 	skepEngine     = "skep"
-	otherVersion   = "other" // the binaries in the directory -against
+	otherVersion   = "other"  // the binaries in the directory -against
+	skepUserNS     = "userns" // Skep, with a user namespace for each task
 	dockerEngine   = "docker"
 	onlyContainerd = "containerd"
 	onlyRuntime    = "runtime"

@@ -15,6 +15,7 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/skep-dev/skep/e2e/testimage"
+	"github.com/skep-dev/skep/internal/core/model"
 )
 
 // engine is a daemon under measurement, alone in a network namespace of its own.
@@ -73,7 +74,7 @@ func (b *bench) startEngine(ctx context.Context, name string) (_ *engine, err er
 	}
 	socket := filepath.Join(dir, "s.sock")
 	switch name {
-	case skepEngine, otherVersion:
+	case skepEngine, skepUserNS, otherVersion:
 		bin := b.bin
 		if name == otherVersion {
 			bin = b.against
@@ -203,7 +204,11 @@ func service(name string, replicas uint64) swarm.ServiceSpec {
 // run creates a service and waits until the API counts all its tasks as running. It polls as `docker service ls` does:
 // listing all tasks repeatedly would take a tenth of the CPU time.
 func (e *engine) run(ctx context.Context, name string, tasks int) error {
-	if _, err := e.client.ServiceCreate(ctx, client.ServiceCreateOptions{Spec: service(name, uint64(tasks))}); err != nil {
+	spec := service(name, uint64(tasks))
+	if e.name == skepUserNS {
+		spec.Labels = map[string]string{model.OptionLabel("userns"): model.UserNSAuto}
+	}
+	if _, err := e.client.ServiceCreate(ctx, client.ServiceCreateOptions{Spec: spec}); err != nil {
 		return err
 	}
 	return poll(ctx, 3*time.Minute, func() error {

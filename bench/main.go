@@ -68,8 +68,8 @@ func run(ctx context.Context) error {
 	flag.StringVar(&b.against, "against", "", "directory of another version's binaries, which idle, reads and start measure too")
 	flag.IntVar(&b.pairs, "pairs", 9, "pairs of Skep and Docker Engine runs")
 	flag.IntVar(&b.rounds, "rounds", 20, "rounds of killing the leader; a third as many for workers")
-	engines := flag.String("engines", "skep,docker,containerd,runtime",
-		"what start measures: Skep, Docker Engine, containerd with its own client, the OCI runtime alone")
+	engines := flag.String("engines", "skep,userns,docker,containerd,runtime",
+		"what start measures: Skep, Skep with user namespaces, Docker Engine, containerd with its own client, the OCI runtime alone")
 	flag.StringVar(&b.nodes, "nodes", "1000,10000", "numbers of simulated nodes that scale runs with")
 	flag.IntVar(&b.tasks, "tasks", 0, "number of tasks that scale starts, in services of 2,000; 0 is 30 for each node of the largest swarm")
 	flag.StringVar(&b.paths, "ways", "task elsewhere;bare", "which ways connections measures: parts of their names, separated by semicolons")
@@ -101,6 +101,9 @@ func run(ctx context.Context) error {
 		return err
 	}
 	if b.work, err = os.MkdirTemp("", "skb"); err != nil {
+		return err
+	}
+	if err := os.Chmod(b.work, 0o711); err != nil { //nolint:gosec // root in a user namespace must reach the exec roots
 		return err
 	}
 	keepApart(b.work)

@@ -70,6 +70,7 @@ func (b *bench) start(ctx context.Context) error {
 	}
 	wanted := map[string][2]string{
 		dockerEngine: {">= 5", ">= 6"}, onlyContainerd: {">= 0.7", ""}, onlyRuntime: {">= 0.7", ""}, otherVersion: {">= 1", ">= 1"},
+		skepUserNS: {"<= 1.1", ""},
 	}
 	for _, name := range names {
 		if name == skepEngine || up[skepEngine] == nil {
@@ -88,6 +89,8 @@ func displayName(name string) string {
 	switch name {
 	case skepEngine:
 		return "Skep"
+	case skepUserNS:
+		return "Skep with user namespaces"
 	case dockerEngine:
 		return "Docker Engine 29"
 	case onlyContainerd:

@@ -186,3 +186,7 @@ docker-socket: /var/run/docker.sock
 # provider of the unlock key for a manager that starts locked: program exec:/PATH or socket
 # unix:/PATH (default: none)
 #unlock-provider: ""
+
+# run containers in user namespaces by default: default, or the USER[:GROUP] whose subordinate IDs
+# they share (default: off)
+#userns-remap: ""

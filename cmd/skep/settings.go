@@ -22,6 +22,7 @@ import (
 	"github.com/skep-dev/skep/internal/worker/runtime/containerd/registries"
 	"github.com/skep-dev/skep/internal/worker/runtime/docker"
 	"github.com/skep-dev/skep/internal/worker/runtime/forwarder"
+	"github.com/skep-dev/skep/internal/worker/userns"
 )
 
 // judgeSettings validates the settings that only the daemon's components can check.
@@ -49,6 +50,11 @@ func judgeSettings(d *daemonconfig.Daemon) error {
 	if _, err := ocispec.ReadProfile(d.SeccompProfile); err != nil && !errors.Is(err, fs.ErrPermission) { // root may be able to
 		return blame("seccomp-profile", d.SeccompProfile,
 			fmt.Errorf("--seccomp-profile %q must be builtin, unconfined or a file with a profile in Docker's format: %w", d.SeccompProfile, err))
+	}
+	if d.UserNSRemap != "" {
+		if _, err := new(userns.Pool).Remap(d.UserNSRemap); err != nil {
+			return blame("userns-remap", d.UserNSRemap, err)
+		}
 	}
 	if err := judgeRegistries(d); err != nil {
 		return err
@@ -101,7 +107,7 @@ func engineSettings(d *daemonconfig.Daemon) (containerd.Settings, error) {
 	}
 	shm, err := d.DefaultShmSize()
 	return containerd.Settings{
-		Seccomp: profile, SeccompName: d.SeccompProfile,
+		Seccomp: profile, SeccompName: d.SeccompProfile, UserNSRemap: d.UserNSRemap,
 		Registries: registrySettings(d), Ulimits: ulimits, Init: d.Init, NoNewPrivileges: d.NoNewPrivileges, ShmSize: shm,
 		Log: logConfig(d, d.LogOpts...),
 		DNS: networks.DNS, DNSSearch: d.DNSSearch, DNSOptions: d.DNSOptions, HostGateways: networks.HostGateways, PublishAt: networks.Publish,

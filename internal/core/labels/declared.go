@@ -47,7 +47,7 @@ func All() []Label {
 	return slices.Concat([]Label{
 		{model.StayLabel, service, "`true`, `false`", checkBool},
 		{model.FenceLabel, service, "`true`, `false`", checkBool},
-		{model.NoDefaultLabel, service, "list of `read-only`, `no-new-privileges`, `cap-drop`, `all`", checkNoDefault},
+		{model.NoDefaultLabel, service, "list of `read-only`, `no-new-privileges`, `cap-drop`, `userns`, `all`", checkNoDefault},
 		{model.ReachLabel, service, "list of `SERVICE[:PORT]`", checkReach},
 		{model.EgressAlias, service, "`none`, or a list of address ranges and ports", checkEgress},
 		{model.EgressLabel, service, "`none`, or a list of address ranges and ports", checkEgress},
@@ -100,6 +100,7 @@ func options() []Label {
 		{"shm-size", "size, such as `1g`"},
 		{"storage-opt", "`size=SIZE`"},
 		{"umask", "octal, 0 to 0777"},
+		{"userns", "`auto`, `host`"},
 		{"uts", "`host`"},
 	} {
 		out = append(out, Label{model.OptionLabel(o.flag), []Object{Service}, o.values, checkOption})
@@ -117,7 +118,7 @@ func internal() []Label {
 	}
 	add([]Object{Engine}, model.CDILabel, model.EncryptionLabel, model.ESPEpochLabel, model.ImagesLabel, model.LacksLabel,
 		model.LeaseLabel, model.LevelLabel, model.StorageLabel, ports.ManagerLabel, model.PoliciesLabel, model.OptionsLabel,
-		"skep.probes", model.AddressesLabel, model.SubnetsLabel, model.ProtectsLabel, model.WireGuardKeyLabel)
+		"skep.probes", model.AddressesLabel, model.SubnetsLabel, model.ProtectsLabel, model.UserNSLabel, model.WireGuardKeyLabel)
 	add([]Object{Engine, Task}, model.NoRootLabel)
 	add([]Object{Task}, model.AllowedLabel, model.HardenedLabel, model.ReplacesLabel, model.StartsBesideLabel,
 		model.EvictedLabel, "skep.trust")

@@ -116,6 +116,7 @@ func (o *Options) Privileges() []Privilege {
 	add(o.UTS == "host", "uts", ConsentHostNamespaces)
 	add(o.CgroupNS == "host", "cgroupns", ConsentHostNamespaces)
 	add(o.CgroupParent != "", "cgroup-parent", ConsentHostNamespaces)
+	add(o.UserNS == "host", "userns", "")
 	if loose := loosening(o.SecurityOpt); loose {
 		needs := Consent("")
 		if slices.ContainsFunc(o.SecurityOpt, func(v string) bool { return strings.HasPrefix(v, "systempaths") }) {

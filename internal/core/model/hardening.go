@@ -24,6 +24,7 @@ const (
 	DefaultReadOnly        = "read-only"
 	DefaultNoNewPrivileges = "no-new-privileges"
 	DefaultCapDrop         = "cap-drop"
+	DefaultUserNS          = "userns"
 
 	everyDefault    = "all" // in NoDefaultLabel
 	everyCapability = "ALL"
@@ -31,7 +32,7 @@ const (
 
 // defaultNames returns the names of all defaults.
 func defaultNames() []string {
-	return []string{DefaultReadOnly, DefaultNoNewPrivileges, DefaultCapDrop}
+	return []string{DefaultReadOnly, DefaultNoNewPrivileges, DefaultCapDrop, DefaultUserNS}
 }
 
 // writable returns the directories that most programs write to. A container whose root file system is made read-only
@@ -42,6 +43,7 @@ func writable() []string { return []string{"/run", "/tmp", "/var/tmp"} }
 type Hardening struct {
 	ReadOnly        bool
 	NoNewPrivileges bool
+	UserNS          bool     // needs LevelTeams; it has no field in the container spec, so nodes read it from HardenedLabel
 	CapDrop         []string // without CAP_, sorted; ALL stands alone
 }
 
@@ -69,6 +71,8 @@ func ReadHardening(values []string) (Hardening, error) {
 			h.ReadOnly = true
 		case name == DefaultNoNewPrivileges:
 			h.NoNewPrivileges = true
+		case name == DefaultUserNS:
+			h.UserNS = true
 		default:
 			return h, unknownDefault(v)
 		}
@@ -103,6 +107,9 @@ func (h Hardening) Values() []string {
 	if h.ReadOnly {
 		out = append(out, DefaultReadOnly)
 	}
+	if h.UserNS {
+		out = append(out, DefaultUserNS)
+	}
 	return out
 }
 
@@ -110,7 +117,7 @@ func (h Hardening) Values() []string {
 func (h Hardening) With(other Hardening) Hardening {
 	return Hardening{
 		ReadOnly: h.ReadOnly || other.ReadOnly, NoNewPrivileges: h.NoNewPrivileges || other.NoNewPrivileges,
-		CapDrop: dropped(slices.Concat(h.CapDrop, other.CapDrop)),
+		UserNS: h.UserNS || other.UserNS, CapDrop: dropped(slices.Concat(h.CapDrop, other.CapDrop)),
 	}
 }
 
@@ -131,6 +138,8 @@ func (h Hardening) Without(names []string) (Hardening, error) {
 			h.NoNewPrivileges = false
 		case DefaultCapDrop:
 			h.CapDrop = nil
+		case DefaultUserNS:
+			h.UserNS = false
 		default:
 			return h, unknownDefault(n)
 		}
@@ -178,6 +187,7 @@ func (d Defaults) For(a *api.Annotations, spec *api.TaskSpec) Hardening {
 	if err != nil {
 		o = new(Options) // nodes will reject the service's tasks
 	}
+	h.UserNS = h.UserNS && o.UserNS == ""
 	for _, v := range o.SecurityOpt {
 		if name, _ := securityOpt(v); name == DefaultNoNewPrivileges {
 			h.NoNewPrivileges = false

@@ -12,12 +12,14 @@ const (
 	// A node without it ignores all options, as Docker Engines do.
 	OptionsLabel = "skep.options"
 	// OptionsNewest is the generation that this version supports. Adding an option requires a new generation.
-	OptionsNewest = "4"
+	OptionsNewest = "5"
 )
 
 // OptionGeneration returns the generation that introduced the option in a service label.
 func OptionGeneration(label string) int {
 	switch strings.TrimPrefix(label, optionPrefix) {
+	case "userns":
+		return 5
 	case "oom-score-adj", "umask", storageOpt:
 		return 4
 	case postStart, preStop:
@@ -51,8 +53,8 @@ type Options struct {
 	GPUs        *GPUs    // nil for none
 
 	// The modes have Docker's names; "" is the default.
-	PID, IPC, UTS, CgroupNS string
-	CgroupParent            string
+	PID, IPC, UTS, CgroupNS, UserNS string
+	CgroupParent                    string
 
 	// MAC is the hardware address in the node's own network, such as 02:11:22:33:44:55.
 	MAC string
@@ -91,6 +93,7 @@ func optionReaders(o *Options) map[string]func(value string) error {
 		"ipc":                 oneOf(&o.IPC, "private", "shareable", "none", "host"),
 		"uts":                 oneOf(&o.UTS, "host"),
 		"cgroupns":            oneOf(&o.CgroupNS, "private", "host"),
+		"userns":              oneOf(&o.UserNS, UserNSAuto, "host"),
 		"cgroup-parent":       text(&o.CgroupParent),
 		"shm-size":            size(&o.ShmSize),
 		storageOpt:            storageSize(&o.StorageSize),
@@ -166,6 +169,9 @@ func ReadOptions(labels map[string]string) (*Options, error) {
 		if err != nil {
 			return nil, Errorf(Invalid, "label %s=%s: %v", label, shortened(labels[label]), err)
 		}
+	}
+	if conflict := o.UserNSConflict(false); o.UserNS == UserNSAuto && conflict != "" {
+		return nil, Errorf(Invalid, "label %s=%s cannot be combined with %s: remove one of them", OptionLabel("userns"), UserNSAuto, conflict)
 	}
 	return o, nil
 }

@@ -8,11 +8,12 @@ const (
 	ProtectionSeccomp         = "seccomp"
 	ProtectionCgroupNS        = "cgroupns"
 	ProtectionNoNewPrivileges = "no-new-privileges"
+	ProtectionUserNS          = "userns"
 )
 
 // Protections returns the names of all security features in display order.
 func Protections() []string {
-	return []string{ProtectionAppArmor, ProtectionSeccomp, ProtectionCgroupNS, ProtectionNoNewPrivileges}
+	return []string{ProtectionAppArmor, ProtectionSeccomp, ProtectionCgroupNS, ProtectionNoNewPrivileges, ProtectionUserNS}
 }
 
 // ProtectsLabel is the prefix of the engine labels that report which security features a node applies by default.

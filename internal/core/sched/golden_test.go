@@ -25,6 +25,7 @@ import (
 //	schedule [lost=ID]           decide; the decisions about lost tasks are not stored
 //	allow [CONSENT…]             the swarm gives these consents
 //	close [ID…]                  these networks are closed
+//	default [NAME…]              the swarm has these security defaults
 //	keep [DIGEST…]               no registry has these images, in order
 //	explain ID                   why a task waits
 //	load                         what each node carries
@@ -91,6 +92,12 @@ func command(t *testing.T, c *cluster, words []string) []string {
 		c.allow(given...)
 	case "close":
 		c.state.Close(args, nil)
+	case "default":
+		h, err := model.ReadHardening(args)
+		if err != nil {
+			t.Fatal(err)
+		}
+		c.state.Harden(model.Defaults{"": h})
 	case "keep":
 		c.state.KeepImages(args)
 	case "explain":

@@ -2,6 +2,7 @@ package sched
 
 import (
 	"fmt"
+	"reflect"
 	"slices"
 	"strings"
 
@@ -19,8 +20,14 @@ func (s *State) SetRules(rules policy.Set) {
 	s.tryAll()
 }
 
-// Harden sets the default security options for containers. It does not affect tasks that are already assigned.
-func (s *State) Harden(d model.Defaults) { s.defaults = d }
+// Harden sets the default security options for containers. Pending tasks are retried if they changed; tasks that are
+// already assigned are not affected.
+func (s *State) Harden(d model.Defaults) {
+	if !reflect.DeepEqual(s.defaults, d) {
+		s.defaults = d
+		s.tryAll()
+	}
+}
 
 // tryAll marks all pending tasks for a retry.
 func (s *State) tryAll() {

@@ -166,7 +166,7 @@ func TestRefusals(t *testing.T) {
 		"shared pid": {
 			service("    pid: 'service:db'\n  db: {image: x}\n"), "services.web.pid: tasks of two services may run on different nodes",
 		},
-		"user namespace": {service("    userns_mode: private\n"), "services.web.userns_mode: Skep does not remap users"},
+		"user namespace": {service("    userns_mode: private\n"), "services.web.userns_mode: \"private\" must be auto or host"},
 		"pull policy":    {service("    pull_policy: often\n"), "pull_policy"},
 		"odd device": {
 			service("    deploy: {resources: {reservations: {devices: [{capabilities: [tpu]}]}}}\n"),

@@ -66,7 +66,7 @@ func rules() []rule {
 		{service, "links", used, "services in one network reach each other by name; another name becomes an alias", "`networks.NAME.aliases`"},
 		{service, "use_api_socket", used, "but without your registry credentials: pass them as a secret", "`volumes`"},
 		{service, "runtime", fixed, "`runc`", ""},
-		{service, "userns_mode", fixed, "`host`", ""},
+		{service, "userns_mode", used, "if it is `auto`; to opt out of a default or of `userns-remap`, set the label `skep.userns=host`", ""},
 		{service, "isolation", fixed, "`default`", ""},
 		{
 			service, "pull_policy pull_refresh_after", idle,

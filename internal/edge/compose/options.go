@@ -54,6 +54,9 @@ func options(at string, c types.ServiceConfig, d *types.DeployConfig) (map[strin
 	set("cgroup-parent", c.CgroupParent)
 	set("domainname", c.DomainName)
 	set("mac-address", c.MacAddress)
+	if c.UserNSMode == model.UserNSAuto { // the label for host would need an admin, and a node that is not a Docker Engine
+		set("userns", c.UserNSMode)
+	}
 	if c.Umask != nil {
 		set("umask", fmt.Sprintf("%04o", *c.Umask))
 	}
@@ -189,8 +192,8 @@ func checkModes(at string, c types.ServiceConfig) error {
 		refuse("runtime", fmt.Sprintf("the nodes run containers with their own OCI runtime, not with %q: remove the key runtime, "+
 			"and use an image for Linux", c.Runtime))
 	}
-	if c.UserNSMode != "" && c.UserNSMode != "host" {
-		refuse("userns_mode", "Skep does not remap users: only host is possible")
+	if c.UserNSMode != "" && c.UserNSMode != "host" && c.UserNSMode != model.UserNSAuto {
+		refuse("userns_mode", fmt.Sprintf("%q must be auto or host", c.UserNSMode))
 	}
 	if c.Isolation != "" && c.Isolation != "default" {
 		refuse("isolation", onlyWindows)

@@ -24,6 +24,9 @@ func Describe(
 	if info.LimitsStorage {
 		labels[model.StorageLabel] = "true"
 	}
+	if info.UserNamespaces {
+		labels[model.UserNSLabel] = "true"
+	}
 	return &api.NodeDescription{
 		Hostname: hostname,
 		Platform: &api.Platform{Architecture: info.Architecture, Os: "linux"},

@@ -28,6 +28,10 @@ func addOptions(config *container.Config, host *container.HostConfig, task *api.
 	host.Privileged = o.Privileged
 	host.PidMode, host.IpcMode, host.UTSMode = container.PidMode(o.PID), container.IpcMode(o.IPC), container.UTSMode(o.UTS)
 	host.CgroupnsMode, host.CgroupParent = container.CgroupnsMode(o.CgroupNS), o.CgroupParent
+	host.UsernsMode = container.UsernsMode(o.UserNS)
+	if model.HardeningOf(task).UserNS {
+		host.UsernsMode = model.UserNSAuto
+	}
 	host.ShmSize, host.Annotations = o.ShmSize, o.Annotations
 	host.GroupAdd = append(host.GroupAdd, o.Groups...)
 	host.Umask = o.Umask

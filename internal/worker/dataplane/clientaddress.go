@@ -25,7 +25,7 @@ func (d *Dataplane) ensureSource(ns netns.NsHandle, h *netlink.Handle, s *sandbo
 		if !in.GetIngress() || !s.Addr.IsValid() {
 			continue
 		}
-		want := mesh.Task{Interface: s.interfaceOf(o.NetworkID), Local: s.Addr, Subnet6: o.Address6.Masked()}
+		want := mesh.Task{Interface: s.interfaceOf(o.NetworkID), Local: s.Addr, Subnet6: o.Address6.Masked(), UserNS: s.UserNS}
 		for _, g := range netplan.Segments(in) {
 			if g.Subnet.Contains(o.Address.Addr()) {
 				want.Subnet = g.Subnet

@@ -15,6 +15,8 @@ import (
 
 	skepv1 "github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/worker/dataplane/kernel"
+	"github.com/skep-dev/skep/internal/worker/runtime"
+	"github.com/skep-dev/skep/internal/worker/userns"
 )
 
 // kept is endpointOf for a task that sees its clients' addresses.
@@ -25,7 +27,7 @@ func kept(n *labNode, task, addr string) *skepv1.OverlayEndpoint {
 }
 
 // edge is a lab of three nodes, all of which publish port 8080 of a service with a task on
-// the first and one on the second.
+// the first and one, in a user namespace, on the second.
 func edge(t *testing.T) (l *lab, outside string) {
 	t.Helper()
 	l = newLab(t, 3)
@@ -37,7 +39,14 @@ func edge(t *testing.T) (l *lab, outside string) {
 		Endpoints: append(l.ingressEndpoints(), kept(l.nodes[0], "web.1", "10.0.0.3"), kept(l.nodes[1], "web.2", "10.0.0.4")),
 	})
 	echo(t, l.attach(l.nodes[0], "web.1", "ingress=10.0.0.3").NetNS, 80, "web.1")
-	echo(t, l.attach(l.nodes[1], "web.2", "ingress=10.0.0.4").NetNS, 80, "web.2")
+	mapped, err := l.nodes[1].Attach(t.Context(), runtime.SandboxRequest{ // its replies take another path in the kernel
+		ContainerID: "web.2", Mode: "bridge", UserNS: userns.Mapping{UID: 1 << 30, GID: 1 << 30, Size: 1 << 16},
+		Overlays: []runtime.OverlayRequest{overlayOf(l.nodes[1], "ingress=10.0.0.4")},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	echo(t, mapped.NetNS, 80, "web.2")
 	return l, l.host("outside", netip.MustParseAddr("192.0.2.50"))
 }
 

@@ -172,6 +172,8 @@ type lease struct {
 	Service  string                   `json:",omitempty"` // the service ID, if the container is a task
 	Overlays []runtime.OverlayRequest `json:",omitempty"`
 	DNS      []netip.Addr             `json:",omitempty"`
+	// UserNS is set if the container has a user namespace, which owns its network namespace.
+	UserNS bool `json:",omitempty"`
 	// Local holds the options of the container's endpoint in the local network.
 	Local runtime.EndpointOptions `json:",omitzero"`
 	// Interfaces holds the names of the container's interfaces by network id; nil means eth0, eth1 and so on.
@@ -360,7 +362,7 @@ func (d *Dataplane) Attach(ctx context.Context, req runtime.SandboxRequest) (run
 		return s, nil
 	case "none":
 		s.NetworkName, s.NetNS = "none", d.netns(req.ContainerID)
-		return s, errors.Join(kernel.MakeNamespace(s.NetNS), d.isolate(req.ContainerID))
+		return s, errors.Join(kernel.MakeSandbox(s.NetNS, req.UserNS), d.isolate(req.ContainerID))
 	case "", "default", "bridge":
 		if err := d.awaitPolicy(ctx, &req); err != nil {
 			return s, err
@@ -374,6 +376,11 @@ func (d *Dataplane) Attach(ctx context.Context, req runtime.SandboxRequest) (run
 		}
 		s.Nameservers = []string{dns.ResolverAddr.String()}
 		s.Options = append(slices.DeleteFunc(s.Options, func(o string) bool { return strings.HasPrefix(o, "ndots:") }), "ndots:0")
+	}
+	if !req.UserNS.IsZero() { // this starts a process, so it does not wait for mu
+		if err := kernel.MakeSandbox(d.netns(req.ContainerID), req.UserNS); err != nil {
+			return s, err
+		}
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -416,7 +423,7 @@ func (d *Dataplane) lease(req runtime.SandboxRequest) (lease, error) {
 	if len(req.Overlays) > 0 {
 		l.Name, l.Hostname, l.Overlays, l.DNS = req.Name, req.Hostname, req.Overlays, req.DNS
 	}
-	l.Local, l.Service = req.LocalOptions, req.Service
+	l.Local, l.Service, l.UserNS = req.LocalOptions, req.Service, !req.UserNS.IsZero()
 	want := d.withHostBinding(req, l.Ports)
 	switch {
 	case !req.Local && d.internal(req.Overlays):

@@ -53,4 +53,6 @@ type Info struct {
 	CDIDevices []string
 	// LimitsStorage is set if the node can limit what containers write to their own file systems.
 	LimitsStorage bool
+	// UserNamespaces is set if the node can run containers in user namespaces.
+	UserNamespaces bool
 }

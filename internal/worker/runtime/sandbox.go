@@ -5,6 +5,8 @@ import (
 	"net/netip"
 
 	"github.com/moby/moby/api/types/network"
+
+	"github.com/skep-dev/skep/internal/worker/userns"
 )
 
 // Network gives containers their network. The runtime calls it; worker/dataplane
@@ -32,6 +34,8 @@ type SandboxRequest struct {
 	// if a network policy restricts its egress, which must be known before the container is connected.
 	Service string
 	Limited bool
+	// UserNS, unless zero, makes a new user namespace with this mapping the owner of the network namespace.
+	UserNS userns.Mapping
 	// Mode is Docker's network mode: "bridge" (or empty, "default"), "host", "none".
 	Mode string
 	// Ports are published on the host; a zero HostPort asks for an ephemeral one.

@@ -53,9 +53,13 @@ func (d *Server) ChangeDefaults(ctx context.Context, req *skepv1.ChangeDefaultsR
 	if _, err := added.Without(req.GetRemove()); err != nil {
 		return nil, wire.ToStatus(err)
 	}
-	featurelevel.Await(ctx, d.state.Unscoped(), model.LevelPolicies)
+	level, feature := model.LevelPolicies, "defaults"
+	if added.UserNS {
+		level, feature = model.LevelTeams, "user namespaces"
+	}
+	featurelevel.Await(ctx, d.state.Unscoped(), level)
 	change := func(s *store.Snapshot) (was, now model.Defaults, err error) {
-		if err := featurelevel.Require(s, model.LevelPolicies, "defaults"); err != nil {
+		if err := featurelevel.Require(s, level, feature); err != nil {
 			return nil, nil, err
 		}
 		was = s.Defaults()

@@ -97,6 +97,8 @@ type Daemon struct {
 	Init bool
 	// NoNewPrivileges prevents container processes from gaining privileges by default.
 	NoNewPrivileges bool
+	// UserNSRemap runs containers in user namespaces by default: "default" or USER[:GROUP]. Empty does not.
+	UserNSRemap string
 	// SeccompProfile is the default seccomp profile: a file, "builtin" or "unconfined".
 	SeccompProfile string
 	// ShmSize is the default size of /dev/shm in containers.
@@ -177,6 +179,8 @@ func (d *Daemon) flags(fs *pflag.FlagSet) {
 	fs.StringVar(&d.SeccompProfile, "seccomp-profile", "builtin", "default seccomp profile of containers: a JSON file, builtin or unconfined")
 	fs.BoolVar(&d.NoNewPrivileges, "no-new-privileges", false,
 		"by default, prevent container processes from gaining privileges, e.g. through sudo")
+	fs.StringVar(&d.UserNSRemap, "userns-remap", "",
+		"run containers in user namespaces by default: default, or the USER[:GROUP] whose subordinate IDs they share (default: off)")
 	fs.StringVar(&d.ShmSize, "default-shm-size", "64m", "default size of /dev/shm in containers, e.g. 256m")
 	fs.StringVar(&d.LogDriver, "log-driver", "json-file",
 		"default log driver of containers: json-file, local, syslog, journald, fluentd, gelf or none")

@@ -166,7 +166,7 @@ func LiveFlags() []string {
 		"api-role", "debug", "default-address-pool", "default-network-opt", "default-shm-size", "default-ulimit", "dns", "dns-opt", "dns-search",
 		"host-gateway-ip", "http-proxy", "https-proxy", "icc", "init", "insecure-registry", "ip", "label",
 		"log-driver", "log-level", "log-opt", "mtu", "no-new-privileges", "no-proxy", "node-generic-resource", "registry-certs",
-		"registry-mirror", "seccomp-profile", "tlscacert", "tlscert", "tlskey",
+		"registry-mirror", "seccomp-profile", "tlscacert", "tlscert", "tlskey", "userns-remap",
 	}
 }
 

@@ -23,6 +23,7 @@ services run as they do on Docker:
   no-new-privileges  processes cannot gain privileges, e.g. through sudo
   read-only          the root file system is read-only; /tmp, /run and /var/tmp are writable and in memory
   cap-drop=ALL       root in the container has no capabilities; cap-drop=NET_RAW,MKNOD drops only some
+  userns             each task has its own user namespace: root in the container is not root on the node
 
 Defaults apply to new tasks; running tasks are not affected. Start with --dry-run, which lists the
 services that would change.
@@ -106,6 +107,7 @@ func completeDefaults(*cobra.Command, []string, string) ([]string, cobra.ShellCo
 		cobra.CompletionWithDesc(model.DefaultNoNewPrivileges, "no program gets more rights than the one that started it"),
 		cobra.CompletionWithDesc(model.DefaultReadOnly, "the root file system is read-only"),
 		cobra.CompletionWithDesc(model.DefaultCapDrop+"=ALL", "root in the container has no capabilities"),
+		cobra.CompletionWithDesc(model.DefaultUserNS, "root in the container is not root on the node"),
 	}, cobra.ShellCompDirectiveNoFileComp
 }
 

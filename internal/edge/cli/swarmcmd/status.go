@@ -296,7 +296,7 @@ func printProtections(a *cmdutil.App, nodes []*skepv1.NodeOverview) {
 		switch {
 		case len(without[name]) == 0:
 			by = append(by, name)
-		case name != model.ProtectionNoNewPrivileges: // an option, not a host capability
+		case name != model.ProtectionNoNewPrivileges && name != model.ProtectionUserNS: // options, not host capabilities
 			missing = append(missing, "no "+name+" on "+cmdutil.ListSome(without[name])+why[name])
 		}
 	}

@@ -80,7 +80,7 @@ services.*:
   network_mode: {network_mode: host}
   links: {links: ["b:c"]}
   runtime: {runtime: runc}
-  userns_mode: {userns_mode: host}
+  userns_mode: {userns_mode: auto}
   isolation: {isolation: default}
   pull_policy: {pull_policy: always}
   pull_refresh_after: {pull_refresh_after: 9h}

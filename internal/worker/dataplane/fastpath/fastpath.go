@@ -142,17 +142,12 @@ func (p *Path) listLinks() error {
 
 // serve attaches the program to a link's ingress, replacing that of a previous process.
 func (p *Path) serve(index int) error {
-	err := p.in.QdiscAdd(&netlink.Clsact{
-		QdiscAttrs: netlink.QdiscAttrs{LinkIndex: index, Parent: netlink.HANDLE_CLSACT, Handle: netlink.MakeHandle(0xffff, 0)},
+	err := kernel.AttachProgram(p.in, &netlink.BpfFilter{
+		FilterAttrs: netlink.FilterAttrs{LinkIndex: index, Parent: netlink.HANDLE_MIN_INGRESS, Protocol: unix.ETH_P_IP},
+		Fd:          p.entry.FD(), Name: "skep_entry",
 	})
-	if err == nil || errors.Is(err, unix.EEXIST) {
-		err = p.in.FilterReplace(&netlink.BpfFilter{
-			FilterAttrs: netlink.FilterAttrs{LinkIndex: index, Parent: netlink.HANDLE_MIN_INGRESS, Handle: 1, Priority: 1, Protocol: unix.ETH_P_IP},
-			Fd:          p.entry.FD(), Name: "skep_entry", DirectAction: true,
-		})
+	if errors.Is(err, unix.ENODEV) { // a link that is gone needs none
+		return nil
 	}
-	if err != nil && !errors.Is(err, unix.ENODEV) { // a link that is gone needs none
-		return fmt.Errorf("attach BPF program to link %d of the switch: %w", index, err)
-	}
-	return nil
+	return err
 }

@@ -10,6 +10,8 @@ import (
 	"github.com/vishvananda/netlink"
 	"github.com/vishvananda/netns"
 	"golang.org/x/sys/unix"
+
+	"github.com/skep-dev/skep/internal/worker/userns"
 )
 
 // Pinned reports whether a namespace is mounted at path.
@@ -19,7 +21,10 @@ func Pinned(path string) bool {
 }
 
 // MakeNamespace pins a new network namespace at path with its loopback up, unless it is there.
-func MakeNamespace(path string) error {
+func MakeNamespace(path string) error { return MakeSandbox(path, userns.Mapping{}) }
+
+// MakeSandbox is like MakeNamespace. Unless owner is zero, a new user namespace with that mapping owns the namespace.
+func MakeSandbox(path string, owner userns.Mapping) error {
 	if Pinned(path) {
 		return nil
 	}
@@ -30,7 +35,7 @@ func MakeNamespace(path string) error {
 	if err := f.Close(); err != nil {
 		return fmt.Errorf("make network namespace: %w", err)
 	}
-	if err := unshareTo(path); err != nil {
+	if err := unshareTo(path, owner); err != nil {
 		return errors.Join(fmt.Errorf("make network namespace: %w", err), os.Remove(path))
 	}
 	h, err := HandleAt(path)
@@ -81,7 +86,10 @@ func onThread(f func() error) error {
 }
 
 // unshareTo makes a namespace and mounts it at path.
-func unshareTo(path string) error {
+func unshareTo(path string, owner userns.Mapping) error {
+	if !owner.IsZero() {
+		return userns.NewNetwork(owner, path)
+	}
 	return onThread(func() error {
 		if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
 			return err

@@ -46,6 +46,8 @@ type Task struct {
 	Local     netip.Addr   // its address in the local network, which is the source of its UDP replies
 	// Subnet6 is the subnet of its IPv6 address; zero without one.
 	Subnet6 netip.Prefix
+	// UserNS is set if the task has a user namespace, which owns its network namespace.
+	UserNS bool
 }
 
 // ReturnPath holds the rules and routes that a sandbox needs to preserve client addresses.
@@ -163,7 +165,7 @@ func (s *ReturnPath) Ensure(ns netns.NsHandle, h *netlink.Handle, x *kernel.Repo
 		s.index = at
 		s.egress.Recheck()
 	}
-	err = errors.Join(s.rules.Ensure(ns, x, what), s.egress.Ensure(ns, x, what), s.ensureRoutes(h, netlink.FAMILY_V4, viaEntry, x, what))
+	err = errors.Join(s.rules.Ensure(ns, x, what), s.ensureEgress(ns, h, link, x, what), s.ensureRoutes(h, netlink.FAMILY_V4, viaEntry, x, what))
 	if s.Subnet6.IsValid() {
 		err = errors.Join(err, s.rules6.Ensure(ns, x, what), s.ensureRoutes(h, netlink.FAMILY_V6, viaEntry6, x, what))
 	}
@@ -182,6 +184,14 @@ func (s *ReturnPath) Ensure(ns netns.NsHandle, h *netlink.Handle, x *kernel.Repo
 		}
 		return err
 	})
+}
+
+// ensureEgress creates or repairs what addresses replies to the entry node.
+func (s *ReturnPath) ensureEgress(ns netns.NsHandle, h *netlink.Handle, link netlink.Link, x *kernel.Report, what string) error {
+	if s.UserNS {
+		return ensureEgressProgram(h, link, x, what)
+	}
+	return s.egress.Ensure(ns, x, what)
 }
 
 // ensureRules creates the routing rules for marked packets. Requests carry the mark as well, for the reverse path

@@ -2,13 +2,27 @@ package containerd_test
 
 import (
 	"fmt"
+	"os"
 	"testing"
 
 	"github.com/skep-dev/skep/internal/worker/runtime/conformance"
+	"github.com/skep-dev/skep/internal/worker/runtime/containerd"
 )
 
-func TestConformance(t *testing.T) {
-	b := newBench(t, nil).withBusybox(t)
+func TestConformance(t *testing.T) { conforms(t, newBench(t, nil).withBusybox(t)) }
+
+func TestConformanceInUserNamespaces(t *testing.T) {
+	b := newBench(t, func(c *containerd.Config) {
+		c.Settings.UserNSRemap = "default"
+		if err := os.Chmod(c.Root, 0o711); err != nil {
+			t.Fatal(err)
+		}
+	})
+	conforms(t, b.withBusybox(t))
+}
+
+func conforms(t *testing.T, b *bench) {
+	t.Helper()
 	sh := func(format string, args ...any) []string { return []string{"sh", "-c", fmt.Sprintf(format, args...)} }
 	p := conformance.Programs{
 		Image:       "busybox:latest",

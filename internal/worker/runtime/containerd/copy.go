@@ -31,7 +31,7 @@ func (e *Engine) withFiles(ctx context.Context, ref string, write bool, f func(*
 	if isRunning(s) && s.Pid != 0 {
 		if root, err := archive.OpenRunning(s.Pid, c.id); err == nil { // else it has ended meanwhile
 			defer func() { _ = root.Close() }() // only a handle
-			files.Running = root
+			files.Running, files.UserNS = root, s.UserNS
 			return f(&s, files)
 		}
 	}

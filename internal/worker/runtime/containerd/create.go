@@ -100,6 +100,9 @@ func (e *Engine) Create(ctx context.Context, opts runtime.CreateOptions) (_ stri
 			err = errors.Join(err, e.rollbackCreate(context.WithoutCancel(ctx), c))
 		}
 	}()
+	if err := e.assignUserNS(&c.saved); err != nil {
+		return "", nil, err
+	}
 	if c.rootfs, err = e.prepareRoot(ctx, id, cfg.Image, img); err != nil {
 		return "", nil, err
 	}
@@ -133,7 +136,7 @@ func (e *Engine) Create(ctx context.Context, opts runtime.CreateOptions) (_ stri
 	}
 	warnings = append(warnings, e.mountWarnings(c.Mounts)...)
 	if c.HasFiles {
-		if err := e.secrets.Write(id, opts.Files); err != nil {
+		if err := e.writeSecrets(&c.saved, opts.Files); err != nil {
 			return "", nil, err
 		}
 	}
@@ -150,6 +153,17 @@ func (e *Engine) Create(ctx context.Context, opts runtime.CreateOptions) (_ stri
 	e.mu.Unlock()
 	e.emit(c, events.ActionCreate)
 	return id, warnings, nil
+}
+
+// writeSecrets stores a container's secrets and configs, with the host IDs of their owners.
+func (e *Engine) writeSecrets(s *saved, files []runtime.File) (err error) {
+	files = slices.Clone(files)
+	for i, f := range files {
+		if files[i].UID, files[i].GID, err = s.UserNS.ToHost(f.UID, f.GID); err != nil {
+			return fmt.Errorf("owner of %s: %w", f.Path, err)
+		}
+	}
+	return e.secrets.Write(s.ID, files)
 }
 
 // prepareRoot creates a container's root file system from an image, which it unpacks first if necessary.
@@ -235,7 +249,11 @@ func (e *Engine) removeFiles(ctx context.Context, c *record) error {
 	if err := e.records.Delete(c.id); err != nil {
 		errs = append(errs, err)
 	}
-	return errors.Join(errs...)
+	if err := errors.Join(errs...); err != nil {
+		return err
+	}
+	e.idRanges.Release(c.id)
+	return nil
 }
 
 // validate rejects invalid configurations and fills in the defaults of host.
@@ -295,7 +313,7 @@ func (e *Engine) validate(cfg *container.Config, host *container.HostConfig, opt
 	if _, err := runtimeName(host.Runtime); err != nil {
 		return nil, err
 	}
-	if !host.UsernsMode.Valid() {
+	if !host.UsernsMode.Valid() && host.UsernsMode != model.UserNSAuto {
 		return nil, model.Errorf(model.Invalid, "invalid user namespace or isolation mode")
 	}
 	m, err := e.machine()

@@ -36,6 +36,7 @@ import (
 	"github.com/skep-dev/skep/internal/worker/runtime/containerd/volumes"
 	"github.com/skep-dev/skep/internal/worker/runtime/docker"
 	"github.com/skep-dev/skep/internal/worker/runtime/forwarder"
+	"github.com/skep-dev/skep/internal/worker/userns"
 )
 
 const (
@@ -88,6 +89,8 @@ type Settings struct {
 	Init bool
 	// NoNewPrivileges enables no-new-privileges by default.
 	NoNewPrivileges bool
+	// UserNSRemap is Docker's userns-remap: "default" or USER[:GROUP] runs containers in user namespaces by default.
+	UserNSRemap string
 	// Seccomp is the default seccomp profile, as ocispec.ReadProfile returns it for SeccompName.
 	Seccomp, SeccompName string
 	// ShmSize is the default size of /dev/shm in bytes; zero is 64 MiB.
@@ -141,6 +144,9 @@ type Engine struct {
 	capabilities func() ([]string, error)
 
 	profileReplaced atomic.Bool // this process has loaded the default AppArmor profile
+
+	idRanges      userns.Pool
+	usernsSupport usernsSupport
 
 	runtimes *runtimes
 	bootID   string
@@ -473,7 +479,7 @@ const (
 	buildDir   = "b" // what skep-buildkit keeps while it runs
 	secretsDir = "f" // secrets and configs
 	shmDir     = "h" // /dev/shm of containers that share theirs
-	mountDir   = "m" // file systems that are mounted while files are copied
+	mountDir   = "m" // file systems that are mounted while files are copied or a container is created
 	runtimeDir = "r" // what the OCI runtime keeps of containers
 	execDir    = "x" // pipes of execs
 )

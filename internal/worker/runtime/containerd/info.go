@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 	"github.com/skep-dev/skep/internal/worker/runtime/docker"
 )
@@ -46,6 +47,14 @@ func (e *Engine) Info(ctx context.Context) (runtime.Info, error) {
 	out.LimitsStorage = e.limitsStorage()
 	if m, err := e.machine(); err == nil {
 		out.Protections = m.Protections()
+	}
+	err = e.checkUserNS()
+	out.UserNamespaces = err == nil
+	if e.settings.Load().UserNSRemap != "" {
+		out.Protections = append(out.Protections, model.ProtectionUserNS)
+		if err != nil {
+			out.Warnings = append(out.Warnings, "WARNING: userns-remap is set, but containers cannot run in user namespaces: "+err.Error())
+		}
 	}
 	if !swapLimit() {
 		out.Warnings = append(out.Warnings, "WARNING: No swap limit support")

@@ -16,6 +16,7 @@ import (
 func (s *saved) network() *netconfig.Container {
 	return &netconfig.Container{
 		ID: s.ID, Name: s.Name, Config: s.Config, Host: s.Host, Running: isRunning(*s), Attachments: s.Attachments, Sandbox: s.Sandbox,
+		UserNS: s.UserNS,
 	}
 }
 

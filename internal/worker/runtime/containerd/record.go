@@ -16,6 +16,7 @@ import (
 	"github.com/skep-dev/skep/internal/worker/runtime/containerd/netconfig"
 	"github.com/skep-dev/skep/internal/worker/runtime/containerd/volumes"
 	"github.com/skep-dev/skep/internal/worker/runtime/docker"
+	"github.com/skep-dev/skep/internal/worker/userns"
 )
 
 var errNotModified = runtime.ErrNotModified
@@ -37,6 +38,8 @@ type saved struct {
 	Links []netconfig.Link `json:",omitempty"`
 	// Limited is set if its root file system has the limit that Host.StorageOpt names. Older records have none.
 	Limited bool `json:",omitempty"`
+	// UserNS is the mapping of its user namespace. It is not sealed, so that the range stays reserved on a locked node.
+	UserNS userns.Mapping `json:",omitzero"`
 
 	Status     container.ContainerState
 	Pid        int

@@ -121,7 +121,7 @@ func (e *Engine) shareMemory(s *saved, undo *undoList) error {
 			return fmt.Errorf("make directory for shared memory: %w", err)
 		}
 		if err := unix.Mount("shm", s.Shm, "tmpfs", unix.MS_NOEXEC|unix.MS_NOSUID|unix.MS_NODEV,
-			fmt.Sprintf("mode=1777,size=%d", s.Host.ShmSize)); err != nil {
+			fmt.Sprintf("mode=1777,size=%d,uid=%d,gid=%d", s.Host.ShmSize, s.UserNS.UID, s.UserNS.GID)); err != nil {
 			return fmt.Errorf("mount shared memory: %w", err)
 		}
 	}

@@ -21,7 +21,7 @@ func (e *Engine) spec(ctx context.Context, rootfs []rootMount, s *saved) (*specs
 	}
 	oci := e.runtimeOf(ctx, s)
 	m.Runtime = oci.Name
-	c := &ocispec.Container{ID: s.ID, Config: s.network().ConfigWithLinks(e.linkTargets(s)), Host: s.Host, Shm: s.Shm}
+	c := e.specInput(s)
 	if c.Join, err = e.namespacesToJoin(s); err != nil {
 		return nil, err
 	}
@@ -54,6 +54,11 @@ func (e *Engine) spec(ctx context.Context, rootfs []rootMount, s *saved) (*specs
 	return spec, nil
 }
 
+// specInput returns what the specifications of all processes of a container are based on.
+func (e *Engine) specInput(s *saved) *ocispec.Container {
+	return &ocispec.Container{ID: s.ID, Config: s.network().ConfigWithLinks(e.linkTargets(s)), Host: s.Host, Shm: s.Shm, UserNS: s.UserNS}
+}
+
 // runtimeOf returns the OCI runtime that starts a container.
 func (e *Engine) runtimeOf(ctx context.Context, s *saved) *ociRuntime {
 	oci, _ := e.runtimes.find(ctx, s.Host.Runtime) // Create has warned of a substitute
@@ -66,8 +71,7 @@ func (e *Engine) execSpec(req *container.ExecCreateRequest, rootfs []rootMount, 
 	if err != nil {
 		return nil, err
 	}
-	p, err := ocispec.Exec(&ocispec.Container{ID: s.ID, Config: s.network().ConfigWithLinks(e.linkTargets(s)), Host: s.Host},
-		m, layers(archive.Layers(rootfs)), req)
+	p, err := ocispec.Exec(e.specInput(s), m, layers(archive.Layers(rootfs)), req)
 	if err != nil {
 		return nil, err
 	}

@@ -173,8 +173,12 @@ func (e *Engine) startTask(ctx context.Context, c *record) (err error) {
 	if err != nil {
 		return err
 	}
-	pid, group, err := e.newTask(ctx, c, rootfs, &s, spec, undo)
+	rootfs, unstage, err := e.enterUserNS(&s, spec, rootfs)
 	if err != nil {
+		return err
+	}
+	pid, group, err := e.newTask(ctx, c, rootfs, &s, spec, undo)
+	if err := errors.Join(err, unstage()); err != nil {
 		return err
 	}
 	// Clients that attached before the start are connected now, before there is output to miss.
@@ -303,7 +307,11 @@ func (e *Engine) newTask(
 func (e *Engine) createTask(
 	ctx context.Context, c *record, rootfs []rootMount, s *saved, spec *specs.Spec, group string, undo *undoList,
 ) (uint32, error) {
-	runcOptions, err := typeurl.MarshalAnyToProto(e.runcOptions(e.runtimeOf(ctx, s).Path, spec.Process.User.UID, spec.Process.User.GID))
+	uid, gid, err := s.UserNS.ToHost(int(spec.Process.User.UID), int(spec.Process.User.GID))
+	if err != nil {
+		return 0, err
+	}
+	runcOptions, err := typeurl.MarshalAnyToProto(e.runcOptions(e.runtimeOf(ctx, s).Path, uint32(uid), uint32(gid)))
 	if err != nil {
 		return 0, fmt.Errorf("encode runtime options: %w", err)
 	}

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/worker/userns"
 )
 
 // FS locates the files of one container. Paths given to its methods are those that the
@@ -27,6 +28,8 @@ type FS struct {
 	// is nil the container does not run, must not be started during a call that writes, and the
 	// other fields count.
 	Running *os.File
+	// UserNS is the mapping of the files below Running. Archives have the IDs that the container sees.
+	UserNS userns.Mapping
 	// Rootfs says how to mount the root file system. It is asked only if that is necessary.
 	Rootfs func() ([]mount.Mount, error)
 	// ReadOnly refuses writing to the root file system.
@@ -99,7 +102,7 @@ func (c *FS) CopyFrom(ctx context.Context, name string, begin func(*container.Pa
 		if err != nil {
 			return err
 		}
-		return newPacker(ctx, begin(st)).archive(f, path.Base(name))
+		return newPacker(ctx, begin(st), c.UserNS).archive(f, path.Base(name))
 	})
 }
 
@@ -126,8 +129,8 @@ func (c *FS) CopyTo(ctx context.Context, name string, archive io.Reader, opts Op
 		if info, err := f.Stat(); err != nil || !info.IsDir() {
 			return model.Errorf(model.Invalid, "extraction point is not a directory")
 		}
-		u := unpacker{to: p, opts: opts}
-		if err := u.unpack(ctx, archive); errors.Is(err, unix.EROFS) {
+		u := unpacker{to: p, opts: opts, userNS: c.UserNS}
+		if err := c.UserNS.AsRoot(func() error { return u.unpack(ctx, archive) }); errors.Is(err, unix.EROFS) {
 			return c.pathError(err, name)
 		} else if err != nil {
 			return fmt.Errorf("copy into container: %w", err)
@@ -140,7 +143,7 @@ func (c *FS) CopyTo(ctx context.Context, name string, archive io.Reader, opts Op
 // runs or not.
 func (c *FS) Export(ctx context.Context, w io.Writer) error {
 	return c.mounted(false, func(root *os.File) error {
-		return newPacker(ctx, w).archive(root, "")
+		return newPacker(ctx, w, userns.Mapping{}).archive(root, "")
 	})
 }
 

@@ -6,6 +6,8 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"github.com/skep-dev/skep/internal/worker/userns"
 )
 
 func TestFailedArchiveHasNoEndMarker(t *testing.T) {
@@ -21,7 +23,7 @@ func TestFailedArchiveHasNoEndMarker(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	var out bytes.Buffer
-	if err := newPacker(ctx, &out).archive(f, "dir"); err == nil || bytes.HasSuffix(out.Bytes(), make([]byte, 1024)) {
+	if err := newPacker(ctx, &out, userns.Mapping{}).archive(f, "dir"); err == nil || bytes.HasSuffix(out.Bytes(), make([]byte, 1024)) {
 		t.Errorf("error %v, and %d bytes that must not end like a complete archive", err, out.Len())
 	}
 }

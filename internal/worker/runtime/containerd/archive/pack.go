@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/skep-dev/skep/internal/worker/userns"
 )
 
 // capabilityXattr is the one extended attribute that programs cannot do without.
@@ -28,13 +30,14 @@ type inode struct{ dev, ino uint64 }
 
 // packer writes files as a tar archive.
 type packer struct {
-	ctx  context.Context //nolint:containedctx // lives for one archive
-	w    *tar.Writer
-	seen map[inode]string
+	ctx    context.Context //nolint:containedctx // lives for one archive
+	w      *tar.Writer
+	seen   map[inode]string
+	userNS userns.Mapping
 }
 
-func newPacker(ctx context.Context, w io.Writer) *packer {
-	return &packer{ctx: ctx, w: tar.NewWriter(w), seen: map[inode]string{}}
+func newPacker(ctx context.Context, w io.Writer, userNS userns.Mapping) *packer {
+	return &packer{ctx: ctx, w: tar.NewWriter(w), seen: map[inode]string{}, userNS: userNS}
 }
 
 // archive writes a whole archive of f. After an error it omits the end marker, at which a client would stop reading
@@ -163,7 +166,7 @@ func (t *packer) file(f *os.File, name string) error {
 	records := map[string]string{}
 	buf := make([]byte, 128)
 	if n, err := unix.Fgetxattr(int(f.Fd()), capabilityXattr, buf); err == nil {
-		records[paxXattr+capabilityXattr] = string(buf[:n])
+		records[paxXattr+capabilityXattr] = string(containerCapability(buf[:n], t.userNS))
 	}
 	if err := t.header(info, "", name, records); err != nil {
 		return err
@@ -205,6 +208,7 @@ func (t *packer) write(h *tar.Header, name string) error {
 	}
 	// The host's names for the numbers of users and groups are not the container's.
 	h.Uname, h.Gname = "", ""
+	h.Uid, h.Gid = t.userNS.ToContainer(h.Uid, h.Gid)
 	h.AccessTime, h.ChangeTime = time.Time{}, time.Time{}
 	if err := t.w.WriteHeader(h); err != nil {
 		return fmt.Errorf("pack %s: %w", name, err)

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/worker/userns"
 )
 
 // unpacker makes files from a tar archive in a directory of a container.
@@ -22,8 +23,9 @@ import (
 // which the container or the archive may have made, leads where the container sees it lead: that may
 // be elsewhere in its root, never outside.
 type unpacker struct {
-	to   containerPath // the directory
-	opts Options
+	to     containerPath // the directory
+	opts   Options
+	userNS userns.Mapping
 
 	dirs []*tar.Header // whose times are set last
 	// dir is the directory that the last member was made in, and in its name in the archive: the next
@@ -194,9 +196,13 @@ func (u *unpacker) make(h *tar.Header, dir *os.Root, name string, r io.Reader, e
 	if o := u.opts.Owner; o != nil {
 		uid, gid = o.UID, o.GID
 	}
+	uid, gid, err := u.userNS.ToHost(uid, gid)
+	if err != nil {
+		return err
+	}
 	switch h.Typeflag {
 	case tar.TypeReg:
-		return regular(h, dir, name, r, uid, gid)
+		return u.regular(h, dir, name, r, uid, gid)
 	case tar.TypeLink:
 		return u.link(h, dir, name)
 	case tar.TypeSymlink:
@@ -223,7 +229,7 @@ func (u *unpacker) make(h *tar.Header, dir *os.Root, name string, r io.Reader, e
 	return dir.Chmod(name, mode)
 }
 
-func regular(h *tar.Header, dir *os.Root, name string, r io.Reader, uid, gid int) (err error) {
+func (u *unpacker) regular(h *tar.Header, dir *os.Root, name string, r io.Reader, uid, gid int) (err error) {
 	f, err := dir.OpenFile(name, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err
@@ -244,7 +250,7 @@ func regular(h *tar.Header, dir *os.Root, name string, r io.Reader, uid, gid int
 		return err
 	}
 	if v := h.PAXRecords[paxXattr+capabilityXattr]; v != "" { // a change of owner would have dropped it
-		return unix.Fsetxattr(int(f.Fd()), capabilityXattr, []byte(v), 0)
+		return unix.Fsetxattr(int(f.Fd()), capabilityXattr, hostCapability([]byte(v), u.userNS), 0)
 	}
 	return nil
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 	"github.com/skep-dev/skep/internal/worker/runtime/docker"
+	"github.com/skep-dev/skep/internal/worker/userns"
 )
 
 // Attachments are the networks that a container is configured to join. They are stored in its record.
@@ -36,6 +37,8 @@ type Container struct {
 	Running bool
 	// Sandbox is what the network assigned when the container was last connected.
 	Sandbox runtime.Sandbox
+	// UserNS is the mapping of the container's user namespace.
+	UserNS userns.Mapping
 }
 
 // Defaults are the daemon's settings for containers that have none of their own.

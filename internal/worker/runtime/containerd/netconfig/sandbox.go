@@ -16,7 +16,7 @@ func (c *Container) SandboxRequest(d Defaults) (runtime.SandboxRequest, error) {
 	req := runtime.SandboxRequest{
 		ContainerID: c.ID, Name: c.Name, Hostname: c.Config.Hostname, Mode: string(c.Host.NetworkMode), Overlays: c.Networks(),
 		Local:        c.OnDefaultBridge(),
-		LocalOptions: c.BridgeOptions, Service: c.Config.Labels[model.ServiceIDLabel],
+		LocalOptions: c.BridgeOptions, Service: c.Config.Labels[model.ServiceIDLabel], UserNS: c.UserNS,
 	}
 	req.Limited = req.Service != "" && c.Config.Labels[model.EgressLabel] != ""
 	switch {

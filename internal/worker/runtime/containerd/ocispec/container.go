@@ -3,6 +3,8 @@ package ocispec
 import (
 	"github.com/moby/moby/api/types/container"
 	specs "github.com/opencontainers/runtime-spec/specs-go"
+
+	"github.com/skep-dev/skep/internal/worker/userns"
 )
 
 // Version is the newest version of the OCI runtime specification that every supported runtime
@@ -22,6 +24,8 @@ type Container struct {
 	// Shm is the directory of the machine that the container sees as /dev/shm in common with others; empty gives
 	// it one of its own, unless Host shares the machine's.
 	Shm string
+	// UserNS is the mapping of its user namespace, which the caller adds to the namespaces of the specification.
+	UserNS userns.Mapping
 	// Mounts are what the container asked for, with its secrets and configs.
 	Mounts []specs.Mount
 	// Etc are files of the machine that the container sees in /etc by the same name, unless

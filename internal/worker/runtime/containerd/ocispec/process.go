@@ -2,6 +2,7 @@ package ocispec
 
 import (
 	"cmp"
+	"fmt"
 	"io/fs"
 	"slices"
 	"strings"
@@ -44,6 +45,9 @@ func newProcess(c *Container, m *Machine, sec security, rootfs fs.FS, user strin
 	who, err := LookupUser(rootfs, user, c.Host.GroupAdd)
 	if err != nil {
 		return nil, err
+	}
+	if _, _, err := c.UserNS.ToHost(int(who.UID), int(slices.Max(who.AdditionalGids))); err != nil {
+		return nil, fmt.Errorf("user %s: %w", user, err)
 	}
 	return &specs.Process{
 		User:            who,

@@ -1,6 +1,7 @@
 package ocispec
 
 import (
+	"fmt"
 	"io/fs"
 	"maps"
 	"path/filepath"
@@ -47,10 +48,11 @@ func New(c *Container, m *Machine, rootfs fs.FS) (*specs.Spec, error) {
 			CgroupsPath:       CgroupPath(c, m),
 			Namespaces:        namespaces(c, m),
 			Resources:         Resources(c.Host.Resources, m),
-			Sysctl:            sysctls(c.Host),
+			Sysctl:            sysctls(c),
 			RootfsPropagation: rootPropagation(c.Mounts),
 		},
 	}
+	spec.Linux.UIDMappings, spec.Linux.GIDMappings = c.UserNS.OCI()
 	if c.Host.UTSMode.IsHost() {
 		spec.Hostname, spec.Domainname = "", ""
 	}
@@ -124,11 +126,15 @@ func checkSysctls(host *container.HostConfig) error {
 }
 
 // sysctls are the container's own and, where it has a network of its own, Docker's defaults.
-func sysctls(host *container.HostConfig) map[string]string {
+func sysctls(c *Container) map[string]string {
+	host := c.Host
 	if host.NetworkMode.IsHost() || host.NetworkMode.IsContainer() {
 		return maps.Clone(host.Sysctls)
 	}
 	out := map[string]string{"net.ipv4.ip_unprivileged_port_start": "0", "net.ipv4.ping_group_range": "0 2147483647"}
+	if !c.UserNS.IsZero() { // the kernel rejects groups without a mapping
+		out["net.ipv4.ping_group_range"] = fmt.Sprint("0 ", c.UserNS.Size-1)
+	}
 	maps.Copy(out, host.Sysctls)
 	return out
 }

@@ -1,0 +1,66 @@
+package userns
+
+import (
+	"errors"
+	"fmt"
+	"os"
+
+	"github.com/containerd/containerd/v2/pkg/sys"
+	"golang.org/x/sys/unix"
+)
+
+// NewNetwork creates a user namespace and a network namespace that it owns, and mounts the latter at the existing file
+// path. A container can mount sysfs and use its network capabilities only if its user namespace is the owner.
+func NewNetwork(m Mapping, path string) error {
+	return m.unshare(unix.CLONE_NEWNET, func(pid int) error {
+		return unix.Mount(fmt.Sprintf("/proc/%d/ns/net", pid), path, "", unix.MS_BIND, "")
+	})
+}
+
+// New creates a user namespace. The caller closes the file.
+func New(m Mapping) (ns *os.File, err error) {
+	err = m.unshare(0, func(pid int) (err error) {
+		ns, err = os.Open(fmt.Sprintf("/proc/%d/ns/user", pid))
+		return err
+	})
+	if err != nil && ns != nil {
+		return nil, errors.Join(err, ns.Close())
+	}
+	return ns, err
+}
+
+// unshare calls f with a stopped process in a new user namespace and in the new namespaces that flags name.
+func (m Mapping) unshare(flags uintptr, f func(pid int) error) error {
+	err := sys.UnshareAfterEnterUserns(fmt.Sprintf("0:%d:%d", m.UID, m.Size), fmt.Sprintf("0:%d:%d", m.GID, m.Size), flags, f)
+	if errors.Is(err, unix.ENOSPC) {
+		return errors.New("create user namespace: the limit is reached: raise the sysctl user.max_user_namespaces")
+	}
+	if err != nil {
+		return fmt.Errorf("create user namespace: %w", err)
+	}
+	return nil
+}
+
+// Owner opens the user namespace that owns the network namespace at path, which NewNetwork must have created for m. The
+// caller closes the file.
+func Owner(m Mapping, path string) (*os.File, error) {
+	network, err := os.Open(path)
+	if err != nil {
+		return nil, fmt.Errorf("open network namespace: %w", err)
+	}
+	defer network.Close() //nolint:errcheck // a handle
+	fd, err := unix.IoctlRetInt(int(network.Fd()), unix.NS_GET_USERNS)
+	if err != nil {
+		return nil, fmt.Errorf("find user namespace of %s: %w", path, err)
+	}
+	ns := os.NewFile(uintptr(fd), "user namespace")
+	// A namespace belongs to the user that created it, which is its own root.
+	uid, err := unix.IoctlGetUint32(fd, unix.NS_GET_OWNER_UID)
+	if err == nil && uid != m.UID {
+		err = fmt.Errorf("it belongs to user %d, not to %d", uid, m.UID)
+	}
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("check user namespace of %s: %w", path, err), ns.Close())
+	}
+	return ns, nil
+}
