@@ -22,6 +22,11 @@ func (c *Client) CheckImage(ctx context.Context, image string) (*skepv1.ImageVer
 	return call[skepv1.ImageVerdict](ctx, c, get("/trust/check", params(map[string]any{"image": image})))
 }
 
+// CheckImageFor is CheckImage with the rules for a stack and its team.
+func (c *Client) CheckImageFor(ctx context.Context, image, stack string) (*skepv1.ImageVerdict, error) {
+	return call[skepv1.ImageVerdict](ctx, c, get("/trust/check", params(map[string]any{"image": image, "stack": stack})))
+}
+
 // ListLogins returns the registries that the swarm has credentials for.
 func (c *Client) ListLogins(ctx context.Context) (*skepv1.ListLoginsResponse, error) {
 	return call[skepv1.ListLoginsResponse](ctx, c, get("/registries", nil))

@@ -82,7 +82,9 @@ type RuleSetting struct {
 	// Names of the stacks and services that are exempt.
 	Except []string `protobuf:"bytes,5,rep,name=except,proto3" json:"except,omitempty"`
 	// For a rule that nodes check: the images that services were already running when it was set.
-	Spared        []*SparedImage `protobuf:"bytes,6,rep,name=spared,proto3" json:"spared,omitempty"`
+	Spared []*SparedImage `protobuf:"bytes,6,rep,name=spared,proto3" json:"spared,omitempty"`
+	// If set, the setting applies only to the services of this team, in addition to the setting without a team.
+	Team          string `protobuf:"bytes,7,opt,name=team,proto3" json:"team,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -157,6 +159,13 @@ func (x *RuleSetting) GetSpared() []*SparedImage {
 		return x.Spared
 	}
 	return nil
+}
+
+func (x *RuleSetting) GetTeam() string {
+	if x != nil {
+		return x.Team
+	}
+	return ""
 }
 
 // SparedImage exempts a service's image and user from a rule that nodes check, so that its tasks can still be
@@ -312,7 +321,9 @@ type PolicyInfo struct {
 	Stacks []string `protobuf:"bytes,5,rep,name=stacks,proto3" json:"stacks,omitempty"`
 	Except []string `protobuf:"bytes,6,rep,name=except,proto3" json:"except,omitempty"`
 	// Violations by existing services. Empty for a rule that is off.
-	Findings      []*PolicyFinding `protobuf:"bytes,7,rep,name=findings,proto3" json:"findings,omitempty"`
+	Findings []*PolicyFinding `protobuf:"bytes,7,rep,name=findings,proto3" json:"findings,omitempty"`
+	// The team whose setting this is. Such entries follow those of the whole swarm.
+	Team          string `protobuf:"bytes,8,opt,name=team,proto3" json:"team,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -396,6 +407,13 @@ func (x *PolicyInfo) GetFindings() []*PolicyFinding {
 	return nil
 }
 
+func (x *PolicyInfo) GetTeam() string {
+	if x != nil {
+		return x.Team
+	}
+	return ""
+}
+
 type PolicyFinding struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Service string                 `protobuf:"bytes,1,opt,name=service,proto3" json:"service,omitempty"`
@@ -467,7 +485,9 @@ type ChangePoliciesRequest struct {
 	// If true, all other rules are removed.
 	Only bool `protobuf:"varint,3,opt,name=only,proto3" json:"only,omitempty"`
 	// If true, return the result without applying it.
-	DryRun        bool `protobuf:"varint,4,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	DryRun bool `protobuf:"varint,4,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	// The team whose rules are removed; empty for those of the whole swarm.
+	Team          string `protobuf:"bytes,5,opt,name=team,proto3" json:"team,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -530,20 +550,28 @@ func (x *ChangePoliciesRequest) GetDryRun() bool {
 	return false
 }
 
+func (x *ChangePoliciesRequest) GetTeam() string {
+	if x != nil {
+		return x.Team
+	}
+	return ""
+}
+
 var File_skep_v1_admission_proto protoreflect.FileDescriptor
 
 const file_skep_v1_admission_proto_rawDesc = "" +
 	"\n" +
 	"\x17skep/v1/admission.proto\x12\askep.v1\x1a\x14skep/v1/access.proto\"<\n" +
 	"\x0eAdmissionRules\x12*\n" +
-	"\x05rules\x18\x01 \x03(\v2\x14.skep.v1.RuleSettingR\x05rules\"\xab\x01\n" +
+	"\x05rules\x18\x01 \x03(\v2\x14.skep.v1.RuleSettingR\x05rules\"\xbf\x01\n" +
 	"\vRuleSetting\x12\x12\n" +
 	"\x04rule\x18\x01 \x01(\tR\x04rule\x12\x16\n" +
 	"\x06values\x18\x02 \x03(\tR\x06values\x12\x12\n" +
 	"\x04warn\x18\x03 \x01(\bR\x04warn\x12\x16\n" +
 	"\x06stacks\x18\x04 \x03(\tR\x06stacks\x12\x16\n" +
 	"\x06except\x18\x05 \x03(\tR\x06except\x12,\n" +
-	"\x06spared\x18\x06 \x03(\v2\x14.skep.v1.SparedImageR\x06spared\"V\n" +
+	"\x06spared\x18\x06 \x03(\v2\x14.skep.v1.SparedImageR\x06spared\x12\x12\n" +
+	"\x04team\x18\a \x01(\tR\x04team\"V\n" +
 	"\vSparedImage\x12\x1d\n" +
 	"\n" +
 	"service_id\x18\x01 \x01(\tR\tserviceId\x12\x14\n" +
@@ -551,7 +579,7 @@ const file_skep_v1_admission_proto_rawDesc = "" +
 	"\x04user\x18\x03 \x01(\tR\x04user\"\x15\n" +
 	"\x13ListPoliciesRequest\"G\n" +
 	"\x14ListPoliciesResponse\x12/\n" +
-	"\bpolicies\x18\x01 \x03(\v2\x13.skep.v1.PolicyInfoR\bpolicies\"\xca\x01\n" +
+	"\bpolicies\x18\x01 \x03(\v2\x13.skep.v1.PolicyInfoR\bpolicies\"\xde\x01\n" +
 	"\n" +
 	"PolicyInfo\x12\x12\n" +
 	"\x04rule\x18\x01 \x01(\tR\x04rule\x12\x18\n" +
@@ -560,16 +588,18 @@ const file_skep_v1_admission_proto_rawDesc = "" +
 	"\x06values\x18\x04 \x03(\tR\x06values\x12\x16\n" +
 	"\x06stacks\x18\x05 \x03(\tR\x06stacks\x12\x16\n" +
 	"\x06except\x18\x06 \x03(\tR\x06except\x122\n" +
-	"\bfindings\x18\a \x03(\v2\x16.skep.v1.PolicyFindingR\bfindings\"W\n" +
+	"\bfindings\x18\a \x03(\v2\x16.skep.v1.PolicyFindingR\bfindings\x12\x12\n" +
+	"\x04team\x18\b \x01(\tR\x04team\"W\n" +
 	"\rPolicyFinding\x12\x18\n" +
 	"\aservice\x18\x01 \x01(\tR\aservice\x12\x12\n" +
 	"\x04what\x18\x02 \x01(\tR\x04what\x12\x18\n" +
-	"\ainstead\x18\x03 \x01(\tR\ainstead\"\x84\x01\n" +
+	"\ainstead\x18\x03 \x01(\tR\ainstead\"\x98\x01\n" +
 	"\x15ChangePoliciesRequest\x12&\n" +
 	"\x03set\x18\x01 \x03(\v2\x14.skep.v1.RuleSettingR\x03set\x12\x16\n" +
 	"\x06remove\x18\x02 \x03(\tR\x06remove\x12\x12\n" +
 	"\x04only\x18\x03 \x01(\bR\x04only\x12\x17\n" +
-	"\adry_run\x18\x04 \x01(\bR\x06dryRun2\xdc\x01\n" +
+	"\adry_run\x18\x04 \x01(\bR\x06dryRun\x12\x12\n" +
+	"\x04team\x18\x05 \x01(\tR\x04team2\xdc\x01\n" +
 	"\bPolicies\x12f\n" +
 	"\fListPolicies\x12\x1c.skep.v1.ListPoliciesRequest\x1a\x1d.skep.v1.ListPoliciesResponse\"\x19ʮ\xee\x98\x02\x13\n" +
 	"\rswarm-manager\x18\x01 \x01\x12h\n" +

@@ -156,7 +156,9 @@ type ConsentInfo struct {
 	// A description of what the permission allows.
 	Meaning string `protobuf:"bytes,3,opt,name=meaning,proto3" json:"meaning,omitempty"`
 	// Names of the services that require it, sorted.
-	Services      []string `protobuf:"bytes,4,rep,name=services,proto3" json:"services,omitempty"`
+	Services []string `protobuf:"bytes,4,rep,name=services,proto3" json:"services,omitempty"`
+	// If it is not allowed: the stacks, services and teams (as team:NAME) that have it all the same.
+	Except        []string `protobuf:"bytes,5,rep,name=except,proto3" json:"except,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -219,12 +221,26 @@ func (x *ConsentInfo) GetServices() []string {
 	return nil
 }
 
+func (x *ConsentInfo) GetExcept() []string {
+	if x != nil {
+		return x.Except
+	}
+	return nil
+}
+
 type ChangeConsentsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Names of permissions to grant.
 	Allow []string `protobuf:"bytes,1,rep,name=allow,proto3" json:"allow,omitempty"`
 	// Names of permissions to revoke.
-	Disallow      []string `protobuf:"bytes,2,rep,name=disallow,proto3" json:"disallow,omitempty"`
+	Disallow []string `protobuf:"bytes,2,rep,name=disallow,proto3" json:"disallow,omitempty"`
+	// If set, the change concerns only the services of this team or stack.
+	Team  string `protobuf:"bytes,3,opt,name=team,proto3" json:"team,omitempty"`
+	Stack string `protobuf:"bytes,4,opt,name=stack,proto3" json:"stack,omitempty"`
+	// If true, services that use a revoked permission only get a warning.
+	Warn bool `protobuf:"varint,5,opt,name=warn,proto3" json:"warn,omitempty"`
+	// If true, return the result without applying it.
+	DryRun        bool `protobuf:"varint,6,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -273,6 +289,34 @@ func (x *ChangeConsentsRequest) GetDisallow() []string {
 	return nil
 }
 
+func (x *ChangeConsentsRequest) GetTeam() string {
+	if x != nil {
+		return x.Team
+	}
+	return ""
+}
+
+func (x *ChangeConsentsRequest) GetStack() string {
+	if x != nil {
+		return x.Stack
+	}
+	return ""
+}
+
+func (x *ChangeConsentsRequest) GetWarn() bool {
+	if x != nil {
+		return x.Warn
+	}
+	return false
+}
+
+func (x *ChangeConsentsRequest) GetDryRun() bool {
+	if x != nil {
+		return x.DryRun
+	}
+	return false
+}
+
 var File_skep_v1_consent_proto protoreflect.FileDescriptor
 
 const file_skep_v1_consent_proto_rawDesc = "" +
@@ -282,15 +326,20 @@ const file_skep_v1_consent_proto_rawDesc = "" +
 	"\aallowed\x18\x01 \x03(\tR\aallowed\"\x15\n" +
 	"\x13ListConsentsRequest\"H\n" +
 	"\x14ListConsentsResponse\x120\n" +
-	"\bconsents\x18\x01 \x03(\v2\x14.skep.v1.ConsentInfoR\bconsents\"q\n" +
+	"\bconsents\x18\x01 \x03(\v2\x14.skep.v1.ConsentInfoR\bconsents\"\x89\x01\n" +
 	"\vConsentInfo\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\aallowed\x18\x02 \x01(\bR\aallowed\x12\x18\n" +
 	"\ameaning\x18\x03 \x01(\tR\ameaning\x12\x1a\n" +
-	"\bservices\x18\x04 \x03(\tR\bservices\"I\n" +
+	"\bservices\x18\x04 \x03(\tR\bservices\x12\x16\n" +
+	"\x06except\x18\x05 \x03(\tR\x06except\"\xa0\x01\n" +
 	"\x15ChangeConsentsRequest\x12\x14\n" +
 	"\x05allow\x18\x01 \x03(\tR\x05allow\x12\x1a\n" +
-	"\bdisallow\x18\x02 \x03(\tR\bdisallow2\xdc\x01\n" +
+	"\bdisallow\x18\x02 \x03(\tR\bdisallow\x12\x12\n" +
+	"\x04team\x18\x03 \x01(\tR\x04team\x12\x14\n" +
+	"\x05stack\x18\x04 \x01(\tR\x05stack\x12\x12\n" +
+	"\x04warn\x18\x05 \x01(\bR\x04warn\x12\x17\n" +
+	"\adry_run\x18\x06 \x01(\bR\x06dryRun2\xdc\x01\n" +
 	"\bConsents\x12f\n" +
 	"\fListConsents\x12\x1c.skep.v1.ListConsentsRequest\x1a\x1d.skep.v1.ListConsentsResponse\"\x19ʮ\xee\x98\x02\x13\n" +
 	"\rswarm-manager\x18\x01 \x01\x12h\n" +

@@ -75,7 +75,11 @@ type StackDefaults struct {
 	// Name of the stack; empty for the whole swarm.
 	Stack string `protobuf:"bytes,1,opt,name=stack,proto3" json:"stack,omitempty"`
 	// The defaults, sorted, such as read-only, no-new-privileges and cap-drop=ALL.
-	Values        []string `protobuf:"bytes,2,rep,name=values,proto3" json:"values,omitempty"`
+	Values []string `protobuf:"bytes,2,rep,name=values,proto3" json:"values,omitempty"`
+	// If set, they apply only to the services of this team.
+	Team string `protobuf:"bytes,3,opt,name=team,proto3" json:"team,omitempty"`
+	// If true, they are not applied, and services that lack them get a warning.
+	Warn          bool `protobuf:"varint,4,opt,name=warn,proto3" json:"warn,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -122,6 +126,20 @@ func (x *StackDefaults) GetValues() []string {
 		return x.Values
 	}
 	return nil
+}
+
+func (x *StackDefaults) GetTeam() string {
+	if x != nil {
+		return x.Team
+	}
+	return ""
+}
+
+func (x *StackDefaults) GetWarn() bool {
+	if x != nil {
+		return x.Warn
+	}
+	return false
 }
 
 type ListDefaultsRequest struct {
@@ -303,7 +321,11 @@ type ChangeDefaultsRequest struct {
 	// Names of defaults to remove.
 	Remove []string `protobuf:"bytes,3,rep,name=remove,proto3" json:"remove,omitempty"`
 	// If true, return the result without applying it.
-	DryRun        bool `protobuf:"varint,4,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	DryRun bool `protobuf:"varint,4,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	// Set instead of stack to change the defaults of a team.
+	Team string `protobuf:"bytes,5,opt,name=team,proto3" json:"team,omitempty"`
+	// If true, the defaults in set only cause warnings.
+	Warn          bool `protobuf:"varint,6,opt,name=warn,proto3" json:"warn,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -366,16 +388,32 @@ func (x *ChangeDefaultsRequest) GetDryRun() bool {
 	return false
 }
 
+func (x *ChangeDefaultsRequest) GetTeam() string {
+	if x != nil {
+		return x.Team
+	}
+	return ""
+}
+
+func (x *ChangeDefaultsRequest) GetWarn() bool {
+	if x != nil {
+		return x.Warn
+	}
+	return false
+}
+
 var File_skep_v1_defaults_proto protoreflect.FileDescriptor
 
 const file_skep_v1_defaults_proto_rawDesc = "" +
 	"\n" +
 	"\x16skep/v1/defaults.proto\x12\askep.v1\x1a\x14skep/v1/access.proto\"C\n" +
 	"\rSwarmDefaults\x122\n" +
-	"\bdefaults\x18\x01 \x03(\v2\x16.skep.v1.StackDefaultsR\bdefaults\"=\n" +
+	"\bdefaults\x18\x01 \x03(\v2\x16.skep.v1.StackDefaultsR\bdefaults\"e\n" +
 	"\rStackDefaults\x12\x14\n" +
 	"\x05stack\x18\x01 \x01(\tR\x05stack\x12\x16\n" +
-	"\x06values\x18\x02 \x03(\tR\x06values\"\x15\n" +
+	"\x06values\x18\x02 \x03(\tR\x06values\x12\x12\n" +
+	"\x04team\x18\x03 \x01(\tR\x04team\x12\x12\n" +
+	"\x04warn\x18\x04 \x01(\bR\x04warn\"\x15\n" +
 	"\x13ListDefaultsRequest\"\x80\x01\n" +
 	"\x14ListDefaultsResponse\x122\n" +
 	"\bdefaults\x18\x01 \x03(\v2\x16.skep.v1.StackDefaultsR\bdefaults\x124\n" +
@@ -385,12 +423,14 @@ const file_skep_v1_defaults_proto_rawDesc = "" +
 	"\x04gets\x18\x02 \x03(\tR\x04gets\x12\x18\n" +
 	"\awithout\x18\x03 \x03(\tR\awithout\x12\x18\n" +
 	"\arunning\x18\x04 \x01(\rR\arunning\x12\x16\n" +
-	"\x06behind\x18\x05 \x01(\rR\x06behind\"p\n" +
+	"\x06behind\x18\x05 \x01(\rR\x06behind\"\x98\x01\n" +
 	"\x15ChangeDefaultsRequest\x12\x14\n" +
 	"\x05stack\x18\x01 \x01(\tR\x05stack\x12\x10\n" +
 	"\x03set\x18\x02 \x03(\tR\x03set\x12\x16\n" +
 	"\x06remove\x18\x03 \x03(\tR\x06remove\x12\x17\n" +
-	"\adry_run\x18\x04 \x01(\bR\x06dryRun2\xda\x01\n" +
+	"\adry_run\x18\x04 \x01(\bR\x06dryRun\x12\x12\n" +
+	"\x04team\x18\x05 \x01(\tR\x04team\x12\x12\n" +
+	"\x04warn\x18\x06 \x01(\bR\x04warn2\xda\x01\n" +
 	"\bDefaults\x12d\n" +
 	"\fListDefaults\x12\x1c.skep.v1.ListDefaultsRequest\x1a\x1d.skep.v1.ListDefaultsResponse\"\x17ʮ\xee\x98\x02\x11\n" +
 	"\rswarm-manager\x18\x04\x12h\n" +

@@ -28,7 +28,9 @@ type StackLimit struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Stack string                 `protobuf:"bytes,1,opt,name=stack,proto3" json:"stack,omitempty"`
 	// The limits. An unset amount is unlimited.
-	Most          *Amounts `protobuf:"bytes,2,opt,name=most,proto3" json:"most,omitempty"`
+	Most *Amounts `protobuf:"bytes,2,opt,name=most,proto3" json:"most,omitempty"`
+	// If true, exceeding a limit causes a warning instead of a rejection.
+	Warn          bool `protobuf:"varint,3,opt,name=warn,proto3" json:"warn,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -77,14 +79,25 @@ func (x *StackLimit) GetMost() *Amounts {
 	return nil
 }
 
+func (x *StackLimit) GetWarn() bool {
+	if x != nil {
+		return x.Warn
+	}
+	return false
+}
+
 // Amounts are quantities of the resources that services use.
 type Amounts struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// CPU, in billionths of a CPU.
-	NanoCpus      *int64 `protobuf:"varint,1,opt,name=nano_cpus,json=nanoCpus,proto3,oneof" json:"nano_cpus,omitempty"`
-	MemoryBytes   *int64 `protobuf:"varint,2,opt,name=memory_bytes,json=memoryBytes,proto3,oneof" json:"memory_bytes,omitempty"`
-	Tasks         *int64 `protobuf:"varint,3,opt,name=tasks,proto3,oneof" json:"tasks,omitempty"`
-	Ports         *int64 `protobuf:"varint,4,opt,name=ports,proto3,oneof" json:"ports,omitempty"`
+	NanoCpus    *int64 `protobuf:"varint,1,opt,name=nano_cpus,json=nanoCpus,proto3,oneof" json:"nano_cpus,omitempty"`
+	MemoryBytes *int64 `protobuf:"varint,2,opt,name=memory_bytes,json=memoryBytes,proto3,oneof" json:"memory_bytes,omitempty"`
+	Tasks       *int64 `protobuf:"varint,3,opt,name=tasks,proto3,oneof" json:"tasks,omitempty"`
+	Ports       *int64 `protobuf:"varint,4,opt,name=ports,proto3,oneof" json:"ports,omitempty"`
+	// The volumes that services mount.
+	Volumes       *int64 `protobuf:"varint,5,opt,name=volumes,proto3,oneof" json:"volumes,omitempty"`
+	Networks      *int64 `protobuf:"varint,6,opt,name=networks,proto3,oneof" json:"networks,omitempty"`
+	Secrets       *int64 `protobuf:"varint,7,opt,name=secrets,proto3,oneof" json:"secrets,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -143,6 +156,27 @@ func (x *Amounts) GetTasks() int64 {
 func (x *Amounts) GetPorts() int64 {
 	if x != nil && x.Ports != nil {
 		return *x.Ports
+	}
+	return 0
+}
+
+func (x *Amounts) GetVolumes() int64 {
+	if x != nil && x.Volumes != nil {
+		return *x.Volumes
+	}
+	return 0
+}
+
+func (x *Amounts) GetNetworks() int64 {
+	if x != nil && x.Networks != nil {
+		return *x.Networks
+	}
+	return 0
+}
+
+func (x *Amounts) GetSecrets() int64 {
+	if x != nil && x.Secrets != nil {
+		return *x.Secrets
 	}
 	return 0
 }
@@ -235,7 +269,10 @@ type LimitInfo struct {
 	Most *Amounts `protobuf:"bytes,2,opt,name=most,proto3" json:"most,omitempty"`
 	Used *Amounts `protobuf:"bytes,3,opt,name=used,proto3" json:"used,omitempty"`
 	// Existing violations: services that do not declare their resource usage, and amounts above the limits.
-	Problems      []string `protobuf:"bytes,4,rep,name=problems,proto3" json:"problems,omitempty"`
+	Problems []string `protobuf:"bytes,4,rep,name=problems,proto3" json:"problems,omitempty"`
+	// Set instead of stack for the budget of a team.
+	Team          string `protobuf:"bytes,5,opt,name=team,proto3" json:"team,omitempty"`
+	Warn          bool   `protobuf:"varint,6,opt,name=warn,proto3" json:"warn,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -298,6 +335,20 @@ func (x *LimitInfo) GetProblems() []string {
 	return nil
 }
 
+func (x *LimitInfo) GetTeam() string {
+	if x != nil {
+		return x.Team
+	}
+	return ""
+}
+
+func (x *LimitInfo) GetWarn() bool {
+	if x != nil {
+		return x.Warn
+	}
+	return false
+}
+
 type SetLimitRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Stack string                 `protobuf:"bytes,1,opt,name=stack,proto3" json:"stack,omitempty"`
@@ -306,7 +357,13 @@ type SetLimitRequest struct {
 	// Limits to remove: "cpus", "memory", "tasks", "ports".
 	Lift []string `protobuf:"bytes,3,rep,name=lift,proto3" json:"lift,omitempty"`
 	// If true, return the result without applying it.
-	DryRun        bool `protobuf:"varint,4,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	DryRun bool `protobuf:"varint,4,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	// Set instead of stack to change the budget of a team.
+	Team string `protobuf:"bytes,5,opt,name=team,proto3" json:"team,omitempty"`
+	// Whether exceeding a limit only causes a warning.
+	Warn bool `protobuf:"varint,6,opt,name=warn,proto3" json:"warn,omitempty"`
+	// If true, all limits are removed.
+	Remove        bool `protobuf:"varint,7,opt,name=remove,proto3" json:"remove,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -365,6 +422,27 @@ func (x *SetLimitRequest) GetLift() []string {
 func (x *SetLimitRequest) GetDryRun() bool {
 	if x != nil {
 		return x.DryRun
+	}
+	return false
+}
+
+func (x *SetLimitRequest) GetTeam() string {
+	if x != nil {
+		return x.Team
+	}
+	return ""
+}
+
+func (x *SetLimitRequest) GetWarn() bool {
+	if x != nil {
+		return x.Warn
+	}
+	return false
+}
+
+func (x *SetLimitRequest) GetRemove() bool {
+	if x != nil {
+		return x.Remove
 	}
 	return false
 }
@@ -453,34 +531,48 @@ var File_skep_v1_limits_proto protoreflect.FileDescriptor
 
 const file_skep_v1_limits_proto_rawDesc = "" +
 	"\n" +
-	"\x14skep/v1/limits.proto\x12\askep.v1\x1a\x14skep/v1/access.proto\"H\n" +
+	"\x14skep/v1/limits.proto\x12\askep.v1\x1a\x14skep/v1/access.proto\"\\\n" +
 	"\n" +
 	"StackLimit\x12\x14\n" +
 	"\x05stack\x18\x01 \x01(\tR\x05stack\x12$\n" +
-	"\x04most\x18\x02 \x01(\v2\x10.skep.v1.AmountsR\x04most\"\xbc\x01\n" +
+	"\x04most\x18\x02 \x01(\v2\x10.skep.v1.AmountsR\x04most\x12\x12\n" +
+	"\x04warn\x18\x03 \x01(\bR\x04warn\"\xc0\x02\n" +
 	"\aAmounts\x12 \n" +
 	"\tnano_cpus\x18\x01 \x01(\x03H\x00R\bnanoCpus\x88\x01\x01\x12&\n" +
 	"\fmemory_bytes\x18\x02 \x01(\x03H\x01R\vmemoryBytes\x88\x01\x01\x12\x19\n" +
 	"\x05tasks\x18\x03 \x01(\x03H\x02R\x05tasks\x88\x01\x01\x12\x19\n" +
-	"\x05ports\x18\x04 \x01(\x03H\x03R\x05ports\x88\x01\x01B\f\n" +
+	"\x05ports\x18\x04 \x01(\x03H\x03R\x05ports\x88\x01\x01\x12\x1d\n" +
+	"\avolumes\x18\x05 \x01(\x03H\x04R\avolumes\x88\x01\x01\x12\x1f\n" +
+	"\bnetworks\x18\x06 \x01(\x03H\x05R\bnetworks\x88\x01\x01\x12\x1d\n" +
+	"\asecrets\x18\a \x01(\x03H\x06R\asecrets\x88\x01\x01B\f\n" +
 	"\n" +
 	"_nano_cpusB\x0f\n" +
 	"\r_memory_bytesB\b\n" +
 	"\x06_tasksB\b\n" +
-	"\x06_ports\"\x13\n" +
+	"\x06_portsB\n" +
+	"\n" +
+	"\b_volumesB\v\n" +
+	"\t_networksB\n" +
+	"\n" +
+	"\b_secrets\"\x13\n" +
 	"\x11ListLimitsRequest\"@\n" +
 	"\x12ListLimitsResponse\x12*\n" +
-	"\x06limits\x18\x01 \x03(\v2\x12.skep.v1.LimitInfoR\x06limits\"\x89\x01\n" +
+	"\x06limits\x18\x01 \x03(\v2\x12.skep.v1.LimitInfoR\x06limits\"\xb1\x01\n" +
 	"\tLimitInfo\x12\x14\n" +
 	"\x05stack\x18\x01 \x01(\tR\x05stack\x12$\n" +
 	"\x04most\x18\x02 \x01(\v2\x10.skep.v1.AmountsR\x04most\x12$\n" +
 	"\x04used\x18\x03 \x01(\v2\x10.skep.v1.AmountsR\x04used\x12\x1a\n" +
-	"\bproblems\x18\x04 \x03(\tR\bproblems\"z\n" +
+	"\bproblems\x18\x04 \x03(\tR\bproblems\x12\x12\n" +
+	"\x04team\x18\x05 \x01(\tR\x04team\x12\x12\n" +
+	"\x04warn\x18\x06 \x01(\bR\x04warn\"\xba\x01\n" +
 	"\x0fSetLimitRequest\x12\x14\n" +
 	"\x05stack\x18\x01 \x01(\tR\x05stack\x12$\n" +
 	"\x04most\x18\x02 \x01(\v2\x10.skep.v1.AmountsR\x04most\x12\x12\n" +
 	"\x04lift\x18\x03 \x03(\tR\x04lift\x12\x17\n" +
-	"\adry_run\x18\x04 \x01(\bR\x06dryRun\"*\n" +
+	"\adry_run\x18\x04 \x01(\bR\x06dryRun\x12\x12\n" +
+	"\x04team\x18\x05 \x01(\tR\x04team\x12\x12\n" +
+	"\x04warn\x18\x06 \x01(\bR\x04warn\x12\x16\n" +
+	"\x06remove\x18\a \x01(\bR\x06remove\"*\n" +
 	"\x12RemoveLimitRequest\x12\x14\n" +
 	"\x05stack\x18\x01 \x01(\tR\x05stack\"\x15\n" +
 	"\x13RemoveLimitResponse2\xa0\x02\n" +

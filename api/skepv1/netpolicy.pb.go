@@ -85,7 +85,11 @@ type OutwardRule struct {
 	// Empty for all services of the swarm.
 	Stack string `protobuf:"bytes,1,opt,name=stack,proto3" json:"stack,omitempty"`
 	// The rule, in the syntax of the label skep.outward.
-	Rule          string `protobuf:"bytes,2,opt,name=rule,proto3" json:"rule,omitempty"`
+	Rule string `protobuf:"bytes,2,opt,name=rule,proto3" json:"rule,omitempty"`
+	// If set, it applies only to the services of this team.
+	Team string `protobuf:"bytes,3,opt,name=team,proto3" json:"team,omitempty"`
+	// If true, it is not enforced, and services that it would affect get a warning.
+	Warn          bool `protobuf:"varint,4,opt,name=warn,proto3" json:"warn,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -134,6 +138,91 @@ func (x *OutwardRule) GetRule() string {
 	return ""
 }
 
+func (x *OutwardRule) GetTeam() string {
+	if x != nil {
+		return x.Team
+	}
+	return ""
+}
+
+func (x *OutwardRule) GetWarn() bool {
+	if x != nil {
+		return x.Warn
+	}
+	return false
+}
+
+// ClosedNetworks keeps networks closed, including those that are created later. At most one of network, team and stack
+// is set. With none, it concerns all new networks.
+type ClosedNetworks struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Network string                 `protobuf:"bytes,1,opt,name=network,proto3" json:"network,omitempty"`
+	Team    string                 `protobuf:"bytes,2,opt,name=team,proto3" json:"team,omitempty"`
+	Stack   string                 `protobuf:"bytes,3,opt,name=stack,proto3" json:"stack,omitempty"`
+	// If true, the networks stay open, and their services get a warning.
+	Warn          bool `protobuf:"varint,4,opt,name=warn,proto3" json:"warn,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ClosedNetworks) Reset() {
+	*x = ClosedNetworks{}
+	mi := &file_skep_v1_netpolicy_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ClosedNetworks) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ClosedNetworks) ProtoMessage() {}
+
+func (x *ClosedNetworks) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_netpolicy_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ClosedNetworks.ProtoReflect.Descriptor instead.
+func (*ClosedNetworks) Descriptor() ([]byte, []int) {
+	return file_skep_v1_netpolicy_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *ClosedNetworks) GetNetwork() string {
+	if x != nil {
+		return x.Network
+	}
+	return ""
+}
+
+func (x *ClosedNetworks) GetTeam() string {
+	if x != nil {
+		return x.Team
+	}
+	return ""
+}
+
+func (x *ClosedNetworks) GetStack() string {
+	if x != nil {
+		return x.Stack
+	}
+	return ""
+}
+
+func (x *ClosedNetworks) GetWarn() bool {
+	if x != nil {
+		return x.Warn
+	}
+	return false
+}
+
 type ListNetPoliciesRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -142,7 +231,7 @@ type ListNetPoliciesRequest struct {
 
 func (x *ListNetPoliciesRequest) Reset() {
 	*x = ListNetPoliciesRequest{}
-	mi := &file_skep_v1_netpolicy_proto_msgTypes[2]
+	mi := &file_skep_v1_netpolicy_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -154,7 +243,7 @@ func (x *ListNetPoliciesRequest) String() string {
 func (*ListNetPoliciesRequest) ProtoMessage() {}
 
 func (x *ListNetPoliciesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_netpolicy_proto_msgTypes[2]
+	mi := &file_skep_v1_netpolicy_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -167,7 +256,7 @@ func (x *ListNetPoliciesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNetPoliciesRequest.ProtoReflect.Descriptor instead.
 func (*ListNetPoliciesRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_netpolicy_proto_rawDescGZIP(), []int{2}
+	return file_skep_v1_netpolicy_proto_rawDescGZIP(), []int{3}
 }
 
 type ListNetPoliciesResponse struct {
@@ -179,14 +268,16 @@ type ListNetPoliciesResponse struct {
 	// Warnings about likely mistakes, such as names that match no service.
 	Notes []string `protobuf:"bytes,4,rep,name=notes,proto3" json:"notes,omitempty"`
 	// After a change: the tasks that are rescheduled because their nodes do not enforce policies.
-	Leaving       []string `protobuf:"bytes,5,rep,name=leaving,proto3" json:"leaving,omitempty"`
+	Leaving []string `protobuf:"bytes,5,rep,name=leaving,proto3" json:"leaving,omitempty"`
+	// The rules that keep networks closed, or warn of open ones.
+	Closed        []*ClosedNetworks `protobuf:"bytes,6,rep,name=closed,proto3" json:"closed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListNetPoliciesResponse) Reset() {
 	*x = ListNetPoliciesResponse{}
-	mi := &file_skep_v1_netpolicy_proto_msgTypes[3]
+	mi := &file_skep_v1_netpolicy_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -198,7 +289,7 @@ func (x *ListNetPoliciesResponse) String() string {
 func (*ListNetPoliciesResponse) ProtoMessage() {}
 
 func (x *ListNetPoliciesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_netpolicy_proto_msgTypes[3]
+	mi := &file_skep_v1_netpolicy_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -211,7 +302,7 @@ func (x *ListNetPoliciesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNetPoliciesResponse.ProtoReflect.Descriptor instead.
 func (*ListNetPoliciesResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_netpolicy_proto_rawDescGZIP(), []int{3}
+	return file_skep_v1_netpolicy_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *ListNetPoliciesResponse) GetNetworks() []*NetworkPolicy {
@@ -249,6 +340,13 @@ func (x *ListNetPoliciesResponse) GetLeaving() []string {
 	return nil
 }
 
+func (x *ListNetPoliciesResponse) GetClosed() []*ClosedNetworks {
+	if x != nil {
+		return x.Closed
+	}
+	return nil
+}
+
 type NetworkPolicy struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Id     string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -262,7 +360,7 @@ type NetworkPolicy struct {
 
 func (x *NetworkPolicy) Reset() {
 	*x = NetworkPolicy{}
-	mi := &file_skep_v1_netpolicy_proto_msgTypes[4]
+	mi := &file_skep_v1_netpolicy_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -274,7 +372,7 @@ func (x *NetworkPolicy) String() string {
 func (*NetworkPolicy) ProtoMessage() {}
 
 func (x *NetworkPolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_netpolicy_proto_msgTypes[4]
+	mi := &file_skep_v1_netpolicy_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -287,7 +385,7 @@ func (x *NetworkPolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NetworkPolicy.ProtoReflect.Descriptor instead.
 func (*NetworkPolicy) Descriptor() ([]byte, []int) {
-	return file_skep_v1_netpolicy_proto_rawDescGZIP(), []int{4}
+	return file_skep_v1_netpolicy_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *NetworkPolicy) GetId() string {
@@ -332,7 +430,7 @@ type ServiceReach struct {
 
 func (x *ServiceReach) Reset() {
 	*x = ServiceReach{}
-	mi := &file_skep_v1_netpolicy_proto_msgTypes[5]
+	mi := &file_skep_v1_netpolicy_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -344,7 +442,7 @@ func (x *ServiceReach) String() string {
 func (*ServiceReach) ProtoMessage() {}
 
 func (x *ServiceReach) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_netpolicy_proto_msgTypes[5]
+	mi := &file_skep_v1_netpolicy_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -357,7 +455,7 @@ func (x *ServiceReach) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServiceReach.ProtoReflect.Descriptor instead.
 func (*ServiceReach) Descriptor() ([]byte, []int) {
-	return file_skep_v1_netpolicy_proto_rawDescGZIP(), []int{5}
+	return file_skep_v1_netpolicy_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ServiceReach) GetService() string {
@@ -394,14 +492,19 @@ type ChangeNetPoliciesRequest struct {
 	// Egress rules. Each replaces the rule for the same stack; an empty rule removes it.
 	Outward []*OutwardRule `protobuf:"bytes,5,rep,name=outward,proto3" json:"outward,omitempty"`
 	// If true, return the result without applying it.
-	DryRun        bool `protobuf:"varint,6,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	DryRun bool `protobuf:"varint,6,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	// If set, close_all and open_all concern only the networks of this team or stack.
+	Team  string `protobuf:"bytes,7,opt,name=team,proto3" json:"team,omitempty"`
+	Stack string `protobuf:"bytes,8,opt,name=stack,proto3" json:"stack,omitempty"`
+	// If true, networks stay open, and their services get a warning.
+	Warn          bool `protobuf:"varint,9,opt,name=warn,proto3" json:"warn,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ChangeNetPoliciesRequest) Reset() {
 	*x = ChangeNetPoliciesRequest{}
-	mi := &file_skep_v1_netpolicy_proto_msgTypes[6]
+	mi := &file_skep_v1_netpolicy_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -413,7 +516,7 @@ func (x *ChangeNetPoliciesRequest) String() string {
 func (*ChangeNetPoliciesRequest) ProtoMessage() {}
 
 func (x *ChangeNetPoliciesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_netpolicy_proto_msgTypes[6]
+	mi := &file_skep_v1_netpolicy_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -426,7 +529,7 @@ func (x *ChangeNetPoliciesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeNetPoliciesRequest.ProtoReflect.Descriptor instead.
 func (*ChangeNetPoliciesRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_netpolicy_proto_rawDescGZIP(), []int{6}
+	return file_skep_v1_netpolicy_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ChangeNetPoliciesRequest) GetClose() []string {
@@ -471,6 +574,27 @@ func (x *ChangeNetPoliciesRequest) GetDryRun() bool {
 	return false
 }
 
+func (x *ChangeNetPoliciesRequest) GetTeam() string {
+	if x != nil {
+		return x.Team
+	}
+	return ""
+}
+
+func (x *ChangeNetPoliciesRequest) GetStack() string {
+	if x != nil {
+		return x.Stack
+	}
+	return ""
+}
+
+func (x *ChangeNetPoliciesRequest) GetWarn() bool {
+	if x != nil {
+		return x.Warn
+	}
+	return false
+}
+
 type ExplainReachRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The source: a service or task.
@@ -484,7 +608,7 @@ type ExplainReachRequest struct {
 
 func (x *ExplainReachRequest) Reset() {
 	*x = ExplainReachRequest{}
-	mi := &file_skep_v1_netpolicy_proto_msgTypes[7]
+	mi := &file_skep_v1_netpolicy_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -496,7 +620,7 @@ func (x *ExplainReachRequest) String() string {
 func (*ExplainReachRequest) ProtoMessage() {}
 
 func (x *ExplainReachRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_netpolicy_proto_msgTypes[7]
+	mi := &file_skep_v1_netpolicy_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -509,7 +633,7 @@ func (x *ExplainReachRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainReachRequest.ProtoReflect.Descriptor instead.
 func (*ExplainReachRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_netpolicy_proto_rawDescGZIP(), []int{7}
+	return file_skep_v1_netpolicy_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ExplainReachRequest) GetFrom() string {
@@ -543,7 +667,7 @@ type ExplainReachResponse struct {
 
 func (x *ExplainReachResponse) Reset() {
 	*x = ExplainReachResponse{}
-	mi := &file_skep_v1_netpolicy_proto_msgTypes[8]
+	mi := &file_skep_v1_netpolicy_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -555,7 +679,7 @@ func (x *ExplainReachResponse) String() string {
 func (*ExplainReachResponse) ProtoMessage() {}
 
 func (x *ExplainReachResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_netpolicy_proto_msgTypes[8]
+	mi := &file_skep_v1_netpolicy_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -568,7 +692,7 @@ func (x *ExplainReachResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainReachResponse.ProtoReflect.Descriptor instead.
 func (*ExplainReachResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_netpolicy_proto_rawDescGZIP(), []int{8}
+	return file_skep_v1_netpolicy_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ExplainReachResponse) GetReachable() bool {
@@ -614,18 +738,26 @@ const file_skep_v1_netpolicy_proto_rawDesc = "" +
 	"\x0eSwarmNetPolicy\x12\x1d\n" +
 	"\n" +
 	"closes_new\x18\x01 \x01(\bR\tclosesNew\x12.\n" +
-	"\aoutward\x18\x02 \x03(\v2\x14.skep.v1.OutwardRuleR\aoutward\"7\n" +
+	"\aoutward\x18\x02 \x03(\v2\x14.skep.v1.OutwardRuleR\aoutward\"_\n" +
 	"\vOutwardRule\x12\x14\n" +
 	"\x05stack\x18\x01 \x01(\tR\x05stack\x12\x12\n" +
-	"\x04rule\x18\x02 \x01(\tR\x04rule\"\x18\n" +
-	"\x16ListNetPoliciesRequest\"\xcc\x01\n" +
+	"\x04rule\x18\x02 \x01(\tR\x04rule\x12\x12\n" +
+	"\x04team\x18\x03 \x01(\tR\x04team\x12\x12\n" +
+	"\x04warn\x18\x04 \x01(\bR\x04warn\"h\n" +
+	"\x0eClosedNetworks\x12\x18\n" +
+	"\anetwork\x18\x01 \x01(\tR\anetwork\x12\x12\n" +
+	"\x04team\x18\x02 \x01(\tR\x04team\x12\x14\n" +
+	"\x05stack\x18\x03 \x01(\tR\x05stack\x12\x12\n" +
+	"\x04warn\x18\x04 \x01(\bR\x04warn\"\x18\n" +
+	"\x16ListNetPoliciesRequest\"\xfd\x01\n" +
 	"\x17ListNetPoliciesResponse\x122\n" +
 	"\bnetworks\x18\x01 \x03(\v2\x16.skep.v1.NetworkPolicyR\bnetworks\x12\x1d\n" +
 	"\n" +
 	"closes_new\x18\x02 \x01(\bR\tclosesNew\x12.\n" +
 	"\aoutward\x18\x03 \x03(\v2\x14.skep.v1.OutwardRuleR\aoutward\x12\x14\n" +
 	"\x05notes\x18\x04 \x03(\tR\x05notes\x12\x18\n" +
-	"\aleaving\x18\x05 \x03(\tR\aleaving\"~\n" +
+	"\aleaving\x18\x05 \x03(\tR\aleaving\x12/\n" +
+	"\x06closed\x18\x06 \x03(\v2\x17.skep.v1.ClosedNetworksR\x06closed\"~\n" +
 	"\rNetworkPolicy\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
@@ -634,14 +766,17 @@ const file_skep_v1_netpolicy_proto_rawDesc = "" +
 	"\fServiceReach\x12\x18\n" +
 	"\aservice\x18\x01 \x01(\tR\aservice\x12\x18\n" +
 	"\aallowed\x18\x02 \x03(\tR\aallowed\x12\x18\n" +
-	"\arefused\x18\x03 \x03(\tR\arefused\"\xc5\x01\n" +
+	"\arefused\x18\x03 \x03(\tR\arefused\"\x83\x02\n" +
 	"\x18ChangeNetPoliciesRequest\x12\x14\n" +
 	"\x05close\x18\x01 \x03(\tR\x05close\x12\x12\n" +
 	"\x04open\x18\x02 \x03(\tR\x04open\x12\x1b\n" +
 	"\tclose_all\x18\x03 \x01(\bR\bcloseAll\x12\x19\n" +
 	"\bopen_all\x18\x04 \x01(\bR\aopenAll\x12.\n" +
 	"\aoutward\x18\x05 \x03(\v2\x14.skep.v1.OutwardRuleR\aoutward\x12\x17\n" +
-	"\adry_run\x18\x06 \x01(\bR\x06dryRun\"9\n" +
+	"\adry_run\x18\x06 \x01(\bR\x06dryRun\x12\x12\n" +
+	"\x04team\x18\a \x01(\tR\x04team\x12\x14\n" +
+	"\x05stack\x18\b \x01(\tR\x05stack\x12\x12\n" +
+	"\x04warn\x18\t \x01(\bR\x04warn\"9\n" +
 	"\x13ExplainReachRequest\x12\x12\n" +
 	"\x04from\x18\x01 \x01(\tR\x04from\x12\x0e\n" +
 	"\x02to\x18\x02 \x01(\tR\x02to\"\x8c\x01\n" +
@@ -671,35 +806,37 @@ func file_skep_v1_netpolicy_proto_rawDescGZIP() []byte {
 	return file_skep_v1_netpolicy_proto_rawDescData
 }
 
-var file_skep_v1_netpolicy_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
+var file_skep_v1_netpolicy_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
 var file_skep_v1_netpolicy_proto_goTypes = []any{
 	(*SwarmNetPolicy)(nil),           // 0: skep.v1.SwarmNetPolicy
 	(*OutwardRule)(nil),              // 1: skep.v1.OutwardRule
-	(*ListNetPoliciesRequest)(nil),   // 2: skep.v1.ListNetPoliciesRequest
-	(*ListNetPoliciesResponse)(nil),  // 3: skep.v1.ListNetPoliciesResponse
-	(*NetworkPolicy)(nil),            // 4: skep.v1.NetworkPolicy
-	(*ServiceReach)(nil),             // 5: skep.v1.ServiceReach
-	(*ChangeNetPoliciesRequest)(nil), // 6: skep.v1.ChangeNetPoliciesRequest
-	(*ExplainReachRequest)(nil),      // 7: skep.v1.ExplainReachRequest
-	(*ExplainReachResponse)(nil),     // 8: skep.v1.ExplainReachResponse
+	(*ClosedNetworks)(nil),           // 2: skep.v1.ClosedNetworks
+	(*ListNetPoliciesRequest)(nil),   // 3: skep.v1.ListNetPoliciesRequest
+	(*ListNetPoliciesResponse)(nil),  // 4: skep.v1.ListNetPoliciesResponse
+	(*NetworkPolicy)(nil),            // 5: skep.v1.NetworkPolicy
+	(*ServiceReach)(nil),             // 6: skep.v1.ServiceReach
+	(*ChangeNetPoliciesRequest)(nil), // 7: skep.v1.ChangeNetPoliciesRequest
+	(*ExplainReachRequest)(nil),      // 8: skep.v1.ExplainReachRequest
+	(*ExplainReachResponse)(nil),     // 9: skep.v1.ExplainReachResponse
 }
 var file_skep_v1_netpolicy_proto_depIdxs = []int32{
 	1, // 0: skep.v1.SwarmNetPolicy.outward:type_name -> skep.v1.OutwardRule
-	4, // 1: skep.v1.ListNetPoliciesResponse.networks:type_name -> skep.v1.NetworkPolicy
+	5, // 1: skep.v1.ListNetPoliciesResponse.networks:type_name -> skep.v1.NetworkPolicy
 	1, // 2: skep.v1.ListNetPoliciesResponse.outward:type_name -> skep.v1.OutwardRule
-	5, // 3: skep.v1.NetworkPolicy.services:type_name -> skep.v1.ServiceReach
-	1, // 4: skep.v1.ChangeNetPoliciesRequest.outward:type_name -> skep.v1.OutwardRule
-	2, // 5: skep.v1.NetPolicies.ListNetPolicies:input_type -> skep.v1.ListNetPoliciesRequest
-	6, // 6: skep.v1.NetPolicies.ChangeNetPolicies:input_type -> skep.v1.ChangeNetPoliciesRequest
-	7, // 7: skep.v1.NetPolicies.ExplainReach:input_type -> skep.v1.ExplainReachRequest
-	3, // 8: skep.v1.NetPolicies.ListNetPolicies:output_type -> skep.v1.ListNetPoliciesResponse
-	3, // 9: skep.v1.NetPolicies.ChangeNetPolicies:output_type -> skep.v1.ListNetPoliciesResponse
-	8, // 10: skep.v1.NetPolicies.ExplainReach:output_type -> skep.v1.ExplainReachResponse
-	8, // [8:11] is the sub-list for method output_type
-	5, // [5:8] is the sub-list for method input_type
-	5, // [5:5] is the sub-list for extension type_name
-	5, // [5:5] is the sub-list for extension extendee
-	0, // [0:5] is the sub-list for field type_name
+	2, // 3: skep.v1.ListNetPoliciesResponse.closed:type_name -> skep.v1.ClosedNetworks
+	6, // 4: skep.v1.NetworkPolicy.services:type_name -> skep.v1.ServiceReach
+	1, // 5: skep.v1.ChangeNetPoliciesRequest.outward:type_name -> skep.v1.OutwardRule
+	3, // 6: skep.v1.NetPolicies.ListNetPolicies:input_type -> skep.v1.ListNetPoliciesRequest
+	7, // 7: skep.v1.NetPolicies.ChangeNetPolicies:input_type -> skep.v1.ChangeNetPoliciesRequest
+	8, // 8: skep.v1.NetPolicies.ExplainReach:input_type -> skep.v1.ExplainReachRequest
+	4, // 9: skep.v1.NetPolicies.ListNetPolicies:output_type -> skep.v1.ListNetPoliciesResponse
+	4, // 10: skep.v1.NetPolicies.ChangeNetPolicies:output_type -> skep.v1.ListNetPoliciesResponse
+	9, // 11: skep.v1.NetPolicies.ExplainReach:output_type -> skep.v1.ExplainReachResponse
+	9, // [9:12] is the sub-list for method output_type
+	6, // [6:9] is the sub-list for method input_type
+	6, // [6:6] is the sub-list for extension type_name
+	6, // [6:6] is the sub-list for extension extendee
+	0, // [0:6] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_netpolicy_proto_init() }
@@ -714,7 +851,7 @@ func file_skep_v1_netpolicy_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skep_v1_netpolicy_proto_rawDesc), len(file_skep_v1_netpolicy_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   9,
+			NumMessages:   10,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -116,12 +116,14 @@ type User struct {
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// admin, operator or viewer.
 	Role string `protobuf:"bytes,2,opt,name=role,proto3" json:"role,omitempty"`
-	// Names of the stacks that the user can access, sorted; empty for the whole swarm.
+	// Names of the stacks that the user can access, sorted. Without stacks and teams, it is the whole swarm.
 	Stacks []string `protobuf:"bytes,3,rep,name=stacks,proto3" json:"stacks,omitempty"`
 	// The valid certificates, oldest first.
 	Certificates []*UserCertificate `protobuf:"bytes,4,rep,name=certificates,proto3" json:"certificates,omitempty"`
 	// Who created the user, as named in the audit log.
-	MadeBy        string `protobuf:"bytes,5,opt,name=made_by,json=madeBy,proto3" json:"made_by,omitempty"`
+	MadeBy string `protobuf:"bytes,5,opt,name=made_by,json=madeBy,proto3" json:"made_by,omitempty"`
+	// Names of the teams whose stacks the user can access as well, sorted.
+	Teams         []string `protobuf:"bytes,6,rep,name=teams,proto3" json:"teams,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -189,6 +191,13 @@ func (x *User) GetMadeBy() string {
 		return x.MadeBy
 	}
 	return ""
+}
+
+func (x *User) GetTeams() []string {
+	if x != nil {
+		return x.Teams
+	}
+	return nil
 }
 
 // UserCertificate is the swarm's record of a certificate issued to a user.
@@ -488,6 +497,7 @@ type AddUserRequest struct {
 	Role          string                 `protobuf:"bytes,2,opt,name=role,proto3" json:"role,omitempty"`
 	Stacks        []string               `protobuf:"bytes,3,rep,name=stacks,proto3" json:"stacks,omitempty"`
 	Certificate   *CertificateRequest    `protobuf:"bytes,4,opt,name=certificate,proto3" json:"certificate,omitempty"`
+	Teams         []string               `protobuf:"bytes,5,rep,name=teams,proto3" json:"teams,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -546,6 +556,13 @@ func (x *AddUserRequest) GetStacks() []string {
 func (x *AddUserRequest) GetCertificate() *CertificateRequest {
 	if x != nil {
 		return x.Certificate
+	}
+	return nil
+}
+
+func (x *AddUserRequest) GetTeams() []string {
+	if x != nil {
+		return x.Teams
 	}
 	return nil
 }
@@ -735,8 +752,10 @@ type ChangeUserRequest struct {
 	// The new role; empty leaves it unchanged.
 	Role string `protobuf:"bytes,2,opt,name=role,proto3" json:"role,omitempty"`
 	// If true, stacks replaces the user's current stacks.
-	SetStacks     bool     `protobuf:"varint,3,opt,name=set_stacks,json=setStacks,proto3" json:"set_stacks,omitempty"`
-	Stacks        []string `protobuf:"bytes,4,rep,name=stacks,proto3" json:"stacks,omitempty"`
+	SetStacks bool     `protobuf:"varint,3,opt,name=set_stacks,json=setStacks,proto3" json:"set_stacks,omitempty"`
+	Stacks    []string `protobuf:"bytes,4,rep,name=stacks,proto3" json:"stacks,omitempty"`
+	// With set_stacks, they replace the user's teams.
+	Teams         []string `protobuf:"bytes,5,rep,name=teams,proto3" json:"teams,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -799,9 +818,18 @@ func (x *ChangeUserRequest) GetStacks() []string {
 	return nil
 }
 
+func (x *ChangeUserRequest) GetTeams() []string {
+	if x != nil {
+		return x.Teams
+	}
+	return nil
+}
+
 type ChangeUserResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	User          *User                  `protobuf:"bytes,1,opt,name=user,proto3" json:"user,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	User  *User                  `protobuf:"bytes,1,opt,name=user,proto3" json:"user,omitempty"`
+	// As in RemoveUserResponse.
+	Kept          []string `protobuf:"bytes,2,rep,name=kept,proto3" json:"kept,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -839,6 +867,13 @@ func (*ChangeUserResponse) Descriptor() ([]byte, []int) {
 func (x *ChangeUserResponse) GetUser() *User {
 	if x != nil {
 		return x.User
+	}
+	return nil
+}
+
+func (x *ChangeUserResponse) GetKept() []string {
+	if x != nil {
+		return x.Kept
 	}
 	return nil
 }
@@ -1155,7 +1190,9 @@ func (x *RemoveUserRequest) GetName() string {
 }
 
 type RemoveUserResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Teams that were created, so that the user's stacks do not pass to the users of a stack with a shorter name.
+	Kept          []string `protobuf:"bytes,1,rep,name=kept,proto3" json:"kept,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1190,6 +1227,13 @@ func (*RemoveUserResponse) Descriptor() ([]byte, []int) {
 	return file_skep_v1_people_proto_rawDescGZIP(), []int{18}
 }
 
+func (x *RemoveUserResponse) GetKept() []string {
+	if x != nil {
+		return x.Kept
+	}
+	return nil
+}
+
 // WhoAmI describes the caller of a manager's API.
 type WhoAmI struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1202,7 +1246,9 @@ type WhoAmI struct {
 	// The stacks that the caller can access; empty for the whole swarm.
 	Stacks []string `protobuf:"bytes,4,rep,name=stacks,proto3" json:"stacks,omitempty"`
 	// When the user's certificate expires.
-	Ends          *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=ends,proto3" json:"ends,omitempty"`
+	Ends *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=ends,proto3" json:"ends,omitempty"`
+	// The teams that the caller is a member of.
+	Teams         []string `protobuf:"bytes,6,rep,name=teams,proto3" json:"teams,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1272,6 +1318,13 @@ func (x *WhoAmI) GetEnds() *timestamppb.Timestamp {
 	return nil
 }
 
+func (x *WhoAmI) GetTeams() []string {
+	if x != nil {
+		return x.Teams
+	}
+	return nil
+}
+
 var File_skep_v1_people_proto protoreflect.FileDescriptor
 
 const file_skep_v1_people_proto_rawDesc = "" +
@@ -1282,13 +1335,14 @@ const file_skep_v1_people_proto_rawDesc = "" +
 	"\x04role\x18\x02 \x01(\tR\x04role\x12\x12\n" +
 	"\x04user\x18\x03 \x01(\tR\x04user\x12 \n" +
 	"\vcertificate\x18\x04 \x01(\tR\vcertificate\x12\x16\n" +
-	"\x06images\x18\x05 \x03(\tR\x06images\"\x9d\x01\n" +
+	"\x06images\x18\x05 \x03(\tR\x06images\"\xb3\x01\n" +
 	"\x04User\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04role\x18\x02 \x01(\tR\x04role\x12\x16\n" +
 	"\x06stacks\x18\x03 \x03(\tR\x06stacks\x12<\n" +
 	"\fcertificates\x18\x04 \x03(\v2\x18.skep.v1.UserCertificateR\fcertificates\x12\x17\n" +
-	"\amade_by\x18\x05 \x01(\tR\x06madeBy\"\xdd\x01\n" +
+	"\amade_by\x18\x05 \x01(\tR\x06madeBy\x12\x14\n" +
+	"\x05teams\x18\x06 \x03(\tR\x05teams\"\xdd\x01\n" +
 	"\x0fUserCertificate\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\tR\x06digest\x12.\n" +
 	"\x04ends\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04ends\x12\x12\n" +
@@ -1305,12 +1359,13 @@ const file_skep_v1_people_proto_rawDesc = "" +
 	"\x05users\x18\x01 \x03(\v2\x11.skep.v1.UserInfoR\x05users\"c\n" +
 	"\bUserInfo\x12!\n" +
 	"\x04user\x18\x01 \x01(\v2\r.skep.v1.UserR\x04user\x124\n" +
-	"\acreated\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\acreated\"\x8f\x01\n" +
+	"\acreated\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\acreated\"\xa5\x01\n" +
 	"\x0eAddUserRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04role\x18\x02 \x01(\tR\x04role\x12\x16\n" +
 	"\x06stacks\x18\x03 \x03(\tR\x06stacks\x12=\n" +
-	"\vcertificate\x18\x04 \x01(\v2\x1b.skep.v1.CertificateRequestR\vcertificate\"\xb0\x01\n" +
+	"\vcertificate\x18\x04 \x01(\v2\x1b.skep.v1.CertificateRequestR\vcertificate\x12\x14\n" +
+	"\x05teams\x18\x05 \x03(\tR\x05teams\"\xb0\x01\n" +
 	"\x12CertificateRequest\x12\x10\n" +
 	"\x03csr\x18\x01 \x01(\fR\x03csr\x12-\n" +
 	"\x04life\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x04life\x12\x12\n" +
@@ -1324,15 +1379,17 @@ const file_skep_v1_people_proto_rawDesc = "" +
 	"\x04info\x18\x03 \x01(\v2\x18.skep.v1.UserCertificateR\x04info\x12!\n" +
 	"\x04user\x18\x04 \x01(\v2\r.skep.v1.UserR\x04user\x12\x1a\n" +
 	"\bwarnings\x18\x05 \x03(\tR\bwarnings\x12\x12\n" +
-	"\x04page\x18\x06 \x01(\tR\x04page\"r\n" +
+	"\x04page\x18\x06 \x01(\tR\x04page\"\x88\x01\n" +
 	"\x11ChangeUserRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04role\x18\x02 \x01(\tR\x04role\x12\x1d\n" +
 	"\n" +
 	"set_stacks\x18\x03 \x01(\bR\tsetStacks\x12\x16\n" +
-	"\x06stacks\x18\x04 \x03(\tR\x06stacks\"7\n" +
+	"\x06stacks\x18\x04 \x03(\tR\x06stacks\x12\x14\n" +
+	"\x05teams\x18\x05 \x03(\tR\x05teams\"K\n" +
 	"\x12ChangeUserResponse\x12!\n" +
-	"\x04user\x18\x01 \x01(\v2\r.skep.v1.UserR\x04user\"}\n" +
+	"\x04user\x18\x01 \x01(\v2\r.skep.v1.UserR\x04user\x12\x12\n" +
+	"\x04kept\x18\x02 \x03(\tR\x04kept\"}\n" +
 	"\x10RenewUserRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12=\n" +
 	"\vcertificate\x18\x02 \x01(\v2\x1b.skep.v1.CertificateRequestR\vcertificate\x12\x16\n" +
@@ -1349,14 +1406,16 @@ const file_skep_v1_people_proto_rawDesc = "" +
 	"\tauthority\x18\x01 \x01(\fR\tauthority\x12\x14\n" +
 	"\x05users\x18\x02 \x03(\tR\x05users\"'\n" +
 	"\x11RemoveUserRequest\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"\x14\n" +
-	"\x12RemoveUserResponse\"\x8a\x01\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"(\n" +
+	"\x12RemoveUserResponse\x12\x12\n" +
+	"\x04kept\x18\x01 \x03(\tR\x04kept\"\xa0\x01\n" +
 	"\x06WhoAmI\x12\x10\n" +
 	"\x03who\x18\x01 \x01(\tR\x03who\x12\x12\n" +
 	"\x04role\x18\x02 \x01(\tR\x04role\x12\x12\n" +
 	"\x04user\x18\x03 \x01(\tR\x04user\x12\x16\n" +
 	"\x06stacks\x18\x04 \x03(\tR\x06stacks\x12.\n" +
-	"\x04ends\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x04ends2\xae\x05\n" +
+	"\x04ends\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x04ends\x12\x14\n" +
+	"\x05teams\x18\x06 \x03(\tR\x05teams2\xae\x05\n" +
 	"\x06People\x12[\n" +
 	"\tListUsers\x12\x19.skep.v1.ListUsersRequest\x1a\x1a.skep.v1.ListUsersResponse\"\x17ʮ\xee\x98\x02\x11\n" +
 	"\rswarm-manager\x18\x04\x12]\n" +

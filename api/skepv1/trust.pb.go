@@ -137,7 +137,13 @@ type TrustRule struct {
 	// A repository including its registry, or a prefix that ends in *, such as registry.example/shop/*.
 	Images string `protobuf:"bytes,1,opt,name=images,proto3" json:"images,omitempty"`
 	// If empty, these images need no signature, even if a broader rule requires one.
-	Keys          []*TrustedKey `protobuf:"bytes,2,rep,name=keys,proto3" json:"keys,omitempty"`
+	Keys []*TrustedKey `protobuf:"bytes,2,rep,name=keys,proto3" json:"keys,omitempty"`
+	// If set, it applies only to the services of this team.
+	Team string `protobuf:"bytes,3,opt,name=team,proto3" json:"team,omitempty"`
+	// If set, it applies only to the services of this stack.
+	Stack string `protobuf:"bytes,4,opt,name=stack,proto3" json:"stack,omitempty"`
+	// If true, it is not enforced, and services that it would affect get a warning.
+	Warn          bool `protobuf:"varint,5,opt,name=warn,proto3" json:"warn,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -184,6 +190,27 @@ func (x *TrustRule) GetKeys() []*TrustedKey {
 		return x.Keys
 	}
 	return nil
+}
+
+func (x *TrustRule) GetTeam() string {
+	if x != nil {
+		return x.Team
+	}
+	return ""
+}
+
+func (x *TrustRule) GetStack() string {
+	if x != nil {
+		return x.Stack
+	}
+	return ""
+}
+
+func (x *TrustRule) GetWarn() bool {
+	if x != nil {
+		return x.Warn
+	}
+	return false
 }
 
 // TrustRules is the payload of the resource of kind skep.trust.
@@ -658,6 +685,9 @@ type TrustInfo struct {
 	Keys   []*TrustedKeyInfo      `protobuf:"bytes,2,rep,name=keys,proto3" json:"keys,omitempty"`
 	// Names of the services whose images match the rule, sorted.
 	Services      []string `protobuf:"bytes,3,rep,name=services,proto3" json:"services,omitempty"`
+	Team          string   `protobuf:"bytes,4,opt,name=team,proto3" json:"team,omitempty"`
+	Stack         string   `protobuf:"bytes,5,opt,name=stack,proto3" json:"stack,omitempty"`
+	Warn          bool     `protobuf:"varint,6,opt,name=warn,proto3" json:"warn,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -711,6 +741,27 @@ func (x *TrustInfo) GetServices() []string {
 		return x.Services
 	}
 	return nil
+}
+
+func (x *TrustInfo) GetTeam() string {
+	if x != nil {
+		return x.Team
+	}
+	return ""
+}
+
+func (x *TrustInfo) GetStack() string {
+	if x != nil {
+		return x.Stack
+	}
+	return ""
+}
+
+func (x *TrustInfo) GetWarn() bool {
+	if x != nil {
+		return x.Warn
+	}
+	return false
 }
 
 type TrustedKeyInfo struct {
@@ -836,7 +887,11 @@ type ChangeTrustRequest struct {
 	// If true, return the result without applying it.
 	DryRun bool `protobuf:"varint,4,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	// The signatures that registries have for the images that services use.
-	Found         []*ImageSignatures `protobuf:"bytes,5,rep,name=found,proto3" json:"found,omitempty"`
+	Found []*ImageSignatures `protobuf:"bytes,5,rep,name=found,proto3" json:"found,omitempty"`
+	// The scope and mode of the rule, as in TrustRule.
+	Team          string `protobuf:"bytes,6,opt,name=team,proto3" json:"team,omitempty"`
+	Stack         string `protobuf:"bytes,7,opt,name=stack,proto3" json:"stack,omitempty"`
+	Warn          bool   `protobuf:"varint,8,opt,name=warn,proto3" json:"warn,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -904,6 +959,27 @@ func (x *ChangeTrustRequest) GetFound() []*ImageSignatures {
 		return x.Found
 	}
 	return nil
+}
+
+func (x *ChangeTrustRequest) GetTeam() string {
+	if x != nil {
+		return x.Team
+	}
+	return ""
+}
+
+func (x *ChangeTrustRequest) GetStack() string {
+	if x != nil {
+		return x.Stack
+	}
+	return ""
+}
+
+func (x *ChangeTrustRequest) GetWarn() bool {
+	if x != nil {
+		return x.Warn
+	}
+	return false
 }
 
 type KeepSignaturesRequest struct {
@@ -989,7 +1065,10 @@ func (*KeepSignaturesResponse) Descriptor() ([]byte, []int) {
 type AskTrustRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Digest of the image; may be empty.
-	Digest        string `protobuf:"bytes,1,opt,name=digest,proto3" json:"digest,omitempty"`
+	Digest string `protobuf:"bytes,1,opt,name=digest,proto3" json:"digest,omitempty"`
+	// The image, and the name of the service that uses it; empty for a standalone container.
+	Image         string `protobuf:"bytes,2,opt,name=image,proto3" json:"image,omitempty"`
+	Service       string `protobuf:"bytes,3,opt,name=service,proto3" json:"service,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1031,13 +1110,29 @@ func (x *AskTrustRequest) GetDigest() string {
 	return ""
 }
 
+func (x *AskTrustRequest) GetImage() string {
+	if x != nil {
+		return x.Image
+	}
+	return ""
+}
+
+func (x *AskTrustRequest) GetService() string {
+	if x != nil {
+		return x.Service
+	}
+	return ""
+}
+
 type AskTrustResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Rules []*TrustRule           `protobuf:"bytes,1,rep,name=rules,proto3" json:"rules,omitempty"`
 	// The image's stored signatures; unset if there are none.
 	Known *ImageSignatures `protobuf:"bytes,2,opt,name=known,proto3" json:"known,omitempty"`
 	// The admission rules, which also apply to standalone containers.
-	Admission     *AdmissionRules `protobuf:"bytes,3,opt,name=admission,proto3" json:"admission,omitempty"`
+	Admission *AdmissionRules `protobuf:"bytes,3,opt,name=admission,proto3" json:"admission,omitempty"`
+	// The rules that require a signature for the service's image, including those of its team and those that only warn.
+	Required      []*TrustRule `protobuf:"bytes,4,rep,name=required,proto3" json:"required,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1093,6 +1188,13 @@ func (x *AskTrustResponse) GetAdmission() *AdmissionRules {
 	return nil
 }
 
+func (x *AskTrustResponse) GetRequired() []*TrustRule {
+	if x != nil {
+		return x.Required
+	}
+	return nil
+}
+
 var File_skep_v1_trust_proto protoreflect.FileDescriptor
 
 const file_skep_v1_trust_proto_rawDesc = "" +
@@ -1101,10 +1203,13 @@ const file_skep_v1_trust_proto_rawDesc = "" +
 	"\n" +
 	"TrustedKey\x12\x10\n" +
 	"\x03der\x18\x01 \x01(\fR\x03der\x12\x12\n" +
-	"\x04name\x18\x02 \x01(\tR\x04name\"L\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\"\x8a\x01\n" +
 	"\tTrustRule\x12\x16\n" +
 	"\x06images\x18\x01 \x01(\tR\x06images\x12'\n" +
-	"\x04keys\x18\x02 \x03(\v2\x13.skep.v1.TrustedKeyR\x04keys\"6\n" +
+	"\x04keys\x18\x02 \x03(\v2\x13.skep.v1.TrustedKeyR\x04keys\x12\x12\n" +
+	"\x04team\x18\x03 \x01(\tR\x04team\x12\x14\n" +
+	"\x05stack\x18\x04 \x01(\tR\x05stack\x12\x12\n" +
+	"\x04warn\x18\x05 \x01(\bR\x04warn\"6\n" +
 	"\n" +
 	"TrustRules\x12(\n" +
 	"\x05rules\x18\x01 \x03(\v2\x12.skep.v1.TrustRuleR\x05rules\"\\\n" +
@@ -1137,24 +1242,30 @@ const file_skep_v1_trust_proto_rawDesc = "" +
 	"\n" +
 	"signatures\x18\x05 \x01(\rR\n" +
 	"signatures\x12\x18\n" +
-	"\arefused\x18\x06 \x01(\tR\arefused\"l\n" +
+	"\arefused\x18\x06 \x01(\tR\arefused\"\xaa\x01\n" +
 	"\tTrustInfo\x12\x16\n" +
 	"\x06images\x18\x01 \x01(\tR\x06images\x12+\n" +
 	"\x04keys\x18\x02 \x03(\v2\x17.skep.v1.TrustedKeyInfoR\x04keys\x12\x1a\n" +
-	"\bservices\x18\x03 \x03(\tR\bservices\"d\n" +
+	"\bservices\x18\x03 \x03(\tR\bservices\x12\x12\n" +
+	"\x04team\x18\x04 \x01(\tR\x04team\x12\x14\n" +
+	"\x05stack\x18\x05 \x01(\tR\x05stack\x12\x12\n" +
+	"\x04warn\x18\x06 \x01(\bR\x04warn\"d\n" +
 	"\x0eTrustedKeyInfo\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12 \n" +
 	"\vfingerprint\x18\x02 \x01(\tR\vfingerprint\x12\x1c\n" +
 	"\talgorithm\x18\x03 \x01(\tR\talgorithm\"?\n" +
 	"\x11DistrustedService\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
-	"\x06reason\x18\x02 \x01(\tR\x06reason\"\x85\x02\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\"\xc3\x02\n" +
 	"\x12ChangeTrustRequest\x12:\n" +
 	"\x06change\x18\x01 \x01(\x0e2\".skep.v1.ChangeTrustRequest.ChangeR\x06change\x12\x16\n" +
 	"\x06images\x18\x02 \x01(\tR\x06images\x12'\n" +
 	"\x04keys\x18\x03 \x03(\v2\x13.skep.v1.TrustedKeyR\x04keys\x12\x17\n" +
 	"\adry_run\x18\x04 \x01(\bR\x06dryRun\x12.\n" +
-	"\x05found\x18\x05 \x03(\v2\x18.skep.v1.ImageSignaturesR\x05found\")\n" +
+	"\x05found\x18\x05 \x03(\v2\x18.skep.v1.ImageSignaturesR\x05found\x12\x12\n" +
+	"\x04team\x18\x06 \x01(\tR\x04team\x12\x14\n" +
+	"\x05stack\x18\a \x01(\tR\x05stack\x12\x12\n" +
+	"\x04warn\x18\b \x01(\bR\x04warn\")\n" +
 	"\x06Change\x12\a\n" +
 	"\x03ADD\x10\x00\x12\n" +
 	"\n" +
@@ -1163,13 +1274,16 @@ const file_skep_v1_trust_proto_rawDesc = "" +
 	"\x06EXEMPT\x10\x02\"G\n" +
 	"\x15KeepSignaturesRequest\x12.\n" +
 	"\x05found\x18\x01 \x01(\v2\x18.skep.v1.ImageSignaturesR\x05found\"\x18\n" +
-	"\x16KeepSignaturesResponse\")\n" +
+	"\x16KeepSignaturesResponse\"Y\n" +
 	"\x0fAskTrustRequest\x12\x16\n" +
-	"\x06digest\x18\x01 \x01(\tR\x06digest\"\xa3\x01\n" +
+	"\x06digest\x18\x01 \x01(\tR\x06digest\x12\x14\n" +
+	"\x05image\x18\x02 \x01(\tR\x05image\x12\x18\n" +
+	"\aservice\x18\x03 \x01(\tR\aservice\"\xd3\x01\n" +
 	"\x10AskTrustResponse\x12(\n" +
 	"\x05rules\x18\x01 \x03(\v2\x12.skep.v1.TrustRuleR\x05rules\x12.\n" +
 	"\x05known\x18\x02 \x01(\v2\x18.skep.v1.ImageSignaturesR\x05known\x125\n" +
-	"\tadmission\x18\x03 \x01(\v2\x17.skep.v1.AdmissionRulesR\tadmission2\x9f\x03\n" +
+	"\tadmission\x18\x03 \x01(\v2\x17.skep.v1.AdmissionRulesR\tadmission\x12.\n" +
+	"\brequired\x18\x04 \x03(\v2\x12.skep.v1.TrustRuleR\brequired2\x9f\x03\n" +
 	"\x05Trust\x12]\n" +
 	"\tListTrust\x12\x19.skep.v1.ListTrustRequest\x1a\x1a.skep.v1.ListTrustResponse\"\x19ʮ\xee\x98\x02\x13\n" +
 	"\rswarm-manager\x18\x01 \x01\x12_\n" +
@@ -1238,19 +1352,20 @@ var file_skep_v1_trust_proto_depIdxs = []int32{
 	2,  // 17: skep.v1.AskTrustResponse.rules:type_name -> skep.v1.TrustRule
 	5,  // 18: skep.v1.AskTrustResponse.known:type_name -> skep.v1.ImageSignatures
 	19, // 19: skep.v1.AskTrustResponse.admission:type_name -> skep.v1.AdmissionRules
-	8,  // 20: skep.v1.Trust.ListTrust:input_type -> skep.v1.ListTrustRequest
-	14, // 21: skep.v1.Trust.ChangeTrust:input_type -> skep.v1.ChangeTrustRequest
-	15, // 22: skep.v1.Trust.KeepSignatures:input_type -> skep.v1.KeepSignaturesRequest
-	17, // 23: skep.v1.Trust.AskTrust:input_type -> skep.v1.AskTrustRequest
-	9,  // 24: skep.v1.Trust.ListTrust:output_type -> skep.v1.ListTrustResponse
-	9,  // 25: skep.v1.Trust.ChangeTrust:output_type -> skep.v1.ListTrustResponse
-	16, // 26: skep.v1.Trust.KeepSignatures:output_type -> skep.v1.KeepSignaturesResponse
-	18, // 27: skep.v1.Trust.AskTrust:output_type -> skep.v1.AskTrustResponse
-	24, // [24:28] is the sub-list for method output_type
-	20, // [20:24] is the sub-list for method input_type
-	20, // [20:20] is the sub-list for extension type_name
-	20, // [20:20] is the sub-list for extension extendee
-	0,  // [0:20] is the sub-list for field type_name
+	2,  // 20: skep.v1.AskTrustResponse.required:type_name -> skep.v1.TrustRule
+	8,  // 21: skep.v1.Trust.ListTrust:input_type -> skep.v1.ListTrustRequest
+	14, // 22: skep.v1.Trust.ChangeTrust:input_type -> skep.v1.ChangeTrustRequest
+	15, // 23: skep.v1.Trust.KeepSignatures:input_type -> skep.v1.KeepSignaturesRequest
+	17, // 24: skep.v1.Trust.AskTrust:input_type -> skep.v1.AskTrustRequest
+	9,  // 25: skep.v1.Trust.ListTrust:output_type -> skep.v1.ListTrustResponse
+	9,  // 26: skep.v1.Trust.ChangeTrust:output_type -> skep.v1.ListTrustResponse
+	16, // 27: skep.v1.Trust.KeepSignatures:output_type -> skep.v1.KeepSignaturesResponse
+	18, // 28: skep.v1.Trust.AskTrust:output_type -> skep.v1.AskTrustResponse
+	25, // [25:29] is the sub-list for method output_type
+	21, // [21:25] is the sub-list for method input_type
+	21, // [21:21] is the sub-list for extension type_name
+	21, // [21:21] is the sub-list for extension extendee
+	0,  // [0:21] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_trust_proto_init() }

@@ -44,7 +44,7 @@ func TestAdmission(t *testing.T) {
 	}
 	if out, err := create("shop_web", "--publish", "22:80", testimage.V1); err == nil ||
 		!strings.Contains(out, "service shop_web: rule no-low-ports refuses the published port 22: publish a port from 1024 on, "+
-			"or have an admin change the rule (skep policy rm no-low-ports)") {
+			"or ask an admin for an exception (skep policy set no-low-ports --except)") {
 		t.Errorf("a service with port 22: %v, %s", err, out)
 	}
 	if out, err := create("shop_web", "--user", "1000", testimage.V1); err != nil ||

@@ -16,6 +16,8 @@ type check func(ctx context.Context, tx *store.Tx) error
 func chain() []check {
 	return []check{
 		checkScope,
+		eachEvent(checkStackLabel),
+		eachEvent(checkSecretDriver),
 		checkLevel,
 		eachEvent(checkLabels),
 		eachEvent(checkNetPolicy),

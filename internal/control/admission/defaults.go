@@ -8,6 +8,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/teams"
 	"github.com/skep-dev/skep/internal/core/users"
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
@@ -23,8 +24,9 @@ func checkNoDefault(ctx context.Context, s *store.Snapshot, old, service *api.Se
 	if access, err := users.AccessOf(s, wire.PrincipalOf(ctx)); err != nil || access.Role >= users.Admin {
 		return err
 	}
-	before := lostDefaults(s.Defaults(), old.GetSpec())
-	for _, lost := range lostDefaults(s.Defaults(), spec) {
+	defaults := teams.Of(s).Defaults(s.Defaults(), spec.GetAnnotations().GetName())
+	before := lostDefaults(defaults, old.GetSpec())
+	for _, lost := range lostDefaults(defaults, spec) {
 		name, _, _ := strings.Cut(lost, "=")
 		if !slices.ContainsFunc(before, func(had string) bool { return strings.HasPrefix(had, name) }) {
 			return model.Errorf(model.Denied, "service %s: default %s refuses label %s=%s: "+

@@ -124,10 +124,10 @@ func foreignNetwork(v *scope.Visibility, s *store.Snapshot, a *api.NetworkAttach
 	return name, !v.Scope.Holds(name) && !model.PredefinedNetwork(name)
 }
 
-// RestrictNames keeps a scoped user's service from claiming the DNS names of other stacks: on a network outside the
+// restrictNames keeps a scoped user's service from claiming the DNS names of other stacks: on a network outside the
 // scope, new aliases that are not in the scope are dropped. They are not an error, because clients give each service an
 // alias without the stack's name, such as "web", which several teams may use.
-func RestrictNames(ctx context.Context, s *store.Snapshot, old, spec *api.ServiceSpec) error {
+func restrictNames(ctx context.Context, s *store.Snapshot, old, spec *api.ServiceSpec) error {
 	s = s.Whole()
 	v, err := scope.Of(ctx, s)
 	if err != nil || v == nil {

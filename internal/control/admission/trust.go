@@ -19,7 +19,7 @@ func checkTrust(_ context.Context, s *store.Snapshot, old, service *api.Service)
 		return nil
 	}
 	for _, image := range model.ImagesOf(spec.GetTask().GetContainer()) {
-		if why := trust.Refuses(s, image); why != "" {
+		if why := trust.Refuses(s, spec.GetAnnotations().GetName(), image); why != "" {
 			return model.Errorf(model.Denied, "service %s: %s", spec.GetAnnotations().GetName(), why)
 		}
 	}

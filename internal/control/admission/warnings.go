@@ -11,6 +11,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/policy"
 	"github.com/skep-dev/skep/internal/core/ports"
 	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/swarmpolicy"
 )
 
 // Warnings returns what a user should know about an admitted service: labels that have no effect, addresses that no
@@ -20,6 +21,7 @@ func Warnings(s *store.Snapshot, old, spec *api.ServiceSpec) []string {
 		labels.ServiceWarnings(spec),
 		ports.AbsentWarnings(s, spec),
 		policy.Warnings(spec.GetAnnotations().GetName(), policy.Of(s).Check(old, spec)),
+		swarmpolicy.Warnings(s, spec),
 		WriterWarnings(spec),
 		DataWarnings(old, spec),
 	)

@@ -18,6 +18,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/features/releases"
 	"github.com/skep-dev/skep/internal/control/features/signatures"
 	"github.com/skep-dev/skep/internal/control/features/slotvolumes"
+	"github.com/skep-dev/skep/internal/control/features/teamadmin"
 	"github.com/skep-dev/skep/internal/control/features/tokens"
 	"github.com/skep-dev/skep/internal/control/ops"
 )
@@ -37,6 +38,7 @@ func Register(s grpc.ServiceRegistrar, config ops.Config) {
 	skepv1.RegisterPoliciesServer(s, policies.NewRules(state, rand.Reader))
 	skepv1.RegisterRegistriesServer(s, registries.New(state, rand.Reader))
 	skepv1.RegisterSecretsServer(s, releases.NewRotation(state, rand.Reader))
+	skepv1.RegisterSwarmPoliciesServer(s, teamadmin.New(state, rand.Reader))
 	skepv1.RegisterTokensServer(s, tokens.New(state))
 	skepv1.RegisterTrustServer(s, signatures.New(state, rand.Reader))
 	skepv1.RegisterVolumesServer(s, slotvolumes.New(state, rand.Reader))

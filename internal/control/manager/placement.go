@@ -60,18 +60,18 @@ func (m *Manager) runPlacement(ctx context.Context) error {
 func schedulerState(s *store.Snapshot) *sched.State {
 	st := sched.New(s.Nodes(), s.Tasks())
 	follow(st, s)
-	st.Close(s.ClosedNetworks(), reach.RulesOf(s.NetPolicy()))
+	st.Close(s.ClosedNetworks(), reach.RulesIn(s))
 	st.Trust(untrusted(s), false)
 	st.Volumes(volumes.Finder(s), false)
 	return st
 }
 
 // untrusted returns a function that explains why an image must not run, or nil if the swarm requires no signatures.
-func untrusted(s *store.Snapshot) func(image string) string {
-	if len(trust.Rules(s)) == 0 {
+func untrusted(s *store.Snapshot) func(service, image string) string {
+	if len(trust.All(s)) == 0 {
 		return nil
 	}
-	return func(image string) string { return trust.Refuses(s, image) }
+	return func(service, image string) string { return trust.Refuses(s, service, image) }
 }
 
 func advance(st *sched.State, s *store.Snapshot, events []model.Event, reset bool) *sched.State {
@@ -86,7 +86,7 @@ func advance(st *sched.State, s *store.Snapshot, events []model.Event, reset boo
 			follow(st, s)
 		}
 		if e.Table == model.Networks || e.Table == model.Resources {
-			st.Close(s.ClosedNetworks(), reach.RulesOf(s.NetPolicy()))
+			st.Close(s.ClosedNetworks(), reach.RulesIn(s))
 		}
 	}
 	return st

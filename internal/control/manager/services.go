@@ -18,6 +18,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/orch"
 	"github.com/skep-dev/skep/internal/core/reach"
 	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/teams"
 )
 
 // services is the controller that reconciles services with their tasks, and evicts tasks from nodes.
@@ -138,11 +139,11 @@ func (c *services) note(e model.Event) {
 			updated.GetSpec().GetAnnotations().GetLabels()[model.EgressLabel] != old.GetSpec().GetAnnotations().GetLabels()[model.EgressLabel] {
 			c.enforcePolicies()
 		}
-		if !proto.Equal(old.GetSpec(), updated.GetSpec()) && len(limits.All(c.cursor.Snapshot())) > 0 {
+		if !proto.Equal(old.GetSpec(), updated.GetSpec()) && len(limits.Quotas(c.cursor.Snapshot())) > 0 {
 			c.fillNodes()
 		}
 	case model.Resources:
-		if r, ok := e.New.(*api.Resource); ok && r.GetKind() == model.NetPolicyKind {
+		if r, ok := e.New.(*api.Resource); ok && r.GetKind() == model.NetPolicyKind || teams.Concerns(e) {
 			c.enforcePolicies()
 		}
 		if limits.Concerns(e) {
@@ -303,7 +304,10 @@ func (c *services) decideService(ctx context.Context, s *store.Snapshot, id stri
 			v.Service = edited
 		}
 		v.Most = limits.MaxTasks(s, service)
-		if limits.Of(s, service.GetSpec().GetAnnotations().GetName()) != nil {
+		if onEveryNode(service) {
+			v.TeamNodes = teams.NodesOf(s, service.GetSpec().GetAnnotations().GetName())
+		}
+		if len(limits.Of(s, service.GetSpec().GetAnnotations().GetName())) > 0 {
 			v.Headroom = func() *orch.Headroom {
 				turn := limits.HeadroomOf(s, service, maps.Keys(c.gone), b.tasks())
 				c.held[id] = turn.Passing > 0
@@ -392,7 +396,7 @@ func (c *services) logUpdateStatus(ctx context.Context, old *api.Service, p mode
 func (c *services) decideNode(s *store.Snapshot, id string, now time.Time, b *batch) {
 	v := orch.NodeView{
 		Node: s.Node(id), Since: c.began, Services: make(map[string]*api.Service), Closed: make(map[string]bool),
-		Egress: reach.RulesOf(s.NetPolicy()),
+		Egress: reach.RulesIn(s),
 	}
 	if since, ok := c.nodeSince[id]; ok {
 		v.Since = since

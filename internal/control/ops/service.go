@@ -11,6 +11,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/versions"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/teams"
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
 
@@ -33,7 +34,7 @@ func (o *Ops) CreateService(ctx context.Context, req *api.CreateServiceRequest) 
 		if err := admission.CheckService(tx.Snapshot(), spec, id); err != nil {
 			return err
 		}
-		if err := admission.RestrictNames(ctx, tx.Snapshot(), nil, spec); err != nil {
+		if err := admission.Complete(ctx, tx.Snapshot(), nil, spec); err != nil {
 			return err
 		}
 		if model.IsJob(spec) {
@@ -56,7 +57,7 @@ func (o *Ops) GetService(ctx context.Context, req *api.GetServiceRequest) (*api.
 	}
 	if req.GetInsertDefaults() {
 		service = model.Clone(service)
-		insertDefaults(service.GetSpec(), state.Defaults())
+		insertDefaults(service.GetSpec(), teams.Of(state).Defaults(state.Defaults(), model.NameOf(service)))
 	}
 	return &api.GetServiceResponse{Service: service}, nil
 }
@@ -97,7 +98,7 @@ func (o *Ops) UpdateService(ctx context.Context, req *api.UpdateServiceRequest) 
 		if err := admission.CheckService(tx.Snapshot(), spec, old.GetId()); err != nil {
 			return err
 		}
-		if err := admission.RestrictNames(ctx, tx.Snapshot(), old.GetSpec(), spec); err != nil {
+		if err := admission.Complete(ctx, tx.Snapshot(), old.GetSpec(), spec); err != nil {
 			return err
 		}
 		if err := checkUnchanged(old.GetSpec(), spec); err != nil {

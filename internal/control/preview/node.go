@@ -10,6 +10,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/orch"
 	"github.com/skep-dev/skep/internal/core/reach"
 	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/teams"
 )
 
 // NodeMove is the effect of a node change on one service's tasks on that node.
@@ -27,7 +28,7 @@ type NodeMove struct {
 
 // PlanNode returns, for each service, what would happen to its tasks on a node if the node were updated.
 func PlanNode(s *store.Snapshot, updated *api.Node, now time.Time) []NodeMove {
-	v := orch.NodeView{Node: updated, Services: map[string]*api.Service{}, Closed: map[string]bool{}, Egress: reach.RulesOf(s.NetPolicy())}
+	v := orch.NodeView{Node: updated, Services: map[string]*api.Service{}, Closed: map[string]bool{}, Egress: reach.RulesIn(s)}
 	there := map[string]int{}
 	for t := range s.TasksByNode(updated.GetId()) {
 		if t.GetDesiredState() > api.TaskState_RUNNING || model.Terminal(t.GetStatus().GetState()) ||
@@ -69,7 +70,7 @@ func PlanNode(s *store.Snapshot, updated *api.Node, now time.Time) []NodeMove {
 	}
 	settle(s, updated, left, moves, now)
 	for service := range s.Services() {
-		constraints, err := model.ParseConstraints(service.GetSpec().GetTask().GetPlacement().GetConstraints())
+		constraints, err := teams.Constraints(s, service.GetSpec())
 		if service.GetSpec().GetGlobal() != nil && there[service.GetId()] == 0 && err == nil &&
 			model.TakesTasks(updated) && model.MatchAll(constraints, updated) {
 			moves[service.GetId()] = &NodeMove{Service: service.GetSpec().GetAnnotations().GetName(), Global: true, Start: 1}

@@ -21,8 +21,8 @@ func Scheduler(s *store.Snapshot, tasks iter.Seq[*api.Task]) *sched.State {
 	state.SetRules(policy.Of(s))
 	state.Harden(s.Defaults())
 	state.KeepImages(copies.Digests(s))
-	state.Close(s.ClosedNetworks(), reach.RulesOf(s.NetPolicy()))
-	state.Trust(func(image string) string { return trust.Refuses(s, image) }, false)
+	state.Close(s.ClosedNetworks(), reach.RulesIn(s))
+	state.Trust(func(service, image string) string { return trust.Refuses(s, service, image) }, false)
 	return state
 }
 

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -97,6 +98,19 @@ func (v *Visibility) owns(o model.Object) error {
 // HoldsStack reports whether a stack is in the scope.
 func (v *Visibility) HoldsStack(name string) bool {
 	return slices.Contains(v.Scope.Stacks(), strings.ToLower(name))
+}
+
+// HoldsTeam reports whether all stacks of a team are in the scope. A nil Visibility holds all teams.
+func (v *Visibility) HoldsTeam(t *skepv1.Team) bool {
+	return v == nil || t != nil && !slices.ContainsFunc(t.GetStacks(), func(stack string) bool { return !v.HoldsStack(stack) })
+}
+
+// SeesRule reports whether a rule for a team, a stack or neither concerns the scope. A nil Visibility sees all rules.
+func (v *Visibility) SeesRule(s *store.Snapshot, team, stack string) bool {
+	if v != nil && team != "" {
+		return slices.ContainsFunc(users.TeamNamed(s.Policy(), team).GetStacks(), v.HoldsStack)
+	}
+	return v == nil || stack == "" || v.HoldsStack(stack)
 }
 
 // OutsideError is the error for a name that is not in the scope.

@@ -28,7 +28,13 @@ func (s State) Read(ctx context.Context) (*store.Snapshot, error) {
 // Update runs one transaction on behalf of the caller. Every write that a user requests goes through it, so none
 // bypasses the caller's scope, admission control or the revision history.
 func (s State) Update(ctx context.Context, fn func(*store.Tx) error) error {
-	_, err := s.all.Update(ctx, func(tx *store.Tx) error {
+	_, err := s.Commit(ctx, fn)
+	return err
+}
+
+// Commit is Update, and also returns the unrestricted state after the transaction.
+func (s State) Commit(ctx context.Context, fn func(*store.Tx) error) (*store.Snapshot, error) {
+	return s.all.Update(ctx, func(tx *store.Tx) error {
 		visibility, err := scope.Of(ctx, tx.Snapshot())
 		if err != nil {
 			return err
@@ -46,7 +52,6 @@ func (s State) Update(ctx context.Context, fn func(*store.Tx) error) error {
 		}
 		return history.Record(tx, wire.PrincipalOf(ctx).GetWho())
 	})
-	return err
 }
 
 // New returns the scoped access to a replicated state.

@@ -13,11 +13,11 @@ import (
 // waitsForStack returns the reason why a service's tasks are held back because stopping tasks of its stack still
 // count against the stack's limits. It returns "" if none are held back for that reason.
 func waitsForStack(s *store.Snapshot, service *api.Service) string {
-	l := limits.Of(s, service.GetSpec().GetAnnotations().GetName())
+	quotas := limits.Of(s, service.GetSpec().GetAnnotations().GetName())
 	held := func(t *api.Task) bool {
 		return t.GetDesiredState() == api.TaskState_READY && !model.Terminal(t.GetStatus().GetState())
 	}
-	if l == nil || !slices.ContainsFunc(slices.Collect(s.TasksByService(service.GetId())), held) {
+	if len(quotas) == 0 || !slices.ContainsFunc(slices.Collect(s.TasksByService(service.GetId())), held) {
 		return ""
 	}
 	gone := func(yield func(string) bool) {
@@ -34,5 +34,5 @@ func waitsForStack(s *store.Snapshot, service *api.Service) string {
 	if turn := limits.HeadroomOf(s, service, gone, nil); turn.Tasks > 0 || turn.Passing == 0 {
 		return ""
 	}
-	return fmt.Sprintf("its tasks start when other tasks of stack %s have stopped: running both would exceed the stack's limit", l.GetStack())
+	return fmt.Sprintf("its tasks start when other tasks of %s have stopped: running both would exceed the %s's limit", quotas[0], quotas[0].Kind())
 }

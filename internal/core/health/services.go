@@ -11,6 +11,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/teams"
 )
 
 // service is the evaluation of one service.
@@ -104,7 +105,7 @@ func (e *evaluation) selectSlots(v *service) {
 		}
 		return
 	}
-	constraints, _ := model.ParseConstraints(spec.GetTask().GetPlacement().GetConstraints()) // validated when stored
+	constraints, _ := teams.Constraints(e.State, spec) // validated when stored
 	eligible := func(n *api.Node) bool {
 		return n != nil && n.GetSpec().GetAvailability() != api.NodeSpec_DRAIN && model.MatchAll(constraints, n)
 	}

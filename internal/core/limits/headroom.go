@@ -6,38 +6,41 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/orch"
-	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
-// HeadroomOf returns how many of a service's tasks may start, given what still runs in its stack, or nil if there is no
+// HeadroomOf returns how many of a service's tasks may start, given what still runs under its quotas, or nil if there is no
 // limit. A task counts until its node reports it as terminated, so that stopping and recreating tasks never exceeds a
 // limit for long. gone yields the IDs of removed services, which may still have tasks; planned holds tasks that are
 // about to be written.
 func HeadroomOf(s *store.Snapshot, service *api.Service, gone iter.Seq[string], planned map[string]*api.Task) *orch.Headroom {
-	s = s.Whole()
-	l, known := of(s, service.GetSpec().GetAnnotations().GetName())
-	if l == nil {
-		return nil
+	var least *orch.Headroom
+	for _, q := range Of(s, model.NameOf(service)) {
+		if h := headroomIn(s.Whole(), q, service, gone, planned); least == nil || h.Tasks < least.Tasks {
+			least = h
+		}
 	}
+	return least
+}
+
+func headroomIn(s *store.Snapshot, q Quota, service *api.Service, gone iter.Seq[string], planned map[string]*api.Task) *orch.Headroom {
 	r := running{s: s, planned: planned}
 	for other := range s.Services() {
-		if isOf(other, l.GetStack(), known) {
+		if q.holds(model.NameOf(other)) {
 			r.add(other.GetId(), useOf(s, other.GetSpec()), other.GetId() != service.GetId())
 		}
 	}
 	for id := range gone {
 		for t := range s.TasksByService(id) {
-			if stackname.Owner(t.GetServiceAnnotations().GetName(), known) == stackname.Key(l.GetStack()) {
+			if q.holds(t.GetServiceAnnotations().GetName()) {
 				r.add(id, use{}, true)
 			}
 			break // the others are of the same service
 		}
 	}
-	return r.leave(l, useOfTasks(service.GetSpec(), 1))
+	return r.leave(q, useOfTasks(service.GetSpec(), 1))
 }
 
 // running sums up what runs in a stack.
@@ -102,10 +105,10 @@ func (r *running) runs(t *api.Task) bool {
 
 // leave returns how many more tasks fit, given the usage of each. A stack that already exceeded its limits when they
 // were set may still replace its tasks.
-func (r *running) leave(l *skepv1.StackLimit, each use) *orch.Headroom {
+func (r *running) leave(q Quota, each use) *orch.Headroom {
 	r.turn.Tasks = 1 << 30
 	for _, a := range Amounts() {
-		most, limited := a.Of(l.GetMost())
+		most, limited := a.Of(q.Most)
 		if !limited || each[a] == 0 {
 			continue
 		}

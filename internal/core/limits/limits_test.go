@@ -11,6 +11,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/orch"
+	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -168,7 +169,7 @@ func TestSumsAndShrinks(t *testing.T) {
 			t.Errorf("%s: %v", step.name, err)
 		}
 	}
-	if _, problems := Used(s, &skepv1.StackLimit{Stack: "shop", Most: amounts(1e9, -1, 50, -1)}); len(problems) != 3 {
+	if _, problems := Used(s, Quota{Stack: "shop", Most: amounts(1e9, -1, 50, -1), holds: func(name string) bool { return stackname.Contains("shop", name) }}); len(problems) != 3 {
 		t.Errorf("a dry run reports %q", problems)
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/teams"
 )
 
 func records() store.Collection[*skepv1.StackLimit] {
@@ -30,9 +31,9 @@ func All(s *store.Snapshot) []*skepv1.StackLimit {
 	return all
 }
 
-// Concerns reports whether an event changes a stack's limits.
+// Concerns reports whether an event may change a quota, or what counts toward it.
 func Concerns(e model.Event) bool {
-	return records().Concerns(e)
+	return records().Concerns(e) || teams.Concerns(e)
 }
 
 // Put creates or replaces the limits of a stack. IDs are taken from random.

@@ -26,6 +26,15 @@ func FieldLevel(m proto.Message, levels []LevelSpec) (Level, protoreflect.FullNa
 	return newest, name
 }
 
+// SettingLevel is FieldLevel for one of Skep's own records or requests.
+func SettingLevel(m proto.Message) (Level, protoreflect.FullName) {
+	levels := Levels()
+	for i := range levels {
+		levels[i].Fields = levels[i].Settings
+	}
+	return FieldLevel(m, levels)
+}
+
 // UnknownFields returns the name of a message in m that has unknown fields, or "" if there is none. Such fields were
 // written by a newer version.
 func UnknownFields(m proto.Message) protoreflect.FullName {

@@ -47,6 +47,24 @@ type LevelSpec struct {
 	// Fields are the full names of the fields that the level introduces. Users cannot set them at a lower level, and
 	// other writers must check Allows. The fields of ReportedFields are not included.
 	Fields []protoreflect.FullName
+	// Settings are the fields that the level adds to Skep's own records and requests. An older leader would ignore them.
+	Settings []protoreflect.FullName
+}
+
+func teamSettings() []protoreflect.FullName {
+	var names []protoreflect.FullName
+	for name := range strings.FieldsSeq(`
+		SwarmPolicy.teams User.teams PolicyUser.teams AddUserRequest.teams ChangeUserRequest.teams
+		RuleSetting.team ChangePoliciesRequest.team
+		ChangeConsentsRequest.team ChangeConsentsRequest.stack ChangeConsentsRequest.warn ChangeConsentsRequest.dry_run
+		Amounts.volumes Amounts.networks Amounts.secrets StackLimit.warn SetLimitRequest.team SetLimitRequest.warn SetLimitRequest.remove
+		StackDefaults.team StackDefaults.warn ChangeDefaultsRequest.team ChangeDefaultsRequest.warn
+		TrustRule.team TrustRule.stack TrustRule.warn ChangeTrustRequest.team ChangeTrustRequest.stack ChangeTrustRequest.warn
+		OutwardRule.team OutwardRule.warn ClosedNetworks.network ClosedNetworks.team ClosedNetworks.stack ClosedNetworks.warn
+		ChangeNetPoliciesRequest.team ChangeNetPoliciesRequest.stack ChangeNetPoliciesRequest.warn`) {
+		names = append(names, protoreflect.FullName("skep.v1."+name))
+	}
+	return names
 }
 
 // Levels returns all levels, starting with LevelBase. Anything that is not listed belongs to LevelBase.
@@ -64,7 +82,7 @@ func Levels() []LevelSpec {
 		},
 		{Level: LevelSafety, Since: "0.6.0", Kinds: []string{SlotVolumesKind}},
 		{Level: LevelHosts, Since: "0.7.0"},
-		{Level: LevelTeams, Since: "0.8.0", Kinds: []string{TeamKind}},
+		{Level: LevelTeams, Since: "0.8.0", Kinds: []string{PolicyKind}, Settings: teamSettings()},
 	}
 }
 
@@ -75,8 +93,8 @@ func ReportedFields() []protoreflect.FullName { return nil }
 // SlotVolumesKind is the kind of the resources that record which node holds the volumes of a service's slot.
 const SlotVolumesKind = "skep.volumes"
 
-// TeamKind is the kind of the resources that hold teams.
-const TeamKind = "skep.team"
+// PolicyKind is the kind and name of the resource that holds teams, their rules, and the rules that only warn.
+const PolicyKind = "skep.policy"
 
 // LevelKind is the kind and name of the resource that holds the swarm's level.
 const LevelKind = "skep.level"

@@ -10,6 +10,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/pki"
+	"github.com/skep-dev/skep/internal/core/teams"
 )
 
 // Kind is the type of record that a Key identifies.
@@ -45,7 +46,7 @@ type View interface {
 	Networks() iter.Seq[*api.Network]
 	Tasks() iter.Seq[*api.Task]
 	Cluster() *api.Cluster
-	NetPolicy() *skepv1.SwarmNetPolicy
+	Resources() iter.Seq[*api.Resource]
 }
 
 type node struct {
@@ -108,7 +109,12 @@ func New(v View) *Map {
 		policies: newPolicies(), tasks: map[string]map[string]*skepv1.OverlayEndpoint{}, port: v.Cluster().GetVXLANUDPPort(),
 	}
 	m.setKeys(v.Cluster())
-	m.putPolicy(v.NetPolicy())
+	for r := range v.Resources() {
+		if affectsPolicy(r) {
+			m.policies.resources[r.GetId()] = r
+		}
+	}
+	m.putPolicy()
 	for n := range v.Networks() {
 		m.putNetwork(n)
 	}
@@ -143,11 +149,13 @@ func (m *Map) Apply(e model.Event) []Notice {
 		t, _ := e.New.(*api.Task)
 		return m.putTask(e.ID(), old, t)
 	case model.Resources:
-		switch r, _ := e.New.(*api.Resource); {
-		case r.GetKind() == model.NetPolicyKind:
-			return m.putPolicy(model.NetPolicyOf(r))
-		case r == nil && isPolicy(e.Old):
-			return m.putPolicy(nil)
+		if r, _ := e.New.(*api.Resource); affectsPolicy(r) {
+			m.policies.resources[e.ID()] = r
+			return m.putPolicy()
+		}
+		if m.policies.resources[e.ID()] != nil {
+			delete(m.policies.resources, e.ID())
+			return m.putPolicy()
 		}
 	case model.Clusters:
 		c, _ := e.New.(*api.Cluster)
@@ -156,9 +164,9 @@ func (m *Map) Apply(e model.Event) []Notice {
 	return nil
 }
 
-func isPolicy(o model.Object) bool {
-	r, ok := o.(*api.Resource)
-	return ok && r.GetKind() == model.NetPolicyKind
+// affectsPolicy reports whether a resource has egress rules, or says who owns a service.
+func affectsPolicy(r *api.Resource) bool {
+	return r.GetKind() == model.NetPolicyKind || teams.Concerns(model.Event{New: r})
 }
 
 func (m *Map) putCluster(c *api.Cluster) []Notice {

@@ -19,15 +19,17 @@ import (
 
 // records is a store for tests.
 type records struct {
-	nodes    map[string]*api.Node
-	services map[string]*api.Service
-	networks map[string]*api.Network
-	tasks    map[string]*api.Task
-	policy   *skepv1.SwarmNetPolicy
+	nodes     map[string]*api.Node
+	services  map[string]*api.Service
+	networks  map[string]*api.Network
+	tasks     map[string]*api.Task
+	resources map[string]*api.Resource
 }
 
 func newRecords() *records {
-	return &records{map[string]*api.Node{}, map[string]*api.Service{}, map[string]*api.Network{}, map[string]*api.Task{}, nil}
+	return &records{
+		map[string]*api.Node{}, map[string]*api.Service{}, map[string]*api.Network{}, map[string]*api.Task{}, map[string]*api.Resource{},
+	}
 }
 
 // set changes the swarm's network policies.
@@ -36,8 +38,8 @@ func (r *records) set(t interface{ Fatal(...any) }, p *skepv1.SwarmNetPolicy) mo
 	if err != nil {
 		t.Fatal(err)
 	}
-	r.policy = p
-	return event(model.Resources, nil, &api.Resource{Id: "policy", Kind: model.NetPolicyKind, Payload: payload})
+	r.resources["policy"] = &api.Resource{Id: "policy", Kind: model.NetPolicyKind, Payload: payload}
+	return event(model.Resources, nil, r.resources["policy"])
 }
 
 func (r *records) Nodes() iter.Seq[*api.Node]       { return maps.Values(r.nodes) }
@@ -46,7 +48,7 @@ func (r *records) Networks() iter.Seq[*api.Network] { return maps.Values(r.netwo
 func (r *records) Tasks() iter.Seq[*api.Task]       { return maps.Values(r.tasks) }
 func (r *records) Cluster() *api.Cluster            { return nil }
 
-func (r *records) NetPolicy() *skepv1.SwarmNetPolicy { return r.policy }
+func (r *records) Resources() iter.Seq[*api.Resource] { return maps.Values(r.resources) }
 
 func event(table model.Table, old, updated model.Object) model.Event {
 	e := model.Event{Kind: model.Update, Table: table}

@@ -11,6 +11,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/reach"
 	"github.com/skep-dev/skep/internal/core/stackname"
+	"github.com/skep-dev/skep/internal/core/teams"
 )
 
 // wishes holds the network policy that a service declares. The sources are parsed from the labels.
@@ -51,6 +52,8 @@ type policies struct {
 	naming map[reach.Peer]map[string]bool
 	// rules are the egress rules set by an administrator.
 	rules reach.Rules
+	// resources are those that the rules are made from, by ID.
+	resources map[string]*api.Resource
 }
 
 // running counts a service's tasks by node, and holds the service annotations from one of them.
@@ -63,6 +66,7 @@ func newPolicies() policies {
 	return policies{
 		records: map[string]*skepv1.ServicePolicy{}, running: map[string]*running{}, gone: map[string]*service{},
 		named: map[string]map[string]bool{}, stacks: map[string]map[string]bool{}, naming: map[reach.Peer]map[string]bool{},
+		resources: map[string]*api.Resource{},
 	}
 }
 
@@ -225,14 +229,20 @@ func (m *Map) needs(node string, r *skepv1.ServicePolicy) bool {
 
 // putPolicy stores the administrator's rules. They affect all services. A swarm-wide rule also affects
 // standalone containers, whose policy has an empty ID and is sent to all nodes.
-func (m *Map) putPolicy(p *skepv1.SwarmNetPolicy) []Notice {
-	rules := reach.RulesOf(p)
+func (m *Map) putPolicy() []Notice {
+	var p *skepv1.SwarmNetPolicy
+	for _, r := range m.policies.resources {
+		if r.GetKind() == model.NetPolicyKind {
+			p = model.NetPolicyOf(r)
+		}
+	}
+	rules := reach.RulesOf(p, teams.Read(maps.Values(m.policies.resources)))
 	if m.policies.rules.Equal(rules) {
 		return nil
 	}
 	m.policies.rules = rules
 	out := m.decide(append(sortedKeys(m.services), sortedKeys(m.policies.gone)...))
-	loose := egressRecord(rules[""])
+	loose := egressRecord(rules.Of(""))
 	if proto.Equal(loose, m.policies.records[""].GetOutward()) {
 		return out
 	}

@@ -8,9 +8,14 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 )
 
+// constraints returns what the nodes of a global service or job must satisfy.
+func (w *work) constraints() ([]model.Constraint, error) {
+	return model.ParseConstraints(slices.Concat(w.service.GetSpec().GetTask().GetPlacement().GetConstraints(), w.TeamNodes))
+}
+
 // global reconciles a global service, which has one task on every eligible node.
 func (w *work) global() {
-	constraints, err := model.ParseConstraints(w.service.GetSpec().GetTask().GetPlacement().GetConstraints())
+	constraints, err := w.constraints()
 	if err != nil {
 		w.note(w.ServiceID, "%v", err)
 		return

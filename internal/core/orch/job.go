@@ -63,7 +63,7 @@ func (w *work) replicatedJob() {
 
 // globalJob reconciles a job that must complete once on every eligible node.
 func (w *work) globalJob() {
-	constraints, err := model.ParseConstraints(w.service.GetSpec().GetTask().GetPlacement().GetConstraints())
+	constraints, err := w.constraints()
 	if err != nil {
 		w.note(w.ServiceID, "%v", err)
 		return

@@ -33,6 +33,8 @@ type View struct {
 	Clock time.Time
 	// NewID generates IDs for new tasks. The same sequence of IDs gives the same plan.
 	NewID func() string
+	// TeamNodes are the constraints that the service's team puts on its nodes. Only the global modes need them.
+	TeamNodes []string
 	// Most is the number of tasks that the stack's quota allows the service; nil means unlimited.
 	Most *uint64
 	// Headroom returns how many of the service's tasks may start now, given what still runs in its stack. It is called at

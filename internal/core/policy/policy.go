@@ -18,6 +18,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/teams"
 )
 
 // Mode says what happens to a service that breaks a rule.
@@ -38,37 +39,57 @@ type Set struct {
 	Allowed []model.Consent
 	// HostNetwork is the ID of the "host" network, or "" if there is none.
 	HostNetwork string
+	// Teams says who owns a service, and has the rules of the teams.
+	Teams teams.Owners
 
-	// containers is set when checking a standalone container rather than a service.
-	containers bool
+	// kind is what is being checked, if not a service: a container or a secret.
+	kind string
 }
 
 // Of returns the rules that apply in a swarm.
 func Of(s *store.Snapshot) Set {
-	return Set{Admission: s.Admission(), Allowed: s.Consents(), HostNetwork: s.Whole().IDByName(model.Networks, hostNetwork)}
+	return Set{
+		Admission: s.Admission(), Allowed: s.Consents(), HostNetwork: s.Whole().IDByName(model.Networks, hostNetwork), Teams: teams.Of(s),
+	}
 }
 
-// FromInfo reconstructs a Set from an API listing of the rules.
-func FromInfo(list []*skepv1.PolicyInfo) Set {
-	s := Set{Admission: new(skepv1.AdmissionRules)}
-	for _, p := range list {
-		if p.GetMode() != string(Off) {
-			s.Admission.Rules = append(s.Admission.Rules, &skepv1.RuleSetting{
-				Rule: p.GetRule(), Values: p.GetValues(), Warn: p.GetMode() == string(Warn), Stacks: p.GetStacks(), Except: p.GetExcept(),
-			})
-		} else if r, err := ByName(p.GetRule()); err == nil && r.Consent != "" {
-			s.Allowed = append(s.Allowed, r.Consent)
+// FromPolicy returns the rules of a whole policy.
+func FromPolicy(p *skepv1.SwarmPolicy) Set {
+	s := Set{Admission: new(skepv1.AdmissionRules), Teams: teams.New(p)}
+	for _, setting := range p.GetAdmission() {
+		if setting.GetTeam() == "" {
+			s.Admission.Rules = append(s.Admission.Rules, setting)
 		}
+	}
+	for _, name := range p.GetAllow() {
+		s.Allowed = append(s.Allowed, model.Consent(name))
 	}
 	return s
 }
 
-// Equal reports whether two sets have the same settings.
-func (s Set) Equal(o Set) bool {
-	return s.HostNetwork == o.HostNetwork && slices.Equal(s.Allowed, o.Allowed) && proto.Equal(s.Admission, o.Admission)
+// FromInfo reconstructs a Set from an API listing of the rules, and the teams that they refer to.
+func FromInfo(list []*skepv1.PolicyInfo, known []*skepv1.Team) Set {
+	whole := &skepv1.SwarmPolicy{Teams: known}
+	for _, p := range list {
+		if p.GetMode() != string(Off) {
+			whole.Admission = append(whole.Admission, &skepv1.RuleSetting{
+				Rule: p.GetRule(), Values: p.GetValues(), Warn: p.GetMode() == string(Warn), Stacks: p.GetStacks(), Except: p.GetExcept(),
+				Team: p.GetTeam(),
+			})
+		} else if r, err := ByName(p.GetRule()); err == nil && r.Consent != "" {
+			whole.Allow = append(whole.Allow, string(r.Consent))
+		}
+	}
+	return FromPolicy(whole)
 }
 
-// Setting returns a rule's configuration, or nil if it has not been set.
+// Equal reports whether two sets have the same settings.
+func (s Set) Equal(o Set) bool {
+	return s.HostNetwork == o.HostNetwork && slices.Equal(s.Allowed, o.Allowed) && proto.Equal(s.Admission, o.Admission) &&
+		s.Teams.Equal(o.Teams)
+}
+
+// Setting returns a rule's swarm-wide configuration, or nil if it has not been set.
 func (s Set) Setting(rule string) *skepv1.RuleSetting {
 	for _, r := range s.Admission.GetRules() {
 		if r.GetRule() == rule {
@@ -78,33 +99,49 @@ func (s Set) Setting(rule string) *skepv1.RuleSetting {
 	return nil
 }
 
-// Mode returns how a rule applies to a service, by the service's name.
-func (s Set) Mode(r Rule, service string) Mode {
-	set := s.Setting(r.Name)
-	if len(set.GetStacks()) > 0 && !covers(set.GetStacks(), service) || covers(set.GetExcept(), service) {
-		return Off
+// Settings returns the settings of a rule that are in effect: the swarm's, then those of teams. A consent rule is in
+// effect without a setting until its consent is granted.
+func (s Set) Settings(r Rule) []*skepv1.RuleSetting {
+	var list []*skepv1.RuleSetting
+	switch set := s.Setting(r.Name); {
+	case r.Consent != "" && slices.Contains(s.Allowed, r.Consent):
+	case set != nil:
+		list = append(list, set)
+	case r.Consent != "":
+		list = append(list, &skepv1.RuleSetting{Rule: r.Name})
 	}
-	return s.Applies(r)
+	for _, set := range s.Teams.Policy().GetAdmission() {
+		if set.GetRule() == r.Name && set.GetTeam() != "" {
+			list = append(list, set)
+		}
+	}
+	return list
 }
 
-// Applies returns a rule's mode for the services that it covers.
-func (s Set) Applies(r Rule) Mode {
-	set := s.Setting(r.Name)
-	switch {
-	case r.Consent != "" && slices.Contains(s.Allowed, r.Consent), set == nil && r.Consent == "":
-		return Off
-	case set.GetWarn():
+// Covers reports whether a setting applies to the object with a name.
+func (s Set) Covers(set *skepv1.RuleSetting, name string) bool {
+	named := func(n string) bool { return stackname.Same(n, name) || stackname.Contains(n, name) }
+	return s.Teams.Restricts(set.GetTeam(), "", name) && (len(set.GetStacks()) == 0 || slices.ContainsFunc(set.GetStacks(), named)) &&
+		!slices.ContainsFunc(set.GetExcept(), func(to string) bool { return s.Teams.Grants(to, name) })
+}
+
+// ModeOf returns the mode of a setting.
+func ModeOf(set *skepv1.RuleSetting) Mode {
+	if set.GetWarn() {
 		return Warn
-	default:
-		return Enforce
 	}
+	return Enforce
 }
 
-// covers reports whether a service is one of those named, or in one of the stacks named.
-func covers(names []string, service string) bool {
-	return slices.ContainsFunc(names, func(n string) bool {
-		return strings.EqualFold(n, service) || stackname.Contains(n, service)
-	})
+// Mode returns the strictest mode in which a rule applies to a service, by the service's name.
+func (s Set) Mode(r Rule, service string) Mode {
+	mode := Off
+	for _, set := range s.Settings(r) {
+		if mode != Enforce && s.Covers(set, service) {
+			mode = ModeOf(set)
+		}
+	}
+	return mode
 }
 
 // Consents returns the consents granted to the service with a name.
@@ -121,6 +158,8 @@ func (s Set) Consents(service string) []model.Consent {
 // Finding is one violation of a rule.
 type Finding struct {
 	Rule string
+	// Team is the team whose setting of the rule is violated; "" for the swarm's.
+	Team string
 	// What breaks the rule: "image nginx:latest".
 	What string
 	// Instead says what to do about it: "write a tag like nginx:1.29".
@@ -133,29 +172,36 @@ type Finding struct {
 	amount int64
 	// consent is the missing consent, for consent rules.
 	consent model.Consent
-	// container is set if the finding is about a standalone container.
-	container bool
+	// kind is what the finding is about, if not a service: a container or a secret.
+	kind string
 }
 
-// Text returns the user-facing message for a finding about a service or a standalone container.
+// Text returns the user-facing message for a finding about the object with a name.
 func (f Finding) Text(service string) string {
-	if f.container {
-		return "container" + strings.TrimPrefix(f.text(service), "service")
+	if f.kind != "" {
+		return f.kind + strings.TrimPrefix(f.text(service), "service")
 	}
 	return f.text(service)
 }
 
 func (f Finding) text(service string) string {
 	switch {
-	case f.Refused && f.consent != "":
+	case f.Refused && f.consent != "" && f.Team == "":
 		return fmt.Sprintf("service %s: %s needs an administrator's consent, which this swarm has not given: run `skep allow %s`",
 			service, f.What, f.consent)
 	case f.Refused:
-		return fmt.Sprintf("service %s: rule %s refuses %s: %s, or have an admin change the rule (skep policy rm %s)", service,
-			f.Rule, f.What, f.Instead, f.Rule)
+		return fmt.Sprintf("service %s: rule %s refuses %s: %s, or ask an admin for an exception (skep policy set %s --except)", service,
+			f.ruleName(), f.What, f.Instead, f.Rule)
 	default:
-		return fmt.Sprintf("service %s: rule %s warns of %s: %s", service, f.Rule, f.What, f.Instead)
+		return fmt.Sprintf("service %s: rule %s warns of %s: %s", service, f.ruleName(), f.What, f.Instead)
 	}
+}
+
+func (f Finding) ruleName() string {
+	if f.Team != "" {
+		return f.Rule + " of team " + f.Team
+	}
+	return f.Rule
 }
 
 // Check returns a service's violations of the rules that apply to it. old is the spec before an update, or nil for a
@@ -163,24 +209,27 @@ func (f Finding) text(service string) string {
 // nor scaled down.
 func (s Set) Check(old, spec *api.ServiceSpec) []Finding {
 	var out []Finding
-	name := spec.GetAnnotations().GetName()
 	for _, r := range Rules() {
-		mode := s.Mode(r, name)
-		if mode == Off {
+		out = append(out, s.check(r, old, spec)...)
+	}
+	return out
+}
+
+func (s Set) check(r Rule, old, spec *api.ServiceSpec) []Finding {
+	var out []Finding
+	for _, set := range s.Settings(r) {
+		if !s.Covers(set, spec.GetAnnotations().GetName()) {
 			continue
 		}
-		values := s.Values(r)
+		values := r.ValuesOf(set)
 		found := r.find(s, spec, values)
-		if len(found) == 0 {
-			continue
-		}
 		var had []Finding
-		if old != nil && (r.Consent == "" || sameTasks(old, spec)) {
+		if len(found) > 0 && old != nil && (r.Consent == "" || sameTasks(old, spec)) {
 			had = r.find(s, old, values)
 		}
 		for _, f := range found {
-			f.Rule, f.consent, f.container = r.Name, r.Consent, s.containers
-			f.Refused = mode == Enforce && !slices.ContainsFunc(had, func(h Finding) bool { return h.key == f.key && h.amount >= f.amount })
+			f.Rule, f.Team, f.consent, f.kind = r.Name, set.GetTeam(), r.Consent, s.kind
+			f.Refused = !set.GetWarn() && !slices.ContainsFunc(had, func(h Finding) bool { return h.key == f.key && h.amount >= f.amount })
 			out = append(out, f)
 		}
 	}
@@ -192,9 +241,9 @@ func sameTasks(old, spec *api.ServiceSpec) bool {
 	return model.SameOptions(old.GetAnnotations().GetLabels(), spec.GetAnnotations().GetLabels()) && proto.Equal(old.GetTask(), spec.GetTask())
 }
 
-// Values returns a rule's configured values, or its defaults.
-func (s Set) Values(r Rule) []string {
-	if values := s.Setting(r.Name).GetValues(); len(values) > 0 {
+// ValuesOf returns the values of one of the rule's settings, or its defaults.
+func (r Rule) ValuesOf(set *skepv1.RuleSetting) []string {
+	if values := set.GetValues(); len(values) > 0 {
 		return values
 	}
 	return r.Default

@@ -215,7 +215,7 @@ func TestTexts(t *testing.T) {
 	t.Parallel()
 	s := set(t, &skepv1.RuleSetting{Rule: "no-floating-tags"}, &skepv1.RuleSetting{Rule: "no-low-ports", Warn: true})
 	found := s.Check(nil, service(t, "nginx port=80 skep.pid=host"))
-	want := `service shop_web: rule no-floating-tags refuses image nginx:latest: write a tag that names a version, like nginx:1.29, or have an admin change the rule (skep policy rm no-floating-tags)
+	want := `service shop_web: rule no-floating-tags refuses image nginx:latest: write a tag that names a version, like nginx:1.29, or ask an admin for an exception (skep policy set no-floating-tags --except)
 service shop_web: label skep.pid=host needs an administrator's consent, which this swarm has not given: run ` +
 		"`skep allow host-namespaces`"
 	if err := policy.Refusal("shop_web", found); err == nil || err.Error() != want || model.KindOf(err) != model.Denied {
@@ -316,12 +316,12 @@ func TestContainers(t *testing.T) {
 		{
 			"shop_web", "nginx memory", false,
 			"container shop_web: rule no-floating-tags refuses image nginx:latest: write a tag that names a version, like nginx:1.29, " +
-				"or have an admin change the rule (skep policy rm no-floating-tags)", nil,
+				"or ask an admin for an exception (skep policy set no-floating-tags --except)", nil,
 		},
 		{
 			"shop_web", "nginx:1.29", false,
 			"container shop_web: rule limits-required refuses tasks without a limit for memory: set deploy.resources.limits.memory " +
-				"in the compose file, or --memory, or have an admin change the rule (skep policy rm limits-required)", nil,
+				"in the compose file, or --memory, or ask an admin for an exception (skep policy set limits-required --except)", nil,
 		},
 		{
 			"tools_sh", "nginx:1.29", true, "", []string{

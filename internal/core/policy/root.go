@@ -5,6 +5,8 @@ import (
 	"strconv"
 	"strings"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
@@ -49,10 +51,23 @@ func ImageRoot(image string) Finding {
 	}
 }
 
+// RootFindings returns ImageRoot for each setting of the no-root rule that applies to a service.
+func (s Set) RootFindings(service, image string) []Finding {
+	var found []Finding
+	for _, set := range s.Settings(Rule{Name: NoRoot}) {
+		if s.Covers(set, service) {
+			f := ImageRoot(image)
+			f.Team = set.GetTeam()
+			found = append(found, f)
+		}
+	}
+	return found
+}
+
 // OnNode returns the mode in which a task's node must check that its container does not start as root.
 func (s Set) OnNode(t *api.Task) Mode {
 	c := t.GetSpec().GetContainer()
-	if c == nil || s.Setting(NoRoot) == nil {
+	if c == nil || len(s.Settings(Rule{Name: NoRoot})) == 0 {
 		return Off
 	}
 	root, known := StartsAs(c.GetUser())
@@ -60,12 +75,25 @@ func (s Set) OnNode(t *api.Task) Mode {
 		return Off
 	}
 	mode := s.Mode(Rule{Name: NoRoot}, t.GetServiceAnnotations().GetName())
-	if mode == Enforce && slices.ContainsFunc(s.Setting(NoRoot).GetSpared(), func(i *skepv1.SparedImage) bool {
-		return i.GetServiceId() == t.GetServiceId() && i.GetImage() == c.GetImage() && i.GetUser() == c.GetUser()
+	if mode == Enforce && slices.ContainsFunc(s.spared(t.GetServiceId()), func(i *skepv1.SparedImage) bool {
+		return i.GetImage() == c.GetImage() && i.GetUser() == c.GetUser()
 	}) {
 		return Warn
 	}
 	return mode
+}
+
+// spared returns the exemptions of a service from the no-root rule.
+func (s Set) spared(serviceID string) []*skepv1.SparedImage {
+	var list []*skepv1.SparedImage
+	for _, set := range s.Settings(Rule{Name: NoRoot}) {
+		for _, i := range set.GetSpared() {
+			if i.GetServiceId() == serviceID && !slices.ContainsFunc(list, func(has *skepv1.SparedImage) bool { return proto.Equal(has, i) }) {
+				list = append(list, i)
+			}
+		}
+	}
+	return list
 }
 
 // Spare exempts existing services in a new setting of the no-root rule. Their tasks may have to be recreated on another
@@ -77,11 +105,7 @@ func (s Set) Spare(set *skepv1.RuleSetting, services func(yield func(*api.Servic
 	}
 	for service := range services {
 		if s.Mode(r, service.GetSpec().GetAnnotations().GetName()) == Enforce { // already enforced: keep only its exemptions
-			for _, i := range s.Setting(set.GetRule()).GetSpared() {
-				if i.GetServiceId() == service.GetId() {
-					set.Spared = append(set.Spared, i)
-				}
-			}
+			set.Spared = append(set.Spared, s.spared(service.GetId())...)
 			continue
 		}
 		for _, spec := range []*api.ServiceSpec{service.GetSpec(), service.GetPreviousSpec()} {

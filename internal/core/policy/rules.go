@@ -10,6 +10,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/teams"
 )
 
 // Rule is a built-in admission rule.
@@ -28,6 +29,8 @@ type Rule struct {
 	Consent model.Consent
 	// OnNodes is whether nodes check the rule as well, when they have the image.
 	OnNodes bool
+	// Since is the feature level that the rule needs, if it is newer than admission rules are.
+	Since model.Level
 
 	// read validates and normalizes a value. It is nil if the rule takes no values.
 	read func(value string) (string, error)
@@ -72,6 +75,11 @@ func Rules() []Rule {
 			Values: "NUMBER", ValuesMean: "how many tasks a service may have",
 		},
 		{
+			Name: RestrictedLabels, Meaning: "labels with reserved keys or other values", find: restrictedLabels, read: readLabelPattern,
+			Values: "KEY[=VALUE]...", ValuesMean: "KEY reserves matching keys, and KEY=VALUE allows matching labels; * is a wildcard",
+			Since: model.LevelTeams,
+		},
+		{
 			Name: NoRoot, Meaning: "containers that start as root", find: explicitRoot, OnNodes: true,
 		},
 		consentRule(model.ConsentPrivileged, "privileged containers, which have root access to their node"),
@@ -108,7 +116,7 @@ func Read(given *skepv1.RuleSetting) (*skepv1.RuleSetting, error) {
 	if err != nil {
 		return nil, err
 	}
-	out := &skepv1.RuleSetting{Rule: r.Name, Warn: given.GetWarn()}
+	out := &skepv1.RuleSetting{Rule: r.Name, Warn: given.GetWarn(), Team: strings.ToLower(given.GetTeam())}
 	for _, text := range given.GetValues() {
 		if r.read == nil {
 			return nil, model.Errorf(model.Invalid, "rule %s takes no values, but got %q", r.Name, text)
@@ -130,6 +138,9 @@ func Read(given *skepv1.RuleSetting) (*skepv1.RuleSetting, error) {
 		for _, name := range *list.from {
 			if name = strings.TrimSpace(name); name == "" || strings.ContainsAny(name, " \t\n,*/") {
 				return nil, model.Errorf(model.Invalid, "rule %s: %q is not the name of a stack or service", r.Name, name)
+			}
+			if list.to == &out.Stacks && strings.HasPrefix(name, teams.Prefix) {
+				return nil, model.Errorf(model.Invalid, "rule %s: %q is not the name of a stack: set the rule for the team instead", r.Name, name)
 			}
 			*list.to = append(*list.to, name)
 		}
@@ -162,7 +173,7 @@ func missingLimits(s Set, spec *api.ServiceSpec, values []string) []Finding {
 		"pids":   spec.GetTask().GetContainer().GetPidsLimit() > 0,
 	}
 	flags := map[string]string{"memory": "--limit-memory", "cpus": "--limit-cpu", "pids": "--limit-pids"}
-	if s.containers {
+	if s.kind == containerKind {
 		flags = map[string]string{"memory": "--memory", "cpus": "--cpus", "pids": "--pids-limit"}
 	}
 	var out []Finding

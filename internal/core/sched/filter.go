@@ -38,7 +38,7 @@ func (s *State) newPipeline(t *api.Task) pipeline {
 		{resourceFilter, plural("insufficient resources on %s"), resources(t)},
 	}
 	all = append(all, options(t)...)
-	all = append(all, s.checksRoot(t), s.userNamespace(t))
+	all = append(all, s.teamNodes(t), s.checksRoot(t), s.userNamespace(t))
 	all = append(all, s.keptImage(t)...)
 	all = append(all, plugins(t)...)
 	all = append(all, kernels(t)...)
@@ -47,7 +47,7 @@ func (s *State) newPipeline(t *api.Task) pipeline {
 	all = append(
 		all,
 		filter{"Overlay", func(n int) string { return plural(unshared(t) + " and does not reach %s with Docker Engine")(n) }, overlays(t)},
-		filter{"Constraint", plural("scheduling constraints not satisfied on %s"), constraints(t)},
+		filter{"Constraint", plural("scheduling constraints not satisfied on %s"), constraints(t.GetSpec().GetPlacement().GetConstraints())},
 		filter{"Platform", plural("unsupported platform on %s" + wantedPlatforms(t)), platforms(t)},
 		filter{portFilter, plural("host-mode port already in use on %s"), freePorts(t)},
 		filter{"MaxReplicas", func(int) string { return "max replicas per node limit exceed" }, maxReplicas(t)},
@@ -218,8 +218,7 @@ func overlays(t *api.Task) func(*node) bool {
 	return func(n *node) bool { return !model.Foreign(n.GetDescription()) }
 }
 
-func constraints(t *api.Task) func(*node) bool {
-	list := t.GetSpec().GetPlacement().GetConstraints()
+func constraints(list []string) func(*node) bool {
 	if len(list) == 0 {
 		return nil
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/reach"
 	"github.com/skep-dev/skep/internal/sim/golden"
 )
 
@@ -91,7 +92,7 @@ func command(t *testing.T, c *cluster, words []string) []string {
 		}
 		c.allow(given...)
 	case "close":
-		c.state.Close(args, nil)
+		c.state.Close(args, reach.Rules{})
 	case "default":
 		h, err := model.ReadHardening(args)
 		if err != nil {

@@ -29,6 +29,18 @@ func (s *State) Harden(d model.Defaults) {
 	}
 }
 
+// defaultsOf returns the default security options that a task's container gets.
+func (s *State) defaultsOf(t *api.Task) model.Hardening {
+	a := t.GetServiceAnnotations()
+	return s.rules.Teams.Defaults(s.defaults, a.GetName()).For(a, t.GetSpec())
+}
+
+// teamNodes rejects the nodes that a task's team may not use.
+func (s *State) teamNodes(t *api.Task) filter {
+	team := s.rules.Teams.Team(t.GetServiceAnnotations().GetName())
+	return filter{"Team", plural("team " + team.GetName() + " may not use %s"), constraints(team.GetNodes())}
+}
+
 // tryAll marks all pending tasks for a retry.
 func (s *State) tryAll() {
 	s.freshAll = true

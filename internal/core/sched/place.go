@@ -172,7 +172,7 @@ func (s *State) assign(p *model.Plan, old *api.Task, n *node, message string, no
 	if !s.egress.EgressOf(t.GetServiceAnnotations()).Unrestricted() {
 		model.SetLimited(t)
 	}
-	model.SetHardening(t, s.defaults.For(t.GetServiceAnnotations(), t.GetSpec()))
+	model.SetHardening(t, s.defaultsOf(t))
 	if mode := s.rules.OnNode(t); mode != policy.Off {
 		model.SetTaskLabel(t, model.NoRootLabel, string(mode))
 	}

@@ -56,7 +56,7 @@ type State struct {
 	closed []string
 	egress reach.Rules
 	// untrusted returns why an image must not run, or "" if it may. It is nil if all images may run.
-	untrusted func(image string) string
+	untrusted func(service, image string) string
 }
 
 // New makes the State of a cluster with these nodes and tasks.

@@ -5,9 +5,9 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 )
 
-// Trust sets the function that returns why an image must not run, or "" if it may. Set again if its results may have
+// Trust sets the function that returns why a service's image must not run, or "" if it may. Set again if its results may have
 // changed, to retry pending tasks.
-func (s *State) Trust(untrusted func(image string) string, again bool) {
+func (s *State) Trust(untrusted func(service, image string) string, again bool) {
 	if s.untrusted = untrusted; again {
 		s.tryAll()
 	}
@@ -19,7 +19,7 @@ func (s *State) signature(t *api.Task) filter {
 		return filter{}
 	}
 	for _, image := range model.ImagesOf(t.GetSpec().GetContainer()) {
-		if why := s.untrusted(image); why != "" {
+		if why := s.untrusted(t.GetServiceAnnotations().GetName(), image); why != "" {
 			return filter{"Signature", func(int) string { return why }, func(*node) bool { return false }}
 		}
 	}

@@ -14,7 +14,7 @@ func (s *State) userNamespace(t *api.Task) filter {
 	o := optionsOf(t)
 	remedy := "remove the label " + model.OptionLabel("userns")
 	if o.UserNS != model.UserNSAuto {
-		if !s.defaults.For(t.GetServiceAnnotations(), t.GetSpec()).UserNS {
+		if !s.defaultsOf(t).UserNS {
 			return filter{}
 		}
 		remedy = "opt out of the default with the label " + model.NoDefaultLabel + "=" + model.DefaultUserNS

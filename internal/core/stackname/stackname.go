@@ -10,6 +10,7 @@
 package stackname
 
 import (
+	"regexp"
 	"slices"
 	"strings"
 
@@ -18,6 +19,11 @@ import (
 
 // Label is the label in which `docker stack deploy` names the stack of an object.
 const Label = "com.docker.stack.namespace"
+
+var form = regexp.MustCompile(`^[A-Za-z0-9]([A-Za-z0-9_.-]*[A-Za-z0-9])?$`)
+
+// Valid reports whether a text can be the name of a stack.
+func Valid(stack string) bool { return form.MatchString(stack) }
 
 // Key returns the form in which names of stacks are compared.
 func Key(stack string) string { return strings.ToLower(stack) }

@@ -31,6 +31,12 @@ func (k Setting[T]) Read(s *Snapshot) (T, error) {
 	return decodePayload[T](r, k.Kind)
 }
 
+// Decode returns the message in a resource, or nil if the resource is nil, of another kind, or cannot be decoded.
+func (k Setting[T]) Decode(r *api.Resource) T {
+	value, _ := decodePayload[T](r, k.Kind) // nil after an error
+	return value
+}
+
 // Put stores the message. It replaces a resource of another kind that has the setting's name. IDs are taken from
 // random.
 func (k Setting[T]) Put(tx *Tx, random io.Reader, value T) error {

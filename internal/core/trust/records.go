@@ -15,6 +15,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/teams"
 )
 
 // unused is how long signatures are kept if no service uses their image. They are stored before the service is.
@@ -37,12 +38,27 @@ func rulesSetting() store.Setting[*skepv1.TrustRules] {
 	}
 }
 
-// Rules returns the swarm's rules, sorted by pattern.
+// Rules returns the rules that are enforced in the whole swarm, sorted by pattern.
 func Rules(s *store.Snapshot) []*skepv1.TrustRule {
 	return rulesSetting().Get(s).GetRules()
 }
 
-// SetRules stores the rules. Ids are taken from random.
+// All returns Rules, followed by the rules of teams and stacks and those that only warn.
+func All(s *store.Snapshot) []*skepv1.TrustRule {
+	return slices.Concat(Rules(s), s.Policy().GetTrust())
+}
+
+// Required returns the rules that require a signature for a service's image, enforced or not.
+func Required(s *store.Snapshot, service, image string) []*skepv1.TrustRule {
+	list := Matching(All(s), image)
+	if len(list) == 0 {
+		return nil
+	}
+	owners := teams.Of(s)
+	return slices.DeleteFunc(list, func(r *skepv1.TrustRule) bool { return !owners.Restricts(r.GetTeam(), r.GetStack(), service) })
+}
+
+// SetRules stores the rules that Rules returns. Ids are taken from random.
 func SetRules(tx *store.Tx, random io.Reader, rules []*skepv1.TrustRule) error {
 	rules = slices.SortedFunc(slices.Values(rules), func(a, b *skepv1.TrustRule) int { return cmp.Compare(a.GetImages(), b.GetImages()) })
 	return rulesSetting().Put(tx, random, &skepv1.TrustRules{Rules: rules})
@@ -59,7 +75,7 @@ func Known(s *store.Snapshot, digest string) *skepv1.ImageSignatures {
 // deletes the signatures of unused images that are more than an hour old. IDs are taken from random.
 func Keep(tx *store.Tx, random io.Reader, found *skepv1.ImageSignatures) error {
 	known := Known(tx.Snapshot(), found.GetDigest())
-	list := Merge(Rules(tx.Snapshot()), found, known)
+	list := Merge(All(tx.Snapshot()), found, known)
 	if slices.EqualFunc(list, known.GetSignatures(), func(a, b *skepv1.ImageSignature) bool { return proto.Equal(a, b) }) {
 		return nil
 	}
@@ -69,6 +85,16 @@ func Keep(tx *store.Tx, random io.Reader, found *skepv1.ImageSignatures) error {
 		}
 	}
 	return signatureRecords().Put(tx, random, found.GetDigest(), &skepv1.ImageSignatures{Digest: found.GetDigest(), Signatures: list})
+}
+
+// KeepAll calls Keep for several images.
+func KeepAll(tx *store.Tx, random io.Reader, found []*skepv1.ImageSignatures) error {
+	for _, f := range found {
+		if err := Keep(tx, random, f); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // Merge returns the signatures of an image to store, at most MostSignatures. Those made by the rules' keys come
@@ -128,13 +154,26 @@ func sweep(tx *store.Tx) error {
 	return nil
 }
 
-// Refuses returns the reason why the swarm rejects an image reference with a digest, or "" if it is allowed.
-func Refuses(s *store.Snapshot, image string) string {
-	rule := RuleFor(Rules(s), image)
-	if rule == nil {
-		return ""
+// Refuses returns the reason why the swarm rejects a service's image reference with a digest, or "" if it is allowed.
+func Refuses(s *store.Snapshot, service, image string) string {
+	return violation(s, service, image, false)
+}
+
+// Warns is Refuses for the rules that only warn.
+func Warns(s *store.Snapshot, service, image string) string {
+	return violation(s, service, image, true)
+}
+
+func violation(s *store.Snapshot, service, image string, warn bool) string {
+	for _, rule := range Required(s, service, image) {
+		if rule.GetWarn() != warn {
+			continue
+		}
+		if why := Refusal(rule, image, Known(s, copies.Digest(image)).GetSignatures()); why != "" {
+			return why
+		}
 	}
-	return Refusal(rule, image, Known(s, copies.Digest(image)).GetSignatures())
+	return ""
 }
 
 // Concerns reports whether an event may change the result of Refuses.
@@ -144,7 +183,7 @@ func Concerns(e model.Event) bool {
 			return true
 		}
 	}
-	return false
+	return teams.Concerns(e)
 }
 
 // Given returns the task to send to its node, with the rule and signatures added if its image must be signed.
@@ -154,11 +193,12 @@ func Given(s *store.Snapshot, t *api.Task) *api.Task {
 	if image == "" || t.GetStatus().GetState() >= api.TaskState_READY {
 		return t
 	}
-	rule := RuleFor(Rules(s), image)
-	if rule == nil {
+	rules := slices.DeleteFunc(Required(s, t.GetServiceAnnotations().GetName(), image), (*skepv1.TrustRule).GetWarn)
+	if len(rules) == 0 {
 		return t
 	}
-	data, err := proto.Marshal(&skepv1.TaskTrust{Rule: rule, Known: Known(s, copies.Digest(image))})
+	// The scheduler has checked all rules. One is enough for the node to tie the image to its digest.
+	data, err := proto.Marshal(&skepv1.TaskTrust{Rule: rules[0], Known: Known(s, copies.Digest(image))})
 	if err != nil {
 		return t // unreachable: these messages always marshal
 	}

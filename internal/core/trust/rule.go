@@ -1,12 +1,14 @@
 package trust
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/copies"
 	"github.com/skep-dev/skep/internal/core/logins"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/teams"
 )
 
 // Repository returns the repository of an image with its registry, as rules name it: docker.io/library/nginx
@@ -95,6 +97,24 @@ func RuleFor(rules []*skepv1.TrustRule, image string) *skepv1.TrustRule {
 	return r
 }
 
+// Matching returns the rules that require a signature for an image: for each team, stack and mode the most specific one.
+// An exemption lifts the broader rules of its own team or stack only. An enforced one also lifts those that warn.
+func Matching(rules []*skepv1.TrustRule, image string) []*skepv1.TrustRule {
+	var list []*skepv1.TrustRule
+	for _, r := range rules {
+		if !matches(r.GetImages(), Repository(withCanonicalRegistry(image))) {
+			continue
+		}
+		rivals := slices.DeleteFunc(slices.Clone(rules), func(o *skepv1.TrustRule) bool {
+			return o.GetTeam() != r.GetTeam() || o.GetStack() != r.GetStack() || o.GetWarn() && !r.GetWarn()
+		})
+		if RuleFor(rivals, image) == r {
+			list = append(list, r)
+		}
+	}
+	return list
+}
+
 // ruleOf is like RuleFor but also returns rules that require no signature.
 func ruleOf(rules []*skepv1.TrustRule, image string) *skepv1.TrustRule {
 	repository := Repository(withCanonicalRegistry(image))
@@ -121,7 +141,15 @@ func Refusal(rule *skepv1.TrustRule, image string, known []*skepv1.ImageSignatur
 	if len(rule.GetKeys()) == 0 {
 		return ""
 	}
-	begin := "rule " + rule.GetImages() + " refuses image " + image + ": "
+	name, verb, flag := rule.GetImages(), " refuses", ""
+	if rule.GetTeam() != "" || rule.GetStack() != "" {
+		scope := teams.Describe(rule.GetTeam(), rule.GetStack())
+		name, flag = name+" of "+scope, " --"+scope
+	}
+	if rule.GetWarn() {
+		verb = " warns of"
+	}
+	begin := "rule " + name + verb + " image " + image + ": "
 	digest := copies.Digest(image)
 	switch {
 	case digest == "":
@@ -138,7 +166,7 @@ func Refusal(rule *skepv1.TrustRule, image string, known []*skepv1.ImageSignatur
 		}
 	}
 	return begin + why + " by " + keyNames(rule) + ": sign it with cosign, or have an admin change the rule (skep trust rm '" +
-		rule.GetImages() + "')"
+		rule.GetImages() + "'" + flag + ")"
 }
 
 // keyNames lists the keys of a rule for use in a message.
@@ -148,4 +176,13 @@ func keyNames(rule *skepv1.TrustRule) string {
 		names = append(names, k.GetName()+" ("+Fingerprint(k)[:8]+"…)")
 	}
 	return strings.Join(names, " or ")
+}
+
+// Info describes a rule for users.
+func Info(r *skepv1.TrustRule) *skepv1.TrustInfo {
+	info := &skepv1.TrustInfo{Images: r.GetImages(), Team: r.GetTeam(), Stack: r.GetStack(), Warn: r.GetWarn()}
+	for _, k := range r.GetKeys() {
+		info.Keys = append(info.Keys, Describe(k))
+	}
+	return info
 }

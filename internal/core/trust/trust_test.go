@@ -270,7 +270,7 @@ func TestKeep(t *testing.T) {
 		}
 	}
 	image := "web@" + sum1
-	if n, why := len(Known(tx.Snapshot(), sum1).GetSignatures()), Refuses(tx.Snapshot(), image); n != MostSignatures || why != "" {
+	if n, why := len(Known(tx.Snapshot(), sum1).GetSignatures()), Refuses(tx.Snapshot(), "web", image); n != MostSignatures || why != "" {
 		t.Errorf("%d signatures, %q", n, why)
 	}
 	service := &api.Service{Id: "s", Spec: &api.ServiceSpec{Annotations: &api.Annotations{Name: "web"}, Task: task(image, 0).GetSpec()}}

@@ -10,6 +10,8 @@ import (
 type Access struct {
 	Role  Role
 	Scope Scope
+	// Teams are the teams that the caller is a member of. Scope includes their stacks.
+	Teams []string
 }
 
 // AccessOf returns a caller's permissions according to s. Inside a write, pass the transaction's snapshot. A nil p is
@@ -33,7 +35,11 @@ func AccessOf(s *store.Snapshot, p *skepv1.Person) (Access, error) {
 			"this certificate of user %s was withdrawn: ask an admin for a new file (skep user renew %s)", u.GetName(), u.GetName())
 	}
 	role, _ := RoleNamed(u.GetRole())
-	return Access{Role: role, Scope: NewScope(u.GetStacks(), Stacks(s))}, nil
+	stacks := StacksOf(s.Policy(), u)
+	if len(stacks) == 0 && len(u.GetTeams()) > 0 { // an empty scope would be the whole swarm
+		return Access{}, model.Errorf(model.Denied, "the teams of user %s do not exist: ask an admin (skep user set %[1]s)", u.GetName())
+	}
+	return Access{Role: role, Scope: NewScope(stacks, Stacks(s)), Teams: u.GetTeams()}, nil
 }
 
 // CertificateOf returns the stored record of the user's certificate with a digest, or nil if the user has none.

@@ -20,7 +20,7 @@ func last(u *skepv1.User) *skepv1.UserCertificate {
 	return last
 }
 
-// Ends returns when a user's last certificate expires.
+// Ends returns when a user's last certificate expires. For a user without certificates, that is long ago.
 func Ends(u *skepv1.User) time.Time { return last(u).GetEnds().AsTime() }
 
 // EndsSoon reports whether a user needs a new certificate: the last one expires within two weeks, or within a quarter

@@ -39,11 +39,14 @@ func Users(s *store.Snapshot) []*skepv1.User {
 	return users
 }
 
-// Stacks returns the names of all stacks that are in any user's scope, in lower case and sorted.
+// Stacks returns the names of all stacks that are in a team or in a user's scope, in lower case and sorted.
 func Stacks(s *store.Snapshot) []string {
 	var stacks []string
 	for _, u := range Users(s) {
 		stacks = append(stacks, u.GetStacks()...)
+	}
+	for _, t := range s.Policy().GetTeams() {
+		stacks = append(stacks, t.GetStacks()...)
 	}
 	return stackname.Keys(stacks)
 }

@@ -18,6 +18,8 @@ type Caller struct {
 	// User and Certificate identify a user of the swarm; Scope limits what that user may read and change.
 	User, Certificate string
 	Scope             users.Scope
+	// Teams are those that the user is a member of.
+	Teams []string
 	// Expires is when the user's certificate or link expires.
 	Expires time.Time
 	// refusal, if not nil, is why all of the caller's requests are denied.

@@ -30,7 +30,7 @@ func WithSession(ctx context.Context, u User) context.Context {
 func callerOfUser(u User, from string) Caller {
 	return Caller{
 		Who: "user " + u.Name, From: from, Role: u.Access.Role, Scope: u.Access.Scope, refusal: u.Err,
-		User: u.Name, Certificate: u.Certificate, Expires: u.Ends,
+		User: u.Name, Certificate: u.Certificate, Expires: u.Ends, Teams: u.Access.Teams,
 	}
 }
 

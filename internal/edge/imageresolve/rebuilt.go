@@ -49,7 +49,7 @@ func (a *Resolver) rebuilt(ctx context.Context, running, wanted string, login fu
 		return false
 	}
 	cursor, err := a.manager.Follow()
-	if err != nil || trust.RuleFor(trust.Rules(cursor.Snapshot()), wanted) != nil { // a signature is for one digest
+	if err != nil || len(trust.Matching(trust.All(cursor.Snapshot()), wanted)) > 0 { // a signature is for one digest
 		return false
 	}
 	var before *registry.DistributionInspect

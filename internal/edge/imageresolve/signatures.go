@@ -1,6 +1,7 @@
 package imageresolve
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -29,10 +30,13 @@ const (
 	registriesAtOnce = 8
 )
 
-// SignaturesFor fetches the signatures of the services' images that a pattern covers, and reports the failures as
+// SignaturesFor fetches the signatures of the services' images that patterns cover, and reports the failures as
 // warnings.
-func (a *Resolver) SignaturesFor(ctx context.Context, pattern string, services []*api.Service) ([]*skepv1.ImageSignatures, []string) {
-	rules := []*skepv1.TrustRule{{Images: pattern, Keys: []*skepv1.TrustedKey{{}}}} // any key, to see which images it is for
+func (a *Resolver) SignaturesFor(ctx context.Context, services []*api.Service, patterns ...string) ([]*skepv1.ImageSignatures, []string) {
+	var rules []*skepv1.TrustRule
+	for _, pattern := range patterns {
+		rules = append(rules, &skepv1.TrustRule{Images: pattern, Keys: []*skepv1.TrustedKey{{}}}) // any key, to see which images it is for
+	}
 	wanted := map[string]*api.ContainerSpec{}
 	for _, s := range services {
 		c := s.GetSpec().GetTask().GetContainer()
@@ -97,7 +101,8 @@ func (a *Resolver) fetchServiceSignatures(ctx context.Context, spec *api.Service
 	if container.GetImage() == "" {
 		return nil
 	}
-	image, err := a.fetchImageSignatures(ctx, container.GetImage(), a.loginFor(ctx, r, container, container.GetImage()))
+	service := spec.GetAnnotations().GetName()
+	image, err := a.fetchImageSignatures(ctx, service, container.GetImage(), a.loginFor(ctx, r, container, container.GetImage()))
 	if err != nil {
 		return err
 	}
@@ -107,7 +112,7 @@ func (a *Resolver) fetchServiceSignatures(ctx context.Context, spec *api.Service
 		if mounted == "" {
 			continue
 		}
-		if m.Source, err = a.fetchImageSignatures(ctx, mounted, a.loginFor(ctx, r, container, mounted)); err != nil {
+		if m.Source, err = a.fetchImageSignatures(ctx, service, mounted, a.loginFor(ctx, r, container, mounted)); err != nil {
 			return err
 		}
 	}
@@ -116,20 +121,20 @@ func (a *Resolver) fetchServiceSignatures(ctx context.Context, spec *api.Service
 
 // fetchImageSignatures is fetchServiceSignatures for one image. It returns the image's name, with its digest if it
 // needs a signature.
-func (a *Resolver) fetchImageSignatures(ctx context.Context, image string, login func() *registry.AuthConfig) (string, error) {
+func (a *Resolver) fetchImageSignatures(ctx context.Context, service, image string, login func() *registry.AuthConfig) (string, error) {
 	c, err := cluster.Client(a.manager, skepv1.NewTrustClient)
 	if err != nil {
 		return image, err
 	}
-	known, err := c.AskTrust(ctx, &skepv1.AskTrustRequest{Digest: copies.Digest(image)})
+	known, err := c.AskTrust(ctx, &skepv1.AskTrustRequest{Digest: copies.Digest(image), Image: image, Service: service})
 	if status.Code(err) == codes.Unimplemented { // a leader that has no rules
 		return image, nil
 	}
 	if err != nil {
 		return image, err
 	}
-	rule := trust.RuleFor(known.GetRules(), image)
-	if rule == nil || a.local == nil {
+	rules := required(known, image)
+	if len(rules) == 0 || a.local == nil {
 		return image, nil
 	}
 	auth := login()
@@ -140,7 +145,7 @@ func (a *Resolver) fetchImageSignatures(ctx context.Context, image string, login
 		}
 		image = withDigest(image, found.Descriptor.Digest.String())
 	}
-	if trust.Refusal(rule, image, known.GetKnown().GetSignatures()) == "" {
+	if unsatisfied(rules, image, known.GetKnown().GetSignatures()) == nil {
 		return image, nil
 	}
 	found, err := a.signatures(ctx, image, auth)
@@ -156,6 +161,24 @@ func (a *Resolver) fetchImageSignatures(ctx context.Context, image string, login
 	return image, err
 }
 
+// required returns the rules that require a signature for an image. An older leader sends only the swarm-wide rules.
+func required(known *skepv1.AskTrustResponse, image string) []*skepv1.TrustRule {
+	if rules := known.GetRequired(); len(rules) > 0 {
+		return rules
+	}
+	return trust.Matching(known.GetRules(), image)
+}
+
+// unsatisfied returns the first rule whose keys made none of an image's signatures, or nil.
+func unsatisfied(rules []*skepv1.TrustRule, image string, signatures []*skepv1.ImageSignature) *skepv1.TrustRule {
+	for _, rule := range rules {
+		if trust.Refusal(rule, image, signatures) != "" {
+			return rule
+		}
+	}
+	return nil
+}
+
 // withDigest adds a digest to the name of an image, with its tag, as clients write it.
 func withDigest(name, digest string) string {
 	if named, err := reference.ParseNormalizedNamed(name); err == nil {
@@ -164,24 +187,21 @@ func withDigest(name, digest string) string {
 	return name + "@" + digest
 }
 
-// Verdict reports which rule covers an image, and whether one of its keys signed the image.
-func (a *Resolver) Verdict(ctx context.Context, image string, r Request) (*skepv1.ImageVerdict, error) {
+// Verdict reports which enforced rule covers the image of a service, and whether one of its keys signed the image. For
+// the service "", only the swarm-wide rules count.
+func (a *Resolver) Verdict(ctx context.Context, service, image string, r Request) (*skepv1.ImageVerdict, error) {
 	c, err := cluster.Client(a.manager, skepv1.NewTrustClient)
 	if err != nil {
 		return nil, err
 	}
-	known, err := c.AskTrust(ctx, &skepv1.AskTrustRequest{Digest: copies.Digest(image)})
+	known, err := c.AskTrust(ctx, &skepv1.AskTrustRequest{Digest: copies.Digest(image), Image: image, Service: service})
 	if err != nil {
 		return nil, err
 	}
 	verdict := &skepv1.ImageVerdict{Image: image, Digest: copies.Digest(image)}
-	rule := trust.RuleFor(known.GetRules(), image)
-	if rule == nil {
+	rules := slices.DeleteFunc(required(known, image), (*skepv1.TrustRule).GetWarn)
+	if len(rules) == 0 {
 		return verdict, nil
-	}
-	verdict.Rule = &skepv1.TrustInfo{Images: rule.GetImages()}
-	for _, k := range rule.GetKeys() {
-		verdict.Rule.Keys = append(verdict.Rule.Keys, trust.Describe(k))
 	}
 	auth := a.registryAuth(ctx, r, image)
 	if verdict.GetDigest() == "" {
@@ -200,9 +220,10 @@ func (a *Resolver) Verdict(ctx context.Context, image string, r Request) (*skepv
 	if a.local != nil {
 		var found []*skepv1.ImageSignature
 		found, fetchErr = a.signatures(ctx, image, auth)
-		all = trust.Merge(known.GetRules(), &skepv1.ImageSignatures{Digest: verdict.GetDigest(), Signatures: found}, known.GetKnown())
+		all = trust.Merge(rules, &skepv1.ImageSignatures{Digest: verdict.GetDigest(), Signatures: found}, known.GetKnown())
 	}
-	verdict.Signatures = uint32(len(all))
+	rule := cmp.Or(unsatisfied(rules, image, all), rules[0])
+	verdict.Rule, verdict.Signatures = trust.Info(rule), uint32(len(all))
 	if key := trust.SignedBy(rule.GetKeys(), verdict.GetDigest(), all); key != nil {
 		verdict.Key = trust.Describe(key)
 	}

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/control/featurelevel"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/users"
 	"github.com/skep-dev/skep/internal/edge/cluster"
@@ -108,6 +109,9 @@ func onLeader[Req, Resp any](
 	a *API, e Endpoint, serve func(ctx context.Context, leader grpc.ClientConnInterface, r *http.Request, req *Req) (Resp, error),
 ) Endpoint {
 	return handle(e, func(r *http.Request, req *Req) (none Resp, err error) {
+		if err := a.checkSettings(req); err != nil {
+			return none, err
+		}
 		leader, err := a.Manager.Conn()
 		if err != nil {
 			return none, err
@@ -116,6 +120,26 @@ func onLeader[Req, Resp any](
 		defer cancel()
 		return serve(ctx, leader, r, req)
 	})
+}
+
+// checkSettings rejects a request with a setting that the leader may be too old for, and would then ignore.
+func (a *API) checkSettings(request any) error {
+	m, ok := request.(proto.Message)
+	if !ok {
+		return nil
+	}
+	level, field := model.SettingLevel(m)
+	if level == model.LevelBase {
+		return nil
+	}
+	cursor, err := a.Manager.Follow()
+	if err != nil {
+		return err
+	}
+	if common, _, _ := model.CommonLevel(cursor.Snapshot().Nodes()); common >= level {
+		return nil // the leader waits for the swarm's level to follow
+	}
+	return featurelevel.Require(cursor.Snapshot(), level, "the setting "+string(field.Name()))
 }
 
 // forward completes an endpoint that passes its request to one RPC of the leader. prepare, which may be nil, first

@@ -1,6 +1,7 @@
 package skepapi
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"strings"
@@ -32,8 +33,11 @@ func (a *API) imageEndpoints() []Endpoint {
 		}, a.changeTrust),
 		handle(Endpoint{
 			Pattern: "GET /skep/v1/trust/check", Role: users.Operator, Scope: httpapi.Filtered,
-			Doc:   "Reports whether an image is signed as its rule requires.",
-			Query: []Param{{"image", String, "The image. Required."}},
+			Doc: "Reports whether an image is signed as its rule requires.",
+			Query: []Param{
+				{"image", String, "The image. Required."},
+				{"stack", String, "Also apply the rules for this stack and its team. For a scoped user, the default is the first stack."},
+			},
 		}, a.checkImage),
 		forward(a, Endpoint{
 			Pattern: "GET /skep/v1/registries", Role: users.Auditor,
@@ -66,8 +70,11 @@ func (a *API) changeTrust(r *http.Request, req *skepv1.ChangeTrustRequest) (*ske
 		return nil, err
 	}
 	authz.SetObject(r, pattern)
-	keys := redact.Describe(&skepv1.ChangeTrustRequest{Keys: req.GetKeys()})
+	keys := redact.Describe(&skepv1.ChangeTrustRequest{Keys: req.GetKeys(), Team: req.GetTeam(), Stack: req.GetStack(), Warn: req.GetWarn()})
 	authz.SetChange(r, strings.TrimSpace(strings.ToLower(req.GetChange().String())+" "+keys))
+	if err := a.checkSettings(req); err != nil {
+		return nil, err
+	}
 	leader, err := a.Manager.Conn()
 	if err != nil {
 		return nil, err
@@ -77,7 +84,7 @@ func (a *API) changeTrust(r *http.Request, req *skepv1.ChangeTrustRequest) (*ske
 		return nil, err
 	}
 	var warnings []string
-	req.Found, warnings = a.Images.SignaturesFor(r.Context(), pattern, services.GetServices())
+	req.Found, warnings = a.Images.SignaturesFor(r.Context(), services.GetServices(), pattern)
 	ctx, cancel := context.WithTimeout(r.Context(), cluster.RequestTimeout)
 	defer cancel()
 	list, err := skepv1.NewTrustClient(leader).ChangeTrust(ctx, req)
@@ -94,7 +101,16 @@ func (a *API) checkImage(r *http.Request, _ *noBody) (*skepv1.ImageVerdict, erro
 		return nil, model.Invalidf("name an image")
 	}
 	authz.SetObject(r, image)
-	return a.Images.Verdict(r.Context(), image, imageresolve.RequestOf(r))
+	service := ""
+	if stack := r.URL.Query().Get("stack"); stack != "" {
+		service = stack + "_*"
+	}
+	if view := authz.ViewOf(r.Context()); view != nil {
+		if service = cmp.Or(service, view.Scope.Stacks()[0]+"_*"); !view.Scope.Holds(service) {
+			return nil, model.NotFoundError("stack", r.URL.Query().Get("stack"))
+		}
+	}
+	return a.Images.Verdict(r.Context(), service, image, imageresolve.RequestOf(r))
 }
 
 func (a *API) setLogin(r *http.Request, l *skepv1.RegistryLogin) (*skepv1.SetLoginResponse, error) {

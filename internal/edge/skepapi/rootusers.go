@@ -29,25 +29,42 @@ const (
 	askedAtOnce = 16
 )
 
-// addRootUsers adds to the no-root rule's findings the services whose images default to root. Managers
-// do not know an image's user, so one node is queried per image.
+// addRootUsers adds to the no-root rule's findings the services whose images default to root.
 func (a *API) addRootUsers(r *http.Request, list *skepv1.ListPoliciesResponse) error {
-	i := slices.IndexFunc(list.GetPolicies(), func(p *skepv1.PolicyInfo) bool { return p.GetRule() == policy.NoRoot })
-	if i < 0 || list.GetPolicies()[i].GetMode() == string(policy.Off) {
+	if !slices.ContainsFunc(list.GetPolicies(), func(p *skepv1.PolicyInfo) bool {
+		return p.GetRule() == policy.NoRoot && p.GetMode() != string(policy.Off)
+	}) {
 		return nil
 	}
 	seen, err := cluster.View(r.Context(), a.Manager)
 	if err != nil {
 		return err
 	}
-	rule, set := list.GetPolicies()[i], policy.FromInfo(list.GetPolicies())
+	found, err := a.rootUsers(r, seen, policy.FromInfo(list.GetPolicies(), seen.Policy().GetTeams()))
+	for _, rule := range list.GetPolicies() {
+		for service, findings := range found {
+			for _, f := range findings {
+				if f.Rule == rule.GetRule() && f.Team == rule.GetTeam() &&
+					!slices.ContainsFunc(rule.GetFindings(), func(has *skepv1.PolicyFinding) bool { return has.GetService() == service }) {
+					rule.Findings = append(rule.Findings, &skepv1.PolicyFinding{Service: service, What: f.What, Instead: f.Instead})
+				}
+			}
+		}
+		slices.SortStableFunc(rule.GetFindings(), func(a, b *skepv1.PolicyFinding) int { return cmp.Compare(a.GetService(), b.GetService()) })
+	}
+	return err
+}
+
+// rootUsers returns, by service, the violations of the no-root rule by images that default to root. Managers do not know
+// an image's user, so one node is queried per image.
+func (a *API) rootUsers(r *http.Request, seen *store.Snapshot, set policy.Set) (map[string][]policy.Finding, error) {
+	found := map[string][]policy.Finding{}
 	services := map[string][]string{} // by image
 	ask := map[string]string{}        // the container to ask about, by image
 	for s := range seen.Services() {
 		name := s.GetSpec().GetAnnotations().GetName()
 		t := runningTask(seen, s.GetId())
-		if t == nil || set.OnNode(t) == policy.Off ||
-			slices.ContainsFunc(rule.GetFindings(), func(f *skepv1.PolicyFinding) bool { return f.GetService() == name }) {
+		if root, _ := policy.StartsAs(t.GetSpec().GetContainer().GetUser()); root || set.OnNode(t) == policy.Off {
 			continue
 		}
 		image := t.GetSpec().GetContainer().GetImage()
@@ -61,24 +78,24 @@ func (a *API) addRootUsers(r *http.Request, list *skepv1.ListPoliciesResponse) e
 	var mu sync.Mutex
 	for image, id := range ask {
 		group.Go(func() error {
-			finding := policy.ImageRoot(image)
 			user, err := a.containerUser(r.WithContext(ctx), id)
-			if err != nil {
-				finding.What = "perhaps " + finding.What + ", as its node did not answer"
-			} else if root, known := policy.StartsAs(user); user != "" && (!root || !known) {
+			if root, _ := policy.StartsAs(user); err == nil && user != "" && !root {
 				return nil
 			}
 			mu.Lock()
 			defer mu.Unlock()
 			for _, name := range services[image] {
-				rule.Findings = append(rule.Findings, &skepv1.PolicyFinding{Service: name, What: finding.What, Instead: finding.Instead})
+				for _, f := range set.RootFindings(name, image) {
+					if err != nil {
+						f.What = "perhaps " + f.What + ", as its node did not answer"
+					}
+					found[name] = append(found[name], f)
+				}
 			}
 			return nil
 		})
 	}
-	err = group.Wait()
-	slices.SortStableFunc(rule.GetFindings(), func(a, b *skepv1.PolicyFinding) int { return cmp.Compare(a.GetService(), b.GetService()) })
-	return err
+	return found, group.Wait()
 }
 
 func runningTask(s *store.Snapshot, service string) *api.Task {

@@ -80,6 +80,7 @@ func whoami(r *http.Request, _ *noBody) (*skepv1.WhoAmI, error) {
 	c := authz.CallerOf(r.Context())
 	me := &skepv1.WhoAmI{Who: c.Who, Role: c.Role.String(), User: c.User, Stacks: c.Scope.Stacks()}
 	if c.User != "" {
+		me.Teams = c.Teams
 		me.Ends = timestamppb.New(c.Expires)
 	}
 	return me, nil

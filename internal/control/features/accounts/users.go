@@ -8,7 +8,6 @@ import (
 	"net/netip"
 	"regexp"
 	"slices"
-	"strings"
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -16,6 +15,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/admission"
 	"github.com/skep-dev/skep/internal/control/featurelevel"
+	"github.com/skep-dev/skep/internal/control/policyedit"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/txn"
 	"github.com/skep-dev/skep/internal/core/health"
@@ -23,6 +23,8 @@ import (
 	"github.com/skep-dev/skep/internal/core/pki"
 	"github.com/skep-dev/skep/internal/core/ports"
 	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/swarmpolicy"
+	"github.com/skep-dev/skep/internal/core/teams"
 	"github.com/skep-dev/skep/internal/core/users"
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
@@ -70,13 +72,10 @@ func (o *Server) ListUsers(ctx context.Context, _ *skepv1.ListUsersRequest) (*sk
 // AddUser makes a user with a first certificate.
 func (o *Server) AddUser(ctx context.Context, req *skepv1.AddUserRequest) (*skepv1.UserCertificateResponse, error) {
 	u := &skepv1.User{
-		Name: req.GetName(), Role: cmp.Or(req.GetRole(), users.Viewer.String()), Stacks: req.GetStacks(), MadeBy: madeBy(wire.PrincipalOf(ctx)),
+		Name: req.GetName(), Role: cmp.Or(req.GetRole(), users.Viewer.String()), Stacks: req.GetStacks(), Teams: req.GetTeams(),
+		MadeBy: policyedit.Author(ctx),
 	}
-	if !regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_.@+-]{0,63}$`).MatchString(u.GetName()) {
-		return nil, wire.ToStatus(model.Invalidf("user %q: a name has up to 64 letters, digits and .-_@+, and begins with a letter or digit",
-			u.GetName()))
-	}
-	if err := checkAccess(u); err != nil {
+	if err := users.Check(u); err != nil {
 		return nil, wire.ToStatus(err)
 	}
 	var resp *skepv1.UserCertificateResponse
@@ -84,7 +83,10 @@ func (o *Server) AddUser(ctx context.Context, req *skepv1.AddUserRequest) (*skep
 		if err := removeEndedLinks(tx); err != nil {
 			return err
 		}
-		had := users.Find(tx.Snapshot(), u.GetName())
+		if err := checkScope(tx.Snapshot(), u); err != nil {
+			return err
+		}
+		owners, had := teams.Of(tx.Snapshot()), users.Find(tx.Snapshot(), u.GetName())
 		switch {
 		case users.LinkOf(had) != nil:
 			return model.Errorf(model.Exists, "%s has a link: `skep ui link rm %s` removes it, so that you can make another",
@@ -99,18 +101,15 @@ func (o *Server) AddUser(ctx context.Context, req *skepv1.AddUserRequest) (*skep
 		} else {
 			resp, err = o.certify(tx, model.Clone(u), req.GetCertificate())
 		}
-		return err
+		if err != nil {
+			return err
+		}
+		return swarmpolicy.CheckTransfers(tx.Snapshot(), owners)
 	})
 	if err != nil {
 		return nil, wire.ToStatus(err)
 	}
 	return resp, nil
-}
-
-// madeBy returns the identity of the caller who adds a user, without the process ID.
-func madeBy(p *skepv1.Person) string {
-	who, _, _ := strings.Cut(p.GetWho(), " pid=")
-	return who
 }
 
 // ChangeUser changes role and stacks of a user.
@@ -123,13 +122,21 @@ func (o *Server) ChangeUser(ctx context.Context, req *skepv1.ChangeUserRequest) 
 		}
 		u.Role = cmp.Or(req.GetRole(), u.GetRole())
 		if req.GetSetStacks() {
-			u.Stacks = req.GetStacks()
+			u.Stacks, u.Teams = req.GetStacks(), req.GetTeams()
 		}
-		if err := checkAccess(u); err != nil {
+		if err := cmp.Or(users.Check(u), checkScope(tx.Snapshot(), u)); err != nil {
 			return err
 		}
 		resp.User = u
-		return users.Put(tx, o.random, u)
+		owners := teams.Of(tx.Snapshot())
+		err := users.Put(tx, o.random, u)
+		if err != nil || !tx.Snapshot().Allows(model.LevelTeams) {
+			return err
+		}
+		if resp.Kept, err = swarmpolicy.KeepStacks(tx, o.random, owners); err != nil {
+			return err
+		}
+		return swarmpolicy.CheckTransfers(tx.Snapshot(), owners)
 	})
 	if err != nil {
 		return nil, wire.ToStatus(err)
@@ -233,11 +240,19 @@ func withFiles(s *store.Snapshot, now time.Time) []string {
 
 // RemoveUser deletes a user.
 func (o *Server) RemoveUser(ctx context.Context, req *skepv1.RemoveUserRequest) (*skepv1.RemoveUserResponse, error) {
-	err := o.change(ctx, func(tx *store.Tx) error { return users.Remove(tx, req.GetName()) })
+	resp := new(skepv1.RemoveUserResponse)
+	err := o.change(ctx, func(tx *store.Tx) error {
+		owners := teams.Of(tx.Snapshot())
+		err := users.Remove(tx, req.GetName())
+		if err == nil {
+			resp.Kept, err = swarmpolicy.KeepStacks(tx, o.random, owners)
+		}
+		return err
+	})
 	if err != nil {
 		return nil, wire.ToStatus(err)
 	}
-	return new(skepv1.RemoveUserResponse), nil
+	return resp, nil
 }
 
 // change runs fn in a transaction, after checking in the same transaction that the caller may manage users.
@@ -262,26 +277,11 @@ func (o *Server) change(ctx context.Context, fn func(*store.Tx) error) error {
 	})
 }
 
-// checkAccess validates a user's role and stacks, and sorts and deduplicates the stacks.
-func checkAccess(u *skepv1.User) error {
-	role, ok := users.RoleNamed(u.GetRole())
-	if !ok || role == users.NoRole {
-		return model.Invalidf("user %s: there is no role %q: choose viewer, operator, auditor or admin", u.GetName(), u.GetRole())
-	}
-	if role == users.Admin && len(u.GetStacks()) > 0 {
-		return model.Invalidf("user %s: an admin is root on every node, so stacks cannot limit one: "+
-			"choose the role operator or viewer, or leave the stacks out", u.GetName())
-	}
-	if role == users.Auditor && len(u.GetStacks()) > 0 {
-		return model.Invalidf("user %s: an auditor reads the audit log and the settings of the whole swarm: "+
-			"choose the role viewer, or leave the stacks out", u.GetName())
-	}
-	slices.SortFunc(u.GetStacks(), func(a, b string) int { return cmp.Compare(strings.ToLower(a), strings.ToLower(b)) })
-	u.Stacks = slices.CompactFunc(u.GetStacks(), strings.EqualFold)
-	for _, stack := range u.GetStacks() {
-		if !regexp.MustCompile(`^[A-Za-z0-9]([A-Za-z0-9_.-]*[A-Za-z0-9])?$`).MatchString(stack) {
-			return model.Invalidf("user %s: %q is not a valid stack name: give it as `docker stack ls` shows it, without patterns",
-				u.GetName(), stack)
+// checkScope rejects a user whose teams do not exist.
+func checkScope(s *store.Snapshot, u *skepv1.User) error {
+	for _, team := range u.GetTeams() {
+		if users.TeamNamed(s.Policy(), team) == nil {
+			return teams.NotFound(team)
 		}
 	}
 	return nil
@@ -357,6 +357,7 @@ func Problems(ctx context.Context, s *store.Snapshot) []string {
 	for _, u := range users.Users(s) {
 		switch {
 		case users.LinkOf(u) != nil: // links are meant to expire
+		case len(u.GetCertificates()) == 0: // a policy file added the user
 		case !users.Ends(u).After(now):
 			ended = append(ended, u.GetName())
 		case users.EndsSoon(u, now):

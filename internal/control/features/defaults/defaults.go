@@ -5,18 +5,18 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"maps"
 	"slices"
 	"strings"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/control/featurelevel"
+	"github.com/skep-dev/skep/internal/control/policyedit"
 	"github.com/skep-dev/skep/internal/control/replica"
-	"github.com/skep-dev/skep/internal/control/txn"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/orch"
 	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/swarmpolicy"
+	"github.com/skep-dev/skep/internal/core/teams"
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
 
@@ -25,94 +25,97 @@ import (
 type Server struct {
 	skepv1.UnimplementedDefaultsServer
 
-	state  txn.State
-	random io.Reader
+	editor policyedit.Editor
 }
 
-// New returns a Defaults that takes ids from random.
+// New returns a Server that takes ids from random.
 func New(all replica.State, random io.Reader) *Server {
-	return &Server{state: txn.New(all), random: random}
+	return &Server{editor: policyedit.New(all, random)}
 }
 
 // ListDefaults returns the defaults and their effect on each affected service.
 func (d *Server) ListDefaults(ctx context.Context, _ *skepv1.ListDefaultsRequest) (*skepv1.ListDefaultsResponse, error) {
-	s, err := d.state.Read(ctx)
+	s, err := d.editor.State.Read(ctx)
 	if err != nil {
 		return nil, wire.ToStatus(err)
 	}
-	return defaultsList(s, s.Defaults()), nil
+	return defaultsList(s), nil
 }
 
 // ChangeDefaults sets and removes defaults. With DryRun it writes nothing, and returns the resulting
 // defaults and the services whose new containers would differ.
 func (d *Server) ChangeDefaults(ctx context.Context, req *skepv1.ChangeDefaultsRequest) (*skepv1.ListDefaultsResponse, error) {
-	added, err := model.ReadHardening(req.GetSet())
-	if err != nil {
-		return nil, wire.ToStatus(err)
-	}
-	if _, err := added.Without(req.GetRemove()); err != nil {
-		return nil, wire.ToStatus(err)
-	}
 	level, feature := model.LevelPolicies, "defaults"
-	if added.UserNS {
+	if added, _ := model.ReadHardening(req.GetSet()); added.UserNS { // change reports errors
 		level, feature = model.LevelTeams, "user namespaces"
 	}
-	featurelevel.Await(ctx, d.state.Unscoped(), level)
-	change := func(s *store.Snapshot) (was, now model.Defaults, err error) {
-		if err := featurelevel.Require(s, level, feature); err != nil {
-			return nil, nil, err
-		}
-		was = s.Defaults()
-		if now = maps.Clone(was); now == nil {
-			now = model.Defaults{}
-		}
-		stack := now.Merge(req.GetStack())
-		h, err := now[stack].Without(req.GetRemove())
-		now[stack] = h.With(added)
-		return was, now, err
-	}
-	if req.GetDryRun() {
-		s, err := d.state.Read(ctx)
-		if err != nil {
-			return nil, wire.ToStatus(err)
-		}
-		was, now, err := change(s)
-		if err != nil {
-			return nil, wire.ToStatus(err)
-		}
-		return defaultsDifference(s, was, now), nil
-	}
-	var resp *skepv1.ListDefaultsResponse
-	err = d.state.Update(ctx, func(tx *store.Tx) error {
-		_, now, err := change(tx.Snapshot())
-		if err != nil {
-			return err
-		}
-		if err := tx.SetDefaults(d.random, now); err != nil {
-			return err
-		}
-		resp = defaultsList(tx.Snapshot(), now)
-		return nil
+	result, err := d.editor.Update(ctx, policyedit.Edit{
+		Request: req, Level: level, What: feature,
+		Change: func(_ *store.Snapshot, p *skepv1.SwarmPolicy) error { return change(p, req) },
 	})
 	if err != nil {
-		return nil, wire.ToStatus(err)
+		return nil, err
 	}
-	return resp, nil
+	if !req.GetDryRun() {
+		return defaultsList(result.After), nil
+	}
+	was, now := getter(result.Before), getter(result.After)
+	return list(result.After, func(service *api.Service, _ *skepv1.HardenedService) bool {
+		return !slices.Equal(was(service).Values(), now(service).Values())
+	}), nil
 }
 
-// defaultsList describes the effect of defaults on the services that they change and on those that opt out.
-func defaultsList(s *store.Snapshot, d model.Defaults) *skepv1.ListDefaultsResponse {
-	resp := new(skepv1.ListDefaultsResponse)
-	for _, stack := range slices.Sorted(maps.Keys(d)) {
-		if values := d[stack].Values(); len(values) > 0 {
-			resp.Defaults = append(resp.Defaults, &skepv1.StackDefaults{Stack: stack, Values: values})
+// change applies a request to the two entries of its scope: the defaults that are applied, and those that only warn.
+// Setting a default in one mode removes it from the other.
+func change(p *skepv1.SwarmPolicy, req *skepv1.ChangeDefaultsRequest) error {
+	added, err := model.ReadHardening(req.GetSet())
+	if err != nil {
+		return err
+	}
+	for _, warn := range []bool{false, true} {
+		entry := &skepv1.StackDefaults{Team: req.GetTeam(), Stack: req.GetStack(), Warn: warn}
+		if i := slices.IndexFunc(p.GetDefaults(), func(d *skepv1.StackDefaults) bool {
+			return policyedit.SameScope(d, req) && d.GetWarn() == warn
+		}); i >= 0 {
+			entry = p.GetDefaults()[i]
+			p.Defaults = slices.Delete(p.GetDefaults(), i, i+1)
+		}
+		h, _ := model.ReadHardening(entry.GetValues()) // validated when stored
+		if h, err = h.Without(req.GetRemove()); err != nil {
+			return err
+		}
+		if entry.Values = h.With(added).Values(); warn != req.GetWarn() {
+			entry.Values = slices.DeleteFunc(h.Values(), func(v string) bool { return slices.Contains(added.Values(), v) })
+		}
+		if len(entry.GetValues()) > 0 {
+			p.Defaults = append(p.Defaults, entry)
 		}
 	}
-	if len(resp.GetDefaults()) == 0 {
-		return resp
+	return nil
+}
+
+// getter returns a function that says which defaults the new containers of a service get.
+func getter(s *store.Snapshot) func(*api.Service) model.Hardening {
+	owners, d := teams.Of(s), s.Defaults()
+	return func(service *api.Service) model.Hardening {
+		return owners.Defaults(d, model.NameOf(service)).For(service.GetSpec().GetAnnotations(), service.GetSpec().GetTask())
 	}
+}
+
+// defaultsList describes the effect of the defaults on the services that they change and on those that opt out.
+func defaultsList(s *store.Snapshot) *skepv1.ListDefaultsResponse {
+	resp := list(s, func(_ *api.Service, h *skepv1.HardenedService) bool { return len(h.GetGets())+len(h.GetWithout()) > 0 })
+	if len(resp.GetDefaults()) == 0 {
+		resp.Services = nil
+	}
+	return resp
+}
+
+// list returns the defaults, and their effect on the services that keep selects.
+func list(s *store.Snapshot, keep func(*api.Service, *skepv1.HardenedService) bool) *skepv1.ListDefaultsResponse {
+	resp, gets := &skepv1.ListDefaultsResponse{Defaults: swarmpolicy.Read(s).GetDefaults()}, getter(s)
 	for service := range s.Services() {
-		if h := hardened(s, service, d); len(h.GetGets())+len(h.GetWithout()) > 0 {
+		if h := hardened(s, service, gets(service)); keep(service, h) {
 			resp.Services = append(resp.Services, h)
 		}
 	}
@@ -120,23 +123,8 @@ func defaultsList(s *store.Snapshot, d model.Defaults) *skepv1.ListDefaultsRespo
 	return resp
 }
 
-// defaultsDifference is defaultsList for the services whose next containers a change of defaults changes.
-func defaultsDifference(s *store.Snapshot, was, now model.Defaults) *skepv1.ListDefaultsResponse {
-	resp := defaultsList(s, now)
-	resp.Services = nil
-	for service := range s.Services() {
-		a, task := service.GetSpec().GetAnnotations(), service.GetSpec().GetTask()
-		if !slices.Equal(was.For(a, task).Values(), now.For(a, task).Values()) {
-			resp.Services = append(resp.Services, hardened(s, service, now))
-		}
-	}
-	slices.SortFunc(resp.GetServices(), func(a, b *skepv1.HardenedService) int { return cmp.Compare(a.GetName(), b.GetName()) })
-	return resp
-}
-
-func hardened(s *store.Snapshot, service *api.Service, d model.Defaults) *skepv1.HardenedService {
+func hardened(s *store.Snapshot, service *api.Service, gets model.Hardening) *skepv1.HardenedService {
 	a := service.GetSpec().GetAnnotations()
-	gets := d.For(a, service.GetSpec().GetTask())
 	out := &skepv1.HardenedService{Name: a.GetName(), Gets: gets.Values(), Without: model.NoDefaults(a.GetLabels())}
 	for t := range s.TasksByService(service.GetId()) {
 		if !orch.Runs(t, s.Node(t.GetNodeId())) {
@@ -153,18 +141,14 @@ func hardened(s *store.Snapshot, service *api.Service, d model.Defaults) *skepv1
 // Notes returns notes for `skep explain` on the defaults that apply to a service, and on how many
 // of its tasks predate them.
 func Notes(s *store.Snapshot, service *api.Service) []string {
-	d := s.Defaults()
-	if len(d) == 0 {
-		return nil
-	}
-	h := hardened(s, service, d)
-	var list []string
+	h := hardened(s, service, getter(s)(service))
+	var notes []string
 	if len(h.GetGets()) > 0 {
-		list = append(list, fmt.Sprintf("its containers get by default: %s (see `skep defaults ls`)", strings.Join(h.GetGets(), ", ")))
+		notes = append(notes, fmt.Sprintf("its containers get by default: %s (see `skep defaults ls`)", strings.Join(h.GetGets(), ", ")))
 	}
 	if h.GetBehind() > 0 {
-		list = append(list, fmt.Sprintf("%d of %d tasks started before that; they get it with `docker service update --force %s`",
+		notes = append(notes, fmt.Sprintf("%d of %d tasks started before that; they get it with `docker service update --force %s`",
 			h.GetBehind(), h.GetRunning(), h.GetName()))
 	}
-	return list
+	return notes
 }

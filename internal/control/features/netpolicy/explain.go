@@ -15,6 +15,8 @@ import (
 	"github.com/skep-dev/skep/internal/core/reach"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/swarmpolicy"
+	"github.com/skep-dev/skep/internal/core/teams"
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
 
@@ -27,7 +29,7 @@ func (p *Server) ExplainReach(ctx context.Context, req *skepv1.ExplainReachReque
 	if err != nil {
 		return nil, wire.ToStatus(err)
 	}
-	q := &question{s: s, answer: new(skepv1.ExplainReachResponse), rules: reach.RulesOf(s.NetPolicy())}
+	q := &question{s: s, answer: new(skepv1.ExplainReachResponse), rules: reach.RulesIn(s)}
 	if req.GetFrom() != outside {
 		if q.from, err = serviceNamed(s, req.GetFrom()); err != nil {
 			return nil, wire.ToStatus(err)
@@ -123,12 +125,13 @@ func (q *question) explainEgress(at netip.AddrPort) {
 	case err != nil || !lets(own):
 		q.no("its label %s=%s forbids it", egressKey(a), a.GetLabels()[model.EgressLabel])
 	case !lets(q.rules.Of(a.GetName())):
-		for _, rule := range q.s.NetPolicy().GetOutward() {
+		owners := teams.Of(q.s)
+		for _, rule := range reach.Enforced(q.s.NetPolicy(), owners) {
 			if o, err := reach.ParseEgress(rule.GetRule()); (err != nil || !lets(o)) &&
-				(rule.GetStack() == "" || stackname.Contains(rule.GetStack(), a.GetName())) {
+				owners.Restricts(rule.GetTeam(), rule.GetStack(), a.GetName()) {
 				subject := "all services"
-				if rule.GetStack() != "" {
-					subject = "services of the stack " + rule.GetStack()
+				if rule.GetStack() != "" || rule.GetTeam() != "" {
+					subject = "services of the " + teams.Describe(rule.GetTeam(), rule.GetStack())
 				}
 				q.no("the rule %q for %s forbids it; an admin can change it with skep net policy egress", rule.GetRule(), subject)
 			}
@@ -153,7 +156,7 @@ func (q *question) decide() {
 		if n.GetSpec().GetAnnotations().GetName() == "host" {
 			q.onNode()
 		}
-		if n == nil || !closable(n) || !slices.ContainsFunc(model.NetworksOf(q.from.GetSpec()),
+		if n == nil || !swarmpolicy.Closable(n) || !slices.ContainsFunc(model.NetworksOf(q.from.GetSpec()),
 			func(b *api.NetworkAttachmentConfig) bool { return b.GetTarget() == n.GetId() }) {
 			continue
 		}
@@ -190,7 +193,7 @@ func (q *question) onNode() {
 // join suggests a command that puts both services on one network.
 func (q *question) join() {
 	for _, a := range model.NetworksOf(q.to.GetSpec()) {
-		if n := q.s.Network(a.GetTarget()); n != nil && closable(n) && q.from != nil {
+		if n := q.s.Network(a.GetTarget()); n != nil && swarmpolicy.Closable(n) && q.from != nil {
 			q.answer.Command = fmt.Sprintf("docker service update --network-add %s %s", n.GetSpec().GetAnnotations().GetName(), fullName(q.from))
 			return
 		}

@@ -8,11 +8,9 @@ import (
 	"slices"
 	"strings"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/control/featurelevel"
+	"github.com/skep-dev/skep/internal/control/policyedit"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/scope"
 	"github.com/skep-dev/skep/internal/control/txn"
@@ -21,6 +19,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/reach"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/swarmpolicy"
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
 
@@ -30,12 +29,12 @@ type Server struct {
 	skepv1.UnimplementedNetPoliciesServer
 
 	state  txn.State
-	random io.Reader
+	editor policyedit.Editor
 }
 
-// New returns a NetPolicies that takes ids from random.
+// New returns a Server that takes ids from random.
 func New(all replica.State, random io.Reader) *Server {
-	return &Server{state: txn.New(all), random: random}
+	return &Server{state: txn.New(all), editor: policyedit.New(all, random)}
 }
 
 // ListNetPolicies returns which networks are closed, and the sources that each service allows on them.
@@ -46,149 +45,18 @@ func (p *Server) ListNetPolicies(ctx context.Context, _ *skepv1.ListNetPoliciesR
 	}
 	resp := netPolicies(s, func(*api.Network) bool { return true })
 	visibility, err := scope.Of(ctx, s.Whole())
-	if visibility != nil {
-		resp.Outward = slices.DeleteFunc(slices.Clone(resp.GetOutward()),
-			func(r *skepv1.OutwardRule) bool { return r.GetStack() != "" && !visibility.HoldsStack(r.GetStack()) })
-	}
-	return resp, wire.ToStatus(err)
-}
-
-// ChangeNetPolicies closes and opens networks, and sets egress rules. A dry run works on a copy of the state.
-func (p *Server) ChangeNetPolicies(ctx context.Context, req *skepv1.ChangeNetPoliciesRequest) (*skepv1.ListNetPoliciesResponse, error) {
-	featurelevel.Await(ctx, p.state.Unscoped(), model.LevelPolicies)
-	state := p.state
-	if req.GetDryRun() {
-		s, err := state.Read(ctx)
-		if err != nil {
-			return nil, wire.ToStatus(err)
-		}
-		state = txn.New(replica.NewMemory(s.Whole()))
-	}
-	var resp *skepv1.ListNetPoliciesResponse
-	err := state.Update(ctx, func(tx *store.Tx) error {
-		if err := featurelevel.Require(tx.Snapshot(), model.LevelPolicies, "network policies"); err != nil {
-			return err
-		}
-		changed, err := p.change(tx, req)
-		if err != nil {
-			return err
-		}
-		resp = netPolicies(tx.Snapshot(), func(n *api.Network) bool { return changed[n.GetId()] })
-		resp.Leaving = leaving(tx.Snapshot())
-		return nil
+	resp.Outward = slices.DeleteFunc(resp.GetOutward(), func(r *skepv1.OutwardRule) bool { return !visibility.SeesRule(s, r.GetTeam(), r.GetStack()) })
+	resp.Closed = slices.DeleteFunc(resp.GetClosed(), func(c *skepv1.ClosedNetworks) bool {
+		return !visibility.SeesRule(s, c.GetTeam(), c.GetStack()) || visibility != nil && c.GetNetwork() != "" && !visibility.Scope.Holds(c.GetNetwork())
 	})
-	if err != nil {
-		return nil, wire.ToStatus(err)
-	}
-	return resp, nil
-}
-
-// change applies a request and returns the IDs of the networks that it selects.
-func (p *Server) change(tx *store.Tx, req *skepv1.ChangeNetPoliciesRequest) (map[string]bool, error) {
-	about := map[string]bool{}
-	s := tx.Snapshot()
-	for _, list := range []struct {
-		names  []string
-		all    bool
-		closed bool
-	}{{req.GetClose(), req.GetCloseAll(), true}, {req.GetOpen(), req.GetOpenAll(), false}} {
-		networks, err := networksNamed(s, list.names, list.all)
-		if err != nil {
-			return nil, err
-		}
-		for _, n := range networks {
-			about[n.GetId()] = true
-			if err := setClosed(tx, n, list.closed); err != nil {
-				return nil, err
-			}
-		}
-	}
-	policy := proto.CloneOf(s.NetPolicy())
-	if req.GetCloseAll() || req.GetOpenAll() {
-		policy.ClosesNew = req.GetCloseAll()
-	}
-	for _, rule := range req.GetOutward() {
-		if _, err := reach.ParseEgress(rule.GetRule()); err != nil {
-			return nil, model.Invalidf("the rule %s: %v", rule.GetRule(), err)
-		}
-		policy.Outward = slices.DeleteFunc(policy.GetOutward(), func(r *skepv1.OutwardRule) bool {
-			return stackname.Same(r.GetStack(), rule.GetStack())
-		})
-		if o, _ := reach.ParseEgress(rule.GetRule()); !o.Unrestricted() {
-			policy.Outward = append(policy.Outward, rule)
-		}
-	}
-	slices.SortFunc(policy.GetOutward(), func(a, b *skepv1.OutwardRule) int { return cmp.Compare(a.GetStack(), b.GetStack()) })
-	if (len(req.GetOutward()) > 0 || req.GetCloseAll() || len(req.GetClose()) > 0) && !enforced(s) {
-		return nil, model.Errorf(model.Precondition,
-			"no node that takes tasks enforces network policies, so no task of these services could run: upgrade the nodes to Skep %s first",
-			model.SinceVersion(model.LevelPolicies))
-	}
-	if proto.Equal(policy, s.NetPolicy()) {
-		return about, nil
-	}
-	return about, tx.SetNetPolicy(p.random, policy)
-}
-
-// networksNamed finds networks that can be closed: those with names or ids, or all.
-func networksNamed(s *store.Snapshot, names []string, all bool) ([]*api.Network, error) {
-	var out []*api.Network
-	if all {
-		for n := range s.Networks() {
-			if closable(n) {
-				out = append(out, n)
-			}
-		}
-	}
-	for _, name := range names {
-		n := s.Network(name)
-		if n == nil {
-			n = s.Network(s.IDByName(model.Networks, name))
-		}
-		switch {
-		case n == nil:
-			return nil, model.NotFoundError("network", name)
-		case !closable(n):
-			return nil, model.Invalidf("network %s cannot be closed or opened: only networks that services have in common can", name)
-		}
-		out = append(out, n)
-	}
-	return out, nil
-}
-
-func closable(n *api.Network) bool { return !model.Ingress(n) && !model.MarkedPredefined(n) }
-
-// setClosed sets or clears a network's closed label, if that changes it.
-func setClosed(tx *store.Tx, n *api.Network, closed bool) error {
-	if model.Closed(n) == closed {
-		return nil
-	}
-	n = model.Clone(n)
-	if closed {
-		if n.GetSpec().GetAnnotations().GetLabels() == nil {
-			n.Spec.Annotations.Labels = map[string]string{}
-		}
-		n.Spec.Annotations.Labels[model.ClosedLabel] = "true"
-	} else {
-		delete(n.GetSpec().GetAnnotations().GetLabels(), model.ClosedLabel)
-	}
-	return tx.Update(n)
-}
-
-// enforced reports whether a task of a closed network could run anywhere.
-func enforced(s *store.Snapshot) bool {
-	for n := range s.Nodes() {
-		if model.TakesTasks(n) && model.EnforcesPolicies(n.GetDescription()) {
-			return true
-		}
-	}
-	return false
+	return resp, wire.ToStatus(err)
 }
 
 // netPolicies returns the policies of the selected networks, and the swarm-wide settings.
 func netPolicies(s *store.Snapshot, which func(*api.Network) bool) *skepv1.ListNetPoliciesResponse {
-	policy := s.NetPolicy()
-	resp := &skepv1.ListNetPoliciesResponse{ClosesNew: policy.GetClosesNew(), Outward: policy.GetOutward()}
+	resp := &skepv1.ListNetPoliciesResponse{
+		ClosesNew: s.NetPolicy().GetClosesNew(), Outward: swarmpolicy.Read(s).GetEgress(), Closed: s.Policy().GetClosedNetworks(),
+	}
 	members := map[string][]*api.Service{}
 	for service := range s.Services() {
 		for _, a := range model.NetworksOf(service.GetSpec()) {
@@ -198,7 +66,7 @@ func netPolicies(s *store.Snapshot, which func(*api.Network) bool) *skepv1.ListN
 	}
 	slices.Sort(resp.GetNotes())
 	for n := range s.Networks() {
-		if !closable(n) || !which(n) {
+		if !swarmpolicy.Closable(n) || !which(n) {
 			continue
 		}
 		info := &skepv1.NetworkPolicy{Id: n.GetId(), Name: n.GetSpec().GetAnnotations().GetName(), Closed: model.Closed(n)}
@@ -275,7 +143,7 @@ func unknownSources(s *store.Snapshot, spec *api.ServiceSpec) []string {
 
 // leaving lists the nodes that will lose tasks because they do not enforce network policies.
 func leaving(s *store.Snapshot) []string {
-	rules := reach.RulesOf(s.NetPolicy())
+	rules := reach.RulesIn(s)
 	var out []string
 	for n := range s.Nodes() {
 		if model.EnforcesPolicies(n.GetDescription()) {
@@ -309,24 +177,6 @@ func sortedNames(set map[string]bool) []string {
 	}
 	slices.Sort(names)
 	return names
-}
-
-// CloseByDefault closes a new network if the swarm closes networks by default.
-func CloseByDefault(s *store.Snapshot, spec *api.NetworkSpec) error {
-	if !s.NetPolicy().GetClosesNew() || spec.GetIngress() {
-		return nil
-	}
-	a := spec.GetAnnotations()
-	if a.GetLabels()[model.ClosedLabel] == "false" {
-		return model.Errorf(model.Denied, "network %s: rule closed-networks refuses the label %s=false: "+
-			"leave it out and allow access to its services with their label %s, or have an admin change the rule (skep net policy open --all)",
-			a.GetName(), model.ClosedLabel, model.ReachLabel)
-	}
-	if a.GetLabels() == nil {
-		a.Labels = map[string]string{}
-	}
-	a.Labels[model.ClosedLabel] = "true"
-	return nil
 }
 
 // spell formats a service's name as an entry for the reach label of a service in stack.

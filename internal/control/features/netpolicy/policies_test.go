@@ -188,7 +188,7 @@ func TestEgressRulesIgnoreCase(t *testing.T) {
 		fixture.WantStatus(t, err, codes.OK, "")
 	}
 	set("Shop", "none")
-	rules := reach.RulesOf(state.View().NetPolicy())
+	rules := reach.RulesIn(state.View())
 	for _, service := range []string{"shop_web", "Shop_web", "SHOP_web"} {
 		if rules.Of(service).Unrestricted() {
 			t.Errorf("the rule does not apply to %s", service)

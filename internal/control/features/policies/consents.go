@@ -1,18 +1,21 @@
 package policies
 
 import (
+	"cmp"
 	"context"
 	"io"
 	"slices"
 	"strings"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/control/featurelevel"
+	"github.com/skep-dev/skep/internal/control/policyedit"
 	"github.com/skep-dev/skep/internal/control/replica"
-	"github.com/skep-dev/skep/internal/control/txn"
+	"github.com/skep-dev/skep/internal/control/scope"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/policy"
 	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/swarmpolicy"
+	"github.com/skep-dev/skep/internal/core/teams"
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
 
@@ -21,68 +24,104 @@ import (
 type Consents struct {
 	skepv1.UnimplementedConsentsServer
 
-	state  txn.State
-	random io.Reader
+	editor policyedit.Editor
 }
 
 // NewConsents returns a Consents that takes ids from random.
 func NewConsents(all replica.State, random io.Reader) *Consents {
-	return &Consents{state: txn.New(all), random: random}
+	return &Consents{editor: policyedit.New(all, random)}
 }
 
 // ListConsents returns each consent, whether it is granted, and the services that need it.
 func (c *Consents) ListConsents(ctx context.Context, _ *skepv1.ListConsentsRequest) (*skepv1.ListConsentsResponse, error) {
-	s, err := c.state.Read(ctx)
+	s, err := c.editor.State.Read(ctx)
 	if err != nil {
 		return nil, wire.ToStatus(err)
 	}
-	return consentList(s), nil
+	visibility, err := scope.Of(ctx, s.Whole())
+	if err != nil {
+		return nil, wire.ToStatus(err)
+	}
+	resp := consentList(s)
+	for _, info := range resp.GetConsents() {
+		info.Except = visibleNames(s, visibility, info.GetExcept())
+	}
+	return resp, nil
 }
 
 // ChangeConsents grants and revokes consents.
 func (c *Consents) ChangeConsents(ctx context.Context, req *skepv1.ChangeConsentsRequest) (*skepv1.ListConsentsResponse, error) {
 	for _, name := range slices.Concat(req.GetAllow(), req.GetDisallow()) {
-		if !slices.Contains(model.Consents(), model.Consent(name)) {
-			return nil, wire.ToStatus(model.Invalidf("there is no consent %q: choose from %s", name, consentNames()))
+		if _, err := swarmpolicy.ReadConsent(name); err != nil {
+			return nil, wire.ToStatus(err)
 		}
 	}
-	var resp *skepv1.ListConsentsResponse
-	err := c.state.Update(ctx, func(tx *store.Tx) error {
-		if err := featurelevel.Require(tx.Snapshot(), model.LevelClients, "consents"); err != nil {
-			return err
-		}
-		change := ruleChange{random: c.random}
-		for _, name := range req.GetAllow() {
-			change.remove = append(change.remove, ruleOf(name))
-		}
-		for _, name := range req.GetDisallow() { // takes precedence if a request has both
-			change.remove = slices.DeleteFunc(change.remove, func(rule string) bool { return rule == ruleOf(name) })
-			change.set = append(change.set, &skepv1.RuleSetting{Rule: ruleOf(name)})
-		}
-		if err := change.apply(tx); err != nil {
-			return err
-		}
-		resp = consentList(tx.Snapshot())
-		return nil
+	if req.GetTeam() != "" && req.GetStack() != "" {
+		return nil, wire.ToStatus(model.Invalidf("a permission is for team %s or for stack %s: name only one", req.GetTeam(), req.GetStack()))
+	}
+	result, err := c.editor.Update(ctx, policyedit.Edit{
+		Request: req, Level: model.LevelClients, What: "consents",
+		Change: func(_ *store.Snapshot, p *skepv1.SwarmPolicy) error {
+			for _, name := range req.GetAllow() {
+				allow(p, ruleOf(name), req)
+			}
+			for _, name := range req.GetDisallow() { // takes precedence if a request has both
+				if err := disallow(p, ruleOf(name), req); err != nil {
+					return err
+				}
+			}
+			return nil
+		},
 	})
 	if err != nil {
-		return nil, wire.ToStatus(err)
+		return nil, err
 	}
-	return resp, nil
+	return consentList(result.After), nil
 }
 
-// ruleOf returns the name of the rule for a valid consent.
-func ruleOf(consent string) string {
+// ruleOf returns the rule for a valid consent.
+func ruleOf(consent string) policy.Rule {
 	r, _ := policy.ForConsent(model.Consent(consent))
-	return r.Name
+	return r
 }
 
-func consentNames() string {
-	names := make([]string, len(model.Consents()))
-	for i, c := range model.Consents() {
-		names[i] = string(c)
+// exception returns the team or stack of a request as a rule lists it, or "" for the whole swarm.
+func exception(req *skepv1.ChangeConsentsRequest) string {
+	if req.GetTeam() != "" {
+		return teams.Prefix + strings.ToLower(req.GetTeam())
 	}
-	return strings.Join(names, ", ")
+	return req.GetStack()
+}
+
+// allow removes a consent rule, or gives it an exception for a team or stack.
+func allow(p *skepv1.SwarmPolicy, r policy.Rule, req *skepv1.ChangeConsentsRequest) {
+	if req.GetStack() == "" {
+		removeRule(p, r, req.GetTeam())
+	}
+	if slices.Contains(p.GetAllow(), string(r.Consent)) {
+		return
+	}
+	set := cmp.Or(policy.FromPolicy(p).Setting(r.Name), &skepv1.RuleSetting{Rule: r.Name})
+	set.Except = append(set.Except, exception(req))
+	setRule(p, set)
+}
+
+// disallow sets a consent rule for the swarm, or reverts allow for a team or stack.
+func disallow(p *skepv1.SwarmPolicy, r policy.Rule, req *skepv1.ChangeConsentsRequest) error {
+	to, set := exception(req), policy.FromPolicy(p).Setting(r.Name)
+	excepted := slices.IndexFunc(set.GetExcept(), func(name string) bool { return strings.EqualFold(name, to) })
+	switch {
+	case to == "":
+		setRule(p, &skepv1.RuleSetting{Rule: r.Name, Warn: req.GetWarn()})
+	case excepted >= 0 && !req.GetWarn():
+		set.Except = slices.Delete(set.GetExcept(), excepted, excepted+1)
+	case req.GetTeam() != "":
+		setRule(p, &skepv1.RuleSetting{Rule: r.Name, Team: req.GetTeam(), Warn: req.GetWarn()})
+	default:
+		return model.Errorf(model.Precondition, "stack %s has no permission of its own for %s: to limit the rule to some stacks, "+
+			"run `skep policy set %s --stack %[1]s`", to, r.Consent, r.Name)
+	}
+	return nil
 }
 
 func consentList(s *store.Snapshot) *skepv1.ListConsentsResponse {
@@ -100,6 +139,7 @@ func consentList(s *store.Snapshot) *skepv1.ListConsentsResponse {
 		slices.Sort(users[c])
 		resp.Consents = append(resp.Consents, &skepv1.ConsentInfo{
 			Name: string(c), Meaning: c.Meaning(), Services: users[c], Allowed: slices.Contains(s.Consents(), c),
+			Except: policy.Of(s).Setting(ruleOf(string(c)).Name).GetExcept(),
 		})
 	}
 	return resp

@@ -6,18 +6,17 @@ import (
 	"slices"
 	"strings"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/control/featurelevel"
+	"github.com/skep-dev/skep/internal/control/policyedit"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/scope"
-	"github.com/skep-dev/skep/internal/control/txn"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/orch"
 	"github.com/skep-dev/skep/internal/core/policy"
 	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/swarmpolicy"
+	"github.com/skep-dev/skep/internal/core/teams"
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
 
@@ -25,18 +24,17 @@ import (
 type Rules struct {
 	skepv1.UnimplementedPoliciesServer
 
-	state  txn.State
-	random io.Reader
+	editor policyedit.Editor
 }
 
-// NewRules returns a Policies that takes ids from random.
+// NewRules returns a Rules that takes ids from random.
 func NewRules(all replica.State, random io.Reader) *Rules {
-	return &Rules{state: txn.New(all), random: random}
+	return &Rules{editor: policyedit.New(all, random)}
 }
 
 // ListPolicies returns the rules, their settings and the services that violate them.
 func (p *Rules) ListPolicies(ctx context.Context, _ *skepv1.ListPoliciesRequest) (*skepv1.ListPoliciesResponse, error) {
-	s, err := p.state.Read(ctx)
+	s, err := p.editor.State.Read(ctx)
 	if err != nil {
 		return nil, wire.ToStatus(err)
 	}
@@ -45,10 +43,10 @@ func (p *Rules) ListPolicies(ctx context.Context, _ *skepv1.ListPoliciesRequest)
 	if visibility == nil {
 		return resp, wire.ToStatus(err)
 	}
-	for _, p := range resp.GetPolicies() { // hide the names of stacks outside the user's scope
-		others := func(stack string) bool { return !visibility.HoldsStack(stack) }
+	resp.Policies = slices.DeleteFunc(resp.GetPolicies(), func(p *skepv1.PolicyInfo) bool { return !visibility.SeesRule(s, p.GetTeam(), "") })
+	for _, p := range resp.GetPolicies() {
 		limited := len(p.GetStacks()) > 0
-		p.Stacks, p.Except = slices.DeleteFunc(slices.Clone(p.GetStacks()), others), slices.DeleteFunc(slices.Clone(p.GetExcept()), others)
+		p.Stacks, p.Except = visibleNames(s, visibility, p.GetStacks()), visibleNames(s, visibility, p.GetExcept())
 		if limited && len(p.GetStacks()) == 0 {
 			p.Mode = string(policy.Off)
 		}
@@ -56,144 +54,120 @@ func (p *Rules) ListPolicies(ctx context.Context, _ *skepv1.ListPoliciesRequest)
 	return resp, nil
 }
 
+// visibleNames returns a rule's stacks or exceptions without those that are outside a user's scope.
+func visibleNames(s *store.Snapshot, visibility *scope.Visibility, names []string) []string {
+	return slices.DeleteFunc(slices.Clone(names), func(name string) bool {
+		if team, ok := strings.CutPrefix(name, teams.Prefix); ok {
+			return !visibility.SeesRule(s, team, "")
+		}
+		return !visibility.SeesRule(s, "", name)
+	})
+}
+
 // ChangePolicies sets and removes rules.
 func (p *Rules) ChangePolicies(ctx context.Context, req *skepv1.ChangePoliciesRequest) (*skepv1.ListPoliciesResponse, error) {
-	change := ruleChange{random: p.random, only: req.GetOnly()}
+	result, err := p.editor.Update(ctx, policyedit.Edit{
+		Request: req, Level: model.LevelPolicies, What: "rules for services",
+		Change: func(_ *store.Snapshot, whole *skepv1.SwarmPolicy) error { return changeRules(whole, req) },
+	})
+	if err != nil {
+		return nil, err
+	}
+	return policyList(result.After), nil
+}
+
+func changeRules(p *skepv1.SwarmPolicy, req *skepv1.ChangePoliciesRequest) error {
+	remove := slices.Clone(req.GetRemove())
+	for _, r := range policy.Rules() {
+		if req.GetOnly() && r.Consent == "" { // unlisted consent rules stay: removing one would grant access to nodes
+			remove = append(remove, r.Name)
+		}
+	}
+	for _, name := range remove {
+		r, err := policy.ByName(name)
+		if err != nil {
+			return err
+		}
+		removeRule(p, r, req.GetTeam())
+	}
+	seen := map[[2]string]bool{}
 	for _, given := range req.GetSet() {
 		set, err := policy.Read(given)
 		if err != nil {
-			return nil, wire.ToStatus(err)
-		}
-		if slices.ContainsFunc(change.set, func(s *skepv1.RuleSetting) bool { return s.GetRule() == set.GetRule() }) {
-			return nil, wire.ToStatus(model.Invalidf("rule %s is set twice", set.GetRule()))
-		}
-		change.set = append(change.set, set)
-	}
-	for _, name := range req.GetRemove() {
-		r, err := policy.ByName(name)
-		if err != nil {
-			return nil, wire.ToStatus(err)
-		}
-		change.remove = append(change.remove, r.Name)
-	}
-	state := p.state
-	if req.GetDryRun() {
-		now, err := p.state.Read(ctx)
-		if err != nil {
-			return nil, wire.ToStatus(err)
-		}
-		state = txn.New(replica.NewMemory(now.Whole()))
-	}
-	featurelevel.Await(ctx, p.state.Unscoped(), model.LevelPolicies)
-	var resp *skepv1.ListPoliciesResponse
-	err := state.Update(ctx, func(tx *store.Tx) error {
-		if err := featurelevel.Require(tx.Snapshot(), model.LevelPolicies, "rules for services"); err != nil {
 			return err
 		}
-		if err := change.apply(tx); err != nil {
-			return err
+		key := [2]string{set.GetRule(), set.GetTeam()}
+		if seen[key] {
+			return model.Invalidf("rule %s is set twice", set.GetRule())
 		}
-		resp = policyList(tx.Snapshot())
-		return nil
-	})
-	if err != nil {
-		return nil, wire.ToStatus(err)
-	}
-	return resp, nil
-}
-
-// ruleChange is a change to the admission rules. Swarm-wide consents are stored in a separate record, which
-// is also understood by managers that predate the rules.
-type ruleChange struct {
-	random io.Reader
-	set    []*skepv1.RuleSetting
-	remove []string
-	// only removes all rules that are not in set.
-	only bool
-}
-
-func (c ruleChange) apply(tx *store.Tx) error {
-	was := policy.Of(tx.Snapshot())
-	if c.only {
-		for _, r := range policy.Rules() {
-			if r.Consent == "" { // unlisted consent rules stay: removing one would grant access to nodes
-				c.remove = append(c.remove, r.Name)
-			}
-		}
-	}
-	isSet := func(name string) bool {
-		return slices.ContainsFunc(c.set, func(s *skepv1.RuleSetting) bool { return s.GetRule() == name })
-	}
-	rules := slices.DeleteFunc(slices.Clone(was.Admission.GetRules()), func(s *skepv1.RuleSetting) bool {
-		return slices.Contains(c.remove, s.GetRule()) || isSet(s.GetRule())
-	})
-	allowed := slices.Clone(was.Allowed)
-	for _, name := range c.remove {
-		if r, err := policy.ByName(name); err == nil && r.Consent != "" && !isSet(name) {
-			allowed = append(allowed, r.Consent)
-		}
-	}
-	for _, set := range c.set {
-		r, err := policy.ByName(set.GetRule())
-		if err != nil {
-			return err
-		}
-		if r.Consent != "" {
-			allowed = slices.DeleteFunc(allowed, func(c model.Consent) bool { return c == r.Consent })
-			if proto.Equal(set, &skepv1.RuleSetting{Rule: r.Name}) {
-				continue // this is the default, which needs no record
-			}
-		}
-		set = model.Clone(set)
-		was.Spare(set, tx.Snapshot().Services())
-		rules = append(rules, set)
-	}
-	slices.SortFunc(rules, func(a, b *skepv1.RuleSetting) int { return strings.Compare(a.GetRule(), b.GetRule()) })
-	slices.Sort(allowed)
-	if allowed = slices.Compact(allowed); !slices.Equal(allowed, was.Allowed) {
-		if err := tx.SetConsents(c.random, allowed); err != nil {
-			return err
-		}
-	}
-	if next := (&skepv1.AdmissionRules{Rules: rules}); !proto.Equal(next, was.Admission) && len(rules)+len(was.Admission.GetRules()) > 0 {
-		return tx.SetAdmission(c.random, next)
+		seen[key] = true
+		setRule(p, set)
 	}
 	return nil
 }
 
-// policyList returns all rules, with their violations among the existing services.
+func settingOf(rule, team string) func(*skepv1.RuleSetting) bool {
+	return func(s *skepv1.RuleSetting) bool { return s.GetRule() == rule && strings.EqualFold(s.GetTeam(), team) }
+}
+
+// removeRule removes a team's setting of a rule, or the swarm's. The latter grants the consent that the rule guards.
+func removeRule(p *skepv1.SwarmPolicy, r policy.Rule, team string) {
+	p.Admission = slices.DeleteFunc(p.GetAdmission(), settingOf(r.Name, team))
+	if r.Consent != "" && team == "" && !slices.Contains(p.GetAllow(), string(r.Consent)) {
+		p.Allow = append(p.Allow, string(r.Consent))
+	}
+}
+
+// setRule replaces a valid setting. That of the swarm revokes the consent that the rule guards.
+func setRule(p *skepv1.SwarmPolicy, set *skepv1.RuleSetting) {
+	p.Admission = append(slices.DeleteFunc(p.GetAdmission(), settingOf(set.GetRule(), set.GetTeam())), set)
+	if r, _ := policy.ByName(set.GetRule()); set.GetTeam() == "" {
+		p.Allow = slices.DeleteFunc(p.GetAllow(), func(c string) bool { return c == string(r.Consent) })
+	}
+}
+
+// policyList returns all rules and then the settings of teams, with their violations among the existing services.
 func policyList(s *store.Snapshot) *skepv1.ListPoliciesResponse {
 	set := policy.Of(s)
-	found := map[string][]*skepv1.PolicyFinding{}
+	found := map[[2]string][]*skepv1.PolicyFinding{}
 	for service := range s.Services() {
 		name := service.GetSpec().GetAnnotations().GetName()
-		for _, f := range slices.Concat(set.Check(nil, service.GetSpec()), rootTasks(s, service)) {
-			found[f.Rule] = append(found[f.Rule], &skepv1.PolicyFinding{Service: name, What: f.What, Instead: f.Instead})
+		for _, f := range slices.Concat(set.Check(nil, service.GetSpec()), rootTasks(s, set, service)) {
+			key := [2]string{f.Rule, f.Team}
+			found[key] = append(found[key], &skepv1.PolicyFinding{Service: name, What: f.What, Instead: f.Instead})
 		}
 	}
-	resp := new(skepv1.ListPoliciesResponse)
+	var ofSwarm, ofTeams []*skepv1.PolicyInfo
 	for _, r := range policy.Rules() {
-		setting := set.Setting(r.Name)
-		slices.SortStableFunc(found[r.Name], func(a, b *skepv1.PolicyFinding) int { return strings.Compare(a.GetService(), b.GetService()) })
-		resp.Policies = append(resp.Policies, &skepv1.PolicyInfo{
-			Rule: r.Name, Meaning: r.Meaning, Mode: string(set.Applies(r)), Values: set.Values(r),
-			Stacks: setting.GetStacks(), Except: setting.GetExcept(), Findings: found[r.Name],
-		})
+		ofSwarm = append(ofSwarm, &skepv1.PolicyInfo{Rule: r.Name, Meaning: r.Meaning, Mode: string(policy.Off), Values: r.Default})
+		for _, setting := range set.Settings(r) {
+			info := &skepv1.PolicyInfo{
+				Rule: r.Name, Meaning: r.Meaning, Mode: string(policy.ModeOf(setting)), Values: r.ValuesOf(setting), Team: setting.GetTeam(),
+				Stacks: setting.GetStacks(), Except: setting.GetExcept(), Findings: found[[2]string{r.Name, setting.GetTeam()}],
+			}
+			slices.SortStableFunc(info.GetFindings(), func(a, b *skepv1.PolicyFinding) int { return strings.Compare(a.GetService(), b.GetService()) })
+			if setting.GetTeam() == "" {
+				ofSwarm[len(ofSwarm)-1] = info
+			} else {
+				ofTeams = append(ofTeams, info)
+			}
+		}
 	}
-	return resp
+	return &skepv1.ListPoliciesResponse{Policies: append(ofSwarm, ofTeams...)}
 }
 
 // Notes describes a service's rule violations. These exist if the service predates a rule, or the rule only warns.
 func Notes(s *store.Snapshot, service *api.Service) []string {
-	found := slices.Concat(policy.Of(s).Check(service.GetSpec(), service.GetSpec()), rootTasks(s, service))
-	return policy.Warnings(service.GetSpec().GetAnnotations().GetName(), found)
+	set := policy.Of(s)
+	found := slices.Concat(set.Check(service.GetSpec(), service.GetSpec()), rootTasks(s, set, service))
+	return append(policy.Warnings(model.NameOf(service), found), swarmpolicy.Warnings(s, service.GetSpec())...)
 }
 
 // rootTasks returns a finding if a node reported that the service's containers run as root despite a warning rule.
-func rootTasks(s *store.Snapshot, service *api.Service) []policy.Finding {
+func rootTasks(s *store.Snapshot, set policy.Set, service *api.Service) []policy.Finding {
 	for t := range s.TasksByService(service.GetId()) {
 		if orch.Runs(t, s.Node(t.GetNodeId())) && strings.HasSuffix(t.GetStatus().GetMessage(), model.RootNote) {
-			return []policy.Finding{policy.ImageRoot(t.GetSpec().GetContainer().GetImage())}
+			return set.RootFindings(model.NameOf(service), t.GetSpec().GetContainer().GetImage())
 		}
 	}
 	return nil

@@ -308,7 +308,7 @@ func (t *stackTrial) service(asked *api.ServiceSpec) {
 	}
 	step.Warnings, step.Images = admission.Warnings(t.before, old.GetSpec(), made.GetService().GetSpec()), newImages(old.GetSpec(), spec)
 	// A stack's unchanged services are left alone. A single service is updated, which runs a job again.
-	if step.Unchanged = history.Same(old.GetSpec(), spec); step.GetUnchanged() && t.stack != "" {
+	if step.Unchanged = history.Same(old.GetSpec(), made.GetService().GetSpec()); step.GetUnchanged() && t.stack != "" {
 		if state := old.GetUpdateStatus().GetState(); state == api.UpdateStatus_PAUSED || state == api.UpdateStatus_ROLLBACK_PAUSED {
 			step.Note = "it is unchanged and stays paused: " + old.GetUpdateStatus().GetMessage()
 		}

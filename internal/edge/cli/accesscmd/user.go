@@ -13,6 +13,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/core/teams"
 	"github.com/skep-dev/skep/internal/core/users"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/planfmt"
@@ -34,15 +35,45 @@ gets a file for docker context import. As soon as a user exists, the managers se
 	return c
 }
 
-// describeAccess formats a user's role and stacks.
+// describeAccess formats a user's role and scope.
 func describeAccess(u *skepv1.User) string {
-	switch stacks := u.GetStacks(); len(stacks) {
-	case 0:
-		return u.GetRole() + " of the whole swarm"
-	case 1:
-		return u.GetRole() + " of the stack " + stacks[0]
-	default:
-		return u.GetRole() + " of the stacks " + strings.Join(stacks, ", ")
+	var parts []string
+	for kind, names := range map[string][]string{"team": u.GetTeams(), "stack": u.GetStacks()} {
+		if len(names) > 1 {
+			kind += "s"
+		}
+		if len(names) > 0 {
+			parts = append(parts, "the "+kind+" "+strings.Join(names, ", "))
+		}
+	}
+	slices.Sort(parts)
+	return u.GetRole() + " of " + cmp.Or(strings.Join(parts, " and "), "the whole swarm")
+}
+
+// scopeOf lists a user's teams and stacks.
+func scopeOf(u *skepv1.User) string {
+	var names []string
+	for _, team := range u.GetTeams() {
+		names = append(names, teams.Prefix+team)
+	}
+	return cmp.Or(strings.Join(append(names, u.GetStacks()...), ","), "all")
+}
+
+// scopeFlags adds the flags for a user's scope.
+func scopeFlags(c *cobra.Command, inTeams, stacks *[]string) {
+	c.Flags().StringSliceVar(inTeams, "team", nil, "team whose stacks the user can access (repeatable)")
+	c.Flags().StringSliceVar(stacks, "stack", nil, "stack that the user can access (repeatable)")
+	c.PreRunE = func(c *cobra.Command, _ []string) error {
+		if c.Flags().Changed("team") && len(*inTeams) == 0 {
+			return errors.New("--team is empty: name a team")
+		}
+		return nil
+	}
+}
+
+func printKept(a *cmdutil.App, kept []string) {
+	for _, team := range kept {
+		a.Infof("Team %s was created for a stack that has no user left, so that its objects do not pass to other users.", team)
 	}
 }
 
@@ -52,16 +83,17 @@ const rolesHelp = `
   auditor   reads the audit log and all settings, but no environment values, configs or secrets
   admin     has full access, equivalent to root on every node
 
-With --stack, the user can see and change only objects in these stacks: those whose name begins with
-the stack's name and an underscore, such as shop_web. If a name matches the stacks of several users,
-the longest match wins: with users of shop and of shop_x, shop_x_web belongs only to shop_x.`
+With --team or --stack, the user can see and change only the objects of these stacks: those whose name
+begins with the stack's name and an underscore, such as shop_web. If a name matches several stacks, the
+longest wins: with the stacks shop and shop_x, shop_x_web belongs only to shop_x. Without these flags,
+the scope is the whole swarm.`
 
 func userAddCommand(a *cmdutil.App) *cobra.Command {
 	var (
-		file   userFile
-		role   string
-		stacks []string
-		dry    bool
+		file            userFile
+		role            string
+		stacks, inTeams []string
+		dry             bool
 	)
 	c := &cobra.Command{
 		Use:   "add NAME",
@@ -81,22 +113,25 @@ managers: docker tries them in turn.`,
 		Args: cmdutil.Args(1, 1),
 		RunE: func(c *cobra.Command, given []string) error {
 			if dry {
-				return userPreview(c.Context(), a, given[0], role, stacks)
+				return userPreview(c.Context(), a, &skepv1.User{Name: given[0], Role: role, Stacks: stacks, Teams: inTeams})
 			}
 			return file.write(c.Context(), a, given[0], func(cert *skepv1.CertificateRequest) cmdutil.Request[*skepv1.UserCertificateResponse] {
-				return cmdutil.With((*skepclient.Client).AddUser, &skepv1.AddUserRequest{Name: given[0], Role: role, Stacks: stacks, Certificate: cert})
+				return cmdutil.With((*skepclient.Client).AddUser, &skepv1.AddUserRequest{
+					Name: given[0], Role: role, Stacks: stacks, Teams: inTeams, Certificate: cert,
+				})
 			})
 		},
 	}
 	c.Flags().StringVar(&role, "role", "viewer", "role of the user: viewer, operator, auditor or admin")
-	c.Flags().StringSliceVar(&stacks, "stack", nil, "stack that the user can access (repeatable; default the whole swarm)")
+	scopeFlags(c, &inTeams, &stacks)
 	c.Flags().BoolVar(&dry, "dry-run", false, "show which services the user would see, without adding the user")
 	file.flags(c)
 	return c
 }
 
 // userPreview shows which running services a user would see.
-func userPreview(ctx context.Context, a *cmdutil.App, name, role string, stacks []string) error {
+func userPreview(ctx context.Context, a *cmdutil.App, u *skepv1.User) error {
+	name, role := u.GetName(), u.GetRole()
 	d, _, err := a.Manager(ctx)
 	if err != nil {
 		return err
@@ -105,15 +140,24 @@ func userPreview(ctx context.Context, a *cmdutil.App, name, role string, stacks 
 	if err != nil {
 		return err
 	}
-	var known []string
-	for _, u := range answer.GetUsers() {
-		known = append(known, u.GetUser().GetStacks()...)
+	p := new(skepv1.SwarmPolicy)
+	if p.Teams, err = a.Teams(ctx); err != nil {
+		return err
+	}
+	for _, team := range u.GetTeams() {
+		if users.TeamNamed(p, team) == nil {
+			return teams.NotFound(team)
+		}
+	}
+	known := teams.New(p).Stacks()
+	for _, other := range answer.GetUsers() {
+		known = append(known, other.GetUser().GetStacks()...)
 	}
 	services, err := d.ServiceList(ctx, client.ServiceListOptions{})
 	if err != nil {
 		return err
 	}
-	scope := users.NewScope(stacks, known)
+	scope := users.NewScope(users.StacksOf(p, u), known)
 	seen, hidden := []string{}, []string{}
 	for _, s := range services.Items {
 		if scope.Holds(s.Spec.Name) {
@@ -127,7 +171,7 @@ func userPreview(ctx context.Context, a *cmdutil.App, name, role string, stacks 
 	if a.JSON {
 		return a.PrintJSON(map[string]any{"user": name, "role": role, "sees": seen, "hidden": hidden})
 	}
-	a.Infof("User %s would be %s and see %d of %s: %s", name, describeAccess(&skepv1.User{Role: role, Stacks: stacks}), len(seen),
+	a.Infof("User %s would be %s and see %d of %s: %s", name, describeAccess(u), len(seen),
 		planfmt.Plural(len(seen)+len(hidden), "service"), cmp.Or(strings.Join(seen, ", "), "none yet"))
 	return nil
 }
@@ -149,7 +193,7 @@ func userLsCommand(a *cmdutil.App) *cobra.Command {
 				for _, info := range answer.GetUsers() {
 					u := info.GetUser()
 					rows = append(rows, []string{
-						u.GetName(), u.GetRole(), cmp.Or(strings.Join(u.GetStacks(), ","), "all"), describeExpiry(u, time.Now()),
+						u.GetName(), u.GetRole(), scopeOf(u), describeExpiry(u, time.Now()),
 						info.GetCreated().AsTime().Local().Format(time.DateOnly), u.GetMadeBy(),
 					})
 				}
@@ -167,6 +211,8 @@ func describeExpiry(u *skepv1.User, now time.Time) string {
 	}
 	text := ends.Local().Format(time.DateOnly)
 	switch {
+	case len(u.GetCertificates()) == 0:
+		return "no file yet: skep user renew " + u.GetName()
 	case !ends.After(now):
 		return text + " (ended: skep user renew " + u.GetName() + ")"
 	case users.EndsSoon(u, now):
@@ -177,36 +223,37 @@ func describeExpiry(u *skepv1.User, now time.Time) string {
 
 func userSetCommand(a *cmdutil.App) *cobra.Command {
 	var (
-		role   string
-		stacks []string
-		whole  bool
+		role            string
+		stacks, inTeams []string
+		whole           bool
 	)
 	c := &cobra.Command{
 		Use:   "set USER",
 		Short: "Change the role or the stacks of a user",
 		Long: `Change a user's permissions. The change takes effect on all managers within seconds. The user's file
-stays valid, but open connections are closed. Roles:
+stays valid, but open connections are closed. --team and --stack replace the whole previous scope. Roles:
 ` + rolesHelp,
 		Example: `  skep user set alice --role viewer
   skep user set alice --stack shop --stack blog`,
 		Args: cmdutil.Args(1, 1),
 		RunE: func(c *cobra.Command, given []string) error {
-			changed := c.Flags().Changed("stack")
+			changed := c.Flags().Changed("stack") || c.Flags().Changed("team")
 			if changed && whole {
-				return errors.New("--stack and --whole-swarm exclude each other")
+				return errors.New("--whole-swarm and a scope (--stack, --team) exclude each other")
 			}
 			if role == "" && !changed && !whole {
-				return errors.New("nothing to change: use --role, --stack or --whole-swarm")
+				return errors.New("nothing to change: use --role, --team, --stack or --whole-swarm")
 			}
-			req := &skepv1.ChangeUserRequest{Name: given[0], Role: role, SetStacks: changed || whole, Stacks: stacks}
+			req := &skepv1.ChangeUserRequest{Name: given[0], Role: role, SetStacks: changed || whole, Stacks: stacks, Teams: inTeams}
 			return cmdutil.Show(c.Context(), a, cmdutil.With((*skepclient.Client).ChangeUser, req), func(answer *skepv1.ChangeUserResponse) error {
 				a.Infof("User %s is %s.", answer.GetUser().GetName(), describeAccess(answer.GetUser()))
+				printKept(a, answer.GetKept())
 				return nil
 			})
 		},
 	}
 	c.Flags().StringVar(&role, "role", "", "role of the user: viewer, operator, auditor or admin")
-	c.Flags().StringSliceVar(&stacks, "stack", nil, "stack that the user can access, replacing the previous stacks (repeatable)")
+	scopeFlags(c, &inTeams, &stacks)
 	c.Flags().BoolVar(&whole, "whole-swarm", false, "let the user see and change all stacks")
 	return c
 }
@@ -248,11 +295,13 @@ including log and event streams. Their services keep running.`,
 		RunE: func(c *cobra.Command, given []string) error {
 			var errs []error
 			for _, name := range given {
-				if _, err := cmdutil.Call(c.Context(), a, cmdutil.With((*skepclient.Client).RemoveUser, name)); err != nil {
+				answer, err := cmdutil.Call(c.Context(), a, cmdutil.With((*skepclient.Client).RemoveUser, name))
+				if err != nil {
 					errs = append(errs, err)
 					continue
 				}
 				a.Infof("%s", name)
+				printKept(a, answer.GetKept())
 			}
 			return errors.Join(errs...)
 		},
@@ -269,7 +318,7 @@ users select their docker context with DOCKER_CONTEXT or docker context use.`,
 		Args:    cmdutil.Args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
 			return cmdutil.ShowFromNode(c.Context(), a, (*skepclient.Client).WhoAmI, func(me *skepv1.WhoAmI) error {
-				a.Infof("You are %s, %s.", me.GetWho(), describeAccess(&skepv1.User{Role: me.GetRole(), Stacks: me.GetStacks()}))
+				a.Infof("You are %s, %s.", me.GetWho(), describeAccess(&skepv1.User{Role: me.GetRole(), Stacks: me.GetStacks(), Teams: me.GetTeams()}))
 				if me.GetUser() != "" {
 					a.Infof("Your certificate is valid until %s.", me.GetEnds().AsTime().Local().Format(time.DateOnly))
 				}

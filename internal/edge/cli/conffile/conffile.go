@@ -6,10 +6,8 @@
 package conffile
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"strings"
 
@@ -98,35 +96,11 @@ func Parse(name string, data []byte, flags *pflag.FlagSet, around Surroundings) 
 
 // document returns the mapping that a file consists of; nil for an empty one.
 func document(name string, text []byte) (*yaml.Node, error) {
-	d := yaml.NewDecoder(bytes.NewReader(text))
-	var first, second yaml.Node
-	err := d.Decode(&first)
-	if errors.Is(err, io.EOF) {
-		return nil, nil //nolint:nilnil // nothing is set
-	}
-	if err == nil {
-		if err = d.Decode(&second); errors.Is(err, io.EOF) {
-			err = nil
-		} else if err == nil {
-			return nil, fmt.Errorf("%s:%d: a second document begins here: a configuration file has one", name, second.Line)
-		}
-	}
-	if err != nil {
-		if found := textfile.Invisible(name, text, err); found != nil {
-			return nil, found
-		}
-		return nil, fmt.Errorf("%s: this is neither YAML nor JSON: %s. Put a value in quotes that begins with one of * & "+
-			"! %% @ [ { or has a colon and a space",
-			name, strings.TrimPrefix(err.Error(), "yaml: "))
-	}
-	top := first.Content[0]
-	switch {
-	case top.Kind == yaml.ScalarNode && top.Tag == "!!null":
-		return nil, nil //nolint:nilnil // nothing is set
-	case top.Kind != yaml.MappingNode:
+	top, err := textfile.YAML(name, text)
+	if top != nil && top.Kind != yaml.MappingNode {
 		return nil, fmt.Errorf("%s:%d: the file must consist of lines like `log-level: debug`", name, top.Line)
 	}
-	return top, nil
+	return top, err
 }
 
 // reader collects the settings of a file.

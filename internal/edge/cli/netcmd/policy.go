@@ -8,6 +8,8 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/core/swarmpolicy"
+	"github.com/skep-dev/skep/internal/core/teams"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/planfmt"
 )
@@ -41,59 +43,72 @@ Entries are separated by commas. The skep.egress label restricts a service's egr
 			})
 		},
 	}
-	c.AddCommand(closeCommand(a), openCommand(a), egressCommand(a))
+	ls := func(parent string) *cobra.Command {
+		const short = "List the closed networks and the egress rules"
+		return &cobra.Command{Use: "ls", Short: short, Long: short + ".", Example: "  skep net " + parent + " ls", Args: c.Args, RunE: c.RunE}
+	}
+	egress := egressCommand(a)
+	egress.AddCommand(ls("policy egress"), egressRmCommand(a),
+		cmdutil.Verb(egressCommand(a), "set", "Set an egress rule, like skep net policy egress", "  skep net policy egress set none --team shop"))
+	c.AddCommand(ls("policy"), closeCommand(a), openCommand(a), egress)
 	return c
 }
 
 func closeCommand(a *cmdutil.App) *cobra.Command {
-	var all, dry bool
+	req := new(skepv1.ChangeNetPoliciesRequest)
 	c := &cobra.Command{
 		Use:   "close NETWORK...",
 		Short: "Close networks, so that services accept traffic only from listed sources",
 		Long: `Close networks: in a closed network, a service accepts only the clients listed in its skep.reach
-label. Connections that are not allowed are terminated. With --all, new networks are closed as well.
+label. Connections that are not allowed are terminated. With --all, --team or --stack, new networks
+are closed as well.
 
 Published ports stay reachable from outside. Tasks are moved off nodes that cannot enforce the policy:
 those running Docker Engine or an older version of Skep.`,
 		Example: `  skep net policy close shop_default --dry-run
   skep net policy close --all`,
-		Args: someOrAll(&all),
+		Args: someOrAll(req, &req.CloseAll),
 		RunE: func(c *cobra.Command, given []string) error {
-			return changePolicies(c.Context(), a, &skepv1.ChangeNetPoliciesRequest{Close: given, CloseAll: all, DryRun: dry})
+			req.Close = given
+			return changePolicies(c.Context(), a, req)
 		},
 	}
-	c.Flags().BoolVar(&all, "all", false, "close all networks, including future ones")
-	c.Flags().BoolVar(&dry, "dry-run", false, "only show which connections would be allowed")
+	c.Flags().BoolVar(&req.CloseAll, "all", false, "close all networks, including future ones")
+	cmdutil.RuleFlags{Team: &req.Team, Stack: &req.Stack, Warn: &req.Warn, DryRun: &req.DryRun}.Add(c)
 	return c
 }
 
 func openCommand(a *cmdutil.App) *cobra.Command {
-	var all bool
+	req := new(skepv1.ChangeNetPoliciesRequest)
 	c := &cobra.Command{
 		Use:   "open NETWORK...",
 		Short: "Open networks, so that all their services can reach each other",
 		Long: `Open closed networks, so that their services can reach each other on all ports. Service labels are kept
-and apply again when the network is closed. With --all, new networks are open as well.`,
+and apply again when the network is closed. With --all, --team or --stack, the rule that closes
+new networks is removed as well.`,
 		Example: `  skep net policy open shop_default`,
-		Args:    someOrAll(&all),
+		Args:    someOrAll(req, &req.OpenAll),
 		RunE: func(c *cobra.Command, given []string) error {
-			return changePolicies(c.Context(), a, &skepv1.ChangeNetPoliciesRequest{Open: given, OpenAll: all})
+			req.Open = given
+			return changePolicies(c.Context(), a, req)
 		},
 	}
-	c.Flags().BoolVar(&all, "all", false, "open all networks, including future ones")
+	c.Flags().BoolVar(&req.OpenAll, "all", false, "open all networks, including future ones")
+	cmdutil.RuleFlags{Team: &req.Team, Stack: &req.Stack, DryRun: &req.DryRun}.Add(c)
 	return c
 }
 
 func egressCommand(a *cmdutil.App) *cobra.Command {
-	var stack string
-	var dry bool
+	rule := new(skepv1.OutwardRule)
+	req := &skepv1.ChangeNetPoliciesRequest{Outward: []*skepv1.OutwardRule{rule}}
 	c := &cobra.Command{
 		Use:     "egress RULE...",
 		Aliases: []string{"outward"},
 		Short:   "Set egress rules for services",
-		Long: `Restrict egress from services to the Internet, other hosts and the nodes themselves. The rule applies to
-all services, or to those of one stack, regardless of their skep.egress label, which can only restrict
-them further. The rule for all services also applies to containers started with docker run.
+		Long: `Restrict egress from services to the Internet, other hosts and the nodes themselves. The rule applies
+to all services, or to those of one team or stack, regardless of their skep.egress label, which can
+only restrict them further. The rule for all services also applies to containers started with docker
+run.
 
   198.51.100.0/24        only to these addresses; several are possible
   198.51.100.0/24:443    only to this port at these addresses; all:443 allows the port everywhere
@@ -107,19 +122,33 @@ them further. The rule for all services also applies to containers started with 
   skep net policy egress --stack shop all`,
 		Args: cmdutil.Args(1, -1),
 		RunE: func(c *cobra.Command, given []string) error {
-			rule := &skepv1.OutwardRule{Stack: stack, Rule: strings.Join(given, " ")}
-			return changePolicies(c.Context(), a, &skepv1.ChangeNetPoliciesRequest{Outward: []*skepv1.OutwardRule{rule}, DryRun: dry})
+			rule.Rule = strings.Join(given, " ")
+			return changePolicies(c.Context(), a, req)
 		},
 	}
-	c.Flags().StringVar(&stack, "stack", "", "only for services of this `STACK`")
-	c.Flags().BoolVar(&dry, "dry-run", false, "only show which tasks would be moved off their nodes")
+	cmdutil.RuleFlags{Team: &rule.Team, Stack: &rule.Stack, Warn: &rule.Warn, DryRun: &req.DryRun}.Add(c)
 	return c
 }
 
-// someOrAll requires either names or the --all flag.
-func someOrAll(all *bool) cobra.PositionalArgs {
+func egressRmCommand(a *cmdutil.App) *cobra.Command {
+	rule := &skepv1.OutwardRule{Rule: "all"}
+	req := &skepv1.ChangeNetPoliciesRequest{Outward: []*skepv1.OutwardRule{rule}}
+	c := &cobra.Command{
+		Use:     "rm",
+		Short:   "Remove an egress rule",
+		Long:    `Remove the egress rule for all services, or that of one team or stack.`,
+		Example: `  skep net policy egress rm --team shop`,
+		Args:    cmdutil.Args(0, 0),
+		RunE:    func(c *cobra.Command, _ []string) error { return changePolicies(c.Context(), a, req) },
+	}
+	cmdutil.RuleFlags{Team: &rule.Team, Stack: &rule.Stack, DryRun: &req.DryRun}.Add(c)
+	return c
+}
+
+// someOrAll requires either names or the flag --all, which --team and --stack imply.
+func someOrAll(req *skepv1.ChangeNetPoliciesRequest, all *bool) cobra.PositionalArgs {
 	return func(c *cobra.Command, given []string) error {
-		if *all {
+		if *all = *all || req.GetTeam()+req.GetStack() != ""; *all {
 			return cmdutil.Args(0, 0)(c, given)
 		}
 		return cmdutil.Args(1, -1)(c, given)
@@ -160,12 +189,16 @@ func printPolicies(a *cmdutil.App, answer *skepv1.ListNetPoliciesResponse, all b
 	if answer.GetClosesNew() {
 		a.Infof("new networks are closed")
 	}
+	for _, rule := range answer.GetClosed() {
+		closed = true
+		a.Infof("a rule keeps closed: %s%s", swarmpolicy.ClosedName(rule), cmdutil.WarnOnly(rule.GetWarn()))
+	}
 	for _, rule := range answer.GetOutward() {
 		whose := "all services"
-		if rule.GetStack() != "" {
-			whose = "services of the stack " + rule.GetStack()
+		if rule.GetTeam()+rule.GetStack() != "" {
+			whose = "services of the " + teams.Describe(rule.GetTeam(), rule.GetStack())
 		}
-		a.Infof("egress of %s: %s", whose, rule.GetRule())
+		a.Infof("egress of %s: %s%s", whose, rule.GetRule(), cmdutil.WarnOnly(rule.GetWarn()))
 	}
 	for _, text := range answer.GetLeaving() {
 		a.Infof("these tasks leave a node that enforces no policies: %s", text)

@@ -13,7 +13,22 @@ import (
 )
 
 func allowCommand(a *cmdutil.App) *cobra.Command {
-	return &cobra.Command{
+	c, set := grantCommand(a), cmdutil.Verb(grantCommand(a), "set", "Allow a feature, like skep allow", "  skep allow set devices --team ai")
+	set.Use, set.Args = "set CONSENT...", cmdutil.Args(1, -1)
+	c.AddCommand(set, cmdutil.Verb(disallowCommand(a), "rm", "Revoke a feature, like skep disallow", "  skep allow rm devices --team ai"),
+		&cobra.Command{
+			Use: "ls", Short: "List the allowed features", Long: "List the allowed features and the services that request them.",
+			Example: "  skep allow ls", Args: cmdutil.Args(0, 0),
+			RunE: func(c *cobra.Command, _ []string) error {
+				return showConsents(c.Context(), a, (*skepclient.Client).ListConsents)
+			},
+		})
+	return c
+}
+
+func grantCommand(a *cmdutil.App) *cobra.Command {
+	req := new(skepv1.ChangeConsentsRequest)
+	c := &cobra.Command{
 		Use:   "allow [CONSENT...]",
 		Short: "Allow privileged mode, devices or host namespaces for services",
 		Long: `Allow services in this swarm to use features that Docker swarm mode does not offer. A new swarm
@@ -31,19 +46,27 @@ the allowed features and the services that request them.`,
   skep allow
 
   # Let services use GPUs and other devices
-  skep allow devices`,
+  skep allow devices
+
+  # Only those of one team
+  skep allow devices --team ai`,
+		Args:              cobra.ArbitraryArgs,
 		ValidArgsFunction: completeConsents,
 		RunE: func(c *cobra.Command, given []string) error {
 			if len(given) == 0 {
 				return showConsents(c.Context(), a, (*skepclient.Client).ListConsents)
 			}
-			return showConsents(c.Context(), a, cmdutil.With((*skepclient.Client).ChangeConsents, &skepv1.ChangeConsentsRequest{Allow: given}))
+			req.Allow = given
+			return changeConsents(c.Context(), a, req)
 		},
 	}
+	cmdutil.RuleFlags{Team: &req.Team, Stack: &req.Stack, DryRun: &req.DryRun}.Add(c)
+	return c
 }
 
 func disallowCommand(a *cmdutil.App) *cobra.Command {
-	return &cobra.Command{
+	req := new(skepv1.ChangeConsentsRequest)
+	c := &cobra.Command{
 		Use:   "disallow CONSENT...",
 		Short: "Revoke privileges granted with skep allow",
 		Long: `Revoke permissions granted with skep allow. Running tasks are not affected. New tasks that need the
@@ -53,9 +76,19 @@ update their services.`,
 		Args:              cmdutil.Args(1, -1),
 		ValidArgsFunction: completeConsents,
 		RunE: func(c *cobra.Command, given []string) error {
-			return showConsents(c.Context(), a, cmdutil.With((*skepclient.Client).ChangeConsents, &skepv1.ChangeConsentsRequest{Disallow: given}))
+			req.Disallow = given
+			return changeConsents(c.Context(), a, req)
 		},
 	}
+	cmdutil.RuleFlags{Team: &req.Team, Stack: &req.Stack, Warn: &req.Warn, DryRun: &req.DryRun}.Add(c)
+	return c
+}
+
+func changeConsents(ctx context.Context, a *cmdutil.App, req *skepv1.ChangeConsentsRequest) error {
+	if req.GetDryRun() {
+		a.Infof(dryRunHeading)
+	}
+	return showConsents(ctx, a, cmdutil.With((*skepclient.Client).ChangeConsents, req))
 }
 
 func completeConsents(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
@@ -74,6 +107,8 @@ func showConsents(ctx context.Context, a *cmdutil.App, r cmdutil.Request[*skepv1
 			state := "no"
 			if info.GetAllowed() {
 				state = "yes"
+			} else if len(info.GetExcept()) > 0 {
+				state = "only " + strings.Join(info.GetExcept(), ",")
 			}
 			rows = append(rows, []string{info.GetName(), state, info.GetMeaning(), strings.Join(info.GetServices(), ",")})
 		}

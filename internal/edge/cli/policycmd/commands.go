@@ -1,5 +1,5 @@
-// Package policycmd implements the commands that restrict what services may do: policy, allow, disallow, defaults,
-// limit and trust. The swarm stores and enforces the rules; only `skep policy test` evaluates them locally.
+// Package policycmd implements the commands that restrict what services may do: team, policy, allow, disallow,
+// defaults, limit and trust. The swarm stores and enforces the rules; only `skep policy test` evaluates them locally.
 package policycmd
 
 import (
@@ -16,6 +16,7 @@ func Commands(a *cmdutil.App) []*cobra.Command {
 		disallowCommand(a),
 		limitCommand(a),
 		policyCommand(a),
+		teamCommand(a),
 		trustCommand(a),
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/teams"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/planfmt"
 )
@@ -62,7 +63,7 @@ func defaultsSetCommand(a *cmdutil.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "set DEFAULT...",
 		Short: "Set defaults",
-		Long: `Set defaults for the whole swarm, or with --stack for one stack, whose services then get both sets.
+		Long: `Set defaults for the whole swarm, or for one team or stack, whose services then get both sets.
 Defaults apply to new tasks; running tasks are not affected.`,
 		Example:           `  skep defaults set no-new-privileges read-only --dry-run`,
 		Args:              cmdutil.Args(1, -1),
@@ -72,7 +73,7 @@ Defaults apply to new tasks; running tasks are not affected.`,
 			return changeDefaults(a, c, req)
 		},
 	}
-	defaultsFlags(c, req)
+	cmdutil.RuleFlags{Team: &req.Team, Stack: &req.Stack, Warn: &req.Warn, DryRun: &req.DryRun}.Add(c)
 	return c
 }
 
@@ -93,13 +94,8 @@ func defaultsRmCommand(a *cmdutil.App) *cobra.Command {
 			return changeDefaults(a, c, req)
 		},
 	}
-	defaultsFlags(c, req)
+	cmdutil.RuleFlags{Team: &req.Team, Stack: &req.Stack, DryRun: &req.DryRun}.Add(c)
 	return c
-}
-
-func defaultsFlags(c *cobra.Command, d *skepv1.ChangeDefaultsRequest) {
-	c.Flags().StringVar(&d.Stack, "stack", "", "change the defaults of the services of this stack only")
-	c.Flags().BoolVar(&d.DryRun, "dry-run", false, "list the services whose new tasks would differ, without changing anything")
 }
 
 func completeDefaults(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
@@ -144,11 +140,7 @@ func printDefaults(a *cmdutil.App, r *skepv1.ListDefaultsResponse) error {
 	}
 	var rows [][]string
 	for _, d := range r.GetDefaults() {
-		scope := "all services"
-		if d.GetStack() != "" {
-			scope = "stack " + d.GetStack()
-		}
-		rows = append(rows, []string{scope, strings.Join(d.GetValues(), ", ")})
+		rows = append(rows, []string{teams.Describe(d.GetTeam(), d.GetStack()), strings.Join(d.GetValues(), ", ") + cmdutil.WarnOnly(d.GetWarn())})
 	}
 	if err := a.Table([]string{"FOR", "DEFAULTS"}, rows); err != nil {
 		return err

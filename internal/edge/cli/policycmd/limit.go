@@ -1,28 +1,28 @@
 package policycmd
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
-	"math/big"
-	"strconv"
+	"slices"
 	"strings"
 
-	units "github.com/docker/go-units"
 	"github.com/spf13/cobra"
 
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/limits"
+	"github.com/skep-dev/skep/internal/core/teams"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 )
 
 func limitCommand(a *cmdutil.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "limit",
-		Short: "Manage resource limits of stacks",
-		Long: `Limit the CPUs, memory, tasks and published ports that the services of a stack can use. A service
-belongs to the stack whose name is its prefix: shop_web belongs to shop. The limits apply to every
-user who creates or updates these services, including admins.`,
+		Short: "Manage resource limits of stacks and teams",
+		Long: `Limit the CPUs, memory, tasks, published ports, volumes, networks and secrets of a stack, or with
+--team of all stacks of a team together. An object belongs to the stack whose name is its prefix:
+shop_web belongs to shop. The limits apply to every user, including admins.`,
 		Example: `  # At most 4 CPUs, 8 GiB of memory and 50 tasks
   skep limit set shop --cpus 4 --memory 8g --tasks 50
 
@@ -34,12 +34,12 @@ user who creates or updates these services, including admins.`,
 }
 
 func limitSetCommand(a *cmdutil.App) *cobra.Command {
-	given := map[limits.Amount]*string{}
-	dry := false
+	req := &skepv1.SetLimitRequest{Most: new(skepv1.Amounts)}
 	c := &cobra.Command{
-		Use:   "set STACK",
+		Use:   "set [STACK]",
 		Short: "Set limits of a stack",
 		Long: `Set the limits of a stack. Limits that you omit are unchanged; the value none removes a limit.
+Without --warn, all limits of the stack or team are enforced.
 
 Usage is calculated as if all tasks were running: the number of tasks times the CPU and memory limit
 of each. In a stack with such a limit, every service therefore needs --limit-cpu or --limit-memory
@@ -55,12 +55,15 @@ Running tasks are never stopped. Services over the limit can stay or shrink, but
 
   # Remove the CPU limit
   skep limit set shop --cpus none`,
-		Args: cmdutil.Args(1, 1),
+		Args: stacksOrScope(1),
 		RunE: func(c *cobra.Command, names []string) error {
-			req := &skepv1.SetLimitRequest{Stack: names[0], Most: new(skepv1.Amounts), DryRun: dry}
-			if err := addLimits(req, given); err != nil {
+			if len(names) > 0 {
+				req.Stack = names[0]
+			}
+			if err := addLimits(c, req); err != nil {
 				return err
 			}
+			dry := req.GetDryRun()
 			return cmdutil.Show(c.Context(), a, cmdutil.With((*skepclient.Client).SetLimit, req), func(answer *skepv1.LimitInfo) error {
 				if err := printLimits(a, answer); err != nil {
 					return err
@@ -70,73 +73,70 @@ Running tasks are never stopped. Services over the limit can stay or shrink, but
 					a.Infof("\nThe limits would refuse nothing that runs. Run the command without --dry-run to set them.")
 				case dry:
 					a.Infof("\nThe limits would refuse this if it were created today:\n  %s", strings.Join(answer.GetProblems(), "\n  "))
-				case len(answer.GetProblems()) > 0:
+				case len(answer.GetProblems()) > 0 && !answer.GetWarn():
 					a.Infof("\nThis keeps running, but cannot grow:\n  %s", strings.Join(answer.GetProblems(), "\n  "))
 				}
 				return nil
 			})
 		},
 	}
-	for _, amount := range limits.Amounts() {
-		help := map[limits.Amount]string{
-			limits.CPUs: "total CPUs of all tasks, such as 1.5", limits.Memory: "total memory of all tasks, such as 512m or 8g",
-			limits.Tasks: "number of tasks", limits.Ports: "number of published ports",
-		}[amount]
-		given[amount] = c.Flags().String(amount.String(), "", help+"; none removes the limit")
-	}
-	c.Flags().BoolVar(&dry, "dry-run", false, "show what the limits would reject, without changing anything")
+	amountFlags(c)
+	cmdutil.RuleFlags{Team: &req.Team, Stack: &req.Stack, Warn: &req.Warn, DryRun: &req.DryRun}.Add(c)
 	return c
 }
 
-// addLimits adds the limits from the flags to a request.
-func addLimits(req *skepv1.SetLimitRequest, given map[limits.Amount]*string) error {
-	changed := false
-	for _, amount := range limits.Amounts() {
-		text := strings.TrimSpace(*given[amount])
-		switch text {
-		case "":
-			continue
-		case "none":
-			req.Lift, changed = append(req.Lift, amount.String()), true
-			continue
+// stacksOrScope accepts either up to most stacks as arguments, or one of the flags --team and --stack.
+func stacksOrScope(most int) cobra.PositionalArgs {
+	return func(c *cobra.Command, given []string) error {
+		if c.Flags().Changed("team") || c.Flags().Changed("stack") {
+			return cmdutil.Args(0, 0)(c, given)
 		}
-		n, err := readAmount(amount, text)
+		return cmdutil.Args(1, most)(c, given)
+	}
+}
+
+// amountFlags adds a flag for each amount of a quota.
+func amountFlags(c *cobra.Command) {
+	help := map[limits.Amount]string{
+		limits.CPUs: "total CPUs of all tasks, such as 1.5", limits.Memory: "total memory of all tasks, such as 512m or 8g",
+		limits.Tasks: "number of tasks", limits.Ports: "number of published ports", limits.Volumes: "number of volumes that services mount",
+		limits.Networks: "number of networks", limits.Secrets: "number of secrets",
+	}
+	for _, amount := range limits.Amounts() {
+		c.Flags().String(amount.String(), "", help[amount]+"; none removes the limit")
+	}
+}
+
+// amountFlag reads a flag with a quantity. n is nil for "none", and if the flag is not given.
+func amountFlag(c *cobra.Command, name string, amount limits.Amount) (n *int64, given bool, err error) {
+	text := strings.TrimSpace(c.Flags().Lookup(name).Value.String())
+	if text == "" || text == "none" {
+		return nil, text != "", nil
+	}
+	value, err := amount.Parse(text)
+	if err != nil {
+		return nil, true, fmt.Errorf("--%s %s: %w, or none", name, text, err)
+	}
+	return &value, true, nil
+}
+
+// addLimits adds the limits from the flags to a request.
+func addLimits(c *cobra.Command, req *skepv1.SetLimitRequest) error {
+	changed := c.Flags().Changed("warn")
+	for _, amount := range limits.Amounts() {
+		n, given, err := amountFlag(c, amount.String(), amount)
 		if err != nil {
 			return err
 		}
-		amount.Set(req.GetMost(), &n)
-		changed = true
+		if amount.Set(req.GetMost(), n); given && n == nil {
+			req.Lift = append(req.Lift, amount.String())
+		}
+		changed = changed || given
 	}
 	if !changed {
-		return errors.New("no limit given: name at least one of --cpus, --memory, --tasks and --ports")
+		return errors.New("no limit given: name at least one of --cpus, --memory, --tasks, --ports, --volumes, --networks and --secrets")
 	}
 	return nil
-}
-
-func readAmount(amount limits.Amount, text string) (n int64, err error) {
-	wants := "a whole number"
-	switch amount {
-	case limits.CPUs:
-		wants = "a number such as 4 or 1.5"
-		r, ok := new(big.Rat).SetString(text)
-		if ok = ok && !strings.ContainsAny(text, "/eEpPxX_"); ok {
-			r.Mul(r, big.NewRat(1e9, 1))
-			ok = r.IsInt() && r.Num().IsInt64()
-		}
-		if !ok {
-			return 0, fmt.Errorf("--cpus %s: it must be %s, or none", text, wants)
-		}
-		n = r.Num().Int64()
-	case limits.Memory:
-		wants = "a size such as 512m or 8g"
-		n, err = units.RAMInBytes(text)
-	default:
-		n, err = strconv.ParseInt(text, 10, 32)
-	}
-	if err != nil || n < 0 {
-		return 0, fmt.Errorf("--%s %s: it must be %s, or none", amount, text, wants)
-	}
-	return n, nil
 }
 
 func limitLsCommand(a *cmdutil.App) *cobra.Command {
@@ -160,43 +160,73 @@ marks stacks running something that the limits would reject; --json has the deta
 }
 
 func printLimits(a *cmdutil.App, list ...*skepv1.LimitInfo) error {
+	// The other amounts get a column only where they are limited.
+	columns := slices.DeleteFunc(limits.Amounts(), func(amount limits.Amount) bool {
+		return amount > limits.Ports && !slices.ContainsFunc(list, func(l *skepv1.LimitInfo) bool { _, ok := amount.Of(l.GetMost()); return ok })
+	})
+	header := []string{"STACK"}
+	for _, amount := range columns {
+		header = append(header, strings.ToUpper(amount.String()))
+	}
 	var rows [][]string
 	for _, l := range list {
-		name := l.GetStack()
+		name := cmp.Or(l.GetStack(), teams.Prefix+l.GetTeam()) + cmdutil.WarnOnly(l.GetWarn())
 		if len(l.GetProblems()) > 0 {
 			name += " !"
 		}
 		row := []string{name}
-		for _, amount := range limits.Amounts() {
-			used, _ := amount.Of(l.GetUsed())
-			cell := amount.Text(used)
-			if most, ok := amount.Of(l.GetMost()); ok {
-				cell += "/" + amount.Text(most)
-			}
-			row = append(row, cell)
+		for _, amount := range columns {
+			row = append(row, usage(amount, l.GetUsed(), l.GetMost()))
 		}
 		rows = append(rows, row)
 	}
-	return a.Table([]string{"STACK", "CPUS", "MEMORY", "TASKS", "PORTS"}, rows)
+	return a.Table(header, rows)
+}
+
+// usage formats an amount as USED/LIMIT, or as USED if it is unlimited.
+func usage(amount limits.Amount, used, most *skepv1.Amounts) string {
+	n, _ := amount.Of(used)
+	if limit, ok := amount.Of(most); ok {
+		return amount.Text(n) + "/" + amount.Text(limit)
+	}
+	return amount.Text(n)
 }
 
 func limitRmCommand(a *cmdutil.App) *cobra.Command {
-	return &cobra.Command{
-		Use:     "rm STACK...",
-		Short:   "Remove all limits from stacks",
-		Long:    `Remove all limits of stacks. To remove one limit, run skep limit set STACK with the value none.`,
+	var (
+		team, stack string
+		dry         bool
+	)
+	c := &cobra.Command{
+		Use:   "rm [STACK...]",
+		Short: "Remove all limits from stacks or a team",
+		Long: `Remove all limits of stacks, or the budget of a team. To remove one limit, run skep limit set with the
+value none.`,
 		Example: `  skep limit rm shop`,
-		Args:    cmdutil.Args(1, -1),
+		Args:    stacksOrScope(-1),
 		RunE: func(c *cobra.Command, given []string) error {
+			if len(given) == 0 {
+				given = []string{stack}
+			}
 			var errs []error
 			for _, stack := range given {
-				if _, err := cmdutil.Call(c.Context(), a, cmdutil.With((*skepclient.Client).RemoveLimit, stack)); err != nil {
-					errs = append(errs, err)
-					continue
+				var err error
+				if team == "" && !dry { // older managers know only this request
+					_, err = cmdutil.Call(c.Context(), a, cmdutil.With((*skepclient.Client).RemoveLimit, stack))
+				} else {
+					req := &skepv1.SetLimitRequest{Team: team, Stack: stack, Remove: true, DryRun: dry}
+					_, err = cmdutil.Call(c.Context(), a, cmdutil.With((*skepclient.Client).SetLimit, req))
 				}
-				a.Infof("%s", stack)
+				switch errs = append(errs, err); {
+				case err == nil && dry:
+					a.Infof("the limits of %s would be removed", teams.Describe(team, stack))
+				case err == nil:
+					a.Infof("%s", stack+team)
+				}
 			}
 			return errors.Join(errs...)
 		},
 	}
+	cmdutil.RuleFlags{Team: &team, Stack: &stack, DryRun: &dry}.Add(c)
+	return c
 }

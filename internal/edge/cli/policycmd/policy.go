@@ -18,22 +18,30 @@ import (
 func policyCommand(a *cmdutil.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "policy",
-		Short: "Manage admission rules for images, limits, mounts, ports and root",
+		Short: "Manage admission rules, and the whole policy as one file",
 		Long: `Set rules that services must comply with. A new swarm has none, except those that skep allow lifts. The
 swarm rejects new services and updates that violate a rule, from any user and any tool. With --warn, it
 accepts them and warns the user. Existing services that violate a rule are listed and keep running.
 
 ` + ruleTexts() + `
-Only admins can change rules.`,
+Only admins can change rules.
+
+export --all, plan and apply work on the swarm's whole policy: teams, users, limits, defaults, trusted keys
+and network rules too.`,
 		Example: `  # See which services a rule would affect, then set it
   skep policy set no-floating-tags --dry-run
   skep policy set no-floating-tags
 
   # Test a compose file; no swarm is required
-  skep policy test compose.yaml`,
+  skep policy test compose.yaml
+
+  # Keep the whole policy in git
+  skep policy export --all > policy.yaml
+  skep policy plan policy.yaml
+  skep policy apply policy.yaml`,
 	}
 	c.AddCommand(policyLsCommand(a), policySetCommand(a), policyRmCommand(a), policyTestCommand(a), policyExportCommand(a),
-		policyApplyCommand(a))
+		policyPlanCommand(a), policyApplyCommand(a), policySchemaCommand(a))
 	return c
 }
 
@@ -146,6 +154,9 @@ func appliesTo(p *skepv1.PolicyInfo) string {
 	text := "all"
 	if len(p.GetStacks()) > 0 {
 		text = strings.Join(p.GetStacks(), ", ")
+	}
+	if p.GetTeam() != "" {
+		text += " of team " + p.GetTeam()
 	}
 	if len(p.GetExcept()) > 0 {
 		text += " but " + strings.Join(p.GetExcept(), ", ")

@@ -4,13 +4,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/spf13/cobra"
 
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/policy"
+	"github.com/skep-dev/skep/internal/core/swarmpolicy"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
+	"github.com/skep-dev/skep/internal/edge/cli/policyfile"
 	"github.com/skep-dev/skep/internal/edge/compose"
 	"github.com/skep-dev/skep/internal/edge/dockerapi/convert"
 	"github.com/skep-dev/skep/internal/edge/planfmt"
@@ -59,7 +62,7 @@ A container's user is often set only in its image. In that case only the nodes c
 		},
 	}
 	c.Flags().StringArrayVar(&t.rules, "rule", nil, "rule to test, in the syntax of skep policy set (repeatable)")
-	c.Flags().StringVar(&t.file, "rules", "", "file with rules, as skep policy export prints them")
+	c.Flags().StringVar(&t.file, "rules", "", "file with rules, as skep policy export prints them, with or without --all")
 	c.Flags().BoolVar(&t.swarm, "swarm", false, "use the swarm's rules")
 	c.Flags().StringVar(&t.compose.Name, "name", "",
 		"name of the stack (default: COMPOSE_PROJECT_NAME, the key name in the file, or the name of its directory)")
@@ -87,6 +90,7 @@ func testPolicies(ctx context.Context, a *cmdutil.App, t policyTest) error {
 		if err != nil {
 			return fmt.Errorf("service %s: %w", s.Spec.Name, err)
 		}
+		set.Teams.FillLimits(nil, spec)
 		findings := set.Check(nil, spec)
 		for _, f := range findings {
 			found = append(found, testFinding{s.Spec.Name, f.Rule, f.What, f.Instead, f.Refused && !report})
@@ -121,31 +125,29 @@ func printTestResults(a *cmdutil.App, services int, found []testFinding, report 
 
 // rulesToTest returns the rules that the flags name, or all that need no values.
 func rulesToTest(ctx context.Context, a *cmdutil.App, t policyTest) (policy.Set, error) {
-	rules := new(skepv1.AdmissionRules)
+	if t.swarm {
+		return rulesOfSwarm(ctx, a)
+	}
+	p := new(skepv1.SwarmPolicy)
+	if t.file != "" {
+		var err error
+		if p, err = rulesOfFile(a, t.file); err != nil {
+			return policy.Set{}, err
+		}
+	}
 	for _, text := range t.rules {
 		r, err := parseRule(text)
 		if err != nil {
 			return policy.Set{}, fmt.Errorf("--rule %q: %w", text, err)
 		}
-		rules.Rules = append(rules.Rules, r)
+		p.Admission = append(p.Admission, r)
 	}
-	switch {
-	case t.swarm:
-		return rulesOfSwarm(ctx, a)
-	case t.file != "":
-		read, err := readRules(a, t.file)
-		if err != nil {
-			return policy.Set{}, err
-		}
-		rules.Rules = append(read, rules.Rules...)
-	case len(t.rules) == 0:
-		for _, r := range policy.Rules() {
-			if s, err := policy.Read(&skepv1.RuleSetting{Rule: r.Name}); err == nil {
-				rules.Rules = append(rules.Rules, s)
-			}
+	for _, r := range policy.Rules() {
+		if s, err := policy.Read(&skepv1.RuleSetting{Rule: r.Name}); err == nil && t.file == "" && len(t.rules) == 0 {
+			p.Admission = append(p.Admission, s)
 		}
 	}
-	set := policy.Set{Admission: rules}
+	set := policy.FromPolicy(p)
 	for _, r := range policy.Rules() { // rules that are not named are not tested
 		if r.Consent != "" && set.Setting(r.Name) == nil {
 			set.Allowed = append(set.Allowed, r.Consent)
@@ -154,10 +156,34 @@ func rulesToTest(ctx context.Context, a *cmdutil.App, t policyTest) (policy.Set,
 	return set, nil
 }
 
+// rulesOfFile returns a policy with the admission rules of a file in either format.
+func rulesOfFile(a *cmdutil.App, name string) (*skepv1.SwarmPolicy, error) {
+	text, err := readPolicyFile(a, name)
+	if err != nil {
+		return nil, err
+	}
+	if !policyfile.IsYAML(text) {
+		rules, err := parseRules(name, string(text))
+		return &skepv1.SwarmPolicy{Admission: rules}, err
+	}
+	req, err := policyfile.Parse(name, text)
+	if err != nil {
+		return nil, err
+	}
+	p := req.GetPolicy()
+	for _, r := range policy.Rules() { // a file with the section allow says that the other consents are missing
+		if r.Consent != "" && slices.Contains(req.GetSections(), swarmpolicy.Allow) && !slices.Contains(p.GetAllow(), string(r.Consent)) {
+			p.Admission = append(p.Admission, &skepv1.RuleSetting{Rule: r.Name}) // an earlier setting takes precedence
+		}
+	}
+	return p, nil
+}
+
 func rulesOfSwarm(ctx context.Context, a *cmdutil.App) (policy.Set, error) {
 	answer, err := cmdutil.Call(ctx, a, (*skepclient.Client).ListPolicies)
 	if err != nil {
 		return policy.Set{}, err
 	}
-	return policy.FromInfo(answer.GetPolicies()), nil
+	known, err := a.Teams(ctx)
+	return policy.FromInfo(answer.GetPolicies(), known), err
 }

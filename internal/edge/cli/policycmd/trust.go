@@ -1,6 +1,7 @@
 package policycmd
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/core/teams"
 	"github.com/skep-dev/skep/internal/core/trust"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 )
@@ -40,15 +42,18 @@ apply to docker run. Without rules, any image can run.`,
 
 func trustAddCommand(a *cmdutil.App) *cobra.Command {
 	var (
-		files          []string
-		exempt, dryRun bool
+		files  []string
+		exempt bool
+		req    = new(skepv1.ChangeTrustRequest)
 	)
 	c := &cobra.Command{
-		Use:   "add IMAGES",
-		Short: "Require a signature for matching images",
+		Use:     "add IMAGES",
+		Aliases: []string{"set"},
+		Short:   "Require a signature for matching images",
 		Long: `Require a signature for images. IMAGES is a repository, such as registry.example/shop/web, or a
 prefix followed by *: 'registry.example/shop/*', or '*' for all images. Quote it so that the shell
-does not expand the *. If several rules match an image, the longest wins.
+does not expand the *. If several rules match an image, the longest wins. The rules of a
+team or stack apply in addition to the swarm's.
 
 A key is a public key in a PEM file. A signature from any one of the keys is enough. If the rule
 already exists, the keys are added to it. Running tasks are not affected. New tasks of services with
@@ -61,7 +66,7 @@ unsigned images stay pending, and the command lists these services: try --dry-ru
   skep trust add 'docker.io/library/*' --unsigned`,
 		Args: cmdutil.Args(1, 1),
 		RunE: func(c *cobra.Command, given []string) error {
-			req := &skepv1.ChangeTrustRequest{Images: given[0], DryRun: dryRun}
+			req.Images = given[0]
 			switch {
 			case exempt && len(files) > 0:
 				return errors.New("--unsigned and --key exclude each other: images need a signature, or they do not")
@@ -86,14 +91,14 @@ unsigned images stay pending, and the command lists these services: try --dry-ru
 	}
 	c.Flags().StringArrayVar(&files, "key", nil, "file with a public key; may be given several times")
 	c.Flags().BoolVar(&exempt, "unsigned", false, "exempt these images from a broader rule that requires a signature")
-	c.Flags().BoolVar(&dryRun, "dry-run", false, "only list the services that would get no new tasks")
+	cmdutil.RuleFlags{Team: &req.Team, Stack: &req.Stack, Warn: &req.Warn, DryRun: &req.DryRun}.Add(c)
 	return c
 }
 
 func trustRmCommand(a *cmdutil.App) *cobra.Command {
 	var (
-		keys   []string
-		dryRun bool
+		keys []string
+		req  = &skepv1.ChangeTrustRequest{Change: skepv1.ChangeTrustRequest_REMOVE}
 	)
 	c := &cobra.Command{
 		Use:   "rm IMAGES",
@@ -106,7 +111,7 @@ with another key, then run docker service update --force for each.`,
   skep trust rm 'registry.example/shop/*'`,
 		Args: cmdutil.Args(1, 1),
 		RunE: func(c *cobra.Command, given []string) error {
-			req := &skepv1.ChangeTrustRequest{Change: skepv1.ChangeTrustRequest_REMOVE, Images: given[0], DryRun: dryRun}
+			req.Images = given[0]
 			for _, key := range keys {
 				data, err := os.ReadFile(key)
 				if errors.Is(err, fs.ErrNotExist) { // a key can be removed without having its file
@@ -126,7 +131,7 @@ with another key, then run docker service update --force for each.`,
 		},
 	}
 	c.Flags().StringArrayVar(&keys, "key", nil, "key to remove: its file, or its name or fingerprint as skep trust ls shows them")
-	c.Flags().BoolVar(&dryRun, "dry-run", false, "only list the services that would get no new tasks")
+	cmdutil.RuleFlags{Team: &req.Team, Stack: &req.Stack, DryRun: &req.DryRun}.Add(c)
 	return c
 }
 
@@ -150,7 +155,7 @@ lack the required signature. Their tasks keep running, but new ones stay pending
 func changeTrust(a *cmdutil.App, c *cobra.Command, req *skepv1.ChangeTrustRequest) error {
 	return cmdutil.Show(c.Context(), a, cmdutil.With((*skepclient.Client).ChangeTrust, req), func(answer *skepv1.ListTrustResponse) error {
 		if req.GetDryRun() {
-			a.Infof("nothing was changed; the result would be:")
+			a.Infof(dryRunHeading)
 		}
 		return printTrust(a, answer)
 	})
@@ -171,7 +176,11 @@ func printTrust(a *cmdutil.App, l *skepv1.ListTrustResponse) error {
 				keys = append(keys, text)
 			}
 		}
-		rows = append(rows, []string{r.GetImages(), keys[0], strings.Join(r.GetServices(), ",")})
+		images := r.GetImages()
+		if r.GetTeam()+r.GetStack() != "" {
+			images += " for " + teams.Describe(r.GetTeam(), r.GetStack())
+		}
+		rows = append(rows, []string{images + cmdutil.WarnOnly(r.GetWarn()), keys[0], strings.Join(r.GetServices(), ",")})
 		for _, k := range keys[1:] {
 			rows = append(rows, []string{"", k})
 		}
@@ -192,7 +201,8 @@ func printTrust(a *cmdutil.App, l *skepv1.ListTrustResponse) error {
 }
 
 func trustCheckCommand(a *cmdutil.App) *cobra.Command {
-	return &cobra.Command{
+	var stack string
+	c := &cobra.Command{
 		Use:   "check IMAGE",
 		Short: "Check whether an image may run, and show who signed it",
 		Long: `Show which rule applies to an image, which signatures its registry has, and which key made the
@@ -200,7 +210,9 @@ accepted one. The exit code is 1 if the swarm rejects the image.`,
 		Example: `  skep trust check registry.example/shop/web:1`,
 		Args:    cmdutil.Args(1, 1),
 		RunE: func(c *cobra.Command, given []string) error {
-			v, err := cmdutil.Call(c.Context(), a, cmdutil.With((*skepclient.Client).CheckImage, given[0]))
+			v, err := cmdutil.Call(c.Context(), a, func(c *skepclient.Client, ctx context.Context) (*skepv1.ImageVerdict, error) {
+				return c.CheckImageFor(ctx, given[0], stack)
+			})
 			if err != nil {
 				return err
 			}
@@ -219,4 +231,6 @@ accepted one. The exit code is 1 if the swarm rejects the image.`,
 			return nil
 		},
 	}
+	c.Flags().StringVar(&stack, "stack", "", "also apply the rules for this `STACK` and its team")
+	return c
 }

@@ -1,0 +1,73 @@
+package admission
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/control/scope"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/policy"
+	"github.com/skep-dev/skep/internal/core/stackname"
+	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/teams"
+)
+
+// Complete changes a spec to what is stored for the caller: with its team's task limits, and without the DNS names of
+// other stacks. old is nil for a new service.
+func Complete(ctx context.Context, s *store.Snapshot, old, spec *api.ServiceSpec) error {
+	if len(s.Policy().GetTeams()) > 0 {
+		teams.Of(s).FillLimits(old, spec)
+	}
+	return restrictNames(ctx, s, old, spec)
+}
+
+// checkStackLabel keeps a scoped user's objects out of the lists, history and rollbacks of other stacks, which go by a label.
+func checkStackLabel(ctx context.Context, s *store.Snapshot, e model.Event) error {
+	stack := stackname.FromLabel(annotationsOf(e.New))
+	if stack == "" || stack == stackname.FromLabel(annotationsOf(e.Old)) {
+		return nil
+	}
+	v, err := scope.Of(ctx, s)
+	if err != nil || v == nil || v.Scope.Holds(stack+"_*") {
+		return err
+	}
+	return model.Errorf(model.Denied, "%s %s: its label %s names stack %s, which is not in the scope of user %s: name your own stack",
+		e.Table, model.NameOf(e.New), stackname.Label, stack, v.User)
+}
+
+func annotationsOf(o model.Object) *api.Annotations {
+	switch o := o.(type) {
+	case *api.Service:
+		return o.GetSpec().GetAnnotations()
+	case *api.Network:
+		return o.GetSpec().GetAnnotations()
+	case *api.Secret:
+		return o.GetSpec().GetAnnotations()
+	case *api.Config:
+		return o.GetSpec().GetAnnotations()
+	}
+	return nil
+}
+
+// checkSecretDriver judges a secret whose value a driver provides, when it is created or its labels change. The driver
+// may select the value by those labels, so a scoped user needs the team's permission, and the rule for labels applies.
+func checkSecretDriver(ctx context.Context, s *store.Snapshot, e model.Event) error {
+	secret, _ := e.New.(*api.Secret)
+	driver, a := secret.GetSpec().GetDriver().GetName(), secret.GetSpec().GetAnnotations()
+	if driver == "" || e.Old != nil && maps.Equal(annotationsOf(e.Old).GetLabels(), a.GetLabels()) {
+		return nil
+	}
+	v, err := scope.Of(ctx, s)
+	if err != nil {
+		return err
+	}
+	rules := policy.Of(s)
+	if team := rules.Teams.Team(a.GetName()); v != nil && !slices.Contains(team.GetSecretDrivers(), driver) {
+		return model.Errorf(model.Denied, "secret %s: user %s may not use the secret driver %s: have an admin create the secret, "+
+			"or allow the driver (skep team set %s --secret-driver %[3]s)", a.GetName(), v.User, driver, cmp.Or(team.GetName(), "TEAM"))
+	}
+	return policy.Refusal(a.GetName(), rules.CheckSecret(a))
+}

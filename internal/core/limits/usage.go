@@ -1,0 +1,144 @@
+package limits
+
+import (
+	"strings"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/teams"
+)
+
+// use is how much of each amount is used.
+type use [amountCount]int64
+
+func (u *use) add(o use, sign int64) {
+	for i := range u {
+		u[i] += sign * o[i]
+	}
+}
+
+// message converts the usage to its API form.
+func (u use) message() *skepv1.Amounts {
+	m := new(skepv1.Amounts)
+	for _, a := range Amounts() {
+		a.Set(m, &u[a])
+	}
+	return m
+}
+
+// useOf returns a service's usage when all its tasks are running. An update starts additional tasks only if MaxTasks
+// allows them.
+func useOf(s *store.Snapshot, spec *api.ServiceSpec) use { return useOfTasks(spec, tasksOf(s, spec)) }
+
+// useOfTasks returns the usage of n tasks of a service. Each task counts with the greater of its limit and its
+// reservation, or with zero if it has no limit.
+func useOfTasks(spec *api.ServiceSpec, n int64) use {
+	limit, reserved := spec.GetTask().GetResources().GetLimits(), spec.GetTask().GetResources().GetReservations()
+	u := use{Tasks: n, Ports: int64(len(spec.GetEndpoint().GetPorts()))}
+	if cpus := cpuLimit(spec); cpus > 0 {
+		u[CPUs] = times(n, max(cpus, reserved.GetNanoCpus()))
+	}
+	if limit.GetMemoryBytes() > 0 {
+		u[Memory] = times(n, max(limit.GetMemoryBytes(), reserved.GetMemoryBytes()))
+	}
+	return u
+}
+
+// times multiplies with saturation, so that a sum over many services does not overflow.
+func times(n, each int64) int64 {
+	const most = 1 << 50
+	if each > 0 && n > most/each {
+		return most
+	}
+	return n * each
+}
+
+// cpuLimit returns a task's CPU limit in nano-CPUs, or 0 if it is unlimited.
+func cpuLimit(spec *api.ServiceSpec) int64 {
+	if n := spec.GetTask().GetResources().GetLimits().GetNanoCpus(); n > 0 {
+		return n
+	}
+	o, err := model.ReadOptions(spec.GetAnnotations().GetLabels())
+	if err != nil || o.CPUQuota <= 0 {
+		return 0
+	}
+	const period = 100_000 // the kernel's default, in µs
+	if o.CPUPeriod > 0 {
+		return o.CPUQuota * 1e9 / o.CPUPeriod
+	}
+	return o.CPUQuota * 1e9 / period
+}
+
+// tasksOf returns how many tasks a service has at once. A global one has a task on each node that its constraints
+// allow, also on one that is down.
+func tasksOf(s *store.Snapshot, spec *api.ServiceSpec) int64 {
+	const most = 1 << 30
+	switch {
+	case spec.GetReplicated() != nil:
+		return int64(min(spec.GetReplicated().GetReplicas(), most))
+	case spec.GetReplicatedJob() != nil:
+		return int64(min(spec.GetReplicatedJob().GetMaxConcurrent(), spec.GetReplicatedJob().GetTotalCompletions(), most))
+	}
+	constraints, err := teams.Constraints(s, spec)
+	if err != nil {
+		return 0 // it gets no tasks
+	}
+	var n int64
+	for node := range s.Nodes() {
+		if model.MatchAll(constraints, node) {
+			n++
+		}
+	}
+	return n
+}
+
+// tally sums the usage of a quota's objects.
+type tally struct {
+	s     *store.Snapshot
+	quota Quota
+	sum   use
+	// mounts counts the mounts of each volume that is shared by name.
+	mounts map[string]int64
+}
+
+// tallyOf returns the usage of the objects in a snapshot.
+func tallyOf(s *store.Snapshot, q Quota) *tally {
+	t := &tally{s: s.Whole(), quota: q, mounts: map[string]int64{}}
+	for _, table := range []model.Table{model.Services, model.Networks, model.Secrets} {
+		for o := range t.s.All(table) {
+			t.add(o, 1)
+		}
+	}
+	return t
+}
+
+// add counts an object if it belongs to the quota. A sign of -1 takes it out again.
+func (t *tally) add(o model.Object, sign int64) {
+	if o == nil || !t.quota.holds(model.NameOf(o)) {
+		return
+	}
+	switch o := o.(type) {
+	case *api.Network:
+		t.sum[Networks] += sign
+	case *api.Secret:
+		if model.FormerValueOf(o) == "" {
+			t.sum[Secrets] += sign
+		}
+	case *api.Service:
+		u := useOf(t.s, o.GetSpec())
+		for _, m := range o.GetSpec().GetTask().GetContainer().GetMounts() {
+			switch source := m.GetSource(); {
+			case m.GetType() != api.Mount_VOLUME || model.MountedImage(m) != "":
+			case source == "" || strings.Contains(source, "{{"): // each task may get its own
+				u[Volumes] += u[Tasks]
+			default:
+				before := t.mounts[source]
+				t.mounts[source] += sign
+				t.sum[Volumes] += min(t.mounts[source], 1) - min(before, 1)
+			}
+		}
+		t.sum.add(u, sign)
+	}
+}

@@ -1,0 +1,133 @@
+package swarmpolicy
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/limits"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/orch"
+	"github.com/skep-dev/skep/internal/core/policy"
+	"github.com/skep-dev/skep/internal/core/reach"
+	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/teams"
+	"github.com/skep-dev/skep/internal/core/trust"
+)
+
+// Warnings returns what the limits, defaults, signature rules and network rules that only warn have to say about a
+// service. Admission rules report their own.
+func Warnings(s *store.Snapshot, spec *api.ServiceSpec) []string {
+	list := limits.Warnings(s, spec)
+	if s.Policy() == nil {
+		return list
+	}
+	for _, text := range warnings(s, teams.Of(s), spec) {
+		list = append(list, "service "+spec.GetAnnotations().GetName()+": "+text)
+	}
+	return list
+}
+
+func warnings(s *store.Snapshot, owners teams.Owners, spec *api.ServiceSpec) []string {
+	a := spec.GetAnnotations()
+	var list []string
+	for _, image := range model.ImagesOf(spec.GetTask().GetContainer()) {
+		if why := trust.Warns(s, a.GetName(), image); why != "" {
+			list = append(list, why)
+		}
+	}
+	for _, d := range owners.Policy().GetDefaults() {
+		if !d.GetWarn() || !owners.Restricts(d.GetTeam(), d.GetStack(), a.GetName()) {
+			continue
+		}
+		h, _ := model.ReadHardening(d.GetValues()) // validated when stored
+		gets := owners.Defaults(s.Defaults(), a.GetName()).For(a, spec.GetTask())
+		if lacks := (model.Defaults{"": h}).For(a, spec.GetTask()); !gets.Covers(lacks) {
+			list = append(list, fmt.Sprintf("the defaults for %s warn that its containers lack %s: set that in the service",
+				teams.Describe(d.GetTeam(), d.GetStack()), strings.Join(lacks.Values(), ", ")))
+		}
+	}
+	for _, r := range owners.Policy().GetEgress() {
+		if !r.GetWarn() || !owners.Restricts(r.GetTeam(), r.GetStack(), a.GetName()) {
+			continue
+		}
+		rule, _ := reach.ParseEgress(r.GetRule()) // validated when stored
+		if has := reach.RulesOf(s.NetPolicy(), owners).EgressOf(a); !has.And(rule).Equal(has) {
+			list = append(list, fmt.Sprintf("the egress rule %q for %s warns that the service may connect to more: restrict it with the label %s",
+				r.GetRule(), teams.Describe(r.GetTeam(), r.GetStack()), model.EgressLabel))
+		}
+	}
+	for _, attachment := range model.NetworksOf(spec) {
+		n := s.Whole().Network(attachment.GetTarget())
+		if n != nil && Closable(n) && !model.Closed(n) && closedBy(owners, model.NameOf(n), true) != nil {
+			list = append(list, fmt.Sprintf("a rule for closed networks warns that network %s is open: list its clients in the label %s, "+
+				"then run `skep net policy close %[1]s`", model.NameOf(n), model.ReachLabel))
+		}
+	}
+	return list
+}
+
+// Violations returns what exists in a swarm although its policy would refuse, change or warn of it, sorted by service. It
+// reports the services in the snapshot's scope, and the quotas that keep selects.
+func Violations(s *store.Snapshot, keep func(limits.Quota) bool) []*skepv1.PolicyViolation {
+	var list []*skepv1.PolicyViolation
+	for _, q := range limits.Quotas(s) {
+		if !keep(q) {
+			continue
+		}
+		_, problems := limits.Used(s, q)
+		for _, text := range problems {
+			list = append(list, &skepv1.PolicyViolation{Text: fmt.Sprintf("the limit of %s: %s", q, text)})
+		}
+	}
+	rules, defaults := policy.Of(s), s.Defaults()
+	for service := range s.Services() {
+		name, spec := model.NameOf(service), service.GetSpec()
+		texts := slices.Concat(warnings(s, rules.Teams, spec), taskViolations(s, rules.Teams, defaults, service))
+		for _, f := range rules.Check(nil, spec) {
+			texts = append(texts, FindingText(f))
+		}
+		for _, image := range model.ImagesOf(spec.GetTask().GetContainer()) {
+			if why := trust.Refuses(s, name, image); why != "" {
+				texts = append(texts, "it gets no new tasks: "+why)
+			}
+		}
+		for _, text := range texts {
+			list = append(list, &skepv1.PolicyViolation{Service: name, Text: text})
+		}
+	}
+	slices.SortStableFunc(list, func(a, b *skepv1.PolicyViolation) int { return cmp.Compare(a.GetService(), b.GetService()) })
+	return list
+}
+
+// FindingText describes the violation of an admission rule, without the service.
+func FindingText(f policy.Finding) string {
+	return fmt.Sprintf("rule %s: %s: %s", within(f.Rule, f.Team, ""), f.What, f.Instead)
+}
+
+// taskViolations reports running tasks that lack a default, or are on nodes that their team may not use.
+func taskViolations(s *store.Snapshot, owners teams.Owners, defaults model.Defaults, service *api.Service) []string {
+	a := service.GetSpec().GetAnnotations()
+	gets, team := owners.Defaults(defaults, a.GetName()).For(a, service.GetSpec().GetTask()), owners.Team(a.GetName())
+	allowed, _ := model.ParseConstraints(team.GetNodes()) // validated when stored
+	var list []string
+	for t := range s.TasksByService(service.GetId()) {
+		n := s.Node(t.GetNodeId())
+		if !orch.Runs(t, n) {
+			continue
+		}
+		if !model.HardeningOf(t).Covers(gets) {
+			list = append(list, fmt.Sprintf("its running tasks lack the defaults %s: new tasks get them (docker service update --force %s)",
+				strings.Join(gets.Values(), ", "), a.GetName()))
+		}
+		if !model.MatchAll(allowed, n) {
+			list = append(list, fmt.Sprintf("it runs on node %s, which team %s may not use: its next task cannot start there, "+
+				"even if its volumes are there", model.NodeName(n), team.GetName()))
+		}
+	}
+	slices.Sort(list)
+	return slices.Compact(list)
+}
