@@ -1,6 +1,7 @@
 package admission_test
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"maps"
@@ -13,85 +14,163 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/control/features/releases"
+	"github.com/skep-dev/skep/internal/control/features/teamadmin"
+	"github.com/skep-dev/skep/internal/control/ops"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/edge/cli/policyfile"
 	"github.com/skep-dev/skep/internal/sim/fixture"
 )
 
 // edits returns changes to a spec. Some are harmless, and the others are refused alone or in some combination.
 func edits() map[string]func(*api.ServiceSpec) {
-	container := fixture.WithContainer
+	container := func(edit func(*api.ContainerSpec)) func(*api.ServiceSpec) {
+		return func(s *api.ServiceSpec) { edit(cmp.Or(s.GetTask().GetContainer(), new(api.ContainerSpec))) }
+	}
 	mount := func(m *api.Mount) func(*api.ServiceSpec) {
 		return container(func(c *api.ContainerSpec) { c.Mounts = []*api.Mount{m} })
 	}
 	network := func(id string) func(*api.ServiceSpec) {
 		return func(s *api.ServiceSpec) {
+			s.Task = cmp.Or(s.GetTask(), new(api.TaskSpec))
 			s.Task.Networks = []*api.NetworkAttachmentConfig{{Target: id, Aliases: []string{"db"}}}
 		}
 	}
 	logTo := func(driver, key, value string) func(*api.ServiceSpec) {
 		return func(s *api.ServiceSpec) {
+			s.Task = cmp.Or(s.GetTask(), new(api.TaskSpec))
 			s.Task.LogDriver = &api.Driver{Name: driver, Options: map[string]string{key: value}}
 		}
 	}
 	return map[string]func(*api.ServiceSpec){
-		"own volume":     mount(&api.Mount{Type: api.Mount_VOLUME, Source: "shop_data", Target: "/d"}),
-		"foreign volume": mount(&api.Mount{Type: api.Mount_VOLUME, Source: "blog_data", Target: "/d"}),
-		"named tmpfs":    mount(&api.Mount{Type: api.Mount_TMPFS, Source: "blog_data", Target: "/d"}),
-		"bind mount":     mount(&api.Mount{Type: api.Mount_BIND, Source: "/", Target: "/d"}),
-		"hostname":       container(func(c *api.ContainerSpec) { c.Hostname = "db" }),
-		"own network":    network("w1"),
-		"other network":  network("w2"),
-		"shared network": network("w3"),
-		"read-only":      container(func(c *api.ContainerSpec) { c.ReadOnly = true }),
-		"writable":       container(func(c *api.ContainerSpec) { c.ReadOnly = false }),
-		"opt out":        fixture.WithLabel(model.NoDefaultLabel, "all"),
-		"log size":       logTo("json-file", "max-size", "1m"),
-		"log address":    logTo("syslog", "syslog-address", "unix:///run/test.sock"),
-		"OOM score":      container(func(c *api.ContainerSpec) { c.OomScoreAdj = -1000 }),
+		"own volume":      mount(&api.Mount{Type: api.Mount_VOLUME, Source: "shop_data", Target: "/d"}),
+		"foreign volume":  mount(&api.Mount{Type: api.Mount_VOLUME, Source: "blog_data", Target: "/d"}),
+		"named tmpfs":     mount(&api.Mount{Type: api.Mount_TMPFS, Source: "blog_data", Target: "/d"}),
+		"bind mount":      mount(&api.Mount{Type: api.Mount_BIND, Source: "/", Target: "/d"}),
+		"hostname":        container(func(c *api.ContainerSpec) { c.Hostname = "db" }),
+		"own network":     network("w1"),
+		"other network":   network("w2"),
+		"shared network":  network("w3"),
+		"read-only":       container(func(c *api.ContainerSpec) { c.ReadOnly = true }),
+		"writable":        container(func(c *api.ContainerSpec) { c.ReadOnly = false }),
+		"opt out":         fixture.WithLabel(model.NoDefaultLabel, "all"),
+		"log size":        logTo("json-file", "max-size", "1m"),
+		"log address":     logTo("syslog", "syslog-address", "unix:///run/test.sock"),
+		"OOM score":       container(func(c *api.ContainerSpec) { c.OomScoreAdj = -1000 }),
+		"volume template": mount(&api.Mount{Type: api.Mount_VOLUME, Source: `shop_{{index .Service.Labels "volume"}}`, Target: "/d"}),
+		"template value":  fixture.WithLabel("volume", "eu_data"),
+		"foreign secret": container(func(c *api.ContainerSpec) {
+			c.Secrets = []*api.SecretReference{{SecretId: "x2", SecretName: "shop_key", Target: &api.SecretReference_File{File: &api.FileTarget{Name: "k"}}}}
+		}),
+		"own flags":      fixture.WithLabel("skep.security-opt", "no-new-privileges"),
+		"own API socket": fixture.WithLabel("skep.api", "operator"),
+		"CPU quota":      fixture.WithLabel("skep.cpu-quota", "1000"),
+		"route":          fixture.WithLabel("traefik.enable", "true"),
 		"image ID":       container(func(c *api.ContainerSpec) { c.Image = "sha256:abcdef" }),
 	}
 }
 
-// TestNothingIsAllowedInSteps has a team's operator create, update and roll back a service at random. Every spec that is
-// stored must also be accepted, unchanged, by a single create.
+// strictPolicy has a setting of every kind for the team shop.
+const strictPolicy = `
+teams:
+  - {name: shop, stacks: [shop], budget: {tasks: 20, memory: 4g, ports: 3, volumes: 4}, task-limits: {memory: 64m}}
+  - {name: europe, stacks: [shop_eu]}
+users:
+  - {name: anna, role: operator, teams: [shop]}
+  - {name: bert, role: operator, stacks: [blog]}
+admission:
+  - {rule: no-floating-tags}
+  - {rule: no-low-ports}
+  - {rule: no-root, team: shop}
+  - {rule: max-replicas, team: shop, values: [5]}
+  - {rule: restricted-labels, team: shop, values: [traefik.**, traefik.enable=false]}
+defaults:
+  - {options: [read-only]}
+  - {options: [no-new-privileges, cap-drop=ALL, userns], team: shop}
+`
+
+// TestNothingIsAllowedInSteps has a team's operator create, update, roll back, remove and deploy services at random, with
+// edits of every field of the spec. Every spec that is stored must also be accepted, unchanged, by a single create.
 func TestNothingIsAllowedInSteps(t *testing.T) {
 	t.Parallel()
 	ctx, o, state := fixture.Teams(t)
-	if _, err := state.Update(ctx, func(tx *store.Tx) error {
-		return tx.SetDefaults(rand.Reader, model.Defaults{"": {ReadOnly: true}})
-	}); err != nil {
+	fixture.RaiseLevel(t, state, model.LevelNewest)
+	policy, err := policyfile.Parse("policy", []byte(strictPolicy))
+	if err == nil {
+		_, err = teamadmin.New(state, rand.Reader).ApplyPolicy(t.Context(), policy)
+	}
+	if err == nil {
+		_, err = o.RemoveService(ctx, &api.RemoveServiceRequest{ServiceId: "s1"}) // it predates the policy
+	}
+	if err != nil {
 		t.Fatal(err)
 	}
-	empty, all := state.View(), edits()
-	names := rapid.SliceOfN(rapid.SampledFrom(slices.Sorted(maps.Keys(all))), 1, 2)
+	empty, known, fields := state.View(), edits(), specFields()
+	edit := func(t *rapid.T, spec *api.ServiceSpec) {
+		for range rapid.IntRange(1, 3).Draw(t, "edits") {
+			if spec.Annotations = cmp.Or(spec.GetAnnotations(), new(api.Annotations)); rapid.Bool().Draw(t, "known") {
+				known[rapid.SampledFrom(slices.Sorted(maps.Keys(known))).Draw(t, "edit")](spec)
+			} else { // rapid prefers the first elements, so the index is scattered
+				editField(t, spec, fields[rapid.Uint32().Draw(t, "field")*2654435761%uint32(len(fields))])
+			}
+		}
+	}
+	stored := 0
 	rapid.Check(t, func(t *rapid.T) {
 		swarm := o.DryRun(empty)
-		made, err := swarm.CreateService(ctx, &api.CreateServiceRequest{Spec: fixture.Spec("shop_x")})
-		if err != nil {
-			t.Fatal(err)
-		}
-		for range 40 {
-			s := swarm.State().Unscoped().View().Service(made.GetService().GetId())
-			req := &api.UpdateServiceRequest{ServiceId: s.GetId(), ServiceVersion: s.GetMeta().GetVersion(), Spec: model.Clone(s.GetSpec())}
-			if rapid.IntRange(0, 9).Draw(t, "rollback") == 9 {
-				req.Rollback = api.UpdateServiceRequest_PREVIOUS
-			} else {
-				for _, name := range names.Draw(t, "edits") {
-					all[name](req.GetSpec())
+		for range 100 {
+			name := rapid.SampledFrom([]string{"shop_x", "shop_y"}).Draw(t, "service")
+			before := swarm.State().Unscoped().View()
+			_ = step(ctx, t, swarm, name, edit) // many are refused
+			for service := range swarm.State().Unscoped().View().Services() {
+				spec := service.GetSpec()
+				if proto.Equal(before.Service(service.GetId()).GetSpec(), spec) {
+					continue
 				}
-			}
-			updated, err := swarm.UpdateService(ctx, req)
-			if err != nil {
-				continue
-			}
-			stored := updated.GetService().GetSpec()
-			direct, err := o.DryRun(empty).CreateService(ctx, &api.CreateServiceRequest{Spec: stored})
-			if err != nil || !proto.Equal(direct.GetService().GetSpec(), stored) {
-				t.Fatalf("updates reached %v, but a create gives %v, %v", stored, direct.GetService().GetSpec(), err)
+				stored++
+				direct, err := o.DryRun(empty).CreateService(ctx, &api.CreateServiceRequest{Spec: spec})
+				if err != nil || !proto.Equal(direct.GetService().GetSpec(), spec) {
+					t.Fatalf("steps reached %v, but a create gives %v, %v", spec, direct.GetService().GetSpec(), err)
+				}
 			}
 		}
 	})
+	if t.Logf("%d specs were stored, with edits of %d fields", stored, len(fields)); stored < 500 && !t.Failed() {
+		t.Error("too few steps were accepted to show anything")
+	}
+}
+
+// step makes one random request about the service with a name.
+func step(ctx context.Context, t *rapid.T, swarm *ops.Ops, name string, edit func(*rapid.T, *api.ServiceSpec)) (err error) {
+	view := swarm.State().Unscoped().View()
+	old := view.Service(view.IDByName(model.Services, name))
+	update := &api.UpdateServiceRequest{ServiceId: old.GetId(), ServiceVersion: old.GetMeta().GetVersion(), Spec: model.Clone(old.GetSpec())}
+	fresh := fixture.ShopService(name, "busybox:1", 1)
+	revision := rapid.Uint64Range(0, 8).Draw(t, "revision")
+	switch kind := rapid.IntRange(0, 15).Draw(t, "request"); {
+	case old == nil:
+		edit(t, fresh)
+		_, err = swarm.CreateService(ctx, &api.CreateServiceRequest{Spec: fresh})
+	case kind == 15:
+		_, err = swarm.RemoveService(ctx, &api.RemoveServiceRequest{ServiceId: old.GetId()})
+	case kind == 14:
+		_, err = releases.NewHistory(swarm).ReturnStackTo(ctx, &skepv1.ReturnStackToRequest{Stack: "shop", Number: revision})
+	case kind == 13:
+		_, err = releases.NewHistory(swarm).ReturnTo(ctx, &skepv1.ReturnToRequest{ServiceId: old.GetId(), Number: revision})
+	case kind == 12: // a deployment replaces the whole spec
+		edit(t, fresh)
+		update.Spec = fresh
+		_, err = swarm.UpdateService(ctx, update)
+	case kind >= 10: // the request's own spec must not matter
+		edit(t, update.GetSpec())
+		update.Rollback = api.UpdateServiceRequest_PREVIOUS
+		_, err = swarm.UpdateService(ctx, update)
+	default:
+		edit(t, update.GetSpec())
+		_, err = swarm.UpdateService(ctx, update)
+	}
+	return err
 }
 
 // TestOperatorsKeepWhatAdminsSet checks that an operator can release a service with an admin's settings, but not widen them.
