@@ -33,7 +33,7 @@ type Access_UserRole int32
 const (
 	// Only nodes call the method, on their own behalf.
 	Access_NONE Access_UserRole = 0
-	// Also admits auditors: the manager that serves an auditor decides what it passes on.
+	// Also admits auditors and discovery sockets: the manager that serves them decides what it passes on.
 	Access_VIEWER   Access_UserRole = 1
 	Access_OPERATOR Access_UserRole = 2
 	Access_ADMIN    Access_UserRole = 3

@@ -40,7 +40,10 @@ type Person struct {
 	// The SHA-256 of that certificate, in hexadecimal.
 	Certificate string `protobuf:"bytes,4,opt,name=certificate,proto3" json:"certificate,omitempty"`
 	// The images of this call that the client may read from their registries, as verified by the manager.
-	Images        []string `protobuf:"bytes,5,rep,name=images,proto3" json:"images,omitempty"`
+	Images []string `protobuf:"bytes,5,rep,name=images,proto3" json:"images,omitempty"`
+	// The ID of the task that calls through its API socket. The leader looks up the task's permissions itself, and user
+	// is only a name for messages.
+	Task          string `protobuf:"bytes,15,opt,name=task,proto3" json:"task,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -108,6 +111,13 @@ func (x *Person) GetImages() []string {
 		return x.Images
 	}
 	return nil
+}
+
+func (x *Person) GetTask() string {
+	if x != nil {
+		return x.Task
+	}
+	return ""
 }
 
 // User is the payload of a resource of kind skep.user.
@@ -1329,13 +1339,14 @@ var File_skep_v1_people_proto protoreflect.FileDescriptor
 
 const file_skep_v1_people_proto_rawDesc = "" +
 	"\n" +
-	"\x14skep/v1/people.proto\x12\askep.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\"|\n" +
+	"\x14skep/v1/people.proto\x12\askep.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\"\x90\x01\n" +
 	"\x06Person\x12\x10\n" +
 	"\x03who\x18\x01 \x01(\tR\x03who\x12\x12\n" +
 	"\x04role\x18\x02 \x01(\tR\x04role\x12\x12\n" +
 	"\x04user\x18\x03 \x01(\tR\x04user\x12 \n" +
 	"\vcertificate\x18\x04 \x01(\tR\vcertificate\x12\x16\n" +
-	"\x06images\x18\x05 \x03(\tR\x06images\"\xb3\x01\n" +
+	"\x06images\x18\x05 \x03(\tR\x06images\x12\x12\n" +
+	"\x04task\x18\x0f \x01(\tR\x04task\"\xb3\x01\n" +
 	"\x04User\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04role\x18\x02 \x01(\tR\x04role\x12\x16\n" +

@@ -8,6 +8,7 @@
 //	exit     exits with a status after a delay
 //	log      prints numbered lines
 //	get      requests a URL once
+//	api      makes a request on /var/run/docker.sock
 //	load     requests a URL for a duration and counts the failures
 //	resolve  resolves a name
 //	witness  reports its own run to a test
@@ -53,6 +54,8 @@ func run(ctx context.Context, args []string) error {
 		<-ctx.Done()
 	case "serve":
 		return serve(ctx, arg(0, ":80"), arg(1, "0s"))
+	case "api":
+		return callAPI(ctx, arg(0, "GET"), arg(1, "/_ping"), arg(2, ""))
 	case "alone":
 		return singleton(ctx, arg(0, "."), arg(1, ":80"))
 	case "witness":

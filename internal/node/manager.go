@@ -176,6 +176,9 @@ func (r *managerRole) register(m *member) {
 		skepv1.RegisterUnlockServer(s, peers)
 		skepv1.RegisterTunnelsServer(s, tunnels)
 		skepv1.RegisterImagesServer(s, images)
+		if m.cfg.server != nil {
+			skepv1.RegisterTaskAPIServer(s, m.cfg.server.TaskAPI(r.replica, r.leading))
+		}
 	}
 	r.lead = []func(context.Context) error{leader.RunTerm, dispatch.Run, authority.Run, broker.Run, tunnels.Run, images.Run, status.Run}
 }

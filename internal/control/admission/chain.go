@@ -24,6 +24,7 @@ func chain() []check {
 		eachService(checkReservedPorts),
 		eachService(checkBoundPorts),
 		eachService(checkPrivileges),
+		eachService(checkAPISocket),
 		eachEvent(checkNetworkPrivileges),
 		eachService(checkTrust),
 		eachService(checkNoDefault),

@@ -28,7 +28,7 @@ func AuthorizeRPC(all replica.State) func(ctx context.Context, method string, ru
 		switch {
 		case needs == users.NoRole:
 			return model.Errorf(model.Denied, "permission denied: %s is only for nodes", method)
-		case !access.Role.Includes(needs) && (access.Role != users.Auditor || needs != users.Viewer):
+		case !access.Role.Includes(needs) && (access.Role == users.NoRole || needs != users.Viewer): // lower roles get redacted responses
 			return model.Errorf(model.Denied, "permission denied: user %s has the role %s, but %s needs the role %s",
 				p.GetUser(), access.Role, method, needs)
 		case !rule.GetScoped() && !access.Scope.Whole():

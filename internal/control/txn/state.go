@@ -2,6 +2,7 @@ package txn
 
 import (
 	"context"
+	"crypto/rand"
 
 	"github.com/skep-dev/skep/internal/control/admission"
 	"github.com/skep-dev/skep/internal/control/replica"
@@ -9,6 +10,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/users"
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
 
@@ -48,6 +50,9 @@ func (s State) Commit(ctx context.Context, fn func(*store.Tx) error) (*store.Sna
 			return err
 		}
 		if err := admission.Check(ctx, tx); err != nil || !tx.Snapshot().Allows(model.LevelPolicies) {
+			return err
+		}
+		if err := users.ApproveSockets(tx, rand.Reader); err != nil {
 			return err
 		}
 		return history.Record(tx, wire.PrincipalOf(ctx).GetWho())

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/skep-dev/skep/internal/core/apigrant"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/netmap"
 	"github.com/skep-dev/skep/internal/core/ports"
@@ -54,6 +55,8 @@ func All() []Label {
 		{model.PublishAddressLabel, service, "list of `PORT[/PROTOCOL]=ADDRESS`", checkBindings},
 		{model.MeshSourceLabel, []Object{Service, Network, Engine}, "`keep`, `masquerade`", checkMeshSource},
 		{model.NoRestartLabel, service, "list of the service's secrets", nil},
+		{apigrant.Label, service, "`discovery`, `viewer`, `operator`", checkAPILevel},
+		{apigrant.StacksLabel, service, "`*`, or a list of stacks", checkAPIStacks},
 		{model.ClosedLabel, network, "`true`, `false`", checkBool},
 		{model.SharedLabel, network, "`true`, `false`", checkBool},
 		{model.EncryptLabel, swarm, "`all`", checkEncrypt},
@@ -119,6 +122,7 @@ func internal() []Label {
 	add([]Object{Engine}, model.CDILabel, model.EncryptionLabel, model.ESPEpochLabel, model.ImagesLabel, model.LacksLabel,
 		model.LeaseLabel, model.LevelLabel, model.StorageLabel, ports.ManagerLabel, model.PoliciesLabel, model.OptionsLabel,
 		"skep.probes", model.AddressesLabel, model.SubnetsLabel, model.ProtectsLabel, model.UserNSLabel, model.WireGuardKeyLabel)
+	add([]Object{Engine}, apigrant.NodeLabel)
 	add([]Object{Engine, Task}, model.NoRootLabel)
 	add([]Object{Task}, model.AllowedLabel, model.HardenedLabel, model.ReplacesLabel, model.StartsBesideLabel,
 		model.EvictedLabel, "skep.trust")
@@ -134,6 +138,16 @@ func checkBool(key, value, _ string) error {
 		return fmt.Errorf("label %s=%s must be true or false", key, value)
 	}
 	return nil
+}
+
+func checkAPILevel(_, value, _ string) error {
+	_, err := apigrant.ParseLevel(value)
+	return err
+}
+
+func checkAPIStacks(_, value, _ string) error {
+	_, err := apigrant.ParseStacks(value)
+	return err
 }
 
 func checkOption(key, value, _ string) error {

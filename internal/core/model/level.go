@@ -82,7 +82,7 @@ func Levels() []LevelSpec {
 		},
 		{Level: LevelSafety, Since: "0.6.0", Kinds: []string{SlotVolumesKind}},
 		{Level: LevelHosts, Since: "0.7.0"},
-		{Level: LevelTeams, Since: "0.8.0", Kinds: []string{PolicyKind}, Settings: teamSettings()},
+		{Level: LevelTeams, Since: "0.8.0", Kinds: []string{PolicyKind, SocketApprovalKind}, Settings: teamSettings()},
 	}
 }
 
@@ -95,6 +95,9 @@ const SlotVolumesKind = "skep.volumes"
 
 // PolicyKind is the kind and name of the resource that holds teams, their rules, and the rules that only warn.
 const PolicyKind = "skep.policy"
+
+// SocketApprovalKind is the kind of the resources that record which API access the tasks of a service may have.
+const SocketApprovalKind = "skep.socket-approval"
 
 // LevelKind is the kind and name of the resource that holds the swarm's level.
 const LevelKind = "skep.level"

@@ -32,6 +32,9 @@ func TestDirty(t *testing.T) {
 		{name: "another image of the same revision", service: func(s *api.Service) {
 			container(s.Spec.Task).Image, s.SpecVersion.Index = "b", 1
 		}},
+		{name: "an API socket", service: func(s *api.Service) {
+			s.Spec.Annotations.Labels = map[string]string{"skep.api": "viewer", "skep.api.stacks": "*"}
+		}, want: true},
 		{name: "forced", service: func(s *api.Service) { s.Spec.Task.ForceUpdate++ }, want: true},
 		{name: "another label", service: func(s *api.Service) { container(s.Spec.Task).Labels = map[string]string{"k": "v"} }, want: true},
 		{name: "a label that keeps tasks on their node", service: stay},

@@ -4,6 +4,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/apigrant"
 	"github.com/skep-dev/skep/internal/core/model"
 )
 
@@ -35,6 +36,9 @@ func (r *revisions) dirty(s *api.Service, t *api.Task, n *api.Node) bool {
 	}
 	if !model.SameOptions(now, then) || now[model.NoDefaultLabel] != then[model.NoDefaultLabel] ||
 		now[model.PublishAddressLabel] != then[model.PublishAddressLabel] {
+		return true
+	}
+	if !apigrant.Of(s.GetSpec().GetAnnotations()).Equal(apigrant.Of(t.GetServiceAnnotations())) {
 		return true
 	}
 	if !sameEndpoint(s.GetSpec().GetEndpoint(), t.GetEndpoint().GetSpec()) {

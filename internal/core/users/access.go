@@ -21,6 +21,9 @@ func AccessOf(s *store.Snapshot, p *skepv1.Person) (Access, error) {
 	if p == nil {
 		return Access{Role: Admin}, nil
 	}
+	if p.GetTask() != "" {
+		return accessOfTask(s, p.GetTask())
+	}
 	if p.GetUser() == "" {
 		role, _ := RoleNamed(p.GetRole())
 		return Access{Role: role}, nil

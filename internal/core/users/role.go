@@ -4,9 +4,11 @@ package users
 // it reads what only admins read, but less of the applications than a viewer. Use Includes to check a permission.
 type Role int
 
-// The roles. Auditor is the lowest value, so that a comparison with another role never grants an auditor anything.
+// The roles. Auditor is below Viewer, so that a comparison never grants an auditor what a viewer may do.
 const (
 	NoRole Role = iota
+	// Discovery reads services, tasks, networks and nodes, redacted as for an auditor. Only the sockets of tasks have it.
+	Discovery
 	// Auditor reads the audit log and all settings, but no environment values, configs, secrets or logs.
 	Auditor
 	// Viewer has read access, except to keys, tokens and the contents of containers.
@@ -30,6 +32,8 @@ func (r Role) String() string {
 	switch r {
 	case NoRole:
 		return "none"
+	case Discovery:
+		return "discovery"
 	case Auditor:
 		return "auditor"
 	case Viewer:
@@ -42,10 +46,10 @@ func (r Role) String() string {
 	return "unknown"
 }
 
-// RoleNamed returns the role of a name; ok is false if there is none.
+// RoleNamed returns the role of a name that users can have; ok is false if there is none.
 func RoleNamed(name string) (r Role, ok bool) {
 	for r := NoRole; r <= Admin; r++ {
-		if r.String() == name {
+		if r.String() == name && r != Discovery {
 			return r, true
 		}
 	}

@@ -93,10 +93,15 @@ func refusal(caller Caller, view *View, route *httpapi.Route, object string) (re
 		return model.Errorf(model.Denied, "permission denied: "+format, args...)
 	}
 	switch needs := roleFor(route, view); {
+	case caller.Task != "" && route.Scope == httpapi.OwnContainers: // the operator who set the socket up may lack this
+		return "", deny("%s uses an API socket, which gives no access into containers", caller.Who)
 	case !admits(route, caller.Role, needs):
 		advice := cmp.Or(route.Advice, "ask an admin")
 		if caller.Role == users.Auditor {
 			advice = "an auditor reads the audit log, settings and services, but no logs, containers, configs or secrets"
+		}
+		if caller.Task != "" {
+			advice = "the label skep.api of its service sets the role, up to operator"
 		}
 		reason = "needs the role " + needs.String()
 		if needs == users.Auditor {
@@ -120,7 +125,7 @@ func roleFor(route *httpapi.Route, view *View) users.Role {
 
 // admits reports whether a role may call a route that requires the role needs.
 func admits(route *httpapi.Route, role, needs users.Role) bool {
-	return role.Includes(needs) || role == users.Auditor && route.Auditors
+	return role.Includes(needs) || role == users.Auditor && route.Auditors || role == users.Discovery && route.Discovery
 }
 
 // Needs describes the permission that the caller of an admitted request lacks for another route, or returns "".

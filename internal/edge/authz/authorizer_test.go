@@ -36,7 +36,7 @@ func TestGate(t *testing.T) {
 		update:                                                      "operator admin",
 	} {
 		method := route.Method()
-		for role := users.NoRole; role <= users.Admin; role++ {
+		for _, role := range []users.Role{users.NoRole, users.Auditor, users.Viewer, users.Operator, users.Admin} {
 			r := httptest.NewRequest(method, "https://x/x", nil)
 			r.TLS = &tls.ConnectionState{PeerCertificates: []*x509.Certificate{certOf("c", "skep-"+role.String())}}
 			r.TLS.VerifiedChains = [][]*x509.Certificate{r.TLS.PeerCertificates}

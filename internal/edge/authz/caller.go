@@ -20,6 +20,8 @@ type Caller struct {
 	Scope             users.Scope
 	// Teams are those that the user is a member of.
 	Teams []string
+	// Task is the ID of a task that calls through its socket. User is then only its name in messages.
+	Task string
 	// Expires is when the user's certificate or link expires.
 	Expires time.Time
 	// refusal, if not nil, is why all of the caller's requests are denied.
@@ -28,7 +30,7 @@ type Caller struct {
 
 // principal returns the caller's identity in the form passed between managers.
 func (c Caller) principal() *skepv1.Person {
-	return &skepv1.Person{Who: strings.ToValidUTF8(c.Who, "?"), Role: c.Role.String(), User: c.User, Certificate: c.Certificate}
+	return &skepv1.Person{Who: strings.ToValidUTF8(c.Who, "?"), Role: c.Role.String(), User: c.User, Certificate: c.Certificate, Task: c.Task}
 }
 
 type peerKey struct{}
@@ -40,6 +42,9 @@ func WithPeer(ctx context.Context, who string) context.Context {
 
 // identify returns the caller of a request. Clients of a local socket or of an unauthenticated listener are admins.
 func (a *Authorizer) identify(r *http.Request) Caller {
+	if c, ok := a.taskOf(r); ok {
+		return c
+	}
 	if who, ok := r.Context().Value(peerKey{}).(string); ok {
 		return Caller{Who: who, From: "local", Role: users.Admin}
 	}

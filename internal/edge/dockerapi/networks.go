@@ -30,8 +30,8 @@ import (
 
 func (a *API) networkRoutes() []httpapi.Route {
 	return []httpapi.Route{
-		{Pattern: "GET /networks", Role: users.Viewer, Auditors: true, Scope: httpapi.Filtered, Handler: a.listNetworks},
-		{Pattern: "GET /networks/{id...}", Role: users.Viewer, Auditors: true, Scope: httpapi.Filtered, Handler: a.getNetwork},
+		{Pattern: "GET /networks", Role: users.Viewer, Auditors: true, Discovery: true, Scope: httpapi.Filtered, Handler: a.listNetworks},
+		{Pattern: "GET /networks/{id...}", Role: users.Viewer, Auditors: true, Discovery: true, Scope: httpapi.Filtered, Handler: a.getNetwork},
 		{Pattern: "POST /networks/create", Role: users.Operator, Scope: httpapi.Filtered, Summary: "created network", Handler: a.createNetwork},
 		{
 			Pattern: "DELETE /networks/{id...}", Role: users.Operator, Scope: httpapi.Filtered,
@@ -78,6 +78,9 @@ func (a *API) localNetworks(ctx context.Context) ([]network.Inspect, error) {
 // The swarm's copies of predefined networks are shown as each node's own.
 func (a *API) swarmNetworks(ctx context.Context) ([]network.Inspect, error) {
 	c, err := cluster.Control(a.manager)
+	if err != nil && authz.CallerOf(ctx).Task != "" { // a proxy would drop its routes
+		return nil, err
+	}
 	if err != nil {
 		return nil, nil //nolint:nilerr // a node that is no manager has no swarm networks to show
 	}

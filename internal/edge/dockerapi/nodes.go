@@ -19,8 +19,8 @@ import (
 
 func (a *API) nodeRoutes() []httpapi.Route {
 	return []httpapi.Route{
-		{Pattern: "GET /nodes", Role: users.Viewer, Auditors: true, Scope: httpapi.Filtered, Handler: a.onLeader(listNodes)},
-		{Pattern: "GET /nodes/{id}", Role: users.Viewer, Auditors: true, Scope: httpapi.Filtered, Handler: a.onLeader(getNode)},
+		{Pattern: "GET /nodes", Role: users.Viewer, Auditors: true, Discovery: true, Scope: httpapi.Filtered, Handler: a.onLeader(listNodes)},
+		{Pattern: "GET /nodes/{id}", Role: users.Viewer, Auditors: true, Discovery: true, Scope: httpapi.Filtered, Handler: a.onLeader(getNode)},
 		{Pattern: "POST /nodes/{id}/update", Role: users.Admin, Summary: "updated node", Handler: a.onLeader(updateNode)},
 		{Pattern: "DELETE /nodes/{id}", Role: users.Admin, Summary: "removed node", Handler: a.onLeader(removeNode)},
 	}

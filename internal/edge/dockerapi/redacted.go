@@ -20,6 +20,7 @@ func redacts(ctx context.Context) bool { return !authz.CallerOf(ctx).Role.Includ
 func serviceFor(ctx context.Context, s *api.Service) swarm.Service {
 	if redacts(ctx) {
 		s = redact.Copy(s)
+		dropVariables(ctx, s.GetSpec().GetTask(), s.GetPreviousSpec().GetTask())
 	}
 	return convert.DockerService(s)
 }
@@ -28,8 +29,18 @@ func serviceFor(ctx context.Context, s *api.Service) swarm.Service {
 func taskFor(ctx context.Context, t *api.Task) swarm.Task {
 	if redacts(ctx) {
 		t = redact.Copy(t)
+		dropVariables(ctx, t.GetSpec())
 	}
 	return convert.DockerTask(t)
+}
+
+// dropVariables also removes the names of environment variables, which only auditors need.
+func dropVariables(ctx context.Context, specs ...*api.TaskSpec) {
+	for _, spec := range specs {
+		if c := spec.GetContainer(); c != nil && authz.CallerOf(ctx).Role != users.Auditor {
+			c.Env = nil
+		}
+	}
 }
 
 // survivesRedaction reports whether an event is for callers that get redacted objects. The events of containers quote

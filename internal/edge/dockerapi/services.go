@@ -26,8 +26,14 @@ import (
 
 func (a *API) serviceRoutes() []httpapi.Route {
 	return []httpapi.Route{
-		{Pattern: "GET /services", Role: users.Viewer, Auditors: true, Scope: httpapi.Filtered, Handler: a.onLeader(listServices)},
-		{Pattern: "GET /services/{id}", Role: users.Viewer, Auditors: true, Scope: httpapi.Filtered, Handler: a.onLeader(getService)},
+		{
+			Pattern: "GET /services", Role: users.Viewer, Auditors: true, Discovery: true, Scope: httpapi.Filtered,
+			Handler: a.onLeader(listServices),
+		},
+		{
+			Pattern: "GET /services/{id}", Role: users.Viewer, Auditors: true, Discovery: true, Scope: httpapi.Filtered,
+			Handler: a.onLeader(getService),
+		},
 		{
 			Pattern: "POST /services/create", Role: users.Operator, Scope: httpapi.Filtered,
 			Summary: "created service", Handler: a.onLeader(a.createService),

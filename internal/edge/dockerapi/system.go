@@ -12,11 +12,11 @@ import (
 
 func (a *API) systemRoutes() []httpapi.Route {
 	return []httpapi.Route{
-		{Pattern: "GET /_ping", Role: users.Viewer, Auditors: true, Scope: httpapi.Filtered, Handler: a.ping},
-		{Pattern: "HEAD /_ping", Role: users.Viewer, Auditors: true, Scope: httpapi.Filtered, Handler: a.ping},
-		{Pattern: "GET /info", Role: users.Viewer, Auditors: true, Scope: httpapi.Filtered, Handler: a.info},
-		{Pattern: "GET /version", Role: users.Viewer, Auditors: true, Scope: httpapi.Filtered, Handler: a.version},
-		{Pattern: "GET /events", Role: users.Viewer, Auditors: true, Scope: httpapi.Filtered, Handler: a.events},
+		{Pattern: "GET /_ping", Role: users.Viewer, Auditors: true, Discovery: true, Scope: httpapi.Filtered, Handler: a.ping},
+		{Pattern: "HEAD /_ping", Role: users.Viewer, Auditors: true, Discovery: true, Scope: httpapi.Filtered, Handler: a.ping},
+		{Pattern: "GET /info", Role: users.Viewer, Auditors: true, Discovery: true, Scope: httpapi.Filtered, Handler: a.info},
+		{Pattern: "GET /version", Role: users.Viewer, Auditors: true, Discovery: true, Scope: httpapi.Filtered, Handler: a.version},
+		{Pattern: "GET /events", Role: users.Viewer, Auditors: true, Discovery: true, Scope: httpapi.Filtered, Handler: a.events},
 		{Pattern: "GET /distribution/{name...}/json", Role: users.Operator, Scope: httpapi.Filtered, Handler: a.distribution},
 		{Pattern: "GET /plugins", Role: users.Viewer, Scope: httpapi.Filtered, Handler: listPlugins},
 		{Pattern: "GET /plugins/{name...}/json", Role: users.Viewer, Scope: httpapi.Filtered, Handler: getPlugin},

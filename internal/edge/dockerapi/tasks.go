@@ -16,8 +16,8 @@ import (
 
 func (a *API) taskRoutes() []httpapi.Route {
 	return []httpapi.Route{
-		{Pattern: "GET /tasks", Role: users.Viewer, Auditors: true, Scope: httpapi.Filtered, Handler: a.onLeader(listTasks)},
-		{Pattern: "GET /tasks/{id}", Role: users.Viewer, Auditors: true, Scope: httpapi.Filtered, Handler: a.onLeader(getTask)},
+		{Pattern: "GET /tasks", Role: users.Viewer, Auditors: true, Discovery: true, Scope: httpapi.Filtered, Handler: a.onLeader(listTasks)},
+		{Pattern: "GET /tasks/{id}", Role: users.Viewer, Auditors: true, Discovery: true, Scope: httpapi.Filtered, Handler: a.onLeader(getTask)},
 		{Pattern: "GET /tasks/{id}/logs", Role: users.Viewer, Scope: httpapi.Filtered, Handler: a.taskLogs},
 	}
 }

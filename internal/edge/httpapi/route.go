@@ -17,6 +17,8 @@ type Route struct {
 	// Auditors opens a route for viewers to auditors too. Their responses must contain no environment value, content of a
 	// config or output of a container.
 	Auditors bool
+	// Discovery does the same for the sockets of tasks with skep.api=discovery.
+	Discovery bool
 	// Scope defines what callers who are limited to some stacks may do.
 	Scope Scope
 	// Audit defines which calls are written to the audit log. Denied calls always are.

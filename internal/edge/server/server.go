@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/http"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -49,12 +50,14 @@ type Config struct {
 // TLSFiles names the certificate and key of tcp hosts and the web UI, and the CA that signs the certificates of clients.
 type TLSFiles struct{ Cert, Key, CACert string }
 
-// Server serves an API on the daemon's sockets and ports, to the swarm's users, and to browsers.
+// Server serves an API on the daemon's sockets and ports, to the swarm's users and tasks, and to browsers.
 type Server struct {
 	cfg      *Config
 	users    *userServer
 	browsers *browsers
 	certs    *apiCerts
+	// api is what Start serves; nil before.
+	api atomic.Pointer[http.Handler]
 }
 
 // New returns a Server that does not listen yet.
@@ -85,6 +88,7 @@ func (s *Server) Reload(files TLSFiles) error {
 // Start opens the listeners, and serves api on them in group until ctx ends. Browsers open their links through manager.
 func (s *Server) Start(ctx context.Context, group *errgroup.Group, api http.Handler, manager cluster.Manager) error {
 	s.browsers.manager = manager
+	s.api.Store(&api)
 	handler := s.users.watched(api)
 	if err := s.serveHosts(ctx, group, handler); err != nil {
 		return err

@@ -78,10 +78,9 @@ func (a *API) userEndpoints() []Endpoint {
 
 func whoami(r *http.Request, _ *noBody) (*skepv1.WhoAmI, error) {
 	c := authz.CallerOf(r.Context())
-	me := &skepv1.WhoAmI{Who: c.Who, Role: c.Role.String(), User: c.User, Stacks: c.Scope.Stacks()}
-	if c.User != "" {
-		me.Teams = c.Teams
-		me.Ends = timestamppb.New(c.Expires)
+	me := &skepv1.WhoAmI{Who: c.Who, Role: c.Role.String(), Stacks: c.Scope.Stacks()}
+	if c.User != "" && c.Task == "" {
+		me.User, me.Teams, me.Ends = c.User, c.Teams, timestamppb.New(c.Expires)
 	}
 	return me, nil
 }

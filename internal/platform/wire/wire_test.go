@@ -227,7 +227,7 @@ func TestEveryMethodByRole(t *testing.T) {
 		"/skep.v1.Networks/Watch", "/skep.v1.Networks/Programmed", "/skep.v1.Networks/Checked",
 		"/skep.v1.Networks/RenameAttachments", "/skep.v1.Presence/", "/skep.v1.NodeVolumes/", "/skep.v1.Insight/Report",
 		"/skep.v1.Directory/Managers", "/skep.v1.Tunnels/Listen", "/skep.v1.Tunnels/Accept",
-		"/skep.v1.Images/Needed", "/skep.v1.Images/Open", "/skep.v1.Trust/AskTrust",
+		"/skep.v1.Images/Needed", "/skep.v1.Images/Open", "/skep.v1.Trust/AskTrust", "/skep.v1.TaskAPI/Connect",
 	}
 	within := func(name string, prefixes []string) bool {
 		for _, p := range prefixes {

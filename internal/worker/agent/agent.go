@@ -78,6 +78,10 @@ type Config struct {
 	Leases Leases
 	// Tunnels are the handlers for tunnels that managers open to this node, by name.
 	Tunnels map[string]tunnel.Handler
+	// SocketDir holds the API sockets of tasks. Remount gives running containers a socket that was created again; it may be
+	// nil.
+	SocketDir string
+	Remount   func(ctx context.Context, socket string)
 	// OnSession is called with every session message, which carries the managers, this node and the root CA.
 	OnSession func(*api.SessionMessage)
 	// Clock provides the timestamps in reports; nil means time.Now. Timers do not use it.
@@ -162,7 +166,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	a.worker = newWorker(ctx, &a.cfg, db)
-	a.worker.detach, a.worker.claim = a.detach, a.claim
+	a.worker.detach, a.worker.claim, a.worker.dialAPI = a.detach, a.claim, a.dialAPI
 	a.worker.pulls.swarm = a.TakeImage
 	defer func() {
 		cancel()

@@ -99,6 +99,7 @@ func (w *worker) convert(task *api.Task) (*runtime.CreateOptions, error) {
 	if host.Mounts, err = mounts(spec.GetMounts()); err != nil {
 		return nil, err
 	}
+	w.addSocket(host, task)
 	if err := addOptions(config, host, task); err != nil {
 		return nil, err
 	}

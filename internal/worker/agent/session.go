@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/apigrant"
 	"github.com/skep-dev/skep/internal/core/model"
 )
 
@@ -89,6 +90,7 @@ func (a *Agent) describe(ctx context.Context) (*api.NodeDescription, error) {
 	d.Engine.Labels[model.OptionsLabel] = model.OptionsNewest
 	d.Engine.Labels[model.ImagesLabel] = "true"
 	d.Engine.Labels[model.NoRootLabel] = "true"
+	d.Engine.Labels[apigrant.NodeLabel] = "true"
 	if a.fence.keeps() {
 		d.Engine.Labels[model.LeaseLabel] = "true"
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/trust"
 	"github.com/skep-dev/skep/internal/platform/backoff"
+	"github.com/skep-dev/skep/internal/worker/apisocket"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 )
 
@@ -32,7 +33,7 @@ type managed struct {
 	id   string
 	log  *slog.Logger
 	wake chan struct{} // signaled when task or removed changes
-	// retry, like the next four fields, is owned by run's goroutine.
+	// retry, like the next five fields, is owned by run's goroutine.
 	retry *backoff.Backoff
 	// asRoot is set if the container runs as root and the policy warns about that.
 	asRoot bool
@@ -42,6 +43,8 @@ type managed struct {
 	stopBy time.Time
 	// unhealthy is set if the container is being stopped because it failed its health check.
 	unhealthy bool
+	// socket is the task's API socket; nil if it has none or has ended.
+	socket *apisocket.Socket
 
 	mu      sync.Mutex
 	task    *api.Task // immutable; replaced on each change
@@ -120,6 +123,7 @@ func shallowTask(t *api.Task) *api.Task {
 
 // run steps the task until ctx ends or the task is removed.
 func (m *managed) run(ctx context.Context) {
+	defer m.closeSocket()
 	for ctx.Err() == nil {
 		task, removed := m.current()
 		if removed {
@@ -130,6 +134,9 @@ func (m *managed) run(ctx context.Context) {
 		}
 		action := lifecycle.Next(task.GetDesiredState(), task.GetStatus().GetState())
 		if action == lifecycle.Rest {
+			if model.Terminal(task.GetStatus().GetState()) {
+				m.closeSocket()
+			}
 			select {
 			case <-ctx.Done():
 				return
@@ -239,6 +246,9 @@ func (m *managed) do(ctx context.Context, task *api.Task, action lifecycle.Actio
 	}
 	if task.GetSpec().GetAttachment() != nil {
 		return m.doAttachment(ctx, task, action)
+	}
+	if err := m.openSocket(ctx, task); err != nil {
+		return nil, err
 	}
 	switch action {
 	case lifecycle.Prepare:

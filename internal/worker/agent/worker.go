@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"net"
 	"sync"
 	"time"
 
@@ -45,6 +46,8 @@ type worker struct {
 	detach func(context.Context, *api.Task) error
 	// claim sends a claim of volumes to the leader.
 	claim func(context.Context, *skepv1.ClaimVolumesRequest) (*skepv1.ClaimVolumesResponse, error)
+	// dialAPI connects to the leader's API on behalf of a task.
+	dialAPI func(ctx context.Context, taskID string) (net.Conn, error)
 	// slots are held while a task that must run alone in its slot starts.
 	slots keyed.Locks
 

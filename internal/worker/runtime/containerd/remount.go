@@ -79,24 +79,30 @@ func remount(pid int, id, file string, m volumes.Mount) error {
 			if err := unix.Setns(int(space.Fd()), unix.CLONE_NEWNS); err != nil {
 				return fmt.Errorf("enter mount namespace: %w", err)
 			}
+			// The container may have replaced a directory of the path. It must not make this unmount anything else, such as the
+			// read-only cover of /proc/sys: the last element is never followed.
+			dir, name := filepath.Split(filepath.Clean(m.Destination))
+			if err := unix.Chdir(dir); err != nil {
+				return fmt.Errorf("enter %s: %w", dir, err)
+			}
 			var has unix.Stat_t
-			if err := unix.Stat(m.Destination, &has); err == nil && has.Ino == now.Ino && has.Dev == now.Dev {
+			if err := unix.Lstat(name, &has); err == nil && has.Ino == now.Ino && has.Dev == now.Dev {
 				return nil
 			}
-			if err := unix.Unmount(m.Destination, unix.MNT_DETACH); err != nil {
+			if err := unix.Unmount(name, unix.MNT_DETACH|unix.UMOUNT_NOFOLLOW); err != nil {
 				return fmt.Errorf("unmount the old file: %w", err)
 			}
-			if err := unix.MoveMount(tree, "", unix.AT_FDCWD, m.Destination, unix.MOVE_MOUNT_F_EMPTY_PATH); err != nil {
+			if err := unix.MoveMount(tree, "", unix.AT_FDCWD, name, unix.MOVE_MOUNT_F_EMPTY_PATH); err != nil {
 				return fmt.Errorf("mount the new file: %w", err)
 			}
 			flags := uintptr(unix.MS_REMOUNT | unix.MS_BIND | unix.MS_NOSUID | unix.MS_NODEV)
 			if !m.RW {
 				flags |= unix.MS_RDONLY
 			}
-			if err := unix.Mount("", m.Destination, "", flags, ""); err != nil {
+			if err := unix.Mount("", name, "", flags, ""); err != nil {
 				return fmt.Errorf("set the options of the mount: %w", err)
 			}
-			return unix.Mount("", m.Destination, "", unix.MS_PRIVATE, "")
+			return unix.Mount("", name, "", unix.MS_PRIVATE, "")
 		}()
 	}()
 	return <-done

@@ -1,0 +1,81 @@
+package admission
+
+import (
+	"context"
+	"path"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/control/featurelevel"
+	"github.com/skep-dev/skep/internal/core/apigrant"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/users"
+	"github.com/skep-dev/skep/internal/platform/wire"
+)
+
+// checkAPISocket keeps users from gaining access through the API socket of a task. Only an admin extends a socket beyond
+// its service's stack, or changes a service whose socket permits more than the user may do.
+func checkAPISocket(ctx context.Context, s *store.Snapshot, old, service *api.Service) error {
+	spec, name := service.GetSpec(), model.NameOf(service)
+	was, wasErr := apigrant.Parse(old.GetSpec().GetAnnotations())
+	is, err := apigrant.Parse(spec.GetAnnotations())
+	switch {
+	case err != nil && !restores(ctx, service) && (wasErr == nil || wasErr.Error() != err.Error()):
+		return model.Invalidf("service %s: %v", name, err)
+	case was.Level == apigrant.None && is.Level == apigrant.None, old != nil && sameProgram(old.GetSpec(), spec):
+		return nil
+	}
+	if err := checkSocketSupport(s, was, is, spec); err != nil {
+		return err
+	}
+	who := wire.PrincipalOf(ctx)
+	access, err := users.AccessOf(s, who)
+	if err != nil || access.Role == users.Admin {
+		return err
+	}
+	for _, g := range []apigrant.Grant{was, is} {
+		if !access.Covers(g) {
+			return model.Errorf(model.Denied, "permission denied: the API socket of service %s is %s, which is more than %s may do: ask an admin",
+				name, g, who.GetWho())
+		}
+	}
+	if !is.Equal(was) && !is.Within(name) {
+		return model.Errorf(model.Denied, "permission denied: %s has the role %s, but making the API socket of service %s %s needs the role admin: "+
+			"leave out the label %s", who.GetWho(), access.Role, name, is, apigrant.StacksLabel)
+	}
+	return nil
+}
+
+// checkSocketSupport rejects a socket that could not work.
+func checkSocketSupport(s *store.Snapshot, was, is apigrant.Grant, spec *api.ServiceSpec) error {
+	if is.Level == apigrant.None {
+		return nil
+	}
+	for _, m := range spec.GetTask().GetContainer().GetMounts() {
+		if target := path.Clean(m.GetTarget()); target == apigrant.Path || "/var"+target == apigrant.Path {
+			return model.Invalidf("service %s: label %s provides %s: remove the mount at %s",
+				spec.GetAnnotations().GetName(), apigrant.Label, apigrant.Path, m.GetTarget())
+		}
+	}
+	if is.Equal(was) {
+		return nil
+	}
+	return featurelevel.Require(s, model.LevelTeams, "API sockets for tasks (label "+apigrant.Label+")")
+}
+
+// sameProgram reports whether two specs differ at most in the number of replicas, a forced restart and registry
+// credentials. Another value of a secret counts as a change, because a secret can be a script or a configuration file.
+func sameProgram(old, spec *api.ServiceSpec) bool {
+	old, spec = model.Normal(old), model.Normal(spec)
+	for _, s := range []*api.ServiceSpec{old, spec} {
+		if r := s.GetReplicated(); r != nil {
+			r.Replicas = 0
+		}
+		if c := s.GetTask().GetContainer(); c != nil {
+			s.Task.ForceUpdate, c.PullOptions = 0, nil
+		}
+	}
+	return proto.Equal(old, spec)
+}

@@ -1,0 +1,16 @@
+package sched
+
+import (
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/apigrant"
+)
+
+// apiSocket rejects the nodes that would start a task without the API socket that its service asks for.
+func apiSocket(t *api.Task) filter {
+	if apigrant.Of(t.GetServiceAnnotations()).Level == apigrant.None {
+		return filter{}
+	}
+	return filter{"Socket", plural("Docker Engine or an older version of Skep ignores the label " + apigrant.Label + " on %s"), func(n *node) bool {
+		return n.GetDescription().GetEngine().GetLabels()[apigrant.NodeLabel] != ""
+	}}
+}
