@@ -106,7 +106,7 @@ func TestSocketCreation(t *testing.T) {
 	s.want(create(otto, "shop_x", socket("discovery", "*")), "needs the role admin")
 	s.want(create(fixture.As(t.Context(), "eve"), "shop_eu_x", socket("viewer", ""), func(spec *api.ServiceSpec) {
 		spec.Annotations.Labels[stackname.Label] = "shop"
-	}), "is viewer of shop, which is more than eve may do")
+	}), "names stack shop, which is not in the scope of user eve")
 	s.want(create(t.Context(), "proxy", socket("discovery", "")), "the service is in none")
 	s.want(create(t.Context(), "proxy", socket("root", "*")), "must be discovery, viewer or operator")
 	s.want(create(t.Context(), "proxy", socket("discovery", "*"), fixture.WithContainer(func(c *api.ContainerSpec) {
