@@ -142,15 +142,7 @@ func usernsTasks(t *testing.T, s *harness.Swarm, lan *harness.ExternalHost) {
 // usernsPostgres switches the user namespace of the database of examples/shop on and off.
 func usernsPostgres(t *testing.T, s *harness.Swarm, lan *harness.ExternalHost) {
 	t.Helper()
-	built, err := harness.Try(t, 15*time.Minute, "../../tools/shop-images.sh")
-	if err != nil {
-		t.Fatalf("build the images: %v", err)
-	}
-	built = strings.TrimSpace(built)
-	dir := t.TempDir()
-	harness.Run(t, "cp", "-r", "../../examples/shop/.", dir)
-	harness.Run(t, "cp", filepath.Join(built, "images.env"), filepath.Join(dir, ".env"))
-	s.Docker(t, "m1", "load", "-i", filepath.Join(built, "images.tar"))
+	compose := copyShop(t, s, "m1")
 	s.Pipe(t, "m1", "admin\n", "secret", "create", "shop_admin_password", "-")
 	s.Pipe(t, "m1", "shop\n", "secret", "create", "shop_db_password", "-")
 	skep := func(args ...string) string {
@@ -165,7 +157,7 @@ func usernsPostgres(t *testing.T, s *harness.Swarm, lan *harness.ExternalHost) {
 		return skep("exec", "shop_db", "psql", "-U", "postgres", "-d", "shop", "-qAtc", statement)
 	}
 	skep("defaults", "set", "userns", "--stack", "shop")
-	skep("deploy", "--wait", "--resolve-image", "never", filepath.Join(dir, "compose.yaml"))
+	skep("deploy", "--wait", "--resolve-image", "never", compose)
 	if roots := hostRoots(t, s, "shop_"); len(slices.Compact(roots)) != 5 || roots[0] == "0" {
 		t.Errorf("root in the five tasks of the stack is %v on the host", roots)
 	}

@@ -54,7 +54,8 @@ type LevelSpec struct {
 func teamSettings() []protoreflect.FullName {
 	var names []protoreflect.FullName
 	for name := range strings.FieldsSeq(`
-		SwarmPolicy.teams User.teams PolicyUser.teams AddUserRequest.teams ChangeUserRequest.teams
+		SwarmPolicy.teams ChangeTeamRequest.team ApplyPolicyRequest.sections
+		User.teams PolicyUser.teams AddUserRequest.teams ChangeUserRequest.teams
 		RuleSetting.team ChangePoliciesRequest.team
 		ChangeConsentsRequest.team ChangeConsentsRequest.stack ChangeConsentsRequest.warn ChangeConsentsRequest.dry_run
 		Amounts.volumes Amounts.networks Amounts.secrets StackLimit.warn SetLimitRequest.team SetLimitRequest.warn SetLimitRequest.remove

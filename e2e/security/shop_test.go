@@ -1,0 +1,25 @@
+package security
+
+import (
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/skep-dev/skep/e2e/harness"
+)
+
+// copyShop loads the images of examples/shop on a node, and returns the compose file of a copy that uses them.
+func copyShop(t *testing.T, s *harness.Swarm, node string) string {
+	t.Helper()
+	built, err := harness.Try(t, 15*time.Minute, "../../tools/shop-images.sh")
+	if err != nil {
+		t.Fatalf("build the images: %v", err)
+	}
+	built = strings.TrimSpace(built)
+	dir := t.TempDir()
+	harness.Run(t, "cp", "-r", "../../examples/shop/.", dir)
+	harness.Run(t, "cp", filepath.Join(built, "images.env"), filepath.Join(dir, ".env"))
+	s.Docker(t, node, "load", "-i", filepath.Join(built, "images.tar"))
+	return filepath.Join(dir, "compose.yaml")
+}
