@@ -107,13 +107,16 @@ func TestPolicyFile(t *testing.T) {
 			t.Errorf("the tasks of %s must be on m2: %v, %v", service, tasks, err)
 		}
 	}
-	as("anna", true, "", skep, "exec", "tools_agent", "testapp", "get", "http://"+s.Node(t, "m1").Addr+":8080/health")
+	connect := []string{skep, "exec", "tools_agent", "testapp", "get", "http://" + s.Node(t, "m1").Addr + ":8080/health"}
+	as("anna", true, "", connect...)
+	admin("net", "policy", "egress", "set", "none", "--team", "shop", "--warn")
+	harness.Eventually(t, 30*time.Second, "egress is allowed", func() string { _, err := s.Skep(t, "m2", connect[1:]...); return harness.ErrText(err) })
 	as("anna", false, "", append([]string{"env", "RELEASE=2"}, deploy...)...)
-	as("anna", false, "", skep, "rollback", "shop", "--wait")
+	as("anna", false, "", skep, "rollback", "shop")
 	wantPublished(t, s, lan, "/health")
 	sql("SELECT n FROM kept", "4711")
 	as("anna", false, "ports 1/1, volumes 1/1", skep, "team", "show", "shop")
-	as("anna", true, "needs the role auditor", skep, "policy", "export", "--all")
+	as("anna", true, "needs the role", skep, "policy", "export", "--all")
 	harness.Eventually(t, time.Minute, "nothing is wrong", func() string { _, err := s.Skep(t, "m2", "status"); return harness.ErrText(err) })
 
 	// A plan names what would violate a change. The export is the same in a new swarm.
@@ -124,12 +127,65 @@ func TestPolicyFile(t *testing.T) {
 	exported := as("audit", false, "node.hostname==m2", skep, "policy", "export", "--all")
 	write(exported)
 	admin("policy", "plan", "--exit-code", file)
-	as("audit", false, "add teams: shop", skep, "audit")
+	as("audit", false, "add teams: shop", skep, "audit", "ls", "--all")
 	other := harness.NewSwarm(t, 1, 0)
 	if _, err := other.Skep(t, "m1", "policy", "apply", file); err != nil {
 		t.Fatal(err)
 	}
 	if again, err := other.Skep(t, "m1", "policy", "export", "--all"); err != nil || again != exported {
 		t.Errorf("exported\n%s\nand from a new swarm\n%s\n%v", exported, again, err)
+	}
+}
+
+// TestRuleCommands runs the verbs and flags that all rule commands share, and checks their effect on the one policy.
+func TestRuleCommands(t *testing.T) {
+	t.Parallel()
+	s := harness.NewSwarm(t, 1, 0)
+	skep := func(command string) string {
+		t.Helper()
+		out, err := s.Skep(t, "m1", strings.Fields(command)...)
+		if err != nil {
+			t.Fatalf("skep %s: %v", command, err)
+		}
+		return out
+	}
+	skep("team add shop")
+	empty := skep("policy export --all")
+	for _, c := range []struct{ family, set, rm, exported string }{
+		{"policy", "set max-replicas 3", "rm max-replicas", "rule: max-replicas"},
+		{"limit", "set --volumes 3", "rm", "volumes: 3"},
+		{"defaults", "set read-only", "rm read-only", "options: [read-only]"},
+		{"trust", "set registry.example/* --unsigned", "rm registry.example/*", "images: registry.example/*"},
+		{"net policy egress", "set none", "rm", "rule: none"},
+		{"net policy", "close", "open", "closed-networks:\n"},
+		{"allow", "set devices", "rm devices", "rule: no-devices"},
+	} {
+		for _, scope := range []string{" --team shop", " --stack shop", " --team shop --warn"} {
+			set, rm := c.family+" "+c.set+scope, c.family+" "+c.rm+strings.TrimSuffix(scope, " --warn")
+			warn := strings.HasSuffix(scope, "--warn")
+			switch {
+			case c.family == "allow" && warn:
+				continue
+			case c.family == "policy" && scope == " --stack shop": // stacks are part of the swarm's setting
+				rm = "policy " + c.rm
+			}
+			if skep(set + " --dry-run"); skep("policy export --all") != empty {
+				t.Errorf("%s --dry-run changed the policy", set)
+			}
+			skep(set)
+			skep(rm + " --dry-run")
+			if got := skep("policy export --all"); !strings.Contains(got, c.exported) || strings.Contains(got, "warn: true") != warn {
+				t.Errorf("after %s:\n%s", set, got)
+			}
+			if got := skep(c.family + " ls"); !strings.Contains(got, "shop") || warn && !strings.Contains(got, "warn") {
+				t.Errorf("after %s, ls prints:\n%s", set, got)
+			}
+			if skep(rm); skep("policy export --all") != empty {
+				t.Fatalf("%s left something", rm)
+			}
+		}
+		if _, err := s.Skep(t, "m1", strings.Fields(c.family+" "+c.set+" --team shpo")...); !strings.Contains(harness.ErrText(err), "team shpo") {
+			t.Errorf("%s for an unknown team: %v", c.family, err)
+		}
 	}
 }

@@ -27,8 +27,7 @@ func CheckPrivileges(ctx context.Context, s *store.Snapshot, old, spec *api.Serv
 	if by == "" {
 		return nil
 	}
-	return model.Errorf(model.Denied, "permission denied: %s has the role %s, but a service with %s needs the role admin",
-		who.GetWho(), access.Role, by)
+	return users.NeedsAdmin(who.GetWho(), access.Role, "a service with "+by)
 }
 
 // checkNetworkPrivileges rejects creating a network that connects tasks to their hosts' networks, unless the user is an
@@ -45,6 +44,5 @@ func checkNetworkPrivileges(ctx context.Context, s *store.Snapshot, e model.Even
 	if err != nil || by == "" || access.Role >= users.Admin {
 		return err
 	}
-	return model.Errorf(model.Denied, "permission denied: %s has the role %s, but a network with %s needs the role admin",
-		who.GetWho(), access.Role, by)
+	return users.NeedsAdmin(who.GetWho(), access.Role, "a network with "+by)
 }

@@ -54,3 +54,8 @@ func CertificateOf(u *skepv1.User, digest string) *skepv1.UserCertificate {
 	}
 	return nil
 }
+
+// NeedsAdmin returns the error for a caller with a lower role who asks for something that only admins may have.
+func NeedsAdmin(who string, role Role, what string) error {
+	return model.Errorf(model.Denied, "permission denied: %s has the role %s, but %s needs the role admin", who, role, what)
+}

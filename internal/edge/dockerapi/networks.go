@@ -326,8 +326,7 @@ func (a *API) createNetwork(w http.ResponseWriter, r *http.Request) error {
 	case req.ConfigOnly, req.Driver != "overlay" && req.Scope != "swarm":
 		by := policy.NetworkNeedsAdmin(req.Driver, req.Options, req.ConfigOnly || req.ConfigFrom != nil && req.ConfigFrom.Network != "")
 		if caller := authz.CallerOf(r.Context()); by != "" && caller.Role < users.Admin {
-			return model.Errorf(model.Denied, "permission denied: %s has the role %s, but a network with %s needs the role admin",
-				caller.Who, caller.Role, by)
+			return users.NeedsAdmin(caller.Who, caller.Role, "a network with "+by)
 		}
 		return a.createLocalNetwork(w, r, req)
 	}

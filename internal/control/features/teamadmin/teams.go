@@ -167,14 +167,14 @@ func describe(s *store.Snapshot, p *skepv1.SwarmPolicy, t *skepv1.Team) *skepv1.
 func rulesFor(s *store.Snapshot, p *skepv1.SwarmPolicy, t *skepv1.Team, ours, reaches func(stack string) bool) *skepv1.SwarmPolicy {
 	p = model.Clone(p)
 	rules := policy.FromPolicy(p)
-	p.Admission = nil
+	var admission []*skepv1.RuleSetting
 	for _, r := range policy.Rules() {
 		for _, set := range rules.Settings(r) {
 			limited := len(set.GetStacks()) > 0
 			set.Stacks = slices.DeleteFunc(set.GetStacks(), func(stack string) bool { return !reaches(stack) })
 			set.Except = slices.DeleteFunc(set.GetExcept(), func(to string) bool { return !ours(to) && !strings.EqualFold(to, teams.Prefix+t.GetName()) })
 			if !limited || len(set.GetStacks()) > 0 {
-				p.Admission = append(p.Admission, set)
+				admission = append(admission, set)
 			}
 		}
 	}
@@ -183,6 +183,6 @@ func rulesFor(s *store.Snapshot, p *skepv1.SwarmPolicy, t *skepv1.Team, ours, re
 		n := s.Network(s.IDByName(model.Networks, c.GetNetwork()))
 		return c.GetNetwork() != "" && !owners.Restricts(t.GetName(), "", c.GetNetwork()) && (n == nil || !model.Shared(n))
 	})
-	p.Teams, p.Users = nil, nil
+	p.Teams, p.Users, p.Admission = nil, nil, admission
 	return p
 }

@@ -356,7 +356,8 @@ func TestExportAppliesToANewSwarm(t *testing.T) {
 func TestListTeamsShowsNothingOfOthers(t *testing.T) {
 	t.Parallel()
 	s := newSwarm(t, `
-admission: [{rule: no-low-ports, except: [blog, pay]}, {rule: no-root, stacks: [blog]}, {rule: no-root, team: europe}]
+admission: [{rule: no-low-ports, except: [blog, pay]}, {rule: no-root, stacks: [blog]}, {rule: no-root, team: europe},
+  {rule: no-bind-mounts, team: shop}]
 egress: [{rule: none, stack: blog}, {rule: private}]
 limits: [{stack: blog, tasks: 0}]
 closed-networks: [{network: blog_default}]
@@ -366,7 +367,7 @@ closed-networks: [{network: blog_default}]
 	if err != nil || len(list.GetTeams()) != 1 || strings.Contains(got, "blog") || strings.Contains(got, "europe") || strings.Contains(got, "no-root") {
 		t.Errorf("anna sees %s, %v", got, err)
 	}
-	for _, text := range []string{"except pay", "private", "no-privileged", "the published port 80", "anna"} {
+	for _, text := range []string{"except pay", "no-bind-mounts for team shop", "private", "no-privileged", "the published port 80", "anna"} {
 		if !strings.Contains(got, text) {
 			t.Errorf("%q is missing from %s", text, got)
 		}

@@ -1,7 +1,6 @@
 package accesscmd
 
 import (
-	"cmp"
 	"crypto/rand"
 	"fmt"
 	"net"
@@ -36,9 +35,9 @@ need only a browser. The managers serve the web UI at the address set by --ui-ad
 
 func uiLinkAddCommand(a *cmdutil.App) *cobra.Command {
 	var (
-		role, host string
-		stacks     []string
-		life       time.Duration
+		role, host      string
+		stacks, inTeams []string
+		life            time.Duration
 	)
 	c := &cobra.Command{
 		Use:   "add NAME",
@@ -60,7 +59,7 @@ to an attacker. The link is shown only once.`,
 			}
 			code := users.LinkText(given[0], rand.Text())
 			answer, err := cmdutil.Call(c.Context(), a, cmdutil.With((*skepclient.Client).AddUser, &skepv1.AddUserRequest{
-				Name: given[0], Role: role, Stacks: stacks,
+				Name: given[0], Role: role, Stacks: stacks, Teams: inTeams,
 				Certificate: &skepv1.CertificateRequest{Link: users.LinkDigest(code), Life: durationpb.New(life), Host: name, Port: uint32(port)},
 			}))
 			if err != nil {
@@ -73,7 +72,7 @@ to an attacker. The link is shown only once.`,
 			if a.JSON {
 				return a.PrintJSON(map[string]any{
 					"user": user.GetName(), "role": user.GetRole(), "stacks": append([]string{}, user.GetStacks()...), "link": link,
-					"ends": ends.Format(time.RFC3339), "warnings": append([]string{}, answer.GetWarnings()...),
+					"teams": append([]string{}, user.GetTeams()...), "ends": ends.Format(time.RFC3339), "warnings": append([]string{}, answer.GetWarnings()...),
 				})
 			}
 			a.Infof("User %s is %s, until %s.\nGive this link to %s alone. It opens in one browser:\n\n    %s\n",
@@ -82,7 +81,7 @@ to an attacker. The link is shown only once.`,
 		},
 	}
 	c.Flags().StringVar(&role, "role", "viewer", "role of the user: viewer, operator or admin")
-	c.Flags().StringSliceVar(&stacks, "stack", nil, "stack that the user can access (repeatable; default the whole swarm)")
+	scopeFlags(c, &inTeams, &stacks)
 	c.Flags().DurationVar(&life, "for", 8*time.Hour, "time until the link expires, at most 2160h")
 	c.Flags().StringVar(&host, "manager", "",
 		"name or address, with the port if it differs, at which the browser reaches managers (default a name in the certificate)")
@@ -122,6 +121,7 @@ links themselves are not shown.`,
 				Ends   time.Time `json:"ends"`
 				Opened bool      `json:"opened"`
 				MadeBy string    `json:"made_by"`
+				Teams  []string  `json:"teams,omitempty"`
 			}
 			list := []row{}
 			var rows [][]string
@@ -130,7 +130,10 @@ links themselves are not shown.`,
 				if link == nil {
 					continue
 				}
-				r := row{u.GetName(), u.GetRole(), append([]string{}, u.GetStacks()...), link.GetEnds().AsTime(), link.GetDigest() != "", u.GetMadeBy()}
+				r := row{
+					u.GetName(), u.GetRole(), append([]string{}, u.GetStacks()...), link.GetEnds().AsTime(), link.GetDigest() != "", u.GetMadeBy(),
+					u.GetTeams(),
+				}
 				list = append(list, r)
 				state := "not opened"
 				switch {
@@ -140,7 +143,7 @@ links themselves are not shown.`,
 					state = "open"
 				}
 				rows = append(rows, []string{
-					r.User, r.Role, cmp.Or(strings.Join(r.Stacks, ","), "all"), r.Ends.Local().Format("2006-01-02 15:04"), state, r.MadeBy,
+					r.User, r.Role, scopeOf(u), r.Ends.Local().Format("2006-01-02 15:04"), state, r.MadeBy,
 				})
 			}
 			if a.JSON {

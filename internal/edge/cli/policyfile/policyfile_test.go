@@ -145,3 +145,15 @@ func FuzzParse(f *testing.F) {
 		}
 	})
 }
+
+func TestExampleOfTheManual(t *testing.T) {
+	page, err := os.ReadFile("../../../../docs/operate/policy.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, text, _ := strings.Cut(string(page), "```yaml\n")
+	text, _, _ = strings.Cut(text, "```")
+	if _, err := policyfile.Parse("policy.md", []byte(text)); err != nil {
+		t.Error(err)
+	}
+}

@@ -38,7 +38,7 @@ func enums() map[string][]any {
 	for _, r := range policy.Rules() {
 		all["rules"] = append(all["rules"], r.Name)
 	}
-	for r := users.NoRole + 1; r <= users.Admin; r++ {
+	for r := users.Auditor; r <= users.Admin; r++ {
 		all["roles"] = append(all["roles"], r.String())
 	}
 	return all
