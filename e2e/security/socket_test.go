@@ -1,6 +1,8 @@
 package security
 
 import (
+	"errors"
+	"os/exec"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -119,6 +121,26 @@ func TestTaskSockets(t *testing.T) {
 	s.Dev(t, "start", "m1")
 	answers("proxy", "200 [")
 	answers("monitor", "200 [")
+
+	// A narrower label applies to a task that keeps running, and ends its open requests.
+	events := exec.CommandContext(t.Context(), "docker", "-H", "unix://"+s.Node(t, "w1").Socket,
+		"exec", containers["proxy"], "/bin/testapp", "api", "GET", "/events")
+	stream, err := events.StdoutPipe()
+	if err := errors.Join(err, events.Start()); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := stream.Read(make([]byte, 1)); err != nil {
+		t.Fatal(err)
+	}
+	s.Docker(t, "m1", "service", "update", "--detach", "--label-rm", "skep.api.stacks", "--update-order", "start-first",
+		"--constraint-add", "node.labels.missing==true", "shop_proxy")
+	late := time.AfterFunc(20*time.Second, func() { _ = events.Process.Kill() })
+	if _ = events.Wait(); !late.Stop() { // it fails, because its response is cut off
+		t.Error("the event stream stays open")
+	}
+	if out := call("proxy", "GET", "/services"); !strings.Contains(out, "shop_ci") || strings.Contains(out, "blog_web") {
+		t.Errorf("with the narrower label: %.400s", out)
+	}
 
 	// Removing the label replaces the task with one that has no socket.
 	s.Docker(t, "m1", "service", "update", "--detach", "--label-rm", "skep.api", "shop_ci")

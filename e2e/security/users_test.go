@@ -81,6 +81,25 @@ func TestUsers(t *testing.T) {
 	out, err = as("vic", "service", "rm", "app")
 	want("user vic has the role viewer, but DELETE /services/{id} needs the role operator", out, err)
 
+	// An auditor reads the settings and the log with the usual commands.
+	give("ada", "add", "ada", "--role", "auditor")
+	for command, text := range map[string]string{
+		"whoami": "auditor", "user ls": "alice", "audit ls --all": "replicas: 1", "policy export --all": "ada", "policy ls": "", "team ls": "",
+		"defaults ls": "", "limit ls": "", "registry ls": "", "token ls": "", "trust ls": "", "net policy ls": "",
+	} {
+		out, err = harness.Try(t, time.Minute, "env",
+			append([]string{"SKEP_HOST=", "DOCKER_CONFIG=" + dir, "DOCKER_CONTEXT=ada", harness.SkepBinary(t)}, strings.Fields(command)...)...)
+		if err != nil || !strings.Contains(out, text) {
+			t.Errorf("skep %s as an auditor: %v, want %q:\n%s", command, err, text, out)
+		}
+	}
+	out, err = as("ada", "service", "ps", "app")
+	want("", out, err)
+	out, err = as("ada", "service", "logs", "app")
+	want("an auditor reads the audit log, settings and services, but no logs", out, err)
+	out, err = skep("user", "rm", "ada")
+	want("", out, err)
+
 	give("new", "renew", "alice", "--revoke")
 	out, err = as("alice", "service", "ls")
 	want("this certificate of user alice was withdrawn: ask an admin for a new file (skep user renew alice)", out, err)

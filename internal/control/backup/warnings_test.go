@@ -24,7 +24,7 @@ func TestRestoreNamesUsers(t *testing.T) {
 		t.Fatal(err)
 	}
 	got := backup.Warnings(nil, &api.Snapshot{Store: store.Encode(tx.Commit(1))})
-	if len(got) != 1 || !strings.Contains(got[0], "alice") {
+	if len(got) != 1 || !strings.Contains(got[0], "alice") || !strings.Contains(got[0], "skep user ca --rotate") {
 		t.Errorf("the warnings are %q", got)
 	}
 }

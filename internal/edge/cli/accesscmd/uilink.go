@@ -45,6 +45,8 @@ func uiLinkAddCommand(a *cmdutil.App) *cobra.Command {
 		Long: `Create a link that grants access to the web UI. Roles:
 ` + rolesHelp + `
 
+The web UI shows logs and configs, so a link cannot have the role auditor.
+
 The link works in one browser. Opening it in a second one revokes it for both, since either could belong
 to an attacker. The link is shown only once.`,
 		Example: `  skep ui link add alice --role viewer --for 8h
