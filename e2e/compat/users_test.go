@@ -54,7 +54,9 @@ print(urllib.request.urlopen(sys.argv[1], context=c).read())`
 		name, want string
 		command    []string
 	}{
-		{"curl", "user ci", []string{"curl", "-fsS", "--cacert", certs + "/ca.pem", "--cert", certs + "/cert.pem", "--key", certs + "/key.pem", whoami}},
+		{"curl", "user ci", []string{
+			"curl", "-fsS", "--cacert", certs + "/ca.pem", "--cert", certs + "/cert.pem", "--key", certs + "/key.pem", whoami,
+		}},
 		{"ssl", "user ci", []string{"/usr/bin/python3", "-c", strictSSL, whoami}},
 		{"docker-py", "[<Node: ", []string{"/usr/bin/python3", "-c", "import docker; print(docker.from_env().nodes.list())"}},
 		{"ansible", "changed=2", []string{"ansible-playbook", "-i", "localhost,", playbook}},

@@ -24,7 +24,7 @@ func callAPI(ctx context.Context, method, path, body string) error {
 	if err != nil {
 		return err
 	}
-	defer resp.Body.Close() //nolint:errcheck // the process ends
+	defer resp.Body.Close()
 	fmt.Print(resp.StatusCode, " ")
 	_, err = io.Copy(os.Stdout, resp.Body)
 	return err

@@ -42,8 +42,9 @@ func checkAPISocket(ctx context.Context, s *store.Snapshot, old, service *api.Se
 		}
 	}
 	if !is.Equal(was) && !is.Within(name) {
-		return model.Errorf(model.Denied, "permission denied: %s has the role %s, but making the API socket of service %s %s needs the role admin: "+
-			"leave out the label %s", who.GetWho(), access.Role, name, is, apigrant.StacksLabel)
+		return model.Errorf(model.Denied,
+			"permission denied: %s has the role %s, but making the API socket of service %s %s needs the role admin: leave out the label %s",
+			who.GetWho(), access.Role, name, is, apigrant.StacksLabel)
 	}
 	return nil
 }

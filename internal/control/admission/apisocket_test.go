@@ -160,7 +160,8 @@ func TestSocketLabelOfEarlierVersion(t *testing.T) {
 		return tx.Update(service)
 	})
 	s.want(s.update(anna, api.UpdateServiceRequest_NONE, wide, func(spec *api.ServiceSpec) { spec.Task.ForceUpdate++ }), "")
-	s.want(s.update(t.Context(), api.UpdateServiceRequest_NONE, wide, fixture.WithContainer(func(c *api.ContainerSpec) { c.Image = "b:2" })), "")
+	image := fixture.WithContainer(func(c *api.ContainerSpec) { c.Image = "busybox:2" })
+	s.want(s.update(t.Context(), api.UpdateServiceRequest_NONE, wide, image), "")
 	s.restart()
 	s.wantGrant("was set before the swarm supported it")
 }

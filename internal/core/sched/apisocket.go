@@ -10,7 +10,8 @@ func apiSocket(t *api.Task) filter {
 	if apigrant.Of(t.GetServiceAnnotations()).Level == apigrant.None {
 		return filter{}
 	}
-	return filter{"Socket", plural("Docker Engine or an older version of Skep ignores the label " + apigrant.Label + " on %s"), func(n *node) bool {
+	why := plural("Docker Engine or an older version of Skep ignores the label " + apigrant.Label + " on %s")
+	return filter{"Socket", why, func(n *node) bool {
 		return n.GetDescription().GetEngine().GetLabels()[apigrant.NodeLabel] != ""
 	}}
 }

@@ -14,7 +14,7 @@ import (
 // approvals records, by service ID, the grants that passed admission. A label alone grants nothing: versions that do not
 // know it let any operator store it.
 func approvals() store.Collection[*skepv1.SocketApproval] {
-	return store.Collection[*skepv1.SocketApproval]{Kind: model.SocketApprovalKind, Description: "the approved API access of a service's tasks"}
+	return store.Collection[*skepv1.SocketApproval]{Kind: model.SocketApprovalKind, Description: "a service's approved API access"}
 }
 
 // ApproveSockets records the grants that an admitted transaction sets, and forgets those of removed services.

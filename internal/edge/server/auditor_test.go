@@ -59,7 +59,8 @@ func withMarkers(t *testing.T) (a *server.API, task string) {
 	go func() { done <- log.Run(t.Context()) }()
 	t.Cleanup(func() { <-done })
 	d := newDaemon(t, false)
-	node := local.New(local.Config{Engine: fake.New(fake.Config{Images: []fake.Image{{Ref: "busybox:latest"}}}), Log: slog.New(slog.DiscardHandler)})
+	engine := fake.New(fake.Config{Images: []fake.Image{{Ref: "busybox:latest"}}})
+	node := local.New(local.Config{Engine: engine, Log: slog.New(slog.DiscardHandler)})
 	a = newAPI(d, server.APIConfig{Audit: log, Local: node, UI: new(ui.Config)})
 	fill := strings.NewReplacer("MARK", marker, "DATA", base64.StdEncoding.EncodeToString([]byte(marker))).Replace
 	post := func(path, body string, want int) {
@@ -132,7 +133,7 @@ func TestAuditorSeesNoValues(t *testing.T) {
 			}
 		}
 	}
-	for _, path := range strings.Fields("audit changes users defaults registries tokens policies limits trust networks/policies") {
+	for path := range strings.FieldsSeq("audit changes policy teams users defaults registries tokens policies limits trust networks/policies") {
 		if !slices.Contains(open, "GET /skep/v1/"+path) {
 			t.Errorf("an auditor cannot read %s", path)
 		}

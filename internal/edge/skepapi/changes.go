@@ -150,8 +150,8 @@ func nameIn(s *store.Snapshot, id string) string {
 	return ""
 }
 
-// seenBy reports whether a viewer or an operator may see a change: only completed changes to services, secrets, configs and
-// networks are visible, limited to the scope if there is one.
+// seenBy reports whether a viewer or an operator may see a change: only completed changes to services, secrets,
+// configs and networks are visible, limited to the scope if there is one.
 func seenBy(scope users.Scope, c client.Change) bool {
 	method, pattern, _ := strings.Cut(c.What, " ")
 	object := strings.HasPrefix(pattern, "/services/") || strings.HasPrefix(pattern, "/secrets/") || strings.HasPrefix(pattern, "/configs/") ||

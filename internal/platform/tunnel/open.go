@@ -26,7 +26,8 @@ func Open(ctx context.Context, conn grpc.ClientConnInterface, nodeID, handler st
 
 // open starts a stream with a frame that says where it goes, and waits for the confirmation.
 func open(
-	ctx context.Context, rpc func(context.Context, ...grpc.CallOption) (skepv1.Tunnels_OpenClient, error), first *skepv1.TunnelFrame, where string,
+	ctx context.Context, rpc func(context.Context, ...grpc.CallOption) (skepv1.Tunnels_OpenClient, error),
+	first *skepv1.TunnelFrame, where string,
 ) (*Conn, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	stream, err := rpc(ctx)

@@ -49,7 +49,7 @@ func Listen(ctx context.Context, path string, dial Dial, log *slog.Logger) (*Soc
 	if err != nil {
 		return nil, fmt.Errorf("create API socket: %w", err)
 	}
-	if err := os.Chmod(path, 0o666); err != nil { //nolint:gosec // the directory protects it
+	if err := os.Chmod(path, 0o666); err != nil { // the directory protects it
 		return nil, errors.Join(fmt.Errorf("create API socket: %w", err), listener.Close())
 	}
 	errorLog := slog.NewLogLogger(log.Handler(), slog.LevelDebug)
