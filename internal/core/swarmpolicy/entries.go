@@ -34,9 +34,11 @@ func sections() []section {
 
 func fold(name string) string { return strings.ToLower(name) }
 
+const separator = "; "
+
 // settings joins the parts that are not empty.
 func settings(parts ...string) string {
-	return strings.Join(slices.DeleteFunc(parts, func(part string) bool { return part == "" }), "; ")
+	return strings.Join(slices.DeleteFunc(parts, func(part string) bool { return part == "" }), separator)
 }
 
 // labeled returns a label followed by a list, or "" if the list is empty.
@@ -75,7 +77,7 @@ func readScope(what string, team *string, stack string) error {
 
 func describeTeam(t *skepv1.Team) Entry {
 	return Entry{Name: t.GetName(), Team: t.GetName(), Settings: settings(
-		labeled("stacks", t.GetStacks()...), labeled("budget", limits.Describe(t.GetBudget())), mode(t.GetWarn()),
+		labeled("stacks", t.GetStacks()...), labeled("budget", limits.Describe(t.GetBudget())), labeled("budget:", mode(t.GetWarn())),
 		labeled("nodes", t.GetNodes()...), labeled("task limits", DescribeTaskLimits(t.GetTaskLimits())),
 		labeled("secret drivers", t.GetSecretDrivers()...),
 	)}
@@ -155,7 +157,7 @@ func userEntry(u *skepv1.User) *skepv1.PolicyUser {
 }
 
 func readUser(given *skepv1.PolicyUser) (*skepv1.PolicyUser, error) {
-	u := &skepv1.User{Name: given.GetName(), Role: given.GetRole(), Teams: given.GetTeams(), Stacks: given.GetStacks()}
+	u := &skepv1.User{Name: given.GetName(), Role: fold(given.GetRole()), Teams: given.GetTeams(), Stacks: given.GetStacks()}
 	err := users.Check(u)
 	return userEntry(u), err
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"slices"
+	"strings"
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
@@ -189,7 +190,9 @@ func Diff(before, after *skepv1.SwarmPolicy) []*skepv1.PolicyChange {
 			case !had:
 				changes = append(changes, &skepv1.PolicyChange{Section: e.Section, Name: e.Name, Action: "add", To: e.Settings})
 			case old.Settings != e.Settings:
-				changes = append(changes, &skepv1.PolicyChange{Section: e.Section, Name: e.Name, Action: "change", From: old.Settings, To: e.Settings})
+				changes = append(changes, &skepv1.PolicyChange{
+					Section: e.Section, Name: e.Name, Action: "change", From: without(old.Settings, e.Settings), To: without(e.Settings, old.Settings),
+				})
 			}
 			delete(gone, fold(e.Name))
 		}
@@ -200,6 +203,12 @@ func Diff(before, after *skepv1.SwarmPolicy) []*skepv1.PolicyChange {
 		}
 	}
 	return changes
+}
+
+// without returns the parts of an entry's settings that the other settings do not have.
+func without(text, other string) string {
+	same := strings.Split(other, separator)
+	return settings(slices.DeleteFunc(strings.Split(text, separator), func(part string) bool { return slices.Contains(same, part) })...)
 }
 
 // ChangeText describes a change in one line.

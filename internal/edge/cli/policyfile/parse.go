@@ -17,7 +17,7 @@ import (
 	"github.com/skep-dev/skep/internal/platform/textfile"
 )
 
-var firstLine = regexp.MustCompile(`\A(\s*#.*\n|\s*\n)*\s*(---|%YAML|[-{\["']|[^\s#]+\s*:(\s|$)|[^\s#]+:[\[{])`)
+var firstLine = regexp.MustCompile(`\A(\s*#.*\n|\s*\n)*\s*(---|%YAML|[-{\["']|[^\s#]+\s*:([\s\x{a0}]|$)|[^\s#]+:[\[{])`)
 
 // IsYAML reports whether decoded text is meant as a policy file, rather than as a list of admission rules.
 func IsYAML(text []byte) bool { return firstLine.Match(text) }
