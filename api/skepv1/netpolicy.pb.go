@@ -785,12 +785,12 @@ const file_skep_v1_netpolicy_proto_rawDesc = "" +
 	"\x04from\x18\x02 \x01(\tR\x04from\x12\x0e\n" +
 	"\x02to\x18\x03 \x01(\tR\x02to\x12\x18\n" +
 	"\areasons\x18\x04 \x03(\tR\areasons\x12\x18\n" +
-	"\acommand\x18\x05 \x01(\tR\acommand2\xd9\x02\n" +
+	"\acommand\x18\x05 \x01(\tR\acommand2\xdb\x02\n" +
 	"\vNetPolicies\x12o\n" +
 	"\x0fListNetPolicies\x12\x1f.skep.v1.ListNetPoliciesRequest\x1a .skep.v1.ListNetPoliciesResponse\"\x19ʮ\xee\x98\x02\x13\n" +
-	"\rswarm-manager\x18\x01 \x01\x12q\n" +
-	"\x11ChangeNetPolicies\x12!.skep.v1.ChangeNetPoliciesRequest\x1a .skep.v1.ListNetPoliciesResponse\"\x17ʮ\xee\x98\x02\x11\n" +
-	"\rswarm-manager\x18\x03\x12f\n" +
+	"\rswarm-manager\x18\x01 \x01\x12s\n" +
+	"\x11ChangeNetPolicies\x12!.skep.v1.ChangeNetPoliciesRequest\x1a .skep.v1.ListNetPoliciesResponse\"\x19ʮ\xee\x98\x02\x13\n" +
+	"\rswarm-manager\x18\x02 \x01\x12f\n" +
 	"\fExplainReach\x12\x1c.skep.v1.ExplainReachRequest\x1a\x1d.skep.v1.ExplainReachResponse\"\x19ʮ\xee\x98\x02\x13\n" +
 	"\rswarm-manager\x18\x01 \x01B%Z#github.com/skep-dev/skep/api/skepv1b\x06proto3"
 

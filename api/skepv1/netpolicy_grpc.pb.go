@@ -34,7 +34,7 @@ const (
 type NetPoliciesClient interface {
 	// ListNetPolicies returns which networks are closed and what traffic they allow.
 	ListNetPolicies(ctx context.Context, in *ListNetPoliciesRequest, opts ...grpc.CallOption) (*ListNetPoliciesResponse, error)
-	// ChangeNetPolicies closes and opens networks, and sets egress rules.
+	// ChangeNetPolicies closes and opens networks, and sets egress rules. An operator may only close networks by name.
 	ChangeNetPolicies(ctx context.Context, in *ChangeNetPoliciesRequest, opts ...grpc.CallOption) (*ListNetPoliciesResponse, error)
 	// ExplainReach reports whether one service may connect to another, and why.
 	ExplainReach(ctx context.Context, in *ExplainReachRequest, opts ...grpc.CallOption) (*ExplainReachResponse, error)
@@ -84,7 +84,7 @@ func (c *netPoliciesClient) ExplainReach(ctx context.Context, in *ExplainReachRe
 type NetPoliciesServer interface {
 	// ListNetPolicies returns which networks are closed and what traffic they allow.
 	ListNetPolicies(context.Context, *ListNetPoliciesRequest) (*ListNetPoliciesResponse, error)
-	// ChangeNetPolicies closes and opens networks, and sets egress rules.
+	// ChangeNetPolicies closes and opens networks, and sets egress rules. An operator may only close networks by name.
 	ChangeNetPolicies(context.Context, *ChangeNetPoliciesRequest) (*ListNetPoliciesResponse, error)
 	// ExplainReach reports whether one service may connect to another, and why.
 	ExplainReach(context.Context, *ExplainReachRequest) (*ExplainReachResponse, error)

@@ -1389,7 +1389,9 @@ type OverlayNetwork struct {
 	EncryptionPort uint32 `protobuf:"varint,10,opt,name=encryption_port,json=encryptionPort,proto3" json:"encryption_port,omitempty"`
 	// True if endpoints accept only traffic that a ServicePolicy allows, and may use only their own addresses.
 	// Endpoints of a closed ingress network accept only traffic to published ports.
-	Closed        bool `protobuf:"varint,13,opt,name=closed,proto3" json:"closed,omitempty"`
+	Closed bool `protobuf:"varint,13,opt,name=closed,proto3" json:"closed,omitempty"`
+	// True if services of all teams may use the network. Containers look up names in their other networks first.
+	Shared        bool `protobuf:"varint,14,opt,name=shared,proto3" json:"shared,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1504,6 +1506,13 @@ func (x *OverlayNetwork) GetEncryptionPort() uint32 {
 func (x *OverlayNetwork) GetClosed() bool {
 	if x != nil {
 		return x.Closed
+	}
+	return false
+}
+
+func (x *OverlayNetwork) GetShared() bool {
+	if x != nil {
+		return x.Shared
 	}
 	return false
 }
@@ -1647,7 +1656,10 @@ type OverlayEndpoint struct {
 	LeadsToPublished bool `protobuf:"varint,13,opt,name=leads_to_published,json=leadsToPublished,proto3" json:"leads_to_published,omitempty"`
 	// The container's host name and short ID. They resolve to this endpoint only, even while its task is starting and
 	// not yet routable.
-	Names         []string `protobuf:"bytes,14,rep,name=names,proto3" json:"names,omitempty"`
+	Names []string `protobuf:"bytes,14,rep,name=names,proto3" json:"names,omitempty"`
+	// True if aliases and names omit what the task's team may not claim in this network. The task's own node must not add
+	// the container's other names.
+	NamesFiltered bool `protobuf:"varint,15,opt,name=names_filtered,json=namesFiltered,proto3" json:"names_filtered,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1757,6 +1769,13 @@ func (x *OverlayEndpoint) GetNames() []string {
 		return x.Names
 	}
 	return nil
+}
+
+func (x *OverlayEndpoint) GetNamesFiltered() bool {
+	if x != nil {
+		return x.NamesFiltered
+	}
+	return false
 }
 
 // PeerKey identifies one node of one encrypted network.
@@ -2217,10 +2236,13 @@ func (x *MeshPort) GetAddresses() []string {
 // ServicePolicy defines the allowed sources for a service's tasks in closed networks, and their egress. A service
 // without a policy accepts no connections in closed networks and has unrestricted egress.
 type ServicePolicy struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	ServiceId     string                 `protobuf:"bytes,1,opt,name=service_id,json=serviceId,proto3" json:"service_id,omitempty"`
-	Sources       []*AllowedSource       `protobuf:"bytes,2,rep,name=sources,proto3" json:"sources,omitempty"`
-	Outward       *Outward               `protobuf:"bytes,3,opt,name=outward,proto3" json:"outward,omitempty"`
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	ServiceId string                 `protobuf:"bytes,1,opt,name=service_id,json=serviceId,proto3" json:"service_id,omitempty"`
+	Sources   []*AllowedSource       `protobuf:"bytes,2,rep,name=sources,proto3" json:"sources,omitempty"`
+	Outward   *Outward               `protobuf:"bytes,3,opt,name=outward,proto3" json:"outward,omitempty"`
+	// True for a service of a team. Its tasks exchange no traffic with other containers in the node's local network, send
+	// only to nodes in the ingress network, and get no egress to DNS servers of their own choice.
+	Isolated      bool `protobuf:"varint,4,opt,name=isolated,proto3" json:"isolated,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2274,6 +2296,13 @@ func (x *ServicePolicy) GetOutward() *Outward {
 		return x.Outward
 	}
 	return nil
+}
+
+func (x *ServicePolicy) GetIsolated() bool {
+	if x != nil {
+		return x.Isolated
+	}
+	return false
 }
 
 // AllowedSource is a source from which a service's tasks accept connections in one network.
@@ -2631,7 +2660,7 @@ const file_skep_v1_network_proto_rawDesc = "" +
 	"vxlan_port\x18\x04 \x01(\rR\tvxlanPort\x12#\n" +
 	"\ringress_addr6\x18\f \x01(\tR\fingressAddr6\x12\x16\n" +
 	"\x06gossip\x18\r \x01(\bR\x06gossip\x12!\n" +
-	"\fgossip_peers\x18\x0e \x03(\tR\vgossipPeers\"\x83\x03\n" +
+	"\fgossip_peers\x18\x0e \x03(\tR\vgossipPeers\"\x9b\x03\n" +
 	"\x0eOverlayNetwork\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x120\n" +
@@ -2650,7 +2679,8 @@ const file_skep_v1_network_proto_rawDesc = "" +
 	"encryption\x12'\n" +
 	"\x0fencryption_port\x18\n" +
 	" \x01(\rR\x0eencryptionPort\x12\x16\n" +
-	"\x06closed\x18\r \x01(\bR\x06closed\"S\n" +
+	"\x06closed\x18\r \x01(\bR\x06closed\x12\x16\n" +
+	"\x06shared\x18\x0e \x01(\bR\x06shared\"S\n" +
 	"\rOverlaySubnet\x12\x16\n" +
 	"\x06subnet\x18\x01 \x01(\tR\x06subnet\x12\x18\n" +
 	"\agateway\x18\x02 \x01(\tR\agateway\x12\x10\n" +
@@ -2658,7 +2688,7 @@ const file_skep_v1_network_proto_rawDesc = "" +
 	"\vEndpointKey\x12\x1d\n" +
 	"\n" +
 	"network_id\x18\x01 \x01(\tR\tnetworkId\x12\x17\n" +
-	"\atask_id\x18\x02 \x01(\tR\x06taskId\"\xdd\x02\n" +
+	"\atask_id\x18\x02 \x01(\tR\x06taskId\"\x84\x03\n" +
 	"\x0fOverlayEndpoint\x12&\n" +
 	"\x03key\x18\x01 \x01(\v2\x14.skep.v1.EndpointKeyR\x03key\x12\x1d\n" +
 	"\n" +
@@ -2671,7 +2701,8 @@ const file_skep_v1_network_proto_rawDesc = "" +
 	"\broutable\x18\b \x01(\bR\broutable\x12!\n" +
 	"\fkeeps_source\x18\f \x01(\bR\vkeepsSource\x12,\n" +
 	"\x12leads_to_published\x18\r \x01(\bR\x10leadsToPublished\x12\x14\n" +
-	"\x05names\x18\x0e \x03(\tR\x05names\"A\n" +
+	"\x05names\x18\x0e \x03(\tR\x05names\x12%\n" +
+	"\x0enames_filtered\x18\x0f \x01(\bR\rnamesFiltered\"A\n" +
 	"\aPeerKey\x12\x1d\n" +
 	"\n" +
 	"network_id\x18\x01 \x01(\tR\tnetworkId\x12\x17\n" +
@@ -2711,12 +2742,13 @@ const file_skep_v1_network_proto_rawDesc = "" +
 	"\bprotocol\x18\x01 \x01(\rR\bprotocol\x12\x16\n" +
 	"\x06target\x18\x02 \x01(\rR\x06target\x12\x1c\n" +
 	"\tpublished\x18\x03 \x01(\rR\tpublished\x12\x1c\n" +
-	"\taddresses\x18\x04 \x03(\tR\taddresses\"\x8c\x01\n" +
+	"\taddresses\x18\x04 \x03(\tR\taddresses\"\xa8\x01\n" +
 	"\rServicePolicy\x12\x1d\n" +
 	"\n" +
 	"service_id\x18\x01 \x01(\tR\tserviceId\x120\n" +
 	"\asources\x18\x02 \x03(\v2\x16.skep.v1.AllowedSourceR\asources\x12*\n" +
-	"\aoutward\x18\x03 \x01(\v2\x10.skep.v1.OutwardR\aoutward\"y\n" +
+	"\aoutward\x18\x03 \x01(\v2\x10.skep.v1.OutwardR\aoutward\x12\x1a\n" +
+	"\bisolated\x18\x04 \x01(\bR\bisolated\"y\n" +
 	"\rAllowedSource\x12\x1d\n" +
 	"\n" +
 	"network_id\x18\x01 \x01(\tR\tnetworkId\x12\x1d\n" +

@@ -119,10 +119,10 @@ func internal() []Label {
 			out = append(out, Label{Key: key, On: on})
 		}
 	}
-	add([]Object{Engine}, model.CDILabel, model.EncryptionLabel, model.ESPEpochLabel, model.ImagesLabel, model.LacksLabel,
-		model.LeaseLabel, model.LevelLabel, model.StorageLabel, ports.ManagerLabel, model.PoliciesLabel, model.OptionsLabel,
-		"skep.probes", model.AddressesLabel, model.SubnetsLabel, model.ProtectsLabel, model.UserNSLabel, model.WireGuardKeyLabel)
-	add([]Object{Engine}, apigrant.NodeLabel)
+	add([]Object{Engine}, model.CDILabel, model.EncryptionLabel, model.ESPEpochLabel, model.ImagesLabel, model.IsolatesLabel,
+		model.LacksLabel, model.LeaseLabel, model.LevelLabel, model.StorageLabel, ports.ManagerLabel, model.PoliciesLabel,
+		model.OptionsLabel, "skep.probes", model.AddressesLabel, model.SubnetsLabel, model.ProtectsLabel, model.UserNSLabel,
+		model.WireGuardKeyLabel, apigrant.NodeLabel)
 	add([]Object{Engine, Task}, model.NoRootLabel)
 	add([]Object{Task}, model.AllowedLabel, model.HardenedLabel, model.ReplacesLabel, model.StartsBesideLabel,
 		model.EvictedLabel, "skep.trust")

@@ -22,6 +22,8 @@ const (
 	// PoliciesLabel is the engine label that advertises that a node enforces network policies. Tasks that require
 	// enforcement are scheduled only on such nodes.
 	PoliciesLabel = "skep.net-policies"
+	// IsolatesLabel is the engine label that advertises that a node keeps the tasks of teams apart.
+	IsolatesLabel = "skep.isolates-teams"
 )
 
 // Closed reports whether a network is closed. The ingress network never is.
@@ -44,11 +46,11 @@ func NetPolicyOf(r *api.Resource) *skepv1.SwarmNetPolicy {
 	return p
 }
 
-// limited is the value of EgressLabel on a task with restricted egress, and on its container. The node does not
-// start such a task until it has received the task's egress policy.
+// limited is the value of EgressLabel on a task with restricted egress or of a team, and on its container. The node does
+// not start such a task until it has received the task's policy.
 const limited = "limited"
 
-// SetLimited marks a task as having restricted egress.
+// SetLimited marks a task as one that needs its network policy before it starts.
 func SetLimited(t *api.Task) {
 	if t.GetAnnotations() == nil {
 		t.Annotations = new(api.Annotations)

@@ -18,8 +18,8 @@ type Answer struct {
 	Addrs []netip.Addr
 }
 
-// Lookup resolves a name for a container attached to networks. They are searched in order, and the
-// first that yields an address wins. A name may be qualified with the network name as its last label.
+// Lookup resolves a name for a container attached to networks. They are searched in order, shared ones last, and
+// the first that yields an address wins. A name may be qualified with the network name as its last label.
 func (t *Table) Lookup(networks []string, name string) Answer {
 	return t.search(networks, name, t.lookup)
 }
@@ -79,7 +79,7 @@ func (t *Table) lookupInStack(stack, network, name string) Answer {
 func (t *Table) search(networks []string, name string, lookup func(network, name string) Answer) Answer {
 	name = lower(strings.TrimSuffix(name, "."))
 	var answer Answer
-	for _, id := range networks {
+	for _, id := range t.sharedLast(networks) {
 		n := t.networks[id]
 		if n.Ingress {
 			continue
@@ -96,6 +96,16 @@ func (t *Table) search(networks []string, name string, lookup func(network, name
 		}
 	}
 	return answer
+}
+
+// sharedLast returns networks with the shared ones at the end, so that other teams cannot answer for a container's own.
+func (t *Table) sharedLast(networks []string) []string {
+	shared := func(id string) bool { return t.networks[id].Shared }
+	if !slices.ContainsFunc(networks, shared) {
+		return networks
+	}
+	return slices.Concat(slices.DeleteFunc(slices.Clone(networks), shared),
+		slices.DeleteFunc(slices.Clone(networks), func(id string) bool { return !shared(id) }))
 }
 
 // lookup resolves a name in one network. Service names, container names and aliases take precedence over
@@ -142,7 +152,9 @@ func (t *Table) lookup(network, name string) Answer {
 	}
 	for _, addr := range m.local[name] {
 		for _, e := range m.byAddr[addr] {
-			a.endpoint(e)
+			if !e.Filtered {
+				a.endpoint(e)
+			}
 		}
 	}
 	if len(a.Addrs) == 0 { // no task of this name is healthy yet

@@ -17,7 +17,9 @@ type Network struct {
 	ID, Name string
 	// Ingress is set for the ingress network, which has no names: publishing a port does not
 	// let services discover each other.
-	Ingress bool           `json:",omitempty"`
+	Ingress bool `json:",omitempty"`
+	// Shared is set if services of all teams may use the network. It is searched after the others.
+	Shared  bool           `json:",omitempty"`
 	Subnets []netip.Prefix `json:",omitempty"`
 }
 
@@ -52,6 +54,8 @@ type Endpoint struct {
 	// Names are the container's hostname and IDs. A task has them while it is starting or running.
 	Names []string     `json:",omitempty"`
 	Addrs []netip.Addr `json:",omitempty"`
+	// Filtered is set if the endpoint must not get further names from a Local.
+	Filtered bool `json:",omitempty"`
 	// Routable is set while the endpoint may receive new connections.
 	Routable bool `json:",omitempty"`
 }

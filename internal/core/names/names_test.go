@@ -266,3 +266,19 @@ func TestIncrementsEqualFromScratch(t *testing.T) {
 		}
 	})
 }
+
+// A container's own networks answer before a shared one, and a filtered endpoint gets no names from its node.
+func TestSharedNetwork(t *testing.T) {
+	shared, other := network(1), endpoint(1, "other", "s1", 3, true)
+	shared.Shared, other.Filtered = true, true
+	table := new(Table)
+	table.Merge(Update{
+		Networks: []Network{shared, network(2)}, Endpoints: []Endpoint{other, endpoint(2, "own", "s1", 4, true)},
+		Locals: []Local{{Place{"n1", netip.MustParseAddr("10.0.1.3")}, []string{"db"}}},
+	})
+	for name, want := range map[string][]netip.Addr{"s1": addrs("10.0.2.4", "fd00:2::4"), "idother": other.Addrs, "db": nil} {
+		if got := table.Lookup([]string{"n1", "n2"}, name).Addrs; !slices.Equal(got, want) {
+			t.Errorf("%s: got %v, want %v", name, got, want)
+		}
+	}
+}

@@ -76,6 +76,7 @@ type network struct {
 }
 
 type service struct {
+	stored   *api.Service // nil once it is removed
 	record   *skepv1.BalancedService
 	networks []string
 	wishes   wishes
@@ -399,7 +400,7 @@ func (m *Map) putNode(id string, stored *api.Node) []Notice {
 	was := &node{stored: old}
 	if old == nil || was.addr() != n.addr() || was.alive() != n.alive() || was.keepsSource() != n.keepsSource() {
 		for taskID, t := range n.tasks {
-			out = append(out, m.setEndpoints(taskID, endpoints(t, n))...)
+			out = append(out, m.setEndpoints(taskID, endpoints(t, n, m.policies.owners))...)
 		}
 	}
 	return out
@@ -410,11 +411,12 @@ func (m *Map) putService(id string, stored *api.Service) []Notice {
 	known := m.services[id]
 	var next *service
 	if stored != nil {
-		next = new(service)
-		next.record, next.networks = serviceRecord(stored)
-		next.wishes = wishesOf(stored.GetSpec().GetAnnotations())
+		next = &service{stored: stored}
+		next.record, next.networks = serviceRecord(stored, m.policies.owners)
+		next.wishes = wishesOf(stored.GetSpec().GetAnnotations(), m.policies.owners)
 		if known != nil && proto.Equal(known.record, next.record) && slices.Equal(known.networks, next.networks) &&
 			known.wishes.labels == next.wishes.labels {
+			known.stored = stored
 			return nil
 		}
 		m.services[id] = next
@@ -467,7 +469,7 @@ func (m *Map) putTask(id string, old, t *api.Task) []Notice {
 			delete(m.nodes, nodeID)
 		}
 	}
-	return append(policies, m.setEndpoints(id, endpoints(t, n))...)
+	return append(policies, m.setEndpoints(id, endpoints(t, n, m.policies.owners))...)
 }
 
 // setEndpoints replaces the endpoints of a task with want.

@@ -1,8 +1,13 @@
 package netmap
 
 import (
+	"slices"
+
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/teams"
 )
 
 // shortID is the length of the container ID prefix that is the default hostname.
@@ -23,4 +28,19 @@ func ownNames(t *api.Task, stored *api.Node) []string {
 		out = append(out, name)
 	}
 	return out
+}
+
+// filterNames leaves a team's task only the names that belong to its team, if the network is shared or another team's.
+// This happens here and not when a service is written, so that it also holds for what an admin wrote, and for services that
+// are older than the team.
+func filterNames(e *skepv1.OverlayEndpoint, t *api.Task, n *api.Network, owners teams.Owners) {
+	tenant, host := owners.Tenant(t.GetServiceAnnotations().GetName()), owners.Tenant(model.NameOf(n))
+	if tenant == "" || model.Ingress(n) || !model.Shared(n) && (host == "" || host == tenant) {
+		return
+	}
+	foreign := func(name string) bool { return owners.Tenant(name) != tenant }
+	id := t.GetStatus().GetContainer().GetContainerId()
+	e.NamesFiltered = true
+	e.Aliases = slices.DeleteFunc(slices.Clone(e.GetAliases()), foreign)
+	e.Names = slices.DeleteFunc(e.GetNames(), func(name string) bool { return name != id[:min(len(id), shortID)] && foreign(name) })
 }

@@ -6,6 +6,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/teams"
 )
 
 // TestEndpointsKnowWhatTheyCallThemselves: members of a cluster exchange their host names
@@ -33,13 +34,13 @@ func TestEndpointsKnowWhatTheyCallThemselves(t *testing.T) {
 			task := testTask("t", "kv", "node0", []*api.Network{ingress, back}, c.state, api.TaskState_RUNNING)
 			task.Spec = &api.TaskSpec{Runtime: &api.TaskSpec_Container{Container: &api.ContainerSpec{Hostname: c.hostname}}}
 			task.Status.RuntimeStatus = &api.TaskStatus_Container{Container: &api.ContainerStatus{ContainerId: id}}
-			got := endpoints(task, &node{stored: stored})
+			got := endpoints(task, &node{stored: stored}, teams.Owners{})
 			if diff := cmp.Diff(c.want, got["net1"].GetNames()); diff != "" {
 				t.Error(diff)
 			}
 			for _, desired := range []api.TaskState{api.TaskState_SHUTDOWN, api.TaskState_READY} {
 				task.DesiredState, task.Status.State = desired, api.TaskState_READY
-				if names := endpoints(task, &node{stored: stored})["net1"].GetNames(); names != nil {
+				if names := endpoints(task, &node{stored: stored}, teams.Owners{})["net1"].GetNames(); names != nil {
 					t.Errorf("with the desired state %s it is called %v", desired, names)
 				}
 			}

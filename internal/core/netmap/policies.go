@@ -1,6 +1,7 @@
 package netmap
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 
@@ -22,8 +23,8 @@ type wishes struct {
 
 // wishesOf parses a service's labels. An invalid label was written by a manager that does not support
 // it, and allows no sources.
-func wishesOf(a *api.Annotations) wishes {
-	w := wishes{labels: [3]string{stackname.OfService(a), a.GetLabels()[model.ReachLabel], a.GetLabels()[model.EgressLabel]}}
+func wishesOf(a *api.Annotations, owners teams.Owners) wishes {
+	w := wishes{labels: [3]string{owners.StackOf(a), a.GetLabels()[model.ReachLabel], a.GetLabels()[model.EgressLabel]}}
 	if sources, err := reach.ParseSources(w.labels[1], w.labels[0]); err == nil {
 		w.sources = sources
 	}
@@ -52,6 +53,8 @@ type policies struct {
 	naming map[reach.Peer]map[string]bool
 	// rules are the egress rules set by an administrator.
 	rules reach.Rules
+	// owners says which services belong to teams.
+	owners teams.Owners
 	// resources are those that the rules are made from, by ID.
 	resources map[string]*api.Resource
 }
@@ -107,11 +110,14 @@ func (p *policies) concerned(id, name string) []string {
 }
 
 // meant returns the sorted IDs of the services that w selects.
-func (p *policies) meant(w reach.Peer) []string {
-	if w.Service == "" {
-		return sortedKeys(p.stacks[w.Stack])
+func (m *Map) meant(w reach.Peer) []string {
+	p := &m.policies
+	if w.Service != "" {
+		return sortedKeys(p.named[w.Service])
 	}
-	return sortedKeys(p.named[w.Service])
+	return slices.DeleteFunc(sortedKeys(p.stacks[w.Stack]), func(id string) bool {
+		return !w.Matches(p.owners, cmp.Or(m.services[id], p.gone[id]).record.GetName())
+	})
 }
 
 // retire keeps a removed service in gone while it has tasks, and deletes it afterwards. If gone changed,
@@ -236,12 +242,14 @@ func (m *Map) putPolicy() []Notice {
 			p = model.NetPolicyOf(r)
 		}
 	}
-	rules := reach.RulesOf(p, teams.Read(maps.Values(m.policies.resources)))
-	if m.policies.rules.Equal(rules) {
+	owners := teams.Read(maps.Values(m.policies.resources))
+	rules := reach.RulesOf(p, owners)
+	if m.policies.rules.Equal(rules) && m.policies.owners.Equal(owners) {
 		return nil
 	}
 	m.policies.rules = rules
-	out := m.decide(append(sortedKeys(m.services), sortedKeys(m.policies.gone)...))
+	out := m.putOwners(owners)
+	out = append(out, m.decide(append(sortedKeys(m.services), sortedKeys(m.policies.gone)...))...)
 	loose := egressRecord(rules.Of(""))
 	if proto.Equal(loose, m.policies.records[""].GetOutward()) {
 		return out
@@ -251,6 +259,24 @@ func (m *Map) putPolicy() []Notice {
 	}
 	for id := range m.nodes {
 		out = append(out, Notice{id, Key{Kind: Policy}})
+	}
+	return out
+}
+
+// putOwners stores the teams, and rebuilds the records of services and endpoints, whose names depend on them.
+func (m *Map) putOwners(owners teams.Owners) []Notice {
+	if m.policies.owners.Equal(owners) {
+		return nil
+	}
+	m.policies.owners = owners
+	var out []Notice
+	for _, id := range sortedKeys(m.services) {
+		out = append(out, m.putService(id, m.services[id].stored)...)
+	}
+	for _, n := range m.nodes {
+		for id, t := range n.tasks {
+			out = append(out, m.setEndpoints(id, endpoints(t, n, owners))...)
+		}
 	}
 	return out
 }
@@ -266,10 +292,11 @@ func (m *Map) policyRecord(id string) *skepv1.ServicePolicy {
 	}
 	closed := slices.DeleteFunc(slices.Clone(s.networks), func(n string) bool { return !m.networks[n].isClosed() })
 	egress := m.egress(s)
-	if len(closed) == 0 && egress.Unrestricted() {
+	isolated := m.policies.owners.Stack(s.record.GetName()) != ""
+	if len(closed) == 0 && egress.Unrestricted() && !isolated {
 		return nil
 	}
-	r := &skepv1.ServicePolicy{ServiceId: id, Outward: egressRecord(egress)}
+	r := &skepv1.ServicePolicy{ServiceId: id, Outward: egressRecord(egress), Isolated: isolated}
 	for _, network := range closed {
 		r.Sources = append(r.Sources, &skepv1.AllowedSource{NetworkId: network, ServiceId: id})
 		ports := m.letIn(id, s, network)
@@ -277,7 +304,7 @@ func (m *Map) policyRecord(id string) *skepv1.ServicePolicy {
 			r.Sources = append(r.Sources, &skepv1.AllowedSource{NetworkId: network, ServiceId: one, Ports: portRecords(ports[one])})
 		}
 	}
-	return m.meshSources(r, s, len(closed) > 0)
+	return m.meshSources(r, s, len(closed) > 0 || isolated)
 }
 
 // letIn returns the other services that s allows in a network, each with its allowed ports (nil for all
@@ -287,7 +314,7 @@ func (m *Map) letIn(id string, s *service, network string) map[string][]reach.Po
 	for _, source := range s.wishes.sources {
 		from := []string{""}
 		if !source.Any() {
-			from = m.policies.meant(source.Peer)
+			from = m.meant(source.Peer)
 		}
 		for _, one := range from {
 			if other := m.services[one]; one == id || other != nil && !slices.Contains(other.networks, network) {
@@ -305,7 +332,7 @@ func (m *Map) letIn(id string, s *service, network string) map[string][]reach.Po
 }
 
 // meshSources adds the rule for the ingress network, which all services with published ports share. Any
-// source is allowed, but a service in closed networks accepts only the targets of its published ports.
+// source is allowed, but a service of a team or in closed networks accepts only the targets of its published ports.
 func (m *Map) meshSources(r *skepv1.ServicePolicy, s *service, closed bool) *skepv1.ServicePolicy {
 	published := slices.Concat(s.record.GetPorts(), s.record.GetBoundPorts())
 	if m.ingress == "" || len(published) == 0 {

@@ -11,6 +11,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/ports"
 	"github.com/skep-dev/skep/internal/core/stackname"
+	"github.com/skep-dev/skep/internal/core/teams"
 )
 
 // DataAddrLabel is the engine label in which a node reports its data path address, the destination of
@@ -40,7 +41,7 @@ func networkRecord(n *api.Network) *skepv1.OverlayNetwork {
 		Id: n.GetId(), Name: n.GetSpec().GetAnnotations().GetName(), Internal: n.GetSpec().GetInternal(),
 		Ingress: model.Ingress(n), Attachable: n.GetSpec().GetAttachable(),
 		Encrypted: model.Encrypted(n), Encryption: how, EncryptionPort: uint32(port),
-		Closed: model.Closed(n),
+		Closed: model.Closed(n), Shared: model.Shared(n) && !model.Ingress(n),
 	}
 	if mtu, err := strconv.ParseUint(options[model.MTUOption], 10, 16); err == nil {
 		r.Mtu = uint32(mtu)
@@ -74,7 +75,7 @@ func routable(t *api.Task) bool {
 }
 
 // endpoints returns the endpoint records of a task, by network ID.
-func endpoints(t *api.Task, n *node) map[string]*skepv1.OverlayEndpoint {
+func endpoints(t *api.Task, n *node, owners teams.Owners) map[string]*skepv1.OverlayEndpoint {
 	if !here(t) {
 		return nil
 	}
@@ -95,17 +96,21 @@ func endpoints(t *api.Task, n *node) map[string]*skepv1.OverlayEndpoint {
 		if named && !model.Ingress(a.GetNetwork()) {
 			e.Names = ownNames(t, n.stored)
 		}
+		filterNames(e, t, a.GetNetwork(), owners)
 		out[a.GetNetwork().GetId()] = e
 	}
 	return out
 }
 
 // serviceRecord builds the record of a service that is sent to nodes, and lists its networks.
-func serviceRecord(s *api.Service) (*skepv1.BalancedService, []string) {
+func serviceRecord(s *api.Service, owners teams.Owners) (*skepv1.BalancedService, []string) {
 	r := &skepv1.BalancedService{
 		Id: s.GetId(), Name: s.GetSpec().GetAnnotations().GetName(),
 		Virtual: s.GetSpec().GetEndpoint().GetMode() == api.EndpointSpec_VIP,
 		Stack:   stackname.FromLabel(s.GetSpec().GetAnnotations()),
+	}
+	if owners.Stack(r.GetName()) != "" {
+		r.Stack = owners.StackOf(s.GetSpec().GetAnnotations())
 	}
 	r.MeshSource = meshSource(s.GetSpec().GetAnnotations().GetLabels())
 	var networks []string

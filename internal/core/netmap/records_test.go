@@ -6,6 +6,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/teams"
 )
 
 // TestBoundPortsAreNeverOpen: a bound port is not among those that older nodes and Docker Engines receive.
@@ -26,7 +27,7 @@ func TestBoundPortsAreNeverOpen(t *testing.T) {
 				Annotations: &api.Annotations{Labels: map[string]string{model.PublishAddressLabel: c.label}}, Endpoint: c.spec,
 			},
 			Endpoint: &api.Endpoint{Spec: both, Ports: both.GetPorts()},
-		})
+		}, teams.Owners{})
 		got := ""
 		for _, p := range r.GetPorts() {
 			got += fmt.Sprintf("%d%v ", p.GetPublished(), p.GetAddresses())

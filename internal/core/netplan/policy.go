@@ -67,6 +67,10 @@ type Guard struct {
 	AnySource Reach
 	// Relations apply to specific peers. No address appears in more than one.
 	Relations []Relation
+	// RepliesOnly is set for an isolated service in the ingress network. Its tasks may send only to Nodes, the sorted
+	// IPv4 addresses of the nodes in that network.
+	RepliesOnly bool
+	Nodes       []netip.Addr
 }
 
 // Closed returns the service of the local container with address a in a network, and reports whether
@@ -117,20 +121,16 @@ func (s *State) forgetGuards(u *skepv1.NetworkUpdate) {
 		})
 	}
 	for _, k := range u.GetRemovedEndpoints() {
-		moved(k.GetNetworkId(), s.endpoint(keyOf(k)).service())
+		if old := s.endpoint(keyOf(k)); old != nil {
+			moved(k.GetNetworkId(), old.GetServiceId())
+		}
 	}
 	for _, e := range u.GetEndpoints() {
 		moved(e.GetKey().GetNetworkId(), e.GetServiceId())
-		moved(e.GetKey().GetNetworkId(), s.endpoint(keyOf(e.GetKey())).service())
+		if old := s.endpoint(keyOf(e.GetKey())); old != nil {
+			moved(e.GetKey().GetNetworkId(), old.GetServiceId())
+		}
 	}
-}
-
-// service returns the endpoint's service ID, or "" if e is nil.
-func (e *endpoint) service() string {
-	if e == nil {
-		return ""
-	}
-	return e.GetServiceId()
 }
 
 // Guard returns the Guard of a service in a closed network. It returns the same pointer until the Guard changes.
@@ -159,6 +159,10 @@ func (s *State) guard(network, service string) *guard {
 		to.add(from.GetPorts())
 	}
 	g.AnySource.tidy()
+	if s.networks[network].GetIngress() && s.Isolated(service) {
+		g.RepliesOnly, g.Nodes = true, s.nodesIn(network)
+		g.others[""] = struct{}{}
+	}
 	relations, at := map[string]*Relation{}, map[netip.Addr]*endpoint{}
 	of := map[*endpoint]*Relation{}
 	others := set[string]{}
@@ -210,6 +214,23 @@ func (s *State) guard(network, service string) *guard {
 	}
 	return &g
 }
+
+// nodesIn returns the sorted IPv4 addresses of the nodes' own endpoints in the ingress network.
+func (s *State) nodesIn(ingress string) []netip.Addr {
+	var out []netip.Addr
+	if m := s.members[ingress]; m != nil {
+		for _, e := range m.byTask {
+			if e.GetServiceId() == "" && e.v4.IsValid() {
+				out = append(out, e.v4)
+			}
+		}
+	}
+	slices.SortFunc(out, netip.Addr.Compare)
+	return slices.Compact(out)
+}
+
+// Isolated reports whether a service belongs to a team, whose tasks are kept apart from other containers.
+func (s *State) Isolated(service string) bool { return s.policies[service].GetIsolated() }
 
 // prefer reports whether e takes precedence over another endpoint that briefly has the same address.
 func prefer(e, other *endpoint) bool {
@@ -270,7 +291,9 @@ func (g Guard) Allows(other netip.Addr, otherBegan bool, protocol uint8, port ui
 func (s *State) revokes(inc *skepv1.NetworkUpdate) bool {
 	had := func(service string) bool { return s.policies[service] != nil }
 	return slices.ContainsFunc(inc.GetRemovedPolicies(), had) ||
-		slices.ContainsFunc(inc.GetPolicies(), func(p *skepv1.ServicePolicy) bool { return p.GetOutward() != nil || had(p.GetServiceId()) }) ||
+		slices.ContainsFunc(inc.GetPolicies(), func(p *skepv1.ServicePolicy) bool {
+			return p.GetOutward() != nil || p.GetIsolated() || had(p.GetServiceId())
+		}) ||
 		slices.ContainsFunc(inc.GetNetworks(), func(n *skepv1.OverlayNetwork) bool {
 			was := s.networks[n.GetId()]
 			return was != nil && n.GetClosed() && !was.GetClosed()

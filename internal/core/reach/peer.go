@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/skep-dev/skep/internal/core/stackname"
+	"github.com/skep-dev/skep/internal/core/teams"
 )
 
 // Peer selects the sources that a service allows: one service, all services of a stack, or the whole network.
@@ -19,13 +20,13 @@ type Peer struct {
 // Any reports whether w selects every source in the network, including standalone containers.
 func (w Peer) Any() bool { return w == Peer{} }
 
-// Matches reports whether w selects the service with the given name.
-func (w Peer) Matches(name string) bool {
+// Matches reports whether w selects the service with the given name. A stack never selects another tenant's service.
+func (w Peer) Matches(owners teams.Owners, name string) bool {
 	switch {
 	case w.Service != "":
 		return w.Service == name
 	case w.Stack != "":
-		return stackname.Contains(w.Stack, name)
+		return stackname.Contains(w.Stack, name) && owners.Grants(w.Stack, name)
 	default:
 		return true
 	}

@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+
+	"github.com/skep-dev/skep/internal/core/teams"
 )
 
 // TestSources is the language of the label skep.reach, as a service of the stack shop writes it.
@@ -77,12 +79,12 @@ func TestPeerMatches(t *testing.T) {
 			t.Fatal(err)
 		}
 		for name := range strings.FieldsSeq(c.yes) {
-			if !w.Matches(name) {
+			if !w.Matches(teams.Owners{}, name) {
 				t.Errorf("%s in stack %q does not mean %s", c.text, c.stack, name)
 			}
 		}
 		for name := range strings.FieldsSeq(c.no) {
-			if w.Matches(name) {
+			if w.Matches(teams.Owners{}, name) {
 				t.Errorf("%s in stack %q means %s", c.text, c.stack, name)
 			}
 		}

@@ -169,7 +169,7 @@ func (s *State) assign(p *model.Plan, old *api.Task, n *node, message string, no
 	t.NodeId = n.GetId()
 	t.AssignedGenericResources = n.claim(t)
 	model.SetAllowed(t, model.NeededConsents(optionsOf(t).Privileges()))
-	if !s.egress.EgressOf(t.GetServiceAnnotations()).Unrestricted() {
+	if a := t.GetServiceAnnotations(); !s.egress.EgressOf(a).Unrestricted() || s.rules.Teams.Stack(a.GetName()) != "" {
 		model.SetLimited(t)
 	}
 	model.SetHardening(t, s.defaultsOf(t))

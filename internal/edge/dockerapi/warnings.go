@@ -93,7 +93,13 @@ func reachWarnings(ctx context.Context, c api.ControlClient, spec *api.ServiceSp
 		if s.Service == "" || fresh && stackname.Contains(stack, s.Service) {
 			continue
 		}
-		found, err := c.ListServices(ctx, &api.ListServicesRequest{Filters: &api.ListServicesRequest_Filters{Names: []string{s.Service}}})
+		names := []string{s.Service}
+		if stack == "" { // a team's service has a stack even without the label
+			for _, candidate := range stackname.Candidates(a.GetName()) {
+				names = append(names, candidate+"_"+s.Service)
+			}
+		}
+		found, err := c.ListServices(ctx, &api.ListServicesRequest{Filters: &api.ListServicesRequest_Filters{Names: names}})
 		if err == nil && len(found.GetServices()) == 0 {
 			out = append(out, fmt.Sprintf("label %s lets the service %s in, but there is none of this name yet", model.ReachLabel, s.Service))
 		}

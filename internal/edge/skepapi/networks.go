@@ -37,9 +37,9 @@ func (a *API) networkEndpoints() []Endpoint {
 			Doc: "Lists the closed networks, who may connect in them, and the egress rules.",
 		}, skepv1.NewNetPoliciesClient, skepv1.NetPoliciesClient.ListNetPolicies, nil),
 		forward(a, Endpoint{
-			Pattern: "POST /skep/v1/networks/policies", Role: users.Admin, MaxBody: largeBody,
+			Pattern: "POST /skep/v1/networks/policies", Role: users.Operator, Scope: httpapi.Filtered, MaxBody: largeBody,
 			Summary: "changed network policies",
-			Doc:     "Closes and opens networks, and changes egress rules.",
+			Doc:     "Closes and opens networks, and changes egress rules. An operator may only close networks by name.",
 		}, skepv1.NewNetPoliciesClient, skepv1.NetPoliciesClient.ChangeNetPolicies, func(r *http.Request, req *skepv1.ChangeNetPoliciesRequest) {
 			authz.SetObject(r, strings.Join(slices.Concat(req.GetClose(), req.GetOpen()), ","))
 		}),

@@ -172,6 +172,8 @@ type lease struct {
 	Service  string                   `json:",omitempty"` // the service ID, if the container is a task
 	Overlays []runtime.OverlayRequest `json:",omitempty"`
 	DNS      []netip.Addr             `json:",omitempty"`
+	// OwnDNS is set if the container chose DNS, rather than the daemon's settings.
+	OwnDNS bool `json:",omitempty"`
 	// UserNS is set if the container has a user namespace, which owns its network namespace.
 	UserNS bool `json:",omitempty"`
 	// Local holds the options of the container's endpoint in the local network.
@@ -263,7 +265,7 @@ func (d *Dataplane) Labels() []string {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.enforces {
-		out = append(out, model.PoliciesLabel+"=true")
+		out = append(out, model.PoliciesLabel+"=true", model.IsolatesLabel+"=true")
 	}
 	d.updateSubnetsLabel()
 	if d.subnets != "" {
@@ -423,6 +425,7 @@ func (d *Dataplane) lease(req runtime.SandboxRequest) (lease, error) {
 	if len(req.Overlays) > 0 {
 		l.Name, l.Hostname, l.Overlays, l.DNS = req.Name, req.Hostname, req.Overlays, req.DNS
 	}
+	l.OwnDNS = req.OwnDNS
 	l.Local, l.Service, l.UserNS = req.LocalOptions, req.Service, !req.UserNS.IsZero()
 	want := d.withHostBinding(req, l.Ports)
 	switch {

@@ -47,7 +47,8 @@ func (d *Dataplane) awaitPolicy(ctx context.Context, req *runtime.SandboxRequest
 	defer cancel()
 	for {
 		d.mu.Lock()
-		known, changed := d.want.HasPolicy(req.Service), d.changed
+		_, connected := d.state.Leases[req.ContainerID] // its policy may have been removed since
+		known, changed := connected || d.want.HasPolicy(req.Service), d.changed
 		d.mu.Unlock()
 		if known {
 			return nil
@@ -55,7 +56,7 @@ func (d *Dataplane) awaitPolicy(ctx context.Context, req *runtime.SandboxRequest
 		select {
 		case <-changed:
 		case <-ctx.Done():
-			return model.Errorf(model.Unavailable, "this node has not yet received the egress policy of service %s", req.Service)
+			return model.Errorf(model.Unavailable, "this node has not yet received the network policy of service %s", req.Service)
 		}
 	}
 }

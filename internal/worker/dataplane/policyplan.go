@@ -32,7 +32,9 @@ func (d *Dataplane) egressLinks() []policy.EgressLink {
 		if !l.Addr.IsValid() {
 			continue
 		}
-		o, closed := d.want.Egress(d.serviceOf(l)), false
+		service := d.serviceOf(l)
+		isolated := d.enforces && d.want.Isolated(service)
+		o, closed := d.want.Egress(service), isolated
 		for _, n := range l.Overlays {
 			closed = closed || d.want.Network(n.NetworkID).GetClosed()
 		}
@@ -40,6 +42,9 @@ func (d *Dataplane) egressLinks() []policy.EgressLink {
 			continue
 		}
 		servers := l.DNS
+		if isolated && l.OwnDNS { // a team could name any address
+			servers = nil
+		}
 		if len(l.Overlays) == 0 { // without the embedded resolver, it queries the servers directly
 			names, _, _ := dns.ContainerSettings()
 			for _, text := range names {
@@ -62,7 +67,7 @@ func (d *Dataplane) guardedPorts() map[*kernel.Switch][]policy.Port {
 	for _, id := range sortedKeys(d.state.Leases) {
 		for _, o := range d.state.Leases[id].Overlays {
 			service, closed := d.want.Closed(o.NetworkID, o.Address.Addr())
-			if !closed {
+			if !closed || !d.enforces && d.want.Network(o.NetworkID).GetIngress() { // tasks of teams also run on such nodes
 				continue
 			}
 			if f := d.switchOf(d.want.Network(o.NetworkID)); f != nil {
@@ -93,10 +98,11 @@ func (d *Dataplane) policyPlan() policy.Plan {
 }
 
 // fastPorts returns all ports of the bridges that have a guarded port, in unencrypted overlay networks. Packets of
-// encrypted networks must pass through the rules of their bridges. Callers hold mu.
+// encrypted networks must pass through the rules of their bridges, and so must those of tasks that may only reply.
+// Callers hold mu.
 func (d *Dataplane) fastPorts() []fastpath.Port {
 	var out []fastpath.Port
-	guarded := map[kernel.Segment]bool{}
+	guarded, repliesOnly := map[kernel.Segment]bool{}, map[kernel.Segment]bool{}
 	add := func(n *skepv1.OverlayNetwork, p fastpath.Port) {
 		if n == nil || localnet.IsLocal(n) || n.GetEncrypted() {
 			return
@@ -104,6 +110,7 @@ func (d *Dataplane) fastPorts() []fastpath.Port {
 		if p.Segment = d.overlaySwitch.Links[netplan.VNI(n, p.Addr)]; p.Segment != (kernel.Segment{}) {
 			out = append(out, p)
 			guarded[p.Segment] = guarded[p.Segment] || p.Guard != nil
+			repliesOnly[p.Segment] = repliesOnly[p.Segment] || p.Guard != nil && p.Guard.RepliesOnly
 		}
 	}
 	if own, err := netip.ParsePrefix(d.want.Node().GetIngressAddr()); err == nil {
@@ -118,5 +125,5 @@ func (d *Dataplane) fastPorts() []fastpath.Port {
 			add(d.want.Network(o.NetworkID), p)
 		}
 	}
-	return slices.DeleteFunc(out, func(p fastpath.Port) bool { return !guarded[p.Segment] })
+	return slices.DeleteFunc(out, func(p fastpath.Port) bool { return !guarded[p.Segment] || repliesOnly[p.Segment] })
 }

@@ -31,7 +31,7 @@ type SandboxRequest struct {
 	Former   string
 	Hostname string
 	// Service is the id of the service that the container is a task of; empty without one. Limited is set
-	// if a network policy restricts its egress, which must be known before the container is connected.
+	// if a network policy restricts or isolates it, which must be known before the container is connected.
 	Service string
 	Limited bool
 	// UserNS, unless zero, makes a new user namespace with this mapping the owner of the network namespace.
@@ -50,6 +50,8 @@ type SandboxRequest struct {
 	LocalOptions EndpointOptions
 	// DNS are servers to ask instead of the host's; only with Overlays.
 	DNS []netip.Addr
+	// OwnDNS is set if the container chose them, rather than the daemon's settings.
+	OwnDNS bool
 }
 
 // OverlayRequest attaches a container to a network of the swarm.

@@ -7,9 +7,13 @@ import (
 	"slices"
 	"strings"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/policyedit"
+	"github.com/skep-dev/skep/internal/control/replica"
+	"github.com/skep-dev/skep/internal/control/txn"
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/reach"
@@ -17,10 +21,23 @@ import (
 	"github.com/skep-dev/skep/internal/core/swarmpolicy"
 	"github.com/skep-dev/skep/internal/core/teams"
 	"github.com/skep-dev/skep/internal/core/users"
+	"github.com/skep-dev/skep/internal/platform/wire"
 )
 
 // ChangeNetPolicies closes and opens networks, and sets egress rules.
 func (p *Server) ChangeNetPolicies(ctx context.Context, req *skepv1.ChangeNetPoliciesRequest) (*skepv1.ListNetPoliciesResponse, error) {
+	s, err := p.state.Read(ctx)
+	if err != nil {
+		return nil, wire.ToStatus(err)
+	}
+	access, err := users.AccessOf(s.Whole(), wire.PrincipalOf(ctx))
+	if err != nil {
+		return nil, wire.ToStatus(err)
+	}
+	if access.Role < users.Admin {
+		resp, err := p.closeAsOperator(ctx, s, req)
+		return resp, wire.ToStatus(err)
+	}
 	var closing, opening []*api.Network
 	result, err := p.editor.Update(ctx, policyedit.Edit{
 		Request: req, Level: model.LevelPolicies, What: "network policies",
@@ -44,11 +61,42 @@ func (p *Server) ChangeNetPolicies(ctx context.Context, req *skepv1.ChangeNetPol
 	if err != nil {
 		return nil, err
 	}
-	resp := netPolicies(result.After, func(n *api.Network) bool {
-		return slices.ContainsFunc(slices.Concat(closing, opening), func(o *api.Network) bool { return o.GetId() == n.GetId() })
-	})
+	resp := netPolicies(result.After, among(slices.Concat(closing, opening)))
 	resp.Leaving = leaving(result.After)
 	return resp, nil
+}
+
+// closeAsOperator closes networks that the caller may write. Everything else needs an admin, including opening a network,
+// which an admin may have closed.
+func (p *Server) closeAsOperator(
+	ctx context.Context, s *store.Snapshot, req *skepv1.ChangeNetPoliciesRequest,
+) (resp *skepv1.ListNetPoliciesResponse, err error) {
+	if len(req.GetClose()) == 0 || !proto.Equal(req, &skepv1.ChangeNetPoliciesRequest{Close: req.GetClose(), DryRun: req.GetDryRun()}) {
+		return nil, model.Errorf(model.Denied, "an operator may only close networks by name: ask an admin to open networks or to change rules")
+	}
+	state := p.state
+	if req.GetDryRun() {
+		state = txn.New(replica.NewMemory(s.Whole()))
+	}
+	err = state.Update(ctx, func(tx *store.Tx) error {
+		closing, err := selected(tx.Snapshot(), req, req.GetClose(), false)
+		if err == nil {
+			err = setClosed(tx, req, closing, nil)
+		}
+		if err != nil {
+			return err
+		}
+		resp = &skepv1.ListNetPoliciesResponse{Networks: netPolicies(tx.Snapshot(), among(closing)).GetNetworks(), Leaving: leaving(tx.Snapshot())}
+		return CheckEnforced(tx)
+	})
+	return resp, err
+}
+
+// among returns a function that reports whether a network is in a list.
+func among(list []*api.Network) func(*api.Network) bool {
+	return func(n *api.Network) bool {
+		return slices.ContainsFunc(list, func(o *api.Network) bool { return o.GetId() == n.GetId() })
+	}
 }
 
 // selected finds networks that can be closed: those with names or IDs, or all in the scope of a request.
@@ -75,13 +123,13 @@ func selected(s *store.Snapshot, req *skepv1.ChangeNetPoliciesRequest, names []s
 
 // changeClosed updates the rules for closed networks. A single network is closed by its label alone, unless it only warns.
 func changeClosed(p *skepv1.SwarmPolicy, req *skepv1.ChangeNetPoliciesRequest, closing, opening []*api.Network) {
-	among := func(list []*api.Network, c *skepv1.ClosedNetworks) bool {
+	names := func(list []*api.Network, c *skepv1.ClosedNetworks) bool {
 		return slices.ContainsFunc(list, func(n *api.Network) bool { return strings.EqualFold(model.NameOf(n), c.GetNetwork()) })
 	}
 	all := req.GetCloseAll() || req.GetOpenAll()
 	p.ClosedNetworks = slices.DeleteFunc(p.GetClosedNetworks(), func(c *skepv1.ClosedNetworks) bool {
 		return req.GetOpenAll() && req.GetTeam()+req.GetStack() == "" || all && c.GetNetwork() == "" && policyedit.SameScope(c, req) ||
-			among(opening, c) || among(closing, c) && (c.GetWarn() || req.GetWarn())
+			names(opening, c) || names(closing, c) && (c.GetWarn() || req.GetWarn())
 	})
 	if req.GetCloseAll() {
 		p.ClosedNetworks = append(p.ClosedNetworks, &skepv1.ClosedNetworks{Team: req.GetTeam(), Stack: req.GetStack(), Warn: req.GetWarn()})

@@ -13,7 +13,6 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/ports"
 	"github.com/skep-dev/skep/internal/core/reach"
-	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/swarmpolicy"
 	"github.com/skep-dev/skep/internal/core/teams"
@@ -29,7 +28,7 @@ func (p *Server) ExplainReach(ctx context.Context, req *skepv1.ExplainReachReque
 	if err != nil {
 		return nil, wire.ToStatus(err)
 	}
-	q := &question{s: s, answer: new(skepv1.ExplainReachResponse), rules: reach.RulesIn(s)}
+	q := &question{s: s, owners: teams.Of(s.Whole()), answer: new(skepv1.ExplainReachResponse), rules: reach.RulesIn(s)}
 	if req.GetFrom() != outside {
 		if q.from, err = serviceNamed(s, req.GetFrom()); err != nil {
 			return nil, wire.ToStatus(err)
@@ -39,7 +38,9 @@ func (p *Server) ExplainReach(ctx context.Context, req *skepv1.ExplainReachReque
 		if q.from == nil {
 			return nil, wire.ToStatus(model.Invalidf("neither %s nor %s is in the swarm", req.GetFrom(), req.GetTo()))
 		}
-		q.explainEgress(at)
+		if err := q.explainAddress(at); err != nil {
+			return nil, wire.ToStatus(err)
+		}
 		return q.answer, nil
 	}
 	name, port, some := strings.Cut(req.GetTo(), ":")
@@ -82,12 +83,15 @@ func addressOf(text string) (netip.AddrPort, bool) {
 
 // question is a reachability query and its result.
 type question struct {
-	s     *store.Snapshot
-	rules reach.Rules
+	s      *store.Snapshot
+	owners teams.Owners
+	rules  reach.Rules
 	// from is nil for clients outside the swarm.
 	from, to *api.Service
 	ports    []reach.Port // none for any
-	answer   *skepv1.ExplainReachResponse
+	// byAddress is set if the query names one address of the destination.
+	byAddress bool
+	answer    *skepv1.ExplainReachResponse
 }
 
 func (q *question) yes(format string, args ...any) {
@@ -122,13 +126,14 @@ func (q *question) explainEgress(at netip.AddrPort) {
 		}()
 	}
 	switch {
+	case q.ownResolver(at):
+		q.yes("it is one of the service's DNS servers, which egress rules exempt")
 	case err != nil || !lets(own):
 		q.no("its label %s=%s forbids it", egressKey(a), a.GetLabels()[model.EgressLabel])
 	case !lets(q.rules.Of(a.GetName())):
-		owners := teams.Of(q.s)
-		for _, rule := range reach.Enforced(q.s.NetPolicy(), owners) {
+		for _, rule := range reach.Enforced(q.s.NetPolicy(), q.owners) {
 			if o, err := reach.ParseEgress(rule.GetRule()); (err != nil || !lets(o)) &&
-				owners.Restricts(rule.GetTeam(), rule.GetStack(), a.GetName()) {
+				q.owners.Restricts(rule.GetTeam(), rule.GetStack(), a.GetName()) {
 				subject := "all services"
 				if rule.GetStack() != "" || rule.GetTeam() != "" {
 					subject = "services of the " + teams.Describe(rule.GetTeam(), rule.GetStack())
@@ -168,6 +173,10 @@ func (q *question) decide() {
 		q.join()
 	}
 	q.published()
+	if q.from != nil && !q.answer.GetReachable() {
+		q.overIngress()
+		q.overLocalNetwork()
+	}
 	if len(q.answer.GetReasons()) == 0 {
 		q.no("it publishes no such port")
 	}
@@ -213,9 +222,9 @@ func (q *question) within(n *api.Network) {
 	}
 	label := q.to.GetSpec().GetAnnotations().GetLabels()[model.ReachLabel]
 	other := "" // an entry that names the service, with other ports
-	for _, source := range sourcesOf(q.to) {
+	for _, source := range sourcesOf(q.owners, q.to) {
 		switch {
-		case !source.Matches(from):
+		case !source.Matches(q.owners, from):
 		case q.lets(source):
 			q.yes("network %s is closed, and the label %s of %s lets %s in", name, model.ReachLabel, to, source)
 			return
@@ -231,7 +240,7 @@ func (q *question) within(n *api.Network) {
 	default:
 		q.no("network %s is closed, and the label %s=%s of %s does not name %s", name, model.ReachLabel, label, to, from)
 	}
-	entry := spell(from, stackname.OfService(q.to.GetSpec().GetAnnotations()))
+	entry := spell(from, q.owners.StackOf(q.to.GetSpec().GetAnnotations()))
 	if len(q.ports) > 0 {
 		entry += ":" + q.ports[0].String()
 	}
@@ -254,10 +263,8 @@ func (q *question) published() {
 		if addrs := bound[ports.Of(p)]; addrs != nil && !slices.ContainsFunc(addrs, func(a netip.Addr) bool { return !a.IsLoopback() }) {
 			continue // only the nodes themselves reach it
 		}
-		protocol := map[api.PortConfig_Protocol]uint32{
-			api.PortConfig_TCP: reach.TCP, api.PortConfig_UDP: reach.UDP, api.PortConfig_SCTP: reach.SCTP,
-		}[p.GetProtocol()]
-		target := reach.Port{Protocol: protocol, From: p.GetTargetPort(), To: p.GetTargetPort()}
+		target := targetOf(p)
+		protocol := target.Protocol
 		if len(q.ports) > 0 && !slices.ContainsFunc(q.ports, func(p reach.Port) bool { return p.Has(protocol, target.From) }) ||
 			p.GetPublishedPort() == 0 {
 			continue
@@ -269,6 +276,14 @@ func (q *question) published() {
 			q.no("its port %s is published as %s, but %s has restricted egress", target, at, fullName(q.from))
 		}
 	}
+}
+
+// targetOf returns the container's port that a published port leads to.
+func targetOf(p *api.PortConfig) reach.Port {
+	protocol := map[api.PortConfig_Protocol]uint32{
+		api.PortConfig_TCP: reach.TCP, api.PortConfig_UDP: reach.UDP, api.PortConfig_SCTP: reach.SCTP,
+	}[p.GetProtocol()]
+	return reach.Port{Protocol: protocol, From: p.GetTargetPort(), To: p.GetTargetPort()}
 }
 
 // egressKey returns the name of a service's egress label as its user wrote it.

@@ -17,9 +17,9 @@ import (
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/reach"
-	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/swarmpolicy"
+	"github.com/skep-dev/skep/internal/core/teams"
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
 
@@ -57,12 +57,12 @@ func netPolicies(s *store.Snapshot, which func(*api.Network) bool) *skepv1.ListN
 	resp := &skepv1.ListNetPoliciesResponse{
 		ClosesNew: s.NetPolicy().GetClosesNew(), Outward: swarmpolicy.Read(s).GetEgress(), Closed: s.Policy().GetClosedNetworks(),
 	}
-	members := map[string][]*api.Service{}
+	owners, members := teams.Of(s), map[string][]*api.Service{}
 	for service := range s.Services() {
 		for _, a := range model.NetworksOf(service.GetSpec()) {
 			members[a.GetTarget()] = append(members[a.GetTarget()], service)
 		}
-		resp.Notes = append(resp.Notes, unknownSources(s, service.GetSpec())...)
+		resp.Notes = append(resp.Notes, unknownSources(s, owners, service.GetSpec())...)
 	}
 	slices.Sort(resp.GetNotes())
 	for n := range s.Networks() {
@@ -75,7 +75,7 @@ func netPolicies(s *store.Snapshot, which func(*api.Network) bool) *skepv1.ListN
 		for _, service := range services {
 			r := &skepv1.ServiceReach{Service: fullName(service)}
 			if info.GetClosed() {
-				r.Allowed, r.Refused = letIn(service, services)
+				r.Allowed, r.Refused = letIn(owners, service, services)
 			}
 			info.Services = append(info.Services, r)
 		}
@@ -88,9 +88,9 @@ func netPolicies(s *store.Snapshot, which func(*api.Network) bool) *skepv1.ListN
 func fullName(s *api.Service) string { return s.GetSpec().GetAnnotations().GetName() }
 
 // sourcesOf returns the sources that a service allows. An invalid label allows none.
-func sourcesOf(s *api.Service) []reach.Source {
+func sourcesOf(owners teams.Owners, s *api.Service) []reach.Source {
 	a := s.GetSpec().GetAnnotations()
-	sources, err := reach.ParseSources(a.GetLabels()[model.ReachLabel], stackname.OfService(a))
+	sources, err := reach.ParseSources(a.GetLabels()[model.ReachLabel], owners.StackOf(a))
 	if err != nil {
 		return nil
 	}
@@ -98,15 +98,15 @@ func sourcesOf(s *api.Service) []reach.Source {
 }
 
 // letIn returns the sources that a service allows, and the first few other services on its network that it denies.
-func letIn(service *api.Service, others []*api.Service) (allowed, refused []string) {
-	sources := sourcesOf(service)
+func letIn(owners teams.Owners, service *api.Service, others []*api.Service) (allowed, refused []string) {
+	sources := sourcesOf(owners, service)
 	for _, source := range sources {
 		allowed = append(allowed, source.String())
 	}
 	more := 0
 	for _, other := range others {
 		name := fullName(other)
-		if other == service || slices.ContainsFunc(sources, func(s reach.Source) bool { return s.Matches(name) }) {
+		if other == service || slices.ContainsFunc(sources, func(s reach.Source) bool { return s.Matches(owners, name) }) {
 			continue
 		}
 		if len(refused) < health.MaxNamed {
@@ -122,12 +122,12 @@ func letIn(service *api.Service, others []*api.Service) (allowed, refused []stri
 }
 
 // unknownSources returns warnings for an invalid reach label, or for names in it that match no service.
-func unknownSources(s *store.Snapshot, spec *api.ServiceSpec) []string {
+func unknownSources(s *store.Snapshot, owners teams.Owners, spec *api.ServiceSpec) []string {
 	a := spec.GetAnnotations()
 	if a.GetLabels()[model.ReachLabel] == "" {
 		return nil
 	}
-	sources, err := reach.ParseSources(a.GetLabels()[model.ReachLabel], stackname.OfService(a))
+	sources, err := reach.ParseSources(a.GetLabels()[model.ReachLabel], owners.StackOf(a))
 	if err != nil {
 		return []string{fmt.Sprintf("service %s: label %s allows no traffic: %v", a.GetName(), model.ReachLabel, err)}
 	}

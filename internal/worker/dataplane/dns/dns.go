@@ -60,7 +60,7 @@ func questions() *prometheus.Desc {
 func meanings(u *skepv1.NetworkUpdate) names.Update {
 	out := names.Update{GoneNetworks: u.GetRemovedNetworks(), GoneServices: u.GetRemovedServices()}
 	for _, n := range u.GetNetworks() {
-		m := names.Network{ID: n.GetId(), Name: n.GetName(), Ingress: n.GetIngress()}
+		m := names.Network{ID: n.GetId(), Name: n.GetName(), Ingress: n.GetIngress(), Shared: n.GetShared()}
 		for _, sub := range n.GetSubnets() {
 			if p, err := netip.ParsePrefix(sub.GetSubnet()); err == nil {
 				m.Subnets = append(m.Subnets, p)
@@ -80,7 +80,7 @@ func meanings(u *skepv1.NetworkUpdate) names.Update {
 	for _, e := range u.GetEndpoints() {
 		m := names.Endpoint{
 			Key: nameKey(e.GetKey()), Service: e.GetServiceId(), Name: e.GetName(), Aliases: e.GetAliases(), Names: e.GetNames(),
-			Routable: e.GetRoutable(),
+			Routable: e.GetRoutable(), Filtered: e.GetNamesFiltered(),
 		}
 		for _, text := range e.GetAddresses() {
 			if a := bareAddr(text); a.IsValid() {

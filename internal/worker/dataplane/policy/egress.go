@@ -22,7 +22,7 @@ type EgressLink struct {
 	Link     string
 	Hardware [6]byte
 	Addr     netip.Addr
-	// Servers are the container's own DNS servers.
+	// Servers are the DNS servers that the container may query despite Egress.
 	Servers []netip.Addr
 	reach.Egress
 }
@@ -80,10 +80,12 @@ func packetRuleset(t *nftables.Table, bridge string, links []EgressLink) *nft.Ru
 			f.source(nft.Reg0), &expr.Lookup{SourceRegister: nft.Reg0, SetName: "limited", IsDestRegSet: true, DestRegister: unix.NFT_REG_VERDICT},
 		}))
 	// The node would otherwise route a packet back to the bridge, to a container that is isolated from its sender.
+	turnsBack := func(address expr.Any) nft.Rule {
+		return rule(came, nft.LinkNamed(expr.MetaKeyOIFNAME, expr.CmpOpEq, bridge),
+			[]expr.Any{address, &expr.Lookup{SourceRegister: nft.Reg0, SetName: "closed"}}, nft.Untranslated(), nft.Drop())
+	}
 	b.chain(nft.BaseChain(t, "forward", nftables.ChainTypeFilter, nftables.ChainHookForward, nftables.ChainPriorityFilter),
-		rule(came, nft.LinkNamed(expr.MetaKeyOIFNAME, expr.CmpOpEq, bridge),
-			[]expr.Any{f.destination(nft.Reg0), &expr.Lookup{SourceRegister: nft.Reg0, SetName: "closed"}},
-			nft.Untranslated(), nft.Drop()))
+		turnsBack(f.destination(nft.Reg0)), turnsBack(f.source(nft.Reg0)))
 	b.plain(refused, b.record(expr.MetaKeyIIFNAME)...)
 	made := map[string]bool{}
 	for _, l := range links {

@@ -22,6 +22,7 @@ const (
 	tableName = "skep_policy"
 	refused   = "refused"  // the chain that drops packets that a receiver does not accept
 	spoofed   = "borrowed" // the chain that drops packets with spoofed source addresses
+	toNodes   = "to_nodes" // the chain that keeps tasks of the ingress network from sending to each other
 )
 
 // LinkPrefix is the name prefix of container links and of no others, so that the links to other nodes can skip the
@@ -77,6 +78,7 @@ func switchRuleset(routed bool, ports []Port, guards []*netplan.Guard) *nft.Rule
 	b.chain(nft.BaseChain(t, "forward", nftables.ChainTypeFilter, nftables.ChainHookForward, nftables.ChainPriorityFilter),
 		by(expr.MetaKeyIIFNAME, senders), by(expr.MetaKeyOIFNAME, receivers))
 	b.refuse()
+	repliesOnly := b.nodes(guards)
 	for _, p := range ports {
 		name := make([]byte, unix.IFNAMSIZ)
 		copy(name, p.Link)
@@ -84,7 +86,7 @@ func switchRuleset(routed bool, ports []Port, guards []*netplan.Guard) *nft.Rule
 			nftables.SetElement{Key: name, VerdictData: &expr.Verdict{Kind: expr.VerdictJump, Chain: "from_" + p.Link}})
 		receivers.Elements = append(receivers.Elements,
 			nftables.SetElement{Key: name, VerdictData: &expr.Verdict{Kind: expr.VerdictGoto, Chain: "to_" + group(p.Network, p.Service)}})
-		b.sender(p)
+		b.sender(p, repliesOnly[group(p.Network, p.Service)])
 	}
 	for _, g := range guards {
 		b.receiver(g)
@@ -117,13 +119,44 @@ func (b *builder) plain(name string, rules ...nft.Rule) {
 	b.chain(&nftables.Chain{Name: name, Table: b.Table}, rules...)
 }
 
+// nodes adds the chain toNodes if a guard needs it, and returns the groups that do. The chain drops the IP packets that
+// are not sent to the MAC address of a node, except neighbour discovery. A task then only answers clients of its published
+// ports, and cannot use the ingress network to reach another task.
+func (b *builder) nodes(guards []*netplan.Guard) (repliesOnly map[string]bool) {
+	repliesOnly = map[string]bool{}
+	var nodes []netip.Addr
+	for _, g := range guards {
+		if g.RepliesOnly {
+			repliesOnly[group(g.Network, g.Service)], nodes = true, g.Nodes // there is one ingress network
+		}
+	}
+	if len(repliesOnly) == 0 {
+		return nil
+	}
+	set := nft.SizedSet(nftables.Set{Table: b.Table, Name: "nodes", KeyType: nftables.TypeIPAddr}, len(nodes))
+	for _, a := range nodes {
+		set.Elements = append(set.Elements, nftables.SetElement{Key: a.AsSlice()})
+	}
+	b.Sets = append(b.Sets, set)
+	back, six := verdict(expr.VerdictReturn, ""), families()[1]
+	b.plain(toNodes,
+		rule(is(load(expr.PayloadBaseLLHeader, 0, 2, nft.Reg0), 0x02, 0x42), // netplan.MAC
+			[]expr.Any{load(expr.PayloadBaseLLHeader, 2, 4, nft.Reg0), &expr.Lookup{SourceRegister: nft.Reg0, SetName: set.Name}}, back),
+		rule(ether(unix.ETH_P_ARP), back), rule(six.message(neighbourSolicitation), back), rule(six.message(neighbourAdvertisement), back),
+		rule(nft.Drop()))
+	return repliesOnly
+}
+
 // sender allows a container to send only from its own addresses, and records its UDP requests.
-func (b *builder) sender(p Port) {
+func (b *builder) sender(p Port, repliesOnly bool) {
 	var hardware []expr.Any
 	if !b.routed { // in a routed network, MAC addresses have no effect beyond the link
 		hardware = is(load(expr.PayloadBaseLLHeader, 6, 6, nft.Reg0), p.Hardware[:]...)
 	}
 	var rules []nft.Rule
+	if repliesOnly {
+		rules = append(rules, rule(verdict(expr.VerdictJump, toNodes)))
+	}
 	for _, f := range families() {
 		own := p.Addr
 		if f.has(p.Addr6) {

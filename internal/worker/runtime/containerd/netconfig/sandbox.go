@@ -21,7 +21,7 @@ func (c *Container) SandboxRequest(d Defaults) (runtime.SandboxRequest, error) {
 	req.Limited = req.Service != "" && c.Config.Labels[model.EgressLabel] != ""
 	switch {
 	case len(c.Overlays) > 0:
-		req.Mode, req.DNS = "bridge", c.resolver(d).servers
+		req.Mode, req.DNS, req.OwnDNS = "bridge", c.resolver(d).servers, len(c.Host.DNS) > 0
 	case c.OnBridge:
 		req.Mode = "bridge"
 	case c.OffBridge: // disconnected from its last network
