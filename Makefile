@@ -126,7 +126,7 @@ interop: deps build $(BIN)/gotestsum ## mixed swarms with Debian's Docker Engine
 
 # The targets of `make full`, each under 45 minutes. TestFullTargets checks that exactly one runs each test that needs SKEP_FULL.
 FULL := test interop full-upgrade full-compat full-install full-ui full-faults full-kernel full-platforms full-systemd first-day \
-	race race-swarm sim soak
+	full-selinux race race-swarm sim soak
 
 .PHONY: full $(FULL)
 full: export SKEP_SEED := $(shell date +%s)
@@ -162,6 +162,9 @@ full-platforms: machine-deps ## a swarm on emulated arm64 machines and on the ol
 full-systemd: machine-deps ## the .deb on an emulated server with systemd and cgroup v2, through reboots and power loss
 	$(MAKE) packages ARCH=amd64 FORMATS=deb
 	SKEP_FULL=1 $(E2ETEST) -run '^TestMachine$$' ./e2e/machines
+
+full-selinux: machine-deps ## SELinux labels, alone and with user namespaces, on an emulated server with an enforcing policy
+	SKEP_FULL=1 $(E2ETEST) -run '^TestSELinux$$' ./e2e/machines
 
 first-day: machine-deps ## the .deb and examples/shop on an emulated server with firewalld, MTU 1400 and needrestart
 	$(MAKE) packages ARCH=amd64 FORMATS=deb

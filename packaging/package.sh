@@ -25,6 +25,7 @@ for name in skep-containerd containerd-shim-skep-v1 skep-keeper skep-init skep-b
 	install -D -m 755 "$bin/$name" "$work/common/lib/skep/$name"
 done
 ${GO:-go} run ./packaging/texts "$work/common/share"
+install -D -m 644 packaging/selinux/skep.cil "$work/common/share/skep/skep.cil"
 gzip -9n "$work"/common/share/man/man1/*
 
 for format in "$@"; do

@@ -161,6 +161,9 @@ docker-socket: /var/run/docker.sock
 # default seccomp profile of containers: a JSON file, builtin or unconfined
 #seccomp-profile: builtin
 
+# give containers SELinux labels, which separate them from the node and from each other
+#selinux-enabled: false
+
 # stop the tasks when the daemon stops (default: they keep running)
 #stop-tasks: false
 

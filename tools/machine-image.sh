@@ -1,13 +1,28 @@
 #!/bin/bash
 # Builds the disk of a small Debian machine with systemd, and prints the directory that contains it: disk.raw,
-# vmlinuz and initrd. The result is cached until this script changes.
+# vmlinuz and initrd. The result is cached until this script changes. With the argument "selinux", the machine has a
+# labelled file system and Debian 13, whose SELinux policy is the first with a module for containers.
 set -euo pipefail
-packages=systemd-sysv,udev,dbus,systemd-timesyncd,linux-image-cloud-amd64,initramfs-tools,apparmor,iproute2,procps,kmod,ca-certificates,crun,nftables,curl
-packages+=,needrestart,netbase,firewalld,network-manager # the last two are disabled until a test enables them
+packages=systemd-sysv,udev,dbus,systemd-timesyncd,linux-image-cloud-amd64,initramfs-tools,iproute2,procps,kmod,ca-certificates,crun,nftables,curl
+inputs=("$0")
+# shellcheck disable=SC2016 # mmdebstrap expands $1 in the hooks
+if [ "${1:-}" = selinux ]; then
+	name=selinux suite=trixie
+	packages+=,netbase,selinux-policy-default
+	export module
+	module=$(realpath "$(dirname "$0")/../packaging/selinux/skep.cil")
+	inputs+=("$module") # installed here, because that takes minutes in the emulator
+	hook='cp "$module" "$1/root" && chroot "$1" semodule --noreload -i /root/skep.cil &&
+		chroot "$1" setfiles -F -e /proc -e /sys -e /dev /etc/selinux/default/contexts/files/file_contexts /'
+else
+	name=machine suite=bookworm
+	packages+=,apparmor,needrestart,netbase,firewalld,network-manager # the last two are disabled until a test enables them
+	hook='chroot "$1" systemctl --quiet disable firewalld NetworkManager NetworkManager-wait-online'
+fi
 cache=${SKEP_CACHE:-${XDG_CACHE_HOME:-${HOME:-/root}/.cache}/skep}
-dir=$cache/machine-$(sha256sum "$0" | cut -c1-16)
+dir=$cache/$name-$(cat "${inputs[@]}" | sha256sum | cut -c1-16)
 if [ -s "$dir/disk.raw" ]; then echo "$dir"; exit 0; fi
-rm -rf "$cache"/machine-* # outdated images
+rm -rf "${cache:?}/$name"-* # outdated images
 mkdir -p "$cache"
 work=$(mktemp -d "$cache/new.XXXXXX")
 trap 'rm -rf "$work"' EXIT
@@ -57,13 +72,13 @@ mmdebstrap --quiet --variant=minbase --include="$packages" \
 	--setup-hook='mkdir -p "$1/etc"' \
 	--essential-hook="tar -C '$files' --owner=0 --group=0 -c . | tar -C \"\$1\" --keep-directory-symlink -x" \
 	--customize-hook='chroot "$1" systemctl --quiet enable systemd-networkd systemd-networkd-wait-online commands' \
-	--customize-hook='chroot "$1" systemctl --quiet disable firewalld NetworkManager NetworkManager-wait-online' \
 	--customize-hook='chroot "$1" systemctl --quiet mask getty@tty1 e2scrub_reap e2scrub_all.timer' \
 	--customize-hook='chroot "$1" systemctl --quiet mask apt-daily.timer apt-daily-upgrade.timer dpkg-db-backup.timer fstrim.timer' \
 	--customize-hook='chroot "$1" passwd --quiet --delete root' \
 	--customize-hook='mkdir -p "$1/var/log/journal"' \
 	--customize-hook='rm -rf "$1"/var/lib/apt/lists/* "$1"/var/cache/apt/*.bin' \
-	bookworm "$work/root" >&2
+	--customize-hook="$hook" \
+	"$suite" "$work/root" >&2
 mkdir "$work/machine"
 cp "$work"/root/boot/vmlinuz-* "$work/machine/vmlinuz"
 cp "$work"/root/boot/initrd.img-* "$work/machine/initrd"

@@ -107,7 +107,7 @@ func engineSettings(d *daemonconfig.Daemon) (containerd.Settings, error) {
 	}
 	shm, err := d.DefaultShmSize()
 	return containerd.Settings{
-		Seccomp: profile, SeccompName: d.SeccompProfile, UserNSRemap: d.UserNSRemap,
+		Seccomp: profile, SeccompName: d.SeccompProfile, UserNSRemap: d.UserNSRemap, SELinux: d.SELinux,
 		Registries: registrySettings(d), Ulimits: ulimits, Init: d.Init, NoNewPrivileges: d.NoNewPrivileges, ShmSize: shm,
 		Log: logConfig(d, d.LogOpts...),
 		DNS: networks.DNS, DNSSearch: d.DNSSearch, DNSOptions: d.DNSOptions, HostGateways: networks.HostGateways, PublishAt: networks.Publish,

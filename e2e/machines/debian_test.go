@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -19,6 +20,7 @@ import (
 
 // debian is an emulated machine with Debian's kernel and systemd. Its disk persists across boots.
 type debian struct {
+	selinux bool   // it is the variant with an enforcing SELinux policy
 	dir     string // of its disk, its kernel and its sockets
 	process *exec.Cmd
 	conn    net.Conn // to the guest's program that runs commands
@@ -30,8 +32,8 @@ type debian struct {
 // machineBoot is the timeout of a boot, which takes 50 s on a busy host.
 const machineBoot = 20 * time.Minute
 
-// newDebian prepares a machine whose second disk has the files that fill writes.
-func newDebian(t *testing.T, fill func(t *testing.T, dir string)) *debian {
+// newDebian prepares a machine whose second disk has the files that fill writes. variant is passed to tools/machine-image.sh.
+func newDebian(t *testing.T, fill func(t *testing.T, dir string), variant ...string) *debian {
 	t.Helper()
 	harness.SkipUnlessFull(t)
 	for _, name := range []string{"qemu-system-x86_64", "mmdebstrap", "mke2fs"} {
@@ -39,12 +41,12 @@ func newDebian(t *testing.T, fill func(t *testing.T, dir string)) *debian {
 			t.Skipf("needs %s: tools/deps.sh qemu-system-x86_64:qemu-system-x86 mmdebstrap:mmdebstrap mke2fs:e2fsprogs", name)
 		}
 	}
-	out, err := harness.Try(t, 10*time.Minute, "../../tools/machine-image.sh")
+	out, err := harness.Try(t, 10*time.Minute, "../../tools/machine-image.sh", variant...)
 	if err != nil {
 		t.Fatalf("make the machine's disk: %v", err)
 	}
 	image := strings.TrimSpace(out)
-	m := &debian{dir: t.TempDir()}
+	m := &debian{dir: t.TempDir(), selinux: slices.Contains(variant, "selinux")}
 	for _, name := range []string{"vmlinuz", "initrd", "disk.raw"} {
 		harness.Run(t, "cp", "--sparse=always", filepath.Join(image, name), m.dir)
 	}
@@ -59,10 +61,14 @@ func newDebian(t *testing.T, fill func(t *testing.T, dir string)) *debian {
 func (m *debian) start(t *testing.T, more ...string) {
 	t.Helper()
 	at := func(name string) string { return filepath.Join(m.dir, name) }
+	parameters := "root=/dev/vda rw rootflags=prjquota console=ttyS0 quiet"
+	if m.selinux {
+		parameters += " security=selinux"
+	}
 	// It outlives the subtest that starts it.
 	m.process = exec.CommandContext(context.WithoutCancel(t.Context()), "qemu-system-x86_64", append([]string{
 		"-machine", "q35", "-accel", "tcg", "-cpu", "max", "-smp", "2", "-m", "2048", "-display", "none", "-nodefaults", "-no-user-config",
-		"-kernel", at("vmlinuz"), "-initrd", at("initrd"), "-append", "root=/dev/vda rw rootflags=prjquota console=ttyS0 quiet",
+		"-kernel", at("vmlinuz"), "-initrd", at("initrd"), "-append", parameters,
 		"-drive", "format=raw,if=virtio,file=" + at("disk.raw"), "-drive", "format=raw,if=virtio,readonly=on,file=" + at("files.raw"),
 		"-netdev", "user,id=lan", "-device", "virtio-net-pci,netdev=lan,romfile=", "-device", "virtio-rng-pci", "-device", "virtio-serial-pci",
 		"-chardev", "socket,id=commands,server=on,wait=off,path=" + at("commands"), "-device", "virtserialport,chardev=commands,name=commands",

@@ -57,6 +57,7 @@ func All() []Label {
 		{model.NoRestartLabel, service, "list of the service's secrets", nil},
 		{apigrant.Label, service, "`discovery`, `viewer`, `operator`", checkAPILevel},
 		{apigrant.StacksLabel, service, "`*`, or a list of stacks", checkAPIStacks},
+		{model.RelabelLabel, service, "list of `TARGET:z` or `TARGET:Z`", checkRelabel},
 		{model.ClosedLabel, network, "`true`, `false`", checkBool},
 		{model.SharedLabel, network, "`true`, `false`", checkBool},
 		{model.EncryptLabel, swarm, "`all`", checkEncrypt},
@@ -99,7 +100,7 @@ func options() []Label {
 		{"post-start", "shell command, or a JSON list of hooks"},
 		{"pre-stop", "shell command, or a JSON list of hooks"},
 		{"privileged", "`true`, `false`"},
-		{"security-opt", "list of `no-new-privileges`, `seccomp=…`, `apparmor=PROFILE`, `label=disable`, `systempaths=unconfined`"},
+		{"security-opt", "list of `no-new-privileges`, `seccomp=…`, `apparmor=PROFILE`, `label=…`, `systempaths=unconfined`"},
 		{"shm-size", "size, such as `1g`"},
 		{"storage-opt", "`size=SIZE`"},
 		{"umask", "octal, 0 to 0777"},
@@ -131,6 +132,11 @@ func internal() []Label {
 	add([]Object{Task}, model.SkippedLabel)
 	add([]Object{Service, Container}, "skep.import")
 	return out
+}
+
+func checkRelabel(_, value, _ string) error {
+	_, err := model.ReadRelabel(value)
+	return err
 }
 
 func checkBool(key, value, _ string) error {

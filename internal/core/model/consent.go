@@ -142,7 +142,7 @@ func (o *Options) Privileges() []Privilege {
 func loosening(values []string) bool {
 	return slices.ContainsFunc(values, func(v string) bool {
 		name, rest := securityOpt(v)
-		return name != "label" && (name != "no-new-privileges" || rest == "false") && rest != "builtin"
+		return (name != "label" || rest != "disable") && (name != "no-new-privileges" || rest == "false") && rest != "builtin"
 	})
 }
 

@@ -105,7 +105,7 @@ func TestReadOptionsRefuses(t *testing.T) {
 		{"storage-opt", "size=0", "must be size=BYTES"},
 		{"domainname", "a b", "without spaces"},
 		{"security-opt", "seccomp=profile.json", "names a file"},
-		{"security-opt", "label=type:x", "without SELinux labels"},
+		{"security-opt", "label=colour:x", "as in label=type:spc_t"},
 		{"security-opt", "everything", "must be no-new-privileges"},
 		{"annotation", "a", "is not KEY=VALUE"},
 		{"cpuset-cpus", "3-1", "numbers and ranges"},

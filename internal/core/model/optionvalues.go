@@ -229,15 +229,15 @@ func checkSecurityOpt(value string) error {
 	switch name, rest := securityOpt(value); {
 	case name == "no-new-privileges" && (rest == "" || rest == "true" || rest == "false"),
 		name == "apparmor" && rest != "",
-		name == "label" && rest == "disable",
+		name == "label" && ValidLabelOption(rest),
 		name == "systempaths" && rest == "unconfined",
 		name == "seccomp" && (rest == "unconfined" || rest == "builtin" || strings.HasPrefix(rest, "{")):
 		return nil
 	case name == "seccomp" && rest != "":
 		return Errorf(Invalid, "%q names a file, which nodes cannot read: write the profile itself, in JSON", value)
 	case name == "label":
-		return Errorf(Invalid, "%q: Skep runs containers without SELinux labels; leave it out, or use label=disable", value)
+		return Errorf(Invalid, "%q must be label=disable, or user, role, type, level or filetype with a value, as in label=type:spc_t", value)
 	}
-	return Errorf(Invalid, "%q must be no-new-privileges, seccomp=unconfined, apparmor=PROFILE, label=disable or systempaths=unconfined",
+	return Errorf(Invalid, "%q must be no-new-privileges, seccomp=unconfined, apparmor=PROFILE, label=… or systempaths=unconfined",
 		value)
 }

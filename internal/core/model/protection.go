@@ -6,6 +6,7 @@ import "github.com/skep-dev/skep/api"
 const (
 	ProtectionAppArmor        = "apparmor"
 	ProtectionSeccomp         = "seccomp"
+	ProtectionSELinux         = "selinux"
 	ProtectionCgroupNS        = "cgroupns"
 	ProtectionNoNewPrivileges = "no-new-privileges"
 	ProtectionUserNS          = "userns"
@@ -13,7 +14,7 @@ const (
 
 // Protections returns the names of all security features in display order.
 func Protections() []string {
-	return []string{ProtectionAppArmor, ProtectionSeccomp, ProtectionCgroupNS, ProtectionNoNewPrivileges, ProtectionUserNS}
+	return []string{ProtectionAppArmor, ProtectionSeccomp, ProtectionSELinux, ProtectionCgroupNS, ProtectionNoNewPrivileges, ProtectionUserNS}
 }
 
 // ProtectsLabel is the prefix of the engine labels that report which security features a node applies by default.

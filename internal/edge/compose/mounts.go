@@ -70,6 +70,18 @@ func (s *Stack) mount(p *types.Project, at string, v types.ServiceVolumeConfig) 
 	return m, err
 }
 
+// relabelled returns the entries of model.RelabelLabel for a service's bind mounts.
+func relabelled(c types.ServiceConfig) []string {
+	var out []string
+	for _, v := range c.Volumes {
+		if v.Type == types.VolumeTypeBind && v.Bind != nil && v.Bind.SELinux != "" {
+			out = append(out, v.Target+":"+v.Bind.SELinux)
+		}
+	}
+	slices.Sort(out)
+	return out
+}
+
 // bindOptions ignores create_host_path: in a swarm the directory must exist on the node, or the task is rejected
 // with an error that names the path.
 func bindOptions(at string, b *types.ServiceVolumeBind) (*mount.BindOptions, error) {

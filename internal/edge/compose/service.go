@@ -70,6 +70,9 @@ func (s *Stack) service(p *types.Project, c types.ServiceConfig) (Service, error
 	if len(security) > 0 {
 		own[model.OptionLabel("security-opt")] = model.OptionList(security)
 	}
+	if list := relabelled(c); len(list) > 0 {
+		own[model.RelabelLabel] = model.OptionList(list)
+	}
 	maps.Copy(own, d.Labels)
 	bindPorts(own, addresses)
 	if own[model.OptionLabel("oom-score-adj")] != "" {

@@ -179,18 +179,15 @@ func (s System) probeSecurityModule() error {
 	if on, tools := s.appArmor(); on && !tools {
 		return errors.New("the kernel has AppArmor, but the program apparmor_parser is missing")
 	}
-	if s.text("sys/fs/selinux/enforce") == "1" {
-		return &remedyError{
-			errors.New("SELinux is enforcing, and Skep gives containers no labels"),
-			"allow only trusted users to run containers on this machine",
-		}
-	}
 	return nil
 }
 
 func (s System) describeSecurityModule() string {
 	if on, _ := s.appArmor(); on {
 		return "AppArmor, with a profile for containers"
+	}
+	if s.text("sys/fs/selinux/enforce") == "1" {
+		return "SELinux, which confines containers if the daemon has the setting selinux-enabled"
 	}
 	text := "none; containers still have seccomp and reduced capabilities"
 	if s.like("debian", "ubuntu") { // whose kernels have it

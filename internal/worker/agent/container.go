@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/apigrant"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/ports"
@@ -106,7 +107,16 @@ func (w *worker) convert(task *api.Task) (*runtime.CreateOptions, error) {
 	if networking, err = addMAC(networking, mode, task); err != nil {
 		return nil, err
 	}
-	return &runtime.CreateOptions{Name: model.TaskName(task), Config: config, HostConfig: host, Networking: networking, Files: files}, nil
+	relabel, err := model.ReadRelabel(task.GetServiceAnnotations().GetLabels()[model.RelabelLabel])
+	if err != nil {
+		return nil, err
+	}
+	if w.socketPath(task) != "" {
+		relabel[apigrant.Path] = "Z"
+	}
+	return &runtime.CreateOptions{
+		Name: model.TaskName(task), Config: config, HostConfig: host, Networking: networking, Files: files, Relabel: relabel,
+	}, nil
 }
 
 // templateNode returns the node fields available to templates, matching the node's description.

@@ -49,6 +49,8 @@ type CreateOptions struct {
 	Networking *network.NetworkingConfig
 	// Files appear inside the container on a tmpfs of its own, never on disk.
 	Files []File
+	// Relabel holds the SELinux mode, z or Z, of bind mounts in HostConfig.Mounts, by target. Docker's API has no field for it.
+	Relabel map[string]string
 	// OnlyTop leaves submounts of read-only mounts writable, unless a mount requests recursive read-only.
 	OnlyTop bool
 	// OnRoot is called if the container's process would start as root, whether the user comes from Config

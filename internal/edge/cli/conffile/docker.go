@@ -205,7 +205,6 @@ func dockerKeys() map[string]dockerKey {
 		"containerd-plugins-namespace": own, "containerd-plugin-namespace": own,
 		// Without effect.
 		"authorization-plugins": without("api-role limits what a certificate may do"),
-		"selinux-enabled":       without("containers have no SELinux labels"),
 		"ipv6":                  without("the default network has IPv4 only: make one with `docker network create --ipv6`"),
 		"builder":               without("the builder cleans its cache up by itself"),
 		"shutdown-timeout":      without("each container has its own grace period"),

@@ -99,6 +99,8 @@ type Daemon struct {
 	NoNewPrivileges bool
 	// UserNSRemap runs containers in user namespaces by default: "default" or USER[:GROUP]. Empty does not.
 	UserNSRemap string
+	// SELinux gives containers SELinux labels.
+	SELinux bool
 	// SeccompProfile is the default seccomp profile: a file, "builtin" or "unconfined".
 	SeccompProfile string
 	// ShmSize is the default size of /dev/shm in containers.
@@ -181,6 +183,7 @@ func (d *Daemon) flags(fs *pflag.FlagSet) {
 		"by default, prevent container processes from gaining privileges, e.g. through sudo")
 	fs.StringVar(&d.UserNSRemap, "userns-remap", "",
 		"run containers in user namespaces by default: default, or the USER[:GROUP] whose subordinate IDs they share (default: off)")
+	fs.BoolVar(&d.SELinux, "selinux-enabled", false, "give containers SELinux labels, which separate them from the node and from each other")
 	fs.StringVar(&d.ShmSize, "default-shm-size", "64m", "default size of /dev/shm in containers, e.g. 256m")
 	fs.StringVar(&d.LogDriver, "log-driver", "json-file",
 		"default log driver of containers: json-file, local, syslog, journald, fluentd, gelf or none")

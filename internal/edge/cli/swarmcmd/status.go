@@ -291,12 +291,13 @@ func printProtections(a *cmdutil.App, nodes []*skepv1.NodeOverview) {
 		return
 	}
 	why := map[string]string{model.ProtectionAppArmor: " (see skep check there)", model.ProtectionCgroupNS: " (it needs cgroup v2)"}
+	optional := []string{model.ProtectionNoNewPrivileges, model.ProtectionUserNS, model.ProtectionSELinux} // off by default
 	var by, missing []string
 	for _, name := range model.Protections() {
 		switch {
 		case len(without[name]) == 0:
 			by = append(by, name)
-		case name != model.ProtectionNoNewPrivileges && name != model.ProtectionUserNS: // options, not host capabilities
+		case !slices.Contains(optional, name):
 			missing = append(missing, "no "+name+" on "+cmdutil.ListSome(without[name])+why[name])
 		}
 	}

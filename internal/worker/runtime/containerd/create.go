@@ -103,6 +103,9 @@ func (e *Engine) Create(ctx context.Context, opts runtime.CreateOptions) (_ stri
 	if err := e.assignUserNS(&c.saved); err != nil {
 		return "", nil, err
 	}
+	if err := e.assignLabels(&c.saved); err != nil {
+		return "", nil, err
+	}
 	if c.rootfs, err = e.prepareRoot(ctx, id, cfg.Image, img); err != nil {
 		return "", nil, err
 	}
@@ -130,6 +133,7 @@ func (e *Engine) Create(ctx context.Context, opts runtime.CreateOptions) (_ stri
 		Image: func(ctx context.Context, ref string) (*volumes.Image, error) {
 			return e.mountedImage(ctx, id, ref, opts.Mounted[ref])
 		},
+		Relabel: opts.Relabel,
 		OnlyTop: opts.OnlyTop, MountTimeout: mountTimeoutFor(&c.saved), Warn: func(text string) { warnings = append(warnings, text) },
 	}); err != nil {
 		return "", nil, err
@@ -163,7 +167,9 @@ func (e *Engine) writeSecrets(s *saved, files []runtime.File) (err error) {
 			return fmt.Errorf("owner of %s: %w", f.Path, err)
 		}
 	}
-	return e.secrets.Write(s.ID, files)
+	store := e.secrets
+	store.MountLabel = s.MountLabel
+	return store.Write(s.ID, files)
 }
 
 // prepareRoot creates a container's root file system from an image, which it unpacks first if necessary.
@@ -253,6 +259,7 @@ func (e *Engine) removeFiles(ctx context.Context, c *record) error {
 		return err
 	}
 	e.idRanges.Release(c.id)
+	e.releaseLabel(c)
 	return nil
 }
 

@@ -91,6 +91,8 @@ type Settings struct {
 	NoNewPrivileges bool
 	// UserNSRemap is Docker's userns-remap: "default" or USER[:GROUP] runs containers in user namespaces by default.
 	UserNSRemap string
+	// SELinux gives containers SELinux labels, if the kernel has a policy.
+	SELinux bool
 	// Seccomp is the default seccomp profile, as ocispec.ReadProfile returns it for SeccompName.
 	Seccomp, SeccompName string
 	// ShmSize is the default size of /dev/shm in bytes; zero is 64 MiB.

@@ -56,6 +56,9 @@ func (e *Engine) Info(ctx context.Context) (runtime.Info, error) {
 			out.Warnings = append(out.Warnings, "WARNING: userns-remap is set, but containers cannot run in user namespaces: "+err.Error())
 		}
 	}
+	if e.settings.Load().SELinux && !e.labelsContainers() {
+		out.Warnings = append(out.Warnings, "WARNING: selinux-enabled is set, but the kernel has no SELinux policy: containers have no labels")
+	}
 	if !swapLimit() {
 		out.Warnings = append(out.Warnings, "WARNING: No swap limit support")
 	}

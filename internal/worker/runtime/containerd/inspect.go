@@ -61,6 +61,7 @@ func (e *Engine) inspectLocked(c *record) *container.InspectResponse {
 		HostsPath:       e.netFile(s.ID, netconfig.HostsFile),
 		AppArmorProfile: ocispec.AppArmorProfile(s.Host, apparmor.HostSupports()),
 		Driver:          snapshotter, Platform: "linux", HostConfig: &host, Config: &cfg,
+		ProcessLabel: s.ProcessLabel, MountLabel: s.MountLabel,
 		NetworkSettings: s.network().Settings(), Mounts: []container.MountPoint{},
 	}
 	if host.LogConfig.Type != "none" {

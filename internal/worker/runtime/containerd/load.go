@@ -71,6 +71,7 @@ func (e *Engine) load() error {
 		}
 		s.Mounts = e.relocate(s.Mounts)
 		e.idRanges.Hold(s.ID, s.UserNS)
+		reserveLabel(s.ProcessLabel)
 		c := newRecord(s)
 		if c.running() {
 			c.exited = make(chan struct{})

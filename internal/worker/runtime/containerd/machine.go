@@ -34,6 +34,7 @@ func (e *Engine) machine() (*ocispec.Machine, error) {
 		SwapLimit:       swapLimit(),
 		BlkioWeight:     blkioWeight(),
 		AppArmor:        apparmor.HostSupports(),
+		SELinux:         e.labelsContainers(),
 		NoSeccomp:       checks.Seccomp() != nil,
 		Seccomp:         set.Seccomp,
 		Masked:          e.masked,

@@ -40,6 +40,9 @@ type saved struct {
 	Limited bool `json:",omitempty"`
 	// UserNS is the mapping of its user namespace. It is not sealed, so that the range stays reserved on a locked node.
 	UserNS userns.Mapping `json:",omitzero"`
+	// ProcessLabel and MountLabel are its SELinux labels. They are not sealed, for the same reason.
+	ProcessLabel string `json:",omitempty"`
+	MountLabel   string `json:",omitempty"`
 
 	Status     container.ContainerState
 	Pid        int

@@ -34,7 +34,7 @@ func (e *Engine) Remount(ctx context.Context, file string) error {
 			if source, err := filepath.EvalSymlinks(m.HostPath); m.Type != mount.TypeBind || err != nil || source != file {
 				continue
 			}
-			err := remount(s.Pid, c.id, file, m)
+			err := errors.Join(e.relabelMount(&s, m), remount(s.Pid, c.id, file, m))
 			if err != nil {
 				errs = append(errs, fmt.Errorf("mount %s again in container %s: %w", file, c.id, err))
 				continue

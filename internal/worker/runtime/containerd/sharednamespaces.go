@@ -11,6 +11,7 @@ import (
 
 	"github.com/moby/moby/api/types/container"
 	specs "github.com/opencontainers/runtime-spec/specs-go"
+	"github.com/opencontainers/selinux/go-selinux/label"
 	"golang.org/x/sys/unix"
 
 	"github.com/skep-dev/skep/internal/core/model"
@@ -120,8 +121,9 @@ func (e *Engine) shareMemory(s *saved, undo *undoList) error {
 		if err := os.MkdirAll(s.Shm, 0o700); err != nil {
 			return fmt.Errorf("make directory for shared memory: %w", err)
 		}
+		options := fmt.Sprintf("mode=1777,size=%d,uid=%d,gid=%d", s.Host.ShmSize, s.UserNS.UID, s.UserNS.GID)
 		if err := unix.Mount("shm", s.Shm, "tmpfs", unix.MS_NOEXEC|unix.MS_NOSUID|unix.MS_NODEV,
-			fmt.Sprintf("mode=1777,size=%d,uid=%d,gid=%d", s.Host.ShmSize, s.UserNS.UID, s.UserNS.GID)); err != nil {
+			label.FormatMountLabel(options, s.MountLabel)); err != nil {
 			return fmt.Errorf("mount shared memory: %w", err)
 		}
 	}

@@ -56,7 +56,10 @@ func (e *Engine) spec(ctx context.Context, rootfs []rootMount, s *saved) (*specs
 
 // specInput returns what the specifications of all processes of a container are based on.
 func (e *Engine) specInput(s *saved) *ocispec.Container {
-	return &ocispec.Container{ID: s.ID, Config: s.network().ConfigWithLinks(e.linkTargets(s)), Host: s.Host, Shm: s.Shm, UserNS: s.UserNS}
+	return &ocispec.Container{
+		ID: s.ID, Config: s.network().ConfigWithLinks(e.linkTargets(s)), Host: s.Host, Shm: s.Shm, UserNS: s.UserNS,
+		ProcessLabel: s.ProcessLabel, MountLabel: s.MountLabel,
+	}
 }
 
 // runtimeOf returns the OCI runtime that starts a container.

@@ -173,6 +173,11 @@ func (e *Engine) startTask(ctx context.Context, c *record) (err error) {
 	if err != nil {
 		return err
 	}
+	if err := e.relabel(&s); err != nil {
+		return err
+	}
+	rootfs = slices.Clone(rootfs)
+	rootfs[0].Options = withContext(rootfs[0].Options, s.MountLabel)
 	rootfs, unstage, err := e.enterUserNS(&s, spec, rootfs)
 	if err != nil {
 		return err

@@ -188,7 +188,7 @@ func stageMount(stage *userns.Stage, s *saved, m *specs.Mount) (err error) {
 	}
 	switch {
 	case m.Type == "overlay":
-		m.Source, err = stage.Layers(rootMount{Type: m.Type, Source: m.Source, Options: m.Options})
+		m.Source, err = stage.Layers(rootMount{Type: m.Type, Source: m.Source, Options: withContext(m.Options, s.MountLabel)})
 		m.Type, m.Options = "bind", []string{"bind", "ro", "rprivate"}
 	case asked.Type == mount.TypeVolume || asked.Type == mount.TypeImage:
 		m.Source, err = stage.Map(m.Source)

@@ -26,6 +26,8 @@ type Container struct {
 	Shm string
 	// UserNS is the mapping of its user namespace, which the caller adds to the namespaces of the specification.
 	UserNS userns.Mapping
+	// ProcessLabel and MountLabel are its SELinux labels; empty for none.
+	ProcessLabel, MountLabel string
 	// Mounts are what the container asked for, with its secrets and configs.
 	Mounts []specs.Mount
 	// Etc are files of the machine that the container sees in /etc by the same name, unless
@@ -46,6 +48,8 @@ type Machine struct {
 	BlkioWeight bool
 	// AppArmor is set where the machine confines processes by AppArmor profiles.
 	AppArmor bool
+	// SELinux is set where containers get SELinux labels.
+	SELinux bool
 	// NoSeccomp is set where the kernel cannot filter system calls.
 	NoSeccomp bool
 	// Seccomp is the default seccomp profile: JSON, "unconfined", or empty for the built-in one.

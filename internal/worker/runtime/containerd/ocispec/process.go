@@ -55,6 +55,7 @@ func newProcess(c *Container, m *Machine, sec security, rootfs fs.FS, user strin
 		Capabilities:    granted(caps, who),
 		NoNewPrivileges: sec.noNewPrivileges,
 		ApparmorProfile: sec.appArmorProfile(c.Host, m),
+		SelinuxLabel:    c.ProcessLabel,
 		OOMScoreAdj:     oomScore(c.Host, m),
 		Rlimits:         rlimits(c.Host, m),
 	}, nil

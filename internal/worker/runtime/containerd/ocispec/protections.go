@@ -12,6 +12,7 @@ func (m *Machine) Protections() []string {
 	}{
 		{model.ProtectionAppArmor, m.AppArmor},
 		{model.ProtectionSeccomp, !m.NoSeccomp && m.Seccomp != Unconfined},
+		{model.ProtectionSELinux, m.SELinux},
 		{model.ProtectionCgroupNS, !m.CgroupV1},
 		{model.ProtectionNoNewPrivileges, m.NoNewPrivileges},
 	} {

@@ -14,9 +14,10 @@ import (
 // security is the parsed form of HostConfig.SecurityOpt.
 type security struct {
 	noNewPrivileges bool
-	seccomp         string // "unconfined", a profile in JSON, or empty or "builtin" for the default
-	openPaths       bool   // systempaths=unconfined
-	appArmor        string // the profile's name; empty is the default
+	seccomp         string   // "unconfined", a profile in JSON, or empty or "builtin" for the default
+	openPaths       bool     // systempaths=unconfined
+	appArmor        string   // the profile's name; empty is the default
+	labels          []string // the values of the options label=…
 	// writableCgroups says whether processes may change their container's cgroup; nil leaves that to
 	// privileged containers.
 	writableCgroups *bool
@@ -59,6 +60,7 @@ func readSecurity(host *container.HostConfig, m *Machine) (security, error) {
 				out.noNewPrivileges = set
 			}
 		case o == "disable": // which is label=disable, as old scripts have it
+			out.labels = append(out.labels, o)
 		case !ok:
 			return out, model.Errorf(model.Invalid, "invalid --security-opt 1: %q", o)
 		case key == "seccomp":
@@ -69,10 +71,10 @@ func readSecurity(host *container.HostConfig, m *Machine) (security, error) {
 			}
 			out.appArmor = value
 		case key == "label":
-			if value != "disable" {
-				return out, model.Errorf(model.Unimplemented,
-					"SELinux label %q: skep runs containers without SELinux labels; leave the option out, or use label=disable", value)
+			if err := checkLabelOption(value, m); err != nil {
+				return out, err
 			}
+			out.labels = append(out.labels, value)
 		case key == "systempaths" && value == "unconfined":
 			out.openPaths = true
 		default:

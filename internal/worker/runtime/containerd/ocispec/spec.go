@@ -48,6 +48,7 @@ func New(c *Container, m *Machine, rootfs fs.FS) (*specs.Spec, error) {
 			CgroupsPath:       CgroupPath(c, m),
 			Namespaces:        namespaces(c, m),
 			Resources:         Resources(c.Host.Resources, m),
+			MountLabel:        c.MountLabel,
 			Sysctl:            sysctls(c),
 			RootfsPropagation: rootPropagation(c.Mounts),
 		},

@@ -222,7 +222,8 @@ func TestRefusals(t *testing.T) {
 		"option alone":       {security("seccomp"), model.Invalid, "invalid --security-opt"},
 		"no-new-privileges":  {security("no-new-privileges=perhaps"), model.Invalid, "invalid --security-opt"},
 		"seccomp profile":    {security("seccomp={"), model.Invalid, "Decoding seccomp profile failed"},
-		"SELinux":            {security("label=type:spc_t"), model.Unimplemented, "type:spc_t"},
+		"SELinux":            {security("label=type:spc_t"), model.Precondition, "type:spc_t"},
+		"SELinux option":     {security("label=colour:red"), model.Invalid, "colour:red"},
 		"network sysctl": {
 			container.HostConfig{NetworkMode: "host", Sysctls: map[string]string{"net.core.somaxconn": "1"}},
 			model.Invalid,

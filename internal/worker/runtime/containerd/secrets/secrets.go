@@ -15,6 +15,7 @@ import (
 	"strings"
 
 	specs "github.com/opencontainers/runtime-spec/specs-go"
+	"github.com/opencontainers/selinux/go-selinux/label"
 	"golang.org/x/sys/unix"
 
 	"github.com/skep-dev/skep/internal/core/model"
@@ -28,6 +29,8 @@ const defaultDir = "/run/secrets"
 type Store struct {
 	// Dir holds a directory for each container that has files, called as its id.
 	Dir string
+	// MountLabel is the SELinux label of the files that Write stores; empty for none.
+	MountLabel string
 }
 
 func (s Store) dir(id string) string { return filepath.Join(s.Dir, id) }
@@ -43,7 +46,7 @@ func (s Store) Write(id string, files []runtime.File) (err error) {
 			err = errors.Join(err, s.Remove(id))
 		}
 	}()
-	if err := mountMemory(dir); err != nil {
+	if err := mountMemory(dir, s.MountLabel); err != nil {
 		return err
 	}
 	return fill(dir, files)
@@ -94,15 +97,15 @@ const fileFlags = unix.MS_NODEV | unix.MS_NOSUID
 // mountMemory mounts a file system whose pages the kernel never writes to swap: a tmpfs
 // without swap (Linux 6.4), else a ramfs. The size of what is written is bounded by that of
 // secrets and configs.
-func mountMemory(dir string) error {
-	if err := unix.Mount("tmpfs", dir, "tmpfs", fileFlags, "mode=0711,noswap"); err == nil {
+func mountMemory(dir, mountLabel string) error {
+	if err := unix.Mount("tmpfs", dir, "tmpfs", fileFlags, label.FormatMountLabel("mode=0711,noswap", mountLabel)); err == nil {
 		return nil
 	}
-	return mountRAM(dir)
+	return mountRAM(dir, mountLabel)
 }
 
-func mountRAM(dir string) error {
-	if err := unix.Mount("ramfs", dir, "ramfs", fileFlags, "mode=0711"); err != nil {
+func mountRAM(dir, mountLabel string) error {
+	if err := unix.Mount("ramfs", dir, "ramfs", fileFlags, label.FormatMountLabel("mode=0711", mountLabel)); err != nil {
 		return fmt.Errorf("mount memory for secrets: %w", err)
 	}
 	return nil

@@ -18,7 +18,7 @@ func TestMemoryWithoutNoswap(t *testing.T) {
 		t.Skip("needs root to mount")
 	}
 	dir := t.TempDir()
-	if err := mountRAM(dir); err != nil {
+	if err := mountRAM(dir, ""); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = unix.Unmount(dir, unix.MNT_DETACH) })

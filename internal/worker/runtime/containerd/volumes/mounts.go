@@ -45,6 +45,8 @@ type Request struct {
 	Journal string
 	// OnlyTop leaves what is mounted below a read-only mount writable, unless the mount asks for more.
 	OnlyTop bool
+	// Relabel holds the mode, z or Z, of bind mounts in Host.Mounts, by target.
+	Relabel map[string]string
 	// MountTimeout is the timeout for mounting a volume with options.
 	MountTimeout time.Duration
 	// Warn receives non-fatal deviations from the request.
@@ -215,7 +217,7 @@ func (p *plan) mount(ctx context.Context, m *mount.Mount) error {
 		if o.Propagation != "" && !slices.Contains(mount.Propagations, o.Propagation) {
 			return invalid("invalid propagation mode: %s", o.Propagation)
 		}
-		point.Propagation = o.Propagation
+		point.Propagation, point.Mode = o.Propagation, p.Relabel[filepath.Clean(m.Target)]
 		if _, err := os.Stat(m.Source); errors.Is(err, fs.ErrNotExist) {
 			if !o.CreateMountpoint {
 				return invalid("bind source path does not exist: %s%s", m.Source, dockerHint(m.Source))
