@@ -83,6 +83,7 @@ func usernsTasks(t *testing.T, s *harness.Swarm, lan *harness.ExternalHost) {
 		"--label", "skep.userns=auto", "--replicas", "2", "--network", "net", "--publish", "8080:80", "--init",
 		"--secret", "source=key,uid=1000,gid=1000,mode=0400", "--config", "conf", "--mount", "src=data,dst=/data",
 		"--mount", "type=bind,dst=/host,src=" + private, "--mount", "type=tmpfs,dst=/scratch",
+		"--label", "skep.api=discovery", "--label", "skep.api.stacks=*",
 		"--label", "skep.post-start=echo hook >/hooked", "--health-cmd", "test -O /etc/passwd", "--health-interval", "500ms",
 	}, "serve")
 	roots := hostRoots(t, s, "app.")
@@ -124,6 +125,11 @@ func usernsTasks(t *testing.T, s *harness.Swarm, lan *harness.ExternalHost) {
 	if len(after) != 3 || !slices.Contains(after, roots[0]) || !slices.Contains(after, roots[1]) {
 		t.Errorf("root was %v on the host, and is %v after a restart and a new task", roots, after)
 	}
+	pid := s.Docker(t, "m1", "inspect", "-f", "{{.State.Pid}}", id)
+	harness.Eventually(t, 30*time.Second, "the task has the new daemon's API socket", func() string {
+		_, err := harness.Try(t, 10*time.Second, "curl", "-fsS", "--unix-socket", "/proc/"+pid+"/root/var/run/docker.sock", "http://localhost/services")
+		return harness.ErrText(err)
+	})
 	s.WantProblem(t, "m1", time.Minute)
 	s.Docker(t, "m1", "service", "rm", "app")
 
