@@ -30,7 +30,8 @@ func TestTeamIsolation(t *testing.T) {
 	s := harness.NewSwarm(t, 1, 1)
 	s.LoadImages(t)
 	harness.Run(t, "curl", "-sS", "--fail", "--unix-socket", s.Node(t, "m1").Socket, "-X", "DELETE", "http://localhost/networks/ingress")
-	s.Docker(t, "m1", "network", "create", "-d", "overlay", "--ingress", "--ipv6", "--subnet", "10.70.0.0/24", "--subnet", "fd00:70::/64", "ingress")
+	s.Docker(t, "m1", "network", "create", "-d", "overlay", "--ingress", "--ipv6",
+		"--subnet", "10.70.0.0/24", "--subnet", "fd00:70::/64", "ingress")
 	members := []member{
 		{"shop_web", "shop_net", 8001}, {"shop_db", "", 0}, {"blog_web", "blog_net", 8002}, {"blog_job", "", 0}, {"tool", "", 8003},
 	}
@@ -113,7 +114,8 @@ func newMatrix(t *testing.T, s *harness.Swarm, members []member) *matrix {
 		var task taskAddresses
 		addresses := s.Docker(t, "m1", "service", "inspect", "-f", "{{range .Endpoint.VirtualIPs}}{{.Addr}} {{end}}", m.name)
 		for _, running := range s.WantRunning(t, "m1", m.name, 2, time.Minute) {
-			addresses += " " + s.Docker(t, "m1", "inspect", "-f", "{{range .NetworksAttachments}}{{range .Addresses}}{{.}} {{end}}{{end}}", running.ID)
+			addresses += " " + s.Docker(t, "m1", "inspect", "-f",
+				"{{range .NetworksAttachments}}{{range .Addresses}}{{.}} {{end}}{{end}}", running.ID)
 		}
 		for text := range strings.FieldsSeq(addresses) {
 			task.swarm = append(task.swarm, netip.MustParsePrefix(text).Addr())
@@ -250,7 +252,8 @@ func teamNames(t *testing.T, s *harness.Swarm) {
 	s.CreateService(t, "m1", "blog_h", []string{
 		"--hostname", "db", "--network", "name=proxy,alias=web,alias=shop_cache,alias=blog_alias", "--constraint", "node.role==manager",
 	})
-	s.Docker(t, "m1", "service", "create", "--name", "shop_client", "--mode", "global", "--network", "proxy", "--no-resolve-image", testimage.V1)
+	s.Docker(t, "m1", "service", "create", "--name", "shop_client", "--mode", "global", "--network", "proxy",
+		"--no-resolve-image", testimage.V1)
 	for _, n := range s.Nodes { // the node of a container knows more of its names
 		for name, want := range map[string]bool{"blog_h": true, "blog_alias": true, "db": false, "web": false, "shop_cache": false} {
 			if out, err := s.Exec(t, n.Name, "shop_client", "busybox", "timeout", "2", "testapp", "resolve", name); (err == nil) != want {

@@ -92,7 +92,8 @@ func usernsTasks(t *testing.T, s *harness.Swarm, lan *harness.ExternalHost) {
 	}
 	id := strings.Fields(s.Docker(t, "m1", "ps", "-q", "--filter", "name=app."))[0]
 	inside := func(script string) string { return s.ExecIn(t, "m1", id, "sh", "-ec", script) }
-	wantOutput(t, "owners", inside("busybox stat -c %u / /bin/busybox /etc/hosts /data /conf /run/secrets/key /host/key"), "0 0 0 0 0 1000 65534")
+	wantOutput(t, "owners", inside("busybox stat -c %u / /bin/busybox /etc/hosts /data /conf /run/secrets/key /host/key"),
+		"0 0 0 0 0 1000 65534")
 	wantOutput(t, "hook and config", inside("cat /hooked /conf"), "hook conf")
 	wantOutput(t, "secret", s.Docker(t, "m1", "exec", "-u", "web", id, "cat", "/run/secrets/key"), "hush")
 	wantOutput(t, "a file of the host's root", inside("cat /host/key 2>/dev/null || echo refused"), "refused")
@@ -127,7 +128,8 @@ func usernsTasks(t *testing.T, s *harness.Swarm, lan *harness.ExternalHost) {
 	}
 	pid := s.Docker(t, "m1", "inspect", "-f", "{{.State.Pid}}", id)
 	harness.Eventually(t, 30*time.Second, "the task has the new daemon's API socket", func() string {
-		_, err := harness.Try(t, 10*time.Second, "curl", "-fsS", "--unix-socket", "/proc/"+pid+"/root/var/run/docker.sock", "http://localhost/services")
+		_, err := harness.Try(t, 10*time.Second, "curl", "-fsS",
+			"--unix-socket", "/proc/"+pid+"/root/var/run/docker.sock", "http://localhost/services")
 		return harness.ErrText(err)
 	})
 	s.WantProblem(t, "m1", time.Minute)

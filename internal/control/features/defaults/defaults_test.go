@@ -82,7 +82,8 @@ func TestDefaults(t *testing.T) {
 	admin := wire.WithPrincipal(t.Context(), &skepv1.Person{Who: "root", Role: "admin"})
 	fixture.WantStatus(t, create(admin, "shop_cache", without), codes.OK, "")
 	fixture.WantStatus(t, create(admin, "x", fixture.WithLabel(model.NoDefaultLabel, "readonly")), codes.InvalidArgument,
-		`service x: label skep.no-default=readonly: there is no default "readonly": choose from read-only, no-new-privileges, cap-drop, userns, or all`)
+		`service x: label skep.no-default=readonly: there is no default "readonly": `+
+			`choose from read-only, no-new-privileges, cap-drop, userns, or all`)
 
 	insight := insight.New(state, fixture.Members(nil))
 	e, err := insight.Explain(t.Context(), &skepv1.ExplainRequest{Target: "shop_web"})

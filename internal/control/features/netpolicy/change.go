@@ -86,7 +86,9 @@ func (p *Server) closeAsOperator(
 		if err != nil {
 			return err
 		}
-		resp = &skepv1.ListNetPoliciesResponse{Networks: netPolicies(tx.Snapshot(), among(closing)).GetNetworks(), Leaving: leaving(tx.Snapshot())}
+		resp = &skepv1.ListNetPoliciesResponse{
+			Networks: netPolicies(tx.Snapshot(), among(closing)).GetNetworks(), Leaving: leaving(tx.Snapshot()),
+		}
 		return CheckEnforced(tx)
 	})
 	return resp, err

@@ -34,7 +34,7 @@ func TestTeamClosesItsNetwork(t *testing.T) {
 		{&skepv1.ChangeNetPoliciesRequest{Close: []string{"blog_default"}}, codes.NotFound, false},
 		{&skepv1.ChangeNetPoliciesRequest{Close: []string{"shop_default", "proxy"}}, codes.PermissionDenied, false},
 		{&skepv1.ChangeNetPoliciesRequest{CloseAll: true}, codes.PermissionDenied, false},
-		{&skepv1.ChangeNetPoliciesRequest{Close: own, Outward: []*skepv1.OutwardRule{{Stack: "shop", Rule: "all"}}}, codes.PermissionDenied, false},
+		{&skepv1.ChangeNetPoliciesRequest{Close: own, Outward: []*skepv1.OutwardRule{{Rule: "all"}}}, codes.PermissionDenied, false},
 		{&skepv1.ChangeNetPoliciesRequest{Close: own, DryRun: true}, codes.OK, false},
 		{&skepv1.ChangeNetPoliciesRequest{Close: own}, codes.OK, true},
 		{&skepv1.ChangeNetPoliciesRequest{Open: own}, codes.PermissionDenied, true},

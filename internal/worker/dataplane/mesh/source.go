@@ -165,7 +165,8 @@ func (s *ReturnPath) Ensure(ns netns.NsHandle, h *netlink.Handle, x *kernel.Repo
 		s.index = at
 		s.egress.Recheck()
 	}
-	err = errors.Join(s.rules.Ensure(ns, x, what), s.ensureEgress(ns, h, link, x, what), s.ensureRoutes(h, netlink.FAMILY_V4, viaEntry, x, what))
+	err = errors.Join(s.rules.Ensure(ns, x, what), s.ensureEgress(ns, h, link, x, what),
+		s.ensureRoutes(h, netlink.FAMILY_V4, viaEntry, x, what))
 	if s.Subnet6.IsValid() {
 		err = errors.Join(err, s.rules6.Ensure(ns, x, what), s.ensureRoutes(h, netlink.FAMILY_V6, viaEntry6, x, what))
 	}
