@@ -242,8 +242,8 @@ fuzz: ## run every fuzz target for FUZZTIME (default 20s)
 .PHONY: generate
 generate: ## regenerate api from its .proto files, and the reference pages from the code
 	./api/generate.sh
-	$(GO) test -count=1 ./api ./internal/edge/skepapi -update
-	$(GO) test -count=1 ./internal/edge/cli/... -run '^Test(Reference|RuleTable|ConfigurationPage|SampleFile|Schema)$$' -update
+	$(GO) test -count=1 ./api ./internal/edge/skepapi ./internal/platform/policyfile -update
+	$(GO) test -count=1 ./internal/edge/cli/... -run '^Test(Reference|RuleTable|ConfigurationPage|SampleFile)$$' -update
 
 $(BIN)/golangci-lint: tools/golangci-lint/go.mod
 	@mkdir -p $(BIN)

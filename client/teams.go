@@ -25,3 +25,8 @@ func (c *Client) GetPolicy(ctx context.Context) (*skepv1.GetPolicyResponse, erro
 func (c *Client) ApplyPolicy(ctx context.Context, req *skepv1.ApplyPolicyRequest) (*skepv1.PolicyPlan, error) {
 	return call[skepv1.PolicyPlan](ctx, c, post("/policy", nil, req))
 }
+
+// PlanPolicy returns what ApplyPolicy would do. Unlike a dry run of that, it is open to auditors.
+func (c *Client) PlanPolicy(ctx context.Context, req *skepv1.ApplyPolicyRequest) (*skepv1.PolicyPlan, error) {
+	return call[skepv1.PolicyPlan](ctx, c, post("/policy/plan", nil, req))
+}

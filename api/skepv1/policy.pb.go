@@ -1177,12 +1177,15 @@ const file_skep_v1_policy_proto_rawDesc = "" +
 	"\x03SET\x10\x00\x12\a\n" +
 	"\x03ADD\x10\x01\x12\n" +
 	"\n" +
-	"\x06REMOVE\x10\x022\xfd\x02\n" +
+	"\x06REMOVE\x10\x022\xd6\x03\n" +
 	"\rSwarmPolicies\x12[\n" +
 	"\tGetPolicy\x12\x19.skep.v1.GetPolicyRequest\x1a\x1a.skep.v1.GetPolicyResponse\"\x17ʮ\xee\x98\x02\x11\n" +
 	"\rswarm-manager\x18\x04\x12X\n" +
 	"\vApplyPolicy\x12\x1b.skep.v1.ApplyPolicyRequest\x1a\x13.skep.v1.PolicyPlan\"\x17ʮ\xee\x98\x02\x11\n" +
-	"\rswarm-manager\x18\x03\x12]\n" +
+	"\rswarm-manager\x18\x03\x12W\n" +
+	"\n" +
+	"PlanPolicy\x12\x1b.skep.v1.ApplyPolicyRequest\x1a\x13.skep.v1.PolicyPlan\"\x17ʮ\xee\x98\x02\x11\n" +
+	"\rswarm-manager\x18\x04\x12]\n" +
 	"\tListTeams\x12\x19.skep.v1.ListTeamsRequest\x1a\x1a.skep.v1.ListTeamsResponse\"\x19ʮ\xee\x98\x02\x13\n" +
 	"\rswarm-manager\x18\x01 \x01\x12V\n" +
 	"\n" +
@@ -1256,14 +1259,16 @@ var file_skep_v1_policy_proto_depIdxs = []int32{
 	2,  // 23: skep.v1.ChangeTeamRequest.team:type_name -> skep.v1.Team
 	5,  // 24: skep.v1.SwarmPolicies.GetPolicy:input_type -> skep.v1.GetPolicyRequest
 	7,  // 25: skep.v1.SwarmPolicies.ApplyPolicy:input_type -> skep.v1.ApplyPolicyRequest
-	11, // 26: skep.v1.SwarmPolicies.ListTeams:input_type -> skep.v1.ListTeamsRequest
-	15, // 27: skep.v1.SwarmPolicies.ChangeTeam:input_type -> skep.v1.ChangeTeamRequest
-	6,  // 28: skep.v1.SwarmPolicies.GetPolicy:output_type -> skep.v1.GetPolicyResponse
-	8,  // 29: skep.v1.SwarmPolicies.ApplyPolicy:output_type -> skep.v1.PolicyPlan
-	12, // 30: skep.v1.SwarmPolicies.ListTeams:output_type -> skep.v1.ListTeamsResponse
-	8,  // 31: skep.v1.SwarmPolicies.ChangeTeam:output_type -> skep.v1.PolicyPlan
-	28, // [28:32] is the sub-list for method output_type
-	24, // [24:28] is the sub-list for method input_type
+	7,  // 26: skep.v1.SwarmPolicies.PlanPolicy:input_type -> skep.v1.ApplyPolicyRequest
+	11, // 27: skep.v1.SwarmPolicies.ListTeams:input_type -> skep.v1.ListTeamsRequest
+	15, // 28: skep.v1.SwarmPolicies.ChangeTeam:input_type -> skep.v1.ChangeTeamRequest
+	6,  // 29: skep.v1.SwarmPolicies.GetPolicy:output_type -> skep.v1.GetPolicyResponse
+	8,  // 30: skep.v1.SwarmPolicies.ApplyPolicy:output_type -> skep.v1.PolicyPlan
+	8,  // 31: skep.v1.SwarmPolicies.PlanPolicy:output_type -> skep.v1.PolicyPlan
+	12, // 32: skep.v1.SwarmPolicies.ListTeams:output_type -> skep.v1.ListTeamsResponse
+	8,  // 33: skep.v1.SwarmPolicies.ChangeTeam:output_type -> skep.v1.PolicyPlan
+	29, // [29:34] is the sub-list for method output_type
+	24, // [24:29] is the sub-list for method input_type
 	24, // [24:24] is the sub-list for extension type_name
 	24, // [24:24] is the sub-list for extension extendee
 	0,  // [0:24] is the sub-list for field type_name

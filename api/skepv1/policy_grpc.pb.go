@@ -23,6 +23,7 @@ const _ = grpc.SupportPackageIsVersion9
 const (
 	SwarmPolicies_GetPolicy_FullMethodName   = "/skep.v1.SwarmPolicies/GetPolicy"
 	SwarmPolicies_ApplyPolicy_FullMethodName = "/skep.v1.SwarmPolicies/ApplyPolicy"
+	SwarmPolicies_PlanPolicy_FullMethodName  = "/skep.v1.SwarmPolicies/PlanPolicy"
 	SwarmPolicies_ListTeams_FullMethodName   = "/skep.v1.SwarmPolicies/ListTeams"
 	SwarmPolicies_ChangeTeam_FullMethodName  = "/skep.v1.SwarmPolicies/ChangeTeam"
 )
@@ -35,6 +36,8 @@ type SwarmPoliciesClient interface {
 	GetPolicy(ctx context.Context, in *GetPolicyRequest, opts ...grpc.CallOption) (*GetPolicyResponse, error)
 	// ApplyPolicy replaces sections of the policy in one transaction, or previews the result.
 	ApplyPolicy(ctx context.Context, in *ApplyPolicyRequest, opts ...grpc.CallOption) (*PolicyPlan, error)
+	// PlanPolicy is ApplyPolicy as a dry run, which auditors may make too.
+	PlanPolicy(ctx context.Context, in *ApplyPolicyRequest, opts ...grpc.CallOption) (*PolicyPlan, error)
 	// ListTeams returns the teams in the caller's scope, with everything that applies to them.
 	ListTeams(ctx context.Context, in *ListTeamsRequest, opts ...grpc.CallOption) (*ListTeamsResponse, error)
 	// ChangeTeam creates, changes or removes a team, or previews the result.
@@ -69,6 +72,16 @@ func (c *swarmPoliciesClient) ApplyPolicy(ctx context.Context, in *ApplyPolicyRe
 	return out, nil
 }
 
+func (c *swarmPoliciesClient) PlanPolicy(ctx context.Context, in *ApplyPolicyRequest, opts ...grpc.CallOption) (*PolicyPlan, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(PolicyPlan)
+	err := c.cc.Invoke(ctx, SwarmPolicies_PlanPolicy_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *swarmPoliciesClient) ListTeams(ctx context.Context, in *ListTeamsRequest, opts ...grpc.CallOption) (*ListTeamsResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ListTeamsResponse)
@@ -97,6 +110,8 @@ type SwarmPoliciesServer interface {
 	GetPolicy(context.Context, *GetPolicyRequest) (*GetPolicyResponse, error)
 	// ApplyPolicy replaces sections of the policy in one transaction, or previews the result.
 	ApplyPolicy(context.Context, *ApplyPolicyRequest) (*PolicyPlan, error)
+	// PlanPolicy is ApplyPolicy as a dry run, which auditors may make too.
+	PlanPolicy(context.Context, *ApplyPolicyRequest) (*PolicyPlan, error)
 	// ListTeams returns the teams in the caller's scope, with everything that applies to them.
 	ListTeams(context.Context, *ListTeamsRequest) (*ListTeamsResponse, error)
 	// ChangeTeam creates, changes or removes a team, or previews the result.
@@ -116,6 +131,9 @@ func (UnimplementedSwarmPoliciesServer) GetPolicy(context.Context, *GetPolicyReq
 }
 func (UnimplementedSwarmPoliciesServer) ApplyPolicy(context.Context, *ApplyPolicyRequest) (*PolicyPlan, error) {
 	return nil, status.Error(codes.Unimplemented, "method ApplyPolicy not implemented")
+}
+func (UnimplementedSwarmPoliciesServer) PlanPolicy(context.Context, *ApplyPolicyRequest) (*PolicyPlan, error) {
+	return nil, status.Error(codes.Unimplemented, "method PlanPolicy not implemented")
 }
 func (UnimplementedSwarmPoliciesServer) ListTeams(context.Context, *ListTeamsRequest) (*ListTeamsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListTeams not implemented")
@@ -180,6 +198,24 @@ func _SwarmPolicies_ApplyPolicy_Handler(srv interface{}, ctx context.Context, de
 	return interceptor(ctx, in, info, handler)
 }
 
+func _SwarmPolicies_PlanPolicy_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ApplyPolicyRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(SwarmPoliciesServer).PlanPolicy(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: SwarmPolicies_PlanPolicy_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(SwarmPoliciesServer).PlanPolicy(ctx, req.(*ApplyPolicyRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _SwarmPolicies_ListTeams_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ListTeamsRequest)
 	if err := dec(in); err != nil {
@@ -230,6 +266,10 @@ var SwarmPolicies_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ApplyPolicy",
 			Handler:    _SwarmPolicies_ApplyPolicy_Handler,
+		},
+		{
+			MethodName: "PlanPolicy",
+			Handler:    _SwarmPolicies_PlanPolicy_Handler,
 		},
 		{
 			MethodName: "ListTeams",

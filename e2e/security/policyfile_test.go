@@ -116,6 +116,8 @@ func TestPolicyFile(t *testing.T) {
 	wantPublished(t, s, lan, "/health")
 	sql("SELECT n FROM kept", "4711")
 	as("anna", false, "ports 1/1, volumes 1/1", skep, "team", "show", "shop")
+	admin("policy", "set", "no-root", "--team", "shop", "--warn")
+	as("anna", false, "shop_proxy: rule no-root for team shop", skep, "team", "show", "shop")
 	as("anna", true, "needs the role", skep, "policy", "export", "--all")
 	harness.Eventually(t, time.Minute, "nothing is wrong", func() string { _, err := s.Skep(t, "m2", "status"); return harness.ErrText(err) })
 
@@ -126,7 +128,8 @@ func TestPolicyFile(t *testing.T) {
 	}
 	exported := as("audit", false, "node.hostname==m2", skep, "policy", "export", "--all")
 	write(exported)
-	admin("policy", "plan", "--exit-code", file)
+	as("audit", false, "No changes", skep, "policy", "plan", "--exit-code", file)
+	as("audit", true, "needs the role admin", skep, "policy", "apply", file)
 	as("audit", false, "add teams: shop", skep, "audit", "ls", "--all")
 	other := harness.NewSwarm(t, 1, 0)
 	if _, err := other.Skep(t, "m1", "policy", "apply", file); err != nil {

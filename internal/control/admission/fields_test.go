@@ -57,7 +57,8 @@ func keys() []string {
 	return list
 }
 
-// editField clears the field at a path, or sets it to a random value. On the way, it enters or adds an element of each list.
+// editField clears the field at a path, or sets it to a random value. On the way, it enters or adds an element of each
+// list.
 func editField(t *rapid.T, spec *api.ServiceSpec, path fieldPath) {
 	m, last := spec.ProtoReflect(), path[len(path)-1]
 	for _, f := range path[:len(path)-1] {
@@ -90,7 +91,7 @@ func editField(t *rapid.T, spec *api.ServiceSpec, path fieldPath) {
 func scalar(t *rapid.T, f protoreflect.FieldDescriptor) protoreflect.Value {
 	text := rapid.SampledFrom(texts()).Draw(t, "text")
 	n := rapid.SampledFrom([]int64{0, 1, 2, 9, 80, 2377, 8080, -1000, 1 << 24, 1 << 30}).Draw(t, "number")
-	switch f.Kind() { //nolint:exhaustive // the default reports others
+	switch f.Kind() {
 	case protoreflect.StringKind:
 		return protoreflect.ValueOf(text)
 	case protoreflect.BytesKind:

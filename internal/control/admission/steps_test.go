@@ -19,7 +19,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/features/teamadmin"
 	"github.com/skep-dev/skep/internal/control/ops"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/edge/cli/policyfile"
+	"github.com/skep-dev/skep/internal/platform/policyfile"
 	"github.com/skep-dev/skep/internal/sim/fixture"
 )
 
@@ -173,7 +173,8 @@ func step(ctx context.Context, t *rapid.T, swarm *ops.Ops, name string, edit fun
 	return err
 }
 
-// TestOperatorsKeepWhatAdminsSet checks that an operator can release a service with an admin's settings, but not widen them.
+// TestOperatorsKeepWhatAdminsSet checks that an operator can release a service with an admin's settings, but not widen
+// them.
 func TestOperatorsKeepWhatAdminsSet(t *testing.T) {
 	t.Parallel()
 	readOnly := fixture.WithContainer(func(c *api.ContainerSpec) {

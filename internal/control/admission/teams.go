@@ -24,18 +24,34 @@ func Complete(ctx context.Context, s *store.Snapshot, old, spec *api.ServiceSpec
 	return restrictNames(ctx, s, old, spec)
 }
 
-// checkStackLabel keeps a scoped user's objects out of the lists, history and rollbacks of other stacks, which go by a label.
+// checkStackLabel keeps a scoped user's objects out of the lists, history and rollbacks of other stacks, which go by a
+// label.
 func checkStackLabel(ctx context.Context, s *store.Snapshot, e model.Event) error {
-	stack := stackname.FromLabel(annotationsOf(e.New))
-	if stack == "" || stack == stackname.FromLabel(annotationsOf(e.Old)) {
-		return nil
+	for _, stack := range labeledStacks(e.New) {
+		if stack == "" || slices.Contains(labeledStacks(e.Old), stack) {
+			continue
+		}
+		v, err := scope.Of(ctx, s)
+		if err != nil || v == nil {
+			return err
+		}
+		if !v.Scope.Holds(stack + "_*") {
+			return model.Errorf(model.Denied, "%s %s: its label %s names stack %s, which is not in the scope of user %s: name your own stack",
+				e.Table, model.NameOf(e.New), stackname.Label, stack, v.User)
+		}
 	}
-	v, err := scope.Of(ctx, s)
-	if err != nil || v == nil || v.Scope.Holds(stack+"_*") {
-		return err
+	return nil
+}
+
+// labeledStacks returns the values of the stack label on an object, and on the containers and volumes of a service.
+func labeledStacks(o model.Object) []string {
+	service, _ := o.(*api.Service)
+	c := service.GetSpec().GetTask().GetContainer()
+	stacks := []string{stackname.FromLabel(annotationsOf(o)), c.GetLabels()[stackname.Label]}
+	for _, m := range c.GetMounts() {
+		stacks = append(stacks, m.GetVolumeOptions().GetLabels()[stackname.Label])
 	}
-	return model.Errorf(model.Denied, "%s %s: its label %s names stack %s, which is not in the scope of user %s: name your own stack",
-		e.Table, model.NameOf(e.New), stackname.Label, stack, v.User)
+	return stacks
 }
 
 func annotationsOf(o model.Object) *api.Annotations {

@@ -9,6 +9,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/users"
 	"github.com/skep-dev/skep/internal/core/volumes"
@@ -115,6 +116,14 @@ func (v *Visibility) SeesRule(s *store.Snapshot, team, stack string) bool {
 
 // OutsideError is the error for a name that is not in the scope.
 func (v *Visibility) OutsideError(kind, name string) error {
+	if stackname.Owner(name, v.Scope.Stacks()) != "" && !strings.ContainsAny(name, "{ ") {
+		return model.Errorf(model.Denied, "%s %s: the scope of user %s refuses the name: it belongs to a stack with a longer name: choose another",
+			kind, name, v.User)
+	}
+	if strings.HasPrefix(v.User, "task ") {
+		return model.Errorf(model.Denied, "%s %s: the API socket of %s refuses the name: begin it with %s_",
+			kind, name, v.User, strings.Join(v.Scope.Stacks(), "_ or "))
+	}
 	return model.Errorf(model.Denied,
 		"%s %s: the scope of user %s refuses the name: begin it with %s_, or have an admin add its stack to the scope (skep user set %s)",
 		kind, name, v.User, strings.Join(v.Scope.Stacks(), "_ or "), v.User)

@@ -7,7 +7,6 @@ package apigrant
 import (
 	"cmp"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -121,15 +120,13 @@ func ParseLevel(value string) (Level, error) {
 	return None, fmt.Errorf("label %s=%s must be discovery, viewer or operator", Label, value)
 }
 
-var stackName = regexp.MustCompile(`^[A-Za-z0-9]([A-Za-z0-9_.-]*[A-Za-z0-9])?$`)
-
 // ParseStacks reads the value of StacksLabel. It returns none for the whole swarm.
 func ParseStacks(value string) ([]string, error) {
 	if strings.TrimSpace(value) == "*" {
 		return nil, nil
 	}
 	stacks := model.ListOf(value)
-	if len(stacks) == 0 || slices.ContainsFunc(stacks, func(s string) bool { return !stackName.MatchString(s) }) {
+	if len(stacks) == 0 || slices.ContainsFunc(stacks, func(s string) bool { return !stackname.Valid(s) }) {
 		return nil, fmt.Errorf("label %s=%s must be * or a list of stack names, without patterns", StacksLabel, value)
 	}
 	return stackname.Keys(stacks), nil

@@ -34,5 +34,6 @@ func waitsForStack(s *store.Snapshot, service *api.Service) string {
 	if turn := limits.HeadroomOf(s, service, gone, nil); turn.Tasks > 0 || turn.Passing == 0 {
 		return ""
 	}
-	return fmt.Sprintf("its tasks start when other tasks of %s have stopped: running both would exceed the %s's limit", quotas[0], quotas[0].Kind())
+	return fmt.Sprintf("its tasks start when other tasks of %s have stopped: running both would exceed the %s's limit",
+		quotas[0], quotas[0].Kind())
 }

@@ -101,7 +101,7 @@ func (a Amount) field(m *skepv1.Amounts) **int64 {
 // Parse reads a quantity in the command line's notation.
 func (a Amount) Parse(text string) (n int64, err error) {
 	wants := "a whole number"
-	switch a { //nolint:exhaustive // the others are counts
+	switch a {
 	case CPUs:
 		wants, n = "a number such as 4 or 1.5", -1
 		if r, ok := new(big.Rat), !strings.ContainsAny(text, "/eEpPxX_"); ok {

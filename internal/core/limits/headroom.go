@@ -11,10 +11,10 @@ import (
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
-// HeadroomOf returns how many of a service's tasks may start, given what still runs under its quotas, or nil if there is no
-// limit. A task counts until its node reports it as terminated, so that stopping and recreating tasks never exceeds a
-// limit for long. gone yields the IDs of removed services, which may still have tasks; planned holds tasks that are
-// about to be written.
+// HeadroomOf returns how many of a service's tasks may start, given what still runs under its quotas, or nil if there
+// is no limit. A task counts until its node reports it as terminated, so that stopping and recreating tasks never
+// exceeds a limit for long. gone yields the IDs of removed services, which may still have tasks; planned holds tasks
+// that are about to be written.
 func HeadroomOf(s *store.Snapshot, service *api.Service, gone iter.Seq[string], planned map[string]*api.Task) *orch.Headroom {
 	var least *orch.Headroom
 	for _, q := range Of(s, model.NameOf(service)) {

@@ -101,6 +101,12 @@ func (c Constraint) String() string {
 	return c.key + " == " + c.value
 }
 
+// Known reports whether the constraint's key is one that nodes have. No node satisfies another constraint.
+func (c Constraint) Known() bool {
+	c.value, c.negate = "192.0.2.0", true // differs from every attribute of an empty node
+	return c.Match(new(api.Node))
+}
+
 // Match reports whether a node satisfies the constraint.
 func (c Constraint) Match(n *api.Node) bool {
 	switch c.key {

@@ -31,8 +31,8 @@ func ownNames(t *api.Task, stored *api.Node) []string {
 }
 
 // filterNames leaves a team's task only the names that belong to its team, if the network is shared or another team's.
-// This happens here and not when a service is written, so that it also holds for what an admin wrote, and for services that
-// are older than the team.
+// This happens here and not when a service is written, so that it also holds for what an admin wrote, and for services
+// that are older than the team.
 func filterNames(e *skepv1.OverlayEndpoint, t *api.Task, n *api.Network, owners teams.Owners) {
 	tenant, host := owners.Tenant(t.GetServiceAnnotations().GetName()), owners.Tenant(model.NameOf(n))
 	if tenant == "" || model.Ingress(n) || !model.Shared(n) && (host == "" || host == tenant) {

@@ -12,8 +12,8 @@ import (
 	"github.com/skep-dev/skep/internal/core/stackname"
 )
 
-// TestReachOfTeams: short names and * refer to the stack that owns a service, whatever its label says, and never to another
-// team's stack with the same prefix. The policies follow when the teams change.
+// TestReachOfTeams: short names and * refer to the stack that owns a service, whatever its label says, and never to
+// another team's stack with the same prefix. The policies follow when the teams change.
 func TestReachOfTeams(t *testing.T) {
 	r := newRecords()
 	closed := closedNetwork(1)

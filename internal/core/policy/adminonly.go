@@ -10,6 +10,8 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 )
 
+const logOption = "the log option "
+
 // operatorLogOptions returns the log options that an operator may set to any value. The others make a node's daemon
 // connect to an address or read a file, or are not known.
 func operatorLogOptions() []string {
@@ -30,7 +32,7 @@ func adminOnly(spec *api.ServiceSpec) []string {
 	for _, key := range slices.Sorted(maps.Keys(options)) {
 		unlimited := strings.HasSuffix(key, "max-size") && options[key] == "-1"
 		if unlimited || !slices.Contains(operatorLogOptions(), key) {
-			list = append(list, "the log option "+key+"="+options[key])
+			list = append(list, logOption+key+"="+options[key])
 		}
 	}
 	// A lower score makes the kernel kill the processes of other services, or of the node, first.

@@ -181,6 +181,9 @@ func NeedsAdmin(old, spec *api.ServiceSpec, shared string) string {
 	if len(by) == 0 {
 		return ""
 	}
+	if option, _, _ := strings.Cut(by[0], "="); strings.HasPrefix(option, logOption) && !strings.HasSuffix(by[0], "=-1") {
+		return option // refusals are audited, and the value may hold a password
+	}
 	return by[0]
 }
 

@@ -32,7 +32,8 @@ func checkReferences(s *store.Snapshot, p *skepv1.SwarmPolicy) error {
 		if team == "" || owners.Named(team) != nil {
 			return nil
 		}
-		return model.Errorf(model.NotFound, "%s refers to team %s, but there would be no such team: add the team, or change the entry", what, team)
+		return model.Errorf(model.NotFound,
+			"%s refers to team %s, but there would be no such team: add the team, or change the entry", what, team)
 	}
 	var errs []error
 	for _, e := range Entries(p) {
@@ -92,7 +93,8 @@ func Transfers(s *store.Snapshot, before teams.Owners) []Transfer {
 }
 
 // CheckTransfers rejects a change that hands objects to another tenant as a side effect: because their stack is no longer
-// known, or because a user's scope names a part of a team's stack.
+// known, or because a user's scope names a part of a team's stack. It also rejects a new stack that would take over an
+// object that its former owner still uses, such as a volume that was mounted in advance.
 func CheckTransfers(s *store.Snapshot, before teams.Owners) error {
 	after := teams.Of(s)
 	for _, t := range Transfers(s, before) {
@@ -103,6 +105,18 @@ func CheckTransfers(s *store.Snapshot, before teams.Owners) error {
 		if team := before.TeamOfStack(t.From); team != nil && after.TeamOfStack(t.To) == nil {
 			return model.Errorf(model.Precondition, "%s belongs to team %s, and would be taken from it for stack %s: "+
 				"first add that stack to a team (skep team add, skep team set)", t.Object, team.GetName(), t.To)
+		}
+	}
+	if slices.Equal(before.Stacks(), after.Stacks()) {
+		return nil
+	}
+	for service := range s.Whole().Services() {
+		name, had := model.NameOf(service), before.Foreign(s, service.GetSpec(), false)
+		for _, object := range after.Foreign(s, service.GetSpec(), true) {
+			if before.Tenant(name) != "" && !slices.Contains(had, object) {
+				return model.Errorf(model.Precondition, "service %s uses %s, which would belong to another team: "+
+					"first remove the service, or take the %s out of it", name, object, strings.Fields(object)[0])
+			}
 		}
 	}
 	return nil

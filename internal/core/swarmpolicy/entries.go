@@ -2,6 +2,7 @@ package swarmpolicy
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -27,7 +28,9 @@ func sections() []section {
 		list[*skepv1.StackLimit]{Limits, func(p *p) *[]*skepv1.StackLimit { return &p.Limits }, describeLimit, readLimit},
 		list[*skepv1.StackDefaults]{Defaults, func(p *p) *[]*skepv1.StackDefaults { return &p.Defaults }, describeDefaults, readDefaults},
 		list[*skepv1.TrustRule]{Trust, func(p *p) *[]*skepv1.TrustRule { return &p.Trust }, describeTrust, readTrust},
-		list[*skepv1.ClosedNetworks]{ClosedNetworks, func(p *p) *[]*skepv1.ClosedNetworks { return &p.ClosedNetworks }, describeClosed, readClosed},
+		list[*skepv1.ClosedNetworks]{
+			ClosedNetworks, func(p *p) *[]*skepv1.ClosedNetworks { return &p.ClosedNetworks }, describeClosed, readClosed,
+		},
 		list[*skepv1.OutwardRule]{Egress, func(p *p) *[]*skepv1.OutwardRule { return &p.Egress }, describeEgress, readEgress},
 	}
 }
@@ -119,7 +122,12 @@ func readTeam(t *skepv1.Team) (*skepv1.Team, error) {
 		}
 	}
 	for i, text := range t.GetNodes() {
-		if _, err := model.ParseConstraints([]string{text}); err != nil {
+		parsed, err := model.ParseConstraints([]string{text})
+		if err == nil && !parsed[0].Known() {
+			err = errors.New("its key must be node.id, node.hostname, node.ip, node.role, node.platform.os, node.platform.arch, " +
+				"node.labels.NAME or engine.labels.NAME")
+		}
+		if err != nil {
 			return nil, model.Invalidf("%s: %q is not a constraint like node.labels.team==%s: %v", what, text, t.GetName(), err)
 		}
 		t.Nodes[i] = strings.TrimSpace(text)
@@ -149,7 +157,8 @@ func checkAmounts(what string, m *skepv1.Amounts) error {
 }
 
 func describeUser(u *skepv1.PolicyUser) Entry {
-	return Entry{Name: u.GetName(), Settings: settings(u.GetRole(), labeled("teams", u.GetTeams()...), labeled("stacks", u.GetStacks()...))}
+	scope := settings(labeled("teams", u.GetTeams()...), labeled("stacks", u.GetStacks()...))
+	return Entry{Name: u.GetName(), Settings: settings(u.GetRole(), cmp.Or(scope, "the whole swarm"))}
 }
 
 func userEntry(u *skepv1.User) *skepv1.PolicyUser {
@@ -272,7 +281,8 @@ func readClosed(c *skepv1.ClosedNetworks) (*skepv1.ClosedNetworks, error) {
 
 func describeEgress(r *skepv1.OutwardRule) Entry {
 	return Entry{
-		Name: teams.Describe(r.GetTeam(), r.GetStack()), Team: r.GetTeam(), Stack: r.GetStack(), Settings: settings(r.GetRule(), mode(r.GetWarn())),
+		Name: teams.Describe(r.GetTeam(), r.GetStack()), Team: r.GetTeam(), Stack: r.GetStack(),
+		Settings: settings(r.GetRule(), mode(r.GetWarn())),
 	}
 }
 

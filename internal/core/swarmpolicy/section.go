@@ -39,7 +39,10 @@ type EntryError struct {
 	Err     error
 }
 
+// Error returns the text of Err.
 func (e *EntryError) Error() string { return e.Err.Error() }
+
+// Unwrap returns Err.
 func (e *EntryError) Unwrap() error { return e.Err }
 
 // section is the part of a policy with one kind of entries.

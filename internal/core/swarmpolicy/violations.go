@@ -95,6 +95,9 @@ func Violations(s *store.Snapshot, keep func(limits.Quota) bool) []*skepv1.Polic
 				texts = append(texts, "it gets no new tasks: "+why)
 			}
 		}
+		for _, object := range rules.Teams.Foreign(s, spec, true) {
+			texts = append(texts, "it uses "+object+", which belongs to another team or stack")
+		}
 		for _, text := range texts {
 			list = append(list, &skepv1.PolicyViolation{Service: name, Text: text})
 		}

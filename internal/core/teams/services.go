@@ -68,7 +68,8 @@ func (o Owners) FillLimits(old, spec *api.ServiceSpec) {
 	task.Resources.Limits = &api.Resources{NanoCpus: cpus, MemoryBytes: memory, Generic: has.GetGeneric()}
 }
 
-// sameTemplate reports whether two task templates differ at most in registry credentials, which clients send with each write.
+// sameTemplate reports whether two task templates differ at most in registry credentials, which clients send with each
+// write.
 func sameTemplate(a, b *api.TaskSpec) bool {
 	a, b = model.Clone(model.NormalTask(a)), model.Clone(model.NormalTask(b))
 	for _, t := range []*api.TaskSpec{a, b} {

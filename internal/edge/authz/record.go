@@ -58,7 +58,7 @@ func objectOf(r *http.Request) string {
 		}
 	}
 	query := r.URL.Query()
-	for _, key := range []string{"name", "fromImage", "target"} {
+	for _, key := range []string{"name", "fromImage", "target", "repo"} {
 		if v := query.Get(key); v != "" {
 			return v
 		}
@@ -86,5 +86,6 @@ func outcomeOf(code int, failed error) string {
 // uncertain reports whether a call that returned err may still take effect.
 func uncertain(err error) bool {
 	return err != nil && (errors.Is(err, context.DeadlineExceeded) || status.Code(err) == codes.DeadlineExceeded ||
+		errors.Is(err, context.Canceled) || status.Code(err) == codes.Canceled ||
 		strings.Contains(err.Error(), wire.Uncertain))
 }

@@ -3,6 +3,7 @@ package skepapi
 import (
 	"cmp"
 	"context"
+	"maps"
 	"net/http"
 	"slices"
 	"strings"
@@ -24,13 +25,11 @@ const maxPolicy = 1 << 20
 
 func (a *API) teamEndpoints() []Endpoint {
 	return []Endpoint{
-		forward(a, Endpoint{
+		onLeader(a, Endpoint{
 			Pattern: "GET /skep/v1/teams", Role: users.Viewer, Auditors: true, Scope: httpapi.Filtered,
 			Doc:   "Lists the teams with their members, usage, rules and violations.",
 			Query: []Param{{"name", String, "Only this team."}},
-		}, skepv1.NewSwarmPoliciesClient, skepv1.SwarmPoliciesClient.ListTeams, func(r *http.Request, req *skepv1.ListTeamsRequest) {
-			req.Name = r.URL.Query().Get("name")
-		}),
+		}, a.listTeams),
 		onLeader(a, Endpoint{
 			Pattern: "POST /skep/v1/teams", Role: users.Admin, MaxBody: mediumBody,
 			Summary: "changed team",
@@ -46,10 +45,44 @@ func (a *API) teamEndpoints() []Endpoint {
 			Summary: "applied a policy",
 			Doc:     "Replaces sections of the policy in one transaction, or previews the effect.",
 		}, a.applyPolicy),
+		handle(Endpoint{
+			Pattern: "POST /skep/v1/policy/plan", Role: users.Auditor, MaxBody: maxPolicy,
+			Summary: "planned a policy",
+			Doc:     "Previews the effect of `POST /skep/v1/policy`.",
+		}, func(r *http.Request, req *skepv1.ApplyPolicyRequest) (*skepv1.PolicyPlan, error) {
+			req.DryRun = true
+			authz.SetDryRun(r, true)
+			return a.applyPolicy(r, req)
+		}),
 	}
 }
 
-func changeTeam(ctx context.Context, leader grpc.ClientConnInterface, r *http.Request, req *skepv1.ChangeTeamRequest) (*skepv1.PolicyPlan, error) {
+func (a *API) listTeams(
+	ctx context.Context, leader grpc.ClientConnInterface, r *http.Request, _ *noBody,
+) (*skepv1.ListTeamsResponse, error) {
+	list, err := skepv1.NewSwarmPoliciesClient(leader).ListTeams(ctx, &skepv1.ListTeamsRequest{Name: r.URL.Query().Get("name")})
+	if err != nil || len(list.GetTeams()) == 0 {
+		return list, err
+	}
+	seen, err := cluster.View(r.Context(), a.Manager)
+	if err != nil {
+		return nil, err
+	}
+	rules := policy.Of(seen)
+	found, err := a.rootUsers(r, seen, rules)
+	for _, info := range list.GetTeams() {
+		own := maps.Clone(found)
+		maps.DeleteFunc(own, func(service string, _ []policy.Finding) bool {
+			return !rules.Teams.Restricts(info.GetTeam().GetName(), "", service)
+		})
+		info.Violations = withRootUsers(info.GetViolations(), own, rules)
+	}
+	return list, err
+}
+
+func changeTeam(
+	ctx context.Context, leader grpc.ClientConnInterface, r *http.Request, req *skepv1.ChangeTeamRequest,
+) (*skepv1.PolicyPlan, error) {
 	authz.SetObject(r, req.GetTeam().GetName())
 	plan, err := skepv1.NewSwarmPoliciesClient(leader).ChangeTeam(ctx, req)
 	if err != nil {
@@ -59,7 +92,8 @@ func changeTeam(ctx context.Context, leader grpc.ClientConnInterface, r *http.Re
 	return plan, nil
 }
 
-// applyPolicy first fetches the signatures of the service images that the rules cover, so that their tasks can still start.
+// applyPolicy first fetches the signatures of the service images that the rules cover, so that their tasks can still
+// start.
 func (a *API) applyPolicy(r *http.Request, req *skepv1.ApplyPolicyRequest) (*skepv1.PolicyPlan, error) {
 	if err := a.checkSettings(req); err != nil {
 		return nil, err
@@ -81,7 +115,11 @@ func (a *API) applyPolicy(r *http.Request, req *skepv1.ApplyPolicyRequest) (*ske
 	req.Found, warnings = a.Images.SignaturesFor(r.Context(), slices.Collect(seen.Services()), patterns...)
 	ctx, cancel := context.WithTimeout(r.Context(), cluster.RequestTimeout)
 	defer cancel()
-	plan, err := skepv1.NewSwarmPoliciesClient(leader).ApplyPolicy(ctx, req)
+	send := skepv1.NewSwarmPoliciesClient(leader).ApplyPolicy
+	if req.GetDryRun() {
+		send = skepv1.NewSwarmPoliciesClient(leader).PlanPolicy
+	}
+	plan, err := send(ctx, req)
 	if err != nil {
 		return nil, err
 	}
@@ -90,15 +128,20 @@ func (a *API) applyPolicy(r *http.Request, req *skepv1.ApplyPolicyRequest) (*ske
 		plan.Notes = append(plan.Notes, "no signatures found: "+text)
 	}
 	found, err := a.rootUsers(r, seen, policy.FromPolicy(plan.GetPolicy()))
-	before := policy.Of(seen)
+	plan.Violations = withRootUsers(plan.GetViolations(), found, policy.Of(seen))
+	return plan, err
+}
+
+// withRootUsers adds the findings of rootUsers to violations. They are new unless the rules before had them too.
+func withRootUsers(list []*skepv1.PolicyViolation, found map[string][]policy.Finding, before policy.Set) []*skepv1.PolicyViolation {
 	for service, findings := range found {
 		for _, f := range findings {
 			had := slices.ContainsFunc(before.RootFindings(service, ""), func(old policy.Finding) bool { return old.Team == f.Team })
-			plan.Violations = append(plan.Violations, &skepv1.PolicyViolation{Service: service, Text: swarmpolicy.FindingText(f), New: !had})
+			list = append(list, &skepv1.PolicyViolation{Service: service, Text: swarmpolicy.FindingText(f), New: !had})
 		}
 	}
-	slices.SortStableFunc(plan.GetViolations(), func(a, b *skepv1.PolicyViolation) int { return cmp.Compare(a.GetService(), b.GetService()) })
-	return plan, err
+	slices.SortStableFunc(list, func(a, b *skepv1.PolicyViolation) int { return cmp.Compare(a.GetService(), b.GetService()) })
+	return list
 }
 
 // recordPlan puts the changes of a policy into the audit record.

@@ -70,7 +70,7 @@ func (a *API) userEndpoints() []Endpoint {
 		}),
 		forward(a, Endpoint{
 			Pattern: "POST /skep/v1/users-authority", Role: users.Admin, MaxBody: mediumBody,
-			Summary: "read or rotated the user CA",
+			Summary: "accessed the user CA",
 			Doc:     "Shows or replaces the CA that signs the certificates of users.",
 		}, skepv1.NewPeopleClient, skepv1.PeopleClient.RotateAuthority, nil),
 	}

@@ -21,7 +21,8 @@ func (o *Server) link(tx *store.Tx, u *skepv1.User, req *skepv1.CertificateReque
 	case !isDigest(req.GetLink()):
 		return nil, model.Invalidf("user %s: the request has no digest of a link's code", u.GetName())
 	case u.GetRole() == users.Auditor.String():
-		return nil, model.Invalidf("user %s: the web UI shows logs and configs, so auditors cannot use it: run `skep user add %[1]s --role auditor`",
+		return nil, model.Invalidf("user %s: the web UI shows logs and configs, so auditors cannot use it: "+
+			"run `skep user add %[1]s --role auditor`",
 			u.GetName())
 	case life < minLinkLife || life > maxLinkLife:
 		return nil, model.Invalidf("a link is valid for at least a minute and at most %d days, not %s",

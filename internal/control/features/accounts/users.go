@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"regexp"
 	"slices"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -121,6 +122,9 @@ func (o *Server) ChangeUser(ctx context.Context, req *skepv1.ChangeUserRequest) 
 			return users.NotFound(req.GetName())
 		}
 		u.Role = cmp.Or(req.GetRole(), u.GetRole())
+		if err := checkNotSelf(ctx, u.GetName(), "demote"); err != nil && u.GetRole() != users.Admin.String() {
+			return err
+		}
 		if req.GetSetStacks() {
 			u.Stacks, u.Teams = req.GetStacks(), req.GetTeams()
 		}
@@ -166,6 +170,9 @@ func (o *Server) RenewUser(ctx context.Context, req *skepv1.RenewUserRequest) (*
 			}
 		}
 		if req.GetRevoke() {
+			if err := checkNotSelf(ctx, u.GetName(), "revoke"); err != nil {
+				return err
+			}
 			u.Certificates = nil
 		}
 		resp, err = o.certify(tx, u, want)
@@ -240,6 +247,9 @@ func withFiles(s *store.Snapshot, now time.Time) []string {
 
 // RemoveUser deletes a user.
 func (o *Server) RemoveUser(ctx context.Context, req *skepv1.RemoveUserRequest) (*skepv1.RemoveUserResponse, error) {
+	if err := checkNotSelf(ctx, req.GetName(), "remove"); err != nil {
+		return nil, wire.ToStatus(err)
+	}
 	resp := new(skepv1.RemoveUserResponse)
 	err := o.change(ctx, func(tx *store.Tx) error {
 		owners := teams.Of(tx.Snapshot())
@@ -275,6 +285,16 @@ func (o *Server) change(ctx context.Context, fn func(*store.Tx) error) error {
 		}
 		return fn(tx)
 	})
+}
+
+// checkNotSelf rejects a change that would end the caller's own access, and with it the connection for the response. It
+// also keeps the last admin from locking everyone out.
+func checkNotSelf(ctx context.Context, name, verb string) error {
+	if me := wire.PrincipalOf(ctx).GetUser(); me != "" && strings.EqualFold(me, name) {
+		return model.Errorf(model.Precondition,
+			"user %s: you cannot %s yourself: ask another admin, or run the command on a manager's local socket", me, verb)
+	}
+	return nil
 }
 
 // checkScope rejects a user whose teams do not exist.

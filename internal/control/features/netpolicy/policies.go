@@ -45,9 +45,12 @@ func (p *Server) ListNetPolicies(ctx context.Context, _ *skepv1.ListNetPoliciesR
 	}
 	resp := netPolicies(s, func(*api.Network) bool { return true })
 	visibility, err := scope.Of(ctx, s.Whole())
-	resp.Outward = slices.DeleteFunc(resp.GetOutward(), func(r *skepv1.OutwardRule) bool { return !visibility.SeesRule(s, r.GetTeam(), r.GetStack()) })
+	resp.Outward = slices.DeleteFunc(resp.GetOutward(), func(r *skepv1.OutwardRule) bool {
+		return !visibility.SeesRule(s, r.GetTeam(), r.GetStack())
+	})
 	resp.Closed = slices.DeleteFunc(resp.GetClosed(), func(c *skepv1.ClosedNetworks) bool {
-		return !visibility.SeesRule(s, c.GetTeam(), c.GetStack()) || visibility != nil && c.GetNetwork() != "" && !visibility.Scope.Holds(c.GetNetwork())
+		return !visibility.SeesRule(s, c.GetTeam(), c.GetStack()) ||
+			visibility != nil && c.GetNetwork() != "" && !visibility.Scope.Holds(c.GetNetwork())
 	})
 	return resp, wire.ToStatus(err)
 }

@@ -145,7 +145,9 @@ func policyList(s *store.Snapshot) *skepv1.ListPoliciesResponse {
 				Rule: r.Name, Meaning: r.Meaning, Mode: string(policy.ModeOf(setting)), Values: r.ValuesOf(setting), Team: setting.GetTeam(),
 				Stacks: setting.GetStacks(), Except: setting.GetExcept(), Findings: found[[2]string{r.Name, setting.GetTeam()}],
 			}
-			slices.SortStableFunc(info.GetFindings(), func(a, b *skepv1.PolicyFinding) int { return strings.Compare(a.GetService(), b.GetService()) })
+			slices.SortStableFunc(info.GetFindings(), func(a, b *skepv1.PolicyFinding) int {
+				return strings.Compare(a.GetService(), b.GetService())
+			})
 			if setting.GetTeam() == "" {
 				ofSwarm[len(ofSwarm)-1] = info
 			} else {

@@ -45,7 +45,9 @@ func (o *Server) ListTrust(ctx context.Context, _ *skepv1.ListTrustRequest) (*sk
 		return nil, wire.ToStatus(err)
 	}
 	resp := trustList(s)
-	resp.Rules = slices.DeleteFunc(resp.GetRules(), func(r *skepv1.TrustInfo) bool { return !visibility.SeesRule(s, r.GetTeam(), r.GetStack()) })
+	resp.Rules = slices.DeleteFunc(resp.GetRules(), func(r *skepv1.TrustInfo) bool {
+		return !visibility.SeesRule(s, r.GetTeam(), r.GetStack())
+	})
 	return resp, nil
 }
 

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/skep-dev/skep/api/skepv1"
@@ -80,6 +81,12 @@ func (o *Server) ApplyPolicy(ctx context.Context, req *skepv1.ApplyPolicyRequest
 	return plan, nil
 }
 
+// PlanPolicy is ApplyPolicy as a dry run.
+func (o *Server) PlanPolicy(ctx context.Context, req *skepv1.ApplyPolicyRequest) (*skepv1.PolicyPlan, error) {
+	req.DryRun = true
+	return o.ApplyPolicy(ctx, req)
+}
+
 // activeAdmins returns the names of the admins who have a valid certificate.
 func activeAdmins(s *store.Snapshot) []string {
 	var names []string
@@ -121,6 +128,12 @@ func planOf(r policyedit.Result) *skepv1.PolicyPlan {
 	for _, u := range users.Users(after) {
 		if users.Find(before, u.GetName()) == nil {
 			plan.Notes = append(plan.Notes, fmt.Sprintf("user %s has no certificate yet: `skep user renew %[1]s` writes the file", u.GetName()))
+		}
+	}
+	for _, t := range plan.GetPolicy().GetTeams() {
+		if len(nodesOf(after, t)) == 0 {
+			plan.Notes = append(plan.Notes,
+				fmt.Sprintf("no node matches %s, so no task of team %s can start", strings.Join(t.GetNodes(), ", "), t.GetName()))
 		}
 	}
 	plan.Notes = append(plan.Notes, netpolicy.Consequences(before, after)...)

@@ -57,7 +57,8 @@ func removeTeam(s *store.Snapshot, p *skepv1.SwarmPolicy, team string) error {
 		}
 	}
 	if len(members) > 0 {
-		return model.Errorf(model.Precondition, "team %s still has the members %s: move them with `skep user set`, or remove them with `skep user rm`",
+		return model.Errorf(model.Precondition,
+			"team %s still has the members %s: move them with `skep user set`, or remove them with `skep user rm`",
 			team, health.FewOf(members))
 	}
 	swarmpolicy.RemoveTeam(p, team)
@@ -129,25 +130,19 @@ func (o *Server) ListTeams(ctx context.Context, req *skepv1.ListTeamsRequest) (*
 // describe returns everything that applies to a team. It names no other team or stack.
 func describe(s *store.Snapshot, p *skepv1.SwarmPolicy, t *skepv1.Team) *skepv1.TeamInfo {
 	owners := teams.Of(s)
-	info := &skepv1.TeamInfo{Team: t}
+	info := &skepv1.TeamInfo{Team: t, Nodes: nodesOf(s, t)}
 	info.Used, _ = limits.Used(s, limits.Budget(owners, t))
 	ours := func(stack string) bool { return owners.TenantOfStack(stack) == teams.Prefix+t.GetName() }
 	for _, u := range p.GetUsers() {
 		member := &skepv1.PolicyUser{Name: u.GetName(), Role: u.GetRole()}
 		if !slices.Contains(u.GetTeams(), t.GetName()) {
-			if member.Stacks = slices.DeleteFunc(slices.Clone(u.GetStacks()), func(s string) bool { return !ours(s) }); len(member.GetStacks()) == 0 {
+			member.Stacks = slices.DeleteFunc(slices.Clone(u.GetStacks()), func(s string) bool { return !ours(s) })
+			if len(member.GetStacks()) == 0 {
 				continue
 			}
 		}
 		info.Members = append(info.Members, member)
 	}
-	allowed, _ := model.ParseConstraints(t.GetNodes()) // validated when stored
-	for n := range s.Nodes() {
-		if model.MatchAll(allowed, n) {
-			info.Nodes = append(info.Nodes, model.NodeName(n))
-		}
-	}
-	slices.Sort(info.GetNodes())
 	// A rule for a stack also applies to the longer stacks that begin with its name.
 	reaches := func(stack string) bool {
 		return ours(stack) || slices.ContainsFunc(t.GetStacks(), func(own string) bool { return stackname.Contains(stack, own) })
@@ -158,8 +153,23 @@ func describe(s *store.Snapshot, p *skepv1.SwarmPolicy, t *skepv1.Team) *skepv1.
 		}
 	}
 	view := s.For(&scope.Visibility{Scope: users.NewScope(t.GetStacks(), owners.Stacks())})
-	info.Violations = swarmpolicy.Violations(view, func(q limits.Quota) bool { return q.Team == t.GetName() || q.Stack != "" && ours(q.Stack) })
+	info.Violations = swarmpolicy.Violations(view, func(q limits.Quota) bool {
+		return q.Team == t.GetName() || q.Stack != "" && ours(q.Stack)
+	})
 	return info
+}
+
+// nodesOf returns the sorted names of the nodes that a team may use.
+func nodesOf(s *store.Snapshot, t *skepv1.Team) []string {
+	allowed, _ := model.ParseConstraints(t.GetNodes()) // validated when stored
+	var names []string
+	for n := range s.Nodes() {
+		if model.MatchAll(allowed, n) {
+			names = append(names, model.NodeName(n))
+		}
+	}
+	slices.Sort(names)
+	return names
 }
 
 // rulesFor returns the rules of a policy without the networks, stacks and exceptions of other teams. It includes the
@@ -172,7 +182,9 @@ func rulesFor(s *store.Snapshot, p *skepv1.SwarmPolicy, t *skepv1.Team, ours, re
 		for _, set := range rules.Settings(r) {
 			limited := len(set.GetStacks()) > 0
 			set.Stacks = slices.DeleteFunc(set.GetStacks(), func(stack string) bool { return !reaches(stack) })
-			set.Except = slices.DeleteFunc(set.GetExcept(), func(to string) bool { return !ours(to) && !strings.EqualFold(to, teams.Prefix+t.GetName()) })
+			set.Except = slices.DeleteFunc(set.GetExcept(), func(to string) bool {
+				return !ours(to) && !strings.EqualFold(to, teams.Prefix+t.GetName())
+			})
 			if !limited || len(set.GetStacks()) > 0 {
 				admission = append(admission, set)
 			}

@@ -29,7 +29,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/swarmpolicy"
 	"github.com/skep-dev/skep/internal/core/teams"
 	"github.com/skep-dev/skep/internal/core/users"
-	"github.com/skep-dev/skep/internal/edge/cli/policyfile"
+	"github.com/skep-dev/skep/internal/platform/policyfile"
 	"github.com/skep-dev/skep/internal/sim/fixture"
 )
 
@@ -277,6 +277,9 @@ func TestStackLabelAndSecretDrivers(t *testing.T) {
 	want(t, second(s.create(s.anna, "shop_a", fixture.WithLabel(stackname.Label, "blog"))), "names stack blog, which is not in the scope")
 	want(t, second(s.create(s.anna, "shop_a", fixture.WithLabel(stackname.Label, "shop_eu"))), "names stack shop_eu, which is not in the scope")
 	want(t, second(s.create(s.anna, "shop_test_a", fixture.WithLabel(stackname.Label, "shop_test"))), "")
+	want(t, second(s.create(s.anna, "shop_b", fixture.WithContainer(func(c *api.ContainerSpec) {
+		c.Labels = map[string]string{stackname.Label: "blog"}
+	}))), "names stack blog")
 	provided := func(path string) *api.SecretSpec {
 		return &api.SecretSpec{Annotations: &api.Annotations{Name: "shop_v", Labels: map[string]string{"path": path}}, Driver: &api.Driver{Name: "vault"}}
 	}
@@ -311,8 +314,8 @@ func TestApplyIsOneTransaction(t *testing.T) {
 		want(t, second(s.apply(text, false)), refusal)
 	}
 	plan, err := s.apply("admission: [{rule: no-low-ports, values: [81]}]", true)
-	if got := protojson.Format(plan); err != nil || len(plan.GetChanges()) != 2 || len(plan.GetViolations()) != 1 ||
-		plan.GetViolations()[0].GetService() != "shop_web" || !plan.GetViolations()[0].GetNew() {
+	if got := protojson.Format(plan); err != nil || len(plan.GetChanges()) != 2 || len(plan.GetViolations()) != 2 ||
+		plan.GetViolations()[0].GetNew() || plan.GetViolations()[1].GetService() != "shop_web" || !plan.GetViolations()[1].GetNew() {
 		t.Errorf("plan: %s, %v", got, err)
 	}
 	if after := s.export(); after != before {
@@ -333,7 +336,7 @@ func TestApplyIsOneTransaction(t *testing.T) {
 
 func TestExportAppliesToANewSwarm(t *testing.T) {
 	t.Parallel()
-	example, err := os.ReadFile("../../../edge/cli/policyfile/testdata/policy.yaml")
+	example, err := os.ReadFile("../../../platform/policyfile/testdata/policy.yaml")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -382,4 +385,45 @@ func TestTeamsNeedAllManagers(t *testing.T) {
 	fixture.RaiseLevel(t, state, model.LevelHosts)
 	add := &skepv1.ChangeTeamRequest{Change: skepv1.ChangeTeamRequest_ADD, Team: &skepv1.Team{Name: "a", Stacks: []string{"a"}}}
 	want(t, second(teamadmin.New(state, rand.Reader).ChangeTeam(t.Context(), add)), "(0.7.1) to Skep 0.8.0 first")
+}
+
+// TestANewTeamGetsNoVolumeThatOthersMount has anna mount volumes whose names a later team would own.
+func TestANewTeamGetsNoVolumeThatOthersMount(t *testing.T) {
+	t.Parallel()
+	for _, name := range []string{"pay_us_data", `pay_{{index .Service.Labels "v"}}`} {
+		s := newSwarm(t)
+		spy, err := s.create(s.anna, "pay_spy", volume(name))
+		want(t, err, "")
+		add := &skepv1.ChangeTeamRequest{Change: skepv1.ChangeTeamRequest_ADD, Team: &skepv1.Team{Name: "us", Stacks: []string{"pay_us"}}}
+		want(t, second(s.ChangeTeam(t.Context(), add)), "service pay_spy uses volume "+name+", which would belong to another team")
+		want(t, second(s.ops.RemoveService(s.anna, &api.RemoveServiceRequest{ServiceId: spy.GetId()})), "")
+		want(t, second(s.ChangeTeam(t.Context(), add)), "")
+		want(t, second(s.create(s.anna, "pay_spy", volume(name))), "refuses the name")
+
+		want(t, second(s.create(t.Context(), "pay_shared", volume(name))), "")
+		if list, err := s.ListTeams(s.anna, new(skepv1.ListTeamsRequest)); !strings.Contains(protojson.Format(list), "it uses volume pay_") {
+			t.Errorf("what an admin shared is not shown: %v, %v", list, err)
+		}
+	}
+}
+
+func TestPlanNamesWhatIsEasyToMiss(t *testing.T) {
+	t.Parallel()
+	s := newSwarm(t)
+	plan, err := s.apply(strings.NewReplacer(", teams: [shop]", "", "[shop, pay]", "[shop, pay], nodes: [node.labels.x==y]").Replace(twoTeams), true)
+	for _, text := range []string{"the whole swarm", "no node matches node.labels.x==y"} {
+		if got := protojson.Format(plan); err != nil || !strings.Contains(got, text) {
+			t.Errorf("%q is missing from %s, %v", text, got, err)
+		}
+	}
+}
+
+func TestAdminsCannotLockThemselvesOut(t *testing.T) {
+	t.Parallel()
+	s := newSwarm(t, strings.Replace(twoTeams, "operator, teams: [shop]", "admin", 1))
+	people := accounts.New(s.state, rand.Reader)
+	want(t, second(people.RemoveUser(s.anna, &skepv1.RemoveUserRequest{Name: "Anna"})), "you cannot remove yourself")
+	want(t, second(people.ChangeUser(s.anna, &skepv1.ChangeUserRequest{Name: "anna", Role: "viewer"})), "you cannot demote yourself")
+	want(t, second(people.RenewUser(s.anna, &skepv1.RenewUserRequest{Name: "anna", Revoke: true})), "you cannot revoke yourself")
+	want(t, second(people.RemoveUser(s.anna, &skepv1.RemoveUserRequest{Name: "bert"})), "")
 }

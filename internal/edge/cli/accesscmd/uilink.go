@@ -74,7 +74,8 @@ to an attacker. The link is shown only once.`,
 			if a.JSON {
 				return a.PrintJSON(map[string]any{
 					"user": user.GetName(), "role": user.GetRole(), "stacks": append([]string{}, user.GetStacks()...), "link": link,
-					"teams": append([]string{}, user.GetTeams()...), "ends": ends.Format(time.RFC3339), "warnings": append([]string{}, answer.GetWarnings()...),
+					"teams": append([]string{}, user.GetTeams()...), "ends": ends.Format(time.RFC3339),
+					"warnings": append([]string{}, answer.GetWarnings()...),
 				})
 			}
 			a.Infof("User %s is %s, until %s.\nGive this link to %s alone. It opens in one browser:\n\n    %s\n",

@@ -143,7 +143,8 @@ func (f *userFile) write(ctx context.Context, a *cmdutil.App, name string, issue
 	if a.JSON {
 		return a.PrintJSON(map[string]any{
 			"user": user.GetName(), "role": user.GetRole(), "stacks": append([]string{}, user.GetStacks()...), "file": out, "host": host,
-			"teams": append([]string{}, user.GetTeams()...), "ends": ends.Format(time.RFC3339), "warnings": append([]string{}, answer.GetWarnings()...),
+			"teams": append([]string{}, user.GetTeams()...), "ends": ends.Format(time.RFC3339),
+			"warnings": append([]string{}, answer.GetWarnings()...),
 		})
 	}
 	a.Infof("User %s is %s, until %s.\n\n%s holds a private key: give it to %s alone, who then runs:\n\n    docker context "+

@@ -140,7 +140,8 @@ func printDefaults(a *cmdutil.App, r *skepv1.ListDefaultsResponse) error {
 	}
 	var rows [][]string
 	for _, d := range r.GetDefaults() {
-		rows = append(rows, []string{teams.Describe(d.GetTeam(), d.GetStack()), strings.Join(d.GetValues(), ", ") + cmdutil.WarnOnly(d.GetWarn())})
+		values := strings.Join(d.GetValues(), ", ") + cmdutil.WarnOnly(d.GetWarn())
+		rows = append(rows, []string{teams.Describe(d.GetTeam(), d.GetStack()), values})
 	}
 	if err := a.Table([]string{"FOR", "DEFAULTS"}, rows); err != nil {
 		return err

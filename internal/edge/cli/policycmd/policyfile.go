@@ -15,8 +15,8 @@ import (
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/policy"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
-	"github.com/skep-dev/skep/internal/edge/cli/policyfile"
 	"github.com/skep-dev/skep/internal/edge/planfmt"
+	"github.com/skep-dev/skep/internal/platform/policyfile"
 	"github.com/skep-dev/skep/internal/platform/textfile"
 )
 
@@ -144,14 +144,17 @@ func applyFile(ctx context.Context, a *cmdutil.App, name string, dry bool) (*ske
 		for i, r := range rules {
 			names[i] = r.GetRule()
 		}
-		return nil, showRules(ctx, a, &skepv1.ChangePoliciesRequest{Set: rules, Only: true, DryRun: dry}, rulePrinter(a, dry, names...))
+		return nil, showRules(ctx, a, &skepv1.ChangePoliciesRequest{Set: rules, Only: true, DryRun: dry}, rulePrinter(a, dry, "", names...))
 	}
 	req, err := policyfile.Parse(name, text)
 	if err != nil {
 		return nil, err
 	}
-	req.DryRun = dry
-	plan, err := cmdutil.Call(ctx, a, cmdutil.With((*skepclient.Client).ApplyPolicy, req))
+	send := (*skepclient.Client).ApplyPolicy
+	if dry {
+		send = (*skepclient.Client).PlanPolicy
+	}
+	plan, err := cmdutil.Call(ctx, a, cmdutil.With(send, req))
 	if err != nil {
 		return nil, err
 	}

@@ -2,6 +2,7 @@ package policycmd
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -50,7 +51,7 @@ scaled and updated, unless the update itself violates the rule.`,
 				return err
 			}
 			return showRules(c.Context(), a, &skepv1.ChangePoliciesRequest{Set: []*skepv1.RuleSetting{read}, DryRun: dry},
-				rulePrinter(a, dry, read.GetRule()))
+				rulePrinter(a, dry, read.GetTeam(), read.GetRule()))
 		},
 	}
 	ruleFlags(c.Flags(), set)
@@ -58,14 +59,19 @@ scaled and updated, unless the update itself violates the rule.`,
 	return c
 }
 
-// rulePrinter returns a function that prints how the named rules are set, or would be.
-func rulePrinter(a *cmdutil.App, dry bool, names ...string) func([]*skepv1.PolicyInfo) error {
+// rulePrinter returns a function that prints how the named rules are set for a team or the swarm, or would be.
+func rulePrinter(a *cmdutil.App, dry bool, team string, names ...string) func([]*skepv1.PolicyInfo) error {
 	return func(list []*skepv1.PolicyInfo) error {
+		shown := false
 		for _, p := range list {
-			if slices.Contains(names, p.GetRule()) {
+			if slices.Contains(names, p.GetRule()) && strings.EqualFold(p.GetTeam(), team) {
+				shown = true
 				a.Infof("%s", describeRule(p))
 				printFindings(a, p)
 			}
+		}
+		if !shown {
+			a.Infof("team %s has no setting of %s", team, strings.Join(names, ", "))
 		}
 		if dry {
 			a.Infof("nothing was changed: run the command without --dry-run to do so")
@@ -86,7 +92,7 @@ this is the same as skep allow: services can then take over the nodes that they 
 		ValidArgsFunction: completeRules,
 		RunE: func(c *cobra.Command, given []string) error {
 			req.Remove = given
-			return showRules(c.Context(), a, req, rulePrinter(a, req.GetDryRun(), given...))
+			return showRules(c.Context(), a, req, rulePrinter(a, req.GetDryRun(), req.GetTeam(), given...))
 		},
 	}
 	cmdutil.RuleFlags{Team: &req.Team, DryRun: &req.DryRun}.Add(c)

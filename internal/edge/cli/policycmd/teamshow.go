@@ -56,7 +56,8 @@ including those of the whole swarm, and what violates them.`,
 		Example: `  skep team show shop`,
 		Args:    cmdutil.Args(1, 1),
 		RunE: func(c *cobra.Command, given []string) error {
-			return cmdutil.Show(c.Context(), a, cmdutil.With((*skepclient.Client).ListTeams, given[0]), func(answer *skepv1.ListTeamsResponse) error {
+			request := cmdutil.With((*skepclient.Client).ListTeams, given[0])
+			return cmdutil.Show(c.Context(), a, request, func(answer *skepv1.ListTeamsResponse) error {
 				for _, info := range answer.GetTeams() {
 					printTeam(a, info)
 				}

@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"net/http"
 	"slices"
 	"strconv"
 	"strings"
@@ -108,6 +110,9 @@ func readStatus(ctx context.Context, a *cmdutil.App) (status, error) {
 		return s, nil
 	}
 	o, err := cmdutil.Send(ctx, c, (*skepclient.Client).Overview)
+	if refusal, ok := errors.AsType[*skepclient.Error](err); ok && refusal.StatusCode == http.StatusForbidden {
+		return s, err // it says nothing about the swarm
+	}
 	if err != nil {
 		text := err.Error()
 		if strings.Contains(text, "does not have a leader") {

@@ -10,6 +10,7 @@ import (
 	"github.com/moby/moby/api/types/image"
 
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/edge/authz"
 	"github.com/skep-dev/skep/internal/edge/httpapi"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 )
@@ -155,6 +156,7 @@ func (a *API) tagImage(w http.ResponseWriter, r *http.Request) error {
 	if tag := q.Get("tag"); tag != "" {
 		target += ":" + tag
 	}
+	authz.SetChange(r, "as "+target)
 	if err := checkName(target); err != nil {
 		return err
 	}

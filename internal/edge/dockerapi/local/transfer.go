@@ -15,6 +15,7 @@ import (
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/edge/authz"
 	"github.com/skep-dev/skep/internal/edge/httpapi"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 )
@@ -153,6 +154,7 @@ func (a *API) loadImages(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
+	authz.SetChange(r, strings.Join(refs, ", "))
 	s := &progressStream{w: w}
 	for _, ref := range refs {
 		text := "Loaded image: " + ref + "\n"

@@ -104,7 +104,8 @@ func usernsOptOut(s *saved) string {
 	return "to run the container without one, use --userns=host"
 }
 
-// donorUserNS returns the mapping of the container whose network s joins. That container's user namespace owns the network.
+// donorUserNS returns the mapping of the container whose network s joins. That container's user namespace owns the
+// network.
 func (e *Engine) donorUserNS(s *saved) (userns.Mapping, error) {
 	donor, err := e.find(s.Host.NetworkMode.ConnectedContainer())
 	if err != nil {

@@ -149,7 +149,8 @@ func (t team) message() (*skepv1.Team, error) {
 	}
 	if l := t.TaskLimits; l != nil {
 		m.TaskLimits = &skepv1.TaskLimits{
-			NanoCpus: number(limits.CPUs, string(l.CPUs)), MemoryBytes: number(limits.Memory, string(l.Memory)), Pids: number(limits.Tasks, string(l.Pids)),
+			NanoCpus: number(limits.CPUs, string(l.CPUs)), MemoryBytes: number(limits.Memory, string(l.Memory)),
+			Pids: number(limits.Tasks, string(l.Pids)),
 		}
 	}
 	return m, nil

@@ -96,7 +96,8 @@ func teamOf(t *skepv1.Team) team {
 func trustedOf(r *skepv1.TrustRule) trusted {
 	out := trusted{Images: r.GetImages(), Scope: scopeOf(r), Unsigned: len(r.GetKeys()) == 0}
 	for _, k := range r.GetKeys() {
-		out.Keys = append(out.Keys, key{cmp.Or(k.GetName(), "key"), string(pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: k.GetDer()}))})
+		text := pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: k.GetDer()})
+		out.Keys = append(out.Keys, key{cmp.Or(k.GetName(), "key"), string(text)})
 	}
 	return out
 }

@@ -13,7 +13,7 @@ import (
 	"go.yaml.in/yaml/v4"
 
 	"github.com/skep-dev/skep/internal/core/swarmpolicy"
-	"github.com/skep-dev/skep/internal/edge/cli/policyfile"
+	"github.com/skep-dev/skep/internal/platform/policyfile"
 )
 
 var update = flag.Bool("update", false, "rewrite the schema in the manual")
@@ -65,8 +65,9 @@ func TestErrorsNameTheLine(t *testing.T) {
 		"trust:\n  - {images: '*', keys: [{name: k, pem: nothing}]}": "f:2: k has no public key",
 		"closed-networks:\n  - warn: true":                           "f:2: an entry of closed-networks needs exactly one of",
 		"version: 2\nteams: []":                                      "f:1: version: this version of Skep reads only version 1",
-		"version: 1":                                                 "f has no section",
-		"teams: []\n---\nusers: []":                                  "f:2: a second document begins here",
+		"teams: [{name: a, stacks: a, nodes: node.label.team==a}]":   `f:1: team a: "node.label.team==a" is not a constraint`,
+		"version: 1":                "f has no section",
+		"teams: []\n---\nusers: []": "f:2: a second document begins here",
 	} {
 		if _, err := policyfile.Parse("f", []byte(text)); err == nil || !strings.HasPrefix(err.Error(), want) {
 			t.Errorf("%q: got %v, want %s", text, err, want)
@@ -97,7 +98,7 @@ func TestSchema(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	const published = "../../../../docs/reference/policy.schema.json"
+	const published = "../../../docs/reference/policy.schema.json"
 	if *update {
 		err = os.WriteFile(published, append(data, '\n'), 0o644)
 	}
@@ -147,7 +148,7 @@ func FuzzParse(f *testing.F) {
 }
 
 func TestExampleOfTheManual(t *testing.T) {
-	page, err := os.ReadFile("../../../../docs/operate/policy.md")
+	page, err := os.ReadFile("../../../docs/operate/policy.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -153,7 +153,7 @@ func (d *decoder) mapping(key string, n *yaml.Node, v reflect.Value) {
 
 func (d *decoder) scalar(key string, n *yaml.Node, v reflect.Value) {
 	text := strings.TrimSpace(n.Value)
-	switch v.Kind() { //nolint:exhaustive // the format has no other kinds
+	switch v.Kind() {
 	case reflect.Bool:
 		yes, no := slices.Contains([]string{"true", "yes", "on"}, strings.ToLower(text)), []string{"false", "no", "off"}
 		if v.SetBool(yes); !yes && !slices.Contains(no, strings.ToLower(text)) {
@@ -166,7 +166,7 @@ func (d *decoder) scalar(key string, n *yaml.Node, v reflect.Value) {
 		v.SetInt(version)
 	default:
 		v.SetString(text)
-		if q, ok := v.Interface().(quantity); ok {
+		if q, ok := reflect.TypeAssert[quantity](v); ok {
 			if _, err := q.amount().Parse(text); err != nil {
 				d.refuse(n.Line, "%s: %s: %v", key, text, err)
 			}
