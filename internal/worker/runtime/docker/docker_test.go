@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"maps"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -224,5 +225,14 @@ func TestStops(t *testing.T) {
 		if err != nil || docker.Stops(sig, c.own) != c.want {
 			t.Errorf("%s to a container with stop signal %q: stops %t, %v", c.sent, c.own, !c.want, err)
 		}
+	}
+}
+
+func TestImageOfATaskMakesNoTask(t *testing.T) {
+	img := &dockerspec.DockerOCIImageConfig{ImageConfig: ocispec.ImageConfig{
+		Labels: map[string]string{model.TaskLabel: "", model.ServiceIDLabel: "old", model.EgressLabel: "limited", "own": "kept"},
+	}}
+	if got := docker.Merge(new(container.Config), img).Labels; !maps.Equal(got, map[string]string{"own": "kept"}) {
+		t.Errorf("the container has the labels %v", got)
 	}
 }

@@ -9,6 +9,8 @@ import (
 	dockerspec "github.com/moby/docker-image-spec/specs-go/v1"
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/api/types/network"
+
+	"github.com/skep-dev/skep/internal/core/model"
 )
 
 // DefaultPath is the PATH of a container whose image and configuration set none.
@@ -21,6 +23,10 @@ func Merge(cfg *container.Config, img *dockerspec.DockerOCIImageConfig) *contain
 	out := *cfg
 	out.Labels = map[string]string{}
 	maps.Copy(out.Labels, img.Labels)
+	// An image that was committed from a task has its labels, but must not make a container a task.
+	maps.DeleteFunc(out.Labels, func(key, _ string) bool {
+		return strings.HasPrefix(key, "com.docker.swarm.") || key == model.EgressLabel
+	})
 	maps.Copy(out.Labels, cfg.Labels)
 	if out.User == "" {
 		out.User = img.User
