@@ -1,5 +1,7 @@
 // Skep-init is the first process of containers that ask for an init: it runs the command
 // that follows, forwards every signal to it, collects orphans and exits as it did.
+//
+// Because it is small, the daemon also uses it to create the namespaces of sandboxes.
 package main
 
 import (
@@ -15,6 +17,13 @@ import (
 
 func main() {
 	args := os.Args[1:]
+	if os.Args[0] == sandboxName {
+		if err := newSandbox(args); err != nil {
+			fmt.Fprintln(os.Stderr, err)
+			os.Exit(1)
+		}
+		return
+	}
 	if len(args) > 0 && args[0] == "--" {
 		args = args[1:]
 	}

@@ -364,7 +364,7 @@ func (d *Dataplane) Attach(ctx context.Context, req runtime.SandboxRequest) (run
 		return s, nil
 	case "none":
 		s.NetworkName, s.NetNS = "none", d.netns(req.ContainerID)
-		return s, errors.Join(kernel.MakeSandbox(s.NetNS, req.UserNS), d.isolate(req.ContainerID))
+		return s, errors.Join(kernel.MakeSandbox(s.NetNS, req.UserNS, req.Helper), d.isolate(req.ContainerID))
 	case "", "default", "bridge":
 		if err := d.awaitPolicy(ctx, &req); err != nil {
 			return s, err
@@ -380,7 +380,7 @@ func (d *Dataplane) Attach(ctx context.Context, req runtime.SandboxRequest) (run
 		s.Options = append(slices.DeleteFunc(s.Options, func(o string) bool { return strings.HasPrefix(o, "ndots:") }), "ndots:0")
 	}
 	if !req.UserNS.IsZero() { // this starts a process, so it does not wait for mu
-		if err := kernel.MakeSandbox(d.netns(req.ContainerID), req.UserNS); err != nil {
+		if err := kernel.MakeSandbox(d.netns(req.ContainerID), req.UserNS, req.Helper); err != nil {
 			return s, err
 		}
 	}

@@ -36,6 +36,8 @@ type SandboxRequest struct {
 	Limited bool
 	// UserNS, unless zero, makes a new user namespace with this mapping the owner of the network namespace.
 	UserNS userns.Mapping
+	// Helper is the path of skep-init, which creates these namespaces faster, or "".
+	Helper string
 	// Mode is Docker's network mode: "bridge" (or empty, "default"), "host", "none".
 	Mode string
 	// Ports are published on the host; a zero HostPort asks for an ephemeral one.

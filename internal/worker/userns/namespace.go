@@ -4,17 +4,39 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
+	"strings"
 
 	"github.com/containerd/containerd/v2/pkg/sys"
 	"golang.org/x/sys/unix"
 )
 
+var errLimit = errors.New("create user namespace: the limit is reached: raise the sysctl user.max_user_namespaces")
+
 // NewNetwork creates a user namespace and a network namespace that it owns, and mounts the latter at the existing file
 // path. A container can mount sysfs and use its network capabilities only if its user namespace is the owner.
-func NewNetwork(m Mapping, path string) error {
-	return m.unshare(unix.CLONE_NEWNET, func(pid int) error {
-		return unix.Mount(fmt.Sprintf("/proc/%d/ns/net", pid), path, "", unix.MS_BIND, "")
-	})
+//
+// Creating a user namespace copies the page tables of the calling process, which for the daemon costs a third of a
+// container's start. If helper is the path of skep-init, that small program does it instead.
+func NewNetwork(m Mapping, helper, path string) error {
+	if helper == "" {
+		return m.unshare(unix.CLONE_NEWNET, func(pid int) error {
+			return unix.Mount(fmt.Sprintf("/proc/%d/ns/net", pid), path, "", unix.MS_BIND, "")
+		})
+	}
+	cmd := &exec.Cmd{
+		Path: helper, Args: []string{"skep-sandbox", fmt.Sprint(m.UID), fmt.Sprint(m.GID), fmt.Sprint(m.Size), path},
+		Env: []string{"GOMAXPROCS=1"},
+	}
+	out, err := cmd.CombinedOutput()
+	switch text := strings.TrimSpace(string(out)); {
+	case err == nil:
+		return nil
+	case text == unix.ENOSPC.Error():
+		return errLimit
+	default:
+		return fmt.Errorf("create user namespace: %s: %w", text, err)
+	}
 }
 
 // New creates a user namespace. The caller closes the file.
@@ -33,7 +55,7 @@ func New(m Mapping) (ns *os.File, err error) {
 func (m Mapping) unshare(flags uintptr, f func(pid int) error) error {
 	err := sys.UnshareAfterEnterUserns(fmt.Sprintf("0:%d:%d", m.UID, m.Size), fmt.Sprintf("0:%d:%d", m.GID, m.Size), flags, f)
 	if errors.Is(err, unix.ENOSPC) {
-		return errors.New("create user namespace: the limit is reached: raise the sysctl user.max_user_namespaces")
+		return errLimit
 	}
 	if err != nil {
 		return fmt.Errorf("create user namespace: %w", err)

@@ -21,10 +21,11 @@ func Pinned(path string) bool {
 }
 
 // MakeNamespace pins a new network namespace at path with its loopback up, unless it is there.
-func MakeNamespace(path string) error { return MakeSandbox(path, userns.Mapping{}) }
+func MakeNamespace(path string) error { return MakeSandbox(path, userns.Mapping{}, "") }
 
 // MakeSandbox is like MakeNamespace. Unless owner is zero, a new user namespace with that mapping owns the namespace.
-func MakeSandbox(path string, owner userns.Mapping) error {
+// helper is as for userns.NewNetwork.
+func MakeSandbox(path string, owner userns.Mapping, helper string) error {
 	if Pinned(path) {
 		return nil
 	}
@@ -35,7 +36,7 @@ func MakeSandbox(path string, owner userns.Mapping) error {
 	if err := f.Close(); err != nil {
 		return fmt.Errorf("make network namespace: %w", err)
 	}
-	if err := unshareTo(path, owner); err != nil {
+	if err := unshareTo(path, owner, helper); err != nil {
 		return errors.Join(fmt.Errorf("make network namespace: %w", err), os.Remove(path))
 	}
 	h, err := HandleAt(path)
@@ -86,9 +87,9 @@ func onThread(f func() error) error {
 }
 
 // unshareTo makes a namespace and mounts it at path.
-func unshareTo(path string, owner userns.Mapping) error {
+func unshareTo(path string, owner userns.Mapping, helper string) error {
 	if !owner.IsZero() {
-		return userns.NewNetwork(owner, path)
+		return userns.NewNetwork(owner, helper, path)
 	}
 	return onThread(func() error {
 		if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {

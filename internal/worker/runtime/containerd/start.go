@@ -272,6 +272,7 @@ func (e *Engine) connect(ctx context.Context, s *saved, undo *undoList) error {
 		return err
 	}
 	undo.add(func(ctx context.Context) error { return e.detach(ctx, s.ID) })
+	req.Helper = e.init
 	s.Sandbox, err = e.cfg.Network.Attach(ctx, req)
 	if err != nil {
 		if model.KindOf(err) == model.Conflict {
