@@ -108,8 +108,9 @@ func TestPolicyFile(t *testing.T) {
 		}
 	}
 	connect := []string{skep, "exec", "tools_agent", "testapp", "get", "http://" + s.Node(t, "m1").Addr + ":8080/health"}
+	admin("net", "policy", "egress", "set", "private", "--team", "shop", "--warn") // a trial lifts nothing
 	as("anna", true, "", connect...)
-	admin("net", "policy", "egress", "set", "none", "--team", "shop", "--warn")
+	admin("net", "policy", "egress", "rm", "--team", "shop")
 	harness.Eventually(t, 30*time.Second, "egress is allowed", func() string { _, err := s.Skep(t, "m2", connect[1:]...); return harness.ErrText(err) })
 	as("anna", false, "", append([]string{"env", "RELEASE=2"}, deploy...)...)
 	as("anna", false, "", skep, "rollback", "shop")

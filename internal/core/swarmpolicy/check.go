@@ -24,7 +24,8 @@ func checkReferences(s *store.Snapshot, p *skepv1.SwarmPolicy) error {
 	for _, t := range p.GetTeams() {
 		for _, stack := range t.GetStacks() {
 			if first := owners.TeamOfStack(stack); first != t {
-				return model.Invalidf("stack %s is in both team %s and team %s: remove it from one of them", stack, first.GetName(), t.GetName())
+				return model.Invalidf("stack %s is in both team %s and team %s: remove it from one of them. "+
+					"A policy file can move a stack in one step", stack, first.GetName(), t.GetName())
 			}
 		}
 	}
@@ -107,13 +108,10 @@ func CheckTransfers(s *store.Snapshot, before teams.Owners) error {
 				"first add that stack to a team (skep team add, skep team set)", t.Object, team.GetName(), t.To)
 		}
 	}
-	if slices.Equal(before.Stacks(), after.Stacks()) {
-		return nil
-	}
 	for service := range s.Whole().Services() {
 		name, had := model.NameOf(service), before.Foreign(s, service.GetSpec(), false)
 		for _, object := range after.Foreign(s, service.GetSpec(), true) {
-			if before.Tenant(name) != "" && !slices.Contains(had, object) {
+			if !slices.Contains(had, object) {
 				return model.Errorf(model.Precondition, "service %s uses %s, which would belong to another team: "+
 					"first remove the service, or take the %s out of it", name, object, strings.Fields(object)[0])
 			}

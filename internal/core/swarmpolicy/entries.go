@@ -211,7 +211,7 @@ func readLimit(l *skepv1.StackLimit) (*skepv1.StackLimit, error) {
 	return l, checkAmounts("stack "+l.GetStack(), l.GetMost())
 }
 
-// A scope can have defaults that are applied and others that only warn, so the mode is part of the name.
+// A scope can have enforced defaults and network rules beside others that only warn, so their mode is part of the name.
 func describeDefaults(d *skepv1.StackDefaults) Entry {
 	return Entry{
 		Name: settings(teams.Describe(d.GetTeam(), d.GetStack()), mode(d.GetWarn())), Team: d.GetTeam(), Stack: d.GetStack(),
@@ -266,7 +266,7 @@ func ClosedName(c *skepv1.ClosedNetworks) string {
 }
 
 func describeClosed(c *skepv1.ClosedNetworks) Entry {
-	return Entry{Name: ClosedName(c), Team: c.GetTeam(), Stack: c.GetStack(), Settings: mode(c.GetWarn())}
+	return Entry{Name: settings(ClosedName(c), mode(c.GetWarn())), Team: c.GetTeam(), Stack: c.GetStack()}
 }
 
 func readClosed(c *skepv1.ClosedNetworks) (*skepv1.ClosedNetworks, error) {
@@ -281,8 +281,8 @@ func readClosed(c *skepv1.ClosedNetworks) (*skepv1.ClosedNetworks, error) {
 
 func describeEgress(r *skepv1.OutwardRule) Entry {
 	return Entry{
-		Name: teams.Describe(r.GetTeam(), r.GetStack()), Team: r.GetTeam(), Stack: r.GetStack(),
-		Settings: settings(r.GetRule(), mode(r.GetWarn())),
+		Name: settings(teams.Describe(r.GetTeam(), r.GetStack()), mode(r.GetWarn())), Team: r.GetTeam(), Stack: r.GetStack(),
+		Settings: r.GetRule(),
 	}
 }
 

@@ -56,7 +56,6 @@ func Read(s *store.Snapshot) *skepv1.SwarmPolicy {
 func Export(s *store.Snapshot) *skepv1.SwarmPolicy {
 	p := Read(s)
 	for _, name := range ClosedWithoutRule(s) {
-		p.ClosedNetworks = slices.DeleteFunc(p.GetClosedNetworks(), func(c *skepv1.ClosedNetworks) bool { return c.GetNetwork() == name })
 		p.ClosedNetworks = append(p.ClosedNetworks, &skepv1.ClosedNetworks{Network: name})
 	}
 	sort(p)

@@ -57,7 +57,7 @@ func warnings(s *store.Snapshot, owners teams.Owners, spec *api.ServiceSpec) []s
 		rule, _ := reach.ParseEgress(r.GetRule()) // validated when stored
 		if has := reach.RulesOf(s.NetPolicy(), owners).EgressOf(a); !has.And(rule).Equal(has) {
 			list = append(list, fmt.Sprintf("the egress rule %q for %s warns that the service may connect to more: restrict it with the label %s",
-				r.GetRule(), teams.Describe(r.GetTeam(), r.GetStack()), model.EgressLabel))
+				r.GetRule(), teams.Describe(r.GetTeam(), r.GetStack()), model.EgressAlias))
 		}
 	}
 	for _, attachment := range model.NetworksOf(spec) {
@@ -127,8 +127,11 @@ func taskViolations(s *store.Snapshot, owners teams.Owners, defaults model.Defau
 				strings.Join(gets.Values(), ", "), a.GetName()))
 		}
 		if !model.MatchAll(allowed, n) {
-			list = append(list, fmt.Sprintf("it runs on node %s, which team %s may not use: its next task cannot start there, "+
-				"even if its volumes are there", model.NodeName(n), team.GetName()))
+			then := "its next task starts elsewhere"
+			if model.HasLocalVolume(t.GetSpec()) {
+				then = "its data is there, and its next task cannot start on it"
+			}
+			list = append(list, fmt.Sprintf("it runs on node %s, which team %s may not use: %s", model.NodeName(n), team.GetName(), then))
 		}
 	}
 	slices.Sort(list)

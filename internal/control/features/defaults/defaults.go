@@ -66,7 +66,7 @@ func (d *Server) ChangeDefaults(ctx context.Context, req *skepv1.ChangeDefaultsR
 }
 
 // change applies a request to the two entries of its scope: the defaults that are applied, and those that only warn.
-// Setting a default in one mode removes it from the other.
+// Enforcing a default ends its warning, but a warning lifts nothing.
 func change(p *skepv1.SwarmPolicy, req *skepv1.ChangeDefaultsRequest) error {
 	added, err := model.ReadHardening(req.GetSet())
 	if err != nil {
@@ -85,7 +85,7 @@ func change(p *skepv1.SwarmPolicy, req *skepv1.ChangeDefaultsRequest) error {
 			return err
 		}
 		if entry.Values = h.With(added).Values(); warn != req.GetWarn() {
-			entry.Values = slices.DeleteFunc(h.Values(), func(v string) bool { return slices.Contains(added.Values(), v) })
+			entry.Values = slices.DeleteFunc(h.Values(), func(v string) bool { return warn && slices.Contains(added.Values(), v) })
 		}
 		if len(entry.GetValues()) > 0 {
 			p.Defaults = append(p.Defaults, entry)

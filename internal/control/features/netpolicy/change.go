@@ -130,8 +130,9 @@ func changeClosed(p *skepv1.SwarmPolicy, req *skepv1.ChangeNetPoliciesRequest, c
 	}
 	all := req.GetCloseAll() || req.GetOpenAll()
 	p.ClosedNetworks = slices.DeleteFunc(p.GetClosedNetworks(), func(c *skepv1.ClosedNetworks) bool {
-		return req.GetOpenAll() && req.GetTeam()+req.GetStack() == "" || all && c.GetNetwork() == "" && policyedit.SameScope(c, req) ||
-			names(opening, c) || names(closing, c) && (c.GetWarn() || req.GetWarn())
+		return req.GetOpenAll() && req.GetTeam()+req.GetStack() == "" ||
+			all && c.GetNetwork() == "" && policyedit.SameScope(c, req) && (c.GetWarn() || !req.GetWarn()) ||
+			names(opening, c) || names(closing, c) && c.GetWarn()
 	})
 	if req.GetCloseAll() {
 		p.ClosedNetworks = append(p.ClosedNetworks, &skepv1.ClosedNetworks{Team: req.GetTeam(), Stack: req.GetStack(), Warn: req.GetWarn()})
@@ -176,12 +177,15 @@ func openCommand(rule *skepv1.ClosedNetworks) string {
 }
 
 // changeEgress replaces the egress rules that have the same scopes as rules. One that restricts nothing is removed.
+// One that warns is a trial, and leaves the enforced rule in place.
 func changeEgress(p *skepv1.SwarmPolicy, rules []*skepv1.OutwardRule) error {
 	for _, rule := range rules {
 		if rule.GetTeam() != "" && users.TeamNamed(p, rule.GetTeam()) == nil {
 			return teams.NotFound(rule.GetTeam())
 		}
-		p.Egress = slices.DeleteFunc(p.GetEgress(), func(r *skepv1.OutwardRule) bool { return policyedit.SameScope(r, rule) })
+		p.Egress = slices.DeleteFunc(p.GetEgress(), func(r *skepv1.OutwardRule) bool {
+			return policyedit.SameScope(r, rule) && (r.GetWarn() || !rule.GetWarn())
+		})
 		if o, err := reach.ParseEgress(rule.GetRule()); err != nil || !o.Unrestricted() {
 			p.Egress = append(p.Egress, model.Clone(rule))
 		}
@@ -224,15 +228,22 @@ func Consequences(before, after *store.Snapshot) []string {
 		}
 	}
 	was, now := reach.RulesIn(before), reach.RulesIn(after)
-	var restricted []string
+	var restricted, freed []string
 	for service := range after.Services() {
 		a := service.GetSpec().GetAnnotations()
-		if had := was.EgressOf(a); !had.And(now.EgressOf(a)).Equal(had) {
+		had, has := was.EgressOf(a), now.EgressOf(a)
+		if !had.And(has).Equal(had) {
 			restricted = append(restricted, a.GetName())
+		}
+		if !has.And(had).Equal(has) {
+			freed = append(freed, a.GetName())
 		}
 	}
 	if slices.Sort(restricted); len(restricted) > 0 {
 		notes = append(notes, "the egress of these services is restricted at once: "+health.FewOf(restricted))
+	}
+	if slices.Sort(freed); len(freed) > 0 {
+		notes = append(notes, "these services may connect to more than before: "+health.FewOf(freed))
 	}
 	for _, text := range leaving(after) {
 		notes = append(notes, "these tasks leave a node that enforces no policies: "+text)

@@ -44,6 +44,9 @@ func (p *Server) ExplainReach(ctx context.Context, req *skepv1.ExplainReachReque
 		return q.answer, nil
 	}
 	name, port, some := strings.Cut(req.GetTo(), ":")
+	if _, isAddress := addressOf(strings.TrimSuffix(req.GetTo(), "/udp")); isAddress {
+		return nil, wire.ToStatus(model.Invalidf("%s: for an address, only TCP ports can be explained: leave out /udp", req.GetTo()))
+	}
 	if some {
 		if q.ports, err = reach.ParsePort(port); err != nil {
 			return nil, wire.ToStatus(model.Invalidf("%v", err))
@@ -77,7 +80,7 @@ func addressOf(text string) (netip.AddrPort, bool) {
 	if addr, err := netip.ParseAddr(text); err == nil {
 		return netip.AddrPortFrom(addr, 0), true
 	}
-	at, err := netip.ParseAddrPort(text)
+	at, err := netip.ParseAddrPort(strings.TrimSuffix(text, "/tcp"))
 	return at, err == nil
 }
 
@@ -143,6 +146,10 @@ func (q *question) explainEgress(at netip.AddrPort) {
 		}
 	default:
 		q.yes("no egress rule restricts traffic to it")
+		if addr.IsPrivate() && q.isolated(q.from) {
+			q.yes("unless it is an address in a node's local network or in the ingress network, which only that node knows: " +
+				"a team's tasks reach no other container there")
+		}
 	}
 }
 
@@ -170,7 +177,11 @@ func (q *question) decide() {
 	}
 	if shared == 0 && q.from != nil {
 		q.no("they have no network in common")
-		q.join()
+		if from, to := q.owners.Tenant(fullName(q.from)), q.owners.Tenant(fullName(q.to)); from == to || from == "" || to == "" {
+			q.join()
+		} else {
+			q.no("they belong to different teams: publish a port, or attach both to a shared network (label %s)", model.SharedLabel)
+		}
 	}
 	q.published()
 	if q.from != nil && !q.answer.GetReachable() {

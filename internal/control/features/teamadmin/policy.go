@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -125,6 +126,7 @@ func planOf(r policyedit.Result) *skepv1.PolicyPlan {
 	for _, t := range swarmpolicy.Transfers(after, teams.Of(before)) {
 		plan.Notes = append(plan.Notes, fmt.Sprintf("%s passes from stack %s to stack %s", t.Object, t.From, t.To))
 	}
+	plan.Notes = append(plan.Notes, teamChanges(before, after)...)
 	for _, u := range users.Users(after) {
 		if users.Find(before, u.GetName()) == nil {
 			plan.Notes = append(plan.Notes, fmt.Sprintf("user %s has no certificate yet: `skep user renew %[1]s` writes the file", u.GetName()))
@@ -138,4 +140,23 @@ func planOf(r policyedit.Result) *skepv1.PolicyPlan {
 	}
 	plan.Notes = append(plan.Notes, netpolicy.Consequences(before, after)...)
 	return plan
+}
+
+// teamChanges names the services that leave a team, and with it the team's rules.
+func teamChanges(before, after *store.Snapshot) []string {
+	was, now := teams.Of(before), teams.Of(after)
+	left := map[string][]string{}
+	for service := range after.Services() {
+		name := model.NameOf(service)
+		if team := was.Team(name).GetName(); team != "" && team != now.Team(name).GetName() {
+			left[team] = append(left[team], name)
+		}
+	}
+	var notes []string
+	for _, team := range slices.Sorted(maps.Keys(left)) {
+		slices.Sort(left[team])
+		notes = append(notes,
+			fmt.Sprintf("the budget, nodes, rules and isolation of team %s no longer apply to %s", team, health.FewOf(left[team])))
+	}
+	return notes
 }

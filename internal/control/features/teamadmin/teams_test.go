@@ -427,3 +427,22 @@ func TestAdminsCannotLockThemselvesOut(t *testing.T) {
 	want(t, second(people.RenewUser(s.anna, &skepv1.RenewUserRequest{Name: "anna", Revoke: true})), "you cannot revoke yourself")
 	want(t, second(people.RemoveUser(s.anna, &skepv1.RemoveUserRequest{Name: "bert"})), "")
 }
+
+// TestSplittingATeam moves a stack whose service uses a secret of the stack that stays.
+func TestSplittingATeam(t *testing.T) {
+	t.Parallel()
+	s := newSwarm(t, "egress: [{rule: none, team: shop}]")
+	want(t, second(s.create(s.anna, "pay_a", fixture.WithContainer(func(c *api.ContainerSpec) {
+		c.Secrets = []*api.SecretReference{{SecretId: "x1", SecretName: "shop_key", Target: &api.SecretReference_File{File: &api.FileTarget{Name: "k"}}}}
+	}))), "")
+	const refusal = "service pay_a uses secret shop_key, which would belong to another team"
+	split := strings.NewReplacer("[shop, pay]", "[shop]", "[shop_eu]", "[shop_eu, pay]").Replace(twoTeams)
+	want(t, second(s.apply(split, false)), refusal)
+	plan, err := s.apply(strings.Replace(twoTeams, "[shop, pay]", "[shop]", 1), false)
+	for _, text := range []string{"team shop no longer apply to pay_a", "may connect to more than before: pay_a"} {
+		if got := strings.Join(plan.GetNotes(), "\n"); err != nil || !strings.Contains(got, text) {
+			t.Errorf("%q is missing from %s, %v", text, got, err)
+		}
+	}
+	want(t, second(s.apply(split, false)), refusal)
+}

@@ -191,7 +191,11 @@ func printPolicies(a *cmdutil.App, answer *skepv1.ListNetPoliciesResponse, all b
 	}
 	for _, rule := range answer.GetClosed() {
 		closed = true
-		a.Infof("a rule keeps closed: %s%s", swarmpolicy.ClosedName(rule), cmdutil.WarnOnly(rule.GetWarn()))
+		if rule.GetWarn() {
+			a.Infof("a rule warns while open: %s", swarmpolicy.ClosedName(rule))
+		} else {
+			a.Infof("a rule keeps closed: %s", swarmpolicy.ClosedName(rule))
+		}
 	}
 	for _, rule := range answer.GetOutward() {
 		whose := "all services"
