@@ -103,7 +103,7 @@ func run(ctx context.Context) error {
 	if b.work, err = os.MkdirTemp("", "skb"); err != nil {
 		return err
 	}
-	if err := os.Chmod(b.work, 0o711); err != nil { //nolint:gosec // root in a user namespace must reach the exec roots
+	if err := os.Chmod(b.work, 0o711); err != nil { // root in a user namespace must reach the exec roots
 		return err
 	}
 	keepApart(b.work)

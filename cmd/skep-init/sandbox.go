@@ -13,8 +13,8 @@ import (
 // sandboxName is the program name under which the daemon runs skep-init to create a sandbox; see userns.NewNetwork.
 const sandboxName = "skep-sandbox"
 
-// newSandbox takes the arguments UID GID SIZE PATH. It creates a user namespace whose IDs from 0 are the host's from UID and
-// GID, and a network namespace that it owns, and mounts the latter at PATH.
+// newSandbox takes the arguments UID GID SIZE PATH. It creates a user namespace whose IDs from 0 are the host's from
+// UID and GID, and a network namespace that it owns, and mounts the latter at PATH.
 func newSandbox(args []string) error {
 	if len(args) != 4 {
 		return errors.New("the arguments are UID GID SIZE PATH")

@@ -18,6 +18,8 @@ task() { docker ps -q --filter name=$1 | head -n 1; }
 `
 
 // TestSELinux checks that containers are confined by Debian's policy in enforcing mode.
+//
+//nolint:dupword // the expected outputs repeat labels
 func TestSELinux(t *testing.T) {
 	m := newDebian(t, selinuxFiles, "selinux")
 	m.start(t)

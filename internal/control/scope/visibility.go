@@ -117,7 +117,8 @@ func (v *Visibility) SeesRule(s *store.Snapshot, team, stack string) bool {
 // OutsideError is the error for a name that is not in the scope.
 func (v *Visibility) OutsideError(kind, name string) error {
 	if stackname.Owner(name, v.Scope.Stacks()) != "" && !strings.ContainsAny(name, "{ ") {
-		return model.Errorf(model.Denied, "%s %s: the scope of user %s refuses the name: it belongs to a stack with a longer name: choose another",
+		return model.Errorf(model.Denied,
+			"%s %s: the scope of user %s refuses the name: it belongs to a stack with a longer name: choose another",
 			kind, name, v.User)
 	}
 	if strings.HasPrefix(v.User, "task ") {

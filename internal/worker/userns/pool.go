@@ -22,7 +22,8 @@ const (
 	rangeSize = 1 << 16
 	// poolUser is the name in subuid and subgid that an administrator assigns the pool to.
 	poolUser = "skep"
-	// The pool without such an entry: above systemd's range for containers, and below the IDs that some programs read as negative.
+	// The pool without such an entry: above systemd's range for containers, and below the IDs that some
+	// programs read as negative.
 	defaultFirst, defaultEnd = 0x7000_0000, 0x7ffe_0000
 )
 

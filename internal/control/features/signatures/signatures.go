@@ -79,7 +79,8 @@ func changedRules(rules []*skepv1.TrustRule, pattern string, req *skepv1.ChangeT
 	at := slices.IndexFunc(rules, func(r *skepv1.TrustRule) bool { return r.GetImages() == pattern && policyedit.SameScope(r, req) })
 	rules = slices.Clone(rules)
 	if at >= 0 && req.GetWarn() && !rules[at].GetWarn() {
-		return nil, model.Errorf(model.Precondition, "the rule for %s is enforced: to make it only warn, remove it first (skep trust rm)", pattern)
+		return nil, model.Errorf(model.Precondition,
+			"the rule for %s is enforced: to make it only warn, remove it first (skep trust rm)", pattern)
 	}
 	if at < 0 {
 		if req.GetChange() == skepv1.ChangeTrustRequest_REMOVE {
