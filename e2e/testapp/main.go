@@ -119,7 +119,8 @@ func serve(ctx context.Context, addr, after string) error {
 		return nil
 	case <-time.After(wait):
 	}
-	s := &http.Server{Addr: addr, ReadHeaderTimeout: loadTimeout, Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	// A short timeout would close connections that a client has dialed in advance, which it reports as a failed request.
+	s := &http.Server{Addr: addr, ReadHeaderTimeout: time.Hour, Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprintf(w, "%s %s %s\n", host, os.Getenv("GREETING"), r.RemoteAddr)
 	})}
 	stopped := make(chan error, 1)
