@@ -17,7 +17,7 @@ import (
 
 // auditChange records how a request changes a spec that refers to no networks.
 func auditChange[M proto.Message](r *http.Request, old, spec M, notes ...string) {
-	summary := redact.Changes(old, spec, func(id string) string { return id })
+	summary := redact.ObjectChanges(old, spec, func(id string) string { return id })
 	authz.SetChange(r, strings.Trim(strings.Join(append(notes, summary), "; "), "; "))
 }
 
@@ -31,7 +31,7 @@ func (a *API) auditService(r *http.Request, old, spec *api.ServiceSpec) {
 	if old != nil {
 		old, spec = model.Normal(old), model.Normal(spec)
 	}
-	authz.SetChange(r, cmp.Or(redact.Changes(old, spec, network), "no settings"))
+	authz.SetChange(r, cmp.Or(redact.ObjectChanges(old, spec, network), "no settings"))
 }
 
 // noteReferences lists the objects that a requested service refers to for the audit log.

@@ -76,13 +76,13 @@ their own stacks.`,
 	return c
 }
 
-const auditColumns = "TIME\tWHO\tROLE\tFROM\tWHAT\tOBJECT\tOUTCOME\tDETAILS"
+const auditColumns = "TIME\tWHO\tROLE\tFROM\tWHAT\tOBJECT\tOUTCOME"
 
 // auditRow formats a record as a tab-separated table row.
 func auditRow(r skepclient.AuditRecord, object string) string {
-	outcome := r.Outcome
+	outcome := r.Outcome + cmdutil.Prefixed(": ", r.Reason)
 	if r.Status >= 400 {
-		outcome = fmt.Sprintf("%s (%d)", r.Outcome, r.Status)
+		outcome = fmt.Sprintf("%s (%d)%s", r.Outcome, r.Status, cmdutil.Prefixed(": ", r.Reason))
 	}
 	if r.DryRun {
 		outcome = "dry run, " + outcome
@@ -94,11 +94,8 @@ func auditRow(r skepclient.AuditRecord, object string) string {
 	if r.Service != "" {
 		change = "service: " + r.Service + cmdutil.Prefixed("; ", change)
 	}
-	if r.Reason != "" { // in the last column, where its length does not widen the table
-		change = r.Reason + cmdutil.Prefixed(" | ", change)
-	}
-	return fmt.Sprintf("%s\t%q\t%s\t%s\t%s\t%q\t%s\t%s", r.Time.Local().Format("2006-01-02 15:04:05"), r.Who, r.Role, r.From,
-		r.What, object, printable(outcome), printable(change))
+	return fmt.Sprintf("%s\t%q\t%s\t%s\t%s\t%q\t%s", r.Time.Local().Format("2006-01-02 15:04:05"), r.Who, r.Role, r.From,
+		r.What, object, printable(outcome+cmdutil.Prefixed(" | ", change)))
 }
 
 // printable replaces the control characters in a text that a caller chose, so that it cannot forge rows.
