@@ -145,8 +145,11 @@ type NodeReport struct {
 	// Why the node cannot program its networks, and since when; empty if it can.
 	NetworkError      string                 `protobuf:"bytes,4,opt,name=network_error,json=networkError,proto3" json:"network_error,omitempty"`
 	NetworkErrorSince *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=network_error_since,json=networkErrorSince,proto3" json:"network_error_since,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// Why the node's HTTPS router does not serve all routes, and since when; empty if it does.
+	RouterError      string                 `protobuf:"bytes,6,opt,name=router_error,json=routerError,proto3" json:"router_error,omitempty"`
+	RouterErrorSince *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=router_error_since,json=routerErrorSince,proto3" json:"router_error_since,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *NodeReport) Reset() {
@@ -210,6 +213,20 @@ func (x *NodeReport) GetNetworkError() string {
 func (x *NodeReport) GetNetworkErrorSince() *timestamppb.Timestamp {
 	if x != nil {
 		return x.NetworkErrorSince
+	}
+	return nil
+}
+
+func (x *NodeReport) GetRouterError() string {
+	if x != nil {
+		return x.RouterError
+	}
+	return ""
+}
+
+func (x *NodeReport) GetRouterErrorSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.RouterErrorSince
 	}
 	return nil
 }
@@ -1509,14 +1526,16 @@ var File_skep_v1_insight_proto protoreflect.FileDescriptor
 
 const file_skep_v1_insight_proto_rawDesc = "" +
 	"\n" +
-	"\x15skep/v1/insight.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\x1a\x15skep/v1/network.proto\"\x86\x02\n" +
+	"\x15skep/v1/insight.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\x1a\x15skep/v1/network.proto\"\xf3\x02\n" +
 	"\n" +
 	"NodeReport\x123\n" +
 	"\asent_at\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x06sentAt\x12(\n" +
 	"\x05paths\x18\x02 \x03(\v2\x12.skep.v1.PathFaultR\x05paths\x12(\n" +
 	"\x05tasks\x18\x03 \x03(\v2\x12.skep.v1.TaskFaultR\x05tasks\x12#\n" +
 	"\rnetwork_error\x18\x04 \x01(\tR\fnetworkError\x12J\n" +
-	"\x13network_error_since\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x11networkErrorSince\"\xfd\x01\n" +
+	"\x13network_error_since\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x11networkErrorSince\x12!\n" +
+	"\frouter_error\x18\x06 \x01(\tR\vrouterError\x12H\n" +
+	"\x12router_error_since\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\x10routerErrorSince\"\xfd\x01\n" +
 	"\tTaskFault\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12+\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x17.skep.v1.TaskFault.KindR\x04kind\x12\x16\n" +
@@ -1704,42 +1723,43 @@ var file_skep_v1_insight_proto_depIdxs = []int32{
 	23, // 1: skep.v1.NodeReport.paths:type_name -> skep.v1.PathFault
 	3,  // 2: skep.v1.NodeReport.tasks:type_name -> skep.v1.TaskFault
 	22, // 3: skep.v1.NodeReport.network_error_since:type_name -> google.protobuf.Timestamp
-	1,  // 4: skep.v1.TaskFault.kind:type_name -> skep.v1.TaskFault.Kind
-	22, // 5: skep.v1.TaskFault.since:type_name -> google.protobuf.Timestamp
-	19, // 6: skep.v1.Observations.reports:type_name -> skep.v1.Observations.ReportsEntry
-	20, // 7: skep.v1.Observations.node_since:type_name -> skep.v1.Observations.NodeSinceEntry
-	21, // 8: skep.v1.Observations.task_stopped:type_name -> skep.v1.Observations.TaskStoppedEntry
-	22, // 9: skep.v1.Observations.now:type_name -> google.protobuf.Timestamp
-	9,  // 10: skep.v1.ExplainResponse.tasks:type_name -> skep.v1.TaskExplanation
-	22, // 11: skep.v1.TaskExplanation.since:type_name -> google.protobuf.Timestamp
-	10, // 12: skep.v1.TaskExplanation.refusals:type_name -> skep.v1.Refusal
-	11, // 13: skep.v1.Refusal.shortages:type_name -> skep.v1.Shortage
-	17, // 14: skep.v1.OverviewResponse.nodes:type_name -> skep.v1.NodeOverview
-	18, // 15: skep.v1.OverviewResponse.services:type_name -> skep.v1.ServiceOverview
-	16, // 16: skep.v1.OverviewResponse.level:type_name -> skep.v1.LevelOverview
-	15, // 17: skep.v1.OverviewResponse.details:type_name -> skep.v1.Problem
-	14, // 18: skep.v1.OverviewResponse.quorum:type_name -> skep.v1.Quorum
-	22, // 19: skep.v1.OverviewResponse.valid_until:type_name -> google.protobuf.Timestamp
-	0,  // 20: skep.v1.Problem.severity:type_name -> skep.v1.Severity
-	22, // 21: skep.v1.Problem.since:type_name -> google.protobuf.Timestamp
-	15, // 22: skep.v1.Problem.consequences:type_name -> skep.v1.Problem
-	22, // 23: skep.v1.ServiceOverview.short_since:type_name -> google.protobuf.Timestamp
-	2,  // 24: skep.v1.Observations.ReportsEntry.value:type_name -> skep.v1.NodeReport
-	22, // 25: skep.v1.Observations.NodeSinceEntry.value:type_name -> google.protobuf.Timestamp
-	22, // 26: skep.v1.Observations.TaskStoppedEntry.value:type_name -> google.protobuf.Timestamp
-	7,  // 27: skep.v1.Insight.Explain:input_type -> skep.v1.ExplainRequest
-	12, // 28: skep.v1.Insight.Overview:input_type -> skep.v1.OverviewRequest
-	2,  // 29: skep.v1.Insight.Report:input_type -> skep.v1.NodeReport
-	5,  // 30: skep.v1.Insight.Observe:input_type -> skep.v1.ObserveRequest
-	8,  // 31: skep.v1.Insight.Explain:output_type -> skep.v1.ExplainResponse
-	13, // 32: skep.v1.Insight.Overview:output_type -> skep.v1.OverviewResponse
-	4,  // 33: skep.v1.Insight.Report:output_type -> skep.v1.ReportResponse
-	6,  // 34: skep.v1.Insight.Observe:output_type -> skep.v1.Observations
-	31, // [31:35] is the sub-list for method output_type
-	27, // [27:31] is the sub-list for method input_type
-	27, // [27:27] is the sub-list for extension type_name
-	27, // [27:27] is the sub-list for extension extendee
-	0,  // [0:27] is the sub-list for field type_name
+	22, // 4: skep.v1.NodeReport.router_error_since:type_name -> google.protobuf.Timestamp
+	1,  // 5: skep.v1.TaskFault.kind:type_name -> skep.v1.TaskFault.Kind
+	22, // 6: skep.v1.TaskFault.since:type_name -> google.protobuf.Timestamp
+	19, // 7: skep.v1.Observations.reports:type_name -> skep.v1.Observations.ReportsEntry
+	20, // 8: skep.v1.Observations.node_since:type_name -> skep.v1.Observations.NodeSinceEntry
+	21, // 9: skep.v1.Observations.task_stopped:type_name -> skep.v1.Observations.TaskStoppedEntry
+	22, // 10: skep.v1.Observations.now:type_name -> google.protobuf.Timestamp
+	9,  // 11: skep.v1.ExplainResponse.tasks:type_name -> skep.v1.TaskExplanation
+	22, // 12: skep.v1.TaskExplanation.since:type_name -> google.protobuf.Timestamp
+	10, // 13: skep.v1.TaskExplanation.refusals:type_name -> skep.v1.Refusal
+	11, // 14: skep.v1.Refusal.shortages:type_name -> skep.v1.Shortage
+	17, // 15: skep.v1.OverviewResponse.nodes:type_name -> skep.v1.NodeOverview
+	18, // 16: skep.v1.OverviewResponse.services:type_name -> skep.v1.ServiceOverview
+	16, // 17: skep.v1.OverviewResponse.level:type_name -> skep.v1.LevelOverview
+	15, // 18: skep.v1.OverviewResponse.details:type_name -> skep.v1.Problem
+	14, // 19: skep.v1.OverviewResponse.quorum:type_name -> skep.v1.Quorum
+	22, // 20: skep.v1.OverviewResponse.valid_until:type_name -> google.protobuf.Timestamp
+	0,  // 21: skep.v1.Problem.severity:type_name -> skep.v1.Severity
+	22, // 22: skep.v1.Problem.since:type_name -> google.protobuf.Timestamp
+	15, // 23: skep.v1.Problem.consequences:type_name -> skep.v1.Problem
+	22, // 24: skep.v1.ServiceOverview.short_since:type_name -> google.protobuf.Timestamp
+	2,  // 25: skep.v1.Observations.ReportsEntry.value:type_name -> skep.v1.NodeReport
+	22, // 26: skep.v1.Observations.NodeSinceEntry.value:type_name -> google.protobuf.Timestamp
+	22, // 27: skep.v1.Observations.TaskStoppedEntry.value:type_name -> google.protobuf.Timestamp
+	7,  // 28: skep.v1.Insight.Explain:input_type -> skep.v1.ExplainRequest
+	12, // 29: skep.v1.Insight.Overview:input_type -> skep.v1.OverviewRequest
+	2,  // 30: skep.v1.Insight.Report:input_type -> skep.v1.NodeReport
+	5,  // 31: skep.v1.Insight.Observe:input_type -> skep.v1.ObserveRequest
+	8,  // 32: skep.v1.Insight.Explain:output_type -> skep.v1.ExplainResponse
+	13, // 33: skep.v1.Insight.Overview:output_type -> skep.v1.OverviewResponse
+	4,  // 34: skep.v1.Insight.Report:output_type -> skep.v1.ReportResponse
+	6,  // 35: skep.v1.Insight.Observe:output_type -> skep.v1.Observations
+	32, // [32:36] is the sub-list for method output_type
+	28, // [28:32] is the sub-list for method input_type
+	28, // [28:28] is the sub-list for extension type_name
+	28, // [28:28] is the sub-list for extension extendee
+	0,  // [0:28] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_insight_proto_init() }

@@ -1004,7 +1004,11 @@ type ProgrammedRequest struct {
 	// Differences that were found and repaired since the last report.
 	Repaired uint64 `protobuf:"varint,3,opt,name=repaired,proto3" json:"repaired,omitempty"`
 	// What could not be programmed; empty on success.
-	Error         string `protobuf:"bytes,4,opt,name=error,proto3" json:"error,omitempty"`
+	Error string `protobuf:"bytes,4,opt,name=error,proto3" json:"error,omitempty"`
+	// The tasks that the node's router no longer routes to, but to which it still has requests in flight.
+	BusyTasks []string `protobuf:"bytes,5,rep,name=busy_tasks,json=busyTasks,proto3" json:"busy_tasks,omitempty"`
+	// The responses to NetworkUpdate.unknown_ports, by task ID: the only TCP port that the task's image exposes, or zero.
+	ExposedPorts  map[string]uint32 `protobuf:"bytes,6,rep,name=exposed_ports,json=exposedPorts,proto3" json:"exposed_ports,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1065,6 +1069,20 @@ func (x *ProgrammedRequest) GetError() string {
 		return x.Error
 	}
 	return ""
+}
+
+func (x *ProgrammedRequest) GetBusyTasks() []string {
+	if x != nil {
+		return x.BusyTasks
+	}
+	return nil
+}
+
+func (x *ProgrammedRequest) GetExposedPorts() map[string]uint32 {
+	if x != nil {
+		return x.ExposedPorts
+	}
+	return nil
 }
 
 type ProgrammedResponse struct {
@@ -1130,7 +1148,14 @@ type NetworkUpdate struct {
 	// The IDs of services that no longer have a policy.
 	RemovedPolicies []string `protobuf:"bytes,15,rep,name=removed_policies,json=removedPolicies,proto3" json:"removed_policies,omitempty"`
 	// A check to run once the update is programmed.
-	Check         *CheckOrder `protobuf:"bytes,20,opt,name=check,proto3" json:"check,omitempty"`
+	Check *CheckOrder `protobuf:"bytes,20,opt,name=check,proto3" json:"check,omitempty"`
+	// Changes to the node's HTTPS router. They are applied after the rest of the update.
+	Router *RouterUpdate `protobuf:"bytes,21,opt,name=router,proto3" json:"router,omitempty"`
+	// Tasks of this node that are about to stop, and that routers may still have requests in flight to. They wait longer
+	// to be withdrawn.
+	Draining []string `protobuf:"bytes,22,rep,name=draining,proto3" json:"draining,omitempty"`
+	// Tasks of this node whose routes name no port, and whose exposed port is not known yet.
+	UnknownPorts  []string `protobuf:"bytes,23,rep,name=unknown_ports,json=unknownPorts,proto3" json:"unknown_ports,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1266,6 +1291,27 @@ func (x *NetworkUpdate) GetRemovedPolicies() []string {
 func (x *NetworkUpdate) GetCheck() *CheckOrder {
 	if x != nil {
 		return x.Check
+	}
+	return nil
+}
+
+func (x *NetworkUpdate) GetRouter() *RouterUpdate {
+	if x != nil {
+		return x.Router
+	}
+	return nil
+}
+
+func (x *NetworkUpdate) GetDraining() []string {
+	if x != nil {
+		return x.Draining
+	}
+	return nil
+}
+
+func (x *NetworkUpdate) GetUnknownPorts() []string {
+	if x != nil {
+		return x.UnknownPorts
 	}
 	return nil
 }
@@ -2555,7 +2601,7 @@ var File_skep_v1_network_proto protoreflect.FileDescriptor
 
 const file_skep_v1_network_proto_rawDesc = "" +
 	"\n" +
-	"\x15skep/v1/network.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\"V\n" +
+	"\x15skep/v1/network.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\x1a\x14skep/v1/router.proto\"V\n" +
 	"\x18RenameAttachmentsRequest\x12:\n" +
 	"\vattachments\x18\x01 \x03(\v2\x18.skep.v1.AttachmentNamesR\vattachments\"P\n" +
 	"\x0fAttachmentNames\x12#\n" +
@@ -2627,14 +2673,20 @@ const file_skep_v1_network_proto_rawDesc = "" +
 	"\x0fCheckedResponse\"5\n" +
 	"\x14WatchNetworksRequest\x12\x1d\n" +
 	"\n" +
-	"session_id\x18\x01 \x01(\tR\tsessionId\"~\n" +
+	"session_id\x18\x01 \x01(\tR\tsessionId\"\xb1\x02\n" +
 	"\x11ProgrammedRequest\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\tR\tsessionId\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x1a\n" +
 	"\brepaired\x18\x03 \x01(\x04R\brepaired\x12\x14\n" +
-	"\x05error\x18\x04 \x01(\tR\x05error\"\x14\n" +
-	"\x12ProgrammedResponse\"\xb4\x05\n" +
+	"\x05error\x18\x04 \x01(\tR\x05error\x12\x1d\n" +
+	"\n" +
+	"busy_tasks\x18\x05 \x03(\tR\tbusyTasks\x12Q\n" +
+	"\rexposed_ports\x18\x06 \x03(\v2,.skep.v1.ProgrammedRequest.ExposedPortsEntryR\fexposedPorts\x1a?\n" +
+	"\x11ExposedPortsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"\x14\n" +
+	"\x12ProgrammedResponse\"\xa4\x06\n" +
 	"\rNetworkUpdate\x12\x1a\n" +
 	"\bcomplete\x18\x01 \x01(\bR\bcomplete\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12&\n" +
@@ -2651,7 +2703,10 @@ const file_skep_v1_network_proto_rawDesc = "" +
 	"\rremoved_peers\x18\f \x03(\v2\x10.skep.v1.PeerKeyR\fremovedPeers\x122\n" +
 	"\bpolicies\x18\x0e \x03(\v2\x16.skep.v1.ServicePolicyR\bpolicies\x12)\n" +
 	"\x10removed_policies\x18\x0f \x03(\tR\x0fremovedPolicies\x12)\n" +
-	"\x05check\x18\x14 \x01(\v2\x13.skep.v1.CheckOrderR\x05check\"\xda\x01\n" +
+	"\x05check\x18\x14 \x01(\v2\x13.skep.v1.CheckOrderR\x05check\x12-\n" +
+	"\x06router\x18\x15 \x01(\v2\x15.skep.v1.RouterUpdateR\x06router\x12\x1a\n" +
+	"\bdraining\x18\x16 \x03(\tR\bdraining\x12#\n" +
+	"\runknown_ports\x18\x17 \x03(\tR\funknownPorts\"\xda\x01\n" +
 	"\tLocalNode\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1b\n" +
 	"\tdata_addr\x18\x02 \x01(\tR\bdataAddr\x12!\n" +
@@ -2801,7 +2856,7 @@ func file_skep_v1_network_proto_rawDescGZIP() []byte {
 }
 
 var file_skep_v1_network_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_skep_v1_network_proto_msgTypes = make([]protoimpl.MessageInfo, 33)
+var file_skep_v1_network_proto_msgTypes = make([]protoimpl.MessageInfo, 34)
 var file_skep_v1_network_proto_goTypes = []any{
 	(MeshSource)(0),                   // 0: skep.v1.MeshSource
 	(*RenameAttachmentsRequest)(nil),  // 1: skep.v1.RenameAttachmentsRequest
@@ -2837,7 +2892,9 @@ var file_skep_v1_network_proto_goTypes = []any{
 	(*AllowedPort)(nil),               // 31: skep.v1.AllowedPort
 	(*Outward)(nil),                   // 32: skep.v1.Outward
 	(*KeyRotation)(nil),               // 33: skep.v1.KeyRotation
-	(*timestamppb.Timestamp)(nil),     // 34: google.protobuf.Timestamp
+	nil,                               // 34: skep.v1.ProgrammedRequest.ExposedPortsEntry
+	(*timestamppb.Timestamp)(nil),     // 35: google.protobuf.Timestamp
+	(*RouterUpdate)(nil),              // 36: skep.v1.RouterUpdate
 }
 var file_skep_v1_network_proto_depIdxs = []int32{
 	2,  // 0: skep.v1.RenameAttachmentsRequest.attachments:type_name -> skep.v1.AttachmentNames
@@ -2845,50 +2902,52 @@ var file_skep_v1_network_proto_depIdxs = []int32{
 	10, // 2: skep.v1.NodeNetworks.differences:type_name -> skep.v1.NetworkDifference
 	8,  // 3: skep.v1.NodeNetworks.refused:type_name -> skep.v1.RefusedConnection
 	7,  // 4: skep.v1.NodeNetworks.paths:type_name -> skep.v1.PathFault
-	34, // 5: skep.v1.PathFault.since:type_name -> google.protobuf.Timestamp
+	35, // 5: skep.v1.PathFault.since:type_name -> google.protobuf.Timestamp
 	9,  // 6: skep.v1.RefusedConnection.from:type_name -> skep.v1.RefusedEnd
 	9,  // 7: skep.v1.RefusedConnection.to:type_name -> skep.v1.RefusedEnd
-	34, // 8: skep.v1.RefusedConnection.last:type_name -> google.protobuf.Timestamp
+	35, // 8: skep.v1.RefusedConnection.last:type_name -> google.protobuf.Timestamp
 	10, // 9: skep.v1.CheckedRequest.differences:type_name -> skep.v1.NetworkDifference
 	8,  // 10: skep.v1.CheckedRequest.refused:type_name -> skep.v1.RefusedConnection
 	7,  // 11: skep.v1.CheckedRequest.paths:type_name -> skep.v1.PathFault
-	18, // 12: skep.v1.NetworkUpdate.node:type_name -> skep.v1.LocalNode
-	19, // 13: skep.v1.NetworkUpdate.networks:type_name -> skep.v1.OverlayNetwork
-	22, // 14: skep.v1.NetworkUpdate.endpoints:type_name -> skep.v1.OverlayEndpoint
-	21, // 15: skep.v1.NetworkUpdate.removed_endpoints:type_name -> skep.v1.EndpointKey
-	26, // 16: skep.v1.NetworkUpdate.services:type_name -> skep.v1.BalancedService
-	24, // 17: skep.v1.NetworkUpdate.peers:type_name -> skep.v1.NetworkPeer
-	23, // 18: skep.v1.NetworkUpdate.removed_peers:type_name -> skep.v1.PeerKey
-	29, // 19: skep.v1.NetworkUpdate.policies:type_name -> skep.v1.ServicePolicy
-	11, // 20: skep.v1.NetworkUpdate.check:type_name -> skep.v1.CheckOrder
-	20, // 21: skep.v1.OverlayNetwork.subnets:type_name -> skep.v1.OverlaySubnet
-	0,  // 22: skep.v1.OverlayNetwork.mesh_source:type_name -> skep.v1.MeshSource
-	21, // 23: skep.v1.OverlayEndpoint.key:type_name -> skep.v1.EndpointKey
-	23, // 24: skep.v1.NetworkPeer.key:type_name -> skep.v1.PeerKey
-	25, // 25: skep.v1.NetworkPeer.esp_keys:type_name -> skep.v1.EspKey
-	27, // 26: skep.v1.BalancedService.vips:type_name -> skep.v1.VirtualAddress
-	28, // 27: skep.v1.BalancedService.ports:type_name -> skep.v1.MeshPort
-	0,  // 28: skep.v1.BalancedService.mesh_source:type_name -> skep.v1.MeshSource
-	28, // 29: skep.v1.BalancedService.bound_ports:type_name -> skep.v1.MeshPort
-	30, // 30: skep.v1.ServicePolicy.sources:type_name -> skep.v1.AllowedSource
-	32, // 31: skep.v1.ServicePolicy.outward:type_name -> skep.v1.Outward
-	31, // 32: skep.v1.AllowedSource.ports:type_name -> skep.v1.AllowedPort
-	34, // 33: skep.v1.KeyRotation.rotated:type_name -> google.protobuf.Timestamp
-	14, // 34: skep.v1.Networks.Watch:input_type -> skep.v1.WatchNetworksRequest
-	15, // 35: skep.v1.Networks.Programmed:input_type -> skep.v1.ProgrammedRequest
-	4,  // 36: skep.v1.Networks.Check:input_type -> skep.v1.CheckNetworksRequest
-	12, // 37: skep.v1.Networks.Checked:input_type -> skep.v1.CheckedRequest
-	1,  // 38: skep.v1.Networks.RenameAttachments:input_type -> skep.v1.RenameAttachmentsRequest
-	17, // 39: skep.v1.Networks.Watch:output_type -> skep.v1.NetworkUpdate
-	16, // 40: skep.v1.Networks.Programmed:output_type -> skep.v1.ProgrammedResponse
-	5,  // 41: skep.v1.Networks.Check:output_type -> skep.v1.CheckNetworksResponse
-	13, // 42: skep.v1.Networks.Checked:output_type -> skep.v1.CheckedResponse
-	3,  // 43: skep.v1.Networks.RenameAttachments:output_type -> skep.v1.RenameAttachmentsResponse
-	39, // [39:44] is the sub-list for method output_type
-	34, // [34:39] is the sub-list for method input_type
-	34, // [34:34] is the sub-list for extension type_name
-	34, // [34:34] is the sub-list for extension extendee
-	0,  // [0:34] is the sub-list for field type_name
+	34, // 12: skep.v1.ProgrammedRequest.exposed_ports:type_name -> skep.v1.ProgrammedRequest.ExposedPortsEntry
+	18, // 13: skep.v1.NetworkUpdate.node:type_name -> skep.v1.LocalNode
+	19, // 14: skep.v1.NetworkUpdate.networks:type_name -> skep.v1.OverlayNetwork
+	22, // 15: skep.v1.NetworkUpdate.endpoints:type_name -> skep.v1.OverlayEndpoint
+	21, // 16: skep.v1.NetworkUpdate.removed_endpoints:type_name -> skep.v1.EndpointKey
+	26, // 17: skep.v1.NetworkUpdate.services:type_name -> skep.v1.BalancedService
+	24, // 18: skep.v1.NetworkUpdate.peers:type_name -> skep.v1.NetworkPeer
+	23, // 19: skep.v1.NetworkUpdate.removed_peers:type_name -> skep.v1.PeerKey
+	29, // 20: skep.v1.NetworkUpdate.policies:type_name -> skep.v1.ServicePolicy
+	11, // 21: skep.v1.NetworkUpdate.check:type_name -> skep.v1.CheckOrder
+	36, // 22: skep.v1.NetworkUpdate.router:type_name -> skep.v1.RouterUpdate
+	20, // 23: skep.v1.OverlayNetwork.subnets:type_name -> skep.v1.OverlaySubnet
+	0,  // 24: skep.v1.OverlayNetwork.mesh_source:type_name -> skep.v1.MeshSource
+	21, // 25: skep.v1.OverlayEndpoint.key:type_name -> skep.v1.EndpointKey
+	23, // 26: skep.v1.NetworkPeer.key:type_name -> skep.v1.PeerKey
+	25, // 27: skep.v1.NetworkPeer.esp_keys:type_name -> skep.v1.EspKey
+	27, // 28: skep.v1.BalancedService.vips:type_name -> skep.v1.VirtualAddress
+	28, // 29: skep.v1.BalancedService.ports:type_name -> skep.v1.MeshPort
+	0,  // 30: skep.v1.BalancedService.mesh_source:type_name -> skep.v1.MeshSource
+	28, // 31: skep.v1.BalancedService.bound_ports:type_name -> skep.v1.MeshPort
+	30, // 32: skep.v1.ServicePolicy.sources:type_name -> skep.v1.AllowedSource
+	32, // 33: skep.v1.ServicePolicy.outward:type_name -> skep.v1.Outward
+	31, // 34: skep.v1.AllowedSource.ports:type_name -> skep.v1.AllowedPort
+	35, // 35: skep.v1.KeyRotation.rotated:type_name -> google.protobuf.Timestamp
+	14, // 36: skep.v1.Networks.Watch:input_type -> skep.v1.WatchNetworksRequest
+	15, // 37: skep.v1.Networks.Programmed:input_type -> skep.v1.ProgrammedRequest
+	4,  // 38: skep.v1.Networks.Check:input_type -> skep.v1.CheckNetworksRequest
+	12, // 39: skep.v1.Networks.Checked:input_type -> skep.v1.CheckedRequest
+	1,  // 40: skep.v1.Networks.RenameAttachments:input_type -> skep.v1.RenameAttachmentsRequest
+	17, // 41: skep.v1.Networks.Watch:output_type -> skep.v1.NetworkUpdate
+	16, // 42: skep.v1.Networks.Programmed:output_type -> skep.v1.ProgrammedResponse
+	5,  // 43: skep.v1.Networks.Check:output_type -> skep.v1.CheckNetworksResponse
+	13, // 44: skep.v1.Networks.Checked:output_type -> skep.v1.CheckedResponse
+	3,  // 45: skep.v1.Networks.RenameAttachments:output_type -> skep.v1.RenameAttachmentsResponse
+	41, // [41:46] is the sub-list for method output_type
+	36, // [36:41] is the sub-list for method input_type
+	36, // [36:36] is the sub-list for extension type_name
+	36, // [36:36] is the sub-list for extension extendee
+	0,  // [0:36] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_network_proto_init() }
@@ -2897,13 +2956,14 @@ func file_skep_v1_network_proto_init() {
 		return
 	}
 	file_skep_v1_access_proto_init()
+	file_skep_v1_router_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skep_v1_network_proto_rawDesc), len(file_skep_v1_network_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   33,
+			NumMessages:   34,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

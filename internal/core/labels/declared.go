@@ -12,6 +12,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/netmap"
 	"github.com/skep-dev/skep/internal/core/ports"
 	"github.com/skep-dev/skep/internal/core/reach"
+	"github.com/skep-dev/skep/internal/core/routes"
 )
 
 // Object is a kind of object that has labels.
@@ -57,6 +58,14 @@ func All() []Label {
 		{model.NoRestartLabel, service, "list of the service's secrets", nil},
 		{apigrant.Label, service, "`discovery`, `viewer`, `operator`", checkAPILevel},
 		{apigrant.StacksLabel, service, "`*`, or a list of stacks", checkAPIStacks},
+		{routes.Label, service, "list of `HOST[/PATH][=PORT]`", checkRoute},
+		{routes.RedirectLabel, service, "list of host names", checkRoute},
+		{routes.BackendLabel, service, "`http`, `h2c`, `https`", checkRoute},
+		{routes.StripLabel, service, "`true`, `false`", checkRoute},
+		{routes.AllowLabel, service, "list of address ranges", checkRoute},
+		{routes.UsersLabel, service, "name of a secret", checkRoute},
+		{routes.CertificateLabel, service, "name of a secret", checkRoute},
+		{routes.TimeoutLabel, service, "time, such as `5m`", checkRoute},
 		{model.RelabelLabel, service, "list of `TARGET:z` or `TARGET:Z`", checkRelabel},
 		{model.ClosedLabel, network, "`true`, `false`", checkBool},
 		{model.SharedLabel, network, "`true`, `false`", checkBool},
@@ -123,16 +132,18 @@ func internal() []Label {
 	add([]Object{Engine}, model.CDILabel, model.EncryptionLabel, model.ESPEpochLabel, model.ImagesLabel, model.IsolatesLabel,
 		model.LacksLabel, model.LeaseLabel, model.LevelLabel, model.StorageLabel, ports.ManagerLabel, model.PoliciesLabel,
 		model.OptionsLabel, "skep.probes", model.AddressesLabel, model.SubnetsLabel, model.ProtectsLabel, model.UserNSLabel,
-		model.WireGuardKeyLabel, apigrant.NodeLabel)
+		model.WireGuardKeyLabel, apigrant.NodeLabel, model.RouterLabel)
 	add([]Object{Engine, Task}, model.NoRootLabel)
 	add([]Object{Task}, model.AllowedLabel, model.HardenedLabel, model.ReplacesLabel, model.StartsBesideLabel,
 		model.EvictedLabel, "skep.trust")
 	add([]Object{Secret}, model.FormerSecretLabel, model.SecretVersionLabel)
 	add([]Object{Config}, model.FormerConfigLabel, model.ConfigVersionLabel)
-	add([]Object{Task}, model.SkippedLabel)
+	add([]Object{Task}, model.SkippedLabel, model.ExposedPortLabel)
 	add([]Object{Service, Container}, "skep.import")
 	return out
 }
+
+func checkRoute(key, value, _ string) error { return routes.CheckLabel(key, value) }
 
 func checkRelabel(_, value, _ string) error {
 	_, err := model.ReadRelabel(value)

@@ -32,9 +32,11 @@ const (
 	LevelHosts Level = 6
 	// LevelTeams adds teams, and the roles and settings that keep them apart.
 	LevelTeams Level = 7
+	// LevelHTTPS adds the HTTPS router, its certificates, and the ownership of host names.
+	LevelHTTPS Level = 8
 
 	// LevelNewest is the newest level that this version supports.
-	LevelNewest = LevelTeams
+	LevelNewest = LevelHTTPS
 )
 
 // LevelSpec lists what a level introduces.
@@ -84,6 +86,7 @@ func Levels() []LevelSpec {
 		{Level: LevelSafety, Since: "0.6.0", Kinds: []string{SlotVolumesKind}},
 		{Level: LevelHosts, Since: "0.7.0"},
 		{Level: LevelTeams, Since: "0.8.0", Kinds: []string{PolicyKind, SocketApprovalKind}, Settings: teamSettings()},
+		{Level: LevelHTTPS, Since: "0.9.0", Kinds: []string{HTTPSKind}},
 	}
 }
 

@@ -69,6 +69,8 @@ type Config struct {
 	Describe func(ctx context.Context) (*api.NodeDescription, error)
 	// Networks programs the swarm's networks. It is nil if the node cannot run tasks on them.
 	Networks Networks
+	// Router is the HTTPS router; nil for a node without one.
+	Router Router
 	// Attachments connects standalone containers to swarm networks. It is nil if the node has no such containers.
 	Attachments *Attachments
 	// Trust verifies the images of standalone containers. It is nil if the node has none.

@@ -1,0 +1,56 @@
+package routes
+
+import (
+	"errors"
+	"fmt"
+	"net/netip"
+	"strings"
+
+	"golang.org/x/net/idna"
+)
+
+// wildcard begins a host that stands for all names with one more label.
+const wildcard = "*."
+
+// ParseHost returns a host name in the form in which names are compared: in lower case, as punycode, and without a
+// final dot. It may begin with "*.".
+func ParseHost(text string) (string, error) {
+	name, wild := strings.CutPrefix(strings.TrimSuffix(text, "."), wildcard)
+	if _, err := netip.ParseAddr(strings.Trim(name, "[]")); err == nil {
+		return "", fmt.Errorf("%s is an IP address: use a host name, such as shop.example.com or shop.localhost", text)
+	}
+	if strings.Contains(name, "*") {
+		return "", fmt.Errorf("host %.80q: a wildcard must be the whole first label, as in *.example.com", text)
+	}
+	name, err := idna.New(idna.MapForLookup(), idna.BidiRule(), idna.VerifyDNSLength(true), idna.CheckHyphens(false)).ToASCII(name)
+	switch {
+	case text == "":
+		return "", errors.New("the host name is missing")
+	case err != nil || !plainHost(name):
+		return "", fmt.Errorf("%.80q is not a host name: use letters, digits, hyphens and dots, as in shop.example.com", text)
+	case !strings.Contains(name, ".") && (wild || name != "localhost"):
+		return "", fmt.Errorf("host %s needs a domain, as in %[1]s.example.com or %[1]s.localhost", text)
+	case wild:
+		return wildcard + name, nil
+	}
+	return name, nil
+}
+
+// plainHost reports whether no label of a name is empty, or begins or ends with a hyphen.
+func plainHost(name string) bool {
+	for label := range strings.SplitSeq(name, ".") {
+		if label == "" || label[0] == '-' || label[len(label)-1] == '-' {
+			return false
+		}
+	}
+	return true
+}
+
+// Wildcard reports whether a host begins with "*.".
+func Wildcard(host string) bool { return strings.HasPrefix(host, wildcard) }
+
+// WildcardFor returns the wildcard that matches a host: *.example.com for shop.example.com.
+func WildcardFor(host string) string {
+	_, parent, _ := strings.Cut(host, ".")
+	return wildcard + parent
+}
