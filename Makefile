@@ -5,7 +5,7 @@ BIN := bin
 COMMIT := $(shell git describe --always --dirty --abbrev=7 --exclude '*' 2>/dev/null)
 RUN ?= .
 # The packages below e2e that `make e2e` runs, longest first.
-E2E ?= machines faults network services cluster security runtime cli images install compat upgrade ui
+E2E ?= machines faults network services https cluster security runtime cli images install compat upgrade ui
 export PATH := $(PATH):/usr/sbin:/sbin
 export CGO_ENABLED ?= 0
 # Builds, tests and linters use the same flags, so that they share the build cache.
@@ -109,7 +109,7 @@ unit-buildkit: $(BIN)/gotestsum
 e2e: e2e-deps ## end-to-end tests with real daemons and containers (root); E2E selects packages, RUN tests
 	$(E2ETEST) -p 3 -run '$(RUN)' $(addprefix ./e2e/,$(E2E))
 
-e2e-deps: build buildkit $(BIN)/nfpm $(BIN)/gotestsum # e2e/README.md lists which package needs what
+e2e-deps: build buildkit $(BIN)/nfpm $(BIN)/pebble $(BIN)/gotestsum # e2e/README.md lists which package needs what
 	@command -v docker >/dev/null || ./tools/docker-engine.sh $(BIN)/docker-engine
 	@./tools/deps.sh qemu-system-x86_64:qemu-system-x86 chromium:chromium cfssl:golang-cfssl nsenter:util-linux nft:nftables \
 		apt-ftparchive:apt-utils gpg:gnupg
@@ -125,8 +125,8 @@ interop: deps build $(BIN)/gotestsum ## mixed swarms with Debian's Docker Engine
 	$(GO) run ./tools/skipcheck .ci/skips.txt $(RESULTS)/$@.json
 
 # The targets of `make full`, each under 45 minutes. TestFullTargets checks that exactly one runs each test that needs SKEP_FULL.
-FULL := test interop full-upgrade full-compat full-install full-ui full-faults full-kernel full-platforms full-systemd first-day \
-	full-selinux race race-swarm sim soak
+FULL := test interop full-upgrade full-compat full-https full-install full-ui full-faults full-kernel full-platforms full-systemd \
+	first-day full-selinux race race-swarm sim soak
 
 .PHONY: full $(FULL)
 full: export SKEP_SEED := $(shell date +%s)
@@ -141,6 +141,9 @@ full-compat: e2e-deps ## third-party clients, compose keys, and the test suites 
 		$(foreach p,docker jsondiff paramiko pytest pytest-timeout,/usr/share/doc/python3-$(p):python3-$(p))
 	SKEP_FULL=1 $(GO) test -count=1 -run '^TestKeys$$' ./internal/edge/compose
 	SKEP_FULL=1 $(E2ETEST) ./e2e/compat
+
+full-https: e2e-deps ## the HTTPS router under load and failures, and every way to obtain a certificate
+	SKEP_FULL=1 $(E2ETEST) ./e2e/https
 
 full-install: e2e-deps $(BIN)/cyclonedx-gomod ## the .rpm, reproducible packages and go install
 	@./tools/deps.sh dnf:dnf rpmsign:rpm createrepo_c:createrepo-c
@@ -248,6 +251,10 @@ generate: ## regenerate api from its .proto files, and the reference pages from 
 $(BIN)/golangci-lint: tools/golangci-lint/go.mod
 	@mkdir -p $(BIN)
 	cd tools/golangci-lint && $(GO) build -o ../../$(BIN)/golangci-lint github.com/golangci/golangci-lint/v2/cmd/golangci-lint
+
+$(BIN)/pebble: tools/pebble/go.mod
+	@mkdir -p $(BIN)
+	cd tools/pebble && $(GOBUILD) -o ../../$(BIN)/pebble github.com/letsencrypt/pebble/v2/cmd/pebble
 
 $(BIN)/gotestsum: tools/gotestsum/go.mod
 	@mkdir -p $(BIN)

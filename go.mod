@@ -17,6 +17,7 @@ require (
 	github.com/chromedp/chromedp v0.24.8
 	github.com/fluent/fluent-logger-golang v1.10.2
 	github.com/hashicorp/memberlist v0.7.0
+	github.com/mholt/acmez/v3 v3.1.7
 	github.com/miekg/dns v1.1.73
 	github.com/moby/go-archive v0.2.0
 	github.com/moby/patternmatcher v0.6.1

@@ -11,6 +11,7 @@ package skepv1
 import (
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
+	durationpb "google.golang.org/protobuf/types/known/durationpb"
 	timestamppb "google.golang.org/protobuf/types/known/timestamppb"
 	reflect "reflect"
 	sync "sync"
@@ -35,8 +36,9 @@ type HTTPSSettings struct {
 	HttpPort  uint32 `protobuf:"varint,3,opt,name=http_port,json=httpPort,proto3" json:"http_port,omitempty"`
 	HttpsPort uint32 `protobuf:"varint,4,opt,name=https_port,json=httpsPort,proto3" json:"https_port,omitempty"`
 	// As in RouterSettings.
-	TrustedProxies []string `protobuf:"bytes,5,rep,name=trusted_proxies,json=trustedProxies,proto3" json:"trusted_proxies,omitempty"`
-	ProxyProtocol  bool     `protobuf:"varint,6,opt,name=proxy_protocol,json=proxyProtocol,proto3" json:"proxy_protocol,omitempty"`
+	TrustedProxies []string      `protobuf:"bytes,5,rep,name=trusted_proxies,json=trustedProxies,proto3" json:"trusted_proxies,omitempty"`
+	ProxyProtocol  bool          `protobuf:"varint,6,opt,name=proxy_protocol,json=proxyProtocol,proto3" json:"proxy_protocol,omitempty"`
+	Acme           *ACMESettings `protobuf:"bytes,7,opt,name=acme,proto3" json:"acme,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -113,6 +115,645 @@ func (x *HTTPSSettings) GetProxyProtocol() bool {
 	return false
 }
 
+func (x *HTTPSSettings) GetAcme() *ACMESettings {
+	if x != nil {
+		return x.Acme
+	}
+	return nil
+}
+
+// ACMESettings say where and how certificates are ordered. Their secrets are in HTTPSKeys.
+type ACMESettings struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The URL of the authority's directory.
+	Directory string `protobuf:"bytes,1,opt,name=directory,proto3" json:"directory,omitempty"`
+	// Certificates in PEM form that verify the directory's server; empty for those of the host.
+	Root string `protobuf:"bytes,2,opt,name=root,proto3" json:"root,omitempty"`
+	// The key ID of an external account.
+	EabKeyId string `protobuf:"bytes,3,opt,name=eab_key_id,json=eabKeyId,proto3" json:"eab_key_id,omitempty"`
+	// The certificate profile; empty for the authority's default.
+	Profile string `protobuf:"bytes,4,opt,name=profile,proto3" json:"profile,omitempty"`
+	// The account's contact address.
+	Email string `protobuf:"bytes,5,opt,name=email,proto3" json:"email,omitempty"`
+	// If true, names below .test and .internal are also ordered from this authority.
+	Internal bool `protobuf:"varint,6,opt,name=internal,proto3" json:"internal,omitempty"`
+	// The recursive DNS server for the leader's lookups, as HOST:PORT; empty for those of the host.
+	Resolver string `protobuf:"bytes,7,opt,name=resolver,proto3" json:"resolver,omitempty"`
+	// The server that accepts RFC 2136 updates for DNS-01, as HOST:PORT, and the name and algorithm of its TSIG key.
+	DnsServer     string `protobuf:"bytes,8,opt,name=dns_server,json=dnsServer,proto3" json:"dns_server,omitempty"`
+	TsigName      string `protobuf:"bytes,9,opt,name=tsig_name,json=tsigName,proto3" json:"tsig_name,omitempty"`
+	TsigAlgorithm string `protobuf:"bytes,10,opt,name=tsig_algorithm,json=tsigAlgorithm,proto3" json:"tsig_algorithm,omitempty"`
+	// The name of the service that publishes records for DNS-01 instead.
+	DnsJob        string `protobuf:"bytes,11,opt,name=dns_job,json=dnsJob,proto3" json:"dns_job,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ACMESettings) Reset() {
+	*x = ACMESettings{}
+	mi := &file_skep_v1_https_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ACMESettings) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ACMESettings) ProtoMessage() {}
+
+func (x *ACMESettings) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_https_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ACMESettings.ProtoReflect.Descriptor instead.
+func (*ACMESettings) Descriptor() ([]byte, []int) {
+	return file_skep_v1_https_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *ACMESettings) GetDirectory() string {
+	if x != nil {
+		return x.Directory
+	}
+	return ""
+}
+
+func (x *ACMESettings) GetRoot() string {
+	if x != nil {
+		return x.Root
+	}
+	return ""
+}
+
+func (x *ACMESettings) GetEabKeyId() string {
+	if x != nil {
+		return x.EabKeyId
+	}
+	return ""
+}
+
+func (x *ACMESettings) GetProfile() string {
+	if x != nil {
+		return x.Profile
+	}
+	return ""
+}
+
+func (x *ACMESettings) GetEmail() string {
+	if x != nil {
+		return x.Email
+	}
+	return ""
+}
+
+func (x *ACMESettings) GetInternal() bool {
+	if x != nil {
+		return x.Internal
+	}
+	return false
+}
+
+func (x *ACMESettings) GetResolver() string {
+	if x != nil {
+		return x.Resolver
+	}
+	return ""
+}
+
+func (x *ACMESettings) GetDnsServer() string {
+	if x != nil {
+		return x.DnsServer
+	}
+	return ""
+}
+
+func (x *ACMESettings) GetTsigName() string {
+	if x != nil {
+		return x.TsigName
+	}
+	return ""
+}
+
+func (x *ACMESettings) GetTsigAlgorithm() string {
+	if x != nil {
+		return x.TsigAlgorithm
+	}
+	return ""
+}
+
+func (x *ACMESettings) GetDnsJob() string {
+	if x != nil {
+		return x.DnsJob
+	}
+	return ""
+}
+
+// EnableHTTPSRequest holds the settings to change. An unset field keeps its value, and an empty one restores the default.
+type EnableHTTPSRequest struct {
+	state          protoimpl.MessageState     `protogen:"open.v1"`
+	Constraints    *EnableHTTPSRequest_Values `protobuf:"bytes,1,opt,name=constraints,proto3" json:"constraints,omitempty"`
+	HttpPort       *uint32                    `protobuf:"varint,2,opt,name=http_port,json=httpPort,proto3,oneof" json:"http_port,omitempty"`
+	HttpsPort      *uint32                    `protobuf:"varint,3,opt,name=https_port,json=httpsPort,proto3,oneof" json:"https_port,omitempty"`
+	TrustedProxies *EnableHTTPSRequest_Values `protobuf:"bytes,4,opt,name=trusted_proxies,json=trustedProxies,proto3" json:"trusted_proxies,omitempty"`
+	ProxyProtocol  *bool                      `protobuf:"varint,5,opt,name=proxy_protocol,json=proxyProtocol,proto3,oneof" json:"proxy_protocol,omitempty"`
+	// As in ACMESettings.
+	Directory *string `protobuf:"bytes,6,opt,name=directory,proto3,oneof" json:"directory,omitempty"`
+	Root      []byte  `protobuf:"bytes,7,opt,name=root,proto3,oneof" json:"root,omitempty"`
+	// KEY-ID:KEY, with the key in base64.
+	Eab       *string `protobuf:"bytes,8,opt,name=eab,proto3,oneof" json:"eab,omitempty"`
+	Profile   *string `protobuf:"bytes,9,opt,name=profile,proto3,oneof" json:"profile,omitempty"`
+	Email     *string `protobuf:"bytes,10,opt,name=email,proto3,oneof" json:"email,omitempty"`
+	Internal  *bool   `protobuf:"varint,11,opt,name=internal,proto3,oneof" json:"internal,omitempty"`
+	Resolver  *string `protobuf:"bytes,12,opt,name=resolver,proto3,oneof" json:"resolver,omitempty"`
+	DnsServer *string `protobuf:"bytes,13,opt,name=dns_server,json=dnsServer,proto3,oneof" json:"dns_server,omitempty"`
+	// [ALGORITHM:]NAME:SECRET, with the secret in base64.
+	Tsig          *string `protobuf:"bytes,14,opt,name=tsig,proto3,oneof" json:"tsig,omitempty"`
+	DnsJob        *string `protobuf:"bytes,15,opt,name=dns_job,json=dnsJob,proto3,oneof" json:"dns_job,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EnableHTTPSRequest) Reset() {
+	*x = EnableHTTPSRequest{}
+	mi := &file_skep_v1_https_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EnableHTTPSRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EnableHTTPSRequest) ProtoMessage() {}
+
+func (x *EnableHTTPSRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_https_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EnableHTTPSRequest.ProtoReflect.Descriptor instead.
+func (*EnableHTTPSRequest) Descriptor() ([]byte, []int) {
+	return file_skep_v1_https_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *EnableHTTPSRequest) GetConstraints() *EnableHTTPSRequest_Values {
+	if x != nil {
+		return x.Constraints
+	}
+	return nil
+}
+
+func (x *EnableHTTPSRequest) GetHttpPort() uint32 {
+	if x != nil && x.HttpPort != nil {
+		return *x.HttpPort
+	}
+	return 0
+}
+
+func (x *EnableHTTPSRequest) GetHttpsPort() uint32 {
+	if x != nil && x.HttpsPort != nil {
+		return *x.HttpsPort
+	}
+	return 0
+}
+
+func (x *EnableHTTPSRequest) GetTrustedProxies() *EnableHTTPSRequest_Values {
+	if x != nil {
+		return x.TrustedProxies
+	}
+	return nil
+}
+
+func (x *EnableHTTPSRequest) GetProxyProtocol() bool {
+	if x != nil && x.ProxyProtocol != nil {
+		return *x.ProxyProtocol
+	}
+	return false
+}
+
+func (x *EnableHTTPSRequest) GetDirectory() string {
+	if x != nil && x.Directory != nil {
+		return *x.Directory
+	}
+	return ""
+}
+
+func (x *EnableHTTPSRequest) GetRoot() []byte {
+	if x != nil {
+		return x.Root
+	}
+	return nil
+}
+
+func (x *EnableHTTPSRequest) GetEab() string {
+	if x != nil && x.Eab != nil {
+		return *x.Eab
+	}
+	return ""
+}
+
+func (x *EnableHTTPSRequest) GetProfile() string {
+	if x != nil && x.Profile != nil {
+		return *x.Profile
+	}
+	return ""
+}
+
+func (x *EnableHTTPSRequest) GetEmail() string {
+	if x != nil && x.Email != nil {
+		return *x.Email
+	}
+	return ""
+}
+
+func (x *EnableHTTPSRequest) GetInternal() bool {
+	if x != nil && x.Internal != nil {
+		return *x.Internal
+	}
+	return false
+}
+
+func (x *EnableHTTPSRequest) GetResolver() string {
+	if x != nil && x.Resolver != nil {
+		return *x.Resolver
+	}
+	return ""
+}
+
+func (x *EnableHTTPSRequest) GetDnsServer() string {
+	if x != nil && x.DnsServer != nil {
+		return *x.DnsServer
+	}
+	return ""
+}
+
+func (x *EnableHTTPSRequest) GetTsig() string {
+	if x != nil && x.Tsig != nil {
+		return *x.Tsig
+	}
+	return ""
+}
+
+func (x *EnableHTTPSRequest) GetDnsJob() string {
+	if x != nil && x.DnsJob != nil {
+		return *x.DnsJob
+	}
+	return ""
+}
+
+type EnableHTTPSResponse struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Settings *HTTPSSettings         `protobuf:"bytes,1,opt,name=settings,proto3" json:"settings,omitempty"`
+	// The number of nodes that route, and of all nodes.
+	RoutingNodes  uint32   `protobuf:"varint,2,opt,name=routing_nodes,json=routingNodes,proto3" json:"routing_nodes,omitempty"`
+	Nodes         uint32   `protobuf:"varint,3,opt,name=nodes,proto3" json:"nodes,omitempty"`
+	Warnings      []string `protobuf:"bytes,4,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EnableHTTPSResponse) Reset() {
+	*x = EnableHTTPSResponse{}
+	mi := &file_skep_v1_https_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EnableHTTPSResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EnableHTTPSResponse) ProtoMessage() {}
+
+func (x *EnableHTTPSResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_https_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EnableHTTPSResponse.ProtoReflect.Descriptor instead.
+func (*EnableHTTPSResponse) Descriptor() ([]byte, []int) {
+	return file_skep_v1_https_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *EnableHTTPSResponse) GetSettings() *HTTPSSettings {
+	if x != nil {
+		return x.Settings
+	}
+	return nil
+}
+
+func (x *EnableHTTPSResponse) GetRoutingNodes() uint32 {
+	if x != nil {
+		return x.RoutingNodes
+	}
+	return 0
+}
+
+func (x *EnableHTTPSResponse) GetNodes() uint32 {
+	if x != nil {
+		return x.Nodes
+	}
+	return 0
+}
+
+func (x *EnableHTTPSResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
+type DisableHTTPSRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// If true, HTTPS is disabled even if services have routes.
+	Force         bool `protobuf:"varint,1,opt,name=force,proto3" json:"force,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DisableHTTPSRequest) Reset() {
+	*x = DisableHTTPSRequest{}
+	mi := &file_skep_v1_https_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DisableHTTPSRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DisableHTTPSRequest) ProtoMessage() {}
+
+func (x *DisableHTTPSRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_https_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DisableHTTPSRequest.ProtoReflect.Descriptor instead.
+func (*DisableHTTPSRequest) Descriptor() ([]byte, []int) {
+	return file_skep_v1_https_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *DisableHTTPSRequest) GetForce() bool {
+	if x != nil {
+		return x.Force
+	}
+	return false
+}
+
+type DisableHTTPSResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The services whose routes are no longer served, sorted.
+	Services      []string `protobuf:"bytes,1,rep,name=services,proto3" json:"services,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DisableHTTPSResponse) Reset() {
+	*x = DisableHTTPSResponse{}
+	mi := &file_skep_v1_https_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DisableHTTPSResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DisableHTTPSResponse) ProtoMessage() {}
+
+func (x *DisableHTTPSResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_https_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DisableHTTPSResponse.ProtoReflect.Descriptor instead.
+func (*DisableHTTPSResponse) Descriptor() ([]byte, []int) {
+	return file_skep_v1_https_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *DisableHTTPSResponse) GetServices() []string {
+	if x != nil {
+		return x.Services
+	}
+	return nil
+}
+
+type RenewCertificatesRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Host  string                 `protobuf:"bytes,1,opt,name=host,proto3" json:"host,omitempty"`
+	// Set instead of host for all hosts in the caller's scope.
+	All           bool `protobuf:"varint,2,opt,name=all,proto3" json:"all,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RenewCertificatesRequest) Reset() {
+	*x = RenewCertificatesRequest{}
+	mi := &file_skep_v1_https_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RenewCertificatesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RenewCertificatesRequest) ProtoMessage() {}
+
+func (x *RenewCertificatesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_https_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RenewCertificatesRequest.ProtoReflect.Descriptor instead.
+func (*RenewCertificatesRequest) Descriptor() ([]byte, []int) {
+	return file_skep_v1_https_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *RenewCertificatesRequest) GetHost() string {
+	if x != nil {
+		return x.Host
+	}
+	return ""
+}
+
+func (x *RenewCertificatesRequest) GetAll() bool {
+	if x != nil {
+		return x.All
+	}
+	return false
+}
+
+type RenewCertificatesResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The state of each certificate after the request, sorted by host.
+	Certificates  []*CertificateStatus `protobuf:"bytes,1,rep,name=certificates,proto3" json:"certificates,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RenewCertificatesResponse) Reset() {
+	*x = RenewCertificatesResponse{}
+	mi := &file_skep_v1_https_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RenewCertificatesResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RenewCertificatesResponse) ProtoMessage() {}
+
+func (x *RenewCertificatesResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_https_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RenewCertificatesResponse.ProtoReflect.Descriptor instead.
+func (*RenewCertificatesResponse) Descriptor() ([]byte, []int) {
+	return file_skep_v1_https_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *RenewCertificatesResponse) GetCertificates() []*CertificateStatus {
+	if x != nil {
+		return x.Certificates
+	}
+	return nil
+}
+
+type GetLocalRootRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetLocalRootRequest) Reset() {
+	*x = GetLocalRootRequest{}
+	mi := &file_skep_v1_https_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetLocalRootRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetLocalRootRequest) ProtoMessage() {}
+
+func (x *GetLocalRootRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_https_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetLocalRootRequest.ProtoReflect.Descriptor instead.
+func (*GetLocalRootRequest) Descriptor() ([]byte, []int) {
+	return file_skep_v1_https_proto_rawDescGZIP(), []int{8}
+}
+
+type GetLocalRootResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// In PEM form.
+	Certificate   string `protobuf:"bytes,1,opt,name=certificate,proto3" json:"certificate,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetLocalRootResponse) Reset() {
+	*x = GetLocalRootResponse{}
+	mi := &file_skep_v1_https_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetLocalRootResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetLocalRootResponse) ProtoMessage() {}
+
+func (x *GetLocalRootResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_https_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetLocalRootResponse.ProtoReflect.Descriptor instead.
+func (*GetLocalRootResponse) Descriptor() ([]byte, []int) {
+	return file_skep_v1_https_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *GetLocalRootResponse) GetCertificate() string {
+	if x != nil {
+		return x.Certificate
+	}
+	return ""
+}
+
 // CertificateStatus describes the certificate of one host.
 type CertificateStatus struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -131,7 +772,7 @@ type CertificateStatus struct {
 
 func (x *CertificateStatus) Reset() {
 	*x = CertificateStatus{}
-	mi := &file_skep_v1_https_proto_msgTypes[1]
+	mi := &file_skep_v1_https_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -143,7 +784,7 @@ func (x *CertificateStatus) String() string {
 func (*CertificateStatus) ProtoMessage() {}
 
 func (x *CertificateStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_https_proto_msgTypes[1]
+	mi := &file_skep_v1_https_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -156,7 +797,7 @@ func (x *CertificateStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertificateStatus.ProtoReflect.Descriptor instead.
 func (*CertificateStatus) Descriptor() ([]byte, []int) {
-	return file_skep_v1_https_proto_rawDescGZIP(), []int{1}
+	return file_skep_v1_https_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *CertificateStatus) GetHost() string {
@@ -194,11 +835,939 @@ func (x *CertificateStatus) GetNotes() []string {
 	return nil
 }
 
+// HTTPSKeys is the payload of the resource of kind skep.https-keys. No API returns it.
+type HTTPSKeys struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The local authority, in PEM form.
+	LocalRoot []byte `protobuf:"bytes,1,opt,name=local_root,json=localRoot,proto3" json:"local_root,omitempty"`
+	LocalKey  []byte `protobuf:"bytes,2,opt,name=local_key,json=localKey,proto3" json:"local_key,omitempty"`
+	// The key of the ACME account, in PEM form. It is the same for every authority.
+	AccountKey    []byte `protobuf:"bytes,3,opt,name=account_key,json=accountKey,proto3" json:"account_key,omitempty"`
+	EabKey        []byte `protobuf:"bytes,4,opt,name=eab_key,json=eabKey,proto3" json:"eab_key,omitempty"`
+	TsigSecret    []byte `protobuf:"bytes,5,opt,name=tsig_secret,json=tsigSecret,proto3" json:"tsig_secret,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HTTPSKeys) Reset() {
+	*x = HTTPSKeys{}
+	mi := &file_skep_v1_https_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HTTPSKeys) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HTTPSKeys) ProtoMessage() {}
+
+func (x *HTTPSKeys) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_https_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HTTPSKeys.ProtoReflect.Descriptor instead.
+func (*HTTPSKeys) Descriptor() ([]byte, []int) {
+	return file_skep_v1_https_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *HTTPSKeys) GetLocalRoot() []byte {
+	if x != nil {
+		return x.LocalRoot
+	}
+	return nil
+}
+
+func (x *HTTPSKeys) GetLocalKey() []byte {
+	if x != nil {
+		return x.LocalKey
+	}
+	return nil
+}
+
+func (x *HTTPSKeys) GetAccountKey() []byte {
+	if x != nil {
+		return x.AccountKey
+	}
+	return nil
+}
+
+func (x *HTTPSKeys) GetEabKey() []byte {
+	if x != nil {
+		return x.EabKey
+	}
+	return nil
+}
+
+func (x *HTTPSKeys) GetTsigSecret() []byte {
+	if x != nil {
+		return x.TsigSecret
+	}
+	return nil
+}
+
+// ACMEAccount is the payload of the resource of kind skep.https-account.
+type ACMEAccount struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The authority that the other fields refer to.
+	Directory string `protobuf:"bytes,1,opt,name=directory,proto3" json:"directory,omitempty"`
+	// Empty until the account is registered.
+	Url   string `protobuf:"bytes,2,opt,name=url,proto3" json:"url,omitempty"`
+	Email string `protobuf:"bytes,3,opt,name=email,proto3" json:"email,omitempty"`
+	// The thumbprint of HTTPSKeys.account_key.
+	Thumbprint string `protobuf:"bytes,4,opt,name=thumbprint,proto3" json:"thumbprint,omitempty"`
+	// Why the leader's last attempt to reach the authority or to register failed.
+	Error string `protobuf:"bytes,5,opt,name=error,proto3" json:"error,omitempty"`
+	// How far the authority's clock is ahead of the leader's.
+	ClockOffset *durationpb.Duration `protobuf:"bytes,6,opt,name=clock_offset,json=clockOffset,proto3" json:"clock_offset,omitempty"`
+	// Oldest first.
+	Orders        []*ACMEAccount_Order `protobuf:"bytes,7,rep,name=orders,proto3" json:"orders,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ACMEAccount) Reset() {
+	*x = ACMEAccount{}
+	mi := &file_skep_v1_https_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ACMEAccount) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ACMEAccount) ProtoMessage() {}
+
+func (x *ACMEAccount) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_https_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ACMEAccount.ProtoReflect.Descriptor instead.
+func (*ACMEAccount) Descriptor() ([]byte, []int) {
+	return file_skep_v1_https_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *ACMEAccount) GetDirectory() string {
+	if x != nil {
+		return x.Directory
+	}
+	return ""
+}
+
+func (x *ACMEAccount) GetUrl() string {
+	if x != nil {
+		return x.Url
+	}
+	return ""
+}
+
+func (x *ACMEAccount) GetEmail() string {
+	if x != nil {
+		return x.Email
+	}
+	return ""
+}
+
+func (x *ACMEAccount) GetThumbprint() string {
+	if x != nil {
+		return x.Thumbprint
+	}
+	return ""
+}
+
+func (x *ACMEAccount) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
+func (x *ACMEAccount) GetClockOffset() *durationpb.Duration {
+	if x != nil {
+		return x.ClockOffset
+	}
+	return nil
+}
+
+func (x *ACMEAccount) GetOrders() []*ACMEAccount_Order {
+	if x != nil {
+		return x.Orders
+	}
+	return nil
+}
+
+// HostCertificate is the payload of a resource of kind skep.https-certificate: the certificate of one host, and the
+// attempts to obtain the next one. No API returns it. Times are by the clock of the authority.
+type HostCertificate struct {
+	state   protoimpl.MessageState   `protogen:"open.v1"`
+	Host    string                   `protobuf:"bytes,1,opt,name=host,proto3" json:"host,omitempty"`
+	Current *HostCertificate_Issued  `protobuf:"bytes,2,opt,name=current,proto3" json:"current,omitempty"`
+	Order   *HostCertificate_Order   `protobuf:"bytes,3,opt,name=order,proto3" json:"order,omitempty"`
+	Failure *HostCertificate_Failure `protobuf:"bytes,4,opt,name=failure,proto3" json:"failure,omitempty"`
+	Lookup  *HostCertificate_Lookup  `protobuf:"bytes,5,opt,name=lookup,proto3" json:"lookup,omitempty"`
+	// The record that may be published, until it is removed.
+	Txt *HostCertificate_TXT `protobuf:"bytes,6,opt,name=txt,proto3" json:"txt,omitempty"`
+	// The type of the last challenge that succeeded.
+	Challenge string `protobuf:"bytes,7,opt,name=challenge,proto3" json:"challenge,omitempty"`
+	// True if a user asked to replace the certificate.
+	Requested bool `protobuf:"varint,8,opt,name=requested,proto3" json:"requested,omitempty"`
+	// True if the next attempt skips the backoff.
+	Retry bool `protobuf:"varint,9,opt,name=retry,proto3" json:"retry,omitempty"`
+	// True once the name has been ordered.
+	Ordered bool `protobuf:"varint,10,opt,name=ordered,proto3" json:"ordered,omitempty"`
+	// Recent failed validations, and recent certificates that were not regular renewals; oldest first.
+	FailedValidations []*timestamppb.Timestamp `protobuf:"bytes,11,rep,name=failed_validations,json=failedValidations,proto3" json:"failed_validations,omitempty"`
+	ExtraCertificates []*timestamppb.Timestamp `protobuf:"bytes,12,rep,name=extra_certificates,json=extraCertificates,proto3" json:"extra_certificates,omitempty"`
+	// The number of whole days for which leaders have seen the host without a route.
+	UnusedDays    uint32 `protobuf:"varint,13,opt,name=unused_days,json=unusedDays,proto3" json:"unused_days,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HostCertificate) Reset() {
+	*x = HostCertificate{}
+	mi := &file_skep_v1_https_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HostCertificate) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HostCertificate) ProtoMessage() {}
+
+func (x *HostCertificate) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_https_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HostCertificate.ProtoReflect.Descriptor instead.
+func (*HostCertificate) Descriptor() ([]byte, []int) {
+	return file_skep_v1_https_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *HostCertificate) GetHost() string {
+	if x != nil {
+		return x.Host
+	}
+	return ""
+}
+
+func (x *HostCertificate) GetCurrent() *HostCertificate_Issued {
+	if x != nil {
+		return x.Current
+	}
+	return nil
+}
+
+func (x *HostCertificate) GetOrder() *HostCertificate_Order {
+	if x != nil {
+		return x.Order
+	}
+	return nil
+}
+
+func (x *HostCertificate) GetFailure() *HostCertificate_Failure {
+	if x != nil {
+		return x.Failure
+	}
+	return nil
+}
+
+func (x *HostCertificate) GetLookup() *HostCertificate_Lookup {
+	if x != nil {
+		return x.Lookup
+	}
+	return nil
+}
+
+func (x *HostCertificate) GetTxt() *HostCertificate_TXT {
+	if x != nil {
+		return x.Txt
+	}
+	return nil
+}
+
+func (x *HostCertificate) GetChallenge() string {
+	if x != nil {
+		return x.Challenge
+	}
+	return ""
+}
+
+func (x *HostCertificate) GetRequested() bool {
+	if x != nil {
+		return x.Requested
+	}
+	return false
+}
+
+func (x *HostCertificate) GetRetry() bool {
+	if x != nil {
+		return x.Retry
+	}
+	return false
+}
+
+func (x *HostCertificate) GetOrdered() bool {
+	if x != nil {
+		return x.Ordered
+	}
+	return false
+}
+
+func (x *HostCertificate) GetFailedValidations() []*timestamppb.Timestamp {
+	if x != nil {
+		return x.FailedValidations
+	}
+	return nil
+}
+
+func (x *HostCertificate) GetExtraCertificates() []*timestamppb.Timestamp {
+	if x != nil {
+		return x.ExtraCertificates
+	}
+	return nil
+}
+
+func (x *HostCertificate) GetUnusedDays() uint32 {
+	if x != nil {
+		return x.UnusedDays
+	}
+	return 0
+}
+
+// Values is a list that replaces the stored one.
+type EnableHTTPSRequest_Values struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Values        []string               `protobuf:"bytes,1,rep,name=values,proto3" json:"values,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EnableHTTPSRequest_Values) Reset() {
+	*x = EnableHTTPSRequest_Values{}
+	mi := &file_skep_v1_https_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EnableHTTPSRequest_Values) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EnableHTTPSRequest_Values) ProtoMessage() {}
+
+func (x *EnableHTTPSRequest_Values) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_https_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EnableHTTPSRequest_Values.ProtoReflect.Descriptor instead.
+func (*EnableHTTPSRequest_Values) Descriptor() ([]byte, []int) {
+	return file_skep_v1_https_proto_rawDescGZIP(), []int{2, 0}
+}
+
+func (x *EnableHTTPSRequest_Values) GetValues() []string {
+	if x != nil {
+		return x.Values
+	}
+	return nil
+}
+
+// Order is an order that counts against a limit.
+type ACMEAccount_Order struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	At    *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=at,proto3" json:"at,omitempty"`
+	// Set for the first order of a name whose owner has a weekly limit.
+	Tenant        string `protobuf:"bytes,2,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ACMEAccount_Order) Reset() {
+	*x = ACMEAccount_Order{}
+	mi := &file_skep_v1_https_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ACMEAccount_Order) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ACMEAccount_Order) ProtoMessage() {}
+
+func (x *ACMEAccount_Order) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_https_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ACMEAccount_Order.ProtoReflect.Descriptor instead.
+func (*ACMEAccount_Order) Descriptor() ([]byte, []int) {
+	return file_skep_v1_https_proto_rawDescGZIP(), []int{12, 0}
+}
+
+func (x *ACMEAccount_Order) GetAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.At
+	}
+	return nil
+}
+
+func (x *ACMEAccount_Order) GetTenant() string {
+	if x != nil {
+		return x.Tenant
+	}
+	return ""
+}
+
+// Issued is a certificate with its key.
+type HostCertificate_Issued struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// In PEM form.
+	Chain []byte `protobuf:"bytes,1,opt,name=chain,proto3" json:"chain,omitempty"`
+	Key   []byte `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
+	// The URL of an ACME directory, or "local".
+	Issuer   string                 `protobuf:"bytes,3,opt,name=issuer,proto3" json:"issuer,omitempty"`
+	Obtained *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=obtained,proto3" json:"obtained,omitempty"`
+	NotAfter *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=not_after,json=notAfter,proto3" json:"not_after,omitempty"`
+	RenewAt  *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=renew_at,json=renewAt,proto3" json:"renew_at,omitempty"`
+	// The renewal window that the authority suggests (ARI); unset without one.
+	WindowStart *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=window_start,json=windowStart,proto3" json:"window_start,omitempty"`
+	WindowEnd   *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=window_end,json=windowEnd,proto3" json:"window_end,omitempty"`
+	// When to ask for the window again; unset for at once.
+	AskAt         *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=ask_at,json=askAt,proto3" json:"ask_at,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HostCertificate_Issued) Reset() {
+	*x = HostCertificate_Issued{}
+	mi := &file_skep_v1_https_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HostCertificate_Issued) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HostCertificate_Issued) ProtoMessage() {}
+
+func (x *HostCertificate_Issued) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_https_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HostCertificate_Issued.ProtoReflect.Descriptor instead.
+func (*HostCertificate_Issued) Descriptor() ([]byte, []int) {
+	return file_skep_v1_https_proto_rawDescGZIP(), []int{13, 0}
+}
+
+func (x *HostCertificate_Issued) GetChain() []byte {
+	if x != nil {
+		return x.Chain
+	}
+	return nil
+}
+
+func (x *HostCertificate_Issued) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *HostCertificate_Issued) GetIssuer() string {
+	if x != nil {
+		return x.Issuer
+	}
+	return ""
+}
+
+func (x *HostCertificate_Issued) GetObtained() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Obtained
+	}
+	return nil
+}
+
+func (x *HostCertificate_Issued) GetNotAfter() *timestamppb.Timestamp {
+	if x != nil {
+		return x.NotAfter
+	}
+	return nil
+}
+
+func (x *HostCertificate_Issued) GetRenewAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.RenewAt
+	}
+	return nil
+}
+
+func (x *HostCertificate_Issued) GetWindowStart() *timestamppb.Timestamp {
+	if x != nil {
+		return x.WindowStart
+	}
+	return nil
+}
+
+func (x *HostCertificate_Issued) GetWindowEnd() *timestamppb.Timestamp {
+	if x != nil {
+		return x.WindowEnd
+	}
+	return nil
+}
+
+func (x *HostCertificate_Issued) GetAskAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.AskAt
+	}
+	return nil
+}
+
+// Order is an ACME order in progress.
+type HostCertificate_Order struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The key of the next certificate, in PEM form.
+	Key []byte `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	// The URLs of the account, and of the order once the authority has created it.
+	Account string                 `protobuf:"bytes,2,opt,name=account,proto3" json:"account,omitempty"`
+	Url     string                 `protobuf:"bytes,3,opt,name=url,proto3" json:"url,omitempty"`
+	Started *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=started,proto3" json:"started,omitempty"`
+	// The type of the challenge, once it is chosen.
+	Challenge string `protobuf:"bytes,5,opt,name=challenge,proto3" json:"challenge,omitempty"`
+	// The response to a TLS-ALPN-01 challenge, in PEM form.
+	AlpnChain     []byte `protobuf:"bytes,6,opt,name=alpn_chain,json=alpnChain,proto3" json:"alpn_chain,omitempty"`
+	AlpnKey       []byte `protobuf:"bytes,7,opt,name=alpn_key,json=alpnKey,proto3" json:"alpn_key,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HostCertificate_Order) Reset() {
+	*x = HostCertificate_Order{}
+	mi := &file_skep_v1_https_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HostCertificate_Order) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HostCertificate_Order) ProtoMessage() {}
+
+func (x *HostCertificate_Order) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_https_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HostCertificate_Order.ProtoReflect.Descriptor instead.
+func (*HostCertificate_Order) Descriptor() ([]byte, []int) {
+	return file_skep_v1_https_proto_rawDescGZIP(), []int{13, 1}
+}
+
+func (x *HostCertificate_Order) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *HostCertificate_Order) GetAccount() string {
+	if x != nil {
+		return x.Account
+	}
+	return ""
+}
+
+func (x *HostCertificate_Order) GetUrl() string {
+	if x != nil {
+		return x.Url
+	}
+	return ""
+}
+
+func (x *HostCertificate_Order) GetStarted() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Started
+	}
+	return nil
+}
+
+func (x *HostCertificate_Order) GetChallenge() string {
+	if x != nil {
+		return x.Challenge
+	}
+	return ""
+}
+
+func (x *HostCertificate_Order) GetAlpnChain() []byte {
+	if x != nil {
+		return x.AlpnChain
+	}
+	return nil
+}
+
+func (x *HostCertificate_Order) GetAlpnKey() []byte {
+	if x != nil {
+		return x.AlpnKey
+	}
+	return nil
+}
+
+// Failure describes the failed attempts since the last certificate.
+type HostCertificate_Failure struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Count uint32                 `protobuf:"varint,1,opt,name=count,proto3" json:"count,omitempty"`
+	First *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=first,proto3" json:"first,omitempty"`
+	Last  *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=last,proto3" json:"last,omitempty"`
+	// The last error. Its type is the ACME problem type without the namespace, or empty for other errors.
+	Text string `protobuf:"bytes,4,opt,name=text,proto3" json:"text,omitempty"`
+	Type string `protobuf:"bytes,5,opt,name=type,proto3" json:"type,omitempty"`
+	// True if the authority rejected the name or its validation, as opposed to an outage.
+	Rejected bool `protobuf:"varint,6,opt,name=rejected,proto3" json:"rejected,omitempty"`
+	// The end of the wait that the authority demanded.
+	RetryAfter *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=retry_after,json=retryAfter,proto3" json:"retry_after,omitempty"`
+	// The latest error of each type of challenge that failed, oldest first.
+	Challenges []*HostCertificate_ChallengeError `protobuf:"bytes,8,rep,name=challenges,proto3" json:"challenges,omitempty"`
+	// True if another type of challenge is tried at once.
+	Fallback bool `protobuf:"varint,9,opt,name=fallback,proto3" json:"fallback,omitempty"`
+	// The DNS answers that have been tried.
+	Answers       []string `protobuf:"bytes,10,rep,name=answers,proto3" json:"answers,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HostCertificate_Failure) Reset() {
+	*x = HostCertificate_Failure{}
+	mi := &file_skep_v1_https_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HostCertificate_Failure) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HostCertificate_Failure) ProtoMessage() {}
+
+func (x *HostCertificate_Failure) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_https_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HostCertificate_Failure.ProtoReflect.Descriptor instead.
+func (*HostCertificate_Failure) Descriptor() ([]byte, []int) {
+	return file_skep_v1_https_proto_rawDescGZIP(), []int{13, 2}
+}
+
+func (x *HostCertificate_Failure) GetCount() uint32 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+func (x *HostCertificate_Failure) GetFirst() *timestamppb.Timestamp {
+	if x != nil {
+		return x.First
+	}
+	return nil
+}
+
+func (x *HostCertificate_Failure) GetLast() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Last
+	}
+	return nil
+}
+
+func (x *HostCertificate_Failure) GetText() string {
+	if x != nil {
+		return x.Text
+	}
+	return ""
+}
+
+func (x *HostCertificate_Failure) GetType() string {
+	if x != nil {
+		return x.Type
+	}
+	return ""
+}
+
+func (x *HostCertificate_Failure) GetRejected() bool {
+	if x != nil {
+		return x.Rejected
+	}
+	return false
+}
+
+func (x *HostCertificate_Failure) GetRetryAfter() *timestamppb.Timestamp {
+	if x != nil {
+		return x.RetryAfter
+	}
+	return nil
+}
+
+func (x *HostCertificate_Failure) GetChallenges() []*HostCertificate_ChallengeError {
+	if x != nil {
+		return x.Challenges
+	}
+	return nil
+}
+
+func (x *HostCertificate_Failure) GetFallback() bool {
+	if x != nil {
+		return x.Fallback
+	}
+	return false
+}
+
+func (x *HostCertificate_Failure) GetAnswers() []string {
+	if x != nil {
+		return x.Answers
+	}
+	return nil
+}
+
+type HostCertificate_ChallengeError struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Challenge     string                 `protobuf:"bytes,1,opt,name=challenge,proto3" json:"challenge,omitempty"`
+	Text          string                 `protobuf:"bytes,2,opt,name=text,proto3" json:"text,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HostCertificate_ChallengeError) Reset() {
+	*x = HostCertificate_ChallengeError{}
+	mi := &file_skep_v1_https_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HostCertificate_ChallengeError) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HostCertificate_ChallengeError) ProtoMessage() {}
+
+func (x *HostCertificate_ChallengeError) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_https_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HostCertificate_ChallengeError.ProtoReflect.Descriptor instead.
+func (*HostCertificate_ChallengeError) Descriptor() ([]byte, []int) {
+	return file_skep_v1_https_proto_rawDescGZIP(), []int{13, 3}
+}
+
+func (x *HostCertificate_ChallengeError) GetChallenge() string {
+	if x != nil {
+		return x.Challenge
+	}
+	return ""
+}
+
+func (x *HostCertificate_ChallengeError) GetText() string {
+	if x != nil {
+		return x.Text
+	}
+	return ""
+}
+
+// Lookup is what the leader found in DNS.
+type HostCertificate_Lookup struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Sorted.
+	Addresses []string `protobuf:"bytes,1,rep,name=addresses,proto3" json:"addresses,omitempty"`
+	// Set while the name has no address.
+	UnresolvedSince *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=unresolved_since,json=unresolvedSince,proto3" json:"unresolved_since,omitempty"`
+	// The domain whose CAA records exclude the authority, if any.
+	CaaDomain     string `protobuf:"bytes,3,opt,name=caa_domain,json=caaDomain,proto3" json:"caa_domain,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HostCertificate_Lookup) Reset() {
+	*x = HostCertificate_Lookup{}
+	mi := &file_skep_v1_https_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HostCertificate_Lookup) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HostCertificate_Lookup) ProtoMessage() {}
+
+func (x *HostCertificate_Lookup) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_https_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HostCertificate_Lookup.ProtoReflect.Descriptor instead.
+func (*HostCertificate_Lookup) Descriptor() ([]byte, []int) {
+	return file_skep_v1_https_proto_rawDescGZIP(), []int{13, 4}
+}
+
+func (x *HostCertificate_Lookup) GetAddresses() []string {
+	if x != nil {
+		return x.Addresses
+	}
+	return nil
+}
+
+func (x *HostCertificate_Lookup) GetUnresolvedSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.UnresolvedSince
+	}
+	return nil
+}
+
+func (x *HostCertificate_Lookup) GetCaaDomain() string {
+	if x != nil {
+		return x.CaaDomain
+	}
+	return ""
+}
+
+// TXT is a record for DNS-01.
+type HostCertificate_TXT struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Value         string                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HostCertificate_TXT) Reset() {
+	*x = HostCertificate_TXT{}
+	mi := &file_skep_v1_https_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HostCertificate_TXT) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HostCertificate_TXT) ProtoMessage() {}
+
+func (x *HostCertificate_TXT) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_https_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HostCertificate_TXT.ProtoReflect.Descriptor instead.
+func (*HostCertificate_TXT) Descriptor() ([]byte, []int) {
+	return file_skep_v1_https_proto_rawDescGZIP(), []int{13, 5}
+}
+
+func (x *HostCertificate_TXT) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *HostCertificate_TXT) GetValue() string {
+	if x != nil {
+		return x.Value
+	}
+	return ""
+}
+
 var File_skep_v1_https_proto protoreflect.FileDescriptor
 
 const file_skep_v1_https_proto_rawDesc = "" +
 	"\n" +
-	"\x13skep/v1/https.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xd7\x01\n" +
+	"\x13skep/v1/https.proto\x12\askep.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\"\x82\x02\n" +
 	"\rHTTPSSettings\x12\x18\n" +
 	"\aenabled\x18\x01 \x01(\bR\aenabled\x12 \n" +
 	"\vconstraints\x18\x02 \x03(\tR\vconstraints\x12\x1b\n" +
@@ -206,13 +1775,178 @@ const file_skep_v1_https_proto_rawDesc = "" +
 	"\n" +
 	"https_port\x18\x04 \x01(\rR\thttpsPort\x12'\n" +
 	"\x0ftrusted_proxies\x18\x05 \x03(\tR\x0etrustedProxies\x12%\n" +
-	"\x0eproxy_protocol\x18\x06 \x01(\bR\rproxyProtocol\"\xa4\x01\n" +
+	"\x0eproxy_protocol\x18\x06 \x01(\bR\rproxyProtocol\x12)\n" +
+	"\x04acme\x18\a \x01(\v2\x15.skep.v1.ACMESettingsR\x04acme\"\xc2\x02\n" +
+	"\fACMESettings\x12\x1c\n" +
+	"\tdirectory\x18\x01 \x01(\tR\tdirectory\x12\x12\n" +
+	"\x04root\x18\x02 \x01(\tR\x04root\x12\x1c\n" +
+	"\n" +
+	"eab_key_id\x18\x03 \x01(\tR\beabKeyId\x12\x18\n" +
+	"\aprofile\x18\x04 \x01(\tR\aprofile\x12\x14\n" +
+	"\x05email\x18\x05 \x01(\tR\x05email\x12\x1a\n" +
+	"\binternal\x18\x06 \x01(\bR\binternal\x12\x1a\n" +
+	"\bresolver\x18\a \x01(\tR\bresolver\x12\x1d\n" +
+	"\n" +
+	"dns_server\x18\b \x01(\tR\tdnsServer\x12\x1b\n" +
+	"\ttsig_name\x18\t \x01(\tR\btsigName\x12%\n" +
+	"\x0etsig_algorithm\x18\n" +
+	" \x01(\tR\rtsigAlgorithm\x12\x17\n" +
+	"\adns_job\x18\v \x01(\tR\x06dnsJob\"\x92\x06\n" +
+	"\x12EnableHTTPSRequest\x12D\n" +
+	"\vconstraints\x18\x01 \x01(\v2\".skep.v1.EnableHTTPSRequest.ValuesR\vconstraints\x12 \n" +
+	"\thttp_port\x18\x02 \x01(\rH\x00R\bhttpPort\x88\x01\x01\x12\"\n" +
+	"\n" +
+	"https_port\x18\x03 \x01(\rH\x01R\thttpsPort\x88\x01\x01\x12K\n" +
+	"\x0ftrusted_proxies\x18\x04 \x01(\v2\".skep.v1.EnableHTTPSRequest.ValuesR\x0etrustedProxies\x12*\n" +
+	"\x0eproxy_protocol\x18\x05 \x01(\bH\x02R\rproxyProtocol\x88\x01\x01\x12!\n" +
+	"\tdirectory\x18\x06 \x01(\tH\x03R\tdirectory\x88\x01\x01\x12\x17\n" +
+	"\x04root\x18\a \x01(\fH\x04R\x04root\x88\x01\x01\x12\x1a\n" +
+	"\x03eab\x18\b \x01(\tB\x03\x80\x01\x01H\x05R\x03eab\x88\x01\x01\x12\x1d\n" +
+	"\aprofile\x18\t \x01(\tH\x06R\aprofile\x88\x01\x01\x12\x19\n" +
+	"\x05email\x18\n" +
+	" \x01(\tH\aR\x05email\x88\x01\x01\x12\x1f\n" +
+	"\binternal\x18\v \x01(\bH\bR\binternal\x88\x01\x01\x12\x1f\n" +
+	"\bresolver\x18\f \x01(\tH\tR\bresolver\x88\x01\x01\x12\"\n" +
+	"\n" +
+	"dns_server\x18\r \x01(\tH\n" +
+	"R\tdnsServer\x88\x01\x01\x12\x1c\n" +
+	"\x04tsig\x18\x0e \x01(\tB\x03\x80\x01\x01H\vR\x04tsig\x88\x01\x01\x12\x1c\n" +
+	"\adns_job\x18\x0f \x01(\tH\fR\x06dnsJob\x88\x01\x01\x1a \n" +
+	"\x06Values\x12\x16\n" +
+	"\x06values\x18\x01 \x03(\tR\x06valuesB\f\n" +
+	"\n" +
+	"_http_portB\r\n" +
+	"\v_https_portB\x11\n" +
+	"\x0f_proxy_protocolB\f\n" +
+	"\n" +
+	"_directoryB\a\n" +
+	"\x05_rootB\x06\n" +
+	"\x04_eabB\n" +
+	"\n" +
+	"\b_profileB\b\n" +
+	"\x06_emailB\v\n" +
+	"\t_internalB\v\n" +
+	"\t_resolverB\r\n" +
+	"\v_dns_serverB\a\n" +
+	"\x05_tsigB\n" +
+	"\n" +
+	"\b_dns_job\"\xa0\x01\n" +
+	"\x13EnableHTTPSResponse\x122\n" +
+	"\bsettings\x18\x01 \x01(\v2\x16.skep.v1.HTTPSSettingsR\bsettings\x12#\n" +
+	"\rrouting_nodes\x18\x02 \x01(\rR\froutingNodes\x12\x14\n" +
+	"\x05nodes\x18\x03 \x01(\rR\x05nodes\x12\x1a\n" +
+	"\bwarnings\x18\x04 \x03(\tR\bwarnings\"+\n" +
+	"\x13DisableHTTPSRequest\x12\x14\n" +
+	"\x05force\x18\x01 \x01(\bR\x05force\"2\n" +
+	"\x14DisableHTTPSResponse\x12\x1a\n" +
+	"\bservices\x18\x01 \x03(\tR\bservices\"@\n" +
+	"\x18RenewCertificatesRequest\x12\x12\n" +
+	"\x04host\x18\x01 \x01(\tR\x04host\x12\x10\n" +
+	"\x03all\x18\x02 \x01(\bR\x03all\"[\n" +
+	"\x19RenewCertificatesResponse\x12>\n" +
+	"\fcertificates\x18\x01 \x03(\v2\x1a.skep.v1.CertificateStatusR\fcertificates\"\x15\n" +
+	"\x13GetLocalRootRequest\"8\n" +
+	"\x14GetLocalRootResponse\x12 \n" +
+	"\vcertificate\x18\x01 \x01(\tR\vcertificate\"\xa4\x01\n" +
 	"\x11CertificateStatus\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x12\x16\n" +
 	"\x06source\x18\x02 \x01(\tR\x06source\x127\n" +
 	"\tnot_after\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\bnotAfter\x12\x14\n" +
 	"\x05state\x18\x04 \x01(\tR\x05state\x12\x14\n" +
-	"\x05notes\x18\x05 \x03(\tR\x05notesB%Z#github.com/skep-dev/skep/api/skepv1b\x06proto3"
+	"\x05notes\x18\x05 \x03(\tR\x05notes\"\xb6\x01\n" +
+	"\tHTTPSKeys\x12\x1d\n" +
+	"\n" +
+	"local_root\x18\x01 \x01(\fR\tlocalRoot\x12 \n" +
+	"\tlocal_key\x18\x02 \x01(\fB\x03\x80\x01\x01R\blocalKey\x12$\n" +
+	"\vaccount_key\x18\x03 \x01(\fB\x03\x80\x01\x01R\n" +
+	"accountKey\x12\x1c\n" +
+	"\aeab_key\x18\x04 \x01(\fB\x03\x80\x01\x01R\x06eabKey\x12$\n" +
+	"\vtsig_secret\x18\x05 \x01(\fB\x03\x80\x01\x01R\n" +
+	"tsigSecret\"\xc8\x02\n" +
+	"\vACMEAccount\x12\x1c\n" +
+	"\tdirectory\x18\x01 \x01(\tR\tdirectory\x12\x10\n" +
+	"\x03url\x18\x02 \x01(\tR\x03url\x12\x14\n" +
+	"\x05email\x18\x03 \x01(\tR\x05email\x12\x1e\n" +
+	"\n" +
+	"thumbprint\x18\x04 \x01(\tR\n" +
+	"thumbprint\x12\x14\n" +
+	"\x05error\x18\x05 \x01(\tR\x05error\x12<\n" +
+	"\fclock_offset\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\vclockOffset\x122\n" +
+	"\x06orders\x18\a \x03(\v2\x1a.skep.v1.ACMEAccount.OrderR\x06orders\x1aK\n" +
+	"\x05Order\x12*\n" +
+	"\x02at\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12\x16\n" +
+	"\x06tenant\x18\x02 \x01(\tR\x06tenant\"\xeb\x0e\n" +
+	"\x0fHostCertificate\x12\x12\n" +
+	"\x04host\x18\x01 \x01(\tR\x04host\x129\n" +
+	"\acurrent\x18\x02 \x01(\v2\x1f.skep.v1.HostCertificate.IssuedR\acurrent\x124\n" +
+	"\x05order\x18\x03 \x01(\v2\x1e.skep.v1.HostCertificate.OrderR\x05order\x12:\n" +
+	"\afailure\x18\x04 \x01(\v2 .skep.v1.HostCertificate.FailureR\afailure\x127\n" +
+	"\x06lookup\x18\x05 \x01(\v2\x1f.skep.v1.HostCertificate.LookupR\x06lookup\x12.\n" +
+	"\x03txt\x18\x06 \x01(\v2\x1c.skep.v1.HostCertificate.TXTR\x03txt\x12\x1c\n" +
+	"\tchallenge\x18\a \x01(\tR\tchallenge\x12\x1c\n" +
+	"\trequested\x18\b \x01(\bR\trequested\x12\x14\n" +
+	"\x05retry\x18\t \x01(\bR\x05retry\x12\x18\n" +
+	"\aordered\x18\n" +
+	" \x01(\bR\aordered\x12I\n" +
+	"\x12failed_validations\x18\v \x03(\v2\x1a.google.protobuf.TimestampR\x11failedValidations\x12I\n" +
+	"\x12extra_certificates\x18\f \x03(\v2\x1a.google.protobuf.TimestampR\x11extraCertificates\x12\x1f\n" +
+	"\vunused_days\x18\r \x01(\rR\n" +
+	"unusedDays\x1a\xa2\x03\n" +
+	"\x06Issued\x12\x14\n" +
+	"\x05chain\x18\x01 \x01(\fR\x05chain\x12\x15\n" +
+	"\x03key\x18\x02 \x01(\fB\x03\x80\x01\x01R\x03key\x12\x16\n" +
+	"\x06issuer\x18\x03 \x01(\tR\x06issuer\x126\n" +
+	"\bobtained\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\bobtained\x127\n" +
+	"\tnot_after\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\bnotAfter\x125\n" +
+	"\brenew_at\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\arenewAt\x12=\n" +
+	"\fwindow_start\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\vwindowStart\x129\n" +
+	"\n" +
+	"window_end\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\twindowEnd\x121\n" +
+	"\x06ask_at\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\x05askAt\x1a\xdd\x01\n" +
+	"\x05Order\x12\x15\n" +
+	"\x03key\x18\x01 \x01(\fB\x03\x80\x01\x01R\x03key\x12\x18\n" +
+	"\aaccount\x18\x02 \x01(\tR\aaccount\x12\x10\n" +
+	"\x03url\x18\x03 \x01(\tR\x03url\x124\n" +
+	"\astarted\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\astarted\x12\x1c\n" +
+	"\tchallenge\x18\x05 \x01(\tR\tchallenge\x12\x1d\n" +
+	"\n" +
+	"alpn_chain\x18\x06 \x01(\fR\talpnChain\x12\x1e\n" +
+	"\balpn_key\x18\a \x01(\fB\x03\x80\x01\x01R\aalpnKey\x1a\x81\x03\n" +
+	"\aFailure\x12\x14\n" +
+	"\x05count\x18\x01 \x01(\rR\x05count\x120\n" +
+	"\x05first\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05first\x12.\n" +
+	"\x04last\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x04last\x12\x12\n" +
+	"\x04text\x18\x04 \x01(\tR\x04text\x12\x12\n" +
+	"\x04type\x18\x05 \x01(\tR\x04type\x12\x1a\n" +
+	"\brejected\x18\x06 \x01(\bR\brejected\x12;\n" +
+	"\vretry_after\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\n" +
+	"retryAfter\x12G\n" +
+	"\n" +
+	"challenges\x18\b \x03(\v2'.skep.v1.HostCertificate.ChallengeErrorR\n" +
+	"challenges\x12\x1a\n" +
+	"\bfallback\x18\t \x01(\bR\bfallback\x12\x18\n" +
+	"\aanswers\x18\n" +
+	" \x03(\tR\aanswers\x1aB\n" +
+	"\x0eChallengeError\x12\x1c\n" +
+	"\tchallenge\x18\x01 \x01(\tR\tchallenge\x12\x12\n" +
+	"\x04text\x18\x02 \x01(\tR\x04text\x1a\x8c\x01\n" +
+	"\x06Lookup\x12\x1c\n" +
+	"\taddresses\x18\x01 \x03(\tR\taddresses\x12E\n" +
+	"\x10unresolved_since\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x0funresolvedSince\x12\x1d\n" +
+	"\n" +
+	"caa_domain\x18\x03 \x01(\tR\tcaaDomain\x1a/\n" +
+	"\x03TXT\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value2\xaf\x03\n" +
+	"\x05HTTPS\x12a\n" +
+	"\vEnableHTTPS\x12\x1b.skep.v1.EnableHTTPSRequest\x1a\x1c.skep.v1.EnableHTTPSResponse\"\x17ʮ\xee\x98\x02\x11\n" +
+	"\rswarm-manager\x18\x03\x12d\n" +
+	"\fDisableHTTPS\x12\x1c.skep.v1.DisableHTTPSRequest\x1a\x1d.skep.v1.DisableHTTPSResponse\"\x17ʮ\xee\x98\x02\x11\n" +
+	"\rswarm-manager\x18\x03\x12u\n" +
+	"\x11RenewCertificates\x12!.skep.v1.RenewCertificatesRequest\x1a\".skep.v1.RenewCertificatesResponse\"\x19ʮ\xee\x98\x02\x13\n" +
+	"\rswarm-manager\x18\x02 \x01\x12f\n" +
+	"\fGetLocalRoot\x12\x1c.skep.v1.GetLocalRootRequest\x1a\x1d.skep.v1.GetLocalRootResponse\"\x19ʮ\xee\x98\x02\x13\n" +
+	"\rswarm-manager\x18\x01 \x01B%Z#github.com/skep-dev/skep/api/skepv1b\x06proto3"
 
 var (
 	file_skep_v1_https_proto_rawDescOnce sync.Once
@@ -226,19 +1960,75 @@ func file_skep_v1_https_proto_rawDescGZIP() []byte {
 	return file_skep_v1_https_proto_rawDescData
 }
 
-var file_skep_v1_https_proto_msgTypes = make([]protoimpl.MessageInfo, 2)
+var file_skep_v1_https_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
 var file_skep_v1_https_proto_goTypes = []any{
-	(*HTTPSSettings)(nil),         // 0: skep.v1.HTTPSSettings
-	(*CertificateStatus)(nil),     // 1: skep.v1.CertificateStatus
-	(*timestamppb.Timestamp)(nil), // 2: google.protobuf.Timestamp
+	(*HTTPSSettings)(nil),                  // 0: skep.v1.HTTPSSettings
+	(*ACMESettings)(nil),                   // 1: skep.v1.ACMESettings
+	(*EnableHTTPSRequest)(nil),             // 2: skep.v1.EnableHTTPSRequest
+	(*EnableHTTPSResponse)(nil),            // 3: skep.v1.EnableHTTPSResponse
+	(*DisableHTTPSRequest)(nil),            // 4: skep.v1.DisableHTTPSRequest
+	(*DisableHTTPSResponse)(nil),           // 5: skep.v1.DisableHTTPSResponse
+	(*RenewCertificatesRequest)(nil),       // 6: skep.v1.RenewCertificatesRequest
+	(*RenewCertificatesResponse)(nil),      // 7: skep.v1.RenewCertificatesResponse
+	(*GetLocalRootRequest)(nil),            // 8: skep.v1.GetLocalRootRequest
+	(*GetLocalRootResponse)(nil),           // 9: skep.v1.GetLocalRootResponse
+	(*CertificateStatus)(nil),              // 10: skep.v1.CertificateStatus
+	(*HTTPSKeys)(nil),                      // 11: skep.v1.HTTPSKeys
+	(*ACMEAccount)(nil),                    // 12: skep.v1.ACMEAccount
+	(*HostCertificate)(nil),                // 13: skep.v1.HostCertificate
+	(*EnableHTTPSRequest_Values)(nil),      // 14: skep.v1.EnableHTTPSRequest.Values
+	(*ACMEAccount_Order)(nil),              // 15: skep.v1.ACMEAccount.Order
+	(*HostCertificate_Issued)(nil),         // 16: skep.v1.HostCertificate.Issued
+	(*HostCertificate_Order)(nil),          // 17: skep.v1.HostCertificate.Order
+	(*HostCertificate_Failure)(nil),        // 18: skep.v1.HostCertificate.Failure
+	(*HostCertificate_ChallengeError)(nil), // 19: skep.v1.HostCertificate.ChallengeError
+	(*HostCertificate_Lookup)(nil),         // 20: skep.v1.HostCertificate.Lookup
+	(*HostCertificate_TXT)(nil),            // 21: skep.v1.HostCertificate.TXT
+	(*timestamppb.Timestamp)(nil),          // 22: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),            // 23: google.protobuf.Duration
 }
 var file_skep_v1_https_proto_depIdxs = []int32{
-	2, // 0: skep.v1.CertificateStatus.not_after:type_name -> google.protobuf.Timestamp
-	1, // [1:1] is the sub-list for method output_type
-	1, // [1:1] is the sub-list for method input_type
-	1, // [1:1] is the sub-list for extension type_name
-	1, // [1:1] is the sub-list for extension extendee
-	0, // [0:1] is the sub-list for field type_name
+	1,  // 0: skep.v1.HTTPSSettings.acme:type_name -> skep.v1.ACMESettings
+	14, // 1: skep.v1.EnableHTTPSRequest.constraints:type_name -> skep.v1.EnableHTTPSRequest.Values
+	14, // 2: skep.v1.EnableHTTPSRequest.trusted_proxies:type_name -> skep.v1.EnableHTTPSRequest.Values
+	0,  // 3: skep.v1.EnableHTTPSResponse.settings:type_name -> skep.v1.HTTPSSettings
+	10, // 4: skep.v1.RenewCertificatesResponse.certificates:type_name -> skep.v1.CertificateStatus
+	22, // 5: skep.v1.CertificateStatus.not_after:type_name -> google.protobuf.Timestamp
+	23, // 6: skep.v1.ACMEAccount.clock_offset:type_name -> google.protobuf.Duration
+	15, // 7: skep.v1.ACMEAccount.orders:type_name -> skep.v1.ACMEAccount.Order
+	16, // 8: skep.v1.HostCertificate.current:type_name -> skep.v1.HostCertificate.Issued
+	17, // 9: skep.v1.HostCertificate.order:type_name -> skep.v1.HostCertificate.Order
+	18, // 10: skep.v1.HostCertificate.failure:type_name -> skep.v1.HostCertificate.Failure
+	20, // 11: skep.v1.HostCertificate.lookup:type_name -> skep.v1.HostCertificate.Lookup
+	21, // 12: skep.v1.HostCertificate.txt:type_name -> skep.v1.HostCertificate.TXT
+	22, // 13: skep.v1.HostCertificate.failed_validations:type_name -> google.protobuf.Timestamp
+	22, // 14: skep.v1.HostCertificate.extra_certificates:type_name -> google.protobuf.Timestamp
+	22, // 15: skep.v1.ACMEAccount.Order.at:type_name -> google.protobuf.Timestamp
+	22, // 16: skep.v1.HostCertificate.Issued.obtained:type_name -> google.protobuf.Timestamp
+	22, // 17: skep.v1.HostCertificate.Issued.not_after:type_name -> google.protobuf.Timestamp
+	22, // 18: skep.v1.HostCertificate.Issued.renew_at:type_name -> google.protobuf.Timestamp
+	22, // 19: skep.v1.HostCertificate.Issued.window_start:type_name -> google.protobuf.Timestamp
+	22, // 20: skep.v1.HostCertificate.Issued.window_end:type_name -> google.protobuf.Timestamp
+	22, // 21: skep.v1.HostCertificate.Issued.ask_at:type_name -> google.protobuf.Timestamp
+	22, // 22: skep.v1.HostCertificate.Order.started:type_name -> google.protobuf.Timestamp
+	22, // 23: skep.v1.HostCertificate.Failure.first:type_name -> google.protobuf.Timestamp
+	22, // 24: skep.v1.HostCertificate.Failure.last:type_name -> google.protobuf.Timestamp
+	22, // 25: skep.v1.HostCertificate.Failure.retry_after:type_name -> google.protobuf.Timestamp
+	19, // 26: skep.v1.HostCertificate.Failure.challenges:type_name -> skep.v1.HostCertificate.ChallengeError
+	22, // 27: skep.v1.HostCertificate.Lookup.unresolved_since:type_name -> google.protobuf.Timestamp
+	2,  // 28: skep.v1.HTTPS.EnableHTTPS:input_type -> skep.v1.EnableHTTPSRequest
+	4,  // 29: skep.v1.HTTPS.DisableHTTPS:input_type -> skep.v1.DisableHTTPSRequest
+	6,  // 30: skep.v1.HTTPS.RenewCertificates:input_type -> skep.v1.RenewCertificatesRequest
+	8,  // 31: skep.v1.HTTPS.GetLocalRoot:input_type -> skep.v1.GetLocalRootRequest
+	3,  // 32: skep.v1.HTTPS.EnableHTTPS:output_type -> skep.v1.EnableHTTPSResponse
+	5,  // 33: skep.v1.HTTPS.DisableHTTPS:output_type -> skep.v1.DisableHTTPSResponse
+	7,  // 34: skep.v1.HTTPS.RenewCertificates:output_type -> skep.v1.RenewCertificatesResponse
+	9,  // 35: skep.v1.HTTPS.GetLocalRoot:output_type -> skep.v1.GetLocalRootResponse
+	32, // [32:36] is the sub-list for method output_type
+	28, // [28:32] is the sub-list for method input_type
+	28, // [28:28] is the sub-list for extension type_name
+	28, // [28:28] is the sub-list for extension extendee
+	0,  // [0:28] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_https_proto_init() }
@@ -246,15 +2036,17 @@ func file_skep_v1_https_proto_init() {
 	if File_skep_v1_https_proto != nil {
 		return
 	}
+	file_skep_v1_access_proto_init()
+	file_skep_v1_https_proto_msgTypes[2].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skep_v1_https_proto_rawDesc), len(file_skep_v1_https_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   2,
+			NumMessages:   22,
 			NumExtensions: 0,
-			NumServices:   0,
+			NumServices:   1,
 		},
 		GoTypes:           file_skep_v1_https_proto_goTypes,
 		DependencyIndexes: file_skep_v1_https_proto_depIdxs,

@@ -22,6 +22,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/ca"
+	"github.com/skep-dev/skep/internal/control/certificates"
 	"github.com/skep-dev/skep/internal/control/copier"
 	"github.com/skep-dev/skep/internal/control/dispatcher"
 	"github.com/skep-dev/skep/internal/control/features"
@@ -152,6 +153,10 @@ func (r *managerRole) register(m *member) {
 	status := insight.New(r.replica, r.replica)
 	status.Clock, status.RoundTrip = m.cfg.Clock, r.replica.RoundTrip
 	registerer.MustRegister(status.Metrics())
+	https := certificates.New(certificates.Config{
+		State: r.replica, Services: ops.New(operations), AwaitRouters: func(context.Context, uint64) error { return nil }, Log: r.log, Clock: m.cfg.Clock,
+	})
+	registerer.MustRegister(https.Metrics())
 	peers := ca.NewPeers(ca.PeersConfig{State: r.replica, Members: r.replica.Members, Asked: m.recordAsked, Log: r.log})
 	leader := manager.New(manager.Config{
 		State: r.replica, Membership: r.replica, NodeID: m.creds.NodeID(), Bootstrap: m.founding, Log: r.log, Registerer: registerer,
@@ -180,7 +185,9 @@ func (r *managerRole) register(m *member) {
 			skepv1.RegisterTaskAPIServer(s, m.cfg.server.TaskAPI(r.replica, r.leading))
 		}
 	}
-	r.lead = []func(context.Context) error{leader.RunTerm, dispatch.Run, authority.Run, broker.Run, tunnels.Run, images.Run, status.Run}
+	r.lead = []func(context.Context) error{
+		leader.RunTerm, dispatch.Run, authority.Run, broker.Run, tunnels.Run, images.Run, status.Run, https.Run,
+	}
 }
 
 // run serves until ctx ends, this manager is removed, or something fails.

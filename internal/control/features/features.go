@@ -11,6 +11,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/features/accounts"
 	"github.com/skep-dev/skep/internal/control/features/defaults"
+	"github.com/skep-dev/skep/internal/control/features/httpsadmin"
 	"github.com/skep-dev/skep/internal/control/features/netpolicy"
 	"github.com/skep-dev/skep/internal/control/features/policies"
 	"github.com/skep-dev/skep/internal/control/features/quotas"
@@ -31,6 +32,7 @@ func Register(s grpc.ServiceRegistrar, config ops.Config) {
 	skepv1.RegisterConsentsServer(s, policies.NewConsents(state, rand.Reader))
 	skepv1.RegisterDefaultsServer(s, defaults.New(state, rand.Reader))
 	skepv1.RegisterHistoryServer(s, releases.NewHistory(control))
+	skepv1.RegisterHTTPSServer(s, httpsadmin.New(state, rand.Reader))
 	skepv1.RegisterLimitsServer(s, quotas.New(state, rand.Reader))
 	skepv1.RegisterNetPoliciesServer(s, netpolicy.New(state, rand.Reader))
 	skepv1.RegisterPeopleServer(s, accounts.New(state, rand.Reader))

@@ -3,6 +3,7 @@ package ops
 import (
 	"cmp"
 	"context"
+	"slices"
 
 	"google.golang.org/protobuf/proto"
 
@@ -179,7 +180,7 @@ func (o *Ops) RemoveResource(ctx context.Context, req *api.RemoveResourceRequest
 
 // withoutKeys returns a resource as the API shows it: without credentials and private keys.
 func withoutKeys(r *api.Resource) *api.Resource {
-	if r.GetKind() != logins.Kind && r.GetKind() != model.UserAuthorityKind {
+	if !slices.Contains([]string{logins.Kind, model.UserAuthorityKind, model.HTTPSKeysKind, model.HTTPSCertificateKind}, r.GetKind()) {
 		return r
 	}
 	shown := model.Clone(r)

@@ -1,21 +1,44 @@
-// Package certs decides which certificates the HTTPS router needs, and what to do next to obtain and renew them.
 package certs
 
 import (
-	"time"
-
+	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/routes"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
-// Served returns the certificates that routers need for the claims, including responses to pending TLS-ALPN-01
-// challenges, and the thumbprint of the ACME account key. The result depends only on resources and on the claims.
-func Served(_ *store.Snapshot, _ []routes.Claim) (certificates []*skepv1.RouterCertificate, thumbprint string) {
-	return nil, ""
-}
+// alpnPrefix begins the name of the response to a TLS-ALPN-01 challenge.
+const alpnPrefix = "acme-tls/1:"
 
-// Status describes the certificate of a claim at a time.
-func Status(_ *store.Snapshot, c routes.Claim, _ time.Time) *skepv1.CertificateStatus {
-	return &skepv1.CertificateStatus{Host: c.Host, State: "none"}
+// Served returns the certificates that routers need for the claims, including responses to pending TLS-ALPN-01
+// challenges, and the thumbprint of the ACME account key. The result depends only on resources and on the claims: an
+// expired certificate is served until it is replaced.
+func Served(s *store.Snapshot, claims []routes.Claim) (certificates []*skepv1.RouterCertificate, thumbprint string) {
+	if len(claims) == 0 {
+		return nil, ""
+	}
+	s = s.Whole()
+	add := func(name string, chain, key []byte) {
+		if len(chain) > 0 {
+			certificates = append(certificates, &skepv1.RouterCertificate{Name: name, Chain: chain, Key: key})
+		}
+	}
+	bundles := map[*api.Secret]*bundle{} // hosts often share a secret; nil for an invalid one
+	for _, c := range claims {
+		if c.Own == "" {
+			r := Records().Get(s, c.Host)
+			add(c.Host, r.GetCurrent().GetChain(), r.GetCurrent().GetKey())
+			add(alpnPrefix+c.Host, r.GetOrder().GetAlpnChain(), r.GetOrder().GetAlpnKey())
+			continue
+		}
+		b, known := bundles[c.Secret]
+		if !known {
+			b, _ = parseBundle(c.Secret.GetSpec().GetData()) // Status reports the error
+			bundles[c.Secret] = b
+		}
+		if b != nil && covers(b.leaf, c.Host) {
+			add(c.Host, b.chain, b.key)
+		}
+	}
+	return certificates, Account().Get(s).GetThumbprint()
 }

@@ -5,6 +5,13 @@ import "github.com/skep-dev/skep/api"
 // HTTPSKind is the kind and name of the resource that holds the settings of the HTTPS router.
 const HTTPSKind = "skep.https"
 
+// The kinds of the resources that hold the router's certificates, and what is needed to obtain them.
+const (
+	HTTPSKeysKind        = "skep.https-keys"
+	HTTPSAccountKind     = "skep.https-account"
+	HTTPSCertificateKind = "skep.https-certificate"
+)
+
 // RouterLabel is the engine label of nodes that can run the HTTPS router and report the ports that images expose.
 const RouterLabel = "skep.router"
 

@@ -12,6 +12,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/routes"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/users"
 )
@@ -26,6 +27,9 @@ const (
 // ManagerLabel is the engine label that lists a node's ports for cluster management, separated by commas. It is
 // absent if the node uses the default port.
 const ManagerLabel = "skep.manager-port"
+
+// Router is the purpose of the ports that `skep https enable` reserves.
+const Router = "the HTTPS router"
 
 // Port is a port of one protocol.
 type Port struct {
@@ -53,6 +57,9 @@ func Reserved(s *store.Snapshot) Set {
 	s = s.Whole()
 	r := Set{
 		TCP(Manager): management, TCP(Users): usersAPI, TCP(Gossip): "gossip", UDP(Gossip): "gossip", UDP(model.ESPPort): encrypted,
+	}
+	if https := routes.Settings().Get(s); https.GetEnabled() {
+		r[TCP(https.GetHttpPort())], r[TCP(https.GetHttpsPort())] = Router, Router
 	}
 	for _, u := range users.Users(s) {
 		for _, c := range u.GetCertificates() {
@@ -87,6 +94,9 @@ type Conflict struct {
 
 // String describes the conflict and its fix. The caller names the service.
 func (c Conflict) String() string {
+	if c.Purpose == Router {
+		return fmt.Sprintf("port %s is reserved for %s: use the label skep.https, or publish another port", c.Port, c.Purpose)
+	}
 	return fmt.Sprintf("port %s is reserved for %s: publish another port", c.Port, c.Purpose)
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/cli/daemonconfig"
 	"github.com/skep-dev/skep/internal/edge/cli/devcmd"
+	"github.com/skep-dev/skep/internal/edge/cli/httpscmd"
 	"github.com/skep-dev/skep/internal/edge/cli/importcmd"
 	"github.com/skep-dev/skep/internal/edge/cli/netcmd"
 	"github.com/skep-dev/skep/internal/edge/cli/nodecmd"
@@ -68,7 +69,7 @@ With --json a command prints JSON and nothing else. Errors go to standard error.
 	group("node", nodecmd.Commands(a)...)
 	group("node", devcmd.Command(a), importcmd.Command(a))
 	group("swarm", swarmcmd.Commands(a)...)
-	group("swarm", netcmd.Command(a))
+	group("swarm", netcmd.Command(a), httpscmd.Command(a))
 	group("swarm", accesscmd.Commands(a)...)
 	group("swarm", policycmd.Commands(a)...)
 	group("service", servicecmd.Commands(a)...)

@@ -1,0 +1,27 @@
+package client
+
+import (
+	"context"
+
+	"github.com/skep-dev/skep/api/skepv1"
+)
+
+// EnableHTTPS enables the HTTPS router, and changes the settings that the request has.
+func (c *Client) EnableHTTPS(ctx context.Context, req *skepv1.EnableHTTPSRequest) (*skepv1.EnableHTTPSResponse, error) {
+	return call[skepv1.EnableHTTPSResponse](ctx, c, post("/https/enable", nil, req))
+}
+
+// DisableHTTPS stops the HTTPS router and releases its ports.
+func (c *Client) DisableHTTPS(ctx context.Context, req *skepv1.DisableHTTPSRequest) (*skepv1.DisableHTTPSResponse, error) {
+	return call[skepv1.DisableHTTPSResponse](ctx, c, post("/https/disable", nil, req))
+}
+
+// RenewCertificates requests a new certificate for one host or for all, without waiting for it.
+func (c *Client) RenewCertificates(ctx context.Context, req *skepv1.RenewCertificatesRequest) (*skepv1.RenewCertificatesResponse, error) {
+	return call[skepv1.RenewCertificatesResponse](ctx, c, post("/https/renew", nil, req))
+}
+
+// LocalRoot returns the root certificate of the local authority for .localhost, .test and .internal.
+func (c *Client) LocalRoot(ctx context.Context) (*skepv1.GetLocalRootResponse, error) {
+	return call[skepv1.GetLocalRootResponse](ctx, c, get("/https/root", nil))
+}

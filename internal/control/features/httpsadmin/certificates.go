@@ -1,0 +1,113 @@
+package httpsadmin
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/control/scope"
+	"github.com/skep-dev/skep/internal/core/certs"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/routes"
+	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/platform/wire"
+)
+
+// renewBatch bounds the records of one transaction, which must fit in a raft entry.
+const renewBatch = 50
+
+func errDisabled() error {
+	return model.Errorf(model.Precondition, "HTTPS is not enabled: an admin must run `skep https enable`")
+}
+
+// RenewCertificates requests new certificates for hosts in the caller's scope.
+func (h *Server) RenewCertificates(ctx context.Context, req *skepv1.RenewCertificatesRequest) (*skepv1.RenewCertificatesResponse, error) {
+	resp, err := h.renew(ctx, req)
+	return resp, wire.ToStatus(err)
+}
+
+func (h *Server) renew(ctx context.Context, req *skepv1.RenewCertificatesRequest) (*skepv1.RenewCertificatesResponse, error) {
+	s, err := h.state.Read(ctx)
+	if err != nil {
+		return nil, err
+	}
+	claims, err := selectClaims(s, req)
+	if err != nil {
+		return nil, err
+	}
+	visibility, err := scope.Of(ctx, s.Whole())
+	if err != nil {
+		return nil, err
+	}
+	changes := map[string]func(certs.View){}
+	if req.GetAll() && visibility == nil { // routers have held the keys of unused certificates too
+		for r := range s.Below(model.HTTPSCertificateKind) {
+			changes[certs.HostOf(r)] = func(v certs.View) { v.Record.Current = nil }
+		}
+	}
+	for _, c := range claims {
+		if c.Own == "" {
+			changes[c.Host] = certs.View.Request
+		}
+	}
+	// The records belong to no stack, so they are written without the scope that selected them.
+	for hosts := range slices.Chunk(slices.Sorted(maps.Keys(changes)), renewBatch) {
+		if s, err = h.state.Unscoped().Update(ctx, func(tx *store.Tx) error {
+			for _, host := range hosts {
+				if err := certs.Edit(tx, h.random, routes.Claim{Host: host}, changes[host]); err != nil {
+					return err
+				}
+			}
+			return nil
+		}); err != nil {
+			return nil, err
+		}
+	}
+	resp := new(skepv1.RenewCertificatesResponse)
+	for _, c := range claims {
+		resp.Certificates = append(resp.Certificates, certs.Status(s, c, time.Now()))
+	}
+	return resp, nil
+}
+
+// selectClaims returns the claims in the snapshot's scope that a request names.
+func selectClaims(s *store.Snapshot, req *skepv1.RenewCertificatesRequest) ([]routes.Claim, error) {
+	if req.GetAll() == (req.GetHost() != "") {
+		return nil, model.Invalidf("specify either a host or --all")
+	}
+	if !routes.Settings().Get(s).GetEnabled() {
+		return nil, errDisabled()
+	}
+	claims := routes.Claims(s)
+	if req.GetAll() {
+		return claims, nil
+	}
+	host, err := routes.ParseHost(req.GetHost())
+	if err != nil {
+		return nil, model.Invalidf("%v", err)
+	}
+	i := slices.IndexFunc(claims, func(c routes.Claim) bool { return c.Host == host })
+	if i < 0 {
+		return nil, model.Errorf(model.NotFound, "no service has a route for %s: see `skep https ls`", host)
+	}
+	if own := claims[i].Own; own != "" {
+		return nil, model.Errorf(model.Precondition, "the certificate of %s is from secret %s: replace it with `skep secret rotate %[2]s FILE`",
+			host, own)
+	}
+	return claims[i : i+1], nil
+}
+
+// GetLocalRoot returns the root certificate of the local authority, which exists once HTTPS has been enabled.
+func (h *Server) GetLocalRoot(ctx context.Context, _ *skepv1.GetLocalRootRequest) (*skepv1.GetLocalRootResponse, error) {
+	s, err := h.state.Read(ctx)
+	if err != nil {
+		return nil, wire.ToStatus(err)
+	}
+	root := certs.Keys().Get(s).GetLocalRoot()
+	if len(root) == 0 {
+		return nil, wire.ToStatus(errDisabled())
+	}
+	return &skepv1.GetLocalRootResponse{Certificate: string(root)}, nil
+}

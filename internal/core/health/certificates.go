@@ -1,0 +1,44 @@
+package health
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/certs"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/routes"
+)
+
+// certificateProblems reports routed hosts that have no valid certificate, or soon will have none.
+func certificateProblems(e *evaluation) []*skepv1.Problem {
+	var missing, renewal, expiring Groups
+	for _, c := range routes.Claims(e.State) {
+		if !slices.ContainsFunc(e.services, func(v *service) bool { return v.GetName() == c.Service }) {
+			continue // outside the user's scope
+		}
+		e.validUntil = model.Earlier(e.validUntil, e.now.Add(time.Minute)) // certificates expire, and notes count down
+		status := certs.Status(e.State, c, e.now)
+		add := func(g *Groups, what string) {
+			g.Add(fmt.Sprintf(what, c.Host)+": "+strings.Join(status.GetNotes(), "; "), c.Service, time.Time{})
+		}
+		switch status.GetState() {
+		case certs.Waiting, certs.Failed, certs.Expired, certs.Unusable:
+			add(&missing, "%s has no valid certificate")
+		case certs.RenewalFailed:
+			add(&renewal, "the certificate of %s cannot be renewed")
+		case certs.Expiring:
+			add(&expiring, "%s needs a new certificate")
+		}
+	}
+	describe := func(text string, names []string) *skepv1.Problem {
+		return &skepv1.Problem{Text: subject("service", names) + ": " + text}
+	}
+	return slices.Concat(
+		missing.Problems(Type{"certificate-missing", Outage, OfServices}, describe),
+		renewal.Problems(Type{"certificate-renewal-failed", Soon, OfServices}, describe),
+		expiring.Problems(Type{"certificate-expiring", Soon, OfServices}, describe),
+	)
+}

@@ -1,0 +1,64 @@
+package httpscmd
+
+import (
+	"errors"
+	"io"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/skep-dev/skep/api/skepv1"
+	skepclient "github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
+)
+
+func renewCommand(a *cmdutil.App) *cobra.Command {
+	req := new(skepv1.RenewCertificatesRequest)
+	c := &cobra.Command{
+		Use:   "renew [HOST]",
+		Short: "Request a new certificate now",
+		Long: `Request a new certificate with a new key. Certificates renew themselves, so you need this only to retry
+at once after fixing a problem, or with --all to replace every key after a routing node was compromised.
+
+The current certificate is served until the new one is issued, and is not revoked. The request waits if
+it would exceed a limit of the authority. The command does not wait: skep status reports failures.`,
+		Example: `  skep https renew shop.example.com
+  skep https renew --all`,
+		Args: cmdutil.Args(0, 1),
+		RunE: func(c *cobra.Command, hosts []string) error {
+			if req.Host = strings.Join(hosts, ""); req.GetAll() == (req.GetHost() != "") {
+				return errors.New("specify either a host or --all")
+			}
+			request := cmdutil.With((*skepclient.Client).RenewCertificates, req)
+			return cmdutil.Show(c.Context(), a, request, func(r *skepv1.RenewCertificatesResponse) error {
+				if len(r.GetCertificates()) == 0 {
+					a.Infof("No service has a route.")
+				}
+				for _, status := range r.GetCertificates() {
+					a.Infof("%s: %s\n  %s", status.GetHost(), status.GetState(), strings.Join(status.GetNotes(), "\n  "))
+				}
+				return nil
+			})
+		},
+	}
+	c.Flags().BoolVar(&req.All, "all", false, "renew the certificates of all hosts")
+	return c
+}
+
+func rootCommand(a *cmdutil.App) *cobra.Command {
+	return &cobra.Command{
+		Use:   "root",
+		Short: "Print the root certificate of the local authority",
+		Long: `Print the root certificate of the swarm's local authority, in PEM form. Clients must trust it to accept
+the certificates of localhost and of names below .localhost, .test and .internal. It is valid for no other
+name, and is unrelated to the authority that certifies nodes.`,
+		Example: `  skep https root > root.pem`,
+		Args:    cmdutil.Args(0, 0),
+		RunE: func(c *cobra.Command, _ []string) error {
+			return cmdutil.Show(c.Context(), a, (*skepclient.Client).LocalRoot, func(r *skepv1.GetLocalRootResponse) error {
+				_, err := io.WriteString(a.Out, r.GetCertificate())
+				return err
+			})
+		},
+	}
+}

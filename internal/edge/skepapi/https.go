@@ -1,0 +1,37 @@
+package skepapi
+
+import (
+	"cmp"
+	"net/http"
+
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/users"
+	"github.com/skep-dev/skep/internal/edge/authz"
+	"github.com/skep-dev/skep/internal/edge/httpapi"
+)
+
+func (a *API) httpsEndpoints() []Endpoint {
+	return []Endpoint{
+		forward(a, Endpoint{
+			Pattern: "POST /skep/v1/https/enable", Role: users.Admin, MaxBody: keysBody,
+			Summary: "enabled HTTPS",
+			Doc:     "Enables the HTTPS router, and changes the settings that the request has.",
+		}, skepv1.NewHTTPSClient, skepv1.HTTPSClient.EnableHTTPS, nil),
+		forward(a, Endpoint{
+			Pattern: "POST /skep/v1/https/disable", Role: users.Admin,
+			Summary: "disabled HTTPS",
+			Doc:     "Stops the HTTPS router and releases its ports. Settings and certificates are kept.",
+		}, skepv1.NewHTTPSClient, skepv1.HTTPSClient.DisableHTTPS, nil),
+		forward(a, Endpoint{
+			Pattern: "POST /skep/v1/https/renew", Role: users.Operator, Scope: httpapi.Filtered,
+			Summary: "requested a certificate for",
+			Doc:     "Requests a new certificate for one host or for all, without waiting for it.",
+		}, skepv1.NewHTTPSClient, skepv1.HTTPSClient.RenewCertificates, func(r *http.Request, req *skepv1.RenewCertificatesRequest) {
+			authz.SetObject(r, cmp.Or(req.GetHost(), "all hosts"))
+		}),
+		forward(a, Endpoint{
+			Pattern: "GET /skep/v1/https/root", Role: users.Viewer, Auditors: true, Scope: httpapi.Filtered,
+			Doc: "Returns the root certificate of the local authority for `.localhost`, `.test` and `.internal`.",
+		}, skepv1.NewHTTPSClient, skepv1.HTTPSClient.GetLocalRoot, nil),
+	}
+}
