@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
 	"github.com/skep-dev/skep/internal/core/model"
@@ -45,17 +46,22 @@ func changes(method string) bool {
 func unaryCall(
 	ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption,
 ) error {
-	return retryOutage(ctx, cc, changes(method), func() error {
-		if !changes(method) {
-			return invoke(ctx, method, req, reply, cc, opts...)
+	return retryOutage(ctx, cc, func() (retry bool, err error) {
+		var server peer.Peer // stays empty unless the call gets a connection
+		call := ctx
+		if changes(method) {
+			var cancel context.CancelFunc
+			call, cancel = context.WithTimeout(context.WithoutCancel(ctx), stepTimeout)
+			defer cancel()
 		}
-		step, cancel := context.WithTimeout(context.WithoutCancel(ctx), stepTimeout)
-		defer cancel()
-		err := invoke(step, method, req, reply, cc, opts...)
-		if lost(err, false) && !lost(err, true) {
-			return status.Errorf(codes.Unavailable, "%s: %v", restarted, err)
+		err = invoke(call, method, req, reply, cc, append(opts, grpc.Peer(&server))...)
+		switch {
+		case status.Code(err) == codes.Unavailable && server.Addr == nil: // it was never sent
+			return true, err
+		case lost(err) && changes(method): // a retry could apply it twice
+			return false, status.Errorf(codes.Unavailable, "%s: %v", restarted, err)
 		}
-		return err
+		return lost(err), err
 	})
 }
 
@@ -74,34 +80,31 @@ func (e *Engine) answer(operation string, begin time.Time, err *error) {
 func streamCall(
 	ctx context.Context, desc *grpc.StreamDesc, cc *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption,
 ) (stream grpc.ClientStream, err error) {
-	err = retryOutage(ctx, cc, false, func() error {
+	err = retryOutage(ctx, cc, func() (bool, error) {
 		stream, err = open(ctx, desc, cc, method, opts...)
-		return err
+		return status.Code(err) == codes.Unavailable, err // opening a stream does not wait for a response
 	})
 	return stream, err
 }
 
-// lost reports whether a call may be retried because containerd exited before it responded. A mutating call is
-// retried only if it was never sent; otherwise it could be applied twice.
-func lost(err error, change bool) bool {
+// lost reports whether containerd exited after a call was sent, before it responded.
+func lost(err error) bool {
 	if status.Code(err) != codes.Unavailable { // which is also the answer about a shim that is gone
 		return false
 	}
-	text := err.Error()
-	return strings.Contains(text, "while dialing") ||
-		!change && (strings.Contains(text, "error reading from server") || strings.Contains(text, "transport is closing"))
+	return strings.Contains(err.Error(), "error reading from server") || strings.Contains(err.Error(), "transport is closing")
 }
 
-// retryOutage retries a call until containerd responds or the outage timeout expires.
-func retryOutage(ctx context.Context, cc *grpc.ClientConn, change bool, call func() error) error {
+// retryOutage repeats a call while it asks for that, until the outage timeout expires.
+func retryOutage(ctx context.Context, cc *grpc.ClientConn, call func() (retry bool, err error)) error {
 	end := time.NewTimer(outage)
 	defer end.Stop()
 	for {
 		if err := ctx.Err(); err != nil {
 			return status.FromContextError(err).Err()
 		}
-		err := call()
-		if !lost(err, change) {
+		retry, err := call()
+		if !retry {
 			return err
 		}
 		select {

@@ -60,7 +60,7 @@ func (c *Containerd) saveUnlisted(ctx context.Context, snapshotterDir string) er
 			return fmt.Errorf("set file system aside: %w", err)
 		}
 		c.cfg.Log.LogAttrs(ctx, slog.LevelError,
-			"containerd's snapshot database is an older copy: the file system of a newer container or image was set aside",
+			"a file system that containerd's database does not list was set aside: containerd died creating it, or the database is an older copy",
 			slog.String("aside", to))
 	}
 	return nil
