@@ -51,7 +51,8 @@ var impure = []string{
 
 // isImpure reports whether an import is on that list, or below an entry of it.
 func isImpure(path string) bool {
-	return path != "net/netip" && slices.ContainsFunc(impure, func(bad string) bool {
+	parsers := []string{"net/netip", "net/url", "golang.org/x/net/idna"}
+	return !slices.Contains(parsers, path) && slices.ContainsFunc(impure, func(bad string) bool {
 		return path == bad || strings.HasPrefix(path, bad+"/")
 	})
 }

@@ -90,6 +90,8 @@ const (
 	TaskFault_KIND_OUT_OF_MEMORY TaskFault_Kind = 2
 	// The log server does not accept the task's logs.
 	TaskFault_KIND_LOG_SERVER TaskFault_Kind = 3
+	// The task does not listen at the port of one of its routes.
+	TaskFault_KIND_NOT_LISTENING TaskFault_Kind = 4
 )
 
 // Enum value maps for TaskFault_Kind.
@@ -99,12 +101,14 @@ var (
 		1: "KIND_HEALTH_CHECK",
 		2: "KIND_OUT_OF_MEMORY",
 		3: "KIND_LOG_SERVER",
+		4: "KIND_NOT_LISTENING",
 	}
 	TaskFault_Kind_value = map[string]int32{
 		"KIND_UNSPECIFIED":   0,
 		"KIND_HEALTH_CHECK":  1,
 		"KIND_OUT_OF_MEMORY": 2,
 		"KIND_LOG_SERVER":    3,
+		"KIND_NOT_LISTENING": 4,
 	}
 )
 
@@ -1526,7 +1530,7 @@ var File_skep_v1_insight_proto protoreflect.FileDescriptor
 
 const file_skep_v1_insight_proto_rawDesc = "" +
 	"\n" +
-	"\x15skep/v1/insight.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\x1a\x15skep/v1/network.proto\"\xf3\x02\n" +
+	"\x15skep/v1/insight.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\x1a\x15skep/v1/network.proto\x1a\x14skep/v1/routes.proto\"\xf3\x02\n" +
 	"\n" +
 	"NodeReport\x123\n" +
 	"\asent_at\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x06sentAt\x12(\n" +
@@ -1535,17 +1539,18 @@ const file_skep_v1_insight_proto_rawDesc = "" +
 	"\rnetwork_error\x18\x04 \x01(\tR\fnetworkError\x12J\n" +
 	"\x13network_error_since\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x11networkErrorSince\x12!\n" +
 	"\frouter_error\x18\x06 \x01(\tR\vrouterError\x12H\n" +
-	"\x12router_error_since\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\x10routerErrorSince\"\xfd\x01\n" +
+	"\x12router_error_since\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\x10routerErrorSince\"\x95\x02\n" +
 	"\tTaskFault\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12+\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x17.skep.v1.TaskFault.KindR\x04kind\x12\x16\n" +
 	"\x06detail\x18\x03 \x01(\tR\x06detail\x120\n" +
-	"\x05since\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\"`\n" +
+	"\x05since\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\"x\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\x15\n" +
 	"\x11KIND_HEALTH_CHECK\x10\x01\x12\x16\n" +
 	"\x12KIND_OUT_OF_MEMORY\x10\x02\x12\x13\n" +
-	"\x0fKIND_LOG_SERVER\x10\x03\"\x10\n" +
+	"\x0fKIND_LOG_SERVER\x10\x03\x12\x16\n" +
+	"\x12KIND_NOT_LISTENING\x10\x04\"\x10\n" +
 	"\x0eReportResponse\"\x10\n" +
 	"\x0eObserveRequest\"\xc4\x04\n" +
 	"\fObservations\x12<\n" +
@@ -1666,11 +1671,16 @@ const file_skep_v1_insight_proto_rawDesc = "" +
 	"\x14SEVERITY_UNSPECIFIED\x10\x00\x12\x11\n" +
 	"\rSEVERITY_DOWN\x10\x01\x12\x12\n" +
 	"\x0eSEVERITY_SHORT\x10\x02\x12\x11\n" +
-	"\rSEVERITY_SOON\x10\x032\xed\x02\n" +
+	"\rSEVERITY_SOON\x10\x032\xb7\x04\n" +
 	"\aInsight\x12W\n" +
 	"\aExplain\x12\x17.skep.v1.ExplainRequest\x1a\x18.skep.v1.ExplainResponse\"\x19ʮ\xee\x98\x02\x13\n" +
 	"\rswarm-manager\x18\x01 \x01\x12Z\n" +
 	"\bOverview\x12\x18.skep.v1.OverviewRequest\x1a\x19.skep.v1.OverviewResponse\"\x19ʮ\xee\x98\x02\x13\n" +
+	"\rswarm-manager\x18\x01 \x01\x12`\n" +
+	"\n" +
+	"ListRoutes\x12\x1a.skep.v1.ListRoutesRequest\x1a\x1b.skep.v1.ListRoutesResponse\"\x19ʮ\xee\x98\x02\x13\n" +
+	"\rswarm-manager\x18\x01 \x01\x12f\n" +
+	"\fExplainRoute\x12\x1c.skep.v1.ExplainRouteRequest\x1a\x1d.skep.v1.ExplainRouteResponse\"\x19ʮ\xee\x98\x02\x13\n" +
 	"\rswarm-manager\x18\x01 \x01\x12[\n" +
 	"\x06Report\x12\x13.skep.v1.NodeReport\x1a\x17.skep.v1.ReportResponse\"#ʮ\xee\x98\x02\x1d\n" +
 	"\fswarm-worker\n" +
@@ -1717,6 +1727,10 @@ var file_skep_v1_insight_proto_goTypes = []any{
 	nil,                           // 21: skep.v1.Observations.TaskStoppedEntry
 	(*timestamppb.Timestamp)(nil), // 22: google.protobuf.Timestamp
 	(*PathFault)(nil),             // 23: skep.v1.PathFault
+	(*ListRoutesRequest)(nil),     // 24: skep.v1.ListRoutesRequest
+	(*ExplainRouteRequest)(nil),   // 25: skep.v1.ExplainRouteRequest
+	(*ListRoutesResponse)(nil),    // 26: skep.v1.ListRoutesResponse
+	(*ExplainRouteResponse)(nil),  // 27: skep.v1.ExplainRouteResponse
 }
 var file_skep_v1_insight_proto_depIdxs = []int32{
 	22, // 0: skep.v1.NodeReport.sent_at:type_name -> google.protobuf.Timestamp
@@ -1749,14 +1763,18 @@ var file_skep_v1_insight_proto_depIdxs = []int32{
 	22, // 27: skep.v1.Observations.TaskStoppedEntry.value:type_name -> google.protobuf.Timestamp
 	7,  // 28: skep.v1.Insight.Explain:input_type -> skep.v1.ExplainRequest
 	12, // 29: skep.v1.Insight.Overview:input_type -> skep.v1.OverviewRequest
-	2,  // 30: skep.v1.Insight.Report:input_type -> skep.v1.NodeReport
-	5,  // 31: skep.v1.Insight.Observe:input_type -> skep.v1.ObserveRequest
-	8,  // 32: skep.v1.Insight.Explain:output_type -> skep.v1.ExplainResponse
-	13, // 33: skep.v1.Insight.Overview:output_type -> skep.v1.OverviewResponse
-	4,  // 34: skep.v1.Insight.Report:output_type -> skep.v1.ReportResponse
-	6,  // 35: skep.v1.Insight.Observe:output_type -> skep.v1.Observations
-	32, // [32:36] is the sub-list for method output_type
-	28, // [28:32] is the sub-list for method input_type
+	24, // 30: skep.v1.Insight.ListRoutes:input_type -> skep.v1.ListRoutesRequest
+	25, // 31: skep.v1.Insight.ExplainRoute:input_type -> skep.v1.ExplainRouteRequest
+	2,  // 32: skep.v1.Insight.Report:input_type -> skep.v1.NodeReport
+	5,  // 33: skep.v1.Insight.Observe:input_type -> skep.v1.ObserveRequest
+	8,  // 34: skep.v1.Insight.Explain:output_type -> skep.v1.ExplainResponse
+	13, // 35: skep.v1.Insight.Overview:output_type -> skep.v1.OverviewResponse
+	26, // 36: skep.v1.Insight.ListRoutes:output_type -> skep.v1.ListRoutesResponse
+	27, // 37: skep.v1.Insight.ExplainRoute:output_type -> skep.v1.ExplainRouteResponse
+	4,  // 38: skep.v1.Insight.Report:output_type -> skep.v1.ReportResponse
+	6,  // 39: skep.v1.Insight.Observe:output_type -> skep.v1.Observations
+	34, // [34:40] is the sub-list for method output_type
+	28, // [28:34] is the sub-list for method input_type
 	28, // [28:28] is the sub-list for extension type_name
 	28, // [28:28] is the sub-list for extension extendee
 	0,  // [0:28] is the sub-list for field type_name
@@ -1769,6 +1787,7 @@ func file_skep_v1_insight_proto_init() {
 	}
 	file_skep_v1_access_proto_init()
 	file_skep_v1_network_proto_init()
+	file_skep_v1_routes_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

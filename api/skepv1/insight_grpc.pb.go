@@ -21,10 +21,12 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Insight_Explain_FullMethodName  = "/skep.v1.Insight/Explain"
-	Insight_Overview_FullMethodName = "/skep.v1.Insight/Overview"
-	Insight_Report_FullMethodName   = "/skep.v1.Insight/Report"
-	Insight_Observe_FullMethodName  = "/skep.v1.Insight/Observe"
+	Insight_Explain_FullMethodName      = "/skep.v1.Insight/Explain"
+	Insight_Overview_FullMethodName     = "/skep.v1.Insight/Overview"
+	Insight_ListRoutes_FullMethodName   = "/skep.v1.Insight/ListRoutes"
+	Insight_ExplainRoute_FullMethodName = "/skep.v1.Insight/ExplainRoute"
+	Insight_Report_FullMethodName       = "/skep.v1.Insight/Report"
+	Insight_Observe_FullMethodName      = "/skep.v1.Insight/Observe"
 )
 
 // InsightClient is the client API for Insight service.
@@ -35,6 +37,10 @@ type InsightClient interface {
 	Explain(ctx context.Context, in *ExplainRequest, opts ...grpc.CallOption) (*ExplainResponse, error)
 	// Overview returns a consistent summary of the swarm.
 	Overview(ctx context.Context, in *OverviewRequest, opts ...grpc.CallOption) (*OverviewResponse, error)
+	// ListRoutes returns the routes of the HTTPS router and the grants of host names.
+	ListRoutes(ctx context.Context, in *ListRoutesRequest, opts ...grpc.CallOption) (*ListRoutesResponse, error)
+	// ExplainRoute describes how requests for a URL are served, or why they are not.
+	ExplainRoute(ctx context.Context, in *ExplainRouteRequest, opts ...grpc.CallOption) (*ExplainRouteResponse, error)
 	// Report replaces what the calling node has reported before. A node calls it at the start of each
 	// session and whenever its report changes. The leader keeps reports in memory only.
 	Report(ctx context.Context, in *NodeReport, opts ...grpc.CallOption) (*ReportResponse, error)
@@ -71,6 +77,26 @@ func (c *insightClient) Overview(ctx context.Context, in *OverviewRequest, opts 
 	return out, nil
 }
 
+func (c *insightClient) ListRoutes(ctx context.Context, in *ListRoutesRequest, opts ...grpc.CallOption) (*ListRoutesResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListRoutesResponse)
+	err := c.cc.Invoke(ctx, Insight_ListRoutes_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *insightClient) ExplainRoute(ctx context.Context, in *ExplainRouteRequest, opts ...grpc.CallOption) (*ExplainRouteResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ExplainRouteResponse)
+	err := c.cc.Invoke(ctx, Insight_ExplainRoute_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *insightClient) Report(ctx context.Context, in *NodeReport, opts ...grpc.CallOption) (*ReportResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ReportResponse)
@@ -99,6 +125,10 @@ type InsightServer interface {
 	Explain(context.Context, *ExplainRequest) (*ExplainResponse, error)
 	// Overview returns a consistent summary of the swarm.
 	Overview(context.Context, *OverviewRequest) (*OverviewResponse, error)
+	// ListRoutes returns the routes of the HTTPS router and the grants of host names.
+	ListRoutes(context.Context, *ListRoutesRequest) (*ListRoutesResponse, error)
+	// ExplainRoute describes how requests for a URL are served, or why they are not.
+	ExplainRoute(context.Context, *ExplainRouteRequest) (*ExplainRouteResponse, error)
 	// Report replaces what the calling node has reported before. A node calls it at the start of each
 	// session and whenever its report changes. The leader keeps reports in memory only.
 	Report(context.Context, *NodeReport) (*ReportResponse, error)
@@ -120,6 +150,12 @@ func (UnimplementedInsightServer) Explain(context.Context, *ExplainRequest) (*Ex
 }
 func (UnimplementedInsightServer) Overview(context.Context, *OverviewRequest) (*OverviewResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Overview not implemented")
+}
+func (UnimplementedInsightServer) ListRoutes(context.Context, *ListRoutesRequest) (*ListRoutesResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListRoutes not implemented")
+}
+func (UnimplementedInsightServer) ExplainRoute(context.Context, *ExplainRouteRequest) (*ExplainRouteResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ExplainRoute not implemented")
 }
 func (UnimplementedInsightServer) Report(context.Context, *NodeReport) (*ReportResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Report not implemented")
@@ -184,6 +220,42 @@ func _Insight_Overview_Handler(srv interface{}, ctx context.Context, dec func(in
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Insight_ListRoutes_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListRoutesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(InsightServer).ListRoutes(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Insight_ListRoutes_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(InsightServer).ListRoutes(ctx, req.(*ListRoutesRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Insight_ExplainRoute_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ExplainRouteRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(InsightServer).ExplainRoute(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Insight_ExplainRoute_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(InsightServer).ExplainRoute(ctx, req.(*ExplainRouteRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Insight_Report_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(NodeReport)
 	if err := dec(in); err != nil {
@@ -234,6 +306,14 @@ var Insight_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Overview",
 			Handler:    _Insight_Overview_Handler,
+		},
+		{
+			MethodName: "ListRoutes",
+			Handler:    _Insight_ListRoutes_Handler,
+		},
+		{
+			MethodName: "ExplainRoute",
+			Handler:    _Insight_ExplainRoute_Handler,
 		},
 		{
 			MethodName: "Report",

@@ -1007,7 +1007,7 @@ type ProgrammedRequest struct {
 	Error string `protobuf:"bytes,4,opt,name=error,proto3" json:"error,omitempty"`
 	// The tasks that the node's router no longer routes to, but to which it still has requests in flight.
 	BusyTasks []string `protobuf:"bytes,5,rep,name=busy_tasks,json=busyTasks,proto3" json:"busy_tasks,omitempty"`
-	// The responses to NetworkUpdate.unknown_ports, by task ID: the only TCP port that the task's image exposes, or zero.
+	// The responses to TaskPorts.ask_exposed, by task ID: the only TCP port that the task's image exposes, or zero.
 	ExposedPorts  map[string]uint32 `protobuf:"bytes,6,rep,name=exposed_ports,json=exposedPorts,proto3" json:"exposed_ports,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1151,11 +1151,11 @@ type NetworkUpdate struct {
 	Check *CheckOrder `protobuf:"bytes,20,opt,name=check,proto3" json:"check,omitempty"`
 	// Changes to the node's HTTPS router. They are applied after the rest of the update.
 	Router *RouterUpdate `protobuf:"bytes,21,opt,name=router,proto3" json:"router,omitempty"`
-	// Tasks of this node that are about to stop, and that routers may still have requests in flight to. They wait longer
+	// Tasks of this node that are about to stop, and that routers still have requests in flight to. They wait longer
 	// to be withdrawn.
 	Draining []string `protobuf:"bytes,22,rep,name=draining,proto3" json:"draining,omitempty"`
-	// Tasks of this node whose routes name no port, and whose exposed port is not known yet.
-	UnknownPorts  []string `protobuf:"bytes,23,rep,name=unknown_ports,json=unknownPorts,proto3" json:"unknown_ports,omitempty"`
+	// The tasks of this node that have routes. Unset if they did not change or, in a complete update, if there are none.
+	Routed        *RoutedPorts `protobuf:"bytes,23,opt,name=routed,proto3" json:"routed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1309,9 +1309,9 @@ func (x *NetworkUpdate) GetDraining() []string {
 	return nil
 }
 
-func (x *NetworkUpdate) GetUnknownPorts() []string {
+func (x *NetworkUpdate) GetRouted() *RoutedPorts {
 	if x != nil {
-		return x.UnknownPorts
+		return x.Routed
 	}
 	return nil
 }
@@ -2686,7 +2686,7 @@ const file_skep_v1_network_proto_rawDesc = "" +
 	"\x11ExposedPortsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"\x14\n" +
-	"\x12ProgrammedResponse\"\xa4\x06\n" +
+	"\x12ProgrammedResponse\"\xad\x06\n" +
 	"\rNetworkUpdate\x12\x1a\n" +
 	"\bcomplete\x18\x01 \x01(\bR\bcomplete\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12&\n" +
@@ -2705,8 +2705,8 @@ const file_skep_v1_network_proto_rawDesc = "" +
 	"\x10removed_policies\x18\x0f \x03(\tR\x0fremovedPolicies\x12)\n" +
 	"\x05check\x18\x14 \x01(\v2\x13.skep.v1.CheckOrderR\x05check\x12-\n" +
 	"\x06router\x18\x15 \x01(\v2\x15.skep.v1.RouterUpdateR\x06router\x12\x1a\n" +
-	"\bdraining\x18\x16 \x03(\tR\bdraining\x12#\n" +
-	"\runknown_ports\x18\x17 \x03(\tR\funknownPorts\"\xda\x01\n" +
+	"\bdraining\x18\x16 \x03(\tR\bdraining\x12,\n" +
+	"\x06routed\x18\x17 \x01(\v2\x14.skep.v1.RoutedPortsR\x06routed\"\xda\x01\n" +
 	"\tLocalNode\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1b\n" +
 	"\tdata_addr\x18\x02 \x01(\tR\bdataAddr\x12!\n" +
@@ -2895,6 +2895,7 @@ var file_skep_v1_network_proto_goTypes = []any{
 	nil,                               // 34: skep.v1.ProgrammedRequest.ExposedPortsEntry
 	(*timestamppb.Timestamp)(nil),     // 35: google.protobuf.Timestamp
 	(*RouterUpdate)(nil),              // 36: skep.v1.RouterUpdate
+	(*RoutedPorts)(nil),               // 37: skep.v1.RoutedPorts
 }
 var file_skep_v1_network_proto_depIdxs = []int32{
 	2,  // 0: skep.v1.RenameAttachmentsRequest.attachments:type_name -> skep.v1.AttachmentNames
@@ -2920,34 +2921,35 @@ var file_skep_v1_network_proto_depIdxs = []int32{
 	29, // 20: skep.v1.NetworkUpdate.policies:type_name -> skep.v1.ServicePolicy
 	11, // 21: skep.v1.NetworkUpdate.check:type_name -> skep.v1.CheckOrder
 	36, // 22: skep.v1.NetworkUpdate.router:type_name -> skep.v1.RouterUpdate
-	20, // 23: skep.v1.OverlayNetwork.subnets:type_name -> skep.v1.OverlaySubnet
-	0,  // 24: skep.v1.OverlayNetwork.mesh_source:type_name -> skep.v1.MeshSource
-	21, // 25: skep.v1.OverlayEndpoint.key:type_name -> skep.v1.EndpointKey
-	23, // 26: skep.v1.NetworkPeer.key:type_name -> skep.v1.PeerKey
-	25, // 27: skep.v1.NetworkPeer.esp_keys:type_name -> skep.v1.EspKey
-	27, // 28: skep.v1.BalancedService.vips:type_name -> skep.v1.VirtualAddress
-	28, // 29: skep.v1.BalancedService.ports:type_name -> skep.v1.MeshPort
-	0,  // 30: skep.v1.BalancedService.mesh_source:type_name -> skep.v1.MeshSource
-	28, // 31: skep.v1.BalancedService.bound_ports:type_name -> skep.v1.MeshPort
-	30, // 32: skep.v1.ServicePolicy.sources:type_name -> skep.v1.AllowedSource
-	32, // 33: skep.v1.ServicePolicy.outward:type_name -> skep.v1.Outward
-	31, // 34: skep.v1.AllowedSource.ports:type_name -> skep.v1.AllowedPort
-	35, // 35: skep.v1.KeyRotation.rotated:type_name -> google.protobuf.Timestamp
-	14, // 36: skep.v1.Networks.Watch:input_type -> skep.v1.WatchNetworksRequest
-	15, // 37: skep.v1.Networks.Programmed:input_type -> skep.v1.ProgrammedRequest
-	4,  // 38: skep.v1.Networks.Check:input_type -> skep.v1.CheckNetworksRequest
-	12, // 39: skep.v1.Networks.Checked:input_type -> skep.v1.CheckedRequest
-	1,  // 40: skep.v1.Networks.RenameAttachments:input_type -> skep.v1.RenameAttachmentsRequest
-	17, // 41: skep.v1.Networks.Watch:output_type -> skep.v1.NetworkUpdate
-	16, // 42: skep.v1.Networks.Programmed:output_type -> skep.v1.ProgrammedResponse
-	5,  // 43: skep.v1.Networks.Check:output_type -> skep.v1.CheckNetworksResponse
-	13, // 44: skep.v1.Networks.Checked:output_type -> skep.v1.CheckedResponse
-	3,  // 45: skep.v1.Networks.RenameAttachments:output_type -> skep.v1.RenameAttachmentsResponse
-	41, // [41:46] is the sub-list for method output_type
-	36, // [36:41] is the sub-list for method input_type
-	36, // [36:36] is the sub-list for extension type_name
-	36, // [36:36] is the sub-list for extension extendee
-	0,  // [0:36] is the sub-list for field type_name
+	37, // 23: skep.v1.NetworkUpdate.routed:type_name -> skep.v1.RoutedPorts
+	20, // 24: skep.v1.OverlayNetwork.subnets:type_name -> skep.v1.OverlaySubnet
+	0,  // 25: skep.v1.OverlayNetwork.mesh_source:type_name -> skep.v1.MeshSource
+	21, // 26: skep.v1.OverlayEndpoint.key:type_name -> skep.v1.EndpointKey
+	23, // 27: skep.v1.NetworkPeer.key:type_name -> skep.v1.PeerKey
+	25, // 28: skep.v1.NetworkPeer.esp_keys:type_name -> skep.v1.EspKey
+	27, // 29: skep.v1.BalancedService.vips:type_name -> skep.v1.VirtualAddress
+	28, // 30: skep.v1.BalancedService.ports:type_name -> skep.v1.MeshPort
+	0,  // 31: skep.v1.BalancedService.mesh_source:type_name -> skep.v1.MeshSource
+	28, // 32: skep.v1.BalancedService.bound_ports:type_name -> skep.v1.MeshPort
+	30, // 33: skep.v1.ServicePolicy.sources:type_name -> skep.v1.AllowedSource
+	32, // 34: skep.v1.ServicePolicy.outward:type_name -> skep.v1.Outward
+	31, // 35: skep.v1.AllowedSource.ports:type_name -> skep.v1.AllowedPort
+	35, // 36: skep.v1.KeyRotation.rotated:type_name -> google.protobuf.Timestamp
+	14, // 37: skep.v1.Networks.Watch:input_type -> skep.v1.WatchNetworksRequest
+	15, // 38: skep.v1.Networks.Programmed:input_type -> skep.v1.ProgrammedRequest
+	4,  // 39: skep.v1.Networks.Check:input_type -> skep.v1.CheckNetworksRequest
+	12, // 40: skep.v1.Networks.Checked:input_type -> skep.v1.CheckedRequest
+	1,  // 41: skep.v1.Networks.RenameAttachments:input_type -> skep.v1.RenameAttachmentsRequest
+	17, // 42: skep.v1.Networks.Watch:output_type -> skep.v1.NetworkUpdate
+	16, // 43: skep.v1.Networks.Programmed:output_type -> skep.v1.ProgrammedResponse
+	5,  // 44: skep.v1.Networks.Check:output_type -> skep.v1.CheckNetworksResponse
+	13, // 45: skep.v1.Networks.Checked:output_type -> skep.v1.CheckedResponse
+	3,  // 46: skep.v1.Networks.RenameAttachments:output_type -> skep.v1.RenameAttachmentsResponse
+	42, // [42:47] is the sub-list for method output_type
+	37, // [37:42] is the sub-list for method input_type
+	37, // [37:37] is the sub-list for extension type_name
+	37, // [37:37] is the sub-list for extension extendee
+	0,  // [0:37] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_network_proto_init() }

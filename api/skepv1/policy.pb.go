@@ -71,7 +71,7 @@ func (x ChangeTeamRequest_Change) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ChangeTeamRequest_Change.Descriptor instead.
 func (ChangeTeamRequest_Change) EnumDescriptor() ([]byte, []int) {
-	return file_skep_v1_policy_proto_rawDescGZIP(), []int{14, 0}
+	return file_skep_v1_policy_proto_rawDescGZIP(), []int{15, 0}
 }
 
 // SwarmPolicy is the policy of a swarm. Each field is a section.
@@ -90,6 +90,7 @@ type SwarmPolicy struct {
 	Trust          []*TrustRule      `protobuf:"bytes,7,rep,name=trust,proto3" json:"trust,omitempty"`
 	ClosedNetworks []*ClosedNetworks `protobuf:"bytes,8,rep,name=closed_networks,json=closedNetworks,proto3" json:"closed_networks,omitempty"`
 	Egress         []*OutwardRule    `protobuf:"bytes,9,rep,name=egress,proto3" json:"egress,omitempty"`
+	Hosts          []*HostGrant      `protobuf:"bytes,10,rep,name=hosts,proto3" json:"hosts,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -187,6 +188,85 @@ func (x *SwarmPolicy) GetEgress() []*OutwardRule {
 	return nil
 }
 
+func (x *SwarmPolicy) GetHosts() []*HostGrant {
+	if x != nil {
+		return x.Hosts
+	}
+	return nil
+}
+
+// HostGrant reserves host names of the HTTPS router for one team or stack.
+type HostGrant struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A host name, or "*." followed by a domain for all names below it.
+	Host string `protobuf:"bytes,1,opt,name=host,proto3" json:"host,omitempty"`
+	// Exactly one of team and stack is set.
+	Team  string `protobuf:"bytes,2,opt,name=team,proto3" json:"team,omitempty"`
+	Stack string `protobuf:"bytes,3,opt,name=stack,proto3" json:"stack,omitempty"`
+	// For how many new names its owner may order certificates within a week; zero for the default.
+	NewPerWeek    uint32 `protobuf:"varint,4,opt,name=new_per_week,json=newPerWeek,proto3" json:"new_per_week,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HostGrant) Reset() {
+	*x = HostGrant{}
+	mi := &file_skep_v1_policy_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HostGrant) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HostGrant) ProtoMessage() {}
+
+func (x *HostGrant) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_policy_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HostGrant.ProtoReflect.Descriptor instead.
+func (*HostGrant) Descriptor() ([]byte, []int) {
+	return file_skep_v1_policy_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *HostGrant) GetHost() string {
+	if x != nil {
+		return x.Host
+	}
+	return ""
+}
+
+func (x *HostGrant) GetTeam() string {
+	if x != nil {
+		return x.Team
+	}
+	return ""
+}
+
+func (x *HostGrant) GetStack() string {
+	if x != nil {
+		return x.Stack
+	}
+	return ""
+}
+
+func (x *HostGrant) GetNewPerWeek() uint32 {
+	if x != nil {
+		return x.NewPerWeek
+	}
+	return 0
+}
+
 // Team owns the objects of its stacks. Its members are the users that name it.
 type Team struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -209,7 +289,7 @@ type Team struct {
 
 func (x *Team) Reset() {
 	*x = Team{}
-	mi := &file_skep_v1_policy_proto_msgTypes[1]
+	mi := &file_skep_v1_policy_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -221,7 +301,7 @@ func (x *Team) String() string {
 func (*Team) ProtoMessage() {}
 
 func (x *Team) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_policy_proto_msgTypes[1]
+	mi := &file_skep_v1_policy_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -234,7 +314,7 @@ func (x *Team) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Team.ProtoReflect.Descriptor instead.
 func (*Team) Descriptor() ([]byte, []int) {
-	return file_skep_v1_policy_proto_rawDescGZIP(), []int{1}
+	return file_skep_v1_policy_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *Team) GetName() string {
@@ -299,7 +379,7 @@ type TaskLimits struct {
 
 func (x *TaskLimits) Reset() {
 	*x = TaskLimits{}
-	mi := &file_skep_v1_policy_proto_msgTypes[2]
+	mi := &file_skep_v1_policy_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -311,7 +391,7 @@ func (x *TaskLimits) String() string {
 func (*TaskLimits) ProtoMessage() {}
 
 func (x *TaskLimits) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_policy_proto_msgTypes[2]
+	mi := &file_skep_v1_policy_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -324,7 +404,7 @@ func (x *TaskLimits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskLimits.ProtoReflect.Descriptor instead.
 func (*TaskLimits) Descriptor() ([]byte, []int) {
-	return file_skep_v1_policy_proto_rawDescGZIP(), []int{2}
+	return file_skep_v1_policy_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *TaskLimits) GetNanoCpus() int64 {
@@ -362,7 +442,7 @@ type PolicyUser struct {
 
 func (x *PolicyUser) Reset() {
 	*x = PolicyUser{}
-	mi := &file_skep_v1_policy_proto_msgTypes[3]
+	mi := &file_skep_v1_policy_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -374,7 +454,7 @@ func (x *PolicyUser) String() string {
 func (*PolicyUser) ProtoMessage() {}
 
 func (x *PolicyUser) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_policy_proto_msgTypes[3]
+	mi := &file_skep_v1_policy_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -387,7 +467,7 @@ func (x *PolicyUser) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PolicyUser.ProtoReflect.Descriptor instead.
 func (*PolicyUser) Descriptor() ([]byte, []int) {
-	return file_skep_v1_policy_proto_rawDescGZIP(), []int{3}
+	return file_skep_v1_policy_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *PolicyUser) GetName() string {
@@ -426,7 +506,7 @@ type GetPolicyRequest struct {
 
 func (x *GetPolicyRequest) Reset() {
 	*x = GetPolicyRequest{}
-	mi := &file_skep_v1_policy_proto_msgTypes[4]
+	mi := &file_skep_v1_policy_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -438,7 +518,7 @@ func (x *GetPolicyRequest) String() string {
 func (*GetPolicyRequest) ProtoMessage() {}
 
 func (x *GetPolicyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_policy_proto_msgTypes[4]
+	mi := &file_skep_v1_policy_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -451,7 +531,7 @@ func (x *GetPolicyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPolicyRequest.ProtoReflect.Descriptor instead.
 func (*GetPolicyRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_policy_proto_rawDescGZIP(), []int{4}
+	return file_skep_v1_policy_proto_rawDescGZIP(), []int{5}
 }
 
 type GetPolicyResponse struct {
@@ -463,7 +543,7 @@ type GetPolicyResponse struct {
 
 func (x *GetPolicyResponse) Reset() {
 	*x = GetPolicyResponse{}
-	mi := &file_skep_v1_policy_proto_msgTypes[5]
+	mi := &file_skep_v1_policy_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -475,7 +555,7 @@ func (x *GetPolicyResponse) String() string {
 func (*GetPolicyResponse) ProtoMessage() {}
 
 func (x *GetPolicyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_policy_proto_msgTypes[5]
+	mi := &file_skep_v1_policy_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -488,7 +568,7 @@ func (x *GetPolicyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPolicyResponse.ProtoReflect.Descriptor instead.
 func (*GetPolicyResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_policy_proto_rawDescGZIP(), []int{5}
+	return file_skep_v1_policy_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *GetPolicyResponse) GetPolicy() *SwarmPolicy {
@@ -513,7 +593,7 @@ type ApplyPolicyRequest struct {
 
 func (x *ApplyPolicyRequest) Reset() {
 	*x = ApplyPolicyRequest{}
-	mi := &file_skep_v1_policy_proto_msgTypes[6]
+	mi := &file_skep_v1_policy_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -525,7 +605,7 @@ func (x *ApplyPolicyRequest) String() string {
 func (*ApplyPolicyRequest) ProtoMessage() {}
 
 func (x *ApplyPolicyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_policy_proto_msgTypes[6]
+	mi := &file_skep_v1_policy_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -538,7 +618,7 @@ func (x *ApplyPolicyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplyPolicyRequest.ProtoReflect.Descriptor instead.
 func (*ApplyPolicyRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_policy_proto_rawDescGZIP(), []int{6}
+	return file_skep_v1_policy_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ApplyPolicyRequest) GetPolicy() *SwarmPolicy {
@@ -585,7 +665,7 @@ type PolicyPlan struct {
 
 func (x *PolicyPlan) Reset() {
 	*x = PolicyPlan{}
-	mi := &file_skep_v1_policy_proto_msgTypes[7]
+	mi := &file_skep_v1_policy_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -597,7 +677,7 @@ func (x *PolicyPlan) String() string {
 func (*PolicyPlan) ProtoMessage() {}
 
 func (x *PolicyPlan) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_policy_proto_msgTypes[7]
+	mi := &file_skep_v1_policy_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -610,7 +690,7 @@ func (x *PolicyPlan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PolicyPlan.ProtoReflect.Descriptor instead.
 func (*PolicyPlan) Descriptor() ([]byte, []int) {
-	return file_skep_v1_policy_proto_rawDescGZIP(), []int{7}
+	return file_skep_v1_policy_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *PolicyPlan) GetChanges() []*PolicyChange {
@@ -658,7 +738,7 @@ type PolicyChange struct {
 
 func (x *PolicyChange) Reset() {
 	*x = PolicyChange{}
-	mi := &file_skep_v1_policy_proto_msgTypes[8]
+	mi := &file_skep_v1_policy_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -670,7 +750,7 @@ func (x *PolicyChange) String() string {
 func (*PolicyChange) ProtoMessage() {}
 
 func (x *PolicyChange) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_policy_proto_msgTypes[8]
+	mi := &file_skep_v1_policy_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -683,7 +763,7 @@ func (x *PolicyChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PolicyChange.ProtoReflect.Descriptor instead.
 func (*PolicyChange) Descriptor() ([]byte, []int) {
-	return file_skep_v1_policy_proto_rawDescGZIP(), []int{8}
+	return file_skep_v1_policy_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *PolicyChange) GetSection() string {
@@ -734,7 +814,7 @@ type PolicyViolation struct {
 
 func (x *PolicyViolation) Reset() {
 	*x = PolicyViolation{}
-	mi := &file_skep_v1_policy_proto_msgTypes[9]
+	mi := &file_skep_v1_policy_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -746,7 +826,7 @@ func (x *PolicyViolation) String() string {
 func (*PolicyViolation) ProtoMessage() {}
 
 func (x *PolicyViolation) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_policy_proto_msgTypes[9]
+	mi := &file_skep_v1_policy_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -759,7 +839,7 @@ func (x *PolicyViolation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PolicyViolation.ProtoReflect.Descriptor instead.
 func (*PolicyViolation) Descriptor() ([]byte, []int) {
-	return file_skep_v1_policy_proto_rawDescGZIP(), []int{9}
+	return file_skep_v1_policy_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *PolicyViolation) GetService() string {
@@ -793,7 +873,7 @@ type ListTeamsRequest struct {
 
 func (x *ListTeamsRequest) Reset() {
 	*x = ListTeamsRequest{}
-	mi := &file_skep_v1_policy_proto_msgTypes[10]
+	mi := &file_skep_v1_policy_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -805,7 +885,7 @@ func (x *ListTeamsRequest) String() string {
 func (*ListTeamsRequest) ProtoMessage() {}
 
 func (x *ListTeamsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_policy_proto_msgTypes[10]
+	mi := &file_skep_v1_policy_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -818,7 +898,7 @@ func (x *ListTeamsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTeamsRequest.ProtoReflect.Descriptor instead.
 func (*ListTeamsRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_policy_proto_rawDescGZIP(), []int{10}
+	return file_skep_v1_policy_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ListTeamsRequest) GetName() string {
@@ -838,7 +918,7 @@ type ListTeamsResponse struct {
 
 func (x *ListTeamsResponse) Reset() {
 	*x = ListTeamsResponse{}
-	mi := &file_skep_v1_policy_proto_msgTypes[11]
+	mi := &file_skep_v1_policy_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -850,7 +930,7 @@ func (x *ListTeamsResponse) String() string {
 func (*ListTeamsResponse) ProtoMessage() {}
 
 func (x *ListTeamsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_policy_proto_msgTypes[11]
+	mi := &file_skep_v1_policy_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -863,7 +943,7 @@ func (x *ListTeamsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTeamsResponse.ProtoReflect.Descriptor instead.
 func (*ListTeamsResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_policy_proto_rawDescGZIP(), []int{11}
+	return file_skep_v1_policy_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ListTeamsResponse) GetTeams() []*TeamInfo {
@@ -889,7 +969,7 @@ type TeamInfo struct {
 
 func (x *TeamInfo) Reset() {
 	*x = TeamInfo{}
-	mi := &file_skep_v1_policy_proto_msgTypes[12]
+	mi := &file_skep_v1_policy_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -901,7 +981,7 @@ func (x *TeamInfo) String() string {
 func (*TeamInfo) ProtoMessage() {}
 
 func (x *TeamInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_policy_proto_msgTypes[12]
+	mi := &file_skep_v1_policy_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -914,7 +994,7 @@ func (x *TeamInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TeamInfo.ProtoReflect.Descriptor instead.
 func (*TeamInfo) Descriptor() ([]byte, []int) {
-	return file_skep_v1_policy_proto_rawDescGZIP(), []int{12}
+	return file_skep_v1_policy_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *TeamInfo) GetTeam() *Team {
@@ -971,7 +1051,7 @@ type PolicyEntry struct {
 
 func (x *PolicyEntry) Reset() {
 	*x = PolicyEntry{}
-	mi := &file_skep_v1_policy_proto_msgTypes[13]
+	mi := &file_skep_v1_policy_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -983,7 +1063,7 @@ func (x *PolicyEntry) String() string {
 func (*PolicyEntry) ProtoMessage() {}
 
 func (x *PolicyEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_policy_proto_msgTypes[13]
+	mi := &file_skep_v1_policy_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -996,7 +1076,7 @@ func (x *PolicyEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PolicyEntry.ProtoReflect.Descriptor instead.
 func (*PolicyEntry) Descriptor() ([]byte, []int) {
-	return file_skep_v1_policy_proto_rawDescGZIP(), []int{13}
+	return file_skep_v1_policy_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *PolicyEntry) GetSection() string {
@@ -1034,7 +1114,7 @@ type ChangeTeamRequest struct {
 
 func (x *ChangeTeamRequest) Reset() {
 	*x = ChangeTeamRequest{}
-	mi := &file_skep_v1_policy_proto_msgTypes[14]
+	mi := &file_skep_v1_policy_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1046,7 +1126,7 @@ func (x *ChangeTeamRequest) String() string {
 func (*ChangeTeamRequest) ProtoMessage() {}
 
 func (x *ChangeTeamRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_policy_proto_msgTypes[14]
+	mi := &file_skep_v1_policy_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1059,7 +1139,7 @@ func (x *ChangeTeamRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeTeamRequest.ProtoReflect.Descriptor instead.
 func (*ChangeTeamRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_policy_proto_rawDescGZIP(), []int{14}
+	return file_skep_v1_policy_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ChangeTeamRequest) GetChange() ChangeTeamRequest_Change {
@@ -1090,11 +1170,98 @@ func (x *ChangeTeamRequest) GetDryRun() bool {
 	return false
 }
 
+type ChangeGrantsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// As in HostGrant.
+	Hosts      []string `protobuf:"bytes,1,rep,name=hosts,proto3" json:"hosts,omitempty"`
+	Team       string   `protobuf:"bytes,2,opt,name=team,proto3" json:"team,omitempty"`
+	Stack      string   `protobuf:"bytes,3,opt,name=stack,proto3" json:"stack,omitempty"`
+	NewPerWeek uint32   `protobuf:"varint,4,opt,name=new_per_week,json=newPerWeek,proto3" json:"new_per_week,omitempty"`
+	// If true, the grants for these hosts are removed. Their routes end.
+	Revoke bool `protobuf:"varint,5,opt,name=revoke,proto3" json:"revoke,omitempty"`
+	// If true, return the plan without applying it.
+	DryRun        bool `protobuf:"varint,6,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ChangeGrantsRequest) Reset() {
+	*x = ChangeGrantsRequest{}
+	mi := &file_skep_v1_policy_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ChangeGrantsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ChangeGrantsRequest) ProtoMessage() {}
+
+func (x *ChangeGrantsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_policy_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ChangeGrantsRequest.ProtoReflect.Descriptor instead.
+func (*ChangeGrantsRequest) Descriptor() ([]byte, []int) {
+	return file_skep_v1_policy_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *ChangeGrantsRequest) GetHosts() []string {
+	if x != nil {
+		return x.Hosts
+	}
+	return nil
+}
+
+func (x *ChangeGrantsRequest) GetTeam() string {
+	if x != nil {
+		return x.Team
+	}
+	return ""
+}
+
+func (x *ChangeGrantsRequest) GetStack() string {
+	if x != nil {
+		return x.Stack
+	}
+	return ""
+}
+
+func (x *ChangeGrantsRequest) GetNewPerWeek() uint32 {
+	if x != nil {
+		return x.NewPerWeek
+	}
+	return 0
+}
+
+func (x *ChangeGrantsRequest) GetRevoke() bool {
+	if x != nil {
+		return x.Revoke
+	}
+	return false
+}
+
+func (x *ChangeGrantsRequest) GetDryRun() bool {
+	if x != nil {
+		return x.DryRun
+	}
+	return false
+}
+
 var File_skep_v1_policy_proto protoreflect.FileDescriptor
 
 const file_skep_v1_policy_proto_rawDesc = "" +
 	"\n" +
-	"\x14skep/v1/policy.proto\x12\askep.v1\x1a\x14skep/v1/access.proto\x1a\x17skep/v1/admission.proto\x1a\x16skep/v1/defaults.proto\x1a\x14skep/v1/limits.proto\x1a\x17skep/v1/netpolicy.proto\x1a\x13skep/v1/trust.proto\"\xa2\x03\n" +
+	"\x14skep/v1/policy.proto\x12\askep.v1\x1a\x14skep/v1/access.proto\x1a\x17skep/v1/admission.proto\x1a\x16skep/v1/defaults.proto\x1a\x14skep/v1/limits.proto\x1a\x17skep/v1/netpolicy.proto\x1a\x13skep/v1/trust.proto\"\xcc\x03\n" +
 	"\vSwarmPolicy\x12#\n" +
 	"\x05teams\x18\x01 \x03(\v2\r.skep.v1.TeamR\x05teams\x12)\n" +
 	"\x05users\x18\x02 \x03(\v2\x13.skep.v1.PolicyUserR\x05users\x12\x14\n" +
@@ -1104,7 +1271,15 @@ const file_skep_v1_policy_proto_rawDesc = "" +
 	"\bdefaults\x18\x06 \x03(\v2\x16.skep.v1.StackDefaultsR\bdefaults\x12(\n" +
 	"\x05trust\x18\a \x03(\v2\x12.skep.v1.TrustRuleR\x05trust\x12@\n" +
 	"\x0fclosed_networks\x18\b \x03(\v2\x17.skep.v1.ClosedNetworksR\x0eclosedNetworks\x12,\n" +
-	"\x06egress\x18\t \x03(\v2\x14.skep.v1.OutwardRuleR\x06egress\"\xe3\x01\n" +
+	"\x06egress\x18\t \x03(\v2\x14.skep.v1.OutwardRuleR\x06egress\x12(\n" +
+	"\x05hosts\x18\n" +
+	" \x03(\v2\x12.skep.v1.HostGrantR\x05hosts\"k\n" +
+	"\tHostGrant\x12\x12\n" +
+	"\x04host\x18\x01 \x01(\tR\x04host\x12\x12\n" +
+	"\x04team\x18\x02 \x01(\tR\x04team\x12\x14\n" +
+	"\x05stack\x18\x03 \x01(\tR\x05stack\x12 \n" +
+	"\fnew_per_week\x18\x04 \x01(\rR\n" +
+	"newPerWeek\"\xe3\x01\n" +
 	"\x04Team\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06stacks\x18\x02 \x03(\tR\x06stacks\x12(\n" +
@@ -1177,7 +1352,15 @@ const file_skep_v1_policy_proto_rawDesc = "" +
 	"\x03SET\x10\x00\x12\a\n" +
 	"\x03ADD\x10\x01\x12\n" +
 	"\n" +
-	"\x06REMOVE\x10\x022\xd6\x03\n" +
+	"\x06REMOVE\x10\x02\"\xa8\x01\n" +
+	"\x13ChangeGrantsRequest\x12\x14\n" +
+	"\x05hosts\x18\x01 \x03(\tR\x05hosts\x12\x12\n" +
+	"\x04team\x18\x02 \x01(\tR\x04team\x12\x14\n" +
+	"\x05stack\x18\x03 \x01(\tR\x05stack\x12 \n" +
+	"\fnew_per_week\x18\x04 \x01(\rR\n" +
+	"newPerWeek\x12\x16\n" +
+	"\x06revoke\x18\x05 \x01(\bR\x06revoke\x12\x17\n" +
+	"\adry_run\x18\x06 \x01(\bR\x06dryRun2\xb2\x04\n" +
 	"\rSwarmPolicies\x12[\n" +
 	"\tGetPolicy\x12\x19.skep.v1.GetPolicyRequest\x1a\x1a.skep.v1.GetPolicyResponse\"\x17ʮ\xee\x98\x02\x11\n" +
 	"\rswarm-manager\x18\x04\x12X\n" +
@@ -1190,6 +1373,8 @@ const file_skep_v1_policy_proto_rawDesc = "" +
 	"\rswarm-manager\x18\x01 \x01\x12V\n" +
 	"\n" +
 	"ChangeTeam\x12\x1a.skep.v1.ChangeTeamRequest\x1a\x13.skep.v1.PolicyPlan\"\x17ʮ\xee\x98\x02\x11\n" +
+	"\rswarm-manager\x18\x03\x12Z\n" +
+	"\fChangeGrants\x12\x1c.skep.v1.ChangeGrantsRequest\x1a\x13.skep.v1.PolicyPlan\"\x17ʮ\xee\x98\x02\x11\n" +
 	"\rswarm-manager\x18\x03B%Z#github.com/skep-dev/skep/api/skepv1b\x06proto3"
 
 var (
@@ -1205,73 +1390,78 @@ func file_skep_v1_policy_proto_rawDescGZIP() []byte {
 }
 
 var file_skep_v1_policy_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_skep_v1_policy_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
+var file_skep_v1_policy_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
 var file_skep_v1_policy_proto_goTypes = []any{
 	(ChangeTeamRequest_Change)(0), // 0: skep.v1.ChangeTeamRequest.Change
 	(*SwarmPolicy)(nil),           // 1: skep.v1.SwarmPolicy
-	(*Team)(nil),                  // 2: skep.v1.Team
-	(*TaskLimits)(nil),            // 3: skep.v1.TaskLimits
-	(*PolicyUser)(nil),            // 4: skep.v1.PolicyUser
-	(*GetPolicyRequest)(nil),      // 5: skep.v1.GetPolicyRequest
-	(*GetPolicyResponse)(nil),     // 6: skep.v1.GetPolicyResponse
-	(*ApplyPolicyRequest)(nil),    // 7: skep.v1.ApplyPolicyRequest
-	(*PolicyPlan)(nil),            // 8: skep.v1.PolicyPlan
-	(*PolicyChange)(nil),          // 9: skep.v1.PolicyChange
-	(*PolicyViolation)(nil),       // 10: skep.v1.PolicyViolation
-	(*ListTeamsRequest)(nil),      // 11: skep.v1.ListTeamsRequest
-	(*ListTeamsResponse)(nil),     // 12: skep.v1.ListTeamsResponse
-	(*TeamInfo)(nil),              // 13: skep.v1.TeamInfo
-	(*PolicyEntry)(nil),           // 14: skep.v1.PolicyEntry
-	(*ChangeTeamRequest)(nil),     // 15: skep.v1.ChangeTeamRequest
-	(*RuleSetting)(nil),           // 16: skep.v1.RuleSetting
-	(*StackLimit)(nil),            // 17: skep.v1.StackLimit
-	(*StackDefaults)(nil),         // 18: skep.v1.StackDefaults
-	(*TrustRule)(nil),             // 19: skep.v1.TrustRule
-	(*ClosedNetworks)(nil),        // 20: skep.v1.ClosedNetworks
-	(*OutwardRule)(nil),           // 21: skep.v1.OutwardRule
-	(*Amounts)(nil),               // 22: skep.v1.Amounts
-	(*ImageSignatures)(nil),       // 23: skep.v1.ImageSignatures
+	(*HostGrant)(nil),             // 2: skep.v1.HostGrant
+	(*Team)(nil),                  // 3: skep.v1.Team
+	(*TaskLimits)(nil),            // 4: skep.v1.TaskLimits
+	(*PolicyUser)(nil),            // 5: skep.v1.PolicyUser
+	(*GetPolicyRequest)(nil),      // 6: skep.v1.GetPolicyRequest
+	(*GetPolicyResponse)(nil),     // 7: skep.v1.GetPolicyResponse
+	(*ApplyPolicyRequest)(nil),    // 8: skep.v1.ApplyPolicyRequest
+	(*PolicyPlan)(nil),            // 9: skep.v1.PolicyPlan
+	(*PolicyChange)(nil),          // 10: skep.v1.PolicyChange
+	(*PolicyViolation)(nil),       // 11: skep.v1.PolicyViolation
+	(*ListTeamsRequest)(nil),      // 12: skep.v1.ListTeamsRequest
+	(*ListTeamsResponse)(nil),     // 13: skep.v1.ListTeamsResponse
+	(*TeamInfo)(nil),              // 14: skep.v1.TeamInfo
+	(*PolicyEntry)(nil),           // 15: skep.v1.PolicyEntry
+	(*ChangeTeamRequest)(nil),     // 16: skep.v1.ChangeTeamRequest
+	(*ChangeGrantsRequest)(nil),   // 17: skep.v1.ChangeGrantsRequest
+	(*RuleSetting)(nil),           // 18: skep.v1.RuleSetting
+	(*StackLimit)(nil),            // 19: skep.v1.StackLimit
+	(*StackDefaults)(nil),         // 20: skep.v1.StackDefaults
+	(*TrustRule)(nil),             // 21: skep.v1.TrustRule
+	(*ClosedNetworks)(nil),        // 22: skep.v1.ClosedNetworks
+	(*OutwardRule)(nil),           // 23: skep.v1.OutwardRule
+	(*Amounts)(nil),               // 24: skep.v1.Amounts
+	(*ImageSignatures)(nil),       // 25: skep.v1.ImageSignatures
 }
 var file_skep_v1_policy_proto_depIdxs = []int32{
-	2,  // 0: skep.v1.SwarmPolicy.teams:type_name -> skep.v1.Team
-	4,  // 1: skep.v1.SwarmPolicy.users:type_name -> skep.v1.PolicyUser
-	16, // 2: skep.v1.SwarmPolicy.admission:type_name -> skep.v1.RuleSetting
-	17, // 3: skep.v1.SwarmPolicy.limits:type_name -> skep.v1.StackLimit
-	18, // 4: skep.v1.SwarmPolicy.defaults:type_name -> skep.v1.StackDefaults
-	19, // 5: skep.v1.SwarmPolicy.trust:type_name -> skep.v1.TrustRule
-	20, // 6: skep.v1.SwarmPolicy.closed_networks:type_name -> skep.v1.ClosedNetworks
-	21, // 7: skep.v1.SwarmPolicy.egress:type_name -> skep.v1.OutwardRule
-	22, // 8: skep.v1.Team.budget:type_name -> skep.v1.Amounts
-	3,  // 9: skep.v1.Team.task_limits:type_name -> skep.v1.TaskLimits
-	1,  // 10: skep.v1.GetPolicyResponse.policy:type_name -> skep.v1.SwarmPolicy
-	1,  // 11: skep.v1.ApplyPolicyRequest.policy:type_name -> skep.v1.SwarmPolicy
-	23, // 12: skep.v1.ApplyPolicyRequest.found:type_name -> skep.v1.ImageSignatures
-	9,  // 13: skep.v1.PolicyPlan.changes:type_name -> skep.v1.PolicyChange
-	10, // 14: skep.v1.PolicyPlan.violations:type_name -> skep.v1.PolicyViolation
-	1,  // 15: skep.v1.PolicyPlan.policy:type_name -> skep.v1.SwarmPolicy
-	13, // 16: skep.v1.ListTeamsResponse.teams:type_name -> skep.v1.TeamInfo
-	2,  // 17: skep.v1.TeamInfo.team:type_name -> skep.v1.Team
-	4,  // 18: skep.v1.TeamInfo.members:type_name -> skep.v1.PolicyUser
-	22, // 19: skep.v1.TeamInfo.used:type_name -> skep.v1.Amounts
-	14, // 20: skep.v1.TeamInfo.rules:type_name -> skep.v1.PolicyEntry
-	10, // 21: skep.v1.TeamInfo.violations:type_name -> skep.v1.PolicyViolation
-	0,  // 22: skep.v1.ChangeTeamRequest.change:type_name -> skep.v1.ChangeTeamRequest.Change
-	2,  // 23: skep.v1.ChangeTeamRequest.team:type_name -> skep.v1.Team
-	5,  // 24: skep.v1.SwarmPolicies.GetPolicy:input_type -> skep.v1.GetPolicyRequest
-	7,  // 25: skep.v1.SwarmPolicies.ApplyPolicy:input_type -> skep.v1.ApplyPolicyRequest
-	7,  // 26: skep.v1.SwarmPolicies.PlanPolicy:input_type -> skep.v1.ApplyPolicyRequest
-	11, // 27: skep.v1.SwarmPolicies.ListTeams:input_type -> skep.v1.ListTeamsRequest
-	15, // 28: skep.v1.SwarmPolicies.ChangeTeam:input_type -> skep.v1.ChangeTeamRequest
-	6,  // 29: skep.v1.SwarmPolicies.GetPolicy:output_type -> skep.v1.GetPolicyResponse
-	8,  // 30: skep.v1.SwarmPolicies.ApplyPolicy:output_type -> skep.v1.PolicyPlan
-	8,  // 31: skep.v1.SwarmPolicies.PlanPolicy:output_type -> skep.v1.PolicyPlan
-	12, // 32: skep.v1.SwarmPolicies.ListTeams:output_type -> skep.v1.ListTeamsResponse
-	8,  // 33: skep.v1.SwarmPolicies.ChangeTeam:output_type -> skep.v1.PolicyPlan
-	29, // [29:34] is the sub-list for method output_type
-	24, // [24:29] is the sub-list for method input_type
-	24, // [24:24] is the sub-list for extension type_name
-	24, // [24:24] is the sub-list for extension extendee
-	0,  // [0:24] is the sub-list for field type_name
+	3,  // 0: skep.v1.SwarmPolicy.teams:type_name -> skep.v1.Team
+	5,  // 1: skep.v1.SwarmPolicy.users:type_name -> skep.v1.PolicyUser
+	18, // 2: skep.v1.SwarmPolicy.admission:type_name -> skep.v1.RuleSetting
+	19, // 3: skep.v1.SwarmPolicy.limits:type_name -> skep.v1.StackLimit
+	20, // 4: skep.v1.SwarmPolicy.defaults:type_name -> skep.v1.StackDefaults
+	21, // 5: skep.v1.SwarmPolicy.trust:type_name -> skep.v1.TrustRule
+	22, // 6: skep.v1.SwarmPolicy.closed_networks:type_name -> skep.v1.ClosedNetworks
+	23, // 7: skep.v1.SwarmPolicy.egress:type_name -> skep.v1.OutwardRule
+	2,  // 8: skep.v1.SwarmPolicy.hosts:type_name -> skep.v1.HostGrant
+	24, // 9: skep.v1.Team.budget:type_name -> skep.v1.Amounts
+	4,  // 10: skep.v1.Team.task_limits:type_name -> skep.v1.TaskLimits
+	1,  // 11: skep.v1.GetPolicyResponse.policy:type_name -> skep.v1.SwarmPolicy
+	1,  // 12: skep.v1.ApplyPolicyRequest.policy:type_name -> skep.v1.SwarmPolicy
+	25, // 13: skep.v1.ApplyPolicyRequest.found:type_name -> skep.v1.ImageSignatures
+	10, // 14: skep.v1.PolicyPlan.changes:type_name -> skep.v1.PolicyChange
+	11, // 15: skep.v1.PolicyPlan.violations:type_name -> skep.v1.PolicyViolation
+	1,  // 16: skep.v1.PolicyPlan.policy:type_name -> skep.v1.SwarmPolicy
+	14, // 17: skep.v1.ListTeamsResponse.teams:type_name -> skep.v1.TeamInfo
+	3,  // 18: skep.v1.TeamInfo.team:type_name -> skep.v1.Team
+	5,  // 19: skep.v1.TeamInfo.members:type_name -> skep.v1.PolicyUser
+	24, // 20: skep.v1.TeamInfo.used:type_name -> skep.v1.Amounts
+	15, // 21: skep.v1.TeamInfo.rules:type_name -> skep.v1.PolicyEntry
+	11, // 22: skep.v1.TeamInfo.violations:type_name -> skep.v1.PolicyViolation
+	0,  // 23: skep.v1.ChangeTeamRequest.change:type_name -> skep.v1.ChangeTeamRequest.Change
+	3,  // 24: skep.v1.ChangeTeamRequest.team:type_name -> skep.v1.Team
+	6,  // 25: skep.v1.SwarmPolicies.GetPolicy:input_type -> skep.v1.GetPolicyRequest
+	8,  // 26: skep.v1.SwarmPolicies.ApplyPolicy:input_type -> skep.v1.ApplyPolicyRequest
+	8,  // 27: skep.v1.SwarmPolicies.PlanPolicy:input_type -> skep.v1.ApplyPolicyRequest
+	12, // 28: skep.v1.SwarmPolicies.ListTeams:input_type -> skep.v1.ListTeamsRequest
+	16, // 29: skep.v1.SwarmPolicies.ChangeTeam:input_type -> skep.v1.ChangeTeamRequest
+	17, // 30: skep.v1.SwarmPolicies.ChangeGrants:input_type -> skep.v1.ChangeGrantsRequest
+	7,  // 31: skep.v1.SwarmPolicies.GetPolicy:output_type -> skep.v1.GetPolicyResponse
+	9,  // 32: skep.v1.SwarmPolicies.ApplyPolicy:output_type -> skep.v1.PolicyPlan
+	9,  // 33: skep.v1.SwarmPolicies.PlanPolicy:output_type -> skep.v1.PolicyPlan
+	13, // 34: skep.v1.SwarmPolicies.ListTeams:output_type -> skep.v1.ListTeamsResponse
+	9,  // 35: skep.v1.SwarmPolicies.ChangeTeam:output_type -> skep.v1.PolicyPlan
+	9,  // 36: skep.v1.SwarmPolicies.ChangeGrants:output_type -> skep.v1.PolicyPlan
+	31, // [31:37] is the sub-list for method output_type
+	25, // [25:31] is the sub-list for method input_type
+	25, // [25:25] is the sub-list for extension type_name
+	25, // [25:25] is the sub-list for extension extendee
+	0,  // [0:25] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_policy_proto_init() }
@@ -1291,7 +1481,7 @@ func file_skep_v1_policy_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skep_v1_policy_proto_rawDesc), len(file_skep_v1_policy_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   15,
+			NumMessages:   17,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

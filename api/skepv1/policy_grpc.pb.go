@@ -21,11 +21,12 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	SwarmPolicies_GetPolicy_FullMethodName   = "/skep.v1.SwarmPolicies/GetPolicy"
-	SwarmPolicies_ApplyPolicy_FullMethodName = "/skep.v1.SwarmPolicies/ApplyPolicy"
-	SwarmPolicies_PlanPolicy_FullMethodName  = "/skep.v1.SwarmPolicies/PlanPolicy"
-	SwarmPolicies_ListTeams_FullMethodName   = "/skep.v1.SwarmPolicies/ListTeams"
-	SwarmPolicies_ChangeTeam_FullMethodName  = "/skep.v1.SwarmPolicies/ChangeTeam"
+	SwarmPolicies_GetPolicy_FullMethodName    = "/skep.v1.SwarmPolicies/GetPolicy"
+	SwarmPolicies_ApplyPolicy_FullMethodName  = "/skep.v1.SwarmPolicies/ApplyPolicy"
+	SwarmPolicies_PlanPolicy_FullMethodName   = "/skep.v1.SwarmPolicies/PlanPolicy"
+	SwarmPolicies_ListTeams_FullMethodName    = "/skep.v1.SwarmPolicies/ListTeams"
+	SwarmPolicies_ChangeTeam_FullMethodName   = "/skep.v1.SwarmPolicies/ChangeTeam"
+	SwarmPolicies_ChangeGrants_FullMethodName = "/skep.v1.SwarmPolicies/ChangeGrants"
 )
 
 // SwarmPoliciesClient is the client API for SwarmPolicies service.
@@ -42,6 +43,8 @@ type SwarmPoliciesClient interface {
 	ListTeams(ctx context.Context, in *ListTeamsRequest, opts ...grpc.CallOption) (*ListTeamsResponse, error)
 	// ChangeTeam creates, changes or removes a team, or previews the result.
 	ChangeTeam(ctx context.Context, in *ChangeTeamRequest, opts ...grpc.CallOption) (*PolicyPlan, error)
+	// ChangeGrants grants host names or revokes them, or previews the result.
+	ChangeGrants(ctx context.Context, in *ChangeGrantsRequest, opts ...grpc.CallOption) (*PolicyPlan, error)
 }
 
 type swarmPoliciesClient struct {
@@ -102,6 +105,16 @@ func (c *swarmPoliciesClient) ChangeTeam(ctx context.Context, in *ChangeTeamRequ
 	return out, nil
 }
 
+func (c *swarmPoliciesClient) ChangeGrants(ctx context.Context, in *ChangeGrantsRequest, opts ...grpc.CallOption) (*PolicyPlan, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(PolicyPlan)
+	err := c.cc.Invoke(ctx, SwarmPolicies_ChangeGrants_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // SwarmPoliciesServer is the server API for SwarmPolicies service.
 // All implementations must embed UnimplementedSwarmPoliciesServer
 // for forward compatibility.
@@ -116,6 +129,8 @@ type SwarmPoliciesServer interface {
 	ListTeams(context.Context, *ListTeamsRequest) (*ListTeamsResponse, error)
 	// ChangeTeam creates, changes or removes a team, or previews the result.
 	ChangeTeam(context.Context, *ChangeTeamRequest) (*PolicyPlan, error)
+	// ChangeGrants grants host names or revokes them, or previews the result.
+	ChangeGrants(context.Context, *ChangeGrantsRequest) (*PolicyPlan, error)
 	mustEmbedUnimplementedSwarmPoliciesServer()
 }
 
@@ -140,6 +155,9 @@ func (UnimplementedSwarmPoliciesServer) ListTeams(context.Context, *ListTeamsReq
 }
 func (UnimplementedSwarmPoliciesServer) ChangeTeam(context.Context, *ChangeTeamRequest) (*PolicyPlan, error) {
 	return nil, status.Error(codes.Unimplemented, "method ChangeTeam not implemented")
+}
+func (UnimplementedSwarmPoliciesServer) ChangeGrants(context.Context, *ChangeGrantsRequest) (*PolicyPlan, error) {
+	return nil, status.Error(codes.Unimplemented, "method ChangeGrants not implemented")
 }
 func (UnimplementedSwarmPoliciesServer) mustEmbedUnimplementedSwarmPoliciesServer() {}
 func (UnimplementedSwarmPoliciesServer) testEmbeddedByValue()                       {}
@@ -252,6 +270,24 @@ func _SwarmPolicies_ChangeTeam_Handler(srv interface{}, ctx context.Context, dec
 	return interceptor(ctx, in, info, handler)
 }
 
+func _SwarmPolicies_ChangeGrants_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ChangeGrantsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(SwarmPoliciesServer).ChangeGrants(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: SwarmPolicies_ChangeGrants_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(SwarmPoliciesServer).ChangeGrants(ctx, req.(*ChangeGrantsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // SwarmPolicies_ServiceDesc is the grpc.ServiceDesc for SwarmPolicies service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -278,6 +314,10 @@ var SwarmPolicies_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ChangeTeam",
 			Handler:    _SwarmPolicies_ChangeTeam_Handler,
+		},
+		{
+			MethodName: "ChangeGrants",
+			Handler:    _SwarmPolicies_ChangeGrants_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

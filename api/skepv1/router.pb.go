@@ -659,6 +659,106 @@ func (x *RouterCertificate) GetKey() []byte {
 	return nil
 }
 
+// RoutedPorts tells a node at which ports routers connect to its tasks.
+type RoutedPorts struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// By task ID.
+	Tasks         map[string]*TaskPorts `protobuf:"bytes,1,rep,name=tasks,proto3" json:"tasks,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RoutedPorts) Reset() {
+	*x = RoutedPorts{}
+	mi := &file_skep_v1_router_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RoutedPorts) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RoutedPorts) ProtoMessage() {}
+
+func (x *RoutedPorts) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_router_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RoutedPorts.ProtoReflect.Descriptor instead.
+func (*RoutedPorts) Descriptor() ([]byte, []int) {
+	return file_skep_v1_router_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *RoutedPorts) GetTasks() map[string]*TaskPorts {
+	if x != nil {
+		return x.Tasks
+	}
+	return nil
+}
+
+// TaskPorts are the TCP ports of one task's routes.
+type TaskPorts struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Ports []uint32               `protobuf:"varint,1,rep,packed,name=ports,proto3" json:"ports,omitempty"`
+	// True if a route names no port, and the node has yet to report the one that the image exposes.
+	AskExposed    bool `protobuf:"varint,2,opt,name=ask_exposed,json=askExposed,proto3" json:"ask_exposed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TaskPorts) Reset() {
+	*x = TaskPorts{}
+	mi := &file_skep_v1_router_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TaskPorts) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TaskPorts) ProtoMessage() {}
+
+func (x *TaskPorts) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_router_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TaskPorts.ProtoReflect.Descriptor instead.
+func (*TaskPorts) Descriptor() ([]byte, []int) {
+	return file_skep_v1_router_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *TaskPorts) GetPorts() []uint32 {
+	if x != nil {
+		return x.Ports
+	}
+	return nil
+}
+
+func (x *TaskPorts) GetAskExposed() bool {
+	if x != nil {
+		return x.AskExposed
+	}
+	return false
+}
+
 var File_skep_v1_router_proto protoreflect.FileDescriptor
 
 const file_skep_v1_router_proto_rawDesc = "" +
@@ -721,7 +821,17 @@ const file_skep_v1_router_proto_rawDesc = "" +
 	"\x11RouterCertificate\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05chain\x18\x02 \x01(\fR\x05chain\x12\x15\n" +
-	"\x03key\x18\x03 \x01(\fB\x03\x80\x01\x01R\x03keyB%Z#github.com/skep-dev/skep/api/skepv1b\x06proto3"
+	"\x03key\x18\x03 \x01(\fB\x03\x80\x01\x01R\x03key\"\x92\x01\n" +
+	"\vRoutedPorts\x125\n" +
+	"\x05tasks\x18\x01 \x03(\v2\x1f.skep.v1.RoutedPorts.TasksEntryR\x05tasks\x1aL\n" +
+	"\n" +
+	"TasksEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12(\n" +
+	"\x05value\x18\x02 \x01(\v2\x12.skep.v1.TaskPortsR\x05value:\x028\x01\"B\n" +
+	"\tTaskPorts\x12\x14\n" +
+	"\x05ports\x18\x01 \x03(\rR\x05ports\x12\x1f\n" +
+	"\vask_exposed\x18\x02 \x01(\bR\n" +
+	"askExposedB%Z#github.com/skep-dev/skep/api/skepv1b\x06proto3"
 
 var (
 	file_skep_v1_router_proto_rawDescOnce sync.Once
@@ -736,7 +846,7 @@ func file_skep_v1_router_proto_rawDescGZIP() []byte {
 }
 
 var file_skep_v1_router_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_skep_v1_router_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
+var file_skep_v1_router_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
 var file_skep_v1_router_proto_goTypes = []any{
 	(RoutedService_Backend)(0),  // 0: skep.v1.RoutedService.Backend
 	(*RouterUpdate)(nil),        // 1: skep.v1.RouterUpdate
@@ -746,24 +856,29 @@ var file_skep_v1_router_proto_goTypes = []any{
 	(*Route)(nil),               // 5: skep.v1.Route
 	(*RoutedTask)(nil),          // 6: skep.v1.RoutedTask
 	(*RouterCertificate)(nil),   // 7: skep.v1.RouterCertificate
-	nil,                         // 8: skep.v1.RoutedService.UsersEntry
-	(*durationpb.Duration)(nil), // 9: google.protobuf.Duration
+	(*RoutedPorts)(nil),         // 8: skep.v1.RoutedPorts
+	(*TaskPorts)(nil),           // 9: skep.v1.TaskPorts
+	nil,                         // 10: skep.v1.RoutedService.UsersEntry
+	nil,                         // 11: skep.v1.RoutedPorts.TasksEntry
+	(*durationpb.Duration)(nil), // 12: google.protobuf.Duration
 }
 var file_skep_v1_router_proto_depIdxs = []int32{
-	2, // 0: skep.v1.RouterUpdate.settings:type_name -> skep.v1.RouterSettings
-	4, // 1: skep.v1.RouterUpdate.services:type_name -> skep.v1.RoutedService
-	7, // 2: skep.v1.RouterUpdate.certificates:type_name -> skep.v1.RouterCertificate
-	3, // 3: skep.v1.RouterSettings.links:type_name -> skep.v1.RouterLink
-	5, // 4: skep.v1.RoutedService.routes:type_name -> skep.v1.Route
-	0, // 5: skep.v1.RoutedService.backend:type_name -> skep.v1.RoutedService.Backend
-	8, // 6: skep.v1.RoutedService.users:type_name -> skep.v1.RoutedService.UsersEntry
-	9, // 7: skep.v1.RoutedService.timeout:type_name -> google.protobuf.Duration
-	6, // 8: skep.v1.RoutedService.tasks:type_name -> skep.v1.RoutedTask
-	9, // [9:9] is the sub-list for method output_type
-	9, // [9:9] is the sub-list for method input_type
-	9, // [9:9] is the sub-list for extension type_name
-	9, // [9:9] is the sub-list for extension extendee
-	0, // [0:9] is the sub-list for field type_name
+	2,  // 0: skep.v1.RouterUpdate.settings:type_name -> skep.v1.RouterSettings
+	4,  // 1: skep.v1.RouterUpdate.services:type_name -> skep.v1.RoutedService
+	7,  // 2: skep.v1.RouterUpdate.certificates:type_name -> skep.v1.RouterCertificate
+	3,  // 3: skep.v1.RouterSettings.links:type_name -> skep.v1.RouterLink
+	5,  // 4: skep.v1.RoutedService.routes:type_name -> skep.v1.Route
+	0,  // 5: skep.v1.RoutedService.backend:type_name -> skep.v1.RoutedService.Backend
+	10, // 6: skep.v1.RoutedService.users:type_name -> skep.v1.RoutedService.UsersEntry
+	12, // 7: skep.v1.RoutedService.timeout:type_name -> google.protobuf.Duration
+	6,  // 8: skep.v1.RoutedService.tasks:type_name -> skep.v1.RoutedTask
+	11, // 9: skep.v1.RoutedPorts.tasks:type_name -> skep.v1.RoutedPorts.TasksEntry
+	9,  // 10: skep.v1.RoutedPorts.TasksEntry.value:type_name -> skep.v1.TaskPorts
+	11, // [11:11] is the sub-list for method output_type
+	11, // [11:11] is the sub-list for method input_type
+	11, // [11:11] is the sub-list for extension type_name
+	11, // [11:11] is the sub-list for extension extendee
+	0,  // [0:11] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_router_proto_init() }
@@ -777,7 +892,7 @@ func file_skep_v1_router_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skep_v1_router_proto_rawDesc), len(file_skep_v1_router_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   8,
+			NumMessages:   11,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

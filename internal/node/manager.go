@@ -154,7 +154,7 @@ func (r *managerRole) register(m *member) {
 	status.Clock, status.RoundTrip = m.cfg.Clock, r.replica.RoundTrip
 	registerer.MustRegister(status.Metrics())
 	https := certificates.New(certificates.Config{
-		State: r.replica, Services: ops.New(operations), AwaitRouters: func(context.Context, uint64) error { return nil }, Log: r.log, Clock: m.cfg.Clock,
+		State: r.replica, Services: ops.New(operations), AwaitRouters: dispatch.AwaitRouters, Log: r.log, Clock: m.cfg.Clock,
 	})
 	registerer.MustRegister(https.Metrics())
 	peers := ca.NewPeers(ca.PeersConfig{State: r.replica, Members: r.replica.Members, Asked: m.recordAsked, Log: r.log})

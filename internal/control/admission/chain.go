@@ -22,6 +22,8 @@ func chain() []check {
 		eachEvent(checkLabels),
 		eachEvent(checkNetPolicy),
 		eachService(checkReservedPorts),
+		eachService(checkRoutes),
+		checkRouteSecrets,
 		eachService(checkBoundPorts),
 		eachService(checkPrivileges),
 		eachService(checkAPISocket),

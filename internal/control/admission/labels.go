@@ -7,6 +7,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/labels"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/routes"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -60,7 +61,9 @@ func checkServiceLabels(old, spec *api.ServiceSpec) error {
 			a.GetName(), model.EgressAlias, model.EgressLabel)
 	}
 	// A misplaced network restriction is refused, where other misplaced labels only draw a warning.
-	for _, key := range []string{model.ReachLabel, model.EgressLabel, model.EgressAlias, model.PublishAddressLabel} {
+	for _, key := range []string{
+		model.ReachLabel, model.EgressLabel, model.EgressAlias, model.PublishAddressLabel, routes.AllowLabel, routes.UsersLabel,
+	} {
 		_, has := spec.GetTask().GetContainer().GetLabels()[key]
 		if _, had := old.GetTask().GetContainer().GetLabels()[key]; has && !had {
 			return model.Invalidf("service %s: label %s is on its containers, where it has no effect: put it on the service (--label, "+

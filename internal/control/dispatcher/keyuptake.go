@@ -15,13 +15,15 @@ type uptake struct {
 // KeysApplied blocks until the nodes that were present at the last key change have programmed all network keys
 // as of a state version, or returns ctx's error. It keeps waiting while this manager is not the leader.
 func (d *Dispatcher) KeysApplied(ctx context.Context, version uint64) error {
-	return d.networks.keysTaken(ctx, version)
+	n := d.networks
+	return n.await(ctx, func() bool { return n.version >= version && len(n.uptake.waiting) == 0 })
 }
 
-func (n *networks) keysTaken(ctx context.Context, version uint64) error {
+// await blocks until a condition holds during a term. The condition runs with mu held.
+func (n *networks) await(ctx context.Context, condition func() bool) error {
 	for {
 		n.mu.Lock()
-		done := n.table != nil && n.version >= version && len(n.uptake.waiting) == 0
+		done := n.table != nil && condition()
 		if n.changed == nil {
 			n.changed = make(chan struct{})
 		}
@@ -38,7 +40,7 @@ func (n *networks) keysTaken(ctx context.Context, version uint64) error {
 	}
 }
 
-// wakeTaken wakes the callers that are blocked in KeysApplied. Callers hold mu.
+// wakeTaken wakes the callers that are blocked in await. Callers hold mu.
 func (n *networks) wakeTaken() {
 	if n.changed != nil {
 		close(n.changed)
@@ -63,7 +65,6 @@ func (n *networks) keysChanged(notices []netmap.Notice) {
 func (n *networks) keysProgrammed(nodeID string, version uint64) {
 	if n.uptake.waiting[nodeID] && version >= n.uptake.version {
 		delete(n.uptake.waiting, nodeID)
-		n.wakeTaken()
 	}
 }
 
@@ -71,7 +72,7 @@ func (n *networks) keysProgrammed(nodeID string, version uint64) {
 // return soon and its containers keep running, so peers must not use keys that it lacks. Callers hold mu.
 func (n *networks) nodeChanged(nodeID string) {
 	if !n.table.Knows(nodeID) {
-		n.left(nodeID, n.version)
+		n.left(nodeID, n.version, nil)
 		delete(n.uptake.waiting, nodeID)
 	}
 }

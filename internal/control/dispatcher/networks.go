@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"slices"
 	"sync"
 	"time"
 
@@ -14,6 +15,8 @@ import (
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/netmap"
+	"github.com/skep-dev/skep/internal/core/routemap"
+	"github.com/skep-dev/skep/internal/core/store"
 )
 
 // networks sends nodes the network state that they need, and tracks what they have programmed.
@@ -26,12 +29,13 @@ type networks struct {
 	mu sync.Mutex
 	// table is nil while not leading. The rest belongs to the same term.
 	table    *netmap.Map
-	version  uint64 // of table
+	routes   *routemap.Map
+	version  uint64 // of table and routes
 	watchers map[string]*watcher
 	leaving  map[string]*leaving // by task
 	checks   map[string]*check   // by id
 	uptake   uptake
-	changed  chan struct{} // closed when uptake or version changes; nil without waiters
+	changed  chan struct{} // closed when a condition of await may have changed; nil without waiters
 }
 
 // watcher is one open stream. What waits for it is bounded by the records of its networks.
@@ -41,6 +45,11 @@ type watcher struct {
 	withdrawn []string
 	checks    []string // IDs of checks not yet sent
 	acked     uint64
+	// routes is set if the node's routes may differ from routed. routesSent is the version of its router's last update.
+	routes     bool
+	routed     routemap.Sent
+	routesSent uint64
+	draining   []string // tasks to announce in NetworkUpdate.draining
 	// dirty is when keys became non-empty; marks are the updates that were sent but not yet acknowledged.
 	dirty time.Time
 	marks []mark
@@ -58,6 +67,8 @@ type leaving struct {
 	nodeID  string
 	version uint64
 	waiting map[string]bool
+	// draining is set once a router has reported requests in flight to it.
+	draining bool
 }
 
 func (w *watcher) signal() {
@@ -80,7 +91,7 @@ func (n *networks) follow(ctx context.Context, cursor *replica.Cursor) error {
 			n.begin(cursor)
 			continue
 		}
-		n.apply(events, cursor.Snapshot().Index())
+		n.apply(events, cursor.Snapshot())
 	}
 }
 
@@ -99,6 +110,9 @@ func (n *networks) begin(cursor *replica.Cursor) {
 	n.keysChanged(n.table.Rekey())
 	n.wakeTaken()
 	n.watchers, n.leaving, n.checks = map[string]*watcher{}, map[string]*leaving{}, map[string]*check{}
+	var routed routemap.Changes
+	n.routes, routed = routemap.New(s)
+	n.routesChanged(routed)
 	for t := range s.Tasks() {
 		if n.table.ToStop(t.GetId()) {
 			n.leave(t.GetId()) // acknowledgements sent to the previous leader are unknown
@@ -109,14 +123,14 @@ func (n *networks) begin(cursor *replica.Cursor) {
 func (n *networks) end() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.table, n.watchers, n.leaving, n.checks = nil, nil, nil, nil
+	n.table, n.routes, n.watchers, n.leaving, n.checks = nil, nil, nil, nil, nil
 }
 
 // apply applies events to the table and wakes the affected streams.
-func (n *networks) apply(events []model.Event, version uint64) {
+func (n *networks) apply(events []model.Event, s *store.Snapshot) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.version = version
+	n.version = s.Index()
 	defer n.wakeTaken()
 	for _, e := range events {
 		notices := n.table.Apply(e)
@@ -126,15 +140,7 @@ func (n *networks) apply(events []model.Event, version uint64) {
 		case model.Nodes:
 			n.nodeChanged(e.ID())
 		}
-		for _, notice := range notices {
-			if w := n.watchers[notice.NodeID]; w != nil && w.keys != nil {
-				if len(w.keys) == 0 {
-					w.dirty = time.Now()
-				}
-				w.keys[notice.Key] = true
-				w.signal()
-			}
-		}
+		n.notify(notices)
 		if e.Table != model.Tasks {
 			continue
 		}
@@ -142,6 +148,20 @@ func (n *networks) apply(events []model.Event, version uint64) {
 			n.leave(e.ID())
 		} else {
 			delete(n.leaving, e.ID())
+		}
+	}
+	n.routesChanged(n.routes.Apply(s, events))
+}
+
+// notify wakes the streams that must send the records in notices. Callers hold mu.
+func (n *networks) notify(notices []netmap.Notice) {
+	for _, notice := range notices {
+		if w := n.watchers[notice.NodeID]; w != nil && w.keys != nil {
+			if len(w.keys) == 0 {
+				w.dirty = time.Now()
+			}
+			w.keys[notice.Key] = true
+			w.signal()
 		}
 	}
 }
@@ -222,10 +242,13 @@ func (n *networks) open(nodeID string) (*watcher, *skepv1.NetworkUpdate, *netmap
 	}
 	w := &watcher{nodeID: nodeID, keys: map[netmap.Key]bool{}, wake: make(chan struct{}, 1)}
 	u, sent := n.table.Complete(nodeID)
-	u.Version = n.version
+	u.Version, w.routesSent = n.version, n.version
+	n.routes.Append(u, nodeID, &w.routed)
 	for _, id := range n.table.LeavingOn(nodeID) {
 		if l := n.leaving[id]; l == nil || len(l.waiting) == 0 {
 			u.Withdrawn = append(u.Withdrawn, id)
+		} else if l.draining {
+			u.Draining = append(u.Draining, id)
 		}
 	}
 	if old := n.watchers[nodeID]; old != nil {
@@ -243,7 +266,15 @@ func (n *networks) take(w *watcher, sent *netmap.Sent) (u *skepv1.NetworkUpdate,
 	if w.keys == nil || n.watchers[w.nodeID] != w {
 		return nil, false
 	}
-	if len(w.keys) == 0 && len(w.withdrawn) == 0 && len(w.checks) == 0 {
+	routed := new(skepv1.NetworkUpdate)
+	if w.routes {
+		w.routes = false
+		if n.routes.Append(routed, w.nodeID, &w.routed); routed.GetRouter() != nil {
+			w.routesSent = n.version
+		}
+		n.wakeTaken()
+	}
+	if len(w.keys)+len(w.withdrawn)+len(w.draining)+len(w.checks) == 0 && routed.GetRouter() == nil && routed.GetRouted() == nil {
 		return nil, true
 	}
 	if len(w.keys) > 0 {
@@ -254,8 +285,8 @@ func (n *networks) take(w *watcher, sent *netmap.Sent) (u *skepv1.NetworkUpdate,
 		keys = append(keys, k)
 	}
 	u = n.table.Update(w.nodeID, sent, keys)
-	u.Version, u.Withdrawn = n.version, w.withdrawn
-	w.keys, w.withdrawn = map[netmap.Key]bool{}, nil
+	u.Version, u.Withdrawn, u.Draining, u.Router, u.Routed = n.version, w.withdrawn, w.draining, routed.GetRouter(), routed.GetRouted()
+	w.keys, w.withdrawn, w.draining = map[netmap.Key]bool{}, nil, nil
 	u.Check = n.order(w)
 	return u, true
 }
@@ -269,21 +300,14 @@ func (n *networks) close(w *watcher) {
 	}
 	delete(n.watchers, w.nodeID)
 	n.abandon(w.nodeID)
+	n.wakeTaken()
 }
 
-// acked notes what a node has programmed. Callers hold mu.
-func (n *networks) acked(nodeID string, version uint64) {
-	if n.watchers[nodeID] != nil {
-		n.keysProgrammed(nodeID, version)
-	}
-	n.left(nodeID, version)
-}
-
-// left records that a node has stopped routing to the tasks that were withdrawn up to version.
+// left records that a node has stopped routing to the tasks that were withdrawn up to version, except for the busy ones.
 // Callers hold mu.
-func (n *networks) left(nodeID string, version uint64) {
+func (n *networks) left(nodeID string, version uint64, busy []string) {
 	for id, l := range n.leaving {
-		if l.waiting[nodeID] && version >= l.version {
+		if l.waiting[nodeID] && version >= l.version && !slices.Contains(busy, id) {
 			delete(l.waiting, nodeID)
 			n.settle(id, l)
 		}
@@ -302,16 +326,25 @@ func (n *networks) Programmed(ctx context.Context, req *skepv1.ProgrammedRequest
 	if req.GetError() != "" {
 		n.d.cfg.Log.Warn("node could not program its networks", slog.String("node_id", nodeID), slog.Any("error", errors.New(req.GetError())))
 	}
+	n.programmed(nodeID, req)
+	return new(skepv1.ProgrammedResponse), n.recordPorts(ctx, nodeID, req.GetExposedPorts())
+}
+
+func (n *networks) programmed(nodeID string, req *skepv1.ProgrammedRequest) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.d.metrics.repairs.Add(float64(req.GetRepaired()))
-	if w := n.watchers[nodeID]; w != nil && req.GetVersion() > w.acked {
-		w.acked = req.GetVersion()
-		for len(w.marks) > 0 && w.marks[0].version <= w.acked {
-			n.d.metrics.convergence.Observe(time.Since(w.marks[0].due).Seconds())
-			w.marks = w.marks[1:]
-		}
-		n.acked(nodeID, w.acked)
+	w := n.watchers[nodeID]
+	if w == nil || req.GetVersion() == 0 || req.GetVersion() < w.acked {
+		return
 	}
-	return new(skepv1.ProgrammedResponse), nil
+	w.acked = req.GetVersion()
+	for len(w.marks) > 0 && w.marks[0].version <= w.acked {
+		n.d.metrics.convergence.Observe(time.Since(w.marks[0].due).Seconds())
+		w.marks = w.marks[1:]
+	}
+	n.keysProgrammed(nodeID, w.acked)
+	n.markDraining(nodeID, req.GetBusyTasks())
+	n.left(nodeID, w.acked, req.GetBusyTasks())
+	n.wakeTaken()
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/alloc"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/ports"
+	"github.com/skep-dev/skep/internal/core/routes"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -23,7 +24,8 @@ type networking struct {
 	// released before a retry can succeed. It is bounded by the number of objects.
 	waiting map[waiter]string
 	// latest is the state after the last change that was noted.
-	latest *store.Snapshot
+	latest  *store.Snapshot
+	routers *routers
 }
 
 // waiter identifies a record whose allocation is blocked.
@@ -35,7 +37,7 @@ type waiter struct {
 func newNetworking(s *store.Snapshot) *networking {
 	n := &networking{
 		State:    alloc.New(s.Cluster(), s.Networks(), s.Services(), s.Nodes(), s.Tasks()),
-		networks: newQueue(), nodes: newQueue(), waiting: make(map[waiter]string), latest: s,
+		networks: newQueue(), nodes: newQueue(), waiting: make(map[waiter]string), latest: s, routers: newRouters(s),
 	}
 	n.Reserved = func() ports.Set { return ports.Reserved(n.latest) }
 	for network := range s.Networks() {
@@ -53,6 +55,13 @@ func (n *networking) idle() bool { return n.networks.empty() && n.nodes.empty() 
 func (n *networking) note(e model.Event, s *store.Snapshot) {
 	n.latest = s
 	n.Set(e.Table, e.ID(), e.New)
+	if n.routers.note(e, s) {
+		for node := range s.Nodes() {
+			if n.routers.routing(node) || len(routes.Links(node)) > 0 {
+				n.nodes.push(node.GetId())
+			}
+		}
+	}
 	switch e.Table { //nolint:exhaustive // the others have no addresses of their own
 	case model.Networks:
 		n.networks.push(e.ID())
@@ -66,7 +75,8 @@ func (n *networking) note(e model.Event, s *store.Snapshot) {
 	case model.Nodes:
 		old, _ := e.Old.(*api.Node)
 		updated, _ := e.New.(*api.Node)
-		if e.Kind == model.Create || model.Foreign(old.GetDescription()) != model.Foreign(updated.GetDescription()) {
+		if e.Kind == model.Create || model.Foreign(old.GetDescription()) != model.Foreign(updated.GetDescription()) ||
+			n.routers.routing(old) != n.routers.routing(updated) {
 			n.nodes.push(e.ID())
 		}
 	}
@@ -153,15 +163,17 @@ func (c *services) decideNetwork(ctx context.Context, s *store.Snapshot, id stri
 	}
 }
 
-// decideAttachments gives a node its address in the ingress network, and a Docker Engine one in
-// each network of its tasks.
+// decideAttachments gives a node its address in the ingress network, a routing node one in each network of the routed
+// services, and a Docker Engine one in each network of its tasks.
 func (c *services) decideAttachments(ctx context.Context, s *store.Snapshot, id string, b *batch) {
 	n := s.Node(id)
 	if n == nil {
 		return
 	}
 	var others []string
-	if model.Foreign(n.GetDescription()) {
+	if c.net.routers.routing(n) {
+		others = c.net.routers.all()
+	} else if model.Foreign(n.GetDescription()) {
 		for t := range s.TasksByNode(id) {
 			if !balancesFrom(t) {
 				continue

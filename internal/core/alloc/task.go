@@ -172,8 +172,8 @@ func (g *grant) requested(n *network, texts []string) ([]string, error) {
 
 // Node returns an edited copy of a node that has an address in exactly the ingress network and the networks in others,
 // or nil if the node needs no change. For a Docker Engine, others are the networks of its tasks: it needs a load
-// balancer address in each. A node gets no address in networks that it cannot join. The error is a *BlockedError; the
-// copy then has the addresses that could be allocated.
+// balancer address in each. For a routing node, they are those of the routed services. A node gets no address in
+// networks that it cannot join. The error is a *BlockedError; the copy then has the addresses that could be allocated.
 func (s *State) Node(v *api.Node, others ...string) (*api.Node, error) {
 	ids := []string{s.ingress}
 	for _, id := range others {

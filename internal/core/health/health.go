@@ -49,7 +49,7 @@ func sources() []func(*evaluation) []*skepv1.Problem {
 	return []func(*evaluation) []*skepv1.Problem{
 		managerProblems, nodeProblems, pathProblems, networkProblems, serviceProblems, updateProblems, taskProblems,
 		volumeProblems, secretProblems, machineProblems, rotationProblems,
-		labelProblems, portProblems, bindingProblems, subnetProblems, distanceProblems, teamProblems, certificateProblems,
+		labelProblems, portProblems, bindingProblems, subnetProblems, distanceProblems, teamProblems, routeProblems, certificateProblems,
 	}
 }
 

@@ -59,7 +59,7 @@ func (o *Observer) Apply(e model.Event, now time.Time) {
 
 // Report replaces the report of a node. It takes ownership of r, and converts its times to the leader's clock.
 func (o *Observer) Report(nodeID string, r *skepv1.NodeReport, now time.Time) {
-	if len(r.GetPaths()) == 0 && len(r.GetTasks()) == 0 && r.GetNetworkError() == "" {
+	if len(r.GetPaths()) == 0 && len(r.GetTasks()) == 0 && r.GetNetworkError()+r.GetRouterError() == "" {
 		delete(o.reports, nodeID)
 		return
 	}
@@ -75,6 +75,9 @@ func (o *Observer) Report(nodeID string, r *skepv1.NodeReport, now time.Time) {
 	}
 	if r.GetNetworkError() != "" {
 		r.NetworkErrorSince = convert(r.GetNetworkErrorSince())
+	}
+	if r.GetRouterError() != "" {
+		r.RouterErrorSince = convert(r.GetRouterErrorSince())
 	}
 	r.SentAt = stamp(now)
 	o.reports[nodeID] = r

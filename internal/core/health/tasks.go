@@ -49,6 +49,9 @@ func faultText(f *skepv1.TaskFault) string {
 		return "a process was killed: " + f.GetDetail()
 	case skepv1.TaskFault_KIND_LOG_SERVER:
 		return "logs do not reach the log server: " + f.GetDetail() + "; the node keeps them until its log files rotate"
+	case skepv1.TaskFault_KIND_NOT_LISTENING:
+		return "the router responds with 502, because the task does not listen at " + f.GetDetail() +
+			"; name the port in the label skep.https, as in HOST=8080, and make the program listen at 0.0.0.0"
 	default:
 		return f.GetDetail()
 	}

@@ -1,8 +1,10 @@
 package lifecycle
 
 import (
+	"fmt"
 	"net/netip"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/skep-dev/skep/api"
@@ -41,13 +43,17 @@ type Listeners struct {
 	six   bool // the task is also reachable over IPv6
 }
 
-// Expected returns where a task is expected to listen: on the target of every port that its service publishes, or else
-// on at least one of the ports that its image exposes. A job is not expected to listen.
-func Expected(task *api.Task, exposed []Port) Listeners {
+// Expected returns where a task is expected to listen: on the target of every port that its service publishes and on
+// the ports of its HTTPS routes, or else on at least one of the ports that its image exposes. A job is not expected to
+// listen.
+func Expected(task *api.Task, exposed []Port, routed ...uint32) Listeners {
 	if task.GetJobIteration() != nil {
 		return Listeners{}
 	}
 	var published []Port
+	for _, port := range routed {
+		published = append(published, Port{tcp, uint16(port)})
+	}
 	for _, p := range task.GetEndpoint().GetSpec().GetPorts() {
 		switch p.GetProtocol() {
 		case api.PortConfig_TCP:
@@ -90,4 +96,39 @@ func (l Listeners) Met(sockets []Socket) bool {
 		return !slices.ContainsFunc(l.ports, func(p Port) bool { return !listens(p) })
 	}
 	return l.None() || slices.ContainsFunc(l.ports, listens)
+}
+
+// OnlyTCP returns the TCP port among ports if there is exactly one, and otherwise zero.
+func OnlyTCP(ports []Port) uint32 {
+	ports = slices.DeleteFunc(slices.Clone(ports), func(p Port) bool { return p.Protocol != tcp })
+	if len(ports) != 1 {
+		return 0
+	}
+	return uint32(ports[0].Number)
+}
+
+// NotListening returns the first of the routed TCP ports at which a task accepts no connections, and what it listens at
+// instead. It returns "" if there is no such port.
+func NotListening(routed []uint32, sockets []Socket) string {
+	for _, port := range routed {
+		if (Listeners{ports: []Port{{tcp, uint16(port)}}}).Met(sockets) {
+			continue
+		}
+		var others []string
+		for _, s := range sockets {
+			switch a := s.Addr.Addr().Unmap(); {
+			case s.Protocol != tcp || a == netip.AddrFrom4([4]byte{127, 0, 0, 11}): // the node's DNS resolver
+			case a.IsUnspecified() && !s.Only6:
+				others = append(others, fmt.Sprint("port ", s.Addr.Port()))
+			default:
+				others = append(others, s.Addr.String())
+			}
+		}
+		if slices.Sort(others); len(others) == 0 {
+			return fmt.Sprintf("port %d, or at any other", port)
+		}
+		others = slices.Compact(others)
+		return fmt.Sprintf("port %d, only at %s", port, strings.Join(others[:min(len(others), 5)], ", "))
+	}
+	return ""
 }

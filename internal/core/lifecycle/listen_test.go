@@ -85,3 +85,21 @@ func TestListeners(t *testing.T) {
 		})
 	}
 }
+
+func TestNotListening(t *testing.T) {
+	at := func(addrs ...string) (list []Socket) {
+		for _, a := range addrs {
+			list = append(list, Socket{Protocol: 6, Addr: netip.MustParseAddrPort(a)})
+		}
+		return list
+	}
+	for want, sockets := range map[string][]Socket{
+		"":                         at("[::]:80"),
+		"port 80, or at any other": at("127.0.0.11:41234"),
+		"port 80, only at 127.0.0.1:80, port 3000": at("0.0.0.0:3000", "[::]:3000", "127.0.0.1:80"),
+	} {
+		if got := NotListening([]uint32{80}, sockets); got != want {
+			t.Errorf("%v: %q, want %q", sockets, got, want)
+		}
+	}
+}

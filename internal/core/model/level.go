@@ -86,7 +86,10 @@ func Levels() []LevelSpec {
 		{Level: LevelSafety, Since: "0.6.0", Kinds: []string{SlotVolumesKind}},
 		{Level: LevelHosts, Since: "0.7.0"},
 		{Level: LevelTeams, Since: "0.8.0", Kinds: []string{PolicyKind, SocketApprovalKind}, Settings: teamSettings()},
-		{Level: LevelHTTPS, Since: "0.9.0", Kinds: []string{HTTPSKind, HTTPSKeysKind, HTTPSAccountKind, HTTPSCertificateKind}},
+		{
+			Level: LevelHTTPS, Since: "0.9.0", Kinds: []string{HTTPSKind, HTTPSKeysKind, HTTPSAccountKind, HTTPSCertificateKind},
+			Settings: []protoreflect.FullName{"skep.v1.SwarmPolicy.hosts"},
+		},
 	}
 }
 

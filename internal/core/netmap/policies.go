@@ -51,6 +51,8 @@ type policies struct {
 	named, stacks map[string]map[string]bool
 	// naming indexes service IDs by the sources that they allow.
 	naming map[reach.Peer]map[string]bool
+	// routed holds the ports at which HTTPS routers connect, by service ID.
+	routed map[string][]uint32
 	// rules are the egress rules set by an administrator.
 	rules reach.Rules
 	// owners says which services belong to teams.
@@ -69,7 +71,7 @@ func newPolicies() policies {
 	return policies{
 		records: map[string]*skepv1.ServicePolicy{}, running: map[string]*running{}, gone: map[string]*service{},
 		named: map[string]map[string]bool{}, stacks: map[string]map[string]bool{}, naming: map[reach.Peer]map[string]bool{},
-		resources: map[string]*api.Resource{},
+		resources: map[string]*api.Resource{}, routed: map[string][]uint32{},
 	}
 }
 
@@ -307,10 +309,24 @@ func (m *Map) policyRecord(id string) *skepv1.ServicePolicy {
 	return m.meshSources(r, s, len(closed) > 0 || isolated)
 }
 
+// AdmitRouters lets the HTTPS routers connect to these TCP ports of a service in closed networks, and to no others.
+func (m *Map) AdmitRouters(serviceID string, ports []uint32) []Notice {
+	if slices.Equal(ports, m.policies.routed[serviceID]) {
+		return nil
+	}
+	if delete(m.policies.routed, serviceID); len(ports) > 0 {
+		m.policies.routed[serviceID] = ports
+	}
+	return m.decide([]string{serviceID})
+}
+
 // letIn returns the other services that s allows in a network, each with its allowed ports (nil for all
 // ports). The empty ID stands for any source.
 func (m *Map) letIn(id string, s *service, network string) map[string][]reach.Port {
 	ports := map[string][]reach.Port{}
+	for _, port := range m.policies.routed[id] {
+		ports[model.RouterService] = append(ports[model.RouterService], reach.Port{Protocol: ipProtocol(api.PortConfig_TCP), From: port, To: port})
+	}
 	for _, source := range s.wishes.sources {
 		from := []string{""}
 		if !source.Any() {

@@ -178,8 +178,8 @@ func ipProtocol(p api.PortConfig_Protocol) uint32 {
 
 // ownEndpoints returns a node's own endpoints, by network ID. The node forwards connections to
 // its published ports from its ingress endpoint, and tasks reply to that endpoint. A Docker Engine
-// also has an endpoint in each of its networks, from which it forwards connections to VIPs. These
-// endpoints use the node ID as their task ID and have no names.
+// also has an endpoint in each of its networks, from which it forwards connections to VIPs. The other
+// endpoints of a Skep node are its HTTPS router's. These endpoints use the node ID as their task ID and have no names.
 func ownEndpoints(n *api.Node) map[string]*skepv1.OverlayEndpoint {
 	out := map[string]*skepv1.OverlayEndpoint{}
 	foreign := model.Foreign(n.GetDescription())
@@ -189,6 +189,9 @@ func ownEndpoints(n *api.Node) map[string]*skepv1.OverlayEndpoint {
 			out[id] = &skepv1.OverlayEndpoint{
 				Key: &skepv1.EndpointKey{NetworkId: id, TaskId: n.GetId()}, NodeId: n.GetId(), NodeAddr: dataAddr(n), Addresses: a.GetAddresses(),
 				LeadsToPublished: foreign && model.Ingress(a.GetNetwork()),
+			}
+			if !foreign && !model.Ingress(a.GetNetwork()) {
+				out[id].ServiceId = model.RouterService
 			}
 		}
 	}

@@ -2,10 +2,12 @@ package routes
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/teams"
 )
 
 // Claim is a host name that the routers serve, and that therefore needs a certificate.
@@ -24,19 +26,27 @@ type Claim struct {
 	WeeklyLimit int
 }
 
-// Claims returns one claim for each host that the routers serve, sorted by host. It is empty while HTTPS is disabled.
+// Claims returns one claim for each host that the routers serve in the snapshot's scope, sorted by host. It is empty
+// while HTTPS is disabled.
 func Claims(s *store.Snapshot) []Claim {
 	if !Settings().Get(s).GetEnabled() {
 		return nil
 	}
-	var out []Claim
-	for v := range s.Services() {
-		a := v.GetSpec().GetAnnotations()
-		spec, _ := Parse(a.GetLabels()) // no routes after an error
-		for _, host := range spec.Hosts() {
-			out = append(out, Claim{Host: host, Service: a.GetName(), Own: spec.Certificate})
+	return ClaimsOf(s, Sites(s))
+}
+
+// ClaimsOf is Claims for a caller that has the sites. If services share a host, one's own certificate serves all.
+func ClaimsOf(s *store.Snapshot, sites []Site) []Claim {
+	owners, byHost := teams.Of(s), map[string]Claim{}
+	for _, site := range sites {
+		for _, host := range site.Hosts() {
+			if known, ok := byHost[host]; !ok || known.Secret == nil && site.Certificate != "" {
+				byHost[host] = Claim{
+					Host: host, Service: site.Name(), Own: site.Certificate, Secret: site.CertificateSecret,
+					Tenant: owners.Tenant(site.Name()), WeeklyLimit: weeklyLimit(owners, site.Name()),
+				}
+			}
 		}
 	}
-	slices.SortFunc(out, func(a, b Claim) int { return cmp.Compare(a.Host, b.Host) })
-	return slices.CompactFunc(out, func(a, b Claim) bool { return a.Host == b.Host })
+	return slices.SortedFunc(maps.Values(byHost), func(a, b Claim) int { return cmp.Compare(a.Host, b.Host) })
 }

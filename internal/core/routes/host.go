@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"net/url"
 	"strings"
 
 	"golang.org/x/net/idna"
@@ -53,4 +54,14 @@ func Wildcard(host string) bool { return strings.HasPrefix(host, wildcard) }
 func WildcardFor(host string) string {
 	_, parent, _ := strings.Cut(host, ".")
 	return wildcard + parent
+}
+
+// ParseURL returns the host and the path of a URL as routes are matched against them. The port is ignored.
+func ParseURL(text string) (host, path string, err error) {
+	u, err := url.Parse(text)
+	if err != nil || u.Scheme != "https" && u.Scheme != "http" {
+		return "", "", fmt.Errorf("%.80q is not a URL such as https://shop.example.com/api", text)
+	}
+	host, err = ParseHost(u.Hostname())
+	return host, strings.TrimSuffix(u.Path, "/"), err
 }

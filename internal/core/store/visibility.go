@@ -28,6 +28,9 @@ func (s *Snapshot) Whole() *Snapshot {
 	return s.For(nil)
 }
 
+// Scoped reports whether the snapshot is restricted to a scope.
+func (s *Snapshot) Scoped() bool { return s.visibility != nil }
+
 // Sees reports whether a record is in the snapshot's scope.
 func (s *Snapshot) Sees(o model.Object) bool {
 	return s.visibility == nil || o != nil && s.visibility.Sees(o)

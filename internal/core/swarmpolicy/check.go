@@ -9,6 +9,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/policy"
+	"github.com/skep-dev/skep/internal/core/routes"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/teams"
@@ -64,7 +65,7 @@ func checkReferences(s *store.Snapshot, p *skepv1.SwarmPolicy) error {
 		return model.Errorf(model.Exhausted,
 			"there are %d rules already: write one for several repositories, like 'registry.example/shop/*'", maxTrustRules)
 	}
-	return cmp.Or(errs...)
+	return cmp.Or(append(errs, routes.CheckGrants(owners))...)
 }
 
 // Transfer is an object that has passed to another tenant.
@@ -95,7 +96,7 @@ func Transfers(s *store.Snapshot, before teams.Owners) []Transfer {
 
 // CheckTransfers rejects a change that hands objects to another tenant as a side effect: because their stack is no longer
 // known, or because a user's scope names a part of a team's stack. It also rejects a new stack that would take over an
-// object that its former owner still uses, such as a volume that was mounted in advance.
+// object that its former owner still uses, such as a volume that was mounted in advance, or end an HTTPS route.
 func CheckTransfers(s *store.Snapshot, before teams.Owners) error {
 	after := teams.Of(s)
 	for _, t := range Transfers(s, before) {
@@ -117,7 +118,7 @@ func CheckTransfers(s *store.Snapshot, before teams.Owners) error {
 			}
 		}
 	}
-	return nil
+	return routes.CheckOwners(s, before)
 }
 
 // KeepStacks creates a team for each stack that has lost its last user and would fall to a stack with a shorter name, so

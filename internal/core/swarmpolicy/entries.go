@@ -32,6 +32,7 @@ func sections() []section {
 			ClosedNetworks, func(p *p) *[]*skepv1.ClosedNetworks { return &p.ClosedNetworks }, describeClosed, readClosed,
 		},
 		list[*skepv1.OutwardRule]{Egress, func(p *p) *[]*skepv1.OutwardRule { return &p.Egress }, describeEgress, readEgress},
+		list[*skepv1.HostGrant]{Hosts, func(p *p) *[]*skepv1.HostGrant { return &p.Hosts }, describeGrant, readGrant},
 	}
 }
 

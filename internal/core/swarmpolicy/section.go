@@ -22,6 +22,7 @@ const (
 	Trust          = "trust"
 	ClosedNetworks = "closed-networks"
 	Egress         = "egress"
+	Hosts          = "hosts"
 )
 
 // Entry describes one entry of a policy.

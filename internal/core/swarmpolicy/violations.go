@@ -13,6 +13,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/orch"
 	"github.com/skep-dev/skep/internal/core/policy"
 	"github.com/skep-dev/skep/internal/core/reach"
+	"github.com/skep-dev/skep/internal/core/routes"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/teams"
 	"github.com/skep-dev/skep/internal/core/trust"
@@ -100,6 +101,13 @@ func Violations(s *store.Snapshot, keep func(limits.Quota) bool) []*skepv1.Polic
 		}
 		for _, text := range texts {
 			list = append(list, &skepv1.PolicyViolation{Service: name, Text: text})
+		}
+	}
+	for _, site := range routes.Sites(s) {
+		for _, f := range site.Faults {
+			if model.KindOf(f.Err) == model.Denied {
+				list = append(list, &skepv1.PolicyViolation{Service: site.Name(), Text: "its route is not served: " + f.Err.Error()})
+			}
 		}
 	}
 	slices.SortStableFunc(list, func(a, b *skepv1.PolicyViolation) int { return cmp.Compare(a.GetService(), b.GetService()) })

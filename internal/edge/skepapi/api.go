@@ -51,7 +51,7 @@ func (a *API) Sections() []Section {
 		{"Secrets", a.secretEndpoints()},
 		{"Volumes", a.volumeEndpoints()},
 		{"Networks", a.networkEndpoints()},
-		{"HTTPS", a.httpsEndpoints()},
+		{"HTTPS", slices.Concat(a.httpsEndpoints(), a.routeEndpoints())},
 		{"Teams, policies and quotas", slices.Concat(a.teamEndpoints(), a.policyEndpoints())},
 		{"Images and registries", a.imageEndpoints()},
 		{"Users", a.userEndpoints()},

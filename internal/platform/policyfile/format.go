@@ -19,6 +19,7 @@ type file struct {
 	Trust          *[]trusted  `yaml:"trust" doc:"Which images need a signature."`
 	ClosedNetworks *[]closed   `yaml:"closed-networks" doc:"Networks in which a service accepts only the clients in its label skep.reach."`
 	Egress         *[]egress   `yaml:"egress" doc:"Where services may connect to outside the swarm."`
+	Hosts          *[]host     `yaml:"hosts" doc:"Which team or stack may use which host names of the HTTPS router."`
 }
 
 type team struct {
@@ -101,4 +102,11 @@ type closed struct {
 type egress struct {
 	Rule  string `yaml:"rule" required:"true" doc:"The rule, as for skep net policy egress, such as none or 198.51.100.0/24:443."`
 	Scope scope  `yaml:",inline"`
+}
+
+type host struct {
+	Host       string `yaml:"host" required:"true" doc:"A host name, or *. and a domain for all names below it. Quote a wildcard."`
+	Team       string `yaml:"team,omitempty" doc:"The team that owns it."`
+	Stack      string `yaml:"stack,omitempty" doc:"The stack that owns it, instead of a team."`
+	NewPerWeek count  `yaml:"new-per-week,omitempty" doc:"For how many new names its owner may order certificates in a week; 10 by default."`
 }

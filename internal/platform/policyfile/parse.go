@@ -3,6 +3,7 @@ package policyfile
 import (
 	"errors"
 	"fmt"
+	"math"
 	"reflect"
 	"regexp"
 	"slices"
@@ -121,6 +122,13 @@ func (f file) policy() (p *skepv1.SwarmPolicy, errs []error) {
 		ClosedNetworks: convert(swarmpolicy.ClosedNetworks, f.ClosedNetworks, &errs, closed.message),
 		Egress: convert(swarmpolicy.Egress, f.Egress, &errs, func(e egress) (*skepv1.OutwardRule, error) {
 			return &skepv1.OutwardRule{Rule: e.Rule, Team: e.Scope.Team, Stack: e.Scope.Stack, Warn: e.Scope.Warn}, nil
+		}),
+		Hosts: convert(swarmpolicy.Hosts, f.Hosts, &errs, func(h host) (*skepv1.HostGrant, error) {
+			n := number(limits.Tasks, string(h.NewPerWeek))
+			if h.NewPerWeek != "" && (n < 1 || n > math.MaxUint32) {
+				return nil, fmt.Errorf("host %s: new-per-week must be a number of at least 1", h.Host)
+			}
+			return &skepv1.HostGrant{Host: h.Host, Team: h.Team, Stack: h.Stack, NewPerWeek: uint32(n)}, nil
 		}),
 	}
 	return p, errs

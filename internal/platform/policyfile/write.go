@@ -36,6 +36,7 @@ func Write(w io.Writer, p *skepv1.SwarmPolicy) error {
 			return closed{Network: c.GetNetwork(), New: c.GetNetwork()+c.GetTeam()+c.GetStack() == "", Scope: scopeOf(c)}
 		}),
 		Egress: each(p.GetEgress(), func(r *skepv1.OutwardRule) egress { return egress{r.GetRule(), scopeOf(r)} }),
+		Hosts:  each(p.GetHosts(), hostOf),
 	}
 	if _, err := io.WriteString(w, header); err != nil {
 		return fmt.Errorf("write policy: %w", err)
@@ -89,6 +90,14 @@ func teamOf(t *skepv1.Team) team {
 		out.TaskLimits = &taskLimits{
 			cpus(text(limits.CPUs, l.GetNanoCpus())), bytes(text(limits.Memory, l.GetMemoryBytes())), count(text(limits.Tasks, l.GetPids())),
 		}
+	}
+	return out
+}
+
+func hostOf(g *skepv1.HostGrant) host {
+	out := host{Host: g.GetHost(), Team: g.GetTeam(), Stack: g.GetStack()}
+	if g.GetNewPerWeek() > 0 {
+		out.NewPerWeek = count(limits.Tasks.Exact(int64(g.GetNewPerWeek())))
 	}
 	return out
 }

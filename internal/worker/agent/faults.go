@@ -48,6 +48,7 @@ type faults struct {
 	tasks        []*skepv1.TaskFault
 	networkError string
 	networkSince time.Time
+	routerSince  time.Time
 }
 
 // programmed records the outcome of programming the networks.
@@ -77,13 +78,20 @@ func (f *faults) setTasks(found []*skepv1.TaskFault) {
 	f.tasks = found
 }
 
-func (f *faults) report() *skepv1.NodeReport {
+// report returns the node's faults. routerErr is the current fault of its router.
+func (f *faults) report(routerErr error) *skepv1.NodeReport {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	r := &skepv1.NodeReport{Tasks: f.tasks, NetworkError: f.networkError}
 	if f.networkError != "" {
 		r.NetworkErrorSince = stamp(f.networkSince)
 	}
+	if routerErr == nil {
+		f.routerSince = time.Time{}
+		return r
+	}
+	f.routerSince = cmp.Or(f.routerSince, time.Now())
+	r.RouterError, r.RouterErrorSince = lifecycle.Quote(routerErr.Error(), nil), stamp(f.routerSince)
 	return r
 }
 
@@ -104,7 +112,11 @@ func (a *Agent) reportFaults(ctx context.Context, conn grpc.ClientConnInterface)
 			}
 			a.faults.setTasks(found)
 		}
-		report := a.faults.report()
+		var routerErr error
+		if a.cfg.Router != nil {
+			routerErr = a.cfg.Router.Fault()
+		}
+		report := a.faults.report(routerErr)
 		if p, ok := a.cfg.Networks.(Prober); ok {
 			report.Paths = p.PathFaults()
 		}
@@ -165,6 +177,9 @@ func (w *worker) containerFaults(task *api.Task, c *container.InspectResponse) [
 	}
 	if c.State.OOMKilled && c.HostConfig != nil {
 		add(skepv1.TaskFault_KIND_OUT_OF_MEMORY, lifecycle.OutOfMemory(c.HostConfig.Memory))
+	}
+	if why := w.unreachable(task, c.ID); why != "" {
+		add(skepv1.TaskFault_KIND_NOT_LISTENING, why)
 	}
 	if logs, ok := w.cfg.Engine.(LogForwarder); ok {
 		if err := logs.LogError(c.ID); err != nil {

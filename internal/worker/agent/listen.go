@@ -27,7 +27,7 @@ const (
 func (m *managed) listening(
 	ctx context.Context, task *api.Task, c *container.InspectResponse, exit <-chan runtime.WaitResult,
 ) (*container.InspectResponse, error) {
-	expected := lifecycle.Expected(task, exposed(c))
+	expected := lifecycle.Expected(task, exposed(c), m.w.routedPorts(task.GetId())...)
 	started, err := time.Parse(time.RFC3339Nano, c.State.StartedAt)
 	if m.w.cfg.Networks == nil || !spansNodes(task) || expected.None() || err != nil {
 		return c, nil

@@ -186,6 +186,21 @@ func TestTaskLingersForLastConnections(t *testing.T) {
 	})
 }
 
+// A task that routers still have requests in flight to waits longer for its withdrawal, but not forever.
+func TestTaskDrainsWithinALimit(t *testing.T) {
+	withListeningNetworks(t, func(r *rig, e *listeningNetworks) {
+		e.on.Store(true)
+		r.assign(web(api.TaskState_RUNNING))
+		r.assign(web(api.TaskState_SHUTDOWN))
+		e.says <- &skepv1.NetworkUpdate{Version: 2, Draining: []string{"t1"}}
+		time.Sleep(drainWait - 5*time.Second)
+		r.want("t1", api.TaskState_RUNNING, 1, 1)
+		time.Sleep(5 * time.Second)
+		r.settle()
+		r.want("t1", api.TaskState_SHUTDOWN, 0, 1)
+	})
+}
+
 // Docker Engines do not confirm updates, so a task on a network that may include them keeps running briefly after all
 // Skep nodes have stopped routing to it.
 func TestTaskLingersForDockerEngines(t *testing.T) {

@@ -81,6 +81,7 @@ func (a *Agent) networks(ctx context.Context, conn grpc.ClientConnInterface, ses
 	var checks sync.WaitGroup
 	defer checks.Wait()
 	var again <-chan time.Time
+	var routerChanged <-chan struct{}
 	var version uint64
 	repairs := a.cfg.Networks.Repairs()
 	tick := time.NewTicker(repairsEvery)
@@ -103,19 +104,27 @@ func (a *Agent) networks(ctx context.Context, conn grpc.ClientConnInterface, ses
 			version = u.GetVersion()
 			a.worker.setOverlays(overlaysServed)
 		case <-again:
+		case <-routerChanged:
 		}
 		again = nil
 		order := u.GetCheck()
 		a.worker.withdraw(u)
+		a.worker.noteRoutes(u)
 		report := &skepv1.ProgrammedRequest{SessionId: session, Version: version}
-		err := a.cfg.Networks.Apply(ctx, u)
+		err := a.program(ctx, u)
 		if err != nil && ctx.Err() != nil {
 			return ctx.Err()
 		}
-		a.faults.programmed(err)
 		if err != nil {
 			a.cfg.Log.Warn("networks not programmed, trying again", slog.Any("error", err))
 			report.Version, report.Error = 0, err.Error()
+			again = time.After(programRetryDelay)
+		}
+		if a.cfg.Router != nil {
+			report.BusyTasks, routerChanged = a.cfg.Router.Busy()
+		}
+		var answered bool
+		if report.ExposedPorts, answered = a.worker.exposedPorts(ctx); !answered {
 			again = time.After(programRetryDelay)
 		}
 		now := a.cfg.Networks.Repairs()
@@ -196,7 +205,7 @@ func (w *worker) awaitWithdrawal(ctx context.Context, task *api.Task) {
 	if w.cfg.Networks == nil || !spansNodes(task) {
 		return
 	}
-	late := time.NewTimer(withdrawWait)
+	late, extended := time.NewTimer(withdrawWait), false
 	defer late.Stop()
 	for {
 		w.mu.Lock()
@@ -220,6 +229,14 @@ func (w *worker) awaitWithdrawal(ctx context.Context, task *api.Task) {
 		select {
 		case <-changed:
 		case <-late.C:
+			w.mu.Lock()
+			draining := w.draining[task.GetId()]
+			w.mu.Unlock()
+			if draining && !extended {
+				extended = true
+				late.Reset(drainWait - withdrawWait)
+				continue
+			}
 			w.cfg.Log.Warn("stopping task before all nodes have stopped routing to it", slog.String("task_id", task.GetId()))
 			return
 		case <-ctx.Done():

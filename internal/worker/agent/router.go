@@ -1,9 +1,14 @@
 package agent
 
 import (
+	"cmp"
 	"context"
+	"errors"
+	"time"
 
+	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/lifecycle"
 )
 
 // Router is the node's HTTPS router.
@@ -19,4 +24,77 @@ type Router interface {
 	Busy() (taskIDs []string, changed <-chan struct{})
 	// Fault returns why the router does not serve all routes, with the next step; nil if it does.
 	Fault() error
+}
+
+// drainWait is the longest a stopping task keeps running while routers have requests in flight to it.
+const drainWait = 30 * time.Second
+
+// program applies an update to the kernel and then to the router. The router's part has private keys, so the data plane,
+// which keeps a journal, never sees it.
+func (a *Agent) program(ctx context.Context, u *skepv1.NetworkUpdate) error {
+	router := cmp.Or(u.GetRouter(), new(skepv1.RouterUpdate))
+	u.Router, u.Routed, u.Draining = nil, nil, nil
+	err := a.cfg.Networks.Apply(ctx, u)
+	a.faults.programmed(err)
+	if a.cfg.Router == nil {
+		return err
+	}
+	return errors.Join(err, a.cfg.Router.Apply(ctx, router))
+}
+
+// noteRoutes records at which ports routers connect to this node's tasks, and which tasks they are draining.
+func (w *worker) noteRoutes(u *skepv1.NetworkUpdate) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if u.GetComplete() || u.GetRouted() != nil {
+		w.routed = u.GetRouted().GetTasks()
+	}
+	for _, id := range u.GetDraining() {
+		if w.tasks[id] != nil {
+			w.draining[id] = true
+		}
+	}
+}
+
+// routedPorts returns the TCP ports at which routers connect to a task.
+func (w *worker) routedPorts(taskID string) []uint32 {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.routed[taskID].GetPorts()
+}
+
+// exposedPorts answers the leader's questions about exposed ports, by task ID. all is false if it must be called again.
+func (w *worker) exposedPorts(ctx context.Context) (ports map[string]uint32, all bool) {
+	w.mu.Lock()
+	asked := map[string]*managed{}
+	for id, routed := range w.routed {
+		if routed.GetAskExposed() {
+			asked[id] = w.tasks[id]
+		}
+	}
+	w.mu.Unlock()
+	ports = map[string]uint32{}
+	for id, m := range asked {
+		if m == nil { // the assignments of a new session have not arrived yet
+			continue
+		}
+		task, _ := m.current()
+		if c, err := m.find(ctx, task); err == nil && c != nil {
+			ports[id] = lifecycle.OnlyTCP(exposed(c))
+		}
+	}
+	return ports, len(ports) == len(asked)
+}
+
+// unreachable returns why routers cannot connect to a running task, or "" if they can.
+func (w *worker) unreachable(task *api.Task, containerID string) string {
+	ports := w.routedPorts(task.GetId())
+	if len(ports) == 0 {
+		return ""
+	}
+	sockets, err := w.cfg.Networks.Listening(containerID)
+	if err != nil { // the container exited, or the kernel does not list sockets
+		return ""
+	}
+	return lifecycle.NotListening(ports, sockets)
 }

@@ -60,9 +60,13 @@ type worker struct {
 	reports  map[string]*api.TaskStatus // not yet sent, the latest of each task
 	// withdrawn records when the Skep nodes stopped routing traffic to each task.
 	withdrawn map[string]time.Time
-	engines   bool // whether the swarm has Docker Engines
-	overlays  overlays
-	changed   chan struct{} // closed and replaced when tasks, withdrawn or overlays change
+	// routed holds the ports of the tasks that have HTTPS routes; it is replaced, never modified. draining marks the
+	// stopping tasks that routers still have requests in flight to.
+	routed   map[string]*skepv1.TaskPorts
+	draining map[string]bool
+	engines  bool // whether the swarm has Docker Engines
+	overlays overlays
+	changed  chan struct{} // closed and replaced when tasks, withdrawn or overlays change
 }
 
 // newWorker returns a worker whose tasks' loops end with ctx.
@@ -80,7 +84,7 @@ func newWorker(ctx context.Context, cfg *Config, db *database) *worker {
 		reports:  map[string]*api.TaskStatus{},
 		changed:  make(chan struct{}),
 
-		withdrawn: map[string]time.Time{},
+		withdrawn: map[string]time.Time{}, draining: map[string]bool{},
 	}
 	w.start = func(m *managed) { w.group.Go(func() { m.run(ctx) }) }
 	return w
@@ -221,6 +225,7 @@ func (w *worker) finished(id string) {
 	delete(w.tasks, id)
 	delete(w.reports, id)
 	delete(w.withdrawn, id)
+	delete(w.draining, id)
 	w.notify()
 }
 

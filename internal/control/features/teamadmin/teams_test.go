@@ -54,7 +54,7 @@ users:
 func newSwarm(t *testing.T, files ...string) swarm {
 	t.Helper()
 	anna, o, state := fixture.Teams(t)
-	fixture.RaiseLevel(t, state, model.LevelTeams)
+	fixture.RaiseLevel(t, state, model.LevelNewest)
 	s := swarm{teamadmin.New(state, rand.Reader), t, anna, o, state}
 	s.write(func(tx *store.Tx) error {
 		n := model.Clone(tx.Snapshot().Node("n1"))
@@ -348,7 +348,7 @@ func TestExportAppliesToANewSwarm(t *testing.T) {
 	}
 	node := first.state.View().Node("n1")
 	empty := swarm{t: t, state: fixture.NewState(t, fixture.Cluster(), &api.Node{Id: "n", Spec: node.GetSpec(), Status: node.GetStatus(), Description: node.GetDescription()})}
-	fixture.RaiseLevel(t, empty.state, model.LevelTeams)
+	fixture.RaiseLevel(t, empty.state, model.LevelNewest)
 	empty.Server = teamadmin.New(empty.state, rand.Reader)
 	want(t, second(empty.apply(exported, false)), "")
 	if again := empty.export(); again != exported {

@@ -68,3 +68,15 @@ func OrDash(text string) string {
 	}
 	return text
 }
+
+// RouteTarget says where an HTTPS route leads, as in shop_web:8000.
+func RouteTarget(r *skepv1.RouteInfo) string {
+	if r.GetRedirect() != "" {
+		return "redirect to " + r.GetRedirect()
+	}
+	var ports []string
+	for _, port := range r.GetPorts() {
+		ports = append(ports, fmt.Sprint(port))
+	}
+	return r.GetService() + Prefixed(":", strings.Join(ports, ","))
+}

@@ -16,8 +16,9 @@ func Command(a *cmdutil.App) *cobra.Command {
 		Long: `Manage the built-in router, which serves services by host name on every node, with certificates that
 renew themselves. An admin enables it once; a service then needs only the label skep.https.`,
 		Example: `  skep https enable
+  skep https ls
   skep https renew shop.example.com`,
 	}
-	c.AddCommand(enableCommand(a), disableCommand(a), renewCommand(a), rootCommand(a))
+	c.AddCommand(enableCommand(a), disableCommand(a), lsCommand(a), renewCommand(a), rootCommand(a), grantCommand(a), revokeCommand(a))
 	return c
 }

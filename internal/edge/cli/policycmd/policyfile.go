@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -15,7 +13,6 @@ import (
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/policy"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
-	"github.com/skep-dev/skep/internal/edge/planfmt"
 	"github.com/skep-dev/skep/internal/platform/policyfile"
 	"github.com/skep-dev/skep/internal/platform/textfile"
 )
@@ -158,7 +155,7 @@ func applyFile(ctx context.Context, a *cmdutil.App, name string, dry bool) (*ske
 	if err != nil {
 		return nil, err
 	}
-	return plan, a.PrintResponse(plan, func() error { return printPlan(a, plan, dry) })
+	return plan, a.PrintResponse(plan, func() error { return a.PrintPolicyPlan(plan, dry) })
 }
 
 // maxPolicyFile bounds a policy file.
@@ -183,48 +180,4 @@ func readPolicyFile(a *cmdutil.App, name string) ([]byte, error) {
 		return nil, fmt.Errorf("%s is larger than 1 MiB: is it a policy file? If so, split it by section", name)
 	}
 	return textfile.Decode(name, data)
-}
-
-// printPlan prints the changes of a policy and their consequences.
-func printPlan(a *cmdutil.App, plan *skepv1.PolicyPlan, dry bool) error {
-	section := ""
-	for _, c := range plan.GetChanges() {
-		if c.GetSection() != section {
-			section = c.GetSection()
-			a.Infof("%s:", section)
-		}
-		sign := map[string]string{"add": "+", "change": "~", "remove": "-"}[c.GetAction()]
-		if settings := c.GetFrom() + c.GetTo(); c.GetAction() == "change" {
-			a.Infof("  %s %s\n      from: %s\n      to:   %s", sign, c.GetName(), cmdutil.OrDash(c.GetFrom()), cmdutil.OrDash(c.GetTo()))
-		} else {
-			a.Infof("  %s %s", sign, strings.TrimSuffix(c.GetName()+": "+settings, ": "))
-		}
-	}
-	fresh := slices.DeleteFunc(slices.Clone(plan.GetViolations()), func(v *skepv1.PolicyViolation) bool { return !v.GetNew() })
-	printViolations(a, "New violations (running tasks are not stopped):", fresh)
-	printViolations(a, "Existing violations:", slices.DeleteFunc(slices.Clone(plan.GetViolations()), (*skepv1.PolicyViolation).GetNew))
-	if len(plan.GetChanges())+len(plan.GetViolations()) > 0 {
-		a.Infof("")
-	}
-	for _, text := range plan.GetNotes() {
-		a.Infof("note: %s", text)
-	}
-	switch n := planfmt.Plural(len(plan.GetChanges()), "change"); {
-	case len(plan.GetChanges()) == 0:
-		a.Infof("No changes.")
-	case dry:
-		a.Infof("%s planned. Nothing was changed.", n)
-	default:
-		a.Infof("%s applied.", n)
-	}
-	return nil
-}
-
-func printViolations(a *cmdutil.App, heading string, list []*skepv1.PolicyViolation) {
-	if len(list) > 0 {
-		a.Infof("\n%s", heading)
-	}
-	for _, v := range list {
-		a.Infof("  %s", strings.TrimPrefix(v.GetService()+": "+v.GetText(), ": "))
-	}
 }

@@ -110,8 +110,7 @@ func readTeamFlags(c *cobra.Command, team *skepv1.Team) ([]string, error) {
 
 func changeTeam(ctx context.Context, a *cmdutil.App, req *skepv1.ChangeTeamRequest) error {
 	return cmdutil.Show(ctx, a, cmdutil.With((*skepclient.Client).ChangeTeam, req), func(plan *skepv1.PolicyPlan) error {
-		plan.Violations = slices.DeleteFunc(plan.GetViolations(), func(v *skepv1.PolicyViolation) bool { return !v.GetNew() })
-		return printPlan(a, plan, req.GetDryRun())
+		return a.PrintPolicyChange(plan, req.GetDryRun())
 	})
 }
 

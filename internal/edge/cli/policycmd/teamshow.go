@@ -99,5 +99,5 @@ func printTeam(a *cmdutil.App, info *skepv1.TeamInfo) {
 		}
 		a.Infof("  %s", strings.TrimSuffix(e.GetName()+": "+e.GetSettings(), ": "))
 	}
-	printViolations(a, "Violations:", info.GetViolations())
+	a.PrintViolations("Violations:", info.GetViolations())
 }

@@ -78,3 +78,9 @@ egress:
   - rule: 198.51.100.0/24:443
     team: shop
     warn: true
+hosts:
+  - host: blog.example.com
+    stack: blog
+  - host: '*.shop.example.com'
+    team: shop
+    new-per-week: 20

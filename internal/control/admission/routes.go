@@ -1,0 +1,83 @@
+package admission
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/certs"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/routes"
+	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/teams"
+)
+
+// checkRoutes refuses a service whose routes the router could not serve, also in a rollback. A fault that the stored
+// service has blocks no other change. old is nil for a new service.
+func checkRoutes(ctx context.Context, s *store.Snapshot, old, service *api.Service) error {
+	if !routes.Labeled(service) {
+		return nil
+	}
+	name := model.NameOf(service)
+	if !routes.Settings().Get(s).GetEnabled() {
+		if routes.Labeled(old) || restores(ctx, service) {
+			return nil
+		}
+		return model.Errorf(model.Precondition, "service %s: label %s needs the HTTPS router: an admin can run `skep https enable`",
+			name, routes.Label)
+	}
+	var had []string
+	if routes.Labeled(old) {
+		for _, f := range faultsOf(routes.Preview(s, old)) {
+			had = append(had, f.Err.Error())
+		}
+	}
+	for _, f := range faultsOf(routes.Preview(s, service)) {
+		if !slices.Contains(had, f.Err.Error()) {
+			return model.Errorf(model.KindOf(f.Err), "service %s: %v", name, f.Err)
+		}
+	}
+	return nil
+}
+
+// checkRouteSecrets refuses to remove a secret that a route uses, or to give it a value that the router cannot use.
+func checkRouteSecrets(_ context.Context, tx *store.Tx) error {
+	var names []string
+	for _, e := range tx.Events() {
+		if e.Table == model.Secrets {
+			names = append(names, model.NameOf(cmp.Or(e.Old, e.New)))
+		}
+	}
+	s := tx.Snapshot()
+	if len(names) == 0 || !routes.Settings().Get(s).GetEnabled() {
+		return nil
+	}
+	owners := teams.Of(s)
+	for _, site := range routes.Sites(s) {
+		for _, f := range faultsOf(site) {
+			candidates := routes.SecretNames(owners, site.Service.GetSpec().GetAnnotations(), f.Secret)
+			i := slices.IndexFunc(candidates, func(name string) bool { return slices.Contains(names, name) })
+			switch {
+			case i < 0:
+			case s.IDByName(model.Secrets, candidates[i]) == "":
+				return model.Invalidf("secret '%s' is in use by the following service: %s", candidates[i], site.Name())
+			default:
+				return model.Invalidf("service %s: %v", site.Name(), f.Err)
+			}
+		}
+	}
+	return nil
+}
+
+// faultsOf returns the faults of a site, including those of its own certificate.
+func faultsOf(site routes.Site) []routes.Fault {
+	if secret := site.CertificateSecret; secret != nil {
+		if err := certs.CheckOwn(secret.GetSpec().GetData(), site.Hosts()); err != nil {
+			return append(site.Faults, routes.Fault{
+				Secret: site.Certificate, Err: model.Invalidf("label %s: secret %s: %v", routes.CertificateLabel, model.NameOf(secret), err),
+			})
+		}
+	}
+	return site.Faults
+}

@@ -1,0 +1,81 @@
+package dispatcher
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"strconv"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/control/versions"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/routemap"
+	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/platform/wire"
+)
+
+// routesChanged wakes the streams that a change of the routers' configuration concerns, and opens closed networks to
+// the routers. Callers hold mu.
+func (n *networks) routesChanged(c routemap.Changes) {
+	for id, ports := range c.Ports {
+		n.notify(n.table.AdmitRouters(id, ports))
+	}
+	for id := range c.Nodes {
+		if w := n.watchers[id]; w != nil {
+			w.routes = true
+			w.signal()
+		}
+	}
+}
+
+// markDraining extends the wait of the tasks that a node's router still has requests in flight to. Callers hold mu.
+func (n *networks) markDraining(nodeID string, taskIDs []string) {
+	for _, id := range taskIDs {
+		if l := n.leaving[id]; l != nil && l.waiting[nodeID] && !l.draining {
+			l.draining = true
+			if own := n.watchers[l.nodeID]; own != nil {
+				own.draining = append(own.draining, id)
+				own.signal()
+			}
+		}
+	}
+}
+
+// AwaitRouters blocks until all connected routers serve the state of a raft index, or returns ctx's error. It keeps
+// waiting while this manager is not the leader.
+func (d *Dispatcher) AwaitRouters(ctx context.Context, index uint64) error {
+	n := d.networks
+	return n.await(ctx, func() bool {
+		for id, w := range n.watchers {
+			if n.routes.Routes(id) && (w.routes || w.acked < min(w.routesSent, index)) {
+				return false
+			}
+		}
+		return n.version >= index
+	})
+}
+
+// recordPorts stores the ports that the images of a node's tasks expose. They are kept with the tasks, so that a new
+// leader can route to them at once.
+func (n *networks) recordPorts(ctx context.Context, nodeID string, ports map[string]uint32) error {
+	if len(ports) == 0 {
+		return nil
+	}
+	_, err := n.d.cfg.State.Update(ctx, func(tx *store.Tx) error {
+		for _, id := range slices.Sorted(maps.Keys(ports)) {
+			t := tx.Snapshot().Task(id)
+			if _, known := t.GetAnnotations().GetLabels()[model.ExposedPortLabel]; known || t.GetNodeId() != nodeID {
+				continue
+			}
+			t = model.Clone(t)
+			t.Annotations = cmp.Or(t.GetAnnotations(), new(api.Annotations))
+			versions.SetLabel(t.GetAnnotations(), model.ExposedPortLabel, strconv.FormatUint(uint64(ports[id]), 10))
+			if err := tx.Update(t); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	return wire.ToStatus(err)
+}

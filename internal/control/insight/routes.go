@@ -1,0 +1,33 @@
+package insight
+
+import (
+	"context"
+
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/health"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/routes"
+	"github.com/skep-dev/skep/internal/platform/wire"
+)
+
+// ListRoutes lists the HTTPS routes in the caller's scope.
+func (i *Server) ListRoutes(ctx context.Context, _ *skepv1.ListRoutesRequest) (*skepv1.ListRoutesResponse, error) {
+	s, err := i.state.Read(ctx)
+	if err != nil {
+		return nil, wire.ToStatus(err)
+	}
+	return health.Routes(health.Input{State: s, Observed: i.observations()}, i.now()), nil
+}
+
+// ExplainRoute explains how the HTTPS router serves a URL.
+func (i *Server) ExplainRoute(ctx context.Context, req *skepv1.ExplainRouteRequest) (*skepv1.ExplainRouteResponse, error) {
+	host, path, err := routes.ParseURL(req.GetUrl())
+	if err != nil {
+		return nil, wire.ToStatus(model.Invalidf("%v", err))
+	}
+	s, err := i.state.Read(ctx)
+	if err != nil {
+		return nil, wire.ToStatus(err)
+	}
+	return health.ExplainRoute(health.Input{State: s, Observed: i.observations()}, host, path, i.now()), nil
+}

@@ -1,0 +1,67 @@
+package manager
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/routes"
+	"github.com/skep-dev/skep/internal/core/store"
+)
+
+// routers tracks the networks in which the HTTPS routers need an address.
+type routers struct {
+	enabled bool
+	routing func(*api.Node) bool
+	// networks holds network IDs by service ID. A removed service stays until its tasks have ended.
+	networks map[string][]string
+}
+
+func newRouters(s *store.Snapshot) *routers {
+	settings := routes.Settings().Get(s)
+	r := &routers{enabled: settings.GetEnabled(), routing: routes.Routing(settings), networks: map[string][]string{}}
+	for service := range s.Services() {
+		r.putService(s, service.GetId())
+	}
+	return r
+}
+
+// putService reports whether the networks for a service have changed.
+func (r *routers) putService(s *store.Snapshot, id string) bool {
+	var next []string
+	if service := s.Service(id); r.enabled && (routes.Labeled(service) || service == nil && r.networks[id] != nil) {
+		next = routes.Networks(s, id)
+	}
+	changed := !slices.Equal(next, r.networks[id])
+	if delete(r.networks, id); len(next) > 0 {
+		r.networks[id] = next
+	}
+	return changed
+}
+
+// note applies an event, and reports whether the addresses of all routing nodes must be reconciled.
+func (r *routers) note(e model.Event, s *store.Snapshot) bool {
+	switch o := cmp.Or(e.New, e.Old).(type) {
+	case *api.Resource:
+		if o.GetKind() == model.HTTPSKind {
+			*r = *newRouters(s)
+			return true
+		}
+	case *api.Service:
+		return r.putService(s, o.GetId())
+	case *api.Task:
+		return r.networks[o.GetServiceId()] != nil && r.putService(s, o.GetServiceId())
+	case *api.Network: // it has been allocated or removed
+		return slices.Contains(r.all(), o.GetId())
+	}
+	return false
+}
+
+// all returns the sorted IDs of the networks in which a routing node needs an address.
+func (r *routers) all() []string {
+	ids := slices.Concat(slices.Collect(maps.Values(r.networks))...)
+	slices.Sort(ids)
+	return slices.Compact(ids)
+}

@@ -1,0 +1,197 @@
+package health
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/certs"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/routes"
+)
+
+// Routes describes the HTTPS routes in the scope of the input at a time.
+func Routes(in Input, now time.Time) *skepv1.ListRoutesResponse {
+	e, settings := &evaluation{Input: in, now: now}, routes.Settings().Get(in.State)
+	resp := &skepv1.ListRoutesResponse{Enabled: settings.GetEnabled(), Grants: routes.Grants(in.State)}
+	sites := routes.Sites(in.State)
+	claims := routes.ClaimsOf(in.State, sites)
+	for _, site := range sites {
+		for _, text := range faultTexts(settings, site) {
+			resp.Faults = append(resp.Faults, "service "+site.Name()+": "+text)
+		}
+		if !settings.GetEnabled() {
+			continue
+		}
+		for _, r := range site.Routes {
+			resp.Routes = append(resp.Routes, e.routeInfo(site, r, claims))
+		}
+		for _, host := range site.Redirects {
+			resp.Routes = append(resp.Routes, e.redirectInfo(site, host, claims))
+		}
+	}
+	slices.SortFunc(resp.GetRoutes(), func(a, b *skepv1.RouteInfo) int {
+		return cmp.Or(cmp.Compare(a.GetHost(), b.GetHost()), cmp.Compare(a.GetPath(), b.GetPath()))
+	})
+	return resp
+}
+
+func (e *evaluation) certificateOf(host string, claims []routes.Claim) *skepv1.CertificateStatus {
+	return certs.Status(e.State, claims[slices.IndexFunc(claims, func(c routes.Claim) bool { return c.Host == host })], e.now)
+}
+
+func (e *evaluation) redirectInfo(site routes.Site, host string, claims []routes.Claim) *skepv1.RouteInfo {
+	return &skepv1.RouteInfo{Host: host, Service: site.Name(), Redirect: site.Routes[0].GetHost(), Certificate: e.certificateOf(host, claims)}
+}
+
+func (e *evaluation) routeInfo(site routes.Site, r *skepv1.Route, claims []routes.Claim) *skepv1.RouteInfo {
+	info := &skepv1.RouteInfo{
+		Host: r.GetHost(), Path: r.GetPath(), Service: site.Name(), Desired: e.service(site.Service).GetDesired(),
+		Ports: []uint32{r.GetPort()}, Certificate: e.certificateOf(r.GetHost(), claims),
+	}
+	closed := map[string]bool{}
+	for t, f := range e.taskFaults() {
+		closed[t.GetId()] = closed[t.GetId()] || f.GetKind() == skepv1.TaskFault_KIND_NOT_LISTENING
+	}
+	for _, b := range routes.Backends(e.State, site) {
+		info.Ports = append(info.Ports, cmp.Or(r.GetPort(), b.Port))
+		if b.Ready && !closed[b.Task.GetId()] {
+			info.Ready++
+		}
+	}
+	slices.Sort(info.GetPorts())
+	info.Ports = slices.DeleteFunc(slices.Compact(info.GetPorts()), func(port uint32) bool { return port == 0 })
+	return info
+}
+
+// ExplainRoute describes how requests for a host and path are served at a time, or why they are not. A route outside
+// the scope of the input is described as if it did not exist.
+func ExplainRoute(in Input, host, path string, now time.Time) *skepv1.ExplainRouteResponse {
+	e, settings, sites := &evaluation{Input: in, now: now}, routes.Settings().Get(in.State), routes.Sites(in.State)
+	site, r, ok := routes.Match(sites, host, path)
+	if !ok || !settings.GetEnabled() {
+		return &skepv1.ExplainRouteResponse{Notes: whyNoRoute(settings, sites, host, path)}
+	}
+	resp, claims := new(skepv1.ExplainRouteResponse), routes.ClaimsOf(in.State, sites)
+	if r == nil {
+		if !slices.Contains(site.Redirects, host) {
+			host = routes.WildcardFor(host)
+		}
+		resp.Route = e.redirectInfo(site, host, claims)
+	} else {
+		resp.Route = e.routeInfo(site, r, claims)
+		resp.Notes = slices.Concat(faultTexts(settings, site), e.backendNotes(site, resp.GetRoute()))
+	}
+	e.explainRouters(resp, settings, site)
+	resp.Notes = append(resp.Notes, resp.GetRoute().GetCertificate().GetNotes()...)
+	if r != nil {
+		resp.Notes = append(resp.Notes, e.settingNotes(site, r)...)
+	}
+	c := resp.GetRoute().GetCertificate()
+	resp.Working = resp.GetServingNodes() > 0 && c.GetNotAfter() != nil && c.GetState() != certs.Expired && c.GetState() != certs.Unusable &&
+		(r == nil || resp.GetRoute().GetReady() > 0 && (site.Users == "" || site.Passwords != nil))
+	return resp
+}
+
+func whyNoRoute(settings *skepv1.HTTPSSettings, sites []routes.Site, host, path string) []string {
+	if !settings.GetEnabled() {
+		return []string{"HTTPS is not enabled: an admin can run `skep https enable`"}
+	}
+	var notes, others []string
+	for _, site := range sites {
+		for _, f := range site.Faults {
+			if f.Host == host || f.Host == routes.WildcardFor(host) || f.Host == "" && len(site.Routes) == 0 {
+				notes = append(notes, fmt.Sprintf("service %s: %v", site.Name(), f.Err))
+			}
+		}
+		for _, r := range site.Routes {
+			if r.GetHost() == host || r.GetHost() == routes.WildcardFor(host) {
+				others = append(others, routes.Address(r))
+			}
+		}
+	}
+	if len(others) > 0 {
+		return append(notes, fmt.Sprintf("the router responds with 404: %s is below none of %s", cmp.Or(path, "/"), FewOf(others)))
+	}
+	if len(notes) == 0 {
+		return []string{fmt.Sprintf("no service has this host: add the label %s=%s to one (in compose files under deploy.labels)",
+			routes.Label, host)}
+	}
+	return notes
+}
+
+// backendNotes explains why a route has fewer ready tasks than it should.
+func (e *evaluation) backendNotes(site routes.Site, info *skepv1.RouteInfo) []string {
+	v := e.service(site.Service)
+	switch {
+	case v.GetRunning() == 0:
+		return append([]string{"the router responds with 503: " + noTaskText(v)}, v.notes()...)
+	case info.GetReady() < info.GetDesired():
+		return slices.Concat(v.notes(), e.taskNotes(v))
+	}
+	return nil
+}
+
+// explainRouters counts the nodes that serve a site, and names the others.
+func (e *evaluation) explainRouters(resp *skepv1.ExplainRouteResponse, settings *skepv1.HTTPSSettings, site routes.Site) {
+	var failed Groups
+	for _, n := range e.routingNodes(settings) {
+		text, _ := e.routerFault(n, []routes.Site{site})
+		if isDown(n) {
+			text = "is down with its node"
+		}
+		if resp.RoutingNodes++; text == "" {
+			resp.ServingNodes++
+		} else {
+			failed.Add(text, model.NodeName(n), time.Time{})
+		}
+	}
+	if resp.GetRoutingNodes() == 0 {
+		resp.Notes = append(resp.Notes, noRouterText(settings))
+	}
+	failed.Each(func(text string, names []string) {
+		resp.Notes = append(resp.Notes, "the router on "+subject("node", names)+" "+text)
+	})
+	var without []string
+	for n := range e.State.Nodes() {
+		if !model.HasRouter(n.GetDescription()) {
+			without = append(without, model.NodeName(n))
+		}
+	}
+	if len(without) > 0 {
+		resp.Notes = append(resp.Notes, "there is no router on "+subject("node", without)+": that needs Skep "+
+			model.SinceVersion(model.LevelHTTPS)+", so keep it out of DNS and load balancers")
+	}
+}
+
+// settingNotes describes the guards of a route and the path from the router to the tasks.
+func (e *evaluation) settingNotes(site routes.Site, r *skepv1.Route) []string {
+	var notes, allowed []string
+	for _, p := range site.Allow {
+		allowed = append(allowed, p.String())
+	}
+	if len(allowed) > 0 {
+		notes = append(notes, "only clients from "+strings.Join(allowed, ", ")+" are admitted; others get 403")
+	}
+	if site.Passwords != nil {
+		notes = append(notes, fmt.Sprintf("clients need a password: secret %s lists %s", site.Users, count(len(site.Passwords), "user")))
+	}
+	if site.Strip && r.GetPath() != "" {
+		notes = append(notes, "tasks get requests without the prefix "+r.GetPath())
+	}
+	network, protocol := routes.NetworkOf(e.State, site.Service), "HTTP/1.1"
+	if site.Backend == skepv1.RoutedService_BACKEND_H2C {
+		protocol = "HTTP/2"
+	}
+	switch name := model.NameOf(network); {
+	case site.Backend == skepv1.RoutedService_BACKEND_HTTPS:
+		return append(notes, "the last hop is HTTPS in network "+name+"; the certificates of tasks are not verified")
+	case model.Encrypted(network):
+		return append(notes, "the last hop is "+protocol+" in the encrypted network "+name)
+	default:
+		return append(notes, "the last hop is unencrypted "+protocol+" in network "+name+"; a network with the option encrypted protects it")
+	}
+}

@@ -1,0 +1,136 @@
+package health
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/routes"
+)
+
+// routeProblems reports routes that are not served or have no task to send requests to, and routers that do not work.
+func routeProblems(e *evaluation) []*skepv1.Problem {
+	settings := routes.Settings().Get(e.State)
+	if settings == nil {
+		return nil
+	}
+	var refused, empty, deaf Groups
+	sites, commands := routes.Sites(e.State), map[string]string{}
+	for _, site := range sites {
+		name, changed := site.Name(), timeOf(site.Service.GetMeta().GetUpdatedAt())
+		commands[name] = "skep https ls"
+		for _, f := range faultTexts(settings, site) {
+			refused.Add(f, name, changed)
+		}
+		if len(site.Routes) == 0 || !settings.GetEnabled() {
+			continue
+		}
+		commands[name] = "skep explain " + routeURL(settings, site.Routes[0])
+		v := e.service(site.Service)
+		if since := cmp.Or(timeOf(v.GetShortSince()), changed); v.GetRunning() == 0 && e.lasted(since, Grace) {
+			empty.Add(routeURL(settings, site.Routes[0])+" has no ready task and responds with 503: "+noTaskText(v), name, since)
+		}
+		for t, f := range e.taskFaults() {
+			since := timeOf(f.GetSince())
+			if t.GetServiceId() == v.GetId() && f.GetKind() == skepv1.TaskFault_KIND_NOT_LISTENING && e.lasted(since, Grace) {
+				deaf.Add(faultText(f), name, since)
+			}
+		}
+	}
+	describe := func(text string, names []string) *skepv1.Problem {
+		return &skepv1.Problem{Text: subject("service", names) + ": " + text, Command: commands[names[0]]}
+	}
+	return slices.Concat(
+		refused.Problems(Type{"route-not-served", Outage, OfServices}, describe),
+		empty.Problems(Type{"route-without-task", Outage, OfServices}, describe),
+		deaf.Problems(Type{"route-port-closed", Outage, OfServices}, describe),
+		e.routerProblems(settings, sites))
+}
+
+// faultTexts returns why the routers do not serve a site as its labels ask.
+func faultTexts(settings *skepv1.HTTPSSettings, site routes.Site) []string {
+	if !settings.GetEnabled() {
+		return []string{"its routes are not served, because HTTPS is disabled: run `skep https enable`, or remove the label " + routes.Label}
+	}
+	var list []string
+	for _, f := range site.Faults {
+		list = append(list, f.Err.Error())
+	}
+	return slices.Compact(list)
+}
+
+func noTaskText(v *service) string {
+	if v.GetDesired() > 0 {
+		return "the service " + v.counts()
+	}
+	return "the service is not meant to run any; scale it up, or remove the label " + routes.Label
+}
+
+// routeURL returns the URL at which clients reach a route.
+func routeURL(settings *skepv1.HTTPSSettings, r *skepv1.Route) string {
+	if port := settings.GetHttpsPort(); port != 443 {
+		return fmt.Sprintf("https://%s:%d%s", r.GetHost(), port, r.GetPath())
+	}
+	return "https://" + routes.Address(r)
+}
+
+// routerProblems reports routing nodes that are ready but do not serve all sites, and the lack of any routing node.
+func (e *evaluation) routerProblems(settings *skepv1.HTTPSSettings, sites []routes.Site) []*skepv1.Problem {
+	sites = slices.DeleteFunc(slices.Clone(sites), func(s routes.Site) bool { return len(s.Routes) == 0 })
+	if len(sites) == 0 || !settings.GetEnabled() {
+		return nil
+	}
+	nodes := e.routingNodes(settings)
+	if len(nodes) == 0 {
+		return Type{"router-missing", Outage, OfSwarm}.Plain(noRouterText(settings))
+	}
+	var failed Groups
+	for _, n := range nodes {
+		if text, since := e.routerFault(n, sites); text != "" && e.nodeHealth(n) != Unknown && !isDown(n) && e.lasted(since, Grace) {
+			failed.Add(text, model.NodeName(n), since)
+		}
+	}
+	return failed.Problems(Type{"router-error", Impaired, OfNodes}, func(text string, names []string) *skepv1.Problem {
+		return &skepv1.Problem{Text: "the HTTPS router on " + subject("node", names) + " " + text}
+	})
+}
+
+func noRouterText(settings *skepv1.HTTPSSettings) string {
+	if c := settings.GetConstraints(); len(c) > 0 {
+		return "no node serves the HTTPS routes: none that has the router matches " + strings.Join(c, ", ") +
+			"; label a node, or run `skep https enable` with another --constraint"
+	}
+	return "no node serves the HTTPS routes: install the program skep-router beside skep, and restart the daemon"
+}
+
+func (e *evaluation) routingNodes(settings *skepv1.HTTPSSettings) []*api.Node {
+	routing := routes.Routing(settings)
+	return slices.DeleteFunc(slices.Collect(e.State.Whole().Nodes()), func(n *api.Node) bool { return !routing(n) })
+}
+
+// routerFault returns why the router on a node does not serve all the sites, as a phrase to follow its name, and since
+// when. It returns "" if the router does.
+func (e *evaluation) routerFault(n *api.Node, sites []routes.Site) (text string, since time.Time) {
+	if report := e.Observed.GetReports()[n.GetId()]; report.GetRouterError() != "" {
+		text = "has a fault: " + report.GetRouterError()
+		if e.State.Scoped() { // the error may name another team's network
+			text = "has a fault, which `skep status` shows to an admin"
+		}
+		return text, timeOf(report.GetRouterErrorSince())
+	}
+	links := routes.Links(n)
+	for _, site := range sites {
+		network := routes.NetworkOf(e.State, site.Service)
+		if !slices.ContainsFunc(links, func(l *skepv1.RouterLink) bool { return l.GetNetworkId() == network.GetId() }) {
+			return fmt.Sprintf("has no address in network %s: the network needs a free one for each routing node, so give it a larger subnet "+
+					"or route on fewer nodes (skep https enable --constraint)", model.NameOf(network)),
+				later(timeOf(n.GetMeta().GetUpdatedAt()), timeOf(site.Service.GetMeta().GetUpdatedAt()))
+		}
+	}
+	return "", time.Time{}
+}

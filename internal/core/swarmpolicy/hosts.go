@@ -1,0 +1,31 @@
+package swarmpolicy
+
+import (
+	"fmt"
+
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/routes"
+	"github.com/skep-dev/skep/internal/core/stackname"
+	"github.com/skep-dev/skep/internal/core/teams"
+)
+
+func describeGrant(g *skepv1.HostGrant) Entry {
+	limit := ""
+	if g.GetNewPerWeek() > 0 {
+		limit = fmt.Sprintf("%d new names a week", g.GetNewPerWeek())
+	}
+	return Entry{Name: g.GetHost(), Team: g.GetTeam(), Stack: g.GetStack(), Settings: settings(teams.Describe(g.GetTeam(), g.GetStack()), limit)}
+}
+
+func readGrant(g *skepv1.HostGrant) (*skepv1.HostGrant, error) {
+	host, err := routes.ParseGrant(g.GetHost())
+	switch {
+	case err != nil:
+		return nil, model.Invalidf("%v", err)
+	case g.GetTeam()+g.GetStack() == "":
+		return nil, model.Invalidf("host %s has no owner: name a team or a stack", host)
+	}
+	g.Host, g.Stack = host, stackname.Key(g.GetStack())
+	return g, readScope("host "+host, &g.Team, g.GetStack())
+}
