@@ -2,7 +2,7 @@
 // control socket, through which a restarted daemon finds it. The process exits when the socket is removed or
 // replaced, so deleting a node's files also stops its processes.
 //
-// The package has no state and is safe for concurrent use. It does not define the protocol on the socket.
+// The package has no state and is safe for concurrent use. It frames the messages on the socket, but does not define them.
 package detached
 
 import (
@@ -139,6 +139,21 @@ func Peer(c *net.UnixConn) (process.Process, error) {
 		return process.Process{}, failed
 	}
 	return process.Find(int(cred.Pid))
+}
+
+// Runs reports whether the process at the other end runs the installed version of a program. It is true if the program
+// is no longer installed.
+func Runs(c *net.UnixConn, program string) bool {
+	p, err := Peer(c)
+	if err != nil {
+		return false
+	}
+	runs, err := os.Stat(fmt.Sprintf("/proc/%d/exe", p.PID))
+	if err != nil {
+		return false
+	}
+	installed, err := os.Stat(program)
+	return err != nil || os.SameFile(runs, installed)
 }
 
 // End stops the process listening on socket, if any, waits for it to exit, and removes the socket.

@@ -97,12 +97,12 @@ func New(cfg Config) (*Keeper, error) {
 
 // recoverState recovers the sandboxes and leases of a running keeper.
 func (k *Keeper) recoverState(c *net.UnixConn) error {
-	if err := errors.Join(c.SetDeadline(time.Now().Add(callTimeout)), send(c, request{ID: 1, Tell: true})); err != nil {
+	if err := errors.Join(c.SetDeadline(time.Now().Add(callTimeout)), detached.Send(c, request{ID: 1, Tell: true})); err != nil {
 		return err
 	}
 	for {
 		var r reply
-		files, err := receive(c, &r)
+		files, err := detached.Receive(c, &r)
 		if err != nil {
 			return err
 		}
@@ -111,7 +111,7 @@ func (k *Keeper) recoverState(c *net.UnixConn) error {
 			return c.SetDeadline(time.Time{})
 		}
 		if len(files) != 2 {
-			return errors.Join(fmt.Errorf("sandbox %s came with %d sockets", r.Sandbox.ID, len(files)), closeAll(files))
+			return errors.Join(fmt.Errorf("sandbox %s came with %d sockets", r.Sandbox.ID, len(files)), detached.CloseAll(files))
 		}
 		k.sandboxes[r.Sandbox.ID] = &held{Sandbox: *r.Sandbox, sockets: sockets{files[0], files[1]}}
 	}

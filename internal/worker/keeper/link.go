@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
-	"os"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -59,7 +58,7 @@ func duplicates(s sockets) ([]int, error) {
 	for _, fd := range s.files() {
 		own, err := unix.FcntlInt(uintptr(fd), unix.F_DUPFD_CLOEXEC, 0)
 		if err != nil {
-			return nil, errors.Join(fmt.Errorf("copy socket: %w", err), closeAll(out))
+			return nil, errors.Join(fmt.Errorf("copy socket: %w", err), detached.CloseAll(out))
 		}
 		out = append(out, own)
 	}
@@ -153,7 +152,7 @@ func (k *Keeper) serve(ctx context.Context) error {
 	old := k.found
 	k.found = nil
 	c := old
-	if old == nil || !k.current(old) {
+	if old == nil || !detached.Runs(old, k.cfg.Program[0]) {
 		if c, err = k.start(ctx); err != nil {
 			if old == nil {
 				return err
@@ -175,7 +174,7 @@ func (k *Keeper) serve(ctx context.Context) error {
 		case err = <-ended:
 			ended <- err
 		}
-		_ = send(old, request{End: true}) // it also exits once its socket is replaced
+		_ = detached.Send(old, request{End: true}) // it also exits once its socket is replaced
 		_ = old.Close()
 	}
 	err = k.watch(ctx, l, ended)
@@ -188,7 +187,7 @@ func (k *Keeper) unlink(l *link) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	for _, o := range l.queue {
-		_ = closeAll(o.files)
+		_ = detached.CloseAll(o.files)
 	}
 	l.queue = nil
 	k.link = nil
@@ -234,11 +233,11 @@ func (k *Keeper) write(ctx context.Context, l *link, c *net.UnixConn) error {
 		l.queue = nil
 		k.mu.Unlock()
 		for i, o := range queue {
-			err := send(c, o.request, o.files...)
-			_ = closeAll(o.files)
+			err := detached.Send(c, o.request, o.files...)
+			_ = detached.CloseAll(o.files)
 			if err != nil {
 				for _, o := range queue[i+1:] {
-					_ = closeAll(o.files)
+					_ = detached.CloseAll(o.files)
 				}
 				return err
 			}
@@ -250,11 +249,11 @@ func (k *Keeper) write(ctx context.Context, l *link, c *net.UnixConn) error {
 func (k *Keeper) read(l *link, c *net.UnixConn) error {
 	for {
 		var r reply
-		files, err := receive(c, &r)
+		files, err := detached.Receive(c, &r)
 		if err != nil {
 			return err
 		}
-		_ = closeAll(files) // none are expected
+		_ = detached.CloseAll(files) // none are expected
 		if r.Error != "" {
 			k.cfg.Log.Warn("skep-keeper reported an error", slog.String("error", r.Error))
 		}
@@ -276,18 +275,4 @@ func (k *Keeper) start(ctx context.Context) (*net.UnixConn, error) {
 		Env:   []string{}, // the daemon's environment may contain secrets
 		Enter: func() error { return unix.Setns(k.space, unix.CLONE_NEWNET) },
 	}, k.cfg.Socket)
-}
-
-// current reports whether a keeper runs the program that is installed.
-func (k *Keeper) current(c *net.UnixConn) bool {
-	p, err := detached.Peer(c)
-	if err != nil {
-		return false
-	}
-	runs, err := os.Stat(fmt.Sprintf("/proc/%d/exe", p.PID))
-	if err != nil {
-		return false
-	}
-	installed, err := os.Stat(k.cfg.Program[0])
-	return err != nil || os.SameFile(runs, installed)
 }

@@ -1,27 +1,16 @@
 package keeper
 
 import (
-	"encoding/binary"
-	"encoding/json"
-	"errors"
-	"fmt"
-	"io"
 	"maps"
-	"net"
 	"net/netip"
 	"slices"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/skep-dev/skep/internal/core/names"
 )
 
-// Messages are JSON with a four-byte length prefix; file descriptors are sent with the prefix. The daemon and the
-// keeper may be of different versions, so fields may be added but must never change meaning.
-
-// maxMessage is the maximum message size. It exceeds the DNS records of a large swarm.
-const maxMessage = 1 << 30
+// Messages are sent with detached.Send. The daemon and the keeper may be of different versions, so fields may be added
+// but must never change meaning.
 
 // Sandbox is the DNS configuration of one container.
 type Sandbox struct {
@@ -76,77 +65,4 @@ type reply struct {
 	// Answered counts DNS queries by outcome.
 	Answered map[string]uint64 `json:",omitempty"`
 	Error    string            `json:",omitempty"`
-}
-
-func send(c *net.UnixConn, message any, files ...int) error {
-	body, err := json.Marshal(message)
-	if err != nil {
-		return fmt.Errorf("encode message: %w", err)
-	}
-	var rights []byte
-	if len(files) > 0 {
-		rights = unix.UnixRights(files...)
-	}
-	if _, _, err := c.WriteMsgUnix(binary.BigEndian.AppendUint32(nil, uint32(len(body))), rights, nil); err != nil {
-		return err
-	}
-	_, err = c.Write(body)
-	return err
-}
-
-// receive reads a message and its sockets, which the caller must close.
-func receive(c *net.UnixConn, message any) (files []int, err error) {
-	header, rights := make([]byte, 4), make([]byte, unix.CmsgSpace(2*4))
-	n, rn, _, _, err := c.ReadMsgUnix(header, rights)
-	if err != nil {
-		return nil, err
-	}
-	if files, err = parseRights(rights[:rn]); err != nil {
-		return nil, err
-	}
-	defer func() {
-		if err != nil {
-			err = errors.Join(err, closeAll(files))
-			files = nil
-		}
-	}()
-	if n == 0 {
-		return files, io.EOF
-	}
-	if _, err := io.ReadFull(c, header[n:]); err != nil {
-		return files, err
-	}
-	size := binary.BigEndian.Uint32(header)
-	if size > maxMessage {
-		return files, fmt.Errorf("message of %d bytes", size)
-	}
-	body := make([]byte, size)
-	if _, err := io.ReadFull(c, body); err != nil {
-		return files, err
-	}
-	if err := json.Unmarshal(body, message); err != nil {
-		return files, fmt.Errorf("decode message: %w", err)
-	}
-	return files, nil
-}
-
-func parseRights(data []byte) (files []int, err error) {
-	messages, err := unix.ParseSocketControlMessage(data)
-	if err != nil {
-		return nil, fmt.Errorf("read sockets: %w", err)
-	}
-	for i := range messages {
-		if some, err := unix.ParseUnixRights(&messages[i]); err == nil {
-			files = append(files, some...)
-		}
-	}
-	return files, nil
-}
-
-func closeAll(files []int) error {
-	var errs []error
-	for _, fd := range files {
-		errs = append(errs, unix.Close(fd))
-	}
-	return errors.Join(errs...)
 }

@@ -87,7 +87,7 @@ func (s *server) accept(ctx context.Context, l *net.UnixListener, ended chan<- s
 func (s *server) serveDaemon(c *net.UnixConn) (end bool, err error) {
 	for {
 		var r request
-		files, err := receive(c, &r)
+		files, err := detached.Receive(c, &r)
 		if err != nil {
 			return false, err
 		}
@@ -98,7 +98,7 @@ func (s *server) serveDaemon(c *net.UnixConn) (end bool, err error) {
 		}
 		if r.Tell {
 			for _, b := range s.all() {
-				if err := send(c, reply{ID: r.ID, Sandbox: &b.Sandbox}, b.sockets.files()...); err != nil {
+				if err := detached.Send(c, reply{ID: r.ID, Sandbox: &b.Sandbox}, b.sockets.files()...); err != nil {
 					return false, fmt.Errorf("report sandbox %s: %w", b.ID, err)
 				}
 			}
@@ -110,7 +110,7 @@ func (s *server) serveDaemon(c *net.UnixConn) (end bool, err error) {
 			continue
 		}
 		done.Leases, done.Answered = s.leases.all(), s.counts.all()
-		if err := send(c, done); err != nil {
+		if err := detached.Send(c, done); err != nil {
 			return false, err
 		}
 	}

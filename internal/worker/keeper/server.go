@@ -6,6 +6,8 @@ import (
 	"sync/atomic"
 
 	"github.com/skep-dev/skep/internal/core/names"
+
+	"github.com/skep-dev/skep/internal/platform/detached"
 )
 
 // counts holds the number of DNS queries by outcome.
@@ -53,7 +55,7 @@ func (s *server) handle(r *request, files []int) error {
 	if r.Sandbox != nil && len(files) == 2 {
 		err = s.serve(*r.Sandbox, sockets{files[0], files[1]})
 	} else {
-		err = closeAll(files)
+		err = detached.CloseAll(files)
 	}
 	s.drop(r.Drop)
 	if r.Only != nil {

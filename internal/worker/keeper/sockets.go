@@ -7,6 +7,8 @@ import (
 	"runtime"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/skep-dev/skep/internal/platform/detached"
 )
 
 // Ports are where a container's resolver listens. Zero without one.
@@ -18,7 +20,7 @@ type sockets struct{ udp, tcp int }
 
 func (s sockets) files() []int { return []int{s.udp, s.tcp} }
 
-func (s sockets) close() error { return closeAll(s.files()) }
+func (s sockets) close() error { return detached.CloseAll(s.files()) }
 
 // openSockets binds sockets to ephemeral ports on an address in the calling thread's network namespace.
 func openSockets(at netip.Addr) (s sockets, err error) {

@@ -1,13 +1,11 @@
-package keeper
+package detached
 
 import (
 	"encoding/binary"
 	"net"
-	"net/netip"
 	"os"
 	"testing"
 
-	"github.com/google/go-cmp/cmp"
 	"golang.org/x/sys/unix"
 )
 
@@ -32,31 +30,25 @@ func pair(t testing.TB) (a, b *net.UnixConn) {
 	return ends[0], ends[1]
 }
 
-func TestMessagesCarrySockets(t *testing.T) {
+func TestMessagesCarryFiles(t *testing.T) {
 	a, b := pair(t)
-	s, err := openSockets(loopback)
+	sent, err := unix.Open(t.TempDir(), unix.O_RDONLY|unix.O_CLOEXEC, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := request{
-		ID: 7, Sandbox: &Sandbox{ID: "c", Networks: []string{"n"}, Own: map[string][]netip.Addr{"me": {loopback}}}, Only: new([]string),
-	}
-	*want.Only = []string{}
-	if err := send(a, want, s.files()...); err != nil {
+	if err := Send(a, "hello", sent); err != nil {
 		t.Fatal(err)
 	}
-	var got request
-	files, err := receive(b, &got)
-	if err != nil || len(files) != 2 {
-		t.Fatalf("%d sockets, %v", len(files), err)
+	var message string
+	files, err := Receive(b, &message)
+	if err != nil || message != "hello" || len(files) != 1 {
+		t.Fatalf("%q with %d files, %v", message, len(files), err)
 	}
-	if diff := cmp.Diff(want, got, cmp.Comparer(func(a, b netip.Addr) bool { return a == b })); diff != "" {
-		t.Error(diff)
+	var want, got unix.Stat_t
+	if unix.Fstat(sent, &want) != nil || unix.Fstat(files[0], &got) != nil || want.Ino != got.Ino {
+		t.Error("another file came than was sent")
 	}
-	if !same(files[0], s.udp) || !same(files[1], s.tcp) || same(files[0], s.tcp) {
-		t.Error("other sockets came than were sent")
-	}
-	if err := closeAll(append(files, s.files()...)); err != nil {
+	if err := CloseAll(append(files, sent)); err != nil {
 		t.Error(err)
 	}
 }
@@ -68,7 +60,7 @@ func FuzzReceive(f *testing.F) {
 	f.Add([]byte(`{`), uint32(1))
 	f.Add([]byte{}, uint32(0))
 	f.Fuzz(func(t *testing.T, body []byte, size uint32) {
-		if size > 1<<20 && size <= maxMessage {
+		if size > 1<<20 && size <= MaxMessage {
 			return // it would only wait for more
 		}
 		a, b := pair(t)
@@ -76,8 +68,8 @@ func FuzzReceive(f *testing.F) {
 			t.Fatal(err)
 		}
 		_ = a.Close()
-		var r request
-		if files, err := receive(b, &r); err != nil && len(files) > 0 {
+		var r any
+		if files, err := Receive(b, &r); err != nil && len(files) > 0 {
 			t.Errorf("%v, and %d sockets", err, len(files))
 		}
 	})
