@@ -34,6 +34,7 @@ import (
 	wireguard "github.com/skep-dev/skep/internal/worker/dataplane/encrypt/wireguard/device"
 	"github.com/skep-dev/skep/internal/worker/gossip"
 	"github.com/skep-dev/skep/internal/worker/keeper"
+	"github.com/skep-dev/skep/internal/worker/router"
 	"github.com/skep-dev/skep/internal/worker/runtime/containerd"
 )
 
@@ -107,6 +108,14 @@ func runDaemon(ctx context.Context, d daemonconfig.Daemon) error {
 	if err != nil {
 		return err
 	}
+	https := router.New(router.Config{
+		Programs:   companions,
+		ExecDir:    filepath.Join(d.ExecRoot, "router"),
+		Dir:        filepath.Join(d.DataRoot, "router"),
+		Network:    network,
+		Log:        log,
+		Registerer: registry,
+	})
 	attachments := agent.NewAttachments(network, network)
 	generic, err := d.GenericResources()
 	if err != nil {
@@ -163,6 +172,7 @@ func runDaemon(ctx context.Context, d daemonconfig.Daemon) error {
 	go func() {
 		var group errgroup.Group
 		group.Go(func() error { return keep.Run(ctx) })
+		group.Go(func() error { return https.Run(ctx) })
 		group.Go(func() error { return network.Run(ctx) })
 		group.Go(func() error { return network.Publish(ctx, gossiped) })
 		group.Go(func() error { return gossiped.Run(ctx) })
@@ -220,17 +230,19 @@ func runDaemon(ctx context.Context, d daemonconfig.Daemon) error {
 		Engine:           engine,
 		Networks:         network,
 		Bridges:          network,
-		Abilities:        network.Labels,
+		Abilities:        func() []string { return append(network.Labels(), https.Labels()...) },
 		AbilitiesChanged: network.LabelsChanged(),
 		Gossip:           gossiped,
 		Attachments:      attachments,
 		Leases:           keep,
+		Router:           https,
 	})
 	withTasks := d.StopTasks || errors.Is(context.Cause(ctx), node.ErrStopTasks)
 	cancel(nil)
 	err = errors.Join(err, <-checked)
 	if withTasks {
-		err = errors.Join(err, network.Destroy(context.WithoutCancel(ctx)), keep.End(context.WithoutCancel(ctx)))
+		ctx := context.WithoutCancel(ctx)
+		err = errors.Join(err, https.End(ctx), network.Destroy(ctx), keep.End(ctx))
 	}
 	return errors.Join(err, network.Close(), keep.Close())
 }

@@ -38,7 +38,7 @@ func TestGoInstall(t *testing.T) {
 	if out, err := install.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
-	for _, name := range []string{"skep", programs.Containerd, programs.Shim, programs.Init, programs.Keeper} {
+	for _, name := range []string{"skep", programs.Containerd, programs.Shim, programs.Init, programs.Keeper, programs.Router} {
 		if _, err := os.Stat(filepath.Join(dir, "bin", name)); err != nil {
 			t.Error(err)
 		}

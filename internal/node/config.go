@@ -103,6 +103,8 @@ type Config struct {
 	// Leases stops fenced tasks when the managers are unreachable, even while the daemon is down;
 	// nil disables it.
 	Leases agent.Leases
+	// Router is the HTTPS router; nil for a node without one.
+	Router agent.Router
 	// Bridges manages node-local networks; nil for a node without any.
 	Bridges runtime.Bridges
 	// Reload receives a value to request a configuration reload, which Reread performs. Without

@@ -12,6 +12,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 )
@@ -39,7 +40,15 @@ func (s *membership) Leave(ctx context.Context, force bool) error {
 	if err := s.clear(); err != nil {
 		return err
 	}
-	return errors.Join(removeTasks(ctx, s.cfg), releaseNetworks(ctx, s.cfg))
+	return errors.Join(stopRouter(ctx, s.cfg), removeTasks(ctx, s.cfg), releaseNetworks(ctx, s.cfg))
+}
+
+// stopRouter ends the HTTPS router of a node that has left its swarm.
+func stopRouter(ctx context.Context, cfg *Config) error {
+	if cfg.Router == nil {
+		return nil
+	}
+	return cfg.Router.Apply(ctx, &skepv1.RouterUpdate{Complete: true})
 }
 
 // leaveRefusal returns an error that explains the consequences of this manager leaving.

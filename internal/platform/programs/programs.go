@@ -20,6 +20,8 @@ const (
 	Shim       = "containerd-shim-skep-v1"
 	Init       = "skep-init"
 	Keeper     = "skep-keeper"
+	// Router is the HTTPS router. Only nodes that route need it.
+	Router = "skep-router"
 	// Builder builds images. Only builds need it.
 	Builder = "skep-buildkit"
 )

@@ -331,6 +331,9 @@ func (d *Dataplane) recover() error {
 func (d *Dataplane) startResolvers() error {
 	var errs []error
 	for _, s := range d.sandboxes {
+		if s.id == routerSandbox {
+			continue
+		}
 		err := kernel.WithinPath(d.netns(s.id), func(ns netns.NsHandle) (err error) { s.dns, err = d.listen(ns, s); return err })
 		errs = append(errs, err)
 	}
@@ -429,7 +432,7 @@ func (d *Dataplane) lease(req runtime.SandboxRequest) (lease, error) {
 	l.Local, l.Service, l.UserNS = req.LocalOptions, req.Service, !req.UserNS.IsZero()
 	want := d.withHostBinding(req, l.Ports)
 	switch {
-	case !req.Local && d.internal(req.Overlays):
+	case req.ContainerID == routerSandbox || !req.Local && d.internal(req.Overlays):
 		l.Addr = netip.Addr{}
 		if len(want) > 0 {
 			d.cfg.Log.Warn("ports are not published: the container is on internal networks only", slog.String("container_id", req.ContainerID))
@@ -618,8 +621,12 @@ func (d *Dataplane) tidySwitch(x *kernel.Report) error {
 	return d.overlaySwitch.KeepOnly(d.withProbeDevices(d.segmentNames(needed), needed), x)
 }
 
-// Retain implements runtime.Network.
+// Retain implements runtime.Network. It keeps the namespace of the HTTPS router.
 func (d *Dataplane) Retain(_ context.Context, containerIDs []string) error {
+	return d.retain(append(slices.Clip(containerIDs), routerSandbox))
+}
+
+func (d *Dataplane) retain(containerIDs []string) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	var errs []error
@@ -704,8 +711,8 @@ func (d *Dataplane) reap() error {
 }
 
 // Destroy removes everything: bridges, links, tables and all namespaces.
-func (d *Dataplane) Destroy(ctx context.Context) error {
-	err := d.Retain(ctx, nil)
+func (d *Dataplane) Destroy(context.Context) error {
+	err := d.retain(nil)
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.want = netplan.NewState()

@@ -127,6 +127,9 @@ func (d *Dataplane) unsetLocals(l lease) []netplan.Forward {
 
 // ownNames returns the names of a container in a network.
 func ownNames(id string, l lease, o runtime.OverlayRequest) []string {
+	if id == routerSandbox {
+		return nil
+	}
 	names := append([]string{id, id[:min(12, len(id))]}, o.Aliases...)
 	for _, n := range []string{l.Name, l.Hostname} {
 		if n = strings.TrimPrefix(n, "/"); n != "" {
@@ -174,7 +177,7 @@ func (d *Dataplane) ensureSandbox(s *sandbox, x *kernel.Report) error {
 		balances = append(balances, d.balancesIn(s, o, d.want.Balances(o.NetworkID))...)
 	}
 	errs = append(errs, d.ensureLocalLink(h, s, x), d.ensureSource(ns, h, s, x), d.ensureArrivals(ns, s, x))
-	if s.dns == nil && x.Add(kernel.KindNames, "container %.12s: its DNS resolver is not running", s.id) {
+	if s.dns == nil && s.id != routerSandbox && x.Add(kernel.KindNames, "container %.12s: its DNS resolver is not running", s.id) {
 		if s.dns, err = d.listen(ns, s); err != nil {
 			errs = append(errs, err)
 		}

@@ -260,13 +260,14 @@ func cleanUp(ctx context.Context, a *cmdutil.App, i installation) error {
 	return removeFile(i.socket())
 }
 
-// helperOf reports whether a process is a containerd, shim, WireGuard device or DNS helper running under one of dirs.
+// helperOf reports whether a process is a containerd, shim, WireGuard device, DNS helper or router running under one of dirs.
 func helperOf(e process.Entry, dirs ...string) bool {
 	if len(e.Args) == 0 {
 		return false
 	}
 	name := filepath.Base(e.Args[0])
-	detached := name == "skep" && len(e.Args) > 1 && (e.Args[1] == WireGuardCommand || e.Args[1] == "keeper") || name == "skep-keeper"
+	detached := name == "skep" && len(e.Args) > 1 && (e.Args[1] == WireGuardCommand || e.Args[1] == "keeper") ||
+		name == programs.Keeper || name == programs.Router
 	if name != programs.Containerd && name != "containerd" && !strings.HasPrefix(name, "containerd-shim") && !detached {
 		return false
 	}

@@ -1,0 +1,88 @@
+package router
+
+import (
+	"net/netip"
+
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/worker/router/proxy"
+	"github.com/skep-dev/skep/internal/worker/runtime"
+)
+
+// convertUpdate converts the services and certificates of an update.
+func convertUpdate(u *skepv1.RouterUpdate) proxy.Update {
+	out := proxy.Update{Complete: u.GetComplete(), Services: map[string]*proxy.Service{}, Certificates: map[string]*proxy.Certificate{}}
+	for _, id := range u.GetRemovedServices() {
+		out.Services[id] = nil
+	}
+	for _, s := range u.GetServices() {
+		out.Services[s.GetId()] = convertService(s)
+	}
+	for _, name := range u.GetRemovedCertificates() {
+		out.Certificates[name] = nil
+	}
+	for _, c := range u.GetCertificates() {
+		out.Certificates[c.GetName()] = &proxy.Certificate{Chain: c.GetChain(), Key: c.GetKey()}
+	}
+	return out
+}
+
+func convertService(s *skepv1.RoutedService) *proxy.Service {
+	out := &proxy.Service{
+		Name: s.GetName(), Redirects: s.GetRedirects(), Strip: s.GetStrip(), Allow: prefixes(s.GetAllow()),
+		Authenticate: s.GetAuthenticate(), Users: s.GetUsers(), Timeout: s.GetTimeout().AsDuration(),
+	}
+	switch s.GetBackend() {
+	case skepv1.RoutedService_BACKEND_H2C:
+		out.Protocol = proxy.H2C
+	case skepv1.RoutedService_BACKEND_HTTPS:
+		out.Protocol = proxy.HTTPS
+	default:
+		out.Protocol = proxy.HTTP
+	}
+	for _, r := range s.GetRoutes() {
+		out.Routes = append(out.Routes, proxy.Route{Host: r.GetHost(), Path: r.GetPath(), Port: uint16(r.GetPort())})
+	}
+	for _, t := range s.GetTasks() {
+		if addr, err := netip.ParseAddr(t.GetAddress()); err == nil {
+			out.Tasks = append(out.Tasks, proxy.Task{
+				ID: t.GetId(), Name: t.GetName(), Network: t.GetNetworkId(), Addr: addr, Port: uint16(t.GetPort()),
+			})
+		}
+	}
+	return out
+}
+
+// convertSettings converts settings for a router that has joined the given networks.
+func convertSettings(s *skepv1.RouterSettings, networks []string) proxy.Settings {
+	return proxy.Settings{
+		HTTPPort: uint16(s.GetHttpPort()), HTTPSPort: uint16(s.GetHttpsPort()), TrustedProxies: prefixes(s.GetTrustedProxies()),
+		ProxyProtocol: s.GetProxyProtocol(), Thumbprint: s.GetAcmeThumbprint(), Networks: networks,
+	}
+}
+
+func convertLinks(links []*skepv1.RouterLink) []runtime.OverlayRequest {
+	var out []runtime.OverlayRequest
+	for _, l := range links {
+		o := runtime.OverlayRequest{NetworkID: l.GetNetworkId(), Name: l.GetNetworkName()}
+		for _, p := range prefixes(l.GetAddresses()) {
+			if p.Addr().Is6() {
+				o.Address6 = p
+			} else {
+				o.Address = p
+			}
+		}
+		out = append(out, o)
+	}
+	return out
+}
+
+// prefixes parses address ranges. A malformed one stays in the list but contains no address, so that an allow-list
+// does not become empty, which would allow everything.
+func prefixes(texts []string) []netip.Prefix {
+	var out []netip.Prefix
+	for _, text := range texts {
+		p, _ := netip.ParsePrefix(text)
+		out = append(out, p)
+	}
+	return out
+}

@@ -1,0 +1,147 @@
+package proxy
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"net"
+	"net/netip"
+	"sync"
+	"time"
+)
+
+// acceptRetryDelay is the pause after a failed accept, such as when the process has no free descriptor.
+const acceptRetryDelay = 50 * time.Millisecond
+
+// Accept passes the connections of a listener to Run until the listener is closed. They use TLS if the listener's port
+// is the HTTPS port at the time that they arrive.
+func (p *Proxy) Accept(l net.Listener) {
+	port := addrPort(l.Addr()).Port()
+	for {
+		raw, err := l.Accept()
+		if errors.Is(err, net.ErrClosed) {
+			return
+		}
+		if err != nil {
+			time.Sleep(acceptRetryDelay)
+			continue
+		}
+		t := p.table.Load()
+		c := &conn{Conn: raw, clients: p.clients}
+		peer := addrPort(raw.RemoteAddr()).Addr()
+		trusted := contains(t.TrustedProxies, peer)
+		switch {
+		case !p.clients.add(c):
+			_ = raw.Close()
+		case trusted && t.ProxyProtocol:
+			go p.admitProxied(c, t, peer, port)
+		default:
+			p.admit(c, t, peer, port)
+		}
+	}
+}
+
+// admitProxied admits a connection under the address in its PROXY header.
+func (p *Proxy) admitProxied(c *conn, t *table, peer netip.Addr, port uint16) {
+	_ = c.SetReadDeadline(time.Now().Add(headerTimeout)) // on a closed connection, the read fails as well
+	source, err := readProxyHeader(c)
+	if err != nil {
+		_ = c.Close()
+		return
+	}
+	_ = c.SetReadDeadline(time.Time{})
+	if source.IsValid() {
+		peer = source
+	}
+	p.admit(c, t, peer, port)
+}
+
+func (p *Proxy) admit(c *conn, t *table, peer netip.Addr, port uint16) {
+	c.peer, c.peerText = peer, peer.String()
+	if !p.clients.identify(c, contains(t.TrustedProxies, peer)) {
+		_ = c.Close()
+		return
+	}
+	if port == t.HTTPSPort {
+		p.accepted.put(tls.Server(c, p.tls))
+	} else {
+		p.accepted.put(c)
+	}
+}
+
+func addrPort(a net.Addr) netip.AddrPort {
+	tcp, _ := a.(*net.TCPAddr)
+	at := tcp.AddrPort()
+	return netip.AddrPortFrom(at.Addr().Unmap().WithZone(""), at.Port())
+}
+
+// conn is a client's connection.
+type conn struct {
+	net.Conn
+
+	clients *clients
+	// peer is the remote address, or the source in the PROXY header.
+	peer     netip.Addr
+	peerText string
+	client   *client
+}
+
+// Close closes the connection and releases its share of the limits.
+func (c *conn) Close() error {
+	err := c.Conn.Close()
+	c.clients.remove(c)
+	return err
+}
+
+// CloseWrite shuts down the sending side, which net/http does so that an early response is not lost to a reset.
+func (c *conn) CloseWrite() error { return closeWrite(c.Conn) }
+
+func closeWrite(c net.Conn) error {
+	if half, ok := c.(interface{ CloseWrite() error }); ok {
+		return half.CloseWrite()
+	}
+	return c.Close()
+}
+
+// connKey is the context key of a request's *conn.
+type connKey struct{}
+
+func withConn(ctx context.Context, c net.Conn) context.Context {
+	if secure, ok := c.(*tls.Conn); ok {
+		c = secure.NetConn()
+	}
+	return context.WithValue(ctx, connKey{}, c)
+}
+
+// handoff is the listener from which the HTTP server takes admitted connections.
+type handoff struct {
+	conns  chan net.Conn
+	closed chan struct{}
+	once   sync.Once
+}
+
+func newHandoff() *handoff { return &handoff{conns: make(chan net.Conn), closed: make(chan struct{})} }
+
+func (h *handoff) put(c net.Conn) {
+	select {
+	case h.conns <- c:
+	case <-h.closed:
+		_ = c.Close()
+	}
+}
+
+func (h *handoff) Accept() (net.Conn, error) {
+	select {
+	case c := <-h.conns:
+		return c, nil
+	case <-h.closed:
+		return nil, net.ErrClosed
+	}
+}
+
+func (h *handoff) Close() error {
+	h.once.Do(func() { close(h.closed) })
+	return nil
+}
+
+func (*handoff) Addr() net.Addr { return new(net.TCPAddr) }

@@ -1,0 +1,126 @@
+package proxy
+
+import (
+	"maps"
+	"net/netip"
+	"time"
+)
+
+// The daemon and the router exchange these types as JSON and may be of different versions. Fields may be added, but
+// must never change meaning.
+
+// Config is the complete configuration of a Proxy. The zero value serves nothing.
+type Config struct {
+	Settings Settings
+	// Services are keyed by ID, Certificates by the host of a route or redirect. Their values are immutable.
+	Services     map[string]*Service
+	Certificates map[string]*Certificate
+}
+
+// Update changes a Config.
+type Update struct {
+	// Complete removes all services and certificates that the update omits.
+	Complete bool `json:",omitempty"`
+	// Settings is nil if they are unchanged.
+	Settings *Settings `json:",omitempty"`
+	// In Services and Certificates, a nil value removes the entry.
+	Services     map[string]*Service     `json:",omitempty"`
+	Certificates map[string]*Certificate `json:",omitempty"`
+}
+
+// Settings apply to all services.
+type Settings struct {
+	HTTPPort, HTTPSPort uint16
+	// TrustedProxies may send forwarding headers. With ProxyProtocol, their connections begin with a PROXY header.
+	TrustedProxies []netip.Prefix `json:",omitempty"`
+	ProxyProtocol  bool           `json:",omitempty"`
+	// Thumbprint identifies the ACME account key; if it is empty, HTTP-01 challenges are not answered.
+	Thumbprint string `json:",omitempty"`
+	// Networks are the IDs of the networks that the router is attached to. Tasks in other networks get no requests.
+	Networks []string `json:",omitempty"`
+}
+
+// Protocol is the protocol between the router and the tasks of a service.
+type Protocol string
+
+// The values of Protocol.
+const (
+	HTTP  Protocol = "http"
+	H2C   Protocol = "h2c"
+	HTTPS Protocol = "https"
+)
+
+// Service is a service with its routes and its ready tasks.
+type Service struct {
+	Name   string
+	Routes []Route
+	// Redirects are hosts that are redirected to the host of the first route.
+	Redirects []string `json:",omitempty"`
+	Protocol  Protocol
+	// Strip removes the route's path from requests.
+	Strip bool `json:",omitempty"`
+	// Allow lists the allowed clients; if it is empty, all are allowed.
+	Allow []netip.Prefix `json:",omitempty"`
+	// Authenticate requires the password of one of Users, which maps names to bcrypt hashes.
+	Authenticate bool              `json:",omitempty"`
+	Users        map[string]string `json:",omitempty"`
+	// Timeout limits the wait for the headers of a response; zero means no limit.
+	Timeout time.Duration `json:",omitempty"`
+	Tasks   []Task        `json:",omitempty"`
+}
+
+// Route selects requests by host and path.
+type Route struct {
+	// Host is in lower case. A leading "*." matches one label.
+	Host string
+	// Path is a prefix of whole segments without a final slash; empty for all paths.
+	Path string `json:",omitempty"`
+	// Port is the port of the tasks; zero for Task.Port.
+	Port uint16 `json:",omitempty"`
+}
+
+// Task is a task that is ready for requests.
+type Task struct {
+	ID, Name, Network string
+	Addr              netip.Addr
+	Port              uint16
+}
+
+// Certificate is a certificate chain and its private key, in PEM form.
+type Certificate struct{ Chain, Key []byte }
+
+// Merge applies an update to c.
+func (c *Config) Merge(u Update) {
+	if u.Complete || c.Services == nil || c.Certificates == nil {
+		c.Services, c.Certificates = map[string]*Service{}, map[string]*Certificate{}
+	}
+	if u.Settings != nil {
+		c.Settings = *u.Settings
+	}
+	merge(c.Services, u.Services)
+	merge(c.Certificates, u.Certificates)
+}
+
+func merge[V any](into, changes map[string]*V) {
+	for key, value := range changes {
+		if value == nil {
+			delete(into, key)
+		} else {
+			into[key] = value
+		}
+	}
+}
+
+// Snapshot returns the update that turns any Config into c. Later changes of c do not affect it.
+func (c *Config) Snapshot() Update {
+	return Update{Complete: true, Settings: new(c.Settings), Services: maps.Clone(c.Services), Certificates: maps.Clone(c.Certificates)}
+}
+
+func contains(ranges []netip.Prefix, addr netip.Addr) bool {
+	for _, r := range ranges {
+		if r.Contains(addr) {
+			return true
+		}
+	}
+	return false
+}

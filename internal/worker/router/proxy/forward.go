@@ -1,0 +1,200 @@
+package proxy
+
+import (
+	"cmp"
+	"errors"
+	"io"
+	"maps"
+	"net"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+)
+
+// forward sends the request to a task and relays the response. rest is the path after the route's prefix.
+func (x *exchange) forward(rest string) {
+	pool := x.route.pool
+	defer pool.requests.Add(-1)
+	if pool.requests.Add(1) > int64(x.proxy.opts.Limits.ServiceRequests) {
+		x.refuse(http.StatusServiceUnavailable, "the service has too many requests in flight")
+		return
+	}
+	upgrade := requestedUpgrade(x.r)
+	out := x.outgoing(rest, upgrade)
+	defer x.upload.finish()
+	var tried []*task
+	var failed error
+	for len(tried) < maxAttempts {
+		t, err := pool.acquire(x.r.Context(), tried)
+		if err != nil {
+			failed = cmp.Or(failed, err)
+			break
+		}
+		if failed = x.attempt(t, out, upgrade != ""); failed == nil {
+			return
+		}
+		if !x.repeatable(failed) {
+			break
+		}
+		tried = append(tried, t)
+	}
+	if x.status = x.statusOf(failed); x.status == statusClientGone {
+		panic(http.ErrAbortHandler)
+	}
+	x.refuse(x.status, failed.Error())
+}
+
+// outgoing returns the request for a task. It shares the headers of the client's request, which it rewrites.
+func (x *exchange) outgoing(rest, upgrade string) *http.Request {
+	r, s := x.r, x.route.service
+	x.rewriteHeaders()
+	if upgrade != "" {
+		r.Header["Connection"], r.Header["Upgrade"] = []string{"Upgrade"}, []string{upgrade}
+	}
+	out := *r
+	out.RequestURI, out.Close, out.Body = "", false, nil
+	out.URL = &url.URL{
+		Scheme: "http", Host: x.route.authority, Path: r.URL.Path, RawPath: x.path, RawQuery: r.URL.RawQuery, ForceQuery: r.URL.ForceQuery,
+	}
+	if s.Protocol == HTTPS {
+		out.URL.Scheme = "https"
+	}
+	if s.Strip {
+		out.URL.RawPath = cmp.Or(rest, "/")
+		out.URL.Path = unescape(out.URL.RawPath)
+	}
+	if r.ContentLength != 0 {
+		// Silence is normal in a gRPC stream.
+		x.upload = newUpload(r, x.control, s.Protocol == HTTP || !strings.HasPrefix(r.Header.Get("Content-Type"), "application/grpc"))
+		out.Body = x.upload
+	}
+	return &out
+}
+
+// attempt sends a request to an acquired task and relays its response. After an error, nothing was sent to the client.
+func (x *exchange) attempt(t *task, out *http.Request, upgrade bool) (err error) {
+	start := time.Now()
+	x.taskName = t.Name
+	defer func() {
+		if err != nil {
+			x.status = x.statusOf(err)
+		}
+		t.finish(start, x.status)
+	}()
+	if upgrade {
+		return x.upgrade(t, out)
+	}
+	response, err := t.transport.RoundTrip(out)
+	if err != nil {
+		return err
+	}
+	defer func() {
+		x.upload.finish() // the HTTP/2 transport would wait for it
+		_ = response.Body.Close()
+	}()
+	return x.relay(response)
+}
+
+// repeatable reports whether a failed request may be sent to another task.
+func (x *exchange) repeatable(err error) bool {
+	if x.statusOf(err) != http.StatusBadGateway {
+		return false
+	}
+	if x.upload != nil && x.upload.started.Load() {
+		return false
+	}
+	_, unsent := errors.AsType[connectError](err)
+	return unsent || x.upload == nil && (x.r.Method == http.MethodGet || x.r.Method == http.MethodHead)
+}
+
+// statusOf returns the status for a request that got no response.
+func (x *exchange) statusOf(err error) int {
+	_, unsent := errors.AsType[connectError](err)
+	netError, isNetError := errors.AsType[net.Error](err)
+	switch {
+	case x.upload != nil && x.upload.stalled.Load():
+		return http.StatusRequestTimeout
+	case x.r.Context().Err() != nil:
+		return statusClientGone
+	case x.upload != nil && x.upload.broken.Load():
+		return http.StatusBadRequest
+	case errors.Is(err, errNoTask) || errors.Is(err, errTooManyHeld):
+		return http.StatusServiceUnavailable
+	case !unsent && isNetError && netError.Timeout():
+		return http.StatusGatewayTimeout
+	default:
+		return http.StatusBadGateway
+	}
+}
+
+// relay sends a task's response to the client. If the body breaks off, it aborts the response, so that the client
+// does not take it for complete.
+func (x *exchange) relay(response *http.Response) error {
+	if response.StatusCode < http.StatusOK {
+		return errors.New("the task responded with the unexpected status " + response.Status)
+	}
+	removeHopHeaders(response.Header)
+	h := x.w.Header()
+	h["Content-Type"] = nil // or net/http would guess one
+	maps.Copy(h, response.Header)
+	if len(response.Trailer) > 0 {
+		h["Trailer"] = slices.Sorted(maps.Keys(response.Trailer))
+		delete(h, "Content-Length") // HTTP/1.1 has trailers only in the chunked encoding
+	}
+	announced := h["Trailer"]
+	x.writeHeader(response.StatusCode)
+	if err := x.relayBody(response); err != nil {
+		x.failure = "the response was cut off: " + err.Error()
+		panic(http.ErrAbortHandler)
+	}
+	for name, values := range response.Trailer {
+		if !slices.Contains(announced, name) {
+			name = http.TrailerPrefix + name
+		}
+		h[name] = values
+	}
+	return nil
+}
+
+// relayBody copies a response's body, and flushes whenever it has to wait for more.
+func (x *exchange) relayBody(response *http.Response) error {
+	if response.Body == http.NoBody || response.ContentLength == 0 {
+		x.expectProgress()
+		return nil
+	}
+	if response.ContentLength < 0 { // the first event of a stream may come long after the headers
+		x.expectProgress()
+		if err := x.flush(); err != nil {
+			return err
+		}
+	}
+	buf, _ := x.proxy.buffers.Get().(*buffer)
+	defer x.proxy.buffers.Put(buf)
+	for {
+		n, readErr := response.Body.Read(buf[:])
+		x.expectProgress()
+		written, err := x.w.Write(buf[:n])
+		x.sent += int64(written)
+		switch {
+		case err != nil && n > 0:
+			return err
+		case errors.Is(readErr, io.EOF):
+			return nil
+		case readErr != nil:
+			return readErr
+		}
+		if err := x.flush(); err != nil {
+			return err
+		}
+	}
+}
+
+// flush sends what was written and lifts the deadline, which on HTTP/2 would reset the stream while the task is silent.
+func (x *exchange) flush() error {
+	if err := x.control.Flush(); err != nil {
+		return err
+	}
+	return x.control.SetWriteDeadline(time.Time{})
+}

@@ -1,0 +1,129 @@
+package proxy
+
+import (
+	"cmp"
+	"net/http"
+	"net/netip"
+	"slices"
+	"strings"
+)
+
+// removeHopHeaders removes the headers that apply to one connection only (RFC 9110, section 7.6.1).
+func removeHopHeaders(h http.Header) {
+	for _, list := range h["Connection"] {
+		for name := range strings.SplitSeq(list, ",") {
+			if name = strings.TrimSpace(name); !strings.EqualFold(name, "keep-alive") {
+				h.Del(name)
+			}
+		}
+	}
+	for _, name := range [...]string{
+		"Connection", "Keep-Alive", "Proxy-Authenticate", "Proxy-Authorization", "Proxy-Connection", "Te", "Trailer", "Transfer-Encoding",
+		"Upgrade",
+	} {
+		delete(h, name)
+	}
+}
+
+// hasToken reports whether a header's comma-separated values include a token, in any case.
+func hasToken(values []string, token string) bool {
+	for _, list := range values {
+		for item := range strings.SplitSeq(list, ",") {
+			if strings.EqualFold(strings.TrimSpace(item), token) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// isForwardingHeader reports whether a canonical header name describes the client or its original request. Underscores
+// count as hyphens, because CGI and its successors do not distinguish them.
+func isForwardingHeader(name string) bool {
+	if !strings.HasPrefix(name, "X") {
+		return name == "Forwarded"
+	}
+	name = strings.ReplaceAll(strings.ToLower(name), "_", "-")
+	return name == "x-real-ip" || strings.HasPrefix(name, "x-forwarded-")
+}
+
+// forwardedClient returns the last address in X-Forwarded-For that is not a trusted proxy; the client could have forged
+// those before it. If that entry is malformed, the result is the zero address, which no allow-list contains.
+func forwardedClient(h http.Header, peer netip.Addr, trusted []netip.Prefix) netip.Addr {
+	for _, list := range slices.Backward(h["X-Forwarded-For"]) {
+		for _, item := range slices.Backward(strings.Split(list, ",")) {
+			item = strings.TrimSpace(item)
+			addr, err := netip.ParseAddr(item)
+			if err != nil {
+				withPort, _ := netip.ParseAddrPort(item)
+				addr = withPort.Addr()
+			}
+			if peer = addr.Unmap().WithZone(""); !contains(trusted, peer) {
+				return peer
+			}
+		}
+	}
+	return peer
+}
+
+// forwardedHTTPS reports whether a proxy received the request over HTTPS.
+func forwardedHTTPS(h http.Header) bool {
+	first, _, _ := strings.Cut(h.Get("X-Forwarded-Proto"), ",")
+	return strings.EqualFold(strings.TrimSpace(first), "https")
+}
+
+// rewriteHeaders turns the request's headers into those for a task.
+func (x *exchange) rewriteHeaders() {
+	h := x.r.Header
+	trailers := hasToken(h["Te"], "trailers")
+	removeHopHeaders(h)
+	delete(h, "Proxy") // CGI would expose it as HTTP_PROXY
+	for name := range h {
+		if isForwardingHeader(name) && (!x.trusted || strings.Contains(name, "_")) {
+			delete(h, name)
+		}
+	}
+	values := make([]string, 0, 8) // one allocation for all values
+	set := func(name, value string) {
+		values = append(values, value)
+		h[name] = slices.Clip(values[len(values)-1:])
+	}
+	setDefault := func(name, value string) {
+		if h[name] == nil {
+			set(name, value)
+		}
+	}
+	extend := func(name, value string) {
+		if earlier := h[name]; earlier != nil {
+			value = strings.Join(earlier, ", ") + ", " + value
+		}
+		set(name, value)
+	}
+	client := x.conn.peerText
+	if x.client != x.conn.peer && x.client.IsValid() {
+		client = x.client.String()
+	}
+	if h["X-Forwarded-For"] == nil || h["Forwarded"] != nil { // otherwise it would name a proxy as the client
+		extend("Forwarded", x.forwardedElement())
+	}
+	extend("X-Forwarded-For", x.conn.peerText)
+	setDefault("X-Real-Ip", client)
+	setDefault("X-Forwarded-Proto", "https")
+	setDefault("X-Forwarded-Host", x.r.Host)
+	setDefault("X-Forwarded-Port", cmp.Or(x.port, "443"))
+	setDefault("User-Agent", "") // or net/http would add its own
+	if x.route.service.Strip && x.route.Path != "" {
+		set("X-Forwarded-Prefix", x.route.Path)
+	}
+	if trailers { // gRPC requires it
+		set("Te", "trailers")
+	}
+}
+
+// forwardedElement describes this hop for the Forwarded header (RFC 7239). validHost allows no quotes in a host.
+func (x *exchange) forwardedElement() string {
+	if x.conn.peer.Is6() {
+		return `for="[` + x.conn.peerText + `]";host="` + x.r.Host + `";proto=https`
+	}
+	return "for=" + x.conn.peerText + `;host="` + x.r.Host + `";proto=https`
+}

@@ -1,0 +1,55 @@
+package proxy
+
+import "time"
+
+// Limits on time. They limit silence, not the duration of a request.
+const (
+	// headerTimeout applies to each of the PROXY header, the TLS handshake and the headers of a request.
+	headerTimeout = 10 * time.Second
+	// progressTimeout is how long a client may stall an upload or a download.
+	progressTimeout = time.Minute
+	// idleTimeout closes a client's connection that has no request.
+	idleTimeout = 3 * time.Minute
+	// connectTimeout applies to a connection to a task, and avoidFor is how long a task is avoided after a failed one.
+	connectTimeout = time.Second
+	avoidFor       = 10 * time.Second
+	// pooledTimeout closes an unused connection to a task.
+	pooledTimeout = 90 * time.Second
+	// holdTimeout is how long a request waits for a ready task, or for its password check.
+	holdTimeout = 10 * time.Second
+)
+
+// Limits on sizes and counts.
+const (
+	maxHeaderBytes = 64 << 10
+	// maxStreams is the number of concurrent requests on one HTTP/2 connection.
+	maxStreams = 128
+	// maxAttempts is the number of tasks that one request is tried on.
+	maxAttempts = 3
+	// maxPooled is the number of unused connections to one task.
+	maxPooled = 256
+	// maxLogBytes is the size of one service's access log entries that wait for the daemon. Further ones are dropped.
+	maxLogBytes = 4 << 20
+)
+
+// Limits bound the resources that one client or one service can take.
+type Limits struct {
+	// Connections is the number of client connections. Further ones are closed.
+	Connections int
+	// ClientConnections and ClientRequests apply to one IPv4 address or IPv6 /64, except for trusted proxies. Further
+	// connections are closed, and further requests get status 429.
+	ClientConnections, ClientRequests int
+	// ServiceRequests is the number of requests in flight to one service, and Held the number of those that wait for a
+	// ready task. Further ones get status 503.
+	ServiceRequests, Held int
+}
+
+// DefaultLimits returns the limits for a process that may open the given number of files.
+func DefaultLimits(files uint64) Limits {
+	// A connection may need another one to a task; the remaining third is for HTTP/2 streams and pooled connections.
+	connections := int(min(files/3, 100_000))
+	return Limits{
+		Connections: connections, ClientConnections: min(1024, connections/4), ClientRequests: 2048,
+		ServiceRequests: min(10_000, connections/2), Held: 1000,
+	}
+}

@@ -1,0 +1,99 @@
+package proxy
+
+import (
+	"net/url"
+	"slices"
+	"strings"
+)
+
+// match returns the route for an escaped path, or nil, and the rest of the path after the route's prefix.
+//
+// ok is false if a server could read the path as one of a guarded route that it does not match literally, as many do
+// with //admin, /admin;x, /admin%2Fx or /ADMIN. The same application may serve both routes.
+func (s *site) match(path string) (found *route, rest string, ok bool) {
+	for _, r := range s.routes {
+		if after, matches := cutSegments(path, r.segments); matches {
+			found, rest = r, after
+			break
+		}
+	}
+	if found == nil {
+		return nil, "", true
+	}
+	var loose []string
+	for _, r := range s.routes {
+		if r.pool == found.pool || !r.guarded() || len(r.segments) < len(found.segments) {
+			continue
+		}
+		if loose == nil {
+			loose = looseSegments(path)
+		}
+		if len(loose) >= len(r.loose) && slices.Equal(loose[:len(r.loose)], r.loose) {
+			return nil, "", false
+		}
+	}
+	return found, rest, true
+}
+
+// cutSegments removes the given decoded segments from the start of an escaped path.
+func cutSegments(path string, segments []string) (rest string, ok bool) {
+	for _, want := range segments {
+		if path == "" {
+			return "", false
+		}
+		end := len(path)
+		if i := strings.IndexByte(path[1:], '/'); i >= 0 {
+			end = i + 1
+		}
+		if unescape(path[1:end]) != want {
+			return "", false
+		}
+		path = path[end:]
+	}
+	return path, true
+}
+
+func unescape(text string) string {
+	if decoded, err := url.PathUnescape(text); err == nil {
+		return decoded
+	}
+	return text
+}
+
+func decodedSegments(path string) []string {
+	segments := strings.Split(path, "/")[1:]
+	for i, s := range segments {
+		segments[i] = unescape(s)
+	}
+	return segments
+}
+
+// looseSegments splits an escaped path as the most lenient server would: decoded first, at both kinds of slash, in
+// lower case, and without parameters and empty segments.
+func looseSegments(path string) []string {
+	segments := []string{}
+	for s := range strings.FieldsFuncSeq(strings.ToLower(unescape(path)), isSlash) {
+		if s, _, _ = strings.Cut(s, ";"); s != "" {
+			segments = append(segments, s)
+		}
+	}
+	return segments
+}
+
+func isSlash(r rune) bool { return r == '/' || r == '\\' }
+
+// validPath reports whether a decoded path is absolute and has no NUL byte and no dot segment.
+func validPath(path string) bool {
+	if !strings.HasPrefix(path, "/") || strings.IndexByte(path, 0) >= 0 {
+		return false
+	}
+	if !strings.Contains(path, "/.") && !strings.Contains(path, `\.`) {
+		return true
+	}
+	for s := range strings.FieldsFuncSeq(path, isSlash) {
+		if s, _, _ = strings.Cut(s, ";"); s == "." || s == ".." {
+			return false
+		}
+	}
+	return true
+}

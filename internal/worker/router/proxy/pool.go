@@ -1,0 +1,155 @@
+package proxy
+
+import (
+	"context"
+	"errors"
+	"math/rand/v2"
+	"slices"
+	"sync/atomic"
+	"time"
+)
+
+var (
+	errNoTask      = errors.New("the service has no ready task")
+	errTooManyHeld = errors.New("the service has no ready task, and too many requests are waiting for one")
+)
+
+// pool is the state of one service that outlives changes of the table.
+type pool struct {
+	proxy     *Proxy
+	members   atomic.Pointer[members]
+	requests  atomic.Int64 // in flight, including held ones
+	held      atomic.Int64
+	passwords *passwords
+	recorder  recorder
+
+	// The last arguments of configure, guarded by the mutex of the Proxy.
+	service  *Service
+	networks []string
+}
+
+// members is an immutable list of ready tasks.
+type members struct {
+	tasks    []*task
+	replaced chan struct{} // closed when the pool has another list
+}
+
+func newPool(p *Proxy) *pool {
+	created := &pool{proxy: p, passwords: newPasswords()}
+	created.members.Store(&members{replaced: make(chan struct{})})
+	return created
+}
+
+// configure sets the tasks of a service, which is nil if it was removed. It returns the tasks that it removes.
+func (p *pool) configure(s *Service, networks []string) (removed []*task) {
+	if s == p.service && slices.Equal(networks, p.networks) {
+		return nil
+	}
+	p.service, p.networks = s, networks
+	old := p.members.Load()
+	unused := make(map[taskSpec]*task, len(old.tasks))
+	for _, t := range old.tasks {
+		unused[t.taskSpec] = t
+	}
+	next := &members{replaced: make(chan struct{})}
+	if s != nil {
+		for _, ready := range s.Tasks {
+			if !slices.Contains(networks, ready.Network) {
+				continue
+			}
+			spec := taskSpec{Task: ready, protocol: s.Protocol, timeout: s.Timeout}
+			t := unused[spec]
+			if t == nil {
+				t = newTask(p.proxy, spec)
+			}
+			delete(unused, spec)
+			next.tasks = append(next.tasks, t)
+		}
+	}
+	p.members.Store(next)
+	close(old.replaced)
+	for _, t := range unused {
+		t.remove()
+		removed = append(removed, t)
+	}
+	return removed
+}
+
+// acquire selects a task that was not tried yet, and counts a request as in flight to it. If the service has no ready
+// task at all, it waits for one.
+func (p *pool) acquire(ctx context.Context, tried []*task) (*task, error) {
+	for {
+		m := p.members.Load()
+		if len(m.tasks) == 0 {
+			if err := p.hold(ctx); err != nil {
+				return nil, err
+			}
+			continue
+		}
+		t := choose(m.tasks, tried)
+		if t == nil {
+			return nil, errNoTask
+		}
+		if t.acquire() { // else it was removed just now
+			return t, nil
+		}
+	}
+}
+
+// hold waits until the service has a ready task.
+func (p *pool) hold(ctx context.Context) error {
+	defer p.held.Add(-1)
+	if p.held.Add(1) > int64(p.proxy.opts.Limits.Held) {
+		return errTooManyHeld
+	}
+	late := time.NewTimer(holdTimeout)
+	defer late.Stop()
+	for {
+		m := p.members.Load()
+		if len(m.tasks) > 0 {
+			return nil
+		}
+		select {
+		case <-m.replaced:
+		case <-late.C:
+			return errNoTask
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
+// choose returns the less loaded of two random tasks that were not tried; nil if all were. It passes over the tasks
+// that are avoided, unless no other is left.
+func choose(tasks, tried []*task) *task {
+	if len(tried) == 0 {
+		if a, b := randomPair(tasks); !a.avoided() && !b.avoided() {
+			return lessLoaded(a, b)
+		}
+	}
+	untried := slices.DeleteFunc(slices.Clone(tasks), func(t *task) bool { return slices.Contains(tried, t) })
+	if preferred := slices.DeleteFunc(slices.Clone(untried), (*task).avoided); len(preferred) > 0 {
+		return lessLoaded(randomPair(preferred))
+	}
+	if len(untried) == 0 {
+		return nil
+	}
+	return lessLoaded(randomPair(untried))
+}
+
+// randomPair returns two different tasks, or the only one twice.
+func randomPair(tasks []*task) (a, b *task) {
+	n := len(tasks)
+	if n == 1 {
+		return tasks[0], tasks[0]
+	}
+	i := rand.IntN(n)
+	return tasks[i], tasks[(i+1+rand.IntN(n-1))%n]
+}
+
+func lessLoaded(a, b *task) *task {
+	if b.inFlight.Load() < a.inFlight.Load() {
+		return b
+	}
+	return a
+}

@@ -1,0 +1,116 @@
+package proxy
+
+import (
+	"cmp"
+	"strconv"
+	"sync"
+	"time"
+)
+
+// maxFieldBytes is the length at which a text in the access log is cut.
+const maxFieldBytes = 1024
+
+// Activity describes the requests to one service that ended in some period.
+type Activity struct {
+	// Name is the service's name.
+	Name string
+	// Responses counts them by status class; the first is 1xx.
+	Responses [5]uint64
+	// Durations counts them by the first of DurationBounds that they did not exceed; the last counts the rest.
+	Durations [12]uint64
+	Elapsed   time.Duration
+	// Log holds a line for each request, except for the number in Dropped: the time of its end in nanoseconds since 1970,
+	// a space, and the entry of the access log.
+	Log     []byte `json:",omitempty"`
+	Dropped uint64 `json:",omitempty"`
+}
+
+// DurationBounds returns the upper bounds of Activity.Durations.
+func DurationBounds() [11]time.Duration {
+	const ms = time.Millisecond
+	return [...]time.Duration{5 * ms, 10 * ms, 25 * ms, 50 * ms, 100 * ms, 250 * ms, 500 * ms, 1000 * ms, 2500 * ms, 5000 * ms, 10000 * ms}
+}
+
+// recorder collects the Activity of a service.
+type recorder struct {
+	mu       sync.Mutex
+	activity *Activity // nil if no request has ended since take
+}
+
+func (r *recorder) take() *Activity {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	a := r.activity
+	r.activity = nil
+	return a
+}
+
+// record adds a finished request to the activity of its service, if it has one.
+func (x *exchange) record() {
+	if x.route == nil {
+		return
+	}
+	elapsed := time.Since(x.start)
+	bucket := 0
+	for _, bound := range DurationBounds() {
+		if elapsed > bound {
+			bucket++
+		}
+	}
+	var space [512]byte
+	entry := x.appendEntry(space[:0], elapsed)
+	r := &x.route.pool.recorder
+	r.mu.Lock()
+	first := r.activity == nil
+	if first {
+		r.activity = &Activity{Name: x.route.service.Name}
+	}
+	a := r.activity
+	a.Responses[min(max(x.status/100, 1), len(a.Responses))-1]++
+	a.Durations[bucket]++
+	a.Elapsed += elapsed
+	if len(a.Log) < maxLogBytes {
+		a.Log = append(a.Log, entry...)
+	} else {
+		a.Dropped++
+	}
+	r.mu.Unlock()
+	if first {
+		x.proxy.notify()
+	}
+}
+
+// appendEntry appends the request's line of Activity.Log, which omits the query and all credentials. logs.ParseAccess
+// in core parses the entry.
+func (x *exchange) appendEntry(b []byte, elapsed time.Duration) []byte {
+	b = append(strconv.AppendInt(b, x.start.Add(elapsed).UnixNano(), 10), ' ')
+	if x.client.IsValid() {
+		b = x.client.AppendTo(b)
+	} else {
+		b = append(b, '-')
+	}
+	b = appendText(append(b, ' '), x.r.Method, '!')
+	b = appendText(appendText(append(b, ' '), x.host, '!'), x.path, '!')
+	b = appendText(append(b, ' '), x.r.Proto, '!')
+	b = strconv.AppendInt(append(b, ' '), int64(x.status), 10)
+	b = append(strconv.AppendInt(append(b, ' '), x.sent, 10), "B "...)
+	tenths := int64(elapsed / (100 * time.Microsecond))
+	b = append(strconv.AppendInt(b, tenths/10, 10), '.', byte('0'+tenths%10), 'm', 's', ' ')
+	b = appendText(b, cmp.Or(x.taskName, "-"), '!')
+	if x.failure != "" {
+		b = appendText(append(b, ' '), x.failure, ' ')
+	}
+	return append(b, '\n')
+}
+
+// appendText appends text with a question mark for each byte outside lowest to '~', so that a client can neither forge
+// fields nor send control sequences to a terminal.
+func appendText(b []byte, text string, lowest byte) []byte {
+	for _, c := range []byte(text[:min(len(text), maxFieldBytes)]) {
+		if c < lowest || c > '~' {
+			c = '?'
+		}
+		b = append(b, c)
+	}
+	return b
+}

@@ -1,0 +1,147 @@
+package proxy
+
+import (
+	"io"
+	"net/http"
+	"net/netip"
+	"strconv"
+	"time"
+)
+
+// statusClientGone is recorded for a request whose client disconnected before the response, as in nginx.
+const statusClientGone = 499
+
+// exchange is one request and its response. It belongs to the handler's goroutine.
+type exchange struct {
+	proxy   *Proxy
+	table   *table
+	conn    *conn
+	w       http.ResponseWriter
+	control *http.ResponseController
+	r       *http.Request
+	start   time.Time
+	// host and port are those of the Host header, path is the escaped path.
+	host, port, path string
+	// trusted is set if the peer is a trusted proxy. client is then the address that it reports.
+	trusted bool
+	client  netip.Addr
+	route   *route  // nil until one is selected
+	upload  *upload // nil for a request without a body
+
+	// For the access log.
+	status   int
+	sent     int64
+	taskName string
+	failure  string
+}
+
+func (p *Proxy) serve(w http.ResponseWriter, r *http.Request) {
+	c, _ := r.Context().Value(connKey{}).(*conn)
+	x := &exchange{proxy: p, table: p.table.Load(), conn: c, w: w, control: http.NewResponseController(w), r: r, start: time.Now()}
+	x.host, x.port = splitHost(r.Host)
+	x.path = r.URL.EscapedPath()
+	x.trusted, x.client = contains(x.table.TrustedProxies, c.peer), c.peer
+	if x.trusted {
+		x.client = forwardedClient(r.Header, c.peer, x.table.TrustedProxies)
+	}
+	if r.ProtoMajor == 1 && r.ContentLength != 0 {
+		// The server reads a body that the handler leaves unread.
+		_ = x.control.SetReadDeadline(x.start.Add(progressTimeout))
+	}
+	requests := c.client.requests.Add(1)
+	defer c.client.requests.Add(-1)
+	defer x.record()
+	if rest, ok := x.selectRoute(); ok && x.admit(requests) {
+		x.forward(rest)
+	}
+}
+
+// selectRoute sets the route and returns the path after its prefix. If ok is false, it has responded.
+func (x *exchange) selectRoute() (rest string, ok bool) {
+	r := x.r
+	if r.TLS != nil && !x.table.covers(r.TLS, x.host) {
+		x.refuse(http.StatusMisdirectedRequest, "")
+		return "", false
+	}
+	if response, ok := x.table.challengeResponse(r, x.host); ok {
+		x.respond(http.StatusOK, response)
+		return "", false
+	}
+	s := x.table.site(x.host)
+	if s == nil {
+		x.refuse(http.StatusNotFound, "")
+		return "", false
+	}
+	unambiguous := false
+	if r.Method != http.MethodConnect && validHost(x.host, x.port) && validPath(r.URL.Path) {
+		x.route, rest, unambiguous = s.match(x.path)
+	}
+	switch {
+	case !unambiguous:
+		x.refuse(http.StatusBadRequest, "")
+	case x.route == nil && s.redirect != nil:
+		x.route = s.redirect
+		x.redirect(s.redirect.Host)
+	case r.TLS == nil && (!x.trusted || !forwardedHTTPS(r.Header)):
+		x.redirect(x.host)
+	case x.route == nil:
+		x.refuse(http.StatusNotFound, "")
+	default:
+		return rest, true
+	}
+	return "", false
+}
+
+// admit applies the client's limit and the route's guards. If it returns false, it has responded.
+func (x *exchange) admit(clientRequests int64) bool {
+	s := x.route.service
+	switch {
+	case !x.trusted && clientRequests > int64(x.proxy.opts.Limits.ClientRequests):
+		x.refuse(http.StatusTooManyRequests, "the client has too many requests in flight")
+		return false
+	case len(s.Allow) > 0 && !contains(s.Allow, x.client):
+		x.refuse(http.StatusForbidden, "the client's address is not allowed")
+		return false
+	default:
+		return !s.Authenticate || x.authenticate()
+	}
+}
+
+// redirect sends the client to the same path and query on a host's HTTPS port.
+func (x *exchange) redirect(host string) {
+	if port := x.table.HTTPSPort; port != 443 {
+		host += ":" + strconv.Itoa(int(port))
+	}
+	x.w.Header().Set("Location", "https://"+host+x.r.URL.RequestURI())
+	x.refuse(http.StatusPermanentRedirect, "")
+}
+
+// refuse responds with a page that shows only the status. The reason goes to the access log.
+func (x *exchange) refuse(status int, reason string) {
+	x.failure = reason
+	x.respond(status, strconv.Itoa(status)+" "+http.StatusText(status)+"\n")
+}
+
+func (x *exchange) respond(status int, text string) {
+	h := x.w.Header()
+	h.Set("Content-Type", "text/plain; charset=utf-8")
+	h.Set("X-Content-Type-Options", "nosniff")
+	x.writeHeader(status)
+	x.expectProgress()
+	n, _ := io.WriteString(x.w, text) // fails only if the client is gone
+	x.sent = int64(n)
+}
+
+func (x *exchange) writeHeader(status int) {
+	// On HTTP/2, this header becomes a GOAWAY frame. On HTTP/1, the rest of an unfinished upload cannot be skipped.
+	if x.proxy.retiring.Load() || x.r.ProtoMajor == 1 && x.upload != nil && !x.upload.complete.Load() {
+		x.w.Header().Set("Connection", "close")
+	}
+	x.status = status
+	x.w.WriteHeader(status)
+}
+
+// expectProgress limits the time that the client may take to accept what is written next.
+func (x *exchange) expectProgress() {
+	_ = x.control.SetWriteDeadline(time.Now().Add(progressTimeout)) // on a closed connection, the write fails as well
+}

@@ -1,0 +1,142 @@
+package proxy
+
+import (
+	"bytes"
+	"cmp"
+	"crypto/tls"
+	"fmt"
+	"maps"
+	"net"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// table is the immutable form of a Config that requests read.
+type table struct {
+	Settings
+
+	sites        map[string]*site // by host
+	wildcards    map[string]*site // by the domain after "*."
+	certificates map[string]*keyPair
+	faults       []string
+}
+
+// site holds the routes of one host, or its redirect.
+type site struct {
+	host   string
+	routes []*route // the longest path first
+	// redirect, if not nil, is the route to whose host all requests are redirected.
+	redirect *route
+}
+
+// route is a Route with its service.
+type route struct {
+	Route
+
+	service *Service
+	pool    *pool
+	// segments is the decoded path, and loose its form for looseSegments.
+	segments, loose []string
+	// authority keys the pooled connections of a task. It holds the TLS server name and the route's port.
+	authority string
+}
+
+// keyPair is a parsed Certificate.
+type keyPair struct {
+	source *Certificate
+	parsed tls.Certificate
+}
+
+// newTable compiles a configuration. Certificates that the previous table has are not parsed again.
+func newTable(c *Config, pools map[string]*pool, previous *table) *table {
+	t := &table{Settings: c.Settings, sites: map[string]*site{}, wildcards: map[string]*site{}, certificates: map[string]*keyPair{}}
+	for _, id := range slices.Sorted(maps.Keys(c.Services)) {
+		t.addService(c.Services[id], pools[id])
+	}
+	for name, source := range c.Certificates {
+		pair := previous.certificates[name]
+		if pair == nil || !bytes.Equal(pair.source.Chain, source.Chain) || !bytes.Equal(pair.source.Key, source.Key) {
+			parsed, err := tls.X509KeyPair(source.Chain, source.Key)
+			if err != nil {
+				t.faults = append(t.faults, fmt.Sprintf("the certificate of %s cannot be used: %v", name, err))
+			} else {
+				pair = &keyPair{source: source, parsed: parsed}
+			}
+		}
+		if pair != nil {
+			t.certificates[name] = pair
+		}
+	}
+	slices.Sort(t.faults)
+	return t
+}
+
+func (t *table) addService(s *Service, p *pool) {
+	for i, spec := range s.Routes {
+		r := &route{
+			Route: spec, service: s, pool: p, segments: decodedSegments(spec.Path), loose: looseSegments(spec.Path),
+			authority: net.JoinHostPort(strings.TrimPrefix(spec.Host, "*."), strconv.Itoa(int(spec.Port))),
+		}
+		at := t.addSite(spec.Host)
+		at.routes = append(at.routes, r)
+		slices.SortStableFunc(at.routes, func(a, b *route) int { return cmp.Compare(len(b.segments), len(a.segments)) })
+		if i == 0 {
+			for _, host := range s.Redirects {
+				t.addSite(host).redirect = r
+			}
+		}
+	}
+}
+
+func (t *table) addSite(host string) *site {
+	sites := t.sites
+	key, wildcard := strings.CutPrefix(host, "*.")
+	if wildcard {
+		sites = t.wildcards
+	}
+	if sites[key] == nil {
+		sites[key] = &site{host: host}
+	}
+	return sites[key]
+}
+
+// site returns the site of a normalized host; nil if there is none. A host with routes of its own never falls back to
+// a wildcard, which may belong to another stack.
+func (t *table) site(host string) *site {
+	if s := t.sites[host]; s != nil {
+		return s
+	}
+	if label, domain, _ := strings.Cut(host, "."); label != "" {
+		return t.wildcards[domain]
+	}
+	return nil
+}
+
+// certificate returns the certificate for a normalized host; nil if there is none.
+func (t *table) certificate(host string) *tls.Certificate {
+	if s := t.site(host); s != nil {
+		if pair := t.certificates[s.host]; pair != nil {
+			return &pair.parsed
+		}
+	}
+	return nil
+}
+
+// splitHost returns the name in a Host header in lower case and without a final dot, and the port, if any.
+func splitHost(header string) (host, port string) {
+	host, port, _ = strings.Cut(header, ":") // IPv6 addresses are not the host of any route
+	return strings.ToLower(strings.TrimSuffix(host, ".")), port
+}
+
+func (r *route) guarded() bool { return r.service.Authenticate || len(r.service.Allow) > 0 }
+
+// validHost reports whether a name and a port are safe to repeat in headers. A wildcard route matches any label.
+func validHost(host, port string) bool {
+	for _, c := range []byte(host) {
+		if (c < 'a' || c > 'z') && (c < '0' || c > '9') && c != '.' && c != '-' && c != '_' {
+			return false
+		}
+	}
+	return len(host) <= 253 && len(port) <= 5 && strings.Trim(port, "0123456789") == ""
+}

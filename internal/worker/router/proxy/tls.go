@@ -1,0 +1,74 @@
+package proxy
+
+import (
+	"crypto/tls"
+	"errors"
+	"net/http"
+	"slices"
+	"strings"
+)
+
+const (
+	// challengeProtocol is the ALPN protocol of TLS-ALPN-01 (RFC 8737). With a colon, it prefixes the names of the
+	// certificates that answer this challenge.
+	challengeProtocol = "acme-tls/1"
+	// challengePath precedes the token of an HTTP-01 challenge (RFC 8555).
+	challengePath = "/.well-known/acme-challenge/"
+	maxTokenBytes = 256
+)
+
+func (p *Proxy) tlsConfig() *tls.Config {
+	return &tls.Config{
+		MinVersion: tls.VersionTLS12,
+		NextProtos: []string{"h2", "http/1.1"},
+		// Of the suites of TLS 1.2, only those with forward secrecy and authenticated encryption.
+		CipherSuites: []uint16{
+			tls.TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256, tls.TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256,
+			tls.TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384, tls.TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384,
+			tls.TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256, tls.TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256,
+		},
+		// Without a certificate, the handshake fails with the alert unrecognized_name.
+		GetCertificate: func(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
+			return p.table.Load().certificate(strings.ToLower(hello.ServerName)), nil
+		},
+		GetConfigForClient: p.challengeConfig,
+	}
+}
+
+// challengeConfig returns the configuration that answers a TLS-ALPN-01 challenge; nil for other clients.
+func (p *Proxy) challengeConfig(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+	if !slices.Equal(hello.SupportedProtos, []string{challengeProtocol}) {
+		return nil, nil
+	}
+	pair := p.table.Load().certificates[challengeProtocol+":"+strings.ToLower(hello.ServerName)]
+	if pair == nil {
+		return nil, errors.New("no challenge is pending for this name")
+	}
+	return &tls.Config{
+		MinVersion: tls.VersionTLS12, NextProtos: []string{challengeProtocol}, Certificates: []tls.Certificate{pair.parsed},
+		SessionTicketsDisabled: true,
+	}, nil
+}
+
+// covers reports whether the certificate of a connection is valid for a normalized host.
+func (t *table) covers(state *tls.ConnectionState, host string) bool {
+	if strings.EqualFold(state.ServerName, host) {
+		return true
+	}
+	c := t.certificate(strings.ToLower(state.ServerName))
+	return c != nil && c.Leaf.VerifyHostname(host) == nil
+}
+
+// challengeResponse returns the response to an HTTP-01 challenge; ok is false for any other request.
+func (t *table) challengeResponse(r *http.Request, host string) (response string, ok bool) {
+	token, ok := strings.CutPrefix(r.URL.Path, challengePath)
+	if !ok || t.Thumbprint == "" || t.sites[host] == nil || r.Method != http.MethodGet && r.Method != http.MethodHead {
+		return "", false
+	}
+	// The token is echoed, so it must not be able to hold markup.
+	const base64URL = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_"
+	if token == "" || len(token) > maxTokenBytes || strings.Trim(token, base64URL) != "" {
+		return "", false
+	}
+	return token + "." + t.Thumbprint, true
+}

@@ -1,0 +1,157 @@
+package proxy
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"math"
+	"net"
+	"net/http"
+	"strings"
+	"sync/atomic"
+	"time"
+)
+
+// idleBufferBytes is the size of the buffer with which an upgraded connection waits for data.
+const idleBufferBytes = 512
+
+// requestedUpgrade returns the protocol that a request asks to switch to; empty if none. Upgrades to HTTP itself are
+// ignored, because the requests inside would bypass the routes and their guards.
+func requestedUpgrade(r *http.Request) string {
+	protocol := r.Header.Get("Upgrade")
+	if protocol == "" || r.ProtoMajor != 1 || r.ContentLength != 0 || !hasToken(r.Header["Connection"], "upgrade") {
+		return ""
+	}
+	for item := range strings.SplitSeq(strings.ToLower(protocol), ",") {
+		if name, _, _ := strings.Cut(strings.TrimSpace(item), "/"); name == "h2c" || name == "h2" || name == "http" || name == "tls" {
+			return ""
+		}
+	}
+	return protocol
+}
+
+// upgrade sends an upgrade request on a connection of its own. If the task agrees, it joins the two connections and
+// returns at once, so that the memory of the request is freed and the task does not count as busy.
+func (x *exchange) upgrade(t *task, out *http.Request) error {
+	backend, err := t.dial(x.r.Context(), x.route.authority, "http/1.1")
+	if err != nil {
+		return err
+	}
+	joined := false
+	stop := context.AfterFunc(x.r.Context(), func() { _ = backend.Close() })
+	defer func() {
+		if stop(); !joined {
+			_ = backend.Close()
+		}
+	}()
+	response, fromBackend, err := exchangeHeaders(backend, out, t.timeout)
+	if err != nil {
+		return err
+	}
+	if response.StatusCode != http.StatusSwitchingProtocols {
+		return x.relay(response)
+	}
+	protocol := response.Header.Get("Upgrade")
+	if !hasToken(out.Header["Upgrade"], protocol) {
+		return errors.New("the task switched to a protocol that the client did not request")
+	}
+	client, fromClient, err := x.control.Hijack()
+	if err != nil {
+		return err
+	}
+	removeHopHeaders(response.Header)
+	var head bytes.Buffer
+	head.WriteString("HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: " + protocol + "\r\n")
+	_ = response.Header.Write(&head) // a Buffer does not fail
+	head.WriteString("\r\n")
+	head.Write(buffered(fromBackend))
+	x.status, joined = http.StatusSwitchingProtocols, true
+	tunnel := &tunnel{proxy: x.proxy}
+	go tunnel.copy(client, backend, head.Bytes())
+	go tunnel.copy(backend, client, buffered(fromClient.Reader))
+	return nil
+}
+
+// exchangeHeaders writes a request without a body and reads the headers of the response, skipping informational ones.
+func exchangeHeaders(c net.Conn, out *http.Request, timeout time.Duration) (*http.Response, *bufio.Reader, error) {
+	if err := out.Write(c); err != nil {
+		return nil, nil, err
+	}
+	if timeout > 0 {
+		_ = c.SetReadDeadline(time.Now().Add(timeout)) // on a closed connection, the read fails as well
+	}
+	limit := &io.LimitedReader{R: c, N: maxHeaderBytes}
+	reader := bufio.NewReader(limit)
+	for {
+		response, err := http.ReadResponse(reader, out)
+		if err != nil {
+			return nil, nil, err
+		}
+		if response.StatusCode >= http.StatusOK || response.StatusCode == http.StatusSwitchingProtocols {
+			limit.N = math.MaxInt64
+			return response, reader, c.SetReadDeadline(time.Time{})
+		}
+	}
+}
+
+// buffered returns a copy of what a reader has read ahead.
+func buffered(r *bufio.Reader) []byte {
+	ahead, _ := r.Peek(r.Buffered()) // cannot fail
+	return bytes.Clone(ahead)
+}
+
+// tunnel is an upgraded connection. Only TCP keep-alives limit its silence.
+type tunnel struct {
+	proxy *Proxy
+	// halfClosed is set when one direction has ended. The other then has to make progress.
+	halfClosed atomic.Bool
+}
+
+// copy writes first and then relays one direction. It closes both connections if it fails or is the second to end.
+func (t *tunnel) copy(to, from net.Conn, first []byte) {
+	var err error
+	if len(first) > 0 {
+		_, err = to.Write(first)
+	}
+	if err == nil {
+		err = t.relay(to, from)
+	}
+	if errors.Is(err, io.EOF) && !t.halfClosed.Swap(true) && closeWrite(to) == nil {
+		_ = to.SetReadDeadline(time.Now().Add(progressTimeout))
+		return
+	}
+	_, _ = to.Close(), from.Close()
+}
+
+// relay copies until an error. Most websockets are idle, so it holds a large buffer only while reads fill the small one.
+func (t *tunnel) relay(to, from net.Conn) error {
+	small := make([]byte, idleBufferBytes)
+	for {
+		n, err := t.step(to, from, small)
+		if err == nil && n == len(small) {
+			large, _ := t.proxy.buffers.Get().(*buffer)
+			for err == nil && n >= len(small) {
+				n, err = t.step(to, from, large[:])
+			}
+			t.proxy.buffers.Put(large)
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+func (t *tunnel) step(to, from net.Conn, buf []byte) (int, error) {
+	if t.halfClosed.Load() {
+		_ = from.SetReadDeadline(time.Now().Add(progressTimeout))
+	}
+	n, err := from.Read(buf)
+	if n > 0 {
+		if _, err := to.Write(buf[:n]); err != nil {
+			return n, err
+		}
+	}
+	return n, err
+}
