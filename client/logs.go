@@ -25,17 +25,23 @@ type LogsOptions struct {
 	Regexp, IgnoreCase bool
 	// Context is the number of lines to add before and after each match.
 	Context int
+	// HTTPS selects the access logs of the HTTPS router instead of the output of tasks. Of names services or stacks, and
+	// Tail applies to each service on each node. Managers before Skep 0.9.0 ignore it: check LogLine.Stream.
+	HTTPS bool
 }
+
+// AccessStream is the LogLine.Stream of a line of an access log.
+const AccessStream = "https"
 
 // LogLine is a line of a task's log, or a message about the stream. An empty one is a heartbeat.
 type LogLine struct {
 	Time    string `json:"time,omitempty"`
 	Service string `json:"service,omitempty"`
-	// Task is "service.slot", or "service.id" for a task without slot.
+	// Task is "service.slot", or "service.id" for a task without slot. In an access log, it is the service.
 	Task   string `json:"task,omitempty"`
 	TaskID string `json:"taskId,omitempty"`
 	Node   string `json:"node,omitempty"`
-	// Stream is stdout or stderr.
+	// Stream is stdout, stderr or AccessStream.
 	Stream string `json:"stream,omitempty"`
 	Line   string `json:"line,omitempty"`
 	// Bytes is the line as it was written, if that is not valid UTF-8.
@@ -56,7 +62,7 @@ type LogLine struct {
 func (c *Client) Logs(ctx context.Context, o LogsOptions) iter.Seq2[LogLine, error] {
 	query := params(map[string]any{
 		"of": o.Of, "since": o.Since, "until": o.Until, "tail": o.Tail, "follow": o.Follow, "stdout": o.Stdout, "stderr": o.Stderr,
-		"find": o.Find, "regexp": o.Regexp, "ignorecase": o.IgnoreCase, "context": o.Context,
+		"find": o.Find, "regexp": o.Regexp, "ignorecase": o.IgnoreCase, "context": o.Context, "https": o.HTTPS,
 	})
 	return func(yield func(LogLine, error) bool) {
 		body, err := c.open(ctx, get("/logs", query))

@@ -49,7 +49,10 @@ type LogQuery struct {
 	// The number of context lines to send after each match.
 	After uint32 `protobuf:"varint,12,opt,name=after,proto3" json:"after,omitempty"`
 	// The positions from which to resume tasks that were read before.
-	Places        []*LogPlace `protobuf:"bytes,13,rep,name=places,proto3" json:"places,omitempty"`
+	Places []*LogPlace `protobuf:"bytes,13,rep,name=places,proto3" json:"places,omitempty"`
+	// If true, read the HTTPS router's access logs of service_ids instead of the logs of tasks. Each service's log then
+	// takes the place of a task's, with the service's ID as the task ID. Only nodes with a router understand it.
+	Https         bool `protobuf:"varint,14,opt,name=https,proto3" json:"https,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -173,6 +176,13 @@ func (x *LogQuery) GetPlaces() []*LogPlace {
 		return x.Places
 	}
 	return nil
+}
+
+func (x *LogQuery) GetHttps() bool {
+	if x != nil {
+		return x.Https
+	}
+	return false
 }
 
 type LogPattern struct {
@@ -503,7 +513,7 @@ var File_skep_v1_logs_proto protoreflect.FileDescriptor
 
 const file_skep_v1_logs_proto_rawDesc = "" +
 	"\n" +
-	"\x12skep/v1/logs.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xae\x03\n" +
+	"\x12skep/v1/logs.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xc4\x03\n" +
 	"\bLogQuery\x12\x1f\n" +
 	"\vservice_ids\x18\x01 \x03(\tR\n" +
 	"serviceIds\x12\x19\n" +
@@ -519,7 +529,8 @@ const file_skep_v1_logs_proto_rawDesc = "" +
 	" \x01(\v2\x13.skep.v1.LogPatternR\apattern\x12\x16\n" +
 	"\x06before\x18\v \x01(\rR\x06before\x12\x14\n" +
 	"\x05after\x18\f \x01(\rR\x05after\x12)\n" +
-	"\x06places\x18\r \x03(\v2\x11.skep.v1.LogPlaceR\x06placesB\a\n" +
+	"\x06places\x18\r \x03(\v2\x11.skep.v1.LogPlaceR\x06places\x12\x14\n" +
+	"\x05https\x18\x0e \x01(\bR\x05httpsB\a\n" +
 	"\x05_tail\"Y\n" +
 	"\n" +
 	"LogPattern\x12\x12\n" +

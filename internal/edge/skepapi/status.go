@@ -53,6 +53,7 @@ func (a *API) statusEndpoints() []Endpoint {
 				{"last", Integer, "Begin with this many last lines of all tasks together."},
 				{"limit", Integer, "End after this many lines."},
 				{"follow", Boolean, "Keep streaming new lines."},
+				{"https", Boolean, "Read the access logs of the HTTPS router instead, for services and stacks."},
 				{"stdout", Boolean, "Only standard output."},
 				{"stderr", Boolean, "Only standard error."},
 				{"find", String, "Only lines that contain this text."},

@@ -50,6 +50,7 @@ func newRequest(r *http.Request) (request, error) {
 		query: &skepv1.LogQuery{Stdout: httpapi.Bool(r, "stdout"), Stderr: httpapi.Bool(r, "stderr"), Follow: httpapi.Bool(r, "follow")},
 	}
 	q := out.query
+	q.Https = httpapi.Bool(r, "https")
 	if !q.GetStdout() && !q.GetStderr() {
 		q.Stdout, q.Stderr = true, true
 	}
@@ -145,6 +146,9 @@ func (r *Reader) Serve(w http.ResponseWriter, req *http.Request) error {
 		return err
 	}
 	from, err := newSelection(seen, req.URL.Query())
+	if err == nil && asked.query.GetHttps() {
+		from, err = from.routed(seen)
+	}
 	if err != nil {
 		return err
 	}
@@ -212,7 +216,11 @@ func (a *answer) take(p Part) error {
 	a.count += len(lines)
 	var out []client.LogLine
 	for _, l := range lines {
-		out = append(out, a.names.line(l))
+		if a.query.GetHttps() {
+			out = append(out, a.names.accessLine(l))
+		} else {
+			out = append(out, a.names.line(l))
+		}
 	}
 	if p.Live {
 		a.live = true

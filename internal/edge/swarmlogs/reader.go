@@ -117,7 +117,11 @@ func (r *reading) nodes(ctx context.Context, send logflow.SendFunc) error {
 		if err != nil {
 			return err
 		}
-		for _, id := range r.selection.nodes(s) {
+		ids := r.selection.nodes(s)
+		if r.query.GetHttps() {
+			ids = routingNodes(s.Whole())
+		}
+		for _, id := range ids {
 			if !r.asked[id] {
 				r.asked[id] = true
 				r.merger.Add(r.node(id, s))
@@ -223,7 +227,7 @@ func (r *reading) node(id string, seen *store.Snapshot) logflow.Source {
 			switch {
 			case err == nil || ctx.Err() != nil:
 				return ctx.Err()
-			case model.KindOf(err) == model.Unimplemented && !n.live && len(n.places) == 0:
+			case model.KindOf(err) == model.Unimplemented && !r.query.GetHttps() && !n.live && len(n.places) == 0:
 				return n.older(ctx, seen)
 			case model.KindOf(err) == model.Invalid:
 				return err

@@ -49,7 +49,11 @@ func (a *Agent) serveLogs(ctx context.Context, conn *tunnel.Conn) error {
 	out := logflow.NewPulse(conn)
 	beats.Go(func() { out.Beat(ctx, logBeat, func() error { return sendLines(out, new(skepv1.LogLines)) }) })
 	r := &lineReader{agent: a, query: q, find: find, merger: logflow.NewMerger(logHold)}
-	r.merger.Add(r.tasks)
+	if q.GetHttps() {
+		r.addAccessLogs()
+	} else {
+		r.merger.Add(r.tasks)
+	}
 	return r.merger.Run(ctx, func(lines *skepv1.LogLines) error { return sendLines(out, lines) })
 }
 
@@ -86,7 +90,10 @@ func (r *lineReader) tasks(ctx context.Context, send logflow.SendFunc) error {
 				continue
 			}
 			began[m.id] = true
-			r.merger.Add(r.source(task, first))
+			containerID := task.GetStatus().GetContainer().GetContainerId()
+			r.merger.Add(r.source(task, first, func(ctx context.Context, o runtime.LogOptions, each func(runtime.LogLine) error) error {
+				return r.agent.cfg.Engine.Logs(ctx, containerID, o, each)
+			}))
 		}
 		if !r.query.GetFollow() || len(selector.GetServiceIds())+len(selector.GetNodeIds()) == 0 && settled(selector, tasks, began) {
 			return nil
@@ -104,6 +111,29 @@ func (r *lineReader) tasks(ctx context.Context, send logflow.SendFunc) error {
 	}
 }
 
+// AccessLogs is implemented by a Router that logs requests.
+type AccessLogs interface {
+	// AccessLog reads a service's access log like runtime.Engine reads a container's log.
+	AccessLog(ctx context.Context, serviceID string, o runtime.LogOptions, each func(runtime.LogLine) error) error
+}
+
+// addAccessLogs adds a source for the access log of each service that the query selects.
+func (r *lineReader) addAccessLogs() {
+	router, ok := r.agent.cfg.Router.(AccessLogs)
+	if !ok {
+		return
+	}
+	for _, id := range r.query.GetServiceIds() {
+		read := func(ctx context.Context, o runtime.LogOptions, each func(runtime.LogLine) error) error {
+			return router.AccessLog(ctx, id, o, each)
+		}
+		r.merger.Add(r.source(&api.Task{Id: id, ServiceId: id}, true, read))
+	}
+}
+
+// logFunc reads one log.
+type logFunc func(ctx context.Context, o runtime.LogOptions, each func(runtime.LogLine) error) error
+
 // settled reports whether every task selected by ID is being read or ended without a container.
 func settled(s *api.LogSelector, tasks []*managed, began map[string]bool) bool {
 	n := 0
@@ -118,9 +148,9 @@ func settled(s *api.LogSelector, tasks []*managed, began map[string]bool) bool {
 
 // source returns the source for one task's log. tail is false for tasks that started after the query, which are read
 // from the beginning.
-func (r *lineReader) source(task *api.Task, tail bool) logflow.Source {
+func (r *lineReader) source(task *api.Task, tail bool, read logFunc) logflow.Source {
 	t := &taskLog{
-		lineReader: r, task: task, lines: make(chan *skepv1.LogLines, logBatch/4), told: time.Now(),
+		lineReader: r, task: task, logs: read, lines: make(chan *skepv1.LogLines, logBatch/4), told: time.Now(),
 		filter: logs.Filter{Before: int(r.query.GetBefore()), After: int(r.query.GetAfter())},
 	}
 	return func(ctx context.Context, send logflow.SendFunc) error {
@@ -149,6 +179,7 @@ type taskLog struct {
 	*lineReader
 
 	task   *api.Task
+	logs   logFunc
 	filter logs.Filter
 	lines  chan *skepv1.LogLines
 	place  runtime.LogPlace // position after the last line read
@@ -232,7 +263,7 @@ func (t *taskLog) start(ctx context.Context, tail int) (from runtime.LogPlace, l
 		return nil
 	}
 	if tail == 0 { // the last line of either stream gives the end position
-		err = t.agent.cfg.Engine.Logs(ctx, t.container(), runtime.LogOptions{Stdout: true, Stderr: true, Tail: 1}, look)
+		err = t.logs(ctx, runtime.LogOptions{Stdout: true, Stderr: true, Tail: 1}, look)
 	} else {
 		err = t.pass(ctx, runtime.LogOptions{Tail: -1}, look)
 	}
@@ -241,12 +272,10 @@ func (t *taskLog) start(ctx context.Context, tail int) (from runtime.LogPlace, l
 	return start.Place, -1, err
 }
 
-func (t *taskLog) container() string { return t.task.GetStatus().GetContainer().GetContainerId() }
-
 func (t *taskLog) pass(ctx context.Context, o runtime.LogOptions, each func(runtime.LogLine) error) error {
 	o.Stdout, o.Stderr = t.query.GetStdout(), t.query.GetStderr()
 	var lines lineJoiner
-	if err := t.agent.cfg.Engine.Logs(ctx, t.container(), o, func(l runtime.LogLine) error { return lines.add(l, each) }); err != nil {
+	if err := t.logs(ctx, o, func(l runtime.LogLine) error { return lines.add(l, each) }); err != nil {
 		return err
 	}
 	return lines.flush(each)
@@ -255,7 +284,7 @@ func (t *taskLog) pass(ctx context.Context, o runtime.LogOptions, each func(runt
 // endsWithLongLines reports whether the last n entries of the log are not n whole lines.
 func (t *taskLog) endsWithLongLines(ctx context.Context, n int) (long bool) {
 	// The caller's own read reports errors.
-	_ = t.agent.cfg.Engine.Logs(ctx, t.container(), runtime.LogOptions{Stdout: true, Stderr: true, Tail: n + 1},
+	_ = t.logs(ctx, runtime.LogOptions{Stdout: true, Stderr: true, Tail: n + 1},
 		func(l runtime.LogLine) error {
 			long = long || l.Partial
 			return nil

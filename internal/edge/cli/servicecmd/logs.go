@@ -13,16 +13,19 @@ import (
 	"github.com/spf13/cobra"
 
 	skepclient "github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/core/logs"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/planfmt"
 )
 
 // logsFlags are the flags of the logs command.
 type logsFlags struct {
-	follow, timestamps, raw, stdout, stderr, fixed, ignoreCase bool
-	tail, since, until, grep                                   string
-	around                                                     int
+	follow, timestamps, raw, stdout, stderr, fixed, ignoreCase, https bool
+	tail, since, until, grep                                          string
+	around                                                            int
 }
+
+var errNoAccessLogs = errors.New("this manager has no access logs: --https needs Skep 0.9.0 there")
 
 func logsCommand(a *cmdutil.App) *cobra.Command {
 	var o logsFlags
@@ -34,11 +37,16 @@ with its task and node.
 
 With --grep, each node searches all its retained logs and sends only matching lines. If a node does not
 respond, the command reports it and continues with the others; the exit code is then 1, unless it is
-following the logs. Following continues across a leader change.`,
+following the logs. Following continues across a leader change.
+
+With --https, print the requests that the HTTPS routers of all nodes handled for a service or a stack: the
+client, method, host and path, protocol, status, size of the response, duration, task and, after a failure,
+its reason. Each node keeps up to 10 MiB for each service, and --tail applies to each of these logs.`,
 		Example: `  skep logs shop_web
   skep logs -f --tail 20 --since 10m shop_web
   skep logs --grep 'status=5\d\d' -C 3 shop
-  skep logs --grep timeout -i --since 1h w1`,
+  skep logs --grep timeout -i --since 1h w1
+  skep logs --https -f shop_web`,
 		Args: cmdutil.Args(1, -1),
 		RunE: func(c *cobra.Command, given []string) error {
 			d, _, err := a.Manager(c.Context())
@@ -52,6 +60,9 @@ following the logs. Following continues across a leader change.`,
 			err = printLogs(c.Context(), a, d, query, &o)
 			if !errors.Is(err, skepclient.ErrNotSupported) {
 				return err
+			}
+			if o.https {
+				return errNoAccessLogs
 			}
 			if len(given) > 1 || o.until+o.grep != "" || o.stdout != o.stderr {
 				return fmt.Errorf("this manager can only print the whole log of one service or task: searching needs Skep 0.5.0 there: %w", err)
@@ -72,6 +83,7 @@ following the logs. Following continues across a leader change.`,
 	f.IntVarP(&o.around, "context", "C", 0, "number of lines of the same task to print around each line that --grep finds")
 	f.BoolVar(&o.stdout, "stdout", false, "print only what went to standard output")
 	f.BoolVar(&o.stderr, "stderr", false, "print only what went to standard error")
+	f.BoolVar(&o.https, "https", false, "print the access log of the HTTPS router instead of the output of tasks")
 	f.BoolVarP(&o.timestamps, "timestamps", "t", false, "print the time of each line")
 	f.BoolVar(&o.raw, "raw", false, "print the lines without the name of the task")
 	return c
@@ -82,8 +94,11 @@ func (o *logsFlags) query(given []string, now time.Time) (q skepclient.LogsOptio
 	if o.grep == "" && (o.fixed || o.ignoreCase || o.around != 0) {
 		return q, errors.New("--fixed-strings, --ignore-case and --context apply to --grep: add --grep TEXT")
 	}
+	if o.https && (o.stdout || o.stderr) {
+		return q, errors.New("--stdout and --stderr apply to the output of tasks: omit them with --https")
+	}
 	q = skepclient.LogsOptions{
-		Of: given, Tail: o.tail, Follow: o.follow, Stdout: o.stdout, Stderr: o.stderr,
+		Of: given, Tail: o.tail, Follow: o.follow, Stdout: o.stdout, Stderr: o.stderr, HTTPS: o.https,
 		Find: o.grep, Regexp: o.grep != "" && !o.fixed, IgnoreCase: o.ignoreCase, Context: o.around,
 	}
 	if q.Since, err = parseTimestamp("--since", o.since, now); err != nil {
@@ -133,6 +148,8 @@ func printLogs(ctx context.Context, a *cmdutil.App, d *client.Client, query skep
 			if _, err := fmt.Fprintln(a.Err, l.Note); err != nil {
 				return fmt.Errorf("print: %w", err)
 			}
+		case o.https && l.Stream != "" && l.Stream != skepclient.AccessStream:
+			return errNoAccessLogs
 		case l.Stream != "":
 			to := a.Out
 			if l.Stream == "stderr" {
@@ -154,6 +171,9 @@ func formatLine(l skepclient.LogLine, asJSON bool, o *logsFlags) []byte {
 	origin := l.Task + "@" + l.Node
 	if asJSON {
 		out := map[string]any{"time": l.Time, "task": origin, "stream": l.Stream, "line": l.Line}
+		if request, ok := logs.ParseAccess(l.Line); ok && o.https {
+			out["request"] = request
+		}
 		if l.Context {
 			out["beside"] = true
 		}
