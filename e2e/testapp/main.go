@@ -1,6 +1,7 @@
 // Command testapp is the program in the end-to-end tests' image. Its first argument selects what it does:
 //
 //	serve    responds to HTTP with its host name and the client's address, optionally after a startup delay
+//	site     serves HTTP/1.1 and h2c on port 80, with a gRPC echo, an echo after an upgrade, and slow responses
 //	alone    like serve, but records whether two instances ever run at once
 //	whois    replies to TCP and UDP with its host name and the client's address
 //	who      queries whois servers from a source port
@@ -54,6 +55,8 @@ func run(ctx context.Context, args []string) error {
 		<-ctx.Done()
 	case "serve":
 		return serve(ctx, arg(0, ":80"), arg(1, "0s"))
+	case "site":
+		return site(ctx)
 	case "api":
 		return callAPI(ctx, arg(0, "GET"), arg(1, "/_ping"), arg(2, ""))
 	case "alone":

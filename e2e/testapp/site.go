@@ -1,0 +1,51 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"time"
+)
+
+// site serves the protocols that a router must carry. Unlike serve, it exits at once on SIGTERM, so that requests are
+// lost unless the router drains it.
+func site(ctx context.Context) error {
+	host, err := os.Hostname()
+	if err != nil {
+		return err
+	}
+	s := &http.Server{Addr: ":80", ReadHeaderTimeout: time.Hour, Protocols: new(http.Protocols)}
+	s.Protocols.SetHTTP1(true)
+	s.Protocols.SetUnencryptedHTTP2(true)
+	s.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch {
+		case r.Header.Get("Upgrade") != "":
+			echoAfterUpgrade(w, r)
+		case r.Header.Get("Content-Type") == "application/grpc":
+			w.Header().Set("Content-Type", "application/grpc")
+			w.Header().Set("Trailer", "Grpc-Status")
+			_, _ = io.Copy(w, r.Body) // the client notices a failure
+			w.Header().Set("Grpc-Status", "0")
+		default:
+			size, _ := io.Copy(io.Discard, r.Body)
+			delay, _ := time.ParseDuration(r.URL.Query().Get("delay"))
+			time.Sleep(delay)
+			w.Header().Set("Content-Type", "text/plain")
+			fmt.Fprintf(w, "%s %s %d\n", host, r.Header.Get("X-Forwarded-For"), size) //nolint:gosec // plain text
+		}
+	})
+	context.AfterFunc(ctx, func() { os.Exit(0) })
+	return s.ListenAndServe()
+}
+
+func echoAfterUpgrade(w http.ResponseWriter, r *http.Request) {
+	c, in, err := http.NewResponseController(w).Hijack()
+	if err != nil {
+		return
+	}
+	defer c.Close() //nolint:errcheck // the client notices
+	fmt.Fprintf(c, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: %s\r\n\r\n", r.Header.Get("Upgrade"))
+	_, _ = io.Copy(c, in)
+}
