@@ -29,6 +29,7 @@ func newRouteSwarm(t *testing.T) (s routeSwarm, anna context.Context) {
 	s = routeSwarm{socketSwarm{t, o, state}}
 	s.store(func(tx *store.Tx) error {
 		n := fixture.Overlay("front", "front")
+		n.DriverState = nil // as in a plan, and right after its creation
 		n.Spec.Annotations.Labels = map[string]string{model.SharedLabel: "true"}
 		return tx.Create(n)
 	})

@@ -18,7 +18,9 @@ const defaultPort = 80
 // choose returns the network through which routers reach a member of the given ones, or nil. It prefers an encrypted
 // network, and then one that is not shared with other teams.
 func choose(networks []*api.Network) *api.Network {
-	networks = slices.DeleteFunc(networks, func(n *api.Network) bool { return n == nil || !model.Overlay(n) || model.Ingress(n) })
+	networks = slices.DeleteFunc(networks, func(n *api.Network) bool { // by the spec: a new network is not allocated yet
+		return n == nil || cmp.Or(n.GetSpec().GetDriverConfig().GetName(), "overlay") != "overlay" || model.Ingress(n)
+	})
 	if len(networks) == 0 {
 		return nil
 	}
