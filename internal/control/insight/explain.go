@@ -92,7 +92,7 @@ func waiting(t *api.Task) bool {
 func notes(s *store.Snapshot, service *api.Service, lacking map[string]bool, observed *skepv1.Observations) []string {
 	list := health.Notes(health.Input{State: s, Observed: observed}, service, nowOf(observed))
 	return slices.Concat(list, quotas.Notes(s, service), defaults.Notes(s, service), policies.Notes(s, service),
-		machineNotes(s, service, lacking))
+		routeNotes(s, service), machineNotes(s, service, lacking))
 }
 
 // machineNotes lists the features missing on the hosts that run a service's tasks, and on those rejected for them.

@@ -3,10 +3,12 @@ package insight
 import (
 	"context"
 
+	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/routes"
+	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
 
@@ -30,4 +32,21 @@ func (i *Server) ExplainRoute(ctx context.Context, req *skepv1.ExplainRouteReque
 		return nil, wire.ToStatus(err)
 	}
 	return health.ExplainRoute(health.Input{State: s, Observed: i.observations()}, host, path, i.now()), nil
+}
+
+// routeNotes lists the HTTPS routes of a service, and why others are not served.
+func routeNotes(s *store.Snapshot, service *api.Service) []string {
+	var notes []string
+	for _, site := range routes.Sites(s) {
+		if site.Service.GetId() != service.GetId() {
+			continue
+		}
+		for _, f := range site.Faults {
+			notes = append(notes, f.Err.Error())
+		}
+		for _, r := range site.Routes {
+			notes = append(notes, "it has a route: see `skep explain https://"+routes.Address(r)+"`")
+		}
+	}
+	return notes
 }

@@ -20,8 +20,8 @@ type Site struct {
 	Spec
 	// Passwords are the users of Spec.Users. They are nil if the secret is missing or invalid, which admits no client.
 	Passwords map[string]string
-	// CertificateSecret is the secret of Spec.Certificate, or nil.
-	CertificateSecret *api.Secret
+	// UsersSecret and CertificateSecret are the secrets of Spec.Users and Spec.Certificate, or nil.
+	UsersSecret, CertificateSecret *api.Secret
 	// Faults explain what is asked for but not served. None names another stack.
 	Faults []Fault
 }
@@ -158,7 +158,7 @@ func (e evaluation) readSecrets(site *Site) {
 	}
 	if site.Users != "" {
 		secret, err := findSecret(e.state, e.owners, a, UsersLabel, site.Users)
-		if err == nil {
+		if site.UsersSecret = secret; err == nil {
 			if site.Passwords, err = ParseUsers(secret.GetSpec().GetData()); err != nil {
 				err = model.Invalidf("label %s: secret %s: %v", UsersLabel, model.NameOf(secret), err)
 			}

@@ -6,13 +6,16 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/txn"
+	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/ports"
 	"github.com/skep-dev/skep/internal/core/reach"
+	"github.com/skep-dev/skep/internal/core/routes"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/swarmpolicy"
 	"github.com/skep-dev/skep/internal/core/teams"
@@ -184,6 +187,7 @@ func (q *question) decide() {
 		}
 	}
 	q.published()
+	q.routed()
 	if q.from != nil && !q.answer.GetReachable() {
 		q.overIngress()
 		q.overLocalNetwork()
@@ -199,6 +203,25 @@ func (q *question) decide() {
 // everywhere reports whether the source has unrestricted egress, including to the nodes.
 func (q *question) everywhere() bool {
 	return q.from == nil || q.rules.EgressOf(q.from.GetSpec().GetAnnotations()).Unrestricted()
+}
+
+// routed evaluates the HTTPS routes of the destination.
+func (q *question) routed() {
+	if !routes.Labeled(q.to) || !routes.Settings().Get(q.s).GetEnabled() {
+		return
+	}
+	for _, r := range health.Routes(health.Input{State: q.s}, time.Time{}).GetRoutes() {
+		if r.GetService() != fullName(q.to) || !slices.ContainsFunc(r.GetPorts(), func(port uint32) bool {
+			return len(q.ports) == 0 || slices.ContainsFunc(q.ports, func(p reach.Port) bool { return p.Has(reach.TCP, port) })
+		}) {
+			continue
+		}
+		if url := "https://" + r.GetHost() + r.GetPath(); q.everywhere() {
+			q.yes("the router forwards requests for %s to it: `skep explain %[1]s` shows which clients it admits", url)
+		} else {
+			q.no("the router forwards requests for %s to it, but %s has restricted egress", url, fullName(q.from))
+		}
+	}
 }
 
 // onNode evaluates a destination on the host network.

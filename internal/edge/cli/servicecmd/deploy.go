@@ -11,6 +11,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/core/routes"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/compose"
 	"github.com/skep-dev/skep/internal/edge/deploy"
@@ -157,7 +158,27 @@ func runDeploy(ctx context.Context, a *cmdutil.App, o deployOptions) error {
 	if a.JSON {
 		return a.PrintJSON(map[string]any{"stack": dep.Name(), "services": dep.ServiceIDs()})
 	}
+	printRoutes(ctx, a, skepclient.New(d), stack)
 	return nil
+}
+
+// printRoutes prints the HTTPS routes of a stack that was deployed.
+func printRoutes(ctx context.Context, a *cmdutil.App, api *skepclient.Client, stack *compose.Stack) {
+	routed := map[string]bool{}
+	for _, s := range stack.Services {
+		if s.Spec.Labels[routes.Label] != "" {
+			routed[s.Spec.Name] = true
+		}
+	}
+	if len(routed) == 0 {
+		return
+	}
+	list, _ := api.ListRoutes(ctx) // the deployment has succeeded all the same
+	for _, r := range list.GetRoutes() {
+		if routed[r.GetService()] {
+			a.Infof("route https://%s%s: %s, certificate %s", r.GetHost(), r.GetPath(), cmdutil.RouteTarget(r), r.GetCertificate().GetState())
+		}
+	}
 }
 
 // printPlan prints the changes of a plan and how to apply it. It fails if the swarm rejects a step.

@@ -16,6 +16,7 @@ import (
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/health"
 	swarmports "github.com/skep-dev/skep/internal/core/ports"
+	"github.com/skep-dev/skep/internal/core/routes"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/deploy"
 )
@@ -139,6 +140,10 @@ func ports(s swarm.Service) string {
 		for _, host := range at {
 			out = append(out, fmt.Sprintf("%s->%d/%s", net.JoinHostPort(host, published), p.TargetPort, p.Protocol))
 		}
+	}
+	routed, _ := routes.Parse(s.Spec.Labels) // skep status reports a bad value
+	for _, r := range routed.Routes {
+		out = append(out, "https://"+routes.Address(r))
 	}
 	return strings.Join(out, ", ")
 }
