@@ -9,7 +9,6 @@ recipe=$(sha256sum <"$0")
 # Packages are unpacked without their dependencies, so each list names the libraries that its programs load.
 declare -A packages=(
 	[base]="busybox-static libc6 libcrypt1 libgcc-s1 libssl3 zlib1g"
-	[nginx]="nginx libpcre2-8-0"
 	[python]="python3.11-minimal libpython3.11-minimal libpython3.11-stdlib libexpat1"
 	[postgres]="postgresql-15 postgresql-client-15 tzdata libpq5 libreadline8 libtinfo6 libicu72 libstdc++6 libxml2
 		liblz4-1 liblzma5 libzstd1 libpam0g libaudit1 libcap-ng0 libsystemd0 libcap2 libgcrypt20 libgpg-error0
@@ -67,13 +66,10 @@ chmod 1777 base/tmp
 cat >base/etc/passwd <<END
 root:x:0:0::/root:/bin/sh
 postgres:x:$postgres_uid:$postgres_uid::/var/lib/postgresql:/bin/sh
-nginx:x:101:101::/:/bin/false
 nobody:x:65534:65534::/:/bin/false
 END
-printf '%s\n' root:x:0: "postgres:x:$postgres_uid:" nginx:x:101: nobody:x:65534: >base/etc/group
+printf '%s\n' root:x:0: "postgres:x:$postgres_uid:" nobody:x:65534: >base/etc/group
 printf '%s\n' 'passwd: files' 'group: files' 'hosts: files dns' >base/etc/nsswitch.conf
-
-mkdir -p nginx/{etc/nginx,var/lib/nginx,var/log/nginx}
 
 ln -s python3.11 python/usr/bin/python3
 
@@ -115,8 +111,6 @@ END
 	manifests+=("{\"Config\": \"$1.json\", \"RepoTags\": [\"$name\"], \"Layers\": [\"base.tar\", \"$1.tar\"]}")
 	echo "${1^^}_IMAGE=$name" >>result/images.env
 }
-image nginx 1.22 '"Env": ["PATH=/usr/sbin:/usr/bin:/bin"], "Cmd": ["nginx", "-g", "daemon off;"],
- "ExposedPorts": {"80/tcp": {}}, "StopSignal": "SIGQUIT"'
 image python 3.11 '"Env": ["PATH=/usr/bin:/bin"], "Cmd": ["python3"]'
 image postgres 15 '"Env": ["PATH=/usr/lib/postgresql/15/bin:/usr/bin:/bin", "PGDATA=/var/lib/postgresql/data"],
  "User": "postgres", "Entrypoint": ["/usr/local/bin/entrypoint"], "Cmd": ["postgres"],

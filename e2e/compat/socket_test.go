@@ -166,5 +166,6 @@ func deployShop(t *testing.T, s *harness.Swarm) {
 	for _, m := range []string{"m1", "m2"} {
 		s.Docker(t, "m1", "node", "update", "--availability", "pause", m)
 	}
+	s.EnableHTTPS(t, "m1")
 	p.Must(t, "", harness.DeployAndWait+" --timeout 4m compose.yaml route.yaml")
 }

@@ -2,9 +2,9 @@ package faults
 
 import (
 	"context"
+	"crypto/x509"
 	"encoding/json"
 	"fmt"
-	"net"
 	"net/http"
 	"slices"
 	"strings"
@@ -22,7 +22,7 @@ const (
 	shopRecoveryLag = 5 * time.Second
 )
 
-// shopClient places orders sequentially at a node's published port, from an external host. It never retries a request.
+// shopClient places orders sequentially at a node's HTTPS router, from an external host. It never retries a request.
 // It also records what `skep status` reports on that node.
 type shopClient struct {
 	http *http.Client
@@ -46,19 +46,12 @@ type shopVerdict struct {
 }
 
 // startShopClient starts a client that runs until the test ends.
-func startShopClient(t *testing.T, netns string, via harness.Node) *shopClient {
+func startShopClient(t *testing.T, netns string, roots *x509.CertPool, via harness.Node) *shopClient {
 	t.Helper()
-	dial := func(ctx context.Context, network, addr string) (conn net.Conn, err error) {
-		err = harness.InNetNS(netns, func() error {
-			d := net.Dialer{Timeout: 3 * time.Second}
-			conn, err = d.DialContext(ctx, network, addr)
-			return err
-		})
-		return conn, err
-	}
-	c := &shopClient{
-		via: via, http: &http.Client{Timeout: 12 * time.Second, Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true}},
-	}
+	c := &shopClient{via: via}
+	transport := harness.RouterTransport(netns, roots, func() string { return c.node().Addr })
+	transport.DisableKeepAlives = true
+	c.http = &http.Client{Timeout: 12 * time.Second, Transport: transport}
 	var loops sync.WaitGroup
 	t.Cleanup(loops.Wait) // the test's context is canceled first
 	loops.Go(func() {
@@ -81,8 +74,7 @@ func startShopClient(t *testing.T, netns string, via harness.Node) *shopClient {
 }
 
 func (c *shopClient) order(ctx context.Context, item string) (release string, err error) {
-	url := "http://" + net.JoinHostPort(c.node().Addr, "8080") + "/orders"
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, url, strings.NewReader(item))
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "https://shop.localhost/orders", strings.NewReader(item))
 	if err != nil {
 		return "", err
 	}

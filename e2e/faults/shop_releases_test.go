@@ -157,7 +157,7 @@ func (s *shopSwarm) releaseWithMigration(t *testing.T) {
 func (s *shopSwarm) unchangedRelease(t *testing.T) {
 	// The tasks include the finished migration.
 	state := func() string {
-		services := []string{"shop_proxy", "shop_web", "shop_migrate", "shop_db"}
+		services := []string{"shop_web", "shop_migrate", "shop_db"}
 		tasks := strings.Fields(s.Docker(t, shopHome, append([]string{"service", "ps", "-q"}, services...)...))
 		slices.Sort(tasks)
 		specs := s.Docker(t, shopHome,
@@ -226,6 +226,7 @@ func (s *shopSwarm) rollBackTo(t *testing.T, release string) {
 func (s *shopSwarm) releaseAsUser(t *testing.T) {
 	config := t.TempDir()
 	file := filepath.Join(config, "ci.dockercontext")
+	s.mustSkep(t, "https", "grant", "shop.localhost", "--stack", "shop")
 	s.mustSkep(t, "user", "add", "ci", "--role", "operator", "--stack", "shop", "-o", file)
 	harness.Run(t, "docker", "--config", config, "context", "import", "ci", file)
 	asUser := func(args ...string) (string, error) {

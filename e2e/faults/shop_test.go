@@ -38,8 +38,9 @@ type shopSwarm struct {
 func TestShop(t *testing.T) {
 	t.Parallel()
 	s := newShopSwarm(t)
+	roots := s.EnableHTTPS(t, shopHome)
 	s.firstDeployment(t)
-	s.client = startShopClient(t, s.netns, s.Node(t, shopHome))
+	s.client = startShopClient(t, s.netns, roots, s.Node(t, shopHome))
 	defer s.report(t)
 	s.settle(t)
 	for _, step := range []struct {

@@ -108,9 +108,12 @@ func (m *debian) await(t *testing.T, script string) {
 
 func (m *debian) deployShop(t *testing.T) {
 	m.run(t, `cp -r /mnt/shop /root; cd /root/shop; cp /mnt/images/images.env .env
+		sed -i 's/^  web:$/&\n    ports: ["8080:8000"]/' compose.yaml
+		skep https enable; skep https root >/root/root.pem
 		head -c 24 /dev/urandom | base64 | docker secret create shop_admin_password -
 		head -c 24 /dev/urandom | base64 | docker secret create shop_db_password -
 		skep deploy --wait --timeout 24m --load /mnt/images/images.tar`)
+	m.run(t, `skep net allow`) // now that the router has ports
 	if got := m.run(t, `docker service ps shop_web --filter desired-state=running --format '{{.Node}}' `+
 		`| sort | xargs`); got != "machine second" {
 		t.Errorf("the application runs on %q", got)
@@ -118,13 +121,16 @@ func (m *debian) deployShop(t *testing.T) {
 	m.wantShop(t)
 }
 
-// wantShop places orders from the LAN at both nodes. They are larger than a packet, and pass between the nodes.
+// wantShop places orders from the LAN at both nodes, at a published port and through the router. They are larger than a
+// packet, and pass between the nodes.
 func (m *debian) wantShop(t *testing.T) {
 	t.Helper()
 	m.run(t,
 		secondNode+
 			`order() { "$@" --fail --silent --show-error --max-time 60 --data honey --header "Padding: $(printf %06000d 0)" | grep '"order"'; }
-		for i in 1 2 3 4 5 6; do order second curl http://10.0.0.1:8080/orders; order curl http://10.0.0.2:8080/orders; done`)
+		for i in 1 2 3 4 5 6; do order second curl http://10.0.0.1:8080/orders; order curl http://10.0.0.2:8080/orders; done
+		route() { order "${@:2}" --cacert /root/root.pem --connect-to "::$1:" https://shop.localhost/orders; }
+		for i in 1 2 3 4 5 6; do route 10.0.0.1 second curl; route 10.0.0.2 curl; done`)
 	m.await(t, `skep net check && skep status | tee /dev/stderr | grep 'Nothing is wrong'`)
 }
 

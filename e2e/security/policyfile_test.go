@@ -29,6 +29,8 @@ defaults:
   - {options: [no-new-privileges], team: shop}
 egress:
   - {rule: none, team: shop}
+hosts:
+  - {host: shop.localhost, team: shop}
 `
 
 // TestPolicyFile sets up a team from a file, and has its operator run examples/shop through a release, a rollback and
@@ -101,7 +103,7 @@ func TestPolicyFile(t *testing.T) {
 	as("anna", true, "the limit of team shop refuses it", create("--publish", "8081:80")...)
 	as("anna", true, "rule restricted-labels of team shop refuses", create("--label", "traefik.enable=true")...)
 	as("anna", false, "", create("--mode", "global")...)
-	for _, service := range []string{"tools_agent", "shop_proxy", "shop_web", "shop_db"} {
+	for _, service := range []string{"tools_agent", "shop_web", "shop_db"} {
 		tasks, err := s.Tasks(t, "m2", service)
 		if err != nil || len(tasks) == 0 || slices.ContainsFunc(tasks, func(task harness.Task) bool { return task.Node != "m2" }) {
 			t.Errorf("the tasks of %s must be on m2: %v, %v", service, tasks, err)
@@ -118,7 +120,8 @@ func TestPolicyFile(t *testing.T) {
 	sql("SELECT n FROM kept", "4711")
 	as("anna", false, "ports 1/1, volumes 1/1", skep, "team", "show", "shop")
 	admin("policy", "set", "no-root", "--team", "shop", "--warn")
-	as("anna", false, "shop_proxy: rule no-root for team shop", skep, "team", "show", "shop")
+	as("anna", false, "tools_agent: rule no-root for team shop", skep, "team", "show", "shop")
+	as("anna", false, "shop_web:8000: 2 of 2 tasks ready", skep, "explain", "https://shop.localhost")
 	as("anna", true, "needs the role", skep, "policy", "export", "--all")
 	harness.Eventually(t, time.Minute, "nothing is wrong", func() string { _, err := s.Skep(t, "m2", "status"); return harness.ErrText(err) })
 

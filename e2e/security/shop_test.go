@@ -9,7 +9,8 @@ import (
 	"github.com/skep-dev/skep/e2e/harness"
 )
 
-// copyShop loads the images of examples/shop on a node, and returns the compose file of a copy that uses them.
+// copyShop enables HTTPS, loads the images of examples/shop on a manager, and returns the compose file of a copy that uses
+// them. The copy also publishes the application at port 8080.
 func copyShop(t *testing.T, s *harness.Swarm, node string) string {
 	t.Helper()
 	built, err := harness.Try(t, 15*time.Minute, "../../tools/shop-images.sh")
@@ -20,6 +21,8 @@ func copyShop(t *testing.T, s *harness.Swarm, node string) string {
 	dir := t.TempDir()
 	harness.Run(t, "cp", "-r", "../../examples/shop/.", dir)
 	harness.Run(t, "cp", filepath.Join(built, "images.env"), filepath.Join(dir, ".env"))
+	harness.Run(t, "sed", "-i", `s/^  web:$/&\n    ports: ["8080:8000"]/`, filepath.Join(dir, "compose.yaml"))
+	s.EnableHTTPS(t, node)
 	s.Docker(t, node, "load", "-i", filepath.Join(built, "images.tar"))
 	return filepath.Join(dir, "compose.yaml")
 }

@@ -166,8 +166,8 @@ func usernsPostgres(t *testing.T, s *harness.Swarm, lan *harness.ExternalHost) {
 	}
 	skep("defaults", "set", "userns", "--stack", "shop")
 	skep("deploy", "--wait", "--resolve-image", "never", compose)
-	if roots := hostRoots(t, s, "shop_"); len(slices.Compact(roots)) != 5 || roots[0] == "0" {
-		t.Errorf("root in the five tasks of the stack is %v on the host", roots)
+	if roots := hostRoots(t, s, "shop_"); len(slices.Compact(roots)) != 3 || roots[0] == "0" {
+		t.Errorf("root in the three tasks of the stack is %v on the host", roots)
 	}
 	wantPublished(t, s, lan, "/health")
 	sql("CREATE TABLE steps (n serial); INSERT INTO steps DEFAULT VALUES")

@@ -85,7 +85,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
         self.wfile.write(body)
 
     def log_request(self, code="-", size="-"):
-        pass  # the proxy has the access log
+        pass  # the router has the access log
 
 
 class Server(socketserver.ThreadingTCPServer):

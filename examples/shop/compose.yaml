@@ -1,17 +1,7 @@
-# A small shop: nginx, a web application, a migration and PostgreSQL. See README.md.
+# A small shop: a web application behind the HTTPS router, a migration and PostgreSQL. See README.md.
 name: shop
 
 services:
-  proxy:
-    image: ${NGINX_IMAGE:-nginx:1.28-alpine}
-    ports: ["${SHOP_PORT:-8080}:80"]
-    configs:
-      - {source: nginx, target: /etc/nginx/nginx.conf}
-    depends_on: [web]
-    deploy:
-      replicas: 2
-      update_config: {order: start-first, monitor: 2s}
-
   web:
     image: ${PYTHON_IMAGE:-python:3.11-alpine}
     command: [python3, -u, /app/app.py]
@@ -32,6 +22,8 @@ services:
     depends_on:
       migrate: {condition: service_completed_successfully}
     deploy:
+      labels:
+        skep.https: ${SHOP_HOST:-shop.localhost}=8000
       replicas: 2
       update_config: {order: start-first, monitor: 2s}
       rollback_config: {order: start-first, monitor: 2s}
@@ -83,7 +75,6 @@ configs:
   app: {file: app.py}
   driver: {file: postgres.py}
   schema: {file: schema.sql}
-  nginx: {file: nginx.conf}
 
 # External, so that a deployment needs no passwords.
 secrets:
