@@ -2,6 +2,8 @@ package interop
 
 import (
 	"fmt"
+	"io"
+	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
@@ -31,6 +33,7 @@ func TestInteropMixed(t *testing.T) {
 		{"ServiceAddress", mixedServiceAddress},
 		{"TaskMoves", mixedTaskMoves},
 		{"PublishedPorts", mixedPublishedPorts},
+		{"Router", mixedRouter},
 		{"Containers", mixedContainers},
 		{"Refused", mixedRefused},
 		{"Killed", mixedKilled},
@@ -40,6 +43,35 @@ func TestInteropMixed(t *testing.T) {
 			t.FailNow()
 		}
 	}
+}
+
+// mixedRouter serves the tasks on all nodes, the engine's too, through the HTTPS routers of the Skep nodes.
+func mixedRouter(t *testing.T, s *harness.Swarm, _ *dockerEngine) {
+	roots := s.EnableHTTPS(t, "m1")
+	s.Docker(t, "m1", "service", "update", "--detach", "--label-add", "skep.https=every.test", "every")
+	for _, node := range []string{"m1", "w1"} {
+		transport := harness.RouterTransport(harness.NetNS(s.Node(t, "m1").PID), roots, func() string { return s.Node(t, node).Addr })
+		client, seen := &http.Client{Timeout: 5 * time.Second, Transport: transport}, map[string]bool{}
+		harness.Eventually(t, time.Minute, "the router on "+node+" reaches all tasks", func() string {
+			resp, err := client.Get("https://every.test/")
+			if err != nil {
+				return err.Error()
+			}
+			defer resp.Body.Close()
+			if body, _ := io.ReadAll(resp.Body); resp.StatusCode == http.StatusOK {
+				seen[strings.Fields(string(body))[1]] = true
+			}
+			if len(seen) < 3 {
+				return fmt.Sprint(seen)
+			}
+			return ""
+		})
+		transport.CloseIdleConnections()
+	}
+	if out, err := s.Skep(t, "m1", "explain", "https://every.test"); err != nil || !strings.Contains(out, "there is no router on node d1") {
+		t.Errorf("skep explain: %s, %v", out, err)
+	}
+	s.Docker(t, "m1", "service", "update", "--detach", "--label-rm", "skep.https", "every")
 }
 
 // createGreeter makes a service whose tasks answer with the name of their node.

@@ -46,6 +46,7 @@ closed-networks:
 egress:
   - rule: none
     stack: shop
+hosts: []
 `
 
 // TestUpgradePolicy upgrades a swarm whose users and rules a level 6 version stored. Teams and scoped rules are rejected
