@@ -50,7 +50,9 @@ func (a *Agent) serveLogs(ctx context.Context, conn *tunnel.Conn) error {
 	beats.Go(func() { out.Beat(ctx, logBeat, func() error { return sendLines(out, new(skepv1.LogLines)) }) })
 	r := &lineReader{agent: a, query: q, find: find, merger: logflow.NewMerger(logHold)}
 	if q.GetHttps() {
-		r.addAccessLogs()
+		for _, id := range q.GetServiceIds() { // each access log takes the place of a task's log
+			r.merger.Add(r.source(&api.Task{Id: id, ServiceId: id}, true))
+		}
 	} else {
 		r.merger.Add(r.tasks)
 	}
@@ -90,10 +92,7 @@ func (r *lineReader) tasks(ctx context.Context, send logflow.SendFunc) error {
 				continue
 			}
 			began[m.id] = true
-			containerID := task.GetStatus().GetContainer().GetContainerId()
-			r.merger.Add(r.source(task, first, func(ctx context.Context, o runtime.LogOptions, each func(runtime.LogLine) error) error {
-				return r.agent.cfg.Engine.Logs(ctx, containerID, o, each)
-			}))
+			r.merger.Add(r.source(task, first))
 		}
 		if !r.query.GetFollow() || len(selector.GetServiceIds())+len(selector.GetNodeIds()) == 0 && settled(selector, tasks, began) {
 			return nil
@@ -117,23 +116,6 @@ type AccessLogs interface {
 	AccessLog(ctx context.Context, serviceID string, o runtime.LogOptions, each func(runtime.LogLine) error) error
 }
 
-// addAccessLogs adds a source for the access log of each service that the query selects.
-func (r *lineReader) addAccessLogs() {
-	router, ok := r.agent.cfg.Router.(AccessLogs)
-	if !ok {
-		return
-	}
-	for _, id := range r.query.GetServiceIds() {
-		read := func(ctx context.Context, o runtime.LogOptions, each func(runtime.LogLine) error) error {
-			return router.AccessLog(ctx, id, o, each)
-		}
-		r.merger.Add(r.source(&api.Task{Id: id, ServiceId: id}, true, read))
-	}
-}
-
-// logFunc reads one log.
-type logFunc func(ctx context.Context, o runtime.LogOptions, each func(runtime.LogLine) error) error
-
 // settled reports whether every task selected by ID is being read or ended without a container.
 func settled(s *api.LogSelector, tasks []*managed, began map[string]bool) bool {
 	n := 0
@@ -148,9 +130,9 @@ func settled(s *api.LogSelector, tasks []*managed, began map[string]bool) bool {
 
 // source returns the source for one task's log. tail is false for tasks that started after the query, which are read
 // from the beginning.
-func (r *lineReader) source(task *api.Task, tail bool, read logFunc) logflow.Source {
+func (r *lineReader) source(task *api.Task, tail bool) logflow.Source {
 	t := &taskLog{
-		lineReader: r, task: task, logs: read, lines: make(chan *skepv1.LogLines, logBatch/4), told: time.Now(),
+		lineReader: r, task: task, lines: make(chan *skepv1.LogLines, logBatch/4), told: time.Now(),
 		filter: logs.Filter{Before: int(r.query.GetBefore()), After: int(r.query.GetAfter())},
 	}
 	return func(ctx context.Context, send logflow.SendFunc) error {
@@ -179,7 +161,6 @@ type taskLog struct {
 	*lineReader
 
 	task   *api.Task
-	logs   logFunc
 	filter logs.Filter
 	lines  chan *skepv1.LogLines
 	place  runtime.LogPlace // position after the last line read
@@ -270,6 +251,17 @@ func (t *taskLog) start(ctx context.Context, tail int) (from runtime.LogPlace, l
 	start := ends.Start()
 	t.earlier = start.Earlier
 	return start.Place, -1, err
+}
+
+// logs reads the log of the task's container, or the access log of its service.
+func (t *taskLog) logs(ctx context.Context, o runtime.LogOptions, each func(runtime.LogLine) error) error {
+	if !t.query.GetHttps() {
+		return t.agent.cfg.Engine.Logs(ctx, t.task.GetStatus().GetContainer().GetContainerId(), o, each)
+	}
+	if router, ok := t.agent.cfg.Router.(AccessLogs); ok {
+		return router.AccessLog(ctx, t.task.GetServiceId(), o, each)
+	}
+	return nil
 }
 
 func (t *taskLog) pass(ctx context.Context, o runtime.LogOptions, each func(runtime.LogLine) error) error {
