@@ -79,7 +79,7 @@ func (m *Map) reshapes(e model.Event) bool {
 		updated, _ := e.New.(*api.Service)
 		return routes.Labeled(old) || routes.Labeled(updated)
 	case model.Nodes, model.Networks, model.Secrets, model.Resources:
-		return len(m.sites) > 0 || len(m.routers) > 0 || e.Table == model.Resources
+		return true
 	}
 	return false
 }
