@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/netplan"
 	"github.com/skep-dev/skep/internal/worker/dataplane/firewall"
@@ -54,7 +55,7 @@ func (d *Dataplane) Blocked() string {
 func (d *Dataplane) firewallTraffic() firewall.Traffic {
 	w := firewall.Traffic{
 		Container: d.state.Address.Addr().Next(), Allowed: d.state.Through, Ports: d.inputPorts(), Peers: d.peers(),
-		PortsAllowed: d.state.PortsOpen,
+		Proxies: d.state.RouterProxies, PortsAllowed: d.state.PortsOpen,
 	}
 	w.Addr, _ = netip.ParseAddr(d.want.Node().GetDataAddr()) // zero outside of a swarm
 	if d.mesh.Space == nil {
@@ -82,7 +83,34 @@ func (d *Dataplane) SetManagerPort(port uint16) {
 	d.firewalls.Watch(d.firewallTraffic(), &kernel.Report{Repair: true})
 }
 
-// inputPorts returns the ports at which other nodes reach this one. Callers hold mu.
+// SetRouterPorts sets the ports of the HTTPS router from its settings; nil for none. They are saved, so that the rules
+// for them stay while the daemon restarts.
+func (d *Dataplane) SetRouterPorts(settings *skepv1.RouterSettings) {
+	var ports []uint16
+	if settings != nil {
+		ports = []uint16{uint16(settings.GetHttpPort()), uint16(settings.GetHttpsPort())}
+	}
+	var proxies []netip.Addr
+	for _, text := range settings.GetTrustedProxies() {
+		if p, err := netip.ParsePrefix(text); err == nil && p.IsSingleIP() {
+			proxies = append(proxies, p.Addr())
+		} else if err == nil {
+			proxies = append(proxies, p.Addr().Next())
+		}
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if slices.Equal(d.state.RouterPorts, ports) && slices.Equal(d.state.RouterProxies, proxies) {
+		return
+	}
+	d.state.RouterPorts, d.state.RouterProxies = ports, proxies
+	if err := d.save(); err != nil {
+		d.cfg.Log.Warn("ports of the HTTPS router not saved", slog.Any("error", err))
+	}
+	d.firewalls.Watch(d.firewallTraffic(), &kernel.Report{Repair: true})
+}
+
+// inputPorts returns the ports at which other nodes and the router's clients reach this one. Callers hold mu.
 func (d *Dataplane) inputPorts() []firewall.Port {
 	var out []firewall.Port
 	add := func(p firewall.Port) {
@@ -92,6 +120,9 @@ func (d *Dataplane) inputPorts() []firewall.Port {
 	}
 	if d.state.ManagerPort != 0 {
 		add(firewall.Port{Protocol: unix.IPPROTO_TCP, Number: d.state.ManagerPort, Public: true})
+	}
+	for _, number := range d.state.RouterPorts {
+		add(firewall.Port{Protocol: unix.IPPROTO_TCP, Number: number, Public: true, Clients: true})
 	}
 	if d.want.Node().GetId() == "" { // not in a swarm yet: most swarms use the default port
 		add(firewall.Port{Protocol: unix.IPPROTO_UDP, Number: model.DefaultVXLANPort})

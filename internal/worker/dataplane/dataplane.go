@@ -156,6 +156,9 @@ type state struct {
 	Through bool `json:",omitempty"`
 	// PortsOpen extends that to the swarm's own ports. Versions before 0.7.0 did not ask for it.
 	PortsOpen bool `json:",omitempty"`
+	// RouterPorts are where the HTTPS router listens, and RouterProxies has one address of each of its trusted proxies.
+	RouterPorts   []uint16     `json:",omitempty"`
+	RouterProxies []netip.Addr `json:",omitempty"`
 	// ManagerPort is where the node listens for cluster management; zero if it does not.
 	ManagerPort uint16           `json:",omitempty"`
 	Leases      map[string]lease // by container id

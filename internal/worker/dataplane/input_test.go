@@ -98,6 +98,36 @@ func TestSwarmPortsInOtherFirewalls(t *testing.T) {
 	}
 }
 
+// TestRouterPortsInOtherFirewalls: closed ports of the router are reported, and are open only while it runs.
+func TestRouterPortsInOtherFirewalls(t *testing.T) {
+	t.Parallel()
+	needs(t, "iptables", "ip6tables")
+	l := newLab(t, 1)
+	n, far := l.nodes[0], l.host("far", l.at(9))
+	shell(t, n.path, "ip addr add 2001:db8:1::1/64 dev eth0 nodad; ip6tables -P INPUT DROP; iptables -P INPUT DROP; "+
+		"iptables -A INPUT -p udp -j ACCEPT; iptables -A INPUT -s 198.51.100.0/24 -j ACCEPT")
+	echo(t, n.path, 443, "router")
+	n.SetRouterPorts(&skepv1.RouterSettings{HttpPort: 80, HttpsPort: 443, TrustedProxies: []string{"198.51.100.0/24"}})
+	if said := n.Blocked(); said != "" {
+		t.Errorf("although the trusted proxies are admitted, the node says %q", said)
+	}
+	n.SetRouterPorts(&skepv1.RouterSettings{HttpPort: 80, HttpsPort: 443})
+	for _, family := range []string{"ip", "ip6"} {
+		if said := n.Blocked(); !strings.Contains(said, family+" filter drops 443/tcp and 80/tcp to the HTTPS router") {
+			t.Errorf("the node says %q", said)
+		}
+	}
+	if _, err := n.Allow(t.Context(), true); err != nil {
+		t.Fatal(err)
+	}
+	wantWho(t, far, "tcp4", n.addr.String()+":443", "router", l.at(9).String())
+	if rules := shell(t, n.path, "ip6tables -S INPUT"); !strings.Contains(rules, "--dport 443") {
+		t.Errorf("the rules for IPv6:\n%s", rules)
+	}
+	n.SetRouterPorts(nil)
+	wantNoReply(t, far, n.addr.String()+":443", "after the router has stopped")
+}
+
 // TestInputRulesOfOthers: the ways in which administrators open the swarm's ports are recognized.
 func TestInputRulesOfOthers(t *testing.T) {
 	needs(t, "iptables", "nft")

@@ -29,6 +29,8 @@ type Network interface {
 	AttachRouter(ctx context.Context, links []runtime.OverlayRequest) (joined []string, err error)
 	// DetachRouter removes the namespace, if there is one.
 	DetachRouter() error
+	// SetRouterPorts passes the settings with the router's ports to the checks of the host's firewalls; nil for none.
+	SetRouterPorts(settings *skepv1.RouterSettings)
 }
 
 // Config configures a Router. Only Registerer is optional.

@@ -193,6 +193,7 @@ func (s *supervisor) merge(ctx context.Context, u *skepv1.RouterUpdate) []proxy.
 
 // connect attaches the namespace to its networks, and returns the settings that result.
 func (s *supervisor) connect(ctx context.Context) *proxy.Settings {
+	s.cfg.Network.SetRouterPorts(s.settings)
 	joined, err := s.cfg.Network.AttachRouter(ctx, convertLinks(s.settings.GetLinks()))
 	if s.linkFault = nil; err != nil {
 		s.linkFault = fmt.Errorf("%w; `skep net check` examines this node's networks", err)
@@ -207,6 +208,7 @@ func (s *supervisor) stop(ctx context.Context) {
 	}
 	_, _ = s.ports.open()
 	s.config, s.settings, s.linkFault, s.startFault = nil, nil, nil, nil
+	s.cfg.Network.SetRouterPorts(nil)
 	if err := s.cfg.Network.DetachRouter(); err != nil {
 		s.cfg.Log.LogAttrs(ctx, slog.LevelWarn, "cannot remove the network namespace of the HTTPS router", slog.Any("error", err))
 	}

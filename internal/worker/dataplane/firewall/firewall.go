@@ -56,6 +56,8 @@ type Traffic struct {
 	Ports []Port
 	Peers []netip.Addr
 	Addr  netip.Addr
+	// Proxies are addresses of the proxies that the HTTPS router trusts.
+	Proxies []netip.Addr
 	// PortsAllowed is Allowed for these packets.
 	PortsAllowed bool
 }
@@ -241,8 +243,14 @@ func describe(dropped map[string][]string) string {
 		if len(kinds) > 1 { // replies are irrelevant if the connections themselves are dropped
 			kinds = slices.DeleteFunc(kinds, func(k string) bool { return k == repliesText })
 		}
-		text := strings.Join(kinds, " and ")
-		parts = append(parts, chain+" drops "+strings.ReplaceAll(text, fromNodes+" and ", " and "))
+		for i := range len(kinds) - 1 { // of consecutive ports with the same origin, only the last names it
+			for _, origin := range []string{fromNodes, toRouter} {
+				if strings.HasSuffix(kinds[i+1], origin) {
+					kinds[i] = strings.TrimSuffix(kinds[i], origin)
+				}
+			}
+		}
+		parts = append(parts, chain+" drops "+strings.Join(kinds, " and "))
 	}
 	return strings.Join(parts, "; ")
 }

@@ -18,13 +18,15 @@ import (
 	"github.com/skep-dev/skep/internal/worker/dataplane/nft"
 )
 
-// Port is where traffic of the swarm itself arrives at a node.
+// Port is where traffic of the swarm itself, or for its HTTPS router, arrives at a node.
 type Port struct {
 	Protocol byte
 	Number   uint16 // zero for ESP
 	// Public is set for the port of cluster management. It is opened for every address, because nodes that join are not
 	// known yet, and it requires TLS. The others are opened for known nodes only: VXLAN authenticates nothing.
 	Public bool
+	// Clients is set, with Public, for a port of the HTTPS router. Its packets come from clients, not from nodes.
+	Clients bool
 }
 
 // String returns the port as in "4789/udp", or "esp".
@@ -53,6 +55,10 @@ func (o *Others) arrivals(w Traffic, outside string) []testPacket {
 	}
 	var out []testPacket
 	for _, port := range w.Ports {
+		if port.Clients {
+			out = append(out, o.fromClients(port, w.Proxies, outside)...)
+			continue
+		}
 		p := testPacket{in: link.Name, inIndex: link.Index, dst: own.Addr(), state: expr.CtStateBitNEW, port: port}
 		for _, peer := range w.Peers {
 			if p.src = peer; peer.Is4() == p.dst.Is4() {
@@ -62,6 +68,33 @@ func (o *Others) arrivals(w Traffic, outside string) []testPacket {
 		if port.Public || len(w.Peers) == 0 {
 			p.src, p.standIn = neighbour, true
 			out = append(out, p)
+		}
+	}
+	return out
+}
+
+// fromClients returns a packet to a port of the router for each address family of the uplink. It comes from a trusted
+// proxy if there are any, because a firewall may rightly admit nothing else.
+func (o *Others) fromClients(port Port, proxies []netip.Addr, outside string) []testPacket {
+	link, err := o.host.Handle.LinkByName(outside)
+	if err != nil {
+		return nil // without an uplink, nothing arrives
+	}
+	addrs, _ := kernel.Dump(func() ([]netlink.Addr, error) { return o.host.Handle.AddrList(link, netlink.FAMILY_ALL) })
+	sources := proxies
+	if len(sources) == 0 {
+		anywhere, anywhere6 := restOfWorld()
+		sources = []netip.Addr{anywhere, anywhere6}
+	}
+	var out []testPacket
+	for _, a := range addrs {
+		own, _ := netip.AddrFromSlice(a.IP)
+		own = own.Unmap()
+		i := slices.IndexFunc(sources, func(src netip.Addr) bool { return src.Is4() == own.Is4() })
+		if i >= 0 && own.IsGlobalUnicast() && !slices.ContainsFunc(out, func(p testPacket) bool { return p.src == sources[i] }) {
+			out = append(out, testPacket{
+				in: outside, inIndex: link.Attrs().Index, src: sources[i], dst: own, state: expr.CtStateBitNEW, port: port,
+			})
 		}
 	}
 	return out

@@ -38,10 +38,14 @@ func (p testPacket) input() bool { return p.port.Protocol != 0 }
 
 func (p testPacket) protocol() byte { return cmp.Or(p.port.Protocol, unix.IPPROTO_TCP) }
 
+// restOfWorld returns addresses, reserved for documentation, that stand for any outside host.
+func restOfWorld() (v4, v6 netip.Addr) {
+	return netip.MustParseAddr("192.0.2.99"), netip.MustParseAddr("2001:db8::99")
+}
+
 // testPackets returns the packets that must be accepted, with outside as the uplink.
 func (o *Others) testPackets(w Traffic, outside string) []testPacket {
-	// Addresses reserved for documentation stand for the rest of the world.
-	anywhere, anywhere6 := netip.MustParseAddr("192.0.2.99"), netip.MustParseAddr("2001:db8::99")
+	anywhere, anywhere6 := restOfWorld()
 	begin := []testPacket{
 		{in: o.bridge, out: outside, src: w.Container, dst: anywhere},
 		{in: outside, out: o.bridge, src: anywhere, dst: w.Container, dnat: true},
@@ -62,14 +66,19 @@ func (o *Others) testPackets(w Traffic, outside string) []testPacket {
 	return all
 }
 
-// fromNodes follows the ports of packets to the machine.
-const fromNodes = " from other nodes"
+// fromNodes and toRouter follow the ports of packets to the machine.
+const (
+	fromNodes = " from other nodes"
+	toRouter  = " to the HTTPS router"
+)
 
 // repliesText describes reply packets.
 const repliesText = "replies to containers and their clients"
 
 func (p testPacket) String() string {
 	switch {
+	case p.port.Clients:
+		return p.port.String() + toRouter
 	case p.input():
 		return p.port.String() + fromNodes
 	case p.dnat && p.state == expr.CtStateBitNEW:
