@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -175,7 +176,7 @@ func (r *managerRole) register(m *member) {
 		skepv1.RegisterNodeVolumesServer(s, dispatch.NodeVolumes())
 		api.RegisterLogBrokerServer(s, broker)
 		api.RegisterLogsServer(s, broker)
-		features.Register(s, operations)
+		features.Register(s, operations, cmp.Or[wire.Network](m.cfg.Network, wire.TCP{}))
 		skepv1.RegisterInsightServer(s, status)
 		skepv1.RegisterEnrollmentServer(s, authority)
 		skepv1.RegisterUnlockServer(s, peers)

@@ -2,6 +2,7 @@ package certificates
 
 import (
 	"context"
+	"crypto/rand"
 	"encoding/base64"
 	"errors"
 	"fmt"
@@ -12,8 +13,6 @@ import (
 	"github.com/mholt/acmez/v3/acme"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
-
-	"crypto/rand"
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/certs"
@@ -162,11 +161,14 @@ func (a *authority) register(ctx context.Context) error {
 		return errors.New("the response has no Location header")
 	}
 	if stored.GetUrl() == account.Location && email != "" { // an existing account keeps its contact
-		if _, err := a.client.UpdateAccount(ctx, acme.Account{PrivateKey: account.PrivateKey, Location: account.Location, Contact: contact}); err != nil {
+		update := acme.Account{PrivateKey: account.PrivateKey, Location: account.Location, Contact: contact}
+		if _, err := a.client.UpdateAccount(ctx, update); err != nil {
 			return err
 		}
 	}
-	a.store(ctx, func(s *skepv1.ACMEAccount) { s.Url, s.Email, s.Thumbprint, s.Error = account.Location, email, thumbprint, "" })
+	a.store(ctx, func(s *skepv1.ACMEAccount) {
+		s.Url, s.Email, s.Thumbprint, s.Error = account.Location, email, thumbprint, ""
+	})
 	a.controller.cfg.Log.Info("ACME account registered", slog.String("account", account.Location))
 	return nil
 }

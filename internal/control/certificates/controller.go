@@ -63,7 +63,7 @@ func (c *Controller) Run(ctx context.Context) error {
 	for {
 		events, reset, err := cursor.Next(ctx)
 		if err != nil {
-			return nil //nolint:nilerr // the term ended
+			return nil // the term ended
 		}
 		if reset {
 			t.stop()
@@ -107,7 +107,9 @@ func changesClaims(e model.Event) bool {
 	return slices.ContainsFunc([]model.Object{e.Old, e.New}, func(o model.Object) bool {
 		switch o := o.(type) {
 		case *api.Service:
-			return o.GetSpec().GetAnnotations().GetLabels()[routes.Label] != ""
+			return routes.Labeled(o)
+		case *api.Secret, *api.Network:
+			return true
 		case *api.Resource:
 			return o.GetKind() != model.HTTPSAccountKind && (o.GetKind() != model.HTTPSCertificateKind || e.New == nil)
 		}

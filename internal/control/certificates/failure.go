@@ -6,6 +6,7 @@ import (
 	"errors"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 
 	"github.com/mholt/acmez/v3/acme"
@@ -19,7 +20,9 @@ type failureError certs.Failure
 func (f *failureError) Error() string { return f.Text }
 
 func problemFailure(outcome certs.Outcome, p acme.Problem) *failureError {
-	return &failureError{Outcome: outcome, Text: "the authority reports: " + describe(p), Type: strings.TrimPrefix(p.Type, acme.ProblemTypeNamespace)}
+	return &failureError{
+		Outcome: outcome, Text: "the authority reports: " + describe(p), Type: strings.TrimPrefix(p.Type, acme.ProblemTypeNamespace),
+	}
 }
 
 // classify decides what an error of an attempt means for the order.
@@ -44,8 +47,8 @@ func classify(err error) certs.Failure {
 // abandoned order has named, or that belongs to a previous account.
 func refusesReplacement(err error) bool {
 	p, ok := errors.AsType[acme.Problem](err)
-	return ok && p.Type != acme.ProblemTypeRateLimited && p.Type != acme.ProblemTypeBadNonce && p.Type != acme.ProblemTypeAccountDoesNotExist &&
-		(p.Status < http.StatusInternalServerError || strings.Contains(p.Detail, "replace"))
+	unrelated := []string{acme.ProblemTypeRateLimited, acme.ProblemTypeBadNonce, acme.ProblemTypeAccountDoesNotExist}
+	return ok && !slices.Contains(unrelated, p.Type) && (p.Status < http.StatusInternalServerError || strings.Contains(p.Detail, "replace"))
 }
 
 // describe returns the authority's own words for a problem, and other errors without the URLs of the requests.

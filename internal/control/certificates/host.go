@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"log/slog"
+	"slices"
 	"time"
 
 	"github.com/skep-dev/skep/api/skepv1"
@@ -85,7 +86,7 @@ func (h *host) step(ctx context.Context) error {
 		}
 		return h.obtained(ctx, chain, key)
 	case certs.BeginOrder:
-		return h.begin(ctx)
+		return h.begin(ctx, v)
 	case certs.ContinueOrder:
 		return h.continueOrder(ctx, v)
 	case certs.AskWindow:
@@ -100,14 +101,14 @@ func (h *host) step(ctx context.Context) error {
 		if plan.Poll == 0 || plan.Poll >= wait {
 			h.sleep(ctx, wait)
 		} else if h.sleep(ctx, plan.Poll) {
-			return h.lookUp(ctx)
+			return h.lookUp(ctx, v)
 		}
 	}
 	return nil
 }
 
-func (h *host) begin(ctx context.Context) error {
-	if err := h.lookUp(ctx); err != nil {
+func (h *host) begin(ctx context.Context, v certs.View) error {
+	if err := h.lookUp(ctx, v); err != nil {
 		return err
 	}
 	key, err := pki.NewKey(rand.Reader)
@@ -123,7 +124,7 @@ func (h *host) begin(ctx context.Context) error {
 }
 
 // lookUp records what DNS says about the host. The result only advises, so a resolver that fails is ignored.
-func (h *host) lookUp(ctx context.Context) error {
+func (h *host) lookUp(ctx context.Context, v certs.View) error {
 	lookups, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 	var addresses []string
@@ -137,6 +138,9 @@ func (h *host) lookUp(ctx context.Context) error {
 	caaDomain := ""
 	if directory, err := h.authority.client.GetDirectory(lookups); err == nil && directory.Meta != nil {
 		caaDomain = h.resolver.excludingCAA(lookups, h.claim.Host, directory.Meta.CAAIdentities)
+	}
+	if known := v.Record.GetLookup(); known != nil && slices.Equal(known.GetAddresses(), addresses) && known.GetCaaDomain() == caaDomain {
+		return nil
 	}
 	_, err := h.edit(ctx, func(v certs.View) { v.Resolved(addresses, caaDomain, h.now()) })
 	return err

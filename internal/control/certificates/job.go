@@ -1,7 +1,6 @@
 package certificates
 
 import (
-	"cmp"
 	"context"
 	"crypto/sha256"
 	"fmt"
@@ -52,13 +51,14 @@ func (h *host) runJob(ctx context.Context, action string, txt *skepv1.HostCertif
 		progress := "it has no task"
 		for t := range cursor.Snapshot().TasksByService(created.GetService().GetId()) {
 			state := t.GetStatus().GetState()
-			progress = cmp.Or(t.GetStatus().GetErr(), "its task is "+strings.ToLower(state.String()))
+			// The task's error quotes its output, which the owner of the host may not read.
+			progress = "its task is in the state " + strings.ToLower(state.String())
 			if state == api.TaskState_COMPLETE {
 				h.removeJob(ctx, action)
 				return nil
 			}
 			if state > api.TaskState_RUNNING {
-				return fmt.Errorf("job %s failed (%s): see `skep logs %[1]s`", name, progress)
+				return fmt.Errorf("job %s failed: an admin can run `skep explain %[1]s` and `skep logs %[1]s`", name)
 			}
 		}
 		if _, _, err := cursor.Next(wait); err != nil {

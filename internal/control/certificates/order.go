@@ -175,8 +175,8 @@ func (h *host) prepare(ctx context.Context, offered []acme.Challenge) (acme.Chal
 	}
 	i := slices.IndexFunc(usable, func(t string) bool { return slices.Contains(types, t) })
 	if i < 0 {
-		return acme.Challenge{}, &failureError{Outcome: certs.Rejected, Text: "the authority offers only the challenges " + strings.Join(types, ", ") +
-			"; for dns-01, an admin must run `skep https enable` with --dns-server or --dns-job"}
+		return acme.Challenge{}, &failureError{Outcome: certs.Rejected, Text: "the authority offers only the challenges " +
+			strings.Join(types, ", ") + "; for dns-01, an admin must run `skep https enable` with --dns-server or --dns-job"}
 	}
 	challenge := offered[slices.Index(types, usable[i])]
 	var chain, key []byte

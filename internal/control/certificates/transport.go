@@ -61,7 +61,7 @@ func (t *transport) now() time.Time {
 	return date.Add(time.Since(at))
 }
 
-// RoundTrip implements http.RoundTripper.
+// RoundTrip implements [http.RoundTripper].
 func (t *transport) RoundTrip(req *http.Request) (*http.Response, error) {
 	demand, _ := req.Context().Value(retryAfterKey{}).(*retryAfter)
 	if demand != nil && demand.refusal != nil {
@@ -91,7 +91,7 @@ func (t *transport) RoundTrip(req *http.Request) (*http.Response, error) {
 	return resp, nil
 }
 
-// CloseIdleConnections is called by http.Client.
+// CloseIdleConnections is called by [http.Client].
 func (t *transport) CloseIdleConnections() {
 	if next, ok := t.next.(*http.Transport); ok {
 		next.CloseIdleConnections()

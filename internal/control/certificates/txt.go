@@ -29,7 +29,8 @@ const (
 
 // publishTXT publishes the response to a DNS-01 challenge, and waits for the authoritative servers.
 func (h *host) publishTXT(ctx context.Context, value string) error {
-	txt := &skepv1.HostCertificate_TXT{Name: h.resolver.canonical(ctx, "_acme-challenge."+strings.TrimPrefix(h.claim.Host, "*.")), Value: value}
+	name := h.resolver.canonical(ctx, "_acme-challenge."+strings.TrimPrefix(h.claim.Host, "*."))
+	txt := &skepv1.HostCertificate_TXT{Name: name, Value: value}
 	if _, err := h.edit(ctx, func(v certs.View) { v.Record.Txt = txt }); err != nil {
 		return err
 	}

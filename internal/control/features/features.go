@@ -22,17 +22,22 @@ import (
 	"github.com/skep-dev/skep/internal/control/features/teamadmin"
 	"github.com/skep-dev/skep/internal/control/features/tokens"
 	"github.com/skep-dev/skep/internal/control/ops"
+	"github.com/skep-dev/skep/internal/platform/wire"
 )
 
-// Register adds the services to a gRPC server.
-func Register(s grpc.ServiceRegistrar, config ops.Config) {
+// Register adds the services to a gRPC server. The network leads to the nodes; with nil, no service probes them.
+func Register(s grpc.ServiceRegistrar, config ops.Config, network wire.Network) {
 	control, state := ops.New(config), config.State
+	https := httpsadmin.New(state, rand.Reader)
+	if network != nil {
+		https.Dial = network.Dial
+	}
 	api.RegisterControlServer(s, control)
 	api.RegisterWatchServer(s, ops.NewWatcher(state))
 	skepv1.RegisterConsentsServer(s, policies.NewConsents(state, rand.Reader))
 	skepv1.RegisterDefaultsServer(s, defaults.New(state, rand.Reader))
 	skepv1.RegisterHistoryServer(s, releases.NewHistory(control))
-	skepv1.RegisterHTTPSServer(s, httpsadmin.New(state, rand.Reader))
+	skepv1.RegisterHTTPSServer(s, https)
 	skepv1.RegisterLimitsServer(s, quotas.New(state, rand.Reader))
 	skepv1.RegisterNetPoliciesServer(s, netpolicy.New(state, rand.Reader))
 	skepv1.RegisterPeopleServer(s, accounts.New(state, rand.Reader))

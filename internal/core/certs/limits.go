@@ -26,17 +26,17 @@ const (
 
 	// unresolvedDelay is how long the first order waits for the host to resolve.
 	unresolvedDelay = time.Hour
-	// abandonedAfter is how long a host lacks a certificate before it is retried only daily.
+	// abandonedAfter is how long a host is rejected before it is retried only daily.
 	abandonedAfter = 3 * day
 )
 
 // hold is a reason not to contact the authority yet.
 type hold struct {
-	// until is zero if only a change of the settings ends the hold.
 	until time.Time
 	// reason is empty for the backoff after a failure.
 	reason string
-	never  bool
+	// never is set if only a change of the settings ends the hold.
+	never bool
 }
 
 func (h hold) active(now time.Time) bool { return h.never || h.until.After(now) }
@@ -98,19 +98,18 @@ func (v View) hold(now time.Time) hold {
 // backoff returns the wait after the last failure.
 func (v View) backoff() time.Duration {
 	f, c := v.Record.GetFailure(), v.Record.GetCurrent()
-	lackingSince := timeOf(f.GetFirst())
-	if expiry := timeOf(c.GetNotAfter()); expiry.After(lackingSince) {
-		lackingSince = expiry
-	}
+	last, expiry := timeOf(f.GetLast()), timeOf(c.GetNotAfter())
+	// Hourly failures for weeks would make the authority pause the host, so they are reserved for the time around expiry.
+	urgent := expiry.Sub(last) < v.lifetime()/3 && last.Sub(expiry) < abandonedAfter
 	switch {
 	case f.GetFallback():
 		return 0
-	case f.GetRejected() && timeOf(f.GetLast()).Sub(lackingSince) >= abandonedAfter:
+	case f.GetRejected() && last.Sub(timeOf(f.GetFirst())) >= abandonedAfter && !urgent:
 		return day
 	}
 	waits := []time.Duration{2 * time.Minute, 10 * time.Minute, 30 * time.Minute, time.Hour}
 	wait := waits[min(max(int(f.GetCount()), 1), len(waits))-1]
-	if timeOf(c.GetNotAfter()).After(timeOf(f.GetLast())) { // a short-lived certificate needs several attempts before it expires
+	if expiry.After(last) { // a short-lived certificate needs several attempts before it expires
 		wait = min(wait, max(v.lifetime()/20, 2*time.Second))
 	}
 	return wait

@@ -36,7 +36,7 @@ func NewLocalRoot(random io.Reader, swarmID string, now time.Time) (certificate,
 	})
 }
 
-// localConstraints encodes the extension of RFC 5280, section 4.2.1.10. The fields of x509.Certificate for address
+// localConstraints encodes the extension of RFC 5280, section 4.2.1.10. The fields of [x509.Certificate] for address
 // ranges need package net, which core does not import.
 func localConstraints() ([]byte, error) {
 	type domain struct {

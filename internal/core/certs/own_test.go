@@ -56,17 +56,17 @@ func TestCheckOwn(t *testing.T) {
 		data       []byte
 		host, want string
 	}{
-		"chain and key":            {slices.Concat(leaf, root, key), "example.com", ""},
-		"reversed, from Windows":   {windows, "shop.example.com", ""},
-		"wildcard":                 {slices.Concat(leaf, key), "*.example.com", ""},
-		"two labels below":         {slices.Concat(leaf, key), "a.b.example.com", "not for a.b.example.com"},
-		"wildcard of a subdomain":  {slices.Concat(leaf, key), "*.b.example.com", "not for *.b.example.com"},
-		"no key":                   {leaf, "example.com", "and the private key"},
-		"no certificate":           {key, "example.com", "the certificate chain"},
-		"another key":              {slices.Concat(leaf, otherKey), "example.com", "does not belong"},
-		"two keys":                 {slices.Concat(leaf, key, otherKey), "example.com", "more than one"},
-		"no names":                 {slices.Concat(nameless, otherKey), "example.com", "no subject alternative names"},
-		"encrypted key":            {slices.Concat(leaf, bytes.ReplaceAll(key, []byte("PRIVATE"), []byte("ENCRYPTED PRIVATE"))), "example.com", "decrypt"},
+		"chain and key":           {slices.Concat(leaf, root, key), "example.com", ""},
+		"reversed, from Windows":  {windows, "shop.example.com", ""},
+		"wildcard":                {slices.Concat(leaf, key), "*.example.com", ""},
+		"two labels below":        {slices.Concat(leaf, key), "a.b.example.com", "not for a.b.example.com"},
+		"wildcard of a subdomain": {slices.Concat(leaf, key), "*.b.example.com", "not for *.b.example.com"},
+		"no key":                  {leaf, "example.com", "and the private key"},
+		"no certificate":          {key, "example.com", "the certificate chain"},
+		"another key":             {slices.Concat(leaf, otherKey), "example.com", "does not belong"},
+		"two keys":                {slices.Concat(leaf, key, otherKey), "example.com", "more than one"},
+		"no names":                {slices.Concat(nameless, otherKey), "example.com", "no subject alternative names"},
+		"encrypted key":           {slices.Concat(leaf, bytes.ReplaceAll(key, []byte("PRIVATE"), []byte("ENCRYPTED PRIVATE"))), "example.com", "decrypt"},
 	} {
 		err := CheckOwn(c.data, []string{c.host})
 		if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {

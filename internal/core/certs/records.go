@@ -49,7 +49,9 @@ func Records() store.Collection[*skepv1.HostCertificate] {
 }
 
 // HostOf returns the host of a resource of Records without decoding it.
-func HostOf(r *api.Resource) string { return strings.TrimPrefix(model.NameOf(r), model.HTTPSCertificateKind+"/") }
+func HostOf(r *api.Resource) string {
+	return strings.TrimPrefix(model.NameOf(r), model.HTTPSCertificateKind+"/")
+}
 
 // Source returns where the certificate of a claim comes from.
 func Source(settings *skepv1.ACMESettings, c routes.Claim) string {

@@ -193,7 +193,9 @@ func (v View) challengeFailed(challenge string) {
 		return
 	}
 	f := v.Record.GetFailure()
-	others := slices.DeleteFunc(f.GetChallenges(), func(e *skepv1.HostCertificate_ChallengeError) bool { return e.GetChallenge() == challenge })
+	others := slices.DeleteFunc(f.GetChallenges(), func(e *skepv1.HostCertificate_ChallengeError) bool {
+		return e.GetChallenge() == challenge
+	})
 	first := len(others) == len(f.GetChallenges())
 	f.Challenges = append(others, &skepv1.HostCertificate_ChallengeError{Challenge: challenge, Text: f.GetText()})
 	hopeless := f.GetType() == "caa" || f.GetType() == "dns" && !v.hasDNSProvider()

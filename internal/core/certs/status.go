@@ -16,17 +16,23 @@ import (
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
-// The states of certificates.
+// The states of certificates that need no attention.
 const (
 	Valid    = "valid"
 	Ordering = "ordering" // no certificate yet, and nothing has failed
 	Renewing = "renewing"
-	// Clients get no valid certificate in these states.
+)
+
+// The states in which clients get no valid certificate.
+const (
 	Waiting  = "waiting" // for DNS, a limit or a setting
 	Failed   = "failed"
 	Expired  = "expired"
 	Unusable = "unusable" // the secret is missing or invalid
-	// The certificate is still valid in these states, but will expire unless something changes.
+)
+
+// The states of certificates that are valid, but will expire unless something changes.
+const (
 	RenewalFailed = "renewal failed"
 	Expiring      = "expiring"
 )
@@ -57,7 +63,7 @@ func Status(s *store.Snapshot, c routes.Claim, now time.Time) *skepv1.Certificat
 		out.State, notes = Ordering, []string{"the first certificate is being obtained"}
 	case !expiry.After(now):
 		out.State, notes = Expired, slices.Insert(notes, 0, "the certificate expired on "+date(expiry))
-	case failed || len(notes) > 0 && v.regular(now):
+	case failed || len(notes) > 0 && !v.regularFrom().After(now):
 		out.State, notes = RenewalFailed, append(notes, "the current certificate is valid until "+date(expiry))
 	case v.due(now):
 		out.State, notes = Renewing, append(notes, "the current certificate is served until the new one is issued")
@@ -164,7 +170,7 @@ func ownStatus(c routes.Claim, now time.Time) *skepv1.CertificateStatus {
 		out.Notes = []string{"secret " + c.Own + " does not exist: create it, or remove the label skep.https.certificate"}
 		return out
 	}
-	replace := "replace it with `skep secret rotate " + c.Own + " FILE`"
+	replace := "replace it with `skep secret rotate " + c.Own + " < FILE`"
 	b, err := parseBundle(c.Secret.GetSpec().GetData())
 	if err == nil {
 		err = b.check(c.Host)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"net"
 	"slices"
 	"time"
 
@@ -30,6 +31,10 @@ const maxUnconstrained = 32
 type Server struct {
 	skepv1.UnimplementedHTTPSServer
 
+	// Dial connects to a TCP address of a node, to find programs that hold the router's ports; nil skips that. Set it
+	// before the first call.
+	Dial func(ctx context.Context, addr string) (net.Conn, error)
+
 	state  txn.State
 	random io.Reader
 }
@@ -42,6 +47,7 @@ func New(all replica.State, random io.Reader) *Server {
 // EnableHTTPS enables the router and changes the settings that the request has.
 func (h *Server) EnableHTTPS(ctx context.Context, req *skepv1.EnableHTTPSRequest) (*skepv1.EnableHTTPSResponse, error) {
 	featurelevel.Await(ctx, h.state.Unscoped(), model.LevelHTTPS)
+	var newPorts []uint32
 	s, err := h.state.Commit(ctx, func(tx *store.Tx) error {
 		s := tx.Snapshot()
 		if err := featurelevel.Require(s, model.LevelHTTPS, "the HTTPS router"); err != nil {
@@ -64,6 +70,9 @@ func (h *Server) EnableHTTPS(ctx context.Context, req *skepv1.EnableHTTPSRequest
 		if err := check(s, before, settings); err != nil {
 			return err
 		}
+		newPorts = slices.DeleteFunc([]uint32{settings.GetHttpPort(), settings.GetHttpsPort()}, func(port uint32) bool {
+			return before.GetEnabled() && (port == before.GetHttpPort() || port == before.GetHttpsPort())
+		})
 		if proto.Equal(before, settings) && proto.Equal(keysBefore, keys) {
 			return nil
 		}
@@ -78,7 +87,9 @@ func (h *Server) EnableHTTPS(ctx context.Context, req *skepv1.EnableHTTPSRequest
 	if err != nil {
 		return nil, wire.ToStatus(err)
 	}
-	return describe(s), nil
+	resp := describe(s)
+	resp.Warnings = append(resp.Warnings, h.listeners(ctx, s, newPorts)...)
+	return resp, nil
 }
 
 func (h *Server) newKeys(s *store.Snapshot) (*skepv1.HTTPSKeys, error) {

@@ -140,7 +140,8 @@ func applyTSIG(s *skepv1.ACMESettings, keys *skepv1.HTTPSKeys, text string) erro
 		s.TsigAlgorithm, s.TsigName, keys.TsigSecret = strings.ToLower(parts[0]), parts[1], readBase64(parts[2])
 	}
 	algorithms := []string{"hmac-sha1", "hmac-sha224", "hmac-sha256", "hmac-sha384", "hmac-sha512"}
-	if _, ok := dns.IsDomainName(s.GetTsigName()); !ok || len(keys.GetTsigSecret()) == 0 || !slices.Contains(algorithms, s.GetTsigAlgorithm()) {
+	_, named := dns.IsDomainName(s.GetTsigName())
+	if !named || len(keys.GetTsigSecret()) == 0 || !slices.Contains(algorithms, s.GetTsigAlgorithm()) {
 		return model.Invalidf("--dns-tsig must be [ALGORITHM:]NAME:SECRET, with the secret in base64 and one of the algorithms %s",
 			strings.Join(algorithms, ", "))
 	}

@@ -145,7 +145,8 @@ func printSettings(a *cmdutil.App, r *skepv1.EnableHTTPSResponse) error {
 		}
 		return ""
 	}
-	a.Infof("HTTPS is enabled: %d of %d nodes route on ports %d and %d.\n", r.GetRoutingNodes(), r.GetNodes(), s.GetHttpPort(), s.GetHttpsPort())
+	a.Infof("HTTPS is enabled: %d of %d nodes route on ports %d and %d.\n",
+		r.GetRoutingNodes(), r.GetNodes(), s.GetHttpPort(), s.GetHttpsPort())
 	rows := slices.DeleteFunc([][]string{
 		{"constraint", strings.Join(s.GetConstraints(), ", ")},
 		{"trusted-proxy", strings.Join(s.GetTrustedProxies(), ", ")},
