@@ -142,7 +142,8 @@ full-compat: e2e-deps ## third-party clients, compose keys, and the test suites 
 	SKEP_FULL=1 $(GO) test -count=1 -run '^TestKeys$$' ./internal/edge/compose
 	SKEP_FULL=1 $(E2ETEST) ./e2e/compat
 
-full-https: e2e-deps ## the HTTPS router under load and failures, and every way to obtain a certificate
+full-https: e2e-deps ## the HTTPS router under load and failures, and each method of obtaining a certificate
+	@./tools/deps.sh knotd:knot
 	SKEP_FULL=1 $(E2ETEST) ./e2e/https
 
 full-install: e2e-deps $(BIN)/cyclonedx-gomod ## the .rpm, reproducible packages and go install
