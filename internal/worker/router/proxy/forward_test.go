@@ -57,9 +57,9 @@ func TestStreaming(t *testing.T) {
 			}
 		})}}, "shop.test")
 		body, send := io.Pipe()
-		response, err := c.Post("https://shop.test/", "application/grpc", body) //nolint:noctx // the rig closes all connections
+		response, err := c.Post("https://shop.test/", "application/grpc", body)
 		must(t, err)
-		defer response.Body.Close() //nolint:errcheck // only read
+		defer response.Body.Close()
 		lines := bufio.NewScanner(response.Body)
 		for _, message := range []string{"one", "two"} {
 			time.Sleep(time.Hour)
@@ -275,7 +275,7 @@ func websocketEcho(w http.ResponseWriter, q *http.Request) {
 	if err != nil {
 		return
 	}
-	defer c.Close() //nolint:errcheck // the test notices
+	defer c.Close()
 	_, _ = io.WriteString(c, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: "+q.Header.Get("Upgrade")+"\r\n\r\nhello")
 	_, _ = io.Copy(c, in)
 }
@@ -290,7 +290,7 @@ func (r *rig) websocket() (c net.Conn, ping func(message string)) {
 	_, err := io.WriteString(c, upgradeRequest("websocket")+"early")
 	must(r.t, err)
 	in := bufio.NewReader(c)
-	if got := read(http.ReadResponse(in, nil)); got.Status != http.StatusSwitchingProtocols { //nolint:bodyclose // read does
+	if got := read(http.ReadResponse(in, nil)); got.Status != http.StatusSwitchingProtocols {
 		r.t.Fatalf("upgrade: %+v", got)
 	}
 	expect := func(want string) {
@@ -301,7 +301,7 @@ func (r *rig) websocket() (c net.Conn, ping func(message string)) {
 	}
 	expect("helloearly")
 	return c, func(message string) {
-		go io.WriteString(c, message) //nolint:errcheck // expect notices
+		go io.WriteString(c, message)
 		expect(message)
 	}
 }

@@ -24,6 +24,10 @@ const (
 	maxHeaderBytes = 64 << 10
 	// maxStreams is the number of concurrent requests on one HTTP/2 connection.
 	maxStreams = 128
+	// uploadWindow and downloadWindow are what the router buffers for one HTTP/2 stream from a client and from a task. A
+	// client's connection has twice the former, so that one stalled upload does not block its other streams.
+	uploadWindow, downloadWindow = 512 << 10, 256 << 10
+	maxFrameBytes                = 64 << 10
 	// maxAttempts is the number of tasks that one request is tried on.
 	maxAttempts = 3
 	// maxPooled is the number of unused connections to one task.

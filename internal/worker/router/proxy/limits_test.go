@@ -39,23 +39,42 @@ func TestSilentClients(t *testing.T) {
 	})
 }
 
+// A client that does not read ties up little memory, and not for long.
 func TestStalledDownload(t *testing.T) {
 	eachVersion(t, func(t *testing.T, r *rig, c *http.Client) {
-		ended := make(chan struct{})
-		r.route("web", Service{Tasks: []Task{r.task("web", 1, func(w http.ResponseWriter, _ *http.Request) {
-			defer close(ended)
-			for chunk := make([]byte, 32<<10); ; {
+		c.Transport.(*http.Transport).HTTP2 = &http.HTTP2Config{MaxReceiveBufferPerStream: pipeBytes}
+		written := make(chan int)
+		task := r.task("web", 1, func(w http.ResponseWriter, _ *http.Request) {
+			for total, chunk := 0, make([]byte, 32<<10); ; total += len(chunk) {
 				if _, err := w.Write(chunk); err != nil {
+					written <- total
 					return
 				}
 			}
-		})}}, "shop.test")
-		response, err := c.Get("https://shop.test/") //nolint:noctx // the rig closes all connections
-		must(t, err)
-		defer response.Body.Close() //nolint:errcheck // only read
-		start := time.Now()
-		<-ended
-		wantElapsed(t, "the stalled download", start, progressTimeout)
+		})
+		for _, protocol := range []Protocol{HTTP, H2C} {
+			r.route("web", Service{Protocol: protocol, Tasks: []Task{task}}, "shop.test")
+			response, err := c.Get("https://shop.test/")
+			must(t, err)
+			start := time.Now()
+			if total := <-written; total > 512<<10 {
+				t.Errorf("%s: %d bytes were buffered", protocol, total)
+			}
+			wantElapsed(t, "the stalled download", start, progressTimeout)
+			_ = response.Body.Close()
+		}
+	})
+}
+
+func TestStalledTaskDoesNotBlockOtherUploads(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		r.route("stalled", Service{Tasks: []Task{r.task("stalled", 1, func(http.ResponseWriter, *http.Request) { time.Sleep(time.Minute) })}},
+			"shop.test/stalled")
+		r.route("web", Service{Tasks: []Task{r.task("web", 2, echo)}}, "shop.test")
+		c, body, start := r.client(visitor, 2), strings.Repeat("x", 4<<20), time.Now()
+		async(func() result { return do(c, http.MethodPut, "https://shop.test/stalled", strings.NewReader(body)) })
+		wantStatus(t, "the other upload", do(c, http.MethodPut, "https://shop.test/", strings.NewReader(body)), http.StatusOK)
+		wantElapsed(t, "the other upload", start, 0)
 	})
 }
 

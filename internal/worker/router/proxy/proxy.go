@@ -63,7 +63,10 @@ func (p *Proxy) Run(ctx context.Context) error {
 	server := &http.Server{
 		Handler:           http.HandlerFunc(p.serve),
 		ReadHeaderTimeout: headerTimeout, IdleTimeout: idleTimeout, MaxHeaderBytes: maxHeaderBytes,
-		HTTP2:                        &http.HTTP2Config{MaxConcurrentStreams: maxStreams, WriteByteTimeout: progressTimeout},
+		HTTP2: &http.HTTP2Config{
+			MaxConcurrentStreams: maxStreams, WriteByteTimeout: progressTimeout, MaxReadFrameSize: maxFrameBytes,
+			MaxReceiveBufferPerStream: uploadWindow, MaxReceiveBufferPerConnection: 2 * uploadWindow,
+		},
 		DisableGeneralOptionsHandler: true,
 		ErrorLog:                     slog.NewLogLogger(panicsOnly{p.opts.Log.Handler()}, slog.LevelError),
 		ConnContext:                  withConn,
@@ -73,7 +76,7 @@ func (p *Proxy) Run(ctx context.Context) error {
 	p.clients.closeAll()
 	p.Update(Update{Complete: true}) // closes the pooled connections
 	if ctx.Err() != nil {
-		return nil //nolint:nilerr // shutdown was requested
+		return nil
 	}
 	return err
 }

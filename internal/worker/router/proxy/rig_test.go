@@ -142,9 +142,9 @@ func (r *rig) serveTask(t Task, h http.HandlerFunc, secure *tls.Config) {
 	s.Protocols.SetHTTP2(true)
 	s.Protocols.SetUnencryptedHTTP2(true)
 	if secure != nil {
-		go s.ServeTLS(l, "", "") //nolint:errcheck // ends when closed
+		go s.ServeTLS(l, "", "")
 	} else {
-		go s.Serve(l) //nolint:errcheck // ends when closed
+		go s.Serve(l)
 	}
 	r.onClose(func() { _ = s.Close() })
 	r.mu.Lock()
@@ -258,21 +258,21 @@ func read(response *http.Response, err error) result {
 	if err != nil {
 		return result{Err: err}
 	}
-	defer response.Body.Close() //nolint:errcheck // only read
+	defer response.Body.Close()
 	body, err := io.ReadAll(response.Body)
 	return result{Status: response.StatusCode, Header: response.Header, Trailer: response.Trailer, Body: string(body), Err: err}
 }
 
 // do sends a request. headers are names and values in turn.
 func do(c *http.Client, method, url string, body io.Reader, headers ...string) result {
-	q, err := http.NewRequest(method, url, body) //nolint:noctx // the rig closes all connections
+	q, err := http.NewRequest(method, url, body)
 	if err != nil {
 		return result{Err: err}
 	}
 	for pair := range slices.Chunk(headers, 2) {
 		q.Header[pair[0]] = append(q.Header[pair[0]], pair[1])
 	}
-	return read(c.Do(q)) //nolint:bodyclose // read does
+	return read(c.Do(q))
 }
 
 func get(c *http.Client, url string, headers ...string) result {
@@ -281,8 +281,8 @@ func get(c *http.Client, url string, headers ...string) result {
 
 // raw writes a request verbatim and reads the response.
 func raw(c net.Conn, request string) result {
-	go io.WriteString(c, request)                           //nolint:errcheck // the proxy may respond and close first
-	return read(http.ReadResponse(bufio.NewReader(c), nil)) //nolint:bodyclose // read does
+	go io.WriteString(c, request)
+	return read(http.ReadResponse(bufio.NewReader(c), nil))
 }
 
 // async runs a request in the background, and returns once it is blocked or done.

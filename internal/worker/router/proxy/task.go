@@ -60,6 +60,7 @@ func newTask(p *Proxy, spec taskSpec) *task {
 		Protocols: protocols, DialContext: dial, DialTLSContext: dial, DisableCompression: true,
 		MaxIdleConnsPerHost: maxPooled, IdleConnTimeout: pooledTimeout, MaxResponseHeaderBytes: maxHeaderBytes,
 		ResponseHeaderTimeout: spec.timeout, ExpectContinueTimeout: time.Second,
+		HTTP2: &http.HTTP2Config{MaxReceiveBufferPerStream: downloadWindow, MaxReadFrameSize: maxFrameBytes},
 	}
 	return t
 }

@@ -46,7 +46,7 @@ func (x *exchange) upgrade(t *task, out *http.Request) error {
 			_ = backend.Close()
 		}
 	}()
-	response, fromBackend, err := exchangeHeaders(backend, out, t.timeout)
+	response, fromBackend, err := exchangeHeaders(backend, out, t.timeout) //nolint:bodyclose // its connection is closed
 	if err != nil {
 		return err
 	}
