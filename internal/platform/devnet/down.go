@@ -13,6 +13,7 @@ import (
 
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/platform/process"
+	"github.com/skep-dev/skep/internal/platform/programs"
 )
 
 // Kill sends SIGKILL to a node's daemon; its containers keep running. If everything is set, it simulates a power
@@ -75,13 +76,16 @@ func (s *Swarm) removeCgroups(ctx context.Context, n Node) error {
 }
 
 // owns returns a predicate that matches a node's processes: its daemon, those in its network namespace
-// (containerd, shims) and those in its cgroups (containers).
+// (containerd, shims), those in its cgroups (containers) and its routers.
 func (s *Swarm) owns(n Node) func(process.Entry) bool {
 	inode := netnsInode(n.NetNS)
 	daemon, _ := process.ReadPIDFile(n.pidFile()) // it may have none
 	cgroup := s.cgroup() + "/" + n.Name
 	return func(e process.Entry) bool {
 		if inode != 0 && e.NetNS == inode || e.Process == daemon {
+			return true
+		}
+		if len(e.Args) == 2 && filepath.Base(e.Args[0]) == programs.Router && strings.HasPrefix(e.Args[1], n.ExecRoot()+"/") {
 			return true
 		}
 		return slices.ContainsFunc(e.Cgroups, func(c string) bool { return c == cgroup || strings.HasPrefix(c, cgroup+"/") })
