@@ -64,8 +64,12 @@ func TestRouterProcess(t *testing.T) {
 		name string
 		run  func(*testing.T)
 	}{
-		{"confinement", s.confinement}, {"logs and metrics", s.logsAndMetrics}, {"killed without a manager", s.killed},
-		{"daemon restart and upgrade", s.upgrade}, {"changed port", s.changedPort}, {"end", s.end},
+		{"confinement", s.confinement},
+		{"logs and metrics", s.logsAndMetrics},
+		{"killed without a manager", s.killed},
+		{"daemon restart and upgrade", s.upgrade},
+		{"changed port", s.changedPort},
+		{"end", s.end},
 	} {
 		if !t.Run(step.name, step.run) {
 			return

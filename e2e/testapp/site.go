@@ -33,7 +33,7 @@ func site(ctx context.Context) error {
 			delay, _ := time.ParseDuration(r.URL.Query().Get("delay"))
 			time.Sleep(delay)
 			w.Header().Set("Content-Type", "text/plain")
-			fmt.Fprintf(w, "%s %s %d\n", host, r.Header.Get("X-Forwarded-For"), size) //nolint:gosec // plain text
+			fmt.Fprintf(w, "%s %s %d\n", host, r.Header.Get("X-Forwarded-For"), size)
 		}
 	})
 	context.AfterFunc(ctx, func() { os.Exit(0) })
@@ -45,7 +45,7 @@ func echoAfterUpgrade(w http.ResponseWriter, r *http.Request) {
 	if err != nil {
 		return
 	}
-	defer c.Close() //nolint:errcheck // the client notices
+	defer c.Close()
 	fmt.Fprintf(c, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: %s\r\n\r\n", r.Header.Get("Upgrade"))
 	_, _ = io.Copy(c, in)
 }

@@ -76,8 +76,12 @@ func makeRouterNamespace(path string) error {
 		return err
 	}
 	return kernel.WithinPath(path, func(netns.NsHandle) error {
-		return kernel.Sysctls([2]string{"net/ipv4/ip_forward", "0"}, [2]string{"net/ipv4/conf/default/forwarding", "0"},
-			[2]string{"net/ipv6/conf/all/forwarding", "0"})
+		return kernel.Sysctls(
+			[2]string{"net/ipv4/ip_forward", "0"}, [2]string{"net/ipv4/conf/default/forwarding", "0"},
+			[2]string{"net/ipv6/conf/all/forwarding", "0"},
+			// Each request in flight to a task and each websocket needs a source port.
+			[2]string{"net/ipv4/ip_local_port_range", "1024\t65535"}, [2]string{"net/ipv4/tcp_tw_reuse", "1"},
+		)
 	})
 }
 

@@ -6,7 +6,6 @@ import (
 	"sync/atomic"
 
 	"github.com/skep-dev/skep/internal/core/names"
-
 	"github.com/skep-dev/skep/internal/platform/detached"
 )
 

@@ -53,7 +53,8 @@ type supervisor struct {
 // Run keeps a router process running while the node routes, until ctx is done. The processes outlive Run.
 func (r *Router) Run(ctx context.Context) error {
 	s := &supervisor{
-		Router: r, ports: ports{}, starts: backoff.New(backoff.Policy{First: time.Millisecond, Max: 5 * time.Second, Growth: 4, Good: checkEvery}),
+		Router: r, ports: ports{},
+		starts: backoff.New(backoff.Policy{First: time.Millisecond, Max: 5 * time.Second, Growth: 4, Good: checkEvery}),
 	}
 	defer s.close()
 	s.recover(ctx)
@@ -65,7 +66,7 @@ func (r *Router) Run(ctx context.Context) error {
 		}
 		fault := s.reconcile(ctx, updates, periodic)
 		if ctx.Err() != nil {
-			return nil //nolint:nilerr // shutdown was requested
+			return nil
 		}
 		if fault != nil && fmt.Sprint(r.Fault()) != fault.Error() {
 			r.cfg.Log.LogAttrs(ctx, slog.LevelError, "the HTTPS router does not serve all routes", slog.Any("error", fault))

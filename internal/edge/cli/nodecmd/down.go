@@ -260,7 +260,8 @@ func cleanUp(ctx context.Context, a *cmdutil.App, i installation) error {
 	return removeFile(i.socket())
 }
 
-// helperOf reports whether a process is a containerd, shim, WireGuard device, DNS helper or router running under one of dirs.
+// helperOf reports whether a process is a containerd, shim, WireGuard device, DNS helper or router running under one of
+// dirs.
 func helperOf(e process.Entry, dirs ...string) bool {
 	if len(e.Args) == 0 {
 		return false
