@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -39,6 +38,7 @@ services:
 // is lost, every order is stored once, and the websockets of another service stay open.
 func TestHundredReleases(t *testing.T) {
 	harness.SkipUnlessFull(t)
+	programs := t.TempDir() // outlives the swarm
 	s := harness.NewSwarm(t, 3, 1)
 	s.LoadImages(t)
 	lan, roots, p := s.NewExternalHost(t), s.EnableHTTPS(t, "m1"), s.NewProject(t, "shop", "")
@@ -83,7 +83,7 @@ func TestHundredReleases(t *testing.T) {
 			s.Docker(t, "m1", "node", "update", "--availability", "drain", tasks[0].Node)
 			s.WantRunning(t, "m1", "shop_web", 2, time.Minute)
 		case 50:
-			replaceDaemons(t, s)
+			replaceDaemons(t, s, programs)
 		case 75:
 			killLeader(t, s)
 		}
@@ -138,14 +138,9 @@ func chat(ctx context.Context, t *testing.T, transport *http.Transport, node str
 	}
 }
 
-// replaceDaemons restarts each daemon from a copy of the programs, as a package upgrade does.
-func replaceDaemons(t *testing.T, s *harness.Swarm) {
+// replaceDaemons restarts each daemon from a copy of the programs in dir, as a package upgrade does.
+func replaceDaemons(t *testing.T, s *harness.Swarm, dir string) {
 	t.Helper()
-	dir, err := os.MkdirTemp("", "skep-copy")
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = os.RemoveAll(dir) })
 	harness.Run(t, "sh", "-ec", `cd "$(dirname "$1")"; cp skep skep-* containerd-shim-* "$2"; echo >>"$2/skep-router"`, "sh", harness.SkepBinary(t), dir)
 	for _, n := range s.Nodes {
 		if err := unix.Kill(n.PID, unix.SIGTERM); err != nil {

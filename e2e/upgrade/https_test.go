@@ -30,8 +30,8 @@ func TestUpgradeToRouter(t *testing.T) {
 		return harness.Run(t, "sh", "-c", `cd "$1" && $0 -H unix://$2 `+command, old, dir, u.Node(t, "m1").Socket)
 	}
 	byOld("team add shop")
-	byOld("policy export --all > policy.yaml")
 	u.Docker(t, "m1", "network", "create", "-d", "overlay", "--label", "skep.closed=true", "shop_net")
+	byOld("policy export --all > policy.yaml")
 	u.CreateService(t, "m1", "shop_web", []string{"--quiet", "--network", "shop_net", "--constraint", "node.hostname==w1"}, "serve")
 	task := u.WantRunning(t, "m1", "shop_web", 1, time.Minute)[0].ID
 	upgradeNode := func(n string) {

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/routes"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -170,7 +171,7 @@ func ownStatus(c routes.Claim, now time.Time) *skepv1.CertificateStatus {
 		out.Notes = []string{"secret " + c.Own + " does not exist: create it, or remove the label skep.https.certificate"}
 		return out
 	}
-	replace := "replace it with `skep secret rotate " + c.Own + " < FILE`"
+	replace := "replace it with `skep secret rotate " + model.NameOf(c.Secret) + " < FILE`"
 	b, err := parseBundle(c.Secret.GetSpec().GetData())
 	if err == nil {
 		err = b.check(c.Host)

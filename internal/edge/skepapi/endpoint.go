@@ -9,6 +9,8 @@ import (
 	"strings"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 
@@ -118,7 +120,11 @@ func onLeader[Req, Resp any](
 		}
 		ctx, cancel := context.WithTimeout(r.Context(), cluster.RequestTimeout)
 		defer cancel()
-		return serve(ctx, leader, r, req)
+		resp, err := serve(ctx, leader, r, req)
+		if s := status.Convert(err); s.Code() == codes.Unimplemented && strings.HasPrefix(s.Message(), "unknown ") { // gRPC's own text
+			err = model.Errorf(model.Unimplemented, "the leader runs an older version of Skep, which lacks this feature: upgrade all managers first")
+		}
+		return resp, err
 	})
 }
 

@@ -93,6 +93,9 @@ func selectClaims(s *store.Snapshot, req *skepv1.RenewCertificatesRequest) ([]ro
 		return nil, model.Errorf(model.NotFound, "no service has a route for %s: see `skep https ls`", host)
 	}
 	if own := claims[i].Own; own != "" {
+		if secret := claims[i].Secret; secret != nil { // the label may omit the stack's prefix
+			own = model.NameOf(secret)
+		}
 		return nil, model.Errorf(model.Precondition, "the certificate of %s is from secret %s: replace it with `skep secret rotate %[2]s < FILE`",
 			host, own)
 	}
