@@ -19,7 +19,7 @@ func TestManual(t *testing.T) {
 	shell(t, []string{"SOURCE_DATE_EPOCH=1766500000"}, `tools/shop-images.sh; packaging/package.sh "$2" bin "$1" deb`, dir, runtime.GOARCH)
 	for page, wants := range map[string][]string{
 		"first-steps.md": {"Hello from task hello_web.1.", "5/5", "Nothing is wrong.", "host-mode port already in use on 1 node"},
-		"tutorial.md":    {`{"order": 1, "release": "1"}`, "Nothing is wrong.", "POST /orders"},
+		"tutorial.md":    {`{"order": 1, "release": "1"}`, "Nothing is wrong.", "POST shop.localhost/orders"},
 	} {
 		t.Run(page, func(t *testing.T) {
 			script := filepath.Join(dir, page+".sh")

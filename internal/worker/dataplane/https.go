@@ -69,8 +69,8 @@ func (d *Dataplane) AttachRouter(ctx context.Context, links []runtime.OverlayReq
 	return joined, errors.Join(errs...)
 }
 
-// makeRouterNamespace creates a namespace that does not forward packets between the networks of different teams. A new
-// namespace inherits the host's setting.
+// makeRouterNamespace creates a namespace that does not forward packets between the networks of different teams, and
+// accepts none in one network that claim to come from another. A new namespace inherits the host's settings.
 func makeRouterNamespace(path string) error {
 	if err := kernel.MakeNamespace(path); err != nil {
 		return err
@@ -79,6 +79,7 @@ func makeRouterNamespace(path string) error {
 		return kernel.Sysctls(
 			[2]string{"net/ipv4/ip_forward", "0"}, [2]string{"net/ipv4/conf/default/forwarding", "0"},
 			[2]string{"net/ipv6/conf/all/forwarding", "0"},
+			[2]string{"net/ipv4/conf/all/rp_filter", "1"}, [2]string{"net/ipv4/conf/default/rp_filter", "1"},
 			// Each request in flight to a task and each websocket needs a source port.
 			[2]string{"net/ipv4/ip_local_port_range", "1024\t65535"}, [2]string{"net/ipv4/tcp_tw_reuse", "1"},
 		)

@@ -57,6 +57,8 @@ type network struct{ broken atomic.Bool }
 func (*network) RouterNamespace() string { return "/proc/thread-self/ns/net" }
 func (*network) DetachRouter() error     { return nil }
 
+func (*network) SetRouterPorts(*skepv1.RouterSettings) {}
+
 func (n *network) AttachRouter(context.Context, []runtime.OverlayRequest) ([]string, error) {
 	if n.broken.Load() {
 		return nil, errors.New("join network front: no such device")
@@ -257,7 +259,10 @@ func TestFaultsAreRetried(t *testing.T) {
 	r.wantFault("join network front")
 	must(t, other.Close())
 	r.network.broken.Store(false)
-	r.eventually("the faults are gone", func() bool { return r.Fault() == nil })
+	r.eventually("the faults are gone, although updates keep coming", func() bool {
+		must(t, r.Apply(t.Context(), new(skepv1.RouterUpdate)))
+		return r.Fault() == nil
+	})
 	r.wantServed(r.connect(), "a")
 	six, err := new(net.Dialer).DialContext(t.Context(), "tcp", "[::1]:80")
 	must(t, err)

@@ -48,6 +48,8 @@ type supervisor struct {
 	starts     *backoff.Backoff
 	nextStart  time.Time
 	startFault error
+	// nextCheck is when the processes are checked and faults are retried.
+	nextCheck time.Time
 }
 
 // Run keeps a router process running while the node routes, until ctx is done. The processes outlive Run.
@@ -58,7 +60,8 @@ func (r *Router) Run(ctx context.Context) error {
 	}
 	defer s.close()
 	s.recover(ctx)
-	for periodic := true; ; {
+	for {
+		periodic := !time.Now().Before(s.nextCheck)
 		queue := r.takeQueue()
 		var updates []proxy.Update
 		for _, q := range queue {
@@ -75,30 +78,38 @@ func (r *Router) Run(ctx context.Context) error {
 		for _, q := range queue {
 			close(q.done)
 		}
-		periodic = s.wait(ctx, fault)
+		if due := time.Now().Add(s.interval(fault)); periodic || due.Before(s.nextCheck) { // updates must not postpone it
+			s.nextCheck = due
+		}
+		s.wait(ctx, s.config != nil || fault != nil)
 	}
 }
 
-// wait serves scrapes until there is work. It returns true if the reason is the timer.
-func (s *supervisor) wait(ctx context.Context, fault error) (periodic bool) {
-	var timer <-chan time.Time
+// interval returns the time until the next check.
+func (s *supervisor) interval(fault error) time.Duration {
 	switch {
-	case s.config == nil && fault == nil:
 	case time.Now().Before(s.nextStart):
-		timer = time.After(min(time.Until(s.nextStart), retryEvery))
+		return min(time.Until(s.nextStart), retryEvery)
 	case fault != nil || s.active == nil:
-		timer = time.After(retryEvery)
-	default:
-		timer = time.After(checkEvery)
+		return retryEvery
+	}
+	return checkEvery
+}
+
+// wait serves scrapes until there is work or, with checks, until the next one is due.
+func (s *supervisor) wait(ctx context.Context, checks bool) {
+	var timer <-chan time.Time
+	if checks {
+		timer = time.After(time.Until(s.nextCheck))
 	}
 	for {
 		select {
 		case <-ctx.Done():
-			return false
+			return
 		case <-s.work:
-			return false
+			return
 		case <-timer:
-			return true
+			return
 		case result := <-s.metrics.scrapes:
 			result <- s.load(ctx)
 		}

@@ -77,11 +77,14 @@ func (x *exchange) outgoing(rest, upgrade string) *http.Request {
 func (x *exchange) attempt(t *task, out *http.Request, upgrade bool) (err error) {
 	start := time.Now()
 	x.taskName = t.Name
+	endless := false
 	defer func() {
 		if err != nil {
 			x.status = x.statusOf(err)
 		}
-		t.finish(start, x.status)
+		if !endless {
+			t.finish(start, x.status)
+		}
 	}()
 	if upgrade {
 		return x.upgrade(t, out)
@@ -94,6 +97,11 @@ func (x *exchange) attempt(t *task, out *http.Request, upgrade bool) (err error)
 		x.upload.finish() // the HTTP/2 transport would wait for it
 		_ = response.Body.Close()
 	}()
+	// Like a websocket, a subscription to events must not delay the task's stop. An event stream in response to another
+	// method is the result of a request, and ends.
+	if endless = out.Method == http.MethodGet && strings.HasPrefix(response.Header.Get("Content-Type"), "text/event-stream"); endless {
+		t.finish(start, response.StatusCode)
+	}
 	return x.relay(response)
 }
 

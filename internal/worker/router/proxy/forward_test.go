@@ -266,6 +266,40 @@ func TestDraining(t *testing.T) {
 }
 
 // websocketEcho switches protocols, greets and echoes.
+func TestSubscriptionsAreNotDrained(t *testing.T) {
+	for method, want := range map[string]int{http.MethodGet: 0, http.MethodPost: 1} {
+		eachVersion(t, func(t *testing.T, r *rig, c *http.Client) {
+			r.route("web", Service{Tasks: []Task{r.task("old", 1, func(w http.ResponseWriter, _ *http.Request) {
+				w.Header().Set("Content-Type", "text/event-stream; charset=utf-8")
+				must(t, http.NewResponseController(w).Flush())
+				time.Sleep(time.Second)
+			})}}, "shop.test")
+			stream := async(func() result { return do(c, method, "https://shop.test/", nil) })
+			synctest.Wait()
+			r.route("web", Service{}, "shop.test")
+			if busy := r.Report().Busy; len(busy) != want {
+				t.Errorf("busy during an event stream for %s: %v", method, busy)
+			}
+			wantStatus(t, "the stream", <-stream, http.StatusOK)
+		})
+	}
+}
+
+// The router gives up an idle connection before a server with a short keep-alive timeout closes it under a request.
+func TestIdleConnectionsAreNotReused(t *testing.T) {
+	eachVersion(t, func(t *testing.T, r *rig, c *http.Client) {
+		task := r.task("web", 1, echo)
+		r.route("web", Service{Tasks: []Task{task}}, "shop.test")
+		for _, pause := range []time.Duration{0, 500 * time.Millisecond, 1900 * time.Millisecond} {
+			time.Sleep(pause)
+			wantStatus(t, "a request", get(c, "https://shop.test/"), http.StatusOK)
+		}
+		if n := r.dialed(task); n != 2 {
+			t.Errorf("%d connections, want a new one only after the long pause", n)
+		}
+	})
+}
+
 func websocketEcho(w http.ResponseWriter, q *http.Request) {
 	if q.Header.Get("Upgrade") == "" {
 		w.WriteHeader(http.StatusUpgradeRequired)

@@ -13,8 +13,9 @@ const (
 	// connectTimeout applies to a connection to a task, and avoidFor is how long a task is avoided after a failed one.
 	connectTimeout = time.Second
 	avoidFor       = 10 * time.Second
-	// pooledTimeout closes an unused connection to a task.
-	pooledTimeout = 90 * time.Second
+	// pooledTimeout closes an unused connection to a task. It is below the keep-alive timeouts of common servers, from 2 s
+	// in Gunicorn: a POST that is sent while the server closes the connection cannot be repeated.
+	pooledTimeout = time.Second
 	// holdTimeout is how long a request waits for a ready task, or for its password check.
 	holdTimeout = 10 * time.Second
 )
