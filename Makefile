@@ -227,6 +227,10 @@ bench: deps build ## print the benchmark table and write bench/results (root)
 	@./tools/deps.sh chromium:chromium
 	-SKEP_BENCH=1 $(GO) test -count=1 -v -run '^TestBrowser(Budget|Lines)$$' ./e2e/ui # the web UI's CPU time and memory
 
+.PHONY: bench-router
+bench-router: build ## compare the HTTPS router with the traefik, caddy and nginx that are in PATH, in seven minutes (root)
+	$(GO) run ./bench/router -bin $(BIN)
+
 .PHONY: bench-quick
 bench-quick: deps build ## print the figures that regress most easily, in three minutes (root)
 	$(GO) run ./bench -bin $(BIN) -out $(BIN)/bench -only idle,start,leader,scale,connections -engines skep,runtime -pairs 3 -rounds 5 -nodes 1000
