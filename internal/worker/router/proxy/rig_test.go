@@ -60,8 +60,9 @@ func runLimited(t *testing.T, limits Limits, test func(t *testing.T, r *rig)) {
 		var group sync.WaitGroup
 		group.Go(func() { _ = r.Run(ctx) })
 		for _, number := range []int{80, 443} {
-			r.ports[number] = newPort(number)
-			group.Go(func() { r.Accept(r.ports[number]) })
+			p := newPort(number)
+			r.ports[number] = p
+			group.Go(func() { r.Accept(p) })
 		}
 		defer func() {
 			cancel()
