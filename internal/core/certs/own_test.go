@@ -58,6 +58,8 @@ func TestCheckOwn(t *testing.T) {
 	}{
 		"chain and key":           {slices.Concat(leaf, root, key), "example.com", ""},
 		"reversed, from Windows":  {windows, "shop.example.com", ""},
+		"no final newline":        {slices.Concat(bytes.TrimSpace(leaf), key), "example.com", ""},
+		"a second BOM":            {slices.Concat(key, []byte("\ufeff"), leaf), "example.com", ""},
 		"wildcard":                {slices.Concat(leaf, key), "*.example.com", ""},
 		"two labels below":        {slices.Concat(leaf, key), "a.b.example.com", "not for a.b.example.com"},
 		"wildcard of a subdomain": {slices.Concat(leaf, key), "*.b.example.com", "not for *.b.example.com"},

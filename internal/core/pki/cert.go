@@ -269,7 +269,9 @@ func plainLines(data []byte) []byte {
 		data = []byte(string(utf16.Decode(units)))
 		break
 	}
-	data = bytes.TrimPrefix(data, []byte("\ufeff"))
+	// Concatenated files may each begin with a byte order mark, or lack a final newline.
+	data = bytes.ReplaceAll(data, []byte("\ufeff"), nil)
+	data = bytes.ReplaceAll(data, []byte("----------BEGIN"), []byte("-----\n-----BEGIN"))
 	data = bytes.ReplaceAll(data, []byte("\r\n"), []byte("\n"))
 	lines := bytes.Split(bytes.ReplaceAll(data, []byte("\r"), []byte("\n")), []byte("\n"))
 	for i, line := range lines {
