@@ -22,7 +22,7 @@ func chain() []check {
 		eachEvent(checkLabels),
 		eachEvent(checkNetPolicy),
 		eachService(checkReservedPorts),
-		eachService(checkRoutes),
+		checkRoutes,
 		checkRouteSecrets,
 		eachService(checkBoundPorts),
 		eachService(checkPrivileges),

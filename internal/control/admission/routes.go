@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"time"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/certs"
@@ -13,9 +14,15 @@ import (
 	"github.com/skep-dev/skep/internal/core/teams"
 )
 
-// checkRoutes refuses a service whose routes the router could not serve, also in a rollback. A fault that the stored
-// service has blocks no other change. old is nil for a new service.
-func checkRoutes(ctx context.Context, s *store.Snapshot, old, service *api.Service) error {
+func checkRoutes(ctx context.Context, tx *store.Tx) error {
+	return eachService(func(ctx context.Context, s *store.Snapshot, old, service *api.Service) error {
+		return checkServiceRoutes(ctx, s, old, service, tx.Now())
+	})(ctx, tx)
+}
+
+// checkServiceRoutes refuses a service whose routes the router could not serve, also in a rollback. A fault that the
+// stored service has blocks no other change. old is nil for a new service.
+func checkServiceRoutes(ctx context.Context, s *store.Snapshot, old, service *api.Service, now time.Time) error {
 	if !routes.Labeled(service) {
 		return nil
 	}
@@ -29,11 +36,11 @@ func checkRoutes(ctx context.Context, s *store.Snapshot, old, service *api.Servi
 	}
 	var had []string
 	if routes.Labeled(old) {
-		for _, f := range faultsOf(routes.Preview(s, old)) {
+		for _, f := range faultsOf(routes.Preview(s, old), now) {
 			had = append(had, f.Err.Error())
 		}
 	}
-	for _, f := range faultsOf(routes.Preview(s, service)) {
+	for _, f := range faultsOf(routes.Preview(s, service), now) {
 		if !slices.Contains(had, f.Err.Error()) {
 			return model.Errorf(model.KindOf(f.Err), "service %s: %v", name, f.Err)
 		}
@@ -45,7 +52,7 @@ func checkRoutes(ctx context.Context, s *store.Snapshot, old, service *api.Servi
 func checkRouteSecrets(_ context.Context, tx *store.Tx) error {
 	var names []string
 	for _, e := range tx.Events() {
-		if e.Table == model.Secrets {
+		if e.Table == model.Secrets && (e.Kind != model.Update || model.NameOf(e.Old) != model.NameOf(e.New)) { // not only its labels
 			names = append(names, model.NameOf(cmp.Or(e.Old, e.New)))
 		}
 	}
@@ -55,7 +62,7 @@ func checkRouteSecrets(_ context.Context, tx *store.Tx) error {
 	}
 	owners := teams.Of(s)
 	for _, site := range routes.Sites(s) {
-		for _, f := range faultsOf(site) {
+		for _, f := range faultsOf(site, tx.Now()) {
 			candidates := routes.SecretNames(owners, site.Service.GetSpec().GetAnnotations(), f.Secret)
 			i := slices.IndexFunc(candidates, func(name string) bool { return slices.Contains(names, name) })
 			switch {
@@ -71,9 +78,10 @@ func checkRouteSecrets(_ context.Context, tx *store.Tx) error {
 }
 
 // faultsOf returns the faults of a site, including those of its own certificate.
-func faultsOf(site routes.Site) []routes.Fault {
+func faultsOf(site routes.Site, now time.Time) []routes.Fault {
 	if secret := site.CertificateSecret; secret != nil {
-		if err := certs.CheckOwn(secret.GetSpec().GetData(), site.Hosts()); err != nil {
+		data := secret.GetSpec().GetData()
+		if err := cmp.Or(certs.CheckOwn(data, site.Hosts()), certs.CheckValidity(data, now)); err != nil {
 			return append(site.Faults, routes.Fault{
 				Secret: site.Certificate, Err: model.Invalidf("label %s: secret %s: %v", routes.CertificateLabel, model.NameOf(secret), err),
 			})

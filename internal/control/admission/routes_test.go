@@ -8,11 +8,13 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/features/releases"
 	"github.com/skep-dev/skep/internal/control/features/teamadmin"
+	"github.com/skep-dev/skep/internal/core/certs"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/routes"
 	"github.com/skep-dev/skep/internal/core/stackname"
@@ -160,6 +162,27 @@ func TestGrants(t *testing.T) {
 	_, err = s.grant(revoke)
 	s.want(err, "")
 	s.wantServed("wiki.test=wiki_web")
+}
+
+func TestRotationKeepsAValidCertificate(t *testing.T) {
+	s, _ := newRouteSwarm(t)
+	root, key, err := certs.NewLocalRoot(rand.Reader, "swarm", time.Now().AddDate(-2, 0, 0))
+	s.want(err, "")
+	issued := func(years int) []byte {
+		chain, key, err := certs.IssueLocal(rand.Reader, &skepv1.HTTPSKeys{LocalRoot: root, LocalKey: key}, "wiki.test", time.Now().AddDate(years, 0, 0))
+		s.want(err, "")
+		return append(chain, key...)
+	}
+	created, err := s.ops.CreateSecret(t.Context(), &api.CreateSecretRequest{
+		Spec: &api.SecretSpec{Annotations: &api.Annotations{Name: "wiki_tls"}, Data: issued(0)},
+	})
+	s.want(err, "")
+	s.want(s.create(t.Context(), "wiki_web", routed("wiki.test", routes.CertificateLabel, "tls")), "")
+	for years, want := range map[int]string{-1: "the certificate expired on", 1: "is not valid before"} {
+		_, err := releases.NewRotation(s.state, rand.Reader).Rotate(t.Context(),
+			&skepv1.RotateSecretRequest{SecretId: created.GetSecret().GetId(), Data: issued(years)})
+		s.want(err, want)
+	}
 }
 
 func TestSecretsOfRoutes(t *testing.T) {

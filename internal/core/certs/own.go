@@ -12,6 +12,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/skep-dev/skep/internal/core/pki"
 	"github.com/skep-dev/skep/internal/core/routes"
@@ -28,13 +29,27 @@ type bundle struct {
 }
 
 // CheckOwn returns an error unless data holds a private key and a certificate for it that covers all hosts. The PEM
-// blocks may be in any order. Expiry is not checked, so that a service with an expired certificate can still be changed.
+// blocks may be in any order. CheckValidity checks the dates.
 func CheckOwn(data []byte, hosts []string) error {
 	b, err := parseBundle(data)
 	if err != nil {
 		return err
 	}
 	return b.check(hosts...)
+}
+
+// CheckValidity returns an error if clients would reject the certificate in data at a time because of its dates. It
+// tolerates a clock that is a few minutes behind the authority's.
+func CheckValidity(data []byte, now time.Time) error {
+	switch b, err := parseBundle(data); {
+	case err != nil:
+		return err
+	case !b.leaf.NotAfter.After(now):
+		return fmt.Errorf("the certificate expired on %s: use a current one", date(b.leaf.NotAfter))
+	case b.leaf.NotBefore.After(now.Add(5 * time.Minute)):
+		return fmt.Errorf("the certificate is not valid before %s: use it from then on", date(b.leaf.NotBefore))
+	}
+	return nil
 }
 
 func (b *bundle) check(hosts ...string) error {

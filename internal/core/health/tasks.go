@@ -51,7 +51,7 @@ func faultText(f *skepv1.TaskFault) string {
 		return "logs do not reach the log server: " + f.GetDetail() + "; the node keeps them until its log files rotate"
 	case skepv1.TaskFault_KIND_NOT_LISTENING:
 		return "the router responds with 502, because the task does not listen at " + f.GetDetail() +
-			"; name the port in the label skep.https, as in HOST=8080, and make the program listen at 0.0.0.0"
+			"; the program must listen at 0.0.0.0, at the port in the label skep.https (HOST=PORT)"
 	default:
 		return f.GetDetail()
 	}

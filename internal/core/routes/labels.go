@@ -3,6 +3,7 @@ package routes
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"net/netip"
 	"slices"
 	"strconv"
@@ -77,6 +78,12 @@ func Parse(labels map[string]string) (Spec, error) {
 	s, err := read(labels)
 	if err != nil {
 		return Spec{}, err
+	}
+	for _, key := range slices.Sorted(maps.Keys(labels)) { // it may be a misspelled guard
+		if strings.HasPrefix(key, Label+".") && !slices.ContainsFunc(options(), func(o option) bool { return o.key == key }) {
+			return Spec{}, fmt.Errorf("label %.80s is unknown: the options are redirect, backend, strip, allow, users, certificate and "+
+				"timeout; the port belongs in the label %s, as in HOST=8080", key, Label)
+		}
 	}
 	for _, o := range options() {
 		if _, set := labels[o.key]; set && len(s.Routes) == 0 {

@@ -60,6 +60,7 @@ func TestBadLabels(t *testing.T) {
 		{routes.AllowLabel, "", "it is empty"},
 		{routes.AllowLabel, "10.0.0.0/33", "is not an IP address"},
 		{routes.UsersLabel, "anna:$2y$05$hash", "name of one secret"},
+		{"skep.https.alow", "192.0.2.1", "is unknown"},
 		{routes.TimeoutLabel, "300", "such as 30s"},
 	} {
 		labels := map[string]string{routes.Label: "shop.test"}
