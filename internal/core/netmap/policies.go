@@ -325,7 +325,7 @@ func (m *Map) AdmitRouters(serviceID string, ports []uint32) []Notice {
 func (m *Map) letIn(id string, s *service, network string) map[string][]reach.Port {
 	ports := map[string][]reach.Port{}
 	for _, port := range m.policies.routed[id] {
-		ports[model.RouterService] = append(ports[model.RouterService], reach.Port{Protocol: ipProtocol(api.PortConfig_TCP), From: port, To: port})
+		ports[model.RouterService] = append(ports[model.RouterService], reach.Port{Protocol: reach.TCP, From: port, To: port})
 	}
 	for _, source := range s.wishes.sources {
 		from := []string{""}

@@ -17,7 +17,7 @@ import (
 // otherwise. All teams share the authority's limit for a domain.
 const DefaultWeeklyLimit = 10
 
-// ParseGrant is ParseHost for the host of a grant, which may also be a wildcard for a top-level domain, such as *.internal.
+// ParseGrant is ParseHost for a grant, which may also be a wildcard for a top-level domain, such as *.internal.
 func ParseGrant(text string) (string, error) {
 	domain, wild := strings.CutPrefix(text, wildcard)
 	if host, err := ParseHost("any." + domain); wild && err == nil {
@@ -58,7 +58,7 @@ func CheckOwners(s *store.Snapshot, before teams.Owners) error {
 			return model.Errorf(model.Precondition, "service %s would no longer be served at %s: first remove that route, or grant the host "+
 				"to its stack (skep https grant '%[2]s' --stack %s)", name, host, cmp.Or(after.StackOf(service.GetSpec().GetAnnotations()), name))
 		}
-		for _, written := range strings.Fields(spec.Users + " " + spec.Certificate) {
+		for written := range strings.FieldsSeq(spec.Users + " " + spec.Certificate) {
 			had, _ := findSecret(s.Whole(), before, service.GetSpec().GetAnnotations(), "", written) // nil after an error
 			if has, _ := findSecret(s.Whole(), after, service.GetSpec().GetAnnotations(), "", written); had != nil && has == nil {
 				return model.Errorf(model.Precondition, "the routes of service %s use secret %s, which would belong to another team or to none: "+

@@ -200,7 +200,7 @@ func parsePath(text string) (string, error) {
 	}
 	for segment := range strings.SplitSeq(text, "/") {
 		if segment == "" || segment == "." || segment == ".." {
-			return "", errors.New("a path cannot have empty segments or the segments . and ..")
+			return "", errors.New("a path cannot have empty segments or dot segments")
 		}
 		if strings.ContainsFunc(segment, func(r rune) bool {
 			return !unicode.IsLetter(r) && !unicode.IsDigit(r) && !strings.ContainsRune("-._~@+:", r)

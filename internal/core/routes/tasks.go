@@ -46,7 +46,7 @@ func NetworkOf(s *store.Snapshot, service *api.Service) *api.Network {
 	return choose(list)
 }
 
-// addressOf returns the network through which routers reach a task, and its address there; both are empty if there is none.
+// addressOf returns the network through which routers reach a task, and its address there, or empty strings.
 func addressOf(s *store.Snapshot, t *api.Task) (networkID, address string) {
 	var list []*api.Network
 	for _, a := range t.GetNetworks() {

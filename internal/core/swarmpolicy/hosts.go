@@ -15,7 +15,8 @@ func describeGrant(g *skepv1.HostGrant) Entry {
 	if g.GetNewPerWeek() > 0 {
 		limit = fmt.Sprintf("%d new names a week", g.GetNewPerWeek())
 	}
-	return Entry{Name: g.GetHost(), Team: g.GetTeam(), Stack: g.GetStack(), Settings: settings(teams.Describe(g.GetTeam(), g.GetStack()), limit)}
+	owner := teams.Describe(g.GetTeam(), g.GetStack())
+	return Entry{Name: g.GetHost(), Team: g.GetTeam(), Stack: g.GetStack(), Settings: settings(owner, limit)}
 }
 
 func readGrant(g *skepv1.HostGrant) (*skepv1.HostGrant, error) {
