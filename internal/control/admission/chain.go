@@ -20,6 +20,7 @@ func chain() []check {
 		eachEvent(checkSecretDriver),
 		checkLevel,
 		eachEvent(checkLabels),
+		eachService(checkWorkloadLevel),
 		eachEvent(checkNetPolicy),
 		eachService(checkReservedPorts),
 		checkRoutes,

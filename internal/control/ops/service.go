@@ -22,6 +22,7 @@ func (o *Ops) CreateService(ctx context.Context, req *api.CreateServiceRequest) 
 		return nil, wire.ToStatus(err)
 	}
 	admission.AwaitNetPolicy(ctx, o.state.Unscoped(), spec.GetAnnotations())
+	admission.AwaitWorkloads(ctx, o.state.Unscoped(), spec.GetAnnotations())
 	id, err := o.newID()
 	if err != nil {
 		return nil, wire.ToStatus(err)
@@ -89,6 +90,7 @@ func (o *Ops) UpdateService(ctx context.Context, req *api.UpdateServiceRequest) 
 	if err := admission.ValidateService(spec); err != nil {
 		return nil, wire.ToStatus(err)
 	}
+	admission.AwaitWorkloads(ctx, o.state.Unscoped(), spec.GetAnnotations())
 	var updated *api.Service
 	err := o.update(ctx, func(tx *store.Tx) error {
 		old := tx.Snapshot().Service(req.GetServiceId())
@@ -106,11 +108,15 @@ func (o *Ops) UpdateService(ctx context.Context, req *api.UpdateServiceRequest) 
 		}
 		updated = model.Clone(old)
 		updated.Meta = withVersion(old.GetMeta(), req.GetServiceVersion())
-		if req.GetRollback() == api.UpdateServiceRequest_PREVIOUS {
+		switch {
+		case req.GetRollback() == api.UpdateServiceRequest_PREVIOUS:
 			if err := versions.RollBack(tx, updated); err != nil {
 				return err
 			}
-		} else {
+		case versions.Redundant(old, spec):
+			updated.Spec = spec // it may have new registry credentials
+			return tx.Update(updated)
+		default:
 			versions.ReplaceSpec(tx, updated, spec, req.GetServiceVersion())
 		}
 		if status := updated.GetJobStatus(); model.IsJob(updated.GetSpec()) && status != nil {

@@ -35,6 +35,19 @@ func ReplaceSpec(tx *store.Tx, s *api.Service, spec *api.ServiceSpec, version *a
 	}
 }
 
+// Redundant reports whether an update to spec must leave a service's version, update status and job iteration alone.
+// Both deploy commands send unchanged services, which must not disturb a canary, a move or a scheduled run. Other
+// services behave as in Docker, and so do those with a failed update, which an equal spec resumes.
+func Redundant(s *api.Service, spec *api.ServiceSpec) bool {
+	switch s.GetUpdateStatus().GetState() {
+	case api.UpdateStatus_PAUSED, api.UpdateStatus_ROLLBACK_PAUSED, api.UpdateStatus_ROLLBACK_COMPLETED:
+		return false
+	default:
+		return len(model.WorkloadLabels(spec.GetAnnotations())) > 0 && history.Same(s.GetSpec(), spec) &&
+			(!model.IsJob(spec) || spec.GetAnnotations().GetLabels()[model.ScheduleLabel] != "")
+	}
+}
+
 // RollBack exchanges the service's spec with its previous one.
 func RollBack(tx *store.Tx, s *api.Service) error {
 	if s.GetPreviousSpec() == nil {

@@ -34,9 +34,11 @@ const (
 	LevelTeams Level = 7
 	// LevelHTTPS adds the HTTPS router, its certificates, and the ownership of host names.
 	LevelHTTPS Level = 8
+	// LevelWorkloads adds schedules, moves of tasks, autoscaling, canaries and notifications.
+	LevelWorkloads Level = 9
 
 	// LevelNewest is the newest level that this version supports.
-	LevelNewest = LevelHTTPS
+	LevelNewest = LevelWorkloads
 )
 
 // LevelSpec lists what a level introduces.
@@ -90,6 +92,7 @@ func Levels() []LevelSpec {
 			Level: LevelHTTPS, Since: "0.9.0", Kinds: []string{HTTPSKind, HTTPSKeysKind, HTTPSAccountKind, HTTPSCertificateKind},
 			Settings: []protoreflect.FullName{"skep.v1.SwarmPolicy.hosts"},
 		},
+		{Level: LevelWorkloads, Since: "0.10.0"},
 	}
 }
 

@@ -1,0 +1,56 @@
+package model
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/skep-dev/skep/api"
+)
+
+// The service labels of LevelWorkloads. Each may have settings in labels below it, such as skep.schedule.zone.
+const (
+	ScheduleLabel  = "skep.schedule"
+	ReadyLabel     = "skep.ready"
+	MinReadyLabel  = "skep.min-ready"
+	RebalanceLabel = "skep.rebalance"
+	ScaleLabel     = "skep.scale"
+	NotifyLabel    = "skep.notify"
+	CanaryLabel    = "skep.canary"
+	RollbackLabel  = "skep.rollback"
+	FollowLabel    = "skep.follow"
+	WithLabel      = "skep.with"
+	ApartLabel     = "skep.apart"
+)
+
+// WorkloadLabels returns the keys of a service's labels that need LevelWorkloads, sorted.
+func WorkloadLabels(a *api.Annotations) []string {
+	var keys []string
+	for key := range a.GetLabels() {
+		if slices.ContainsFunc([]string{
+			ScheduleLabel, ReadyLabel, MinReadyLabel, RebalanceLabel, ScaleLabel, NotifyLabel, CanaryLabel, RollbackLabel, FollowLabel,
+			WithLabel, ApartLabel,
+		}, func(label string) bool { return key == label || strings.HasPrefix(key, label+".") }) {
+			keys = append(keys, key)
+		}
+	}
+	slices.Sort(keys)
+	return keys
+}
+
+// NotReady begins the error in the status of a running task whose readiness probe fails.
+const NotReady = "not ready"
+
+// Ready reports whether a task is running and passes its readiness probe, if it has one.
+func Ready(t *api.Task) bool {
+	return t.GetStatus().GetState() == api.TaskState_RUNNING && !strings.HasPrefix(t.GetStatus().GetErr(), NotReady)
+}
+
+// AwaitingPromotion is part of the message in the update status of a service whose canaries are ready and wait for
+// `skep promote`.
+const AwaitingPromotion = "waiting for promotion"
+
+// AwaitsPromotion reports whether the canaries of a service wait for `skep promote`.
+func AwaitsPromotion(s *api.Service) bool {
+	u := s.GetUpdateStatus()
+	return u.GetState() == api.UpdateStatus_UPDATING && strings.Contains(u.GetMessage(), AwaitingPromotion)
+}
