@@ -48,11 +48,13 @@ func (o *Observer) Apply(e model.Event, now time.Time) {
 			o.nodes[n.GetId()] = stamp(now)
 		}
 	case *api.Task:
-		up := func(t *api.Task) bool { return wanted(t) && t.GetStatus().GetState() == api.TaskState_RUNNING }
+		up := func(t *api.Task) bool { return wanted(t) && model.Ready(t) }
 		if t, ok := e.New.(*api.Task); !ok {
 			delete(o.stopped, old.GetId())
 		} else if up(old) && !up(t) {
 			o.stopped[t.GetId()] = stamp(now)
+		} else if up(t) {
+			delete(o.stopped, t.GetId())
 		}
 	}
 }

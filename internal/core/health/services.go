@@ -170,6 +170,8 @@ func (e *evaluation) judgeShortfall(v *service) {
 		v.code = "job-failed"
 	case worst.state == gaveUp:
 		v.code = "gave-up"
+	case e.runs(worst.task):
+		v.code = "tasks-not-ready"
 	case loop != nil:
 		v.code, v.Reason = "crash-loop", loop.String()
 	case worst.state == failing && (!v.updating() || worst.down != nil || e.lasted(since, Grace)),

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/skep-dev/skep/api"
@@ -67,7 +68,10 @@ func hasFailed(t *api.Task) bool {
 }
 
 // serves reports whether a task receives traffic. A task that is stopping does not, although it is still running.
-func (e *evaluation) serves(t *api.Task) bool {
+func (e *evaluation) serves(t *api.Task) bool { return e.runs(t) && model.Ready(t) }
+
+// runs reports whether a task is running and is meant to, whether or not it is ready.
+func (e *evaluation) runs(t *api.Task) bool {
 	return wanted(t) && orch.Runs(t, e.State.Node(t.GetNodeId()))
 }
 
@@ -167,6 +171,11 @@ func (e *evaluation) judge(v *api.Service, s *slot) {
 		s.state, s.task = serving, t
 		return
 	}
+	if t := s.last(e.runs); t != nil {
+		s.state, s.task, s.reason = failing, t, t.GetStatus().GetErr()
+		s.since = timeOf(cmp.Or(e.Observed.GetTaskStopped()[t.GetId()], t.GetMeta().GetUpdatedAt()))
+		return
+	}
 	lost := func(t *api.Task) bool { return isDown(e.State.Node(t.GetNodeId())) }
 	next := s.last(func(t *api.Task) bool { return wanted(t) && !ended(t) && !lost(t) })
 	past := s.byEnd()
@@ -235,7 +244,11 @@ func (e *evaluation) stuck(t *api.Task) string {
 	if !e.lasted(later(model.StatusTime(t), timeOf(t.GetMeta().GetUpdatedAt())), limit) {
 		return ""
 	}
-	return fmt.Sprintf("a task has been in the state %s for more than %s", model.StateName(state), limit)
+	text := fmt.Sprintf("a task has been in the state %s for more than %s", model.StateName(state), limit)
+	if _, probe, ok := strings.Cut(t.GetStatus().GetMessage(), model.NotReady); ok {
+		text += ": " + model.NotReady + probe
+	}
+	return text
 }
 
 // unservedSince returns when a slot stopped serving, as far back as its task history goes. Tasks that failed soon

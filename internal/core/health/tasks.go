@@ -28,12 +28,12 @@ func (e *evaluation) reports() iter.Seq2[*api.Node, *skepv1.NodeReport] {
 	}
 }
 
-// taskFaults yields what nodes report about their own serving tasks.
+// taskFaults yields what nodes report about their own running tasks.
 func (e *evaluation) taskFaults() iter.Seq2[*api.Task, *skepv1.TaskFault] {
 	return func(yield func(*api.Task, *skepv1.TaskFault) bool) {
 		for n, report := range e.reports() {
 			for _, f := range report.GetTasks() {
-				if t := e.State.Task(f.GetTaskId()); t.GetNodeId() == n.GetId() && e.serves(t) && !yield(t, f) {
+				if t := e.State.Task(f.GetTaskId()); t.GetNodeId() == n.GetId() && e.runs(t) && !yield(t, f) {
 					return
 				}
 			}

@@ -109,6 +109,7 @@ func options() []Label {
 		{"post-start", "shell command, or a JSON list of hooks"},
 		{"pre-stop", "shell command, or a JSON list of hooks"},
 		{"privileged", "`true`, `false`"},
+		{"ready", "`http://:PORT/PATH`, `tcp://:PORT`, or a command"},
 		{"security-opt", "list of `no-new-privileges`, `seccomp=…`, `apparmor=PROFILE`, `label=…`, `systempaths=unconfined`"},
 		{"shm-size", "size, such as `1g`"},
 		{"storage-opt", "`size=SIZE`"},

@@ -12,12 +12,14 @@ const (
 	// A node without it ignores all options, as Docker Engines do.
 	OptionsLabel = "skep.options"
 	// OptionsNewest is the generation that this version supports. Adding an option requires a new generation.
-	OptionsNewest = "5"
+	OptionsNewest = "6"
 )
 
 // OptionGeneration returns the generation that introduced the option in a service label.
 func OptionGeneration(label string) int {
 	switch strings.TrimPrefix(label, optionPrefix) {
+	case readyOption:
+		return 6
 	case "userns":
 		return 5
 	case "oom-score-adj", "umask", storageOpt:
@@ -80,6 +82,8 @@ type Options struct {
 
 	// PostStart runs in a new container before its task counts as running, PreStop before the stop signal.
 	PostStart, PreStop []Hook
+	// Ready decides whether the task gets traffic; nil for none.
+	Ready *Probe
 }
 
 // optionReaders returns the parser of each option, keyed by flag.
@@ -120,6 +124,7 @@ func optionReaders(o *Options) map[string]func(value string) error {
 		"device-write-iops":   rates(&o.WriteIOps, count),
 		postStart:             hooks(&o.PostStart),
 		preStop:               hooks(&o.PreStop),
+		readyOption:           probe(&o.Ready),
 	}
 }
 

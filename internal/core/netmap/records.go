@@ -71,7 +71,7 @@ func here(t *api.Task) bool {
 
 // routable reports whether a task may get new connections.
 func routable(t *api.Task) bool {
-	return t.GetStatus().GetState() == api.TaskState_RUNNING && t.GetDesiredState() <= api.TaskState_RUNNING
+	return model.Ready(t) && t.GetDesiredState() <= api.TaskState_RUNNING
 }
 
 // endpoints returns the endpoint records of a task, by network ID.

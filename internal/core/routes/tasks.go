@@ -127,7 +127,7 @@ func Backends(s *store.Snapshot, site Site) []Backend {
 		}
 		slices.Sort(b.Ports)
 		b.Ports = slices.Compact(b.Ports)
-		b.Ready = t.GetStatus().GetState() == api.TaskState_RUNNING && t.GetDesiredState() <= api.TaskState_RUNNING &&
+		b.Ready = model.Ready(t) && t.GetDesiredState() <= api.TaskState_RUNNING &&
 			node.GetStatus().GetState() != api.NodeStatus_DOWN && (b.Port != 0 || !site.NeedsPort())
 		list = append(list, b)
 	}

@@ -16,8 +16,8 @@ import (
 	"github.com/skep-dev/skep/internal/worker/runtime"
 )
 
-// hooksOf returns the service options that a task's existing container was created with.
-func hooksOf(task *api.Task) *model.Options {
+// optionsOf returns the service options that a task's existing container was created with.
+func optionsOf(task *api.Task) *model.Options {
 	o, err := model.ReadOptions(task.GetServiceAnnotations().GetLabels())
 	if err != nil { // created by a version that supports other options
 		return new(model.Options)
@@ -25,13 +25,13 @@ func hooksOf(task *api.Task) *model.Options {
 	return o
 }
 
-func preStop(task *api.Task) []model.Hook { return hooksOf(task).PreStop }
+func preStop(task *api.Task) []model.Hook { return optionsOf(task).PreStop }
 
 // postStart runs the service's post_start hooks in a newly started container, and stops the container if one fails.
 // If the daemon restarts partway, the hooks start over, so one may run twice. They never rerun once all have
 // finished, which is recorded by the PID in the task's status.
 func (m *managed) postStart(ctx context.Context, task *api.Task, id string) error {
-	hooks := hooksOf(task).PostStart
+	hooks := optionsOf(task).PostStart
 	if len(hooks) == 0 || m.status().GetContainer().GetPid() != 0 {
 		return nil
 	}
@@ -104,24 +104,32 @@ func (m *managed) beforeStop(ctx context.Context, task *api.Task, id string, hoo
 // runHooks runs hooks one after the other until one fails.
 func (m *managed) runHooks(ctx context.Context, when, id string, hooks []model.Hook) error {
 	for _, h := range hooks {
-		exec, err := m.w.cfg.Engine.ExecCreate(ctx, id, &container.ExecCreateRequest{
-			Cmd: h.Command, User: h.User, WorkingDir: h.WorkingDir, Env: h.Environment, Privileged: h.Privileged,
-			AttachStdout: true, AttachStderr: true,
-		})
-		out := new(tail)
-		if err == nil {
-			err = m.w.cfg.Engine.ExecStart(ctx, exec, runtime.Stdio{Stdout: out, Stderr: out})
+		if err := m.runCommand(ctx, when+" hook", id, h); err != nil {
+			return err
 		}
-		if err != nil {
-			return fmt.Errorf("%s hook: %w", when, err)
-		}
-		ended, err := m.w.cfg.Engine.ExecInspect(ctx, exec)
-		if err != nil {
-			return fmt.Errorf("%s hook: %w", when, err)
-		}
-		if code := ended.ExitCode; code != nil && *code != 0 {
-			return errors.New(strings.TrimSuffix(fmt.Sprintf("%s hook exited with status %d: %s", when, *code, out), ": "))
-		}
+	}
+	return nil
+}
+
+// runCommand runs a command in a container. Errors begin with what, and end with the command's output.
+func (m *managed) runCommand(ctx context.Context, what, id string, h model.Hook) error {
+	exec, err := m.w.cfg.Engine.ExecCreate(ctx, id, &container.ExecCreateRequest{
+		Cmd: h.Command, User: h.User, WorkingDir: h.WorkingDir, Env: h.Environment, Privileged: h.Privileged,
+		AttachStdout: true, AttachStderr: true,
+	})
+	out := new(tail)
+	if err == nil {
+		err = m.w.cfg.Engine.ExecStart(ctx, exec, runtime.Stdio{Stdout: out, Stderr: out})
+	}
+	if err != nil {
+		return fmt.Errorf("%s: %w", what, err)
+	}
+	ended, err := m.w.cfg.Engine.ExecInspect(ctx, exec)
+	if err != nil {
+		return fmt.Errorf("%s: %w", what, err)
+	}
+	if code := ended.ExitCode; code != nil && *code != 0 {
+		return errors.New(strings.TrimSuffix(fmt.Sprintf("%s exited with status %d: %s", what, *code, out), ": "))
 	}
 	return nil
 }

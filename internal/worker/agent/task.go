@@ -359,6 +359,11 @@ func (m *managed) start(ctx context.Context, task *api.Task) (*api.TaskStatus, e
 	if c, err = m.up(ctx, task, c.ID); err != nil {
 		return nil, err
 	}
+	if c.State.Running && optionsOf(task).Ready != nil {
+		if c, err = m.watch(ctx, task, c); err != nil {
+			return nil, err
+		}
+	}
 	if !c.State.Running {
 		return m.ended(ctx, task, c)
 	}
@@ -442,14 +447,7 @@ func (m *managed) observe(ctx context.Context, task *api.Task) (*api.TaskStatus,
 		return nil, errors.New("the task's container is gone")
 	}
 	if c.State.Running {
-		exit, err := m.w.cfg.Engine.Wait(ctx, c.ID, container.WaitConditionNotRunning)
-		if err != nil {
-			return nil, err
-		}
-		if err := m.watch(ctx, task, c, exit); err != nil {
-			return nil, err
-		}
-		if c, err = m.w.cfg.Engine.Inspect(ctx, c.ID); err != nil {
+		if c, err = m.watch(ctx, task, c); err != nil {
 			return nil, err
 		}
 		if c.State.Running {
@@ -459,32 +457,36 @@ func (m *managed) observe(ctx context.Context, task *api.Task) (*api.TaskStatus,
 	return m.ended(ctx, task, c)
 }
 
-// watch returns when the container has ended; an unhealthy one is stopped.
-func (m *managed) watch(ctx context.Context, task *api.Task, c *container.InspectResponse, exit <-chan runtime.WaitResult) error {
-	if c.State.Health == nil {
-		select {
-		case <-exit:
-			return nil
-		case <-ctx.Done():
-			return ctx.Err()
-		}
+// watch returns the container when it has ended or, if the task is starting, has passed its readiness probe. An
+// unhealthy container is stopped.
+func (m *managed) watch(ctx context.Context, task *api.Task, c *container.InspectResponse) (*container.InspectResponse, error) {
+	exit, err := m.w.cfg.Engine.Wait(ctx, c.ID, container.WaitConditionNotRunning)
+	if err != nil {
+		return nil, err
 	}
-	tick := time.NewTicker(time.Second)
-	defer tick.Stop()
+	var checkHealth <-chan time.Time
+	if c.State.Health != nil {
+		checkHealth = time.Tick(time.Second)
+	}
+	ready, stop := m.startProbes(ctx, task, c)
+	defer stop()
 	for {
 		select {
 		case <-exit:
-			return nil
+			return m.w.cfg.Engine.Inspect(ctx, c.ID)
 		case <-ctx.Done():
-			return ctx.Err()
-		case <-tick.C:
+			return nil, ctx.Err()
+		case failure := <-ready.results:
+			if ready.observe(task, failure) {
+				return m.w.cfg.Engine.Inspect(ctx, c.ID)
+			}
+		case <-checkHealth:
 			now, err := m.w.cfg.Engine.Inspect(ctx, c.ID)
 			if err != nil {
-				return err
+				return nil, err
 			}
 			if now.State.Health != nil && now.State.Health.Status == container.Unhealthy {
-				_, err := m.killUnhealthy(ctx, task, c.ID)
-				return err
+				return m.killUnhealthy(ctx, task, c.ID)
 			}
 		}
 	}

@@ -1,0 +1,82 @@
+package agent
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/moby/moby/api/types/container"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/lifecycle"
+	"github.com/skep-dev/skep/internal/core/model"
+)
+
+// readiness turns the results of a task's probes into its status. It belongs to the task's loop.
+type readiness struct {
+	m *managed
+	// results is nil if the task has no probe.
+	results chan error
+	verdict lifecycle.Readiness
+	// nextReport is the earliest time at which a starting task reports why it is not ready.
+	nextReport time.Time
+}
+
+// startProbes probes a task's container until stop is called. The verdict continues from the task's status, which
+// outlives the daemon.
+func (m *managed) startProbes(ctx context.Context, task *api.Task, c *container.InspectResponse) (r *readiness, stop func()) {
+	r = &readiness{m: m, verdict: lifecycle.Readiness{Ready: model.Ready(task)}, nextReport: time.Now().Add(firstProgress)}
+	probe := optionsOf(task).Ready
+	if probe == nil {
+		return r, func() {}
+	}
+	first := lifecycle.ProbeEvery
+	if task.GetStatus().GetState() < api.TaskState_RUNNING {
+		first = firstProbe
+	}
+	r.results = make(chan error)
+	ctx, cancel := context.WithCancel(ctx)
+	var probing sync.WaitGroup
+	probing.Go(func() { (&prober{m: m, probe: probe, container: c}).run(ctx, first, r.results) })
+	return r, func() {
+		cancel()
+		probing.Wait()
+	}
+}
+
+// observe applies the result of a probe, and reports whether it is the first success of a starting task.
+func (r *readiness) observe(task *api.Task, failure error) (started bool) {
+	now, status := time.Now(), r.m.status()
+	if status.GetState() < api.TaskState_RUNNING {
+		if failure == nil {
+			return true
+		}
+		if text := r.describe(task, failure); now.After(r.nextReport) && status.GetMessage() != lifecycle.Message(status.GetState())+": "+text {
+			r.nextReport = now.Add(nextProgress)
+			r.m.reportProgress(text)
+		}
+		return false
+	}
+	was := r.verdict.Ready
+	if r.verdict = r.verdict.Next(failure == nil, now); r.verdict.Ready == was {
+		return false
+	}
+	status = proto.CloneOf(status) // keep the timestamp: the state has not changed
+	if status.Err = ""; failure != nil {
+		status.Err = r.describe(task, failure)
+	}
+	r.m.log.Info("task readiness changed", slog.Bool("ready", r.verdict.Ready), slog.String("reason", status.GetErr()))
+	r.m.record(status)
+	return false
+}
+
+// describe returns the text of a failed probe for a task's status, without the task's secrets.
+func (r *readiness) describe(task *api.Task, failure error) string {
+	secrets, known := r.m.w.secretValues(task)
+	if !known {
+		return model.NotReady + ": the probe fails"
+	}
+	return model.NotReady + ": " + lifecycle.Quote(failure.Error(), secrets)
+}
