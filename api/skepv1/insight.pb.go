@@ -152,8 +152,10 @@ type NodeReport struct {
 	// Why the node's HTTPS router does not serve all routes, and since when; empty if it does.
 	RouterError      string                 `protobuf:"bytes,6,opt,name=router_error,json=routerError,proto3" json:"router_error,omitempty"`
 	RouterErrorSince *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=router_error_since,json=routerErrorSince,proto3" json:"router_error_since,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// The IDs of the on-demand services for which the node's router is holding requests, sorted.
+	AwaitedServices []string `protobuf:"bytes,8,rep,name=awaited_services,json=awaitedServices,proto3" json:"awaited_services,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *NodeReport) Reset() {
@@ -231,6 +233,13 @@ func (x *NodeReport) GetRouterError() string {
 func (x *NodeReport) GetRouterErrorSince() *timestamppb.Timestamp {
 	if x != nil {
 		return x.RouterErrorSince
+	}
+	return nil
+}
+
+func (x *NodeReport) GetAwaitedServices() []string {
+	if x != nil {
+		return x.AwaitedServices
 	}
 	return nil
 }
@@ -389,8 +398,10 @@ type Observations struct {
 	Now *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=now,proto3" json:"now,omitempty"`
 	// The round-trip time from the leader to the farthest manager, in milliseconds; zero if it is not known.
 	ManagerRoundTripMs uint32 `protobuf:"varint,10,opt,name=manager_round_trip_ms,json=managerRoundTripMs,proto3" json:"manager_round_trip_ms,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// The autoscaler's last decisions, by service ID.
+	Scaling       map[string]*ScaleStatus `protobuf:"bytes,20,rep,name=scaling,proto3" json:"scaling,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Observations) Reset() {
@@ -458,6 +469,83 @@ func (x *Observations) GetManagerRoundTripMs() uint32 {
 	return 0
 }
 
+func (x *Observations) GetScaling() map[string]*ScaleStatus {
+	if x != nil {
+		return x.Scaling
+	}
+	return nil
+}
+
+// ScaleStatus describes the autoscaler's last decision about a service.
+type ScaleStatus struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Notes []string               `protobuf:"bytes,1,rep,name=notes,proto3" json:"notes,omitempty"`
+	// The code and the text of the problem that keeps the service from scaling, and when it began; empty if there is none.
+	ProblemCode   string                 `protobuf:"bytes,2,opt,name=problem_code,json=problemCode,proto3" json:"problem_code,omitempty"`
+	Problem       string                 `protobuf:"bytes,3,opt,name=problem,proto3" json:"problem,omitempty"`
+	Since         *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=since,proto3" json:"since,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ScaleStatus) Reset() {
+	*x = ScaleStatus{}
+	mi := &file_skep_v1_insight_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ScaleStatus) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ScaleStatus) ProtoMessage() {}
+
+func (x *ScaleStatus) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_insight_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ScaleStatus.ProtoReflect.Descriptor instead.
+func (*ScaleStatus) Descriptor() ([]byte, []int) {
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *ScaleStatus) GetNotes() []string {
+	if x != nil {
+		return x.Notes
+	}
+	return nil
+}
+
+func (x *ScaleStatus) GetProblemCode() string {
+	if x != nil {
+		return x.ProblemCode
+	}
+	return ""
+}
+
+func (x *ScaleStatus) GetProblem() string {
+	if x != nil {
+		return x.Problem
+	}
+	return ""
+}
+
+func (x *ScaleStatus) GetSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Since
+	}
+	return nil
+}
+
 type ExplainRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The ID, name or unique ID prefix of a service or a task.
@@ -468,7 +556,7 @@ type ExplainRequest struct {
 
 func (x *ExplainRequest) Reset() {
 	*x = ExplainRequest{}
-	mi := &file_skep_v1_insight_proto_msgTypes[5]
+	mi := &file_skep_v1_insight_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -480,7 +568,7 @@ func (x *ExplainRequest) String() string {
 func (*ExplainRequest) ProtoMessage() {}
 
 func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[5]
+	mi := &file_skep_v1_insight_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -493,7 +581,7 @@ func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainRequest.ProtoReflect.Descriptor instead.
 func (*ExplainRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{5}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ExplainRequest) GetTarget() string {
@@ -516,7 +604,7 @@ type ExplainResponse struct {
 
 func (x *ExplainResponse) Reset() {
 	*x = ExplainResponse{}
-	mi := &file_skep_v1_insight_proto_msgTypes[6]
+	mi := &file_skep_v1_insight_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -528,7 +616,7 @@ func (x *ExplainResponse) String() string {
 func (*ExplainResponse) ProtoMessage() {}
 
 func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[6]
+	mi := &file_skep_v1_insight_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -541,7 +629,7 @@ func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainResponse.ProtoReflect.Descriptor instead.
 func (*ExplainResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{6}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ExplainResponse) GetServiceId() string {
@@ -592,7 +680,7 @@ type TaskExplanation struct {
 
 func (x *TaskExplanation) Reset() {
 	*x = TaskExplanation{}
-	mi := &file_skep_v1_insight_proto_msgTypes[7]
+	mi := &file_skep_v1_insight_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -604,7 +692,7 @@ func (x *TaskExplanation) String() string {
 func (*TaskExplanation) ProtoMessage() {}
 
 func (x *TaskExplanation) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[7]
+	mi := &file_skep_v1_insight_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -617,7 +705,7 @@ func (x *TaskExplanation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskExplanation.ProtoReflect.Descriptor instead.
 func (*TaskExplanation) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{7}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *TaskExplanation) GetTaskId() string {
@@ -705,7 +793,7 @@ type Refusal struct {
 
 func (x *Refusal) Reset() {
 	*x = Refusal{}
-	mi := &file_skep_v1_insight_proto_msgTypes[8]
+	mi := &file_skep_v1_insight_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -717,7 +805,7 @@ func (x *Refusal) String() string {
 func (*Refusal) ProtoMessage() {}
 
 func (x *Refusal) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[8]
+	mi := &file_skep_v1_insight_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -730,7 +818,7 @@ func (x *Refusal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Refusal.ProtoReflect.Descriptor instead.
 func (*Refusal) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{8}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Refusal) GetFilter() string {
@@ -784,7 +872,7 @@ type Shortage struct {
 
 func (x *Shortage) Reset() {
 	*x = Shortage{}
-	mi := &file_skep_v1_insight_proto_msgTypes[9]
+	mi := &file_skep_v1_insight_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -796,7 +884,7 @@ func (x *Shortage) String() string {
 func (*Shortage) ProtoMessage() {}
 
 func (x *Shortage) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[9]
+	mi := &file_skep_v1_insight_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -809,7 +897,7 @@ func (x *Shortage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Shortage.ProtoReflect.Descriptor instead.
 func (*Shortage) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{9}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Shortage) GetNodeId() string {
@@ -855,7 +943,7 @@ type OverviewRequest struct {
 
 func (x *OverviewRequest) Reset() {
 	*x = OverviewRequest{}
-	mi := &file_skep_v1_insight_proto_msgTypes[10]
+	mi := &file_skep_v1_insight_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -867,7 +955,7 @@ func (x *OverviewRequest) String() string {
 func (*OverviewRequest) ProtoMessage() {}
 
 func (x *OverviewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[10]
+	mi := &file_skep_v1_insight_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -880,7 +968,7 @@ func (x *OverviewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OverviewRequest.ProtoReflect.Descriptor instead.
 func (*OverviewRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{10}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{11}
 }
 
 type OverviewResponse struct {
@@ -909,7 +997,7 @@ type OverviewResponse struct {
 
 func (x *OverviewResponse) Reset() {
 	*x = OverviewResponse{}
-	mi := &file_skep_v1_insight_proto_msgTypes[11]
+	mi := &file_skep_v1_insight_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -921,7 +1009,7 @@ func (x *OverviewResponse) String() string {
 func (*OverviewResponse) ProtoMessage() {}
 
 func (x *OverviewResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[11]
+	mi := &file_skep_v1_insight_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -934,7 +1022,7 @@ func (x *OverviewResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OverviewResponse.ProtoReflect.Descriptor instead.
 func (*OverviewResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{11}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *OverviewResponse) GetClusterId() string {
@@ -1033,7 +1121,7 @@ type Quorum struct {
 
 func (x *Quorum) Reset() {
 	*x = Quorum{}
-	mi := &file_skep_v1_insight_proto_msgTypes[12]
+	mi := &file_skep_v1_insight_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1045,7 +1133,7 @@ func (x *Quorum) String() string {
 func (*Quorum) ProtoMessage() {}
 
 func (x *Quorum) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[12]
+	mi := &file_skep_v1_insight_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1058,7 +1146,7 @@ func (x *Quorum) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Quorum.ProtoReflect.Descriptor instead.
 func (*Quorum) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{12}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Quorum) GetVoters() uint32 {
@@ -1105,7 +1193,7 @@ type Problem struct {
 
 func (x *Problem) Reset() {
 	*x = Problem{}
-	mi := &file_skep_v1_insight_proto_msgTypes[13]
+	mi := &file_skep_v1_insight_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1117,7 +1205,7 @@ func (x *Problem) String() string {
 func (*Problem) ProtoMessage() {}
 
 func (x *Problem) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[13]
+	mi := &file_skep_v1_insight_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1130,7 +1218,7 @@ func (x *Problem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Problem.ProtoReflect.Descriptor instead.
 func (*Problem) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{13}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Problem) GetSeverity() Severity {
@@ -1204,7 +1292,7 @@ type LevelOverview struct {
 
 func (x *LevelOverview) Reset() {
 	*x = LevelOverview{}
-	mi := &file_skep_v1_insight_proto_msgTypes[14]
+	mi := &file_skep_v1_insight_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1216,7 +1304,7 @@ func (x *LevelOverview) String() string {
 func (*LevelOverview) ProtoMessage() {}
 
 func (x *LevelOverview) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[14]
+	mi := &file_skep_v1_insight_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1229,7 +1317,7 @@ func (x *LevelOverview) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LevelOverview.ProtoReflect.Descriptor instead.
 func (*LevelOverview) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{14}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *LevelOverview) GetLevel() uint32 {
@@ -1278,7 +1366,7 @@ type NodeOverview struct {
 
 func (x *NodeOverview) Reset() {
 	*x = NodeOverview{}
-	mi := &file_skep_v1_insight_proto_msgTypes[15]
+	mi := &file_skep_v1_insight_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1290,7 +1378,7 @@ func (x *NodeOverview) String() string {
 func (*NodeOverview) ProtoMessage() {}
 
 func (x *NodeOverview) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[15]
+	mi := &file_skep_v1_insight_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1303,7 +1391,7 @@ func (x *NodeOverview) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeOverview.ProtoReflect.Descriptor instead.
 func (*NodeOverview) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{15}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *NodeOverview) GetId() string {
@@ -1421,7 +1509,7 @@ type ServiceOverview struct {
 
 func (x *ServiceOverview) Reset() {
 	*x = ServiceOverview{}
-	mi := &file_skep_v1_insight_proto_msgTypes[16]
+	mi := &file_skep_v1_insight_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1433,7 +1521,7 @@ func (x *ServiceOverview) String() string {
 func (*ServiceOverview) ProtoMessage() {}
 
 func (x *ServiceOverview) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[16]
+	mi := &file_skep_v1_insight_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1446,7 +1534,7 @@ func (x *ServiceOverview) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServiceOverview.ProtoReflect.Descriptor instead.
 func (*ServiceOverview) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{16}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ServiceOverview) GetId() string {
@@ -1530,7 +1618,7 @@ var File_skep_v1_insight_proto protoreflect.FileDescriptor
 
 const file_skep_v1_insight_proto_rawDesc = "" +
 	"\n" +
-	"\x15skep/v1/insight.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\x1a\x15skep/v1/network.proto\x1a\x14skep/v1/routes.proto\"\xf3\x02\n" +
+	"\x15skep/v1/insight.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\x1a\x15skep/v1/network.proto\x1a\x14skep/v1/routes.proto\"\x9e\x03\n" +
 	"\n" +
 	"NodeReport\x123\n" +
 	"\asent_at\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x06sentAt\x12(\n" +
@@ -1539,7 +1627,8 @@ const file_skep_v1_insight_proto_rawDesc = "" +
 	"\rnetwork_error\x18\x04 \x01(\tR\fnetworkError\x12J\n" +
 	"\x13network_error_since\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x11networkErrorSince\x12!\n" +
 	"\frouter_error\x18\x06 \x01(\tR\vrouterError\x12H\n" +
-	"\x12router_error_since\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\x10routerErrorSince\"\x95\x02\n" +
+	"\x12router_error_since\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\x10routerErrorSince\x12)\n" +
+	"\x10awaited_services\x18\b \x03(\tR\x0fawaitedServices\"\x95\x02\n" +
 	"\tTaskFault\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12+\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x17.skep.v1.TaskFault.KindR\x04kind\x12\x16\n" +
@@ -1552,7 +1641,7 @@ const file_skep_v1_insight_proto_rawDesc = "" +
 	"\x0fKIND_LOG_SERVER\x10\x03\x12\x16\n" +
 	"\x12KIND_NOT_LISTENING\x10\x04\"\x10\n" +
 	"\x0eReportResponse\"\x10\n" +
-	"\x0eObserveRequest\"\xc4\x04\n" +
+	"\x0eObserveRequest\"\xd4\x05\n" +
 	"\fObservations\x12<\n" +
 	"\areports\x18\x01 \x03(\v2\".skep.v1.Observations.ReportsEntryR\areports\x12C\n" +
 	"\n" +
@@ -1560,7 +1649,8 @@ const file_skep_v1_insight_proto_rawDesc = "" +
 	"\ftask_stopped\x18\x03 \x03(\v2&.skep.v1.Observations.TaskStoppedEntryR\vtaskStopped\x12,\n" +
 	"\x03now\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x03now\x121\n" +
 	"\x15manager_round_trip_ms\x18\n" +
-	" \x01(\rR\x12managerRoundTripMs\x1aO\n" +
+	" \x01(\rR\x12managerRoundTripMs\x12<\n" +
+	"\ascaling\x18\x14 \x03(\v2\".skep.v1.Observations.ScalingEntryR\ascaling\x1aO\n" +
 	"\fReportsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12)\n" +
 	"\x05value\x18\x02 \x01(\v2\x13.skep.v1.NodeReportR\x05value:\x028\x01\x1aX\n" +
@@ -1569,7 +1659,15 @@ const file_skep_v1_insight_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05value:\x028\x01\x1aZ\n" +
 	"\x10TaskStoppedEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x120\n" +
-	"\x05value\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05value:\x028\x01\"(\n" +
+	"\x05value\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05value:\x028\x01\x1aP\n" +
+	"\fScalingEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12*\n" +
+	"\x05value\x18\x02 \x01(\v2\x14.skep.v1.ScaleStatusR\x05value:\x028\x01\"\x92\x01\n" +
+	"\vScaleStatus\x12\x14\n" +
+	"\x05notes\x18\x01 \x03(\tR\x05notes\x12!\n" +
+	"\fproblem_code\x18\x02 \x01(\tR\vproblemCode\x12\x18\n" +
+	"\aproblem\x18\x03 \x01(\tR\aproblem\x120\n" +
+	"\x05since\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\"(\n" +
 	"\x0eExplainRequest\x12\x16\n" +
 	"\x06target\x18\x01 \x01(\tR\x06target\"\x99\x01\n" +
 	"\x0fExplainResponse\x12\x1d\n" +
@@ -1701,7 +1799,7 @@ func file_skep_v1_insight_proto_rawDescGZIP() []byte {
 }
 
 var file_skep_v1_insight_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_skep_v1_insight_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
+var file_skep_v1_insight_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
 var file_skep_v1_insight_proto_goTypes = []any{
 	(Severity)(0),                 // 0: skep.v1.Severity
 	(TaskFault_Kind)(0),           // 1: skep.v1.TaskFault.Kind
@@ -1710,74 +1808,79 @@ var file_skep_v1_insight_proto_goTypes = []any{
 	(*ReportResponse)(nil),        // 4: skep.v1.ReportResponse
 	(*ObserveRequest)(nil),        // 5: skep.v1.ObserveRequest
 	(*Observations)(nil),          // 6: skep.v1.Observations
-	(*ExplainRequest)(nil),        // 7: skep.v1.ExplainRequest
-	(*ExplainResponse)(nil),       // 8: skep.v1.ExplainResponse
-	(*TaskExplanation)(nil),       // 9: skep.v1.TaskExplanation
-	(*Refusal)(nil),               // 10: skep.v1.Refusal
-	(*Shortage)(nil),              // 11: skep.v1.Shortage
-	(*OverviewRequest)(nil),       // 12: skep.v1.OverviewRequest
-	(*OverviewResponse)(nil),      // 13: skep.v1.OverviewResponse
-	(*Quorum)(nil),                // 14: skep.v1.Quorum
-	(*Problem)(nil),               // 15: skep.v1.Problem
-	(*LevelOverview)(nil),         // 16: skep.v1.LevelOverview
-	(*NodeOverview)(nil),          // 17: skep.v1.NodeOverview
-	(*ServiceOverview)(nil),       // 18: skep.v1.ServiceOverview
-	nil,                           // 19: skep.v1.Observations.ReportsEntry
-	nil,                           // 20: skep.v1.Observations.NodeSinceEntry
-	nil,                           // 21: skep.v1.Observations.TaskStoppedEntry
-	(*timestamppb.Timestamp)(nil), // 22: google.protobuf.Timestamp
-	(*PathFault)(nil),             // 23: skep.v1.PathFault
-	(*ListRoutesRequest)(nil),     // 24: skep.v1.ListRoutesRequest
-	(*ExplainRouteRequest)(nil),   // 25: skep.v1.ExplainRouteRequest
-	(*ListRoutesResponse)(nil),    // 26: skep.v1.ListRoutesResponse
-	(*ExplainRouteResponse)(nil),  // 27: skep.v1.ExplainRouteResponse
+	(*ScaleStatus)(nil),           // 7: skep.v1.ScaleStatus
+	(*ExplainRequest)(nil),        // 8: skep.v1.ExplainRequest
+	(*ExplainResponse)(nil),       // 9: skep.v1.ExplainResponse
+	(*TaskExplanation)(nil),       // 10: skep.v1.TaskExplanation
+	(*Refusal)(nil),               // 11: skep.v1.Refusal
+	(*Shortage)(nil),              // 12: skep.v1.Shortage
+	(*OverviewRequest)(nil),       // 13: skep.v1.OverviewRequest
+	(*OverviewResponse)(nil),      // 14: skep.v1.OverviewResponse
+	(*Quorum)(nil),                // 15: skep.v1.Quorum
+	(*Problem)(nil),               // 16: skep.v1.Problem
+	(*LevelOverview)(nil),         // 17: skep.v1.LevelOverview
+	(*NodeOverview)(nil),          // 18: skep.v1.NodeOverview
+	(*ServiceOverview)(nil),       // 19: skep.v1.ServiceOverview
+	nil,                           // 20: skep.v1.Observations.ReportsEntry
+	nil,                           // 21: skep.v1.Observations.NodeSinceEntry
+	nil,                           // 22: skep.v1.Observations.TaskStoppedEntry
+	nil,                           // 23: skep.v1.Observations.ScalingEntry
+	(*timestamppb.Timestamp)(nil), // 24: google.protobuf.Timestamp
+	(*PathFault)(nil),             // 25: skep.v1.PathFault
+	(*ListRoutesRequest)(nil),     // 26: skep.v1.ListRoutesRequest
+	(*ExplainRouteRequest)(nil),   // 27: skep.v1.ExplainRouteRequest
+	(*ListRoutesResponse)(nil),    // 28: skep.v1.ListRoutesResponse
+	(*ExplainRouteResponse)(nil),  // 29: skep.v1.ExplainRouteResponse
 }
 var file_skep_v1_insight_proto_depIdxs = []int32{
-	22, // 0: skep.v1.NodeReport.sent_at:type_name -> google.protobuf.Timestamp
-	23, // 1: skep.v1.NodeReport.paths:type_name -> skep.v1.PathFault
+	24, // 0: skep.v1.NodeReport.sent_at:type_name -> google.protobuf.Timestamp
+	25, // 1: skep.v1.NodeReport.paths:type_name -> skep.v1.PathFault
 	3,  // 2: skep.v1.NodeReport.tasks:type_name -> skep.v1.TaskFault
-	22, // 3: skep.v1.NodeReport.network_error_since:type_name -> google.protobuf.Timestamp
-	22, // 4: skep.v1.NodeReport.router_error_since:type_name -> google.protobuf.Timestamp
+	24, // 3: skep.v1.NodeReport.network_error_since:type_name -> google.protobuf.Timestamp
+	24, // 4: skep.v1.NodeReport.router_error_since:type_name -> google.protobuf.Timestamp
 	1,  // 5: skep.v1.TaskFault.kind:type_name -> skep.v1.TaskFault.Kind
-	22, // 6: skep.v1.TaskFault.since:type_name -> google.protobuf.Timestamp
-	19, // 7: skep.v1.Observations.reports:type_name -> skep.v1.Observations.ReportsEntry
-	20, // 8: skep.v1.Observations.node_since:type_name -> skep.v1.Observations.NodeSinceEntry
-	21, // 9: skep.v1.Observations.task_stopped:type_name -> skep.v1.Observations.TaskStoppedEntry
-	22, // 10: skep.v1.Observations.now:type_name -> google.protobuf.Timestamp
-	9,  // 11: skep.v1.ExplainResponse.tasks:type_name -> skep.v1.TaskExplanation
-	22, // 12: skep.v1.TaskExplanation.since:type_name -> google.protobuf.Timestamp
-	10, // 13: skep.v1.TaskExplanation.refusals:type_name -> skep.v1.Refusal
-	11, // 14: skep.v1.Refusal.shortages:type_name -> skep.v1.Shortage
-	17, // 15: skep.v1.OverviewResponse.nodes:type_name -> skep.v1.NodeOverview
-	18, // 16: skep.v1.OverviewResponse.services:type_name -> skep.v1.ServiceOverview
-	16, // 17: skep.v1.OverviewResponse.level:type_name -> skep.v1.LevelOverview
-	15, // 18: skep.v1.OverviewResponse.details:type_name -> skep.v1.Problem
-	14, // 19: skep.v1.OverviewResponse.quorum:type_name -> skep.v1.Quorum
-	22, // 20: skep.v1.OverviewResponse.valid_until:type_name -> google.protobuf.Timestamp
-	0,  // 21: skep.v1.Problem.severity:type_name -> skep.v1.Severity
-	22, // 22: skep.v1.Problem.since:type_name -> google.protobuf.Timestamp
-	15, // 23: skep.v1.Problem.consequences:type_name -> skep.v1.Problem
-	22, // 24: skep.v1.ServiceOverview.short_since:type_name -> google.protobuf.Timestamp
-	2,  // 25: skep.v1.Observations.ReportsEntry.value:type_name -> skep.v1.NodeReport
-	22, // 26: skep.v1.Observations.NodeSinceEntry.value:type_name -> google.protobuf.Timestamp
-	22, // 27: skep.v1.Observations.TaskStoppedEntry.value:type_name -> google.protobuf.Timestamp
-	7,  // 28: skep.v1.Insight.Explain:input_type -> skep.v1.ExplainRequest
-	12, // 29: skep.v1.Insight.Overview:input_type -> skep.v1.OverviewRequest
-	24, // 30: skep.v1.Insight.ListRoutes:input_type -> skep.v1.ListRoutesRequest
-	25, // 31: skep.v1.Insight.ExplainRoute:input_type -> skep.v1.ExplainRouteRequest
-	2,  // 32: skep.v1.Insight.Report:input_type -> skep.v1.NodeReport
-	5,  // 33: skep.v1.Insight.Observe:input_type -> skep.v1.ObserveRequest
-	8,  // 34: skep.v1.Insight.Explain:output_type -> skep.v1.ExplainResponse
-	13, // 35: skep.v1.Insight.Overview:output_type -> skep.v1.OverviewResponse
-	26, // 36: skep.v1.Insight.ListRoutes:output_type -> skep.v1.ListRoutesResponse
-	27, // 37: skep.v1.Insight.ExplainRoute:output_type -> skep.v1.ExplainRouteResponse
-	4,  // 38: skep.v1.Insight.Report:output_type -> skep.v1.ReportResponse
-	6,  // 39: skep.v1.Insight.Observe:output_type -> skep.v1.Observations
-	34, // [34:40] is the sub-list for method output_type
-	28, // [28:34] is the sub-list for method input_type
-	28, // [28:28] is the sub-list for extension type_name
-	28, // [28:28] is the sub-list for extension extendee
-	0,  // [0:28] is the sub-list for field type_name
+	24, // 6: skep.v1.TaskFault.since:type_name -> google.protobuf.Timestamp
+	20, // 7: skep.v1.Observations.reports:type_name -> skep.v1.Observations.ReportsEntry
+	21, // 8: skep.v1.Observations.node_since:type_name -> skep.v1.Observations.NodeSinceEntry
+	22, // 9: skep.v1.Observations.task_stopped:type_name -> skep.v1.Observations.TaskStoppedEntry
+	24, // 10: skep.v1.Observations.now:type_name -> google.protobuf.Timestamp
+	23, // 11: skep.v1.Observations.scaling:type_name -> skep.v1.Observations.ScalingEntry
+	24, // 12: skep.v1.ScaleStatus.since:type_name -> google.protobuf.Timestamp
+	10, // 13: skep.v1.ExplainResponse.tasks:type_name -> skep.v1.TaskExplanation
+	24, // 14: skep.v1.TaskExplanation.since:type_name -> google.protobuf.Timestamp
+	11, // 15: skep.v1.TaskExplanation.refusals:type_name -> skep.v1.Refusal
+	12, // 16: skep.v1.Refusal.shortages:type_name -> skep.v1.Shortage
+	18, // 17: skep.v1.OverviewResponse.nodes:type_name -> skep.v1.NodeOverview
+	19, // 18: skep.v1.OverviewResponse.services:type_name -> skep.v1.ServiceOverview
+	17, // 19: skep.v1.OverviewResponse.level:type_name -> skep.v1.LevelOverview
+	16, // 20: skep.v1.OverviewResponse.details:type_name -> skep.v1.Problem
+	15, // 21: skep.v1.OverviewResponse.quorum:type_name -> skep.v1.Quorum
+	24, // 22: skep.v1.OverviewResponse.valid_until:type_name -> google.protobuf.Timestamp
+	0,  // 23: skep.v1.Problem.severity:type_name -> skep.v1.Severity
+	24, // 24: skep.v1.Problem.since:type_name -> google.protobuf.Timestamp
+	16, // 25: skep.v1.Problem.consequences:type_name -> skep.v1.Problem
+	24, // 26: skep.v1.ServiceOverview.short_since:type_name -> google.protobuf.Timestamp
+	2,  // 27: skep.v1.Observations.ReportsEntry.value:type_name -> skep.v1.NodeReport
+	24, // 28: skep.v1.Observations.NodeSinceEntry.value:type_name -> google.protobuf.Timestamp
+	24, // 29: skep.v1.Observations.TaskStoppedEntry.value:type_name -> google.protobuf.Timestamp
+	7,  // 30: skep.v1.Observations.ScalingEntry.value:type_name -> skep.v1.ScaleStatus
+	8,  // 31: skep.v1.Insight.Explain:input_type -> skep.v1.ExplainRequest
+	13, // 32: skep.v1.Insight.Overview:input_type -> skep.v1.OverviewRequest
+	26, // 33: skep.v1.Insight.ListRoutes:input_type -> skep.v1.ListRoutesRequest
+	27, // 34: skep.v1.Insight.ExplainRoute:input_type -> skep.v1.ExplainRouteRequest
+	2,  // 35: skep.v1.Insight.Report:input_type -> skep.v1.NodeReport
+	5,  // 36: skep.v1.Insight.Observe:input_type -> skep.v1.ObserveRequest
+	9,  // 37: skep.v1.Insight.Explain:output_type -> skep.v1.ExplainResponse
+	14, // 38: skep.v1.Insight.Overview:output_type -> skep.v1.OverviewResponse
+	28, // 39: skep.v1.Insight.ListRoutes:output_type -> skep.v1.ListRoutesResponse
+	29, // 40: skep.v1.Insight.ExplainRoute:output_type -> skep.v1.ExplainRouteResponse
+	4,  // 41: skep.v1.Insight.Report:output_type -> skep.v1.ReportResponse
+	6,  // 42: skep.v1.Insight.Observe:output_type -> skep.v1.Observations
+	37, // [37:43] is the sub-list for method output_type
+	31, // [31:37] is the sub-list for method input_type
+	31, // [31:31] is the sub-list for extension type_name
+	31, // [31:31] is the sub-list for extension extendee
+	0,  // [0:31] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_insight_proto_init() }
@@ -1794,7 +1897,7 @@ func file_skep_v1_insight_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skep_v1_insight_proto_rawDesc), len(file_skep_v1_insight_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   20,
+			NumMessages:   22,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -338,7 +338,9 @@ type RoutedService struct {
 	// How long to wait for the headers of a response; unset for no limit.
 	Timeout *durationpb.Duration `protobuf:"bytes,10,opt,name=timeout,proto3" json:"timeout,omitempty"`
 	// The tasks that may receive new requests, sorted by ID.
-	Tasks         []*RoutedTask `protobuf:"bytes,11,rep,name=tasks,proto3" json:"tasks,omitempty"`
+	Tasks []*RoutedTask `protobuf:"bytes,11,rep,name=tasks,proto3" json:"tasks,omitempty"`
+	// If true, the service may be scaled to zero. Its requests wait longer for a task, and the node reports them.
+	OnDemand      bool `protobuf:"varint,12,opt,name=on_demand,json=onDemand,proto3" json:"on_demand,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -450,6 +452,13 @@ func (x *RoutedService) GetTasks() []*RoutedTask {
 	return nil
 }
 
+func (x *RoutedService) GetOnDemand() bool {
+	if x != nil {
+		return x.OnDemand
+	}
+	return false
+}
+
 // Route selects requests by host and path.
 type Route struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -524,7 +533,9 @@ type RoutedTask struct {
 	NetworkId string `protobuf:"bytes,3,opt,name=network_id,json=networkId,proto3" json:"network_id,omitempty"`
 	Address   string `protobuf:"bytes,4,opt,name=address,proto3" json:"address,omitempty"`
 	// The port for routes that name none.
-	Port          uint32 `protobuf:"varint,5,opt,name=port,proto3" json:"port,omitempty"`
+	Port uint32 `protobuf:"varint,5,opt,name=port,proto3" json:"port,omitempty"`
+	// Tasks receive requests in proportion to their weights. Zero means 1.
+	Weight        uint32 `protobuf:"varint,6,opt,name=weight,proto3" json:"weight,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -590,6 +601,13 @@ func (x *RoutedTask) GetAddress() string {
 func (x *RoutedTask) GetPort() uint32 {
 	if x != nil {
 		return x.Port
+	}
+	return 0
+}
+
+func (x *RoutedTask) GetWeight() uint32 {
+	if x != nil {
+		return x.Weight
 	}
 	return 0
 }
@@ -784,7 +802,7 @@ const file_skep_v1_router_proto_rawDesc = "" +
 	"\n" +
 	"network_id\x18\x01 \x01(\tR\tnetworkId\x12!\n" +
 	"\fnetwork_name\x18\x02 \x01(\tR\vnetworkName\x12\x1c\n" +
-	"\taddresses\x18\x03 \x03(\tR\taddresses\"\x97\x04\n" +
+	"\taddresses\x18\x03 \x03(\tR\taddresses\"\xb4\x04\n" +
 	"\rRoutedService\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12&\n" +
@@ -797,7 +815,8 @@ const file_skep_v1_router_proto_rawDesc = "" +
 	"\x05users\x18\t \x03(\v2!.skep.v1.RoutedService.UsersEntryR\x05users\x123\n" +
 	"\atimeout\x18\n" +
 	" \x01(\v2\x19.google.protobuf.DurationR\atimeout\x12)\n" +
-	"\x05tasks\x18\v \x03(\v2\x13.skep.v1.RoutedTaskR\x05tasks\x1a8\n" +
+	"\x05tasks\x18\v \x03(\v2\x13.skep.v1.RoutedTaskR\x05tasks\x12\x1b\n" +
+	"\ton_demand\x18\f \x01(\bR\bonDemand\x1a8\n" +
 	"\n" +
 	"UsersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
@@ -809,7 +828,7 @@ const file_skep_v1_router_proto_rawDesc = "" +
 	"\x05Route\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x12\n" +
-	"\x04port\x18\x03 \x01(\rR\x04port\"}\n" +
+	"\x04port\x18\x03 \x01(\rR\x04port\"\x95\x01\n" +
 	"\n" +
 	"RoutedTask\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
@@ -817,7 +836,8 @@ const file_skep_v1_router_proto_rawDesc = "" +
 	"\n" +
 	"network_id\x18\x03 \x01(\tR\tnetworkId\x12\x18\n" +
 	"\aaddress\x18\x04 \x01(\tR\aaddress\x12\x12\n" +
-	"\x04port\x18\x05 \x01(\rR\x04port\"T\n" +
+	"\x04port\x18\x05 \x01(\rR\x04port\x12\x16\n" +
+	"\x06weight\x18\x06 \x01(\rR\x06weight\"T\n" +
 	"\x11RouterCertificate\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05chain\x18\x02 \x01(\fR\x05chain\x12\x15\n" +

@@ -20,6 +20,7 @@ import (
 	"github.com/skep-dev/skep/internal/platform/tunnel"
 	"github.com/skep-dev/skep/internal/platform/wire"
 	"github.com/skep-dev/skep/internal/worker/agent"
+	"github.com/skep-dev/skep/internal/worker/load"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 )
 
@@ -105,6 +106,8 @@ type Config struct {
 	Leases agent.Leases
 	// Router is the HTTPS router; nil for a node without one.
 	Router agent.Router
+	// CPUSeconds measures the tasks of an Engine whose containers have no cgroups, as in a simulation. It may be nil.
+	CPUSeconds load.CPUSource
 	// Bridges manages node-local networks; nil for a node without any.
 	Bridges runtime.Bridges
 	// Reload receives a value to request a configuration reload, which Reread performs. Without

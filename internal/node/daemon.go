@@ -20,6 +20,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	asked "github.com/skep-dev/skep/internal/control/load"
+	"github.com/skep-dev/skep/internal/control/sampler"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/edge/authz"
 	"github.com/skep-dev/skep/internal/edge/dockerapi"
@@ -87,11 +88,14 @@ func Run(ctx context.Context, cfg Config) error {
 
 		skepapi.AuditHandler: skepapi.AuditServer(cfg.audit.Dir()),
 	}
+	cpu := cfg.CPUSeconds
 	if containers, ok := cfg.Engine.(runtime.Lister); ok { // test engines have no resource usage
 		keeper := load.New(containers)
-		cfg.tunnels[asked.Handler] = keeper.Serve
+		cfg.tunnels[asked.Handler], cpu = keeper.Serve, keeper.CPUSeconds
 		group.Go(func() error { return keeper.Run(ctx) })
 	}
+	router, _ := cfg.Router.(load.Router)
+	cfg.tunnels[sampler.Handler] = load.UsageServer(cpu, router)
 	cfg.server = server.New(cfg.forServer())
 	swarm := openMembership(ctx, &cfg)
 	defer swarm.stop()

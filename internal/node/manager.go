@@ -28,10 +28,12 @@ import (
 	"github.com/skep-dev/skep/internal/control/dispatcher"
 	"github.com/skep-dev/skep/internal/control/features"
 	"github.com/skep-dev/skep/internal/control/insight"
+	"github.com/skep-dev/skep/internal/control/load"
 	"github.com/skep-dev/skep/internal/control/logbroker"
 	"github.com/skep-dev/skep/internal/control/manager"
 	"github.com/skep-dev/skep/internal/control/ops"
 	"github.com/skep-dev/skep/internal/control/replica"
+	"github.com/skep-dev/skep/internal/control/sampler"
 	"github.com/skep-dev/skep/internal/control/scope"
 	"github.com/skep-dev/skep/internal/control/tunnelbroker"
 	"github.com/skep-dev/skep/internal/core/copies"
@@ -159,9 +161,11 @@ func (r *managerRole) register(m *member) {
 	})
 	registerer.MustRegister(https.Metrics())
 	peers := ca.NewPeers(ca.PeersConfig{State: r.replica, Members: r.replica.Members, Asked: m.recordAsked, Log: r.log})
+	usage := sampler.New(sampler.Config{State: r.replica, Ask: r.askUsage, Registerer: registerer})
 	leader := manager.New(manager.Config{
 		State: r.replica, Membership: r.replica, NodeID: m.creds.NodeID(), Bootstrap: m.founding, Log: r.log, Registerer: registerer,
 		KeysApplied: dispatch.KeysApplied, Clock: m.cfg.Clock, Level: m.cfg.Level,
+		Traffic: usage.Traffic,
 	})
 	for _, s := range []*grpc.Server{r.server, r.local.Server} {
 		api.RegisterRaftServer(s, r.replica.RaftServer())
@@ -188,7 +192,17 @@ func (r *managerRole) register(m *member) {
 	}
 	r.lead = []func(context.Context) error{
 		leader.RunTerm, dispatch.Run, authority.Run, broker.Run, tunnels.Run, images.Run, status.Run, https.Run,
+		usage.Run,
 	}
+}
+
+// askUsage reads the usage counters of a node.
+func (r *managerRole) askUsage(ctx context.Context, nodeID string, q *skepv1.UsageQuery) (*skepv1.UsageAnswer, error) {
+	reach := func(ctx context.Context, nodeID, handler string) (net.Conn, error) {
+		return tunnel.Open(ctx, r.route(), nodeID, handler)
+	}
+	answer := new(skepv1.UsageAnswer)
+	return answer, load.Exchange(ctx, reach, nodeID, sampler.Handler, q, answer)
 }
 
 // run serves until ctx ends, this manager is removed, or something fails.

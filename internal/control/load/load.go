@@ -91,7 +91,8 @@ func Ask(ctx context.Context, whole *store.Snapshot, q Query, reach Reach) (*ske
 func ask(ctx context.Context, n *api.Node, q *skepv1.LoadQuery, reach Reach) (*skepv1.LoadAnswer, error) {
 	ctx, cancel := context.WithTimeout(ctx, responseTimeout)
 	defer cancel()
-	answer, err := exchange(ctx, n.GetId(), q, reach)
+	answer := new(skepv1.LoadAnswer)
+	err := Exchange(ctx, reach, n.GetId(), Handler, q, answer)
 	switch {
 	case err == nil:
 		return answer, nil
@@ -107,34 +108,33 @@ func ask(ctx context.Context, n *api.Node, q *skepv1.LoadQuery, reach Reach) (*s
 	}
 }
 
-// exchange sends a query to a node and reads its response.
-func exchange(ctx context.Context, nodeID string, q *skepv1.LoadQuery, reach Reach) (*skepv1.LoadAnswer, error) {
+// Exchange sends a query to a handler on a node, and reads its response into answer.
+func Exchange(ctx context.Context, reach Reach, nodeID, handler string, q, answer proto.Message) error {
 	question, err := proto.Marshal(q)
 	if err != nil {
-		return nil, fmt.Errorf("ask node %s about load: %w", nodeID, err)
+		return fmt.Errorf("ask node %s about load: %w", nodeID, err)
 	}
-	c, err := reach(ctx, nodeID, Handler)
+	c, err := reach(ctx, nodeID, handler)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	defer c.Close() //nolint:errcheck // the response was read or is no longer needed
 	if _, err := c.Write(question); err != nil {
-		return nil, fmt.Errorf("ask node %s about load: %w", nodeID, err)
+		return fmt.Errorf("ask node %s about load: %w", nodeID, err)
 	}
 	if half, ok := c.(interface{ CloseWrite() error }); ok {
 		if err := half.CloseWrite(); err != nil {
-			return nil, fmt.Errorf("ask node %s about load: %w", nodeID, err)
+			return fmt.Errorf("ask node %s about load: %w", nodeID, err)
 		}
 	}
 	data, err := io.ReadAll(io.LimitReader(c, maxAnswer))
 	if err != nil {
-		return nil, err
+		return err
 	}
-	answer := new(skepv1.LoadAnswer)
 	if err := proto.Unmarshal(data, answer); err != nil {
-		return nil, fmt.Errorf("read the load of node %s: %w", nodeID, err)
+		return fmt.Errorf("read the load of node %s: %w", nodeID, err)
 	}
-	return answer, nil
+	return nil
 }
 
 // asking is the state of one query.

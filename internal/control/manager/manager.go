@@ -60,6 +60,9 @@ type Config struct {
 	// KeysApplied blocks until the connected nodes have programmed all network keys as of a state
 	// version, or returns ctx's error. If nil, key rotation does not wait for nodes.
 	KeysApplied func(ctx context.Context, version uint64) error
+	// Traffic returns how many requests the routers have completed to a task, and how many of them failed with 5xx. The
+	// counts grow every few seconds while the task's service has canaries, and start at zero in each term. It may be nil.
+	Traffic func(taskID string) (requests, failures uint64)
 }
 
 // Manager runs terms of leadership, one at a time.
@@ -74,6 +77,7 @@ type Manager struct {
 	random  io.Reader
 	clock   func() time.Time
 	taken   func(ctx context.Context, version uint64) error // may be nil
+	traffic func(taskID string) (requests, failures uint64)
 }
 
 // New returns a Manager and registers its metrics.
@@ -90,8 +94,12 @@ func New(c Config) *Manager {
 	if c.Level == 0 {
 		c.Level = model.LevelNewest
 	}
+	if c.Traffic == nil {
+		c.Traffic = func(string) (uint64, uint64) { return 0, 0 }
+	}
 	return &Manager{
-		state: c.State, members: c.Membership, self: c.NodeID, level: c.Level, boot: c.Bootstrap,
+		traffic: c.Traffic,
+		state:   c.State, members: c.Membership, self: c.NodeID, level: c.Level, boot: c.Bootstrap,
 		log: c.Log, metrics: newMetrics(c.Registerer, c.State), random: c.Random, clock: c.Clock, taken: c.KeysApplied,
 	}
 }

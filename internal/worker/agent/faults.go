@@ -120,6 +120,10 @@ func (a *Agent) reportFaults(ctx context.Context, conn grpc.ClientConnInterface)
 		if p, ok := a.cfg.Networks.(Prober); ok {
 			report.Paths = p.PathFaults()
 		}
+		var woken <-chan struct{}
+		if router, ok := a.cfg.Router.(Activator); ok {
+			report.AwaitedServices, woken = router.Awaited()
+		}
 		if !proto.Equal(report, sent) {
 			stamped := proto.CloneOf(report)
 			stamped.SentAt = stamp(time.Now())
@@ -140,6 +144,7 @@ func (a *Agent) reportFaults(ctx context.Context, conn grpc.ClientConnInterface)
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-tick.C:
+		case <-woken:
 		}
 	}
 }

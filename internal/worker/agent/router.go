@@ -26,6 +26,13 @@ type Router interface {
 	Fault() error
 }
 
+// Activator is implemented by a Router that holds requests for services that are scaled to zero.
+type Activator interface {
+	// Awaited returns the sorted IDs of the on-demand services whose requests are held, and a channel that is closed when
+	// the list changes.
+	Awaited() (serviceIDs []string, changed <-chan struct{})
+}
+
 // drainWait is the longest a stopping task keeps running while routers have requests in flight to it.
 const drainWait = 30 * time.Second
 

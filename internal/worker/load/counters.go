@@ -54,19 +54,24 @@ func (r *reader) read(path ...string) []byte {
 	}
 }
 
+const cgroups = "/sys/fs/cgroup"
+
+// cpu reads the CPU time of a container in nanoseconds, -1 if it is unknown.
+func (r *reader) cpu(c runtime.RunningContainer) int64 {
+	if !r.v2 {
+		return number(r.read(cgroups, "cpuacct", c.Cgroup, "cpuacct.usage"))
+	}
+	return max(field(r.read(cgroups, c.Cgroup, "cpu.stat"), "usage_usec")*1000, -1)
+}
+
 // container reads the counters of a container.
 func (r *reader) container(c runtime.RunningContainer) counters {
-	const cgroups = "/sys/fs/cgroup"
-	out := counters{cpu: -1, memory: -1, received: -1, sent: -1}
+	out := counters{cpu: r.cpu(c), memory: -1, received: -1, sent: -1}
 	var total, cache int64 // memory; the file cache is reclaimable
 	if r.v2 {
-		if usec := field(r.read(cgroups, c.Cgroup, "cpu.stat"), "usage_usec"); usec >= 0 {
-			out.cpu = usec * 1000
-		}
 		total = number(r.read(cgroups, c.Cgroup, "memory.current"))
 		cache = field(r.read(cgroups, c.Cgroup, "memory.stat"), "inactive_file")
 	} else {
-		out.cpu = number(r.read(cgroups, "cpuacct", c.Cgroup, "cpuacct.usage"))
 		total = number(r.read(cgroups, "memory", c.Cgroup, "memory.usage_in_bytes"))
 		cache = field(r.read(cgroups, "memory", c.Cgroup, "memory.stat"), "total_inactive_file")
 	}

@@ -17,15 +17,27 @@ const maxQuery = 4 << 20
 
 // Serve serves one LoadQuery from a manager.
 func (k *Keeper) Serve(_ context.Context, c *tunnel.Conn) error {
+	q := new(skepv1.LoadQuery)
+	if err := receive(c, q); err != nil {
+		return err
+	}
+	return send(c, k.Answer(q))
+}
+
+func receive(c io.Reader, q proto.Message) error {
 	data, err := io.ReadAll(io.LimitReader(c, maxQuery))
 	if err != nil {
 		return fmt.Errorf("receive load query: %w", err)
 	}
-	q := new(skepv1.LoadQuery)
 	if err := proto.Unmarshal(data, q); err != nil {
 		return model.Wrap(model.Invalid, err, "receive load query")
 	}
-	if data, err = proto.Marshal(k.Answer(q)); err != nil {
+	return nil
+}
+
+func send(c io.Writer, answer proto.Message) error {
+	data, err := proto.Marshal(answer)
+	if err != nil {
 		return fmt.Errorf("send load report: %w", err)
 	}
 	_, err = c.Write(data)

@@ -29,7 +29,7 @@ func convertUpdate(u *skepv1.RouterUpdate) proxy.Update {
 func convertService(s *skepv1.RoutedService) *proxy.Service {
 	out := &proxy.Service{
 		Name: s.GetName(), Redirects: s.GetRedirects(), Strip: s.GetStrip(), Allow: prefixes(s.GetAllow()),
-		Authenticate: s.GetAuthenticate(), Users: s.GetUsers(), Timeout: s.GetTimeout().AsDuration(),
+		Authenticate: s.GetAuthenticate(), Users: s.GetUsers(), Timeout: s.GetTimeout().AsDuration(), OnDemand: s.GetOnDemand(),
 	}
 	switch s.GetBackend() {
 	case skepv1.RoutedService_BACKEND_H2C:
@@ -45,7 +45,7 @@ func convertService(s *skepv1.RoutedService) *proxy.Service {
 	for _, t := range s.GetTasks() {
 		if addr, err := netip.ParseAddr(t.GetAddress()); err == nil {
 			out.Tasks = append(out.Tasks, proxy.Task{
-				ID: t.GetId(), Name: t.GetName(), Network: t.GetNetworkId(), Addr: addr, Port: uint16(t.GetPort()),
+				ID: t.GetId(), Name: t.GetName(), Network: t.GetNetworkId(), Addr: addr, Port: uint16(t.GetPort()), Weight: t.GetWeight(),
 			})
 		}
 	}

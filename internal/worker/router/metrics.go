@@ -8,6 +8,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/skep-dev/skep/internal/worker/router/companion"
 	"github.com/skep-dev/skep/internal/worker/router/proxy"
 )
 
@@ -30,7 +31,8 @@ type metrics struct {
 type load struct {
 	routing     bool
 	connections int
-	inFlight    map[string]int64 // by service name
+	inFlight    map[string]int64             // by service name
+	processes   map[string]*companion.Status // by socket
 }
 
 func newMetrics() *metrics {

@@ -60,6 +60,8 @@ type Router struct {
 	fault     error       // as last published by Run
 	busy      []string
 	changed   chan struct{} // closed and replaced when busy changes
+	awaited   []string
+	woken     chan struct{} // closed and replaced when awaited changes
 }
 
 // queued is an update that waits for Run.
@@ -72,7 +74,7 @@ type queued struct {
 func New(cfg Config) *Router {
 	r := &Router{
 		cfg: cfg, metrics: newMetrics(), logs: newAccessLogs(filepath.Join(cfg.Dir, "access"), cfg.Log),
-		work: make(chan struct{}, 1), changed: make(chan struct{}),
+		work: make(chan struct{}, 1), changed: make(chan struct{}), woken: make(chan struct{}),
 	}
 	if cfg.Registerer != nil {
 		cfg.Registerer.MustRegister(r.metrics)
@@ -108,6 +110,13 @@ func (r *Router) Busy() (taskIDs []string, changed <-chan struct{}) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.busy, r.changed
+}
+
+// Awaited implements agent.Activator.
+func (r *Router) Awaited() (serviceIDs []string, changed <-chan struct{}) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.awaited, r.woken
 }
 
 // Fault implements agent.Router.
@@ -174,14 +183,21 @@ func (r *Router) observe(s *companion.Status) {
 func (r *Router) refresh() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	var busy []string
+	var busy, awaited []string
 	for _, i := range r.instances {
-		busy = append(busy, i.last.Load().Busy...)
+		last := i.last.Load()
+		busy, awaited = append(busy, last.Busy...), append(awaited, last.Awaited...)
 	}
-	slices.Sort(busy)
-	if busy = slices.Compact(busy); !slices.Equal(busy, r.busy) {
-		r.busy = busy
-		close(r.changed)
-		r.changed = make(chan struct{})
+	replace(&r.busy, &r.changed, busy)
+	replace(&r.awaited, &r.woken, awaited)
+}
+
+// replace sets a sorted list of IDs, and closes and replaces its channel if that changes the list.
+func replace(list *[]string, changed *chan struct{}, ids []string) {
+	slices.Sort(ids)
+	if ids = slices.Compact(ids); !slices.Equal(ids, *list) {
+		*list = ids
+		close(*changed)
+		*changed = make(chan struct{})
 	}
 }

@@ -352,10 +352,11 @@ func (s *supervisor) discard(ctx context.Context, i *instance, cause error) {
 
 // load asks the processes for their current load.
 func (s *supervisor) load(ctx context.Context) load {
-	l := load{routing: s.config != nil, inFlight: map[string]int64{}}
+	l := load{routing: s.config != nil, inFlight: map[string]int64{}, processes: map[string]*companion.Status{}}
 	for _, i := range s.all() {
 		status, _ := s.call(ctx, i, companion.Request{Tasks: true})
 		l.connections += status.Connections
+		l.processes[i.socket] = &status.Status
 		for _, t := range status.Tasks {
 			if service := s.config.Services[t.ServiceID]; service != nil {
 				l.inFlight[service.Name] += t.InFlight

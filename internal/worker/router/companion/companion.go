@@ -165,7 +165,7 @@ func (s *server) handle(c call) {
 		}
 	}
 	if c.Tasks {
-		reply.Tasks = s.proxy.Tasks()
+		reply.Tasks, reply.Services = s.proxy.Tasks(), s.proxy.Services()
 	}
 	s.send(reply, files...)
 }

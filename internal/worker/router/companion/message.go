@@ -12,7 +12,7 @@ type Request struct {
 	Listen bool `json:",omitempty"`
 	// Retire makes the router close its listening sockets, and exit when its connections have ended.
 	Retire bool `json:",omitempty"`
-	// Recover asks for Status.Config and the listening sockets, and Tasks for Status.Tasks.
+	// Recover asks for Status.Config and the listening sockets, and Tasks for Status.Tasks and Status.Services.
 	Recover bool `json:",omitempty"`
 	Tasks   bool `json:",omitempty"`
 }
@@ -27,4 +27,6 @@ type Status struct {
 	Retired bool              `json:",omitempty"`
 	Config  *proxy.Update     `json:",omitempty"`
 	Tasks   []proxy.TaskStats `json:",omitempty"`
+	// Services is nil unless it was asked for and the router's version supports it.
+	Services map[string]proxy.ServiceStats `json:",omitzero"`
 }

@@ -67,6 +67,8 @@ type Service struct {
 	// Timeout limits the wait for the headers of a response; zero means no limit.
 	Timeout time.Duration `json:",omitempty"`
 	Tasks   []Task        `json:",omitempty"`
+	// OnDemand is set if the service may be scaled to zero: its held requests are reported, and wait longer.
+	OnDemand bool `json:",omitempty"`
 }
 
 // Route selects requests by host and path.
@@ -84,6 +86,8 @@ type Task struct {
 	ID, Name, Network string
 	Addr              netip.Addr
 	Port              uint16
+	// Weight sets the task's share of the requests. Zero means 1.
+	Weight uint32 `json:",omitempty"`
 }
 
 // Certificate is a certificate chain and its private key, in PEM form.

@@ -16,8 +16,8 @@ import (
 // forward sends the request to a task and relays the response. rest is the path after the route's prefix.
 func (x *exchange) forward(rest string) {
 	pool := x.route.pool
-	defer pool.requests.Add(-1)
-	if pool.requests.Add(1) > int64(x.proxy.opts.Limits.ServiceRequests) {
+	defer pool.requests.add(-1)
+	if pool.requests.add(1).InFlight > int64(x.proxy.opts.Limits.ServiceRequests) {
 		x.refuse(http.StatusServiceUnavailable, "the service has too many requests in flight")
 		return
 	}

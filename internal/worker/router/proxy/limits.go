@@ -18,6 +18,8 @@ const (
 	pooledTimeout = time.Second
 	// holdTimeout is how long a request waits for a ready task, or for its password check.
 	holdTimeout = 10 * time.Second
+	// wakeTimeout replaces holdTimeout for an on-demand service, whose task may have to pull its image first.
+	wakeTimeout = time.Minute
 )
 
 // Limits on sizes and counts.

@@ -18,7 +18,8 @@ var (
 type pool struct {
 	proxy     *Proxy
 	members   atomic.Pointer[members]
-	requests  atomic.Int64 // in flight, including held ones
+	requests  meter
+	weighted  atomic.Uint64 // requests that were distributed by weight
 	held      atomic.Int64
 	passwords *passwords
 	recorder  recorder
@@ -31,6 +32,8 @@ type pool struct {
 // members is an immutable list of ready tasks.
 type members struct {
 	tasks    []*task
+	shares   []share // nil if all tasks have the same weight
+	onDemand bool
 	replaced chan struct{} // closed when the pool has another list
 }
 
@@ -53,18 +56,22 @@ func (p *pool) configure(s *Service, networks []string) (removed []*task) {
 	}
 	next := &members{replaced: make(chan struct{})}
 	if s != nil {
+		byWeight := map[uint32][]*task{}
 		for _, ready := range s.Tasks {
 			if !slices.Contains(networks, ready.Network) {
 				continue
 			}
+			weight := max(ready.Weight, 1)
+			ready.Weight = 0 // a task keeps its connections and counters when its weight changes
 			spec := taskSpec{Task: ready, protocol: s.Protocol, timeout: s.Timeout}
 			t := unused[spec]
 			if t == nil {
 				t = newTask(p.proxy, spec)
 			}
 			delete(unused, spec)
-			next.tasks = append(next.tasks, t)
+			next.tasks, byWeight[weight] = append(next.tasks, t), append(byWeight[weight], t)
 		}
+		next.shares, next.onDemand = newShares(byWeight), s.OnDemand
 	}
 	p.members.Store(next)
 	close(old.replaced)
@@ -86,7 +93,7 @@ func (p *pool) acquire(ctx context.Context, tried []*task) (*task, error) {
 			}
 			continue
 		}
-		t := choose(m.tasks, tried)
+		t := p.choose(m, tried)
 		if t == nil {
 			return nil, errNoTask
 		}
@@ -96,13 +103,35 @@ func (p *pool) acquire(ctx context.Context, tried []*task) (*task, error) {
 	}
 }
 
+// choose returns a task of the share whose turn it is. Repeated requests, and those for a share whose tasks cannot be
+// reached, go to any task.
+func (p *pool) choose(m *members, tried []*task) *task {
+	if m.shares != nil && len(tried) == 0 {
+		if t := choose(shareOf(m.shares, p.weighted.Add(1)), nil); !t.avoided() {
+			return t
+		}
+	}
+	return choose(m.tasks, tried)
+}
+
+// awaited reports whether requests are held for an on-demand service.
+func (p *pool) awaited() bool {
+	m := p.members.Load()
+	return m.onDemand && len(m.tasks) == 0 && p.held.Load() > 0
+}
+
 // hold waits until the service has a ready task.
 func (p *pool) hold(ctx context.Context) error {
 	defer p.held.Add(-1)
 	if p.held.Add(1) > int64(p.proxy.opts.Limits.Held) {
 		return errTooManyHeld
 	}
-	late := time.NewTimer(holdTimeout)
+	timeout := holdTimeout
+	if p.members.Load().onDemand {
+		timeout = wakeTimeout
+		p.proxy.notify()
+	}
+	late := time.NewTimer(timeout)
 	defer late.Stop()
 	for {
 		m := p.members.Load()

@@ -125,7 +125,7 @@ func (p *Proxy) Retire() <-chan struct{} {
 	return p.clients.drained()
 }
 
-// Changed returns a channel that is signaled when a request has ended since the last Report.
+// Changed returns a channel that is signaled when a request has ended or is held since the last Report.
 func (p *Proxy) Changed() <-chan struct{} { return p.changed }
 
 func (p *Proxy) notify() {
@@ -139,6 +139,8 @@ func (p *Proxy) notify() {
 type Report struct {
 	// Busy lists the IDs of removed tasks that have requests in flight, sorted.
 	Busy []string `json:",omitempty"`
+	// Awaited lists the IDs of the on-demand services whose requests are held, in any order.
+	Awaited []string `json:",omitempty"`
 	// Faults describe the parts of the configuration that cannot be used.
 	Faults []string `json:",omitempty"`
 	// Activity is keyed by service ID.
@@ -165,15 +167,31 @@ func (p *Proxy) Report() Report {
 	slices.Sort(r.Busy)
 	r.Busy = slices.Compact(r.Busy)
 	for id, pool := range p.pools {
-		unused := p.config.Services[id] == nil && pool.requests.Load() == 0
+		unused := p.config.Services[id] == nil && pool.requests.read().InFlight == 0
 		if a := pool.recorder.take(); a != nil {
 			r.Activity[id] = a
+		}
+		if pool.awaited() {
+			r.Awaited = append(r.Awaited, id)
 		}
 		if unused {
 			delete(p.pools, id)
 		}
 	}
 	return r
+}
+
+// Services returns the counters of the services that have had requests, by ID. It never returns nil.
+func (p *Proxy) Services() map[string]ServiceStats {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	out := map[string]ServiceStats{}
+	for id, pool := range p.pools {
+		if s := pool.requests.read(); s.Started > 0 {
+			out[id] = s
+		}
+	}
+	return out
 }
 
 // Tasks returns the counters of all tasks that receive requests.
