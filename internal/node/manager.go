@@ -22,6 +22,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/control/autoscaler"
 	"github.com/skep-dev/skep/internal/control/ca"
 	"github.com/skep-dev/skep/internal/control/certificates"
 	"github.com/skep-dev/skep/internal/control/copier"
@@ -162,6 +163,8 @@ func (r *managerRole) register(m *member) {
 	registerer.MustRegister(https.Metrics())
 	peers := ca.NewPeers(ca.PeersConfig{State: r.replica, Members: r.replica.Members, Asked: m.recordAsked, Log: r.log})
 	usage := sampler.New(sampler.Config{State: r.replica, Ask: r.askUsage, Registerer: registerer})
+	scaler := autoscaler.New(autoscaler.Config{State: r.replica, Rounds: usage.Rounds(), Log: r.log, Registerer: registerer})
+	status.Autoscaler = scaler
 	leader := manager.New(manager.Config{
 		State: r.replica, Membership: r.replica, NodeID: m.creds.NodeID(), Bootstrap: m.founding, Log: r.log, Registerer: registerer,
 		KeysApplied: dispatch.KeysApplied, Clock: m.cfg.Clock, Level: m.cfg.Level,
@@ -192,7 +195,7 @@ func (r *managerRole) register(m *member) {
 	}
 	r.lead = []func(context.Context) error{
 		leader.RunTerm, dispatch.Run, authority.Run, broker.Run, tunnels.Run, images.Run, status.Run, https.Run,
-		usage.Run,
+		usage.Run, scaler.Run,
 	}
 }
 

@@ -21,6 +21,7 @@ func chain() []check {
 		checkLevel,
 		eachEvent(checkLabels),
 		eachService(checkWorkloadLevel),
+		eachService(checkScale),
 		eachEvent(checkNetPolicy),
 		eachService(checkReservedPorts),
 		checkRoutes,

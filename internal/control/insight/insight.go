@@ -24,10 +24,20 @@ type Server struct {
 	Clock func() time.Time
 	// RoundTrip returns the round-trip time to the farthest manager; it may be nil. Set it before the first call.
 	RoundTrip func() time.Duration
+	// Autoscaler may be nil. Set it before the first call.
+	Autoscaler Autoscaler
 
 	mu       sync.Mutex
 	observer *health.Observer
 	leading  bool
+}
+
+// Autoscaler is what the leader's autoscaler takes from the reports of nodes, and adds to the observations.
+type Autoscaler interface {
+	// Awaited records the services for which a node's router is holding requests.
+	Awaited(nodeID string, serviceIDs []string)
+	// Statuses describes the last decisions, by service ID.
+	Statuses(now time.Time) map[string]*skepv1.ScaleStatus
 }
 
 // New returns an Insight.

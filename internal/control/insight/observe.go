@@ -47,6 +47,10 @@ func (i *Server) Report(ctx context.Context, req *skepv1.NodeReport) (*skepv1.Re
 	if err != nil {
 		return nil, err
 	}
+	if i.Autoscaler != nil {
+		i.Autoscaler.Awaited(nodeID, req.GetAwaitedServices())
+	}
+	req.AwaitedServices = nil
 	i.locked(func() { i.observer.Report(nodeID, req, i.now()) })
 	return new(skepv1.ReportResponse), nil
 }
@@ -57,9 +61,11 @@ func (i *Server) Observe(context.Context, *skepv1.ObserveRequest) (*skepv1.Obser
 }
 
 func (i *Server) observations() *skepv1.Observations {
-	i.mu.Lock()
-	defer i.mu.Unlock()
-	observed := i.observer.Observations(i.now())
+	var observed *skepv1.Observations
+	i.locked(func() { observed = i.observer.Observations(i.now()) })
+	if i.Autoscaler != nil {
+		observed.Scaling = i.Autoscaler.Statuses(i.now())
+	}
 	if i.RoundTrip != nil {
 		observed.ManagerRoundTripMs = uint32(i.RoundTrip().Milliseconds())
 	}

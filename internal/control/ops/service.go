@@ -9,6 +9,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/admission"
 	"github.com/skep-dev/skep/internal/control/txn"
 	"github.com/skep-dev/skep/internal/control/versions"
+	"github.com/skep-dev/skep/internal/core/autoscale"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/teams"
@@ -17,7 +18,7 @@ import (
 
 // CreateService stores a new service; the orchestrators make its tasks.
 func (o *Ops) CreateService(ctx context.Context, req *api.CreateServiceRequest) (*api.CreateServiceResponse, error) {
-	spec := model.Clone(req.GetSpec())
+	spec := autoscale.Keep(nil, model.Clone(req.GetSpec()))
 	if err := admission.ValidateService(spec); err != nil {
 		return nil, wire.ToStatus(err)
 	}
@@ -97,6 +98,7 @@ func (o *Ops) UpdateService(ctx context.Context, req *api.UpdateServiceRequest) 
 		if old == nil {
 			return model.NotFoundError("service", req.GetServiceId())
 		}
+		spec, version := autoscale.Keep(old.GetSpec(), spec), versions.Rebase(old, req.GetServiceVersion())
 		if err := admission.CheckService(tx.Snapshot(), spec, old.GetId()); err != nil {
 			return err
 		}
@@ -107,7 +109,7 @@ func (o *Ops) UpdateService(ctx context.Context, req *api.UpdateServiceRequest) 
 			return err
 		}
 		updated = model.Clone(old)
-		updated.Meta = withVersion(old.GetMeta(), req.GetServiceVersion())
+		updated.Meta = withVersion(old.GetMeta(), version)
 		switch {
 		case req.GetRollback() == api.UpdateServiceRequest_PREVIOUS:
 			if err := versions.RollBack(tx, updated); err != nil {
@@ -117,7 +119,7 @@ func (o *Ops) UpdateService(ctx context.Context, req *api.UpdateServiceRequest) 
 			updated.Spec = spec // it may have new registry credentials
 			return tx.Update(updated)
 		default:
-			versions.ReplaceSpec(tx, updated, spec, req.GetServiceVersion())
+			versions.ReplaceSpec(tx, updated, spec, version)
 		}
 		if status := updated.GetJobStatus(); model.IsJob(updated.GetSpec()) && status != nil {
 			status.JobIteration = &api.Version{Index: status.GetJobIteration().GetIndex() + 1}

@@ -47,7 +47,9 @@ func run(t *testing.T, test func(*rig)) {
 		}
 		r := &rig{T: t, state: fixture.NewState(t, objects...)}
 		fixture.RaiseLevel(t, r.state, model.LevelNewest)
-		r.write(func(tx *store.Tx) error { return routes.Settings().Put(tx, rand.Reader, &skepv1.HTTPSSettings{Enabled: true}) })
+		r.write(func(tx *store.Tx) error {
+			return routes.Settings().Put(tx, rand.Reader, &skepv1.HTTPSSettings{Enabled: true})
+		})
 		r.Sampler = sampler.New(sampler.Config{State: r.state, Ask: r.ask})
 		go r.Sampler.Run(t.Context()) //nolint:errcheck // it ends with the test
 		test(r)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/control/admission"
+	"github.com/skep-dev/skep/internal/core/autoscale"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/orch"
@@ -59,7 +60,7 @@ func RollBack(tx *store.Tx, s *api.Service) error {
 	if err := admission.CheckService(tx.Snapshot(), s.GetPreviousSpec(), s.GetId()); err != nil {
 		return err
 	}
-	s.Spec, s.PreviousSpec = s.GetPreviousSpec(), s.GetSpec()
+	s.Spec, s.PreviousSpec = autoscale.Keep(s.GetSpec(), s.GetPreviousSpec()), s.GetSpec()
 	s.SpecVersion, s.PreviousSpecVersion = s.GetPreviousSpecVersion(), s.GetSpecVersion()
 	s.UpdateStatus = &api.UpdateStatus{
 		State:     api.UpdateStatus_ROLLBACK_STARTED,

@@ -9,6 +9,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/autoscale"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/routes"
 )
@@ -32,7 +33,7 @@ func routeProblems(e *evaluation) []*skepv1.Problem {
 		}
 		commands[name] = "skep explain " + routeURL(settings, site.Routes[0])
 		v := e.service(site.Service)
-		if since := cmp.Or(timeOf(v.GetShortSince()), changed); v.GetRunning() == 0 && e.lasted(since, Grace) {
+		if since := cmp.Or(timeOf(v.GetShortSince()), changed); v.GetRunning() == 0 && !autoscale.Asleep(site.Service) && e.lasted(since, Grace) {
 			empty.Add(routeURL(settings, site.Routes[0])+" has no ready task and responds with 503: "+noTaskText(v), name, since)
 		}
 		for t, f := range e.taskFaults() {

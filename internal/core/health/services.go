@@ -9,6 +9,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/autoscale"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/teams"
@@ -77,6 +78,8 @@ func (e *evaluation) service(record *api.Service) *service {
 		v.Health, v.Reason = Idle, "its tasks exited with code 0 and run again after the restart delay"
 	case v.GetCompleted() > 0:
 		v.Health, v.Reason = Complete, "complete: all tasks ended, and the restart policy starts no new ones"
+	case autoscale.Asleep(record):
+		v.Health, v.Reason = Idle, "it is scaled to zero until the next request"
 	case isGlobal(record):
 		v.Health, v.Reason = Idle, "no available node matches its placement"
 	default:

@@ -19,6 +19,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/autoscale"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -97,7 +98,7 @@ func Current(service *api.Service, list []Revision) int {
 // Changes returns the differences between two specs of a service, with network IDs resolved to names.
 func Changes(s *store.Snapshot, from, to *api.ServiceSpec) []model.SpecChange {
 	name := func(id string) string { return cmp.Or(s.Network(id).GetSpec().GetAnnotations().GetName(), id) }
-	return model.SpecChanges(model.Normal(from), model.Normal(to), name)
+	return model.SpecChanges(model.Normal(from), model.Normal(autoscale.Keep(from, to)), name)
 }
 
 // Record adds revisions, attributed to author, for a transaction's changes to services.
@@ -223,8 +224,9 @@ func forget(tx *store.Tx, serviceID string) error {
 	return nil
 }
 
-// bare returns a spec without its registry credentials.
+// bare returns a spec without what is not part of a revision: registry credentials and an autoscaled replica count.
 func bare(spec *api.ServiceSpec) *api.ServiceSpec {
+	spec = autoscale.Unscaled(spec)
 	if spec.GetTask().GetContainer().GetPullOptions() == nil {
 		return spec
 	}

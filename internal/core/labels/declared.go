@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/skep-dev/skep/internal/core/apigrant"
+	"github.com/skep-dev/skep/internal/core/autoscale"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/netmap"
 	"github.com/skep-dev/skep/internal/core/ports"
@@ -66,6 +67,7 @@ func All() []Label {
 		{routes.UsersLabel, service, "name of a secret", checkRoute},
 		{routes.CertificateLabel, service, "name of a secret", checkRoute},
 		{routes.TimeoutLabel, service, "time, such as `5m`", checkRoute},
+		{model.ScaleLabel, service, "`MIN..MAX`, with `cpus=NUMBER`, `requests=NUMBER` or both", checkScale},
 		{model.RelabelLabel, service, "list of `TARGET:z` or `TARGET:Z`", checkRelabel},
 		{model.ClosedLabel, network, "`true`, `false`", checkBool},
 		{model.SharedLabel, network, "`true`, `false`", checkBool},
@@ -145,6 +147,11 @@ func internal() []Label {
 }
 
 func checkRoute(key, value, _ string) error { return routes.CheckLabel(key, value) }
+
+func checkScale(_, value, _ string) error {
+	_, err := autoscale.Parse(value)
+	return err
+}
 
 func checkRelabel(_, value, _ string) error {
 	_, err := model.ReadRelabel(value)

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/autoscale"
 	"github.com/skep-dev/skep/internal/core/model"
 )
 
@@ -221,7 +222,7 @@ func (w *work) judge(slots []*slot, dirty int) (rolledBack bool) {
 	case config.GetFailureAction() == api.UpdateConfig_ROLLBACK && s.GetPreviousSpec() != nil:
 		s.UpdateStatus.State = api.UpdateStatus_ROLLBACK_STARTED
 		s.UpdateStatus.Message = "update rolled back " + reason
-		s.Spec, s.SpecVersion = s.PreviousSpec, s.PreviousSpecVersion
+		s.Spec, s.SpecVersion = autoscale.Keep(s.GetSpec(), s.GetPreviousSpec()), s.PreviousSpecVersion
 		s.PreviousSpec, s.PreviousSpecVersion = nil, nil
 		if s.SpecVersion == nil {
 			s.SpecVersion = &api.Version{}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/autoscale"
 	"github.com/skep-dev/skep/internal/core/certs"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/routes"
@@ -184,6 +185,8 @@ func record(site routes.Site, backends []routes.Backend) *skepv1.RoutedService {
 		Id: site.Service.GetId(), Name: site.Name(), Routes: site.Routes, Redirects: site.Redirects, Backend: site.Backend,
 		Strip: site.Strip, Authenticate: site.Users != "", Users: site.Passwords,
 	}
+	policy, _ := autoscale.Of(site.Service.GetSpec())
+	r.OnDemand = policy.OnDemand()
 	for _, p := range site.Allow {
 		r.Allow = append(r.Allow, p.String())
 	}

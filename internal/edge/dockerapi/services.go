@@ -13,6 +13,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/control/admission"
+	"github.com/skep-dev/skep/internal/core/autoscale"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/users"
@@ -192,6 +193,9 @@ func (a *API) createService(ctx context.Context, c api.ControlClient, w http.Res
 	a.auditService(r, nil, resp.GetService().GetSpec())
 	awaitEndpoint(ctx, c, resp.GetService())
 	warnings := append(images.Warnings, a.serviceWarnings(ctx, c, nil, resp.GetService().GetSpec())...)
+	if model.Replicas(spec) != 1 { // the default
+		warnings = append(warnings, autoscale.Warnings(spec, resp.GetService().GetSpec())...)
+	}
 	return httpapi.WriteJSON(w, http.StatusCreated, swarm.ServiceCreateResponse{ID: resp.GetService().GetId(), Warnings: warnings})
 }
 
@@ -299,6 +303,9 @@ func (a *API) updateService(ctx context.Context, c api.ControlClient, w http.Res
 	stored := resp.GetService().GetSpec()
 	a.auditService(r, old.GetSpec(), stored)
 	warnings := append(images.Warnings, a.serviceWarnings(ctx, c, old.GetSpec(), stored)...)
+	if rollback != api.UpdateServiceRequest_PREVIOUS {
+		warnings = append(warnings, autoscale.Warnings(spec, stored)...)
+	}
 	if rollback == api.UpdateServiceRequest_PREVIOUS && history.Same(old.GetSpec(), stored) && !history.Same(wanted, stored) {
 		warnings = append(warnings, "the last change of service "+model.NameOf(old)+" was a secret rotation, which a rollback keeps: "+
 			"`skep secret rollback` restores the former value, and `skep rollback` the release before it")

@@ -17,6 +17,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/core/autoscale"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/edge/planfmt"
 )
@@ -113,6 +114,9 @@ func planScale(ctx context.Context, c *caller, form url.Values) (*plan, error) {
 	n, err := strconv.ParseUint(text, 10, 32)
 	if err != nil {
 		return p, model.Errorf(model.Invalid, "%q is not a number of tasks", text)
+	}
+	if err := autoscale.CheckManual(name, s.Spec.Labels, n); err != nil {
+		return p, err
 	}
 	if mode.Replicated != nil {
 		mode.Replicated.Replicas = &n

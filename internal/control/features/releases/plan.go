@@ -24,6 +24,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/ops"
 	"github.com/skep-dev/skep/internal/control/preview"
 	"github.com/skep-dev/skep/internal/core/alloc"
+	"github.com/skep-dev/skep/internal/core/autoscale"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/labels"
 	"github.com/skep-dev/skep/internal/core/model"
@@ -258,7 +259,7 @@ func (t *stackTrial) others(action string) {
 		if action == model.PlanRemove {
 			_, err = t.RemoveService(t.ctx, &api.RemoveServiceRequest{ServiceId: s.GetId()})
 		}
-		t.sum(s.GetSpec())
+		t.sum(autoscale.Unscaled(s.GetSpec()))
 		step := t.add("service", a.GetName(), action, err)
 		if action == model.PlanRemove {
 			step.Removed = uint32(len(slices.Collect(present(t.before, s.GetId()))))
@@ -279,7 +280,7 @@ func (t *stackTrial) service(asked *api.ServiceSpec) {
 		return
 	}
 	old := t.before.Service(t.before.IDByName(model.Services, name))
-	t.sum(asked, old.GetSpec())
+	t.sum(autoscale.Unscaled(asked), autoscale.Unscaled(old.GetSpec()))
 	if old == nil {
 		made, err := t.CreateService(t.ctx, &api.CreateServiceRequest{Spec: spec})
 		step := t.add("service", name, model.PlanCreate, err)
@@ -307,6 +308,9 @@ func (t *stackTrial) service(asked *api.ServiceSpec) {
 		return
 	}
 	step.Warnings, step.Images = admission.Warnings(t.before, old.GetSpec(), made.GetService().GetSpec()), newImages(old.GetSpec(), spec)
+	if model.Replicas(spec) != 1 && !t.rollback { // 1 is also what a file without replicas asks for
+		step.Warnings = append(step.Warnings, autoscale.Warnings(spec, made.GetService().GetSpec())...)
+	}
 	// A stack's unchanged services are left alone. A single service is updated, which runs a job again.
 	if step.Unchanged = history.Same(old.GetSpec(), made.GetService().GetSpec()); step.GetUnchanged() && t.stack != "" {
 		if state := old.GetUpdateStatus().GetState(); state == api.UpdateStatus_PAUSED || state == api.UpdateStatus_ROLLBACK_PAUSED {

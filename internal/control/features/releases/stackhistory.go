@@ -12,6 +12,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/admission"
 	"github.com/skep-dev/skep/internal/control/txn"
 	"github.com/skep-dev/skep/internal/control/versions"
+	"github.com/skep-dev/skep/internal/core/autoscale"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/stackname"
@@ -200,7 +201,7 @@ func (h *History) bringBack(ctx context.Context, seen *api.Service, spec *api.Se
 		if err != nil {
 			return wire.ToStatus(err)
 		}
-		if !proto.Equal(now.GetSpec(), seen.GetSpec()) {
+		if !proto.Equal(autoscale.Unscaled(now.GetSpec()), autoscale.Unscaled(seen.GetSpec())) {
 			return wire.ToStatus(model.Errorf(model.Precondition, "service %s was modified concurrently", seen.GetSpec().GetAnnotations().GetName()))
 		}
 		_, err = h.ops.UpdateService(admission.Restoring(admission.SkipImageAccess(ctx)),

@@ -10,6 +10,7 @@ import (
 	"github.com/moby/moby/client"
 	"github.com/spf13/cobra"
 
+	"github.com/skep-dev/skep/internal/core/autoscale"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/deploy"
 )
@@ -83,6 +84,9 @@ func scale(ctx context.Context, a *cmdutil.App, d *client.Client, name string, c
 			return fmt.Errorf("scale %s: %w", name, err)
 		}
 		id = s.Service.ID
+		if err := autoscale.CheckManual(name, s.Service.Spec.Labels, count); err != nil {
+			return err
+		}
 		mode := &s.Service.Spec.Mode
 		switch {
 		case mode.Replicated != nil:
