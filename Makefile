@@ -5,7 +5,7 @@ BIN := bin
 COMMIT := $(shell git describe --always --dirty --abbrev=7 --exclude '*' 2>/dev/null)
 RUN ?= .
 # The packages below e2e that `make e2e` runs, longest first.
-E2E ?= machines faults network services https cluster security runtime cli images install compat upgrade ui
+E2E ?= machines faults network services https workloads cluster security runtime cli images install compat upgrade ui
 export PATH := $(PATH):/usr/sbin:/sbin
 export CGO_ENABLED ?= 0
 # Builds, tests and linters use the same flags, so that they share the build cache.
@@ -125,8 +125,8 @@ interop: deps build $(BIN)/gotestsum ## mixed swarms with Debian's Docker Engine
 	$(GO) run ./tools/skipcheck .ci/skips.txt $(RESULTS)/$@.json
 
 # The targets of `make full`, each under 45 minutes. TestFullTargets checks that exactly one runs each test that needs SKEP_FULL.
-FULL := test interop full-upgrade full-compat full-https full-install full-ui full-faults full-kernel full-platforms full-systemd \
-	first-day full-selinux race race-swarm sim soak
+FULL := test interop full-upgrade full-compat full-https full-workloads full-install full-ui full-faults full-kernel full-platforms \
+	full-systemd first-day full-selinux race race-swarm sim soak
 
 .PHONY: full $(FULL)
 full: export SKEP_SEED := $(shell date +%s)
@@ -145,6 +145,9 @@ full-compat: e2e-deps ## third-party clients, compose keys, and the test suites 
 full-https: e2e-deps ## the HTTPS router under load and failures, and each method of obtaining a certificate
 	@./tools/deps.sh knotd:knot
 	SKEP_FULL=1 $(E2ETEST) ./e2e/https
+
+full-workloads: e2e-deps ## the tests of the workload labels that wait for minutes
+	SKEP_FULL=1 $(E2ETEST) ./e2e/workloads
 
 full-install: e2e-deps $(BIN)/cyclonedx-gomod ## the .rpm, reproducible packages and go install
 	@./tools/deps.sh dnf:dnf rpmsign:rpm createrepo_c:createrepo-c
@@ -230,6 +233,10 @@ bench: deps build ## print the benchmark table and write bench/results (root)
 .PHONY: bench-router
 bench-router: build ## compare the HTTPS router with the traefik, caddy and nginx that are in PATH, in seven minutes (root)
 	$(GO) run ./bench/router -bin $(BIN)
+
+.PHONY: bench-workloads
+bench-workloads: deps build ## measure the reaction times of autoscaling and the leader's CPU use, in eight minutes (root)
+	SKEP_BENCH=1 $(GO) test -count=1 -timeout 30m -v -run '^TestBench' ./e2e/workloads
 
 .PHONY: bench-quick
 bench-quick: deps build ## print the figures that regress most easily, in three minutes (root)

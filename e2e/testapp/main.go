@@ -1,7 +1,8 @@
 // Command testapp is the program in the end-to-end tests' image. Its first argument selects what it does:
 //
 //	serve    responds to HTTP with its host name and the client's address, optionally after a startup delay
-//	site     serves HTTP/1.1 and h2c on port 80, with a gRPC echo, an echo after an upgrade, and slow responses
+//	site     serves HTTP/1.1 and h2c on port 80, with a gRPC echo, an echo after an upgrade, slow or costly
+//	         responses, and a readiness endpoint
 //	alone    like serve, but records whether two instances ever run at once
 //	whois    replies to TCP and UDP with its host name and the client's address
 //	who      queries whois servers from a source port

@@ -6,7 +6,11 @@ import (
 	"io"
 	"net/http"
 	"os"
+	"runtime"
+	"sync/atomic"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 // site serves the protocols that a router must carry. Unlike serve, it exits at once on SIGTERM, so that requests are
@@ -19,8 +23,15 @@ func site(ctx context.Context) error {
 	s := &http.Server{Addr: ":80", ReadHeaderTimeout: time.Hour, Protocols: new(http.Protocols)}
 	s.Protocols.SetHTTP1(true)
 	s.Protocols.SetUnencryptedHTTP2(true)
+	var unready atomic.Bool
 	s.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch {
+		case r.URL.Path == "/ready":
+			if set := r.URL.Query().Get("set"); set != "" {
+				unready.Store(set == "false")
+			} else if unready.Load() {
+				w.WriteHeader(http.StatusServiceUnavailable)
+			}
 		case r.Header.Get("Upgrade") != "":
 			echoAfterUpgrade(w, r)
 		case r.Header.Get("Content-Type") == "application/grpc":
@@ -32,12 +43,28 @@ func site(ctx context.Context) error {
 			size, _ := io.Copy(io.Discard, r.Body)
 			delay, _ := time.ParseDuration(r.URL.Query().Get("delay"))
 			time.Sleep(delay)
+			work, _ := time.ParseDuration(r.URL.Query().Get("work"))
+			spin(work)
 			w.Header().Set("Content-Type", "text/plain")
 			fmt.Fprintf(w, "%s %s %d\n", host, r.Header.Get("X-Forwarded-For"), size)
 		}
 	})
 	context.AfterFunc(ctx, func() { os.Exit(0) })
 	return s.ListenAndServe()
+}
+
+// spin uses a CPU for a time, however busy the host is.
+func spin(d time.Duration) {
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	used := func() time.Duration {
+		var now unix.Timespec
+		_ = unix.ClockGettime(unix.CLOCK_THREAD_CPUTIME_ID, &now) // Linux always has this clock
+		return time.Duration(now.Nano())
+	}
+	for end := used() + d; used() < end; {
+		continue
+	}
 }
 
 func echoAfterUpgrade(w http.ResponseWriter, r *http.Request) {
