@@ -97,6 +97,9 @@ func (s *membership) Restore(ctx context.Context, data []byte, req client.Restor
 			return client.Restored{}, err
 		}
 	}
+	if err := backup.ResetSchedules(state, info.Index, rand.Reader, time.Now()); err != nil {
+		return client.Restored{}, err
+	}
 	nodes := state.GetStore().GetNodes()
 	removed := backup.Adapt(state, req.Alone, time.Now())
 	warnings := backup.Warnings(nodes, state)

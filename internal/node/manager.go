@@ -35,6 +35,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/ops"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/sampler"
+	"github.com/skep-dev/skep/internal/control/schedules"
 	"github.com/skep-dev/skep/internal/control/scope"
 	"github.com/skep-dev/skep/internal/control/tunnelbroker"
 	"github.com/skep-dev/skep/internal/core/copies"
@@ -161,6 +162,9 @@ func (r *managerRole) register(m *member) {
 		State: r.replica, Services: ops.New(operations), AwaitRouters: dispatch.AwaitRouters, Log: r.log, Clock: m.cfg.Clock,
 	})
 	registerer.MustRegister(https.Metrics())
+	jobs := schedules.New(schedules.Config{
+		State: r.replica, Members: r.replica.Members, Dial: r.conn, Clock: m.cfg.Clock, Log: r.log, Registerer: registerer,
+	})
 	peers := ca.NewPeers(ca.PeersConfig{State: r.replica, Members: r.replica.Members, Asked: m.recordAsked, Log: r.log})
 	usage := sampler.New(sampler.Config{State: r.replica, Ask: r.askUsage, Registerer: registerer})
 	scaler := autoscaler.New(autoscaler.Config{State: r.replica, Rounds: usage.Rounds(), Log: r.log, Registerer: registerer})
@@ -185,6 +189,7 @@ func (r *managerRole) register(m *member) {
 		api.RegisterLogsServer(s, broker)
 		features.Register(s, operations, cmp.Or[wire.Network](m.cfg.Network, wire.TCP{}))
 		skepv1.RegisterInsightServer(s, status)
+		skepv1.RegisterClocksServer(s, jobs)
 		skepv1.RegisterEnrollmentServer(s, authority)
 		skepv1.RegisterUnlockServer(s, peers)
 		skepv1.RegisterTunnelsServer(s, tunnels)
@@ -196,6 +201,7 @@ func (r *managerRole) register(m *member) {
 	r.lead = []func(context.Context) error{
 		leader.RunTerm, dispatch.Run, authority.Run, broker.Run, tunnels.Run, images.Run, status.Run, https.Run,
 		usage.Run, scaler.Run,
+		jobs.Run,
 	}
 }
 

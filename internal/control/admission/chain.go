@@ -22,6 +22,7 @@ func chain() []check {
 		eachEvent(checkLabels),
 		eachService(checkWorkloadLevel),
 		eachService(checkScale),
+		eachService(checkJob),
 		eachEvent(checkNetPolicy),
 		eachService(checkReservedPorts),
 		checkRoutes,

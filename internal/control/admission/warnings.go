@@ -22,6 +22,7 @@ func Warnings(s *store.Snapshot, old, spec *api.ServiceSpec) []string {
 		ports.AbsentWarnings(s, spec),
 		policy.Warnings(spec.GetAnnotations().GetName(), policy.Of(s).Check(old, spec)),
 		swarmpolicy.Warnings(s, spec),
+		cronjobWarnings(spec),
 		WriterWarnings(spec),
 		DataWarnings(old, spec),
 	)

@@ -12,6 +12,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/features/accounts"
 	"github.com/skep-dev/skep/internal/control/features/defaults"
 	"github.com/skep-dev/skep/internal/control/features/httpsadmin"
+	"github.com/skep-dev/skep/internal/control/features/jobs"
 	"github.com/skep-dev/skep/internal/control/features/netpolicy"
 	"github.com/skep-dev/skep/internal/control/features/policies"
 	"github.com/skep-dev/skep/internal/control/features/quotas"
@@ -38,6 +39,7 @@ func Register(s grpc.ServiceRegistrar, config ops.Config, network wire.Network) 
 	skepv1.RegisterDefaultsServer(s, defaults.New(state, rand.Reader))
 	skepv1.RegisterHistoryServer(s, releases.NewHistory(control))
 	skepv1.RegisterHTTPSServer(s, https)
+	skepv1.RegisterJobsServer(s, jobs.New(state, rand.Reader))
 	skepv1.RegisterLimitsServer(s, quotas.New(state, rand.Reader))
 	skepv1.RegisterNetPoliciesServer(s, netpolicy.New(state, rand.Reader))
 	skepv1.RegisterPeopleServer(s, accounts.New(state, rand.Reader))

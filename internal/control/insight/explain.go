@@ -15,6 +15,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/txn"
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/runs"
 	"github.com/skep-dev/skep/internal/core/sched"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -91,7 +92,7 @@ func waiting(t *api.Task) bool {
 // their hosts lack a feature.
 func notes(s *store.Snapshot, service *api.Service, lacking map[string]bool, observed *skepv1.Observations) []string {
 	list := health.Notes(health.Input{State: s, Observed: observed}, service, nowOf(observed))
-	return slices.Concat(list, quotas.Notes(s, service), defaults.Notes(s, service), policies.Notes(s, service),
+	return slices.Concat(list, runs.Notes(s, service), quotas.Notes(s, service), defaults.Notes(s, service), policies.Notes(s, service),
 		routeNotes(s, service), machineNotes(s, service, lacking))
 }
 

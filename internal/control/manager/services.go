@@ -17,6 +17,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/orch"
 	"github.com/skep-dev/skep/internal/core/reach"
+	"github.com/skep-dev/skep/internal/core/runs"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/teams"
 )
@@ -143,6 +144,7 @@ func (c *services) note(e model.Event) {
 			c.fillNodes()
 		}
 	case model.Resources:
+		c.dirtyServices.push(runs.ServiceOf(e.New))
 		if r, ok := e.New.(*api.Resource); ok && r.GetKind() == model.NetPolicyKind || teams.Concerns(e) {
 			c.enforcePolicies()
 		}
@@ -303,6 +305,7 @@ func (c *services) decideService(ctx context.Context, s *store.Snapshot, id stri
 		if edited, unserved = c.net.Service(service); edited != nil {
 			v.Service = edited
 		}
+		v.Runs = runs.ForOrchestrator(s, service)
 		v.Most = limits.MaxTasks(s, service)
 		if onEveryNode(service) {
 			v.TeamNodes = teams.NodesOf(s, service.GetSpec().GetAnnotations().GetName())

@@ -109,7 +109,9 @@ func (o *Ops) UpdateService(ctx context.Context, req *api.UpdateServiceRequest) 
 			return err
 		}
 		updated = model.Clone(old)
-		updated.Meta = withVersion(old.GetMeta(), version)
+		if !versions.OnlyRanSince(old, version) {
+			updated.Meta = withVersion(old.GetMeta(), version)
+		}
 		switch {
 		case req.GetRollback() == api.UpdateServiceRequest_PREVIOUS:
 			if err := versions.RollBack(tx, updated); err != nil {
@@ -121,7 +123,7 @@ func (o *Ops) UpdateService(ctx context.Context, req *api.UpdateServiceRequest) 
 		default:
 			versions.ReplaceSpec(tx, updated, spec, version)
 		}
-		if status := updated.GetJobStatus(); model.IsJob(updated.GetSpec()) && status != nil {
+		if status := updated.GetJobStatus(); model.IsJob(updated.GetSpec()) && !model.HasRuns(updated.GetSpec()) && status != nil {
 			status.JobIteration = &api.Version{Index: status.GetJobIteration().GetIndex() + 1}
 			status.LastExecution = timestamppb.New(tx.Now())
 		}

@@ -73,6 +73,9 @@ func upToDate(s *store.Snapshot, t *api.Task) bool {
 	if service == nil {
 		return false
 	}
+	if job := service.GetSpec().GetReplicatedJob(); job != nil && job.GetTotalCompletions() == 0 && model.Scheduled(service.GetSpec()) {
+		return false // Docker's client would wait for its tasks to number zero
+	}
 	if status := service.GetJobStatus(); status != nil {
 		return t.GetJobIteration() != nil && t.GetJobIteration().GetIndex() == status.GetJobIteration().GetIndex()
 	}

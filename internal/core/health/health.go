@@ -48,7 +48,7 @@ type Input struct {
 func sources() []func(*evaluation) []*skepv1.Problem {
 	return []func(*evaluation) []*skepv1.Problem{
 		managerProblems, nodeProblems, pathProblems, networkProblems, serviceProblems, updateProblems, taskProblems,
-		volumeProblems, secretProblems, machineProblems, rotationProblems,
+		volumeProblems, secretProblems, machineProblems, rotationProblems, scheduleProblems,
 		labelProblems, portProblems, bindingProblems, subnetProblems, distanceProblems, teamProblems, routeProblems, certificateProblems,
 		scaleProblems,
 	}

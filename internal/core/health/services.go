@@ -29,6 +29,8 @@ type service struct {
 	down *api.Node // the node whose loss causes the problem
 	// update describes an update that is paused, blocked or rolled back.
 	update update
+	// runs is the record of a scheduled job or a one-off command.
+	runs *skepv1.JobRecord
 }
 
 func modeOf(spec *api.ServiceSpec) string {
@@ -46,6 +48,14 @@ func modeOf(spec *api.ServiceSpec) string {
 
 // service evaluates one service.
 func (e *evaluation) service(record *api.Service) *service {
+	if model.HasRuns(record.GetSpec()) {
+		return e.jobWithRuns(record)
+	}
+	return e.judgeService(record)
+}
+
+// judgeService evaluates a service by its tasks.
+func (e *evaluation) judgeService(record *api.Service) *service {
 	v := &service{record: record, slots: e.slots(record), ServiceOverview: &skepv1.ServiceOverview{
 		Id: record.GetId(), Name: record.GetSpec().GetAnnotations().GetName(), Mode: modeOf(record.GetSpec()),
 	}}
@@ -222,6 +232,9 @@ func (v *service) counts() string {
 }
 
 func (v *service) notes() []string {
+	if v.runs != nil && v.total == 0 {
+		return nil // package runs describes a job between its runs
+	}
 	var list []string
 	if u := v.record.GetUpdateStatus(); u != nil {
 		list = append(list, fmt.Sprintf("update %s: %s", v.GetUpdateState(), u.GetMessage()))

@@ -108,6 +108,7 @@ func Record(tx *store.Tx, author string) error {
 		after, _ := e.New.(*api.Service)
 		switch {
 		case before == nil && after == nil:
+		case model.OneOffOf(cmp.Or(after, before).GetSpec().GetAnnotations()) != "": // a rollback of its stack must not run it again
 		case after == nil:
 			if err := leave(tx, before, author); err != nil {
 				return err

@@ -14,6 +14,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/ports"
 	"github.com/skep-dev/skep/internal/core/reach"
 	"github.com/skep-dev/skep/internal/core/routes"
+	"github.com/skep-dev/skep/internal/core/runs"
 )
 
 // Object is a kind of object that has labels.
@@ -68,6 +69,11 @@ func All() []Label {
 		{routes.CertificateLabel, service, "name of a secret", checkRoute},
 		{routes.TimeoutLabel, service, "time, such as `5m`", checkRoute},
 		{model.ScaleLabel, service, "`MIN..MAX`, with `cpus=NUMBER`, `requests=NUMBER` or both", checkScale},
+		{model.ScheduleLabel, service, "cron expression, such as `30 2 * * *`", checkSchedule},
+		{runs.ZoneLabel, service, "time zone, such as `Europe/Berlin`", checkSchedule},
+		{runs.OverlapLabel, service, "`skip`, `wait`, `replace`", checkSchedule},
+		{runs.LateLabel, service, "time, such as `1h`", checkSchedule},
+		{runs.TimeoutLabel, service, "time, such as `30m`", checkSchedule},
 		{model.RelabelLabel, service, "list of `TARGET:z` or `TARGET:Z`", checkRelabel},
 		{model.ClosedLabel, network, "`true`, `false`", checkBool},
 		{model.SharedLabel, network, "`true`, `false`", checkBool},
@@ -142,6 +148,7 @@ func internal() []Label {
 	add([]Object{Secret}, model.FormerSecretLabel, model.SecretVersionLabel)
 	add([]Object{Config}, model.FormerConfigLabel, model.ConfigVersionLabel)
 	add([]Object{Task}, model.SkippedLabel, model.ExposedPortLabel)
+	add([]Object{Service}, model.RunLabel)
 	add([]Object{Service, Container}, "skep.import")
 	return out
 }
@@ -152,6 +159,8 @@ func checkScale(_, value, _ string) error {
 	_, err := autoscale.Parse(value)
 	return err
 }
+
+func checkSchedule(key, value, _ string) error { return runs.CheckLabel(key, value) }
 
 func checkRelabel(_, value, _ string) error {
 	_, err := model.ReadRelabel(value)

@@ -26,8 +26,9 @@ const (
 	// maxQuoted bounds each quotation, in bytes. Errors are stored in the raft log, with every task.
 	maxQuoted = 300
 	// minSecret is the minimum length of a secret value that is redacted; shorter ones match ordinary text.
-	minSecret = 4
-	logMark   = "; last log lines: "
+	minSecret  = 4
+	logMark    = "; last log lines: "
+	healthMark = ": last health check: "
 )
 
 // Exit is what a node knows about a container that has ended.
@@ -64,7 +65,7 @@ func (x Exit) Status() (api.TaskState, string) {
 	const killed = 128 + 9
 	if x.Unhealthy {
 		if output := Quote(x.HealthOutput, x.Secrets); output != "" {
-			text += ": last health check: " + output
+			text += healthMark + output
 		}
 	}
 	switch {
@@ -90,6 +91,12 @@ func OutOfMemory(limit int64) string {
 // WithoutLog returns a task's error without the log lines, which differ between failures that have one cause.
 func WithoutLog(err string) string {
 	cause, _, _ := strings.Cut(err, logMark)
+	return cause
+}
+
+// WithoutOutput returns a text up to the first quotation of a container's log or of the output of its health check.
+func WithoutOutput(text string) string {
+	cause, _, _ := strings.Cut(WithoutLog(text), healthMark)
 	return cause
 }
 

@@ -78,6 +78,8 @@ func tasksOf(s *store.Snapshot, spec *api.ServiceSpec) int64 {
 	switch {
 	case spec.GetReplicated() != nil:
 		return int64(min(spec.GetReplicated().GetReplicas(), most))
+	case spec.GetReplicatedJob() != nil && spec.GetReplicatedJob().GetTotalCompletions() == 0 && model.Scheduled(spec):
+		return 1
 	case spec.GetReplicatedJob() != nil:
 		return int64(min(spec.GetReplicatedJob().GetMaxConcurrent(), spec.GetReplicatedJob().GetTotalCompletions(), most))
 	}

@@ -428,7 +428,7 @@ func (m *Map) putService(id string, stored *api.Service) []Notice {
 	key := Key{Kind: Service, ID: id}
 	if known != nil {
 		m.policies.index(id, known, false)
-		concerned = m.policies.concerned(id, known.record.GetName())
+		concerned = m.policies.concerned(id, known)
 		for _, n := range known.networks {
 			out = append(out, m.toMembers(n, key)...)
 			delete(m.at(n).services, id)
@@ -438,7 +438,7 @@ func (m *Map) putService(id string, stored *api.Service) []Notice {
 	concerned = append(concerned, m.policies.retire(id, next != nil)...)
 	if next != nil {
 		m.policies.index(id, next, true)
-		concerned = append(concerned, m.policies.concerned(id, next.record.GetName())...)
+		concerned = append(concerned, m.policies.concerned(id, next)...)
 		for _, n := range next.networks {
 			m.at(n).services[id] = true
 			out = append(out, m.toMembers(n, key)...)

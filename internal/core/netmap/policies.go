@@ -19,12 +19,15 @@ import (
 type wishes struct {
 	labels  [3]string
 	sources []reach.Source
+	// oneOffOf is the service whose access a one-off command has. It never changes.
+	oneOffOf string
 }
 
 // wishesOf parses a service's labels. An invalid label was written by a manager that does not support
 // it, and allows no sources.
 func wishesOf(a *api.Annotations, owners teams.Owners) wishes {
 	w := wishes{labels: [3]string{owners.StackOf(a), a.GetLabels()[model.ReachLabel], a.GetLabels()[model.EgressLabel]}}
+	w.oneOffOf = model.OneOffOf(a)
 	if sources, err := reach.ParseSources(w.labels[1], w.labels[0]); err == nil {
 		w.sources = sources
 	}
@@ -79,6 +82,9 @@ func newPolicies() policies {
 func (p *policies) index(id string, s *service, on bool) {
 	name := s.record.GetName()
 	mark(p.named, name, id, on)
+	if of := s.wishes.oneOffOf; of != "" {
+		mark(p.named, of, id, on)
+	}
 	for _, stack := range stackname.Candidates(name) {
 		mark(p.stacks, stack, id, on)
 	}
@@ -102,8 +108,11 @@ func mark[K comparable](index map[K]map[string]bool, key K, id string, on bool) 
 }
 
 // concerned returns the services whose policies may refer to a service: itself, and those that allow it.
-func (p *policies) concerned(id, name string) []string {
-	out := []string{id}
+func (p *policies) concerned(id string, s *service) []string {
+	out, name := []string{id}, s.record.GetName()
+	if of := s.wishes.oneOffOf; of != "" {
+		out = slices.AppendSeq(out, maps.Keys(p.naming[reach.Peer{Service: of}]))
+	}
 	out = slices.AppendSeq(out, maps.Keys(p.naming[reach.Peer{Service: name}]))
 	for _, stack := range stackname.Candidates(name) {
 		out = slices.AppendSeq(out, maps.Keys(p.naming[reach.Peer{Stack: stack}]))
@@ -140,7 +149,7 @@ func (p *policies) retire(id string, there bool) []string {
 	default:
 		return nil
 	}
-	return p.concerned(id, known.record.GetName())
+	return p.concerned(id, known)
 }
 
 // runs reports whether a node has tasks of a service.

@@ -15,6 +15,8 @@ type View struct {
 	Service *api.Service
 	// Tasks are all tasks of the service, in any order.
 	Tasks []*api.Task
+	// Runs is set for a scheduled job or a one-off command.
+	Runs *JobRuns
 	// Former are the tasks of removed services that had the same name.
 	Former []*api.Task
 	// Nodes maps IDs to nodes. It must contain the nodes of Tasks and Former, and all nodes for the global modes.
@@ -58,6 +60,9 @@ type Headroom struct {
 
 // Decide returns what to do for one service of any mode at time now.
 func Decide(v View, now time.Time) model.Plan {
+	if v.Runs != nil {
+		return decideRuns(v, now)
+	}
 	w := newWork(v, now)
 	switch {
 	case v.Service == nil:

@@ -27,6 +27,9 @@ const (
 	pollInterval    = 200 * time.Millisecond
 )
 
+// scheduled is the desired state of a job with a schedule. A deployment does not wait for its runs.
+const scheduled = "scheduled"
+
 // Progress receives the progress of a wait after each poll, as one line per service.
 type Progress func(lines []string)
 
@@ -122,6 +125,9 @@ type progress struct {
 
 // String formats the progress as one line.
 func (p progress) String() string {
+	if p.verb == scheduled {
+		return p.name + ": " + scheduled
+	}
 	s := fmt.Sprintf("%s: %d/%d %s", p.name, p.running, p.want, p.verb)
 	if p.old > 0 {
 		s = fmt.Sprintf("%s: %d/%d updated, %s running", p.name, p.running, p.want, planfmt.Plural(p.old, "old task"))
@@ -137,6 +143,10 @@ func (w *watch) poll(ctx context.Context, d *client.Client) error {
 	s, err := d.ServiceInspect(ctx, w.id, client.ServiceInspectOptions{InsertDefaults: true})
 	if err != nil {
 		return w.tolerate(ctx, fmt.Errorf("follow service: %w", err))
+	}
+	if spec := s.Service.Spec; spec.Labels[model.ScheduleLabel] != "" && s.Service.JobStatus != nil {
+		w.progress, w.done = progress{name: spec.Name, verb: scheduled}, true
+		return nil
 	}
 	// All tasks are listed first, so that one created between the two calls does not count as old.
 	all, err := d.TaskList(ctx, client.TaskListOptions{Filters: client.Filters{}.Add("service", w.id)})

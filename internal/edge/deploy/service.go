@@ -1,6 +1,7 @@
 package deploy
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -36,6 +37,9 @@ func (p *Deployment) prepare(ctx context.Context) error {
 		return err
 	}
 	if err := p.checkBoundPorts(ctx); err != nil {
+		return err
+	}
+	if err := p.checkWorkloadLabels(ctx); err != nil {
 		return err
 	}
 	p.ready = make(map[string]*readyService, len(p.stack.Services))
@@ -75,17 +79,44 @@ func (p *Deployment) checkBoundPorts(ctx context.Context) error {
 	if i < 0 {
 		return nil
 	}
-	managers, err := p.docker.NodeList(ctx, client.NodeListOptions{Filters: client.Filters{}.Add("role", "manager")})
-	if err != nil {
-		return fmt.Errorf("list managers: %w", err)
+	old, err := p.managerBelow(ctx, model.LevelHosts)
+	if old == "" {
+		return err
 	}
-	for _, n := range managers.Items {
-		if model.LevelOf(&api.NodeDescription{Engine: &api.EngineDescription{Labels: n.Description.Engine.Labels}}) < model.LevelHosts {
-			return fmt.Errorf("services.%s.ports: manager %s cannot bind a port to an address: upgrade it to Skep %s, or leave the port out",
-				p.stack.Services[i].Key, n.Description.Hostname, model.SinceVersion(model.LevelHosts))
+	return fmt.Errorf("services.%s.ports: manager %s cannot bind a port to an address: upgrade it to Skep %s, or leave the port out",
+		p.stack.Services[i].Key, old, model.SinceVersion(model.LevelHosts))
+}
+
+// checkWorkloadLabels refuses the labels of model.LevelWorkloads if a manager is too old to refuse them itself: it would
+// store and ignore them.
+func (p *Deployment) checkWorkloadLabels(ctx context.Context) error {
+	for _, s := range p.stack.Services {
+		keys := model.WorkloadLabels(&api.Annotations{Labels: s.Spec.Labels})
+		if len(keys) == 0 {
+			continue
 		}
+		old, err := p.managerBelow(ctx, model.LevelWorkloads)
+		if old == "" {
+			return err
+		}
+		return fmt.Errorf("services.%s.deploy.labels: manager %s would ignore the label %s: upgrade it to Skep %s, or leave the label out",
+			s.Key, old, keys[0], model.SinceVersion(model.LevelWorkloads))
 	}
 	return nil
+}
+
+// managerBelow returns the name of a manager that does not support a level, or "" if all do.
+func (p *Deployment) managerBelow(ctx context.Context, level model.Level) (string, error) {
+	managers, err := p.docker.NodeList(ctx, client.NodeListOptions{Filters: client.Filters{}.Add("role", "manager")})
+	if err != nil {
+		return "", fmt.Errorf("list managers: %w", err)
+	}
+	for _, n := range managers.Items {
+		if model.LevelOf(&api.NodeDescription{Engine: &api.EngineDescription{Labels: n.Description.Engine.Labels}}) < level {
+			return cmp.Or(n.Description.Hostname, n.ID), nil
+		}
+	}
+	return "", nil
 }
 
 func (p *Deployment) prune(ctx context.Context) error {
@@ -94,7 +125,7 @@ func (p *Deployment) prune(ctx context.Context) error {
 		return fmt.Errorf("list services: %w", err)
 	}
 	for _, s := range have.Items {
-		if slices.Contains(p.stack.Inactive, s.Spec.Name) ||
+		if slices.Contains(p.stack.Inactive, s.Spec.Name) || s.Spec.Labels[model.RunLabel] != "" ||
 			slices.ContainsFunc(p.stack.Services, func(w compose.Service) bool { return w.Spec.Name == s.Spec.Name }) {
 			continue
 		}

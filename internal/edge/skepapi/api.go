@@ -48,6 +48,7 @@ func (a *API) Sections() []Section {
 	return []Section{
 		{"Status and logs", a.statusEndpoints()},
 		{"Deployments and rollbacks", slices.Concat(a.planEndpoints(), a.historyEndpoints())},
+		{"Jobs", a.jobEndpoints()},
 		{"Secrets", a.secretEndpoints()},
 		{"Volumes", a.volumeEndpoints()},
 		{"Networks", a.networkEndpoints()},

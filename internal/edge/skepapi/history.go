@@ -21,12 +21,12 @@ func (a *API) historyEndpoints() []Endpoint {
 		onLeader(a, Endpoint{
 			Pattern: "POST /skep/v1/services/{id}/pause", Role: users.Operator, Scope: httpapi.Filtered,
 			Summary: "paused the update of service",
-			Doc:     "Pauses the update of a service.",
+			Doc:     "Pauses the update of a service, or the schedule of a job.",
 		}, pause),
 		onLeader(a, Endpoint{
 			Pattern: "POST /skep/v1/services/{id}/resume", Role: users.Operator, Scope: httpapi.Filtered,
 			Summary: "resumed the update of service",
-			Doc:     "Resumes a paused update.",
+			Doc:     "Resumes a paused update or schedule.",
 		}, resume),
 		onLeader(a, Endpoint{
 			Pattern: "GET /skep/v1/services/{id}/history", Role: users.Viewer, Scope: httpapi.Filtered,
@@ -77,6 +77,9 @@ func setPaused(ctx context.Context, leader grpc.ClientConnInterface, r *http.Req
 	service, err := serviceOf(ctx, leader, r)
 	if err != nil {
 		return nil, err
+	}
+	if model.Scheduled(service.GetSpec()) {
+		authz.SetChange(r, "its schedule")
 	}
 	return skepv1.NewHistoryClient(leader).SetPaused(ctx, &skepv1.SetPausedRequest{ServiceId: service.GetId(), Paused: paused})
 }

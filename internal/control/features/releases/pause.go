@@ -3,12 +3,14 @@ package releases
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"strings"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/control/features/jobs"
 	"github.com/skep-dev/skep/internal/control/txn"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/orch"
@@ -21,6 +23,9 @@ import (
 func (h *History) SetPaused(ctx context.Context, req *skepv1.SetPausedRequest) (*skepv1.SetPausedResponse, error) {
 	if err := txn.RequireID(req.GetServiceId()); err != nil {
 		return nil, wire.ToStatus(err)
+	}
+	if all := h.ops.State().Unscoped(); model.Scheduled(all.View().Service(req.GetServiceId()).GetSpec()) {
+		return jobs.New(all, rand.Reader).SetPaused(ctx, req)
 	}
 	resp := new(skepv1.SetPausedResponse)
 	err := h.ops.State().Update(ctx, func(tx *store.Tx) error {

@@ -356,6 +356,9 @@ func (t *stackTrial) compare(step *skepv1.PlannedStep, old, updated *api.Service
 	if step.Changes = settingChanges(t.State().Unscoped().View(), old.GetSpec(), updated.GetSpec()); len(step.GetChanges()) > 0 {
 		step.Action = model.PlanUpdate
 	}
+	if model.HasRuns(updated.GetSpec()) {
+		return // the change applies from the next run
+	}
 	if model.IsJob(updated.GetSpec()) {
 		step.Action, step.RunsAgain = model.PlanUpdate, true
 		t.place(step, updated)

@@ -22,6 +22,8 @@ func Commands(a *cmdutil.App) []*cobra.Command {
 		resumeCommand(a),
 		rmCommand(a),
 		rollbackCommand(a),
+		runCommand(a),
+		runsCommand(a),
 		scaleCommand(a),
 		secretCommand(a),
 		volumeCommand(a),

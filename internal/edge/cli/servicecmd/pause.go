@@ -13,9 +13,11 @@ import (
 func pauseCommand(a *cmdutil.App) *cobra.Command {
 	return &cobra.Command{
 		Use:   "pause SERVICE",
-		Short: "Pause the update of a service",
+		Short: "Pause the update of a service, or the schedule of a job",
 		Long: `Pause the update or rollback of a service. Tasks already replaced are kept, and no more are replaced.
-Running tasks are not affected. Continue with skep resume, or revert with skep rollback.`,
+Running tasks are not affected. Continue with skep resume, or revert with skep rollback.
+
+For a scheduled job, pause the schedule. A run in progress continues.`,
 		Example: `  skep pause shop_web`,
 		Args:    cmdutil.Args(1, 1),
 		RunE:    func(c *cobra.Command, given []string) error { return setPaused(c.Context(), a, given[0], true) },
@@ -25,9 +27,11 @@ Running tasks are not affected. Continue with skep resume, or revert with skep r
 func resumeCommand(a *cmdutil.App) *cobra.Command {
 	return &cobra.Command{
 		Use:   "resume SERVICE",
-		Short: "Resume a paused update of a service",
+		Short: "Resume a paused update or schedule",
 		Long: `Resume an update or rollback that was paused by skep pause or by task failures. The failure count is
-reset.`,
+reset.
+
+For a scheduled job, resume the schedule. Runs that were due during the pause are not made up.`,
 		Example: `  skep resume shop_web`,
 		Args:    cmdutil.Args(1, 1),
 		RunE:    func(c *cobra.Command, given []string) error { return setPaused(c.Context(), a, given[0], false) },

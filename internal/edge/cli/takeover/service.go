@@ -8,6 +8,8 @@ import (
 
 	"github.com/moby/moby/api/types/mount"
 	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/skep-dev/skep/internal/core/runs"
 )
 
 // translate converts a service of the source for the target, with the task count that it has when not suspended.
@@ -35,6 +37,9 @@ func (m *Move) translate(s *swarm.Service) (spec swarm.ServiceSpec, problems, no
 	if l := spec.TaskTemplate.LogDriver; l != nil && l.Name != "" && !slices.Contains(m.to.Info.Plugins.Log, l.Name) {
 		t.notes = append(t.notes, fmt.Sprintf("logs go to files of the node, as there is no log driver %s", l.Name))
 		spec.TaskTemplate.LogDriver = nil
+	}
+	if advice := runs.CronjobAdvice(spec.Labels); advice != "" {
+		t.notes = append(t.notes, advice)
 	}
 	c.Image = m.imageHere(c.Image)
 	return spec, t.problems, t.notes

@@ -1,0 +1,72 @@
+package health
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/runs"
+)
+
+// RunFailed is the code of the problem of a scheduled job whose last run has failed.
+const RunFailed = "run-failed"
+
+// jobWithRuns evaluates a scheduled job or a one-off command. A failed attempt is no problem until the run has failed.
+func (e *evaluation) jobWithRuns(record *api.Service) *service {
+	r := runs.Find(e.State, record.GetId())
+	if active := runs.Active(record, r); active != nil {
+		v := e.judgeService(active)
+		v.runs = r
+		retries := slices.ContainsFunc(v.slots, func(s *slot) bool { return s.last(hasFailed) != nil })
+		if v.code != "" && (retries || !model.Scheduled(record.GetSpec())) {
+			v.code, v.Health = "", Changing
+		}
+		return v
+	}
+	v := &service{record: record, runs: r, ServiceOverview: &skepv1.ServiceOverview{
+		Id: record.GetId(), Name: model.NameOf(record), Mode: modeOf(record.GetSpec()), Health: Idle, Reason: runs.Outlook(r),
+	}}
+	switch last := runs.Newest(r, runs.Succeeded, runs.Failed); {
+	case last != nil && !model.Scheduled(record.GetSpec()): // the user has its exit code
+		v.Health, v.Reason = Complete, runs.Describe(last)
+	case last.GetState() == runs.Failed && !r.GetPaused():
+		v.Health, v.Reason = Failed, runs.Describe(last)
+	}
+	return v
+}
+
+// scheduleProblems reports failed and skipped runs, and clocks that keep runs from starting.
+func scheduleProblems(e *evaluation) []*skepv1.Problem {
+	var codes []string
+	groups := map[string]*Groups{}
+	for _, v := range e.services {
+		if v.runs.GetPaused() || !model.Scheduled(v.record.GetSpec()) {
+			continue
+		}
+		add := func(code, text string, since time.Time) {
+			if groups[code] == nil {
+				codes, groups[code] = append(codes, code), new(Groups)
+			}
+			groups[code].Add(text, v.GetName(), since)
+		}
+		if last := runs.Newest(v.runs, runs.Succeeded, runs.Failed); last.GetState() == runs.Failed {
+			add(RunFailed, runs.Describe(last), timeOf(cmp.Or(last.GetEnded(), last.GetStarted())))
+		}
+		if n := v.runs.GetNotice(); n != nil {
+			add(n.GetCode(), n.GetText(), time.Time{})
+		}
+		if v.runs.GetClockError() != "" {
+			add("schedule-clock", runs.Outlook(v.runs), timeOf(v.runs.GetNext()))
+		}
+	}
+	var list []*skepv1.Problem
+	for _, code := range codes {
+		list = append(list, groups[code].Problems(Type{code, Impaired, OfServices}, func(text string, names []string) *skepv1.Problem {
+			return &skepv1.Problem{Text: subject("job", names) + ": " + text, Command: "skep runs " + names[0]}
+		})...)
+	}
+	return list
+}

@@ -1,0 +1,116 @@
+package runs
+
+import (
+	"maps"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/routes"
+	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/volumes"
+)
+
+var (
+	serviceTemplate = regexp.MustCompile(`\{\{\s*\.Service\.Name\s*\}\}`)
+	slotTemplate    = regexp.MustCompile(`\{\{\s*\.Task\.Slot\s*\}\}`)
+)
+
+// CommandSpec returns the spec of a job that runs a command once with the settings of a service, but without its ports,
+// DNS names and health check. suffix makes its name unique.
+func CommandSpec(s *store.Snapshot, service *api.Service, req *skepv1.RunCommandRequest, suffix string) (*api.ServiceSpec, error) {
+	spec, name := model.Clone(service.GetSpec()), model.NameOf(service)
+	c := spec.GetTask().GetContainer()
+	switch {
+	case len(req.GetCommand()) == 0:
+		return nil, model.Invalidf("no command given")
+	case c == nil || model.OneOffOf(spec.GetAnnotations()) != "":
+		return nil, model.Invalidf("service %s has no settings for a command: name a service that runs containers", name)
+	}
+	if err := checkFence(s, service); err != nil {
+		return nil, err
+	}
+	spec.Annotations = &api.Annotations{Name: model.OneOffPrefix(name) + suffix, Labels: commandLabels(spec.GetAnnotations())}
+	spec.Mode = &api.ServiceSpec_ReplicatedJob{ReplicatedJob: &api.ReplicatedJob{MaxConcurrent: 1, TotalCompletions: 1}}
+	spec.Endpoint, spec.Update, spec.Rollback = nil, nil, nil
+	spec.Task.Restart = &api.RestartPolicy{Condition: api.RestartPolicy_NONE}
+	for _, a := range model.NetworksOf(spec) {
+		a.Aliases, a.Addresses = nil, nil
+	}
+	c.Args, c.Hostname, c.Tty, c.OpenStdin, c.Healthcheck = req.GetCommand(), "", false, false, &api.HealthConfig{Test: []string{"NONE"}}
+	if req.GetNoEntrypoint() {
+		c.Command, c.Args = req.GetCommand(), nil
+	}
+	slot, node := dataOf(s, service)
+	for _, m := range c.GetMounts() {
+		m.Source = slotTemplate.ReplaceAllLiteralString(serviceTemplate.ReplaceAllLiteralString(m.GetSource(), name),
+			strconv.FormatUint(slot, 10))
+	}
+	if node != "" {
+		if spec.GetTask().GetPlacement() == nil {
+			spec.Task.Placement = new(api.Placement)
+		}
+		spec.Task.Placement.Constraints = append(spec.Task.Placement.Constraints, "node.id=="+node)
+	}
+	return spec, nil
+}
+
+// commandLabels returns the labels of a service that apply to its one-off commands.
+func commandLabels(a *api.Annotations) map[string]string {
+	labels := map[string]string{model.RunLabel: a.GetName()}
+	dropped := append(model.WorkloadLabels(a), model.RunLabel, model.StayLabel, model.PublishAddressLabel, model.OptionLabel("mac-address"),
+		model.OptionLabel("post-start"), model.OptionLabel("pre-stop"))
+	for key, value := range maps.All(a.GetLabels()) {
+		// Labels of other tools would make proxies route to the command, or add-ons start it again.
+		own := model.IsOwn(key) || strings.HasPrefix(key, "com.docker.stack.")
+		if (own || usedByTemplate(key)) && !slices.Contains(dropped, key) && !strings.HasPrefix(key, routes.Label) {
+			labels[key] = value
+		}
+	}
+	return labels
+}
+
+// usedByTemplate reports whether a label may be meant for a template such as {{.Service.Labels.env}}. The labels of
+// other tools have a prefix with a dot.
+func usedByTemplate(key string) bool { return !strings.Contains(key, ".") }
+
+// checkFence refuses a command next to a task of a fenced service, or next to another command of it.
+func checkFence(s *store.Snapshot, service *api.Service) error {
+	if !model.Fenced(service.GetSpec().GetAnnotations()) {
+		return nil
+	}
+	name := model.NameOf(service)
+	for t := range s.TasksByService(service.GetId()) {
+		state := t.GetStatus().GetState()
+		if !model.Terminal(state) && (state >= api.TaskState_ASSIGNED || t.GetDesiredState() <= api.TaskState_COMPLETE) {
+			return model.Errorf(model.Precondition, "service %s has the label %s, so no command may run next to its task %s: "+
+				"use `skep exec`, or stop the service first", name, model.FenceLabel, t.GetId())
+		}
+	}
+	for other := range s.Services() {
+		if model.OneOffOf(other.GetSpec().GetAnnotations()) == name && Newest(Find(s, other.GetId())).GetEnded() == nil {
+			return model.Errorf(model.Precondition, "service %s has the label %s, and its command %s is still running: wait for it",
+				name, model.FenceLabel, model.NameOf(other))
+		}
+	}
+	return nil
+}
+
+// dataOf returns the first slot of a service that has data on a node, and that node. Without one, node is "".
+func dataOf(s *store.Snapshot, service *api.Service) (slot uint64, node string) {
+	if volumes.Tracked(service.GetSpec()) {
+		for _, record := range volumes.List(s, model.NameOf(service)) {
+			if c := record.GetCurrent(); c != nil {
+				return record.GetSlot(), c.GetNodeId()
+			}
+		}
+	}
+	if service.GetSpec().GetReplicated() != nil {
+		return 1, ""
+	}
+	return 0, ""
+}
