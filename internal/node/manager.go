@@ -32,6 +32,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/load"
 	"github.com/skep-dev/skep/internal/control/logbroker"
 	"github.com/skep-dev/skep/internal/control/manager"
+	"github.com/skep-dev/skep/internal/control/notifier"
 	"github.com/skep-dev/skep/internal/control/ops"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/sampler"
@@ -69,7 +70,8 @@ type managerRole struct {
 	credential  string
 	backupStore backupstore.Store
 	// users follows the swarm's users in this manager's state until ctx ends; nil in tests that have none.
-	users func(ctx context.Context)
+	users    func(ctx context.Context)
+	notifier *notifier.Notifier
 	// registry holds the metrics of this role.
 	registry *prometheus.Registry
 
@@ -165,6 +167,10 @@ func (r *managerRole) register(m *member) {
 	jobs := schedules.New(schedules.Config{
 		State: r.replica, Members: r.replica.Members, Dial: r.conn, Clock: m.cfg.Clock, Log: r.log, Registerer: registerer,
 	})
+	r.notifier = notifier.New(notifier.Config{
+		State: r.replica, Problems: status.Problems, NodeID: m.creds.NodeID(), Clock: m.cfg.Clock, Log: r.log, Registerer: registerer,
+		HasLeader: func() bool { _, _, ok := r.replica.Leader(); return ok },
+	})
 	peers := ca.NewPeers(ca.PeersConfig{State: r.replica, Members: r.replica.Members, Asked: m.recordAsked, Log: r.log})
 	usage := sampler.New(sampler.Config{State: r.replica, Ask: r.askUsage, Registerer: registerer})
 	scaler := autoscaler.New(autoscaler.Config{State: r.replica, Rounds: usage.Rounds(), Log: r.log, Registerer: registerer})
@@ -201,7 +207,7 @@ func (r *managerRole) register(m *member) {
 	r.lead = []func(context.Context) error{
 		leader.RunTerm, dispatch.Run, authority.Run, broker.Run, tunnels.Run, images.Run, status.Run, https.Run,
 		usage.Run, scaler.Run,
-		jobs.Run,
+		jobs.Run, r.notifier.Run,
 	}
 }
 
@@ -244,6 +250,10 @@ func (r *managerRole) run(ctx context.Context) error {
 		return err
 	})
 	group.Go(func() error { return r.followLock(ctx) })
+	group.Go(func() error {
+		r.notifier.WatchLeader(ctx)
+		return nil
+	})
 	group.Go(func() error {
 		if r.users != nil {
 			r.users(ctx)

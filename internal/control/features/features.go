@@ -14,6 +14,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/features/httpsadmin"
 	"github.com/skep-dev/skep/internal/control/features/jobs"
 	"github.com/skep-dev/skep/internal/control/features/netpolicy"
+	"github.com/skep-dev/skep/internal/control/features/notifications"
 	"github.com/skep-dev/skep/internal/control/features/policies"
 	"github.com/skep-dev/skep/internal/control/features/quotas"
 	"github.com/skep-dev/skep/internal/control/features/registries"
@@ -22,6 +23,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/features/slotvolumes"
 	"github.com/skep-dev/skep/internal/control/features/teamadmin"
 	"github.com/skep-dev/skep/internal/control/features/tokens"
+	"github.com/skep-dev/skep/internal/control/notifier"
 	"github.com/skep-dev/skep/internal/control/ops"
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
@@ -42,6 +44,7 @@ func Register(s grpc.ServiceRegistrar, config ops.Config, network wire.Network) 
 	skepv1.RegisterJobsServer(s, jobs.New(state, rand.Reader))
 	skepv1.RegisterLimitsServer(s, quotas.New(state, rand.Reader))
 	skepv1.RegisterNetPoliciesServer(s, netpolicy.New(state, rand.Reader))
+	skepv1.RegisterNotificationsServer(s, notifications.New(state, rand.Reader, notifier.Sender{}))
 	skepv1.RegisterPeopleServer(s, accounts.New(state, rand.Reader))
 	skepv1.RegisterPlansServer(s, releases.NewPlans(control))
 	skepv1.RegisterPoliciesServer(s, policies.NewRules(state, rand.Reader))

@@ -31,6 +31,14 @@ func Overview(ctx context.Context, s *store.Snapshot, membership ops.Membership,
 	return resp
 }
 
+// Problems returns the problems in a snapshot, with the names of all affected objects.
+func (i *Server) Problems(ctx context.Context, s *store.Snapshot) []*skepv1.Problem {
+	observed := i.observations()
+	return health.Evaluate(health.Input{
+		State: s, Members: i.members.Members(), Voters: i.members.Voters(), Observed: observed, Extra: adminProblems(ctx, s), AllNames: true,
+	}, nowOf(observed)).GetDetails()
+}
+
 // nowOf returns the time by the leader's clock, which stamps the records, if it is known.
 func nowOf(observed *skepv1.Observations) time.Time {
 	if observed.GetNow() == nil {

@@ -42,13 +42,15 @@ type Input struct {
 	Observed        *skepv1.Observations
 	// Extra are problems supplied by the caller, because they depend on the requesting user.
 	Extra []*skepv1.Problem
+	// AllNames lists every affected object in a problem, instead of MaxNamed.
+	AllNames bool
 }
 
 // sources returns the functions that find problems. Problems of equal severity are listed in this order.
 func sources() []func(*evaluation) []*skepv1.Problem {
 	return []func(*evaluation) []*skepv1.Problem{
 		managerProblems, nodeProblems, pathProblems, networkProblems, serviceProblems, updateProblems, taskProblems,
-		volumeProblems, secretProblems, machineProblems, rotationProblems, scheduleProblems,
+		volumeProblems, secretProblems, machineProblems, rotationProblems, scheduleProblems, notifyProblems,
 		labelProblems, portProblems, bindingProblems, subnetProblems, distanceProblems, teamProblems, routeProblems, certificateProblems,
 		scaleProblems,
 	}
@@ -83,7 +85,9 @@ func Evaluate(in Input, now time.Time) *skepv1.OverviewResponse {
 	slices.SortStableFunc(r.GetDetails(), func(a, b *skepv1.Problem) int { return cmp.Compare(a.GetSeverity(), b.GetSeverity()) })
 	e.degrade(r.GetDetails())
 	for _, p := range r.GetDetails() {
-		p.Names = p.GetNames()[:min(len(p.GetNames()), MaxNamed)]
+		if !in.AllNames {
+			p.Names = p.GetNames()[:min(len(p.GetNames()), MaxNamed)]
+		}
 		r.Problems = append(r.Problems, p.GetText())
 	}
 	for _, v := range e.services {

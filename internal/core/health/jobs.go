@@ -11,9 +11,6 @@ import (
 	"github.com/skep-dev/skep/internal/core/runs"
 )
 
-// RunFailed is the code of the problem of a scheduled job whose last run has failed.
-const RunFailed = "run-failed"
-
 // jobWithRuns evaluates a scheduled job or a one-off command. A failed attempt is no problem until the run has failed.
 func (e *evaluation) jobWithRuns(record *api.Service) *service {
 	r := runs.Find(e.State, record.GetId())
@@ -53,7 +50,7 @@ func scheduleProblems(e *evaluation) []*skepv1.Problem {
 			groups[code].Add(text, v.GetName(), since)
 		}
 		if last := runs.Newest(v.runs, runs.Succeeded, runs.Failed); last.GetState() == runs.Failed {
-			add(RunFailed, runs.Describe(last), timeOf(cmp.Or(last.GetEnded(), last.GetStarted())))
+			add(runs.CodeFailed, runs.Describe(last), timeOf(cmp.Or(last.GetEnded(), last.GetStarted())))
 		}
 		if n := v.runs.GetNotice(); n != nil {
 			add(n.GetCode(), n.GetText(), time.Time{})

@@ -74,6 +74,7 @@ func All() []Label {
 		{runs.OverlapLabel, service, "`skip`, `wait`, `replace`", checkSchedule},
 		{runs.LateLabel, service, "time, such as `1h`", checkSchedule},
 		{runs.TimeoutLabel, service, "time, such as `30m`", checkSchedule},
+		{model.NotifyLabel, service, "`none`", checkNotify},
 		{model.RelabelLabel, service, "list of `TARGET:z` or `TARGET:Z`", checkRelabel},
 		{model.ClosedLabel, network, "`true`, `false`", checkBool},
 		{model.SharedLabel, network, "`true`, `false`", checkBool},
@@ -161,6 +162,13 @@ func checkScale(_, value, _ string) error {
 }
 
 func checkSchedule(key, value, _ string) error { return runs.CheckLabel(key, value) }
+
+func checkNotify(key, value, _ string) error {
+	if value != model.NotifyNone {
+		return fmt.Errorf("label %s=%s: its only value is %s; to get notifications, remove the label", key, value, model.NotifyNone)
+	}
+	return nil
+}
 
 func checkRelabel(_, value, _ string) error {
 	_, err := model.ReadRelabel(value)

@@ -31,8 +31,9 @@ const (
 	keepOneOff = time.Hour
 )
 
-// The codes of notices, which are those of their status problems.
+// The codes of the status problems of a failed run and of notices.
 const (
+	CodeFailed     = "run-failed"
 	codeSkipped    = "run-skipped"
 	codeClockReset = "schedule-reset"
 )

@@ -44,6 +44,15 @@ func ServiceOf(o model.Object) string {
 	return ""
 }
 
+// BeginsToFail reports whether an event records a failed run of a job whose last run had not failed.
+func BeginsToFail(e model.Event) bool {
+	failed := func(o model.Object) bool {
+		r, _ := o.(*api.Resource)
+		return Newest(records().Decode(r), Succeeded, Failed).GetState() == Failed
+	}
+	return failed(e.New) && !failed(e.Old)
+}
+
 // Put stores the record of a service, or removes it if record is nil. IDs are taken from random.
 func Put(tx *store.Tx, random io.Reader, serviceID string, record *skepv1.JobRecord) error {
 	if record != nil {

@@ -47,6 +47,7 @@ type Section struct {
 func (a *API) Sections() []Section {
 	return []Section{
 		{"Status and logs", a.statusEndpoints()},
+		{"Notifications", a.notificationEndpoints()},
 		{"Deployments and rollbacks", slices.Concat(a.planEndpoints(), a.historyEndpoints())},
 		{"Jobs", a.jobEndpoints()},
 		{"Secrets", a.secretEndpoints()},

@@ -1,5 +1,5 @@
 // Package swarmcmd implements the commands that inspect and maintain the swarm as a whole: status, top, nodes, token,
-// backup, lock and unlock. The commands keep no state between runs.
+// notify, backup, lock and unlock. The commands keep no state between runs.
 package swarmcmd
 
 import (
@@ -14,6 +14,7 @@ func Commands(a *cmdutil.App) []*cobra.Command {
 		backupCommand(a),
 		lockCommand(a),
 		nodesCommand(a),
+		notifyCommand(a),
 		statusCommand(a),
 		tokenCommand(a),
 		topCommand(a),

@@ -1,0 +1,128 @@
+// Package notifications manages the targets of notifications. It keeps no state, and never returns a URL or a signing
+// key. Package control/notifier sends the messages.
+package notifications
+
+import (
+	"cmp"
+	"context"
+	"io"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/control/featurelevel"
+	"github.com/skep-dev/skep/internal/control/notifier"
+	"github.com/skep-dev/skep/internal/control/replica"
+	"github.com/skep-dev/skep/internal/control/txn"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/notify"
+	"github.com/skep-dev/skep/internal/core/stackname"
+	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/platform/wire"
+)
+
+// testTimeout leaves time to return the error of a test before the caller gives up.
+const testTimeout = 12 * time.Second
+
+// Server implements skepv1.NotificationsServer.
+type Server struct {
+	skepv1.UnimplementedNotificationsServer
+
+	state  txn.State
+	random io.Reader
+	sender notifier.Sender
+}
+
+// New returns a Server that takes IDs from random and sends tests with sender.
+func New(all replica.State, random io.Reader, sender notifier.Sender) *Server {
+	return &Server{state: txn.New(all), random: random, sender: sender}
+}
+
+func notFound(name string) error {
+	return model.Errorf(model.NotFound, "notification target %s not found: `skep notify ls` lists them", name)
+}
+
+// AddTarget stores a new target.
+func (o *Server) AddTarget(ctx context.Context, req *skepv1.AddTargetRequest) (*skepv1.AddTargetResponse, error) {
+	t := proto.CloneOf(req.GetTarget())
+	if err := notify.Check(t); err != nil {
+		return nil, wire.ToStatus(err)
+	}
+	t.Stacks = slices.Compact(slices.Sorted(slices.Values(stackname.Keys(t.GetStacks()))))
+	featurelevel.Await(ctx, o.state.Unscoped(), model.LevelWorkloads)
+	err := o.state.Update(ctx, func(tx *store.Tx) error {
+		s := tx.Snapshot()
+		if err := featurelevel.Require(s, model.LevelWorkloads, "notifications"); err != nil {
+			return err
+		}
+		if notify.Records().Resource(s, t.GetName()) != nil {
+			return model.Errorf(model.Exists, "notification target %s already exists: remove it first (skep notify rm %[1]s)", t.GetName())
+		}
+		return notify.Records().Put(tx, o.random, t.GetName(), notify.NewRecord(t, notify.Events(s)))
+	})
+	if err != nil {
+		return nil, wire.ToStatus(err)
+	}
+	return new(skepv1.AddTargetResponse), nil
+}
+
+// ListTargets describes the targets, by name.
+func (o *Server) ListTargets(ctx context.Context, _ *skepv1.ListTargetsRequest) (*skepv1.ListTargetsResponse, error) {
+	s, err := o.state.Read(ctx)
+	if err != nil {
+		return nil, wire.ToStatus(err)
+	}
+	resp := new(skepv1.ListTargetsResponse)
+	for _, r := range notify.Records().List(s, "") {
+		t := r.GetTarget()
+		resp.Targets = append(resp.Targets, &skepv1.TargetInfo{
+			Name: t.GetName(), Format: t.GetFormat(), Stacks: t.GetStacks(), Heartbeat: t.GetHeartbeatUrl() != "",
+			Queued: uint32(len(r.GetQueue())), Dropped: r.GetDropped(), Error: notify.Failure(r),
+		})
+	}
+	return resp, nil
+}
+
+// RemoveTarget deletes a target and its undelivered messages.
+func (o *Server) RemoveTarget(ctx context.Context, req *skepv1.RemoveTargetRequest) (*skepv1.RemoveTargetResponse, error) {
+	err := o.state.Update(ctx, func(tx *store.Tx) error {
+		r := notify.Records().Resource(tx.Snapshot(), req.GetName())
+		if r == nil {
+			return notFound(req.GetName())
+		}
+		return tx.Remove(model.Resources, r.GetId())
+	})
+	if err != nil {
+		return nil, wire.ToStatus(err)
+	}
+	return new(skepv1.RemoveTargetResponse), nil
+}
+
+// TestTarget sends a test message and a heartbeat from the leader.
+func (o *Server) TestTarget(ctx context.Context, req *skepv1.TestTargetRequest) (*skepv1.TestTargetResponse, error) {
+	s, err := o.state.Read(ctx)
+	if err != nil {
+		return nil, wire.ToStatus(err)
+	}
+	t := notify.Records().Get(s, req.GetName()).GetTarget()
+	if t == nil {
+		return nil, wire.ToStatus(notFound(req.GetName()))
+	}
+	ctx, cancel := context.WithTimeout(ctx, testTimeout)
+	defer cancel()
+	var sent, beaten error
+	if t.GetUrl() != "" {
+		item := &skepv1.NotificationItem{Status: notify.Event, Code: "test", Text: "this is a test of Skep's notifications"}
+		sent = model.Wrap(model.Precondition, o.sender.Send(ctx, t, s.Cluster().GetId(), notifier.NewMessage(item, time.Now())),
+			"send a message to notification target "+t.GetName())
+	}
+	if t.GetHeartbeatUrl() != "" && sent == nil {
+		beaten = model.Wrap(model.Precondition, o.sender.Beat(ctx, t), "send a heartbeat to notification target "+t.GetName())
+	}
+	if err := cmp.Or(sent, beaten); err != nil {
+		return nil, wire.ToStatus(err)
+	}
+	return new(skepv1.TestTargetResponse), nil
+}

@@ -1,0 +1,14 @@
+package model
+
+import "github.com/skep-dev/skep/api"
+
+// NotifyKind is the kind of the resources that hold a notification target and its undelivered messages.
+const NotifyKind = "skep.notify"
+
+// NotifyNone is the only value of NotifyLabel.
+const NotifyNone = "none"
+
+// Muted reports whether no notification may be sent about a service.
+func Muted(s *api.Service) bool {
+	return s.GetSpec().GetAnnotations().GetLabels()[NotifyLabel] == NotifyNone
+}

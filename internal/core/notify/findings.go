@@ -1,0 +1,129 @@
+package notify
+
+import (
+	"cmp"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/lifecycle"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/runs"
+	"github.com/skep-dev/skep/internal/core/store"
+)
+
+// FailingCode is the code of the problem of a target that does not accept messages or heartbeats.
+const FailingCode = "notify-failing"
+
+// maxText bounds the text of an item, in bytes.
+const maxText = 600
+
+// Finding is a problem or an event that exists now.
+type Finding struct {
+	// Subjects maps stable keys to the affected objects. The text of a problem changes with its counts; its keys do not.
+	Subjects map[string]string
+	Code     string
+	Severity string
+	Text     string
+	Command  string
+	// Event is set for something that has happened and is not resolved. Urgent is set if it is announced at once.
+	Event, Urgent bool
+}
+
+var digits = regexp.MustCompile(`\d+`)
+
+// Findings returns what a target should know, given the problems in a snapshot. For a target that is limited to
+// stacks, both must be limited to these.
+func Findings(s *store.Snapshot, target *skepv1.NotifyTarget, problems []*skepv1.Problem) []Finding {
+	if len(target.GetStacks()) > 0 {
+		var own []*skepv1.Problem
+		for _, p := range problems {
+			own = append(append(own, p), p.GetConsequences()...)
+		}
+		problems = slices.DeleteFunc(own, func(p *skepv1.Problem) bool { return p.GetKind() != "service" || len(p.GetNames()) == 0 })
+	}
+	var list []Finding
+	for _, p := range problems {
+		if p.GetCode() == FailingCode && slices.Contains(p.GetNames(), target.GetName()) {
+			continue // it would arrive when it is no longer true
+		}
+		f := Finding{
+			Subjects: map[string]string{}, Code: p.GetCode(), Text: withoutOutput(p.GetText()), Command: p.GetCommand(),
+			Severity: strings.ToLower(strings.TrimPrefix(p.GetSeverity().String(), "SEVERITY_")), Urgent: p.GetCode() == runs.CodeFailed,
+		}
+		for _, name := range p.GetNames() {
+			switch {
+			case p.GetKind() == "service" && model.Muted(s.Service(s.IDByName(model.Services, name))):
+			case p.GetKind() == "swarm":
+				f.Subjects[family(p.GetCode())+"/"+name] = name
+			default:
+				f.Subjects[family(p.GetCode())+"/"+name] = p.GetKind() + " " + name
+			}
+		}
+		if len(p.GetNames()) == 0 {
+			head, _, _ := strings.Cut(f.Text, ": ")
+			f.Subjects[p.GetCode()+"/"+digits.ReplaceAllString(head, "")] = "the swarm"
+		}
+		if len(f.Subjects) > 0 {
+			list = append(list, f)
+		}
+	}
+	return append(list, Events(s)...)
+}
+
+// family returns one code for those between which a failing service alternates.
+func family(code string) string {
+	if slices.Contains([]string{"crash-loop", "gave-up", "job-failed"}, code) {
+		return "tasks-missing"
+	}
+	return code
+}
+
+// withoutOutput cuts a text before the first quotation of a container's output, and bounds its length.
+func withoutOutput(text string) string {
+	text = lifecycle.WithoutOutput(text)
+	for _, mark := range []string{"the health check is failing", model.NotReady} {
+		if before, _, found := strings.Cut(text, mark+": "); found {
+			text = before + mark
+		}
+	}
+	if len(text) > maxText {
+		text = strings.ToValidUTF8(text[:maxText], "") + "…"
+	}
+	return text
+}
+
+// Events returns the rollbacks and the waiting canaries that the services in a snapshot show.
+func Events(s *store.Snapshot) []Finding {
+	var list []Finding
+	for service := range s.Services() {
+		if f, ok := EventOf(service); ok {
+			list = append(list, f)
+		}
+	}
+	slices.SortFunc(list, func(a, b Finding) int { return cmp.Compare(a.Text, b.Text) })
+	return list
+}
+
+// EventOf returns the event that the update status of a service shows.
+func EventOf(service *api.Service) (f Finding, ok bool) {
+	name, u := model.NameOf(service), service.GetUpdateStatus()
+	var occasion int64
+	switch state := u.GetState(); {
+	case model.Muted(service):
+		return f, false
+	case state == api.UpdateStatus_ROLLBACK_STARTED || state == api.UpdateStatus_ROLLBACK_PAUSED ||
+		state == api.UpdateStatus_ROLLBACK_COMPLETED:
+		f.Code, f.Command, occasion = "rollback", "skep explain "+name, u.GetStartedAt().AsTime().UnixNano()
+	case model.AwaitsPromotion(service):
+		f.Code, f.Command, occasion = "canary-waiting", "skep promote "+name, int64(service.GetSpecVersion().GetIndex())
+	default:
+		return f, false
+	}
+	f.Subjects = map[string]string{fmt.Sprintf("%s/%s/%d", f.Code, name, occasion): "service " + name}
+	f.Text, f.Event, f.Urgent = withoutOutput("service "+name+": "+u.GetMessage()), true, true
+	return f, true
+}

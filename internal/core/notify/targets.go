@@ -1,0 +1,75 @@
+package notify
+
+import (
+	"net/url"
+	"regexp"
+	"slices"
+
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/stackname"
+	"github.com/skep-dev/skep/internal/core/store"
+)
+
+// The formats of messages.
+const (
+	JSON  = "json"
+	Slack = "slack"
+	Text  = "text"
+)
+
+// minKey is the minimum length of a signing key, in bytes.
+const minKey = 16
+
+var nameForm = regexp.MustCompile(`^[a-z0-9][a-z0-9_-]{0,62}$`)
+
+// Records declares the records of targets, by name. A scoped snapshot has none.
+func Records() store.Collection[*skepv1.NotifyRecord] {
+	return store.Collection[*skepv1.NotifyRecord]{Kind: model.NotifyKind, Description: "a receiver of notifications"}
+}
+
+// Check validates a target. Its errors never quote a URL or the key.
+func Check(t *skepv1.NotifyTarget) error {
+	invalid := func(format string, args ...any) error {
+		return model.Invalidf("notification target %s: "+format, append([]any{t.GetName()}, args...)...)
+	}
+	switch {
+	case !nameForm.MatchString(t.GetName()):
+		return model.Invalidf("the name of a notification target has up to 63 lower-case letters, digits, - and _")
+	case t.GetUrl() == "" && t.GetHeartbeatUrl() == "":
+		return invalid("give a URL for messages, a heartbeat URL, or both")
+	case t.GetUrl() != "" && !validURL(t.GetUrl()):
+		return invalid("the URL must begin with https:// or http:// and a host")
+	case t.GetHeartbeatUrl() != "" && !validURL(t.GetHeartbeatUrl()):
+		return invalid("the heartbeat URL must begin with https:// or http:// and a host")
+	case t.GetUrl() == "" && (t.GetFormat()+t.GetKey() != "" || len(t.GetStacks()) > 0):
+		return invalid("a format, a key and stacks apply only to messages: give a URL for them")
+	case t.GetUrl() != "" && !slices.Contains([]string{JSON, Slack, Text}, t.GetFormat()):
+		return invalid("the format %q must be json, slack or text", t.GetFormat())
+	case (t.GetFormat() == JSON || t.GetKey() != "") && len(t.GetKey()) < minKey:
+		return invalid("the signing key must have at least %d characters", minKey)
+	}
+	for _, stack := range t.GetStacks() {
+		if !stackname.Valid(stack) {
+			return invalid("%q is not the name of a stack", stack)
+		}
+	}
+	return nil
+}
+
+func validURL(text string) bool {
+	u, err := url.Parse(text)
+	return err == nil && (u.Scheme == "https" || u.Scheme == "http") && u.Hostname() != ""
+}
+
+// Failure says why the last message or heartbeat to a target was not accepted, or returns "".
+func Failure(r *skepv1.NotifyRecord) string {
+	switch {
+	case r.GetError() != "":
+		return "messages are not delivered: " + r.GetError()
+	case r.GetHeartbeatError() != "":
+		return "the heartbeat is not delivered: " + r.GetHeartbeatError()
+	default:
+		return ""
+	}
+}

@@ -1,0 +1,168 @@
+package swarmcmd
+
+import (
+	"cmp"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/skep-dev/skep/api/skepv1"
+	skepclient "github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/core/notify"
+	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
+)
+
+func notifyCommand(a *cmdutil.App) *cobra.Command {
+	c := &cobra.Command{
+		Use:   "notify",
+		Short: "Send notifications about problems to a webhook",
+		Long: `The leader sends a message when a problem of skep status has lasted a minute, and when it has been gone for a
+minute. Rollbacks, failed runs of scheduled jobs and canaries that wait for promotion are sent at once. A
+manager that has had no leader for a minute sends that itself.
+
+The label skep.notify=none mutes a service.`,
+		Example: `  skep notify add ops https://hooks.example/T0/B0/secret --format slack
+  skep notify test ops`,
+		RunE: cmdutil.RequireSubcommand,
+	}
+	c.AddCommand(notifyAddCommand(a), notifyLsCommand(a), notifyRmCommand(a), notifyTestCommand(a))
+	return c
+}
+
+func notifyAddCommand(a *cmdutil.App) *cobra.Command {
+	t := new(skepv1.NotifyTarget)
+	var keyFile string
+	c := &cobra.Command{
+		Use:   "add NAME [URL]",
+		Short: "Add a target of notifications",
+		Long: `Add a URL that messages are posted to. The URL - is read from standard input. The swarm keeps URLs and
+signing keys like secrets: no command shows them again.
+
+Messages in the format json are signed with HMAC-SHA256. Without --key-file, the command generates the key
+and prints it once.
+
+With --heartbeat, the leader requests a URL every minute, so that an outside service notices when the whole
+swarm is silent.`,
+		Example: `  skep notify add ops https://hooks.example/T0/B0/secret --format slack
+  skep notify add shop-team https://shop.example/hook --stack shop --key-file hook.key
+  skep notify add alive --heartbeat https://monitor.example/ping/3f9a`,
+		Args: cmdutil.Args(1, 2),
+		RunE: func(c *cobra.Command, given []string) (err error) {
+			t.Name = given[0]
+			if len(given) > 1 {
+				t.Url, t.Format = given[1], cmp.Or(t.GetFormat(), notify.JSON)
+			}
+			if t.GetUrl() == "-" {
+				if keyFile == "-" {
+					return errors.New("only one of the URL and the key can be read from standard input")
+				}
+				if t.Url, err = a.ReadKey("-"); err != nil {
+					return err
+				}
+			}
+			if t.Key, err = a.ReadKey(keyFile); err != nil {
+				return err
+			}
+			added := struct {
+				Name string `json:"name"`
+				Key  string `json:"key,omitempty"`
+			}{Name: t.GetName()}
+			if keyFile == "" && t.GetFormat() == notify.JSON {
+				t.Key = rand.Text()
+				added.Key = t.GetKey()
+			}
+			if err := notify.Check(t); err != nil {
+				return err
+			}
+			if _, err := cmdutil.Call(c.Context(), a, cmdutil.With((*skepclient.Client).AddTarget, &skepv1.AddTargetRequest{Target: t})); err != nil {
+				return err
+			}
+			if a.JSON {
+				return a.PrintJSON(added)
+			}
+			a.Infof("added notification target %s: try it with `skep notify test %[1]s`", t.GetName())
+			if added.Key != "" {
+				a.Infof("its signing key, which is not shown again: %s", added.Key)
+			}
+			return nil
+		},
+	}
+	f := c.Flags()
+	f.StringVar(&t.Format, "format", "", "format of the messages: json (the default), slack or text")
+	f.StringSliceVar(&t.Stacks, "stack", nil, "send only messages about the services of this stack (repeatable)")
+	f.StringVar(&t.HeartbeatUrl, "heartbeat", "", "URL that the leader requests every minute")
+	f.StringVar(&keyFile, "key-file", "", "file with the key that signs messages, or - for standard input")
+	return c
+}
+
+func notifyLsCommand(a *cmdutil.App) *cobra.Command {
+	return &cobra.Command{
+		Use:     "ls",
+		Aliases: []string{"list"},
+		Short:   "List the targets of notifications",
+		Long:    `List the targets of notifications, the messages that wait for delivery, and why the last attempt failed.`,
+		Example: `  skep notify ls`,
+		Args:    cmdutil.Args(0, 0),
+		RunE: func(c *cobra.Command, _ []string) error {
+			return cmdutil.Show(c.Context(), a, (*skepclient.Client).ListTargets, func(list *skepv1.ListTargetsResponse) error {
+				if len(list.GetTargets()) == 0 {
+					a.Infof("no notification targets: add one with `skep notify add`")
+					return nil
+				}
+				var rows [][]string
+				for _, t := range list.GetTargets() {
+					heartbeat, queued := "no", strconv.FormatUint(uint64(t.GetQueued()), 10)
+					if t.GetHeartbeat() {
+						heartbeat = "yes"
+					}
+					if t.GetDropped() > 0 {
+						queued += fmt.Sprintf(" (%d dropped)", t.GetDropped())
+					}
+					rows = append(rows, []string{
+						t.GetName(), cmdutil.OrDash(t.GetFormat()), cmp.Or(strings.Join(t.GetStacks(), ", "), "all"), heartbeat, queued,
+						cmdutil.OrDash(t.GetError()),
+					})
+				}
+				return a.Table([]string{"NAME", "FORMAT", "STACKS", "HEARTBEAT", "QUEUED", "ERROR"}, rows)
+			})
+		},
+	}
+}
+
+func notifyRmCommand(a *cmdutil.App) *cobra.Command {
+	return &cobra.Command{
+		Use:     "rm NAME",
+		Aliases: []string{"remove"},
+		Short:   "Remove a target of notifications",
+		Long:    `Remove a target of notifications. Its undelivered messages are discarded.`,
+		Example: `  skep notify rm ops`,
+		Args:    cmdutil.Args(1, 1),
+		RunE: func(c *cobra.Command, given []string) error {
+			return cmdutil.Show(c.Context(), a, cmdutil.With((*skepclient.Client).RemoveTarget, given[0]), func(*skepv1.RemoveTargetResponse) error {
+				a.Infof("removed notification target %s", given[0])
+				return nil
+			})
+		},
+	}
+}
+
+func notifyTestCommand(a *cmdutil.App) *cobra.Command {
+	return &cobra.Command{
+		Use:     "test NAME",
+		Short:   "Send a test message to a target",
+		Long:    `Have the leader send a test message and a heartbeat to a target. The command fails unless they are accepted.`,
+		Example: `  skep notify test ops`,
+		Args:    cmdutil.Args(1, 1),
+		RunE: func(c *cobra.Command, given []string) error {
+			request := cmdutil.With((*skepclient.Client).TestTarget, &skepv1.TestTargetRequest{Name: given[0]})
+			return cmdutil.Show(c.Context(), a, request, func(*skepv1.TestTargetResponse) error {
+				a.Infof("notification target %s accepted the test", given[0])
+				return nil
+			})
+		},
+	}
+}
