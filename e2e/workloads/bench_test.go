@@ -83,8 +83,9 @@ func TestBenchWake(t *testing.T) {
 	s := newRoutedSwarm(t, 3, 1, "w1")
 	s.createSite(t, "web", 0, "skep.scale=0..1", "skep.ready=http://:80/ready")
 	var times []time.Duration
-	for range 15 {
+	for range 11 {
 		time.Sleep(time.Second)
+		s.WantRunning(t, "m1", "web", 0, time.Second)
 		start := time.Now()
 		if _, err := s.get(t.Context(), "https://web.test/"); err != nil {
 			t.Fatal(err)

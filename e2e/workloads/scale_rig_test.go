@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/e2e/harness"
+	"github.com/skep-dev/skep/internal/core/autoscale"
 )
 
 // routedSwarm is a swarm with HTTPS and the overlay network front, and a client of the router of one node.
@@ -118,5 +119,6 @@ func (s *routedSwarm) putToSleep(t *testing.T, service string) {
 	t.Helper()
 	s.Docker(t, "m1", "service", "update", "--detach", "--label-add", "skep.scale=0..0", service)
 	s.WantRunning(t, "m1", service, 0, time.Minute)
+	time.Sleep(autoscale.Every) // the last request must not be in the next sample
 	s.Docker(t, "m1", "service", "update", "--detach", "--label-add", "skep.scale=0..1", service)
 }

@@ -2,6 +2,7 @@ package workloads
 
 import (
 	"fmt"
+	"net/http"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -42,25 +43,43 @@ func TestReadinessAndScaling(t *testing.T) {
 }
 
 func (s *routedSwarm) readiness(t *testing.T) {
-	s.createSite(t, "api", 2, "skep.ready=http://:80/ready")
+	for name, probe := range map[string]string{"tcp": "tcp://:80", "command": `["/bin/testapp", "get", "http://127.0.0.1/"]`} {
+		s.CreateService(t, "m1", name, []string{"--detach", "--label", "skep.ready=" + probe}, "serve", ":80", "1s")
+	}
+	s.CreateService(t, "m1", "api", []string{
+		"--detach", "--network", "front", "--replicas", "2", "--publish", "8080:80",
+		"--label", "skep.https=api.test", "--label", "skep.ready=http://:80/ready",
+	}, "site")
+	s.WantRunning(t, "m1", "tcp", 1, time.Minute)
+	s.WantRunning(t, "m1", "command", 1, time.Minute)
 	tasks := s.WantRunning(t, "m1", "api", 2, time.Minute)
 	node := tasks[0].Node
 	container := s.Docker(t, node, "ps", "-q", "--filter", "name="+tasks[0].ID)
 	setReady := func(ready bool) {
 		s.Docker(t, node, "exec", container, "/bin/testapp", "get", fmt.Sprint("http://127.0.0.1/ready?set=", ready))
 	}
+	// Each of these clients keeps one connection to the published port.
+	meshClient := func() *routedSwarm {
+		return &routedSwarm{transport: &http.Transport{DialContext: s.transport.DialContext}}
+	}
+	var connected *routedSwarm
 	wantServed := func(served bool) {
 		t.Helper()
 		harness.Eventually(t, 30*time.Second, fmt.Sprint("the task gets requests: ", served), func() string {
-			hosts := map[string]bool{}
+			routed, meshed := map[string]bool{}, map[string]bool{}
 			for range 30 {
-				host, err := s.get(t.Context(), "https://api.test/")
-				if hosts[host] = true; err != nil {
-					return err.Error()
+				client := meshClient()
+				a, errA := s.get(t.Context(), "https://api.test/")
+				b, errB := client.get(t.Context(), "http://api.test:8080/")
+				if routed[a], meshed[b] = true, true; errA != nil || errB != nil {
+					return fmt.Sprint(errA, errB)
+				}
+				if b == container {
+					connected = client
 				}
 			}
-			if hosts[container] != served {
-				return fmt.Sprint(hosts)
+			if routed[container] != served || meshed[container] != served {
+				return fmt.Sprint(routed, meshed)
 			}
 			return ""
 		})
@@ -69,6 +88,9 @@ func (s *routedSwarm) readiness(t *testing.T) {
 	setReady(false)
 	s.WantProblem(t, "m1", 30*time.Second, "service api runs 1 of 2 tasks: not ready: GET /ready returns status 503")
 	wantServed(false)
+	if host, err := connected.get(t.Context(), "http://api.test:8080/"); host != container {
+		t.Errorf("an open connection to the unready task is lost: %q, %v", host, err)
+	}
 	setReady(true)
 	wantServed(true)
 	if now := s.taskIDs(t, "api", 2); !slices.Contains(now, tasks[0].ID) {

@@ -67,7 +67,7 @@ func run(t *testing.T, label string, test func(*rig)) {
 		task.NodeId = "worker"
 		r.write(func(tx *store.Tx) error { return tx.Create(task) })
 		r.scaler = autoscaler.New(autoscaler.Config{State: r.state, Rounds: r.rounds, Log: slog.New(slog.DiscardHandler)})
-		go r.scaler.Run(t.Context()) //nolint:errcheck // it ends with the test
+		go r.scaler.Run(t.Context())
 		test(r)
 	})
 }
@@ -172,6 +172,15 @@ func TestLimitsBind(t *testing.T) {
 		if text := r.problems(health.ScaleLimited); text != "" {
 			r.Errorf("status still reports %q", text)
 		}
+	})
+}
+
+func TestPinnedCountStays(t *testing.T) {
+	run(t, "1..10, requests=10", func(r *rig) {
+		r.load(80, time.Minute)
+		r.must(r.update(r.service(), spec("web:1", "2..2"), 0))
+		r.load(80, time.Minute) // samples that were taken for the former label
+		r.want(2)
 	})
 }
 

@@ -53,9 +53,10 @@ type Sampler struct {
 
 // New returns a Sampler. It does nothing until Run is called.
 func New(cfg Config) *Sampler {
-	s := &Sampler{cfg: cfg, rounds: make(chan Round, 1), traffic: map[string]counts{}, queries: prometheus.NewCounterVec(prometheus.CounterOpts{
+	s := &Sampler{cfg: cfg, rounds: make(chan Round, 1), traffic: map[string]counts{}}
+	s.queries = prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "skep_manager_usage_queries_total", Help: "Queries to nodes for the load of autoscaled services and canaries.",
-	}, []string{"result"})}
+	}, []string{"result"})
 	if cfg.Registerer != nil {
 		cfg.Registerer.MustRegister(s.queries)
 	}

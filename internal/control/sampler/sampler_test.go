@@ -51,7 +51,7 @@ func run(t *testing.T, test func(*rig)) {
 			return routes.Settings().Put(tx, rand.Reader, &skepv1.HTTPSSettings{Enabled: true})
 		})
 		r.Sampler = sampler.New(sampler.Config{State: r.state, Ask: r.ask})
-		go r.Sampler.Run(t.Context()) //nolint:errcheck // it ends with the test
+		go r.Sampler.Run(t.Context())
 		test(r)
 	})
 }

@@ -45,7 +45,7 @@ func Warnings(asked, stored *api.ServiceSpec) []string {
 	if !scaled || named == kept {
 		return nil
 	}
-	return []string{fmt.Sprintf("service %s has %d replicas, not %d: the label %s sets their number, and equal bounds such as %[3]d..%[3]d pin it",
+	return []string{fmt.Sprintf("service %s has %d replicas, not %d: the label %s sets their number; the bounds %[3]d..%[3]d would pin it",
 		asked.GetAnnotations().GetName(), kept, named, model.ScaleLabel)}
 }
 

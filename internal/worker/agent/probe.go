@@ -82,7 +82,7 @@ func (p *prober) once(ctx context.Context) error {
 	late := fmt.Errorf("the command takes longer than %s", lifecycle.ProbeEvery)
 	if p.command != nil {
 		select {
-		case <-p.command:
+		case <-p.command: //nolint:errcheck // it came too late
 		default:
 			return late
 		}

@@ -5,5 +5,8 @@
 // Samples are kept in memory only, at 8 bytes each, so the history is lost when the daemon restarts. They are indexed
 // by the time since startup and do not depend on the wall clock.
 //
+// It also reads the CPU times of tasks and the counters of the router when the leader asks for them, for autoscaling
+// and canaries.
+//
 // Only Run's goroutine takes and stores samples; Answer may be called concurrently.
 package load
