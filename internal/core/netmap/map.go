@@ -469,7 +469,15 @@ func (m *Map) putTask(id string, old, t *api.Task) []Notice {
 			delete(m.nodes, nodeID)
 		}
 	}
-	return append(policies, m.setEndpoints(id, endpoints(t, n, m.policies.owners))...)
+	notices := slices.Concat(policies, m.setEndpoints(id, endpoints(t, n, m.policies.owners)))
+	// The endpoints of an unready task may not change when it is to stop, but it waits until the nodes confirm an update.
+	if old.GetStatus().GetState() == api.TaskState_RUNNING && !model.Ready(old) &&
+		old.GetDesiredState() <= api.TaskState_RUNNING && t.GetDesiredState() > api.TaskState_RUNNING {
+		for network := range m.tasks[id] {
+			notices = append(notices, m.toMembers(network, Key{Kind: Endpoint, Network: network, ID: id})...)
+		}
+	}
+	return notices
 }
 
 // setEndpoints replaces the endpoints of a task with want.
