@@ -63,6 +63,13 @@ type NodeMove struct {
 	Why string `json:"why,omitempty"`
 	// Start counts the tasks of a global service that the node would start.
 	Start int `json:"start"`
+	// Job reports that the service is a job, StartFirst that a paced drain starts each new task before it stops the old
+	// one, and Volumes that the tasks leave local volumes behind.
+	Job        bool `json:"job,omitempty"`
+	StartFirst bool `json:"startFirst,omitempty"`
+	Volumes    bool `json:"volumes,omitempty"`
+	// Blocked is why a paced drain would wait forever although other nodes accept the tasks; "" if it would not.
+	Blocked string `json:"blocked,omitempty"`
 }
 
 // PlanNode returns which tasks an update of a node would start, stop and move.

@@ -135,7 +135,10 @@ type StackHistory struct {
 	// The author of that change.
 	Who string `protobuf:"bytes,3,opt,name=who,proto3" json:"who,omitempty"`
 	// The services of the stack, including removed ones whose history is retained.
-	Members       []*StackMember `protobuf:"bytes,4,rep,name=members,proto3" json:"members,omitempty"`
+	Members []*StackMember `protobuf:"bytes,4,rep,name=members,proto3" json:"members,omitempty"`
+	// Set from the automatic rollback of a service with the label skep.rollback=stack until the others have followed.
+	// Requires feature level 9.
+	Rollback      *StackRollback `protobuf:"bytes,5,opt,name=rollback,proto3" json:"rollback,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -198,6 +201,172 @@ func (x *StackHistory) GetMembers() []*StackMember {
 	return nil
 }
 
+func (x *StackHistory) GetRollback() *StackRollback {
+	if x != nil {
+		return x.Rollback
+	}
+	return nil
+}
+
+// StackRollback is the rollback of a stack that follows that of one service.
+type StackRollback struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	ServiceId string                 `protobuf:"bytes,1,opt,name=service_id,json=serviceId,proto3" json:"service_id,omitempty"`
+	// The stack revisions of the service's failed update, and of its rollback.
+	Failed uint64 `protobuf:"varint,2,opt,name=failed,proto3" json:"failed,omitempty"`
+	After  uint64 `protobuf:"varint,3,opt,name=after,proto3" json:"after,omitempty"`
+	// Why the other services could not be rolled back; empty while that is pending.
+	Error         string `protobuf:"bytes,4,opt,name=error,proto3" json:"error,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StackRollback) Reset() {
+	*x = StackRollback{}
+	mi := &file_skep_v1_history_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StackRollback) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StackRollback) ProtoMessage() {}
+
+func (x *StackRollback) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_history_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StackRollback.ProtoReflect.Descriptor instead.
+func (*StackRollback) Descriptor() ([]byte, []int) {
+	return file_skep_v1_history_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *StackRollback) GetServiceId() string {
+	if x != nil {
+		return x.ServiceId
+	}
+	return ""
+}
+
+func (x *StackRollback) GetFailed() uint64 {
+	if x != nil {
+		return x.Failed
+	}
+	return 0
+}
+
+func (x *StackRollback) GetAfter() uint64 {
+	if x != nil {
+		return x.After
+	}
+	return 0
+}
+
+func (x *StackRollback) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
+type PromoteRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	ServiceId     string                 `protobuf:"bytes,1,opt,name=service_id,json=serviceId,proto3" json:"service_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PromoteRequest) Reset() {
+	*x = PromoteRequest{}
+	mi := &file_skep_v1_history_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PromoteRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PromoteRequest) ProtoMessage() {}
+
+func (x *PromoteRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_history_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PromoteRequest.ProtoReflect.Descriptor instead.
+func (*PromoteRequest) Descriptor() ([]byte, []int) {
+	return file_skep_v1_history_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *PromoteRequest) GetServiceId() string {
+	if x != nil {
+		return x.ServiceId
+	}
+	return ""
+}
+
+type PromoteResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	ServiceId     string                 `protobuf:"bytes,1,opt,name=service_id,json=serviceId,proto3" json:"service_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PromoteResponse) Reset() {
+	*x = PromoteResponse{}
+	mi := &file_skep_v1_history_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PromoteResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PromoteResponse) ProtoMessage() {}
+
+func (x *PromoteResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_history_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PromoteResponse.ProtoReflect.Descriptor instead.
+func (*PromoteResponse) Descriptor() ([]byte, []int) {
+	return file_skep_v1_history_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *PromoteResponse) GetServiceId() string {
+	if x != nil {
+		return x.ServiceId
+	}
+	return ""
+}
+
 type StackMember struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	ServiceId string                 `protobuf:"bytes,1,opt,name=service_id,json=serviceId,proto3" json:"service_id,omitempty"`
@@ -210,7 +379,7 @@ type StackMember struct {
 
 func (x *StackMember) Reset() {
 	*x = StackMember{}
-	mi := &file_skep_v1_history_proto_msgTypes[2]
+	mi := &file_skep_v1_history_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -222,7 +391,7 @@ func (x *StackMember) String() string {
 func (*StackMember) ProtoMessage() {}
 
 func (x *StackMember) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_history_proto_msgTypes[2]
+	mi := &file_skep_v1_history_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -235,7 +404,7 @@ func (x *StackMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StackMember.ProtoReflect.Descriptor instead.
 func (*StackMember) Descriptor() ([]byte, []int) {
-	return file_skep_v1_history_proto_rawDescGZIP(), []int{2}
+	return file_skep_v1_history_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *StackMember) GetServiceId() string {
@@ -272,7 +441,7 @@ type ListRevisionsRequest struct {
 
 func (x *ListRevisionsRequest) Reset() {
 	*x = ListRevisionsRequest{}
-	mi := &file_skep_v1_history_proto_msgTypes[3]
+	mi := &file_skep_v1_history_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -284,7 +453,7 @@ func (x *ListRevisionsRequest) String() string {
 func (*ListRevisionsRequest) ProtoMessage() {}
 
 func (x *ListRevisionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_history_proto_msgTypes[3]
+	mi := &file_skep_v1_history_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -297,7 +466,7 @@ func (x *ListRevisionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRevisionsRequest.ProtoReflect.Descriptor instead.
 func (*ListRevisionsRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_history_proto_rawDescGZIP(), []int{3}
+	return file_skep_v1_history_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ListRevisionsRequest) GetServiceId() string {
@@ -332,7 +501,7 @@ type ListRevisionsResponse struct {
 
 func (x *ListRevisionsResponse) Reset() {
 	*x = ListRevisionsResponse{}
-	mi := &file_skep_v1_history_proto_msgTypes[4]
+	mi := &file_skep_v1_history_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -344,7 +513,7 @@ func (x *ListRevisionsResponse) String() string {
 func (*ListRevisionsResponse) ProtoMessage() {}
 
 func (x *ListRevisionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_history_proto_msgTypes[4]
+	mi := &file_skep_v1_history_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -357,7 +526,7 @@ func (x *ListRevisionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRevisionsResponse.ProtoReflect.Descriptor instead.
 func (*ListRevisionsResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_history_proto_rawDescGZIP(), []int{4}
+	return file_skep_v1_history_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ListRevisionsResponse) GetRevisions() []*RevisionInfo {
@@ -391,7 +560,7 @@ type RevisionInfo struct {
 
 func (x *RevisionInfo) Reset() {
 	*x = RevisionInfo{}
-	mi := &file_skep_v1_history_proto_msgTypes[5]
+	mi := &file_skep_v1_history_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -403,7 +572,7 @@ func (x *RevisionInfo) String() string {
 func (*RevisionInfo) ProtoMessage() {}
 
 func (x *RevisionInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_history_proto_msgTypes[5]
+	mi := &file_skep_v1_history_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -416,7 +585,7 @@ func (x *RevisionInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevisionInfo.ProtoReflect.Descriptor instead.
 func (*RevisionInfo) Descriptor() ([]byte, []int) {
-	return file_skep_v1_history_proto_rawDescGZIP(), []int{5}
+	return file_skep_v1_history_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *RevisionInfo) GetNumber() uint64 {
@@ -476,7 +645,7 @@ type ReturnToRequest struct {
 
 func (x *ReturnToRequest) Reset() {
 	*x = ReturnToRequest{}
-	mi := &file_skep_v1_history_proto_msgTypes[6]
+	mi := &file_skep_v1_history_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -488,7 +657,7 @@ func (x *ReturnToRequest) String() string {
 func (*ReturnToRequest) ProtoMessage() {}
 
 func (x *ReturnToRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_history_proto_msgTypes[6]
+	mi := &file_skep_v1_history_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -501,7 +670,7 @@ func (x *ReturnToRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReturnToRequest.ProtoReflect.Descriptor instead.
 func (*ReturnToRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_history_proto_rawDescGZIP(), []int{6}
+	return file_skep_v1_history_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ReturnToRequest) GetServiceId() string {
@@ -544,7 +713,7 @@ type ReturnToResponse struct {
 
 func (x *ReturnToResponse) Reset() {
 	*x = ReturnToResponse{}
-	mi := &file_skep_v1_history_proto_msgTypes[7]
+	mi := &file_skep_v1_history_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -556,7 +725,7 @@ func (x *ReturnToResponse) String() string {
 func (*ReturnToResponse) ProtoMessage() {}
 
 func (x *ReturnToResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_history_proto_msgTypes[7]
+	mi := &file_skep_v1_history_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -569,7 +738,7 @@ func (x *ReturnToResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReturnToResponse.ProtoReflect.Descriptor instead.
 func (*ReturnToResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_history_proto_rawDescGZIP(), []int{7}
+	return file_skep_v1_history_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ReturnToResponse) GetNumber() uint64 {
@@ -603,7 +772,7 @@ type SetPausedRequest struct {
 
 func (x *SetPausedRequest) Reset() {
 	*x = SetPausedRequest{}
-	mi := &file_skep_v1_history_proto_msgTypes[8]
+	mi := &file_skep_v1_history_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -615,7 +784,7 @@ func (x *SetPausedRequest) String() string {
 func (*SetPausedRequest) ProtoMessage() {}
 
 func (x *SetPausedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_history_proto_msgTypes[8]
+	mi := &file_skep_v1_history_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -628,7 +797,7 @@ func (x *SetPausedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPausedRequest.ProtoReflect.Descriptor instead.
 func (*SetPausedRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_history_proto_rawDescGZIP(), []int{8}
+	return file_skep_v1_history_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *SetPausedRequest) GetServiceId() string {
@@ -655,7 +824,7 @@ type SetPausedResponse struct {
 
 func (x *SetPausedResponse) Reset() {
 	*x = SetPausedResponse{}
-	mi := &file_skep_v1_history_proto_msgTypes[9]
+	mi := &file_skep_v1_history_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -667,7 +836,7 @@ func (x *SetPausedResponse) String() string {
 func (*SetPausedResponse) ProtoMessage() {}
 
 func (x *SetPausedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_history_proto_msgTypes[9]
+	mi := &file_skep_v1_history_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -680,7 +849,7 @@ func (x *SetPausedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPausedResponse.ProtoReflect.Descriptor instead.
 func (*SetPausedResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_history_proto_rawDescGZIP(), []int{9}
+	return file_skep_v1_history_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *SetPausedResponse) GetState() string {
@@ -699,7 +868,7 @@ type ListStackRevisionsRequest struct {
 
 func (x *ListStackRevisionsRequest) Reset() {
 	*x = ListStackRevisionsRequest{}
-	mi := &file_skep_v1_history_proto_msgTypes[10]
+	mi := &file_skep_v1_history_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -711,7 +880,7 @@ func (x *ListStackRevisionsRequest) String() string {
 func (*ListStackRevisionsRequest) ProtoMessage() {}
 
 func (x *ListStackRevisionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_history_proto_msgTypes[10]
+	mi := &file_skep_v1_history_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -724,7 +893,7 @@ func (x *ListStackRevisionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListStackRevisionsRequest.ProtoReflect.Descriptor instead.
 func (*ListStackRevisionsRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_history_proto_rawDescGZIP(), []int{10}
+	return file_skep_v1_history_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ListStackRevisionsRequest) GetStack() string {
@@ -743,7 +912,7 @@ type ListStackRevisionsResponse struct {
 
 func (x *ListStackRevisionsResponse) Reset() {
 	*x = ListStackRevisionsResponse{}
-	mi := &file_skep_v1_history_proto_msgTypes[11]
+	mi := &file_skep_v1_history_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -755,7 +924,7 @@ func (x *ListStackRevisionsResponse) String() string {
 func (*ListStackRevisionsResponse) ProtoMessage() {}
 
 func (x *ListStackRevisionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_history_proto_msgTypes[11]
+	mi := &file_skep_v1_history_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -768,7 +937,7 @@ func (x *ListStackRevisionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListStackRevisionsResponse.ProtoReflect.Descriptor instead.
 func (*ListStackRevisionsResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_history_proto_rawDescGZIP(), []int{11}
+	return file_skep_v1_history_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ListStackRevisionsResponse) GetRevisions() []*StackRevisionInfo {
@@ -794,7 +963,7 @@ type StackRevisionInfo struct {
 
 func (x *StackRevisionInfo) Reset() {
 	*x = StackRevisionInfo{}
-	mi := &file_skep_v1_history_proto_msgTypes[12]
+	mi := &file_skep_v1_history_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -806,7 +975,7 @@ func (x *StackRevisionInfo) String() string {
 func (*StackRevisionInfo) ProtoMessage() {}
 
 func (x *StackRevisionInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_history_proto_msgTypes[12]
+	mi := &file_skep_v1_history_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -819,7 +988,7 @@ func (x *StackRevisionInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StackRevisionInfo.ProtoReflect.Descriptor instead.
 func (*StackRevisionInfo) Descriptor() ([]byte, []int) {
-	return file_skep_v1_history_proto_rawDescGZIP(), []int{12}
+	return file_skep_v1_history_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *StackRevisionInfo) GetNumber() uint64 {
@@ -872,7 +1041,7 @@ type ReturnStackToRequest struct {
 
 func (x *ReturnStackToRequest) Reset() {
 	*x = ReturnStackToRequest{}
-	mi := &file_skep_v1_history_proto_msgTypes[13]
+	mi := &file_skep_v1_history_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -884,7 +1053,7 @@ func (x *ReturnStackToRequest) String() string {
 func (*ReturnStackToRequest) ProtoMessage() {}
 
 func (x *ReturnStackToRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_history_proto_msgTypes[13]
+	mi := &file_skep_v1_history_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -897,7 +1066,7 @@ func (x *ReturnStackToRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReturnStackToRequest.ProtoReflect.Descriptor instead.
 func (*ReturnStackToRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_history_proto_rawDescGZIP(), []int{13}
+	return file_skep_v1_history_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ReturnStackToRequest) GetStack() string {
@@ -938,7 +1107,7 @@ type ReturnStackToResponse struct {
 
 func (x *ReturnStackToResponse) Reset() {
 	*x = ReturnStackToResponse{}
-	mi := &file_skep_v1_history_proto_msgTypes[14]
+	mi := &file_skep_v1_history_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -950,7 +1119,7 @@ func (x *ReturnStackToResponse) String() string {
 func (*ReturnStackToResponse) ProtoMessage() {}
 
 func (x *ReturnStackToResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_history_proto_msgTypes[14]
+	mi := &file_skep_v1_history_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -963,7 +1132,7 @@ func (x *ReturnStackToResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReturnStackToResponse.ProtoReflect.Descriptor instead.
 func (*ReturnStackToResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_history_proto_rawDescGZIP(), []int{14}
+	return file_skep_v1_history_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ReturnStackToResponse) GetNumber() uint64 {
@@ -994,12 +1163,25 @@ const file_skep_v1_history_proto_rawDesc = "" +
 	"\aremoved\x18\x06 \x01(\bR\aremoved\x12\x1e\n" +
 	"\n" +
 	"incomplete\x18\a \x01(\bR\n" +
-	"incomplete\"\x94\x01\n" +
+	"incomplete\"\xc8\x01\n" +
 	"\fStackHistory\x12\x16\n" +
 	"\x06newest\x18\x01 \x01(\x04R\x06newest\x12*\n" +
 	"\x02at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12\x10\n" +
 	"\x03who\x18\x03 \x01(\tR\x03who\x12.\n" +
-	"\amembers\x18\x04 \x03(\v2\x14.skep.v1.StackMemberR\amembers\"`\n" +
+	"\amembers\x18\x04 \x03(\v2\x14.skep.v1.StackMemberR\amembers\x122\n" +
+	"\brollback\x18\x05 \x01(\v2\x16.skep.v1.StackRollbackR\brollback\"r\n" +
+	"\rStackRollback\x12\x1d\n" +
+	"\n" +
+	"service_id\x18\x01 \x01(\tR\tserviceId\x12\x16\n" +
+	"\x06failed\x18\x02 \x01(\x04R\x06failed\x12\x14\n" +
+	"\x05after\x18\x03 \x01(\x04R\x05after\x12\x14\n" +
+	"\x05error\x18\x04 \x01(\tR\x05error\"/\n" +
+	"\x0ePromoteRequest\x12\x1d\n" +
+	"\n" +
+	"service_id\x18\x01 \x01(\tR\tserviceId\"0\n" +
+	"\x0fPromoteResponse\x12\x1d\n" +
+	"\n" +
+	"service_id\x18\x01 \x01(\tR\tserviceId\"`\n" +
 	"\vStackMember\x12\x1d\n" +
 	"\n" +
 	"service_id\x18\x01 \x01(\tR\tserviceId\x12\x18\n" +
@@ -1055,13 +1237,15 @@ const file_skep_v1_history_proto_rawDesc = "" +
 	"\adry_run\x18\x04 \x01(\bR\x06dryRun\"]\n" +
 	"\x15ReturnStackToResponse\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12&\n" +
-	"\x04plan\x18\x02 \x01(\v2\x12.skep.v1.StackPlanR\x04planJ\x04\b\x03\x10\x042\x94\x04\n" +
+	"\x04plan\x18\x02 \x01(\v2\x12.skep.v1.StackPlanR\x04planJ\x04\b\x03\x10\x042\xed\x04\n" +
 	"\aHistory\x12i\n" +
 	"\rListRevisions\x12\x1d.skep.v1.ListRevisionsRequest\x1a\x1e.skep.v1.ListRevisionsResponse\"\x19ʮ\xee\x98\x02\x13\n" +
 	"\rswarm-manager\x18\x01 \x01\x12Z\n" +
 	"\bReturnTo\x12\x18.skep.v1.ReturnToRequest\x1a\x19.skep.v1.ReturnToResponse\"\x19ʮ\xee\x98\x02\x13\n" +
 	"\rswarm-manager\x18\x02 \x01\x12]\n" +
 	"\tSetPaused\x12\x19.skep.v1.SetPausedRequest\x1a\x1a.skep.v1.SetPausedResponse\"\x19ʮ\xee\x98\x02\x13\n" +
+	"\rswarm-manager\x18\x02 \x01\x12W\n" +
+	"\aPromote\x12\x17.skep.v1.PromoteRequest\x1a\x18.skep.v1.PromoteResponse\"\x19ʮ\xee\x98\x02\x13\n" +
 	"\rswarm-manager\x18\x02 \x01\x12x\n" +
 	"\x12ListStackRevisions\x12\".skep.v1.ListStackRevisionsRequest\x1a#.skep.v1.ListStackRevisionsResponse\"\x19ʮ\xee\x98\x02\x13\n" +
 	"\rswarm-manager\x18\x01 \x01\x12i\n" +
@@ -1080,57 +1264,63 @@ func file_skep_v1_history_proto_rawDescGZIP() []byte {
 	return file_skep_v1_history_proto_rawDescData
 }
 
-var file_skep_v1_history_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
+var file_skep_v1_history_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
 var file_skep_v1_history_proto_goTypes = []any{
 	(*ServiceRevision)(nil),            // 0: skep.v1.ServiceRevision
 	(*StackHistory)(nil),               // 1: skep.v1.StackHistory
-	(*StackMember)(nil),                // 2: skep.v1.StackMember
-	(*ListRevisionsRequest)(nil),       // 3: skep.v1.ListRevisionsRequest
-	(*ListRevisionsResponse)(nil),      // 4: skep.v1.ListRevisionsResponse
-	(*RevisionInfo)(nil),               // 5: skep.v1.RevisionInfo
-	(*ReturnToRequest)(nil),            // 6: skep.v1.ReturnToRequest
-	(*ReturnToResponse)(nil),           // 7: skep.v1.ReturnToResponse
-	(*SetPausedRequest)(nil),           // 8: skep.v1.SetPausedRequest
-	(*SetPausedResponse)(nil),          // 9: skep.v1.SetPausedResponse
-	(*ListStackRevisionsRequest)(nil),  // 10: skep.v1.ListStackRevisionsRequest
-	(*ListStackRevisionsResponse)(nil), // 11: skep.v1.ListStackRevisionsResponse
-	(*StackRevisionInfo)(nil),          // 12: skep.v1.StackRevisionInfo
-	(*ReturnStackToRequest)(nil),       // 13: skep.v1.ReturnStackToRequest
-	(*ReturnStackToResponse)(nil),      // 14: skep.v1.ReturnStackToResponse
-	(*timestamppb.Timestamp)(nil),      // 15: google.protobuf.Timestamp
-	(*SettingChange)(nil),              // 16: skep.v1.SettingChange
-	(*StackPlan)(nil),                  // 17: skep.v1.StackPlan
-	(*PlannedStep)(nil),                // 18: skep.v1.PlannedStep
+	(*StackRollback)(nil),              // 2: skep.v1.StackRollback
+	(*PromoteRequest)(nil),             // 3: skep.v1.PromoteRequest
+	(*PromoteResponse)(nil),            // 4: skep.v1.PromoteResponse
+	(*StackMember)(nil),                // 5: skep.v1.StackMember
+	(*ListRevisionsRequest)(nil),       // 6: skep.v1.ListRevisionsRequest
+	(*ListRevisionsResponse)(nil),      // 7: skep.v1.ListRevisionsResponse
+	(*RevisionInfo)(nil),               // 8: skep.v1.RevisionInfo
+	(*ReturnToRequest)(nil),            // 9: skep.v1.ReturnToRequest
+	(*ReturnToResponse)(nil),           // 10: skep.v1.ReturnToResponse
+	(*SetPausedRequest)(nil),           // 11: skep.v1.SetPausedRequest
+	(*SetPausedResponse)(nil),          // 12: skep.v1.SetPausedResponse
+	(*ListStackRevisionsRequest)(nil),  // 13: skep.v1.ListStackRevisionsRequest
+	(*ListStackRevisionsResponse)(nil), // 14: skep.v1.ListStackRevisionsResponse
+	(*StackRevisionInfo)(nil),          // 15: skep.v1.StackRevisionInfo
+	(*ReturnStackToRequest)(nil),       // 16: skep.v1.ReturnStackToRequest
+	(*ReturnStackToResponse)(nil),      // 17: skep.v1.ReturnStackToResponse
+	(*timestamppb.Timestamp)(nil),      // 18: google.protobuf.Timestamp
+	(*SettingChange)(nil),              // 19: skep.v1.SettingChange
+	(*StackPlan)(nil),                  // 20: skep.v1.StackPlan
+	(*PlannedStep)(nil),                // 21: skep.v1.PlannedStep
 }
 var file_skep_v1_history_proto_depIdxs = []int32{
-	15, // 0: skep.v1.ServiceRevision.at:type_name -> google.protobuf.Timestamp
-	15, // 1: skep.v1.StackHistory.at:type_name -> google.protobuf.Timestamp
-	2,  // 2: skep.v1.StackHistory.members:type_name -> skep.v1.StackMember
-	5,  // 3: skep.v1.ListRevisionsResponse.revisions:type_name -> skep.v1.RevisionInfo
-	16, // 4: skep.v1.ListRevisionsResponse.compared:type_name -> skep.v1.SettingChange
-	15, // 5: skep.v1.RevisionInfo.at:type_name -> google.protobuf.Timestamp
-	16, // 6: skep.v1.RevisionInfo.changes:type_name -> skep.v1.SettingChange
-	16, // 7: skep.v1.ReturnToResponse.changes:type_name -> skep.v1.SettingChange
-	17, // 8: skep.v1.ReturnToResponse.plan:type_name -> skep.v1.StackPlan
-	12, // 9: skep.v1.ListStackRevisionsResponse.revisions:type_name -> skep.v1.StackRevisionInfo
-	15, // 10: skep.v1.StackRevisionInfo.at:type_name -> google.protobuf.Timestamp
-	18, // 11: skep.v1.StackRevisionInfo.steps:type_name -> skep.v1.PlannedStep
-	17, // 12: skep.v1.ReturnStackToResponse.plan:type_name -> skep.v1.StackPlan
-	3,  // 13: skep.v1.History.ListRevisions:input_type -> skep.v1.ListRevisionsRequest
-	6,  // 14: skep.v1.History.ReturnTo:input_type -> skep.v1.ReturnToRequest
-	8,  // 15: skep.v1.History.SetPaused:input_type -> skep.v1.SetPausedRequest
-	10, // 16: skep.v1.History.ListStackRevisions:input_type -> skep.v1.ListStackRevisionsRequest
-	13, // 17: skep.v1.History.ReturnStackTo:input_type -> skep.v1.ReturnStackToRequest
-	4,  // 18: skep.v1.History.ListRevisions:output_type -> skep.v1.ListRevisionsResponse
-	7,  // 19: skep.v1.History.ReturnTo:output_type -> skep.v1.ReturnToResponse
-	9,  // 20: skep.v1.History.SetPaused:output_type -> skep.v1.SetPausedResponse
-	11, // 21: skep.v1.History.ListStackRevisions:output_type -> skep.v1.ListStackRevisionsResponse
-	14, // 22: skep.v1.History.ReturnStackTo:output_type -> skep.v1.ReturnStackToResponse
-	18, // [18:23] is the sub-list for method output_type
-	13, // [13:18] is the sub-list for method input_type
-	13, // [13:13] is the sub-list for extension type_name
-	13, // [13:13] is the sub-list for extension extendee
-	0,  // [0:13] is the sub-list for field type_name
+	18, // 0: skep.v1.ServiceRevision.at:type_name -> google.protobuf.Timestamp
+	18, // 1: skep.v1.StackHistory.at:type_name -> google.protobuf.Timestamp
+	5,  // 2: skep.v1.StackHistory.members:type_name -> skep.v1.StackMember
+	2,  // 3: skep.v1.StackHistory.rollback:type_name -> skep.v1.StackRollback
+	8,  // 4: skep.v1.ListRevisionsResponse.revisions:type_name -> skep.v1.RevisionInfo
+	19, // 5: skep.v1.ListRevisionsResponse.compared:type_name -> skep.v1.SettingChange
+	18, // 6: skep.v1.RevisionInfo.at:type_name -> google.protobuf.Timestamp
+	19, // 7: skep.v1.RevisionInfo.changes:type_name -> skep.v1.SettingChange
+	19, // 8: skep.v1.ReturnToResponse.changes:type_name -> skep.v1.SettingChange
+	20, // 9: skep.v1.ReturnToResponse.plan:type_name -> skep.v1.StackPlan
+	15, // 10: skep.v1.ListStackRevisionsResponse.revisions:type_name -> skep.v1.StackRevisionInfo
+	18, // 11: skep.v1.StackRevisionInfo.at:type_name -> google.protobuf.Timestamp
+	21, // 12: skep.v1.StackRevisionInfo.steps:type_name -> skep.v1.PlannedStep
+	20, // 13: skep.v1.ReturnStackToResponse.plan:type_name -> skep.v1.StackPlan
+	6,  // 14: skep.v1.History.ListRevisions:input_type -> skep.v1.ListRevisionsRequest
+	9,  // 15: skep.v1.History.ReturnTo:input_type -> skep.v1.ReturnToRequest
+	11, // 16: skep.v1.History.SetPaused:input_type -> skep.v1.SetPausedRequest
+	3,  // 17: skep.v1.History.Promote:input_type -> skep.v1.PromoteRequest
+	13, // 18: skep.v1.History.ListStackRevisions:input_type -> skep.v1.ListStackRevisionsRequest
+	16, // 19: skep.v1.History.ReturnStackTo:input_type -> skep.v1.ReturnStackToRequest
+	7,  // 20: skep.v1.History.ListRevisions:output_type -> skep.v1.ListRevisionsResponse
+	10, // 21: skep.v1.History.ReturnTo:output_type -> skep.v1.ReturnToResponse
+	12, // 22: skep.v1.History.SetPaused:output_type -> skep.v1.SetPausedResponse
+	4,  // 23: skep.v1.History.Promote:output_type -> skep.v1.PromoteResponse
+	14, // 24: skep.v1.History.ListStackRevisions:output_type -> skep.v1.ListStackRevisionsResponse
+	17, // 25: skep.v1.History.ReturnStackTo:output_type -> skep.v1.ReturnStackToResponse
+	20, // [20:26] is the sub-list for method output_type
+	14, // [14:20] is the sub-list for method input_type
+	14, // [14:14] is the sub-list for extension type_name
+	14, // [14:14] is the sub-list for extension extendee
+	0,  // [0:14] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_history_proto_init() }
@@ -1146,7 +1336,7 @@ func file_skep_v1_history_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skep_v1_history_proto_rawDesc), len(file_skep_v1_history_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   15,
+			NumMessages:   18,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -25,6 +25,7 @@ const (
 	History_ListRevisions_FullMethodName      = "/skep.v1.History/ListRevisions"
 	History_ReturnTo_FullMethodName           = "/skep.v1.History/ReturnTo"
 	History_SetPaused_FullMethodName          = "/skep.v1.History/SetPaused"
+	History_Promote_FullMethodName            = "/skep.v1.History/Promote"
 	History_ListStackRevisions_FullMethodName = "/skep.v1.History/ListStackRevisions"
 	History_ReturnStackTo_FullMethodName      = "/skep.v1.History/ReturnStackTo"
 )
@@ -39,6 +40,8 @@ type HistoryClient interface {
 	ReturnTo(ctx context.Context, in *ReturnToRequest, opts ...grpc.CallOption) (*ReturnToResponse, error)
 	// SetPaused pauses or resumes the update or rollback of a service.
 	SetPaused(ctx context.Context, in *SetPausedRequest, opts ...grpc.CallOption) (*SetPausedResponse, error)
+	// Promote continues the update of a service whose canaries are ready.
+	Promote(ctx context.Context, in *PromoteRequest, opts ...grpc.CallOption) (*PromoteResponse, error)
 	// ListStackRevisions returns the revisions of a stack, newest first.
 	ListStackRevisions(ctx context.Context, in *ListStackRevisionsRequest, opts ...grpc.CallOption) (*ListStackRevisionsResponse, error)
 	// ReturnStackTo rolls the services of a stack back to one of its revisions.
@@ -83,6 +86,16 @@ func (c *historyClient) SetPaused(ctx context.Context, in *SetPausedRequest, opt
 	return out, nil
 }
 
+func (c *historyClient) Promote(ctx context.Context, in *PromoteRequest, opts ...grpc.CallOption) (*PromoteResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(PromoteResponse)
+	err := c.cc.Invoke(ctx, History_Promote_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *historyClient) ListStackRevisions(ctx context.Context, in *ListStackRevisionsRequest, opts ...grpc.CallOption) (*ListStackRevisionsResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ListStackRevisionsResponse)
@@ -113,6 +126,8 @@ type HistoryServer interface {
 	ReturnTo(context.Context, *ReturnToRequest) (*ReturnToResponse, error)
 	// SetPaused pauses or resumes the update or rollback of a service.
 	SetPaused(context.Context, *SetPausedRequest) (*SetPausedResponse, error)
+	// Promote continues the update of a service whose canaries are ready.
+	Promote(context.Context, *PromoteRequest) (*PromoteResponse, error)
 	// ListStackRevisions returns the revisions of a stack, newest first.
 	ListStackRevisions(context.Context, *ListStackRevisionsRequest) (*ListStackRevisionsResponse, error)
 	// ReturnStackTo rolls the services of a stack back to one of its revisions.
@@ -135,6 +150,9 @@ func (UnimplementedHistoryServer) ReturnTo(context.Context, *ReturnToRequest) (*
 }
 func (UnimplementedHistoryServer) SetPaused(context.Context, *SetPausedRequest) (*SetPausedResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method SetPaused not implemented")
+}
+func (UnimplementedHistoryServer) Promote(context.Context, *PromoteRequest) (*PromoteResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Promote not implemented")
 }
 func (UnimplementedHistoryServer) ListStackRevisions(context.Context, *ListStackRevisionsRequest) (*ListStackRevisionsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListStackRevisions not implemented")
@@ -217,6 +235,24 @@ func _History_SetPaused_Handler(srv interface{}, ctx context.Context, dec func(i
 	return interceptor(ctx, in, info, handler)
 }
 
+func _History_Promote_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(PromoteRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(HistoryServer).Promote(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: History_Promote_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(HistoryServer).Promote(ctx, req.(*PromoteRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _History_ListStackRevisions_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ListStackRevisionsRequest)
 	if err := dec(in); err != nil {
@@ -271,6 +307,10 @@ var History_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "SetPaused",
 			Handler:    _History_SetPaused_Handler,
+		},
+		{
+			MethodName: "Promote",
+			Handler:    _History_Promote_Handler,
 		},
 		{
 			MethodName: "ListStackRevisions",

@@ -32,6 +32,8 @@ func site(ctx context.Context) error {
 			} else if unready.Load() {
 				w.WriteHeader(http.StatusServiceUnavailable)
 			}
+		case os.Getenv("BROKEN") != "":
+			w.WriteHeader(http.StatusInternalServerError)
 		case r.Header.Get("Upgrade") != "":
 			echoAfterUpgrade(w, r)
 		case r.Header.Get("Content-Type") == "application/grpc":

@@ -139,20 +139,8 @@ func (s *routedSwarm) deployments(t *testing.T, p *harness.Project) {
 }
 
 func (s *routedSwarm) scopedUser(t *testing.T) {
-	dir := t.TempDir()
-	file := filepath.Join(dir, "anna.dockercontext")
-	for _, args := range [][]string{
-		{"https", "grant", "web.test", "--stack", "shop"}, {"user", "add", "anna", "--role", "operator", "--stack", "shop", "-o", file},
-	} {
-		if out, err := s.Skep(t, "m1", args...); err != nil {
-			t.Fatalf("skep %s: %v\n%s", args, err, out)
-		}
-	}
-	harness.Run(t, "docker", "--config", dir, "context", "import", "anna", file)
-	explain := func(service string) (string, error) {
-		return harness.Try(t, time.Minute, "nsenter", "--net="+s.host.NetNS, "env", "-u", "DOCKER_HOST",
-			"NO_PROXY=*", "DOCKER_CONFIG="+dir, "DOCKER_CONTEXT=anna", harness.SkepBinary(t), "explain", service)
-	}
+	skep := s.userOf(t, "shop")
+	explain := func(service string) (string, error) { return skep("explain", service) }
 	harness.Eventually(t, 30*time.Second, "the user's own service is explained", func() string {
 		out, err := explain("shop_web")
 		return harness.ErrText(err) + harness.Missing(out, "autoscaling: 3 replicas")

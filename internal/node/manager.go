@@ -38,6 +38,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/sampler"
 	"github.com/skep-dev/skep/internal/control/schedules"
 	"github.com/skep-dev/skep/internal/control/scope"
+	"github.com/skep-dev/skep/internal/control/stackrollback"
 	"github.com/skep-dev/skep/internal/control/tunnelbroker"
 	"github.com/skep-dev/skep/internal/core/copies"
 	"github.com/skep-dev/skep/internal/core/model"
@@ -206,8 +207,7 @@ func (r *managerRole) register(m *member) {
 	}
 	r.lead = []func(context.Context) error{
 		leader.RunTerm, dispatch.Run, authority.Run, broker.Run, tunnels.Run, images.Run, status.Run, https.Run,
-		usage.Run, scaler.Run,
-		jobs.Run, r.notifier.Run,
+		usage.Run, scaler.Run, jobs.Run, r.notifier.Run, stackrollback.Controller{State: r.replica, Log: r.log}.Run,
 	}
 }
 

@@ -23,6 +23,8 @@ func chain() []check {
 		eachService(checkWorkloadLevel),
 		eachService(checkScale),
 		eachService(checkJob),
+		eachService(checkMoves),
+		eachEvent(checkDrain),
 		eachEvent(checkNetPolicy),
 		eachService(checkReservedPorts),
 		checkRoutes,

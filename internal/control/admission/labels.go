@@ -18,9 +18,12 @@ func Restoring(ctx context.Context) context.Context {
 	return context.WithValue(ctx, restoringKey{}, true)
 }
 
+// IsRestoring reports whether a context comes from Restoring.
+func IsRestoring(ctx context.Context) bool { return ctx.Value(restoringKey{}) != nil }
+
 // restores reports whether a write returns a service to an earlier revision.
 func restores(ctx context.Context, s *api.Service) bool {
-	return ctx.Value(restoringKey{}) != nil || s.GetUpdateStatus().GetState() == api.UpdateStatus_ROLLBACK_STARTED
+	return IsRestoring(ctx) || s.GetUpdateStatus().GetState() == api.UpdateStatus_ROLLBACK_STARTED
 }
 
 // checkLabels refuses new and changed bad values of Skep's labels. A stored bad value blocks neither another change nor

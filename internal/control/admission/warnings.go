@@ -24,6 +24,7 @@ func Warnings(s *store.Snapshot, old, spec *api.ServiceSpec) []string {
 		swarmpolicy.Warnings(s, spec),
 		cronjobWarnings(spec),
 		WriterWarnings(spec),
+		moveWarnings(spec),
 		DataWarnings(old, spec),
 	)
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/features/notifications"
 	"github.com/skep-dev/skep/internal/control/features/policies"
 	"github.com/skep-dev/skep/internal/control/features/quotas"
+	"github.com/skep-dev/skep/internal/control/features/rebalancing"
 	"github.com/skep-dev/skep/internal/control/features/registries"
 	"github.com/skep-dev/skep/internal/control/features/releases"
 	"github.com/skep-dev/skep/internal/control/features/signatures"
@@ -43,6 +44,7 @@ func Register(s grpc.ServiceRegistrar, config ops.Config, network wire.Network) 
 	skepv1.RegisterHTTPSServer(s, https)
 	skepv1.RegisterJobsServer(s, jobs.New(state, rand.Reader))
 	skepv1.RegisterLimitsServer(s, quotas.New(state, rand.Reader))
+	skepv1.RegisterMovesServer(s, rebalancing.New(state))
 	skepv1.RegisterNetPoliciesServer(s, netpolicy.New(state, rand.Reader))
 	skepv1.RegisterNotificationsServer(s, notifications.New(state, rand.Reader, notifier.Sender{}))
 	skepv1.RegisterPeopleServer(s, accounts.New(state, rand.Reader))

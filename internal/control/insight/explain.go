@@ -92,7 +92,8 @@ func waiting(t *api.Task) bool {
 // their hosts lack a feature.
 func notes(s *store.Snapshot, service *api.Service, lacking map[string]bool, observed *skepv1.Observations) []string {
 	list := health.Notes(health.Input{State: s, Observed: observed}, service, nowOf(observed))
-	return slices.Concat(list, runs.Notes(s, service), quotas.Notes(s, service), defaults.Notes(s, service), policies.Notes(s, service),
+	return slices.Concat(list, canaryNotes(s, service), moveNotes(s, service, nowOf(observed)),
+		runs.Notes(s, service), quotas.Notes(s, service), defaults.Notes(s, service), policies.Notes(s, service),
 		routeNotes(s, service), machineNotes(s, service, lacking))
 }
 

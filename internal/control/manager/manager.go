@@ -1,6 +1,6 @@
 // Package manager is what a leader runs: the objects every swarm has, one controller
 // for services and nodes (core/orch and core/alloc), one for placement (core/sched),
-// the volume records, the network keys, the roles of nodes, and the level of the swarm's records.
+// one for rebalancing and affinity (core/moves), the volume records, the network keys, the roles of nodes, and the level of the swarm's records.
 //
 // RunTerm is one term of leadership. Each controller is one goroutine that owns its
 // in-memory state, all of which can be rebuilt from the store. It follows the store with a
@@ -113,6 +113,7 @@ func (m *Manager) RunTerm(ctx context.Context) error {
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() error { return m.runServices(ctx) })
 	group.Go(func() error { return m.runPlacement(ctx) })
+	group.Go(func() error { return m.runMoves(ctx) })
 	group.Go(func() error { return m.runVolumes(ctx) })
 	group.Go(func() error { return m.runCluster(ctx) })
 	group.Go(func() error { return m.runRoles(ctx) })

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/affinity"
 	"github.com/skep-dev/skep/internal/core/copies"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/policy"
@@ -63,6 +64,7 @@ func schedulerState(s *store.Snapshot) *sched.State {
 	st.Close(s.ClosedNetworks(), reach.RulesIn(s))
 	st.Trust(untrusted(s), false)
 	st.Volumes(volumes.Finder(s), false)
+	st.SetAffinity(affinity.Of(s))
 	return st
 }
 
@@ -80,6 +82,9 @@ func advance(st *sched.State, s *store.Snapshot, events []model.Event, reset boo
 	}
 	st.Trust(untrusted(s), slices.ContainsFunc(events, trust.Concerns))
 	st.Volumes(volumes.Finder(s), slices.ContainsFunc(events, volumes.Concerns))
+	if slices.ContainsFunc(events, st.Affinity().Concerns) {
+		st.SetAffinity(affinity.Of(s))
+	}
 	for _, e := range events {
 		st.Apply(e)
 		if e.Table == model.Resources {

@@ -17,6 +17,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/orch"
 	"github.com/skep-dev/skep/internal/core/reach"
+	"github.com/skep-dev/skep/internal/core/routes"
 	"github.com/skep-dev/skep/internal/core/runs"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/teams"
@@ -37,18 +38,19 @@ type services struct {
 	// tasks to end: those of their stack, or of a removed service.
 	gone, held map[string]bool
 	net        *networking
-	// began is when this controller started. seen and nodeSince record when tasks and nodes have
+	// began is when this controller started. seen, nodeSince and drainSince record when tasks and nodes have
 	// changed since then, by this leader's own clock.
-	began     time.Time
-	seen      map[string]orch.Seen
-	nodeSince map[string]time.Time
+	began      time.Time
+	seen       map[string]orch.Seen
+	nodeSince  map[string]time.Time
+	drainSince map[string]time.Time
 }
 
 // runServices runs the controller.
 func (m *Manager) runServices(ctx context.Context) error {
 	c := &services{
 		Manager: m, cursor: m.state.Follow(),
-		began: time.Now(), seen: make(map[string]orch.Seen), nodeSince: make(map[string]time.Time),
+		began: time.Now(), seen: make(map[string]orch.Seen), nodeSince: make(map[string]time.Time), drainSince: make(map[string]time.Time),
 	}
 	c.restart()
 	for {
@@ -142,6 +144,7 @@ func (c *services) note(e model.Event) {
 		}
 		if !proto.Equal(old.GetSpec(), updated.GetSpec()) && len(limits.Quotas(c.cursor.Snapshot())) > 0 {
 			c.fillNodes()
+			c.admitCanaries()
 		}
 	case model.Resources:
 		c.dirtyServices.push(runs.ServiceOf(e.New))
@@ -150,6 +153,7 @@ func (c *services) note(e model.Event) {
 		}
 		if limits.Concerns(e) {
 			c.fillNodes()
+			c.admitCanaries()
 		}
 	case model.Networks:
 		old, _ := e.Old.(*api.Network)
@@ -183,6 +187,15 @@ func (c *services) fillNodes() {
 	}
 }
 
+// admitCanaries queues the services whose canaries may now fit into their quotas.
+func (c *services) admitCanaries() {
+	for s := range c.cursor.Snapshot().Services() {
+		if model.InCanary(s) {
+			c.dirtyServices.push(s.GetId())
+		}
+	}
+}
+
 // enforcePolicies queues the nodes that do not enforce network policies, since tasks may have to be evicted from them.
 func (c *services) enforcePolicies() {
 	for n := range c.cursor.Snapshot().Nodes() {
@@ -206,6 +219,9 @@ func (c *services) noteTask(old, updated *api.Task) {
 	before, after, now := old.GetStatus().GetState(), updated.GetStatus().GetState(), time.Now()
 	if updated == nil || before != after && model.Terminal(after) {
 		c.release()
+		if model.DrainOf(c.cursor.Snapshot().Node(old.GetNodeId())) == model.DrainPaced {
+			c.fillNodes() // their tasks stop last
+		}
 	}
 	if updated == nil {
 		delete(c.seen, old.GetId())
@@ -214,7 +230,7 @@ func (c *services) noteTask(old, updated *api.Task) {
 	}
 	if old == nil {
 		c.seen[updated.GetId()] = orch.Seen{Made: now, Changed: now}
-	} else if before != after || old.GetDesiredState() != updated.GetDesiredState() {
+	} else if before != after || old.GetDesiredState() != updated.GetDesiredState() || model.Standby(old) != model.Standby(updated) {
 		c.seen[updated.GetId()] = c.seen[updated.GetId()].Next(old, updated, c.began, now)
 	}
 	if updated.GetServiceId() == "" {
@@ -223,15 +239,19 @@ func (c *services) noteTask(old, updated *api.Task) {
 		}
 		return
 	}
-	if old == nil || old.GetDesiredState() != updated.GetDesiredState() ||
+	if old == nil || old.GetDesiredState() != updated.GetDesiredState() || model.MoveTo(old) != model.MoveTo(updated) ||
 		before != after && (after >= api.TaskState_RUNNING || awaited(updated)) || old.GetStatus().GetErr() != updated.GetStatus().GetErr() {
 		c.dirtyServices.push(updated.GetServiceId())
 	}
 }
 
-// awaited reports whether a held-back task has reached a state at which other tasks stop for it, or it may start.
+// awaited reports whether a held-back task has reached a state at which other tasks stop for it, or it may start, or
+// whether the time limit for a task's readiness has begun.
 func awaited(t *api.Task) bool {
 	state := t.GetStatus().GetState()
+	if state == api.TaskState_STARTING {
+		return t.GetServiceAnnotations().GetLabels()[model.ReadyLabel] != ""
+	}
 	return t.GetDesiredState() == api.TaskState_READY && (state == api.TaskState_ASSIGNED || state == api.TaskState_READY)
 }
 
@@ -244,6 +264,11 @@ func (c *services) noteNode(id string, old, updated *api.Node) {
 		delete(c.nodeSince, id)
 	case old.GetStatus().GetState() != updated.GetStatus().GetState() || orch.Held(old) != orch.Held(updated):
 		c.nodeSince[id] = time.Now()
+	}
+	if updated.GetSpec().GetAvailability() != api.NodeSpec_DRAIN {
+		delete(c.drainSince, id)
+	} else if old.GetSpec().GetAvailability() != api.NodeSpec_DRAIN {
+		c.drainSince[id] = time.Now()
 	}
 	c.dirtyNodes.push(id)
 	c.fillNodes()
@@ -298,6 +323,7 @@ func (c *services) decideService(ctx context.Context, s *store.Snapshot, id stri
 	v := orch.View{
 		ServiceID: id, Service: service, Nodes: make(map[string]*api.Node), Cluster: s.Cluster(),
 		Began: c.began, Seen: c.seen, NodeSince: c.nodeSince, Clock: c.clock(), NewID: c.newID, Limit: maxObjects,
+		DrainSince: c.drainSince, Occupied: func(nodeID string) bool { return orch.Occupied(s.TasksByNode(nodeID)) },
 	}
 	var edited *api.Service
 	var unserved error
@@ -306,6 +332,12 @@ func (c *services) decideService(ctx context.Context, s *store.Snapshot, id stri
 			v.Service = edited
 		}
 		v.Runs = runs.ForOrchestrator(s, service)
+		if routes.Labeled(service) {
+			v.Traffic = func(taskID string) (t orch.Traffic) {
+				t.Requests, t.Errors = c.traffic(taskID)
+				return t
+			}
+		}
 		v.Most = limits.MaxTasks(s, service)
 		if onEveryNode(service) {
 			v.TeamNodes = teams.NodesOf(s, service.GetSpec().GetAnnotations().GetName())

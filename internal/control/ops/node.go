@@ -92,6 +92,9 @@ func (o *Ops) UpdateNode(ctx context.Context, req *api.UpdateNodeRequest) (*api.
 		}
 		updated = model.Clone(old)
 		updated.Spec = model.Clone(req.GetSpec())
+		if model.DrainOf(old) != "" && model.DrainOf(updated) == "" {
+			delete(updated.GetSpec().GetAnnotations().GetLabels(), model.DrainLabel)
+		}
 		updated.Meta = withVersion(old.GetMeta(), req.GetNodeVersion())
 		return tx.Update(updated)
 	})

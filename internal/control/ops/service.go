@@ -122,6 +122,9 @@ func (o *Ops) UpdateService(ctx context.Context, req *api.UpdateServiceRequest) 
 			return tx.Update(updated)
 		default:
 			versions.ReplaceSpec(tx, updated, spec, version)
+			if admission.IsRestoring(ctx) {
+				versions.SkipCanary(tx, updated)
+			}
 		}
 		if status := updated.GetJobStatus(); model.IsJob(updated.GetSpec()) && !model.HasRuns(updated.GetSpec()) && status != nil {
 			status.JobIteration = &api.Version{Index: status.GetJobIteration().GetIndex() + 1}

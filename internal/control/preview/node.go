@@ -2,6 +2,7 @@ package preview
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"time"
 
@@ -24,6 +25,13 @@ type NodeMove struct {
 	Why  string `json:"why,omitempty"`
 	// Start counts the tasks of a global service that the node would start.
 	Start int `json:"start"`
+	// Job reports that the service is a job, StartFirst that a paced drain starts each new task before it stops the old
+	// one, and Volumes that the tasks leave local volumes behind.
+	Job        bool `json:"job,omitempty"`
+	StartFirst bool `json:"startFirst,omitempty"`
+	Volumes    bool `json:"volumes,omitempty"`
+	// Blocked is why a paced drain would wait forever although other nodes accept the tasks; "" if it would not.
+	Blocked string `json:"blocked,omitempty"`
 }
 
 // PlanNode returns, for each service, what would happen to its tasks on a node if the node were updated.
@@ -62,8 +70,7 @@ func PlanNode(s *store.Snapshot, updated *api.Node, now time.Time) []NodeMove {
 		}
 		m := moves[t.GetServiceId()]
 		if m == nil {
-			spec := v.Services[t.GetServiceId()].GetSpec()
-			m = &NodeMove{Service: spec.GetAnnotations().GetName(), Global: spec.GetGlobal() != nil || spec.GetGlobalJob() != nil}
+			m = newMove(v.Services[t.GetServiceId()].GetSpec())
 			moves[t.GetServiceId()] = m
 		}
 		m.Leave++
@@ -84,15 +91,31 @@ func PlanNode(s *store.Snapshot, updated *api.Node, now time.Time) []NodeMove {
 	return list
 }
 
+// newMove returns what a service's spec says about its moves.
+func newMove(spec *api.ServiceSpec) *NodeMove {
+	m := &NodeMove{
+		Service: spec.GetAnnotations().GetName(), Global: spec.GetGlobal() != nil || spec.GetGlobalJob() != nil, Job: model.IsJob(spec),
+	}
+	if spec.GetReplicated() == nil {
+		return m
+	}
+	m.StartFirst, m.Volumes = model.MovesStartFirst(spec), model.HasLocalVolume(spec.GetTask())
+	if least := model.MinReady(spec.GetAnnotations()); !m.StartFirst && uint64(least) >= max(1, spec.GetReplicated().GetReplicas()) {
+		m.Blocked = fmt.Sprintf("%s=%d lets none of its tasks stop first: set the update order to start-first, or add replicas",
+			model.MinReadyLabel, least)
+	}
+	return m
+}
+
 // settle schedules replacements for the tasks that leave a node, and records in moves which would stay pending.
 func settle(s *store.Snapshot, updated *api.Node, left map[string]*api.Task, moves map[string]*NodeMove, now time.Time) {
 	heirs := map[string]*api.Task{} // by id
 	for id, t := range left {
-		if moves[t.GetServiceId()].Global {
+		if moves[t.GetServiceId()].Global || model.Standby(t) || replaced(s, t) {
 			continue
 		}
 		heir := orch.NewTask(s.Service(t.GetServiceId()), s.Cluster(), t.GetSlot(), "", api.TaskState_RUNNING, "after "+id, now)
-		heir.Status.State = api.TaskState_PENDING
+		heir.Status.State, heir.Networks, heir.Endpoint = api.TaskState_PENDING, t.GetNetworks(), t.GetEndpoint()
 		heirs[heir.GetId()] = heir
 	}
 	if len(heirs) == 0 {
@@ -111,11 +134,28 @@ func settle(s *store.Snapshot, updated *api.Node, left map[string]*api.Task, mov
 		}
 	})
 	state.Apply(model.Event{Kind: model.Update, Table: model.Nodes, New: updated})
-	for _, note := range state.Schedule(now).Notes {
-		if heir := heirs[note.Subject]; heir != nil {
-			m := moves[heir.GetServiceId()]
-			m.Wait++
-			m.Why = note.Text
+	for state.Pending() { // a task may wait for one that it follows
+		for _, c := range state.Schedule(now).Changes {
+			if t, ok := c.Object.(*api.Task); ok && heirs[t.GetId()] != nil {
+				heirs[t.GetId()] = t
+			}
 		}
 	}
+	for _, heir := range heirs {
+		if why := heir.GetStatus().GetErr(); why != "" {
+			m := moves[heir.GetServiceId()]
+			m.Wait++
+			m.Why = why
+		}
+	}
+}
+
+// replaced reports whether a task's move has begun, and its replacement has a node.
+func replaced(s *store.Snapshot, old *api.Task) bool {
+	for t := range s.TasksByService(old.GetServiceId()) {
+		if model.Moves(t) == old.GetId() && model.HoldsResources(t) {
+			return true
+		}
+	}
+	return false
 }

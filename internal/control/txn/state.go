@@ -49,14 +49,19 @@ func (s State) Commit(ctx context.Context, fn func(*store.Tx) error) (*store.Sna
 		if err != nil {
 			return err
 		}
-		if err := admission.Check(ctx, tx); err != nil || !tx.Snapshot().Allows(model.LevelPolicies) {
-			return err
-		}
-		if err := users.ApproveSockets(tx, rand.Reader); err != nil {
-			return err
-		}
-		return history.Record(tx, wire.PrincipalOf(ctx).GetWho())
+		return Admit(ctx, tx, wire.PrincipalOf(ctx).GetWho())
 	})
+}
+
+// Admit ends a transaction: it runs admission control on its changes, and records them in the history under an author.
+func Admit(ctx context.Context, tx *store.Tx, author string) error {
+	if err := admission.Check(ctx, tx); err != nil || !tx.Snapshot().Allows(model.LevelPolicies) {
+		return err
+	}
+	if err := users.ApproveSockets(tx, rand.Reader); err != nil {
+		return err
+	}
+	return history.Record(tx, author)
 }
 
 // New returns the scoped access to a replicated state.

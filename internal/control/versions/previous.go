@@ -49,6 +49,16 @@ func Redundant(s *api.Service, spec *api.ServiceSpec) bool {
 	}
 }
 
+// SkipCanary lets the update of a service replace its tasks without canaries, because its spec has run before.
+func SkipCanary(tx *store.Tx, s *api.Service) {
+	if _, ok := model.CanaryOf(s.GetSpec().GetAnnotations()); ok {
+		s.UpdateStatus = &api.UpdateStatus{
+			State: api.UpdateStatus_UPDATING, Message: model.CanarySkipped,
+			StartedAt: timestamppb.New(orch.UpdateStart(tx.Snapshot().TasksByService(s.GetId()), tx.Now())),
+		}
+	}
+}
+
 // RollBack exchanges the service's spec with its previous one.
 func RollBack(tx *store.Tx, s *api.Service) error {
 	if s.GetPreviousSpec() == nil {

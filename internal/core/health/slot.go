@@ -70,9 +70,9 @@ func hasFailed(t *api.Task) bool {
 // serves reports whether a task receives traffic. A task that is stopping does not, although it is still running.
 func (e *evaluation) serves(t *api.Task) bool { return e.runs(t) && model.Ready(t) }
 
-// runs reports whether a task is running and is meant to, whether or not it is ready.
+// runs reports whether a task is running and is meant to serve, whether or not it is ready.
 func (e *evaluation) runs(t *api.Task) bool {
-	return wanted(t) && orch.Runs(t, e.State.Node(t.GetNodeId()))
+	return wanted(t) && !model.Standby(t) && orch.Runs(t, e.State.Node(t.GetNodeId()))
 }
 
 func isGlobal(v *api.Service) bool {

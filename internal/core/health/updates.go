@@ -9,6 +9,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/orch"
 )
 
 // update is the evaluation of a service's update.
@@ -45,12 +46,16 @@ func (e *evaluation) judgeUpdate(v *service) {
 	case api.UpdateStatus_ROLLBACK_COMPLETED:
 		if u.failure != "" {
 			u.text = "the update was rolled back: " + u.failure
+		} else if _, cause, ok := strings.Cut(status.GetMessage(), ", because "); ok {
+			u.text = "the update was rolled back: " + cause
 		}
 	case api.UpdateStatus_UPDATING, api.UpdateStatus_ROLLBACK_STARTED:
 		// The orchestrator appends what the update is waiting for to the status message.
 		_, u.text, _ = strings.Cut(status.GetMessage(), "; ")
 		if why, since := e.blocked(v); why != "" {
 			u.code, u.text, u.since = "update-blocked", "the update cannot proceed: "+why, since
+		} else if strings.HasSuffix(u.text, orch.NoRoomForCanary) && e.lasted(timeOf(status.GetStartedAt()), Grace) {
+			u.code, u.text, u.since = "update-blocked", "the update cannot proceed: "+u.text, timeOf(status.GetStartedAt())
 		}
 	case api.UpdateStatus_UNKNOWN, api.UpdateStatus_COMPLETED:
 	}
@@ -82,7 +87,7 @@ func (e *evaluation) culprit(v *service) *api.Task {
 func (e *evaluation) blocked(v *service) (why string, since time.Time) {
 	for _, s := range v.slots {
 		next := s.tasks[len(s.tasks)-1]
-		if s.state != serving || next == s.task || !wanted(next) || ended(next) {
+		if s.state != serving || next == s.task || !wanted(next) || ended(next) || model.Moves(next) != "" {
 			continue
 		}
 		if err := next.GetStatus().GetErr(); err != "" && e.lasted(model.StatusTime(next), Grace) {

@@ -133,8 +133,14 @@ func RecordRollbacks(tx *store.Tx) error {
 		if before.GetPreviousSpec() == nil || after == nil || after.GetPreviousSpec() != nil || !tx.Snapshot().Allows(model.LevelPolicies) {
 			continue // only an automatic rollback clears the previous spec
 		}
+		known := Of(tx.Snapshot(), before.GetId())
 		if err := add(tx, before, after, AutomaticRollback); err != nil {
 			return err
+		}
+		if len(known) > 0 {
+			if err := markRollback(tx, before, known[0].stack); err != nil {
+				return err
+			}
 		}
 	}
 	return nil

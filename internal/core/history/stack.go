@@ -124,6 +124,9 @@ func enter(tx *store.Tx, service *api.Service, author string, removed bool) (uin
 		tx.Now().Sub(record.GetAt().AsTime()) > together {
 		record.Newest++
 	}
+	if r := record.GetRollback(); author != AutomaticRollback && (r.GetServiceId() == service.GetId() || r.GetError() != "") {
+		record.Rollback = nil // a user has taken over
+	}
 	record.At, record.Who, member.Changed, member.Removed = timestamppb.New(tx.Now()), author, record.GetNewest(), removed
 	return record.GetNewest(), keepStack(tx, stack, resource, record)
 }

@@ -7,8 +7,10 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/skep-dev/skep/internal/core/affinity"
 	"github.com/skep-dev/skep/internal/core/apigrant"
 	"github.com/skep-dev/skep/internal/core/autoscale"
+	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/netmap"
 	"github.com/skep-dev/skep/internal/core/ports"
@@ -26,6 +28,7 @@ const (
 	Container Object = "container"
 	Network   Object = "network"
 	Swarm     Object = "swarm"
+	Node      Object = "node"
 	Engine    Object = "engine"
 	Task      Object = "task"
 	Secret    Object = "secret"
@@ -75,6 +78,12 @@ func All() []Label {
 		{runs.LateLabel, service, "time, such as `1h`", checkSchedule},
 		{runs.TimeoutLabel, service, "time, such as `30m`", checkSchedule},
 		{model.NotifyLabel, service, "`none`", checkNotify},
+		{model.MinReadyLabel, service, "number of tasks", checkMinReady},
+		{model.RebalanceLabel, service, "`true`, `false`", checkBool},
+		{model.WithLabel, service, "list of services", checkAffinity},
+		{model.ApartLabel, service, "list of services", checkAffinity},
+		{model.CanaryLabel, service, "`N`, `N%` or `all`, then optionally `promote=TIME` and `share=N%`", checkCanary},
+		{model.RollbackLabel, service, "`stack`", checkRollback},
 		{model.RelabelLabel, service, "list of `TARGET:z` or `TARGET:Z`", checkRelabel},
 		{model.ClosedLabel, network, "`true`, `false`", checkBool},
 		{model.SharedLabel, network, "`true`, `false`", checkBool},
@@ -150,6 +159,8 @@ func internal() []Label {
 	add([]Object{Config}, model.FormerConfigLabel, model.ConfigVersionLabel)
 	add([]Object{Task}, model.SkippedLabel, model.ExposedPortLabel)
 	add([]Object{Service}, model.RunLabel)
+	add([]Object{Task}, model.MoveToLabel, model.MovesLabel, model.MoveFailedLabel, model.CanaryTaskLabel, model.StandbyLabel)
+	add([]Object{Node}, model.DrainLabel)
 	add([]Object{Service, Container}, "skep.import")
 	return out
 }
@@ -166,6 +177,28 @@ func checkSchedule(key, value, _ string) error { return runs.CheckLabel(key, val
 func checkNotify(key, value, _ string) error {
 	if value != model.NotifyNone {
 		return fmt.Errorf("label %s=%s: its only value is %s; to get notifications, remove the label", key, value, model.NotifyNone)
+	}
+	return nil
+}
+
+func checkMinReady(_, value, _ string) error {
+	_, err := model.ParseMinReady(value)
+	return err
+}
+
+func checkAffinity(key, value, stack string) error {
+	_, err := affinity.ParseNames(key, value, stack)
+	return err
+}
+
+func checkCanary(_, value, _ string) error {
+	_, err := model.ParseCanary(value)
+	return err
+}
+
+func checkRollback(key, value, _ string) error {
+	if value != history.RollbackStack {
+		return fmt.Errorf("label %s=%s: its only value is %s; to roll back only this service, remove the label", key, value, history.RollbackStack)
 	}
 	return nil
 }

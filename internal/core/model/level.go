@@ -92,7 +92,10 @@ func Levels() []LevelSpec {
 			Level: LevelHTTPS, Since: "0.9.0", Kinds: []string{HTTPSKind, HTTPSKeysKind, HTTPSAccountKind, HTTPSCertificateKind},
 			Settings: []protoreflect.FullName{"skep.v1.SwarmPolicy.hosts"},
 		},
-		{Level: LevelWorkloads, Since: "0.10.0", Kinds: []string{JobKind, NotifyKind}},
+		{
+			Level: LevelWorkloads, Since: "0.10.0", Kinds: []string{JobKind, NotifyKind},
+			Settings: []protoreflect.FullName{"skep.v1.StackHistory.rollback"},
+		},
 	}
 }
 

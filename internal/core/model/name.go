@@ -23,6 +23,14 @@ func TaskName(t *api.Task) string {
 	return t.GetServiceAnnotations().GetName() + "." + place + "." + t.GetId()
 }
 
+// SlotName returns the name of a task's service with its slot, as in web.2, or without one if it has none.
+func SlotName(t *api.Task) string {
+	if t.GetSlot() == 0 {
+		return t.GetServiceAnnotations().GetName()
+	}
+	return t.GetServiceAnnotations().GetName() + "." + strconv.FormatUint(t.GetSlot(), 10)
+}
+
 // Overlay reports whether a network spans nodes, as its allocated state says.
 func Overlay(n *api.Network) bool { return n.GetDriverState().GetName() == "overlay" }
 

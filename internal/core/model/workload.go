@@ -45,12 +45,7 @@ func Ready(t *api.Task) bool {
 	return t.GetStatus().GetState() == api.TaskState_RUNNING && !strings.HasPrefix(t.GetStatus().GetErr(), NotReady)
 }
 
-// AwaitingPromotion is part of the message in the update status of a service whose canaries are ready and wait for
-// `skep promote`.
-const AwaitingPromotion = "waiting for promotion"
-
-// AwaitsPromotion reports whether the canaries of a service wait for `skep promote`.
-func AwaitsPromotion(s *api.Service) bool {
-	u := s.GetUpdateStatus()
-	return u.GetState() == api.UpdateStatus_UPDATING && strings.Contains(u.GetMessage(), AwaitingPromotion)
+// Routable reports whether a task may get new connections and requests, provided that its node is up.
+func Routable(t *api.Task) bool {
+	return Ready(t) && t.GetDesiredState() <= api.TaskState_RUNNING && !Standby(t)
 }

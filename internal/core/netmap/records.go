@@ -69,18 +69,13 @@ func here(t *api.Task) bool {
 	return t.GetNodeId() != "" && state >= api.TaskState_ASSIGNED && state <= api.TaskState_RUNNING
 }
 
-// routable reports whether a task may get new connections.
-func routable(t *api.Task) bool {
-	return model.Ready(t) && t.GetDesiredState() <= api.TaskState_RUNNING
-}
-
 // endpoints returns the endpoint records of a task, by network ID.
 func endpoints(t *api.Task, n *node, owners teams.Owners) map[string]*skepv1.OverlayEndpoint {
 	if !here(t) {
 		return nil
 	}
 	out := make(map[string]*skepv1.OverlayEndpoint)
-	reachable := routable(t) && n.alive()
+	reachable := model.Routable(t) && n.alive()
 	// Members of a clustered application must discover each other before they can become healthy.
 	named := reachable || t.GetDesiredState() == api.TaskState_RUNNING && n.alive()
 	for _, a := range t.GetNetworks() {

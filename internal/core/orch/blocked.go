@@ -130,9 +130,7 @@ func (w *work) reportBlocked(slots []*slot) {
 	if len(waiting) > 1 {
 		message += fmt.Sprintf(", and %d more", len(waiting)-1)
 	}
-	if message != now {
-		w.editService().UpdateStatus.Message = message
-	}
+	w.setMessage(message)
 }
 
 // name returns the slot's display name.

@@ -1,5 +1,5 @@
 // Package orch is the orchestrator. It decides which tasks a service should have: how many, in which slots or on
-// which nodes, and which to restart, replace, stop or delete.
+// which nodes, and which to restart, replace, move, stop or delete.
 //
 // Every decider is a pure function of a View and a time that returns a model.Plan. A View is narrow: one service, its
 // tasks, the relevant nodes and the cluster's defaults. Delays, monitor periods and backoff are derived from stored

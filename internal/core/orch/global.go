@@ -39,8 +39,10 @@ func (w *work) global() {
 		}
 		availability := n.GetSpec().GetAvailability()
 		switch {
-		case availability == api.NodeSpec_DRAIN || !model.MatchAll(constraints, n):
+		case !model.MatchAll(constraints, n):
 			w.shutdown(s)
+		case availability == api.NodeSpec_DRAIN:
+			w.drainGlobal(s)
 		case n.GetStatus().GetState() == api.NodeStatus_DOWN:
 			// The task cannot move to another node, so it keeps its desired state until the node returns.
 		case availability == api.NodeSpec_PAUSE:

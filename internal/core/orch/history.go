@@ -111,6 +111,7 @@ func (w *work) findHomes() []*item {
 //   - those whose restart delay a held task is waiting for;
 //   - the attempts that the newest task's restart policy counts;
 //   - those that the running update replaced;
+//   - failed moves whose target rebalancing still avoids;
 //   - completed job tasks.
 func (w *work) needed(s *slot, newest *item) []*item {
 	needed := append([]*item{newest}, w.homes...)
@@ -125,6 +126,9 @@ func (w *work) needed(s *slot, newest *item) []*item {
 		}
 		if before := s.before(i); before != nil && w.updating() && w.fromCurrentUpdate(i) && !w.fromCurrentUpdate(before) {
 			needed = append(needed, before) // determines whether the update waits for the slot
+		}
+		if target := model.MoveFailed(i.Task); target != "" && target != model.AnyNode && !w.due(w.changed(i).Add(SpareTarget)) {
+			needed = append(needed, i)
 		}
 		if model.IsJob(w.service.GetSpec()) && completedTask(i) {
 			needed = append(needed, i)

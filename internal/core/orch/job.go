@@ -81,7 +81,7 @@ func (w *work) globalJob() {
 			w.drop(s)
 		case n.GetSpec().GetAvailability() == api.NodeSpec_DRAIN || !model.MatchAll(constraints, n):
 			for _, i := range s.tasks {
-				if !i.stopped() {
+				if !i.stopped() && !w.paced(i) {
 					w.desire(i, api.TaskState_SHUTDOWN)
 				}
 			}

@@ -77,6 +77,10 @@ func (t *storyGenerator) begin() {
 		settings = append(settings, t.size())
 	}
 	t.maybe(&settings, "fence", "true")
+	if t.mode == "replicated" && !slices.Contains(settings, "fence=true") {
+		t.maybe(&settings, "canary", "", "", "1", "50%,promote=3s", "all", "all,promote=3s")
+	}
+	t.maybe(&settings, "min-ready", "1", "2")
 	t.maybe(&settings, "mount", "volume", "bind")
 	t.maybe(&settings, "restart.condition", "none", "on-failure", "any")
 	t.maybe(&settings, "restart.delay", "0s", "1s", "3s")
@@ -124,6 +128,12 @@ func (t *storyGenerator) next() {
 		if t.service.GetUpdateStatus().GetState() == api.UpdateStatus_PAUSED {
 			commands = append(commands, "resume")
 		}
+		if model.Promotable(t.service) {
+			commands = append(commands, "promote")
+		}
+		if t.mode == "replicated" && len(t.tasks) > 0 && len(t.nodes) > 0 {
+			commands = append(commands, "move")
+		}
 	}
 	t.addStep("wait 1ms") // no two things happen at one instant
 	switch command := t.pick("command", commands...); command {
@@ -140,7 +150,12 @@ func (t *storyGenerator) next() {
 	case "node":
 		id := t.pick("node", slices.Sorted(maps.Keys(t.nodes))...)
 		t.addStep("node %s %s", id, t.pick("change", "down", "down", "held", "crashed", "expired", "ready", "ready", "unknown",
-			"drain", "pause", "active", "deaf", "hears", "gone", "x=1", "x=2"))
+			"skep.drain= drain", "skep.drain=paced drain", "skep.drain=paced drain", "pause", "active", "deaf", "hears", "gone", "x=1", "x=2"))
+	case "move":
+		task := t.tasks[rapid.IntRange(0, len(t.tasks)-1).Draw(t.T, "task")]
+		if target := t.pick("target", append(slices.Sorted(maps.Keys(t.nodes)), model.AnyNode)...); model.Ready(task) {
+			t.addStep("move %s %s", t.names[task.GetId()], target)
+		}
 	case "edit":
 		var settings []string
 		t.maybe(&settings, "image", "a", "b")
@@ -154,7 +169,7 @@ func (t *storyGenerator) next() {
 		t.maybe(&settings, "restart.attempts", "0", "1")
 		t.maybe(&settings, "update.order", "start-first", "stop-first")
 		t.addStep("edit %s", strings.Join(settings, " "))
-	case "rollback", "resume", "remove":
+	case "rollback", "resume", "remove", "promote":
 		t.addStep("%s", command)
 	}
 }
@@ -179,12 +194,18 @@ func (t *storyGenerator) end() {
 		}
 	}
 	t.addStep("wait 50h")
+	if model.Promotable(t.service) {
+		t.addStep("promote")
+		t.addStep("wait 50h")
+	}
 	for id, at := range t.nodeAt {
 		if !at.IsZero() {
 			t.broken("node %s wakes at %v, after all has happened", id, at.Sub(t.start))
 		}
 	}
-	if at := t.agentsWake(); !t.wake.IsZero() || !at.IsZero() {
+	k := newWork(t.view(), t.own())
+	retrying := !healed && slices.ContainsFunc(k.tasks, k.displacedLive) // a move to a node that does nothing times out again and again
+	if at := t.agentsWake(); !t.wake.IsZero() && !retrying || !at.IsZero() {
 		t.broken("decisions at %v and actions at %v, after all has happened", t.wake.Sub(t.start), at.Sub(t.start))
 	}
 	if healed {
@@ -212,6 +233,7 @@ func (t *storyGenerator) checkWanted() {
 		case model.IsJob(t.service.GetSpec()) && completedTask(i):
 			has[t.place(i.Task)] = true
 		case i.stopped():
+		case model.Moves(i.Task) != "" && i.heldBack() && model.MinReady(t.service.GetSpec().GetAnnotations()) > 0:
 		case i.live() && i.GetDesiredState() == api.TaskState_RUNNING && i.GetStatus().GetState() == api.TaskState_RUNNING &&
 			!model.IsJob(t.service.GetSpec()):
 			if has[t.place(i.Task)] {

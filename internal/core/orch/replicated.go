@@ -11,7 +11,11 @@ import (
 
 // replicated reconciles a replicated service.
 func (w *work) replicated() {
-	occupied, dead := w.occupancy(w.slots(false))
+	slots := w.slots(false)
+	w.findCanaries(slots)
+	w.switchSets(slots)
+	w.continueMoves(slots)
+	occupied, dead := w.occupancy(slices.DeleteFunc(slots, func(s *slot) bool { return len(s.tasks) == 0 }))
 	for _, s := range occupied {
 		w.restart(s)
 	}
@@ -28,11 +32,16 @@ func (w *work) replicated() {
 		}
 	}
 	w.places = len(occupied)
-	if w.update(occupied) { // the spec was rolled back: start over
+	roll := w.update
+	if w.canary != nil {
+		roll = w.runCanaries
+	}
+	if roll(occupied) { // the spec was rolled back, or the canaries were promoted: start over
 		w.reset()
 		w.replicated()
 		return
 	}
+	w.beginMoves(occupied)
 	for _, s := range occupied {
 		w.promote(s, api.TaskState_RUNNING)
 	}
@@ -147,7 +156,7 @@ func bestFirst(occupied []*slot) []*slot {
 
 // drop removes all tasks of a slot.
 func (w *work) drop(s *slot) {
-	for _, i := range s.tasks {
+	for _, i := range slices.Concat(s.tasks, s.aside) {
 		w.desire(i, api.TaskState_REMOVE)
 	}
 }

@@ -31,14 +31,10 @@ func (w *work) nodeLost(i *item) bool {
 	return Lost(w.Nodes[i.GetNodeId()])
 }
 
-func (w *work) nodeDrained(i *item) bool {
-	n := w.Nodes[i.GetNodeId()]
-	return n.GetSpec().GetAvailability() == api.NodeSpec_DRAIN
-}
-
-// mustMove reports whether a task that should run must be replaced: it terminated, or its node is lost or drained.
+// mustMove reports whether a task that should run must be replaced at once: it terminated, or its node is lost, or
+// drained without pacing.
 func (w *work) mustMove(i *item) bool {
-	return i.stopped() || w.nodeLost(i) || w.nodeDrained(i)
+	return i.stopped() || w.nodeLost(i) || w.nodeDrained(i) && !w.paced(i)
 }
 
 func (w *work) restartDelay() time.Duration {
@@ -100,7 +96,7 @@ func (w *work) attempts(s *slot, i *item) uint64 {
 			first = false
 			continue
 		}
-		if !w.madeApart(t).Before(since) {
+		if !w.madeApart(t).Before(since) && model.Moves(t.Task) == "" {
 			count++
 		}
 	}
@@ -146,6 +142,11 @@ func (w *work) succeed(s *slot, i *item) {
 		!slices.ContainsFunc(s.tasks, func(o *item) bool { return model.Started(o.Task) && sameRevision(o, i) }) {
 		return
 	}
+	inherit(t, i)
+}
+
+// inherit gives a new task the revision of an earlier one.
+func inherit(t *api.Task, i *item) {
 	t.Spec, t.SpecVersion, t.LogDriver = i.GetSpec(), i.GetSpecVersion(), i.GetLogDriver()
 	t.Endpoint = &api.Endpoint{Spec: i.GetEndpoint().GetSpec()}
 	// These labels affect placement, and can change without replacing tasks.

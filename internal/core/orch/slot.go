@@ -13,6 +13,11 @@ type slot struct {
 	number uint64
 	node   string
 	tasks  []*item // oldest first
+	// aside are tasks that the rules for restarts and updates do not see: the replacement of a move, a canary, a standby,
+	// and the records of those that failed.
+	aside  []*item
+	move   *move // nil unless a move is in progress
+	canary *item // may be nil
 }
 
 // place identifies a slot.
@@ -66,6 +71,35 @@ func (w *work) slots(byNode bool) []*slot {
 		s.tasks = append(s.tasks, w.tasks[p.age])
 	}
 	return list
+}
+
+// find returns the task with an ID, or nil.
+func (s *slot) find(id string) *item {
+	if at := slices.IndexFunc(s.tasks, func(i *item) bool { return i.GetId() == id }); at >= 0 {
+		return s.tasks[at]
+	}
+	return nil
+}
+
+// setAside moves a task from s.tasks to s.aside.
+func (s *slot) setAside(i *item) {
+	i.spared = true
+	s.tasks, s.aside = slices.DeleteFunc(s.tasks, func(o *item) bool { return o == i }), append(s.aside, i)
+}
+
+// forgetEnded sets a task aside if it has ended and is not the slot's only one.
+func (s *slot) forgetEnded(i *item) {
+	if !i.mayRun() && len(s.tasks) > 1 {
+		s.setAside(i)
+	}
+}
+
+// restore reverses setAside.
+func (s *slot) restore(i *item) {
+	i.spared = false
+	s.aside = slices.DeleteFunc(s.aside, func(o *item) bool { return o == i })
+	at, _ := slices.BinarySearchFunc(s.tasks, i, func(a, b *item) int { return cmp.Or(created(a.Task).Compare(created(b.Task)), -1) })
+	s.tasks = slices.Insert(s.tasks, at, i)
 }
 
 // live returns the tasks that are meant to run, oldest first.

@@ -94,14 +94,25 @@ func (s *story) run(words []string) {
 	case "rollback":
 		s.rollback()
 	case "evict":
-		for _, t := range s.tasks {
-			if s.names[t.GetId()] == args[0] {
-				t = model.Clone(t)
-				t.DesiredState = api.TaskState_SHUTDOWN
-				model.SetTaskLabel(t, model.EvictedLabel, "true")
-				s.apply([]model.Change{{Kind: model.Update, Object: t}}, true)
-			}
+		s.editTask(args[0], func(t *api.Task) {
+			t.DesiredState = api.TaskState_SHUTDOWN
+			model.SetTaskLabel(t, model.EvictedLabel, "true")
+		})
+	case "move":
+		s.editTask(args[0], func(t *api.Task) { model.SetTaskLabel(t, model.MoveToLabel, args[1]) })
+	case "unready":
+		s.editTask(args[0], func(t *api.Task) { t.Status.Err = model.NotReady + ": connection refused" })
+	case "occupied":
+		s.occupied = args[0] == "true"
+	case "traffic":
+		if s.traffic == nil {
+			s.traffic = map[string]Traffic{}
 		}
+		s.traffic[args[0]] = Traffic{Requests: s.number(args[1]), Errors: s.number(args[2])}
+	case "promote":
+		service := model.Clone(s.service)
+		service.UpdateStatus.Message = model.CanaryPromoted
+		s.apply([]model.Change{{Kind: model.Update, Object: service}}, true)
 	case "resume":
 		s.resume()
 	case "remove":
@@ -116,6 +127,17 @@ func (s *story) run(words []string) {
 		s.Fatalf("line %d: unknown command %s", s.line, words[0])
 	}
 	s.wait(0)
+}
+
+// editTask changes the task with a name.
+func (s *story) editTask(name string, edit func(*api.Task)) {
+	for _, t := range s.tasks {
+		if s.names[t.GetId()] == name {
+			t = model.Clone(t)
+			edit(t)
+			s.apply([]model.Change{{Kind: model.Update, Object: t}}, true)
+		}
+	}
 }
 
 // wait lets time pass and puts the time before each thing that happens.
@@ -175,6 +197,8 @@ func (s *story) show() {
 		switch {
 		case i.stopped():
 			text = "(" + text + ")"
+		case role(i.Task) != "" && i.GetDesiredState() <= api.TaskState_RUNNING:
+			text += role(i.Task)
 		case i.GetDesiredState() == api.TaskState_READY:
 			text += ", held back"
 		case i.GetDesiredState() > api.TaskState_COMPLETE:
@@ -254,6 +278,8 @@ func (s *story) image(name string, args []string) {
 			b.end, b.after = api.TaskState_FAILED, s.duration(value)
 		case "completes":
 			b.end, b.after = api.TaskState_COMPLETE, s.duration(value)
+		case "unready":
+			b.end = api.TaskState_STARTING
 		case "rejected":
 			b.after = -1
 		default:
@@ -288,6 +314,11 @@ func (s *story) set(spec *api.ServiceSpec, args []string) {
 			spec.Task.GetContainer().Mounts = []*api.Mount{{Type: kind, Source: "data", Target: "/data"}}
 		case "stay":
 			label(spec.Annotations, model.StayLabel, value)
+		case "min-ready", "ready":
+			label(spec.Annotations, "skep."+key, value)
+		case "canary":
+			label(spec.Annotations, model.CanaryLabel, value)
+			s.canaries = true
 		case "fence":
 			label(spec.Annotations, FenceLabel, value)
 		case "replicas":

@@ -41,14 +41,29 @@ func (w *work) settle(s *slot, keep *item) {
 		case !w.dirty(i) || w.dirty(keep) || w.nowhere(i) || w.takesOver(s, keep, i):
 			w.desire(i, api.TaskState_SHUTDOWN)
 		case w.startsFirst(keep) && w.blocksSuccessor(i, keep):
-			// A held task can be scheduled onto the old task's resources.
-			w.discard(s, keep)
-			if !w.paused() {
-				w.replace(s, false)
-			}
+			w.redo(s, keep, false) // a held task can be scheduled onto the old task's resources
+			return
+		case i == s.serving() && besideAnother(keep, i):
+			w.redo(s, keep, true)
 			return
 		}
 	}
+}
+
+// redo exchanges the new task of a slot for another one.
+func (w *work) redo(s *slot, fresh *item, startFirst bool) {
+	w.discard(s, fresh)
+	if !w.paused() {
+		w.replace(s, startFirst)
+	}
+}
+
+// besideAnother reports whether a writer was to start beside another task than old, which has since returned with its
+// node. That node would hold it until old stops, while old waits for it to run.
+func besideAnother(fresh, old *item) bool {
+	beside := model.StartsBeside(fresh.Task)
+	return beside != "" && beside != old.GetId() && model.HasWritableMount(fresh.GetSpec()) &&
+		fresh.GetStatus().GetState() < api.TaskState_STARTING
 }
 
 // takesOver reports whether the old task of a slot may stop in favour of the new one.
@@ -89,13 +104,10 @@ func (w *work) stranded(s *slot) (fresh, old *item) {
 		return nil, nil
 	}
 	fresh = live[0]
-	at := slices.IndexFunc(s.tasks, func(i *item) bool {
-		return i.GetId() == cmp.Or(model.Replaces(fresh.Task), model.StartsBeside(fresh.Task))
-	})
-	if at < 0 || fresh.GetStatus().GetState() >= api.TaskState_READY || fresh.GetStatus().GetErr() == "" || w.dirty(fresh) {
+	old = s.find(cmp.Or(model.Replaces(fresh.Task), model.StartsBeside(fresh.Task)))
+	if old == nil || fresh.GetStatus().GetState() >= api.TaskState_READY || fresh.GetStatus().GetErr() == "" || w.dirty(fresh) {
 		return nil, nil
 	}
-	old = s.tasks[at]
 	if !old.endedItself() || !w.dirty(old) || !model.Started(old.Task) || !w.restartable(s, old) ||
 		!model.TakesTasks(w.Nodes[old.GetNodeId()]) || !w.due(w.changed(old).Add(strandedAfter)) {
 		return nil, nil

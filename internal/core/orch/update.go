@@ -1,8 +1,10 @@
 package orch
 
 import (
+	"fmt"
 	"math"
 	"slices"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -14,6 +16,10 @@ import (
 
 // monitorMargin extends a monitor period that would end before the next batch begins.
 const monitorMargin = time.Second
+
+// RolledBackBecause precedes a cause that no failed task may show. The cause stays in the message of the completed
+// rollback.
+const RolledBackBecause = "update rolled back because "
 
 // update rolls the tasks in slots to the service's current revision in batches, and maintains the service's update
 // status. All its state is in the store: the tasks of the new revision that were created since the update began show
@@ -164,6 +170,12 @@ func (w *work) failed(i *item) bool {
 	return !handled || end.Sub(w.made(i)) <= w.monitor()
 }
 
+// neverReady reports whether a task's readiness probe has not succeeded in time.
+func (w *work) neverReady(i *item) bool {
+	return i.GetStatus().GetState() == api.TaskState_STARTING && i.GetDesiredState() == api.TaskState_RUNNING &&
+		i.GetServiceAnnotations().GetLabels()[model.ReadyLabel] != "" && w.due(later(w.changed(i), w.Began).Add(startTimeout))
+}
+
 // runsOnce reports whether a task is not restarted after it has completed.
 func runsOnce(t *api.Task) bool {
 	policy := t.GetSpec().GetRestart()
@@ -198,7 +210,7 @@ func (w *work) judge(slots []*slot, dirty int) (rolledBack bool) {
 				continue
 			}
 			mine = true
-			if w.failed(i) {
+			if w.failed(i) || w.neverReady(i) {
 				failures++
 				culprit = i
 			}
@@ -212,7 +224,9 @@ func (w *work) judge(slots []*slot, dirty int) (rolledBack bool) {
 	}
 	s := w.editService()
 	reason := "due to failure or early termination of task " + culprit.GetId()
-	if !culprit.stopped() {
+	if w.neverReady(culprit) {
+		reason = fmt.Sprintf("because task %s did not become ready within %s", culprit.GetId(), startTimeout)
+	} else if !culprit.stopped() {
 		reason = "as the old task has ended, and the new one cannot start: " + culprit.GetStatus().GetErr()
 	}
 	switch {
@@ -220,19 +234,31 @@ func (w *work) judge(slots []*slot, dirty int) (rolledBack bool) {
 		s.UpdateStatus.State = api.UpdateStatus_ROLLBACK_PAUSED
 		s.UpdateStatus.Message = "rollback paused " + reason
 	case config.GetFailureAction() == api.UpdateConfig_ROLLBACK && s.GetPreviousSpec() != nil:
-		s.UpdateStatus.State = api.UpdateStatus_ROLLBACK_STARTED
-		s.UpdateStatus.Message = "update rolled back " + reason
-		s.Spec, s.SpecVersion = autoscale.Keep(s.GetSpec(), s.GetPreviousSpec()), s.PreviousSpecVersion
-		s.PreviousSpec, s.PreviousSpecVersion = nil, nil
-		if s.SpecVersion == nil {
-			s.SpecVersion = &api.Version{}
-		}
+		w.rollBack("update rolled back " + reason)
 		return true
 	default:
 		s.UpdateStatus.State = api.UpdateStatus_PAUSED
 		s.UpdateStatus.Message = "update paused " + reason
 	}
 	return false
+}
+
+// rollBack returns the service to its previous spec.
+func (w *work) rollBack(message string) {
+	s := w.editService()
+	s.UpdateStatus.State, s.UpdateStatus.Message = api.UpdateStatus_ROLLBACK_STARTED, message
+	s.Spec, s.SpecVersion = autoscale.Keep(s.GetSpec(), s.GetPreviousSpec()), s.PreviousSpecVersion
+	s.PreviousSpec, s.PreviousSpecVersion = nil, nil
+	if s.SpecVersion == nil {
+		s.SpecVersion = &api.Version{}
+	}
+}
+
+// setMessage changes the message of the update status.
+func (w *work) setMessage(message string) {
+	if w.service.GetUpdateStatus().GetMessage() != message {
+		w.editService().UpdateStatus.Message = message
+	}
 }
 
 // advance works on dirty slots, as many as the parallelism allows.
@@ -243,18 +269,29 @@ func (w *work) advance(slots, dirty []*slot, r retries) {
 		free = int(p)
 	}
 	first := w.startFirst()
-	if beside := w.room(); first && beside == 0 {
+	if beside := w.roomBeside(slots); first && beside == 0 {
 		first, w.crowded = false, noLimit
 	} else if first {
 		free = min(free, beside)
 	}
 	for _, s := range slots {
-		if w.busy(s) {
+		if w.busy(s) || w.inMove(s) {
 			free--
 		}
 	}
 	free += w.hopeless(slots)
+	// Tasks that are to move go first, so that a drain does not wait for the whole update.
+	var displaced, others []*slot
 	for _, s := range dirty {
+		switch {
+		case s.move != nil: // its replacement has started
+		case slices.ContainsFunc(s.tasks, w.displacedLive):
+			displaced = append(displaced, s)
+		default:
+			others = append(others, s)
+		}
+	}
+	for _, s := range slices.Concat(displaced, others) {
 		if keep := w.keeper(s); keep != nil {
 			w.settle(s, keep)
 			continue
@@ -304,7 +341,7 @@ func (w *work) busy(s *slot) bool {
 			continue
 		}
 		mine = true
-		if i.GetStatus().GetState() >= api.TaskState_RUNNING {
+		if i.GetStatus().GetState() >= api.TaskState_RUNNING || w.neverReady(i) {
 			arrived = true
 			at = model.Earlier(at, w.changed(i))
 		}
@@ -349,7 +386,12 @@ func (w *work) complete(slots []*slot) {
 	s.UpdateStatus.CompletedAt = timestamppb.New(w.Clock)
 	if s.UpdateStatus.State == api.UpdateStatus_ROLLBACK_STARTED {
 		s.UpdateStatus.State = api.UpdateStatus_ROLLBACK_COMPLETED
-		s.UpdateStatus.Message = "rollback completed"
+		message := "rollback completed"
+		if cause, ok := strings.CutPrefix(s.UpdateStatus.Message, RolledBackBecause); ok {
+			cause, _, _ = strings.Cut(cause, reasonMark)
+			message += ", because " + cause
+		}
+		s.UpdateStatus.Message = message
 		return
 	}
 	s.UpdateStatus.State = api.UpdateStatus_COMPLETED

@@ -31,6 +31,12 @@ type View struct {
 	Seen map[string]Seen
 	// NodeSince holds, by node ID, when each node entered its current state, if that was after Began.
 	NodeSince map[string]time.Time
+	// DrainSince holds, by node ID, when each node was drained, if that was after Began.
+	DrainSince map[string]time.Time
+	// Occupied reports whether tasks of replicated services or of jobs still run on a node. Only global services need it.
+	Occupied func(nodeID string) bool
+	// Traffic returns what the routers have counted for a task. It is nil if the service has no routes.
+	Traffic func(taskID string) Traffic
 	// Clock is the timestamp for new records; zero means the time passed to the decider.
 	Clock time.Time
 	// NewID generates IDs for new tasks. The same sequence of IDs gives the same plan.

@@ -18,8 +18,8 @@ type item struct {
 	old *api.Task // nil for a task that the plan creates
 	// gone is set when the plan deletes the record.
 	gone bool
-	// spared is set while a replacement has this task's slot. The task keeps its desired state because its node may
-	// return.
+	// spared is set while another task has this task's slot. The task keeps its desired state, because its node may
+	// return or because it has been set aside.
 	spared bool
 	// compared and differs cache the input and result of the last comparison with the service, which a decision needs
 	// several times.
@@ -71,6 +71,7 @@ type work struct {
 	homes   []*item       // tasks that pin later tasks of their slots to a node
 	places  int           // number of slots with tasks that are meant to run
 	crowded string        // why a start-first update falls back to stop-first
+	canary  *model.Canary // set in the canary phase of an update
 	ahead   time.Duration // skew of the clock that wrote the stored timestamps
 	wake    time.Time
 	notes   []model.Note
@@ -134,6 +135,9 @@ func (w *work) edit(i *item) *api.Task {
 	return i.Task
 }
 
+// label sets a label of a task, or removes it if the value is "".
+func (w *work) label(i *item, key, value string) { i.Task = model.WithTaskLabel(i.Task, key, value) }
+
 // editService returns a mutable copy of the service.
 func (w *work) editService() *api.Service {
 	if !w.touched {
@@ -158,8 +162,11 @@ func (w *work) create(s *slot) *item {
 }
 
 // add is create without a label that names an earlier task.
-func (w *work) add(s *slot) *item {
-	i := &item{Task: NewTask(w.service, w.Cluster, s.number, s.node, api.TaskState_READY, w.NewID(), w.Clock)}
+func (w *work) add(s *slot) *item { return w.addOf(w.template(), s) }
+
+// addOf is add for the spec of a given service.
+func (w *work) addOf(service *api.Service, s *slot) *item {
+	i := &item{Task: NewTask(service, w.Cluster, s.number, s.node, api.TaskState_READY, w.NewID(), w.Clock)}
 	w.tasks = append(w.tasks, i)
 	s.tasks = append(s.tasks, i)
 	return i

@@ -21,27 +21,30 @@ import (
 // scheduler places tasks, agents follow their assignments, and time is a number. Whatever a
 // decider answers is checked against the rules that hold for every plan.
 type world struct {
-	now       time.Time
-	service   *api.Service
-	removed   bool // the service was there and is not any more
-	tasks     []*api.Task
-	nodes     map[string]*api.Node
-	cluster   *api.Cluster
-	began     time.Time // of the present leader
-	seen      map[string]Seen
-	nodeSince map[string]time.Time
-	since     map[string]time.Time // of what a task's agent is at
-	base      time.Duration        // by which the present leader's clock was ahead when it began
-	ahead     time.Duration        // by which the leader's clock is
-	version   uint64               // of the last write
-	ids       int
-	names     map[string]string // of tasks, by id: slot or node, and a number
-	count     map[string]int    // of the tasks that each place has had
-	wake      time.Time
-	nodeAt    map[string]time.Time // wakes of Enforce and Orphan
-	limit     int
-	most      *uint64
-	tick      time.Duration // that passes with each decision
+	now        time.Time
+	service    *api.Service
+	removed    bool // the service was there and is not any more
+	tasks      []*api.Task
+	nodes      map[string]*api.Node
+	cluster    *api.Cluster
+	began      time.Time // of the present leader
+	seen       map[string]Seen
+	nodeSince  map[string]time.Time
+	drainSince map[string]time.Time
+	occupied   bool                 // other services have tasks on the nodes
+	traffic    map[string]Traffic   // of each task, by image; nil without routes
+	since      map[string]time.Time // of what a task's agent is at
+	base       time.Duration        // by which the present leader's clock was ahead when it began
+	ahead      time.Duration        // by which the leader's clock is
+	version    uint64               // of the last write
+	ids        int
+	names      map[string]string // of tasks, by id: slot or node, and a number
+	count      map[string]int    // of the tasks that each place has had
+	wake       time.Time
+	nodeAt     map[string]time.Time // wakes of Enforce and Orphan
+	limit      int
+	most       *uint64
+	tick       time.Duration // that passes with each decision
 
 	images  map[string]behaviour // how containers of an image behave
 	deaf    map[string]bool      // nodes whose agent does nothing
@@ -50,23 +53,26 @@ type world struct {
 	// containers is what really runs: task id to its place, also on lost nodes.
 	containers map[string]string
 	// mixed is set once an update has started tasks first, so that slots may hold two.
-	mixed  bool
-	events []string                         // what happened since they were last taken
-	broken func(format string, args ...any) // a rule was broken
+	mixed bool
+	// canaries is set once the service has had the label for them.
+	canaries bool
+	events   []string                         // what happened since they were last taken
+	broken   func(format string, args ...any) // a rule was broken
 }
 
 // behaviour is how the containers of an image behave.
 type behaviour struct {
 	prepare time.Duration // until ready to start
 	stop    time.Duration
-	end     api.TaskState // RUNNING means until stopped
+	end     api.TaskState // RUNNING means until stopped, STARTING that it never becomes ready
 	after   time.Duration // of running, when end comes; negative fails the preparation
 }
 
 func newWorld(broken func(string, ...any)) *world {
 	start := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	return &world{
-		now: start, began: start, nodeSince: make(map[string]time.Time), crashed: make(map[string]bool), nodes: make(map[string]*api.Node),
+		now: start, began: start, nodeSince: make(map[string]time.Time), crashed: make(map[string]bool),
+		drainSince: make(map[string]time.Time), nodes: make(map[string]*api.Node),
 		cluster: &api.Cluster{},
 		seen:    make(map[string]Seen), names: make(map[string]string), count: make(map[string]int),
 		nodeAt: make(map[string]time.Time), images: make(map[string]behaviour), since: make(map[string]time.Time),
@@ -138,6 +144,10 @@ func (w *world) view() View {
 		ServiceID: serviceID, Service: w.service, Tasks: slices.Clone(w.tasks), Nodes: make(map[string]*api.Node),
 		Cluster: w.cluster, Limit: w.limit, Most: w.most,
 		Began: w.began, Seen: w.seen, NodeSince: w.nodeSince, Clock: w.clock(),
+		DrainSince: w.drainSince, Occupied: func(string) bool { return w.occupied },
+	}
+	if w.traffic != nil {
+		v.Traffic = func(id string) Traffic { return w.traffic[image(w.task(id))] }
 	}
 	if w.most != nil {
 		v.Headroom = w.turn
@@ -268,6 +278,7 @@ func (w *world) askAbout(v View) model.Plan {
 // lead has another leader take over, which has seen nothing yet.
 func (w *world) lead() {
 	w.base = w.ahead
+	clear(w.drainSince)
 	w.began, w.seen, w.nodeSince = w.own(), make(map[string]Seen), make(map[string]time.Time)
 }
 
@@ -317,7 +328,7 @@ func (w *world) applyTask(kind model.ChangeKind, t *api.Task, verbose bool) {
 		if t.GetDesiredState() == api.TaskState_READY {
 			held = ", held back"
 		}
-		w.logEvent("make %s of %s%s", id, image(t), held)
+		w.logEvent("make %s of %s%s%s", id, image(t), role(t), held)
 	case model.Remove:
 		if verbose {
 			w.logEvent("forget %s", id)
@@ -335,9 +346,25 @@ func (w *world) applyTask(kind model.ChangeKind, t *api.Task, verbose bool) {
 			}[t.GetDesiredState()]
 			w.logEvent("%s %s", verb, id)
 		}
+		if verbose && role(old) != role(t) {
+			w.logEvent("%s is now%s", id, cmp.Or(strings.TrimPrefix(role(t), ","), " an ordinary task"))
+		}
 		w.tasks[i] = t
-		w.since[id] = w.now
+		if old.GetDesiredState() != t.GetDesiredState() || old.GetStatus().GetState() != t.GetStatus().GetState() {
+			w.since[id] = w.now
+		}
 	}
+}
+
+// role describes what sets a task apart from the others of its service.
+func role(t *api.Task) (text string) {
+	if model.IsCanary(t) {
+		text += ", canary"
+	}
+	if model.Standby(t) {
+		text += ", standby"
+	}
+	return text
 }
 
 // settle runs all components until only the passage of time can change anything.
@@ -450,9 +477,11 @@ func (w *world) next(t *api.Task) (at time.Time, to api.TaskState) {
 		return since.Add(b.prepare), api.TaskState_REJECTED
 	case state < api.TaskState_READY:
 		return since.Add(b.prepare), api.TaskState_READY
+	case state == api.TaskState_READY && t.GetDesiredState() >= api.TaskState_RUNNING && b.end == api.TaskState_STARTING:
+		return since, api.TaskState_STARTING
 	case state == api.TaskState_READY && t.GetDesiredState() >= api.TaskState_RUNNING:
 		return since, api.TaskState_RUNNING
-	case state == api.TaskState_RUNNING && b.end != api.TaskState_RUNNING:
+	case state == api.TaskState_RUNNING && b.end > api.TaskState_RUNNING:
 		return since.Add(b.after), b.end
 	}
 	return time.Time{}, 0
@@ -502,6 +531,9 @@ func (w *world) editNode(id string, f func(*api.Node)) {
 	if Lost(n) != Lost(w.nodes[id]) {
 		w.nodeSince[id] = w.own()
 	}
+	if n.GetSpec().GetAvailability() != w.nodes[id].GetSpec().GetAvailability() {
+		w.drainSince[id] = w.own()
+	}
 	w.silence = w.silence || n.GetStatus().GetState() == api.NodeStatus_DOWN
 	n.Meta = w.stamp(n.GetMeta())
 	w.nodes[id] = n
@@ -532,7 +564,10 @@ func (w *world) create(s *api.Service) {
 // edit changes the service's spec, as the API does.
 func (w *world) edit(f func(*api.ServiceSpec)) {
 	s := model.Clone(w.service)
-	s.PreviousSpec, s.PreviousSpecVersion = model.Clone(s.GetSpec()), s.GetSpecVersion()
+	if !slices.ContainsFunc(w.tasks, func(t *api.Task) bool { return model.IsCanary(t) && t.GetDesiredState() <= api.TaskState_RUNNING }) &&
+		!model.InCanary(s) { // otherwise the spec has not run
+		s.PreviousSpec, s.PreviousSpecVersion = model.Clone(s.GetSpec()), s.GetSpecVersion()
+	}
 	s.SpecVersion = &api.Version{Index: s.GetMeta().GetVersion().GetIndex()}
 	s.UpdateStatus = nil
 	if model.IsJob(s.GetSpec()) {
@@ -622,6 +657,32 @@ func (w *world) checkPlan(p model.Plan) {
 		w.broken("with all nodes in view\n%v\nand without\n%v", again, p)
 	}
 	w.checkParallelism(p)
+	w.checkMinReady(p)
+}
+
+// checkMinReady verifies that a plan which stops a ready task for its prepared replacement leaves enough ready ones.
+func (w *world) checkMinReady(p model.Plan) {
+	s, tasks := w.after(p)
+	ready, moved := map[string]bool{}, false
+	k := newWork(w.view(), w.own())
+	for _, t := range tasks {
+		before := w.task(t.GetId())
+		if !model.Ready(t) || before == nil || before.GetDesiredState() > api.TaskState_RUNNING {
+			continue
+		}
+		// Updates, scaling and the end of a drain's time limit are not moves.
+		byMove := t.GetDesiredState() == api.TaskState_SHUTDOWN && !k.mustMove(&item{Task: before, old: before}) &&
+			slices.ContainsFunc(w.tasks, func(o *api.Task) bool {
+				return model.Moves(o) == t.GetId() && o.GetDesiredState() == api.TaskState_READY && !k.dirty(&item{Task: o})
+			})
+		moved = moved || byMove
+		if !byMove && !Lost(w.nodes[t.GetNodeId()]) {
+			ready[w.place(t)] = true
+		}
+	}
+	if least := model.MinReady(s.GetSpec().GetAnnotations()); moved && len(ready) < least {
+		w.broken("a move leaves %d ready tasks, want %d", len(ready), least)
+	}
 }
 
 func samePlan(a, b model.Plan) bool {
@@ -643,7 +704,7 @@ func (w *world) begins(s *api.Service, t *api.Task) bool {
 		if updates(s, i.Task) {
 			return false
 		}
-		replaces = replaces || i.live() && !k.mustMove(i) && !refused(i) && i.GetSpecVersion().GetIndex() != t.GetSpecVersion().GetIndex()
+		replaces = replaces || i.live() && role(i.Task) == "" && !k.mustMove(i) && !refused(i) && i.GetSpecVersion().GetIndex() != t.GetSpecVersion().GetIndex()
 	}
 	return replaces
 }
@@ -670,7 +731,7 @@ func (w *world) checkParallelism(p model.Plan) {
 	}
 	begins := slices.ContainsFunc(p.Changes, func(c model.Change) bool {
 		t, ok := c.Object.(*api.Task)
-		return ok && c.Kind == model.Create && w.begins(s, t)
+		return ok && c.Kind == model.Create && !model.IsCanary(t) && w.begins(s, t)
 	})
 	under, free := w.inProgress(s, tasks, config.GetDelay().AsDuration())
 	if begins && uint64(len(under)) > config.GetParallelism()+free {
@@ -772,6 +833,9 @@ func (w *world) checkTasks(whole bool) {
 			continue
 		}
 		limit = max(limit, int(t.GetSpec().GetRestart().GetMaxAttempts())+1)
+		if target := model.MoveFailed(t); target != "" && target != model.AnyNode || role(t) != "" && !model.Terminal(t.GetStatus().GetState()) {
+			continue // these are kept in addition
+		}
 		if t.GetDesiredState() <= api.TaskState_COMPLETE && t.GetStatus().GetState() <= api.TaskState_RUNNING {
 			live[w.place(t)]++
 			if t.GetDesiredState() == api.TaskState_READY {
@@ -809,7 +873,7 @@ func (w *world) mostLive() int {
 	if w.silence { // the tasks of silent nodes stay wanted beside their replacements
 		return len(w.nodes) + 2
 	}
-	if w.mixed && !fenced(w.service) {
+	if w.mixed && !fenced(w.service) || w.canaries {
 		return 2
 	}
 	return 1

@@ -193,14 +193,35 @@ func record(site routes.Site, backends []routes.Backend) *skepv1.RoutedService {
 	if site.Timeout > 0 {
 		r.Timeout = durationpb.New(site.Timeout)
 	}
+	weight := weights(site.Service, backends)
 	for _, b := range backends {
 		if b.Ready {
 			r.Tasks = append(r.Tasks, &skepv1.RoutedTask{
 				Id: b.Task.GetId(), Name: model.TaskName(b.Task), NetworkId: b.NetworkID, Address: b.Address, Port: b.Port,
+				Weight: weight[model.IsCanary(b.Task)],
 			})
 		}
 	}
 	return r
+}
+
+// weights returns the weights of canaries (true) and of the other tasks that give the canaries their share of the
+// requests. It returns nil if all tasks are equal.
+func weights(service *api.Service, backends []routes.Backend) map[bool]uint32 {
+	canary, _ := model.CanaryOf(service.GetSpec().GetAnnotations())
+	if canary.Share == 0 {
+		return nil
+	}
+	ready := map[bool]uint32{}
+	for _, b := range backends {
+		if b.Ready {
+			ready[model.IsCanary(b.Task)]++
+		}
+	}
+	if len(ready) < 2 {
+		return nil
+	}
+	return map[bool]uint32{true: uint32(canary.Share) * ready[false], false: uint32(100-canary.Share) * ready[true]}
 }
 
 // unchanged returns old if next equals it, so that updates can compare records by identity.

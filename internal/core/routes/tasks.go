@@ -127,8 +127,7 @@ func Backends(s *store.Snapshot, site Site) []Backend {
 		}
 		slices.Sort(b.Ports)
 		b.Ports = slices.Compact(b.Ports)
-		b.Ready = model.Ready(t) && t.GetDesiredState() <= api.TaskState_RUNNING &&
-			node.GetStatus().GetState() != api.NodeStatus_DOWN && (b.Port != 0 || !site.NeedsPort())
+		b.Ready = model.Routable(t) && node.GetStatus().GetState() != api.NodeStatus_DOWN && (b.Port != 0 || !site.NeedsPort())
 		list = append(list, b)
 	}
 	slices.SortFunc(list, func(a, b Backend) int { return cmp.Compare(a.Task.GetId(), b.Task.GetId()) })

@@ -44,6 +44,7 @@ func (s *State) newPipeline(t *api.Task) pipeline {
 	all = append(all, kernels(t)...)
 	all = append(all, s.policies(t)...)
 	all = append(all, boundPorts(t))
+	all = append(all, s.affinities(t)...)
 	all = append(
 		all,
 		filter{"Overlay", func(n int) string { return plural(unshared(t) + " and does not reach %s with Docker Engine")(n) }, overlays(t)},

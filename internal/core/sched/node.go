@@ -20,6 +20,7 @@ type node struct {
 	ports     map[hostPort]int     // host-mode ports and how many tasks hold each
 	total     int                  // active tasks
 	byService map[string]int       // active tasks of each service
+	stopping  map[string]int       // the other tasks of each service
 	failures  map[revision][]failure
 }
 
@@ -52,6 +53,7 @@ func newNode(n *api.Node) *node {
 		Node:      n,
 		tasks:     make(map[string]*api.Task),
 		byService: make(map[string]int),
+		stopping:  make(map[string]int),
 		ports:     make(map[hostPort]int),
 		failures:  make(map[revision][]failure),
 	}
@@ -73,6 +75,7 @@ func (n *node) reset(description *api.Node) {
 	}
 	clear(n.ports)
 	clear(n.byService)
+	clear(n.stopping)
 	for _, id := range slices.Sorted(maps.Keys(n.tasks)) {
 		n.count(n.tasks[id], 1)
 	}
@@ -133,12 +136,13 @@ func (n *node) count(t *api.Task, sign int) {
 			delete(n.ports, p)
 		}
 	}
+	counts := n.stopping
 	if active(t) {
 		n.total += sign
-		n.byService[t.GetServiceId()] += sign
-		if n.byService[t.GetServiceId()] <= 0 {
-			delete(n.byService, t.GetServiceId())
-		}
+		counts = n.byService
+	}
+	if counts[t.GetServiceId()] += sign; counts[t.GetServiceId()] <= 0 {
+		delete(counts, t.GetServiceId())
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/affinity"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/policy"
 	"github.com/skep-dev/skep/internal/core/reach"
@@ -33,8 +34,8 @@ type State struct {
 	freshGroups map[revision]bool
 	freshNodes  map[string]bool
 	freshAll    bool
-	// freed holds the nodes that have gained capacity since the last rejection. A pending group is retried if it fits
-	// on one of them.
+	// freed holds the nodes that have gained capacity, or a task that others follow, since the last rejection. A pending
+	// group is retried if it fits on one of them.
 	freed map[string]bool
 	// spread holds a histogram of active tasks per node for each service that has any.
 	spread map[string]*tally
@@ -53,8 +54,9 @@ type State struct {
 	// keptImages are the sorted digests of the images that are in no registry.
 	keptImages []string
 	// closed holds the IDs of the closed networks, and egress the egress rules.
-	closed []string
-	egress reach.Rules
+	closed   []string
+	egress   reach.Rules
+	affinity affinity.Rules
 	// untrusted returns why an image must not run, or "" if it may. It is nil if all images may run.
 	untrusted func(service, image string) string
 }
@@ -273,6 +275,9 @@ func (s *State) setTask(t *api.Task) {
 		s.known[id] = t
 		if n := s.nodes[t.GetNodeId()]; n != nil {
 			s.count(n, t, 1)
+			if s.affinity[t.GetServiceId()].Followed {
+				s.freed[n.GetId()] = true
+			}
 		}
 	case state == api.TaskState_PENDING && !active(t):
 		if t.GetDesiredState() < api.TaskState_REMOVE { // the others are deleted soon

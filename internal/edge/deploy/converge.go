@@ -109,6 +109,8 @@ type watch struct {
 	polled             bool
 	since              time.Time // when it reached the desired state; zero if it has not
 	unschedulableSince time.Time // when a task became unschedulable; zero if none is
+	promotion          time.Time // when its canaries are expected to be promoted; zero unless they are ready
+	deadline           time.Time // of the wait; zero for none
 	done               bool
 }
 
@@ -140,6 +142,7 @@ func (p progress) String() string {
 
 // poll reads the service and its tasks once. An error means that the service cannot converge.
 func (w *watch) poll(ctx context.Context, d *client.Client) error {
+	w.deadline, _ = ctx.Deadline()
 	s, err := d.ServiceInspect(ctx, w.id, client.ServiceInspectOptions{InsertDefaults: true})
 	if err != nil {
 		return w.tolerate(ctx, fmt.Errorf("follow service: %w", err))
@@ -177,10 +180,14 @@ func withCause(message, failure string) string {
 	return message + "; last failure: " + failure
 }
 
+// Transient reports whether an error may pass by itself, as during a leader change.
+func Transient(err error) bool {
+	return errdefs.IsUnavailable(err) || errdefs.IsInternal(err) || client.IsErrConnectionFailed(err)
+}
+
 // tolerate tolerates transient errors, such as a leader change.
 func (w *watch) tolerate(ctx context.Context, err error) error {
-	if w.progress.name != "" && ctx.Err() == nil &&
-		(errdefs.IsUnavailable(err) || errdefs.IsInternal(err) || client.IsErrConnectionFailed(err)) {
+	if w.progress.name != "" && ctx.Err() == nil && Transient(err) {
 		w.progress.state = oneLine(err.Error())
 		return nil
 	}
@@ -210,6 +217,10 @@ func (w *watch) observe(s swarm.Service, current, former []swarm.Task, nodes []s
 	if err := w.stuck(s.Spec.Name, r, now); err != nil {
 		return err
 	}
+	if model.InCanary(service) {
+		w.observeCanary(s, service, now)
+		return nil
+	}
 	if r.Updating || w.progress.running != w.progress.want {
 		w.since, w.done = time.Time{}, false
 		return nil
@@ -237,6 +248,23 @@ func (w *watch) observe(s swarm.Service, current, former []swarm.Task, nodes []s
 		w.progress.state = "staying up"
 	}
 	return nil
+}
+
+// observeCanary ends the wait once a service's canaries are ready, unless their promotion comes in time to see the
+// outcome.
+func (w *watch) observeCanary(s swarm.Service, service *api.Service, now time.Time) {
+	_, w.progress.state, _ = strings.Cut(s.UpdateStatus.Message, "; ")
+	if !model.Promotable(service) {
+		w.promotion, w.done = time.Time{}, false
+		return
+	}
+	canary, _ := model.CanaryOf(&api.Annotations{Labels: s.Spec.Labels})
+	if w.promotion.IsZero() {
+		w.promotion = now.Add(canary.Promote)
+	}
+	if w.done = canary.Promote == 0 || !w.deadline.IsZero() && w.promotion.Add(time.Minute).After(w.deadline); w.done {
+		w.progress.state += fmt.Sprintf("; run `skep promote %s` or `skep rollback %[1]s`", s.Spec.Name)
+	}
 }
 
 // failure reports why the service cannot reach its desired state.

@@ -18,7 +18,8 @@ func (r *Route) Action() string {
 		verb = strings.TrimSuffix(verb, "ied") + "y"
 	case "planned", "stopped", "tagged", "committed":
 		verb = verb[:len(verb)-len("ned")]
-	case "changed", "created", "disabled", "enabled", "paused", "released", "removed", "renamed", "restored", "resumed", "revoked",
+	case "changed", "created", "disabled", "enabled", "paused", "promoted", "rebalanced",
+		"released", "removed", "renamed", "restored", "resumed", "revoked",
 		"rotated", "saved", "stored", "unpaused", "updated":
 		verb = strings.TrimSuffix(verb, "d")
 	default:

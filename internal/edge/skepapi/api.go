@@ -59,6 +59,7 @@ func (a *API) Sections() []Section {
 		{"Users", a.userEndpoints()},
 		{"Audit log", a.auditEndpoints()},
 		{"Nodes", a.nodeEndpoints()},
+		{"Drains, rebalancing and canaries", a.moveEndpoints()},
 		{"Backups", a.backupEndpoints()},
 	}
 }

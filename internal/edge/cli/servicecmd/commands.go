@@ -18,6 +18,7 @@ func Commands(a *cmdutil.App) []*cobra.Command {
 		logsCommand(a),
 		lsCommand(a),
 		pauseCommand(a),
+		promoteCommand(a),
 		psCommand(a),
 		resumeCommand(a),
 		rmCommand(a),

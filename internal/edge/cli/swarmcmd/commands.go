@@ -1,5 +1,5 @@
-// Package swarmcmd implements the commands that inspect and maintain the swarm as a whole: status, top, nodes, token,
-// notify, backup, lock and unlock. The commands keep no state between runs.
+// Package swarmcmd implements the commands that inspect and maintain the swarm as a whole: status, top, nodes, drain,
+// rebalance, token, notify, backup, lock and unlock. The commands keep no state between runs.
 package swarmcmd
 
 import (
@@ -12,9 +12,11 @@ import (
 func Commands(a *cmdutil.App) []*cobra.Command {
 	return []*cobra.Command{
 		backupCommand(a),
+		drainCommand(a),
 		lockCommand(a),
 		nodesCommand(a),
 		notifyCommand(a),
+		rebalanceCommand(a),
 		statusCommand(a),
 		tokenCommand(a),
 		topCommand(a),

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -121,4 +122,30 @@ func (s *routedSwarm) putToSleep(t *testing.T, service string) {
 	s.WantRunning(t, "m1", service, 0, time.Minute)
 	time.Sleep(autoscale.Every) // the last request must not be in the next sample
 	s.Docker(t, "m1", "service", "update", "--detach", "--label-add", "skep.scale=0..1", service)
+}
+
+// userOf adds an operator who is limited to a stack, and returns a function that runs skep as that user. The stack shop
+// is granted the host web.test.
+func (s *routedSwarm) userOf(t *testing.T, stack string) (skep func(args ...string) (string, error)) {
+	t.Helper()
+	dir := t.TempDir()
+	file := filepath.Join(dir, "user.dockercontext")
+	for _, args := range [][]string{
+		{"https", "grant", "web.test", "--stack", "shop"}, {"user", "add", stack + "-user", "--role", "operator", "--stack", stack, "-o", file},
+	} {
+		if out, err := s.Skep(t, "m1", args...); err != nil {
+			t.Fatalf("skep %s: %v\n%s", args, err, out)
+		}
+	}
+	harness.Run(t, "docker", "--config", dir, "context", "import", "user", file)
+	skep = func(args ...string) (string, error) {
+		return harness.Try(t, 2*time.Minute, "nsenter", append([]string{
+			"--net=" + s.host.NetNS, "env", "-u", "DOCKER_HOST", "NO_PROXY=*", "DOCKER_CONFIG=" + dir, "DOCKER_CONTEXT=user", harness.SkepBinary(t),
+		}, args...)...)
+	}
+	harness.Eventually(t, 30*time.Second, "the user has access", func() string {
+		_, err := skep("ls")
+		return harness.ErrText(err)
+	})
+	return skep
 }

@@ -1,0 +1,106 @@
+package admission
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/control/featurelevel"
+	"github.com/skep-dev/skep/internal/core/affinity"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/moves"
+	"github.com/skep-dev/skep/internal/core/routes"
+	"github.com/skep-dev/skep/internal/core/stackname"
+	"github.com/skep-dev/skep/internal/core/store"
+)
+
+// checkMoves refuses the labels for moves and canaries on services that they cannot work for. A fault that is already
+// stored blocks no other change.
+func checkMoves(ctx context.Context, s *store.Snapshot, old, service *api.Service) error {
+	if restores(ctx, service) {
+		return nil
+	}
+	why := unsuitable(service)
+	if why == unsuitable(old) {
+		why = ""
+	}
+	if why == "" && affinity.Labeled(service) && !sameLabels(old, service, model.WithLabel, model.ApartLabel, stackname.Label) {
+		if err := affinity.Check(s, service); err != nil {
+			why = err.Error()
+		}
+	}
+	if why != "" {
+		return model.Invalidf("service %s: %s", model.NameOf(service), why)
+	}
+	return nil
+}
+
+func sameLabels(a, b *api.Service, keys ...string) bool {
+	return !slices.ContainsFunc(keys, func(key string) bool {
+		return a.GetSpec().GetAnnotations().GetLabels()[key] != b.GetSpec().GetAnnotations().GetLabels()[key]
+	})
+}
+
+// unsuitable returns why a label contradicts the rest of a service, or "".
+func unsuitable(service *api.Service) string {
+	spec := service.GetSpec()
+	a := spec.GetAnnotations()
+	for _, key := range []string{model.CanaryLabel, model.MinReadyLabel} {
+		if _, set := a.GetLabels()[key]; set && spec.GetReplicated() == nil {
+			return "label " + key + " applies only to replicated services: remove it"
+		}
+	}
+	if why := moves.Stateful(spec); why != "" && a.GetLabels()[model.RebalanceLabel] == "true" {
+		return "label " + model.RebalanceLabel + " would never move a task, because " + why + ": remove the label"
+	}
+	if a.GetLabels()[model.RollbackLabel] != "" && stackname.FromLabel(a) == "" {
+		return "label " + model.RollbackLabel + " applies only to the services of a stack: remove it"
+	}
+	canary, ok := model.CanaryOf(a)
+	const beside = "label " + model.CanaryLabel + " runs new tasks beside the old ones, which "
+	switch {
+	case !ok:
+	case model.Fenced(a):
+		return beside + "the label " + model.FenceLabel + " forbids: remove one of them"
+	case model.Stays(a):
+		return beside + "would share the data that the label " + model.StayLabel + " protects: remove one of them"
+	case slices.ContainsFunc(spec.GetEndpoint().GetPorts(), func(p *api.PortConfig) bool { return p.GetPublishMode() == api.PortConfig_HOST }):
+		return beside + "a port in host mode prevents: publish it in ingress mode"
+	case model.HasWritableMount(spec.GetTask()) && !model.MovesStartFirst(spec):
+		return beside + "would write to the same volume or bind mount: mount it read-only, or accept that with the update order start-first"
+	case canary.Share > 0 && !routes.Labeled(service):
+		return fmt.Sprintf("share=%d%% in label %s needs the HTTPS router: add the label %s, or remove share", canary.Share, model.CanaryLabel, routes.Label)
+	}
+	return ""
+}
+
+// moveWarnings warns of labels that are valid, but do not do what they appear to.
+func moveWarnings(spec *api.ServiceSpec) []string {
+	var list []string
+	a := spec.GetAnnotations()
+	if least := model.MinReady(a); least > 0 && uint64(least) >= spec.GetReplicated().GetReplicas() && !model.MovesStartFirst(spec) {
+		list = append(list, fmt.Sprintf("service %s: %s=%d lets none of its %d tasks stop, so `skep drain` cannot move them: "+
+			"set the update order to start-first, or add replicas", a.GetName(), model.MinReadyLabel, least, spec.GetReplicated().GetReplicas()))
+	}
+	if a.GetLabels()[model.RollbackLabel] != "" && a.GetLabels()[model.CanaryLabel] == "" &&
+		spec.GetUpdate().GetFailureAction() != api.UpdateConfig_ROLLBACK {
+		list = append(list, fmt.Sprintf("service %s: label %s has no effect without an automatic rollback: "+
+			"set the update's failure action to rollback", a.GetName(), model.RollbackLabel))
+	}
+	return list
+}
+
+// checkDrain refuses a paced drain that an older leader would carry out at once.
+func checkDrain(_ context.Context, s *store.Snapshot, e model.Event) error {
+	old, _ := e.Old.(*api.Node)
+	n, _ := e.New.(*api.Node)
+	switch drain := model.DrainOf(n); drain {
+	case "", model.DrainOf(old):
+		return nil
+	case model.DrainPaced, model.DrainForced:
+		return featurelevel.Require(s, model.LevelWorkloads, "paced drains")
+	default:
+		return model.Invalidf("node %s: label %s is set by `skep drain`: remove it", model.NodeName(n), model.DrainLabel)
+	}
+}

@@ -1,0 +1,100 @@
+package preview
+
+import (
+	"cmp"
+	"iter"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/moves"
+	"github.com/skep-dev/skep/internal/core/orch"
+	"github.com/skep-dev/skep/internal/core/sched"
+	"github.com/skep-dev/skep/internal/core/store"
+)
+
+// Moves returns the view from which core/moves decides.
+func Moves(s *store.Snapshot, clock time.Time) moves.View {
+	return moves.View{State: s, Clock: clock, Scheduler: func(tasks iter.Seq[*api.Task]) *sched.State { return Scheduler(s, tasks) }}
+}
+
+// Waiting returns, by task ID, why the tasks of a service that are to move have not done so yet.
+func Waiting(s *store.Snapshot, service *api.Service, now time.Time) map[string]string {
+	v := orch.View{
+		ServiceID: service.GetId(), Service: service, Tasks: slices.Collect(s.TasksByService(service.GetId())), Cluster: s.Cluster(),
+		Nodes: map[string]*api.Node{}, NewID: func() string { return "new" },
+		Occupied: func(nodeID string) bool { return orch.Occupied(s.Whole().TasksByNode(nodeID)) },
+	}
+	displaced := false
+	for _, t := range v.Tasks {
+		if n := s.Node(t.GetNodeId()); n != nil {
+			v.Nodes[n.GetId()] = n
+			displaced = displaced || model.MoveTo(t) != "" || n.GetSpec().GetAvailability() == api.NodeSpec_DRAIN
+		}
+	}
+	if !displaced {
+		return nil
+	}
+	reasons := map[string]string{}
+	for _, note := range orch.Decide(v, now).Notes {
+		if why, ok := strings.CutPrefix(note.Text, orch.MoveNote); ok {
+			reasons[note.Subject] = why
+		}
+	}
+	return reasons
+}
+
+// DrainingTask is a task that a drain waits for.
+type DrainingTask struct {
+	Name    string `json:"name"`
+	Service string `json:"service"`
+	Global  bool   `json:"global"`
+	Blocked bool   `json:"blocked"`
+	Reason  string `json:"reason"`
+}
+
+// Draining returns the tasks of services that have not left a node, or whose replacements are still starting, by name.
+// The tasks of a node that is down have left.
+func Draining(s *store.Snapshot, n *api.Node, now time.Time) []DrainingTask {
+	var list []DrainingTask
+	reasons := map[string]map[string]string{} // by service
+	for t := range s.TasksByNode(n.GetId()) {
+		service := s.Service(t.GetServiceId())
+		if _, known := reasons[t.GetServiceId()]; !known && service != nil {
+			reasons[t.GetServiceId()] = Waiting(s, service, now)
+		}
+		var reason string
+		switch {
+		case t.GetServiceId() == "":
+		case !model.HoldsResources(t) || orch.Lost(n):
+			reason = starting(s, t)
+		case t.GetDesiredState() > api.TaskState_COMPLETE:
+			reason = "it is stopping"
+		case model.IsJob(service.GetSpec()):
+			reason = "the job is still running"
+		default:
+			reason = cmp.Or(reasons[t.GetServiceId()][t.GetId()], "it is about to stop")
+		}
+		if reason != "" {
+			list = append(list, DrainingTask{
+				Name: model.SlotName(t), Service: t.GetServiceAnnotations().GetName(), Global: service.GetSpec().GetGlobal() != nil,
+				Blocked: strings.Contains(reason, "no suitable node") || strings.HasPrefix(reason, model.MinReadyLabel), Reason: reason,
+			})
+		}
+	}
+	slices.SortFunc(list, func(a, b DrainingTask) int { return cmp.Compare(a.Name, b.Name) })
+	return list
+}
+
+// starting describes the replacement of a task if it has a node and is not running yet, and otherwise returns "".
+func starting(s *store.Snapshot, old *api.Task) string {
+	for t := range s.TasksByService(old.GetServiceId()) {
+		if model.Replaces(t) == old.GetId() && t.GetDesiredState() <= api.TaskState_RUNNING && model.HoldsResources(t) &&
+			t.GetStatus().GetState() < api.TaskState_RUNNING && !orch.Lost(s.Node(t.GetNodeId())) {
+			return "its replacement is starting"
+		}
+	}
+	return ""
+}

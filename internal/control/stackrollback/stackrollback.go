@@ -1,0 +1,108 @@
+// Package stackrollback runs on the leader, and rolls the services of a stack back after one with the label
+// skep.rollback=stack has failed its update. Package core/history decides which. The only state here is when each
+// such stack last changed, which a new leader measures again.
+package stackrollback
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"time"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/control/admission"
+	"github.com/skep-dev/skep/internal/control/replica"
+	"github.com/skep-dev/skep/internal/control/txn"
+	"github.com/skep-dev/skep/internal/control/versions"
+	"github.com/skep-dev/skep/internal/core/history"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/orch"
+	"github.com/skep-dev/skep/internal/core/store"
+)
+
+// quiet is how long a stack must be unchanged first. Docker's client sends its services one by one.
+const quiet = 10 * time.Second
+
+// Controller rolls stacks back.
+type Controller struct {
+	State replica.State
+	Log   *slog.Logger
+}
+
+// Run does the work of one term of leadership.
+func (c Controller) Run(ctx context.Context) error {
+	cursor, due := c.State.Follow(), map[string]time.Time{} // by stack
+	note := func(r *api.Resource) {
+		if stack, rollback := history.RollbackOf(r); rollback != nil && rollback.GetError() == "" {
+			due[stack] = time.Now().Add(quiet)
+		}
+	}
+	for reset := true; ; {
+		if reset {
+			for r := range cursor.Snapshot().Below(model.StackKind) {
+				note(r)
+			}
+		}
+		var next time.Time
+		for stack, at := range due {
+			if at.After(time.Now()) {
+				next = model.Earlier(next, at)
+				continue
+			}
+			delete(due, stack)
+			if err := c.rollBack(ctx, stack); err != nil {
+				return fmt.Errorf("roll back stack %s: %w", stack, err)
+			}
+		}
+		var alarm <-chan time.Time
+		if !next.IsZero() {
+			alarm = time.After(time.Until(next))
+		}
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-alarm:
+		case <-cursor.Changed():
+		}
+		var events []model.Event
+		events, reset = cursor.Drain()
+		for _, e := range events {
+			r, _ := e.New.(*api.Resource)
+			note(r)
+		}
+	}
+}
+
+// rollBack returns all companions of a stack's failed service in one transaction. If admission refuses that, it records
+// the reason for `skep status`.
+func (c Controller) rollBack(ctx context.Context, stack string) error {
+	var refusal error
+	_, err := c.State.Update(ctx, func(tx *store.Tx) error {
+		refusal = returnCompanions(ctx, tx, stack)
+		return refusal
+	})
+	if refusal == nil {
+		return err
+	}
+	c.Log.WarnContext(ctx, "stack not rolled back", "stack", stack, "error", refusal)
+	_, err = c.State.Update(ctx, func(tx *store.Tx) error { return history.EndRollback(tx, stack, refusal.Error()) })
+	return err
+}
+
+func returnCompanions(ctx context.Context, tx *store.Tx, stack string) error {
+	failed, others := history.Companions(tx.Snapshot(), stack)
+	for _, service := range others {
+		service = model.Clone(service)
+		if err := versions.RollBack(tx, service); err != nil {
+			return err
+		}
+		service.UpdateStatus.Message = orch.RolledBackBecause + "the update of service " + model.NameOf(failed) + " failed"
+		if err := tx.Update(service); err != nil {
+			return err
+		}
+	}
+	if err := history.EndRollback(tx, stack, ""); err != nil {
+		return err
+	}
+	return txn.Admit(admission.Restoring(admission.SkipImageAccess(ctx)), tx, history.AutomaticRollback)
+}

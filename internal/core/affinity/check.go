@@ -1,0 +1,73 @@
+package affinity
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/store"
+)
+
+// Check returns an error if the labels of a stored service can never hold together with those of the others.
+func Check(s *store.Snapshot, service *api.Service) error {
+	name := strings.ToLower(model.NameOf(service))
+	switch spec := service.GetSpec(); {
+	case spec.GetGlobal() != nil || spec.GetGlobalJob() != nil:
+		return fmt.Errorf("the labels %s and %s do not apply to a global service: use placement constraints", model.WithLabel, model.ApartLabel)
+	case slices.Contains(namesIn(service, model.ApartLabel), name):
+		return fmt.Errorf("label %s names the service itself: for one task per node, set max_replicas_per_node to 1", model.ApartLabel)
+	case slices.Contains(namesIn(service, model.WithLabel), name):
+		return fmt.Errorf("label %s names the service itself: name another one", model.WithLabel)
+	}
+	with, apart := map[string][]string{}, map[string][]string{}
+	for other := range s.Services() {
+		if key := strings.ToLower(model.NameOf(other)); Labeled(other) {
+			with[key], apart[key] = namesIn(other, model.WithLabel), namesIn(other, model.ApartLabel)
+		}
+	}
+	for _, follower := range slices.Sorted(maps.Keys(with)) {
+		needed := map[string]bool{}
+		collect(with, follower, needed)
+		if follower == name && needed[name] {
+			return fmt.Errorf("label %s makes a cycle through %s, in which each service waits for another: remove it from one of them",
+				model.WithLabel, strings.Join(slices.Sorted(maps.Keys(needed)), ", "))
+		}
+		if needed[follower] = true; !needed[name] {
+			continue
+		}
+		for _, a := range slices.Sorted(maps.Keys(needed)) {
+			if i := slices.IndexFunc(apart[a], func(b string) bool { return needed[b] }); i >= 0 {
+				return fmt.Errorf("%s keeps %s and %s on different nodes, but %s of %s needs them on one: remove one of the labels",
+					model.ApartLabel, a, apart[a][i], model.WithLabel, follower)
+			}
+		}
+	}
+	return nil
+}
+
+// collect adds the services that one must run with, directly or through others.
+func collect(with map[string][]string, name string, found map[string]bool) {
+	for _, next := range with[name] {
+		if !found[next] {
+			found[next] = true
+			collect(with, next, found)
+		}
+	}
+}
+
+// Missing describes the names in a spec's labels that match no service.
+func Missing(s *store.Snapshot, spec *api.ServiceSpec) []string {
+	var list []string
+	service := &api.Service{Spec: spec}
+	for _, key := range []string{model.WithLabel, model.ApartLabel} {
+		for _, name := range namesIn(service, key) {
+			if s.Service(s.IDByName(model.Services, name)) == nil {
+				list = append(list, fmt.Sprintf("label %s names the service %s, which does not exist", key, name))
+			}
+		}
+	}
+	return list
+}

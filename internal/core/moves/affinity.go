@@ -1,0 +1,111 @@
+package moves
+
+import (
+	"fmt"
+	"strings"
+	"sync"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/affinity"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/orch"
+	"github.com/skep-dev/skep/internal/core/sched"
+	"github.com/skep-dev/skep/internal/core/store"
+)
+
+// Violation is a running task that its service's affinity labels would not place on its node.
+type Violation struct {
+	Task *api.Task
+	// Text says which label is violated.
+	Text string
+	// Fixed is why the task does not move; "" if it does once a node accepts it.
+	Fixed string
+	// yields is set if the other side of skep.apart moves instead.
+	yields bool
+}
+
+// Violations returns the violations of a service's own labels, by slot.
+func Violations(s *store.Snapshot, rules affinity.Rules, service *api.Service) []Violation {
+	rule := rules[service.GetId()]
+	if len(rule.With)+len(rule.Apart) == 0 || service.GetSpec().GetReplicated() == nil {
+		return nil
+	}
+	s = s.Whole()
+	var list []Violation
+	tasks, fixed := running(s, service.GetId()), Stateful(service.GetSpec())
+	found := map[string]bool{}
+	add := func(t *api.Task, yields bool, format, partner, label string) {
+		if model.Ready(t) && model.TakesTasks(s.Node(t.GetNodeId())) && !found[t.GetId()] {
+			found[t.GetId()] = true
+			list = append(list, Violation{t, fmt.Sprintf(format, model.NodeName(s.Node(t.GetNodeId())), partner, label), fixed, yields})
+		}
+	}
+	for _, p := range rule.With {
+		// A partner that is not ready anywhere may be restarting on one node after another.
+		nodes, ready := nodesOf(s, p.ID)
+		for _, t := range tasks {
+			if ready && !nodes[t.GetNodeId()] {
+				add(t, false, "runs on node %s without service %s (label %s)", p.Name, model.WithLabel)
+			}
+		}
+	}
+	for _, p := range rule.Apart {
+		nodes, _ := nodesOf(s, p.ID)
+		for _, t := range tasks {
+			if p.Named && nodes[t.GetNodeId()] {
+				add(t, yields(s, rules, service, p), "shares node %s with service %s (label %s)", p.Name, model.ApartLabel)
+			}
+		}
+	}
+	return list
+}
+
+// yields reports whether a service stays because its partner moves. If each names the other, only one of them does.
+func yields(s *store.Snapshot, rules affinity.Rules, service *api.Service, p affinity.Partner) bool {
+	for _, back := range rules[p.ID].Apart {
+		if back.ID == service.GetId() && back.Named {
+			return Stateful(s.Service(p.ID).GetSpec()) == "" && p.Name > strings.ToLower(model.NameOf(service))
+		}
+	}
+	return false
+}
+
+// nodesOf returns the nodes that have a task of a service, and whether one of those tasks is ready.
+func nodesOf(s *store.Snapshot, serviceID string) (nodes map[string]bool, ready bool) {
+	nodes = map[string]bool{}
+	if serviceID == "" {
+		return nodes, false
+	}
+	for t := range s.TasksByService(serviceID) {
+		if model.HoldsResources(t) && t.GetDesiredState() <= api.TaskState_COMPLETE && !orch.Lost(s.Node(t.GetNodeId())) {
+			nodes[t.GetNodeId()], ready = true, ready || model.Ready(t)
+		}
+	}
+	return nodes, ready
+}
+
+// enforceAffinity requests moves of the tasks that violate a label and fit elsewhere, and withdraws the requests for
+// those that no longer violate one.
+func enforceAffinity(v View) model.Plan {
+	var p model.Plan
+	rules := affinity.Of(v.State)
+	scheduler := sync.OnceValue(func() *sched.State { return v.Scheduler(v.State.Whole().Tasks()) })
+	misplaced := map[string]bool{}
+	for service := range v.State.Services() {
+		for _, found := range Violations(v.State, rules, service) {
+			t := found.Task
+			misplaced[t.GetId()] = true
+			// The orchestrator replaces canaries and standby tasks soon enough.
+			if found.Fixed == "" && !found.yields && model.MoveTo(t) == "" && !model.IsCanary(t) && !model.Standby(t) &&
+				scheduler().FitsElsewhere(service, t) {
+				p.Changes = append(p.Changes, request(t, model.AnyNode))
+			}
+		}
+	}
+	for t := range v.State.Tasks() {
+		if model.MoveTo(t) == model.AnyNode && t.GetDesiredState() <= api.TaskState_RUNNING && !misplaced[t.GetId()] {
+			p.Changes = append(p.Changes, request(t, ""))
+		}
+	}
+	return p
+}

@@ -1,0 +1,68 @@
+package orch
+
+import (
+	"iter"
+	"time"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/model"
+)
+
+// This file decides how long the tasks of a drained node keep running. Until then, they move (see move.go).
+
+const (
+	// drainLimit bounds the pacing of a drain that was requested as in Docker, because scripts rely on its timing.
+	drainLimit = 2 * time.Minute
+	// unplacedLimit is how long such a drain keeps a task whose replacement has no node.
+	unplacedLimit = 10 * time.Second
+)
+
+func (w *work) nodeDrained(i *item) bool {
+	return w.Nodes[i.GetNodeId()].GetSpec().GetAvailability() == api.NodeSpec_DRAIN
+}
+
+// paced reports whether a task on a drained node keeps running for now. Only ready tasks do.
+func (w *work) paced(i *item) bool {
+	n, spec := w.Nodes[i.GetNodeId()], w.service.GetSpec()
+	switch drain := model.DrainOf(n); {
+	case n.GetStatus().GetState() == api.NodeStatus_DOWN || !model.Ready(i.Task) || drain == model.DrainForced:
+		return false
+	case drain == model.DrainPaced:
+		return true
+	case spec.GetReplicated() == nil || !model.MovesStartFirst(spec) && model.MinReady(spec.GetAnnotations()) == 0:
+		return false
+	}
+	since, ok := w.DrainSince[n.GetId()]
+	if !ok {
+		since = w.Began
+	}
+	return !w.due(since.Add(drainLimit))
+}
+
+// drainGivesUp reports whether a task stops although no node accepts its replacement.
+func (w *work) drainGivesUp(from, to *item) bool {
+	return w.nodeDrained(from) && model.DrainOf(w.Nodes[from.GetNodeId()]) == "" &&
+		model.MinReady(w.service.GetSpec().GetAnnotations()) == 0 && w.due(w.heldSince(to).Add(unplacedLimit))
+}
+
+// Occupied reports whether a node with these tasks has one that global services outlast in a drain.
+func Occupied(tasks iter.Seq[*api.Task]) bool {
+	for t := range tasks {
+		if model.HoldsResources(t) && (t.GetSlot() != 0 || t.GetJobIteration() != nil) {
+			return true
+		}
+	}
+	return false
+}
+
+// drainGlobal stops the task of a global service on a drained node. In a paced drain it stops last, since the other
+// tasks may need it for their logs or their traffic.
+func (w *work) drainGlobal(s *slot) {
+	for _, i := range s.live() {
+		if w.paced(i) && w.Occupied != nil && w.Occupied(s.node) {
+			w.note(i.GetId(), "%sit stops after the node's other tasks", MoveNote)
+		} else {
+			w.desire(i, api.TaskState_SHUTDOWN)
+		}
+	}
+}

@@ -1,0 +1,54 @@
+package sched
+
+import (
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/affinity"
+	"github.com/skep-dev/skep/internal/core/model"
+)
+
+// Affinity returns the rules that were last set.
+func (s *State) Affinity() affinity.Rules { return s.affinity }
+
+// SetAffinity sets which services run with, or apart from, which others. Pending tasks are retried.
+func (s *State) SetAffinity(rules affinity.Rules) {
+	s.affinity = rules
+	s.tryAll()
+}
+
+// affinities rejects the nodes that lack a service that the task is to run with, or have one that it is to avoid. A
+// task that is stopping no longer attracts others, but still repels them.
+func (s *State) affinities(t *api.Task) []filter {
+	var out []filter
+	rule := s.affinity[t.GetServiceId()]
+	for _, p := range rule.With {
+		reason := plural("service " + p.Name + " (label " + model.WithLabel + ") has no task on %s")
+		if p.ID == "" {
+			reason = func(int) string {
+				return "service " + p.Name + " (label " + model.WithLabel + ") does not exist in this stack"
+			}
+		}
+		out = append(out, filter{"With", reason, func(n *node) bool { return p.ID != "" && n.byService[p.ID] > 0 }})
+	}
+	for _, p := range rule.Apart {
+		if p.ID == "" {
+			continue
+		}
+		service, theirs, own := "service "+p.Name+" (label "+model.ApartLabel+")", s.dataNodes(p.ID), s.dataNodes(t.GetServiceId())
+		out = append(out,
+			filter{"Apart", plural(service + " has a task on %s"), func(n *node) bool { return n.byService[p.ID]+n.stopping[p.ID] == 0 }},
+			// Otherwise a pending task would take the node during a restart of the other, and lock it out of its data.
+			filter{"Apart", plural(service + " has its data on %s"), func(n *node) bool { return !theirs[n.GetId()] || own[n.GetId()] }})
+	}
+	return out
+}
+
+// dataNodes returns the IDs of the nodes that the slots of a service return to for their data.
+func (s *State) dataNodes(service string) map[string]bool {
+	nodes := map[string]bool{}
+	for at, t := range s.homes {
+		if at.service == service && (model.Stays(t.GetServiceAnnotations()) || model.HasLocalVolume(t.GetSpec())) {
+			nodes[t.GetNodeId()] = true
+		}
+	}
+	return nodes
+}
