@@ -201,10 +201,17 @@ func simulatedWorker(t *testing.T, host *harness.ExternalHost, name string) *cli
 		}
 		return used
 	}
+	data, exec := filepath.Join(dir, "data"), filepath.Join(dir, "exec")
+	release, err := node.Lock(data, exec)
+	if err != nil {
+		t.Fatal(err)
+	}
 	done := make(chan error, 1)
 	go func() {
+		defer release()
+		defer listener.Close()
 		done <- node.Run(t.Context(), node.Config{
-			DataRoot: filepath.Join(dir, "data"), ExecRoot: filepath.Join(dir, "exec"), Listeners: []net.Listener{listener},
+			DataRoot: data, ExecRoot: exec, Listeners: []net.Listener{listener},
 			Network: lanNetwork(host.NetNS), AdvertiseAddr: host.Addr.String(), Hostname: name, Version: "0.0.0+bench",
 			Engine: engine, CPUSeconds: cpu, Log: slog.New(slog.DiscardHandler),
 		})

@@ -191,6 +191,9 @@ func TestWake(t *testing.T) {
 		if text := r.problems("route-without-task"); text != "" {
 			r.Errorf("status reports %q", text)
 		}
+		if text := health.ExplainRoute(health.Input{State: r.state.View()}, "web.test", "", time.Now()).String(); strings.Contains(text, "503") {
+			r.Errorf("the route is explained as %s", text)
+		}
 		r.scaler.Awaited("worker", []string{r.id})
 		r.want(0)
 		r.scaler.Awaited("router", []string{r.id})

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/autoscale"
 	"github.com/skep-dev/skep/internal/core/certs"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/routes"
@@ -127,6 +128,8 @@ func whyNoRoute(settings *skepv1.HTTPSSettings, sites []routes.Site, host, path 
 func (e *evaluation) backendNotes(site routes.Site, info *skepv1.RouteInfo) []string {
 	v := e.service(site.Service)
 	switch {
+	case autoscale.Asleep(site.Service):
+		return []string{"the service is scaled to zero: the router holds the next request until a task is ready"}
 	case v.GetRunning() == 0:
 		return append([]string{"the router responds with 503: " + noTaskText(v)}, v.notes()...)
 	case info.GetReady() < info.GetDesired():
