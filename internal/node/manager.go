@@ -28,6 +28,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/copier"
 	"github.com/skep-dev/skep/internal/control/dispatcher"
 	"github.com/skep-dev/skep/internal/control/features"
+	"github.com/skep-dev/skep/internal/control/follower"
 	"github.com/skep-dev/skep/internal/control/insight"
 	"github.com/skep-dev/skep/internal/control/load"
 	"github.com/skep-dev/skep/internal/control/logbroker"
@@ -172,6 +173,7 @@ func (r *managerRole) register(m *member) {
 		State: r.replica, Problems: status.Problems, NodeID: m.creds.NodeID(), Clock: m.cfg.Clock, Log: r.log, Registerer: registerer,
 		HasLeader: func() bool { _, _, ok := r.replica.Leader(); return ok },
 	})
+	tags := follower.New(follower.Config{State: r.replica, Registry: m.cfg.Engine, Clock: m.cfg.Clock, Log: r.log, Registerer: registerer})
 	peers := ca.NewPeers(ca.PeersConfig{State: r.replica, Members: r.replica.Members, Asked: m.recordAsked, Log: r.log})
 	usage := sampler.New(sampler.Config{State: r.replica, Ask: r.askUsage, Registerer: registerer})
 	scaler := autoscaler.New(autoscaler.Config{State: r.replica, Rounds: usage.Rounds(), Log: r.log, Registerer: registerer})
@@ -207,7 +209,7 @@ func (r *managerRole) register(m *member) {
 	}
 	r.lead = []func(context.Context) error{
 		leader.RunTerm, dispatch.Run, authority.Run, broker.Run, tunnels.Run, images.Run, status.Run, https.Run,
-		usage.Run, scaler.Run, jobs.Run, r.notifier.Run, stackrollback.Controller{State: r.replica, Log: r.log}.Run,
+		usage.Run, scaler.Run, jobs.Run, r.notifier.Run, tags.Run, stackrollback.Controller{State: r.replica, Log: r.log}.Run,
 	}
 }
 

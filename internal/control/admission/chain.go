@@ -25,6 +25,7 @@ func chain() []check {
 		eachService(checkJob),
 		eachService(checkMoves),
 		eachEvent(checkDrain),
+		eachService(checkFollow),
 		eachEvent(checkNetPolicy),
 		eachService(checkReservedPorts),
 		checkRoutes,

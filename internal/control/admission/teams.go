@@ -8,6 +8,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/control/scope"
+	"github.com/skep-dev/skep/internal/core/follow"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/policy"
 	"github.com/skep-dev/skep/internal/core/stackname"
@@ -15,11 +16,14 @@ import (
 	"github.com/skep-dev/skep/internal/core/teams"
 )
 
-// Complete changes a spec to what is stored for the caller: with its team's task limits, and without the DNS names of
-// other stacks. old is nil for a new service.
+// Complete changes a spec to what is stored for the caller: with its team's task limits and the image that it has
+// followed its tag to, and without the DNS names of other stacks. old is nil for a new service.
 func Complete(ctx context.Context, s *store.Snapshot, old, spec *api.ServiceSpec) error {
 	if len(s.Policy().GetTeams()) > 0 {
 		teams.Of(s).FillLimits(old, spec)
+	}
+	if !IsRestoring(ctx) {
+		follow.KeepImage(old, spec)
 	}
 	return restrictNames(ctx, s, old, spec)
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/features/quotas"
 	"github.com/skep-dev/skep/internal/control/preview"
 	"github.com/skep-dev/skep/internal/control/txn"
+	"github.com/skep-dev/skep/internal/core/follow"
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/runs"
@@ -93,7 +94,8 @@ func waiting(t *api.Task) bool {
 func notes(s *store.Snapshot, service *api.Service, lacking map[string]bool, observed *skepv1.Observations) []string {
 	list := health.Notes(health.Input{State: s, Observed: observed}, service, nowOf(observed))
 	return slices.Concat(list, canaryNotes(s, service), moveNotes(s, service, nowOf(observed)),
-		runs.Notes(s, service), quotas.Notes(s, service), defaults.Notes(s, service), policies.Notes(s, service),
+		runs.Notes(s, service), follow.Notes(s, service, nowOf(observed)),
+		quotas.Notes(s, service), defaults.Notes(s, service), policies.Notes(s, service),
 		routeNotes(s, service), machineNotes(s, service, lacking))
 }
 

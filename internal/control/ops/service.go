@@ -109,9 +109,7 @@ func (o *Ops) UpdateService(ctx context.Context, req *api.UpdateServiceRequest) 
 			return err
 		}
 		updated = model.Clone(old)
-		if !versions.OnlyRanSince(old, version) {
-			updated.Meta = withVersion(old.GetMeta(), version)
-		}
+		updated.Meta = withVersion(old.GetMeta(), version)
 		switch {
 		case req.GetRollback() == api.UpdateServiceRequest_PREVIOUS:
 			if err := versions.RollBack(tx, updated); err != nil {

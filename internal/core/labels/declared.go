@@ -10,6 +10,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/affinity"
 	"github.com/skep-dev/skep/internal/core/apigrant"
 	"github.com/skep-dev/skep/internal/core/autoscale"
+	"github.com/skep-dev/skep/internal/core/follow"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/netmap"
@@ -84,6 +85,7 @@ func All() []Label {
 		{model.ApartLabel, service, "list of services", checkAffinity},
 		{model.CanaryLabel, service, "`N`, `N%` or `all`, then optionally `promote=TIME` and `share=N%`", checkCanary},
 		{model.RollbackLabel, service, "`stack`", checkRollback},
+		{model.FollowLabel, service, "cron expression, such as `0 4 * * *`", checkFollow},
 		{model.RelabelLabel, service, "list of `TARGET:z` or `TARGET:Z`", checkRelabel},
 		{model.ClosedLabel, network, "`true`, `false`", checkBool},
 		{model.SharedLabel, network, "`true`, `false`", checkBool},
@@ -202,6 +204,8 @@ func checkRollback(key, value, _ string) error {
 	}
 	return nil
 }
+
+func checkFollow(_, value, _ string) error { return follow.CheckLabel(value) }
 
 func checkRelabel(_, value, _ string) error {
 	_, err := model.ReadRelabel(value)

@@ -93,7 +93,7 @@ func Levels() []LevelSpec {
 			Settings: []protoreflect.FullName{"skep.v1.SwarmPolicy.hosts"},
 		},
 		{
-			Level: LevelWorkloads, Since: "0.10.0", Kinds: []string{JobKind, NotifyKind},
+			Level: LevelWorkloads, Since: "0.10.0", Kinds: []string{JobKind, NotifyKind, FollowKind},
 			Settings: []protoreflect.FullName{"skep.v1.StackHistory.rollback"},
 		},
 	}

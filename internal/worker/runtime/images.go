@@ -40,6 +40,8 @@ type ImageEditor interface {
 	Push(ctx context.Context, ref, platform string, auth *registry.AuthConfig, progress func(Progress)) error
 	// Distribution asks the registry for a reference's descriptor and platforms.
 	Distribution(ctx context.Context, ref string, auth *registry.AuthConfig) (*registry.DistributionInspect, error)
+	// Digest asks the registry which digest a reference names. It uses HEAD, which registries do not count as a pull.
+	Digest(ctx context.Context, ref string, auth *registry.AuthConfig) (string, error)
 }
 
 // Registries covers the registry operations other than transferring a single image.

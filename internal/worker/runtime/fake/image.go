@@ -441,6 +441,15 @@ func (e *Engine) Push(_ context.Context, ref, _ string, _ *registry.AuthConfig, 
 	return nil
 }
 
+// Digest implements runtime.ImageEditor.
+func (e *Engine) Digest(ctx context.Context, ref string, auth *registry.AuthConfig) (string, error) {
+	found, err := e.Distribution(ctx, ref, auth)
+	if err != nil {
+		return "", err
+	}
+	return found.Descriptor.Digest.String(), nil
+}
+
 // Distribution implements runtime.ImageEditor.
 func (e *Engine) Distribution(_ context.Context, ref string, _ *registry.AuthConfig) (*registry.DistributionInspect, error) {
 	e.mu.Lock()

@@ -67,6 +67,19 @@ func withoutNotFoundSuffix(err error) error {
 	return errors.New(strings.TrimSuffix(err.Error(), ": not found"))
 }
 
+// Digest implements runtime.ImageEditor.
+func (s *Store) Digest(ctx context.Context, ref string, auth *registry.AuthConfig) (string, error) {
+	named, err := reference.ParseDockerRef(ref)
+	if err != nil {
+		return "", model.Errorf(model.Invalid, "invalid reference format: %w", err)
+	}
+	_, target, err := s.cfg.Registries.Resolver(ctx, named, auth).Resolve(ctx, named.String())
+	if err != nil {
+		return "", registryError(named, err)
+	}
+	return target.Digest.String(), nil
+}
+
 // Distribution implements runtime.ImageEditor.
 func (s *Store) Distribution(ctx context.Context, ref string, auth *registry.AuthConfig) (*registry.DistributionInspect, error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute) // a registry that is slow is not absent

@@ -1,0 +1,192 @@
+package follower
+
+import (
+	"context"
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/sha256"
+	"crypto/x509"
+	"encoding/base64"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"log/slog"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/moby/moby/api/types/registry"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/control/replica"
+	"github.com/skep-dev/skep/internal/core/follow"
+	"github.com/skep-dev/skep/internal/core/health"
+	"github.com/skep-dev/skep/internal/core/history"
+	"github.com/skep-dev/skep/internal/core/logins"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/trust"
+	"github.com/skep-dev/skep/internal/sim/fixture"
+)
+
+const tag = "registry.example/web:stable"
+
+func digest(n int) string { return fmt.Sprintf("sha256:%064x", n) }
+
+// swarm is a state with a follower and its registry.
+type swarm struct {
+	t     *testing.T
+	state *replica.Memory
+
+	mu         sync.Mutex
+	digest     string
+	err        error
+	signatures []*skepv1.ImageSignature
+	asked      map[string]int // by user
+}
+
+func (w *swarm) Digest(_ context.Context, _ string, auth *registry.AuthConfig) (string, error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if auth == nil {
+		auth = new(registry.AuthConfig)
+	}
+	w.asked[auth.Username]++
+	return w.digest, w.err
+}
+
+func (w *swarm) Signatures(context.Context, string, *registry.AuthConfig) ([]*skepv1.ImageSignature, error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.signatures, nil
+}
+
+// hour changes the registry, and lets one check pass.
+func (w *swarm) hour(change func()) {
+	w.mu.Lock()
+	w.asked = map[string]int{}
+	change()
+	w.mu.Unlock()
+	time.Sleep(time.Hour)
+	synctest.Wait()
+}
+
+func (w *swarm) write(fn func(*store.Tx) error) {
+	w.t.Helper()
+	if _, err := w.state.Update(w.t.Context(), fn); err != nil {
+		w.t.Fatal(err)
+	}
+}
+
+// want checks the digest of a service, and the text of its problem.
+func (w *swarm) want(name string, n int, problem string) {
+	w.t.Helper()
+	s := w.state.View()
+	if got := s.Service(name).GetSpec().GetTask().GetContainer().GetImage(); got != tag+"@"+digest(n) {
+		w.t.Errorf("service %s has the image %s, want number %d", name, got, n)
+	}
+	var got string
+	for _, p := range health.Evaluate(health.Input{State: s}, time.Now()).GetDetails() {
+		if p.GetCode() == "follow-failed" {
+			got += p.GetText()
+		}
+	}
+	if !strings.Contains(got, problem) || problem == "" && got != "" {
+		w.t.Errorf("the problem is %q, want %q", got, problem)
+	}
+}
+
+func newSwarm(t *testing.T, names ...string) *swarm {
+	t.Helper()
+	w := &swarm{t: t, state: fixture.NewState(t, fixture.Cluster()), digest: digest(1)}
+	fixture.RaiseLevel(t, w.state, model.LevelWorkloads)
+	go func() {
+		if err := New(Config{State: w.state, Registry: w, Log: slog.New(slog.DiscardHandler)}).Run(t.Context()); err != nil {
+			t.Error(err)
+		}
+	}()
+	for _, name := range names {
+		time.Sleep(7 * time.Second)
+		w.write(func(tx *store.Tx) error {
+			return tx.Create(fixture.Service(name, name, fixture.WithLabel(model.FollowLabel, "@every 1h"),
+				fixture.WithContainer(func(c *api.ContainerSpec) { c.Image = tag + "@" + digest(1) })))
+		})
+	}
+	return w
+}
+
+func TestOneRequestForEachImageAndLogin(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		names := []string{"blog_web"}
+		for i := range 50 {
+			names = append(names, fmt.Sprint("shop_web", i))
+		}
+		w := newSwarm(t, names...)
+		w.write(func(tx *store.Tx) error {
+			return logins.Put(tx, rand.Reader, &skepv1.RegistryLogin{Registry: "registry.example", Username: "bert", Password: "p", Stack: "blog"})
+		})
+		w.hour(func() { w.digest = digest(2) })
+		if got := fmt.Sprint(w.asked); got != "map[:1 bert:1]" {
+			t.Errorf("requests by user: %s", got)
+		}
+		for _, name := range names {
+			w.want(name, 2, "")
+		}
+		if who := history.Of(w.state.View(), "blog_web")[0].Who; who != follow.Author {
+			t.Errorf("the revision is by %q", who)
+		}
+		w.write(func(tx *store.Tx) error { return tx.Remove(model.Services, "blog_web") })
+		if synctest.Wait(); follow.Records().Get(w.state.View(), "blog_web") != nil {
+			t.Error("the record of a removed service is kept")
+		}
+	})
+}
+
+func TestErrorsChangeNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newSwarm(t, "web")
+		w.hour(func() { w.digest, w.err = digest(2), errors.New("toomanyrequests") })
+		w.want("web", 1, "toomanyrequests")
+		if w.asked[""] != 1 {
+			t.Errorf("%d requests in an hour", w.asked[""])
+		}
+		w.hour(func() { w.err = nil })
+		w.want("web", 2, "")
+	})
+}
+
+func TestSignaturesAreRequired(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		must := func(err error) {
+			t.Helper()
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+		must(err)
+		der, err := x509.MarshalPKIXPublicKey(key.Public())
+		must(err)
+		keys, err := trust.ParseKeys("ci", pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: der}))
+		must(err)
+		payload := fmt.Appendf(nil, `{"critical":{"type":"cosign container image signature","image":{"docker-manifest-digest":%q}}}`, digest(2))
+		sum := sha256.Sum256(payload)
+		signed, err := ecdsa.SignASN1(rand.Reader, key, sum[:])
+		must(err)
+		signature, err := trust.ParseSimple(payload, base64.StdEncoding.EncodeToString(signed))
+		must(err)
+
+		w := newSwarm(t, "web")
+		w.write(func(tx *store.Tx) error {
+			return trust.SetRules(tx, rand.Reader, []*skepv1.TrustRule{{Images: "registry.example/web", Keys: keys}})
+		})
+		w.hour(func() { w.digest = digest(2) })
+		w.want("web", 1, "the update was refused")
+		w.hour(func() { w.signatures = []*skepv1.ImageSignature{signature} })
+		w.want("web", 2, "")
+	})
+}

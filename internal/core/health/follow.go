@@ -1,0 +1,24 @@
+package health
+
+import (
+	"time"
+
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/follow"
+)
+
+// followProblems reports the services whose last attempt to follow their tag failed.
+func followProblems(e *evaluation) []*skepv1.Problem {
+	var failed Groups
+	for _, v := range e.services {
+		if !follow.Follows(v.record.GetSpec()) {
+			continue
+		}
+		if why := follow.Records().Get(e.State.Whole(), v.GetId()).GetError(); why != "" {
+			failed.Add(why, v.GetName(), time.Time{})
+		}
+	}
+	return failed.Problems(Type{"follow-failed", Soon, OfServices}, func(why string, names []string) *skepv1.Problem {
+		return &skepv1.Problem{Text: subject("service", names) + " cannot follow the image tag: " + why, Command: "skep explain " + names[0]}
+	})
+}
