@@ -3,7 +3,6 @@ package moves
 import (
 	"fmt"
 	"strings"
-	"sync"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/affinity"
@@ -89,15 +88,20 @@ func nodesOf(s *store.Snapshot, serviceID string) (nodes map[string]bool, ready 
 func enforceAffinity(v View) model.Plan {
 	var p model.Plan
 	rules := affinity.Of(v.State)
-	scheduler := sync.OnceValue(func() *sched.State { return v.Scheduler(v.State.Whole().Tasks()) })
+	var scheduler *sched.State // built only if a task is misplaced
 	misplaced := map[string]bool{}
 	for service := range v.State.Services() {
 		for _, found := range Violations(v.State, rules, service) {
 			t := found.Task
 			misplaced[t.GetId()] = true
 			// The orchestrator replaces canaries and standby tasks soon enough.
-			if found.Fixed == "" && !found.yields && model.MoveTo(t) == "" && !model.IsCanary(t) && !model.Standby(t) &&
-				scheduler().FitsElsewhere(service, t) {
+			if found.Fixed != "" || found.yields || model.MoveTo(t) != "" || model.IsCanary(t) || model.Standby(t) {
+				continue
+			}
+			if scheduler == nil {
+				scheduler = v.Scheduler(v.State.Whole().Tasks())
+			}
+			if scheduler.FitsElsewhere(service, t) {
 				p.Changes = append(p.Changes, request(t, model.AnyNode))
 			}
 		}
