@@ -97,12 +97,14 @@ func (w *work) runCanaries(slots []*slot) (ended bool) {
 	}
 	want := w.canary.Of(len(slots))
 	obstacle := w.addCanaries(slots, want)
-	ready, since := 0, w.Began
+	ready, since, observed := 0, w.Began, true
 	for _, s := range slots {
 		switch {
 		case s.canary == nil:
 		case model.Ready(s.canary.Task):
-			ready, since = ready+1, later(since, w.changed(s.canary))
+			node := s.canary.GetNodeId()
+			ready, since = ready+1, later(since, later(w.changed(s.canary), w.nodeSince(node)))
+			observed = observed && w.Nodes[node].GetStatus().GetState() == api.NodeStatus_READY
 		case obstacle == "" && s.canary.GetStatus().GetErr() != "":
 			obstacle = "a canary is " + progress(s.canary)
 		}
@@ -113,6 +115,8 @@ func (w *work) runCanaries(slots []*slot) (ended bool) {
 		details = append(details, obstacle)
 	case w.canary.Promote == 0:
 		details = append(details, model.AwaitingPromotion)
+	case !observed: // the canary may have failed since its node last reported
+		details = append(details, "waiting for a canary's node to report")
 	case w.due(end):
 		w.setMessage(model.CanaryPromoted)
 		return true

@@ -528,7 +528,7 @@ func (w *world) editNode(id string, f func(*api.Node)) {
 	w.version++
 	n := model.Clone(w.nodes[id])
 	f(n)
-	if Lost(n) != Lost(w.nodes[id]) {
+	if n.GetStatus().GetState() != w.nodes[id].GetStatus().GetState() || Held(n) != Held(w.nodes[id]) {
 		w.nodeSince[id] = w.own()
 	}
 	if n.GetSpec().GetAvailability() != w.nodes[id].GetSpec().GetAvailability() {
