@@ -175,8 +175,12 @@ func TestManagerWithoutLeader(t *testing.T) {
 			d      time.Duration
 			want   string
 		}{
-			{false, 55 * time.Second, ""}, {true, time.Hour, ""}, {false, time.Hour, "no leader for a minute"},
-			{true, 30 * time.Second, ""}, {false, time.Hour, ""}, {true, time.Hour, "has a leader again"},
+			{false, 55 * time.Second, ""},
+			{true, time.Hour, ""},
+			{false, time.Hour, "no leader for a minute"},
+			{true, 30 * time.Second, ""},
+			{false, time.Hour, ""},
+			{true, time.Hour, "has a leader again"},
 		} {
 			w.hasLeader.Store(step.leader)
 			time.Sleep(step.d)

@@ -29,6 +29,7 @@ func oracle(zone *time.Location, from, to time.Time, hourly bool, match func(loc
 }
 
 func TestCalendar(t *testing.T) {
+	t.Parallel()
 	at := func(hour, minute int) func(time.Time) bool {
 		return func(l time.Time) bool { return l.Hour() == hour && l.Minute() == minute }
 	}
@@ -103,7 +104,7 @@ func TestRefusals(t *testing.T) {
 		"CRON_TZ=Mars/Base 0 0 * * *":  `unknown time zone "Mars/Base"`,
 		"TZ=Local @daily":              "unknown time zone",
 		"CRON_TZ=UTC":                  "0 fields",
-		"TZ=UTC TZ=UTC * * * * *":      `the second "TZ=UTC"`,
+		"CRON_TZ=UTC TZ=UTC * * * * *": `the second "TZ=UTC"`,
 		"CRON_TZ=Asia/Tokyo 0 0 * * 9": "day of the week",
 	} {
 		if _, err := Parse(text, ""); err == nil || !strings.Contains(err.Error(), want) {

@@ -272,7 +272,7 @@ func (d *decision) schedule() {
 
 // queue queues a run that is due, unless it is too late or the overlap rule omits it.
 func (d *decision) queue(due, clock time.Time) {
-	why := ""
+	var why string
 	switch run := InProgress(d.Record); {
 	case clock.Sub(due) > d.settings.late:
 		why = fmt.Sprintf("it could not start within %s (%s)", d.settings.late, LateLabel)

@@ -47,7 +47,8 @@ const (
 	// swarm's state; a handler that reads anything else must filter it itself, see [VisibilityOf].
 	Filtered
 	// OwnContainers routes operate inside a container. Scoped operators may call them for their own tasks, whatever Role
-	// says: they can already run any program with the scope's secrets.
+	// says: they can already run any program with the scope's secrets. A route that names a service instead leaves the
+	// scope to the leader, as for Filtered.
 	OwnContainers
 )
 

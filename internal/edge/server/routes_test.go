@@ -63,8 +63,8 @@ func TestRouteDeclarations(t *testing.T) {
 			t.Errorf("%s has a summary for the audit log, but is not audited", route.Pattern)
 		}
 		if route.Scope == httpapi.OwnContainers && !strings.HasPrefix(route.Path(), "/containers/{") &&
-			!strings.HasPrefix(route.Path(), "/exec/{") {
-			t.Errorf("%s names no container whose scope could be checked", route.Pattern)
+			!strings.HasPrefix(route.Path(), "/exec/{") && !strings.HasPrefix(route.Path(), "/skep/v1/services/{") {
+			t.Errorf("%s names no container or service whose scope could be checked", route.Pattern)
 		}
 	}
 }

@@ -248,7 +248,7 @@ func (t *stackTrial) asks(name string) bool {
 func (t *stackTrial) others(action string) {
 	for s := range t.before.Services() {
 		a := s.GetSpec().GetAnnotations()
-		if stackname.FromLabel(a) != t.stack || t.asks(a.GetName()) {
+		if stackname.FromLabel(a) != t.stack || t.asks(a.GetName()) || model.OneOffOf(a) != "" {
 			continue
 		}
 		if slices.Contains(t.inactive, a.GetName()) {

@@ -93,3 +93,15 @@ func TestBoundPortNeedsNewManagers(t *testing.T) {
 		t.Errorf("got %v, and %d services", err, len(f.Services))
 	}
 }
+
+// TestWorkloadLabelsNeedNewManagers: an older manager would store the labels and ignore them.
+func TestWorkloadLabelsNeedNewManagers(t *testing.T) {
+	f, host := fakeswarm.Start(t)
+	for _, label := range []string{"skep.schedule", "skep.canary", "skep.schedule.zone"} {
+		file := clitest.WriteCompose(t, "name: s\nservices: {db: {image: x, deploy: {labels: {"+label+": '1'}}}}\n")
+		if _, err := clitest.Run(t, host, "deploy", "--resolve-image=never", file); err == nil ||
+			!strings.Contains(err.Error(), "would ignore the label "+label+": upgrade it to Skep 0.10.0") || len(f.Services) != 0 {
+			t.Errorf("got %v, and %d services", err, len(f.Services))
+		}
+	}
+}

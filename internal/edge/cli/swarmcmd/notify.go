@@ -78,7 +78,8 @@ swarm is silent.`,
 			if err := notify.Check(t); err != nil {
 				return err
 			}
-			if _, err := cmdutil.Call(c.Context(), a, cmdutil.With((*skepclient.Client).AddTarget, &skepv1.AddTargetRequest{Target: t})); err != nil {
+			request := cmdutil.With((*skepclient.Client).AddTarget, &skepv1.AddTargetRequest{Target: t})
+			if _, err := cmdutil.Call(c.Context(), a, request); err != nil {
 				return err
 			}
 			if a.JSON {
