@@ -14,8 +14,9 @@ import (
 // labelProblems reports invalid label values that an older version has stored.
 func labelProblems(e *evaluation) []*skepv1.Problem {
 	var services Groups
+	var checker labels.Checker
 	for _, v := range e.services {
-		for _, bad := range labels.BadValues(labels.Service, v.record.GetSpec().GetAnnotations()) {
+		for _, bad := range checker.BadValues(labels.Service, v.record.GetSpec().GetAnnotations()) {
 			services.Add(bad.Text, v.GetName(), time.Time{})
 		}
 	}

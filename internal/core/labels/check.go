@@ -21,14 +21,34 @@ type BadValue struct {
 
 // BadValues returns the labels of an object that have invalid values, sorted by key. For a stored service, pass
 // Service and the annotations of its spec.
-func BadValues(on Object, a *api.Annotations) []BadValue {
+func BadValues(on Object, a *api.Annotations) []BadValue { return new(Checker).BadValues(on, a) }
+
+// Checker finds the bad values of many objects, and checks each distinct value once. The zero value is ready to use.
+type Checker struct {
+	declared []Label
+	results  map[checked]error
+}
+
+type checked struct{ key, value, stack string }
+
+// BadValues is like the function BadValues.
+func (c *Checker) BadValues(on Object, a *api.Annotations) []BadValue {
 	var out []BadValue
 	for _, key := range ownKeys(a.GetLabels()) {
-		l, known := find(key)
+		if c.declared == nil {
+			c.declared, c.results = All(), map[checked]error{}
+		}
+		l, known := findIn(c.declared, key)
 		if !known || l.check == nil || !slices.Contains(l.On, on) {
 			continue
 		}
-		if err := l.check(key, a.GetLabels()[key], stackname.OfService(a)); err != nil {
+		input := checked{key, a.GetLabels()[key], stackname.OfService(a)}
+		err, done := c.results[input]
+		if !done {
+			err = l.check(key, input.value, input.stack)
+			c.results[input] = err
+		}
+		if err != nil {
 			out = append(out, BadValue{key, err.Error()})
 		}
 	}
@@ -108,8 +128,10 @@ func ownKeys(labels map[string]string) []string {
 }
 
 // find returns the declaration of a label.
-func find(key string) (Label, bool) {
-	for _, l := range All() {
+func find(key string) (Label, bool) { return findIn(All(), key) }
+
+func findIn(declared []Label, key string) (Label, bool) {
+	for _, l := range declared {
 		if l.Key == key || strings.HasSuffix(l.Key, ".") && strings.HasPrefix(key, l.Key) {
 			return l, true
 		}
