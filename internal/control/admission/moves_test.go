@@ -18,17 +18,17 @@ func TestLabelsThatContradictTheirService(t *testing.T) {
 		c.Mounts = []*api.Mount{{Type: api.Mount_VOLUME, Source: "data", Target: "/data"}}
 	})
 	for want, edits := range map[string][]edit{
-		"":                                  {canary, volume, startFirst},
-		"would write to the same volume":    {canary, volume},
-		"skep.fence forbids":                {canary, fixture.WithLabel(model.FenceLabel, "true")},
-		"skep.stay protects":                {canary, fixture.WithLabel(model.StayLabel, "true")},
-		"a port in host mode":               {canary, fixture.WithPorts(fixture.Port(api.PortConfig_HOST, 8080, 80))},
-		"only to replicated services":       {fixture.WithLabel(model.MinReadyLabel, "1"), global},
-		"share=5% in label":                 {fixture.WithLabel(model.CanaryLabel, "1, share=5%")},
-		"would never move a task":           {fixture.WithLabel(model.RebalanceLabel, "true"), volume},
-		"only to the services of a stack":   {fixture.WithLabel(model.RollbackLabel, "stack")},
-		"do not apply to a global service":  {fixture.WithLabel(model.ApartLabel, "db"), global},
-		`"shop/db" is not the name`:         {fixture.WithLabel(model.WithLabel, "shop/db")},
+		"":                                    {canary, volume, startFirst},
+		"would write to the same volume":      {canary, volume},
+		"skep.fence forbids":                  {canary, fixture.WithLabel(model.FenceLabel, "true")},
+		"skep.stay protects":                  {canary, fixture.WithLabel(model.StayLabel, "true")},
+		"a port in host mode":                 {canary, fixture.WithPorts(fixture.Port(api.PortConfig_HOST, 8080, 80))},
+		"only to replicated services":         {fixture.WithLabel(model.MinReadyLabel, "1"), global},
+		"share=5% in label":                   {fixture.WithLabel(model.CanaryLabel, "1, share=5%")},
+		"would never move a task":             {fixture.WithLabel(model.RebalanceLabel, "true"), volume},
+		"only to the services of a stack":     {fixture.WithLabel(model.RollbackLabel, "stack")},
+		"do not apply to a global service":    {fixture.WithLabel(model.ApartLabel, "db"), global},
+		`"shop/db" is not the name`:           {fixture.WithLabel(model.WithLabel, "shop/db")},
 		"skep.min-ready=50% must be a number": {fixture.WithLabel(model.MinReadyLabel, "50%")},
 	} {
 		o, state := fixture.NewOps(t, nil, fixture.Cluster())

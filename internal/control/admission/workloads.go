@@ -17,14 +17,18 @@ func AwaitWorkloads(ctx context.Context, state replica.State, a *api.Annotations
 	}
 }
 
-// checkWorkloadLevel refuses new and changed labels that an older leader would ignore.
 func checkWorkloadLevel(ctx context.Context, s *store.Snapshot, old, service *api.Service) error {
 	if restores(ctx, service) {
 		return nil
 	}
-	a := service.GetSpec().GetAnnotations()
+	return CheckWorkloadLevel(s, old.GetSpec(), service.GetSpec())
+}
+
+// CheckWorkloadLevel refuses new and changed labels that an older leader would ignore. old is nil for a new service.
+func CheckWorkloadLevel(s *store.Snapshot, old, spec *api.ServiceSpec) error {
+	a := spec.GetAnnotations()
 	for _, key := range model.WorkloadLabels(a) {
-		if stored, had := old.GetSpec().GetAnnotations().GetLabels()[key]; !had || stored != a.GetLabels()[key] {
+		if stored, had := old.GetAnnotations().GetLabels()[key]; !had || stored != a.GetLabels()[key] {
 			return featurelevel.Require(s, model.LevelWorkloads, "the label "+key+" of service "+a.GetName())
 		}
 	}

@@ -30,7 +30,8 @@ type shop struct {
 func newShop(t *testing.T, names ...string) *shop {
 	t.Helper()
 	s := &shop{T: t}
-	s.ops, s.state = fixture.NewOps(t, nil, fixture.Cluster())
+	s.state = fixture.NewState(t, fixture.Cluster())
+	s.ops = ops.New(ops.Config{State: s.state})
 	fixture.RaiseLevel(t, s.state, model.LevelNewest)
 	for _, name := range names {
 		spec := fixture.Spec("shop_"+name, fixture.WithLabel(stackname.Label, "shop"))

@@ -199,14 +199,23 @@ func (a *API) createService(ctx context.Context, c api.ControlClient, w http.Res
 	return httpapi.WriteJSON(w, http.StatusCreated, swarm.ServiceCreateResponse{ID: resp.GetService().GetId(), Warnings: warnings})
 }
 
-// admitForOlder checks an operator's privileges locally while the swarm has managers before 0.5.0, which do not
-// check the caller when they lead.
+// admitForOlder makes the checks locally that an older manager would not make when it leads: those of labels that it
+// does not know and, before 0.5.0, those of an operator's privileges.
 func (a *API) admitForOlder(ctx context.Context, old, spec *api.ServiceSpec) error {
 	cursor, err := a.manager.Follow()
-	if err != nil || cursor.Snapshot().Allows(model.LevelPolicies) {
+	if err != nil || cursor.Snapshot().Allows(model.LevelWorkloads) {
 		return err
 	}
-	return admission.CheckPrivileges(ctx, cursor.Snapshot(), old, spec)
+	s := cursor.Snapshot()
+	if _, _, behind := model.CommonLevel(s.Nodes()); len(behind) > 0 { // otherwise the leader is about to raise the level
+		if err := admission.CheckWorkloadLevel(s, old, spec); err != nil {
+			return err
+		}
+	}
+	if s.Allows(model.LevelPolicies) {
+		return nil
+	}
+	return admission.CheckPrivileges(ctx, s, old, spec)
 }
 
 // awaitEndpoint returns once a new service has its ports and addresses, or after
