@@ -235,7 +235,7 @@ bench-router: build ## compare the HTTPS router with the traefik, caddy and ngin
 	$(GO) run ./bench/router -bin $(BIN)
 
 .PHONY: bench-workloads
-bench-workloads: deps build ## measure the reaction times of autoscaling and the leader's CPU use, in eight minutes (root)
+bench-workloads: deps build ## measure the reaction times of autoscaling and the leader's CPU use, in ten minutes (root)
 	SKEP_BENCH=1 $(GO) test -count=1 -timeout 30m -v -run '^TestBench' ./e2e/workloads
 
 .PHONY: bench-quick
@@ -244,7 +244,7 @@ bench-quick: deps build ## print the figures that regress most easily, in three 
 
 sim: ## simulate whole swarms with faults for FOR (default 30m of simulated time) from SEED (default: the clock)
 	@seed=$(or $(SEED),$$(date +%s)); echo "seed $$seed"; \
-	$(GO) test -count=1 -timeout 45m ./internal/sim -run '^TestRandom(Safety)?$$' -seed $$seed -for $(or $(FOR),30m)
+	$(GO) test -count=1 -timeout 45m ./internal/sim -run '^TestRandom(Safety|Automation)?$$' -seed $$seed -for $(or $(FOR),30m)
 
 .PHONY: mutants
 mutants: ## revert each safety fix in turn, and check that the simulation detects it; 15 minutes

@@ -102,9 +102,11 @@ func (o *watcher) follow(ctx context.Context, m *machine, allowed map[[2]api.Tas
 		return err
 	}
 	defer conn.Close()
-	stream, err := api.NewWatchClient(conn).Watch(ctx, &api.WatchRequest{
-		Entries: []*api.WatchRequest_WatchEntry{{Kind: "task"}}, IncludeOldObject: true,
-	})
+	entries := []*api.WatchRequest_WatchEntry{{Kind: "task"}}
+	if o.others != nil {
+		entries = append(entries, &api.WatchRequest_WatchEntry{Kind: "service"}, &api.WatchRequest_WatchEntry{Kind: "node"})
+	}
+	stream, err := api.NewWatchClient(conn).Watch(ctx, &api.WatchRequest{Entries: entries, IncludeOldObject: true})
 	if err != nil {
 		return err
 	}
@@ -115,6 +117,9 @@ func (o *watcher) follow(ctx context.Context, m *machine, allowed map[[2]api.Tas
 		}
 		for _, e := range msg.GetEvents() {
 			o.task(m, e.GetOldObject().GetTask(), e.GetObject().GetTask(), allowed)
+			if o.others != nil {
+				o.others(e.GetOldObject(), e.GetObject())
+			}
 		}
 	}
 }
@@ -145,7 +150,7 @@ type running struct {
 	on                     *machine
 	service, task, slot    string
 	serviceName, container string
-	env                    []string
+	env, args              []string
 }
 
 // containers returns the running task containers on all machines.
@@ -164,7 +169,7 @@ func (w *world) containers() []running {
 			slot, _, _ := strings.Cut(strings.TrimPrefix(labels["com.docker.swarm.task.name"], labels["com.docker.swarm.service.name"]+"."), ".")
 			out = append(out, running{
 				on: m, service: labels["com.docker.swarm.service.id"], task: labels["com.docker.swarm.task.id"], slot: slot,
-				serviceName: labels["com.docker.swarm.service.name"], container: c.ID, env: c.Config.Env,
+				serviceName: labels["com.docker.swarm.service.name"], container: c.ID, env: c.Config.Env, args: c.Config.Cmd,
 			})
 		}
 	}

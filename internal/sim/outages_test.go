@@ -44,12 +44,15 @@ func (a *application) quorum() bool {
 	return len(slices.DeleteFunc(slices.Clone(a.machines[:3]), a.away)) >= 2
 }
 
-// playOutages plays one to three outages that begin within seconds of each other. The nodes that hold data are hit
-// more often than others.
+// playOutages plays outages that hit the nodes that hold data more often than others.
 func (a *application) playOutages() {
+	a.playOutagesOn(append(slices.Clone(a.machines), a.homes["db"].on, a.homes["cache"].on))
+}
+
+// playOutagesOn plays one to three outages that begin within seconds of each other.
+func (a *application) playOutagesOn(candidates []*machine) {
 	a.list = nil
 	for range 1 + a.dice.IntN(3) {
-		candidates := append(slices.Clone(a.machines), a.homes["db"].on, a.homes["cache"].on)
 		if m := candidates[a.dice.IntN(len(candidates))]; a.hit(m) == nil {
 			a.list = append(a.list, &outage{
 				m: m, kind: []string{cableCut, cableCut, daemonKilled, daemonPaused, powerCut, rebooted}[a.dice.IntN(6)],

@@ -25,6 +25,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 	"go.etcd.io/etcd/server/v3/storage/wal"
 
+	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/node"
 	"github.com/skep-dev/skep/internal/node/recovery"
@@ -66,6 +67,7 @@ type machine struct {
 	level model.Level
 	// keeper is nil on a machine that keeps no leases.
 	keeper agent.Leases
+	cpu    cpuMeter
 
 	// up reports whether the daemon runs; stop and done are set then.
 	up   atomic.Bool
@@ -150,7 +152,7 @@ func (m *machine) start() {
 			Listeners: []net.Listener{listen}, Network: m.w.net.Host(m.ip),
 			AdvertiseAddr: m.ip, ListenAddr: m.ip + ":2377",
 			Hostname: m.name, Version: cmp.Or(m.version, "0.0.0+sim"), Engine: m.engine, Log: m.log(), Clock: m.clock.now, Backups: m.backups,
-			Level: m.level, Leases: m.keeper,
+			Level: m.level, Leases: m.keeper, CPUSeconds: m.cpuSeconds,
 		})
 		release() // before done is signaled, since the next daemon may start immediately
 		done <- err
@@ -463,4 +465,6 @@ type watcher struct {
 	cancel context.CancelFunc
 	group  *sync.WaitGroup
 	faults *faults
+	// others is called with each change of a service or a node. It may be nil, and is set while the watcher is stopped.
+	others func(old, now *api.Object)
 }
