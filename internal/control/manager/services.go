@@ -351,8 +351,8 @@ func (c *services) decideService(ctx context.Context, s *store.Snapshot, id stri
 		}
 		v.Limit = min(maxObjects, max(1, maxBytes/(proto.Size(service)+1024)))
 	}
-	v.Tasks, v.Former = slices.Collect(s.TasksByService(id)), c.former(s, service)
-	for _, t := range slices.Concat(v.Tasks, v.Former) {
+	v.Tasks, v.Former, v.Commands = slices.Collect(s.TasksByService(id)), c.former(s, service), runs.FencedCommands(s, service)
+	for _, t := range slices.Concat(v.Tasks, v.Former, v.Commands) {
 		if n := t.GetNodeId(); n != "" && v.Nodes[n] == nil {
 			if node := s.Node(n); node != nil {
 				v.Nodes[n] = node
@@ -369,7 +369,7 @@ func (c *services) decideService(ctx context.Context, s *store.Snapshot, id stri
 	}
 	plan := orch.Decide(v, now)
 	c.wakes.set(id, plan.Wake)
-	if len(v.Former) > 0 {
+	if len(v.Former)+len(v.Commands) > 0 {
 		c.held[id] = true
 	}
 	if edited != nil && !updates(plan, id) {

@@ -100,10 +100,16 @@ func (w *work) rivals(s *slot, i *item) []*item {
 	return list
 }
 
-// alone reports whether no other task of a fenced slot runs or is meant to. That includes tasks on lost nodes, until
-// their leases have expired.
+// alone reports whether no other task of a fenced slot, and no command of its service, runs or is meant to. That
+// includes tasks on lost nodes, until their leases have expired.
 func (w *work) alone(s *slot, i *item) bool {
-	for _, t := range w.rivals(s, i) {
+	rivals := w.rivals(s, i)
+	for _, t := range w.Commands {
+		if c := (&item{Task: t, old: t}); c.mayRun() || !c.stopped() && t.GetDesiredState() <= api.TaskState_COMPLETE {
+			rivals = append(rivals, c)
+		}
+	}
+	for _, t := range rivals {
 		if !w.expired(t) {
 			w.note(i.GetId(), "waits until task %s on node %s is known to have stopped", t.GetId(), t.GetNodeId())
 			return false

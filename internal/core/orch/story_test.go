@@ -102,6 +102,9 @@ func (s *story) run(words []string) {
 		s.editTask(args[0], func(t *api.Task) { model.SetTaskLabel(t, model.MoveToLabel, args[1]) })
 	case "unready":
 		s.editTask(args[0], func(t *api.Task) { t.Status.Err = model.NotReady + ": connection refused" })
+	case "command":
+		state := api.TaskState(s.enum(api.TaskState_value, strings.ToUpper(args[0])))
+		s.commands = []*api.Task{{Id: "command", NodeId: "n1", DesiredState: api.TaskState_COMPLETE, Status: &api.TaskStatus{State: state}}}
 	case "occupied":
 		s.occupied = args[0] == "true"
 	case "traffic":

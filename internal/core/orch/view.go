@@ -19,7 +19,9 @@ type View struct {
 	Runs *JobRuns
 	// Former are the tasks of removed services that had the same name.
 	Former []*api.Task
-	// Nodes maps IDs to nodes. It must contain the nodes of Tasks and Former, and all nodes for the global modes.
+	// Commands are the tasks of the one-off commands of a fenced service. None of its tasks starts beside them.
+	Commands []*api.Task
+	// Nodes maps IDs to nodes. It must contain the nodes of all these tasks, and all nodes for the global modes.
 	// A node that is missing is treated as removed.
 	Nodes map[string]*api.Node
 	// Cluster holds the defaults and may be nil.

@@ -31,6 +31,7 @@ type world struct {
 	seen       map[string]Seen
 	nodeSince  map[string]time.Time
 	drainSince map[string]time.Time
+	commands []*api.Task // one-off commands
 	occupied   bool                 // other services have tasks on the nodes
 	traffic    map[string]Traffic   // of each task, by image; nil without routes
 	since      map[string]time.Time // of what a task's agent is at
@@ -144,7 +145,7 @@ func (w *world) view() View {
 		ServiceID: serviceID, Service: w.service, Tasks: slices.Clone(w.tasks), Nodes: make(map[string]*api.Node),
 		Cluster: w.cluster, Limit: w.limit, Most: w.most,
 		Began: w.began, Seen: w.seen, NodeSince: w.nodeSince, Clock: w.clock(),
-		DrainSince: w.drainSince, Occupied: func(string) bool { return w.occupied },
+		Commands: w.commands, DrainSince: w.drainSince, Occupied: func(string) bool { return w.occupied },
 	}
 	if w.traffic != nil {
 		v.Traffic = func(id string) Traffic { return w.traffic[image(w.task(id))] }

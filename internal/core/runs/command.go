@@ -100,6 +100,20 @@ func checkFence(s *store.Snapshot, service *api.Service) error {
 	return nil
 }
 
+// FencedCommands returns the tasks of a service's one-off commands if the service is fenced, and otherwise nil.
+func FencedCommands(s *store.Snapshot, service *api.Service) []*api.Task {
+	if !model.Fenced(service.GetSpec().GetAnnotations()) {
+		return nil
+	}
+	var tasks []*api.Task
+	for other := range s.Services() {
+		if model.OneOffOf(other.GetSpec().GetAnnotations()) == model.NameOf(service) {
+			tasks = slices.AppendSeq(tasks, s.TasksByService(other.GetId()))
+		}
+	}
+	return tasks
+}
+
 // dataOf returns the first slot of a service that has data on a node, and that node. Without one, node is "".
 func dataOf(s *store.Snapshot, service *api.Service) (slot uint64, node string) {
 	if volumes.Tracked(service.GetSpec()) {
