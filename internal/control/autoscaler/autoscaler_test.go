@@ -175,6 +175,20 @@ func TestLimitsBind(t *testing.T) {
 	})
 }
 
+func TestRulesBind(t *testing.T) {
+	run(t, "1..10, requests=10", func(r *rig) {
+		r.write(func(tx *store.Tx) error {
+			rules := &skepv1.AdmissionRules{Rules: []*skepv1.RuleSetting{{Rule: "max-replicas", Values: []string{"4"}}}}
+			return store.Setting[*skepv1.AdmissionRules]{Kind: model.AdmissionKind}.Put(tx, rand.Reader, rules)
+		})
+		r.load(80, time.Minute)
+		r.want(4)
+		if text := r.problems(health.ScaleLimited); !strings.Contains(text, "max-replicas") {
+			r.Errorf("status reports %q", text)
+		}
+	})
+}
+
 func TestPinnedCountStays(t *testing.T) {
 	run(t, "1..10, requests=10", func(r *rig) {
 		r.load(80, time.Minute)
