@@ -70,7 +70,8 @@ func unsuitable(service *api.Service) string {
 	case model.HasWritableMount(spec.GetTask()) && !model.MovesStartFirst(spec):
 		return beside + "would write to the same volume or bind mount: mount it read-only, or accept that with the update order start-first"
 	case canary.Share > 0 && !routes.Labeled(service):
-		return fmt.Sprintf("share=%d%% in label %s needs the HTTPS router: add the label %s, or remove share", canary.Share, model.CanaryLabel, routes.Label)
+		return fmt.Sprintf("share=%d%% in label %s needs the HTTPS router: add the label %s, or remove share",
+			canary.Share, model.CanaryLabel, routes.Label)
 	}
 	return ""
 }

@@ -30,7 +30,8 @@ func moveNotes(s *store.Snapshot, service *api.Service, now time.Time) []string 
 		} else if target != "" {
 			cause = "for its affinity labels"
 		}
-		tasks = append(tasks, fmt.Sprintf("task %s is to leave node %s, %s: %s", model.SlotName(t), model.NodeName(s.Node(t.GetNodeId())), cause, why))
+		tasks = append(tasks, fmt.Sprintf("task %s is to leave node %s, %s: %s",
+			model.SlotName(t), model.NodeName(s.Node(t.GetNodeId())), cause, why))
 	}
 	rules := affinity.Of(s)
 	for _, v := range moves.Violations(s, rules, service) {
@@ -41,7 +42,8 @@ func moveNotes(s *store.Snapshot, service *api.Service, now time.Time) []string 
 	}
 	slices.Sort(tasks)
 	return slices.Concat(tasks[:min(len(tasks), health.MaxNamed)], moves.Notes(s, rules, service),
-		partnerNote("runs only on nodes with ", rules[service.GetId()].With), partnerNote("never shares a node with ", rules[service.GetId()].Apart),
+		partnerNote("runs only on nodes with ", rules[service.GetId()].With),
+		partnerNote("never shares a node with ", rules[service.GetId()].Apart),
 		affinity.Missing(s, service.GetSpec()))
 }
 
@@ -75,7 +77,8 @@ func canaryNotes(s *store.Snapshot, service *api.Service) []string {
 			health.FewOf(canaries), name))
 	}
 	if len(standby) > 0 {
-		list = append(list, fmt.Sprintf("the old tasks run without traffic for five minutes after the switch: %s; `skep rollback %s` switches back",
+		list = append(list, fmt.Sprintf(
+			"the old tasks run without traffic for five minutes after the switch: %s; `skep rollback %s` switches back",
 			health.FewOf(standby), name))
 	}
 	return list

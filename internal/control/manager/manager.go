@@ -1,6 +1,7 @@
 // Package manager is what a leader runs: the objects every swarm has, one controller
 // for services and nodes (core/orch and core/alloc), one for placement (core/sched),
-// one for rebalancing and affinity (core/moves), the volume records, the network keys, the roles of nodes, and the level of the swarm's records.
+// one for rebalancing and affinity (core/moves), the volume records, the network keys,
+// the roles of nodes, and the level of the swarm's records.
 //
 // RunTerm is one term of leadership. Each controller is one goroutine that owns its
 // in-memory state, all of which can be rebuilt from the store. It follows the store with a

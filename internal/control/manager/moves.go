@@ -80,7 +80,7 @@ func (c *mover) restart(s *store.Snapshot) {
 
 func (c *mover) note(e model.Event) {
 	relevant := len(c.labeled) > 0
-	switch e.Table { //nolint:exhaustive // the others do not move tasks
+	switch e.Table {
 	case model.Services:
 		delete(c.labeled, e.ID())
 		if service, _ := e.New.(*api.Service); moves.Automatic(service) {

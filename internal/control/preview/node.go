@@ -30,6 +30,8 @@ type NodeMove struct {
 	Job        bool `json:"job,omitempty"`
 	StartFirst bool `json:"startFirst,omitempty"`
 	Volumes    bool `json:"volumes,omitempty"`
+	// Outage reports that even a paced drain stops all tasks of the service at once.
+	Outage bool `json:"outage,omitempty"`
 	// Blocked is why a paced drain would wait forever although other nodes accept the tasks; "" if it would not.
 	Blocked string `json:"blocked,omitempty"`
 }
@@ -74,6 +76,7 @@ func PlanNode(s *store.Snapshot, updated *api.Node, now time.Time) []NodeMove {
 			moves[t.GetServiceId()] = m
 		}
 		m.Leave++
+		m.Outage = stopsAll(v.Services[t.GetServiceId()].GetSpec(), m.Leave)
 	}
 	settle(s, updated, left, moves, now)
 	for service := range s.Services() {
@@ -105,6 +108,13 @@ func newMove(spec *api.ServiceSpec) *NodeMove {
 			model.MinReadyLabel, least)
 	}
 	return m
+}
+
+// stopsAll reports whether moving a number of a service's tasks leaves it without a running one for a while.
+func stopsAll(spec *api.ServiceSpec, leaving int) bool {
+	replicas, together := spec.GetReplicated().GetReplicas(), cmp.Or(spec.GetUpdate(), model.DefaultUpdate()).GetParallelism()
+	return replicas > 0 && uint64(leaving) >= replicas && (together == 0 || together >= replicas) && !model.MovesStartFirst(spec) &&
+		model.MinReady(spec.GetAnnotations()) == 0
 }
 
 // settle schedules replacements for the tasks that leave a node, and records in moves which would stay pending.

@@ -84,7 +84,7 @@ func (c Controller) rollBack(ctx context.Context, stack string) error {
 	if refusal == nil {
 		return err
 	}
-	c.Log.WarnContext(ctx, "stack not rolled back", "stack", stack, "error", refusal)
+	c.Log.LogAttrs(ctx, slog.LevelWarn, "stack not rolled back", slog.String("stack", stack), slog.Any("error", refusal))
 	_, err = c.State.Update(ctx, func(tx *store.Tx) error { return history.EndRollback(tx, stack, refusal.Error()) })
 	return err
 }

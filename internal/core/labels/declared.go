@@ -200,7 +200,8 @@ func checkCanary(_, value, _ string) error {
 
 func checkRollback(key, value, _ string) error {
 	if value != history.RollbackStack {
-		return fmt.Errorf("label %s=%s: its only value is %s; to roll back only this service, remove the label", key, value, history.RollbackStack)
+		return fmt.Errorf("label %s=%s: its only value is %s; to roll back only this service, remove the label",
+			key, value, history.RollbackStack)
 	}
 	return nil
 }

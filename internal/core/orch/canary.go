@@ -121,9 +121,9 @@ func (w *work) runCanaries(slots []*slot) (ended bool) {
 		w.setMessage(model.CanaryPromoted)
 		return true
 	default:
-		minutes := (end.Sub(w.now) + time.Minute - 1) / time.Minute
-		w.due(end.Add(-(minutes - 1) * time.Minute))
-		details = append(details, fmt.Sprintf("%s%d min or less", model.PromotionIn, minutes))
+		whole := (end.Sub(w.now) - 1).Truncate(time.Minute)
+		w.due(end.Add(-whole))
+		details = append(details, fmt.Sprintf("%s%d min or less", model.PromotionIn, whole/time.Minute+1))
 	}
 	if ready >= want && w.Traffic != nil && !w.canary.All && !judged {
 		details = append(details, fmt.Sprintf("health alone decides until they have served %d requests", minRequests))

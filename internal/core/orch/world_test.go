@@ -31,7 +31,7 @@ type world struct {
 	seen       map[string]Seen
 	nodeSince  map[string]time.Time
 	drainSince map[string]time.Time
-	commands []*api.Task // one-off commands
+	commands   []*api.Task          // one-off commands
 	occupied   bool                 // other services have tasks on the nodes
 	traffic    map[string]Traffic   // of each task, by image; nil without routes
 	since      map[string]time.Time // of what a task's agent is at

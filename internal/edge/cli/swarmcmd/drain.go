@@ -22,6 +22,8 @@ import (
 // moveInterval is how often drain and rebalance ask for the progress of moves.
 const moveInterval = 500 * time.Millisecond
 
+const defaultDrainTimeout = 10 * time.Minute
+
 func drainCommand(a *cmdutil.App) *cobra.Command {
 	d := &drain{app: a}
 	c := &cobra.Command{
@@ -47,7 +49,7 @@ docker node update --availability active NODE cancels a drain, or puts the node 
 	c.Flags().BoolVar(&d.planOnly, "plan", false, "show what would move, and change nothing")
 	c.Flags().BoolVar(&d.force, "force", false, "stop the tasks that cannot move, and those left at the timeout")
 	c.Flags().BoolVarP(&d.detach, "detach", "d", false, "do not wait until the node is empty")
-	c.Flags().DurationVar(&d.timeout, "timeout", 10*time.Minute, "give up waiting after this time")
+	c.Flags().DurationVar(&d.timeout, "timeout", defaultDrainTimeout, "give up waiting after this time")
 	c.MarkFlagsMutuallyExclusive("force", "detach")
 	return c
 }
@@ -82,19 +84,20 @@ func (d *drain) run(ctx context.Context) (err error) {
 	if err := d.set(ctx, model.DrainPaced); err != nil || d.detach {
 		return err
 	}
-	left, err := d.wait(ctx, d.timeout, d.onlyStuck)
+	left, err := d.wait(ctx, d.timeout)
 	if err == nil && len(left) > 0 && d.force {
 		d.app.Infof("stopping the remaining tasks")
-		if err = d.set(ctx, model.DrainForced); err == nil {
-			left, err = d.wait(ctx, max(d.timeout, 10*time.Minute), func([]skepclient.DrainingTask) bool { return false })
+		if d.stuck, err = nil, d.set(ctx, model.DrainForced); err == nil {
+			left, err = d.wait(ctx, max(d.timeout, defaultDrainTimeout))
 		}
 	}
 	switch {
 	case err != nil:
 		return err
 	case len(left) > 0:
-		return fmt.Errorf("node %s is not empty after %s:\n  %s\nthe drain goes on: wait with `skep drain %[1]s`, stop these tasks with --force, "+
-			"or cancel with `docker node update --availability active %[1]s`", d.name, d.timeout, strings.Join(remaining(left), "\n  "))
+		return fmt.Errorf("node %s is not empty after %s:\n  %s\nthe drain goes on: wait with `skep drain %[1]s`, "+
+			"stop these tasks with --force, or cancel with `docker node update --availability active %[1]s`",
+			d.name, d.timeout, strings.Join(remaining(left), "\n  "))
 	}
 	d.app.Infof("node %s is empty; `docker node update --availability active %[1]s` puts it back into service", d.name)
 	return nil
@@ -154,6 +157,8 @@ func plannedAction(m skepclient.NodeMove) (action, blocker string) {
 		return "move without data", "its local volumes would stay behind, and its tasks would start with empty ones"
 	case m.StartFirst:
 		return "move, starting the new task first", ""
+	case m.Outage:
+		return "move, with a short outage: no other task serves meanwhile", ""
 	}
 	return "move, stopping the old task first", ""
 }
@@ -179,18 +184,20 @@ func (d *drain) set(ctx context.Context, mode string) error {
 
 // onlyStuck reports whether waiting longer is useless: all tasks that are left cannot move, or wait for those.
 func (d *drain) onlyStuck(left []skepclient.DrainingTask) bool {
-	stuck := func(t skepclient.DrainingTask) bool { return t.Blocked && slices.Contains(d.stuck, t.Service) }
-	blocked := map[string]bool{}
+	blocked := map[string]bool{} // by service
 	for _, t := range left {
-		blocked[t.Service] = blocked[t.Service] || stuck(t)
+		if t.Blocked && slices.Contains(d.stuck, t.Service) {
+			blocked[t.Service] = true
+		}
 	}
-	return slices.ContainsFunc(left, stuck) && !slices.ContainsFunc(left, func(t skepclient.DrainingTask) bool { return !t.Global && !blocked[t.Service] })
+	return len(blocked) > 0 && !slices.ContainsFunc(left, func(t skepclient.DrainingTask) bool { return !t.Global && !blocked[t.Service] })
 }
 
 var errCanceled = errors.New("its availability was changed, which canceled the drain")
 
-// wait returns the tasks that are left once there are none, the timeout has passed, or giveUp says so.
-func (d *drain) wait(ctx context.Context, timeout time.Duration, giveUp func([]skepclient.DrainingTask) bool) ([]skepclient.DrainingTask, error) {
+// wait returns the tasks that are left once there are none, the timeout has passed, or only tasks that cannot
+// move are left.
+func (d *drain) wait(ctx context.Context, timeout time.Duration) ([]skepclient.DrainingTask, error) {
 	live, end := d.app.Live(), time.Now().Add(timeout)
 	for {
 		left, err := d.poll(ctx)
@@ -199,7 +206,7 @@ func (d *drain) wait(ctx context.Context, timeout time.Duration, giveUp func([]s
 			return nil, fmt.Errorf("drain node %s: %w", d.name, err)
 		case err == nil:
 			live.Show(remaining(left))
-			if len(left) == 0 || giveUp(left) || time.Now().After(end) {
+			if len(left) == 0 || d.onlyStuck(left) || time.Now().After(end) {
 				return left, nil
 			}
 		}

@@ -6,10 +6,13 @@ import (
 	"slices"
 	"time"
 
+	"github.com/moby/moby/api/types/swarm"
+	"github.com/moby/moby/client"
 	"github.com/spf13/cobra"
 
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/deploy"
 	"github.com/skep-dev/skep/internal/edge/planfmt"
@@ -86,13 +89,29 @@ func rebalance(ctx context.Context, a *cmdutil.App, req *skepv1.RebalanceRequest
 			r.Started = started
 			return a.PrintResponse(r, func() error { return printOutcome(a, r) })
 		}
+		if err := awaitAny(ctx, d, slices.Concat(r.GetRunning(), r.GetStarted()), end); err != nil {
+			return err
+		}
+	}
+	return fmt.Errorf("the tasks are not balanced after %s: `skep rebalance --plan` shows the moves that are left", timeout)
+}
+
+// awaitAny waits until one of the moves has ended, or until a time. It only reads, which adds nothing to the audit log.
+func awaitAny(ctx context.Context, d *client.Client, moves []*skepv1.TaskMove, end time.Time) error {
+	ended := func(m *skepv1.TaskMove) bool {
+		t, err := d.TaskInspect(ctx, m.GetTaskId(), client.TaskInspectOptions{})
+		return err != nil || t.Task.DesiredState != swarm.TaskStateRunning || t.Task.Labels[model.MoveToLabel] == ""
+	}
+	for {
 		select {
 		case <-ctx.Done():
 			return fmt.Errorf("rebalance: %w", context.Cause(ctx))
 		case <-time.After(moveInterval):
 		}
+		if len(moves) == 0 || slices.ContainsFunc(moves, ended) || time.Now().After(end) {
+			return nil
+		}
 	}
-	return fmt.Errorf("the tasks are not balanced after %s: `skep rebalance --plan` shows the moves that are left", timeout)
 }
 
 // printOutcome reports the end of a rebalancing. It is an error if one of its moves failed.
@@ -102,7 +121,8 @@ func printOutcome(a *cmdutil.App, r *skepv1.RebalanceResponse) error {
 		if s.GetFailedOn() != "" && slices.ContainsFunc(r.GetStarted(), func(m *skepv1.TaskMove) bool {
 			return m.GetTo() == s.GetFailedOn() && m.GetService() == s.GetService()
 		}) {
-			return fmt.Errorf("service %s could not be moved to node %s, and keeps its old task: see `skep explain %[1]s`", s.GetService(), s.GetFailedOn())
+			return fmt.Errorf("service %s could not be moved to node %s, and keeps its old task: see `skep explain %[1]s`",
+				s.GetService(), s.GetFailedOn())
 		}
 	}
 	if len(r.GetStarted()) == 0 {
