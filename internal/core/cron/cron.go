@@ -48,7 +48,7 @@ func Parse(text, zoneName string) (s Schedule, err error) {
 	if len(words) > 0 && words[0] == "@every" {
 		s.every, err = time.ParseDuration(strings.Join(words[1:], " "))
 		if err != nil || s.every < time.Second || s.every%time.Second != 0 {
-			return s, errors.New("@every needs a duration in whole seconds, such as 90s or 1h30m")
+			return s, errors.New("@every needs a duration in hours, minutes and whole seconds, such as 90s, 1h30m or 24h")
 		}
 		return s, nil
 	}
@@ -81,8 +81,9 @@ func parseFields(words []string) (*robfig.SpecSchedule, error) {
 	case len(words) == 5:
 		words = append([]string{"0"}, words...)
 	case len(words) != 6:
-		return nil, fmt.Errorf("it has %d fields: write MINUTE HOUR DAY MONTH WEEKDAY, such as \"30 2 * * *\"", len(words))
+		return nil, fmt.Errorf("it needs five fields, not %d: write MINUTE HOUR DAY MONTH WEEKDAY, such as \"30 2 * * *\"", len(words))
 	}
+	words[5] = sundayAsZero(words[5])
 	// The library's errors do not name the field, so each is first parsed alone.
 	for i, name := range []string{"second", "minute", "hour", "day of the month", "month", "day of the week"} {
 		alone := slices.Repeat([]string{"*"}, len(words))
@@ -92,6 +93,19 @@ func parseFields(words []string) (*robfig.SpecSchedule, error) {
 		}
 	}
 	return parse(words)
+}
+
+// sundayAsZero rewrites the weekday 7, which crontab accepts and the library does not.
+func sundayAsZero(field string) string {
+	items := strings.Split(field, ",")
+	for i, item := range items {
+		if from, ok := strings.CutSuffix(item, "-7"); item == "7" || item == "7-7" {
+			items[i] = "0"
+		} else if ok {
+			items[i] = from + "-6,0"
+		}
+	}
+	return strings.Join(items, ",")
 }
 
 // Align returns t, or for @every the last multiple of the period up to t. Equal schedules that count from aligned times

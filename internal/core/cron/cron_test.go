@@ -92,8 +92,8 @@ func TestEvery(t *testing.T) {
 
 func TestRefusals(t *testing.T) {
 	for text, want := range map[string]string{
-		"":                             "0 fields",
-		"* * * *":                      "4 fields",
+		"":                             "not 0",
+		"* * * *":                      "not 4",
 		"61 * * * *":                   `the minute "61"`,
 		"0 0 25 * * *":                 `the hour "25"`,
 		", * * * * *":                  `the second ","`,
@@ -103,7 +103,7 @@ func TestRefusals(t *testing.T) {
 		"@every 10ms":                  "whole seconds",
 		"CRON_TZ=Mars/Base 0 0 * * *":  `unknown time zone "Mars/Base"`,
 		"TZ=Local @daily":              "unknown time zone",
-		"CRON_TZ=UTC":                  "0 fields",
+		"CRON_TZ=UTC":                  "not 0",
 		"CRON_TZ=UTC TZ=UTC * * * * *": `the second "TZ=UTC"`,
 		"CRON_TZ=Asia/Tokyo 0 0 * * 9": "day of the week",
 	} {
