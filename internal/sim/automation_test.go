@@ -171,14 +171,7 @@ func (a *automated) wantReplicas(least, most int) error {
 	case len(list) != n || slices.ContainsFunc(list, func(c running) bool { return !slices.Equal(c.env, spec.Env) }):
 		return fmt.Errorf("scaled has %d containers, want %d of %s", len(list), n, spec.Env)
 	}
-	// A release has no canary phase unless an old task is running.
-	tasks, err := a.tasks(s.ID)
-	if slices.ContainsFunc(tasks, func(t swarm.Task) bool {
-		return t.DesiredState == swarm.TaskStateRunning && t.Status.State != swarm.TaskStateRunning
-	}) {
-		return errors.New("a task of scaled is starting")
-	}
-	return err
+	return nil
 }
 
 // settled checks that every service has what its labels ask for, and that status agrees.

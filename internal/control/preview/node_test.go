@@ -51,9 +51,9 @@ func TestPlanNode(t *testing.T) {
 	const full = "no suitable node (insufficient resources on 2 nodes; 1 node not available for new tasks)"
 	want := []preview.NodeMove{
 		{Service: "agent", Leave: 1, Global: true},
-		{Service: "big", Leave: 1, Wait: 1, Why: full},
-		{Service: "small", Leave: 1},
-		{Service: "two", Leave: 2, Wait: 1, Why: full},
+		{Service: "big", Leave: 1, Wait: 1, Why: full, Outage: true},
+		{Service: "small", Leave: 1, Outage: true},
+		{Service: "two", Leave: 2, Wait: 1, Why: full, Outage: true},
 	}
 	if d := cmp.Diff(want, preview.PlanNode(s, n, time.Now())); d != "" {
 		t.Error(d)

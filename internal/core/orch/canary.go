@@ -64,20 +64,20 @@ func (w *work) inCanaryPhase(slots []*slot) bool {
 		strings.HasPrefix(u.GetMessage(), model.CanaryPromoted) || strings.HasPrefix(u.GetMessage(), model.CanarySkipped) {
 		return false
 	}
-	var old, serving bool
+	var old, canaries bool
 	for _, s := range slots {
 		for _, i := range s.live() {
 			switch {
 			case model.IsCanary(i.Task):
-				serving = serving || !w.dirty(i)
+				canaries = canaries || !w.dirty(i)
 			case !w.dirty(i):
 				return false
 			default:
-				old, serving = true, serving || i.GetStatus().GetState() == api.TaskState_RUNNING
+				old = true
 			}
 		}
 	}
-	return old && (serving || model.InCanary(w.service))
+	return old || canaries
 }
 
 // runCanaries starts the canaries and judges them. It reports whether it promoted them or rolled the service back, in
