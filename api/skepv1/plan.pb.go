@@ -203,7 +203,9 @@ type PlannedStep struct {
 	// The images that a service would start to use.
 	Images []string `protobuf:"bytes,14,rep,name=images,proto3" json:"images,omitempty"`
 	// True if the refusal is for lack of permission or by a policy, and not because the request is invalid.
-	Denied        bool `protobuf:"varint,15,opt,name=denied,proto3" json:"denied,omitempty"`
+	Denied bool `protobuf:"varint,15,opt,name=denied,proto3" json:"denied,omitempty"`
+	// The number of canaries that would start. The tasks are replaced only after their promotion.
+	Canaries      uint32 `protobuf:"varint,16,opt,name=canaries,proto3" json:"canaries,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -343,6 +345,13 @@ func (x *PlannedStep) GetDenied() bool {
 	return false
 }
 
+func (x *PlannedStep) GetCanaries() uint32 {
+	if x != nil {
+		return x.Canaries
+	}
+	return 0
+}
+
 type SettingChange struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The setting's name in compose files, such as "image".
@@ -421,7 +430,7 @@ const file_skep_v1_plan_proto_rawDesc = "" +
 	"\binactive\x18\a \x03(\tR\binactive\"G\n" +
 	"\tStackPlan\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12*\n" +
-	"\x05steps\x18\x02 \x03(\v2\x14.skep.v1.PlannedStepR\x05steps\"\xb0\x03\n" +
+	"\x05steps\x18\x02 \x03(\v2\x14.skep.v1.PlannedStepR\x05steps\"\xcc\x03\n" +
 	"\vPlannedStep\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
@@ -439,7 +448,8 @@ const file_skep_v1_plan_proto_rawDesc = "" +
 	"\bwarnings\x18\f \x03(\tR\bwarnings\x12\x1c\n" +
 	"\tunchanged\x18\r \x01(\bR\tunchanged\x12\x16\n" +
 	"\x06images\x18\x0e \x03(\tR\x06images\x12\x16\n" +
-	"\x06denied\x18\x0f \x01(\bR\x06denied\"G\n" +
+	"\x06denied\x18\x0f \x01(\bR\x06denied\x12\x1a\n" +
+	"\bcanaries\x18\x10 \x01(\rR\bcanaries\"G\n" +
 	"\rSettingChange\x12\x12\n" +
 	"\x04what\x18\x01 \x01(\tR\x04what\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\tR\x04from\x12\x0e\n" +

@@ -77,9 +77,14 @@ func unsuitable(service *api.Service) string {
 }
 
 // moveWarnings warns of labels that are valid, but do not do what they appear to.
-func moveWarnings(spec *api.ServiceSpec) []string {
+func moveWarnings(s *store.Snapshot, spec *api.ServiceSpec) []string {
 	var list []string
 	a := spec.GetAnnotations()
+	if stackname.OfService(a) == "" { // the partner in a stack may be created next
+		for _, text := range affinity.Missing(spec, affinity.ExistsIn(s)) {
+			list = append(list, "service "+a.GetName()+": "+text)
+		}
+	}
 	if least := model.MinReady(a); least > 0 && uint64(least) >= spec.GetReplicated().GetReplicas() && !model.MovesStartFirst(spec) {
 		list = append(list, fmt.Sprintf("service %s: %s=%d lets none of its %d tasks stop, so `skep drain` cannot move them: "+
 			"set the update order to start-first, or add replicas", a.GetName(), model.MinReadyLabel, least, spec.GetReplicated().GetReplicas()))

@@ -24,7 +24,7 @@ func Warnings(s *store.Snapshot, old, spec *api.ServiceSpec) []string {
 		swarmpolicy.Warnings(s, spec),
 		cronjobWarnings(spec),
 		WriterWarnings(spec),
-		moveWarnings(spec),
+		moveWarnings(s, spec),
 		DataWarnings(old, spec),
 	)
 }

@@ -44,7 +44,7 @@ func moveNotes(s *store.Snapshot, service *api.Service, now time.Time) []string 
 	return slices.Concat(tasks[:min(len(tasks), health.MaxNamed)], moves.Notes(s, rules, service),
 		partnerNote("runs only on nodes with ", rules[service.GetId()].With),
 		partnerNote("never shares a node with ", rules[service.GetId()].Apart),
-		affinity.Missing(s, service.GetSpec()))
+		affinity.Missing(service.GetSpec(), affinity.ExistsIn(s)))
 }
 
 func partnerNote(prefix string, partners []affinity.Partner) []string {

@@ -58,13 +58,18 @@ func collect(with map[string][]string, name string, found map[string]bool) {
 	}
 }
 
+// ExistsIn returns a function that reports whether a snapshot has a service with a name.
+func ExistsIn(s *store.Snapshot) func(name string) bool {
+	return func(name string) bool { return s.Service(s.IDByName(model.Services, name)) != nil }
+}
+
 // Missing describes the names in a spec's labels that match no service.
-func Missing(s *store.Snapshot, spec *api.ServiceSpec) []string {
+func Missing(spec *api.ServiceSpec, exists func(name string) bool) []string {
 	var list []string
 	service := &api.Service{Spec: spec}
 	for _, key := range []string{model.WithLabel, model.ApartLabel} {
 		for _, name := range namesIn(service, key) {
-			if s.Service(s.IDByName(model.Services, name)) == nil {
+			if !exists(name) {
 				list = append(list, fmt.Sprintf("label %s names the service %s, which does not exist", key, name))
 			}
 		}

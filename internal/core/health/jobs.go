@@ -29,6 +29,9 @@ func (e *evaluation) jobWithRuns(record *api.Service) *service {
 	switch last := runs.Newest(r, runs.Succeeded, runs.Failed); {
 	case last != nil && !model.Scheduled(record.GetSpec()): // the user has its exit code
 		v.Health, v.Reason = Complete, runs.Describe(last)
+		if last.GetState() == runs.Failed {
+			v.Failed = 1
+		}
 	case last.GetState() == runs.Failed && !r.GetPaused():
 		v.Health, v.Reason = Failed, runs.Describe(last)
 	}

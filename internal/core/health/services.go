@@ -239,7 +239,7 @@ func (v *service) notes() []string {
 	if u := v.record.GetUpdateStatus(); u != nil {
 		list = append(list, fmt.Sprintf("update %s: %s", v.GetUpdateState(), u.GetMessage()))
 	}
-	if v.update.text != "" && !strings.Contains(v.record.GetUpdateStatus().GetMessage(), v.update.text) {
+	if cause := strings.TrimPrefix(v.update.text, rolledBackText); !strings.Contains(v.record.GetUpdateStatus().GetMessage(), cause) {
 		list = append(list, v.update.text)
 	}
 	switch {

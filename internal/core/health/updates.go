@@ -22,6 +22,9 @@ type update struct {
 	failure string
 }
 
+// rolledBackText precedes the cause of a rollback.
+const rolledBackText = "the update was rolled back: "
+
 func (v *service) updating() bool {
 	state := v.record.GetUpdateStatus().GetState()
 	return state == api.UpdateStatus_UPDATING || state == api.UpdateStatus_ROLLBACK_STARTED
@@ -45,9 +48,9 @@ func (e *evaluation) judgeUpdate(v *service) {
 		u.code, u.text = "update-paused", "the rollback is paused: "+cmp.Or(u.failure, status.GetMessage())
 	case api.UpdateStatus_ROLLBACK_COMPLETED:
 		if u.failure != "" {
-			u.text = "the update was rolled back: " + u.failure
+			u.text = rolledBackText + u.failure
 		} else if _, cause, ok := strings.Cut(status.GetMessage(), ", because "); ok {
-			u.text = "the update was rolled back: " + cause
+			u.text = rolledBackText + cause
 		}
 	case api.UpdateStatus_UPDATING, api.UpdateStatus_ROLLBACK_STARTED:
 		// The orchestrator appends what the update is waiting for to the status message.

@@ -7,12 +7,14 @@ import (
 	"fmt"
 	"reflect"
 	"slices"
+	"strings"
 
 	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/affinity"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/edge/compose"
@@ -39,6 +41,7 @@ func (p *Deployment) prepare(ctx context.Context) error {
 	if err := p.checkBoundPorts(ctx); err != nil {
 		return err
 	}
+	p.warnOfPartners()
 	if err := p.checkWorkloadLabels(ctx); err != nil {
 		return err
 	}
@@ -103,6 +106,20 @@ func (p *Deployment) checkWorkloadLabels(ctx context.Context) error {
 			s.Key, old, keys[0], model.SinceVersion(model.LevelWorkloads))
 	}
 	return nil
+}
+
+// warnOfPartners warns of affinity labels that name a service that is not in the files.
+func (p *Deployment) warnOfPartners() {
+	defined := map[string]bool{}
+	for _, s := range p.stack.Services {
+		defined[strings.ToLower(s.Spec.Name)] = true
+	}
+	for _, s := range p.stack.Services {
+		spec := &api.ServiceSpec{Annotations: &api.Annotations{Name: s.Spec.Name, Labels: s.Spec.Labels}}
+		for _, text := range affinity.Missing(spec, func(name string) bool { return defined[name] }) {
+			p.warn(fmt.Sprintf("services.%s.deploy.labels: %s in these files", s.Key, text))
+		}
+	}
 }
 
 // managerBelow returns the name of a manager that does not support a level, or "" if all do.

@@ -127,7 +127,14 @@ func tasks(s *skepv1.PlannedStep) string {
 	if len(list) == 0 && s.GetAction() == model.PlanUpdate {
 		return "no task restarts"
 	}
-	return strings.Join(list, ", ")
+	switch n := s.GetCanaries(); n {
+	case 0:
+		return strings.Join(list, ", ")
+	case 1:
+		return "1 canary starts; after its promotion, " + strings.Join(list, ", ")
+	default:
+		return fmt.Sprintf("%d canaries start; after their promotion, %s", n, strings.Join(list, ", "))
+	}
 }
 
 // Change says what a change does to one setting of a service.

@@ -372,6 +372,10 @@ func (t *stackTrial) compare(step *skepv1.PlannedStep, old, updated *api.Service
 		}
 	}
 	step.Replaced -= min(step.GetReplaced(), step.GetRemoved())
+	if canary, ok := model.CanaryOf(updated.GetSpec().GetAnnotations()); ok && !t.rollback &&
+		step.GetReplaced() > 0 && step.GetReplaced() >= min(now, want) {
+		step.Canaries = uint32(canary.Of(int(want)))
+	}
 	again := t.startedAgain(updated)
 	again -= min(again, step.GetRemoved())
 	step.Added += again

@@ -47,7 +47,10 @@ func Ago(t time.Time) string {
 
 // TaskCount is the column RUNNING of a service.
 func TaskCount(v *skepv1.ServiceOverview) string {
-	if h := v.GetHealth(); h == health.Complete || h == health.Failed {
+	switch h := v.GetHealth(); {
+	case h == health.Failed, h == health.Complete && v.GetFailed() > 0:
+		return health.Failed
+	case h == health.Complete:
 		return h
 	}
 	return fmt.Sprintf("%d/%d", v.GetRunning(), v.GetDesired())

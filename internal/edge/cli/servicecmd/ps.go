@@ -12,6 +12,7 @@ import (
 	"github.com/moby/moby/client"
 	"github.com/spf13/cobra"
 
+	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/deploy"
@@ -170,6 +171,12 @@ func taskRows(tasks []swarm.Task, names names) [][]string {
 		state := string(t.Status.State)
 		if t.Status.State == swarm.TaskStatePreparing && strings.HasPrefix(t.Status.Message, state+": ") { // the progress of its image
 			state = t.Status.Message
+		}
+		switch {
+		case t.Labels[model.CanaryTaskLabel] != "":
+			state += " (canary)"
+		case t.Labels[model.StandbyLabel] != "" && !finished(t.Status.State):
+			state += " (standby)"
 		}
 		rows = append(rows, []string{
 			cmdutil.ShortID(t.ID), names.task(t), node, state, string(t.DesiredState), cmdutil.Ago(t.Status.Timestamp), t.Status.Err,

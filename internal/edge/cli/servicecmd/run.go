@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"strings"
 	"sync"
 	"time"
 
@@ -121,6 +122,9 @@ func (w *runWatch) wait(ctx context.Context) error {
 	case code > 0 && len(startedTasks(run)) > 0:
 		w.say("job %s: %s", name, runs.Describe(run))
 		return cmdutil.ExitError{Code: code}
+	case strings.Contains(run.GetReason(), "executable file not found"):
+		w.say("job %s: %s", name, runs.Describe(run))
+		return cmdutil.ExitError{Code: 127} // as docker run and shells
 	default:
 		return fmt.Errorf("job %s: %s", name, runs.Describe(run))
 	}

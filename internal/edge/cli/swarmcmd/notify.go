@@ -2,18 +2,21 @@ package swarmcmd
 
 import (
 	"cmp"
+	"context"
 	"crypto/rand"
 	"errors"
 	"fmt"
 	"strconv"
 	"strings"
 
+	"github.com/moby/moby/client"
 	"github.com/spf13/cobra"
 
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/notify"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
+	"github.com/skep-dev/skep/internal/edge/deploy"
 )
 
 func notifyCommand(a *cmdutil.App) *cobra.Command {
@@ -82,6 +85,7 @@ swarm is silent.`,
 			if _, err := cmdutil.Call(c.Context(), a, request); err != nil {
 				return err
 			}
+			warnOfEmptyStacks(c.Context(), a, t.GetStacks())
 			if a.JSON {
 				return a.PrintJSON(added)
 			}
@@ -98,6 +102,19 @@ swarm is silent.`,
 	f.StringVar(&t.HeartbeatUrl, "heartbeat", "", "URL that the leader requests every minute")
 	f.StringVar(&keyFile, "key-file", "", "file with the key that signs messages, or - for standard input")
 	return c
+}
+
+// warnOfEmptyStacks names the stacks that have no services, which may be misspelled.
+func warnOfEmptyStacks(ctx context.Context, a *cmdutil.App, stacks []string) {
+	for _, stack := range stacks {
+		d, _, err := a.Manager(ctx)
+		if err != nil {
+			return // the target has been added
+		}
+		if list, err := d.ServiceList(ctx, client.ServiceListOptions{Filters: deploy.StackFilter(stack)}); err == nil && len(list.Items) == 0 {
+			_, _ = fmt.Fprintf(a.Err, "warning: there is no stack %s, so the target gets no messages about it yet\n", stack)
+		}
+	}
 }
 
 func notifyLsCommand(a *cmdutil.App) *cobra.Command {
