@@ -61,7 +61,10 @@ func Admit(ctx context.Context, tx *store.Tx, author string) error {
 	if err := users.ApproveSockets(tx, rand.Reader); err != nil {
 		return err
 	}
-	return history.Record(tx, author)
+	if err := history.Record(tx, author); err != nil || !admission.IsRestoring(ctx) {
+		return err
+	}
+	return history.MarkRestored(tx)
 }
 
 // New returns the scoped access to a replicated state.

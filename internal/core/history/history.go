@@ -198,6 +198,7 @@ func put(tx *store.Tx, service *api.Service, r Revision) error {
 		forgotten, _ := decode(old)
 		old = model.Clone(old)
 		old.Kind, old.Payload = model.RevisionKind, payload
+		delete(old.GetAnnotations().GetLabels(), restoredLabel)
 		if err := tx.Update(old); err != nil {
 			return err
 		}

@@ -80,7 +80,7 @@ func OfStack(s *store.Snapshot, stack string) []StackRevision {
 func CurrentOfStack(s *store.Snapshot, stack string, list []StackRevision) int {
 	now := map[string]*api.ServiceSpec{}
 	for service := range s.Services() {
-		if stackOf(service.GetSpec()) == stack {
+		if stackOf(service.GetSpec()) == stack && model.OneOffOf(service.GetSpec().GetAnnotations()) == "" {
 			now[service.GetSpec().GetAnnotations().GetName()] = model.Normal(bare(service.GetSpec()))
 		}
 	}

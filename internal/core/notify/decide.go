@@ -61,7 +61,9 @@ func NewRecord(t *skepv1.NotifyTarget, events []Finding) *skepv1.NotifyRecord {
 	r := &skepv1.NotifyRecord{Target: t, Open: map[string]*skepv1.Announcement{}}
 	for _, f := range events {
 		for key, subject := range f.Subjects {
-			r.Open[key] = &skepv1.Announcement{Code: f.Code, Subject: subject, Event: true}
+			if !f.Dormant {
+				r.Open[key] = &skepv1.Announcement{Code: f.Code, Subject: subject, Event: true}
+			}
 		}
 	}
 	return r
@@ -82,7 +84,7 @@ func Decide(v View, now time.Time) Plan {
 	present := map[string]bool{}
 	for _, f := range v.Findings {
 		for key := range f.Subjects {
-			if present[key] = true; r.GetOpen()[key] == nil && !f.Urgent {
+			if present[key] = true; r.GetOpen()[key] == nil && !f.Urgent && !f.Dormant {
 				note(key)
 			}
 		}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/runs"
@@ -17,6 +18,12 @@ import (
 
 // FailingCode is the code of the problem of a target that does not accept messages or heartbeats.
 const FailingCode = "notify-failing"
+
+// The codes of events.
+const (
+	rollbackCode = "rollback"
+	canaryCode   = "canary-waiting"
+)
 
 // maxText bounds the text of an item, in bytes.
 const maxText = 600
@@ -31,6 +38,8 @@ type Finding struct {
 	Command  string
 	// Event is set for something that has happened and is not resolved. Urgent is set if it is announced at once.
 	Event, Urgent bool
+	// Dormant is set for an event that is not true at the moment, and must not be announced again when it is.
+	Dormant bool
 }
 
 var digits = regexp.MustCompile(`\d+`)
@@ -102,6 +111,16 @@ func Events(s *store.Snapshot) []Finding {
 	for service := range s.Services() {
 		if f, ok := EventOf(service); ok {
 			list = append(list, f)
+		} else if model.InCanary(service) {
+			list = append(list, Finding{Subjects: eventKey(canaryCode, service, startOf(service)), Event: true, Dormant: true})
+		}
+	}
+	for service, revision := range history.Restored(s) {
+		if name := model.NameOf(service); !model.Muted(service) {
+			list = append(list, Finding{
+				Code: rollbackCode, Subjects: eventKey(rollbackCode, service, int64(revision.Number)), Command: "skep history " + name,
+				Text: "service " + name + ": returned to an earlier revision by " + cmp.Or(revision.Who, "a user"), Event: true, Urgent: true,
+			})
 		}
 	}
 	slices.SortFunc(list, func(a, b Finding) int { return cmp.Compare(a.Text, b.Text) })
@@ -111,19 +130,28 @@ func Events(s *store.Snapshot) []Finding {
 // EventOf returns the event that the update status of a service shows.
 func EventOf(service *api.Service) (f Finding, ok bool) {
 	name, u := model.NameOf(service), service.GetUpdateStatus()
-	var occasion int64
 	switch state := u.GetState(); {
 	case model.Muted(service):
 		return f, false
 	case state == api.UpdateStatus_ROLLBACK_STARTED || state == api.UpdateStatus_ROLLBACK_PAUSED ||
 		state == api.UpdateStatus_ROLLBACK_COMPLETED:
-		f.Code, f.Command, occasion = "rollback", "skep explain "+name, u.GetStartedAt().AsTime().UnixNano()
+		f.Code, f.Command = rollbackCode, "skep explain "+name
 	case model.AwaitsPromotion(service):
-		f.Code, f.Command, occasion = "canary-waiting", "skep promote "+name, int64(service.GetSpecVersion().GetIndex())
+		f.Code, f.Command = canaryCode, "skep promote "+name
 	default:
 		return f, false
 	}
-	f.Subjects = map[string]string{fmt.Sprintf("%s/%s/%d", f.Code, name, occasion): "service " + name}
+	f.Subjects = eventKey(f.Code, service, startOf(service))
 	f.Text, f.Event, f.Urgent = withoutOutput("service "+name+": "+u.GetMessage()), true, true
 	return f, true
+}
+
+// startOf identifies the update of a service. Scaling does not change it.
+func startOf(service *api.Service) int64 {
+	return service.GetUpdateStatus().GetStartedAt().AsTime().UnixNano()
+}
+
+func eventKey(code string, service *api.Service, occasion int64) map[string]string {
+	name := model.NameOf(service)
+	return map[string]string{fmt.Sprintf("%s/%s/%d", code, name, occasion): "service " + name}
 }

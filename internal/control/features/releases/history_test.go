@@ -15,6 +15,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/features/releases"
 	"github.com/skep-dev/skep/internal/control/ops"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/notify"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/platform/wire"
 	"github.com/skep-dev/skep/internal/sim/fixture"
@@ -109,6 +110,13 @@ func TestStackHistory(t *testing.T) {
 		t.Fatal(err)
 	}
 	create("cn=bob", "shop_new", "new:1")
+	command := fixture.Service("run", model.OneOffPrefix("shop_web")+"x", func(s *api.ServiceSpec) { // not part of any revision
+		s.Annotations.Labels = fixture.OfShop("").GetLabels()
+		s.Annotations.Labels[model.RunLabel] = "shop_web"
+	})
+	if _, err := state.Update(t.Context(), func(tx *store.Tx) error { return tx.Create(command) }); err != nil {
+		t.Fatal(err)
+	}
 	show := func() string {
 		resp, err := h.ListStackRevisions(t.Context(), &skepv1.ListStackRevisionsRequest{Stack: "shop"})
 		if err != nil {
@@ -144,8 +152,12 @@ func TestStackHistory(t *testing.T) {
 		names = append(names, s.GetSpec().GetAnnotations().GetName())
 	}
 	slices.Sort(names)
-	if fmt.Sprint(names) != "[shop_old shop_web]" {
+	if fmt.Sprint(names) != "[shop_old shop_web shop_web-run-x]" {
 		t.Errorf("afterwards there are %v", names)
+	}
+	if events := notify.Events(state.View()); len(events) != 1 ||
+		events[0].Text != "service shop_old: returned to an earlier revision by cn=dan" {
+		t.Errorf("the rollback is announced as %+v", events)
 	}
 	if got, want := show(), "4 cn=dan true create shop_old remove shop_more remove shop_new\n"+
 		"3 cn=eve false create shop_more\n"; !strings.HasPrefix(got, want) {
