@@ -178,7 +178,11 @@ func (s *routedSwarm) timeoutAndForce(t *testing.T, p *harness.Project) {
 	wantFailure(t, p, "drain m1 --timeout 8s", "node m1 is not empty after 8s", "picky.1: its ", "shop_agent: it stops after")
 	p.Must(t, "", "explain picky", "task picky.1 is to leave node m1, which is drained")
 	if out := s.Docker(t, "m1", "ps", "--no-trunc"); !strings.Contains(out, task[0]) {
-		t.Errorf("a failed replacement stopped the task %s:\n%s", task, out)
+		ids := strings.Fields(s.Docker(t, "m1", "service", "ps", "-q", "picky"))
+		t.Errorf("a failed replacement stopped the task %s:\n%s", task, s.Docker(t, "m1", append([]string{
+			"inspect", "--format",
+			"{{.ID}} {{.CreatedAt}} {{.UpdatedAt}} {{.Labels}} {{json .Status}}",
+		}, ids...)...))
 	}
 	p.Must(t, "", "drain m1 --force --timeout 1s", "node m1 is empty")
 }

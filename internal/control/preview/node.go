@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/limits"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/orch"
 	"github.com/skep-dev/skep/internal/core/reach"
@@ -72,11 +73,11 @@ func PlanNode(s *store.Snapshot, updated *api.Node, now time.Time) []NodeMove {
 		}
 		m := moves[t.GetServiceId()]
 		if m == nil {
-			m = newMove(v.Services[t.GetServiceId()].GetSpec())
+			m = newMove(s, v.Services[t.GetServiceId()])
 			moves[t.GetServiceId()] = m
 		}
 		m.Leave++
-		m.Outage = stopsAll(v.Services[t.GetServiceId()].GetSpec(), m.Leave)
+		m.Outage = !m.StartFirst && stopsAll(v.Services[t.GetServiceId()].GetSpec(), m.Leave)
 	}
 	settle(s, updated, left, moves, now)
 	for service := range s.Services() {
@@ -94,8 +95,9 @@ func PlanNode(s *store.Snapshot, updated *api.Node, now time.Time) []NodeMove {
 	return list
 }
 
-// newMove returns what a service's spec says about its moves.
-func newMove(spec *api.ServiceSpec) *NodeMove {
+// newMove returns what a service's spec and its stack's limit say about its moves.
+func newMove(s *store.Snapshot, service *api.Service) *NodeMove {
+	spec := service.GetSpec()
 	m := &NodeMove{
 		Service: spec.GetAnnotations().GetName(), Global: spec.GetGlobal() != nil || spec.GetGlobalJob() != nil, Job: model.IsJob(spec),
 	}
@@ -103,17 +105,20 @@ func newMove(spec *api.ServiceSpec) *NodeMove {
 		return m
 	}
 	m.StartFirst, m.Volumes = model.MovesStartFirst(spec), model.HasLocalVolume(spec.GetTask())
+	remedy := "set the update order to start-first, or add replicas"
+	if most := limits.MaxTasks(s, service); m.StartFirst && most != nil && *most <= spec.GetReplicated().GetReplicas() {
+		m.StartFirst, remedy = false, "raise the stack's limit, which has no room for a new task beside the old one"
+	}
 	if least := model.MinReady(spec.GetAnnotations()); !m.StartFirst && uint64(least) >= max(1, spec.GetReplicated().GetReplicas()) {
-		m.Blocked = fmt.Sprintf("%s=%d lets none of its tasks stop first: set the update order to start-first, or add replicas",
-			model.MinReadyLabel, least)
+		m.Blocked = fmt.Sprintf("%s=%d lets none of its tasks stop first: %s", model.MinReadyLabel, least, remedy)
 	}
 	return m
 }
 
-// stopsAll reports whether moving a number of a service's tasks leaves it without a running one for a while.
+// stopsAll reports whether stopping and moving a number of a service's tasks leaves it without a running one for a while.
 func stopsAll(spec *api.ServiceSpec, leaving int) bool {
 	replicas, together := spec.GetReplicated().GetReplicas(), cmp.Or(spec.GetUpdate(), model.DefaultUpdate()).GetParallelism()
-	return replicas > 0 && uint64(leaving) >= replicas && (together == 0 || together >= replicas) && !model.MovesStartFirst(spec) &&
+	return replicas > 0 && uint64(leaving) >= replicas && (together == 0 || together >= replicas) &&
 		model.MinReady(spec.GetAnnotations()) == 0
 }
 

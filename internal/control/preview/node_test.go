@@ -1,6 +1,7 @@
 package preview_test
 
 import (
+	"crypto/rand"
 	"fmt"
 	"testing"
 	"time"
@@ -8,6 +9,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/control/features/quotas"
 	"github.com/skep-dev/skep/internal/control/preview"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/sim/fixture"
@@ -62,5 +65,26 @@ func TestPlanNode(t *testing.T) {
 	n.Spec.Annotations = &api.Annotations{Labels: map[string]string{"disk": "ssd"}}
 	if moves := preview.PlanNode(s, n, time.Now()); len(moves) > 0 {
 		t.Errorf("a label that no service requires moves %+v", moves)
+	}
+}
+
+// A stack at its limit has no room to start a task first.
+func TestPlanNodeAtTheLimit(t *testing.T) {
+	service := &api.Service{Id: "web", Spec: fixture.ShopService("shop_web", "web:1", 1)}
+	service.Spec.Task.Networks, service.Spec.Update = nil, &api.UpdateConfig{Order: api.UpdateConfig_START_FIRST, Parallelism: 1}
+	task := fixture.Task("t1", "web", 1, api.TaskState_RUNNING, api.TaskState_RUNNING)
+	task.NodeId, task.Spec, task.ServiceAnnotations = "n1", service.GetSpec().GetTask(), service.GetSpec().GetAnnotations()
+	drained := fixture.Node("n1", api.NodeRole_WORKER, api.NodeStatus_READY)
+	state := fixture.NewState(t, model.Clone(drained), fixture.Node("n2", api.NodeRole_WORKER, api.NodeStatus_READY), service, task)
+	drained.Spec.Availability = api.NodeSpec_DRAIN
+	fixture.RaiseLevel(t, state, model.LevelNewest)
+	for limit, outage := range map[int64]bool{1: true, 2: false} {
+		req := &skepv1.SetLimitRequest{Stack: "shop", Most: &skepv1.Amounts{Tasks: &limit}}
+		if _, err := quotas.New(state, rand.Reader).SetLimit(t.Context(), req); err != nil {
+			t.Fatal(err)
+		}
+		if m := preview.PlanNode(state.View(), drained, time.Now())[0]; m.Outage != outage || m.StartFirst == outage {
+			t.Errorf("with a limit of %d tasks: %+v", limit, m)
+		}
 	}
 }

@@ -259,6 +259,8 @@ func (e *evaluation) unservedSince(s *slot) time.Time {
 		node, stopped := e.State.Node(t.GetNodeId()), timeOf(e.Observed.GetTaskStopped()[t.GetId()])
 		running := t.GetStatus().GetState() == api.TaskState_RUNNING
 		switch {
+		case model.Standby(t): // it does not serve
+			continue
 		case running && isDown(node):
 			return model.Earlier(stopped, e.nodeSince(node))
 		case running:

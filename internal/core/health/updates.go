@@ -118,6 +118,9 @@ func updateProblems(e *evaluation) []*skepv1.Problem {
 				text = strings.TrimSuffix(text, ": "+v.update.failure)
 			}
 			advice := "deploy a fix, or run `skep rollback SERVICE`"
+			if strings.HasSuffix(text, orch.NoRoomForCanary) {
+				advice = "raise the limit, or run `skep rollback SERVICE`"
+			}
 			if secret := e.rotatedSecret(v); secret != "" {
 				advice = "if the new value of secret " + secret + " is the cause, run `skep secret rollback " + secret + "`"
 			}

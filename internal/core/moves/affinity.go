@@ -41,7 +41,7 @@ func Violations(s *store.Snapshot, rules affinity.Rules, service *api.Service) [
 	}
 	for _, p := range rule.With {
 		// A partner that is not ready anywhere may be restarting on one node after another.
-		nodes, ready := nodesOf(s, p.ID)
+		nodes, ready := nodesOf(s, p.ID, false)
 		for _, t := range tasks {
 			if ready && !nodes[t.GetNodeId()] {
 				add(t, false, "runs on node %s without service %s (label %s)", p.Name, model.WithLabel)
@@ -49,7 +49,7 @@ func Violations(s *store.Snapshot, rules affinity.Rules, service *api.Service) [
 		}
 	}
 	for _, p := range rule.Apart {
-		nodes, _ := nodesOf(s, p.ID)
+		nodes, _ := nodesOf(s, p.ID, true)
 		for _, t := range tasks {
 			if p.Named && nodes[t.GetNodeId()] {
 				add(t, yields(s, rules, service, p), "shares node %s with service %s (label %s)", p.Name, model.ApartLabel)
@@ -69,14 +69,16 @@ func yields(s *store.Snapshot, rules affinity.Rules, service *api.Service, p aff
 	return false
 }
 
-// nodesOf returns the nodes that have a task of a service, and whether one of those tasks is ready.
-func nodesOf(s *store.Snapshot, serviceID string) (nodes map[string]bool, ready bool) {
+// nodesOf returns the nodes that have a task of a service, and whether one of those tasks is ready. Blue/green standby
+// tasks count only if standby is set.
+func nodesOf(s *store.Snapshot, serviceID string, standby bool) (nodes map[string]bool, ready bool) {
 	nodes = map[string]bool{}
 	if serviceID == "" {
 		return nodes, false
 	}
 	for t := range s.TasksByService(serviceID) {
-		if model.HoldsResources(t) && t.GetDesiredState() <= api.TaskState_COMPLETE && !orch.Lost(s.Node(t.GetNodeId())) {
+		if model.HoldsResources(t) && t.GetDesiredState() <= api.TaskState_COMPLETE && !orch.Lost(s.Node(t.GetNodeId())) &&
+			(standby || !model.Standby(t)) {
 			nodes[t.GetNodeId()], ready = true, ready || model.Ready(t)
 		}
 	}

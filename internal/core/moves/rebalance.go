@@ -139,6 +139,8 @@ func obstacle(s *store.Snapshot, rules affinity.Rules, service *api.Service, nam
 	case state != api.UpdateStatus_UNKNOWN && state != api.UpdateStatus_COMPLETED && state != api.UpdateStatus_ROLLBACK_COMPLETED,
 		slices.ContainsFunc(tasks, func(t *api.Task) bool { return orch.Dirty(service, t, s.Node(t.GetNodeId())) }):
 		return "it is being updated"
+	case len(tasks) == 0 && replicas > 0:
+		return "it has no running task"
 	case len(tasks) != replicas, slices.ContainsFunc(tasks, func(t *api.Task) bool {
 		n := s.Node(t.GetNodeId())
 		return !model.Ready(t) || model.MoveTo(t) != "" || !orch.Runs(t, n) || n.GetSpec().GetAvailability() == api.NodeSpec_DRAIN

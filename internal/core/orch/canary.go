@@ -25,7 +25,7 @@ const (
 )
 
 // NoRoomForCanary ends the message of an update whose canaries do not fit into the stack's quota.
-const NoRoomForCanary = "another one would exceed the stack's limit"
+const NoRoomForCanary = "another one would exceed the stack's limit, which `skep limit ls` shows"
 
 // findCanaries sets w.canary if the update is in its canary phase, and sets the canaries aside. After that phase, it
 // stops them or makes them ordinary tasks.

@@ -119,6 +119,8 @@ func (w *work) continueMove(s *slot, spare *int) {
 		w.finishMove(s, spare)
 	case w.rebalanced(from):
 		w.cancelMove(s)
+	case model.MovesStartFirst(w.service.GetSpec()) && w.room() == 0:
+		w.noteMove(from, "%s keeps it running, and the stack's limit has no room for a second task: see `skep limit ls`", w.minReadyLabel())
 	default:
 		w.noteMove(from, "%s keeps it running: stopping it first would leave too few ready tasks", w.minReadyLabel())
 	}

@@ -27,7 +27,7 @@ func (s *State) affinities(t *api.Task) []filter {
 				return "service " + p.Name + " (label " + model.WithLabel + ") does not exist in this stack"
 			}
 		}
-		out = append(out, filter{"With", reason, func(n *node) bool { return p.ID != "" && n.byService[p.ID] > 0 }})
+		out = append(out, filter{"With", reason, func(n *node) bool { return p.ID != "" && n.serves(p.ID) }})
 	}
 	for _, p := range rule.Apart {
 		if p.ID == "" {
@@ -40,6 +40,18 @@ func (s *State) affinities(t *api.Task) []filter {
 			filter{"Apart", plural(service + " has its data on %s"), func(n *node) bool { return !theirs[n.GetId()] || own[n.GetId()] }})
 	}
 	return out
+}
+
+// serves reports whether the node has an active task of a service that is not a blue/green standby.
+func (n *node) serves(service string) bool {
+	if n.byService[service] > 0 {
+		for _, t := range n.tasks {
+			if t.GetServiceId() == service && active(t) && !model.Standby(t) {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // dataNodes returns the IDs of the nodes that the slots of a service return to for their data.

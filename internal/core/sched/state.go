@@ -306,7 +306,7 @@ func (s *State) setTask(t *api.Task) {
 // sameHold reports whether two versions of a task are equivalent for resource accounting.
 func sameHold(a, b *api.Task) bool {
 	return a.GetNodeId() == b.GetNodeId() && active(a) == active(b) && a.GetServiceId() == b.GetServiceId() &&
-		sameResources(a, b)
+		sameResources(a, b) && model.Standby(a) == model.Standby(b)
 }
 
 func add[K comparable](index map[K]map[string]*api.Task, key K, t *api.Task) {

@@ -27,6 +27,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/autoscale"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/labels"
+	"github.com/skep-dev/skep/internal/core/limits"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/orch"
 	"github.com/skep-dev/skep/internal/core/stackname"
@@ -375,6 +376,10 @@ func (t *stackTrial) compare(step *skepv1.PlannedStep, old, updated *api.Service
 	if canary, ok := model.CanaryOf(updated.GetSpec().GetAnnotations()); ok && !t.rollback &&
 		step.GetReplaced() > 0 && step.GetReplaced() >= min(now, want) {
 		step.Canaries = uint32(canary.Of(int(want)))
+		if most := limits.MaxTasks(t.before, updated); most != nil && *most < uint64(want+step.GetCanaries()) {
+			step.Warnings = append(step.Warnings, "service "+model.NameOf(updated)+
+				": the stack's limit has no room for its canaries, so the update will wait: see `skep limit ls`")
+		}
 	}
 	again := t.startedAgain(updated)
 	again -= min(again, step.GetRemoved())

@@ -8,6 +8,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/txn"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/orch"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
@@ -30,7 +31,12 @@ func (h *History) Promote(ctx context.Context, req *skepv1.PromoteRequest) (*ske
 				name, model.CanaryLabel)
 		case !model.Promotable(s):
 			_, state, _ := strings.Cut(s.GetUpdateStatus().GetMessage(), "; ")
-			return model.Errorf(model.Precondition, "the canaries of service %s are not ready (%s): wait, or run `skep rollback %[1]s`", name, state)
+			step := "wait"
+			if strings.HasSuffix(state, orch.NoRoomForCanary) {
+				step = "raise the limit"
+			}
+			return model.Errorf(model.Precondition, "the canaries of service %s are not ready (%s): %s, or run `skep rollback %[1]s`",
+				name, state, step)
 		}
 		s = model.Clone(s)
 		s.UpdateStatus.Message = model.CanaryPromoted
