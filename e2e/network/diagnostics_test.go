@@ -40,7 +40,7 @@ func TestBrokenDataPath(t *testing.T) {
 		s.WantProblem(t, "m1", 30*time.Second, words...)
 		t.Logf("status reported %q after %s", match, time.Since(began).Round(time.Second))
 		firewall("delete table inet wall")
-		s.WantProblem(t, "m1", 30*time.Second)
+		s.WantProblem(t, "m1", time.Minute) // a node that has noticed the firewall looks again only after 30 s
 	}
 
 	// A node whose daemon is down does not answer probes, which is not a fault of the path.
