@@ -171,18 +171,15 @@ func (s *routedSwarm) apart(t *testing.T, p *harness.Project) {
 // timeoutAndForce drains a node whose task cannot start elsewhere, which no plan can foresee.
 func (s *routedSwarm) timeoutAndForce(t *testing.T, p *harness.Project) {
 	s.Docker(t, "m1", "service", "create", "--quiet", "--name", "picky", "--no-resolve-image", "--update-order", "start-first",
+		"--update-monitor", "5s", // the harness would shorten it so much that a replacement which exits at once counts as running
 		"--constraint", "node.hostname==m1", "--env", "NODE={{.Node.Hostname}}", "--entrypoint", "sh", testimage.V1,
-		"-c", `test $NODE = m1 && exec /bin/testapp`)
+		"-c", `test $NODE = m1 && exec /bin/testapp; sleep 0.3; exit 1`)
 	s.Docker(t, "m1", "service", "update", "--quiet", "--constraint-rm", "node.hostname==m1", "picky")
 	task := s.taskIDs(t, "picky", 1)
 	wantFailure(t, p, "drain m1 --timeout 8s", "node m1 is not empty after 8s", "picky.1: its ", "shop_agent: it stops after")
 	p.Must(t, "", "explain picky", "task picky.1 is to leave node m1, which is drained")
 	if out := s.Docker(t, "m1", "ps", "--no-trunc"); !strings.Contains(out, task[0]) {
-		ids := strings.Fields(s.Docker(t, "m1", "service", "ps", "-q", "picky"))
-		t.Errorf("a failed replacement stopped the task %s:\n%s", task, s.Docker(t, "m1", append([]string{
-			"inspect", "--format",
-			"{{.ID}} {{.CreatedAt}} {{.UpdatedAt}} {{.Labels}} {{json .Status}}",
-		}, ids...)...))
+		t.Errorf("a failed replacement stopped the task %s:\n%s", task, out)
 	}
 	p.Must(t, "", "drain m1 --force --timeout 1s", "node m1 is empty")
 }
