@@ -20,7 +20,7 @@ func chain() []check {
 		eachEvent(checkSecretDriver),
 		checkLevel,
 		eachEvent(checkLabels),
-		eachService(checkWorkloadLevel),
+		eachService(checkLabelLevels),
 		eachService(checkScale),
 		eachService(checkJob),
 		eachService(checkMoves),

@@ -23,7 +23,7 @@ func (o *Ops) CreateService(ctx context.Context, req *api.CreateServiceRequest) 
 		return nil, wire.ToStatus(err)
 	}
 	admission.AwaitNetPolicy(ctx, o.state.Unscoped(), spec.GetAnnotations())
-	admission.AwaitWorkloads(ctx, o.state.Unscoped(), spec.GetAnnotations())
+	admission.AwaitLabelLevels(ctx, o.state.Unscoped(), spec.GetAnnotations())
 	id, err := o.newID()
 	if err != nil {
 		return nil, wire.ToStatus(err)
@@ -91,7 +91,7 @@ func (o *Ops) UpdateService(ctx context.Context, req *api.UpdateServiceRequest) 
 	if err := admission.ValidateService(spec); err != nil {
 		return nil, wire.ToStatus(err)
 	}
-	admission.AwaitWorkloads(ctx, o.state.Unscoped(), spec.GetAnnotations())
+	admission.AwaitLabelLevels(ctx, o.state.Unscoped(), spec.GetAnnotations())
 	var updated *api.Service
 	err := o.update(ctx, func(tx *store.Tx) error {
 		old := tx.Snapshot().Service(req.GetServiceId())

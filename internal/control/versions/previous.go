@@ -44,7 +44,7 @@ func Redundant(s *api.Service, spec *api.ServiceSpec) bool {
 	case api.UpdateStatus_PAUSED, api.UpdateStatus_ROLLBACK_PAUSED, api.UpdateStatus_ROLLBACK_COMPLETED:
 		return false
 	default:
-		return len(model.WorkloadLabels(spec.GetAnnotations())) > 0 && history.Same(s.GetSpec(), spec) &&
+		return len(model.ControllerLabels(spec.GetAnnotations())) > 0 && history.Same(s.GetSpec(), spec) &&
 			(!model.IsJob(spec) || spec.GetAnnotations().GetLabels()[model.ScheduleLabel] != "")
 	}
 }

@@ -36,9 +36,11 @@ const (
 	LevelHTTPS Level = 8
 	// LevelWorkloads adds schedules, moves of tasks, autoscaling, canaries and notifications.
 	LevelWorkloads Level = 9
+	// LevelStorage adds moves and backups of volumes, plugins on all nodes, and cluster volumes.
+	LevelStorage Level = 10
 
 	// LevelNewest is the newest level that this version supports.
-	LevelNewest = LevelWorkloads
+	LevelNewest = LevelStorage
 )
 
 // LevelSpec lists what a level introduces.
@@ -96,6 +98,7 @@ func Levels() []LevelSpec {
 			Level: LevelWorkloads, Since: "0.10.0", Kinds: []string{JobKind, NotifyKind, FollowKind},
 			Settings: []protoreflect.FullName{"skep.v1.StackHistory.rollback"},
 		},
+		{Level: LevelStorage, Since: "0.11.0"},
 	}
 }
 

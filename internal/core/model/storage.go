@@ -17,6 +17,16 @@ const (
 	StartsBesideLabel = "skep.starts-beside"
 )
 
+// The service labels of LevelStorage. Each may have settings in labels below it, such as skep.backup.to.
+const (
+	// MoveDataLabel, if "true", makes a drain move the volumes of a service that has StayLabel.
+	MoveDataLabel = "skep.move"
+	// BackupLabel is the schedule of the backups of a service's volumes.
+	BackupLabel = "skep.backup"
+	// CSILabel declares that a service is a CSI driver.
+	CSILabel = "skep.csi"
+)
+
 // EvictedLabel marks a task that was stopped because a user gave its slot other volumes. It is replaced whatever its
 // restart policy says.
 const EvictedLabel = "skep.evicted"

@@ -1,7 +1,6 @@
 package model
 
 import (
-	"slices"
 	"strings"
 
 	"github.com/skep-dev/skep/api"
@@ -21,21 +20,6 @@ const (
 	WithLabel      = "skep.with"
 	ApartLabel     = "skep.apart"
 )
-
-// WorkloadLabels returns the keys of a service's labels that need LevelWorkloads, sorted.
-func WorkloadLabels(a *api.Annotations) []string {
-	var keys []string
-	for key := range a.GetLabels() {
-		if slices.ContainsFunc([]string{
-			ScheduleLabel, ReadyLabel, MinReadyLabel, RebalanceLabel, ScaleLabel, NotifyLabel, CanaryLabel, RollbackLabel, FollowLabel,
-			WithLabel, ApartLabel,
-		}, func(label string) bool { return key == label || strings.HasPrefix(key, label+".") }) {
-			keys = append(keys, key)
-		}
-	}
-	slices.Sort(keys)
-	return keys
-}
 
 // NotReady begins the error in the status of a running task whose readiness probe fails.
 const NotReady = "not ready"

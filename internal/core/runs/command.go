@@ -62,7 +62,7 @@ func CommandSpec(s *store.Snapshot, service *api.Service, req *skepv1.RunCommand
 // commandLabels returns the labels of a service that apply to its one-off commands.
 func commandLabels(a *api.Annotations) map[string]string {
 	labels := map[string]string{model.RunLabel: a.GetName()}
-	dropped := append(model.WorkloadLabels(a), model.RunLabel, model.StayLabel, model.PublishAddressLabel, model.OptionLabel("mac-address"),
+	dropped := append(model.ControllerLabels(a), model.RunLabel, model.StayLabel, model.PublishAddressLabel, model.OptionLabel("mac-address"),
 		model.OptionLabel("post-start"), model.OptionLabel("pre-stop"))
 	for key, value := range maps.All(a.GetLabels()) {
 		// Labels of other tools would make proxies route to the command, or add-ons start it again.

@@ -42,7 +42,7 @@ func (p *Deployment) prepare(ctx context.Context) error {
 		return err
 	}
 	p.warnOfPartners()
-	if err := p.checkWorkloadLabels(ctx); err != nil {
+	if err := p.checkLabelLevels(ctx); err != nil {
 		return err
 	}
 	p.ready = make(map[string]*readyService, len(p.stack.Services))
@@ -90,20 +90,25 @@ func (p *Deployment) checkBoundPorts(ctx context.Context) error {
 		p.stack.Services[i].Key, old, model.SinceVersion(model.LevelHosts))
 }
 
-// checkWorkloadLabels refuses the labels of model.LevelWorkloads if a manager is too old to refuse them itself: it would
-// store and ignore them.
-func (p *Deployment) checkWorkloadLabels(ctx context.Context) error {
+// checkLabelLevels refuses the labels that a manager is too old to refuse itself: it would store and ignore them.
+func (p *Deployment) checkLabelLevels(ctx context.Context) error {
+	supported := model.LevelBase
 	for _, s := range p.stack.Services {
-		keys := model.WorkloadLabels(&api.Annotations{Labels: s.Spec.Labels})
-		if len(keys) == 0 {
-			continue
+		for _, key := range model.ControllerLabels(&api.Annotations{Labels: s.Spec.Labels}) {
+			level := model.LabelLevel(key)
+			if level <= supported {
+				continue
+			}
+			old, err := p.managerBelow(ctx, level)
+			if err != nil {
+				return err
+			}
+			if old != "" {
+				return fmt.Errorf("services.%s.deploy.labels: manager %s would ignore the label %s: upgrade it to Skep %s, or leave the label out",
+					s.Key, old, key, model.SinceVersion(level))
+			}
+			supported = level
 		}
-		old, err := p.managerBelow(ctx, model.LevelWorkloads)
-		if old == "" {
-			return err
-		}
-		return fmt.Errorf("services.%s.deploy.labels: manager %s would ignore the label %s: upgrade it to Skep %s, or leave the label out",
-			s.Key, old, keys[0], model.SinceVersion(model.LevelWorkloads))
 	}
 	return nil
 }

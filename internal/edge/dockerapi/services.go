@@ -203,12 +203,12 @@ func (a *API) createService(ctx context.Context, c api.ControlClient, w http.Res
 // does not know and, before 0.5.0, those of an operator's privileges.
 func (a *API) admitForOlder(ctx context.Context, old, spec *api.ServiceSpec) error {
 	cursor, err := a.manager.Follow()
-	if err != nil || cursor.Snapshot().Allows(model.LevelWorkloads) {
+	if err != nil || cursor.Snapshot().Allows(model.LevelNewest) {
 		return err
 	}
 	s := cursor.Snapshot()
 	if _, _, behind := model.CommonLevel(s.Nodes()); len(behind) > 0 { // otherwise the leader is about to raise the level
-		if err := admission.CheckWorkloadLevel(s, old, spec); err != nil {
+		if err := admission.CheckLabelLevels(s, old, spec); err != nil {
 			return err
 		}
 	}

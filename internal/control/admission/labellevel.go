@@ -1,0 +1,42 @@
+package admission
+
+import (
+	"context"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/control/featurelevel"
+	"github.com/skep-dev/skep/internal/control/replica"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/store"
+)
+
+// AwaitLabelLevels waits for the level that a service's labels need, which a new swarm reaches within seconds.
+func AwaitLabelLevels(ctx context.Context, state replica.State, a *api.Annotations) {
+	level := model.LevelBase
+	for key := range a.GetLabels() {
+		level = max(level, model.LabelLevel(key))
+	}
+	if level > model.LevelBase {
+		featurelevel.Await(ctx, state, level)
+	}
+}
+
+func checkLabelLevels(ctx context.Context, s *store.Snapshot, old, service *api.Service) error {
+	if restores(ctx, service) {
+		return nil
+	}
+	return CheckLabelLevels(s, old.GetSpec(), service.GetSpec())
+}
+
+// CheckLabelLevels refuses new and changed labels that an older leader would ignore. old is nil for a new service.
+func CheckLabelLevels(s *store.Snapshot, old, spec *api.ServiceSpec) error {
+	a := spec.GetAnnotations()
+	for _, key := range model.ControllerLabels(a) {
+		if stored, had := old.GetAnnotations().GetLabels()[key]; !had || stored != a.GetLabels()[key] {
+			if err := featurelevel.Require(s, model.LabelLevel(key), "the label "+key+" of service "+a.GetName()); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
