@@ -275,6 +275,9 @@ func apart(f func() error) error {
 		runtime.LockOSThread() // and never unlocked: the thread ends, and its namespace with it
 		err := shim.LeaveUnified()
 		if err == nil {
+			err = unix.Mount("", "/", "", unix.MS_SLAVE|unix.MS_REC, "")
+		}
+		if err == nil {
 			err = f()
 		}
 		done <- err

@@ -193,9 +193,9 @@ func (e *Engine) prepareRoot(ctx context.Context, id, ref string, img *images.Im
 func (e *Engine) mountWarnings(mounts []volumes.Mount) []string {
 	var out []string
 	for _, m := range mounts {
-		if e.oci.SeparateMounts() && strings.HasSuffix(string(m.Propagation), "shared") {
-			out = append(out, "What the container mounts below "+m.Destination+" does not reach this machine, which has cgroup v1 beside v2: "+
-				"boot it with the kernel option systemd.unified_cgroup_hierarchy=1")
+		if strings.HasSuffix(string(m.Propagation), "shared") && e.own != nil && e.own.Isolated() {
+			out = append(out, "What the container mounts below "+m.Destination+" does not reach this machine, "+
+				"whose containerd was started by an older Skep: reboot the machine")
 		}
 	}
 	return out

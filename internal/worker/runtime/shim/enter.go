@@ -12,8 +12,8 @@ import (
 
 // EnterCommand is the first argument that makes the shim binary run the command that
 // follows in a mount namespace of its own, without the empty cgroup2 hierarchy that some
-// hosts mount beside cgroup v1 and that crun does not support. Mounts made by the
-// host later still appear in it, for it is a slave of the host's.
+// hosts mount beside cgroup v1 and that crun does not support. Only /sys/fs/cgroup differs:
+// all other mounts remain peers of the host's, so mounts propagate in both directions.
 const EnterCommand = "enter"
 
 const (
@@ -41,11 +41,11 @@ func LeaveUnified() error {
 	if err := unix.Unshare(unix.CLONE_NEWNS | unix.CLONE_FS); err != nil {
 		return fmt.Errorf("enter: unshare: %w", err)
 	}
-	if err := unix.Mount("", "/", "", unix.MS_SLAVE|unix.MS_REC, ""); err != nil {
-		return fmt.Errorf("enter: make mounts slaves: %w", err)
-	}
 	if _, err := os.Stat(filepath.Join(cgroups, unified)); err != nil {
 		return nil //nolint:nilerr // there is nothing to leave
+	}
+	if err := unix.Mount("", cgroups, "", unix.MS_SLAVE|unix.MS_REC, ""); err != nil {
+		return fmt.Errorf("enter: make %s a slave: %w", cgroups, err)
 	}
 	if err := remakeCgroups(); err != nil {
 		return fmt.Errorf("enter: make %s without %s: %w", cgroups, unified, err)

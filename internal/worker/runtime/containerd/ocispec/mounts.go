@@ -45,7 +45,8 @@ func kernelMounts(c *Container, writableCgroups bool) []specs.Mount {
 	}
 	sysfs := specs.Mount{Destination: "/sys", Type: "sysfs", Source: "sysfs", Options: sys}
 	if host.NetworkMode.IsHost() { // sysfs cannot be mounted without a network namespace of one's own
-		sysfs = specs.Mount{Destination: "/sys", Type: "bind", Source: "/sys", Options: append([]string{"rbind"}, sys...)}
+		// Private, because the mounts that mask paths below it would otherwise propagate to the host from a shared root.
+		sysfs = specs.Mount{Destination: "/sys", Type: "bind", Source: "/sys", Options: append([]string{"rbind", "rprivate"}, sys...)}
 	}
 	out := []specs.Mount{
 		{Destination: "/proc", Type: "proc", Source: "proc", Options: []string{"nosuid", "noexec", "nodev"}},

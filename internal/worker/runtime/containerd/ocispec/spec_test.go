@@ -301,7 +301,7 @@ func TestSettings(t *testing.T) {
 			got: func(s *specs.Spec) string { return s.Linux.Sysctl["net.ipv4.ping_group_range"] },
 		},
 		"sysfs with the machine's network": {
-			host: container.HostConfig{NetworkMode: "host"}, want: "bind /sys rbind,nosuid,noexec,nodev,ro",
+			host: container.HostConfig{NetworkMode: "host"}, want: "bind /sys rbind,rprivate,nosuid,noexec,nodev,ro",
 			got: func(s *specs.Spec) string { return mount(s, "/sys") },
 		},
 		"the machine's shared memory": {

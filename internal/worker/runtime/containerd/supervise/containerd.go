@@ -200,21 +200,39 @@ func (c *Containerd) launch(ctx context.Context) error {
 	return c.writePID(cmd.Process.Pid)
 }
 
-// shareMounts makes mounts that are made from now on appear in containerd's namespace,
-// which is a slave of ours. Machines with systemd have it so from the start.
+// shareMounts makes mounts propagate between our namespace and containerd's. Machines with systemd have it so from the
+// start.
 func shareMounts() error {
-	b, err := os.ReadFile("/proc/self/mountinfo")
-	if err != nil {
-		return fmt.Errorf("read mounts: %w", err)
-	}
-	for line := range strings.SplitSeq(string(b), "\n") {
-		f := strings.Fields(line)
-		if len(f) > 6 && f[4] == "/" && strings.HasPrefix(f[6], "shared:") {
-			return nil
-		}
+	if shared, err := rootShared("self"); err != nil || shared {
+		return err
 	}
 	if err := unix.Mount("", "/", "", unix.MS_SHARED|unix.MS_REC, ""); err != nil {
 		return fmt.Errorf("make mounts shared: %w", err)
 	}
 	return nil
+}
+
+// Isolated reports whether mounts cannot propagate out of containerd's mount namespace. That is the case for a
+// containerd that Skep 0.10 or older started for crun beside cgroup v1.
+func (c *Containerd) Isolated() bool {
+	if c.runtime.enter == "" {
+		return false
+	}
+	shared, err := rootShared(strconv.Itoa(c.pid()))
+	return err == nil && !shared
+}
+
+// rootShared reports whether the root mount of a process is shared.
+func rootShared(pid string) (bool, error) {
+	b, err := os.ReadFile(filepath.Join("/proc", pid, "mountinfo"))
+	if err != nil {
+		return false, fmt.Errorf("read mounts: %w", err)
+	}
+	for line := range strings.SplitSeq(string(b), "\n") {
+		f := strings.Fields(line)
+		if len(f) > 6 && f[4] == "/" && strings.HasPrefix(f[6], "shared:") {
+			return true, nil
+		}
+	}
+	return false, nil
 }

@@ -113,10 +113,7 @@ func runtimeVersion(ctx context.Context, path string) string {
 // Command returns the command line that runs the runtime in the mounts it needs.
 func (r Runtime) Command(args ...string) []string { return r.wrap(r.Path, args...) }
 
-// SeparateMounts reports whether containers run in a separate mount namespace, to which host mounts propagate one way.
-func (r Runtime) SeparateMounts() bool { return r.enter != "" }
-
-// InMountNamespace returns a command line that runs a program in that namespace, for programs that invoke the runtime.
+// InMountNamespace returns a command line that runs a program in the runtime's mounts, for programs that invoke the runtime.
 func (r Runtime) InMountNamespace(program string, args ...string) []string {
 	return r.wrap(program, args...)
 }
