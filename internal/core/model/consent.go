@@ -28,11 +28,13 @@ const (
 	// ConsentHostNamespaces lets containers share the host's PID, IPC, UTS and cgroup namespaces, and set their cgroup
 	// parent.
 	ConsentHostNamespaces Consent = "host-namespaces"
+	// ConsentPlugins lets services install plugins and storage drivers on nodes.
+	ConsentPlugins Consent = "plugins"
 )
 
 // Consents returns all consents, in the order in which they are shown.
 func Consents() []Consent {
-	return []Consent{ConsentPrivileged, ConsentDevices, ConsentHostNamespaces}
+	return []Consent{ConsentPrivileged, ConsentDevices, ConsentHostNamespaces, ConsentPlugins}
 }
 
 // Meaning describes what a consent allows services to do.
@@ -44,6 +46,8 @@ func (c Consent) Meaning() string {
 		return "use the node's devices, including GPUs"
 	case ConsentHostNamespaces:
 		return "share the node's PID, IPC, UTS and cgroup namespaces"
+	case ConsentPlugins:
+		return "install plugins and storage drivers on the node"
 	}
 	return ""
 }

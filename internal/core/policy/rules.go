@@ -85,7 +85,15 @@ func Rules() []Rule {
 		consentRule(model.ConsentPrivileged, "privileged containers, which have root access to their node"),
 		consentRule(model.ConsentDevices, "access to the node's devices, including GPUs"),
 		consentRule(model.ConsentHostNamespaces, "sharing the node's PID, IPC, UTS or cgroup namespace"),
+		pluginsRule(),
 	}
+}
+
+// pluginsRule returns the rule that guards model.ConsentPlugins.
+func pluginsRule() Rule {
+	r := consentRule(model.ConsentPlugins, "services that install plugins or storage drivers on their nodes")
+	r.Since = model.LevelStorage
+	return r
 }
 
 // ByName returns a rule.

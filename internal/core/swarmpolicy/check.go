@@ -57,6 +57,10 @@ func checkReferences(s *store.Snapshot, p *skepv1.SwarmPolicy) error {
 		}
 	}
 	for _, consent := range p.GetAllow() {
+		if r, _ := policy.ForConsent(model.Consent(consent)); r.Since != 0 && !s.Allows(r.Since) {
+			return model.Errorf(model.Precondition, "allowing %s needs Skep %s on all managers: upgrade them first",
+				consent, model.SinceVersion(r.Since))
+		}
 		if i := slices.IndexFunc(p.GetAdmission(), denies(consent)); i >= 0 {
 			return model.Invalidf("%s is allowed, but rule %s denies it: remove one of the two", consent, p.GetAdmission()[i].GetRule())
 		}

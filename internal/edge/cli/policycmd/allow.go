@@ -30,7 +30,7 @@ func grantCommand(a *cmdutil.App) *cobra.Command {
 	req := new(skepv1.ChangeConsentsRequest)
 	c := &cobra.Command{
 		Use:   "allow [CONSENT...]",
-		Short: "Allow privileged mode, devices or host namespaces for services",
+		Short: "Allow privileged mode, devices, host namespaces or plugins for services",
 		Long: `Allow services in this swarm to use features that Docker swarm mode does not offer. A new swarm
 allows none of them, because any user who can create such a service can take over the nodes it runs
 on:
@@ -38,6 +38,7 @@ on:
   privileged       run privileged containers, which have full root access to the node
   devices          use the node's devices, including GPUs
   host-namespaces  share the node's PID, IPC, UTS and cgroup namespaces
+  plugins          install plugins and storage drivers on the node
 
 Services request these features with labels, such as skep.privileged=true, or with compose file
 keys. Only admins can set these labels and run this command. Without arguments, the command lists
