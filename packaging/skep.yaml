@@ -145,6 +145,9 @@ docker-socket: /var/run/docker.sock
 # gpu=UUID
 #node-generic-resource: []
 
+# directory with the sockets or spec files of legacy plugins
+#plugin-dir: ["/run/docker/plugins", "/etc/docker/plugins", "/usr/lib/docker/plugins"]
+
 # directory with a directory HOST[:PORT] for each registry that has its own CA (*.crt), client
 # certificates (*.cert, *.key) or a hosts.toml
 #registry-certs: ["/etc/skep/certs.d", "/etc/docker/certs.d"]

@@ -151,6 +151,7 @@ func runDaemon(ctx context.Context, d daemonconfig.Daemon) error {
 		Namespace:    namespace(d),
 		Runtime:      d.Runtime,
 		CgroupParent: d.CgroupParent,
+		PluginDirs:   d.PluginDirs,
 		Settings:     settings,
 		RemoveUnused: d.RemoveUnusedImages,
 		Network:      attachments,
@@ -228,6 +229,9 @@ func runDaemon(ctx context.Context, d daemonconfig.Daemon) error {
 		Registry:       registry,
 		// The worker's parts.
 		Engine:           engine,
+		Plugins:          engine.PluginFinder(),
+		PluginsChanged:   engine.Plugins().Changed(),
+		ManagedPlugins:   engine.Plugins(),
 		Networks:         network,
 		Bridges:          network,
 		Abilities:        func() []string { return append(network.Labels(), https.Labels()...) },

@@ -136,6 +136,12 @@ func (s *Swarm) ByRole(role string) []string {
 	return names
 }
 
+// PluginDir returns the directory in which a node looks for legacy plugins.
+func (s *Swarm) PluginDir(t *testing.T, node string) string {
+	t.Helper()
+	return filepath.Join(s.ExecRoot(t, node), "plugins")
+}
+
 // ExecRoot returns the --exec-root on the command line of a node's daemon.
 func (s *Swarm) ExecRoot(t *testing.T, node string) string {
 	t.Helper()

@@ -162,7 +162,9 @@ func TestRotateSecret(t *testing.T) {
 		t.Errorf("rotate a missing secret: %q, %v", out, err)
 	}
 	driver := fmt.Sprintf("skep-e2e-%d", os.Getpid())
-	servePlugin(t, driver)
+	for _, n := range s.Nodes {
+		servePlugin(t, filepath.Join(s.PluginDir(t, n.Name), driver+".sock"))
+	}
 	s.Docker(t, m, "secret", "create", "--driver", driver, "driven")
 	s.Docker(t, m, "service", "create", "--quiet", "--name", "other", "--secret", "driven", testimage.V1)
 	if out := s.ExecInTask(t, m, "other", "cat", "/run/secrets/driven"); out != "for other" {
@@ -174,12 +176,8 @@ func TestRotateSecret(t *testing.T) {
 }
 
 // servePlugin is a secret driver that returns the name of the requesting service.
-func servePlugin(t *testing.T, name string) {
+func servePlugin(t *testing.T, path string) {
 	t.Helper()
-	path := "/run/docker/plugins/" + name + ".sock"
-	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
-		t.Fatal(err)
-	}
 	var lc net.ListenConfig
 	listen, err := lc.Listen(t.Context(), "unix", path)
 	if err != nil {

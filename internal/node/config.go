@@ -17,6 +17,7 @@ import (
 	"github.com/skep-dev/skep/internal/node/recovery"
 	"github.com/skep-dev/skep/internal/platform/audit"
 	"github.com/skep-dev/skep/internal/platform/checks"
+	"github.com/skep-dev/skep/internal/platform/plugin"
 	"github.com/skep-dev/skep/internal/platform/tunnel"
 	"github.com/skep-dev/skep/internal/platform/wire"
 	"github.com/skep-dev/skep/internal/worker/agent"
@@ -94,6 +95,11 @@ type Config struct {
 	Level model.Level
 	// Engine runs the containers. Required.
 	Engine runtime.Engine
+	// Plugins finds the node's plugins. PluginsChanged receives a value when one starts or stops, and ManagedPlugins
+	// installs them; both may be nil.
+	Plugins        plugin.Finder
+	PluginsChanged <-chan struct{}
+	ManagedPlugins runtime.Plugins
 	// Networks programs the swarm's networks; nil for a node without them.
 	Networks agent.Networks
 	// Gossip announces this node's networks to Docker Engines in the swarm; nil disables it.

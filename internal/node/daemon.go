@@ -82,6 +82,7 @@ func Run(ctx context.Context, cfg Config) error {
 	cfg.trust = new(agent.Trust)
 	endpoints := local.New(local.Config{
 		Engine: cfg.Engine, Bridges: cfg.Bridges, Trust: cfg.trust, Log: cfg.Log, DaemonID: id, DaemonName: cfg.Hostname,
+		Plugins: cfg.ManagedPlugins,
 	})
 	cfg.tunnels = map[string]tunnel.Handler{
 		reach.Handler: reach.Server(cfg.Engine, endpoints.Routes(), cfg.Version, cfg.Log),

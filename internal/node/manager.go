@@ -50,7 +50,6 @@ import (
 	"github.com/skep-dev/skep/internal/platform/backupstore"
 	"github.com/skep-dev/skep/internal/platform/cfssl"
 	"github.com/skep-dev/skep/internal/platform/keystore"
-	"github.com/skep-dev/skep/internal/platform/plugin"
 	"github.com/skep-dev/skep/internal/platform/tunnel"
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
@@ -142,7 +141,7 @@ func (m *member) newManagerRole(ctx context.Context) (*managerRole, error) {
 // register creates the services and registers them with both the network server and the local server.
 func (r *managerRole) register(m *member) {
 	registerer := r.registry
-	var plugins plugin.Finder
+	plugins := m.cfg.Plugins
 	external := &cfssl.Client{Credentials: m.creds}
 	authority := ca.New(ca.Config{State: r.replica, Members: r.replica.Members, External: external, Log: r.log, Clock: m.cfg.Clock})
 	dispatch := dispatcher.New(dispatcher.Config{

@@ -152,6 +152,8 @@ func (m *member) run(ctx context.Context) error {
 				return nil
 			case <-m.cfg.AbilitiesChanged:
 				m.agent.DescriptionChanged()
+			case <-m.cfg.PluginsChanged:
+				m.agent.DescriptionChanged()
 			case <-m.cfg.Machine.Changed():
 				m.agent.DescriptionChanged()
 			}

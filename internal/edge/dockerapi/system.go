@@ -4,7 +4,6 @@ import (
 	"io"
 	"net/http"
 
-	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/users"
 	"github.com/skep-dev/skep/internal/edge/httpapi"
 	"github.com/skep-dev/skep/internal/edge/imageresolve"
@@ -18,8 +17,6 @@ func (a *API) systemRoutes() []httpapi.Route {
 		{Pattern: "GET /version", Role: users.Viewer, Auditors: true, Discovery: true, Scope: httpapi.Filtered, Handler: a.version},
 		{Pattern: "GET /events", Role: users.Viewer, Auditors: true, Discovery: true, Scope: httpapi.Filtered, Handler: a.events},
 		{Pattern: "GET /distribution/{name...}/json", Role: users.Operator, Scope: httpapi.Filtered, Handler: a.distribution},
-		{Pattern: "GET /plugins", Role: users.Viewer, Scope: httpapi.Filtered, Handler: listPlugins},
-		{Pattern: "GET /plugins/{name...}/json", Role: users.Viewer, Scope: httpapi.Filtered, Handler: getPlugin},
 		{Pattern: "GET /debug/pprof/{name}", Role: users.Admin, Handler: a.profile},
 	}
 }
@@ -45,15 +42,6 @@ func (a *API) ping(w http.ResponseWriter, r *http.Request) error {
 	}
 	_, err := io.WriteString(w, "OK")
 	return err
-}
-
-func listPlugins(w http.ResponseWriter, _ *http.Request) error {
-	return httpapi.WriteJSON(w, http.StatusOK, []struct{}{})
-}
-
-// getPlugin responds with 404, which `docker inspect` needs: it asks for every kind of object in turn.
-func getPlugin(_ http.ResponseWriter, r *http.Request) error {
-	return model.Errorf(model.NotFound, "plugin %q not found", r.PathValue("name"))
 }
 
 // distribution resolves an image reference. Clients call it before they create or update a service, to pin the digest.

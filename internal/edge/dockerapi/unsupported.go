@@ -13,14 +13,5 @@ func unsupportedRoutes() []httpapi.Route {
 		{Pattern: "DELETE /containers/{name...}/checkpoints/{checkpoint}", Role: users.Admin, Handler: httpapi.NotImplemented},
 		{Pattern: "GET /images/{name...}/attestations", Role: users.Viewer, Scope: httpapi.Filtered, Handler: httpapi.NotImplemented},
 		{Pattern: "PUT /volumes/{name...}", Role: users.Admin, Handler: httpapi.NotImplemented},
-		{Pattern: "GET /plugins/privileges", Role: users.Admin, Handler: httpapi.NotImplemented},
-		{Pattern: "POST /plugins/pull", Role: users.Admin, Handler: httpapi.NotImplemented},
-		{Pattern: "POST /plugins/create", Role: users.Admin, Handler: httpapi.NotImplemented},
-		{Pattern: "POST /plugins/{name...}/enable", Role: users.Admin, Handler: httpapi.NotImplemented},
-		{Pattern: "POST /plugins/{name...}/disable", Role: users.Admin, Handler: httpapi.NotImplemented},
-		{Pattern: "POST /plugins/{name...}/push", Role: users.Admin, Handler: httpapi.NotImplemented},
-		{Pattern: "POST /plugins/{name...}/set", Role: users.Admin, Handler: httpapi.NotImplemented},
-		{Pattern: "POST /plugins/{name...}/upgrade", Role: users.Admin, Handler: httpapi.NotImplemented},
-		{Pattern: "DELETE /plugins/{name...}", Role: users.Admin, Handler: httpapi.NotImplemented},
 	}
 }

@@ -20,7 +20,7 @@ func (r *Route) Action() string {
 		verb = verb[:len(verb)-len("ned")]
 	case "changed", "created", "disabled", "enabled", "paused", "promoted", "rebalanced",
 		"released", "removed", "renamed", "restored", "resumed", "revoked",
-		"rotated", "saved", "stored", "unpaused", "updated":
+		"rotated", "saved", "stored", "unpaused", "updated", "upgraded":
 		verb = strings.TrimSuffix(verb, "d")
 	default:
 		verb = strings.TrimSuffix(verb, "ed")

@@ -65,6 +65,9 @@ func (n Node) DataRoot() string { return filepath.Join(n.Dir, "data") }
 // directory, because it contains the sockets of containerd's shims.
 func (n Node) ExecRoot() string { return filepath.Join(n.runDir, n.Name) }
 
+// PluginDir returns the directory in which the daemon looks for legacy plugins.
+func (n Node) PluginDir() string { return filepath.Join(n.ExecRoot(), "plugins") }
+
 func (n Node) pidFile() string { return filepath.Join(n.Dir, "daemon.pid") }
 
 // Swarm is one dev swarm.

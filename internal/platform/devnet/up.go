@@ -113,7 +113,7 @@ func (s *Swarm) Start(ctx context.Context, name string, daemonArgs ...string) er
 
 // launch starts a node's daemon without waiting for it.
 func (s *Swarm) launch(n Node, more ...string) error {
-	for _, dir := range []string{n.Dir, n.DataRoot(), n.ExecRoot()} {
+	for _, dir := range []string{n.Dir, n.DataRoot(), n.ExecRoot(), n.PluginDir()} {
 		if err := os.MkdirAll(dir, 0o755); err != nil {
 			return fmt.Errorf("make directory of %s: %w", n.Name, err)
 		}
@@ -123,7 +123,7 @@ func (s *Swarm) launch(n Node, more ...string) error {
 	}
 	args := []string{
 		"daemon", "--config=", "--data-root", n.DataRoot(), "--exec-root", n.ExecRoot(), "--host", "unix://" + n.Socket,
-		"--advertise-addr", n.Addr, "--cgroup-parent", s.cgroup() + "/" + n.Name,
+		"--advertise-addr", n.Addr, "--cgroup-parent", s.cgroup() + "/" + n.Name, "--plugin-dir", n.PluginDir(),
 	}
 	p, err := process.Start(process.Command{
 		Path: s.cfg.Binary, Args: slices.Concat(args, s.cfg.DaemonArgs, more), Env: s.cfg.Env, Dir: "/", Log: n.Log(),

@@ -6,8 +6,10 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
@@ -49,32 +51,35 @@ func finder(t *testing.T) Finder {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
-	return Finder{SocketDir: dir, SpecDirs: []string{dir + "/etc"}}
+	return Finder{Dirs: []string{dir, dir + "/etc"}}
 }
 
 func TestFind(t *testing.T) {
 	f := finder(t)
 	for _, dir := range []string{"nested", "etc"} {
-		if err := os.Mkdir(filepath.Join(f.SocketDir, dir), 0o700); err != nil {
+		if err := os.Mkdir(filepath.Join(f.Dirs[0], dir), 0o700); err != nil {
 			t.Fatal(err)
 		}
 	}
-	serve(t, f.SocketDir+"/plain.sock", nil)
-	serve(t, f.SocketDir+"/nested/nested.sock", nil)
+	serve(t, f.Dirs[0]+"/plain.sock", nil)
+	serve(t, f.Dirs[0]+"/nested/nested.sock", nil)
 	for name, text := range map[string]string{"listed": "unix:///run/listed.sock\n", "far": "tcp://127.0.0.1:1", "relative": "unix://x"} {
-		if err := os.WriteFile(filepath.Join(f.SocketDir, "etc", name+".spec"), []byte(text), 0o600); err != nil {
+		if err := os.WriteFile(filepath.Join(f.Dirs[0], "etc", name+".spec"), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
+	}
+	if err := os.WriteFile(f.Dirs[1]+"/described.json", []byte(`{"Addr": "unix:///run/d.sock"}`), 0o600); err != nil {
+		t.Fatal(err)
 	}
 	for name, want := range map[string]string{
-		"plain": f.SocketDir + "/plain.sock", "nested": f.SocketDir + "/nested/nested.sock", "listed": "/run/listed.sock",
+		"described": "/run/d.sock", "plain": f.Dirs[0] + "/plain.sock", "nested": f.Dirs[0] + "/nested/nested.sock", "listed": "/run/listed.sock",
 	} {
-		if got, err := f.Find(name); err != nil || got != want {
-			t.Errorf("%s: %q, %v", name, got, err)
+		if got, err := f.Find(name); err != nil || got.Socket != want {
+			t.Errorf("%s: %+v, %v", name, got, err)
 		}
 	}
 	for name, kind := range map[string]model.Kind{
-		"absent": model.NotFound, "far": model.Unimplemented, "relative": model.Unimplemented, "../plain": model.Invalid, "": model.Invalid,
+		"absent": model.NotFound, "far": model.Unimplemented, "relative": model.Unimplemented, "../plain": model.NotFound, "": model.NotFound,
 	} {
 		if _, err := f.Find(name); model.KindOf(err) != kind {
 			t.Errorf("%q: %v", name, err)
@@ -84,7 +89,7 @@ func TestFind(t *testing.T) {
 
 func TestSecretDriver(t *testing.T) {
 	f := finder(t)
-	asked := serve(t, f.SocketDir+"/vault.sock", map[string]string{
+	asked := serve(t, f.Dirs[0]+"/vault.sock", map[string]string{
 		"/Plugin.Activate": `{"Implements": ["secretprovider"]}`, "/SecretProvider.GetSecret": `{"Value": "aHVudGVyMg==", "DoNotReuse": true}`,
 	})
 	if err := f.CheckSecretDriver(t.Context(), "vault"); err != nil {
@@ -124,13 +129,13 @@ func TestFaultyDrivers(t *testing.T) {
 		return &api.Secret{Spec: &api.SecretSpec{Annotations: &api.Annotations{Name: "db"}, Driver: &api.Driver{Name: driver}}}
 	}
 	for name, c := range map[string]struct{ answer, want string }{
-		"says-no": {`{"Err": "sealed"}`, "secret driver says-no: sealed"},
+		"says-no": {`{"Err": "sealed"}`, `plugin "says-no": sealed`},
 		"empty":   {`{}`, "returned 0 bytes"},
 		"garbage": {`hunter2`, "not the expected JSON"},
 		"large":   {`{"Value": "` + strings.Repeat("A", 800_000) + `"}`, "returned 600000 bytes"},
 		"endless": {strings.Repeat(" ", maxAnswer+1), "more than"},
 	} {
-		serve(t, f.SocketDir+"/"+name+".sock", map[string]string{
+		serve(t, f.Dirs[0]+"/"+name+".sock", map[string]string{
 			"/SecretProvider.GetSecret": c.answer, "/Plugin.Activate": `{"Implements": ["VolumeDriver"]}`,
 		})
 		_, _, err := f.Secret(t.Context(), secret(name), new(api.Task))
@@ -139,14 +144,43 @@ func TestFaultyDrivers(t *testing.T) {
 		}
 	}
 	if err := f.CheckSecretDriver(t.Context(), "empty"); err == nil ||
-		!strings.Contains(err.Error(), "does not implement secretprovider, but VolumeDriver") {
+		!strings.Contains(err.Error(), "does not implement secretprovider, but [volumedriver]") {
 		t.Errorf("another kind of plugin: %v", err)
 	}
 	if err := f.CheckSecretDriver(t.Context(), "absent"); model.KindOf(err) != model.NotFound {
 		t.Errorf("an absent plugin: %v", err)
 	}
-	serve(t, f.SocketDir+"/mute.sock", nil)
+	serve(t, f.Dirs[0]+"/mute.sock", nil)
 	if err := f.CheckSecretDriver(t.Context(), "mute"); err == nil || !strings.Contains(err.Error(), "no such method") {
 		t.Errorf("a plugin that fails: %v", err)
+	}
+}
+
+func TestResponding(t *testing.T) {
+	f := finder(t)
+	serve(t, f.Dirs[0]+"/good.sock", map[string]string{"/Plugin.Activate": `{"Implements": ["VolumeDriver"]}`})
+	hanging, err := new(net.ListenConfig).Listen(t.Context(), "unix", f.Dirs[0]+"/hanging.sock")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer hanging.Close()
+	got, silent := f.Responding(t.Context(), time.Second)
+	if len(got) != 1 || got[0].Name != "good" || !got[0].Implements(VolumeDriver) || !slices.Equal(silent, []string{"hanging"}) {
+		t.Errorf("responding %+v, silent %v", got, silent)
+	}
+}
+
+func TestHostPath(t *testing.T) {
+	p := Plugin{Root: t.TempDir(), PropagatedMount: "/mnt", PropagatedDir: t.TempDir()}
+	if err := os.Symlink("/etc", p.Root+"/link"); err != nil {
+		t.Fatal(err)
+	}
+	for path, want := range map[string]string{
+		"/mnt": p.PropagatedDir, "/mnt/a/": p.PropagatedDir + "/a", "/mnt2": p.Root + "/mnt2", "/mnt/../../x": p.Root + "/x",
+		"/link/a": p.Root + "/etc/a", "relative": "", "": "",
+	} {
+		if got, err := p.HostPath(path); got != want || (err != nil) != (want == "") {
+			t.Errorf("%q: %q, %v, want %q", path, got, err, want)
+		}
 	}
 }

@@ -8,12 +8,10 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 )
 
-// secretProvider is the capability of secret drivers.
-const secretProvider = "secretprovider"
-
 // CheckSecretDriver returns an error if the plugin is missing or is not a secret driver.
 func (f Finder) CheckSecretDriver(ctx context.Context, name string) error {
-	return f.Check(ctx, name, secretProvider)
+	_, err := f.Lookup(ctx, name, SecretProvider)
+	return err
 }
 
 // secretRequest describes to a driver the task that needs a secret.
@@ -47,7 +45,6 @@ type endpointPort struct {
 // value is a driver's response. It is redacted in logs.
 type value struct {
 	Value      []byte
-	Err        string
 	DoNotReuse bool
 }
 
@@ -75,13 +72,14 @@ func (f Finder) Secret(ctx context.Context, secret *api.Secret, task *api.Task) 
 	}
 	var answer value
 	driver := secret.GetSpec().GetDriver().GetName()
-	if err := f.Call(ctx, driver, "SecretProvider.GetSecret", req, &answer); err != nil {
+	p, err := f.Find(driver)
+	if err == nil {
+		err = p.Call(ctx, shortTimeout, "SecretProvider.GetSecret", req, &answer)
+	}
+	if err != nil {
 		return nil, false, err
 	}
-	switch n := len(answer.Value); {
-	case answer.Err != "":
-		return nil, false, model.Errorf(model.Internal, "secret driver %s: %s", driver, answer.Err)
-	case n == 0 || n > model.MaxSecret:
+	if n := len(answer.Value); n == 0 || n > model.MaxSecret {
 		return nil, false, model.Errorf(model.Invalid, "secret driver %s returned %d bytes, want 1 to %d", driver, n, model.MaxSecret)
 	}
 	return answer.Value, !answer.DoNotReuse, nil

@@ -1,10 +1,12 @@
 package agent
 
 import (
+	"cmp"
 	"strings"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/platform/plugin"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 	"github.com/skep-dev/skep/internal/worker/runtime/docker"
 )
@@ -17,6 +19,14 @@ func Describe(
 	var plugins []*api.PluginDescription
 	for _, driver := range docker.LogDrivers() {
 		plugins = append(plugins, &api.PluginDescription{Type: "Log", Name: driver})
+	}
+	for _, p := range info.Plugins {
+		for _, t := range p.Types {
+			kind := map[plugin.Type]string{plugin.VolumeDriver: "Volume", plugin.LogDriver: "Log"}[t]
+			if kind != "" || t == plugin.SecretProvider || t == plugin.CSINode || t == plugin.CSIController {
+				plugins = append(plugins, &api.PluginDescription{Type: cmp.Or(kind, string(t)), Name: p.Name})
+			}
+		}
 	}
 	if len(info.CDIDevices) > 0 {
 		labels[model.CDILabel] = strings.Join(info.CDIDevices, ",")

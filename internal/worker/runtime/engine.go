@@ -2,6 +2,8 @@ package runtime
 
 import (
 	"context"
+
+	"github.com/skep-dev/skep/internal/platform/plugin"
 )
 
 // Engine is everything a runtime does. Consumers declare the part they use.
@@ -55,4 +57,6 @@ type Info struct {
 	LimitsStorage bool
 	// UserNamespaces is set if the node can run containers in user namespaces.
 	UserNamespaces bool
+	// Plugins are the plugins that respond, sorted by name.
+	Plugins []plugin.Plugin
 }

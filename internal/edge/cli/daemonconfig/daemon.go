@@ -83,6 +83,8 @@ type Daemon struct {
 	HostGateways []string
 	// CgroupParent is the parent cgroup of the containers.
 	CgroupParent string
+	// PluginDirs hold the sockets and spec files of legacy plugins.
+	PluginDirs []string
 	// Insecure are registries that may lack TLS or a valid certificate: hosts and networks.
 	Insecure []string
 	// Mirrors are URLs that are tried first for Docker Hub images.
@@ -164,6 +166,8 @@ func (d *Daemon) flags(fs *pflag.FlagSet) {
 	fs.StringVar(&d.BridgeIP, "bip", "", "address of the node's own bridge, e.g. 172.30.0.1/16 (default: a free private one)")
 	d.networkFlags(fs)
 	fs.StringVar(&d.CgroupParent, "cgroup-parent", DefaultCgroupParent, "parent cgroup of the containers")
+	fs.StringArrayVar(&d.PluginDirs, "plugin-dir", []string{"/run/docker/plugins", "/etc/docker/plugins", "/usr/lib/docker/plugins"},
+		"directory with the sockets or spec files of legacy plugins (repeatable)")
 	fs.StringArrayVar(&d.Insecure, "insecure-registry", nil,
 		"registry (HOST[:PORT] or CIDR) allowed without TLS or a valid certificate; loopback registries are always allowed (repeatable)")
 	fs.StringArrayVar(&d.Mirrors, "registry-mirror", nil,

@@ -236,11 +236,19 @@ func awaitInactive(ctx context.Context, unit string) error {
 	return nil
 }
 
-// cleanUp stops and removes what a daemon may have left: its containerd, shims and their child processes, networks,
-// mounts, cgroups and sockets.
+// cleanUp stops and removes what a daemon may have left: its containerd, shims and their child processes, plugins,
+// networks, mounts, cgroups and sockets.
 func cleanUp(ctx context.Context, a *cmdutil.App, i installation) error {
 	if err := process.KillAll(ctx, func(e process.Entry) bool { return helperOf(e, i.ExecRoot, i.DataRoot) }); err != nil {
 		return fmt.Errorf("end containerd: %w", err)
+	}
+	plugins, _ := filepath.Glob(filepath.Join(i.ExecRoot, "c", "p", "*", "plugin.pid")) // a daemon that was killed has left them running
+	for _, path := range plugins {
+		if p, err := process.ReadPIDFile(path); err == nil {
+			if err := p.Stop(ctx, 10*time.Second); err != nil {
+				return fmt.Errorf("end plugin: %w", err)
+			}
+		}
 	}
 	if err := a.ClearNetwork(ctx, i.DataRoot, i.ExecRoot); err != nil {
 		return fmt.Errorf("remove networks: %w", err)

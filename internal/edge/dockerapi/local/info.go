@@ -18,6 +18,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/platform/plugin"
 	"github.com/skep-dev/skep/internal/worker/runtime/docker"
 )
 
@@ -49,6 +50,14 @@ func (a *API) Info(ctx context.Context, info *system.Info) error {
 	info.Driver = facts.StorageDriver
 	info.Plugins = system.PluginsInfo{
 		Volume: []string{"local"}, Network: []string{"bridge", "host", "ipvlan", "macvlan", "null", "overlay"}, Log: docker.LogDrivers(),
+	}
+	for _, p := range facts.Plugins {
+		if p.Implements(plugin.VolumeDriver) {
+			info.Plugins.Volume = append(info.Plugins.Volume, p.Name)
+		}
+		if p.Implements(plugin.LogDriver) {
+			info.Plugins.Log = append(info.Plugins.Log, p.Name)
+		}
 	}
 	info.MemoryLimit, info.SwapLimit, info.CPUCfsPeriod, info.CPUCfsQuota = true, true, true, true
 	info.CPUShares, info.CPUSet, info.PidsLimit, info.IPv4Forwarding = true, true, true, true

@@ -1,5 +1,5 @@
 // Package local serves the part of the Docker Engine API that concerns one node:
-// containers, exec, images, volumes, disk usage and local events, over a runtime.Engine.
+// containers, exec, images, volumes, plugins, disk usage and local events, over a runtime.Engine.
 //
 // It keeps no state but the last local events, which one goroutine, Run, gathers.
 // Everything else is asked of the engine at each request. The router and the endpoints of
@@ -41,11 +41,13 @@ type Trust interface {
 	Learn(ctx context.Context, image string, auth *registry.AuthConfig)
 }
 
-// Config configures an API. All fields but Bridges, Trust and Machine are required.
+// Config configures an API. All fields but Bridges, Plugins, Trust and Machine are required.
 type Config struct {
 	Engine runtime.Engine
 	// Bridges manages node-local networks. If nil, they cannot be created.
 	Bridges runtime.Bridges
+	// Plugins are the managed plugins. If nil, none can be installed.
+	Plugins runtime.Plugins
 	// Trust may be nil: then every image may run.
 	Trust Trust
 	Log   *slog.Logger

@@ -10,9 +10,9 @@ import (
 // imageAdvice is for users who may not build, load or pull images.
 const imageAdvice = "push the image to a registry, or ask an admin to build or load it"
 
-// Routes returns the routes of this node's containers, images and volumes.
+// Routes returns the routes of this node's containers, images, volumes and plugins.
 func (a *API) Routes() []httpapi.Route {
-	routes := slices.Concat(a.containerRoutes(), a.imageRoutes(), a.volumeRoutes())
+	routes := slices.Concat(a.containerRoutes(), a.imageRoutes(), a.volumeRoutes(), a.pluginRoutes())
 	for i, route := range routes {
 		if route.Scope == httpapi.OwnContainers && route.Audited() {
 			routes[i].Annotate = a.annotateEntry

@@ -3,6 +3,7 @@ package containerd
 import (
 	"context"
 	"errors"
+	"path/filepath"
 	"time"
 
 	"github.com/skep-dev/skep/internal/platform/checks"
@@ -15,7 +16,7 @@ const (
 	checkTimeout = 10 * time.Second
 )
 
-// Checks returns the runtime's node checks, which verify that containerd works.
+// Checks returns the runtime's node checks, which verify that containerd and the plugins work.
 func (e *Engine) Checks() []checks.Check {
 	remedy := "check the containerd that --containerd names"
 	if e.own != nil {
@@ -23,6 +24,9 @@ func (e *Engine) Checks() []checks.Check {
 	}
 	return []checks.Check{{
 		Name: "containerd", Lost: "containers cannot be started or stopped", Remedy: remedy, Fresh: checkEvery, Probe: e.checkContainerd,
+	}, {
+		Name: "plugins", Lost: "volumes, logs or secrets of a plugin are not available", Fresh: checkEvery, Probe: e.checkPlugins,
+		Remedy: "see plugin.log in its directory below " + filepath.Join(e.cfg.Root, "plugins") + ", or run `docker plugin disable`",
 	}}
 }
 

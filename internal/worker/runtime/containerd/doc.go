@@ -10,6 +10,7 @@
 //   - images: images and their names
 //   - netconfig: a container's networks, links, hosts and resolv.conf, computed from its record
 //   - ocispec: the specification that the OCI runtime makes a container from
+//   - plugins: managed plugins
 //   - records: the database of persistent state, with backup copies
 //   - registries: registry access
 //   - secrets: secrets and configs, in memory

@@ -29,6 +29,7 @@ import (
 	"github.com/skep-dev/skep/internal/worker/runtime/containerd/build"
 	"github.com/skep-dev/skep/internal/worker/runtime/containerd/execs"
 	"github.com/skep-dev/skep/internal/worker/runtime/containerd/images"
+	"github.com/skep-dev/skep/internal/worker/runtime/containerd/plugins"
 	"github.com/skep-dev/skep/internal/worker/runtime/containerd/records"
 	"github.com/skep-dev/skep/internal/worker/runtime/containerd/registries"
 	"github.com/skep-dev/skep/internal/worker/runtime/containerd/secrets"
@@ -64,6 +65,8 @@ type Config struct {
 	CgroupParent string
 	// CDIDirs are the directories of CDI specs; nil is CDIDirs().
 	CDIDirs []string
+	// PluginDirs are the directories of legacy plugins.
+	PluginDirs []string
 	// GroupSize is the most containers one shim serves; zero is 48.
 	GroupSize int
 	// Settings are the initial settings; Configure changes them.
@@ -133,6 +136,7 @@ type Engine struct {
 	secrets    secrets.Store
 	volumes    *volumes.Store
 	images     *images.Store
+	plugins    *plugins.Manager
 	execs      *execs.Manager
 	forwarder  *forwarder.Forwarder // sends logs to servers
 	builder    *build.Builder
@@ -276,6 +280,9 @@ func New(ctx context.Context, cfg Config) (_ *Engine, err error) {
 	})
 	e.Images, e.ImageEditor, e.ImageSharer = e.images, e.images, e.images
 	e.builder = newBuilder(e, address)
+	if err := e.openPlugins(); err != nil {
+		return nil, err
+	}
 	if e.volumes, err = volumes.Open(volumes.Config{
 		Dir: filepath.Join(cfg.Root, "volumes"), Records: e.db.Bucket(volumes.Records()), Users: e.volumeUsers, Running: e.volumeRuns,
 		Publish:           e.bus.Publish,
@@ -287,6 +294,7 @@ func New(ctx context.Context, cfg Config) (_ *Engine, err error) {
 	if err := e.load(); err != nil {
 		return nil, err
 	}
+	e.plugins.Resume(ctx) // before containers start, which may need them
 	if err := e.reconcile(e.life, true); err != nil {
 		return nil, err
 	}
@@ -447,11 +455,11 @@ func (e *Engine) Close() error {
 	return errors.Join(errs...)
 }
 
-// Shutdown ends our containerd and with it every container's supervision; containers
+// Shutdown ends the plugins, our containerd and with it every container's supervision; containers
 // must have been removed. It is for machines that leave Skep, and for tests.
 func (e *Engine) Shutdown(ctx context.Context) error {
-	if e.own == nil {
-		return nil
+	if err := e.plugins.Halt(ctx); err != nil || e.own == nil {
+		return err
 	}
 	e.groups.shutdown(e.ns(ctx))
 	return e.own.Stop(ctx)
@@ -482,6 +490,7 @@ const (
 	secretsDir = "f" // secrets and configs
 	shmDir     = "h" // /dev/shm of containers that share theirs
 	mountDir   = "m" // file systems that are mounted while files are copied or a container is created
+	pluginDir  = "p" // bundles and sockets of managed plugins
 	runtimeDir = "r" // what the OCI runtime keeps of containers
 	execDir    = "x" // pipes of execs
 )

@@ -13,7 +13,7 @@ import (
 )
 
 // Halt implements runtime.Engine. All containers stop at the same time, so that the whole takes as
-// long as the slowest. From then on none starts again by its restart policy.
+// long as the slowest. From then on none starts again by its restart policy. Plugins stop last.
 func (e *Engine) Halt(ctx context.Context) error {
 	e.mu.Lock()
 	e.halting = true
@@ -33,7 +33,7 @@ func (e *Engine) Halt(ctx context.Context) error {
 		})
 	}
 	group.Wait()
-	return errors.Join(errs...)
+	return errors.Join(append(errs, e.plugins.Halt(ctx))...)
 }
 
 // markShutDown records that a task's container is stopping because the node is shutting down.

@@ -67,7 +67,7 @@ func (s *Store) pull(
 	r := s.cfg.Registries.Resolver(ctx, named, auth)
 	_, target, err := r.Resolve(ctx, named.String())
 	if err != nil {
-		return registryError(named, err)
+		return RegistryError(named, err)
 	}
 	switch tagged := named.(type) {
 	case reference.NamedTagged:
@@ -96,7 +96,7 @@ func (s *Store) pull(
 		}
 	}
 	if err != nil {
-		return registryError(named, err)
+		return RegistryError(named, err)
 	}
 	pulled := img.Target()
 	if platform != "" {
@@ -157,7 +157,7 @@ func (s *Store) PullAll(
 	}
 	tags, err := s.cfg.Registries.Tags(ctx, reference.Domain(named), reference.Path(named), auth)
 	if err != nil {
-		return registryError(named, err)
+		return RegistryError(named, err)
 	}
 	for _, tag := range tags {
 		if err := s.Pull(ctx, named.Name()+":"+tag, platform, auth, progress); err != nil {

@@ -111,7 +111,7 @@ func (s *Store) push(
 	}
 	if err := s.cfg.Client.Push(ctx, named.String(), target, ctd.WithResolver(s.cfg.Registries.Resolver(ctx, named, auth)),
 		ctd.WithPlatformMatcher(matcher)); err != nil {
-		return errors.Join(pushError(named, err), s.checkLayers(ctx, i))
+		return errors.Join(PushError(named, err), s.checkLayers(ctx, i))
 	}
 	for _, l := range i.manifest.Layers {
 		progress(runtime.Progress{ID: l.Digest.Encoded()[:12], Status: "Pushed"})

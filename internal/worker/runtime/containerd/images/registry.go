@@ -22,8 +22,8 @@ import (
 	"github.com/skep-dev/skep/internal/worker/runtime/containerd/registries"
 )
 
-// registryError translates a registry error into Docker's message.
-func registryError(named reference.Named, err error) error {
+// RegistryError translates a registry error into Docker's message.
+func RegistryError(named reference.Named, err error) error {
 	var status interface{ HTTPStatus() int }
 	err = registries.Explain(reference.Domain(named), err)
 	text := err.Error()
@@ -53,9 +53,9 @@ func registryError(named reference.Named, err error) error {
 	return fmt.Errorf("transfer image %s: %w", reference.FamiliarString(named), err)
 }
 
-// pushError is registryError for pushes, which have a different access-denied message.
-func pushError(named reference.Named, err error) error {
-	explained := registryError(named, err)
+// PushError is RegistryError for pushes, which have a different access-denied message.
+func PushError(named reference.Named, err error) error {
+	explained := RegistryError(named, err)
 	if model.KindOf(explained) == model.Denied {
 		return model.Wrap(model.Denied, registries.Explain(reference.Domain(named), err),
 			fmt.Sprintf("push access denied for %s, which may require 'docker login'", reference.FamiliarName(named)))
@@ -75,7 +75,7 @@ func (s *Store) Digest(ctx context.Context, ref string, auth *registry.AuthConfi
 	}
 	_, target, err := s.cfg.Registries.Resolver(ctx, named, auth).Resolve(ctx, named.String())
 	if err != nil {
-		return "", registryError(named, err)
+		return "", RegistryError(named, err)
 	}
 	return target.Digest.String(), nil
 }
@@ -91,18 +91,18 @@ func (s *Store) Distribution(ctx context.Context, ref string, auth *registry.Aut
 	r := s.cfg.Registries.Resolver(ctx, named, auth)
 	name, target, err := r.Resolve(ctx, named.String())
 	if err != nil {
-		return nil, registryError(named, err)
+		return nil, RegistryError(named, err)
 	}
 	fetcher, err := r.Fetcher(ctx, name)
 	if err != nil {
-		return nil, registryError(named, err)
+		return nil, RegistryError(named, err)
 	}
 	out := &registry.DistributionInspect{Descriptor: ocispec.Descriptor{MediaType: target.MediaType, Digest: target.Digest, Size: target.Size}}
 	out.Descriptor.Annotations = map[string]string{runtime.ContentAnnotation: contentOf([]ocispec.Descriptor{target})}
 	if images.IsIndexType(target.MediaType) {
 		var index ocispec.Index
 		if err := fetchJSON(ctx, fetcher, target, &index); err != nil {
-			return nil, registryError(named, err)
+			return nil, RegistryError(named, err)
 		}
 		out.Descriptor.Annotations[runtime.ContentAnnotation] = contentOf(index.Manifests)
 		for _, m := range index.Manifests {
@@ -115,10 +115,10 @@ func (s *Store) Distribution(ctx context.Context, ref string, auth *registry.Aut
 	var m ocispec.Manifest
 	var p ocispec.Platform
 	if err := fetchJSON(ctx, fetcher, target, &m); err != nil {
-		return nil, registryError(named, err)
+		return nil, RegistryError(named, err)
 	}
 	if err := fetchJSON(ctx, fetcher, m.Config, &p); err != nil {
-		return nil, registryError(named, err)
+		return nil, RegistryError(named, err)
 	}
 	out.Platforms = []ocispec.Platform{p}
 	return out, nil

@@ -40,13 +40,13 @@ func (s *Store) Signatures(ctx context.Context, ref string, auth *registry.AuthC
 	}
 	in, err := s.cfg.Registries.Repository(ctx, named, auth)
 	if err != nil {
-		return nil, registryError(named, err)
+		return nil, RegistryError(named, err)
 	}
 	search := &signatureSearch{in: in, image: pinned.Digest()}
 	search.manifest(ctx, tagOf(search.image)+".sig")
 	search.referrers(ctx)
 	if len(search.found) == 0 && search.failure != nil {
-		return nil, registryError(named, search.failure)
+		return nil, RegistryError(named, search.failure)
 	}
 	return search.found, nil
 }
