@@ -148,7 +148,6 @@ func TestTour(t *testing.T) {
 	}
 	d.run("service", "rm", "inside")
 	wantAll(t, d.run("network", "prune", "-f", "--filter", "label=a"), "x")
-	d.fails("not implemented by skep", "plugin", "disable", "x")
 
 	wantAll(t, d.run("node", "rm", "--force", "w1"), "w1")
 	wantAll(t, d.run("service", "rm", "web", "onhost"), "web")
@@ -244,4 +243,5 @@ func TestWholeAPI(t *testing.T) {
 	d.run("system", "prune", "-f")
 	d.run("system", "df")
 	wantAll(t, d.run("plugin", "ls"), "ID")
+	d.fails("not implemented by skep", "plugin", "disable", "x")
 }
