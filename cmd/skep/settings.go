@@ -7,18 +7,22 @@ import (
 	"log/slog"
 	"net/netip"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 
 	"github.com/moby/moby/api/types/container"
 
+	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/edge/authz"
 	"github.com/skep-dev/skep/internal/edge/cli/daemonconfig"
 	"github.com/skep-dev/skep/internal/edge/dockerapi"
 	"github.com/skep-dev/skep/internal/node"
+	"github.com/skep-dev/skep/internal/platform/plugin"
 	"github.com/skep-dev/skep/internal/worker/dataplane"
 	"github.com/skep-dev/skep/internal/worker/runtime/containerd"
 	"github.com/skep-dev/skep/internal/worker/runtime/containerd/ocispec"
+	"github.com/skep-dev/skep/internal/worker/runtime/containerd/plugins"
 	"github.com/skep-dev/skep/internal/worker/runtime/containerd/registries"
 	"github.com/skep-dev/skep/internal/worker/runtime/docker"
 	"github.com/skep-dev/skep/internal/worker/runtime/forwarder"
@@ -32,15 +36,23 @@ func judgeSettings(d *daemonconfig.Daemon) error {
 			return blame("bip", d.BridgeIP, fmt.Errorf("--bip %q must be an IPv4 address with its prefix, like 172.30.0.1/16", d.BridgeIP))
 		}
 	}
-	if _, err := docker.LogOptions(logConfig(d)); err != nil {
+	check := docker.LogOptions
+	if docker.IsLogPlugin(d.LogDriver) && mayHavePlugin(d, d.LogDriver) {
+		check = docker.PluginLogOptions
+	}
+	if _, err := check(logConfig(d)); err != nil {
 		return blame("log-driver", d.LogDriver,
-			fmt.Errorf("--log-driver %q must be one of %s", d.LogDriver, strings.Join(docker.LogDrivers(), ", ")))
+			fmt.Errorf("--log-driver %q must be one of %s, or an installed plugin", d.LogDriver, strings.Join(docker.LogDrivers(), ", ")))
 	}
 	for _, o := range d.LogOpts {
 		if !strings.Contains(o, "=") {
 			return blame("log-opt", o, fmt.Errorf("--log-opt %q is not of the form KEY=VALUE", o))
 		}
-		if _, err := docker.LogOptions(logConfig(d, o)); err != nil {
+		l := logConfig(d, o)
+		if strings.HasPrefix(o, "cache-") && !docker.ForwardsLog(l) {
+			l.Type = "journald" // it is for all drivers with a cache
+		}
+		if _, err := check(l); err != nil {
 			return blame("log-opt", o, fmt.Errorf("--log-opt %q is invalid: %w", o, err))
 		}
 	}
@@ -134,6 +146,16 @@ func registryFacts(d *daemonconfig.Daemon) dockerapi.Registries {
 		Insecure: d.Insecure, Mirrors: d.Mirrors,
 		HTTPProxy: registries.Masked(p.HTTP), HTTPSProxy: registries.Masked(p.HTTPS), NoProxy: p.No,
 	}
+}
+
+// mayHavePlugin reports whether a plugin is installed, or the user may not look.
+func mayHavePlugin(d *daemonconfig.Daemon, name string) bool {
+	installed, err := plugins.Open(plugins.Config{Dir: filepath.Join(d.DataRoot, plugins.DirName), Log: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		return true
+	}
+	_, err = plugin.Finder{Managed: installed, Dirs: d.PluginDirs}.Find(name)
+	return model.KindOf(err) != model.NotFound
 }
 
 func logConfig(d *daemonconfig.Daemon, opts ...string) container.LogConfig {

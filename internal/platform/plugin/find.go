@@ -119,11 +119,11 @@ func (p Plugin) activate(ctx context.Context) (types []Type, err error) {
 	return types, err
 }
 
-// Responding returns the plugins that respond within timeout, sorted by name, and the names of the others.
-func (f Finder) Responding(ctx context.Context, timeout time.Duration) (responding []Plugin, silent []string) {
+// Responding returns the plugins that respond within timeout, sorted by name.
+func (f Finder) Responding(ctx context.Context, timeout time.Duration) (responding []Plugin) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	all := f.all()
+	all := f.All()
 	errs := make([]error, len(all))
 	var probes sync.WaitGroup
 	for i := range all {
@@ -133,11 +133,9 @@ func (f Finder) Responding(ctx context.Context, timeout time.Duration) (respondi
 	for i, p := range all {
 		if errs[i] == nil {
 			responding = append(responding, p)
-		} else {
-			silent = append(silent, p.Name)
 		}
 	}
-	return responding, silent
+	return responding
 }
 
 // probe checks that the plugin responds, and sets the types of a legacy plugin.
@@ -155,8 +153,8 @@ func (p *Plugin) probe(ctx context.Context) (err error) {
 	return nil
 }
 
-// all returns the running managed plugins and the legacy plugins, sorted by name.
-func (f Finder) all() []Plugin {
+// All returns the running managed plugins and the legacy plugins, sorted by name, without calling them.
+func (f Finder) All() []Plugin {
 	var all []Plugin
 	if f.Managed != nil {
 		all = f.Managed.Running()

@@ -6,7 +6,6 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -164,9 +163,9 @@ func TestResponding(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer hanging.Close()
-	got, silent := f.Responding(t.Context(), time.Second)
-	if len(got) != 1 || got[0].Name != "good" || !got[0].Implements(VolumeDriver) || !slices.Equal(silent, []string{"hanging"}) {
-		t.Errorf("responding %+v, silent %v", got, silent)
+	got := f.Responding(t.Context(), time.Second)
+	if len(got) != 1 || got[0].Name != "good" || !got[0].Implements(VolumeDriver) {
+		t.Errorf("responding: %+v", got)
 	}
 }
 

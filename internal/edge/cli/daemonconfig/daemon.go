@@ -190,7 +190,7 @@ func (d *Daemon) flags(fs *pflag.FlagSet) {
 	fs.BoolVar(&d.SELinux, "selinux-enabled", false, "give containers SELinux labels, which separate them from the node and from each other")
 	fs.StringVar(&d.ShmSize, "default-shm-size", "64m", "default size of /dev/shm in containers, e.g. 256m")
 	fs.StringVar(&d.LogDriver, "log-driver", "json-file",
-		"default log driver of containers: json-file, local, syslog, journald, fluentd, gelf or none")
+		"default log driver of containers: json-file, local, syslog, journald, fluentd, gelf, none, or a plugin")
 	fs.StringArrayVar(&d.LogOpts, "log-opt", nil,
 		"default option for containers that use the default log driver, e.g. max-size=10m (repeatable)")
 	fs.StringVar(&d.AuditLogDriver, "audit-log-driver", "",

@@ -307,7 +307,10 @@ func (e *Engine) validate(cfg *container.Config, host *container.HostConfig, opt
 		return nil, err
 	}
 	host.LogConfig = docker.WithLogDefaults(host.LogConfig, e.settings.Load().Log)
-	if _, err := docker.LogOptions(host.LogConfig); err != nil {
+	if err := e.checkLogPlugin(host.LogConfig); err != nil {
+		return nil, err
+	}
+	if _, err := logOptions(host.LogConfig); err != nil {
 		return nil, err
 	}
 	networks, err := netconfig.ParseRequest(host.NetworkMode, opts.Networking)

@@ -214,9 +214,6 @@ func New(ctx context.Context, cfg Config) (_ *Engine, err error) {
 	}
 	e.Configure(cfg.Settings)
 	e.execs = execs.New(execs.Config{FIFODir: e.stateDir(execDir), Background: e.background, Log: cfg.Log})
-	logs := forwarder.Local()
-	logs.Go, logs.Log = e.background, cfg.Log
-	e.forwarder = forwarder.New(logs)
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, e.Close())
@@ -283,10 +280,13 @@ func New(ctx context.Context, cfg Config) (_ *Engine, err error) {
 	if err := e.openPlugins(); err != nil {
 		return nil, err
 	}
+	logs := forwarder.Local()
+	logs.Go, logs.Log, logs.Plugins = e.background, cfg.Log, e.PluginFinder()
+	e.forwarder = forwarder.New(logs)
 	if e.volumes, err = volumes.Open(volumes.Config{
 		Dir: filepath.Join(cfg.Root, "volumes"), Records: e.db.Bucket(volumes.Records()), Users: e.volumeUsers, Running: e.volumeRuns,
 		Publish:           e.bus.Publish,
-		RecursiveReadOnly: e.oci.RecursiveReadOnly, Log: cfg.Log,
+		RecursiveReadOnly: e.oci.RecursiveReadOnly, Plugins: e.PluginFinder(), Log: cfg.Log,
 	}); err != nil {
 		return nil, err
 	}

@@ -44,7 +44,7 @@ func (e *Engine) Info(ctx context.Context) (runtime.Info, error) {
 		out.SeccompProfile = set.SeccompName
 		out.Warnings = append(out.Warnings, "WARNING: daemon is not using the default seccomp profile")
 	}
-	out.Plugins, _ = e.PluginFinder().Responding(ctx, announceTimeout)
+	out.Plugins = e.PluginFinder().Responding(ctx, announceTimeout)
 	out.LimitsStorage = e.limitsStorage()
 	if m, err := e.machine(); err == nil {
 		out.Protections = m.Protections()

@@ -27,7 +27,7 @@ func (e *Engine) logPath(id string) string { return filepath.Join(e.containerDir
 
 // streams returns the shim's I/O configuration for a task.
 func (e *Engine) streams(s *saved, group string) (shim.Spec, error) {
-	cfg, err := docker.LogOptions(s.Host.LogConfig)
+	cfg, err := logOptions(s.Host.LogConfig)
 	if err != nil {
 		return shim.Spec{}, err
 	}

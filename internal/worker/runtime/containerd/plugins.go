@@ -9,8 +9,13 @@ import (
 	"strings"
 	"time"
 
+	"github.com/moby/moby/api/types/container"
+
+	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/platform/plugin"
 	"github.com/skep-dev/skep/internal/worker/runtime/containerd/plugins"
+	"github.com/skep-dev/skep/internal/worker/runtime/docker"
+	"github.com/skep-dev/skep/internal/worker/runtime/jsonlog"
 )
 
 // announceTimeout is how long a plugin may take to respond before the node stops announcing it.
@@ -19,7 +24,7 @@ const announceTimeout = 2 * time.Second
 // openPlugins loads the managed plugins, without starting them.
 func (e *Engine) openPlugins() (err error) {
 	e.plugins, err = plugins.Open(plugins.Config{
-		Dir: filepath.Join(e.cfg.Root, "plugins"), State: e.stateDir(pluginDir), Runtime: e.oci.Command, Machine: e.machine,
+		Dir: filepath.Join(e.cfg.Root, plugins.DirName), State: e.stateDir(pluginDir), Runtime: e.oci.Command, Machine: e.machine,
 		Registries: e.registries, Users: e.pluginUsers, Go: e.background, Publish: e.bus.Publish, Log: e.log,
 	})
 	return err
@@ -36,6 +41,9 @@ func (e *Engine) PluginFinder() plugin.Finder {
 // pluginUsers implements plugins.Config.Users.
 func (e *Engine) pluginUsers(name string, active bool) []string {
 	var users []string
+	for _, volume := range e.volumes.OfPlugin(name, active) {
+		users = append(users, "volume "+volume)
+	}
 	if !active { // a log continues when its plugin is back
 		for _, c := range e.all() {
 			if s := e.view(c); isRunning(s) && !s.locked && plugin.SameName(s.Host.LogConfig.Type, name) {
@@ -45,6 +53,33 @@ func (e *Engine) pluginUsers(name string, active bool) []string {
 	}
 	slices.Sort(users)
 	return users
+}
+
+// logOptions is docker.LogOptions for all drivers.
+func logOptions(l container.LogConfig) (jsonlog.Config, error) {
+	if docker.IsLogPlugin(l.Type) {
+		return docker.PluginLogOptions(l)
+	}
+	return docker.LogOptions(l)
+}
+
+// checkLogPlugin refuses a log driver that is neither built in nor an enabled plugin. One that is restarting or does not
+// respond is accepted: the log waits for it.
+func (e *Engine) checkLogPlugin(l container.LogConfig) error {
+	if !docker.IsLogPlugin(l.Type) {
+		return nil
+	}
+	switch p, err := e.PluginFinder().Find(l.Type); {
+	case model.KindOf(err) == model.NotFound:
+		_, err = docker.LogOptions(l) // for Docker's message
+		return err
+	case model.KindOf(err) == model.Unavailable:
+		return nil
+	case err == nil && p.Root != "" && !p.Implements(plugin.LogDriver):
+		return model.Errorf(model.Invalid, "logger: plugin %s is not a log driver", l.Type)
+	default:
+		return err
+	}
 }
 
 func (e *Engine) checkPlugins(context.Context) error {

@@ -21,8 +21,13 @@ func LogDrivers() []string {
 	return all
 }
 
-// ForwardsLog reports whether a container's log goes to a log server.
-func ForwardsLog(l container.LogConfig) bool { return slices.Contains(forwarder.Drivers(), l.Type) }
+// IsLogPlugin reports whether the name of a log driver can only be that of a plugin.
+func IsLogPlugin(driver string) bool { return driver != "" && !slices.Contains(LogDrivers(), driver) }
+
+// ForwardsLog reports whether a container's log goes to a log server or a plugin.
+func ForwardsLog(l container.LogConfig) bool {
+	return !slices.Contains([]string{"", DefaultLogDriver, "local", "none"}, l.Type)
+}
 
 // LogReadable returns an error if the node does not keep a container's log, or its log cache is disabled.
 func LogReadable(l container.LogConfig) error {

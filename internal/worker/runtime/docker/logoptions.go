@@ -28,7 +28,7 @@ func filesOf(driver string) logFiles {
 	switch {
 	case driver == "local":
 		return logFiles{Config: jsonlog.Config{MaxSize: 20 << 20, MaxFiles: 5, Compress: true}}
-	case slices.Contains(forwarder.Drivers(), driver):
+	case ForwardsLog(container.LogConfig{Type: driver}):
 		return logFiles{Config: jsonlog.Config{MaxSize: 20 << 20, MaxFiles: 5, Compress: true}, prefix: "cache-"}
 	}
 	return logFiles{Config: jsonlog.Config{MaxSize: jsonlog.DefaultMaxSize, MaxFiles: jsonlog.DefaultMaxFiles}}
@@ -47,27 +47,41 @@ func LogOptions(l container.LogConfig) (jsonlog.Config, error) {
 	if driver == "none" {
 		return files.Config, nil
 	}
+	return files.readAll(l, func(rest map[string]string) error { return checkOthers(driver, rest) })
+}
+
+// PluginLogOptions is LogOptions for a log plugin, which checks its own options when it gets them.
+func PluginLogOptions(l container.LogConfig) (jsonlog.Config, error) {
+	files := filesOf(l.Type)
+	return files.readAll(l, func(rest map[string]string) error {
+		maps.DeleteFunc(rest, func(key, _ string) bool { return key != "cache-disabled" })
+		return forwarder.Check(l.Type, rest)
+	})
+}
+
+// readAll applies the options that concern the log files, and passes the others to check.
+func (f *logFiles) readAll(l container.LogConfig, check func(rest map[string]string) error) (jsonlog.Config, error) {
 	rest := map[string]string{}
 	for _, key := range slices.Sorted(maps.Keys(l.Config)) {
-		known, err := files.read(key, l.Config[key])
+		known, err := f.read(key, l.Config[key])
 		if err != nil {
-			return files.Config, err
+			return f.Config, err
 		}
 		if !known {
 			rest[key] = l.Config[key]
 		}
 	}
-	if err := files.checkMode(l.Config); err != nil {
-		return files.Config, err
+	if err := f.checkMode(l.Config); err != nil {
+		return f.Config, err
 	}
-	if err := checkOthers(driver, rest); err != nil {
-		return files.Config, model.Wrap(model.Invalid, err, "")
+	if err := check(rest); err != nil {
+		return f.Config, model.Wrap(model.Invalid, err, "")
 	}
 	// A pattern or template that cannot work is refused now, not at the start.
 	if err := jsonlog.CheckAttributes(l.Config); err != nil {
-		return files.Config, model.Wrap(model.Invalid, err, "read log options")
+		return f.Config, model.Wrap(model.Invalid, err, "read log options")
 	}
-	return files.Config, nil
+	return f.Config, nil
 }
 
 // checkOthers refuses options that are not about files and that a driver does not have.
@@ -139,14 +153,19 @@ func (f *logFiles) checkMode(options map[string]string) error {
 }
 
 // WithLogDefaults fills in the daemon's default log driver, and the default options if the container uses
-// that driver.
+// that driver. The default options of the cache are for all drivers that have one.
 func WithLogDefaults(l, defaults container.LogConfig) container.LogConfig {
 	usual := cmp.Or(defaults.Type, DefaultLogDriver)
-	out := container.LogConfig{Type: cmp.Or(l.Type, usual), Config: maps.Clone(l.Config)}
-	if out.Type != usual || len(defaults.Config) == 0 {
-		return out
+	out := container.LogConfig{Type: cmp.Or(l.Type, usual), Config: maps.Clone(defaults.Config)}
+	maps.DeleteFunc(out.Config, func(key, _ string) bool {
+		if strings.HasPrefix(key, "cache-") {
+			return !ForwardsLog(out)
+		}
+		return out.Type != usual
+	})
+	if len(out.Config) == 0 {
+		out.Config = maps.Clone(l.Config)
 	}
-	out.Config = maps.Clone(defaults.Config)
 	maps.Copy(out.Config, l.Config)
 	return out
 }

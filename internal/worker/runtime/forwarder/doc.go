@@ -1,5 +1,5 @@
 // Package forwarder sends the logs of containers to log servers: the log drivers syslog, journald, fluentd
-// and gelf.
+// and gelf, and log plugins.
 //
 // The shim writes every log to files on the node, as for json-file. A Forwarder reads these files in the
 // daemon, sends each line and records its position. So a slow or unreachable server blocks no container, no
@@ -7,6 +7,6 @@
 // used from any goroutine; it runs one goroutine for each container that uses such a driver, and no others.
 //
 // Parts: options.go defines the drivers and their options; forwarder.go follows the files;
-// sender.go retries, also for the audit log; stream.go is a connection; syslog.go, journald.go, fluentd.go and gelf.go
-// implement the protocols.
+// sender.go retries, also for the audit log; stream.go is a connection; syslog.go, journald.go, fluentd.go, gelf.go
+// and plugin.go implement the protocols.
 package forwarder

@@ -14,6 +14,7 @@ import (
 
 	"github.com/skep-dev/skep/internal/platform/atomicfile"
 	"github.com/skep-dev/skep/internal/platform/backoff"
+	"github.com/skep-dev/skep/internal/platform/plugin"
 	"github.com/skep-dev/skep/internal/worker/runtime/jsonlog"
 )
 
@@ -31,6 +32,8 @@ type Config struct {
 	// Journal is the socket of systemd's journal; Syslog are the sockets that the local syslog may have.
 	Journal string
 	Syslog  []string
+	// Plugins finds the drivers that are not built in.
+	Plugins plugin.Finder
 	// Go runs f in a goroutine, with a context that ends when the daemon does.
 	Go  func(f func(context.Context))
 	Log *slog.Logger
@@ -74,10 +77,12 @@ func New(cfg Config) *Forwarder { return &Forwarder{cfg: cfg, jobs: map[string]*
 // job sends one container's log.
 type job struct {
 	Log
-	f      *Forwarder
-	log    *slog.Logger
-	done   chan struct{}
-	sender *Sender
+	f    *Forwarder
+	log  *slog.Logger
+	done chan struct{}
+	// reading is closed when the log is open, after which it stays readable without its file.
+	reading chan struct{}
+	sender  *Sender
 
 	// These belong to run's goroutine.
 	place jsonlog.Place
@@ -118,7 +123,7 @@ func (f *Forwarder) Follow(l Log) {
 		return
 	}
 	j := &job{
-		Log: l, f: f, done: make(chan struct{}),
+		Log: l, f: f, done: make(chan struct{}), reading: make(chan struct{}),
 		log: f.cfg.Log.With(slog.String("container_id", id), slog.String("log_driver", l.Driver)),
 	}
 	j.sender = newSender(j.log, func() (target, error) { return f.open(l) })
@@ -137,9 +142,14 @@ func (f *Forwarder) Remove(ctx context.Context, id string) {
 	}
 	t := time.NewTimer(lastWait)
 	defer t.Stop()
+	var reading <-chan struct{}
+	if _, builtIn := drivers()[j.Driver]; !builtIn { // a plugin never delays a removal
+		reading = j.reading
+	}
 	select {
 	case <-j.done:
 		return
+	case <-reading:
 	case <-t.C:
 	case <-ctx.Done():
 	}
@@ -172,8 +182,10 @@ func (j *job) run(ctx context.Context) {
 	if text, err := os.ReadFile(j.Place); err == nil && json.Unmarshal(text, &j.place) != nil {
 		j.place = jsonlog.Place{} // lines are sent twice rather than not at all
 	}
+	opened := sync.OnceFunc(func() { close(j.reading) })
 	for {
 		err := jsonlog.Resume(ctx, j.Path, j.place, j.End(ctx), func(e jsonlog.Entry, at jsonlog.Place) error {
+			opened()
 			if err := j.sender.deliver(ctx, j.message(e, at)); err != nil {
 				return err
 			}
@@ -253,7 +265,7 @@ func (f *Forwarder) open(l Log) (target, error) {
 	case "gelf":
 		return newGELF(options, l.Origin, tag, extra)
 	}
-	return nil, fmt.Errorf("no log driver named '%s' is registered", l.Driver)
+	return &logPlugin{plugins: f.cfg.Plugins, log: l}, nil
 }
 
 // save persists the sent position, at most once per saveEvery unless now is set.

@@ -31,6 +31,12 @@ const (
 // Resume starts the enabled plugins that do not run, and watches all of them. It returns when each has been tried, or
 // after a few seconds.
 func (m *Manager) Resume(ctx context.Context) {
+	scratch, _ := filepath.Glob(filepath.Join(m.cfg.Dir, scratchPrefix+"*")) // its only error is a bad pattern
+	for _, dir := range scratch {
+		if err := process.RemoveTree(dir); err != nil {
+			m.cfg.Log.LogAttrs(ctx, slog.LevelWarn, "leftover of a plugin was not removed", slog.Any("error", err))
+		}
+	}
 	ctx, cancel := context.WithTimeout(ctx, resumeTimeout)
 	defer cancel()
 	var tries []<-chan struct{}

@@ -22,7 +22,6 @@ import (
 	"github.com/skep-dev/skep/internal/platform/atomicfile"
 	"github.com/skep-dev/skep/internal/platform/keyed"
 	"github.com/skep-dev/skep/internal/platform/plugin"
-	"github.com/skep-dev/skep/internal/platform/process"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 	"github.com/skep-dev/skep/internal/worker/runtime/containerd/ocispec"
 	"github.com/skep-dev/skep/internal/worker/runtime/containerd/registries"
@@ -88,7 +87,10 @@ const (
 	propagatedDir = "propagated-mount"
 )
 
-// Open loads the installed plugins. It starts nothing; see Resume.
+// DirName is the name of Config.Dir in a data root.
+const DirName = "plugins"
+
+// Open loads the installed plugins. It changes and starts nothing; see Resume.
 func Open(cfg Config) (*Manager, error) {
 	m := &Manager{cfg: cfg, changed: make(chan struct{}, 1), all: map[string]*entry{}}
 	dirs, err := os.ReadDir(cfg.Dir)
@@ -98,9 +100,6 @@ func Open(cfg Config) (*Manager, error) {
 	for _, d := range dirs {
 		path := filepath.Join(cfg.Dir, d.Name())
 		if strings.HasPrefix(d.Name(), scratchPrefix) {
-			if err := process.RemoveTree(path); err != nil {
-				cfg.Log.Warn("leftover of a plugin was not removed", slog.Any("error", err))
-			}
 			continue
 		}
 		r, err := readRecord(path)

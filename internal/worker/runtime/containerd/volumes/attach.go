@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	ctdmount "github.com/containerd/containerd/v2/core/mount"
@@ -17,7 +18,6 @@ import (
 	"github.com/moby/sys/mountinfo"
 	"golang.org/x/sys/unix"
 
-	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 	"github.com/skep-dev/skep/internal/worker/runtime/docker"
 )
@@ -52,7 +52,7 @@ func (s *Store) Mount(ctx context.Context, container string, mounts []Mount, wan
 		}
 		s.claim(m.Name, container)
 		v := s.get(m.Name)
-		if v == nil || !mountable(v.Options) {
+		if v == nil || !v.external() {
 			continue
 		}
 		for _, w := range wanted {
@@ -83,29 +83,54 @@ func (s *Store) remember(v *record, options map[string]string) {
 
 // attach mounts a volume, if it is not.
 func (s *Store) attach(ctx context.Context, name string) error {
+	v := s.get(name)
+	if v == nil {
+		return docker.NoSuchVolume(name)
+	}
+	err := s.await(ctx, name, func(ctx context.Context) error {
+		switch v := s.get(name); {
+		case v == nil:
+			return docker.NoSuchVolume(name)
+		case v.Driver != "":
+			return s.mountFrom(ctx, v)
+		default:
+			return s.mount(ctx, v)
+		}
+	})
+	if !errors.Is(err, errBusy) {
+		return err
+	}
+	if v.Driver != "" {
+		return &runtime.MountError{Volume: name, Slow: true, Text: fmt.Sprintf(
+			"error while mounting volume '%s': plugin %s has not mounted it yet, and may not be responding", name, v.Driver)}
+	}
+	shown := docker.HidePasswords(v.Options)
+	return &runtime.MountError{Volume: name, Slow: true, Text: fmt.Sprintf(
+		"error while mounting volume '%s': mount %s, data: %s: timed out, the server may not be responding", s.data(name),
+		shown["device"], shown["o"])}
+}
+
+// errBusy is the error of a caller that has stopped waiting for a volume's operation.
+var errBusy = errors.New("an operation on the volume is still in progress")
+
+// await runs f as the volume's next operation. When ctx ends it returns errBusy, and an f that has begun continues.
+func (s *Store) await(ctx context.Context, name string, f func(context.Context) error) error {
 	for {
 		s.mu.Lock()
-		v, op := s.all[name], s.busy[name]
-		mounts := op == nil
-		if mounts && v != nil {
-			op = s.begin(name, func() error { return s.mount(v) })
+		op := s.busy[name]
+		own := op == nil
+		if own {
+			op = s.begin(name, func() error { return f(context.WithoutCancel(ctx)) }) // it outlives its caller
 		}
 		s.mu.Unlock()
-		if v == nil {
-			return model.Errorf(model.NotFound, "get %s: no such volume", name)
-		}
 		select {
 		case <-op.done:
 		case <-ctx.Done():
-			shown := docker.HidePasswords(v.Options)
-			return &runtime.MountError{Volume: name, Slow: true, Text: fmt.Sprintf(
-				"error while mounting volume '%s': mount %s, data: %s: timed out, the server may not be responding", s.data(name),
-				shown["device"], shown["o"])}
+			return errBusy
 		}
-		if mounts {
+		if own {
 			return op.err
 		}
-		// It was begun for another container, or was an unmount: look again.
 	}
 }
 
@@ -127,12 +152,12 @@ func (s *Store) data(name string) string { return filepath.Join(s.dir(name), "_d
 
 // mount does the work of attach. The mount point exists only while the file system is mounted, so that no data can
 // be written to the local disk by mistake.
-func (s *Store) mount(v *record) error {
+func (s *Store) mount(ctx context.Context, v *record) error {
 	path := s.data(v.Name)
 	if on, err := s.mounted(); err != nil || len(on[v.Name]) > 0 {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), resolveTime) //nolint:forbidigo // outlives its caller
+	ctx, cancel := context.WithTimeout(ctx, resolveTime)
 	defer cancel()
 	m, err := source(ctx, v.Options, s.lookup)
 	if err == nil {
@@ -218,7 +243,7 @@ func (s *Store) UnmountIdle(ctx context.Context) {
 	s.mu.Lock()
 	var names []string
 	for name, v := range s.all {
-		if mountable(v.Options) {
+		if v.external() {
 			names = append(names, name)
 		}
 	}
@@ -230,23 +255,31 @@ func (s *Store) UnmountIdle(ctx context.Context) {
 	if err != nil {
 		s.cfg.Log.LogAttrs(ctx, slog.LevelWarn, "mounted volumes are not known", slog.Any("error", err))
 	}
+	var all sync.WaitGroup // so that a plugin or server that hangs delays the others only once
 	for _, name := range names {
-		if len(on[name]) > 0 {
-			s.detachIdle(ctx, name, "")
+		if len(on[name]) > 0 || s.mountID(name) != "" {
+			all.Go(func() { s.detachIdle(ctx, name, "") })
 		}
 	}
+	all.Wait()
 }
 
 // detachIdle unmounts a volume unless a container other than the given one uses it.
 func (s *Store) detachIdle(ctx context.Context, name, container string) {
 	s.mu.Lock()
 	v := s.all[name]
-	if v == nil || !mountable(v.Options) || s.busy[name] != nil || s.cfg.Running(name, container) ||
+	if v == nil || !v.external() || s.busy[name] != nil || s.cfg.Running(name, container) ||
 		slices.ContainsFunc(s.claims[name], func(id string) bool { return id != container }) {
 		s.mu.Unlock()
 		return
 	}
-	op := s.begin(name, func() error { return s.unmount(name) })
+	unbounded := context.WithoutCancel(ctx) // the unmount outlives its caller
+	op := s.begin(name, func() error {
+		if v.Driver != "" {
+			return s.unmountFrom(unbounded, v)
+		}
+		return s.unmount(name)
+	})
 	s.mu.Unlock()
 	ctx, cancel := context.WithTimeout(ctx, unmountTime)
 	defer cancel()
@@ -277,7 +310,7 @@ func (s *Store) unmount(name string) error {
 			return fmt.Errorf("unmount %s: %w", point, err)
 		}
 	}
-	if v := s.get(name); v != nil && mountable(v.Options) {
+	if v := s.get(name); v != nil && v.external() {
 		_ = os.Remove(s.data(name)) // an empty directory does no harm
 	}
 	return nil

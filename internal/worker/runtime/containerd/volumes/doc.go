@@ -8,4 +8,7 @@
 // interprets volume options, and attach.go mounts such volumes while they are in use; anonymous.go handles
 // anonymous volumes; fill.go populates a new volume from the image, and staging.go makes that atomic; lost.go
 // detects a volume whose directory is missing.
+//
+// The volumes of plugins have records and directories too: drivers.go creates, finds and removes them, and
+// drivermount.go mounts them.
 package volumes

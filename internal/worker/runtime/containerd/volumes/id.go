@@ -28,7 +28,7 @@ func (s *Store) VolumeID(_ context.Context, name string) (string, error) {
 	switch {
 	case v == nil:
 		return "", docker.NoSuchVolume(name)
-	case mountable(v.Options):
+	case v.external():
 		return "", nil
 	}
 	s.identifying.Lock()

@@ -14,7 +14,7 @@ import (
 // would silently reinitialize.
 func (s *Store) CheckMounts(mounts []Mount) error {
 	for _, m := range mounts {
-		if v := s.get(m.Name); m.Type != mount.TypeVolume || v != nil && mountable(v.Options) { // or it has been mounted
+		if v := s.get(m.Name); m.Type != mount.TypeVolume || v != nil && v.external() { // or it has been mounted
 			continue
 		}
 		if err := s.checkData(m.Name); err != nil {

@@ -110,7 +110,7 @@ func (p *plan) resolve(ctx context.Context) error {
 		if p.has(target) {
 			continue
 		}
-		if err := p.volume(ctx, volume.CreateRequest{}, container.MountPoint{Destination: target, RW: true}, "", false); err != nil {
+		if err := p.volume(ctx, volume.CreateRequest{Driver: p.Host.VolumeDriver}, container.MountPoint{Destination: target, RW: true}, "", false); err != nil {
 			return err
 		}
 	}
@@ -345,7 +345,11 @@ func (p *plan) volume(ctx context.Context, req volume.CreateRequest, point conta
 	if err := absolute(mount.TypeVolume, point.Destination); err != nil {
 		return err
 	}
+	wait := p.MountTimeout
 	if req.Name == "" {
+		if req.Driver != "" && req.Driver != localDriver {
+			wait = pluginCreateTime // a retry would create another volume
+		}
 		var err error
 		if req, err = anonymous(req); err != nil {
 			return err
@@ -357,7 +361,7 @@ func (p *plan) volume(ctx context.Context, req volume.CreateRequest, point conta
 	}
 	p.s.claim(req.Name, p.Container)
 	_, ofTask := p.Config.Labels[model.TaskLabel]
-	v, warning, err := p.s.create(req, ofTask)
+	v, warning, err := p.s.ensure(ctx, req, ofTask, wait)
 	if err != nil {
 		return err
 	}
@@ -365,11 +369,11 @@ func (p *plan) volume(ctx context.Context, req volume.CreateRequest, point conta
 		p.Warn(warning)
 	}
 	path := p.s.data(v.Name)
-	point.Type, point.Name, point.Driver, point.Source = mount.TypeVolume, v.Name, "local", path
+	point.Type, point.Name, point.Driver, point.Source = mount.TypeVolume, v.Name, v.driver(), path
 	there := true // its files can be looked at
-	if mountable(v.Options) {
+	if v.external() {
 		if there = subpath != "" || !nocopy && inLayers(p.Rootfs, point.Destination); there {
-			if err := p.attach(ctx, v.Name); err != nil {
+			if err := p.attach(ctx, v.Name, wait); err != nil {
 				return err
 			}
 		}
@@ -401,8 +405,8 @@ func (p *plan) volume(ctx context.Context, req volume.CreateRequest, point conta
 }
 
 // attach mounts a volume for as long as the container claims it.
-func (p *plan) attach(ctx context.Context, name string) error {
-	ctx, cancel := context.WithTimeout(ctx, p.MountTimeout)
+func (p *plan) attach(ctx context.Context, name string, timeout time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	return p.s.attach(ctx, name)
 }

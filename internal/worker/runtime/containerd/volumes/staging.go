@@ -37,7 +37,7 @@ type staging struct {
 // on another mount they must be inside it, because a rename cannot cross mounts.
 func (s *Store) stagingOf(v *record) staging {
 	data, parent, owner := s.data(v.Name), s.dir(v.Name), "local"
-	if mountable(v.Options) || separateMount(data) {
+	if v.external() || separateMount(data) {
 		// Other nodes may fill the same file system. The time of creation differs between nodes.
 		parent, owner = data, strconv.FormatInt(v.Created.UnixNano(), 36)
 	}

@@ -1,6 +1,7 @@
 package volumes
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -20,6 +21,7 @@ import (
 
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/platform/keyed"
+	"github.com/skep-dev/skep/internal/platform/plugin"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 	"github.com/skep-dev/skep/internal/worker/runtime/containerd/records"
 	"github.com/skep-dev/skep/internal/worker/runtime/docker"
@@ -42,7 +44,9 @@ type Config struct {
 	Publish func(events.Message)
 	// RecursiveReadOnly returns nil if a mount can be made read-only with all that is mounted below it.
 	RecursiveReadOnly func() error
-	Log               *slog.Logger
+	// Plugins finds volume plugins.
+	Plugins plugin.Finder
+	Log     *slog.Logger
 }
 
 // Records is the kind of a volume's record. One that is lost leaves a volume without labels.
@@ -74,6 +78,8 @@ type record struct {
 	Labels  map[string]string
 	// Options are without passwords on disk if a task brought them.
 	Options map[string]string
+	// Driver is the name of the volume's plugin, and Scope is what that reports. Both are empty for a local volume.
+	Driver, Scope string `json:",omitempty"`
 }
 
 func lost(name string, created time.Time) *record {
@@ -114,21 +120,23 @@ func (s *Store) get(name string) *record {
 
 func (s *Store) describe(v *record) *volume.Volume {
 	return &volume.Volume{
-		Name: v.Name, Driver: "local", Scope: "local", Mountpoint: s.data(v.Name),
+		Name: v.Name, Driver: v.driver(), Scope: cmp.Or(v.Scope, "local"), Mountpoint: s.data(v.Name),
 		CreatedAt: v.Created.Format(time.RFC3339), Labels: maps.Clone(v.Labels), Options: maps.Clone(docker.HidePasswords(v.Options)),
 	}
 }
 
-func (s *Store) publish(action events.Action, name string) {
+func (s *Store) publish(action events.Action, name string) { s.publishOf(action, &record{Name: name}) }
+
+func (s *Store) publishOf(action events.Action, v *record) {
 	s.cfg.Publish(events.Message{
 		Type: events.VolumeEventType, Action: action,
-		Actor: events.Actor{ID: name, Attributes: map[string]string{"driver": "local"}},
+		Actor: events.Actor{ID: v.Name, Attributes: map[string]string{"driver": v.driver()}},
 	})
 }
 
 // CreateVolume implements runtime.Volumes.
 func (s *Store) CreateVolume(ctx context.Context, req volume.CreateRequest) (*volume.Volume, error) {
-	v, warning, err := s.create(req, false)
+	v, warning, err := s.ensure(ctx, req, false, pluginCreateTime)
 	if err != nil {
 		return nil, err
 	}
@@ -139,12 +147,9 @@ func (s *Store) CreateVolume(ctx context.Context, req volume.CreateRequest) (*vo
 	return s.describe(v), nil
 }
 
-// create makes a volume, or returns the one that has the name and a warning if it is not what was asked
+// create makes a local volume, or returns the one that has the name and a warning if it is not what was asked
 // for. The passwords of a task's volumes belong to the swarm and are not written to disk.
 func (s *Store) create(req volume.CreateRequest, ofTask bool) (_ *record, warning string, err error) {
-	if req.Driver != "" && req.Driver != "local" {
-		return nil, "", model.Errorf(model.NotFound, "error looking up volume plugin %s: plugin %q not found", req.Driver, req.Driver)
-	}
 	if err := docker.CheckVolumeOptions(req.DriverOpts); err != nil {
 		return nil, "", err
 	}
@@ -190,19 +195,24 @@ func (s *Store) create(req volume.CreateRequest, ofTask bool) (_ *record, warnin
 }
 
 // InspectVolume implements runtime.Volumes.
-func (s *Store) InspectVolume(_ context.Context, name string) (*volume.Volume, error) {
-	v := s.get(name)
-	if v == nil {
-		return nil, docker.NoSuchVolume(name)
+func (s *Store) InspectVolume(ctx context.Context, name string) (*volume.Volume, error) {
+	v, err := s.find(ctx, name)
+	if err != nil {
+		return nil, err
 	}
-	return s.describe(v), nil
+	out := s.describe(v)
+	if v.Driver != "" {
+		out.Status = s.status(ctx, v)
+	}
+	return out, nil
 }
 
 // ListVolumes implements runtime.Volumes.
-func (s *Store) ListVolumes(context.Context) ([]*volume.Volume, error) {
+func (s *Store) ListVolumes(ctx context.Context) ([]*volume.Volume, error) {
 	s.mu.Lock()
 	all := slices.Collect(maps.Values(s.all))
 	s.mu.Unlock()
+	all = s.withUnrecorded(ctx, all)
 	slices.SortFunc(all, func(a, b *record) int { return strings.Compare(a.Name, b.Name) })
 	out := make([]*volume.Volume, len(all))
 	for i, v := range all {
@@ -213,6 +223,9 @@ func (s *Store) ListVolumes(context.Context) ([]*volume.Volume, error) {
 
 // RemoveVolume implements runtime.Volumes.
 func (s *Store) RemoveVolume(ctx context.Context, name string, force bool) error {
+	if v, err := s.find(ctx, name); err == nil && v.Driver != "" {
+		return s.removeInPlugin(ctx, v, force)
+	}
 	s.mu.Lock()
 	v := s.all[name]
 	users := s.users(name)
@@ -238,13 +251,14 @@ func (s *Store) RemoveVolume(ctx context.Context, name string, force bool) error
 	return nil
 }
 
-// PruneVolumes implements runtime.Volumes. Volumes with options stay: what they hold is elsewhere.
+// PruneVolumes implements runtime.Volumes. Volumes with options or of plugins stay: what they hold is elsewhere.
 func (s *Store) PruneVolumes(ctx context.Context, opts runtime.PruneOptions) ([]string, uint64, error) {
 	s.mu.Lock()
 	var names []string
 	for name, v := range s.all {
 		_, anonymous := v.Labels[anonymousLabel]
-		if (opts.All || anonymous) && len(v.Options) == 0 && docker.Prunable(opts, v.Created, v.Labels) && len(s.users(name)) == 0 {
+		if (opts.All || anonymous) && v.Driver == "" && len(v.Options) == 0 &&
+			docker.Prunable(opts, v.Created, v.Labels) && len(s.users(name)) == 0 {
 			names = append(names, name)
 		}
 	}
@@ -270,14 +284,14 @@ func (s *Store) PruneVolumes(ctx context.Context, opts runtime.PruneOptions) ([]
 // VolumeUsage implements runtime.Volumes. The size is -1 where it cannot be known, which
 // Docker's client shows as such.
 func (s *Store) VolumeUsage(ctx context.Context, name string) (int64, int, error) {
+	v, err := s.find(ctx, name)
+	if err != nil {
+		return 0, 0, err
+	}
 	s.mu.Lock()
-	v := s.all[name]
 	users := len(s.users(name))
 	s.mu.Unlock()
-	if v == nil {
-		return 0, 0, docker.NoSuchVolume(name)
-	}
-	if mountable(v.Options) { // its server may not answer
+	if v.external() { // its server may not answer
 		return -1, users, nil
 	}
 	size, err := diskUsage(s.dir(name))
