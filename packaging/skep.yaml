@@ -112,7 +112,8 @@ docker-socket: /var/run/docker.sock
 # address and port to listen on for other nodes, for swarm init and join
 #listen-addr: 0.0.0.0:2377
 
-# default log driver of containers: json-file, local, syslog, journald, fluentd, gelf or none
+# default log driver of containers: json-file, local, syslog, journald, fluentd, gelf, none, or a
+# plugin
 #log-driver: json-file
 
 # format of the log: text or json

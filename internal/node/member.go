@@ -114,7 +114,7 @@ func newMember(cfg *Config, dir string, saved address.Saved, keys *keystore.Stor
 		Engine: cfg.Engine, Connect: m.connectSession, Describe: m.describe, OnSession: m.onSession, Networks: cfg.Networks,
 		Attachments: cfg.Attachments, Trust: cfg.trust, Leases: cfg.Leases, Router: cfg.Router, Tunnels: cfg.tunnels,
 		SocketDir: filepath.Join(cfg.ExecRoot, "api"), Remount: func(ctx context.Context, socket string) { remount(ctx, cfg, socket) },
-		Keys: keys, Clock: cfg.Clock, Log: cfg.Log, Registerer: cfg.Registry,
+		Plugins: cfg.ManagedPlugins, Keys: keys, Clock: cfg.Clock, Log: cfg.Log, Registerer: cfg.Registry,
 	})
 	return m, nil
 }

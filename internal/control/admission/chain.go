@@ -32,6 +32,8 @@ func chain() []check {
 		checkRouteSecrets,
 		eachService(checkBoundPorts),
 		eachService(checkPrivileges),
+		eachService(checkPlugin),
+		eachEvent(checkPluginRemoval),
 		eachService(checkAPISocket),
 		eachEvent(checkNetworkPrivileges),
 		eachService(checkTrust),

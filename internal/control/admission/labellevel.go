@@ -28,9 +28,15 @@ func checkLabelLevels(ctx context.Context, s *store.Snapshot, old, service *api.
 	return CheckLabelLevels(s, old.GetSpec(), service.GetSpec())
 }
 
-// CheckLabelLevels refuses new and changed labels that an older leader would ignore. old is nil for a new service.
+// CheckLabelLevels refuses new and changed labels that an older leader would ignore, and new plugin services. old is nil
+// for a new service.
 func CheckLabelLevels(s *store.Snapshot, old, spec *api.ServiceSpec) error {
 	a := spec.GetAnnotations()
+	if old == nil && model.PluginOf(spec.GetTask()) != nil {
+		if err := featurelevel.Require(s, model.LevelStorage, "services with the runtime plugin"); err != nil {
+			return err
+		}
+	}
 	for _, key := range model.ControllerLabels(a) {
 		if stored, had := old.GetAnnotations().GetLabels()[key]; !had || stored != a.GetLabels()[key] {
 			if err := featurelevel.Require(s, model.LabelLevel(key), "the label "+key+" of service "+a.GetName()); err != nil {

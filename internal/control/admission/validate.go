@@ -27,6 +27,7 @@ func ValidateService(spec *api.ServiceSpec) error {
 		func(s *api.ServiceSpec) error { return validateTask(s.GetTask()) },
 		validateOptions,
 		validateMode,
+		validatePlugin,
 		func(s *api.ServiceSpec) error { return validateUpdate(s.GetUpdate()) },
 		func(s *api.ServiceSpec) error { return validateUpdate(s.GetRollback()) },
 		func(s *api.ServiceSpec) error { return validateEndpoint(s.GetEndpoint()) },

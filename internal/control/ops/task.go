@@ -56,6 +56,9 @@ func candidates(s *store.Snapshot, f *api.ListTasksRequest_Filters) func(func(*a
 
 // runtimeOf returns the runtime name that filters match for a task or service.
 func runtimeOf(spec *api.TaskSpec) string {
+	if model.PluginOf(spec) != nil {
+		return "plugin"
+	}
 	switch r := spec.GetRuntime().(type) {
 	case *api.TaskSpec_Attachment:
 		return "attachment"

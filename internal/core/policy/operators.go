@@ -113,6 +113,8 @@ func HostAccess(spec *api.ServiceSpec, shared string) []string {
 		d := m.GetVolumeOptions().GetDriverConfig()
 		switch {
 		case model.MountedImage(m) != "":
+		case d.GetName() == model.PluginRuntime:
+			by = append(by, "the runtime plugin")
 		case m.GetType() == api.Mount_BIND:
 			by = append(by, "the bind mount of "+m.GetSource())
 		case len(d.GetOptions()) > 0 || d.GetName() != "" && d.GetName() != "local":

@@ -92,7 +92,13 @@ func Rules() []Rule {
 // pluginsRule returns the rule that guards model.ConsentPlugins.
 func pluginsRule() Rule {
 	r := consentRule(model.ConsentPlugins, "services that install plugins or storage drivers on their nodes")
-	r.Since = model.LevelStorage
+	byLabel := r.find
+	r.Since, r.find = model.LevelStorage, func(s Set, spec *api.ServiceSpec, values []string) []Finding {
+		if model.PluginOf(spec.GetTask()) != nil {
+			return []Finding{{key: "plugin", What: "the runtime plugin", Instead: "install it on each node with `docker plugin install`"}}
+		}
+		return byLabel(s, spec, values)
+	}
 	return r
 }
 
@@ -170,6 +176,9 @@ func oneOf(choices ...string) func(string) (string, error) {
 }
 
 func missingLimits(s Set, spec *api.ServiceSpec, values []string) []Finding {
+	if model.PluginOf(spec.GetTask()) != nil { // limits do not apply to plugins
+		return nil
+	}
 	limits := spec.GetTask().GetResources().GetLimits()
 	o, err := model.ReadOptions(spec.GetAnnotations().GetLabels())
 	if err != nil {

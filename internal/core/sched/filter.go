@@ -163,8 +163,12 @@ func plugins(t *api.Task) []filter {
 	}
 	for _, m := range t.GetSpec().GetContainer().GetMounts() {
 		name := m.GetVolumeOptions().GetDriverConfig().GetName()
-		if model.MountedImage(m) != "" {
-			out = append(out, filter{"Plugin", plural("image mounts are not supported by the version on %s"), func(n *node) bool {
+		if model.MountedImage(m) != "" || name == model.PluginRuntime {
+			what := "image mounts"
+			if name == model.PluginRuntime {
+				what = "plugin services"
+			}
+			out = append(out, filter{"Plugin", plural(what + " are not supported by the version on %s"), func(n *node) bool {
 				return n.GetDescription().GetEngine() == nil || hasPlugin(n.GetDescription().GetEngine(), "Volume", name)
 			}})
 			continue

@@ -61,6 +61,10 @@ func optionsOf(t *api.Task) *model.Options {
 
 // consent rejects every node while a service's options need a consent that has not been granted.
 func (s *State) consent(t *api.Task) filter {
+	if model.PluginOf(t.GetSpec()) != nil && !slices.Contains(s.rules.Consents(t.GetServiceAnnotations().GetName()), model.ConsentPlugins) {
+		const why = "plugins need an administrator's consent: run `skep allow plugins`"
+		return filter{"Consent", func(int) string { return why }, func(*node) bool { return false }}
+	}
 	powers := optionsOf(t).Privileges()
 	if len(powers) == 0 {
 		return filter{}

@@ -13,6 +13,7 @@ import (
 	"github.com/skep-dev/skep/internal/edge/cli/importcmd"
 	"github.com/skep-dev/skep/internal/edge/cli/netcmd"
 	"github.com/skep-dev/skep/internal/edge/cli/nodecmd"
+	"github.com/skep-dev/skep/internal/edge/cli/plugincmd"
 	"github.com/skep-dev/skep/internal/edge/cli/policycmd"
 	"github.com/skep-dev/skep/internal/edge/cli/servicecmd"
 	"github.com/skep-dev/skep/internal/edge/cli/swarmcmd"
@@ -69,7 +70,7 @@ With --json a command prints JSON and nothing else. Errors go to standard error.
 	group("node", nodecmd.Commands(a)...)
 	group("node", devcmd.Command(a), importcmd.Command(a))
 	group("swarm", swarmcmd.Commands(a)...)
-	group("swarm", netcmd.Command(a), httpscmd.Command(a))
+	group("swarm", netcmd.Command(a), httpscmd.Command(a), plugincmd.Command(a))
 	group("swarm", accesscmd.Commands(a)...)
 	group("swarm", policycmd.Commands(a)...)
 	group("service", servicecmd.Commands(a)...)

@@ -5,6 +5,8 @@ import (
 
 	"github.com/moby/moby/api/types/events"
 	"github.com/moby/moby/api/types/network"
+	"github.com/moby/moby/api/types/plugin"
+	"github.com/moby/moby/api/types/registry"
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/api/types/system"
 
@@ -75,6 +77,8 @@ type Local interface {
 	Events(ctx context.Context) (<-chan events.Message, <-chan error)
 	// Replay returns events of this node since a time, oldest first, as far as remembered.
 	Replay(sinceNano int64) []events.Message
+	// PluginPrivileges returns what a plugin in a registry needs.
+	PluginPrivileges(ctx context.Context, remote string, auth *registry.AuthConfig) (plugin.Privileges, error)
 	// Routes are those of the containers, images and volumes.
 	Routes() []httpapi.Route
 	LocalNetworks

@@ -4,6 +4,7 @@ import (
 	"io"
 	"net/http"
 
+	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/users"
 	"github.com/skep-dev/skep/internal/edge/httpapi"
 	"github.com/skep-dev/skep/internal/edge/imageresolve"
@@ -17,6 +18,7 @@ func (a *API) systemRoutes() []httpapi.Route {
 		{Pattern: "GET /version", Role: users.Viewer, Auditors: true, Discovery: true, Scope: httpapi.Filtered, Handler: a.version},
 		{Pattern: "GET /events", Role: users.Viewer, Auditors: true, Discovery: true, Scope: httpapi.Filtered, Handler: a.events},
 		{Pattern: "GET /distribution/{name...}/json", Role: users.Operator, Scope: httpapi.Filtered, Handler: a.distribution},
+		{Pattern: "GET /plugins/privileges", Role: users.Admin, Handler: a.pluginPrivileges},
 		{Pattern: "GET /debug/pprof/{name}", Role: users.Admin, Handler: a.profile},
 	}
 }
@@ -42,6 +44,22 @@ func (a *API) ping(w http.ResponseWriter, r *http.Request) error {
 	}
 	_, err := io.WriteString(w, "OK")
 	return err
+}
+
+// pluginPrivileges falls back to the swarm's registry logins, with which the nodes install the plugin of a service.
+func (a *API) pluginPrivileges(w http.ResponseWriter, r *http.Request) error {
+	if a.local == nil {
+		return httpapi.NotImplemented(w, r)
+	}
+	remote := r.URL.Query().Get("remote")
+	list, err := a.local.PluginPrivileges(r.Context(), remote, a.images.RegistryAuth(r.Context(), imageresolve.RequestOf(r), remote))
+	if model.KindOf(err) == model.Denied {
+		return httpapi.Errorf(http.StatusUnauthorized, "%v", err) // clients ask for a password then
+	}
+	if err != nil {
+		return err
+	}
+	return httpapi.WriteJSON(w, http.StatusOK, list)
 }
 
 // distribution resolves an image reference. Clients call it before they create or update a service, to pin the digest.

@@ -43,7 +43,7 @@ func taskFilters(ctx context.Context, c api.ControlClient, f httpapi.Filters) (*
 		NamePrefixes: f["name"], IdPrefixes: f["id"], Labels: labelMap(f["label"]), Runtimes: f["runtime"],
 		UpToDate: f.Has("_up-to-date"),
 	}
-	if len(filters.Runtimes) == 0 {
+	if len(filters.Runtimes) == 0 && !f.Has("service") { // the tasks of a plugin service are listed when it is named
 		filters.Runtimes = []string{string(swarm.RuntimeContainer)}
 	}
 	for _, typed := range f["service"] {

@@ -33,7 +33,7 @@ func driverWarnings(ctx context.Context, c api.ControlClient, spec *api.ServiceS
 		config := m.GetVolumeOptions().GetDriverConfig()
 		d := driver{"volume driver", "Volume", config.GetName()}
 		switch {
-		case m.GetType() != api.Mount_VOLUME:
+		case m.GetType() != api.Mount_VOLUME, d.name == model.PluginRuntime:
 		case d.name == "" || d.name == "local":
 			// A template gets its value with the task.
 			if err := docker.CheckVolumeOptions(config.GetOptions()); err != nil && !strings.Contains(config.GetOptions()["size"], "{{") {

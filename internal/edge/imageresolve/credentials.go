@@ -18,9 +18,9 @@ import (
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
 
-// registryAuth returns the credentials of a request, or else those that the swarm keeps for an image; nil for
+// RegistryAuth returns the credentials of a request, or else those that the swarm keeps for an image; nil for
 // none. So a service can be made from a machine that is not logged in.
-func (a *Resolver) registryAuth(ctx context.Context, r Request, image string) *registry.AuthConfig {
+func (a *Resolver) RegistryAuth(ctx context.Context, r Request, image string) *registry.AuthConfig {
 	if r.Auth != nil {
 		return r.Auth
 	}
@@ -68,7 +68,7 @@ func (a *Resolver) loginFor(ctx context.Context, r Request, c *api.ContainerSpec
 		if logins.Registry(image) == logins.Registry(c.GetImage()) {
 			return a.serviceAuth(ctx, r, c)
 		}
-		return a.registryAuth(ctx, Request{}, image)
+		return a.RegistryAuth(ctx, Request{}, image)
 	}
 }
 

@@ -87,7 +87,7 @@ func (a *Resolver) addDigest(ctx context.Context, spec *api.ServiceSpec, r Reque
 	switch {
 	case pinned:
 	case r.OldClient:
-		found, err := a.findImage(ctx, name, a.registryAuth(ctx, r, name))
+		found, err := a.findImage(ctx, name, a.RegistryAuth(ctx, r, name))
 		if err != nil {
 			return []string{"image " + name + " could not be accessed on a registry to record\nits digest. Each node will access " + name +
 				" independently,\npossibly leading to different nodes running different\nversions of the image.\n"}

@@ -56,7 +56,7 @@ func RequestOf(r *http.Request) Request {
 // Find resolves an image reference in its registry, else on this node, else on another node. A copy that this node pulled
 // is never used if the registry refuses the tag.
 func (a *Resolver) Find(ctx context.Context, ref string, r Request) (*registry.DistributionInspect, error) {
-	return a.findImage(ctx, ref, a.registryAuth(ctx, r, ref))
+	return a.findImage(ctx, ref, a.RegistryAuth(ctx, r, ref))
 }
 
 // VerifyLogin asks a registry whether it accepts credentials; if not, the error is Denied.

@@ -90,7 +90,7 @@ func (a *Resolver) serviceAuth(ctx context.Context, r Request, c *api.ContainerS
 	if own, err := authconfig.Decode(c.GetPullOptions().GetRegistryAuth()); err == nil && *own != (registry.AuthConfig{}) {
 		return own
 	}
-	return a.registryAuth(ctx, r, c.GetImage())
+	return a.RegistryAuth(ctx, r, c.GetImage())
 }
 
 // fetchServiceSignatures fetches and stores the signatures of a service's images where a rule requires one, and pins
@@ -203,7 +203,7 @@ func (a *Resolver) Verdict(ctx context.Context, service, image string, r Request
 	if len(rules) == 0 {
 		return verdict, nil
 	}
-	auth := a.registryAuth(ctx, r, image)
+	auth := a.RegistryAuth(ctx, r, image)
 	if verdict.GetDigest() == "" {
 		found, err := a.findImage(ctx, image, auth)
 		if err != nil {

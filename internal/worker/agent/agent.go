@@ -48,11 +48,13 @@ type Execs interface {
 type Images interface {
 	Puller
 	runtime.ImageSharer
+	// Digest is as in runtime.ImageEditor.
+	Digest(ctx context.Context, ref string, auth *registry.AuthConfig) (string, error)
 	// Signatures is as in runtime.Registries.
 	Signatures(ctx context.Context, ref string, auth *registry.AuthConfig) ([]*skepv1.ImageSignature, error)
 }
 
-// Config configures an Agent. All fields are required except Keys, Networks, Attachments, Trust, Leases, Tunnels,
+// Config configures an Agent. All fields are required except Keys, Networks, Plugins, Attachments, Trust, Leases, Tunnels,
 // Clock and Registerer.
 type Config struct {
 	NodeID   string
@@ -69,6 +71,8 @@ type Config struct {
 	Describe func(ctx context.Context) (*api.NodeDescription, error)
 	// Networks programs the swarm's networks. It is nil if the node cannot run tasks on them.
 	Networks Networks
+	// Plugins installs the plugins of services; nil for a node that cannot.
+	Plugins runtime.ServicePlugins
 	// Router is the HTTPS router; nil for a node without one.
 	Router Router
 	// Attachments connects standalone containers to swarm networks. It is nil if the node has no such containers.
@@ -186,6 +190,9 @@ func (a *Agent) Run(ctx context.Context) error {
 		a.worker.fence = a.fence
 	}
 	a.worker.resume()
+	if a.cfg.Plugins != nil {
+		a.worker.group.Go(func() { a.worker.prunePlugins(ctx) })
+	}
 	if a.fence != nil {
 		a.fence.resume(ctx)
 	}

@@ -56,6 +56,7 @@ func Describe(
 				&api.PluginDescription{Type: "Network", Name: model.SkepOverlay},
 				&api.PluginDescription{Type: "Volume", Name: "local"},
 				&api.PluginDescription{Type: "Volume", Name: model.ImageVolumes},
+				&api.PluginDescription{Type: "Volume", Name: model.PluginRuntime},
 			),
 		},
 		TlsInfo: tls,

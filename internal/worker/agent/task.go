@@ -247,6 +247,9 @@ func (m *managed) do(ctx context.Context, task *api.Task, action lifecycle.Actio
 	if task.GetSpec().GetAttachment() != nil {
 		return m.doAttachment(ctx, task, action)
 	}
+	if p := model.PluginOf(task.GetSpec()); p != nil {
+		return m.doPlugin(ctx, task, p, action)
+	}
 	if err := m.openSocket(ctx, task); err != nil {
 		return nil, err
 	}
@@ -535,6 +538,11 @@ func (m *managed) dispose(ctx context.Context) bool {
 	if task.GetSpec().GetAttachment() != nil {
 		m.lose(ctx, task)
 		m.w.finished(m.id)
+		return true
+	}
+	if model.PluginOf(task.GetSpec()) != nil {
+		m.w.finished(m.id)
+		m.w.wakePruner()
 		return true
 	}
 	c, err := m.find(ctx, task)

@@ -99,6 +99,29 @@ func (t *Trust) Check(ctx context.Context, image string) (digest string, err err
 	return digest, nil
 }
 
+// Pin returns a reference to a plugin in a registry with its digest if a rule requires a signature, and otherwise as it
+// is. It returns an error if the signature is missing.
+func (t *Trust) Pin(ctx context.Context, ref string, auth *registry.AuthConfig) (string, error) {
+	t.mu.Lock()
+	a := t.agent
+	t.mu.Unlock()
+	if a == nil {
+		return ref, nil
+	}
+	rules, _ := t.ask(ctx, a, "")
+	rule := trust.RuleFor(rules, ref)
+	if rule == nil {
+		return ref, nil
+	}
+	digest, err := a.cfg.Engine.Digest(ctx, ref, auth)
+	if err != nil {
+		return "", err
+	}
+	name, _, _ := strings.Cut(ref, "@")
+	_, _ = t.fetch(ctx, a, name+"@"+digest, auth) // with the credentials; check reports what is missing
+	return name + "@" + digest, t.check(ctx, a, rule, name+"@"+digest)
+}
+
 // Admission returns the swarm's admission rules for services as last fetched, or nil if there are none.
 func (t *Trust) Admission() *skepv1.AdmissionRules {
 	t.mu.Lock()

@@ -39,6 +39,8 @@ type worker struct {
 	fence    *fence   // nil without leases
 	// dirty is signaled when there are statuses to report.
 	dirty chan struct{}
+	// prune is signaled when a plugin may have lost its last task.
+	prune chan struct{}
 	group sync.WaitGroup
 	// start runs a task's loop for as long as the agent runs: tasks outlive sessions.
 	start func(*managed)
@@ -78,6 +80,7 @@ func newWorker(ctx context.Context, cfg *Config, db *database) *worker {
 		removing: make(chan struct{}, maxConcurrentStops),
 		pulls:    newPulls(),
 		dirty:    make(chan struct{}, 1),
+		prune:    make(chan struct{}, 1),
 		tasks:    map[string]*managed{},
 		secrets:  map[string]*api.Secret{},
 		configs:  map[string]*api.Config{},
@@ -146,6 +149,7 @@ func (w *worker) assignAll(ctx context.Context, changes []*api.AssignmentChange)
 		m.remove()
 	}
 	w.sweep(ctx, keep)
+	w.wakePruner()
 }
 
 // assign applies changes: secrets and configs first, so that tasks find them. Only the

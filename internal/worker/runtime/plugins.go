@@ -23,6 +23,7 @@ type PluginSource struct {
 // one is NotFound.
 type Plugins interface {
 	PluginRegistry
+	ServicePlugins
 	List() []plugin.Plugin
 	Inspect(ref string) (plugin.Plugin, error)
 	// Create installs a plugin from a tar archive with config.json and rootfs.
@@ -44,4 +45,15 @@ type PluginRegistry interface {
 	// Upgrade replaces the files of a disabled plugin and keeps its settings. It ignores from.Name.
 	Upgrade(ctx context.Context, ref string, from PluginSource, progress func(Progress)) error
 	Push(ctx context.Context, ref string, auth *registry.AuthConfig, progress func(Progress)) error
+}
+
+// ServicePlugins installs plugins for the services of a swarm. It leaves those that a user installed alone.
+type ServicePlugins interface {
+	// Deploy installs or upgrades a plugin, applies settings, and enables or disables it. from.Name must be set. It is
+	// idempotent. The error is Unavailable while a restart of the plugin has to wait for its mounts.
+	Deploy(ctx context.Context, from PluginSource, settings []string, enabled bool) error
+	// Check returns why a plugin is not as Deploy left it; nil if it is.
+	Check(name string, enabled bool) error
+	// Prune removes the deployed plugins that are not wanted. It returns an error if one is still in use.
+	Prune(ctx context.Context, wanted func(name string) bool) error
 }

@@ -128,6 +128,9 @@ func consentList(s *store.Snapshot) *skepv1.ListConsentsResponse {
 	users := map[model.Consent][]string{}
 	for service := range s.Services() {
 		a := service.GetSpec().GetAnnotations()
+		if model.PluginOf(service.GetSpec().GetTask()) != nil {
+			users[model.ConsentPlugins] = append(users[model.ConsentPlugins], a.GetName())
+		}
 		if o, err := model.ReadOptions(a.GetLabels()); err == nil {
 			for _, c := range model.NeededConsents(o.Privileges()) {
 				users[c] = append(users[c], a.GetName())

@@ -53,3 +53,19 @@ func (a *App) AskSecret(prompt string) (string, error) {
 	}
 	return a.ReadKey("-")
 }
+
+// Confirm prompts the user for confirmation, unless yes is set.
+func (a *App) Confirm(yes bool) error {
+	if yes {
+		return nil
+	}
+	_, _ = fmt.Fprint(a.Out, "\nContinue? [y/N] ") // a failed prompt cannot be reported
+	answer, err := bufio.NewReader(a.In).ReadString('\n')
+	if err != nil && !errors.Is(err, io.EOF) {
+		return fmt.Errorf("read the answer: %w", err)
+	}
+	if s := strings.ToLower(strings.TrimSpace(answer)); s != "y" && s != "yes" {
+		return errors.New("nothing was changed: answer y, or give --yes")
+	}
+	return nil
+}

@@ -3,11 +3,9 @@
 package importcmd
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"strings"
 	"time"
@@ -163,7 +161,7 @@ func runImport(ctx context.Context, a *cmdutil.App, docker string, o importOptio
 		return fmt.Errorf("%s cannot move yet, so nothing was stopped: the list says what to do; --partial moves the others",
 			planfmt.Plural(n, "service"))
 	}
-	if err := confirm(a, o.yes); err != nil {
+	if err := a.Confirm(o.yes); err != nil {
 		return err
 	}
 	started, err := plan.Run(ctx)
@@ -325,26 +323,10 @@ func showNext(a *cmdutil.App, steps []takeover.Step, o importOptions, again stri
 	}
 }
 
-// confirm prompts the user for confirmation.
-func confirm(a *cmdutil.App, yes bool) error {
-	if yes {
-		return nil
-	}
-	_, _ = fmt.Fprint(a.Out, "\nContinue? [y/N] ") // a failed prompt cannot be reported
-	answer, err := bufio.NewReader(a.In).ReadString('\n')
-	if err != nil && !errors.Is(err, io.EOF) {
-		return fmt.Errorf("read the answer: %w", err)
-	}
-	if s := strings.ToLower(strings.TrimSpace(answer)); s != "y" && s != "yes" {
-		return errors.New("nothing was changed: answer y, or give --yes")
-	}
-	return nil
-}
-
 // revertImport moves the services back to Docker.
 func revertImport(ctx context.Context, a *cmdutil.App, from, to *takeover.Side, o importOptions) error {
 	a.Infof("Services that were moved stop on Skep and start on Docker again, with the data that Docker has.")
-	if err := confirm(a, o.yes); err != nil {
+	if err := a.Confirm(o.yes); err != nil {
 		return err
 	}
 	names, err := takeover.Back(ctx, from, to, a.Infof)

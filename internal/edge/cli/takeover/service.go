@@ -34,7 +34,8 @@ func (m *Move) translate(s *swarm.Service) (spec swarm.ServiceSpec, problems, no
 			p.Constraints[i] = t.constraint(text)
 		}
 	}
-	if l := spec.TaskTemplate.LogDriver; l != nil && l.Name != "" && !slices.Contains(m.to.Info.Plugins.Log, l.Name) {
+	if l := spec.TaskTemplate.LogDriver; l != nil && l.Name != "" && !slices.Contains(m.to.Info.Plugins.Log, l.Name) &&
+		!slices.Contains(m.to.Info.Plugins.Log, l.Name+":latest") {
 		t.notes = append(t.notes, fmt.Sprintf("logs go to files of the node, as there is no log driver %s", l.Name))
 		spec.TaskTemplate.LogDriver = nil
 	}

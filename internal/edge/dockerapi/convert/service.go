@@ -33,6 +33,9 @@ func StoreServiceSpec(s swarm.ServiceSpec, legacy []swarm.NetworkAttachmentConfi
 	if out.Endpoint, err = storeEndpoint(s.EndpointSpec); err != nil {
 		return nil, err
 	}
+	if template.PluginSpec != nil && s.Mode == (swarm.ServiceMode{}) {
+		s.Mode.Global = new(swarm.GlobalService)
+	}
 	if err := storeMode(s.Mode, out); err != nil {
 		return nil, err
 	}

@@ -91,7 +91,7 @@ func TestRefusals(t *testing.T) {
 		{"mismatched Runtime and *Spec fields", model.Invalid, func(s *swarm.ServiceSpec) { s.TaskTemplate.PluginSpec = new(swarm.RuntimeSpec) }},
 		{"unsupported runtime", model.Invalid, func(s *swarm.ServiceSpec) { s.TaskTemplate.Runtime = swarm.RuntimeNetworkAttachment }},
 		{
-			`runtime type "plugin" only supported in experimental`, model.Internal,
+			"mismatched Runtime and *Spec fields", model.Invalid,
 			func(s *swarm.ServiceSpec) { s.TaskTemplate.Runtime = swarm.RuntimePlugin },
 		},
 		{

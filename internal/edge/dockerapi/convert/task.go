@@ -3,6 +3,7 @@ package convert
 import (
 	"maps"
 	"net/netip"
+	"slices"
 
 	"github.com/moby/moby/api/types/swarm"
 	"google.golang.org/protobuf/types/known/wrapperspb"
@@ -12,19 +13,18 @@ import (
 )
 
 func storeTaskSpec(t swarm.TaskSpec) (*api.TaskSpec, error) {
-	switch t.Runtime {
-	case "", swarm.RuntimeContainer:
-		if t.ContainerSpec == nil || t.PluginSpec != nil {
-			return nil, invalid("mismatched Runtime and *Spec fields")
-		}
-	case swarm.RuntimePlugin:
-		return nil, model.Errorf(model.Internal, "runtime type %q only supported in experimental", t.Runtime)
-	case swarm.RuntimeNetworkAttachment:
-		return nil, invalid("unsupported runtime")
+	var container *api.ContainerSpec
+	var err error
+	switch {
+	case !slices.Contains([]swarm.RuntimeType{"", swarm.RuntimeContainer, swarm.RuntimePlugin}, t.Runtime):
+		err = invalid("unsupported runtime")
+	case t.Runtime == swarm.RuntimePlugin && t.PluginSpec != nil && t.ContainerSpec == nil:
+		container = storePlugin(t.PluginSpec)
+	case t.Runtime != swarm.RuntimePlugin && t.PluginSpec == nil && t.ContainerSpec != nil:
+		container, err = storeContainer(t.ContainerSpec)
 	default:
-		return nil, invalid("unsupported runtime")
+		err = invalid("mismatched Runtime and *Spec fields")
 	}
-	container, err := storeContainer(t.ContainerSpec)
 	if err != nil {
 		return nil, err
 	}
@@ -215,7 +215,11 @@ func dockerTaskSpec(t *api.TaskSpec) swarm.TaskSpec {
 	}
 	switch r := t.GetRuntime().(type) {
 	case *api.TaskSpec_Container:
-		out.ContainerSpec = dockerContainer(r.Container)
+		if p := model.PluginOf(t); p != nil {
+			out.PluginSpec, out.Runtime = dockerPlugin(p), swarm.RuntimePlugin
+		} else {
+			out.ContainerSpec = dockerContainer(r.Container)
+		}
 	case *api.TaskSpec_Attachment:
 		out.NetworkAttachmentSpec = &swarm.NetworkAttachmentSpec{ContainerID: r.Attachment.GetContainerId()}
 		out.Runtime = swarm.RuntimeNetworkAttachment

@@ -37,6 +37,8 @@ type Trust interface {
 	Check(ctx context.Context, image string) (digest string, err error)
 	// Admission returns the swarm's admission rules as last received by Check, or nil if there are none.
 	Admission() *skepv1.AdmissionRules
+	// Pin adds the digest to a reference that must be signed, or returns why it must not be installed.
+	Pin(ctx context.Context, ref string, auth *registry.AuthConfig) (string, error)
 	// Learn remembers the signatures of an image that was just pulled with credentials.
 	Learn(ctx context.Context, image string, auth *registry.AuthConfig)
 }

@@ -2,6 +2,7 @@ package local
 
 import (
 	"cmp"
+	"context"
 	"net/http"
 	"slices"
 	"strconv"
@@ -9,6 +10,7 @@ import (
 	"time"
 
 	"github.com/moby/moby/api/types/plugin"
+	"github.com/moby/moby/api/types/registry"
 
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/users"
@@ -19,7 +21,6 @@ import (
 
 func (a *API) pluginRoutes() []httpapi.Route {
 	routes := []httpapi.Route{
-		{Pattern: "GET /plugins/privileges", Role: users.Admin, Handler: a.pluginPrivileges},
 		{Pattern: "POST /plugins/pull", Role: users.Admin, Summary: "installed plugin", Handler: a.installPlugin},
 		{Pattern: "POST /plugins/create", Role: users.Admin, Summary: "created plugin", Handler: a.createPlugin},
 		{Pattern: "POST /plugins/{name...}/enable", Role: users.Admin, Summary: "enabled plugin", Handler: a.enablePlugin},
@@ -86,25 +87,25 @@ func (a *API) inspectPlugin(w http.ResponseWriter, r *http.Request) error {
 	return httpapi.WriteJSON(w, http.StatusOK, shownPlugin(r, p))
 }
 
-func (a *API) pluginPrivileges(w http.ResponseWriter, r *http.Request) error {
-	list, err := a.cfg.Plugins.Privileges(r.Context(), r.URL.Query().Get("remote"), httpapi.RegistryAuth(r))
-	if model.KindOf(err) == model.Denied {
-		return httpapi.Errorf(http.StatusUnauthorized, "%v", err) // clients ask for a password then
+// PluginPrivileges returns what a plugin in a registry needs.
+func (a *API) PluginPrivileges(ctx context.Context, remote string, auth *registry.AuthConfig) (plugin.Privileges, error) {
+	if a.cfg.Plugins == nil {
+		return nil, errNoPlugins()
 	}
-	if err != nil {
-		return err
-	}
-	return httpapi.WriteJSON(w, http.StatusOK, list)
+	return a.cfg.Plugins.Privileges(ctx, remote, auth)
 }
 
-// pluginSource reads the request of an installation or upgrade.
-func (a *API) pluginSource(w http.ResponseWriter, r *http.Request) (runtime.PluginSource, error) {
-	from := runtime.PluginSource{Remote: r.URL.Query().Get("remote"), Name: r.URL.Query().Get("name"), Auth: httpapi.RegistryAuth(r)}
+// pluginSource reads the request of an installation or upgrade, and applies the swarm's signature rules.
+func (a *API) pluginSource(w http.ResponseWriter, r *http.Request) (from runtime.PluginSource, err error) {
+	from = runtime.PluginSource{Remote: r.URL.Query().Get("remote"), Name: r.URL.Query().Get("name"), Auth: httpapi.RegistryAuth(r)}
 	if err := httpapi.ReadJSON(w, r, &from.Privileges); err != nil {
 		return from, err
 	}
 	authz.SetChange(r, "from "+from.Remote)
-	return from, nil
+	if a.cfg.Trust != nil {
+		from.Remote, err = a.cfg.Trust.Pin(r.Context(), from.Remote, from.Auth)
+	}
+	return from, err
 }
 
 func (a *API) installPlugin(w http.ResponseWriter, r *http.Request) error {

@@ -27,7 +27,7 @@ func (e *Engine) Checks() []checks.Check {
 		Name: "containerd", Lost: "containers cannot be started or stopped", Remedy: remedy, Fresh: checkEvery, Probe: e.checkContainerd,
 	}, {
 		Name: "plugins", Lost: "volumes, logs or secrets of a plugin are not available", Fresh: checkEvery, Probe: e.checkPlugins,
-		Remedy: "see plugin.log in its directory below " + filepath.Join(e.cfg.Root, plugins.DirName) + ", or run `docker plugin disable`",
+		Remedy: "restart or disable it; the log of a managed plugin is in " + filepath.Join(e.cfg.Root, plugins.DirName),
 	}}
 }
 

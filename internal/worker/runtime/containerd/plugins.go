@@ -3,7 +3,6 @@ package containerd
 import (
 	"context"
 	"errors"
-	"fmt"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -18,8 +17,8 @@ import (
 	"github.com/skep-dev/skep/internal/worker/runtime/jsonlog"
 )
 
-// announceTimeout is how long a plugin may take to respond before the node stops announcing it.
-const announceTimeout = 2 * time.Second
+// A plugin that does not respond within announceTimeout is not announced. After hangTimeout it is a problem of the node.
+const announceTimeout, hangTimeout = 2 * time.Second, 5 * time.Second
 
 // openPlugins loads the managed plugins, without starting them.
 func (e *Engine) openPlugins() (err error) {
@@ -82,13 +81,23 @@ func (e *Engine) checkLogPlugin(l container.LogConfig) error {
 	}
 }
 
-func (e *Engine) checkPlugins(context.Context) error {
-	switch failing := e.plugins.Failing(); len(failing) {
-	case 0:
-		return nil
-	case 1:
-		return errors.New("plugin " + failing[0] + " is enabled but not running")
-	default:
-		return fmt.Errorf("plugins %s are enabled but not running", strings.Join(failing, ", "))
+// checkPlugins reports the plugins that do not run or respond. A legacy plugin counts only if the node has its volumes,
+// because its socket may be a leftover.
+func (e *Engine) checkPlugins(ctx context.Context) error {
+	var faults []string
+	for _, name := range e.plugins.Failing() {
+		faults = append(faults, "plugin "+name+" is enabled but not running")
 	}
+	finder := e.PluginFinder()
+	all, responding := finder.All(), finder.Responding(ctx, hangTimeout)
+	for _, p := range all {
+		responds := slices.ContainsFunc(responding, func(other plugin.Plugin) bool { return other.Name == p.Name })
+		if !responds && (p.Root != "" || len(e.volumes.OfPlugin(p.Name, false)) > 0) {
+			faults = append(faults, "plugin "+p.Name+" does not respond")
+		}
+	}
+	if len(faults) == 0 {
+		return nil
+	}
+	return errors.New(strings.Join(faults, ", "))
 }

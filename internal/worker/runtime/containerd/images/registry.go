@@ -120,7 +120,9 @@ func (s *Store) Distribution(ctx context.Context, ref string, auth *registry.Aut
 	if err := fetchJSON(ctx, fetcher, m.Config, &p); err != nil {
 		return nil, RegistryError(named, err)
 	}
-	out.Platforms = []ocispec.Platform{p}
+	if p.OS != "" || p.Architecture != "" { // a plugin has none
+		out.Platforms = []ocispec.Platform{p}
+	}
 	return out, nil
 }
 

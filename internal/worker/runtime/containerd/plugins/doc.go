@@ -7,5 +7,5 @@
 //
 // Files: manager.go holds the records; lifecycle.go enables, disables and removes; process.go and spec.go run the
 // container; install.go creates, installs and upgrades; registry.go pulls and pushes; settings.go applies settings and
-// computes privileges.
+// computes privileges; deploy.go does all that for the services of a swarm.
 package plugins

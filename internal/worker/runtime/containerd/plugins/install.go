@@ -153,6 +153,9 @@ func (m *Manager) Upgrade(ctx context.Context, ref string, from runtime.PluginSo
 		return err
 	}
 	defer d.discard()
+	if r.Deployed != nil {
+		d.Deployed = &deployment{Remote: from.Remote} // its service takes it back to the swarm's version
+	}
 	for _, setting := range changes(r) {
 		if s, err := apply(&d.Config, d.Settings, setting); err == nil {
 			d.Settings = s

@@ -78,6 +78,8 @@ type record struct {
 	// Release names the subdirectory with its files. An upgrade writes another one, and then switches the record.
 	Release  string
 	Manifest v1.Descriptor
+	// Deployed is set if a service has installed the plugin.
+	Deployed *deployment `json:",omitempty"`
 }
 
 // The entries of a plugin's directory, beside its release.
