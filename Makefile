@@ -5,7 +5,7 @@ BIN := bin
 COMMIT := $(shell git describe --always --dirty --abbrev=7 --exclude '*' 2>/dev/null)
 RUN ?= .
 # The packages below e2e that `make e2e` runs, longest first.
-E2E ?= machines faults network services https workloads cluster security runtime cli images install compat upgrade ui
+E2E ?= machines faults network services https workloads storage cluster security runtime cli images install compat upgrade ui
 export PATH := $(PATH):/usr/sbin:/sbin
 export CGO_ENABLED ?= 0
 # Builds, tests and linters use the same flags, so that they share the build cache.
@@ -112,7 +112,7 @@ e2e: e2e-deps ## end-to-end tests with real daemons and containers (root); E2E s
 e2e-deps: build buildkit $(BIN)/nfpm $(BIN)/pebble $(BIN)/gotestsum # e2e/README.md lists which package needs what
 	@command -v docker >/dev/null || ./tools/docker-engine.sh $(BIN)/docker-engine
 	@./tools/deps.sh qemu-system-x86_64:qemu-system-x86 chromium:chromium cfssl:golang-cfssl nsenter:util-linux nft:nftables \
-		apt-ftparchive:apt-utils gpg:gnupg
+		apt-ftparchive:apt-utils gpg:gnupg rclone:rclone fusermount3:fuse3
 	@./tools/cosign.sh "$(abspath $(BIN))/cosign"
 	@./tools/clients.sh $(BIN)/clients
 	cd buildkit && $(GOBUILD) -o "$(abspath $(BIN))/" ./buildkit-testclient
@@ -125,8 +125,8 @@ interop: deps build $(BIN)/gotestsum ## mixed swarms with Debian's Docker Engine
 	$(GO) run ./tools/skipcheck .ci/skips.txt $(RESULTS)/$@.json
 
 # The targets of `make full`, each under 45 minutes. TestFullTargets checks that exactly one runs each test that needs SKEP_FULL.
-FULL := test interop full-upgrade full-compat full-https full-workloads full-install full-ui full-faults full-kernel full-platforms \
-	full-systemd first-day full-selinux race race-swarm sim soak
+FULL := test interop full-upgrade full-compat full-https full-workloads full-storage full-install full-ui full-faults full-kernel \
+	full-platforms full-systemd first-day full-selinux race race-swarm sim soak
 
 .PHONY: full $(FULL)
 full: export SKEP_SEED := $(shell date +%s)
@@ -137,6 +137,7 @@ full-upgrade: deps build $(BIN)/gotestsum ## rolling upgrades from older version
 	SKEP_FULL=1 $(E2ETEST) ./e2e/upgrade
 
 full-compat: e2e-deps ## third-party clients, compose keys, and the test suites of Docker Engine and docker-py
+	@./tools/docker-registry.sh $(BIN)/clients
 	@./tools/deps.sh ansible-playbook:ansible promtool:prometheus \
 		$(foreach p,docker jsondiff paramiko pytest pytest-timeout,/usr/share/doc/python3-$(p):python3-$(p))
 	SKEP_FULL=1 $(GO) test -count=1 -run '^TestKeys$$' ./internal/edge/compose
@@ -148,6 +149,9 @@ full-https: e2e-deps ## the HTTPS router under load and failures, and each metho
 
 full-workloads: e2e-deps ## the tests of the workload labels that wait for minutes
 	SKEP_FULL=1 $(E2ETEST) ./e2e/workloads
+
+full-storage: e2e-deps ## the slow tests of volumes, backups, plugins and CSI
+	SKEP_FULL=1 $(E2ETEST) ./e2e/storage
 
 full-install: e2e-deps $(BIN)/cyclonedx-gomod ## the .rpm, reproducible packages and go install
 	@./tools/deps.sh dnf:dnf rpmsign:rpm createrepo_c:createrepo-c
