@@ -5,7 +5,7 @@ BIN := bin
 COMMIT := $(shell git describe --always --dirty --abbrev=7 --exclude '*' 2>/dev/null)
 RUN ?= .
 # The packages below e2e that `make e2e` runs, longest first.
-E2E ?= machines faults network services https workloads storage cluster security runtime cli images install compat upgrade ui
+E2E ?= machines faults network services https workloads storage storage/loopcsi cluster security runtime cli images install compat upgrade ui
 export PATH := $(PATH):/usr/sbin:/sbin
 export CGO_ENABLED ?= 0
 # Builds, tests and linters use the same flags, so that they share the build cache.

@@ -154,8 +154,10 @@ type NodeReport struct {
 	RouterErrorSince *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=router_error_since,json=routerErrorSince,proto3" json:"router_error_since,omitempty"`
 	// The IDs of the on-demand services for which the node's router is holding requests, sorted.
 	AwaitedServices []string `protobuf:"bytes,8,rep,name=awaited_services,json=awaitedServices,proto3" json:"awaited_services,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Why the node cannot unmount or expand cluster volumes, by volume ID.
+	VolumeErrors  map[string]string `protobuf:"bytes,9,rep,name=volume_errors,json=volumeErrors,proto3" json:"volume_errors,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *NodeReport) Reset() {
@@ -240,6 +242,13 @@ func (x *NodeReport) GetRouterErrorSince() *timestamppb.Timestamp {
 func (x *NodeReport) GetAwaitedServices() []string {
 	if x != nil {
 		return x.AwaitedServices
+	}
+	return nil
+}
+
+func (x *NodeReport) GetVolumeErrors() map[string]string {
+	if x != nil {
+		return x.VolumeErrors
 	}
 	return nil
 }
@@ -1618,7 +1627,7 @@ var File_skep_v1_insight_proto protoreflect.FileDescriptor
 
 const file_skep_v1_insight_proto_rawDesc = "" +
 	"\n" +
-	"\x15skep/v1/insight.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\x1a\x15skep/v1/network.proto\x1a\x14skep/v1/routes.proto\"\x9e\x03\n" +
+	"\x15skep/v1/insight.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\x1a\x15skep/v1/network.proto\x1a\x14skep/v1/routes.proto\"\xab\x04\n" +
 	"\n" +
 	"NodeReport\x123\n" +
 	"\asent_at\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x06sentAt\x12(\n" +
@@ -1628,7 +1637,11 @@ const file_skep_v1_insight_proto_rawDesc = "" +
 	"\x13network_error_since\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x11networkErrorSince\x12!\n" +
 	"\frouter_error\x18\x06 \x01(\tR\vrouterError\x12H\n" +
 	"\x12router_error_since\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\x10routerErrorSince\x12)\n" +
-	"\x10awaited_services\x18\b \x03(\tR\x0fawaitedServices\"\x95\x02\n" +
+	"\x10awaited_services\x18\b \x03(\tR\x0fawaitedServices\x12J\n" +
+	"\rvolume_errors\x18\t \x03(\v2%.skep.v1.NodeReport.VolumeErrorsEntryR\fvolumeErrors\x1a?\n" +
+	"\x11VolumeErrorsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x95\x02\n" +
 	"\tTaskFault\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12+\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x17.skep.v1.TaskFault.KindR\x04kind\x12\x16\n" +
@@ -1799,7 +1812,7 @@ func file_skep_v1_insight_proto_rawDescGZIP() []byte {
 }
 
 var file_skep_v1_insight_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_skep_v1_insight_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
+var file_skep_v1_insight_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
 var file_skep_v1_insight_proto_goTypes = []any{
 	(Severity)(0),                 // 0: skep.v1.Severity
 	(TaskFault_Kind)(0),           // 1: skep.v1.TaskFault.Kind
@@ -1821,66 +1834,68 @@ var file_skep_v1_insight_proto_goTypes = []any{
 	(*LevelOverview)(nil),         // 17: skep.v1.LevelOverview
 	(*NodeOverview)(nil),          // 18: skep.v1.NodeOverview
 	(*ServiceOverview)(nil),       // 19: skep.v1.ServiceOverview
-	nil,                           // 20: skep.v1.Observations.ReportsEntry
-	nil,                           // 21: skep.v1.Observations.NodeSinceEntry
-	nil,                           // 22: skep.v1.Observations.TaskStoppedEntry
-	nil,                           // 23: skep.v1.Observations.ScalingEntry
-	(*timestamppb.Timestamp)(nil), // 24: google.protobuf.Timestamp
-	(*PathFault)(nil),             // 25: skep.v1.PathFault
-	(*ListRoutesRequest)(nil),     // 26: skep.v1.ListRoutesRequest
-	(*ExplainRouteRequest)(nil),   // 27: skep.v1.ExplainRouteRequest
-	(*ListRoutesResponse)(nil),    // 28: skep.v1.ListRoutesResponse
-	(*ExplainRouteResponse)(nil),  // 29: skep.v1.ExplainRouteResponse
+	nil,                           // 20: skep.v1.NodeReport.VolumeErrorsEntry
+	nil,                           // 21: skep.v1.Observations.ReportsEntry
+	nil,                           // 22: skep.v1.Observations.NodeSinceEntry
+	nil,                           // 23: skep.v1.Observations.TaskStoppedEntry
+	nil,                           // 24: skep.v1.Observations.ScalingEntry
+	(*timestamppb.Timestamp)(nil), // 25: google.protobuf.Timestamp
+	(*PathFault)(nil),             // 26: skep.v1.PathFault
+	(*ListRoutesRequest)(nil),     // 27: skep.v1.ListRoutesRequest
+	(*ExplainRouteRequest)(nil),   // 28: skep.v1.ExplainRouteRequest
+	(*ListRoutesResponse)(nil),    // 29: skep.v1.ListRoutesResponse
+	(*ExplainRouteResponse)(nil),  // 30: skep.v1.ExplainRouteResponse
 }
 var file_skep_v1_insight_proto_depIdxs = []int32{
-	24, // 0: skep.v1.NodeReport.sent_at:type_name -> google.protobuf.Timestamp
-	25, // 1: skep.v1.NodeReport.paths:type_name -> skep.v1.PathFault
+	25, // 0: skep.v1.NodeReport.sent_at:type_name -> google.protobuf.Timestamp
+	26, // 1: skep.v1.NodeReport.paths:type_name -> skep.v1.PathFault
 	3,  // 2: skep.v1.NodeReport.tasks:type_name -> skep.v1.TaskFault
-	24, // 3: skep.v1.NodeReport.network_error_since:type_name -> google.protobuf.Timestamp
-	24, // 4: skep.v1.NodeReport.router_error_since:type_name -> google.protobuf.Timestamp
-	1,  // 5: skep.v1.TaskFault.kind:type_name -> skep.v1.TaskFault.Kind
-	24, // 6: skep.v1.TaskFault.since:type_name -> google.protobuf.Timestamp
-	20, // 7: skep.v1.Observations.reports:type_name -> skep.v1.Observations.ReportsEntry
-	21, // 8: skep.v1.Observations.node_since:type_name -> skep.v1.Observations.NodeSinceEntry
-	22, // 9: skep.v1.Observations.task_stopped:type_name -> skep.v1.Observations.TaskStoppedEntry
-	24, // 10: skep.v1.Observations.now:type_name -> google.protobuf.Timestamp
-	23, // 11: skep.v1.Observations.scaling:type_name -> skep.v1.Observations.ScalingEntry
-	24, // 12: skep.v1.ScaleStatus.since:type_name -> google.protobuf.Timestamp
-	10, // 13: skep.v1.ExplainResponse.tasks:type_name -> skep.v1.TaskExplanation
-	24, // 14: skep.v1.TaskExplanation.since:type_name -> google.protobuf.Timestamp
-	11, // 15: skep.v1.TaskExplanation.refusals:type_name -> skep.v1.Refusal
-	12, // 16: skep.v1.Refusal.shortages:type_name -> skep.v1.Shortage
-	18, // 17: skep.v1.OverviewResponse.nodes:type_name -> skep.v1.NodeOverview
-	19, // 18: skep.v1.OverviewResponse.services:type_name -> skep.v1.ServiceOverview
-	17, // 19: skep.v1.OverviewResponse.level:type_name -> skep.v1.LevelOverview
-	16, // 20: skep.v1.OverviewResponse.details:type_name -> skep.v1.Problem
-	15, // 21: skep.v1.OverviewResponse.quorum:type_name -> skep.v1.Quorum
-	24, // 22: skep.v1.OverviewResponse.valid_until:type_name -> google.protobuf.Timestamp
-	0,  // 23: skep.v1.Problem.severity:type_name -> skep.v1.Severity
-	24, // 24: skep.v1.Problem.since:type_name -> google.protobuf.Timestamp
-	16, // 25: skep.v1.Problem.consequences:type_name -> skep.v1.Problem
-	24, // 26: skep.v1.ServiceOverview.short_since:type_name -> google.protobuf.Timestamp
-	2,  // 27: skep.v1.Observations.ReportsEntry.value:type_name -> skep.v1.NodeReport
-	24, // 28: skep.v1.Observations.NodeSinceEntry.value:type_name -> google.protobuf.Timestamp
-	24, // 29: skep.v1.Observations.TaskStoppedEntry.value:type_name -> google.protobuf.Timestamp
-	7,  // 30: skep.v1.Observations.ScalingEntry.value:type_name -> skep.v1.ScaleStatus
-	8,  // 31: skep.v1.Insight.Explain:input_type -> skep.v1.ExplainRequest
-	13, // 32: skep.v1.Insight.Overview:input_type -> skep.v1.OverviewRequest
-	26, // 33: skep.v1.Insight.ListRoutes:input_type -> skep.v1.ListRoutesRequest
-	27, // 34: skep.v1.Insight.ExplainRoute:input_type -> skep.v1.ExplainRouteRequest
-	2,  // 35: skep.v1.Insight.Report:input_type -> skep.v1.NodeReport
-	5,  // 36: skep.v1.Insight.Observe:input_type -> skep.v1.ObserveRequest
-	9,  // 37: skep.v1.Insight.Explain:output_type -> skep.v1.ExplainResponse
-	14, // 38: skep.v1.Insight.Overview:output_type -> skep.v1.OverviewResponse
-	28, // 39: skep.v1.Insight.ListRoutes:output_type -> skep.v1.ListRoutesResponse
-	29, // 40: skep.v1.Insight.ExplainRoute:output_type -> skep.v1.ExplainRouteResponse
-	4,  // 41: skep.v1.Insight.Report:output_type -> skep.v1.ReportResponse
-	6,  // 42: skep.v1.Insight.Observe:output_type -> skep.v1.Observations
-	37, // [37:43] is the sub-list for method output_type
-	31, // [31:37] is the sub-list for method input_type
-	31, // [31:31] is the sub-list for extension type_name
-	31, // [31:31] is the sub-list for extension extendee
-	0,  // [0:31] is the sub-list for field type_name
+	25, // 3: skep.v1.NodeReport.network_error_since:type_name -> google.protobuf.Timestamp
+	25, // 4: skep.v1.NodeReport.router_error_since:type_name -> google.protobuf.Timestamp
+	20, // 5: skep.v1.NodeReport.volume_errors:type_name -> skep.v1.NodeReport.VolumeErrorsEntry
+	1,  // 6: skep.v1.TaskFault.kind:type_name -> skep.v1.TaskFault.Kind
+	25, // 7: skep.v1.TaskFault.since:type_name -> google.protobuf.Timestamp
+	21, // 8: skep.v1.Observations.reports:type_name -> skep.v1.Observations.ReportsEntry
+	22, // 9: skep.v1.Observations.node_since:type_name -> skep.v1.Observations.NodeSinceEntry
+	23, // 10: skep.v1.Observations.task_stopped:type_name -> skep.v1.Observations.TaskStoppedEntry
+	25, // 11: skep.v1.Observations.now:type_name -> google.protobuf.Timestamp
+	24, // 12: skep.v1.Observations.scaling:type_name -> skep.v1.Observations.ScalingEntry
+	25, // 13: skep.v1.ScaleStatus.since:type_name -> google.protobuf.Timestamp
+	10, // 14: skep.v1.ExplainResponse.tasks:type_name -> skep.v1.TaskExplanation
+	25, // 15: skep.v1.TaskExplanation.since:type_name -> google.protobuf.Timestamp
+	11, // 16: skep.v1.TaskExplanation.refusals:type_name -> skep.v1.Refusal
+	12, // 17: skep.v1.Refusal.shortages:type_name -> skep.v1.Shortage
+	18, // 18: skep.v1.OverviewResponse.nodes:type_name -> skep.v1.NodeOverview
+	19, // 19: skep.v1.OverviewResponse.services:type_name -> skep.v1.ServiceOverview
+	17, // 20: skep.v1.OverviewResponse.level:type_name -> skep.v1.LevelOverview
+	16, // 21: skep.v1.OverviewResponse.details:type_name -> skep.v1.Problem
+	15, // 22: skep.v1.OverviewResponse.quorum:type_name -> skep.v1.Quorum
+	25, // 23: skep.v1.OverviewResponse.valid_until:type_name -> google.protobuf.Timestamp
+	0,  // 24: skep.v1.Problem.severity:type_name -> skep.v1.Severity
+	25, // 25: skep.v1.Problem.since:type_name -> google.protobuf.Timestamp
+	16, // 26: skep.v1.Problem.consequences:type_name -> skep.v1.Problem
+	25, // 27: skep.v1.ServiceOverview.short_since:type_name -> google.protobuf.Timestamp
+	2,  // 28: skep.v1.Observations.ReportsEntry.value:type_name -> skep.v1.NodeReport
+	25, // 29: skep.v1.Observations.NodeSinceEntry.value:type_name -> google.protobuf.Timestamp
+	25, // 30: skep.v1.Observations.TaskStoppedEntry.value:type_name -> google.protobuf.Timestamp
+	7,  // 31: skep.v1.Observations.ScalingEntry.value:type_name -> skep.v1.ScaleStatus
+	8,  // 32: skep.v1.Insight.Explain:input_type -> skep.v1.ExplainRequest
+	13, // 33: skep.v1.Insight.Overview:input_type -> skep.v1.OverviewRequest
+	27, // 34: skep.v1.Insight.ListRoutes:input_type -> skep.v1.ListRoutesRequest
+	28, // 35: skep.v1.Insight.ExplainRoute:input_type -> skep.v1.ExplainRouteRequest
+	2,  // 36: skep.v1.Insight.Report:input_type -> skep.v1.NodeReport
+	5,  // 37: skep.v1.Insight.Observe:input_type -> skep.v1.ObserveRequest
+	9,  // 38: skep.v1.Insight.Explain:output_type -> skep.v1.ExplainResponse
+	14, // 39: skep.v1.Insight.Overview:output_type -> skep.v1.OverviewResponse
+	29, // 40: skep.v1.Insight.ListRoutes:output_type -> skep.v1.ListRoutesResponse
+	30, // 41: skep.v1.Insight.ExplainRoute:output_type -> skep.v1.ExplainRouteResponse
+	4,  // 42: skep.v1.Insight.Report:output_type -> skep.v1.ReportResponse
+	6,  // 43: skep.v1.Insight.Observe:output_type -> skep.v1.Observations
+	38, // [38:44] is the sub-list for method output_type
+	32, // [32:38] is the sub-list for method input_type
+	32, // [32:32] is the sub-list for extension type_name
+	32, // [32:32] is the sub-list for extension extendee
+	0,  // [0:32] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_insight_proto_init() }
@@ -1897,7 +1912,7 @@ func file_skep_v1_insight_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skep_v1_insight_proto_rawDesc), len(file_skep_v1_insight_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   22,
+			NumMessages:   23,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -41,6 +41,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/scope"
 	"github.com/skep-dev/skep/internal/control/stackrollback"
 	"github.com/skep-dev/skep/internal/control/tunnelbroker"
+	"github.com/skep-dev/skep/internal/control/volumectl"
 	"github.com/skep-dev/skep/internal/core/copies"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/pki"
@@ -209,16 +210,19 @@ func (r *managerRole) register(m *member) {
 	r.lead = []func(context.Context) error{
 		leader.RunTerm, dispatch.Run, authority.Run, broker.Run, tunnels.Run, images.Run, status.Run, https.Run,
 		usage.Run, scaler.Run, jobs.Run, r.notifier.Run, tags.Run, stackrollback.Controller{State: r.replica, Log: r.log}.Run,
+		volumectl.Controller{State: r.replica, Tunnel: r.reach, Log: r.log}.Run,
 	}
+}
+
+// reach opens a tunnel to a handler of a node.
+func (r *managerRole) reach(ctx context.Context, nodeID, handler string) (net.Conn, error) {
+	return tunnel.Open(ctx, r.route(), nodeID, handler)
 }
 
 // askUsage reads the usage counters of a node.
 func (r *managerRole) askUsage(ctx context.Context, nodeID string, q *skepv1.UsageQuery) (*skepv1.UsageAnswer, error) {
-	reach := func(ctx context.Context, nodeID, handler string) (net.Conn, error) {
-		return tunnel.Open(ctx, r.route(), nodeID, handler)
-	}
 	answer := new(skepv1.UsageAnswer)
-	return answer, load.Exchange(ctx, reach, nodeID, sampler.Handler, q, answer)
+	return answer, load.Exchange(ctx, r.reach, nodeID, sampler.Handler, q, answer)
 }
 
 // run serves until ctx ends, this manager is removed, or something fails.

@@ -115,6 +115,7 @@ func newMember(cfg *Config, dir string, saved address.Saved, keys *keystore.Stor
 		Attachments: cfg.Attachments, Trust: cfg.trust, Leases: cfg.Leases, Router: cfg.Router, Tunnels: cfg.tunnels,
 		SocketDir: filepath.Join(cfg.ExecRoot, "api"), Remount: func(ctx context.Context, socket string) { remount(ctx, cfg, socket) },
 		Plugins: cfg.ManagedPlugins, Keys: keys, Clock: cfg.Clock, Log: cfg.Log, Registerer: cfg.Registry,
+		CSIDir: filepath.Join(cfg.ExecRoot, "csi"), CSIPlugins: cfg.Plugins,
 	})
 	return m, nil
 }

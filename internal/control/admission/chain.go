@@ -21,6 +21,7 @@ func chain() []check {
 		checkLevel,
 		eachEvent(checkLabels),
 		eachService(checkLabelLevels),
+		eachService(checkClusterMounts),
 		eachService(checkScale),
 		eachService(checkJob),
 		eachService(checkMoves),

@@ -78,10 +78,10 @@ func checkScope(ctx context.Context, tx *store.Tx) error {
 func checkVolumes(v *scope.Visibility, old, spec *api.ServiceSpec, all []string) error {
 	name := spec.GetAnnotations().GetName()
 	for _, m := range spec.GetTask().GetContainer().GetMounts() {
-		if m.GetType() != api.Mount_VOLUME || m.GetSource() == "" || model.MountedImage(m) != "" {
+		if m.GetType() != api.Mount_VOLUME && !model.IsClusterMount(m) || m.GetSource() == "" || model.MountedImage(m) != "" {
 			continue
 		}
-		if !v.HoldsName(m.GetSource(), name, all) && !keepsMount(old, spec, m) {
+		if !v.HoldsName(model.VolumeOrGroup(m), name, all) && !keepsMount(old, spec, m) {
 			return v.OutsideError("service "+name+": volume", m.GetSource())
 		}
 	}

@@ -26,6 +26,7 @@ func ValidateService(spec *api.ServiceSpec) error {
 		func(s *api.ServiceSpec) error { return ValidateName(s.GetAnnotations()) },
 		func(s *api.ServiceSpec) error { return validateTask(s.GetTask()) },
 		validateOptions,
+		func(s *api.ServiceSpec) error { return model.CSIServiceOf(s.GetAnnotations()).Check() },
 		validateMode,
 		validatePlugin,
 		func(s *api.ServiceSpec) error { return validateUpdate(s.GetUpdate()) },
@@ -103,7 +104,9 @@ func validateContainer(c *api.ContainerSpec) error {
 			}
 		}
 		if m.GetType() == api.Mount_CLUSTER {
-			return model.Errorf(model.Unimplemented, "mount %s: cluster volumes are not implemented by skep", m.GetTarget())
+			if err := validateClusterMount(m); err != nil {
+				return err
+			}
 		}
 	}
 	if err := validateHealth(c.GetHealthcheck()); err != nil {

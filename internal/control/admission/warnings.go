@@ -25,6 +25,7 @@ func Warnings(s *store.Snapshot, old, spec *api.ServiceSpec) []string {
 		cronjobWarnings(spec),
 		WriterWarnings(spec),
 		moveWarnings(s, spec),
+		clusterMountWarnings(s, spec),
 		DataWarnings(old, spec),
 	)
 }
@@ -50,7 +51,7 @@ func WriterWarnings(spec *api.ServiceSpec) []string {
 		case !model.PersistsWrites(m):
 		case m.GetType() == api.Mount_BIND && !strings.HasSuffix(source, ".sock"):
 			shared = append(shared, "bind mount "+source)
-		case m.GetType() == api.Mount_VOLUME || m.GetType() == api.Mount_CLUSTER:
+		case m.GetType() == api.Mount_VOLUME: // the sharing mode of a cluster volume decides for itself
 			shared = append(shared, "volume "+source)
 		}
 	}

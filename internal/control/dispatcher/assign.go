@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/clustervol"
 	"github.com/skep-dev/skep/internal/core/logins"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -103,6 +104,9 @@ type assigned struct {
 	tasks   map[string]bool
 	secrets map[string]map[string]bool // secret id, task ids
 	configs map[string]map[string]bool
+	// volumes holds the last change sent for each cluster volume of the node. A volume holds its secrets as a task does.
+	volumes map[string]*api.AssignmentChange
+	nodeID  string
 }
 
 // Assignments streams the calling node's assignments: first the complete set, then changes.
@@ -156,6 +160,7 @@ func (d *Dispatcher) Assignments(req *api.AssignmentsRequest, stream api.Dispatc
 		if again {
 			sent = &assigned{
 				ask: d.asker(ctx), tasks: map[string]bool{}, secrets: map[string]map[string]bool{}, configs: map[string]map[string]bool{},
+				volumes: map[string]*api.AssignmentChange{}, nodeID: nodeID,
 			}
 			msg = &api.AssignmentsMessage{Type: api.AssignmentsMessage_COMPLETE, Changes: sent.complete(d.cfg.State.View(), nodeID)}
 		} else {
@@ -188,6 +193,9 @@ func (d *Dispatcher) Tasks(*api.TasksRequest, api.Dispatcher_TasksServer) error 
 // complete returns all assignments of a node.
 func (a *assigned) complete(view *store.Snapshot, nodeID string) []*api.AssignmentChange {
 	var changes []*api.AssignmentChange
+	for v := range clustervol.All(view) {
+		changes = append(changes, a.volume(view, v.GetId())...)
+	}
 	for task := range view.TasksByNode(nodeID) {
 		if task.GetStatus().GetState() >= api.TaskState_ASSIGNED {
 			changes = append(changes, a.add(view, task)...)
@@ -203,6 +211,8 @@ func (a *assigned) apply(view *store.Snapshot, events []model.Event) []*api.Assi
 		old, _ := e.Old.(*api.Task)
 		task, _ := e.New.(*api.Task)
 		switch {
+		case e.Table == model.Volumes:
+			changes = append(changes, a.volume(view, e.ID())...)
 		case task == nil:
 			if a.tasks[e.ID()] {
 				delete(a.tasks, e.ID())
@@ -228,6 +238,9 @@ func (a *assigned) apply(view *store.Snapshot, events []model.Event) []*api.Assi
 func (a *assigned) add(view *store.Snapshot, task *api.Task) []*api.AssignmentChange {
 	var changes []*api.AssignmentChange
 	if task.GetStatus().GetState() <= api.TaskState_RUNNING {
+		for _, v := range task.GetVolumes() { // their secrets may have been rotated
+			changes = append(changes, a.volume(view, v.GetId())...)
+		}
 		for _, ref := range task.GetSpec().GetContainer().GetSecrets() {
 			if secret := a.secret(view, ref, task); secret != nil && hold(a.secrets, secret.GetId(), task.GetId()) {
 				changes = append(changes, &api.AssignmentChange{Assignment: &api.Assignment{Item: &api.Assignment_Secret{Secret: secret}}})

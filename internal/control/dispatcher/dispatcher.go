@@ -279,7 +279,9 @@ func (t *term) deliver(e model.Event) {
 				}
 			}
 		}
-	case model.Services, model.Networks, model.Secrets, model.Extensions, model.Configs, model.Volumes:
+	case model.Volumes:
+		t.deliverVolume(e)
+	case model.Services, model.Networks, model.Secrets, model.Extensions, model.Configs:
 	}
 }
 

@@ -8,7 +8,6 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/orch"
 )
 
 // registerKeeper opens the session of a node that ends its fenced tasks by itself.
@@ -38,8 +37,8 @@ func TestLeasesEnd(t *testing.T) {
 		time.Sleep(lease)
 		r.wantNode("n1", api.NodeStatus_DOWN, failureMessage)
 		r.wantNode("n2", api.NodeStatus_DOWN, failureMessage)
-		time.Sleep(leaseMargin + time.Second)
-		r.wantNode("n1", api.NodeStatus_DOWN, failureMessage+orch.LeasesOver)
+		time.Sleep(model.LeaseMargin + time.Second)
+		r.wantNode("n1", api.NodeStatus_DOWN, failureMessage+model.LeasesOver)
 		time.Sleep(time.Hour)
 		r.wantNode("n2", api.NodeStatus_DOWN, failureMessage) // it keeps none
 		r.registerKeeper("n1")
@@ -57,9 +56,9 @@ func TestNewLeaderWaitsForLeases(t *testing.T) {
 		r.stop()
 		r.lead()
 		defer func() { r.stop() }()
-		time.Sleep(fenceLease)
+		time.Sleep(model.FenceLease)
 		r.wantNode("n1", api.NodeStatus_DOWN, failureMessage)
-		time.Sleep(leaseMargin + time.Second)
-		r.wantNode("n1", api.NodeStatus_DOWN, failureMessage+orch.LeasesOver)
+		time.Sleep(model.LeaseMargin + time.Second)
+		r.wantNode("n1", api.NodeStatus_DOWN, failureMessage+model.LeasesOver)
 	})
 }

@@ -20,16 +20,10 @@ import (
 const (
 	// restartGracePeriod is the time allowed for a planned daemon restart: enough for an upgrade and
 	// startup on a slow host.
-	restartGracePeriod = 40 * time.Second
+	restartGracePeriod = model.FenceLease
 	// fewest is the minimum size of a mass outage. If at least this many nodes, and more than half of
 	// all, become unresponsive together, their tasks are not rescheduled.
 	fewest = 3
-	// fenceLease is how long fenced tasks keep running while their node cannot reach a manager: as
-	// long as a daemon restart may take.
-	fenceLease = restartGracePeriod
-	// leaseMargin is added to a lease to allow for clock drift between the hosts, and for the time
-	// it takes to kill tasks.
-	leaseMargin = 5 * time.Second
 	// aloneFor is how long the remaining nodes of a mass outage may stay away once most are back.
 	aloneFor = time.Minute
 )
@@ -86,7 +80,7 @@ func (a *absent) relyOn(id string, description *api.NodeDescription, now time.Ti
 		delete(a.leases, id)
 		return
 	}
-	a.leases[id] = now.Add(fenceLease + leaseMargin)
+	a.leases[id] = now.Add(model.FenceLease + model.LeaseMargin)
 }
 
 // expireLeases records, for each down node whose lease has expired, that its fenced tasks have stopped.
@@ -101,8 +95,8 @@ func (t *term) expireLeases(view *store.Snapshot, now time.Time) {
 			continue
 		}
 		delete(t.leases, id)
-		if !strings.HasSuffix(s.GetMessage(), orch.LeasesOver) {
-			t.pending.node(id, &nodeReport{state: api.NodeStatus_DOWN, message: s.GetMessage() + orch.LeasesOver})
+		if !strings.HasSuffix(s.GetMessage(), model.LeasesOver) {
+			t.pending.node(id, &nodeReport{state: api.NodeStatus_DOWN, message: s.GetMessage() + model.LeasesOver})
 			t.wakeWriter()
 		}
 	}
@@ -252,8 +246,8 @@ func (d *Dispatcher) expireNow(t *term, now time.Time, stalled time.Duration) (n
 	case now.Sub(t.most) >= aloneFor+stalled:
 		for id := range t.held {
 			message := failureMessage
-			if strings.HasSuffix(view.Node(id).GetStatus().GetMessage(), orch.LeasesOver) {
-				message += orch.LeasesOver
+			if strings.HasSuffix(view.Node(id).GetStatus().GetMessage(), model.LeasesOver) {
+				message += model.LeasesOver
 			}
 			t.lose(id, message)
 			d.cfg.Log.Warn("node lost: most others came back, but not this one", slog.String("node_id", id))
@@ -373,7 +367,7 @@ func (p *presence) Lease(ctx context.Context, req *skepv1.LeaseRequest) (*skepv1
 	// This is later than the node's own expiry, which it counts from before the call. A node that
 	// has only just enabled leases reports that in its next description.
 	if _, kept := t.leases[nodeID]; kept {
-		t.leases[nodeID] = time.Now().Add(fenceLease + leaseMargin)
+		t.leases[nodeID] = time.Now().Add(model.FenceLease + model.LeaseMargin)
 	}
-	return &skepv1.LeaseResponse{Lease: durationpb.New(fenceLease)}, nil
+	return &skepv1.LeaseResponse{Lease: durationpb.New(model.FenceLease)}, nil
 }

@@ -126,11 +126,6 @@ func (d *Dispatcher) UpdateTaskStatus(ctx context.Context, req *api.UpdateTaskSt
 	}
 }
 
-// UpdateVolumeStatus is of no use before there are cluster volumes.
-func (d *Dispatcher) UpdateVolumeStatus(context.Context, *api.UpdateVolumeStatusRequest) (*api.UpdateVolumeStatusResponse, error) {
-	return nil, status.Error(codes.Unimplemented, "cluster volumes are not implemented by skep")
-}
-
 // write writes reports: whatever came in while the last write was in flight goes together.
 func (d *Dispatcher) write(ctx context.Context, t *term) error {
 	for {

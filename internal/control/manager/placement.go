@@ -12,6 +12,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/affinity"
+	"github.com/skep-dev/skep/internal/core/clustervol"
 	"github.com/skep-dev/skep/internal/core/copies"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/policy"
@@ -65,6 +66,7 @@ func schedulerState(s *store.Snapshot) *sched.State {
 	st.Trust(untrusted(s), false)
 	st.Volumes(volumes.Finder(s), false)
 	st.SetAffinity(affinity.Of(s))
+	st.SetClusterVolumes(clustervol.All(s))
 	return st
 }
 

@@ -219,7 +219,8 @@ func (c *services) noteTask(old, updated *api.Task) {
 	before, after, now := old.GetStatus().GetState(), updated.GetStatus().GetState(), time.Now()
 	if updated == nil || before != after && model.Terminal(after) {
 		c.release()
-		if model.DrainOf(c.cursor.Snapshot().Node(old.GetNodeId())) == model.DrainPaced {
+		if n := c.cursor.Snapshot().Node(old.GetNodeId()); model.DrainOf(n) == model.DrainPaced ||
+			n.GetSpec().GetAvailability() == api.NodeSpec_DRAIN && len(n.GetDescription().GetCsiInfo()) > 0 {
 			c.fillNodes() // their tasks stop last
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/control/txn"
 	"github.com/skep-dev/skep/internal/control/versions"
+	"github.com/skep-dev/skep/internal/core/clustervol"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -34,6 +35,9 @@ func (o *Ops) removePayload(ctx context.Context, table model.Table, id string, u
 		old, err := txn.Lookup[model.Object](tx.Snapshot(), table, id)
 		if err != nil {
 			return err
+		}
+		if volume := volumeWithSecret(tx.Snapshot(), old); table == model.Secrets && volume != "" {
+			return model.Invalidf("secret '%s' %s: %s", model.NameOf(old), clustervol.SecretInUse, volume)
 		}
 		users := versions.ReferencedBy(tx.Snapshot(), func(c *api.ContainerSpec) bool { return uses(c, id) })
 		if len(users) == 0 {

@@ -344,6 +344,4 @@ func TestResources(t *testing.T) {
 	fixture.WantStatus(t, err, codes.OK, "")
 	_, err = o.RemoveExtension(ctx, &api.RemoveExtensionRequest{ExtensionId: e.GetExtension().GetId()})
 	fixture.WantStatus(t, err, codes.OK, "")
-	_, err = o.CreateVolume(ctx, new(api.CreateVolumeRequest))
-	fixture.WantStatus(t, err, codes.Unimplemented, "cluster volumes are not implemented by skep")
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/control/admission"
+	"github.com/skep-dev/skep/internal/control/featurelevel"
 	"github.com/skep-dev/skep/internal/control/txn"
 	"github.com/skep-dev/skep/internal/control/versions"
 	"github.com/skep-dev/skep/internal/core/autoscale"
@@ -24,6 +25,9 @@ func (o *Ops) CreateService(ctx context.Context, req *api.CreateServiceRequest) 
 	}
 	admission.AwaitNetPolicy(ctx, o.state.Unscoped(), spec.GetAnnotations())
 	admission.AwaitLabelLevels(ctx, o.state.Unscoped(), spec.GetAnnotations())
+	if model.HasClusterMount(spec.GetTask()) {
+		featurelevel.Await(ctx, o.state.Unscoped(), model.LevelStorage)
+	}
 	id, err := o.newID()
 	if err != nil {
 		return nil, wire.ToStatus(err)

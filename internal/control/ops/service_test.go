@@ -82,7 +82,7 @@ func TestServiceRefusals(t *testing.T) {
 			"cluster volume",
 			fixture.Spec("x", fixture.WithContainer(func(c *api.ContainerSpec) {
 				c.Mounts = []*api.Mount{{Target: "/x", Type: api.Mount_CLUSTER}}
-			})), codes.Unimplemented, "mount /x: cluster volumes are not implemented by skep",
+			})), codes.InvalidArgument, "mount /x: a mount of type cluster needs a source: the name of a volume, or group:NAME",
 		},
 		{"cpu", fixture.Spec("x", func(s *api.ServiceSpec) {
 			s.Task.Resources = &api.ResourceRequirements{Limits: &api.Resources{NanoCpus: 1}}

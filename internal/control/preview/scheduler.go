@@ -6,6 +6,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/affinity"
+	"github.com/skep-dev/skep/internal/core/clustervol"
 	"github.com/skep-dev/skep/internal/core/copies"
 	"github.com/skep-dev/skep/internal/core/policy"
 	"github.com/skep-dev/skep/internal/core/reach"
@@ -20,6 +21,7 @@ func Scheduler(s *store.Snapshot, tasks iter.Seq[*api.Task]) *sched.State {
 	state := sched.New(s.Nodes(), tasks)
 	state.Volumes(volumes.Finder(s), false)
 	state.SetAffinity(affinity.Of(s))
+	state.SetClusterVolumes(clustervol.All(s))
 	state.SetRules(policy.Of(s))
 	state.Harden(s.Defaults())
 	state.KeepImages(copies.Digests(s))

@@ -53,7 +53,7 @@ func sources() []func(*evaluation) []*skepv1.Problem {
 		moveProblems, stackRollbackProblems,
 		volumeProblems, secretProblems, machineProblems, rotationProblems, scheduleProblems, notifyProblems, followProblems,
 		labelProblems, portProblems, bindingProblems, subnetProblems, distanceProblems, teamProblems, routeProblems, certificateProblems,
-		scaleProblems,
+		scaleProblems, clusterVolumeProblems,
 	}
 }
 
@@ -103,7 +103,7 @@ func Evaluate(in Input, now time.Time) *skepv1.OverviewResponse {
 func Notes(in Input, v *api.Service, now time.Time) []string {
 	e := &evaluation{Input: in, now: now}
 	s := e.service(v)
-	return slices.Concat(s.notes(), e.scaleNotes(s), e.taskNotes(s), volumeNotes(in.State, s.GetName()))
+	return slices.Concat(s.notes(), e.scaleNotes(s), e.taskNotes(s), volumeNotes(in.State, s.GetName()), e.clusterVolumeNotes(v))
 }
 
 // degrade marks the services that have all their tasks but are named by a problem.

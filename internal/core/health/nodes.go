@@ -54,13 +54,13 @@ func (e *evaluation) nodes() []*skepv1.NodeOverview {
 		}
 		fenced := false
 		for t := range e.State.TasksByNode(n.GetId()) {
-			fenced = fenced || !ended(t) && model.Fenced(t.GetServiceAnnotations())
+			fenced = fenced || !ended(t) && model.FencedTask(t)
 			if orch.Runs(t, n) {
 				o.RunningTasks++
 			}
 		}
 		if !fenced { // its tasks are not fenced and may still be running
-			o.Message = strings.TrimSuffix(o.GetMessage(), orch.LeasesOver)
+			o.Message = strings.TrimSuffix(o.GetMessage(), model.LeasesOver)
 		}
 		list = append(list, o)
 	}
@@ -81,7 +81,7 @@ func nodeProblems(e *evaluation) []*skepv1.Problem {
 	for n := range e.State.Nodes() {
 		switch e.nodeHealth(n) {
 		case Down:
-			why := cmp.Or(strings.TrimSuffix(n.GetStatus().GetMessage(), orch.LeasesOver), "no reason is known")
+			why := cmp.Or(strings.TrimSuffix(n.GetStatus().GetMessage(), model.LeasesOver), "no reason is known")
 			down.Add(why, nameAndID(n), e.nodeSince(n))
 			lost[why] = append(lost[why], n)
 		case Unknown:

@@ -61,7 +61,7 @@ func (o *Observer) Apply(e model.Event, now time.Time) {
 
 // Report replaces the report of a node. It takes ownership of r, and converts its times to the leader's clock.
 func (o *Observer) Report(nodeID string, r *skepv1.NodeReport, now time.Time) {
-	if len(r.GetPaths()) == 0 && len(r.GetTasks()) == 0 && r.GetNetworkError()+r.GetRouterError() == "" {
+	if len(r.GetPaths()) == 0 && len(r.GetTasks())+len(r.GetVolumeErrors()) == 0 && r.GetNetworkError()+r.GetRouterError() == "" {
 		delete(o.reports, nodeID)
 		return
 	}

@@ -297,5 +297,5 @@ func crashed(t *api.Task) bool {
 // leaseEnded reports whether a fenced task was killed without another known cause, as happens when its lease ends.
 func leaseEnded(t *api.Task) bool {
 	_, killed := lifecycle.Ended(128+9, false)
-	return model.Fenced(t.GetServiceAnnotations()) && lifecycle.WithoutLog(t.GetStatus().GetErr()) == killed
+	return model.FencedTask(t) && lifecycle.WithoutLog(t.GetStatus().GetErr()) == killed
 }

@@ -112,6 +112,8 @@ func options() []Label {
 		{"cpu-shares", "2 to 262144"},
 		{"cpuset-cpus", "numbers and ranges, such as `0-2,4`"},
 		{"cpuset-mems", "numbers and ranges, such as `0-2,4`"},
+		{"csi", "`node`, `controller`, `both`"},
+		{"csi.driver", "name of the driver"},
 		{"device", "list of `PATH[:PATH[:PERMISSIONS]]` or CDI names"},
 		{"device-cgroup-rule", "list of rules, such as `c 188:* rwm`"},
 		{"device-read-bps", "list of `DEVICE:SIZE`"},
@@ -156,7 +158,7 @@ func internal() []Label {
 		model.WireGuardKeyLabel, apigrant.NodeLabel, model.RouterLabel)
 	add([]Object{Engine, Task}, model.NoRootLabel)
 	add([]Object{Task}, model.AllowedLabel, model.HardenedLabel, model.ReplacesLabel, model.StartsBesideLabel,
-		model.EvictedLabel, "skep.trust")
+		model.EvictedLabel, model.VolumeFenceLabel, "skep.trust")
 	add([]Object{Secret}, model.FormerSecretLabel, model.SecretVersionLabel)
 	add([]Object{Config}, model.FormerConfigLabel, model.ConfigVersionLabel)
 	add([]Object{Task}, model.SkippedLabel, model.ExposedPortLabel)

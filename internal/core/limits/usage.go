@@ -132,8 +132,8 @@ func (t *tally) add(o model.Object, sign int64) {
 		u := useOf(t.s, o.GetSpec())
 		for _, m := range o.GetSpec().GetTask().GetContainer().GetMounts() {
 			switch source := m.GetSource(); {
-			case m.GetType() != api.Mount_VOLUME || model.MountedImage(m) != "":
-			case source == "" || strings.Contains(source, "{{"): // each task may get its own
+			case m.GetType() != api.Mount_VOLUME && !model.IsClusterMount(m) || model.MountedImage(m) != "":
+			case source == "" || strings.Contains(source, "{{") || source != model.VolumeOrGroup(m): // each task may get its own
 				u[Volumes] += u[Tasks]
 			default:
 				before := t.mounts[source]

@@ -120,6 +120,7 @@ func (o *Options) Privileges() []Privilege {
 	add(o.UTS == "host", "uts", ConsentHostNamespaces)
 	add(o.CgroupNS == "host", "cgroupns", ConsentHostNamespaces)
 	add(o.CgroupParent != "", "cgroup-parent", ConsentHostNamespaces)
+	add(o.CSI.Role != "", csiOption, ConsentPlugins)
 	add(o.UserNS == "host", "userns", "")
 	if loose := loosening(o.SecurityOpt); loose {
 		needs := Consent("")

@@ -82,5 +82,5 @@ func MinReady(service *api.Annotations) int {
 
 // MovesStartFirst reports whether the replacement of a service's task starts before the task that moves stops.
 func MovesStartFirst(spec *api.ServiceSpec) bool {
-	return spec.GetUpdate().GetOrder() == api.UpdateConfig_START_FIRST && !Fenced(spec.GetAnnotations())
+	return spec.GetUpdate().GetOrder() == api.UpdateConfig_START_FIRST && !Fenced(spec.GetAnnotations()) && !HasClusterMount(spec.GetTask())
 }

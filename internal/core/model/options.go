@@ -12,12 +12,14 @@ const (
 	// A node without it ignores all options, as Docker Engines do.
 	OptionsLabel = "skep.options"
 	// OptionsNewest is the generation that this version supports. Adding an option requires a new generation.
-	OptionsNewest = "6"
+	OptionsNewest = "7"
 )
 
 // OptionGeneration returns the generation that introduced the option in a service label.
 func OptionGeneration(label string) int {
 	switch strings.TrimPrefix(label, optionPrefix) {
+	case csiOption, csiDriverOption:
+		return 7
 	case readyOption:
 		return 6
 	case "userns":
@@ -84,6 +86,8 @@ type Options struct {
 	PostStart, PreStop []Hook
 	// Ready decides whether the task gets traffic; nil for none.
 	Ready *Probe
+	// CSI is set if the container is a CSI driver.
+	CSI CSIService
 }
 
 // optionReaders returns the parser of each option, keyed by flag.
@@ -125,6 +129,8 @@ func optionReaders(o *Options) map[string]func(value string) error {
 		postStart:             hooks(&o.PostStart),
 		preStop:               hooks(&o.PreStop),
 		readyOption:           probe(&o.Ready),
+		csiOption:             oneOf(&o.CSI.Role, CSINode, CSIController, CSIBoth),
+		csiDriverOption:       o.CSI.readDriver,
 	}
 }
 

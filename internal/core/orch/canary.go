@@ -59,7 +59,7 @@ func (w *work) findCanaries(slots []*slot) {
 // inCanaryPhase reports whether an update has old tasks to protect, and has not begun to replace them.
 func (w *work) inCanaryPhase(slots []*slot) bool {
 	u := w.service.GetUpdateStatus()
-	if w.service.GetPreviousSpec() == nil || fenced(w.service) ||
+	if w.service.GetPreviousSpec() == nil || w.fenced() ||
 		u != nil && u.GetState() != api.UpdateStatus_UPDATING && u.GetState() != api.UpdateStatus_PAUSED ||
 		strings.HasPrefix(u.GetMessage(), model.CanaryPromoted) || strings.HasPrefix(u.GetMessage(), model.CanarySkipped) {
 		return false

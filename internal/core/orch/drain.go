@@ -56,10 +56,11 @@ func Occupied(tasks iter.Seq[*api.Task]) bool {
 }
 
 // drainGlobal stops the task of a global service on a drained node. In a paced drain it stops last, since the other
-// tasks may need it for their logs or their traffic.
+// tasks may need it for their logs or their traffic. So does a CSI driver in any drain: it must unmount their volumes.
 func (w *work) drainGlobal(s *slot) {
 	for _, i := range s.live() {
-		if w.paced(i) && w.Occupied != nil && w.Occupied(s.node) {
+		driver := model.CSIServiceOf(i.GetServiceAnnotations()).Node() && model.Ready(i.Task) && !w.nodeLost(i)
+		if (w.paced(i) || driver) && w.Occupied != nil && w.Occupied(s.node) {
 			w.note(i.GetId(), "%sit stops after the node's other tasks", MoveNote)
 		} else {
 			w.desire(i, api.TaskState_SHUTDOWN)

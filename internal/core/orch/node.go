@@ -96,7 +96,7 @@ func Enforce(v NodeView, now time.Time) model.Plan {
 			continue
 		}
 		t = model.Clone(t)
-		if fenced(service) {
+		if fenced(service) || model.FencedTask(t) {
 			t.DesiredState = api.TaskState_SHUTDOWN
 		} else {
 			t.Status.State = api.TaskState_REJECTED

@@ -23,6 +23,12 @@ const FenceLabel = model.FenceLabel
 // fenced reports whether a service forbids two running tasks in a slot.
 func fenced(s *api.Service) bool { return model.Fenced(s.GetSpec().GetAnnotations()) }
 
+// fenced reports whether the service is fenced by its label, or by a cluster volume of one of its tasks.
+func (w *work) fenced() bool {
+	return fenced(w.service) || model.HasClusterMount(w.service.GetSpec().GetTask()) &&
+		slices.ContainsFunc(w.tasks, func(i *item) bool { return len(i.GetVolumes()) > 0 && !i.stopped() && model.FencedTask(i.Task) })
+}
+
 // nodeLost reports whether what runs on the task's node must be considered dead.
 func (w *work) nodeLost(i *item) bool {
 	if i.GetNodeId() == "" {

@@ -30,15 +30,9 @@ func Held(n *api.Node) bool {
 		n.GetSpec().GetAvailability() != api.NodeSpec_DRAIN
 }
 
-// LeasesOver is appended to the status message of an unresponsive node once the leases of its fenced tasks have
-// expired. Those tasks have stopped: the node enforces lease expiry even if its daemon is no longer running.
-const LeasesOver = "; its fenced tasks have stopped"
-
 // expired reports whether a fenced task on an unresponsive node has stopped because its lease expired.
 func (w *work) expired(i *item) bool {
-	n := w.Nodes[i.GetNodeId()]
-	return n.GetStatus().GetState() == api.NodeStatus_DOWN && strings.HasSuffix(n.GetStatus().GetMessage(), LeasesOver) &&
-		model.Fenced(i.GetServiceAnnotations())
+	return model.LeasesExpired(w.Nodes[i.GetNodeId()]) && model.FencedTask(i.Task)
 }
 
 // Lost reports whether a node is presumed dead, so that its tasks must be replaced. n is nil for a removed node.

@@ -65,7 +65,7 @@ func (w *work) startable(s *slot, i *item) bool {
 	if !w.delayOver(s, i) {
 		return false
 	}
-	if fenced(w.service) {
+	if w.fenced() {
 		return w.alone(s, i)
 	}
 	for _, t := range s.tasks {

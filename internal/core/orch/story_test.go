@@ -235,7 +235,7 @@ func (s *story) node(id string, args []string) {
 			})
 		case arg == "expired":
 			s.editNode(id, func(n *api.Node) {
-				n.Status = &api.NodeStatus{State: api.NodeStatus_DOWN, Message: "heartbeat failure" + LeasesOver}
+				n.Status = &api.NodeStatus{State: api.NodeStatus_DOWN, Message: "heartbeat failure" + model.LeasesOver}
 			})
 			for _, t := range s.tasks {
 				if t.GetNodeId() == id && !model.Terminal(t.GetStatus().GetState()) && fenced(s.service) {

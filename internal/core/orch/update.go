@@ -110,7 +110,7 @@ func (w *work) monitor() time.Duration {
 // startFirst reports whether a slot's new task starts before the old one stops. Fenced services always stop first,
 // regardless of the configured order.
 func (w *work) startFirst() bool {
-	return w.config().GetOrder() == api.UpdateConfig_START_FIRST && !fenced(w.service)
+	return w.config().GetOrder() == api.UpdateConfig_START_FIRST && !w.fenced()
 }
 
 // slotDirty reports whether a slot has a task to replace and attempts left to do so.

@@ -119,7 +119,7 @@ func HostAccess(spec *api.ServiceSpec, shared string) []string {
 			by = append(by, "the bind mount of "+m.GetSource())
 		case len(d.GetOptions()) > 0 || d.GetName() != "" && d.GetName() != "local":
 			by = append(by, "the volume driver options of "+m.GetTarget())
-		case m.GetType() != api.Mount_VOLUME && m.GetType() != api.Mount_TMPFS:
+		case m.GetType() != api.Mount_VOLUME && m.GetType() != api.Mount_TMPFS && !model.IsClusterMount(m):
 			by = append(by, "the mount of "+m.GetTarget())
 		}
 	}

@@ -55,8 +55,8 @@ func (s *State) newPipeline(t *api.Task) pipeline {
 		filter{"Encryption", func(n int) string {
 			return plural("network encryption " + encryption(t) + " not supported on %s")(n)
 		}, encrypts(t)},
-		filter{"Volumes", plural("cannot fulfill requested CSI volume mounts on %s"), clusterVolumes(t)},
 	)
+	all = append(all, s.clusterVolumes(t)...)
 	return slices.DeleteFunc(all, func(f filter) bool { return f.fits == nil })
 }
 
@@ -326,15 +326,4 @@ func encrypts(t *api.Task) func(*node) bool {
 		}
 		return true
 	}
-}
-
-// clusterVolumes rejects every node for a task with cluster volumes, which no node can publish yet.
-func clusterVolumes(t *api.Task) func(*node) bool {
-	wanted := slices.ContainsFunc(t.GetSpec().GetContainer().GetMounts(), func(m *api.Mount) bool {
-		return m.GetType() == api.Mount_CLUSTER
-	})
-	if !wanted {
-		return nil
-	}
-	return func(*node) bool { return false }
 }

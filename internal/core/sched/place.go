@@ -167,6 +167,7 @@ func (s *State) assign(p *model.Plan, old *api.Task, n *node, message string, no
 	t := model.CopyTask(old)
 	t.Annotations = model.Clone(old.GetAnnotations())
 	t.NodeId = n.GetId()
+	s.giveVolumes(t, n)
 	t.AssignedGenericResources = n.claim(t)
 	model.SetAllowed(t, model.NeededConsents(optionsOf(t).Privileges()))
 	if a := t.GetServiceAnnotations(); !s.egress.EgressOf(a).Unrestricted() || s.rules.Teams.Stack(a.GetName()) != "" {

@@ -12,6 +12,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/affinity"
+	"github.com/skep-dev/skep/internal/core/clustervol"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/policy"
 	"github.com/skep-dev/skep/internal/core/reach"
@@ -47,6 +48,8 @@ type State struct {
 	// such wait times out.
 	absent map[string]time.Time
 	wake   time.Time
+	// pool holds the cluster volumes and the tasks that have them.
+	pool *clustervol.Pool
 	// rules are the swarm's admission rules.
 	rules policy.Set
 	// defaults are the default security options for containers.
@@ -80,6 +83,12 @@ func New(nodes iter.Seq[*api.Node], tasks iter.Seq[*api.Task]) *State {
 		homes:       make(map[slot]*api.Task),
 		absent:      make(map[string]time.Time),
 	}
+	s.pool = clustervol.NewPool(func(id string) *api.Node {
+		if n := s.nodes[id]; n != nil {
+			return n.Node
+		}
+		return nil
+	})
 	for n := range nodes {
 		s.setNode(n)
 	}
@@ -105,6 +114,10 @@ func (s *State) Apply(e model.Event) {
 			return
 		}
 		s.setTask(o)
+	case *api.Volume:
+		updated, _ := e.New.(*api.Volume)
+		s.pool.SetVolume(o.GetId(), updated)
+		s.tryAll()
 	}
 }
 
@@ -150,6 +163,10 @@ func (s *State) setNode(stored *api.Node) {
 // relevant returns a copy of a node with only the fields that scheduling depends on. Filters see nothing else, and
 // pending tasks are retried when any of these fields changes. If a filter needs another field, add it here.
 func relevant(n *api.Node) *api.Node {
+	status := &api.NodeStatus{State: n.GetStatus().GetState(), Addr: n.GetStatus().GetAddr()}
+	if model.LeasesExpired(n) {
+		status.Message = model.LeasesOver
+	}
 	return &api.Node{
 		Id:   n.GetId(),
 		Role: n.GetRole(),
@@ -157,7 +174,7 @@ func relevant(n *api.Node) *api.Node {
 			Annotations:  &api.Annotations{Labels: n.GetSpec().GetAnnotations().GetLabels()},
 			Availability: n.GetSpec().GetAvailability(),
 		},
-		Status:      &api.NodeStatus{State: n.GetStatus().GetState(), Addr: n.GetStatus().GetAddr()},
+		Status:      status,
 		Description: n.GetDescription(),
 	}
 }
@@ -264,6 +281,7 @@ func (s *State) setTask(t *api.Task) {
 	old := s.known[id]
 	if old != nil && model.HoldsResources(old) && model.HoldsResources(t) && sameHold(old, t) {
 		s.known[id] = t
+		s.pool.AddTask(t)
 		if n := s.nodes[t.GetNodeId()]; n != nil {
 			n.tasks[id] = t
 		}
@@ -273,6 +291,7 @@ func (s *State) setTask(t *api.Task) {
 	switch state := t.GetStatus().GetState(); {
 	case model.HoldsResources(t):
 		s.known[id] = t
+		s.pool.AddTask(t)
 		if n := s.nodes[t.GetNodeId()]; n != nil {
 			s.count(n, t, 1)
 			if s.affinity[t.GetServiceId()].Followed {
@@ -335,6 +354,10 @@ func (s *State) forget(id string) {
 	drop(s.waiting, revisionOf(t), id)
 	if !model.HoldsResources(t) {
 		return
+	}
+	if len(t.GetVolumes()) > 0 { // they are free for tasks on any node
+		s.pool.RemoveTask(t)
+		s.tryAll()
 	}
 	if n := s.nodes[t.GetNodeId()]; n != nil {
 		s.count(n, t, -1)

@@ -32,7 +32,8 @@ func (s *State) without(t *api.Task, f func()) {
 	f()
 }
 
-// placeSuccessors places the tasks of a group that have a home node or replace a task, and returns the others.
+// placeSuccessors places the tasks of a group that have a home node, replace a task or need cluster volumes, and
+// returns the others.
 func (s *State) placeSuccessors(p *model.Plan, tasks []*api.Task, now time.Time) []*api.Task {
 	var replaced []*api.Task
 	rest := slices.DeleteFunc(tasks, func(t *api.Task) bool {
@@ -40,7 +41,7 @@ func (s *State) placeSuccessors(p *model.Plan, tasks []*api.Task, now time.Time)
 		if n := s.nodes[old.GetNodeId()]; n == nil || !ready(n) {
 			old = nil
 		}
-		if h == nil && old == nil {
+		if h == nil && old == nil && !model.HasClusterMount(t.GetSpec()) {
 			return false
 		}
 		s.without(old, func() { s.placeSuccessor(p, t, h, s.nodes[old.GetNodeId()], now) })

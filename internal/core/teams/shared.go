@@ -29,8 +29,8 @@ func (o Owners) Foreign(s *store.Snapshot, spec *api.ServiceSpec, teamsOnly bool
 	}
 	c := spec.GetTask().GetContainer()
 	for _, m := range c.GetMounts() {
-		if m.GetType() == api.Mount_VOLUME && model.MountedImage(m) == "" {
-			source := strings.ReplaceAll(m.GetSource(), "{{.Service.Name}}", service)
+		if m.GetType() == api.Mount_VOLUME && model.MountedImage(m) == "" || model.IsClusterMount(m) {
+			source := strings.ReplaceAll(model.VolumeOrGroup(m), "{{.Service.Name}}", service)
 			check("volume", source, o.expansions(source)...)
 		}
 	}

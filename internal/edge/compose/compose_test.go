@@ -110,7 +110,7 @@ func TestRefusals(t *testing.T) {
 		"volume undeclared": {service("    volumes: ['data:/data']\n"), "data"},
 		"volume image": {
 			service("    volumes: [{type: npipe, source: x, target: /x}]\n"),
-			"services.web.volumes[0].type: \"npipe\" must be bind, volume, tmpfs or image",
+			"services.web.volumes[0].type: \"npipe\" must be bind, volume, tmpfs, image or cluster",
 		},
 		"two mounts":   {service("    tmpfs: [/a]\n    volumes: ['/x:/a']\n"), "target /a already mounted"},
 		"tmpfs option": {service("    tmpfs: ['/a:rbind']\n"), "\"rbind\" is not a tmpfs option"},

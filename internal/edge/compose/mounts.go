@@ -49,8 +49,13 @@ func (s *Stack) mount(p *types.Project, at string, v types.ServiceVolumeConfig) 
 	m := mount.Mount{
 		Type: mount.Type(v.Type), Source: v.Source, Target: v.Target, ReadOnly: v.ReadOnly, Consistency: mount.Consistency(v.Consistency),
 	}
+	if _, cluster := p.Volumes[v.Source].Extensions[clusterSpecKey]; cluster && v.Type == types.VolumeTypeVolume {
+		return m, fmt.Errorf("%s: volume %q is a cluster volume: mount it with `type: cluster`", at, v.Source)
+	}
 	var err error
 	switch v.Type {
+	case types.VolumeTypeCluster:
+		m.Source, m.ClusterOptions, err = clusterSource(p, at, v)
 	case types.VolumeTypeBind:
 		m.BindOptions, err = bindOptions(at, v.Bind)
 	case types.VolumeTypeVolume:
@@ -65,7 +70,7 @@ func (s *Stack) mount(p *types.Project, at string, v types.ServiceVolumeConfig) 
 			m.ImageOptions = &mount.ImageOptions{Subpath: v.Image.SubPath}
 		}
 	default:
-		return m, fmt.Errorf("%s.type: %q must be bind, volume, tmpfs or image", at, v.Type)
+		return m, fmt.Errorf("%s.type: %q must be bind, volume, tmpfs, image or cluster", at, v.Type)
 	}
 	return m, err
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/compose-spec/compose-go/v2/loader"
 	"github.com/compose-spec/compose-go/v2/types"
 	"github.com/moby/moby/api/types/swarm"
+	"github.com/moby/moby/api/types/volume"
 
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/platform/textfile"
@@ -50,6 +51,8 @@ type Stack struct {
 	Networks []Network
 	Secrets  []Secret
 	Configs  []Config
+	// Volumes are the cluster volumes to create. Each node creates the other volumes.
+	Volumes []volume.CreateRequest `json:",omitempty"`
 	// Notes explain to the user which settings have no effect, and why.
 	Notes []string
 	// Inactive names the services of profiles that are not active. A deployment leaves them as they are.
@@ -252,6 +255,8 @@ func stackOf(p *types.Project) (*Stack, error) {
 	}
 	var err error
 	s.Networks, err = s.networks(p)
+	errs = append(errs, err)
+	s.Volumes, err = s.clusterVolumes(p)
 	errs = append(errs, err)
 	for _, key := range slices.Sorted(maps.Keys(p.Services)) {
 		one, err := s.service(p, p.Services[key])

@@ -116,6 +116,9 @@ func (p *Deployment) Apply(ctx context.Context, planID string) error {
 	if err := p.files(ctx); err != nil {
 		return err
 	}
+	if err := p.volumes(ctx); err != nil {
+		return err
+	}
 	if p.o.Prune {
 		if err := p.prune(ctx); err != nil {
 			return err

@@ -60,11 +60,12 @@ func (a *API) Routes() []httpapi.Route {
 		ofNode = a.local.Routes()
 	}
 	for i, route := range ofNode {
+		route.Handler = a.withClusterVolumes(route)
 		ofNode[i].Handler, ofNode[i].Annotate = a.elsewhere(route), a.annotateElsewhere(route)
 	}
 	return slices.Concat(
 		a.systemRoutes(), a.swarmRoutes(), a.nodeRoutes(), a.serviceRoutes(), a.taskRoutes(), a.payloadRoutes(), a.networkRoutes(),
-		ofNode, unsupportedRoutes())
+		a.clusterVolumeRoutes(), ofNode, unsupportedRoutes())
 }
 
 // onLeader returns a handler that only managers serve. The context of h ends with the request or after

@@ -77,11 +77,18 @@ type Local interface {
 	Events(ctx context.Context) (<-chan events.Message, <-chan error)
 	// Replay returns events of this node since a time, oldest first, as far as remembered.
 	Replay(sinceNano int64) []events.Message
+	LocalObjects
+	LocalNetworks
+}
+
+// LocalObjects is the part of Local that is about containers, images, volumes and plugins.
+type LocalObjects interface {
 	// PluginPrivileges returns what a plugin in a registry needs.
 	PluginPrivileges(ctx context.Context, remote string, auth *registry.AuthConfig) (plugin.Privileges, error)
 	// Routes are those of the containers, images and volumes.
 	Routes() []httpapi.Route
-	LocalNetworks
+	// HasVolume reports whether this node has a volume with a name.
+	HasVolume(ctx context.Context, name string) bool
 }
 
 // LocalNetworks is the part of Local that is about networks.

@@ -12,6 +12,5 @@ func unsupportedRoutes() []httpapi.Route {
 		{Pattern: "POST /containers/{name...}/checkpoints", Role: users.Admin, Handler: httpapi.NotImplemented},
 		{Pattern: "DELETE /containers/{name...}/checkpoints/{checkpoint}", Role: users.Admin, Handler: httpapi.NotImplemented},
 		{Pattern: "GET /images/{name...}/attestations", Role: users.Viewer, Scope: httpapi.Filtered, Handler: httpapi.NotImplemented},
-		{Pattern: "PUT /volumes/{name...}", Role: users.Admin, Handler: httpapi.NotImplemented},
 	}
 }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/platform/plugin"
 	"github.com/skep-dev/skep/internal/platform/tunnel"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 )
@@ -55,7 +56,7 @@ type Images interface {
 }
 
 // Config configures an Agent. All fields are required except Keys, Networks, Plugins, Attachments, Trust, Leases, Tunnels,
-// Clock and Registerer.
+// CSIPlugins, Clock and Registerer.
 type Config struct {
 	NodeID   string
 	Hostname string
@@ -88,6 +89,10 @@ type Config struct {
 	// nil.
 	SocketDir string
 	Remount   func(ctx context.Context, socket string)
+	// CSIDir holds the sockets of the CSI drivers that are tasks, and their mounts. It must be on a shared mount.
+	CSIDir string
+	// CSIPlugins finds the CSI drivers that are managed plugins; the zero value finds none.
+	CSIPlugins plugin.Finder
 	// OnSession is called with every session message, which carries the managers, this node and the root CA.
 	OnSession func(*api.SessionMessage)
 	// Clock provides the timestamps in reports; nil means time.Now. Timers do not use it.
@@ -181,6 +186,9 @@ func (a *Agent) Run(ctx context.Context) error {
 			a.cfg.Log.Error("close task database", slog.Any("error", err))
 		}
 	}()
+	if err := a.openClusterVolumes(); err != nil {
+		return err
+	}
 	a.cfg.Attachments.bind(a)
 	defer a.cfg.Attachments.bind(nil)
 	a.cfg.Trust.bind(a)
@@ -190,6 +198,7 @@ func (a *Agent) Run(ctx context.Context) error {
 		a.worker.fence = a.fence
 	}
 	a.worker.resume()
+	a.worker.group.Go(func() { a.worker.csi.Run(ctx) }) // after resume, or it would find no task for any volume
 	if a.cfg.Plugins != nil {
 		a.worker.group.Go(func() { a.worker.prunePlugins(ctx) })
 	}

@@ -477,7 +477,9 @@ func mounts(in []*api.Mount) ([]mount.Mount, error) {
 					return nil, err
 				}
 			}
-		case api.Mount_NPIPE, api.Mount_CLUSTER:
+		case api.Mount_CLUSTER:
+			continue // see createWithVolumes
+		case api.Mount_NPIPE:
 			return nil, model.Errorf(model.Unimplemented, "mounts of type %s are not implemented by skep", strings.ToLower(m.GetType().String()))
 		default:
 			return nil, model.Errorf(model.Invalid, "invalid mount type %d", m.GetType())

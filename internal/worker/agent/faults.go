@@ -117,6 +117,7 @@ func (a *Agent) reportFaults(ctx context.Context, conn grpc.ClientConnInterface)
 			routerErr = a.cfg.Router.Fault()
 		}
 		report := a.faults.report(routerErr)
+		report.VolumeErrors = a.worker.csi.Failures()
 		if p, ok := a.cfg.Networks.(Prober); ok {
 			report.Paths = p.PathFaults()
 		}

@@ -45,6 +45,7 @@ type fence struct {
 	until   time.Duration   // expiry granted by the managers, on clock; zero while idle
 	holds   map[string]bool // containers that have a lease
 	kept    bool            // whether all fenced containers have one
+	waiting int             // calls of await
 	granted chan struct{}   // closed and replaced when until has moved
 	wanted  chan struct{}   // signaled when a container gets or needs its first lease
 }
@@ -56,7 +57,7 @@ func newFence(cfg *Config, w *worker) *fence {
 	}
 }
 
-func fenced(t *api.Task) bool { return model.Fenced(t.GetServiceAnnotations()) }
+func fenced(t *api.Task) bool { return model.FencedTask(t) }
 
 // containers returns the containers of fenced tasks that run or may be started.
 func (f *fence) containers() []string {
@@ -131,7 +132,7 @@ func (f *fence) run(ctx context.Context, conn grpc.ClientConnInterface, session 
 func (f *fence) extend(ctx context.Context, client skepv1.PresenceClient, session string, changed func()) (time.Duration, error) {
 	ids, kept := f.containers(), f.keeps()
 	f.mu.Lock()
-	idle := kept && len(f.holds) == 0 && len(ids) == 0
+	idle := kept && len(f.holds) == 0 && len(ids) == 0 && f.waiting == 0
 	if idle {
 		f.until = 0
 	}
@@ -192,25 +193,41 @@ func (f *fence) begin(ctx context.Context, task *api.Task, id string) error {
 	if f == nil || !fenced(task) {
 		return nil
 	}
+	until, err := f.await(ctx)
+	if err != nil {
+		return err
+	}
+	if err := f.leases.Renew(ctx, until, id); err != nil {
+		return model.Wrap(model.Unavailable, err, "get a lease for the fenced task")
+	}
+	f.mu.Lock()
+	f.holds[id] = true
+	f.mu.Unlock()
+	f.want() // the current lease may be about to expire
+	return nil
+}
+
+// await returns the expiry of the node's lease, once a manager has granted one that has not expired.
+func (f *fence) await(ctx context.Context) (time.Duration, error) {
+	count := func(n int) {
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		f.waiting += n
+	}
+	count(1)
+	defer count(-1)
 	for {
 		f.mu.Lock()
 		until, granted := f.until, f.granted
 		f.mu.Unlock()
 		if until > f.clock() {
-			if err := f.leases.Renew(ctx, until, id); err != nil {
-				return model.Wrap(model.Unavailable, err, "get a lease for the fenced task")
-			}
-			f.mu.Lock()
-			f.holds[id] = true
-			f.mu.Unlock()
-			f.want() // the current lease may be about to expire
-			return nil
+			return until, nil
 		}
 		f.want()
 		select {
 		case <-granted:
 		case <-ctx.Done():
-			return fmt.Errorf("wait for a manager to let the fenced task run: %w", ctx.Err())
+			return 0, fmt.Errorf("wait for a manager to let the fenced task run: %w", ctx.Err())
 		}
 	}
 }

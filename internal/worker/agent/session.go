@@ -53,6 +53,7 @@ func (a *Agent) session(ctx context.Context, id *string) (registered bool, err e
 	a.worker.reportAll()
 	a.setConn(conn, *id)
 	defer a.dropConn()
+	defer a.worker.csi.EndSession()
 
 	g := &group{cancel: cancel}
 	g.run(func() error { return a.messages(stream, *id) })
@@ -91,6 +92,8 @@ func (a *Agent) describe(ctx context.Context) (*api.NodeDescription, error) {
 	d.Engine.Labels[model.ImagesLabel] = "true"
 	d.Engine.Labels[model.NoRootLabel] = "true"
 	d.Engine.Labels[apigrant.NodeLabel] = "true"
+	a.worker.csi.FollowPlugins(ctx, d.GetEngine().GetPlugins())
+	a.worker.csi.Describe(d)
 	if a.fence.keeps() {
 		d.Engine.Labels[model.LeaseLabel] = "true"
 	}

@@ -33,7 +33,7 @@ type managed struct {
 	id   string
 	log  *slog.Logger
 	wake chan struct{} // signaled when task or removed changes
-	// retry, like the next five fields, is owned by run's goroutine.
+	// retry, like the next seven fields, is owned by run's goroutine.
 	retry *backoff.Backoff
 	// asRoot is set if the container runs as root and the policy warns about that.
 	asRoot bool
@@ -45,6 +45,10 @@ type managed struct {
 	unhealthy bool
 	// socket is the task's API socket; nil if it has none or has ended.
 	socket *apisocket.Socket
+	// mounted is set if this process has created the container with its cluster volumes.
+	mounted bool
+	// driver is nil unless the task is a CSI driver that is starting or running.
+	driver *driverTask
 
 	mu      sync.Mutex
 	task    *api.Task // immutable; replaced on each change
@@ -128,10 +132,13 @@ func (m *managed) run(ctx context.Context) {
 		task, removed := m.current()
 		if removed {
 			if m.dispose(ctx) {
+				m.dropDriver(task)
+				m.volumesChanged()
 				return
 			}
 			continue
 		}
+		m.followDriver(ctx, task)
 		action := lifecycle.Next(task.GetDesiredState(), task.GetStatus().GetState())
 		if action == lifecycle.Rest {
 			if model.Terminal(task.GetStatus().GetState()) {
@@ -221,6 +228,7 @@ func (m *managed) record(status *api.TaskStatus) {
 	m.task = next
 	m.mu.Unlock()
 	m.w.report(m.id, status)
+	m.volumesChanged()
 }
 
 // temporary reports whether err is transient.
@@ -301,24 +309,21 @@ func (m *managed) prepare(ctx context.Context, task *api.Task) (*api.TaskStatus,
 	var id string
 	if c != nil {
 		id = c.ID
-	} else if id, err = m.create(ctx, task); err != nil {
+	} else if id, err = m.pullAndCreate(ctx, task); err != nil {
 		return nil, err
 	}
 	s := newStatus(task.GetStatus(), api.TaskState_READY, m.w.cfg.Clock())
-	s.RuntimeStatus = &api.TaskStatus_Container{Container: &api.ContainerStatus{ContainerId: id}}
+	if id != "" {
+		s.RuntimeStatus = &api.TaskStatus_Container{Container: &api.ContainerStatus{ContainerId: id}}
+	}
 	return s, nil
 }
 
-// create pulls the task's images and creates its container.
-func (m *managed) create(ctx context.Context, task *api.Task) (string, error) {
-	opts, err := m.w.convert(task)
+// pullAndCreate pulls the task's images and creates its container. It returns no ID for a task with cluster volumes,
+// whose container createWithVolumes creates.
+func (m *managed) pullAndCreate(ctx context.Context, task *api.Task) (string, error) {
+	opts, err := m.createOptions(task)
 	if err != nil {
-		return "", err
-	}
-	if opts.Digest, err = trust.Check(task); err != nil {
-		return "", err
-	}
-	if opts.OnRoot, err = m.rootRule(task); err != nil {
 		return "", err
 	}
 	for _, one := range imageSpecs(task.GetSpec().GetContainer()) {
@@ -326,6 +331,29 @@ func (m *managed) create(ctx context.Context, task *api.Task) (string, error) {
 			return "", err
 		}
 	}
+	if model.HasClusterMount(task.GetSpec()) {
+		return "", nil
+	}
+	return m.create(ctx, task, opts)
+}
+
+// createOptions describes the task's container, without its cluster volumes.
+func (m *managed) createOptions(task *api.Task) (*runtime.CreateOptions, error) {
+	opts, err := m.w.convert(task)
+	if err != nil {
+		return nil, err
+	}
+	if opts.Digest, err = trust.Check(task); err != nil {
+		return nil, err
+	}
+	if opts.OnRoot, err = m.rootRule(task); err != nil {
+		return nil, err
+	}
+	return opts, m.w.addDriver(opts, task)
+}
+
+// create creates the task's container.
+func (m *managed) create(ctx context.Context, task *api.Task, opts *runtime.CreateOptions) (string, error) {
 	release, err := m.slot(ctx, m.w.creating) // after the pull, which must not block other tasks
 	if err != nil {
 		return "", err
@@ -348,6 +376,9 @@ func (m *managed) start(ctx context.Context, task *api.Task) (*api.TaskStatus, e
 	if err != nil {
 		return nil, err
 	}
+	if model.HasClusterMount(task.GetSpec()) && (c == nil || c.State.Status == container.StateCreated && !m.mounted) {
+		return m.createWithVolumes(ctx, task, c)
+	}
 	if c == nil {
 		return nil, errors.New("the task's container is gone")
 	}
@@ -360,6 +391,9 @@ func (m *managed) start(ctx context.Context, task *api.Task) (*api.TaskStatus, e
 		return nil, err
 	}
 	if c, err = m.up(ctx, task, c.ID); err != nil {
+		return nil, err
+	}
+	if c, err = m.awaitDriver(ctx, c); err != nil {
 		return nil, err
 	}
 	if c.State.Running && optionsOf(task).Ready != nil {
@@ -394,6 +428,9 @@ func (m *managed) launch(ctx context.Context, task *api.Task, id string) error {
 		return err
 	}
 	defer release()
+	if err := m.verifyVolumes(task); err != nil {
+		return err
+	}
 	err = m.w.mounting(task, func() error { return m.w.cfg.Engine.Start(ctx, id) })
 	if err != nil && !errors.Is(err, runtime.ErrNotModified) {
 		return fmt.Errorf("starting container failed: %w", err)
@@ -516,6 +553,7 @@ func (m *managed) stop(ctx context.Context, task *api.Task) (*api.TaskStatus, er
 	}
 	if c.State.Running {
 		m.w.awaitWithdrawal(ctx, task)
+		m.awaitUnmounts(ctx, task)
 		if s.Err, err = m.end(ctx, task, c.ID); err != nil {
 			return nil, model.Wrap(model.Unavailable, err, "stop container")
 		}

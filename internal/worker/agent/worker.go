@@ -15,6 +15,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/platform/keyed"
+	"github.com/skep-dev/skep/internal/worker/csinode"
 )
 
 const (
@@ -37,6 +38,7 @@ type worker struct {
 	roots    failures // images refused by the no-root policy
 	volumes  failures // volumes that failed to mount
 	fence    *fence   // nil without leases
+	csi      *csinode.Node
 	// dirty is signaled when there are statuses to report.
 	dirty chan struct{}
 	// prune is signaled when a plugin may have lost its last task.
@@ -158,6 +160,7 @@ func (w *worker) assign(changes []*api.AssignmentChange) {
 	w.mu.Lock()
 	w.take(changes)
 	w.mu.Unlock()
+	w.csi.Assign(changes)
 	var fresh []*api.Task
 	for _, c := range changes {
 		item, ok := c.GetAssignment().GetItem().(*api.Assignment_Task)

@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/containerd/errdefs"
 	"github.com/moby/moby/client"
 	"github.com/spf13/cobra"
 
+	"github.com/skep-dev/skep/internal/core/clustervol"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/deploy"
 	"github.com/skep-dev/skep/internal/edge/planfmt"
@@ -74,6 +76,10 @@ func removeStack(ctx context.Context, a *cmdutil.App, d *client.Client, stack st
 	var errs []error // objects used by other services stay; the rest is still removed
 	for _, s := range secrets.Items {
 		_, err := d.SecretRemove(ctx, s.ID, client.SecretRemoveOptions{})
+		if err != nil && strings.Contains(err.Error(), clustervol.SecretInUse) { // the volume outlives the stack
+			a.Infof("kept secret %s, which a cluster volume needs", s.Spec.Name)
+			continue
+		}
 		errs = append(errs, reportRemoval(a, err, "secret", s.Spec.Name))
 	}
 	for _, c := range configs.Items {

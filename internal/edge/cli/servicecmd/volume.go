@@ -30,6 +30,7 @@ neither copy nor delete data. docker volume manages the volumes of one node.`,
   skep volume assign shop_db w2`,
 	}
 	c.AddCommand(volumeLsCommand(a), volumeAssignCommand(a), volumeReleaseCommand(a), volumeDismissCommand(a))
+	c.AddCommand(volumeGrowCommand(a), volumeAdoptCommand(a))
 	return c
 }
 

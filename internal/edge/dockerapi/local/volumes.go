@@ -1,6 +1,7 @@
 package local
 
 import (
+	"context"
 	"fmt"
 	"net/http"
 
@@ -42,7 +43,27 @@ func (a *API) listVolumes(w http.ResponseWriter, r *http.Request) error {
 		}
 		out.Volumes = append(out.Volumes, *v)
 	}
+	others, _ := r.Context().Value(clusterVolumesKey{}).([]volume.Volume)
+	for _, v := range others {
+		// Scripts remove what is dangling. A cluster volume never is: it is detached between two tasks, too.
+		if f.Match("name", v.Name) && f.Exact("driver", v.Driver) && f.Labels("label", v.Labels) && !dangling {
+			out.Volumes = append(out.Volumes, v)
+		}
+	}
 	return httpapi.WriteJSON(w, http.StatusOK, out)
+}
+
+type clusterVolumesKey struct{}
+
+// WithVolumes returns a request for the list of volumes that also lists the given cluster volumes.
+func WithVolumes(r *http.Request, cluster []volume.Volume) *http.Request {
+	return r.WithContext(context.WithValue(r.Context(), clusterVolumesKey{}, cluster))
+}
+
+// HasVolume reports whether this node has a volume with a name.
+func (a *API) HasVolume(ctx context.Context, name string) bool {
+	_, err := a.engine.InspectVolume(ctx, name)
+	return err == nil
 }
 
 func (a *API) inspectVolume(w http.ResponseWriter, r *http.Request) error {
@@ -57,9 +78,6 @@ func (a *API) createVolume(w http.ResponseWriter, r *http.Request) error {
 	var req volume.CreateRequest
 	if err := httpapi.ReadOptionalJSON(w, r, &req); err != nil {
 		return err
-	}
-	if req.ClusterVolumeSpec != nil {
-		return model.Errorf(model.Unimplemented, "cluster volumes are not implemented by skep")
 	}
 	v, err := a.engine.CreateVolume(r.Context(), req)
 	if err != nil {

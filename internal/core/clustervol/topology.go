@@ -1,0 +1,61 @@
+package clustervol
+
+import (
+	"cmp"
+	"iter"
+	"slices"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/model"
+)
+
+// driverOn returns what a driver has reported about a node, or nil if the node cannot mount its volumes. Docker
+// Engines cannot: they hold no leases.
+func driverOn(n *api.Node, driver string) *api.NodeCSIInfo {
+	if model.Foreign(n.GetDescription()) {
+		return nil
+	}
+	for _, info := range n.GetDescription().GetCsiInfo() {
+		if SameDriver(info.GetPluginName(), driver) {
+			return info
+		}
+	}
+	return nil
+}
+
+// within reports whether a node has all segments of one of the topologies. An empty list includes every node.
+func within(node *api.NodeCSIInfo, topologies []*api.Topology) bool {
+	return len(topologies) == 0 || slices.ContainsFunc(topologies, func(t *api.Topology) bool {
+		for key, value := range t.GetSegments() {
+			if node.GetAccessibleTopology().GetSegments()[key] != value {
+				return false
+			}
+		}
+		return true
+	})
+}
+
+// Controller returns the node whose controller the leader calls about a volume, or nil if no ready node runs one. It
+// prefers a node within the volume's topology, because a driver for local disks knows only those of its own node.
+func Controller(nodes iter.Seq[*api.Node], v *api.Volume) *api.Node {
+	runs := func(p *api.PluginDescription) bool {
+		return p.GetType() == model.CSIControllerPlugin && SameDriver(p.GetName(), Driver(v))
+	}
+	wanted := v.GetSpec().GetAccessibilityRequirements()
+	rank := func(n *api.Node) (rank int) {
+		for _, list := range [][]*api.Topology{v.GetVolumeInfo().GetAccessibleTopology(), wanted.GetRequisite(), wanted.GetPreferred()} {
+			if rank *= 2; !within(driverOn(n, Driver(v)), list) {
+				rank++
+			}
+		}
+		return rank
+	}
+	var best *api.Node
+	for n := range nodes {
+		if n.GetStatus().GetState() == api.NodeStatus_READY && slices.ContainsFunc(n.GetDescription().GetEngine().GetPlugins(), runs) &&
+			(best == nil || cmp.Or(cmp.Compare(rank(n), rank(best)), cmp.Compare(n.GetId(), best.GetId())) < 0) {
+			best = n
+		}
+	}
+	return best
+}

@@ -1,0 +1,80 @@
+package health
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/clustervol"
+	"github.com/skep-dev/skep/internal/core/model"
+)
+
+// clusterVolumeProblems reports the errors of CSI drivers that have lasted.
+func clusterVolumeProblems(e *evaluation) []*skepv1.Problem {
+	var list []*skepv1.Problem
+	for v := range clustervol.All(e.State) {
+		failures := e.volumeFailures(v)
+		if len(failures) == 0 || !e.lasted(failingSince(v), Grace) {
+			continue
+		}
+		list = append(list, Type{"cluster-volume", Impaired, OfSwarm}.Plain(failures[0])...)
+		list[len(list)-1].Command = "docker volume inspect " + model.NameOf(v)
+	}
+	if more := len(list) - maxGroups; more > 0 {
+		list = append(list[:maxGroups], Type{"cluster-volume", Impaired, OfSwarm}.Plain(
+			fmt.Sprintf("%d more cluster volumes have problems: `docker volume ls --cluster` lists them", more))...)
+	}
+	return list
+}
+
+// failingSince returns when a volume's record last changed. A failure that repeats is not written again.
+func failingSince(v *api.Volume) time.Time { return v.GetMeta().GetUpdatedAt().AsTime() }
+
+// volumeFailures describes the errors that the leader and the nodes have with a cluster volume.
+func (e *evaluation) volumeFailures(v *api.Volume) []string {
+	var list []string
+	add := func(nodeID, failure string) {
+		where := ""
+		if n := e.State.Node(nodeID); n != nil {
+			where = " on node " + model.NodeName(n)
+		} else if nodeID != "" {
+			where = " on the removed node " + nodeID
+		}
+		if failure != "" {
+			list = append(list, fmt.Sprintf("cluster volume %s%s: %s", model.NameOf(v), where, failure))
+		}
+	}
+	add("", clustervol.Failure(v))
+	for _, st := range v.GetPublishStatus() {
+		add(st.GetNodeId(), st.GetMessage())
+	}
+	reports := e.Observed.GetReports()
+	for _, id := range slices.Sorted(maps.Keys(reports)) {
+		add(id, reports[id].GetVolumeErrors()[v.GetId()])
+	}
+	return list
+}
+
+// clusterVolumeNotes describes the errors of a service's cluster volumes, and the nodes that are giving them up.
+func (e *evaluation) clusterVolumeNotes(service *api.Service) []string {
+	var notes []string
+	mounts := slices.DeleteFunc(slices.Clone(service.GetSpec().GetTask().GetContainer().GetMounts()), func(m *api.Mount) bool {
+		return !model.IsClusterMount(m)
+	})
+	for v := range clustervol.All(e.State) {
+		if !slices.ContainsFunc(mounts, func(m *api.Mount) bool { return clustervol.Matches(v, m.GetSource()) }) {
+			continue
+		}
+		notes = append(notes, e.volumeFailures(v)...)
+		for _, st := range v.GetPublishStatus() {
+			if n := e.State.Node(st.GetNodeId()); isDown(n) && !model.LeasesExpired(n) {
+				notes = append(notes, fmt.Sprintf("cluster volume %s is attached to node %s, which is down: "+
+					"it is detached when the node's lease has expired", model.NameOf(v), model.NodeName(n)))
+			}
+		}
+	}
+	return notes[:min(len(notes), MaxNamed)]
+}
