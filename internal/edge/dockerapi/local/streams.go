@@ -13,6 +13,7 @@ import (
 	"github.com/skep-dev/skep/internal/edge/httpapi"
 	"github.com/skep-dev/skep/internal/platform/backoff"
 	"github.com/skep-dev/skep/internal/worker/runtime"
+	"github.com/skep-dev/skep/internal/worker/runtime/docker"
 )
 
 const timestampLayout = "2006-01-02T15:04:05.000000000Z07:00"
@@ -39,6 +40,9 @@ func (a *API) containerLogs(w http.ResponseWriter, r *http.Request) error {
 	}
 	c, err := a.engine.Inspect(r.Context(), target(r))
 	if err != nil {
+		return err
+	}
+	if err := docker.LogReadable(c.HostConfig.LogConfig); err != nil {
 		return err
 	}
 	tty := c.Config.Tty
