@@ -27,13 +27,16 @@ const needsHub = "needs Docker Hub"
 // in suites/docker-NAME.txt; any other failure fails this test.
 func TestDockerSuites(t *testing.T) {
 	harness.SkipUnlessFull(t)
-	for _, name := range []string{"config", "container", "image", "network", "secret", "service", "system", "volume"} {
-		t.Run(name, func(t *testing.T) { dockerSuite(t, name) })
+	for _, name := range []string{
+		"config", "container", "image", "network", "plugin/common", "plugin/logging", "plugin/volumes", "secret", "service", "system", "volume",
+	} {
+		t.Run(strings.ReplaceAll(name, "/", "-"), func(t *testing.T) { dockerSuite(t, name) })
 	}
 }
 
 func dockerSuite(t *testing.T, name string) {
 	const module = "github.com/moby/moby/v2"
+	suite := "docker-" + strings.ReplaceAll(name, "/", "-")
 	dir, err := os.MkdirTemp("", "d") //nolint:usetesting // paths of sockets begin with it, which have to be short
 	if err != nil {
 		t.Fatal(err)
@@ -66,9 +69,11 @@ func dockerSuite(t *testing.T, name string) {
 		t.Fatal(err)
 	}
 	cmd := exec.CommandContext(t.Context(), filepath.Join(bin, "skep"), "dev", "exec", "--name", s.Name, "m1", "--", program,
-		"-test.v=test2json", "-test.timeout", "20m", "-test.skip", hubTests(t, "docker-"+name))
+		"-test.v=test2json", "-test.timeout", "20m", "-test.skip", hubTests(t, suite))
 	cmd.Dir = filepath.Join(source, "integration", name)
 	cmd.Env = append(os.Environ(), "SKEP_BIN="+bin, "PATH="+engine+":"+os.Getenv("PATH"), "DOCKER_INTEGRATION_DAEMON_DEST="+dir, "DEST="+dir)
+	// The tests build their plugins into GOPATH/bin, which would otherwise be in the module's source.
+	cmd.Env = append(cmd.Env, "GOPATH="+dir, "GOMODCACHE="+strings.TrimSpace(harness.Run(t, "go", "env", "GOMODCACHE")))
 	out, err := cmd.CombinedOutput()
 	if err != nil && cmd.ProcessState == nil {
 		t.Fatal(err)
@@ -79,7 +84,7 @@ func dockerSuite(t *testing.T, name string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	compareSuite(t, "docker-"+name, "`"+name+"`", converted)
+	compareSuite(t, suite, "`"+name+"`", converted)
 }
 
 // endSuiteDaemons kills the containers that outlive the daemons killed by Docker Engine's tests.
