@@ -1,9 +1,15 @@
 package storage
 
 import (
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/x509"
+	"encoding/pem"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -43,7 +49,7 @@ func TestManagedPlugin(t *testing.T) {
 	}
 	until := strconv.FormatInt(time.Now().Unix()+1, 10)
 	events := s.Docker(t, m, "events", "--since", "1h", "--until", until, "--filter", "plugin=logs:latest", "--format", "{{.Action}}")
-	if events != "pull\npull\nenable" {
+	if !slices.Equal(strings.Fields(events), []string{"pull", "pull", "enable"}) {
 		t.Errorf("events: %q", events)
 	}
 
@@ -100,8 +106,35 @@ func TestManagedPlugin(t *testing.T) {
 	harness.Run(t, "kill", "-KILL", pluginPID(t, s, m))
 	s.WantProblem(t, m, time.Minute, "plugin logs:latest is enabled but not running")
 	s.Docker(t, m, "plugin", "rm", "--force", "logs")
+	wantUnsignedRefused(t, s, v1)
 	if got := s.Docker(t, m, "plugin", "ls", "-q"); got != "" {
 		t.Errorf("plugins: %s", got)
+	}
+}
+
+// wantUnsignedRefused checks that a signature rule binds both ways to install a plugin.
+func wantUnsignedRefused(t *testing.T, s *harness.Swarm, ref string) {
+	t.Helper()
+	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	if err != nil {
+		t.Fatal(err)
+	}
+	der, err := x509.MarshalPKIXPublicKey(key.Public())
+	if err != nil {
+		t.Fatal(err)
+	}
+	file := filepath.Join(t.TempDir(), "cosign.pub")
+	if err := os.WriteFile(file, pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: der}), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for _, args := range [][]string{{"allow", "plugins"}, {"trust", "add", pluginRegistry + "/*", "--key", file}} {
+		if _, err := s.Skep(t, "m1", args...); err != nil {
+			t.Fatal(err)
+		}
+	}
+	s.WantRefused(t, "m1", "signature", "plugin", "install", "--grant-all-permissions", ref)
+	if out, err := s.Skep(t, "m1", "plugin", "add", "--yes", ref); !strings.Contains(harness.ErrText(err), "signature") {
+		t.Errorf("skep plugin add: %s, %v", out, err)
 	}
 }
 

@@ -111,7 +111,6 @@ func TestPluginOnAllNodes(t *testing.T) {
 	if now := pluginPID(t, s, "m1"); now != pid {
 		t.Errorf("the plugin was process %s and is %s", pid, now)
 	}
-	pid = pluginPID(t, s, holder)
 	skep(false, "", "plugin", "upgrade", "rclone", "RCLONE_VERBOSE=1", "--detach")
 	harness.Eventually(t, 2*time.Minute, "the change waits", func() string {
 		return harness.Missing(skep(false, "", "plugin", "ls"), "in use by volume data")

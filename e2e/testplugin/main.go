@@ -34,7 +34,7 @@ func main() {
 	if os.Getenv("CRASH") != "" {
 		log.Fatal("crashing as configured")
 	}
-	l, err := net.Listen("unix", "/run/docker/plugins/test.sock") //nolint:noctx // for the life of the process
+	l, err := net.Listen("unix", "/run/docker/plugins/test.sock")
 	if err != nil {
 		log.Fatal(err)
 	}

@@ -21,7 +21,7 @@ type PluginSource struct {
 
 // Plugins keeps a node's managed plugins. A ref is a plugin's name, its id or a prefix of the id; the error for an unknown
 // one is NotFound.
-type Plugins interface {
+type Plugins interface { //nolint:interfacebloat // a method for each command of `docker plugin`
 	PluginRegistry
 	ServicePlugins
 	List() []plugin.Plugin

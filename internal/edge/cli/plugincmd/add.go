@@ -196,7 +196,8 @@ return to the previous version.`,
 					return err
 				}
 			}
-			done, err := d.ServiceUpdate(c.Context(), s.ID, client.ServiceUpdateOptions{Version: s.Version, Spec: s.Spec, EncodedRegistryAuth: o.auth})
+			update := client.ServiceUpdateOptions{Version: s.Version, Spec: s.Spec, EncodedRegistryAuth: o.auth}
+			done, err := d.ServiceUpdate(c.Context(), s.ID, update)
 			if err != nil {
 				return fmt.Errorf("upgrade plugin %s: %w", p.Name, err)
 			}

@@ -38,8 +38,8 @@ func nameOf(s swarm.Service) string {
 	if p == nil { // an older manager
 		return s.Spec.Name
 	}
-	name, _ := model.PluginName(cmp.Or(p.Name, p.Remote)) // managers refuse invalid names
-	return name
+	name, _ := model.PluginName(cmp.Or(p.Name, p.Remote)) // it is invalid only if it is redacted
+	return cmp.Or(name, s.Spec.Name)
 }
 
 // find returns the service of a plugin.

@@ -33,7 +33,7 @@ func (e *Engine) Halt(ctx context.Context) error {
 		})
 	}
 	group.Wait()
-	return errors.Join(append(errs, e.plugins.Halt(ctx))...)
+	return errors.Join(errors.Join(errs...), e.plugins.Halt(ctx))
 }
 
 // markShutDown records that a task's container is stopping because the node is shutting down.

@@ -57,8 +57,8 @@ func (m *Manager) Deploy(ctx context.Context, from runtime.PluginSource, setting
 }
 
 func byHand(name string) error {
-	return model.Errorf(model.Precondition, "plugin %s was installed on this node with `docker plugin`: remove it there, or choose another name",
-		name)
+	return model.Errorf(model.Precondition,
+		"plugin %s was installed on this node with `docker plugin`: remove it there, or choose another name", name)
 }
 
 // fetchFor downloads a plugin, unless the node has that version; then the draft is nil.

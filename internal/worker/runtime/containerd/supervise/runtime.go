@@ -113,7 +113,7 @@ func runtimeVersion(ctx context.Context, path string) string {
 // Command returns the command line that runs the runtime in the mounts it needs.
 func (r Runtime) Command(args ...string) []string { return r.wrap(r.Path, args...) }
 
-// InMountNamespace returns a command line that runs a program in the runtime's mounts, for programs that invoke the runtime.
+// InMountNamespace returns the command line for a program that invokes the runtime, and so needs its mounts.
 func (r Runtime) InMountNamespace(program string, args ...string) []string {
 	return r.wrap(program, args...)
 }

@@ -110,7 +110,8 @@ func (p *plan) resolve(ctx context.Context) error {
 		if p.has(target) {
 			continue
 		}
-		if err := p.volume(ctx, volume.CreateRequest{Driver: p.Host.VolumeDriver}, container.MountPoint{Destination: target, RW: true}, "", false); err != nil {
+		req := volume.CreateRequest{Driver: p.Host.VolumeDriver}
+		if err := p.volume(ctx, req, container.MountPoint{Destination: target, RW: true}, "", false); err != nil {
 			return err
 		}
 	}
