@@ -66,6 +66,9 @@ func (s *Store) ensure(ctx context.Context, req volume.CreateRequest, ofTask boo
 }
 
 func (s *Store) createInPlugin(ctx context.Context, req volume.CreateRequest, ofTask bool, wait time.Duration) (_ *record, err error) {
+	if _, err := s.cfg.Plugins.Find(req.Driver); err != nil {
+		return nil, model.Wrap(model.KindOf(err), err, "error looking up volume plugin "+req.Driver)
+	}
 	if req.Name == "" {
 		req, err = anonymous(req)
 	} else {
@@ -79,7 +82,7 @@ func (s *Store) createInPlugin(ctx context.Context, req volume.CreateRequest, of
 	err = s.await(ctx, req.Name, func(ctx context.Context) error {
 		p, err := s.cfg.Plugins.Lookup(ctx, req.Driver, plugin.VolumeDriver)
 		if err != nil {
-			return model.Wrap(model.KindOf(err), err, "error looking up volume plugin "+req.Driver)
+			return err
 		}
 		if _, err = p.GetVolume(ctx, req.Name); plugin.Refused(err) {
 			err = p.CreateVolume(ctx, req.Name, req.DriverOpts)
