@@ -95,6 +95,8 @@ func TestManagedPlugin(t *testing.T) {
 		t.Error("docker rm waited for the plugin")
 	}
 
+	wantUnsignedRefused(t, s, v1)
+
 	// After a power loss the plugin starts again. One that cannot is a problem of the node.
 	restartDaemon(t, s, m, "--containers")
 	if now := pluginPID(t, s, m); now == "" {
@@ -106,7 +108,6 @@ func TestManagedPlugin(t *testing.T) {
 	harness.Run(t, "kill", "-KILL", pluginPID(t, s, m))
 	s.WantProblem(t, m, time.Minute, "plugin logs:latest is enabled but not running")
 	s.Docker(t, m, "plugin", "rm", "--force", "logs")
-	wantUnsignedRefused(t, s, v1)
 	if got := s.Docker(t, m, "plugin", "ls", "-q"); got != "" {
 		t.Errorf("plugins: %s", got)
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/e2e/harness"
+	"github.com/skep-dev/skep/e2e/testimage"
 )
 
 // TestPluginOnAllNodes installs rclone with `skep plugin`, and keeps a service's data in it through a restart of the
@@ -128,6 +129,14 @@ func TestPluginOnAllNodes(t *testing.T) {
 	wantFileText(t, backend+"/f", "one\ntwo\nthree\nfour\n")
 	s.Docker(t, "m2", "node", "update", "--availability", "active", holder)
 	states("m1=running m2=running m3=running")
+
+	// A mount ends with its plugin. A container that starts afterwards gets a new one, although the task holds the old.
+	node := s.WantRunning(t, "m2", "db", 1, time.Minute)[0].Node
+	harness.Run(t, "kill", "-KILL", pluginPID(t, s, node))
+	got := s.Docker(t, node, "run", "--rm", "-v", "data:/d", "--entrypoint", "cat", testimage.V1, "/d/f")
+	if got != "one\ntwo\nthree\nfour" {
+		t.Errorf("after a crash of the plugin, a container reads %q", got)
+	}
 
 	// A drain moves the task, which finds its data.
 	from := s.WantRunning(t, "m2", "db", 1, time.Minute)[0].Node
