@@ -41,7 +41,11 @@ type SlotVolumes struct {
 	// Only tasks of that service that were created later can move the record to their node.
 	After *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=after,proto3" json:"after,omitempty"`
 	// Whether that service had the label skep.stay.
-	Stay          bool `protobuf:"varint,7,opt,name=stay,proto3" json:"stay,omitempty"`
+	Stay bool `protobuf:"varint,7,opt,name=stay,proto3" json:"stay,omitempty"`
+	// While set, no task of the slot is placed or started. It says why.
+	Held string `protobuf:"bytes,8,opt,name=held,proto3" json:"held,omitempty"`
+	// Whether that service had the label skep.move or skep.backup. The removal of its node does not release the slot then.
+	Guarded       bool `protobuf:"varint,9,opt,name=guarded,proto3" json:"guarded,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -121,6 +125,20 @@ func (x *SlotVolumes) GetAfter() *timestamppb.Timestamp {
 func (x *SlotVolumes) GetStay() bool {
 	if x != nil {
 		return x.Stay
+	}
+	return false
+}
+
+func (x *SlotVolumes) GetHeld() string {
+	if x != nil {
+		return x.Held
+	}
+	return ""
+}
+
+func (x *SlotVolumes) GetGuarded() bool {
+	if x != nil {
+		return x.Guarded
 	}
 	return false
 }
@@ -660,7 +678,7 @@ var File_skep_v1_volumes_proto protoreflect.FileDescriptor
 
 const file_skep_v1_volumes_proto_rawDesc = "" +
 	"\n" +
-	"\x15skep/v1/volumes.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\"\xfc\x01\n" +
+	"\x15skep/v1/volumes.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\"\xaa\x02\n" +
 	"\vSlotVolumes\x12\x18\n" +
 	"\aservice\x18\x01 \x01(\tR\aservice\x12\x12\n" +
 	"\x04slot\x18\x02 \x01(\x04R\x04slot\x12-\n" +
@@ -669,7 +687,9 @@ const file_skep_v1_volumes_proto_rawDesc = "" +
 	"\n" +
 	"service_id\x18\x05 \x01(\tR\tserviceId\x120\n" +
 	"\x05after\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\x05after\x12\x12\n" +
-	"\x04stay\x18\a \x01(\bR\x04stay\"\xba\x01\n" +
+	"\x04stay\x18\a \x01(\bR\x04stay\x12\x12\n" +
+	"\x04held\x18\b \x01(\tR\x04held\x12\x18\n" +
+	"\aguarded\x18\t \x01(\bR\aguarded\"\xba\x01\n" +
 	"\n" +
 	"VolumeCopy\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1a\n" +

@@ -98,7 +98,10 @@ func Levels() []LevelSpec {
 			Level: LevelWorkloads, Since: "0.10.0", Kinds: []string{JobKind, NotifyKind, FollowKind},
 			Settings: []protoreflect.FullName{"skep.v1.StackHistory.rollback"},
 		},
-		{Level: LevelStorage, Since: "0.11.0"},
+		{
+			Level: LevelStorage, Since: "0.11.0", Kinds: []string{TransferKind, BackupKind, BackupTargetKind},
+			Settings: []protoreflect.FullName{"skep.v1.SlotVolumes.held", "skep.v1.SlotVolumes.guarded"},
+		},
 	}
 }
 

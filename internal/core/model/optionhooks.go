@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
+	"slices"
 	"strings"
 )
 
@@ -28,7 +29,8 @@ const (
 
 // HoldsHooks reports whether a label may have passwords in its value: hooks can have an environment.
 func HoldsHooks(label string) bool {
-	return label == OptionLabel(postStart) || label == OptionLabel(preStop)
+	return label == OptionLabel(postStart) || label == OptionLabel(preStop) ||
+		slices.Contains([]string{BackupDumpLabel, BackupBeforeLabel, BackupAfterLabel, BackupTestLabel}, label)
 }
 
 // HookList encodes hooks as an option value.
@@ -38,6 +40,12 @@ func HookList(hooks []Hook) string {
 		panic(err)
 	}
 	return string(b)
+}
+
+// ReadHooks reads the output of HookList, or a single shell command.
+func ReadHooks(value string) (list []Hook, err error) {
+	err = hooks(&list)(value)
+	return list, err
 }
 
 // hooks returns a parser for the output of HookList, or for a single shell command.

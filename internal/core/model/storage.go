@@ -23,12 +23,40 @@ const (
 	MoveDataLabel = "skep.move"
 	// BackupLabel is the schedule of the backups of a service's volumes.
 	BackupLabel = "skep.backup"
+	// These are the commands of backups, as ReadHooks reads them.
+	BackupDumpLabel   = BackupLabel + ".dump"
+	BackupBeforeLabel = BackupLabel + ".before"
+	BackupAfterLabel  = BackupLabel + ".after"
+	BackupTestLabel   = BackupLabel + ".test"
 	// CSILabel declares that a service is a CSI driver.
 	CSILabel = "skep.csi"
 )
 
-// EvictedLabel marks a task that was stopped because a user gave its slot other volumes. It is replaced whatever its
-// restart policy says.
+// The kinds of the resources for moves and restores of volumes, the backups of a slot, and where backups go.
+const (
+	TransferKind     = "skep.transfer"
+	BackupKind       = "skep.backup"
+	BackupTargetKind = "skep.backup-target"
+)
+
+// MovesData reports whether a service's annotations have MoveDataLabel and StayLabel.
+func MovesData(service *api.Annotations) bool {
+	return Stays(service) && service.GetLabels()[MoveDataLabel] == "true"
+}
+
+// GuardsData reports whether a service's labels ask for moves or backups, so that only a user may give up its data.
+func GuardsData(service *api.Annotations) bool {
+	return MovesData(service) || service.GetLabels()[BackupLabel] != ""
+}
+
+// KeepsUntilMoved reports whether a node is drained, but still runs a service's tasks until their data has moved.
+func KeepsUntilMoved(n *api.Node, service *api.Annotations) bool {
+	return MovesData(service) && n.GetSpec().GetAvailability() == api.NodeSpec_DRAIN && DrainOf(n) != DrainForced &&
+		n.GetStatus().GetState() != api.NodeStatus_DOWN
+}
+
+// EvictedLabel marks a task that was stopped for the sake of its slot's volumes. It is replaced whatever its restart policy
+// says.
 const EvictedLabel = "skep.evicted"
 
 // Evicted reports whether a task has EvictedLabel.
