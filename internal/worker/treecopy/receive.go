@@ -1,0 +1,127 @@
+package treecopy
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/platform/volumecall"
+)
+
+// Receive serves the receiver's side of a copy into dir until the connection ends. The directory must exist, and have no
+// other writer. complete is called with true when a round is verified and on disk, and with false before the next change.
+func Receive(ctx context.Context, conn *volumecall.Conn, dir string, complete func(bool) error) error {
+	root, err := os.OpenRoot(dir)
+	if err != nil {
+		return err
+	}
+	w := &writer{root: root, index: index{}, buf: make([]byte, volumecall.BlockSize), touched: map[string]bool{}}
+	defer w.close()
+	if err := w.list(ctx, conn); err != nil {
+		return err
+	}
+	for changing := false; ; {
+		m := new(skepv1.TreeMessage)
+		if err := conn.Receive(m); errors.Is(err, io.EOF) {
+			return nil
+		} else if err != nil {
+			return err
+		}
+		if !changing {
+			if err := complete(false); err != nil {
+				return err
+			}
+		}
+		changing = m.GetType() != skepv1.TreeMessage_END
+		if changing {
+			err = w.apply(conn, m)
+		} else if err = w.endRound(ctx); err == nil {
+			if err = complete(true); err == nil {
+				err = conn.Send(&skepv1.TreeMessage{Type: skepv1.TreeMessage_END, Hash: w.index.digest()})
+			}
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+// list builds the index from the disk, and sends it.
+func (w *writer) list(ctx context.Context, conn *volumecall.Conn) error {
+	err := walk(ctx, w.root.Name(), func(f *file) error {
+		attrs, err := f.attributes()
+		if err != nil {
+			return err
+		}
+		e := &entry{attrs: attrs}
+		w.index[f.path] = e
+		err = conn.Queue(&skepv1.TreeMessage{Type: skepv1.TreeMessage_ENTRY, Path: []byte(f.path), Attributes: attrs})
+		if err != nil || e.kind() != unix.S_IFREG {
+			return err
+		}
+		return f.readBlocks(ctx, w.buf, func(b block, _ []uint32) error {
+			e.blocks = append(e.blocks, b)
+			return conn.Queue(&skepv1.TreeMessage{Type: skepv1.TreeMessage_HASH, Block: b.number, Hash: b.hash[:]})
+		})
+	})
+	if err != nil {
+		return err
+	}
+	return conn.Send(&skepv1.TreeMessage{Type: skepv1.TreeMessage_END})
+}
+
+func (w *writer) apply(conn *volumecall.Conn, m *skepv1.TreeMessage) error {
+	if m.GetType() == skepv1.TreeMessage_BLOCK {
+		return w.writeBlock(conn, m)
+	}
+	if err := w.finishFile(); err != nil {
+		return err
+	}
+	var err error
+	switch m.GetType() { //nolint:exhaustive // the sender has no others
+	case skepv1.TreeMessage_ENTRY:
+		err = w.put(string(m.GetPath()), m.GetAttributes(), m.GetReplace())
+	case skepv1.TreeMessage_REMOVE:
+		err = w.remove(string(m.GetPath()))
+	default:
+		return model.Errorf(model.Invalid, "unexpected message %s", m.GetType())
+	}
+	if err != nil {
+		return fmt.Errorf("write %q: %w", m.GetPath(), err)
+	}
+	return nil
+}
+
+// endRound completes the directories, writes everything to disk, and compares the disk with the index.
+func (w *writer) endRound(ctx context.Context) error {
+	if err := errors.Join(w.finishFile(), w.finishDirectories(), Sync(w.root.Name())); err != nil {
+		return err
+	}
+	found := 0
+	err := walk(ctx, w.root.Name(), func(f *file) error {
+		found++
+		e := w.index[f.path]
+		if e == nil {
+			return fmt.Errorf("verify the copy: %q should not exist", f.path)
+		}
+		if e.stamp == f.stamp() {
+			return nil
+		}
+		attrs, err := f.attributes()
+		if err == nil && !e.matches(attrs) {
+			err = fmt.Errorf("verify the copy: the file system stored %q as (%s), not (%s)", f.path, describe(attrs), describe(e.attrs))
+		}
+		e.stamp = f.stamp()
+		return err
+	})
+	if err == nil && found != len(w.index) {
+		err = fmt.Errorf("verify the copy: it has %d files, not %d", found, len(w.index))
+	}
+	return err
+}
