@@ -68,6 +68,8 @@ type NodeMove struct {
 	Job        bool `json:"job,omitempty"`
 	StartFirst bool `json:"startFirst,omitempty"`
 	Volumes    bool `json:"volumes,omitempty"`
+	// Data reports that a drain moves the service's volumes with its tasks.
+	Data bool `json:"data,omitempty"`
 	// Outage reports that even a paced drain stops all tasks of the service at once.
 	Outage bool `json:"outage,omitempty"`
 	// Blocked is why a paced drain would wait forever although other nodes accept the tasks; "" if it would not.

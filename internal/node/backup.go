@@ -39,7 +39,12 @@ func (s *membership) Backup(ctx context.Context, stale bool) ([]byte, error) {
 			return nil, err
 		}
 	}
-	state, index, err := role.replica.Copy(ctx)
+	return role.backup(ctx, s.cfg.Version)
+}
+
+// backup encodes this manager's copy of the state.
+func (r *managerRole) backup(ctx context.Context, version string) ([]byte, error) {
+	state, index, err := r.replica.Copy(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -47,8 +52,8 @@ func (s *membership) Backup(ctx context.Context, stale bool) ([]byte, error) {
 		return nil, model.Errorf(model.Unavailable, "this manager has no state of the swarm yet")
 	}
 	return backup.Encode(backup.Info{
-		ClusterID: state.GetStore().GetClusters()[0].GetId(), NodeID: role.creds.NodeID(),
-		Index: index, CreatedAt: time.Now(), Version: s.cfg.Version,
+		ClusterID: state.GetStore().GetClusters()[0].GetId(), NodeID: r.creds.NodeID(),
+		Index: index, CreatedAt: time.Now(), Version: version,
 	}, state)
 }
 
@@ -98,6 +103,9 @@ func (s *membership) Restore(ctx context.Context, data []byte, req client.Restor
 		}
 	}
 	if err := backup.ResetSchedules(state, info.Index, rand.Reader, time.Now()); err != nil {
+		return client.Restored{}, err
+	}
+	if err := backup.ForgetTransfers(state, info.Index, rand.Reader, time.Now()); err != nil {
 		return client.Restored{}, err
 	}
 	nodes := state.GetStore().GetNodes()

@@ -178,6 +178,7 @@ func (r *managerRole) register(m *member) {
 	usage := sampler.New(sampler.Config{State: r.replica, Ask: r.askUsage, Registerer: registerer})
 	scaler := autoscaler.New(autoscaler.Config{State: r.replica, Rounds: usage.Rounds(), Log: r.log, Registerer: registerer})
 	status.Autoscaler = scaler
+	mover, backups := r.newVolumeControllers(m)
 	leader := manager.New(manager.Config{
 		State: r.replica, Membership: r.replica, NodeID: m.creds.NodeID(), Bootstrap: m.founding, Log: r.log, Registerer: registerer,
 		KeysApplied: dispatch.KeysApplied, Clock: m.cfg.Clock, Level: m.cfg.Level,
@@ -196,7 +197,9 @@ func (r *managerRole) register(m *member) {
 		skepv1.RegisterNodeVolumesServer(s, dispatch.NodeVolumes())
 		api.RegisterLogBrokerServer(s, broker)
 		api.RegisterLogsServer(s, broker)
-		features.Register(s, operations, cmp.Or[wire.Network](m.cfg.Network, wire.TCP{}))
+		features.Register(s, operations, features.Nodes{Network: cmp.Or[wire.Network](m.cfg.Network, wire.TCP{}), UnlockVolumes: mover.Unlock})
+		skepv1.RegisterTransfersServer(s, mover)
+		skepv1.RegisterVolumeBackupsServer(s, backups)
 		skepv1.RegisterInsightServer(s, status)
 		skepv1.RegisterClocksServer(s, jobs)
 		skepv1.RegisterEnrollmentServer(s, authority)
@@ -211,6 +214,7 @@ func (r *managerRole) register(m *member) {
 		leader.RunTerm, dispatch.Run, authority.Run, broker.Run, tunnels.Run, images.Run, status.Run, https.Run,
 		usage.Run, scaler.Run, jobs.Run, r.notifier.Run, tags.Run, stackrollback.Controller{State: r.replica, Log: r.log}.Run,
 		volumectl.Controller{State: r.replica, Tunnel: r.reach, Log: r.log}.Run,
+		mover.Run, backups.Run,
 	}
 }
 

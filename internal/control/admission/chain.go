@@ -26,6 +26,8 @@ func chain() []check {
 		eachService(checkJob),
 		eachService(checkMoves),
 		eachEvent(checkDrain),
+		eachService(checkStorage),
+		eachEvent(checkTargetSecrets),
 		eachService(checkFollow),
 		eachEvent(checkNetPolicy),
 		eachService(checkReservedPorts),

@@ -17,6 +17,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/copies"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/transfers"
 )
 
 // atOnce limits the files that this manager relays concurrently, so that they do not saturate its network.
@@ -124,10 +125,15 @@ func (c *Copier) Needed(ctx context.Context, req *skepv1.NeededImagesRequest) (*
 	return resp, nil
 }
 
-// may reports whether a node may fetch an image: it has a task that uses it, or a grant.
+// may reports whether a node may fetch an image: it has or is about to get a task that uses it, or it has a grant.
 func (c *Copier) may(s *store.Snapshot, nodeID, image string) bool {
 	for t := range s.TasksByNode(nodeID) {
 		if copies.Needs(t, image) {
+			return true
+		}
+	}
+	for _, t := range transfers.Reservations(s, "") {
+		if t.GetNodeId() == nodeID && copies.Needs(t, image) {
 			return true
 		}
 	}

@@ -29,12 +29,18 @@ import (
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
 
-// Register adds the services to a gRPC server. The network leads to the nodes; with nil, no service probes them.
-func Register(s grpc.ServiceRegistrar, config ops.Config, network wire.Network) {
+// Nodes is how services reach the nodes. They do without whatever is nil.
+type Nodes struct {
+	Network       wire.Network
+	UnlockVolumes slotvolumes.Unlocker
+}
+
+// Register adds the services to a gRPC server.
+func Register(s grpc.ServiceRegistrar, config ops.Config, nodes Nodes) {
 	control, state := ops.New(config), config.State
 	https := httpsadmin.New(state, rand.Reader)
-	if network != nil {
-		https.Dial = network.Dial
+	if nodes.Network != nil {
+		https.Dial = nodes.Network.Dial
 	}
 	api.RegisterControlServer(s, control)
 	api.RegisterWatchServer(s, ops.NewWatcher(state))
@@ -55,5 +61,5 @@ func Register(s grpc.ServiceRegistrar, config ops.Config, network wire.Network) 
 	skepv1.RegisterSwarmPoliciesServer(s, teamadmin.New(state, rand.Reader))
 	skepv1.RegisterTokensServer(s, tokens.New(state))
 	skepv1.RegisterTrustServer(s, signatures.New(state, rand.Reader))
-	skepv1.RegisterVolumesServer(s, slotvolumes.New(state, rand.Reader))
+	skepv1.RegisterVolumesServer(s, slotvolumes.New(state, rand.Reader, nodes.UnlockVolumes))
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/reach"
 	"github.com/skep-dev/skep/internal/core/sched"
 	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/transfers"
 	"github.com/skep-dev/skep/internal/core/trust"
 	"github.com/skep-dev/skep/internal/core/volumes"
 )
@@ -65,6 +66,7 @@ func schedulerState(s *store.Snapshot) *sched.State {
 	st.Close(s.ClosedNetworks(), reach.RulesIn(s))
 	st.Trust(untrusted(s), false)
 	st.Volumes(volumes.Finder(s), false)
+	st.Reserve(transfers.Reservations(s, ""))
 	st.SetAffinity(affinity.Of(s))
 	st.SetClusterVolumes(clustervol.All(s))
 	return st
@@ -84,6 +86,9 @@ func advance(st *sched.State, s *store.Snapshot, events []model.Event, reset boo
 	}
 	st.Trust(untrusted(s), slices.ContainsFunc(events, trust.Concerns))
 	st.Volumes(volumes.Finder(s), slices.ContainsFunc(events, volumes.Concerns))
+	if slices.ContainsFunc(events, transfers.Concerns) {
+		st.Reserve(transfers.Reservations(s, ""))
+	}
 	if slices.ContainsFunc(events, st.Affinity().Concerns) {
 		st.SetAffinity(affinity.Of(s))
 	}
@@ -129,7 +134,7 @@ func (m *Manager) place(ctx context.Context, st *sched.State, changes []model.Ch
 						continue
 					}
 					if t.GetStatus().GetState() == api.TaskState_ASSIGNED {
-						if n := tx.Snapshot().Node(t.GetNodeId()); !model.TakesTasks(n) ||
+						if n := tx.Snapshot().Node(t.GetNodeId()); !model.TakesTasks(n) && !model.KeepsUntilMoved(n, t.GetServiceAnnotations()) ||
 							!model.EnforcesPolicies(n.GetDescription()) && inClosed(tx.Snapshot(), t) {
 							back = append(back, tx.Snapshot().Task(t.GetId()))
 							continue

@@ -58,7 +58,8 @@ type DrainingTask struct {
 // Draining returns the tasks of services that have not left a node, or whose replacements are still starting, by name.
 // The tasks of a node that is down have left.
 func Draining(s *store.Snapshot, n *api.Node, now time.Time) []DrainingTask {
-	var list []DrainingTask
+	list := drainingData(s, n)
+	data := slices.Clone(list)
 	reasons := map[string]map[string]string{} // by service
 	for t := range s.TasksByNode(n.GetId()) {
 		service := s.Service(t.GetServiceId())
@@ -67,7 +68,7 @@ func Draining(s *store.Snapshot, n *api.Node, now time.Time) []DrainingTask {
 		}
 		var reason string
 		switch {
-		case t.GetServiceId() == "":
+		case t.GetServiceId() == "", covered(data, t):
 		case !model.HoldsResources(t) || orch.Lost(n):
 			reason = starting(s, t)
 		case t.GetDesiredState() > api.TaskState_COMPLETE:

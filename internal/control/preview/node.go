@@ -31,6 +31,8 @@ type NodeMove struct {
 	Job        bool `json:"job,omitempty"`
 	StartFirst bool `json:"startFirst,omitempty"`
 	Volumes    bool `json:"volumes,omitempty"`
+	// Data reports that a drain moves the service's volumes with its tasks.
+	Data bool `json:"data,omitempty"`
 	// Outage reports that even a paced drain stops all tasks of the service at once.
 	Outage bool `json:"outage,omitempty"`
 	// Blocked is why a paced drain would wait forever although other nodes accept the tasks; "" if it would not.
@@ -79,6 +81,9 @@ func PlanNode(s *store.Snapshot, updated *api.Node, now time.Time) []NodeMove {
 		m.Leave++
 		m.Outage = !m.StartFirst && stopsAll(v.Services[t.GetServiceId()].GetSpec(), m.Leave)
 	}
+	if updated.GetSpec().GetAvailability() == api.NodeSpec_DRAIN {
+		planData(s, updated, moves)
+	}
 	settle(s, updated, left, moves, now)
 	for service := range s.Services() {
 		constraints, err := teams.Constraints(s, service.GetSpec())
@@ -126,7 +131,7 @@ func stopsAll(spec *api.ServiceSpec, leaving int) bool {
 func settle(s *store.Snapshot, updated *api.Node, left map[string]*api.Task, moves map[string]*NodeMove, now time.Time) {
 	heirs := map[string]*api.Task{} // by id
 	for id, t := range left {
-		if moves[t.GetServiceId()].Global || model.Standby(t) || replaced(s, t) {
+		if m := moves[t.GetServiceId()]; m.Global || m.Data || model.Standby(t) || replaced(s, t) {
 			continue
 		}
 		heir := orch.NewTask(s.Service(t.GetServiceId()), s.Cluster(), t.GetSlot(), "", api.TaskState_RUNNING, "after "+id, now)

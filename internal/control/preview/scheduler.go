@@ -12,6 +12,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/reach"
 	"github.com/skep-dev/skep/internal/core/sched"
 	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/transfers"
 	"github.com/skep-dev/skep/internal/core/trust"
 	"github.com/skep-dev/skep/internal/core/volumes"
 )
@@ -20,6 +21,7 @@ import (
 func Scheduler(s *store.Snapshot, tasks iter.Seq[*api.Task]) *sched.State {
 	state := sched.New(s.Nodes(), tasks)
 	state.Volumes(volumes.Finder(s), false)
+	state.Reserve(transfers.Reservations(s, ""))
 	state.SetAffinity(affinity.Of(s))
 	state.SetClusterVolumes(clustervol.All(s))
 	state.SetRules(policy.Of(s))

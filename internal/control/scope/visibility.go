@@ -46,7 +46,7 @@ func (v *Visibility) Sees(o model.Object) bool {
 		labels := o.GetAnnotations().GetLabels()
 		return o.GetKind() == model.RevisionKind && v.Scope.Holds(labels[history.ServiceLabel]) ||
 			o.GetKind() == model.StackKind && v.HoldsStack(labels[history.StackLabel]) ||
-			o.GetKind() == model.SlotVolumesKind && v.Scope.Holds(volumes.ServiceOf(o))
+			volumes.ServiceOf(o) != "" && v.Scope.Holds(volumes.ServiceOf(o))
 	case *api.Node, *api.Cluster, *api.Extension:
 		return true
 	default:
@@ -89,7 +89,7 @@ func (v *Visibility) owns(o model.Object) error {
 			return nil
 		}
 	case *api.Resource:
-		if o.GetKind() == model.SlotVolumesKind && v.Sees(o) {
+		if volumes.ServiceOf(o) != "" && v.Sees(o) {
 			return nil
 		}
 	}

@@ -53,7 +53,7 @@ func sources() []func(*evaluation) []*skepv1.Problem {
 		moveProblems, stackRollbackProblems,
 		volumeProblems, secretProblems, machineProblems, rotationProblems, scheduleProblems, notifyProblems, followProblems,
 		labelProblems, portProblems, bindingProblems, subnetProblems, distanceProblems, teamProblems, routeProblems, certificateProblems,
-		scaleProblems, clusterVolumeProblems,
+		scaleProblems, clusterVolumeProblems, transferProblems, backupProblems,
 	}
 }
 
@@ -103,7 +103,8 @@ func Evaluate(in Input, now time.Time) *skepv1.OverviewResponse {
 func Notes(in Input, v *api.Service, now time.Time) []string {
 	e := &evaluation{Input: in, now: now}
 	s := e.service(v)
-	return slices.Concat(s.notes(), e.scaleNotes(s), e.taskNotes(s), volumeNotes(in.State, s.GetName()), e.clusterVolumeNotes(v))
+	return slices.Concat(s.notes(), e.scaleNotes(s), e.taskNotes(s), volumeNotes(in.State, s.GetName()),
+		transferNotes(in.State, s.GetName()), backupNotes(in.State, v, now), e.clusterVolumeNotes(v))
 }
 
 // degrade marks the services that have all their tasks but are named by a problem.

@@ -6,6 +6,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/transfers"
 	"github.com/skep-dev/skep/internal/core/volumes"
 )
 
@@ -38,7 +39,7 @@ func volumeNotes(s *store.Snapshot, service string) []string {
 			continue
 		case isDown(node):
 			step = "bring the node back"
-		case node.GetSpec().GetAvailability() == api.NodeSpec_DRAIN:
+		case node.GetSpec().GetAvailability() == api.NodeSpec_DRAIN && !transfers.Leaving(s, record):
 			step = "run `docker node update --availability active " + c.GetHostname() + "`"
 		default:
 			continue
@@ -51,6 +52,10 @@ func volumeNotes(s *store.Snapshot, service string) []string {
 
 // otherwise returns advice on the commands that let a slot start without its node.
 func otherwise(record *skepv1.SlotVolumes) string {
+	if record.GetGuarded() {
+		return fmt.Sprintf("restore a backup with `skep volume restore %s`, return to the copy before a move with `skep volume revert %[1]s`, "+
+			"or start without the data with `skep volume release %[1]s`", volumes.SlotName(record))
+	}
 	return fmt.Sprintf("name another node that has the data with `skep volume assign %s NODE`, "+
 		"or start without the data with `skep volume release %[1]s`", volumes.SlotName(record))
 }

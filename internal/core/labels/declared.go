@@ -10,6 +10,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/affinity"
 	"github.com/skep-dev/skep/internal/core/apigrant"
 	"github.com/skep-dev/skep/internal/core/autoscale"
+	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/follow"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
@@ -54,6 +55,16 @@ func All() []Label {
 	service, network, swarm := []Object{Service}, []Object{Network}, []Object{Swarm}
 	return slices.Concat([]Label{
 		{model.StayLabel, service, "`true`, `false`", checkBool},
+		{model.MoveDataLabel, service, "`true`, `false`", checkBool},
+		{model.BackupLabel, service, "cron expression, such as `0 3 * * *`", checkBackup},
+		{backups.ZoneLabel, service, "time zone, such as `Europe/Berlin`", checkBackup},
+		{backups.TargetLabel, service, "name of a backup target", checkBackup},
+		{backups.KeepLabel, service, "list such as `24h,7d,4w,6m,2y`", checkBackup},
+		{backups.ModeLabel, service, "`pause`, `stop`, `hooks`, `dump`", checkBackup},
+		{model.BackupDumpLabel, service, "shell command", checkBackup},
+		{model.BackupBeforeLabel, service, "shell command, or a JSON list of hooks", checkBackup},
+		{model.BackupAfterLabel, service, "shell command, or a JSON list of hooks", checkBackup},
+		{model.BackupTestLabel, service, "shell command", checkBackup},
 		{model.FenceLabel, service, "`true`, `false`", checkBool},
 		{model.NoDefaultLabel, service, "list of `read-only`, `no-new-privileges`, `cap-drop`, `userns`, `all`", checkNoDefault},
 		{model.ReachLabel, service, "list of `SERVICE[:PORT]`", checkReach},
@@ -95,6 +106,8 @@ func All() []Label {
 		{netmap.DataAddrLabel, []Object{Engine}, "IP address", nil},
 	}, options(), internal())
 }
+
+func checkBackup(key, value, _ string) error { return backups.CheckLabel(key, value) }
 
 // options declares the labels that stand for flags of `docker run`. model.ReadOptions reads their values.
 func options() []Label {

@@ -27,7 +27,8 @@ func (r *revisions) dirty(s *api.Service, t *api.Task, n *api.Node) bool {
 	}
 	now, then := s.GetSpec().GetAnnotations().GetLabels(), t.GetServiceAnnotations().GetLabels()
 	// An unscheduled task is placed according to the labels that the service had when the task was created.
-	if t.GetNodeId() == "" && (now[model.StayLabel] != then[model.StayLabel] || now[model.EgressLabel] != then[model.EgressLabel]) {
+	if t.GetNodeId() == "" && (now[model.StayLabel] != then[model.StayLabel] || now[model.EgressLabel] != then[model.EgressLabel] ||
+		now[model.MoveDataLabel] != then[model.MoveDataLabel]) {
 		return true
 	}
 	// A node keeps a lease only for a task that was fenced when it was created.

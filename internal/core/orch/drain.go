@@ -21,10 +21,13 @@ func (w *work) nodeDrained(i *item) bool {
 	return w.Nodes[i.GetNodeId()].GetSpec().GetAvailability() == api.NodeSpec_DRAIN
 }
 
-// paced reports whether a task on a drained node keeps running for now. Only ready tasks do.
+// paced reports whether a task on a drained node keeps running for now. Only ready tasks do, and those whose data
+// moves first.
 func (w *work) paced(i *item) bool {
 	n, spec := w.Nodes[i.GetNodeId()], w.service.GetSpec()
 	switch drain := model.DrainOf(n); {
+	case model.KeepsUntilMoved(n, spec.GetAnnotations()):
+		return true
 	case n.GetStatus().GetState() == api.NodeStatus_DOWN || !model.Ready(i.Task) || drain == model.DrainForced:
 		return false
 	case drain == model.DrainPaced:

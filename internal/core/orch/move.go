@@ -24,8 +24,10 @@ const (
 // A move is a task and its replacement, which has not taken over yet.
 type move struct{ from, to *item }
 
-// displaced reports whether a task is to move.
-func (w *work) displaced(i *item) bool { return w.nodeDrained(i) || model.MoveTo(i.Task) != "" }
+// displaced reports whether a task is to move. One whose data moves with it is left to core/transfers.
+func (w *work) displaced(i *item) bool {
+	return w.nodeDrained(i) && !model.MovesData(w.service.GetSpec().GetAnnotations()) || model.MoveTo(i.Task) != ""
+}
 
 // rebalanced reports whether a task is to move only because another node is better. Such a move is abandoned if it
 // cannot proceed; the others wait.

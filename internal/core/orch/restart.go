@@ -158,7 +158,7 @@ func inherit(t *api.Task, i *item) {
 	// These labels affect placement, and can change without replacing tasks.
 	labels := map[string]string{}
 	maps.Copy(labels, i.GetServiceAnnotations().GetLabels())
-	for _, key := range [...]string{model.StayLabel, model.EgressLabel} {
+	for _, key := range [...]string{model.StayLabel, model.MoveDataLabel, model.EgressLabel} {
 		delete(labels, key)
 		if value, ok := t.GetServiceAnnotations().GetLabels()[key]; ok {
 			labels[key] = value

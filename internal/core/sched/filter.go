@@ -17,6 +17,8 @@ const (
 	portFilter     = "HostPort"
 )
 
+const readyFilter = "Ready"
+
 // filter is one criterion for rejecting nodes.
 type filter struct {
 	name string
@@ -34,7 +36,7 @@ func (s *State) newPipeline(t *api.Task) pipeline {
 	all := []filter{
 		s.consent(t),
 		s.signature(t),
-		{"Ready", plural("%s not available for new tasks"), ready},
+		{readyFilter, plural("%s not available for new tasks"), ready},
 		{resourceFilter, plural("insufficient resources on %s"), resources(t)},
 	}
 	all = append(all, options(t)...)

@@ -62,8 +62,9 @@ func (s *State) Volumes(find func(service string, slot uint64) *skepv1.SlotVolum
 // home is the node that holds the data of a task's slot.
 type home struct {
 	id, name string
-	node     *node // nil if it is not in the swarm, as after a restore
-	stay     bool  // the task is pinned to this node
+	node     *node  // nil if it is not in the swarm, as after a restore
+	stay     bool   // the task is pinned to this node
+	held     string // why the slot may not have a task on any node for now
 }
 
 // home returns the home of a task, nil if it has none: nothing ran in its slot yet, or the slot was released.
@@ -74,15 +75,18 @@ func (s *State) home(t *api.Task) *home {
 	}
 	if s.record != nil {
 		if record := s.record(t.GetServiceAnnotations().GetName(), t.GetSlot()); record != nil {
+			if record.GetHeld() != "" {
+				return &home{stay: true, held: record.GetHeld()}
+			}
 			c := volumes.CopyFor(record, t)
 			if c == nil {
 				return nil
 			}
-			return &home{c.GetNodeId(), c.GetHostname(), s.nodes[c.GetNodeId()], stay}
+			return &home{id: c.GetNodeId(), name: c.GetHostname(), node: s.nodes[c.GetNodeId()], stay: stay}
 		}
 	}
 	if n := s.nodes[s.homes[slotOf(t)].GetNodeId()]; n != nil {
-		return &home{n.GetId(), model.NodeName(n.Node), n, stay}
+		return &home{id: n.GetId(), name: model.NodeName(n.Node), node: n, stay: stay}
 	}
 	return nil
 }
@@ -92,8 +96,22 @@ func (h *home) away() bool {
 	return h.node == nil || h.node.GetStatus().GetState() != api.NodeStatus_READY && h.node.GetSpec().GetAvailability() != api.NodeSpec_DRAIN
 }
 
+// accepts reports whether the node takes a task with a pipeline.
+func (h *home) accepts(t *api.Task, pipe pipeline) bool {
+	if h.node == nil {
+		return false
+	}
+	if model.KeepsUntilMoved(h.node.Node, t.GetServiceAnnotations()) && h.node.GetStatus().GetState() == api.NodeStatus_READY {
+		pipe = slices.DeleteFunc(slices.Clone(pipe), func(f filter) bool { return f.name == readyFilter })
+	}
+	return pipe.refusedBy(h.node) < 0
+}
+
 // filter rejects all other nodes.
 func (h *home) filter() filter {
+	if h.held != "" {
+		return filter{"Stay", func(int) string { return h.held }, func(*node) bool { return false }}
+	}
 	why := "its data is on node " + h.name
 	switch {
 	case !h.stay && h.away():

@@ -44,6 +44,8 @@ type State struct {
 	homes map[slot]*api.Task
 	// record finds the volume record of a slot; nil if the swarm has none.
 	record func(service string, slot uint64) *skepv1.SlotVolumes
+	// reserved holds the IDs of the stand-ins of Reserve.
+	reserved []string
 	// absent holds when tasks began to wait for each node that is down or not in the swarm. wake is when the first
 	// such wait times out.
 	absent map[string]time.Time

@@ -72,7 +72,7 @@ func (s *State) placeSuccessor(p *model.Plan, t *api.Task, h *home, own *node, n
 	pipe, r := s.newPipeline(t), revisionOf(t)
 	var n *node
 	switch {
-	case h != nil && h.node != nil && pipe.refusedBy(h.node) < 0:
+	case h != nil && h.accepts(t, pipe):
 		n = h.node
 	case h != nil && (h.stay || h.away() && s.awaited(h, now) || s.fitsSoon(t, pipe, h.node)):
 		pipe = slices.Insert(pipe, 0, h.filter())

@@ -36,6 +36,7 @@ func Assign(tx *store.Tx, random io.Reader, record *skepv1.SlotVolumes, node *ap
 		leave(record, tx.Now())
 		use(record, withoutIDs(node, current))
 	}
+	record.Held = ""
 	return redirect(tx, random, record, func(t *api.Task) bool { return t.GetNodeId() != node.GetId() })
 }
 
@@ -50,7 +51,7 @@ func withoutIDs(node *api.Node, like *skepv1.VolumeCopy) *skepv1.VolumeCopy {
 
 // runningOn returns the node that runs a slot's task, or nil if no reachable node does.
 func runningOn(s *store.Snapshot, record *skepv1.SlotVolumes) *api.Node {
-	for _, t := range tasksOf(s, record) {
+	for _, t := range Tasks(s, record) {
 		if node := s.Node(t.GetNodeId()); wanted(t) && t.GetStatus().GetState() == api.TaskState_RUNNING && !down(node) {
 			return node
 		}
@@ -69,7 +70,7 @@ func Release(tx *store.Tx, random io.Reader, record *skepv1.SlotVolumes) error {
 			"%s runs on node %s with its data, so there is nothing to release: to discard the data, stop it first with `skep scale %s=0`",
 			SlotName(record), model.NodeName(node), record.GetService())
 	}
-	record.Current, record.Others = nil, nil
+	record.Current, record.Others, record.Held = nil, nil, ""
 	// A task on a down node must not continue when the node returns, because the record no longer protects its data.
 	return redirect(tx, random, record, func(t *api.Task) bool { return down(s.Node(t.GetNodeId())) })
 }
@@ -81,9 +82,10 @@ func Dismiss(tx *store.Tx, random io.Reader, record *skepv1.SlotVolumes) error {
 }
 
 // ReleaseNode releases the slots whose data is on a node that is being removed. Their records still list the copy.
+// Guarded slots keep waiting, for a restore or for a user to release them.
 func ReleaseNode(tx *store.Tx, random io.Reader, nodeID string) error {
 	for _, record := range List(tx.Snapshot(), "") {
-		if record.GetCurrent().GetNodeId() != nodeID {
+		if record.GetCurrent().GetNodeId() != nodeID || record.GetGuarded() {
 			continue
 		}
 		leave(record, tx.Now())
@@ -100,7 +102,7 @@ func redirect(tx *store.Tx, random io.Reader, record *skepv1.SlotVolumes, stop f
 	if service := Service(tx.Snapshot(), record); service != nil {
 		belongTo(record, service)
 	}
-	for _, t := range tasksOf(tx.Snapshot(), record) {
+	for _, t := range Tasks(tx.Snapshot(), record) {
 		if model.Started(t) && (record.GetAfter() == nil || createdAt(t).After(record.GetAfter().AsTime())) {
 			record.After = timestamppb.New(createdAt(t))
 		}
@@ -117,8 +119,8 @@ func redirect(tx *store.Tx, random io.Reader, record *skepv1.SlotVolumes, stop f
 	return Put(tx, random, record)
 }
 
-// tasksOf returns the tasks in a record's slot.
-func tasksOf(s *store.Snapshot, record *skepv1.SlotVolumes) []*api.Task {
+// Tasks returns the tasks in a record's slot.
+func Tasks(s *store.Snapshot, record Slot) []*api.Task {
 	service := Service(s, record)
 	if service == nil {
 		return nil

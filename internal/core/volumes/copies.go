@@ -35,10 +35,13 @@ func Mounted(t *api.Task, node lifecycle.TemplateNode) []*skepv1.LocalVolume {
 }
 
 // mountedOn is Mounted for a node of the swarm.
-func mountedOn(t *api.Task, n *api.Node) []*skepv1.LocalVolume {
+func mountedOn(t *api.Task, n *api.Node) []*skepv1.LocalVolume { return Mounted(t, TemplateNode(n)) }
+
+// TemplateNode returns what templates see of a node.
+func TemplateNode(n *api.Node) lifecycle.TemplateNode {
 	node := lifecycle.TemplateNode{ID: n.GetId(), Hostname: n.GetDescription().GetHostname()}
 	node.Platform.OS, node.Platform.Architecture = n.GetDescription().GetPlatform().GetOs(), n.GetDescription().GetPlatform().GetArchitecture()
-	return Mounted(t, node)
+	return node
 }
 
 func named(list []*skepv1.LocalVolume, name string) *skepv1.LocalVolume {
@@ -90,7 +93,7 @@ func belongTo(record *skepv1.SlotVolumes, s *api.Service) {
 	if record.GetServiceId() != s.GetId() {
 		record.ServiceId, record.After = s.GetId(), nil
 	}
-	record.Stay = model.Stays(s.GetSpec().GetAnnotations())
+	record.Stay, record.Guarded = model.Stays(s.GetSpec().GetAnnotations()), model.GuardsData(s.GetSpec().GetAnnotations())
 }
 
 func createdAt(t *api.Task) time.Time { return t.GetMeta().GetCreatedAt().AsTime() }

@@ -34,6 +34,9 @@ func Observe(s *store.Snapshot, service *api.Service, now time.Time) []*skepv1.S
 			return cmp.Or(createdAt(a).Compare(createdAt(b)), cmp.Compare(a.GetId(), b.GetId()))
 		})
 		stored := Find(s, model.NameOf(service), slot)
+		if stored.GetHeld() != "" {
+			continue
+		}
 		record := proto.CloneOf(stored)
 		if stored == nil {
 			record = &skepv1.SlotVolumes{Service: model.NameOf(service), Slot: slot}

@@ -26,13 +26,16 @@ func recordKey(service string, slot uint64) string {
 	return service + "/" + strconv.FormatUint(slot, 10)
 }
 
-// ServiceOf returns the name of the service that a resource is the volume record of, "" for other resources.
+// ServiceOf returns the name of the service that a volume record, a transfer or a backup status belongs to, and "" for
+// other resources.
 func ServiceOf(r *api.Resource) string {
-	parts := strings.Split(r.GetAnnotations().GetName(), "/")
-	if r.GetKind() != model.SlotVolumesKind || len(parts) != 3 {
+	if kind := r.GetKind(); kind != model.SlotVolumesKind && kind != model.TransferKind && kind != model.BackupKind {
 		return ""
 	}
-	return parts[1]
+	if parts := strings.Split(r.GetAnnotations().GetName(), "/"); len(parts) == 3 {
+		return parts[1]
+	}
+	return ""
 }
 
 // Find returns the record of a slot, nil if there is none. The caller owns it.
@@ -84,12 +87,23 @@ func Remove(tx *store.Tx, record *skepv1.SlotVolumes) error {
 }
 
 // Service returns the service that has the record's name now, nil if there is none.
-func Service(s *store.Snapshot, record *skepv1.SlotVolumes) *api.Service {
+func Service(s *store.Snapshot, record Slot) *api.Service {
 	return s.Service(s.IDByName(model.Services, record.GetService()))
 }
 
+// Slot is a message that names a slot.
+type Slot interface {
+	GetService() string
+	GetSlot() uint64
+}
+
+// SlotOf returns the slot of a record.
+func SlotOf(record Slot) *skepv1.Slot {
+	return &skepv1.Slot{Service: record.GetService(), Slot: record.GetSlot()}
+}
+
 // SlotName returns SERVICE.SLOT.
-func SlotName(record *skepv1.SlotVolumes) string {
+func SlotName(record Slot) string {
 	return record.GetService() + "." + strconv.FormatUint(record.GetSlot(), 10)
 }
 

@@ -71,7 +71,7 @@ func sameHost(c *skepv1.VolumeCopy, former, node *api.Node, ids map[string]strin
 func Obsolete(s *store.Snapshot, nodeID string, have []*skepv1.LocalVolume) []*skepv1.SlotVolumes {
 	return slices.DeleteFunc(List(s, ""), func(record *skepv1.SlotVolumes) bool {
 		c := record.GetCurrent()
-		return c.GetNodeId() != nodeID || record.GetStay() || len(Abandoned(record)) > 0 || Service(s, record) != nil ||
+		return c.GetNodeId() != nodeID || record.GetStay() || record.GetHeld() != "" || len(Abandoned(record)) > 0 || Service(s, record) != nil ||
 			slices.ContainsFunc(c.GetVolumes(), func(v *skepv1.LocalVolume) bool { return named(have, v.GetName()) != nil })
 	})
 }

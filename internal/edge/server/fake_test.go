@@ -212,7 +212,7 @@ func newDaemon(t *testing.T, orchestrated bool) *daemon {
 	t.Helper()
 	d := &daemon{state: replica.NewMemory(store.Empty()), info: swarm.Info{LocalNodeState: swarm.LocalNodeStateInactive}}
 	server := grpc.NewServer()
-	features.Register(server, ops.Config{State: d.state, Membership: d, Random: new(counter)}, nil)
+	features.Register(server, ops.Config{State: d.state, Membership: d, Random: new(counter)}, features.Nodes{})
 	skepv1.RegisterImagesServer(server, copier.New(copier.Config{
 		State: d.state, Caller: func(context.Context) (string, string, error) { return managerID, "", nil },
 		Random: rand.Reader, Log: slog.New(slog.DiscardHandler),

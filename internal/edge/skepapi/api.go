@@ -51,7 +51,7 @@ func (a *API) Sections() []Section {
 		{"Deployments and rollbacks", slices.Concat(a.planEndpoints(), a.historyEndpoints())},
 		{"Jobs", a.jobEndpoints()},
 		{"Secrets", a.secretEndpoints()},
-		{"Volumes", a.volumeEndpoints()},
+		{"Volumes", slices.Concat(a.volumeEndpoints(), a.transferEndpoints(), a.volumeBackupEndpoints())},
 		{"Networks", a.networkEndpoints()},
 		{"HTTPS", slices.Concat(a.httpsEndpoints(), a.routeEndpoints())},
 		{"Teams, policies and quotas", slices.Concat(a.teamEndpoints(), a.policyEndpoints())},

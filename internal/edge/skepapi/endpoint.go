@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"reflect"
 	"strings"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -40,6 +41,8 @@ type Endpoint struct {
 	Query []Param
 	// MaxBody bounds a request body that is a message of skep.v1, in bytes. The default is smallBody.
 	MaxBody int64
+	// Timeout bounds a call to the leader. The default is cluster.RequestTimeout.
+	Timeout time.Duration
 	// OptionalBody accepts a request without its JSON body.
 	OptionalBody bool
 	// Consumes and Produces are the media types of bodies that are not one JSON value.
@@ -118,7 +121,7 @@ func onLeader[Req, Resp any](
 		if err != nil {
 			return none, err
 		}
-		ctx, cancel := context.WithTimeout(r.Context(), cluster.RequestTimeout)
+		ctx, cancel := context.WithTimeout(r.Context(), cmp.Or(e.Timeout, cluster.RequestTimeout))
 		defer cancel()
 		resp, err := serve(ctx, leader, r, req)
 		if s := status.Convert(err); s.Code() == codes.Unimplemented && strings.HasPrefix(s.Message(), "unknown ") { // gRPC's own text

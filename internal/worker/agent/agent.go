@@ -35,6 +35,8 @@ type Engine interface {
 type Storage interface {
 	Images
 	runtime.VolumeIdentifier
+	runtime.VolumeTransfers
+	runtime.VolumeGuard
 	ListVolumes(ctx context.Context) ([]*volume.Volume, error)
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"strings"
 	"sync"
@@ -104,34 +105,45 @@ func (m *managed) beforeStop(ctx context.Context, task *api.Task, id string, hoo
 // runHooks runs hooks one after the other until one fails.
 func (m *managed) runHooks(ctx context.Context, when, id string, hooks []model.Hook) error {
 	for _, h := range hooks {
-		if err := m.runCommand(ctx, when+" hook", id, h); err != nil {
+		if err := m.w.runCommand(ctx, when+" hook", id, h, nil); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// runCommand runs a command in a container. Errors begin with what, and end with the command's output.
-func (m *managed) runCommand(ctx context.Context, what, id string, h model.Hook) error {
-	exec, err := m.w.cfg.Engine.ExecCreate(ctx, id, &container.ExecCreateRequest{
+// runCommand runs a command in a container. Errors begin with what, and end with the command's output, less what
+// goes to stdout if that is not nil.
+func (w *worker) runCommand(ctx context.Context, what, id string, h model.Hook, stdout io.Writer) error {
+	exec, err := w.cfg.Engine.ExecCreate(ctx, id, &container.ExecCreateRequest{
 		Cmd: h.Command, User: h.User, WorkingDir: h.WorkingDir, Env: h.Environment, Privileged: h.Privileged,
 		AttachStdout: true, AttachStderr: true,
 	})
 	out := new(tail)
+	if stdout == nil {
+		stdout = out
+	}
 	if err == nil {
-		err = m.w.cfg.Engine.ExecStart(ctx, exec, runtime.Stdio{Stdout: out, Stderr: out})
+		err = w.cfg.Engine.ExecStart(ctx, exec, runtime.Stdio{Stdout: stdout, Stderr: out})
 	}
 	if err != nil {
 		return fmt.Errorf("%s: %w", what, err)
 	}
-	ended, err := m.w.cfg.Engine.ExecInspect(ctx, exec)
+	ended, err := w.cfg.Engine.ExecInspect(ctx, exec)
 	if err != nil {
 		return fmt.Errorf("%s: %w", what, err)
 	}
 	if code := ended.ExitCode; code != nil && *code != 0 {
-		return errors.New(strings.TrimSuffix(fmt.Sprintf("%s exited with status %d: %s", what, *code, out), ": "))
+		return exitError(what, *code, out)
+	}
+	if ended.ExitCode == nil && stdout != io.Writer(out) { // its output may be incomplete
+		return errors.New(what + " has not reported an exit status")
 	}
 	return nil
+}
+
+func exitError(what string, code int, out *tail) error {
+	return errors.New(strings.TrimSuffix(fmt.Sprintf("%s exited with status %d: %s", what, code, out), ": "))
 }
 
 // maxTail is the maximum number of bytes of hook output in a task's error.

@@ -20,6 +20,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/platform/logflow"
 	"github.com/skep-dev/skep/internal/platform/tunnel"
+	"github.com/skep-dev/skep/internal/platform/volumecall"
 	"github.com/skep-dev/skep/internal/platform/wire"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 )
@@ -113,7 +114,7 @@ func (a *Agent) withOwn(others map[string]tunnel.Handler) map[string]tunnel.Hand
 	if all == nil {
 		all = map[string]tunnel.Handler{}
 	}
-	all[copies.Handler], all[logflow.Handler] = a.serveImages, a.serveLogs
+	all[copies.Handler], all[logflow.Handler], all[volumecall.Handler] = a.serveImages, a.serveLogs, a.serveVolumes
 	return all
 }
 

@@ -90,7 +90,7 @@ func (p *prober) once(ctx context.Context) error {
 	done := make(chan error, 1)
 	p.command = done
 	p.commands.Go(func() {
-		done <- p.m.runCommand(ctx, "the command", p.container.ID, model.Hook{Command: p.probe.Command})
+		done <- p.m.w.runCommand(ctx, "the command", p.container.ID, model.Hook{Command: p.probe.Command}, nil)
 	})
 	select {
 	case err := <-done:

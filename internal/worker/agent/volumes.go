@@ -50,7 +50,7 @@ func (m *managed) claimVolumes(ctx context.Context, task *api.Task) error {
 		resp, err := m.w.claim(ctx, &skepv1.ClaimVolumesRequest{TaskId: task.GetId(), Volumes: list})
 		switch code := status.Code(err); {
 		case code == codes.Unimplemented, err == nil && resp.GetWait() == "": // Docker's managers and older ones keep no records
-			return nil
+			return m.guardVolumes(ctx, task, list)
 		case code == codes.FailedPrecondition:
 			return errors.New(status.Convert(err).Message())
 		case err == nil:
@@ -62,6 +62,17 @@ func (m *managed) claimVolumes(ctx context.Context, task *api.Task) error {
 			return err
 		}
 	}
+}
+
+// guardVolumes protects the volumes of a task with the label skep.stay from careless removal.
+func (m *managed) guardVolumes(ctx context.Context, task *api.Task, list []*skepv1.LocalVolume) error {
+	service := task.GetServiceAnnotations()
+	for i := 0; model.Stays(service) && i < len(list); i++ {
+		if err := m.w.cfg.Engine.GuardVolume(ctx, list[i].GetName(), service.GetName(), model.GuardsData(service)); err != nil {
+			m.log.Warn("volume not protected from removal", slog.String("volume", list[i].GetName()), slog.Any("error", err))
+		}
+	}
+	return ctx.Err()
 }
 
 // claim sends a claim over the connection of the session.

@@ -21,6 +21,8 @@ type Engine interface { //nolint:interfacebloat // the union of the interfaces b
 	ImageSharer
 	Volumes
 	VolumeIdentifier
+	VolumeTransfers
+	VolumeGuard
 	Info(ctx context.Context) (Info, error)
 	// Halt stops all running containers with their stop signals and grace periods, for a daemon shutdown.
 	// They do not count as stopped by a user: the next daemon applies their restart policy.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"io"
 	"slices"
-	"strings"
 
 	"google.golang.org/protobuf/proto"
 
@@ -15,6 +14,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/txn"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/transfers"
 	"github.com/skep-dev/skep/internal/core/volumes"
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
@@ -26,11 +26,15 @@ type Server struct {
 
 	state  txn.State
 	random io.Reader
+	unlock Unlocker
 }
 
-// New returns a SlotVolumes that takes ids from random.
-func New(all replica.State, random io.Reader) *Server {
-	return &Server{state: txn.New(all), random: random}
+// Unlocker removes the locks that a forgotten transfer has left on the volumes of a node.
+type Unlocker func(ctx context.Context, n *api.Node, names []string) error
+
+// New returns a Server that takes ids from random. unlock may be nil.
+func New(all replica.State, random io.Reader, unlock Unlocker) *Server {
+	return &Server{state: txn.New(all), random: random, unlock: unlock}
 }
 
 // ListSlotVolumes implements skepv1.VolumesServer.
@@ -53,22 +57,39 @@ func (o *Server) ListSlotVolumes(ctx context.Context, req *skepv1.ListSlotVolume
 
 // AssignVolumes implements skepv1.VolumesServer.
 func (o *Server) AssignVolumes(ctx context.Context, req *skepv1.AssignVolumesRequest) (*skepv1.SlotVolumesResponse, error) {
-	return o.change(ctx, req.GetSelector(), func(tx *store.Tx, list []*skepv1.SlotVolumes) error {
+	var node *api.Node
+	var names []string
+	resp, err := o.change(ctx, req.GetSelector(), func(tx *store.Tx, list []*skepv1.SlotVolumes) (err error) {
 		if len(list) > 1 {
 			return model.Errorf(model.Invalid, "service %s has %d slots with volumes: name one, such as %s",
 				list[0].GetService(), len(list), volumes.SlotName(list[0]))
 		}
-		node, err := nodeNamed(tx.Snapshot(), req.GetNode())
-		if err != nil {
+		if node, err = volumes.NodeNamed(tx.Snapshot(), req.GetNode()); err != nil {
 			return err
 		}
-		return volumes.Assign(tx, o.random, list[0], node)
+		if err := transfers.CheckAssignment(tx.Snapshot(), list[0], node); err != nil {
+			return err
+		}
+		err = volumes.Assign(tx, o.random, list[0], node)
+		for _, v := range list[0].GetCurrent().GetVolumes() {
+			names = append(names, v.GetName())
+		}
+		return err
 	})
+	if err == nil && o.unlock != nil {
+		err = wire.ToStatus(o.unlock(ctx, node, names))
+	}
+	return resp, err
 }
 
 // ReleaseVolumes implements skepv1.VolumesServer.
 func (o *Server) ReleaseVolumes(ctx context.Context, req *skepv1.SlotSelector) (*skepv1.SlotVolumesResponse, error) {
-	return o.change(ctx, req, o.each(volumes.Release))
+	return o.change(ctx, req, o.each(func(tx *store.Tx, random io.Reader, record *skepv1.SlotVolumes) error {
+		if err := transfers.CheckRelease(tx.Snapshot(), record); err != nil {
+			return err
+		}
+		return volumes.Release(tx, random, record)
+	}))
 }
 
 // DismissVolumes implements skepv1.VolumesServer.
@@ -129,29 +150,6 @@ func selectSlots(s *store.Snapshot, selector *skepv1.SlotSelector) ([]*skepv1.Sl
 			selector.GetSlot(), name)
 	}
 	return list, nil
-}
-
-// nodeNamed finds a node by id or host name. Of several with the name it takes the one that is not down: a host that
-// has joined again has two entries.
-func nodeNamed(s *store.Snapshot, name string) (*api.Node, error) {
-	if n := s.Node(name); n != nil {
-		return n, nil
-	}
-	all := slices.Collect(s.NodesByHostname(name))
-	up := slices.DeleteFunc(slices.Clone(all), func(n *api.Node) bool { return n.GetStatus().GetState() == api.NodeStatus_DOWN })
-	switch {
-	case len(all) == 0:
-		return nil, model.Errorf(model.NotFound, "node %q not found: `skep nodes` lists the nodes", name)
-	case len(all) == 1:
-		return all[0], nil
-	case len(up) == 1:
-		return up[0], nil
-	}
-	ids := make([]string, len(all))
-	for i, n := range all {
-		ids[i] = n.GetId()
-	}
-	return nil, model.Errorf(model.Invalid, "%d nodes have the host name %s: use one of the ids %s", len(all), name, strings.Join(ids, ", "))
 }
 
 // forUsers returns copies of records without the volume IDs, which nodes use to prove that they have a volume.

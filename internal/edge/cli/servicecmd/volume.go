@@ -17,69 +17,29 @@ import (
 func volumeCommand(a *cmdutil.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "volume",
-		Short: "Show and change which node holds the data of a service",
-		Long: `Show and change which node holds the data of a service.
+		Short: "List, move, back up and restore the volumes of the swarm",
+		Long: `List, move, back up and restore the volumes of the swarm.
 
 The swarm records the node of each replica's local volumes, by service name and slot, and sends the
-replica's tasks there. The record outlives the service. These commands change only the record: they
-neither copy nor delete data. docker volume manages the volumes of one node.`,
+replica's tasks there. The record outlives the service. assign, release and dismiss change only the
+record: they neither copy nor delete data. grow and adopt are for cluster volumes. docker volume
+manages the volumes of one node.
+
+Where a command takes VOLUME, you can also name its replica, as SERVICE or SERVICE.SLOT. All volumes of
+a replica are moved, backed up and restored together.`,
 		Example: `  # Where is the data?
   skep volume ls
 
-  # The data of shop_db is now on node w2
-  skep volume assign shop_db w2`,
+  # Move it, back it up, restore it
+  skep volume move shop_data --to w2
+  skep volume backup shop_data
+  skep volume restore shop_data`,
 	}
 	c.AddCommand(volumeLsCommand(a), volumeAssignCommand(a), volumeReleaseCommand(a), volumeDismissCommand(a))
 	c.AddCommand(volumeGrowCommand(a), volumeAdoptCommand(a))
+	c.AddCommand(volumeMoveCommand(a), volumeRevertCommand(a), volumeCancelCommand(a), volumeTargetCommand(a), volumeKeyCommand(a))
+	c.AddCommand(volumeBackupCommand(a), volumeTestCommand(a), volumeBackupsCommand(a), volumeRestoreCommand(a), volumeDumpCommand(a))
 	return c
-}
-
-func volumeLsCommand(a *cmdutil.App) *cobra.Command {
-	return &cobra.Command{
-		Use:   "ls [SERVICE]",
-		Short: "List the nodes that hold the data of services",
-		Long: `List the nodes that hold the data of services, also of removed ones. A slot has one current copy, and
-may have copies that it left behind on other nodes.`,
-		Example: `  skep volume ls shop_db`,
-		Args:    cmdutil.Args(0, 1),
-		RunE: func(c *cobra.Command, given []string) error {
-			return cmdutil.Show(c.Context(), a, cmdutil.With((*skepclient.Client).ListVolumes, strings.Join(given, "")),
-				func(r *skepv1.SlotVolumesResponse) error {
-					return printVolumes(a, r.GetSlots())
-				})
-		},
-	}
-}
-
-func printVolumes(a *cmdutil.App, list []*skepv1.SlotVolumes) error {
-	if len(list) == 0 {
-		a.Infof("No service has started with a local volume.")
-		return nil
-	}
-	var rows [][]string
-	for _, record := range list {
-		add := func(c *skepv1.VolumeCopy, state string) {
-			rows = append(rows, []string{volumes.SlotName(record), cmdutil.OrDash(volumes.Names(c)), cmdutil.OrDash(c.GetHostname()), state})
-		}
-		switch c := record.GetCurrent(); {
-		case c == nil:
-			add(c, "released")
-		case c.GetLost():
-			add(c, "deleted or replaced")
-		case record.GetStay():
-			add(c, "current, skep.stay")
-		default:
-			add(c, "current")
-		}
-		for _, c := range record.GetOthers() {
-			if c.GetLost() {
-				add(c, "found deleted "+cmdutil.Ago(c.GetLeftAt().AsTime()))
-			} else {
-				add(c, "left behind "+cmdutil.Ago(c.GetLeftAt().AsTime()))
-			}
-		}
-	}
-	return a.Table([]string{"SLOT", "VOLUMES", "NODE", "STATE"}, rows)
 }
 
 func volumeAssignCommand(a *cmdutil.App) *cobra.Command {
@@ -90,6 +50,7 @@ func volumeAssignCommand(a *cmdutil.App) *cobra.Command {
 
 Use it to return to a copy that was left behind, which stops the replica's task on the other node; to
 accept a volume that was deleted or replaced; or after you have copied or restored the data yourself.
+To have Skep copy the data, use skep volume move.
 
 For a node on which the replica has never run, stop the service first. If that node has no volume of
 the name, the replica starts with an empty one. skep status names both copies until you dismiss one.`,
@@ -118,8 +79,9 @@ the name, the replica starts with an empty one. skep status names both copies un
 
 func volumeReleaseCommand(a *cmdutil.App) *cobra.Command {
 	return slotsCommand(a, (*skepclient.Client).ReleaseVolumes, &cobra.Command{
-		Use:   "release SERVICE[.SLOT]",
-		Short: "Let replicas start on any node, without their data",
+		Use:     "release SERVICE[.SLOT]",
+		Aliases: []string{"forget"},
+		Short:   "Let replicas start on any node, without their data",
 		Long: `Let replicas start on any node, without their data. Use it when the data is lost or not needed.
 Without a slot, it releases all replicas of the service. It refuses while a replica runs on its data.
 For a removed service, it deletes the record.`,

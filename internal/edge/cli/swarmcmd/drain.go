@@ -144,15 +144,21 @@ func (d *drain) plan(ctx context.Context) (blockers []string, err error) {
 
 // plannedAction describes what happens to the tasks of one service, and why that needs --force, if it does.
 func plannedAction(m skepclient.NodeMove) (action, blocker string) {
+	var hint string
+	if m.Volumes && strings.Contains(m.Why, model.StayLabel) {
+		hint = "; with the label " + model.MoveDataLabel + "=true, its volumes would move"
+	}
 	switch {
 	case m.Job:
 		return "wait until the job ends", ""
 	case m.Global:
 		return "stop last (global)", ""
 	case m.Wait > 0:
-		return "cannot move", fmt.Sprintf("%s would have nowhere to go: %s", planfmt.Plural(m.Wait, "task"), m.Why)
+		return "cannot move", fmt.Sprintf("%s would have nowhere to go: %s%s", planfmt.Plural(m.Wait, "task"), m.Why, hint)
 	case m.Blocked != "":
 		return "cannot move", m.Blocked
+	case m.Data:
+		return "move with its data, which is copied while it runs; it stops for the last changes", ""
 	case m.Volumes:
 		return "move without data", "its local volumes would stay behind, and its tasks would start with empty ones"
 	case m.StartFirst:

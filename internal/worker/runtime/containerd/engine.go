@@ -120,6 +120,9 @@ func (e *Engine) Configure(s Settings) { e.settings.Store(&s) }
 type Engine struct {
 	runtime.Volumes // implemented by volumes
 	runtime.VolumeIdentifier
+	runtime.VolumeTransfers
+	runtime.VolumeGuard
+	runtime.VolumeFiles
 	runtime.Images // implemented by images, except Pull
 	runtime.ImageEditor
 	runtime.ImageSharer // except TakeImage
@@ -290,7 +293,7 @@ func New(ctx context.Context, cfg Config) (_ *Engine, err error) {
 	}); err != nil {
 		return nil, err
 	}
-	e.Volumes, e.VolumeIdentifier = e.volumes, e.volumes
+	e.Volumes, e.VolumeIdentifier, e.VolumeTransfers, e.VolumeGuard, e.VolumeFiles = e.volumes, e.volumes, e.volumes, e.volumes, e.volumes
 	if err := e.load(); err != nil {
 		return nil, err
 	}
@@ -299,6 +302,7 @@ func New(ctx context.Context, cfg Config) (_ *Engine, err error) {
 		return nil, err
 	}
 	e.finishFound(ctx)
+	e.thawAll(ctx)
 	return e, nil
 }
 

@@ -189,6 +189,9 @@ func (e *Engine) Start(ctx context.Context, ref string) error {
 }
 
 func (e *Engine) start(c *record) error {
+	if err := e.checkVolumes(c); err != nil {
+		return e.startFailed(c, err)
+	}
 	if c.script.StartError != "" {
 		return e.startFailed(c, model.Errorf(model.Internal, "%s", c.script.StartError))
 	}

@@ -36,6 +36,8 @@ type Config struct {
 	// PullTime, StartTime and StopTime are how long a pull, a start and an exit after a stop
 	// signal take; zero means immediately.
 	PullTime, StartTime, StopTime time.Duration
+	// TransferTime is how long each step of a transfer of volumes takes.
+	TransferTime time.Duration
 	// Random makes ids and names; nil is crypto/rand.
 	Random io.Reader
 	// NCPU and MemTotal are the size of the machine; zero is 4 CPUs, 8 GiB.
@@ -71,6 +73,7 @@ type Engine struct {
 	pullErrors map[string]error                    // by canonical reference
 	signatures map[string][]*skepv1.ImageSignature // of the registry, by digest
 	volumes    map[string]*volumeRecord            // by name
+	hidden     map[string]*volumeRecord            // the copies of transfers
 	ports      map[portKey]string                  // published ports -> container id
 	nextPort   uint16
 	nextPID    int
@@ -98,6 +101,7 @@ func New(cfg Config) *Engine {
 		images:     map[string]*imageRecord{},
 		pullErrors: map[string]error{},
 		volumes:    map[string]*volumeRecord{},
+		hidden:     map[string]*volumeRecord{},
 		ports:      map[portKey]string{},
 		nextPort:   32768,
 		nextPID:    1000,

@@ -78,7 +78,7 @@ func (e *Engine) inspect(c *record) *container.InspectResponse {
 	for _, v := range c.volumes {
 		r.Mounts = append(r.Mounts, container.MountPoint{
 			Type: mount.TypeVolume, Name: v, Driver: "local", RW: true,
-			Source: "/volumes/" + v + "/_data", Destination: e.volumes[v].target[c.id],
+			Source: "/volumes/" + v + "/_data", Destination: e.target(v, c),
 		})
 	}
 	for id := range c.execs {

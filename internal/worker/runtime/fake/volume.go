@@ -22,6 +22,8 @@ type volumeRecord struct {
 	id        string // made when it is first asked for
 	created   time.Time
 	anonymous bool
+	data      string
+	lock      string            // the ID of a transfer
 	target    map[string]string // container id -> where it is mounted
 }
 
@@ -100,7 +102,7 @@ func (e *Engine) volumeEvent(action events.Action, name string) {
 // useVolumes creates what a container mounts and is not there yet.
 func (e *Engine) useVolumes(c *record) error {
 	use := func(req volume.CreateRequest, target string) error {
-		if slices.ContainsFunc(c.volumes, func(v string) bool { return e.volumes[v].target[c.id] == target }) {
+		if slices.ContainsFunc(c.volumes, func(v string) bool { return e.target(v, c) == target }) {
 			return nil
 		}
 		v, err := e.createVolume(req)
@@ -144,6 +146,14 @@ func (e *Engine) useVolumes(c *record) error {
 		}
 	}
 	return nil
+}
+
+// target returns where a container mounts a volume; "" if a transfer has taken that away.
+func (e *Engine) target(name string, c *record) string {
+	if v := e.volumes[name]; v != nil {
+		return v.target[c.id]
+	}
+	return ""
 }
 
 func (e *Engine) volumeUsers(v *volumeRecord) []string {

@@ -51,6 +51,9 @@ func (s *Store) Mount(ctx context.Context, container string, mounts []Mount, wan
 			continue
 		}
 		s.claim(m.Name, container)
+		if err := s.checkUnlocked(m.Name); err != nil {
+			return err
+		}
 		v := s.get(m.Name)
 		if v == nil || !v.external() {
 			continue

@@ -7,7 +7,8 @@
 // Files: volumes.go creates, lists and removes volumes; mounts.go resolves a new container's mounts; options.go
 // interprets volume options, and attach.go mounts such volumes while they are in use; anonymous.go handles
 // anonymous volumes; fill.go populates a new volume from the image, and staging.go makes that atomic; lost.go
-// detects a volume whose directory is missing.
+// detects a volume whose directory is missing. transfer.go replaces a volume with another copy, lock.go keeps containers
+// and removals away from it, and describe.go answers the leader and the backups.
 //
 // The volumes of plugins have records and directories too: drivers.go creates, finds and removes them, and
 // drivermount.go mounts them.

@@ -46,10 +46,20 @@ func (s *Store) VolumeID(_ context.Context, name string) (string, error) {
 	}
 	id, err := model.NewID(rand.Reader)
 	if err == nil {
-		err = atomicfile.Write(path, []byte(id+"\n"), 0o600)
+		err = writeID(s.dir(name), id)
 	}
 	if err != nil {
 		return "", fmt.Errorf("write the id of volume %s: %w", name, err)
 	}
 	return id, nil
+}
+
+// readID returns the id in the directory of a volume, "" if there is none.
+func readID(dir string) string {
+	data, _ := os.ReadFile(filepath.Join(dir, idFile)) // empty after an error
+	return strings.TrimSpace(string(data))
+}
+
+func writeID(dir, id string) error {
+	return atomicfile.Write(filepath.Join(dir, idFile), []byte(id+"\n"), 0o600)
 }

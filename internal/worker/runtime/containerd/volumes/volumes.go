@@ -51,7 +51,12 @@ type Config struct {
 
 // Records is the kind of a volume's record. One that is lost leaves a volume without labels.
 func Records() records.Kind {
-	return records.Kind{Name: "volumes", Lost: func(folder fs.FileInfo) any { return lost(folder.Name(), folder.ModTime()) }}
+	return records.Kind{Name: "volumes", Lost: func(folder fs.FileInfo) any {
+		if folder.Name() == transfersDir {
+			return nil
+		}
+		return lost(folder.Name(), folder.ModTime())
+	}}
 }
 
 // Store keeps the volumes of a node. It implements runtime.Volumes.
@@ -69,6 +74,9 @@ type Store struct {
 
 	identifying sync.Mutex  // held while the id of a volume is read or made
 	filling     keyed.Locks // by volume
+
+	transferring keyed.Locks // by transfer and volume
+	undone       sync.Map    // the IDs of the transfers that were undone
 }
 
 // record is what is kept of a volume on disk. It does not change.
@@ -98,6 +106,9 @@ func Open(cfg Config) (*Store, error) {
 	}
 	if err := os.MkdirAll(cfg.Dir, 0o711); err != nil {
 		return nil, fmt.Errorf("make directory of volumes: %w", err)
+	}
+	if err := os.RemoveAll(filepath.Join(cfg.Dir, scratchDir)); err != nil {
+		cfg.Log.Warn("temporary files of backups not removed", slog.Any("error", err))
 	}
 	err := cfg.Records.Load(func(name string, decode func(any) error) error {
 		v := &record{}
@@ -226,6 +237,9 @@ func (s *Store) RemoveVolume(ctx context.Context, name string, force bool) error
 	if v, err := s.find(ctx, name); err == nil && v.Driver != "" {
 		return s.removeInPlugin(ctx, v, force)
 	}
+	if err := s.checkRemovable(name, force); err != nil {
+		return err
+	}
 	s.mu.Lock()
 	v := s.all[name]
 	users := s.users(name)
@@ -263,12 +277,13 @@ func (s *Store) PruneVolumes(ctx context.Context, opts runtime.PruneOptions) ([]
 		}
 	}
 	s.mu.Unlock()
+	names = slices.DeleteFunc(names, s.spared)
 	slices.Sort(names)
 	var removed []string
 	var freed uint64
 	var errs []error
 	for _, name := range names {
-		size, err := diskUsage(s.dir(name))
+		size, err := walkSize(ctx, s.dir(name), fs.FileInfo.Size)
 		if err != nil {
 			size = 0 // it is removed all the same
 		}
@@ -294,7 +309,7 @@ func (s *Store) VolumeUsage(ctx context.Context, name string) (int64, int, error
 	if v.external() { // its server may not answer
 		return -1, users, nil
 	}
-	size, err := diskUsage(s.dir(name))
+	size, err := walkSize(ctx, s.dir(name), fs.FileInfo.Size)
 	if err != nil {
 		s.cfg.Log.LogAttrs(ctx, slog.LevelWarn, "size of volume is not known", slog.String("volume", name), slog.Any("error", err))
 		size = -1
@@ -302,8 +317,8 @@ func (s *Store) VolumeUsage(ctx context.Context, name string) (int64, int, error
 	return size, users, nil
 }
 
-// diskUsage returns the bytes that the files under dir hold; files with several links count once.
-func diskUsage(dir string) (int64, error) {
+// walkSize sums the sizes of the regular files under dir; files with several links count once.
+func walkSize(ctx context.Context, dir string, size func(fs.FileInfo) int64) (int64, error) {
 	var n int64
 	seen := map[uint64]bool{}
 	err := filepath.WalkDir(dir, func(_ string, d fs.DirEntry, err error) error {
@@ -326,8 +341,8 @@ func diskUsage(dir string) (int64, error) {
 			}
 			seen[st.Ino] = true
 		}
-		n += info.Size()
-		return nil
+		n += size(info)
+		return ctx.Err()
 	})
 	return n, err
 }

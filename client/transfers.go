@@ -1,0 +1,32 @@
+package client
+
+import (
+	"context"
+
+	"github.com/skep-dev/skep/api/skepv1"
+)
+
+// ListNodeVolumes asks every node for its named volumes, their sizes and their users.
+func (c *Client) ListNodeVolumes(ctx context.Context) (*skepv1.ListNodeVolumesResponse, error) {
+	return call[skepv1.ListNodeVolumesResponse](ctx, c, get("/volumes/nodes", nil))
+}
+
+// ListTransfers returns the moves, restores and reverts of volumes that are in progress or ended recently.
+func (c *Client) ListTransfers(ctx context.Context) (*skepv1.ListTransfersResponse, error) {
+	return call[skepv1.ListTransfersResponse](ctx, c, get("/volumes/transfers", nil))
+}
+
+// MoveVolume starts to move a volume to another node.
+func (c *Client) MoveVolume(ctx context.Context, req *skepv1.MoveVolumeRequest) (*skepv1.VolumeTransfer, error) {
+	return call[skepv1.VolumeTransfer](ctx, c, post("/volumes/move", nil, req))
+}
+
+// RevertVolume starts to return to the copy that the last move or restore of a volume replaced.
+func (c *Client) RevertVolume(ctx context.Context, req *skepv1.VolumeSelector) (*skepv1.VolumeTransfer, error) {
+	return call[skepv1.VolumeTransfer](ctx, c, post("/volumes/revert", nil, req))
+}
+
+// CancelTransfer cancels the move, restore or revert of a volume.
+func (c *Client) CancelTransfer(ctx context.Context, req *skepv1.VolumeSelector) (*skepv1.VolumeTransfer, error) {
+	return call[skepv1.VolumeTransfer](ctx, c, post("/volumes/cancel", nil, req))
+}

@@ -1,0 +1,67 @@
+package admission
+
+import (
+	"context"
+	"strings"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/backups"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/store"
+)
+
+// checkStorage refuses the labels for moves and backups of volumes where they cannot work. A fault that is already stored
+// blocks no other change.
+func checkStorage(ctx context.Context, s *store.Snapshot, old, service *api.Service) error {
+	if why := storageFault(s, service); why != "" && !restores(ctx, service) && (old == nil || why != storageFault(s, old)) {
+		return model.Invalidf("service %s: %s", model.NameOf(service), why)
+	}
+	return nil
+}
+
+func storageFault(s *store.Snapshot, service *api.Service) string {
+	spec := service.GetSpec()
+	labels := spec.GetAnnotations().GetLabels()
+	backup, label := backups.Labels(labels), model.BackupLabel
+	if len(backup) == 0 {
+		if label = model.MoveDataLabel; labels[label] != "true" {
+			return ""
+		}
+	}
+	switch {
+	case spec.GetReplicated() == nil:
+		return "label " + label + " applies only to replicated services: remove it"
+	case !model.Stays(spec.GetAnnotations()):
+		return "label " + label + " needs the label " + model.StayLabel + "=true, or a task could start elsewhere on an empty volume: add it"
+	case !model.HasLocalVolume(spec.GetTask()):
+		return "label " + label + " needs a named, writable volume on the node's disk; bind mounts and volumes with a driver do not count"
+	case len(backup) == 0:
+		return ""
+	}
+	if _, err := backups.ParseConfig(backup); err != nil {
+		return err.Error()
+	}
+	var status *skepv1.BackupStatus
+	if slots := backups.Slots(s, service); len(slots) > 0 {
+		status = slots[0].Status
+	}
+	if _, err := backups.TargetOf(s, service, status); err != nil {
+		return "label " + backups.TargetLabel + ": " + err.Error()
+	}
+	return ""
+}
+
+// checkTargetSecrets refuses the removal of a secret that holds the credentials of a backup target.
+func checkTargetSecrets(_ context.Context, s *store.Snapshot, e model.Event) error {
+	if e.Table != model.Secrets || e.Kind != model.Remove {
+		return nil
+	}
+	name := model.NameOf(e.Old)
+	for _, target := range backups.Targets(s) {
+		if strings.EqualFold(target.GetSecret(), name) && s.Whole().IDByName(model.Secrets, name) == "" {
+			return model.Invalidf("secret '%s' is in use by the backup target %s: change it with `skep secret rotate`", name, target.GetName())
+		}
+	}
+	return nil
+}

@@ -1,0 +1,66 @@
+package preview
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/orch"
+	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/transfers"
+	"github.com/skep-dev/skep/internal/core/volumes"
+)
+
+// planData adds the slots whose data a drain of a node would move, also those without a task. It knows only what the state
+// shows, not what the nodes would refuse.
+func planData(s *store.Snapshot, drained *api.Node, moves map[string]*NodeMove) {
+	for _, record := range volumes.List(s, "") {
+		service := volumes.Service(s, record)
+		if record.GetCurrent().GetNodeId() != drained.GetId() || !model.MovesData(service.GetSpec().GetAnnotations()) {
+			continue
+		}
+		m := cmp.Or(moves[service.GetId()], newMove(s, service))
+		moves[service.GetId()], m.Data, m.Volumes, m.StartFirst = m, true, false, false
+		if transfers.Active(s, record) != nil {
+			continue
+		}
+		t, err := transfers.New(s, skepv1.VolumeTransfer_MOVE, record)
+		if t.Drain = true; err == nil {
+			err = transfers.Gather(s, t)
+		}
+		if err == nil {
+			_, err = transfers.Place(s, Scheduler(s, s.Whole().Tasks()), t, nil)
+		}
+		if err != nil {
+			m.Blocked = err.Error()
+		}
+	}
+}
+
+// drainingData returns the slots whose data has not left a node, or whose tasks are still starting on the new one.
+func drainingData(s *store.Snapshot, n *api.Node) []DrainingTask {
+	var list []DrainingTask
+	for _, d := range transfers.Drains(s) {
+		if refused := d.Failure() != "" && d.Last.GetToNodeId() == ""; d.Record.GetCurrent().GetNodeId() == n.GetId() &&
+			(!refused || model.DrainOf(n) != model.DrainForced) && !orch.Lost(n) {
+			list = append(list, DrainingTask{
+				Name: volumes.SlotName(d.Record), Service: d.Record.GetService(), Blocked: refused,
+				Reason: cmp.Or(d.Wait, d.Failure(), "its data is about to move"),
+			})
+		}
+	}
+	for _, t := range transfers.List(s) {
+		if t.GetDrain() && t.GetFromNodeId() == n.GetId() && transfers.Starting(t) {
+			slot := t.GetSlots()[0]
+			list = append(list, DrainingTask{Name: volumes.SlotName(slot), Service: slot.GetService(), Reason: "it is starting on node " + t.GetTo()})
+		}
+	}
+	return list
+}
+
+// covered reports whether a list has the slot of a task.
+func covered(list []DrainingTask, t *api.Task) bool {
+	return slices.ContainsFunc(list, func(d DrainingTask) bool { return d.Name == model.SlotName(t) })
+}

@@ -1,0 +1,194 @@
+// Package volumebackups is the leader's side of the backups of volumes. It serves skep.v1.VolumeBackups, and has the node
+// with the data make the backups and restore tests that core/backups finds due.
+//
+// The records in the swarm's state are all that outlasts a term; a backup that a leader change interrupts is due again.
+// The goroutine of Run owns the jobs of a term. A swarm without backups has no timer.
+package volumebackups
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"log/slog"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/control/replica"
+	"github.com/skep-dev/skep/internal/control/txn"
+	"github.com/skep-dev/skep/internal/control/volumemover"
+	"github.com/skep-dev/skep/internal/core/backups"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/transfers"
+	"github.com/skep-dev/skep/internal/core/volumes"
+	"github.com/skep-dev/skep/internal/platform/backoff"
+	"github.com/skep-dev/skep/internal/platform/volumecall"
+)
+
+const (
+	// interval is how often the wall clock is compared with the schedules.
+	interval = 5 * time.Second
+	// maxJobs bounds the backups and tests in progress. A node has at most one.
+	maxJobs = 8
+)
+
+// Config is what a Controller needs. All fields are required.
+type Config struct {
+	State  replica.State
+	Dial   volumecall.Dialer
+	Mover  *volumemover.Mover
+	NodeID string
+	Random io.Reader
+	// Clock is this manager's wall clock.
+	Clock func() time.Time
+	// Swarm returns the swarm's state as a backup, unencrypted.
+	Swarm func(context.Context) ([]byte, error)
+	Log   *slog.Logger
+}
+
+// Controller implements skepv1.VolumeBackupsServer, and runs the backups while this manager leads.
+type Controller struct {
+	skepv1.UnimplementedVolumeBackupsServer
+
+	cfg   Config
+	users txn.State
+}
+
+// New returns a Controller.
+func New(cfg Config) *Controller { return &Controller{cfg: cfg, users: txn.New(cfg.State)} }
+
+// job is a backup, a test or a write in progress.
+type job struct {
+	slot   *skepv1.Slot // nil for the swarm's own backup
+	nodeID string
+	cancel context.CancelFunc
+}
+
+// term is the state of one term of leadership.
+type term struct {
+	*Controller
+
+	jobs  map[string]job // by slot or target
+	ended chan string
+	group sync.WaitGroup
+}
+
+// Run does the leader's work until ctx ends, or until it cannot write.
+func (c *Controller) Run(ctx context.Context) error {
+	t := &term{Controller: c, jobs: map[string]job{}, ended: make(chan string)}
+	ctx, cancel := context.WithCancel(ctx)
+	defer t.group.Wait()
+	defer cancel()
+	for cursor := c.cfg.State.Follow(); ; {
+		if err := t.tidy(ctx, cursor.Snapshot()); err != nil && ctx.Err() == nil {
+			return fmt.Errorf("record the state of backups: %w", err)
+		}
+		var alarm <-chan time.Time
+		if t.pass(ctx, cursor.Snapshot()) {
+			alarm = time.After(interval)
+		}
+		for due := false; !due; {
+			select {
+			case <-ctx.Done():
+				return nil
+			case <-alarm:
+				due = true
+			case key := <-t.ended:
+				delete(t.jobs, key)
+				due = true
+			case <-cursor.Changed():
+			}
+			events, reset := cursor.Drain()
+			due = due || reset || slices.ContainsFunc(events, backups.Concerns) || len(t.jobs) > 0 && slices.ContainsFunc(events, transfers.Concerns)
+		}
+	}
+}
+
+// tidy ends what an interrupted backup has left in the state, and forgets the slots that are gone.
+func (t *term) tidy(ctx context.Context, s *store.Snapshot) error {
+	for _, status := range backups.List(s) {
+		slot := status.GetSlot()
+		_, running := t.jobs[volumes.SlotName(slot)]
+		gone := transfers.Record(s, slot) == nil
+		if running || status.GetRunningSince() == nil && !gone {
+			continue
+		}
+		if _, err := t.cfg.State.Update(ctx, func(tx *store.Tx) error {
+			if gone {
+				return backups.Remove(tx, slot)
+			}
+			return t.finish(tx, slot, func(status *skepv1.BackupStatus) { status.RunningSince = nil })
+		}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// pass starts what is due, and cancels the jobs that a transfer displaces or whose node is away. It reports whether the
+// swarm has anything to back up.
+func (t *term) pass(ctx context.Context, s *store.Snapshot) (used bool) {
+	if !s.Allows(model.LevelStorage) {
+		return false
+	}
+	all, busy, clock := transfers.List(s), map[string]bool{}, t.cfg.Clock()
+	blocked := func(slot volumes.Slot, nodeID string) bool {
+		last := transfers.Last(all, slot)
+		return last != nil && !transfers.Ended(last) || s.Node(nodeID).GetStatus().GetState() != api.NodeStatus_READY
+	}
+	for _, j := range t.jobs {
+		if busy[j.nodeID] = true; j.slot != nil && blocked(j.slot, j.nodeID) {
+			j.cancel()
+		}
+	}
+	var due []backups.Slot
+	for service := range s.Services() {
+		used = used || backups.Labeled(service)
+		due = append(due, slices.DeleteFunc(backups.Slots(s, service), func(slot backups.Slot) bool { return slot.Due(clock) == backups.Nothing })...)
+	}
+	slices.SortStableFunc(due, func(a, b backups.Slot) int { // so that a frequent backup does not starve the others of its node
+		return a.Status.GetLast().GetStartedAt().AsTime().Compare(b.Status.GetLast().GetStartedAt().AsTime())
+	})
+	for _, slot := range due {
+		key, nodeID := volumes.SlotName(slot.Record), slot.Record.GetCurrent().GetNodeId()
+		switch _, running := t.jobs[key]; {
+		case running:
+		case slot.Due(clock) == backups.Enroll:
+			t.start(ctx, key, job{}, func(ctx context.Context) error { return t.enroll(ctx, slot) })
+		case !busy[nodeID] && len(busy) < maxJobs && !blocked(slot.Record, nodeID):
+			busy[nodeID] = true
+			t.start(ctx, key, job{slot: volumes.SlotOf(slot.Record), nodeID: nodeID}, func(ctx context.Context) error {
+				return t.work(ctx, slot, slot.Due(clock))
+			})
+		}
+	}
+	for _, target := range backups.Targets(s) {
+		key := "target/" + target.GetName()
+		if _, running := t.jobs[key]; !running && backups.SwarmCopyDue(target, clock) {
+			t.start(ctx, key, job{}, func(ctx context.Context) error { return t.copySwarm(ctx, target) })
+		}
+		used = used || target.GetSwarm()
+	}
+	return used
+}
+
+// start runs a job. One that returns an error has recorded no result, and is due again after a pause.
+func (t *term) start(term context.Context, key string, j job, f func(context.Context) error) {
+	ctx, cancel := context.WithCancel(term)
+	j.cancel = cancel
+	t.jobs[key] = j
+	t.group.Go(func() {
+		defer cancel()
+		if err := f(ctx); err != nil && ctx.Err() == nil {
+			t.cfg.Log.Warn("backup interrupted, trying again", slog.String("slot", key), slog.Any("error", err))
+			_ = backoff.Sleep(ctx, interval) // the job ends either way
+		}
+		select {
+		case t.ended <- key:
+		case <-term.Done():
+		}
+	})
+}

@@ -1,0 +1,253 @@
+package volumebackups
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/control/scope"
+	"github.com/skep-dev/skep/internal/core/backups"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/transfers"
+	"github.com/skep-dev/skep/internal/core/volumes"
+	"github.com/skep-dev/skep/internal/platform/wire"
+)
+
+// RequestBackup implements skepv1.VolumeBackupsServer.
+func (c *Controller) RequestBackup(ctx context.Context, req *skepv1.RequestBackupRequest) (*skepv1.BackupStatus, error) {
+	if _, err := c.cfg.Mover.Read(ctx); err != nil {
+		return nil, wire.ToStatus(err)
+	}
+	var status *skepv1.BackupStatus
+	err := c.users.Update(ctx, func(tx *store.Tx) error {
+		slot, err := backedUp(tx.Snapshot(), req.GetName())
+		if err != nil {
+			return err
+		}
+		if status = slot.Status; status.GetTarget() != slot.Target.GetName() {
+			status = slot.Fresh(c.cfg.Clock())
+		}
+		switch {
+		case !req.GetTest():
+			status.BackupsRequested++
+			status.AcceptSize = status.GetAcceptSize() || req.GetAcceptSize()
+		case status.GetGood() == nil:
+			return model.Errorf(model.Precondition, "%s has no backup to test yet: make one with `skep volume backup %[1]s`",
+				volumes.SlotName(slot.Record))
+		default:
+			status.TestsRequested++
+		}
+		return backups.Put(tx, c.cfg.Random, status)
+	})
+	if err != nil {
+		return nil, wire.ToStatus(err)
+	}
+	return status, nil
+}
+
+// backedUp returns the slot that a user has named, if it can be backed up now.
+func backedUp(s *store.Snapshot, name string) (none backups.Slot, _ error) {
+	record, err := volumes.Resolve(s, name)
+	if err != nil {
+		return none, err
+	}
+	for _, slot := range backups.Slots(s, volumes.Service(s, record)) {
+		if slot.Record.GetSlot() != record.GetSlot() {
+			continue
+		}
+		n := s.Node(record.GetCurrent().GetNodeId())
+		if n == nil {
+			return none, model.Errorf(model.Precondition, "the data of %s is on node %s, which is not in the swarm", volumes.SlotName(record),
+				record.GetCurrent().GetHostname())
+		}
+		return slot, model.Wrap(model.Precondition, cmp.Or(slot.Err, transfers.CheckNode(n)), "back up "+volumes.SlotName(record))
+	}
+	return none, model.Errorf(model.Precondition, "%s is not backed up: service %s needs a local volume, and a label such as %s=\"0 3 * * *\"",
+		volumes.SlotName(record), record.GetService(), model.BackupLabel)
+}
+
+// ListBackupStatus implements skepv1.VolumeBackupsServer.
+func (c *Controller) ListBackupStatus(ctx context.Context, _ *skepv1.ListBackupStatusRequest) (*skepv1.ListBackupStatusResponse, error) {
+	s, err := c.users.Read(ctx)
+	if err != nil {
+		return nil, wire.ToStatus(err)
+	}
+	return &skepv1.ListBackupStatusResponse{Slots: backups.List(s)}, nil
+}
+
+// listing is the content of one slot's repository.
+type listing struct {
+	*skepv1.ListVolumeBackupsResponse
+
+	state *store.Snapshot
+	user  *scope.Visibility // nil for one who sees everything
+	repo  *skepv1.BackupRepository
+	// reader is the node that could read it.
+	reader *api.Node
+}
+
+// list reads the repository that a user means. named is a worker that may do that if no manager can, or "".
+func (c *Controller) list(ctx context.Context, selector *skepv1.BackupSelector, named string) (*listing, error) {
+	s, err := c.cfg.Mover.Read(ctx)
+	if err != nil {
+		return nil, err
+	}
+	l := &listing{ListVolumeBackupsResponse: new(skepv1.ListVolumeBackupsResponse), state: s}
+	if l.user, err = scope.Of(ctx, s.Whole()); err != nil {
+		return nil, err
+	}
+	record, err := volumes.Resolve(s, selector.GetName())
+	if l.Slot = volumes.SlotOf(record); model.KindOf(err) == model.NotFound {
+		l.Slot, err = volumes.SlotNamed(selector.GetName())
+	}
+	if err = cmp.Or(err, l.inScope("service", l.GetSlot().GetService())); err != nil {
+		return nil, err
+	}
+	status := backups.Status(s, l.GetSlot())
+	target, err := backups.TargetOf(s, volumes.Service(s, l.GetSlot()), status)
+	if selector.GetTarget() != "" {
+		target, err = backups.Target(s, selector.GetTarget())
+	}
+	if err == nil {
+		l.Target = target.GetName()
+		l.repo, err = repository(s, target, backups.PathOf(l.GetSlot()))
+	}
+	if err == nil {
+		err = c.read(ctx, l, record.GetCurrent().GetNodeId(), named)
+	}
+	for _, b := range l.GetBackups() {
+		b.Tested = b.GetSnapshot() == status.GetGoodTest().GetSnapshot()
+	}
+	return l, err
+}
+
+func (l *listing) inScope(kind, name string) error {
+	if l.user != nil && !l.user.Scope.Holds(name) {
+		return l.user.OutsideError(kind, name)
+	}
+	return nil
+}
+
+// read asks the first node that can use the target. Other workers than holder and named are not sent the password.
+func (c *Controller) read(ctx context.Context, l *listing, holder, named string) error {
+	var first error
+	for _, n := range c.preferredNodes(l.state, holder) {
+		if n.GetRole() != api.NodeRole_MANAGER && n.GetId() != holder && n.GetId() != named && model.NodeName(n) != named {
+			continue
+		}
+		reply, err := c.ask(ctx, n, &skepv1.VolumeCall{Action: skepv1.VolumeCall_LIST, Repository: l.repo})
+		if kind := model.KindOf(err); err == nil || kind == model.Internal || kind == model.Denied {
+			l.Backups, l.reader = reply.GetBackups(), n
+			return model.Wrap(model.Precondition, err, "list the backups of "+volumes.SlotName(l.GetSlot()))
+		}
+		first = cmp.Or(first, err)
+	}
+	return model.Errorf(model.Precondition, "no manager can read the backups of %s: %w", volumes.SlotName(l.GetSlot()), first)
+}
+
+// choose returns the backup that a user means.
+func (l *listing) choose(selector *skepv1.BackupSelector) (*skepv1.VolumeBackup, error) {
+	if len(l.GetBackups()) == 0 && transfers.Record(l.state, l.GetSlot()) == nil {
+		return nil, model.Errorf(model.NotFound, "target %s has no backups of %s, and the swarm knows no volume named %s: "+
+			"name the service that was backed up, as SERVICE or SERVICE.SLOT", l.GetTarget(), volumes.SlotName(l.GetSlot()), selector.GetName())
+	}
+	return backups.Select(l.GetBackups(), selector)
+}
+
+// ListVolumeBackups implements skepv1.VolumeBackupsServer.
+func (c *Controller) ListVolumeBackups(ctx context.Context, req *skepv1.BackupSelector) (*skepv1.ListVolumeBackupsResponse, error) {
+	l, err := c.list(ctx, req, "")
+	if err != nil {
+		return nil, wire.ToStatus(err)
+	}
+	return l.ListVolumeBackupsResponse, nil
+}
+
+// RestoreVolume implements skepv1.VolumeBackupsServer.
+func (c *Controller) RestoreVolume(ctx context.Context, req *skepv1.RestoreVolumeRequest) (*skepv1.VolumeTransfer, error) {
+	l, err := c.list(ctx, req.GetBackup(), req.GetNode())
+	if err != nil {
+		return nil, wire.ToStatus(err)
+	}
+	t, err := l.restoration(req)
+	if err == nil {
+		t, err = c.cfg.Mover.Start(ctx, l.state, t, req.GetNode(), req.GetDryRun())
+	}
+	if err != nil {
+		return nil, wire.ToStatus(err)
+	}
+	return t, nil
+}
+
+// restoration returns the transfer for a request.
+func (l *listing) restoration(req *skepv1.RestoreVolumeRequest) (*skepv1.VolumeTransfer, error) {
+	b, err := l.choose(req.GetBackup())
+	if err != nil {
+		return nil, err
+	}
+	names, slot := b.GetVolumes(), volumes.SlotName(l.GetSlot())
+	if backups.IsDump(b) {
+		return nil, model.Errorf(model.Precondition, "backup %.8s of %s is a dump, which the application must load: "+
+			"`skep volume dump %[2]s` prints it", b.GetSnapshot(), slot)
+	}
+	t := &skepv1.VolumeTransfer{Kind: skepv1.VolumeTransfer_RESTORE}
+	if req.GetAs() == "" {
+		if t, err = transfers.New(l.state, skepv1.VolumeTransfer_RESTORE, l.GetSlot()); err != nil {
+			return nil, err
+		}
+	} else if slices.Contains(names, req.GetBackup().GetName()) {
+		names = []string{req.GetBackup().GetName()}
+	} else if len(names) != 1 {
+		return nil, model.Errorf(model.Invalid, "the backup has the volumes %s: name the one to restore as %s", strings.Join(names, ", "), req.GetAs())
+	}
+	for _, name := range names {
+		v := &skepv1.TransferredVolume{Name: cmp.Or(req.GetAs(), name), BackupName: name}
+		if err := cmp.Or(volumes.CheckName(v.GetName()), volumes.CheckName(name), l.inScope("volume", v.GetName())); err != nil {
+			return nil, err
+		}
+		t.Volumes = append(t.Volumes, v)
+	}
+	t.Bytes, t.Backup = b.GetBytes(), &skepv1.BackupLocator{Target: l.GetTarget(), Slot: l.GetSlot(), Snapshot: b.GetSnapshot(), Time: b.GetTime()}
+	if holder := l.state.Node(transfers.Record(l.state, l.GetSlot()).GetCurrent().GetNodeId()); holder != nil && transfers.CheckNode(holder) == nil {
+		t.ToNodeId, t.To = holder.GetId(), model.NodeName(holder)
+	}
+	return t, nil
+}
+
+// ReadDump implements skepv1.VolumeBackupsServer.
+func (c *Controller) ReadDump(req *skepv1.BackupSelector, stream skepv1.VolumeBackups_ReadDumpServer) error {
+	return wire.ToStatus(c.readDump(stream.Context(), req, func(data []byte) error { return stream.Send(&skepv1.DumpPart{Data: data}) }))
+}
+
+func (c *Controller) readDump(ctx context.Context, selector *skepv1.BackupSelector, send func([]byte) error) error {
+	l, err := c.list(ctx, selector, "")
+	if err != nil {
+		return err
+	}
+	all := len(l.GetBackups())
+	if l.Backups = slices.DeleteFunc(l.Backups, func(b *skepv1.VolumeBackup) bool { return !backups.IsDump(b) }); all > 0 && len(l.GetBackups()) == 0 {
+		return model.Errorf(model.NotFound, "the backups of %s hold volumes, not dumps: use `skep volume restore`", volumes.SlotName(l.GetSlot()))
+	}
+	b, err := l.choose(selector)
+	if err != nil {
+		return err
+	}
+	conn, err := c.cfg.Dial.Open(ctx, l.reader.GetId(), &skepv1.VolumeCall{Action: skepv1.VolumeCall_DUMP, Repository: l.repo, Snapshot: b.GetSnapshot()})
+	if err != nil {
+		return err
+	}
+	defer func() { _ = conn.Close() }() // only read from
+	for {
+		reply := new(skepv1.VolumeReply)
+		if err := conn.Receive(reply); err != nil || len(reply.GetData()) == 0 {
+			return err
+		}
+		if err := send(reply.GetData()); err != nil {
+			return err
+		}
+	}
+}

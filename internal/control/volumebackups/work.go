@@ -1,0 +1,172 @@
+package volumebackups
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"log/slog"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/backups"
+	"github.com/skep-dev/skep/internal/core/logins"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/transfers"
+	"github.com/skep-dev/skep/internal/core/trust"
+	"github.com/skep-dev/skep/internal/core/volumes"
+	"github.com/skep-dev/skep/internal/platform/volumecall"
+)
+
+func (c *Controller) enroll(ctx context.Context, slot backups.Slot) error {
+	_, err := c.cfg.State.Update(ctx, func(tx *store.Tx) error {
+		if backups.Status(tx.Snapshot(), slot.Record).GetTarget() == slot.Target.GetName() { // by a user's request
+			return nil
+		}
+		return backups.Put(tx, c.cfg.Random, slot.Fresh(c.cfg.Clock()))
+	})
+	return err
+}
+
+// edit changes the status of a slot, if it has one.
+func (c *Controller) edit(tx *store.Tx, slot volumes.Slot, change func(*skepv1.BackupStatus)) error {
+	status := backups.Status(tx.Snapshot(), slot)
+	if status == nil {
+		return nil
+	}
+	change(status)
+	return backups.Put(tx, c.cfg.Random, status)
+}
+
+// finish is edit, and lets the tasks start that the slot's backup has stopped.
+func (c *Controller) finish(tx *store.Tx, slot volumes.Slot, change func(*skepv1.BackupStatus)) error {
+	return cmp.Or(backups.Resume(tx, c.cfg.Random, slot), c.edit(tx, slot, change))
+}
+
+// work makes a backup or a test, and records its result unless it was interrupted.
+func (c *Controller) work(ctx context.Context, slot backups.Slot, work backups.Work) error {
+	result, what := &skepv1.BackupResult{StartedAt: timestamppb.New(c.cfg.Clock())}, "restore test"
+	var err error
+	if work == backups.Backup {
+		what = "backup"
+		if _, err := c.cfg.State.Update(ctx, func(tx *store.Tx) error {
+			return c.edit(tx, slot.Record, func(status *skepv1.BackupStatus) { status.RunningSince = result.GetStartedAt() })
+		}); err != nil {
+			return err
+		}
+		err = c.backUp(ctx, slot, result)
+	} else {
+		err = c.test(ctx, slot, result)
+	}
+	if ctx.Err() != nil || volumecall.Transient(err) {
+		return cmp.Or(err, ctx.Err())
+	}
+	log := c.cfg.Log.With(slog.String("slot", volumes.SlotName(slot.Record)), slog.String("work", what))
+	if result.EndedAt = timestamppb.New(c.cfg.Clock()); err != nil {
+		result.Error = "node " + slot.Record.GetCurrent().GetHostname() + ": " + err.Error()
+		log.Warn("backup or restore test failed", slog.String("reason", backups.WithoutOutput(result.GetError())))
+	} else {
+		log.Info("backup or restore test succeeded", slog.String("snapshot", result.GetSnapshot()))
+	}
+	_, err = c.cfg.State.Update(ctx, func(tx *store.Tx) error {
+		return c.finish(tx, slot.Record, func(status *skepv1.BackupStatus) {
+			if status.GetTarget() == slot.Target.GetName() {
+				backups.Finish(status, slot.Status, work, result)
+			}
+		})
+	})
+	return err
+}
+
+// order returns the call for a backup or a test.
+func order(s *store.Snapshot, slot backups.Slot, action skepv1.VolumeCall_Action) (*skepv1.VolumeCall, error) {
+	current := slot.Record.GetCurrent()
+	if err := transfers.CheckNode(s.Node(current.GetNodeId())); err != nil {
+		return nil, err
+	}
+	repo, err := repository(s, slot.Target, backups.PathOf(slot.Record))
+	if err != nil {
+		return nil, err
+	}
+	o := &skepv1.BackupOrder{
+		Slot: volumes.SlotOf(slot.Record), Labels: backups.Labels(slot.Service.GetSpec().GetAnnotations().GetLabels()),
+		AcceptSize: slot.Status.GetAcceptSize(), Tested: slot.Status.GetGoodTest().GetSnapshot(),
+	}
+	for _, v := range backups.Volumes(slot) {
+		o.Volumes = append(o.Volumes, &skepv1.TransferredVolume{Name: v.GetName(), OldId: v.GetId()})
+	}
+	if slot.Config.Mode == backups.Dump && backups.ScaledDown(s, slot) { // its files are consistent, and no container could dump them
+		delete(o.GetLabels(), model.BackupDumpLabel)
+		delete(o.GetLabels(), backups.ModeLabel)
+	}
+	return &skepv1.VolumeCall{Action: action, Repository: repo, Backup: o}, nil
+}
+
+func (c *Controller) backUp(ctx context.Context, slot backups.Slot, result *skepv1.BackupResult) error {
+	call, err := order(c.cfg.State.View(), slot, skepv1.VolumeCall_BACKUP)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	conn, err := c.cfg.Dial.Open(ctx, slot.Record.GetCurrent().GetNodeId(), call)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = conn.Close() }() // the last reply has been read
+	for {
+		reply := new(skepv1.VolumeReply)
+		switch err = conn.Receive(reply); {
+		case err != nil:
+		case reply.GetStop() && slot.Config.Mode == backups.Stop:
+			if _, err = c.cfg.State.Update(ctx, func(tx *store.Tx) error { return backups.Hold(tx, c.cfg.Random, slot.Record) }); err == nil {
+				err = conn.Send(new(skepv1.VolumeCall))
+			}
+		case reply.GetResume():
+			_, err = c.cfg.State.Update(ctx, func(tx *store.Tx) error { return backups.Resume(tx, c.cfg.Random, slot.Record) })
+		case len(reply.GetBackups()) == 1:
+			made := reply.GetBackups()[0]
+			result.Snapshot, result.Bytes, result.Warning = made.GetSnapshot(), made.GetBytes(), reply.GetWarning()
+			result.Dump = backups.IsDump(made)
+			return nil
+		default:
+			err = model.Errorf(model.Internal, "unexpected reply")
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+// test has the node restore the last good backup.
+func (c *Controller) test(ctx context.Context, slot backups.Slot, result *skepv1.BackupResult) error {
+	s, good := c.cfg.State.View(), slot.Status.GetGood()
+	call, err := order(s, slot, skepv1.VolumeCall_TEST)
+	if err != nil {
+		return err
+	}
+	call.Snapshot, result.Snapshot, result.Bytes = good.GetSnapshot(), good.GetSnapshot(), good.GetBytes()
+	call.Bytes = good.GetBytes()
+	if slot.Config.Mode == backups.Dump && !good.GetDump() { // the command expects a dump
+		delete(call.GetBackup().GetLabels(), model.BackupTestLabel)
+	} else if slot.Config.Test != nil {
+		placed := slices.DeleteFunc(volumes.Tasks(s, slot.Record), func(t *api.Task) bool { return !model.Started(t) })
+		if len(placed) == 0 { // only the scheduler decides how a task is confined
+			result.Warning = "the test command did not run, because no task of the slot has run"
+			delete(call.GetBackup().GetLabels(), model.BackupTestLabel)
+		} else {
+			newest := slices.MaxFunc(placed, func(a, b *api.Task) int {
+				return a.GetMeta().GetCreatedAt().AsTime().Compare(b.GetMeta().GetCreatedAt().AsTime())
+			})
+			if call.Task, err = proto.Marshal(model.Hardened(trust.Given(s, logins.Given(s, newest)))); err != nil {
+				return fmt.Errorf("encode a task: %w", err)
+			}
+		}
+	}
+	_, err = c.cfg.Dial.Call(ctx, slot.Record.GetCurrent().GetNodeId(), call)
+	return err
+}

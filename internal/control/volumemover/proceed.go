@@ -1,0 +1,221 @@
+package volumemover
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"golang.org/x/time/rate"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/control/preview"
+	"github.com/skep-dev/skep/internal/core/logins"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/orch"
+	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/transfers"
+	"github.com/skep-dev/skep/internal/core/volumes"
+	"github.com/skep-dev/skep/internal/platform/backoff"
+	"github.com/skep-dev/skep/internal/platform/volumecall"
+)
+
+const (
+	// The tasks stop after a round of less than smallRound bytes, or after maxRounds.
+	smallRound = 64 << 20
+	maxRounds  = 5
+	// stopTimeout is how long containers may use the old copy beyond the grace period of the tasks.
+	stopTimeout = time.Minute
+)
+
+// run is one attempt to take a transfer from its recorded step to the switch.
+type run struct {
+	*Mover
+
+	t      *skepv1.VolumeTransfer
+	relays []*volumecall.Relay // by volume, once they are open
+}
+
+// proceed returns nil when the transfer has switched.
+func (m *Mover) proceed(ctx context.Context, t *skepv1.VolumeTransfer) error {
+	ctx, cancel := context.WithCancel(ctx)
+	r := &run{Mover: m, t: proto.CloneOf(t)}
+	defer r.disconnect()
+	defer cancel()
+	steps := map[skepv1.VolumeTransfer_Step]func(context.Context) error{
+		skepv1.VolumeTransfer_COPYING: r.prepare, skepv1.VolumeTransfer_STOPPING: r.complete, skepv1.VolumeTransfer_INSTALLING: r.install,
+	}
+	for ; transfers.Proceeding(r.t); r.t.Step++ {
+		r.say("")
+		if err := steps[r.t.GetStep()](ctx); err != nil {
+			return err
+		}
+		if err := m.update(ctx, func(tx *store.Tx) error { return transfers.Advance(tx, m.cfg.Random, r.t) }); err != nil {
+			return model.Wrap(model.Unavailable, err, "record the step") // it may have been written
+		}
+		r.reached(0)
+	}
+	return nil
+}
+
+func (r *run) say(text string) { r.note(r.t.GetId(), func(p *progress) { p.text = text }) }
+
+// reached records that the transfer has made progress.
+func (r *run) reached(bytes int) {
+	r.note(r.t.GetId(), func(p *progress) { p.copied, p.stalled = p.copied+uint64(bytes), time.Time{} })
+}
+
+// prepare makes the new copy, as far as that is possible while the tasks run.
+func (r *run) prepare(ctx context.Context) error {
+	if err := r.checkNodes(ctx, r.t, false); err != nil {
+		return err
+	}
+	s := r.cfg.State.View()
+	for _, task := range transfers.Arriving(s, r.t) {
+		r.say("fetching the image of service " + task.GetServiceAnnotations().GetName())
+		encoded, err := proto.Marshal(logins.Given(s, task))
+		if err == nil {
+			_, err = r.call(ctx, r.t.GetToNodeId(), &skepv1.VolumeCall{Action: skepv1.VolumeCall_PULL, Task: encoded})
+		}
+		if err != nil {
+			return err
+		}
+	}
+	r.reached(0) // what follows may take long without a sign of progress
+	if err := r.fill(ctx); err != nil {
+		return err
+	}
+	waited := false
+	for why := transfers.Obstacle(r.cfg.State.View(), r.t); why != ""; why = transfers.Obstacle(r.cfg.State.View(), r.t) {
+		r.say(why)
+		if waited = true; backoff.Sleep(ctx, retryDelay) != nil {
+			return ctx.Err()
+		}
+	}
+	if waited && r.t.GetKind() == skepv1.VolumeTransfer_MOVE {
+		if err := r.fill(ctx); err != nil {
+			return err
+		}
+	}
+	s = r.cfg.State.View()
+	if _, err := transfers.Place(s, preview.Scheduler(s, s.Tasks()), r.t, nil); err != nil {
+		return err
+	}
+	return r.checkNodes(ctx, r.t, false)
+}
+
+func (r *run) fill(ctx context.Context) error {
+	switch r.t.GetKind() {
+	case skepv1.VolumeTransfer_MOVE:
+		return r.copyLive(ctx)
+	case skepv1.VolumeTransfer_RESTORE:
+		repo, err := r.cfg.Repository(r.cfg.State.View(), r.t.GetBackup())
+		if err != nil {
+			return err
+		}
+		r.say("restoring beside the volume")
+		_, err = r.call(ctx, r.t.GetToNodeId(), &skepv1.VolumeCall{Action: skepv1.VolumeCall_RESTORE, Transfer: r.t, Repository: repo})
+		return err
+	default:
+		return nil
+	}
+}
+
+// copyLive copies until little changes between rounds.
+func (r *run) copyLive(ctx context.Context) error {
+	r.say("waiting for other moves")
+	select {
+	case r.copies <- struct{}{}:
+		defer func() { <-r.copies }()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	limiter := rate.NewLimiter(rate.Limit(r.t.GetRate()), max(volumecall.BlockSize, int(r.t.GetRate()/10)))
+	for round := 1; ; round++ {
+		r.say(fmt.Sprintf("copying while the tasks run, round %d", round))
+		if bytes, err := r.round(ctx, limiter); err != nil || bytes < smallRound && round > 1 || round == maxRounds {
+			return err
+		}
+	}
+}
+
+// round copies what has changed in each volume.
+func (r *run) round(ctx context.Context, limiter *rate.Limiter) (total uint64, _ error) {
+	for i, v := range r.t.GetVolumes() {
+		if i == len(r.relays) {
+			if err := r.connect(ctx, v); err != nil {
+				return 0, err
+			}
+		}
+		bytes, err := r.relays[i].Round(ctx, func(ctx context.Context, bytes int) error {
+			r.reached(bytes)
+			return limiter.WaitN(ctx, bytes)
+		})
+		if err != nil {
+			return 0, fmt.Errorf("copy volume %s from node %s to node %s: %w", v.GetName(), r.t.GetFrom(), r.t.GetTo(), err)
+		}
+		total += bytes
+	}
+	return total, nil
+}
+
+func (r *run) connect(ctx context.Context, v *skepv1.TransferredVolume) error {
+	one := proto.CloneOf(r.t)
+	one.Volumes = []*skepv1.TransferredVolume{v}
+	from, err := r.cfg.Dial.Open(ctx, r.t.GetFromNodeId(), &skepv1.VolumeCall{Action: skepv1.VolumeCall_SEND, Transfer: one})
+	if err != nil {
+		return err
+	}
+	to, err := r.cfg.Dial.Open(ctx, r.t.GetToNodeId(), &skepv1.VolumeCall{Action: skepv1.VolumeCall_RECEIVE, Transfer: one})
+	if err != nil {
+		return errors.Join(err, from.Close())
+	}
+	r.relays = append(r.relays, &volumecall.Relay{From: from, To: to})
+	return nil
+}
+
+func (r *run) disconnect() {
+	for _, relay := range r.relays {
+		_ = relay.Close() // every complete round has been confirmed
+	}
+	r.relays = nil
+}
+
+// complete locks the old copy once its containers have stopped, and copies the rest.
+func (r *run) complete(ctx context.Context) error {
+	if !transfers.HasSource(r.t) {
+		return nil
+	}
+	limit := time.Duration(0)
+	for _, slot := range r.t.GetSlots() {
+		for _, task := range volumes.Tasks(r.cfg.State.View(), slot) {
+			limit = max(limit, orch.Grace(task))
+		}
+	}
+	r.say("waiting for the tasks to stop")
+	for began := time.Now(); ; {
+		reply, err := r.call(ctx, r.t.GetFromNodeId(), &skepv1.VolumeCall{Action: skepv1.VolumeCall_LOCK, Transfer: r.t})
+		if err != nil {
+			return err
+		}
+		if reply.GetBusy() == "" {
+			break
+		}
+		if time.Since(began) > limit+stopTimeout {
+			return model.Errorf(model.Precondition, "node %s: %s", r.t.GetFrom(), reply.GetBusy())
+		}
+	}
+	if r.t.GetKind() != skepv1.VolumeTransfer_MOVE {
+		return nil
+	}
+	r.say("copying the last changes")
+	_, err := r.round(ctx, rate.NewLimiter(rate.Inf, 0))
+	return err
+}
+
+func (r *run) install(ctx context.Context) error {
+	r.disconnect()
+	_, err := r.call(ctx, r.t.GetToNodeId(), &skepv1.VolumeCall{Action: skepv1.VolumeCall_INSTALL, Transfer: r.t})
+	return err
+}

@@ -1,0 +1,161 @@
+package volumemover
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+
+	units "github.com/docker/go-units"
+
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/control/preview"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/teams"
+	"github.com/skep-dev/skep/internal/core/transfers"
+	"github.com/skep-dev/skep/internal/core/volumes"
+)
+
+const (
+	// defaultRate limits a copy while tasks run, in bytes per second. It passes through the leader, beside raft's messages.
+	defaultRate = 256 << 20
+	// spareBytes must stay free on the target node.
+	spareBytes = 256 << 20
+)
+
+// Start completes a transfer from transfers.New, checks it with the nodes, and stores it unless dryRun is set. s is what
+// the calling user sees. node is the target that they have named, or "".
+func (m *Mover) Start(ctx context.Context, s *store.Snapshot, t *skepv1.VolumeTransfer, node string, dryRun bool) (*skepv1.VolumeTransfer, error) {
+	if node != "" {
+		n, err := volumes.NodeNamed(s, node)
+		if err != nil {
+			return nil, err
+		}
+		t.ToNodeId, t.To = n.GetId(), model.NodeName(n)
+	}
+	err := m.plan(ctx, s, t, nil)
+	if err == nil && !dryRun {
+		err = m.users.Update(ctx, func(tx *store.Tx) error { return transfers.Begin(tx, m.cfg.Random, t) })
+	}
+	if err != nil {
+		return nil, err
+	}
+	return m.forUsers(t), nil
+}
+
+// plan gathers the slots of a transfer and chooses its target. A target that it chooses itself is not in avoid.
+func (m *Mover) plan(ctx context.Context, s *store.Snapshot, t *skepv1.VolumeTransfer, avoid []string) (err error) {
+	if t.GetKind() == skepv1.VolumeTransfer_MOVE && t.GetToNodeId() == t.GetFromNodeId() {
+		return model.Errorf(model.Precondition, "the data of %s is on node %s already", volumes.SlotName(t.GetSlots()[0]), t.GetTo())
+	}
+	if t.Id, err = model.NewID(m.cfg.Random); err != nil {
+		return err
+	}
+	t.Rate = cmp.Or(t.GetRate(), defaultRate)
+	if err := gather(s, t); err != nil {
+		return err
+	}
+	chosen := t.GetToNodeId() == ""
+	var first error
+	for scheduler := preview.Scheduler(s.Whole(), s.Whole().Tasks()); ; {
+		to, err := transfers.Place(s, scheduler, t, avoid)
+		if err != nil {
+			return cmp.Or(first, err)
+		}
+		t.ToNodeId, t.To = to.GetId(), model.NodeName(to)
+		if err := cmp.Or(transfers.CheckNode(to), gather(s, t), transfers.CheckStart(s, t)); err != nil {
+			return err
+		}
+		constraints, _ := model.ParseConstraints(teams.NodesOf(s, transfers.Owner(t))) // validated when stored
+		if err = model.Errorf(model.Denied, "node %s is not one of the team's nodes", t.GetTo()); model.MatchAll(constraints, to) {
+			err = m.checkNodes(ctx, t, true)
+		}
+		if kind := model.KindOf(err); err == nil || !chosen || kind != model.Exists && kind != model.Exhausted && kind != model.Denied {
+			return err
+		}
+		first, avoid, t.ToNodeId, t.To = cmp.Or(first, err), append(avoid, to.GetId()), "", ""
+	}
+}
+
+// gather is transfers.Gather within the user's scope. It does not name what the user may not see.
+func gather(s *store.Snapshot, t *skepv1.VolumeTransfer) error {
+	if len(t.GetSlots()) == 0 {
+		return nil
+	}
+	err := transfers.Gather(s, t)
+	for _, slot := range t.GetSlots()[1:] {
+		if transfers.Record(s, slot) == nil {
+			return model.Errorf(model.Denied, "a service outside your scope shares the volumes of %s: ask an admin", volumes.SlotName(t.GetSlots()[0]))
+		}
+	}
+	if err == nil && len(t.GetVolumes()) == 0 {
+		err = model.Errorf(model.Precondition, "%s has no local volume", volumes.SlotName(t.GetSlots()[0]))
+	}
+	return err
+}
+
+// checkNodes asks the nodes whether a transfer can work. If first is set, it also fills in the volumes, and checks that
+// the target has room.
+func (m *Mover) checkNodes(ctx context.Context, t *skepv1.VolumeTransfer, first bool) error {
+	describe := &skepv1.VolumeCall{Action: skepv1.VolumeCall_DESCRIBE, Names: transfers.Names(t)}
+	old := new(skepv1.VolumeReply)
+	if transfers.HasSource(t) {
+		var err error
+		if old, err = m.call(ctx, t.GetFromNodeId(), describe); err != nil {
+			return err
+		}
+	}
+	if first {
+		if err := m.fillIn(t, old.GetVolumes()); err != nil {
+			return err
+		}
+	}
+	for _, v := range old.GetVolumes() {
+		switch {
+		case v.GetFixed() != "":
+			return model.Errorf(model.Precondition, "volume %s on node %s cannot be moved or replaced: %s", v.GetName(), t.GetFrom(), v.GetFixed())
+		case len(v.GetContainers()) > 0:
+			return model.Errorf(model.Precondition, "the standalone container %s on node %s also mounts volume %s: remove it first",
+				strings.Join(v.GetContainers(), ", "), t.GetFrom(), v.GetName())
+		}
+	}
+	target := old
+	if t.GetToNodeId() != t.GetFromNodeId() {
+		var err error
+		if target, err = m.call(ctx, t.GetToNodeId(), describe); err != nil {
+			return err
+		}
+		if taken := target.GetVolumes(); len(taken) > 0 {
+			return model.Errorf(model.Exists, "node %s has another volume named %s, and Skep never merges or overwrites volumes: "+
+				"if it holds nothing of value, remove it there with `docker volume rm --force %[2]s`", t.GetTo(), taken[0].GetName())
+		}
+	}
+	if need := t.GetBytes() + spareBytes; first && t.GetKind() != skepv1.VolumeTransfer_REVERT && target.GetFreeBytes() < need {
+		return model.Errorf(model.Exhausted, "node %s has %s free, and needs %s: free some space, or choose another node", t.GetTo(),
+			units.HumanSize(float64(target.GetFreeBytes())), units.HumanSize(float64(need)))
+	}
+	return nil
+}
+
+// fillIn completes the volumes of a transfer from those on its source node.
+func (m *Mover) fillIn(t *skepv1.VolumeTransfer, old []*skepv1.NodeVolume) (err error) {
+	move, bytes := t.GetKind() == skepv1.VolumeTransfer_MOVE, uint64(0)
+	for _, v := range t.GetVolumes() {
+		var found *skepv1.NodeVolume
+		if i := slices.IndexFunc(old, func(o *skepv1.NodeVolume) bool { return o.GetName() == v.GetName() }); i >= 0 {
+			found, v.Labels = old[i], old[i].GetLabels()
+		}
+		if move && found.GetFixed() == "" && (found.GetId() == "" || v.GetOldId() != "" && v.GetOldId() != found.GetId()) {
+			return model.Errorf(model.Precondition, "volume %s was deleted or replaced on node %s", v.GetName(), t.GetFrom())
+		}
+		v.OldId, bytes = found.GetId(), bytes+uint64(max(0, found.GetBytes()))
+		if v.NewId, err = model.NewID(m.cfg.Random); err != nil {
+			return err
+		}
+	}
+	if move {
+		t.Bytes = bytes
+	}
+	return nil
+}

@@ -1,0 +1,152 @@
+package backups
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/skep-dev/skep/internal/core/cron"
+	"github.com/skep-dev/skep/internal/core/model"
+)
+
+// The settings of model.BackupLabel, besides the commands.
+const (
+	ZoneLabel   = model.BackupLabel + ".zone"
+	TargetLabel = model.BackupLabel + ".to"
+	KeepLabel   = model.BackupLabel + ".keep"
+	ModeLabel   = model.BackupLabel + ".mode"
+)
+
+// Mode is how a backup becomes consistent.
+type Mode string
+
+// The modes.
+const (
+	Pause Mode = "pause"
+	Stop  Mode = "stop"
+	Hooks Mode = "hooks"
+	Dump  Mode = "dump"
+)
+
+const defaultKeep = "7d,4w,6m"
+
+// Config is what the labels of a service say about its backups.
+type Config struct {
+	Schedule cron.Schedule
+	// Target is the name of a target; "" for the only one.
+	Target string
+	// Keep maps hourly, daily, weekly, monthly and yearly to the number of periods whose last backup is kept.
+	Keep                      map[string]int
+	Mode                      Mode
+	Dump, Before, After, Test []model.Hook
+}
+
+// Labels returns those of a service's labels that configure backups.
+func Labels(all map[string]string) map[string]string {
+	labels := map[string]string{}
+	for key, value := range all {
+		if key == model.BackupLabel || strings.HasPrefix(key, model.BackupLabel+".") {
+			labels[key] = value
+		}
+	}
+	return labels
+}
+
+// ParseConfig reads the labels of a service that has at least one for backups.
+func ParseConfig(labels map[string]string) (Config, error) {
+	var c Config
+	if _, set := labels[model.BackupLabel]; !set {
+		return c, fmt.Errorf("the labels %s.* need the label %[1]s, with a schedule such as \"0 3 * * *\"", model.BackupLabel)
+	}
+	for _, key := range slices.Sorted(maps.Keys(labels)) {
+		if err := c.set(key, labels[key], labels[ZoneLabel]); err != nil {
+			return c, err
+		}
+	}
+	if c.Keep == nil {
+		c.Keep, _ = parseKeep(defaultKeep) // it is valid
+	}
+	implied := Pause
+	switch hooks := len(c.Before)+len(c.After) > 0; {
+	case c.Dump != nil:
+		implied = Dump
+	case hooks:
+		implied = Hooks
+	}
+	switch c.Mode = cmp.Or(c.Mode, implied); {
+	case (c.Mode == Dump) != (c.Dump != nil):
+		return c, fmt.Errorf("the mode dump and the label %s belong together: set both or neither", model.BackupDumpLabel)
+	case c.Mode == Hooks && implied != Hooks:
+		return c, fmt.Errorf("the mode hooks needs the label %s or %s", model.BackupBeforeLabel, model.BackupAfterLabel)
+	case c.Mode == Stop && implied == Hooks:
+		return c, fmt.Errorf("the mode stop leaves no container for %s and %s: remove them", model.BackupBeforeLabel, model.BackupAfterLabel)
+	}
+	return c, nil
+}
+
+// CheckLabel checks one label by itself.
+func CheckLabel(key, value string) error { return new(Config).set(key, value, "") }
+
+func (c *Config) set(key, value, zone string) (err error) {
+	switch key {
+	case model.BackupLabel:
+		c.Schedule, err = cron.Parse(value, zone)
+	case ZoneLabel:
+		_, err = cron.Zone(value)
+	case TargetLabel:
+		c.Target, err = strings.ToLower(value), CheckName(value)
+	case KeepLabel:
+		c.Keep, err = parseKeep(value)
+	case ModeLabel:
+		if c.Mode = Mode(value); !slices.Contains([]Mode{Pause, Stop, Hooks, Dump}, c.Mode) {
+			err = errors.New("it must be pause, stop, hooks or dump")
+		}
+	case model.BackupDumpLabel:
+		c.Dump, err = oneCommand(value)
+	case model.BackupTestLabel:
+		c.Test, err = oneCommand(value)
+	case model.BackupBeforeLabel:
+		c.Before, err = model.ReadHooks(value)
+	case model.BackupAfterLabel:
+		c.After, err = model.ReadHooks(value)
+	}
+	switch {
+	case err == nil:
+		return nil
+	case model.HoldsHooks(key): // the value may have a password
+		return fmt.Errorf("label %s: %w", key, err)
+	default:
+		return fmt.Errorf("label %s=%.80q: %w", key, value, err)
+	}
+}
+
+func oneCommand(value string) ([]model.Hook, error) {
+	list, err := model.ReadHooks(value)
+	if len(list) > 1 {
+		return nil, errors.New("it must be one command")
+	}
+	return list, err
+}
+
+var keepPart = regexp.MustCompile(`^([1-9][0-9]{0,3})([hdwmy])$`)
+
+func parseKeep(value string) (map[string]int, error) {
+	keep := map[string]int{}
+	for part := range strings.SplitSeq(strings.ToLower(value), ",") {
+		match := keepPart.FindStringSubmatch(strings.TrimSpace(part))
+		if match == nil {
+			return nil, fmt.Errorf("%.20q is not a number of hours, days, weeks, months or years: write a list such as 24h,7d,4w,6m,2y", part)
+		}
+		period := map[string]string{"h": "hourly", "d": "daily", "w": "weekly", "m": "monthly", "y": "yearly"}[match[2]]
+		if keep[period] != 0 {
+			return nil, fmt.Errorf("it has two numbers for %s", match[2])
+		}
+		keep[period], _ = strconv.Atoi(match[1]) // the pattern has checked it
+	}
+	return keep, nil
+}

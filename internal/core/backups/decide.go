@@ -1,0 +1,164 @@
+package backups
+
+import (
+	"cmp"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/volumes"
+)
+
+const (
+	// TestInterval is the time between restore tests.
+	TestInterval = 7 * 24 * time.Hour
+	// The first retry follows a failure after firstRetry. The delay doubles up to lastRetry.
+	firstRetry = 5 * time.Minute
+	lastRetry  = 6 * time.Hour
+	// A backup is late after lateAfter, or after hungAfter while it runs. A test is late after untestedAfter.
+	lateAfter     = time.Hour
+	hungAfter     = 24 * time.Hour
+	untestedAfter = 24 * time.Hour
+	// maxAhead is how far a stored time may lie in the future before it counts as written by a wrong clock.
+	maxAhead = time.Hour
+	// maxText bounds errors and warnings, which may come from a node.
+	maxText = 1000
+)
+
+// Work is what is due for a slot.
+type Work int
+
+// The kinds of work.
+const (
+	Nothing Work = iota
+	// Enroll stores Fresh.
+	Enroll
+	Backup
+	Test
+)
+
+// Fresh returns the status of a slot that has no backups on its target yet.
+func (s Slot) Fresh(clock time.Time) *skepv1.BackupStatus {
+	return &skepv1.BackupStatus{Slot: volumes.SlotOf(s.Record), Target: s.Target.GetName(), Since: timestamppb.New(clock)}
+}
+
+// Due returns the work that is due at a wall clock time. Missed backups are made up once.
+func (s Slot) Due(clock time.Time) Work {
+	status := s.Status
+	switch {
+	case s.Err != nil:
+		return Nothing
+	case status.GetTarget() != s.Target.GetName():
+		return Enroll
+	case status.GetBackupsRequested() > status.GetLast().GetRequests():
+		return Backup
+	case status.GetTestsRequested() > status.GetLastTest().GetRequests(), status.GetGood() != nil && !s.nextTest(clock).After(clock):
+		return Test // first, or backups that follow each other without a gap would never be tested
+	case !s.NextBackup(clock).After(clock):
+		return Backup
+	default:
+		return Nothing
+	}
+}
+
+// past returns a stored time, or the zero time if a wrong clock has written it.
+func past(stamp *timestamppb.Timestamp, clock time.Time) time.Time {
+	if stamp == nil || stamp.AsTime().Sub(clock) > maxAhead {
+		return time.Time{}
+	}
+	return stamp.AsTime()
+}
+
+// after returns the first time of the schedule after a stored time.
+func (s Slot) after(stamp *timestamppb.Timestamp, clock time.Time) time.Time {
+	if at := past(stamp, clock); !at.IsZero() {
+		return s.Config.Schedule.Next(at)
+	}
+	return clock
+}
+
+func retryAt(r *skepv1.BackupResult, clock time.Time) time.Time {
+	return past(r.GetEndedAt(), clock).Add(min(firstRetry<<min(r.GetFailures()-1, 10), lastRetry))
+}
+
+// NextBackup returns when the next backup is due.
+func (s Slot) NextBackup(clock time.Time) time.Time {
+	last := s.Status.GetLast()
+	next := s.after(cmp.Or(last.GetStartedAt(), s.Status.GetSince()), clock)
+	if last.GetError() != "" && retryAt(last, clock).Before(next) {
+		return retryAt(last, clock)
+	}
+	return next
+}
+
+// nextTest returns when the next restore test is due. The first follows the first backup.
+func (s Slot) nextTest(clock time.Time) time.Time {
+	last := s.Status.GetLastTest()
+	if last.GetError() != "" {
+		return retryAt(last, clock)
+	}
+	return past(last.GetStartedAt(), clock).Add(TestInterval)
+}
+
+// LateSince returns when a backup became due that has been missing for too long, or the zero time.
+func (s Slot) LateSince(clock time.Time) time.Time {
+	if s.Err != nil || s.Status == nil {
+		return time.Time{}
+	}
+	due, limit := s.after(cmp.Or(s.Status.GetGood().GetStartedAt(), s.Status.GetSince()), clock), lateAfter
+	if s.Status.GetRunningSince() != nil {
+		limit = hungAfter
+	}
+	if clock.Sub(due) <= limit {
+		return time.Time{}
+	}
+	return due
+}
+
+// UntestedSince returns when a restore test became due that has been missing for too long, or the zero time.
+func (s Slot) UntestedSince(clock time.Time) time.Time {
+	if s.Status.GetGood() == nil || s.Status.GetLastTest().GetError() != "" {
+		return time.Time{}
+	}
+	due := s.nextTest(clock)
+	if s.Status.GetLastTest() == nil {
+		due = s.after(s.Status.GetSince(), clock)
+	}
+	if clock.Sub(due) <= untestedAfter || s.Status.GetGood().GetNumber() == 1 && clock.Sub(s.Status.GetGood().GetEndedAt().AsTime()) <= untestedAfter {
+		return time.Time{}
+	}
+	return due
+}
+
+// Follow completes the result of an attempt that follows another, which may be nil.
+func Follow(previous, r *skepv1.BackupResult) *skepv1.BackupResult {
+	cut := func(text string) string { return strings.ToValidUTF8(text[:min(len(text), maxText)], "") }
+	r.Number, r.Error, r.Warning, r.Snapshot = previous.GetNumber()+1, cut(r.GetError()), cut(r.GetWarning()), cut(r.GetSnapshot())
+	if r.GetError() != "" {
+		r.Failures = previous.GetFailures() + 1
+	}
+	return r
+}
+
+// Finish records the result of a backup or a test in a status. began is the status that it began with.
+func Finish(status, began *skepv1.BackupStatus, work Work, r *skepv1.BackupResult) {
+	last, good := &status.LastTest, &status.GoodTest
+	if r.Requests = began.GetTestsRequested(); work == Backup {
+		last, good, status.RunningSince, r.Requests = &status.Last, &status.Good, nil, began.GetBackupsRequested()
+		status.AcceptSize = status.GetAcceptSize() && !began.GetAcceptSize()
+	}
+	if *last = Follow(*last, r); r.GetError() == "" {
+		*good = r
+	}
+}
+
+// SwarmCopyDue reports whether the swarm's own backup is to be copied to a target.
+func SwarmCopyDue(t *skepv1.BackupTarget, clock time.Time) bool {
+	last := t.GetSwarmCopy()
+	if last.GetError() != "" {
+		return t.GetSwarm() && !retryAt(last, clock).After(clock)
+	}
+	return t.GetSwarm() && !past(last.GetStartedAt(), clock).Add(24*time.Hour).After(clock)
+}

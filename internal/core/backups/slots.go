@@ -1,0 +1,76 @@
+package backups
+
+import (
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/transfers"
+	"github.com/skep-dev/skep/internal/core/volumes"
+)
+
+// Volumes returns the recorded volumes of a slot that its service still mounts.
+func Volumes(s Slot) []*skepv1.LocalVolume {
+	return slices.DeleteFunc(slices.Clone(s.Record.GetCurrent().GetVolumes()), func(v *skepv1.LocalVolume) bool {
+		return !slices.ContainsFunc(s.Service.GetSpec().GetTask().GetContainer().GetMounts(), func(m *api.Mount) bool {
+			return model.IsLocalVolume(m) && m.GetSource() == v.GetSource()
+		})
+	})
+}
+
+// ScaledDown reports whether a slot is not meant to have a task.
+func ScaledDown(s *store.Snapshot, slot Slot) bool {
+	return slot.Record.GetSlot() > slot.Service.GetSpec().GetReplicated().GetReplicas() && len(volumes.Wanted(s, slot.Record)) == 0
+}
+
+func holdReason(slot volumes.Slot) string {
+	return "stopped for the backup of " + volumes.SlotName(slot)
+}
+
+// Hold stops the tasks of a slot for its backup, and those of the slots that share its volumes.
+func Hold(tx *store.Tx, random io.Reader, of *skepv1.SlotVolumes) error {
+	for _, record := range volumes.List(tx.Snapshot(), "") {
+		c := record.GetCurrent()
+		if c.GetNodeId() != of.GetCurrent().GetNodeId() ||
+			!slices.ContainsFunc(of.GetCurrent().GetVolumes(), func(v *skepv1.LocalVolume) bool { return volumes.Has(c, v.GetName()) }) {
+			continue
+		}
+		if err := transfers.CheckIdle(tx.Snapshot(), record); err != nil {
+			return model.Wrap(model.Unavailable, err, "stop the tasks")
+		}
+		if model.IsJob(volumes.Service(tx.Snapshot(), record).GetSpec()) && len(volumes.Wanted(tx.Snapshot(), record)) > 0 {
+			return model.Errorf(model.Precondition, "the job %s writes to the volumes, and is not stopped for a backup", record.GetService())
+		}
+		if err := volumes.Hold(tx, random, record, holdReason(of)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Resume ends the holds of a slot's backup, if there are any.
+func Resume(tx *store.Tx, random io.Reader, of volumes.Slot) error {
+	for _, record := range volumes.List(tx.Snapshot(), "") {
+		if record.GetHeld() == holdReason(of) {
+			if err := volumes.Unhold(tx, random, record); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// WithoutOutput cuts an error before it quotes the output of a command.
+func WithoutOutput(text string) string {
+	const mark = " exited with status "
+	before, after, found := strings.Cut(text, mark)
+	if !found {
+		return text
+	}
+	code, _, _ := strings.Cut(after, ":")
+	return before + mark + code
+}

@@ -1,0 +1,85 @@
+package backups
+
+import (
+	"io"
+	"strconv"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/volumes"
+)
+
+func statuses() store.Collection[*skepv1.BackupStatus] {
+	return store.Collection[*skepv1.BackupStatus]{Kind: model.BackupKind, Description: "the last backups and restore tests of a slot"}
+}
+
+func key(slot volumes.Slot) string {
+	return slot.GetService() + "/" + strconv.FormatUint(slot.GetSlot(), 10)
+}
+
+// Status returns the status of a slot, nil if it has none. The caller owns it.
+func Status(s *store.Snapshot, slot volumes.Slot) *skepv1.BackupStatus {
+	return statuses().Get(s, key(slot))
+}
+
+// List returns the status of each slot that has one.
+func List(s *store.Snapshot) []*skepv1.BackupStatus { return statuses().List(s, "") }
+
+// Put stores a status.
+func Put(tx *store.Tx, random io.Reader, status *skepv1.BackupStatus) error {
+	return statuses().Put(tx, random, key(status.GetSlot()), status)
+}
+
+// Remove deletes the status of a slot, if it has one.
+func Remove(tx *store.Tx, slot volumes.Slot) error {
+	if r := statuses().Resource(tx.Snapshot(), key(slot)); r != nil {
+		return tx.Remove(model.Resources, r.GetId())
+	}
+	return nil
+}
+
+// Labeled reports whether a service, which may be nil, asks for backups.
+func Labeled(service *api.Service) bool {
+	return service.GetSpec().GetAnnotations().GetLabels()[model.BackupLabel] != ""
+}
+
+// Concerns reports whether an event changes a status, a target, or a service with backups.
+func Concerns(e model.Event) bool {
+	old, _ := e.Old.(*api.Service)
+	updated, _ := e.New.(*api.Service)
+	return Labeled(old) || Labeled(updated) || statuses().Concerns(e) || targets().Concerns(e)
+}
+
+// Slot is a slot whose service asks for backups, and that has data.
+type Slot struct {
+	Service *api.Service
+	Record  *skepv1.SlotVolumes
+	// Status is nil until the leader has stored one.
+	Status *skepv1.BackupStatus
+	Config Config
+	Target *skepv1.BackupTarget
+	// Err is why Config or Target is not set.
+	Err error
+}
+
+// Slots returns the slots of a service that are backed up.
+func Slots(s *store.Snapshot, service *api.Service) []Slot {
+	if !Labeled(service) {
+		return nil
+	}
+	config, invalid := ParseConfig(Labels(service.GetSpec().GetAnnotations().GetLabels()))
+	var list []Slot
+	for _, record := range volumes.List(s, model.NameOf(service)) {
+		slot := Slot{Service: service, Record: record, Status: Status(s, record), Config: config, Err: invalid}
+		if len(Volumes(slot)) == 0 {
+			continue
+		}
+		if invalid == nil {
+			slot.Target, slot.Err = TargetOf(s, service, slot.Status)
+		}
+		list = append(list, slot)
+	}
+	return list
+}

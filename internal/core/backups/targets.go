@@ -1,0 +1,154 @@
+package backups
+
+import (
+	"crypto/hmac"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"io"
+	"net/url"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/volumes"
+)
+
+// The repositories of a target, besides those of slots.
+const (
+	// MarkerPath is an empty repository. It shows that a directory is mounted, and that the recovery key is the right one.
+	MarkerPath = "skep-target"
+	// SwarmPath holds the swarm's own backups.
+	SwarmPath = "swarm"
+)
+
+// PathOf returns the path of a slot's repository below its target.
+func PathOf(slot volumes.Slot) string { return "volumes/" + strings.ToLower(volumes.SlotName(slot)) }
+
+// Password derives the password of the repository with a path.
+func Password(recoveryKey, path string) string {
+	mac := hmac.New(sha256.New, []byte(recoveryKey))
+	_, _ = mac.Write([]byte(path)) // a hash does not fail
+	return hex.EncodeToString(mac.Sum(nil))
+}
+
+func targets() store.Collection[*skepv1.BackupTarget] {
+	return store.Collection[*skepv1.BackupTarget]{Kind: model.BackupTargetKind, Description: "where backups of volumes are stored"}
+}
+
+// Targets returns all targets by name, with their keys, whatever the snapshot's scope.
+func Targets(s *store.Snapshot) []*skepv1.BackupTarget { return targets().List(s.Whole(), "") }
+
+// Target returns the target with a name, or the only one for "".
+func Target(s *store.Snapshot, name string) (*skepv1.BackupTarget, error) {
+	all := Targets(s)
+	var names []string
+	for _, t := range all {
+		if strings.EqualFold(t.GetName(), name) || name == "" && len(all) == 1 {
+			return t, nil
+		}
+		names = append(names, t.GetName())
+	}
+	switch {
+	case len(all) == 0:
+		return nil, model.Errorf(model.NotFound, "the swarm has no backup target: an admin adds one with `skep volume target add`")
+	case name == "":
+		return nil, model.Errorf(model.Invalid, "the swarm has several backup targets: name one of %s", strings.Join(names, ", "))
+	default:
+		return nil, model.Errorf(model.NotFound, "backup target %q not found: the swarm has %s", name, strings.Join(names, ", "))
+	}
+}
+
+// PutTarget stores a target.
+func PutTarget(tx *store.Tx, random io.Reader, t *skepv1.BackupTarget) error {
+	return targets().Put(tx, random, t.GetName(), t)
+}
+
+// RemoveTarget deletes a stored target.
+func RemoveTarget(tx *store.Tx, t *skepv1.BackupTarget) error {
+	return tx.Remove(model.Resources, targets().Resource(tx.Snapshot(), t.GetName()).GetId())
+}
+
+// TargetOf returns the target of a slot's backups. A slot whose labels name none keeps the one that it began with.
+func TargetOf(s *store.Snapshot, service *api.Service, status *skepv1.BackupStatus) (*skepv1.BackupTarget, error) {
+	name := service.GetSpec().GetAnnotations().GetLabels()[TargetLabel]
+	if t, err := Target(s, status.GetTarget()); name == "" && err == nil {
+		return t, nil
+	}
+	return Target(s, name)
+}
+
+var validName = regexp.MustCompile(`^[a-zA-Z0-9][a-zA-Z0-9_-]{0,62}$`)
+
+// CheckName checks the name of a target.
+func CheckName(name string) error {
+	if !validName.MatchString(name) {
+		return errors.New("the name of a backup target has up to 63 letters, digits, - and _")
+	}
+	return nil
+}
+
+// IsDirectory reports whether a location is a directory of the nodes.
+func IsDirectory(location string) bool { return strings.HasPrefix(location, "/") }
+
+// ParseLocation returns the normal form of a target's location.
+func ParseLocation(text string) (string, error) {
+	if len(text) > 1000 || strings.ContainsFunc(text, func(r rune) bool { return r < ' ' }) {
+		return "", errors.New("the location is too long, or has control characters")
+	}
+	if IsDirectory(text) && path.Clean(text) != "/" {
+		return path.Clean(text), nil
+	}
+	rest, ok := strings.CutPrefix(text, "s3:")
+	if !strings.Contains(rest, "://") {
+		rest = "https://" + rest
+	}
+	u, err := url.Parse(rest)
+	switch {
+	case err == nil && u.User != nil:
+		return "", errors.New("the location must not hold credentials: put them into a secret")
+	case !ok || err != nil || !slices.Contains([]string{"http", "https"}, u.Scheme) || u.Host == "" || strings.Trim(u.Path, "/") == "" ||
+		u.RawQuery+u.Fragment != "":
+		return "", errors.New("the location must be s3:https://HOST/BUCKET[/PREFIX], or the absolute path of a directory that the nodes mount")
+	}
+	return "s3:" + strings.TrimRight(rest, "/"), nil
+}
+
+var credentialName = regexp.MustCompile(`^AWS_[A-Z0-9_]+$`)
+
+// ParseCredentials reads lines of NAME=VALUE, as in an environment file or in one profile of AWS's credentials file. Its
+// errors do not quote the text.
+func ParseCredentials(text string) ([]string, error) {
+	var list []string
+	seen, number := map[string]bool{}, 0
+	for line := range strings.Lines(text) {
+		number++
+		if line = strings.TrimSpace(line); line == "" || strings.ContainsAny(line[:1], "#;[") {
+			continue
+		}
+		name, value, ok := strings.Cut(strings.TrimPrefix(line, "export "), "=")
+		name, value = strings.ToUpper(strings.TrimSpace(name)), strings.TrimSpace(value)
+		if name == "REGION" {
+			name = "AWS_DEFAULT_REGION"
+		}
+		if len(value) >= 2 && value[0] == value[len(value)-1] && strings.ContainsAny(value[:1], `"'`) {
+			value = value[1 : len(value)-1]
+		}
+		switch {
+		case !ok || !credentialName.MatchString(name) || strings.ContainsRune(value, 0):
+			return nil, model.Errorf(model.Invalid, "line %d is not of the form AWS_NAME=VALUE", number)
+		case seen[name]:
+			return nil, model.Errorf(model.Invalid, "line %d sets %s a second time", number, name)
+		}
+		list, seen[name] = append(list, name+"="+value), value != ""
+	}
+	if !seen["AWS_ACCESS_KEY_ID"] || !seen["AWS_SECRET_ACCESS_KEY"] {
+		return nil, model.Errorf(model.Invalid, "it needs the lines AWS_ACCESS_KEY_ID=… and AWS_SECRET_ACCESS_KEY=…")
+	}
+	return list, nil
+}

@@ -1,0 +1,174 @@
+package transfers
+
+import (
+	"io"
+	"slices"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/volumes"
+)
+
+// New returns a transfer for a slot, from the node that its record names. The caller adds the volumes of a restore or a
+// revert, calls Gather and chooses the target.
+func New(s *store.Snapshot, kind skepv1.VolumeTransfer_Kind, slot volumes.Slot) (*skepv1.VolumeTransfer, error) {
+	c, name := volumes.Find(s, slot.GetService(), slot.GetSlot()).GetCurrent(), volumes.SlotName(slot)
+	t := &skepv1.VolumeTransfer{Kind: kind, Slots: []*skepv1.Slot{volumes.SlotOf(slot)}, FromNodeId: c.GetNodeId(), From: c.GetHostname()}
+	from := s.Node(c.GetNodeId())
+	down := from.GetStatus().GetState() == api.NodeStatus_DOWN
+	switch {
+	case kind == skepv1.VolumeTransfer_MOVE && c == nil:
+		return t, model.Errorf(model.Precondition, "%s was released, and has no data to move", name)
+	case kind == skepv1.VolumeTransfer_MOVE && (from == nil || down):
+		return t, model.Errorf(model.Precondition, "the data of %s is on node %s, which is down or not in the swarm: "+
+			"bring it back, or restore a backup with `skep volume restore %[1]s`", name, c.GetHostname())
+	case from == nil:
+		t.FromLost = c != nil
+		return t, nil
+	case down:
+		t.FromLost = true
+		return t, nil
+	}
+	return t, CheckNode(from)
+}
+
+// NewRevert returns a transfer to the copy that the last move or restore of a slot has replaced.
+func NewRevert(s *store.Snapshot, slot volumes.Slot) (*skepv1.VolumeTransfer, error) {
+	var earlier *skepv1.VolumeTransfer
+	for _, t := range List(s.Whole()) {
+		if Involves(t, slot) && Retains(s, t) {
+			earlier = t
+		}
+	}
+	if earlier == nil {
+		return nil, model.Errorf(model.NotFound, "%s has no earlier copy: a move or a restore keeps one for a day, on a node of the swarm",
+			volumes.SlotName(slot))
+	}
+	if earlier.GetCleanup() {
+		return nil, model.Errorf(model.Precondition, "node %s has not confirmed the end of the %s yet: try again when it is reachable",
+			earlier.GetFrom(), Title(earlier))
+	}
+	t, err := New(s, skepv1.VolumeTransfer_REVERT, slot)
+	t.Reverts, t.ToNodeId, t.To = earlier.GetId(), earlier.GetFromNodeId(), earlier.GetFrom()
+	for _, v := range earlier.GetVolumes() {
+		t.Volumes = append(t.Volumes, &skepv1.TransferredVolume{Name: v.GetName(), Labels: v.GetLabels()})
+	}
+	return t, err
+}
+
+// Retains reports whether a node of the swarm still has the copy that a transfer replaced.
+func Retains(s *store.Snapshot, t *skepv1.VolumeTransfer) bool {
+	return t.GetStep() == skepv1.VolumeTransfer_DONE && HasSource(t) && s.Node(t.GetFromNodeId()) != nil &&
+		!slices.ContainsFunc(t.GetVolumes(), func(v *skepv1.TransferredVolume) bool { return v.GetOldId() == "" })
+}
+
+// CheckStart returns why a complete transfer may not begin.
+func CheckStart(s *store.Snapshot, t *skepv1.VolumeTransfer) error {
+	for _, slot := range t.GetSlots() {
+		if err := CheckIdle(s, slot); err != nil {
+			return err
+		}
+		if t.GetFromLost() && mayRunOn(s.Whole(), slot, t.GetFromNodeId()) {
+			return model.Errorf(model.Precondition, "node %s is down, and %s may still run there: bring the node back, "+
+				"or make sure that it is off and run `docker node rm --force %[1]s`", t.GetFrom(), volumes.SlotName(slot))
+		}
+	}
+	if why := Check(s, t); why != "" {
+		return model.Errorf(model.Precondition, "%s", why)
+	}
+	return nil
+}
+
+// CheckIdle returns an error while a transfer or a backup holds a slot, or is going to.
+func CheckIdle(s *store.Snapshot, slot volumes.Slot) error {
+	if other := Active(s, slot); other != nil {
+		return model.Errorf(model.Precondition, "the %s is in progress: wait for it, or run `skep volume cancel %s`",
+			Title(other), volumes.SlotName(slot))
+	}
+	if record := Record(s.Whole(), slot); record.GetHeld() != "" && record.GetCurrent() != nil {
+		return model.Errorf(model.Precondition, "%s is %s: try again afterwards", volumes.SlotName(slot), record.GetHeld())
+	}
+	return nil
+}
+
+// mayRunOn reports whether a slot has a task on a down node that is not known to have stopped.
+func mayRunOn(s *store.Snapshot, slot volumes.Slot, nodeID string) bool {
+	n := s.Node(nodeID)
+	return n != nil && slices.ContainsFunc(volumes.Tasks(s, slot), func(t *api.Task) bool {
+		fenced := model.FencedTask(t) && model.LeasesExpired(n)
+		return t.GetNodeId() == nodeID && !fenced && (model.HoldsResources(t) || t.GetStatus().GetState() == api.TaskState_ORPHANED)
+	})
+}
+
+// Begin stores a new transfer, in place of the failed ones of its slots. Slots without a usable copy are held at once, so
+// that they do not start on an empty one.
+func Begin(tx *store.Tx, random io.Reader, t *skepv1.VolumeTransfer) error {
+	if err := CheckStart(tx.Snapshot(), t); err != nil {
+		return err
+	}
+	if err := replaceFailed(tx, t); err != nil {
+		return err
+	}
+	if !HasSource(t) {
+		if err := hold(tx, random, t); err != nil {
+			return err
+		}
+	}
+	return Put(tx, random, t)
+}
+
+// Refuse records why the move of a drain could not begin, unless that is recorded already.
+func Refuse(tx *store.Tx, random io.Reader, t *skepv1.VolumeTransfer, why string) error {
+	if last := Last(List(tx.Snapshot()), t.GetSlots()[0]); last != nil && (!Ended(last) || last.GetDrain() && last.GetError() == why) {
+		return nil
+	}
+	t.Step, t.Error, t.Slots, t.EndedAt = skepv1.VolumeTransfer_FAILED, why, t.GetSlots()[:1], timestamppb.New(tx.Now())
+	if err := replaceFailed(tx, t); err != nil {
+		return err
+	}
+	return Put(tx, random, t)
+}
+
+// replaceFailed removes the failures that a new transfer outdates, and dates it after all others whatever the clock says.
+func replaceFailed(tx *store.Tx, t *skepv1.VolumeTransfer) error {
+	started := tx.Now()
+	for _, other := range List(tx.Snapshot()) {
+		if at := other.GetStartedAt().AsTime(); !at.Before(started) {
+			started = at.Add(1)
+		}
+		if len(t.GetSlots()) > 0 && Involves(other, t.GetSlots()[0]) && other.GetStep() == skepv1.VolumeTransfer_FAILED && !other.GetCleanup() {
+			if err := Remove(tx, other); err != nil {
+				return err
+			}
+		}
+	}
+	t.StartedAt = timestamppb.New(started)
+	return nil
+}
+
+// CheckAssignment returns why a user may not simply declare that the data of a slot is on a node.
+func CheckAssignment(s *store.Snapshot, record *skepv1.SlotVolumes, n *api.Node) error {
+	if err := CheckIdle(s, record); err != nil {
+		return err
+	}
+	for _, t := range List(s.Whole()) {
+		if Involves(t, record) && Retains(s, t) && t.GetFromNodeId() == n.GetId() && record.GetCurrent().GetNodeId() != n.GetId() {
+			return model.Errorf(model.Precondition, "the %s has hidden the copy on node %s, so a task would start empty there: "+
+				"return to it with `skep volume revert %s`", Title(t), t.GetFrom(), volumes.SlotName(record))
+		}
+	}
+	return nil
+}
+
+// CheckRelease returns why a user may not give up the data of a slot now.
+func CheckRelease(s *store.Snapshot, record *skepv1.SlotVolumes) error {
+	if t := Active(s, record); t.GetStep() == skepv1.VolumeTransfer_UNDOING {
+		return model.Errorf(model.Precondition, "the %s is %s: bring that node back, or remove it with `docker node rm --force %s`",
+			Title(t), State(t), t.GetFrom())
+	}
+	return CheckIdle(s, record)
+}

@@ -1,0 +1,124 @@
+package transfers
+
+import (
+	"slices"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/lifecycle"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/volumes"
+)
+
+// Gather sets the slots of a transfer to those that use its volumes on the source node, after the first. For a move, it
+// also adds the other volumes of those slots. It returns why they cannot all take part.
+func Gather(s *store.Snapshot, t *skepv1.VolumeTransfer) error {
+	s = s.Whole()
+	if t.GetFromNodeId() == "" {
+		return nil
+	}
+	there := slices.DeleteFunc(volumes.List(s, ""), func(r *skepv1.SlotVolumes) bool { return r.GetCurrent().GetNodeId() != t.GetFromNodeId() })
+	var members []*skepv1.SlotVolumes
+	t.Slots = t.GetSlots()[:1]
+	for grown := true; grown; {
+		grown = false
+		for _, r := range there {
+			shares := slices.ContainsFunc(Names(t), func(name string) bool { return volumes.Has(r.GetCurrent(), name) })
+			if slices.Contains(members, r) || !shares && !Involves(t, r) {
+				continue
+			}
+			members, grown = append(members, r), true
+			if !Involves(t, r) {
+				t.Slots = append(t.Slots, volumes.SlotOf(r))
+			}
+			if err := addVolumes(t, r); err != nil {
+				return err
+			}
+		}
+	}
+	for _, r := range members {
+		if err := checkMember(s, t, r); err != nil {
+			return err
+		}
+	}
+	return checkOutsiders(s, t)
+}
+
+func addVolumes(t *skepv1.VolumeTransfer, r *skepv1.SlotVolumes) error {
+	for _, v := range r.GetCurrent().GetVolumes() {
+		switch {
+		case slices.Contains(Names(t), v.GetName()):
+		case t.GetKind() == skepv1.VolumeTransfer_MOVE:
+			t.Volumes = append(t.Volumes, &skepv1.TransferredVolume{Name: v.GetName(), OldId: v.GetId()})
+		case t.GetToNodeId() != t.GetFromNodeId():
+			return model.Errorf(model.Precondition, "%s also uses volume %s on node %s, which would stay behind: "+
+				"choose that node, or give the volume up with `skep volume release %[1]s`", volumes.SlotName(r), v.GetName(), t.GetFrom())
+		}
+	}
+	return nil
+}
+
+// checkMember returns why a slot cannot follow the volumes of a transfer to another node.
+func checkMember(s *store.Snapshot, t *skepv1.VolumeTransfer, r *skepv1.SlotVolumes) error {
+	spec, slot := volumes.Service(s, r).GetSpec(), volumes.SlotName(r)
+	switch {
+	case t.GetKind() != skepv1.VolumeTransfer_MOVE:
+		return nil
+	case r.GetCurrent().GetLost():
+		return model.Errorf(model.Precondition, "the volumes of %s were deleted or replaced on node %s: `skep explain %s` says what to do",
+			slot, t.GetFrom(), r.GetService())
+	case t.GetDrain() && spec.GetReplicated() != nil && !model.MovesData(spec.GetAnnotations()) && len(volumes.Wanted(s, r)) > 0:
+		return model.Errorf(model.Precondition, "%s shares the volumes, and does not have the label %s: add it, or run `skep volume move %[1]s`",
+			slot, model.MoveDataLabel)
+	}
+	task := &api.Task{Spec: spec.GetTask(), ServiceAnnotations: spec.GetAnnotations(), Slot: r.GetSlot(), ServiceId: r.GetServiceId()}
+	here, there := expand(task, s.Node(t.GetFromNodeId())), expand(task, s.Node(t.GetToNodeId()))
+	for i, m := range here {
+		writable := model.Clone(m)
+		writable.Readonly = false
+		switch {
+		case m.GetType() == api.Mount_BIND && !m.GetReadonly() && r.GetStay():
+			return model.Errorf(model.Precondition, "%s writes to the directory %s of node %s, and bind mounts cannot move: use a volume",
+				slot, m.GetSource(), t.GetFrom())
+		case !model.IsLocalVolume(writable):
+		case t.GetToNodeId() != "" && i < len(there) && there[i].GetSource() != m.GetSource():
+			return model.Errorf(model.Precondition, "%s would look for volume %s on node %s, not %s: take the node out of the name's template",
+				slot, there[i].GetSource(), t.GetTo(), m.GetSource())
+		case m.GetReadonly() && !slices.Contains(Names(t), m.GetSource()):
+			return model.Errorf(model.Precondition, "%s also mounts volume %s, read-only, and would find that empty on another node: "+
+				"mount it writable, so that it moves too", slot, m.GetSource())
+		}
+	}
+	return nil
+}
+
+// expand returns the mounts of a task as a node, which may be nil, sees them.
+func expand(t *api.Task, n *api.Node) []*api.Mount {
+	if t.GetSpec().GetContainer() == nil {
+		return nil
+	}
+	spec, _ := lifecycle.Expand(t, volumes.TemplateNode(n)) // its node rejects a task that does not expand
+	return spec.GetMounts()
+}
+
+// checkOutsiders returns an error if a task that has no volume record mounts the old copy.
+func checkOutsiders(s *store.Snapshot, t *skepv1.VolumeTransfer) error {
+	if !HasSource(t) {
+		return nil
+	}
+	for task := range s.TasksByNode(t.GetFromNodeId()) {
+		slot := &skepv1.Slot{Service: task.GetServiceAnnotations().GetName(), Slot: task.GetSlot()}
+		if task.GetDesiredState() > api.TaskState_COMPLETE || !model.HoldsResources(task) || Involves(t, slot) ||
+			model.IsJob(s.Service(task.GetServiceId()).GetSpec()) {
+			continue
+		}
+		for _, m := range expand(task, s.Node(t.GetFromNodeId())) {
+			if m.GetType() == api.Mount_VOLUME && slices.Contains(Names(t), m.GetSource()) {
+				return model.Errorf(model.Precondition, "task %s also mounts volume %s, and cannot follow it, because it is global, mounts it "+
+					"read-only or has not started yet: stop that service first", model.SlotName(task), m.GetSource())
+			}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,97 @@
+package transfers
+
+import (
+	"slices"
+	"time"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/orch"
+	"github.com/skep-dev/skep/internal/core/sched"
+	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/volumes"
+)
+
+// standIn returns a task like the next one of a slot on the target node, nil if its service is gone or a one-off command.
+func standIn(s *store.Snapshot, t *skepv1.VolumeTransfer, slot *skepv1.Slot) *api.Task {
+	service := volumes.Service(s, slot)
+	if service == nil || model.OneOffOf(service.GetSpec().GetAnnotations()) != "" {
+		return nil
+	}
+	task := orch.NewTask(service, s.Cluster(), slot.GetSlot(), t.GetToNodeId(), api.TaskState_RUNNING,
+		t.GetId()+"/"+volumes.SlotName(slot), time.Time{})
+	task.Status.State = api.TaskState_ASSIGNED
+	if wanted := volumes.Wanted(s, slot); len(wanted) > 0 {
+		task.Networks, task.Endpoint = wanted[0].GetNetworks(), wanted[0].GetEndpoint()
+	}
+	return task
+}
+
+// Arriving returns stand-ins for the tasks that will start on the target node of a transfer and are not there already.
+func Arriving(s *store.Snapshot, t *skepv1.VolumeTransfer) []*api.Task {
+	var list []*api.Task
+	for _, slot := range t.GetSlots() {
+		replicas := volumes.Service(s, slot).GetSpec().GetReplicated().GetReplicas()
+		if t.GetFromNodeId() != t.GetToNodeId() && replicas > 0 && (slot.GetSlot() <= replicas || len(volumes.Wanted(s, slot)) > 0) {
+			list = append(list, standIn(s, t, slot))
+		}
+	}
+	return list
+}
+
+// Reservations returns the arriving tasks of all transfers in progress, but for the one with the ID except.
+func Reservations(s *store.Snapshot, except string) []*api.Task {
+	var list []*api.Task
+	for _, t := range List(s.Whole()) {
+		if Proceeding(t) && t.GetId() != except {
+			list = append(list, Arriving(s.Whole(), t)...)
+		}
+	}
+	return list
+}
+
+// Supports reports whether a node runs a version of Skep that transfers and backs up volumes.
+func Supports(n *api.Node) bool { return model.LevelOf(n.GetDescription()) >= model.LevelStorage }
+
+// CheckNode returns why a node cannot take part in a transfer or a backup now.
+func CheckNode(n *api.Node) error {
+	switch {
+	case !Supports(n):
+		return model.Errorf(model.Precondition, "node %s runs Docker Engine or a version of Skep before %s, which cannot copy volumes",
+			model.NodeName(n), model.SinceVersion(model.LevelStorage))
+	case n.GetStatus().GetState() != api.NodeStatus_READY:
+		return model.Errorf(model.Unavailable, "node %s is not reachable", model.NodeName(n))
+	}
+	return nil
+}
+
+// Place returns a node that accepts the tasks of all slots of a transfer: its target node if it has one, and otherwise the
+// least loaded one that is not in avoid. scheduler is changed.
+func Place(s *store.Snapshot, scheduler *sched.State, t *skepv1.VolumeTransfer, avoid []string) (*api.Node, error) {
+	s = s.Whole()
+	if to := s.Node(t.GetToNodeId()); to != nil && (len(t.GetSlots()) == 0 || t.GetToNodeId() == t.GetFromNodeId()) {
+		return to, nil
+	}
+	var tasks []*api.Task
+	for _, slot := range t.GetSlots() {
+		if task := standIn(s, t, slot); task != nil {
+			tasks = append(tasks, task)
+		}
+	}
+	scheduler.Reserve(Reservations(s, t.GetId()))
+	id, why := scheduler.Together(tasks, func(id string) bool {
+		if t.GetToNodeId() != "" {
+			return id == t.GetToNodeId()
+		}
+		return id != t.GetFromNodeId() && Supports(s.Node(id)) && !slices.Contains(avoid, id)
+	})
+	switch {
+	case id != "":
+		return s.Node(id), nil
+	case t.GetToNodeId() != "":
+		return nil, model.Errorf(model.Precondition, "node %s does not accept the tasks: %s", t.GetTo(), why)
+	default:
+		return nil, model.Errorf(model.Precondition, "the tasks have nowhere to go: %s", why)
+	}
+}

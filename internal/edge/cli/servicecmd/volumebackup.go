@@ -1,0 +1,132 @@
+package servicecmd
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/skep-dev/skep/api/skepv1"
+	skepclient "github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/core/volumes"
+	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
+)
+
+// backupTime is how the times of backups are shown, in the local time zone.
+const backupTime = "2006-01-02 15:04:05"
+
+func volumeBackupCommand(a *cmdutil.App) *cobra.Command {
+	req := new(skepv1.RequestBackupRequest)
+	c := requestCommand(a, req, &cobra.Command{
+		Use:   "backup VOLUME",
+		Short: "Back up a volume now",
+		Long: `Back up a volume now, with the other volumes of its replica, and wait for the result. The service needs
+the label skep.backup, whose settings apply.`,
+		Example: `  skep volume backup shop_data`,
+	})
+	c.Flags().BoolVar(&req.AcceptSize, "accept-size", false, "let expired backups be deleted although this one is much smaller")
+	return c
+}
+
+func volumeTestCommand(a *cmdutil.App) *cobra.Command {
+	return requestCommand(a, &skepv1.RequestBackupRequest{Test: true}, &cobra.Command{
+		Use:   "test VOLUME",
+		Short: "Test the last backup of a volume now",
+		Long: `Restore the last backup of a volume to scratch space on its node, verify it, and run the command in the
+label skep.backup.test on it. The volume is not changed. The swarm does this by itself once a week.`,
+		Example: `  skep volume test shop_data`,
+	})
+}
+
+// requestCommand completes a command that asks for a backup or a test, and waits for it.
+func requestCommand(a *cmdutil.App, req *skepv1.RequestBackupRequest, c *cobra.Command) *cobra.Command {
+	detach := c.Flags().BoolP("detach", "d", false, "do not wait for the result")
+	c.Args = cmdutil.Args(1, 1)
+	c.RunE = func(c *cobra.Command, given []string) error {
+		req.Name = given[0]
+		asked, err := cmdutil.Call(c.Context(), a, cmdutil.With((*skepclient.Client).RequestBackup, req))
+		if err != nil {
+			return err
+		}
+		what := "backup of " + volumes.SlotName(asked.GetSlot())
+		if req.GetTest() {
+			what = "restore test of " + volumes.SlotName(asked.GetSlot())
+		}
+		if a.Infof("requested a %s, with target %s", what, asked.GetTarget()); *detach {
+			return a.PrintResponse(asked, nil)
+		}
+		result, err := awaitResult(c.Context(), a, asked, req.GetTest())
+		if err != nil {
+			return fmt.Errorf("wait for the %s, which goes on: %w", what, err)
+		}
+		if err := a.PrintResponse(result, nil); err != nil || result.GetError() != "" {
+			return cmp.Or(err, fmt.Errorf("the %s failed: %s", what, result.GetError()))
+		}
+		a.Infof("the %s succeeded: backup %.8s, %s", what, result.GetSnapshot(), byteSize(int64(result.GetBytes())))
+		if result.GetWarning() != "" {
+			a.Infof("warning: %s", result.GetWarning())
+		}
+		return nil
+	}
+	return c
+}
+
+// awaitResult returns the result of the first attempt that began after a request.
+func awaitResult(ctx context.Context, a *cmdutil.App, asked *skepv1.BackupStatus, test bool) (result *skepv1.BackupResult, err error) {
+	err = poll(ctx, a, (*skepclient.Client).ListBackupStatus, func(list *skepv1.ListBackupStatusResponse) bool {
+		i := slices.IndexFunc(list.GetSlots(), func(s *skepv1.BackupStatus) bool {
+			return volumes.SlotName(s.GetSlot()) == volumes.SlotName(asked.GetSlot()) && s.GetTarget() == asked.GetTarget()
+		})
+		if i < 0 {
+			result = &skepv1.BackupResult{Error: "it is no longer backed up to that target"}
+			return true
+		}
+		if result = list.GetSlots()[i].GetLastTest(); test {
+			return result.GetRequests() >= asked.GetTestsRequested()
+		}
+		result = list.GetSlots()[i].GetLast()
+		return result.GetRequests() >= asked.GetBackupsRequested()
+	})
+	return result, err
+}
+
+func volumeBackupsCommand(a *cmdutil.App) *cobra.Command {
+	selector := new(skepv1.BackupSelector)
+	c := &cobra.Command{
+		Use:   "backups VOLUME",
+		Short: "List the backups of a volume",
+		Long: `List the backups of a volume, as its target has them. For a service that this swarm does not know, as
+after the loss of another, name it as SERVICE or SERVICE.SLOT.`,
+		Example: `  skep volume backups shop_data
+  skep volume backups shop_db --from offsite`,
+		Args: cmdutil.Args(1, 1),
+		RunE: func(c *cobra.Command, given []string) error {
+			selector.Name = given[0]
+			return cmdutil.Show(c.Context(), a, cmdutil.With((*skepclient.Client).ListVolumeBackups, selector),
+				func(r *skepv1.ListVolumeBackupsResponse) error {
+					var rows [][]string
+					for _, b := range r.GetBackups() {
+						rows = append(rows, []string{
+							fmt.Sprintf("%.8s", b.GetSnapshot()), b.GetTime().AsTime().Local().Format(backupTime), b.GetMode(),
+							cmdutil.OrDash(strings.Join(b.GetVolumes(), ", ")), byteSize(int64(b.GetBytes())),
+							map[bool]string{true: "yes", false: "-"}[b.GetTested()],
+						})
+					}
+					if len(rows) == 0 {
+						a.Infof("Target %s has no backups of the replica %s.", r.GetTarget(), volumes.SlotName(r.GetSlot()))
+						return nil
+					}
+					return a.Table([]string{"BACKUP", "TIME", "MODE", "VOLUMES", "SIZE", "TESTED"}, rows)
+				})
+		},
+	}
+	addTargetFlag(c, selector)
+	return c
+}
+
+func addTargetFlag(c *cobra.Command, selector *skepv1.BackupSelector) {
+	c.Flags().StringVar(&selector.Target, "from", "", "the backup target (default: that of the service, or the only one)")
+}

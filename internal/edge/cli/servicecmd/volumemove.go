@@ -1,0 +1,215 @@
+package servicecmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	units "github.com/docker/go-units"
+	"github.com/spf13/cobra"
+
+	"github.com/skep-dev/skep/api/skepv1"
+	skepclient "github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/core/transfers"
+	"github.com/skep-dev/skep/internal/core/volumes"
+	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
+	"github.com/skep-dev/skep/internal/edge/deploy"
+	"github.com/skep-dev/skep/internal/platform/backoff"
+)
+
+const (
+	// pollInterval is how often the progress of a transfer or a backup is asked for.
+	pollInterval = 300 * time.Millisecond
+	// managerTimeout is how long the managers may fail to answer that.
+	managerTimeout = 2 * time.Minute
+	// startTimeout is how long a command waits for the tasks to be ready on the new copy.
+	startTimeout = 2 * time.Minute
+)
+
+func volumeMoveCommand(a *cmdutil.App) *cobra.Command {
+	req := new(skepv1.MoveVolumeRequest)
+	var rate string
+	var cancel, detach bool
+	c := &cobra.Command{
+		Use:   "move VOLUME [--to NODE]",
+		Short: "Move a volume and its tasks to another node",
+		Long: `Move a volume to another node, with the tasks that use it and their other volumes. The data is copied
+while the tasks run. Then they stop, the last changes are copied and verified, and they start on the new
+node. If anything fails before that, they go on where they were.
+
+The old copy is hidden, and deleted a day later. Until then, skep volume revert returns to it. The move
+belongs to the swarm: it survives Ctrl-C, a leader change and a restart of either daemon.`,
+		Example: `  skep volume move shop_data --plan
+  skep volume move shop_data --to w2 --rate 50MB
+  skep volume move shop_data --cancel`,
+		Args: cmdutil.Args(1, 1),
+		RunE: func(c *cobra.Command, given []string) error {
+			if req.Name = given[0]; cancel {
+				return cancelTransfer(c.Context(), a, given[0])
+			}
+			if c.Flags().Changed("rate") {
+				bytes, err := units.FromHumanSize(strings.TrimSuffix(rate, "/s"))
+				if err != nil || bytes <= 0 {
+					return fmt.Errorf("--rate %q must be a size per second, such as 50MB", rate)
+				}
+				req.Rate = uint64(bytes)
+			}
+			return runTransfer(c.Context(), a, cmdutil.With((*skepclient.Client).MoveVolume, req), req.GetDryRun(), detach)
+		},
+	}
+	c.Flags().StringVar(&req.Node, "to", "", "the node to move to (default: the scheduler's choice)")
+	c.Flags().StringVar(&rate, "rate", "", "bytes per second to copy while the tasks run (default 268MB)")
+	c.Flags().BoolVar(&req.DryRun, "plan", false, "show what would move, and change nothing")
+	c.Flags().BoolVarP(&detach, "detach", "d", false, "do not wait for the move")
+	c.Flags().BoolVar(&cancel, "cancel", false, "cancel the move in progress")
+	for _, other := range []string{"to", "rate", "plan", "detach"} {
+		c.MarkFlagsMutuallyExclusive("cancel", other)
+	}
+	return c
+}
+
+func volumeRevertCommand(a *cmdutil.App) *cobra.Command {
+	var detach bool
+	c := &cobra.Command{
+		Use:   "revert VOLUME",
+		Short: "Return to the copy that the last move or restore replaced",
+		Long: `Return to the copy that the last move or restore replaced, which is kept for a day. What was written
+since is not in it. The copy in use is kept for a day in turn, so a second revert undoes the first.`,
+		Example: `  skep volume revert shop_data`,
+		Args:    cmdutil.Args(1, 1),
+		RunE: func(c *cobra.Command, given []string) error {
+			return runTransfer(c.Context(), a, cmdutil.With((*skepclient.Client).RevertVolume, &skepv1.VolumeSelector{Name: given[0]}), false, detach)
+		},
+	}
+	c.Flags().BoolVarP(&detach, "detach", "d", false, "do not wait until the tasks run")
+	return c
+}
+
+func volumeCancelCommand(a *cmdutil.App) *cobra.Command {
+	return &cobra.Command{
+		Use:     "cancel VOLUME",
+		Short:   "Cancel a move, restore or revert",
+		Long:    `Cancel a move, restore or revert that has not completed. The tasks go on with the data that they had.`,
+		Example: `  skep volume cancel shop_data`,
+		Args:    cmdutil.Args(1, 1),
+		RunE:    func(c *cobra.Command, given []string) error { return cancelTransfer(c.Context(), a, given[0]) },
+	}
+}
+
+func cancelTransfer(ctx context.Context, a *cmdutil.App, name string) error {
+	return cmdutil.Show(ctx, a, cmdutil.With((*skepclient.Client).CancelTransfer, &skepv1.VolumeSelector{Name: name}),
+		func(t *skepv1.VolumeTransfer) error {
+			a.Infof("canceled the %s", transfers.Title(t))
+			return nil
+		})
+}
+
+// runTransfer starts a transfer, describes it, and waits for it.
+func runTransfer(ctx context.Context, a *cmdutil.App, start cmdutil.Request[*skepv1.VolumeTransfer], plan, detach bool) error {
+	t, err := cmdutil.Call(ctx, a, start)
+	if err != nil {
+		return err
+	}
+	printTransfer(a, t)
+	if plan || detach {
+		return a.PrintResponse(t, nil)
+	}
+	live, switched := a.Live(), time.Time{}
+	err = poll(ctx, a, (*skepclient.Client).ListTransfers, func(list *skepv1.ListTransfersResponse) bool {
+		i := slices.IndexFunc(list.GetTransfers(), func(o *skepv1.VolumeTransfer) bool { return o.GetId() == t.GetId() })
+		if i < 0 {
+			t.Step, t.Error = skepv1.VolumeTransfer_FAILED, "another transfer has taken its place: see `skep volume ls`"
+			return true
+		}
+		if t = list.GetTransfers()[i]; transfers.Starting(t) {
+			switched = cmp.Or(switched, time.Now())
+			live.Show([]string{"starting the tasks on node " + t.GetTo()})
+			return time.Since(switched) > startTimeout
+		}
+		if !transfers.Ended(t) {
+			live.Show([]string{transferProgress(t, cmdutil.TerminalWidth(a.Out) > 0)})
+		}
+		return transfers.Ended(t)
+	})
+	if err != nil {
+		return fmt.Errorf("wait for the %s, which goes on: %w", transfers.Title(t), err)
+	}
+	return errors.Join(a.PrintResponse(t, nil), transferOutcome(a, t))
+}
+
+func printTransfer(a *cmdutil.App, t *skepv1.VolumeTransfer) {
+	from := "from node " + t.GetFrom() + ", " + byteSize(int64(t.GetBytes()))
+	switch b := t.GetBackup(); t.GetKind() { //nolint:exhaustive // a move is the default
+	case skepv1.VolumeTransfer_RESTORE:
+		from = fmt.Sprintf("from backup %.8s of %s, %s", b.GetSnapshot(), b.GetTime().AsTime().Local().Format(backupTime), byteSize(int64(t.GetBytes())))
+	case skepv1.VolumeTransfer_REVERT:
+		from = "to its old copy there"
+	}
+	a.Infof("%s, %s", transfers.Title(t), from)
+	var slots []string
+	for _, slot := range t.GetSlots() {
+		slots = append(slots, volumes.SlotName(slot))
+	}
+	if len(slots) > 0 && transfers.HasSource(t) {
+		a.Infof("tasks that stop for the switch: %s", cmdutil.ListSome(slots))
+	}
+}
+
+// transferOutcome reports how a transfer has ended.
+func transferOutcome(a *cmdutil.App, t *skepv1.VolumeTransfer) error {
+	switch {
+	case t.GetCanceled():
+		return fmt.Errorf("the %s was canceled", transfers.Title(t))
+	case t.GetStep() == skepv1.VolumeTransfer_FAILED:
+		return fmt.Errorf("the %s failed, and no data was changed: %s", transfers.Title(t), t.GetError())
+	case transfers.Starting(t):
+		return fmt.Errorf("the %s is done, but the tasks are not ready after %s: `skep explain %s` says why",
+			transfers.Title(t), startTimeout, transfers.Owner(t))
+	case t.GetRetained():
+		a.Infof("done; for a day, `skep volume revert %s` returns to the old copy on node %s", volumes.SlotName(t.GetSlots()[0]), t.GetFrom())
+	default:
+		a.Infof("done")
+	}
+	return nil
+}
+
+func transferLine(t *skepv1.VolumeTransfer) string {
+	return transfers.Title(t) + ": " + transferProgress(t, true)
+}
+
+// transferProgress describes what a transfer does. Unless exact is set, the text changes only with every tenth of the data.
+func transferProgress(t *skepv1.VolumeTransfer, exact bool) string {
+	copied := t.GetCopiedBytes()
+	if !exact {
+		copied -= copied % max(1, t.GetBytes()/10)
+	}
+	if copied == 0 || t.GetStep() != skepv1.VolumeTransfer_COPYING {
+		return transfers.State(t)
+	}
+	return fmt.Sprintf("%s (sent %s; the data has %s)", transfers.State(t), byteSize(int64(copied)), byteSize(int64(t.GetBytes())))
+}
+
+// poll repeats a request until done accepts its response. It outlasts a leader change.
+func poll[Response any](ctx context.Context, a *cmdutil.App, request cmdutil.Request[Response], done func(Response) bool) error {
+	d, _, err := a.Manager(ctx)
+	if err != nil {
+		return err
+	}
+	for answered := time.Now(); ; {
+		switch response, err := cmdutil.Send(ctx, d, request); {
+		case err == nil && done(response):
+			return nil
+		case err == nil:
+			answered = time.Now()
+		case !deploy.Transient(err) || time.Since(answered) > managerTimeout:
+			return err
+		}
+		if backoff.Sleep(ctx, pollInterval) != nil {
+			return context.Cause(ctx)
+		}
+	}
+}

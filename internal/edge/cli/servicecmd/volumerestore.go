@@ -1,0 +1,118 @@
+package servicecmd
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/skep-dev/skep/api/skepv1"
+	skepclient "github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
+	"github.com/skep-dev/skep/internal/edge/cli/localfile"
+)
+
+func volumeRestoreCommand(a *cmdutil.App) *cobra.Command {
+	req := new(skepv1.RestoreVolumeRequest)
+	var detach bool
+	c := &cobra.Command{
+		Use:   "restore VOLUME",
+		Short: "Restore a volume from a backup",
+		Long: `Restore a volume from its newest backup, with the other volumes of its replica. The backup is restored
+beside the volume and verified. Only then do the tasks stop, and start on the restored data. The data
+that it replaces is kept for a day, for skep volume revert.
+
+If the node with the volume is down and may still run the task, remove it first with docker node rm
+--force. On a new swarm, restore before you deploy, and name the service instead of the volume.`,
+		Example: `  skep volume restore shop_data
+  skep volume restore shop_data --at 2026-12-20 --node w2
+  skep volume restore shop_data --backup 4f2a91c7 --as shop_inspect`,
+		Args: cmdutil.Args(1, 1),
+	}
+	selector := addBackupFlags(c)
+	c.RunE = func(c *cobra.Command, given []string) (err error) {
+		if req.Backup, err = selector(given[0]); err != nil {
+			return err
+		}
+		return runTransfer(c.Context(), a, cmdutil.With((*skepclient.Client).RestoreVolume, req), req.GetDryRun(), detach)
+	}
+	c.Flags().StringVar(&req.Node, "node", "", "the node to restore on (default: that of the volume, or the scheduler's choice)")
+	c.Flags().StringVar(&req.As, "as", "", "restore into a new volume of this name, and leave the service alone")
+	c.Flags().BoolVar(&req.DryRun, "plan", false, "show what would be restored, and change nothing")
+	c.Flags().BoolVarP(&detach, "detach", "d", false, "do not wait for the restore")
+	return c
+}
+
+func volumeDumpCommand(a *cmdutil.App) *cobra.Command {
+	c := &cobra.Command{
+		Use:   "dump SERVICE",
+		Short: "Print a backup that was made by a dump command",
+		Long: `Print what the command in the label skep.backup.dump printed for the newest backup. To restore it, give
+it to the application's own tool. The command fails if the dump could not be read to its end.`,
+		Example: `  skep volume dump shop_db -o shop.sql
+  skep exec -i shop_db psql -U postgres < shop.sql`,
+		Args: cmdutil.Args(1, 1),
+	}
+	selector := addBackupFlags(c)
+	out := c.Flags().StringP("output", "o", "", "file to write, once the dump is complete (default: standard output)")
+	c.RunE = func(c *cobra.Command, given []string) error {
+		of, err := selector(given[0])
+		if err != nil {
+			return err
+		}
+		if localfile.IsStdout(*out) && cmdutil.TerminalWidth(a.Out) > 0 {
+			return errors.New("a dump may be large and need not be text: name a file with -o, or redirect the output")
+		}
+		dump, err := cmdutil.Call(c.Context(), a, cmdutil.With((*skepclient.Client).ReadDump, of))
+		if err != nil {
+			return err
+		}
+		defer dump.Close() //nolint:errcheck // only read from
+		if localfile.IsStdout(*out) {
+			_, err = io.Copy(a.Out, dump)
+		} else {
+			_, err = localfile.Write(*out, 0o600, false, dump)
+		}
+		if err != nil {
+			return fmt.Errorf("the dump of %s is incomplete: %w", given[0], err)
+		}
+		return nil
+	}
+	return c
+}
+
+// addBackupFlags adds the flags that choose a backup, and returns a function that reads them.
+func addBackupFlags(c *cobra.Command) func(name string) (*skepv1.BackupSelector, error) {
+	selector := new(skepv1.BackupSelector)
+	addTargetFlag(c, selector)
+	c.Flags().StringVar(&selector.Snapshot, "backup", "", "the ID of the backup, as skep volume backups lists it")
+	at := c.Flags().String("at", "", `the newest backup up to this local date or time, such as 2026-12-20 or "2026-12-20 14:30"`)
+	c.MarkFlagsMutuallyExclusive("backup", "at")
+	return func(name string) (*skepv1.BackupSelector, error) {
+		if selector.Name = name; !c.Flags().Changed("at") {
+			return selector, nil
+		}
+		end, err := endOf(*at)
+		selector.At = timestamppb.New(end)
+		return selector, err
+	}
+}
+
+// endOf returns the last instant of the day, minute or second that a text names.
+func endOf(text string) (time.Time, error) {
+	if day, err := time.ParseInLocation(time.DateOnly, text, time.Local); err == nil {
+		return day.AddDate(0, 0, 1).Add(-1), nil
+	}
+	for layout, unit := range map[string]time.Duration{
+		"2006-01-02 15:04": time.Minute, "2006-01-02T15:04": time.Minute,
+		backupTime: time.Second, "2006-01-02T15:04:05": time.Second, time.RFC3339: time.Second,
+	} {
+		if t, err := time.ParseInLocation(layout, text, time.Local); err == nil {
+			return t.Add(unit - 1), nil
+		}
+	}
+	return time.Time{}, fmt.Errorf(`--at %q must be a date or a time, such as 2026-12-20, "2026-12-20 14:30" or 2026-12-20T14:30:00Z`, text)
+}

@@ -1,0 +1,159 @@
+package restic
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/skep-dev/skep/internal/core/model"
+)
+
+// Snapshot is one entry of `restic snapshots`.
+type Snapshot struct {
+	ID   string    `json:"id"`
+	Time time.Time `json:"time"`
+	Tags []string  `json:"tags"`
+}
+
+// Values returns the values of the tags NAME=VALUE with a name.
+func (s Snapshot) Values(name string) []string {
+	var values []string
+	for _, tag := range s.Tags {
+		if value, ok := strings.CutPrefix(tag, name+"="); ok {
+			values = append(values, value)
+		}
+	}
+	return values
+}
+
+// Snapshots returns all snapshots, oldest first. The error is of kind NotFound if the repository does not exist.
+func (r *Repository) Snapshots(ctx context.Context) ([]Snapshot, error) {
+	out, err := r.output(ctx, "snapshots", "--json", "--no-lock")
+	if err != nil {
+		return nil, err
+	}
+	var list []Snapshot
+	if err := json.Unmarshal(out, &list); err != nil {
+		return nil, fmt.Errorf("read the output of restic snapshots: %w", err)
+	}
+	slices.SortStableFunc(list, func(a, b Snapshot) int { return a.Time.Compare(b.Time) })
+	return list, nil
+}
+
+// Prepare creates the repository if it does not exist, or else removes the locks of runs that have died. It returns the
+// snapshots.
+func (r *Repository) Prepare(ctx context.Context) ([]Snapshot, error) {
+	list, err := r.Snapshots(ctx)
+	switch {
+	case model.KindOf(err) == model.NotFound:
+		_, err = r.output(ctx, "init")
+	case err == nil:
+		_, err = r.output(ctx, "unlock")
+	}
+	return list, err
+}
+
+// Source is what a backup reads: paths below a directory, or else a stream that becomes a file with a name.
+type Source struct {
+	Dir   string
+	Paths []string
+	// Parent is the ID of a snapshot. Files whose inodes and times are as in it are not read.
+	Parent string
+
+	Stream io.Reader
+	Name   string
+}
+
+// Backup stores a snapshot, and returns a prefix of its ID and the size of its files. It does so too with an error that
+// wraps ErrIncomplete.
+func (r *Repository) Backup(ctx context.Context, from Source, tags []string) (id string, size uint64, err error) {
+	args := []string{"backup", "--json", "--quiet", "--host", "skep", "--tag", strings.Join(tags, ",")}
+	switch {
+	case from.Stream != nil:
+		args = append(args, "--stdin", "--stdin-filename", from.Name)
+	case from.Parent != "":
+		args = append(args, "--parent", from.Parent)
+	default:
+		args = append(args, "--force")
+	}
+	var out bytes.Buffer
+	err = r.run(ctx, command{args: slices.Concat(args, []string{"--"}, from.Paths), dir: from.Dir, stdin: from.Stream, stdout: &out})
+	if err != nil && !errors.Is(err, ErrIncomplete) {
+		return "", 0, err
+	}
+	for line := range bytes.Lines(out.Bytes()) {
+		var summary struct {
+			ID    string `json:"snapshot_id"`
+			Bytes uint64 `json:"total_bytes_processed"`
+		}
+		if json.Unmarshal(line, &summary) == nil && summary.ID != "" {
+			return summary.ID, summary.Bytes, err
+		}
+	}
+	return "", 0, errors.Join(err, errors.New("restic backup has not reported a snapshot"))
+}
+
+// Retag replaces the tags of a snapshot, which gives it a new ID.
+func (r *Repository) Retag(ctx context.Context, id string, tags []string) error {
+	_, err := r.output(ctx, "tag", "--set", strings.Join(tags, ","), id)
+	return err
+}
+
+// Expired returns the IDs of the snapshots with a tag that are not the last of one of the kept periods. keep maps hourly,
+// daily and so on to a number. Those of the 24 hours before the newest do not expire.
+func (r *Repository) Expired(ctx context.Context, tag string, keep map[string]int) ([]string, error) {
+	args := []string{"forget", "--json", "--dry-run", "--group-by", "", "--tag", tag, "--keep-within", "24h"}
+	for _, period := range slices.Sorted(maps.Keys(keep)) {
+		args = append(args, "--keep-"+period, strconv.Itoa(keep[period]))
+	}
+	out, err := r.output(ctx, args...)
+	if err != nil {
+		return nil, err
+	}
+	var groups []struct {
+		Remove []Snapshot `json:"remove"`
+	}
+	if err := json.Unmarshal(out, &groups); err != nil {
+		return nil, fmt.Errorf("read the output of restic forget: %w", err)
+	}
+	var ids []string
+	for _, g := range groups {
+		for _, s := range g.Remove {
+			ids = append(ids, s.ID)
+		}
+	}
+	return ids, nil
+}
+
+// Delete removes snapshots, and the data that only they use.
+func (r *Repository) Delete(ctx context.Context, ids []string) error {
+	if len(ids) == 0 {
+		return nil
+	}
+	return r.run(ctx, command{args: append([]string{"forget", "--prune", "--quiet"}, ids...)})
+}
+
+// Restore writes a snapshot, or only the given paths of it, into an empty directory, and verifies what it has written.
+func (r *Repository) Restore(ctx context.Context, id, dir string, only ...string) error {
+	args := []string{"restore", "--no-lock", "--verify", "--quiet", "--target", dir}
+	if r.minor >= sparseMinor {
+		args = append(args, "--sparse")
+	}
+	for _, path := range only {
+		args = append(args, "--include", path)
+	}
+	return r.run(ctx, command{args: append(args, "--", id)})
+}
+
+// Dump writes one file of a snapshot.
+func (r *Repository) Dump(ctx context.Context, id, name string, to io.Writer) error {
+	return r.run(ctx, command{args: []string{"dump", "--no-lock", "--quiet", "--", id, name}, stdout: to})
+}

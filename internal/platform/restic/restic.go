@@ -1,0 +1,167 @@
+// Package restic runs the machine's restic program on one repository. It works with restic 0.14 and later, and passes
+// passwords and credentials only in the environment.
+package restic
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"runtime"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/backups"
+	"github.com/skep-dev/skep/internal/core/model"
+)
+
+const (
+	oldestMinor = 14
+	// sparseMinor is the first version that restores holes.
+	sparseMinor = 15
+	// stopGrace is how long restic may take to remove its locks after an interrupt.
+	stopGrace = 10 * time.Second
+	// exitIncomplete is restic's exit code for a snapshot that lacks files it could not read.
+	exitIncomplete = 3
+)
+
+// ErrIncomplete is wrapped by the error of a backup that has stored a snapshot without some files.
+var ErrIncomplete = errors.New("some files could not be read")
+
+var versionText = regexp.MustCompile(`^restic (\d+)\.(\d+)`)
+
+// Version returns the minor version of the installed restic, or an error of kind Unimplemented if it is missing or too old.
+func Version(ctx context.Context) (minor int, _ error) {
+	out, err := exec.CommandContext(ctx, "restic", "version").Output()
+	match := versionText.FindSubmatch(out)
+	if err != nil || match == nil {
+		return 0, model.Errorf(model.Unimplemented, "restic is not installed: install the package restic, version 0.%d or later", oldestMinor)
+	}
+	major, _ := strconv.Atoi(string(match[1])) // digits
+	minor, _ = strconv.Atoi(string(match[2]))
+	if minor += 1000 * major; minor < oldestMinor {
+		return 0, model.Errorf(model.Unimplemented, "%s is too old: install version 0.%d or later", match[0], oldestMinor)
+	}
+	return minor, nil
+}
+
+// Repository is one repository, which need not exist yet.
+type Repository struct {
+	spec  *skepv1.BackupRepository
+	work  string
+	minor int
+}
+
+// Open returns a repository. work is an empty directory for the cache and temporary files, which the caller removes.
+// Below a directory, the target's marker must exist: a share that is not mounted must not fill the local disk.
+func Open(ctx context.Context, spec *skepv1.BackupRepository, work string) (*Repository, error) {
+	minor, err := Version(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if dir := spec.GetLocation(); backups.IsDirectory(dir) {
+		needed := filepath.Join(dir, backups.MarkerPath, "config")
+		if spec.GetPath() == backups.MarkerPath {
+			needed = dir
+		}
+		if _, err := os.Stat(needed); err != nil {
+			return nil, model.Errorf(model.Precondition, "the backup target is not mounted at %s: %w", dir, err)
+		}
+	}
+	return &Repository{spec, work, minor}, nil
+}
+
+// command is one run of restic.
+type command struct {
+	args   []string
+	dir    string
+	stdin  io.Reader
+	stdout io.Writer
+}
+
+func (r *Repository) run(ctx context.Context, c command) error {
+	cmd := exec.CommandContext(ctx, "restic", c.args...)
+	var stderr tail
+	cmd.Dir, cmd.Stdin, cmd.Stdout, cmd.Stderr, cmd.Env = c.dir, c.stdin, c.stdout, &stderr, r.environment()
+	cmd.Cancel, cmd.WaitDelay = func() error { return cmd.Process.Signal(os.Interrupt) }, stopGrace
+	// The signal is sent when the thread ends, so that must not happen before the daemon does.
+	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGINT}
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	err := cmd.Run()
+	exit, _ := errors.AsType[*exec.ExitError](err)
+	switch text := stderr.String(); {
+	case err == nil:
+		return nil
+	case ctx.Err() != nil:
+		return fmt.Errorf("restic %s: %w", c.args[0], errors.Join(context.Cause(ctx), stderr.err()))
+	case exit == nil:
+		return fmt.Errorf("restic %s: %w", c.args[0], err)
+	case exit.ExitCode() == exitIncomplete && c.args[0] == "backup":
+		return fmt.Errorf("%w: %s", ErrIncomplete, text)
+	case strings.Contains(text, "wrong password"):
+		return model.Errorf(model.Denied, "the repository %s was made with another recovery key", r.location())
+	case missing.MatchString(text):
+		return model.Errorf(model.NotFound, "there is no repository at %s", r.location())
+	default:
+		return fmt.Errorf("restic %s: %w: %s", c.args[0], err, text)
+	}
+}
+
+// missing matches how restic reports that a repository does not exist. Only newer versions have an exit code for that.
+var missing = regexp.MustCompile(`unable to open config file.*(no such file|does not exist)`)
+
+func (r *Repository) location() string { return r.spec.GetLocation() + "/" + r.spec.GetPath() }
+
+func (r *Repository) environment() []string {
+	env := []string{
+		"RESTIC_REPOSITORY=" + r.location(), "RESTIC_PASSWORD=" + r.spec.GetPassword(),
+		"RESTIC_CACHE_DIR=" + filepath.Join(r.work, "cache"), "TMPDIR=" + r.work, "HOME=" + r.work,
+	}
+	for _, name := range []string{
+		"PATH", "SSL_CERT_FILE", "SSL_CERT_DIR", "HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY", "http_proxy", "https_proxy", "no_proxy",
+	} {
+		if value, set := os.LookupEnv(name); set {
+			env = append(env, name+"="+value)
+		}
+	}
+	return append(env, r.spec.GetEnvironment()...)
+}
+
+// output runs restic and returns what it printed.
+func (r *Repository) output(ctx context.Context, args ...string) ([]byte, error) {
+	var out bytes.Buffer
+	err := r.run(ctx, command{args: args, stdout: &out})
+	return out.Bytes(), err
+}
+
+// maxTail is how much of restic's error output is kept.
+const maxTail = 500
+
+// tail keeps the last bytes that are written to it.
+type tail []byte
+
+func (t *tail) Write(p []byte) (int, error) {
+	*t = append(*t, p[max(0, len(p)-maxTail):]...)
+	*t = (*t)[max(0, len(*t)-maxTail):]
+	return len(p), nil
+}
+
+func (t *tail) String() string {
+	return strings.Join(strings.Fields(strings.ToValidUTF8(string(*t), "")), " ")
+}
+
+func (t *tail) err() error {
+	if text := t.String(); text != "" {
+		return errors.New(text)
+	}
+	return nil
+}

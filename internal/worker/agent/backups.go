@@ -1,0 +1,83 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/platform/restic"
+	"github.com/skep-dev/skep/internal/platform/volumecall"
+	"github.com/skep-dev/skep/internal/worker/volumebackup"
+)
+
+// serveBackup serves the volume calls that use restic, and returns the last reply.
+func (a *Agent) serveBackup(ctx context.Context, conn *volumecall.Conn, call *skepv1.VolumeCall) (_ *skepv1.VolumeReply, err error) {
+	reply := new(skepv1.VolumeReply)
+	engine, ok := a.cfg.Engine.(volumebackup.Engine)
+	switch {
+	case !ok:
+		return nil, model.Errorf(model.Unimplemented, "its runtime cannot back up volumes")
+	case call.GetAction() == skepv1.VolumeCall_CHECK && call.GetRepository() == nil:
+		_, err := restic.Version(ctx)
+		return reply, err
+	}
+	c := &volumebackup.Call{Engine: engine, Exec: a.worker.runCommand}
+	defer func() {
+		if err := c.Close(); err != nil {
+			a.cfg.Log.Warn("temporary files of a backup not removed", slog.Any("error", err))
+		}
+	}()
+	if err := c.Open(ctx, call.GetRepository()); err != nil {
+		return nil, err
+	}
+	switch call.GetAction() { //nolint:exhaustive // serveVolumes has the others
+	case skepv1.VolumeCall_CHECK:
+		err = c.Check(ctx, call.GetCreate())
+	case skepv1.VolumeCall_LIST:
+		reply.Backups, err = c.List(ctx)
+	case skepv1.VolumeCall_BACKUP:
+		for _, v := range call.GetBackup().GetVolumes() { // its task may be older than the label
+			err = errors.Join(err, a.cfg.Engine.GuardVolume(ctx, v.GetName(), call.GetBackup().GetSlot().GetService(), true))
+		}
+		if err == nil {
+			reply, err = c.Backup(ctx, call.GetBackup(), leaderHold{conn})
+		}
+	case skepv1.VolumeCall_RESTORE:
+		err = c.Restore(ctx, call.GetTransfer())
+	case skepv1.VolumeCall_TEST:
+		err = a.testBackup(ctx, c, call)
+	case skepv1.VolumeCall_DUMP:
+		err = c.Dump(ctx, call.GetSnapshot(), replyWriter{conn})
+	default:
+		err = model.Errorf(model.Unimplemented, "its version of Skep does not know the action %s", call.GetAction())
+	}
+	return reply, err
+}
+
+// leaderHold implements volumebackup.Holder by asking the leader.
+type leaderHold struct{ conn *volumecall.Conn }
+
+func (h leaderHold) Stop() error {
+	if err := h.conn.Send(&skepv1.VolumeReply{Stop: true}); err != nil {
+		return err
+	}
+	if err := h.conn.Receive(new(skepv1.VolumeCall)); err != nil {
+		return fmt.Errorf("stop the tasks: %w", err)
+	}
+	return nil
+}
+
+func (h leaderHold) Resume() error { return h.conn.Send(&skepv1.VolumeReply{Resume: true}) }
+
+// replyWriter sends what is written to it as replies with data.
+type replyWriter struct{ conn *volumecall.Conn }
+
+func (w replyWriter) Write(p []byte) (int, error) {
+	if len(p) == 0 { // a reply without data is the last
+		return 0, nil
+	}
+	return len(p), w.conn.Send(&skepv1.VolumeReply{Data: p})
+}

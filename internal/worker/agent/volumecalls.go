@@ -1,0 +1,106 @@
+package agent
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/platform/backoff"
+	"github.com/skep-dev/skep/internal/platform/tunnel"
+	"github.com/skep-dev/skep/internal/platform/volumecall"
+)
+
+// A call that locks volumes looks every lockInterval whether their containers have stopped, lockAttempts times.
+const (
+	lockInterval = 20 * time.Millisecond
+	lockAttempts = 100
+)
+
+// serveVolumes serves one VolumeCall from the leader.
+func (a *Agent) serveVolumes(ctx context.Context, stream *tunnel.Conn) error {
+	conn, call := volumecall.New(stream), new(skepv1.VolumeCall)
+	err := conn.Receive(call)
+	if err != nil {
+		return err
+	}
+	engine, t, reply := a.cfg.Engine, call.GetTransfer(), new(skepv1.VolumeReply)
+	switch call.GetAction() { //nolint:exhaustive // the others belong to backups
+	case skepv1.VolumeCall_SEND:
+		return engine.SendVolume(ctx, t, conn)
+	case skepv1.VolumeCall_RECEIVE:
+		return engine.ReceiveVolume(ctx, t, conn)
+	case skepv1.VolumeCall_DESCRIBE:
+		reply, err = a.describeVolumes(ctx, call.GetNames())
+	case skepv1.VolumeCall_PULL:
+		_, err = a.pullFor(ctx, call)
+	case skepv1.VolumeCall_LOCK:
+		err = engine.LockVolumes(ctx, t)
+		for i := 0; i < lockAttempts && model.KindOf(err) == model.Conflict && backoff.Sleep(ctx, lockInterval) == nil; i++ {
+			err = engine.LockVolumes(ctx, t)
+		}
+		if model.KindOf(err) == model.Conflict {
+			reply.Busy, err = err.Error(), nil
+		}
+	case skepv1.VolumeCall_UNLOCK:
+		err = engine.UnlockVolumes(ctx, call.GetNames())
+	case skepv1.VolumeCall_INSTALL:
+		err = engine.InstallVolumes(ctx, t)
+	case skepv1.VolumeCall_RETIRE:
+		err = engine.RetireVolumes(ctx, t)
+	case skepv1.VolumeCall_UNDO:
+		err = engine.UndoTransfer(ctx, t)
+	case skepv1.VolumeCall_PURGE:
+		err = engine.PurgeTransfer(ctx, t)
+	default:
+		reply, err = a.serveBackup(ctx, conn, call)
+	}
+	if err != nil {
+		return err
+	}
+	return conn.Send(reply)
+}
+
+// describeVolumes adds the users to what the engine says about volumes.
+func (a *Agent) describeVolumes(ctx context.Context, names []string) (*skepv1.VolumeReply, error) {
+	list, free, err := a.cfg.Engine.DescribeVolumes(ctx, names)
+	if err != nil {
+		return nil, err
+	}
+	containers, err := a.cfg.Engine.List(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, c := range containers {
+		for _, m := range c.Mounts {
+			i := slices.IndexFunc(list, func(v *skepv1.NodeVolume) bool { return v.GetName() == m.Name })
+			switch id := c.Config.Labels[labelTaskID]; {
+			case i < 0:
+			case id == "":
+				list[i].Containers = append(list[i].Containers, strings.TrimPrefix(c.Name, "/"))
+			case c.State.Running && a.worker.task(id) != nil:
+				list[i].Tasks = append(list[i].Tasks, model.SlotName(a.worker.task(id)))
+			}
+		}
+	}
+	return &skepv1.VolumeReply{Volumes: list, FreeBytes: free}, nil
+}
+
+// pullFor fetches the images of the task in a call, and returns that task.
+func (a *Agent) pullFor(ctx context.Context, call *skepv1.VolumeCall) (*api.Task, error) {
+	task := new(api.Task)
+	if err := proto.Unmarshal(call.GetTask(), task); err != nil {
+		return nil, model.Wrap(model.Invalid, err, "decode a task")
+	}
+	for _, spec := range imageSpecs(task.GetSpec().GetContainer()) {
+		if err := a.worker.pulls.pull(ctx, a.cfg.Engine, spec, nil, a.cfg.Log); err != nil {
+			return nil, err
+		}
+	}
+	return task, nil
+}

@@ -1,0 +1,50 @@
+package runtime
+
+import (
+	"context"
+	"time"
+
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/platform/volumecall"
+)
+
+// VolumeTransfers does a node's part of moves, restores and reverts. The methods implement the actions of
+// skepv1.VolumeCall, for the volumes of a transfer. Each may be repeated, also after a crash.
+type VolumeTransfers interface {
+	// DescribeVolumes returns the volumes with the names, or all named ones, and the free space. Missing ones are left
+	// out. The users of the volumes are not set.
+	DescribeVolumes(ctx context.Context, names []string) (_ []*skepv1.NodeVolume, free uint64, _ error)
+	// SendVolume and ReceiveVolume copy the first volume of a transfer.
+	SendVolume(ctx context.Context, t *skepv1.VolumeTransfer, conn *volumecall.Conn) error
+	ReceiveVolume(ctx context.Context, t *skepv1.VolumeTransfer, conn *volumecall.Conn) error
+	// LockVolumes returns an error of kind Conflict, and leaves the volumes locked, while a container runs on one.
+	LockVolumes(ctx context.Context, t *skepv1.VolumeTransfer) error
+	UnlockVolumes(ctx context.Context, names []string) error
+	InstallVolumes(ctx context.Context, t *skepv1.VolumeTransfer) error
+	RetireVolumes(ctx context.Context, t *skepv1.VolumeTransfer) error
+	UndoTransfer(ctx context.Context, t *skepv1.VolumeTransfer) error
+	PurgeTransfer(ctx context.Context, t *skepv1.VolumeTransfer) error
+}
+
+// VolumeGuard protects the volumes of services from careless removal.
+type VolumeGuard interface {
+	// GuardVolume makes PruneVolumes spare a volume of a service. If strict is set, RemoveVolume needs force too.
+	GuardVolume(ctx context.Context, name, service string, strict bool) error
+}
+
+// Freezer pauses containers for a backup.
+type Freezer interface {
+	// Freeze pauses running containers until thaw is called. They also resume if the daemon dies, or after limit.
+	Freeze(ctx context.Context, ids []string, limit time.Duration) (thaw func() error, _ error)
+}
+
+// VolumeFiles gives access to the directories of volumes, for backups.
+type VolumeFiles interface {
+	// VolumeDir returns the directory that holds a volume's data as NAME/_data. It fails unless the volume has the ID.
+	VolumeDir(ctx context.Context, name, id string) (string, error)
+	// FillVolumes makes the new copies of a transfer. fill must create NAME/_data in dir for each volume.
+	FillVolumes(ctx context.Context, t *skepv1.VolumeTransfer, fill func(dir string) error) error
+	// Scratch returns a new, empty directory on the file system of the volumes. The caller removes it, or else the next
+	// daemon does.
+	Scratch() (string, error)
+}

@@ -1,0 +1,145 @@
+// Package volumebackup makes, lists, tests and restores the backups of this node's volumes with restic, as the leader
+// orders. It keeps no state between calls.
+//
+// Every snapshot is stored with the tag skep-incomplete, and gets the tag skep only once it is known to be consistent. So
+// a crash never leaves something that looks like a backup.
+package volumebackup
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	units "github.com/docker/go-units"
+	"golang.org/x/sys/unix"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/platform/restic"
+	"github.com/skep-dev/skep/internal/worker/runtime"
+)
+
+// The tags of snapshots. Those in the second group have values.
+const (
+	completeTag   = "skep"
+	incompleteTag = "skep-incomplete"
+	acceptedTag   = "size-accepted"
+
+	modeTag       = "mode"
+	bytesTag      = "bytes"
+	volumeTag     = "volume"
+	checkpointTag = "checkpoint"
+)
+
+// dumpFile is the name of the only file in a dump's snapshot.
+const dumpFile = "dump"
+
+// Engine is the part of a container runtime that backups need.
+type Engine interface {
+	runtime.Inspector
+	runtime.VolumeFiles
+	runtime.Freezer
+}
+
+// Call is one order of the leader for one repository.
+type Call struct {
+	Engine Engine
+	// Exec runs a command in a container, and returns an error unless it exits with 0. stdout may be nil.
+	Exec func(ctx context.Context, what, containerID string, command model.Hook, stdout io.Writer) error
+
+	repo *restic.Repository
+	work string
+}
+
+// Open prepares a call. Close ends it.
+func (c *Call) Open(ctx context.Context, spec *skepv1.BackupRepository) (err error) {
+	if c.work, err = c.Engine.Scratch(); err == nil {
+		c.repo, err = restic.Open(ctx, spec, c.work)
+	}
+	return err
+}
+
+// Close removes the temporary files, also after Open has failed.
+func (c *Call) Close() error { return os.RemoveAll(c.work) }
+
+// Check opens the repository. If create is set, it creates a missing one.
+func (c *Call) Check(ctx context.Context, create bool) (err error) {
+	if create {
+		_, err = c.repo.Prepare(ctx)
+	} else {
+		_, err = c.repo.Snapshots(ctx)
+	}
+	return err
+}
+
+// List returns the backups, oldest first.
+func (c *Call) List(ctx context.Context) ([]*skepv1.VolumeBackup, error) {
+	all, err := c.repo.Snapshots(ctx)
+	if model.KindOf(err) == model.NotFound {
+		return nil, nil
+	}
+	return backupsOf(all), err
+}
+
+func backupsOf(snapshots []restic.Snapshot) []*skepv1.VolumeBackup {
+	var list []*skepv1.VolumeBackup
+	for _, s := range snapshots {
+		if slices.Contains(s.Tags, completeTag) {
+			size, _ := strconv.ParseUint(strings.Join(s.Values(bytesTag), ""), 10, 64) // zero if a user has removed the tag
+			list = append(list, &skepv1.VolumeBackup{
+				Snapshot: s.ID, Time: timestamppb.New(s.Time), Mode: strings.Join(s.Values(modeTag), ""), Volumes: s.Values(volumeTag),
+				Bytes: size, SizeAccepted: slices.Contains(s.Tags, acceptedTag),
+			})
+		}
+	}
+	return list
+}
+
+// Restore makes the new copies of a transfer from its backup.
+func (c *Call) Restore(ctx context.Context, t *skepv1.VolumeTransfer) error {
+	return c.Engine.FillVolumes(ctx, t, func(dir string) error {
+		var only []string
+		for _, v := range t.GetVolumes() {
+			only = append(only, "/"+v.GetBackupName())
+		}
+		restored := filepath.Join(dir, ".restored") // no volume has such a name
+		if err := c.repo.Restore(ctx, t.GetBackup().GetSnapshot(), restored, only...); err != nil {
+			return err
+		}
+		for _, v := range t.GetVolumes() {
+			if err := os.Rename(filepath.Join(restored, v.GetBackupName()), filepath.Join(dir, v.GetName())); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+// Unpack restores a backup into a directory that Close removes, and returns that. It holds the file dump, or NAME/_data
+// for each volume. size is that of the backup.
+func (c *Call) Unpack(ctx context.Context, snapshot string, size uint64) (string, error) {
+	var fs unix.Statfs_t
+	if err := unix.Statfs(c.work, &fs); err != nil {
+		return "", fmt.Errorf("measure the free space: %w", err)
+	}
+	if free := fs.Bavail * uint64(fs.Bsize); size > free/10*9 { // the volumes that are in use must not run out of space
+		return "", model.Errorf(model.Exhausted, "the backup of %s does not fit into the %s that are free beside the volumes",
+			units.HumanSize(float64(size)), units.HumanSize(float64(free)))
+	}
+	dir := filepath.Join(c.work, "backup")
+	if err := os.Mkdir(dir, 0o755); err != nil {
+		return "", err
+	}
+	return dir, c.repo.Restore(ctx, snapshot, dir)
+}
+
+// Dump writes the dump that a backup holds.
+func (c *Call) Dump(ctx context.Context, snapshot string, to io.Writer) error {
+	return c.repo.Dump(ctx, snapshot, "/"+dumpFile, to)
+}
