@@ -30,7 +30,7 @@ overrides:
   deb:
     depends: [crun | runc, passwd]
     recommends: [ca-certificates]
-    suggests: [docker-cli]
+    suggests: [docker-cli, restic]
   rpm:
     depends: [shadow-utils]
     recommends: [ca-certificates]
