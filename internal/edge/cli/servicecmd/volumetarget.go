@@ -148,7 +148,8 @@ func targetRmCommand(a *cmdutil.App) *cobra.Command {
 	return &cobra.Command{
 		Use:     "rm NAME",
 		Short:   "Remove a backup target",
-		Long:    `Remove a backup target that no service uses. Its backups stay, and only your copy of the recovery key opens them.`,
+		Long:    `Remove a backup target that no service uses. Its backups stay, and only your copy of the recovery
+key opens them.`,
 		Example: `  skep volume target rm offsite`,
 		Args:    cmdutil.Args(1, 1),
 		RunE: func(c *cobra.Command, given []string) error {
