@@ -99,7 +99,7 @@ func inWorld(t *testing.T, seed uint64, n int, test func(*world)) {
 			m.dir = filepath.Join(base, m.name)
 			m.clock.seed, m.clock.machine = seed, uint64(i)
 			m.engine = fake.New(fake.Config{
-				PullTime: 300 * time.Millisecond, StartTime: 100 * time.Millisecond, StopTime: 200 * time.Millisecond,
+				PullTime: 300 * time.Millisecond, StartTime: 100 * time.Millisecond, StopTime: 200 * time.Millisecond, TransferTime: time.Second,
 			})
 			w.machines = append(w.machines, m)
 			m.start()
