@@ -110,7 +110,7 @@ func ParseLocation(text string) (string, error) {
 	}
 	u, err := url.Parse(rest)
 	switch {
-	case err == nil && u.User != nil:
+	case ok && strings.Contains(rest, "@"): // also if a slash in the password hides it from url.Parse
 		return "", errors.New("the location must not hold credentials: put them into a secret")
 	case !ok || err != nil || !slices.Contains([]string{"http", "https"}, u.Scheme) || u.Host == "" || strings.Trim(u.Path, "/") == "" ||
 		u.RawQuery+u.Fragment != "":

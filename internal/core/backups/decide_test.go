@@ -1,0 +1,143 @@
+package backups_test
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/backups"
+	"github.com/skep-dev/skep/internal/core/model"
+)
+
+const day = 24 * time.Hour
+
+// at returns a time after the midnight at which the test's slot was enrolled.
+func at(d time.Duration) time.Time { return time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC).Add(d) }
+
+// daily is a slot that is backed up at 3:00.
+type daily struct {
+	*testing.T
+	backups.Slot
+}
+
+func newDaily(t *testing.T) *daily {
+	t.Helper()
+	config, err := backups.ParseConfig(labels())
+	if err != nil {
+		t.Fatal(err)
+	}
+	d := &daily{t, backups.Slot{Record: &skepv1.SlotVolumes{Service: "db", Slot: 1}, Config: config, Target: &skepv1.BackupTarget{Name: "nas"}}}
+	d.want(0, backups.Enroll)
+	d.Status = d.Fresh(at(0))
+	return d
+}
+
+func (d *daily) want(when time.Duration, work backups.Work) {
+	d.Helper()
+	if got := d.Due(at(when)); got != work {
+		d.Fatalf("at %s: work %d is due, want %d", when, got, work)
+	}
+}
+
+// do checks that work is due, and records its result.
+func (d *daily) do(when time.Duration, work backups.Work, failure string) {
+	d.Helper()
+	d.want(when, work)
+	stamp := timestamppb.New(at(when))
+	backups.Finish(d.Status, model.Clone(d.Status), work, &skepv1.BackupResult{StartedAt: stamp, EndedAt: stamp, Error: failure})
+}
+
+func TestSchedule(t *testing.T) {
+	d := newDaily(t)
+	d.want(3*time.Hour-time.Second, backups.Nothing)
+	d.do(3*time.Hour, backups.Backup, "")
+	d.do(3*time.Hour, backups.Test, "")
+	d.want(day, backups.Nothing)
+	d.do(5*day, backups.Backup, "") // four were missed
+	d.want(5*day+time.Hour, backups.Nothing)
+	d.do(7*day+3*time.Hour, backups.Test, "")
+	d.do(7*day+3*time.Hour, backups.Backup, "")
+	d.Target = &skepv1.BackupTarget{Name: "other"}
+	d.want(8*day, backups.Enroll)
+}
+
+func TestRetriesBackOff(t *testing.T) {
+	d, when := newDaily(t), 3*time.Hour
+	for _, minutes := range []time.Duration{5, 10, 20, 40, 80, 160, 320, 360, 360} {
+		d.do(when, backups.Backup, "full")
+		when += minutes * time.Minute
+		d.want(when-time.Second, backups.Nothing)
+	}
+	d.do(when, backups.Backup, "")
+	d.do(when, backups.Test, "damaged")
+	d.want(when+4*time.Minute, backups.Nothing)
+	d.want(when+5*time.Minute, backups.Test)
+}
+
+func TestWrongClocks(t *testing.T) {
+	d := newDaily(t)
+	d.do(3650*day, backups.Backup, "")
+	d.do(3650*day, backups.Test, "")
+	d.do(4*time.Hour, backups.Test, "") // the next leader has the right time
+	d.do(4*time.Hour, backups.Backup, "")
+	d.want(4*time.Hour, backups.Nothing)
+	d.want(3*time.Hour+time.Minute, backups.Nothing) // a leader that is slightly behind repeats nothing
+	d.want(day+3*time.Hour, backups.Backup)
+}
+
+func TestRequestDuringBackupGetsItsOwn(t *testing.T) {
+	d := newDaily(t)
+	d.Status.BackupsRequested++
+	began := model.Clone(d.Status)
+	d.Status.BackupsRequested, d.Status.AcceptSize = 2, true
+	backups.Finish(d.Status, began, backups.Backup, &skepv1.BackupResult{StartedAt: timestamppb.New(at(0))})
+	if !d.Status.GetAcceptSize() {
+		t.Error("a backup that began earlier has used up --accept-size")
+	}
+	if d.do(0, backups.Backup, ""); d.Status.GetAcceptSize() {
+		t.Error("--accept-size applies to later backups")
+	}
+}
+
+func TestLateness(t *testing.T) {
+	d := newDaily(t)
+	check := func(what string, since func(time.Time) time.Time, limit, due time.Duration) {
+		t.Helper()
+		if early, late := since(at(limit)), since(at(limit+time.Second)); !early.IsZero() || !late.Equal(at(due)) {
+			t.Errorf("%s: late since %s at the limit, and since %s after it", what, early, late)
+		}
+	}
+	check("no backup", d.LateSince, 4*time.Hour, 3*time.Hour)
+	d.Status.RunningSince = timestamppb.New(at(3 * time.Hour))
+	check("a running backup", d.LateSince, day+3*time.Hour, 3*time.Hour)
+	d.do(3*time.Hour, backups.Backup, "")
+	check("the second backup", d.LateSince, day+4*time.Hour, day+3*time.Hour)
+	check("the first test", d.UntestedSince, day+3*time.Hour, 3*time.Hour)
+	d.do(4*time.Hour, backups.Test, "")
+	check("the second test", d.UntestedSince, 8*day+4*time.Hour, 7*day+4*time.Hour)
+}
+
+func TestSwarmCopyDue(t *testing.T) {
+	stamp := timestamppb.New(at(0))
+	good, failed := &skepv1.BackupResult{StartedAt: stamp}, backups.Follow(nil, &skepv1.BackupResult{EndedAt: stamp, Error: "full"})
+	for _, tt := range []struct {
+		last *skepv1.BackupResult
+		when time.Duration
+		want bool
+	}{{nil, 0, true}, {good, day - 1, false}, {good, day, true}, {good, -day, true}, {failed, time.Minute, false}, {failed, time.Hour, true}} {
+		if backups.SwarmCopyDue(&skepv1.BackupTarget{Swarm: true, SwarmCopy: tt.last}, at(tt.when)) != tt.want ||
+			backups.SwarmCopyDue(&skepv1.BackupTarget{SwarmCopy: tt.last}, at(tt.when)) {
+			t.Errorf("wrong decision for %+v", tt)
+		}
+	}
+}
+
+func TestErrorsAreBoundedAndLoseTheOutput(t *testing.T) {
+	text := backups.Follow(nil, &skepv1.BackupResult{Error: "the dump command exited with status 2: " + strings.Repeat("é", 5000)}).GetError()
+	if got := backups.WithoutOutput(text); len(text) > 1000 || got != "the dump command exited with status 2" {
+		t.Errorf("%d bytes became %q", len(text), got)
+	}
+}
