@@ -112,7 +112,7 @@ e2e: e2e-deps ## end-to-end tests with real daemons and containers (root); E2E s
 e2e-deps: build buildkit $(BIN)/nfpm $(BIN)/pebble $(BIN)/gotestsum # e2e/README.md lists which package needs what
 	@command -v docker >/dev/null || ./tools/docker-engine.sh $(BIN)/docker-engine
 	@./tools/deps.sh qemu-system-x86_64:qemu-system-x86 chromium:chromium cfssl:golang-cfssl nsenter:util-linux nft:nftables \
-		apt-ftparchive:apt-utils gpg:gnupg rclone:rclone fusermount3:fuse3 restic:restic
+		apt-ftparchive:apt-utils gpg:gnupg rclone:rclone fusermount3:fuse3 restic:restic rsync:rsync setfacl:acl setfattr:attr
 	@./tools/cosign.sh "$(abspath $(BIN))/cosign"
 	@./tools/clients.sh $(BIN)/clients
 	cd buildkit && $(GOBUILD) -o "$(abspath $(BIN))/" ./buildkit-testclient

@@ -128,7 +128,7 @@ func (m *Mover) checkNodes(ctx context.Context, t *skepv1.VolumeTransfer, first 
 		}
 		if taken := target.GetVolumes(); len(taken) > 0 {
 			return model.Errorf(model.Exists, "node %s has another volume named %s, and Skep never merges or overwrites volumes: "+
-				"if it holds nothing of value, remove it there with `docker volume rm --force %[2]s`", t.GetTo(), taken[0].GetName())
+				"if it holds nothing of value, remove it there with `docker volume rm --force %[2]s`, after the stopped containers that mount it", t.GetTo(), taken[0].GetName())
 		}
 	}
 	if need := t.GetBytes() + spareBytes; first && t.GetKind() != skepv1.VolumeTransfer_REVERT && target.GetFreeBytes() < need {

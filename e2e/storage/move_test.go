@@ -1,0 +1,232 @@
+package storage
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/skep-dev/skep/e2e/harness"
+	"github.com/skep-dev/skep/e2e/testimage"
+)
+
+// movingStack numbers its writes to a local volume, and acknowledges each in a directory that the test reads. It gets
+// that directory from a volume with options, which is not its data.
+const movingStack = `
+services:
+  db:
+    image: IMAGE
+    entrypoint: [sh, -c]
+    command:
+      - |
+        trap 'exit 0' TERM
+        touch /data/log; n=$$(busybox wc -l < /data/log)
+        while n=$$((n+1)); echo $$n >> /data/log && busybox sync /data/log; do echo $$n $$NODE >> /store/acks; busybox sleep 0.05; done
+    environment: {NODE: "{{.Node.Hostname}}", RELEASE: "1"}
+    volumes: ["data:/data", "store:/store"]
+    deploy:
+      labels: {skep.stay: "true", skep.move: "true"}
+      placement: {constraints: [node.role == worker]}
+      update_config: {monitor: 100ms}
+volumes:
+  data:
+  store:
+    driver_opts: {type: none, o: bind, device: STORE}
+`
+
+// moving is a swarm with movingStack.
+type moving struct {
+	*csiSwarm // for its acknowledgements
+
+	project *harness.Project
+}
+
+func (s *moving) dataOn(t *testing.T, node string) string {
+	t.Helper()
+	return filepath.Join(s.Node(t, node).Dir, "data", "volumes", "shop_data", "_data")
+}
+
+// nodes returns the worker that writes, and the other one.
+func (s *moving) nodes(t *testing.T) (home, other string) {
+	t.Helper()
+	home = s.wantWrites(t, "", time.Minute)
+	return home, map[string]string{"w1": "w2", "w2": "w1"}[home]
+}
+
+func (s *moving) wantFailure(t *testing.T, command, text string) {
+	t.Helper()
+	if out, err := s.project.Skep(t, "", strings.Fields(command)...); err == nil || !strings.Contains(out, text) {
+		t.Fatalf("skep %s: %v, want a failure with %q:\n%s", command, err, text, out)
+	}
+}
+
+// TestMoveVolume moves a volume under writes. Each step checks that no acknowledged write is lost.
+func TestMoveVolume(t *testing.T) {
+	s := &moving{csiSwarm: &csiSwarm{Swarm: harness.NewSwarm(t, 1, 2), store: t.TempDir()}}
+	s.LoadImages(t)
+	s.project = s.NewProject(t, "shop", strings.ReplaceAll(movingStack, "STORE", s.store))
+	s.project.Must(t, "", harness.DeployAndWait)
+	for _, step := range []struct {
+		name string
+		run  func(*testing.T)
+	}{
+		{"every kind of file", s.everyKindOfFile},
+		{"refusals", s.refusals},
+		{"cancel", s.cancel},
+		{"full disk", s.fullDisk},
+		{"daemon restart", s.daemonRestart},
+		{"teams", s.teams},
+		{"removed stack", s.removedStack},
+	} {
+		if !t.Run(step.name, step.run) {
+			t.Log(s.project.Skep(t, "", "explain", "shop_db"))
+			t.FailNow()
+		}
+	}
+	s.WantProblem(t, "m1", time.Minute)
+}
+
+func (s *moving) everyKindOfFile(t *testing.T) {
+	home, other := s.nodes(t)
+	reference := t.TempDir()
+	harness.Run(t, "sh", "-ec", `cd "$1"; mkdir -p tree/empty; cd tree; head -c 30000000 /dev/urandom > big; ln big hard; ln -s /etc/passwd link
+		truncate -s 100M sparse; mkfifo fifo; mknod null c 1 3; chown -R 999:998 .; chmod 4755 big; setfattr -n user.a -v b big
+		setfacl -d -m u:5:rwx empty; rsync -aHAXS ./ "$2"`, "sh", s.dataOn(t, home), reference)
+	s.project.Must(t, "", "volume ls", "shop_db.1", "30MB", "shop_store")
+	s.project.Must(t, "", "volume move shop_data --plan", "to node "+other+", from node "+home, "shop_db.1")
+	s.project.Must(t, "", "volume move shop_data", "done")
+	s.wantWrites(t, home, time.Minute)
+	if diff := harness.Run(t, "rsync", "-aHAXcni", "--delete", reference+"/", s.dataOn(t, other)+"/tree/"); strings.TrimSpace(diff) != "" {
+		t.Errorf("the files differ:\n%s", diff)
+	}
+	s.project.Must(t, "", "volume ls", "old copy")
+	if out := s.Docker(t, home, "volume", "ls", "-q"); strings.Contains(out, "shop_data") {
+		t.Errorf("the old copy is still a volume:\n%s", out)
+	}
+}
+
+func (s *moving) refusals(t *testing.T) {
+	home, other := s.nodes(t)
+	s.wantFailure(t, "volume move shop_data --to "+home, "already")
+	s.wantFailure(t, "volume move shop_data --to m1", "scheduling constraints not satisfied")
+	s.wantFailure(t, "volume move shop_dta", "skep volume ls")
+	s.wantFailure(t, "volume assign shop_db "+other, "skep volume revert")
+	s.Docker(t, other, "volume", "create", "shop_data")
+	s.wantFailure(t, "volume move shop_data", "another volume named shop_data")
+	s.Docker(t, other, "rm", s.Docker(t, other, "ps", "-aq")) // that of the former task
+	s.Docker(t, other, "volume", "rm", "shop_data")
+	s.Docker(t, home, "create", "--name", "peek", "-v", "shop_data:/data:ro", testimage.V1, "pause")
+	s.wantFailure(t, "volume move shop_data", "standalone container peek")
+	s.Docker(t, home, "rm", "peek")
+	s.WantRefused(t, "m1", "needs the label skep.stay", "service", "update", "-d", "--label-rm", "skep.stay", "shop_db")
+}
+
+// wantNothingIncoming waits until a node has deleted the copies that it was receiving.
+func (s *moving) wantNothingIncoming(t *testing.T, node string) {
+	t.Helper()
+	harness.Eventually(t, time.Minute, "the partial copy is deleted", func() string {
+		left, _ := filepath.Glob(filepath.Join(s.Node(t, node).Dir, "data", "volumes", ".transfers", "*", "new", "*"))
+		return strings.Join(left, " ")
+	})
+}
+
+func (s *moving) cancel(t *testing.T) {
+	_, other := s.nodes(t)
+	task := s.project.TaskID(t, "db")
+	s.project.Must(t, "", "volume move shop_data --rate 2MB --detach")
+	s.wantSkep(t, "volume ls", "(sent ")
+	s.wantFailure(t, "volume move shop_data", "in progress")
+	s.project.Must(t, "", "volume move shop_data --cancel", "canceled")
+	s.wantNothingIncoming(t, other)
+	if now := s.project.TaskID(t, "db"); now != task {
+		t.Errorf("the task %s was replaced with %s", task, now)
+	}
+}
+
+// fullDisk lets the target run out of space after the check at the start.
+func (s *moving) fullDisk(t *testing.T) {
+	home, other := s.nodes(t)
+	n := s.Node(t, other)
+	dir, enter := filepath.Join(n.Dir, "data", "volumes", ".transfers"), []string{"-t", strconv.Itoa(n.PID), "-m"}
+	harness.Run(t, "nsenter", slices.Concat(enter, []string{"mount", "-t", "tmpfs", "-o", "size=8m", "full", dir})...)
+	s.wantFailure(t, "volume move shop_data", "no space left")
+	harness.Eventually(t, time.Minute, "the disk is free", func() string {
+		_, err := harness.Try(t, time.Minute, "nsenter", slices.Concat(enter, []string{"umount", dir})...)
+		return harness.ErrText(err)
+	})
+	if now, _ := s.nodes(t); now != home {
+		t.Errorf("it writes on %s", now)
+	}
+}
+
+// daemonRestart kills both daemons during the copy, and updates and rolls back the service meanwhile.
+func (s *moving) daemonRestart(t *testing.T) {
+	home, other := s.nodes(t)
+	s.project.Must(t, "", "volume move shop_data --rate 8MB --detach")
+	s.wantSkep(t, "volume ls", "(sent ")
+	restartDaemon(t, s.Swarm, other)
+	s.Docker(t, "m1", "service", "update", "-d", "--env-add", "RELEASE=2", "shop_db")
+	restartDaemon(t, s.Swarm, home)
+	s.Docker(t, "m1", "service", "rollback", "-d", "shop_db")
+	s.wantWrites(t, home, 2*time.Minute)
+}
+
+func (s *moving) teams(t *testing.T) {
+	home, _ := s.nodes(t)
+	host := s.NewExternalHost(t)
+	blog, shop := operatorOf(t, s.Swarm, host, "blog"), operatorOf(t, s.Swarm, host, "shop")
+	if out, err := blog("volume", "ls"); err != nil || strings.Contains(out, "shop") {
+		t.Errorf("another team lists: %v\n%s", err, out)
+	}
+	for _, command := range []string{"move", "revert", "cancel"} {
+		if out, err := blog("volume", command, "shop_data"); err == nil {
+			t.Errorf("another team may %s the volume:\n%s", command, out)
+		}
+	}
+	if out, err := shop("volume", "move", "shop_data"); err != nil {
+		t.Fatalf("its own team may not move the volume: %v\n%s", err, out)
+	}
+	s.wantWrites(t, home, time.Minute)
+}
+
+// operatorOf adds an operator of one stack, and returns a function that runs skep as that user.
+func operatorOf(t *testing.T, s *harness.Swarm, host *harness.ExternalHost, stack string) (skep func(args ...string) (string, error)) {
+	t.Helper()
+	dir := t.TempDir()
+	file := filepath.Join(dir, "user.dockercontext")
+	if out, err := s.Skep(t, "m1", "user", "add", stack+"-operator", "--role", "operator", "--stack", stack, "-o", file); err != nil {
+		t.Fatalf("skep user add: %v\n%s", err, out)
+	}
+	harness.Run(t, "docker", "--config", dir, "context", "import", "user", file)
+	skep = func(args ...string) (string, error) {
+		return harness.Try(t, 2*time.Minute, "nsenter", append([]string{
+			"--net=" + host.NetNS, "env", "-u", "DOCKER_HOST", "NO_PROXY=*", "DOCKER_CONFIG=" + dir, "DOCKER_CONTEXT=user", harness.SkepBinary(t),
+		}, args...)...)
+	}
+	harness.Eventually(t, 30*time.Second, "the user has access", func() string {
+		_, err := skep("ls")
+		return harness.ErrText(err)
+	})
+	return skep
+}
+
+// removedStack moves the volume while no service has it, and reverts a second move.
+func (s *moving) removedStack(t *testing.T) {
+	home, other := s.nodes(t)
+	s.project.Must(t, "", "rm shop")
+	harness.Eventually(t, time.Minute, "the containers are gone", func() string { return s.Docker(t, home, "ps", "-aq") })
+	s.Docker(t, home, "volume", "prune", "--all", "--force")
+	s.WantRefused(t, home, "holds the data of service shop_db", "volume", "rm", "shop_data")
+	s.project.Must(t, "", "volume move shop_data --to "+other, "done")
+	s.project.Must(t, "", "volume move shop_data --to m1", "done")
+	if err := os.WriteFile(filepath.Join(s.dataOn(t, "m1"), "log"), nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	s.project.Must(t, "", "volume revert shop_data", fmt.Sprintf("on node %s", other), "done")
+	s.project.Must(t, "", harness.DeployAndWait)
+	s.wantWrites(t, home, time.Minute)
+}
