@@ -44,7 +44,7 @@ func (c *Client) RestoreVolume(ctx context.Context, req *skepv1.RestoreVolumeReq
 	return call[skepv1.VolumeTransfer](ctx, c, post("/volumes/restore", nil, req))
 }
 
-// ReadDump returns the dump that a backup holds. A dump that is cut short ends with an error. The caller closes the stream.
+// ReadDump returns the dump that a backup holds. One that is cut short ends with an error. The caller closes it.
 func (c *Client) ReadDump(ctx context.Context, of *skepv1.BackupSelector) (io.ReadCloser, error) {
 	return c.open(ctx, post("/volumes/dump", nil, of))
 }

@@ -52,9 +52,11 @@ func drainingData(s *store.Snapshot, n *api.Node) []DrainingTask {
 		}
 	}
 	for _, t := range transfers.List(s) {
-		if t.GetDrain() && t.GetFromNodeId() == n.GetId() && transfers.Starting(t) {
+		if t.GetDrain() && t.GetFromNodeId() == n.GetId() && transfers.Starting(t) && model.DrainOf(n) != model.DrainForced {
 			slot := t.GetSlots()[0]
-			list = append(list, DrainingTask{Name: volumes.SlotName(slot), Service: slot.GetService(), Reason: "it is starting on node " + t.GetTo()})
+			list = append(list, DrainingTask{
+				Name: volumes.SlotName(slot), Service: slot.GetService(), Reason: "it is starting on node " + t.GetTo(),
+			})
 		}
 	}
 	return list

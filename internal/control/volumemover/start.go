@@ -26,7 +26,9 @@ const (
 
 // Start completes a transfer from transfers.New, checks it with the nodes, and stores it unless dryRun is set. s is what
 // the calling user sees. node is the target that they have named, or "".
-func (m *Mover) Start(ctx context.Context, s *store.Snapshot, t *skepv1.VolumeTransfer, node string, dryRun bool) (*skepv1.VolumeTransfer, error) {
+func (m *Mover) Start(
+	ctx context.Context, s *store.Snapshot, t *skepv1.VolumeTransfer, node string, dryRun bool,
+) (*skepv1.VolumeTransfer, error) {
 	if node != "" {
 		n, err := volumes.NodeNamed(s, node)
 		if err != nil {
@@ -86,7 +88,8 @@ func gather(s *store.Snapshot, t *skepv1.VolumeTransfer) error {
 	err := transfers.Gather(s, t)
 	for _, slot := range t.GetSlots()[1:] {
 		if transfers.Record(s, slot) == nil {
-			return model.Errorf(model.Denied, "a service outside your scope shares the volumes of %s: ask an admin", volumes.SlotName(t.GetSlots()[0]))
+			return model.Errorf(model.Denied, "a service outside your scope shares the volumes of %s: ask an admin",
+				volumes.SlotName(t.GetSlots()[0]))
 		}
 	}
 	if err == nil && len(t.GetVolumes()) == 0 {
@@ -128,7 +131,8 @@ func (m *Mover) checkNodes(ctx context.Context, t *skepv1.VolumeTransfer, first 
 		}
 		if taken := target.GetVolumes(); len(taken) > 0 {
 			return model.Errorf(model.Exists, "node %s has another volume named %s, and Skep never merges or overwrites volumes: "+
-				"if it holds nothing of value, remove it there with `docker volume rm --force %[2]s`, after the stopped containers that mount it", t.GetTo(), taken[0].GetName())
+				"if it holds nothing of value, remove it there with `docker volume rm --force %[2]s`, after the stopped containers that mount it",
+				t.GetTo(), taken[0].GetName())
 		}
 	}
 	if need := t.GetBytes() + spareBytes; first && t.GetKind() != skepv1.VolumeTransfer_REVERT && target.GetFreeBytes() < need {

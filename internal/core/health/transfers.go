@@ -39,7 +39,8 @@ func transferNotes(s *store.Snapshot, service string) []string {
 		switch t, slot := transfers.Last(all, record), volumes.SlotName(record); {
 		case t == nil || leaving[slot]:
 		case transfers.Retains(s, t):
-			notes = append(notes, "the "+transfers.Title(t)+" is done; for a day, `skep volume revert "+slot+"` returns to the old copy on node "+t.GetFrom())
+			notes = append(notes, "the "+transfers.Title(t)+" is done; for a day, `skep volume revert "+slot+"` returns to the old copy "+
+				"on node "+t.GetFrom())
 		default:
 			notes = append(notes, transfers.Title(t)+": "+transfers.State(t))
 		}

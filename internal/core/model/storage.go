@@ -23,7 +23,7 @@ const (
 	MoveDataLabel = "skep.move"
 	// BackupLabel is the schedule of the backups of a service's volumes.
 	BackupLabel = "skep.backup"
-	// These are the commands of backups, as ReadHooks reads them.
+	// BackupDumpLabel and the next three are the commands of backups, as ReadHooks reads them.
 	BackupDumpLabel   = BackupLabel + ".dump"
 	BackupBeforeLabel = BackupLabel + ".before"
 	BackupAfterLabel  = BackupLabel + ".after"
@@ -55,8 +55,8 @@ func KeepsUntilMoved(n *api.Node, service *api.Annotations) bool {
 		n.GetStatus().GetState() != api.NodeStatus_DOWN
 }
 
-// EvictedLabel marks a task that was stopped for the sake of its slot's volumes. It is replaced whatever its restart policy
-// says.
+// EvictedLabel marks a task that was stopped for the sake of its slot's volumes. It is replaced whatever its restart
+// policy says.
 const EvictedLabel = "skep.evicted"
 
 // Evicted reports whether a task has EvictedLabel.

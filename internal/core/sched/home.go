@@ -73,17 +73,17 @@ func (s *State) home(t *api.Task) *home {
 	if t.GetNodeId() != "" || !stay && !model.HasLocalVolume(t.GetSpec()) {
 		return nil
 	}
+	var record *skepv1.SlotVolumes
 	if s.record != nil {
-		if record := s.record(t.GetServiceAnnotations().GetName(), t.GetSlot()); record != nil {
-			if record.GetHeld() != "" {
-				return &home{stay: true, held: record.GetHeld()}
-			}
-			c := volumes.CopyFor(record, t)
-			if c == nil {
-				return nil
-			}
-			return &home{id: c.GetNodeId(), name: c.GetHostname(), node: s.nodes[c.GetNodeId()], stay: stay}
-		}
+		record = s.record(t.GetServiceAnnotations().GetName(), t.GetSlot())
+	}
+	switch c := volumes.CopyFor(record, t); {
+	case record.GetHeld() != "":
+		return &home{stay: true, held: record.GetHeld()}
+	case c != nil:
+		return &home{id: c.GetNodeId(), name: c.GetHostname(), node: s.nodes[c.GetNodeId()], stay: stay}
+	case record != nil:
+		return nil
 	}
 	if n := s.nodes[s.homes[slotOf(t)].GetNodeId()]; n != nil {
 		return &home{id: n.GetId(), name: model.NodeName(n.Node), node: n, stay: stay}

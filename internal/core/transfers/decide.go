@@ -119,6 +119,8 @@ func SourceAway(s *store.Snapshot, t *skepv1.VolumeTransfer) bool {
 	return HasSource(t) && !up(s.Node(t.GetFromNodeId())) && t.GetStep() != skepv1.VolumeTransfer_INSTALLING
 }
 
+func completed(t *api.Task) bool { return t.GetStatus().GetState() == api.TaskState_COMPLETE }
+
 func up(n *api.Node) bool { return n.GetStatus().GetState() == api.NodeStatus_READY }
 
 // Record returns the volume record of a slot, nil if there is none.
@@ -135,6 +137,9 @@ func serving(s *store.Snapshot, t *skepv1.VolumeTransfer) bool {
 			return false
 		}
 		replicas, wanted := volumes.Service(s, slot).GetSpec().GetReplicated().GetReplicas(), volumes.Wanted(s, slot)
+		if len(wanted) == 0 && slices.ContainsFunc(volumes.Tasks(s, slot), completed) { // as a migration does
+			continue
+		}
 		if replicas > 0 && (slot.GetSlot() <= replicas || len(wanted) > 0) && !slices.ContainsFunc(wanted, model.Ready) {
 			return false
 		}

@@ -18,7 +18,9 @@ func Gather(s *store.Snapshot, t *skepv1.VolumeTransfer) error {
 	if t.GetFromNodeId() == "" {
 		return nil
 	}
-	there := slices.DeleteFunc(volumes.List(s, ""), func(r *skepv1.SlotVolumes) bool { return r.GetCurrent().GetNodeId() != t.GetFromNodeId() })
+	there := slices.DeleteFunc(volumes.List(s, ""), func(r *skepv1.SlotVolumes) bool {
+		return r.GetCurrent().GetNodeId() != t.GetFromNodeId()
+	})
 	var members []*skepv1.SlotVolumes
 	t.Slots = t.GetSlots()[:1]
 	for grown := true; grown; {

@@ -228,7 +228,9 @@ func TestDrainMovesOneSlotAtATime(t *testing.T) {
 	w := newWorld(t)
 	w.service("db", 2, "data-{{.Task.Slot}}", func(s *api.ServiceSpec) { s.Annotations.Labels[model.MinReadyLabel] = "1" })
 	move := w.begin("db")
-	mayBegin := func() bool { return slices.ContainsFunc(transfers.Drains(w.s), func(d transfers.Drain) bool { return d.Wait == "" }) }
+	mayBegin := func() bool {
+		return slices.ContainsFunc(transfers.Drains(w.s), func(d transfers.Drain) bool { return d.Wait == "" })
+	}
 	second := model.Clone(w.s.Task("db2n1"))
 	second.Status.Err = model.NotReady
 	if w.put(second); !strings.Contains(transfers.Obstacle(w.s, move), model.MinReadyLabel) {
@@ -264,6 +266,10 @@ func TestNewUserEndsTheMove(t *testing.T) {
 func TestOldCopyIsKeptUntilTheNewOneHasRunForADay(t *testing.T) {
 	w := newWorld(t)
 	w.service("db", 1, "data")
+	w.service("migrate", 1, "data") // it has done its work, and does not run again
+	done := model.Clone(w.s.Task("migrate1n1"))
+	done.DesiredState, done.Status.State = api.TaskState_SHUTDOWN, api.TaskState_COMPLETE
+	w.put(done)
 	move := w.begin("db")
 	w.advance(move, 3)
 	edit := func(change func(*skepv1.VolumeTransfer)) {

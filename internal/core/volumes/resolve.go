@@ -31,7 +31,8 @@ func Resolve(s *store.Snapshot, name string) (*skepv1.SlotVolumes, error) {
 	users := matching(func(r *skepv1.SlotVolumes) bool { return Has(r.GetCurrent(), name) })
 	switch {
 	case len(slots) > 0:
-		return nil, model.Errorf(model.Invalid, "service %s has %d slots with volumes: name one, such as %s", name, len(slots), SlotName(slots[0]))
+		return nil, model.Errorf(model.Invalid, "service %s has %d slots with volumes: name one, such as %s",
+			name, len(slots), SlotName(slots[0]))
 	case len(users) == 0:
 		return nil, model.Errorf(model.NotFound, "no replica of a service has used a volume named %q, and no such service has volumes: "+
 			"`skep volume ls` lists them", name)

@@ -30,7 +30,7 @@ func (a *Agent) serveVolumes(ctx context.Context, stream *tunnel.Conn) error {
 		return err
 	}
 	engine, t, reply := a.cfg.Engine, call.GetTransfer(), new(skepv1.VolumeReply)
-	switch call.GetAction() { //nolint:exhaustive // the others belong to backups
+	switch call.GetAction() {
 	case skepv1.VolumeCall_SEND:
 		return engine.SendVolume(ctx, t, conn)
 	case skepv1.VolumeCall_RECEIVE:

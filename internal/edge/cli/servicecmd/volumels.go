@@ -59,7 +59,9 @@ func volumeOverview(ctx context.Context, api *skepclient.Client, service string)
 		o.Transfers = slices.DeleteFunc(o.Transfers, func(t *skepv1.VolumeTransfer) bool {
 			return !has(func(r *skepv1.SlotVolumes) bool { return transfers.Involves(t, r) })
 		})
-		o.Backups = slices.DeleteFunc(o.Backups, func(b *skepv1.BackupStatus) bool { return !strings.EqualFold(b.GetSlot().GetService(), service) })
+		o.Backups = slices.DeleteFunc(o.Backups, func(b *skepv1.BackupStatus) bool {
+			return !strings.EqualFold(b.GetSlot().GetService(), service)
+		})
 	}
 	return o, nil
 }
@@ -83,7 +85,8 @@ func printVolumes(a *cmdutil.App, o *skepv1.VolumeOverview, all bool) error {
 			if v.GetDriver() != "local" {
 				state = "driver " + v.GetDriver()
 			}
-			rows = append(rows, []string{cmdutil.OrDash(cmdutil.ListSome(users)), v.GetName(), v.GetHostname(), state, byteSize(v.GetBytes()), "-", "-"})
+			usedBy := cmdutil.OrDash(cmdutil.ListSome(users))
+			rows = append(rows, []string{usedBy, v.GetName(), v.GetHostname(), state, byteSize(v.GetBytes()), "-", "-"})
 		}
 	}
 	if len(rows) == 0 {
@@ -112,7 +115,8 @@ func slotRows(o *skepv1.VolumeOverview, record *skepv1.SlotVolumes) (rows [][]st
 				size = max(size, 0) + v.GetBytes()
 			}
 		}
-		rows = append(rows, []string{slot, cmdutil.OrDash(volumes.Names(c)), cmdutil.OrDash(c.GetHostname()), state, byteSize(size), backup, test})
+		names, node := cmdutil.OrDash(volumes.Names(c)), cmdutil.OrDash(c.GetHostname())
+		rows = append(rows, []string{slot, names, node, state, byteSize(size), backup, test})
 	}
 	state := "current"
 	switch c := record.GetCurrent(); {

@@ -82,7 +82,8 @@ since is not in it. The copy in use is kept for a day in turn, so a second rever
 		Example: `  skep volume revert shop_data`,
 		Args:    cmdutil.Args(1, 1),
 		RunE: func(c *cobra.Command, given []string) error {
-			return runTransfer(c.Context(), a, cmdutil.With((*skepclient.Client).RevertVolume, &skepv1.VolumeSelector{Name: given[0]}), false, detach)
+			req := &skepv1.VolumeSelector{Name: given[0]}
+			return runTransfer(c.Context(), a, cmdutil.With((*skepclient.Client).RevertVolume, req), false, detach)
 		},
 	}
 	c.Flags().BoolVarP(&detach, "detach", "d", false, "do not wait until the tasks run")
@@ -142,10 +143,11 @@ func runTransfer(ctx context.Context, a *cmdutil.App, start cmdutil.Request[*ske
 }
 
 func printTransfer(a *cmdutil.App, t *skepv1.VolumeTransfer) {
-	from := "from node " + t.GetFrom() + ", " + byteSize(int64(t.GetBytes()))
+	size := byteSize(int64(t.GetBytes()))
+	from := "from node " + t.GetFrom() + ", " + size
 	switch b := t.GetBackup(); t.GetKind() { //nolint:exhaustive // a move is the default
 	case skepv1.VolumeTransfer_RESTORE:
-		from = fmt.Sprintf("from backup %.8s of %s, %s", b.GetSnapshot(), b.GetTime().AsTime().Local().Format(backupTime), byteSize(int64(t.GetBytes())))
+		from = fmt.Sprintf("from backup %.8s of %s, %s", b.GetSnapshot(), b.GetTime().AsTime().Local().Format(backupTime), size)
 	case skepv1.VolumeTransfer_REVERT:
 		from = "to its old copy there"
 	}
@@ -181,7 +183,8 @@ func transferLine(t *skepv1.VolumeTransfer) string {
 	return transfers.Title(t) + ": " + transferProgress(t, true)
 }
 
-// transferProgress describes what a transfer does. Unless exact is set, the text changes only with every tenth of the data.
+// transferProgress describes what a transfer does. Unless exact is set, the text changes only with every tenth of
+// the data.
 func transferProgress(t *skepv1.VolumeTransfer, exact bool) string {
 	copied := t.GetCopiedBytes()
 	if !exact {

@@ -60,7 +60,9 @@ func (e *Engine) DescribeVolumes(_ context.Context, names []string) (list []*ske
 
 // each calls f for the volumes of a transfer, after the time that a step of it takes. v is nil for a missing volume, and
 // hidden is the prefix of the keys of its hidden copies.
-func (e *Engine) each(ctx context.Context, t *skepv1.VolumeTransfer, f func(want *skepv1.TransferredVolume, v *volumeRecord, hidden string) error) error {
+func (e *Engine) each(
+	ctx context.Context, t *skepv1.VolumeTransfer, f func(want *skepv1.TransferredVolume, v *volumeRecord, hidden string) error,
+) error {
 	if err := backoff.Sleep(ctx, e.cfg.TransferTime); err != nil {
 		return err
 	}
