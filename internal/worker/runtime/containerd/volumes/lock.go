@@ -12,6 +12,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/platform/atomicfile"
+	"github.com/skep-dev/skep/internal/worker/runtime/docker"
 )
 
 // These files lie beside a volume's data, like idFile.
@@ -40,13 +41,20 @@ func (s *Store) checkUnlocked(name string) error {
 	if err != nil || id == "" {
 		return err
 	}
-	return model.Errorf(model.Unavailable, "volume %s is locked for %s. If `skep volume ls` no longer shows that, find the newest copy "+
+	return s.locked(model.Unavailable, name, what)
+}
+
+func (s *Store) locked(kind model.Kind, name, what string) error {
+	return model.Errorf(kind, "volume %s is locked for %s. If `skep volume ls` no longer shows that, find the newest copy "+
 		"and choose it with `skep volume assign SERVICE NODE`; outside a swarm, delete %s", name, what, filepath.Join(s.dir(name), lockFile))
 }
 
 // LockVolumes implements runtime.VolumeTransfers.
 func (s *Store) LockVolumes(ctx context.Context, t *skepv1.VolumeTransfer) error {
 	return s.eachVolume(ctx, t, func(v *skepv1.TransferredVolume) error {
+		if isNew(s.dir(v.GetName()), v) { // the call was delayed
+			return nil
+		}
 		if err := s.checkOld(ctx, t, v); err != nil || s.get(v.GetName()) == nil {
 			return err
 		}
@@ -59,7 +67,7 @@ func (s *Store) LockVolumes(ctx context.Context, t *skepv1.VolumeTransfer) error
 			if err == nil {
 				err = atomicfile.Write(filepath.Join(s.dir(v.GetName()), lockFile), []byte(t.GetId()+"\n"+what+"\n"), 0o600)
 			}
-			if err != nil {
+			if err := s.wrote(err); err != nil {
 				return fmt.Errorf("lock volume %s: %w", v.GetName(), err)
 			}
 		}
@@ -81,22 +89,23 @@ func (s *Store) checkIdle(name string) error {
 // UnlockVolumes implements runtime.VolumeTransfers.
 func (s *Store) UnlockVolumes(_ context.Context, names []string) error {
 	for _, name := range names {
-		if s.get(name) == nil {
+		if docker.ValidateVolumeName(name) != nil { // it belongs to a plugin
 			continue
 		}
-		if err := s.unlock(name); err != nil {
+		if err := s.unlock(s.dir(name)); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (s *Store) unlock(name string) error {
-	err := os.Remove(filepath.Join(s.dir(name), lockFile))
+// unlock removes the lock from the directory of a volume or of a hidden copy.
+func (s *Store) unlock(dir string) error {
+	err := os.Remove(filepath.Join(dir, lockFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	return errors.Join(err, atomicfile.SyncDir(s.dir(name)))
+	return s.wrote(errors.Join(err, atomicfile.SyncDir(dir)))
 }
 
 // GuardVolume implements runtime.VolumeGuard.

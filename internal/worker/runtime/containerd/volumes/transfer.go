@@ -25,6 +25,7 @@ import (
 //
 //	.transfers/ID/new/NAME  the new copy; it has an idFile only while it is complete
 //	.transfers/ID/old/NAME  the old copy, after it was retired
+//	.transfers/ID.deleted   both, while they are being deleted
 //
 // A volume's directory arrives before its record, and leaves after it. If a crash separates the two, the leader repeats
 // the call, and holds the volume's tasks until then.
@@ -79,13 +80,23 @@ func (s *Store) eachLocked(ctx context.Context, t *skepv1.VolumeTransfer, f func
 }
 
 // checkOld returns an error if a move no longer finds the volume that it began with. Other transfers replace whatever is
-// there.
+// there. No transfer takes over the lock of another: the volume may be outdated, and a move or an undo would put it to use.
 func (s *Store) checkOld(ctx context.Context, t *skepv1.VolumeTransfer, v *skepv1.TransferredVolume) error {
-	if t.GetKind() != skepv1.VolumeTransfer_MOVE {
-		return nil
+	if t.GetKind() == skepv1.VolumeTransfer_MOVE {
+		if _, err := s.VolumeDir(ctx, v.GetName(), v.GetOldId()); err != nil {
+			return err
+		}
 	}
-	_, err := s.VolumeDir(ctx, v.GetName(), v.GetOldId())
-	return err
+	id, what, err := s.lockOf(v.GetName())
+	if err != nil || id == "" || id == t.GetId() {
+		return err
+	}
+	return s.locked(model.Precondition, v.GetName(), what)
+}
+
+// isNew reports whether a directory holds the complete new copy of a volume.
+func isNew(dir string, v *skepv1.TransferredVolume) bool {
+	return v.GetNewId() != "" && readID(dir) == v.GetNewId()
 }
 
 // checkVacant returns an error if a transfer would have to overwrite a volume.
@@ -103,10 +114,13 @@ func (s *Store) SendVolume(ctx context.Context, t *skepv1.VolumeTransfer, conn *
 	}
 	v := t.GetVolumes()[0]
 	return treecopy.Send(ctx, conn, s.data(v.GetName()), func() error {
+		if err := s.checkOld(ctx, t, v); err != nil {
+			return err
+		}
 		if why := s.fixed(v.GetName()); why != "" {
 			return model.Errorf(model.Precondition, "volume %s cannot move: %s", v.GetName(), why)
 		}
-		return s.checkOld(ctx, t, v)
+		return nil
 	})
 }
 
@@ -114,6 +128,9 @@ func (s *Store) SendVolume(ctx context.Context, t *skepv1.VolumeTransfer, conn *
 func (s *Store) ReceiveVolume(ctx context.Context, t *skepv1.VolumeTransfer, conn *volumecall.Conn) error {
 	return s.eachVolume(ctx, t, func(v *skepv1.TransferredVolume) error {
 		dir := s.newDir(t.GetId(), v.GetName())
+		if err := s.checkVacant(t, v.GetName()); err != nil {
+			return err
+		}
 		if err := s.makeHidden(filepath.Join(dir, "_data")); err != nil {
 			return err
 		}
@@ -141,50 +158,65 @@ func (s *Store) FillVolumes(ctx context.Context, t *skepv1.VolumeTransfer, fill 
 	}
 	return s.eachVolume(ctx, t, func(v *skepv1.TransferredVolume) error {
 		from, to := filepath.Join(dir, v.GetName()), s.newDir(t.GetId(), v.GetName())
+		if isNew(to, v) || isNew(s.dir(v.GetName()), v) { // the call was repeated
+			return nil
+		}
 		if !isDir(from) || !isDir(filepath.Join(from, "_data")) {
 			return model.Errorf(model.Precondition, "the backup does not contain volume %s", v.GetName())
 		}
-		if err := errors.Join(os.RemoveAll(to), s.makeHidden(to), rename(filepath.Join(from, "_data"), filepath.Join(to, "_data"))); err != nil {
+		if err := errors.Join(os.RemoveAll(to), s.makeHidden(to)); err != nil {
 			return err
 		}
-		return writeID(to, v.GetNewId())
+		if err := s.rename(filepath.Join(from, "_data"), filepath.Join(to, "_data")); err != nil {
+			return err
+		}
+		return s.wrote(writeID(to, v.GetNewId()))
 	})
 }
 
 // InstallVolumes implements runtime.VolumeTransfers.
 func (s *Store) InstallVolumes(ctx context.Context, t *skepv1.VolumeTransfer) error {
 	return s.eachVolume(ctx, t, func(v *skepv1.TransferredVolume) error {
-		name, from := v.GetName(), s.incoming(t, v.GetName())
-		if _, err := os.Lstat(from); err == nil {
-			if err := s.install(t, v, from); err != nil {
+		if !isNew(s.dir(v.GetName()), v) {
+			if err := s.install(t, v); err != nil {
 				return err
 			}
 		}
-		if readID(s.dir(name)) != v.GetNewId() {
-			return model.Errorf(model.NotFound, "the new copy of volume %s is missing on node %s", name, t.GetTo())
-		}
-		return errors.Join(s.unlock(name), s.register(name, v.GetLabels()))
+		return s.register(v.GetName(), v.GetLabels())
 	})
 }
 
-func (s *Store) install(t *skepv1.VolumeTransfer, v *skepv1.TransferredVolume, from string) error {
+// install prepares the new copy while it is hidden, so that a repeated call does not change a volume that is in use.
+func (s *Store) install(t *skepv1.VolumeTransfer, v *skepv1.TransferredVolume) error {
+	name, from := v.GetName(), s.incoming(t, v.GetName())
+	if !isDir(filepath.Join(from, "_data")) {
+		return model.Errorf(model.NotFound, "the new copy of volume %s is missing on node %s", name, t.GetTo())
+	}
 	if t.GetKind() == skepv1.VolumeTransfer_REVERT {
-		if err := writeID(from, v.GetNewId()); err != nil {
+		if err := s.wrote(writeID(from, v.GetNewId())); err != nil {
 			return err
 		}
 	}
-	if readID(from) != v.GetNewId() || !isDir(filepath.Join(from, "_data")) {
-		return model.Errorf(model.Precondition, "the new copy of volume %s is incomplete", v.GetName())
+	if !isNew(from, v) {
+		return model.Errorf(model.Precondition, "the new copy of volume %s is incomplete", name)
 	}
-	if t.GetFromNodeId() == t.GetToNodeId() && readID(s.dir(v.GetName())) != v.GetNewId() {
-		if err := s.retire(t, v.GetName()); err != nil {
-			return err
-		}
-	}
-	if err := s.checkVacant(t, v.GetName()); err != nil {
+	if err := s.unlock(from); err != nil { // a retired copy has kept its lock
 		return err
 	}
-	return rename(from, s.dir(v.GetName()))
+	if slots := t.GetSlots(); len(slots) > 0 { // no container protects the volume until its task starts
+		if err := s.wrote(atomicfile.Write(filepath.Join(from, pruneGuardFile), []byte(slots[0].GetService()), 0o600)); err != nil {
+			return err
+		}
+	}
+	if t.GetFromNodeId() == t.GetToNodeId() {
+		if err := s.retire(t, name); err != nil {
+			return err
+		}
+	}
+	if err := s.checkVacant(t, name); err != nil {
+		return err
+	}
+	return s.rename(from, s.dir(name))
 }
 
 // RetireVolumes implements runtime.VolumeTransfers.
@@ -205,32 +237,42 @@ func (s *Store) hide(name, to string) error {
 	if err := s.checkIdle(name); err != nil {
 		return err
 	}
-	if err := errors.Join(s.makeHidden(filepath.Dir(to)), s.cfg.Records.Delete(name)); err != nil {
+	if err := s.makeHidden(filepath.Dir(to)); err != nil {
 		return err
 	}
-	if err := rename(s.dir(name), to); err != nil {
+	if err := s.wrote(s.cfg.Records.Delete(name)); err != nil {
+		return err
+	}
+	err := s.rename(s.dir(name), to)
+	if err != nil && isDir(s.dir(name)) { // otherwise only the sync has failed
 		return err
 	}
 	s.mu.Lock()
 	delete(s.all, name)
 	s.mu.Unlock()
 	s.publish(events.ActionDestroy, name)
-	return nil
+	return err
 }
 
-// register gives the directory of a volume a record.
+// register gives the directory of a volume a record. It also writes one that it has in memory: hide may have failed after
+// deleting it, and one that was made for a directory without a record lacks the labels.
 func (s *Store) register(name string, labels map[string]string) error {
-	if s.get(name) != nil {
-		return nil
+	v, had := record{Name: name, Created: time.Now().UTC()}, s.get(name)
+	if had != nil {
+		v = *had
 	}
-	v := &record{Name: name, Created: time.Now().UTC(), Labels: labels}
-	if err := s.cfg.Records.Put(name, v); err != nil {
+	if len(v.Labels) == 0 {
+		v.Labels = labels
+	}
+	if err := s.wrote(s.cfg.Records.Put(name, &v)); err != nil {
 		return err
 	}
 	s.mu.Lock()
-	s.all[name] = v
+	s.all[name] = &v
 	s.mu.Unlock()
-	s.publish(events.ActionCreate, name)
+	if had == nil {
+		s.publish(events.ActionCreate, name)
+	}
 	return nil
 }
 
@@ -239,13 +281,16 @@ func (s *Store) UndoTransfer(ctx context.Context, t *skepv1.VolumeTransfer) erro
 	s.undone.Store(t.GetId(), true)
 	err := s.eachLocked(ctx, t, func(v *skepv1.TransferredVolume) error {
 		name, old := v.GetName(), s.oldDir(t.GetId(), v.GetName())
-		if id := readID(s.dir(name)); id != "" && id == v.GetNewId() {
+		if isNew(s.dir(name), v) {
 			if err := s.hide(name, s.incoming(t, name)); err != nil {
 				return err
 			}
 		}
 		if isDir(old) {
-			if err := rename(old, s.dir(name)); err != nil {
+			if err := s.checkVacant(t, name); err != nil {
+				return fmt.Errorf("put back the old copy, which is in %s: %w", old, err)
+			}
+			if err := s.rename(old, s.dir(name)); err != nil {
 				return err
 			}
 		}
@@ -255,7 +300,7 @@ func (s *Store) UndoTransfer(ctx context.Context, t *skepv1.VolumeTransfer) erro
 		if err := s.register(name, v.GetLabels()); err != nil {
 			return err
 		}
-		return s.unlock(name)
+		return s.unlock(s.dir(name))
 	})
 	if err != nil {
 		return err
@@ -268,18 +313,35 @@ func (s *Store) PurgeTransfer(ctx context.Context, t *skepv1.VolumeTransfer) err
 	if err := s.eachLocked(ctx, t, func(*skepv1.TransferredVolume) error { return nil }); err != nil { // it checks the ID
 		return err
 	}
-	return os.RemoveAll(filepath.Join(s.cfg.Dir, transfersDir, t.GetId()))
+	// The copies vanish at once, so that a revert cannot install a partly deleted one.
+	dir := filepath.Join(s.cfg.Dir, transfersDir, t.GetId())
+	trash := dir + ".deleted"
+	if err := os.RemoveAll(trash); err != nil || !isDir(dir) {
+		return err
+	}
+	if err := s.rename(dir, trash); err != nil {
+		return err
+	}
+	return os.RemoveAll(trash)
 }
 
 // makeHidden creates a directory below transfersDir, which only root may enter.
 func (s *Store) makeHidden(dir string) error {
-	return errors.Join(os.MkdirAll(filepath.Join(s.cfg.Dir, transfersDir), 0o700), os.MkdirAll(dir, 0o755))
+	return s.wrote(errors.Join(os.MkdirAll(filepath.Join(s.cfg.Dir, transfersDir), 0o700), os.MkdirAll(dir, 0o755)))
 }
 
 // rename moves a directory to a free name, and returns when that is on disk.
-func rename(from, to string) error {
+func (s *Store) rename(from, to string) error {
 	if err := os.Rename(from, to); err != nil {
 		return fmt.Errorf("move the directory of a volume: %w", err)
 	}
-	return errors.Join(atomicfile.SyncDir(filepath.Dir(to)), atomicfile.SyncDir(filepath.Dir(from)))
+	return s.wrote(errors.Join(atomicfile.SyncDir(filepath.Dir(to)), atomicfile.SyncDir(filepath.Dir(from))))
+}
+
+// wrote passes on the result of a change on disk. Tests stop a transfer at each of these points.
+func (s *Store) wrote(err error) error {
+	if err == nil && s.afterWrite != nil {
+		return s.afterWrite()
+	}
+	return err
 }

@@ -77,6 +77,8 @@ type Store struct {
 
 	transferring keyed.Locks // by transfer and volume
 	undone       sync.Map    // the IDs of the transfers that were undone
+
+	afterWrite func() error // nil except in tests
 }
 
 // record is what is kept of a volume on disk. It does not change.

@@ -27,6 +27,7 @@ import (
 type node struct {
 	*Store
 	root   string
+	db     *records.DB
 	users  map[string][]string
 	runs   map[string][]string // of them, those that run
 	events []string
@@ -47,6 +48,7 @@ func (n *node) open(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	n.db = db
 	t.Cleanup(func() { _ = db.Close() })
 	n.Store, err = Open(Config{
 		Dir: filepath.Join(n.root, "volumes"), Records: db.Bucket(Records()), Users: func(name string) []string { return n.users[name] },
