@@ -228,3 +228,38 @@ func TestNodeRemovedDuringMove(t *testing.T) {
 		})
 	}
 }
+
+// A state that is restored from the middle of a move names the old copy, which is hidden or still locked. The task waits
+// until a user chooses.
+func TestStateRestoredFromBeforeTheSwitch(t *testing.T) {
+	for _, switched := range []bool{true, false} {
+		t.Run(fmt.Sprint("switched ", switched), func(t *testing.T) {
+			inWorld(t, 93, 3, func(w *world) {
+				w.initSwarm(1)
+				manager, source, newest := w.machines[0], w.machines[1], w.machines[2]
+				w.createOn(source, database("db", model.StayLabel))
+				c := w.startWriter()
+				w.check(w.move("db", newest))
+				w.await("the old copy is locked", time.Minute, w.lastTransfer("INSTALLING"))
+				backup := manager.plainBackup()
+				if switched {
+					c.settle()
+				} else {
+					newest = source
+				}
+				w.watch.stop()
+				for _, m := range w.machines {
+					m.must("POST", "/swarm/leave?force=1", nil, nil)
+				}
+				manager.must("POST", "/skep/v1/restore?alone=1&advertise="+manager.ip+"&listen="+manager.ip+":2377", backup, nil)
+				for _, m := range w.machines[1:] {
+					m.rejoin(manager)
+				}
+				w.stays("the database waits", 3*time.Minute, w.onlyOn("db", nil))
+				w.check(w.any("POST", "/skep/v1/volumes/assign", assignment("db", newest), nil))
+				w.await("it runs on the newest data", 2*time.Minute, w.onlyOn("db", newest))
+				w.sleep(time.Second)
+			})
+		})
+	}
+}

@@ -305,14 +305,7 @@ func TestRestoreKeepsVolumeRecords(t *testing.T) {
 				w.initSwarm(2)
 				w.createOn(home, database("db", model.StayLabel))
 				w.check(newUser(w, 0).changeNode(home, func(s *swarm.NodeSpec) { s.Labels = map[string]string{"disk": "ssd"} }))
-				key, err := age.GenerateX25519Identity()
-				w.check(err)
-				var sealed []byte
-				first.must("POST", "/skep/v1/backup?recipient="+key.Recipient().String(), nil, &sealed)
-				r, err := age.Decrypt(bytes.NewReader(sealed), key)
-				w.check(err)
-				backup, err := io.ReadAll(r)
-				w.check(err)
+				backup := first.plainBackup()
 
 				w.watch.stop()
 				for _, m := range w.machines {
@@ -333,6 +326,19 @@ func TestRestoreKeepsVolumeRecords(t *testing.T) {
 			})
 		})
 	}
+}
+
+// plainBackup returns a manager's backup of the swarm, decrypted.
+func (m *machine) plainBackup() []byte {
+	key, err := age.GenerateX25519Identity()
+	m.w.check(err)
+	var sealed []byte
+	m.must("POST", "/skep/v1/backup?recipient="+key.Recipient().String(), nil, &sealed)
+	r, err := age.Decrypt(bytes.NewReader(sealed), key)
+	m.w.check(err)
+	backup, err := io.ReadAll(r)
+	m.w.check(err)
+	return backup
 }
 
 // Tasks that ran before the swarm kept records get one when the last manager is upgraded.

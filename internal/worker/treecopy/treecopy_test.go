@@ -13,7 +13,6 @@ import (
 	"sync"
 	"syscall"
 	"testing"
-	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -155,15 +154,14 @@ func TestWritesThroughMmap(t *testing.T) {
 
 	s := connect(t, from, to)
 	var once sync.Once
-	_, err = s.relay.Round(t.Context(), func(context.Context, int) error {
-		once.Do(func() { // after the checkpoint, and before the sender reaches the file
-			page[0] = 1
-			time.Sleep(2500 * time.Millisecond)
-		})
+	_, err = s.relay.Round(t.Context(), func(_ context.Context, bytes int) error {
+		once.Do(func() { page[0] = 1 }) // after the checkpoint, while the sender is still at the file a
+		if bytes == len(page) {         // it has read db, and the receiver's sync has not cleaned the page yet
+			page[0] = 2
+		}
 		return nil
 	})
 	must(t, err)
-	page[0] = 2
 	s.round(t)
 	same(t, from, to)
 }
