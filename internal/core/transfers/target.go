@@ -91,7 +91,12 @@ func Place(s *store.Snapshot, scheduler *sched.State, t *skepv1.VolumeTransfer, 
 		return s.Node(id), nil
 	case t.GetToNodeId() != "":
 		return nil, model.Errorf(model.Precondition, "node %s does not accept the tasks: %s", t.GetTo(), why)
-	default:
-		return nil, model.Errorf(model.Precondition, "the tasks have nowhere to go: %s", why)
 	}
+	for n := range s.Nodes() {
+		if !Supports(n) && n.GetSpec().GetAvailability() == api.NodeSpec_ACTIVE {
+			why += "; " + CheckNode(n).Error()
+			break
+		}
+	}
+	return nil, model.Errorf(model.Precondition, "the tasks have nowhere to go: %s", why)
 }
