@@ -178,7 +178,7 @@ func (r *managerRole) register(m *member) {
 	usage := sampler.New(sampler.Config{State: r.replica, Ask: r.askUsage, Registerer: registerer})
 	scaler := autoscaler.New(autoscaler.Config{State: r.replica, Rounds: usage.Rounds(), Log: r.log, Registerer: registerer})
 	status.Autoscaler = scaler
-	mover, backups := r.newVolumeControllers(m)
+	mover, backups := r.newVolumeControllers(m, tunnels)
 	leader := manager.New(manager.Config{
 		State: r.replica, Membership: r.replica, NodeID: m.creds.NodeID(), Bootstrap: m.founding, Log: r.log, Registerer: registerer,
 		KeysApplied: dispatch.KeysApplied, Clock: m.cfg.Clock, Level: m.cfg.Level,

@@ -6,20 +6,20 @@ import (
 	"io"
 	"time"
 
+	"github.com/skep-dev/skep/internal/control/tunnelbroker"
 	"github.com/skep-dev/skep/internal/control/volumebackups"
 	"github.com/skep-dev/skep/internal/control/volumemover"
-	"github.com/skep-dev/skep/internal/platform/tunnel"
 	"github.com/skep-dev/skep/internal/platform/volumecall"
 )
 
 // newVolumeControllers assembles the leader's side of the moves and backups of volumes.
-func (r *managerRole) newVolumeControllers(m *member) (*volumemover.Mover, *volumebackups.Controller) {
+func (r *managerRole) newVolumeControllers(m *member, tunnels *tunnelbroker.Broker) (*volumemover.Mover, *volumebackups.Controller) {
 	clock := m.cfg.Clock
 	if clock == nil {
 		clock = time.Now
 	}
 	dial := func(ctx context.Context, nodeID string) (io.ReadWriteCloser, error) {
-		return tunnel.Open(ctx, r.route(), nodeID, volumecall.Handler)
+		return tunnels.Dial(ctx, r.route(), nodeID, volumecall.Handler)
 	}
 	mover := volumemover.New(volumemover.Config{
 		State: r.replica, Dial: dial, Random: rand.Reader, Clock: clock, Repository: volumebackups.Repository, Log: r.log,

@@ -14,6 +14,7 @@ import (
 	"sync"
 	"time"
 
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -21,6 +22,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/platform/tunnel"
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
 
@@ -131,7 +133,20 @@ func (b *Broker) Listen(_ *skepv1.ListenTunnelsRequest, stream skepv1.Tunnels_Li
 }
 
 // Open asks a node to accept a tunnel, and serves the client's end of it.
-func (b *Broker) Open(stream skepv1.Tunnels_OpenServer) error {
+func (b *Broker) Open(stream skepv1.Tunnels_OpenServer) error { return b.open(stream) }
+
+// Dial opens a tunnel for a controller of this manager: in memory during its term, and otherwise through leader.
+func (b *Broker) Dial(ctx context.Context, leader grpc.ClientConnInterface, nodeID, handler string) (*tunnel.Conn, error) {
+	b.mu.Lock()
+	running := b.ctx != nil
+	b.mu.Unlock()
+	if running {
+		return tunnel.OpenLocal(ctx, b.open, nodeID, handler)
+	}
+	return tunnel.Open(ctx, leader, nodeID, handler)
+}
+
+func (b *Broker) open(stream tunnel.Stream) error {
 	first, err := stream.Recv()
 	if err != nil {
 		return err

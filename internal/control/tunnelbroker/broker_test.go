@@ -33,9 +33,17 @@ type rig struct {
 	state *replica.Memory
 	conn  *grpc.ClientConn
 	stop  context.CancelFunc // ends the term
+	local *Broker            // opens the tunnels in memory, if it is set
 }
 
+// inTerm runs a test with tunnels that are opened over gRPC, and with those in memory.
 func inTerm(t *testing.T, test func(*rig)) {
+	t.Helper()
+	t.Run("remote", func(t *testing.T) { withBroker(t, false, test) })
+	t.Run("local", func(t *testing.T) { withBroker(t, true, test) })
+}
+
+func withBroker(t *testing.T, local bool, test func(*rig)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		state := replica.NewMemory(store.Empty())
@@ -74,7 +82,11 @@ func inTerm(t *testing.T, test func(*rig)) {
 			server.Stop()
 		}()
 		synctest.Wait()
-		test(&rig{T: t, state: state, conn: conn, stop: stop})
+		r := &rig{T: t, state: state, conn: conn, stop: stop}
+		if local {
+			r.local = b
+		}
+		test(r)
 	})
 }
 
@@ -107,9 +119,16 @@ func (r *rig) serve(id string, handlers map[string]tunnel.Handler) (end context.
 	return cancel
 }
 
+func (r *rig) dial(ctx context.Context, id, handler string) (*tunnel.Conn, error) {
+	if r.local != nil {
+		return r.local.Dial(ctx, r.conn, id, handler)
+	}
+	return tunnel.Open(ctx, r.conn, id, handler)
+}
+
 func (r *rig) open(id, handler string) *tunnel.Conn {
 	r.Helper()
-	c, err := tunnel.Open(r.Context(), r.conn, id, handler)
+	c, err := r.dial(r.Context(), id, handler)
 	if err != nil {
 		r.Fatal(err)
 	}
@@ -209,14 +228,14 @@ func TestRefusals(t *testing.T) {
 			{"nobody", "node nobody not found", model.NotFound},
 		} {
 			begin := time.Now()
-			_, err := tunnel.Open(r.Context(), r.conn, c.node, "echo")
+			_, err := r.dial(r.Context(), c.node, "echo")
 			if err == nil || err.Error() != c.want || model.KindOf(err) != c.kind || time.Since(begin) > 0 {
 				t.Errorf("after %s: %v, want %q", time.Since(begin), err, c.want)
 			}
 		}
 		end()
 		synctest.Wait()
-		if _, err := tunnel.Open(r.Context(), r.conn, "n1", "echo"); err == nil ||
+		if _, err := r.dial(r.Context(), "n1", "echo"); err == nil ||
 			err.Error() != "node worker1 has no connection to the managers at the moment" {
 			t.Errorf("a node without a connection: %v", err)
 		}
@@ -236,7 +255,7 @@ func TestOlderManager(t *testing.T) {
 			t.Fatal(err)
 		}
 		begin := time.Now()
-		_, err := tunnel.Open(r.Context(), r.conn, "n1", "echo")
+		_, err := r.dial(r.Context(), "n1", "echo")
 		const want = "node worker1 cannot be reached until manager manager2 runs a newer Skep"
 		if err == nil || err.Error() != want || model.KindOf(err) != model.Unimplemented || time.Since(begin) > 0 {
 			t.Errorf("after %s: %v, want %q", time.Since(begin), err, want)
@@ -306,7 +325,7 @@ func TestForeignNode(t *testing.T) {
 		synctest.Wait()
 		opened := make(chan error, 1)
 		go func() {
-			_, err := tunnel.Open(r.Context(), r.conn, "n1", "echo")
+			_, err := r.dial(r.Context(), "n1", "echo")
 			opened <- err
 		}()
 		order, err := stream.Recv()

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/platform/tunnel"
 )
 
 // held is how many frames wait between the two ends, in each direction.
@@ -50,16 +51,9 @@ func (t *relay) abandon() {
 	close(t.toCaller.gone)
 }
 
-// stream is the gRPC stream of either end.
-type stream interface {
-	Send(frame *skepv1.TunnelFrame) error
-	Recv() (*skepv1.TunnelFrame, error)
-	Context() context.Context
-}
-
 // carry relays frames between one end and the pipes until either end closes. lost is the error
 // message that the other end receives if this one is interrupted.
-func (t *relay) carry(s stream, in, out *pipe, lost string) error {
+func (t *relay) carry(s tunnel.Stream, in, out *pipe, lost string) error {
 	defer close(in.gone)
 	over := make(chan struct{})
 	go func() { // ends with the stream, which ends with this call
@@ -85,7 +79,7 @@ func (t *relay) carry(s stream, in, out *pipe, lost string) error {
 }
 
 // receive forwards the frames from one end until it closes, and returns an error if it was interrupted.
-func receive(s stream, out *pipe, lost string) error {
+func receive(s tunnel.Stream, out *pipe, lost string) error {
 	for {
 		f, err := s.Recv()
 		if errors.Is(err, io.EOF) {

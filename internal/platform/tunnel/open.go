@@ -21,14 +21,12 @@ type Handler func(ctx context.Context, c *Conn) error
 // leader. The tunnel ends with ctx. Errors name the node: it is Unavailable if it has no
 // connection to the managers, Unimplemented if it does not know tunnels or this handler.
 func Open(ctx context.Context, conn grpc.ClientConnInterface, nodeID, handler string) (*Conn, error) {
-	return open(ctx, skepv1.NewTunnelsClient(conn).Open, &skepv1.TunnelFrame{NodeId: nodeID, Handler: handler}, nodeID+"/"+handler)
+	rpc := func(ctx context.Context) (frames, error) { return skepv1.NewTunnelsClient(conn).Open(ctx) }
+	return open(ctx, rpc, &skepv1.TunnelFrame{NodeId: nodeID, Handler: handler}, nodeID+"/"+handler)
 }
 
 // open starts a stream with a frame that says where it goes, and waits for the confirmation.
-func open(
-	ctx context.Context, rpc func(context.Context, ...grpc.CallOption) (skepv1.Tunnels_OpenClient, error),
-	first *skepv1.TunnelFrame, where string,
-) (*Conn, error) {
+func open(ctx context.Context, rpc func(context.Context) (frames, error), first *skepv1.TunnelFrame, where string) (*Conn, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	stream, err := rpc(ctx)
 	if err == nil {

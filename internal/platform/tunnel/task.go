@@ -11,7 +11,8 @@ import (
 // OpenForTask opens a connection from a node to the leader's HTTP API, on behalf of one of the node's tasks. It ends with
 // ctx.
 func OpenForTask(ctx context.Context, conn grpc.ClientConnInterface, taskID string) (*Conn, error) {
-	return open(ctx, skepv1.NewTaskAPIClient(conn).Connect, &skepv1.TunnelFrame{Id: taskID}, "leader")
+	rpc := func(ctx context.Context) (frames, error) { return skepv1.NewTaskAPIClient(conn).Connect(ctx) }
+	return open(ctx, rpc, &skepv1.TunnelFrame{Id: taskID}, "leader")
 }
 
 // ServeTask confirms a connection of OpenForTask, whose first frame the caller has read, and runs serve on it in a
