@@ -90,7 +90,11 @@ func procPath(fd int) string { return "/proc/self/fd/" + strconv.Itoa(fd) }
 
 // open opens a regular file or a directory for reading.
 func (f *file) open() (*os.File, error) {
-	return os.OpenFile(procPath(f.fd), os.O_RDONLY|unix.O_NOATIME, 0)
+	fd, err := unix.Open(procPath(f.fd), unix.O_RDONLY|unix.O_NOATIME|unix.O_CLOEXEC, 0) // os.OpenFile would try to poll it
+	if err != nil {
+		return nil, err
+	}
+	return os.NewFile(uintptr(fd), f.path), nil
 }
 
 func (f *file) names() ([]string, error) {

@@ -235,7 +235,12 @@ func setAttributes(fd int, a *skepv1.TreeAttributes) error {
 	if err := unix.Fchownat(fd, "", int(a.GetUid()), int(a.GetGid()), unix.AT_EMPTY_PATH); err != nil {
 		return fmt.Errorf("set the owner: %w", err)
 	}
-	present, err := xattrNames(fd)
+	// Calls on a descriptor are much faster than those on its path, but fail if it was opened with O_PATH.
+	var present []string
+	size, err := unix.Flistxattr(fd, nil)
+	if err != nil || size > 0 {
+		present, err = xattrNames(fd)
+	}
 	for i := 0; err == nil && i < len(present); i++ { // such as ACLs that a new file inherits
 		err = unix.Removexattr(procPath(fd), present[i])
 	}
@@ -247,7 +252,7 @@ func setAttributes(fd int, a *skepv1.TreeAttributes) error {
 			return fmt.Errorf("set the extended attribute %q: %w", x.GetName(), err)
 		}
 	}
-	if a.GetMode()&unix.S_IFMT != unix.S_IFLNK {
+	if a.GetMode()&unix.S_IFMT != unix.S_IFLNK && unix.Fchmod(fd, a.GetMode()&0o7777) != nil {
 		if err := unix.Chmod(procPath(fd), a.GetMode()&0o7777); err != nil {
 			return fmt.Errorf("set the mode: %w", err)
 		}
