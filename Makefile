@@ -242,6 +242,11 @@ bench-router: build ## compare the HTTPS router with the traefik, caddy and ngin
 bench-workloads: deps build ## measure the reaction times of autoscaling and the leader's CPU use, in ten minutes (root)
 	SKEP_BENCH=1 $(GO) test -count=1 -timeout 30m -v -run '^TestBench' ./e2e/workloads
 
+.PHONY: bench-storage
+bench-storage: deps build ## measure moves of volumes beside rsync, and their downtime, in five minutes (root)
+	@./tools/deps.sh rsync:rsync
+	SKEP_BENCH=1 $(GO) test -count=1 -timeout 30m -v -run '^TestBench' ./e2e/storage
+
 .PHONY: bench-quick
 bench-quick: deps build ## print the figures that regress most easily, in three minutes (root)
 	$(GO) run ./bench -bin $(BIN) -out $(BIN)/bench -only idle,start,leader,scale,connections -engines skep,runtime -pairs 3 -rounds 5 -nodes 1000

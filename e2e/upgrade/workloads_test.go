@@ -35,11 +35,6 @@ func TestUpgradeToWorkloads(t *testing.T) {
 		return slices.Sorted(slices.Values(ids))
 	}
 	before := running(4)
-	upgradeNode := func(n string) {
-		u.stopFor(n, u.now)()
-		u.Refresh(t)
-		u.WantReady(t, "m1", n)
-	}
 	must := func(want string, args ...string) {
 		t.Helper()
 		if out, err := u.Skep(t, "m1", args...); err != nil || !strings.Contains(out, want) {
@@ -48,7 +43,7 @@ func TestUpgradeToWorkloads(t *testing.T) {
 	}
 	leader := u.wantLeader()
 	followers := slices.DeleteFunc(u.ByRole("manager"), func(m string) bool { return m == leader })
-	upgradeNode(followers[0])
+	u.upgradeNode(followers[0])
 	// The old leader would accept all of these and ignore them.
 	if out, err := u.Skep(t, followers[0], "drain", "w1"); err == nil || !strings.Contains(err.Error(), leader+" (0.9.0") {
 		t.Errorf("skep drain under an old leader: %v\n%s", err, out)
@@ -57,8 +52,8 @@ func TestUpgradeToWorkloads(t *testing.T) {
 		t.Errorf("skep rebalance under an old leader: %v\n%s", err, out)
 	}
 	u.WantRefused(t, followers[0], leader+" (0.9.0", "service", "update", "--detach", "--label-add", "skep.canary=1", "shop_web")
-	upgradeNode(followers[1])
-	upgradeNode(leader)
+	u.upgradeNode(followers[1])
+	u.upgradeNode(leader)
 	harness.Eventually(t, time.Minute, "the label is accepted", func() string {
 		_, err := u.TryDocker(t, time.Minute, "m1", "service", "update", "--detach", "--label-add", "skep.canary=all", "shop_web")
 		return harness.ErrText(err)
