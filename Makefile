@@ -134,6 +134,7 @@ full: ## run test, interop, the full-* targets, first-day, race, race-swarm, sim
 	$(MAKE) --keep-going $(FULL)
 
 full-upgrade: deps build $(BIN)/gotestsum ## rolling upgrades from older versions, built from the git history
+	@./tools/deps.sh restic:restic
 	SKEP_FULL=1 $(E2ETEST) ./e2e/upgrade
 
 full-compat: e2e-deps ## third-party clients, compose keys, and the test suites of Docker Engine and docker-py

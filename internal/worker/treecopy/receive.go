@@ -84,7 +84,7 @@ func (w *writer) apply(conn *volumecall.Conn, m *skepv1.TreeMessage) error {
 		return err
 	}
 	var err error
-	switch m.GetType() { //nolint:exhaustive // the sender has no others
+	switch m.GetType() {
 	case skepv1.TreeMessage_ENTRY:
 		err = w.put(string(m.GetPath()), m.GetAttributes(), m.GetReplace())
 	case skepv1.TreeMessage_REMOVE:

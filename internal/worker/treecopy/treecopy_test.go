@@ -251,7 +251,7 @@ func TestReceiverStaysInItsDirectory(t *testing.T) {
 	for name, messages := range map[string][]*skepv1.TreeMessage{
 		"absolute":       {put(outside+"/file", regular)},
 		"parent":         {put("../"+filepath.Base(outside)+"/file", regular)},
-		"dot dot":        {put("..", regular)},
+		"two dots":       {put("..", regular)},
 		"root":           {put(".", regular)},
 		"symbolic link":  {link, put("link/file", regular)},
 		"hard link":      {link, put("hard", &skepv1.TreeAttributes{Link: []byte("link/file")})},

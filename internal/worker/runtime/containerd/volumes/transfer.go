@@ -80,7 +80,8 @@ func (s *Store) eachLocked(ctx context.Context, t *skepv1.VolumeTransfer, f func
 }
 
 // checkOld returns an error if a move no longer finds the volume that it began with. Other transfers replace whatever is
-// there. No transfer takes over the lock of another: the volume may be outdated, and a move or an undo would put it to use.
+// there. No transfer takes over the lock of another: the volume may be outdated, and a move or an undo would
+// put it to use.
 func (s *Store) checkOld(ctx context.Context, t *skepv1.VolumeTransfer, v *skepv1.TransferredVolume) error {
 	if t.GetKind() == skepv1.VolumeTransfer_MOVE {
 		if _, err := s.VolumeDir(ctx, v.GetName(), v.GetOldId()); err != nil {
