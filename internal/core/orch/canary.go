@@ -148,7 +148,8 @@ func (w *work) addCanaries(slots []*slot, want int) (obstacle string) {
 	}
 	room := w.roomBeside(slots)
 	for _, s := range slots {
-		if s.canary == nil && want > 0 {
+		// A writer may start beside only one other task, and a move is about to change which one that is.
+		if s.canary == nil && want > 0 && (s.move == nil || !model.HasWritableMount(w.service.GetSpec().GetTask())) {
 			if room == 0 {
 				obstacle = NoRoomForCanary
 				continue
