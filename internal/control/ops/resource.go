@@ -180,7 +180,8 @@ func (o *Ops) RemoveResource(ctx context.Context, req *api.RemoveResourceRequest
 
 // withoutKeys returns a resource as the API shows it: without credentials and private keys.
 func withoutKeys(r *api.Resource) *api.Resource {
-	if !slices.Contains([]string{logins.Kind, model.UserAuthorityKind, model.HTTPSKeysKind, model.HTTPSCertificateKind}, r.GetKind()) {
+	kinds := []string{logins.Kind, model.UserAuthorityKind, model.HTTPSKeysKind, model.HTTPSCertificateKind, model.BackupTargetKind}
+	if !slices.Contains(kinds, r.GetKind()) {
 		return r
 	}
 	shown := model.Clone(r)

@@ -111,9 +111,9 @@ func (c *Config) set(key, value, zone string) (err error) {
 	case model.BackupTestLabel:
 		c.Test, err = oneCommand(value)
 	case model.BackupBeforeLabel:
-		c.Before, err = model.ReadHooks(value)
+		c.Before, err = commands(value)
 	case model.BackupAfterLabel:
-		c.After, err = model.ReadHooks(value)
+		c.After, err = commands(value)
 	}
 	switch {
 	case err == nil:
@@ -125,8 +125,17 @@ func (c *Config) set(key, value, zone string) (err error) {
 	}
 }
 
-func oneCommand(value string) ([]model.Hook, error) {
+// commands reads hooks. They run without a task of their own, so no consent could be checked for privileged ones.
+func commands(value string) ([]model.Hook, error) {
 	list, err := model.ReadHooks(value)
+	if slices.ContainsFunc(list, func(h model.Hook) bool { return h.Privileged }) {
+		return nil, errors.New("the commands of backups cannot be privileged")
+	}
+	return list, err
+}
+
+func oneCommand(value string) ([]model.Hook, error) {
+	list, err := commands(value)
 	if len(list) > 1 {
 		return nil, errors.New("it must be one command")
 	}

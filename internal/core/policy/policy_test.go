@@ -128,6 +128,7 @@ func TestRules(t *testing.T) {
 		{"no-root", "user=1000:0", ""},
 		{"no-root", "app:1", ""},
 		{"no-root", `user=1 skep.post-start=[{"command":["x"],"user":"root"},{"command":["x"],"user":"2"}]`, "a hook with the user root"},
+		{"no-root", `user=1 skep.backup.dump=[{"command":["x"],"user":"0"}]`, "a hook with the user 0"},
 		{"no-privileged", `skep.pre-stop=[{"command":["x"],"privileged":true}]`, "label skep.pre-stop with privileged"},
 		{"no-privileged", "skep.privileged=true", "label skep.privileged=true"},
 	} {

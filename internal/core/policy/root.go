@@ -35,7 +35,12 @@ func explicitRoot(_ Set, spec *api.ServiceSpec, _ []string) []Finding {
 	if err != nil {
 		return out // the invalid label is rejected elsewhere
 	}
-	for _, h := range slices.Concat(o.PostStart, o.PreStop) {
+	hooks := slices.Concat(o.PostStart, o.PreStop)
+	for _, label := range []string{model.BackupBeforeLabel, model.BackupAfterLabel, model.BackupDumpLabel, model.BackupTestLabel} {
+		more, _ := model.ReadHooks(spec.GetAnnotations().GetLabels()[label]) // none if it is unset or invalid
+		hooks = append(hooks, more...)
+	}
+	for _, h := range hooks {
 		if root, _ := StartsAs(h.User); root {
 			out = append(out, Finding{key: "hook " + h.User, What: "a hook with the user " + h.User, Instead: "specify another user"})
 		}
