@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"os"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -75,6 +77,11 @@ type Source struct {
 // Backup stores a snapshot, and returns a prefix of its ID and the size of its files. It does so too with an error that
 // wraps ErrIncomplete.
 func (r *Repository) Backup(ctx context.Context, from Source, tags []string) (id string, size uint64, err error) {
+	for _, path := range from.Paths { // restic skips a missing path, and may still exit with 0
+		if _, err := os.Lstat(filepath.Join(from.Dir, path)); err != nil {
+			return "", 0, err
+		}
+	}
 	args := []string{"backup", "--json", "--quiet", "--host", "skep", "--tag", strings.Join(tags, ",")}
 	switch {
 	case from.Stream != nil:

@@ -4,7 +4,9 @@ package restic
 
 import (
 	"bytes"
+	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -31,6 +33,9 @@ const (
 	stopGrace = 10 * time.Second
 	// exitIncomplete is restic's exit code for a snapshot that lacks files it could not read.
 	exitIncomplete = 3
+	// Version 0.17 added these. Earlier ones are recognized by their messages.
+	exitNoRepository  = 10
+	exitWrongPassword = 12
 )
 
 // ErrIncomplete is wrapped by the error of a backup that has stored a snapshot without some files.
@@ -107,16 +112,16 @@ func (r *Repository) run(ctx context.Context, c command) error {
 		return fmt.Errorf("restic %s: %w", c.args[0], err)
 	case exit.ExitCode() == exitIncomplete && c.args[0] == "backup":
 		return fmt.Errorf("%w: %s", ErrIncomplete, text)
-	case strings.Contains(text, "wrong password"):
+	case exit.ExitCode() == exitWrongPassword || strings.Contains(text, "wrong password"):
 		return model.Errorf(model.Denied, "the repository %s was made with another recovery key", r.location())
-	case missing.MatchString(text):
+	case exit.ExitCode() == exitNoRepository || missing.MatchString(text):
 		return model.Errorf(model.NotFound, "there is no repository at %s", r.location())
 	default:
 		return fmt.Errorf("restic %s: %w: %s", c.args[0], err, text)
 	}
 }
 
-// missing matches how restic reports that a repository does not exist. Only newer versions have an exit code for that.
+// missing matches how restic reports that a repository does not exist.
 var missing = regexp.MustCompile(`unable to open config file.*(no such file|does not exist)`)
 
 func (r *Repository) location() string { return r.spec.GetLocation() + "/" + r.spec.GetPath() }
@@ -143,8 +148,11 @@ func (r *Repository) output(ctx context.Context, args ...string) ([]byte, error)
 	return out.Bytes(), err
 }
 
-// maxTail is how much of restic's error output is kept.
-const maxTail = 500
+// Of restic's error output, the last maxTail bytes are kept, and the last maxText bytes of their messages are reported.
+const (
+	maxTail = 8 << 10
+	maxText = 500
+)
 
 // tail keeps the last bytes that are written to it.
 type tail []byte
@@ -155,8 +163,24 @@ func (t *tail) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
+// String returns the messages on one line. With --json, restic writes some of them as objects.
 func (t *tail) String() string {
-	return strings.Join(strings.Fields(strings.ToValidUTF8(string(*t), "")), " ")
+	var words []string
+	for line := range strings.Lines(string(*t)) {
+		var m struct {
+			Message string `json:"message"`
+			Item    string `json:"item"`
+			Error   struct {
+				Message string `json:"message"`
+			} `json:"error"`
+		}
+		if json.Unmarshal([]byte(line), &m) == nil {
+			line = cmp.Or(m.Message, m.Error.Message, "cannot read "+m.Item) + ";"
+		}
+		words = append(words, strings.Fields(line)...)
+	}
+	text := strings.TrimSuffix(strings.Join(words, " "), ";")
+	return strings.ToValidUTF8(text[max(0, len(text)-maxText):], "")
 }
 
 func (t *tail) err() error {

@@ -1,0 +1,148 @@
+package restic
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/backups"
+	"github.com/skep-dev/skep/internal/core/model"
+)
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func wantKind(t *testing.T, err error, kind model.Kind, text string) {
+	t.Helper()
+	if err == nil || model.KindOf(err) != kind || !strings.Contains(err.Error(), text) || strings.Contains(err.Error(), "hidden") {
+		t.Errorf("error %v, want %q of kind %v", err, text, kind)
+	}
+}
+
+func open(t *testing.T, location, path, password string) (*Repository, error) {
+	t.Helper()
+	if _, err := Version(t.Context()); err != nil {
+		t.Skip(err)
+	}
+	return Open(t.Context(), &skepv1.BackupRepository{Location: location, Path: path, Password: password}, t.TempDir())
+}
+
+// created returns a new repository, which is the marker of its target.
+func created(t *testing.T) *Repository {
+	t.Helper()
+	r, err := open(t, t.TempDir(), backups.MarkerPath, "hidden")
+	must(t, err)
+	_, err = r.Prepare(t.Context())
+	must(t, err)
+	return r
+}
+
+func TestVersion(t *testing.T) {
+	dir := t.TempDir()
+	t.Setenv("PATH", dir)
+	_, err := Version(t.Context())
+	wantKind(t, err, model.Unimplemented, "restic is not installed")
+	must(t, os.WriteFile(filepath.Join(dir, "restic"), []byte("#!/bin/sh\necho restic 0.12.1 compiled with go1.18\n"), 0o700))
+	_, err = Version(t.Context())
+	wantKind(t, err, model.Unimplemented, "restic 0.12 is too old")
+}
+
+func TestOpenErrors(t *testing.T) {
+	t.Parallel()
+	_, err := open(t, t.TempDir(), "volumes/db.1", "hidden")
+	wantKind(t, err, model.Precondition, "is not mounted")
+	location := created(t).spec.GetLocation()
+	for path, want := range map[string]struct {
+		kind model.Kind
+		text string
+	}{"volumes/db.1": {model.NotFound, "there is no repository"}, backups.MarkerPath: {model.Denied, "another recovery key"}} {
+		r, err := open(t, location, path, "hidden too")
+		must(t, err)
+		_, err = r.Snapshots(t.Context())
+		wantKind(t, err, want.kind, want.text)
+	}
+	must(t, os.WriteFile(filepath.Join(location, "volumes"), nil, 0o600))
+	r, err := open(t, location, "volumes/db.1", "hidden")
+	must(t, err)
+	if _, err = r.Snapshots(t.Context()); err == nil || strings.Contains(err.Error(), "message_type") {
+		t.Errorf("a file in place of a directory: %v", err)
+	}
+}
+
+func TestUnreadableFileIsIncomplete(t *testing.T) {
+	t.Parallel()
+	r, dir := created(t), t.TempDir()
+	must(t, os.WriteFile(filepath.Join(dir, "file"), []byte("text"), 0o600))
+	// Not even root can read a process's memory from its start.
+	id, _, err := r.Backup(t.Context(), Source{Dir: "/", Paths: []string{filepath.Join(dir, "file"), "proc/self/mem"}}, []string{"a"})
+	if id == "" || !errors.Is(err, ErrIncomplete) || strings.Contains(err.Error(), "message_type") {
+		t.Errorf("snapshot %q, %v", id, err)
+	}
+	_, _, err = r.Backup(t.Context(), Source{Dir: dir, Paths: []string{"file", "vanished"}}, []string{"a"})
+	if !errors.Is(err, os.ErrNotExist) {
+		t.Errorf("a backup without one of its paths: %v", err)
+	}
+}
+
+func TestRetention(t *testing.T) {
+	t.Parallel()
+	r, ctx := created(t), t.Context()
+	for _, snapshot := range [][2]string{
+		{"2020-01-01", "other"}, {"2020-01-10", "skep"}, {"2020-01-20", "skep"}, {"2020-02-03", "skep"}, {"2020-02-05", "skep"}, {"2020-02-05", "skep"},
+	} {
+		must(t, r.run(ctx, command{
+			args: []string{"backup", "--stdin", "--time", snapshot[0] + " 12:00:00", "--tag", snapshot[1]}, stdin: strings.NewReader(snapshot[0]),
+		}))
+	}
+	expired, err := r.Expired(ctx, "skep", map[string]int{"daily": 2, "monthly": 2})
+	must(t, err)
+	must(t, r.Delete(ctx, expired))
+	list, err := r.Snapshots(ctx)
+	must(t, err)
+	var days []string
+	for _, s := range list {
+		days = append(days, s.Time.Format("01-02"))
+	}
+	if want := []string{"01-01", "01-20", "02-03", "02-05", "02-05"}; !slices.Equal(days, want) {
+		t.Fatalf("kept %s, want %s", days, want)
+	}
+	var out bytes.Buffer
+	if err := r.Dump(ctx, list[1].ID, "/stdin", &out); err != nil || out.String() != "2020-01-20" {
+		t.Errorf("after pruning, a snapshot has %q, %v", &out, err)
+	}
+}
+
+func TestRestoreFindsDamage(t *testing.T) {
+	t.Parallel()
+	r, dir := created(t), t.TempDir()
+	var text []byte
+	for i := range 100000 {
+		text = fmt.Appendln(text, i*i)
+	}
+	must(t, os.WriteFile(filepath.Join(dir, "file"), text, 0o600))
+	id, size, err := r.Backup(t.Context(), Source{Dir: dir, Paths: []string{"file"}}, []string{"a"})
+	if must(t, err); size != uint64(len(text)) {
+		t.Errorf("%d bytes were stored, want %d", size, len(text))
+	}
+	packs, err := filepath.Glob(filepath.Join(r.location(), "data", "*", "*"))
+	must(t, err)
+	for _, pack := range packs {
+		if data, _ := os.ReadFile(pack); len(data) > 10000 {
+			data[5000]++
+			must(t, errors.Join(os.Remove(pack), os.WriteFile(pack, data, 0o600)))
+		}
+	}
+	if err := r.Restore(t.Context(), id, t.TempDir()); err == nil {
+		t.Error("a damaged snapshot was restored")
+	}
+}
