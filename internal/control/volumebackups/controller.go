@@ -11,6 +11,7 @@ import (
 	"io"
 	"log/slog"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -109,27 +110,42 @@ func (c *Controller) Run(ctx context.Context) error {
 
 // tidy ends what an interrupted backup has left in the state, and forgets the slots that are gone.
 func (t *term) tidy(ctx context.Context, s *store.Snapshot) error {
+	var changes []func(*store.Tx) error
+	for _, slot := range backups.Holders(s) { // the slot's status may be gone
+		if !t.running(slot) {
+			changes = append(changes, func(tx *store.Tx) error { return backups.Resume(tx, t.cfg.Random, slot) })
+		}
+	}
 	for _, status := range backups.List(s) {
 		slot := status.GetSlot()
-		_, running := t.jobs[volumes.SlotName(slot)]
-		gone := transfers.Record(s, slot) == nil
-		if running || status.GetRunningSince() == nil && !gone {
-			continue
+		switch {
+		case t.running(slot):
+		case transfers.Record(s, slot) == nil:
+			changes = append(changes, func(tx *store.Tx) error { return backups.Remove(tx, slot) })
+		case backups.Idle(status, backups.Labeled(volumes.Service(s, slot))):
+			changes = append(changes, func(tx *store.Tx) error {
+				labeled := backups.Labeled(volumes.Service(tx.Snapshot(), slot))
+				return t.edit(tx, slot, func(status *skepv1.BackupStatus) { backups.Idle(status, labeled) })
+			})
 		}
-		if _, err := t.cfg.State.Update(ctx, func(tx *store.Tx) error {
-			if gone {
-				return backups.Remove(tx, slot)
-			}
-			return t.finish(tx, slot, func(status *skepv1.BackupStatus) { status.RunningSince = nil })
-		}); err != nil {
+	}
+	for _, change := range changes {
+		if _, err := t.cfg.State.Update(ctx, change); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// pass starts what is due, and cancels the jobs that a transfer displaces or whose node is away. It reports whether the
-// swarm has anything to back up.
+func jobKey(slot volumes.Slot) string { return strings.ToLower(volumes.SlotName(slot)) }
+
+func (t *term) running(slot volumes.Slot) bool {
+	_, ok := t.jobs[jobKey(slot)]
+	return ok
+}
+
+// pass starts what is due, and cancels the jobs that a transfer displaces, whose node is away, or that their service no
+// longer asks for. It reports whether the swarm has anything to back up.
 func (t *term) pass(ctx context.Context, s *store.Snapshot) (used bool) {
 	if !s.Allows(model.LevelStorage) {
 		return false
@@ -140,22 +156,23 @@ func (t *term) pass(ctx context.Context, s *store.Snapshot) (used bool) {
 		return last != nil && !transfers.Ended(last) || s.Node(nodeID).GetStatus().GetState() != api.NodeStatus_READY
 	}
 	for _, j := range t.jobs {
-		if busy[j.nodeID] = true; j.slot != nil && blocked(j.slot, j.nodeID) {
+		if busy[j.nodeID] = true; j.slot != nil && (blocked(j.slot, j.nodeID) || !backups.Labeled(volumes.Service(s, j.slot))) {
 			j.cancel()
 		}
 	}
 	var due []backups.Slot
 	for service := range s.Services() {
 		used = used || backups.Labeled(service)
-		due = append(due, slices.DeleteFunc(backups.Slots(s, service), func(slot backups.Slot) bool { return slot.Due(clock) == backups.Nothing })...)
+		due = append(due, backups.Slots(s, service)...)
 	}
+	due = slices.DeleteFunc(due, func(slot backups.Slot) bool { return slot.Due(clock) == backups.Nothing })
 	slices.SortStableFunc(due, func(a, b backups.Slot) int { // so that a frequent backup does not starve the others of its node
 		return a.Status.GetLast().GetStartedAt().AsTime().Compare(b.Status.GetLast().GetStartedAt().AsTime())
 	})
 	for _, slot := range due {
-		key, nodeID := volumes.SlotName(slot.Record), slot.Record.GetCurrent().GetNodeId()
-		switch _, running := t.jobs[key]; {
-		case running:
+		key, nodeID := jobKey(slot.Record), slot.Record.GetCurrent().GetNodeId()
+		switch {
+		case t.running(slot.Record):
 		case slot.Due(clock) == backups.Enroll:
 			t.start(ctx, key, job{}, func(ctx context.Context) error { return t.enroll(ctx, slot) })
 		case !busy[nodeID] && len(busy) < maxJobs && !blocked(slot.Record, nodeID):

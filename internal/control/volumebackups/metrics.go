@@ -7,6 +7,7 @@ import (
 
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/core/backups"
+	"github.com/skep-dev/skep/internal/core/volumes"
 )
 
 // collector reads the metrics from the state, with the same result on every manager.
@@ -35,7 +36,11 @@ func (c collector) Describe(to chan<- *prometheus.Desc) {
 
 // Collect implements prometheus.Collector.
 func (c collector) Collect(to chan<- prometheus.Metric) {
-	for _, status := range backups.List(c.state.View()) {
+	s := c.state.View()
+	for _, status := range backups.List(s) {
+		if !backups.Labeled(volumes.Service(s, status.GetSlot())) { // an alert on its age would never end
+			continue
+		}
 		for desc, value := range map[*prometheus.Desc]float64{
 			c.backup: float64(status.GetGood().GetStartedAt().GetSeconds()), c.test: float64(status.GetGoodTest().GetStartedAt().GetSeconds()),
 			c.size: float64(status.GetGood().GetBytes()),

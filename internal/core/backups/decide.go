@@ -154,6 +154,18 @@ func Finish(status, began *skepv1.BackupStatus, work Work, r *skepv1.BackupResul
 	}
 }
 
+// Idle ends what a status has in progress, for a slot without a job. It withdraws the requests of a slot that is no longer
+// backed up, and reports whether it has changed anything.
+func Idle(status *skepv1.BackupStatus, labeled bool) bool {
+	changed := status.GetRunningSince() != nil
+	status.RunningSince = nil
+	backups, tests := status.GetLast().GetRequests(), status.GetLastTest().GetRequests()
+	if !labeled && (status.GetBackupsRequested() > backups || status.GetTestsRequested() > tests) {
+		status.BackupsRequested, status.TestsRequested, status.AcceptSize, changed = backups, tests, false, true
+	}
+	return changed
+}
+
 // SwarmCopyDue reports whether the swarm's own backup is to be copied to a target.
 func SwarmCopyDue(t *skepv1.BackupTarget, clock time.Time) bool {
 	last := t.GetSwarmCopy()

@@ -27,8 +27,20 @@ func ScaledDown(s *store.Snapshot, slot Slot) bool {
 	return slot.Record.GetSlot() > slot.Service.GetSpec().GetReplicated().GetReplicas() && len(volumes.Wanted(s, slot.Record)) == 0
 }
 
-func holdReason(slot volumes.Slot) string {
-	return "stopped for the backup of " + volumes.SlotName(slot)
+const holdPrefix = "stopped for the backup of "
+
+func holdReason(slot volumes.Slot) string { return holdPrefix + volumes.SlotName(slot) }
+
+// Holders returns the slots whose backups have stopped tasks. A slot may occur more than once.
+func Holders(s *store.Snapshot) []*skepv1.Slot {
+	var list []*skepv1.Slot
+	for _, record := range volumes.List(s, "") {
+		if name, ok := strings.CutPrefix(record.GetHeld(), holdPrefix); ok {
+			slot, _ := volumes.SlotNamed(name) // holdReason has written it
+			list = append(list, slot)
+		}
+	}
+	return list
 }
 
 // Hold stops the tasks of a slot for its backup, and those of the slots that share its volumes.
@@ -55,7 +67,7 @@ func Hold(tx *store.Tx, random io.Reader, of *skepv1.SlotVolumes) error {
 // Resume ends the holds of a slot's backup, if there are any.
 func Resume(tx *store.Tx, random io.Reader, of volumes.Slot) error {
 	for _, record := range volumes.List(tx.Snapshot(), "") {
-		if record.GetHeld() == holdReason(of) {
+		if strings.EqualFold(record.GetHeld(), holdReason(of)) {
 			if err := volumes.Unhold(tx, random, record); err != nil {
 				return err
 			}

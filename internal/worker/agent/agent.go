@@ -125,6 +125,8 @@ type Agent struct {
 	volumesReported bool
 	contact         contact
 	faults          faults
+	// backupTurn is full during a backup or a restore test.
+	backupTurn chan struct{}
 
 	mu           sync.Mutex
 	conn         grpc.ClientConnInterface // of the current session, or nil
@@ -140,7 +142,7 @@ func New(cfg Config) *Agent {
 		cfg.Clock = time.Now
 	}
 	a := &Agent{cfg: cfg, described: make(chan struct{}, 1), connected: make(chan struct{}), leaving: make(chan struct{})}
-	a.cfg.Tunnels = a.withOwn(cfg.Tunnels)
+	a.cfg.Tunnels, a.backupTurn = a.withOwn(cfg.Tunnels), make(chan struct{}, 1)
 	return a
 }
 

@@ -24,6 +24,20 @@ func (a *Agent) serveBackup(ctx context.Context, conn *volumecall.Conn, call *sk
 		_, err := restic.Version(ctx)
 		return reply, err
 	}
+	if call.GetAction() == skepv1.VolumeCall_BACKUP || call.GetAction() == skepv1.VolumeCall_TEST {
+		// The call of an earlier leader may still be running its hooks, resuming containers or holding restic's locks.
+		select {
+		case a.backupTurn <- struct{}{}:
+			defer func() { <-a.backupTurn }()
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+		defer func() {
+			if volumecall.Transient(err) && ctx.Err() == nil { // such as a registry's; the leader would retry at once, and record nothing
+				err = model.Errorf(model.Precondition, "%w", err)
+			}
+		}()
+	}
 	c := &volumebackup.Call{Engine: engine, Exec: a.worker.runCommand}
 	defer func() {
 		if err := c.Close(); err != nil {

@@ -1,6 +1,7 @@
 package volumebackup
 
 import (
+	"bufio"
 	"cmp"
 	"context"
 	"errors"
@@ -120,6 +121,8 @@ func (b *backup) copyFiles(ctx context.Context, earlier []restic.Snapshot) error
 		return err
 	}
 	return b.withHooks(ctx, func(ctx context.Context) error {
+		ctx, cancel := context.WithTimeoutCause(ctx, holdLimit, fmt.Errorf("the changed files were not stored within %s", holdLimit))
+		defer cancel()
 		switch b.config.Mode { //nolint:exhaustive // a dump copies no files
 		case backups.Stop:
 			return b.whileStopped(ctx)
@@ -183,7 +186,11 @@ func (b *backup) dump(ctx context.Context) error {
 		done <- b.Exec(ctx, "the dump command", id, b.config.Dump[0], in)
 		_ = in.Close() // it never fails
 	}()
-	b.source = restic.Source{Stream: out, Name: dumpFile}
+	stream := bufio.NewReader(out)
+	if _, err := stream.Peek(1); err != nil {
+		return cmp.Or(<-done, errors.New("the dump command printed nothing: it must write the dump to its standard output"))
+	}
+	b.source = restic.Source{Stream: stream, Name: dumpFile}
 	stored := b.pass(ctx)
 	select {
 	case err = <-done:
@@ -192,9 +199,6 @@ func (b *backup) dump(ctx context.Context) error {
 		_ = out.Close()
 		<-done
 		return cmp.Or(stored, errors.New("restic has not read the whole dump"))
-	}
-	if err == nil && b.size == 0 && (stored == nil || errors.Is(stored, restic.ErrIncomplete) || strings.Contains(stored.Error(), "no data read")) {
-		return errors.New("the dump command printed nothing: it must write the dump to its standard output")
 	}
 	return cmp.Or(err, stored)
 }

@@ -21,6 +21,8 @@ import (
 const (
 	// freezeLimit is how long containers may be paused.
 	freezeLimit = time.Minute
+	// holdLimit is how long the second pass may take while tasks are stopped, or between the hooks.
+	holdLimit = time.Hour
 	// hookTimeout bounds the commands before and after a backup.
 	hookTimeout = 10 * time.Minute
 	// stopTimeout is how long tasks may take to stop, beyond their grace period.

@@ -80,7 +80,8 @@ func awaitResult(ctx context.Context, a *cmdutil.App, asked *skepv1.BackupStatus
 		i := slices.IndexFunc(list.GetSlots(), func(s *skepv1.BackupStatus) bool {
 			return volumes.SlotName(s.GetSlot()) == volumes.SlotName(asked.GetSlot()) && s.GetTarget() == asked.GetTarget()
 		})
-		if i < 0 {
+		if i < 0 || test && list.GetSlots()[i].GetTestsRequested() < asked.GetTestsRequested() ||
+			!test && list.GetSlots()[i].GetBackupsRequested() < asked.GetBackupsRequested() {
 			result = &skepv1.BackupResult{Error: "it is no longer backed up to that target"}
 			return true
 		}

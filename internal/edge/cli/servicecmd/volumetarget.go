@@ -146,9 +146,9 @@ func targetLsCommand(a *cmdutil.App) *cobra.Command {
 
 func targetRmCommand(a *cmdutil.App) *cobra.Command {
 	return &cobra.Command{
-		Use:     "rm NAME",
-		Short:   "Remove a backup target",
-		Long:    `Remove a backup target that no service uses. Its backups stay, and only your copy of the recovery
+		Use:   "rm NAME",
+		Short: "Remove a backup target",
+		Long: `Remove a backup target that no service uses. Its backups stay, and only your copy of the recovery
 key opens them.`,
 		Example: `  skep volume target rm offsite`,
 		Args:    cmdutil.Args(1, 1),
