@@ -71,11 +71,12 @@ func TestOpenErrors(t *testing.T) {
 		_, err = r.Snapshots(t.Context())
 		wantKind(t, err, want.kind, want.text)
 	}
-	must(t, os.WriteFile(filepath.Join(location, "volumes"), nil, 0o600))
-	r, err := open(t, location, "volumes/db.1", "hidden")
-	must(t, err)
-	if _, err = r.Snapshots(t.Context()); err == nil || strings.Contains(err.Error(), "message_type") {
-		t.Errorf("a file in place of a directory: %v", err)
+}
+
+func TestMessagesBecomeText(t *testing.T) {
+	out := tail(`{"message_type":"error","error":{"Op":"read"},"item":"/a"}` + "\nFatal:  full\n" + `{"code":1,"message":"the end"}`)
+	if got, want := out.String(), "cannot read /a; Fatal: full the end"; got != want {
+		t.Errorf("%q, want %q", got, want)
 	}
 }
 
