@@ -244,7 +244,7 @@ bench-workloads: deps build ## measure the reaction times of autoscaling and the
 	SKEP_BENCH=1 $(GO) test -count=1 -timeout 30m -v -run '^TestBench' ./e2e/workloads
 
 .PHONY: bench-storage
-bench-storage: deps build ## measure moves of volumes beside rsync, and their downtime, in five minutes (root)
+bench-storage: deps build ## measure moves of volumes beside rsync, and their downtime, in ten minutes (root)
 	@./tools/deps.sh rsync:rsync
 	SKEP_BENCH=1 $(GO) test -count=1 -timeout 30m -v -run '^TestBench' ./e2e/storage
 

@@ -17,8 +17,8 @@ type Stream interface {
 	Context() context.Context
 }
 
-// OpenLocal is Open for a broker in this process, whose side of the call serve runs. It saves the cost of gRPC, which is
-// about half of what a leader spends on passing data from one node to another.
+// OpenLocal is Open for a broker in this process, whose side of the call serve runs. It saves two of the four gRPC
+// streams that data crosses from one node through the leader to another.
 func OpenLocal(ctx context.Context, serve func(Stream) error, nodeID, handler string) (*Conn, error) {
 	return open(ctx, func(ctx context.Context) (frames, error) {
 		ctx, cancel := context.WithCancel(ctx)
