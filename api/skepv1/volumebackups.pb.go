@@ -1146,11 +1146,11 @@ var File_skep_v1_volumebackups_proto protoreflect.FileDescriptor
 
 const file_skep_v1_volumebackups_proto_rawDesc = "" +
 	"\n" +
-	"\x1bskep/v1/volumebackups.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\x1a\x17skep/v1/transfers.proto\x1a\x15skep/v1/volumes.proto\"\xca\x01\n" +
+	"\x1bskep/v1/volumebackups.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\x1a\x17skep/v1/transfers.proto\x1a\x15skep/v1/volumes.proto\"\xcf\x01\n" +
 	"\fBackupTarget\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
-	"\blocation\x18\x02 \x01(\tR\blocation\x12\x16\n" +
-	"\x06secret\x18\x03 \x01(\tR\x06secret\x12&\n" +
+	"\blocation\x18\x02 \x01(\tR\blocation\x12\x1b\n" +
+	"\x06secret\x18\x03 \x01(\tB\x03\x80\x01\x01R\x06secret\x12&\n" +
 	"\frecovery_key\x18\x04 \x01(\tB\x03\x80\x01\x01R\vrecoveryKey\x12\x14\n" +
 	"\x05swarm\x18\x05 \x01(\bR\x05swarm\x124\n" +
 	"\n" +
