@@ -148,8 +148,7 @@ func (w *work) addCanaries(slots []*slot, want int) (obstacle string) {
 	}
 	room := w.roomBeside(slots)
 	for _, s := range slots {
-		// A writer may start beside only one other task, and a move is about to change which one that is.
-		if s.canary == nil && want > 0 && (s.move == nil || !model.HasWritableMount(w.service.GetSpec().GetTask())) {
+		if s.canary == nil && want > 0 {
 			if room == 0 {
 				obstacle = NoRoomForCanary
 				continue

@@ -68,6 +68,11 @@ func (w *work) trim(s *slot, limit int64) {
 	if most := newest.GetSpec().GetRestart().GetMaxAttempts(); most > 0 {
 		limit = max(limit, keepFor(most))
 	}
+	if slices.ContainsFunc(s.tasks, func(i *item) bool { return model.IsCanary(i.Task) }) { // it must not displace the old revision
+		for _, i := range s.tasks {
+			limit = max(limit, keepFor(max(1, i.GetSpec().GetRestart().GetMaxAttempts()))+1)
+		}
+	}
 	excess := 1 - limit
 	for _, i := range s.tasks {
 		if i != newest && i.over() {

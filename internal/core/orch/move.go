@@ -196,6 +196,8 @@ func (w *work) beginMoves(slots []*slot) {
 		live := s.live()
 		from := live[slices.IndexFunc(live, w.displaced)]
 		switch failed := s.lastFailedMove(); {
+		case w.rebalanced(from) && w.Nodes[model.MoveTo(from.Task)] != nil && !model.TakesTasks(w.Nodes[model.MoveTo(from.Task)]):
+			w.label(from, model.MoveToLabel, "") // its target has gone since the request
 		case len(live) > 1 || w.updates(s):
 			w.noteMove(from, "the update of the service replaces it")
 		case from.GetStatus().GetState() != api.TaskState_RUNNING:

@@ -86,7 +86,11 @@ func (m *managed) startUnlessSlotBusy(ctx context.Context, task *api.Task, start
 // startsBeside reports whether a task is part of a start-first update of an old one, which may be nil.
 func startsBeside(task, old *api.Task) bool {
 	switch {
-	case old == nil || fenced(task) || model.Replaces(task) != "":
+	case old == nil || fenced(task):
+		return false
+	case (model.IsCanary(task) || model.IsCanary(old)) && old.GetServiceId() == task.GetServiceId():
+		return true // the old revision's task may restart or move while the canary runs
+	case model.Replaces(task) != "":
 		return false
 	case model.StartsBeside(task) != "":
 		return model.StartsBeside(task) == old.GetId()

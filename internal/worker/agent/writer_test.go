@@ -32,6 +32,11 @@ func TestOneWriterInASlot(t *testing.T) {
 		{"a start-first update of another task", func(t *api.Task) { newer(t); model.SetTaskLabel(t, model.StartsBesideLabel, "t0") }, true},
 		{"a start-first update", func(t *api.Task) { newer(t); model.SetTaskLabel(t, model.StartsBesideLabel, "t1") }, false},
 		{"a start-first update of an older leader", newer, false},
+		{"a canary of a task that has restarted", func(t *api.Task) {
+			newer(t)
+			model.SetTaskLabel(t, model.CanaryTaskLabel, "true")
+			model.SetTaskLabel(t, model.StartsBesideLabel, "t0")
+		}, false},
 		{"another slot", func(t *api.Task) { t.Slot = 11 }, false},
 		{"another service", func(t *api.Task) { t.ServiceId, t.ServiceAnnotations = "other", &api.Annotations{Name: "web2"} }, false},
 		{"a reader", func(t *api.Task) { t.GetSpec().GetContainer().GetMounts()[0].Readonly = true }, false},
