@@ -250,6 +250,7 @@ func TestBackupsToS3(t *testing.T) {
 	s := &backupSwarm{Swarm: harness.NewSwarm(t, 1, 1), m: "m1", key: filepath.Join(t.TempDir(), "recovery.key")}
 	s.LoadImages(t)
 	s.addS3Target(t)
+	s.must(t, "volume target add offsite "+s.location+" --secret s3_keys --key "+s.key, "added")
 	s.WantRefused(t, "m1", "in use by the backup target offsite", "secret", "rm", "s3_keys")
 	wrongKeys := strings.TrimSpace(s3Keys) + "x"
 	s.Pipe(t, "m1", wrongKeys, "secret", "create", "wrong_keys", "-")

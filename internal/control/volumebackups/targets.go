@@ -24,8 +24,8 @@ import (
 )
 
 const (
-	// askTimeout bounds a call that only opens a repository. restic retries for longer.
-	askTimeout = 40 * time.Second
+	// askTimeout bounds a call that only opens a repository. The node gives up earlier, and reports the cause.
+	askTimeout = 90 * time.Second
 	// checkNodes is how many nodes check a target at once.
 	checkNodes = 16
 )

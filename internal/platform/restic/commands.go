@@ -18,6 +18,10 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 )
 
+// listTimeout bounds Snapshots, with which every use of a repository begins. From version 0.17 on, restic retries for 15
+// minutes, also with wrong credentials.
+const listTimeout = 80 * time.Second
+
 // Snapshot is one entry of `restic snapshots`.
 type Snapshot struct {
 	ID   string    `json:"id"`
@@ -38,6 +42,8 @@ func (s Snapshot) Values(name string) []string {
 
 // Snapshots returns all snapshots, oldest first. The error is of kind NotFound if the repository does not exist.
 func (r *Repository) Snapshots(ctx context.Context) ([]Snapshot, error) {
+	ctx, cancel := context.WithTimeoutCause(ctx, listTimeout, fmt.Errorf("the target has not been read within %s", listTimeout))
+	defer cancel()
 	out, err := r.output(ctx, "snapshots", "--json", "--no-lock")
 	if err != nil {
 		return nil, err
@@ -48,6 +54,16 @@ func (r *Repository) Snapshots(ctx context.Context) ([]Snapshot, error) {
 	}
 	slices.SortStableFunc(list, func(a, b Snapshot) int { return a.Time.Compare(b.Time) })
 	return list, nil
+}
+
+// Create creates the repository, and its bucket, unless it exists. Unlike Prepare, it does not look first: newer versions
+// of restic wait for a missing bucket.
+func (r *Repository) Create(ctx context.Context) error {
+	_, err := r.output(ctx, "init")
+	if err != nil && (strings.Contains(err.Error(), "already exists") || strings.Contains(err.Error(), "already initialized")) {
+		return nil
+	}
+	return err
 }
 
 // Prepare creates the repository if it does not exist, or else removes the locks of runs that have died. It returns the

@@ -107,7 +107,7 @@ func (r *Repository) run(ctx context.Context, c command) error {
 	case err == nil:
 		return nil
 	case ctx.Err() != nil:
-		return fmt.Errorf("restic %s: %w", c.args[0], errors.Join(context.Cause(ctx), stderr.err()))
+		return fmt.Errorf("restic %s: %w%s", c.args[0], context.Cause(ctx), strings.TrimSuffix(": "+text, ": "))
 	case exit == nil:
 		return fmt.Errorf("restic %s: %w", c.args[0], err)
 	case exit.ExitCode() == exitIncomplete && c.args[0] == "backup":
@@ -181,11 +181,4 @@ func (t *tail) String() string {
 	}
 	text := strings.TrimSuffix(strings.Join(words, " "), ";")
 	return strings.ToValidUTF8(text[max(0, len(text)-maxText):], "")
-}
-
-func (t *tail) err() error {
-	if text := t.String(); text != "" {
-		return errors.New(text)
-	}
-	return nil
 }

@@ -61,7 +61,9 @@ func TestOpenErrors(t *testing.T) {
 	t.Parallel()
 	_, err := open(t, t.TempDir(), "volumes/db.1", "hidden")
 	wantKind(t, err, model.Precondition, "is not mounted")
-	location := created(t).spec.GetLocation()
+	marker := created(t)
+	must(t, marker.Create(t.Context())) // it exists
+	location := marker.spec.GetLocation()
 	for path, want := range map[string]struct {
 		kind model.Kind
 		text string

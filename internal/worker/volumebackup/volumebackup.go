@@ -69,12 +69,13 @@ func (c *Call) Open(ctx context.Context, spec *skepv1.BackupRepository) (err err
 func (c *Call) Close() error { return os.RemoveAll(c.work) }
 
 // Check opens the repository. If create is set, it creates a missing one.
-func (c *Call) Check(ctx context.Context, create bool) (err error) {
+func (c *Call) Check(ctx context.Context, create bool) error {
 	if create {
-		_, err = c.repo.Prepare(ctx)
-	} else {
-		_, err = c.repo.Snapshots(ctx)
+		if err := c.repo.Create(ctx); err != nil {
+			return err
+		}
 	}
+	_, err := c.repo.Snapshots(ctx)
 	return err
 }
 
