@@ -202,7 +202,8 @@ func (l *listing) restoration(req *skepv1.RestoreVolumeRequest) (*skepv1.VolumeT
 	} else if slices.Contains(names, req.GetBackup().GetName()) {
 		names = []string{req.GetBackup().GetName()}
 	} else if len(names) != 1 {
-		return nil, model.Errorf(model.Invalid, "the backup has the volumes %s: name the one to restore as %s", strings.Join(names, ", "), req.GetAs())
+		return nil, model.Errorf(model.Invalid, "the backup has the volumes %s: name the one to restore as %s",
+			strings.Join(names, ", "), req.GetAs())
 	}
 	for _, name := range names {
 		v := &skepv1.TransferredVolume{Name: cmp.Or(req.GetAs(), name), BackupName: name}
@@ -211,8 +212,10 @@ func (l *listing) restoration(req *skepv1.RestoreVolumeRequest) (*skepv1.VolumeT
 		}
 		t.Volumes = append(t.Volumes, v)
 	}
-	t.Bytes, t.Backup = b.GetBytes(), &skepv1.BackupLocator{Target: l.GetTarget(), Slot: l.GetSlot(), Snapshot: b.GetSnapshot(), Time: b.GetTime()}
-	if holder := l.state.Node(transfers.Record(l.state, l.GetSlot()).GetCurrent().GetNodeId()); holder != nil && transfers.CheckNode(holder) == nil {
+	t.Bytes = b.GetBytes()
+	t.Backup = &skepv1.BackupLocator{Target: l.GetTarget(), Slot: l.GetSlot(), Snapshot: b.GetSnapshot(), Time: b.GetTime()}
+	holder := l.state.Node(transfers.Record(l.state, l.GetSlot()).GetCurrent().GetNodeId())
+	if holder != nil && transfers.CheckNode(holder) == nil {
 		t.ToNodeId, t.To = holder.GetId(), model.NodeName(holder)
 	}
 	return t, nil
@@ -229,14 +232,16 @@ func (c *Controller) readDump(ctx context.Context, selector *skepv1.BackupSelect
 		return err
 	}
 	all := len(l.GetBackups())
-	if l.Backups = slices.DeleteFunc(l.Backups, func(b *skepv1.VolumeBackup) bool { return !backups.IsDump(b) }); all > 0 && len(l.GetBackups()) == 0 {
+	l.Backups = slices.DeleteFunc(l.Backups, func(b *skepv1.VolumeBackup) bool { return !backups.IsDump(b) })
+	if all > 0 && len(l.GetBackups()) == 0 {
 		return model.Errorf(model.NotFound, "the backups of %s hold volumes, not dumps: use `skep volume restore`", volumes.SlotName(l.GetSlot()))
 	}
 	b, err := l.choose(selector)
 	if err != nil {
 		return err
 	}
-	conn, err := c.cfg.Dial.Open(ctx, l.reader.GetId(), &skepv1.VolumeCall{Action: skepv1.VolumeCall_DUMP, Repository: l.repo, Snapshot: b.GetSnapshot()})
+	call := &skepv1.VolumeCall{Action: skepv1.VolumeCall_DUMP, Repository: l.repo, Snapshot: b.GetSnapshot()}
+	conn, err := c.cfg.Dial.Open(ctx, l.reader.GetId(), call)
 	if err != nil {
 		return err
 	}

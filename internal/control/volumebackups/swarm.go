@@ -72,7 +72,8 @@ func (c *Controller) storeSwarm(ctx context.Context, target *skepv1.BackupTarget
 	}
 	// A new swarm on the same target must not age out the backups of the one that it replaces.
 	own := "swarm=" + c.cfg.State.View().Cluster().GetId()
-	if result.Snapshot, result.Bytes, err = repo.Backup(ctx, restic.Source{Stream: sealed, Name: swarmFile}, []string{swarmTag, own}); err != nil {
+	result.Snapshot, result.Bytes, err = repo.Backup(ctx, restic.Source{Stream: sealed, Name: swarmFile}, []string{swarmTag, own})
+	if err != nil {
 		return err
 	}
 	if !slices.ContainsFunc(earlier, func(s restic.Snapshot) bool { return slices.Contains(s.Tags, own) }) {

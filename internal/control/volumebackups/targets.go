@@ -97,7 +97,8 @@ func normalTarget(given *skepv1.BackupTarget) (*skepv1.BackupTarget, error) {
 		return nil, model.Errorf(model.Invalid, "an S3 target needs a secret with the lines AWS_ACCESS_KEY_ID=… and AWS_SECRET_ACCESS_KEY=…")
 	}
 	return &skepv1.BackupTarget{
-		Name: strings.ToLower(given.GetName()), Location: location, Secret: given.GetSecret(), RecoveryKey: identity.String(), Swarm: given.GetSwarm(),
+		Name: strings.ToLower(given.GetName()), Location: location, Secret: given.GetSecret(), RecoveryKey: identity.String(),
+		Swarm: given.GetSwarm(),
 	}, nil
 }
 
@@ -110,8 +111,8 @@ func checkNew(s *store.Snapshot, target *skepv1.BackupTarget) error {
 	return nil
 }
 
-// probe creates the marker of a target, unless it has one, and returns a warning for each node that cannot use it. Only one
-// node is sent the credentials of an S3 target.
+// probe creates the marker of a target, unless it has one, and returns a warning for each node that cannot use it. Only
+// one node is sent the credentials of an S3 target.
 func (c *Controller) probe(ctx context.Context, s *store.Snapshot, target *skepv1.BackupTarget) (warnings []string, _ error) {
 	repo, err := repository(s, target, backups.MarkerPath)
 	if err != nil {

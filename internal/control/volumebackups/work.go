@@ -151,20 +151,20 @@ func (c *Controller) test(ctx context.Context, slot backups.Slot, result *skepv1
 	}
 	call.Snapshot, result.Snapshot, result.Bytes = good.GetSnapshot(), good.GetSnapshot(), good.GetBytes()
 	call.Bytes = good.GetBytes()
-	if slot.Config.Mode == backups.Dump && !good.GetDump() { // the command expects a dump
+	placed := slices.DeleteFunc(volumes.Tasks(s, slot.Record), func(t *api.Task) bool { return !model.Started(t) })
+	switch {
+	case slot.Config.Test == nil:
+	case slot.Config.Mode == backups.Dump && !good.GetDump(): // the command expects a dump
 		delete(call.GetBackup().GetLabels(), model.BackupTestLabel)
-	} else if slot.Config.Test != nil {
-		placed := slices.DeleteFunc(volumes.Tasks(s, slot.Record), func(t *api.Task) bool { return !model.Started(t) })
-		if len(placed) == 0 { // only the scheduler decides how a task is confined
-			result.Warning = "the test command did not run, because no task of the slot has run"
-			delete(call.GetBackup().GetLabels(), model.BackupTestLabel)
-		} else {
-			newest := slices.MaxFunc(placed, func(a, b *api.Task) int {
-				return a.GetMeta().GetCreatedAt().AsTime().Compare(b.GetMeta().GetCreatedAt().AsTime())
-			})
-			if call.Task, err = proto.Marshal(model.Hardened(trust.Given(s, logins.Given(s, newest)))); err != nil {
-				return fmt.Errorf("encode a task: %w", err)
-			}
+	case len(placed) == 0: // only the scheduler decides how a task is confined
+		result.Warning = "the test command did not run, because no task of the slot has run"
+		delete(call.GetBackup().GetLabels(), model.BackupTestLabel)
+	default:
+		newest := slices.MaxFunc(placed, func(a, b *api.Task) int {
+			return a.GetMeta().GetCreatedAt().AsTime().Compare(b.GetMeta().GetCreatedAt().AsTime())
+		})
+		if call.Task, err = proto.Marshal(model.Hardened(trust.Given(s, logins.Given(s, newest)))); err != nil {
+			return fmt.Errorf("encode a task: %w", err)
 		}
 	}
 	_, err = c.cfg.Dial.Call(ctx, slot.Record.GetCurrent().GetNodeId(), call)

@@ -126,7 +126,8 @@ func (s Slot) UntestedSince(clock time.Time) time.Time {
 	if s.Status.GetLastTest() == nil {
 		due = s.after(s.Status.GetSince(), clock)
 	}
-	if clock.Sub(due) <= untestedAfter || s.Status.GetGood().GetNumber() == 1 && clock.Sub(s.Status.GetGood().GetEndedAt().AsTime()) <= untestedAfter {
+	good := s.Status.GetGood()
+	if clock.Sub(due) <= untestedAfter || good.GetNumber() == 1 && clock.Sub(good.GetEndedAt().AsTime()) <= untestedAfter {
 		return time.Time{}
 	}
 	return due

@@ -66,9 +66,9 @@ func TestSchedule(t *testing.T) {
 
 func TestRetriesBackOff(t *testing.T) {
 	d, when := newDaily(t), 3*time.Hour
-	for _, minutes := range []time.Duration{5, 10, 20, 40, 80, 160, 320, 360, 360} {
+	for _, minutes := range []int{5, 10, 20, 40, 80, 160, 320, 360, 360} {
 		d.do(when, backups.Backup, "full")
-		when += minutes * time.Minute
+		when += time.Duration(minutes) * time.Minute
 		d.want(when-time.Second, backups.Nothing)
 	}
 	d.do(when, backups.Backup, "")

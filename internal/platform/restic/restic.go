@@ -43,7 +43,7 @@ var ErrIncomplete = errors.New("some files could not be read")
 
 var versionText = regexp.MustCompile(`^restic (\d+)\.(\d+)`)
 
-// Version returns the minor version of the installed restic, or an error of kind Unimplemented if it is missing or too old.
+// Version returns restic's minor version, or an error of kind Unimplemented if it is missing or too old.
 func Version(ctx context.Context) (minor int, _ error) {
 	out, err := exec.CommandContext(ctx, "restic", "version").Output()
 	match := versionText.FindSubmatch(out)

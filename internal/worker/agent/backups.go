@@ -47,7 +47,7 @@ func (a *Agent) serveBackup(ctx context.Context, conn *volumecall.Conn, call *sk
 	if err := c.Open(ctx, call.GetRepository()); err != nil {
 		return nil, err
 	}
-	switch call.GetAction() { //nolint:exhaustive // serveVolumes has the others
+	switch call.GetAction() {
 	case skepv1.VolumeCall_CHECK:
 		err = c.Check(ctx, call.GetCreate())
 	case skepv1.VolumeCall_LIST:

@@ -123,7 +123,7 @@ func (b *backup) copyFiles(ctx context.Context, earlier []restic.Snapshot) error
 	return b.withHooks(ctx, func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeoutCause(ctx, holdLimit, fmt.Errorf("the changed files were not stored within %s", holdLimit))
 		defer cancel()
-		switch b.config.Mode { //nolint:exhaustive // a dump copies no files
+		switch b.config.Mode {
 		case backups.Stop:
 			return b.whileStopped(ctx)
 		case backups.Hooks:
@@ -196,8 +196,7 @@ func (b *backup) dump(ctx context.Context) error {
 	case err = <-done:
 	default: // restic has ended early
 		cancel()
-		_ = out.Close()
-		<-done
+		_, _ = out.Close(), <-done // the command fails because of that
 		return cmp.Or(stored, errors.New("restic has not read the whole dump"))
 	}
 	return cmp.Or(err, stored)

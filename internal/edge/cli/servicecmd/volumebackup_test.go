@@ -38,8 +38,10 @@ func backupManager(t *testing.T, responses map[string]string) (host string) {
 func TestVolumeBackupOutput(t *testing.T) {
 	const slot = `"slot": {"service": "db", "slot": 1}, "target": "nas"`
 	for _, tt := range []struct{ command, status, want string }{
-		{"backup", `"backups_requested": 2, "last": {"requests": 2, "snapshot": "4f2a91c7ff", "bytes": 1000, "warning": "it is small"}`,
-			"the backup of db.1 succeeded: backup 4f2a91c7, 1kB\nwarning: it is small"},
+		{
+			"backup", `"backups_requested": 2, "last": {"requests": 2, "snapshot": "4f2a91c7ff", "bytes": 1000, "warning": "it is small"}`,
+			"the backup of db.1 succeeded: backup 4f2a91c7, 1kB\nwarning: it is small",
+		},
 		{"backup", `"backups_requested": 2, "last": {"requests": 2, "error": "full"}`, "the backup of db.1 failed: full"},
 		{"backup", `"backups_requested": 1, "last": {"requests": 1}`, "no longer backed up"},
 		{"test", `"tests_requested": 1, "last_test": {"requests": 1, "error": "damaged"}`, "the restore test of db.1 failed: damaged"},
