@@ -105,7 +105,7 @@ func decideProceeding(s *store.Snapshot, t *skepv1.VolumeTransfer, stalled time.
 	switch {
 	case SourceAway(s, t): // the tasks cannot run there either, and a partial copy is never used
 		return Wait, "waiting for node " + t.GetFrom()
-	case stalled > copyTimeout, stalled > heldTimeout && !copying:
+	case !lastCopy(s, t) && (stalled > copyTimeout || stalled > heldTimeout && !copying):
 		return GiveUp, "node " + t.GetTo() + " could not be reached, or the copy made no progress"
 	case !up(s.Node(t.GetToNodeId())):
 		return Wait, "waiting for node " + t.GetTo()

@@ -140,13 +140,25 @@ func commit(tx *store.Tx, random io.Reader, t *skepv1.VolumeTransfer) error {
 	return nil
 }
 
-// Fail gives a transfer up, unless it has switched or failed already.
+// lastCopy reports whether a transfer has verified its new copy, and the old one may be gone with its node.
+func lastCopy(s *store.Snapshot, t *skepv1.VolumeTransfer) bool {
+	return t.GetStep() == skepv1.VolumeTransfer_INSTALLING && HasSource(t) && !up(s.Node(t.GetFromNodeId())) &&
+		s.Node(t.GetToNodeId()) != nil
+}
+
+// Fail gives a transfer up, unless it has switched or failed already. It refuses if that could delete the last copy.
 func Fail(tx *store.Tx, random io.Reader, seen *skepv1.VolumeTransfer, why string) error {
 	t := Reload(tx.Snapshot(), seen)
 	if !Proceeding(t) {
 		return nil
 	}
+	if lastCopy(tx.Snapshot(), t) {
+		return model.Errorf(model.Precondition, "the %s cannot be given up (%s): node %s is down or removed, so the copy on %s may be "+
+			"the last one. The transfer ends when %[4]s has installed it", Title(t), why, t.GetFrom(), t.GetTo())
+	}
 	locked := t.GetStep() > skepv1.VolumeTransfer_COPYING && HasSource(t)
+	// A verified copy is deleted only if Undone finds its source still in the swarm.
+	t.Cleanup = t.GetStep() != skepv1.VolumeTransfer_INSTALLING || !HasSource(t)
 	t.Step, t.Error, t.Canceled = skepv1.VolumeTransfer_UNDOING, strings.ToValidUTF8(why[:min(len(why), maxError)], ""), why == Canceled
 	if err := Put(tx, random, t); err != nil || locked {
 		return err
@@ -168,7 +180,8 @@ func Undone(tx *store.Tx, random io.Reader, seen *skepv1.VolumeTransfer) error {
 			return err
 		}
 	}
-	t.Step, t.EndedAt, t.Cleanup = skepv1.VolumeTransfer_FAILED, timestamppb.New(tx.Now()), true
+	t.Step, t.EndedAt = skepv1.VolumeTransfer_FAILED, timestamppb.New(tx.Now())
+	t.Cleanup = t.GetCleanup() || tx.Snapshot().Node(t.GetFromNodeId()) != nil
 	return Put(tx, random, t)
 }
 

@@ -331,3 +331,27 @@ func TestForget(t *testing.T) {
 		t.Errorf("the record is %v, and the transfers are %v", record, transfers.List(w.s))
 	}
 }
+
+func TestLastCopyIsNeverDeleted(t *testing.T) {
+	installing := func() (*world, *skepv1.VolumeTransfer) {
+		w := newWorld(t)
+		w.service("db", 1, "data")
+		move := w.begin("db")
+		w.advance(move, int(skepv1.VolumeTransfer_INSTALLING-skepv1.VolumeTransfer_COPYING))
+		return w, move
+	}
+	removeSource := func(tx *store.Tx) error { return tx.Remove(model.TableOf(new(api.Node)), "n1") }
+
+	w, move := installing()
+	w.write(removeSource)
+	w.want(move, transfers.Times{Stalled: time.Hour}, transfers.Proceed)
+	if err := transfers.Fail(store.Begin(w.s, w.s.Index()+1, w.now), rand.Reader, move, transfers.Canceled); err == nil {
+		t.Error("a move whose source is gone was given up")
+	}
+
+	w, move = installing()
+	w.write(func(tx *store.Tx) error { return transfers.Fail(tx, rand.Reader, move, "disk error") })
+	w.write(removeSource)
+	w.write(func(tx *store.Tx) error { return transfers.Undone(tx, rand.Reader, move) })
+	w.want(move, transfers.Times{}, transfers.Wait)
+}
