@@ -891,7 +891,7 @@ func (w *world) checkContainers() {
 			if model.Fenced(second.GetServiceAnnotations()) {
 				w.broken("two containers of the fenced slot %s: %s and %s", place, w.names[a], w.names[b])
 			}
-			rejected := first == nil || model.Terminal(first.GetStatus().GetState()) // by the enforcer: only its node knows when it stops
+			rejected := first == nil || model.Terminal(first.GetStatus().GetState())                     // by the enforcer: only its node knows when it stops
 			beside := model.StartsBeside(second) == a || model.IsCanary(first) || model.IsCanary(second) // as nodes allow
 			if !rejected && !beside && model.HasWritableMount(second.GetSpec()) && first.GetNodeId() == second.GetNodeId() {
 				w.broken("two writers in slot %s on %s: %s and %s", place, first.GetNodeId(), w.names[a], w.names[b])

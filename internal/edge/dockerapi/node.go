@@ -67,7 +67,7 @@ type Daemon interface{ Facts() Facts }
 
 // Local is what this package needs of the endpoints of one node (containers, images, …),
 // to compose answers about the node and the swarm. It may be nil.
-type Local interface { //nolint:interfacebloat // all that the swarm's routes need of the node
+type Local interface {
 	// Info fills in what `docker info` says about containers, images and the machine.
 	Info(ctx context.Context, info *system.Info) error
 	// Components are the parts for `docker version` besides the Engine: containerd, runc, …

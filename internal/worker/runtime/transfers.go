@@ -10,7 +10,7 @@ import (
 
 // VolumeTransfers does a node's part of moves, restores and reverts. The methods implement the actions of
 // skepv1.VolumeCall, for the volumes of a transfer. Each may be repeated, also after a crash.
-type VolumeTransfers interface {
+type VolumeTransfers interface { //nolint:interfacebloat // one method for each action
 	// DescribeVolumes returns the volumes with the names, or all named ones, and the free space. Missing ones are left
 	// out. The users of the volumes are not set.
 	DescribeVolumes(ctx context.Context, names []string) (_ []*skepv1.NodeVolume, free uint64, _ error)
