@@ -36,8 +36,10 @@ func TestBenchMove(t *testing.T) {
 	for _, c := range []struct {
 		name        string
 		files, size int
-	}{{"large", 4, 250_000_000}, {"small", 50_000, 4000}} {
-		t.Run(c.name, func(t *testing.T) {
+		// link limits what each node sends; without it the CPU is the limit.
+		link string
+	}{{"large", 4, 250_000_000, ""}, {"large", 4, 250_000_000, "1gbit"}, {"small", 50_000, 4000, ""}} {
+		t.Run(strings.TrimSpace(c.name+" "+c.link), func(t *testing.T) {
 			b := &moveBench{Swarm: harness.NewSwarm(t, 1, 2), dir: t.TempDir(), figures: map[string][]float64{}}
 			b.LoadImages(t)
 			b.CreateService(t, "m1", "db", []string{
@@ -46,6 +48,9 @@ func TestBenchMove(t *testing.T) {
 			}, "-c", benchWriter)
 			b.locate(t)
 			writeRandomFiles(t, filepath.Join(b.data, c.name), c.files, c.size)
+			if c.link != "" {
+				b.limitLinks(t, c.link)
+			}
 			contestants := append(b.serveRsync(t, c.name == "large"), b.move)
 			for run := range 5 {
 				for i := range contestants {
@@ -91,6 +96,14 @@ func (b *moveBench) report(t *testing.T, megabytes float64) {
 	}
 	t.Logf("the first copy has %.0f MB/s: %.2f of the rate of rsync's daemon, and %.2f of that over ssh",
 		megabytes/medians[firstCopy], medians[rsyncDaemon]/medians[firstCopy], medians[rsyncSSH]/medians[firstCopy])
+}
+
+func (b *moveBench) limitLinks(t *testing.T, rate string) {
+	t.Helper()
+	for _, node := range []string{"m1", "w1", "w2"} {
+		harness.Run(t, "nsenter", "--net="+harness.NetNS(b.Node(t, node).PID),
+			"tc", "qdisc", "add", "dev", "eth0", "root", "tbf", "rate", rate, "burst", "1mb", "latency", "50ms")
+	}
 }
 
 func (b *moveBench) locate(t *testing.T) {
