@@ -184,7 +184,7 @@ func (t *term) pass(ctx context.Context, s *store.Snapshot) (used bool) {
 	}
 	for _, target := range backups.Targets(s) {
 		key := "target/" + target.GetName()
-		if _, running := t.jobs[key]; !running && backups.SwarmCopyDue(target, clock) {
+		if _, running := t.jobs[key]; !running && backups.SwarmCopyDue(target, backups.List(s), clock) {
 			t.start(ctx, key, job{}, func(ctx context.Context) error { return t.copySwarm(ctx, target) })
 		}
 		used = used || target.GetSwarm()

@@ -128,9 +128,15 @@ func TestSwarmCopyDue(t *testing.T) {
 		when time.Duration
 		want bool
 	}{{nil, 0, true}, {good, day - 1, false}, {good, day, true}, {good, -day, true}, {failed, time.Minute, false}, {failed, time.Hour, true}} {
-		if backups.SwarmCopyDue(&skepv1.BackupTarget{Swarm: true, SwarmCopy: tt.last}, at(tt.when)) != tt.want ||
-			backups.SwarmCopyDue(&skepv1.BackupTarget{SwarmCopy: tt.last}, at(tt.when)) {
+		if backups.SwarmCopyDue(&skepv1.BackupTarget{Swarm: true, SwarmCopy: tt.last}, nil, at(tt.when)) != tt.want ||
+			backups.SwarmCopyDue(&skepv1.BackupTarget{SwarmCopy: tt.last}, nil, at(tt.when)) {
 			t.Errorf("wrong decision for %+v", tt)
+		}
+	}
+	for since, want := range map[time.Duration]bool{-time.Minute: false, time.Minute: true, 2 * time.Hour: false} {
+		slots := []*skepv1.BackupStatus{{Since: timestamppb.New(at(since))}}
+		if backups.SwarmCopyDue(&skepv1.BackupTarget{Swarm: true, SwarmCopy: good}, slots, at(time.Hour)) != want {
+			t.Errorf("wrong decision for a slot that is backed up since %s", since)
 		}
 	}
 }
