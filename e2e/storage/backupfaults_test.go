@@ -182,7 +182,7 @@ func (s *backupSwarm) failCommands(t *testing.T) {
 	s.refused(t, "volume dump dumped", "has no backups")
 	script("echo poor")
 	s.must(t, "volume backup dumped", "succeeded")
-	s.WantProblem(t, s.m, time.Minute, "dumped.1 failed its restore test", "exited with status 1")
+	s.WantProblem(t, s.m, time.Minute, "restore test", "dumped.1 failed", "exited with status 1")
 	script("echo good")
 	s.must(t, "volume backup dumped", "succeeded")
 	s.must(t, "volume test dumped", "succeeded")
@@ -225,7 +225,7 @@ func (s *backupSwarm) damageRepository(t *testing.T) {
 	harness.Run(t, "find", filepath.Join(s.location, "volumes/damaged.1/data"), "-type", "f", "-size", "+100k",
 		"-exec", "dd", "if=/dev/zero", "of={}", "bs=100", "count=1", "seek=500", "conv=notrunc", ";")
 	s.refused(t, "volume test damaged", "restic restore")
-	s.WantProblem(t, s.m, time.Minute, "damaged.1 failed its restore test")
+	s.WantProblem(t, s.m, time.Minute, "restore test", "damaged.1 failed")
 	s.refused(t, "volume restore damaged", "no data was changed")
 	if s.WantRunning(t, s.m, "damaged", 1, time.Minute)[0].ID != task {
 		t.Error("the failed restore has replaced the task")

@@ -153,7 +153,8 @@ func (c *Controller) read(ctx context.Context, l *listing, holder, named string)
 func (l *listing) choose(selector *skepv1.BackupSelector) (*skepv1.VolumeBackup, error) {
 	if len(l.GetBackups()) == 0 && transfers.Record(l.state, l.GetSlot()) == nil {
 		return nil, model.Errorf(model.NotFound, "target %s has no backups of %s, and the swarm knows no volume named %s: "+
-			"name the service that was backed up, as SERVICE or SERVICE.SLOT", l.GetTarget(), volumes.SlotName(l.GetSlot()), selector.GetName())
+			"name the service that was backed up, as SERVICE or SERVICE.SLOT. The target has a directory volumes/SERVICE.SLOT for each",
+			l.GetTarget(), volumes.SlotName(l.GetSlot()), selector.GetName())
 	}
 	return backups.Select(l.GetBackups(), selector)
 }

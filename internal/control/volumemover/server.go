@@ -184,6 +184,11 @@ func (m *Mover) ListNodeVolumes(ctx context.Context, _ *skepv1.ListNodeVolumesRe
 		})
 	}
 	_ = group.Wait() // errors have become warnings
+	for _, r := range volumes.List(s, "") {
+		if c := r.GetCurrent(); c != nil && s.Node(c.GetNodeId()) == nil && !hidden(r.GetService()) {
+			resp.Warnings = append(resp.Warnings, "node "+c.GetHostname()+", which has the data of "+volumes.SlotName(r)+", is not in the swarm")
+		}
+	}
 	slices.Sort(resp.GetWarnings())
 	slices.SortFunc(resp.GetVolumes(), func(a, b *skepv1.NodeVolume) int {
 		return cmp.Or(cmp.Compare(a.GetName(), b.GetName()), cmp.Compare(a.GetHostname(), b.GetHostname()))

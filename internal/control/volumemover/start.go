@@ -130,9 +130,7 @@ func (m *Mover) checkNodes(ctx context.Context, t *skepv1.VolumeTransfer, first 
 			return err
 		}
 		if taken := target.GetVolumes(); len(taken) > 0 {
-			return model.Errorf(model.Exists, "node %s has another volume named %s, and Skep never merges or overwrites volumes: "+
-				"if it holds nothing of value, remove it there with `docker volume rm --force %[2]s`, after the stopped containers that mount it",
-				t.GetTo(), taken[0].GetName())
+			return nameTaken(m.cfg.State.View(), t, taken[0].GetName())
 		}
 	}
 	if need := t.GetBytes() + spareBytes; first && t.GetKind() != skepv1.VolumeTransfer_REVERT && target.GetFreeBytes() < need {
@@ -140,6 +138,21 @@ func (m *Mover) checkNodes(ctx context.Context, t *skepv1.VolumeTransfer, first 
 			units.HumanSize(float64(target.GetFreeBytes())), units.HumanSize(float64(need)))
 	}
 	return nil
+}
+
+// nameTaken returns the error for a volume that is in the way on the target node.
+func nameTaken(s *store.Snapshot, t *skepv1.VolumeTransfer, name string) error {
+	advice := "if it holds nothing of value, remove it there with `docker volume rm --force " + name +
+		"`, after the stopped containers that mount it"
+	if slices.ContainsFunc(volumes.List(s, ""), func(r *skepv1.SlotVolumes) bool {
+		return r.GetCurrent().GetNodeId() == t.GetToNodeId() && volumes.Has(r.GetCurrent(), name)
+	}) {
+		if advice = "it holds the data of a service, so choose another node"; len(t.GetSlots()) == 0 {
+			advice = "it holds the data of a service, so choose another name, or leave out --as to restore in place"
+		}
+	}
+	return model.Errorf(model.Exists, "node %s has another volume named %s, and Skep never merges or overwrites volumes: %s",
+		t.GetTo(), name, advice)
 }
 
 // fillIn completes the volumes of a transfer from those on its source node.

@@ -55,7 +55,7 @@ func slotBackupProblems(slot backups.Slot, now time.Time) []*skepv1.Problem {
 	}
 	switch test, due := status.GetLastTest(), slot.UntestedSince(now); {
 	case test.GetError() != "":
-		add("backup-test-failed", timeOf(test.GetEndedAt()), "test", fmt.Sprintf("backup %.8s of %s failed its restore test: %s",
+		add("backup-test-failed", timeOf(test.GetEndedAt()), "test", fmt.Sprintf("the restore test of backup %.8s of %s failed: %s",
 			test.GetSnapshot(), name, backups.WithoutOutput(test.GetError())))
 	case slot.Err == nil && !due.IsZero():
 		add("backup-untested", due, "test", "the restore test of the backups of "+name+" is more than a day late")

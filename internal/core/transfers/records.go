@@ -123,7 +123,7 @@ func Title(t *skepv1.VolumeTransfer) string {
 func State(t *skepv1.VolumeTransfer) string {
 	switch t.GetStep() {
 	case skepv1.VolumeTransfer_COPYING:
-		return cmp.Or(t.GetProgress(), "copying")
+		return cmp.Or(t.GetProgress(), "preparing the new copy")
 	case skepv1.VolumeTransfer_STOPPING:
 		return cmp.Or(t.GetProgress(), "stopping the tasks and completing the copy")
 	case skepv1.VolumeTransfer_INSTALLING:

@@ -74,7 +74,8 @@ other variables that begin with AWS_.`,
 					return nil
 				})
 			if err != nil && out != "" {
-				return fmt.Errorf("%w\nthe new key is in %s: to try again, pass it with --key instead of -o", err, out)
+				return fmt.Errorf("%w\n%s has a new key, which opens no existing backups: to try again with a new location, "+
+					"pass it with --key instead of -o", err, out)
 			}
 			return err
 		},
