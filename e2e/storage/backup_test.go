@@ -71,6 +71,13 @@ func TestVolumeBackups(t *testing.T) {
 	}
 	s.refused(t, "volume backup blog_db", "is not mounted at "+s.location)
 	s.WantProblem(t, "m1", time.Minute, "the last backup of blog_db.1 failed", "is not mounted")
+	s.refused(t, "volume test shop_db", "is not mounted")
+	if err := os.Rename(marker+".away", marker); err != nil {
+		t.Fatal(err)
+	}
+	if list := s.backups(t, "shop_db"); list[len(list)-1].GetTested() {
+		t.Error("a backup whose last test has failed is listed as tested")
+	}
 	s.wantNoLeak(t, "shop_db")
 }
 

@@ -177,17 +177,17 @@ func TestBackupsOfPostgres(t *testing.T) {
 		}
 	}
 	t.Run("mode=dump", func(t *testing.T) {
-		s.deploy(t, "dump=pg_dumpall -U postgres", "test=grep -q 'dump complete' /backup/dump")
+		s.deploy(t, "dump=pg_dump -U postgres --format custom shop", "test=grep -q PGDMP /backup/dump")
 		confirmed := s.backUpUnderLoad(t)
 		s.must(t, "volume test shop_data", "succeeded")
-		s.mustQuery(t, "DROP TABLE orders")
-		file := filepath.Join(t.TempDir(), "shop.sql")
+		s.mustQuery(t, "DELETE FROM orders WHERE id > 1")
+		file := filepath.Join(t.TempDir(), "shop.dump")
 		s.must(t, "volume dump shop_db -o "+file, "")
 		dump, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)
 		}
-		s.project.Must(t, string(dump), "exec -i shop_db psql -U postgres")
+		s.project.Must(t, string(dump), "exec -i shop_db pg_restore -U postgres --dbname shop --clean --if-exists --single-transaction")
 		s.wantOrders(t, confirmed)
 	})
 	s.WantProblem(t, "m1", 2*time.Minute)

@@ -120,7 +120,8 @@ func (c *Controller) list(ctx context.Context, selector *skepv1.BackupSelector, 
 		err = c.read(ctx, l, record.GetCurrent().GetNodeId(), named)
 	}
 	for _, b := range l.GetBackups() {
-		b.Tested = b.GetSnapshot() == status.GetGoodTest().GetSnapshot()
+		failed := status.GetLastTest().GetError() != "" && b.GetSnapshot() == status.GetLastTest().GetSnapshot()
+		b.Tested = b.GetSnapshot() == status.GetGoodTest().GetSnapshot() && !failed
 	}
 	return l, err
 }

@@ -34,8 +34,8 @@ func Resolve(s *store.Snapshot, name string) (*skepv1.SlotVolumes, error) {
 		return nil, model.Errorf(model.Invalid, "service %s has %d slots with volumes: name one, such as %s",
 			name, len(slots), SlotName(slots[0]))
 	case len(users) == 0:
-		return nil, model.Errorf(model.NotFound, "no replica of a service has used a volume named %q, and no such service has volumes: "+
-			"`skep volume ls` lists them", name)
+		return nil, model.Errorf(model.NotFound, "no replica of a service has used a local volume named %q, and no such service has one: "+
+			"`skep volume ls` lists them. Volumes with a driver and cluster volumes are not moved or backed up", name)
 	}
 	best := users[0]
 	for _, r := range users {

@@ -52,8 +52,8 @@ func volumeDumpCommand(a *cmdutil.App) *cobra.Command {
 		Short: "Print a backup that was made by a dump command",
 		Long: `Print what the command in the label skep.backup.dump printed for the newest backup. To restore it, give
 it to the application's own tool. The command fails if the dump could not be read to its end.`,
-		Example: `  skep volume dump shop_db -o shop.sql
-  skep exec -i shop_db psql -U postgres < shop.sql`,
+		Example: `  skep volume dump shop_db -o shop.dump
+  skep exec -i shop_db pg_restore -U postgres --dbname shop --clean --if-exists --single-transaction < shop.dump`,
 		Args: cmdutil.Args(1, 1),
 	}
 	selector := addBackupFlags(c)
