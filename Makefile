@@ -53,7 +53,7 @@ down: ## stop the node and everything it runs
 RESULTS := $(BIN)/results
 GOTESTSUM = "$(abspath $(BIN))/gotestsum" --jsonfile "$(abspath $(RESULTS))/$@.json"
 GOTEST = $(GOTESTSUM) --format pkgname-and-test-fails --format-hide-empty-pkg --
-E2ETEST = PATH="$$PATH:$(abspath $(BIN))/docker-engine/usr/bin:$(abspath $(BIN))/clients/bin" \
+E2ETEST = PATH="$$PATH:$(abspath $(BIN))/docker-engine/usr/bin:$(abspath $(BIN))/clients/bin:$(abspath $(BIN))/seaweedfs/bin" \
 	$(GOTESTSUM) --format testname -- -count=1 -timeout 45m -parallel 1
 UNIT = $$($(GO) list ./... | grep -v /e2e)
 # Packages whose tests take about a minute or more. `make check` leaves them to `make test`.
@@ -152,6 +152,7 @@ full-workloads: e2e-deps ## the tests of the workload labels that wait for minut
 	SKEP_FULL=1 $(E2ETEST) ./e2e/workloads
 
 full-storage: e2e-deps ## the slow tests of volumes, backups, plugins and CSI
+	@./tools/seaweedfs.sh $(BIN)/seaweedfs
 	SKEP_FULL=1 $(E2ETEST) ./e2e/storage
 
 full-install: e2e-deps $(BIN)/cyclonedx-gomod ## the .rpm, reproducible packages and go install
