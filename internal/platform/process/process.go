@@ -42,13 +42,14 @@ func Find(pid int) (Process, error) {
 	return Process{PID: pid, Ticks: s.ticks}, nil
 }
 
-// Alive reports whether the process is running. A zombie is not.
+// Alive reports whether the process is running. A zombie is not, once its other threads have ended: until then it
+// holds its files and locks.
 func (p Process) Alive() bool {
 	if p.PID <= 0 {
 		return false
 	}
 	s, err := readStat(p.PID)
-	return err == nil && s.ticks == p.Ticks && s.state != 'Z' && s.state != 'X'
+	return err == nil && s.ticks == p.Ticks && (s.state != 'Z' && s.state != 'X' || s.threaded)
 }
 
 // Signal sends sig to exactly this process; ErrNotRunning if it ended.
@@ -248,6 +249,8 @@ type stat struct {
 	state  byte
 	parent int
 	ticks  uint64
+	// threaded is set if the process has more than one thread.
+	threaded bool
 }
 
 // readStat reads /proc/pid/stat, whose second field may hold anything but is in parentheses.
@@ -269,7 +272,7 @@ func readStat(pid int) (stat, error) {
 	if err != nil {
 		return stat{}, fmt.Errorf("read state of process %d: %w", pid, err)
 	}
-	return stat{state: fields[0][0], parent: parent, ticks: ticks}, nil
+	return stat{state: fields[0][0], parent: parent, ticks: ticks, threaded: fields[17] != "0" && fields[17] != "1"}, nil
 }
 
 func cutLast(s, sep string) (before, after string, found bool) {

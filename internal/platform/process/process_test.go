@@ -127,3 +127,26 @@ func TestOpenLogRotatesLargeLog(t *testing.T) {
 		t.Errorf("the rotated log is %v, %v", info, err)
 	}
 }
+
+// Package variables are initialized on the main thread, which this ends in the child of TestAliveUntilTheLastThreadEnds.
+var _ = func() bool {
+	if os.Getenv("SKEP_TEST_END_MAIN_THREAD") != "" {
+		_, _, _ = unix.RawSyscall(unix.SYS_EXIT, 0, 0, 0)
+	}
+	return true
+}()
+
+func TestAliveUntilTheLastThreadEnds(t *testing.T) {
+	p, _ := start(t, "SKEP_TEST_END_MAIN_THREAD=1 exec '"+os.Args[0]+"'")
+	for s, err := readStat(p.PID); s.state != 'Z'; s, err = readStat(p.PID) {
+		if time.Sleep(10 * time.Millisecond); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if !p.Alive() {
+		t.Error("a process with running threads is not alive")
+	}
+	if err := p.Kill(t.Context()); err != nil || p.Alive() {
+		t.Errorf("Kill returned %v, and Alive %v", err, p.Alive())
+	}
+}
