@@ -5,7 +5,7 @@ BIN := bin
 COMMIT := $(shell git describe --always --dirty --abbrev=7 --exclude '*' 2>/dev/null)
 RUN ?= .
 # The packages below e2e that `make e2e` runs, longest first.
-E2E ?= machines faults network services https workloads storage storage/loopcsi cluster security runtime cli images install compat upgrade ui
+E2E ?= machines faults network services https workloads storage cluster security runtime cli images install compat upgrade ui
 export PATH := $(PATH):/usr/sbin:/sbin
 export CGO_ENABLED ?= 0
 # Builds, tests and linters use the same flags, so that they share the build cache.
@@ -55,7 +55,8 @@ GOTESTSUM = "$(abspath $(BIN))/gotestsum" --jsonfile "$(abspath $(RESULTS))/$@.j
 GOTEST = $(GOTESTSUM) --format pkgname-and-test-fails --format-hide-empty-pkg --
 E2ETEST = PATH="$$PATH:$(abspath $(BIN))/docker-engine/usr/bin:$(abspath $(BIN))/clients/bin:$(abspath $(BIN))/seaweedfs/bin" \
 	$(GOTESTSUM) --format testname -- -count=1 -timeout 45m -parallel 1
-UNIT = $$($(GO) list ./... | grep -v /e2e)
+# The conformance suite that tests loopcsi refuses the flag -parallel of E2ETEST.
+UNIT = $$($(GO) list ./... | grep -v /e2e) ./e2e/storage/loopcsi
 # Packages whose tests take about a minute or more. `make check` leaves them to `make test`.
 SLOW := /internal/(sim|control/replica|worker/dataplane|worker/runtime/containerd)$$
 

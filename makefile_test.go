@@ -27,7 +27,7 @@ func makeVariable(t *testing.T, name string) []string {
 
 // TestE2EPackages checks that `make e2e` or `make interop` runs every package of end-to-end tests.
 func TestE2EPackages(t *testing.T) {
-	listed := append(makeVariable(t, "E2E"), "interop")
+	listed := append(makeVariable(t, "E2E"), "interop", "storage/loopcsi") // the last is in UNIT
 	for _, f := range parse(t) {
 		if name, ok := strings.CutPrefix(f.dir, "e2e/"); ok && f.test && !slices.Contains(listed, name) {
 			t.Errorf("%s: add %s to E2E in the Makefile", f.path, name)

@@ -174,7 +174,7 @@ func (s *Swarm) LoadImages(t *testing.T) {
 	var nodes errgroup.Group
 	for _, n := range s.Nodes {
 		nodes.Go(func() error {
-			_, err := s.TryDocker(t, time.Minute, n.Name, "load", "-i", archive)
+			_, err := s.TryDocker(t, 3*time.Minute, n.Name, "load", "-i", archive) // an emulated machine on a busy host needs over one
 			return err
 		})
 	}
