@@ -94,8 +94,11 @@ func (b *moveBench) report(t *testing.T, megabytes float64) {
 		medians[what] = values[len(values)/2]
 		t.Logf("%s: median %.2f, from %.2f to %.2f", what, medians[what], values[0], values[len(values)-1])
 	}
-	t.Logf("the first copy has %.0f MB/s: %.2f of the rate of rsync's daemon, and %.2f of that over ssh",
-		megabytes/medians[firstCopy], medians[rsyncDaemon]/medians[firstCopy], medians[rsyncSSH]/medians[firstCopy])
+	t.Logf("the first copy has %.0f MB/s: %.2f of the rate of rsync's daemon",
+		megabytes/medians[firstCopy], medians[rsyncDaemon]/medians[firstCopy])
+	if ssh, ok := medians[rsyncSSH]; ok {
+		t.Logf("it has %.2f of the rate of rsync over ssh", ssh/medians[firstCopy])
+	}
 }
 
 func (b *moveBench) limitLinks(t *testing.T, rate string) {
