@@ -38,9 +38,11 @@ const (
 	LevelWorkloads Level = 9
 	// LevelStorage adds moves and backups of volumes, plugins on all nodes, and cluster volumes.
 	LevelStorage Level = 10
+	// LevelEvents adds the event timeline, and deployments that the leader runs.
+	LevelEvents Level = 11
 
 	// LevelNewest is the newest level that this version supports.
-	LevelNewest = LevelStorage
+	LevelNewest = LevelEvents
 )
 
 // LevelSpec lists what a level introduces.
@@ -102,12 +104,19 @@ func Levels() []LevelSpec {
 			Level: LevelStorage, Since: "0.11.0", Kinds: []string{TransferKind, BackupKind, BackupTargetKind},
 			Settings: []protoreflect.FullName{"skep.v1.SlotVolumes.held", "skep.v1.SlotVolumes.guarded"},
 		},
+		{Level: LevelEvents, Since: "0.12.0", Kinds: []string{EventsKind, DeploymentKind}},
 	}
 }
 
 // ReportedFields returns the fields of the state that LevelBase did not have and that only nodes
 // report, by their full names. Every manager keeps them, so they need no level.
 func ReportedFields() []protoreflect.FullName { return nil }
+
+// EventsKind is the kind of the resources that hold the event timeline.
+const EventsKind = "skep.events"
+
+// DeploymentKind is the kind of the resources that hold the deployments that the leader runs.
+const DeploymentKind = "skep.deployment"
 
 // SlotVolumesKind is the kind of the resources that record which node holds the volumes of a service's slot.
 const SlotVolumesKind = "skep.volumes"
