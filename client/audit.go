@@ -68,3 +68,30 @@ type MissingLog struct {
 func (c *Client) Changes(ctx context.Context, tail int) (*Changes, error) {
 	return call[Changes](ctx, c, get("/changes", params(map[string]any{"tail": tail})))
 }
+
+// ChangesOptions select audit records. The zero value selects the newest 100.
+type ChangesOptions struct {
+	// Tail is the size of the page; 0 means 100. A page is longer if more records have the time of its oldest one.
+	Tail int
+	// Before selects older records. For the next page, pass the time of the first record of this one.
+	Before time.Time
+	// Who and Text are substrings, and ignore case. Text is searched in the operation, its summary, the ID and name of
+	// the object, the change and the reason.
+	Who, Text string
+	// Outcome is done, failed, refused, unknown or begun.
+	Outcome string
+	// UsersOnly omits the records of the daemon itself, and those with the outcome begun.
+	UsersOnly bool
+}
+
+// SearchChanges is like Changes, but searches all records that the managers retain, and orders them by time. Daemons
+// before 0.12.0 ignore all options but Tail.
+func (c *Client) SearchChanges(ctx context.Context, o ChangesOptions) (*Changes, error) {
+	if o.Before.IsZero() {
+		o.Before = time.Date(9999, time.January, 1, 0, 0, 0, 0, time.UTC) // so that the first page is ordered like the others
+	}
+	return call[Changes](ctx, c, get("/changes", params(map[string]any{
+		"tail": o.Tail, "before": o.Before.UTC().Format(time.RFC3339Nano), "who": o.Who, "text": o.Text, "outcome": o.Outcome,
+		"users_only": o.UsersOnly,
+	})))
+}
