@@ -999,7 +999,9 @@ type OverviewResponse struct {
 	Summary string  `protobuf:"bytes,10,opt,name=summary,proto3" json:"summary,omitempty"`
 	Quorum  *Quorum `protobuf:"bytes,11,opt,name=quorum,proto3" json:"quorum,omitempty"`
 	// When the passing of time alone may change the result; unset if it cannot.
-	ValidUntil    *timestamppb.Timestamp `protobuf:"bytes,12,opt,name=valid_until,json=validUntil,proto3" json:"valid_until,omitempty"`
+	ValidUntil *timestamppb.Timestamp `protobuf:"bytes,12,opt,name=valid_until,json=validUntil,proto3" json:"valid_until,omitempty"`
+	// The name of the swarm; empty if it has none.
+	Name          string `protobuf:"bytes,13,opt,name=name,proto3" json:"name,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1118,6 +1120,13 @@ func (x *OverviewResponse) GetValidUntil() *timestamppb.Timestamp {
 	return nil
 }
 
+func (x *OverviewResponse) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
 // Quorum counts the voting managers.
 type Quorum struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1195,7 +1204,11 @@ type Problem struct {
 	// A stable name for the type of problem, such as node-down or crash-loop.
 	Code string `protobuf:"bytes,7,opt,name=code,proto3" json:"code,omitempty"`
 	// The problems that this one causes. Text mentions them, and they are not listed again.
-	Consequences  []*Problem `protobuf:"bytes,8,rep,name=consequences,proto3" json:"consequences,omitempty"`
+	Consequences []*Problem `protobuf:"bytes,8,rep,name=consequences,proto3" json:"consequences,omitempty"`
+	// The text without the consequences. Empty from managers before 0.12.0.
+	Cause string `protobuf:"bytes,9,opt,name=cause,proto3" json:"cause,omitempty"`
+	// The change that plausibly caused the problem; unset if there is none.
+	Change        *ProblemChange `protobuf:"bytes,10,opt,name=change,proto3" json:"change,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1286,6 +1299,109 @@ func (x *Problem) GetConsequences() []*Problem {
 	return nil
 }
 
+func (x *Problem) GetCause() string {
+	if x != nil {
+		return x.Cause
+	}
+	return ""
+}
+
+func (x *Problem) GetChange() *ProblemChange {
+	if x != nil {
+		return x.Change
+	}
+	return nil
+}
+
+// ProblemChange is the revision of a service that plausibly caused a problem.
+type ProblemChange struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The name of the service.
+	Service  string                 `protobuf:"bytes,1,opt,name=service,proto3" json:"service,omitempty"`
+	Revision uint64                 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
+	Time     *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=time,proto3" json:"time,omitempty"`
+	// The author, as named in the audit log; empty if unknown.
+	Who string `protobuf:"bytes,4,opt,name=who,proto3" json:"who,omitempty"`
+	// What the revision changed, such as "image web:1.4 → web:1.5". They contain no environment values.
+	Changes []string `protobuf:"bytes,5,rep,name=changes,proto3" json:"changes,omitempty"`
+	// The revision to roll back to; zero if no rollback is likely to help.
+	RollbackTo    uint64 `protobuf:"varint,6,opt,name=rollback_to,json=rollbackTo,proto3" json:"rollback_to,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ProblemChange) Reset() {
+	*x = ProblemChange{}
+	mi := &file_skep_v1_insight_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ProblemChange) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ProblemChange) ProtoMessage() {}
+
+func (x *ProblemChange) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_insight_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ProblemChange.ProtoReflect.Descriptor instead.
+func (*ProblemChange) Descriptor() ([]byte, []int) {
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *ProblemChange) GetService() string {
+	if x != nil {
+		return x.Service
+	}
+	return ""
+}
+
+func (x *ProblemChange) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *ProblemChange) GetTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Time
+	}
+	return nil
+}
+
+func (x *ProblemChange) GetWho() string {
+	if x != nil {
+		return x.Who
+	}
+	return ""
+}
+
+func (x *ProblemChange) GetChanges() []string {
+	if x != nil {
+		return x.Changes
+	}
+	return nil
+}
+
+func (x *ProblemChange) GetRollbackTo() uint64 {
+	if x != nil {
+		return x.RollbackTo
+	}
+	return 0
+}
+
 // LevelOverview describes the feature level, which determines the records and fields that managers may write.
 type LevelOverview struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1301,7 +1417,7 @@ type LevelOverview struct {
 
 func (x *LevelOverview) Reset() {
 	*x = LevelOverview{}
-	mi := &file_skep_v1_insight_proto_msgTypes[15]
+	mi := &file_skep_v1_insight_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1313,7 +1429,7 @@ func (x *LevelOverview) String() string {
 func (*LevelOverview) ProtoMessage() {}
 
 func (x *LevelOverview) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[15]
+	mi := &file_skep_v1_insight_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1326,7 +1442,7 @@ func (x *LevelOverview) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LevelOverview.ProtoReflect.Descriptor instead.
 func (*LevelOverview) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{15}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *LevelOverview) GetLevel() uint32 {
@@ -1375,7 +1491,7 @@ type NodeOverview struct {
 
 func (x *NodeOverview) Reset() {
 	*x = NodeOverview{}
-	mi := &file_skep_v1_insight_proto_msgTypes[16]
+	mi := &file_skep_v1_insight_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1387,7 +1503,7 @@ func (x *NodeOverview) String() string {
 func (*NodeOverview) ProtoMessage() {}
 
 func (x *NodeOverview) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[16]
+	mi := &file_skep_v1_insight_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1400,7 +1516,7 @@ func (x *NodeOverview) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeOverview.ProtoReflect.Descriptor instead.
 func (*NodeOverview) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{16}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *NodeOverview) GetId() string {
@@ -1518,7 +1634,7 @@ type ServiceOverview struct {
 
 func (x *ServiceOverview) Reset() {
 	*x = ServiceOverview{}
-	mi := &file_skep_v1_insight_proto_msgTypes[17]
+	mi := &file_skep_v1_insight_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1530,7 +1646,7 @@ func (x *ServiceOverview) String() string {
 func (*ServiceOverview) ProtoMessage() {}
 
 func (x *ServiceOverview) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[17]
+	mi := &file_skep_v1_insight_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1543,7 +1659,7 @@ func (x *ServiceOverview) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServiceOverview.ProtoReflect.Descriptor instead.
 func (*ServiceOverview) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{17}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ServiceOverview) GetId() string {
@@ -1714,7 +1830,7 @@ const file_skep_v1_insight_proto_rawDesc = "" +
 	"\x04what\x18\x03 \x01(\tR\x04what\x12\x16\n" +
 	"\x06wanted\x18\x04 \x01(\x03R\x06wanted\x12\x12\n" +
 	"\x04free\x18\x05 \x01(\x03R\x04free\"\x11\n" +
-	"\x0fOverviewRequest\"\xde\x03\n" +
+	"\x0fOverviewRequest\"\xf2\x03\n" +
 	"\x10OverviewResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x1b\n" +
@@ -1731,11 +1847,12 @@ const file_skep_v1_insight_proto_rawDesc = "" +
 	" \x01(\tR\asummary\x12'\n" +
 	"\x06quorum\x18\v \x01(\v2\x0f.skep.v1.QuorumR\x06quorum\x12;\n" +
 	"\vvalid_until\x18\f \x01(\v2\x1a.google.protobuf.TimestampR\n" +
-	"validUntil\"V\n" +
+	"validUntil\x12\x12\n" +
+	"\x04name\x18\r \x01(\tR\x04name\"V\n" +
 	"\x06Quorum\x12\x16\n" +
 	"\x06voters\x18\x01 \x01(\rR\x06voters\x12\x1c\n" +
 	"\treachable\x18\x02 \x01(\rR\treachable\x12\x16\n" +
-	"\x06needed\x18\x03 \x01(\rR\x06needed\"\x8c\x02\n" +
+	"\x06needed\x18\x03 \x01(\rR\x06needed\"\xd2\x02\n" +
 	"\aProblem\x12-\n" +
 	"\bseverity\x18\x01 \x01(\x0e2\x11.skep.v1.SeverityR\bseverity\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x14\n" +
@@ -1744,7 +1861,18 @@ const file_skep_v1_insight_proto_rawDesc = "" +
 	"\x05since\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x12\x18\n" +
 	"\acommand\x18\x06 \x01(\tR\acommand\x12\x12\n" +
 	"\x04code\x18\a \x01(\tR\x04code\x124\n" +
-	"\fconsequences\x18\b \x03(\v2\x10.skep.v1.ProblemR\fconsequences\"Z\n" +
+	"\fconsequences\x18\b \x03(\v2\x10.skep.v1.ProblemR\fconsequences\x12\x14\n" +
+	"\x05cause\x18\t \x01(\tR\x05cause\x12.\n" +
+	"\x06change\x18\n" +
+	" \x01(\v2\x16.skep.v1.ProblemChangeR\x06change\"\xc2\x01\n" +
+	"\rProblemChange\x12\x18\n" +
+	"\aservice\x18\x01 \x01(\tR\aservice\x12\x1a\n" +
+	"\brevision\x18\x02 \x01(\x04R\brevision\x12.\n" +
+	"\x04time\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x10\n" +
+	"\x03who\x18\x04 \x01(\tR\x03who\x12\x18\n" +
+	"\achanges\x18\x05 \x03(\tR\achanges\x12\x1f\n" +
+	"\vrollback_to\x18\x06 \x01(\x04R\n" +
+	"rollbackTo\"Z\n" +
 	"\rLevelOverview\x12\x14\n" +
 	"\x05level\x18\x01 \x01(\rR\x05level\x12\x16\n" +
 	"\x06newest\x18\x02 \x01(\rR\x06newest\x12\x1b\n" +
@@ -1812,7 +1940,7 @@ func file_skep_v1_insight_proto_rawDescGZIP() []byte {
 }
 
 var file_skep_v1_insight_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_skep_v1_insight_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
+var file_skep_v1_insight_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
 var file_skep_v1_insight_proto_goTypes = []any{
 	(Severity)(0),                 // 0: skep.v1.Severity
 	(TaskFault_Kind)(0),           // 1: skep.v1.TaskFault.Kind
@@ -1831,71 +1959,74 @@ var file_skep_v1_insight_proto_goTypes = []any{
 	(*OverviewResponse)(nil),      // 14: skep.v1.OverviewResponse
 	(*Quorum)(nil),                // 15: skep.v1.Quorum
 	(*Problem)(nil),               // 16: skep.v1.Problem
-	(*LevelOverview)(nil),         // 17: skep.v1.LevelOverview
-	(*NodeOverview)(nil),          // 18: skep.v1.NodeOverview
-	(*ServiceOverview)(nil),       // 19: skep.v1.ServiceOverview
-	nil,                           // 20: skep.v1.NodeReport.VolumeErrorsEntry
-	nil,                           // 21: skep.v1.Observations.ReportsEntry
-	nil,                           // 22: skep.v1.Observations.NodeSinceEntry
-	nil,                           // 23: skep.v1.Observations.TaskStoppedEntry
-	nil,                           // 24: skep.v1.Observations.ScalingEntry
-	(*timestamppb.Timestamp)(nil), // 25: google.protobuf.Timestamp
-	(*PathFault)(nil),             // 26: skep.v1.PathFault
-	(*ListRoutesRequest)(nil),     // 27: skep.v1.ListRoutesRequest
-	(*ExplainRouteRequest)(nil),   // 28: skep.v1.ExplainRouteRequest
-	(*ListRoutesResponse)(nil),    // 29: skep.v1.ListRoutesResponse
-	(*ExplainRouteResponse)(nil),  // 30: skep.v1.ExplainRouteResponse
+	(*ProblemChange)(nil),         // 17: skep.v1.ProblemChange
+	(*LevelOverview)(nil),         // 18: skep.v1.LevelOverview
+	(*NodeOverview)(nil),          // 19: skep.v1.NodeOverview
+	(*ServiceOverview)(nil),       // 20: skep.v1.ServiceOverview
+	nil,                           // 21: skep.v1.NodeReport.VolumeErrorsEntry
+	nil,                           // 22: skep.v1.Observations.ReportsEntry
+	nil,                           // 23: skep.v1.Observations.NodeSinceEntry
+	nil,                           // 24: skep.v1.Observations.TaskStoppedEntry
+	nil,                           // 25: skep.v1.Observations.ScalingEntry
+	(*timestamppb.Timestamp)(nil), // 26: google.protobuf.Timestamp
+	(*PathFault)(nil),             // 27: skep.v1.PathFault
+	(*ListRoutesRequest)(nil),     // 28: skep.v1.ListRoutesRequest
+	(*ExplainRouteRequest)(nil),   // 29: skep.v1.ExplainRouteRequest
+	(*ListRoutesResponse)(nil),    // 30: skep.v1.ListRoutesResponse
+	(*ExplainRouteResponse)(nil),  // 31: skep.v1.ExplainRouteResponse
 }
 var file_skep_v1_insight_proto_depIdxs = []int32{
-	25, // 0: skep.v1.NodeReport.sent_at:type_name -> google.protobuf.Timestamp
-	26, // 1: skep.v1.NodeReport.paths:type_name -> skep.v1.PathFault
+	26, // 0: skep.v1.NodeReport.sent_at:type_name -> google.protobuf.Timestamp
+	27, // 1: skep.v1.NodeReport.paths:type_name -> skep.v1.PathFault
 	3,  // 2: skep.v1.NodeReport.tasks:type_name -> skep.v1.TaskFault
-	25, // 3: skep.v1.NodeReport.network_error_since:type_name -> google.protobuf.Timestamp
-	25, // 4: skep.v1.NodeReport.router_error_since:type_name -> google.protobuf.Timestamp
-	20, // 5: skep.v1.NodeReport.volume_errors:type_name -> skep.v1.NodeReport.VolumeErrorsEntry
+	26, // 3: skep.v1.NodeReport.network_error_since:type_name -> google.protobuf.Timestamp
+	26, // 4: skep.v1.NodeReport.router_error_since:type_name -> google.protobuf.Timestamp
+	21, // 5: skep.v1.NodeReport.volume_errors:type_name -> skep.v1.NodeReport.VolumeErrorsEntry
 	1,  // 6: skep.v1.TaskFault.kind:type_name -> skep.v1.TaskFault.Kind
-	25, // 7: skep.v1.TaskFault.since:type_name -> google.protobuf.Timestamp
-	21, // 8: skep.v1.Observations.reports:type_name -> skep.v1.Observations.ReportsEntry
-	22, // 9: skep.v1.Observations.node_since:type_name -> skep.v1.Observations.NodeSinceEntry
-	23, // 10: skep.v1.Observations.task_stopped:type_name -> skep.v1.Observations.TaskStoppedEntry
-	25, // 11: skep.v1.Observations.now:type_name -> google.protobuf.Timestamp
-	24, // 12: skep.v1.Observations.scaling:type_name -> skep.v1.Observations.ScalingEntry
-	25, // 13: skep.v1.ScaleStatus.since:type_name -> google.protobuf.Timestamp
+	26, // 7: skep.v1.TaskFault.since:type_name -> google.protobuf.Timestamp
+	22, // 8: skep.v1.Observations.reports:type_name -> skep.v1.Observations.ReportsEntry
+	23, // 9: skep.v1.Observations.node_since:type_name -> skep.v1.Observations.NodeSinceEntry
+	24, // 10: skep.v1.Observations.task_stopped:type_name -> skep.v1.Observations.TaskStoppedEntry
+	26, // 11: skep.v1.Observations.now:type_name -> google.protobuf.Timestamp
+	25, // 12: skep.v1.Observations.scaling:type_name -> skep.v1.Observations.ScalingEntry
+	26, // 13: skep.v1.ScaleStatus.since:type_name -> google.protobuf.Timestamp
 	10, // 14: skep.v1.ExplainResponse.tasks:type_name -> skep.v1.TaskExplanation
-	25, // 15: skep.v1.TaskExplanation.since:type_name -> google.protobuf.Timestamp
+	26, // 15: skep.v1.TaskExplanation.since:type_name -> google.protobuf.Timestamp
 	11, // 16: skep.v1.TaskExplanation.refusals:type_name -> skep.v1.Refusal
 	12, // 17: skep.v1.Refusal.shortages:type_name -> skep.v1.Shortage
-	18, // 18: skep.v1.OverviewResponse.nodes:type_name -> skep.v1.NodeOverview
-	19, // 19: skep.v1.OverviewResponse.services:type_name -> skep.v1.ServiceOverview
-	17, // 20: skep.v1.OverviewResponse.level:type_name -> skep.v1.LevelOverview
+	19, // 18: skep.v1.OverviewResponse.nodes:type_name -> skep.v1.NodeOverview
+	20, // 19: skep.v1.OverviewResponse.services:type_name -> skep.v1.ServiceOverview
+	18, // 20: skep.v1.OverviewResponse.level:type_name -> skep.v1.LevelOverview
 	16, // 21: skep.v1.OverviewResponse.details:type_name -> skep.v1.Problem
 	15, // 22: skep.v1.OverviewResponse.quorum:type_name -> skep.v1.Quorum
-	25, // 23: skep.v1.OverviewResponse.valid_until:type_name -> google.protobuf.Timestamp
+	26, // 23: skep.v1.OverviewResponse.valid_until:type_name -> google.protobuf.Timestamp
 	0,  // 24: skep.v1.Problem.severity:type_name -> skep.v1.Severity
-	25, // 25: skep.v1.Problem.since:type_name -> google.protobuf.Timestamp
+	26, // 25: skep.v1.Problem.since:type_name -> google.protobuf.Timestamp
 	16, // 26: skep.v1.Problem.consequences:type_name -> skep.v1.Problem
-	25, // 27: skep.v1.ServiceOverview.short_since:type_name -> google.protobuf.Timestamp
-	2,  // 28: skep.v1.Observations.ReportsEntry.value:type_name -> skep.v1.NodeReport
-	25, // 29: skep.v1.Observations.NodeSinceEntry.value:type_name -> google.protobuf.Timestamp
-	25, // 30: skep.v1.Observations.TaskStoppedEntry.value:type_name -> google.protobuf.Timestamp
-	7,  // 31: skep.v1.Observations.ScalingEntry.value:type_name -> skep.v1.ScaleStatus
-	8,  // 32: skep.v1.Insight.Explain:input_type -> skep.v1.ExplainRequest
-	13, // 33: skep.v1.Insight.Overview:input_type -> skep.v1.OverviewRequest
-	27, // 34: skep.v1.Insight.ListRoutes:input_type -> skep.v1.ListRoutesRequest
-	28, // 35: skep.v1.Insight.ExplainRoute:input_type -> skep.v1.ExplainRouteRequest
-	2,  // 36: skep.v1.Insight.Report:input_type -> skep.v1.NodeReport
-	5,  // 37: skep.v1.Insight.Observe:input_type -> skep.v1.ObserveRequest
-	9,  // 38: skep.v1.Insight.Explain:output_type -> skep.v1.ExplainResponse
-	14, // 39: skep.v1.Insight.Overview:output_type -> skep.v1.OverviewResponse
-	29, // 40: skep.v1.Insight.ListRoutes:output_type -> skep.v1.ListRoutesResponse
-	30, // 41: skep.v1.Insight.ExplainRoute:output_type -> skep.v1.ExplainRouteResponse
-	4,  // 42: skep.v1.Insight.Report:output_type -> skep.v1.ReportResponse
-	6,  // 43: skep.v1.Insight.Observe:output_type -> skep.v1.Observations
-	38, // [38:44] is the sub-list for method output_type
-	32, // [32:38] is the sub-list for method input_type
-	32, // [32:32] is the sub-list for extension type_name
-	32, // [32:32] is the sub-list for extension extendee
-	0,  // [0:32] is the sub-list for field type_name
+	17, // 27: skep.v1.Problem.change:type_name -> skep.v1.ProblemChange
+	26, // 28: skep.v1.ProblemChange.time:type_name -> google.protobuf.Timestamp
+	26, // 29: skep.v1.ServiceOverview.short_since:type_name -> google.protobuf.Timestamp
+	2,  // 30: skep.v1.Observations.ReportsEntry.value:type_name -> skep.v1.NodeReport
+	26, // 31: skep.v1.Observations.NodeSinceEntry.value:type_name -> google.protobuf.Timestamp
+	26, // 32: skep.v1.Observations.TaskStoppedEntry.value:type_name -> google.protobuf.Timestamp
+	7,  // 33: skep.v1.Observations.ScalingEntry.value:type_name -> skep.v1.ScaleStatus
+	8,  // 34: skep.v1.Insight.Explain:input_type -> skep.v1.ExplainRequest
+	13, // 35: skep.v1.Insight.Overview:input_type -> skep.v1.OverviewRequest
+	28, // 36: skep.v1.Insight.ListRoutes:input_type -> skep.v1.ListRoutesRequest
+	29, // 37: skep.v1.Insight.ExplainRoute:input_type -> skep.v1.ExplainRouteRequest
+	2,  // 38: skep.v1.Insight.Report:input_type -> skep.v1.NodeReport
+	5,  // 39: skep.v1.Insight.Observe:input_type -> skep.v1.ObserveRequest
+	9,  // 40: skep.v1.Insight.Explain:output_type -> skep.v1.ExplainResponse
+	14, // 41: skep.v1.Insight.Overview:output_type -> skep.v1.OverviewResponse
+	30, // 42: skep.v1.Insight.ListRoutes:output_type -> skep.v1.ListRoutesResponse
+	31, // 43: skep.v1.Insight.ExplainRoute:output_type -> skep.v1.ExplainRouteResponse
+	4,  // 44: skep.v1.Insight.Report:output_type -> skep.v1.ReportResponse
+	6,  // 45: skep.v1.Insight.Observe:output_type -> skep.v1.Observations
+	40, // [40:46] is the sub-list for method output_type
+	34, // [34:40] is the sub-list for method input_type
+	34, // [34:34] is the sub-list for extension type_name
+	34, // [34:34] is the sub-list for extension extendee
+	0,  // [0:34] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_insight_proto_init() }
@@ -1912,7 +2043,7 @@ func file_skep_v1_insight_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skep_v1_insight_proto_rawDesc), len(file_skep_v1_insight_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   23,
+			NumMessages:   24,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -74,6 +74,7 @@ func Evaluate(in Input, now time.Time) *skepv1.OverviewResponse {
 	}
 	slices.SortFunc(e.services, func(a, b *service) int { return cmp.Compare(a.GetName(), b.GetName()) })
 	r := &skepv1.OverviewResponse{ClusterId: in.State.Cluster().GetId(), RaftIndex: in.State.Index(), Nodes: e.nodes(), Quorum: e.quorum()}
+	r.Name = model.SwarmName(in.State.Cluster())
 	for _, m := range in.Members {
 		if m.GetStatus().GetLeader() {
 			r.LeaderId = m.GetNodeId()
@@ -86,6 +87,7 @@ func Evaluate(in Input, now time.Time) *skepv1.OverviewResponse {
 	slices.SortStableFunc(r.GetDetails(), func(a, b *skepv1.Problem) int { return cmp.Compare(a.GetSeverity(), b.GetSeverity()) })
 	e.degrade(r.GetDetails())
 	for _, p := range r.GetDetails() {
+		p.Cause, p.Change = cmp.Or(p.GetCause(), p.GetText()), e.changeBehind(p)
 		if !in.AllNames {
 			p.Names = p.GetNames()[:min(len(p.GetNames()), MaxNamed)]
 		}

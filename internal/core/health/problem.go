@@ -118,7 +118,9 @@ func subject(noun string, names []string) string {
 
 // attach makes problems the consequences of a cause, and adds them to its text.
 func attach(cause *skepv1.Problem, consequences []*skepv1.Problem) {
+	cause.Cause = cmp.Or(cause.GetCause(), cause.GetText())
 	for i, c := range consequences {
+		c.Cause = cmp.Or(c.GetCause(), c.GetText())
 		joint := "; "
 		if i == 0 {
 			joint = "; as a result, "

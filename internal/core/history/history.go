@@ -41,6 +41,8 @@ type Revision struct {
 	Who    string // the author; "" if unknown
 	// Incomplete is set if the revision was replaced or rolled back before its update had succeeded.
 	Incomplete bool
+	// Restores is set if the revision returned the service to an earlier one.
+	Restores bool
 
 	stack   uint64 // the revision of its stack that it belongs to
 	removed bool   // this revision records the service's removal
@@ -85,7 +87,7 @@ func decode(r *api.Resource) (Revision, bool) {
 	}
 	return Revision{
 		Number: stored.GetNumber(), Spec: spec, At: stored.GetAt(), Who: stored.GetWho(), Incomplete: stored.GetIncomplete(),
-		stack: stored.GetStackRevision(), removed: stored.GetRemoved(),
+		stack: stored.GetStackRevision(), removed: stored.GetRemoved(), Restores: r.GetAnnotations().GetLabels()[restoredLabel] != "",
 	}, true
 }
 

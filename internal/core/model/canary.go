@@ -38,6 +38,9 @@ const (
 	AwaitingPromotion = "waiting for promotion"
 )
 
+// UpdatePausedByUser is the message in the update status of a service after `skep pause`.
+const UpdatePausedByUser = "update paused"
+
 // InCanary reports whether the update of a service waits for its canaries, or for their promotion.
 func InCanary(s *api.Service) bool {
 	u := s.GetUpdateStatus()

@@ -23,3 +23,6 @@ func Architecture(name string) string {
 		return name
 	}
 }
+
+// NodeStopped begins the status message of a node that is down because it was shut down.
+const NodeStopped = "its daemon stopped, and its containers with it"

@@ -1,0 +1,178 @@
+package health
+
+import (
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/history"
+	"github.com/skep-dev/skep/internal/core/lifecycle"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/routes"
+)
+
+// A revision is no longer suspected once it has worked for this long. Placement fails at once or not at all.
+const (
+	provenRunning = 15 * time.Minute
+	provenPlaced  = time.Minute
+)
+
+// changeBehind returns the change that plausibly caused a problem, or nil. If the problem names several services, each
+// must have one; that of the first is returned.
+func (e *evaluation) changeBehind(p *skepv1.Problem) *skepv1.ProblemChange {
+	if p.GetKind() != OfServices {
+		return nil
+	}
+	var change *skepv1.ProblemChange
+	for _, name := range slices.Backward(p.GetNames()[:min(len(p.GetNames()), MaxNamed)]) {
+		i, found := slices.BinarySearchFunc(e.services, name, func(v *service, name string) int { return strings.Compare(v.GetName(), name) })
+		if !found {
+			return nil
+		}
+		if change = e.suspect(e.services[i], p); change == nil {
+			return nil
+		}
+	}
+	return change
+}
+
+// suspect returns the revision of a service that plausibly caused a problem, or nil.
+func (e *evaluation) suspect(v *service, p *skepv1.Problem) *skepv1.ProblemChange {
+	affected := e.affected(v, p.GetCode())
+	if v.down != nil || len(affected) == 0 || slices.ContainsFunc(affected, func(t *api.Task) bool {
+		return !e.current(v.record, t) || lifecycle.NodeFault(t.GetStatus().GetErr())
+	}) {
+		return nil
+	}
+	list := history.Of(e.State, v.GetId())
+	current := history.Current(v.record, list)
+	if current < 0 {
+		return nil
+	}
+	list = list[current:]
+	canCause, proven := causesOf(affected[0], p.GetCode())
+	changes := func(from, to int) []model.SpecChange {
+		all := history.Changes(e.State, list[from].Spec, list[to].Spec)
+		return slices.DeleteFunc(all, func(c model.SpecChange) bool { return !canCause(c) })
+	}
+	suspect := 0
+	for suspect+1 < len(list) && len(changes(suspect+1, suspect)) == 0 {
+		suspect++
+	}
+	good := suspect + 1 // the last revision that ran before
+	for good < len(list) && list[good].Incomplete {
+		good++
+	}
+	if good >= len(list) || len(changes(good, 0)) == 0 { // the service never ran, or is back at what did
+		return nil
+	}
+	since, began := timeOf(p.GetSince()), timeOf(list[good-1].At)
+	if since.Before(began.Add(-time.Second)) && !v.failedUpdate() || e.failedBefore(v, began) ||
+		!v.failedUpdate() && p.GetCode() != "update-blocked" && since.Sub(v.appliedAt(list[suspect])) > proven {
+		return nil
+	}
+	r := list[suspect]
+	change := &skepv1.ProblemChange{Service: v.GetName(), Revision: r.Number, Time: r.At, Who: r.Who, RollbackTo: list[good].Number}
+	for _, c := range changes(suspect+1, suspect) {
+		change.Changes = append(change.Changes, history.Summary(c))
+	}
+	return change
+}
+
+// affected returns the tasks that show a problem of a service; none if no revision can cause that type of problem.
+func (e *evaluation) affected(v *service, code string) []*api.Task {
+	var tasks []*api.Task
+	faults := map[string]skepv1.TaskFault_Kind{
+		"health-check-failing": skepv1.TaskFault_KIND_HEALTH_CHECK, "process-out-of-memory": skepv1.TaskFault_KIND_OUT_OF_MEMORY,
+		"route-port-closed": skepv1.TaskFault_KIND_NOT_LISTENING,
+	}
+	switch kind, reported := faults[code]; {
+	case reported:
+		for t, f := range e.taskFaults() {
+			if t.GetServiceId() == v.GetId() && f.GetKind() == kind {
+				tasks = append(tasks, t)
+			}
+		}
+	case code == "update-paused" && v.failedUpdate():
+		if t := e.culprit(v); t != nil {
+			tasks = append(tasks, t)
+		}
+	case code == "update-blocked":
+		for _, s := range v.slots {
+			if next := s.tasks[len(s.tasks)-1]; s.state == serving && next != s.task && wanted(next) && !ended(next) {
+				tasks = append(tasks, next)
+			}
+		}
+	case code == v.code && v.runs == nil:
+		for _, s := range v.slots {
+			switch last := s.last(ended); {
+			case s.state < failing && e.crashLoop(v.record, s) == nil:
+			case s.task.GetStatus().GetErr() == "" && last != nil && (hasFailed(last) || crashed(last)) && e.current(v.record, last):
+				tasks = append(tasks, last)
+			default:
+				tasks = append(tasks, s.task)
+			}
+		}
+	}
+	return tasks
+}
+
+// causesOf returns which changes can cause the problem of a task, and for how long a revision stays suspect.
+func causesOf(t *api.Task, code string) (canCause func(model.SpecChange) bool, proven time.Duration) {
+	among := func(c model.SpecChange, prefixes ...string) bool {
+		return slices.ContainsFunc(prefixes, func(prefix string) bool { return strings.HasPrefix(c.What, prefix) })
+	}
+	switch status := t.GetStatus(); {
+	case status.GetState() <= api.TaskState_PENDING:
+		return func(c model.SpecChange) bool {
+			if c.What == "replicas" {
+				from, _ := strconv.Atoi(c.From) // zero is not stored
+				to, _ := strconv.Atoi(c.To)
+				return to > from
+			}
+			return among(c, "placement ", "reserved ", "resources reservations", "ports", "volumes", "networks",
+				"label "+model.WithLabel, "label "+model.ApartLabel)
+		}, provenPlaced
+	case status.GetState() == api.TaskState_REJECTED && strings.Contains(strings.ToLower(status.GetErr()), "image"):
+		return func(c model.SpecChange) bool { return c.What == "image" }, provenRunning
+	default:
+		return func(c model.SpecChange) bool {
+			if key, ok := strings.CutPrefix(c.What, "label "); ok {
+				return slices.Contains(model.AllOptionLabels(), key) || key == model.NoDefaultLabel ||
+					code == "route-port-closed" && strings.HasPrefix(key, routes.Label)
+			}
+			return !among(c, "replicas", "update ", "rollback ", "placement ", "reserved ", "restart ", "ports", "force update",
+				"container label ", "stop ")
+		}, provenRunning
+	}
+}
+
+// failedUpdate reports whether the update of a service was paused by a failure, as opposed to by a user.
+func (v *service) failedUpdate() bool {
+	status := v.record.GetUpdateStatus()
+	return status.GetState() == api.UpdateStatus_PAUSED && status.GetMessage() != model.UpdatePausedByUser
+}
+
+// appliedAt returns when a revision had reached all tasks, or when it was made if that is not known.
+func (v *service) appliedAt(r history.Revision) time.Time {
+	status, at := v.record.GetUpdateStatus(), timeOf(r.At)
+	if started := timeOf(status.GetStartedAt()); started.Sub(at).Abs() < provenPlaced { // the status is that of this revision
+		return later(at, timeOf(status.GetCompletedAt()))
+	}
+	return at
+}
+
+// failedBefore reports whether tasks of a service were already failing shortly before a time.
+func (e *evaluation) failedBefore(v *service, at time.Time) bool {
+	for t := range e.State.TasksByService(v.GetId()) {
+		ago := at.Sub(model.StatusTime(t))
+		if (crashed(t) || t.GetStatus().GetState() == api.TaskState_REJECTED) && ago > 0 &&
+			ago < shortLived+t.GetSpec().GetRestart().GetDelay().AsDuration() {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,135 @@
+package timeline
+
+import (
+	"fmt"
+	"io"
+	"maps"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/store"
+)
+
+const (
+	// MaxEvents and MaxBytes bound the timeline. The latter also keeps a write within the size of a raft entry.
+	MaxEvents = 2000
+	MaxBytes  = 512 << 10
+	// RepeatWindow is how soon an event must occur again to count as a repeat.
+	RepeatWindow = 10 * time.Minute
+	// chunkSize is the number of consecutive IDs that share a record. A write touches few records, and they are small.
+	chunkSize = 16
+)
+
+// key returns the key of the chunk with a number. Newer chunks sort first.
+func key(number uint64) string { return fmt.Sprintf("%016x", math.MaxUint64-number) }
+
+// newest returns the chunk with the newest event, or nil.
+func newest(s *store.Snapshot) *skepv1.EventChunk {
+	for r := range s.Whole().Below(model.EventsKind) {
+		return chunks().Decode(r)
+	}
+	return nil
+}
+
+// Unstored returns the entries that the timeline does not cover yet. It modifies entries.
+func Unstored(s *store.Snapshot, entries []Entry) []Entry {
+	covered := newest(s).GetIndex()
+	if covered == 0 { // a restarted manager replays changes that are older than the timeline
+		level, _ := s.OnlyOf(model.LevelKind)
+		covered = level.GetMeta().GetVersion().GetIndex()
+	}
+	if covered > s.Index() { // the state comes from a swarm with another log
+		return entries
+	}
+	return slices.DeleteFunc(entries, func(e Entry) bool { return e.Index <= covered })
+}
+
+// Append stores the entries that the timeline does not cover yet, and evicts what exceeds its bounds. They must be all
+// entries up to the raft index through, and are not modified. IDs of records are taken from random.
+func Append(tx *store.Tx, random io.Reader, entries []Entry, through uint64, leaderID string) error {
+	s := tx.Snapshot()
+	var fresh []*skepv1.Event
+	for _, e := range Unstored(s, slices.Clone(entries)) {
+		fresh = append(fresh, model.Clone(e.Event))
+	}
+	if len(fresh) == 0 {
+		return nil
+	}
+	if covered := newest(s).GetIndex(); covered <= s.Index() {
+		through = max(through, covered)
+	}
+	events := List(s, Query{})
+	slices.Reverse(events)
+	before := byChunk(events)
+	events = evict(s, coalesce(events, groupTasks(groupNodes(fresh))))
+	after := byChunk(events)
+	for _, number := range slices.Sorted(maps.Keys(before)) {
+		if r := chunks().Resource(s, key(number)); r != nil && after[number] == nil {
+			if err := tx.Remove(model.Resources, r.GetId()); err != nil {
+				return err
+			}
+		}
+	}
+	for _, number := range slices.Sorted(maps.Keys(after)) {
+		if slices.Equal(before[number], after[number]) { // stored events are never modified
+			continue
+		}
+		if err := chunks().Put(tx, random, key(number), &skepv1.EventChunk{Events: after[number], Index: through, LeaderId: leaderID}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func byChunk(events []*skepv1.Event) map[uint64][]*skepv1.Event {
+	m := map[uint64][]*skepv1.Event{}
+	for _, e := range events {
+		m[e.GetId()/chunkSize] = append(m[e.GetId()/chunkSize], e)
+	}
+	return m
+}
+
+// identity is what the repeats of an event have in common.
+type identity struct{ code, service, text, who string }
+
+func identityOf(e *skepv1.Event) identity {
+	text := e.GetText()
+	if e.GetType() == taskFailed {
+		text = strings.Replace(text, " failed"+onNode(e)+":", " failed:", 1)
+	}
+	return identity{e.GetType(), e.GetService(), text, e.GetWho()}
+}
+
+// coalesce numbers fresh events and appends them to stored ones. A repeat replaces the earlier event.
+func coalesce(stored, fresh []*skepv1.Event) []*skepv1.Event {
+	events, last := stored, map[identity]int{}
+	var id uint64
+	for i, e := range events {
+		last[identityOf(e)], id = i, e.GetId()
+	}
+	for _, e := range fresh {
+		same := identityOf(e)
+		if i, ok := last[same]; ok && e.GetTime().AsTime().Sub(events[i].GetTime().AsTime()).Abs() <= RepeatWindow {
+			if e.Count += events[i].GetCount(); events[i].GetNode() != e.GetNode() {
+				e.Text, e.Node = same.text, ""
+			}
+			events[i] = nil
+		}
+		last[same], events = len(events), append(events, e)
+	}
+	events = slices.DeleteFunc(events, func(e *skepv1.Event) bool { return e == nil })
+	for _, e := range events {
+		if e.GetId() == 0 {
+			id++
+			e.Id = id
+		}
+	}
+	return events
+}
+
+// Concerns reports whether a change is a write of the timeline.
+func Concerns(c model.Event) bool { return chunks().Concerns(c) }
