@@ -100,6 +100,7 @@ func All() []Label {
 		{model.RelabelLabel, service, "list of `TARGET:z` or `TARGET:Z`", checkRelabel},
 		{model.ClosedLabel, network, "`true`, `false`", checkBool},
 		{model.SharedLabel, network, "`true`, `false`", checkBool},
+		{model.SwarmNameLabel, swarm, "up to 40 letters, digits, `.`, `-` and `_`", checkSwarmName},
 		{model.EncryptLabel, swarm, "`all`", checkEncrypt},
 		{model.DistanceLabel, swarm, "time up to `500ms`", checkDistance},
 		{model.RotateLabel, swarm, "any value", nil},
@@ -283,6 +284,13 @@ func checkEgress(key, value, _ string) error {
 func checkDistance(_, value, _ string) error {
 	_, err := model.ParseDistance(value)
 	return err
+}
+
+func checkSwarmName(key, value, _ string) error {
+	if err := model.CheckSwarmName(value); err != nil {
+		return fmt.Errorf("label %s: %w", key, err)
+	}
+	return nil
 }
 
 func checkEncrypt(key, value, _ string) error {

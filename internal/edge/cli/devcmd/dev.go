@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net/netip"
 	"slices"
 	"strconv"
@@ -17,6 +18,7 @@ import (
 	"github.com/moby/moby/client"
 	"github.com/spf13/cobra"
 
+	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/platform/devnet"
 )
@@ -131,8 +133,13 @@ func formSwarm(ctx context.Context, s *devnet.Swarm, encrypt bool) error {
 		return err
 	}
 	defer c.Close() //nolint:errcheck // only idle connections
+	spec := cmdutil.SwarmSpec(encrypt)
+	if s.Name != "dev" && model.CheckSwarmName(s.Name) == nil {
+		spec.Labels = map[string]string{model.SwarmNameLabel: s.Name}
+		maps.Copy(spec.Labels, cmdutil.SwarmSpec(encrypt).Labels)
+	}
 	if _, err := c.SwarmInit(ctx, client.SwarmInitOptions{
-		Spec:       cmdutil.SwarmSpec(encrypt),
+		Spec:       spec,
 		ListenAddr: first.Addr + ":2377", AdvertiseAddr: first.Addr, Availability: swarm.NodeAvailabilityActive,
 		DefaultAddrPool: []netip.Prefix{}, SubnetSize: 24,
 	}); err != nil {
