@@ -27,6 +27,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/certificates"
 	"github.com/skep-dev/skep/internal/control/copier"
 	"github.com/skep-dev/skep/internal/control/dispatcher"
+	"github.com/skep-dev/skep/internal/control/eventlog"
 	"github.com/skep-dev/skep/internal/control/features"
 	"github.com/skep-dev/skep/internal/control/follower"
 	"github.com/skep-dev/skep/internal/control/insight"
@@ -74,6 +75,7 @@ type managerRole struct {
 	// users follows the swarm's users in this manager's state until ctx ends; nil in tests that have none.
 	users    func(ctx context.Context)
 	notifier *notifier.Notifier
+	events   *eventlog.Recorder
 	// registry holds the metrics of this role.
 	registry *prometheus.Registry
 
@@ -173,6 +175,7 @@ func (r *managerRole) register(m *member) {
 		State: r.replica, Problems: status.Problems, NodeID: m.creds.NodeID(), Clock: m.cfg.Clock, Log: r.log, Registerer: registerer,
 		HasLeader: func() bool { _, _, ok := r.replica.Leader(); return ok },
 	})
+	r.events = eventlog.New(eventlog.Config{State: r.replica, NodeID: m.creds.NodeID(), Clock: m.cfg.Clock, Log: r.log})
 	tags := follower.New(follower.Config{State: r.replica, Registry: m.cfg.Engine, Clock: m.cfg.Clock, Log: r.log, Registerer: registerer})
 	peers := ca.NewPeers(ca.PeersConfig{State: r.replica, Members: r.replica.Members, Asked: m.recordAsked, Log: r.log})
 	usage := sampler.New(sampler.Config{State: r.replica, Ask: r.askUsage, Registerer: registerer})
@@ -214,7 +217,7 @@ func (r *managerRole) register(m *member) {
 		leader.RunTerm, dispatch.Run, authority.Run, broker.Run, tunnels.Run, images.Run, status.Run, https.Run,
 		usage.Run, scaler.Run, jobs.Run, r.notifier.Run, tags.Run, stackrollback.Controller{State: r.replica, Log: r.log}.Run,
 		volumectl.Controller{State: r.replica, Tunnel: r.reach, Log: r.log}.Run,
-		mover.Run, backups.Run,
+		mover.Run, backups.Run, r.events.Run,
 	}
 }
 
@@ -259,6 +262,14 @@ func (r *managerRole) run(ctx context.Context) error {
 		return err
 	})
 	group.Go(func() error { return r.followLock(ctx) })
+	group.Go(func() error {
+		select {
+		case <-r.replica.Ready():
+			r.events.Follow(ctx)
+		case <-ctx.Done():
+		}
+		return nil
+	})
 	group.Go(func() error {
 		r.notifier.WatchLeader(ctx)
 		return nil

@@ -33,7 +33,7 @@ const (
 	failureMessage = "heartbeat failure"
 	restartMessage = "its daemon restarts, and its containers run on"
 	overdueMessage = "its daemon stopped and is not back in time"
-	stoppedMessage = "its daemon stopped, and its containers with it"
+	stoppedMessage = model.NodeStopped
 	unfoundMessage = `heartbeat failure for node in "unknown" state`
 )
 

@@ -46,7 +46,7 @@ type Section struct {
 // Sections returns all endpoints, by subject.
 func (a *API) Sections() []Section {
 	return []Section{
-		{"Status and logs", a.statusEndpoints()},
+		{"Status and logs", slices.Concat(a.statusEndpoints(), a.eventEndpoints())},
 		{"Notifications", a.notificationEndpoints()},
 		{"Deployments and rollbacks", slices.Concat(a.planEndpoints(), a.historyEndpoints())},
 		{"Jobs", a.jobEndpoints()},

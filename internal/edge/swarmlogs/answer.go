@@ -61,10 +61,10 @@ func newRequest(r *http.Request) (request, error) {
 		}
 	}
 	var err error
-	if q.Since, err = moment(v, "since"); err != nil {
+	if q.Since, err = Moment(v, "since"); err != nil {
 		return out, err
 	}
-	if q.Until, err = moment(v, "until"); err != nil {
+	if q.Until, err = Moment(v, "until"); err != nil {
 		return out, err
 	}
 	var tail, around int
@@ -100,8 +100,8 @@ func newRequest(r *http.Request) (request, error) {
 	return out, nil
 }
 
-// moment reads a time: seconds since 1970, or as RFC 3339 has it.
-func moment(v url.Values, name string) (*timestamppb.Timestamp, error) {
+// Moment reads a time: seconds since 1970, or as RFC 3339 has it.
+func Moment(v url.Values, name string) (*timestamppb.Timestamp, error) {
 	text := v.Get(name)
 	if t, err := time.Parse(time.RFC3339Nano, text); err == nil {
 		return timestamppb.New(t), nil

@@ -52,6 +52,8 @@ func (f *Swarm) serveSkep(w http.ResponseWriter, r *http.Request, path string) {
 		_, _ = w.Write([]byte(`{}`))
 	case path == "/skep/v1/overview" && f.Overview != "":
 		_, _ = w.Write([]byte(f.Overview))
+	case path == "/skep/v1/events":
+		f.serveEvents(w, r)
 	case path == "/skep/v1/load" && r.URL.Query().Get("service") == "nothing":
 		reject(w, 404, "service nothing not found")
 	case path == "/skep/v1/load" && r.URL.Query().Get("hour") == "true":
@@ -144,6 +146,18 @@ func (f *Swarm) serveSkep(w http.ResponseWriter, r *http.Request, path string) {
 	default:
 		reject(w, 404, "page not found")
 	}
+}
+
+// serveEvents answers with two events, or none for a name, and records the query.
+func (f *Swarm) serveEvents(w http.ResponseWriter, r *http.Request) {
+	f.Calls = append(f.Calls, r.URL.RawQuery)
+	if r.URL.Query().Get("name") != "" {
+		_, _ = w.Write([]byte(`{}`))
+		return
+	}
+	_, _ = w.Write([]byte(`{"events":[{"id":"7","time":"2026-01-02T03:04:06Z","level":"error","count":3,` +
+		`"text":"Task of web failed on n1: exit code 1"},` +
+		`{"id":"4","time":"2026-01-02T03:04:05Z","level":"info","count":1,"text":"Service web created","who":"user ci"}]}`))
 }
 
 // servePolicies answers about network policies; nothing is closed but what is asked for.

@@ -30,6 +30,7 @@ import (
 type Swarm struct {
 	State    swarm.LocalNodeState
 	Manager  bool
+	Spec     swarm.Spec
 	Services map[string]*swarm.Service
 	Secrets  map[string]*swarm.Secret
 	Configs  map[string]*swarm.Config
@@ -138,8 +139,12 @@ func (f *Swarm) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		f.State, f.Manager = swarm.LocalNodeStateActive, false
 	case path == "/swarm/leave":
 		f.State = swarm.LocalNodeStateInactive
+	case path == "/swarm/update":
+		f.Spec = swarm.Spec{}
+		_ = json.NewDecoder(r.Body).Decode(&f.Spec) // the client has encoded it
 	case kind == "swarm":
-		respond(w, 200, swarm.Swarm{JoinTokens: swarm.JoinTokens{Worker: "SWMTKN-1-w", Manager: "SWMTKN-1-m"}})
+		tokens := swarm.JoinTokens{Worker: "SWMTKN-1-w", Manager: "SWMTKN-1-m"}
+		respond(w, 200, swarm.Swarm{ClusterInfo: swarm.ClusterInfo{Spec: f.Spec}, JoinTokens: tokens})
 	case kind == "distribution" && f.Distribution != "":
 		_, _ = w.Write([]byte(f.Distribution))
 	case kind == "distribution" && f.RegistryStatus != 0:

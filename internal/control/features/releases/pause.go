@@ -57,7 +57,7 @@ func (h *History) SetPaused(ctx context.Context, req *skepv1.SetPausedRequest) (
 func otherPace(state api.UpdateStatus_UpdateState, pause bool) (api.UpdateStatus_UpdateState, string) {
 	switch {
 	case pause && state == api.UpdateStatus_UPDATING:
-		return api.UpdateStatus_PAUSED, "update paused"
+		return api.UpdateStatus_PAUSED, model.UpdatePausedByUser
 	case pause && state == api.UpdateStatus_ROLLBACK_STARTED:
 		return api.UpdateStatus_ROLLBACK_PAUSED, "rollback paused"
 	case !pause && state == api.UpdateStatus_PAUSED:

@@ -2,7 +2,6 @@ package servicecmd
 
 import (
 	"testing"
-	"time"
 )
 
 func FuzzParseDetails(f *testing.F) {
@@ -29,11 +28,4 @@ func FuzzParseRevision(f *testing.F) {
 			t.Errorf("%q is revision 0", s)
 		}
 	})
-}
-
-func FuzzParseTimestamp(f *testing.F) {
-	f.Add("10m")
-	f.Add("2026-01-02T03:04:05Z")
-	f.Add("1.5")
-	f.Fuzz(func(_ *testing.T, s string) { _, _ = parseTimestamp("--since", s, time.Unix(1e9, 0)) })
 }

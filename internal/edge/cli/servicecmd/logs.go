@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
-	"strconv"
 	"time"
 
 	"github.com/moby/moby/client"
@@ -101,33 +100,12 @@ func (o *logsFlags) query(given []string, now time.Time) (q skepclient.LogsOptio
 		Of: given, Tail: o.tail, Follow: o.follow, Stdout: o.stdout, Stderr: o.stderr, HTTPS: o.https,
 		Find: o.grep, Regexp: o.grep != "" && !o.fixed, IgnoreCase: o.ignoreCase, Context: o.around,
 	}
-	if q.Since, err = parseTimestamp("--since", o.since, now); err != nil {
+	if q.Since, err = cmdutil.ParseTimestamp("--since", o.since, now); err != nil {
 		return q, err
 	}
-	q.Until, err = parseTimestamp("--until", o.until, now)
+	q.Until, err = cmdutil.ParseTimestamp("--until", o.until, now)
 	return q, err
 }
-
-// parseTimestamp turns a duration or an RFC 3339 time into seconds since 1970, as the API wants it.
-func parseTimestamp(flag, s string, now time.Time) (string, error) {
-	if s == "" {
-		return "", nil
-	}
-	if d, err := time.ParseDuration(s); err == nil {
-		return unixSeconds(now.Add(-d)), nil
-	}
-	for _, layout := range []string{time.RFC3339Nano, "2006-01-02T15:04:05", "2006-01-02 15:04:05", "2006-01-02"} {
-		if t, err := time.ParseInLocation(layout, s, now.Location()); err == nil {
-			return unixSeconds(t), nil
-		}
-	}
-	if _, err := strconv.ParseFloat(s, 64); err == nil {
-		return s, nil
-	}
-	return "", fmt.Errorf("%s %q is neither a duration like 10m nor a time like 2006-01-02T15:04:05Z", flag, s)
-}
-
-func unixSeconds(t time.Time) string { return fmt.Sprintf("%d.%09d", t.Unix(), t.Nanosecond()) }
 
 // printLogs prints the lines that a manager sends.
 func printLogs(ctx context.Context, a *cmdutil.App, d *client.Client, query skepclient.LogsOptions, o *logsFlags) error {

@@ -1,5 +1,5 @@
-// Package swarmcmd implements the commands that inspect and maintain the swarm as a whole: status, top, nodes, drain,
-// rebalance, token, notify, backup, lock and unlock. The commands keep no state between runs.
+// Package swarmcmd implements the commands that inspect and maintain the swarm as a whole: status, events, top, name,
+// nodes, drain, rebalance, token, notify, backup, lock and unlock. The commands keep no state between runs.
 package swarmcmd
 
 import (
@@ -13,7 +13,9 @@ func Commands(a *cmdutil.App) []*cobra.Command {
 	return []*cobra.Command{
 		backupCommand(a),
 		drainCommand(a),
+		eventsCommand(a),
 		lockCommand(a),
+		nameCommand(a),
 		nodesCommand(a),
 		notifyCommand(a),
 		rebalanceCommand(a),

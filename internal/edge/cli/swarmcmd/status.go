@@ -225,6 +225,9 @@ func printStatus(a *cmdutil.App, s status) error {
 	case s.Node.Manager:
 		what = "manager"
 	}
+	if name := s.overview.GetName(); name != "" {
+		a.Infof("Name       %s", name)
+	}
 	a.Infof("Node       %s: %s%s", s.Node.Name, what, cmdutil.Prefixed(" at ", s.Node.Addr))
 	a.Infof("Daemon     %s at %s, data in %s, %s running", s.Node.Version, s.Host, s.Node.Dir, planfmt.Plural(s.Node.Running, "container"))
 	if o := s.overview; o != nil {
@@ -245,13 +248,30 @@ func printStatus(a *cmdutil.App, s status) error {
 	a.Infof("\nWrong:")
 	for _, p := range s.Problems {
 		for _, detail := range s.overview.GetDetails() {
-			if detail.GetText() == p && detail.GetSince() != nil {
-				p += "\nstarted " + cmdutil.Ago(detail.GetSince().AsTime())
+			if detail.GetText() == p {
+				p += origin(detail)
 			}
 		}
 		a.Infof("  - %s", strings.ReplaceAll(p, "\n", "\n    "))
 	}
 	return nil
+}
+
+// origin returns the lines that say when a problem began, and which change may have caused it.
+func origin(p *skepv1.Problem) (lines string) {
+	if p.GetSince() != nil {
+		lines = "\nstarted " + cmdutil.Ago(p.GetSince().AsTime())
+	}
+	c := p.GetChange()
+	if c == nil {
+		return lines
+	}
+	lines += fmt.Sprintf("\nlikely cause: revision %d of %s%s, %s: %s", c.GetRevision(), c.GetService(),
+		cmdutil.Prefixed(" by ", planfmt.Caller(c.GetWho())), cmdutil.Ago(c.GetTime().AsTime()), cmdutil.ListSome(c.GetChanges()))
+	if c.GetRollbackTo() != 0 {
+		lines += fmt.Sprintf("\nto undo it, run `skep rollback %s %d`", c.GetService(), c.GetRollbackTo())
+	}
+	return lines
 }
 
 func printSwarm(a *cmdutil.App, s status, o *skepv1.OverviewResponse) {
