@@ -43,7 +43,9 @@ type Person struct {
 	Images []string `protobuf:"bytes,5,rep,name=images,proto3" json:"images,omitempty"`
 	// The ID of the task that calls through its API socket. The leader looks up the task's permissions itself, and user
 	// is only a name for messages.
-	Task          string `protobuf:"bytes,15,opt,name=task,proto3" json:"task,omitempty"`
+	Task string `protobuf:"bytes,15,opt,name=task,proto3" json:"task,omitempty"`
+	// The ID of the deployment that makes the call for the user. Its writes are refused once it has ended.
+	Deployment    string `protobuf:"bytes,16,opt,name=deployment,proto3" json:"deployment,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -116,6 +118,13 @@ func (x *Person) GetImages() []string {
 func (x *Person) GetTask() string {
 	if x != nil {
 		return x.Task
+	}
+	return ""
+}
+
+func (x *Person) GetDeployment() string {
+	if x != nil {
+		return x.Deployment
 	}
 	return ""
 }
@@ -1339,14 +1348,17 @@ var File_skep_v1_people_proto protoreflect.FileDescriptor
 
 const file_skep_v1_people_proto_rawDesc = "" +
 	"\n" +
-	"\x14skep/v1/people.proto\x12\askep.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\"\x90\x01\n" +
+	"\x14skep/v1/people.proto\x12\askep.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\"\xb0\x01\n" +
 	"\x06Person\x12\x10\n" +
 	"\x03who\x18\x01 \x01(\tR\x03who\x12\x12\n" +
 	"\x04role\x18\x02 \x01(\tR\x04role\x12\x12\n" +
 	"\x04user\x18\x03 \x01(\tR\x04user\x12 \n" +
 	"\vcertificate\x18\x04 \x01(\tR\vcertificate\x12\x16\n" +
 	"\x06images\x18\x05 \x03(\tR\x06images\x12\x12\n" +
-	"\x04task\x18\x0f \x01(\tR\x04task\"\xb3\x01\n" +
+	"\x04task\x18\x0f \x01(\tR\x04task\x12\x1e\n" +
+	"\n" +
+	"deployment\x18\x10 \x01(\tR\n" +
+	"deployment\"\xb3\x01\n" +
 	"\x04User\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04role\x18\x02 \x01(\tR\x04role\x12\x16\n" +

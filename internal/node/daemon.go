@@ -84,10 +84,16 @@ func Run(ctx context.Context, cfg Config) error {
 		Engine: cfg.Engine, Bridges: cfg.Bridges, Trust: cfg.trust, Log: cfg.Log, DaemonID: id, DaemonName: cfg.Hostname,
 		Plugins: cfg.ManagedPlugins,
 	})
+	var started atomic.Pointer[server.API] // the node joins its swarm before it has an API
 	cfg.tunnels = map[string]tunnel.Handler{
 		reach.Handler: reach.Server(cfg.Engine, endpoints.Routes(), cfg.Version, cfg.Log),
 
-		skepapi.AuditHandler: skepapi.AuditServer(cfg.audit.Dir()),
+		skepapi.AuditHandler: func(ctx context.Context, c *tunnel.Conn) error {
+			if front := started.Load(); front != nil {
+				return front.ServeAudit(ctx, c)
+			}
+			return model.Errorf(model.Unavailable, "it is starting")
+		},
 	}
 	cpu := cfg.CPUSeconds
 	if containers, ok := cfg.Engine.(runtime.Lister); ok { // test engines have no resource usage
@@ -112,6 +118,7 @@ func Run(ctx context.Context, cfg Config) error {
 		Daemon: facts, Swarm: swarm, Manager: swarm, Backups: swarm, Local: endpoints, Log: cfg.Log, Registerer: cfg.Registry,
 		Roles: roles, Audit: cfg.audit, Users: cfg.server.Users(), Browsers: cfg.server.Browsers(), Firewall: firewall, UI: swarm.uiConfig(),
 	})
+	started.Store(front)
 	group.Go(func() error { return endpoints.Run(ctx) })
 	group.Go(func() error { return front.Run(ctx) })
 	if err := cfg.server.Start(ctx, group, front, swarm); err != nil {

@@ -219,6 +219,9 @@ func (r *managerRole) register(m *member) {
 		volumectl.Controller{State: r.replica, Tunnel: r.reach, Log: r.log}.Run,
 		mover.Run, backups.Run, r.events.Run,
 	}
+	if m.cfg.server != nil {
+		r.lead = append(r.lead, func(ctx context.Context) error { return m.cfg.server.RunDeployments(ctx, r.replica) })
+	}
 }
 
 // reach opens a tunnel to a handler of a node.

@@ -46,6 +46,7 @@ func Register(s grpc.ServiceRegistrar, config ops.Config, nodes Nodes) {
 	api.RegisterWatchServer(s, ops.NewWatcher(state))
 	skepv1.RegisterConsentsServer(s, policies.NewConsents(state, rand.Reader))
 	skepv1.RegisterDefaultsServer(s, defaults.New(state, rand.Reader))
+	skepv1.RegisterDeploymentsServer(s, releases.NewDeployments(state, rand.Reader))
 	skepv1.RegisterHistoryServer(s, releases.NewHistory(control))
 	skepv1.RegisterHTTPSServer(s, https)
 	skepv1.RegisterJobsServer(s, jobs.New(state, rand.Reader))

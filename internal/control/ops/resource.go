@@ -178,9 +178,11 @@ func (o *Ops) RemoveResource(ctx context.Context, req *api.RemoveResourceRequest
 	return new(api.RemoveResourceResponse), nil
 }
 
-// withoutKeys returns a resource as the API shows it: without credentials and private keys.
+// withoutKeys returns a resource as the API shows it: without credentials, private keys and the specs of deployments.
 func withoutKeys(r *api.Resource) *api.Resource {
-	kinds := []string{logins.Kind, model.UserAuthorityKind, model.HTTPSKeysKind, model.HTTPSCertificateKind, model.BackupTargetKind}
+	kinds := []string{
+		logins.Kind, model.UserAuthorityKind, model.HTTPSKeysKind, model.HTTPSCertificateKind, model.BackupTargetKind, model.DeploymentKind,
+	}
 	if !slices.Contains(kinds, r.GetKind()) {
 		return r
 	}

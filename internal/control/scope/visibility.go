@@ -7,6 +7,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/deployments"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/stackname"
@@ -46,6 +47,7 @@ func (v *Visibility) Sees(o model.Object) bool {
 		labels := o.GetAnnotations().GetLabels()
 		return o.GetKind() == model.RevisionKind && v.Scope.Holds(labels[history.ServiceLabel]) ||
 			o.GetKind() == model.StackKind && v.HoldsStack(labels[history.StackLabel]) ||
+			deployments.StackOf(o) != "" && v.HoldsServicesOf(deployments.StackOf(o)) ||
 			volumes.ServiceOf(o) != "" && v.Scope.Holds(volumes.ServiceOf(o))
 	case *api.Node, *api.Cluster, *api.Extension:
 		return true
@@ -100,6 +102,9 @@ func (v *Visibility) owns(o model.Object) error {
 func (v *Visibility) HoldsStack(name string) bool {
 	return slices.Contains(v.Scope.Stacks(), strings.ToLower(name))
 }
+
+// HoldsServicesOf reports whether the services of a stack are in the scope, as those of shop_eu may be in that of shop.
+func (v *Visibility) HoldsServicesOf(stack string) bool { return v.Scope.Holds(stack + "_x") }
 
 // HoldsTeam reports whether all stacks of a team are in the scope. A nil Visibility holds all teams.
 func (v *Visibility) HoldsTeam(t *skepv1.Team) bool {

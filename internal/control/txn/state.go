@@ -7,6 +7,8 @@ import (
 	"github.com/skep-dev/skep/internal/control/admission"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/scope"
+	"github.com/skep-dev/skep/internal/core/deployments"
+	"github.com/skep-dev/skep/internal/core/follow"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -53,12 +55,20 @@ func (s State) Commit(ctx context.Context, fn func(*store.Tx) error) (*store.Sna
 	})
 }
 
-// Admit ends a transaction: it runs admission control on its changes, and records them in the history under an author.
+// Admit ends a transaction: it runs admission control on its changes, and records them in the deployments of their stacks
+// and in the history, under an author.
 func Admit(ctx context.Context, tx *store.Tx, author string) error {
 	if err := admission.Check(ctx, tx); err != nil || !tx.Snapshot().Allows(model.LevelPolicies) {
 		return err
 	}
 	if err := users.ApproveSockets(tx, rand.Reader); err != nil {
+		return err
+	}
+	person := wire.PrincipalOf(ctx)
+	if err := deployments.Record(tx, rand.Reader, deployments.Write{
+		Who: author, Automatic: person == nil || author == follow.Author, Deployment: person.GetDeployment(),
+		Rollback: admission.IsRestoring(ctx),
+	}); err != nil {
 		return err
 	}
 	if err := history.Record(tx, author); err != nil || !admission.IsRestoring(ctx) {

@@ -7,8 +7,15 @@ package deployments
 import (
 	"time"
 
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 )
+
+// Records declares the deployments, by stack.
+func Records() store.Collection[*skepv1.Deployment] {
+	return store.Collection[*skepv1.Deployment]{Kind: model.DeploymentKind, Description: "a running or failed deployment of a stack"}
+}
 
 // Status describes a running or failed deployment.
 type Status struct {
@@ -26,13 +33,33 @@ type Status struct {
 
 // Of returns the deployment of a stack, or nil if it has none or is outside the snapshot's scope.
 func Of(s *store.Snapshot, stack string) *Status {
-	for _, d := range All(s) {
-		if d.Stack == stack {
-			return d
-		}
+	d := Records().Get(s, stack)
+	if d == nil {
+		return nil
 	}
-	return nil
+	return statusOf(d)
 }
 
-// All returns the deployments in the snapshot's scope, ordered by stack. No manager stores any yet.
-func All(*store.Snapshot) []*Status { return nil }
+// All returns the deployments in the snapshot's scope, ordered by stack.
+func All(s *store.Snapshot) []*Status {
+	var list []*Status
+	for _, d := range Records().List(s, "") {
+		list = append(list, statusOf(d))
+	}
+	return list
+}
+
+func statusOf(d *skepv1.Deployment) *Status {
+	status := &Status{
+		Stack: d.GetStack(), Who: d.GetPerson().GetWho(), Started: d.GetStarted().AsTime(), Waiting: d.GetWaiting(), Error: d.GetError(),
+	}
+	if d.GetEnded() != nil {
+		status.Ended = d.GetEnded().AsTime()
+	}
+	for _, service := range d.GetServices() {
+		if service.GetServiceId() == "" {
+			status.Remaining = append(status.Remaining, service.GetName())
+		}
+	}
+	return status
+}

@@ -54,6 +54,7 @@ func sources() []func(*evaluation) []*skepv1.Problem {
 		volumeProblems, secretProblems, machineProblems, rotationProblems, scheduleProblems, notifyProblems, followProblems,
 		labelProblems, portProblems, bindingProblems, subnetProblems, distanceProblems, teamProblems, routeProblems, certificateProblems,
 		scaleProblems, clusterVolumeProblems, transferProblems, backupProblems,
+		deploymentProblems,
 	}
 }
 

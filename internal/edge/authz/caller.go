@@ -24,13 +24,18 @@ type Caller struct {
 	Task string
 	// Expires is when the user's certificate or link expires.
 	Expires time.Time
+	// deployment is the ID of the deployment that makes the request for the user, if any.
+	deployment string
 	// refusal, if not nil, is why all of the caller's requests are denied.
 	refusal error
 }
 
 // principal returns the caller's identity in the form passed between managers.
 func (c Caller) principal() *skepv1.Person {
-	return &skepv1.Person{Who: strings.ToValidUTF8(c.Who, "?"), Role: c.Role.String(), User: c.User, Certificate: c.Certificate, Task: c.Task}
+	return &skepv1.Person{
+		Who: strings.ToValidUTF8(c.Who, "?"), Role: c.Role.String(), User: c.User, Certificate: c.Certificate, Task: c.Task,
+		Deployment: c.deployment,
+	}
 }
 
 type peerKey struct{}
@@ -42,6 +47,9 @@ func WithPeer(ctx context.Context, who string) context.Context {
 
 // identify returns the caller of a request. Clients of a local socket or of an unauthenticated listener are admins.
 func (a *Authorizer) identify(r *http.Request) Caller {
+	if c, ok := a.deployerOf(r); ok {
+		return c
+	}
 	if c, ok := a.taskOf(r); ok {
 		return c
 	}

@@ -11,7 +11,7 @@ import (
 
 // services creates and updates services, each once its dependencies are running.
 func (p *Deployment) services(ctx context.Context) error {
-	left := slices.Clone(p.stack.Services)
+	left := slices.DeleteFunc(slices.Clone(p.stack.Services), func(s compose.Service) bool { return p.ids[s.Key] != "" })
 	for len(left) > 0 {
 		i := slices.IndexFunc(left, func(s compose.Service) bool {
 			return !slices.ContainsFunc(s.After, func(key string) bool { return p.ids[key] == "" && p.has(key) })
@@ -30,6 +30,9 @@ func (p *Deployment) services(ctx context.Context) error {
 		}
 		p.ids[s.Key] = id
 		p.order = append(p.order, s.Key)
+		if p.o.Deployed != nil {
+			p.o.Deployed(s.Spec.Name, id, p.ready[s.Key].skipped)
+		}
 	}
 	return nil
 }

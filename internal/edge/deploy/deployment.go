@@ -51,6 +51,8 @@ type Options struct {
 	Out, Err io.Writer
 	// NewProgress is called at the start of each wait for services, and returns the receiver of its progress.
 	NewProgress func() Progress
+	// Deployed, if not nil, is called for each service once it is created, updated, or skipped because it is unchanged.
+	Deployed func(name, id string, skipped bool)
 }
 
 // Deployment is one deployment of a stack. Call Prepare, Plan and Apply in this order, from one goroutine at a time.
@@ -64,6 +66,8 @@ type Deployment struct {
 	order  []string                 // service keys in the order of deployment
 	// planned is the id of the plan that the user approved, if any.
 	planned string
+	// supersedes is set if the plan found a deployment of the stack that the leader runs, or that failed there.
+	supersedes bool
 	// awaited holds the results of waiting for services that others depend on.
 	awaited map[awaited]error
 	// built are the images that the deployment builds or assumes are built. They are not looked up in a registry.
@@ -110,6 +114,19 @@ func (p *Deployment) Prepare(ctx context.Context) error {
 // of the plan that the user approved, or empty. With one, Apply fails if another client changes a service meanwhile.
 func (p *Deployment) Apply(ctx context.Context, planID string) error {
 	p.planned = planID
+	if err := p.objects(ctx); err != nil {
+		return err
+	}
+	return p.afterNewSecrets(p.services(ctx))
+}
+
+// objects does all that precedes the deployment of services.
+func (p *Deployment) objects(ctx context.Context) error {
+	if p.supersedes {
+		if _, err := p.skep.CancelDeployment(ctx, p.stack.Name); err != nil {
+			return fmt.Errorf("cancel the previous deployment: %w", err)
+		}
+	}
 	if err := p.networks(ctx); err != nil {
 		return err
 	}
@@ -120,11 +137,9 @@ func (p *Deployment) Apply(ctx context.Context, planID string) error {
 		return err
 	}
 	if p.o.Prune {
-		if err := p.prune(ctx); err != nil {
-			return err
-		}
+		return p.prune(ctx)
 	}
-	return p.afterNewSecrets(p.services(ctx))
+	return nil
 }
 
 // Wait waits until all services that Apply deployed have converged.

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"reflect"
 	"slices"
 	"strings"
 
@@ -27,6 +26,8 @@ type readyService struct {
 	auth string
 	// before is the existing service, or nil.
 	before *swarm.Service
+	// replaces is the digest of its spec, or "".
+	replaces string
 	// unresolved is set if the registry did not respond, so the service keeps its current image.
 	unresolved bool
 	// unchanged is set if the plan found that before has this spec, and left if the deployment then left it alone.
@@ -65,7 +66,7 @@ func (p *Deployment) prepare(ctx context.Context) error {
 			return fmt.Errorf("service %s already exists and does not belong to the stack %s: choose another --name, or remove the service",
 				s.Spec.Name, p.stack.Name)
 		default:
-			one.before = &have.Service
+			one.before, one.replaces = &have.Service, digestOf(have.Service.Spec)
 		}
 		unknown = append(unknown, p.pin(ctx, one))
 	}
@@ -168,24 +169,23 @@ func (p *Deployment) service(ctx context.Context, s compose.Service) (string, er
 	done := "updated"
 	err := RetryConflict(ctx, func() error {
 		have, err := p.docker.ServiceInspect(ctx, s.Spec.Name, client.ServiceInspectOptions{})
-		if p.planned != "" && (err == nil) != (ready.before != nil) {
-			return fmt.Errorf("service %s was created or removed during the deployment: run `skep deploy --plan` again", s.Spec.Name)
-		}
 		switch {
-		case errdefs.IsNotFound(err):
+		case err != nil && !errdefs.IsNotFound(err):
+			return fmt.Errorf("find service %s: %w", s.Spec.Name, err)
+		case p.planned != "" && (err == nil) != (ready.replaces != ""):
+			return fmt.Errorf("service %s was created or removed during the deployment: run `skep deploy --plan` again", s.Spec.Name)
+		case err != nil:
 			made, err := p.docker.ServiceCreate(ctx, client.ServiceCreateOptions{Spec: spec, EncodedRegistryAuth: ready.auth})
 			if err != nil {
 				return fmt.Errorf("create service %s: %w", s.Spec.Name, err)
 			}
 			id, warnings, done = made.ID, made.Warnings, "created"
 			return nil
-		case err != nil:
-			return fmt.Errorf("find service %s: %w", s.Spec.Name, err)
-		case p.planned != "" && !reflect.DeepEqual(have.Service.Spec, ready.before.Spec):
+		case p.planned != "" && digestOf(have.Service.Spec) != ready.replaces:
 			return fmt.Errorf("another client changed service %s during the deployment: run `skep deploy --plan` again", s.Spec.Name)
 		}
 		id = have.Service.ID
-		if ready.unchanged && reflect.DeepEqual(have.Service.Spec, ready.before.Spec) {
+		if ready.unchanged && digestOf(have.Service.Spec) == ready.replaces {
 			if left, err := p.skipUnchanged(ctx, have.Service, ready); left || err != nil {
 				return err
 			}

@@ -3,10 +3,10 @@ package server
 import (
 	"context"
 	"crypto/x509"
+	"io"
 	"log/slog"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"golang.org/x/sync/errgroup"
 
 	"github.com/skep-dev/skep/internal/edge/authz"
 	"github.com/skep-dev/skep/internal/edge/cluster"
@@ -65,7 +65,7 @@ type API struct {
 
 	authorizer *authz.Authorizer
 	docker     *dockerapi.API
-	ui         *ui.UI // may be nil
+	own        *skepapi.API
 }
 
 // NewAPI returns an API with all routes.
@@ -84,17 +84,16 @@ func NewAPI(cfg APIConfig) *API {
 	a.Router = httpapi.NewRouter(httpapi.Config{
 		ServerVersion: cfg.Daemon.Facts().Version, Log: cfg.Log, Registerer: cfg.Registerer, Gate: a.authorizer.Gate,
 	})
-	own := &skepapi.API{
-		Manager: cfg.Manager, Membership: cfg.Swarm, Images: images, Docker: a,
+	a.own = &skepapi.API{
+		Manager: cfg.Manager, Membership: cfg.Swarm, Images: images, Docker: a, Summary: a.summary,
 		Audit: cfg.Audit, Backups: cfg.Backups, Users: cfg.Users, Browsers: cfg.Browsers, Firewall: cfg.Firewall,
 	}
 	a.Add(a.docker.Routes()...)
-	a.Add(own.Routes()...)
+	a.Add(a.own.Routes()...)
 	if cfg.UI != nil {
 		pages := *cfg.UI
 		pages.API, pages.Needs, pages.Summary = a, a.needs, a.summary
-		a.ui = ui.New(pages)
-		a.Add(a.ui.Routes()...)
+		a.Add(ui.New(pages).Routes()...)
 	}
 	return a
 }
@@ -110,15 +109,11 @@ func (a *API) summary(pattern string) string {
 	return ""
 }
 
+// ServeAudit serves the audit log to another manager, as the handler of the tunnel skepapi.AuditHandler.
+func (a *API) ServeAudit(ctx context.Context, c io.ReadWriter) error { return a.own.ServeAudit(ctx, c) }
+
 // SetRoles replaces the role rules for client certificates, effective from the next request.
 func (a *API) SetRoles(rules authz.RoleRules) { a.authorizer.SetRoles(rules) }
 
 // Run does the API's background work until ctx ends.
-func (a *API) Run(ctx context.Context) error {
-	group, ctx := errgroup.WithContext(ctx)
-	group.Go(func() error { return a.docker.Run(ctx) })
-	if a.ui != nil {
-		group.Go(func() error { return a.ui.Run(ctx) })
-	}
-	return group.Wait()
-}
+func (a *API) Run(ctx context.Context) error { return a.docker.Run(ctx) }

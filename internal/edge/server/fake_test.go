@@ -49,6 +49,9 @@ const (
 // daemon is a whole swarm in one process: ops on a Memory behind gRPC, and an
 // orchestrator of the simplest kind that runs every task at once.
 type daemon struct {
+	// principals makes calls to the leader carry their user.
+	principals bool
+
 	state *replica.Memory
 	conn  grpc.ClientConnInterface
 
@@ -211,7 +214,7 @@ func (c *counter) Read(b []byte) (int, error) {
 func newDaemon(t *testing.T, orchestrated bool) *daemon {
 	t.Helper()
 	d := &daemon{state: replica.NewMemory(store.Empty()), info: swarm.Info{LocalNodeState: swarm.LocalNodeStateInactive}}
-	server := grpc.NewServer()
+	server := grpc.NewServer(grpc.UnaryInterceptor(receivePrincipal))
 	features.Register(server, ops.Config{State: d.state, Membership: d, Random: new(counter)}, features.Nodes{})
 	skepv1.RegisterImagesServer(server, copier.New(copier.Config{
 		State: d.state, Caller: func(context.Context) (string, string, error) { return managerID, "", nil },
@@ -230,6 +233,7 @@ func newDaemon(t *testing.T, orchestrated bool) *daemon {
 		wg.Go(func() { d.orchestrate(ctx) })
 	}
 	conn, err := grpc.NewClient("passthrough:bufconn", grpc.WithTransportCredentials(insecure.NewCredentials()),
+		grpc.WithUnaryInterceptor(d.sendPrincipal),
 		grpc.WithContextDialer(func(context.Context, string) (net.Conn, error) { return listener.Dial() }))
 	if err != nil {
 		t.Fatal(err)

@@ -80,6 +80,7 @@ func withPages(t *testing.T) (b *browser, c *client.Client, recorded func() stri
 			return insight.Overview(ctx, s, d, nil)
 		},
 	}})
+	lead(t, d, handler)
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if role := r.Header.Get("X-Role"); role != "" {
 			cert := &x509.Certificate{Subject: pkix.Name{CommonName: "carol", OrganizationalUnit: []string{"skep-" + role}}}

@@ -58,12 +58,16 @@ type Server struct {
 	certs    *apiCerts
 	// api is what Start serves; nil before.
 	api atomic.Pointer[http.Handler]
+	// started is closed once api is set.
+	started chan struct{}
 }
 
 // New returns a Server that does not listen yet.
 func New(cfg Config) *Server {
 	users := newUserServer(&cfg)
-	return &Server{cfg: &cfg, users: users, browsers: &browsers{users: users}, certs: &apiCerts{cfg: &cfg, users: users}}
+	return &Server{
+		cfg: &cfg, users: users, browsers: &browsers{users: users}, certs: &apiCerts{cfg: &cfg, users: users}, started: make(chan struct{}),
+	}
 }
 
 // Users returns the swarm's users as this manager knows them, for APIConfig.
@@ -89,6 +93,7 @@ func (s *Server) Reload(files TLSFiles) error {
 func (s *Server) Start(ctx context.Context, group *errgroup.Group, api http.Handler, manager cluster.Manager) error {
 	s.browsers.manager = manager
 	s.api.Store(&api)
+	close(s.started)
 	handler := s.users.watched(api)
 	if err := s.serveHosts(ctx, group, handler); err != nil {
 		return err

@@ -21,6 +21,8 @@ type API struct {
 	Images     *imageresolve.Resolver
 	// Docker is the daemon's whole API, by which an endpoint inspects containers on other nodes.
 	Docker http.Handler
+	// Summary returns the audit summary of any route of that API, or "".
+	Summary func(pattern string) string
 	// The following may be nil. Their endpoints then refuse.
 	Audit    *audit.Log
 	Backups  Backups
@@ -48,7 +50,7 @@ func (a *API) Sections() []Section {
 	return []Section{
 		{"Status and logs", slices.Concat(a.statusEndpoints(), a.eventEndpoints())},
 		{"Notifications", a.notificationEndpoints()},
-		{"Deployments and rollbacks", slices.Concat(a.planEndpoints(), a.historyEndpoints())},
+		{"Deployments and rollbacks", slices.Concat(a.planEndpoints(), a.deploymentEndpoints(), a.historyEndpoints())},
 		{"Jobs", a.jobEndpoints()},
 		{"Secrets", a.secretEndpoints()},
 		{"Volumes", slices.Concat(a.volumeEndpoints(), a.transferEndpoints(), a.volumeBackupEndpoints())},

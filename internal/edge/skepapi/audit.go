@@ -24,8 +24,15 @@ func (a *API) auditEndpoints() []Endpoint {
 		}, a.auditLog),
 		handle(Endpoint{
 			Pattern: "GET /skep/v1/changes", Role: users.Viewer, Auditors: true, Scope: httpapi.Filtered,
-			Doc:   "Returns the merged audit logs of all managers. Viewers and operators get only the changes to objects in their scope.",
-			Query: []Param{{"tail", Integer, "The number of newest records, up to 10,000; by default 100."}},
+			Doc: "Returns the merged audit logs of all managers. Viewers and operators get only the changes to objects in their scope.",
+			Query: []Param{
+				{"tail", Integer, "The number of newest records, up to 10,000; by default 100. A filter adds those with the time of the oldest."},
+				{"before", String, "Only records before this time (RFC 3339). For the next page, pass the time of the first record."},
+				{"who", String, "Only records whose caller contains this text, ignoring case."},
+				{"text", String, "Only records whose operation, summary, object, change or reason contains this text, ignoring case."},
+				{"outcome", String, "Only records with this outcome: `done`, `failed`, `refused`, `unknown` or `begun`."},
+				{"users_only", Boolean, "Omits the records of the daemon itself, and those with the outcome `begun`."},
+			},
 		}, a.changes),
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"slices"
 	"strings"
@@ -17,9 +18,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/users"
-	"github.com/skep-dev/skep/internal/edge/authz"
 	"github.com/skep-dev/skep/internal/platform/audit"
-	"github.com/skep-dev/skep/internal/platform/tunnel"
 )
 
 // Each daemon writes its own audit log, so the swarm's change history is spread over the logs of all managers.
@@ -27,26 +26,46 @@ import (
 // AuditHandler is the name of the tunnels by which managers read each other's audit logs.
 const AuditHandler = "audit"
 
-// auditTimeout is the timeout for fetching one manager's records.
-const auditTimeout = 3 * time.Second
+// auditTimeout is the timeout for fetching one manager's records. It allows for decoding a full log.
+const auditTimeout = 5 * time.Second
 
 type auditRequest struct {
+	// Tail is the number of newest records to return if there is no Filter. Versions before 0.12.0 know only this field.
 	Tail int `json:"tail"`
+	// Filter asks for a page of Matches records instead.
+	Filter  *changeFilter `json:"filter,omitempty"`
+	Matches int           `json:"matches,omitempty"`
 }
 
-// AuditServer returns the tunnel handler that serves the audit log in dir to the swarm's managers.
-func AuditServer(dir string) tunnel.Handler {
-	return func(_ context.Context, c *tunnel.Conn) error {
-		var asked auditRequest
-		if err := json.NewDecoder(c).Decode(&asked); err != nil {
-			return model.Wrap(model.Invalid, err, "read request for the audit log")
-		}
-		records, err := audit.Read(dir, min(max(asked.Tail, 1), maxAuditTail))
-		if err != nil {
-			return err
-		}
-		return json.NewEncoder(c).Encode(records)
+// ServeAudit is the tunnel handler that serves this daemon's audit log to the swarm's managers.
+func (a *API) ServeAudit(ctx context.Context, c io.ReadWriter) error {
+	var asked auditRequest
+	if err := json.NewDecoder(c).Decode(&asked); err != nil {
+		return model.Wrap(model.Invalid, err, "read request for the audit log")
 	}
+	records, err := a.ownRecords(ctx, asked)
+	if err != nil {
+		return err
+	}
+	return json.NewEncoder(c).Encode(records)
+}
+
+// ownRecords answers a request from this daemon's log.
+func (a *API) ownRecords(ctx context.Context, asked auditRequest) ([]audit.Record, error) {
+	if a.Audit == nil {
+		return nil, model.Errorf(model.Unimplemented, "it writes no audit log")
+	}
+	if asked.Filter == nil {
+		return audit.Read(a.Audit.Dir(), min(max(asked.Tail, 1), maxAuditTail))
+	}
+	cursor, err := a.Manager.Follow()
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, auditTimeout)
+	defer cancel()
+	n := min(max(asked.Matches, 1), maxAuditTail)
+	return audit.Search(ctx, a.Audit.Dir(), n, asked.Filter.Before, a.matcher(*asked.Filter, cursor.Snapshot()))
 }
 
 // changes returns the newest records that the caller may see, the oldest first.
@@ -54,6 +73,14 @@ func (a *API) changes(r *http.Request, _ *noBody) (*client.Changes, error) {
 	n, err := tailOf(r)
 	if err != nil {
 		return nil, err
+	}
+	filter, err := filterOf(r)
+	if err != nil {
+		return nil, err
+	}
+	asked := auditRequest{Tail: n}
+	if !filter.empty() {
+		asked = auditRequest{Tail: maxAuditTail, Filter: &filter, Matches: n}
 	}
 	ctx := r.Context()
 	cursor, err := a.Manager.Follow()
@@ -73,7 +100,7 @@ func (a *API) changes(r *http.Request, _ *noBody) (*client.Changes, error) {
 		}
 		group.Go(func() {
 			name := cmp.Or(node.GetDescription().GetHostname(), node.GetId())
-			records, err := a.recordsOf(ctx, node, n)
+			records, err := a.recordsOf(ctx, node, asked)
 			mu.Lock()
 			defer mu.Unlock()
 			if err != nil {
@@ -88,26 +115,38 @@ func (a *API) changes(r *http.Request, _ *noBody) (*client.Changes, error) {
 		})
 	}
 	group.Wait()
-	if caller := authz.CallerOf(ctx); !caller.Role.Includes(users.Auditor) {
-		for i, list := range logs {
-			logs[i] = slices.DeleteFunc(list, func(c client.Change) bool { return !seenBy(caller.Scope, c) })
-			for j := range logs[i] {
-				logs[i][j].From = "" // only admins and auditors may see client addresses
-			}
-		}
-	}
 	slices.SortFunc(out.Missing, func(a, b client.MissingLog) int { return cmp.Compare(a.Node, b.Node) })
-	out.Records = merge(logs, n)
+	if filter.empty() {
+		out.Records = merge(logs, n)
+	} else {
+		out.Records = page(logs, n, filter, a.matcher(filter, whole))
+	}
 	return out, nil
 }
 
-// recordsOf returns the newest records of one manager.
-func (a *API) recordsOf(ctx context.Context, node *api.Node, n int) ([]audit.Record, error) {
-	if node.GetId() == a.Membership.Status().NodeID {
-		if a.Audit == nil {
-			return nil, model.Errorf(model.Unimplemented, "it writes no audit log")
+// page returns the newest n records of logs that match, ordered by time. Managers of older versions have not applied
+// the filter.
+func page(logs [][]client.Change, n int, filter changeFilter, match func(audit.Record) bool) []client.Change {
+	list := []client.Change{}
+	for _, c := range slices.Concat(logs...) {
+		if !match(audit.Record(c.AuditRecord)) {
+			continue
 		}
-		return audit.Read(a.Audit.Dir(), n)
+		if filter.Limited {
+			c.From = "" // only admins and auditors may see client addresses
+		}
+		list = append(list, c)
+	}
+	slices.SortFunc(list, func(a, b client.Change) int {
+		return cmp.Or(a.Time.Compare(b.Time), cmp.Compare(a.Node, b.Node), cmp.Compare(a.Seq, b.Seq))
+	})
+	return audit.Page(list, n, func(c client.Change) time.Time { return c.Time })
+}
+
+// recordsOf returns the answer of one manager.
+func (a *API) recordsOf(ctx context.Context, node *api.Node, asked auditRequest) ([]audit.Record, error) {
+	if node.GetId() == a.Membership.Status().NodeID {
+		return a.ownRecords(ctx, asked)
 	}
 	if node.GetStatus().GetState() == api.NodeStatus_DOWN {
 		return nil, model.Errorf(model.Unavailable, "it is down")
@@ -119,7 +158,7 @@ func (a *API) recordsOf(ctx context.Context, node *api.Node, n int) ([]audit.Rec
 		return nil, err
 	}
 	defer conn.Close() //nolint:errcheck // all was read
-	if err := json.NewEncoder(conn).Encode(auditRequest{Tail: n}); err != nil {
+	if err := json.NewEncoder(conn).Encode(asked); err != nil {
 		return nil, err
 	}
 	var records []audit.Record

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/core/store"
 )
 
 // TestMerge: logs are merged chronologically, and a clock that was set back reorders no node's records.
@@ -34,5 +35,20 @@ func TestMerge(t *testing.T) {
 		if got != c.want {
 			t.Errorf("%s: %q, want %q", name, got, c.want)
 		}
+	}
+}
+
+// A manager of an older version answers with records that it has not filtered.
+func TestPageFiltersAgain(t *testing.T) {
+	record := func(node, who string, second int64) client.Change {
+		return client.Change{Node: node, AuditRecord: client.AuditRecord{Who: who, Time: time.Unix(second, 0)}}
+	}
+	filter := changeFilter{Who: "anna", Before: time.Unix(5, 0)}
+	got := page([][]client.Change{
+		{record("new", "anna", 1), record("new", "anna", 3)},
+		{record("old", "anna", 2), record("old", "bert", 4), record("old", "anna", 5)},
+	}, 2, filter, new(API).matcher(filter, store.Empty()))
+	if len(got) != 2 || got[0] != record("old", "anna", 2) || got[1] != record("new", "anna", 3) {
+		t.Errorf("got %+v", got)
 	}
 }

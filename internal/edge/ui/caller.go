@@ -8,6 +8,7 @@ import (
 	"github.com/moby/moby/client"
 
 	skepclient "github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/edge/httpapi"
 )
 
@@ -20,7 +21,7 @@ type caller struct {
 	loadCompose LoadCompose
 	files       []*multipart.FileHeader // that came with the form
 
-	rollouts *rollouts
+	follow func() (*replica.Cursor, error)
 }
 
 // as returns a caller that acts as the user of r.
@@ -31,7 +32,7 @@ func (u *UI) as(r *http.Request) *caller {
 		panic(fmt.Sprintf("ui: make a client of version %s: %v", httpapi.MaxVersion, err)) // both are constants
 	}
 	out := &caller{
-		Client: c, skep: skepclient.NewWithTransport("this manager", h.Transport), loadCompose: u.cfg.LoadCompose, rollouts: &u.rollouts,
+		Client: c, skep: skepclient.NewWithTransport("this manager", h.Transport), loadCompose: u.cfg.LoadCompose, follow: u.cfg.Follow,
 	}
 	if r.MultipartForm != nil {
 		out.files = r.MultipartForm.File[filesField]

@@ -46,13 +46,8 @@ func planDeploy(ctx context.Context, c *caller, form url.Values) (*plan, error) 
 	if err != nil {
 		return p, model.Wrap(model.Invalid, err, "read the file")
 	}
-	var (
-		log      strings.Builder
-		progress deploy.Progress // set when the rollout starts
-	)
-	d := deploy.New(c.Client, c.skep, loaded, deploy.Options{
-		NoBuild: true, Out: &log, Err: &log, NewProgress: func() deploy.Progress { return progress },
-	})
+	var log strings.Builder
+	d := deploy.New(c.Client, c.skep, loaded, deploy.Options{NoBuild: true, Out: &log, Err: &log})
 	if err := d.Prepare(ctx); err != nil {
 		return p, model.Wrap(model.Invalid, err, "read the file")
 	}
@@ -62,15 +57,33 @@ func planDeploy(ctx context.Context, c *caller, form url.Values) (*plan, error) 
 	if err != nil {
 		return p, err
 	}
-	p.show(answer, func(ctx context.Context) (string, error) {
-		return "", c.rollouts.begin(ctx, stack, func(ctx context.Context, report func(string)) error {
-			progress = func(lines []string) { report(strings.Join(lines, "; ")) }
-			if err := d.Apply(ctx, answer.GetId()); err != nil {
-				return fmt.Errorf("%w\n%s", err, strings.TrimSpace(log.String()))
+	at, err := c.follow()
+	if err != nil {
+		return p, err
+	}
+	waits, durable := len(dependencyNotes(loaded)) > 0, at.Snapshot().Allows(model.LevelEvents)
+	if waits && !durable {
+		notes = append(notes, "keep this page open until the deployment ends: the leader can run it only when all managers run Skep "+
+			model.SinceVersion(model.LevelEvents))
+	}
+	apply := func(ctx context.Context) (_ string, err error) {
+		if waits && durable {
+			err = c.submit(ctx, d)
+		} else {
+			if !waits {
+				ctx = context.WithoutCancel(ctx) // it takes moments, and closing the page must not leave half a stack
 			}
-			return nil
-		})
-	})
+			err = d.Apply(ctx, answer.GetId())
+		}
+		if err != nil {
+			return "", fmt.Errorf("%w\n%s", err, strings.TrimSpace(log.String()))
+		}
+		return "", nil
+	}
+	p.show(answer, apply)
+	if answer.GetSupersedes() && !planfmt.Refused(answer) {
+		p.Apply, notes = apply, append(notes, "this replaces the unfinished deployment of "+stack)
+	}
 	for _, n := range notes {
 		p.Lines = append(p.Lines, planfmt.Line{Text: n})
 	}

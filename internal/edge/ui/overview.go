@@ -96,8 +96,6 @@ type pageState struct {
 	auditLogs func(tail int) (*skepclient.Changes, error)
 	// summaryOf returns the audit summary of an API route, or "".
 	summaryOf func(route string) string
-	// rollout returns a stack's running or failed deployment, or nil.
-	rollout func(stack string) *rollout
 }
 
 // wrong returns how many problems there are.

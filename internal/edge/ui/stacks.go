@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/internal/control/features/releases"
+	"github.com/skep-dev/skep/internal/core/deployments"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/edge/planfmt"
@@ -18,7 +19,7 @@ type stackLine struct {
 	Name     string
 	State    State
 	Services []serviceLine
-	Rollout  *rollout
+	Rollout  *deployments.Status
 }
 
 // stackChange is a revision of a stack.
@@ -75,12 +76,7 @@ func stackPage(v *pageState, query url.Values) []section {
 	if err != nil {
 		revisions = nil // the stack was just removed
 	}
-	line.Rollout = v.rollout(name)
-	if r := line.Rollout; r != nil && r.Error == "" {
-		v.until = v.now.Add(rolloutLook)
-	} else if r != nil && len(revisions) > 0 && revisions[0].GetAt().AsTime().After(r.At) {
-		line.Rollout = nil // the stack has changed since the failure
-	}
+	line.Rollout = deployments.Of(v.s, name)
 	var changes []stackChange
 	for _, r := range revisions {
 		changes = append(changes, stackChange{

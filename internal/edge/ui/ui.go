@@ -56,7 +56,6 @@ type UI struct {
 	cfg       Config
 	templates templates
 	seed      maphash.Seed // for section checksums
-	rollouts  rollouts
 }
 
 // New returns a UI.
@@ -103,8 +102,6 @@ func (u *UI) look(r *http.Request, cursor *replica.Cursor, now time.Time) (*page
 		needs:     func(route string) string { return u.cfg.Needs(ctx, route) },
 		auditLogs: func(tail int) (*skepclient.Changes, error) { return u.as(r).skep.Changes(ctx, tail) },
 		summaryOf: u.cfg.Summary,
-
-		rollout: u.rollouts.of,
 	}, nil
 }
 

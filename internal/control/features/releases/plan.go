@@ -25,6 +25,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/preview"
 	"github.com/skep-dev/skep/internal/core/alloc"
 	"github.com/skep-dev/skep/internal/core/autoscale"
+	"github.com/skep-dev/skep/internal/core/deployments"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/labels"
 	"github.com/skep-dev/skep/internal/core/limits"
@@ -73,7 +74,9 @@ func (p *Plans) plan(ctx context.Context, req *skepv1.PlanStackRequest, rollback
 	if err := t.run(req); err != nil {
 		return nil, wire.ToStatus(err)
 	}
-	return &skepv1.StackPlan{Id: hex.EncodeToString(t.id.Sum(nil)[:8]), Steps: t.steps}, nil
+	return &skepv1.StackPlan{
+		Id: hex.EncodeToString(t.id.Sum(nil)[:8]), Steps: t.steps, Supersedes: deployments.Of(state, req.GetStack()) != nil,
+	}, nil
 }
 
 // run deploys all parts of a request. An error is about the request as a whole.

@@ -2,6 +2,7 @@ package releases
 
 import (
 	"context"
+	"crypto/rand"
 	"slices"
 	"strings"
 
@@ -129,6 +130,12 @@ func (h *History) ReturnStackTo(ctx context.Context, req *skepv1.ReturnStackToRe
 		if step.GetAction() == model.PlanRefuse {
 			return nil, wire.ToStatus(model.Errorf(model.Precondition, "the swarm refuses %s %s, and nothing was changed: %s",
 				step.GetKind(), step.GetName(), step.GetRefusal()))
+		}
+	}
+	if resp.GetPlan().GetSupersedes() { // also if the rollback changes no service
+		cancel := &skepv1.CancelDeploymentRequest{Stack: req.GetStack()}
+		if _, err := NewDeployments(h.ops.State().Unscoped(), rand.Reader).CancelDeployment(ctx, cancel); err != nil {
+			return nil, err
 		}
 	}
 	for _, step := range resp.GetPlan().GetSteps() {

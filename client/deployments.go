@@ -1,0 +1,42 @@
+package client
+
+import (
+	"context"
+	"net/url"
+
+	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/skep-dev/skep/api/skepv1"
+)
+
+// DeploymentRequest is the body of [Client.StartDeployment].
+type DeploymentRequest struct {
+	Services []DeploymentService
+}
+
+// DeploymentService is a service of a deployment. Its networks, secrets and configs must exist.
+type DeploymentService struct {
+	// Key is the name by which other services of the deployment refer to it.
+	Key  string
+	Spec swarm.ServiceSpec
+	// After are the keys of the services that must run before it is deployed. Those in AfterEnd must also complete, and
+	// those in Optional may fail.
+	After, AfterEnd, Optional []string
+	// Replaces is the SHA-256, in hexadecimal, of the JSON encoding of the spec that the service has now, or empty for a
+	// new service. The deployment fails if it finds another.
+	Replaces string
+	// Unchanged is set if the plan found that the service needs no update, and Unresolved if the registry of its image
+	// did not answer.
+	Unchanged, Unresolved bool
+}
+
+// StartDeployment has the leader deploy services as the caller, each once its dependencies are ready. It returns at once.
+func (c *Client) StartDeployment(ctx context.Context, stack string, req DeploymentRequest) (*skepv1.StartDeploymentResponse, error) {
+	return call[skepv1.StartDeploymentResponse](ctx, c, post("/stacks/"+url.PathEscape(stack)+"/deployment", nil, req))
+}
+
+// CancelDeployment stops the deployment of a stack that the leader runs, or dismisses one that failed. It succeeds if
+// there is none.
+func (c *Client) CancelDeployment(ctx context.Context, stack string) (*skepv1.CancelDeploymentResponse, error) {
+	return call[skepv1.CancelDeploymentResponse](ctx, c, del("/stacks/"+url.PathEscape(stack)+"/deployment", nil))
+}

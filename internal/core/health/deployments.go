@@ -1,0 +1,28 @@
+package health
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/deployments"
+)
+
+// deploymentProblems reports the deployments that the leader ran and that failed.
+func deploymentProblems(e *evaluation) []*skepv1.Problem {
+	var failed Groups
+	for _, d := range deployments.All(e.State) {
+		if d.Error != "" {
+			failed.Add(d.Stack, d.Stack, d.Ended)
+		}
+	}
+	return failed.Problems(Type{"deployment-failed", Impaired, OfSwarm}, func(stack string, _ []string) *skepv1.Problem {
+		d := deployments.Of(e.State, stack)
+		cause, _, _ := strings.Cut(d.Error, "\n")
+		text := fmt.Sprintf("the deployment of stack %s failed: %s", stack, cause)
+		if len(d.Remaining) > 0 {
+			text += "; not deployed: " + FewOf(d.Remaining)
+		}
+		return &skepv1.Problem{Text: text + "; deploy the stack again, roll it back or remove it", Command: "skep deploy --name " + stack}
+	})
+}

@@ -1,0 +1,204 @@
+// Package deployer runs, on the leader, the deployments that are stored in the swarm's state. It calls the daemon's API as
+// the user who started each, so its writes are authorized, admitted and audited like that user's own.
+//
+// All progress is in the records of core/deployments, from which a new leader resumes. Run owns one goroutine for each
+// running deployment. The order of services and the waits between them are left to edge/deploy.
+package deployer
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/moby/moby/client"
+
+	"github.com/skep-dev/skep/api/skepv1"
+	skepclient "github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/control/replica"
+	"github.com/skep-dev/skep/internal/core/deployments"
+	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/edge/authz"
+	"github.com/skep-dev/skep/internal/edge/deploy"
+	"github.com/skep-dev/skep/internal/edge/httpapi"
+)
+
+const (
+	// retryDelay is the pause after an error that may pass, and maxAttempts the number at which the deployment fails.
+	retryDelay  = time.Second
+	maxAttempts = 30
+	// keepEmpty is how long the failed deployment of a stack without services is reported. Nobody would remove such a stack.
+	keepEmpty = time.Hour
+)
+
+// Deployer runs deployments. All fields are required.
+type Deployer struct {
+	State replica.State
+	// API is the daemon's HTTP API.
+	API http.Handler
+	Log *slog.Logger
+}
+
+// Run runs deployments until ctx ends, which it must when this manager stops leading.
+func (d Deployer) Run(ctx context.Context) error {
+	var group sync.WaitGroup
+	defer group.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	group.Go(func() { d.expire(ctx) })
+	running := map[string]context.CancelFunc{} // by ID
+	for at := d.State.Follow(); ; {
+		for id, stop := range running {
+			if _, err := deployments.Running(at.Snapshot(), id); err != nil {
+				stop()
+				delete(running, id)
+			}
+		}
+		for _, record := range deployments.Records().List(at.Snapshot(), "") {
+			if id := record.GetId(); record.GetError() == "" && running[id] == nil {
+				work, stop := context.WithCancel(ctx)
+				running[id] = stop
+				group.Go(func() { d.run(work, id) })
+			}
+		}
+		for changed := false; !changed; {
+			events, reset, err := at.Next(ctx)
+			if err != nil {
+				return nil //nolint:nilerr // asked to stop
+			}
+			changed = reset || slices.ContainsFunc(events, deployments.Records().Concerns)
+		}
+	}
+}
+
+// run runs a deployment until its outcome is stored or ctx ends.
+func (d Deployer) run(ctx context.Context, id string) {
+	for attempt := 1; ; attempt++ {
+		err := d.attempt(ctx, id, attempt >= maxAttempts)
+		if err == nil || ctx.Err() != nil {
+			return
+		}
+		d.Log.Warn("a deployment was interrupted, trying again", slog.String("deployment_id", id), slog.Any("error", err))
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(retryDelay):
+		}
+	}
+}
+
+// attempt resumes a deployment and stores its outcome. After an error, it must be called again.
+func (d Deployer) attempt(ctx context.Context, id string, last bool) error {
+	s, err := d.State.Read(ctx)
+	if err != nil {
+		return err
+	}
+	record, err := deployments.Running(s, id)
+	if err != nil {
+		return err
+	}
+	from := &http.Request{RemoteAddr: record.GetFrom()}
+	transport := httpapi.InProcess(d.API, from)
+	docker, err := client.New(client.WithHTTPClient(&http.Client{Transport: transport}), client.WithAPIVersion(httpapi.MaxVersion))
+	if err != nil {
+		return fmt.Errorf("create an API client: %w", err)
+	}
+	p := &progress{deployer: d, id: id, remaining: remaining(record)}
+	failure := deploy.Resume(authz.WithDeployment(ctx, record), docker, skepclient.NewWithTransport("the leader", transport), record,
+		deploy.Options{
+			NewProgress: func() deploy.Progress { return func(lines []string) { p.wait(ctx, strings.Join(lines, "; ")) } },
+			Deployed:    func(name, serviceID string, skipped bool) { p.deployed(ctx, name, serviceID, skipped) },
+		})
+	if failure != nil && (ctx.Err() != nil || deploy.Transient(failure) && !last) {
+		return failure
+	}
+	_, err = d.State.Update(ctx, func(tx *store.Tx) error {
+		record, err := deployments.Running(tx.Snapshot(), id)
+		switch {
+		case err != nil:
+			return err
+		case failure == nil:
+			return deployments.Remove(tx, record.GetStack())
+		case remaining(record) < p.remaining:
+			return errors.New("a write took effect that this attempt did not know of, such as one of the previous leader")
+		}
+		deployments.Fail(tx, record, failure.Error())
+		return deployments.Put(tx, rand.Reader, record)
+	})
+	return err
+}
+
+// remaining counts the services that are not deployed.
+func remaining(record *skepv1.Deployment) (n int) {
+	for _, s := range record.GetServices() {
+		if s.GetServiceId() == "" {
+			n++
+		}
+	}
+	return n
+}
+
+// progress stores the progress of one attempt. Losing it is harmless: the transaction that writes a service also marks
+// it as deployed.
+type progress struct {
+	deployer  Deployer
+	id        string
+	remaining int    // services that the attempt has yet to deploy
+	waiting   string // as last stored
+}
+
+func (p *progress) wait(ctx context.Context, text string) {
+	if text != p.waiting && p.edit(ctx, func(record *skepv1.Deployment) { record.Waiting = text }) {
+		p.waiting = text
+	}
+}
+
+func (p *progress) deployed(ctx context.Context, name, serviceID string, skipped bool) {
+	p.remaining, p.waiting = p.remaining-1, ""
+	p.edit(ctx, func(record *skepv1.Deployment) {
+		record.Waiting = ""
+		for _, s := range record.GetServices() {
+			if s.GetName() == name {
+				s.ServiceId, s.Skipped = serviceID, skipped
+			}
+		}
+	})
+}
+
+// edit changes the record, and reports whether that was stored.
+func (p *progress) edit(ctx context.Context, change func(*skepv1.Deployment)) bool {
+	_, err := p.deployer.State.Update(ctx, func(tx *store.Tx) error {
+		record, err := deployments.Running(tx.Snapshot(), p.id)
+		if err != nil {
+			return err
+		}
+		change(record)
+		return deployments.Put(tx, rand.Reader, record)
+	})
+	return err == nil
+}
+
+// expire removes the failed deployments of stacks without services after keepEmpty, until ctx ends.
+func (d Deployer) expire(ctx context.Context) {
+	tick := time.NewTicker(keepEmpty / 6)
+	defer tick.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		}
+		if len(deployments.All(d.State.View())) == 0 {
+			continue
+		}
+		if _, err := d.State.Update(ctx, func(tx *store.Tx) error { return deployments.Expire(tx, keepEmpty) }); err != nil && ctx.Err() == nil {
+			d.Log.Warn("cannot remove old deployments, trying again later", slog.Any("error", err))
+		}
+	}
+}
