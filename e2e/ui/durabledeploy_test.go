@@ -36,7 +36,6 @@ services:
 
 // TestUIDeployment kills the manager whose web UI started a deployment, while that waits for a job.
 func TestUIDeployment(t *testing.T) {
-	harness.SkipUnlessFull(t)
 	s := harness.NewSwarm(t, 3, 0)
 	s.LoadImages(t)
 	managers := []string{"m1", "m2", "m3"}
@@ -59,7 +58,10 @@ func TestUIDeployment(t *testing.T) {
 			}
 			form.Set("seen", html.UnescapeString(seen[1]))
 			postDeployForm(t, s.Node(t, victim).Socket, "apply", form, http.StatusSeeOther)
-			s.WantRunning(t, survivor, stack+"_migrate", 1, time.Minute)
+			harness.Eventually(t, time.Minute, "the job runs", func() string {
+				out, _ := s.TryDocker(t, time.Minute, survivor, "service", "ps", "--format", "{{.CurrentState}}", stack+"_migrate")
+				return harness.Missing(out, "Running")
+			})
 			s.WantRefused(t, survivor, stack+"_web", "service", "inspect", stack+"_web")
 			s.Dev(t, "kill", victim)
 			s.WantRunning(t, survivor, stack+"_web", 1, 2*time.Minute)
