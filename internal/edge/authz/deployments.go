@@ -23,7 +23,9 @@ func (a *Authorizer) deployerOf(r *http.Request) (c Caller, ok bool) {
 		return Caller{}, false
 	}
 	p := d.GetPerson()
-	c = Caller{Who: p.GetWho(), From: d.GetFrom(), User: p.GetUser(), Certificate: p.GetCertificate(), Task: p.GetTask(), deployment: d.GetId()}
+	c = Caller{
+		Who: p.GetWho(), From: d.GetFrom(), User: p.GetUser(), Certificate: p.GetCertificate(), Task: p.GetTask(), deployment: d.GetId(),
+	}
 	cursor, err := a.config.Manager.Follow()
 	if err != nil {
 		c.refusal = err

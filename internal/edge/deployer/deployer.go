@@ -70,7 +70,7 @@ func (d Deployer) Run(ctx context.Context) error {
 		for changed := false; !changed; {
 			events, reset, err := at.Next(ctx)
 			if err != nil {
-				return nil //nolint:nilerr // asked to stop
+				return nil // asked to stop
 			}
 			changed = reset || slices.ContainsFunc(events, deployments.Records().Concerns)
 		}

@@ -26,7 +26,7 @@ func (c *caller) submit(ctx context.Context, d *deploy.Deployment) error {
 	defer cancel()
 	for {
 		if _, _, err := at.Next(ctx); err != nil {
-			return nil //nolint:nilerr // the deployment continues
+			return nil // the deployment continues
 		}
 		// The leader has checked that the stack is in the user's scope.
 		switch status := deployments.Of(at.Snapshot(), d.Name()); {
