@@ -8,6 +8,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/orch"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -34,6 +35,9 @@ func (d *deriver) node(old, n *api.Node) {
 		add(n, "node-down", Error, "stopped responding")
 	case was == api.NodeStatus_DOWN:
 		add(n, "node-back", Info, "came back")
+	}
+	if orch.Lost(n) && !orch.Lost(old) {
+		d.lostTasks(n)
 	}
 	switch is := n.GetSpec().GetAvailability(); is {
 	case old.GetSpec().GetAvailability():

@@ -17,24 +17,30 @@ func (d *deriver) task(old, t *api.Task) {
 	if old == nil || t.GetServiceId() == "" || model.Terminal(old.GetStatus().GetState()) || old.GetDesiredState() > api.TaskState_COMPLETE {
 		return // the end of a task that was being stopped is no news
 	}
-	state := t.GetStatus().GetState()
-	failed := state == api.TaskState_FAILED || state == api.TaskState_REJECTED
-	if !failed && (t.GetDesiredState() <= api.TaskState_COMPLETE || model.Terminal(state)) {
-		if state == api.TaskState_COMPLETE {
-			d.completed(t)
-		}
-		return
-	}
-	node, about := d.state.Node(t.GetNodeId()), aboutService(t.GetServiceAnnotations())
-	about.Node = model.NodeName(node)
-	switch {
-	case failed:
+	switch t.GetStatus().GetState() { //nolint:exhaustive // other states have no events
+	case api.TaskState_COMPLETE:
+		d.completed(t)
+	case api.TaskState_FAILED, api.TaskState_REJECTED:
+		about := aboutService(t.GetServiceAnnotations())
+		about.Node = model.NodeName(d.state.Node(t.GetNodeId()))
 		d.add(about, taskFailed, Error, "Task of %s failed%s: %s", about.GetService(), onNode(about), whyFailed(t.GetStatus()))
-	case node.GetStatus().GetState() != api.NodeStatus_DOWN || t.GetDesiredState() != api.TaskState_SHUTDOWN:
-	case d.movable(t):
-		d.add(about, tasksRescheduled, Warning, "")
-	default:
-		d.add(about, tasksLost, Warning, "")
+	}
+}
+
+// lostTasks notes the tasks of a node that has just been presumed dead. Their own records do not show the loss: they keep
+// their desired state next to their replacements, in case the node returns.
+func (d *deriver) lostTasks(n *api.Node) {
+	for t := range d.state.TasksByNode(n.GetId()) {
+		// The state may already include the orchestrator's reaction.
+		stoppedSince := t.GetDesiredState() == api.TaskState_SHUTDOWN && t.GetMeta().GetVersion().GetIndex() > n.GetMeta().GetVersion().GetIndex()
+		if t.GetServiceId() == "" || model.Terminal(t.GetStatus().GetState()) || t.GetDesiredState() > api.TaskState_COMPLETE && !stoppedSince {
+			continue
+		}
+		about, code := aboutService(t.GetServiceAnnotations()), tasksLost
+		if about.Node = model.NodeName(n); d.movable(t) {
+			code = tasksRescheduled
+		}
+		d.add(about, code, Warning, "")
 	}
 }
 

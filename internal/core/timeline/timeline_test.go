@@ -16,6 +16,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/orch"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/timeline"
@@ -154,16 +155,22 @@ func (w *world) want(lines ...string) {
 
 func TestNodes(t *testing.T) {
 	w := newWorld(t)
+	keep := func(*api.Task) {}
+	w.task("shop_web", "n1", keep)
+	w.task("shop_web", "n2", keep)
+	w.task("shop_web", "n2", keep)
+	w.task("shop_web", "n2", func(t *api.Task) { t.Slot = 0 })
+	w.task("shop_web", "n2", func(t *api.Task) { t.DesiredState = api.TaskState_SHUTDOWN })
+	w.task("shop_web", "n2", ends(api.TaskState_COMPLETE, ""))
 	for _, state := range []api.NodeStatus_State{api.NodeStatus_UNKNOWN, api.NodeStatus_READY, api.NodeStatus_DOWN} {
 		edit(w, w.state.Node("n2"), func(n *api.Node) { n.Status.State = state })
 	}
-	stop := func(t *api.Task) { t.DesiredState = api.TaskState_SHUTDOWN }
-	w.task("shop_web", "n1", stop)
-	w.task("shop_web", "n2", stop)
-	w.task("shop_web", "n2", stop)
-	w.task("shop_web", "n2", func(t *api.Task) { t.Slot, t.DesiredState = 0, api.TaskState_SHUTDOWN })
+	// The tasks keep their desired state for a minute, or until the node is back.
 	w.want("node-down error: Node n2 stopped responding", "tasks-rescheduled warning: 2 tasks of shop_web rescheduled from n2",
 		"tasks-lost warning: Task of shop_web lost with n2")
+	edit(w, w.state.Task("t2"), func(t *api.Task) { t.DesiredState = api.TaskState_SHUTDOWN })
+	edit(w, w.state.Node("n1"), func(n *api.Node) { n.Status.State, n.Status.Message = api.NodeStatus_DOWN, orch.HeldMessage })
+	w.want("node-down error: Node n1 stopped responding")
 	edit(w, w.state.Node("n2"), func(n *api.Node) {
 		n.Status.State, n.Spec.Availability, n.Role = api.NodeStatus_READY, api.NodeSpec_DRAIN, api.NodeRole_MANAGER
 	})
