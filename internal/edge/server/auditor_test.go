@@ -138,6 +138,9 @@ func TestAuditorSeesNoValues(t *testing.T) {
 			t.Errorf("an auditor cannot read %s", path)
 		}
 	}
+	if slices.Contains(open, "GET /skep/v1/events") {
+		t.Error("an auditor reads the event timeline, whose errors can quote commands")
+	}
 	for path, want := range map[string]string{
 		"/services/thing": `"Env":["PASSWORD=(hidden)"]`, "/skep/v1/audit?tail=1000": "environment PASSWORD: changed",
 	} {
