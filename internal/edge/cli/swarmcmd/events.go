@@ -3,7 +3,9 @@ package swarmcmd
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"net/http"
 	"slices"
 	"time"
 
@@ -12,7 +14,6 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
-	"github.com/skep-dev/skep/internal/edge/deploy"
 	"github.com/skep-dev/skep/internal/edge/planfmt"
 )
 
@@ -64,13 +65,18 @@ func showEvents(ctx context.Context, a *cmdutil.App, o skepclient.EventsOptions,
 	if err != nil {
 		return err
 	}
-	for first := true; ; first = false {
-		r, err := cmdutil.Send(ctx, d, cmdutil.With((*skepclient.Client).Events, o))
-		if ctx.Err() != nil && !first {
+	for first, failing := true, false; ; first = false {
+		r, err := skepclient.New(d).Events(ctx, o)
+		switch {
+		case err == nil:
+		case ctx.Err() != nil && !first:
 			return nil //nolint:nilerr // an interrupt is how following ends
-		} else if err != nil && (first || !deploy.Transient(err)) {
-			return err
+		case first || !transient(err):
+			return cmdutil.Unreachable(d, err)
+		case !failing:
+			_, _ = fmt.Fprintf(a.Err, "WARNING: cannot read events, retrying: %v\n", err) // a write error cannot be reported
 		}
+		failing = err != nil
 		for _, e := range slices.Backward(r.GetEvents()) {
 			if err := printEvent(a, e); err != nil {
 				return err
@@ -90,6 +96,12 @@ func showEvents(ctx context.Context, a *cmdutil.App, o skepclient.EventsOptions,
 		case <-time.After(eventsInterval):
 		}
 	}
+}
+
+// transient reports whether an error of Skep's client may pass by itself, as while the daemon restarts.
+func transient(err error) bool {
+	var response *skepclient.Error
+	return !errors.As(err, &response) || response.StatusCode >= http.StatusInternalServerError
 }
 
 func printEvent(a *cmdutil.App, e *skepv1.Event) error {

@@ -1,8 +1,12 @@
 package swarmcmd_test
 
 import (
+	"io"
+	"net/http"
+	"net/http/httptest"
 	"regexp"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
@@ -24,6 +28,38 @@ func TestEvents(t *testing.T) {
 		if query := f.Calls[len(f.Calls)-1]; !regexp.MustCompile(c.query).MatchString(query) || !regexp.MustCompile(c.output).MatchString(out) {
 			t.Errorf("skep %s asked for %q and printed:\n%s", c.args, query, out)
 		}
+	}
+}
+
+// TestFollowEvents follows across a restart of the daemon, until a request is refused.
+func TestFollowEvents(t *testing.T) {
+	t.Parallel()
+	f := fakeswarm.New()
+	var requests atomic.Int32
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Connection", "close") // the client would repeat a request that fails on a reused connection
+		if r.URL.Path != "/skep/v1/events" {
+			f.ServeHTTP(w, r)
+			return
+		}
+		switch n := requests.Add(1); {
+		case n == 1:
+			f.ServeHTTP(w, r)
+		case n == 2:
+			panic(http.ErrAbortHandler)
+		case n == 3:
+			http.Error(w, "starting", http.StatusServiceUnavailable)
+		case r.URL.RawQuery == "after=7":
+			_, _ = io.WriteString(w, `{"events":[{"id":"9","text":"second"},{"id":"8","text":"first"}]}`)
+		default:
+			http.Error(w, `{"message":"refused `+r.URL.RawQuery+`"}`, http.StatusForbidden)
+		}
+	}))
+	defer server.Close()
+	out, err := clitest.Run(t, "tcp://"+server.Listener.Addr().String(), "events", "--follow")
+	want := regexp.MustCompile(`^.*created.*\n.*code 1.*\nWARNING: .*retrying.*\n.*first\n.*second\n$`)
+	if err == nil || !strings.Contains(err.Error(), "refused after=9") || !want.MatchString(out) {
+		t.Errorf("error %v, output:\n%s", err, out)
 	}
 }
 
