@@ -141,6 +141,9 @@ func TestOverview(t *testing.T) {
 		{Code: "node-down", Severity: skepv1.Severity_SEVERITY_DOWN, Kind: "node", Names: []string{"hostn2 (n2)"}, Text: want.GetProblems()[0]},
 		{Code: "quorum-at-risk", Severity: skepv1.Severity_SEVERITY_SHORT, Kind: "swarm", Text: want.GetProblems()[1]},
 	}
+	for _, p := range want.GetDetails() {
+		p.Cause = p.GetText() // neither has consequences
+	}
 	times := []cmp.Option{
 		protocmp.Transform(), protocmp.IgnoreFields(want, "valid_until"),
 		protocmp.IgnoreFields(new(skepv1.Problem), "since"), protocmp.IgnoreFields(new(skepv1.ServiceOverview), "short_since"),
