@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -14,6 +15,7 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/skep-dev/skep/api"
+	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/edge/dockerapi/convert"
@@ -182,6 +184,9 @@ func withCause(message, failure string) string {
 
 // Transient reports whether an error may pass by itself, as during a leader change.
 func Transient(err error) bool {
+	if response := (*skepclient.Error)(nil); errors.As(err, &response) {
+		return response.StatusCode == http.StatusServiceUnavailable || response.StatusCode == http.StatusInternalServerError
+	}
 	return errdefs.IsUnavailable(err) || errdefs.IsInternal(err) || client.IsErrConnectionFailed(err)
 }
 

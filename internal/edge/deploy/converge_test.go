@@ -2,11 +2,14 @@ package deploy
 
 import (
 	"errors"
+	"fmt"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/moby/moby/api/types/swarm"
+
+	skepclient "github.com/skep-dev/skep/client"
 )
 
 // TestDependencies: a service that ran once must not hold up later deployments, and one that cannot run
@@ -189,5 +192,13 @@ func TestConvergeKeepsWatchingThroughALeaderChange(t *testing.T) {
 	}
 	if err := w.observe(s, running, nil, []swarm.Node{node}, now.Add(3*time.Second)); err != nil || !w.done {
 		t.Fatalf("%v %+v", err, w)
+	}
+}
+
+func TestTransientErrorsOfSkepAPI(t *testing.T) {
+	for status, want := range map[int]bool{400: false, 403: false, 500: true, 501: false, 503: true} {
+		if got := Transient(fmt.Errorf("refresh: %w", &skepclient.Error{StatusCode: status})); got != want {
+			t.Errorf("status %d: transient is %t", status, got)
+		}
 	}
 }

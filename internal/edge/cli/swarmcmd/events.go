@@ -5,7 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net/http"
+	"net/url"
 	"slices"
 	"time"
 
@@ -14,6 +14,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
+	"github.com/skep-dev/skep/internal/edge/deploy"
 	"github.com/skep-dev/skep/internal/edge/planfmt"
 )
 
@@ -67,11 +68,12 @@ func showEvents(ctx context.Context, a *cmdutil.App, o skepclient.EventsOptions,
 	}
 	for first, failing := true, false; ; first = false {
 		r, err := skepclient.New(d).Events(ctx, o)
+		var disconnected *url.Error // as while the daemon restarts
 		switch {
 		case err == nil:
 		case ctx.Err() != nil && !first:
 			return nil //nolint:nilerr // an interrupt is how following ends
-		case first || !transient(err):
+		case first || !deploy.Transient(err) && !errors.As(err, &disconnected):
 			return cmdutil.Unreachable(d, err)
 		case !failing:
 			_, _ = fmt.Fprintf(a.Err, "WARNING: cannot read events, retrying: %v\n", err) // a write error cannot be reported
@@ -96,12 +98,6 @@ func showEvents(ctx context.Context, a *cmdutil.App, o skepclient.EventsOptions,
 		case <-time.After(eventsInterval):
 		}
 	}
-}
-
-// transient reports whether an error of Skep's client may pass by itself, as while the daemon restarts.
-func transient(err error) bool {
-	var response *skepclient.Error
-	return !errors.As(err, &response) || response.StatusCode >= http.StatusInternalServerError
 }
 
 func printEvent(a *cmdutil.App, e *skepv1.Event) error {
