@@ -15,9 +15,10 @@ import (
 )
 
 const (
-	// MaxEvents and MaxBytes bound the timeline. The latter also keeps a write within the size of a raft entry.
+	// MaxEvents bounds the number of stored events.
 	MaxEvents = 2000
-	MaxBytes  = 512 << 10
+	// MaxBytes bounds their size, which also keeps a write within the size of a raft entry.
+	MaxBytes = 512 << 10
 	// RepeatWindow is how soon an event must occur again to count as a repeat.
 	RepeatWindow = 10 * time.Minute
 	// chunkSize is the number of consecutive IDs that share a record. A write touches few records, and they are small.
@@ -78,7 +79,8 @@ func Append(tx *store.Tx, random io.Reader, entries []Entry, through uint64, lea
 		if slices.Equal(before[number], after[number]) { // stored events are never modified
 			continue
 		}
-		if err := chunks().Put(tx, random, key(number), &skepv1.EventChunk{Events: after[number], Index: through, LeaderId: leaderID}); err != nil {
+		chunk := &skepv1.EventChunk{Events: after[number], Index: through, LeaderId: leaderID}
+		if err := chunks().Put(tx, random, key(number), chunk); err != nil {
 			return err
 		}
 	}

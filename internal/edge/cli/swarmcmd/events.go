@@ -72,7 +72,7 @@ func showEvents(ctx context.Context, a *cmdutil.App, o skepclient.EventsOptions,
 		switch {
 		case err == nil:
 		case ctx.Err() != nil && !first:
-			return nil //nolint:nilerr // an interrupt is how following ends
+			return nil // an interrupt is how following ends
 		case first || !deploy.Transient(err) && !errors.As(err, &disconnected):
 			return cmdutil.Unreachable(d, err)
 		case !failing:
