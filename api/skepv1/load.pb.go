@@ -86,6 +86,7 @@ type LoadAnswer struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Node          *LoadHour              `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
 	Containers    []*ContainerLoad       `protobuf:"bytes,2,rep,name=containers,proto3" json:"containers,omitempty"`
+	Disk          *DiskSpace             `protobuf:"bytes,3,opt,name=disk,proto3" json:"disk,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -134,6 +135,67 @@ func (x *LoadAnswer) GetContainers() []*ContainerLoad {
 	return nil
 }
 
+func (x *LoadAnswer) GetDisk() *DiskSpace {
+	if x != nil {
+		return x.Disk
+	}
+	return nil
+}
+
+// DiskSpace describes the file system that holds a node's data root.
+type DiskSpace struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	SizeBytes uint64                 `protobuf:"varint,1,opt,name=size_bytes,json=sizeBytes,proto3" json:"size_bytes,omitempty"`
+	// The space that is available to users other than root.
+	FreeBytes     uint64 `protobuf:"varint,2,opt,name=free_bytes,json=freeBytes,proto3" json:"free_bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DiskSpace) Reset() {
+	*x = DiskSpace{}
+	mi := &file_skep_v1_load_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DiskSpace) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DiskSpace) ProtoMessage() {}
+
+func (x *DiskSpace) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_load_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DiskSpace.ProtoReflect.Descriptor instead.
+func (*DiskSpace) Descriptor() ([]byte, []int) {
+	return file_skep_v1_load_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *DiskSpace) GetSizeBytes() uint64 {
+	if x != nil {
+		return x.SizeBytes
+	}
+	return 0
+}
+
+func (x *DiskSpace) GetFreeBytes() uint64 {
+	if x != nil {
+		return x.FreeBytes
+	}
+	return 0
+}
+
 // ContainerLoad is the resource usage of one container.
 type ContainerLoad struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -150,7 +212,7 @@ type ContainerLoad struct {
 
 func (x *ContainerLoad) Reset() {
 	*x = ContainerLoad{}
-	mi := &file_skep_v1_load_proto_msgTypes[2]
+	mi := &file_skep_v1_load_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -162,7 +224,7 @@ func (x *ContainerLoad) String() string {
 func (*ContainerLoad) ProtoMessage() {}
 
 func (x *ContainerLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_load_proto_msgTypes[2]
+	mi := &file_skep_v1_load_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -175,7 +237,7 @@ func (x *ContainerLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ContainerLoad.ProtoReflect.Descriptor instead.
 func (*ContainerLoad) Descriptor() ([]byte, []int) {
-	return file_skep_v1_load_proto_rawDescGZIP(), []int{2}
+	return file_skep_v1_load_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *ContainerLoad) GetName() string {
@@ -230,7 +292,7 @@ type LoadHour struct {
 
 func (x *LoadHour) Reset() {
 	*x = LoadHour{}
-	mi := &file_skep_v1_load_proto_msgTypes[3]
+	mi := &file_skep_v1_load_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -242,7 +304,7 @@ func (x *LoadHour) String() string {
 func (*LoadHour) ProtoMessage() {}
 
 func (x *LoadHour) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_load_proto_msgTypes[3]
+	mi := &file_skep_v1_load_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -255,7 +317,7 @@ func (x *LoadHour) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadHour.ProtoReflect.Descriptor instead.
 func (*LoadHour) Descriptor() ([]byte, []int) {
-	return file_skep_v1_load_proto_rawDescGZIP(), []int{3}
+	return file_skep_v1_load_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *LoadHour) GetCpus() []float32 {
@@ -299,7 +361,7 @@ type LoadFigures struct {
 
 func (x *LoadFigures) Reset() {
 	*x = LoadFigures{}
-	mi := &file_skep_v1_load_proto_msgTypes[4]
+	mi := &file_skep_v1_load_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -311,7 +373,7 @@ func (x *LoadFigures) String() string {
 func (*LoadFigures) ProtoMessage() {}
 
 func (x *LoadFigures) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_load_proto_msgTypes[4]
+	mi := &file_skep_v1_load_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -324,7 +386,7 @@ func (x *LoadFigures) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadFigures.ProtoReflect.Descriptor instead.
 func (*LoadFigures) Descriptor() ([]byte, []int) {
-	return file_skep_v1_load_proto_rawDescGZIP(), []int{4}
+	return file_skep_v1_load_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *LoadFigures) GetCpus() float32 {
@@ -366,7 +428,7 @@ type LoadAmounts struct {
 
 func (x *LoadAmounts) Reset() {
 	*x = LoadAmounts{}
-	mi := &file_skep_v1_load_proto_msgTypes[5]
+	mi := &file_skep_v1_load_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -378,7 +440,7 @@ func (x *LoadAmounts) String() string {
 func (*LoadAmounts) ProtoMessage() {}
 
 func (x *LoadAmounts) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_load_proto_msgTypes[5]
+	mi := &file_skep_v1_load_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -391,7 +453,7 @@ func (x *LoadAmounts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadAmounts.ProtoReflect.Descriptor instead.
 func (*LoadAmounts) Descriptor() ([]byte, []int) {
-	return file_skep_v1_load_proto_rawDescGZIP(), []int{5}
+	return file_skep_v1_load_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *LoadAmounts) GetCpus() float64 {
@@ -421,7 +483,7 @@ type LoadResponse struct {
 
 func (x *LoadResponse) Reset() {
 	*x = LoadResponse{}
-	mi := &file_skep_v1_load_proto_msgTypes[6]
+	mi := &file_skep_v1_load_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -433,7 +495,7 @@ func (x *LoadResponse) String() string {
 func (*LoadResponse) ProtoMessage() {}
 
 func (x *LoadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_load_proto_msgTypes[6]
+	mi := &file_skep_v1_load_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -446,7 +508,7 @@ func (x *LoadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadResponse.ProtoReflect.Descriptor instead.
 func (*LoadResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_load_proto_rawDescGZIP(), []int{6}
+	return file_skep_v1_load_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *LoadResponse) GetNodes() []*NodeLoad {
@@ -483,14 +545,16 @@ type NodeLoad struct {
 	// The node's capacity.
 	Has *LoadAmounts `protobuf:"bytes,6,opt,name=has,proto3" json:"has,omitempty"`
 	// The usage history; set only if requested.
-	Hour          *LoadHour `protobuf:"bytes,7,opt,name=hour,proto3" json:"hour,omitempty"`
+	Hour *LoadHour `protobuf:"bytes,7,opt,name=hour,proto3" json:"hour,omitempty"`
+	// Unset for nodes before 0.12.0.
+	Disk          *DiskSpace `protobuf:"bytes,8,opt,name=disk,proto3" json:"disk,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *NodeLoad) Reset() {
 	*x = NodeLoad{}
-	mi := &file_skep_v1_load_proto_msgTypes[7]
+	mi := &file_skep_v1_load_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -502,7 +566,7 @@ func (x *NodeLoad) String() string {
 func (*NodeLoad) ProtoMessage() {}
 
 func (x *NodeLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_load_proto_msgTypes[7]
+	mi := &file_skep_v1_load_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -515,7 +579,7 @@ func (x *NodeLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeLoad.ProtoReflect.Descriptor instead.
 func (*NodeLoad) Descriptor() ([]byte, []int) {
-	return file_skep_v1_load_proto_rawDescGZIP(), []int{7}
+	return file_skep_v1_load_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *NodeLoad) GetId() string {
@@ -567,6 +631,13 @@ func (x *NodeLoad) GetHour() *LoadHour {
 	return nil
 }
 
+func (x *NodeLoad) GetDisk() *DiskSpace {
+	if x != nil {
+		return x.Disk
+	}
+	return nil
+}
+
 type TaskLoad struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Empty for a standalone container.
@@ -585,7 +656,7 @@ type TaskLoad struct {
 
 func (x *TaskLoad) Reset() {
 	*x = TaskLoad{}
-	mi := &file_skep_v1_load_proto_msgTypes[8]
+	mi := &file_skep_v1_load_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -597,7 +668,7 @@ func (x *TaskLoad) String() string {
 func (*TaskLoad) ProtoMessage() {}
 
 func (x *TaskLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_load_proto_msgTypes[8]
+	mi := &file_skep_v1_load_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -610,7 +681,7 @@ func (x *TaskLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskLoad.ProtoReflect.Descriptor instead.
 func (*TaskLoad) Descriptor() ([]byte, []int) {
-	return file_skep_v1_load_proto_rawDescGZIP(), []int{8}
+	return file_skep_v1_load_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *TaskLoad) GetId() string {
@@ -684,7 +755,7 @@ type ServiceLoad struct {
 
 func (x *ServiceLoad) Reset() {
 	*x = ServiceLoad{}
-	mi := &file_skep_v1_load_proto_msgTypes[9]
+	mi := &file_skep_v1_load_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -696,7 +767,7 @@ func (x *ServiceLoad) String() string {
 func (*ServiceLoad) ProtoMessage() {}
 
 func (x *ServiceLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_load_proto_msgTypes[9]
+	mi := &file_skep_v1_load_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -709,7 +780,7 @@ func (x *ServiceLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServiceLoad.ProtoReflect.Descriptor instead.
 func (*ServiceLoad) Descriptor() ([]byte, []int) {
-	return file_skep_v1_load_proto_rawDescGZIP(), []int{9}
+	return file_skep_v1_load_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ServiceLoad) GetId() string {
@@ -762,13 +833,19 @@ const file_skep_v1_load_proto_rawDesc = "" +
 	"\tLoadQuery\x12\x18\n" +
 	"\afigures\x18\x01 \x01(\rR\afigures\x12\x1f\n" +
 	"\vservice_ids\x18\x02 \x03(\tR\n" +
-	"serviceIds\"k\n" +
+	"serviceIds\"\x93\x01\n" +
 	"\n" +
 	"LoadAnswer\x12%\n" +
 	"\x04node\x18\x01 \x01(\v2\x11.skep.v1.LoadHourR\x04node\x126\n" +
 	"\n" +
 	"containers\x18\x02 \x03(\v2\x16.skep.v1.ContainerLoadR\n" +
-	"containers\"\x9c\x01\n" +
+	"containers\x12&\n" +
+	"\x04disk\x18\x03 \x01(\v2\x12.skep.v1.DiskSpaceR\x04disk\"I\n" +
+	"\tDiskSpace\x12\x1d\n" +
+	"\n" +
+	"size_bytes\x18\x01 \x01(\x04R\tsizeBytes\x12\x1d\n" +
+	"\n" +
+	"free_bytes\x18\x02 \x01(\x04R\tfreeBytes\"\x9c\x01\n" +
 	"\rContainerLoad\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x17\n" +
 	"\atask_id\x18\x02 \x01(\tR\x06taskId\x12\x1d\n" +
@@ -792,7 +869,7 @@ const file_skep_v1_load_proto_rawDesc = "" +
 	"\fLoadResponse\x12'\n" +
 	"\x05nodes\x18\x01 \x03(\v2\x11.skep.v1.NodeLoadR\x05nodes\x12'\n" +
 	"\x05tasks\x18\x02 \x03(\v2\x11.skep.v1.TaskLoadR\x05tasks\x120\n" +
-	"\bservices\x18\x03 \x03(\v2\x14.skep.v1.ServiceLoadR\bservices\"\xef\x01\n" +
+	"\bservices\x18\x03 \x03(\v2\x14.skep.v1.ServiceLoadR\bservices\"\x97\x02\n" +
 	"\bNodeLoad\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x14\n" +
@@ -800,7 +877,8 @@ const file_skep_v1_load_proto_rawDesc = "" +
 	"\x04used\x18\x04 \x01(\v2\x14.skep.v1.LoadFiguresR\x04used\x120\n" +
 	"\breserved\x18\x05 \x01(\v2\x14.skep.v1.LoadAmountsR\breserved\x12&\n" +
 	"\x03has\x18\x06 \x01(\v2\x14.skep.v1.LoadAmountsR\x03has\x12%\n" +
-	"\x04hour\x18\a \x01(\v2\x11.skep.v1.LoadHourR\x04hour\"\x8b\x02\n" +
+	"\x04hour\x18\a \x01(\v2\x11.skep.v1.LoadHourR\x04hour\x12&\n" +
+	"\x04disk\x18\b \x01(\v2\x12.skep.v1.DiskSpaceR\x04disk\"\x8b\x02\n" +
 	"\bTaskLoad\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
@@ -830,43 +908,46 @@ func file_skep_v1_load_proto_rawDescGZIP() []byte {
 	return file_skep_v1_load_proto_rawDescData
 }
 
-var file_skep_v1_load_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
+var file_skep_v1_load_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
 var file_skep_v1_load_proto_goTypes = []any{
 	(*LoadQuery)(nil),     // 0: skep.v1.LoadQuery
 	(*LoadAnswer)(nil),    // 1: skep.v1.LoadAnswer
-	(*ContainerLoad)(nil), // 2: skep.v1.ContainerLoad
-	(*LoadHour)(nil),      // 3: skep.v1.LoadHour
-	(*LoadFigures)(nil),   // 4: skep.v1.LoadFigures
-	(*LoadAmounts)(nil),   // 5: skep.v1.LoadAmounts
-	(*LoadResponse)(nil),  // 6: skep.v1.LoadResponse
-	(*NodeLoad)(nil),      // 7: skep.v1.NodeLoad
-	(*TaskLoad)(nil),      // 8: skep.v1.TaskLoad
-	(*ServiceLoad)(nil),   // 9: skep.v1.ServiceLoad
+	(*DiskSpace)(nil),     // 2: skep.v1.DiskSpace
+	(*ContainerLoad)(nil), // 3: skep.v1.ContainerLoad
+	(*LoadHour)(nil),      // 4: skep.v1.LoadHour
+	(*LoadFigures)(nil),   // 5: skep.v1.LoadFigures
+	(*LoadAmounts)(nil),   // 6: skep.v1.LoadAmounts
+	(*LoadResponse)(nil),  // 7: skep.v1.LoadResponse
+	(*NodeLoad)(nil),      // 8: skep.v1.NodeLoad
+	(*TaskLoad)(nil),      // 9: skep.v1.TaskLoad
+	(*ServiceLoad)(nil),   // 10: skep.v1.ServiceLoad
 }
 var file_skep_v1_load_proto_depIdxs = []int32{
-	3,  // 0: skep.v1.LoadAnswer.node:type_name -> skep.v1.LoadHour
-	2,  // 1: skep.v1.LoadAnswer.containers:type_name -> skep.v1.ContainerLoad
-	3,  // 2: skep.v1.ContainerLoad.hour:type_name -> skep.v1.LoadHour
-	7,  // 3: skep.v1.LoadResponse.nodes:type_name -> skep.v1.NodeLoad
-	8,  // 4: skep.v1.LoadResponse.tasks:type_name -> skep.v1.TaskLoad
-	9,  // 5: skep.v1.LoadResponse.services:type_name -> skep.v1.ServiceLoad
-	4,  // 6: skep.v1.NodeLoad.used:type_name -> skep.v1.LoadFigures
-	5,  // 7: skep.v1.NodeLoad.reserved:type_name -> skep.v1.LoadAmounts
-	5,  // 8: skep.v1.NodeLoad.has:type_name -> skep.v1.LoadAmounts
-	3,  // 9: skep.v1.NodeLoad.hour:type_name -> skep.v1.LoadHour
-	4,  // 10: skep.v1.TaskLoad.used:type_name -> skep.v1.LoadFigures
-	5,  // 11: skep.v1.TaskLoad.reserved:type_name -> skep.v1.LoadAmounts
-	5,  // 12: skep.v1.TaskLoad.limit:type_name -> skep.v1.LoadAmounts
-	3,  // 13: skep.v1.TaskLoad.hour:type_name -> skep.v1.LoadHour
-	4,  // 14: skep.v1.ServiceLoad.used:type_name -> skep.v1.LoadFigures
-	5,  // 15: skep.v1.ServiceLoad.reserved:type_name -> skep.v1.LoadAmounts
-	5,  // 16: skep.v1.ServiceLoad.limit:type_name -> skep.v1.LoadAmounts
-	3,  // 17: skep.v1.ServiceLoad.hour:type_name -> skep.v1.LoadHour
-	18, // [18:18] is the sub-list for method output_type
-	18, // [18:18] is the sub-list for method input_type
-	18, // [18:18] is the sub-list for extension type_name
-	18, // [18:18] is the sub-list for extension extendee
-	0,  // [0:18] is the sub-list for field type_name
+	4,  // 0: skep.v1.LoadAnswer.node:type_name -> skep.v1.LoadHour
+	3,  // 1: skep.v1.LoadAnswer.containers:type_name -> skep.v1.ContainerLoad
+	2,  // 2: skep.v1.LoadAnswer.disk:type_name -> skep.v1.DiskSpace
+	4,  // 3: skep.v1.ContainerLoad.hour:type_name -> skep.v1.LoadHour
+	8,  // 4: skep.v1.LoadResponse.nodes:type_name -> skep.v1.NodeLoad
+	9,  // 5: skep.v1.LoadResponse.tasks:type_name -> skep.v1.TaskLoad
+	10, // 6: skep.v1.LoadResponse.services:type_name -> skep.v1.ServiceLoad
+	5,  // 7: skep.v1.NodeLoad.used:type_name -> skep.v1.LoadFigures
+	6,  // 8: skep.v1.NodeLoad.reserved:type_name -> skep.v1.LoadAmounts
+	6,  // 9: skep.v1.NodeLoad.has:type_name -> skep.v1.LoadAmounts
+	4,  // 10: skep.v1.NodeLoad.hour:type_name -> skep.v1.LoadHour
+	2,  // 11: skep.v1.NodeLoad.disk:type_name -> skep.v1.DiskSpace
+	5,  // 12: skep.v1.TaskLoad.used:type_name -> skep.v1.LoadFigures
+	6,  // 13: skep.v1.TaskLoad.reserved:type_name -> skep.v1.LoadAmounts
+	6,  // 14: skep.v1.TaskLoad.limit:type_name -> skep.v1.LoadAmounts
+	4,  // 15: skep.v1.TaskLoad.hour:type_name -> skep.v1.LoadHour
+	5,  // 16: skep.v1.ServiceLoad.used:type_name -> skep.v1.LoadFigures
+	6,  // 17: skep.v1.ServiceLoad.reserved:type_name -> skep.v1.LoadAmounts
+	6,  // 18: skep.v1.ServiceLoad.limit:type_name -> skep.v1.LoadAmounts
+	4,  // 19: skep.v1.ServiceLoad.hour:type_name -> skep.v1.LoadHour
+	20, // [20:20] is the sub-list for method output_type
+	20, // [20:20] is the sub-list for method input_type
+	20, // [20:20] is the sub-list for extension type_name
+	20, // [20:20] is the sub-list for extension extendee
+	0,  // [0:20] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_load_proto_init() }
@@ -880,7 +961,7 @@ func file_skep_v1_load_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skep_v1_load_proto_rawDesc), len(file_skep_v1_load_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   10,
+			NumMessages:   11,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -21,7 +21,7 @@ func (a *asking) response(answers []*skepv1.LoadAnswer, failures []error) *skepv
 			node.Error = failures[i].Error()
 			continue
 		}
-		node.Used, node.Hour = newest(answers[i].GetNode()), a.kept(answers[i].GetNode())
+		node.Used, node.Hour, node.Disk = newest(answers[i].GetNode()), a.kept(answers[i].GetNode()), answers[i].GetDisk()
 		for _, c := range answers[i].GetContainers() {
 			if task := a.task(c, node.GetName()); task != nil {
 				out.Tasks = append(out.Tasks, task)

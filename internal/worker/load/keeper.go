@@ -22,7 +22,8 @@ const (
 
 // Keeper collects and stores the usage history of a node and its containers.
 type Keeper struct {
-	running func() []runtime.RunningContainer
+	running  func() []runtime.RunningContainer
+	dataRoot string
 
 	// Owned by Run.
 	reader *reader
@@ -53,8 +54,12 @@ type moment struct {
 	ok bool
 }
 
-// New returns a Keeper with an empty history.
-func New(containers runtime.Lister) *Keeper { return newKeeper(containers.Running, "") }
+// New returns a Keeper with an empty history. It reports the space on the disk of dataRoot.
+func New(containers runtime.Lister, dataRoot string) *Keeper {
+	k := newKeeper(containers.Running, "")
+	k.dataRoot = dataRoot
+	return k
+}
 
 func newKeeper(running func() []runtime.RunningContainer, root string) *Keeper {
 	return &Keeper{running: running, reader: newReader(root), containers: map[string]*subject{}}

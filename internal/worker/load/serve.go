@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 
+	"golang.org/x/sys/unix"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/skep-dev/skep/api/skepv1"
@@ -21,7 +22,19 @@ func (k *Keeper) Serve(_ context.Context, c *tunnel.Conn) error {
 	if err := receive(c, q); err != nil {
 		return err
 	}
-	return send(c, k.Answer(q))
+	answer := k.Answer(q)
+	answer.Disk = diskSpace(k.dataRoot)
+	return send(c, answer)
+}
+
+// diskSpace returns the space on the file system of a directory, or nil if it is unknown.
+func diskSpace(dir string) *skepv1.DiskSpace {
+	var fs unix.Statfs_t
+	if err := unix.Statfs(dir, &fs); err != nil {
+		return nil // the host checks report it
+	}
+	size := uint64(fs.Bsize) //nolint:gosec // it is positive
+	return &skepv1.DiskSpace{SizeBytes: fs.Blocks * size, FreeBytes: fs.Bavail * size}
 }
 
 func receive(c io.Reader, q proto.Message) error {
