@@ -110,7 +110,7 @@ unit-buildkit: $(BIN)/gotestsum
 e2e: e2e-deps ## end-to-end tests with real daemons and containers (root); E2E selects packages, RUN tests
 	$(E2ETEST) -p 3 -run '$(RUN)' $(addprefix ./e2e/,$(E2E))
 
-e2e-deps: build buildkit $(BIN)/nfpm $(BIN)/pebble $(BIN)/gotestsum # e2e/README.md lists which package needs what
+e2e-deps: build buildkit $(BIN)/nfpm $(BIN)/pebble $(BIN)/gotestsum $(BIN)/.eslint/eslint.config.mjs # e2e/README.md lists which package needs what
 	@command -v docker >/dev/null || ./tools/docker-engine.sh $(BIN)/docker-engine
 	@./tools/deps.sh qemu-system-x86_64:qemu-system-x86 chromium:chromium cfssl:golang-cfssl nsenter:util-linux nft:nftables \
 		apt-ftparchive:apt-utils gpg:gnupg rclone:rclone fusermount3:fuse3 restic:restic rsync:rsync setfacl:acl setfattr:attr
@@ -160,7 +160,7 @@ full-install: e2e-deps $(BIN)/cyclonedx-gomod ## the .rpm, reproducible packages
 	@./tools/deps.sh dnf:dnf rpmsign:rpm createrepo_c:createrepo-c
 	SKEP_FULL=1 $(E2ETEST) ./e2e/install
 
-full-ui: e2e-deps ## the web UI with long logs and many tabs
+full-ui: e2e-deps ## every view of the web UI on examples/shop; long logs and many tabs
 	SKEP_FULL=1 $(E2ETEST) ./e2e/ui
 
 full-faults: deps build $(BIN)/gotestsum ## five minutes each of manager crashes and network chaos
@@ -225,10 +225,12 @@ soak: build ## five nodes under requests, releases and overlapping faults for SK
 	SKEP_SOAK_TIME=$${SKEP_SOAK_TIME:-35m} $(GO) test -count=1 -timeout 0 -v -run '^TestSoak$$' ./e2e/faults
 
 .PHONY: screenshots
-screenshots: build ## regenerate the screenshots of docs/use/browser.md (root)
-	@./tools/deps.sh chromium:chromium
-	@mkdir -p docs/use/browser
-	SKEP_SCREENSHOTS="$(CURDIR)/docs/use/browser" $(GO) test -count=1 -v -run '^TestScreenshots$$' ./e2e/ui
+screenshots: e2e-deps ## write pictures of all views of the web UI to bin/screenshots, and update the manual's (root)
+	@mkdir -p $(BIN)/screenshots
+	SKEP_FULL=1 SKEP_SCREENSHOTS="$(abspath $(BIN))/screenshots" $(GO) test -count=1 -timeout 30m -run '^TestShopViews$$' ./e2e/ui
+	cd $(BIN)/screenshots && for pair in broken-overview-desktop-light:overview updating-service-desktop-light:service \
+		healthy-logs-desktop-dark:logs healthy-drain-desktop-light:plan broken-overview-phone-dark:phone; do \
+		cp $${pair%:*}.png "$(CURDIR)/docs/use/browser/$${pair#*:}.png"; done
 
 .PHONY: bench
 bench: deps build ## print the benchmark table and write bench/results (root)
@@ -285,7 +287,7 @@ $(BIN)/gotestsum: tools/gotestsum/go.mod
 	@mkdir -p $(BIN)
 	cd tools/gotestsum && $(GOBUILD) -o ../../$(BIN)/gotestsum gotest.tools/gotestsum
 
-# Debian's ESLint is too old to parse the scripts. The leading dot hides node_modules from the go command.
+# Debian's ESLint is too old to parse the scripts. The browser tests take axe-core from here too. The leading dot hides node_modules from the go command.
 $(BIN)/.eslint/eslint.config.mjs: $(wildcard tools/eslint/*)
 	@command -v npm >/dev/null || ./tools/deps.sh npm:npm
 	@mkdir -p $(@D) && cp tools/eslint/package*.json $(@D)/

@@ -72,8 +72,8 @@ func TestTeamLink(t *testing.T) {
 	}
 	const pages = "/skep/v1/ui/"
 	for _, view := range []string{
-		"overview", "overview?nodes=table", "stacks", "nodes", "node?name=" + d.Docker(t, "info", "--format", "{{.Name}}"), "secrets",
-		"changes", "logs",
+		"overview", "nodes?view=map", "stacks", "nodes", "node?name=" + d.Docker(t, "info", "--format", "{{.Name}}"), "secrets",
+		"changes", "logs", "services", "jobs", "routes", "volumes", "networks", "images", "events", "teams", "search", "load",
 	} {
 		status, text := ask("GET", pages+strings.TrimSpace(view), nil)
 		if status != http.StatusOK || strings.Contains(text, "blog_web") {

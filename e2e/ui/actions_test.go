@@ -25,7 +25,7 @@ func (p *tab) write(t *testing.T, field, text string) {
 // at any moment.
 func (p *tab) press(t *testing.T, selector string) {
 	t.Helper()
-	p.shows(t, 30*time.Second, "live")
+	p.shows(t, 30*time.Second, "Live")
 	harness.Eventually(t, 30*time.Second, selector+" can be pressed", func() string {
 		return js[string](t, p, fmt.Sprintf(`(() => {
 			const b = document.querySelector(%q);
@@ -53,11 +53,11 @@ func browseStack(t *testing.T, p *tab, base string) {
 		p.do(t, chromedp.WaitVisible(chromedp.ID("plan-file")))
 		p.write(t, "plan-file", fmt.Sprintf(file, image))
 		p.apply(t, "Deploy shop", "shop_front", "skep deploy --name shop compose.yaml")
-		p.shows(t, 30*time.Second, "shop_front", fmt.Sprintf("%d: ", i+1), image, "1/1")
+		p.shows(t, 30*time.Second, "shop_front", fmt.Sprintf("%d current", i+1), image, "1 / 1")
 	}
 	p.press(t, "#do-stackback-shop-1")
 	p.apply(t, "Roll back to revision 1 of stack shop", "image")
-	p.shows(t, 30*time.Second, "3: ", testimage.V1, "1/1")
+	p.shows(t, 30*time.Second, "3 current", testimage.V1, "1 / 1")
 	browseDrop(t, p, base)
 }
 
@@ -65,7 +65,7 @@ func browseStack(t *testing.T, p *tab, base string) {
 func browseDrop(t *testing.T, p *tab, base string) {
 	t.Helper()
 	p.do(t, chromedp.Navigate(base+"stacks"))
-	p.shows(t, 30*time.Second, "live")
+	p.shows(t, 30*time.Second, "Live")
 	js[bool](t, p, fmt.Sprintf(`(() => {
 		const data = new DataTransfer();
 		data.items.add(new File(['HIDDEN'], 'diary.txt'));
@@ -80,9 +80,9 @@ func browseDrop(t *testing.T, p *tab, base string) {
 func browseLogs(t *testing.T, p *tab, base string) {
 	t.Helper()
 	p.do(t, chromedp.Navigate(base+"logs?name=shop"))
-	p.shows(t, 30*time.Second, "Logs of shop", "shop_front.1", "live")
+	p.shows(t, 30*time.Second, "shop_front.1", "Live")
 	js[bool](t, p, "document.querySelector('#ask [name=find]').value = 'no such line', document.querySelector('#ask button').click(), true")
-	p.shows(t, 30*time.Second, "Nothing found yet")
+	p.shows(t, 30*time.Second, "No lines yet")
 }
 
 // browseSecrets rotates a secret, whose value no page may show.
@@ -97,7 +97,7 @@ func browseSecrets(t *testing.T, p *tab, base string) {
 		return js[string](t, p, "document.getElementById('plan-dialog').innerText")
 	})
 	p.do(t, chromedp.Navigate(base+"changes"))
-	p.shows(t, 30*time.Second, "rotated secret key", "created service web")
+	p.shows(t, 30*time.Second, "Rotated secret key", "Created service web")
 	if js[bool](t, p, "document.documentElement.outerHTML.includes('sesame')") {
 		t.Error("a page has the value of a secret")
 	}

@@ -85,7 +85,8 @@ func prepare(ctx context.Context, t *testing.T, end func(), width, height int64)
 			if err != nil {
 				return
 			}
-			if m.Type == chromedp.ConsoleException || m.Source == "security" || m.Source == "violation" {
+			if m.Type == chromedp.ConsoleException || m.Source == "security" || m.Source == "violation" ||
+				m.Type == chromedp.ConsoleError && m.Source != "network" {
 				p.mu.Lock()
 				p.faults = append(p.faults, m.Text)
 				p.mu.Unlock()
@@ -149,7 +150,11 @@ func (p *tab) picture(t *testing.T, file string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(p.ctx, 20*time.Second)
 	defer cancel()
-	data, err := chromedp.Run(ctx, chromedp.FullScreenshot(100))
+	capture := chromedp.FullScreenshot(100)
+	if js[bool](t, p, "document.querySelector('dialog[open]') !== null") { // which covers only the window
+		capture = chromedp.CaptureScreenshot()
+	}
+	data, err := chromedp.Run(ctx, capture)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"strconv"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -38,6 +39,11 @@ type pages struct {
 	needs string
 	// lines is how many lines its one log has.
 	lines int
+	// texts are its first lines.
+	texts []string
+	// away makes the manager refuse requests.
+	away   atomic.Bool
+	server *httptest.Server
 }
 
 // noMembers is a swarm that reports no connections between managers.
@@ -56,7 +62,13 @@ func newPages(t *testing.T) *pages {
 	router := httpapi.NewRouter(httpapi.Config{Log: slog.New(slog.DiscardHandler)})
 	router.Add(ui.New(ui.Config{
 		API: router, Summary: func(string) string { return "" },
-		Follow: func() (*replica.Cursor, error) { return p.Follow(), nil }, Leader: func() string { return "m1" },
+		Follow: func() (*replica.Cursor, error) {
+			if p.away.Load() {
+				return nil, model.Errorf(model.Unavailable, "this manager is locked")
+			}
+			return p.Follow(), nil
+		},
+		Leader: func() string { return "m1" },
 		Explain: explainStored, Version: "1",
 		Seen: scope.View, Needs: func(context.Context, string) string { return p.needs },
 		Load: func(context.Context, *store.Snapshot, load.Query) (*skepv1.LoadResponse, error) {
@@ -70,7 +82,7 @@ func newPages(t *testing.T) *pages {
 	server := httptest.NewServer(router)
 	t.Cleanup(server.Close)
 	t.Cleanup(server.CloseClientConnections)
-	p.url = server.URL + "/skep/v1/ui/"
+	p.server, p.url = server, server.URL + "/skep/v1/ui/"
 	return p
 }
 
@@ -79,16 +91,19 @@ func (p *pages) log(w http.ResponseWriter, r *http.Request) error {
 	out := json.NewEncoder(w)
 	for i := range p.lines {
 		line := map[string]any{
-			"time": p.now.Add(time.Duration(i-p.lines) * time.Second).Format(time.RFC3339Nano), "service": "shop_web", "task": "shop_web.1",
+			"time": p.now.Add(time.Duration(i-p.lines) * time.Second).Format(time.RFC3339Nano), "service": "shop_web", "task": fmt.Sprint("shop_web.", i%2+1),
 			"taskId": "id-shop_web-1",
 			"node":   "m1", "stream": []string{"stdout", "stderr"}[i%2], "place": strconv.Itoa(i),
 			"line": fmt.Sprintf("line %d says that GET /cart/%d took %d ms and was answered with 200 OK", i, i*7, i%90),
+		}
+		if i < len(p.texts) {
+			line["line"] = p.texts[i]
 		}
 		if err := out.Encode(line); err != nil {
 			return err
 		}
 	}
-	if err := out.Encode(map[string]any{"live": true}); err != nil {
+	if err := out.Encode(map[string]any{"Live": true}); err != nil {
 		return err
 	}
 	if r.URL.Query().Has("follow") {

@@ -95,7 +95,7 @@ func (p *tab) since(t *testing.T, before map[string]time.Duration, what string) 
 // TestBrowserBudget checks the performance budget of the web UI. Each figure is the best of a few attempts, to
 // tolerate other load.
 func TestBrowserBudget(t *testing.T) {
-	p := crowd(t, 100)
+	p := crowd(t, 200)
 	b := newTab(t, 1440, 900)
 	ctx, cancel := context.WithTimeout(b.ctx, time.Minute)
 	defer cancel()
@@ -105,8 +105,8 @@ func TestBrowserBudget(t *testing.T) {
 	var views []time.Duration
 	for range 3 {
 		b.do(t, chromedp.Navigate(p.url+"overview")) // resets the browser's counters
-		views = append(views, b.since(t, nil, "first view of 1,000 tasks"))
-		b.shows(t, 30*time.Second, "live")
+		views = append(views, b.since(t, nil, "first view of 2,000 tasks"))
+		b.shows(t, 30*time.Second, "Live")
 	}
 	var plain []time.Duration
 	for range 3 {
@@ -118,11 +118,11 @@ func TestBrowserBudget(t *testing.T) {
 		allowance = 1
 	}
 	if best := slices.Min(views); best.Seconds() > allowance*firstViewTime.Seconds() {
-		t.Errorf("the first view of 1,000 tasks takes %s, at most %s", best, firstViewTime)
+		t.Errorf("the first view of 2,000 tasks takes %s, at most %s", best, firstViewTime)
 	}
 	fresh := newTab(t, 1440, 900) // its cache is empty
 	fresh.do(t, chromedp.Navigate(p.url+"overview"))
-	fresh.shows(t, 30*time.Second, "live")
+	fresh.shows(t, 30*time.Second, "Live")
 	sizes := js[[]int](t, fresh, "[...performance.getEntriesByType('navigation'), ...performance.getEntriesByType('resource')].map((e) "+
 		"=> e.transferSize)")
 	total := 0
@@ -134,37 +134,47 @@ func TestBrowserBudget(t *testing.T) {
 		t.Errorf("the first view takes %d requests with %d bytes, at most %d with %d", len(sizes)+1, total, firstViewRequests, firstViewBytes)
 	}
 
-	p = crowd(t, 200)
-	b.do(t, chromedp.Navigate(p.url+"overview"))
-	b.shows(t, 30*time.Second, "live")
+	for view, count := range map[string]string{
+		"nodes?view=map": "[...document.querySelectorAll('.tasks')].map((s) => s.dataset.marks).join('').replace(/[^o]/g, '').length",
+		"overview":       "[...document.querySelectorAll('#nodes td.number')].reduce((n, td) => n + Number(td.textContent), 0) / 12 * 200",
+		"nodes":          "[...document.querySelectorAll('#nodes td.number')].reduce((n, td) => n + Number(td.textContent), 0) / 50 * 200",
+	} {
+		b.do(t, chromedp.Navigate(p.url+view))
+		b.shows(t, 30*time.Second, "Live")
+		if best := b.updateAll(t, p, view, count); best.Seconds() > allowance*updateTime.Seconds() {
+			t.Errorf("%s: an update of 2,000 tasks takes %s of the browser, at most %s", view, best, updateTime)
+		}
+	}
+}
+
+// updateAll changes all tasks a few times, and returns the browser's shortest time for that. The expression running
+// counts the running tasks.
+func (p *tab) updateAll(t *testing.T, state *pages, view, running string) time.Duration {
+	t.Helper()
 	var updates []time.Duration
-	for i, state := range []api.TaskState{api.TaskState_STARTING, api.TaskState_RUNNING, api.TaskState_STARTING, api.TaskState_RUNNING} {
+	for i, next := range []api.TaskState{api.TaskState_STARTING, api.TaskState_RUNNING, api.TaskState_STARTING, api.TaskState_RUNNING} {
 		time.Sleep(300 * time.Millisecond)
-		before := b.worked(t)
-		p.change(t, "", func(tx *store.Tx) error {
+		before := p.worked(t)
+		state.change(t, "", func(tx *store.Tx) error {
 			for k := range tx.Snapshot().Tasks() {
 				k = model.Clone(k)
-				k.Status = &api.TaskStatus{State: state, Timestamp: timestamppb.New(p.now)}
+				k.Status = &api.TaskStatus{State: next, Timestamp: timestamppb.New(time.Now())}
 				if err := tx.Update(k); err != nil {
 					return err
 				}
 			}
 			return nil
 		})
-		letter := []string{"c", "r"}[i%2]
 		harness.Eventually(t, 30*time.Second, "2,000 tasks change", func() string {
 			time.Sleep(200 * time.Millisecond)
-			if n := js[int](t, b, "[...document.querySelectorAll('.tasks')].map((s) => s.dataset.marks).join('').replace(/[^"+letter+
-				"]/g, '').length"); n != 2000 {
-				return fmt.Sprint(n, " are ", letter)
+			if n := js[int](t, p, running); n != i%2*2000 {
+				return fmt.Sprint(n, " are running")
 			}
 			return ""
 		})
-		updates = append(updates, b.since(t, before, "update of 2,000 tasks"))
+		updates = append(updates, p.since(t, before, view+": update of 2,000 tasks"))
 	}
-	if best := slices.Min(updates); best.Seconds() > allowance*updateTime.Seconds() {
-		t.Errorf("an update of 2,000 tasks takes %s of the browser, at most %s", best, updateTime)
-	}
+	return slices.Min(updates)
 }
 
 // TestBrowserKeys uses the overview with only the keyboard, as a viewer.
@@ -172,21 +182,23 @@ func TestBrowserKeys(t *testing.T) {
 	p := shop(t)
 	p.needs = "Needs the role operator"
 	b := newTab(t, 1280, 900)
-	b.do(t, chromedp.Navigate(p.url+"overview"))
-	b.shows(t, 30*time.Second, "live", "1 of 13 services is down", "reserved memory 32GiB")
+	b.do(t, chromedp.Navigate(p.url+"nodes?view=map"))
+	b.shows(t, 30*time.Second, "Live")
 	at := func() string { return js[string](t, b, "document.getElementById('tip').textContent") }
-	b.tabTo(t, "nodes")
+	b.tabTo(t, "task-map")
 	first := at()
 	b.do(t, chromedp.KeyEvent(kb.ArrowRight))
 	second := at()
 	b.do(t, chromedp.KeyEvent(kb.ArrowDown))
 	below := at()
 	b.do(t, chromedp.KeyEvent(kb.Tab))
-	if first == second || second == below || js[string](t, b, "document.activeElement.textContent") != "Show the nodes as a table" {
+	if first == second || second == below || js[bool](t, b, "document.getElementById('task-map').contains(document.activeElement)") {
 		t.Errorf("arrow keys go from %q to %q and %q", first, second, below)
 	}
+	b.do(t, chromedp.Navigate(p.url+"overview"))
+	b.shows(t, 30*time.Second, "Live", "1 of 13 services is down", "reserved memory 32GiB")
 	b.do(t, chromedp.KeyEvent("?"), chromedp.KeyEvent(kb.Escape), chromedp.KeyEvent("p"))
-	b.shows(t, 30*time.Second, "paused at", "Resume")
+	b.shows(t, 30*time.Second, "Paused at")
 	p.change(t, "", func(tx *store.Tx) error {
 		k := model.Clone(tx.Snapshot().Task("id-blog_db-1"))
 		k.Status = &api.TaskStatus{State: api.TaskState_FAILED, Err: "exit code 137", Timestamp: timestamppb.New(p.now.Add(-time.Minute))}
@@ -194,7 +206,7 @@ func TestBrowserKeys(t *testing.T) {
 	})
 	harness.Eventually(t, 30*time.Second, "the new problem is announced", func() string {
 		if news := js[string](t, b,
-			"document.getElementById('news').textContent"); news != "New problem: service blog_db runs 0 of 1 tasks: exit code 137" {
+			"document.getElementById('news').textContent"); news != "New problem: Service blog_db runs 0 of 1 tasks: exit code 137" {
 			return news
 		}
 		return ""
@@ -203,9 +215,11 @@ func TestBrowserKeys(t *testing.T) {
 	b.shows(t, 30*time.Second, "2 of 13 services are down")
 	b.do(t, chromedp.KeyEvent("/"), chromedp.KeyEvent("shop_a"))
 	if seen := js[string](t, b, "document.getElementById('services').innerText"); !js[bool](t, b, "document.activeElement.id === 'find'") ||
-		seen == "" {
+		!strings.Contains(seen, "shop_api") || strings.Contains(seen, "shop_db") {
 		t.Errorf("after a search, the page shows %s", seen)
 	}
+	b.do(t, chromedp.KeyEvent(kb.Enter))
+	b.shows(t, 30*time.Second, "Type", "shop_api")
 
 	b.do(t, chromedp.Navigate(p.url+"service?name=shop_web"))
 	b.shows(t, 30*time.Second, p.needs)
@@ -214,12 +228,12 @@ func TestBrowserKeys(t *testing.T) {
 	}
 }
 
-// TestBrowserPointer hovers over a task in the node diagram, and clicks it.
+// TestBrowserPointer hovers over a task in the task map, and clicks it.
 func TestBrowserPointer(t *testing.T) {
 	p := shop(t)
 	b := newTab(t, 1280, 900)
-	b.do(t, chromedp.Navigate(p.url+"overview"))
-	b.shows(t, 30*time.Second, "live")
+	b.do(t, chromedp.Navigate(p.url+"nodes?view=map"))
+	b.shows(t, 30*time.Second, "Live")
 	at := js[[]float64](t, b, `(() => {
 		const svg = document.querySelector('#node-w2 .tasks');
 		svg.scrollIntoView({ block: 'center' });
@@ -227,9 +241,9 @@ func TestBrowserPointer(t *testing.T) {
 		return [box.left + (i + 0.5) * box.width / 10, box.top + box.width / 20];
 	})()`)
 	b.do(t, chromedp.MouseEvent(input.DispatchMouseEventTypeMouseMoved, at[0], at[1]))
-	b.shows(t, 30*time.Second, "shop_web.4 changing on w2")
+	b.shows(t, 30*time.Second, "shop_web.4 starting on w2")
 	b.do(t, chromedp.MouseClickXY(at[0], at[1]))
-	b.shows(t, 30*time.Second, "shop_web 10/12")
+	b.shows(t, 30*time.Second, "10 / 12")
 }
 
 // front brings a tab to the front of its window.

@@ -71,7 +71,7 @@ func TestBrowser(t *testing.T) {
 	link := openUI(t, s, "m1", "m2", "m3")
 	b := newTab(t, 1280, 900)
 	b.do(t, chromedp.Navigate(link))
-	b.shows(t, 30*time.Second, "1 of 2 services is down", "service odd runs 0 of 1 tasks", evil, "3 managers, failure tolerance 1", "live")
+	b.shows(t, 30*time.Second, "1 of 2 services is down", "Service odd runs 0 of 1 tasks", evil, "3 managers, tolerates 1 failure", "Live")
 	base := strings.TrimSuffix(js[string](t, b, "location.href"), "overview")
 	gate, err := url.Parse(base)
 	if err != nil {
@@ -82,14 +82,11 @@ func TestBrowser(t *testing.T) {
 		phone := b.beside(t, 320, 640)
 		views := js[[]string](t, b, "[...document.querySelectorAll('nav a')].map((a) => a.href)")
 		for _, view := range append(views, base+"service?name=web", base+"service?name=odd", base+"service?name=none",
-			base+"overview?nodes=table", base+"node?name=m1", base+"logs?name=web", base+"compare?name=web", base+"stack?name=none") {
+			base+"nodes?view=map", base+"node?name=m1", base+"logs?name=web", base+"compare?name=web", base+"stack?name=none") {
 			phone.do(t, chromedp.Navigate(view))
-			phone.shows(t, 30*time.Second, "live")
-			if width := js[int](t, phone, "document.documentElement.scrollWidth"); width > 320 {
-				t.Errorf("%s is %d px wide on a phone: %s", view, width, js[string](t, phone, overflowing))
-			}
-			if n := js[int](t, phone, "document.querySelectorAll('img').length"); n > 0 {
-				t.Errorf("%s renders user input as HTML", view)
+			phone.shows(t, 30*time.Second, "Live")
+			for _, fault := range js[[]string](t, phone, layoutFaults) {
+				t.Errorf("%s on a phone: %s", view, fault)
 			}
 		}
 	})
@@ -112,7 +109,7 @@ func TestBrowser(t *testing.T) {
 		for i := range 6 {
 			tab := b.beside(t, 1000, 800, chromedp.WithNewWindow(false))
 			tab.do(t, chromedp.Navigate(base+"overview"))
-			if tab.shows(t, 30*time.Second, "live"); t.Failed() {
+			if tab.shows(t, 30*time.Second, "Live"); t.Failed() {
 				t.Fatalf("tab %d hangs", i+2)
 			}
 		}
@@ -120,9 +117,8 @@ func TestBrowser(t *testing.T) {
 	})
 
 	b.do(t, chromedp.Navigate(base+"service?name=web"))
-	js[bool](t, b, "(document.getElementById('load').scrollIntoView(), true)")
 	harness.Eventually(t, 30*time.Second, "the load of the last hour is drawn", func() string {
-		if !js[bool](t, b, "document.querySelector('#load .plot') !== null") {
+		if !js[bool](t, b, "document.querySelector('#charts .plot') !== null") {
 			return "no plot"
 		}
 		return ""
@@ -141,7 +137,7 @@ func TestBrowser(t *testing.T) {
 		})
 		b.tabTo(t, "plan-apply")
 		b.do(t, chromedp.KeyEvent(kb.Enter))
-		b.shows(t, 30*time.Second, "3/3")
+		b.shows(t, 30*time.Second, "3 / 3")
 	})
 	t.Run("stacks", func(t *testing.T) { browseStack(t, b, base) })
 	t.Run("logs", func(t *testing.T) { browseLogs(t, b, base) })
@@ -157,24 +153,20 @@ func TestBrowser(t *testing.T) {
 	// An update that fails, and is rolled back.
 	s.Docker(t, "m1", "service", "update", "-d", "--entrypoint", "/no/such/program", "--update-failure-action", "rollback",
 		"--update-monitor", "500ms", "web")
-	b.shows(t, 40*time.Second, "rollback", "/no/such/program")
+	b.shows(t, 40*time.Second, "rolled back", "/no/such/program")
 	s.WantRunning(t, "m1", "web", 3, 30*time.Second)
 
 	b.do(t, chromedp.Navigate(base+"overview"))
-	b.shows(t, 30*time.Second, "live")
+	b.shows(t, 30*time.Second, "Live")
 	js[bool](t, b, "window.same = true")
 	s.Dev(t, "kill", "m1") // which serves the page
-	b.shows(t, 30*time.Second, "3 managers: one more failure loses the quorum", "live")
+	b.shows(t, 30*time.Second, "2 of 3 managers reachable: one more failure loses the quorum", "Live")
 	s.Dev(t, "kill", "m2")
-	b.shows(t, 30*time.Second, "The swarm has no leader", "nothing can be changed", "No answer from m1, m2.", "live")
+	b.shows(t, 30*time.Second, "The swarm has no leader", "nothing can be changed", "Unreachable managers: m1, m2", "Live")
 	if !js[bool](t, b, "window.same === true") {
 		t.Error("the page was reloaded")
 	}
 }
-
-// overflowing lists the elements that are wider than the page.
-const overflowing = `[...document.querySelectorAll('main *, header *')].filter((e) => e.getBoundingClientRect().right > ` +
-	`innerWidth + 1).map((e) => e.tagName + '.' + e.className + ' ' + e.textContent.slice(0, 40)).slice(0, 5).join('; ')`
 
 // tabTo presses the Tab key until an element has the focus.
 func (p *tab) tabTo(t *testing.T, id string) {

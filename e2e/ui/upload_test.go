@@ -87,7 +87,7 @@ func TestBrowserDrop(t *testing.T) {
 		{"one file with another name", in("alone.yaml"), `services: {} # alone; name ""; with []`},
 	} {
 		b.do(t, chromedp.Navigate(p.url+"stacks"))
-		b.shows(t, 30*time.Second, "live")
+		b.shows(t, 30*time.Second, "Live")
 		b.drop(t, c.dropped...)
 		harness.Eventually(t, 30*time.Second, c.what+" is read", func() string {
 			text := js[string](t, b, "document.getElementById('plan-error')?.textContent ?? 'no plan'")

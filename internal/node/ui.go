@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/skep-dev/skep/api"
@@ -47,7 +48,7 @@ func (s *membership) uiConfig() *ui.Config {
 			}
 			return role.replica.Lost(), silent
 		},
-		Seen: scope.View,
+		Seen: scope.View, Observed: observed.get,
 		Load: func(ctx context.Context, whole *store.Snapshot, q load.Query) (*skepv1.LoadResponse, error) {
 			return load.Ask(ctx, whole, q, s.Reach)
 		},
@@ -121,10 +122,9 @@ func (c *observationCache) get() *skepv1.Observations {
 	if c.last == nil {
 		return nil
 	}
-	return &skepv1.Observations{
-		Reports: c.last.GetReports(), NodeSince: c.last.GetNodeSince(), TaskStopped: c.last.GetTaskStopped(),
-		Now: timestamppb.New(c.last.GetNow().AsTime().Add(time.Since(c.asked))),
-	}
+	current := proto.CloneOf(c.last)
+	current.Now = timestamppb.New(c.last.GetNow().AsTime().Add(time.Since(c.asked)))
+	return current
 }
 
 func (c *observationCache) ask() *skepv1.Observations {

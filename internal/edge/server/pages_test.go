@@ -29,6 +29,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/insight"
+	"github.com/skep-dev/skep/internal/control/load"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/scope"
 	"github.com/skep-dev/skep/internal/core/model"
@@ -63,6 +64,7 @@ func withPages(t *testing.T) (b *browser, c *client.Client, recorded func() stri
 	d := newDaemon(t, true)
 	handler := newAPI(d, server.APIConfig{Audit: log, UI: &ui.Config{
 		Follow: d.Follow, Leader: func() string { return managerID }, Seen: scope.View, Explain: explainStored,
+		Load: func(context.Context, *store.Snapshot, load.Query) (*skepv1.LoadResponse, error) { return new(skepv1.LoadResponse), nil },
 		LoadCompose: func(ctx context.Context, file, name string, beside map[string][]byte) (*compose.Stack, error) {
 			dir := t.TempDir()
 			path := filepath.Join(dir, "compose.yaml")
@@ -318,7 +320,7 @@ func TestServiceActions(t *testing.T) {
 		t.Error("the service did not restart")
 	}
 	_, page, text := b.do("GET", "service?name=web", nil)
-	b.wants(text, "1: ", "image app:1 → app:2", "current", "Compare revisions", "Last lines")
+	b.wants(text, "Created", "image app:1 → app:2", "current", "Compare revisions")
 	b.wants(page, `id="do-back-web-1"`, `id="do-image-web"`, `id="do-restart-web"`)
 	do("back", url.Values{"revision": {"1"}}, "Roll back to revision 1 of web", "image: app:2 → app:1", "skep rollback web 1")
 	if got := service().Spec.TaskTemplate.ContainerSpec.Image; got != "app:1" {
@@ -360,6 +362,12 @@ func TestServiceActions(t *testing.T) {
 		}
 	}
 	b.wants(text, "Last lines of web.1", "hello", "oops", "Close")
+
+	form, text := b.plan(url.Values{"action": {"remove"}, "service": {"web"}})
+	b.wants(text, "All tasks of web stop", "docker service rm web")
+	b.apply(form, "services")
+	_, _, text = b.do("GET", "service?name=web", nil)
+	b.wants(text, "There is no service web")
 }
 
 // TestStackActions: a stack returns to what it was, as a whole.
@@ -378,9 +386,9 @@ func TestStackActions(t *testing.T) {
 	}()}}, "service?name=shop_web")
 	create("shop_db")
 	_, _, text := b.do("GET", "stacks", nil)
-	b.wants(text, "shop", "shop_web")
+	b.wants(text, "shop Healthy 2")
 	_, page, text := b.do("GET", "stack?name=shop", nil)
-	b.wants(text, "create shop_db", "shop_web: replicas: 1 → 3", "current")
+	b.wants(text, "create shop_db", "shop_web: replicas 1 → 3", "current")
 	b.wants(page, `id="do-stackback-shop-1"`)
 	form, text := b.plan(url.Values{"action": {"stackback"}, "stack": {"shop"}, "revision": {"1"}})
 	b.wants(text, "Roll back to revision 1 of stack shop", "remove service shop_db", "replicas: 3 → 1")
@@ -444,9 +452,9 @@ services:
 	b.apply(form, "stack?name=shop")
 	wait(t, func() bool {
 		_, _, text = b.do("GET", "stack?name=shop", nil)
-		return strings.Contains(text, "The deployment is in progress. The next services start when this is ready: shop_migrate: 0/1 complete")
+		return strings.Contains(text, "Deployment in progress Waiting for shop_migrate: 0/1 complete")
 	})
-	if strings.Contains(text, "shop_web") {
+	if _, err := c.ServiceInspect(t.Context(), "shop_web", client.ServiceInspectOptions{}); err == nil {
 		t.Errorf("a service does not wait:\n%s", text)
 	}
 	if _, err := b.state.Update(t.Context(), func(tx *store.Tx) error {
@@ -467,7 +475,7 @@ services:
 	})
 	wait(t, func() bool {
 		_, _, text = b.do("GET", "stack?name=shop", nil)
-		return !strings.Contains(text, "The deployment")
+		return !strings.Contains(text, "Deployment in progress")
 	})
 }
 

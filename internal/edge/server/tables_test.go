@@ -33,7 +33,7 @@ func TestNodeActions(t *testing.T) {
 	labels := url.Values{"action": {"labels"}, "node": {self.ID}, "labels": {"disk=ssd\r\nzone=a b\r\n"}}
 	form, text := b.plan(labels)
 	b.wants(text, "label disk=ssd is new", "docker node update --label-add disk=ssd --label-add 'zone=a b' w1")
-	b.apply(form, "nodes")
+	b.apply(form, "node?name=w1")
 
 	here := simpleService("here", 2)
 	here.TaskTemplate.Placement = &swarm.Placement{Constraints: []string{"node.labels.disk==ssd"}}
@@ -44,9 +44,9 @@ func TestNodeActions(t *testing.T) {
 	awaitTasks(t, c, 2)
 	for _, want := range []struct{ action, labels, text string }{
 		{"labels", "zone=a b", "here: 2 tasks leave the node, and all would wait no suitable node (scheduling constraints not satisfied on 2 nodes)"},
-		{"drain", "", "here: 2 tasks leave the node, and all would wait no suitable node (1 node not available for new tasks; scheduling constraints not satisfied on 1 node) Equivalent command: docker node update --availability drain w1"},
+		{"drain", "", "here: 2 tasks leave the node, and all would wait no suitable node (1 node not available for new tasks; scheduling constraints not satisfied on 1 node) Equivalent command docker node update --availability drain w1"},
 		{"activate", "", "Nothing would change"},
-		{"promote", "", "role: worker → manager everywhere: 1 task starts Equivalent command: docker node promote w1"},
+		{"promote", "", "role: worker → manager everywhere: 1 task starts Equivalent command docker node promote w1"},
 	} {
 		form := url.Values{"action": {want.action}, "node": {self.ID}}
 		if want.labels != "" {
@@ -65,7 +65,7 @@ func TestNodeActions(t *testing.T) {
 	form.Set("uses", "3")
 	form.Set("hours", "2")
 	form, text = b.plan(form)
-	b.wants(text, "admits 3 machines as worker for 2 hours", "skep token create --role worker --uses 3 --ttl 2h")
+	b.wants(text, "admits 3 nodes as worker for 2 hours", "skep token create --role worker --uses 3 --ttl 2h")
 	if status, _, text := b.do("POST", "apply", form); status != http.StatusOK || !strings.Contains(text, "skep up --join SWMTKN-") {
 		t.Errorf("the command for another machine: %d %s", status, text)
 	}

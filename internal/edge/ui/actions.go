@@ -1,9 +1,9 @@
 package ui
 
 import (
-	"bytes"
 	"context"
 	"errors"
+	"maps"
 	"net/http"
 	"net/url"
 	"slices"
@@ -13,6 +13,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/edge/authz"
 	"github.com/skep-dev/skep/internal/edge/httpapi"
 	"github.com/skep-dev/skep/internal/edge/planfmt"
 )
@@ -24,8 +25,8 @@ import (
 //  2. The plan function gets the form and an API client that acts as the user: with their role, their scope and their
 //     name in the audit log, over the same routes as the CLI. It returns a plan: a description of the changes, and
 //     the function that applies them. It must not change anything itself.
-//  3. Add the button: pageState.button(NAME, "key", "value", …) in a template's data, and {{template "button" .}} in the
-//     template. The keys and values are posted with the form, along with the plan's fields.
+//  3. Add the button: view.button(NAME, "key", "value", …) in a toolbar or in a cell of a table.
+//     The keys and values are posted with the form, along with the plan's fields.
 //
 // This file does the rest. The button shows the plan in a dialog, or as a page without JavaScript, and [Apply] posts
 // the same form with plan.Seen. The plan is then recomputed: if it differs, nothing is applied and the user sees the
@@ -35,37 +36,65 @@ import (
 type action struct {
 	// Name is in its address, Label on its button.
 	Name, Label string
+	Style       buttonStyle
 	// Route is the pattern of the API route that applies the action.
 	Route string
 	// Plan says what the action would do. With an error it can return a plan that has Fields, for another try.
 	Plan func(ctx context.Context, c *caller, form url.Values) (*plan, error)
 }
 
+// buttonStyle is the emphasis of a button.
+type buttonStyle string
+
+const (
+	normal  buttonStyle = ""
+	primary buttonStyle = "primary"
+	// danger marks an action that stops tasks, replaces data or weakens the quorum.
+	danger buttonStyle = "danger"
+)
+
 // actions returns all actions.
 func actions() []action {
-	const update, updateNode = "POST /services/{id}/update", "POST /nodes/{id}/update"
+	const (
+		update, updateNode = "POST /services/{id}/update", "POST /nodes/{id}/update"
+		pause, resume      = "POST /skep/v1/services/{id}/pause", "POST /skep/v1/services/{id}/resume"
+	)
 	return []action{
-		{"scale", "Scale", update, planScale},
-		{"image", "Image", update, planImage},
-		{"restart", "Restart", update, planRestart},
-		{"undo", "Roll back", update, planUndo},
-		{
-			"hold", "Pause", "POST /skep/v1/services/{id}/pause",
-			planPace("pause", "Pause the update of", "no further task is replaced until the update is resumed"),
-		},
-		{"resume", "Resume", "POST /skep/v1/services/{id}/resume", planPace("resume", "Resume the update of", "the other tasks are replaced")},
-		{"back", "Roll back", "POST /skep/v1/services/{id}/return", planBack},
-		{"stackback", "Roll back", "POST /skep/v1/stacks/{name}/return", planStackBack},
-		{"deploy", "Deploy a stack", "POST /skep/v1/plan", planDeploy},
-		{"lines", "Last lines", "GET /tasks/{id}/logs", showLines},
-		{"activate", "Activate", updateNode, planNode("Activate", availability(swarm.NodeAvailabilityActive))},
-		{"drain", "Drain", updateNode, planNode("Drain", availability(swarm.NodeAvailabilityDrain))},
-		{"pause", "Pause", updateNode, planNode("Pause", availability(swarm.NodeAvailabilityPause))},
-		{"promote", "Promote", updateNode, planNode("Promote", role(swarm.NodeRoleManager, "promote"))},
-		{"demote", "Demote", updateNode, planNode("Demote", role(swarm.NodeRoleWorker, "demote"))},
-		{"labels", "Labels", updateNode, planNode("Labels of", labels)},
-		{"join", "Add a node", "POST /skep/v1/tokens", planJoin},
-		{"rotate", "New value", "POST /skep/v1/secrets/{id}/rotate", planRotate},
+		{"scale", "Scale", normal, update, planScale},
+		{"image", "Change image", normal, update, planImage},
+		{"restart", "Restart", normal, update, planRestart},
+		{"undo", "Roll back", normal, update, planUndo},
+		{"hold", "Pause update", normal, pause, planPace("pause", "Pause the update of", "no further task is replaced until the update is resumed")},
+		{"resume", "Resume update", primary, resume, planPace("resume", "Resume the update of", "the other tasks are replaced")},
+		{"promotecanary", "Promote", primary, "POST /skep/v1/services/{id}/promote", planPromote},
+		{"run", "Run now", normal, "POST /skep/v1/services/{id}/runs", planRun},
+		{"holdschedule", "Pause schedule", normal, pause, planPace("pause", "Pause the schedule of", "no run starts until the schedule is resumed")},
+		{"resumeschedule", "Resume schedule", primary, resume, planPace("resume", "Resume the schedule of", "runs start when they are next due")},
+		{"remove", "Remove", danger, "DELETE /services/{id}", planRemove},
+		{"back", "Roll back", normal, "POST /skep/v1/services/{id}/return", planBack},
+		{"stackback", "Roll back", normal, "POST /skep/v1/stacks/{name}/return", planStackBack},
+		{"deploy", "Deploy a stack", primary, "POST /skep/v1/plan", planDeploy},
+		{"lines", "Last lines", normal, "GET /tasks/{id}/logs", showLines},
+
+		{"activate", "Activate", normal, updateNode, planNode("Activate", availability(swarm.NodeAvailabilityActive))},
+		{"drain", "Drain", danger, updateNode, planNode("Drain", availability(swarm.NodeAvailabilityDrain))},
+		{"pause", "Pause scheduling", normal, updateNode, planNode("Pause scheduling on", availability(swarm.NodeAvailabilityPause))},
+		{"promote", "Promote", normal, updateNode, planNode("Promote", role(swarm.NodeRoleManager, "promote"))},
+		{"demote", "Demote", danger, updateNode, planNode("Demote", role(swarm.NodeRoleWorker, "demote"))},
+		{"labels", "Edit labels", normal, updateNode, planNode("Labels of", labels)},
+		{"removenode", "Remove", danger, "DELETE /nodes/{id}", planRemoveNode},
+		{"join", "Add a node", primary, "POST /skep/v1/tokens", planJoin},
+
+		{"move", "Move", normal, "POST /skep/v1/volumes/move", planMove},
+		{"backup", "Back up now", normal, "POST /skep/v1/volumes/backup", planBackup(false)},
+		{"test", "Test a restore", normal, "POST /skep/v1/volumes/backup", planBackup(true)},
+		{"restore", "Restore", danger, "POST /skep/v1/volumes/restore", planRestore},
+		{"revert", "Revert", danger, "POST /skep/v1/volumes/revert", planRevert},
+		{"cancel", "Cancel", normal, "POST /skep/v1/volumes/cancel", planCancel},
+
+		{"rotate", "Rotate", normal, "POST /skep/v1/secrets/{id}/rotate", planRotate},
+		{"renew", "Renew", normal, "POST /skep/v1/https/renew", planRenew},
+		{"netcheck", "Check and repair", normal, "POST /skep/v1/networks/check", planNetworkCheck},
 	}
 }
 
@@ -79,6 +108,8 @@ type plan struct {
 	// Lines say what changes, and Command is how to do the same on a terminal, "" if there is none.
 	Lines   []planfmt.Line
 	Command string
+	// Warning says what the user may regret. It makes the action look destructive.
+	Warning string
 	// Seen is a fingerprint of the state that the plan is valid for.
 	Seen string
 	// Back is the page to return to.
@@ -101,24 +132,36 @@ type pair struct{ Name, Value string }
 // button begins an action.
 type button struct {
 	ID, Action, Label string
-	// Needs is the permission that the user lacks, or "".
+	Style             buttonStyle
+	// Needs says why the button is disabled, or is "".
 	Needs  string
 	Hidden []pair
 }
 
 // button returns the button of an action, for pairs of keys and values that say what it is about.
-func (v *pageState) button(name string, about ...string) button {
-	b := button{ID: "do-" + name, Action: name}
+func (v *view) button(name string, about ...string) span {
+	b := &button{ID: "do-" + name, Action: name}
 	for i := 0; i+1 < len(about); i += 2 {
 		b.Hidden = append(b.Hidden, pair{about[i], about[i+1]})
 		b.ID += "-" + about[i+1]
 	}
 	for _, a := range actions() {
 		if a.Name == name {
-			b.Label, b.Needs = a.Label, v.needs(a.Route)
+			b.Label, b.Style, b.Needs = a.Label, a.Style, v.needs(a.Route)
 		}
 	}
-	return b
+	if b.Needs == "" && v.leader == "" {
+		b.Needs = "Needs a leader"
+	}
+	return span{Kind: "button", Button: b}
+}
+
+// as gives a button another label. A place distinguishes it from the same button elsewhere on the page.
+func (s span) as(label, place string) span {
+	if s.Button.Label = label; place != "" {
+		s.Button.ID += "-" + place
+	}
+	return s
 }
 
 // maxForm bounds what a form sends: a stack's files fit.
@@ -151,6 +194,7 @@ func (u *UI) apply(w http.ResponseWriter, r *http.Request) error {
 			return u.answer(w, r, a, form, p, err, "")
 		}
 		text, err := p.Apply(r.Context())
+		u.cache.expire(r)
 		if outdated(err) && attempt < attempts {
 			continue // the swarm also updates objects, so the visible plan may be unchanged
 		}
@@ -195,7 +239,8 @@ func (u *UI) answer(w http.ResponseWriter, r *http.Request, a action, form url.V
 
 		Error  string
 		Hidden []pair
-	}{plan: p}
+		Danger bool
+	}{plan: p, Danger: a.Style == danger || p != nil && p.Warning != ""}
 	if p == nil {
 		data.plan = &plan{Title: a.Label, Back: "overview"}
 	}
@@ -205,27 +250,24 @@ func (u *UI) answer(w http.ResponseWriter, r *http.Request, a action, form url.V
 	if failed != nil {
 		data.Error = plain(failed)
 	}
-	for _, key := range sortedKeys(form) {
+	for _, key := range slices.Sorted(maps.Keys(form)) {
 		if key != "seen" && !slices.ContainsFunc(data.Fields, func(f field) bool { return f.Name == key }) {
 			data.Hidden = append(data.Hidden, pair{key, form.Get(key)})
 		}
 	}
-	var out bytes.Buffer
-	for _, part := range []struct {
-		name string
-		data any
-	}{{"top", u.frame(&pageState{leader: u.cfg.Leader()}, page{Name: data.Title}, nil)}, {"plan", data}, {"bottom", nil}} {
-		html, err := u.templates.make(part.name, part.data)
-		if err != nil {
-			return err
-		}
-		out.Write(html)
+	content, err := u.render("plan", data)
+	if err != nil {
+		return err
+	}
+	html, err := u.document(u.frame(authz.CallerOf(r.Context()), "Review"), "", content)
+	if err != nil {
+		return err
 	}
 	w.Header().Set("Cache-Control", "no-store")
 	if failed != nil {
-		return sendStatus(w, r, statusOf(failed), "text/html; charset=utf-8", out.Bytes())
+		return sendStatus(w, r, statusOf(failed), "text/html; charset=utf-8", html)
 	}
-	return send(w, r, "text/html; charset=utf-8", out.Bytes())
+	return send(w, r, "text/html; charset=utf-8", html)
 }
 
 // statusOf returns the status for an error of this process, or of the client by which it calls itself.
@@ -234,22 +276,4 @@ func statusOf(err error) int {
 		return status
 	}
 	return errhttp.ToHTTP(err)
-}
-
-func sortedKeys(form url.Values) []string {
-	keys := make([]string, 0, len(form))
-	for key := range form {
-		keys = append(keys, key)
-	}
-	slices.Sort(keys)
-	return keys
-}
-
-// plain returns an error's text without the prefixes that clients and transports add.
-func plain(err error) string {
-	text := err.Error()
-	if _, after, ok := strings.Cut(text, " desc = "); ok {
-		text = after
-	}
-	return strings.TrimPrefix(text, "Error response from daemon: ")
 }

@@ -2,89 +2,85 @@ package ui
 
 import (
 	"cmp"
+	"context"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
 
 	skepclient "github.com/skep-dev/skep/client"
-	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/edge/planfmt"
 	"github.com/skep-dev/skep/internal/platform/audit"
 )
 
-// maxAuditEntries bounds the page of changes.
-const maxAuditEntries = 200
+// anyOutcome is the choice that does not filter by outcome.
+const anyOutcome = "any"
 
-// oneCall is the maximum time between a call's audit record and the revision that it created, which are
-// written by different hosts.
-const oneCall = 5 * time.Second
-
-// auditEntry is an audit entry: an operation that was performed, failed or was denied.
-type auditEntry struct {
-	At        time.Time
-	Who, From string
-	// Text describes the operation on Object, a service's name if Service is set. What lists the changed settings.
-	Text, Object string
-	Service      bool
-	What         []string
-	// Failed is the outcome and reason if the operation did not succeed.
-	Failed string
-	// Node is the manager that was asked.
-	Node string
+// auditPage shows the merged audit logs of all managers, as far as the user may read them.
+func auditPage(v *view) []section {
+	o := skepclient.ChangesOptions{
+		Tail: pageSize, UsersOnly: true, Who: strings.TrimSpace(v.query.Get("who")), Text: strings.TrimSpace(v.query.Get("text")),
+	}
+	outcome := cmp.Or(v.query.Get("outcome"), anyOutcome)
+	if outcome != anyOutcome {
+		o.Outcome = outcome
+	}
+	o.Before, _ = time.Parse(time.RFC3339Nano, v.query.Get("before")) // anything else selects the newest
+	found := remote[*skepclient.Changes]{
+		Key: "audit " + v.query.Encode(), Every: 5 * time.Second, Wait: patiently,
+		Fetch: func(ctx context.Context, c *caller) (*skepclient.Changes, error) { return c.skep.SearchChanges(ctx, o) },
+	}.get(v)
+	form := filter{Page: "changes", Fields: []field{
+		{Name: "text", Label: "Operation or object", Type: "search", Value: o.Text},
+		{Name: "who", Label: "User", Type: "search", Value: o.Who},
+		{Name: "outcome", Label: "Outcome", Type: "select", Value: outcome, Options: []string{anyOutcome, audit.Done, audit.Failed, audit.Refused}},
+	}}.block("audit-filter")
+	if e, is := found.missing("the audit logs"); is {
+		return []section{card("audit-card", "", form, table{Empty: e}.block("audit"))}
+	}
+	t := table{
+		Columns: []column{{Name: "Time"}, {"Outcome", status}, {"User", names}, {"Operation", prosaic}, {Name: "Manager"}},
+		Empty:   nothing("No records", ""), Pager: v.cursorPager(""),
+	}
+	records := found.Value.Records
+	if len(records) >= pageSize {
+		t.Pager = v.cursorPager(slices.MinFunc(records, func(a, b skepclient.Change) int { return a.Time.Compare(b.Time) }).Time.Format(time.RFC3339Nano))
+	}
+	states := map[string]State{audit.Done: OK, audit.Failed: Warning, audit.Refused: Down}
+	for _, c := range slices.Backward(records) {
+		t.add(fmt.Sprint(c.Who, " ", c.Object, " ", c.Name, " ", c.Seq), cell{when(c.Time)},
+			cell{badge(cmp.Or(states[c.Outcome], Unknown), capitalized(c.Outcome))}, cell{text(planfmt.Caller(c.Who)), detail(text(c.From))},
+			v.operation(c), cell{text(c.Node)})
+	}
+	out := card("audit-card", "", form, t.block("audit"))
+	var missing []string
+	for _, m := range found.Value.Missing {
+		missing = append(missing, m.Node+" are missing: "+m.Reason)
+	}
+	if len(missing) > 0 {
+		out.Blocks = append(out.Blocks, footnotes("audit-missing", "The records of ", missing))
+	}
+	return []section{out}
 }
 
-// auditEntries holds the newest entries from the audit logs of all managers and the history of services.
-type auditEntries struct {
-	List   []auditEntry
-	Silent []skepclient.MissingLog
-	Error  string
-}
-
-func (v *pageState) auditEntries() auditEntries {
-	var out auditEntries
-	logs, err := v.auditLogs(maxAuditEntries)
-	if err != nil {
-		out.Error, logs = "The audit logs cannot be read: "+plain(err), new(skepclient.Changes)
+// operation describes what an audit record says was done.
+func (v *view) operation(c skepclient.Change) cell {
+	what := cmp.Or(v.ui.cfg.Summary(c.What), c.What)
+	if c.What == "open link" { // which is not a route
+		what = "opened the link of"
 	}
-	out.Silent = logs.Missing
-	revisions := v.events()
-	for _, c := range logs.Records {
-		if c.Who == "daemon" || c.Outcome == audit.Begun {
-			continue
-		}
-		d := auditEntry{
-			At: c.Time, Who: planfmt.Caller(c.Who), From: c.From, Text: v.summary(c.What), Object: cmp.Or(c.Name, c.Object), Node: c.Node,
-		}
-		if c.DryRun {
-			d.Text = "dry run: " + d.Text
-		}
-		if c.Change != "" {
-			d.What = []string{c.Change}
-		}
-		if c.Outcome != audit.Done {
-			d.Failed = strings.TrimSuffix(c.Outcome+": "+c.Reason, ": ")
-		}
-		d.Service = strings.Contains(c.What, "/services/") && v.s.IDByName(model.Services, d.Object) != ""
-		if i := slices.IndexFunc(revisions, func(e event) bool {
-			return d.Service && d.Failed == "" && !c.DryRun && e.Service == d.Object && e.At.Sub(d.At).Abs() < oneCall
-		}); i >= 0 {
-			d.What = revisions[i].What
-			revisions = slices.Delete(revisions, i, i+1)
-		}
-		out.List = append(out.List, d)
+	object := text(cmp.Or(c.Name, c.Service, shortID(c.Object)))
+	if strings.Contains(c.What, "/services/") || c.Service != "" && c.Name == "" {
+		object = v.serviceLink(object.Text)
 	}
-	for _, e := range revisions { // older than the audit logs, or from an unresponsive manager
-		out.List = append(out.List, auditEntry{At: e.At, Who: e.Who, Text: "updated service", Object: e.Service, Service: true, What: e.What})
+	out := cell{text(capitalized(what) + " "), object}
+	if c.DryRun {
+		out = append(out, text(" "), tag("dry run"))
 	}
-	slices.SortStableFunc(out.List, func(a, b auditEntry) int { return b.At.Compare(a.At) })
-	out.List = out.List[:min(len(out.List), maxAuditEntries)]
+	for i, more := range []string{c.Change, c.Reason} {
+		if more != "" {
+			out = append(out, expandable(fmt.Sprint("record-", c.Node, "-", c.Seq, "-", i), planfmt.ShortDigests(more)))
+		}
+	}
 	return out
-}
-
-// summary describes the operation of an audit record. The object's name follows the description.
-func (v *pageState) summary(what string) string {
-	if what == "open link" { // which is not a route
-		return "opened the link of"
-	}
-	return cmp.Or(v.summaryOf(what), what)
 }

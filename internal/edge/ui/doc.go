@@ -1,7 +1,10 @@
-// Package ui serves the web UI, which shows a swarm's problems and their causes, and offers actions such as rollback.
+// Package ui serves the web UI, which shows a swarm's health and objects, and offers actions such as rollback.
 //
-// A page consists of HTML blocks rendered from the manager's replica of the state, so pages work without a
-// leader. While a page is open, one event stream sends the blocks that changed: always the latest state,
-// never a backlog. Templates render all text; the single script replaces blocks and preserves the elements
-// that the user expanded. Pages are readable without it.
+// A page is a function from a view (one user's part of the manager's replica of the state) to sections, which it
+// builds from the components of components.go. So pages work without a leader. What only nodes or the leader know is
+// fetched in the background (remote.go). While a page is open, one event stream sends the blocks that changed: always
+// the latest state, never a backlog. Templates render all text; the single script replaces blocks and preserves the
+// elements that the user expanded. Pages are readable without it.
+//
+// What is healthy, and what caused a problem, is decided by core/health alone.
 package ui

@@ -6,7 +6,6 @@ import (
 	"hash/maphash"
 	"net/http"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -18,9 +17,11 @@ const (
 	// state at this rate, never a backlog.
 	interval = 250 * time.Millisecond
 	// beat is the heartbeat interval of a stream.
-	beat = 2 * time.Second
+	beat = time.Second
 	// again is how often a page is rendered even without changes, because some content depends on the time.
 	again = 10 * time.Second
+	// haveParameter is the query parameter of a stream that lists the checksums of what the browser has.
+	haveParameter = "have"
 )
 
 // message carries new content for a block.
@@ -43,9 +44,8 @@ type shown struct {
 
 // stream tracks the content of one open page.
 type stream struct {
-	templates
+	renderer
 
-	seed maphash.Seed
 	// had are the sums of the sections that the page was loaded with. Those that are still the same are not sent.
 	had   []string
 	seen  map[string]shown
@@ -56,28 +56,21 @@ type stream struct {
 // update writes the parts of the sections that differ from what the browser has.
 func (st *stream) update(sections []section) error {
 	st.quick = nil
+	outline := layout(sections)
+	replaced := st.seen[contentID].order != outline && !slices.Contains(st.had, st.sum(contentID, []byte(outline)))
+	if replaced {
+		html, err := st.content(sections)
+		if err != nil {
+			return err
+		}
+		if err := st.emit("block", message{ID: contentID, HTML: string(html)}); err != nil {
+			return err
+		}
+	}
+	st.seen[contentID] = shown{order: outline}
 	for _, s := range sections {
-		var ids strings.Builder
-		for _, b := range s.Blocks {
-			ids.WriteString(b.ID + " ")
-		}
-		whole := st.seen[s.ID].order != ids.String()
-		st.seen[s.ID] = shown{order: ids.String()}
-		if whole {
-			html, err := st.section(s)
-			if err != nil {
-				return err
-			}
-			if !slices.Contains(st.had, sumOf(st.seed, s.ID, html)) {
-				if err := st.emit("block", message{ID: s.ID, HTML: string(html), Moves: true}); err != nil {
-					return err
-				}
-			}
-		}
-		for _, b := range s.Blocks {
-			if err := st.block(b, whole); err != nil {
-				return err
-			}
+		if err := st.updateSection(s, replaced); err != nil {
+			return err
 		}
 	}
 	st.had = nil
@@ -87,9 +80,27 @@ func (st *stream) update(sections []section) error {
 	return st.emit("marks", st.quick)
 }
 
-// sumOf returns the checksum of a rendered section.
-func sumOf(seed maphash.Seed, id string, html []byte) string {
-	return strconv.FormatUint(maphash.String(seed, id)^maphash.Bytes(seed, html), 36)
+// updateSection writes a section's changes, unless the whole content was just written.
+func (st *stream) updateSection(s section, written bool) error {
+	outline := s.outline()
+	if !written && st.seen[s.ID].order != outline {
+		html, err := st.section(s)
+		if err != nil {
+			return err
+		}
+		if written = true; !slices.Contains(st.had, st.sum(s.ID, html)) {
+			if err := st.emit("block", message{ID: s.ID, HTML: string(html), Moves: true}); err != nil {
+				return err
+			}
+		}
+	}
+	st.seen[s.ID] = shown{order: outline}
+	for _, b := range s.Blocks {
+		if err := st.block(b, written); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // block writes a block's changes, unless its whole section was just written.
@@ -101,7 +112,7 @@ func (st *stream) block(b block, written bool) error {
 	if b.Quick != nil {
 		now.sum, now.quick = maphash.String(st.seed, b.Quick.Rest), quick{Marks: b.Quick.Marks, Tally: b.Quick.Tally}
 	} else {
-		if html, err = st.make(b.Template, b.Data); err != nil {
+		if html, err = st.render(b.Template, b.Data); err != nil {
 			return err
 		}
 		now.sum = maphash.Bytes(st.seed, html)
@@ -114,7 +125,7 @@ func (st *stream) block(b block, written bool) error {
 		st.quick = append(st.quick, message{ID: b.ID, Marks: b.Quick.Marks, Tally: b.Quick.Tally})
 		return nil
 	case b.Quick != nil:
-		if html, err = st.make(b.Template, b.Data); err != nil {
+		if html, err = st.render(b.Template, b.Data); err != nil {
 			return err
 		}
 	}
@@ -140,7 +151,7 @@ func (st *stream) send(w http.ResponseWriter) bool {
 
 // live streams a page's updates as server-sent events, starting with the sections that the browser lacks.
 func (u *UI) live(w http.ResponseWriter, r *http.Request) error {
-	p, err := findPage(r)
+	p, err := findPage(r.PathValue("page"))
 	if err != nil {
 		return err
 	}
@@ -155,35 +166,34 @@ func (u *UI) live(w http.ResponseWriter, r *http.Request) error {
 	h.Set("Content-Type", "text/event-stream")
 	h.Set("Cache-Control", "no-store")
 	h.Set("X-Accel-Buffering", "no") // proxies pass it on at once
-	st := &stream{templates: u.templates, seed: u.seed, seen: map[string]shown{}}
+	st := &stream{renderer: u.renderer, seen: map[string]shown{}}
 	if r.Header.Get("Last-Event-ID") == "" { // else it was connected before, and the page has changed since
-		st.had = strings.Split(r.URL.Query().Get("have"), ".")
+		st.had = strings.Split(r.URL.Query().Get(haveParameter), ".")
 	}
-	st.out.WriteString("id: 1\n")
+	st.out.WriteString("id: 1\nretry: 500\n")
 	ticks := time.NewTicker(beat)
 	defer ticks.Stop()
+	fetched := make(chan struct{}, 1)
 	for {
-		made := time.Now()
-		v, err := u.look(r, cursor, made)
+		v, err := u.look(r, p, cursor)
 		if err != nil {
 			return err
 		}
-		if err := st.update(p.Make(v, r.URL.Query())); err != nil {
+		v.fetched = fetched
+		if err := st.update(v.sections()); err != nil {
 			return err
 		}
-		news, until := cursor.Changed(), v.until
-		if p.Every > 0 {
-			news, until = nil, made.Add(p.Every)
-		}
-		for changed := false; !changed && time.Now().Before(until) && u.cfg.Leader() == v.leader; {
-			if err := st.emit("beat", map[string]int{"wrong": v.wrong()}); err != nil {
+		for changed := false; !changed; changed = changed || !time.Now().Before(v.until) || u.cfg.Leader() != v.leader {
+			if err := st.emit("beat", map[string]int64{"problems": int64(v.problemCount()), "now": time.Now().UnixMilli()}); err != nil {
 				return err
 			}
 			if !st.send(w) {
 				return nil
 			}
 			select {
-			case <-news:
+			case <-cursor.Changed():
+				changed = true
+			case <-fetched:
 				changed = true
 			case <-ticks.C:
 			case <-r.Context().Done():
@@ -191,7 +201,7 @@ func (u *UI) live(w http.ResponseWriter, r *http.Request) error {
 			}
 		}
 		select {
-		case <-time.After(interval - time.Since(made)):
+		case <-time.After(interval - time.Since(v.now)):
 		case <-r.Context().Done():
 			return nil
 		}

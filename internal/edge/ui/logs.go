@@ -3,11 +3,12 @@ package ui
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"net/http"
-	"net/url"
 	"slices"
 
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/routes"
 	"github.com/skep-dev/skep/internal/core/stackname"
 )
 
@@ -19,47 +20,50 @@ func (u *UI) lines(w http.ResponseWriter, r *http.Request) error {
 	return u.cfg.Lines(w, r)
 }
 
-// logsView is the page of logs without the lines, which its script asks for.
-type logsView struct {
-	// Name is what the logs are of; "" to choose.
-	Name string
-	// Tasks are the names of its tasks, to choose one.
-	Tasks []string
-	// Services, Stacks and Nodes have logs.
-	Services, Stacks, Nodes []string
-}
-
-// logsPage shows the logs of what a name means: a service, stack, task or node.
-func logsPage(v *pageState, query url.Values) []section {
-	view := logsView{Name: query.Get("name")}
+// logsPage shows the logs of a service, stack, task or node. Its script fetches the lines.
+func logsPage(v *view) []section {
+	if v.name() == "" {
+		return v.logSources()
+	}
+	form := struct {
+		Name   string
+		Tasks  []string
+		Routed bool
+	}{Name: v.name()}
 	for s := range v.s.Services() {
-		name, stack := s.GetSpec().GetAnnotations().GetName(), stackname.FromLabel(s.GetSpec().GetAnnotations())
-		if view.Name == "" {
-			view.Services = append(view.Services, name)
-			if stack != "" {
-				view.Stacks = append(view.Stacks, stack)
-			}
+		name := model.NameOf(s)
+		if name != v.name() && stackname.FromLabel(s.GetSpec().GetAnnotations()) != v.name() {
 			continue
 		}
-		if name != view.Name && stack != view.Name {
-			continue
-		}
+		form.Routed = form.Routed || routes.Labeled(s)
 		for t := range v.s.TasksByService(s.GetId()) {
 			if t.GetSlot() != 0 {
-				view.Tasks = append(view.Tasks, fmt.Sprintf("%s.%d", name, t.GetSlot()))
+				form.Tasks = append(form.Tasks, fmt.Sprintf("%s.%d", name, t.GetSlot()))
 			}
 		}
 	}
-	if view.Name == "" {
-		for n := range v.s.Nodes() {
-			view.Nodes = append(view.Nodes, model.NodeName(n))
+	slices.SortFunc(form.Tasks, func(a, b string) int { return cmp.Or(cmp.Compare(len(a), len(b)), cmp.Compare(a, b)) })
+	form.Tasks = slices.Compact(form.Tasks)
+	return []section{{ID: "log-form", Plain: true, Blocks: []block{{ID: "logs", Template: "logs", Data: form, Order: fmt.Sprint(form)}}}}
+}
+
+// logSources lists what has logs.
+func (v *view) logSources() []section {
+	var services, nodes []string
+	for _, o := range v.overview.GetServices() {
+		services = append(services, o.GetName())
+	}
+	for _, o := range v.overview.GetNodes() {
+		nodes = append(nodes, o.GetHostname())
+	}
+	one := func(id, title string, names []string) section {
+		if len(names) == 0 {
+			return card(id+"-card", "")
 		}
+		return card(id+"-card", title, block{ID: id, Template: "logsources", Data: names, Order: fmt.Sprint(names)})
 	}
-	for _, list := range []*[]string{&view.Tasks, &view.Services, &view.Stacks, &view.Nodes} {
-		slices.SortFunc(*list, func(a, b string) int {
-			return cmp.Or(cmp.Compare(len(a), len(b))*min(1, len(view.Name)), cmp.Compare(a, b))
-		})
-		*list = slices.Compact(*list)
+	return []section{
+		one("stacks", "Logs of a stack", slices.Sorted(maps.Keys(v.stacks()))), one("services", "Logs of a service", services),
+		one("nodes", "Logs of the tasks on a node", nodes),
 	}
-	return []section{{ID: "top", Blocks: []block{{ID: "logs", Template: "logs", Data: view, Order: fmt.Sprint(view)}}}}
 }

@@ -3,193 +3,191 @@ package ui
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
-	"strconv"
 	"strings"
-	"time"
-
-	"github.com/docker/go-units"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/control/load"
+	"github.com/skep-dev/skep/internal/core/autoscale"
+	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/model"
-	swarmports "github.com/skep-dev/skep/internal/core/ports"
-	"github.com/skep-dev/skep/internal/edge/planfmt"
+	"github.com/skep-dev/skep/internal/core/stackname"
+	"github.com/skep-dev/skep/internal/core/timeline"
 )
 
-// serviceView is all that the page of a service shows.
-type serviceView struct {
-	serviceLine
-
-	// Known is false if there is no service of that name.
-	Known    bool
-	Notes    []string
-	Tasks    []taskLine
-	Changes  []change
-	Settings []setting
-	Progress progress
-	Buttons  []button
+func servicePage(v *view) []section {
+	s := v.serviceNamed(v.name())
+	if s == nil {
+		return v.notFound("service")
+	}
+	name, o := model.NameOf(s), v.healthOf(s)
+	explained, _ := v.ui.cfg.Explain(v.s, s.GetId()) // the service exists
+	head := summary{Status: cell{v.serviceBadge(o)}, Toolbar: v.serviceButtons(s)}
+	head.Facts.add("Replicas", replicas(o)...)
+	head.Facts.add("Image", imageSpan(imageOf(s)))
+	if stack := stackname.FromLabel(s.GetSpec().GetAnnotations()); stack != "" {
+		head.Facts.add("Stack", linkTo("stack", stack))
+	}
+	head.Facts.add("Routes", v.routeLinks(name)...)
+	used := v.hourOf(load.Query{Service: s.GetId()})
+	return slices.Concat(
+		[]section{head.section(), v.problemsOf(ofServices(name)), notices("update", v.updateNotice(s)...)},
+		in(mainColumn,
+			v.runsCard(s), v.tasksCard(explained, used), v.healthCard(s), used.serviceCharts(name), v.revisionsCard(s), v.historyCard(explained)),
+		in(sideColumn,
+			v.autoscalingCard(s), v.notesCard(s, explained), card("settings-card", "Settings", v.settings(s).block("settings")),
+			v.recentEvents(timeline.Query{Service: name})))
 }
 
-// progress is how far an update is.
-type progress struct {
-	Done, All int
-	Text      string
+// updateNotice describes an update, a rollback or a canary release that has not ended.
+func (v *view) updateNotice(s *api.Service) []notice {
+	name, u := model.NameOf(s), s.GetUpdateStatus()
+	r := health.RolloutOf(v.s, s, v.now)
+	n := notice{State: Changing, Done: min(r.Running, r.Wanted), All: r.Wanted}
+	var actions []string
+	switch u.GetState() {
+	case api.UpdateStatus_UPDATING:
+		n.Title, actions = "Update in progress", []string{"hold", "undo"}
+	case api.UpdateStatus_PAUSED:
+		n.State, n.Title, actions = Warning, "Update paused", []string{"resume", "undo"}
+	case api.UpdateStatus_ROLLBACK_STARTED:
+		n.Title, actions = "Rollback in progress", []string{"hold"}
+	case api.UpdateStatus_ROLLBACK_PAUSED:
+		n.State, n.Title, actions = Warning, "Rollback paused", []string{"resume"}
+	default:
+		return nil
+	}
+	progress := fmt.Sprintf("%d of %d tasks are up to date", n.Done, n.All)
+	if model.InCanary(s) {
+		n.Title, actions = "Canary release in progress", []string{"undo"}
+		if model.Promotable(s) {
+			n.Title, actions = "Canary release is ready for promotion", []string{"promotecanary", "undo"}
+		}
+		n.Done, n.All = v.canaries(s)
+		progress = fmt.Sprintf("%d of %d canaries are running", n.Done, n.All)
+	}
+	if message := strings.TrimPrefix(u.GetMessage(), model.CanaryInProgress+"; "); !strings.EqualFold(message, n.Title) {
+		n.Lines = append(n.Lines, prose(capitalized(message)))
+	}
+	n.Lines = append(n.Lines, cell{text(progress + ". Started "), ago(u.GetStartedAt().AsTime()), text(".")})
+	for _, a := range actions {
+		n.Toolbar = append(n.Toolbar, v.button(a, "service", name))
+	}
+	return []notice{n}
 }
 
-// taskLine is a task in the list of a service, with why it is not where it should be.
-type taskLine struct {
-	ID, Name, Node string
-	State          State
-	Word           string
-	Since          time.Time
-	Message, Error string
-	Refusals       []string
-	Past           bool
-	Lines          button // shows its last lines
-}
-
-type setting struct{ Name, Value string }
-
-// maxPast bounds the ended tasks on the page.
-const maxPast = 20
-
-func (v *pageState) service(name string, explained *skepv1.ExplainResponse) serviceView {
-	id := v.s.IDByName(model.Services, name)
-	out := serviceView{serviceLine: serviceLine{Name: name}}
-	service := v.s.Service(id)
-	if service == nil {
-		return out
-	}
-	for _, line := range v.services() {
-		if line.Name == service.GetSpec().GetAnnotations().GetName() {
-			out.serviceLine, out.Known = line, true
-		}
-	}
-	out.Notes, out.Changes, out.Settings = explained.GetNotes(), v.changes(id), v.settings(service)
-	for i, c := range out.Changes {
-		out.Changes[i].Back = v.button("back", "service", out.Name, "revision", strconv.FormatUint(c.Number, 10))
-	}
-	past := 0
-	for _, e := range explained.GetTasks() {
-		t := v.s.Task(e.GetTaskId())
-		if t == nil {
-			continue
-		}
-		line := taskLine{
-			ID: t.GetId(), Name: taskName(t), Node: e.GetNodeName(), State: taskState(t, v.s.Node(t.GetNodeId())), Word: e.GetState(),
-			Message: e.GetMessage(), Error: e.GetError(), Past: !wanted(t),
-		}
-		if e.GetSince() != nil {
-			line.Since = e.GetSince().AsTime()
-		}
-		if exit := t.GetStatus().GetContainer().GetExitCode(); exit != 0 && !strings.Contains(line.Error, fmt.Sprint(exit)) {
-			line.Error = strings.TrimPrefix(line.Error+fmt.Sprintf("; exit code %d", exit), "; ")
-		}
-		for _, r := range e.GetRefusals() {
-			short := planfmt.Shortages(r)
-			if len(short) == 0 {
-				short = []string{fmt.Sprintf("%s: %s", strings.Join(planfmt.FirstFew(r.GetNodeNames()), ", "), r.GetReason())}
-			}
-			line.Refusals = append(line.Refusals, short...)
-		}
-		if t.GetNodeId() != "" && t.GetStatus().GetState() >= api.TaskState_RUNNING {
-			line.Lines = v.button("lines", "task", t.GetId(), "name", line.Name)
-		}
-		if line.Past {
-			if past++; past > maxPast {
-				continue
+// canaries counts the canaries of a service.
+func (v *view) canaries(s *api.Service) (running, all int) {
+	for t := range v.s.TasksByService(s.GetId()) {
+		if model.IsCanary(t) && wanted(t) {
+			if all++; taskState(t, v.s.Node(t.GetNodeId())) == OK {
+				running++
 			}
 		}
-		out.Tasks = append(out.Tasks, line)
 	}
-	slices.SortStableFunc(out.Tasks, func(a, b taskLine) int { return cmp.Compare(btoi(a.Past), btoi(b.Past)) })
-	if out.Progress = v.progress(service); out.Progress.Text != "" {
-		// duplicates the progress text
-		out.Notes = slices.DeleteFunc(out.Notes, func(note string) bool { return strings.HasPrefix(note, "update ") })
-	}
-	out.Buttons = v.serviceButtons(service)
-	return out
+	return running, all
 }
 
-func btoi(b bool) int {
-	if b {
-		return 1
+func (v *view) autoscalingCard(s *api.Service) section {
+	p, scaled := autoscale.Of(s.GetSpec())
+	if !scaled {
+		return card("autoscaling-card", "")
 	}
-	return 0
+	var f facts
+	f.add("Replicas", text(fmt.Sprintf("%d, between %d and %d", s.GetSpec().GetReplicated().GetReplicas(), p.Min, p.Max)))
+	if p.CPUs > 0 {
+		f.add("CPU target", text(cpuText(p.CPUs)+" per task"))
+	}
+	if p.Requests > 0 {
+		f.add("Request target", text(fmt.Sprintf("%g in flight per task", p.Requests)))
+	}
+	var decision cell
+	for _, note := range v.observed.GetScaling()[s.GetId()].GetNotes() {
+		decision = append(decision, line(prose(capitalized(strings.TrimPrefix(note, autoscalingNote)))...))
+	}
+	f.add("Last decision", decision...)
+	return card("autoscaling-card", "Autoscaling", f.block("autoscaling"))
 }
 
-// progress counts the tasks that are as the service wants them.
-func (v *pageState) progress(service *api.Service) progress {
-	u := service.GetUpdateStatus()
-	if u == nil || u.GetState() == api.UpdateStatus_COMPLETED || u.GetState() == api.UpdateStatus_ROLLBACK_COMPLETED {
-		return progress{}
-	}
-	p := progress{Text: strings.ToLower(strings.ReplaceAll(u.GetState().String(), "_", " ")) + ": " + u.GetMessage()}
-	for t := range v.s.TasksByService(service.GetId()) {
-		if !wanted(t) {
-			continue
+const autoscalingNote = "autoscaling: "
+
+// notesCard lists the notes of `skep explain` that no other part of the page has.
+func (v *view) notesCard(s *api.Service, explained *skepv1.ExplainResponse) section {
+	var notes []cell
+	reason := v.healthOf(s).GetReason()
+	for _, note := range explained.GetNotes() {
+		repeated := stateOf(v.healthOf(s).GetHealth()) != Idle && reason != "" && strings.HasSuffix(note, reason)
+		for _, prefix := range []string{"update ", "canaries: ", "it has a route: ", autoscalingNote} {
+			repeated = repeated || strings.HasPrefix(note, prefix)
 		}
-		p.All++
-		if t.GetSpecVersion().GetIndex() == service.GetSpecVersion().GetIndex() && taskState(t, v.s.Node(t.GetNodeId())) == Runs {
-			p.Done++
+		if !repeated && !slices.Contains(v.observed.GetScaling()[s.GetId()].GetNotes(), note) {
+			notes = append(notes, prose(capitalized(note)))
 		}
 	}
-	return p
+	if len(notes) == 0 {
+		return card("notes-card", "")
+	}
+	return card("notes-card", "Notes", block{ID: "notes", Template: "lines", Data: notes})
 }
 
 // settings returns the most commonly needed settings. Values of environment variables are not shown.
-func (v *pageState) settings(service *api.Service) []setting {
-	spec := service.GetSpec()
-	var list []setting
-	add := func(name string, values ...string) {
-		values = slices.DeleteFunc(values, func(s string) bool { return s == "" })
-		if len(values) > 0 {
-			list = append(list, setting{name, strings.Join(values, ", ")})
+func (v *view) settings(s *api.Service) facts {
+	task := s.GetSpec().GetTask()
+	c := task.GetContainer()
+	var f facts
+	each := func(name string, list []span) {
+		if len(list) > 0 {
+			f.add(name, stacked(list)...)
 		}
 	}
-	c, task := spec.GetTask().GetContainer(), spec.GetTask()
-	add("Image", c.GetImage())
-	add("Command", strings.Join(slices.Concat(c.GetCommand(), c.GetArgs()), " "))
-	var ports, networks, secrets, mounts []string
-	bound, _ := swarmports.ReadBindings(spec.GetAnnotations().GetLabels()) // a bad value is among the problems
-	for _, p := range service.GetEndpoint().GetPorts() {
-		at := "every node"
-		if p.GetPublishMode() == api.PortConfig_HOST {
-			at = "the task's node"
+	f.add("Mode", text(strings.ReplaceAll(v.healthOf(s).GetMode(), "-", " ")))
+	if _, digest, pinned := strings.Cut(c.GetImage(), "@"); pinned {
+		f.add("Digest", imageSpan(digest))
+	}
+	var command, networks, secrets, configs, mounts, variables, constraints, labels []span
+	if words := slices.Concat(c.GetCommand(), c.GetArgs()); len(words) > 0 {
+		for i, w := range words {
+			words[i] = quoted(w)
 		}
-		if addrs := bound.Texts(swarmports.Of(p)); addrs != nil {
-			at += " at " + strings.Join(addrs, " and ")
-		}
-		ports = append(ports, fmt.Sprintf("%d on %s → %d/%s", p.GetPublishedPort(), at, p.GetTargetPort(),
-			strings.ToLower(p.GetProtocol().String())))
+		command = []span{output(strings.Join(words, " "))}
 	}
 	for _, n := range task.GetNetworks() {
-		networks = append(networks, cmp.Or(v.s.Network(n.GetTarget()).GetSpec().GetAnnotations().GetName(), n.GetTarget()))
+		networks = append(networks, link(cmp.Or(v.s.Network(n.GetTarget()).GetSpec().GetAnnotations().GetName(), n.GetTarget()), "networks"))
 	}
-	for _, s := range c.GetSecrets() {
-		secrets = append(secrets, s.GetSecretName())
+	for _, r := range c.GetSecrets() {
+		secrets = append(secrets, link(r.GetSecretName(), "secrets"))
+	}
+	for _, r := range c.GetConfigs() {
+		configs = append(configs, linkTo("config", r.GetConfigName()))
 	}
 	for _, m := range c.GetMounts() {
-		mounts = append(mounts, cmp.Or(m.GetSource(), strings.ToLower(m.GetType().String()))+" at "+m.GetTarget())
+		mounts = append(mounts, text(cmp.Or(m.GetSource(), strings.ToLower(m.GetType().String()))+" at "+m.GetTarget()))
 	}
-	add("Ports", ports...)
-	add("Networks", networks...)
-	add("Secrets", secrets...)
-	add("Mounts", mounts...)
-	add("Reserved for each task", amounts(task.GetResources().GetReservations()))
-	add("Limit of each task", amounts(task.GetResources().GetLimits()))
-	add("Nodes", task.GetPlacement().GetConstraints()...)
-	return list
-}
-
-func amounts(r *api.Resources) string {
-	var list []string
-	if n := r.GetNanoCpus(); n > 0 {
-		list = append(list, fmt.Sprintf("%g CPUs", float64(n)/1e9))
+	for _, variable := range c.GetEnv() {
+		name, _, _ := strings.Cut(variable, "=")
+		variables = append(variables, code(name))
 	}
-	if n := r.GetMemoryBytes(); n > 0 {
-		list = append(list, units.BytesSize(float64(n))+" memory")
+	for _, constraint := range task.GetPlacement().GetConstraints() {
+		constraints = append(constraints, code(constraint))
 	}
-	return strings.Join(list, ", ")
+	all := s.GetSpec().GetAnnotations().GetLabels()
+	for _, key := range slices.Sorted(maps.Keys(all)) {
+		if !strings.HasPrefix(key, "com.docker.stack.") && !strings.HasPrefix(key, model.BackupLabel+".") { // hooks may have passwords
+			labels = append(labels, code(key+"="+all[key]))
+		}
+	}
+	each("Command", command)
+	each("Ports", publishedPorts(s))
+	each("Networks", networks)
+	each("Mounts", mounts)
+	each("Secrets", secrets)
+	each("Configs", configs)
+	f.add("Environment", joined(", ", variables)...)
+	f.add("Reservation", text(amounts(task.GetResources().GetReservations())))
+	f.add("Limit", text(amounts(task.GetResources().GetLimits())))
+	each("Constraints", constraints)
+	each("Labels", labels)
+	return f
 }

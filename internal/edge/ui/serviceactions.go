@@ -1,16 +1,13 @@
 package ui
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"fmt"
 	"net/url"
 	"strconv"
 	"strings"
-	"time"
 
-	"github.com/moby/moby/api/pkg/stdcopy"
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
 
@@ -19,33 +16,28 @@ import (
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/autoscale"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/runs"
 	"github.com/skep-dev/skep/internal/edge/planfmt"
 )
 
-// serviceButtons returns the actions available in a service's current state.
-func (v *pageState) serviceButtons(s *api.Service) []button {
-	name := s.GetSpec().GetAnnotations().GetName()
-	var list []button
-	add := func(actions ...string) {
-		for _, a := range actions {
-			list = append(list, v.button(a, "service", name))
-		}
-	}
-	switch s.GetUpdateStatus().GetState() {
-	case api.UpdateStatus_UPDATING:
-		add("hold", "undo")
-	case api.UpdateStatus_PAUSED:
-		add("resume", "undo")
-	case api.UpdateStatus_ROLLBACK_STARTED:
-		add("hold")
-	case api.UpdateStatus_ROLLBACK_PAUSED:
-		add("resume")
+// serviceButtons returns the actions that do not depend on the state of an update.
+func (v *view) serviceButtons(s *api.Service) toolbar {
+	name := model.NameOf(s)
+	var names []string
+	switch {
+	case model.Scheduled(s.GetSpec()) && runs.Find(v.s, s.GetId()).GetPaused():
+		names = []string{"run", "resumeschedule", "image"}
+	case model.Scheduled(s.GetSpec()):
+		names = []string{"run", "holdschedule", "image"}
+	case s.GetSpec().GetGlobal() != nil || s.GetSpec().GetGlobalJob() != nil:
+		names = []string{"image", "restart"}
 	default:
+		names = []string{"scale", "image", "restart"}
 	}
-	if s.GetSpec().GetGlobal() == nil && s.GetSpec().GetGlobalJob() == nil {
-		add("scale")
+	list := toolbar{linkButton("Logs", address("logs", "name", name))}
+	for _, a := range append(names, "remove") {
+		list = append(list, v.button(a, "service", name))
 	}
-	add("image", "restart")
 	return list
 }
 
@@ -81,9 +73,12 @@ func (p *plan) show(answer *skepv1.StackPlan, apply func(context.Context) (strin
 	p.Lines, same = planfmt.Lines(answer)
 	p.Seen = answer.GetId()
 	if len(p.Lines) > 0 && same > 0 {
-		p.Lines = append(p.Lines, planfmt.Line{Text: count(same, "object") + " unchanged"})
+		p.Lines = append(p.Lines, planfmt.Line{Text: planfmt.Plural(same, "object") + " unchanged"})
 	}
 	for _, step := range answer.GetSteps() {
+		if step.GetAction() == model.PlanRemove && step.GetKind() == "service" {
+			p.Warning = "This removes services."
+		}
 		if step.GetAction() != model.PlanKeep && step.GetAction() != model.PlanLeave && !planfmt.Refused(answer) {
 			p.Apply = apply
 		}
@@ -110,7 +105,7 @@ func planScale(ctx context.Context, c *caller, form url.Values) (*plan, error) {
 	if text == "" && tasks != nil {
 		text = strconv.FormatUint(*tasks, 10)
 	}
-	p.Fields = []field{{Name: "tasks", Label: "Tasks", Type: "number", Value: text}}
+	p.Fields = []field{{Name: "tasks", Label: "Replicas", Type: "number", Value: text}}
 	n, err := strconv.ParseUint(text, 10, 32)
 	if err != nil {
 		return p, model.Errorf(model.Invalid, "%q is not a number of tasks", text)
@@ -124,6 +119,9 @@ func planScale(ctx context.Context, c *caller, form url.Values) (*plan, error) {
 		mode.ReplicatedJob.TotalCompletions = &n
 	}
 	p.Command = fmt.Sprintf("skep scale %s=%d", name, n)
+	if n == 0 && mode.Replicated != nil {
+		p.Warning = name + " stops until it is scaled up again."
+	}
 	return c.planUpdate(ctx, s, p)
 }
 
@@ -142,7 +140,7 @@ func planImage(ctx context.Context, c *caller, form url.Values) (*plan, error) {
 	if image != imageName(container.Image) { // the same name keeps its digest
 		container.Image = image
 	}
-	p.Command = "docker service update --image " + image + " " + s.Spec.Name
+	p.Command = "docker service update --image " + quoted(image) + " " + s.Spec.Name
 	return c.planUpdate(ctx, s, p)
 }
 
@@ -179,7 +177,7 @@ func planUndo(ctx context.Context, c *caller, form url.Values) (*plan, error) {
 	return p, err
 }
 
-// planPace returns the plan function that pauses or resumes an update.
+// planPace returns the plan function that pauses or resumes an update or a schedule.
 func planPace(how, title, text string) func(context.Context, *caller, url.Values) (*plan, error) {
 	return func(ctx context.Context, c *caller, form url.Values) (*plan, error) {
 		s, p, err := c.serviceOf(ctx, form, title)
@@ -188,7 +186,7 @@ func planPace(how, title, text string) func(context.Context, *caller, url.Values
 		}
 		p.Lines = []planfmt.Line{{Text: text}}
 		p.Command = "skep " + how + " " + s.Spec.Name
-		if s.UpdateStatus != nil {
+		if s.UpdateStatus != nil && s.JobStatus == nil {
 			p.Lines[0].More = []string{s.UpdateStatus.Message}
 			p.Seen = string(s.UpdateStatus.State) + " " + fmt.Sprint(s.UpdateStatus.StartedAt)
 		}
@@ -200,91 +198,52 @@ func planPace(how, title, text string) func(context.Context, *caller, url.Values
 	}
 }
 
-// planBack returns a service to one of its revisions.
-func planBack(ctx context.Context, c *caller, form url.Values) (*plan, error) {
-	s, p, err := c.serviceOf(ctx, form, "Roll back")
+// planPromote continues an update whose canaries are ready.
+func planPromote(ctx context.Context, c *caller, form url.Values) (*plan, error) {
+	s, p, err := c.serviceOf(ctx, form, "Promote the canaries of")
 	if err != nil {
 		return nil, err
 	}
-	number, err := revisionOf(form)
-	if err != nil {
-		return p, err
+	if s.UpdateStatus == nil {
+		return p, model.Errorf(model.Precondition, "%s is not being updated", s.Spec.Name)
 	}
-	answer, err := c.skep.RollBackService(ctx, &skepv1.ReturnToRequest{ServiceId: s.ID, Number: number, DryRun: true})
-	if err != nil {
-		return p, err
-	}
-	p.Title = fmt.Sprintf("Roll back to revision %d of %s", answer.GetNumber(), s.Spec.Name)
-	p.Command = fmt.Sprintf("skep rollback %s %d", s.Spec.Name, answer.GetNumber())
-	p.show(answer.GetPlan(), func(ctx context.Context) (string, error) {
-		_, err := c.skep.RollBackService(ctx, &skepv1.ReturnToRequest{ServiceId: s.ID, Number: number, ServiceVersion: s.Version.Index})
+	p.Lines = []planfmt.Line{{Text: "the other tasks are replaced with the version of the canaries", More: []string{s.UpdateStatus.Message}}}
+	p.Command, p.Seen = "skep promote "+s.Spec.Name, fmt.Sprint(s.UpdateStatus.StartedAt)
+	p.Apply = func(ctx context.Context) (string, error) {
+		_, err := c.skep.Promote(ctx, s.ID)
 		return "", err
-	})
+	}
 	return p, nil
 }
 
-// revisionOf returns the revision that a form names, or 0 for the last one that ran.
-func revisionOf(form url.Values) (uint64, error) {
-	number, err := strconv.ParseUint(cmp.Or(form.Get("revision"), "0"), 10, 64)
+// planRun starts a run of a scheduled job.
+func planRun(ctx context.Context, c *caller, form url.Values) (*plan, error) {
+	s, p, err := c.serviceOf(ctx, form, "Run")
 	if err != nil {
-		return 0, model.Invalidf("revision must be a number, not %q", form.Get("revision"))
+		return nil, err
 	}
-	return number, nil
-}
-
-// planStackBack returns a stack to one of its revisions.
-func planStackBack(ctx context.Context, c *caller, form url.Values) (*plan, error) {
-	stack := form.Get("stack")
-	p := &plan{Title: "Roll back " + stack, Back: "stack?name=" + url.QueryEscape(stack)}
-	number, err := revisionOf(form)
-	if err != nil {
-		return p, err
-	}
-	answer, err := c.skep.RollBackStack(ctx, &skepv1.ReturnStackToRequest{Stack: stack, Number: number, DryRun: true})
-	if err != nil {
-		return p, err
-	}
-	p.Title = fmt.Sprintf("Roll back to revision %d of stack %s", answer.GetNumber(), stack)
-	p.Command = fmt.Sprintf("skep rollback %s %d", stack, answer.GetNumber())
-	p.show(answer.GetPlan(), func(ctx context.Context) (string, error) {
-		_, err := c.skep.RollBackStack(ctx, &skepv1.ReturnStackToRequest{Stack: stack, Number: number, PlanId: answer.GetPlan().GetId()})
+	p.Lines = []planfmt.Line{{Text: "a run starts now, or when the one in progress has ended; the schedule does not change"}}
+	p.Command, p.Seen = "skep run "+s.Spec.Name, s.ID
+	p.Apply = func(ctx context.Context) (string, error) {
+		_, err := c.skep.StartRun(ctx, s.ID)
 		return "", err
-	})
+	}
 	return p, nil
 }
 
-const (
-	// lastLines are shown of a task, of at most lineBytes, if its node answers within lineTime.
-	lastLines = "5"
-	lineBytes = 64 << 10
-	lineTime  = 5 * time.Second
-)
-
-// showLines shows the last log lines of a task. Logs are fetched only on request.
-func showLines(ctx context.Context, c *caller, form url.Values) (*plan, error) {
-	ctx, cancel := context.WithTimeout(ctx, lineTime)
-	defer cancel()
-	p := &plan{Title: "Last lines of " + form.Get("name"), Back: "overview"}
-	found, err := c.TaskInspect(ctx, form.Get("task"), client.TaskInspectOptions{})
+// planRemove removes a service.
+func planRemove(ctx context.Context, c *caller, form url.Values) (*plan, error) {
+	s, p, err := c.serviceOf(ctx, form, "Remove")
 	if err != nil {
-		return p, err
+		return nil, err
 	}
-	p.Command = "docker service logs --tail " + lastLines + " " + found.Task.ID
-	lines, err := c.TaskLogs(ctx, found.Task.ID, client.TaskLogsOptions{ShowStdout: true, ShowStderr: true, Tail: lastLines})
-	if err != nil {
-		return p, err
+	p.Warning = "All tasks of " + s.Spec.Name + " stop, and their logs are deleted."
+	p.Lines = []planfmt.Line{{Text: "remove service " + s.Spec.Name, More: []string{"its volumes, secrets, configs and networks are kept"}}}
+	p.Command, p.Seen = "docker service rm "+s.Spec.Name, s.ID
+	p.Apply = func(ctx context.Context) (string, error) {
+		_, err := c.ServiceRemove(ctx, s.ID, client.ServiceRemoveOptions{})
+		p.Back = "services"
+		return "", err
 	}
-	defer lines.Close() //nolint:errcheck // it is in memory
-	var out bytes.Buffer
-	if spec := found.Task.Spec.ContainerSpec; spec != nil && spec.TTY {
-		_, err = out.ReadFrom(lines)
-	} else {
-		_, err = stdcopy.StdCopy(&out, &out, lines)
-	}
-	text := out.Bytes()
-	p.Text = strings.ToValidUTF8(string(text[max(0, len(text)-lineBytes):]), "?")
-	if p.Text == "" && err == nil {
-		p.Text = "The task has no logs, or its node has removed them."
-	}
-	return p, err
+	return p, nil
 }

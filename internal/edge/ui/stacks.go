@@ -1,93 +1,175 @@
 package ui
 
 import (
-	"cmp"
-	"net/url"
+	"maps"
 	"slices"
 	"strconv"
-	"time"
+	"strings"
 
+	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/features/releases"
 	"github.com/skep-dev/skep/internal/core/deployments"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/health"
+	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/stackname"
+	"github.com/skep-dev/skep/internal/core/teams"
+	"github.com/skep-dev/skep/internal/core/timeline"
+	"github.com/skep-dev/skep/internal/core/volumes"
 	"github.com/skep-dev/skep/internal/edge/planfmt"
 )
 
-// stackLine is a stack in the list.
-type stackLine struct {
-	Name     string
-	State    State
-	Services []serviceLine
-	Rollout  *deployments.Status
-}
+// stack is the services of a stack.
+type stack []*skepv1.ServiceOverview
 
-// stackChange is a revision of a stack.
-type stackChange struct {
-	Number  uint64
-	At      time.Time
-	Who     string
-	What    string
-	Current bool
-	Back    button
-}
-
-// stacks lists the stacks by name, with their services.
-func (v *pageState) stacks() []stackLine {
-	var list []stackLine
-	for _, line := range v.services() {
-		s := v.s.Service(v.s.IDByName(model.Services, line.Name))
-		name := stackname.FromLabel(s.GetSpec().GetAnnotations())
-		if name == "" {
-			continue
-		}
-		i := slices.IndexFunc(list, func(l stackLine) bool { return l.Name == name })
-		if i < 0 {
-			i = len(list)
-			list = append(list, stackLine{Name: name, State: Off})
-		}
-		list[i].Services = append(list[i].Services, line)
-		list[i].State = worst(list[i].State, line.State)
+func (s stack) names() (list []string) {
+	for _, o := range s {
+		list = append(list, o.GetName())
 	}
-	slices.SortFunc(list, func(a, b stackLine) int { return cmp.Compare(a.Name, b.Name) })
 	return list
 }
 
-func stacksPage(v *pageState) []section {
-	return []section{{ID: "all-stacks", Title: "Stacks", Blocks: []block{
-		{ID: "actions", Template: "buttons", Data: []button{v.button("deploy")}},
-		{ID: "stacks", Template: "stacks", Data: v.stacks()},
-	}}}
-}
-
-// stackPage shows one stack: its services, and its revisions for rollback.
-func stackPage(v *pageState, query url.Values) []section {
-	name := query.Get("name")
-	line := stackLine{Name: name}
-	for _, l := range v.stacks() {
-		if l.Name == name {
-			line = l
+// stacks returns the stacks by name, including those whose deployment has not created a service yet.
+func (v *view) stacks() map[string]stack {
+	all := map[string]stack{}
+	for _, d := range deployments.All(v.s) {
+		all[d.Stack] = nil
+	}
+	for _, o := range v.overview.GetServices() {
+		if name := stackname.FromLabel(v.s.Service(o.GetId()).GetSpec().GetAnnotations()); name != "" {
+			all[name] = append(all[name], o)
 		}
 	}
-	if len(line.Services) == 0 {
-		return []section{{ID: "top", Blocks: []block{{ID: "stack", Template: "stack", Data: line}}}}
+	return all
+}
+
+// stackBadge shows the worst health among a stack's services and its deployment.
+func (v *view) stackBadge(name string, s stack) span {
+	list := []span{healthBadge(health.Idle)}
+	if d := deployments.Of(v.s, name); d != nil && d.Error != "" {
+		list = append(list, badge(Warning, "Deployment failed"))
+	} else if d != nil {
+		list = append(list, badge(Changing, "Deploying"))
 	}
-	revisions, err := releases.StackRevisions(v.s, name)
-	if err != nil {
-		revisions = nil // the stack was just removed
+	for _, o := range s {
+		list = append(list, healthBadge(o.GetHealth()))
 	}
-	line.Rollout = deployments.Of(v.s, name)
-	var changes []stackChange
-	for _, r := range revisions {
-		changes = append(changes, stackChange{
-			Number: r.GetNumber(), At: r.GetAt().AsTime(), Who: planfmt.Caller(r.GetWho()), What: planfmt.Steps(r.GetSteps()),
-			Current: r.GetCurrent(),
-			Back:    v.button("stackback", "stack", name, "revision", strconv.FormatUint(r.GetNumber(), 10)),
-		})
+	return slices.MinFunc(list, func(a, b span) int { return compareStates(a.State, b.State) })
+}
+
+func (v *view) stackPorts(s stack) (list []span) {
+	for _, o := range s {
+		list = append(list, publishedPorts(v.s.Service(o.GetId()))...)
+	}
+	return list
+}
+
+func stacksPage(v *view) []section {
+	all := v.stacks()
+	list, pager := paged(v, "page", slices.Sorted(maps.Keys(all)))
+	t := table{
+		Columns: []column{{"Name", names}, {"Status", status}, {"Services", numeric}, {"Routes", names}, {"Ports", names}, {"Last change", names}},
+		Empty:   nothing("No stacks yet", "Drop a compose file on this page, or run `skep deploy compose.yaml`."), Pager: pager,
+	}
+	for _, name := range list {
+		changed := cell{none()}
+		if revisions := history.OfStack(v.s, name); len(revisions) > 0 {
+			changed = author(whenStamp(revisions[0].At), revisions[0].Who)
+		}
+		s := all[name]
+		t.add(name, cell{linkTo("stack", name)}, cell{v.stackBadge(name, s)}, cell{number(len(s))}, v.routeLinks(s.names()...),
+			stacked(v.stackPorts(s)), changed)
 	}
 	return []section{
-		{ID: "top", Blocks: []block{{ID: "stack", Template: "stack", Data: line}}},
-		{ID: "all-services", Title: "Services", Blocks: []block{{ID: "services", Template: "stackservices", Data: line.Services}}},
-		{ID: "all-revisions", Title: "Changes", Blocks: []block{{ID: "revisions", Template: "stackchanges", Data: changes}}},
+		{ID: "actions", Plain: true, Blocks: []block{toolbar{v.button("deploy")}.block("stack-actions")}}, card("stacks-card", "", t.block("stacks")),
 	}
+}
+
+func stackPage(v *view) []section {
+	name := v.name()
+	s, exists := v.stacks()[name]
+	if !exists {
+		return v.notFound("stack")
+	}
+	head := summary{
+		Status:  cell{v.stackBadge(name, s)},
+		Toolbar: toolbar{linkButton("Logs", address("logs", "name", name)), v.button("deploy", "name", name).as("Deploy a new version", "")},
+	}
+	head.Facts.add("Routes", v.routeLinks(s.names()...)...)
+	head.Facts.add("Ports", joined(", ", v.stackPorts(s))...)
+	var nodes []string
+	var records []*skepv1.SlotVolumes
+	for _, o := range s {
+		for t := range v.s.TasksByService(o.GetId()) {
+			if n := v.s.Node(t.GetNodeId()); wanted(t) && n != nil {
+				nodes = append(nodes, n.GetDescription().GetHostname())
+			}
+		}
+		records = append(records, volumes.List(v.s, o.GetName())...)
+	}
+	head.Facts.add("Nodes", linksTo("node", sortedSet(nodes))...)
+	if team := teams.Of(v.s).TeamOfStack(name); team != nil {
+		head.Facts.add("Team", link(team.GetName(), "teams"))
+	}
+	list, pager := paged(v, "page", s)
+	services := v.serviceTable(list, v.usage())
+	services.Pager = pager
+	data := card("volumes-card", "")
+	if len(records) > 0 {
+		data = card("volumes-card", "Volumes", v.volumeTable(records[:min(len(records), pageSize)], nil).block("volumes"))
+	}
+	return slices.Concat(
+		[]section{head.section(), v.problemsOf(ofServices(s.names()...)), notices("deployment", v.deploymentNotice(name)...)},
+		in(mainColumn, card("services-card", "Services", services.block("services")), data, v.stackRevisions(name)),
+		in(sideColumn, v.recentEvents(timeline.Query{Stack: name})))
+}
+
+// deploymentNotice describes a stack's deployment while it waits for dependencies, and after it has failed.
+func (v *view) deploymentNotice(name string) []notice {
+	d := deployments.Of(v.s, name)
+	if d == nil {
+		return nil
+	}
+	n := notice{State: Changing, Title: "Deployment in progress"}
+	if d.Error != "" {
+		n.State, n.Title, n.Lines = Warning, "Deployment failed", []cell{prose(capitalized(d.Error))}
+	} else if d.Waiting != "" {
+		n.Lines = []cell{prose("Waiting for " + d.Waiting)}
+	}
+	if len(d.Remaining) > 0 {
+		n.Lines = append(n.Lines, cell{text("Not deployed yet: " + strings.Join(d.Remaining, ", "))})
+	}
+	n.Lines = append(n.Lines, cell{text("Started "), ago(d.Started), text(" by " + planfmt.Caller(d.Who) + ".")})
+	return []notice{n}
+}
+
+func (v *view) stackRevisions(name string) section {
+	revisions, _ := releases.StackRevisions(v.s, name) // it has none before its first service
+	t := table{Columns: revisionColumns(), Empty: nothing("No revisions", "The history starts with the next change.")}
+	for _, r := range revisions {
+		n := strconv.FormatUint(r.GetNumber(), 10)
+		var changes cell
+		for _, step := range r.GetSteps() {
+			if len(step.GetChanges()) == 0 {
+				changes = append(changes, line(text(step.GetAction()+" "+step.GetName())))
+			}
+			for _, c := range step.GetChanges() {
+				changes = append(changes, diffLine(step.GetName()+": "+c.GetWhat(), c.GetFrom(), c.GetTo()))
+			}
+		}
+		if len(changes) == 0 {
+			changes = cell{dim("Oldest retained revision")}
+			if r.GetNumber() == 1 {
+				changes = cell{dim("Created")}
+			}
+		}
+		if more := len(changes) - 2*maxChanges; more > 0 {
+			changes = append(changes[:2*maxChanges:2*maxChanges], detail(text(countMore(more))))
+		}
+		first, action := cell{text(n), text(" "), tag("current")}, cell{}
+		if !r.GetCurrent() {
+			first, action = cell{text(n)}, cell{v.button("stackback", "stack", name, "revision", n)}
+		}
+		t.add(n, first, author(whenStamp(r.GetAt()), r.GetWho()), changes, action)
+	}
+	return card("revisions-card", "Revisions", t.block("revisions"))
 }

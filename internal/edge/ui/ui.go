@@ -1,20 +1,16 @@
 package ui
 
 import (
-	"bytes"
 	"compress/gzip"
 	"context"
 	"fmt"
-	"hash/maphash"
 	"io/fs"
 	"net/http"
-	"net/url"
 	"path"
 	"strings"
 	"time"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/control/load"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/core/model"
@@ -35,15 +31,17 @@ type Config struct {
 	Seen     func(ctx context.Context, whole *store.Snapshot) (*store.Snapshot, error)
 	Overview func(ctx context.Context, s *store.Snapshot) *skepv1.OverviewResponse
 	Explain  func(s *store.Snapshot, target string) (*skepv1.ExplainResponse, error)
+	// Observed returns the leader's recent observations, nil if there are none. The function may be nil too.
+	Observed func() *skepv1.Observations
 	// API is the daemon's API, which actions call on behalf of the user.
 	API http.Handler
 	// Needs returns the permission that the user of ctx lacks to call an API route, or "".
 	Needs func(ctx context.Context, route string) string
 	// Summary returns the audit summary of an API route, or "".
 	Summary func(route string) string
-	// Load asks the nodes how busy they are, as control/load does.
+	// Load asks the nodes for their resource usage, as control/load does.
 	Load func(ctx context.Context, whole *store.Snapshot, q load.Query) (*skepv1.LoadResponse, error)
-	// Lines answers with lines of logs.
+	// Lines serves log lines.
 	Lines httpapi.Handler
 	// LoadCompose parses uploaded compose files. It must not let them read the files of this host.
 	LoadCompose LoadCompose
@@ -53,14 +51,18 @@ type Config struct {
 
 // UI serves the pages.
 type UI struct {
-	cfg       Config
-	templates templates
-	seed      maphash.Seed // for section checksums
+	renderer
+
+	cfg   Config
+	cache remoteCache
 }
 
 // New returns a UI.
 func New(cfg Config) *UI {
-	return &UI{cfg: cfg, templates: newTemplates(), seed: maphash.MakeSeed()}
+	if cfg.Observed == nil {
+		cfg.Observed = func() *skepv1.Observations { return nil }
+	}
+	return &UI{renderer: newRenderer(), cfg: cfg, cache: remoteCache{entries: map[string]*remoteEntry{}}}
 }
 
 // Routes returns the routes of the web UI. Links between pages are relative, so that `skep ui` can serve them below any
@@ -74,8 +76,7 @@ func (u *UI) Routes() []httpapi.Route {
 		route("GET /skep/v1/ui/{page}", u.page),
 		route("GET /skep/v1/ui/live/{page}", u.live),
 		route("GET /skep/v1/ui/file/{name}", u.file),
-		route("GET /skep/v1/ui/wrong", u.wrong),
-		route("GET /skep/v1/ui/load", u.load),
+		route("GET /skep/v1/ui/wrong", u.problemCount),
 		route("POST /skep/v1/ui/plan", u.plan),
 		route("POST /skep/v1/ui/apply", u.apply),
 		route("GET /skep/v1/ui/lines", u.lines),
@@ -86,34 +87,6 @@ func (u *UI) Routes() []httpapi.Route {
 const policy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; form-action 'self'; " +
 	"base-uri 'none'; frame-ancestors 'none'"
 
-// look returns the requesting user's view of the state at a cursor.
-func (u *UI) look(r *http.Request, cursor *replica.Cursor, now time.Time) (*pageState, error) {
-	ctx := r.Context()
-	s, err := u.cfg.Seen(ctx, cursor.Snapshot())
-	if err != nil {
-		return nil, err
-	}
-	overview, until := u.cfg.Overview(ctx, s), now.Add(again)
-	if at := overview.GetValidUntil(); at != nil && at.AsTime().After(now) {
-		until = model.Earlier(until, at.AsTime())
-	}
-	return &pageState{
-		s: s, now: now, until: until, leader: u.cfg.Leader(), lost: u.cfg.Lost, overview: overview, explainer: u.cfg.Explain,
-		needs:     func(route string) string { return u.cfg.Needs(ctx, route) },
-		auditLogs: func(tail int) (*skepclient.Changes, error) { return u.as(r).skep.Changes(ctx, tail) },
-		summaryOf: u.cfg.Summary,
-	}, nil
-}
-
-func findPage(r *http.Request) (page, error) {
-	for _, p := range allPages() {
-		if p.ID == r.PathValue("page") {
-			return p, nil
-		}
-	}
-	return page{}, model.Errorf(model.NotFound, "there is no page %s", r.PathValue("page"))
-}
-
 // page serves a page, or an error page.
 func (u *UI) page(w http.ResponseWriter, r *http.Request) error {
 	html, err := u.whole(r)
@@ -123,7 +96,7 @@ func (u *UI) page(w http.ResponseWriter, r *http.Request) error {
 			return err
 		}
 		status = httpapi.StatusOf(err)
-		if html, err = u.templates.make("sorry", err.Error()); err != nil {
+		if html, err = u.render("sorry", capitalized(err.Error())); err != nil {
 			return err
 		}
 	}
@@ -131,9 +104,9 @@ func (u *UI) page(w http.ResponseWriter, r *http.Request) error {
 	return sendStatus(w, r, status, "text/html; charset=utf-8", html)
 }
 
-// whole makes a page with all that is on it.
+// whole renders the page that a request asks for.
 func (u *UI) whole(r *http.Request) ([]byte, error) {
-	p, err := findPage(r)
+	p, err := findPage(r.PathValue("page"))
 	if err != nil {
 		return nil, err
 	}
@@ -141,54 +114,16 @@ func (u *UI) whole(r *http.Request) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	v, err := u.look(r, cursor, time.Now())
+	v, err := u.look(r, p, cursor)
 	if err != nil {
 		return nil, err
 	}
-	var out bytes.Buffer
-	top, err := u.templates.make("top", u.frame(v, p, r.URL.Query()))
+	sections := v.sections()
+	content, err := u.content(sections)
 	if err != nil {
 		return nil, err
 	}
-	out.Write(top)
-	for _, s := range p.Make(v, r.URL.Query()) {
-		html, err := u.templates.section(s)
-		if err != nil {
-			return nil, err
-		}
-		fmt.Fprintf(&out, "<section id=%q aria-label=%q data-sum=%q>%s</section>\n", s.ID, s.Title, sumOf(u.seed, s.ID, html), html)
-	}
-	bottom, err := u.templates.make("bottom", nil)
-	if err != nil {
-		return nil, err
-	}
-	out.Write(bottom)
-	return out.Bytes(), nil
-}
-
-// frame returns the template data for a page's header and navigation.
-func (u *UI) frame(v *pageState, shown page, query url.Values) any {
-	type link struct {
-		Page, Name string
-		Here       bool
-	}
-	frame := struct {
-		Title, Page, Query, Build, Leader string
-		Now                               time.Time
-		Nav                               []link
-	}{Page: shown.ID, Build: u.cfg.Version, Leader: v.leader, Now: v.now, Title: shown.Name}
-	if q := query.Encode(); q != "" {
-		frame.Query = "?" + q
-	}
-	if name := query.Get("name"); name != "" {
-		frame.Title = name
-	}
-	for _, p := range allPages() {
-		if p.Name != "" {
-			frame.Nav = append(frame.Nav, link{p.ID, p.Name, p.ID == shown.ID})
-		}
-	}
-	return frame
+	return u.document(v.frame(), u.sum(contentID, []byte(layout(sections))), content)
 }
 
 // send writes a document, compressed if the client accepts gzip.
@@ -228,7 +163,7 @@ func (u *UI) file(w http.ResponseWriter, r *http.Request) error {
 	if kind == "" {
 		return model.Errorf(model.NotFound, "there is no file %s", name)
 	}
-	data, err := joined(name)
+	data, err := bundle(name)
 	if err != nil {
 		return err
 	}
@@ -236,8 +171,8 @@ func (u *UI) file(w http.ResponseWriter, r *http.Request) error {
 	return send(w, r, kind, data)
 }
 
-// joined returns a file followed by all others with the same extension, so that the browser needs one request.
-func joined(name string) ([]byte, error) {
+// bundle returns a file followed by all others with the same extension, so that the browser needs one request.
+func bundle(name string) ([]byte, error) {
 	data, err := files.ReadFile("pages/" + name)
 	if err != nil {
 		return nil, err
@@ -259,15 +194,15 @@ func joined(name string) ([]byte, error) {
 	return data, nil
 }
 
-// wrong responds with the number of problems, for pages in background tabs.
-func (u *UI) wrong(w http.ResponseWriter, r *http.Request) error {
+// problemCount responds with the number of problems, for pages in background tabs.
+func (u *UI) problemCount(w http.ResponseWriter, r *http.Request) error {
 	cursor, err := u.cfg.Follow()
 	if err != nil {
 		return err
 	}
-	v, err := u.look(r, cursor, time.Now())
+	v, err := u.look(r, page{}, cursor)
 	if err != nil {
 		return err
 	}
-	return send(w, r, "text/plain; charset=utf-8", fmt.Append(nil, v.wrong()))
+	return send(w, r, "text/plain; charset=utf-8", fmt.Append(nil, v.problemCount()))
 }

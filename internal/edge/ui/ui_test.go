@@ -11,6 +11,7 @@ import (
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
+	"net/url"
 	"regexp"
 	"strings"
 	"testing"
@@ -25,6 +26,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/scope"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/edge/httpapi"
 	"github.com/skep-dev/skep/internal/edge/ui"
@@ -121,24 +123,59 @@ func task(id string, s *api.Service, slot uint64, state api.TaskState) *api.Task
 	}
 }
 
-// TestNames checks that user-supplied names are escaped on every page.
+// TestNames checks that the names, labels and content of users stay text on every page.
 func TestNames(t *testing.T) {
-	const evil = `<img src=x onerror=alert(1)>`
+	const evil = `"><img src=x onerror=alert(1)>`
 	s := service(evil, 1)
+	s.Spec.Annotations.Labels = map[string]string{stackname.Label: evil, evil: evil}
+	c := s.GetSpec().GetTask().GetContainer()
+	c.Image, c.Args, c.Env = evil, []string{evil}, []string{evil + "=x"}
 	broken := task("t1", s, 1, api.TaskState_FAILED)
-	broken.Status.Err = evil
+	broken.Status.Err = evil + " `" + evil + "`\n" + evil
 	n := node("n1")
-	n.Description.Hostname = evil
-	b := newBench(t, n, s, broken, &api.Secret{Id: "s", Spec: &api.SecretSpec{Annotations: &api.Annotations{Name: evil}}})
-	for _, path := range []string{
-		"overview", "nodes", "secrets", "changes", "service?name=%3Cimg%20src=x%20onerror=alert(1)%3E", "service?name=" + "%3Cimg%3E",
-	} {
+	n.Description.Hostname, n.Spec.Annotations = evil, &api.Annotations{Labels: map[string]string{evil: evil}}
+	name := &api.Annotations{Name: evil}
+	b := newBench(t, n, s, broken, &api.Secret{Id: "s", Spec: &api.SecretSpec{Annotations: name}},
+		&api.Config{Id: "c", Spec: &api.ConfigSpec{Annotations: name, Data: []byte("</pre>" + evil)}},
+		&api.Network{Id: "net", Spec: &api.NetworkSpec{Annotations: name}})
+	paths := []string{"nodes?view=map", "load", "search?q=", "events?text=", "changes?who=", "events?node="}
+	for _, m := range regexp.MustCompile(`<a href="([a-z]+)"`).FindAllStringSubmatch(b.page(t, "overview"), -1) {
+		paths = append(paths, m[1])
+	}
+	for _, page := range []string{"service", "stack", "node", "config", "volume", "compare", "logs"} {
+		paths = append(paths, page+"?name=")
+	}
+	for _, path := range paths {
+		if strings.HasSuffix(path, "=") {
+			path += url.QueryEscape(evil)
+		}
 		page := b.page(t, path)
 		if strings.Contains(page, "<img") {
 			t.Errorf("%s has a tag that is a name", path)
 		}
+		if strings.Contains(path, "?") && !strings.Contains(page, "&lt;img") {
+			t.Errorf("%s does not show the name", path)
+		}
 		if strings.Contains(page, " style=") || regexp.MustCompile(`\son[a-z]+="`).MatchString(page) {
 			t.Errorf("%s has what its policy forbids", path)
+		}
+	}
+}
+
+// TestPaging checks that each row of a long table is on exactly one page.
+func TestPaging(t *testing.T) {
+	var all []model.Object
+	for i := range 120 {
+		all = append(all, service(fmt.Sprintf("s%03d", i), 0))
+	}
+	b := newBench(t, all...)
+	for query, want := range map[string][]string{
+		"": {"s000", "s049", "1–50 of 120"}, "?page=x": {"s000", "s049"}, "?page=2": {"s050", "s099"}, "?page=9": {"s100", "s119", "101–120 of 120"},
+	} {
+		page := b.page(t, "services"+query)
+		rows := regexp.MustCompile(`data-name="(\w+)"`).FindAllStringSubmatch(page, -1)
+		if rows[0][1] != want[0] || rows[len(rows)-1][1] != want[1] || !strings.Contains(page, want[len(want)-1]) {
+			t.Errorf("services%s has %s to %s, want %v", query, rows[0][1], rows[len(rows)-1][1], want)
 		}
 	}
 }
@@ -148,7 +185,7 @@ func TestVerdict(t *testing.T) {
 	old := time.Now().Add(-time.Hour)
 	b := newBench(t, node("n1"), web, db, task("t1", web, 1, api.TaskState_RUNNING), task("t2", web, 2, api.TaskState_RUNNING),
 		task("t3", db, 1, api.TaskState_RUNNING))
-	if page := b.page(t, "overview"); !strings.Contains(page, "Nothing is wrong") || !strings.Contains(page, "2 services run") {
+	if page := b.page(t, "overview"); !strings.Contains(page, "Nothing is wrong") || !strings.Contains(page, "All healthy") {
 		t.Errorf("a swarm in which all is well:\n%s", page)
 	}
 	b.change(t, func(tx *store.Tx) error {
@@ -158,7 +195,7 @@ func TestVerdict(t *testing.T) {
 	})
 	page := b.page(t, "overview")
 	for _, want := range []string{
-		"1 of 2 services is down", "no such image", old.UTC().Format("2006-01-02 15:04"), "skep explain db", "1 other service runs",
+		"1 of 2 services is down", "no such image", old.UTC().Format("2006-01-02 15:04"), "skep explain db", "1 down",
 	} {
 		if !strings.Contains(page, want) {
 			t.Errorf("a service that is down: no %q in\n%s", want, page)
@@ -166,7 +203,7 @@ func TestVerdict(t *testing.T) {
 	}
 	b.leader = ""
 	page = b.page(t, "overview")
-	for _, want := range []string{"The swarm has no leader", `Since <time datetime="2026-12-24T03:12:00Z">`, "No answer from host-n1."} {
+	for _, want := range []string{"The swarm has no leader", `datetime="2026-12-24T03:12:00Z">`, `Unreachable managers: <a href="node?name=host-n1">`} {
 		if !strings.Contains(page, want) {
 			t.Errorf("a swarm without a leader: no %q in\n%s", want, page)
 		}
@@ -193,12 +230,12 @@ func TestRollbackButton(t *testing.T) {
 	}
 }
 
-// follow opens the stream of the overview, and returns what reads the ids of the blocks that come before the next beat.
+// follow opens the stream of the task map, and returns what reads the ids of the blocks that come before the next beat.
 func (b *bench) follow(t *testing.T, query, lastEvent string) (next func() []string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	t.Cleanup(cancel)
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, b.URL+"/skep/v1/ui/live/overview"+query, nil)
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, b.URL+"/skep/v1/ui/live/nodes?view=map"+query, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -233,18 +270,18 @@ func (b *bench) follow(t *testing.T, query, lastEvent string) (next func() []str
 	}
 }
 
-// TestLive: a stream brings all sections once, then only the blocks that changed, a few times a second.
+// TestLive: a stream brings the whole content once, then only the blocks that changed, a few times a second.
 func TestLive(t *testing.T) {
 	web := service("web", 1)
 	b := newBench(t, node("n1"), node("n2"), web, task("t1", web, 1, api.TaskState_STARTING))
 	next := b.follow(t, "", "")
-	if got := fmt.Sprint(next()); got != "[top wrong all-services nodes nodes-as]" {
+	if got := fmt.Sprint(next()); got != "[content]" {
 		t.Errorf("first come %s", got)
 	}
 	for i := range 50 { // a burst is one change
 		b.change(t, func(tx *store.Tx) error {
 			n := model.Clone(tx.Snapshot().Node("n2"))
-			n.Status.Message = fmt.Sprint("message ", i)
+			n.Description.Hostname = fmt.Sprint("host-n2-", i)
 			return tx.Update(n)
 		})
 	}
@@ -261,18 +298,18 @@ func TestLive(t *testing.T) {
 func TestLoaded(t *testing.T) {
 	b := newBench(t, node("n1"))
 	var sums []string
-	for _, m := range regexp.MustCompile(` data-sum="([^"]+)"`).FindAllStringSubmatch(b.page(t, "overview"), -1) {
+	for _, m := range regexp.MustCompile(` data-sum="([^"]+)"`).FindAllStringSubmatch(b.page(t, "nodes?view=map"), -1) {
 		sums = append(sums, m[1])
 	}
-	have := "?have=" + strings.Join(sums, ".")
+	have := "&have=" + strings.Join(sums, ".")
 	if got := b.follow(t, have, "")(); len(got) > 0 {
 		t.Errorf("the page gets %s again", got)
 	}
-	if got := b.follow(t, have, "1")(); len(got) != len(sums) {
+	if got := fmt.Sprint(b.follow(t, have, "1")()); got != "[content]" {
 		t.Errorf("after a lost connection the page gets %s", got)
 	}
 	b.change(t, func(tx *store.Tx) error { return tx.Create(node("n2")) })
-	if got := fmt.Sprint(b.follow(t, have, "")()); got != "[nodes]" {
+	if got := fmt.Sprint(b.follow(t, have, "")()); got != "[task-map]" {
 		t.Errorf("another node came, and the page gets %s", got)
 	}
 }
@@ -291,7 +328,7 @@ func TestErrorPage(t *testing.T) {
 	}
 	defer resp.Body.Close()
 	body, err := io.ReadAll(resp.Body)
-	if err != nil || resp.StatusCode != http.StatusNotFound || !strings.Contains(string(body), "<p>there is no page nothing</p>") {
+	if err != nil || resp.StatusCode != http.StatusNotFound || !strings.Contains(string(body), "<p>There is no page nothing</p>") {
 		t.Errorf("%d %s %v", resp.StatusCode, body, err)
 	}
 }
@@ -306,7 +343,7 @@ func TestVerdictOfJobsAndLostNodes(t *testing.T) {
 	job, db := service("job", 1), service("db", 1)
 	job.Spec.Mode = &api.ServiceSpec_ReplicatedJob{ReplicatedJob: &api.ReplicatedJob{MaxConcurrent: 1, TotalCompletions: 1}}
 	b := newBench(t, node("n1"), job, db, task("t1", job, 0, api.TaskState_COMPLETE), task("t2", db, 1, api.TaskState_RUNNING))
-	if page := b.page(t, "overview"); !strings.Contains(page, `"verdict runs"`) {
+	if page := b.page(t, "overview"); !strings.Contains(page, `"verdict ok"`) {
 		t.Errorf("with a finished job:\n%s", page)
 	}
 	b.change(t, func(tx *store.Tx) error {
@@ -315,8 +352,8 @@ func TestVerdictOfJobsAndLostNodes(t *testing.T) {
 		return tx.Update(n)
 	})
 	page := b.page(t, "overview")
-	if strings.Count(page, "data-problem=") != 1 || !strings.Contains(page, "as a result, service db is down") ||
-		strings.Contains(page, "Changed just before") {
+	if strings.Count(page, "data-problem=") != 1 || !strings.Contains(page, `<ul class="consequences"><li>Service <a href="service?name=db">db</a> is down`) ||
+		strings.Contains(page, "Likely cause") {
 		t.Errorf("with a lost node:\n%s", page)
 	}
 }

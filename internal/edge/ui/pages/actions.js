@@ -9,7 +9,7 @@
     const mine = ++newest;
     const apply = document.getElementById('plan-apply');
     if (apply) apply.disabled = true;
-    let next, answer;
+    let next, answer, refusal;
     try {
       const body = new FormData(form);
       if (body.has('files')) {
@@ -19,7 +19,8 @@
       const ask = () => fetch(to, { method: 'POST', body });
       // Browsers abort requests when the network changes. Planning is safe to retry.
       answer = await ask().catch((e) => (to === 'plan' ? new Promise((r) => setTimeout(r, 500)).then(ask) : Promise.reject(e)));
-      next = new DOMParser().parseFromString(await answer.text(), 'text/html').getElementById('plan');
+      if (answer.headers.get('Content-Type')?.includes('json')) refusal = (await answer.json()).message;
+      else next = new DOMParser().parseFromString(await answer.text(), 'text/html').getElementById('plan');
     } catch {
       next = null;
     }
@@ -31,8 +32,8 @@
       put(next);
     } else {
       const p = document.createElement('p');
-      p.role = 'alert';
-      p.textContent = 'No manager answered. Close this, and see what the page says.';
+      Object.assign(p, { role: 'alert', className: 'message down' });
+      p.textContent = refusal ?? 'No manager responded. Press Esc, and check on the page whether the change was made.';
       if (dialog.open) document.getElementById('plan-steps')?.replaceChildren(p);
       else { dialog.replaceChildren(p); dialog.showModal(); }
     }

@@ -7,34 +7,38 @@
   if (page !== 'logs' || !params.get('name')) return;
   const form = () => document.getElementById('ask');
   const make = (tag, props) => Object.assign(document.createElement(tag), props);
-  const box = make('div', { id: 'lines', tabIndex: 0, ariaLabel: 'Lines', role: 'log', ariaLive: 'off' });
+  const box = make('div', { id: 'lines', className: 'card', tabIndex: 0, ariaLabel: 'Log lines', role: 'log', ariaLive: 'off' });
   const older = make('button', { type: 'button' });
-  const newer = make('button', { type: 'button', id: 'newer', hidden: true });
+  const newer = make('button', { type: 'button', id: 'newer', className: 'primary', hidden: true });
   document.querySelector('main').append(box, newer);
   const at = params.get('at'); // the time of a line that is shown among its neighbours
   let asked, count, waiting, keys, oldest, newest, stop = new AbortController(), heard;
 
-  // Escape sequences are removed, and control characters are made visible.
-  const orders = /\x1b\[[0-?]*[ -/]*[@-~]|\x1b\][^\x07\x1b]*(\x07|\x1b\\)/g;
-  const hidden = /[\x00-\x08\x0b-\x1f\x7f-\x9f\u200b-\u200f\u202a-\u202e\u2060-\u2069\ufeff]/g;
-  const visible = (text) => text.replace(/\r$/, '').replace(orders, '')
-    .replace(hidden, (c) => '‹' + c.charCodeAt(0).toString(16).toUpperCase().padStart(2, '0') + '›');
-  const exact = new Intl.DateTimeFormat(undefined, { hour: '2-digit', minute: '2-digit', second: '2-digit', fractionalSecondDigits: 3, hourCycle: 'h23' });
+  const { plain, level, message } = window.logFormat;
   const clock = (time) => {
-    const t = new Date(time);
-    return (t.toDateString() === new Date().toDateString() ? '' : t.toLocaleDateString() + ' ') + exact.format(t);
+    const t = new Date(time), local = new Date(t - t.getTimezoneOffset() * 60000).toISOString();
+    return (t.toDateString() === new Date().toDateString() ? '' : local.slice(0, 10) + ' ') + local.slice(11, 23);
+  };
+  // Tasks get their colors in the order in which they appear, so that a few tasks never share one.
+  const colors = new Map();
+  const color = (l) => 'task' + (colors.get(l.task) ?? colors.set(l.task, colors.size % 8).get(l.task));
+  const wanted = (l) => {
+    const least = document.getElementById('level').value;
+    return !least || !l.time || [least, 'error'].includes(level(l.line || ''));
   };
   const key = (l) => l.taskId + l.place;
   const origin = (l) => clock(l.time) + ' ' + l.task + ' ' + l.node + ' ';
   const notice = (l) => (l.note || l.error ? '-- ' + (l.note || l.error) + ' --' : '');
   const row = (l) => {
     if (notice(l)) return make('p', { className: 'note', textContent: notice(l) });
-    const p = make('p', { className: l.stream + (l.beside ? ' beside' : '') + (key(l) === params.get('line') ? ' here' : '') });
-    if (asked.get('find')) {
-      const to = new URLSearchParams({ name: params.get('name'), at: l.time, line: key(l) });
-      p.append(make('a', { textContent: origin(l), href: 'logs?' + to, title: 'Show the lines around it' }));
-    } else p.append(make('b', { textContent: origin(l) }));
-    p.append(visible(l.line || ''));
+    const severity = level(l.line || '');
+    const p = make('div', { className: ['log', color(l), severity, l.beside ? 'beside' : '', key(l) === params.get('line') ? 'here' : ''].join(' ') });
+    const around = asked.get('find') && 'logs?' + new URLSearchParams({ name: params.get('name'), at: l.time, line: key(l) });
+    p.append(
+      make(around ? 'a' : 'span', { className: 'at', textContent: clock(l.time), ...around && { href: around, title: 'Show the lines around it' } }),
+      make('span', { className: 'task', textContent: l.task + ' ' + l.node, title: l.stream }),
+      make('span', { className: 'level', textContent: severity }),
+      message(l.line || ''));
     return p;
   };
   const linesOf = (b) => b.lines || JSON.parse(b.packed);
@@ -46,7 +50,7 @@
   };
   const fold = (b) => {
     if (!b.lines) return;
-    b.textContent = b.lines.map((l) => notice(l) || origin(l) + visible(l.line || '')).join('\n');
+    b.textContent = b.lines.map((l) => notice(l) || origin(l) + plain(l.line || '')).join('\n');
     b.packed = JSON.stringify(b.lines);
     b.lines = null;
   };
@@ -91,13 +95,13 @@
   };
   const take = (lines) => {
     lines = lines.filter((l) => {
-      if (l.live) older.textContent = newest ? 'Earlier lines' : 'Nothing found yet';
+      if (l.live) older.textContent = newest ? 'Load earlier lines' : 'No lines yet';
       if (l.note || l.error) return true;
       if (!l.time || keys.has(key(l))) return false;
       keys.add(key(l));
       oldest ??= l.time;
       newest = l.time;
-      return true;
+      return wanted(l);
     });
     if (keys.size > most) keys = new Set([...keys].slice(-most / 2));
     if (!lines.length) return;
@@ -145,9 +149,10 @@
     await read({ until, last: first + there.size }, stop.signal, (more) => { lines = lines.concat(more); }).catch(() => {});
     older.disabled = false;
     lines = lines.filter((l) => l.time && !there.has(key(l)));
-    older.textContent = lines.length ? 'Earlier lines' : 'The nodes keep no earlier lines';
+    older.textContent = lines.length ? 'Load earlier lines' : 'There are no earlier lines';
     if (!lines.length) return;
     oldest = lines[0].time;
+    lines = lines.filter(wanted);
     const from = box.scrollHeight - box.scrollTop;
     fill(lines, true);
     box.scrollTop = box.scrollHeight - from;
@@ -158,7 +163,7 @@
     if (!asked.get('find')) asked.delete('find');
     [count, waiting, keys, oldest, newest] = [0, [], new Set(), null, null];
     box.replaceChildren(older);
-    older.textContent = 'Looking…';
+    older.textContent = 'Loading…';
     newer.hidden = true;
     if (!at || asked.get('find')) return follow();
     const { signal } = stop = new AbortController();
@@ -166,7 +171,7 @@
     await earlier();
     [...box.children].filter((b) => b !== older && linesOf(b).some((l) => key(l) === params.get('line'))).forEach(unfold);
     box.querySelector('.here')?.scrollIntoView({ block: 'center' });
-    newer.textContent = 'To the newest lines';
+    newer.textContent = 'Go to the newest lines';
     newer.hidden = false;
     return null;
   };

@@ -4,21 +4,30 @@
   const $ = (id) => document.getElementById(id);
   const { page, query } = document.body.dataset;
   const title = document.title;
-  const silence = 5000; // a stream without a heartbeat for this long is dead
+  const silence = 3000; // a stream without a heartbeat for this long is dead
   let source, last = Date.now(), paused = false, first = true, waiting = [];
+  let skew = Number($('live').dataset.now) - Date.now(); // of the manager's clock
 
   // Times are as commands write them. A browser's own formats take it 40 ms before the first one.
   const two = (...all) => all.map((n) => String(n).padStart(2, '0'));
   const clock = (at) => two(at.getHours(), at.getMinutes(), at.getSeconds()).join(':');
-  const day = (at) => two(at.getFullYear(), at.getMonth() + 1, at.getDate()).join('-') + ' ' + clock(at).slice(0, 5);
-  const times = (root) => root.querySelectorAll('time').forEach((t) => {
-    const at = new Date(t.dateTime);
-    t.title ||= t.textContent; // in UTC
-    t.textContent = (Date.now() - at < 18 * 3600e3 ? clock : day)(at);
+  const date = (at) => two(at.getFullYear(), at.getMonth() + 1, at.getDate()).join('-') + ' ' + clock(at);
+  const ago = (at) => {
+    const seconds = (Date.now() + skew - at) / 1000, far = Math.abs(seconds);
+    if (far < 60) return 'just now';
+    const amount = far < 3600 ? Math.floor(far / 60) + ' min' : far < 172800 ? Math.floor(far / 3600) + ' h' : Math.floor(far / 86400) + ' days';
+    return seconds > 0 ? amount + ' ago' : 'in ' + amount;
+  };
+  const times = (root, which = 'time') => root.querySelectorAll(which).forEach((t) => {
+    const at = new Date(t.dateTime), relative = t.matches('.ago'), text = (relative ? ago : date)(at);
+    t.title ||= relative ? date(at) : t.textContent; // which is in UTC
+    if (t.textContent !== text) t.textContent = text;
   });
+  setInterval(() => times(document, 'time.ago'), 10000);
 
   // Nothing moves under the pointer, and open and focused elements keep their state.
   const busy = (el) => el.matches(':hover, :focus-within') && matchMedia('(hover: hover)').matches;
+  const selected = (el) => !getSelection().isCollapsed && el.contains(getSelection().anchorNode);
   // A node's tasks are drawn as the server does: all of one state by one path. The legend has the shapes.
   const draw = (svg, marks) => {
     const paths = {};
@@ -60,13 +69,13 @@
   };
   const later = (m) => { // the section of a block brings all of its blocks
     waiting = waiting.filter((w) => (w.id === m.id ? w.html && !m.html : !m.html || !$(m.id).contains($(w.id)))).concat(m);
-    $('waits').hidden = paused;
+    $('waits').hidden = Boolean(paused);
   };
   const apply = (m, now) => {
     const el = $(m.id);
     if (!el) return;
-    if (m.id === 'problems' || m.id === 'wrong') news(m.html);
-    if (paused || (m.moves && !first && now !== true && busy(el))) later(m);
+    if (m.id === 'problems' || m.id === 'health') news(m.html);
+    if (paused || (!first && now !== true && (m.moves && busy(el) || selected(el) || waiting.some((w) => $(w.id)?.contains(el) && w.html)))) later(m);
     else put(el, m);
   };
   const settle = (now) => {
@@ -78,23 +87,36 @@
   };
   $('waits').addEventListener('click', () => settle(true));
   document.addEventListener('pointerout', () => setTimeout(settle, 300));
+  document.addEventListener('selectionchange', () => setTimeout(settle, 300));
   document.addEventListener('focusout', () => setTimeout(settle, 300));
 
   const filter = (root) => {
     const want = $('find').value.trim().toLowerCase();
     root.querySelectorAll('[data-name]').forEach((el) => el.classList.toggle('hidden', want !== '' && !el.dataset.name.toLowerCase().includes(want)));
-    if (want) root.querySelectorAll('details').forEach((d) => { d.open = true; });
   };
   $('find').addEventListener('input', () => filter(document));
+  const status = (state, text) => {
+    $('live').className = 'badge ' + state;
+    if ($('live').textContent !== text) $('live').textContent = text;
+  };
+  const count = (n) => { document.title = (n ? '(' + n + ') ' : '') + title; };
 
   const stale = (text) => {
+    if (!text && !document.body.matches('.stale')) return;
     document.body.classList.toggle('stale', text !== '');
     $('stale').hidden = text === '';
     if ($('stale').textContent !== text) $('stale').textContent = text;
-    document.querySelectorAll(text ? 'main button:enabled' : 'main button[data-stale]').forEach((b) => { // prevents actions on stale data
+    document.querySelectorAll(text ? '.act button:enabled' : '.act button[data-stale]').forEach((b) => { // prevents actions on stale data
       b.disabled = text !== '';
       b.toggleAttribute('data-stale', text !== '');
     });
+  };
+  let reason = ''; // why the manager or the proxy refuses the stream
+  const lost = () => {
+    first = true; // what comes next replaces outdated data at once
+    count('?');
+    status('down', 'Disconnected');
+    stale('The connection was lost at ' + clock(new Date(last)) + '. The data below is from that time. ' + (reason || 'Reconnecting…'));
   };
   // The first stream leaves out what the page has.
   let have = (query ? '&' : '?') + 'have=' + [...document.querySelectorAll('[data-sum]')].map((s) => s.dataset.sum).join('.');
@@ -106,10 +128,14 @@
       last = Date.now();
       first = false; // until then, the page was as it is
       const beat = JSON.parse(e.data);
-      document.title = (beat.wrong ? '(' + beat.wrong + ') ' : '') + title;
-      if (!paused) $('live').textContent = 'live';
+      [skew, reason] = [beat.now - last, ''];
+      count(beat.problems);
+      $('count').hidden = !beat.problems;
+      if ($('count').firstChild.textContent !== String(beat.problems)) $('count').firstChild.textContent = beat.problems;
+      status(...paused ? ['idle', 'Paused at ' + paused] : ['ok', 'Live']);
       stale('');
     });
+    source.addEventListener('error', lost);
     source.addEventListener('block', (e) => {
       last = Date.now();
       apply(JSON.parse(e.data));
@@ -119,27 +145,32 @@
       document.dispatchEvent(new Event('shown'));
     });
   };
-  setInterval(() => {
-    if (document.hidden || Date.now() - last < silence) return;
-    stale('No connection since ' + clock(new Date(last)) + '. You see that moment.');
-    if (source.readyState === EventSource.CLOSED) connect();
-  }, 1000);
+  let retried = 0;
+  setInterval(async () => {
+    const closed = source?.readyState === EventSource.CLOSED;
+    if (document.hidden || !closed && Date.now() - last < silence) return;
+    lost();
+    if (Date.now() - Math.max(last, retried) < (closed ? 1000 : 4 * silence)) return; // a silent connection may recover
+    retried = Date.now();
+    connect();
+    const answer = closed && await fetch('wrong').catch(() => null);
+    if (answer && !answer.ok) reason = (await answer.text()).replace(/^\{"message":"(.*)"\}\s*$/, '$1').slice(0, 300);
+  }, 500);
+  addEventListener('offline', lost);
   // A browser opens few connections to one server: a hidden tab releases its own.
   document.addEventListener('visibilitychange', () => {
-    if (document.hidden) source.close();
-    else { last = Date.now(); connect(); }
+    if (document.hidden) source?.close();
+    else { [last, first] = [Date.now(), true]; connect(); }
   });
   setInterval(async () => {
     if (!document.hidden) return;
-    const wrong = await fetch('wrong').then((r) => (r.ok ? r.text() : '?'), () => '?');
-    document.title = (wrong !== '0' ? '(' + wrong + ') ' : '') + title;
+    count(await fetch('wrong').then(async (r) => (r.ok ? Number(await r.text()) : '?'), () => '?'));
   }, 60000);
 
   const pause = () => {
-    paused = !paused;
-    $('pause').setAttribute('aria-pressed', paused);
-    $('pause').textContent = paused ? 'Resume' : 'Pause';
-    $('live').textContent = paused ? 'paused at ' + clock(new Date()) : 'live';
+    paused = !paused && clock(new Date());
+    $('pause').setAttribute('aria-pressed', Boolean(paused));
+    if (!document.body.matches('.stale')) status(...paused ? ['idle', 'Paused at ' + paused] : ['ok', 'Live']);
     settle();
   };
   $('pause').addEventListener('click', pause);
@@ -149,7 +180,7 @@
     if (e.ctrlKey || e.metaKey || e.altKey || localStorage.nokeys === '1' || e.target.matches('input, textarea, select')) return;
     if (e.key === '/') { e.preventDefault(); $('find').focus(); }
     if (e.key === 'p') pause();
-    if (e.key === '?') $('help').showModal();
+    if (e.key === '?' && !document.querySelector('dialog[open]')) $('help').showModal();
   });
 
   times(document);

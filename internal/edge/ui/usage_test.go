@@ -2,9 +2,9 @@ package ui_test
 
 import (
 	"context"
-	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
@@ -26,8 +26,9 @@ func busy(_ context.Context, _ *store.Snapshot, q load.Query) (*skepv1.LoadRespo
 	}
 	used := &skepv1.LoadFigures{Cpus: 2, MemoryBytes: 1 << 30, ReceivedBytesPerSecond: -1, SentBytesPerSecond: -1}
 	four, one := &skepv1.LoadAmounts{Cpus: 4, MemoryBytes: 4 << 30}, &skepv1.LoadAmounts{Cpus: 1}
+	disk := &skepv1.DiskSpace{SizeBytes: 100e9, FreeBytes: 25e9}
 	answer := &skepv1.LoadResponse{Nodes: []*skepv1.NodeLoad{
-		{Id: "n1", Name: `<img src=x onerror=alert(1)>`, Used: used, Hour: hour, Reserved: one, Has: four},
+		{Id: "n1", Name: `<img src=x onerror=alert(1)>`, Used: used, Hour: hour, Reserved: one, Has: four, Disk: disk},
 		{Id: "n2", Name: "n2", Error: "node n2 is down"},
 	}}
 	if !q.NodesOnly {
@@ -37,35 +38,29 @@ func busy(_ context.Context, _ *store.Snapshot, q load.Query) (*skepv1.LoadRespo
 	return answer, nil
 }
 
-// TestLoad checks that plots have text alternatives, and are loaded only on request.
-func TestLoad(t *testing.T) {
+// TestUsage checks the figures, and that charts have text alternatives.
+func TestUsage(t *testing.T) {
 	web := service("web", 1)
 	b := newBench(t, node("n1"), web, task("t1", web, 1, api.TaskState_RUNNING))
-	for page, address := range map[string]string{
-		"nodes": "load", "service?name=web": "load?service=web", "node?name=host-n1": "load?node=n1",
+	for page, texts := range map[string][]string{
+		"overview":          {"<strong>50%</strong>", "2 of 4 CPUs, 1 reserved", "1 GiB of 4 GiB", `class="sparkline"`},
+		"nodes":             {"</svg>75%", "25 GB free", "1 of 4 reserved"},
+		"node?name=nothing": {"There is no node nothing"},
+		"service?name=web":  {`href="load?service=web"`, "Data is missing: node n2 is down"},
+		"load?service=web":  {"web.1 on n1"},
+		"load": {
+			"CPU in the last 60 minutes: average 2, highest 2", "of 4, 1 reserved", `<path d="M80 20H81L82 20`, `L120 20V40H80Z"/>`,
+			`<path class="reserved" d="M0 29.5h120"/>`, "&lt;img",
+		},
 	} {
-		if got := b.page(t, page); !strings.Contains(got, `<a href="`+address+`" data-load>`) {
-			t.Errorf("page %s has no link to %s:\n%s", page, address, got)
+		var got string
+		for end := time.Now().Add(10 * time.Second); !strings.Contains(got, texts[0]) && time.Now().Before(end); {
+			got = b.page(t, page) // it does not wait long for the nodes
 		}
-	}
-	if got := b.page(t, "node?name=nothing"); !strings.Contains(got, "There is no node nothing") {
-		t.Errorf("a node that is not there:\n%s", got)
-	}
-	got := b.page(t, "load")
-	for _, want := range []string{
-		"2 of 4", "1 reserved, highest 2", "15-minute averages: unknown, ", "unknown, 2, 2\"",
-		`<path d="M80 32V16h1L82 16L83 16`, `L120 16V32Z"/><path class="reserved" d="M0 24h120"/>`, "1GiB of 4GiB", "node n2 is down",
-	} {
-		if !strings.Contains(got, want) {
-			t.Errorf("no %q in the load of nodes:\n%s", want, got)
+		for _, want := range texts {
+			if !strings.Contains(got, want) {
+				t.Errorf("no %q on the page %s:\n%s", want, page, got)
+			}
 		}
-	}
-	if strings.Contains(got, "<img") || strings.Contains(got, " style=") || regexp.MustCompile(`\son[a-z]+="`).MatchString(got) ||
-		strings.Contains(got, "web.1") {
-		t.Errorf("the load of nodes has what it must not have:\n%s", got)
-	}
-	if got := b.page(t, "load?service=web"); !strings.Contains(got, "all tasks") || !strings.Contains(got, "web.1") ||
-		strings.Contains(got, "&lt;img") {
-		t.Errorf("the load of a service:\n%s", got)
 	}
 }

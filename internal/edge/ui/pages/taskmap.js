@@ -1,16 +1,16 @@
-// The diagram of nodes and tasks: one tab stop, with arrow keys inside. Hovering shows the same details. Tasks are not
+// The map of nodes and tasks: one tab stop, with arrow keys inside. Hovering shows the same details. Tasks are not
 // separate elements: the pointer position identifies them.
 (() => {
-  const picture = document.getElementById('nodes'), find = document.getElementById('find');
+  const picture = document.getElementById('task-map'), find = document.getElementById('find');
   if (!document.getElementById('legend')) return;
   const across = 10; // tasks in a row
   const tip = Object.assign(document.createElement('p'), { id: 'tip', hidden: true });
   tip.setAttribute('role', 'status');
-  document.body.append(tip);
+  document.querySelector('main').append(tip);
   picture.tabIndex = 0;
   picture.setAttribute('role', 'application');
-  picture.setAttribute('aria-label', 'Nodes and their tasks. Arrow keys move, Enter opens a service. The same as a table: the link below the picture.');
-  const words = Object.fromEntries([...document.querySelectorAll('#legend path')].map((p) => [p.getAttribute('class')[0], p.getAttribute('class')]));
+  picture.setAttribute('aria-label', 'Nodes and their tasks. Arrow keys move, Enter opens a service. The page of each node lists the same tasks.');
+  const words = Object.fromEntries([...document.querySelectorAll('#legend path')].map((p) => [p.getAttribute('class')[0], p.dataset.word]));
   const within = (svg) => {
     const box = svg.getBoundingClientRect(), side = box.width / across;
     return svg.dataset.names.split('\n').map((name, i) => ({

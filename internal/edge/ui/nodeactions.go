@@ -22,24 +22,28 @@ import (
 )
 
 // nodeButtons returns the actions available for a node.
-func (v *pageState) nodeButtons(n *api.Node) []button {
-	var names []string
+func (v *view) nodeButtons(n *api.Node) toolbar {
+	names := []string{"labels"}
 	if n.GetSpec().GetAvailability() != api.NodeSpec_ACTIVE {
 		names = append(names, "activate")
-	}
-	if n.GetSpec().GetAvailability() != api.NodeSpec_DRAIN {
-		names = append(names, "drain")
 	}
 	if n.GetSpec().GetAvailability() == api.NodeSpec_ACTIVE {
 		names = append(names, "pause")
 	}
-	if n.GetSpec().GetDesiredRole() == api.NodeRole_MANAGER {
-		names = append(names, "demote")
-	} else {
+	manager := n.GetSpec().GetDesiredRole() == api.NodeRole_MANAGER
+	if !manager {
 		names = append(names, "promote")
 	}
-	var list []button
-	for _, name := range append(names, "labels") {
+	if n.GetSpec().GetAvailability() != api.NodeSpec_DRAIN {
+		names = append(names, "drain")
+	}
+	if manager {
+		names = append(names, "demote")
+	} else if n.GetStatus().GetState() == api.NodeStatus_DOWN {
+		names = append(names, "removenode")
+	}
+	list := toolbar{linkButton("Logs", address("logs", "name", model.NodeName(n)))}
+	for _, name := range names {
 		list = append(list, v.button(name, "node", n.GetId()))
 	}
 	return list
@@ -56,7 +60,7 @@ func planNode(verb string, change func(spec *swarm.NodeSpec, form url.Values, p 
 		node, spec := found.Node, found.Node.Spec
 		spec.Labels = maps.Clone(spec.Labels)
 		name := node.Description.Hostname
-		p := &plan{Title: verb + " " + name, Back: "nodes"}
+		p := &plan{Title: verb + " " + name, Back: address("node", "name", name)}
 		command, err := change(&spec, form, p)
 		if err != nil {
 			return p, err
@@ -65,19 +69,56 @@ func planNode(verb string, change func(spec *swarm.NodeSpec, form url.Values, p 
 		if len(lines) == 0 {
 			return p, nil
 		}
-		p.Command = "docker node " + command + " " + name
+		p.Command = "docker node " + command + " " + quoted(name)
 		moves, err := c.skep.PlanNode(ctx, node.ID, spec)
 		if err != nil {
 			return p, err
 		}
 		p.Lines = append(lines, moved(moves)...)
-		p.Seen = fmt.Sprint(p.Lines)
+		p.Seen, p.Warning = fmt.Sprint(p.Lines), stranded(moves)
 		p.Apply = func(ctx context.Context) (string, error) {
 			_, err := c.NodeUpdate(ctx, node.ID, client.NodeUpdateOptions{Version: node.Version, Spec: spec})
 			return "", err
 		}
 		return p, nil
 	}
+}
+
+// stranded warns of the services with tasks that no other node could take.
+func stranded(moves []skepclient.NodeMove) string {
+	var services []string
+	for _, m := range moves {
+		if m.Wait > 0 && !m.Global {
+			services = append(services, m.Service)
+		}
+	}
+	if len(services) == 0 {
+		return ""
+	}
+	return "No other node can take the tasks of " + strings.Join(planfmt.FirstFew(services), ", ") + "."
+}
+
+// planRemoveNode removes a node that is down from the swarm.
+func planRemoveNode(ctx context.Context, c *caller, form url.Values) (*plan, error) {
+	found, err := c.NodeInspect(ctx, form.Get("node"), client.NodeInspectOptions{})
+	if err != nil {
+		return nil, err
+	}
+	node, name := found.Node, found.Node.Description.Hostname
+	p := &plan{Title: "Remove " + name, Back: "nodes"}
+	if node.Status.State != swarm.NodeStateDown {
+		return p, model.Errorf(model.Precondition, "node %s is not down: drain it, and run `docker swarm leave` there", name)
+	}
+	p.Warning = "Make sure that " + name + " is powered off. If it is only unreachable, its tasks may still run and write to their volumes."
+	p.Lines = []planfmt.Line{{Text: "remove node " + name, More: []string{
+		"its certificate is revoked: the host has to join again", "tasks that wait for its volumes may start on other nodes without their data",
+	}}}
+	p.Command, p.Seen = "docker node rm --force "+node.ID, node.ID
+	p.Apply = func(ctx context.Context) (string, error) {
+		_, err := c.NodeRemove(ctx, node.ID, client.NodeRemoveOptions{Force: true})
+		return "", err
+	}
+	return p, nil
 }
 
 // nodeChanges says what differs between two specifications of a node.
@@ -195,16 +236,6 @@ func labels(spec *swarm.NodeSpec, form url.Values, p *plan) (string, error) {
 	return strings.Join(command, " "), nil
 }
 
-// quoted is a text as a shell reads it.
-func quoted(text string) string {
-	if !strings.ContainsFunc(text, func(r rune) bool {
-		return !strings.ContainsRune("=-_./:,@+", r) && (r < '0' || r > '9') && (r < 'a' || r > 'z') && (r < 'A' || r > 'Z')
-	}) {
-		return text
-	}
-	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
-}
-
 // planJoin creates an expiring join token, and shows the join command once.
 func planJoin(_ context.Context, c *caller, form url.Values) (*plan, error) {
 	role, hours, uses := form.Get("role"), form.Get("hours"), form.Get("uses")
@@ -213,7 +244,7 @@ func planJoin(_ context.Context, c *caller, form url.Values) (*plan, error) {
 	}
 	p := &plan{Title: "Add a node", Back: "nodes", Fields: []field{
 		{Name: "role", Label: "Role", Type: "select", Value: role, Options: []string{"worker", "manager"}},
-		{Name: "uses", Label: "Machines", Type: "number", Value: uses},
+		{Name: "uses", Label: "Number of nodes", Type: "number", Value: uses},
 		{Name: "hours", Label: "Hours until the join token expires", Type: "number", Value: hours},
 	}}
 	n, err := strconv.ParseUint(uses, 10, 16)
@@ -225,7 +256,7 @@ func planJoin(_ context.Context, c *caller, form url.Values) (*plan, error) {
 		return p, model.Errorf(model.Invalid, "%q is not a number of hours", hours)
 	}
 	p.Lines = []planfmt.Line{
-		{Text: fmt.Sprintf("a join token admits %s as %s for %s", count(int(n), "machine"), role, count(int(life), "hour"))},
+		{Text: fmt.Sprintf("a join token admits %s as %s for %s", planfmt.Plural(int(n), "node"), role, planfmt.Plural(int(life), "hour"))},
 	}
 	p.Command = fmt.Sprintf("skep token create --role %s --uses %d --ttl %dh", role, n, life)
 	p.Seen = p.Command
@@ -247,40 +278,7 @@ func planJoin(_ context.Context, c *caller, form url.Values) (*plan, error) {
 		if err != nil {
 			return "", err
 		}
-		return fmt.Sprintf("Run this on the other machine:\n\nskep up --join %s %s", answer.GetToken(), addr), nil
-	}
-	return p, nil
-}
-
-// planRotate rotates a secret. No response contains the new or the old value.
-func planRotate(ctx context.Context, c *caller, form url.Values) (*plan, error) {
-	// Always include the field, or its value would be echoed as a hidden input.
-	p := &plan{Title: "New value for a secret", Back: "secrets", Fields: []field{{Name: "value", Label: "New value", Type: "textarea"}}}
-	found, err := c.SecretInspect(ctx, form.Get("secret"), client.SecretInspectOptions{})
-	if err != nil {
-		return p, err
-	}
-	name := found.Secret.Spec.Name
-	p.Title, p.Command = "New value for "+name, "skep secret rotate "+quoted(name)+" < FILE"
-	services, err := c.ServiceList(ctx, client.ServiceListOptions{})
-	if err != nil {
-		return p, err
-	}
-	p.Lines = []planfmt.Line{{Text: name + " gets a new value; the current one is kept until the next rotation"}}
-	for _, s := range services.Items {
-		if spec := s.Spec.TaskTemplate.ContainerSpec; spec != nil &&
-			slices.ContainsFunc(spec.Secrets, func(r *swarm.SecretReference) bool { return r.SecretID == found.Secret.ID }) {
-			p.Lines = append(p.Lines, planfmt.Line{Text: s.Spec.Name + ": all tasks restart, according to its update settings"})
-		}
-	}
-	p.Seen = fmt.Sprint(p.Lines)
-	value := strings.ReplaceAll(form.Get("value"), "\r\n", "\n") // as browsers send lines
-	if strings.TrimSpace(value) == "" {
-		return p, nil
-	}
-	p.Apply = func(ctx context.Context) (string, error) {
-		_, err := c.skep.RotateSecret(ctx, found.Secret.ID, skepclient.RotationRequest{Data: []byte(value)})
-		return "", err
+		return fmt.Sprintf("Run this on the other host:\n\nskep up --join %s %s", answer.GetToken(), addr), nil
 	}
 	return p, nil
 }

@@ -1,0 +1,72 @@
+package ui
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/health"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/runs"
+	"github.com/skep-dev/skep/internal/edge/planfmt"
+)
+
+// jobsPage lists the jobs, and the services that have run to completion like one.
+func jobsPage(v *view) []section {
+	list, pager := paged(v, "page", slices.DeleteFunc(worstFirst(v.overview.GetServices()), func(o *skepv1.ServiceOverview) bool {
+		return !model.IsJob(v.s.Service(o.GetId()).GetSpec()) && o.GetHealth() != health.Complete && o.GetHealth() != health.Failed
+	}))
+	t := table{
+		Columns: []column{{"Name", names}, {"Status", status}, {Name: "Schedule"}, {Name: "Next run"}, {"Last run", prosaic}, {"Actions", buttons}},
+		Empty:   nothing("No jobs", "A job is a service with the mode `replicated-job`. The label `skep.schedule` runs it on a schedule."),
+		Pager:   pager,
+	}
+	for _, o := range list {
+		s, record := v.s.Service(o.GetId()), runs.Find(v.s, o.GetId())
+		schedule, next, actions := dim("Runs once"), none(), cell{}
+		if model.Scheduled(s.GetSpec()) {
+			schedule, next = code(s.GetSpec().GetAnnotations().GetLabels()[model.ScheduleLabel]), whenStamp(record.GetNext())
+			actions = cell{v.button("run", "service", o.GetName())}
+		}
+		if record.GetPaused() {
+			next = tag("paused")
+		}
+		last := cell{text(planfmt.Plural(int(o.GetCompleted()), "task") + " completed")} //nolint:gosec // a number of tasks
+		if run := runs.Newest(record); run != nil {
+			last = append(prose(capitalized(runs.Describe(run))), detail(whenStamp(run.GetStarted())))
+			if run.GetState() == runs.Running {
+				last = cell{text(fmt.Sprintf("Run %d started ", run.GetNumber())), ago(run.GetStarted().AsTime())}
+			}
+		} else if record != nil {
+			last = cell{dim("Never")}
+		}
+		t.add(o.GetName(), cell{linkTo("service", o.GetName())}, cell{v.serviceBadge(o)}, cell{schedule}, cell{next}, last, actions)
+	}
+	return []section{card("jobs-card", "", t.block("jobs"))}
+}
+
+// runsCard lists the recent runs of a scheduled job or a one-off command.
+func (v *view) runsCard(s *api.Service) section {
+	record := runs.Find(v.s, s.GetId())
+	if record == nil {
+		return card("runs-card", "")
+	}
+	t := table{
+		Columns: []column{{Name: "Run"}, {"Result", status}, {"Started", names}, {Name: "Duration"}, {"Reason", prosaic}},
+		Empty:   nothing("No runs yet", capitalized(runs.Outlook(record))),
+	}
+	states := map[skepv1.JobRun_State]State{
+		runs.Running: Changing, skepv1.JobRun_STATE_SUCCEEDED: OK, skepv1.JobRun_STATE_FAILED: Down, skepv1.JobRun_STATE_STOPPED: Idle,
+	}
+	for _, run := range record.GetRuns() {
+		took := none()
+		if run.GetEnded() != nil {
+			took = text(runs.Duration(run).String())
+		}
+		t.add(fmt.Sprint(run.GetNumber()), cell{number(run.GetNumber())}, cell{badge(states[run.GetState()], capitalized(runs.StateName(run)))},
+			author(whenStamp(run.GetStarted()), run.GetRequestedBy()), cell{took}, prose(capitalized(strings.TrimSpace(run.GetReason()))))
+	}
+	return card("runs-card", "Runs", t.block("runs"))
+}

@@ -1,0 +1,175 @@
+package ui
+
+import (
+	"cmp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/backups"
+	"github.com/skep-dev/skep/internal/core/health"
+	"github.com/skep-dev/skep/internal/core/lifecycle"
+	"github.com/skep-dev/skep/internal/core/volumes"
+	"github.com/skep-dev/skep/internal/edge/planfmt"
+)
+
+// openProblems is the number of problems that are shown without a click.
+const openProblems = 5
+
+// problem is a problem of the health model, with the links and actions that help to resolve it.
+type problem struct {
+	Key          string // stays the same as long as the problem does
+	State        State
+	Cause        cell
+	Consequences []cell
+	Lines        []cell
+	Command      string
+	Toolbar      toolbar
+}
+
+// problemList returns the block that lists problems.
+func (v *view) problemList(id string, details []*skepv1.Problem) block {
+	var list []problem
+	var order strings.Builder
+	for i, p := range details {
+		change := p.GetChange()
+		if slices.ContainsFunc(details[:i], func(o *skepv1.Problem) bool { return o.GetChange().GetService() == change.GetService() }) {
+			change = nil // it is offered once
+		}
+		list = append(list, v.problem(p, change))
+		order.WriteString(list[len(list)-1].Key + "\n")
+	}
+	n := min(len(list), openProblems)
+	return block{ID: id, Template: "problems", Data: struct{ Open, More []problem }{list[:n], list[n:]}, Order: order.String()}
+}
+
+// problemsOf returns a card with the problems that concern an object, directly or by their consequences.
+func (v *view) problemsOf(concerns func(p *skepv1.Problem) bool) section {
+	var list []*skepv1.Problem
+	for _, p := range v.overview.GetDetails() {
+		if concerns(p) || slices.ContainsFunc(p.GetConsequences(), concerns) {
+			list = append(list, p)
+		}
+	}
+	if len(list) == 0 {
+		return card("health", "")
+	}
+	return card("health", "Problems", v.problemList("problems", list))
+}
+
+// ofServices matches the problems of some services.
+func ofServices(services ...string) func(*skepv1.Problem) bool {
+	return func(p *skepv1.Problem) bool {
+		return p.GetKind() == health.OfServices && slices.ContainsFunc(p.GetNames(), func(n string) bool { return slices.Contains(services, n) })
+	}
+}
+
+// nodesOf returns the nodes that a problem names, as "NAME" or "NAME (ID)".
+func (v *view) nodesOf(p *skepv1.Problem) (list []*api.Node) {
+	if p.GetKind() != health.OfNodes && p.GetKind() != health.OfManagers {
+		return nil
+	}
+	for _, name := range p.GetNames() {
+		name, id, _ := strings.Cut(strings.TrimSuffix(name, ")"), " (")
+		if n := v.s.Node(id); n != nil {
+			list = append(list, n)
+		} else {
+			list = slices.AppendSeq(list, v.s.NodesByHostname(name))
+		}
+	}
+	return list
+}
+
+// splitLog separates an error from the log lines that it quotes.
+func splitLog(failure string) (sentence, log string) {
+	sentence = lifecycle.WithoutLog(failure)
+	_, log, _ = strings.Cut(strings.TrimPrefix(failure, sentence), ": ")
+	return sentence, log
+}
+
+// describe formats the text of a problem, with links to its objects instead of their IDs.
+func (v *view) describe(p *skepv1.Problem) cell {
+	sentence, rest := splitLog(cmp.Or(p.GetCause(), p.GetText()))
+	var links []span
+	for _, n := range v.nodesOf(p) {
+		sentence = strings.ReplaceAll(sentence, " ("+n.GetId()+")", "")
+		links = append(links, v.nodeLink(n.GetId(), ""))
+	}
+	if p.GetKind() == health.OfServices {
+		for _, name := range p.GetNames() {
+			links = append(links, v.serviceLink(name))
+		}
+	}
+	out := prose(capitalized(sentence), links...)
+	if rest != "" {
+		out = append(out, output(rest))
+	}
+	return out
+}
+
+func sinceLine(at time.Time) cell { return cell{text("Since "), when(at), text(" ("), ago(at), text(")")} }
+
+// problem presents a problem, and the change c that caused it unless that is nil.
+func (v *view) problem(p *skepv1.Problem, c *skepv1.ProblemChange) problem {
+	out := problem{
+		Key: p.GetCode() + " " + strings.Join(p.GetNames(), " "), State: severity(p.GetSeverity()), Cause: v.describe(p), Command: p.GetCommand(),
+	}
+	if p.GetSince() != nil {
+		out.Lines = append(out.Lines, sinceLine(p.GetSince().AsTime()))
+	}
+	if c != nil {
+		l := cell{text("Likely cause: revision " + strconv.FormatUint(c.GetRevision(), 10) + " of "), v.serviceLink(c.GetService())}
+		if c.GetWho() != "" {
+			l = append(l, text(", by "+planfmt.Caller(c.GetWho())))
+		}
+		l = append(l, text(", "), ago(c.GetTime().AsTime()), text(": "+planfmt.ShortDigests(strings.Join(c.GetChanges(), "; "))))
+		if out.Lines = append(out.Lines, l); c.GetRollbackTo() != 0 {
+			to := strconv.FormatUint(c.GetRollbackTo(), 10)
+			out.Toolbar = toolbar{v.button("back", "service", c.GetService(), "revision", to).as("Roll back to revision "+to, "problem")}
+		}
+	}
+	nodes := v.nodesOf(p)
+	if len(nodes) == 1 && v.page.ID != "node" {
+		out.Toolbar = append(out.Toolbar, linkButton("View node", v.nodeLink(nodes[0].GetId(), "").Href))
+	}
+	if names := p.GetNames(); len(names) == 1 && p.GetKind() == health.OfServices && v.serviceNamed(names[0]) != nil && v.page.ID != "service" {
+		out.Toolbar = append(out.Toolbar,
+			linkButton("View service", address("service", "name", names[0])), linkButton("Logs", address("logs", "name", names[0])))
+	}
+	for _, c := range p.GetConsequences() {
+		out.Consequences = append(out.Consequences, v.describe(c))
+		if c.GetKind() == health.OfServices {
+			v.offerRestores(&out, c.GetNames(), nodes)
+		}
+	}
+	return out
+}
+
+// offerRestores adds the latest backups of the services' volumes that are on lost nodes.
+func (v *view) offerRestores(p *problem, services []string, lost []*api.Node) {
+	for _, service := range services {
+		for _, record := range volumes.List(v.s, service) {
+			good, slot := backups.Status(v.s, record).GetGood(), volumes.SlotName(record)
+			if good == nil || !slices.ContainsFunc(lost, func(n *api.Node) bool { return n.GetId() == record.GetCurrent().GetNodeId() }) {
+				continue
+			}
+			p.Lines = append(p.Lines, cell{
+				text("Latest backup of "), link(volumeName(record), address("volume", "name", slot)), text(": "),
+				whenStamp(good.GetStartedAt()), text(" ("), ago(good.GetStartedAt().AsTime()), text(")"),
+			})
+			if !good.GetDump() {
+				p.Toolbar = append(p.Toolbar, v.button("restore", "volume", slot).as("Restore "+volumeName(record)+" on another node", "problem"))
+			}
+		}
+	}
+}
+
+// ofNode matches the problems of a node.
+func (v *view) ofNode(n *api.Node) func(*skepv1.Problem) bool {
+	return func(p *skepv1.Problem) bool {
+		return slices.ContainsFunc(v.nodesOf(p), func(other *api.Node) bool { return other.GetId() == n.GetId() })
+	}
+}

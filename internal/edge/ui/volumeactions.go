@@ -1,0 +1,168 @@
+package ui
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/moby/moby/client"
+
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/transfers"
+	"github.com/skep-dev/skep/internal/core/volumes"
+	"github.com/skep-dev/skep/internal/edge/planfmt"
+)
+
+// anyNode is the choice that leaves the node to the swarm. It is not a valid host name.
+const anyNode = "(automatic)"
+
+// volumePlan begins the plan of an action on the volumes of the slot that a form names.
+func volumePlan(form url.Values, verb string) (p *plan, slot string) {
+	slot = form.Get("volume")
+	return &plan{Title: verb + " the volume of " + slot, Back: address("volume", "name", slot)}, slot
+}
+
+// chooseNode adds the choice of a node to a plan, and returns it; "" leaves it to the swarm.
+func (c *caller) chooseNode(ctx context.Context, p *plan, form url.Values) (string, error) {
+	nodes, err := c.NodeList(ctx, client.NodeListOptions{})
+	if err != nil {
+		return "", err
+	}
+	var names []string
+	for _, n := range nodes.Items {
+		names = append(names, n.Description.Hostname)
+	}
+	choice := cmp.Or(form.Get("to"), anyNode)
+	p.Fields = []field{{Name: "to", Label: "Node", Type: "select", Value: choice, Options: append([]string{anyNode}, sortedSet(names)...)}}
+	return strings.TrimPrefix(choice, anyNode), nil
+}
+
+// showTransfer describes a transfer in a plan.
+func (p *plan) showTransfer(t *skepv1.VolumeTransfer, more ...string) {
+	var slots []string
+	for _, slot := range t.GetSlots() {
+		slots = append(slots, volumes.SlotName(slot))
+	}
+	if len(slots) > 0 && transfers.HasSource(t) {
+		more = append(more, "tasks that stop for the switch: "+strings.Join(planfmt.FirstFew(slots), ", "), "the old copy is kept for a day")
+	}
+	p.Lines = []planfmt.Line{{Text: transfers.Title(t), More: more}}
+	p.Seen = fmt.Sprint(transfers.Title(t), slots, t.GetFromNodeId(), t.GetBackup().GetSnapshot())
+}
+
+func planMove(ctx context.Context, c *caller, form url.Values) (*plan, error) {
+	p, slot := volumePlan(form, "Move")
+	node, err := c.chooseNode(ctx, p, form)
+	if err != nil {
+		return p, err
+	}
+	t, err := c.skep.MoveVolume(ctx, &skepv1.MoveVolumeRequest{Name: slot, Node: node, DryRun: true})
+	if err != nil {
+		return p, err
+	}
+	p.showTransfer(t, "from node "+t.GetFrom()+", "+sizeText(float64(t.GetBytes())))
+	p.Command = "skep volume move " + quoted(slot) + " --to " + quoted(t.GetTo())
+	p.Apply = func(ctx context.Context) (string, error) {
+		_, err := c.skep.MoveVolume(ctx, &skepv1.MoveVolumeRequest{Name: slot, Node: t.GetToNodeId()})
+		return "", err
+	}
+	return p, nil
+}
+
+// planRestore restores the backup that a form names, or the newest.
+func planRestore(ctx context.Context, c *caller, form url.Values) (*plan, error) {
+	p, slot := volumePlan(form, "Restore")
+	node, err := c.chooseNode(ctx, p, form)
+	if err != nil {
+		return p, err
+	}
+	backup := &skepv1.BackupSelector{Name: slot, Snapshot: form.Get("backup")}
+	t, err := c.skep.RestoreVolume(ctx, &skepv1.RestoreVolumeRequest{Backup: backup, Node: node, DryRun: true})
+	if err != nil {
+		return p, err
+	}
+	backup.Snapshot = t.GetBackup().GetSnapshot()
+	taken := t.GetBackup().GetTime().AsTime().UTC().Format(time.DateTime) + " UTC"
+	p.showTransfer(t, fmt.Sprintf("from backup %.8s of %s, %s", backup.GetSnapshot(), taken, sizeText(float64(t.GetBytes()))))
+	p.Warning = "The service continues without the data that was written after " + taken + "."
+	p.Command = fmt.Sprintf("skep volume restore %s --backup %.8s --node %s", quoted(slot), backup.GetSnapshot(), quoted(t.GetTo()))
+	p.Apply = func(ctx context.Context) (string, error) {
+		_, err := c.skep.RestoreVolume(ctx, &skepv1.RestoreVolumeRequest{Backup: backup, Node: t.GetToNodeId()})
+		return "", err
+	}
+	return p, nil
+}
+
+// latestTransfer returns the transfer that a form names, unless a newer one has taken its place.
+func (c *caller) latestTransfer(ctx context.Context, form url.Values) (*skepv1.VolumeTransfer, error) {
+	slot, err := volumes.SlotNamed(form.Get("volume"))
+	if err != nil {
+		return nil, err
+	}
+	all, err := c.skep.ListTransfers(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, t := range slices.Backward(all.GetTransfers()) {
+		if t.GetId() == form.Get("transfer") {
+			return t, nil
+		}
+		if transfers.Involves(t, slot) && t.GetStep() != skepv1.VolumeTransfer_FAILED {
+			break
+		}
+	}
+	return nil, model.Errorf(model.Precondition, "this is no longer the latest move or restore of %s", volumes.SlotName(slot))
+}
+
+func planRevert(ctx context.Context, c *caller, form url.Values) (*plan, error) {
+	p, slot := volumePlan(form, "Revert")
+	t, err := c.latestTransfer(ctx, form)
+	if err != nil {
+		return p, err
+	}
+	p.Warning = "The service continues without the data that was written after the " + transfers.Title(t) + "."
+	p.Lines = []planfmt.Line{{Text: slot + " restarts on the old copy on node " + t.GetFrom(), More: []string{"another revert undoes this one"}}}
+	p.Command, p.Seen = "skep volume revert "+quoted(slot), t.GetId()
+	p.Apply = func(ctx context.Context) (string, error) {
+		_, err := c.skep.RevertVolume(ctx, &skepv1.VolumeSelector{Name: slot})
+		return "", err
+	}
+	return p, nil
+}
+
+func planCancel(ctx context.Context, c *caller, form url.Values) (*plan, error) {
+	p, slot := volumePlan(form, "Cancel the transfer of")
+	t, err := c.latestTransfer(ctx, form)
+	if err != nil {
+		return p, err
+	}
+	p.Lines = []planfmt.Line{{Text: "cancel the " + transfers.Title(t), More: []string{"the new copy is deleted, and the current one is kept"}}}
+	p.Command, p.Seen = "skep volume cancel "+quoted(slot), t.GetId()
+	p.Apply = func(ctx context.Context) (string, error) {
+		_, err := c.skep.CancelTransfer(ctx, &skepv1.VolumeSelector{Name: slot})
+		return "", err
+	}
+	return p, nil
+}
+
+// planBackup returns the plan function that requests a backup, or a restore test.
+func planBackup(test bool) func(context.Context, *caller, url.Values) (*plan, error) {
+	verb, command, what := "Back up", "backup", "a backup starts, in the mode that the service's labels select"
+	if test {
+		verb, command, what = "Test a restore of", "test", "the newest backup is restored into a temporary volume and verified"
+	}
+	return func(_ context.Context, c *caller, form url.Values) (*plan, error) {
+		p, slot := volumePlan(form, verb)
+		p.Lines, p.Command, p.Seen = []planfmt.Line{{Text: what}}, "skep volume "+command+" "+quoted(slot), slot
+		p.Apply = func(ctx context.Context) (string, error) {
+			_, err := c.skep.RequestBackup(ctx, &skepv1.RequestBackupRequest{Name: slot, Test: test})
+			return "", err
+		}
+		return p, nil
+	}
+}

@@ -1,0 +1,191 @@
+package ui
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/backups"
+	"github.com/skep-dev/skep/internal/core/clustervol"
+	"github.com/skep-dev/skep/internal/core/health"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/volumes"
+)
+
+// nodeVolumes returns the volumes that the nodes have, with their sizes. Measuring them is slow, and so is rare.
+func (v *view) nodeVolumes() result[*skepv1.ListNodeVolumesResponse] {
+	return remote[*skepv1.ListNodeVolumesResponse]{
+		Key: "volumes", Every: time.Minute, Wait: briefly,
+		Fetch: func(ctx context.Context, c *caller) (*skepv1.ListNodeVolumesResponse, error) { return c.skep.ListNodeVolumes(ctx) },
+	}.get(v)
+}
+
+func volumesPage(v *view) []section {
+	records, found := volumes.List(v.s, ""), v.nodeVolumes()
+	list, pager := paged(v, "page", records)
+	t := v.volumeTable(list, &found)
+	t.Pager = pager
+	return []section{
+		card("volumes-card", "Volumes of services", t.block("volumes")), v.transfersCard(nil), v.clusterVolumesCard(),
+		v.otherVolumesCard(records, found),
+	}
+}
+
+// volumeName names the volumes of a slot.
+func volumeName(r *skepv1.SlotVolumes) string { return cmp.Or(volumes.Names(r.GetCurrent()), volumes.SlotName(r)) }
+
+// volumeBadge shows whether a slot can use its data.
+func (v *view) volumeBadge(r *skepv1.SlotVolumes) span {
+	switch c := r.GetCurrent(); {
+	case c == nil && r.GetHeld() != "":
+		return badge(Warning, "Waiting for a restore")
+	case c == nil:
+		return badge(Idle, "Released")
+	case c.GetLost():
+		return badge(Down, "Deleted or replaced")
+	case v.s.Node(c.GetNodeId()) == nil:
+		return badge(Down, "Node removed")
+	case slices.ContainsFunc(v.overview.GetNodes(), func(o *skepv1.NodeOverview) bool {
+		return o.GetId() == c.GetNodeId() && o.GetHealth() == health.Down
+	}):
+		return badge(Down, "Node down")
+	case r.GetHeld() != "":
+		return badge(Changing, "Held")
+	case len(volumes.Wanted(v.s, r)) == 0:
+		return badge(Idle, "Not in use")
+	default:
+		return badge(OK, "In use")
+	}
+}
+
+func holds(c *skepv1.VolumeCopy, found *skepv1.NodeVolume) bool {
+	return c.GetNodeId() == found.GetNodeId() && volumes.Has(c, found.GetName())
+}
+
+// copySize returns the size of one copy of a slot's volumes.
+func copySize(c *skepv1.VolumeCopy, found *skepv1.ListNodeVolumesResponse) span {
+	size := int64(-1)
+	for _, volume := range found.GetVolumes() {
+		if holds(c, volume) && volume.GetBytes() >= 0 {
+			size = max(size, 0) + volume.GetBytes()
+		}
+	}
+	return sizeSpan(size)
+}
+
+func sizeSpan(bytes int64) span {
+	if bytes < 0 {
+		return none()
+	}
+	return text(sizeText(float64(bytes)))
+}
+
+// lastResult shows the last success of a backup or a restore test, and whether an attempt has failed since.
+func lastResult(good, last *skepv1.BackupResult) cell {
+	out := cell{dim("Never")}
+	if good != nil {
+		out = cell{ago(good.GetStartedAt().AsTime())}
+	}
+	if last.GetError() != "" {
+		out = append(out, line(badge(Warning, "Last attempt failed")))
+	}
+	return out
+}
+
+// volumeTable lists the volumes of slots, with their sizes and restore tests if found is set.
+func (v *view) volumeTable(records []*skepv1.SlotVolumes, found *result[*skepv1.ListNodeVolumesResponse]) table {
+	t := table{
+		Columns: []column{{"Volume", names}, {"Status", status}, {"Used by", names}, {"Node", names}, {Name: "Last backup"}},
+		Empty:   nothing("No volumes", "No service has started with a local volume."),
+	}
+	if found != nil {
+		t.Columns = append(t.Columns, column{Name: "Last restore test"}, column{"Size", numeric})
+	}
+	for _, r := range records {
+		slot, c := volumes.SlotName(r), r.GetCurrent()
+		user := v.serviceLink(r.GetService())
+		user.Text = slot
+		backup, test := cell{dim("Not configured")}, cell{none()}
+		if b := backups.Status(v.s, r); b != nil {
+			backup, test = lastResult(b.GetGood(), b.GetLast()), lastResult(b.GetGoodTest(), b.GetLastTest())
+		}
+		cells := []cell{
+			{link(volumeName(r), address("volume", "name", slot))}, {v.volumeBadge(r)}, {user}, {v.nodeLink(c.GetNodeId(), c.GetHostname())}, backup,
+		}
+		if found != nil {
+			cells = append(cells, test, cell{copySize(c, found.Value)})
+		}
+		t.add(volumeName(r)+" "+slot, cells...)
+	}
+	return t
+}
+
+// otherVolumesCard lists the volumes on nodes that are not the current copy of a slot.
+func (v *view) otherVolumesCard(records []*skepv1.SlotVolumes, found result[*skepv1.ListNodeVolumesResponse]) section {
+	const id, title = "others-card", "Other volumes on nodes"
+	if e, is := found.missing("the volumes on the nodes"); is {
+		return card(id, title, table{Empty: e}.block("others"))
+	}
+	list, pager := paged(v, "others", slices.DeleteFunc(slices.Clone(found.Value.GetVolumes()), func(n *skepv1.NodeVolume) bool {
+		return slices.ContainsFunc(records, func(r *skepv1.SlotVolumes) bool { return holds(r.GetCurrent(), n) })
+	}))
+	t := table{
+		Columns: []column{{"Volume", names}, {"Node", names}, {Name: "Driver"}, {"Used by", names}, {"Size", numeric}},
+		Empty:   nothing("No other volumes", ""), Pager: pager,
+	}
+	for _, n := range list {
+		users := cmp.Or(strings.Join(slices.Concat(n.GetTasks(), n.GetContainers()), ", "), none().Text)
+		t.add(n.GetName(), cell{text(n.GetName())}, cell{v.nodeLink(n.GetNodeId(), n.GetHostname())}, cell{text(n.GetDriver())}, cell{text(users)},
+			cell{sizeSpan(n.GetBytes())})
+	}
+	out := card(id, title, t.block("others"))
+	if warnings := found.Value.GetWarnings(); len(warnings) > 0 {
+		out.Blocks = append(out.Blocks, footnotes("volume-warnings", "Volumes and sizes are missing: ", warnings))
+	}
+	return out
+}
+
+// footnotes lists why a table is incomplete.
+func footnotes(id, prefix string, reasons []string) block {
+	var lines []cell
+	for _, reason := range reasons[:min(len(reasons), maxLinks)] {
+		lines = append(lines, prose(capitalized(prefix+reason)))
+	}
+	if more := len(reasons) - maxLinks; more > 0 {
+		lines = append(lines, cell{text(countMore(more))})
+	}
+	return block{ID: id, Template: "footnotes", Data: lines}
+}
+
+func (v *view) clusterVolumesCard() section {
+	t := table{Columns: []column{{"Volume", names}, {"Status", status}, {"Driver", names}, {"Attached to", names}, {"Size", numeric}}}
+	for volume := range clustervol.All(v.s) {
+		var nodes []span
+		for _, p := range volume.GetPublishStatus() {
+			nodes = append(nodes, v.nodeLink(p.GetNodeId(), p.GetNodeId()))
+		}
+		state := cell{badge(OK, "In use")}
+		switch failure := clustervol.Failure(volume); {
+		case failure != "":
+			state = cell{badge(Warning, "Failing")}
+		case volume.GetPendingDelete():
+			state = cell{badge(Changing, "Deleting")}
+		case volume.GetVolumeInfo() == nil:
+			state = cell{badge(Changing, "Creating")}
+		case len(nodes) == 0:
+			state = cell{badge(Idle, "Not in use")}
+		}
+		name := model.NameOf(volume)
+		t.add(name, cell{text(name), detail(text(clustervol.Failure(volume)))}, state, cell{text(clustervol.Driver(volume))}, joined(", ", nodes),
+			cell{sizeSpan(cmp.Or(volume.GetVolumeInfo().GetCapacityBytes(), -1))})
+	}
+	if len(t.Rows) == 0 {
+		return card("cluster-card", "")
+	}
+	slices.SortFunc(t.Rows, func(a, b row) int { return cmp.Compare(a.Key, b.Key) })
+	t.Rows, t.Pager = paged(v, "cluster", t.Rows)
+	return card("cluster-card", "Cluster volumes", t.block("cluster-volumes"))
+}
