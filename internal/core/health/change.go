@@ -55,7 +55,7 @@ func (e *evaluation) suspect(v *service, p *skepv1.Problem) *skepv1.ProblemChang
 	list = list[current:]
 	canCause, proven := causesOf(affected[0], p.GetCode())
 	changes := func(from, to int) []model.SpecChange {
-		all := history.Changes(e.State, list[from].Spec, list[to].Spec)
+		all := history.ChangesWithConfigs(e.State, list[from].Spec, list[to].Spec)
 		return slices.DeleteFunc(all, func(c model.SpecChange) bool { return !canCause(c) })
 	}
 	suspect := 0

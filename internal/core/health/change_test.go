@@ -74,6 +74,16 @@ func TestChangeBehindProblem(t *testing.T) {
 			w.deploy(120, image("web:3"))
 			w.crash(121)
 		}, "revision 3 by ci, back to 1: image web:2 → web:3"},
+		"a new version of a config": {func(w *world) {
+			config := func(id string) func(*api.ServiceSpec) {
+				return func(s *api.ServiceSpec) {
+					s.GetTask().GetContainer().Configs = []*api.ConfigReference{{ConfigId: id, ConfigName: "app"}}
+				}
+			}
+			w.deploy(5, config("c1"))
+			w.deploy(100, config("c2"))
+			w.crash(101)
+		}, "revision 3 by ci, back to 2: config app changed"},
 		"more replicas than fit": {func(w *world) { w.deploy(100, scale); unplaced(w, 101) }, "revision 2 by ci, back to 1: replicas 1 → 2"},
 		"an environment value": {func(w *world) {
 			w.deploy(100, func(s *api.ServiceSpec) { s.GetTask().GetContainer().Env = []string{"KEY=honey"} })

@@ -32,6 +32,19 @@ func NeedsConfig(s *store.Snapshot, id string) bool {
 	return false
 }
 
+// ChangesWithConfigs is Changes with the configs whose content differs, although their names are the same.
+func ChangesWithConfigs(s *store.Snapshot, from, to *api.ServiceSpec) []model.SpecChange {
+	var list []model.SpecChange
+	for _, is := range to.GetTask().GetContainer().GetConfigs() {
+		if slices.ContainsFunc(from.GetTask().GetContainer().GetConfigs(), func(was *api.ConfigReference) bool {
+			return was.GetConfigName() == is.GetConfigName() && was.GetConfigId() != is.GetConfigId()
+		}) {
+			list = append(list, model.SpecChange{What: "config " + is.GetConfigName(), From: "set", To: "set"})
+		}
+	}
+	return append(slices.Compact(list), Changes(s, from, to)...)
+}
+
 // releaseConfigs removes the previous versions of configs that only a deleted revision referred to.
 func releaseConfigs(tx *store.Tx, forgotten *api.ServiceSpec) error {
 	for _, r := range forgotten.GetTask().GetContainer().GetConfigs() {

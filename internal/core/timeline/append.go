@@ -96,25 +96,38 @@ func byChunk(events []*skepv1.Event) map[uint64][]*skepv1.Event {
 }
 
 // identity is what the repeats of an event have in common.
-type identity struct{ code, service, text, who string }
+type identity struct {
+	code, service, text, who string
+	// release counts the changes of the service: what happens before and after one is not the same incident.
+	release int
+}
 
 func identityOf(e *skepv1.Event) identity {
 	text := e.GetText()
 	if e.GetType() == taskFailed {
 		text = strings.Replace(text, " failed"+onNode(e)+":", " failed:", 1)
 	}
-	return identity{e.GetType(), e.GetService(), text, e.GetWho()}
+	return identity{code: e.GetType(), service: e.GetService(), text: text, who: e.GetWho()}
 }
 
 // coalesce numbers fresh events and appends them to stored ones. A repeat replaces the earlier event.
 func coalesce(stored, fresh []*skepv1.Event) []*skepv1.Event {
 	events, last := stored, map[identity]int{}
+	newest := map[string]identity{} // by service
+	next := func(e *skepv1.Event) identity {
+		same, before := identityOf(e), newest[e.GetService()]
+		if same.release = before.release; same != before && (same.code == "service-updated" || same.code == "update-rolled-back") {
+			same.release++
+		}
+		newest[e.GetService()] = same
+		return same
+	}
 	var id uint64
 	for i, e := range events {
-		last[identityOf(e)], id = i, e.GetId()
+		last[next(e)], id = i, e.GetId()
 	}
 	for _, e := range fresh {
-		same := identityOf(e)
+		same := next(e)
 		if i, ok := last[same]; ok && e.GetTime().AsTime().Sub(events[i].GetTime().AsTime()).Abs() <= RepeatWindow {
 			if e.Count += events[i].GetCount(); events[i].GetNode() != e.GetNode() {
 				e.Text, e.Node = same.text, ""

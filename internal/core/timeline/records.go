@@ -97,7 +97,7 @@ func (d *deriver) backup(old, status *skepv1.BackupStatus) {
 	if last.GetError() != "" {
 		d.add(about, "backup-failed", Error, "Backup of %s failed: %s", what, lifecycle.WithoutOutput(last.GetError()))
 	} else {
-		d.add(about, "backup-completed", Info, "Backup of %s finished, %s", what, units.BytesSize(float64(last.GetBytes())))
+		d.add(about, "backup-completed", Info, "Backup of %s finished, %s", what, units.HumanSizeWithPrecision(float64(last.GetBytes()), 3))
 	}
 }
 

@@ -60,7 +60,7 @@ func (d *deriver) specChanged(about *skepv1.Event, old, v *api.Service) {
 	}
 	revision := d.revision(v)
 	about.Who = revision.Who
-	changes := history.Changes(d.state, old.GetSpec(), v.GetSpec())
+	changes := history.ChangesWithConfigs(d.state, old.GetSpec(), v.GetSpec())
 	if i := slices.IndexFunc(changes, func(c model.SpecChange) bool { return c.What == "image" }); i > 0 {
 		changes[0], changes[i] = changes[i], changes[0]
 	}

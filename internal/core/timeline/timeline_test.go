@@ -278,7 +278,7 @@ func TestRecords(t *testing.T) {
 		Annotations: &api.Annotations{Name: "shop_key", Labels: map[string]string{model.SecretVersionLabel: "2"}},
 	}})
 	w.want("job-failed error: Job shop_web failed: exit code 2", "job-succeeded info: Job shop_web succeeded",
-		"backup-completed info: Backup of shop_web finished, 2KiB", "backup-failed error: Backup of shop_web failed: disk full",
+		"backup-completed info: Backup of shop_web finished, 2.05kB", "backup-failed error: Backup of shop_web failed: disk full",
 		"volume-moved info: Volume shop_data moved from n1 to n2",
 		"certificate-failed error: Certificate for a.test could not be obtained: no address",
 		"certificate-issued info: Certificate issued for a.test", "certificate-renewed info: Certificate renewed for a.test",
