@@ -80,7 +80,7 @@ type ChangesOptions struct {
 	Who, Text string
 	// Outcome is done, failed, refused, unknown or begun.
 	Outcome string
-	// UsersOnly omits the records of the daemon itself, and those with the outcome begun.
+	// UsersOnly omits the records of the daemon itself, those with the outcome begun, and dry runs that succeeded.
 	UsersOnly bool
 }
 

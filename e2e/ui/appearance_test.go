@@ -4,10 +4,13 @@ import (
 	"context"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/chromedp/chromedp"
+
+	"github.com/skep-dev/skep/internal/core/store"
 )
 
 // axePath is where `make e2e-deps` installs axe-core.
@@ -93,9 +96,12 @@ func TestBrowserAppearance(t *testing.T) {
 	p := shop(t)
 	p.needs, p.lines = "Needs the role operator", 12
 	b := newTab(t, 1440, 900)
-	narrow, laptop := screen{"narrow", 320, 640, "dark"}, screen{"laptop", 1024, 768, "light"}
+	p.change(t, "", func(tx *store.Tx) error {
+		return tx.Create(serviceOf("a"+strings.Repeat("_long", 12), "registry.example/"+strings.Repeat("long/", 12)+"app:1", 0))
+	})
+	narrow, laptop := screen{"narrow", 320, 640, "dark"}, screen{"laptop", 1280, 768, "light"}
 	for name, view := range map[string]string{
-		"overview": "overview", "service": "service?name=shop_db", "nodes": "nodes", "logs": "logs?name=shop_web",
+		"overview": "overview", "service": "service?name=shop_db", "services": "services", "nodes": "nodes", "logs": "logs?name=shop_web",
 	} {
 		b.do(t, chromedp.Navigate(p.url+view))
 		b.shows(t, 30*time.Second, "Live")

@@ -68,7 +68,7 @@ func newPages(t *testing.T) *pages {
 			}
 			return p.Follow(), nil
 		},
-		Leader: func() string { return "m1" },
+		Leader:  func() string { return "m1" },
 		Explain: explainStored, Version: "1",
 		Seen: scope.View, Needs: func(context.Context, string) string { return p.needs },
 		Load: func(context.Context, *store.Snapshot, load.Query) (*skepv1.LoadResponse, error) {
@@ -82,7 +82,7 @@ func newPages(t *testing.T) *pages {
 	server := httptest.NewServer(router)
 	t.Cleanup(server.Close)
 	t.Cleanup(server.CloseClientConnections)
-	p.server, p.url = server, server.URL + "/skep/v1/ui/"
+	p.server, p.url = server, server.URL+"/skep/v1/ui/"
 	return p
 }
 
@@ -209,6 +209,8 @@ func shop(t *testing.T) *pages {
 	p.now = begin.Add(-4 * time.Minute)
 	p.change(t, "", func(tx *store.Tx) error {
 		k := model.Clone(tx.Snapshot().Task("id-shop_db-1"))
+		s := tx.Snapshot().Service("id-shop_db")
+		k.Spec, k.SpecVersion = s.GetSpec().GetTask(), s.GetSpecVersion()
 		k.NodeId, k.Status = "", &api.TaskStatus{
 			State: api.TaskState_PENDING, Timestamp: timestamppb.New(p.now), Err: "no suitable node (insufficient resources on 8 nodes)",
 		}

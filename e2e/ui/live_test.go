@@ -1,10 +1,16 @@
 package ui
 
 import (
+	"errors"
 	"testing"
 	"time"
 
 	"github.com/chromedp/chromedp"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/e2e/harness"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/store"
 )
 
 // TestBrowserDisconnect checks that a lost connection shows sooner than a missing heartbeat would, and that it heals.
@@ -32,6 +38,20 @@ func TestBrowserDisconnect(t *testing.T) {
 	}
 }
 
+// TestBrowserResolved checks that a problem leaves the page of its service once it is resolved.
+func TestBrowserResolved(t *testing.T) {
+	p := shop(t)
+	b := newTab(t, 1280, 900)
+	b.do(t, chromedp.Navigate(p.url+"service?name=shop_db"))
+	b.shows(t, 30*time.Second, "Live", "Problems")
+	p.change(t, "", func(tx *store.Tx) error {
+		k := taskOf(tx.Snapshot().Service("id-shop_db"), 1, "w1", api.TaskState_RUNNING, p.now)
+		return errors.Join(tx.Remove(model.Tasks, k.GetId()), tx.Create(k))
+	})
+	b.shows(t, 30*time.Second, "Healthy")
+	harness.Eventually(t, 10*time.Second, "the problem is gone", func() string { return js[string](t, b, "document.getElementById('health').innerHTML") })
+}
+
 // TestBrowserLogFormats checks the levels, colors and JSON of log lines, and that markup in them stays text.
 func TestBrowserLogFormats(t *testing.T) {
 	p := shop(t)
@@ -47,7 +67,7 @@ func TestBrowserLogFormats(t *testing.T) {
 	b.shows(t, 30*time.Second, "\n  \"id\": 12345678901234567890,\n")
 	for selector, want := range map[string]string{
 		".level": "error|warn|debug||", ".ansi1.bold": "<img src=x>", ".ansi2": "green", "img": "",
-		".task0 .task": "shop_web.1 m1|shop_web.1 m1|shop_web.1 m1", ".task1 .task": "shop_web.2 m1|shop_web.2 m1",
+		".task0 .level": "error|debug|", ".task1 .task": "shop_web.2 m1|shop_web.2 m1",
 	} {
 		if got := js[string](t, b, "[...document.querySelectorAll('#lines "+selector+"')].map((e) => e.textContent).join('|')"); got != want {
 			t.Errorf("%s: got %q, want %q", selector, got, want)

@@ -213,7 +213,9 @@ func TestBrowserKeys(t *testing.T) {
 	})
 	b.do(t, chromedp.KeyEvent("p"))
 	b.shows(t, 30*time.Second, "2 of 13 services are down")
-	b.do(t, chromedp.KeyEvent("/"), chromedp.KeyEvent("shop_a"))
+	b.do(t, chromedp.KeyEvent("/"))
+	js[bool](t, b, "(document.getElementById('find').value = '', true)") // chromedp types a key even if the page has handled it
+	b.do(t, chromedp.KeyEvent("shop_a"))
 	if seen := js[string](t, b, "document.getElementById('services').innerText"); !js[bool](t, b, "document.activeElement.id === 'find'") ||
 		!strings.Contains(seen, "shop_api") || strings.Contains(seen, "shop_db") {
 		t.Errorf("after a search, the page shows %s", seen)

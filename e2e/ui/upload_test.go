@@ -49,7 +49,7 @@ func TestBrowserDrop(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "My Shop")
 	for name, content := range map[string]string{
 		"compose.yaml": "services: # of a folder\n  web:\n    image: ${IMAGE}\n    env_file: ./conf/web.env\n    extends: {file: " +
-			"more/base.yaml, service: base}\nsecrets: {key: {file: key.txt}}\n",
+			"more/base.yaml, service: base}\n    command: cat /run/key.txt\nsecrets: {key: {file: key.txt}}\n",
 		".env":           "IMAGE=app:1\n",
 		"conf/web.env":   "GREETING=hello\n",
 		"more/base.yaml": "services:\n  base:\n    env_file: [base.env]\n",

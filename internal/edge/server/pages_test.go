@@ -64,7 +64,9 @@ func withPages(t *testing.T) (b *browser, c *client.Client, recorded func() stri
 	d := newDaemon(t, true)
 	handler := newAPI(d, server.APIConfig{Audit: log, UI: &ui.Config{
 		Follow: d.Follow, Leader: func() string { return managerID }, Seen: scope.View, Explain: explainStored,
-		Load: func(context.Context, *store.Snapshot, load.Query) (*skepv1.LoadResponse, error) { return new(skepv1.LoadResponse), nil },
+		Load: func(context.Context, *store.Snapshot, load.Query) (*skepv1.LoadResponse, error) {
+			return new(skepv1.LoadResponse), nil
+		},
 		LoadCompose: func(ctx context.Context, file, name string, beside map[string][]byte) (*compose.Stack, error) {
 			dir := t.TempDir()
 			path := filepath.Join(dir, "compose.yaml")

@@ -97,6 +97,11 @@ func TestRotateAction(t *testing.T) {
 	if len(list) != 2 {
 		t.Errorf("after a rotation there are %d secrets, want the new value and the former", len(list))
 	}
+	_, _, text = b.do("GET", "secrets", nil)
+	b.wants(text, "previous value", "Roll back")
+	form, text = b.plan(url.Values{"action": {"unrotate"}, "secret": {"password"}})
+	b.wants(text, "skep secret rollback password")
+	b.apply(form, "secrets")
 }
 
 // TestChanges: the logs of managers come as one, silent managers are named, and who is no admin sees what

@@ -63,7 +63,7 @@ func (a *API) matcher(f changeFilter, whole *store.Snapshot) func(audit.Record) 
 		switch {
 		case !f.Before.IsZero() && !r.Time.Before(f.Before),
 			f.Outcome != "" && r.Outcome != f.Outcome,
-			f.UsersOnly && (r.Who == "daemon" || r.Outcome == audit.Begun),
+			f.UsersOnly && (r.Who == "daemon" || r.Outcome == audit.Begun || r.DryRun && r.Outcome == audit.Done),
 			!strings.Contains(strings.ToLower(r.Who), who):
 			return false
 		}

@@ -33,7 +33,10 @@ func auditPage(v *view) []section {
 	form := filter{Page: "changes", Fields: []field{
 		{Name: "text", Label: "Operation or object", Type: "search", Value: o.Text},
 		{Name: "who", Label: "User", Type: "search", Value: o.Who},
-		{Name: "outcome", Label: "Outcome", Type: "select", Value: outcome, Options: []string{anyOutcome, audit.Done, audit.Failed, audit.Refused}},
+		{Name: "outcome", Label: "Outcome", Type: "select", Value: outcome, Options: []string{
+			anyOutcome, audit.Done, audit.Failed,
+			audit.Refused,
+		}},
 	}}.block("audit-filter")
 	if e, is := found.missing("the audit logs"); is {
 		return []section{card("audit-card", "", form, table{Empty: e}.block("audit"))}
@@ -44,7 +47,7 @@ func auditPage(v *view) []section {
 	}
 	records := found.Value.Records
 	if len(records) >= pageSize {
-		t.Pager = v.cursorPager(slices.MinFunc(records, func(a, b skepclient.Change) int { return a.Time.Compare(b.Time) }).Time.Format(time.RFC3339Nano))
+		t.Pager = v.cursorPager(records[0].Time.Format(time.RFC3339Nano))
 	}
 	states := map[string]State{audit.Done: OK, audit.Failed: Warning, audit.Refused: Down}
 	for _, c := range slices.Backward(records) {

@@ -27,6 +27,9 @@ type span struct {
 	Children cell
 }
 
+// Long reports whether the text may be wrapped in a table, which keeps shorter names on one line.
+func (s span) Long() bool { return len(s.Text) > 30 }
+
 // cell is a run of inline content.
 type cell []span
 

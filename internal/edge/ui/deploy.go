@@ -103,7 +103,7 @@ func dependencyNotes(stack *compose.Stack) (notes []string) {
 			case slices.Contains(s.AfterEnd, other.Key) || other.Spec.Mode.ReplicatedJob != nil || other.Spec.Mode.GlobalJob != nil:
 				waits = append(waits, other.Spec.Name+" has completed")
 			default:
-				waits = append(waits, other.Spec.Name+" runs")
+				waits = append(waits, other.Spec.Name+" is ready")
 			}
 		}
 		if len(waits) > 0 {

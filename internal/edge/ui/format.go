@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 	"unicode"
 	"unicode/utf8"
 
@@ -14,11 +15,11 @@ import (
 	"github.com/skep-dev/skep/internal/edge/planfmt"
 )
 
-// word matches what may be the name of an object in a sentence.
-var word = regexp.MustCompile(`[\w](?:[\w.-]*\w)?`)
+// word matches a time in UTC, or what may be the name of an object in a sentence.
+var word = regexp.MustCompile(`\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d(?:Z| UTC)|[\w](?:[\w.-]*\w)?`)
 
-// prose formats a sentence of the API. Digests are shortened, text in backquotes becomes code, and the first mention of
-// each of the links' texts becomes that link.
+// prose formats a sentence of the API. Digests are shortened, text in backquotes becomes code, times become local, and the
+// first mention of each of the links' texts becomes that link.
 func prose(sentence string, links ...span) cell {
 	var out cell
 	links = slices.Clone(links)
@@ -33,7 +34,10 @@ func prose(sentence string, links ...span) cell {
 		}
 		done := 0
 		for _, at := range word.FindAllStringIndex(part, -1) {
-			if j := slices.IndexFunc(links, func(l span) bool { return l.Text == part[at[0]:at[1]] }); j >= 0 {
+			found := part[at[0]:at[1]]
+			if t, err := time.Parse(time.RFC3339, strings.Replace(strings.Replace(found, " UTC", "Z", 1), " ", "T", 1)); err == nil {
+				out, done = append(out, text(part[done:at[0]]), when(t)), at[1]
+			} else if j := slices.IndexFunc(links, func(l span) bool { return l.Text == found }); j >= 0 {
 				out, done = append(out, text(part[done:at[0]]), links[j]), at[1]
 				links = slices.Delete(links, j, j+1)
 			}

@@ -19,9 +19,16 @@ func jobsPage(v *view) []section {
 		return !model.IsJob(v.s.Service(o.GetId()).GetSpec()) && o.GetHealth() != health.Complete && o.GetHealth() != health.Failed
 	}))
 	t := table{
-		Columns: []column{{"Name", names}, {"Status", status}, {Name: "Schedule"}, {Name: "Next run"}, {"Last run", prosaic}, {"Actions", buttons}},
-		Empty:   nothing("No jobs", "A job is a service with the mode `replicated-job`. The label `skep.schedule` runs it on a schedule."),
-		Pager:   pager,
+		Columns: []column{
+			{"Name", names},
+			{"Status", status},
+			{Name: "Schedule"},
+			{Name: "Next run"},
+			{"Last run", prosaic},
+			{"Actions", buttons},
+		},
+		Empty: nothing("No jobs", "A job is a service with the mode `replicated-job`. The label `skep.schedule` runs it on a schedule."),
+		Pager: pager,
 	}
 	for _, o := range list {
 		s, record := v.s.Service(o.GetId()), runs.Find(v.s, o.GetId())
@@ -33,7 +40,7 @@ func jobsPage(v *view) []section {
 		if record.GetPaused() {
 			next = tag("paused")
 		}
-		last := cell{text(planfmt.Plural(int(o.GetCompleted()), "task") + " completed")} //nolint:gosec // a number of tasks
+		last := cell{text(planfmt.Plural(int(o.GetCompleted()), "task") + " completed")}
 		if run := runs.Newest(record); run != nil {
 			last = append(prose(capitalized(runs.Describe(run))), detail(whenStamp(run.GetStarted())))
 			if run.GetState() == runs.Running {

@@ -27,7 +27,7 @@ const (
 // message carries new content for a block.
 type message struct {
 	ID   string `json:"id"`
-	HTML string `json:"html,omitempty"`
+	HTML string `json:"html"`
 	// Moves is set if the update would shift the layout.
 	Moves bool `json:"moves,omitempty"`
 	// Marks and Tally come instead of HTML where nothing else has changed.

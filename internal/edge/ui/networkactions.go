@@ -65,7 +65,7 @@ func networkFindings(n *skepv1.NodeNetworks) (list []string) {
 		list = append(list, "error: "+n.GetError())
 	}
 	if len(list) == 0 {
-		return []string{"correct"}
+		return []string{"no drift, and no probe was lost"}
 	}
 	return list
 }

@@ -95,7 +95,9 @@ func (v *view) probeBadge(n *api.Network, driver string, nodes []string, probes 
 	switch {
 	case failed > 0:
 		return badge(state, planfmt.Plural(failed, "path")+" failing")
-	case driver != "overlay" || len(probing) < 2:
+	case driver != "overlay":
+		return none()
+	case len(probing) < 2:
 		return badge(Idle, "Nothing to probe")
 	case v.observed == nil:
 		return badge(Unknown, "Unknown")

@@ -83,7 +83,9 @@ func (v *view) nodeTable(list []*skepv1.NodeOverview, used usage, full bool) tab
 
 func nodePage(v *view) []section {
 	nodes := v.overview.GetNodes()
-	i := slices.IndexFunc(nodes, func(o *skepv1.NodeOverview) bool { return o.GetId() == v.name() || strings.EqualFold(o.GetHostname(), v.name()) })
+	i := slices.IndexFunc(nodes, func(o *skepv1.NodeOverview) bool {
+		return o.GetId() == v.name() || strings.EqualFold(o.GetHostname(), v.name())
+	})
 	if i < 0 {
 		return v.notFound("node")
 	}
@@ -100,7 +102,8 @@ func nodePage(v *view) []section {
 	}
 	return slices.Concat([]section{head.section(), v.problemsOf(v.ofNode(n))},
 		in(mainColumn, used.nodeCharts(n.GetId()), v.nodeTasks(n, used), data),
-		in(sideColumn, card("details-card", "Details", nodeDetails(n, o).block("details")), v.recentEvents(timeline.Query{Node: model.NodeName(n)})))
+		in(sideColumn, card("details-card", "Details", nodeDetails(n, o).block("details")),
+			v.recentEvents(timeline.Query{Node: model.NodeName(n)})))
 }
 
 func (v *view) nodeTasks(n *api.Node, used usage) section {

@@ -85,7 +85,7 @@ type frame struct {
 	// Parent is the page above this one, if it has an ID.
 	Parent          page
 	Swarm, Build    string
-	Version string // Build without the commit
+	Version         string // Build without the commit
 	User, Role      string
 	Problems        int
 	Now             time.Time
@@ -104,7 +104,8 @@ type navLink struct {
 func (u *UI) frame(caller authz.Caller, title string) frame {
 	version, _, _ := strings.Cut(u.cfg.Version, "+")
 	f := frame{
-		Title: title, Build: u.cfg.Version, Version: version, User: cmp.Or(caller.User, planfmt.Caller(caller.Who)), Role: caller.Role.String(), Now: time.Now(),
+		Title: title, Build: u.cfg.Version, Version: version, User: cmp.Or(caller.User, planfmt.Caller(caller.Who)),
+		Role: caller.Role.String(), Now: time.Now(),
 	}
 	group := ""
 	for _, p := range allPages() {

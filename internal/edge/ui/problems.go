@@ -2,6 +2,7 @@ package ui
 
 import (
 	"cmp"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -83,10 +84,16 @@ func (v *view) nodesOf(p *skepv1.Problem) (list []*api.Node) {
 	return list
 }
 
+// advice matches the next step that the health model appends to an error.
+var advice = regexp.MustCompile("; [^;]*`(skep|docker) [^;]*$")
+
 // splitLog separates an error from the log lines that it quotes.
 func splitLog(failure string) (sentence, log string) {
 	sentence = lifecycle.WithoutLog(failure)
 	_, log, _ = strings.Cut(strings.TrimPrefix(failure, sentence), ": ")
+	if at := advice.FindStringIndex(log); at != nil {
+		return sentence + log[at[0]:], log[:at[0]]
+	}
 	return sentence, log
 }
 
@@ -110,7 +117,9 @@ func (v *view) describe(p *skepv1.Problem) cell {
 	return out
 }
 
-func sinceLine(at time.Time) cell { return cell{text("Since "), when(at), text(" ("), ago(at), text(")")} }
+func sinceLine(at time.Time) cell {
+	return cell{text("Since "), when(at), text(" ("), ago(at), text(")")}
+}
 
 // problem presents a problem, and the change c that caused it unless that is nil.
 func (v *view) problem(p *skepv1.Problem, c *skepv1.ProblemChange) problem {
@@ -135,7 +144,8 @@ func (v *view) problem(p *skepv1.Problem, c *skepv1.ProblemChange) problem {
 	if len(nodes) == 1 && v.page.ID != "node" {
 		out.Toolbar = append(out.Toolbar, linkButton("View node", v.nodeLink(nodes[0].GetId(), "").Href))
 	}
-	if names := p.GetNames(); len(names) == 1 && p.GetKind() == health.OfServices && v.serviceNamed(names[0]) != nil && v.page.ID != "service" {
+	names := p.GetNames()
+	if len(names) == 1 && p.GetKind() == health.OfServices && v.serviceNamed(names[0]) != nil && v.page.ID != "service" {
 		out.Toolbar = append(out.Toolbar,
 			linkButton("View service", address("service", "name", names[0])), linkButton("Logs", address("logs", "name", names[0])))
 	}

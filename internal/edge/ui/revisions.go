@@ -6,6 +6,7 @@ import (
 	"strconv"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/control/versions"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/edge/planfmt"
@@ -42,6 +43,9 @@ func (v *view) diff(from, to *api.ServiceSpec) (lines cell) {
 	for _, d := range history.Changes(v.s, from, to) {
 		lines = append(lines, diffLine(d.What, d.From, d.To))
 	}
+	for _, d := range versions.Changes(v.s, from, to) {
+		lines = append(lines, diffLine(d.GetWhat(), d.GetFrom(), d.GetTo()))
+	}
 	return lines
 }
 
@@ -77,6 +81,9 @@ func (v *view) revisionsCard(s *api.Service) section {
 			first = append(first, text(" "), tag("current"))
 		} else {
 			action = cell{v.button("back", "service", name, "revision", n)}
+		}
+		if r.Restores {
+			changes = append(cell{detail(text("Rollback"))}, changes...)
 		}
 		if r.Incomplete {
 			first = append(first, text(" "), tag("incomplete"))

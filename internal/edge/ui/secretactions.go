@@ -40,3 +40,18 @@ func planRotate(ctx context.Context, c *caller, form url.Values) (*plan, error) 
 	}
 	return p, nil
 }
+
+// planUnrotate restores the previous value of a secret.
+func planUnrotate(ctx context.Context, c *caller, form url.Values) (*plan, error) {
+	name := form.Get("secret")
+	p := &plan{Title: "Roll back the secret " + name, Back: "secrets", Command: "skep secret rollback " + quoted(name)}
+	answer, err := c.skep.PlanRotation(ctx, name, skepclient.RotationRequest{Rollback: true})
+	if err != nil {
+		return p, err
+	}
+	p.show(answer, func(ctx context.Context) (string, error) {
+		_, err := c.skep.RollBackSecret(ctx, name, skepclient.RotationRequest{})
+		return "", err
+	})
+	return p, nil
+}

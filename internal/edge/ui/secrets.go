@@ -40,8 +40,12 @@ func secretsPage(v *view) []section {
 	var someSecrets []*api.Secret
 	someSecrets, secrets.Pager = paged(v, "page", slices.SortedFunc(v.s.Secrets(), byName))
 	for _, s := range someSecrets {
-		secrets.add(model.NameOf(s), cell{text(model.NameOf(s))}, linksTo("service", sortedSet(users[s.GetId()])),
-			cell{whenStamp(s.GetMeta().GetCreatedAt())}, cell{v.button("rotate", "secret", s.GetId())})
+		name, action := cell{text(model.NameOf(s))}, v.button("rotate", "secret", s.GetId())
+		if of := s.GetSpec().GetAnnotations().GetLabels()[model.FormerSecretLabel]; of != "" {
+			name, action = append(name, text(" "), tag("previous value")), v.button("unrotate", "secret", of).as("Roll back", s.GetId())
+		}
+		secrets.add(model.NameOf(s), name, linksTo("service", sortedSet(users[s.GetId()])), cell{whenStamp(s.GetMeta().GetCreatedAt())},
+			cell{action})
 	}
 	configs := table{
 		Columns: []column{{"Name", names}, {"Used by", prosaic}, {Name: "Created"}, {"Size", numeric}},
@@ -50,7 +54,11 @@ func secretsPage(v *view) []section {
 	var someConfigs []*api.Config
 	someConfigs, configs.Pager = paged(v, "configs", slices.SortedFunc(v.s.Configs(), byName))
 	for _, c := range someConfigs {
-		configs.add(model.NameOf(c), cell{linkTo("config", model.NameOf(c))}, linksTo("service", sortedSet(users[c.GetId()])),
+		name := cell{linkTo("config", model.NameOf(c))}
+		if c.GetSpec().GetAnnotations().GetLabels()[model.FormerConfigLabel] != "" {
+			name = append(name, text(" "), tag("previous version"))
+		}
+		configs.add(model.NameOf(c), name, linksTo("service", sortedSet(users[c.GetId()])),
 			cell{whenStamp(c.GetMeta().GetCreatedAt())}, cell{sizeSpan(int64(len(c.GetSpec().GetData())))})
 	}
 	return []section{card("secrets-card", "Secrets", secrets.block("secrets")), card("configs-card", "Configs", configs.block("configs"))}

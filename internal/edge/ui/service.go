@@ -68,7 +68,8 @@ func (v *view) updateNotice(s *api.Service) []notice {
 		n.Done, n.All = v.canaries(s)
 		progress = fmt.Sprintf("%d of %d canaries are running", n.Done, n.All)
 	}
-	if message := strings.TrimPrefix(u.GetMessage(), model.CanaryInProgress+"; "); !strings.EqualFold(message, n.Title) {
+	message := strings.TrimPrefix(u.GetMessage(), model.CanaryInProgress+"; ")
+	if !strings.EqualFold(message, n.Title) && !strings.Contains(message, " paused due to ") { // a problem describes that failure
 		n.Lines = append(n.Lines, prose(capitalized(message)))
 	}
 	n.Lines = append(n.Lines, cell{text(progress + ". Started "), ago(u.GetStartedAt().AsTime()), text(".")})

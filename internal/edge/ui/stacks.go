@@ -67,8 +67,15 @@ func stacksPage(v *view) []section {
 	all := v.stacks()
 	list, pager := paged(v, "page", slices.Sorted(maps.Keys(all)))
 	t := table{
-		Columns: []column{{"Name", names}, {"Status", status}, {"Services", numeric}, {"Routes", names}, {"Ports", names}, {"Last change", names}},
-		Empty:   nothing("No stacks yet", "Drop a compose file on this page, or run `skep deploy compose.yaml`."), Pager: pager,
+		Columns: []column{
+			{"Name", names},
+			{"Status", status},
+			{"Services", numeric},
+			{"Routes", names},
+			{"Ports", names},
+			{"Last change", names},
+		},
+		Empty: nothing("No stacks yet", "Drop a compose file on this page, or run `skep deploy compose.yaml`."), Pager: pager,
 	}
 	for _, name := range list {
 		changed := cell{none()}
@@ -80,7 +87,8 @@ func stacksPage(v *view) []section {
 			stacked(v.stackPorts(s)), changed)
 	}
 	return []section{
-		{ID: "actions", Plain: true, Blocks: []block{toolbar{v.button("deploy")}.block("stack-actions")}}, card("stacks-card", "", t.block("stacks")),
+		{ID: "actions", Plain: true, Blocks: []block{toolbar{v.button("deploy")}.block("stack-actions")}}, card("stacks-card", "",
+			t.block("stacks")),
 	}
 }
 

@@ -83,7 +83,10 @@ func (v *view) tasksCard(explained *skepv1.ExplainResponse, used usage) section 
 	if len(list) == 0 && len(explained.GetTasks()) > 0 { // all are in the history
 		return card("tasks-card", "")
 	}
-	t := table{Columns: []column{{"Task", names}, {"State", status}, {"Node", names}, {Name: "Since"}}, Empty: nothing("No tasks", ""), Pager: pager}
+	t := table{
+		Columns: []column{{"Task", names}, {"State", status}, {"Node", names}, {Name: "Since"}},
+		Empty:   nothing("No tasks", ""), Pager: pager,
+	}
 	reasons := slices.ContainsFunc(list, func(e *skepv1.TaskExplanation) bool { return len(taskReason(v.s.Task(e.GetTaskId()), e)) > 0 })
 	if reasons {
 		t.Columns = append(t.Columns, column{"Reason", prosaic})
@@ -151,7 +154,9 @@ func (v *view) healthCard(s *api.Service) section {
 	tasks = tasks[:min(len(tasks), maxChecked)]
 	checks := remote[map[string]*container.Health]{
 		Key: "health " + s.GetId(), Every: checksEvery, Wait: briefly,
-		Fetch: func(ctx context.Context, c *caller) (map[string]*container.Health, error) { return c.healthChecks(ctx, tasks), nil },
+		Fetch: func(ctx context.Context, c *caller) (map[string]*container.Health, error) {
+			return c.healthChecks(ctx, tasks), nil
+		},
 	}.get(v).Value
 	t := table{Columns: []column{{"Task", names}, {"Result", status}, {Name: "Last check"}, {"Output", prosaic}}}
 	for _, task := range tasks {

@@ -16,7 +16,9 @@ const policyEvery = 5 * time.Second
 func teamsPage(v *view) []section {
 	found := remote[*skepv1.ListTeamsResponse]{
 		Key: "teams", Every: policyEvery, Wait: patiently,
-		Fetch: func(ctx context.Context, c *caller) (*skepv1.ListTeamsResponse, error) { return c.skep.ListTeams(ctx, "") },
+		Fetch: func(ctx context.Context, c *caller) (*skepv1.ListTeamsResponse, error) {
+			return c.skep.ListTeams(ctx, "")
+		},
 	}.get(v)
 	t := table{
 		Columns: []column{{"Team", names}, {"Stacks", names}, {"Members", names}, {Name: "CPUs"}, {Name: "Memory"}, {Name: "Tasks"}},

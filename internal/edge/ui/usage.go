@@ -26,7 +26,9 @@ func (v *view) fetchUsage(q load.Query, every time.Duration) usage {
 	whole := v.s.Whole()
 	return usage{remote[*skepv1.LoadResponse]{
 		Key: fmt.Sprint("usage ", q), Every: every, Wait: briefly,
-		Fetch: func(ctx context.Context, _ *caller) (*skepv1.LoadResponse, error) { return v.ui.cfg.Load(ctx, whole, q) },
+		Fetch: func(ctx context.Context, _ *caller) (*skepv1.LoadResponse, error) {
+			return v.ui.cfg.Load(ctx, whole, q)
+		},
 	}.get(v)}
 }
 
@@ -83,7 +85,8 @@ func (u usage) node(id string, detailed bool) []cell {
 		return cells
 	}
 	cells[0] = append(cells[0], detail(text(cpuText(n.GetReserved().GetCpus())+" of "+cpuText(n.GetHas().GetCpus())+" reserved")))
-	cells[1] = append(cells[1], detail(text(memoryText(n.GetReserved().GetMemoryBytes())+" of "+memoryText(n.GetHas().GetMemoryBytes())+" reserved")))
+	memory := memoryText(n.GetReserved().GetMemoryBytes()) + " of " + memoryText(n.GetHas().GetMemoryBytes())
+	cells[1] = append(cells[1], detail(text(memory+" reserved")))
 	if size > 0 {
 		cells[2] = append(cells[2], detail(text(sizeText(free)+" free")))
 	}
@@ -128,7 +131,9 @@ func (u usage) serviceCPU(name string) cell {
 
 // tiles returns the CPU and memory usage of all nodes that have reported it.
 func (u usage) tiles() []tile {
-	one := func(name, unit string, used func(*skepv1.LoadFigures) float32, of func(*skepv1.LoadAmounts) float64, format func(float64) string) tile {
+	one := func(name, unit string, used func(*skepv1.LoadFigures) float32, of func(*skepv1.LoadAmounts) float64,
+		format func(float64) string,
+	) tile {
 		var sum, has, reserved float64
 		for _, n := range u.Value.GetNodes() {
 			if n.GetUsed() != nil && used(n.GetUsed()) >= 0 {

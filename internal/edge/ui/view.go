@@ -23,7 +23,7 @@ type view struct {
 	now      time.Time
 	leader   string // the ID of the leader's node, "" if there is none
 	overview *skepv1.OverviewResponse
-	observed *skepv1.Observations // nil without a leader
+	observed *skepv1.Observations       // nil without a leader
 	routes   *skepv1.ListRoutesResponse // nil until httpsRoutes is called
 
 	// until is when to render again, even if the state does not change.

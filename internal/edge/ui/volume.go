@@ -9,6 +9,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/backups"
+	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/timeline"
 	"github.com/skep-dev/skep/internal/core/transfers"
 	"github.com/skep-dev/skep/internal/core/volumes"
@@ -38,7 +39,15 @@ func volumePage(v *view) []section {
 	if status == nil {
 		details.add("Backups", dim("Not configured"))
 	} else {
-		head.Toolbar = append(head.Toolbar, v.button("backup", "volume", slot), v.button("test", "volume", slot))
+		head.Toolbar = append(head.Toolbar, v.button("backup", "volume", slot))
+		if status.GetGood() != nil {
+			head.Toolbar = append(head.Toolbar, v.button("test", "volume", slot))
+		}
+		labels := v.serviceNamed(r.GetService()).GetSpec().GetAnnotations().GetLabels()
+		if config, err := backups.ParseConfig(labels); err == nil && labels[model.BackupLabel] != "" {
+			details.add("Backup schedule", code(labels[model.BackupLabel]))
+			details.add("Backup mode", text(string(config.Mode)))
+		}
 		details.add("Backup target", text(status.GetTarget()))
 		details.add("Backup running since", whenStamp(status.GetRunningSince()))
 		details.add("Last backup", lastResult(status.GetGood(), status.GetLast())...)
@@ -100,10 +109,14 @@ func (v *view) transfersCard(of *skepv1.SlotVolumes) section {
 	if slices.ContainsFunc(list, func(t *skepv1.VolumeTransfer) bool { return !transfers.Ended(t) }) {
 		running = remote[*skepv1.ListTransfersResponse]{
 			Key: "transfers", Every: time.Second, Wait: briefly,
-			Fetch: func(ctx context.Context, c *caller) (*skepv1.ListTransfersResponse, error) { return c.skep.ListTransfers(ctx) },
+			Fetch: func(ctx context.Context, c *caller) (*skepv1.ListTransfersResponse, error) {
+				return c.skep.ListTransfers(ctx)
+			},
 		}.get(v).Value.GetTransfers()
 	}
-	slices.SortFunc(list, func(a, b *skepv1.VolumeTransfer) int { return b.GetStartedAt().AsTime().Compare(a.GetStartedAt().AsTime()) })
+	slices.SortFunc(list, func(a, b *skepv1.VolumeTransfer) int {
+		return b.GetStartedAt().AsTime().Compare(a.GetStartedAt().AsTime())
+	})
 	t := table{Columns: []column{{"Operation", names}, {"Status", status}, {Name: "Started"}, {"Progress", prosaic}, {"Actions", buttons}}}
 	list, t.Pager = paged(v, "transfers", list)
 	for _, one := range list {
@@ -127,7 +140,7 @@ func (v *view) transferState(t *skepv1.VolumeTransfer) (state span, progress, ac
 		return cell{v.button(name, "volume", volumes.SlotName(t.GetSlots()[0]), "transfer", t.GetId())}
 	}
 	switch {
-	case t.GetStep() == skepv1.VolumeTransfer_DONE && transfers.Retains(v.s, t):
+	case transfers.Retains(v.s, t) && len(t.GetSlots()) > 0 && transfers.Last(transfers.List(v.s), t.GetSlots()[0]).GetId() == t.GetId():
 		return badge(OK, "Done"), cell{text("The old copy is kept on " + t.GetFrom() + " for a day.")}, button("revert")
 	case t.GetStep() == skepv1.VolumeTransfer_DONE:
 		return badge(OK, "Done"), nil, nil

@@ -12,6 +12,7 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/transfers"
 	"github.com/skep-dev/skep/internal/core/volumes"
@@ -126,7 +127,10 @@ func planRevert(ctx context.Context, c *caller, form url.Values) (*plan, error) 
 		return p, err
 	}
 	p.Warning = "The service continues without the data that was written after the " + transfers.Title(t) + "."
-	p.Lines = []planfmt.Line{{Text: slot + " restarts on the old copy on node " + t.GetFrom(), More: []string{"another revert undoes this one"}}}
+	p.Lines = []planfmt.Line{{
+		Text: slot + " restarts on the old copy on node " + t.GetFrom(),
+		More: []string{"another revert undoes this one"},
+	}}
 	p.Command, p.Seen = "skep volume revert "+quoted(slot), t.GetId()
 	p.Apply = func(ctx context.Context) (string, error) {
 		_, err := c.skep.RevertVolume(ctx, &skepv1.VolumeSelector{Name: slot})
@@ -141,7 +145,10 @@ func planCancel(ctx context.Context, c *caller, form url.Values) (*plan, error) 
 	if err != nil {
 		return p, err
 	}
-	p.Lines = []planfmt.Line{{Text: "cancel the " + transfers.Title(t), More: []string{"the new copy is deleted, and the current one is kept"}}}
+	p.Lines = []planfmt.Line{{
+		Text: "cancel the " + transfers.Title(t),
+		More: []string{"the new copy is deleted, and the current one is kept"},
+	}}
 	p.Command, p.Seen = "skep volume cancel "+quoted(slot), t.GetId()
 	p.Apply = func(ctx context.Context) (string, error) {
 		_, err := c.skep.CancelTransfer(ctx, &skepv1.VolumeSelector{Name: slot})
@@ -152,13 +159,31 @@ func planCancel(ctx context.Context, c *caller, form url.Values) (*plan, error) 
 
 // planBackup returns the plan function that requests a backup, or a restore test.
 func planBackup(test bool) func(context.Context, *caller, url.Values) (*plan, error) {
-	verb, command, what := "Back up", "backup", "a backup starts, in the mode that the service's labels select"
+	verb, command := "Back up", "backup"
 	if test {
-		verb, command, what = "Test a restore of", "test", "the newest backup is restored into a temporary volume and verified"
+		verb, command = "Test a restore of", "test"
 	}
-	return func(_ context.Context, c *caller, form url.Values) (*plan, error) {
+	return func(ctx context.Context, c *caller, form url.Values) (*plan, error) {
 		p, slot := volumePlan(form, verb)
-		p.Lines, p.Command, p.Seen = []planfmt.Line{{Text: what}}, "skep volume "+command+" "+quoted(slot), slot
+		service, _, _ := strings.Cut(slot, ".")
+		found, err := c.ServiceInspect(ctx, service, client.ServiceInspectOptions{})
+		if err != nil {
+			return p, err
+		}
+		config, err := backups.ParseConfig(found.Service.Spec.Labels)
+		if err != nil {
+			return p, err
+		}
+		what := "a backup starts, in the mode " + string(config.Mode)
+		switch {
+		case test:
+			what = "the newest backup is restored into a temporary volume and verified"
+		case config.Mode == backups.Pause:
+			what += ": " + slot + " is paused while the last changes are copied"
+		case config.Mode == backups.Stop:
+			what += ": " + slot + " is stopped while the last changes are copied"
+		}
+		p.Lines, p.Command, p.Seen = []planfmt.Line{{Text: what}}, "skep volume "+command+" "+quoted(slot), what
 		p.Apply = func(ctx context.Context) (string, error) {
 			_, err := c.skep.RequestBackup(ctx, &skepv1.RequestBackupRequest{Name: slot, Test: test})
 			return "", err

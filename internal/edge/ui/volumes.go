@@ -3,6 +3,7 @@ package ui
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -12,14 +13,23 @@ import (
 	"github.com/skep-dev/skep/internal/core/clustervol"
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/transfers"
 	"github.com/skep-dev/skep/internal/core/volumes"
 )
 
 // nodeVolumes returns the volumes that the nodes have, with their sizes. Measuring them is slow, and so is rare.
 func (v *view) nodeVolumes() result[*skepv1.ListNodeVolumesResponse] {
+	var moved time.Time
+	for _, t := range transfers.List(v.s) {
+		if at := t.GetEndedAt().AsTime(); at.After(moved) {
+			moved = at
+		}
+	}
 	return remote[*skepv1.ListNodeVolumesResponse]{
-		Key: "volumes", Every: time.Minute, Wait: briefly,
-		Fetch: func(ctx context.Context, c *caller) (*skepv1.ListNodeVolumesResponse, error) { return c.skep.ListNodeVolumes(ctx) },
+		Key: fmt.Sprint("volumes since ", moved), Every: time.Minute, Wait: briefly,
+		Fetch: func(ctx context.Context, c *caller) (*skepv1.ListNodeVolumesResponse, error) {
+			return c.skep.ListNodeVolumes(ctx)
+		},
 	}.get(v)
 }
 
@@ -35,7 +45,9 @@ func volumesPage(v *view) []section {
 }
 
 // volumeName names the volumes of a slot.
-func volumeName(r *skepv1.SlotVolumes) string { return cmp.Or(volumes.Names(r.GetCurrent()), volumes.SlotName(r)) }
+func volumeName(r *skepv1.SlotVolumes) string {
+	return cmp.Or(volumes.Names(r.GetCurrent()), volumes.SlotName(r))
+}
 
 // volumeBadge shows whether a slot can use its data.
 func (v *view) volumeBadge(r *skepv1.SlotVolumes) span {
@@ -138,7 +150,8 @@ func (v *view) otherVolumesCard(records []*skepv1.SlotVolumes, found result[*ske
 	}
 	for _, n := range list {
 		users := cmp.Or(strings.Join(slices.Concat(n.GetTasks(), n.GetContainers()), ", "), none().Text)
-		t.add(n.GetName(), cell{text(n.GetName())}, cell{v.nodeLink(n.GetNodeId(), n.GetHostname())}, cell{text(n.GetDriver())}, cell{text(users)},
+		t.add(n.GetName(), cell{text(n.GetName())}, cell{v.nodeLink(n.GetNodeId(), n.GetHostname())}, cell{text(n.GetDriver())},
+			cell{text(users)},
 			cell{sizeSpan(n.GetBytes())})
 	}
 	out := card(id, title, t.block("others"))

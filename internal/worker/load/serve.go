@@ -33,7 +33,7 @@ func diskSpace(dir string) *skepv1.DiskSpace {
 	if err := unix.Statfs(dir, &fs); err != nil {
 		return nil // the host checks report it
 	}
-	size := uint64(fs.Bsize) //nolint:gosec // it is positive
+	size := uint64(fs.Bsize)
 	return &skepv1.DiskSpace{SizeBytes: fs.Blocks * size, FreeBytes: fs.Bavail * size}
 }
 

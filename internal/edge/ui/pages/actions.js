@@ -5,10 +5,20 @@
   document.body.append(dialog);
   let newest = 0, opener;
 
+  // The swarm has accepted the change. Whether it succeeds is for the page to show.
+  const confirmApplied = () => {
+    if (!sessionStorage.applied) return;
+    const toast = Object.assign(document.createElement('p'), { className: 'toast', role: 'status', textContent: 'Accepted: ' + sessionStorage.applied });
+    sessionStorage.removeItem('applied');
+    document.querySelector('main').append(toast);
+    setTimeout(() => toast.remove(), 5000);
+  };
+  confirmApplied();
+
   const send = async (form, to, put) => {
     const mine = ++newest;
     const apply = document.getElementById('plan-apply');
-    if (apply) apply.disabled = true;
+    if (apply) Object.assign(apply, { disabled: true }, to === 'apply' && { textContent: 'Applying…' });
     let next, answer, refusal;
     try {
       const body = new FormData(form);
@@ -26,16 +36,20 @@
     }
     if (mine !== newest) return;
     if (answer?.redirected) {
+      sessionStorage.applied = document.getElementById('plan-title').textContent;
       dialog.close();
       if (answer.url !== location.href.split('#')[0]) location.assign(answer.url);
+      else confirmApplied();
     } else if (next) {
       put(next);
     } else {
       const p = document.createElement('p');
       Object.assign(p, { role: 'alert', className: 'message down' });
-      p.textContent = refusal ?? 'No manager responded. Press Esc, and check on the page whether the change was made.';
-      if (dialog.open) document.getElementById('plan-steps')?.replaceChildren(p);
-      else { dialog.replaceChildren(p); dialog.showModal(); }
+      p.textContent = refusal ?? (to === 'apply' ? 'The manager did not respond. It may have accepted the change: close this, and check the page.' : 'No manager responded.');
+      const footer = Object.assign(document.createElement('div'), { className: 'footer' });
+      footer.append(Object.assign(document.createElement('button'), { id: 'plan-cancel', type: 'button', textContent: 'Close' }));
+      (dialog.open && document.getElementById('plan-steps') || dialog).replaceChildren(p, footer);
+      if (!dialog.open) dialog.showModal();
     }
   };
   const show = (next) => {
@@ -74,7 +88,9 @@
   });
   const named = async (text) => {
     const out = new Map(), all = new Set();
-    const look = (more, dir) => (more.match(/[^\s'"[\]{},:=]+/g) || []).forEach((path) => all.add(dir + path.replace(/^\.\//, '')));
+    const look = (more, dir) => (more.match(/[^\s'"[\]{},:=]+/g) || [])
+      .filter((path) => !path.startsWith('/')) // those are in containers or on hosts
+      .forEach((path) => all.add(dir + path.replace(/^\.\//, '')));
     if (!files.size && !folders.length) return out;
     look(text, '');
     if (![...all].some((path) => base(path) === '.env')) all.add('.env');

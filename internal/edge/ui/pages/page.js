@@ -41,7 +41,7 @@
   };
   const shapes = Object.fromEntries([...document.querySelectorAll('#legend path')].map((p) => [p.getAttribute('class')[0], p]));
   const put = (el, { html, marks, tally }) => {
-    if (html === undefined) { // only states of tasks have changed
+    if (marks) { // only states of tasks have changed
       draw(el.querySelector('.tasks'), marks);
       el.querySelector('.tally').firstChild.data = tally;
       return;
@@ -68,14 +68,14 @@
     if (more.length) $('news').textContent = (more.length > 1 ? more.length + ' new problems: ' : 'New problem: ') + more[0].querySelector('h3').textContent;
   };
   const later = (m) => { // the section of a block brings all of its blocks
-    waiting = waiting.filter((w) => (w.id === m.id ? w.html && !m.html : !m.html || !$(m.id).contains($(w.id)))).concat(m);
+    waiting = waiting.filter((w) => (w.id === m.id ? !w.marks && m.marks : m.marks || !$(m.id).contains($(w.id)))).concat(m);
     $('waits').hidden = Boolean(paused);
   };
   const apply = (m, now) => {
     const el = $(m.id);
     if (!el) return;
     if (m.id === 'problems' || m.id === 'health') news(m.html);
-    if (paused || (!first && now !== true && (m.moves && busy(el) || selected(el) || waiting.some((w) => $(w.id)?.contains(el) && w.html)))) later(m);
+    if (paused || (!first && now !== true && (m.moves && busy(el) || selected(el) || waiting.some((w) => $(w.id)?.contains(el) && !w.marks)))) later(m);
     else put(el, m);
   };
   const settle = (now) => {
@@ -177,7 +177,7 @@
   $('nokeys').checked = localStorage.nokeys === '1';
   $('nokeys').addEventListener('change', (e) => { localStorage.nokeys = e.target.checked ? '1' : ''; });
   document.addEventListener('keydown', (e) => {
-    if (e.ctrlKey || e.metaKey || e.altKey || localStorage.nokeys === '1' || e.target.matches('input, textarea, select')) return;
+    if (e.ctrlKey || e.metaKey || e.altKey || localStorage.nokeys === '1' || e.target.matches('input:not([type=checkbox]), textarea, select')) return;
     if (e.key === '/') { e.preventDefault(); $('find').focus(); }
     if (e.key === 'p') pause();
     if (e.key === '?' && !document.querySelector('dialog[open]')) $('help').showModal();
