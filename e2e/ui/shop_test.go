@@ -137,6 +137,20 @@ func TestShopViews(t *testing.T) {
 	s.press(t, "#do-back-shop_worker-1-problem")
 	s.apply(t, "skep rollback shop_worker 1")
 	s.shows(t, 2*time.Minute, "Healthy")
+
+	s.open(t, "overview")
+	s.press(t, `#health [id^="do-removenode"]`)
+	s.apply(t, "Make sure that w1 is powered off", "docker node rm --force")
+	s.Docker(t, "m1", "service", "update", "-d", "--constraint-rm", "node.role==worker", "shop_db")
+	s.press(t, `[id="do-restore-shop_db.1-problem"]`)
+	s.apply(t, "without the data that was written after", "skep volume restore shop_db.1 --backup")
+	s.shows(t, 3*time.Minute, "Moves and restores", "Done", "In use")
+	s.inspect(t, "restored-volume", screens...)
+	s.open(t, "overview")
+	s.shows(t, 2*time.Minute, "Nothing is wrong")
+	if out, err := s.Skep(t, "", "exec", "shop_db", "psql", "-U", "postgres", "-d", "shop", "-Atc", "SELECT count(*) FROM orders"); err != nil {
+		t.Errorf("the restored database lacks its schema: %v\n%s", err, out)
+	}
 }
 
 func deployShop(t *testing.T) *shopUI {

@@ -83,7 +83,7 @@ func TestChangeBehindProblem(t *testing.T) {
 			w.deploy(5, config("c1"))
 			w.deploy(100, config("c2"))
 			w.crash(101)
-		}, "revision 3 by ci, back to 2: config app changed"},
+		}, "revision 3 by ci, back to 1: config app changed"}, // no task has run revision 2
 		"more replicas than fit": {func(w *world) { w.deploy(100, scale); unplaced(w, 101) }, "revision 2 by ci, back to 1: replicas 1 → 2"},
 		"an environment value": {func(w *world) {
 			w.deploy(100, func(s *api.ServiceSpec) { s.GetTask().GetContainer().Env = []string{"KEY=honey"} })

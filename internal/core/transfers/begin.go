@@ -72,7 +72,7 @@ func CheckStart(s *store.Snapshot, t *skepv1.VolumeTransfer) error {
 		if err := CheckIdle(s, slot); err != nil {
 			return err
 		}
-		if t.GetFromLost() && mayRunOn(s.Whole(), slot, t.GetFromNodeId()) {
+		if t.GetFromLost() && MayRunOn(s.Whole(), slot, t.GetFromNodeId()) {
 			return model.Errorf(model.Precondition, "node %s is down, and %s may still run there: bring the node back, "+
 				"or make sure that it is off and run `docker node rm --force %[1]s`", t.GetFrom(), volumes.SlotName(slot))
 		}
@@ -95,8 +95,8 @@ func CheckIdle(s *store.Snapshot, slot volumes.Slot) error {
 	return nil
 }
 
-// mayRunOn reports whether a slot has a task on a down node that is not known to have stopped.
-func mayRunOn(s *store.Snapshot, slot volumes.Slot, nodeID string) bool {
+// MayRunOn reports whether a slot has a task on a down node that is not known to have stopped.
+func MayRunOn(s *store.Snapshot, slot volumes.Slot, nodeID string) bool {
 	n := s.Node(nodeID)
 	return n != nil && slices.ContainsFunc(volumes.Tasks(s, slot), func(t *api.Task) bool {
 		fenced := model.FencedTask(t) && model.LeasesExpired(n)

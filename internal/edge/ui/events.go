@@ -38,7 +38,7 @@ func (v *view) eventText(e *skepv1.Event) cell {
 	for n := range v.s.NodesByHostname(e.GetNode()) {
 		links = append(links, v.nodeLink(n.GetId(), ""))
 	}
-	if e.GetStack() != "" && e.GetService() == "" {
+	if e.GetStack() != "" && e.GetService() == "" && e.GetType() != "stack-removed" {
 		links = append(links, linkTo("stack", e.GetStack()))
 	}
 	out := prose(e.GetText(), links...)

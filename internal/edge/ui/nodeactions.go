@@ -105,13 +105,14 @@ func planRemoveNode(ctx context.Context, c *caller, form url.Values) (*plan, err
 		return nil, err
 	}
 	node, name := found.Node, found.Node.Description.Hostname
-	p := &plan{Title: "Remove " + name, Back: "nodes"}
+	p := &plan{Title: "Remove " + name, Back: "overview"}
 	if node.Status.State != swarm.NodeStateDown {
 		return p, model.Errorf(model.Precondition, "node %s is not down: drain it, and run `docker swarm leave` there", name)
 	}
 	p.Warning = "Make sure that " + name + " is powered off. If it is only unreachable, its tasks may still run and write to their volumes."
 	p.Lines = []planfmt.Line{{Text: "remove node " + name, More: []string{
-		"its certificate is revoked: the host has to join again", "tasks that wait for its volumes may start on other nodes without their data",
+		"its certificate is revoked: the host has to join again",
+		"services with `skep.move` or `skep.backup` wait for a restore of their volumes; others may start elsewhere without their data",
 	}}}
 	p.Command, p.Seen = "docker node rm --force "+node.ID, node.ID
 	p.Apply = func(ctx context.Context) (string, error) {

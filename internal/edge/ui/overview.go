@@ -21,9 +21,11 @@ func overviewPage(v *view) []section {
 	serviceCard.More = viewAll("services", len(services))
 	nodeCard := card("nodes-card", "Nodes", v.nodeTable(nodes[:min(len(nodes), overviewRows)], used, false).block("nodes"))
 	nodeCard.More = viewAll("nodes", len(nodes))
-	return slices.Concat(
-		[]section{v.verdict(), {ID: "figures", Plain: true, Blocks: []block{{ID: "tiles", Template: "tiles", Data: v.tiles(used)}}}},
-		in(mainColumn, serviceCard, nodeCard), in(sideColumn, v.recentEvents(timeline.Query{})))
+	figures := section{ID: "figures", Plain: true}
+	if v.leader != "" { // otherwise they would contradict the verdict
+		figures.Blocks = []block{{ID: "tiles", Template: "tiles", Data: v.tiles(used)}}
+	}
+	return slices.Concat([]section{v.verdict(), figures}, in(mainColumn, serviceCard, nodeCard), in(sideColumn, v.recentEvents(timeline.Query{})))
 }
 
 func viewAll(page string, n int) span {
@@ -51,7 +53,9 @@ func (v *view) verdict() section {
 // noLeader describes the loss of the quorum.
 func (v *view) noLeader() notice {
 	n := notice{State: Down, Title: "The swarm has no leader"}
-	n.Lines = []cell{{text("Tasks keep running, but nothing can be changed, and the data on these pages may be outdated.")}}
+	n.Lines = []cell{{
+		text("Tasks keep running, but nothing can be changed, and these pages may be outdated, until a majority of the managers is back."),
+	}}
 	since, unreachable := v.ui.cfg.Lost()
 	var list []span
 	for _, id := range unreachable {

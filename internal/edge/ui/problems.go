@@ -13,6 +13,8 @@ import (
 	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/transfers"
 	"github.com/skep-dev/skep/internal/core/volumes"
 	"github.com/skep-dev/skep/internal/edge/planfmt"
 )
@@ -35,12 +37,13 @@ type problem struct {
 func (v *view) problemList(id string, details []*skepv1.Problem) block {
 	var list []problem
 	var order strings.Builder
+	offered := map[string]bool{}
 	for i, p := range details {
 		change := p.GetChange()
 		if slices.ContainsFunc(details[:i], func(o *skepv1.Problem) bool { return o.GetChange().GetService() == change.GetService() }) {
 			change = nil // it is offered once
 		}
-		list = append(list, v.problem(p, change))
+		list = append(list, v.problem(p, change, offered))
 		order.WriteString(list[len(list)-1].Key + "\n")
 	}
 	n := min(len(list), openProblems)
@@ -122,7 +125,7 @@ func sinceLine(at time.Time) cell {
 }
 
 // problem presents a problem, and the change c that caused it unless that is nil.
-func (v *view) problem(p *skepv1.Problem, c *skepv1.ProblemChange) problem {
+func (v *view) problem(p *skepv1.Problem, c *skepv1.ProblemChange, offered map[string]bool) problem {
 	out := problem{
 		Key: p.GetCode() + " " + strings.Join(p.GetNames(), " "), State: severity(p.GetSeverity()), Cause: v.describe(p), Command: p.GetCommand(),
 	}
@@ -151,28 +154,41 @@ func (v *view) problem(p *skepv1.Problem, c *skepv1.ProblemChange) problem {
 	}
 	for _, c := range p.GetConsequences() {
 		out.Consequences = append(out.Consequences, v.describe(c))
+	}
+	for _, c := range append([]*skepv1.Problem{p}, p.GetConsequences()...) {
 		if c.GetKind() == health.OfServices {
-			v.offerRestores(&out, c.GetNames(), nodes)
+			v.offerRestores(&out, c.GetNames(), offered)
 		}
 	}
 	return out
 }
 
-// offerRestores adds the latest backups of the services' volumes that are on lost nodes.
-func (v *view) offerRestores(p *problem, services []string, lost []*api.Node) {
+// offerRestores adds the latest backups of the services' volumes whose nodes are down or removed, with the next step
+// towards restoring them. offered holds the slots and nodes that have a button already.
+func (v *view) offerRestores(p *problem, services []string, offered map[string]bool) {
 	for _, service := range services {
 		for _, record := range volumes.List(v.s, service) {
 			good, slot := backups.Status(v.s, record).GetGood(), volumes.SlotName(record)
-			if good == nil || !slices.ContainsFunc(lost, func(n *api.Node) bool { return n.GetId() == record.GetCurrent().GetNodeId() }) {
+			if good == nil || v.volumeAvailable(record) || offered[slot] {
 				continue
 			}
-			p.Lines = append(p.Lines, cell{
+			offered[slot] = true
+			backup := cell{
 				text("Latest backup of "), link(volumeName(record), address("volume", "name", slot)), text(": "),
 				whenStamp(good.GetStartedAt()), text(" ("), ago(good.GetStartedAt().AsTime()), text(")"),
-			})
-			if !good.GetDump() {
-				p.Toolbar = append(p.Toolbar, v.button("restore", "volume", slot).as("Restore "+volumeName(record)+" on another node", "problem"))
 			}
+			switch n := v.s.Node(record.GetCurrent().GetNodeId()); {
+			case good.GetDump(): // the application's own tool restores it
+			case n != nil && transfers.MayRunOn(v.s, record, n.GetId()):
+				backup = append(backup, text(". If "+model.NodeName(n)+" does not come back, remove it, and then restore the backup."))
+				if n.GetRole() == api.NodeRole_WORKER && !offered[n.GetId()] {
+					offered[n.GetId()] = true
+					p.Toolbar = append(p.Toolbar, v.button("removenode", "node", n.GetId()).as("Remove "+model.NodeName(n), "problem"))
+				}
+			default:
+				p.Toolbar = append(p.Toolbar, v.button("restore", "volume", slot).as("Restore "+volumeName(record), "problem"))
+			}
+			p.Lines = append(p.Lines, backup)
 		}
 	}
 }

@@ -55,6 +55,9 @@ func volumePage(v *view) []section {
 		details.add("Last restore test", lastResult(status.GetGoodTest(), status.GetLastTest())...)
 		details.add("Restore test error", text(status.GetLastTest().GetError()))
 	}
+	if !v.volumeAvailable(r) { // only a restore can help
+		head.Toolbar = nil
+	}
 	return slices.Concat([]section{head.section(), v.problemsOf(ofServices(r.GetService())), v.transfersCard(r)},
 		in(mainColumn, v.backupsCard(slot, status)),
 		in(sideColumn, card("details-card", "Details", details.block("details")), v.recentEvents(timeline.Query{Service: r.GetService()})))

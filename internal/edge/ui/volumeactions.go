@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
 
 	"github.com/skep-dev/skep/api/skepv1"
@@ -36,7 +37,9 @@ func (c *caller) chooseNode(ctx context.Context, p *plan, form url.Values) (stri
 	}
 	var names []string
 	for _, n := range nodes.Items {
-		names = append(names, n.Description.Hostname)
+		if n.Status.State == swarm.NodeStateReady && n.Spec.Availability == swarm.NodeAvailabilityActive {
+			names = append(names, n.Description.Hostname)
+		}
 	}
 	choice := cmp.Or(form.Get("to"), anyNode)
 	p.Fields = []field{{Name: "to", Label: "Node", Type: "select", Value: choice, Options: append([]string{anyNode}, sortedSet(names)...)}}
@@ -52,7 +55,7 @@ func (p *plan) showTransfer(t *skepv1.VolumeTransfer, more ...string) {
 	if len(slots) > 0 && transfers.HasSource(t) {
 		more = append(more, "tasks that stop for the switch: "+strings.Join(planfmt.FirstFew(slots), ", "), "the old copy is kept for a day")
 	}
-	p.Lines = []planfmt.Line{{Text: transfers.Title(t), More: more}}
+	p.Lines = []planfmt.Line{{Text: "start the " + transfers.Title(t), More: more}}
 	p.Seen = fmt.Sprint(transfers.Title(t), slots, t.GetFromNodeId(), t.GetBackup().GetSnapshot())
 }
 

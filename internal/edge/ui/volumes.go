@@ -8,10 +8,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/clustervol"
-	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/transfers"
 	"github.com/skep-dev/skep/internal/core/volumes"
@@ -60,9 +60,7 @@ func (v *view) volumeBadge(r *skepv1.SlotVolumes) span {
 		return badge(Down, "Deleted or replaced")
 	case v.s.Node(c.GetNodeId()) == nil:
 		return badge(Down, "Node removed")
-	case slices.ContainsFunc(v.overview.GetNodes(), func(o *skepv1.NodeOverview) bool {
-		return o.GetId() == c.GetNodeId() && o.GetHealth() == health.Down
-	}):
+	case !v.volumeAvailable(r):
 		return badge(Down, "Node down")
 	case r.GetHeld() != "":
 		return badge(Changing, "Held")
@@ -71,6 +69,12 @@ func (v *view) volumeBadge(r *skepv1.SlotVolumes) span {
 	default:
 		return badge(OK, "In use")
 	}
+}
+
+// volumeAvailable reports whether a slot has its data, on a node that is not down.
+func (v *view) volumeAvailable(r *skepv1.SlotVolumes) bool {
+	n := v.s.Node(r.GetCurrent().GetNodeId())
+	return n != nil && n.GetStatus().GetState() != api.NodeStatus_DOWN && !r.GetCurrent().GetLost()
 }
 
 func holds(c *skepv1.VolumeCopy, found *skepv1.NodeVolume) bool {

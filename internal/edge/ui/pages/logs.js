@@ -22,6 +22,12 @@
   // Tasks get their colors in the order in which they appear, so that a few tasks never share one.
   const colors = new Map();
   const color = (l) => 'task' + (colors.get(l.task) ?? colors.set(l.task, colors.size % 8).get(l.task));
+  let widest = 0; // of the tasks' labels, so that the messages line up
+  const label = (l) => {
+    const text = l.task + ' ' + l.node;
+    if (text.length > widest) box.style.setProperty('--label', Math.min(widest = text.length, 40) + 'ch');
+    return text;
+  };
   const wanted = (l) => {
     const least = document.getElementById('level').value;
     return !least || !l.time || [least, 'error'].includes(level(l.line || ''));
@@ -36,7 +42,7 @@
     const around = asked.get('find') && 'logs?' + new URLSearchParams({ name: params.get('name'), at: l.time, line: key(l) });
     p.append(
       make(around ? 'a' : 'span', { className: 'at', textContent: clock(l.time), ...around && { href: around, title: 'Show the lines around it' } }),
-      make('span', { className: 'task', textContent: l.task + ' ' + l.node, title: l.stream }),
+      make('span', { className: 'task', textContent: label(l), title: l.stream }),
       make('span', { className: 'level', textContent: severity }),
       message(l.line || ''));
     return p;

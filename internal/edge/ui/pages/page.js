@@ -65,6 +65,7 @@
     const all = problems(new DOMParser().parseFromString(html, 'text/html'));
     const more = all.filter((p) => !known.has(p.dataset.problem));
     known = new Set(all.map((p) => p.dataset.problem));
+    if (!all.length) $('news').textContent = '';
     if (more.length) $('news').textContent = (more.length > 1 ? more.length + ' new problems: ' : 'New problem: ') + more[0].querySelector('h3').textContent;
   };
   const later = (m) => { // the section of a block brings all of its blocks
