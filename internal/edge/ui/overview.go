@@ -25,7 +25,8 @@ func overviewPage(v *view) []section {
 	if v.leader != "" { // otherwise they would contradict the verdict
 		figures.Blocks = []block{{ID: "tiles", Template: "tiles", Data: v.tiles(used)}}
 	}
-	return slices.Concat([]section{v.verdict(), figures}, in(mainColumn, serviceCard, nodeCard), in(sideColumn, v.recentEvents(timeline.Query{})))
+	return slices.Concat([]section{v.verdict(), figures},
+		in(mainColumn, serviceCard, nodeCard), in(sideColumn, v.recentEvents(timeline.Query{})))
 }
 
 func viewAll(page string, n int) span {
