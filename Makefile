@@ -229,7 +229,7 @@ screenshots: e2e-deps ## write pictures of all views of the web UI to bin/screen
 	@mkdir -p $(BIN)/screenshots
 	SKEP_FULL=1 SKEP_SCREENSHOTS="$(abspath $(BIN))/screenshots" $(GO) test -count=1 -timeout 30m -run '^TestShopViews$$' ./e2e/ui
 	cd $(BIN)/screenshots && for pair in broken-overview-desktop-light:overview updating-service-desktop-light:service \
-		healthy-logs-desktop-dark:logs healthy-drain-desktop-light:plan broken-overview-phone-dark:phone; do \
+		healthy-logs-desktop-dark:logs healthy-drain-desktop-light:plan broken-nodes-phone-dark:phone; do \
 		cp $${pair%:*}.png "$(CURDIR)/docs/use/browser/$${pair#*:}.png"; done
 
 .PHONY: bench

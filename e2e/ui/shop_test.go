@@ -38,7 +38,9 @@ services:
     configs: [{source: worker, target: /worker.py}]
     ports: ["9100:9100"]
     stop_signal: SIGKILL
-    deploy: {replicas: 2}
+    deploy:
+      replicas: 2
+      placement: {constraints: [node.role==manager]} # the test kills the worker
 configs:
   worker: {file: worker.py}
 `

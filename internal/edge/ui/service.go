@@ -59,20 +59,20 @@ func (v *view) updateNotice(s *api.Service) []notice {
 	default:
 		return nil
 	}
-	progress := fmt.Sprintf("%d of %d tasks are up to date", n.Done, n.All)
+	progress := fmt.Sprintf("%d of %d tasks are up to date. ", n.Done, n.All)
 	if model.InCanary(s) {
 		n.Title, actions = "Canary release in progress", []string{"undo"}
 		if model.Promotable(s) {
 			n.Title, actions = "Canary release is ready for promotion", []string{"promotecanary", "undo"}
 		}
 		n.Done, n.All = v.canaries(s)
-		progress = fmt.Sprintf("%d of %d canaries are running", n.Done, n.All)
+		progress = "" // the message has it
 	}
 	message := strings.TrimPrefix(u.GetMessage(), model.CanaryInProgress+"; ")
 	if !strings.EqualFold(message, n.Title) && !strings.Contains(message, " paused due to ") { // a problem describes that failure
 		n.Lines = append(n.Lines, prose(capitalized(message)))
 	}
-	n.Lines = append(n.Lines, cell{text(progress + ". Started "), ago(u.GetStartedAt().AsTime()), text(".")})
+	n.Lines = append(n.Lines, cell{text(progress + "Started "), ago(u.GetStartedAt().AsTime()), text(".")})
 	for _, a := range actions {
 		n.Toolbar = append(n.Toolbar, v.button(a, "service", name))
 	}
