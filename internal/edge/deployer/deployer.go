@@ -33,7 +33,7 @@ const (
 	// retryDelay is the pause after an error that may pass, and maxAttempts the number at which the deployment fails.
 	retryDelay  = time.Second
 	maxAttempts = 30
-	// keepEmpty is how long the failed deployment of a stack without services is reported. Nobody would remove such a stack.
+	// keepEmpty is how long the failed deployment of a stack without services is reported. Such a stack is rarely removed.
 	keepEmpty = time.Hour
 )
 

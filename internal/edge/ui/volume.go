@@ -104,7 +104,8 @@ func (v *view) backupsCard(slot string, status *skepv1.BackupStatus) section {
 
 // transfersCard lists the recent moves, restores and reverts of one slot or all, the newest first.
 func (v *view) transfersCard(of *skepv1.SlotVolumes) section {
-	list := slices.DeleteFunc(transfers.List(v.s), func(t *skepv1.VolumeTransfer) bool { return of != nil && !transfers.Involves(t, of) })
+	all := transfers.List(v.s)
+	list := slices.DeleteFunc(slices.Clone(all), func(t *skepv1.VolumeTransfer) bool { return of != nil && !transfers.Involves(t, of) })
 	if len(list) == 0 {
 		return card("transfers-card", "")
 	}
@@ -128,13 +129,13 @@ func (v *view) transfersCard(of *skepv1.SlotVolumes) section {
 		}); i >= 0 {
 			one = running[i]
 		}
-		state, progress, action := v.transferState(one)
+		state, progress, action := v.transferState(one, all)
 		t.add(transfers.Title(one), prose(capitalized(transfers.Title(one))), cell{state}, cell{whenStamp(one.GetStartedAt())}, progress, action)
 	}
 	return card("transfers-card", "Moves and restores", t.block("transfers"))
 }
 
-func (v *view) transferState(t *skepv1.VolumeTransfer) (state span, progress, action cell) {
+func (v *view) transferState(t *skepv1.VolumeTransfer, all []*skepv1.VolumeTransfer) (state span, progress, action cell) {
 	progress = prose(capitalized(strings.TrimPrefix(transfers.State(t), "failed: ")))
 	button := func(name string) cell {
 		if len(t.GetSlots()) == 0 {
@@ -143,7 +144,7 @@ func (v *view) transferState(t *skepv1.VolumeTransfer) (state span, progress, ac
 		return cell{v.button(name, "volume", volumes.SlotName(t.GetSlots()[0]), "transfer", t.GetId())}
 	}
 	switch {
-	case transfers.Retains(v.s, t) && len(t.GetSlots()) > 0 && transfers.Last(transfers.List(v.s), t.GetSlots()[0]).GetId() == t.GetId():
+	case transfers.Retains(v.s, t) && len(t.GetSlots()) > 0 && transfers.Last(all, t.GetSlots()[0]).GetId() == t.GetId():
 		return badge(OK, "Done"), cell{text("The old copy is kept on " + t.GetFrom() + " for a day.")}, button("revert")
 	case t.GetStep() == skepv1.VolumeTransfer_DONE:
 		return badge(OK, "Done"), nil, nil
