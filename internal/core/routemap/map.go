@@ -20,6 +20,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/routes"
 	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/timeline"
 )
 
 // Map holds the configuration of all routers. Its records are replaced when they change, never modified. It is not safe
@@ -79,10 +80,26 @@ func (m *Map) reshapes(e model.Event) bool {
 		old, _ := e.Old.(*api.Service)
 		updated, _ := e.New.(*api.Service)
 		return routes.Labeled(old) || routes.Labeled(updated)
-	case model.Nodes, model.Networks, model.Secrets, model.Resources:
+	case model.Nodes:
+		old, _ := e.Old.(*api.Node)
+		updated, _ := e.New.(*api.Node)
+		return old == nil || updated == nil || !proto.Equal(forRouting(old), forRouting(updated))
+	case model.Resources:
+		return !timeline.Concerns(e) // which a busy swarm writes every second
+	case model.Networks, model.Secrets:
 		return true
 	}
 	return false
+}
+
+// forRouting returns the parts of a node that routing depends on. Of its states, only DOWN matters: all nodes pass
+// through others when the leader changes.
+func forRouting(n *api.Node) *api.Node {
+	status := &api.NodeStatus{Addr: n.GetStatus().GetAddr()}
+	if n.GetStatus().GetState() == api.NodeStatus_DOWN {
+		status.State = api.NodeStatus_DOWN
+	}
+	return &api.Node{Spec: n.GetSpec(), Description: n.GetDescription(), Role: n.GetRole(), Attachments: n.GetAttachments(), Status: status}
 }
 
 func (m *Map) rebuild(s *store.Snapshot) Changes {

@@ -19,6 +19,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/routemap"
 	"github.com/skep-dev/skep/internal/core/routes"
 	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/timeline"
 	"github.com/skep-dev/skep/internal/sim/seed"
 )
 
@@ -75,10 +76,15 @@ func randomChange(r *rand.Rand, tx *store.Tx) error {
 	case 0:
 		return routes.Settings().Put(tx, crand.Reader, &skepv1.HTTPSSettings{Enabled: r.IntN(4) > 0, HttpsPort: 443 + r.Uint32N(2)})
 	case 1:
-		n := &api.Node{Id: node, Status: &api.NodeStatus{State: []api.NodeStatus_State{api.NodeStatus_READY, api.NodeStatus_DOWN}[r.IntN(2)]}}
+		states := []api.NodeStatus_State{api.NodeStatus_READY, api.NodeStatus_DOWN, api.NodeStatus_UNKNOWN}
+		n := &api.Node{Id: node, Status: &api.NodeStatus{State: states[r.IntN(len(states))]}}
 		n.Description = &api.NodeDescription{Engine: &api.EngineDescription{Labels: map[string]string{model.RouterLabel: fmt.Sprint(r.IntN(4) > 0)}}}
 		n.Attachments = task("", "", "", 0).GetNetworks()[:r.IntN(2)]
-		return put(tx, n)
+		if old := tx.Snapshot().Node(node); old != nil {
+			n.Meta = old.GetMeta()
+			return tx.Update(n)
+		}
+		return tx.Create(n)
 	case 2, 3:
 		return put(tx, service(name, []string{"", "a.test", "a.test=81", "b.test/x=82", "not a route"}[r.IntN(5)]))
 	case 4:
@@ -156,6 +162,41 @@ func TestIncrementsAddUp(t *testing.T) {
 	}
 	if served < 1000 {
 		t.Errorf("only %d services were served in all steps", served)
+	}
+}
+
+// Frequent changes that do not concern routers must not make the leader look at every node and routed task.
+func TestUnrelatedChanges(t *testing.T) {
+	s, _ := write(t, start(t), func(tx *store.Tx) error {
+		engine := &api.EngineDescription{Labels: map[string]string{model.RouterLabel: "true"}}
+		return errors.Join(tx.RaiseLevel(crand.Reader, model.LevelEvents, ""),
+			routes.Settings().Put(tx, crand.Reader, &skepv1.HTTPSSettings{Enabled: true}), tx.Create(service("web", "a.test")),
+			tx.Create(&api.Node{Id: "n", Description: &api.NodeDescription{Engine: engine}}))
+	})
+	m, _ := routemap.New(s)
+	setState := func(state api.NodeStatus_State) func(*store.Tx) error {
+		return func(tx *store.Tx) error {
+			n := model.Clone(tx.Snapshot().Node("n"))
+			n.Status = &api.NodeStatus{State: state}
+			return tx.Update(n)
+		}
+	}
+	for _, c := range []struct {
+		name    string
+		change  func(*store.Tx) error
+		updates bool
+	}{
+		{"an event is stored", func(tx *store.Tx) error {
+			return timeline.Append(tx, crand.Reader, timeline.Leading(tx.Snapshot(), "n", time.Unix(1, 0)), s.Index(), "n")
+		}, false},
+		{"the node is ready", setState(api.NodeStatus_READY), false},
+		{"the node is down", setState(api.NodeStatus_DOWN), true},
+	} {
+		var events []model.Event
+		s, events = write(t, s, c.change)
+		if got := m.Apply(s, events).Nodes["n"]; got != c.updates || len(events) == 0 {
+			t.Errorf("%s: after %d changes, the node may need an update: %v, want %v", c.name, len(events), got, c.updates)
+		}
 	}
 }
 
