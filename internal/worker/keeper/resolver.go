@@ -59,6 +59,9 @@ func (r *resolver) start() error {
 	if r.listener, err = adopt(r.sockets.tcp, net.FileListener); err != nil {
 		return errors.Join(err, packets.Close(), r.sockets.close())
 	}
+	if udp, ok := packets.(*net.UDPConn); ok {
+		packets = inlineConn{UDPConn: udp, r: r, out: make([]byte, dns.MinMsgSize)}
+	}
 	r.udp, r.tcp = &dns.Server{PacketConn: packets, Handler: r, ReadTimeout: quiet}, &dns.Server{Listener: r.listener, Handler: r}
 	for _, server := range []*dns.Server{r.udp, r.tcp} {
 		ready := make(chan struct{})
@@ -120,39 +123,22 @@ func (r *resolver) ServeDNS(w dns.ResponseWriter, q *dns.Msg) {
 	_, tcp := w.RemoteAddr().(*net.TCPAddr)
 	m := r.answer(q, tcp)
 	if !tcp {
-		size := dns.MinMsgSize
-		if o := q.IsEdns0(); o != nil {
-			size = max(size, int(o.UDPSize()))
-		}
-		m.Truncate(size)
+		m.Truncate(udpSize(q))
 	}
 	_ = w.WriteMsg(m) // the client is gone or will retry
 }
 
-func (r *resolver) answer(q *dns.Msg, tcp bool) *dns.Msg {
-	m := new(dns.Msg)
-	m.SetReply(q)
-	m.RecursionAvailable = true
+// udpSize returns the size of the largest UDP response that the sender of a query accepts.
+func udpSize(q *dns.Msg) int {
 	if o := q.IsEdns0(); o != nil {
-		m.SetEdns0(4096, false)
+		return max(dns.MinMsgSize, int(o.UDPSize()))
 	}
-	switch {
-	case q.Opcode != dns.OpcodeQuery:
-		m.Rcode = dns.RcodeNotImplemented
-		return m
-	case len(q.Question) != 1:
-		m.Rcode = dns.RcodeFormatError
-		return m
-	}
-	question := q.Question[0]
-	if question.Qclass == dns.ClassINET && r.ours(m, question) {
-		r.counts.skep.Add(1)
-		return m
-	}
-	if !r.Outside {
-		// A container with only internal networks must neither resolve external names nor leak queries.
-		r.counts.unknown.Add(1)
-		m.Rcode = dns.RcodeNameError
+	return dns.MinMsgSize
+}
+
+func (r *resolver) answer(q *dns.Msg, tcp bool) *dns.Msg {
+	m, done := r.answerLocally(q)
+	if done {
 		return m
 	}
 	answer, err := r.outside.ask(r.space, r.Servers, q, tcp)
@@ -163,6 +149,36 @@ func (r *resolver) answer(q *dns.Msg, tcp bool) *dns.Msg {
 	}
 	r.counts.host.Add(1)
 	return answer
+}
+
+// answerLocally returns the response to a query. If it needs an upstream server, done is false and m is empty.
+func (r *resolver) answerLocally(q *dns.Msg) (m *dns.Msg, done bool) {
+	m = new(dns.Msg)
+	m.SetReply(q)
+	m.RecursionAvailable = true
+	if o := q.IsEdns0(); o != nil {
+		m.SetEdns0(4096, false)
+	}
+	switch {
+	case q.Opcode != dns.OpcodeQuery:
+		m.Rcode = dns.RcodeNotImplemented
+		return m, true
+	case len(q.Question) != 1:
+		m.Rcode = dns.RcodeFormatError
+		return m, true
+	}
+	question := q.Question[0]
+	if question.Qclass == dns.ClassINET && r.ours(m, question) {
+		r.counts.skep.Add(1)
+		return m, true
+	}
+	if !r.Outside {
+		// A container with only internal networks must neither resolve external names nor leak queries.
+		r.counts.unknown.Add(1)
+		m.Rcode = dns.RcodeNameError
+		return m, true
+	}
+	return m, false
 }
 
 // ours answers a query for one of the swarm's names. It returns false for other names.
