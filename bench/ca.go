@@ -82,7 +82,7 @@ func (b *bench) withManager(ctx context.Context, name string, n int, f func(cont
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	m, err := startScaleManager(ctx, dir)
+	m, err := b.startScaleManager(ctx, skepEngine, dir)
 	if err != nil {
 		return err
 	}

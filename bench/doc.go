@@ -11,27 +11,35 @@
 //   - start: one Skep node and one Docker Engine, each a single-node swarm. Each in turn starts a service with 60
 //     replicas of a local image, until the API counts 60 running tasks, and removes it, until no container is left.
 //     Each begins when the host is idle and has its own region of the disk. Volatile state is on a tmpfs, as below
-//     /run. -against adds another version of Skep. As baselines, containerd's client starts as many containers with
-//     containerd's own shim, and crun does so alone, each container with a network namespace and a link.
+//     /run. -against adds another version of Skep. As a baseline, crun alone starts as many containers, each with a
+//     network namespace and a link. -engines adds containerd's own client and shim, and Skep with user namespaces.
+//   - dns: a task on an overlay network asks for its service's address, on Skep and on Docker Engine in turns of half
+//     a second. The client keeps 16 queries in flight on one socket, or sends one at a time from a new socket.
+//   - health: eight tasks have a health check that runs a shell, on each engine in turn. The CPU time of 200 checks
+//     includes the daemon, containerd, the shims, the OCI runtime and the shell.
 //   - leader: three managers. The leader's daemon is killed, or its node disconnected, and a service is updated through
 //     another manager until the update is accepted. With 20 rounds, the 99th percentile is the maximum.
+//     -against adds a swarm of another version, and alternates the rounds.
 //   - worker: one manager, two workers and a service with four replicas. The time from killing a worker with its
 //     containers until four tasks run elsewhere.
 //   - scale: a manager in its own process, and simulated nodes that hold sessions over mutual TLS and report each task
 //     as running. Services of 2,000 replicas are created sequentially. Every swarm gets the same number of tasks: 30 for
 //     each node of the largest. Placements are timed from the first request to the last assignment in the raft log. At
-//     the end, the nodes send heartbeats without a pause, which gives the minimum cost of one.
-//   - idle: all processes of an idle single-node swarm, measured for 30 s after 22 s. A node with tasks also has a shim
-//     of about 23 MB per 48 tasks. -against adds another version, and compares the CPU time of startup, which grows with
-//     unused linked code as memory does, and the start of the first tasks on an idle manager.
+//     the end, the nodes send heartbeats without a pause, which gives the minimum cost of one. The manager runs a leader's
+//     controllers, but no agent. With -against, the program bench in that directory is the manager of another run.
+//   - idle: all processes of an idle single-node swarm, beside Docker Engine's, measured for 30 s after 22 s. Own memory
+//     is anonymous memory; PSS adds a process's share of the pages of files. A node with tasks also has a shim of about
+//     23 MB per 48 tasks. -against adds another version, and compares the CPU time of startup, which grows with unused
+//     linked code as memory does, and the start of the first tasks on an idle manager.
 //   - network: the data planes of two nodes in network namespaces, without containers. Each round measures each path
 //     once: a stream for 150 ms, round trips of single bytes, and connections with one reply each. A path is reported as
 //     the ratio to its baseline in the same round: two namespaces joined by a veth pair, two with only a VXLAN device,
-//     or a host and a client.
+//     or a host and a client. The floor of traffic between two hosts is plain VXLAN between containers behind bridges.
 //   - connections: only new connections, over the paths that -ways selects and their baselines. All take turns of 10 ms
 //     on one CPU, so the ratios compare CPU time and are reproducible within 2 %. A bare router, and a bare entry node
-//     with one NAT rule, show the minimum cost of a third host between client and task. The last path also has its
-//     server in a container.
+//     with one NAT rule, show the minimum cost of a third host between client and task. The floor of a published port
+//     is that entry node with its server in a container. The bare routing mesh adds the namespace and the bridge that
+//     Skep's entry node has, and connection tracking in the container.
 //   - encryption: the same with an unencrypted and an encrypted network, with published ports through both, and with
 //     two programs that use userspace WireGuard without Skep.
 //   - policies: a network of 1,000 services, each with rules, is closed between two nodes and open between two others.

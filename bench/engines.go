@@ -75,10 +75,7 @@ func (b *bench) startEngine(ctx context.Context, name string) (_ *engine, err er
 	socket := filepath.Join(dir, "s.sock")
 	switch name {
 	case skepEngine, skepUserNS, otherVersion:
-		bin := b.bin
-		if name == otherVersion {
-			bin = b.against
-		}
+		bin := b.programs(name)
 		e.cmd = exec.Command("nsenter", "--net=/run/netns/"+e.netns, filepath.Join(bin, "skep"), "daemon",
 			"--data-root", filepath.Join(dir, "d"), "--exec-root", state, "-H", "unix://"+socket, "--stop-tasks")
 		e.clean = func() error {
@@ -201,13 +198,19 @@ func service(name string, replicas uint64) swarm.ServiceSpec {
 	}
 }
 
-// run creates a service and waits until the API counts all its tasks as running. It polls as `docker service ls` does:
-// listing all tasks repeatedly would take a tenth of the CPU time.
+// run starts the usual service with that many tasks.
 func (e *engine) run(ctx context.Context, name string, tasks int) error {
 	spec := service(name, uint64(tasks))
 	if e.name == skepUserNS {
 		spec.Labels = map[string]string{model.OptionLabel("userns"): model.UserNSAuto}
 	}
+	return e.runSpec(ctx, spec)
+}
+
+// runSpec creates a replicated service and waits until the API counts all its tasks as running. It polls as `docker
+// service ls` does: listing all tasks repeatedly would take a tenth of the CPU time.
+func (e *engine) runSpec(ctx context.Context, spec swarm.ServiceSpec) error {
+	name, tasks := spec.Name, int(*spec.Mode.Replicated.Replicas)
 	if _, err := e.client.ServiceCreate(ctx, client.ServiceCreateOptions{Spec: spec}); err != nil {
 		return err
 	}

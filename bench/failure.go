@@ -26,9 +26,9 @@ type devNode struct {
 	client             *client.Client
 }
 
-func (b *bench) newDev(ctx context.Context, managers, workers int) (*dev, error) {
+func (b *bench) newDev(ctx context.Context, version string, managers, workers int) (*dev, error) {
 	b.started++
-	d := &dev{skep: filepath.Join(b.bin, "skep"), name: fmt.Sprintf("b%d%c", os.Getpid()%100000, 'a'+b.started%26)}
+	d := &dev{skep: filepath.Join(b.programs(version), "skep"), name: fmt.Sprintf("b%d%c", os.Getpid()%100000, 'a'+b.started%26)}
 	if err := d.command(ctx, "up", "--managers", fmt.Sprint(managers), "--workers", fmt.Sprint(workers)); err != nil {
 		return nil, errors.Join(err, d.down())
 	}
@@ -87,28 +87,36 @@ func (d *dev) leaderIndex(ctx context.Context) (int, error) {
 // leader measures the time from the loss of the leader to the next accepted write. Either its process is killed or its
 // node is disconnected.
 func (b *bench) leader(ctx context.Context) error {
-	d, err := b.newDev(ctx, 3, 0)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = d.down() }()
-	if _, err := d.nodes[0].client.ServiceCreate(ctx, client.ServiceCreateOptions{Spec: service("w", 0)}); err != nil {
-		return err
+	swarms := map[string]*dev{}
+	for _, version := range b.versions() {
+		d, err := b.newDev(ctx, version, 3, 0)
+		if err != nil {
+			return err
+		}
+		defer func() { _ = d.down() }()
+		if _, err := d.nodes[0].client.ServiceCreate(ctx, client.ServiceCreateOptions{Spec: service("w", 0)}); err != nil {
+			return err
+		}
+		swarms[version] = d
 	}
 	for _, loss := range []struct{ name, away, back, aim string }{
 		{"leader killed", "kill", "start", "< 0.3"},
 		{"leader's machine gone", "cut", "heal", "< 1.5"},
 	} {
-		var took []float64
+		all := map[string][]float64{}
 		for range b.rounds {
-			t, err := d.lose(ctx, loss.away, loss.back)
-			if err != nil {
-				return err
+			for _, version := range b.versions() {
+				t, err := swarms[version].lose(ctx, loss.away, loss.back)
+				if err != nil {
+					return fmt.Errorf("%s: %w", version, err)
+				}
+				all[version] = append(all[version], t.Seconds())
 			}
-			took = append(took, t.Seconds())
 		}
+		took := all[skepEngine]
 		b.add(row{loss.name + " to next write, p50", quantile(took, 0.5), "s", spread(took), ""})
 		b.add(row{loss.name + " to next write, p99", quantile(took, 0.99), "s", "includes the " + loss.away + " command", loss.aim})
+		b.compare(loss.name+" to next write", "", "s", all, lessIsBetter)
 	}
 	return nil
 }
@@ -131,7 +139,11 @@ func (d *dev) lose(ctx context.Context, away, back string) (time.Duration, error
 		return 0, err
 	}
 	took := time.Since(begin)
-	return took, d.command(ctx, back, d.nodes[leader].Name)
+	if err := d.command(ctx, back, d.nodes[leader].Name); err != nil {
+		return 0, err
+	}
+	// Its recovery must not compete with the round of another swarm.
+	return took, poll(ctx, time.Minute, func() error { return d.allReady(ctx, (leader+1)%3) })
 }
 
 func (d *dev) allReady(ctx context.Context, leader int) error {
@@ -163,7 +175,7 @@ func label(ctx context.Context, c *client.Client, value string) error {
 
 // worker measures the time from the loss of a worker to its task running elsewhere.
 func (b *bench) worker(ctx context.Context) error {
-	d, err := b.newDev(ctx, 1, 2)
+	d, err := b.newDev(ctx, skepEngine, 1, 2)
 	if err != nil {
 		return err
 	}
@@ -175,7 +187,7 @@ func (b *bench) worker(ctx context.Context) error {
 		return err
 	}
 	var took []float64
-	for round := range max(b.rounds/3, 1) {
+	for round := range max(b.rounds/5, 1) {
 		victim := d.nodes[1+round%2]
 		if err := poll(ctx, time.Minute, func() error {
 			if err := d.allReady(ctx, 0); err != nil {

@@ -44,7 +44,7 @@ func (b *bench) fanLeader(ctx context.Context) (err error) {
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	m, err := startScaleManager(ctx, dir)
+	m, err := b.startScaleManager(ctx, skepEngine, dir)
 	if err != nil {
 		return err
 	}

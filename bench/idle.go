@@ -23,16 +23,15 @@ const (
 	firstTasks = 8
 )
 
-// idle measures the memory and CPU time of all processes of an idle single-node swarm. With -against it compares them
-// with another version, along with the CPU time of startup, which grows with all linked code, used or not.
+// idle measures the memory and CPU time of all processes of an idle single-node swarm, beside Docker Engine. With
+// -against it compares them with another version, along with the CPU time of startup, which grows with all linked code.
 func (b *bench) idle(ctx context.Context) error {
-	names := []string{skepEngine}
 	if b.against != "" {
-		names = append(names, otherVersion)
-		if err := b.compareStarts(ctx, names); err != nil {
+		if err := b.compareStarts(ctx, b.versions()); err != nil {
 			return err
 		}
 	}
+	names := append(b.versions(), dockerEngine)
 	engines := map[string]*engine{}
 	defer func() {
 		for _, e := range engines {
@@ -68,6 +67,9 @@ func (b *bench) idle(ctx context.Context) error {
 	all, busy := total(after[skepEngine]), total(after[skepEngine]).cpu-total(before[skepEngine]).cpu
 	b.add(row{"idle manager, all processes, resident memory", all.resident, "MB", all.parts(), "< 80"})
 	b.add(row{"idle manager, all processes, CPU", percent(busy), "% of a core", "over 30 s", "not measurable"})
+	docker := total(after[dockerEngine])
+	b.add(row{"idle manager, all processes, own memory", all.anonymous, "MB", fmt.Sprintf("Docker Engine 29 has %.1f MB", docker.anonymous), "<= 28"})
+	b.add(row{"idle manager, all processes, PSS", all.proportional, "MB", fmt.Sprintf("Docker Engine 29 has %.1f MB", docker.proportional), ""})
 	for _, p := range after[skepEngine] {
 		was := slices.IndexFunc(before[skepEngine], func(f footprint) bool { return f.pid == p.pid })
 		if was < 0 {
@@ -85,7 +87,7 @@ func (b *bench) idle(ctx context.Context) error {
 		b.add(row{
 			"idle manager, memory of its own to the other version's", all.anonymous / other.anonymous, "x", "without pages of files", "<= 1",
 		})
-		return b.compareFirstTasks(ctx, names, engines)
+		return b.compareFirstTasks(ctx, b.versions(), engines)
 	}
 	return nil
 }
@@ -177,6 +179,8 @@ type footprint struct {
 	// resident is memory in MB (VmRSS): anonymous memory and file-backed pages, mostly of the executable, which the
 	// kernel can reclaim.
 	resident, anonymous, files float64
+	// proportional is the PSS in MB: resident memory, with each shared page divided among the processes that map it.
+	proportional float64
 	// cpu is the CPU time used.
 	cpu time.Duration
 }
@@ -191,6 +195,7 @@ func total(all []footprint) footprint {
 		sum.resident += f.resident
 		sum.anonymous += f.anonymous
 		sum.files += f.files
+		sum.proportional += f.proportional
 		sum.cpu += f.cpu
 	}
 	return sum
@@ -233,6 +238,9 @@ func footprintOf(pid int) (footprint, error) {
 			return f, err
 		}
 	}
+	if f.proportional, err = sizeMB(pid, "smaps_rollup", "Pss"); err != nil {
+		return f, err
+	}
 	var spent unix.Timespec
 	clock := int32(^pid<<3 | 2) // the process's CPU clock, as in clock_getcpuclockid(3)
 	if err := unix.ClockGettime(clock, &spent); err != nil {
@@ -246,8 +254,11 @@ func footprintOf(pid int) (footprint, error) {
 func residentMB(pid int) (float64, error) { return statusMB(pid, "VmRSS") }
 
 // statusMB returns a field of a process's status that is a size.
-func statusMB(pid int, field string) (float64, error) {
-	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
+func statusMB(pid int, field string) (float64, error) { return sizeMB(pid, "status", field) }
+
+// sizeMB returns a size from one of a process's files in /proc.
+func sizeMB(pid int, file, field string) (float64, error) {
+	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/%s", pid, file))
 	if err != nil {
 		return 0, err
 	}

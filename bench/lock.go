@@ -27,7 +27,7 @@ import (
 
 // unlock measures the time from unlocking a restarted manager to its first response about the swarm.
 func (b *bench) unlock(ctx context.Context) error {
-	d, err := b.newDev(ctx, 3, 0)
+	d, err := b.newDev(ctx, skepEngine, 3, 0)
 	if err != nil {
 		return err
 	}

@@ -62,14 +62,15 @@ func main() {
 func run(ctx context.Context) error {
 	b := &bench{}
 	only := flag.String("only",
-		"idle,unlock,seal,start,leader,worker,scale,network,connections,netchange,endpoints,fanout,fanleader,encryption,policies,ca,reads",
+		"idle,unlock,seal,start,dns,health,leader,worker,scale,network,connections,netchange,endpoints,fanout,fanleader,encryption,policies,ca,reads",
 		"comma-separated parts to run")
 	flag.StringVar(&b.bin, "bin", "bin", "directory of the built binaries")
-	flag.StringVar(&b.against, "against", "", "directory of another version's binaries, which idle, reads and start measure too")
-	flag.IntVar(&b.pairs, "pairs", 9, "pairs of Skep and Docker Engine runs")
-	flag.IntVar(&b.rounds, "rounds", 20, "rounds of killing the leader; a third as many for workers")
-	engines := flag.String("engines", "skep,userns,docker,containerd,runtime",
-		"what start measures: Skep, Skep with user namespaces, Docker Engine, containerd with its own client, the OCI runtime alone")
+	flag.StringVar(&b.against, "against", "",
+		"directory of another version's binaries, which idle, start, dns, health, leader, scale and reads measure too")
+	flag.IntVar(&b.pairs, "pairs", 7, "pairs of Skep and Docker Engine runs")
+	flag.IntVar(&b.rounds, "rounds", 20, "rounds of killing the leader; a fifth as many for workers")
+	engines := flag.String("engines", "skep,docker,runtime",
+		"what start measures: skep, userns (Skep with user namespaces), docker, containerd (with its own client), runtime (crun alone)")
 	flag.StringVar(&b.nodes, "nodes", "1000,10000", "numbers of simulated nodes that scale runs with")
 	flag.IntVar(&b.tasks, "tasks", 0, "number of tasks that scale starts, in services of 2,000; 0 is 30 for each node of the largest swarm")
 	flag.StringVar(&b.paths, "ways", "task elsewhere;bare", "which ways connections measures: parts of their names, separated by semicolons")
@@ -115,6 +116,8 @@ func run(ctx context.Context) error {
 		{"unlock", b.unlock},
 		{"seal", b.seal},
 		{"start", b.start},
+		{"dns", b.queries},
+		{"health", b.health},
 		{"leader", b.leader},
 		{"worker", b.worker},
 		{"scale", b.scale},

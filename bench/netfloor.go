@@ -35,25 +35,75 @@ func (l *netLab) bareEntry(first int) (client, server netns.NsHandle, err error)
 	if err != nil {
 		return client, server, err
 	}
-	t := &nftables.Table{Family: nftables.TableFamilyIPv4, Name: "bare"}
-	lead := nft.ToBackend([]netip.Addr{vxlanAddr(1)}, 80)
-	lead.Exprs = slices.Concat(nft.Protocol(unix.IPPROTO_TCP), nft.DestinationPort(8080), lead.Exprs)
-	return client, server, (&nft.Ruleset{Table: t, Chains: []*nft.Chain{
-		{
-			Chain: nft.BaseChain(t, "prerouting", nftables.ChainTypeNAT, nftables.ChainHookPrerouting, nftables.ChainPriorityNATDest),
-			Rules: []nft.Rule{lead},
-		},
-	}}).Write(entry)
+	return client, server, forwardPort(nftables.ChainHookPrerouting, vxlanServer()).Write(entry)
 }
 
-// contain moves the server of a bareRouter into its own namespace, like a task, bridged to the VXLAN device of its
-// host. It returns that namespace.
-func (l *netLab) contain(host netns.NsHandle, first int) (netns.NsHandle, error) {
+// bareMesh is the least that has the structure of the routing mesh. The entry node forwards port 8080 to a namespace of
+// its own, which forwards it to the server. That namespace and the server's, which tracks connections, are behind bridges.
+func (l *netLab) bareMesh(first int) (client, server netns.NsHandle, err error) {
+	entry, far, err := l.plainVXLAN(first)
+	if err != nil {
+		return client, server, err
+	}
+	if client, err = l.host(first + 2); err != nil {
+		return client, server, err
+	}
+	if server, err = l.contain(far, 1); err != nil {
+		return client, server, err
+	}
+	mesh, err := l.contain(entry, 0)
+	if err != nil {
+		return client, server, err
+	}
+	outer, inner, from := netip.MustParsePrefix("10.9.2.1/24"), netip.MustParsePrefix("10.9.2.2/24"), wireAddr(first+2).Addr()
+	forward := func() error { return kernel.Sysctl("net/ipv4/ip_forward", "1") }
+	return client, server, errors.Join(
+		inNS(entry, func() error {
+			return netlink.LinkAdd(kernel.Veth(netlink.LinkAttrs{Name: "mesh", TxQLen: -1}, mesh, "host", nil))
+		}),
+		raise(entry, "mesh", outer), raise(mesh, "host", inner), inNS(entry, forward), inNS(mesh, forward),
+		route(mesh, from, outer.Addr()), route(server, from, vxlanAddr(0)),
+		forwardPort(nftables.ChainHookPrerouting, netip.AddrPortFrom(inner.Addr(), 8080)).Write(entry),
+		forwardPort(nftables.ChainHookPrerouting, vxlanServer()).Write(mesh),
+		forwardPort(nftables.ChainHookOutput, vxlanServer()).Write(server))
+}
+
+// forwardPort returns a table with one rule, which forwards port 8080.
+func forwardPort(hook *nftables.ChainHook, to netip.AddrPort) *nft.Ruleset {
+	t := &nftables.Table{Family: nftables.TableFamilyIPv4, Name: "bare"}
+	lead := nft.ToBackend([]netip.Addr{to.Addr()}, to.Port())
+	lead.Exprs = slices.Concat(nft.Protocol(unix.IPPROTO_TCP), nft.DestinationPort(8080), lead.Exprs)
+	return &nft.Ruleset{Table: t, Chains: []*nft.Chain{
+		{Chain: nft.BaseChain(t, "nat", nftables.ChainTypeNAT, hook, nftables.ChainPriorityNATDest), Rules: []nft.Rule{lead}},
+	}}
+}
+
+// bridgedVXLAN is plain VXLAN with its client and server in containers. With tracking, each container has one NAT rule,
+// and so tracks its connections, as it must to reach a service's address.
+func (l *netLab) bridgedVXLAN(first int, tracking bool) (client, server netns.NsHandle, err error) {
+	var ends [2]netns.NsHandle
+	if ends[0], ends[1], err = l.plainVXLAN(first); err != nil {
+		return client, server, err
+	}
+	for i := range ends {
+		if ends[i], err = l.contain(ends[i], i); err == nil && tracking {
+			err = forwardPort(nftables.ChainHookOutput, vxlanServer()).Write(ends[i])
+		}
+		if err != nil {
+			return client, server, err
+		}
+	}
+	return ends[0], ends[1], nil
+}
+
+// contain moves one end of plain VXLAN into its own namespace, like a task, bridged to the VXLAN device of its host. It
+// returns that namespace.
+func (l *netLab) contain(host netns.NsHandle, end int) (netns.NsHandle, error) {
 	ns, err := l.namespace()
 	if err != nil {
 		return ns, err
 	}
-	addr := netip.PrefixFrom(vxlanAddr(1), 24)
+	addr := netip.PrefixFrom(vxlanAddr(end), 24)
 	if err := pair(host, "task", netip.Prefix{}, ns, addr); err != nil {
 		return ns, err
 	}
@@ -63,12 +113,11 @@ func (l *netLab) contain(host netns.NsHandle, first int) (netns.NsHandle, error)
 		if err := netlink.LinkAdd(bridge); err != nil {
 			return err
 		}
-		return errors.Join(
+		return errors.Join(kernel.BridgesOnly(),
 			netlink.AddrDel(named("vx0"), &netlink.Addr{IPNet: kernel.IPNet(addr)}),
 			netlink.LinkSetMaster(named("vx0"), bridge), netlink.LinkSetMaster(named("task"), bridge))
 	})
-	return ns, errors.Join(err, inNS(ns, func() error { return netlink.LinkSetMTU(named("eth0"), 1450) }),
-		route(ns, wireAddr(first+2).Addr(), vxlanAddr(0)))
+	return ns, errors.Join(err, inNS(ns, func() error { return netlink.LinkSetMTU(named("eth0"), 1450) }))
 }
 
 // named refers to a link by name in the current namespace.
@@ -82,6 +131,9 @@ func route(in netns.NsHandle, to, via netip.Addr) error {
 
 // vxlanAddr is the address of one end of plain VXLAN, 0 or 1.
 func vxlanAddr(end int) netip.Addr { return netip.AddrFrom4([4]byte{10, 9, 1, byte(1 + end)}) }
+
+// vxlanServer is where the server behind plain VXLAN listens.
+func vxlanServer() netip.AddrPort { return netip.AddrPortFrom(vxlanAddr(1), 80) }
 
 // plainVeth is two namespaces joined by a pair of links.
 func (l *netLab) plainVeth() (left, right netns.NsHandle, err error) {

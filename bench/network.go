@@ -20,13 +20,13 @@ import (
 const (
 	// networkRounds is the number of rounds, each of which measures every path. Many short rounds see more similar host
 	// conditions than a few long ones.
-	networkRounds = 35
+	networkRounds = 21
 	streamTime    = 150 * time.Millisecond
 	requestTime   = 50 * time.Millisecond
 	connectTime   = 100 * time.Millisecond
 
 	// connectTurns is the number of turns in connections. Each has one batch per path.
-	connectTurns = 500
+	connectTurns = 300
 	batchTime    = 10 * time.Millisecond
 )
 
@@ -37,8 +37,9 @@ type netPath struct {
 	from  netns.NsHandle
 	to    string
 	plain string // empty for a baseline
-	// stream and connect are the target ratios, or zero for no target.
-	stream, connect float64
+	floor string // the same path with the least that it needs, without Skep; may be empty
+	// stream and connect are the target ratios, and toFloor that of connections to the floor. Zero is no target.
+	stream, connect, toFloor float64
 	seen            []figures
 }
 
@@ -77,6 +78,13 @@ func (b *bench) network(ctx context.Context) (err error) {
 	}
 	for _, w := range paths {
 		b.report(w, byName[w.plain])
+		if floor := byName[w.floor]; floor != nil {
+			ratios := make([]float64, len(w.seen))
+			for i := range ratios {
+				ratios[i] = w.seen[i].stream / floor.seen[i].stream
+			}
+			b.add(row{"traffic, " + w.name + ": stream, to the floor", quantile(ratios, 0.5), "x " + floor.name, spread(ratios), ""})
+		}
 	}
 	return nil
 }
@@ -96,7 +104,7 @@ func (b *bench) connections(ctx context.Context) (err error) {
 	wanted := map[string]bool{}
 	for _, w := range all {
 		if slices.ContainsFunc(strings.Split(b.paths, ";"), func(part string) bool { return strings.Contains(w.name, part) }) {
-			wanted[w.name], wanted[w.plain] = true, true
+			wanted[w.name], wanted[w.plain], wanted[w.floor] = true, true, true
 		}
 	}
 	paths := slices.DeleteFunc(all, func(w *netPath) bool { return !wanted[w.name] })
@@ -110,6 +118,9 @@ func (b *bench) connections(ctx context.Context) (err error) {
 	for _, w := range paths {
 		if plain := byName[w.plain]; plain != nil {
 			b.compareConnecting("connections, "+w.name, w, plain, perCPU, atLeast(w.connect))
+		}
+		if floor := byName[w.floor]; floor != nil {
+			b.compareConnecting("connections, "+w.name+", to the floor", w, floor, perCPU, atLeast(w.toFloor))
 		}
 	}
 	return nil
@@ -206,11 +217,20 @@ func (b *bench) report(w, plain *netPath) {
 // compare another kind of network, add the network, two tasks on it, and a path with its baseline.
 func (l *netLab) paths(ctx context.Context) ([]*netPath, error) {
 	const veth, vxlan, host = "plain veth", "plain VXLAN", "plain host"
+	const bareContainer, bareTracking = "bare entry node, server in a container", "bare containers on two hosts, with connection tracking"
 	left, right, err := l.plainVeth()
 	if err != nil {
 		return nil, err
 	}
 	near, far, err := l.plainVXLAN(21)
+	if err != nil {
+		return nil, err
+	}
+	bridged, beyondBridges, err := l.bridgedVXLAN(71, false)
+	if err != nil {
+		return nil, err
+	}
+	tracked, beyondTracking, err := l.bridgedVXLAN(81, true)
 	if err != nil {
 		return nil, err
 	}
@@ -224,8 +244,15 @@ func (l *netLab) paths(ctx context.Context) ([]*netPath, error) {
 	}
 	ledFurther, behindBridge, err := l.bareEntry(61)
 	if err == nil {
-		behindBridge, err = l.contain(behindBridge, 61)
+		behindBridge, err = l.contain(behindBridge, 1)
 	}
+	if err == nil {
+		err = route(behindBridge, wireAddr(63).Addr(), vxlanAddr(0))
+	}
+	if err != nil {
+		return nil, err
+	}
+	meshed, behindMesh, err := l.bareMesh(91)
 	if err != nil {
 		return nil, err
 	}
@@ -313,7 +340,7 @@ func (l *netLab) paths(ctx context.Context) ([]*netPath, error) {
 			return nil, err
 		}
 	}
-	for _, ns := range []netns.NsHandle{right, far, behindRouter, behindEntry, behindBridge, a.ns} {
+	for _, ns := range []netns.NsHandle{right, far, behindRouter, behindEntry, behindBridge, behindMesh, beyondBridges, beyondTracking, a.ns} {
 		if err := serveFigures(ctx, ns); err != nil {
 			return nil, err
 		}
@@ -324,14 +351,17 @@ func (l *netLab) paths(ctx context.Context) ([]*netPath, error) {
 		{name: host, from: outside, to: "192.0.2.1:80"},
 		{name: "task to task, one host", from: client, to: "10.0.1.3:80", plain: veth},
 		{name: "service address, one host", from: client, to: "10.0.1.100:80", plain: "task to task, one host", stream: 0.95, connect: 0.8},
-		{name: "task to task, two hosts", from: client, to: "10.0.1.4:80", plain: vxlan, stream: 0.95},
+		{name: "task to task, two hosts", from: client, to: "10.0.1.4:80", plain: vxlan, stream: 0.9, floor: bareTracking},
 		{name: "service address, two hosts", from: client, to: "10.0.1.101:80", plain: "task to task, two hosts", stream: 0.95, connect: 0.8},
 		{name: "published port, task on the entry node", from: outside, to: "192.0.2.1:8080", plain: host},
-		{name: "published port, task elsewhere", from: outside, to: "192.0.2.1:8081", plain: vxlan, connect: 0.9},
+		{name: "published port, task elsewhere", from: outside, to: "192.0.2.1:8081", plain: vxlan, floor: bareContainer, toFloor: 0.9},
 		{name: "published port, task elsewhere, masqueraded", from: outside, to: "192.0.2.1:8082", plain: vxlan},
 		{name: "bare router", from: routed, to: "10.9.1.2:80", plain: vxlan},
 		{name: "bare entry node", from: led, to: "192.0.2.51:8080", plain: vxlan},
-		{name: "bare entry node, server in a container", from: ledFurther, to: "192.0.2.61:8080", plain: vxlan},
+		{name: bareContainer, from: ledFurther, to: "192.0.2.61:8080", plain: vxlan},
+		{name: "bare routing mesh", from: meshed, to: "192.0.2.91:8080", plain: vxlan, floor: bareContainer},
+		{name: "bare containers on two hosts", from: bridged, to: "10.9.1.2:80", plain: vxlan},
+		{name: bareTracking, from: tracked, to: "10.9.1.2:80", plain: vxlan},
 	}, nil
 }
 

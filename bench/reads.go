@@ -17,10 +17,7 @@ const readTime = 2 * time.Second
 // reads measures the latency of reading one config from a swarm of three managers, and with -against compares it with
 // another version.
 func (b *bench) reads(ctx context.Context) error {
-	versions := []struct{ name, bin string }{{"", b.bin}}
-	if b.against != "" {
-		versions = append(versions, struct{ name, bin string }{", the other version", b.against})
-	}
+	versions := b.versions()
 	modes := []struct {
 		name     string
 		clients  int
@@ -31,12 +28,9 @@ func (b *bench) reads(ctx context.Context) error {
 		{"1 client of a follower", 1, true},
 		{"32 clients of a follower", 32, true},
 	}
-	own := b.bin
-	defer func() { b.bin = own }()
 	var swarms []*dev
 	for _, v := range versions {
-		b.bin = v.bin
-		d, err := b.newDev(ctx, 3, 0)
+		d, err := b.newDev(ctx, v, 3, 0)
 		if err != nil {
 			return err
 		}
@@ -68,7 +62,10 @@ func (b *bench) reads(ctx context.Context) error {
 			}
 		}
 		for i, v := range versions {
-			name := "reads, " + mode.name + v.name
+			name := "reads, " + mode.name
+			if v == otherVersion {
+				name += ", the other version"
+			}
 			b.add(row{name, quantile(rates[i], 0.5), "/s", spread(rates[i]), ""})
 			b.add(row{
 				name + ", p50", 1000 * quantile(medians[i], 0.5), "ms",

@@ -75,9 +75,14 @@ func (b *bench) scale(ctx context.Context) error {
 	}
 	var results []*scaled
 	for _, n := range swarms { // with the same tasks, so that only the nodes differ
-		s, err := b.scaleWith(ctx, n, cmp.Or(b.tasks, 30*slices.Max(swarms)))
-		if err != nil {
-			return fmt.Errorf("%d nodes: %w", n, err)
+		rate, cpu, memory := map[string][]float64{}, map[string][]float64{}, map[string][]float64{}
+		var s *scaled
+		for _, version := range slices.Backward(b.versions()) { // this version comes last, and stays in s
+			var err error
+			if s, err = b.scaleWith(ctx, version, n, cmp.Or(b.tasks, 30*slices.Max(swarms))); err != nil {
+				return fmt.Errorf("%s, %d nodes: %w", version, n, err)
+			}
+			rate[version], cpu[version], memory[version] = []float64{float64(s.Tasks) / s.Running}, []float64{s.CPU}, []float64{s.Most}
 		}
 		tasks := float64(s.Tasks)
 		name := fmt.Sprintf("%d nodes, %d tasks: ", n, s.Tasks)
@@ -97,6 +102,9 @@ func (b *bench) scale(ctx context.Context) error {
 			name + "leader's memory at most", s.Most, "MB", fmt.Sprintf("%.0f MB before the tasks, %.0f MB at the end", s.Before, s.Resident),
 			"< 2500",
 		})
+		b.compare(name+"tasks running", "", "/s", rate, moreIsBetter)
+		b.compare(name+"leader's CPU", "", "s", cpu, lessIsBetter)
+		b.compare(name+"leader's memory at most", "", "MB", memory, lessIsBetter)
 		results = append(results, s)
 	}
 	if few, many := results[0], results[len(results)-1]; few != many {
@@ -110,8 +118,8 @@ func (b *bench) scale(ctx context.Context) error {
 // heartbeats returns a lower bound for the share of CPU that heartbeats took.
 func (s *scaled) heartbeats() float64 { return s.beats * s.beat }
 
-func (b *bench) scaleWith(ctx context.Context, n, tasks int) (*scaled, error) {
-	dir := filepath.Join(b.work, fmt.Sprint("scale", n))
+func (b *bench) scaleWith(ctx context.Context, version string, n, tasks int) (*scaled, error) {
+	dir := filepath.Join(b.work, fmt.Sprint("scale", version, n))
 	ids, err := writeScaleSwarm(dir, n)
 	if err != nil {
 		return nil, err
@@ -120,7 +128,7 @@ func (b *bench) scaleWith(ctx context.Context, n, tasks int) (*scaled, error) {
 	defer debug.SetGCPercent(debug.SetGCPercent(400))
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	m, err := startScaleManager(ctx, dir)
+	m, err := b.startScaleManager(ctx, version, dir)
 	if err != nil {
 		return nil, err
 	}
@@ -262,14 +270,19 @@ type scaleProcess struct {
 	pulse  pulse
 }
 
-func startScaleManager(ctx context.Context, dir string) (*scaleProcess, error) {
-	self, err := os.Executable()
+// startScaleManager starts this program as the manager, or the program bench of the other version.
+func (b *bench) startScaleManager(ctx context.Context, version, dir string) (*scaleProcess, error) {
+	program, err := os.Executable()
 	if err != nil {
 		return nil, err
 	}
-	p := &scaleProcess{cmd: exec.CommandContext(ctx, self, "-scale-manager", dir)}
+	suffix := ".manager"
+	if version == otherVersion {
+		program, suffix = filepath.Join(b.against, "bench"), ".other"
+	}
+	p := &scaleProcess{cmd: exec.CommandContext(ctx, program, "-scale-manager", dir)}
 	if profile := flag.Lookup("profile").Value.String(); profile != "" {
-		p.cmd.Args = append(p.cmd.Args, "-profile", profile+".manager")
+		p.cmd.Args = append(p.cmd.Args, "-profile", profile+suffix)
 	}
 	p.cmd.Stderr = os.Stderr
 	if p.in, err = p.cmd.StdinPipe(); err != nil {

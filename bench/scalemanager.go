@@ -26,6 +26,7 @@ import (
 	"github.com/skep-dev/skep/e2e/testimage"
 	"github.com/skep-dev/skep/internal/control/ca"
 	"github.com/skep-dev/skep/internal/control/dispatcher"
+	"github.com/skep-dev/skep/internal/control/eventlog"
 	"github.com/skep-dev/skep/internal/control/manager"
 	"github.com/skep-dev/skep/internal/control/ops"
 	"github.com/skep-dev/skep/internal/control/replica"
@@ -37,7 +38,7 @@ import (
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
 
-// scaleManager is a manager as package node assembles it, without the parts that the load does not use.
+// scaleManager is a manager as package node assembles it, without an agent and the HTTP API.
 type scaleManager struct {
 	dir      string
 	swarm    scaleSwarm
@@ -140,12 +141,15 @@ func (m *scaleManager) run(ctx context.Context, group *errgroup.Group) {
 	group.Go(func() error { memory.Spare(ctx); return nil })
 	skepv1.RegisterNetworksServer(server, m.reports)
 	group.Go(func() error { return m.replica.Run(ctx) })
+	events := eventlog.New(eventlog.Config{State: m.replica, NodeID: m.swarm.ManagerID, Log: log})
+	group.Go(func() error { events.Follow(ctx); return nil })
+	controllers := append(m.otherControllers(dispatch, events, log), leader.RunTerm, dispatch.Run, authority.Run)
 	group.Go(func() error {
 		return m.replica.RunTerms(ctx, func(ctx context.Context) error {
 			term, ctx := errgroup.WithContext(ctx)
-			term.Go(func() error { return leader.RunTerm(ctx) })
-			term.Go(func() error { return dispatch.Run(ctx) })
-			term.Go(func() error { return authority.Run(ctx) })
+			for _, run := range controllers {
+				term.Go(func() error { return run(ctx) })
+			}
 			return term.Wait()
 		})
 	})
@@ -204,13 +208,22 @@ func (m *scaleManager) serve(ctx context.Context) error {
 	return nil
 }
 
-// admit writes the nodes, as the CA would have when they joined.
+// admit writes the nodes, as the CA would have when they joined, and the manager's description, as its agent would have.
 func (m *scaleManager) admit(ctx context.Context) error {
 	cursor := m.replica.Follow()
-	for cursor.Snapshot().Cluster() == nil {
+	for cursor.Snapshot().Node(m.swarm.ManagerID) == nil {
 		if _, _, err := cursor.Next(ctx); err != nil {
 			return err
 		}
+	}
+	if _, err := m.replica.Update(ctx, func(tx *store.Tx) error {
+		self := model.Clone(tx.Snapshot().Node(m.swarm.ManagerID))
+		self.Description = &api.NodeDescription{
+			Hostname: "manager", Engine: &api.EngineDescription{Labels: map[string]string{model.LevelLabel: fmt.Sprint(uint32(model.LevelNewest))}},
+		}
+		return tx.Update(self)
+	}); err != nil {
+		return err
 	}
 	for ids := range slices.Chunk(m.swarm.NodeIDs, 200) {
 		_, err := m.replica.Update(ctx, func(tx *store.Tx) error {

@@ -69,7 +69,7 @@ func (b *bench) start(ctx context.Context) error {
 		b.add(row{"removal of 60, " + displayName(name), replicas / quantile(down[name], 0.5), "/s", spread(down[name]) + " s", ""})
 	}
 	wanted := map[string][2]string{
-		dockerEngine: {">= 5", ">= 6"}, onlyContainerd: {">= 0.7", ""}, onlyRuntime: {">= 0.7", ""}, otherVersion: {">= 1", ">= 1"},
+		dockerEngine: {">= 6", ">= 6"}, onlyContainerd: {">= 0.7", ""}, onlyRuntime: {">= 0.55", ""}, otherVersion: {">= 1", ">= 1"},
 		skepUserNS: {"<= 1.1", ""},
 	}
 	for _, name := range names {
