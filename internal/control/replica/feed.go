@@ -99,7 +99,8 @@ func (c *Cursor) Changed() <-chan struct{} { return c.at.done }
 
 // Next waits for changes after the cursor, moves it to the newest state and returns
 // all changes between. reset means that the state was replaced as a whole and events
-// are incomplete: start over from Snapshot. The only error is ctx's.
+// are incomplete: start over from Snapshot. Other cursors share the events, so the
+// caller must not modify the slice. The only error is ctx's.
 func (c *Cursor) Next(ctx context.Context) (events []model.Event, reset bool, err error) {
 	select {
 	case <-c.at.done:
@@ -121,6 +122,9 @@ func (c *Cursor) Drain() (events []model.Event, reset bool) {
 		}
 		if s := c.at.state.Load(); s != nil { // otherwise a newer commit was just published
 			c.state = s
+			if len(parts) == 1 { // the usual case; a leader has dozens of cursors
+				return slices.Clip(parts[0]), reset
+			}
 			return slices.Concat(parts...), reset
 		}
 	}

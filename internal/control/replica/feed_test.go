@@ -36,6 +36,19 @@ func TestSlowFollowersKeepNoStates(t *testing.T) {
 	}
 }
 
+// Followers share the events of a commit, but not the capacity behind them.
+func TestFollowersAppendToTheirOwnEvents(t *testing.T) {
+	f := newFeed(store.Empty())
+	one, other := f.follow(), f.follow()
+	f.publish(store.Empty(), append(make([]model.Event, 0, 2), model.Event{Table: model.Nodes}), false)
+	ones, _ := one.Drain()
+	others, _ := other.Drain()
+	ones, others = append(ones, model.Event{Table: model.Tasks}), append(others, model.Event{Table: model.Services})
+	if len(ones) != 2 || ones[0].Table != model.Nodes || ones[1].Table != model.Tasks || others[1].Table != model.Services {
+		t.Errorf("one follower has %v, the other %v", ones, others)
+	}
+}
+
 // TestFollowersAndPublisher has many read while states are published.
 func TestFollowersAndPublisher(t *testing.T) {
 	const states = 20_000
