@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/containerd/containerd/api/services/tasks/v1"
+	ctd "github.com/containerd/containerd/v2/client"
 	"github.com/containerd/errdefs/pkg/errgrpc"
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/api/types/events"
@@ -81,13 +82,31 @@ func (t execTarget) Prepare(ctx context.Context, req *container.ExecCreateReques
 	if err != nil {
 		return execs.Launch{}, err
 	}
-	loaded, err := e.client.LoadContainer(ctx, s.ID)
+	task, err := t.task(ctx, s.Pid)
 	if err != nil {
-		return execs.Launch{}, fmt.Errorf("find container of exec: %w", err)
+		return execs.Launch{}, err
 	}
-	task, err := loaded.Task(ctx, nil)
+	return execs.Launch{Task: task, Service: e.client.TaskService(), Spec: spec, OOMScore: s.Host.OomScoreAdj}, nil
+}
+
+// task returns containerd's handle of the run whose main process is pid. Loading it takes two calls, so it is kept for
+// the next exec or health check.
+func (t execTarget) task(ctx context.Context, pid int) (ctd.Task, error) {
+	t.e.mu.Lock()
+	task := t.c.execTask
+	t.e.mu.Unlock()
+	if task != nil && int(task.Pid()) == pid {
+		return task, nil
+	}
+	loaded, err := t.e.client.LoadContainer(ctx, t.c.id)
 	if err != nil {
-		return execs.Launch{}, fmt.Errorf("find task of exec: %w", err)
+		return nil, fmt.Errorf("find container of exec: %w", err)
 	}
-	return execs.Launch{Task: task, Spec: spec, OOMScore: s.Host.OomScoreAdj}, nil
+	if task, err = loaded.Task(ctx, nil); err != nil {
+		return nil, fmt.Errorf("find task of exec: %w", err)
+	}
+	t.e.mu.Lock()
+	t.c.execTask = task
+	t.e.mu.Unlock()
+	return task, nil
 }

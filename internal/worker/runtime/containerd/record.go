@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	ctd "github.com/containerd/containerd/v2/client"
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/api/types/events"
 
@@ -71,6 +72,7 @@ type record struct {
 	saved
 
 	rootfs   []rootMount // how to mount the snapshot
+	execTask ctd.Task    // of the last run that had an exec; may be nil
 	starting bool
 	removing bool
 	held     int           // restarts under way, during which it does not remove itself

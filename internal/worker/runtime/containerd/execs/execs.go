@@ -17,6 +17,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/containerd/containerd/api/services/tasks/v1"
 	ctd "github.com/containerd/containerd/v2/client"
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/api/types/events"
@@ -45,7 +46,9 @@ type Container interface {
 // Launch describes a process to start.
 type Launch struct {
 	Task ctd.Task
-	Spec *specs.Process
+	// Service is the task service of Task's client.
+	Service tasks.TasksClient
+	Spec    *specs.Process
 	// OOMScore is the container's oom_score_adj.
 	OOMScore int
 }

@@ -13,9 +13,11 @@ import (
 	"strings"
 	"time"
 
+	"github.com/containerd/containerd/api/services/tasks/v1"
 	ctd "github.com/containerd/containerd/v2/client"
 	"github.com/containerd/containerd/v2/pkg/cio"
 	"github.com/containerd/errdefs"
+	"github.com/containerd/errdefs/pkg/errgrpc"
 	"github.com/moby/moby/api/types/events"
 	specs "github.com/opencontainers/runtime-spec/specs-go"
 	"golang.org/x/sys/unix"
@@ -29,6 +31,7 @@ import (
 type running struct {
 	x       *exec
 	process ctd.Process
+	service tasks.TasksClient
 	exit    <-chan ctd.ExitStatus
 }
 
@@ -85,7 +88,7 @@ func (m *Manager) launch(ctx context.Context, x *exec, stdio runtime.Stdio, atta
 	if x.req.Tty && size[0] > 0 {
 		_ = process.Resize(ctx, size[0], size[1]) // the client asks again when it draws
 	}
-	return &running{x: x, process: process, exit: exit}, nil
+	return &running{x: x, process: process, service: l.Service, exit: exit}, nil
 }
 
 // eofNotifier calls notify once, when its reader returns EOF or another error.
@@ -173,7 +176,9 @@ func (m *Manager) reap(ctx context.Context, r *running) {
 	t := time.NewTimer(2 * time.Second)
 	defer t.Stop()
 	remove := func(ctx context.Context) {
-		if _, err := r.process.Delete(ctx); ignoreNotFound(err) != nil {
+		// Process.Delete would first ask for the state, which is known.
+		_, err := r.service.DeleteProcess(ctx, &tasks.DeleteProcessRequest{ContainerID: r.x.c.ID(), ExecID: r.x.id})
+		if ignoreNotFound(errgrpc.ToNative(err)) != nil {
 			m.cfg.Log.LogAttrs(ctx, slog.LevelDebug, "exec was not deleted", slog.String("exec_id", r.x.id), slog.Any("error", err))
 		}
 		closeStreams(r.process)
