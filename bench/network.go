@@ -40,7 +40,7 @@ type netPath struct {
 	floor string // the same path with the least that it needs, without Skep; may be empty
 	// stream and connect are the target ratios, and toFloor that of connections to the floor. Zero is no target.
 	stream, connect, toFloor float64
-	seen            []figures
+	seen                     []figures
 }
 
 // figures are one measurement of a path.
