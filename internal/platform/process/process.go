@@ -292,7 +292,7 @@ func inspect(pid int) (Entry, error) {
 	}
 	dir := filepath.Join("/proc", strconv.Itoa(pid))
 	e := Entry{Process: Process{PID: pid, Ticks: s.ticks}, Parent: s.parent}
-	if data, err := os.ReadFile(filepath.Join(dir, "cmdline")); err == nil {
+	if data, err := os.ReadFile(filepath.Join(dir, "cmdline")); err == nil && len(data) > 0 { // empty during an exec
 		e.Args = strings.Split(strings.TrimSuffix(string(data), "\x00"), "\x00")
 	}
 	if data, err := os.ReadFile(filepath.Join(dir, "cgroup")); err == nil {

@@ -331,12 +331,12 @@ func TestDownKeepsTheDataOfARunningDaemon(t *testing.T) {
 	}
 }
 
-// awaitArgs waits until a shell has executed the program that it imitates.
+// awaitArgs waits until a shell has taken the name containerd.
 func awaitArgs(t *testing.T, p process.Process) {
 	t.Helper()
 	for deadline := time.Now().Add(5 * time.Second); time.Now().Before(deadline); time.Sleep(time.Millisecond) {
 		found, err := process.Select(func(e process.Entry) bool {
-			return e.Process == p && len(e.Args) > 0 && filepath.Base(e.Args[0]) != "bash"
+			return e.Process == p && len(e.Args) > 0 && e.Args[0] == "containerd"
 		})
 		if err != nil {
 			t.Fatal(err)
