@@ -22,14 +22,15 @@ type dev struct {
 }
 
 type devNode struct {
-	Name, Role, Socket string
-	client             *client.Client
+	Name, Role, Socket, Addr, NetNS string
+	client                          *client.Client
 }
 
-func (b *bench) newDev(ctx context.Context, version string, managers, workers int) (*dev, error) {
+// newDev starts a swarm. flags are passed to `skep dev up`.
+func (b *bench) newDev(ctx context.Context, version string, managers, workers int, flags ...string) (*dev, error) {
 	b.started++
 	d := &dev{skep: filepath.Join(b.programs(version), "skep"), name: fmt.Sprintf("b%d%c", os.Getpid()%100000, 'a'+b.started%26)}
-	if err := d.command(ctx, "up", "--managers", fmt.Sprint(managers), "--workers", fmt.Sprint(workers)); err != nil {
+	if err := d.command(ctx, "up", append(flags, "--managers", fmt.Sprint(managers), "--workers", fmt.Sprint(workers))...); err != nil {
 		return nil, errors.Join(err, d.down())
 	}
 	out, err := exec.CommandContext(ctx, d.skep, "dev", "ls", "--name", d.name, "--json").Output()

@@ -131,6 +131,8 @@ func run(ctx context.Context) error {
 		{"policies", b.policies},
 		{"ca", b.authority},
 		{"reads", b.reads},
+		{"distribution", b.distribution},
+		{"release", b.release},
 	}
 	yard := newYardstick()
 	yard.measure(ctx)

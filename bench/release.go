@@ -1,0 +1,188 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/moby/moby/api/types/swarm"
+	"github.com/moby/moby/client"
+	"go.yaml.in/yaml/v4"
+)
+
+const (
+	shopPython   = "skep.example/shop-python:3.11"
+	shopPostgres = "skep.example/shop-postgres:15"
+	// releaseMB is the size of the layer that each release changes.
+	releaseMB     = 20
+	releaseRounds = 5
+)
+
+// shop is examples/shop on a swarm of Skep or Docker Engine.
+type shop struct {
+	manager devNode
+	// prefix is the start of the images' names.
+	prefix string
+	// deploy returns the commands that release images which are on the manager.
+	deploy func(images ...string) [][]string
+}
+
+// release measures the time from the deployment of a new image of examples/shop until all its replicas serve.
+func (b *bench) release(ctx context.Context) (err error) {
+	dir, err := exec.CommandContext(ctx, "tools/shop-images.sh").Output()
+	if err != nil {
+		return fmt.Errorf("tools/shop-images.sh: %w", err)
+	}
+	archive, project := filepath.Join(strings.TrimSpace(string(dir)), "images.tar"), filepath.Join(b.work, "shop")
+	if err := errors.Join(os.CopyFS(project, os.DirFS("examples/shop")), writeDockerStack(project)); err != nil {
+		return err
+	}
+	c, err := b.newCluster(ctx, 1, 2)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, c.close()) }()
+	engines, err := b.addDockerSwarm(ctx, c, len(c.nodes))
+	if err != nil {
+		return err
+	}
+	shops := map[string]*shop{
+		skepEngine: {c.nodes[0], "", func(...string) [][]string { return [][]string{{c.skep, "deploy", "-f", "compose.yaml"}} }},
+		dockerEngine: {engines[0], c.registry + "/", func(images ...string) (commands [][]string) {
+			for _, image := range images {
+				commands = append(commands, []string{"docker", "push", image})
+			}
+			return append(commands, []string{"docker", "stack", "deploy", "--detach", "-c", "docker.yaml", "shop"})
+		}},
+	}
+	took := map[string][]float64{}
+	for round := range releaseRounds + 1 {
+		for _, name := range []string{skepEngine, dockerEngine} {
+			t, err := shops[name].release(ctx, project, archive, round)
+			if err != nil {
+				return fmt.Errorf("%s, release %d: %w", name, round, err)
+			}
+			if round > 0 { // the first creates the stack
+				took[name] = append(took[name], t.Seconds())
+			}
+		}
+	}
+	b.compare("release of the shop", ">= 3", "s", took, lessIsBetter)
+	return nil
+}
+
+// release puts a new image on the manager, as a build does, and returns how long its deployment took.
+func (s *shop) release(ctx context.Context, project, archive string, round int) (time.Duration, error) {
+	web, db := fmt.Sprint(s.prefix, "shop-web:", round), s.prefix+"shop-db:1"
+	img, err := withRandomLayers(archive, shopPython, releaseMB)
+	if err == nil {
+		err = loadImage(ctx, s.manager.client, web, img)
+	}
+	images := []string{web}
+	if round == 0 && err == nil {
+		images, err = append(images, db), s.prepare(ctx, archive, db)
+	}
+	if err := errors.Join(err, settle(ctx)); err != nil {
+		return 0, err
+	}
+	begin := time.Now()
+	done := make(chan error, 1)
+	go func() {
+		for _, args := range s.deploy(images...) {
+			cmd := exec.CommandContext(ctx, args[0], args[1:]...)
+			cmd.Dir = project
+			cmd.Env = append(os.Environ(), "DOCKER_HOST=unix://"+s.manager.Socket, "PYTHON_IMAGE="+web, "POSTGRES_IMAGE="+db)
+			if out, err := cmd.CombinedOutput(); err != nil {
+				done <- fmt.Errorf("%s: %w: %s", args, err, out)
+				return
+			}
+		}
+		done <- nil
+	}()
+	err = awaitTasks(ctx, s.manager.client, "shop_web", web, 2)
+	took := time.Since(begin)
+	if err := errors.Join(<-done, err); err != nil {
+		return 0, err
+	}
+	return took, poll(ctx, time.Minute, func() error {
+		web, err := s.manager.client.ServiceInspect(ctx, "shop_web", client.ServiceInspectOptions{})
+		if u := web.Service.UpdateStatus; err == nil && u != nil && u.State != swarm.UpdateStateCompleted {
+			return fmt.Errorf("the update is %s", u.State)
+		}
+		return err
+	})
+}
+
+// prepare loads the database's image and creates the secrets.
+func (s *shop) prepare(ctx context.Context, archive, db string) error {
+	img, err := withRandomLayers(archive, shopPostgres)
+	if err == nil {
+		err = loadImage(ctx, s.manager.client, db, img)
+	}
+	for _, name := range []string{"shop_admin_password", "shop_db_password"} {
+		if err == nil {
+			_, err = s.manager.client.SecretCreate(ctx, client.SecretCreateOptions{
+				Spec: swarm.SecretSpec{Annotations: swarm.Annotations{Name: name}, Data: []byte(name)},
+			})
+		}
+	}
+	return err
+}
+
+// writeDockerStack writes the shop's compose file as docker.yaml, without what `docker stack deploy` lacks. Its services
+// are found by DNS, since Docker's virtual addresses need IPVS.
+func writeDockerStack(project string) error {
+	text, err := os.ReadFile(filepath.Join(project, "compose.yaml"))
+	if err != nil {
+		return err
+	}
+	var file struct {
+		Services                  map[string]map[string]any
+		Configs, Secrets, Volumes any
+	}
+	if err := yaml.Unmarshal(text, &file); err != nil {
+		return err
+	}
+	for name, s := range file.Services {
+		deploy, ok := s["deploy"].(map[string]any)
+		if !ok {
+			return fmt.Errorf("service %s of the shop has no deploy section", name)
+		}
+		delete(s, "depends_on")
+		if deploy["endpoint_mode"] = "dnsrr"; name == "migrate" {
+			deploy["restart_policy"] = map[string]any{"condition": "on-failure"}
+		}
+	}
+	if text, err = yaml.Marshal(file); err != nil {
+		return err
+	}
+	return os.WriteFile(filepath.Join(project, "docker.yaml"), text, 0o644)
+}
+
+// awaitTasks waits until n tasks of a service run an image. A task with a health check runs once it is healthy.
+func awaitTasks(ctx context.Context, c *client.Client, service, image string, n int) error {
+	return poll(ctx, 2*time.Minute, func() error {
+		tasks, err := c.TaskList(ctx, client.TaskListOptions{Filters: client.Filters{}.Add("service", service)})
+		if err != nil {
+			return err
+		}
+		var running int
+		var others []string
+		for _, t := range tasks.Items {
+			if name, _, _ := strings.Cut(t.Spec.ContainerSpec.Image, "@"); name == image && t.Status.State == swarm.TaskStateRunning {
+				running++
+			} else {
+				others = append(others, fmt.Sprint(t.Status.State, " ", t.Status.Err))
+			}
+		}
+		if running < n {
+			return fmt.Errorf("%d of %d tasks run; the others: %q", running, n, others)
+		}
+		return nil
+	})
+}
