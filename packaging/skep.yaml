@@ -168,6 +168,9 @@ docker-socket: /var/run/docker.sock
 # give containers SELinux labels, which separate them from the node and from each other
 #selinux-enabled: false
 
+# download image layers directly from other nodes, and serve them on the cluster management port
+#share-layers: true
+
 # stop the tasks when the daemon stops (default: they keep running)
 #stop-tasks: false
 

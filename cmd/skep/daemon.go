@@ -202,6 +202,7 @@ func runDaemon(ctx context.Context, d daemonconfig.Daemon) error {
 		Roles:         d.Roles,
 		AdvertiseAddr: d.AdvertiseAddr,
 		ListenAddr:    d.ListenAddr,
+		ShareLayers:   d.ShareLayers,
 		Labels:        d.Labels,
 		Generic:       generic,
 		Registries:    registryFacts(&d),

@@ -78,6 +78,8 @@ type Config struct {
 	// the longest time that this may take. Both may be nil.
 	Ready    func()
 	Stopping func(atMost time.Duration)
+	// ShareLayers lets the node download image layers from other nodes, and serve its own on the swarm port.
+	ShareLayers bool
 	// StopTasks stops all containers when the daemon stops.
 	StopTasks bool
 	Debug     bool

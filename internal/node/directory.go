@@ -44,6 +44,7 @@ func (m *member) noteManaged() {
 // managers' addresses to nodes that still list it as a manager: they may know no other.
 func (m *member) beWorker(ctx context.Context) {
 	if _, err := os.Stat(filepath.Join(m.dir, managedFile)); errors.Is(err, fs.ErrNotExist) {
+		defer m.peers.listenOnDemand(m.newWorkerServer())()
 		m.waitRole(ctx, nil)
 		return
 	}
@@ -74,10 +75,7 @@ func (m *member) serveDirectory(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// A worker does not know which nodes were removed, and forwards nothing to the leader.
-	server := wire.NewServer(&wire.Guard{
-		Credentials: m.creds, Removed: func(string) bool { return false }, Leading: func() bool { return true }, Refused: m.recordRefusal,
-	})
+	server := m.newWorkerServer()
 	discovery.RegisterDirectory(server, m.remotes, m.creds)
 	served := make(chan error, 1)
 	go func() { served <- server.Serve(listen) }()
@@ -93,6 +91,16 @@ func (m *member) serveDirectory(ctx context.Context) error {
 		m.cfg.Log.Warn("stopped serving the manager addresses to other nodes", slog.Any("error", err))
 	}
 	return nil
+}
+
+// newWorkerServer returns a server for a worker's swarm port.
+func (m *member) newWorkerServer() *grpc.Server {
+	// A worker does not know which nodes were removed, and forwards nothing to the leader.
+	server := wire.NewServer(&wire.Guard{
+		Credentials: m.creds, Removed: func(string) bool { return false }, Leading: func() bool { return true }, Refused: m.recordRefusal,
+	})
+	m.peers.register(server)
+	return server
 }
 
 // attempt counts an attempt to reach a manager, and signals m.lost after lostAfter attempts.

@@ -138,6 +138,7 @@ func (m *member) newManagerRole(ctx context.Context) (*managerRole, error) {
 		}
 	}
 	role.register(m)
+	m.peers.register(role.server)
 	return role, nil
 }
 

@@ -46,6 +46,7 @@ type member struct {
 	remotes *discovery.Managers
 	renewer *enroll.Renewer
 	agent   *agent.Agent
+	peers   *layerPeers
 	// founding is set on the first manager of a new swarm.
 	founding *manager.Bootstrap
 	forceNew bool
@@ -109,13 +110,14 @@ func newMember(cfg *Config, dir string, saved address.Saved, keys *keystore.Stor
 		Credentials: m.creds, Save: m.saveIdentity, Return: m.renewExpired, Log: cfg.Log,
 		Connect: m.connectCall,
 	})
+	m.peers = newLayerPeers(m)
 	m.agent = agent.New(agent.Config{
 		NodeID: m.creds.NodeID(), Hostname: cfg.Hostname, Dir: filepath.Join(dir, "worker"),
 		Engine: cfg.Engine, Connect: m.connectSession, Describe: m.describe, OnSession: m.onSession, Networks: cfg.Networks,
 		Attachments: cfg.Attachments, Trust: cfg.trust, Leases: cfg.Leases, Router: cfg.Router, Tunnels: cfg.tunnels,
 		SocketDir: filepath.Join(cfg.ExecRoot, "api"), Remount: func(ctx context.Context, socket string) { remount(ctx, cfg, socket) },
 		Plugins: cfg.ManagedPlugins, Keys: keys, Clock: cfg.Clock, Log: cfg.Log, Registerer: cfg.Registry,
-		CSIDir: filepath.Join(cfg.ExecRoot, "csi"), CSIPlugins: cfg.Plugins,
+		CSIDir: filepath.Join(cfg.ExecRoot, "csi"), CSIPlugins: cfg.Plugins, Peers: m.peers.forAgent(),
 	})
 	return m, nil
 }
@@ -450,6 +452,7 @@ func (m *member) describe(ctx context.Context) (*api.NodeDescription, error) {
 		labels[netmap.DataAddrLabel] = m.saved.DataPathAddr
 	}
 	announceManagerPorts(labels, m.saved.ListenAddr, m.saved.AdvertiseAddr)
+	m.peers.announce(labels)
 	labels[model.LevelLabel] = strconv.FormatUint(uint64(cmp.Or(m.cfg.Level, model.LevelNewest)), 10)
 	return agent.Describe(info, m.cfg.Hostname, m.cfg.Version, labels, m.cfg.now().Generic, m.tlsInfo()), nil
 }

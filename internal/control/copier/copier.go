@@ -40,8 +40,9 @@ type Config struct {
 type Copier struct {
 	skepv1.UnimplementedImagesServer
 
-	cfg   Config
-	slots chan struct{}
+	cfg    Config
+	slots  chan struct{}
+	layers layers
 
 	mu sync.Mutex // guards what follows
 	// granted counts the transfers in progress that authorize a node to fetch an image without a task that uses it.
@@ -77,6 +78,7 @@ func (c *Copier) prefer(image, nodeID string) {
 func New(cfg Config) *Copier {
 	return &Copier{
 		cfg: cfg, slots: make(chan struct{}, atOnce), granted: map[grant]int{}, good: map[string]sender{}, lacks: map[grant]time.Time{},
+		layers: layers{all: map[layerOf]*layer{}},
 	}
 }
 

@@ -44,11 +44,13 @@ type rig struct {
 	asked  []string
 	pinned []string
 	others map[string]string // digests of the images that nodes have instead, by node
+	offers map[string]bool
+	silent string // a node that does not respond to offers
 }
 
 func newRig(t *testing.T, has ...string) *rig {
 	t.Helper()
-	r := &rig{T: t, state: replica.NewMemory(store.Empty()), has: map[string]bool{}, caller: "a"}
+	r := &rig{T: t, state: replica.NewMemory(store.Empty()), has: map[string]bool{}, offers: map[string]bool{}, caller: "a"}
 	for _, id := range has {
 		r.has[id] = true
 	}
@@ -103,7 +105,7 @@ func (r *rig) service(node string, ran bool) {
 }
 
 // call is the tunnel to a node's images.
-func (r *rig) call(_ context.Context, nodeID string) (io.ReadWriteCloser, error) {
+func (r *rig) call(ctx context.Context, nodeID string) (io.ReadWriteCloser, error) {
 	if r.state.View().Node(nodeID).GetStatus().GetState() != api.NodeStatus_READY {
 		return nil, model.Errorf(model.Unavailable, "node %s is not connected", nodeID)
 	}
@@ -112,6 +114,10 @@ func (r *rig) call(_ context.Context, nodeID string) (io.ReadWriteCloser, error)
 		call := new(skepv1.ImageCall)
 		if err := protodelim.UnmarshalFrom(bufio.NewReader(there), call); err != nil {
 			r.Error(err)
+		}
+		if call.GetOffer() != nil {
+			r.serveOffer(ctx, nodeID, call.GetOffer(), there)
+			return
 		}
 		r.mu.Lock()
 		r.asked = append(r.asked, nodeID)

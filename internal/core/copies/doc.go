@@ -4,5 +4,7 @@
 // Decide is the decider, and Look builds its View from the swarm's state. The leader adds what the state
 // does not record: how long each condition has lasted, and which nodes failed to receive an image. The
 // kept images are listed in a single resource of kind Kind, which records.go reads and writes. Package
-// control/images performs the copying.
+// control/copier performs the copying.
+//
+// Sources decides from which node each download of a layer comes.
 package copies

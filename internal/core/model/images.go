@@ -10,3 +10,6 @@ const ImagesLabel = "skep.images"
 func TakesImages(d *api.NodeDescription) bool {
 	return d.GetEngine().GetLabels()[ImagesLabel] == "true"
 }
+
+// LayersPortLabel is the engine label with the TCP port on which a node serves image layers to other nodes.
+const LayersPortLabel = "skep.layers-port"

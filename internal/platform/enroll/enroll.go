@@ -105,6 +105,9 @@ func fetchRoot(ctx context.Context, network wire.Network, addr string) (rootPEM 
 		if err == nil {
 			return rootPEM, theirs, nil
 		}
+		if status.Code(err) == codes.Unimplemented {
+			return nil, theirs, model.Errorf(model.Unavailable, "%s is a worker, not a manager: use the address of a manager", addr)
+		}
 		if last = err; status.Code(err) == codes.Unavailable && ctx.Err() == nil {
 			return nil, theirs, err // connection refused
 		}

@@ -10,11 +10,14 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
+	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 	experimental "google.golang.org/grpc/experimental/credentials"
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/test/bufconn"
+
+	"github.com/skep-dev/skep/internal/core/model"
 )
 
 // Server limits. gRPC rejects messages and connections that exceed them.
@@ -70,6 +73,41 @@ const AnyRole = ""
 // It returns before the connection is up; calls fail fast while it is not.
 func Dial(creds *Credentials, addr, serverName string) (*grpc.ClientConn, error) {
 	return dial(creds.Network, addr, creds.ClientTLS(serverName))
+}
+
+// Timeouts of Connect. The first allows for one lost SYN.
+const (
+	dialTimeout    = 1500 * time.Millisecond
+	connectTimeout = 5 * time.Second
+)
+
+// Connect connects to the node with an ID, and returns when the connection is up. It gives up soon, for callers that
+// have an alternative.
+func Connect(ctx context.Context, creds *Credentials, addr, nodeID string) (*grpc.ClientConn, error) {
+	conn, err := dial(impatient{orTCP(creds.Network)}, addr, creds.ClientTLS(nodeID))
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
+	defer cancel()
+	conn.Connect()
+	for state := conn.GetState(); state != connectivity.Ready; state = conn.GetState() {
+		if state == connectivity.TransientFailure || !conn.WaitForStateChange(ctx, state) {
+			_ = conn.Close()
+			return nil, model.Errorf(model.Unavailable, "cannot connect to node %s at %s", nodeID, addr)
+		}
+	}
+	return conn, nil
+}
+
+// impatient is a Network with dialTimeout.
+type impatient struct{ Network }
+
+// Dial implements Network.
+func (n impatient) Dial(ctx context.Context, addr string) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+	defer cancel()
+	return n.Network.Dial(ctx, addr)
 }
 
 // DialUnverified connects without verifying the server. Use it only to fetch the root certificate that a join token

@@ -18,6 +18,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/platform/plugin"
 	"github.com/skep-dev/skep/internal/platform/tunnel"
+	"github.com/skep-dev/skep/internal/worker/layers"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 )
 
@@ -58,7 +59,7 @@ type Images interface {
 }
 
 // Config configures an Agent. All fields are required except Keys, Networks, Plugins, Attachments, Trust, Leases, Tunnels,
-// CSIPlugins, Clock and Registerer.
+// Peers, CSIPlugins, Clock and Registerer.
 type Config struct {
 	NodeID   string
 	Hostname string
@@ -70,6 +71,8 @@ type Config struct {
 	// Connect connects to a manager for one session. done releases the connection; again is true if the agent ended
 	// the session itself in order to open a new one.
 	Connect func(ctx context.Context) (conn grpc.ClientConnInterface, done func(again bool), err error)
+	// Peers exchanges image layers with other nodes; nil for a node that does not.
+	Peers Peers
 	// Describe returns the node's description.
 	Describe func(ctx context.Context) (*api.NodeDescription, error)
 	// Networks programs the swarm's networks. It is nil if the node cannot run tasks on them.
@@ -118,7 +121,8 @@ const (
 type Agent struct {
 	cfg    Config
 	worker *worker
-	fence  *fence // nil without leases
+	fence  *fence         // nil without leases
+	layers *layers.Client // nil without Peers
 	// described wakes the session when the description may have changed.
 	described chan struct{}
 	// volumesReported belongs to the session.
@@ -143,6 +147,9 @@ func New(cfg Config) *Agent {
 	}
 	a := &Agent{cfg: cfg, described: make(chan struct{}, 1), connected: make(chan struct{}), leaving: make(chan struct{})}
 	a.cfg.Tunnels, a.backupTurn = a.withOwn(cfg.Tunnels), make(chan struct{}, 1)
+	if cfg.Peers != nil {
+		a.layers = &layers.Client{Leader: a.imagesClient, Connect: cfg.Peers.Connect, Log: cfg.Log}
+	}
 	return a
 }
 
@@ -182,7 +189,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	a.worker = newWorker(ctx, &a.cfg, db)
 	a.worker.detach, a.worker.claim, a.worker.dialAPI = a.detach, a.claim, a.dialAPI
-	a.worker.pulls.swarm = a.TakeImage
+	a.worker.pulls.swarm, a.worker.puller = a.TakeImage, sharingPuller{a.cfg.Engine, a}
 	defer func() {
 		cancel()
 		a.worker.wait()

@@ -3,9 +3,7 @@ package agent
 import (
 	"bufio"
 	"context"
-	"errors"
 	"io"
-	"log/slog"
 	"maps"
 	"strconv"
 
@@ -22,36 +20,41 @@ import (
 	"github.com/skep-dev/skep/internal/platform/tunnel"
 	"github.com/skep-dev/skep/internal/platform/volumecall"
 	"github.com/skep-dev/skep/internal/platform/wire"
+	"github.com/skep-dev/skep/internal/worker/layers"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 )
-
-// imagePart is the chunk size for transferring image files, in bytes.
-const imagePart = 256 << 10
 
 // TakeImage copies an image from other nodes; ref must include a digest. With onlyKept, it returns NotFound unless
 // the swarm stores the image itself. progress may be nil.
 func (a *Agent) TakeImage(ctx context.Context, ref string, onlyKept bool, progress func(runtime.Progress)) error {
 	image := copies.Digest(ref)
-	return a.cfg.Engine.TakeImage(ctx, ref, func(ctx context.Context, file string, offset int64) (ocispec.Descriptor, io.ReadCloser, error) {
-		d, r, err := a.openImage(ctx, &skepv1.OpenImageFileRequest{Image: image, File: file, Offset: offset, OnlyKept: onlyKept})
-		if err == nil && progress != nil {
-			r = &countingFile{r, runtime.Progress{ID: file, Current: offset, Total: d.Size}, progress}
-		}
-		return d, r, err
+	from := func(ctx context.Context, file string, offset int64) (ocispec.Descriptor, io.ReadCloser, error) {
+		return a.openImage(ctx, &skepv1.OpenImageFileRequest{Image: image, File: file, Offset: offset, OnlyKept: onlyKept})
+	}
+	return a.fetchLayers(ctx, image, func(via runtime.LayerSource) error {
+		return a.cfg.Engine.TakeImage(ctx, ref, from, counting(via, progress))
 	})
+}
+
+// imagesClient returns a client of the leader over the current session's connection.
+func (a *Agent) imagesClient() (skepv1.ImagesClient, error) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.conn == nil {
+		return nil, model.Errorf(model.Unavailable, "no manager can be reached")
+	}
+	return skepv1.NewImagesClient(a.conn), nil
 }
 
 // NeededImages returns those of the image digests that the swarm's services need on this node.
 func (a *Agent) NeededImages(ctx context.Context, digests []string) ([]string, error) {
-	a.mu.Lock()
-	conn := a.conn
-	a.mu.Unlock()
-	if conn == nil {
-		return nil, model.Errorf(model.Unavailable, "no manager can be reached")
+	leader, err := a.imagesClient()
+	if err != nil {
+		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	resp, err := skepv1.NewImagesClient(conn).Needed(ctx, &skepv1.NeededImagesRequest{Digests: digests})
+	resp, err := leader.Needed(ctx, &skepv1.NeededImagesRequest{Digests: digests})
 	if status.Code(err) == codes.Unimplemented { // managers without image distribution
 		return nil, nil
 	}
@@ -60,52 +63,17 @@ func (a *Agent) NeededImages(ctx context.Context, digests []string) ([]string, e
 
 // openImage asks the swarm for a file of an image.
 func (a *Agent) openImage(ctx context.Context, req *skepv1.OpenImageFileRequest) (d ocispec.Descriptor, _ io.ReadCloser, err error) {
-	a.mu.Lock()
-	conn := a.conn
-	a.mu.Unlock()
-	if conn == nil {
+	leader, err := a.imagesClient()
+	if err != nil {
 		return d, nil, model.Errorf(model.Unavailable, "no manager can be reached to request the image")
 	}
 	ctx, cancel := context.WithCancel(ctx)
-	stream, err := skepv1.NewImagesClient(conn).Open(ctx, req)
-	var head *skepv1.ImageFilePart
-	if err == nil {
-		head, err = stream.Recv()
-	}
+	stream, err := leader.Open(ctx, req)
 	if err != nil {
 		cancel()
 		return d, nil, wire.FromStatus(err)
 	}
-	d.MediaType, d.Size = head.GetMediaType(), head.GetSize()
-	return d, &fileStream{next: stream.Recv, cancel: cancel}, nil
-}
-
-// fileStream reads the parts of a file.
-type fileStream struct {
-	next   func() (*skepv1.ImageFilePart, error)
-	cancel context.CancelFunc
-	rest   []byte
-}
-
-func (f *fileStream) Read(p []byte) (int, error) {
-	for len(f.rest) == 0 {
-		part, err := f.next()
-		if errors.Is(err, io.EOF) {
-			return 0, io.EOF
-		}
-		if err != nil {
-			return 0, wire.FromStatus(err)
-		}
-		f.rest = part.GetData()
-	}
-	n := copy(p, f.rest)
-	f.rest = f.rest[n:]
-	return n, nil
-}
-
-func (f *fileStream) Close() error {
-	f.cancel()
-	return nil
+	return layers.Receive(stream.Recv, cancel)
 }
 
 // withOwn returns the tunnel handlers in others plus the agent's own.
@@ -150,6 +118,8 @@ func (a *Agent) serveImages(ctx context.Context, conn *tunnel.Conn) error {
 		return err
 	}
 	switch {
+	case call.GetOffer() != nil:
+		return a.offerLayer(ctx, call.GetOffer(), func() error { return send(new(skepv1.ImageFilePart)) })
 	case call.GetTake() != "":
 		if err := a.TakeImage(ctx, call.GetTake(), true, nil); err != nil {
 			return err
@@ -172,24 +142,5 @@ func (a *Agent) serveImages(ctx context.Context, conn *tunnel.Conn) error {
 		return err
 	}
 	defer func() { _ = r.Close() }() // only read from
-	if err := send(&skepv1.ImageFilePart{MediaType: d.MediaType, Size: d.Size}); err != nil {
-		return err
-	}
-	for buf := make([]byte, imagePart); ; {
-		n, err := io.ReadFull(r, buf)
-		if n > 0 {
-			if err := send(&skepv1.ImageFilePart{Data: buf[:n]}); err != nil {
-				return err
-			}
-		}
-		switch {
-		case ctx.Err() != nil:
-			return ctx.Err()
-		case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
-			return nil
-		case err != nil:
-			a.cfg.Log.LogAttrs(ctx, slog.LevelWarn, "cannot read an image file requested by another node", slog.Any("error", err))
-			return err
-		}
-	}
+	return layers.Send(ctx, d, r, send)
 }

@@ -9,6 +9,7 @@ import (
 
 	units "github.com/docker/go-units"
 	"github.com/moby/moby/api/types/registry"
+	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/skep-dev/skep/internal/core/lifecycle"
@@ -56,6 +57,20 @@ func (e progressPuller) counter(ctx context.Context, prefix string) func(runtime
 			next = now.Add(nextProgress)
 			e.tell(prefix + downloaded(parts))
 		}
+	}
+}
+
+// counting makes a source report the progress of its layers. progress may be nil.
+func counting(via runtime.LayerSource, progress func(runtime.Progress)) runtime.LayerSource {
+	if progress == nil {
+		return via
+	}
+	return func(ctx context.Context, layer ocispec.Descriptor, offset int64, origin runtime.LayerOrigin) (io.ReadCloser, error) {
+		r, err := via(ctx, layer, offset, origin)
+		if err != nil {
+			return nil, err
+		}
+		return &countingFile{r, runtime.Progress{ID: layer.Digest.String(), Current: offset, Total: layer.Size}, progress}, nil
 	}
 }
 

@@ -220,7 +220,7 @@ func TestOneCopyForAllTasks(t *testing.T) {
 func TestPullReportsProgress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var said []string
-		e := progressPuller{new(layers), func(text string) { said = append(said, text) }, time.Now}
+		e := progressPuller{new(layeredPull), func(text string) { said = append(said, text) }, time.Now}
 		if err := e.Pull(t.Context(), "x", "", nil, nil); err != nil {
 			t.Fatal(err)
 		}
@@ -254,10 +254,10 @@ func TestProgressOfCopy(t *testing.T) {
 	})
 }
 
-// layers is a registry that sends an image of two layers, one of which is announced late.
-type layers struct{ fakeRegistry }
+// layeredPull is a registry that sends an image of two layers, one of which is announced late.
+type layeredPull struct{ fakeRegistry }
 
-func (*layers) Pull(_ context.Context, _, _ string, _ *registry.AuthConfig, progress func(runtime.Progress)) error {
+func (*layeredPull) Pull(_ context.Context, _, _ string, _ *registry.AuthConfig, progress func(runtime.Progress)) error {
 	progress(runtime.Progress{Status: "Pulling from shop"})
 	for i := range int64(11) {
 		progress(runtime.Progress{ID: "a", Status: "Downloading", Current: 3e6 * i, Total: 30e6})

@@ -14,7 +14,7 @@ import (
 // pull makes one of the task's images available. A tag without a digest falls back to the local copy if the registry
 // fails, so that tasks can restart during a registry outage. If that copy was pulled, the task's status notes it.
 func (m *managed) pull(ctx context.Context, spec *api.ContainerSpec) error {
-	teller := progressPuller{m.w.cfg.Engine, m.reportProgress, m.w.cfg.Clock}
+	teller := progressPuller{m.w.puller, m.reportProgress, m.w.cfg.Clock}
 	engine, copied := &lastPull{Puller: teller}, teller.counter(ctx, "copying from another node: ")
 	if err := m.w.pulls.pull(ctx, engine, spec, copied, m.log); err != nil || engine.err == nil || strings.Contains(spec.GetImage(), "@") {
 		return err

@@ -35,6 +35,7 @@ type worker struct {
 	starting chan struct{}
 	removing chan struct{}
 	pulls    *pulls
+	puller   Puller
 	roots    failures // images refused by the no-root policy
 	volumes  failures // volumes that failed to mount
 	fence    *fence   // nil without leases
@@ -81,6 +82,7 @@ func newWorker(ctx context.Context, cfg *Config, db *database) *worker {
 		starting: make(chan struct{}, maxConcurrentStarts),
 		removing: make(chan struct{}, maxConcurrentStops),
 		pulls:    newPulls(),
+		puller:   cfg.Engine,
 		dirty:    make(chan struct{}, 1),
 		prune:    make(chan struct{}, 1),
 		tasks:    map[string]*managed{},

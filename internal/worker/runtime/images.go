@@ -63,11 +63,14 @@ type Registries interface {
 // the file with the image's own digest lists the others.
 type ImageSharer interface {
 	// ImageFile opens a file of an image at an offset. NotFound if the image is absent, or incomplete when
-	// its first file is requested. Reading a file that does not match its digest ends with an error.
+	// its first file is requested. Reading a file that does not match its digest ends with an error. It also opens
+	// the layers that TakeImage and PullVia are downloading: reads then wait for the data, which is not verified yet.
 	ImageFile(ctx context.Context, image, file string, offset int64) (ocispec.Descriptor, io.ReadCloser, error)
 	// TakeImage fetches an image from a source, given a reference with digest. Each file is verified against
-	// its digest; files that are already present are not requested.
-	TakeImage(ctx context.Context, ref string, from ImageSource) error
+	// its digest; files that are already present are not requested. Layers are opened through via, which may be nil.
+	TakeImage(ctx context.Context, ref string, from ImageSource, via LayerSource) error
+	// PullVia is Images.Pull for this platform and a reference with digest. Layers are opened through via.
+	PullVia(ctx context.Context, ref string, auth *registry.AuthConfig, via LayerSource, progress func(Progress)) error
 	// PinImage gives an image that is here a name with its digest, by which it is found also when
 	// another image takes its tag.
 	PinImage(ctx context.Context, ref string) error
@@ -91,6 +94,13 @@ const (
 
 // ImageSource opens a file of one image from an offset on.
 type ImageSource func(ctx context.Context, file string, offset int64) (ocispec.Descriptor, io.ReadCloser, error)
+
+// LayerSource opens a layer of one image at an offset, from any place that has it. origin opens it at the image's
+// registry or ImageSource.
+type LayerSource func(ctx context.Context, layer ocispec.Descriptor, offset int64, origin LayerOrigin) (io.ReadCloser, error)
+
+// LayerOrigin opens one layer at an offset.
+type LayerOrigin func(offset int64) (io.ReadCloser, error)
 
 // NeededImages returns the subset of digests whose images must be kept.
 type NeededImages func(ctx context.Context, digests []string) ([]string, error)

@@ -117,6 +117,8 @@ type Daemon struct {
 	Generic []string
 	// RemoveUnusedImages is how long a pulled image must be unused before it is removed; zero keeps all.
 	RemoveUnusedImages time.Duration
+	// ShareLayers lets the node exchange image layers directly with other nodes.
+	ShareLayers bool
 	// BackupKeys are the age public keys that a manager encrypts daily backups to; empty disables daily backups.
 	BackupKeys []string
 	// BackupDir is where they go, if not below DataRoot; BackupKeep is how many are kept.
@@ -199,6 +201,8 @@ func (d *Daemon) flags(fs *pflag.FlagSet) {
 		"option of the audit log's driver, as for --log-opt, e.g. syslog-address=tcp+tls://logs.example:6514 (repeatable)")
 	fs.DurationVar(&d.RemoveUnusedImages, "remove-unused-images", 0,
 		"remove pulled images that no container has used for this long, e.g. 168h; 0 keeps all")
+	fs.BoolVar(&d.ShareLayers, "share-layers", true,
+		"download image layers directly from other nodes, and serve them on the cluster management port")
 	fs.StringArrayVar(&d.BackupKeys, "backup-key", nil,
 		"age public key that a manager encrypts a daily backup of the swarm to (repeatable; default: no daily backups)")
 	fs.StringVar(&d.BackupDir, "backup-dir", "",

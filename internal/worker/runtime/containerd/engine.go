@@ -276,7 +276,7 @@ func New(ctx context.Context, cfg Config) (_ *Engine, err error) {
 	e.images = images.New(images.Config{
 		Client: e.client, Namespace: cfg.Namespace, Snapshotter: snapshotter, Users: e.imageUsers, Publish: e.bus.Publish,
 		Unused: e.db.Bucket(images.Unused()), Inventory: e.db.Bucket(images.Inventory()), RemoveUnused: cfg.RemoveUnused,
-		Registries: e.registries, Log: cfg.Log,
+		Registries: e.registries, TempDir: cfg.Root, Log: cfg.Log,
 	})
 	e.Images, e.ImageEditor, e.ImageSharer = e.images, e.images, e.images
 	e.builder = newBuilder(e, address)
@@ -401,13 +401,25 @@ func (e *Engine) Login(ctx context.Context, auth registry.AuthConfig) (string, e
 }
 
 // TakeImage implements runtime.ImageSharer. It ends when Close is called, which waits for it.
-func (e *Engine) TakeImage(ctx context.Context, ref string, from runtime.ImageSource) error {
+func (e *Engine) TakeImage(ctx context.Context, ref string, from runtime.ImageSource, via runtime.LayerSource) error {
 	ctx, done, err := e.step(ctx)
 	if err != nil {
 		return err
 	}
 	defer done()
-	return e.images.TakeImage(ctx, ref, from)
+	return e.images.TakeImage(ctx, ref, from, via)
+}
+
+// PullVia implements runtime.ImageSharer. It ends when Close is called, which waits for it.
+func (e *Engine) PullVia(
+	ctx context.Context, ref string, auth *registry.AuthConfig, via runtime.LayerSource, progress func(runtime.Progress),
+) error {
+	ctx, done, err := e.step(ctx)
+	if err != nil {
+		return err
+	}
+	defer done()
+	return e.images.PullVia(ctx, ref, auth, via, progress)
 }
 
 // Run implements runtime.Engine. When it returns, the engine is closed.

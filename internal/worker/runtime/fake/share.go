@@ -43,7 +43,7 @@ func (e *Engine) ImageFile(_ context.Context, image, file string, offset int64) 
 }
 
 // TakeImage implements runtime.ImageSharer.
-func (e *Engine) TakeImage(ctx context.Context, ref string, from runtime.ImageSource) error {
+func (e *Engine) TakeImage(ctx context.Context, ref string, from runtime.ImageSource, _ runtime.LayerSource) error {
 	named, err := reference.ParseDockerRef(ref)
 	if err != nil {
 		return model.Errorf(model.Invalid, "invalid reference format")
@@ -64,6 +64,13 @@ func (e *Engine) TakeImage(ctx context.Context, ref string, from runtime.ImageSo
 	s.Ref = named.String()
 	e.AddImage(Image(s))
 	return nil
+}
+
+// PullVia implements runtime.ImageSharer. Images here have no layers.
+func (e *Engine) PullVia(
+	ctx context.Context, ref string, auth *registry.AuthConfig, _ runtime.LayerSource, progress func(runtime.Progress),
+) error {
+	return e.Pull(ctx, ref, "", auth, progress)
 }
 
 // LocalImage implements runtime.ImageSharer.

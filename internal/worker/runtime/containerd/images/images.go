@@ -52,7 +52,9 @@ type Config struct {
 	RemoveUnused time.Duration
 	// Registries is the registry client.
 	Registries *registries.Client
-	Log        *slog.Logger
+	// TempDir holds a copy of each layer that is downloading, for other nodes.
+	TempDir string
+	Log     *slog.Logger
 }
 
 // User is a container that was made from an image.
@@ -101,6 +103,8 @@ type Store struct {
 	needed runtime.NeededImages     // nil until KeepImages sets it
 	waste  time.Time                // when the last transfer failed, which may have left something; zero once that is removed
 	leases []string                 // to be ended
+	// incoming are the layers of the images that are being downloaded.
+	incoming map[layerOf]*incoming
 }
 
 var (
@@ -113,7 +117,7 @@ var (
 func New(cfg Config) *Store {
 	return &Store{
 		cfg: cfg, pulls: newPulls(), changed: make(chan struct{}, 1), repairing: make(chan struct{}, 1),
-		known: map[digest.Digest]*Image{}, sizes: map[string]int64{},
+		known: map[digest.Digest]*Image{}, sizes: map[string]int64{}, incoming: map[layerOf]*incoming{},
 	}
 }
 

@@ -30,18 +30,38 @@ func (s *Store) Pull(ctx context.Context, ref, platform string, auth *registry.A
 	if err != nil {
 		return model.Errorf(model.Invalid, "invalid reference format: %w", err)
 	}
-	key := pullKey{name: named.String(), platform: platform}
+	return s.joinPull(ctx, named, platform, auth, nil, progress)
+}
+
+// PullVia implements runtime.ImageSharer.
+func (s *Store) PullVia(
+	ctx context.Context, ref string, auth *registry.AuthConfig, via runtime.LayerSource, progress func(runtime.Progress),
+) error {
+	named, err := parsePinned(ref)
+	if err != nil {
+		return err
+	}
+	return s.joinPull(ctx, named, "", auth, via, progress)
+}
+
+// joinPull starts a pull, or waits for an equal one.
+func (s *Store) joinPull(
+	ctx context.Context, named reference.Named, platform string, auth *registry.AuthConfig, via runtime.LayerSource,
+	progress func(runtime.Progress),
+) error {
+	key := pullKey{name: named.String(), platform: platform, via: via != nil}
 	if auth != nil {
 		key.auth = *auth
 	}
 	return s.pulls.join(s.ns(ctx), key, progress, func(ctx context.Context, progress func(runtime.Progress)) error {
-		return s.pull(ctx, named, platform, auth, progress)
+		return s.pull(ctx, named, platform, auth, via, progress)
 	})
 }
 
-// pull pulls an image for this machine, or for a platform.
+// pull pulls an image for this machine, or for a platform. via may be nil.
 func (s *Store) pull(
-	ctx context.Context, named reference.Named, platform string, auth *registry.AuthConfig, progress func(runtime.Progress),
+	ctx context.Context, named reference.Named, platform string, auth *registry.AuthConfig, via runtime.LayerSource,
+	progress func(runtime.Progress),
 ) (err error) {
 	ref := reference.FamiliarString(named)
 	matcher := platforms.Default()
@@ -64,11 +84,13 @@ func (s *Store) pull(
 	if _, err := s.all(ctx); err != nil { // removes corrupt images, which would count as present
 		return fmt.Errorf("pull %s: %w", ref, err)
 	}
-	r := s.cfg.Registries.Resolver(ctx, named, auth)
-	_, target, err := r.Resolve(ctx, named.String())
+	resolver := s.cfg.Registries.Resolver(ctx, named, auth)
+	_, target, err := resolver.Resolve(ctx, named.String())
 	if err != nil {
 		return RegistryError(named, err)
 	}
+	r := &download{Resolver: resolver, store: s, image: target.Digest, via: via}
+	defer func() { r.end(ctx, err) }()
 	switch tagged := named.(type) {
 	case reference.NamedTagged:
 		progress(runtime.Progress{ID: tagged.Tag(), Status: "Pulling from " + reference.Path(named)})

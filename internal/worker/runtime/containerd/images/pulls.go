@@ -13,6 +13,7 @@ import (
 type pullKey struct {
 	name, platform string
 	auth           registry.AuthConfig
+	via            bool // layers may come from other nodes
 }
 
 // pulls are those under way. mu guards all.

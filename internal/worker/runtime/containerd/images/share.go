@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"sync/atomic"
 
 	ctd "github.com/containerd/containerd/v2/client"
@@ -36,6 +35,15 @@ const copyLabel = "skep.copy"
 func (s *Store) ImageFile(ctx context.Context, image, file string, offset int64) (ocispec.Descriptor, io.ReadCloser, error) {
 	ctx = s.ns(ctx)
 	var none ocispec.Descriptor
+	s.mu.Lock()
+	in := s.incoming[layerOf{digest.Digest(image), digest.Digest(file)}]
+	s.mu.Unlock()
+	if in != nil {
+		if err := checkOffset(in.layer, offset); err != nil {
+			return none, nil, err
+		}
+		return in.layer, &incomingReader{ctx: ctx, in: in, store: s.cfg.Client.ContentStore(), offset: offset}, nil
+	}
 	named, err := s.cfg.Client.ImageService().List(ctx, "target.digest=="+image)
 	if err != nil {
 		return none, nil, fmt.Errorf("find image %s: %w", image, err)
@@ -53,8 +61,8 @@ func (s *Store) ImageFile(ctx context.Context, image, file string, offset int64)
 	if err != nil {
 		return none, nil, err
 	}
-	if offset < 0 || offset > d.Size {
-		return none, nil, model.Errorf(model.Invalid, "file %s has %d bytes, but offset %d was requested", file, d.Size, offset)
+	if err := checkOffset(d, offset); err != nil {
+		return none, nil, err
 	}
 	r, err := s.cfg.Client.ContentStore().ReaderAt(ctx, d)
 	if errdefs.IsNotFound(err) {
@@ -71,6 +79,13 @@ func (s *Store) ImageFile(ctx context.Context, image, file string, offset int64)
 		}
 	}
 	return d, out, nil
+}
+
+func checkOffset(d ocispec.Descriptor, offset int64) error {
+	if offset < 0 || offset > d.Size {
+		return model.Errorf(model.Invalid, "file %s has %d bytes, but offset %d was requested", d.Digest, d.Size, offset)
+	}
+	return nil
 }
 
 // whole returns an error unless all blobs of the image for this platform are present.
@@ -142,15 +157,11 @@ func (f *sharedFile) Read(p []byte) (int, error) {
 func (f *sharedFile) Close() error { return f.at.Close() }
 
 // TakeImage implements runtime.ImageSharer.
-func (s *Store) TakeImage(ctx context.Context, ref string, from runtime.ImageSource) (err error) {
+func (s *Store) TakeImage(ctx context.Context, ref string, from runtime.ImageSource, via runtime.LayerSource) (err error) {
 	ctx = s.ns(ctx)
-	named, err := reference.ParseDockerRef(ref)
+	named, err := parsePinned(ref)
 	if err != nil {
-		return model.Errorf(model.Invalid, "invalid reference format: %w", err)
-	}
-	pinned, ok := named.(reference.Digested)
-	if !ok {
-		return model.Errorf(model.Invalid, "image %s has no digest", ref)
+		return err
 	}
 	ctx, done, err := s.lease(ctx)
 	if err != nil {
@@ -165,14 +176,11 @@ func (s *Store) TakeImage(ctx context.Context, ref string, from runtime.ImageSou
 		return fmt.Errorf("copy %s: %w", ref, err)
 	}
 	// Fetch gets all layers, Pull only those not yet unpacked; this node must be able to serve them to others.
-	source := &neighbour{ref: named.String(), image: pinned.Digest(), open: from}
-	img, err := staging.Fetch(ctx, named.String(), ctd.WithResolver(source), ctd.WithPlatformMatcher(platforms.Default()),
+	source := &neighbour{ref: named.String(), image: named.Digest(), open: from}
+	r := &download{Resolver: source, store: s, image: named.Digest(), via: via}
+	defer func() { r.end(ctx, err) }()
+	img, err := staging.Fetch(ctx, named.String(), ctd.WithResolver(r), ctd.WithPlatformMatcher(platforms.Default()),
 		ctd.WithMaxConcurrentDownloads(2))
-	if errdefs.IsFailedPrecondition(err) { // digest mismatch; a retry would resume the corrupt download
-		for _, d := range source.fetched() {
-			_ = s.cfg.Client.ContentStore().Abort(ctx, remotes.MakeRefKey(ctx, d)) // fails for blobs that are complete
-		}
-	}
 	if failure := source.failure.Load(); err != nil && failure != nil {
 		return *failure // users see the start of the message, so omit containerd's prefix
 	}
@@ -222,15 +230,11 @@ func (s *Store) LocalImage(ctx context.Context, ref string) (*registry.Distribut
 // PinImage implements runtime.ImageSharer.
 func (s *Store) PinImage(ctx context.Context, ref string) error {
 	ctx = s.ns(ctx)
-	named, err := reference.ParseDockerRef(ref)
+	named, err := parsePinned(ref)
 	if err != nil {
-		return model.Errorf(model.Invalid, "invalid reference format: %w", err)
+		return err
 	}
-	pinned, ok := named.(reference.Digested)
-	if !ok {
-		return model.Errorf(model.Invalid, "image %s has no digest", ref)
-	}
-	list, err := s.cfg.Client.ImageService().List(ctx, "target.digest=="+pinned.Digest().String())
+	list, err := s.cfg.Client.ImageService().List(ctx, "target.digest=="+named.Digest().String())
 	if err != nil {
 		return fmt.Errorf("find image %s: %w", ref, err)
 	}
@@ -248,15 +252,6 @@ type neighbour struct {
 	open  runtime.ImageSource
 	// failure is why a file did not come, nil if all did.
 	failure atomic.Pointer[error]
-
-	mu    sync.Mutex
-	files []ocispec.Descriptor // that were asked for
-}
-
-func (n *neighbour) fetched() []ocispec.Descriptor {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return slices.Clone(n.files)
 }
 
 // from opens a file and remembers why that failed.
@@ -294,53 +289,26 @@ func (n *neighbour) Pusher(context.Context, string) (remotes.Pusher, error) {
 
 // Fetch implements remotes.Fetcher.
 func (n *neighbour) Fetch(ctx context.Context, d ocispec.Descriptor) (io.ReadCloser, error) {
-	n.mu.Lock()
-	n.files = append(n.files, d)
-	n.mu.Unlock()
-	return &remoteFile{note: n.note, open: func(offset int64) (io.ReadCloser, error) {
+	return &lazyFile{open: func(offset int64) (io.ReadCloser, error) {
 		_, r, err := n.from(ctx, d.Digest, offset)
-		return r, err
+		return &remoteFile{r, n.note}, err
 	}}, nil
 }
 
-// remoteFile is opened by the first Read, at the place that Seek chose.
+// remoteFile is a file from another node.
 type remoteFile struct {
-	open   func(offset int64) (io.ReadCloser, error)
-	note   func(error) // receives the error if the transfer is interrupted
-	offset int64
-	r      io.ReadCloser
-}
+	io.ReadCloser
 
-// Seek implements [io.Seeker] for a file of which nothing was read, from its start.
-func (f *remoteFile) Seek(offset int64, whence int) (int64, error) {
-	if f.r != nil || whence != io.SeekStart {
-		return 0, errors.New("a file from another node can only be read sequentially")
-	}
-	f.offset = offset
-	return offset, nil
+	note func(error) // receives the error if the transfer is interrupted
 }
 
 func (f *remoteFile) Read(p []byte) (int, error) {
-	if f.r == nil {
-		r, err := f.open(f.offset)
-		if err != nil {
-			return 0, err
-		}
-		f.r = r
-	}
-	n, err := f.r.Read(p)
+	n, err := f.ReadCloser.Read(p)
 	if err != nil && !errors.Is(err, io.EOF) {
 		err = model.Wrap(model.KindOf(err), err, "copying from another node was interrupted")
 		f.note(err)
 	}
 	return n, err
-}
-
-func (f *remoteFile) Close() error {
-	if f.r == nil {
-		return nil
-	}
-	return f.r.Close()
 }
 
 // KeepImages implements runtime.ImageSharer.

@@ -48,25 +48,25 @@ func TestTakeImage(t *testing.T) {
 	id := from.load(t, "app:1")
 	ref, image := from.pinned(t, "app:1")
 	asked := map[string]int64{}
-	if err := to.TakeImage(ctx, ref, from.from(image, asked)); err != nil {
+	if err := to.TakeImage(ctx, ref, from.from(image, asked), nil); err != nil {
 		t.Fatal(err)
 	}
 	if i, err := to.InspectImage(ctx, ref); err != nil || i.ID != id || len(asked) != 3 {
 		t.Errorf("%+v, %v, asked for %v", i, err, asked)
 	}
 	clear(asked)
-	if err := to.TakeImage(ctx, ref, from.from(image, asked)); err != nil || len(asked) != 1 {
+	if err := to.TakeImage(ctx, ref, from.from(image, asked), nil); err != nil || len(asked) != 1 {
 		t.Errorf("again: %v, asked for %v", err, asked)
 	}
 	// The receiving node can serve it in turn.
 	third := newNode(t)
-	if err := third.TakeImage(ctx, ref, to.from(image, nil)); err != nil {
+	if err := third.TakeImage(ctx, ref, to.from(image, nil), nil); err != nil {
 		t.Error(err)
 	}
 	gone := model.Errorf(model.Unavailable, "No such image: it is nowhere")
 	if err := newNode(t).TakeImage(ctx, ref, func(context.Context, string, int64) (ocispec.Descriptor, io.ReadCloser, error) {
 		return ocispec.Descriptor{}, nil, gone
-	}); !errors.Is(err, gone) || err.Error() != gone.Error() {
+	}, nil); !errors.Is(err, gone) || err.Error() != gone.Error() {
 		t.Errorf("%v", err)
 	}
 	other, _ := from.pinned(t, from.load(t, "other:1")[7:])
@@ -85,7 +85,7 @@ func TestTakeImage(t *testing.T) {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
-	if err := to.TakeImage(ctx, "app:1", from.from(image, nil)); model.KindOf(err) != model.Invalid {
+	if err := to.TakeImage(ctx, "app:1", from.from(image, nil), nil); model.KindOf(err) != model.Invalid {
 		t.Errorf("without digest: %v", err)
 	}
 }
@@ -117,12 +117,12 @@ func TestTakeImageResumes(t *testing.T) {
 			return d, nil, err
 		}
 		return d, io.NopCloser(io.MultiReader(bytes.NewReader(part), failing{broken})), r.Close()
-	})
+	}, nil)
 	if !errors.Is(err, broken) || !strings.HasPrefix(err.Error(), "copying from another node was interrupted: ") {
 		t.Fatalf("%v", err)
 	}
 	asked := map[string]int64{}
-	if err := to.TakeImage(t.Context(), ref, from.from(image, asked)); err != nil {
+	if err := to.TakeImage(t.Context(), ref, from.from(image, asked), nil); err != nil {
 		t.Fatal(err)
 	}
 	if d := cmp.Diff(map[string]int64{image: 0, layer.Digest.String(): 10}, asked); d != "" {
@@ -148,15 +148,15 @@ func TestTakeImageDamaged(t *testing.T) {
 		}
 		return d, io.NopCloser(bytes.NewReader(make([]byte, d.Size))), r.Close()
 	}
-	if err := to.TakeImage(t.Context(), ref, wrong); err == nil {
+	if err := to.TakeImage(t.Context(), ref, wrong, nil); err == nil {
 		t.Error("wrong bytes: no error")
 	}
 	// The download does not resume from corrupt data.
 	third := newNode(t)
-	if err := third.TakeImage(t.Context(), ref, wrong); err == nil {
+	if err := third.TakeImage(t.Context(), ref, wrong, nil); err == nil {
 		t.Error("wrong bytes: no error")
 	}
-	if err := third.TakeImage(t.Context(), ref, from.from(image, nil)); err != nil {
+	if err := third.TakeImage(t.Context(), ref, from.from(image, nil), nil); err != nil {
 		t.Error(err)
 	}
 	blob := filepath.Join(from.dir, "content/blobs/sha256", layer.Digest.Encoded())
@@ -228,7 +228,7 @@ func TestNeededImagesStay(t *testing.T) {
 	var ids, pins []string
 	for _, ref := range []string{"app:1", "app:2"} {
 		ref, image := from.pinned(t, ref)
-		if err := n.TakeImage(ctx, ref, from.from(image, nil)); err != nil {
+		if err := n.TakeImage(ctx, ref, from.from(image, nil), nil); err != nil {
 			t.Fatal(err)
 		}
 		i, err := n.InspectImage(ctx, ref)

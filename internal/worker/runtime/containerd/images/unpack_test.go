@@ -44,7 +44,7 @@ func TestImageIsNamedAfterUnpacking(t *testing.T) {
 		t.Fatal(err)
 	}
 	for how, get := range map[string]func(context.Context, *node) error{
-		"copy": func(ctx context.Context, n *node) error { return n.TakeImage(ctx, ref, from.from(image, nil)) },
+		"copy": func(ctx context.Context, n *node) error { return n.TakeImage(ctx, ref, from.from(image, nil), nil) },
 		"load": func(ctx context.Context, n *node) error {
 			_, err := n.Load(ctx, bytes.NewReader(saved.Bytes()))
 			return err
