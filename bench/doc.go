@@ -13,6 +13,11 @@
 //     Each begins when the host is idle and has its own region of the disk. Volatile state is on a tmpfs, as below
 //     /run. -against adds another version of Skep. As a baseline, crun alone starts as many containers, each with a
 //     network namespace and a link. -engines adds containerd's own client and shim, and Skep with user namespaces.
+//   - everyday: the docker client runs each operation that -operations selects on Skep and Docker Engine in turn. The
+//     result is the median of Docker's time over Skep's. Import, load, pull and cp move 85 MB of programs and source
+//     files, which are new to the engine in every round; the registry is on loopback. Logs reads 500,000 lines and
+//     service logs 100,000. A build copies 400 files and runs one command. A floor is the ratio that an engine would
+//     reach if it took no longer than tar, or than a server that answers from memory. -against adds another version.
 //   - dns: a task on an overlay network asks for its service's address, on Skep and on Docker Engine in turns of half
 //     a second. The client keeps 16 queries in flight on one socket, or sends one at a time from a new socket.
 //   - health: eight tasks have a health check that runs a shell, on each engine in turn. The CPU time of 200 checks

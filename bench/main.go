@@ -41,6 +41,8 @@ type bench struct {
 	tasks int
 	// paths selects the paths that connections measures by substrings of their names, separated by semicolons.
 	paths string
+	// operations selects what everyday measures by name, separated by commas; empty is everything.
+	operations string
 	// rotating is the number of nodes in the root rotation.
 	rotating string
 	rows     []row
@@ -62,11 +64,12 @@ func main() {
 func run(ctx context.Context) error {
 	b := &bench{}
 	only := flag.String("only",
-		"idle,unlock,seal,start,dns,health,leader,worker,scale,network,connections,netchange,endpoints,fanout,fanleader,encryption,policies,ca,reads",
+		"idle,unlock,seal,start,everyday,dns,health,leader,worker,scale,"+
+			"network,connections,netchange,endpoints,fanout,fanleader,encryption,policies,ca,reads",
 		"comma-separated parts to run")
 	flag.StringVar(&b.bin, "bin", "bin", "directory of the built binaries")
 	flag.StringVar(&b.against, "against", "",
-		"directory of another version's binaries, which idle, start, dns, health, leader, scale and reads measure too")
+		"directory of another version's binaries, which idle, start, everyday, dns, health, leader, scale and reads measure too")
 	flag.IntVar(&b.pairs, "pairs", 7, "pairs of Skep and Docker Engine runs")
 	flag.IntVar(&b.rounds, "rounds", 20, "rounds of killing the leader; a fifth as many for workers")
 	engines := flag.String("engines", "skep,docker,runtime",
@@ -74,6 +77,7 @@ func run(ctx context.Context) error {
 	flag.StringVar(&b.nodes, "nodes", "1000,10000", "numbers of simulated nodes that scale runs with")
 	flag.IntVar(&b.tasks, "tasks", 0, "number of tasks that scale starts, in services of 2,000; 0 is 30 for each node of the largest swarm")
 	flag.StringVar(&b.paths, "ways", "task elsewhere;bare", "which ways connections measures: parts of their names, separated by semicolons")
+	flag.StringVar(&b.operations, "operations", "", `comma-separated operations that everyday measures, as in "pull,exec true" (default all)`)
 	flag.StringVar(&b.rotating, "rotating", "5,100,1000", "numbers of simulated nodes that ca rotates the root with")
 	manage := flag.String("scale-manager", "", "for scale itself: be the manager whose files lie in this directory")
 	out := flag.String("out", "bench/results", "directory for the results")
@@ -116,6 +120,7 @@ func run(ctx context.Context) error {
 		{"unlock", b.unlock},
 		{"seal", b.seal},
 		{"start", b.start},
+		{"everyday", b.everyday},
 		{"dns", b.queries},
 		{"health", b.health},
 		{"leader", b.leader},
