@@ -102,8 +102,12 @@ func (a *API) streamLogs(w http.ResponseWriter, r *http.Request, selector *api.L
 		return err
 	}
 	problems := unscheduled(cursor.Snapshot(), selector)
-	out := httpapi.Begin(w, httpapi.StreamType(r, tty))
-	format := lineFormat{timestamps: httpapi.Bool(r, "timestamps"), details: httpapi.Bool(r, "details")}
+	out := httpapi.NewBatch(httpapi.Begin(w, httpapi.StreamType(r, tty)))
+	defer out.Flush() //nolint:errcheck // it fails if the client has gone
+	lines := &lineWriter{stdout: out, stderr: out, timestamps: httpapi.Bool(r, "timestamps"), details: httpapi.Bool(r, "details")}
+	if !tty {
+		lines.stdout, lines.stderr = httpapi.Frames(out, httpapi.Stdout), httpapi.Frames(out, httpapi.Stderr)
+	}
 	err = a.logs.Read(r.Context(), swarmlogs.Selection{Services: selector.GetServiceIds(), Tasks: selector.GetTaskIds()},
 		query, func(p swarmlogs.Part) error {
 			if p.Problem != "" {
@@ -113,7 +117,7 @@ func (a *API) streamLogs(w http.ResponseWriter, r *http.Request, selector *api.L
 				if !slices.Contains(options.GetStreams(), streamOf(l)) {
 					continue
 				}
-				if err := writeLine(out, l, format, tty); err != nil {
+				if err := lines.write(l); err != nil {
 					return err
 				}
 			}
@@ -151,18 +155,6 @@ func streamOf(l *skepv1.LogLine) api.LogStream {
 	return api.LogStream_LOG_STREAM_STDOUT
 }
 
-func writeLine(out io.Writer, m *skepv1.LogLine, format lineFormat, tty bool) error {
-	stream := httpapi.Stdout
-	if m.GetStderr() {
-		stream = httpapi.Stderr
-	}
-	if !tty {
-		out = httpapi.Frames(out, stream)
-	}
-	_, err := out.Write(format.line(m))
-	return err
-}
-
 func endLogs(ctx context.Context, out io.Writer, tty bool, err error) error {
 	if err == nil || status.Code(err) == codes.Canceled || ctx.Err() != nil {
 		return nil //nolint:nilerr // the logs or the client have ended
@@ -177,21 +169,35 @@ func endLogs(ctx context.Context, out io.Writer, tty bool, err error) error {
 	return fmt.Errorf("stream logs: %w", err)
 }
 
-// lineFormat selects the prefixes of a log message.
-type lineFormat struct{ timestamps, details bool }
+// lineWriter writes log messages as "[timestamp SP][details SP]message".
+type lineWriter struct {
+	stdout, stderr      io.Writer
+	timestamps, details bool
 
-// line returns "[timestamp SP][details SP]message".
-func (f lineFormat) line(m *skepv1.LogLine) []byte {
-	var b []byte
-	if f.timestamps {
-		b = m.GetTime().AsTime().AppendFormat(b, timestampLayout)
-		b = append(b, ' ')
+	line []byte // reused by each write
+	// encoded are the details of the message last. Most messages have the same as the one before.
+	last    *skepv1.LogLine
+	encoded string
+}
+
+func (w *lineWriter) write(m *skepv1.LogLine) error {
+	b := w.line[:0]
+	if w.timestamps {
+		b = append(m.GetTime().AsTime().AppendFormat(b, timestampLayout), ' ')
 	}
-	if f.details {
-		b = append(b, details(m)...)
-		b = append(b, ' ')
+	if w.details {
+		if w.last == nil || m.GetTaskId() != w.last.GetTaskId() || !maps.Equal(m.GetAttributes(), w.last.GetAttributes()) {
+			w.last, w.encoded = m, details(m)
+		}
+		b = append(append(b, w.encoded...), ' ')
 	}
-	return append(b, m.GetData()...)
+	w.line = append(b, m.GetData()...)
+	to := w.stdout
+	if m.GetStderr() {
+		to = w.stderr
+	}
+	_, err := to.Write(w.line)
+	return err
 }
 
 // details returns the attributes of a line, the task's context among them.

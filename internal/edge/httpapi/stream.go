@@ -74,14 +74,18 @@ func Frames(w io.Writer, stream byte) io.Writer { return &frameWriter{w: w, stre
 type frameWriter struct {
 	w      io.Writer
 	stream byte
+
+	mu    sync.Mutex
+	frame []byte // reused by each write
 }
 
 // Write implements [io.Writer].
 func (f *frameWriter) Write(b []byte) (int, error) {
-	frame := make([]byte, 8, 8+len(b))
-	frame[0] = f.stream
-	binary.BigEndian.PutUint32(frame[4:], uint32(len(b)))
-	if _, err := f.w.Write(append(frame, b...)); err != nil {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.frame = binary.BigEndian.AppendUint32(append(f.frame[:0], f.stream, 0, 0, 0), uint32(len(b)))
+	f.frame = append(f.frame, b...)
+	if _, err := f.w.Write(f.frame); err != nil {
 		return 0, err
 	}
 	return len(b), nil

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"google.golang.org/protobuf/encoding/protodelim"
-	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/skep-dev/skep/api"
@@ -172,13 +171,13 @@ type taskLog struct {
 
 // gather appends queued messages to m without blocking.
 func (t *taskLog) gather(m *skepv1.LogLines) *skepv1.LogLines {
-	for size := proto.Size(m); len(m.GetLines()) < logBatch && size < longestLine; {
+	for size := textSize(m); len(m.GetLines()) < logBatch && size < longestLine; {
 		select {
 		case more, ok := <-t.lines:
 			if !ok {
 				return m
 			}
-			size += proto.Size(more)
+			size += textSize(more)
 			m.Lines = append(m.Lines, more.GetLines()...)
 			m.Places = append(m.Places, more.GetPlaces()...)
 			m.Live = m.GetLive() || more.GetLive()
@@ -190,6 +189,14 @@ func (t *taskLog) gather(m *skepv1.LogLines) *skepv1.LogLines {
 		}
 	}
 	return m
+}
+
+// textSize returns the bytes of text in the lines of m.
+func textSize(m *skepv1.LogLines) (size int) {
+	for _, l := range m.GetLines() {
+		size += len(l.GetData())
+	}
+	return size
 }
 
 func (t *taskLog) read(ctx context.Context, tail bool) error {

@@ -46,20 +46,23 @@ func (a *API) containerLogs(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	tty := c.Config.Tty
-	out := httpapi.Begin(w, httpapi.StreamType(r, tty))
+	batch := httpapi.NewBatch(httpapi.Begin(w, httpapi.StreamType(r, tty)))
+	defer batch.Flush() //nolint:errcheck // it fails if the client has gone
+	var out io.Writer = batch
 	stdout, stderr := out, out
 	if !tty {
 		stdout, stderr = httpapi.Frames(out, httpapi.Stdout), httpapi.Frames(out, httpapi.Stderr)
 	}
 	timestamps, details := httpapi.Bool(r, "timestamps"), httpapi.Bool(r, "details")
-	continued := map[bool]bool{}
+	var inStdout, inStderr bool // the stream's last line goes on
+	var b []byte
 	err = a.engine.Logs(r.Context(), c.ID, opts, func(line runtime.LogLine) error {
-		to := stdout
+		to, continued := stdout, &inStdout
 		if line.Stderr {
-			to = stderr
+			to, continued = stderr, &inStderr
 		}
-		var b []byte
-		if !continued[line.Stderr] {
+		b = b[:0]
+		if !*continued {
 			if timestamps {
 				b = append(line.Time.UTC().AppendFormat(b, timestampLayout), ' ')
 			}
@@ -67,8 +70,9 @@ func (a *API) containerLogs(w http.ResponseWriter, r *http.Request) error {
 				b = append(append(b, httpapi.Attributes(line.Attrs)...), ' ')
 			}
 		}
-		continued[line.Stderr] = line.Partial
-		_, err := to.Write(append(b, line.Data...))
+		*continued = line.Partial
+		b = append(b, line.Data...)
+		_, err := to.Write(b)
 		return err
 	})
 	if err != nil && r.Context().Err() == nil {

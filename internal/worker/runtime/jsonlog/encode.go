@@ -1,8 +1,6 @@
 package jsonlog
 
 import (
-	"encoding/json"
-	"errors"
 	"time"
 	"unicode/utf8"
 )
@@ -85,23 +83,4 @@ func appendString(b, s []byte) []byte {
 	}
 	b = append(b, s[start:]...)
 	return append(b, '"')
-}
-
-var errBadEntry = errors.New("log entry is neither stdout nor stderr")
-
-// Parse reads one encoded line.
-func Parse(line []byte) (Entry, error) {
-	var v struct {
-		Log    string            `json:"log"`
-		Stream string            `json:"stream"`
-		Attrs  map[string]string `json:"attrs"`
-		Time   time.Time         `json:"time"`
-	}
-	if err := json.Unmarshal(line, &v); err != nil {
-		return Entry{}, err
-	}
-	if v.Stream != "stdout" && v.Stream != "stderr" {
-		return Entry{}, errBadEntry
-	}
-	return Entry{Time: v.Time, Stderr: v.Stream == "stderr", Data: []byte(v.Log), Attrs: v.Attrs}, nil
 }
