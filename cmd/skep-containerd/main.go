@@ -10,6 +10,7 @@ import (
 	"runtime/debug"
 
 	"github.com/containerd/containerd/v2/cmd/containerd/command"
+	"github.com/containerd/containerd/v2/core/diff"
 	"github.com/containerd/containerd/v2/version"
 
 	"github.com/skep-dev/skep/internal/platform/memory"
@@ -23,6 +24,7 @@ func main() {
 			}
 		}
 	}
+	diff.RegisterProcessor(compressedLayers)
 	go memory.Spare(context.Background())
 	if err := command.App().Run(os.Args); err != nil {
 		fmt.Fprintln(os.Stderr, "skep-containerd: "+err.Error())

@@ -8,6 +8,7 @@ import (
 	"io"
 
 	"github.com/containerd/containerd/v2/pkg/archive/compression"
+	"github.com/klauspost/compress/gzip"
 	"github.com/ulikunitz/xz"
 
 	"github.com/skep-dev/skep/internal/core/model"
@@ -32,6 +33,8 @@ func Decompress(r io.Reader) (io.ReadCloser, error) {
 		if plain, err = xz.NewReader(buffered); err == nil {
 			out = io.NopCloser(plain)
 		}
+	case compression.DetectCompression(head) == compression.Gzip: // faster than the standard library's, which containerd uses
+		out, err = gzip.NewReader(buffered)
 	default:
 		out, err = compression.DecompressStream(buffered)
 	}
