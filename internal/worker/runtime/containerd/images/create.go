@@ -1,22 +1,17 @@
 package images
 
 import (
-	"bufio"
 	"bytes"
-	"compress/gzip"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
-	"strings"
 	"time"
 
 	ctd "github.com/containerd/containerd/v2/client"
 	"github.com/containerd/containerd/v2/core/content"
 	"github.com/containerd/containerd/v2/core/images"
-	"github.com/containerd/containerd/v2/pkg/archive/compression"
 	"github.com/containerd/containerd/v2/pkg/labels"
 	"github.com/containerd/containerd/v2/pkg/rootfs"
 	"github.com/containerd/errdefs"
@@ -79,62 +74,6 @@ func (s *Store) Commit(ctx context.Context, snapshot string, m Made) (id string,
 		return "", fmt.Errorf("find new layer: %w", err)
 	}
 	return s.assemble(ctx, m, layer, digest.Digest(info.Labels[labels.LabelUncompressed]))
-}
-
-// Import makes an image of one layer from an archive of a file system, compressed or not, and returns its id.
-func (s *Store) Import(ctx context.Context, archive io.Reader, m Made) (id string, err error) {
-	ctx, done, err := s.lease(s.ns(ctx))
-	if err != nil {
-		return "", err
-	}
-	defer func() { done(err) }()
-	in, err := compression.DecompressStream(archive)
-	if err != nil {
-		return "", model.Errorf(model.Invalid, "read archive of a file system: %w", err)
-	}
-	defer func() { _ = in.Close() }() // only read from
-	layer, diff, err := s.writeLayer(ctx, in)
-	if err != nil {
-		return "", err
-	}
-	id, err = s.assemble(ctx, m, layer, diff)
-	// containerd's error arrives as text.
-	if err != nil && (strings.Contains(err.Error(), "archive/tar: ") || strings.Contains(err.Error(), "unexpected EOF")) {
-		return "", model.Errorf(model.Invalid, "read archive of a file system: %w", err)
-	}
-	return id, err
-}
-
-// writeLayer stores an archive as a layer.
-func (s *Store) writeLayer(ctx context.Context, archive io.Reader) (layer ocispec.Descriptor, diff digest.Digest, err error) {
-	w, err := content.OpenWriter(ctx, s.cfg.Client.ContentStore(), content.WithRef("skep-import-"+time.Now().Format(time.RFC3339Nano)))
-	if err != nil {
-		return layer, "", fmt.Errorf("write layer: %w", err)
-	}
-	defer func() { _ = w.Close() }() // committed by then, or useless
-	plain := digest.Canonical.Digester()
-	buffered := bufio.NewWriterSize(w, 1<<20) // gzip writes a few hundred bytes at a time, and each write is a call to containerd
-	packed := gzip.NewWriter(buffered)
-	size, err := io.Copy(io.MultiWriter(packed, plain.Hash()), archive)
-	if err != nil {
-		return layer, "", fmt.Errorf("write layer: %w", err)
-	}
-	if size == 0 {
-		return layer, "", model.Errorf(model.Invalid, "the archive of a file system is empty")
-	}
-	if err := errors.Join(packed.Close(), buffered.Flush()); err != nil {
-		return layer, "", fmt.Errorf("write layer: %w", err)
-	}
-	st, err := w.Status()
-	if err != nil {
-		return layer, "", fmt.Errorf("write layer: %w", err)
-	}
-	layer = ocispec.Descriptor{MediaType: ocispec.MediaTypeImageLayerGzip, Digest: w.Digest(), Size: st.Offset}
-	err = w.Commit(ctx, layer.Size, layer.Digest, content.WithLabels(map[string]string{labels.LabelUncompressed: plain.Digest().String()}))
-	if err != nil && !errdefs.IsAlreadyExists(err) {
-		return layer, "", fmt.Errorf("write layer: %w", err)
-	}
-	return layer, plain.Digest(), nil
 }
 
 // assemble puts an image together, unpacks and names it.

@@ -99,7 +99,7 @@ func (s *Store) dropDamaged(ctx context.Context, target ocispec.Descriptor, dama
 // checkLayers verifies the layer blobs of an image. Containers use the unpacked snapshots, but save and push need
 // the blobs. A corrupt blob is deleted so that it can be fetched again.
 func (s *Store) checkLayers(ctx context.Context, i *Image) error {
-	store := s.cfg.Client.ContentStore()
+	store := s.blobs(ctx)
 	for _, layer := range i.manifest.Layers {
 		r, err := store.ReaderAt(ctx, layer)
 		if err == nil {

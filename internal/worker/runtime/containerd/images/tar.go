@@ -1,6 +1,7 @@
 package images
 
 import (
+	"bufio"
 	"bytes"
 	"compress/gzip"
 	"context"
@@ -190,8 +191,9 @@ func (s *Store) Save(ctx context.Context, refs []string, w io.Writer) error {
 		delete(target.Annotations, ocispec.AnnotationRefName)
 		opts = append(opts, archive.WithManifest(target, names...))
 	}
-	if err := s.cfg.Client.Export(ctx, w, opts...); err != nil {
+	out := bufio.NewWriterSize(w, 256<<10)
+	if err := archive.Export(ctx, s.blobs(ctx), out, opts...); err != nil {
 		return fmt.Errorf("save images: %w", err)
 	}
-	return nil
+	return out.Flush()
 }
