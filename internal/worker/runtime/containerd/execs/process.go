@@ -107,6 +107,9 @@ func (n *eofNotifier) Read(p []byte) (int, error) {
 	return k, err
 }
 
+// WriteTo implements [io.WriterTo], so that containerd's client copies input with spool.Copy.
+func (n *eofNotifier) WriteTo(w io.Writer) (int64, error) { return spool.Copy(w, n) }
+
 // streams connects the streams of an exec. Unattached output is read and discarded, or the
 // process would block on it.
 func (m *Manager) streams(tty bool, input io.Reader, stdio runtime.Stdio, attached bool) cio.Creator {

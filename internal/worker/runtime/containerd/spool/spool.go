@@ -6,7 +6,6 @@
 package spool
 
 import (
-	"bytes"
 	"context"
 	"io"
 	"sync"
@@ -38,7 +37,8 @@ type chunk struct {
 type stream struct {
 	q      *Queue
 	to     io.Writer
-	queued int // guarded by q.mu
+	queued int    // guarded by q.mu
+	spare  []byte // of a delivered chunk, for the next; guarded by q.mu
 }
 
 // New returns a Queue that stops delivering when ctx ends. Call release when it is no longer used.
@@ -92,11 +92,15 @@ func (s *stream) Write(p []byte) (int, error) {
 		return 0, q.err
 	}
 	s.queued += len(p)
-	if q.chunks = append(q.chunks, chunk{s, bytes.Clone(p)}); len(q.chunks) == 1 {
+	q.chunks, s.spare = append(q.chunks, chunk{s, append(s.spare[:0], p...)}), nil
+	if len(q.chunks) == 1 {
 		go q.deliver()
 	}
 	return len(p), nil
 }
+
+// ReadFrom implements [io.ReaderFrom], so that containerd's client copies output with Copy.
+func (s *stream) ReadFrom(r io.Reader) (int64, error) { return Copy(s, r) }
 
 // deliver writes chunks until the queue is empty or has failed.
 func (q *Queue) deliver() {
@@ -110,6 +114,7 @@ func (q *Queue) deliver() {
 		q.chunks[0] = chunk{}
 		q.chunks = q.chunks[1:]
 		c.from.queued -= len(c.data)
+		c.from.spare = c.data
 		if err != nil {
 			q.fail(err)
 		}
