@@ -7,6 +7,7 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"runtime"
 	"runtime/debug"
 
 	"github.com/containerd/containerd/v2/cmd/containerd/command"
@@ -17,6 +18,7 @@ import (
 )
 
 func main() {
+	runtime.MemProfileRate = 0 // no plugin serves profiles, and each sample would keep a page in memory
 	if info, ok := debug.ReadBuildInfo(); ok {
 		for _, module := range info.Deps {
 			if module.Path == version.Package {

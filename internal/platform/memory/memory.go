@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
 	"strings"
@@ -50,6 +51,9 @@ func Spare(ctx context.Context) {
 
 // giveBack runs a garbage collection and returns unused memory to the OS.
 func giveBack() {
+	if read().live < leastGarbage {
+		runtime.GC() // a sync.Pool keeps its buffers through one collection; for a large heap they are not worth another
+	}
 	debug.FreeOSMemory()
 	_ = dropProgram() // best effort: failure only costs memory
 }
