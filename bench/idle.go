@@ -68,8 +68,9 @@ func (b *bench) idle(ctx context.Context) error {
 	b.add(row{"idle manager, all processes, resident memory", all.resident, "MB", all.parts(), "< 80"})
 	b.add(row{"idle manager, all processes, CPU", percent(busy), "% of a core", "over 30 s", "not measurable"})
 	docker := total(after[dockerEngine])
-	b.add(row{"idle manager, all processes, own memory", all.anonymous, "MB", fmt.Sprintf("Docker Engine 29 has %.1f MB", docker.anonymous), "<= 28"})
-	b.add(row{"idle manager, all processes, PSS", all.proportional, "MB", fmt.Sprintf("Docker Engine 29 has %.1f MB", docker.proportional), ""})
+	const beside = "Docker Engine 29 has %.1f MB"
+	b.add(row{"idle manager, all processes, own memory", all.anonymous, "MB", fmt.Sprintf(beside, docker.anonymous), "<= 28"})
+	b.add(row{"idle manager, all processes, PSS", all.proportional, "MB", fmt.Sprintf(beside, docker.proportional), ""})
 	for _, p := range after[skepEngine] {
 		was := slices.IndexFunc(before[skepEngine], func(f footprint) bool { return f.pid == p.pid })
 		if was < 0 {
