@@ -23,9 +23,9 @@ import (
 	files "github.com/skep-dev/skep/internal/worker/runtime/containerd/archive"
 )
 
-// importLevel is the gzip level of imported layers. They are compressed with gzip because nodes copy them to each
-// other, and because every registry and version of Docker accepts it.
-const importLevel = 2
+// importLevel is the gzip level of imported layers. They are compressed because nodes copy them to each other, and with
+// gzip because every registry and version of Docker accepts it. They are 3 % larger than Docker's; with level 2, 13 %.
+const importLevel = 5
 
 // Import makes an image of one layer from an archive of a file system, compressed or not, and returns its id. m.Base
 // must be nil.
