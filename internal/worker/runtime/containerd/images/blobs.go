@@ -35,7 +35,7 @@ func (b blobFiles) ReaderAt(ctx context.Context, d ocispec.Descriptor) (content.
 	}
 	f, err := os.Open(filepath.Join(b.dir, "blobs", d.Digest.Algorithm().String(), d.Digest.Encoded()))
 	if err != nil {
-		return remote, nil //nolint:nilerr // containerd may have another mount namespace
+		return remote, nil // containerd may have another mount namespace
 	}
 	defer func() { _ = remote.Close() }() // only read from
 	return blobFile{f, remote.Size()}, nil
