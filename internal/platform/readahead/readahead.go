@@ -48,8 +48,10 @@ func (r *Reader) fill(source io.Reader, block []byte) (err error) {
 		block = make([]byte, blockSize)
 	}
 	size := 0
-	for n := 0; size < blockSize && err == nil; size += n {
+	for size < blockSize && err == nil {
+		var n int
 		n, err = source.Read(block[size:blockSize])
+		size += n
 	}
 	r.full <- block[:size]
 	return err
@@ -75,7 +77,7 @@ func (r *Reader) Read(p []byte) (int, error) {
 // Close waits until the source is no longer read. It returns nil.
 func (r *Reader) Close() error {
 	close(r.stop)
-	for range r.full { //nolint:revive // only waits
+	for range r.full { // only waits
 	}
 	return nil
 }
