@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"path/filepath"
 	"time"
 
 	"github.com/google/go-containerregistry/pkg/name"
@@ -31,6 +32,11 @@ const (
 
 // distribution measures how long a new image takes to run on one worker and on all, and raft's latency meanwhile.
 func (b *bench) distribution(ctx context.Context) (err error) {
+	for i := range receivers { // on one disk, the workers would wait for each other, and raft for them
+		if err := inMemory(filepath.Join("/var/lib/skep-dev", b.nextDev(), fmt.Sprint("w", i+1))); err != nil {
+			return err
+		}
+	}
 	c, err := b.newCluster(ctx, 3, receivers)
 	if err != nil {
 		return err
@@ -41,9 +47,6 @@ func (b *bench) distribution(ctx context.Context) (err error) {
 		return err
 	}
 	leader := c.nodes[i].client
-	if _, err := leader.ServiceCreate(ctx, client.ServiceCreateOptions{Spec: service("w", 0)}); err != nil {
-		return err
-	}
 	if err := errors.Join(c.limit(ctx, linkRate), settle(ctx)); err != nil {
 		return err
 	}
@@ -161,21 +164,16 @@ func runService(ctx context.Context, c *client.Client, spec swarm.ServiceSpec) e
 	return awaitTasks(ctx, c, spec.Name, image, int(*spec.Mode.Replicated.Replicas))
 }
 
-// writesDuring returns the latencies, in ms, of updates of the service w while f runs.
+// writesDuring returns the latencies, in ms, of creating configs while f runs.
 func writesDuring(ctx context.Context, c *client.Client, f func() error) (latencies []float64, _ error) {
 	done := make(chan error, 1)
 	go func() { done <- f() }()
 	for {
-		s, err := c.ServiceInspect(ctx, "w", client.ServiceInspectOptions{})
-		if err == nil {
-			begin := time.Now()
-			s.Service.Spec.Labels = map[string]string{"round": begin.String()}
-			_, err = c.ServiceUpdate(ctx, s.Service.ID, client.ServiceUpdateOptions{Version: s.Service.Version, Spec: s.Service.Spec})
-			latencies = append(latencies, 1000*time.Since(begin).Seconds())
-		}
-		if err != nil {
+		spec, begin := swarm.ConfigSpec{Annotations: swarm.Annotations{Name: rand.Text()}, Data: []byte("x")}, time.Now()
+		if _, err := c.ConfigCreate(ctx, client.ConfigCreateOptions{Spec: spec}); err != nil {
 			return nil, errors.Join(fmt.Errorf("write: %w", err), <-done)
 		}
+		latencies = append(latencies, 1000*time.Since(begin).Seconds())
 		select {
 		case err := <-done:
 			return latencies, err

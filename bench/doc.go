@@ -59,7 +59,7 @@
 //   - ca: the rate at which 64 nodes renew certificates, and the duration of a root rotation.
 //   - distribution: three managers, eight workers and a registry, whose links carry 200 Mbit/s each way. A new image of
 //     300 MB in three layers, in the registry or loaded on the leader, is started on one worker, and another on all.
-//     Meanwhile a service is updated every 50 ms.
+//     Meanwhile a config is created every 50 ms. The workers keep their data in memory, in place of disks of their own.
 //   - release: examples/shop on three nodes of Skep and three of Docker Engine. The manager has a new image of web, with a
 //     changed layer of 20 MB. The time from `skep deploy`, or from `docker push` followed by `docker stack deploy`, until
 //     both replicas run it and are healthy.

@@ -26,10 +26,13 @@ type devNode struct {
 	client                          *client.Client
 }
 
+// nextDev returns the name of the next dev swarm.
+func (b *bench) nextDev() string { return fmt.Sprintf("b%d%c", os.Getpid()%100000, 'a'+b.started%26) }
+
 // newDev starts a swarm. flags are passed to `skep dev up`.
 func (b *bench) newDev(ctx context.Context, version string, managers, workers int, flags ...string) (*dev, error) {
+	d := &dev{skep: filepath.Join(b.programs(version), "skep"), name: b.nextDev()}
 	b.started++
-	d := &dev{skep: filepath.Join(b.programs(version), "skep"), name: fmt.Sprintf("b%d%c", os.Getpid()%100000, 'a'+b.started%26)}
 	if err := d.command(ctx, "up", append(flags, "--managers", fmt.Sprint(managers), "--workers", fmt.Sprint(workers))...); err != nil {
 		return nil, errors.Join(err, d.down())
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
 	"go.yaml.in/yaml/v4"
+	"golang.org/x/sync/errgroup"
 )
 
 const (
@@ -47,12 +48,15 @@ func (b *bench) release(ctx context.Context) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, c.close()) }()
+	if err := execute(ctx, c.skep, "-H", "unix://"+c.nodes[0].Socket, "https", "enable"); err != nil {
+		return err
+	}
 	engines, err := b.addDockerSwarm(ctx, c, len(c.nodes))
 	if err != nil {
 		return err
 	}
 	shops := map[string]*shop{
-		skepEngine: {c.nodes[0], "", func(...string) [][]string { return [][]string{{c.skep, "deploy", "-f", "compose.yaml"}} }},
+		skepEngine: {c.nodes[0], "", func(...string) [][]string { return [][]string{{c.skep, "deploy"}} }},
 		dockerEngine: {engines[0], c.registry + "/", func(images ...string) (commands [][]string) {
 			for _, image := range images {
 				commands = append(commands, []string{"docker", "push", image})
@@ -91,22 +95,24 @@ func (s *shop) release(ctx context.Context, project, archive string, round int) 
 		return 0, err
 	}
 	begin := time.Now()
-	done := make(chan error, 1)
-	go func() {
+	var took time.Duration
+	group, running := errgroup.WithContext(ctx)
+	group.Go(func() error {
 		for _, args := range s.deploy(images...) {
-			cmd := exec.CommandContext(ctx, args[0], args[1:]...)
+			cmd := exec.CommandContext(running, args[0], args[1:]...)
 			cmd.Dir = project
 			cmd.Env = append(os.Environ(), "DOCKER_HOST=unix://"+s.manager.Socket, "PYTHON_IMAGE="+web, "POSTGRES_IMAGE="+db)
 			if out, err := cmd.CombinedOutput(); err != nil {
-				done <- fmt.Errorf("%s: %w: %s", args, err, out)
-				return
+				return fmt.Errorf("%s: %w: %s", args, err, out)
 			}
 		}
-		done <- nil
-	}()
-	err = awaitTasks(ctx, s.manager.client, "shop_web", web, 2)
-	took := time.Since(begin)
-	if err := errors.Join(<-done, err); err != nil {
+		return nil
+	})
+	group.Go(func() error {
+		defer func() { took = time.Since(begin) }()
+		return awaitTasks(running, s.manager.client, "shop_web", web, 2)
+	})
+	if err := group.Wait(); err != nil {
 		return 0, err
 	}
 	return took, poll(ctx, time.Minute, func() error {
