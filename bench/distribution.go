@@ -24,7 +24,8 @@ import (
 )
 
 const (
-	linkRate = "200mbit"
+	// linkRate is low enough for two cores to do the work of all receivers.
+	linkRate = "100mbit"
 	// receivers is the number of workers, and imageMB the size of the image that they receive.
 	receivers = 8
 	imageMB   = 300
@@ -161,7 +162,8 @@ func runService(ctx context.Context, c *client.Client, spec swarm.ServiceSpec) e
 	if _, err := c.ServiceCreate(ctx, client.ServiceCreateOptions{Spec: spec, QueryRegistry: true}); err != nil {
 		return err
 	}
-	return awaitTasks(ctx, c, spec.Name, image, int(*spec.Mode.Replicated.Replicas))
+	_, err := awaitTasks(ctx, c, spec.Name, image, int(*spec.Mode.Replicated.Replicas))
+	return err
 }
 
 // writesDuring returns the latencies, in ms, of creating configs while f runs.

@@ -57,12 +57,12 @@
 //   - unlock, seal: the time from unlocking a manager to its first response; the raft log with and without encryption,
 //     and the share of encryption in the write latency of 32 clients.
 //   - ca: the rate at which 64 nodes renew certificates, and the duration of a root rotation.
-//   - distribution: three managers, eight workers and a registry, whose links carry 200 Mbit/s each way. A new image of
+//   - distribution: three managers, eight workers and a registry, whose links carry 100 Mbit/s each way. A new image of
 //     300 MB in three layers, in the registry or loaded on the leader, is started on one worker, and another on all.
 //     Meanwhile a config is created every 50 ms. The workers keep their data in memory, in place of disks of their own.
 //   - release: examples/shop on three nodes of Skep and three of Docker Engine. The manager has a new image of web, with a
 //     changed layer of 20 MB. The time from `skep deploy`, or from `docker push` followed by `docker stack deploy`, until
-//     both replicas run it and are healthy.
+//     both replicas run it and are healthy. Its floor is the time in which a replica waits for its health check.
 //   - reads: 1 and 32 clients inspect a config through the leader and through a follower. A read waits for one round
 //     trip between managers, in which a majority confirms the leader.
 //

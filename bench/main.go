@@ -63,10 +63,7 @@ func main() {
 
 func run(ctx context.Context) error {
 	b := &bench{}
-	only := flag.String("only",
-		"idle,unlock,seal,start,everyday,dns,health,leader,worker,scale,"+
-			"network,connections,netchange,endpoints,fanout,fanleader,encryption,policies,ca,reads",
-		"comma-separated parts to run")
+	only := flag.String("only", "", "comma-separated parts to run (default all)")
 	flag.StringVar(&b.bin, "bin", "bin", "directory of the built binaries")
 	flag.StringVar(&b.against, "against", "",
 		"directory of another version's binaries, which idle, start, everyday, dns, health, leader, scale and reads measure too")
@@ -143,7 +140,7 @@ func run(ctx context.Context) error {
 	yard.measure(ctx)
 	var failed []error
 	for _, p := range parts {
-		if !slices.Contains(strings.Split(*only, ","), p.name) {
+		if *only != "" && !slices.Contains(strings.Split(*only, ","), p.name) {
 			continue
 		}
 		fmt.Fprintf(os.Stderr, "== %s\n", p.name)
@@ -154,6 +151,7 @@ func run(ctx context.Context) error {
 		fmt.Fprintf(os.Stderr, "   %s took %.0f s\n", p.name, time.Since(begin).Seconds())
 		yard.measure(ctx)
 	}
+	b.addEverydayMean()
 	b.rows = append(b.rows, yard.rows()...)
 	b.print()
 	if len(failed) > 0 {

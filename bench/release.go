@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -21,7 +22,7 @@ const (
 	shopPostgres = "skep.example/shop-postgres:15"
 	// releaseMB is the size of the layer that each release changes.
 	releaseMB     = 20
-	releaseRounds = 5
+	releaseRounds = 3
 )
 
 // shop is examples/shop on a swarm of Skep or Docker Engine.
@@ -31,6 +32,8 @@ type shop struct {
 	prefix string
 	// deploy returns the commands that release images which are on the manager.
 	deploy func(images ...string) [][]string
+	// starting is how long the replicas of the last release took to become healthy.
+	starting time.Duration
 }
 
 // release measures the time from the deployment of a new image of examples/shop until all its replicas serve.
@@ -56,15 +59,15 @@ func (b *bench) release(ctx context.Context) (err error) {
 		return err
 	}
 	shops := map[string]*shop{
-		skepEngine: {c.nodes[0], "", func(...string) [][]string { return [][]string{{c.skep, "deploy"}} }},
-		dockerEngine: {engines[0], c.registry + "/", func(images ...string) (commands [][]string) {
+		skepEngine: {manager: c.nodes[0], deploy: func(...string) [][]string { return [][]string{{c.skep, "deploy"}} }},
+		dockerEngine: {manager: engines[0], prefix: c.registry + "/", deploy: func(images ...string) (commands [][]string) {
 			for _, image := range images {
 				commands = append(commands, []string{"docker", "push", image})
 			}
 			return append(commands, []string{"docker", "stack", "deploy", "--detach", "-c", "docker.yaml", "shop"})
 		}},
 	}
-	took := map[string][]float64{}
+	took, starting := map[string][]float64{}, map[string][]float64{}
 	for round := range releaseRounds + 1 {
 		for _, name := range []string{skepEngine, dockerEngine} {
 			t, err := shops[name].release(ctx, project, archive, round)
@@ -72,11 +75,13 @@ func (b *bench) release(ctx context.Context) (err error) {
 				return fmt.Errorf("%s, release %d: %w", name, round, err)
 			}
 			if round > 0 { // the first creates the stack
-				took[name] = append(took[name], t.Seconds())
+				took[name], starting[name] = append(took[name], t.Seconds()), append(starting[name], shops[name].starting.Seconds())
 			}
 		}
 	}
 	b.compare("release of the shop", ">= 3", "s", took, lessIsBetter)
+	b.add(row{"floor, release of the shop", ratio(took[dockerEngine], starting[skepEngine]), "x",
+		"the replicas' own start on Skep: " + spread(starting[skepEngine]) + " s", ""})
 	return nil
 }
 
@@ -108,9 +113,10 @@ func (s *shop) release(ctx context.Context, project, archive string, round int) 
 		}
 		return nil
 	})
-	group.Go(func() error {
-		defer func() { took = time.Since(begin) }()
-		return awaitTasks(running, s.manager.client, "shop_web", web, 2)
+	group.Go(func() (err error) {
+		s.starting, err = awaitTasks(running, s.manager.client, "shop_web", web, 2)
+		took = time.Since(begin)
+		return err
 	})
 	if err := group.Wait(); err != nil {
 		return 0, err
@@ -170,13 +176,19 @@ func writeDockerStack(project string) error {
 	return os.WriteFile(filepath.Join(project, "docker.yaml"), text, 0o644)
 }
 
-// awaitTasks waits until n tasks of a service run an image. A task with a health check runs once it is healthy.
-func awaitTasks(ctx context.Context, c *client.Client, service, image string, n int) error {
-	return poll(ctx, 2*time.Minute, func() error {
+// awaitTasks waits until n tasks of a service run an image, and returns for how long one of them was starting. A task
+// with a health check is starting until it is healthy.
+func awaitTasks(ctx context.Context, c *client.Client, service, image string, n int) (starting time.Duration, err error) {
+	last := time.Now()
+	err = poll(ctx, 2*time.Minute, func() error {
 		tasks, err := c.TaskList(ctx, client.TaskListOptions{Filters: client.Filters{}.Add("service", service)})
 		if err != nil {
 			return err
 		}
+		if slices.ContainsFunc(tasks.Items, func(t swarm.Task) bool { return t.Status.State == swarm.TaskStateStarting }) {
+			starting += time.Since(last)
+		}
+		last = time.Now()
 		var running int
 		var others []string
 		for _, t := range tasks.Items {
@@ -191,4 +203,5 @@ func awaitTasks(ctx context.Context, c *client.Client, service, image string, n 
 		}
 		return nil
 	})
+	return starting, err
 }

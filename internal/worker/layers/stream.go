@@ -20,13 +20,13 @@ func Send(ctx context.Context, d ocispec.Descriptor, r io.Reader, send func(*ske
 		return err
 	}
 	for buf := make([]byte, min(max(d.Size, 1), partSize)); ctx.Err() == nil; {
-		n, err := r.Read(buf)
+		n, err := io.ReadFull(r, buf)
 		if n > 0 {
 			if err := send(&skepv1.ImageFilePart{Data: buf[:n]}); err != nil {
 				return err
 			}
 		}
-		if errors.Is(err, io.EOF) {
+		if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 			return nil
 		}
 		if err != nil {

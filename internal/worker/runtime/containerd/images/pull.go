@@ -105,12 +105,7 @@ func (s *Store) pull(
 	}
 	watch := newTransfer(s.cfg.Client.ContentStore(), progress)
 	stop := watch.run(ctx)
-	img, err := s.cfg.Client.Pull(ctx, named.String(), ctd.WithResolver(r), ctd.WithPlatformMatcher(matcher),
-		ctd.WithPullUnpack, ctd.WithPullSnapshotter(s.cfg.Snapshotter), ctd.WithImageHandler(images.HandlerFunc(watch.see)),
-		ctd.WithMaxConcurrentDownloads(3))
-	if err == nil {
-		err = s.fetchSkipped(ctx, r, img)
-	}
+	img, err := s.fetchAndUnpack(ctx, s.cfg.Client, named, r, matcher, ctd.WithImageHandler(images.HandlerFunc(watch.see)))
 	stop(err == nil)
 	if errdefs.IsNotFound(err) { // the registry knows the image, so what is missing is one for this machine
 		if other := s.foreign(ctx, ref, matcher, auth); other != nil {
@@ -144,6 +139,18 @@ func (s *Store) pull(
 		progress(runtime.Progress{Status: "Status: Downloaded newer image for " + ref})
 	}
 	return nil
+}
+
+// fetchAndUnpack downloads all blobs of an image, and unpacks each layer while the next ones arrive.
+func (s *Store) fetchAndUnpack(
+	ctx context.Context, client *ctd.Client, named reference.Named, r remotes.Resolver, platform platforms.MatchComparer, more ...ctd.RemoteOpt,
+) (ctd.Image, error) {
+	img, err := client.Pull(ctx, named.String(), append(more, ctd.WithResolver(r), ctd.WithPlatformMatcher(platform),
+		ctd.WithPullUnpack, ctd.WithPullSnapshotter(s.cfg.Snapshotter), ctd.WithMaxConcurrentDownloads(3))...)
+	if err != nil {
+		return nil, err
+	}
+	return img, s.fetchSkipped(ctx, r, img)
 }
 
 // fetchSkipped downloads the layers that a pull left out because their files are unpacked already, for example from a

@@ -11,7 +11,6 @@ import (
 	"strings"
 	"sync/atomic"
 
-	ctd "github.com/containerd/containerd/v2/client"
 	"github.com/containerd/containerd/v2/core/content"
 	"github.com/containerd/containerd/v2/core/images"
 	"github.com/containerd/containerd/v2/core/remotes"
@@ -42,7 +41,7 @@ func (s *Store) ImageFile(ctx context.Context, image, file string, offset int64)
 		if err := checkOffset(in.layer, offset); err != nil {
 			return none, nil, err
 		}
-		return in.layer, &incomingReader{ctx: ctx, in: in, store: s.cfg.Client.ContentStore(), offset: offset}, nil
+		return in.layer, &incomingReader{ctx: ctx, in: in, store: s.blobs(ctx), offset: offset}, nil
 	}
 	named, err := s.cfg.Client.ImageService().List(ctx, "target.digest=="+image)
 	if err != nil {
@@ -64,7 +63,7 @@ func (s *Store) ImageFile(ctx context.Context, image, file string, offset int64)
 	if err := checkOffset(d, offset); err != nil {
 		return none, nil, err
 	}
-	r, err := s.cfg.Client.ContentStore().ReaderAt(ctx, d)
+	r, err := s.blobs(ctx).ReaderAt(ctx, d)
 	if errdefs.IsNotFound(err) {
 		return none, nil, model.Errorf(model.NotFound, "file %s of image %s is not here", file, image)
 	}
@@ -175,21 +174,17 @@ func (s *Store) TakeImage(ctx context.Context, ref string, from runtime.ImageSou
 	if err != nil {
 		return fmt.Errorf("copy %s: %w", ref, err)
 	}
-	// Fetch gets all layers, Pull only those not yet unpacked; this node must be able to serve them to others.
 	source := &neighbour{ref: named.String(), image: named.Digest(), open: from}
 	r := &download{Resolver: source, store: s, image: named.Digest(), via: via}
 	defer func() { r.end(ctx, err) }()
-	img, err := staging.Fetch(ctx, named.String(), ctd.WithResolver(r), ctd.WithPlatformMatcher(platforms.Default()),
-		ctd.WithMaxConcurrentDownloads(2))
+	copied, err := s.fetchAndUnpack(ctx, staging, named, r, platforms.Default())
 	if failure := source.failure.Load(); err != nil && failure != nil {
 		return *failure // users see the start of the message, so omit containerd's prefix
 	}
 	if err != nil {
 		return fmt.Errorf("copy %s: %w", ref, err)
 	}
-	if err := s.unpack(ctx, img); err != nil {
-		return fmt.Errorf("unpack %s: %w", ref, err)
-	}
+	img := copied.Metadata()
 	if _, err := s.cfg.Client.ContentStore().Update(ctx,
 		content.Info{Digest: img.Target.Digest, Labels: map[string]string{copyLabel: "true"}}, "labels."+copyLabel); err != nil {
 		return fmt.Errorf("copy %s: %w", ref, err)

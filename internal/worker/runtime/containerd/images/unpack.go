@@ -9,6 +9,7 @@ import (
 
 	ctd "github.com/containerd/containerd/v2/client"
 	"github.com/containerd/containerd/v2/core/images"
+	"github.com/containerd/containerd/v2/core/snapshots"
 	"github.com/containerd/errdefs"
 	"github.com/containerd/platforms"
 )
@@ -17,12 +18,14 @@ import (
 // Until then a lease keeps the content. Work that is cancelled or killed leaves no name, and containerd collects the
 // rest.
 
-// staging returns a client whose Fetch and Import store content but create no names. The regular client names an image
+// staging returns a client whose Pull and Import store content but create no names. The regular client names an image
 // before it can be unpacked. The caller must hold a lease.
 func (s *Store) staging() (*ctd.Client, error) {
 	c := s.cfg.Client
 	client, err := ctd.New("", ctd.WithServices(
-		ctd.WithContentStore(c.ContentStore()), ctd.WithLeasesService(c.LeasesService()), ctd.WithImageStore(discardNames{c.ImageService()})))
+		ctd.WithContentStore(c.ContentStore()), ctd.WithLeasesService(c.LeasesService()), ctd.WithImageStore(discardNames{c.ImageService()}),
+		ctd.WithSnapshotters(map[string]snapshots.Snapshotter{s.cfg.Snapshotter: c.SnapshotService(s.cfg.Snapshotter)}),
+		ctd.WithDiffService(c.DiffService()), ctd.WithIntrospectionService(c.IntrospectionService())))
 	if err != nil {
 		return nil, fmt.Errorf("create containerd client: %w", err)
 	}
