@@ -109,10 +109,11 @@ func run(ctx context.Context) error {
 		return err
 	}
 	keepApart(b.work)
-	parts := []struct {
+	type part struct {
 		name string
 		run  func(context.Context) error
-	}{
+	}
+	parts := []part{
 		{"idle", b.idle},
 		{"unlock", b.unlock},
 		{"seal", b.seal},
@@ -135,6 +136,11 @@ func run(ctx context.Context) error {
 		{"reads", b.reads},
 		{"distribution", b.distribution},
 		{"release", b.release},
+	}
+	for name := range strings.SplitSeq(*only, ",") {
+		if name != "" && !slices.ContainsFunc(parts, func(p part) bool { return p.name == name }) {
+			return fmt.Errorf("-only: there is no part %q: see `go doc ./bench`", name)
+		}
 	}
 	yard := newYardstick()
 	yard.measure(ctx)
