@@ -88,17 +88,6 @@ func TestCompleteNames(t *testing.T) {
 	}
 }
 
-func TestCompressFaster(t *testing.T) {
-	for key, want := range map[string]string{
-		"push": gzipLevel, "compression-level": "9", "compression": "", "source-date-epoch": "", "rewrite-timestamp": "",
-	} {
-		attrs := map[string]string{key: "9"}
-		if compressFaster(attrs); attrs["compression-level"] != want {
-			t.Errorf("with %s: %v, want the level %q", key, attrs, want)
-		}
-	}
-}
-
 func TestCredentials(t *testing.T) {
 	text := `{"https://index.docker.io/v1/":{"username":"hub"},"r.example:5000":{"username":"r"}}`
 	for _, encoding := range []*base64.Encoding{base64.StdEncoding, base64.URLEncoding, base64.RawURLEncoding} {

@@ -38,7 +38,6 @@ import (
 	"github.com/moby/buildkit/version"
 	"github.com/moby/buildkit/worker/base"
 	"github.com/moby/buildkit/worker/label"
-	"google.golang.org/grpc"
 )
 
 // worker is BuildKit's on the node's containerd. It differs from BuildKit's own where Docker's does: images of
@@ -55,9 +54,7 @@ const danglingName = "dangling.skep.invalid/image"
 const ownerLabel = "skep.builder"
 
 func newWorker(ctx context.Context, cfg *config, d *daemon, uploads *uploads) (*worker, error) {
-	const window = 4 << 20 // without a fixed one, gRPC measures the connection by a ping after each answer
-	c, err := ctd.New(cfg.Containerd, ctd.WithDefaultNamespace(cfg.Namespace), ctd.WithTimeout(20*time.Second),
-		ctd.WithExtraDialOpts([]grpc.DialOption{grpc.WithStaticStreamWindowSize(window), grpc.WithStaticConnWindowSize(window)}))
+	c, err := ctd.New(cfg.Containerd, ctd.WithDefaultNamespace(cfg.Namespace), ctd.WithTimeout(20*time.Second))
 	if err != nil {
 		return nil, fmt.Errorf("connect to containerd at %s: %w", cfg.Containerd, err)
 	}
@@ -207,27 +204,9 @@ func (e nodeExporter) Resolve(ctx context.Context, id int, attrs map[string]stri
 	if _, ok := attrs[string(exptypes.OptKeyUnpack)]; !ok {
 		attrs[string(exptypes.OptKeyUnpack)] = "true"
 	}
-	compressFaster(attrs)
 	attrs[string(exptypes.OptKeyDanglingPrefix)] = danglingName
 	attrs[string(exptypes.OptKeyDanglingEmptyOnly)] = "true"
 	return e.Exporter.Resolve(ctx, id, attrs)
-}
-
-// gzipLevel takes half the time of BuildKit's default, 6, for layers that are a few percent larger.
-const gzipLevel = "4"
-
-// compressFaster sets gzipLevel in an exporter's attributes, unless they choose a compression or ask for a
-// reproducible result, whose digests must equal those of other builders.
-func compressFaster(attrs map[string]string) {
-	for _, key := range []exptypes.ImageExporterOptKey{
-		exptypes.OptKeyLayerCompression, exptypes.OptKeyCompressionLevel, exptypes.OptKeyForceCompression,
-		exptypes.OptKeySourceDateEpoch, exptypes.OptKeyRewriteTimestamp,
-	} {
-		if _, ok := attrs[string(key)]; ok {
-			return
-		}
-	}
-	attrs[string(exptypes.OptKeyCompressionLevel)] = gzipLevel
 }
 
 // completeNames returns names, separated by commas, as the node's images have them: with registry and tag.
