@@ -233,7 +233,8 @@ screenshots: e2e-deps ## write pictures of all views of the web UI to bin/screen
 		cp $${pair%:*}.png "$(CURDIR)/docs/use/browser/$${pair#*:}.png"; done
 
 .PHONY: bench
-bench: deps build ## print the benchmark table and write bench/results (root)
+bench: deps build buildkit ## print the benchmark table and write bench/results, in 30 minutes (root)
+	@./tools/clients.sh $(BIN)/clients
 	@./tools/docker-engine-29.sh $(BIN)/docker-engine-29 # takes minutes the first time
 	$(GO) run ./bench -bin $(BIN)
 	@./tools/deps.sh chromium:chromium
