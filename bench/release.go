@@ -80,8 +80,10 @@ func (b *bench) release(ctx context.Context) (err error) {
 		}
 	}
 	b.compare("release of the shop", ">= 3", "s", took, lessIsBetter)
-	b.add(row{"floor, release of the shop", ratio(took[dockerEngine], starting[skepEngine]), "x",
-		"the replicas' own start on Skep: " + spread(starting[skepEngine]) + " s", ""})
+	b.add(row{
+		"floor, release of the shop", ratio(took[dockerEngine], starting[skepEngine]), "x",
+		"the replicas' own start on Skep: " + spread(starting[skepEngine]) + " s", "",
+	})
 	return nil
 }
 
