@@ -168,7 +168,7 @@ func (b *bench) addDocker(ctx context.Context, c *cluster, i int) (n devNode, er
 		return n, err
 	}
 	cmd := exec.Command("nsenter", "--net=/run/netns/"+n.NetNS, "unshare", "--mount", "--uts", "--pid", "--fork", "--kill-child",
-		"--mount-proc", "sh", "-c", `hostname "$0" && mount -t tmpfs tmpfs "$1/x" && shift && exec "$@" >"$LOG" 2>&1`, n.Name, dir,
+		"--mount-proc", "sh", "-c", `hostname "$0" && mount -t tmpfs none "$1/x" && shift && exec "$@" >"$LOG" 2>&1`, n.Name, dir,
 		filepath.Join(root, "dockerd"), "--data-root", dir+"/d", "--exec-root", dir+"/x", "-p", dir+"/pid", "-H", "unix://"+n.Socket,
 		"--cgroup-parent", cgroup, "--insecure-registry", devSubnets)
 	cmd.Env = append(os.Environ(), "LOG="+dir+"/log", "PATH="+root+":"+os.Getenv("PATH")+":/usr/sbin:/sbin")

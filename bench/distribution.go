@@ -84,7 +84,9 @@ func (b *bench) distribution(ctx context.Context) (err error) {
 }
 
 // newImageService puts a new image into the registry or on the leader, and returns a service that runs it on some workers.
-func (b *bench) newImageService(ctx context.Context, c *cluster, leader *client.Client, origin string, nodes int) (swarm.ServiceSpec, error) {
+func (b *bench) newImageService(
+	ctx context.Context, c *cluster, leader *client.Client, origin string, nodes int,
+) (swarm.ServiceSpec, error) {
 	spec := service(fmt.Sprint(origin, nodes), uint64(nodes))
 	spec.TaskTemplate.Placement = &swarm.Placement{Constraints: []string{"node.role==worker"}, MaxReplicas: 1}
 	archive, err := b.imageFile(ctx)

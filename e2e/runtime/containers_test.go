@@ -4,6 +4,7 @@ import (
 	"encoding/base64"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -32,6 +33,7 @@ func TestRuntime(t *testing.T) {
 		{"options", testRunOptions},
 		{"failed starts", testFailedStarts},
 		{"exec, top and stats", testExecTop},
+		{"exec whose client or process ends early", testExecEndsEarly},
 		{"life", testContainerLife},
 		{"logs", testContainerLogs},
 		{"copy", testCopy},
@@ -134,6 +136,33 @@ func testExecTop(t *testing.T, s *harness.Swarm, m string) {
 		out == "busy 0" {
 		t.Errorf("stats: %s", out)
 	}
+}
+
+func testExecEndsEarly(t *testing.T, s *harness.Swarm, m string) {
+	s.Docker(t, m, "run", "-d", "--name", "early", testimage.V1)
+	defer s.Docker(t, m, "rm", "-f", "early")
+	if out := s.Pipe(t, m, strings.Repeat("x", 30<<20), "exec", "-i", "early", "busybox", "head", "-c", "5"); out != "xxxxx" {
+		t.Errorf("a process that leaves input unread: %q", out)
+	}
+	// The client is killed before the process writes more than its pipes hold.
+	script := "busybox touch /began; until [ -e /go ]; do busybox sleep 0.1; done; busybox head -c 9000000 /dev/zero; busybox touch /done"
+	client := exec.CommandContext(t.Context(), "docker", "-H", "unix://"+s.Node(t, m).Socket, "exec", "early", "sh", "-c", script)
+	if err := client.Start(); err != nil {
+		t.Fatal(err)
+	}
+	exists := func(file string) func() string {
+		return func() string {
+			_, err := s.TryDocker(t, time.Minute, m, "exec", "early", "busybox", "ls", file)
+			return harness.ErrText(err)
+		}
+	}
+	harness.Eventually(t, 30*time.Second, "the process starts", exists("/began"))
+	_, _ = client.Process.Kill(), client.Wait()
+	s.Docker(t, m, "exec", "early", "busybox", "touch", "/go")
+	harness.Eventually(t, 20*time.Second, "the process finishes without its client", exists("/done"))
+	harness.Eventually(t, 10*time.Second, "no exec is listed", func() string {
+		return s.Docker(t, m, "inspect", "-f", "{{range .ExecIDs}}{{.}} {{end}}", "early")
+	})
 }
 
 func testContainerLife(t *testing.T, s *harness.Swarm, m string) {

@@ -18,8 +18,8 @@ import (
 	"github.com/skep-dev/skep/internal/worker/layers"
 )
 
-// layerPeers implements agent.Peers on the swarm port. Managers, also former ones, listen on it anyway. Other workers do so
-// only while they offer a layer: the port may belong to another program, such as a manager of Docker's swarm.
+// layerPeers implements agent.Peers on the swarm port. Managers, also former ones, listen on it anyway. Other workers
+// do so only while they offer a layer: the port may belong to another program, such as a manager of Docker's swarm.
 type layerPeers struct {
 	m      *member
 	layers *layers.Server

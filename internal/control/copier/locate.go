@@ -103,17 +103,19 @@ func (c *Copier) offer(ctx context.Context, nodeID string, offer *skepv1.LayerOf
 	ctx, cancel := context.WithCancel(ctx)
 	defer time.AfterFunc(offerTimeout, cancel).Stop()
 	result := make(chan error, 1)
-	report := func(err error) error {
+	report := func(err error) {
 		select {
 		case result <- err:
 		default:
 		}
-		return nil
 	}
 	go func() {
 		defer cancel()
-		err := c.call(ctx, nodeID, &skepv1.ImageCall{Offer: offer}, func(*skepv1.ImageFilePart) error { return report(nil) })
-		_ = report(cmp.Or(err, io.ErrUnexpectedEOF))
+		err := c.call(ctx, nodeID, &skepv1.ImageCall{Offer: offer}, func(*skepv1.ImageFilePart) error {
+			report(nil)
+			return nil
+		})
+		report(cmp.Or(err, io.ErrUnexpectedEOF))
 	}()
 	return <-result
 }

@@ -147,7 +147,7 @@ func (a *API) join(w http.ResponseWriter, r *http.Request, resp *http.Response, 
 			_ = half.CloseWrite() // the node may have ended first
 		}
 	}()
-	defer client.Close() //nolint:errcheck // the stream is over
+	defer client.Finish()
 	var from, to failing
 	from.Reader, to.Writer = resp.Body, client
 	_, _ = io.Copy(&to, &from) // either remembers its error

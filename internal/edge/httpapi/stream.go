@@ -143,5 +143,18 @@ func (c *Conn) CloseWrite() error {
 	return nil
 }
 
-// Close ends the connection.
+// lingerTimeout is how long Finish waits for the client to close the connection.
+const lingerTimeout = 2 * time.Second
+
+// Finish closes the connection after the last output. It first discards what the client still sends: closing a socket
+// with unread input resets it, and the client would report an error or lose output.
+func (c *Conn) Finish() {
+	if half, ok := c.conn.(interface{ CloseWrite() error }); ok && c.conn.SetDeadline(time.Now().Add(lingerTimeout)) == nil &&
+		half.CloseWrite() == nil {
+		_, _ = io.Copy(io.Discard, c.conn)
+	}
+	_ = c.conn.Close() // nothing is left to send
+}
+
+// Close ends the connection at once.
 func (c *Conn) Close() error { return c.conn.Close() }

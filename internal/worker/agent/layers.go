@@ -50,7 +50,7 @@ func (a *Agent) fetchLayers(ctx context.Context, image string, fetch func(runtim
 }
 
 // sharingPuller is an agent's Puller. For a reference with a digest, it takes the layers from other nodes if it can.
-// The manifest always comes from the registry, which thus still checks the task's credentials.
+// The manifest comes from the registry.
 type sharingPuller struct {
 	Puller
 

@@ -114,7 +114,7 @@ func (a *API) attachContainer(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	defer conn.Close() //nolint:errcheck // the stream is over
+	defer conn.Finish()
 	stdio := a.stdio(conn, c.Config.Tty, keys, httpapi.Bool(r, "stdin"), httpapi.Bool(r, "stdout"), httpapi.Bool(r, "stderr"))
 	stdio.Logs = logs
 	ctx, cancel := context.WithCancel(context.WithoutCancel(r.Context()))
@@ -240,7 +240,7 @@ func (a *API) startExec(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	defer conn.Close() //nolint:errcheck // the stream is over
+	defer conn.Finish()
 	stdio := a.stdio(conn, req.Tty, keys, exec.OpenStdin, exec.OpenStdout || terminal, exec.OpenStderr)
 	if req.Tty && !terminal && exec.OpenStderr {
 		stdio.Stderr = conn // both in one, as from a terminal

@@ -219,11 +219,12 @@ func (m *Manager) Resize(ctx context.Context, id string, width, height uint32) e
 	return nil
 }
 
-// IDs returns the IDs of a container's execs, sorted.
+// IDs returns the IDs of a container's execs that have not ended, sorted.
 func (m *Manager) IDs(containerID string) []string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return slices.Sorted(maps.Keys(m.byContainer[containerID]))
+	execs := m.byContainer[containerID]
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(execs)), func(id string) bool { return execs[id].exitCode != nil })
 }
 
 // ContainerExited lets the execs that never started in a container expire. The others expire after they end.

@@ -123,11 +123,25 @@ func (m *Manager) streams(tty bool, input io.Reader, stdio runtime.Stdio, attach
 	if stderr == nil {
 		stderr = io.Discard
 	}
+	stdout, stderr = draining{stdout}, draining{stderr}
 	opts := []cio.Opt{cio.WithStreams(input, stdout, stderr), cio.WithFIFODir(m.cfg.FIFODir)}
 	if tty {
 		opts = []cio.Opt{cio.WithStreams(input, stdout, nil), cio.WithTerminal, cio.WithFIFODir(m.cfg.FIFODir)}
 	}
 	return cio.NewCreator(opts...)
+}
+
+// draining takes the output of an exec, and discards the rest once the client has gone. The shim keeps the pipe open,
+// so the process would otherwise block for ever.
+type draining struct{ io.Writer }
+
+// ReadFrom implements [io.ReaderFrom], which containerd's client uses.
+func (d draining) ReadFrom(r io.Reader) (int64, error) {
+	n, err := io.Copy(d.Writer, r)
+	if err != nil {
+		_, _ = io.Copy(io.Discard, r) // until the process ends
+	}
+	return n, err
 }
 
 // await waits for the end of an exec and its output. When ctx ends first the process

@@ -43,7 +43,8 @@ func (s *Store) Import(ctx context.Context, r io.Reader, m Made) (id string, err
 
 	blob := bufio.NewWriterSize(w, 1<<20) // each write is a call to containerd
 	diff, err := s.receiveLayer(ctx, r, blob)
-	if errors.Is(err, tar.ErrHeader) || errors.Is(err, io.ErrUnexpectedEOF) {
+	if errors.Is(err, tar.ErrHeader) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, gzip.ErrHeader) ||
+		errors.Is(err, gzip.ErrChecksum) {
 		return "", model.Errorf(model.Invalid, "read archive of a file system: %w", err)
 	}
 	if err != nil {

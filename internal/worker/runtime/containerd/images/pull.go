@@ -143,7 +143,8 @@ func (s *Store) pull(
 
 // fetchAndUnpack downloads all blobs of an image, and unpacks each layer while the next ones arrive.
 func (s *Store) fetchAndUnpack(
-	ctx context.Context, client *ctd.Client, named reference.Named, r remotes.Resolver, platform platforms.MatchComparer, more ...ctd.RemoteOpt,
+	ctx context.Context, client *ctd.Client, named reference.Named, r remotes.Resolver, platform platforms.MatchComparer,
+	more ...ctd.RemoteOpt,
 ) (ctd.Image, error) {
 	img, err := client.Pull(ctx, named.String(), append(more, ctd.WithResolver(r), ctd.WithPlatformMatcher(platform),
 		ctd.WithPullUnpack, ctd.WithPullSnapshotter(s.cfg.Snapshotter), ctd.WithMaxConcurrentDownloads(3))...)
