@@ -2,7 +2,6 @@ package admission
 
 import (
 	"context"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -16,9 +15,6 @@ import (
 	"github.com/skep-dev/skep/internal/core/users"
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
-
-// imageID matches what a node may take for the ID of an image, or a prefix of it.
-var imageID = regexp.MustCompile(`^(sha256:)?[0-9a-f]+$`)
 
 type skipImageAccessKey struct{}
 
@@ -41,7 +37,7 @@ func checkImages(ctx context.Context, v *scope.Visibility, s *store.Snapshot, ol
 		if slices.Contains(had, image) {
 			continue
 		}
-		if imageID.MatchString(image) { // it has no name that would show whose image it is
+		if model.MayBeImageID(image) { // it has no name that would show whose image it is
 			return model.Errorf(model.Denied, "service %s: image %s may be an image ID, which user %s may not use: write NAME:TAG",
 				spec.GetAnnotations().GetName(), image, v.User)
 		}
@@ -50,7 +46,14 @@ func checkImages(ctx context.Context, v *scope.Visibility, s *store.Snapshot, ol
 				return model.Errorf(model.Denied, "service %s: image %s was built or loaded for a stack that is not in the scope of user %s: "+
 					"use an image of your own, or have an admin push this one to a registry", spec.GetAnnotations().GetName(), image, v.User)
 			}
-			continue
+			if len(logins.Stacks(s, local.GetName())) == 0 {
+				continue
+			}
+			// A private image is kept too if it was deployed while its registry was unreachable.
+			if !copies.SameRepository(image, local.GetName()) {
+				return model.Errorf(model.Denied, "service %s: image %s is from a private registry: use the name that it has there",
+					spec.GetAnnotations().GetName(), image)
+			}
 		}
 		name, _, _ := strings.Cut(image, "@")
 		may := wire.PrincipalOf(ctx).GetImages()

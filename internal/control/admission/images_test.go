@@ -24,8 +24,10 @@ func TestImagesOfOthers(t *testing.T) {
 	t.Parallel()
 	_, o, state := fixture.Teams(t)
 	shops, free := "sha256:"+strings.Repeat("a", 64), "sha256:"+strings.Repeat("b", 64)
+	private := "sha256:" + strings.Repeat("d", 64)
 	if _, err := state.Update(t.Context(), func(tx *store.Tx) error {
 		return errors.Join(copies.Keep(tx, rand.Reader, shops, "shop-web:1", "n1"), copies.Keep(tx, rand.Reader, free, "tools:1", "n1"),
+			copies.Keep(tx, rand.Reader, private, "registry.test/app:2", "n1"),
 			logins.Put(tx, rand.Reader, &skepv1.RegistryLogin{Registry: "registry.test", Username: "shop", Password: "x", Stack: "shop"}))
 	}); err != nil {
 		t.Fatal(err)
@@ -50,6 +52,10 @@ func TestImagesOfOthers(t *testing.T) {
 		},
 		{"bert", "blog_f", "registry.test/app:1", []string{"registry.test/other:1"}, codes.PermissionDenied, "service blog_f: …"},
 		{"bert", "blog_g", "registry.test/app:1@sha256:" + strings.Repeat("c", 64), []string{"registry.test/app:1"}, codes.OK, ""},
+		{"bert", "blog_h", "other:1@" + private, []string{"other:1"}, codes.PermissionDenied, "service blog_h: image other:1@…"},
+		{"bert", "blog_i", "registry.test/app:2@" + private, nil, codes.PermissionDenied, "service blog_i: registry registry.test has not…"},
+		{"anna", "shop_b", "registry.test/app:2@" + private, []string{"registry.test/app:2"}, codes.OK, ""},
+		{"bert", "blog_j", free + "@" + free, nil, codes.PermissionDenied, "service blog_j: image sha256:…"},
 	} {
 		ctx := fixture.As(t.Context(), c.user)
 		p := proto.CloneOf(wire.PrincipalOf(ctx))

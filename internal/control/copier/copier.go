@@ -12,6 +12,7 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
+	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/core/copies"
@@ -127,17 +128,21 @@ func (c *Copier) Needed(ctx context.Context, req *skepv1.NeededImagesRequest) (*
 	return resp, nil
 }
 
+// tasksOf returns the tasks that a node has or is about to get.
+func tasksOf(s *store.Snapshot, nodeID string) []*api.Task {
+	reserved := slices.DeleteFunc(slices.Clone(transfers.Reservations(s, "")), func(t *api.Task) bool { return t.GetNodeId() != nodeID })
+	return slices.AppendSeq(reserved, s.TasksByNode(nodeID))
+}
+
+// access returns the name under which a node asks for an image, if that is private.
+func access(s *store.Snapshot, nodeID, image string) copies.Access {
+	return copies.AccessOf(s, tasksOf(s, nodeID), image)
+}
+
 // may reports whether a node may fetch an image: it has or is about to get a task that uses it, or it has a grant.
 func (c *Copier) may(s *store.Snapshot, nodeID, image string) bool {
-	for t := range s.TasksByNode(nodeID) {
-		if copies.Needs(t, image) {
-			return true
-		}
-	}
-	for _, t := range transfers.Reservations(s, "") {
-		if t.GetNodeId() == nodeID && copies.Needs(t, image) {
-			return true
-		}
+	if slices.ContainsFunc(tasksOf(s, nodeID), func(t *api.Task) bool { return copies.Needs(t, image) }) {
+		return true
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -207,7 +212,7 @@ func missing(s *store.Snapshot, kept *skepv1.KeptImage, unreachable []string) er
 // holders returns the nodes to ask for an image, the likeliest first. For a kept image it also lists the other
 // nodes that are up, since a user may have loaded it again on any of them.
 func (c *Copier) holders(s *store.Snapshot, image, asker string, kept bool) []string {
-	list := copies.Holders(s, image)
+	list := copies.Holders(s, image, access(s, asker, image))
 	if kept {
 		for n := range s.Nodes() {
 			if copies.Up(n) && model.TakesImages(n.GetDescription()) && !slices.Contains(list, n.GetId()) {

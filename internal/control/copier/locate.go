@@ -31,8 +31,11 @@ const (
 	offerTimeout = 2 * time.Second
 )
 
-// layerOf names a layer of one image.
-type layerOf struct{ image, layer string }
+// layerOf names a layer of one image. Nodes with different access to the image do not share it.
+type layerOf struct {
+	image, layer string
+	access       copies.Access
+}
 
 // layers holds the sources of the layers that nodes have downloaded recently.
 type layers struct {
@@ -124,7 +127,7 @@ func (c *Copier) offer(ctx context.Context, nodeID string, offer *skepv1.LayerOf
 func (ls *layers) start(s *store.Snapshot, nodeID string, req *skepv1.LocateLayerRequest) (_ *copies.Download, end func(), _ error) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	l, err := ls.get(s, layerOf{req.GetImage(), req.GetLayer()})
+	l, err := ls.get(s, layerOf{req.GetImage(), req.GetLayer(), access(s, nodeID, req.GetImage())})
 	if err != nil {
 		return nil, nil, err
 	}
@@ -151,7 +154,7 @@ func (ls *layers) get(s *store.Snapshot, key layerOf) (*layer, error) {
 		return nil, model.Errorf(model.Exhausted, "the swarm is distributing %d layers already", maxLayers)
 	}
 	l := new(layer)
-	for _, id := range copies.Holders(s, key.image) {
+	for _, id := range copies.Holders(s, key.image, key.access) {
 		l.Add(id, s.Node(id).GetRole() == api.NodeRole_MANAGER)
 	}
 	ls.all[key] = l

@@ -95,18 +95,3 @@ func Needs(t *api.Task, digest string) bool {
 func Had(t *api.Task) bool {
 	return t.GetNodeId() != "" && t.GetStatus().GetContainer().GetContainerId() != ""
 }
-
-// Holders returns the sorted IDs of the nodes that are up and should have an image.
-func Holders(s *store.Snapshot, digest string) []string {
-	ids := map[string]bool{}
-	for _, id := range Kept(s)[digest].GetNodeIds() {
-		ids[id] = true
-	}
-	for t := range s.Tasks() {
-		if Had(t) && Needs(t, digest) {
-			ids[t.GetNodeId()] = true
-		}
-	}
-	maps.DeleteFunc(ids, func(id string, _ bool) bool { return !Up(s.Node(id)) })
-	return slices.Sorted(maps.Keys(ids))
-}

@@ -1,6 +1,10 @@
 package model
 
-import "github.com/skep-dev/skep/api"
+import (
+	"regexp"
+
+	"github.com/skep-dev/skep/api"
+)
 
 // ImagesLabel is the engine label that is "true" if the node can fetch images that are in no registry from other
 // nodes.
@@ -13,3 +17,8 @@ func TakesImages(d *api.NodeDescription) bool {
 
 // LayersPortLabel is the engine label with the TCP port on which a node serves image layers to other nodes.
 const LayersPortLabel = "skep.layers-port"
+
+var imageID = regexp.MustCompile(`^(sha256:)?[0-9a-f]+(@.*)?$`)
+
+// MayBeImageID reports whether a node may take the name in an image reference for an image's ID, or a prefix of it.
+func MayBeImageID(ref string) bool { return imageID.MatchString(ref) }

@@ -77,7 +77,7 @@ func (a *Resolver) mayReadImage(ctx context.Context, image string, login func() 
 	if err != nil || len(logins.Stacks(cursor.Snapshot(), image)) == 0 {
 		return err
 	}
-	if _, pulled, err := a.local.LocalImage(ctx, image); err == nil && !pulled {
+	if _, pulled, err := a.localImage(ctx, image); err == nil && !pulled {
 		return nil
 	}
 	ask, cancel := context.WithTimeout(ctx, pulledImageTimeout)

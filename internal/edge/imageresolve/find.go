@@ -13,6 +13,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/copies"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/edge/authz"
 	"github.com/skep-dev/skep/internal/edge/cluster"
 	"github.com/skep-dev/skep/internal/platform/wire"
 	"github.com/skep-dev/skep/internal/worker/runtime"
@@ -34,7 +35,7 @@ func (a *Resolver) locateImage(ctx context.Context, ref string, auth *registry.A
 	if !a.copiesImages() {
 		return a.askRegistry(ctx, ref, auth)
 	}
-	here, pulled, err := a.local.LocalImage(ctx, ref)
+	here, pulled, err := a.localImage(ctx, ref)
 	if err != nil {
 		return a.findFarImage(ctx, ref, auth)
 	}
@@ -108,8 +109,27 @@ func (a *Resolver) findFarImage(ctx context.Context, ref string, auth *registry.
 	return answered.found, answered.err
 }
 
+// refuseID hides the nodes' images from a scoped user who asks by ID: an ID does not show whose image it is.
+func refuseID(ctx context.Context, ref string) error {
+	if authz.ViewOf(ctx) != nil && model.MayBeImageID(ref) {
+		return model.Errorf(model.NotFound, "No such image: %s", ref)
+	}
+	return nil
+}
+
+// localImage describes an image of this node, and reports whether it was pulled.
+func (a *Resolver) localImage(ctx context.Context, ref string) (_ *registry.DistributionInspect, pulled bool, _ error) {
+	if err := refuseID(ctx, ref); err != nil {
+		return nil, false, err
+	}
+	return a.local.LocalImage(ctx, ref)
+}
+
 // imageElsewhere asks the other nodes for an image that was built or loaded there.
 func (a *Resolver) imageElsewhere(ctx context.Context, ref string) (*registry.DistributionInspect, error) {
+	if err := refuseID(ctx, ref); err != nil {
+		return nil, err
+	}
 	images, err := cluster.Client(a.manager, skepv1.NewImagesClient)
 	if err != nil {
 		return nil, err

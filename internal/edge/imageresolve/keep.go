@@ -82,7 +82,7 @@ func (a *Resolver) notCopied(ctx context.Context, name string) []string {
 	if a.local == nil {
 		return nil
 	}
-	if _, pulled, err := a.local.LocalImage(ctx, name); err != nil || pulled {
+	if _, pulled, err := a.localImage(ctx, name); err != nil || pulled {
 		return nil
 	}
 	return []string{"image " + name +

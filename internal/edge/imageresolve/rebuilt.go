@@ -54,7 +54,7 @@ func (a *Resolver) rebuilt(ctx context.Context, running, wanted string, login fu
 	}
 	var before *registry.DistributionInspect
 	if a.onNodesOnly(digest) {
-		if before, _, err = a.local.LocalImage(ctx, running); err != nil {
+		if before, _, err = a.localImage(ctx, running); err != nil {
 			before, err = a.imageElsewhere(ctx, running)
 		}
 	} else {
@@ -81,7 +81,7 @@ func (a *Resolver) newerElsewhere(ctx context.Context, spec *api.ServiceSpec) []
 	if err != nil || !known || !a.onNodesOnly(digest) {
 		return nil
 	}
-	if _, pulled, err := a.local.LocalImage(ctx, name); err != nil || pulled {
+	if _, pulled, err := a.localImage(ctx, name); err != nil || pulled {
 		return nil
 	}
 	resp, err := images.Find(ctx, &skepv1.FindImageRequest{Name: name, Newest: true})

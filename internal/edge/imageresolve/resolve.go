@@ -42,7 +42,7 @@ func (a *Resolver) withoutRegistry(ctx context.Context, old, spec *api.ServiceSp
 	running := old.GetTask().GetContainer().GetImage()
 	oldName, oldDigest, _ := strings.Cut(running, "@")
 	sameTag := oldDigest != "" && nameKey(oldName) == nameKey(name)
-	here, pulled, err := a.local.LocalImage(ctx, name)
+	here, pulled, err := a.localImage(ctx, name)
 	built := err == nil && !pulled
 	stale := err == nil && pulled && here.Descriptor.Digest.String() == digest
 	cause := fmt.Sprintf("the registry did not resolve %s (%v)", name, last.failure)
@@ -94,7 +94,7 @@ func (a *Resolver) addDigest(ctx context.Context, spec *api.ServiceSpec, r Reque
 		}
 		digest = found.Descriptor.Digest.String()
 	case a.local != nil && a.copiesImages():
-		here, pulled, err := a.local.LocalImage(ctx, name)
+		here, pulled, err := a.localImage(ctx, name)
 		if err != nil {
 			here, err = a.imageElsewhere(ctx, name)
 		} else if !pulled {
@@ -128,7 +128,7 @@ func (a *Resolver) pinMounts(ctx context.Context, old, spec *api.ServiceSpec, r 
 			warnings = append(warnings, a.notCopied(ctx, name)...)
 			continue
 		}
-		if _, pulled, err := a.local.LocalImage(ctx, name); err == nil && pulled {
+		if _, pulled, err := a.localImage(ctx, name); err == nil && pulled {
 			continue
 		}
 		found, err := a.findImage(ctx, name, a.loginFor(ctx, r, container, name)())
