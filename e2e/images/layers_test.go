@@ -167,6 +167,27 @@ func TestLayersFromOtherNodes(t *testing.T) {
 	s.Dev(t, "start", head)
 	s.WantRunning(t, "m1", "killed", 3, time.Minute)
 
+	// The only node with an image is killed while two others download it, and returns.
+	pinned := s.Docker(t, "m1", "service", "inspect", "-f", "{{.Spec.TaskTemplate.ContainerSpec.Image}}", "once")
+	commit := func(name string) {
+		s.Docker(t, "w1", "run", "--name", name, "--entrypoint", "sh", pinned, "-c", "busybox head -c 2000000 /dev/urandom >/data")
+		s.Docker(t, "w1", "commit", name, name+":1")
+	}
+	commit("alone")
+	s.Refresh(t)
+	tc := func(args string) {
+		harness.Run(t, "nsenter", append([]string{"--net=" + harness.NetNS(s.Node(t, "w1").PID), "tc"}, strings.Fields(args)...)...)
+	}
+	tc("qdisc add dev eth0 root tbf rate 2mbit burst 32kb latency 50ms")
+	create("alone", "alone:1")
+	time.Sleep(3 * time.Second)
+	s.Dev(t, "kill", "w1")
+	time.Sleep(2 * time.Second)
+	s.Dev(t, "start", "w1")
+	s.Refresh(t)
+	tc("qdisc del dev eth0 root")
+	s.WantRunning(t, "m1", "alone", 3, time.Minute)
+
 	// Behind firewalls, each node asks the registry, and an image without one comes through the leader.
 	s.Refresh(t)
 	for _, n := range s.ByRole("worker") {
@@ -174,10 +195,7 @@ func TestLayersFromOtherNodes(t *testing.T) {
 			"add table inet test; add chain inet test in { type filter hook input priority 0; }; add rule inet test in tcp dport 2377 drop")
 	}
 	create("apart", r.release(t, "apart", false))
-	pinned := s.Docker(t, "m1", "service", "inspect", "-f", "{{.Spec.TaskTemplate.ContainerSpec.Image}}", "once")
-	s.Docker(t, "w1", "create", "--name", "made", strings.TrimSpace(pinned))
-	s.Docker(t, "w1", "cp", harness.TestApp(t), "made:/copy")
-	s.Docker(t, "w1", "commit", "made", "local:1")
+	commit("local")
 	create("local", "local:1")
 	s.WantRunning(t, "m1", "apart", 3, time.Minute)
 	s.WantRunning(t, "m1", "local", 3, time.Minute)

@@ -32,7 +32,7 @@ type layerPeers struct {
 }
 
 func newLayerPeers(m *member) *layerPeers {
-	return &layerPeers{m: m, layers: &layers.Server{Caller: wire.CallerNode, File: m.cfg.Engine.ImageFile}}
+	return &layerPeers{m: m, layers: &layers.Server{Caller: wire.CallerNode, File: m.cfg.Engine.LayerFile}}
 }
 
 // forAgent returns p, or nil if the node does not share layers.

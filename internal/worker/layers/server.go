@@ -17,7 +17,7 @@ type Server struct {
 
 	// Caller returns the node that made a call.
 	Caller func(ctx context.Context) (nodeID, addr string, err error)
-	// File is runtime.ImageSharer's ImageFile.
+	// File is runtime.ImageSharer's LayerFile.
 	File func(ctx context.Context, image, file string, offset int64) (ocispec.Descriptor, io.ReadCloser, error)
 
 	mu     sync.Mutex

@@ -63,9 +63,11 @@ type Registries interface {
 // the file with the image's own digest lists the others.
 type ImageSharer interface {
 	// ImageFile opens a file of an image at an offset. NotFound if the image is absent, or incomplete when
-	// its first file is requested. Reading a file that does not match its digest ends with an error. It also opens
-	// the layers that TakeImage and PullVia are downloading: reads then wait for the data, which is not verified yet.
+	// its first file is requested. Reading a file that does not match its digest ends with an error.
 	ImageFile(ctx context.Context, image, file string, offset int64) (ocispec.Descriptor, io.ReadCloser, error)
+	// LayerFile is like ImageFile, but also opens a layer that TakeImage or PullVia is downloading. Reads then wait for
+	// the data, which is not verified yet, so the caller needs a timeout and must not be that download's source.
+	LayerFile(ctx context.Context, image, file string, offset int64) (ocispec.Descriptor, io.ReadCloser, error)
 	// TakeImage fetches an image from a source, given a reference with digest. Each file is verified against
 	// its digest; files that are already present are not requested. Layers are opened through via, which may be nil.
 	TakeImage(ctx context.Context, ref string, from ImageSource, via LayerSource) error

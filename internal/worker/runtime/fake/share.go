@@ -42,6 +42,11 @@ func (e *Engine) ImageFile(_ context.Context, image, file string, offset int64) 
 	return d, nil, docker.NoSuchImage(image)
 }
 
+// LayerFile implements runtime.ImageSharer.
+func (e *Engine) LayerFile(ctx context.Context, image, file string, offset int64) (ocispec.Descriptor, io.ReadCloser, error) {
+	return e.ImageFile(ctx, image, file, offset)
+}
+
 // TakeImage implements runtime.ImageSharer.
 func (e *Engine) TakeImage(ctx context.Context, ref string, from runtime.ImageSource, _ runtime.LayerSource) error {
 	named, err := reference.ParseDockerRef(ref)

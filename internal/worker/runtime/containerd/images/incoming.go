@@ -29,6 +29,21 @@ type incoming struct {
 	changed chan struct{} // closed and replaced when size or ended changes
 }
 
+// LayerFile implements runtime.ImageSharer.
+func (s *Store) LayerFile(ctx context.Context, image, file string, offset int64) (ocispec.Descriptor, io.ReadCloser, error) {
+	s.mu.Lock()
+	in := s.incoming[layerOf{digest.Digest(image), digest.Digest(file)}]
+	s.mu.Unlock()
+	if in == nil {
+		return s.ImageFile(ctx, image, file, offset)
+	}
+	if err := checkOffset(in.layer, offset); err != nil {
+		return ocispec.Descriptor{}, nil, err
+	}
+	ctx = s.ns(ctx)
+	return in.layer, &incomingReader{ctx: ctx, in: in, store: s.blobs(ctx), offset: offset}, nil
+}
+
 // newIncoming starts a download. Without its temporary file in dir, readers wait until it has ended.
 func newIncoming(dir string, layer ocispec.Descriptor) *incoming {
 	in := &incoming{layer: layer, changed: make(chan struct{})}

@@ -34,15 +34,6 @@ const copyLabel = "skep.copy"
 func (s *Store) ImageFile(ctx context.Context, image, file string, offset int64) (ocispec.Descriptor, io.ReadCloser, error) {
 	ctx = s.ns(ctx)
 	var none ocispec.Descriptor
-	s.mu.Lock()
-	in := s.incoming[layerOf{digest.Digest(image), digest.Digest(file)}]
-	s.mu.Unlock()
-	if in != nil {
-		if err := checkOffset(in.layer, offset); err != nil {
-			return none, nil, err
-		}
-		return in.layer, &incomingReader{ctx: ctx, in: in, store: s.blobs(ctx), offset: offset}, nil
-	}
 	named, err := s.cfg.Client.ImageService().List(ctx, "target.digest=="+image)
 	if err != nil {
 		return none, nil, fmt.Errorf("find image %s: %w", image, err)

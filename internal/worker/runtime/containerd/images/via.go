@@ -33,7 +33,7 @@ func parsePinned(ref string) (reference.Canonical, error) {
 	return pinned, nil
 }
 
-// download is the resolver of one pull or copy. It opens layers through via, if that is not nil, and lets ImageFile
+// download is the resolver of one pull or copy. It opens layers through via, if that is not nil, and lets LayerFile
 // serve them until the image has its name.
 type download struct {
 	remotes.Resolver
@@ -66,7 +66,7 @@ func (d *download) Fetcher(ctx context.Context, ref string) (remotes.Fetcher, er
 	}), nil
 }
 
-// offer makes a layer available to ImageFile.
+// offer makes a layer available to LayerFile.
 func (d *download) offer(layer ocispec.Descriptor) *incoming {
 	in := newIncoming(d.store.cfg.TempDir, layer)
 	d.mu.Lock()

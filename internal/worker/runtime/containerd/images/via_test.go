@@ -23,7 +23,7 @@ import (
 // layersOf is a source that takes layers from a node.
 func (n *node) layersOf(image string) runtime.LayerSource {
 	return func(ctx context.Context, layer ocispec.Descriptor, offset int64, _ runtime.LayerOrigin) (io.ReadCloser, error) {
-		_, r, err := n.ImageFile(ctx, image, layer.Digest.String(), offset)
+		_, r, err := n.LayerFile(ctx, image, layer.Digest.String(), offset)
 		return r, err
 	}
 }
@@ -58,8 +58,11 @@ func TestLayersArePassedOn(t *testing.T) {
 				})
 		}()
 		layer := <-began
-		if _, _, err := second.ImageFile(t.Context(), other, layer.Digest.String(), 0); model.KindOf(err) != model.NotFound {
+		if _, _, err := second.LayerFile(t.Context(), other, layer.Digest.String(), 0); model.KindOf(err) != model.NotFound {
 			t.Errorf("the layer as one of another image: %v", err)
+		}
+		if _, _, err := second.ImageFile(t.Context(), image, layer.Digest.String(), 0); model.KindOf(err) != model.NotFound {
+			t.Errorf("the leader's relay, which this node may be waiting for, can open the layer: %v", err)
 		}
 		err := third.TakeImage(t.Context(), ref, first.from(image, nil),
 			func(ctx context.Context, layer ocispec.Descriptor, offset int64, _ runtime.LayerOrigin) (io.ReadCloser, error) {
