@@ -52,17 +52,17 @@ func testDetails(t *testing.T, s *harness.Swarm) {
 	harness.Eventually(t, 20*time.Second, "the details of a container's log", func() string {
 		out := s.Docker(t, "m1", "logs", "--details", "--tail", "4", "talk")
 		if want := "STAGE=x%2Cy,tag=talk%2Fskep.test%2Fapp%3A1,tier=a+b "; !strings.HasPrefix(out, want) {
-			return out
+			return "it has: " + out
 		}
 		return ""
 	})
 	s.Docker(t, "m1", "rm", "-f", "talk")
-	s.Docker(t, "m1", "service", "create", "--no-resolve-image", "-d", "--name", "talks", "--log-opt", "labels=tier",
-		"--container-label", "tier=front", testimage.V1, "log", "2")
+	s.Docker(t, "m1", "service", "create", "--no-resolve-image", "-d", "--name", "talks", "--log-driver", "json-file",
+		"--log-opt", "labels=tier", "--container-label", "tier=front", testimage.V1, "log", "2")
 	harness.Eventually(t, 30*time.Second, "the details of a service's log", func() string {
 		out := s.Docker(t, "m1", "service", "logs", "--details", "--tail", "4", "talks")
 		if !strings.Contains(out, "tier=front ") {
-			return out
+			return "it has: " + out
 		}
 		return ""
 	})
