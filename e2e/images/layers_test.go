@@ -171,7 +171,7 @@ func TestLayersFromOtherNodes(t *testing.T) {
 	pinned := s.Docker(t, "m1", "service", "inspect", "-f", "{{.Spec.TaskTemplate.ContainerSpec.Image}}", "once")
 	commit := func(name string) {
 		s.Docker(t, "w1", "run", "--name", name, "--entrypoint", "sh", pinned, "-c", "busybox head -c 2000000 /dev/urandom >/data")
-		s.Docker(t, "w1", "commit", name, name+":1")
+		s.Docker(t, "w1", "commit", "--change", `ENTRYPOINT ["/bin/testapp"]`, name, name+":1")
 	}
 	commit("alone")
 	s.Refresh(t)
@@ -182,7 +182,10 @@ func TestLayersFromOtherNodes(t *testing.T) {
 	create("alone", "alone:1")
 	time.Sleep(3 * time.Second)
 	s.Dev(t, "kill", "w1")
-	time.Sleep(2 * time.Second)
+	harness.Eventually(t, 40*time.Second, "the tasks say what they wait for", func() string {
+		out, _ := s.Skep(t, "m1", "explain", "alone")
+		return harness.Missing(out, "wait for w1")
+	})
 	s.Dev(t, "start", "w1")
 	s.Refresh(t)
 	tc("qdisc del dev eth0 root")
