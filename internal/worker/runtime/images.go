@@ -62,17 +62,13 @@ type Registries interface {
 // ImageSharer transfers images between nodes, file by file. Images and files are identified by digest;
 // the file with the image's own digest lists the others.
 type ImageSharer interface {
+	LayerSharer
 	// ImageFile opens a file of an image at an offset. NotFound if the image is absent, or incomplete when
 	// its first file is requested. Reading a file that does not match its digest ends with an error.
 	ImageFile(ctx context.Context, image, file string, offset int64) (ocispec.Descriptor, io.ReadCloser, error)
-	// LayerFile is like ImageFile, but also opens a layer that TakeImage or PullVia is downloading. Reads then wait for
-	// the data, which is not verified yet, so the caller needs a timeout and must not be that download's source.
-	LayerFile(ctx context.Context, image, file string, offset int64) (ocispec.Descriptor, io.ReadCloser, error)
 	// TakeImage fetches an image from a source, given a reference with digest. Each file is verified against
 	// its digest; files that are already present are not requested. Layers are opened through via, which may be nil.
 	TakeImage(ctx context.Context, ref string, from ImageSource, via LayerSource) error
-	// PullVia is Images.Pull for this platform and a reference with digest. Layers are opened through via.
-	PullVia(ctx context.Context, ref string, auth *registry.AuthConfig, via LayerSource, progress func(Progress)) error
 	// PinImage gives an image that is here a name with its digest, by which it is found also when
 	// another image takes its tag.
 	PinImage(ctx context.Context, ref string) error
@@ -82,6 +78,15 @@ type ImageSharer interface {
 	// LocalImage describes a local image as its registry would, and reports whether it was pulled from
 	// one. NotFound "No such image: X".
 	LocalImage(ctx context.Context, ref string) (found *registry.DistributionInspect, pulled bool, err error)
+}
+
+// LayerSharer is the part of an ImageSharer that lets nodes download layers from each other.
+type LayerSharer interface {
+	// LayerFile is like ImageFile, but also opens a layer that TakeImage or PullVia is downloading. Reads then wait for
+	// the data, which is not verified yet, so the caller needs a timeout and must not be that download's source.
+	LayerFile(ctx context.Context, image, file string, offset int64) (ocispec.Descriptor, io.ReadCloser, error)
+	// PullVia is Images.Pull for this platform and a reference with digest. Layers are opened through via.
+	PullVia(ctx context.Context, ref string, auth *registry.AuthConfig, via LayerSource, progress func(Progress)) error
 }
 
 // Annotations of the descriptors that LocalImage and Distribution return.
