@@ -102,7 +102,12 @@ func TestCheckAsksAllNodes(t *testing.T) {
 		}
 		// The check times out for a node that does not respond.
 		got, errs = r.check("")
-		time.Sleep(checkTimeout)
+		for range checkTimeout / time.Second { // without heartbeats, the node may be down by then
+			if _, err := r.heartbeat("n1", id); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(time.Second)
+		}
 		if one := (<-got).GetNodes()[0]; !one.GetMissing() || <-errs != nil {
 			t.Errorf("a silent node: %v", one)
 		}
