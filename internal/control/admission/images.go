@@ -50,7 +50,7 @@ func checkImages(ctx context.Context, v *scope.Visibility, s *store.Snapshot, ol
 				continue
 			}
 			// A private image is kept too if it was deployed while its registry was unreachable.
-			if !copies.SameRepository(image, local.GetName()) {
+			if copies.WithoutTag(image) != copies.WithoutTag(local.GetName()) {
 				return model.Errorf(model.Denied, "service %s: image %s is from a private registry: use the name that it has there",
 					spec.GetAnnotations().GetName(), image)
 			}

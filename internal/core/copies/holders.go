@@ -24,23 +24,20 @@ func accessOf(s *store.Snapshot, t *api.Task, digest string) (all []Access) {
 		case len(logins.Stacks(s, image)) == 0:
 			all = append(all, "")
 		default:
-			all = append(all, Access(repository(image)))
+			all = append(all, Access(WithoutTag(image)))
 		}
 	}
 	return all
 }
 
-// repository returns an image reference without its tag and digest.
-func repository(image string) string {
+// WithoutTag returns an image reference without its tag and digest.
+func WithoutTag(image string) string {
 	name, _, _ := strings.Cut(image, "@")
 	if tag := strings.LastIndex(name, ":"); tag > strings.LastIndex(name, "/") {
 		return name[:tag]
 	}
 	return name
 }
-
-// SameRepository reports whether two image references differ only in their tags and digests.
-func SameRepository(a, b string) bool { return repository(a) == repository(b) }
 
 // AccessOf returns the Access of a node's request for an image: the one that all its tasks that wait for the image have
 // in common, or else "". A request does not say which of them it is for.

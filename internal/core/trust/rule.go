@@ -14,10 +14,7 @@ import (
 // Repository returns the repository of an image with its registry, as rules name it: docker.io/library/nginx
 // for nginx:1.
 func Repository(image string) string {
-	image, _, _ = strings.Cut(image, "@")
-	if i := strings.LastIndexByte(image, ':'); i > strings.LastIndexByte(image, '/') {
-		image = image[:i]
-	}
+	image = copies.WithoutTag(image)
 	registry := logins.Registry(image)
 	first, rest, ok := strings.Cut(image, "/")
 	if ok && (logins.Registry(first+"/x") != logins.Hub || first == logins.Hub || first == "index.docker.io") {

@@ -4,12 +4,12 @@ import (
 	"context"
 	"path"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/distribution/reference"
 	"github.com/moby/moby/api/types/image"
 
+	"github.com/skep-dev/skep/internal/core/copies"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/edge/httpapi"
 )
@@ -111,28 +111,19 @@ func onlyNamed(i *image.Summary, patterns []string) bool {
 		if !referenceMatches(patterns, tag) {
 			return true
 		}
-		repos[repository(tag)] = true
+		repos[copies.WithoutTag(tag)] = true
 		return false
 	})
 	i.RepoDigests = slices.DeleteFunc(slices.Clone(i.RepoDigests), func(digest string) bool {
-		return !repos[repository(digest)] && !referenceMatches(patterns, digest)
+		return !repos[copies.WithoutTag(digest)] && !referenceMatches(patterns, digest)
 	})
 	return len(i.RepoTags)+len(i.RepoDigests) > 0
-}
-
-// repository returns a name without its tag or digest.
-func repository(name string) string {
-	name, _, _ = strings.Cut(name, "@")
-	if i := strings.LastIndexByte(name, ':'); i > strings.LastIndexByte(name, '/') {
-		return name[:i]
-	}
-	return name
 }
 
 // referenceMatches reports whether a name, whole or without its tag, matches one of the shell patterns. Docker Hub may
 // be left out or not: docker.io/library/alpine is alpine.
 func referenceMatches(patterns []string, name string) bool {
-	names := []string{name, repository(name)}
+	names := []string{name, copies.WithoutTag(name)}
 	if full, err := reference.ParseNormalizedNamed(name); err == nil {
 		names = append(names, full.String(), full.Name())
 	}
