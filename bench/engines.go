@@ -68,8 +68,8 @@ func (b *bench) startEngine(ctx context.Context, name string) (_ *engine, err er
 		}
 	}()
 	for _, args := range [][]string{{"netns", "add", e.netns}, {"-n", e.netns, "link", "set", "lo", "up"}} {
-		if out, err := exec.CommandContext(ctx, "ip", args...).CombinedOutput(); err != nil {
-			return nil, fmt.Errorf("ip %v: %w: %s", args, err, out)
+		if err := execute(ctx, "ip", args...); err != nil {
+			return nil, err
 		}
 	}
 	socket := filepath.Join(dir, "s.sock")
@@ -166,10 +166,7 @@ func (e *engine) stop() error {
 		}
 	}
 	errs = append(errs, e.clean(), syscall.Unmount(e.state, syscall.MNT_DETACH))
-	if out, err := exec.Command("ip", "netns", "del", e.netns).CombinedOutput(); err != nil {
-		errs = append(errs, fmt.Errorf("ip netns del: %w: %s", err, out))
-	}
-	return errors.Join(errs...)
+	return errors.Join(append(errs, execute(context.Background(), "ip", "netns", "del", e.netns))...)
 }
 
 // poll retries f until it succeeds or the timeout expires.

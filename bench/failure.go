@@ -8,7 +8,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strings"
 	"time"
 
 	"github.com/moby/moby/api/types/swarm"
@@ -55,11 +54,7 @@ func (b *bench) newDev(ctx context.Context, version string, managers, workers in
 }
 
 func (d *dev) command(ctx context.Context, verb string, args ...string) error {
-	args = append([]string{"dev", verb, "--name", d.name}, args...)
-	if out, err := exec.CommandContext(ctx, d.skep, args...).CombinedOutput(); err != nil {
-		return fmt.Errorf("skep %s: %w: %s", strings.Join(args, " "), err, out)
-	}
-	return nil
+	return execute(ctx, d.skep, append([]string{"dev", verb, "--name", d.name}, args...)...)
 }
 
 func (d *dev) down() error { return d.command(context.Background(), "down") }
