@@ -69,7 +69,7 @@ func (m *Manager) fetchFor(ctx context.Context, from runtime.PluginSource, want 
 			return nil, byHand(r.Name)
 		case r.Deployed.Remote == want.Remote:
 			return nil, checkPrivileges(&r.Config, from.Privileges)
-		case r.Enabled:
+		case r.Enabled && !e.failed():
 			if err := m.checkIdle(r); err != nil { // else each attempt would download it again
 				return nil, err
 			}
@@ -126,12 +126,13 @@ func (m *Manager) checkIdle(r *record) error {
 	return nil
 }
 
-// disableIdle disables a plugin that has nothing mounted.
+// disableIdle disables a plugin that has nothing mounted, or has failed: that one cannot unmount anything, and a restart
+// does it no harm.
 func (m *Manager) disableIdle(ctx context.Context, r *record) (*record, error) {
-	var fault error
-	m.update(r.ID, func(e *entry) { fault, e.fault = e.fault, errStarting }) // no mount can begin after the check
-	if err := m.checkIdle(r); err != nil {
-		m.update(r.ID, func(e *entry) { e.fault = fault })
+	var before entry
+	m.update(r.ID, func(e *entry) { before, e.fault = *e, errStarting }) // no mount can begin after the check
+	if err := m.checkIdle(r); err != nil && !before.failed() {
+		m.update(r.ID, func(e *entry) { e.fault = before.fault })
 		return nil, err
 	}
 	return m.disable(ctx, r)
@@ -166,7 +167,7 @@ func (m *Manager) Check(name string, enabled bool) error {
 		return fmt.Errorf("plugin %s was removed from the node", name)
 	case enabled && !e.record.Enabled:
 		return fmt.Errorf("plugin %s was disabled on the node", name)
-	case enabled && e.fault != nil && !errors.Is(e.fault, errStarting):
+	case enabled && e.failed():
 		return fmt.Errorf("plugin %s is not running: %w", name, e.fault)
 	}
 	return nil

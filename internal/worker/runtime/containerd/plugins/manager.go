@@ -1,6 +1,7 @@
 package plugins
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -71,6 +72,11 @@ type entry struct {
 
 // errStarting is the fault of a plugin that has not been started yet.
 var errStarting = errors.New("it is starting")
+
+// failed reports whether the plugin is enabled, and has exited or cannot start.
+func (e *entry) failed() bool {
+	return e.record.Enabled && e.fault != nil && !errors.Is(e.fault, errStarting)
+}
 
 // record is what is kept of a plugin on disk.
 type record struct {
@@ -272,7 +278,7 @@ func (m *Manager) Running() []plugin.Plugin {
 func (m *Manager) Failing() []string {
 	var names []string
 	for _, e := range m.entries() {
-		if e.record.Enabled && e.fault != nil && !errors.Is(e.fault, errStarting) {
+		if e.failed() {
 			names = append(names, e.record.Name)
 		}
 	}
@@ -289,9 +295,25 @@ func (m *Manager) endpoint(r *record) plugin.Plugin {
 		}
 	}
 	if r.Config.PropagatedMount != "" {
-		p.PropagatedMount, p.PropagatedDir = filepath.Join("/", r.Config.PropagatedMount), filepath.Join(m.dir(r), propagatedDir)
+		p.PropagatedMount = filepath.Join("/", r.Config.PropagatedMount)
+		p.PropagatedDir = m.propagatedSource(r, p.PropagatedMount)
 	}
 	return p
+}
+
+// propagatedSource returns the host directory of a plugin's propagated mount: the one that its settings bind there, or
+// else one in the plugin's directory. The latter wins if it exists, since it may hold the data of volumes.
+func (m *Manager) propagatedSource(r *record, destination string) string {
+	own := filepath.Join(m.dir(r), propagatedDir)
+	for _, d := range r.Settings.Mounts {
+		if cmp.Or(d.Type, "bind") != "bind" || d.Source == nil || *d.Source == "" || filepath.Join("/", d.Destination) != destination {
+			continue
+		}
+		if _, err := os.Stat(own); errors.Is(err, fs.ErrNotExist) {
+			return *d.Source
+		}
+	}
+	return own
 }
 
 func (m *Manager) publish(action events.Action, r *record) {

@@ -91,6 +91,7 @@ func (m *Manager) mounts(r *record) ([]specs.Mount, error) {
 	}
 	all = append(all, bind(m.socketDir(r), "/run/docker/plugins", "rprivate"))
 	if p := m.endpoint(r); p.PropagatedDir != "" {
+		all = slices.DeleteFunc(all, func(one specs.Mount) bool { return one.Destination == p.PropagatedMount })
 		all = append(all, bind(p.PropagatedDir, p.PropagatedMount, "rshared"))
 	}
 	slices.SortStableFunc(all, func(a, b specs.Mount) int {
