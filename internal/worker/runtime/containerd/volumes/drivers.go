@@ -54,6 +54,9 @@ func (s *Store) ensure(ctx context.Context, req volume.CreateRequest, ofTask boo
 		return nil, "", model.Errorf(model.Conflict, "volume %s exists already with the driver %s, not %s: remove it, or choose another name",
 			v.Name, v.driver(), req.Driver)
 	case v != nil && v.Driver != "":
+		if err := s.recreate(ctx, v, req, ofTask, wait); err != nil {
+			return nil, "", err
+		}
 		if len(v.Options) > 0 && len(req.DriverOpts) > 0 && !maps.Equal(v.Options, req.DriverOpts) {
 			return v, "volume " + v.Name + " exists already and keeps its options", nil
 		}
@@ -63,6 +66,22 @@ func (s *Store) ensure(ctx context.Context, req volume.CreateRequest, ofTask boo
 	}
 	v, err := s.createInPlugin(ctx, req, ofTask, wait)
 	return v, "", err
+}
+
+// recreate creates a recorded volume again if its plugin has forgotten it, as plugins do that keep their list of volumes
+// in the root file system that an upgrade replaces. A plugin that is away is left for the mount to wait for.
+func (s *Store) recreate(ctx context.Context, v *record, req volume.CreateRequest, ofTask bool, wait time.Duration) error {
+	if on, err := s.mounted(); err != nil || req.Driver == "" || len(on[v.Name]) > 0 {
+		return err
+	}
+	if len(v.Options) > 0 {
+		req.DriverOpts = v.Options
+	}
+	_, err := s.createInPlugin(ctx, req, ofTask, wait)
+	if _, slow := errors.AsType[*runtime.MountError](err); slow || plugin.Refused(err) {
+		return err
+	}
+	return nil
 }
 
 func (s *Store) createInPlugin(ctx context.Context, req volume.CreateRequest, ofTask bool, wait time.Duration) (_ *record, err error) {

@@ -28,6 +28,8 @@ type driver struct {
 
 	mu     sync.Mutex
 	mounts map[string]bool // by id
+	// created has the options of the volumes that it has besides "shared".
+	created map[string]map[string]string
 }
 
 func newDriver(t *testing.T) *driver {
@@ -40,7 +42,7 @@ func newDriver(t *testing.T) *driver {
 	if err != nil {
 		t.Fatal(err)
 	}
-	d := &driver{finder: plugin.Finder{Dirs: []string{dir}}, mounts: map[string]bool{}}
+	d := &driver{finder: plugin.Finder{Dirs: []string{dir}}, mounts: map[string]bool{}, created: map[string]map[string]string{}}
 	d.server = &http.Server{ReadHeaderTimeout: time.Minute, Handler: d}
 	go func() { _ = d.server.Serve(l) }()
 	t.Cleanup(func() { _, _ = d.server.Close(), os.RemoveAll(dir) })
@@ -48,7 +50,10 @@ func newDriver(t *testing.T) *driver {
 }
 
 func (d *driver) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	var req struct{ Name, ID string }
+	var req struct {
+		Name, ID string
+		Opts     map[string]string
+	}
 	_ = json.NewDecoder(r.Body).Decode(&req)
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -58,7 +63,9 @@ func (d *driver) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		panic(http.ErrAbortHandler)
 	case method == "Unmount":
 		delete(d.mounts, req.ID)
-	case method == "Get" && req.Name != "shared":
+	case method == "Create":
+		d.created[req.Name] = req.Opts
+	case method == "Get" && req.Name != "shared" && d.created[req.Name] == nil:
 		fmt.Fprint(w, `{"Err": "no such volume"}`)
 		return
 	}
@@ -121,4 +128,32 @@ func TestVolumeOfPlugin(t *testing.T) {
 	if err := n.RemoveVolume(ctx, "shared", true); err != nil || n.get("shared") != nil {
 		t.Errorf("remove by force: %v", err)
 	}
+}
+
+func TestPluginForgetsVolume(t *testing.T) {
+	n, d := newNode(t), newDriver(t)
+	n.cfg.Plugins = d.finder
+	create := func(options map[string]string) {
+		t.Helper()
+		if _, err := n.CreateVolume(t.Context(), volume.CreateRequest{Name: "data", Driver: "far", DriverOpts: options}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	// forget does what an upgrade of the plugin does, and returns the volume's share.
+	forget := func() string {
+		d.mu.Lock()
+		defer d.mu.Unlock()
+		defer clear(d.created)
+		return d.created["data"]["share"]
+	}
+	create(map[string]string{"share": "first"})
+	forget()
+	create(nil)
+	if share := forget(); share != "first" {
+		t.Errorf("the volume was created again with the share %q", share)
+	}
+	if err := d.server.Close(); err != nil {
+		t.Fatal(err)
+	}
+	create(nil) // a mount waits for a plugin that is away
 }
