@@ -19,8 +19,8 @@ func rmCommand(a *cmdutil.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "rm PLUGIN...",
 		Short: "Remove plugins from all nodes",
-		Long: `Remove plugins from all nodes. A plugin that a service or a secret names as its driver is refused. Each node
-keeps the plugin for as long as it has one of its volumes, or a container that logs to it.`,
+		Long: `Remove plugins from all nodes. A plugin that a service, a secret or a cluster volume names as its driver is
+refused. Each node keeps the plugin for as long as it has one of its volumes, or a container that logs to it.`,
 		Example: `  skep plugin rm loki`,
 		Args:    cmdutil.Args(1, -1),
 		RunE: func(c *cobra.Command, given []string) error {
@@ -44,11 +44,11 @@ keeps the plugin for as long as it has one of its volumes, or a container that l
 			return nil
 		},
 	}
-	c.Flags().BoolVarP(&force, "force", "f", false, "also remove a plugin that services or secrets use")
+	c.Flags().BoolVarP(&force, "force", "f", false, "also remove a plugin that is in use")
 	return c
 }
 
-// checkUnused returns an error that names the services and secrets whose driver a plugin is.
+// checkUnused returns an error that names the services, secrets and cluster volumes whose driver a plugin is.
 func checkUnused(ctx context.Context, d *client.Client, name string) error {
 	services, err := d.ServiceList(ctx, client.ServiceListOptions{})
 	if err != nil {
@@ -57,6 +57,10 @@ func checkUnused(ctx context.Context, d *client.Client, name string) error {
 	secrets, err := d.SecretList(ctx, client.SecretListOptions{})
 	if err != nil {
 		return fmt.Errorf("list secrets: %w", err)
+	}
+	volumes, err := d.VolumeList(ctx, client.VolumeListOptions{})
+	if err != nil {
+		return fmt.Errorf("list volumes: %w", err)
 	}
 	is := func(driver *swarm.Driver) bool { return driver != nil && plugin.SameName(driver.Name, name) }
 	mounts := func(m mount.Mount) bool {
@@ -71,6 +75,11 @@ func checkUnused(ctx context.Context, d *client.Client, name string) error {
 	for _, s := range secrets.Items {
 		if is(s.Spec.Driver) {
 			users = append(users, "secret "+s.Spec.Name)
+		}
+	}
+	for _, v := range volumes.Items {
+		if v.ClusterVolume != nil && plugin.SameName(v.Driver, name) {
+			users = append(users, "cluster volume "+v.Name)
 		}
 	}
 	if len(users) > 0 {
