@@ -7,9 +7,11 @@ import (
 	"slices"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/transfers"
 	"github.com/skep-dev/skep/internal/core/volumes"
 )
 
@@ -42,8 +44,31 @@ func (m *Manager) runVolumes(ctx context.Context) error {
 			if id := movesVolumes(e); id != "" {
 				dirty[id] = true
 			}
+			if old, ok := e.Old.(*api.Service); ok && e.New == nil && model.OneOffOf(old.GetSpec().GetAnnotations()) != "" {
+				if err := m.forgetCommand(ctx, old); err != nil {
+					return fmt.Errorf("remove the volume record of command %s: %w", model.NameOf(old), err)
+				}
+			}
 		}
 	}
+}
+
+// forgetCommand removes the volume record of a removed one-off command, if its service has a record of the same data.
+func (m *Manager) forgetCommand(ctx context.Context, command *api.Service) error {
+	_, err := m.state.Update(ctx, func(tx *store.Tx) error {
+		ofService := volumes.List(tx.Snapshot(), model.OneOffOf(command.GetSpec().GetAnnotations()))
+		for _, record := range volumes.List(tx.Snapshot(), model.NameOf(command)) {
+			covers := func(r *skepv1.SlotVolumes) bool { return volumes.Contains(r.GetCurrent(), record.GetCurrent()) }
+			if !slices.ContainsFunc(ofService, covers) || transfers.CheckRelease(tx.Snapshot(), record) != nil {
+				continue
+			}
+			if err := volumes.Remove(tx, record); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	return err
 }
 
 // movesVolumes returns the id of the service whose volume records an event may change, "" for none.

@@ -62,6 +62,12 @@ func Switch(tx *store.Tx, random io.Reader, slot Slot, t *skepv1.VolumeTransfer)
 // Has reports whether a copy, which may be nil, includes a volume.
 func Has(c *skepv1.VolumeCopy, name string) bool { return named(c.GetVolumes(), name) != nil }
 
+// Contains reports whether a copy has all volumes of another, on the same node.
+func Contains(c, part *skepv1.VolumeCopy) bool {
+	return c.GetNodeId() == part.GetNodeId() &&
+		!slices.ContainsFunc(part.GetVolumes(), func(v *skepv1.LocalVolume) bool { return !Has(c, v.GetName()) })
+}
+
 // Wanted returns the tasks of a slot that have not ended and are not being stopped.
 func Wanted(s *store.Snapshot, slot Slot) []*api.Task {
 	return slices.DeleteFunc(Tasks(s, slot), func(t *api.Task) bool { return !wanted(t) })
