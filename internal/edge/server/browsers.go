@@ -101,7 +101,7 @@ func (b *browsers) Foreign(host string) string {
 	if made := b.users.server.Load(); made != nil && made.tls.Leaf.VerifyHostname(name) == nil {
 		return ""
 	}
-	return fmt.Sprintf("This page is not known as %s. An administrator can change that: skep ui link add --manager %s", name, name)
+	return fmt.Sprintf("This page is not known as %s. An administrator can change that: skep ui link add NAME --manager %s", name, name)
 }
 
 // Page implements skepapi.Browsers.

@@ -61,7 +61,7 @@ func TestBrowserNames(t *testing.T) {
 			t.Errorf("%q: %q, want %q", host, got, want)
 		}
 	}
-	if got := with().Foreign("evil.test"); !strings.Contains(got, "skep ui link add --manager evil.test") {
+	if got := with().Foreign("evil.test"); !strings.Contains(got, "skep ui link add NAME --manager evil.test") {
 		t.Errorf("without a certificate of the configuration: %q", got)
 	}
 }

@@ -51,8 +51,11 @@ func volumeOverview(ctx context.Context, api *skepclient.Client, service string)
 	if err != nil {
 		return nil, err
 	}
-	backups, _ := api.ListBackupStatus(ctx) // auditors may not read the output of backup commands
+	backups, err := api.ListBackupStatus(ctx)
 	o.Volumes, o.Warnings, o.Transfers, o.Backups = nodes.GetVolumes(), nodes.GetWarnings(), moves.GetTransfers(), backups.GetSlots()
+	if err != nil { // auditors may not read the output of backup commands
+		o.Warnings = append(o.Warnings, "the last backups and tests are not shown: "+err.Error())
+	}
 	if service != "" {
 		has := func(match func(*skepv1.SlotVolumes) bool) bool { return slices.ContainsFunc(o.GetSlots(), match) }
 		o.Volumes = slices.DeleteFunc(o.Volumes, func(v *skepv1.NodeVolume) bool { return !recorded(o, v) })
@@ -100,7 +103,7 @@ func printVolumes(a *cmdutil.App, o *skepv1.VolumeOverview, all bool) error {
 		}
 	}
 	for _, warning := range o.GetWarnings() {
-		a.Infof("warning: sizes and other volumes are missing: %s", warning)
+		a.Infof("warning: the list is incomplete: %s", warning)
 	}
 	return nil
 }
