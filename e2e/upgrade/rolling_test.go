@@ -38,12 +38,18 @@ type upgrade struct {
 	counted time.Time
 }
 
-// TestUpgrade upgrades three managers and two workers from an old version node by node, while clients send requests
+// TestUpgrade upgrades three managers and two workers from old versions node by node, while clients send requests
 // and services are updated. No request may be lost, and no container may stop unexpectedly.
 func TestUpgrade(t *testing.T) {
 	harness.SkipUnlessFull(t)
+	for _, commit := range []string{oldCommit, level4Commit} {
+		t.Run(commit, func(t *testing.T) { upgradeFrom(t, commit) })
+	}
+}
+
+func upgradeFrom(t *testing.T, commit string) {
 	installed := filepath.Join(t.TempDir(), "old")
-	harness.Run(t, "cp", "-r", filepath.Dir(oldVersion(t)), installed)
+	harness.Run(t, "cp", "-r", filepath.Dir(programAt(t, commit)), installed)
 	old := filepath.Join(installed, "skep")
 	u := &upgrade{
 		Swarm: harness.NewSwarmOf(t, old, 3, 2), t: t, old: old, now: harness.SkepBinary(t), steady: map[string]string{},
