@@ -88,6 +88,9 @@ func (a *Authorizer) Gate(r *http.Request, route *httpapi.Route) (*http.Request,
 func refusal(caller Caller, view *View, route *httpapi.Route, object string) (reason string, err error) {
 	deny := func(format string, args ...any) error {
 		if action := route.Action(); action != "" {
+			if object == "" { // it is in the body, which is not read for a refused call
+				action = strings.TrimSuffix(strings.TrimSuffix(action, " for"), " of")
+			}
 			format, args = "cannot %s: "+format, append([]any{strings.TrimSpace(action + " " + object)}, args...)
 		}
 		return model.Errorf(model.Denied, "permission denied: "+format, args...)
