@@ -65,7 +65,7 @@ check: fmt-check lint tidy vuln build $(BIN)/gotestsum ## format, lint, tidy, vu
 	$(GOTEST) $$($(GO) list ./... | grep -Ev '/e2e|$(SLOW)')
 
 .PHONY: test
-test: deps fmt-check lint tidy unit unit-buildkit e2e ## format, lint, tidy, all unit tests and e2e, in about 40 minutes (root); CI runs this
+test: deps fmt-check lint tidy unit unit-buildkit e2e ## format, lint, tidy, all unit tests and e2e, in about 35 minutes (root); CI runs this
 	@echo "The slowest tests:"
 	@cat $(RESULTS)/{unit,unit-buildkit,e2e}.json | $(BIN)/gotestsum tool slowest --num 20
 	$(GO) run ./tools/skipcheck .ci/skips.txt $(RESULTS)/{unit,unit-buildkit,e2e}.json
