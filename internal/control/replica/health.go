@@ -10,14 +10,9 @@ import (
 	"github.com/skep-dev/skep/api"
 )
 
-// Service names in a manager's health service.
-const (
-	// HealthRaft is the service of the TCP server. It must serve before Run is called, for
-	// the leader calls back during a join.
-	HealthRaft = "Raft"
-	// HealthControl is the service of the local socket.
-	HealthControl = "ControlAPI"
-)
+// HealthRaft is the name of the TCP server in a manager's health service. It must serve before Run is called, because
+// the leader calls back during a join.
+const HealthRaft = "Raft"
 
 // Health implements the health service. Its zero value knows only the empty service name, which is
 // always serving.

@@ -8,7 +8,6 @@ import (
 	"context"
 	"crypto"
 	"crypto/rand"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"time"
@@ -209,12 +208,6 @@ func UnlockKey(ctx context.Context, creds *wire.Credentials, addr string) (kek [
 			return nil, 0, err
 		}
 	}
-}
-
-// Unverified reports whether err is a failure to verify a TLS certificate.
-func Unverified(err error) bool {
-	_, ok := errors.AsType[*tls.CertificateVerificationError](err)
-	return ok
 }
 
 // wrap prefixes err with the operation that failed.

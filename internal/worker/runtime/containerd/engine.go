@@ -387,9 +387,6 @@ func (e *Engine) PushAll(
 	return e.images.PushAll(ctx, repository, platform, auth, progress)
 }
 
-// RegistryClient returns the client by which this engine reaches registries.
-func (e *Engine) RegistryClient() *registries.Client { return e.registries }
-
 // Search implements runtime.Registries.
 func (e *Engine) Search(ctx context.Context, term string, limit int) ([]registry.SearchResult, error) {
 	return e.registries.Search(ctx, term, limit)

@@ -50,9 +50,8 @@ type record struct {
 	networks   []runtime.OverlayRequest // besides the network mode's
 	apart      bool                     // disconnected from its mode's
 
-	health     *container.Health
-	probe      *time.Timer
-	probeFails bool
+	health *container.Health
+	probe  *time.Timer
 
 	output   *output
 	attached []*attachment

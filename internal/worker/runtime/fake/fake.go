@@ -154,18 +154,6 @@ func (e *Engine) Exit(id string, code int) error {
 	return nil
 }
 
-// SetHealth makes a running container's next probes succeed or fail.
-func (e *Engine) SetHealth(id string, healthy bool) error {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	c, err := e.find(id)
-	if err != nil {
-		return err
-	}
-	c.probeFails = !healthy
-	return nil
-}
-
 // Print writes a line (with newline) to a container's log and attached streams.
 func (e *Engine) Print(id, line string, stderr bool) error {
 	e.mu.Lock()

@@ -39,7 +39,7 @@ func (e *Engine) probeLater(c *record, check docker.Check) {
 		now := time.Now()
 		up := now.Sub(c.startedAt)
 		result := container.HealthcheckResult{Start: now, End: now}
-		if c.probeFails || up < c.script.HealthyAfter || c.script.UnhealthyAfter >= 0 && up >= c.script.UnhealthyAfter {
+		if up < c.script.HealthyAfter || c.script.UnhealthyAfter >= 0 && up >= c.script.UnhealthyAfter {
 			result.ExitCode, result.Output = 1, "scripted failure"
 		}
 		before := c.health.Status

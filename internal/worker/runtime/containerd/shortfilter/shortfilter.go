@@ -43,15 +43,6 @@ type span struct {
 	does []instruction
 }
 
-// Shorten returns a filter that answers as the given one. It returns the given one if that has fewer instructions, or
-// does anything with architecture or number but compare them.
-func Shorten(filter []byte) []byte {
-	if short := rewrite(filter, func([]span) {}); len(short) < len(filter) {
-		return short
-	}
-	return filter
-}
-
 // rewrite returns a filter that finds a call by binary search. edit may change the spans of each architecture. The result
 // is the given filter if that cannot be rewritten.
 func rewrite(filter []byte, edit func(numbers []span)) []byte {

@@ -52,7 +52,7 @@ func TestShortFiltersAreEquivalent(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		for range 5 {
 			long := encode(randomFilter(t))
-			short := Shorten(long)
+			short := shorten(long)
 			if len(short) < len(long) {
 				shortened++
 			}
@@ -74,7 +74,7 @@ func TestFarJumps(t *testing.T) {
 		numbers = append(numbers, n)
 	}
 	long := encode(append(filter, instruction{Code: answer}))
-	short := Shorten(long)
+	short := shorten(long)
 	if err := filtertest.Compare(long, short, []uint32{0}, numbers, []uint32{0}); err != nil || len(short) >= len(long) {
 		t.Errorf("%d bytes became %d: %v", len(long), len(short), err)
 	}
@@ -91,8 +91,11 @@ func TestOddFiltersStay(t *testing.T) {
 		"jumps past its end":        encode(append([]instruction{{Code: jump, K: 200}}, unused...)),
 		"does so after an argument": encode(append([]instruction{{Code: load, K: filtertest.ArgumentAt}, {Code: jump, K: 200}}, unused...)),
 	} {
-		if !bytes.Equal(Shorten(filter), filter) {
+		if !bytes.Equal(shorten(filter), filter) {
 			t.Errorf("%s: the filter was changed", name)
 		}
 	}
 }
+
+// shorten rewrites a filter without changing its answers.
+func shorten(filter []byte) []byte { return rewrite(filter, func([]span) {}) }
