@@ -29,18 +29,24 @@ func (p *tab) press(t *testing.T, selector string) {
 	harness.Eventually(t, 30*time.Second, selector+" can be pressed", func() string {
 		return js[string](t, p, fmt.Sprintf(`(() => {
 			const b = document.querySelector(%q);
-			if (!b || b.disabled) return document.querySelector('dialog[open]')?.innerText || 'it is not there, or off';
+			if (!b || b.disabled) return document.querySelector('dialog[open]')?.innerText || (b ? 'it is disabled: ' + b.title : 'it is not on ' + location.href);
 			b.click();
 			return '';
 		})()`, selector))
 	})
 }
 
-// apply waits until the plan in the dialog contains the texts, and applies it.
+// apply waits until the plan in the dialog contains the texts, and applies it. It returns when the page has the result:
+// the page may navigate to show it, which would cancel a navigation of the test.
 func (p *tab) apply(t *testing.T, texts ...string) {
 	t.Helper()
 	p.shows(t, 30*time.Second, texts...)
 	p.press(t, "#plan-apply")
+	harness.Eventually(t, time.Minute, "the page has the result", func() string {
+		pending, err := chromedp.Run(p.ctx, chromedp.Evaluate[string](`sessionStorage.applied ??
+			(document.querySelector('dialog[open] #plan-apply')?.textContent === 'Applying…' ? 'applying' : '')`))
+		return pending + harness.ErrText(err)
+	})
 }
 
 // browseStack deploys a stack from a file, changes it, and rolls it back.
