@@ -1706,6 +1706,9 @@ type OverlayEndpoint struct {
 	// True if aliases and names omit what the task's team may not claim in this network. The task's own node must not add
 	// the container's other names.
 	NamesFiltered bool `protobuf:"varint,15,opt,name=names_filtered,json=namesFiltered,proto3" json:"names_filtered,omitempty"`
+	// In the ingress network: the ports that the service published when the task was created. The task keeps these
+	// targets while an update changes the service's.
+	Ports         []*MeshPort `protobuf:"bytes,16,rep,name=ports,proto3" json:"ports,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1822,6 +1825,13 @@ func (x *OverlayEndpoint) GetNamesFiltered() bool {
 		return x.NamesFiltered
 	}
 	return false
+}
+
+func (x *OverlayEndpoint) GetPorts() []*MeshPort {
+	if x != nil {
+		return x.Ports
+	}
+	return nil
 }
 
 // PeerKey identifies one node of one encrypted network.
@@ -2743,7 +2753,7 @@ const file_skep_v1_network_proto_rawDesc = "" +
 	"\vEndpointKey\x12\x1d\n" +
 	"\n" +
 	"network_id\x18\x01 \x01(\tR\tnetworkId\x12\x17\n" +
-	"\atask_id\x18\x02 \x01(\tR\x06taskId\"\x84\x03\n" +
+	"\atask_id\x18\x02 \x01(\tR\x06taskId\"\xad\x03\n" +
 	"\x0fOverlayEndpoint\x12&\n" +
 	"\x03key\x18\x01 \x01(\v2\x14.skep.v1.EndpointKeyR\x03key\x12\x1d\n" +
 	"\n" +
@@ -2757,7 +2767,8 @@ const file_skep_v1_network_proto_rawDesc = "" +
 	"\fkeeps_source\x18\f \x01(\bR\vkeepsSource\x12,\n" +
 	"\x12leads_to_published\x18\r \x01(\bR\x10leadsToPublished\x12\x14\n" +
 	"\x05names\x18\x0e \x03(\tR\x05names\x12%\n" +
-	"\x0enames_filtered\x18\x0f \x01(\bR\rnamesFiltered\"A\n" +
+	"\x0enames_filtered\x18\x0f \x01(\bR\rnamesFiltered\x12'\n" +
+	"\x05ports\x18\x10 \x03(\v2\x11.skep.v1.MeshPortR\x05ports\"A\n" +
 	"\aPeerKey\x12\x1d\n" +
 	"\n" +
 	"network_id\x18\x01 \x01(\tR\tnetworkId\x12\x17\n" +
@@ -2925,31 +2936,32 @@ var file_skep_v1_network_proto_depIdxs = []int32{
 	20, // 24: skep.v1.OverlayNetwork.subnets:type_name -> skep.v1.OverlaySubnet
 	0,  // 25: skep.v1.OverlayNetwork.mesh_source:type_name -> skep.v1.MeshSource
 	21, // 26: skep.v1.OverlayEndpoint.key:type_name -> skep.v1.EndpointKey
-	23, // 27: skep.v1.NetworkPeer.key:type_name -> skep.v1.PeerKey
-	25, // 28: skep.v1.NetworkPeer.esp_keys:type_name -> skep.v1.EspKey
-	27, // 29: skep.v1.BalancedService.vips:type_name -> skep.v1.VirtualAddress
-	28, // 30: skep.v1.BalancedService.ports:type_name -> skep.v1.MeshPort
-	0,  // 31: skep.v1.BalancedService.mesh_source:type_name -> skep.v1.MeshSource
-	28, // 32: skep.v1.BalancedService.bound_ports:type_name -> skep.v1.MeshPort
-	30, // 33: skep.v1.ServicePolicy.sources:type_name -> skep.v1.AllowedSource
-	32, // 34: skep.v1.ServicePolicy.outward:type_name -> skep.v1.Outward
-	31, // 35: skep.v1.AllowedSource.ports:type_name -> skep.v1.AllowedPort
-	35, // 36: skep.v1.KeyRotation.rotated:type_name -> google.protobuf.Timestamp
-	14, // 37: skep.v1.Networks.Watch:input_type -> skep.v1.WatchNetworksRequest
-	15, // 38: skep.v1.Networks.Programmed:input_type -> skep.v1.ProgrammedRequest
-	4,  // 39: skep.v1.Networks.Check:input_type -> skep.v1.CheckNetworksRequest
-	12, // 40: skep.v1.Networks.Checked:input_type -> skep.v1.CheckedRequest
-	1,  // 41: skep.v1.Networks.RenameAttachments:input_type -> skep.v1.RenameAttachmentsRequest
-	17, // 42: skep.v1.Networks.Watch:output_type -> skep.v1.NetworkUpdate
-	16, // 43: skep.v1.Networks.Programmed:output_type -> skep.v1.ProgrammedResponse
-	5,  // 44: skep.v1.Networks.Check:output_type -> skep.v1.CheckNetworksResponse
-	13, // 45: skep.v1.Networks.Checked:output_type -> skep.v1.CheckedResponse
-	3,  // 46: skep.v1.Networks.RenameAttachments:output_type -> skep.v1.RenameAttachmentsResponse
-	42, // [42:47] is the sub-list for method output_type
-	37, // [37:42] is the sub-list for method input_type
-	37, // [37:37] is the sub-list for extension type_name
-	37, // [37:37] is the sub-list for extension extendee
-	0,  // [0:37] is the sub-list for field type_name
+	28, // 27: skep.v1.OverlayEndpoint.ports:type_name -> skep.v1.MeshPort
+	23, // 28: skep.v1.NetworkPeer.key:type_name -> skep.v1.PeerKey
+	25, // 29: skep.v1.NetworkPeer.esp_keys:type_name -> skep.v1.EspKey
+	27, // 30: skep.v1.BalancedService.vips:type_name -> skep.v1.VirtualAddress
+	28, // 31: skep.v1.BalancedService.ports:type_name -> skep.v1.MeshPort
+	0,  // 32: skep.v1.BalancedService.mesh_source:type_name -> skep.v1.MeshSource
+	28, // 33: skep.v1.BalancedService.bound_ports:type_name -> skep.v1.MeshPort
+	30, // 34: skep.v1.ServicePolicy.sources:type_name -> skep.v1.AllowedSource
+	32, // 35: skep.v1.ServicePolicy.outward:type_name -> skep.v1.Outward
+	31, // 36: skep.v1.AllowedSource.ports:type_name -> skep.v1.AllowedPort
+	35, // 37: skep.v1.KeyRotation.rotated:type_name -> google.protobuf.Timestamp
+	14, // 38: skep.v1.Networks.Watch:input_type -> skep.v1.WatchNetworksRequest
+	15, // 39: skep.v1.Networks.Programmed:input_type -> skep.v1.ProgrammedRequest
+	4,  // 40: skep.v1.Networks.Check:input_type -> skep.v1.CheckNetworksRequest
+	12, // 41: skep.v1.Networks.Checked:input_type -> skep.v1.CheckedRequest
+	1,  // 42: skep.v1.Networks.RenameAttachments:input_type -> skep.v1.RenameAttachmentsRequest
+	17, // 43: skep.v1.Networks.Watch:output_type -> skep.v1.NetworkUpdate
+	16, // 44: skep.v1.Networks.Programmed:output_type -> skep.v1.ProgrammedResponse
+	5,  // 45: skep.v1.Networks.Check:output_type -> skep.v1.CheckNetworksResponse
+	13, // 46: skep.v1.Networks.Checked:output_type -> skep.v1.CheckedResponse
+	3,  // 47: skep.v1.Networks.RenameAttachments:output_type -> skep.v1.RenameAttachmentsResponse
+	43, // [43:48] is the sub-list for method output_type
+	38, // [38:43] is the sub-list for method input_type
+	38, // [38:38] is the sub-list for extension type_name
+	38, // [38:38] is the sub-list for extension extendee
+	0,  // [0:38] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_network_proto_init() }

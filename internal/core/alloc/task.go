@@ -81,12 +81,28 @@ func (s *State) Task(t *api.Task, v *api.Service, service error, now time.Time) 
 	g.keep()
 	t.Networks = attachments
 	if v.GetEndpoint() != nil {
-		t.Endpoint = v.GetEndpoint()
+		t.Endpoint = endpointFor(t, v.GetEndpoint())
 	}
 	t.Status = &api.TaskStatus{
 		State: api.TaskState_PENDING, Message: pendingMessage, Timestamp: timestamppb.New(now),
 	}
 	return true, nil
+}
+
+// endpointFor returns a service's endpoint with the target ports of a task's own revision. They differ for a task that
+// replaces an old one while an update is paused.
+func endpointFor(t *api.Task, e *api.Endpoint) *api.Endpoint {
+	own := t.GetEndpoint().GetSpec()
+	for i, p := range e.GetPorts() {
+		for _, o := range own.GetPorts() {
+			if o.GetPublishMode() == api.PortConfig_INGRESS && p.GetPublishMode() == api.PortConfig_INGRESS && o.GetProtocol() == p.GetProtocol() &&
+				o.GetPublishedPort() == p.GetPublishedPort() && o.GetTargetPort() != p.GetTargetPort() {
+				e = model.Clone(e)
+				e.Spec, e.GetPorts()[i].TargetPort = own, o.GetTargetPort()
+			}
+		}
+	}
+	return e
 }
 
 // explain writes into a task's status why it waits.

@@ -88,13 +88,25 @@ func endpoints(t *api.Task, n *node, owners teams.Owners) map[string]*skepv1.Ove
 			Addresses: a.GetAddresses(), Aliases: a.GetAliases(), Routable: reachable,
 			KeepsSource: model.Ingress(a.GetNetwork()) && n.keepsSource(),
 		}
-		if named && !model.Ingress(a.GetNetwork()) {
+		if model.Ingress(a.GetNetwork()) {
+			e.Ports = taskPorts(t)
+		} else if named {
 			e.Names = ownNames(t, n.stored)
 		}
 		filterNames(e, t, a.GetNetwork(), owners)
 		out[a.GetNetwork().GetId()] = e
 	}
 	return out
+}
+
+// taskPorts returns the routing mesh ports that a task was created for.
+func taskPorts(t *api.Task) (list []*skepv1.MeshPort) {
+	for _, p := range t.GetEndpoint().GetPorts() {
+		if p.GetPublishMode() == api.PortConfig_INGRESS {
+			list = append(list, &skepv1.MeshPort{Protocol: ipProtocol(p.GetProtocol()), Target: p.GetTargetPort(), Published: p.GetPublishedPort()})
+		}
+	}
+	return list
 }
 
 // serviceRecord builds the record of a service that is sent to nodes, and lists its networks.

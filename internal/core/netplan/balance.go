@@ -28,6 +28,8 @@ type Published struct {
 	Addrs []netip.Addr
 	// Backends are sorted addresses in the ingress network, Backends6 those of IPv6.
 	Backends, Backends6 []netip.Addr
+	// Targets has the backends whose port is not Target, because an update that changes it has not replaced them yet.
+	Targets map[netip.Addr]uint16
 	// Gone is set in a Plan when the port is no longer published.
 	Gone bool
 }
@@ -139,9 +141,36 @@ func (s *State) published(ingress string, v *skepv1.BalancedService) []Published
 			Protocol: uint8(p.GetProtocol()), Published: uint16(p.GetPublished()), Target: uint16(p.GetTarget()), Addrs: addrs,
 			Backends:  s.routable(ingress, v.GetId(), netip.IPv4Unspecified()),
 			Backends6: s.routable(ingress, v.GetId(), netip.IPv6Unspecified()),
+			Targets:   s.otherTargets(ingress, v.GetId(), p),
 		})
 	}
 	return out
+}
+
+// otherTargets returns Published.Targets for a port of a service.
+func (s *State) otherTargets(ingress, service string, p *skepv1.MeshPort) (out map[netip.Addr]uint16) {
+	for e := range s.byService[service] {
+		target := e.target(p)
+		if e.key.Network != ingress || !e.GetRoutable() || target == uint16(p.GetTarget()) {
+			continue
+		}
+		if out == nil {
+			out = map[netip.Addr]uint16{}
+		}
+		out[e.v4], out[e.v6] = target, target
+		delete(out, netip.Addr{})
+	}
+	return out
+}
+
+// target returns the port at which a task receives what its service publishes as p.
+func (e *endpoint) target(p *skepv1.MeshPort) uint16 {
+	for _, own := range e.GetPorts() {
+		if own.GetProtocol() == p.GetProtocol() && own.GetPublished() == p.GetPublished() && isPort(own) {
+			return uint16(own.GetTarget())
+		}
+	}
+	return uint16(p.GetTarget())
 }
 
 // isPort reports whether p has valid port and protocol numbers.

@@ -35,8 +35,8 @@ func (s *State) Arrivals(a netip.Addr) []Published {
 		}
 		var out []Published
 		for _, p := range s.services[e.GetServiceId()].GetPorts() {
-			if p.GetPublished() != p.GetTarget() && isPort(p) {
-				out = append(out, Published{Protocol: uint8(p.GetProtocol()), Published: uint16(p.GetPublished()), Target: uint16(p.GetTarget())})
+			if isPort(p) && uint16(p.GetPublished()) != e.target(p) {
+				out = append(out, Published{Protocol: uint8(p.GetProtocol()), Published: uint16(p.GetPublished()), Target: e.target(p)})
 			}
 		}
 		slices.SortFunc(out, comparePublished)

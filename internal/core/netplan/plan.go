@@ -2,6 +2,7 @@ package netplan
 
 import (
 	"cmp"
+	"maps"
 	"net/netip"
 	"slices"
 
@@ -318,7 +319,7 @@ func (p *Plan) compare(before, after view, t touched) {
 		is, has := after.ports[k]
 		if !has && had {
 			p.Publish = append(p.Publish, Published{Protocol: k.protocol, Published: k.published, Gone: true})
-		} else if has && (!had || was.Target != is.Target || !slices.Equal(was.Addrs, is.Addrs) ||
+		} else if has && (!had || was.Target != is.Target || !maps.Equal(was.Targets, is.Targets) || !slices.Equal(was.Addrs, is.Addrs) ||
 			!slices.Equal(was.Backends, is.Backends) || !slices.Equal(was.Backends6, is.Backends6)) {
 			p.Publish = append(p.Publish, is)
 		}

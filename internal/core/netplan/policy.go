@@ -158,6 +158,10 @@ func (s *State) guard(network, service string) *guard {
 		}
 		to.add(from.GetPorts())
 	}
+	if s.networks[network].GetIngress() && len(g.AnySource.Ports) > 0 {
+		g.AnySource.Ports = append(g.AnySource.Ports, s.formerTargets(service)...)
+		g.others[service] = struct{}{}
+	}
 	g.AnySource.tidy()
 	if s.networks[network].GetIngress() && s.Isolated(service) {
 		g.RepliesOnly, g.Nodes = true, s.nodesIn(network)
@@ -213,6 +217,19 @@ func (s *State) guard(network, service string) *guard {
 		}
 	}
 	return &g
+}
+
+// formerTargets returns the target ports that tasks of a service still have, although the service has changed them.
+func (s *State) formerTargets(service string) (out []PortRange) {
+	v := s.services[service]
+	for _, p := range slices.Concat(v.GetPorts(), v.GetBoundPorts()) {
+		for e := range s.byService[service] {
+			if target := e.target(p); target != uint16(p.GetTarget()) {
+				out = append(out, PortRange{Protocol: uint8(p.GetProtocol()), From: target, To: target})
+			}
+		}
+	}
+	return out
 }
 
 // nodesIn returns the sorted IPv4 addresses of the nodes' own endpoints in the ingress network.

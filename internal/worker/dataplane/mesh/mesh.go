@@ -1,6 +1,7 @@
 package mesh
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -224,8 +225,19 @@ func publishedChain(t *nftables.Table, p netplan.Published) *nft.Chain {
 	if t.Family == nftables.TableFamilyIPv6 {
 		backends = p.Backends6
 	}
-	if len(backends) > 0 {
-		ch.Rules = []nft.Rule{nft.ToBackend(backends, p.Target)}
+	byTarget := map[uint16][]netip.Addr{}
+	for _, b := range backends {
+		target := cmp.Or(p.Targets[b], p.Target)
+		byTarget[target] = append(byTarget[target], b)
+	}
+	left := len(backends)
+	for _, target := range slices.Sorted(maps.Keys(byTarget)) {
+		group := byTarget[target]
+		r := nft.ToBackend(group, target)
+		if len(group) < left {
+			r.Exprs = append(nft.Chance(len(group), left), r.Exprs...)
+		}
+		ch.Rules, left = append(ch.Rules, r), left-len(group)
 	}
 	return ch
 }

@@ -82,6 +82,15 @@ func ToBackend(backends []netip.Addr, port uint16) Rule {
 	return r
 }
 
+// Chance matches n out of total packets, at random.
+func Chance(n, total int) []expr.Any {
+	return []expr.Any{
+		&expr.Numgen{Register: Reg0, Modulus: uint32(total), Type: unix.NFT_NG_RANDOM},
+		&expr.Byteorder{SourceRegister: Reg0, DestRegister: Reg0, Op: expr.ByteorderHton, Len: 4, Size: 4},
+		&expr.Cmp{Op: expr.CmpOpLt, Register: Reg0, Data: binary.BigEndian.AppendUint32(nil, uint32(n))},
+	}
+}
+
 // LinkNamed compares the name of a packet's link.
 func LinkNamed(key expr.MetaKey, op expr.CmpOp, name string) []expr.Any {
 	data := make([]byte, unix.IFNAMSIZ)
