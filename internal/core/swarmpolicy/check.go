@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/policy"
@@ -122,15 +123,39 @@ func CheckTransfers(s *store.Snapshot, before teams.Owners) error {
 		}
 	}
 	for service := range s.Whole().Services() {
-		name, had := model.NameOf(service), before.Foreign(s, service.GetSpec(), false)
-		for _, object := range after.Foreign(s, service.GetSpec(), true) {
-			if !slices.Contains(had, object) {
-				return model.Errorf(model.Precondition, "service %s uses %s, which would belong to another team: "+
-					"first remove the service, or take the %s out of it", name, object, strings.Fields(object)[0])
-			}
+		if object := newlyForeign(s, service.GetSpec(), before, after); object != "" {
+			return model.Errorf(model.Precondition, "service %s uses %s, which would belong to another team: "+
+				"first remove the service, or take the %s out of it", model.NameOf(service), object, strings.Fields(object)[0])
+		}
+		if state := service.GetUpdateStatus(); state == nil ||
+			state.GetState() != api.UpdateStatus_UPDATING && state.GetState() != api.UpdateStatus_PAUSED {
+			continue
+		}
+		if object := newlyForeign(s, service.GetPreviousSpec(), before, after); object != "" {
+			return model.Errorf(model.Precondition, "an automatic rollback of service %s could use %s, which would belong to another team: "+
+				"wait until its update has completed", model.NameOf(service), object)
+		}
+	}
+	for t := range s.Whole().Tasks() { // a run of a job, or a task of a paused update, keeps its settings
+		if model.Terminal(t.GetStatus().GetState()) {
+			continue
+		}
+		if object := newlyForeign(s, &api.ServiceSpec{Annotations: t.GetServiceAnnotations(), Task: t.GetSpec()}, before, after); object != "" {
+			return model.Errorf(model.Precondition, "task %s still uses %s, which would belong to another team: "+
+				"wait until it has stopped, or remove its service", model.TaskName(t), object)
 		}
 	}
 	return routes.CheckOwners(s, before)
+}
+
+// newlyForeign returns an object of a service that a change gives to another team, or "".
+func newlyForeign(s *store.Snapshot, spec *api.ServiceSpec, before, after teams.Owners) string {
+	for _, object := range after.Foreign(s, spec, true) {
+		if !slices.Contains(before.Foreign(s, spec, false), object) {
+			return object
+		}
+	}
+	return ""
 }
 
 // KeepStacks creates a team for each stack that has lost its last user and would fall to a stack with a shorter name, so

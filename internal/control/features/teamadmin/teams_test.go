@@ -417,6 +417,27 @@ func TestANewTeamGetsNoVolumeThatOthersMount(t *testing.T) {
 	}
 }
 
+// TestANewTeamGetsNoVolumeOfAnEarlierRevision has a volume that a service no longer mounts, but a task or a rollback may.
+func TestANewTeamGetsNoVolumeOfAnEarlierRevision(t *testing.T) {
+	t.Parallel()
+	spec := fixture.Service("s", "pay_job", volume("pay_us_data")).GetSpec()
+	updating := fixture.Service("s", "pay_job")
+	updating.PreviousSpec, updating.UpdateStatus = spec, &api.UpdateStatus{State: api.UpdateStatus_UPDATING}
+	for text, o := range map[string]model.Object{
+		"could use volume pay_us_data": updating,
+		"still uses volume pay_us_data": &api.Task{
+			Id: "run", Slot: 1, ServiceAnnotations: spec.GetAnnotations(), Spec: spec.GetTask(), Status: &api.TaskStatus{State: api.TaskState_RUNNING},
+		},
+	} {
+		s := newSwarm(t)
+		want(t, second(s.state.Update(t.Context(), func(tx *store.Tx) error { return tx.Create(o) })), "")
+		add := &skepv1.ChangeTeamRequest{Change: skepv1.ChangeTeamRequest_ADD, Team: &skepv1.Team{Name: "us", Stacks: []string{"pay_us"}}}
+		want(t, second(s.ChangeTeam(t.Context(), add)), text)
+		want(t, second(s.state.Update(t.Context(), func(tx *store.Tx) error { return tx.Remove(model.TableOf(o), o.GetId()) })), "")
+		want(t, second(s.ChangeTeam(t.Context(), add)), "")
+	}
+}
+
 func TestPlanNamesWhatIsEasyToMiss(t *testing.T) {
 	t.Parallel()
 	s := newSwarm(t)
