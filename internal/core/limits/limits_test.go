@@ -302,3 +302,22 @@ func TestTurnOf(t *testing.T) {
 		})
 	}
 }
+
+func TestRunCountsWithItsOwnLimits(t *testing.T) {
+	job := sized("shop_job", 0, 1e8, gib, 0)
+	job.Spec.Mode = &api.ServiceSpec_ReplicatedJob{ReplicatedJob: &api.ReplicatedJob{MaxConcurrent: 1, TotalCompletions: 1}}
+	s, err := write(t, limited(t, amounts(3e9, 10*gib, 10, 10)), create(job))
+	if err == nil {
+		s, err = write(t, s, func(tx *store.Tx) error { // it started before the job's limit was lowered
+			return tx.Create(&api.Task{
+				Id: "run", ServiceId: job.GetId(), Spec: sized("", 1, 2e9, gib, 0).GetSpec().GetTask(), DesiredState: api.TaskState_COMPLETE,
+			})
+		})
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := write(t, s, create(sized("shop_web", 1, 2e9, gib, 0))); model.KindOf(err) != model.Denied {
+		t.Errorf("2 CPUs beside a run with 2 of 3: %v", err)
+	}
+}

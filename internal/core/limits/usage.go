@@ -46,6 +46,19 @@ func useOfTasks(spec *api.ServiceSpec, n int64) use {
 	return u
 }
 
+// useOfRun returns the usage of a job's tasks in progress, which keep their settings when the job is updated.
+func useOfRun(s *store.Snapshot, service *api.Service) (u use) {
+	if !model.IsJob(service.GetSpec()) {
+		return u
+	}
+	for t := range s.TasksByService(service.GetId()) {
+		if t.GetDesiredState() <= api.TaskState_COMPLETE && !model.Terminal(t.GetStatus().GetState()) {
+			u.add(useOfTasks(&api.ServiceSpec{Annotations: t.GetServiceAnnotations(), Task: t.GetSpec()}, 1), 1)
+		}
+	}
+	return u
+}
+
 // times multiplies with saturation, so that a sum over many services does not overflow.
 func times(n, each int64) int64 {
 	const most = 1 << 50
@@ -129,7 +142,8 @@ func (t *tally) add(o model.Object, sign int64) {
 			t.sum[Secrets] += sign
 		}
 	case *api.Service:
-		u := useOf(t.s, o.GetSpec())
+		u, run := useOf(t.s, o.GetSpec()), useOfRun(t.s, o)
+		u[CPUs], u[Memory] = max(u[CPUs], run[CPUs]), max(u[Memory], run[Memory])
 		for _, m := range o.GetSpec().GetTask().GetContainer().GetMounts() {
 			switch source := m.GetSource(); {
 			case m.GetType() != api.Mount_VOLUME && !model.IsClusterMount(m) || model.MountedImage(m) != "":
