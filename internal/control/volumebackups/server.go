@@ -194,6 +194,11 @@ func (l *listing) restoration(req *skepv1.RestoreVolumeRequest) (*skepv1.VolumeT
 		return nil, model.Errorf(model.Precondition, "backup %.8s of %s is a dump, which the application must load: "+
 			"`skep volume dump %[2]s` prints it", b.GetSnapshot(), slot)
 	}
+	if name := req.GetBackup().GetName(); !slices.Contains(names, name) && !strings.EqualFold(name, l.GetSlot().GetService()) &&
+		volumes.Has(transfers.Record(l.state, l.GetSlot()).GetCurrent(), name) {
+		return nil, model.Errorf(model.NotFound, "backup %.8s of %s does not have volume %s: choose another from `skep volume backups %[2]s`",
+			b.GetSnapshot(), slot, name)
+	}
 	t := &skepv1.VolumeTransfer{Kind: skepv1.VolumeTransfer_RESTORE}
 	if req.GetAs() == "" {
 		if t, err = transfers.New(l.state, skepv1.VolumeTransfer_RESTORE, l.GetSlot()); err != nil {
