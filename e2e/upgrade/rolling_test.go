@@ -74,8 +74,12 @@ func upgradeFrom(t *testing.T, commit string) {
 	u.work()
 	u.replace(m[1], u.now)
 	u.work()
-	// Downgrade all nodes, then upgrade them again.
-	for _, program := range []string{u.old, u.now} {
+	// Downgrade all nodes, then upgrade them again. A version that knows feature levels refuses to run at a newer one.
+	programs := []string{u.old, u.now}
+	if commit != oldCommit {
+		programs = nil
+	}
+	for _, program := range programs {
 		for _, n := range []string{w[0], m[0], w[1], leader, m[1]} {
 			u.replace(n, program)
 			if n != w[1] {
