@@ -98,7 +98,10 @@ func (s *routedSwarm) refusals(t *testing.T, p *harness.Project) {
 	s.WantRefused(t, "m1", "makes a cycle", update("skep.with=sidecar", "shop_lone")...)
 	s.WantRefused(t, "m1", "applies only to replicated services", update("skep.canary=1", "shop_agent")...)
 	s.WantRefused(t, "m1", `"promot=1m" is unknown`, update("skep.canary=1,promot=1m", "shop_web")...)
-	s.CreateService(t, "m1", "db", []string{"--quiet", "--label", "skep.stay=true", "--mount", "src=data,dst=/data"}, "pause")
+	// Not on m1, which a later step expects to be empty: the volume outlives the service.
+	s.CreateService(t, "m1", "db", []string{
+		"--quiet", "--label", "skep.stay=true", "--mount", "src=data,dst=/data", "--constraint", "node.hostname!=m1",
+	}, "pause")
 	node := s.nodesOf(t, "db", 1)[0]
 	wantFailure(t, p, "drain "+node, "nothing was changed", "db: 1 task would have nowhere to go", "its data is on node "+node)
 	if got := s.Docker(t, "m1", "node", "inspect", "--format", "{{.Spec.Availability}}", node); got != "active" {
