@@ -326,10 +326,11 @@ func (c *services) decideService(ctx context.Context, s *store.Snapshot, id stri
 		Began: c.began, Seen: c.seen, NodeSince: c.nodeSince, Clock: c.clock(), NewID: c.newID, Limit: maxObjects,
 		DrainSince: c.drainSince, Occupied: func(nodeID string) bool { return orch.Occupied(s.TasksByNode(nodeID)) },
 	}
+	v.Tasks, v.Former, v.Commands = slices.Collect(s.TasksByService(id)), c.former(s, service), runs.FencedCommands(s, service)
 	var edited *api.Service
 	var unserved error
 	if service != nil {
-		if edited, unserved = c.net.Service(service); edited != nil {
+		if edited, unserved = c.net.Service(service, v.Tasks...); edited != nil {
 			v.Service = edited
 		}
 		v.Runs = runs.ForOrchestrator(s, service)
@@ -352,7 +353,6 @@ func (c *services) decideService(ctx context.Context, s *store.Snapshot, id stri
 		}
 		v.Limit = min(maxObjects, max(1, maxBytes/(proto.Size(service)+1024)))
 	}
-	v.Tasks, v.Former, v.Commands = slices.Collect(s.TasksByService(id)), c.former(s, service), runs.FencedCommands(s, service)
 	for _, t := range slices.Concat(v.Tasks, v.Former, v.Commands) {
 		if n := t.GetNodeId(); n != "" && v.Nodes[n] == nil {
 			if node := s.Node(n); node != nil {

@@ -2,6 +2,7 @@ package alloc
 
 import (
 	"net/netip"
+	"slices"
 	"strings"
 
 	"google.golang.org/protobuf/proto"
@@ -12,24 +13,6 @@ import (
 )
 
 const maxPort = 65535
-
-// attachmentsOf returns the networks that a service's spec names.
-func attachmentsOf(s *api.ServiceSpec) []*api.NetworkAttachmentConfig {
-	if networks := s.GetTask().GetNetworks(); len(networks) > 0 {
-		return networks
-	}
-	return s.GetNetworks() //nolint:staticcheck // old clients put them there
-}
-
-// meshed reports whether a service publishes ports through the routing mesh.
-func meshed(s *api.Service) bool {
-	for _, p := range s.GetSpec().GetEndpoint().GetPorts() {
-		if p.GetPublishMode() == api.PortConfig_INGRESS {
-			return true
-		}
-	}
-	return false
-}
 
 // setService updates the State with the stored record of a service.
 func (s *State) setService(id string, stored *api.Service) {
@@ -47,9 +30,9 @@ func (s *State) setService(id string, stored *api.Service) {
 	s.setClaims(owner{model.Services, id}, now)
 }
 
-// Service returns the edited copy of a service whose endpoint does not match its spec,
+// Service returns the edited copy of a service whose endpoint does not match its spec and its tasks,
 // or nil when there is nothing to do. The error is a *BlockedError.
-func (s *State) Service(v *api.Service) (*api.Service, error) {
+func (s *State) Service(v *api.Service, tasks ...*api.Task) (*api.Service, error) {
 	spec := v.GetSpec().GetEndpoint()
 	if spec == nil {
 		spec = &api.EndpointSpec{}
@@ -65,6 +48,7 @@ func (s *State) Service(v *api.Service) (*api.Service, error) {
 		return nil, err
 	}
 	g.keep()
+	want.VirtualIps = append(want.VirtualIps, s.retained(v, tasks)...)
 	have := v.GetEndpoint()
 	// A service that needs neither ports nor addresses is left unchanged, so that a client that has just read it can
 	// update it without a version conflict.
@@ -74,6 +58,40 @@ func (s *State) Service(v *api.Service) (*api.Service, error) {
 	v = model.Clone(v)
 	v.Endpoint = model.Clone(want)
 	return v, nil
+}
+
+// retained returns a service's virtual IPs in the networks that its spec no longer names, but that an update has yet to
+// move tasks out of. They keep the service's name and policy in those networks. Without a virtual IP, as with DNS round
+// robin, the entry has no address.
+func (s *State) retained(v *api.Service, tasks []*api.Task) (list []*api.Endpoint_VirtualIP) {
+	seen := map[*network]bool{nil: true, s.networks[s.ingress]: true}
+	for _, a := range model.NetworksOf(v.GetSpec()) {
+		seen[s.find(a.GetTarget())] = true
+	}
+	var ids []string
+	for _, t := range tasks {
+		if t.GetDesiredState() > api.TaskState_RUNNING {
+			continue
+		}
+		for _, a := range t.GetNetworks() {
+			if n := s.networks[a.GetNetwork().GetId()]; !seen[n] && n.overlay() {
+				seen[n], ids = true, append(ids, n.record.GetId())
+			}
+		}
+	}
+	slices.Sort(ids)
+	for _, id := range ids {
+		before := len(list)
+		for _, vip := range v.GetEndpoint().GetVirtualIps() {
+			if vip.GetNetworkId() == id {
+				list = append(list, vip)
+			}
+		}
+		if len(list) == before {
+			list = append(list, &api.Endpoint_VirtualIP{NetworkId: id})
+		}
+	}
+	return list
 }
 
 // publish assigns a service's published ports in ingress mode: first the requested numbers, then those that it had
@@ -139,14 +157,14 @@ func (g *grant) former(v *api.Service, p *api.PortConfig, pool *pool, given map[
 // virtual allocates a service's virtual IP in each of its networks.
 func (g *grant) virtual(v *api.Service, want *api.Endpoint) error {
 	var networks []*network
-	if meshed(v) {
+	if model.PublishesIngress(v.GetSpec()) {
 		n, err := g.mesh()
 		if err != nil {
 			return err
 		}
 		networks = append(networks, n)
 	}
-	attached, err := g.attached(attachmentsOf(v.GetSpec()))
+	attached, err := g.attached(model.NetworksOf(v.GetSpec()))
 	if err != nil {
 		return err
 	}

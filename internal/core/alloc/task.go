@@ -118,7 +118,7 @@ func explain(t *api.Task, err error) bool {
 // service is published through the mesh, then those that its spec names.
 func (g *grant) attach(t *api.Task, v *api.Service) ([]*api.NetworkAttachment, error) {
 	var out []*api.NetworkAttachment
-	if meshed(v) {
+	if model.PublishesIngress(v.GetSpec()) {
 		n, err := g.mesh()
 		if err != nil {
 			return nil, err
@@ -131,7 +131,7 @@ func (g *grant) attach(t *api.Task, v *api.Service) ([]*api.NetworkAttachment, e
 	}
 	wanted := t.GetSpec().GetNetworks()
 	if len(wanted) == 0 {
-		wanted = attachmentsOf(v.GetSpec())
+		wanted = model.NetworksOf(v.GetSpec())
 	}
 	networks, err := g.attached(wanted)
 	if err != nil {

@@ -50,7 +50,7 @@ type Input struct {
 func sources() []func(*evaluation) []*skepv1.Problem {
 	return []func(*evaluation) []*skepv1.Problem{
 		managerProblems, nodeProblems, pathProblems, networkProblems, serviceProblems, updateProblems, taskProblems,
-		moveProblems, stackRollbackProblems,
+		portModeProblems, moveProblems, stackRollbackProblems,
 		volumeProblems, secretProblems, machineProblems, rotationProblems, scheduleProblems, notifyProblems, followProblems,
 		labelProblems, portProblems, bindingProblems, subnetProblems, distanceProblems, teamProblems, routeProblems, certificateProblems,
 		scaleProblems, clusterVolumeProblems, transferProblems, backupProblems,

@@ -122,10 +122,9 @@ func serviceRecord(s *api.Service, owners teams.Owners) (*skepv1.BalancedService
 	r.MeshSource = meshSource(s.GetSpec().GetAnnotations().GetLabels())
 	var networks []string
 	for _, v := range s.GetEndpoint().GetVirtualIps() {
-		if v.GetAddr() == "" {
-			continue
+		if v.GetAddr() != "" {
+			r.Vips = append(r.Vips, &skepv1.VirtualAddress{NetworkId: v.GetNetworkId(), Addr: v.GetAddr()})
 		}
-		r.Vips = append(r.Vips, &skepv1.VirtualAddress{NetworkId: v.GetNetworkId(), Addr: v.GetAddr()})
 		networks = append(networks, v.GetNetworkId())
 	}
 	//nolint:staticcheck // old clients put them there
