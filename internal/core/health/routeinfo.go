@@ -57,7 +57,8 @@ func (e *evaluation) routeInfo(site routes.Site, r *skepv1.Route, claims []route
 	for t, f := range e.taskFaults() {
 		closed[t.GetId()] = closed[t.GetId()] || f.GetKind() == skepv1.TaskFault_KIND_NOT_LISTENING
 	}
-	for _, b := range routes.Backends(e.State, site) {
+	_, backends := routes.Backends(e.State, site)
+	for _, b := range backends {
 		info.Ports = append(info.Ports, cmp.Or(r.GetPort(), b.Port))
 		if b.Ready && !closed[b.Task.GetId()] {
 			info.Ready++

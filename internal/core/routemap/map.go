@@ -176,7 +176,7 @@ func (m *Map) putService(s *store.Snapshot, id string, c *Changes) {
 		delete(m.backends, id)
 		return
 	}
-	m.backends[id] = routes.Backends(s, site)
+	site, m.backends[id] = routes.Backends(s, site)
 	m.services[id] = unchanged(m.services[id], record(site, m.backends[id]))
 	for _, r := range site.Routes {
 		if r.GetPort() != 0 {

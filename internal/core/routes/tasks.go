@@ -63,18 +63,12 @@ func addressOf(s *store.Snapshot, t *api.Task) (networkID, address string) {
 	return "", ""
 }
 
-// live reports whether a task is on a node and has not ended.
-func live(t *api.Task) bool {
-	state := t.GetStatus().GetState()
-	return t.GetNodeId() != "" && state >= api.TaskState_ASSIGNED && state <= api.TaskState_RUNNING
-}
-
 // Networks returns the sorted IDs of the networks in which routers need an address for the service with an ID: that of
 // its new tasks, and those of the tasks that have not ended. The service may have been removed.
 func Networks(s *store.Snapshot, serviceID string) []string {
 	ids := []string{NetworkOf(s, s.Service(serviceID)).GetId()}
 	for t := range s.TasksByService(serviceID) {
-		if live(t) {
+		if model.HoldsResources(t) {
 			id, _ := addressOf(s, t)
 			ids = append(ids, id)
 		}
@@ -109,16 +103,19 @@ type Backend struct {
 	Ready bool
 }
 
-// Backends returns the tasks of a site that have not ended, sorted by ID.
-func Backends(s *store.Snapshot, site Site) []Backend {
+// Backends returns a site as routers get it, and its tasks that have not ended, sorted by ID. While an update changes the
+// port of a route, that route names none.
+func Backends(s *store.Snapshot, site Site) (Site, []Backend) {
 	var list []Backend
+	var ports map[string]uint32
+	site.Routes, ports = portsByTask(s.Whole(), site)
 	for t := range s.TasksByService(site.Service.GetId()) {
 		b, node := Backend{Task: t}, s.Whole().Node(t.GetNodeId())
-		if b.NetworkID, b.Address = addressOf(s, t); !live(t) || b.Address == "" {
+		if b.NetworkID, b.Address = addressOf(s, t); !model.HoldsResources(t) || b.Address == "" {
 			continue
 		}
 		if site.NeedsPort() {
-			b.Port = portOf(t, node)
+			b.Port = cmp.Or(ports[t.GetId()], portOf(t, node))
 		}
 		for _, r := range site.Routes {
 			if port := cmp.Or(r.GetPort(), b.Port); port != 0 {
@@ -131,7 +128,7 @@ func Backends(s *store.Snapshot, site Site) []Backend {
 		list = append(list, b)
 	}
 	slices.SortFunc(list, func(a, b Backend) int { return cmp.Compare(a.Task.GetId(), b.Task.GetId()) })
-	return list
+	return site, list
 }
 
 // portOf returns a task's port for routes that name none, or zero while its node has yet to report it. Docker Engines
