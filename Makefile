@@ -224,7 +224,7 @@ cover: unit-deps e2e-deps ## coverage of the unit and end-to-end tests, in bin/c
 	$(GO) tool cover -html $(BIN)/cover/profile.txt -o $(BIN)/cover/index.html
 	@$(GO) tool cover -func $(BIN)/cover/profile.txt | awk 'END {print "total: " $$3 " of statements; see $(BIN)/cover/index.html"}'
 
-soak: build ## five nodes under requests, releases and overlapping faults for SKEP_SOAK_TIME (default 35m; root)
+soak: build ## examples/shop on five nodes, under requests, releases and overlapping faults for SKEP_SOAK_TIME (default 35m; root)
 	SKEP_SOAK_TIME=$${SKEP_SOAK_TIME:-35m} $(GO) test -count=1 -timeout 0 -v -run '^TestSoak$$' ./e2e/faults
 
 .PHONY: screenshots

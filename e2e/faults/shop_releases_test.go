@@ -107,18 +107,20 @@ func (s *shopSwarm) taskIDs(t *testing.T, services ...string) []string {
 	return ids
 }
 
-// firstDeployment follows the example's README. The managers are paused until the database has its node, so that it
+// firstDeployment follows the example's README. The other nodes are paused until the database has its node, so that it
 // runs on the worker without a constraint that would do the work of skep.stay.
 func (s *shopSwarm) firstDeployment(t *testing.T) {
 	t.Helper()
 	s.Pipe(t, shopHome, "admin-password\n", "secret", "create", "shop_admin_password", "-")
 	s.Pipe(t, shopHome, shopFirstPassword+"\n", "secret", "create", "shop_db_password", "-")
-	setManagers := func(availability string) {
-		for _, m := range s.ByRole("manager") {
-			s.Docker(t, shopHome, "node", "update", "--availability", availability, m)
+	setOthers := func(availability string) {
+		for _, n := range s.Nodes {
+			if n.Name != shopDBNode {
+				s.Docker(t, shopHome, "node", "update", "--availability", availability, n.Name)
+			}
 		}
 	}
-	setManagers("pause")
+	setOthers("pause")
 	var output strings.Builder
 	deploy := exec.CommandContext(t.Context(), harness.SkepBinary(t),
 		append([]string{"-H", "unix://" + s.Node(t, shopHome).Socket}, s.deployArgs(t)...)...)
@@ -135,7 +137,7 @@ func (s *shopSwarm) firstDeployment(t *testing.T) {
 		}
 		return "it is not " + harness.ErrText(err)
 	})
-	setManagers("active")
+	setOthers("active")
 	if err := <-done; err != nil {
 		s.logState(t)
 		t.Fatalf("skep deploy: %v\n%s", err, &output)

@@ -37,10 +37,8 @@ type shopSwarm struct {
 // agrees with what the client sees. Each step builds on the ones before it.
 func TestShop(t *testing.T) {
 	t.Parallel()
-	s := newShopSwarm(t)
-	roots := s.EnableHTTPS(t, shopHome)
-	s.firstDeployment(t)
-	s.client = startShopClient(t, s.netns, roots, s.Node(t, shopHome))
+	s := newShopSwarm(t, harness.NewSwarm(t, 3, 1))
+	s.start(t)
 	defer s.report(t)
 	s.settle(t)
 	for _, step := range []struct {
@@ -90,15 +88,15 @@ func TestShop(t *testing.T) {
 	}
 }
 
-func newShopSwarm(t *testing.T) *shopSwarm {
+// newShopSwarm prepares a swarm for the shop.
+func newShopSwarm(t *testing.T, swarm *harness.Swarm) *shopSwarm {
 	t.Helper()
-	harness.SkepBinary(t) // skips before the images are built
 	built, err := harness.Try(t, 15*time.Minute, "../../tools/shop-images.sh")
 	if err != nil {
 		t.Fatalf("build the images: %v", err)
 	}
 	built = strings.TrimSpace(built)
-	s := &shopSwarm{Swarm: harness.NewSwarm(t, 3, 1), dir: t.TempDir(), env: map[string]string{"RELEASE": "1"}, revisions: map[string]string{}}
+	s := &shopSwarm{Swarm: swarm, dir: t.TempDir(), env: map[string]string{"RELEASE": "1"}, revisions: map[string]string{}}
 	if err := os.CopyFS(s.dir, os.DirFS("../../examples/shop")); err != nil {
 		t.Fatal(err)
 	}
@@ -115,6 +113,14 @@ func newShopSwarm(t *testing.T) *shopSwarm {
 	s.netns = s.NewExternalHost(t).NetNS
 	s.postgres = watchPostgres(t, s.Name)
 	return s
+}
+
+// start deploys the shop and starts its client.
+func (s *shopSwarm) start(t *testing.T) {
+	t.Helper()
+	roots := s.EnableHTTPS(t, shopHome)
+	s.firstDeployment(t)
+	s.client = startShopClient(t, s.netns, roots, s.Node(t, shopHome))
 }
 
 // skep runs the CLI on the manager that the client uses. Steps keep that one out of their faults.

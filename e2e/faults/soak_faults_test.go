@@ -34,6 +34,7 @@ const (
 	soakCut        = "cable pulled for 3 to 15 s"
 	soakLongCut    = "cable pulled for 70 s or longer"
 	soakReboot     = "clean reboot"
+	soakPowerLost  = "power lost"
 	soakCrash      = "programs exit with 1"
 	soakKill       = "container killed"
 	soakKillFenced = "fenced task's container killed"
@@ -75,7 +76,7 @@ func soakFaults() []soakFault {
 		{name: soakCut, start: dev("cut"), stop: dev("heal"), least: 3, most: 15, force: true, offline: true},
 		{name: soakLongCut, start: dev("cut"), stop: (*soak).healAfterFailover, least: 70, most: 70, force: true, stops: true, offline: true},
 		{
-			name: "power lost", start: dev("kill", "--containers"), stop: dev("start"), least: 1, most: 10, nodes: notSmall, force: true,
+			name: soakPowerLost, start: dev("kill", "--containers"), stop: dev("start"), least: 1, most: 10, nodes: notSmall, force: true,
 			stops: true, offline: true,
 		},
 		{
@@ -87,7 +88,7 @@ func soakFaults() []soakFault {
 }
 
 // smallDiskSize has space for the images and a few logs, plus the 512 MiB below which status reports low disk space.
-const smallDiskSize = "768m"
+const smallDiskSize = "1536m"
 
 // smallDisk gives a node its own tmpfs, which the test can fill.
 func (s *soak) smallDisk(node string) {

@@ -40,6 +40,7 @@ func soakOpening() []soakRound {
 		return soakRound{changes[change], []soakFault{faults[first], faults[second]}, []string{firstTarget, secondTarget}}
 	}
 	return []soakRound{
+		round("release of the shop", soakPowerLost, soakDatabase, soakDaemonAway, "catalog"),
 		round("broken release repeated", soakCut, "catalog", soakDaemonAway, "basket"),
 		round("release", soakReboot, "basket", soakCut, "ledger"),
 		round("release without an image", soakLongCut, "basket", soakCrash, "oneshot"),
@@ -78,6 +79,9 @@ func (s *soak) run(length time.Duration) {
 		for range round.faults {
 			round.targets = append(round.targets, soakServices[s.r.IntN(len(soakServices))].name)
 		}
+		if n%2 == 0 {
+			round.targets[0] = soakDatabase
+		}
 		s.play(round)
 	}
 	s.clients.During("nothing", false)
@@ -106,6 +110,7 @@ type soakHit struct {
 
 // play runs one round, and leaves the swarm healed.
 func (s *soak) play(round soakRound) {
+	begin := time.Now()
 	s.bad, s.badIsPaused = "", false
 	s.survivors = s.observer.live("")
 	s.t.Logf("%s --- %s", time.Now().Format(harness.TimeFormat), round.change.name)
@@ -132,6 +137,7 @@ func (s *soak) play(round soakRound) {
 	s.repair()
 	s.took[label] = append(s.took[label], time.Since(ended))
 	s.hold(time.Second) // late failures still count for this round
+	s.checkShop(begin)
 	s.check()
 }
 
@@ -155,13 +161,15 @@ func (s *soak) aim(round soakRound) []soakHit {
 		s.r.Shuffle(len(nodes), func(a, b int) { nodes[a], nodes[b] = nodes[b], nodes[a] })
 		runs := s.observer.live(round.targets[i])
 		target := slices.IndexFunc(nodes, func(node string) bool {
-			return slices.ContainsFunc(runs, func(r soakRun) bool { return r.Node == node && r.Version != "broken" })
+			return round.targets[i] == soakDatabase && node == shopDBNode ||
+				slices.ContainsFunc(runs, func(r soakRun) bool { return r.Node == node && r.Version != "broken" })
 		})
 		node := nodes[max(0, target)]
 		hits = append(hits, soakHit{soakFault: f, node: node})
 		spared = slices.DeleteFunc(spared, func(m string) bool { return m == node })
 	}
 	s.via = spared[s.r.IntN(len(spared))]
+	s.shop.client.use(s.Node(s.t, s.via))
 	return hits
 }
 

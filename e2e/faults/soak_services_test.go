@@ -118,6 +118,7 @@ func soakChanges() []soakChange {
 	return []soakChange{
 		{"no change", func(*soak) {}},
 		{"release", func(s *soak) { s.release("ledger", "vault", "basket", "catalog", "collector") }},
+		{"release of the shop", (*soak).releaseShop},
 		{"release paused by a user", (*soak).pausedRelease},
 		{"release that exits", func(s *soak) { s.brokenRelease("exit") }},
 		{"release that is unhealthy", func(s *soak) { s.brokenRelease("unhealthy") }},
@@ -162,6 +163,7 @@ func (s *soak) impossibleRelease(flags ...string) {
 // updateStates returns the state of each service's last update; "" if it had none.
 func (s *soak) updateStates() (map[string]string, error) {
 	args := []string{"service", "inspect", "--format", "{{.Spec.Name}} {{with .UpdateStatus}}{{.State}}{{end}}", "web", "single"}
+	args = append(args, "shop_web", soakDatabase)
 	for _, v := range soakServices {
 		if !v.job() {
 			args = append(args, v.name)

@@ -26,6 +26,7 @@ type soak struct {
 	r        *rand.Rand
 	clients  *harness.Traffic
 	observer *soakObserver
+	shop     *shopSwarm
 	shared   string // a directory that the tasks of single write to
 	sockets  string // the directory of the observer's socket
 	small    string // the node whose disk is small, which never loses power
@@ -62,6 +63,7 @@ const soakReplicas = 6
 //     ones do not count as complete (soak.unconverged);
 //   - a bad release costs at most one replica, and a rollback returns to the last version that ran (soak.repair);
 //   - status names a problem while something is down, and none once all is repaired (soak.check, soak.healed);
+//   - examples/shop loses no order, its PostgreSQL never runs twice, and status reports its outages (soak.checkShop);
 //   - no acknowledged write is lost, and no request, unless a fault has to lose it. Clients never repeat a request.
 func TestSoak(t *testing.T) {
 	length, err := time.ParseDuration(os.Getenv("SKEP_SOAK_TIME"))
@@ -82,6 +84,8 @@ func TestSoak(t *testing.T) {
 	s.small = s.ByRole("worker")[1]
 	s.smallDisk(s.small)
 	s.LoadImages(t)
+	s.startShop()
+	defer s.shop.report(t)
 	m := s.ByRole("manager")[0]
 	s.Docker(t, m, "network", "create", "-d", "overlay", "back")
 	s.Docker(t, m, "service", "create", "-d", "--name", "web", "--replicas", strconv.Itoa(soakReplicas), "--network", "back",
@@ -109,7 +113,7 @@ func TestSoak(t *testing.T) {
 		c.pause = 200 * time.Millisecond
 		writers.Go(func() { c.work(stop) })
 	}
-	s.clients = harness.NewTraffic(s.NewExternalHost(t).NetNS, s.Nodes, 8080)
+	s.clients = harness.NewTraffic(s.shop.netns, s.Nodes, 8080)
 	s.clients.Start(4)
 	finish := sync.OnceFunc(func() {
 		s.clients.Stop()
