@@ -128,6 +128,10 @@ func (w *work) restart(s *slot) {
 		if i.GetDesiredState() == api.TaskState_READY && i.stopped() && !w.delayOver(s, i) {
 			continue
 		}
+		if last := s.newest(); w.away(i) && completedTask(last) && !w.replaceable(s, last) { // its replacement has done the work
+			w.desire(i, api.TaskState_SHUTDOWN)
+			continue
+		}
 		again := w.replaceable(s, i)
 		w.release(s, i)
 		if !again || len(s.live()) > 0 {
