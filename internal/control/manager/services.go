@@ -354,7 +354,10 @@ func (c *services) decideService(ctx context.Context, s *store.Snapshot, id stri
 		v.Limit = min(maxObjects, max(1, maxBytes/(proto.Size(service)+1024)))
 	}
 	for _, t := range slices.Concat(v.Tasks, v.Former, v.Commands) {
-		if n := t.GetNodeId(); n != "" && v.Nodes[n] == nil {
+		for _, n := range orch.NodesOf(t) {
+			if n == "" || v.Nodes[n] != nil {
+				continue
+			}
 			if node := s.Node(n); node != nil {
 				v.Nodes[n] = node
 			}

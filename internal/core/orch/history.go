@@ -52,6 +52,10 @@ func (w *work) reap() {
 	}
 	for _, s := range w.slots(w.service.GetSpec().GetGlobal() != nil || w.service.GetSpec().GetGlobalJob() != nil) {
 		w.trim(s, limit)
+		if slices.ContainsFunc(s.tasks, func(i *item) bool { return i.gone && model.IsCanary(i.Task) }) { // it had raised the limit
+			s.tasks = slices.DeleteFunc(s.tasks, func(i *item) bool { return i.gone })
+			w.trim(s, limit)
+		}
 	}
 }
 
@@ -115,15 +119,23 @@ func (w *work) findHomes() []*item {
 //   - those that pin a slot to a node;
 //   - those whose restart delay a held task is waiting for;
 //   - the attempts that the newest task's restart policy counts;
-//   - those that the running update replaced;
+//   - those that the running update replaced, and the failure that it retries;
 //   - failed moves whose target rebalancing still avoids;
 //   - completed job tasks.
 func (w *work) needed(s *slot, newest *item) []*item {
 	needed := append([]*item{newest}, w.homes...)
 	attempts := uint64(0)
+	// Restarts do not see the records of canaries and failed moves.
+	restarts := &slot{tasks: slices.DeleteFunc(slices.Clone(s.tasks), func(i *item) bool {
+		return !i.live() && model.MoveFailed(i.Task) != "" || model.IsCanary(i.Task)
+	})}
+	retrying := w.retrying(s)
 	for _, i := range slices.Backward(s.tasks) {
+		if retrying && i.broke() {
+			needed, retrying = append(needed, i), false
+		}
 		if i.live() && i.GetDesiredState() == api.TaskState_READY {
-			needed = append(needed, s.before(i))
+			needed = append(needed, s.before(i), restarts.before(i))
 		}
 		if sameRevision(i, newest) && attempts <= newest.GetSpec().GetRestart().GetMaxAttempts() {
 			needed = append(needed, i)

@@ -41,13 +41,16 @@ func (w *work) retrying(s *slot) bool {
 	if !w.updating() || w.config().GetFailureAction() == api.UpdateConfig_CONTINUE {
 		return false
 	}
+	succeeded := func(i *item) bool {
+		return !w.dirty(i) && i.GetStatus().GetState() == api.TaskState_RUNNING && w.due(w.changed(i).Add(w.monitor()))
+	}
 	for _, i := range slices.Backward(s.tasks) {
 		switch {
 		case w.dirty(i), completedTask(i), w.fromCurrentUpdate(i) && i.broke():
 			return false
-		case i.broke():
-			return len(s.live()) > 0 || i == s.newest()
-		case i.GetStatus().GetState() == api.TaskState_RUNNING && w.due(w.changed(i).Add(w.monitor())):
+		case i.broke(): // a former canary can be older than the task that failed
+			return (len(s.live()) > 0 || i == s.newest()) && !slices.ContainsFunc(s.live(), succeeded)
+		case succeeded(i):
 			return false
 		}
 	}

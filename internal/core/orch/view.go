@@ -21,7 +21,7 @@ type View struct {
 	Former []*api.Task
 	// Commands are the tasks of the one-off commands of a fenced service. None of its tasks starts beside them.
 	Commands []*api.Task
-	// Nodes maps IDs to nodes. It must contain the nodes of all these tasks, and all nodes for the global modes.
+	// Nodes maps IDs to nodes. It must contain the [NodesOf] all these tasks, and all nodes for the global modes.
 	// A node that is missing is treated as removed.
 	Nodes map[string]*api.Node
 	// Cluster holds the defaults and may be nil.
@@ -54,6 +54,9 @@ type View struct {
 	// plus a nanosecond).
 	Limit int
 }
+
+// NodesOf returns the IDs of a task's node and of the target of its move. Either may name no node.
+func NodesOf(t *api.Task) [2]string { return [2]string{t.GetNodeId(), model.MoveTo(t)} }
 
 // A Headroom is the capacity that a stack's quota leaves for the held tasks of one of its services.
 type Headroom struct {

@@ -59,6 +59,10 @@ type world struct {
 	canaries bool
 	events   []string                         // what happened since they were last taken
 	broken   func(format string, args ...any) // a rule was broken
+	// A promotion removes the label of a canary. wasCanary has the IDs of the tasks that had it, and sharing the pairs of
+	// tasks that were allowed to start on the same mounts.
+	wasCanary map[string]bool
+	sharing   map[[2]string]bool
 }
 
 // behaviour is how the containers of an image behave.
@@ -72,6 +76,7 @@ type behaviour struct {
 func newWorld(broken func(string, ...any)) *world {
 	start := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	return &world{
+		wasCanary: map[string]bool{}, sharing: map[[2]string]bool{},
 		now: start, began: start, nodeSince: make(map[string]time.Time), crashed: make(map[string]bool),
 		drainSince: make(map[string]time.Time), nodes: make(map[string]*api.Node),
 		cluster: &api.Cluster{},
@@ -159,8 +164,10 @@ func (w *world) view() View {
 		return fmt.Sprintf("task%05d", ids)
 	}
 	for _, t := range w.tasks {
-		if n := w.nodes[t.GetNodeId()]; n != nil {
-			v.Nodes[n.GetId()] = n
+		for _, id := range NodesOf(t) {
+			if n := w.nodes[id]; n != nil {
+				v.Nodes[id] = n
+			}
 		}
 	}
 	if w.byNode() {
@@ -827,11 +834,15 @@ func (w *world) checkTasks(whole bool) {
 		}
 		return
 	}
-	live, held, ended := make(map[string]int), make(map[string]int), make(map[string]int)
+	live, held, promoted, ended := make(map[string]int), make(map[string]int), make(map[string]int), make(map[string]int)
 	limit := int(newWork(w.view(), w.own()).historyLimit())
 	for _, t := range w.tasks {
 		if t.GetDesiredState() >= api.TaskState_REMOVE {
 			continue
+		}
+		if model.IsCanary(t) {
+			w.wasCanary[t.GetId()] = true
+			limit = max(limit, 2) // its record does not displace those of the old revision
 		}
 		limit = max(limit, int(t.GetSpec().GetRestart().GetMaxAttempts())+1)
 		if target := model.MoveFailed(t); target != "" && target != model.AnyNode || role(t) != "" && !model.Terminal(t.GetStatus().GetState()) {
@@ -839,6 +850,9 @@ func (w *world) checkTasks(whole bool) {
 		}
 		if t.GetDesiredState() <= api.TaskState_COMPLETE && t.GetStatus().GetState() <= api.TaskState_RUNNING {
 			live[w.place(t)]++
+			if w.wasCanary[t.GetId()] {
+				promoted[w.place(t)] = 1
+			}
 			if t.GetDesiredState() == api.TaskState_READY {
 				held[w.place(t)] = 1
 			}
@@ -848,7 +862,8 @@ func (w *world) checkTasks(whole bool) {
 		}
 	}
 	for place, n := range live {
-		if most := w.mostLive() + held[place]; n > most { // an update prepares its task beside the old one
+		// An update prepares its task beside the old one, and a promotion adds a canary to whatever runs in its slot.
+		if most := w.mostLive() + held[place] + promoted[place]; n > most {
 			w.broken("%d live tasks in %s", n, place)
 		}
 	}
@@ -893,7 +908,9 @@ func (w *world) checkContainers() {
 			}
 			rejected := first == nil || model.Terminal(first.GetStatus().GetState())                     // by the enforcer: only its node knows when it stops
 			beside := model.StartsBeside(second) == a || model.IsCanary(first) || model.IsCanary(second) // as nodes allow
-			if !rejected && !beside && model.HasWritableMount(second.GetSpec()) && first.GetNodeId() == second.GetNodeId() {
+			pair := [2]string{a, b}
+			w.sharing[pair] = w.sharing[pair] || beside
+			if !rejected && !w.sharing[pair] && model.HasWritableMount(second.GetSpec()) && first.GetNodeId() == second.GetNodeId() {
 				w.broken("two writers in slot %s on %s: %s and %s", place, first.GetNodeId(), w.names[a], w.names[b])
 			}
 		}
