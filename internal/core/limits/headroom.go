@@ -61,8 +61,7 @@ func (r *running) add(id string, wanted use, other bool) {
 		if !r.runs(t) {
 			return
 		}
-		u := useOfTasks(&api.ServiceSpec{Annotations: t.GetServiceAnnotations(), Task: t.GetSpec()}, 1)
-		used.add(u, 1)
+		used.add(useOfTask(t), 1)
 		if t.GetDesiredState() <= api.TaskState_COMPLETE {
 			return
 		}

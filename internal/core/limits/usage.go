@@ -53,10 +53,15 @@ func useOfRun(s *store.Snapshot, service *api.Service) (u use) {
 	}
 	for t := range s.TasksByService(service.GetId()) {
 		if t.GetDesiredState() <= api.TaskState_COMPLETE && !model.Terminal(t.GetStatus().GetState()) {
-			u.add(useOfTasks(&api.ServiceSpec{Annotations: t.GetServiceAnnotations(), Task: t.GetSpec()}, 1), 1)
+			u.add(useOfTask(t), 1)
 		}
 	}
 	return u
+}
+
+// useOfTask returns what a task uses by its own revision.
+func useOfTask(t *api.Task) use {
+	return useOfTasks(&api.ServiceSpec{Annotations: t.GetServiceAnnotations(), Task: t.GetSpec()}, 1)
 }
 
 // times multiplies with saturation, so that a sum over many services does not overflow.
