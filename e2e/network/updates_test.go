@@ -1,6 +1,7 @@
 package network
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -17,12 +18,13 @@ func TestChangeOfNetwork(t *testing.T) {
 	old := s.Docker(t, "m1", "network", "create", "-d", "overlay", "--label", "skep.closed=true", "old")
 	s.Docker(t, "m1", "network", "create", "-d", "overlay", "new")
 	s.CreateService(t, "m1", "client", []string{"--quiet", "--network", "old", "--constraint", "node.hostname==w1"}, "pause")
-	for _, name := range []string{"vip", "dnsrr"} {
+	for _, name := range []string{"vip-vip", "dnsrr-dnsrr", "dnsrr-vip"} {
+		before, after, _ := strings.Cut(name, "-")
 		t.Run(name, func(t *testing.T) {
 			s.CreateService(t, "m1", name, []string{
-				"--quiet", "--network", "old", "--endpoint-mode", name, "--label", "skep.reach=client", "--constraint", "node.hostname==m1",
+				"--quiet", "--network", "old", "--endpoint-mode", before, "--label", "skep.reach=client", "--constraint", "node.hostname==m1",
 			}, "serve")
-			s.Docker(t, "m1", "service", "update", "--detach", "--network-rm", "old", "--network-add", "new",
+			s.Docker(t, "m1", "service", "update", "--detach", "--network-rm", "old", "--network-add", "new", "--endpoint-mode", after,
 				"--constraint-add", "node.labels.ready==yes", name)
 			for end := time.Now().Add(2 * time.Second); time.Now().Before(end); {
 				if out, err := s.Exec(t, "w1", "client", "/bin/testapp", "get", "http://"+name); err != nil {

@@ -47,8 +47,13 @@ func (s *State) Service(v *api.Service, tasks ...*api.Task) (*api.Service, error
 		g.undo(0)
 		return nil, err
 	}
+	for _, n := range s.leaving(v, tasks) {
+		// An entry without an address still keeps the service's name and policy in the network.
+		if spec.GetMode() != api.EndpointSpec_VIP || g.virtualIn(n, v, want) != nil {
+			want.VirtualIps = append(want.VirtualIps, &api.Endpoint_VirtualIP{NetworkId: n.record.GetId()})
+		}
+	}
 	g.keep()
-	want.VirtualIps = append(want.VirtualIps, s.retained(v, tasks)...)
 	have := v.GetEndpoint()
 	// A service that needs neither ports nor addresses is left unchanged, so that a client that has just read it can
 	// update it without a version conflict.
@@ -60,37 +65,24 @@ func (s *State) Service(v *api.Service, tasks ...*api.Task) (*api.Service, error
 	return v, nil
 }
 
-// retained returns a service's virtual IPs in the networks that its spec no longer names, but that an update has yet to
-// move tasks out of. They keep the service's name and policy in those networks. Without a virtual IP, as with DNS round
-// robin, the entry has no address.
-func (s *State) retained(v *api.Service, tasks []*api.Task) (list []*api.Endpoint_VirtualIP) {
+// leaving returns the overlay networks that a service's spec no longer names, but that an update has yet to move tasks
+// out of.
+func (s *State) leaving(v *api.Service, tasks []*api.Task) (list []*network) {
 	seen := map[*network]bool{nil: true, s.networks[s.ingress]: true}
 	for _, a := range model.NetworksOf(v.GetSpec()) {
 		seen[s.find(a.GetTarget())] = true
 	}
-	var ids []string
 	for _, t := range tasks {
 		if t.GetDesiredState() > api.TaskState_RUNNING {
 			continue
 		}
 		for _, a := range t.GetNetworks() {
 			if n := s.networks[a.GetNetwork().GetId()]; !seen[n] && n.overlay() {
-				seen[n], ids = true, append(ids, n.record.GetId())
+				seen[n], list = true, append(list, n)
 			}
 		}
 	}
-	slices.Sort(ids)
-	for _, id := range ids {
-		before := len(list)
-		for _, vip := range v.GetEndpoint().GetVirtualIps() {
-			if vip.GetNetworkId() == id {
-				list = append(list, vip)
-			}
-		}
-		if len(list) == before {
-			list = append(list, &api.Endpoint_VirtualIP{NetworkId: id})
-		}
-	}
+	slices.SortFunc(list, func(a, b *network) int { return strings.Compare(a.record.GetId(), b.record.GetId()) })
 	return list
 }
 
@@ -172,19 +164,27 @@ func (g *grant) virtual(v *api.Service, want *api.Endpoint) error {
 		if !n.overlay() {
 			continue
 		}
-		present := make([]string, 0, 2)
-		for _, vip := range v.GetEndpoint().GetVirtualIps() {
-			if vip.GetNetworkId() == n.record.GetId() {
-				present = append(present, vip.GetAddr())
-			}
-		}
-		addrs, err := g.addresses(n, present)
-		if err != nil {
+		if err := g.virtualIn(n, v, want); err != nil {
 			return err
 		}
-		for _, a := range addrs {
-			want.VirtualIps = append(want.VirtualIps, &api.Endpoint_VirtualIP{NetworkId: n.record.GetId(), Addr: a})
+	}
+	return nil
+}
+
+// virtualIn allocates a service's virtual IPs in one network.
+func (g *grant) virtualIn(n *network, v *api.Service, want *api.Endpoint) error {
+	present := make([]string, 0, 2)
+	for _, vip := range v.GetEndpoint().GetVirtualIps() {
+		if vip.GetNetworkId() == n.record.GetId() {
+			present = append(present, vip.GetAddr())
 		}
+	}
+	addrs, err := g.addresses(n, present)
+	if err != nil {
+		return err
+	}
+	for _, a := range addrs {
+		want.VirtualIps = append(want.VirtualIps, &api.Endpoint_VirtualIP{NetworkId: n.record.GetId(), Addr: a})
 	}
 	return nil
 }
