@@ -97,7 +97,7 @@ func lacksAddress(fresh, old *item) bool {
 const strandedAfter = 10 * time.Second
 
 // stranded returns a slot's new and old tasks if the new one has no node or image and the old one has exited by
-// itself. The old revision could run there, so the update must not keep the slot empty.
+// itself or lost its node. The old revision could run, so the update must not keep the slot empty.
 func (w *work) stranded(s *slot) (fresh, old *item) {
 	live := s.live()
 	if len(live) != 1 || w.service.GetUpdateStatus().GetState() == api.UpdateStatus_ROLLBACK_PAUSED {
@@ -108,11 +108,29 @@ func (w *work) stranded(s *slot) (fresh, old *item) {
 	if old == nil || fresh.GetStatus().GetState() >= api.TaskState_READY || fresh.GetStatus().GetErr() == "" || w.dirty(fresh) {
 		return nil, nil
 	}
-	if !old.endedItself() || !w.dirty(old) || !model.Started(old.Task) || !w.restartable(s, old) ||
-		!model.TakesTasks(w.Nodes[old.GetNodeId()]) || !w.due(w.changed(old).Add(strandedAfter)) {
+	since := w.lostSince(old, fresh)
+	if since.IsZero() || !w.dirty(old) || !model.Started(old.Task) || !w.restartable(s, old) || !w.due(since.Add(strandedAfter)) {
 		return nil, nil
 	}
 	return fresh, old
+}
+
+// lostSince returns since when an old task has not served. It returns zero if the task does, or if the loss of its node
+// may be what blocks the new one.
+func (w *work) lostSince(old, fresh *item) time.Time {
+	var since time.Time
+	switch {
+	case old.endedItself() && model.TakesTasks(w.Nodes[old.GetNodeId()]):
+		return w.changed(old)
+	case w.nodeLost(old):
+		since = w.nodeSince(old.GetNodeId())
+	case old.GetStatus().GetState() == api.TaskState_SHUTDOWN: // as by a drain, which may be over
+		since = cmp.Or(w.Seen[old.GetId()].Stopped, w.Began)
+	}
+	if !w.made(fresh).Before(since) {
+		return time.Time{}
+	}
+	return since
 }
 
 // halt reduces every slot to one task while an update is paused. A running old task is kept, unless the update started
