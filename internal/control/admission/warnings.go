@@ -2,6 +2,7 @@ package admission
 
 import (
 	"fmt"
+	"path"
 	"slices"
 	"strings"
 
@@ -73,9 +74,14 @@ func DataWarnings(old, spec *api.ServiceSpec) []string {
 			fmt.Sprintf("service %s loses the label %s: when its node is down, it may start elsewhere without its data", name, model.StayLabel))
 	}
 	for _, was := range old.GetTask().GetContainer().GetMounts() {
-		at := slices.IndexFunc(mounts, func(m *api.Mount) bool { return m.GetTarget() == was.GetTarget() })
-		if model.IsLocalVolume(was) && at >= 0 &&
-			!slices.ContainsFunc(mounts, func(m *api.Mount) bool { return m.GetSource() == was.GetSource() }) {
+		covered := slices.ContainsFunc(mounts, func(m *api.Mount) bool { return path.Clean(m.GetTarget()) == path.Clean(was.GetTarget()) })
+		kept := slices.ContainsFunc(mounts, func(m *api.Mount) bool { return m.GetSource() == was.GetSource() })
+		switch {
+		case !model.IsLocalVolume(was):
+		case !covered && (stays || kept):
+			list = append(list, fmt.Sprintf("service %s now mounts nothing at %s, where volume %s was: if the program still uses that path, "+
+				"it starts without its data, and what it writes is lost with the task", name, was.GetTarget(), was.GetSource()))
+		case covered && !kept:
 			list = append(list, fmt.Sprintf("service %s no longer mounts volume %s at %s: its data is not copied to the mount that replaces it",
 				name, was.GetSource(), was.GetTarget()))
 		}

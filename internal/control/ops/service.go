@@ -14,6 +14,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/teams"
+	"github.com/skep-dev/skep/internal/core/volumes"
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
 
@@ -46,7 +47,13 @@ func (o *Ops) CreateService(ctx context.Context, req *api.CreateServiceRequest) 
 		if model.IsJob(spec) {
 			service.JobStatus = &api.JobStatus{JobIteration: new(api.Version), LastExecution: timestamppb.New(tx.Now())}
 		}
-		return tx.Create(service)
+		if err := volumes.CheckNew(tx.Snapshot(), spec); err != nil {
+			return err
+		}
+		if err := tx.Create(service); err != nil {
+			return err
+		}
+		return volumes.Inherit(tx, o.random, service)
 	})
 	if err != nil {
 		return nil, wire.ToStatus(err)

@@ -38,7 +38,7 @@ func Select(list []*skepv1.VolumeBackup, selector *skepv1.BackupSelector) (*skep
 	})
 	switch {
 	case len(list) == 0:
-		return nil, model.Errorf(model.NotFound, "%s has no backups on the target", name)
+		return nil, model.Errorf(model.NotFound, "%s has no backups on the target. If its service was renamed, give the former name", name)
 	case len(matching) == 0 && id != "":
 		return nil, model.Errorf(model.NotFound, "%s has no backup %.64q: `skep volume backups %[1]s` lists them", name, id)
 	case len(matching) == 0:

@@ -30,8 +30,8 @@ func Claim(tx *store.Tx, random io.Reader, t *api.Task, claimed []*skepv1.LocalV
 	if record == nil {
 		record = &skepv1.SlotVolumes{Service: model.NameOf(service), Slot: t.GetSlot()}
 	}
-	if record.GetHeld() != "" {
-		return record.GetHeld(), nil
+	if wait := cmp.Or(record.GetHeld(), formerWriter(s, t)); wait != "" {
+		return wait, nil
 	}
 	recreated := record.GetServiceId() != service.GetId()
 	belongTo(record, service)

@@ -287,9 +287,14 @@ func (t *stackTrial) service(asked *api.ServiceSpec) {
 	t.sum(autoscale.Unscaled(asked), autoscale.Unscaled(old.GetSpec()))
 	if old == nil {
 		made, err := t.CreateService(t.ctx, &api.CreateServiceRequest{Spec: spec})
+		var warnings []string
+		if err == nil {
+			warnings, err = t.checkRenamed(spec)
+		}
 		step := t.add("service", name, model.PlanCreate, err)
 		if err == nil {
-			step.Warnings, step.Images = admission.Warnings(t.before, nil, made.GetService().GetSpec()), newImages(nil, spec)
+			step.Warnings = append(admission.Warnings(t.before, nil, made.GetService().GetSpec()), warnings...)
+			step.Images = newImages(nil, spec)
 			step.Added = model.Replicas(made.GetService().GetSpec())
 			t.place(step, made.GetService())
 		}

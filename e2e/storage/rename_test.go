@@ -1,0 +1,48 @@
+package storage
+
+import (
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/skep-dev/skep/e2e/harness"
+)
+
+// slowWriter logs its starts and stops to a volume, and takes three seconds to stop.
+const slowWriter = `
+services:
+  db:
+    image: IMAGE
+    entrypoint: [sh, -c, "trap 'sleep 3; echo stop >>/data/log; exit' TERM; echo start >>/data/log; sleep 9999 & wait"]
+    environment: {SETTING: old}
+    volumes: ["data:/data"]
+    deploy:
+      labels: {skep.stay: "true"}
+      update_config: {monitor: 1s}
+  web: {image: IMAGE, deploy: {update_config: {monitor: 1s}}}
+volumes: {data: {}}
+`
+
+// TestRenamedService renames a database in its compose file. It must keep its data, and never run twice.
+func TestRenamedService(t *testing.T) {
+	t.Parallel()
+	s := harness.NewSwarm(t, 1, 2)
+	s.LoadImages(t)
+	p := s.NewProject(t, "shop", slowWriter)
+	p.Must(t, "", harness.DeployAndWait)
+	edited := func(pairs ...string) *harness.Project {
+		return s.NewProject(t, "shop", strings.NewReplacer(pairs...).Replace(slowWriter))
+	}
+	edited(":/data", ":/date").Must(t, "", "deploy --plan --resolve-image never", "mounts nothing at /data")
+
+	const refusal = "would run the same program as service shop_db on shop_data"
+	s.WantRefused(t, "m1", refusal, "stack", "deploy", "--resolve-image=never", "-c", filepath.Join(edited("db:", "pg:").Dir, "compose.yaml"), "shop")
+	p = edited("db:", "pg:", "old", "new")
+	if out, err := p.Skep(t, "", strings.Fields(harness.DeployAndWait)...); err == nil || !strings.Contains(out, refusal) {
+		t.Errorf("a deployment without --prune: %v\n%s", err, out)
+	}
+	p.Must(t, "", harness.DeployAndWait+" --prune")
+	p.WantFiles(t, "pg", "start\nstop\nstart\n", "/data/log")
+	p.Must(t, "", "rollback shop")
+	p.WantFiles(t, "db", "start\nstop\nstart\nstop\nstart\n", "/data/log")
+}
