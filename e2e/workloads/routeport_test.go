@@ -26,5 +26,8 @@ func TestChangeOfRoutePort(t *testing.T) {
 	update("--constraint-rm", "node.labels.ready==yes", "--update-delay", "1s")
 	update("--label-add", "skep.https=web.test", "--args", "serve :80")
 	update("--label-add", "skep.https=web.test=8000", "--args", "serve :8000")
+	update("--detach", "--args", "serve :9000") // without the label
+	s.WantProblem(t, "m1", time.Minute, "the update cannot proceed", "does not listen at port 8000, only at port 9000")
+	update("--label-add", "skep.https=web.test=9000")
 	s.WantProblem(t, "m1", time.Minute)
 }

@@ -451,13 +451,16 @@ func (m *managed) up(ctx context.Context, task *api.Task, id string) (*container
 		if err != nil {
 			return nil, err
 		}
-		switch {
-		case c.State.Running && (c.State.Health == nil || c.State.Health.Status == container.NoHealthcheck):
-			return m.listening(ctx, task, c, exit)
-		case !c.State.Running, c.State.Health.Status == container.Healthy:
+		switch health := c.State.Health; {
+		case !c.State.Running:
 			return c, nil
-		case c.State.Health.Status == container.Unhealthy:
+		case health != nil && health.Status == container.Unhealthy:
 			return m.killUnhealthy(ctx, task, id)
+		case health != nil && health.Status == container.Starting, m.awaitsRoute(task, c):
+		case health == nil || health.Status == container.NoHealthcheck:
+			return m.listening(ctx, task, c, exit)
+		case health.Status == container.Healthy:
+			return c, nil
 		}
 		select {
 		case <-exit:
