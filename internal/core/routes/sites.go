@@ -185,7 +185,8 @@ func (e evaluation) conflict(site *Site, host, path string, redirect bool) error
 	case use.stack != e.stackOf(site):
 		return model.Errorf(model.Exists, "host %s is in use by another stack: choose another name, or remove it there first", host)
 	case use.paths[path] != "":
-		return model.Errorf(model.Exists, "%s%s is in use by service %s: choose another host or path, or remove it there first",
+		return model.Errorf(model.Exists, "%s%s is in use by service %s: choose another host or path, or remove it there first "+
+			"(to rename a service, deploy with --prune)",
 			host, path, use.paths[path])
 	case redirect || use.redirect:
 		return model.Errorf(model.Exists, "host %s cannot have both routes and a redirect: remove one of them from its stack", host)

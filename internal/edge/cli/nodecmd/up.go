@@ -330,7 +330,7 @@ func printSummary(ctx context.Context, a *cmdutil.App, c *client.Client, i insta
 		role = "manager"
 	}
 	if s.LocalNodeState != swarm.LocalNodeStateActive {
-		role = "node in state " + string(s.LocalNodeState)
+		role = string(s.LocalNodeState) + " node"
 	}
 	a.Infof("%s %s is up at %s", role, info.Info.Name, i.Host)
 	a.Infof("next: skep status, or docker --context %s info", cmdutil.ContextName)
