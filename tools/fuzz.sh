@@ -1,5 +1,5 @@
 #!/bin/bash
-# Runs every fuzz target of the module, or of the packages below DIR, for TIME each. It
+# Runs every fuzz target of the repository, or of the packages below DIR, for TIME each. It
 # continues after a failure and lists the failed targets at the end.
 #   tools/fuzz.sh TIME [DIR]
 # FUZZ_WRAP is a prefix for each command, such as 'nice -n 10'.
@@ -14,7 +14,7 @@ count=0
 # "context deadline exceeded" and nothing else (golang.org/issue/75804): that is not a finding.
 run() {
 	# shellcheck disable=SC2086 # the wrapper may have arguments
-	${FUZZ_WRAP:-} go test -run '^$' -fuzz "^$2\$" -fuzztime "$time" "$1" 2>&1 | tee "$out" && return 0
+	${FUZZ_WRAP:-} go -C "$1" test -run '^$' -fuzz "^$2\$" -fuzztime "$time" 2>&1 | tee "$out" && return 0
 	grep -q '^    context deadline exceeded$' "$out" && ! grep -q 'Failing input' "$out"
 }
 while IFS=: read -r file target; do
