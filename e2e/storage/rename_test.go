@@ -4,6 +4,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/skep-dev/skep/e2e/harness"
 )
@@ -45,4 +46,23 @@ func TestRenamedService(t *testing.T) {
 	p.WantFiles(t, "pg", "start\nstop\nstart\n", "/data/log")
 	p.Must(t, "", "rollback shop")
 	p.WantFiles(t, "db", "start\nstop\nstart\nstop\nstart\n", "/data/log")
+}
+
+// TestRenamedAfterNodeLoss replaces a service whose node is gone. The new one must wait until the data is restored.
+func TestRenamedAfterNodeLoss(t *testing.T) {
+	t.Parallel()
+	s := newBackupSwarm(t, 1, 1)
+	s.createStaying(t, "db", "w1")
+	s.ExecInTask(t, "m1", "db", "sh", "-c", "echo kept >/data/file")
+	s.must(t, "volume backup db", "succeeded")
+	s.Dev(t, "kill", "w1", "--containers")
+	s.Docker(t, "m1", "node", "rm", "--force", "w1")
+	s.Docker(t, "m1", "service", "rm", "db")
+	s.CreateService(t, "m1", "pg", []string{"--detach", "--label", "skep.stay=true", "--mount", "src=db_data,dst=/data"}, "pause")
+	s.WantProblem(t, "m1", time.Minute, "the data of pg.1 is on node w1")
+	s.must(t, "volume restore db --node m1", "done")
+	s.WantRunning(t, "m1", "pg", 1, time.Minute)
+	if got := s.ExecInTask(t, "m1", "pg", "cat", "/data/file"); got != "kept" {
+		t.Errorf("after the restore, the task reads %q", got)
+	}
 }

@@ -34,14 +34,13 @@ func commonMount(a, b *api.TaskSpec) string {
 	return ""
 }
 
-// Duplicated returns the mount on which a new service would run the same program as an existing one, or "". Their tags
-// and environments may differ.
+// Duplicated returns the mount on which a new service would run the same program as an existing one, or "". Their tags,
+// environments and constraints may differ.
 func Duplicated(existing, spec *api.ServiceSpec) string {
 	a, b := existing.GetTask().GetContainer(), spec.GetTask().GetContainer()
 	if model.IsJob(existing) || model.IsJob(spec) || existing.GetReplicated() != nil && model.Replicas(existing) == 0 ||
 		copies.WithoutTag(a.GetImage()) != copies.WithoutTag(b.GetImage()) ||
-		!slices.Equal(a.GetCommand(), b.GetCommand()) || !slices.Equal(a.GetArgs(), b.GetArgs()) ||
-		!slices.Equal(existing.GetTask().GetPlacement().GetConstraints(), spec.GetTask().GetPlacement().GetConstraints()) {
+		!slices.Equal(a.GetCommand(), b.GetCommand()) || !slices.Equal(a.GetArgs(), b.GetArgs()) {
 		return ""
 	}
 	return commonMount(existing.GetTask(), spec.GetTask())
@@ -65,17 +64,22 @@ func CheckNew(s *store.Snapshot, spec *api.ServiceSpec) error {
 	return nil
 }
 
-// settings returns what tells a service's program how to use its data.
-func settings(spec *api.ServiceSpec) *api.ContainerSpec {
+// settings returns what tells a service's program how to use its data, and on which nodes.
+func settings(spec *api.ServiceSpec) *api.TaskSpec {
 	c := spec.GetTask().GetContainer()
 	image, _, _ := strings.Cut(c.GetImage(), "@")
-	return &api.ContainerSpec{Image: image, Env: slices.Sorted(slices.Values(c.GetEnv())), Hostname: c.GetHostname(), Configs: c.GetConfigs()}
+	return &api.TaskSpec{
+		Placement: &api.Placement{Constraints: spec.GetTask().GetPlacement().GetConstraints()},
+		Runtime: &api.TaskSpec_Container{Container: &api.ContainerSpec{
+			Image: image, Env: slices.Sorted(slices.Values(c.GetEnv())), Hostname: c.GetHostname(), Configs: c.GetConfigs(),
+		}},
+	}
 }
 
 // DuplicateError refuses a service for which Duplicated holds. toShare says how to run both nevertheless.
 func DuplicateError(existing, spec *api.ServiceSpec, toShare string) error {
 	return model.Errorf(model.Precondition, "service %s would run the same program as service %s on %s, which corrupts a database. "+
-		"To rename the service, deploy with --prune or remove %[2]s first. To run both, %[4]s",
+		"To rename the service, deploy with --prune or remove %[2]s first. If the program can share its data, %[4]s",
 		spec.GetAnnotations().GetName(), existing.GetAnnotations().GetName(), Duplicated(existing, spec), toShare)
 }
 
@@ -93,11 +97,17 @@ func Inherit(tx *store.Tx, random io.Reader, service *api.Service) error {
 	newestFirst := func(a, b *skepv1.SlotVolumes) int { return b.GetAfter().AsTime().Compare(a.GetAfter().AsTime()) }
 	for _, former := range slices.SortedStableFunc(slices.Values(List(s, "")), newestFirst) {
 		node := s.Whole().Node(former.GetCurrent().GetNodeId())
-		if Service(s, former) != nil || node == nil || !model.MatchAll(constraints, node) ||
+		if Service(s, former) != nil || node != nil && !model.MatchAll(constraints, node) ||
 			!slices.ContainsFunc(former.GetCurrent().GetVolumes(), mounted) || Find(tx.Snapshot(), model.NameOf(service), former.GetSlot()) != nil {
 			continue
 		}
-		record := &skepv1.SlotVolumes{Service: model.NameOf(service), Slot: former.GetSlot(), Current: newCopy(node)}
+		record := &skepv1.SlotVolumes{Service: model.NameOf(service), Slot: former.GetSlot(), Current: former.GetCurrent()}
+		record.Current.Volumes = slices.DeleteFunc(record.Current.Volumes, func(v *skepv1.LocalVolume) bool { return !mounted(v) })
+		if node != nil { // the volumes may have been deleted with the former service; otherwise their IDs identify a host that joins again
+			for _, v := range record.GetCurrent().GetVolumes() {
+				v.Id = ""
+			}
+		}
 		belongTo(record, service)
 		if err := Put(tx, random, record); err != nil {
 			return err

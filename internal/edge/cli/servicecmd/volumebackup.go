@@ -117,7 +117,8 @@ after the loss of another, name it as SERVICE or SERVICE.SLOT.`,
 						})
 					}
 					if len(rows) == 0 {
-						a.Infof("Target %s has no backups of the replica %s.", r.GetTarget(), volumes.SlotName(r.GetSlot()))
+						a.Infof("Target %s has no backups of the replica %s. If its service was renamed, give the former name.",
+							r.GetTarget(), volumes.SlotName(r.GetSlot()))
 						return nil
 					}
 					return a.Table([]string{"BACKUP", "TIME", "MODE", "VOLUMES", "SIZE", "TESTED"}, rows)
