@@ -38,7 +38,7 @@ func TestRenamedService(t *testing.T) {
 
 	const refusal = "would run the same program as service shop_db on shop_data"
 	s.WantRefused(t, "m1", refusal, "stack", "deploy", "--resolve-image=never", "-c", filepath.Join(edited("db:", "pg:").Dir, "compose.yaml"), "shop")
-	p = edited("db:", "pg:", "old", "new")
+	p = edited("db:", "pg:", "old", "new", "      labels:", "      placement: {constraints: [node.platform.os==linux]}\n      labels:")
 	if out, err := p.Skep(t, "", strings.Fields(harness.DeployAndWait)...); err == nil || !strings.Contains(out, refusal) {
 		t.Errorf("a deployment without --prune: %v\n%s", err, out)
 	}

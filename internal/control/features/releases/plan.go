@@ -286,11 +286,12 @@ func (t *stackTrial) service(asked *api.ServiceSpec) {
 	old := t.before.Service(t.before.IDByName(model.Services, name))
 	t.sum(autoscale.Unscaled(asked), autoscale.Unscaled(old.GetSpec()))
 	if old == nil {
-		made, err := t.CreateService(t.ctx, &api.CreateServiceRequest{Spec: spec})
-		var warnings []string
-		if err == nil {
-			warnings, err = t.checkRenamed(spec)
+		warnings, err := t.checkRenamed(spec)
+		if err != nil {
+			t.add("service", name, model.PlanCreate, err)
+			return
 		}
+		made, err := t.CreateService(t.ctx, &api.CreateServiceRequest{Spec: spec})
 		step := t.add("service", name, model.PlanCreate, err)
 		if err == nil {
 			step.Warnings = append(admission.Warnings(t.before, nil, made.GetService().GetSpec()), warnings...)
