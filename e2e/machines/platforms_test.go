@@ -82,7 +82,11 @@ func jobImage(t *testing.T, image, from, arch string) {
 	}
 	t.Setenv("GOARCH", arch)
 	t.Setenv("CGO_ENABLED", "0")
-	harness.Run(t, "go", "build", "-trimpath", "-ldflags", "-s -w", "-o", filepath.Join(root, "skep/bin")+"/", "../../cmd/...")
+	// With an empty cache, a build for another architecture takes longer than harness.Run allows.
+	if _, err := harness.Try(t, 20*time.Minute, "go", "build", "-trimpath", "-ldflags", "-s -w",
+		"-o", filepath.Join(root, "skep/bin")+"/", "../../cmd/..."); err != nil {
+		t.Fatalf("build for %s: %v", arch, err)
+	}
 	guestProgram{"e2e/machines", ".", "-test.run ^TestBasicSwarm$ -test.timeout " + jobTest.String()}.add(t, root)
 	if err := writeInitrd(image, root); err != nil {
 		t.Fatal(err)
