@@ -144,15 +144,33 @@ func (w *work) restart(s *slot) {
 	}
 }
 
-// succeed creates the replacement of a task. If a paused update has not reached the slot, the replacement keeps the
+// succeed creates the replacement of a task. If a paused or stalled update has not reached the slot, the replacement keeps the
 // revision that ran there: a crash or a lost node is no reason to roll out a revision that has failed elsewhere.
 func (w *work) succeed(s *slot, i *item) {
 	t := w.create(s).Task
-	if w.service.GetUpdateStatus().GetState() != api.UpdateStatus_PAUSED || !w.dirty(i) ||
+	if w.service.GetUpdateStatus().GetState() != api.UpdateStatus_PAUSED && !w.stalled(s) || !w.dirty(i) ||
 		!slices.ContainsFunc(s.tasks, func(o *item) bool { return model.Started(o.Task) && sameRevision(o, i) }) {
 		return
 	}
 	inherit(t, i)
+}
+
+// stalled reports whether an update has no running task, and one in another slot that has been starting for a while.
+func (w *work) stalled(s *slot) bool {
+	if w.service.GetUpdateStatus().GetState() != api.UpdateStatus_UPDATING || w.canary != nil {
+		return false
+	}
+	slow := false
+	for _, i := range w.tasks {
+		switch state := i.GetStatus().GetState(); {
+		case i.old == nil || !w.fromCurrentUpdate(i):
+		case state == api.TaskState_RUNNING || slices.Contains(s.tasks, i):
+			return false
+		case state == api.TaskState_STARTING && w.now.Sub(w.made(i)) >= strandedAfter:
+			slow = true
+		}
+	}
+	return slow
 }
 
 // inherit gives a new task the revision of an earlier one.

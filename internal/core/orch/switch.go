@@ -96,7 +96,7 @@ func lacksAddress(fresh, old *item) bool {
 // as an update failure.
 const strandedAfter = 10 * time.Second
 
-// stranded returns a slot's new and old tasks if the new one has no node or image and the old one has exited by
+// stranded returns a slot's new and old tasks if the new one cannot serve and the old one has exited by
 // itself or lost its node. The old revision could run, so the update must not keep the slot empty.
 func (w *work) stranded(s *slot) (fresh, old *item) {
 	live := s.live()
@@ -105,7 +105,7 @@ func (w *work) stranded(s *slot) (fresh, old *item) {
 	}
 	fresh = live[0]
 	old = s.find(cmp.Or(model.Replaces(fresh.Task), model.StartsBeside(fresh.Task)))
-	if old == nil || fresh.GetStatus().GetState() >= api.TaskState_READY || fresh.GetStatus().GetErr() == "" || w.dirty(fresh) {
+	if old == nil || !cannotServe(fresh) || w.dirty(fresh) {
 		return nil, nil
 	}
 	since := w.lostSince(old, fresh)
@@ -113,6 +113,12 @@ func (w *work) stranded(s *slot) (fresh, old *item) {
 		return nil, nil
 	}
 	return fresh, old
+}
+
+// cannotServe reports whether a new task lacks a node or an image, or does not listen at the port of its route.
+func cannotServe(fresh *item) bool {
+	state, err := fresh.GetStatus().GetState(), fresh.GetStatus().GetErr()
+	return state < api.TaskState_READY && err != "" || state == api.TaskState_STARTING && strings.HasPrefix(err, model.NotListening)
 }
 
 // lostSince returns since when an old task has not served. It returns zero if the task does, or if the loss of its node
