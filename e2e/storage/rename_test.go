@@ -36,9 +36,11 @@ func TestRenamedService(t *testing.T) {
 	}
 	edited(":/data", ":/date").Must(t, "", "deploy --plan --resolve-image never", "mounts nothing at /data")
 
+	edited("db:", "pg:", "IMAGE\n", "skep.test/other:1\n").Must(t, "", "deploy --plan --resolve-image never", "if this is a rename")
+
 	const refusal = "would run the same program as service shop_db on shop_data"
 	s.WantRefused(t, "m1", refusal, "stack", "deploy", "--resolve-image=never", "-c", filepath.Join(edited("db:", "pg:").Dir, "compose.yaml"), "shop")
-	p = edited("db:", "pg:", "old", "new", "      labels:", "      placement: {constraints: [node.platform.os==linux]}\n      labels:")
+	p = edited("db:", "pg:", "old", "new", "9999", "8888", "      labels:", "      placement: {constraints: [node.platform.os==linux]}\n      labels:")
 	if out, err := p.Skep(t, "", strings.Fields(harness.DeployAndWait)...); err == nil || !strings.Contains(out, refusal) {
 		t.Errorf("a deployment without --prune: %v\n%s", err, out)
 	}

@@ -18,8 +18,8 @@ import (
 // This file protects the data of a service that a compose file renames. To the swarm that is a new service, which mounts
 // the volumes of another.
 
-// commonMount returns the source of a mount that two tasks both write to at the same path, or "".
-func commonMount(a, b *api.TaskSpec) string {
+// CommonMount returns the source of a mount that two tasks both write to at the same path, or "".
+func CommonMount(a, b *api.TaskSpec) string {
 	for _, m := range a.GetContainer().GetMounts() {
 		source := m.GetSource()
 		if !model.PersistsWrites(m) || strings.Contains(source, ".Service.") || strings.HasSuffix(source, ".sock") {
@@ -35,15 +35,14 @@ func commonMount(a, b *api.TaskSpec) string {
 }
 
 // Duplicated returns the mount on which a new service would run the same program as an existing one, or "". Their tags,
-// environments and constraints may differ.
+// commands, environments and constraints may differ.
 func Duplicated(existing, spec *api.ServiceSpec) string {
 	a, b := existing.GetTask().GetContainer(), spec.GetTask().GetContainer()
 	if model.IsJob(existing) || model.IsJob(spec) || existing.GetReplicated() != nil && model.Replicas(existing) == 0 ||
-		copies.WithoutTag(a.GetImage()) != copies.WithoutTag(b.GetImage()) ||
-		!slices.Equal(a.GetCommand(), b.GetCommand()) || !slices.Equal(a.GetArgs(), b.GetArgs()) {
+		copies.WithoutTag(a.GetImage()) != copies.WithoutTag(b.GetImage()) {
 		return ""
 	}
-	return commonMount(existing.GetTask(), spec.GetTask())
+	return CommonMount(existing.GetTask(), spec.GetTask())
 }
 
 // Protected reports whether a service's labels say that its data must not be put at risk.
@@ -71,7 +70,8 @@ func settings(spec *api.ServiceSpec) *api.TaskSpec {
 	return &api.TaskSpec{
 		Placement: &api.Placement{Constraints: spec.GetTask().GetPlacement().GetConstraints()},
 		Runtime: &api.TaskSpec_Container{Container: &api.ContainerSpec{
-			Image: image, Env: slices.Sorted(slices.Values(c.GetEnv())), Hostname: c.GetHostname(), Configs: c.GetConfigs(),
+			Image: image, Command: c.GetCommand(), Args: c.GetArgs(),
+			Env: slices.Sorted(slices.Values(c.GetEnv())), Hostname: c.GetHostname(), Configs: c.GetConfigs(),
 		}},
 	}
 }
@@ -123,7 +123,7 @@ func formerWriter(s *store.Snapshot, t *api.Task) string {
 		if s.Service(old.GetServiceId()) != nil || !model.HoldsResources(old) || name == t.GetServiceAnnotations().GetName() {
 			continue
 		}
-		if source := commonMount(old.GetSpec(), t.GetSpec()); source != "" {
+		if source := CommonMount(old.GetSpec(), t.GetSpec()); source != "" {
 			return fmt.Sprintf("waiting for task %s of a removed service to stop, as it still writes to %s", old.GetId(), source)
 		}
 	}

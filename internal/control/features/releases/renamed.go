@@ -1,14 +1,16 @@
 package releases
 
 import (
+	"fmt"
+
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/volumes"
 )
 
-// checkRenamed objects to a new service that looks like one which the files no longer have, and which would keep running
-// on the same data. That is an error if labels protect the data, and otherwise a warning.
+// checkRenamed objects to a new service that writes to the same data as one which the files no longer have.
+// That is an error if they run the same program and labels protect the data, and otherwise a warning.
 func (t *stackTrial) checkRenamed(spec *api.ServiceSpec) (warnings []string, _ error) {
 	if t.stack == "" || !model.HasWritableMount(spec.GetTask()) {
 		return nil, nil
@@ -19,14 +21,15 @@ func (t *stackTrial) checkRenamed(spec *api.ServiceSpec) (warnings []string, _ e
 	}
 	for s := range now.Services() {
 		old := s.GetSpec()
-		if stackname.FromLabel(old.GetAnnotations()) != t.stack || t.asks(model.NameOf(s)) || volumes.Duplicated(old, spec) == "" {
-			continue
+		mount := volumes.CommonMount(old.GetTask(), spec.GetTask())
+		switch {
+		case mount == "" || stackname.FromLabel(old.GetAnnotations()) != t.stack || t.asks(model.NameOf(s)) || model.IsJob(old):
+		case volumes.Protected(old) && volumes.Duplicated(old, spec) != "":
+			return nil, volumes.DuplicateError(old, spec, "deploy them together")
+		default:
+			warnings = append(warnings, fmt.Sprintf("service %s writes to %s, and so does service %s, which is not in the files. "+
+				"Two servers corrupt a database: if this is a rename, deploy with --prune", spec.GetAnnotations().GetName(), mount, model.NameOf(s)))
 		}
-		err := volumes.DuplicateError(old, spec, "deploy them together")
-		if volumes.Protected(old) {
-			return nil, err
-		}
-		warnings = append(warnings, err.Error())
 	}
 	return warnings, nil
 }
