@@ -144,8 +144,8 @@ func (w *work) restart(s *slot) {
 	}
 }
 
-// succeed creates the replacement of a task. If a paused or stalled update has not reached the slot, the replacement keeps the
-// revision that ran there: a crash or a lost node is no reason to roll out a revision that has failed elsewhere.
+// succeed creates the replacement of a task. If a paused or stalled update has not reached the slot, the replacement
+// keeps the revision that ran there: a crash or a lost node is no reason to roll out one that has failed elsewhere.
 func (w *work) succeed(s *slot, i *item) {
 	t := w.create(s).Task
 	if w.service.GetUpdateStatus().GetState() != api.UpdateStatus_PAUSED && !w.stalled(s) || !w.dirty(i) ||
