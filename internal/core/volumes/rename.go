@@ -42,6 +42,13 @@ func Duplicated(existing, spec *api.ServiceSpec) string {
 		copies.WithoutTag(a.GetImage()) != copies.WithoutTag(b.GetImage()) {
 		return ""
 	}
+	for _, m := range a.GetMounts() {
+		if model.PersistsWrites(m) && slices.ContainsFunc(b.GetMounts(), func(o *api.Mount) bool {
+			return o.GetTarget() == m.GetTarget() && (o.GetSource() != m.GetSource() || strings.Contains(o.GetSource(), ".Service."))
+		}) {
+			return "" // each has data of its own, and they share something else, such as a directory for dumps
+		}
+	}
 	return CommonMount(existing.GetTask(), spec.GetTask())
 }
 
