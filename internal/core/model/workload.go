@@ -24,9 +24,6 @@ const (
 // NotReady begins the error in the status of a running task whose readiness probe fails.
 const NotReady = "not ready"
 
-// NotListening begins the error in the status of a starting task that does not listen at the port of an HTTPS route.
-const NotListening = "the new task does not listen at "
-
 // Ready reports whether a task is running and passes its readiness probe, if it has one.
 func Ready(t *api.Task) bool {
 	return t.GetStatus().GetState() == api.TaskState_RUNNING && !strings.HasPrefix(t.GetStatus().GetErr(), NotReady)

@@ -34,6 +34,7 @@ func (w *work) findCanaries(slots []*slot) {
 	if c, ok := model.CanaryOf(w.service.GetSpec().GetAnnotations()); ok && w.inCanaryPhase(slots) {
 		w.canary = &c
 	}
+	upToDate := func(i *item) bool { return !model.IsCanary(i.Task) && !w.dirty(i) }
 	for _, s := range slots {
 		if !slices.ContainsFunc(s.tasks, func(i *item) bool { return model.IsCanary(i.Task) }) {
 			continue
@@ -44,6 +45,8 @@ func (w *work) findCanaries(slots []*slot) {
 			case !i.live() || w.dirty(i):
 				w.desire(i, api.TaskState_SHUTDOWN)
 				s.forgetEnded(i)
+			case w.canary == nil && !model.Started(i.Task) && slices.ContainsFunc(s.live(), upToDate):
+				w.discard(s, i) // the old task is up to date after all, as when its node has come to meet new constraints
 			case w.canary == nil:
 				w.label(i, model.CanaryTaskLabel, "")
 			case w.nodeLost(i) || w.nodeDrained(i) || len(s.tasks) == 1 || model.Standby(i.Task) != w.canary.All:

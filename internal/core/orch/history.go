@@ -51,10 +51,10 @@ func (w *work) reap() {
 		return
 	}
 	for _, s := range w.slots(w.service.GetSpec().GetGlobal() != nil || w.service.GetSpec().GetGlobalJob() != nil) {
-		w.trim(s, limit)
-		if slices.ContainsFunc(s.tasks, func(i *item) bool { return i.gone && model.IsCanary(i.Task) }) { // it had raised the limit
-			s.tasks = slices.DeleteFunc(s.tasks, func(i *item) bool { return i.gone })
+		for before := 0; before != len(s.tasks); { // a record may be needed only for the sake of another
+			before = len(s.tasks)
 			w.trim(s, limit)
+			s.tasks = slices.DeleteFunc(s.tasks, func(i *item) bool { return i.gone })
 		}
 	}
 }
@@ -118,13 +118,16 @@ func (w *work) findHomes() []*item {
 //   - the newest, which determines whether the slot is in use;
 //   - those that pin a slot to a node;
 //   - those whose restart delay a held task is waiting for;
-//   - the attempts that the newest task's restart policy counts;
+//   - the attempts that restart policies count, of the newest task's revision and of the update's;
 //   - those that the running update replaced, and the failure that it retries;
 //   - failed moves whose target rebalancing still avoids;
 //   - completed job tasks.
 func (w *work) needed(s *slot, newest *item) []*item {
 	needed := append([]*item{newest}, w.homes...)
-	attempts := uint64(0)
+	needed = append(needed, countedAttempts(s, newest)...)
+	if last := w.lastAttempt(s); last != nil && !sameRevision(last, newest) { // an old task was restarted or moved since
+		needed = append(needed, countedAttempts(s, last)...)
+	}
 	// Restarts do not see the records of canaries and failed moves.
 	restarts := &slot{tasks: slices.DeleteFunc(slices.Clone(s.tasks), func(i *item) bool {
 		return !i.live() && model.MoveFailed(i.Task) != "" || model.IsCanary(i.Task)
@@ -137,10 +140,6 @@ func (w *work) needed(s *slot, newest *item) []*item {
 		if i.live() && i.GetDesiredState() == api.TaskState_READY {
 			needed = append(needed, s.before(i), restarts.before(i))
 		}
-		if sameRevision(i, newest) && attempts <= newest.GetSpec().GetRestart().GetMaxAttempts() {
-			needed = append(needed, i)
-			attempts++
-		}
 		if before := s.before(i); before != nil && w.updating() && w.fromCurrentUpdate(i) && !w.fromCurrentUpdate(before) {
 			needed = append(needed, before) // determines whether the update waits for the slot
 		}
@@ -152,6 +151,16 @@ func (w *work) needed(s *slot, newest *item) []*item {
 		}
 	}
 	return needed
+}
+
+// countedAttempts returns the tasks of a slot that the restart policy of one of them counts.
+func countedAttempts(s *slot, last *item) (list []*item) {
+	for _, i := range slices.Backward(s.tasks) {
+		if sameRevision(i, last) && uint64(len(list)) <= last.GetSpec().GetRestart().GetMaxAttempts() {
+			list = append(list, i)
+		}
+	}
+	return list
 }
 
 // over reports whether a task has terminated, or was shut down before it reached a node.

@@ -111,7 +111,7 @@ func (w *work) continueMove(s *slot, spare *int) {
 		}
 		w.noteMove(from, "its replacement is %s", progress(to))
 	case !to.heldBack():
-		if w.due(w.changed(to).Add(min(w.monitor(), proofTime))) {
+		if w.due(w.changed(to).Add(min(monitorOf(w.moveConfig()), proofTime))) {
 			*spare++
 			w.finishMove(s, spare)
 		} else {

@@ -109,7 +109,7 @@ func (t *storyGenerator) size() string {
 
 // anImage sets how the containers of an image behave from now on.
 func (t *storyGenerator) anImage() {
-	how := t.pick("end", "", "fails=1s", "fails=4s", "completes=1s", "completes=3s", "rejected")
+	how := t.pick("end", "", "fails=1s", "fails=4s", "completes=1s", "completes=3s", "rejected", "unready")
 	t.addStep("image %s prepare=%s stop=%s %s", t.pick("image", "a", "b"), t.pick("prepare", "1s", "4s"),
 		t.pick("stop", "1s", "10s", "70s"), how)
 }

@@ -1,7 +1,6 @@
 package orch
 
 import (
-	"maps"
 	"slices"
 	"time"
 
@@ -134,57 +133,15 @@ func (w *work) restart(s *slot) {
 		}
 		again := w.replaceable(s, i)
 		w.release(s, i)
-		if !again || len(s.live()) > 0 {
-			continue
+		switch {
+		case !again:
+		case len(s.live()) > 0:
+			w.bridge(s, i)
+		default:
+			w.succeed(s, i)
 		}
-		w.succeed(s, i)
 	}
 	if newest := s.newest(); newest != nil && len(s.live()) == 0 && model.Evicted(newest.Task) {
 		w.succeed(s, newest)
 	}
-}
-
-// succeed creates the replacement of a task. If a paused or stalled update has not reached the slot, the replacement
-// keeps the revision that ran there: a crash or a lost node is no reason to roll out one that has failed elsewhere.
-func (w *work) succeed(s *slot, i *item) {
-	t := w.create(s).Task
-	if w.service.GetUpdateStatus().GetState() != api.UpdateStatus_PAUSED && !w.stalled(s) || !w.dirty(i) ||
-		!slices.ContainsFunc(s.tasks, func(o *item) bool { return model.Started(o.Task) && sameRevision(o, i) }) {
-		return
-	}
-	inherit(t, i)
-}
-
-// stalled reports whether an update has no running task, and one in another slot that has been starting for a while.
-func (w *work) stalled(s *slot) bool {
-	if w.service.GetUpdateStatus().GetState() != api.UpdateStatus_UPDATING || w.canary != nil {
-		return false
-	}
-	slow := false
-	for _, i := range w.tasks {
-		switch state := i.GetStatus().GetState(); {
-		case i.old == nil || !w.fromCurrentUpdate(i):
-		case state == api.TaskState_RUNNING || slices.Contains(s.tasks, i):
-			return false
-		case state == api.TaskState_STARTING && w.now.Sub(w.made(i)) >= strandedAfter:
-			slow = true
-		}
-	}
-	return slow
-}
-
-// inherit gives a new task the revision of an earlier one.
-func inherit(t *api.Task, i *item) {
-	t.Spec, t.SpecVersion, t.LogDriver = i.GetSpec(), i.GetSpecVersion(), i.GetLogDriver()
-	t.Endpoint = &api.Endpoint{Spec: i.GetEndpoint().GetSpec()}
-	// These labels affect placement, and can change without replacing tasks.
-	labels := map[string]string{}
-	maps.Copy(labels, i.GetServiceAnnotations().GetLabels())
-	for _, key := range [...]string{model.StayLabel, model.MoveDataLabel, model.EgressLabel} {
-		delete(labels, key)
-		if value, ok := t.GetServiceAnnotations().GetLabels()[key]; ok {
-			labels[key] = value
-		}
-	}
-	t.ServiceAnnotations = &api.Annotations{Name: t.GetServiceAnnotations().GetName(), Labels: labels}
 }

@@ -129,7 +129,9 @@ func (w *work) reunite(s *slot, wanted func(*item) bool) {
 		}
 		return
 	}
-	if !sameRevision(same[0], same[len(same)-1]) { // otherwise all are equally outdated
+	if first := same[0]; sameRevision(first, same[len(same)-1]) { // the new task of an update may be between them
+		same = slices.DeleteFunc(same, func(i *item) bool { return w.dirty(i) != w.dirty(first) })
+	} else {
 		same = slices.DeleteFunc(same, w.dirty)
 	}
 	if len(same) < 2 {

@@ -100,8 +100,6 @@ func (s *story) run(words []string) {
 		})
 	case "move":
 		s.editTask(args[0], func(t *api.Task) { model.SetTaskLabel(t, model.MoveToLabel, args[1]) })
-	case "wrong-port":
-		s.editTask(args[0], func(t *api.Task) { t.Status.Err = model.NotListening + "port 80" })
 	case "unready":
 		s.editTask(args[0], func(t *api.Task) { t.Status.Err = model.NotReady + ": connection refused" })
 	case "command":

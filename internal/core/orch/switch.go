@@ -1,7 +1,6 @@
 package orch
 
 import (
-	"cmp"
 	"slices"
 	"strings"
 	"time"
@@ -22,7 +21,7 @@ func (w *work) startsFirst(fresh *item) bool {
 func (w *work) replace(s *slot, startFirst bool) {
 	serving := s.serving()
 	for _, i := range s.live() {
-		if i != serving || w.nowhere(i) {
+		if i != serving || w.expendable(i) {
 			w.desire(i, api.TaskState_SHUTDOWN)
 		}
 	}
@@ -38,7 +37,7 @@ func (w *work) settle(s *slot, keep *item) {
 	for _, i := range s.live() {
 		switch {
 		case i == keep:
-		case !w.dirty(i) || w.dirty(keep) || w.nowhere(i) || w.takesOver(s, keep, i):
+		case !w.dirty(i) || w.dirty(keep) || w.expendable(i) || w.takesOver(s, keep, i):
 			w.desire(i, api.TaskState_SHUTDOWN)
 		case w.startsFirst(keep) && w.blocksSuccessor(i, keep):
 			w.redo(s, keep, false) // a held task can be scheduled onto the old task's resources
@@ -96,7 +95,7 @@ func lacksAddress(fresh, old *item) bool {
 // as an update failure.
 const strandedAfter = 10 * time.Second
 
-// stranded returns a slot's new and old tasks if the new one cannot serve and the old one has exited by
+// stranded returns a slot's new and old tasks if the new one lacks a node or an image and the old one has exited by
 // itself or lost its node. The old revision could run, so the update must not keep the slot empty.
 func (w *work) stranded(s *slot) (fresh, old *item) {
 	live := s.live()
@@ -104,8 +103,8 @@ func (w *work) stranded(s *slot) (fresh, old *item) {
 		return nil, nil
 	}
 	fresh = live[0]
-	old = s.find(cmp.Or(model.Replaces(fresh.Task), model.StartsBeside(fresh.Task)))
-	if old == nil || !cannotServe(fresh) || w.dirty(fresh) {
+	old = s.find(model.Replaces(fresh.Task))
+	if old == nil || fresh.GetStatus().GetState() >= api.TaskState_READY || fresh.GetStatus().GetErr() == "" || w.dirty(fresh) {
 		return nil, nil
 	}
 	since := w.lostSince(old, fresh)
@@ -115,23 +114,17 @@ func (w *work) stranded(s *slot) (fresh, old *item) {
 	return fresh, old
 }
 
-// cannotServe reports whether a new task lacks a node or an image, or does not listen at the port of its route.
-func cannotServe(fresh *item) bool {
-	state, err := fresh.GetStatus().GetState(), fresh.GetStatus().GetErr()
-	return state < api.TaskState_READY && err != "" || state == api.TaskState_STARTING && strings.HasPrefix(err, model.NotListening)
-}
-
 // lostSince returns since when an old task has not served. It returns zero if the task does, or if the loss of its node
-// may be what blocks the new one.
+// may be what blocks the new one, which a leader must assume of a loss that it did not observe.
 func (w *work) lostSince(old, fresh *item) time.Time {
 	var since time.Time
 	switch {
 	case old.endedItself() && model.TakesTasks(w.Nodes[old.GetNodeId()]):
 		return w.changed(old)
 	case w.nodeLost(old):
-		since = w.nodeSince(old.GetNodeId())
+		since = w.NodeSince[old.GetNodeId()]
 	case old.GetStatus().GetState() == api.TaskState_SHUTDOWN: // as by a drain, which may be over
-		since = cmp.Or(w.Seen[old.GetId()].Stopped, w.Began)
+		since = w.Seen[old.GetId()].Stopped
 	}
 	if !w.made(fresh).Before(since) {
 		return time.Time{}

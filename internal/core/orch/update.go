@@ -96,9 +96,11 @@ func (w *work) config() *api.UpdateConfig {
 }
 
 // monitor returns how long a task must run to count as a success.
-func (w *work) monitor() time.Duration {
-	m, delay := model.DefaultUpdateMonitor, w.config().GetDelay().AsDuration()
-	if d := w.config().GetMonitor(); d != nil {
+func (w *work) monitor() time.Duration { return monitorOf(w.config()) }
+
+func monitorOf(config *api.UpdateConfig) time.Duration {
+	m, delay := model.DefaultUpdateMonitor, config.GetDelay().AsDuration()
+	if d := config.GetMonitor(); d != nil {
 		m = d.AsDuration()
 	}
 	if delay >= m {
@@ -125,9 +127,18 @@ func (w *work) outdated(s *slot) bool {
 // exhausted reports whether a slot keeps its old task because the new task of a start-first update has used up its
 // restart attempts.
 func (w *work) exhausted(s *slot) bool {
-	newest := s.newest()
-	return len(s.live()) > 0 && w.keeper(s) == nil && w.fromCurrentUpdate(newest) && newest.stopped() &&
-		!completedTask(newest) && !w.restartable(s, newest)
+	last := w.lastAttempt(s)
+	return len(s.live()) > 0 && w.keeper(s) == nil && last != nil && last.stopped() && !completedTask(last) && !w.restartable(s, last)
+}
+
+// lastAttempt returns the newest task that the current update has created in a slot, or nil.
+func (w *work) lastAttempt(s *slot) *item {
+	for _, i := range slices.Backward(s.tasks) {
+		if !i.gone && w.fromCurrentUpdate(i) {
+			return i
+		}
+	}
+	return nil
 }
 
 // current returns the tasks that an update looks at: those meant to run, or the last
@@ -184,8 +195,8 @@ func runsOnce(t *api.Task) bool {
 
 // finished reports whether the new task of a start-first update has completed and will not be restarted.
 func (w *work) finished(s *slot) bool {
-	newest := s.newest()
-	return w.fromCurrentUpdate(newest) && completedTask(newest) && !w.restartable(s, newest)
+	last := w.lastAttempt(s)
+	return last != nil && completedTask(last) && !w.restartable(s, last)
 }
 
 // judge applies the update's failure action: it may pause the update or roll it back. It reports whether the service's

@@ -78,6 +78,8 @@ type work struct {
 	// turn is the unused part of the result of View.Headroom, once that has been called.
 	turn  *Headroom
 	asked bool
+	// pending caches whether the update has tasks, of which none is running.
+	pending *bool
 	// revisions caches comparisons of tasks with the service's spec.
 	revisions revisions
 }
@@ -92,7 +94,7 @@ func newWork(v View, now time.Time) *work {
 // reset discards the changes to tasks, but keeps those to the service.
 func (w *work) reset() {
 	w.tasks = make([]*item, 0, len(w.Tasks))
-	w.wake, w.notes, w.asked = time.Time{}, nil, false
+	w.wake, w.notes, w.asked, w.pending = time.Time{}, nil, false, nil
 	for _, t := range w.Tasks {
 		w.tasks = append(w.tasks, &item{Task: t, old: t})
 	}

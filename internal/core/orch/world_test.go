@@ -487,7 +487,8 @@ func (w *world) next(t *api.Task) (at time.Time, to api.TaskState) {
 		return since.Add(b.prepare), api.TaskState_READY
 	case state == api.TaskState_READY && t.GetDesiredState() >= api.TaskState_RUNNING && b.end == api.TaskState_STARTING:
 		return since, api.TaskState_STARTING
-	case state == api.TaskState_READY && t.GetDesiredState() >= api.TaskState_RUNNING:
+	case state == api.TaskState_READY && t.GetDesiredState() >= api.TaskState_RUNNING,
+		state == api.TaskState_STARTING && b.end != api.TaskState_STARTING:
 		return since, api.TaskState_RUNNING
 	case state == api.TaskState_RUNNING && b.end > api.TaskState_RUNNING:
 		return since.Add(b.after), b.end
@@ -857,7 +858,7 @@ func (w *world) checkTasks(whole bool) {
 				held[w.place(t)] = 1
 			}
 		}
-		if model.Terminal(t.GetStatus().GetState()) {
+		if model.Terminal(t.GetStatus().GetState()) && t.GetDesiredState() != api.TaskState_READY { // a held task is not history yet
 			ended[w.place(t)]++
 		}
 	}
@@ -873,7 +874,7 @@ func (w *world) checkTasks(whole bool) {
 	for place, n := range ended {
 		// While an update runs, the failures that it counts stay as well. One more may be what
 		// a task that is held back waits for.
-		if !newWork(w.view(), w.own()).updating() && n > max(limit, 1)+1 {
+		if !newWork(w.view(), w.own()).updating() && n > max(limit, 1)+1+w.attemptsBeforeOldTask(place) {
 			w.broken("%d records of %s, the limit is %d", n, place, limit)
 		}
 	}
@@ -885,14 +886,41 @@ func (w *world) checkTasks(whole bool) {
 	}
 }
 
+// attemptsBeforeOldTask returns how many records of an update's attempts stay in addition, because a task of an older
+// revision has followed them.
+func (w *world) attemptsBeforeOldTask(place string) int {
+	work := newWork(w.view(), w.own())
+	updated, followed := false, false
+	for _, i := range work.tasks {
+		if w.place(i.Task) == place {
+			followed = updated && !work.fromCurrentUpdate(i)
+			updated = updated || !followed && work.fromCurrentUpdate(i)
+		}
+	}
+	if !followed {
+		return 0
+	}
+	return int(w.service.GetSpec().GetTask().GetRestart().GetMaxAttempts()) + 1
+}
+
 func (w *world) mostLive() int {
 	if w.silence { // the tasks of silent nodes stay wanted beside their replacements
-		return len(w.nodes) + 2
+		return len(w.nodes) + 2 + w.lostPairs()
 	}
 	if w.mixed && !fenced(w.service) || w.canaries {
 		return 2
 	}
 	return 1
+}
+
+// lostPairs counts the tasks of a start-first update that are on a lost node together with the one they run beside.
+func (w *world) lostPairs() (n int) {
+	for _, t := range w.tasks {
+		if old := w.task(model.StartsBeside(t)); old != nil && t.GetNodeId() != "" && old.GetNodeId() == t.GetNodeId() && Lost(w.nodes[t.GetNodeId()]) {
+			n++
+		}
+	}
+	return n
 }
 
 // checkContainers looks at what really runs.

@@ -68,7 +68,7 @@ func (m *managed) awaitsRoute(task *api.Task, c *container.InspectResponse) bool
 	if where == "" {
 		m.waitBecause("")
 	} else if started, _ := time.Parse(time.RFC3339Nano, c.State.StartedAt); time.Since(started) > lifecycle.ListenWait {
-		m.waitBecause(model.NotListening + where + ": check the port in the label skep.https")
+		m.waitBecause("the new task does not listen at " + where + ": check the port in the label skep.https")
 	}
 	return where != ""
 }

@@ -1,0 +1,81 @@
+package orch
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/model"
+)
+
+// This file decides the revision of the task that replaces one which crashed or lost its node during an update: it is
+// the old one until the new one has run.
+
+// succeed creates the replacement of a task.
+func (w *work) succeed(s *slot, i *item) {
+	t := w.create(s).Task
+	if w.ranBefore(s, i) && w.unproven() {
+		inherit(t, i)
+	}
+}
+
+// ranBefore reports whether a task is of an older revision that has run in its slot.
+func (w *work) ranBefore(s *slot, i *item) bool {
+	return w.dirty(i) && slices.ContainsFunc(s.tasks, func(o *item) bool { return model.Started(o.Task) && sameRevision(o, i) })
+}
+
+// unproven reports whether an update is paused, or has created tasks of which none is running.
+func (w *work) unproven() bool {
+	switch state := w.service.GetUpdateStatus().GetState(); {
+	case state == api.UpdateStatus_PAUSED:
+		return true
+	case state != api.UpdateStatus_UPDATING || w.canary != nil:
+		return false
+	}
+	if w.pending == nil { // computed once, as a lost node may have had many tasks
+		created := func(i *item) bool { return i.old != nil && w.fromCurrentUpdate(i) }
+		w.pending = new(slices.ContainsFunc(w.tasks, created) &&
+			!slices.ContainsFunc(w.tasks, func(i *item) bool { return created(i) && i.GetStatus().GetState() == api.TaskState_RUNNING }))
+	}
+	return *w.pending
+}
+
+// bridge replaces an old task beside the new one of a start-first update, if that is not running yet. The slot then
+// serves again even if the new task never does.
+func (w *work) bridge(s *slot, old *item) {
+	live := s.live()
+	if state := w.service.GetUpdateStatus().GetState(); len(live) != 1 || !w.ranBefore(s, old) || w.canary != nil ||
+		state != api.UpdateStatus_UPDATING && state != api.UpdateStatus_PAUSED {
+		return
+	}
+	fresh := live[0]
+	if w.dirty(fresh) || !w.startsFirst(fresh) || fresh.GetStatus().GetState() == api.TaskState_RUNNING || completedTask(fresh) {
+		return
+	}
+	t := w.add(s).Task
+	inherit(t, old)
+	model.SetTaskLabel(t, model.StartsBesideLabel, fresh.GetId())
+}
+
+// expendable reports whether an update stops a slot's old task at once, because it does not serve and was not created by
+// bridge in order to.
+func (w *work) expendable(i *item) bool {
+	bridges := model.StartsBeside(i.Task) != "" && w.dirty(i) && !created(i.Task).Before(w.service.GetUpdateStatus().GetStartedAt().AsTime())
+	return w.nowhere(i) && (!bridges || w.nodeLost(i))
+}
+
+// inherit gives a new task the revision of an earlier one.
+func inherit(t *api.Task, i *item) {
+	t.Spec, t.SpecVersion, t.LogDriver = i.GetSpec(), i.GetSpecVersion(), i.GetLogDriver()
+	t.Endpoint = &api.Endpoint{Spec: i.GetEndpoint().GetSpec()}
+	// These labels affect placement, and can change without replacing tasks.
+	labels := map[string]string{}
+	maps.Copy(labels, i.GetServiceAnnotations().GetLabels())
+	for _, key := range [...]string{model.StayLabel, model.MoveDataLabel, model.EgressLabel} {
+		delete(labels, key)
+		if value, ok := t.GetServiceAnnotations().GetLabels()[key]; ok {
+			labels[key] = value
+		}
+	}
+	t.ServiceAnnotations = &api.Annotations{Name: t.GetServiceAnnotations().GetName(), Labels: labels}
+}
