@@ -68,3 +68,40 @@ func TestRenamedAfterNodeLoss(t *testing.T) {
 		t.Errorf("after the restore, the task reads %q", got)
 	}
 }
+
+// migratedWeb is a service with a published port that waits for a migration.
+const migratedWeb = `
+services:
+  migrate: {image: IMAGE, entrypoint: [sh, -c, "exit 0"], deploy: {restart_policy: {condition: none}}}
+  web:
+    image: IMAGE
+    ports: ["8080:80"]
+    depends_on: {migrate: {condition: service_completed_successfully}}
+    deploy: {update_config: {monitor: 1s}}
+`
+
+// TestPruneWithFailedDependency renames a service in a release whose migration fails. The old one must keep running.
+func TestPruneWithFailedDependency(t *testing.T) {
+	t.Parallel()
+	s := harness.NewSwarm(t, 1, 0)
+	s.LoadImages(t)
+	p := s.NewProject(t, "shop", migratedWeb)
+	p.Must(t, "", harness.DeployAndWait)
+	before := p.TaskID(t, "web")
+
+	renamed := strings.Replace(migratedWeb, "web:", "site:", 1)
+	out, err := s.NewProject(t, "shop", strings.Replace(renamed, "exit 0", "exit 3", 1)).
+		Skep(t, "", strings.Fields(harness.DeployAndWait+" --prune")...)
+	if err == nil || !strings.Contains(out, "service shop_web was not removed") {
+		t.Fatalf("a deployment whose migration fails: %v\n%s", err, out)
+	}
+	if p.TaskID(t, "web") != before {
+		t.Error("the task of shop_web was replaced")
+	}
+	s.NewProject(t, "shop", renamed).Must(t, "", harness.DeployAndWait+" --prune", "removed service shop_web\ncreated service shop_site")
+
+	// A service that has nothing in common with the old one needs its share of the quota.
+	p.Must(t, "", "limit set shop --tasks 1")
+	other := s.NewProject(t, "shop", `services: {idle: {image: IMAGE, entrypoint: [sleep, "9999"], deploy: {update_config: {monitor: 1s}}}}`)
+	other.Must(t, "", harness.DeployAndWait+" --prune", "removed service shop_site", "created service shop_idle")
+}

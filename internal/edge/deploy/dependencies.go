@@ -24,7 +24,7 @@ func (p *Deployment) services(ctx context.Context) error {
 		if err := p.awaitDependencies(ctx, s); err != nil {
 			return err
 		}
-		id, err := p.service(ctx, s)
+		id, err := p.replace(ctx, s)
 		if err != nil {
 			return err
 		}
@@ -90,10 +90,23 @@ func (p *Deployment) await(ctx context.Context, what awaited) error {
 	if err, known := p.awaited[what]; known {
 		return err
 	}
+	unschedulable, err := p.follow(ctx, what)
+	if unschedulable && len(p.obsolete) > 0 && ctx.Err() == nil { // those may have reserved the resources that it needs
+		if err := p.pruneAll(ctx); err != nil {
+			return err
+		}
+		_, err = p.follow(ctx, what)
+	}
+	p.awaited[what] = err
+	return err
+}
+
+// follow waits for a dependency. It also reports whether the wait failed while no node could run it.
+func (p *Deployment) follow(ctx context.Context, what awaited) (unschedulable bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, p.o.Timeout)
 	defer cancel()
 	w := p.watch(what.key)
 	w.stableFor, w.placementTimeout, w.mustComplete = 0, unschedulableTimeout, what.ended
-	p.awaited[what] = follow(ctx, p.docker, []*watch{w}, p.o.NewProgress())
-	return p.awaited[what]
+	err = follow(ctx, p.docker, []*watch{w}, p.o.NewProgress())
+	return err != nil && !w.unschedulableSince.IsZero(), err
 }

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
 
 	skepclient "github.com/skep-dev/skep/client"
@@ -32,7 +33,7 @@ const (
 
 // Options configure a deployment. The zero value deploys silently, with the defaults of `skep deploy`.
 type Options struct {
-	// Prune removes the services of the stack that are not in the files.
+	// Prune removes the services of the stack that are not in the files. Submit does not support it.
 	Prune bool
 	// RegistryAuth sends the registry credentials of the local docker client to the swarm.
 	RegistryAuth bool
@@ -70,6 +71,8 @@ type Deployment struct {
 	supersedes bool
 	// awaited holds the results of waiting for services that others depend on.
 	awaited map[awaited]error
+	// obsolete are the services that Options.Prune has yet to remove.
+	obsolete []swarm.Service
 	// built are the images that the deployment builds or assumes are built. They are not looked up in a registry.
 	built []string
 	// newSecrets are the secrets that got a new value.
@@ -117,7 +120,18 @@ func (p *Deployment) Apply(ctx context.Context, planID string) error {
 	if err := p.objects(ctx); err != nil {
 		return err
 	}
-	return p.afterNewSecrets(p.services(ctx))
+	if p.o.Prune {
+		if err := p.findObsolete(ctx); err != nil {
+			return err
+		}
+	}
+	if err := p.services(ctx); err != nil {
+		for _, s := range p.obsolete {
+			p.warn(fmt.Sprintf("note: service %s was not removed, because the deployment failed", s.Spec.Name))
+		}
+		return p.afterNewSecrets(err)
+	}
+	return p.pruneAll(ctx)
 }
 
 // objects does all that precedes the deployment of services.
@@ -133,13 +147,7 @@ func (p *Deployment) objects(ctx context.Context) error {
 	if err := p.files(ctx); err != nil {
 		return err
 	}
-	if err := p.volumes(ctx); err != nil {
-		return err
-	}
-	if p.o.Prune {
-		return p.prune(ctx)
-	}
-	return nil
+	return p.volumes(ctx)
 }
 
 // Wait waits until all services that Apply deployed have converged.

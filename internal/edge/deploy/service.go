@@ -142,23 +142,8 @@ func (p *Deployment) managerBelow(ctx context.Context, level model.Level) (strin
 	return "", nil
 }
 
-func (p *Deployment) prune(ctx context.Context) error {
-	have, err := p.docker.ServiceList(ctx, client.ServiceListOptions{Filters: StackFilter(p.stack.Name)})
-	if err != nil {
-		return fmt.Errorf("list services: %w", err)
-	}
-	for _, s := range have.Items {
-		if slices.Contains(p.stack.Inactive, s.Spec.Name) || s.Spec.Labels[model.RunLabel] != "" ||
-			slices.ContainsFunc(p.stack.Services, func(w compose.Service) bool { return w.Spec.Name == s.Spec.Name }) {
-			continue
-		}
-		if _, err := p.docker.ServiceRemove(ctx, s.ID, client.ServiceRemoveOptions{}); err != nil && !errdefs.IsNotFound(err) {
-			return fmt.Errorf("remove service %s: %w", s.Spec.Name, err)
-		}
-		p.report("removed service %s", s.Spec.Name)
-	}
-	return nil
-}
+// errPlanOutdated ends the error about a service that changed after the user approved the plan.
+var errPlanOutdated = errors.New("during the deployment: run `skep deploy --plan` again")
 
 // service creates or updates one service and returns its id.
 func (p *Deployment) service(ctx context.Context, s compose.Service) (string, error) {
@@ -173,7 +158,7 @@ func (p *Deployment) service(ctx context.Context, s compose.Service) (string, er
 		case err != nil && !errdefs.IsNotFound(err):
 			return fmt.Errorf("find service %s: %w", s.Spec.Name, err)
 		case p.planned != "" && (err == nil) != (ready.replaces != ""):
-			return fmt.Errorf("service %s was created or removed during the deployment: run `skep deploy --plan` again", s.Spec.Name)
+			return fmt.Errorf("service %s was created or removed %w", s.Spec.Name, errPlanOutdated)
 		case err != nil:
 			made, err := p.docker.ServiceCreate(ctx, client.ServiceCreateOptions{Spec: spec, EncodedRegistryAuth: ready.auth})
 			if err != nil {
@@ -182,7 +167,7 @@ func (p *Deployment) service(ctx context.Context, s compose.Service) (string, er
 			id, warnings, done = made.ID, made.Warnings, "created"
 			return nil
 		case p.planned != "" && digestOf(have.Service.Spec) != ready.replaces:
-			return fmt.Errorf("another client changed service %s during the deployment: run `skep deploy --plan` again", s.Spec.Name)
+			return fmt.Errorf("another client changed service %s %w", s.Spec.Name, errPlanOutdated)
 		}
 		id = have.Service.ID
 		if ready.unchanged && digestOf(have.Service.Spec) == ready.replaces {
