@@ -55,6 +55,7 @@ func TestShop(t *testing.T) {
 		{name: "RollbackAfterRotation", run: func(t *testing.T) { s.rollBackTo(t, "1") }, harmless: true},
 		{name: "RestrictedUserAndStackRollback", run: s.releaseAsUser, harmless: true},
 		{name: "PruneAndRollback", run: s.pruneAndRollBack, harmless: true},
+		{name: "WrongMountPathAndRollback", run: s.wrongMountPath, restartsDB: true},
 		{name: "Outage3s", run: func(t *testing.T) { s.outage(t, 3*time.Second) }},
 		{name: "Outage10s", run: func(t *testing.T) { s.outage(t, 10*time.Second) }},
 		{name: "Outage70s", run: s.longOutage, restartsDB: true},

@@ -79,8 +79,8 @@ func DataWarnings(old, spec *api.ServiceSpec) []string {
 		switch {
 		case !model.IsLocalVolume(was):
 		case !covered && (stays || kept):
-			list = append(list, fmt.Sprintf("service %s now mounts nothing at %s, where volume %s was: if the program still uses that path, "+
-				"it starts without its data, and what it writes is lost with the task", name, was.GetTarget(), was.GetSource()))
+			list = append(list, fmt.Sprintf("service %s now mounts nothing at %s, where volume %s was: a program that still uses that path "+
+				"does not find its data, and what it writes there is lost", name, was.GetTarget(), was.GetSource()))
 		case covered && !kept:
 			list = append(list, fmt.Sprintf("service %s no longer mounts volume %s at %s: its data is not copied to the mount that replaces it",
 				name, was.GetSource(), was.GetTarget()))

@@ -87,6 +87,7 @@ func Decide(v View, now time.Time) model.Plan {
 	case v.Service.GetSpec().GetGlobalJob() != nil:
 		w.globalJob()
 	}
+	w.passOnMounts()
 	w.reap()
 	return w.plan()
 }

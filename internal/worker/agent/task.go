@@ -33,7 +33,7 @@ type managed struct {
 	id   string
 	log  *slog.Logger
 	wake chan struct{} // signaled when task or removed changes
-	// retry, like the next seven fields, is owned by run's goroutine.
+	// retry, like the next eight fields, is owned by run's goroutine.
 	retry *backoff.Backoff
 	// asRoot is set if the container runs as root and the policy warns about that.
 	asRoot bool
@@ -49,6 +49,8 @@ type managed struct {
 	mounted bool
 	// driver is nil unless the task is a CSI driver that is starting or running.
 	driver *driverTask
+	// formerMounts holds those of model.FormerMounts that are still checked.
+	formerMounts map[string]string
 
 	mu      sync.Mutex
 	task    *api.Task // immutable; replaced on each change
@@ -128,6 +130,8 @@ func shallowTask(t *api.Task) *api.Task {
 // run steps the task until ctx ends or the task is removed.
 func (m *managed) run(ctx context.Context) {
 	defer m.closeSocket()
+	first, _ := m.current()
+	m.formerMounts = model.FormerMounts(first)
 	for ctx.Err() == nil {
 		task, removed := m.current()
 		if removed {
@@ -404,6 +408,9 @@ func (m *managed) start(ctx context.Context, task *api.Task) (*api.TaskStatus, e
 	if !c.State.Running {
 		return m.ended(ctx, task, c)
 	}
+	if err := m.checkFormerMounts(ctx, task, c.ID); err != nil {
+		return nil, err
+	}
 	s := newStatus(task.GetStatus(), api.TaskState_RUNNING, m.w.cfg.Clock())
 	s.Message += m.imageNote
 	if m.asRoot {
@@ -507,9 +514,12 @@ func (m *managed) watch(ctx context.Context, task *api.Task, c *container.Inspec
 	if err != nil {
 		return nil, err
 	}
-	var checkHealth <-chan time.Time
+	var checkHealth, checkMounts <-chan time.Time
 	if c.State.Health != nil {
 		checkHealth = time.Tick(time.Second)
+	}
+	if len(m.formerMounts) > 0 {
+		checkMounts = time.Tick(formerMountsInterval)
 	}
 	ready, stop := m.startProbes(ctx, task, c)
 	defer stop()
@@ -522,6 +532,10 @@ func (m *managed) watch(ctx context.Context, task *api.Task, c *container.Inspec
 		case failure := <-ready.results:
 			if ready.observe(task, failure) {
 				return m.w.cfg.Engine.Inspect(ctx, c.ID)
+			}
+		case <-checkMounts:
+			if err := m.checkFormerMounts(ctx, task, c.ID); err != nil {
+				return nil, err
 			}
 		case <-checkHealth:
 			now, err := m.w.cfg.Engine.Inspect(ctx, c.ID)

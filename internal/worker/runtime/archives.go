@@ -24,6 +24,13 @@ type Archives interface {
 	Changes(ctx context.Context, id string) ([]container.FilesystemChange, error)
 }
 
+// WriteFinder finds the files that a container has written. A runtime need not have it.
+type WriteFinder interface {
+	// FindWrite returns a regular file at or below a path that was modified since the container started, or "". It skips
+	// other mounts below the path. NotFound when nothing is there.
+	FindWrite(ctx context.Context, id, path string) (string, error)
+}
+
 // CopyOptions controls how an archive is unpacked.
 type CopyOptions struct {
 	// KeepKind refuses to replace a directory by something else and the reverse.

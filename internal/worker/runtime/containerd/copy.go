@@ -3,6 +3,7 @@ package containerd
 import (
 	"context"
 	"io"
+	"time"
 
 	ctdmount "github.com/containerd/containerd/v2/core/mount"
 	"github.com/moby/moby/api/types/container"
@@ -14,7 +15,10 @@ import (
 	"github.com/skep-dev/skep/internal/worker/runtime/containerd/ocispec"
 )
 
-var _ runtime.Archives = (*Engine)(nil)
+var (
+	_ runtime.Archives    = (*Engine)(nil)
+	_ runtime.WriteFinder = (*Engine)(nil)
+)
 
 // withFiles calls f with the files of a container. If f writes, a container that does not run cannot start
 // until f returns.
@@ -113,4 +117,21 @@ func (e *Engine) Changes(ctx context.Context, ref string) (changes []container.F
 		return err
 	})
 	return changes, err
+}
+
+// FindWrite implements runtime.WriteFinder.
+func (e *Engine) FindWrite(ctx context.Context, ref, name string) (found string, err error) {
+	c, err := e.find(ref)
+	if err != nil {
+		return "", err
+	}
+	e.mu.Lock()
+	since := model.Earlier(c.began, c.Started) // Started is recorded when the program may already have written
+	e.mu.Unlock()
+	err = e.withFiles(ctx, ref, false, func(_ *saved, files *archive.FS) error {
+		const tick = 10 * time.Millisecond // the clock of file systems lags by up to this
+		found, err = files.ModifiedSince(ctx, name, since.Add(-tick))
+		return err
+	})
+	return found, err
 }

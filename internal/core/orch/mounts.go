@@ -1,0 +1,19 @@
+package orch
+
+import (
+	"slices"
+
+	"github.com/skep-dev/skep/internal/core/model"
+)
+
+// passOnMounts records in the new tasks of a service with model.StayLabel where its earlier tasks kept their data, so
+// that their nodes can detect a volume at the wrong path.
+func (w *work) passOnMounts() {
+	first := slices.IndexFunc(w.tasks, func(i *item) bool { return i.old == nil })
+	if first <= 0 || !model.Stays(w.service.GetSpec().GetAnnotations()) {
+		return
+	}
+	for _, i := range w.tasks[first:] {
+		model.SetFormerMounts(i.Task, w.tasks[first-1].Task)
+	}
+}
