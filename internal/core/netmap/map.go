@@ -461,7 +461,7 @@ func (m *Map) putTask(id string, old, t *api.Task) []Notice {
 		return policies
 	}
 	n := m.node(nodeID)
-	if here(t) {
+	if model.HoldsResources(t) {
 		n.tasks[id] = t
 	} else {
 		delete(n.tasks, id)

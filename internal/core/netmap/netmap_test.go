@@ -262,7 +262,7 @@ func TestIncrementsEqualCompleteUpdates(t *testing.T) {
 						return a.GetTarget() == n.GetId()
 					})
 				}) || slices.ContainsFunc(slices.Collect(maps.Values(store.tasks)), func(t *api.Task) bool {
-					return here(t) && slices.ContainsFunc(t.GetNetworks(), func(a *api.NetworkAttachment) bool {
+					return model.HoldsResources(t) && slices.ContainsFunc(t.GetNetworks(), func(a *api.NetworkAttachment) bool {
 						return a.GetNetwork().GetId() == n.GetId()
 					})
 				})

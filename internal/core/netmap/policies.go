@@ -160,7 +160,7 @@ func (p *policies) runs(id, node string) bool {
 // ran updates the counts when a task arrives on a node or leaves it. The node needs the service's policy
 // from the arrival of the first task until the last one leaves.
 func (m *Map) ran(old, t *api.Task) []Notice {
-	was, is := old.GetServiceId() != "" && here(old), t.GetServiceId() != "" && here(t)
+	was, is := old.GetServiceId() != "" && model.HoldsResources(old), t.GetServiceId() != "" && model.HoldsResources(t)
 	if was == is {
 		return nil
 	}

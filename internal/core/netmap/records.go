@@ -63,15 +63,9 @@ func networkRecord(n *api.Network) *skepv1.OverlayNetwork {
 	return r
 }
 
-// here reports whether a task has endpoints: it is assigned to a node and has not terminated.
-func here(t *api.Task) bool {
-	state := t.GetStatus().GetState()
-	return t.GetNodeId() != "" && state >= api.TaskState_ASSIGNED && state <= api.TaskState_RUNNING
-}
-
 // endpoints returns the endpoint records of a task, by network ID.
 func endpoints(t *api.Task, n *node, owners teams.Owners) map[string]*skepv1.OverlayEndpoint {
-	if !here(t) {
+	if !model.HoldsResources(t) {
 		return nil
 	}
 	out := make(map[string]*skepv1.OverlayEndpoint)
