@@ -137,7 +137,7 @@ func (m *debian) wantShop(t *testing.T) {
 // links checks that containers have the host's MTU and reach its LANs, and that no network manager has claimed one of
 // Skep's links.
 func (m *debian) links(t *testing.T) {
-	got := m.run(t, `task=$(docker ps -q --filter name=shop_web); docker exec $task sh -c 'cat /sys/class/net/eth*/mtu' | xargs
+	got := m.run(t, `task=$(docker ps -q --filter name=shop_web); docker exec $task sh -c 'cat /sys/class/net/eth*/mtu' | sort -u | xargs
 		docker network create -d overlay third >/dev/null
 		docker network inspect ingress shop_default third --format '{{(index .IPAM.Config 0).Subnet}}' | xargs
 		networkctl --no-legend | awk '$2 ~ /^(sk|ing)/ {print "networkd:", $5}' | sort -u
