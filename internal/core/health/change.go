@@ -102,7 +102,7 @@ func (e *evaluation) affected(v *service, code string) []*api.Task {
 		}
 	case code == "update-blocked":
 		for _, s := range v.slots {
-			if next := s.tasks[len(s.tasks)-1]; s.state == serving && next != s.task && wanted(next) && !ended(next) {
+			if next := e.incoming(v.record, s); s.state == serving && next != s.task && wanted(next) && !ended(next) {
 				tasks = append(tasks, next)
 			}
 		}

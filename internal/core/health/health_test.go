@@ -296,6 +296,21 @@ func TestFailedUpdate(t *testing.T) {
 	}
 }
 
+func TestBlockedUpdateAfterRestart(t *testing.T) {
+	w := newWorld(t, nil)
+	old := w.add(0, 1, "n1", running, running)
+	restarted := model.Clone(w.state.Task(old))
+	w.update(100, "web:2", api.UpdateStatus_UPDATING)
+	w.set(100, w.add(100, 1, "", running, pending), running, pending, "no suitable node")
+	w.set(120, old, shutdown, api.TaskState_FAILED, "exit 1")
+	restarted.Id, restarted.Meta = "restarted", nil
+	w.put(121, restarted)
+	w.want(160, health.Degraded, "update-blocked: no suitable node")
+	if r := health.RolloutOf(w.state, w.state.Service("s"), at(160)); r.Unschedulable == "" {
+		t.Errorf("rollout %+v", r)
+	}
+}
+
 // TestCanaryBesideBrokenVersion checks that the error of the version that is being replaced does not block the update.
 func TestCanaryBesideBrokenVersion(t *testing.T) {
 	w := newWorld(t, nil)

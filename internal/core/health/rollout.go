@@ -45,7 +45,7 @@ func RolloutOf(state *store.Snapshot, record *api.Service, now time.Time) Rollou
 	for _, s := range slices.Concat(v.slots, v.surplus) {
 		e.countTasks(record, s, &r)
 		current := e.current(record, s.task)
-		switch next := s.tasks[len(s.tasks)-1]; {
+		switch next := e.incoming(record, s); {
 		case current && s.state == serving:
 			r.Running++
 		case current && (s.state == completed || s.state == sleeping):

@@ -136,6 +136,12 @@ func (s *slot) last(match func(*api.Task) bool) *api.Task {
 	return nil
 }
 
+// incoming returns the task with which an update replaces that of a slot, or else the newest. An old task that was
+// restarted during the update is newer than it.
+func (e *evaluation) incoming(v *api.Service, s *slot) *api.Task {
+	return cmp.Or(s.last(func(t *api.Task) bool { return wanted(t) && !ended(t) && e.current(v, t) }), s.tasks[len(s.tasks)-1])
+}
+
 // runsAgain reports whether a slot's last task to end had finished its work, as that of a migration does.
 func (s *slot) runsAgain() bool { return finished(s.last(ended)) }
 

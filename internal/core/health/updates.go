@@ -89,8 +89,7 @@ func (e *evaluation) culprit(v *service) *api.Task {
 // blocked returns why a new task cannot replace one that still serves, and since when; "" if none is blocked.
 func (e *evaluation) blocked(v *service) (why string, since time.Time) {
 	for _, s := range v.slots {
-		next := s.tasks[len(s.tasks)-1]
-		// Beside a canary, the newest task can be a restart of the old version.
+		next := e.incoming(v.record, s)
 		if s.state != serving || next == s.task || !wanted(next) || ended(next) || model.Moves(next) != "" || !e.current(v.record, next) {
 			continue
 		}
