@@ -4,8 +4,10 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
+	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/edge/compose"
 )
 
@@ -90,23 +92,22 @@ func (p *Deployment) await(ctx context.Context, what awaited) error {
 	if err, known := p.awaited[what]; known {
 		return err
 	}
-	unschedulable, err := p.follow(ctx, what)
-	if unschedulable && len(p.obsolete) > 0 && ctx.Err() == nil { // those may have reserved the resources that it needs
-		if err := p.pruneAll(ctx); err != nil {
+	err := p.follow(ctx, what)
+	for err != nil && strings.Contains(err.Error(), model.InsufficientResources) && slices.ContainsFunc(p.obsolete, reserves) {
+		if err := p.makeRoom(ctx); err != nil {
 			return err
 		}
-		_, err = p.follow(ctx, what)
+		err = p.follow(ctx, what)
 	}
 	p.awaited[what] = err
 	return err
 }
 
-// follow waits for a dependency. It also reports whether the wait failed while no node could run it.
-func (p *Deployment) follow(ctx context.Context, what awaited) (unschedulable bool, err error) {
+// follow waits for a dependency.
+func (p *Deployment) follow(ctx context.Context, what awaited) error {
 	ctx, cancel := context.WithTimeout(ctx, p.o.Timeout)
 	defer cancel()
 	w := p.watch(what.key)
 	w.stableFor, w.placementTimeout, w.mustComplete = 0, unschedulableTimeout, what.ended
-	err = follow(ctx, p.docker, []*watch{w}, p.o.NewProgress())
-	return err != nil && !w.unschedulableSince.IsZero(), err
+	return follow(ctx, p.docker, []*watch{w}, p.o.NewProgress())
 }

@@ -73,6 +73,8 @@ type Deployment struct {
 	awaited map[awaited]error
 	// obsolete are the services that Options.Prune has yet to remove.
 	obsolete []swarm.Service
+	// pruned are the names of those that it has removed.
+	pruned []string
 	// built are the images that the deployment builds or assumes are built. They are not looked up in a registry.
 	built []string
 	// newSecrets are the secrets that got a new value.
@@ -126,10 +128,7 @@ func (p *Deployment) Apply(ctx context.Context, planID string) error {
 		}
 	}
 	if err := p.services(ctx); err != nil {
-		for _, s := range p.obsolete {
-			p.warn(fmt.Sprintf("note: service %s was not removed, because the deployment failed", s.Spec.Name))
-		}
-		return p.afterNewSecrets(err)
+		return p.afterNewSecrets(p.afterPruning(err))
 	}
 	return p.pruneAll(ctx)
 }

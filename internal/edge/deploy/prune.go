@@ -2,7 +2,6 @@ package deploy
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -33,37 +32,73 @@ func (p *Deployment) findObsolete(ctx context.Context) error {
 	return nil
 }
 
-// replace deploys a service after removing the obsolete ones that it takes over from. If the swarm refuses it, which the
-// plan did not, other obsolete services may be the reason, as by using the stack's quota.
+// replace deploys a service after removing the obsolete ones that it takes over from. If the swarm denies it, which the
+// plan did not, other obsolete services use the quota that it needs.
 func (p *Deployment) replace(ctx context.Context, s compose.Service) (id string, err error) {
-	ready := p.ready[s.Key]
-	if err := p.prune(ctx, func(old swarm.ServiceSpec) bool { return ready.takesOver(old) }); err != nil {
+	replaced := func(old swarm.Service) bool {
+		return p.successor(old) == s.Key || p.ready[s.Key].gains(exclusive, exclusive(old.Spec))
+	}
+	if err := p.prune(ctx, replaced); err != nil {
 		return "", err
 	}
-	id, err = p.service(ctx, s)
-	if err == nil || len(p.obsolete) == 0 || Transient(err) || errors.Is(err, errPlanOutdated) {
-		return id, err
+	for {
+		id, err = p.service(ctx, s)
+		if !errdefs.IsPermissionDenied(err) || len(p.obsolete) == 0 {
+			return id, err
+		}
+		if err := p.makeRoom(ctx); err != nil {
+			return "", err
+		}
 	}
-	if err := p.pruneAll(ctx); err != nil {
-		return "", err
-	}
-	return p.service(ctx, s)
 }
 
-// takesOver reports whether deploying a service makes it use something that another one has.
-func (r *readyService) takesOver(old swarm.ServiceSpec) bool {
-	taken := exclusive(old)
-	if r.before != nil {
-		had := exclusive(r.before.Spec)
-		taken = slices.DeleteFunc(taken, func(c string) bool { return slices.Contains(had, c) })
-	}
-	return slices.ContainsFunc(exclusive(r.spec), func(c string) bool { return slices.Contains(taken, c) })
+// reserves reports whether a service reserves resources of its nodes.
+func reserves(s swarm.Service) bool {
+	r := s.Spec.TaskTemplate.Resources
+	return r != nil && r.Reservations != nil &&
+		(r.Reservations.NanoCPUs > 0 || r.Reservations.MemoryBytes > 0 || len(r.Reservations.GenericResources) > 0)
 }
 
-// exclusive describes what two services may be unable to have at once: a program, writable mounts, ports and routes.
+// makeRoom removes the obsolete services that no other replaces, or else all.
+func (p *Deployment) makeRoom(ctx context.Context) error {
+	if final := func(old swarm.Service) bool { return p.successor(old) == "" }; slices.ContainsFunc(p.obsolete, final) {
+		return p.prune(ctx, final)
+	}
+	return p.pruneAll(ctx)
+}
+
+// successor returns the key of the first service that takes over a writable mount, a port or a route of an obsolete one,
+// or else its program. It returns "" if none does.
+func (p *Deployment) successor(old swarm.Service) string {
+	for _, of := range []func(swarm.ServiceSpec) []string{exclusive, program} {
+		for _, s := range p.stack.Services {
+			if p.ready[s.Key].gains(of, of(old.Spec)) {
+				return s.Key
+			}
+		}
+	}
+	return ""
+}
+
+// gains reports whether the deployment gives a service one of the listed things, as a function describes them.
+func (r *readyService) gains(of func(swarm.ServiceSpec) []string, list []string) bool {
+	return slices.ContainsFunc(of(r.spec), func(thing string) bool {
+		return slices.Contains(list, thing) && (r.before == nil || !slices.Contains(of(r.before.Spec), thing))
+	})
+}
+
+// program describes what a service runs.
+func program(spec swarm.ServiceSpec) []string {
+	c := spec.TaskTemplate.ContainerSpec
+	if c == nil {
+		return nil
+	}
+	return []string{fmt.Sprintf("%s %q %q", copies.WithoutTag(c.Image), c.Command, c.Args)}
+}
+
+// exclusive describes what two services may be unable to have at once: writable mounts, ports and routes.
 func exclusive(spec swarm.ServiceSpec) (list []string) {
 	if c := spec.TaskTemplate.ContainerSpec; c != nil {
-		list = append(list, fmt.Sprintf("program %s %q %q", copies.WithoutTag(c.Image), c.Command, c.Args))
 		for _, m := range c.Mounts {
 			if m.Source != "" && !m.ReadOnly && !strings.HasSuffix(m.Source, ".sock") {
 				list = append(list, "mount "+m.Source)
@@ -85,20 +120,33 @@ func exclusive(spec swarm.ServiceSpec) (list []string) {
 }
 
 func (p *Deployment) pruneAll(ctx context.Context) error {
-	return p.prune(ctx, func(swarm.ServiceSpec) bool { return true })
+	return p.prune(ctx, func(swarm.Service) bool { return true })
 }
 
 // prune removes the obsolete services that match.
-func (p *Deployment) prune(ctx context.Context, match func(swarm.ServiceSpec) bool) error {
+func (p *Deployment) prune(ctx context.Context, match func(swarm.Service) bool) error {
 	for _, s := range slices.Clone(p.obsolete) {
-		if !match(s.Spec) {
+		if !match(s) {
 			continue
 		}
 		if _, err := p.docker.ServiceRemove(ctx, s.ID, client.ServiceRemoveOptions{}); err != nil && !errdefs.IsNotFound(err) {
 			return fmt.Errorf("remove service %s: %w", s.Spec.Name, err)
 		}
 		p.obsolete = slices.DeleteFunc(p.obsolete, func(o swarm.Service) bool { return o.ID == s.ID })
+		p.pruned = append(p.pruned, s.Spec.Name)
 		p.report("removed service %s", s.Spec.Name)
 	}
 	return nil
+}
+
+// afterPruning says which services a failed deployment has removed, and which it has left.
+func (p *Deployment) afterPruning(err error) error {
+	for _, s := range p.obsolete {
+		p.warn(fmt.Sprintf("note: service %s was not removed, because the deployment failed", s.Spec.Name))
+	}
+	if len(p.pruned) == 0 {
+		return err
+	}
+	return fmt.Errorf("%w\nthe deployment has already removed %s: `skep rollback %s` undoes that",
+		err, strings.Join(p.pruned, ", "), p.stack.Name)
 }

@@ -142,9 +142,6 @@ func (p *Deployment) managerBelow(ctx context.Context, level model.Level) (strin
 	return "", nil
 }
 
-// errPlanOutdated ends the error about a service that changed after the user approved the plan.
-var errPlanOutdated = errors.New("during the deployment: run `skep deploy --plan` again")
-
 // service creates or updates one service and returns its id.
 func (p *Deployment) service(ctx context.Context, s compose.Service) (string, error) {
 	ready := p.ready[s.Key]
@@ -158,7 +155,7 @@ func (p *Deployment) service(ctx context.Context, s compose.Service) (string, er
 		case err != nil && !errdefs.IsNotFound(err):
 			return fmt.Errorf("find service %s: %w", s.Spec.Name, err)
 		case p.planned != "" && (err == nil) != (ready.replaces != ""):
-			return fmt.Errorf("service %s was created or removed %w", s.Spec.Name, errPlanOutdated)
+			return fmt.Errorf("service %s was created or removed during the deployment: run `skep deploy --plan` again", s.Spec.Name)
 		case err != nil:
 			made, err := p.docker.ServiceCreate(ctx, client.ServiceCreateOptions{Spec: spec, EncodedRegistryAuth: ready.auth})
 			if err != nil {
@@ -167,7 +164,7 @@ func (p *Deployment) service(ctx context.Context, s compose.Service) (string, er
 			id, warnings, done = made.ID, made.Warnings, "created"
 			return nil
 		case p.planned != "" && digestOf(have.Service.Spec) != ready.replaces:
-			return fmt.Errorf("another client changed service %s %w", s.Spec.Name, errPlanOutdated)
+			return fmt.Errorf("another client changed service %s during the deployment: run `skep deploy --plan` again", s.Spec.Name)
 		}
 		id = have.Service.ID
 		if ready.unchanged && digestOf(have.Service.Spec) == ready.replaces {
