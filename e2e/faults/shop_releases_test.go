@@ -269,11 +269,11 @@ func (s *shopSwarm) pruneAndRollBack(t *testing.T) {
 	s.wantRelease(t, "1")
 }
 
-// wrongMountPath mounts the database's volume at the path that later PostgreSQL images use. The image then initializes
-// an empty database, which must not serve.
+// wrongMountPath mounts the database's volume at the parent directory, as later PostgreSQL images want it. This one
+// then initializes an empty database in an anonymous volume, which must not serve.
 func (s *shopSwarm) wrongMountPath(t *testing.T) {
 	const data = "/var/lib/postgresql/data"
-	s.Docker(t, shopHome, "service", "update", "--detach", "--mount-rm", data, "--mount-add", "src=shop_data,dst=/var/lib/postgres", "shop_db")
+	s.Docker(t, shopHome, "service", "update", "--detach", "--mount-rm", data, "--mount-add", "src=shop_data,dst=/var/lib/postgresql", "shop_db")
 	s.WantProblem(t, shopHome, shopTimeout, "shop_db", "mount it at "+data+" again")
 	s.mustSkep(t, "rollback", "shop_db")
 }

@@ -42,8 +42,20 @@ func TestChangedMountPath(t *testing.T) {
 	s.Dev(t, "kill", "m1")
 	s.Dev(t, "start", "m1")
 	s.WantProblem(t, "m1", time.Minute, cause)
+	if tasks, err := s.Tasks(t, "m1", "shop_db"); err != nil || len(tasks) != 2 {
+		t.Errorf("want the stopped task not to be restarted, got %v, %v", tasks, err)
+	}
+	p.Must(t, "", "rollback shop")
+	p.WantFiles(t, "db", "start\nstart\n", "/data/log")
+
+	_, _ = edited(":/data", ":/srv", "monitor:", "failure_action: rollback, monitor:").Skep(t, "", strings.Fields(harness.DeployAndWait)...)
+	p.WantFiles(t, "db", "start\nstart\nstart\n", "/data/log")
 
 	edited("/data", "/srv").Must(t, "", harness.DeployAndWait)
-	p.WantFiles(t, "db", "start\nstart\n", "/srv/log")
+	p.WantFiles(t, "db", strings.Repeat("start\n", 4), "/srv/log")
+
+	// The program has used the new path, so a later task may write to the former one.
+	edited(":/data", ":/srv", "DIR: /data", "DIR: /data/tmp").Must(t, "", harness.DeployAndWait)
+	p.WantFiles(t, "db", "start\n", "/data/tmp/log")
 	s.WantProblem(t, "m1", time.Minute)
 }

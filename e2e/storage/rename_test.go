@@ -35,6 +35,7 @@ func TestRenamedService(t *testing.T) {
 		return s.NewProject(t, "shop", strings.NewReplacer(pairs...).Replace(slowWriter))
 	}
 	edited(":/data", ":/date").Must(t, "", "deploy --plan --resolve-image never", "mounts nothing at /data")
+	edited("db:", "pg:", ":/data", ":/date").Must(t, "", "deploy --plan --prune --resolve-image never", "mounts nothing at /data")
 
 	edited("db:", "pg:", "IMAGE\n", "skep.test/other:1\n").Must(t, "", "deploy --plan --resolve-image never", "if this is a rename")
 
@@ -90,15 +91,19 @@ func TestPruneWithFailedDependency(t *testing.T) {
 	before := p.TaskID(t, "web")
 
 	renamed := strings.Replace(migratedWeb, "web:", "site:", 1)
-	out, err := s.NewProject(t, "shop", strings.Replace(renamed, "exit 0", "exit 3", 1)).
-		Skep(t, "", strings.Fields(harness.DeployAndWait+" --prune")...)
-	if err == nil || !strings.Contains(out, "service shop_web was not removed") {
-		t.Fatalf("a deployment whose migration fails: %v\n%s", err, out)
+	failing := strings.Replace(renamed, "exit 0", "exit 3", 1)
+	for _, file := range []string{
+		failing,
+		failing, // its paused update now fails the deployment
+		strings.Replace(failing, "services:", "services:\n  admin: {image: IMAGE}", 1), // the same program as web
+		strings.Replace(renamed, "{restart_policy:", "{placement: {constraints: [node.labels.missing==1]}, restart_policy:", 1),
+	} {
+		out, err := s.NewProject(t, "shop", file).Skep(t, "", strings.Fields(harness.DeployAndWait+" --prune --timeout 10s")...)
+		if err == nil || !strings.Contains(out, "service shop_web was not removed") || p.TaskID(t, "web") != before {
+			t.Fatalf("%s\n%v\n%s", file, err, out)
+		}
 	}
-	if p.TaskID(t, "web") != before {
-		t.Error("the task of shop_web was replaced")
-	}
-	s.NewProject(t, "shop", renamed).Must(t, "", harness.DeployAndWait+" --prune", "removed service shop_web\ncreated service shop_site")
+	s.NewProject(t, "shop", renamed).Must(t, "", harness.DeployAndWait+" --prune", "removed service shop_web\n", "created service shop_site")
 
 	// A service that has nothing in common with the old one needs its share of the quota.
 	p.Must(t, "", "limit set shop --tasks 1")

@@ -74,16 +74,17 @@ func DataWarnings(old, spec *api.ServiceSpec) []string {
 			fmt.Sprintf("service %s loses the label %s: when its node is down, it may start elsewhere without its data", name, model.StayLabel))
 	}
 	for _, was := range old.GetTask().GetContainer().GetMounts() {
-		covered := slices.ContainsFunc(mounts, func(m *api.Mount) bool { return path.Clean(m.GetTarget()) == path.Clean(was.GetTarget()) })
+		atTarget := func(m *api.Mount) bool { return path.Clean(m.GetTarget()) == path.Clean(was.GetTarget()) }
+		covered := slices.ContainsFunc(mounts, atTarget)
 		kept := slices.ContainsFunc(mounts, func(m *api.Mount) bool { return m.GetSource() == was.GetSource() })
 		switch {
-		case !model.IsLocalVolume(was):
+		case !model.IsLocalVolume(was) && (!stays || !model.PersistsWrites(was)):
 		case !covered && (stays || kept):
-			list = append(list, fmt.Sprintf("service %s now mounts nothing at %s, where volume %s was: a program that still uses that path "+
-				"does not find its data, and what it writes there is lost", name, was.GetTarget(), was.GetSource()))
-		case covered && !kept:
-			list = append(list, fmt.Sprintf("service %s no longer mounts volume %s at %s: its data is not copied to the mount that replaces it",
-				name, was.GetSource(), was.GetTarget()))
+			list = append(list, fmt.Sprintf("service %s now mounts nothing at %s, where %s was: a program that still uses that path "+
+				"does not find its data, and what it writes there is lost", name, was.GetTarget(), mountName(was)))
+		case covered && !slices.ContainsFunc(mounts, func(m *api.Mount) bool { return atTarget(m) && m.GetSource() == was.GetSource() }):
+			list = append(list, fmt.Sprintf("service %s no longer mounts %s at %s: its data is not copied to the mount that replaces it",
+				name, mountName(was), was.GetTarget()))
 		}
 	}
 	for _, m := range mounts {
@@ -94,4 +95,11 @@ func DataWarnings(old, spec *api.ServiceSpec) []string {
 		}
 	}
 	return list
+}
+
+func mountName(m *api.Mount) string {
+	if m.GetType() == api.Mount_BIND {
+		return m.GetSource()
+	}
+	return "volume " + m.GetSource()
 }

@@ -192,6 +192,8 @@ func (e *evaluation) judge(v *api.Service, s *slot) {
 	abandoned := s.last(wanted) == nil && (never || policy.GetMaxAttempts() > 0) && (hasFailed(newest) || succeeded(newest) || !isGlobal(v))
 	s.state, s.task, s.since = failing, cmp.Or(next, newest), e.unservedSince(past)
 	switch {
+	case model.UsedFormerMount(newest) && e.current(v, newest):
+		s.state, s.reason = gaveUp, endOf(newest)
 	case (abandoned || never && hasFailed(newest)) && e.current(v, newest):
 		s.state, s.reason = gaveUp, endOf(newest)+"; the restart policy allows no further attempt"
 	case previous != nil && lost(previous):

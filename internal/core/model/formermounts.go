@@ -5,17 +5,35 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/skep-dev/skep/api"
 )
 
 // FormerMountsLabel lists, on a task of a service with StayLabel, the paths at which earlier tasks kept their data and
-// this one mounts nothing. Its value is a JSON object from each such path to the source that was mounted there.
+// this one does not. Its value is a JSON object from each such path to a FormerMount.
 const FormerMountsLabel = "skep.former-mounts"
 
-// FormerMounts returns the sources in a task's FormerMountsLabel, by path.
-func FormerMounts(t *api.Task) map[string]string {
-	var former map[string]string
+// FormerMountError begins the error of a task that was stopped because it wrote to a former mount.
+const FormerMountError = "stopped because it wrote "
+
+// FormerMount describes a path from which a volume or a bind mount has moved.
+type FormerMount struct {
+	Source string `json:"source"`
+	// Since is a time, by the node's clock, from which on only tasks with the present path have written to the source. It is
+	// zero for the first of them.
+	Since time.Time `json:"since,omitzero"`
+}
+
+// UsedFormerMount reports whether a task was stopped with a FormerMountError. It is not restarted, as its successor would
+// again accept data and lose it.
+func UsedFormerMount(t *api.Task) bool {
+	return t.GetAnnotations().GetLabels()[FormerMountsLabel] != "" && strings.HasPrefix(t.GetStatus().GetErr(), FormerMountError)
+}
+
+// FormerMounts returns the content of a task's FormerMountsLabel.
+func FormerMounts(t *api.Task) map[string]FormerMount {
+	var former map[string]FormerMount
 	if value := t.GetAnnotations().GetLabels()[FormerMountsLabel]; value != "" {
 		_ = json.Unmarshal([]byte(value), &former) // only SetFormerMounts writes it
 	}
@@ -25,24 +43,28 @@ func FormerMounts(t *api.Task) map[string]string {
 // SetFormerMounts sets the FormerMountsLabel of a new task from that of the service's previous one, and from its mounts.
 // A source that the service has dropped counts only if no other is left, as the program may no longer need it.
 func SetFormerMounts(t, previous *api.Task) {
-	spec, former := t.GetSpec(), map[string]string{}
-	keep := func(target, source string) {
-		if !mountCovers(spec, target) && (MountTarget(spec, source) != "" || !HasWritableMount(spec)) {
-			former[target] = source
+	spec, former := t.GetSpec(), map[string]FormerMount{}
+	keep := func(target string, m FormerMount) {
+		if !mountReplaced(spec, target, m.Source) && (MountTarget(spec, m.Source) != "" || !HasWritableMount(spec)) {
+			former[target] = m
 		}
 	}
-	corrected := false // if so, the previous task's paths were the wrong ones
-	for target, source := range FormerMounts(previous) {
-		keep(target, source)
-		corrected = corrected || mountCovers(spec, target)
+	for target, m := range FormerMounts(previous) {
+		switch {
+		case MountTarget(spec, m.Source) != MountTarget(previous.GetSpec(), m.Source):
+			m.Since = time.Time{}
+		case m.Since.IsZero() && Started(previous):
+			m.Since = previous.GetStatus().GetTimestamp().AsTime()
+		}
+		keep(target, m)
 	}
 	for _, m := range previous.GetSpec().GetContainer().GetMounts() {
-		if !corrected && PersistsWrites(m) {
-			keep(path.Clean(m.GetTarget()), m.GetSource())
+		if PersistsWrites(m) {
+			keep(path.Clean(m.GetTarget()), FormerMount{Source: m.GetSource()})
 		}
 	}
 	if len(former) > 0 {
-		value, _ := json.Marshal(former) // strings always encode
+		value, _ := json.Marshal(former) // strings and recent times always encode
 		SetTaskLabel(t, FormerMountsLabel, string(value))
 	}
 }
@@ -57,9 +79,11 @@ func MountTarget(spec *api.TaskSpec, source string) string {
 	return ""
 }
 
-// mountCovers reports whether a task has a mount of any kind at a clean path or above it.
-func mountCovers(spec *api.TaskSpec, target string) bool {
+// mountReplaced reports whether a task has a mount at a clean path, or one of another source above it. The same source
+// above it does not count: the image may declare an anonymous volume at the path.
+func mountReplaced(spec *api.TaskSpec, target, source string) bool {
 	return slices.ContainsFunc(spec.GetContainer().GetMounts(), func(m *api.Mount) bool {
-		return strings.HasPrefix(target+"/", path.Clean(m.GetTarget())+"/")
+		at := path.Clean(m.GetTarget())
+		return at == target || m.GetSource() != source && strings.HasPrefix(target, at+"/")
 	})
 }

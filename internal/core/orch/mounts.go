@@ -1,6 +1,7 @@
 package orch
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/skep-dev/skep/internal/core/model"
@@ -13,7 +14,11 @@ func (w *work) passOnMounts() {
 	if first <= 0 || !model.Stays(w.service.GetSpec().GetAnnotations()) {
 		return
 	}
+	newest := map[uint64]*item{}
+	for _, i := range w.tasks[:first] {
+		newest[i.GetSlot()] = i
+	}
 	for _, i := range w.tasks[first:] {
-		model.SetFormerMounts(i.Task, w.tasks[first-1].Task)
+		model.SetFormerMounts(i.Task, cmp.Or(newest[i.GetSlot()], w.tasks[first-1]).Task)
 	}
 }

@@ -54,6 +54,9 @@ func (w *work) restartable(s *slot, i *item) bool {
 	if model.Evicted(i.Task) {
 		return true
 	}
+	if model.UsedFormerMount(i.Task) {
+		return false
+	}
 	policy := i.GetSpec().GetRestart()
 	condition := model.DefaultRestartCondition
 	if policy != nil {

@@ -327,6 +327,8 @@ func restartsNever(s swarm.Service) bool {
 // restart policy has given up.
 func (w *watch) stuck(name string, r health.Rollout, now time.Time) error {
 	switch {
+	case model.UsedFormerMount(r.GaveUp):
+		return fmt.Errorf("service %s: %s", name, failureText(r.GaveUp))
 	case r.GaveUp != nil:
 		return fmt.Errorf("service %s: %s\nits restart policy allows no other attempt: `docker service update --force %s` makes one",
 			name, failureText(r.GaveUp), name)

@@ -27,17 +27,17 @@ func (m *managed) checkFormerMounts(ctx context.Context, task *api.Task, id stri
 		return nil
 	}
 	for _, former := range slices.Sorted(maps.Keys(m.formerMounts)) {
-		file, err := files.FindWrite(ctx, id, former)
+		file, err := files.FindWrite(ctx, id, former, time.Time{})
 		if file == "" {
 			if err != nil && model.KindOf(err) != model.NotFound {
 				m.log.Debug("former mount not checked", slog.Any("error", err))
 			}
 			continue
 		}
-		source, where := m.formerMounts[former], "no longer mounted"
+		source, where := m.formerMounts[former].Source, "no longer mounted"
 		if target := model.MountTarget(task.GetSpec(), source); target != "" {
 			where = "now mounted at " + target
-			if used, err := files.FindWrite(ctx, id, target); err != nil {
+			if used, err := files.FindWrite(ctx, id, target, m.formerMounts[former].Since); err != nil {
 				continue
 			} else if used != "" { // the program knows the new path
 				delete(m.formerMounts, former)
@@ -47,8 +47,8 @@ func (m *managed) checkFormerMounts(ctx context.Context, task *api.Task, id stri
 		if _, err := m.end(ctx, task, id); err != nil {
 			return model.Wrap(model.Unavailable, err, "stop container")
 		}
-		return fmt.Errorf("stopped because it wrote %s outside %s, which is %s: mount it at %s again, "+
-			"or mount an anonymous volume there if those files may be lost", lifecycle.QuoteStart(file, nil), source, where, former)
+		return fmt.Errorf(model.FormerMountError+"%s outside %s, which is %s: mount it at %s again, configure the program's path, "+
+			"or mount a tmpfs there if those files may be lost", lifecycle.QuoteStart(file, nil), source, where, former)
 	}
 	return nil
 }

@@ -50,7 +50,7 @@ type managed struct {
 	// driver is nil unless the task is a CSI driver that is starting or running.
 	driver *driverTask
 	// formerMounts holds those of model.FormerMounts that are still checked.
-	formerMounts map[string]string
+	formerMounts map[string]model.FormerMount
 
 	mu      sync.Mutex
 	task    *api.Task // immutable; replaced on each change

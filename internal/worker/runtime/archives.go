@@ -3,6 +3,7 @@ package runtime
 import (
 	"context"
 	"io"
+	"time"
 
 	"github.com/moby/moby/api/types/container"
 )
@@ -26,9 +27,9 @@ type Archives interface {
 
 // WriteFinder finds the files that a container has written. A runtime need not have it.
 type WriteFinder interface {
-	// FindWrite returns a regular file at or below a path that was modified since the container started, or "". It skips
-	// other mounts below the path. NotFound when nothing is there.
-	FindWrite(ctx context.Context, id, path string) (string, error)
+	// FindWrite returns a regular file at or below a path that was modified after a time, or "". The zero
+	// time stands for the container's start. It skips other mounts below the path. NotFound when nothing is there.
+	FindWrite(ctx context.Context, id, path string, since time.Time) (string, error)
 }
 
 // CopyOptions controls how an archive is unpacked.

@@ -2,15 +2,18 @@ package releases
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/control/admission"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/volumes"
 )
 
 // checkRenamed objects to a new service that writes to the same data as one which the files no longer have.
-// That is an error if they run the same program and labels protect the data, and otherwise a warning.
+// That is an error if they run the same program and labels protect the data, and otherwise a warning. It also gives the
+// warnings that the same change of the mounts would get in an update.
 func (t *stackTrial) checkRenamed(spec *api.ServiceSpec) (warnings []string, _ error) {
 	if t.stack == "" || !model.HasWritableMount(spec.GetTask()) {
 		return nil, nil
@@ -19,11 +22,19 @@ func (t *stackTrial) checkRenamed(spec *api.ServiceSpec) (warnings []string, _ e
 	if err != nil {
 		return nil, err
 	}
-	for s := range now.Services() {
+	for s := range t.before.Services() {
 		old := s.GetSpec()
+		if stackname.FromLabel(old.GetAnnotations()) != t.stack || t.asks(model.NameOf(s)) || model.IsJob(old) {
+			continue
+		}
+		if slices.ContainsFunc(old.GetTask().GetContainer().GetMounts(), func(m *api.Mount) bool {
+			return model.IsLocalVolume(m) && model.MountTarget(spec.GetTask(), m.GetSource()) != ""
+		}) {
+			warnings = append(warnings, admission.DataWarnings(old, spec)...)
+		}
 		mount := volumes.CommonMount(old.GetTask(), spec.GetTask())
 		switch {
-		case mount == "" || stackname.FromLabel(old.GetAnnotations()) != t.stack || t.asks(model.NameOf(s)) || model.IsJob(old):
+		case mount == "" || now.Service(s.GetId()) == nil: // --prune has removed it
 		case volumes.Protected(old) && volumes.Duplicated(old, spec) != "":
 			return nil, volumes.DuplicateError(old, spec, "deploy them together")
 		default:

@@ -120,13 +120,13 @@ func (e *Engine) Changes(ctx context.Context, ref string) (changes []container.F
 }
 
 // FindWrite implements runtime.WriteFinder.
-func (e *Engine) FindWrite(ctx context.Context, ref, name string) (found string, err error) {
+func (e *Engine) FindWrite(ctx context.Context, ref, name string, since time.Time) (found string, err error) {
 	c, err := e.find(ref)
 	if err != nil {
 		return "", err
 	}
 	e.mu.Lock()
-	since := model.Earlier(c.began, c.Started) // Started is recorded when the program may already have written
+	since = model.Earlier(since, model.Earlier(c.began, c.Started)) // Started is recorded when the program may already have written
 	e.mu.Unlock()
 	err = e.withFiles(ctx, ref, false, func(_ *saved, files *archive.FS) error {
 		const tick = 10 * time.Millisecond // the clock of file systems lags by up to this
