@@ -46,10 +46,10 @@ func TestChangedMountPath(t *testing.T) {
 		t.Errorf("want the stopped task not to be restarted, got %v, %v", tasks, err)
 	}
 	p.Must(t, "", "rollback shop")
-	p.WantFiles(t, "db", "start\nstart\n", "/data/log")
+	p.WantFiles(t, "db", strings.Repeat("start\n", 2), "/data/log")
 
 	_, _ = edited(":/data", ":/srv", "monitor:", "failure_action: rollback, monitor:").Skep(t, "", strings.Fields(harness.DeployAndWait)...)
-	p.WantFiles(t, "db", "start\nstart\nstart\n", "/data/log")
+	p.WantFiles(t, "db", strings.Repeat("start\n", 3), "/data/log")
 
 	edited("/data", "/srv").Must(t, "", harness.DeployAndWait)
 	p.WantFiles(t, "db", strings.Repeat("start\n", 4), "/srv/log")
