@@ -165,10 +165,12 @@ func (n *testNode) stop() {
 }
 
 // ended reports whether Run has returned with an error.
-func (n *testNode) ended(with error) bool {
+func (n *testNode) ended(with error) bool { return n.hasEnded() && errors.Is(n.err, with) }
+
+func (n *testNode) hasEnded() bool {
 	select {
 	case <-n.done:
-		return errors.Is(n.err, with)
+		return true
 	default:
 		return false
 	}

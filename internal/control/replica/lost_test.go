@@ -75,8 +75,8 @@ func (s *testSwarm) revive(n *testNode) *testNode {
 			}
 		}
 		n = again
-		waitFor(s.t, n.id+" takes part or not", func() bool { return isReady(n) || n.ended(n.err) })
-		if isReady(n) && !n.ended(n.err) {
+		waitFor(s.t, n.id+" takes part or not", func() bool { return isReady(n) || n.hasEnded() })
+		if isReady(n) && !n.hasEnded() {
 			return n
 		}
 	}
@@ -139,7 +139,7 @@ func TestRolledBack(t *testing.T) {
 				s.restart(leader)
 				all := append(before, later...)
 				for end := time.Now().Add(testTimeout); time.Now().Before(end); time.Sleep(time.Second) {
-					if back.ended(back.err) {
+					if back.hasEnded() {
 						back = s.revive(back)
 					}
 				}

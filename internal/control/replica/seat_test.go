@@ -15,7 +15,7 @@ import (
 func (s *testSwarm) backAgain(n *testNode, ids ...string) *testNode {
 	s.t.Helper()
 	waitFor(s.t, n.id+" is back", func() bool {
-		if n.ended(n.err) {
+		if n.hasEnded() {
 			if errors.Is(n.err, ErrRemoved) { // a node deletes what it has then
 				if err := os.RemoveAll(n.dir); err != nil {
 					s.t.Fatal(err)

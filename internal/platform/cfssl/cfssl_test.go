@@ -194,10 +194,8 @@ func TestFailures(t *testing.T) {
 			_, _ = io.WriteString(w, body)
 		})
 	}
-	stuck := serve(t, root, func(_ http.ResponseWriter, r *http.Request) {
-		_, _ = io.Copy(io.Discard, r.Body) // only then the server notices that the client has gone
-		<-r.Context().Done()
-	})
+	// A handler that returned when the client gives up could still deliver an empty response.
+	stuck := serve(t, root, func(http.ResponseWriter, *http.Request) { <-t.Context().Done() })
 	gone := serve(t, root, nil)
 	gone.Url = strings.Replace(gone.GetUrl(), "127.0.0.1:", "127.0.0.1:1", 1) // no port has six digits, or nothing listens
 	redirecting := serve(t, root, func(w http.ResponseWriter, r *http.Request) {

@@ -17,16 +17,16 @@ import (
 // there is not asked again but where its answer does not last.
 func TestList(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var missing error
 		var mu sync.Mutex
+		var missing error         // under mu
 		calls := map[string]int{} // under mu
 		check := func(name string, minor bool, fresh time.Duration, probe func() error) Check {
 			return Check{
 				Name: name, Lost: name + " is lost", Remedy: "repair it", Minor: minor, Fresh: fresh,
 				Probe: func(context.Context) error {
 					mu.Lock()
+					defer mu.Unlock()
 					calls[name]++
-					mu.Unlock()
 					return probe()
 				},
 			}
@@ -48,7 +48,9 @@ func TestList(t *testing.T) {
 			t.Error(d)
 		}
 		<-l.Changed()
+		mu.Lock()
 		missing = nil
+		mu.Unlock()
 		time.Sleep(again + time.Second)
 		<-l.Changed()
 		if got := l.Labels(); len(got) > 0 {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -14,12 +15,15 @@ func TestPulse(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		var out strings.Builder
 		p := NewPulse(&out)
-		var failed error
+		var gone atomic.Bool
 		write := func(s string) error {
 			if _, err := p.Write([]byte(s)); err != nil {
 				t.Error(err)
 			}
-			return failed
+			if gone.Load() {
+				return errors.New("gone")
+			}
+			return nil
 		}
 		ended := make(chan struct{})
 		go func() { p.Beat(ctx, time.Second, func() error { return write(".") }); close(ended) }()
@@ -29,10 +33,12 @@ func TestPulse(t *testing.T) {
 			time.Sleep(700 * time.Millisecond)
 		}
 		time.Sleep(time.Second)
+		p.mu.Lock()
 		if got := out.String(); got != "..xxx." {
 			t.Errorf("wrote %q", got)
 		}
-		failed = errors.New("gone")
+		p.mu.Unlock()
+		gone.Store(true)
 		<-ended // although ctx goes on
 		cancel()
 	})

@@ -132,9 +132,12 @@ func TestCostIsLinear(t *testing.T) {
 			mtus[i] = 1450
 		}
 		w := newWire(t, mtus...)
-		if w.rounds(1, nil); w.sent != nodes*peersPerRound*4 { // two requests and their replies
+		w.rounds(1, nil)
+		w.mu.Lock()
+		if w.sent != nodes*peersPerRound*4 { // two requests and their replies
 			t.Errorf("one round sent %d packets", w.sent)
 		}
+		w.mu.Unlock()
 		if got := w.rounds(nodes/peersPerRound+failedRounds+1, func(from, to string, _ int) bool {
 			return from != "0" || to != "37"
 		}); got != "[37:0]" {
