@@ -73,7 +73,7 @@ func (s *Ruleset) change(c *nftables.Conn, to *Ruleset) (changed bool, err error
 		if had := hadSets[set.Name]; had != nil {
 			e.add, e.remove = diffElements(had.Elements, set.Elements)
 			delete(hadSets, set.Name)
-		} else if err := c.AddSet(set.Set, nil); err != nil {
+		} else if err := addSet(c, set.Set, nil); err != nil {
 			return false, fmt.Errorf("make nftables set %s: %w", set.Name, err)
 		} else {
 			changed = true

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/google/nftables"
 	"github.com/google/nftables/expr"
@@ -56,6 +57,16 @@ func SizedSet(s nftables.Set, elements int) *Set {
 	}
 	s.Name = fmt.Sprintf("%s_%d", s.Name, s.Size)
 	return &Set{Set: &s}
+}
+
+// setIDs guards the global counter from which the library numbers the sets of all connections.
+var setIDs sync.Mutex
+
+// addSet adds a set to a batch. Without the lock, two of its sets could get the same ID.
+func addSet(c *nftables.Conn, s *nftables.Set, elements []nftables.SetElement) error {
+	setIDs.Lock()
+	defer setIDs.Unlock()
+	return c.AddSet(s, elements)
 }
 
 // Chain is a chain with its rules, in order.
@@ -110,7 +121,7 @@ func (r Rule) Add(c *nftables.Conn, ch *nftables.Chain) error {
 			Table: ch.Table, Anonymous: true, Constant: true, IsMap: true, KeyType: nftables.TypeInteger, DataType: data,
 		}
 		// Passing elements here would fix the map's size at their number.
-		if err := c.AddSet(anonymous, nil); err != nil {
+		if err := addSet(c, anonymous, nil); err != nil {
 			return fmt.Errorf("make map: %w", err)
 		}
 		open := *anonymous
@@ -166,7 +177,7 @@ func (s *Ruleset) send(c *nftables.Conn) error {
 		if set.DataType == nftables.TypeVerdict {
 			n, first = 0, nil
 		}
-		if err := c.AddSet(set.Set, first); err != nil {
+		if err := addSet(c, set.Set, first); err != nil {
 			return fmt.Errorf("make nftables set %s: %w", set.Name, err)
 		}
 		if set.DataType == nftables.TypeVerdict {
