@@ -120,12 +120,13 @@ func (a *application) checkSurvivors(before []running, released string, kind rel
 	for _, c := range before {
 		o := a.hit(c.on)
 		broken := c.serviceName == released && kind != none && kind != good
+		replaced := slices.ContainsFunc(now, func(n running) bool { return n.serviceName == c.serviceName && n.slot == c.slot && a.serves(n, 0) })
 		switch {
 		case slices.ContainsFunc(now, func(n running) bool { return n.container == c.container }):
 		case c.serviceName == released && kind == good:
 		case o != nil && (o.kind == powerCut || o.kind == rebooted):
 		case c.serviceName == fencedName && (o != nil && o.lasts > 10*time.Second || a.lostQuorum()): // its lease may have expired
-		case o != nil && o.lasts >= time.Minute && !broken && c.serviceName != "db" && c.serviceName != "agent": // a replacement runs
+		case a.longOutage(c.on) && (!broken || replaced) && c.serviceName != "db" && c.serviceName != "agent": // a replacement runs
 		case broken && kind == unhealthy && released != "edge" && spent == 0: // stop-first cannot know beforehand
 			spent++
 		case broken:
