@@ -60,7 +60,7 @@ func SizedSet(s nftables.Set, elements int) *Set {
 }
 
 // setIDs guards the global counter from which the library numbers the sets of all connections.
-var setIDs sync.Mutex
+var setIDs sync.Mutex //nolint:gochecknoglobals // as global as what it guards
 
 // addSet adds a set to a batch. Without the lock, two of its sets could get the same ID.
 func addSet(c *nftables.Conn, s *nftables.Set, elements []nftables.SetElement) error {
