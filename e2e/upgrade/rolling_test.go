@@ -136,6 +136,10 @@ func (u *upgrade) create() {
 func (u *upgrade) work() {
 	t := u.t
 	managers := u.ByRole("manager")
+	// A leader of the first version stops tasks without waiting for nodes that are still reconnecting after an election.
+	for _, n := range u.Nodes {
+		u.WantReady(t, managers[0], n.Name)
+	}
 	for _, m := range managers {
 		u.changes++
 		u.change(m, "service", "update", "-d", "--label-add", fmt.Sprint("change=", u.changes), "web")
