@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"net/url"
 	"strings"
+	"unicode/utf8"
 
 	"golang.org/x/net/idna"
 )
@@ -16,18 +17,16 @@ const wildcard = "*."
 // ParseHost returns a host name in the form in which names are compared: in lower case, as punycode, and without a
 // final dot. It may begin with "*.".
 func ParseHost(text string) (string, error) {
-	name, wild := strings.CutPrefix(strings.TrimSuffix(text, "."), wildcard)
-	if _, err := netip.ParseAddr(strings.Trim(name, "[]")); err == nil {
-		return "", fmt.Errorf("%s is an IP address: use a host name, such as shop.example.com or shop.localhost", text)
-	}
-	if strings.Contains(name, "*") {
-		return "", fmt.Errorf("host %.80q: a wildcard must be the whole first label, as in *.example.com", text)
-	}
-	name, err := idna.New(idna.MapForLookup(), idna.BidiRule(), idna.VerifyDNSLength(true), idna.CheckHyphens(false)).ToASCII(name)
+	given, wild := strings.CutPrefix(strings.TrimSuffix(text, "."), wildcard)
+	name, err := idna.New(idna.MapForLookup(), idna.BidiRule(), idna.VerifyDNSLength(true), idna.CheckHyphens(false)).ToASCII(given)
 	switch {
 	case text == "":
 		return "", errors.New("the host name is missing")
-	case err != nil || !plainHost(name):
+	case isAddress(given) || isAddress(name):
+		return "", fmt.Errorf("%s is an IP address: use a host name, such as shop.example.com or shop.localhost", text)
+	case strings.Contains(given, "*"):
+		return "", fmt.Errorf("host %.80q: a wildcard must be the whole first label, as in *.example.com", text)
+	case err != nil || !utf8.ValidString(given) || !plainHost(name): // idna encodes invalid UTF-8 without an error
 		return "", fmt.Errorf("%.80q is not a host name: use letters, digits, hyphens and dots, as in shop.example.com", text)
 	case !strings.Contains(name, ".") && (wild || name != "localhost"):
 		return "", fmt.Errorf("host %s needs a domain, as in %[1]s.example.com or %[1]s.localhost", text)
@@ -35,6 +34,11 @@ func ParseHost(text string) (string, error) {
 		return wildcard + name, nil
 	}
 	return name, nil
+}
+
+func isAddress(host string) bool {
+	_, err := netip.ParseAddr(strings.Trim(host, "[]"))
+	return err == nil
 }
 
 // plainHost reports whether no label of a name is empty, or begins or ends with a hyphen.

@@ -44,6 +44,8 @@ func TestBadLabels(t *testing.T) {
 		{routes.Label, "=80", "the host name is missing"},
 		{routes.Label, "a.*.test", "whole first label"},
 		{routes.Label, "*.com", "needs a domain"},
+		{routes.Label, "192。0。2。1", "is an IP address"},
+		{routes.Label, "b\xfccher.test", "is not a host name"},
 		{routes.Label, "shop_web.test", "is not a host name"},
 		{routes.Label, "-a.test", "is not a host name"},
 		{routes.Label, "a..test", "is not a host name"},
