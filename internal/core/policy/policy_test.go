@@ -281,6 +281,14 @@ func TestSpare(t *testing.T) {
 	}
 }
 
+// Stored as "/ ", the value would be exported, and read back as "/", which allows every bind mount.
+func TestReadRefusesTrailingSpace(t *testing.T) {
+	got, err := policy.Read(&skepv1.RuleSetting{Rule: "no-bind-mounts", Values: []string{"/ /"}})
+	if err == nil || !strings.Contains(err.Error(), "ends with a space") {
+		t.Errorf("got %q, %v", got.GetValues(), err)
+	}
+}
+
 // FuzzRead reads any value of any rule, and reads what came of it again.
 func FuzzRead(f *testing.F) {
 	for i, v := range []string{"docker.io/library", "lat*", "memory", "/srv/../x", "CAP_net", "80", "", "3"} {

@@ -209,7 +209,11 @@ func readFolder(v string) (string, error) {
 	if !path.IsAbs(v) {
 		return "", fmt.Errorf("%q is not an absolute path", v)
 	}
-	return path.Clean(v), nil
+	clean := path.Clean(v)
+	if strings.TrimSpace(clean) != clean { // Read would trim it when an exported policy is applied
+		return "", fmt.Errorf("the path %q ends with a space: remove it, or rename the directory", clean)
+	}
+	return clean, nil
 }
 
 func bindMounts(_ Set, spec *api.ServiceSpec, values []string) []Finding {
