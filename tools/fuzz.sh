@@ -12,9 +12,10 @@ failed=()
 count=0
 # run fuzzes one target. When the time is up while a worker is busy, go test may fail with
 # "context deadline exceeded" and nothing else (golang.org/issue/75804): that is not a finding.
+# By default, minimizing one new input may take a minute, which can leave no time for fuzzing.
 run() {
 	# shellcheck disable=SC2086 # the wrapper may have arguments
-	${FUZZ_WRAP:-} go -C "$1" test -run '^$' -fuzz "^$2\$" -fuzztime "$time" 2>&1 | tee "$out" && return 0
+	${FUZZ_WRAP:-} go -C "$1" test -run '^$' -fuzz "^$2\$" -fuzztime "$time" -fuzzminimizetime 1s 2>&1 | tee "$out" && return 0
 	grep -q '^    context deadline exceeded$' "$out" && ! grep -q 'Failing input' "$out"
 }
 while IFS=: read -r file target; do
