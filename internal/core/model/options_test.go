@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"unicode/utf8"
 
 	"github.com/google/go-cmp/cmp"
 )
@@ -261,7 +262,7 @@ func FuzzOptionList(f *testing.F) {
 	f.Add(`seccomp={"x":1,"y":2}`, " ")
 	f.Fuzz(func(t *testing.T, a, b string) {
 		values := []string{strings.TrimSpace(a), strings.TrimSpace(b)}
-		if slices.Contains(values, "") || strings.ToValidUTF8(a+b, "") != a+b {
+		if slices.Contains(values, "") || !utf8.ValidString(a) || !utf8.ValidString(b) {
 			return
 		}
 		if got, err := splitList(OptionList(values)); err != nil || !slices.Equal(values, got) {
