@@ -21,6 +21,8 @@ type invariants struct {
 	served map[string]time.Time
 	// asked is when status was last queried.
 	asked time.Time
+	// noQuorum is when the managers last had no quorum.
+	noQuorum time.Time
 }
 
 type home struct {
@@ -167,10 +169,13 @@ func (a *application) noteServed(all []running) {
 	}
 }
 
-// checkStatus checks that status reports a problem when a service has served no client for 15 s, if any manager can
-// respond.
+// checkStatus checks that status reports a problem when a service has served no client for 15 s. Time without a quorum
+// does not count: a new leader cannot tell a lost node from one that is still reconnecting.
 func (a *application) checkStatus() {
-	if time.Since(a.asked) < time.Second || !a.quorum() {
+	if !a.quorum() {
+		a.noQuorum = time.Now()
+	}
+	if time.Since(a.asked) < time.Second || time.Since(a.noQuorum) < 15*time.Second {
 		return
 	}
 	a.asked = time.Now()

@@ -61,6 +61,11 @@ func (a *application) playOutagesOn(candidates []*machine) {
 			})
 		}
 	}
+	a.playList()
+}
+
+// playList plays the outages of the round, and checks status meanwhile.
+func (a *application) playList() {
 	for start := time.Now(); slices.ContainsFunc(a.list, func(o *outage) bool { return !o.ended }); a.sleep(100 * time.Millisecond) {
 		for _, o := range a.list {
 			switch now := time.Since(start); {

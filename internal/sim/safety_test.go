@@ -34,6 +34,26 @@ func TestRandomSafety(t *testing.T) {
 	})
 }
 
+// TestStatusAfterQuorumLoss checks that status reports a node that was lost while the managers had no quorum.
+func TestStatusAfterQuorumLoss(t *testing.T) {
+	simulate(t, []uint64{1}, time.Minute, func(w *world, seed uint64, _ time.Duration) {
+		w.withKeepers()
+		w.initSwarm(3)
+		a := deploy(w, seed)
+		victim := a.machines[4]
+		a.change("files", func(s *swarm.TaskSpec) {
+			s.Placement = &swarm.Placement{Constraints: []string{"node.hostname==" + victim.name}}
+		})
+		a.sleep(30 * time.Second)
+		a.list = []*outage{
+			{m: a.machines[2], kind: daemonPaused, lasts: 10 * time.Second},
+			{m: a.machines[0], kind: daemonPaused, begin: 1700 * time.Millisecond, lasts: 10 * time.Second},
+			{m: victim, kind: powerCut, begin: 2 * time.Second, lasts: 40 * time.Second},
+		}
+		a.playList()
+	})
+}
+
 // application is a set of services of all kinds, and what has been done to them.
 type application struct {
 	*world
