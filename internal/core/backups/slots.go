@@ -27,15 +27,13 @@ func ScaledDown(s *store.Snapshot, slot Slot) bool {
 	return slot.Record.GetSlot() > slot.Service.GetSpec().GetReplicated().GetReplicas() && len(volumes.Wanted(s, slot.Record)) == 0
 }
 
-const holdPrefix = "stopped for the backup of "
-
-func holdReason(slot volumes.Slot) string { return holdPrefix + volumes.SlotName(slot) }
+func holdReason(slot volumes.Slot) string { return model.BackupHold + volumes.SlotName(slot) }
 
 // Holders returns the slots whose backups have stopped tasks. A slot may occur more than once.
 func Holders(s *store.Snapshot) []*skepv1.Slot {
 	var list []*skepv1.Slot
 	for _, record := range volumes.List(s, "") {
-		if name, ok := strings.CutPrefix(record.GetHeld(), holdPrefix); ok {
+		if name, ok := strings.CutPrefix(record.GetHeld(), model.BackupHold); ok {
 			slot, _ := volumes.SlotNamed(name) // holdReason has written it
 			list = append(list, slot)
 		}

@@ -88,6 +88,8 @@ func (s *story) run(words []string) {
 		s.edit(func(spec *api.ServiceSpec) { s.set(spec, args) })
 	case "clock":
 		s.ahead += s.duration(args[0])
+	case "hold":
+		s.hold = strings.Join(args, " ")
 	case "leader":
 		s.ahead += s.duration(args[0])
 		s.lead()

@@ -107,6 +107,9 @@ func (w *work) stranded(s *slot) (fresh, old *item) {
 	if old == nil || fresh.GetStatus().GetState() >= api.TaskState_READY || fresh.GetStatus().GetErr() == "" || w.dirty(fresh) {
 		return nil, nil
 	}
+	if model.AwaitsHold(fresh.Task) { // the old revision could not run either
+		return nil, nil
+	}
 	since := w.lostSince(old, fresh)
 	if since.IsZero() || !w.dirty(old) || !model.Started(old.Task) || !w.restartable(s, old) || !w.due(since.Add(strandedAfter)) {
 		return nil, nil

@@ -23,7 +23,8 @@ import (
 type world struct {
 	now        time.Time
 	service    *api.Service
-	removed    bool // the service was there and is not any more
+	hold       string // why the scheduler places no task, if a move or a backup prevents it
+	removed    bool   // the service was there and is not any more
 	tasks      []*api.Task
 	nodes      map[string]*api.Node
 	cluster    *api.Cluster
@@ -427,7 +428,7 @@ func (w *world) schedule() bool {
 				best, least = id, has
 			}
 		}
-		if best != "" {
+		if best != "" && w.hold == "" {
 			edited := model.Clone(t)
 			edited.NodeId = best
 			w.status(edited, api.TaskState_ASSIGNED)
@@ -435,7 +436,7 @@ func (w *world) schedule() bool {
 		}
 		if t.GetStatus().GetErr() == "" {
 			edited := model.Clone(t)
-			edited.Status.State, edited.Status.Err = api.TaskState_PENDING, "no suitable node"
+			edited.Status.State, edited.Status.Err = api.TaskState_PENDING, cmp.Or(w.hold, "no suitable node")
 			w.apply([]model.Change{{Kind: model.Update, Object: edited}}, false)
 			return true
 		}

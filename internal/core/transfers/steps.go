@@ -117,7 +117,7 @@ func Advance(tx *store.Tx, random io.Reader, seen *skepv1.VolumeTransfer) error 
 
 func hold(tx *store.Tx, random io.Reader, t *skepv1.VolumeTransfer) error {
 	for _, slot := range t.GetSlots() {
-		if err := volumes.Hold(tx, random, slot, "waiting for the "+Title(t)); err != nil {
+		if err := volumes.Hold(tx, random, slot, model.TransferHold+Title(t)); err != nil {
 			return err
 		}
 	}
