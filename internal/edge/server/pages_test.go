@@ -387,6 +387,7 @@ func TestStackActions(t *testing.T) {
 		return form.Get("seen")
 	}()}}, "service?name=shop_web")
 	create("shop_db")
+	awaitTasks(t, c, 4)
 	_, _, text := b.do("GET", "stacks", nil)
 	b.wants(text, "shop Healthy 2")
 	_, page, text := b.do("GET", "stack?name=shop", nil)
