@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -51,6 +52,9 @@ func TestStatusAfterQuorumLoss(t *testing.T) {
 			{m: victim, kind: powerCut, begin: 2 * time.Second, lasts: 40 * time.Second},
 		}
 		a.playList()
+		if !strings.Contains(strings.Join(a.reported, "\n"), victim.name) {
+			a.t.Errorf("status does not name the lost node %s: %q", victim.name, a.reported)
+		}
 	})
 }
 
