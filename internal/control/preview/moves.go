@@ -81,7 +81,7 @@ func Draining(s *store.Snapshot, n *api.Node, now time.Time) []DrainingTask {
 		if reason != "" {
 			list = append(list, DrainingTask{
 				Name: model.SlotName(t), Service: t.GetServiceAnnotations().GetName(), Global: service.GetSpec().GetGlobal() != nil,
-				Blocked: strings.Contains(reason, "no suitable node") || strings.HasPrefix(reason, model.MinReadyLabel), Reason: reason,
+				Blocked: strings.Contains(reason, model.NoSuitableNode) || strings.HasPrefix(reason, model.MinReadyLabel), Reason: reason,
 			})
 		}
 	}

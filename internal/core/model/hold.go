@@ -6,8 +6,11 @@ import (
 	"github.com/skep-dev/skep/api"
 )
 
-// The reason for a temporary hold on a slot's volumes begins with one of these prefixes. The scheduler copies the reason
-// into the error of the slot's pending task.
+// NoSuitableNode begins the error of a task that the scheduler cannot place. The reasons follow in parentheses.
+const NoSuitableNode = "no suitable node"
+
+// The reason for a temporary hold on a slot's volumes begins with one of these prefixes. The scheduler gives it as
+// the only reason in the error of the slot's pending task.
 const (
 	TransferHold = "waiting for the "
 	BackupHold   = "stopped for the backup of "
@@ -15,6 +18,6 @@ const (
 
 // AwaitsHold reports whether the scheduler last left a task pending for a move, restore or backup of its volumes.
 func AwaitsHold(t *api.Task) bool {
-	why := t.GetStatus().GetErr()
-	return t.GetStatus().GetState() == api.TaskState_PENDING && (strings.Contains(why, TransferHold) || strings.Contains(why, BackupHold))
+	why, unplaced := strings.CutPrefix(t.GetStatus().GetErr(), NoSuitableNode+" (")
+	return unplaced && (strings.HasPrefix(why, TransferHold) || strings.HasPrefix(why, BackupHold))
 }

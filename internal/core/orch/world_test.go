@@ -436,7 +436,10 @@ func (w *world) schedule() bool {
 		}
 		if t.GetStatus().GetErr() == "" {
 			edited := model.Clone(t)
-			edited.Status.State, edited.Status.Err = api.TaskState_PENDING, cmp.Or(w.hold, "no suitable node")
+			edited.Status.State, edited.Status.Err = api.TaskState_PENDING, model.NoSuitableNode
+			if w.hold != "" {
+				edited.Status.Err += " (" + w.hold + ")"
+			}
 			w.apply([]model.Change{{Kind: model.Update, Object: edited}}, false)
 			return true
 		}

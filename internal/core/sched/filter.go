@@ -94,14 +94,14 @@ func (p pipeline) explain(counts []int) string {
 		}
 	}
 	if len(parts) == 0 {
-		return "no suitable node"
+		return model.NoSuitableNode
 	}
 	slices.SortStableFunc(parts, func(a, b part) int { return cmp.Compare(b.count, a.count) })
 	texts := make([]string, len(parts))
 	for i := range parts {
 		texts[i] = parts[i].text
 	}
-	return "no suitable node (" + strings.Join(texts, "; ") + ")"
+	return model.NoSuitableNode + " (" + strings.Join(texts, "; ") + ")"
 }
 
 func ready(n *node) bool { return model.TakesTasks(n.Node) }

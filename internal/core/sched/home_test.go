@@ -1,0 +1,44 @@
+package sched
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/model"
+)
+
+// TestAwaitsHold checks that the orchestrator can tell a hold from the other reasons for which a task stays pending.
+func TestAwaitsHold(t *testing.T) {
+	for _, c := range []struct {
+		held string
+		want bool
+	}{
+		{model.TransferHold + "move of volume db to node n2", true},
+		{model.BackupHold + "db.1", true},
+		{"", false},
+	} {
+		node := &api.Node{Id: "n", Status: &api.NodeStatus{State: api.NodeStatus_READY}}
+		task := &api.Task{
+			Id: "t", ServiceId: "db", Slot: 1, DesiredState: api.TaskState_RUNNING, Status: &api.TaskStatus{State: api.TaskState_PENDING},
+			Spec: &api.TaskSpec{
+				Placement: &api.Placement{Constraints: []string{"node.id==other"}},
+				Runtime: &api.TaskSpec_Container{Container: &api.ContainerSpec{
+					Mounts: []*api.Mount{{Type: api.Mount_VOLUME, Source: "db", Target: "/data"}},
+				}},
+			},
+		}
+		s := New(slices.Values([]*api.Node{node}), slices.Values([]*api.Task{task}))
+		s.Volumes(func(string, uint64) *skepv1.SlotVolumes { return &skepv1.SlotVolumes{Held: c.held} }, true)
+		changes := s.Schedule(time.Unix(1e9, 0)).Changes
+		if len(changes) != 1 {
+			t.Fatalf("hold %q: changes %v, want one", c.held, changes)
+		}
+		task, _ = changes[0].Object.(*api.Task)
+		if got := model.AwaitsHold(task); got != c.want {
+			t.Errorf("hold %q: AwaitsHold = %v for the error %q", c.held, got, task.GetStatus().GetErr())
+		}
+	}
+}
