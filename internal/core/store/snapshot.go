@@ -1,7 +1,6 @@
 package store
 
 import (
-	"cmp"
 	"iter"
 	"strings"
 
@@ -172,6 +171,3 @@ func (s *Snapshot) Config(id string) *api.Config { return get[*api.Config](s, mo
 
 // Configs yields all configs.
 func (s *Snapshot) Configs() iter.Seq[*api.Config] { return all[*api.Config](s, model.Configs) }
-
-// Compare orders records by id, for sorted output.
-func Compare[T model.Object](a, b T) int { return cmp.Compare(a.GetId(), b.GetId()) }
