@@ -103,7 +103,10 @@ func (w *work) dropStandIns(s *slot) {
 
 // diverged reports whether a replacement of an old task runs on another copy of its local volumes. Clients have written
 // to that copy since, so going back would lose data a second time. A replacement in a crash loop does not count.
-func (s *slot) diverged(old, replacement *item) bool {
+func (w *work) diverged(s *slot, old, replacement *item) bool {
+	if model.StartsBeside(old.Task) == model.Replaces(replacement.Task) || w.fromCurrentUpdate(old) && w.dirty(replacement) {
+		return false // old is the new task of an update, such as a promoted canary, and the task beside it was replaced
+	}
 	return model.HasLocalVolume(old.GetSpec()) && model.Replaces(replacement.Task) != "" && replacement.GetNodeId() != old.GetNodeId() &&
 		replacement.GetStatus().GetState() == api.TaskState_RUNNING && !s.crashedAfter(old)
 }
@@ -120,7 +123,7 @@ func (w *work) reunite(s *slot, wanted func(*item) bool) {
 	if len(same) < 2 {
 		return
 	}
-	if newest := same[len(same)-1]; s.diverged(same[0], newest) {
+	if newest := same[len(same)-1]; w.diverged(s, same[0], newest) {
 		for _, i := range same[:len(same)-1] {
 			i.spared = true
 			if w.proven(s, newest, i) {
