@@ -79,6 +79,7 @@ func TestMoveVolume(t *testing.T) {
 		{"cancel", s.cancel},
 		{"full disk", s.fullDisk},
 		{"daemon restart", s.daemonRestart},
+		{"broken update", s.brokenUpdate},
 		{"teams", s.teams},
 		{"removed stack", s.removedStack},
 	} {
@@ -88,6 +89,27 @@ func TestMoveVolume(t *testing.T) {
 		}
 	}
 	s.WantProblem(t, "m1", time.Minute)
+}
+
+// brokenUpdate moves the volume during the monitor period of a release that fails on the other node.
+func (s *moving) brokenUpdate(t *testing.T) {
+	home, _ := s.nodes(t)
+	s.Docker(t, "m1", "service", "update", "-d", "--no-resolve-image", "--update-monitor", "5m", "--update-failure-action", "rollback",
+		"--args", "'trap exit TERM; [ $NODE = "+home+" ] || exit 1; touch /data/updated; sleep 9999 & wait'", "shop_db")
+	harness.Eventually(t, time.Minute, "the new task has started", func() string {
+		if _, err := os.Stat(filepath.Join(s.dataOn(t, home), "updated")); err != nil {
+			return err.Error()
+		}
+		return ""
+	})
+	s.project.Must(t, "", "volume move shop_data", "done")
+	harness.Eventually(t, time.Minute, "the update is rolled back", func() string {
+		if state := s.Docker(t, "m1", "service", "inspect", "-f", "{{.UpdateStatus.State}}", "shop_db"); !strings.Contains(state, "rollback_completed") {
+			return "the update is in the state " + state
+		}
+		return ""
+	})
+	s.wantWrites(t, home, time.Minute)
 }
 
 func (s *moving) everyKindOfFile(t *testing.T) {

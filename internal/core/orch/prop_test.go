@@ -132,7 +132,7 @@ func (t *storyGenerator) next() {
 			commands = append(commands, "promote")
 		}
 		if t.mode == "replicated" && len(t.tasks) > 0 && len(t.nodes) > 0 {
-			commands = append(commands, "move")
+			commands = append(commands, "move", "evict")
 		}
 	}
 	t.addStep("wait 1ms") // no two things happen at one instant
@@ -155,6 +155,11 @@ func (t *storyGenerator) next() {
 		task := t.tasks[rapid.IntRange(0, len(t.tasks)-1).Draw(t.T, "task")]
 		if target := t.pick("target", append(slices.Sorted(maps.Keys(t.nodes)), model.AnyNode)...); model.Ready(task) {
 			t.addStep("move %s %s", t.names[task.GetId()], target)
+		}
+	case "evict":
+		task := t.tasks[rapid.IntRange(0, len(t.tasks)-1).Draw(t.T, "task")]
+		if task.GetNodeId() != "" && task.GetDesiredState() <= api.TaskState_RUNNING && !model.Terminal(task.GetStatus().GetState()) {
+			t.addStep("evict %s", t.names[task.GetId()])
 		}
 	case "edit":
 		var settings []string

@@ -342,8 +342,9 @@ func (s *slot) serving() *item {
 	return best
 }
 
-// busy reports whether a slot's update is under way: its new task has neither started
-// nor failed yet, or did so less than the delay ago.
+// busy reports whether a slot's update is under way: its new task has neither started nor failed yet, or did so less
+// than the delay ago. A task that was interrupted, as by a volume move, a drain or the loss of its node, does not show
+// whether the revision works, so its replacement must.
 func (w *work) busy(s *slot) bool {
 	var mine, arrived bool
 	var at time.Time
@@ -352,15 +353,15 @@ func (w *work) busy(s *slot) bool {
 			continue
 		}
 		mine = true
-		if i.GetStatus().GetState() >= api.TaskState_RUNNING || w.neverReady(i) {
+		if i.endedItself() || i.live() && i.GetStatus().GetState() >= api.TaskState_RUNNING || w.neverReady(i) {
 			arrived = true
 			at = model.Earlier(at, w.changed(i))
 		}
 	}
-	if !mine {
-		return false
+	if arrived {
+		return !w.due(at.Add(w.config().GetDelay().AsDuration()))
 	}
-	return !arrived || !w.due(at.Add(w.config().GetDelay().AsDuration()))
+	return mine && (slices.ContainsFunc(s.live(), w.fromCurrentUpdate) || w.slotDirty(s))
 }
 
 // keeper returns the task of the target revision that a slot should keep, if any.

@@ -671,6 +671,37 @@ func (w *world) checkPlan(p model.Plan) {
 	}
 	w.checkParallelism(p)
 	w.checkMinReady(p)
+	w.checkCompletion(p)
+}
+
+// checkCompletion verifies that an update does not complete while one of its tasks has yet to run, unless that replaces
+// one whose exit the update has accepted.
+func (w *world) checkCompletion(p model.Plan) {
+	s, tasks := w.after(p)
+	if s.GetUpdateStatus().GetCompletedAt() == nil || w.service.GetUpdateStatus().GetCompletedAt() != nil {
+		return
+	}
+	waits, decided := make(map[string]bool), make(map[string]bool)
+	for _, t := range slices.Concat(w.tasks, tasks) {
+		if i := (&item{Task: t}); updates(s, t) && i.endedItself() {
+			decided[w.place(t)] = true
+		}
+	}
+	k := newWork(w.view(), w.own())
+	for _, t := range tasks {
+		switch i := (&item{Task: t}); {
+		case !i.live(), k.nodeLost(i), k.dirty(i):
+		case t.GetStatus().GetState() == api.TaskState_RUNNING:
+			decided[w.place(t)] = true
+		case updates(s, t) && !model.IsCanary(t):
+			waits[w.place(t)] = true
+		}
+	}
+	for place := range waits {
+		if !decided[place] && (!w.byNode() || w.eligible(place)) {
+			w.broken("the update has completed before the new task of %s has run", place)
+		}
+	}
 }
 
 // checkMinReady verifies that a plan which stops a ready task for its prepared replacement leaves enough ready ones.
