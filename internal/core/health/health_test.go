@@ -188,6 +188,21 @@ func TestSlowSwitch(t *testing.T) {
 	w.wantSince(w.want(1011, health.Down, "tasks-missing: starting"), 1000)
 }
 
+// TestOutageSpansUnusedTasks checks that a task which is replaced before it serves does not end an outage.
+func TestOutageSpansUnusedTasks(t *testing.T) {
+	for _, node := range []string{"", "n1"} {
+		w := newWorld(t, nil)
+		old := w.add(0, 1, "n1", running, running)
+		w.set(100, old, shutdown, running, "")
+		unused := w.add(100, 1, node, ready, pending)
+		w.want(110, health.Down, "tasks-missing: runs 0 of 1")
+		w.update(111, "web:2", api.UpdateStatus_UPDATING)
+		w.set(111, unused, shutdown, shutdown, "")
+		w.add(111, 1, node, ready, pending)
+		w.wantSince(w.want(112, health.Down, "tasks-missing: runs 0 of 1"), 100)
+	}
+}
+
 // TestMoveAfterAnOldCrash checks that a planned stop is not blamed on an earlier failure.
 func TestMoveAfterAnOldCrash(t *testing.T) {
 	w := newWorld(t, nil)

@@ -263,7 +263,7 @@ func (e *evaluation) stuck(t *api.Task) string {
 // after they started do not interrupt an outage.
 func (e *evaluation) unservedSince(s *slot) time.Time {
 	var since time.Time
-	for _, t := range slices.Backward(s.tasks) {
+	for i, t := range slices.Backward(s.tasks) {
 		node, stopped := e.State.Node(t.GetNodeId()), timeOf(e.Observed.GetTaskStopped()[t.GetId()])
 		running := t.GetStatus().GetState() == api.TaskState_RUNNING
 		switch {
@@ -273,7 +273,7 @@ func (e *evaluation) unservedSince(s *slot) time.Time {
 			return model.Earlier(stopped, e.nodeSince(node))
 		case running:
 			return cmp.Or(stopped, timeOf(t.GetMeta().GetUpdatedAt()))
-		case !ended(t):
+		case !ended(t), e.neverServed(t, s.tasks[:i]):
 			since = created(t)
 			continue
 		case finished(t) && !since.IsZero(): // no task was wanted until the next one
@@ -286,6 +286,13 @@ func (e *evaluation) unservedSince(s *slot) time.Time {
 		}
 	}
 	return since
+}
+
+// neverServed reports whether a task is known to have been shut down before it served: it had no node, or the leader saw
+// an earlier task stop serving, but not this one.
+func (e *evaluation) neverServed(t *api.Task, earlier []*api.Task) bool {
+	served := func(t *api.Task) bool { return e.Observed.GetTaskStopped()[t.GetId()] != nil }
+	return t.GetStatus().GetState() == api.TaskState_SHUTDOWN && !served(t) && (t.GetNodeId() == "" || slices.ContainsFunc(earlier, served))
 }
 
 // crashedBefore reports whether the task before t in its slot ended by a fault too.
