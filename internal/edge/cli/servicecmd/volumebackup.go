@@ -82,7 +82,7 @@ func awaitResult(ctx context.Context, a *cmdutil.App, asked *skepv1.BackupStatus
 		})
 		if i < 0 || test && list.GetSlots()[i].GetTestsRequested() < asked.GetTestsRequested() ||
 			!test && list.GetSlots()[i].GetBackupsRequested() < asked.GetBackupsRequested() {
-			result = &skepv1.BackupResult{Error: "it is no longer backed up to that target"}
+			result = &skepv1.BackupResult{Error: "its service was removed, or is no longer backed up to that target"}
 			return true
 		}
 		if result = list.GetSlots()[i].GetLastTest(); test {
