@@ -149,7 +149,7 @@ func (t *storyGenerator) next() {
 		}
 	case "node":
 		id := t.pick("node", slices.Sorted(maps.Keys(t.nodes))...)
-		t.addStep("node %s %s", id, t.pick("change", "down", "down", "held", "crashed", "expired", "ready", "ready", "unknown",
+		t.addStep("node %s %s", id, t.pick("change", "down", "down", "held", "crashed", "restarted", "expired", "ready", "ready", "unknown",
 			"skep.drain= drain", "skep.drain=paced drain", "skep.drain=paced drain", "pause", "active", "deaf", "hears", "gone", "x=1", "x=2"))
 	case "move":
 		task := t.tasks[rapid.IntRange(0, len(t.tasks)-1).Draw(t.T, "task")]

@@ -252,6 +252,13 @@ func (s *story) node(id string, args []string) {
 					delete(s.containers, t.GetId())
 				}
 			}
+		case arg == "restarted":
+			s.node(id, []string{"crashed"})
+			for _, t := range s.tasks {
+				if t.GetNodeId() == id && !model.Terminal(t.GetStatus().GetState()) {
+					s.rebooted = append(s.rebooted, t.GetId())
+				}
+			}
 		case arg == "gone":
 			s.removeNode(id)
 		case arg == "deaf", arg == "hears":

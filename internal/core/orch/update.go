@@ -160,39 +160,6 @@ func (w *work) fromCurrentUpdate(i *item) bool {
 		!created(i.Task).Before(u.GetStartedAt().AsTime())
 }
 
-// watched reports whether a running update still counts this task's failure.
-func (w *work) watched(i *item) bool {
-	return w.service != nil && w.updating() && w.fromCurrentUpdate(i) && w.failed(i) &&
-		w.config().GetFailureAction() != api.UpdateConfig_CONTINUE
-}
-
-// failed reports whether a task of the update exited within the monitor period. Exit code 0 is not a failure if the
-// restart policy asks for one successful run.
-func (w *work) failed(i *item) bool {
-	if !i.endedItself() || completedTask(i) && runsOnce(i.Task) {
-		return false
-	}
-	end := w.changed(i)
-	if since := w.Seen[i.GetId()].Ran; !since.IsZero() {
-		return end.Sub(since) <= w.monitor()
-	}
-	// The leader never saw the task running. If it has already been replaced, it was evaluated at that time.
-	handled := i.old != nil && i.old.GetDesiredState() > api.TaskState_RUNNING
-	return !handled || end.Sub(w.made(i)) <= w.monitor()
-}
-
-// neverReady reports whether a task's readiness probe has not succeeded in time.
-func (w *work) neverReady(i *item) bool {
-	return i.GetStatus().GetState() == api.TaskState_STARTING && i.GetDesiredState() == api.TaskState_RUNNING &&
-		i.GetServiceAnnotations().GetLabels()[model.ReadyLabel] != "" && w.due(later(w.changed(i), w.Began).Add(startTimeout))
-}
-
-// runsOnce reports whether a task is not restarted after it has completed.
-func runsOnce(t *api.Task) bool {
-	policy := t.GetSpec().GetRestart()
-	return policy != nil && policy.GetCondition() != api.RestartPolicy_ANY
-}
-
 // finished reports whether the new task of a start-first update has completed and will not be restarted.
 func (w *work) finished(s *slot) bool {
 	last := w.lastAttempt(s)
@@ -342,9 +309,8 @@ func (s *slot) serving() *item {
 	return best
 }
 
-// busy reports whether a slot's update is under way: its new task has neither started nor failed yet, or did so less
-// than the delay ago. A task that was interrupted, as by a volume move, a drain or the loss of its node, does not show
-// whether the revision works, so its replacement must.
+// busy reports whether a slot's update is under way: none of its new tasks is conclusive yet, or the first became so
+// less than the delay ago.
 func (w *work) busy(s *slot) bool {
 	var mine, arrived bool
 	var at time.Time
@@ -353,7 +319,7 @@ func (w *work) busy(s *slot) bool {
 			continue
 		}
 		mine = true
-		if i.endedItself() || i.live() && i.GetStatus().GetState() >= api.TaskState_RUNNING || w.neverReady(i) {
+		if w.conclusive(i) {
 			arrived = true
 			at = model.Earlier(at, w.changed(i))
 		}

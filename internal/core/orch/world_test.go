@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
 )
 
@@ -26,6 +27,7 @@ type world struct {
 	hold       string // why the scheduler places no task, if a move or a backup prevents it
 	removed    bool   // the service was there and is not any more
 	tasks      []*api.Task
+	rebooted   []string // the IDs of the tasks that a restart of their node has ended
 	nodes      map[string]*api.Node
 	cluster    *api.Cluster
 	began      time.Time // of the present leader
@@ -504,6 +506,9 @@ func (w *world) next(t *api.Task) (at time.Time, to api.TaskState) {
 func (w *world) status(t *api.Task, to api.TaskState) {
 	t = model.Clone(t)
 	t.Status = &api.TaskStatus{State: to, Timestamp: timestamppb.New(w.clock()), AppliedAt: timestamppb.New(w.clock())}
+	if slices.Contains(w.rebooted, t.GetId()) {
+		_, t.Status.Err = lifecycle.Exit{Code: 255, Error: lifecycle.NodeRestarted}.Status()
+	}
 	if to == api.TaskState_ASSIGNED || to == api.TaskState_PENDING {
 		t.Status.AppliedAt = nil // by the scheduler
 	}
@@ -683,7 +688,7 @@ func (w *world) checkCompletion(p model.Plan) {
 	}
 	waits, decided := make(map[string]bool), make(map[string]bool)
 	for _, t := range slices.Concat(w.tasks, tasks) {
-		if i := (&item{Task: t}); updates(s, t) && i.endedItself() {
+		if i := (&item{Task: t}); updates(s, t) && i.endedItself() && !rebooted(i) {
 			decided[w.place(t)] = true
 		}
 	}
