@@ -311,6 +311,18 @@ func TestFailedUpdate(t *testing.T) {
 	}
 }
 
+// TestRollbackAfterCleanExit checks that a server which exited with code 0 is named as the cause of a rollback.
+func TestRollbackAfterCleanExit(t *testing.T) {
+	w := newWorld(t, nil)
+	w.update(100, "web:2", api.UpdateStatus_UPDATING)
+	w.set(102, w.add(100, 1, "n1", running, running), shutdown, complete, "")
+	w.update(102, "web:1", api.UpdateStatus_ROLLBACK_COMPLETED)
+	w.add(102, 1, "n1", running, running)
+	if got := w.want(131, health.Healthy).GetServices()[0].GetReason(); got != "the update was rolled back: the task exited with code 0" {
+		t.Errorf("reason %q", got)
+	}
+}
+
 func TestBlockedUpdateAfterRestart(t *testing.T) {
 	w := newWorld(t, nil)
 	old := w.add(0, 1, "n1", running, running)

@@ -78,7 +78,7 @@ func (e *evaluation) culprit(v *service) *api.Task {
 		if slices.Contains(words, t.GetId()) && (ended(t) || t.GetStatus().GetErr() != "") {
 			return t
 		}
-		if hasFailed(t) && !created(t).Before(timeOf(status.GetStartedAt())) && e.current(v.record, t) != rolledBack &&
+		if (hasFailed(t) || crashed(t)) && !created(t).Before(timeOf(status.GetStartedAt())) && e.current(v.record, t) != rolledBack &&
 			(found == nil || created(t).After(created(found))) {
 			found = t
 		}
