@@ -33,7 +33,7 @@ var mutants = []struct {
 		[]edit{{"core/sched/home.go", "const OutageLimit = time.Minute", "const OutageLimit = 0"}},
 	},
 	{"a replacement stays", "no empty volume:", []edit{
-		{"core/orch/silence.go", "s.diverged(same[0], newest) {", "false && s.diverged(same[0], newest) {"},
+		{"core/orch/silence.go", "w.diverged(s, same[0], newest) {", "false && w.diverged(s, same[0], newest) {"},
 		{"core/orch/silence.go", "keepWanted = time.Minute", "keepWanted = time.Hour"},
 	}},
 	{"a stopped task has not completed", "the global service runs on", []edit{stoppedCompletes}},
@@ -45,7 +45,7 @@ var mutants = []struct {
 		{"core/orch/switch.go", "return state == api.TaskState_READY && w.delayOver(s, fresh)", "return true"},
 	}},
 	{"failed slots first", "no harmful release:", []edit{{"core/orch/resume.go", "return s.running() && (", "return false && ("}}},
-	{"exit 0 of a migration", "the migration succeeds", []edit{{"core/orch/update.go", "completedTask(i) && runsOnce(i.Task)", "false"}}},
+	{"exit 0 of a migration", "the migration succeeds", []edit{{"core/orch/monitor.go", "completedTask(i) && runsOnce(i.Task) || ", ""}}},
 	{"status of services", "true status:", []edit{{"core/health/health.go", "serviceProblems, updateProblems, ", ""}}},
 	{"status of copies", "true status:", []edit{{"core/health/health.go", "volumeProblems, ", ""}}},
 }
