@@ -7,6 +7,8 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
+	"syscall"
 	"testing"
 
 	"google.golang.org/protobuf/proto"
@@ -95,6 +97,41 @@ func TestSealedDatabase(t *testing.T) {
 		t.Errorf("the database still holds what was in the clear, %v", err)
 	}
 	use(&someKeys{keys: [][]byte{key(1)}}, wantTask)
+}
+
+// fullDisk makes a number of writes to a task database fail.
+type fullDisk struct {
+	someKeys
+
+	failures atomic.Int32
+}
+
+func (k *fullDisk) TaskKeys() ([][]byte, error) {
+	if k.failures.Add(-1) >= 0 {
+		return nil, syscall.ENOSPC
+	}
+	return k.keys, nil
+}
+
+// A task that cannot be stored must not stay assigned for good: it is rejected, or starts once it has been stored.
+func TestAssignmentOnAFullDisk(t *testing.T) {
+	inBubble(t, func(r *rig) {
+		disk := &fullDisk{someKeys: someKeys{keys: [][]byte{make([]byte, 32)}}}
+		db := r.agent.worker.db
+		db.keys = disk
+		disk.failures.Store(1000)
+		r.assign(task("t1", api.TaskState_RUNNING))
+		r.want("t1", api.TaskState_REJECTED, 0, 0)
+		if err := r.m.err("t1"); !strings.Contains(err, "no space left on device") {
+			r.Errorf("the task's error is %q", err)
+		}
+		disk.failures.Store(1)
+		r.assign(task("t2", api.TaskState_RUNNING))
+		r.want("t2", api.TaskState_RUNNING, 1, 1)
+		if tasks, broken := db.load(); len(tasks) != 1 || tasks[0].GetStatus().GetState() != api.TaskState_RUNNING {
+			r.Errorf("the database has %v, %v; want the running task", tasks, broken)
+		}
+	})
 }
 
 // A damaged database must not panic the daemon. It is set aside, and any record that is recovered is unchanged.

@@ -33,8 +33,10 @@ type managed struct {
 	id   string
 	log  *slog.Logger
 	wake chan struct{} // signaled when task or removed changes
-	// retry, like the next eight fields, is owned by run's goroutine.
+	// retry, like the next nine fields, is owned by run's goroutine.
 	retry *backoff.Backoff
+	// stored is set once the task is in the database.
+	stored bool
 	// asRoot is set if the container runs as root and the policy warns about that.
 	asRoot bool
 	// imageNote explains why the image may be out of date for its tag.
@@ -255,6 +257,13 @@ func (m *managed) do(ctx context.Context, task *api.Task, action lifecycle.Actio
 		return newStatus(now, api.TaskState_STARTING, m.w.cfg.Clock()), nil
 	case lifecycle.Rest:
 		return nil, nil //nolint:nilnil // nothing to do
+	}
+	// Without a record, a restarted daemon would not manage a new container. One that exists must be handled anyway.
+	if !m.stored {
+		err := m.w.db.put(task)
+		if m.stored = err == nil; err != nil && action == lifecycle.Prepare {
+			return nil, fmt.Errorf("store the task on its node: %w", err)
+		}
 	}
 	if task.GetSpec().GetAttachment() != nil {
 		return m.doAttachment(ctx, task, action)

@@ -109,13 +109,13 @@ func (w *worker) resume() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, t := range tasks {
-		w.begin(t)
+		w.begin(t, true)
 	}
 }
 
 // begin starts the loop of a task. Callers hold mu.
-func (w *worker) begin(task *api.Task) {
-	m := &managed{w: w, id: task.GetId(), task: task, retry: retries(), wake: make(chan struct{}, 1), log: w.cfg.Log.With(
+func (w *worker) begin(task *api.Task, stored bool) {
+	m := &managed{w: w, id: task.GetId(), task: task, stored: stored, retry: retries(), wake: make(chan struct{}, 1), log: w.cfg.Log.With(
 		slog.String("task_id", task.GetId()), slog.String("service_id", task.GetServiceId()))}
 	w.tasks[task.GetId()] = m
 	w.notify()
@@ -185,20 +185,20 @@ func (w *worker) assign(changes []*api.AssignmentChange) {
 	w.beginAll(fresh)
 }
 
-// beginAll stores new tasks in the database and then starts them.
+// beginAll stores new tasks in the database and then starts their loops. If that fails, each loop tries again.
 func (w *worker) beginAll(tasks []*api.Task) {
 	if len(tasks) == 0 {
 		return
 	}
-	if err := w.db.put(tasks...); err != nil {
+	err := w.db.put(tasks...)
+	if err != nil {
 		w.cfg.Log.Error("tasks not stored", slog.Int("tasks", len(tasks)), slog.Any("error", err))
-		return
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, t := range tasks {
 		if w.tasks[t.GetId()] == nil {
-			w.begin(t)
+			w.begin(t, err == nil)
 		}
 	}
 }
