@@ -177,7 +177,7 @@ func (e *evaluation) judgeShortfall(v *service) {
 	if held := waitsForStack(e.State, v.record); held != "" && worst.down == nil {
 		v.Reason = held
 	}
-	once := model.IsJob(v.record.GetSpec()) || restartCondition(v.record.GetSpec().GetTask()) == api.RestartPolicy_NONE
+	once := model.IsJob(v.record.GetSpec()) || model.RestartCondition(v.record.GetSpec().GetTask()) == api.RestartPolicy_NONE
 	switch loop := e.crashLoop(v.record, worst); {
 	case worst.state == gaveUp && model.IsJob(v.record.GetSpec()):
 		v.code = "job-failed"

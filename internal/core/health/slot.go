@@ -58,11 +58,6 @@ func stopping(t *api.Task) bool {
 
 func succeeded(t *api.Task) bool { return t.GetStatus().GetState() == api.TaskState_COMPLETE }
 
-// finished reports whether a task succeeded and is not restarted.
-func finished(t *api.Task) bool {
-	return succeeded(t) && restartCondition(t.GetSpec()) != api.RestartPolicy_ANY
-}
-
 func hasFailed(t *api.Task) bool {
 	return t.GetStatus().GetState() == api.TaskState_FAILED || t.GetStatus().GetState() == api.TaskState_REJECTED
 }
@@ -77,13 +72,6 @@ func (e *evaluation) runs(t *api.Task) bool {
 
 func isGlobal(v *api.Service) bool {
 	return v.GetSpec().GetGlobal() != nil || v.GetSpec().GetGlobalJob() != nil
-}
-
-func restartCondition(t *api.TaskSpec) api.RestartPolicy_RestartCondition {
-	if t.GetRestart() == nil {
-		return model.DefaultRestartCondition
-	}
-	return t.GetRestart().GetCondition()
 }
 
 // current reports whether a task has the spec that its service wants now.
@@ -143,7 +131,7 @@ func (e *evaluation) incoming(v *api.Service, s *slot) *api.Task {
 }
 
 // runsAgain reports whether a slot's last task to end had finished its work, as that of a migration does.
-func (s *slot) runsAgain() bool { return finished(s.last(ended)) }
+func (s *slot) runsAgain() bool { return model.Finished(s.last(ended)) }
 
 // byEnd returns a copy of the slot with past tasks ordered by end time, followed by those still wanted. This differs
 // from creation order: a task that an update prepared and abandoned is newer than the serving one, but ended first.
@@ -169,7 +157,7 @@ func (s *slot) byEnd() *slot {
 // judge sets the state of a slot.
 func (e *evaluation) judge(v *api.Service, s *slot) {
 	newest := s.tasks[len(s.tasks)-1]
-	if t := s.last(succeeded); t != nil && (model.IsJob(v.GetSpec()) || t == newest && finished(t)) {
+	if t := s.last(succeeded); t != nil && (model.IsJob(v.GetSpec()) || t == newest && model.Finished(t)) {
 		s.state, s.task = completed, t
 		return
 	}
@@ -187,7 +175,7 @@ func (e *evaluation) judge(v *api.Service, s *slot) {
 	past := s.byEnd()
 	previous := past.last(func(t *api.Task) bool { return ended(t) || lost(t) || stopping(t) })
 	policy := newest.GetSpec().GetRestart()
-	never := restartCondition(newest.GetSpec()) == api.RestartPolicy_NONE
+	never := model.RestartCondition(newest.GetSpec()) == api.RestartPolicy_NONE
 	// The orchestrator shuts a task down and creates its replacement in one step, so no replacement is coming.
 	abandoned := s.last(wanted) == nil && (never || policy.GetMaxAttempts() > 0) && (hasFailed(newest) || succeeded(newest) || !isGlobal(v))
 	s.state, s.task, s.since = failing, cmp.Or(next, newest), e.unservedSince(past)
@@ -206,7 +194,7 @@ func (e *evaluation) judge(v *api.Service, s *slot) {
 		s.reason = next.GetStatus().GetErr()
 	case previous != nil && succeeded(previous) && policy.GetDelay().AsDuration() >= periodicDelay:
 		s.state = sleeping
-	case previous != nil && (hasFailed(previous) || succeeded(previous) && restartCondition(previous.GetSpec()) == api.RestartPolicy_ANY) &&
+	case previous != nil && (hasFailed(previous) || succeeded(previous) && !model.Finished(previous)) &&
 		e.current(v, previous):
 		s.reason = endOf(previous)
 	case next == nil:
@@ -276,7 +264,7 @@ func (e *evaluation) unservedSince(s *slot) time.Time {
 		case !ended(t), e.neverServed(t, s.tasks[:i]):
 			since = created(t)
 			continue
-		case finished(t) && !since.IsZero(): // no task was wanted until the next one
+		case model.Finished(t) && !since.IsZero(): // no task was wanted until the next one
 			return since
 		}
 		since = cmp.Or(stopped, model.StatusTime(t))
@@ -304,7 +292,7 @@ func (s *slot) crashedBefore(t *api.Task) bool {
 // crashed reports whether a task's own program ended when it should have kept running.
 func crashed(t *api.Task) bool {
 	if succeeded(t) {
-		return restartCondition(t.GetSpec()) == api.RestartPolicy_ANY && t.GetSpec().GetRestart().GetDelay().AsDuration() < periodicDelay
+		return model.RestartCondition(t.GetSpec()) == api.RestartPolicy_ANY && t.GetSpec().GetRestart().GetDelay().AsDuration() < periodicDelay
 	}
 	return t.GetStatus().GetState() == api.TaskState_FAILED && !lifecycle.NodeFault(t.GetStatus().GetErr()) && !leaseEnded(t)
 }

@@ -10,6 +10,19 @@ import (
 // Terminal reports whether a task in this state will never run again.
 func Terminal(s api.TaskState) bool { return s > api.TaskState_RUNNING }
 
+// RestartCondition returns the condition under which a task with this spec is replaced after it has ended.
+func RestartCondition(t *api.TaskSpec) api.RestartPolicy_RestartCondition {
+	if t.GetRestart() == nil {
+		return DefaultRestartCondition
+	}
+	return t.GetRestart().GetCondition()
+}
+
+// Finished reports whether a task has completed, and its restart policy asks for only one successful run.
+func Finished(t *api.Task) bool {
+	return t.GetStatus().GetState() == api.TaskState_COMPLETE && RestartCondition(t.GetSpec()) != api.RestartPolicy_ANY
+}
+
 // HoldsResources reports whether a task occupies resources of its node.
 func HoldsResources(t *api.Task) bool {
 	state := t.GetStatus().GetState()

@@ -28,8 +28,7 @@ func Finished(s *api.Service, tasks iter.Seq[*api.Task]) uint64 {
 	}
 	var n uint64
 	for _, t := range newest {
-		if t.GetStatus().GetState() == api.TaskState_COMPLETE && t.GetSpec().GetRestart() != nil &&
-			t.GetSpec().GetRestart().GetCondition() != api.RestartPolicy_ANY {
+		if model.Finished(t) {
 			n++
 		}
 	}

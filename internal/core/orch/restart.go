@@ -57,13 +57,8 @@ func (w *work) restartable(s *slot, i *item) bool {
 	if model.UsedFormerMount(i.Task) {
 		return false
 	}
-	policy := i.GetSpec().GetRestart()
-	condition := model.DefaultRestartCondition
-	if policy != nil {
-		condition = policy.GetCondition()
-	}
 	complete := i.GetStatus().GetState() == api.TaskState_COMPLETE
-	switch condition {
+	switch model.RestartCondition(i.GetSpec()) {
 	case api.RestartPolicy_NONE:
 		return false
 	case api.RestartPolicy_ON_FAILURE:
@@ -75,7 +70,7 @@ func (w *work) restartable(s *slot, i *item) bool {
 			return false
 		}
 	}
-	most := policy.GetMaxAttempts()
+	most := i.GetSpec().GetRestart().GetMaxAttempts()
 	return most == 0 || w.attempts(s, i) < most
 }
 

@@ -53,8 +53,7 @@ func onNode(e *skepv1.Event) string {
 
 // movable reports whether another node can take over from a task whose node is lost.
 func (d *deriver) movable(t *api.Task) bool {
-	restart := t.GetSpec().GetRestart()
-	return t.GetSlot() > 0 && (restart == nil || restart.GetCondition() != api.RestartPolicy_NONE) &&
+	return t.GetSlot() > 0 && model.RestartCondition(t.GetSpec()) != api.RestartPolicy_NONE &&
 		!volumes.Tracked(d.state.Service(t.GetServiceId()).GetSpec())
 }
 
