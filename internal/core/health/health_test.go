@@ -13,6 +13,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/health"
+	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -231,7 +232,7 @@ func TestEndedLeasesAreNoCrashLoop(t *testing.T) {
 	w := newWorld(t, func(s *api.ServiceSpec) { s.Annotations.Labels = map[string]string{model.FenceLabel: "true"} })
 	id := w.add(0, 1, "n1", running, running)
 	for i := 1; i <= 3; i++ {
-		w.set(200*i, id, shutdown, failed, "task: non-zero exit (137); last log lines: ready")
+		w.set(200*i, id, shutdown, failed, "task: non-zero exit (137): "+lifecycle.LeaseExpired)
 		id = w.add(200*i, 1, "n1", running, running)
 	}
 	w.want(610, health.Healthy)

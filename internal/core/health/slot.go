@@ -294,11 +294,5 @@ func crashed(t *api.Task) bool {
 	if succeeded(t) {
 		return model.RestartCondition(t.GetSpec()) == api.RestartPolicy_ANY && t.GetSpec().GetRestart().GetDelay().AsDuration() < periodicDelay
 	}
-	return t.GetStatus().GetState() == api.TaskState_FAILED && !lifecycle.NodeFault(t.GetStatus().GetErr()) && !leaseEnded(t)
-}
-
-// leaseEnded reports whether a fenced task was killed without another known cause, as happens when its lease ends.
-func leaseEnded(t *api.Task) bool {
-	_, killed := lifecycle.Ended(128+9, false)
-	return model.FencedTask(t) && lifecycle.WithoutLog(t.GetStatus().GetErr()) == killed
+	return t.GetStatus().GetState() == api.TaskState_FAILED && !lifecycle.NodeFault(t.GetStatus().GetErr())
 }

@@ -3,6 +3,7 @@ package lifecycle
 import (
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 	"unicode"
 
@@ -19,6 +20,12 @@ const (
 // says nothing about its work.
 const NodeShutDown = "stopped because the node was shut down"
 
+// LeaseExpired is the error of a fenced task's container that its node killed, because no leader renewed its lease.
+const LeaseExpired = "killed by fencing, because the node could not renew its lease"
+
+// Killed is the exit code of a process that SIGKILL ended.
+const Killed = 128 + 9
+
 // ExitLines is the number of log lines that the error of a failed task quotes.
 const ExitLines = 3
 
@@ -34,7 +41,7 @@ const (
 // Exit is what a node knows about a container that has ended.
 type Exit struct {
 	Code int
-	// Error is the runtime's: why the container did not start, NodeRestarted, ContainerLost or NodeShutDown.
+	// Error is why the container did not start, NodeRestarted, ContainerLost, NodeShutDown or LeaseExpired.
 	Error string
 	// Unhealthy is set if the container failed its health check; HealthOutput is that of the last failed probe.
 	Unhealthy    bool
@@ -57,19 +64,18 @@ func (x Exit) Status() (api.TaskState, string) {
 		return api.TaskState_FAILED, "task: " + NodeShutDown
 	case state == api.TaskState_COMPLETE:
 		return state, ""
-	case x.Error == NodeRestarted || x.Error == ContainerLost:
+	case x.Error == NodeRestarted || x.Error == ContainerLost || x.Error == LeaseExpired:
 		return state, text + ": " + x.Error
 	case x.Error != "" && !x.Unhealthy:
 		return state, "starting container failed: " + x.Error
 	}
-	const killed = 128 + 9
 	if x.Unhealthy {
 		if output := Quote(x.HealthOutput, x.Secrets); output != "" {
 			text += healthMark + output
 		}
 	}
 	switch {
-	case x.OOMKilled && x.Code == killed && !x.Unhealthy:
+	case x.OOMKilled && x.Code == Killed && !x.Unhealthy:
 		return state, text + ": " + OutOfMemory(x.MemoryLimit)
 	case x.OOMKilled:
 		text += "; a process was killed: " + OutOfMemory(x.MemoryLimit)
@@ -100,10 +106,12 @@ func WithoutOutput(text string) string {
 	return cause
 }
 
-// NodeFault reports whether a task's error blames a restart of its node rather than its program.
+// NodeFault reports whether a task's error blames a restart or an outage of its node rather than its program.
 func NodeFault(err string) bool {
 	err = WithoutLog(err)
-	return strings.HasSuffix(err, NodeRestarted) || strings.HasSuffix(err, ContainerLost) || strings.HasSuffix(err, NodeShutDown)
+	return slices.ContainsFunc([]string{NodeRestarted, ContainerLost, NodeShutDown, LeaseExpired}, func(cause string) bool {
+		return strings.HasSuffix(err, cause)
+	})
 }
 
 var terminalEscape = regexp.MustCompile(`\x1b\[[0-9;?]*[A-Za-z]`)

@@ -25,6 +25,7 @@ func TestExitStatus(t *testing.T) {
 			Exit{Unhealthy: true, HealthOutput: "no disk\n"}, "task: non-zero exit (0): dockerexec: unhealthy container: last health check: no disk",
 		},
 		{Exit{Code: 255, Error: NodeRestarted, Log: log}, "task: non-zero exit (255): the node restarted"},
+		{Exit{Code: 137, Error: LeaseExpired, Log: log}, "task: non-zero exit (137): " + LeaseExpired},
 		{Exit{Code: 127, Error: "no such file"}, "starting container failed: no such file"},
 		{
 			Exit{Code: 1, Log: []string{"login with hunter2 as a"}, Secrets: []string{"a", "x\nhunter2\n"}},
@@ -35,7 +36,7 @@ func TestExitStatus(t *testing.T) {
 		if text != c.want || (state == api.TaskState_COMPLETE) != (c.want == "") {
 			t.Errorf("%+v: %s %q", c.exit, state, text)
 		}
-		if NodeFault(text) != (c.exit.Error == NodeRestarted) {
+		if NodeFault(text) != (c.exit.Error == NodeRestarted || c.exit.Error == LeaseExpired) {
 			t.Errorf("NodeFault(%q) is wrong", text)
 		}
 	}

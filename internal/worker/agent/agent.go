@@ -207,6 +207,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	if a.cfg.Leases != nil {
 		a.fence = newFence(&a.cfg, a.worker)
 		a.worker.fence = a.fence
+		a.fence.load(ctx)
 	}
 	a.worker.resume()
 	a.worker.group.Go(func() { a.worker.csi.Run(ctx) }) // after resume, or it would find no task for any volume
@@ -214,7 +215,7 @@ func (a *Agent) Run(ctx context.Context) error {
 		a.worker.group.Go(func() { a.worker.prunePlugins(ctx) })
 	}
 	if a.fence != nil {
-		a.fence.resume(ctx)
+		a.fence.resume()
 	}
 	session, backoff := "", time.Duration(0)
 	a.contact.failed(nil)

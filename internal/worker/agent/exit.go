@@ -31,13 +31,17 @@ func (m *managed) exitStatus(ctx context.Context, task *api.Task, c *container.I
 	if x.Code == 0 && !x.Unhealthy {
 		return x.Status()
 	}
+	if x.Code == lifecycle.Killed && x.Error == "" && !x.OOMKilled && !x.Unhealthy && m.w.fence.expired(task, c.ID) {
+		x.Error = lifecycle.LeaseExpired
+		return x.Status()
+	}
 	if c.HostConfig != nil {
 		x.MemoryLimit = c.HostConfig.Memory
 	}
 	if probe := lastFailedProbe(c); probe != nil {
 		x.HealthOutput = probe.Output
 	}
-	if x.Code == 137 && x.MemoryLimit > 0 && !x.OOMKilled && !x.Unhealthy {
+	if x.Code == lifecycle.Killed && x.MemoryLimit > 0 && !x.OOMKilled && !x.Unhealthy {
 		x.OOMKilled = m.lateOOM(ctx, c.ID)
 	}
 	var known bool

@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -42,18 +44,19 @@ type fence struct {
 	clock  func() time.Duration // the boot clock
 
 	mu      sync.Mutex
-	until   time.Duration   // expiry granted by the managers, on clock; zero while idle
-	holds   map[string]bool // containers that have a lease
-	kept    bool            // whether all fenced containers have one
-	waiting int             // calls of await
-	granted chan struct{}   // closed and replaced when until has moved
-	wanted  chan struct{}   // signaled when a container gets or needs its first lease
+	until   time.Duration            // expiry granted by the managers, on clock; zero while idle
+	holds   map[string]time.Duration // expiry of each container's lease
+	lapsed  map[string]bool          // containers whose lease had expired before the last renewal
+	kept    bool                     // whether all fenced containers have a lease
+	waiting int                      // calls of await
+	granted chan struct{}            // closed and replaced when until has moved
+	wanted  chan struct{}            // signaled when a container gets or needs its first lease
 }
 
 func newFence(cfg *Config, w *worker) *fence {
 	return &fence{
 		leases: cfg.Leases, worker: w, log: cfg.Log, clock: cfg.Leases.Now,
-		holds: map[string]bool{}, granted: make(chan struct{}), wanted: make(chan struct{}, 1),
+		holds: map[string]time.Duration{}, granted: make(chan struct{}), wanted: make(chan struct{}, 1),
 	}
 }
 
@@ -74,23 +77,32 @@ func (f *fence) containers() []string {
 	return ids
 }
 
-// resume checks whether the running containers still have leases. They do unless the keeper exited along with the
-// previous daemon.
-func (f *fence) resume(ctx context.Context) {
+// load reads the leases of the previous daemon. It precedes the tasks, which ask whether their lease has expired.
+func (f *fence) load(ctx context.Context) {
 	leases, err := f.leases.Leases(ctx)
 	if err != nil {
 		f.log.Warn("leases of fenced tasks not read", slog.Any("error", err))
-		return
+	}
+	maps.Copy(f.holds, leases)
+}
+
+// resume checks whether the running containers still have leases. They do unless the keeper exited along with the
+// previous daemon.
+func (f *fence) resume() {
+	ids := f.containers()
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.kept = !slices.ContainsFunc(ids, func(id string) bool { return f.holds[id] == 0 })
+}
+
+// expired reports whether the container of a fenced task, which has just been found dead, had outlived its lease.
+func (f *fence) expired(task *api.Task, id string) bool {
+	if f == nil || !fenced(task) {
+		return false
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.kept = true
-	for id := range leases {
-		f.holds[id] = true
-	}
-	for _, id := range f.containers() {
-		f.kept = f.kept && f.holds[id]
-	}
+	return f.lapsed[id] || f.holds[id] <= f.clock()
 }
 
 // keeps reports whether managers may rely on the leases.
@@ -167,17 +179,18 @@ func (f *fence) renew(ctx context.Context, until time.Duration, ids []string) er
 		}
 	}
 	f.mu.Lock()
-	now := map[string]bool{}
+	holds := make(map[string]time.Duration, len(ids))
+	f.lapsed = make(map[string]bool, len(ids))
 	for _, id := range ids {
-		now[id] = true
+		holds[id], f.lapsed[id] = until, f.holds[id] <= f.clock()
 	}
 	var ended []string
 	for id := range f.holds {
-		if !now[id] {
+		if holds[id] == 0 {
 			ended = append(ended, id)
 		}
 	}
-	f.until, f.holds, f.kept = until, now, true
+	f.until, f.holds, f.kept = until, holds, true
 	close(f.granted)
 	f.granted = make(chan struct{})
 	f.mu.Unlock()
@@ -201,7 +214,8 @@ func (f *fence) begin(ctx context.Context, task *api.Task, id string) error {
 		return model.Wrap(model.Unavailable, err, "get a lease for the fenced task")
 	}
 	f.mu.Lock()
-	f.holds[id] = true
+	f.holds[id] = until
+	delete(f.lapsed, id)
 	f.mu.Unlock()
 	f.want() // the current lease may be about to expire
 	return nil

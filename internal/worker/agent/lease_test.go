@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -13,8 +14,8 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/worker/keeper"
 )
 
 const testLease = 40 * time.Second
@@ -35,7 +36,7 @@ type leases struct {
 	renewed int
 }
 
-func (*leases) Now() time.Duration { return keeper.Now() }
+func (*leases) Now() time.Duration { return time.Duration(time.Now().UnixNano()) }
 
 func (l *leases) Renew(_ context.Context, until time.Duration, ids ...string) error {
 	l.mu.Lock()
@@ -87,7 +88,7 @@ func TestFencedTasksHaveLeases(t *testing.T) {
 			t.Fatalf("leases %v, want one of the fenced task", until)
 		}
 		for _, at := range until {
-			if left := at - keeper.Now(); left <= 0 || left > testLease {
+			if left := at - l.Now(); left <= 0 || left > testLease {
 				t.Errorf("the lease ends in %v, want at most %v", left, testLease)
 			}
 		}
@@ -123,10 +124,9 @@ func TestLostLeasesAreNotReliedOn(t *testing.T) {
 		if err := l.Release(t.Context(), ids...); err != nil {
 			t.Fatal(err)
 		}
-		f := &fence{
-			leases: l, worker: r.agent.worker, log: r.agent.cfg.Log, clock: keeper.Now, holds: map[string]bool{}, granted: make(chan struct{}),
-		}
-		if f.resume(t.Context()); f.keeps() {
+		f := newFence(&r.agent.cfg, r.agent.worker)
+		f.load(t.Context())
+		if f.resume(); f.keeps() {
 			t.Error("leases that are gone are relied on")
 		}
 		r.start()
@@ -134,6 +134,37 @@ func TestLostLeasesAreNotReliedOn(t *testing.T) {
 			t.Errorf("%d leases after the restart, relied on %v", held, r.agent.fence.keeps())
 		}
 	})
+}
+
+// Only a task that was killed after its lease had expired has that as its cause.
+func TestExpiredLeaseIsNamed(t *testing.T) {
+	for _, outage := range []time.Duration{0, time.Second, 2 * testLease} {
+		inBubble(t, func(r *rig) {
+			r.halt()
+			l := &leases{until: map[string]time.Duration{}}
+			r.leases = l
+			r.start()
+			r.assign(fencedTask("t1", api.TaskState_RUNNING))
+			held, _ := l.Leases(t.Context())
+			if outage > 0 {
+				r.halt()
+				time.Sleep(outage)
+			}
+			for id := range held {
+				if err := r.engine.Kill(t.Context(), id, "KILL"); err != nil {
+					t.Fatal(err)
+				}
+			}
+			if outage > 0 {
+				r.start()
+			}
+			r.assign(fencedTask("t1", api.TaskState_RUNNING))
+			r.want("t1", api.TaskState_FAILED, 0, 1)
+			if err := r.m.err("t1"); strings.HasSuffix(err, lifecycle.LeaseExpired) != (outage > testLease) {
+				t.Errorf("after an outage of %v, the error is %q", outage, err)
+			}
+		})
+	}
 }
 
 // silent has no keeper to kill containers, and waits for one.
