@@ -118,7 +118,8 @@ func (w *work) findHomes() []*item {
 //   - the newest, which determines whether the slot is in use;
 //   - those that pin a slot to a node;
 //   - those whose restart delay a held task is waiting for;
-//   - the attempts that restart policies count, of the newest task's revision and of the update's;
+//   - the attempts that restart policies count, of the newest task's revision, of the update's, and of the one that
+//     runs beside a canary;
 //   - those that the running update replaced, and the failure that it retries;
 //   - failed moves whose target rebalancing still avoids;
 //   - completed job tasks.
@@ -132,6 +133,9 @@ func (w *work) needed(s *slot, newest *item) []*item {
 	restarts := &slot{tasks: slices.DeleteFunc(slices.Clone(s.tasks), func(i *item) bool {
 		return !i.live() && model.MoveFailed(i.Task) != "" || model.IsCanary(i.Task)
 	})}
+	if last := restarts.newest(); last != nil && !sameRevision(last, newest) {
+		needed = append(needed, countedAttempts(s, last)...)
+	}
 	retrying := w.retrying(s)
 	for _, i := range slices.Backward(s.tasks) {
 		if retrying && i.broke() {
