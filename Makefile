@@ -262,7 +262,7 @@ bench-quick: deps build ## print the figures that regress most easily, in three 
 
 sim: ## simulate whole swarms with faults for FOR (default 30m of simulated time) from SEED (default: the clock)
 	@seed=$(or $(SEED),$$(date +%s)); echo "seed $$seed"; \
-	$(GO) test -count=1 -timeout 45m ./internal/sim -run '^TestRandom(Safety|Automation|Moves)?$$' -seed $$seed -for $(or $(FOR),30m)
+	$(GO) test -count=1 -timeout 45m ./internal/sim -run '^Test(Random(Safety|Automation|Moves)?|OutageDuringMonitorPeriod)$$' -seed $$seed -for $(or $(FOR),30m)
 
 .PHONY: mutants
 mutants: ## revert each safety fix in turn, and check that the simulation detects it; 15 minutes

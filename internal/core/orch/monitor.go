@@ -1,6 +1,8 @@
 package orch
 
 import (
+	"slices"
+
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
@@ -17,11 +19,15 @@ func (w *work) watched(i *item) bool {
 // failed reports whether a task of the update exited within the monitor period. Exit code 0 is not a failure if the
 // restart policy asks for one successful run.
 func (w *work) failed(i *item) bool {
-	if !i.endedItself() || completedTask(i) && runsOnce(i.Task) || rebooted(i) {
+	if !i.endedItself() || model.Finished(i.Task) || diedWithNode(i) {
 		return false
 	}
 	end := w.changed(i)
 	if since := w.Seen[i.GetId()].Ran; !since.IsZero() {
+		// An exit after an outage is inconclusive, but there may be no replacement to monitor instead.
+		if back := w.nodeSince(i.GetNodeId()); !alwaysReplaced(i) && !end.Before(back) {
+			since = later(since, back)
+		}
 		return end.Sub(since) <= w.monitor()
 	}
 	// The leader never saw the task running. If it has already been replaced, it was evaluated at that time.
@@ -29,11 +35,15 @@ func (w *work) failed(i *item) bool {
 	return !handled || end.Sub(w.made(i)) <= w.monitor()
 }
 
-// rebooted reports whether a task ended because its node restarted, and is certain to be replaced.
-func rebooted(i *item) bool {
-	policy := i.GetSpec().GetRestart()
-	return lifecycle.NodeFault(i.GetStatus().GetErr()) &&
-		(policy == nil || policy.GetCondition() != api.RestartPolicy_NONE && policy.GetMaxAttempts() == 0)
+// diedWithNode reports whether a task ended because its node restarted or lost its lease, and is certain to be
+// replaced.
+func diedWithNode(i *item) bool {
+	return lifecycle.NodeFault(i.GetStatus().GetErr()) && alwaysReplaced(i)
+}
+
+// alwaysReplaced reports whether the restart policy replaces a failed task however often that happens.
+func alwaysReplaced(i *item) bool {
+	return model.RestartCondition(i.GetSpec()) != api.RestartPolicy_NONE && i.GetSpec().GetRestart().GetMaxAttempts() == 0
 }
 
 // conclusive reports whether a task of the update shows if the revision works: it runs, has failed, or has outlasted
@@ -43,21 +53,49 @@ func (w *work) conclusive(i *item) bool {
 	switch {
 	case !i.endedItself():
 		return i.live() && i.GetStatus().GetState() >= api.TaskState_RUNNING || w.neverReady(i)
-	case w.failed(i), completedTask(i) && runsOnce(i.Task):
+	case w.failed(i), model.Finished(i.Task):
 		return true
 	default:
-		return !rebooted(i) && !w.nodeSince(i.GetNodeId()).After(w.made(i))
+		return !diedWithNode(i) && !w.nodeSince(i.GetNodeId()).After(w.made(i))
 	}
+}
+
+// monitored reports whether the update's tasks have run for the monitor period. It waits for a task on a node that is
+// down only if no other task shows that the revision works.
+func (w *work) monitored(slots []*slot) bool {
+	works := false
+	for _, s := range slots {
+		if w.busy(s) {
+			return false
+		}
+		for _, i := range s.live() {
+			if w.fromCurrentUpdate(i) && i.GetStatus().GetState() == api.TaskState_RUNNING {
+				if works = w.outlasted(i); !works {
+					return false
+				}
+			}
+		}
+	}
+	return works || !slices.ContainsFunc(w.tasks, func(i *item) bool {
+		return w.fromCurrentUpdate(i) && i.mayRun() && i.GetDesiredState() <= api.TaskState_RUNNING &&
+			w.Nodes[i.GetNodeId()].GetStatus().GetState() == api.NodeStatus_DOWN
+	})
+}
+
+// outlasted reports whether a running task has been observed for the monitor period. The period starts again after an
+// outage of its node or an election: meanwhile, exits went unreported, and health checks may not have run.
+func (w *work) outlasted(i *item) bool {
+	if w.Nodes[i.GetNodeId()].GetStatus().GetState() != api.NodeStatus_READY {
+		return false
+	}
+	if back := w.nodeSince(i.GetNodeId()); back.After(w.changed(i)) {
+		return w.due(back.Add(max(w.monitor(), settleTime)))
+	}
+	return w.due(w.changed(i).Add(w.monitor()))
 }
 
 // neverReady reports whether a task's readiness probe has not succeeded in time.
 func (w *work) neverReady(i *item) bool {
 	return i.GetStatus().GetState() == api.TaskState_STARTING && i.GetDesiredState() == api.TaskState_RUNNING &&
 		i.GetServiceAnnotations().GetLabels()[model.ReadyLabel] != "" && w.due(later(w.changed(i), w.Began).Add(startTimeout))
-}
-
-// runsOnce reports whether a task is not restarted after it has completed.
-func runsOnce(t *api.Task) bool {
-	policy := t.GetSpec().GetRestart()
-	return policy != nil && policy.GetCondition() != api.RestartPolicy_ANY
 }

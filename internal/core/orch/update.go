@@ -346,19 +346,8 @@ func (w *work) keeper(s *slot) *item {
 
 // complete marks an update as completed once its last tasks have run for the monitor period.
 func (w *work) complete(slots []*slot) {
-	monitor := w.monitor()
-	for _, s := range slots {
-		if w.busy(s) {
-			return
-		}
-		for _, i := range s.live() {
-			if !w.fromCurrentUpdate(i) || i.GetStatus().GetState() != api.TaskState_RUNNING {
-				continue
-			}
-			if !w.due(w.changed(i).Add(monitor)) {
-				return
-			}
-		}
+	if !w.monitored(slots) {
+		return
 	}
 	s := w.editService()
 	s.UpdateStatus.CompletedAt = timestamppb.New(w.Clock)

@@ -688,7 +688,7 @@ func (w *world) checkCompletion(p model.Plan) {
 	}
 	waits, decided := make(map[string]bool), make(map[string]bool)
 	for _, t := range slices.Concat(w.tasks, tasks) {
-		if i := (&item{Task: t}); updates(s, t) && i.endedItself() && !rebooted(i) {
+		if i := (&item{Task: t}); updates(s, t) && i.endedItself() && !diedWithNode(i) {
 			decided[w.place(t)] = true
 		}
 	}
@@ -696,6 +696,7 @@ func (w *world) checkCompletion(p model.Plan) {
 	for _, t := range tasks {
 		switch i := (&item{Task: t}); {
 		case !i.live(), k.nodeLost(i), k.dirty(i):
+		case w.limit > 0 && k.nodeDrained(i) && k.mustMove(i): // a later part of the plan stops it
 		case t.GetStatus().GetState() == api.TaskState_RUNNING:
 			decided[w.place(t)] = true
 		case updates(s, t) && !model.IsCanary(t):
