@@ -69,7 +69,11 @@ func (c monitorCase) play(w *world, script string, want swarm.UpdateState) {
 	for _, m := range c.victims {
 		a.endOutage(&outage{m: w.machines[m], kind: c.kind})
 	}
+	w.wantUpdate(id, want)
+}
 
+// wantUpdate waits until a service's update or rollback has completed, and checks which of them it was.
+func (w *world) wantUpdate(id string, want swarm.UpdateState) {
 	var s swarm.Service
 	w.await("the update ends", 5*time.Minute, func() error {
 		err := w.any("GET", "/services/"+id, nil, &s)
@@ -80,5 +84,26 @@ func (c monitorCase) play(w *world, script string, want swarm.UpdateState) {
 	})
 	if s.UpdateStatus.State != want {
 		w.t.Errorf("the update ended as %s, want %s", s.UpdateStatus.State, want)
+	}
+}
+
+// An update that begins before the node with the data is declared down waits for it: the old revision could not run
+// elsewhere either.
+func TestUpdateBegunDuringOutage(t *testing.T) {
+	for _, kind := range []string{cableCut, daemonKilled, daemonPaused, powerCut, rebooted} {
+		t.Run(kind, func(t *testing.T) {
+			inWorld(t, 94, 3, func(w *world) {
+				w.withKeepers()
+				w.initSwarm(1)
+				a, o := &application{world: w}, &outage{m: w.machines[1], kind: kind}
+				id := w.createOn(o.m, database("store", model.StayLabel))
+				a.beginOutage(o)
+				w.sleep(time.Second)
+				w.check(w.update(id, func(s *swarm.ServiceSpec) { s.TaskTemplate.ForceUpdate++ }))
+				w.sleep(2 * time.Minute)
+				a.endOutage(o)
+				w.wantUpdate(id, swarm.UpdateStateCompleted)
+			})
+		})
 	}
 }

@@ -124,6 +124,7 @@ func (w *work) lostSince(old, fresh *item) time.Time {
 	switch {
 	case old.endedItself() && model.TakesTasks(w.Nodes[old.GetNodeId()]):
 		return w.changed(old)
+	case w.nodeLost(old) && model.Stays(old.GetServiceAnnotations()): // the old revision cannot run elsewhere either
 	case w.nodeLost(old):
 		since = w.NodeSince[old.GetNodeId()]
 	case old.GetStatus().GetState() == api.TaskState_SHUTDOWN: // as by a drain, which may be over
