@@ -189,6 +189,15 @@ func TestSlowSwitch(t *testing.T) {
 	w.wantSince(w.want(1011, health.Down, "tasks-missing: starting"), 1000)
 }
 
+// TestLastTaskFailsDuringUpdate checks that an update does not delay the report of a known outage.
+func TestLastTaskFailsDuringUpdate(t *testing.T) {
+	w := newWorld(t, nil)
+	w.update(100, "web:2", api.UpdateStatus_UPDATING)
+	w.set(120, w.add(100, 1, "n1", running, running), shutdown, failed, "exit 1")
+	w.add(120, 1, "n1", ready, ready)
+	w.want(121, health.Down, "tasks-missing: runs 0 of 1 tasks: exit 1")
+}
+
 // TestOutageSpansUnusedTasks checks that a task which is replaced before it serves does not end an outage.
 func TestOutageSpansUnusedTasks(t *testing.T) {
 	for _, node := range []string{"", "n1"} {

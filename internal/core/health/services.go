@@ -187,7 +187,7 @@ func (e *evaluation) judgeShortfall(v *service) {
 		v.code = "tasks-not-ready"
 	case loop != nil:
 		v.code, v.Reason = "crash-loop", loop.String()
-	case worst.state == failing && (!v.updating() || worst.down != nil || e.lasted(since, Grace)),
+	case worst.state == failing && (!v.updating() || worst.down != nil || worst.exited && v.GetRunning() == 0 || e.lasted(since, Grace)),
 		v.GetRunning() == 0 && !model.IsJob(v.record.GetSpec()) && !worst.runsAgain() && e.lasted(since, Grace),
 		worst.reason == beingCreated && e.lasted(since, stuckAfter):
 		v.code = "tasks-missing"

@@ -43,6 +43,7 @@ type slot struct {
 	// The remaining fields are set for the states starting, failing and gaveUp.
 	reason string
 	since  time.Time
+	exited bool      // whether the reason is that its last task ended by itself
 	down   *api.Node // the node whose loss is the cause
 }
 
@@ -196,7 +197,7 @@ func (e *evaluation) judge(v *api.Service, s *slot) {
 		s.state = sleeping
 	case previous != nil && (hasFailed(previous) || succeeded(previous) && !model.Finished(previous)) &&
 		e.current(v, previous):
-		s.reason = endOf(previous)
+		s.reason, s.exited = endOf(previous), true
 	case next == nil:
 		s.state, s.reason = starting, beingCreated
 	default:
