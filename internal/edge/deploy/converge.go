@@ -27,6 +27,8 @@ const (
 	// be transient.
 	failuresAllowed = 3
 	pollInterval    = 200 * time.Millisecond
+	// slowPoll is the duration from which a poll is assumed to have waited for the managers to regain their quorum.
+	slowPoll = 5 * time.Second
 )
 
 // scheduled is the desired state of a job with a schedule. A deployment does not wait for its runs.
@@ -52,9 +54,15 @@ func follow(ctx context.Context, d *client.Client, watches []*watch, show Progre
 		all := true
 		var errs []error
 		for i, w := range watches {
+			began := time.Now()
 			err := w.poll(ctx, d)
 			if err != nil && w.progress.name == "" {
 				return err
+			}
+			if ctx.Err() == nil && time.Since(began) >= slowPoll {
+				for _, each := range watches {
+					each.startOver()
+				}
 			}
 			lines[i] = w.progress.String()
 			all = all && w.done
@@ -117,6 +125,9 @@ type watch struct {
 }
 
 func newWatch(id string) *watch { return &watch{id: id, stableFor: -1, known: map[string]bool{}} }
+
+// startOver discards the time for which the service has held its desired state, or has not been observed.
+func (w *watch) startOver() { w.since, w.done = time.Time{}, false }
 
 // progress is a service's progress toward its desired state.
 type progress struct {
@@ -194,6 +205,7 @@ func Transient(err error) bool {
 func (w *watch) tolerate(ctx context.Context, err error) error {
 	if w.progress.name != "" && ctx.Err() == nil && Transient(err) {
 		w.progress.state = oneLine(err.Error())
+		w.startOver()
 		return nil
 	}
 	if ctx.Err() != nil && w.progress.name != "" {
@@ -227,7 +239,12 @@ func (w *watch) observe(s swarm.Service, current, former []swarm.Task, nodes []s
 		return nil
 	}
 	if r.Updating || w.progress.running != w.progress.want {
-		w.since, w.done = time.Time{}, false
+		w.startOver()
+		return nil
+	}
+	if node := unresponsiveNode(current, nodes); node != "" {
+		w.startOver()
+		w.progress.state = "waiting for node " + node + " to reconnect"
 		return nil
 	}
 	if w.since.IsZero() {
@@ -253,6 +270,20 @@ func (w *watch) observe(s swarm.Service, current, former []swarm.Task, nodes []s
 		w.progress.state = "staying up"
 	}
 	return nil
+}
+
+// unresponsiveNode returns the name of a node that last reported one of the tasks as running, and is now neither ready
+// nor declared down. It returns "" if there is none.
+func unresponsiveNode(tasks []swarm.Task, nodes []swarm.Node) string {
+	for _, n := range nodes {
+		if n.Status.State != swarm.NodeStateUnknown && n.Status.State != swarm.NodeStateDisconnected {
+			continue
+		}
+		if slices.ContainsFunc(tasks, func(t swarm.Task) bool { return t.NodeID == n.ID && t.Status.State == swarm.TaskStateRunning }) {
+			return cmp.Or(n.Description.Hostname, n.ID)
+		}
+	}
+	return ""
 }
 
 // observeCanary ends the wait once a service's canaries are ready, unless their promotion comes in time to see the

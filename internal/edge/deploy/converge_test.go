@@ -1,13 +1,19 @@
 package deploy
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"path"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/moby/moby/api/types/swarm"
+	"github.com/moby/moby/client"
 
 	skepclient "github.com/skep-dev/skep/client"
 )
@@ -194,6 +200,53 @@ func TestConvergeKeepsWatchingThroughALeaderChange(t *testing.T) {
 		t.Fatalf("%v %+v", err, w)
 	}
 }
+
+// TestOutageIsNotTimeUp checks that the monitor period starts again after the managers or the task's node were away.
+func TestOutageIsNotTimeUp(t *testing.T) {
+	const monitor, begin, end = 40 * time.Second, 10 * time.Second, 80 * time.Second
+	for _, outage := range []string{"requests fail", "requests block", "node unknown", "node disconnected"} {
+		synctest.Test(t, func(t *testing.T) {
+			start := time.Now()
+			d, err := client.New(client.WithAPIVersion("1.44"), client.WithHTTPClient(&http.Client{
+				Transport: roundTripper(func(r *http.Request) (*http.Response, error) {
+					response, node := httptest.NewRecorder(), swarm.NodeStateReady
+					response.Header().Set("Content-Type", "application/json")
+					if now := time.Since(start); now >= begin && now < end {
+						switch outage {
+						case "requests fail":
+							http.Error(response, "no leader", http.StatusServiceUnavailable)
+							return response.Result(), nil
+						case "requests block":
+							time.Sleep(end - now)
+						default:
+							node = swarm.NodeState(strings.TrimPrefix(outage, "node "))
+						}
+					}
+					err := json.NewEncoder(response).Encode(map[string]any{
+						"web": swarm.Service{ID: "web", Spec: swarm.ServiceSpec{
+							Annotations: swarm.Annotations{Name: "web"}, Mode: swarm.ServiceMode{Replicated: &swarm.ReplicatedService{}},
+							UpdateConfig: &swarm.UpdateConfig{Monitor: monitor},
+						}},
+						"tasks": []swarm.Task{{ID: "t", Slot: 1, NodeID: "n", DesiredState: "running", Status: swarm.TaskStatus{State: "running"}}},
+						"nodes": []swarm.Node{{ID: "n", Status: swarm.NodeStatus{State: node}}},
+					}[path.Base(r.URL.Path)])
+					return response.Result(), err
+				}),
+			}))
+			if err != nil {
+				t.Fatal(err)
+			}
+			err = Wait(t.Context(), d, []string{"web"}, func([]string) {})
+			if took := time.Since(start); err != nil || took < end+monitor || took > end+monitor+time.Second {
+				t.Errorf("%s: the wait ended after %v with %v, want %v", outage, took, err, end+monitor)
+			}
+		})
+	}
+}
+
+type roundTripper func(*http.Request) (*http.Response, error)
+
+func (f roundTripper) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }
 
 func TestTransientErrorsOfSkepAPI(t *testing.T) {
 	for status, want := range map[int]bool{400: false, 403: false, 500: true, 501: false, 503: true} {
