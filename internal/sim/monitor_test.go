@@ -77,8 +77,8 @@ func (w *world) wantUpdate(id string, want swarm.UpdateState) {
 	var s swarm.Service
 	w.await("the update ends", 5*time.Minute, func() error {
 		err := w.any("GET", "/services/"+id, nil, &s)
-		if err == nil && s.UpdateStatus.CompletedAt == nil {
-			err = fmt.Errorf("it is %s: %s", s.UpdateStatus.State, s.UpdateStatus.Message)
+		if u := s.UpdateStatus; err == nil && (u == nil || u.CompletedAt == nil) {
+			err = fmt.Errorf("its status is %+v", u)
 		}
 		return err
 	})
@@ -105,5 +105,34 @@ func TestUpdateBegunDuringOutage(t *testing.T) {
 				w.wantUpdate(id, swarm.UpdateStateCompleted)
 			})
 		})
+	}
+}
+
+// A change that replaces no task does not end the monitoring of a release.
+func TestChangeDuringMonitorPeriod(t *testing.T) {
+	for name, change := range map[string]func(*swarm.ServiceSpec){
+		"scale up":   func(s *swarm.ServiceSpec) { s.Mode.Replicated.Replicas = new(uint64(3)) },
+		"scale down": func(s *swarm.ServiceSpec) { s.Mode.Replicated.Replicas = new(uint64(1)) },
+		"label":      func(s *swarm.ServiceSpec) { s.Labels = map[string]string{"owner": "ops"} },
+		"same spec":  func(*swarm.ServiceSpec) {},
+	} {
+		for script, want := range map[string]swarm.UpdateState{
+			"code 0": swarm.UpdateStateCompleted, "exit 1 after 30s": swarm.UpdateStateRollbackCompleted,
+		} {
+			t.Run(name+"/"+script, func(t *testing.T) {
+				inWorld(t, 95, 1, func(w *world) {
+					w.initSwarm(1)
+					spec := service("web", 2)
+					spec.UpdateConfig = &swarm.UpdateConfig{Monitor: time.Minute, FailureAction: swarm.UpdateFailureActionRollback}
+					id := w.mustCreate(spec)
+					w.sleep(10 * time.Second)
+					w.check(w.update(id, func(s *swarm.ServiceSpec) { s.TaskTemplate.ContainerSpec.Args = []string{script} }))
+					w.sleep(15 * time.Second)
+					w.check(w.update(id, change))
+					w.wantUpdate(id, want)
+					w.await("nothing is wrong", time.Minute, w.allClear)
+				})
+			})
+		}
 	}
 }

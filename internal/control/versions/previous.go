@@ -22,18 +22,31 @@ import (
 // introduced by the unsuccessful update itself.
 
 // ReplaceSpec gives a service a new spec, whose version is that of the service before the update. The replaced spec
-// becomes the previous one if it differs and has run.
+// becomes the previous one if it differs and has run. A change that continues a running update keeps its version.
 func ReplaceSpec(tx *store.Tx, s *api.Service, spec *api.ServiceSpec, version *api.Version) {
 	same := history.Same(s.GetSpec(), spec)
 	incomplete := history.Incomplete(tx.Snapshot(), s, tx.Now())
 	if s.GetPreviousSpec() == nil || !same && !incomplete {
 		s.PreviousSpec, s.PreviousSpecVersion = s.GetSpec(), s.GetSpecVersion()
 	}
-	s.Spec, s.SpecVersion = spec, model.Clone(version)
-	s.UpdateStatus = nil
+	if !continuesUpdate(s, spec) {
+		s.SpecVersion, s.UpdateStatus = model.Clone(version), nil
+	}
+	s.Spec = spec
 	if incomplete && !same && !onlyRotated(s.GetPreviousSpec(), spec) {
 		RefreshPrevious(tx.Snapshot(), s)
 	}
+}
+
+// continuesUpdate reports whether spec differs from that of a running update only in ways that replace no task, as
+// after scaling. A new update would have no tasks of its own, so nothing would monitor those that have just started.
+func continuesUpdate(s *api.Service, spec *api.ServiceSpec) bool {
+	if s.GetUpdateStatus().GetState() != api.UpdateStatus_UPDATING || model.InCanary(s) {
+		return false
+	}
+	old := s.GetSpec()
+	task := &api.Task{Spec: old.GetTask(), ServiceAnnotations: old.GetAnnotations(), Endpoint: &api.Endpoint{Spec: old.GetEndpoint()}}
+	return !orch.Dirty(&api.Service{Spec: spec}, task, nil)
 }
 
 // Redundant reports whether an update to spec must leave a service's version, update status and job iteration alone.
