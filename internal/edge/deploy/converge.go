@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"reflect"
 	"slices"
 	"strings"
 	"time"
@@ -112,7 +113,9 @@ type watch struct {
 	mustComplete     bool          // whether it must complete rather than keep running
 	placementTimeout time.Duration // timeout while no node can run it; 0 means none
 	// unchanged is set if the command left the service alone, so that an earlier rollback is not its failure.
-	unchanged          bool
+	unchanged bool
+	// deployed holds the task spec that the command gave the service, if replacing it is to end the wait.
+	deployed           *swarm.TaskSpec
 	progress           progress
 	known              map[string]bool // tasks that had failed before we looked, or were counted
 	failures           int
@@ -231,6 +234,9 @@ func (w *watch) observe(s swarm.Service, current, former []swarm.Task, nodes []s
 	if err := w.failure(s, r, now); err != nil {
 		return err
 	}
+	if w.superseded(s) {
+		return fmt.Errorf("service %s: another update or rollback has replaced this deployment\n`skep history %[1]s` shows it", s.Spec.Name)
+	}
 	if err := w.stuck(s.Spec.Name, r, now); err != nil {
 		return err
 	}
@@ -343,6 +349,18 @@ func (w *watch) failure(s swarm.Service, r health.Rollout, now time.Time) error 
 		w.progress.state = last.GetStatus().GetErr()
 		return nil
 	}
+}
+
+// superseded reports whether the service no longer has the deployed task spec, apart from a restart. A rollback in
+// progress is reported with its cause when it ends. A service that follows an image tag changes by itself.
+func (w *watch) superseded(s swarm.Service) bool {
+	if w.deployed == nil || s.Spec.Labels[model.FollowLabel] != "" ||
+		s.UpdateStatus != nil && s.UpdateStatus.State == swarm.UpdateStateRollbackStarted {
+		return false
+	}
+	now := s.Spec.TaskTemplate
+	now.ForceUpdate = w.deployed.ForceUpdate
+	return !reflect.DeepEqual(&now, w.deployed)
 }
 
 func failureText(t *api.Task) string {

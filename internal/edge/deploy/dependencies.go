@@ -7,6 +7,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/moby/moby/client"
+
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/edge/compose"
 )
@@ -31,6 +33,7 @@ func (p *Deployment) services(ctx context.Context) error {
 			return err
 		}
 		p.ids[s.Key] = id
+		p.noteDeployed(ctx, s.Key)
 		p.order = append(p.order, s.Key)
 		if p.o.Deployed != nil {
 			p.o.Deployed(s.Spec.Name, id, p.ready[s.Key].skipped)
@@ -39,10 +42,21 @@ func (p *Deployment) services(ctx context.Context) error {
 	return nil
 }
 
+// noteDeployed records the task spec of a service that has just been deployed, as the swarm has stored it.
+func (p *Deployment) noteDeployed(ctx context.Context, key string) {
+	if p.ready[key].skipped {
+		return
+	}
+	// An error does not undo the deployment, and the wait reports it if it lasts.
+	if s, err := p.docker.ServiceInspect(ctx, p.ids[key], client.ServiceInspectOptions{InsertDefaults: true}); err == nil {
+		p.ready[key].deployed = &s.Service.Spec.TaskTemplate
+	}
+}
+
 // watch follows a service that was deployed.
 func (p *Deployment) watch(key string) *watch {
 	w := newWatch(p.ids[key])
-	w.unchanged = p.ready[key].skipped
+	w.unchanged, w.deployed = p.ready[key].skipped, p.ready[key].deployed
 	return w
 }
 

@@ -59,8 +59,9 @@ which tasks would restart. --as-planned deploys only if the plan is still the sa
 
 With --wait, the command shows the progress until all tasks run and have stayed up for the
 update_config.monitor of their service, 5 seconds by default. That time starts again after an outage of
-the managers or of a task's node. The command fails with the reason if an update pauses or rolls back, if
-three tasks of a service fail, if a dependency fails or has no node for 30 seconds, or after --timeout.`,
+the managers or of a task's node. The command fails with the reason if an update pauses, rolls back or is
+replaced by another, if three tasks of a service fail, if a dependency fails or has no node for 30 seconds,
+or after --timeout. A failure does not cancel updates that have begun.`,
 		Example: `  # Deploy, and fail if a service does not come up
   skep deploy --wait compose.yaml
 
