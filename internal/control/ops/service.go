@@ -109,7 +109,7 @@ func (o *Ops) UpdateService(ctx context.Context, req *api.UpdateServiceRequest) 
 		if old == nil {
 			return model.NotFoundError("service", req.GetServiceId())
 		}
-		spec, version := autoscale.Keep(old.GetSpec(), spec), versions.Rebase(old, req.GetServiceVersion())
+		spec, version := autoscale.Keep(old.GetSpec(), spec), versions.Rebase(tx.Snapshot(), old, req.GetServiceVersion())
 		if err := admission.CheckService(tx.Snapshot(), spec, old.GetId()); err != nil {
 			return err
 		}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/sim/fixture"
 )
 
@@ -471,4 +472,31 @@ func TestTasksOfSilentNodes(t *testing.T) {
 	if err != nil || one.GetTask().GetDesiredState() != api.TaskState_SHUTDOWN {
 		t.Errorf("got %v, %v", one, err)
 	}
+}
+
+// TestConcurrentUpdateOfAutoscaledService checks that only a user's change makes an update conflict, including a change
+// that continues a running update and so keeps the spec's version.
+func TestConcurrentUpdateOfAutoscaledService(t *testing.T) {
+	o, state := fixture.NewOps(t, nil, fixture.Cluster())
+	fixture.RaiseLevel(t, state, model.LevelWorkloads)
+	spec := func(limits string) *api.ServiceSpec {
+		return fixture.Spec("web", fixture.WithLabel(model.ScaleLabel, limits+", cpus=0.5"))
+	}
+	created, err := o.CreateService(t.Context(), &api.CreateServiceRequest{Spec: spec("1..4")})
+	if err != nil {
+		t.Fatal(err)
+	}
+	id := created.GetService().GetId()
+	read := fixture.Version(t, state, model.Services, id)
+	if _, err := state.Update(t.Context(), func(tx *store.Tx) error {
+		s := model.Clone(tx.Snapshot().Service(id))
+		s.UpdateStatus = &api.UpdateStatus{State: api.UpdateStatus_UPDATING}
+		return tx.Update(s)
+	}); err != nil {
+		t.Fatal(err)
+	}
+	_, err = o.UpdateService(t.Context(), &api.UpdateServiceRequest{ServiceId: id, ServiceVersion: read, Spec: spec("1..8")})
+	fixture.WantStatus(t, err, codes.OK, "")
+	_, err = o.UpdateService(t.Context(), &api.UpdateServiceRequest{ServiceId: id, ServiceVersion: read, Spec: spec("1..4")})
+	fixture.WantStatus(t, err, codes.Unknown, "update out of sequence")
 }

@@ -3,18 +3,20 @@ package versions
 import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/autoscale"
+	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/store"
 )
 
 // Rebase returns the version against which to check an update from a client that has read the service at version read.
 // The autoscaler, schedules and canaries write at any time, and `docker stack deploy` does not retry. So an update of
 // such a service conflicts only with another update or a rollback.
-func Rebase(s *api.Service, read *api.Version) *api.Version {
+func Rebase(state *store.Snapshot, s *api.Service, read *api.Version) *api.Version {
 	_, scaled := autoscale.Of(s.GetSpec())
 	busy := scaled || model.Scheduled(s.GetSpec()) || model.InCanary(s)
 	// A spec has the version that its author had read, so one that was written later has at least read. A rollback
-	// restores an older version.
-	if !busy || s.GetSpecVersion().GetIndex() >= read.GetIndex() ||
+	// restores an older version. A change that continues an update keeps the version, so only the history shows it.
+	if !busy || s.GetSpecVersion().GetIndex() >= read.GetIndex() || history.ChangedSince(state, s.GetId(), read) ||
 		read.GetIndex() > s.GetMeta().GetVersion().GetIndex() || s.GetUpdateStatus().GetState() >= api.UpdateStatus_ROLLBACK_STARTED {
 		return read
 	}

@@ -68,6 +68,16 @@ func Of(s *store.Snapshot, serviceID string) []Revision {
 	return list
 }
 
+// ChangedSince reports whether a revision of a service has been recorded after a version of the state.
+func ChangedSince(s *store.Snapshot, serviceID string, version *api.Version) bool {
+	for i := range uint64(Kept) {
+		if r, _ := place(s, serviceID, i); r.GetMeta().GetVersion().GetIndex() > version.GetIndex() {
+			return true
+		}
+	}
+	return false
+}
+
 // All yields the revisions of all services in no particular order, including removed services that a stack rollback
 // can restore.
 func All(s *store.Snapshot) iter.Seq[Revision] {
