@@ -17,6 +17,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	skepclient "github.com/skep-dev/skep/client"
+	tags "github.com/skep-dev/skep/internal/core/follow"
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/edge/dockerapi/convert"
@@ -352,14 +353,18 @@ func (w *watch) failure(s swarm.Service, r health.Rollout, now time.Time) error 
 }
 
 // superseded reports whether the service no longer has the deployed task spec, apart from a restart. A rollback in
-// progress is reported with its cause when it ends. A service that follows an image tag changes by itself.
+// progress is reported with its cause when it ends. A service that follows an image tag changes its digest itself.
 func (w *watch) superseded(s swarm.Service) bool {
-	if w.deployed == nil || s.Spec.Labels[model.FollowLabel] != "" ||
-		s.UpdateStatus != nil && s.UpdateStatus.State == swarm.UpdateStateRollbackStarted {
+	if w.deployed == nil || s.UpdateStatus != nil && s.UpdateStatus.State == swarm.UpdateStateRollbackStarted {
 		return false
 	}
 	now := s.Spec.TaskTemplate
 	now.ForceUpdate = w.deployed.ForceUpdate
+	is, was := now.ContainerSpec, w.deployed.ContainerSpec
+	if s.Spec.Labels[model.FollowLabel] != "" && is != nil && was != nil && tags.TagOf(is.Image) == tags.TagOf(was.Image) {
+		now.ContainerSpec = new(*is)
+		now.ContainerSpec.Image = was.Image
+	}
 	return !reflect.DeepEqual(&now, w.deployed)
 }
 

@@ -70,22 +70,32 @@ func TestUnchangedService(t *testing.T) {
 
 // TestReplacedDeploymentFails checks that --wait does not take the success of another version for its own.
 func TestReplacedDeploymentFails(t *testing.T) {
-	for name, change := range map[string]func(*swarm.ServiceSpec){
-		"rollback": func(s *swarm.ServiceSpec) { s.TaskTemplate.ContainerSpec.Image = "x:old" },
-		"restart":  func(s *swarm.ServiceSpec) { s.TaskTemplate.ForceUpdate++ },
-		"label":    func(s *swarm.ServiceSpec) { s.Labels["owner"] = "ops" },
+	image := func(name, follow string) func(*swarm.ServiceSpec) {
+		return func(s *swarm.ServiceSpec) { s.TaskTemplate.ContainerSpec.Image, s.Labels["skep.follow"] = name, follow }
+	}
+	digest := "@sha256:" + strings.Repeat("a", 64)
+	for name, c := range map[string]struct {
+		change   func(*swarm.ServiceSpec)
+		replaced bool
+	}{
+		"rollback":                 {image("x:old", ""), true},
+		"other digest":             {image("x:new"+digest, ""), true},
+		"restart":                  {func(s *swarm.ServiceSpec) { s.TaskTemplate.ForceUpdate++ }, false},
+		"label":                    {func(s *swarm.ServiceSpec) { s.Labels["owner"] = "ops" }, false},
+		"followed tag has moved":   {image("x:new"+digest, "@daily"), false},
+		"rollback while following": {image("x:old"+digest, "@daily"), true},
 	} {
 		f, host := fakeswarm.Start(t)
 		f.NewTasks = func(s *swarm.Service) []swarm.Task {
 			if s.Spec.Name == "s_b" {
-				change(&f.Find("s_a").Spec)
+				c.change(&f.Find("s_a").Spec)
 			}
 			return fakeswarm.AllRunning(s)
 		}
-		const service = "{image: x, deploy: {update_config: {monitor: 1ms}}"
+		const service = "{image: 'x:new', deploy: {update_config: {monitor: 1ms}}"
 		file := clitest.WriteCompose(t, "name: s\nservices: {a: "+service+"}, b: "+service+", depends_on: [a]}}\n")
 		_, err := clitest.Run(t, host, "deploy", "--resolve-image=never", "--wait", file)
-		if (err != nil) != (name == "rollback") || err != nil && !strings.Contains(err.Error(), "s_a: another update or rollback has replaced") {
+		if (err != nil) != c.replaced || err != nil && !strings.Contains(err.Error(), "s_a: another update or rollback has replaced") {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
