@@ -46,11 +46,8 @@ func Follows(spec *api.ServiceSpec) bool {
 func imageOf(spec *api.ServiceSpec) string { return spec.GetTask().GetContainer().GetImage() }
 
 // Tag returns the image of a service with its tag and without a digest, or "" if it is named only by a digest.
-func Tag(spec *api.ServiceSpec) string { return TagOf(imageOf(spec)) }
-
-// TagOf is [Tag] for an image reference.
-func TagOf(image string) string {
-	name, _, pinned := strings.Cut(image, "@")
+func Tag(spec *api.ServiceSpec) string {
+	name, _, pinned := strings.Cut(imageOf(spec), "@")
 	named, err := reference.ParseNormalizedNamed(name)
 	if err != nil || pinned && reference.IsNameOnly(named) {
 		return ""

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"reflect"
 	"slices"
 	"strings"
 	"time"
@@ -17,7 +16,6 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	skepclient "github.com/skep-dev/skep/client"
-	tags "github.com/skep-dev/skep/internal/core/follow"
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/edge/dockerapi/convert"
@@ -115,8 +113,8 @@ type watch struct {
 	placementTimeout time.Duration // timeout while no node can run it; 0 means none
 	// unchanged is set if the command left the service alone, so that an earlier rollback is not its failure.
 	unchanged bool
-	// deployed holds the task spec that the command gave the service, if replacing it is to end the wait.
-	deployed           *swarm.TaskSpec
+	// deployed holds the spec that the command gave the service, if replacing it is to end the wait.
+	deployed           *swarm.ServiceSpec
 	progress           progress
 	known              map[string]bool // tasks that had failed before we looked, or were counted
 	failures           int
@@ -350,22 +348,6 @@ func (w *watch) failure(s swarm.Service, r health.Rollout, now time.Time) error 
 		w.progress.state = last.GetStatus().GetErr()
 		return nil
 	}
-}
-
-// superseded reports whether the service no longer has the deployed task spec, apart from a restart. A rollback in
-// progress is reported with its cause when it ends. A service that follows an image tag changes its digest itself.
-func (w *watch) superseded(s swarm.Service) bool {
-	if w.deployed == nil || s.UpdateStatus != nil && s.UpdateStatus.State == swarm.UpdateStateRollbackStarted {
-		return false
-	}
-	now := s.Spec.TaskTemplate
-	now.ForceUpdate = w.deployed.ForceUpdate
-	is, was := now.ContainerSpec, w.deployed.ContainerSpec
-	if s.Spec.Labels[model.FollowLabel] != "" && is != nil && was != nil && tags.TagOf(is.Image) == tags.TagOf(was.Image) {
-		now.ContainerSpec = new(*is)
-		now.ContainerSpec.Image = was.Image
-	}
-	return !reflect.DeepEqual(&now, w.deployed)
 }
 
 func failureText(t *api.Task) string {

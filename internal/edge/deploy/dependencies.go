@@ -7,8 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/moby/moby/client"
-
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/edge/compose"
 )
@@ -40,17 +38,6 @@ func (p *Deployment) services(ctx context.Context) error {
 		}
 	}
 	return nil
-}
-
-// noteDeployed records the task spec of a service that has just been deployed, as the swarm has stored it.
-func (p *Deployment) noteDeployed(ctx context.Context, key string) {
-	if p.ready[key].skipped {
-		return
-	}
-	// An error does not undo the deployment, and the wait reports it if it lasts.
-	if s, err := p.docker.ServiceInspect(ctx, p.ids[key], client.ServiceInspectOptions{InsertDefaults: true}); err == nil {
-		p.ready[key].deployed = &s.Service.Spec.TaskTemplate
-	}
 }
 
 // watch follows a service that was deployed.

@@ -32,8 +32,8 @@ type readyService struct {
 	unresolved bool
 	// unchanged is set if the plan found that before has this spec, and left if the deployment then left it alone.
 	unchanged, skipped bool
-	// deployed is its task spec after the deployment has changed it, or nil.
-	deployed *swarm.TaskSpec
+	// deployed is its spec after the deployment has changed it, or nil.
+	deployed *swarm.ServiceSpec
 }
 
 // prepare inspects the existing services and resolves image digests.

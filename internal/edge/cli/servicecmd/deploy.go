@@ -58,10 +58,11 @@ rejection and changes nothing. --plan only shows the plan: what would be created
 which tasks would restart. --as-planned deploys only if the plan is still the same.
 
 With --wait, the command shows the progress until all tasks run and have stayed up for the
-update_config.monitor of their service, 5 seconds by default. That time starts again after an outage of
-the managers or of a task's node. The command fails with the reason if an update pauses, rolls back or is
-replaced by another, if three tasks of a service fail, if a dependency fails or has no node for 30 seconds,
-or after --timeout. A failure does not cancel updates that have begun.`,
+update_config.monitor of their service, 5 seconds by default. That time starts when the update, with its
+own monitor period, has completed, and again after an outage of the managers or of a task's node. The
+command fails with the reason if an update pauses, rolls back or is replaced by another, if three tasks of
+a service fail, if a dependency fails or has no node for 30 seconds, or after --timeout. A failure does
+not cancel updates that have begun.`,
 		Example: `  # Deploy, and fail if a service does not come up
   skep deploy --wait compose.yaml
 

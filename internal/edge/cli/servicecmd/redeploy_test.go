@@ -82,6 +82,7 @@ func TestReplacedDeploymentFails(t *testing.T) {
 		"other digest":             {image("x:new"+digest, ""), true},
 		"restart":                  {func(s *swarm.ServiceSpec) { s.TaskTemplate.ForceUpdate++ }, false},
 		"label":                    {func(s *swarm.ServiceSpec) { s.Labels["owner"] = "ops" }, false},
+		"same spec from docker":    {func(s *swarm.ServiceSpec) { s.TaskTemplate.ContainerSpec.Privileges = new(swarm.Privileges) }, false},
 		"followed tag has moved":   {image("x:new"+digest, "@daily"), false},
 		"rollback while following": {image("x:old"+digest, "@daily"), true},
 	} {
