@@ -163,6 +163,7 @@ func read(
 		})
 		took = time.Since(begin)
 		cancel()
+		synctest.Wait() // Read does not wait for the goroutine that called Reach for a silent node
 		s.asking.Wait()
 	})
 	return strings.TrimSpace(got), took, err
