@@ -240,9 +240,12 @@ func TestBrokenUpgradeLeavesTheOldProcess(t *testing.T) {
 func TestHungProcessIsReplaced(t *testing.T) {
 	r := newRig(t)
 	r.route("a", func() {})
-	must(t, r.instances[0].process.Signal(syscall.SIGSTOP))
+	r.mu.Lock()
+	process := r.instances[0].process
+	r.mu.Unlock()
+	must(t, process.Signal(syscall.SIGSTOP))
 	r.eventually("the process is stopped", func() bool {
-		stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", r.instances[0].process.PID))
+		stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", process.PID))
 		return strings.Contains(string(stat), ") T ")
 	})
 	r.route("b", func() {})
