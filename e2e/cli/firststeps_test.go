@@ -186,11 +186,11 @@ func TestCommandLine(t *testing.T) {
 		"the node is stopped; its data is in "+m.path("data"))
 	m.nothingLeft(t)
 	m.up(t).says(t, "is up at")
-	harness.Eventually(t, 30*time.Second, "the services are running again", func() string {
+	harness.Eventually(t, 30*time.Second, "the services are running again", func() error {
 		if r := m.skep(t, "ls"); !strings.Contains(r.out, "3/3") || !strings.Contains(r.out, "1/1") {
-			return r.out + r.err
+			return harness.Unexpected(r.out+r.err, nil)
 		}
-		return ""
+		return nil
 	})
 	answers(t, m)
 	m.onTerminal(t, "rm", "hello").says(t, "removed service hello_web", "removed service hello_ticker")
@@ -229,12 +229,12 @@ func refusals(t *testing.T, m *machine) {
 // answers checks that examples/hello responds on its published port.
 func answers(t *testing.T, m *machine) {
 	t.Helper()
-	harness.Eventually(t, 20*time.Second, "hello answers", func() string {
+	harness.Eventually(t, 20*time.Second, "hello answers", func() error {
 		r := m.run(t, "curl", m.command(t, "curl", "-sS", "--max-time", "2", "http://127.0.0.1:8080/"))
 		if !strings.HasPrefix(r.out, "Hello from task hello_web.1.") {
-			return r.out + r.err
+			return harness.Unexpected(r.out+r.err, nil)
 		}
-		return ""
+		return nil
 	})
 }
 
@@ -281,11 +281,11 @@ func scaling(t *testing.T, m *machine) {
 	m.onTerminal(t, "scale", "hello_ticker=3").says(t, "\x1b[2Khello_ticker: 3/3 running")
 	m.skep(t, "scale", "hello_web=2", "-d").says(t)
 	const why = "no suitable node (host-mode port already in use on 1 node)"
-	harness.Eventually(t, 20*time.Second, "the second task waits", func() string {
+	harness.Eventually(t, 20*time.Second, "the second task waits", func() error {
 		if r := m.skep(t, "explain", "hello_web"); !strings.Contains(r.out, "1 of 2 tasks run: "+why) {
-			return r.out + r.err
+			return harness.Unexpected(r.out+r.err, nil)
 		}
-		return ""
+		return nil
 	})
 	m.onTerminal(t, "explain", "hello_web").says(t, "  pending for ", "; desired state: running", "HostPort refused 1 node (",
 		"): host-mode port already in use on 1 node")

@@ -72,7 +72,7 @@ func followLogs(t *testing.T, s *harness.Swarm, node string, args ...string) *fo
 }
 
 // from returns how many lines of a node's task have arrived, and any problem with them.
-func (f *followed) from(node string) (count int, wrong string) {
+func (f *followed) from(node string) (count int, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for task, numbers := range f.lines {
@@ -81,12 +81,12 @@ func (f *followed) from(node string) (count int, wrong string) {
 		}
 		for i, n := range numbers {
 			if n != i {
-				return len(numbers), fmt.Sprintf("%s: line %d came where %d was due", task, n, i)
+				return len(numbers), fmt.Errorf("%s: line %d came where %d was due", task, n, i)
 			}
 		}
-		return len(numbers), ""
+		return len(numbers), nil
 	}
-	return 0, ""
+	return 0, nil
 }
 
 // TestLogs checks that logs from all nodes continue, complete and without duplicates, while a node is unreachable and
@@ -110,11 +110,11 @@ func TestLogs(t *testing.T) {
 		t.Helper()
 		for _, node := range nodes {
 			before, _ := f.from(node)
-			harness.Eventually(t, 20*time.Second, what+": lines of "+node+" come", func() string {
+			harness.Eventually(t, 20*time.Second, what+": lines of "+node+" come", func() error {
 				if now, _ := f.from(node); now < before+3 {
-					return fmt.Sprintf("%d lines, before %d", now, before)
+					return fmt.Errorf("%d lines, before %d", now, before)
 				}
-				return ""
+				return nil
 			})
 		}
 	}
@@ -125,13 +125,10 @@ func TestLogs(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer unix.Kill(silent, unix.SIGCONT)
-	harness.Eventually(t, 15*time.Second, "the unreachable node is reported", func() string {
+	harness.Eventually(t, 15*time.Second, "the unreachable node is reported", func() error {
 		f.mu.Lock()
 		defer f.mu.Unlock()
-		if !strings.Contains(f.notes, "node w1 ") {
-			return f.notes
-		}
-		return ""
+		return harness.Contains(f.notes, "node w1 ")
 	})
 	more("a node is silent", "m1", "m2", "m3")
 
@@ -148,8 +145,8 @@ func TestLogs(t *testing.T) {
 	}
 	more("the silent node is back", "w1")
 	for _, node := range append(rest, "w1") {
-		if _, wrong := f.from(node); wrong != "" {
-			t.Error(wrong)
+		if _, err := f.from(node); err != nil {
+			t.Error(err)
 		}
 	}
 

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"net"
 	"net/http"
 	"os/exec"
@@ -49,22 +50,22 @@ func testDetails(t *testing.T, s *harness.Swarm) {
 	}
 	s.Docker(t, "m1", append(append([]string{"run", "-d", "--name", "talk"}, options...), "--log-opt", "tag={{.Name}}/{{.ImageName}}",
 		testimage.V1, "log", "2")...)
-	harness.Eventually(t, 20*time.Second, "the details of a container's log", func() string {
+	harness.Eventually(t, 20*time.Second, "the details of a container's log", func() error {
 		out := s.Docker(t, "m1", "logs", "--details", "--tail", "4", "talk")
 		if want := "STAGE=x%2Cy,tag=talk%2Fskep.test%2Fapp%3A1,tier=a+b "; !strings.HasPrefix(out, want) {
-			return "it has: " + out
+			return fmt.Errorf("it has: %s", out)
 		}
-		return ""
+		return nil
 	})
 	s.Docker(t, "m1", "rm", "-f", "talk")
 	s.Docker(t, "m1", "service", "create", "--no-resolve-image", "-d", "--name", "talks", "--log-driver", "json-file",
 		"--log-opt", "labels=tier", "--container-label", "tier=front", testimage.V1, "log", "2")
-	harness.Eventually(t, 30*time.Second, "the details of a service's log", func() string {
+	harness.Eventually(t, 30*time.Second, "the details of a service's log", func() error {
 		out := s.Docker(t, "m1", "service", "logs", "--details", "--tail", "4", "talks")
 		if !strings.Contains(out, "tier=front ") {
-			return "it has: " + out
+			return fmt.Errorf("it has: %s", out)
 		}
-		return ""
+		return nil
 	})
 	for option, want := range map[string]string{
 		"colour=red": "unknown log opt 'colour' for json-file log driver", "compress=maybe": "invalid value for compress",
@@ -115,22 +116,23 @@ func (f *firstWrite) Write(b []byte) (int, error) {
 // wantGet waits until a container can reach another one by name.
 func wantGet(t *testing.T, s *harness.Swarm, node, container, name, answer string) {
 	t.Helper()
-	harness.Eventually(t, 15*time.Second, container+" on "+node+" reaches "+name, func() string {
-		if out := s.ExecIn(t, node, container, "/bin/testapp", "get", "http://"+name+"/"); !strings.HasPrefix(out, answer) {
-			return harness.Got(out)
+	harness.Eventually(t, 15*time.Second, container+" on "+node+" reaches "+name, func() error {
+		out, err := s.TryDocker(t, 20*time.Second, node, "exec", container, "/bin/testapp", "get", "http://"+name+"/")
+		if err != nil || !strings.HasPrefix(out, answer) {
+			return harness.Unexpected(out, err)
 		}
-		return ""
+		return nil
 	})
 }
 
 // wantNoName waits until a name no longer resolves in a container.
 func wantNoName(t *testing.T, s *harness.Swarm, node, container, name string) {
 	t.Helper()
-	harness.Eventually(t, 15*time.Second, container+" on "+node+" knows no "+name, func() string {
+	harness.Eventually(t, 15*time.Second, container+" on "+node+" knows no "+name, func() error {
 		if out := s.ExecIn(t, node, container, "/bin/testapp", "resolve", name); !strings.Contains(out, "lookup "+name) {
-			return harness.Got(out)
+			return harness.Unexpected(out, nil)
 		}
-		return ""
+		return nil
 	})
 }
 
@@ -192,9 +194,12 @@ func testAttach(t *testing.T, s *harness.Swarm) {
 	// The name is released when it exits.
 	s.Docker(t, "w1", "stop", "-t", "1", "pin")
 	wantNoName(t, s, "m1", "box", "pin")
-	harness.Eventually(t, 15*time.Second, "the address of a stopped container is free", func() string {
+	harness.Eventually(t, 15*time.Second, "the address of a stopped container is free", func() error {
 		out, err := s.TryDocker(t, 30*time.Second, "m1", "run", "--rm", "--network", "open", "--ip", "10.77.0.77", testimage.V1, "exit", "0")
-		return out + harness.ErrText(err)
+		if err != nil || out != "" {
+			return harness.Unexpected(out, err)
+		}
+		return nil
 	})
 	s.Docker(t, "w1", "rm", "pin")
 }
@@ -285,12 +290,12 @@ func testNetCheck(t *testing.T, s *harness.Swarm) {
 		}
 		return out, exit.ExitCode()
 	}
-	harness.Eventually(t, 20*time.Second, "the network check passes", func() string {
+	harness.Eventually(t, 20*time.Second, "the network check passes", func() error {
 		out, code := check("net", "check")
 		if code != 0 || strings.Count(out, ": correct") != 2 {
-			return harness.Got(out)
+			return harness.Unexpected(out, nil)
 		}
-		return ""
+		return nil
 	})
 	s.Refresh(t)
 	namespace := "--net=" + filepath.Join(s.ExecRoot(t, "w1"), "netns", ".switch")
@@ -390,7 +395,7 @@ func testOldClient(t *testing.T, s *harness.Swarm) {
 	} {
 		out, err := docker(c.node, strings.Fields(c.args)...)
 		wanted, fails := strings.CutPrefix(c.want, "!")
-		if (err != nil) != fails || !strings.Contains(out+harness.ErrText(err), wanted) {
+		if (err != nil) != fails || !strings.Contains(out, wanted) {
 			t.Errorf("docker 20.10 on %s: %s: %v\n%s\nwant %q", c.node, c.args, err, out, c.want)
 		}
 	}

@@ -95,7 +95,7 @@ func TestRemoteContainers(t *testing.T) {
 	})
 	t.Run("load", func(t *testing.T) {
 		shell(t, "exec -d %s sh -c 'until [ -e /enough ]; do :; done'", name)
-		harness.Eventually(t, 25*time.Second, "skep top shows the task that uses the CPU", func() string {
+		harness.Eventually(t, 25*time.Second, "skep top shows the task that uses the CPU", func() error {
 			var load struct {
 				Nodes []struct{ Name string }
 				Tasks []struct {
@@ -113,12 +113,12 @@ func TestRemoteContainers(t *testing.T) {
 			}
 			if len(load.Nodes) != 1 || len(load.Tasks) != 1 || load.Nodes[0].Name != "w2" || load.Tasks[0].Name != "web.1" ||
 				load.Tasks[0].Node != "w2" {
-				return harness.Got(out)
+				return harness.Unexpected(out, nil)
 			}
 			if used := load.Tasks[0].Used; used.CPUs < 0.15 || used.Memory < 1<<16 || used.Sent < 0 {
-				return harness.Got(out)
+				return harness.Unexpected(out, nil)
 			}
-			return ""
+			return nil
 		})
 		shell(t, "exec %s sh -c 'echo > /enough'", name)
 	})
@@ -136,8 +136,8 @@ func TestRemoteContainers(t *testing.T) {
 			_, err := s.TryDocker(t, time.Minute, "m2", "exec", name, "sleep", "1000")
 			ended <- err
 		}()
-		harness.Eventually(t, 10*time.Second, "the command runs", func() string {
-			return strings.Repeat("not yet", 1-min(1, strings.Count(s.Docker(t, "m2", "top", name), "sleep 1000")))
+		harness.Eventually(t, 10*time.Second, "the command runs", func() error {
+			return harness.Contains(s.Docker(t, "m2", "top", name), "sleep 1000")
 		})
 		begin := time.Now()
 		s.Dev(t, "kill", "w2")

@@ -23,10 +23,10 @@ func TestManagersMove(t *testing.T) {
 	works := func() {
 		t.Helper()
 		for _, n := range s.Nodes {
-			harness.Eventually(t, time.Minute, "the port answers on "+n.Name, func() string {
+			harness.Eventually(t, time.Minute, "the port answers on "+n.Name, func() error {
 				_, err := harness.Try(t, 5*time.Second, harness.SkepBinary(t), "dev", "exec", "--name", s.Name, n.Name, "curl", "-sSf", "-m", "2",
 					"http://127.0.0.1:8080/")
-				return harness.ErrText(err)
+				return err
 			})
 		}
 	}
@@ -55,9 +55,9 @@ func TestManagersMove(t *testing.T) {
 	s.Renumber(t, "m1", "m2", "m3")
 	skep("w1", "no manager of this swarm answers", "net", "find", s.Node(t, "w1").Addr)
 	for _, n := range []string{"m2", "m3", "w1"} {
-		harness.Eventually(t, time.Minute, n+" finds m1", func() string {
+		harness.Eventually(t, time.Minute, n+" finds m1", func() error {
 			_, err := s.Skep(t, n, "net", "find", s.Node(t, "m1").Addr)
-			return harness.ErrText(err)
+			return err
 		})
 		// The address must survive a restart, such as the one after a node detects its new address.
 		s.Dev(t, "kill", n)

@@ -2,7 +2,9 @@ package cluster
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -148,11 +150,11 @@ func testRotateWhileDown(t *testing.T, s *harness.Swarm, m []string, first strin
 	if err := unlock(t, s, n, first); err != nil {
 		t.Fatal(err)
 	}
-	harness.Eventually(t, 20*time.Second, n+" is sealed with the new key", func() string {
+	harness.Eventually(t, 20*time.Second, n+" is sealed with the new key", func() error {
 		if bytes.Equal(readKeyFile(t, s, n), before) {
-			return "its key file is the old one"
+			return errors.New("its key file is the old one")
 		}
-		return ""
+		return nil
 	})
 	s.Dev(t, "kill", n)
 	s.Dev(t, "start", n)
@@ -206,11 +208,11 @@ func testPeers(t *testing.T, s *harness.Swarm, m []string, key string) {
 	peers("on")
 	registered := func() {
 		t.Helper()
-		harness.Eventually(t, 20*time.Second, "all managers are registered", func() string {
+		harness.Eventually(t, 20*time.Second, "all managers are registered", func() error {
 			if out := peers("status"); !strings.Contains(out, "3 managers can be unlocked") {
-				return harness.Got(out)
+				return harness.Unexpected(out, nil)
 			}
-			return ""
+			return nil
 		})
 	}
 	registered()
@@ -233,12 +235,12 @@ func testPeers(t *testing.T, s *harness.Swarm, m []string, key string) {
 		t.Fatal(err)
 	}
 	s.Dev(t, "start", n)
-	harness.Eventually(t, 20*time.Second, n+" reports why it stays locked", func() string {
+	harness.Eventually(t, 20*time.Second, n+" reports why it stays locked", func() error {
 		out, err := s.TryDocker(t, 10*time.Second, n, "info", "--format", "{{.Swarm.LocalNodeState}} {{.Swarm.Error}}")
 		if err != nil || !strings.HasPrefix(out, "locked ") || !strings.Contains(out, "it was used, replaced, or never registered") {
-			return out + harness.ErrText(err)
+			return harness.Unexpected(out, err)
 		}
-		return ""
+		return nil
 	})
 	if err := unlock(t, s, n, key); err != nil {
 		t.Fatal(err)
@@ -246,12 +248,12 @@ func testPeers(t *testing.T, s *harness.Swarm, m []string, key string) {
 	wantState(t, s, n, "active")
 	s.WantManagers(t, 3, m)
 	peers("off")
-	harness.Eventually(t, 20*time.Second, "the credential is deleted", func() string {
+	harness.Eventually(t, 20*time.Second, "the credential is deleted", func() error {
 		_, err := os.Stat(credential)
 		if !errors.Is(err, fs.ErrNotExist) {
-			return credential + " is there" + harness.ErrText(err)
+			return cmp.Or(err, fmt.Errorf("%s is there", credential))
 		}
-		return ""
+		return nil
 	})
 	s.Dev(t, "kill", n)
 	s.Dev(t, "start", n)
@@ -313,12 +315,12 @@ func unlock(t *testing.T, s *harness.Swarm, node, key string) error {
 
 func wantState(t *testing.T, s *harness.Swarm, node, want string) {
 	t.Helper()
-	harness.Eventually(t, 30*time.Second, node+" is "+want, func() string {
+	harness.Eventually(t, 30*time.Second, node+" is "+want, func() error {
 		out, err := s.TryDocker(t, 10*time.Second, node, "info", "--format", "{{.Swarm.LocalNodeState}} {{.Swarm.Error}}")
 		if err != nil || !strings.HasPrefix(out, want+" ") {
-			return out + harness.ErrText(err)
+			return harness.Unexpected(out, err)
 		}
-		return ""
+		return nil
 	})
 }
 
@@ -334,12 +336,12 @@ func readKeyFile(t *testing.T, s *harness.Swarm, node string) []byte {
 // wantSealed waits until a node's key file is encrypted, or unencrypted.
 func wantSealed(t *testing.T, s *harness.Swarm, node string, want bool) {
 	t.Helper()
-	harness.Eventually(t, 20*time.Second, "the key file is updated", func() string {
+	harness.Eventually(t, 20*time.Second, "the key file is updated", func() error {
 		key := string(readKeyFile(t, s, node))
 		if strings.Contains(key, "BEGIN ENCRYPTED PRIVATE KEY") != want || strings.Contains(key, "BEGIN PRIVATE KEY") == want {
-			return key
+			return harness.Unexpected(key, nil)
 		}
-		return ""
+		return nil
 	})
 }
 
@@ -367,9 +369,12 @@ func readKeyFiles(t *testing.T, s *harness.Swarm) []string {
 func wantNothingReadable(t *testing.T, s *harness.Swarm, node string, words []string) {
 	t.Helper()
 	root := filepath.Join(s.Node(t, node).Dir, "data")
-	harness.Eventually(t, 20*time.Second, "nothing is readable on "+node, func() string {
+	harness.Eventually(t, 20*time.Second, "nothing is readable on "+node, func() error {
 		var found []string
 		err := filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {
+			if path == root {
+				return err
+			}
 			if err != nil || !d.Type().IsRegular() {
 				return nil //nolint:nilerr // gone in the meantime
 			}
@@ -392,9 +397,12 @@ func wantNothingReadable(t *testing.T, s *harness.Swarm, node string, words []st
 			return nil
 		})
 		if err != nil {
-			return err.Error()
+			return err
 		}
-		return strings.Join(found, "\n")
+		if len(found) > 0 {
+			return fmt.Errorf("readable:\n%s", strings.Join(found, "\n"))
+		}
+		return nil
 	})
 }
 
@@ -456,11 +464,11 @@ func TestInitLocked(t *testing.T) {
 	if err := os.WriteFile(given, []byte(key+"\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	harness.Eventually(t, 20*time.Second, "the provider unlocks", func() string {
+	harness.Eventually(t, 20*time.Second, "the provider unlocks", func() error {
 		if out := d.Docker(t, "info", "--format", "{{.Swarm.LocalNodeState}} {{.Swarm.ControlAvailable}}"); out != "active true" {
-			return harness.Got(out)
+			return harness.Unexpected(out, nil)
 		}
-		return ""
+		return nil
 	})
 	d.Stop(t, syscall.SIGTERM)
 	d.Start(t)

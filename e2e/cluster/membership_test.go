@@ -47,9 +47,9 @@ func TestManagers(t *testing.T) {
 	for _, w := range lost {
 		s.Dev(t, "kill", w, "--containers")
 	}
-	harness.Eventually(t, 30*time.Second, "the other four accept writes", func() string {
+	harness.Eventually(t, 30*time.Second, "the other four accept writes", func() error {
 		_, err := s.TryDocker(t, 20*time.Second, m, "service", "update", "--detach", "--label-add", "four=yes", "steady")
-		return harness.ErrText(err)
+		return err
 	})
 	wantStatus(t, s, m, "Unreachable", lost)
 	s.WantRefused(t, m, "can't remove member from the raft: this would result in a loss of quorum", "node", "demote", workers[0])
@@ -58,9 +58,9 @@ func TestManagers(t *testing.T) {
 	}
 	s.WantManagers(t, 4, append([]string{m}, workers[:3]...))
 	for _, w := range lost {
-		harness.Eventually(t, 40*time.Second, w+" is down and can be removed", func() string {
+		harness.Eventually(t, 40*time.Second, w+" is down and can be removed", func() error {
 			_, err := s.TryDocker(t, 20*time.Second, m, "node", "rm", w)
-			return harness.ErrText(err)
+			return err
 		})
 	}
 	// The first manager, leader or not, is removed like the others; the last one stays.
@@ -70,9 +70,9 @@ func TestManagers(t *testing.T) {
 		s.WantManagers(t, 3-i, append([]string{m}, workers[:3]...)[i+1:])
 		s.WantWorker(t, gone)
 		s.Docker(t, gone, "swarm", "leave")
-		harness.Eventually(t, 40*time.Second, gone+" is down and can be removed", func() string {
+		harness.Eventually(t, 40*time.Second, gone+" is down and can be removed", func() error {
 			_, err := s.TryDocker(t, 20*time.Second, last, "node", "rm", gone)
-			return harness.ErrText(err)
+			return err
 		})
 	}
 	if out := s.Docker(t, workers[2], "node", "ls", "--format", "{{.Hostname}} {{.ManagerStatus}}"); out != workers[2]+" Leader" {
@@ -90,9 +90,9 @@ func rejoin(t *testing.T, s *harness.Swarm, m, w, role string) {
 	t.Helper()
 	old := s.NodeID(t, m, w)
 	s.Docker(t, w, "swarm", "leave")
-	harness.Eventually(t, 40*time.Second, w+" is down and can be removed", func() string {
+	harness.Eventually(t, 40*time.Second, w+" is down and can be removed", func() error {
 		_, err := s.TryDocker(t, 20*time.Second, m, "node", "rm", old)
-		return harness.ErrText(err)
+		return err
 	})
 	s.Docker(t, w, "swarm", "join", "--token", s.Docker(t, m, "swarm", "join-token", "-q", role), s.Node(t, m).Addr+":2377")
 }
@@ -100,7 +100,7 @@ func rejoin(t *testing.T, s *harness.Swarm, m, w, role string) {
 // wantStatus waits until exactly the nodes named have a manager status.
 func wantStatus(t *testing.T, s *harness.Swarm, m, status string, names []string) {
 	t.Helper()
-	harness.Eventually(t, 30*time.Second, fmt.Sprintf("%v are %s", names, status), func() string {
+	harness.Eventually(t, 30*time.Second, fmt.Sprintf("%v are %s", names, status), func() error {
 		out := s.Docker(t, m, "node", "ls", "--format", "{{.Hostname}} {{.ManagerStatus}}")
 		var have []string
 		for line := range strings.Lines(out) {
@@ -110,8 +110,8 @@ func wantStatus(t *testing.T, s *harness.Swarm, m, status string, names []string
 		}
 		slices.Sort(have)
 		if !slices.Equal(have, names) {
-			return harness.Got(out)
+			return harness.Unexpected(out, nil)
 		}
-		return ""
+		return nil
 	})
 }

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
@@ -140,13 +141,13 @@ func testBackup(t *testing.T, s *harness.Swarm, m []string, w, key string) {
 	s.WantRefused(t, m[2], "no such service: later", "service", "inspect", "later")
 	// The secret's value was restored.
 	s.Docker(t, m[2], "service", "update", "--secret-add", "password", "--detach", "web")
-	harness.Eventually(t, 40*time.Second, "a task has the secret", func() string {
+	harness.Eventually(t, 40*time.Second, "a task has the secret", func() error {
 		for id := range strings.FieldsSeq(s.Docker(t, w, "ps", "-q", "--filter", "label=com.docker.swarm.service.name=web")) {
 			if out, err := s.TryDocker(t, 10*time.Second, w, "exec", id, "cat", "/run/secrets/password"); err == nil && out == "canary-secret" {
-				return ""
+				return nil
 			}
 		}
-		return "none yet"
+		return errors.New("none yet")
 	})
 	// It survives a restart like any other.
 	s.Dev(t, "kill", m[2])

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -23,36 +24,43 @@ func TestUnreachableNodes(t *testing.T) {
 	s.Docker(t, "m1", "service", "create", "--detach", "--name", "web", "--replicas", fmt.Sprint(tasks), "--constraint", "node.role==worker",
 		"--publish", "8080:80", testimage.V1, "serve", ":80")
 	s.WantRunning(t, "m1", "web", tasks, time.Minute)
-	containers := func() string {
+	containers := func() (string, error) {
 		var all []string
 		for _, w := range s.ByRole("worker") {
 			out, err := s.TryDocker(t, 10*time.Second, w, "ps", "-q", "--no-trunc")
 			if err != nil {
-				return err.Error()
+				return "", err
 			}
 			all = append(all, strings.Fields(out)...)
 		}
 		slices.Sort(all)
-		return strings.Join(all, "\n")
+		return strings.Join(all, "\n"), nil
 	}
-	before := containers()
+	before, err := containers()
+	if err != nil || before == "" {
+		t.Fatalf("the containers of the workers: %q, %v", before, err)
+	}
 	settled := func(what string) {
 		t.Helper()
-		harness.Eventually(t, 90*time.Second, what+": the same containers run, and no others", func() string {
-			if now := containers(); now != before {
-				return fmt.Sprintf("before\n%s\nnow\n%s", before, now)
+		harness.Eventually(t, 90*time.Second, what+": the same containers run, and no others", func() error {
+			now, err := containers()
+			if err != nil {
+				return err
 			}
-			return ""
+			if now != before {
+				return fmt.Errorf("before\n%s\nnow\n%s", before, now)
+			}
+			return nil
 		})
 		s.WantRunning(t, "m1", "web", tasks, time.Minute)
 	}
 	status := func(node, want string) {
 		t.Helper()
-		harness.Eventually(t, time.Minute, node+" is "+want, func() string {
+		harness.Eventually(t, time.Minute, node+" is "+want, func() error {
 			if now := s.Docker(t, "m1", "node", "inspect", "--format", "{{.Status.State}}", node); now != want {
-				return "it is " + now
+				return fmt.Errorf("it is %s", now)
 			}
-			return ""
+			return nil
 		})
 	}
 
@@ -61,7 +69,10 @@ func TestUnreachableNodes(t *testing.T) {
 	go func() {
 		out, err := harness.Try(t, 2*time.Minute, harness.SkepBinary(t), "dev", "exec", "--name", s.Name, "m1", "--", app, "load",
 			"http://"+s.Node(t, "m1").Addr+":8080/", "30s", "200")
-		answers <- out + harness.ErrText(err)
+		if err != nil {
+			out += err.Error()
+		}
+		answers <- out
 	}()
 	s.Dev(t, "kill", "w1")
 	pid := s.Node(t, "w2").PID
@@ -71,11 +82,11 @@ func TestUnreachableNodes(t *testing.T) {
 	status("w2", "disconnected")
 	status("w1", "down")
 	s.Dev(t, "start", "w1")
-	harness.Eventually(t, time.Minute, "the daemon of w2 has stopped", func() string {
+	harness.Eventually(t, time.Minute, "the daemon of w2 has stopped", func() error {
 		if unix.Kill(pid, 0) == nil {
-			return "it runs"
+			return errors.New("it runs")
 		}
-		return ""
+		return nil
 	})
 	status("w2", "disconnected")
 	s.Dev(t, "start", "w2")
@@ -86,11 +97,11 @@ func TestUnreachableNodes(t *testing.T) {
 
 	s.Dev(t, "cut", "w3")
 	status("w3", "down")
-	harness.Eventually(t, time.Minute, "its tasks are replaced", func() string {
-		if out := s.Docker(t, "m1", "service", "ps", "-q", "web"); len(strings.Fields(out)) == tasks {
-			return harness.Got(out)
+	harness.Eventually(t, time.Minute, "its tasks are replaced", func() error {
+		if out := s.Docker(t, "m1", "service", "ps", "-q", "web"); len(strings.Fields(out)) <= tasks {
+			return harness.Unexpected(out, nil)
 		}
-		return ""
+		return nil
 	})
 	s.Dev(t, "heal", "w3")
 	settled("cable pulled")

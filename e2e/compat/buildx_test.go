@@ -67,7 +67,7 @@ func testBuildx(t *testing.T, s *harness.Swarm, program string) {
 		return strings.TrimSpace(harness.Run(t, "env",
 			append([]string{"DOCKER_CONFIG=" + config, "DOCKER_HOST=unix://" + s.Node(t, "m1").Socket, "docker"}, args...)...))
 	}
-	if out := docker("buildx", "ls"); harness.Missing(out, "default*") != "" || harness.Missing(out, "running") != "" {
+	if out := docker("buildx", "ls"); !strings.Contains(out, "default*") || !strings.Contains(out, "running") {
 		t.Errorf("buildx ls: %s", out)
 	}
 	dir := harness.BuildContext(t, `FROM `+testimage.V1+` AS work
@@ -112,7 +112,7 @@ ENTRYPOINT ["cat", "/made"]
 	if out := docker("run", "--rm", "baked"); out != "baked" {
 		t.Errorf("bake: %q", out)
 	}
-	if out := docker("buildx", "du"); harness.Missing(out, "Total:") != "" {
+	if out := docker("buildx", "du"); !strings.Contains(out, "Total:") {
 		t.Errorf("buildx du: %s", out)
 	}
 	if len(plugins) == 1 {

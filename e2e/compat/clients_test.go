@@ -121,12 +121,12 @@ configs: {greeting: {content: hello}}
 		return runClient(t, s, program, append([]string{"-f", file}, args...)...)
 	}
 	compose("up", "-d")
-	if out := compose("ps", "--format", "{{.Service}} {{.State}}"); harness.Missing(out, "web running") != "" ||
-		harness.Missing(out, "guest running") != "" {
+	if out := compose("ps", "--format", "{{.Service}} {{.State}}"); !strings.Contains(out, "web running") ||
+		!strings.Contains(out, "guest running") {
 		t.Errorf("compose ps: %s", out)
 	}
-	harness.Eventually(t, 20*time.Second, "one service finds the other", func() string {
-		return harness.Missing(compose("logs", "guest"), "found")
+	harness.Eventually(t, 20*time.Second, "one service finds the other", func() error {
+		return harness.Contains(compose("logs", "guest"), "found")
 	})
 	if out := compose("exec", "-T", "web", "cat", "/greeting"); out != "hello" {
 		t.Errorf("the config holds %q", out)
@@ -172,7 +172,7 @@ func testAnsible(t *testing.T, s *harness.Swarm, program string) {
 	for _, step := range []struct{ what, value, want string }{
 		{"first", "1", "changed=4"}, {"again", "1", "changed=0"}, {"with another value", "2", "changed=3"},
 	} {
-		if out := runClient(t, s, program, "-i", "localhost,", "-e", "value="+step.value, file); harness.Missing(out, step.want) != "" {
+		if out := runClient(t, s, program, "-i", "localhost,", "-e", "value="+step.value, file); !strings.Contains(out, step.want) {
 			t.Errorf("%s: want %s:\n%s", step.what, step.want, out)
 		}
 	}
@@ -209,16 +209,16 @@ func testTraefik(t *testing.T, s *harness.Swarm, program string) {
 			"--providers.swarm.exposedbydefault=false", "--providers.swarm.network=front", "--providers.swarm.refreshseconds=1",
 		})...)
 	seen := map[string]bool{}
-	harness.Eventually(t, 30*time.Second, "both tasks answer through Traefik", func() string {
+	harness.Eventually(t, 30*time.Second, "both tasks answer through Traefik", func() error {
 		out, err := harness.Try(t, 5*time.Second, harness.SkepBinary(t), "dev", "exec", "--name", s.Name, "w1", "curl",
 			"-sSf", "-H", "Host: hello.test", "http://127.0.0.1:18080/")
 		if err != nil {
-			return err.Error()
+			return err
 		}
 		if seen[strings.Fields(out)[0]] = true; len(seen) < 2 {
-			return fmt.Sprint(seen)
+			return fmt.Errorf("got %v", seen)
 		}
-		return ""
+		return nil
 	})
 }
 
@@ -244,7 +244,7 @@ func testPrometheus(t *testing.T, s *harness.Swarm, program string) {
 	} {
 		out := harness.Run(t, program, "check", "service-discovery", "--timeout", "5s", file, role)
 		for _, label := range want {
-			if harness.Missing(out, label) != "" {
+			if !strings.Contains(out, label) {
 				t.Errorf("%s: no %s in %s", role, label, out)
 			}
 		}

@@ -70,15 +70,12 @@ func TestTraefikSocket(t *testing.T) {
 	}
 	s.NewProject(t, "edge", fmt.Sprintf(traefikStack, testimage.V1, mounts)).Must(t, "", harness.DeployAndWait)
 	traefik := s.Docker(t, "w1", "ps", "-q", "--filter", "name=edge_traefik")
-	get := func(host string) string {
-		out, err := harness.Try(t, 10*time.Second, harness.SkepBinary(t), "dev", "exec", "--name", s.Name, "w1", "curl",
+	get := func(host string) error {
+		_, err := harness.Try(t, 10*time.Second, harness.SkepBinary(t), "dev", "exec", "--name", s.Name, "w1", "curl",
 			"-sSf", "-H", "Host: "+host, "http://127.0.0.1:18080/health")
-		if err != nil {
-			return out + err.Error()
-		}
-		return ""
+		return err
 	}
-	harness.Eventually(t, time.Minute, "Traefik routes the shop", func() string { return get("shop.test") })
+	harness.Eventually(t, time.Minute, "Traefik routes the shop", func() error { return get("shop.test") })
 
 	for _, request := range [][]string{
 		{"POST", "/services/create", "{}"},
@@ -100,12 +97,12 @@ func TestTraefikSocket(t *testing.T) {
 	// learns checks that the shop's route is there, and that Traefik finds a new service.
 	learns := func(name, manager string) {
 		t.Helper()
-		harness.Eventually(t, time.Minute, "the shop is served", func() string { return get("shop.test") })
+		harness.Eventually(t, time.Minute, "the shop is served", func() error { return get("shop.test") })
 		begin := time.Now()
 		s.DockerAfterElection(t, manager, "service", "create", "--detach", "--no-resolve-image", "--name", name, "--network", "front",
 			"--constraint", "node.role==worker", "--label", "traefik.enable=true", "--label", "traefik.http.routers."+name+".rule=Host(`"+name+"`)",
 			"--label", "traefik.http.services."+name+".loadbalancer.server.port=80", testimage.V1, "serve", ":80")
-		harness.Eventually(t, 2*time.Minute, "Traefik finds "+name, func() string { return get(name) })
+		harness.Eventually(t, 2*time.Minute, "Traefik finds "+name, func() error { return get(name) })
 		t.Logf("%s: routed after %s", name, time.Since(begin).Round(100*time.Millisecond))
 	}
 	if leader, err := s.Leader(t, "m1"); leader != "m1" {
@@ -117,13 +114,13 @@ func TestTraefikSocket(t *testing.T) {
 	s.Dev(t, "start", "w1")
 	learns("after-restart", "m2")
 	s.Dev(t, "kill", "m2")
-	harness.Eventually(t, time.Minute, "the socket responds with 503", func() string {
-		return harness.Missing(s.ExecIn(t, "w1", traefik, "/bin/testapp", "api", "GET", "/services"), `503 {"message"`)
+	harness.Eventually(t, time.Minute, "the socket responds with 503", func() error {
+		return harness.Contains(s.ExecIn(t, "w1", traefik, "/bin/testapp", "api", "GET", "/services"), `503 {"message"`)
 	})
 	for range 10 {
 		time.Sleep(500 * time.Millisecond)
-		if problem := get("shop.test"); problem != "" {
-			t.Errorf("without a quorum: %s", problem)
+		if err := get("shop.test"); err != nil {
+			t.Errorf("without a quorum: %v", err)
 		}
 	}
 	s.Dev(t, "start", "m1")
@@ -132,12 +129,12 @@ func TestTraefikSocket(t *testing.T) {
 	if now := s.Docker(t, "w1", "ps", "-q", "--filter", "name=edge_traefik"); now != traefik {
 		t.Errorf("Traefik's container %s was replaced by %s", traefik, now)
 	}
-	harness.Eventually(t, time.Minute, "status reports no problem", func() string {
+	harness.Eventually(t, time.Minute, "status reports no problem", func() error {
 		out, err := s.Skep(t, "m3", "status")
 		if err != nil {
-			return harness.Got(out)
+			return harness.Unexpected(out, err)
 		}
-		return ""
+		return nil
 	})
 }
 

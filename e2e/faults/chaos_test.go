@@ -104,15 +104,15 @@ func (c *chaos) change(args ...string) {
 	c.t.Helper()
 	m := c.manager()
 	c.t.Logf("%s docker %s (%s)", time.Now().Format("15:04:05.000"), strings.Join(args, " "), m)
-	harness.Eventually(c.t, time.Minute, "docker "+strings.Join(args, " "), func() string {
+	harness.Eventually(c.t, time.Minute, "docker "+strings.Join(args, " "), func() error {
 		out, err := c.TryDocker(c.t, 20*time.Second, m, args...)
 		switch {
 		case err == nil:
-			return ""
+			return nil
 		case args[1] == "create" && strings.Contains(out, "already exists"), args[1] == "rm" && strings.Contains(out, "not found"):
-			return "" // it succeeded, but the response was lost
+			return nil // it succeeded, but the response was lost
 		}
-		return err.Error()
+		return err
 	})
 }
 
@@ -288,16 +288,16 @@ func (c *chaos) verify() {
 	}
 	c.WantRunning(c.t, m, "probe", len(c.Nodes), time.Minute)
 	var want []string
-	harness.Eventually(c.t, time.Minute, "all updates have finished", func() string {
+	harness.Eventually(c.t, time.Minute, "all updates have finished", func() error {
 		want = nil
 		for _, s := range c.services {
-			line, busy := c.expect(m, s)
-			if busy != "" {
-				return busy
+			line, err := c.expect(m, s)
+			if err != nil {
+				return err
 			}
 			want = append(want, line)
 		}
-		return ""
+		return nil
 	})
 	for _, n := range c.Nodes {
 		c.same(n.Name, "names", want, func() (string, error) {
@@ -323,18 +323,18 @@ func (c *chaos) verify() {
 }
 
 // expect returns the expected survey result of a service, or why it has not converged.
-func (c *chaos) expect(m string, s *chaosService) (line, busy string) {
+func (c *chaos) expect(m string, s *chaosService) (string, error) {
 	if s.replicas < 0 {
-		return s.name + " - - unknown", ""
+		return s.name + " - - unknown", nil
 	}
 	vip, err := c.TryDocker(c.t, 20*time.Second, m, "service", "inspect", "--format",
 		`{{with .UpdateStatus}}{{.State}}{{else}}none{{end}}{{range .Endpoint.VirtualIPs}} {{.NetworkID}}={{.Addr}}{{end}}`, s.name)
 	if err != nil {
-		return "", err.Error()
+		return "", err
 	}
 	fields := strings.Fields(vip)
 	if fields[0] == "updating" {
-		return "", s.name + " is " + fields[0]
+		return "", fmt.Errorf("%s is %s", s.name, fields[0])
 	}
 	network := c.Docker(c.t, m, "network", "inspect", "--format", "{{.ID}}", s.network)
 	addr := ""
@@ -344,15 +344,18 @@ func (c *chaos) expect(m string, s *chaosService) (line, busy string) {
 		}
 	}
 	up, err := c.Running(c.t, m, s.name)
-	if err != nil || len(up) != s.replicas {
-		return "", fmt.Sprint(s.name, " has ", len(up), " tasks: ", err)
+	if err != nil {
+		return "", err
+	}
+	if len(up) != s.replicas {
+		return "", fmt.Errorf("%s has %d tasks", s.name, len(up))
 	}
 	var tasks []string
 	for _, one := range up {
 		out, err := c.TryDocker(c.t, 20*time.Second, m, "inspect", "--type", "task", "--format",
 			`{{range .NetworksAttachments}}{{.Network.ID}}={{index .Addresses 0}} {{end}}`, one.ID)
 		if err != nil {
-			return "", err.Error()
+			return "", err
 		}
 		for f := range strings.FieldsSeq(out) {
 			if text, ok := strings.CutPrefix(f, network+"="); ok {
@@ -368,7 +371,7 @@ func (c *chaos) expect(m string, s *chaosService) (line, busy string) {
 	}
 	switch {
 	case s.dnsrr && s.replicas == 0:
-		return s.name + " - - unknown", ""
+		return s.name + " - - unknown", nil
 	case s.dnsrr:
 		addr = inner
 	}
@@ -376,7 +379,7 @@ func (c *chaos) expect(m string, s *chaosService) (line, busy string) {
 	if s.replicas == 0 {
 		greeting = "refused"
 	}
-	return fmt.Sprint(s.name, " ", addr, " ", inner, " ", greeting), ""
+	return fmt.Sprint(s.name, " ", addr, " ", inner, " ", greeting), nil
 }
 
 // same waits until a survey returns the expected result.

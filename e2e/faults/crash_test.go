@@ -69,11 +69,11 @@ func killLoop(t *testing.T, s *harness.Swarm, d time.Duration, h *history) int {
 	for end := time.Now().Add(d); ; {
 		over := time.Now().After(end)
 		before := h.acked.Load()
-		harness.Eventually(t, 90*time.Second, "writes continue", func() string {
+		harness.Eventually(t, 90*time.Second, "writes continue", func() error {
 			if n := h.acked.Load() - before; n < 20 {
-				return fmt.Sprintf("%d writes were acknowledged since %d of %d managers were started", n, kills, len(names))
+				return fmt.Errorf("%d writes were acknowledged since %d of %d managers were started", n, kills, len(names))
 			}
-			return ""
+			return nil
 		})
 		if over {
 			return kills

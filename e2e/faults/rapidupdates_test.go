@@ -76,6 +76,11 @@ func TestRapidUpdates(t *testing.T) {
 	s.Docker(t, "m1", "service", "rm", "hasty")
 	s.Refresh(t)
 	for node, want := range before {
-		harness.Eventually(t, 90*time.Second, "nothing is left on "+node, func() string { return cmp.Diff(want, leftovers(t, s, node)) })
+		harness.Eventually(t, 90*time.Second, "nothing is left on "+node, func() error {
+			if diff := cmp.Diff(want, leftovers(t, s, node)); diff != "" {
+				return fmt.Errorf("(-want +got):\n%s", diff)
+			}
+			return nil
+		})
 	}
 }

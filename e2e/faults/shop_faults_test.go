@@ -1,6 +1,7 @@
 package faults
 
 import (
+	"errors"
 	"fmt"
 	"os/exec"
 	"slices"
@@ -44,19 +45,22 @@ func (s *shopSwarm) killDaemon(t *testing.T) {
 
 func (s *shopSwarm) waitUntilDown(t *testing.T, node string) {
 	t.Helper()
-	harness.Eventually(t, shopTimeout, node+" is down", func() string {
+	harness.Eventually(t, shopTimeout, node+" is down", func() error {
 		out, err := s.TryDocker(t, 20*time.Second, s.client.node().Name, "node", "inspect", "--format", "{{.Status.State}}", node)
-		return harness.Missing(out, "down") + harness.ErrText(err)
+		if err != nil {
+			return err
+		}
+		return harness.Contains(out, "down")
 	})
 }
 
 // roles returns the leader and the followers.
 func (s *shopSwarm) roles(t *testing.T) (leader string, followers []string) {
 	t.Helper()
-	harness.Eventually(t, shopTimeout, "there is a leader", func() string {
+	harness.Eventually(t, shopTimeout, "there is a leader", func() error {
 		var err error
 		leader, err = s.Leader(t, s.client.node().Name)
-		return harness.ErrText(err)
+		return err
 	})
 	return leader, slices.DeleteFunc(s.ByRole("manager"), func(m string) bool { return m == leader })
 }
@@ -72,17 +76,17 @@ func (s *shopSwarm) connectedManagers(t *testing.T) []string {
 // connectThroughFollower restarts the daemon of the database's node until it chooses a follower, and returns that one.
 func (s *shopSwarm) connectThroughFollower(t *testing.T) (follower string) {
 	t.Helper()
-	harness.Eventually(t, shopTimeout, shopDBNode+" is connected to a follower only", func() string {
+	harness.Eventually(t, shopTimeout, shopDBNode+" is connected to a follower only", func() error {
 		s.settle(t)
 		_, followers := s.roles(t)
 		managers := s.connectedManagers(t)
 		if len(managers) == 1 && slices.Contains(followers, managers[0]) {
 			follower = managers[0]
-			return ""
+			return nil
 		}
 		s.Dev(t, "kill", shopDBNode)
 		s.Dev(t, "start", shopDBNode)
-		return fmt.Sprint("it is connected to ", managers)
+		return fmt.Errorf("it is connected to %v", managers)
 	})
 	return follower
 }
@@ -94,7 +98,7 @@ func (s *shopSwarm) loseFollower(t *testing.T) {
 	s.client.use(s.Node(t, leader))
 	s.Dev(t, "cut", lost)
 	var over time.Time // when the follower was down and the worker had another manager
-	harness.Eventually(t, shopTimeout, lost+" is down and "+shopDBNode+" uses another manager", func() string {
+	harness.Eventually(t, shopTimeout, lost+" is down and "+shopDBNode+" uses another manager", func() error {
 		states := strings.Fields(s.Docker(t, leader, "node", "inspect", "--format", "{{.Status.State}}", shopDBNode, lost))
 		if states[0] == "down" {
 			t.Fatalf("%s is down because %s is lost", shopDBNode, lost)
@@ -106,9 +110,9 @@ func (s *shopSwarm) loseFollower(t *testing.T) {
 			over = time.Now()
 		}
 		if over.IsZero() || time.Since(over) < 3*time.Second {
-			return fmt.Sprintf("%s is %s, and %s is connected to %v", lost, states[1], shopDBNode, managers)
+			return fmt.Errorf("%s is %s, and %s is connected to %v", lost, states[1], shopDBNode, managers)
 		}
-		return ""
+		return nil
 	})
 	s.Dev(t, "heal", lost)
 }
@@ -117,12 +121,12 @@ func (s *shopSwarm) changeLeader(t *testing.T) {
 	leader, followers := s.roles(t)
 	s.client.use(s.Node(t, followers[0]))
 	s.Dev(t, "kill", leader)
-	harness.Eventually(t, shopTimeout, "another manager leads", func() string {
+	harness.Eventually(t, shopTimeout, "another manager leads", func() error {
 		now, err := s.Leader(t, followers[0])
 		if now == leader {
-			return leader + " still leads"
+			return fmt.Errorf("%s still leads", leader)
 		}
-		return harness.ErrText(err)
+		return err
 	})
 	s.Dev(t, "start", leader)
 }
@@ -150,11 +154,11 @@ func shutDownNode(t *testing.T, s *harness.Swarm, node string) {
 	if err := unix.Kill(pid, unix.SIGUSR1); err != nil {
 		t.Fatal(err)
 	}
-	harness.Eventually(t, 3*time.Minute, "the daemon of "+node+" exits", func() string {
+	harness.Eventually(t, 3*time.Minute, "the daemon of "+node+" exits", func() error {
 		if unix.Kill(pid, 0) == nil {
-			return "it runs"
+			return errors.New("it runs")
 		}
-		return ""
+		return nil
 	})
 	s.Dev(t, "kill", node, "--containers")
 }

@@ -2,6 +2,8 @@ package faults
 
 import (
 	"encoding/json"
+	"errors"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -57,14 +59,17 @@ func (s *shopSwarm) prepareRelease(t *testing.T, release string) {
 // wantRelease waits until only one release answers, and records the revision that runs it.
 func (s *shopSwarm) wantRelease(t *testing.T, release string) {
 	t.Helper()
-	harness.Eventually(t, shopTimeout, "only release "+release+" answers", func() string {
+	harness.Eventually(t, shopTimeout, "only release "+release+" answers", func() error {
 		requests := s.client.finished(time.Time{})
-		for _, r := range requests[max(0, len(requests)-20):] {
+		if len(requests) < 20 {
+			return errors.New("too few requests were answered")
+		}
+		for _, r := range requests[len(requests)-20:] {
 			if r.release != release {
-				return "release " + r.release + " answered " + harness.ErrText(r.err)
+				return harness.Unexpected(r.release, r.err)
 			}
 		}
-		return ""
+		return nil
 	})
 	s.recordRevision(t, release)
 }
@@ -130,12 +135,12 @@ func (s *shopSwarm) firstDeployment(t *testing.T) {
 	}
 	done := make(chan error, 1)
 	go func() { done <- deploy.Wait() }()
-	harness.Eventually(t, shopTimeout, "the database is assigned to the worker", func() string {
+	harness.Eventually(t, shopTimeout, "the database is assigned to the worker", func() error {
 		tasks, err := s.Tasks(t, shopHome, "shop_db")
 		if len(done) > 0 || slices.ContainsFunc(tasks, func(one harness.Task) bool { return one.Node == shopDBNode }) {
-			return ""
+			return nil
 		}
-		return "it is not " + harness.ErrText(err)
+		return harness.Unexpected(fmt.Sprint(tasks), err)
 	})
 	setOthers("active")
 	if err := <-done; err != nil {
@@ -183,9 +188,12 @@ func (s *shopSwarm) brokenRelease(t *testing.T) {
 		if out, err := s.skep(t, s.deployArgs(t)...); err == nil || !strings.Contains(err.Error(), "shop_web") {
 			t.Fatalf("attempt %d: want the deployment to fail and name shop_web, got %v\n%s", attempt, err, out)
 		}
-		harness.Eventually(t, shopTimeout, "status names shop_web", func() string {
+		harness.Eventually(t, shopTimeout, "status names shop_web", func() error {
 			problems, err := statusProblems(t, s.client.node().Socket)
-			return harness.Missing(strings.Join(problems, "; "), "shop_web") + harness.ErrText(err)
+			if err != nil {
+				return err
+			}
+			return harness.Contains(strings.Join(problems, "; "), "shop_web")
 		})
 		if now := s.taskIDs(t, "shop_web"); !slices.Equal(now, good) {
 			t.Errorf("attempt %d: the running tasks are %v, want %v", attempt, now, good)
@@ -235,9 +243,9 @@ func (s *shopSwarm) releaseAsUser(t *testing.T) {
 		command := []string{"--net=" + s.netns, "env", "SKEP_HOST=", "DOCKER_CONFIG=" + config, "DOCKER_CONTEXT=ci", harness.SkepBinary(t)}
 		return harness.Try(t, shopTimeout+time.Minute, "nsenter", append(command, args...)...)
 	}
-	harness.Eventually(t, shopTimeout, "the manager serves the user", func() string {
+	harness.Eventually(t, shopTimeout, "the manager serves the user", func() error {
 		_, err := asUser("ls")
-		return harness.ErrText(err)
+		return err
 	})
 	s.prepareRelease(t, "4")
 	if out, err := asUser(s.deployArgs(t)...); err != nil {

@@ -19,7 +19,7 @@ func statusProblems(t *testing.T, socket string) ([]string, error) {
 	}
 	// The report is valid regardless of the exit code.
 	if json.NewDecoder(strings.NewReader(out)).Decode(&status) != nil || status.Problems == nil {
-		return nil, fmt.Errorf("skep status gave no verdict: %q %s", out, harness.ErrText(err))
+		return nil, fmt.Errorf("skep status gave no verdict: %w", harness.Unexpected(out, err))
 	}
 	return status.Problems, nil
 }

@@ -1,6 +1,8 @@
 package faults
 
 import (
+	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -149,21 +151,21 @@ func (s *shopSwarm) sql(t *testing.T, statement string) string {
 func (s *shopSwarm) settle(t *testing.T) {
 	t.Helper()
 	since := time.Now()
-	harness.Eventually(t, shopTimeout, "the client is served and status reports no problem", func() string {
+	harness.Eventually(t, shopTimeout, "the client is served and status reports no problem", func() error {
 		time.Sleep(500 * time.Millisecond) // each poll starts a process
 		problems, err := statusProblems(t, s.client.node().Socket)
 		requests, failed := s.client.since(since)
 		switch {
 		case len(failed) > 0:
 			since = time.Now()
-			return "a request failed: " + failed[0].err.Error()
+			return fmt.Errorf("a request failed: %w", failed[0].err)
 		case err != nil || len(problems) > 0:
 			since = time.Now()
-			return "status: " + strings.Join(problems, "; ") + harness.ErrText(err)
+			return fmt.Errorf("status: %w", harness.Unexpected(strings.Join(problems, "; "), err))
 		case requests < 30: // enough to pass through every replica
-			return "too few requests were answered"
+			return errors.New("too few requests were answered")
 		}
-		return ""
+		return nil
 	})
 }
 
@@ -198,6 +200,6 @@ func (s *shopSwarm) logState(t *testing.T) {
 	t.Helper()
 	for _, args := range [][]string{{"status"}, {"ps", "-a"}, {"history", "shop_web"}, {"logs", "shop_web", "shop_migrate", "shop_db"}} {
 		out, err := s.TrySkep(t, 30*time.Second, shopHome, args...)
-		t.Logf("--- skep %s\n%s%s", strings.Join(args, " "), out[max(0, len(out)-8000):], harness.ErrText(err))
+		t.Logf("--- skep %s (error: %v)\n%s", strings.Join(args, " "), err, out[max(0, len(out)-8000):])
 	}
 }

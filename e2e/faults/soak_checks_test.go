@@ -1,6 +1,7 @@
 package faults
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -80,59 +81,59 @@ func (s *soak) hold(length time.Duration) {
 }
 
 // await is like harness.Eventually, but runs the checks meanwhile. It logs the reason for a long wait.
-func (s *soak) await(what string, ok func() string) {
+func (s *soak) await(what string, ready func() error) {
 	s.t.Helper()
 	logged := time.Now()
-	harness.Eventually(s.t, soakHealTimeout, what, func() string {
+	harness.Eventually(s.t, soakHealTimeout, what, func() error {
 		s.check()
-		why := ok()
-		if why == "" {
-			return ""
+		err := ready()
+		if err == nil {
+			return nil
 		}
 		if time.Since(logged) > 15*time.Second {
 			logged = time.Now()
-			s.t.Logf("%s waiting until %s: %s", logged.Format(harness.TimeFormat), what, why)
+			s.t.Logf("%s waiting until %s: %v", logged.Format(harness.TimeFormat), what, err)
 		}
 		time.Sleep(400 * time.Millisecond) // most polls start a process
-		return why
+		return err
 	})
 }
 
 // wantNamed waits until status reports one problem with all these words.
 func (s *soak) wantNamed(words ...string) {
 	s.t.Helper()
-	s.await(fmt.Sprint("status names ", words), func() string {
+	s.await(fmt.Sprint("status names ", words), func() error {
 		problems, err := statusProblems(s.t, s.Node(s.t, s.via).Socket)
 		for _, p := range problems {
 			if !slices.ContainsFunc(words, func(word string) bool { return !strings.Contains(p, word) }) {
-				return ""
+				return nil
 			}
 		}
-		return fmt.Sprintf("it reports %q %s", problems, harness.ErrText(err))
+		return harness.Unexpected(strings.Join(problems, "; "), err)
 	})
 }
 
 // wantFailover waits until the tasks that are not bound to a lost node run elsewhere.
 func (s *soak) wantFailover(lost string) {
 	s.t.Helper()
-	s.await("the tasks of "+lost+" are replaced", func() string {
+	s.await("the tasks of "+lost+" are replaced", func() error {
 		for _, name := range []string{"catalog", "basket"} {
 			if name == s.bad {
 				continue
 			}
 			elsewhere := slices.DeleteFunc(s.observer.live(name), func(r soakRun) bool { return r.Node == lost })
 			if len(elsewhere) < soakServiceNamed(name).replicas {
-				return fmt.Sprintf("%s has %v", name, elsewhere)
+				return fmt.Errorf("%s has %v", name, elsewhere)
 			}
 		}
-		return ""
+		return nil
 	})
 }
 
 // repair does what an administrator would after the faults of a round, and checks that status called for it.
 func (s *soak) repair() {
 	s.t.Helper()
-	s.await("all nodes are ready", s.nodesUnready)
+	s.await("all nodes are ready", s.checkNodesReady)
 	if s.bad != "" {
 		s.hold(8 * time.Second) // the managers now choose between the tasks of returning nodes and their replacements
 		if s.badIsPaused {
@@ -169,52 +170,52 @@ func (s *soak) repair() {
 // updates: a fault can make a task of a good release fail.
 func (s *soak) converge(chosen func(soakService) bool) {
 	s.t.Helper()
-	s.await("the services converge", func() string {
+	s.await("the services converge", func() error {
 		states, err := s.updateStates()
 		if err != nil {
-			return err.Error()
+			return err
 		}
 		for name, state := range states {
 			switch state {
 			case "paused", "rollback_paused":
 				s.t.Logf("resuming the update of %s", name)
 				_, err := s.TrySkep(s.t, 20*time.Second, s.via, "resume", name)
-				return "the update of " + name + " is paused " + harness.ErrText(err)
+				return errors.Join(fmt.Errorf("the update of %s is paused", name), err)
 			case "updating", "rollback_started":
-				return name + " is being updated"
+				return fmt.Errorf("%s is being updated", name)
 			}
 		}
 		for _, v := range soakServices {
-			if why := s.unconverged(v); why != "" && chosen(v) {
-				return why
+			if err := s.checkConverged(v); err != nil && chosen(v) {
+				return err
 			}
 		}
-		return ""
+		return nil
 	})
 }
 
-// nodesUnready returns why a manager does not see all nodes ready, or "".
-func (s *soak) nodesUnready() string {
+// checkNodesReady returns an error unless every manager sees all nodes ready.
+func (s *soak) checkNodesReady() error {
 	for _, m := range s.ByRole("manager") {
 		nodes, err := s.TryDocker(s.t, 20*time.Second, m, "node", "ls", "--format", "{{.Status}} {{.ManagerStatus}}")
 		if err != nil || strings.Count(nodes, "Ready") != len(s.Nodes) || strings.Contains(nodes, "Unreachable") {
-			return m + " reports " + nodes + harness.ErrText(err)
+			return fmt.Errorf("nodes on %s: %w", m, harness.Unexpected(nodes, err))
 		}
 	}
-	return ""
+	return nil
 }
 
 // healed waits until every manager sees all nodes ready and web and single running, and status names no problem.
 func (s *soak) healed() {
 	s.t.Helper()
-	s.await("the swarm has healed", func() string {
-		if why := s.nodesUnready(); why != "" {
-			return why
+	s.await("the swarm has healed", func() error {
+		if err := s.checkNodesReady(); err != nil {
+			return err
 		}
 		for _, m := range s.ByRole("manager") {
 			services, err := s.TryDocker(s.t, 20*time.Second, m, "service", "ls", "--format", "{{.Name}} {{.Replicas}}")
 			if err != nil || !strings.Contains(services, fmt.Sprintf("web %d/%[1]d", soakReplicas)) || !strings.Contains(services, "single 1/1") {
-				return m + " reports " + services + harness.ErrText(err)
+				return fmt.Errorf("services on %s: %w", m, harness.Unexpected(services, err))
 			}
 		}
 		problems, err := statusProblems(s.t, s.Node(s.t, s.via).Socket)
@@ -222,6 +223,9 @@ func (s *soak) healed() {
 		if s.faults[soakCrash] >= 3 || s.faults[soakKill] >= 3 || s.faults[soakKillFenced] >= 3 {
 			problems = slices.DeleteFunc(problems, func(p string) bool { return strings.Contains(p, "crash loop") })
 		}
-		return strings.Join(problems, "; ") + harness.ErrText(err)
+		if err != nil || len(problems) > 0 {
+			return harness.Unexpected(strings.Join(problems, "; "), err)
+		}
+		return nil
 	})
 }

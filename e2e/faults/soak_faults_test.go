@@ -2,6 +2,7 @@ package faults
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -130,20 +131,20 @@ func (s *soak) signal(node string, signal unix.Signal) int {
 
 func (s *soak) stopDaemon(node string) {
 	pid := s.signal(node, unix.SIGTERM)
-	harness.Eventually(s.t, time.Minute, "the daemon of "+node+" stops", func() string {
+	harness.Eventually(s.t, time.Minute, "the daemon of "+node+" stops", func() error {
 		if unix.Kill(pid, 0) == nil {
-			return "it runs"
+			return errors.New("it runs")
 		}
-		return ""
+		return nil
 	})
 }
 
 func (s *soak) leaderOnly() []string {
 	leader := ""
-	harness.Eventually(s.t, time.Minute, "there is a leader", func() string {
+	harness.Eventually(s.t, time.Minute, "there is a leader", func() error {
 		var err error
 		leader, err = s.Leader(s.t, s.via)
-		return harness.ErrText(err)
+		return err
 	})
 	return []string{leader}
 }
@@ -215,8 +216,8 @@ func (s *soak) damageTasks(node string) {
 func (s *soak) hurry(string) {
 	for range 20 {
 		s.updates++
-		harness.Eventually(s.t, time.Minute, "an update is accepted", func() string {
-			return harness.ErrText(updateRapidly(s.t, s.Swarm, s.via, "web", fmt.Sprint("N=", s.updates)))
+		harness.Eventually(s.t, time.Minute, "an update is accepted", func() error {
+			return updateRapidly(s.t, s.Swarm, s.via, "web", fmt.Sprint("N=", s.updates))
 		})
 		time.Sleep(time.Duration(s.r.IntN(400)) * time.Millisecond)
 	}

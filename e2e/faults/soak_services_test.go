@@ -94,9 +94,9 @@ func (s *soak) update(service string, flags ...string) {
 // retry repeats a docker command until the managers accept it, since the round's faults cause elections.
 func (s *soak) retry(args ...string) {
 	s.t.Helper()
-	harness.Eventually(s.t, time.Minute, "docker "+strings.Join(args, " "), func() string {
+	harness.Eventually(s.t, time.Minute, "docker "+strings.Join(args, " "), func() error {
 		_, err := s.TryDocker(s.t, 20*time.Second, s.via, args...)
-		return harness.ErrText(err)
+		return err
 	})
 }
 
@@ -132,9 +132,9 @@ func soakChanges() []soakChange {
 func (s *soak) pausedRelease() {
 	s.release("catalog")
 	// The update may not have begun yet. It takes several health checks, so it cannot be over.
-	harness.Eventually(s.t, time.Minute, "the update of catalog is paused", func() string {
+	harness.Eventually(s.t, time.Minute, "the update of catalog is paused", func() error {
 		_, err := s.TrySkep(s.t, 20*time.Second, s.via, "pause", "catalog")
-		return harness.ErrText(err)
+		return err
 	})
 }
 
@@ -143,9 +143,12 @@ func (s *soak) pausedRelease() {
 func (s *soak) brokenRelease(how string) {
 	s.bad, s.badIsPaused = "catalog", true
 	s.update("catalog", "--env-add", "VERSION=broken", "--env-add", "BROKEN="+how)
-	harness.Eventually(s.t, soakHealTimeout, "the update of catalog pauses", func() string {
+	harness.Eventually(s.t, soakHealTimeout, "the update of catalog pauses", func() error {
 		states, err := s.updateStates()
-		return harness.Missing(states["catalog"], "paused") + harness.ErrText(err)
+		if err != nil {
+			return err
+		}
+		return harness.Contains(states["catalog"], "paused")
 	})
 	s.survivors = slices.DeleteFunc(s.survivors, func(r soakRun) bool { return r.Service == "catalog" && !r.alive() })
 	good := slices.DeleteFunc(s.observer.live("catalog"), func(r soakRun) bool { return r.Version == "broken" })
@@ -181,8 +184,8 @@ func (s *soak) updateStates() (map[string]string, error) {
 	return states, nil
 }
 
-// unconverged returns how the containers of a service differ from what it should run, or "".
-func (s *soak) unconverged(v soakService) string {
+// checkConverged returns an error if the containers of a service differ from what it should run.
+func (s *soak) checkConverged(v soakService) error {
 	live, all := s.observer.live(v.name), s.observer.all(v.name)
 	outdated := func(r soakRun) bool { return r.Version != s.versions[v.name] }
 	want := v.replicas
@@ -191,16 +194,16 @@ func (s *soak) unconverged(v soakService) string {
 		// An interrupted task exits with 0 too, and must not count as a completion.
 		done := slices.DeleteFunc(all, func(r soakRun) bool { return outdated(r) || !r.done })
 		if len(done) < want {
-			return fmt.Sprintf("%d of %d tasks of %s have finished their work", len(done), want, v.name)
+			return fmt.Errorf("%d of %d tasks of %s have finished their work", len(done), want, v.name)
 		}
 		want = 0
 	case v.mode == "global":
 		want = len(s.Nodes)
 	case v.volume && len(live) == 1 && live[0].Volume != all[len(all)-1].Volume:
-		return fmt.Sprintf("%s runs on the volume that its replacement had taken over from", live[0])
+		return fmt.Errorf("%s runs on the volume that its replacement had taken over from", live[0])
 	}
 	if len(live) != want || slices.ContainsFunc(live, outdated) {
-		return fmt.Sprintf("%s should have %d containers of version %s, and has %v", v.name, want, s.versions[v.name], live)
+		return fmt.Errorf("%s should have %d containers of version %s, and has %v", v.name, want, s.versions[v.name], live)
 	}
-	return ""
+	return nil
 }

@@ -1,8 +1,10 @@
 package faults
 
 import (
-	"fmt"
+	"errors"
 	"time"
+
+	"github.com/skep-dev/skep/e2e/harness"
 )
 
 // soakDatabase is the service that runs the shop's PostgreSQL.
@@ -26,17 +28,17 @@ func (s *soak) checkShop(begin time.Time) {
 	s.t.Helper()
 	const inARow = 10
 	healed := time.Now()
-	s.await("the shop takes orders", func() string {
+	s.await("the shop takes orders", func() error {
 		requests := s.shop.client.finished(healed)
 		if len(requests) < inARow {
-			return "too few requests were answered"
+			return errors.New("too few requests were answered")
 		}
 		for _, r := range requests[len(requests)-inARow:] {
 			if want, released := s.versions["shop_web"]; r.err != nil || released && r.release != want {
-				return fmt.Sprintf("release %q answered: %v", r.release, r.err)
+				return harness.Unexpected(r.release, r.err)
 			}
 		}
-		return ""
+		return nil
 	})
 	s.shop.wantOrdersStored(s.t)
 	s.shop.client.wantOutagesReported(s.t, begin)

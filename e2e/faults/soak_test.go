@@ -60,7 +60,7 @@ const soakReplicas = 6
 //   - a volume has one writer, and a fenced task never runs twice (soakObserver.started);
 //   - a task keeps its volume, unless it lacks skep.stay and its node is drained or away for a minute (the same);
 //   - no container stops that no fault or good release has hit (soak.check), lost tasks are replaced, and interrupted
-//     ones do not count as complete (soak.unconverged);
+//     ones do not count as complete (soak.checkConverged);
 //   - a bad release costs at most one replica, and a rollback returns to the last version that ran (soak.repair);
 //   - status names a problem while something is down, and none once all is repaired (soak.check, soak.healed);
 //   - examples/shop loses no order, its PostgreSQL never runs twice, and status reports its outages (soak.checkShop);

@@ -2,7 +2,6 @@ package harness
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -38,37 +37,37 @@ func Try(t *testing.T, timeout time.Duration, name string, args ...string) (stri
 	return stdout.String(), nil
 }
 
-// Eventually polls ok until it returns "". After the timeout, it fails the test with the last result.
-func Eventually(t *testing.T, timeout time.Duration, what string, ok func() string) {
+// Eventually calls check until it returns nil, and at least once. After the timeout, it fails the test with the last
+// error.
+func Eventually(t *testing.T, timeout time.Duration, what string, check func() error) {
 	t.Helper()
-	begin := time.Now()
-	last := ""
-	for time.Since(begin) < timeout {
-		if last = ok(); last == "" {
+	deadline := time.Now().Add(timeout)
+	for {
+		err := check()
+		if err == nil {
 			return
 		}
 		time.Sleep(100 * time.Millisecond)
+		if !time.Now().Before(deadline) {
+			t.Fatalf("%s: not within %s: %v", what, timeout, err)
+		}
 	}
-	t.Fatalf("%s: not within %s: %s", what, timeout, last)
 }
 
-// Got describes an unwanted result for Eventually, which would take an empty one for success.
-func Got(result string) string { return "got " + cmp.Or(result, "nothing") }
-
-// ErrText returns the text of an error, or "" for nil, as Eventually expects.
-func ErrText(err error) string {
-	if err == nil {
-		return ""
+// Unexpected returns an error that reports out and wraps err, if there is one. It never returns nil.
+func Unexpected(out string, err error) error {
+	if err != nil {
+		return fmt.Errorf("got %q: %w", out, err)
 	}
-	return err.Error()
+	return fmt.Errorf("got %q", out)
 }
 
-// Missing returns "" if s contains want and a message otherwise, as Eventually expects.
-func Missing(s, want string) string {
-	if strings.Contains(s, want) {
-		return ""
+// Contains returns an error unless s contains want.
+func Contains(s, want string) error {
+	if !strings.Contains(s, want) {
+		return fmt.Errorf("%q is not in %q", want, s)
 	}
-	return fmt.Sprintf("%q is not in %q", want, s)
+	return nil
 }
 
 // LastLine returns the last non-empty line of s.

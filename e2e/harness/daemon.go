@@ -2,6 +2,7 @@ package harness
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -91,15 +92,15 @@ func (d *Daemon) Start(t *testing.T, more ...string) {
 	}
 	d.done = make(chan error, 1)
 	go func(cmd *exec.Cmd, done chan error) { done <- cmd.Wait() }(d.Cmd, d.done)
-	Eventually(t, 30*time.Second, "the daemon is ready", func() string {
+	Eventually(t, 30*time.Second, "the daemon is ready", func() error {
 		if data, err := os.ReadFile(d.Log); err != nil || !bytes.Contains(data, []byte("daemon is ready")) {
-			return "it does not say so"
+			return errors.New("it does not say so")
 		}
 		out, err := Try(t, 5*time.Second, "curl", "-sS", "--unix-socket", d.Socket(), "http://x/_ping")
 		if err != nil || out != "OK" {
-			return fmt.Sprint(out, err)
+			return Unexpected(out, err)
 		}
-		return ""
+		return nil
 	})
 }
 
@@ -135,14 +136,14 @@ func (d *Daemon) Docker(t *testing.T, args ...string) string {
 func (d *Daemon) WantPIDs(t *testing.T, n int) string {
 	t.Helper()
 	var out string
-	Eventually(t, 40*time.Second, fmt.Sprintf("%d containers run", n), func() string {
+	Eventually(t, 40*time.Second, fmt.Sprintf("%d containers run", n), func() error {
 		ids := strings.Fields(d.Docker(t, "ps", "-q", "--no-trunc"))
 		if len(ids) != n {
-			return d.Docker(t, "ps", "-a")
+			return fmt.Errorf("%d run:\n%s", len(ids), d.Docker(t, "ps", "-a"))
 		}
 		slices.Sort(ids)
 		out = d.Docker(t, append([]string{"inspect", "--format", "{{.ID}} {{.State.Pid}} {{.State.StartedAt}}"}, ids...)...)
-		return ""
+		return nil
 	})
 	return out
 }

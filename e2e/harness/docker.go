@@ -80,8 +80,8 @@ func (s *Swarm) WantRefused(t *testing.T, node, text string, args ...string) {
 // RemoveNetwork removes a network as soon as its tasks have left it.
 func (s *Swarm) RemoveNetwork(t *testing.T, manager, network string, within time.Duration) {
 	t.Helper()
-	Eventually(t, within, "network "+network+" can be removed", func() string {
+	Eventually(t, within, "network "+network+" can be removed", func() error {
 		_, err := s.TryDocker(t, 20*time.Second, manager, "network", "rm", network)
-		return ErrText(err)
+		return err
 	})
 }

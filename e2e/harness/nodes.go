@@ -26,15 +26,15 @@ func (s *Swarm) Leader(t *testing.T, from string) (string, error) {
 // WantReady waits until the manager m lists a node as ready.
 func (s *Swarm) WantReady(t *testing.T, m, node string) {
 	t.Helper()
-	Eventually(t, 60*time.Second, node+" is ready", func() string {
+	Eventually(t, 60*time.Second, node+" is ready", func() error {
 		out, err := s.TryDocker(t, 10*time.Second, m, "node", "ls", "--format", "{{.Hostname}} {{.Status}}")
 		if err != nil {
-			return err.Error()
+			return err
 		}
 		if !strings.Contains(out, node+" Ready") {
-			return Got(out)
+			return Unexpected(out, nil)
 		}
-		return ""
+		return nil
 	})
 }
 
@@ -48,16 +48,16 @@ func (s *Swarm) NodeID(t *testing.T, m, hostname string) string {
 func (s *Swarm) WantManagers(t *testing.T, n int, names []string) {
 	t.Helper()
 	for _, name := range names {
-		Eventually(t, 60*time.Second, fmt.Sprintf("%s sees %d managers", name, n), func() string {
+		Eventually(t, 60*time.Second, fmt.Sprintf("%s sees %d managers", name, n), func() error {
 			out, err := s.TryDocker(t, 20*time.Second, name, "node", "ls", "--filter", "role=manager",
 				"--format", "{{.Hostname}} {{.ManagerStatus}}")
 			if err != nil {
-				return err.Error()
+				return err
 			}
 			if strings.Count(out, " Leader") != 1 || strings.Count(out, " Reachable")+1 != n || strings.Count(out, "\n") != n {
-				return Got(out)
+				return Unexpected(out, nil)
 			}
-			return ""
+			return nil
 		})
 	}
 }
@@ -65,12 +65,12 @@ func (s *Swarm) WantManagers(t *testing.T, n int, names []string) {
 // WantWorker waits until a node reports that it is an active worker.
 func (s *Swarm) WantWorker(t *testing.T, name string) {
 	t.Helper()
-	Eventually(t, 60*time.Second, name+" is a worker", func() string {
+	Eventually(t, 60*time.Second, name+" is a worker", func() error {
 		out, err := s.TryDocker(t, 10*time.Second, name, "info", "--format", "{{.Swarm.ControlAvailable}} {{.Swarm.LocalNodeState}}")
 		if err != nil || strings.TrimSpace(out) != "false active" {
-			return fmt.Sprint(out, err)
+			return Unexpected(out, err)
 		}
-		return ""
+		return nil
 	})
 }
 
@@ -100,12 +100,12 @@ func (s *Swarm) WantAddresses(t *testing.T, host func(Node) string) {
 		if n.Role == "manager" {
 			want += " reachable " + host(n) + ":2377"
 		}
-		Eventually(t, 90*time.Second, n.Name+" is "+want, func() string {
+		Eventually(t, 90*time.Second, n.Name+" is "+want, func() error {
 			out, err := s.TryDocker(t, 10*time.Second, "m1", "node", "inspect", "--format", format, n.Name)
 			if err != nil || strings.TrimSpace(out) != want {
-				return out + ErrText(err)
+				return Unexpected(out, err)
 			}
-			return ""
+			return nil
 		})
 	}
 }

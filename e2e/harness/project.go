@@ -66,12 +66,12 @@ const DeployAndWait = "deploy --resolve-image never --wait"
 // WantFiles waits until files in the only task of a service have the wanted content.
 func (p *Project) WantFiles(t *testing.T, service, want string, files ...string) {
 	t.Helper()
-	Eventually(t, time.Minute, service+" has "+want, func() string {
+	Eventually(t, time.Minute, service+" has "+want, func() error {
 		out, err := p.Skep(t, "", append([]string{"exec", p.name + "_" + service, "cat"}, files...)...)
 		if err != nil || out != want {
-			return out + ErrText(err)
+			return Unexpected(out, err)
 		}
-		return ""
+		return nil
 	})
 }
 

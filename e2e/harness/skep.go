@@ -47,19 +47,19 @@ func (s *Swarm) TrySkep(t *testing.T, timeout time.Duration, node string, args .
 // until there is no problem.
 func (s *Swarm) WantProblem(t *testing.T, node string, timeout time.Duration, words ...string) {
 	t.Helper()
-	Eventually(t, timeout, fmt.Sprintf("status on %s reports %q", node, words), func() string {
+	Eventually(t, timeout, fmt.Sprintf("status on %s reports %q", node, words), func() error {
 		out, err := s.Skep(t, node, "--json", "status")
 		var status struct{ Problems []string }
 		if err != nil || json.Unmarshal([]byte(out), &status) != nil {
-			return fmt.Sprint(out, err)
+			return Unexpected(out, err)
 		}
 		if len(words) == 0 && len(status.Problems) == 0 || len(words) > 0 && slices.ContainsFunc(status.Problems, func(p string) bool {
 			return !slices.ContainsFunc(words, func(w string) bool { return !strings.Contains(p, w) })
 		}) {
-			return ""
+			return nil
 		}
 		time.Sleep(400 * time.Millisecond)
-		return fmt.Sprintf("problems: %q", status.Problems)
+		return fmt.Errorf("problems: %q", status.Problems)
 	})
 }
 

@@ -55,16 +55,16 @@ func (s *Swarm) Running(t *testing.T, manager, service string) ([]Task, error) {
 func (s *Swarm) WantRunning(t *testing.T, manager, service string, n int, timeout time.Duration) []Task {
 	t.Helper()
 	var up []Task
-	Eventually(t, timeout, fmt.Sprintf("%s has %d running tasks", service, n), func() string {
+	Eventually(t, timeout, fmt.Sprintf("%s has %d running tasks", service, n), func() error {
 		var err error
 		up, err = s.Running(t, manager, service)
 		if err != nil {
-			return err.Error()
+			return err
 		}
 		if len(up) != n {
-			return fmt.Sprintf("%d are running", len(up))
+			return fmt.Errorf("%d are running", len(up))
 		}
-		return ""
+		return nil
 	})
 	return up
 }
@@ -109,21 +109,21 @@ func (s *Swarm) WantEachReached(t *testing.T) {
 	t.Helper()
 	for _, n := range s.Nodes {
 		seen := map[string]bool{}
-		Eventually(t, time.Minute, n.Name+" reaches all tasks", func() string {
+		Eventually(t, time.Minute, n.Name+" reaches all tasks", func() error {
 			out, err := s.Exec(t, n.Name, "api", "sh", "-c", "for i in 1 2 3 4 5 6 7 8; do /bin/testapp get http://api/ || exit; done")
 			if err != nil {
 				clear(seen)
-				return fmt.Sprint(out, err)
+				return Unexpected(out, err)
 			}
 			for line := range strings.Lines(out) {
 				seen[strings.Fields(line + " ? ?")[1]] = true
 			}
 			for _, other := range s.Nodes {
 				if !seen[other.Name] {
-					return fmt.Sprint("answers came from ", seen)
+					return fmt.Errorf("answers came from %v", seen)
 				}
 			}
-			return ""
+			return nil
 		})
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"crypto/x509"
 	"encoding/json"
 	"encoding/pem"
+	"errors"
 	"fmt"
 	"net/http"
 	"os"
@@ -102,9 +103,12 @@ func TestCertificates(t *testing.T) {
 		t.Errorf("with a route, disable prints %q", out)
 	}
 	p.skep(t, "https", "disable", "--force")
-	harness.Eventually(t, 30*time.Second, "the port is closed", func() string {
+	harness.Eventually(t, 30*time.Second, "the port is closed", func() error {
 		_, err := p.handshake(t.Context(), p.Node(t, "w1"), shop, nil)
-		return harness.Missing(harness.ErrText(err), "connection refused")
+		if err == nil {
+			return errors.New("the handshake succeeds")
+		}
+		return harness.Contains(err.Error(), "connection refused")
 	})
 }
 
@@ -137,15 +141,14 @@ func TestCertificateLeaderChanges(t *testing.T) {
 		select {
 		case step := <-reached:
 			var leader string
-			harness.Eventually(t, time.Minute, "a leader", func() (problem string) {
+			harness.Eventually(t, time.Minute, "a leader", func() error {
+				var err error
 				for _, m := range p.ByRole("manager") {
-					var err error
 					if leader, err = p.Leader(t, m); err == nil {
-						return ""
+						break
 					}
-					problem = err.Error()
 				}
-				return problem
+				return err
 			})
 			t.Logf("killing %s after %s", leader, step)
 			p.Dev(t, "kill", leader)
@@ -269,14 +272,14 @@ zone:
 	p.route(t, "*.example.com", "example.com")
 	p.wantCertificate(t, "shop.example.com", p.roots, nil)
 	p.wantCertificate(t, "example.com", p.roots, nil)
-	harness.Eventually(t, 30*time.Second, "the records are removed", func() string {
-		return harness.ErrText(harness.InNetNS(p.lan.NetNS, func() error {
+	harness.Eventually(t, 30*time.Second, "the records are removed", func() error {
+		return harness.InNetNS(p.lan.NetNS, func() error {
 			answer, err := dns.Exchange(new(dns.Msg).SetQuestion("challenges.example.com.", dns.TypeTXT), server+":53")
 			if err == nil && len(answer.Answer) > 0 {
 				err = fmt.Errorf("left: %v", answer.Answer)
 			}
 			return err
-		}))
+		})
 	})
 	p.WantProblem(t, "m1", 30*time.Second)
 }
@@ -316,13 +319,16 @@ func TestCertificateDNSJob(t *testing.T) {
 	up.Store(true)
 	p.skep(t, "https", "renew", "*.example.com")
 	p.wantCertificate(t, "shop.example.com", p.roots, nil)
-	harness.Eventually(t, time.Minute, "the record and the jobs are removed", func() string {
+	harness.Eventually(t, time.Minute, "the record and the jobs are removed", func() error {
 		for record := range published.Range {
 			if _, ok := removed.Load(record); !ok {
-				return fmt.Sprint(record)
+				return fmt.Errorf("record %v is left", record)
 			}
 		}
-		return p.Docker(t, "m1", "service", "ls", "-q", "--filter", "name=hook-")
+		if left := p.Docker(t, "m1", "service", "ls", "-q", "--filter", "name=hook-"); left != "" {
+			return fmt.Errorf("jobs are left: %s", left)
+		}
+		return nil
 	})
 	p.WantProblem(t, "m1", 30*time.Second)
 }

@@ -78,10 +78,10 @@ func startPebble(t *testing.T, s *harness.Swarm) *pebble {
 	trusted.AppendCertsFromPEM(chain)
 	p.client = &http.Client{Transport: &http.Transport{DialContext: p.dial, TLSClientConfig: &tls.Config{RootCAs: trusted}}}
 	t.Cleanup(p.client.CloseIdleConnections)
-	harness.Eventually(t, 30*time.Second, "Pebble answers", func() string {
+	harness.Eventually(t, 30*time.Second, "Pebble answers", func() error {
 		root, err := p.manage(t, http.MethodGet, "/roots/0", "")
 		p.roots.AppendCertsFromPEM([]byte(root))
-		return harness.ErrText(err)
+		return err
 	})
 	proxy := &http.Server{Handler: p, ReadHeaderTimeout: time.Minute, ErrorLog: log.New(io.Discard, "", 0)}
 	l := p.listen(t, 443)
@@ -261,7 +261,7 @@ func (p *pebble) handshake(ctx context.Context, node harness.Node, host string, 
 func (p *pebble) wantCertificate(t *testing.T, host string, roots *x509.CertPool, old *x509.Certificate, nodes ...string) *x509.Certificate {
 	t.Helper()
 	var leaf *x509.Certificate
-	harness.Eventually(t, 90*time.Second, "a certificate for "+host, func() string {
+	harness.Eventually(t, 90*time.Second, "a certificate for "+host, func() error {
 		leaf = nil
 		for _, n := range p.Nodes {
 			if len(nodes) > 0 && !slices.Contains(nodes, n.Name) {
@@ -269,14 +269,14 @@ func (p *pebble) wantCertificate(t *testing.T, host string, roots *x509.CertPool
 			}
 			got, err := p.handshake(t.Context(), n, host, roots)
 			if err != nil {
-				return err.Error()
+				return err
 			}
 			if got.Equal(old) || leaf != nil && !got.Equal(leaf) {
-				return fmt.Sprintf("%s serves serial %x", n.Name, got.SerialNumber)
+				return fmt.Errorf("%s serves serial %x", n.Name, got.SerialNumber)
 			}
 			leaf = got
 		}
-		return ""
+		return nil
 	})
 	return leaf
 }

@@ -3,6 +3,7 @@ package https
 import (
 	"bufio"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -91,24 +92,27 @@ func (s *routerSwarm) create(t *testing.T, name, network string, labels ...strin
 
 func (s *routerSwarm) wantServed(t *testing.T, url string) {
 	t.Helper()
-	harness.Eventually(t, time.Minute, url+" is served, and the task sees the client's address", func() string {
+	harness.Eventually(t, time.Minute, url+" is served, and the task sees the client's address", func() error {
 		body, err := s.clients.postOnce(url)
-		return harness.ErrText(err) + harness.Missing(body, " "+s.clients.host.Addr.String()+" 5")
+		if err != nil {
+			return err
+		}
+		return harness.Contains(body, " "+s.clients.host.Addr.String()+" 5")
 	})
 }
 
 // wantRouters waits until a node has n router processes, and returns them.
 func (s *routerSwarm) wantRouters(t *testing.T, node string, n int) (found []process.Process) {
 	t.Helper()
-	harness.Eventually(t, 30*time.Second, fmt.Sprintf("%s has %d routers", node, n), func() string {
+	harness.Eventually(t, 30*time.Second, fmt.Sprintf("%s has %d routers", node, n), func() error {
 		var err error
 		found, err = process.Select(func(e process.Entry) bool {
 			return len(e.Args) == 2 && filepath.Base(e.Args[0]) == programs.Router && strings.HasPrefix(e.Args[1], s.execRoots[node]+"/")
 		})
 		if err != nil || len(found) != n {
-			return fmt.Sprint(found, err)
+			return harness.Unexpected(fmt.Sprint(found), err)
 		}
-		return ""
+		return nil
 	})
 	return found
 }
@@ -299,11 +303,11 @@ func (s *routerSwarm) upgrade(t *testing.T) {
 	both := s.wantRouters(t, "w1", 2)
 	s.restartDaemon(t, upgraded) // it finds both again
 	s.Docker(t, "m1", "service", "update", "--detach", "--force", "rpc")
-	harness.Eventually(t, time.Minute, "the task of rpc is replaced", func() string {
+	harness.Eventually(t, time.Minute, "the task of rpc is replaced", func() error {
 		if task, _, _ := strings.Cut(before, " "); strings.Contains(s.Docker(t, "m1", "ps", "-q"), task) {
-			return "the previous one runs"
+			return errors.New("the previous one runs")
 		}
-		return ""
+		return nil
 	})
 	if after, err := s.clients.post(idle, "https://rpc.test/"); err != nil || after == before {
 		t.Errorf("the old router does not know the new task: %q, %v", after, err)
@@ -341,15 +345,18 @@ func (s *routerSwarm) end(t *testing.T) {
 	s.Docker(t, "m1", "service", "update", "--detach", "--label-rm", "skep.https", "shop_web")
 	s.wantRouters(t, "m1", 0)
 	for _, node := range []string{"m1", "w1"} {
-		harness.Eventually(t, 10*time.Second, "the port of "+node+" is free, and the router's files are gone", func() string {
+		harness.Eventually(t, 10*time.Second, "the port of "+node+" is free, and the router's files are gone", func() error {
 			l, err := harness.ListenIn(t.Context(), s.Node(t, node).PID, ":8443")
 			if err != nil {
-				return err.Error()
+				return err
 			}
 			l.Close()
 			left, _ := filepath.Glob(filepath.Join(s.Node(t, node).Dir, "data/router/access/*"))
 			namespace, _ := filepath.Glob(filepath.Join(s.execRoots[node], "netns", programs.Router))
-			return strings.Join(append(left, namespace...), " ")
+			if left = append(left, namespace...); len(left) > 0 {
+				return fmt.Errorf("files are left: %v", left)
+			}
+			return nil
 		})
 	}
 }

@@ -126,7 +126,7 @@ func (w wiki) get(t *testing.T, node, url string) string {
 
 func (w wiki) want(t *testing.T, node, url, want string) {
 	t.Helper()
-	harness.Eventually(t, time.Minute, url+" at "+node, func() string { return harness.Missing(w.get(t, node, url), want) })
+	harness.Eventually(t, time.Minute, url+" at "+node, func() error { return harness.Contains(w.get(t, node, url), want) })
 }
 
 func (w wiki) label(t *testing.T, service string, flags ...string) {
@@ -178,8 +178,8 @@ func (w wiki) draining(t *testing.T) {
 	if got := <-slow; !strings.HasPrefix(got, "200 web") {
 		t.Errorf("the request in flight: %s", got)
 	}
-	harness.Eventually(t, 8*time.Second, "the old task stops after its last request", func() string {
-		return harness.Missing(w.Docker(t, "m1", "inspect", "--format", "{{.Status.State}}", old), "shutdown")
+	harness.Eventually(t, 8*time.Second, "the old task stops after its last request", func() error {
+		return harness.Contains(w.Docker(t, "m1", "inspect", "--format", "{{.Status.State}}", old), "shutdown")
 	})
 }
 
@@ -206,15 +206,18 @@ func (w wiki) teams(t *testing.T) {
 	bert := func(command ...string) string {
 		out, err := harness.Try(t, time.Minute, "nsenter",
 			append([]string{"--net=" + w.lan.NetNS, "env", "DOCKER_CONFIG=" + config, "DOCKER_CONTEXT=bert"}, command...)...)
-		return out + harness.ErrText(err)
+		if err != nil {
+			return out + err.Error()
+		}
+		return out
 	}
 	create := func(host string) string {
 		return bert("docker", "service", "create", "--detach", "--no-resolve-image", "--name", "blog_web", "--network", "blog_net",
 			"--hostname", "blog", "--label", "skep.https="+host, testimage.V1, "site")
 	}
-	harness.Eventually(t, time.Minute, "the manager serves the user", func() string {
+	harness.Eventually(t, time.Minute, "the manager serves the user", func() error {
 		bert("docker", "network", "create", "-d", "overlay", "blog_net")
-		return harness.Missing(create("wiki.test/blog"), "is not granted to team blog")
+		return harness.Contains(create("wiki.test/blog"), "is not granted to team blog")
 	})
 	w.Must(t, "", "https grant *.blog.test --team blog", "1 change applied")
 	create("www.blog.test")

@@ -2,6 +2,7 @@ package https
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -146,16 +147,16 @@ func replaceDaemons(t *testing.T, s *harness.Swarm, dir string) {
 		if err := unix.Kill(n.PID, unix.SIGTERM); err != nil {
 			t.Fatal(err)
 		}
-		harness.Eventually(t, time.Minute, "the daemon of "+n.Name+" is replaced", func() string {
+		harness.Eventually(t, time.Minute, "the daemon of "+n.Name+" is replaced", func() error {
 			if unix.Kill(n.PID, 0) == nil {
-				return "it runs"
+				return errors.New("it runs")
 			}
-			return ""
+			return nil
 		})
 		harness.Run(t, filepath.Join(dir, "skep"), "dev", "start", "--name", s.Name, n.Name)
 		s.WantManagers(t, 3, s.ByRole("manager"))
-		harness.Eventually(t, time.Minute, "the router of "+n.Name+" is replaced", func() string {
-			return harness.Missing(s.DaemonLog(t, n.Name), "replaced skep-router")
+		harness.Eventually(t, time.Minute, "the router of "+n.Name+" is replaced", func() error {
+			return harness.Contains(s.DaemonLog(t, n.Name), "replaced skep-router")
 		})
 	}
 	s.Refresh(t)

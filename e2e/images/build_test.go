@@ -7,6 +7,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"log"
 	"net"
@@ -141,12 +142,12 @@ ENTRYPOINT ["cat", "/made"]
 	harness.Run(t, client, "grpc", d.Socket(), harness.BuildContext(t, "FROM "+remote+"\nRUN test -s /made\n"), "pulled")
 	d.Docker(t, "swarm", "init")
 	d.Docker(t, "service", "create", "--detach", "--restart-condition", "none", "--name", "built", "grpc")
-	harness.Eventually(t, 20*time.Second, "a service runs what was built", func() string {
-		out, _ := exec.Command("docker", "-H", "unix://"+d.Socket(), "service", "logs", "--raw", "built").CombinedOutput()
-		if strings.TrimSpace(string(out)) == "buildkitsandbox" {
-			return ""
+	harness.Eventually(t, 20*time.Second, "a service runs what was built", func() error {
+		out, err := exec.Command("docker", "-H", "unix://"+d.Socket(), "service", "logs", "--raw", "built").CombinedOutput()
+		if err != nil || strings.TrimSpace(string(out)) != "buildkitsandbox" {
+			return harness.Unexpected(string(out), err)
 		}
-		return string(out)
+		return nil
 	})
 	d.Docker(t, "network", "create", "--driver", "bridge", "tools")
 	d.Docker(t, "run", "-d", "--name", "mirror", "--network", "tools", testimage.V1, "serve", ":80")
@@ -178,11 +179,11 @@ func TestBuildInterrupted(t *testing.T) {
 		answered := make(chan string, 1)
 		archive := buildArchive(t, harness.BuildContext(t, "FROM "+testimage.V1+"\nRUN echo "+name+"; sleep 1000\n"))
 		go func() { answered <- postBuild(ctx, t, d, url.Values{"buildid": {name}}, archive) }()
-		harness.Eventually(t, 20*time.Second, "the step runs", func() string {
+		harness.Eventually(t, 20*time.Second, "the step runs", func() error {
 			if len(running()) == 0 {
-				return "there is no process"
+				return errors.New("there is no process")
 			}
-			return ""
+			return nil
 		})
 		switch name {
 		case "cancelled":
@@ -200,7 +201,12 @@ func TestBuildInterrupted(t *testing.T) {
 				}
 			}
 		}
-		harness.Eventually(t, 20*time.Second, "the step of the "+name+" build has ended", func() string { return strings.Join(running(), " ") })
+		harness.Eventually(t, 20*time.Second, "the step of the "+name+" build has ended", func() error {
+			if left := running(); len(left) > 0 {
+				return fmt.Errorf("processes are left: %v", left)
+			}
+			return nil
+		})
 		if name == "left alone" {
 			if out := <-answered; !strings.Contains(out, "skep-buildkit ended") {
 				t.Errorf("build whose builder was killed: %s", out)

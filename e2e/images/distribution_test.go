@@ -37,11 +37,11 @@ func TestImagesWithoutRegistry(t *testing.T) {
 	}
 
 	// The image of a single task is replicated to a second node, from which a third one fetches it later.
-	harness.Eventually(t, 30*time.Second, "a second copy", func() string {
+	harness.Eventually(t, 30*time.Second, "a second copy", func() error {
 		if on := s.NodesWithImage(t, testimage.V2); len(on) != 2 {
-			return fmt.Sprint("it is on ", on)
+			return fmt.Errorf("it is on %v", on)
 		}
-		return ""
+		return nil
 	})
 	on := s.NodesWithImage(t, testimage.V2)
 	second := on[0]
@@ -53,16 +53,16 @@ func TestImagesWithoutRegistry(t *testing.T) {
 	}
 	rest := slices.DeleteFunc([]string{"m1", "m3"}, func(n string) bool { return n == second })
 	s.Dev(t, "kill", "m2")
-	harness.Eventually(t, 30*time.Second, "the other managers keep working", func() string {
+	harness.Eventually(t, 30*time.Second, "the other managers keep working", func() error {
 		_, err := s.TryDocker(t, 20*time.Second, "m1", "service", "update", "-d", "--constraint-rm", "node.hostname==m2",
 			"--constraint-add", "node.hostname=="+rest[0], "single")
-		return harness.ErrText(err)
+		return err
 	})
 	// The task on m2 counts as running until its replacement has the image.
-	harness.Eventually(t, 60*time.Second, "the task runs on "+rest[0], func() string {
+	harness.Eventually(t, 60*time.Second, "the task runs on "+rest[0], func() error {
 		if got := s.WantRunning(t, "m1", "single", 1, 60*time.Second); got[0].Node != rest[0] {
-			return fmt.Sprintf("%+v", got)
+			return fmt.Errorf("%+v", got)
 		}
-		return ""
+		return nil
 	})
 }

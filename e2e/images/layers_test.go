@@ -1,6 +1,7 @@
 package images
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"log"
@@ -135,8 +136,11 @@ func TestLayersFromOtherNodes(t *testing.T) {
 		t.Errorf("the image is on %s, although m1 has no task", on)
 	}
 
-	harness.Eventually(t, 10*time.Second, "idle workers close their port", func() string {
-		return harness.Run(t, "nsenter", "--net="+harness.NetNS(s.Node(t, "w1").PID), "ss", "-Hltn", "sport = 2377")
+	harness.Eventually(t, 10*time.Second, "idle workers close their port", func() error {
+		if out := harness.Run(t, "nsenter", "--net="+harness.NetNS(s.Node(t, "w1").PID), "ss", "-Hltn", "sport = 2377"); out != "" {
+			return fmt.Errorf("w1 listens: %s", out)
+		}
+		return nil
 	})
 
 	// A node that needs the image later gets it from the others.
@@ -149,14 +153,14 @@ func TestLayersFromOtherNodes(t *testing.T) {
 	// The daemon at the head of the chain is killed halfway through the layer.
 	create("killed", r.release(t, "killed", true))
 	var head string
-	harness.Eventually(t, 30*time.Second, "a download from the registry", func() string {
+	harness.Eventually(t, 30*time.Second, "a download from the registry", func() error {
 		for _, n := range s.Nodes {
 			if slices.Contains(r.downloads(), n.Addr) {
 				head = n.Name
-				return ""
+				return nil
 			}
 		}
-		return "none has begun"
+		return errors.New("none has begun")
 	})
 	time.Sleep(time.Second)
 	s.Dev(t, "kill", head)
@@ -182,9 +186,9 @@ func TestLayersFromOtherNodes(t *testing.T) {
 	create("alone", "alone:1")
 	time.Sleep(3 * time.Second)
 	s.Dev(t, "kill", "w1")
-	harness.Eventually(t, 40*time.Second, "the tasks say what they wait for", func() string {
+	harness.Eventually(t, 40*time.Second, "the tasks say what they wait for", func() error {
 		out, _ := s.Skep(t, "m1", "explain", "alone")
-		return harness.Missing(out, "wait for w1")
+		return harness.Contains(out, "wait for w1")
 	})
 	s.Dev(t, "start", "w1")
 	s.Refresh(t)

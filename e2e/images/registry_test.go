@@ -2,6 +2,7 @@ package images
 
 import (
 	"encoding/pem"
+	"fmt"
 	"io"
 	"io/fs"
 	"log"
@@ -145,7 +146,12 @@ func TestPrivateRegistry(t *testing.T) {
 
 	// A node that has to pull is rate-limited twice, and waits as long as the registry asks.
 	s.Docker(t, m, "service", "rm", "private")
-	harness.Eventually(t, 20*time.Second, "the containers are removed", func() string { return s.Docker(t, w, "ps", "-aq") })
+	harness.Eventually(t, 20*time.Second, "the containers are removed", func() error {
+		if left := s.Docker(t, w, "ps", "-aq"); left != "" {
+			return fmt.Errorf("containers are left: %s", left)
+		}
+		return nil
+	})
 	s.Docker(t, w, "image", "prune", "-af")
 	s.Docker(t, m, "service", "create", "--quiet", "-d", "--name", "limited", "--constraint", "node.role==worker", "--replicas", "0",
 		host+"/hive/app:1")

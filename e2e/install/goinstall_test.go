@@ -53,8 +53,8 @@ func TestGoInstall(t *testing.T) {
 	d.Docker(t, "swarm", "init")
 	_, port, _ := strings.Cut(published, ":")
 	d.Docker(t, "service", "create", "--quiet", "--no-resolve-image", "--name", "web", "--publish", port+":80", testimage.V1, "serve", ":80")
-	harness.Eventually(t, 30*time.Second, "the published port answers", func() string {
+	harness.Eventually(t, 30*time.Second, "the published port answers", func() error {
 		_, err := harness.Try(t, 5*time.Second, "curl", "-sSf", "http://"+published+"/")
-		return harness.ErrText(err)
+		return err
 	})
 }

@@ -105,11 +105,11 @@ func (e *dockerEngine) start(t *testing.T, root string) {
 	if err := e.cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	harness.Eventually(t, time.Minute, "Docker Engine answers", func() string {
+	harness.Eventually(t, time.Minute, "Docker Engine answers", func() error {
 		if err := process.Ping(t.Context(), e.node.Socket); err != nil {
-			return err.Error() + "\n" + process.Tail(log.Name(), 2000)
+			return fmt.Errorf("%w\n%s", err, process.Tail(log.Name(), 2000))
 		}
-		return ""
+		return nil
 	})
 }
 
@@ -162,15 +162,15 @@ func joinSwarm(t *testing.T, s *harness.Swarm, node, manager, role string) {
 func wantNode(t *testing.T, s *harness.Swarm, manager, node, status, availability string) {
 	t.Helper()
 	want := fmt.Sprintf("%s %s %s", node, status, availability)
-	harness.Eventually(t, time.Minute, "node ls has "+want, func() string {
+	harness.Eventually(t, time.Minute, "node ls has "+want, func() error {
 		out, err := s.TryDocker(t, 20*time.Second, manager, "node", "ls", "--format", "{{.Hostname}} {{.Status}} {{.Availability}}")
 		if err != nil {
-			return err.Error()
+			return err
 		}
 		if !slices.Contains(strings.Split(strings.TrimSpace(out), "\n"), want) {
-			return harness.Got(out)
+			return harness.Unexpected(out, nil)
 		}
-		return ""
+		return nil
 	})
 }
 

@@ -2,6 +2,7 @@ package interop
 
 import (
 	"encoding/json"
+	"errors"
 	"strings"
 	"testing"
 	"time"
@@ -19,14 +20,14 @@ func TestInteropGossip(t *testing.T) {
 	}
 	joinSwarm(t, s, "d1", "m1", "worker")
 	wantPeers(t, s, "m1", "w1", "d1")
-	harness.Eventually(t, 40*time.Second, "the engine's kernel has forwarding entries for Skep's nodes", func() string {
+	harness.Eventually(t, 40*time.Second, "the engine's kernel has forwarding entries for Skep's nodes", func() error {
 		out := e.overlay(t, networkID(t, s, "ingress"), "bridge", "fdb")
 		for _, name := range []string{"m1", "w1"} {
 			if !strings.Contains(out, "dst "+s.Node(t, name).Addr+" ") {
-				return harness.Got(out)
+				return harness.Unexpected(out, nil)
 			}
 		}
-		return ""
+		return nil
 	})
 
 	s.Dev(t, "kill", "w1")
@@ -43,11 +44,11 @@ func TestInteropGossip(t *testing.T) {
 	s.Docker(t, "d1", "swarm", "leave")
 	wantNode(t, s, "m1", "d1", "Down", "Active")
 	s.Docker(t, "m1", "node", "rm", "d1")
-	harness.Eventually(t, 20*time.Second, "the port is closed", func() string {
+	harness.Eventually(t, 20*time.Second, "the port is closed", func() error {
 		if gossipPort(t, s, "m1") {
-			return "it is open"
+			return errors.New("it is open")
 		}
-		return ""
+		return nil
 	})
 }
 
@@ -78,23 +79,23 @@ func wantPeers(t *testing.T, s *harness.Swarm, nodes ...string) {
 	for _, name := range nodes {
 		want = append(want, s.Node(t, name).Addr)
 	}
-	harness.Eventually(t, 30*time.Second, "the engine knows the peers "+strings.Join(nodes, ", "), func() string {
+	harness.Eventually(t, 30*time.Second, "the engine knows the peers "+strings.Join(nodes, ", "), func() error {
 		out, err := s.TryDocker(t, 20*time.Second, "d1", "network", "inspect", "--format", "{{json .Peers}}", "ingress")
 		if err != nil {
-			return harness.Got(out)
+			return harness.Unexpected(out, err)
 		}
 		var peers []struct{ IP string }
 		if err := json.Unmarshal([]byte(out), &peers); err != nil {
-			return harness.Got(out)
+			return harness.Unexpected(out, err)
 		}
 		var got []string
 		for _, p := range peers {
 			got = append(got, p.IP)
 		}
 		if sortLines(strings.Join(got, "\n")) != sortLines(strings.Join(want, "\n")) {
-			return harness.Got(out)
+			return harness.Unexpected(out, nil)
 		}
-		return ""
+		return nil
 	})
 }
 

@@ -103,12 +103,12 @@ func TestInteropImport(t *testing.T) {
 	if out := s.Docker(t, "m1", "network", "inspect", "--format", "{{(index .IPAM.Config 0).Subnet}}", "shop_back"); out != "10.77.0.0/24" {
 		t.Errorf("the network has %s", out)
 	}
-	harness.Eventually(t, 20*time.Second, "the published port answers", func() string {
+	harness.Eventually(t, 20*time.Second, "the published port answers", func() error {
 		out, err := fetchOn(t, s, "m1", "http://"+m.Addr+":8080/")
 		if err != nil {
-			return out + err.Error()
+			return harness.Unexpected(out, err)
 		}
-		return ""
+		return nil
 	})
 
 	skep("--back")

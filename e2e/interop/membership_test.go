@@ -119,12 +119,12 @@ func TestInteropLeaderKilled(t *testing.T) {
 		alive = slices.DeleteFunc(alive, func(m string) bool { return m == leader })
 		s.Dev(t, "kill", leader)
 		replicas := 4 + round
-		harness.Eventually(t, 30*time.Second, "a change is accepted", func() string {
+		harness.Eventually(t, 30*time.Second, "a change is accepted", func() error {
 			out, err := s.TryDocker(t, 20*time.Second, alive[0], "service", "scale", "--detach", fmt.Sprintf("steady=%d", replicas))
 			if err != nil {
-				return harness.Got(out)
+				return harness.Unexpected(out, err)
 			}
-			return ""
+			return nil
 		})
 		s.WantRunning(t, alive[0], "steady", replicas, time.Minute) // the Docker member has a session again
 		wantNode(t, s, alive[0], "d1", "Ready", "Active")
@@ -216,24 +216,24 @@ func TestInteropTakeover(t *testing.T) {
 	if got := execTask(t, s, "m1", "here", "cat /run/secrets/key"); got != "canary" {
 		t.Errorf("the secret is %q", got)
 	}
-	harness.Eventually(t, 20*time.Second, "the published port answers", func() string {
+	harness.Eventually(t, 20*time.Second, "the published port answers", func() error {
 		if out, err := fetchOn(t, s, "m1", "http://127.0.0.1:8080/"); err != nil {
-			return out + err.Error()
+			return harness.Unexpected(out, err)
 		}
-		return ""
+		return nil
 	})
 	// The network still works between the two kinds of nodes, with the existing container.
 	reach := func(when string) {
 		t.Helper()
 		for from, to := range map[string]string{"m1": "there", "d2": "here"} {
-			harness.Eventually(t, 90*time.Second, from+" reaches "+to+" "+when, func() string {
+			harness.Eventually(t, 90*time.Second, from+" reaches "+to+" "+when, func() error {
 				id := strings.Fields(s.Docker(t, from, "ps",
 					"--quiet", "--filter", "label=com.docker.swarm.service.name="+map[string]string{"m1": "here", "d2": "there"}[from]))
 				out, err := s.TryDocker(t, 20*time.Second, from, "exec", id[0], "/bin/testapp", "get", "http://tasks."+to+"/")
 				if err != nil {
-					return out + err.Error()
+					return harness.Unexpected(out, err)
 				}
-				return ""
+				return nil
 			})
 		}
 	}
@@ -306,28 +306,28 @@ func sortLines(text string) string {
 // wantNoContainer waits until a service has no container on a node.
 func wantNoContainer(t *testing.T, s *harness.Swarm, w, service string) {
 	t.Helper()
-	harness.Eventually(t, time.Minute, service+" is gone from "+w, func() string {
+	harness.Eventually(t, time.Minute, service+" is gone from "+w, func() error {
 		out, err := s.TryDocker(t, 20*time.Second, w, "ps", "--all", "--quiet", "--filter", "label=com.docker.swarm.service.name="+service)
-		if err != nil {
-			return err.Error()
+		if err != nil || out != "" {
+			return harness.Unexpected(out, err)
 		}
-		return out
+		return nil
 	})
 }
 
 func interopLogs(t *testing.T, s *harness.Swarm, m, w string) {
 	s.CreateService(t, m, "talk", append(on(w), "--replicas", "2"), "log")
 	s.WantRunning(t, m, "talk", 2, time.Minute)
-	harness.Eventually(t, 30*time.Second, "the logs have both streams of both tasks", func() string {
+	harness.Eventually(t, 30*time.Second, "the logs have both streams of both tasks", func() error {
 		out, err := s.TryDocker(t, 20*time.Second, m, "service", "logs", "--raw", "talk")
 		if err != nil {
-			return err.Error()
+			return err
 		}
 		lines := strings.Split(out, "\n")
 		if n := count(lines, "line 3"); n != 2 {
-			return harness.Got(out)
+			return harness.Unexpected(out, nil)
 		}
-		return ""
+		return nil
 	})
 	out := s.Docker(t, m, "service", "logs", "--tail", "3", "talk")
 	if lines := strings.Split(out, "\n"); len(lines) > 6 || !strings.Contains(out, "@"+w) {
@@ -349,10 +349,10 @@ func count(lines []string, want string) int {
 func interopRestart(t *testing.T, s *harness.Swarm, m, w string) {
 	s.CreateService(t, m, "crash",
 		append(on(w), "--restart-condition", "on-failure", "--restart-max-attempts", "2", "--restart-delay", "100ms"), "exit", "3")
-	harness.Eventually(t, time.Minute, "the task fails three times and is not restarted", func() string {
+	harness.Eventually(t, time.Minute, "the task fails three times and is not restarted", func() error {
 		all, err := s.Tasks(t, m, "crash")
 		if err != nil {
-			return err.Error()
+			return err
 		}
 		failed := 0
 		for _, one := range all {
@@ -361,19 +361,19 @@ func interopRestart(t *testing.T, s *harness.Swarm, m, w string) {
 			}
 		}
 		if failed != 3 || len(all) != 3 {
-			return fmt.Sprint(all)
+			return fmt.Errorf("got %v", all)
 		}
-		return ""
+		return nil
 	})
 	s.Docker(t, m, "service", "rm", "crash")
 }
 
 func interopJob(t *testing.T, s *harness.Swarm, m, w string) {
 	s.CreateService(t, m, "job", append(on(w), "--mode", "replicated-job", "--replicas", "3", "--max-concurrent", "2"), "exit", "0")
-	harness.Eventually(t, time.Minute, "the job completes three times", func() string {
+	harness.Eventually(t, time.Minute, "the job completes three times", func() error {
 		all, err := s.Tasks(t, m, "job")
 		if err != nil {
-			return err.Error()
+			return err
 		}
 		complete := 0
 		for _, one := range all {
@@ -382,9 +382,9 @@ func interopJob(t *testing.T, s *harness.Swarm, m, w string) {
 			}
 		}
 		if complete != 3 {
-			return fmt.Sprint(all)
+			return fmt.Errorf("got %v", all)
 		}
-		return ""
+		return nil
 	})
 	s.Docker(t, m, "service", "rm", "job")
 }
@@ -396,15 +396,15 @@ func interopGlobalHostPort(t *testing.T, s *harness.Swarm, m, w string) {
 	nodes := strings.Fields(s.Docker(t, m, "node", "ls", "--format", "{{.Hostname}}"))
 	s.WantRunning(t, m, "everywhere", len(nodes), time.Minute)
 	for _, asker := range nodes {
-		harness.Eventually(t, 20*time.Second, asker+" reaches the port of "+w, func() string {
+		harness.Eventually(t, 20*time.Second, asker+" reaches the port of "+w, func() error {
 			out, err := fetchOn(t, s, asker, "http://"+s.Node(t, w).Addr+":8080/")
 			if err != nil {
-				return err.Error()
+				return err
 			}
 			if !strings.Contains(out, " "+w+" ") {
-				return harness.Got(out)
+				return harness.Unexpected(out, nil)
 			}
-			return ""
+			return nil
 		})
 	}
 	out := s.Docker(t, m, "service", "ps", "--format", "{{.Node}} {{.Ports}}", "everywhere")
@@ -419,15 +419,15 @@ func interopUpdate(t *testing.T, s *harness.Swarm, m, w string) {
 	s.CreateService(t, m, "roll", append(on(w), "--replicas", "2", "--update-delay", "0s", "--update-monitor", "500ms"), "serve")
 	s.WantRunning(t, m, "roll", 2, time.Minute)
 	s.Docker(t, m, "service", "update", "--detach", "--no-resolve-image", "--image", testimage.V2, "--env-add", "NEW=1", "roll")
-	harness.Eventually(t, time.Minute, "the update completes", func() string {
+	harness.Eventually(t, time.Minute, "the update completes", func() error {
 		out, err := s.TryDocker(t, 20*time.Second, m, "service", "inspect", "--format", "{{.UpdateStatus.State}}", "roll")
 		if err != nil {
-			return err.Error()
+			return err
 		}
 		if strings.TrimSpace(out) != "completed" {
-			return harness.Got(out)
+			return harness.Unexpected(out, nil)
 		}
-		return ""
+		return nil
 	})
 	for _, one := range s.WantRunning(t, m, "roll", 2, time.Minute) {
 		if one.Image != testimage.V2 || one.Node != w {
@@ -442,30 +442,30 @@ func interopDrain(t *testing.T, s *harness.Swarm, m, w string) {
 	s.WantRunning(t, m, "stay", 4, time.Minute)
 	s.Docker(t, m, "node", "update", "--availability", "drain", w)
 	wantNode(t, s, m, w, "Ready", "Drain")
-	harness.Eventually(t, time.Minute, "all tasks run elsewhere", func() string {
+	harness.Eventually(t, time.Minute, "all tasks run elsewhere", func() error {
 		up, err := s.Running(t, m, "stay")
 		if err != nil {
-			return err.Error()
+			return err
 		}
 		here := slices.ContainsFunc(up, func(one harness.Task) bool { return one.Node == w })
 		if len(up) != 4 || here {
-			return fmt.Sprint(up)
+			return fmt.Errorf("got %v", up)
 		}
-		return ""
+		return nil
 	})
 	wantNoContainer(t, s, w, "nothing") // the node answers
 	s.Docker(t, m, "node", "update", "--availability", "active", w)
 	wantNode(t, s, m, w, "Ready", "Active")
 	s.Docker(t, m, "service", "scale", "--detach", "stay=8")
-	harness.Eventually(t, time.Minute, "tasks return to the node", func() string {
+	harness.Eventually(t, time.Minute, "tasks return to the node", func() error {
 		up, err := s.Running(t, m, "stay")
 		if err != nil {
-			return err.Error()
+			return err
 		}
 		if len(up) != 8 || !slices.ContainsFunc(up, func(one harness.Task) bool { return one.Node == w }) {
-			return fmt.Sprint(up)
+			return fmt.Errorf("got %v", up)
 		}
-		return ""
+		return nil
 	})
 	s.Docker(t, m, "service", "rm", "stay")
 	wantNoContainer(t, s, w, "stay")
@@ -483,7 +483,7 @@ func interopRotateCA(t *testing.T, s *harness.Swarm, m, w string) {
 	if fresh == old {
 		t.Error("the root stayed the same")
 	}
-	harness.Eventually(t, 30*time.Second, "the worker trusts only the new root", func() string {
+	harness.Eventually(t, 30*time.Second, "the worker trusts only the new root", func() error {
 		var found string
 		for _, dir := range []string{"data/swarm/certificates", "run/swarm/certificates"} {
 			data, err := os.ReadFile(filepath.Join(s.Node(t, w).Dir, dir, "swarm-root-ca.crt"))
@@ -492,9 +492,9 @@ func interopRotateCA(t *testing.T, s *harness.Swarm, m, w string) {
 			}
 		}
 		if found != fresh {
-			return found
+			return harness.Unexpected(found, nil)
 		}
-		return ""
+		return nil
 	})
 	wantNode(t, s, m, w, "Ready", "Active")
 	s.Docker(t, m, "service", "scale", "--detach", "steady=2")
@@ -509,15 +509,15 @@ func interopRotateCA(t *testing.T, s *harness.Swarm, m, w string) {
 // wantPending waits until a service's task is pending for the given reason.
 func wantPending(t *testing.T, s *harness.Swarm, m, service, reason string) {
 	t.Helper()
-	harness.Eventually(t, time.Minute, service+" reports why it is pending", func() string {
+	harness.Eventually(t, time.Minute, service+" reports why it is pending", func() error {
 		all, err := s.Tasks(t, m, service)
 		if err != nil {
-			return err.Error()
+			return err
 		}
 		if len(all) != 1 || all[0].Node != "" || !strings.Contains(all[0].Error, reason) {
-			return fmt.Sprint(all)
+			return fmt.Errorf("got %v", all)
 		}
-		return ""
+		return nil
 	})
 }
 
@@ -564,16 +564,16 @@ func interopPromoteSkep(t *testing.T, s *harness.Swarm, m, w string) {
 	s.WantRunning(t, m, "steady", 1, time.Minute)
 	before := s.Docker(t, w, "ps", "--quiet", "--no-trunc")
 	s.Docker(t, m, "node", "promote", w)
-	harness.Eventually(t, 30*time.Second, "the node reports that it is not a manager", func() string {
+	harness.Eventually(t, 30*time.Second, "the node reports that it is not a manager", func() error {
 		out, err := s.TryDocker(t, 20*time.Second, w, "info",
 			"--format", "{{.Swarm.LocalNodeState}} {{.Swarm.ControlAvailable}} {{.Swarm.Error}}")
 		if err != nil {
-			return err.Error()
+			return err
 		}
 		if !strings.HasPrefix(out, "active false this swarm is managed by Docker Engine") {
-			return harness.Got(out)
+			return harness.Unexpected(out, nil)
 		}
-		return ""
+		return nil
 	})
 	if out := s.Docker(t, m, "node", "ls", "--filter", "name="+w,
 		"--format", "{{.Status}} {{.ManagerStatus}}"); strings.TrimSpace(out) != "Ready" {

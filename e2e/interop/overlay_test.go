@@ -52,19 +52,19 @@ func mixedRouter(t *testing.T, s *harness.Swarm, _ *dockerEngine) {
 	for _, node := range []string{"m1", "w1"} {
 		transport := harness.RouterTransport(harness.NetNS(s.Node(t, "m1").PID), roots, func() string { return s.Node(t, node).Addr })
 		client, seen := &http.Client{Timeout: 5 * time.Second, Transport: transport}, map[string]bool{}
-		harness.Eventually(t, time.Minute, "the router on "+node+" reaches all tasks", func() string {
+		harness.Eventually(t, time.Minute, "the router on "+node+" reaches all tasks", func() error {
 			resp, err := client.Get("https://every.test/")
 			if err != nil {
-				return err.Error()
+				return err
 			}
 			defer resp.Body.Close()
 			if body, _ := io.ReadAll(resp.Body); resp.StatusCode == http.StatusOK {
 				seen[strings.Fields(string(body))[1]] = true
 			}
 			if len(seen) < 3 {
-				return fmt.Sprint(seen)
+				return fmt.Errorf("got %v", seen)
 			}
-			return ""
+			return nil
 		})
 		transport.CloseIdleConnections()
 	}
@@ -105,10 +105,10 @@ func resolve(t *testing.T, s *harness.Swarm, node, name string) ([]string, error
 func wantTasks(t *testing.T, s *harness.Swarm, from, name string, nodes ...string) {
 	t.Helper()
 	slices.Sort(nodes)
-	harness.Eventually(t, 30*time.Second, fmt.Sprintf("%s reaches %s on %v", from, name, nodes), func() string {
+	harness.Eventually(t, 30*time.Second, fmt.Sprintf("%s reaches %s on %v", from, name, nodes), func() error {
 		addrs, err := resolve(t, s, from, name)
 		if err != nil || len(addrs) != len(nodes) {
-			return fmt.Sprint(addrs, err)
+			return harness.Unexpected(fmt.Sprint(addrs), err)
 		}
 		var servers []string
 		for _, a := range addrs {
@@ -116,16 +116,16 @@ func wantTasks(t *testing.T, s *harness.Swarm, from, name string, nodes ...strin
 		}
 		lines, err := survey(t, s, from, servers...)
 		if err != nil {
-			return err.Error()
+			return err
 		}
 		var answers []string
 		for _, l := range lines {
 			answers = append(answers, l[1])
 		}
 		if slices.Sort(answers); !slices.Equal(answers, nodes) {
-			return fmt.Sprint(lines)
+			return fmt.Errorf("got %v", lines)
 		}
-		return ""
+		return nil
 	})
 }
 
@@ -159,15 +159,15 @@ func mixedServiceAddress(t *testing.T, s *harness.Swarm, d *dockerEngine) {
 	createGreeter(t, s, "back", append(on("d1"), "--replicas", "2", "--network", "net")...)
 	s.WantRunning(t, "m1", "back", 2, time.Minute)
 	for _, from := range []string{"m1", "w1"} {
-		harness.Eventually(t, 20*time.Second, from+" reaches the service address", func() string {
+		harness.Eventually(t, 20*time.Second, from+" reaches the service address", func() error {
 			lines, err := survey(t, s, from, "back")
 			if err != nil {
-				return err.Error()
+				return err
 			}
 			if l := lines[0]; strings.Contains(l[1], ",") || strings.Count(l[2], ",") != 1 || l[3] != "d1" {
-				return fmt.Sprint(l)
+				return fmt.Errorf("got %v", l)
 			}
-			return ""
+			return nil
 		})
 	}
 	wantTasks(t, s, "d1", "tasks.back", "d1", "d1")
@@ -217,24 +217,24 @@ func mixedPublishedPorts(t *testing.T, s *harness.Swarm, d *dockerEngine) {
 	inner := s.WantRunning(t, "m1", "inner", 1, time.Minute)[0]
 	for port, at := range map[string]string{"8080": "d1", "8081": "w1"} {
 		for _, entry := range []string{"m1", "w1"} {
-			harness.Eventually(t, 20*time.Second, "port "+port+" of "+entry+" leads to "+at, func() string {
+			harness.Eventually(t, 20*time.Second, "port "+port+" of "+entry+" leads to "+at, func() error {
 				out, err := fetchOn(t, s, "m1", "http://"+s.Node(t, entry).Addr+":"+port+"/")
 				if err != nil || !strings.Contains(out, " "+at+" ") {
-					return fmt.Sprint(out, err)
+					return harness.Unexpected(out, err)
 				}
-				return ""
+				return nil
 			})
 		}
 	}
 	// IPVS would keep the published port and replace the client's address with that of this namespace.
 	prefix := s.Docker(t, "m1", "inspect", "--format", "{{range .NetworksAttachments}}{{index .Addresses 0}}{{end}}", inner.ID)
 	addr, _, _ := strings.Cut(prefix, "/")
-	harness.Eventually(t, 20*time.Second, "the engine forwards to the task on w1", func() string {
+	harness.Eventually(t, 20*time.Second, "the engine forwards to the task on w1", func() error {
 		out, err := d.inside(t, "ingress_sbox", "curl", "-sS", "--max-time", "5", "http://"+addr+":8081/")
 		if err != nil || !strings.Contains(out, " w1 10.0.0.") {
-			return fmt.Sprint(out, err)
+			return harness.Unexpected(out, err)
 		}
-		return ""
+		return nil
 	})
 	s.Docker(t, "m1", "service", "rm", "outer", "inner")
 }
@@ -259,12 +259,12 @@ func mixedContainers(t *testing.T, s *harness.Swarm, _ *dockerEngine) {
 		s.Docker(t, node, "run", "--detach", "--name", name, "--network", "net", "--env", "GREETING="+node, testimage.V1, "serve")
 		addr := s.Docker(t, node, "inspect", "--format", "{{.NetworkSettings.Networks.net.IPAddress}}", name)
 		for _, from := range []string{"m1", "w1", "d1"} {
-			harness.Eventually(t, 20*time.Second, from+" reaches "+name, func() string {
+			harness.Eventually(t, 20*time.Second, from+" reaches "+name, func() error {
 				lines, err := survey(t, s, from, addr+":80")
 				if err != nil || lines[0][1] != node {
-					return fmt.Sprint(lines, err)
+					return harness.Unexpected(fmt.Sprint(lines), err)
 				}
-				return ""
+				return nil
 			})
 		}
 		if addrs := strings.Fields(s.Docker(t, node, "exec", name, "/bin/testapp", "resolve", "every")); len(addrs) != 3 {
@@ -320,12 +320,12 @@ func mixedNothingLeft(t *testing.T, s *harness.Swarm, _ *dockerEngine) {
 	if took := time.Since(begin); took > 15*time.Second { // removal does not wait for the engine to report
 		t.Errorf("the tasks took %s to stop", took)
 	}
-	harness.Eventually(t, 30*time.Second, "the engine has left the network", func() string {
+	harness.Eventually(t, 30*time.Second, "the engine has left the network", func() error {
 		out, err := s.TryDocker(t, 20*time.Second, "d1", "network", "ls", "--format", "{{.Name}}")
 		if err != nil || slices.Contains(strings.Fields(out), "net") {
-			return fmt.Sprint(out, err)
+			return harness.Unexpected(out, err)
 		}
-		return ""
+		return nil
 	})
 	s.WantNetCheckClean(t, "m1")
 	s.RemoveNetwork(t, "m1", "net", 30*time.Second)

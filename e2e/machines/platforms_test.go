@@ -112,12 +112,12 @@ func TestBasicSwarm(t *testing.T) {
 	s.WantRunning(t, m, "api", 2, 3*time.Minute)
 	s.WantEachReached(t) // by the service's name, on both nodes
 	for _, n := range s.Nodes {
-		harness.Eventually(t, 2*time.Minute, "the published port answers on "+n.Name, func() string {
+		harness.Eventually(t, 2*time.Minute, "the published port answers on "+n.Name, func() error {
 			out, err := s.Exec(t, m, "api", "/bin/busybox", "timeout", "20", "/bin/testapp", "get", "http://"+n.Addr+":8080/")
 			if err != nil {
-				return out + err.Error()
+				return harness.Unexpected(out, err)
 			}
-			return ""
+			return nil
 		})
 	}
 	s.Docker(t, m, "service", "rm", "api")

@@ -76,13 +76,13 @@ func testPools(t *testing.T, s *harness.Swarm) {
 	}
 	s.Docker(t, "m1", "network", "create", "-d", "overlay", "d")
 	s.Docker(t, "m1", "service", "create", "-d", "--name", "waiting", "--network", "d", testimage.V1)
-	harness.Eventually(t, 20*time.Second, "the service reports that no subnet is left", func() string {
+	harness.Eventually(t, 20*time.Second, "the service reports that no subnet is left", func() error {
 		tasks, err := s.Tasks(t, "m1", "waiting")
 		if err != nil || len(tasks) != 1 ||
 			!strings.Contains(tasks[0].Error, "the swarm's address pools (10.123.0.0/24 in /26) have no free subnet left") {
-			return fmt.Sprint(tasks, err)
+			return harness.Unexpected(fmt.Sprint(tasks), err)
 		}
-		return ""
+		return nil
 	})
 	// Deleted Networks: a b c
 	if out := s.Docker(t, "m1", "network", "prune", "-f", "--filter", "label=kind=pool"); len(strings.Fields(out)) != 5 {
@@ -146,10 +146,10 @@ func testExhausted(t *testing.T, s *harness.Swarm) {
 	s.Docker(t, "m1", "network", "create", "-d", "overlay", "--subnet", "10.51.0.0/29", "tiny") // a gateway, a service address, four tasks
 	s.Docker(t, "m1", "service", "create", "-d", "--name", "crowd", "--replicas", "6", "--network", "tiny", testimage.V1)
 	s.WantRunning(t, "m1", "crowd", 4, 30*time.Second)
-	harness.Eventually(t, 20*time.Second, "two tasks report why they are pending", func() string {
+	harness.Eventually(t, 20*time.Second, "two tasks report why they are pending", func() error {
 		tasks, err := s.Tasks(t, "m1", "crowd")
 		if err != nil {
-			return err.Error()
+			return err
 		}
 		said := 0
 		for _, one := range tasks {
@@ -158,9 +158,9 @@ func testExhausted(t *testing.T, s *harness.Swarm) {
 			}
 		}
 		if said != 2 {
-			return fmt.Sprint(tasks)
+			return fmt.Errorf("got %v", tasks)
 		}
-		return ""
+		return nil
 	})
 	s.Docker(t, "m1", "service", "scale", "-d", "crowd=4")
 	s.Docker(t, "m1", "service", "update", "--quiet", "--force", "--update-monitor", "100ms", "--update-parallelism", "4", "crowd")
@@ -174,13 +174,13 @@ func testHostNetwork(t *testing.T, s *harness.Swarm) {
 	s.Docker(t, "m1", "service", "create", "--name", "raw", "--mode", "global", "--network", "host", testimage.V1, "serve", ":8099")
 	s.WantRunning(t, "m1", "raw", 2, 30*time.Second)
 	for _, n := range s.Nodes {
-		harness.Eventually(t, 10*time.Second, "the service answers on "+n.Name, func() string {
+		harness.Eventually(t, 10*time.Second, "the service answers on "+n.Name, func() error {
 			out, err := harness.Try(t, 20*time.Second, harness.SkepBinary(t), "dev", "exec", "--name", s.Name, "m1", "--", "curl",
 				"-sS", "--max-time", "3", "http://"+n.Addr+":8099/")
 			if err != nil || !strings.HasPrefix(out, n.Name+" ") { // it has the node's host name
-				return fmt.Sprint(out, err)
+				return harness.Unexpected(out, err)
 			}
-			return ""
+			return nil
 		})
 	}
 	s.Docker(t, "m1", "service", "rm", "raw")
@@ -203,13 +203,13 @@ func testDataPath(t *testing.T, s *harness.Swarm) {
 	if out, err := s.Exec(t, "m1", "pair", "/bin/testapp", "get", "http://"+target+"/needle-in-a-name"); err != nil {
 		t.Fatalf("cannot reach the other node: %v %s", err, out)
 	}
-	harness.Eventually(t, 10*time.Second, "packets between the data path addresses", func() string {
+	harness.Eventually(t, 10*time.Second, "packets between the data path addresses", func() error {
 		with, all := c.count(way)
 		needles, _ := c.count("needle-in-a-name")
 		if with == 0 || needles == 0 {
-			return fmt.Sprintf("%d of %d, %d with the request", with, all, needles)
+			return fmt.Errorf("%d of %d, %d with the request", with, all, needles)
 		}
-		return ""
+		return nil
 	})
 	out := harness.Run(t, harness.SkepBinary(t), "dev", "exec", "--name", s.Name, "m1", "--", "cat", "/proc/net/udp")
 	if !strings.Contains(out, fmt.Sprintf(":%04X ", 5789)) || strings.Contains(out, fmt.Sprintf(":%04X ", 4789)) {
@@ -239,31 +239,31 @@ func testNetworkAfterPowerLoss(t *testing.T, s *harness.Swarm) {
 		t.Errorf("the tasks are on %v", up)
 	}
 	for _, n := range s.Nodes {
-		harness.Eventually(t, 20*time.Second, n.Name+" knows all tasks and no others", func() string {
+		harness.Eventually(t, 20*time.Second, n.Name+" knows all tasks and no others", func() error {
 			for name, want := range map[string]int{"tasks.many": 6, "tasks.pair": 2} {
 				out, err := s.Exec(t, n.Name, "pair", "/bin/testapp", "resolve", name)
 				if addrs := strings.Fields(out); err != nil || len(addrs) != want {
-					return fmt.Sprint(name, " is ", out, err)
+					return fmt.Errorf("resolve %s: %w", name, harness.Unexpected(out, err))
 				}
 				for addr := range strings.FieldsSeq(out) {
 					if out, err := s.Exec(t, n.Name, "pair", "/bin/testapp", "get", "http://"+addr+"/"); err != nil {
-						return fmt.Sprint(addr, " of ", name, ": ", out, err)
+						return fmt.Errorf("%s of %s: %w", addr, name, harness.Unexpected(out, err))
 					}
 				}
 			}
-			return ""
+			return nil
 		})
 		for range 12 { // twice as many as there are tasks
 			harness.Run(t, harness.SkepBinary(t), "dev", "exec", "--name", s.Name, "m1", "--", "curl", "-sS", "--fail", "--max-time", "3",
 				"http://"+n.Addr+":8087/")
 		}
 	}
-	harness.Eventually(t, 30*time.Second, "the network check passes", func() string {
+	harness.Eventually(t, 30*time.Second, "the network check passes", func() error {
 		out, err := harness.Try(t, time.Minute, harness.SkepBinary(t), "-H", "unix://"+s.Node(t, "m1").Socket, "net", "check")
 		if err != nil || strings.Count(out, ": correct") != 2 {
-			return fmt.Sprint(out, err)
+			return harness.Unexpected(out, err)
 		}
-		return ""
+		return nil
 	})
 	s.Docker(t, "m1", "service", "rm", "many", "pair")
 	s.RemoveNetwork(t, "m1", "wide", 30*time.Second)

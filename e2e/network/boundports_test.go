@@ -1,6 +1,8 @@
 package network
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
 	"net"
 	"slices"
@@ -24,15 +26,15 @@ func testBoundPorts(t *testing.T, s *harness.Swarm, m, app string) {
 		"--label", "skep.publish.address=9360=127.0.0.1,9360=::1,9361=127.0.0.1,9361=::1", testimage.V1, "whois", ":80")
 	answersAt := func(want ...string) {
 		t.Helper()
-		harness.Eventually(t, 30*time.Second, fmt.Sprint("the ports answer at ", want, " only"), func() string {
+		harness.Eventually(t, 30*time.Second, fmt.Sprint("the ports answer at ", want, " only"), func() error {
 			for at, from := range map[string]string{"127.0.0.1": worker.Name, "::1": worker.Name, worker.Addr: m} {
 				for _, port := range []string{"9360", "9361"} {
 					if _, err := askWhois(t, s, app, from, "tcp", 0, net.JoinHostPort(at, port)); (err == nil) != slices.Contains(want, at) {
-						return fmt.Sprintf("port %s at %s: %v", port, at, err)
+						return fmt.Errorf("port %s at %s: %w", port, at, cmp.Or(err, errors.New("it answers")))
 					}
 				}
 			}
-			return ""
+			return nil
 		})
 	}
 	answersAt("127.0.0.1", "::1")

@@ -49,11 +49,11 @@ func testEachOther(t *testing.T, s *harness.Swarm) {
 	for from, pid := range pids {
 		for addr, names := range called {
 			for _, name := range names {
-				harness.Eventually(t, 10*time.Second, fmt.Sprintf("%s finds %s by the name %s", from, addr, name), func() string {
+				harness.Eventually(t, 10*time.Second, fmt.Sprintf("%s finds %s by the name %s", from, addr, name), func() error {
 					if got, err := lookUp(harness.NetNS(pid), "udp", name); err != nil || got != addr {
-						return got + harness.ErrText(err)
+						return harness.Unexpected(got, err)
 					}
-					return ""
+					return nil
 				})
 			}
 		}

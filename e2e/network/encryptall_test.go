@@ -26,12 +26,12 @@ func wantClientIPSeen(t *testing.T, o *harness.ExternalHost, s *harness.Swarm, p
 	t.Helper()
 	for _, n := range s.Nodes {
 		for _, network := range []string{"tcp", "udp"} {
-			harness.Eventually(t, 30*time.Second, fmt.Sprintf("%s through %s shows the client", network, n.Name), func() string {
+			harness.Eventually(t, 30*time.Second, fmt.Sprintf("%s through %s shows the client", network, n.Name), func() error {
 				answers, err := whoisAnswers(runExternal(t, o, "who", network, "0", fmt.Sprintf("%s:%d", n.Addr, port)))
-				if err != nil || slices.ContainsFunc(answers, func(a answer) bool { return a.client != o.Addr.String() }) {
-					return fmt.Sprint(answers, err)
+				if err != nil || len(answers) == 0 || slices.ContainsFunc(answers, func(a answer) bool { return a.client != o.Addr.String() }) {
+					return harness.Unexpected(fmt.Sprint(answers), err)
 				}
-				return ""
+				return nil
 			})
 		}
 	}
@@ -101,7 +101,10 @@ func TestEncryptAll(t *testing.T) {
 	for _, n := range s.Nodes {
 		go func() {
 			out, err := runExternal(t, o, "load", "http://"+n.Addr+":8080/"+secret, "8s", "60")
-			results <- n.Name + ": " + out + harness.ErrText(err)
+			if err != nil {
+				out += err.Error()
+			}
+			results <- n.Name + ": " + out
 		}()
 	}
 	for range 5 {
@@ -119,12 +122,12 @@ func TestEncryptAll(t *testing.T) {
 			t.Errorf("load while keys were changed and daemons killed: %s", out)
 		}
 	}
-	harness.Eventually(t, 20*time.Second, "the capture has client traffic and encrypted traffic", func() string {
+	harness.Eventually(t, 20*time.Second, "the capture has client traffic and encrypted traffic", func() error {
 		client, all := c.count("client")
 		if sealed, _ := c.count("sealed"); client == 0 || sealed == 0 {
-			return fmt.Sprintf("%d and %d of %d", client, sealed, all)
+			return fmt.Errorf("%d and %d of %d", client, sealed, all)
 		}
-		return ""
+		return nil
 	})
 	if bare, all := c.count("clear"); bare != 0 {
 		t.Errorf("%d of %d packets between nodes are unencrypted", bare, all)
@@ -151,12 +154,11 @@ func testEncryptedIngress(t *testing.T, s *harness.Swarm, m string) {
 		}
 		wantClientIPSeen(t, o, s, 8085)
 		s.Docker(t, m, "service", "rm", name)
-		harness.Eventually(t, 30*time.Second, "the tasks are gone", func() string {
-			left, err := s.Tasks(t, m, name)
-			if err == nil && len(left) > 0 {
-				return fmt.Sprint(left)
+		harness.Eventually(t, 30*time.Second, "the tasks are gone", func() error {
+			if left := s.Docker(t, s.ByRole("worker")[0], "ps", "-aq", "--filter", "label=com.docker.swarm.service.name="+name); left != "" {
+				return fmt.Errorf("containers are left: %s", left)
 			}
-			return ""
+			return nil
 		})
 	}
 }

@@ -58,18 +58,18 @@ func TestEncryption(t *testing.T) {
 // wantAllReached waits until a node's probe reaches all n tasks of api by name.
 func wantAllReached(t *testing.T, s *harness.Swarm, node string, n int) {
 	t.Helper()
-	harness.Eventually(t, 30*time.Second, fmt.Sprintf("%s reaches %d tasks", node, n), func() string {
+	harness.Eventually(t, 30*time.Second, fmt.Sprintf("%s reaches %d tasks", node, n), func() error {
 		out, err := s.Exec(t, node, "probe", "/bin/testapp", "resolve", "tasks.api")
 		addresses := strings.Fields(out)
 		if err != nil || len(addresses) != n {
-			return fmt.Sprintf("tasks.api is %v: %v", addresses, err)
+			return fmt.Errorf("resolve tasks.api: %w", harness.Unexpected(out, err))
 		}
 		for _, a := range addresses {
 			if out, err := s.Exec(t, node, "probe", "/bin/testapp", "get", "http://"+a+"/"); err != nil {
-				return fmt.Sprintf("%s: %v %s", a, err, out)
+				return fmt.Errorf("%s: %w", a, harness.Unexpected(out, err))
 			}
 		}
-		return ""
+		return nil
 	})
 }
 
@@ -142,7 +142,7 @@ func testEncryptedDaemonKilled(t *testing.T, s *harness.Swarm, _ string) {
 	done := make(chan string, 1)
 	go func() {
 		out, err := s.Exec(t, other, "probe", "/bin/testapp", "load", "http://"+far+"/", "6s", "100")
-		done <- fmt.Sprint(out, " ", harness.ErrText(err))
+		done <- fmt.Sprint(out, " ", err)
 	}()
 	s.Dev(t, "kill", w)
 	s.Dev(t, "start", w)
@@ -166,7 +166,12 @@ func ownAddress(t *testing.T, s *harness.Swarm, node, service string) string {
 func testSealedNothingLeft(t *testing.T, s *harness.Swarm, m string) {
 	s.Docker(t, m, "service", "rm", "api", "probe")
 	for _, n := range s.Nodes[:2] { // the third was removed
-		harness.Eventually(t, 30*time.Second, "the devices of "+n.Name+" end", func() string { return strings.Join(devices(t, n), " ") })
+		harness.Eventually(t, 30*time.Second, "the devices of "+n.Name+" end", func() error {
+			if left := devices(t, n); len(left) > 0 {
+				return fmt.Errorf("devices are left: %v", left)
+			}
+			return nil
+		})
 	}
 	s.RemoveNetwork(t, m, "sealed", 30*time.Second)
 }
@@ -193,11 +198,11 @@ func testNoPlaintextOut(t *testing.T, s *harness.Swarm, m string) {
 		}
 	}
 	for name, c := range captures {
-		harness.Eventually(t, 20*time.Second, "the capture on "+name+" sees both what the node sent and what it got", func() string {
+		harness.Eventually(t, 20*time.Second, "the capture on "+name+" sees both what the node sent and what it got", func() error {
 			if with, all := c.count(control); with < 2 {
-				return fmt.Sprintf("%d of %d", with, all)
+				return fmt.Errorf("%d of %d", with, all)
 			}
-			return ""
+			return nil
 		})
 		if with, all := c.count(secret); with != 0 {
 			t.Errorf("%s: %d of %d packets are unencrypted", name, with, all)
@@ -261,11 +266,11 @@ func testNoForgedPacketIn(t *testing.T, s *harness.Swarm, m string) {
 		"http://"+ownAddress(t, s, victim.Name, "api")+"/"+control); err != nil {
 		t.Fatalf("%v %s", err, out)
 	}
-	harness.Eventually(t, 20*time.Second, "the capture sees the genuine packet", func() string {
+	harness.Eventually(t, 20*time.Second, "the capture sees the genuine packet", func() error {
 		if with, all := c.count(control); with == 0 {
-			return fmt.Sprintf("%d of %d", with, all)
+			return fmt.Errorf("%d of %d", with, all)
 		}
-		return ""
+		return nil
 	})
 	if with, _ := c.count(forged); with != 0 {
 		t.Errorf("%d forged packets reached the container", with)
@@ -310,17 +315,17 @@ func preshared(t *testing.T, n harness.Node) map[string]string {
 func wantOtherKeys(t *testing.T, n harness.Node, before map[string]string, peers int) map[string]string {
 	t.Helper()
 	var now map[string]string
-	harness.Eventually(t, 20*time.Second, fmt.Sprintf("%s has %d peers with new keys", n.Name, peers), func() string {
+	harness.Eventually(t, 20*time.Second, fmt.Sprintf("%s has %d peers with new keys", n.Name, peers), func() error {
 		now = preshared(t, n)
 		for peer, key := range now {
 			if before[peer] == key {
-				return "one is as before"
+				return errors.New("one is as before")
 			}
 		}
 		if len(now) != peers {
-			return fmt.Sprint(len(now), " peers")
+			return fmt.Errorf("%v peers", len(now))
 		}
-		return ""
+		return nil
 	})
 	return now
 }
@@ -332,7 +337,10 @@ func testRotation(t *testing.T, s *harness.Swarm, m string) {
 	result := make(chan string, 1)
 	go func() {
 		out, err := s.Exec(t, w[0], "probe", "busybox", "ping", "-q", "-i", "0.01", "-c", "1500", "-W", "5", to)
-		result <- out + harness.ErrText(err)
+		if err != nil {
+			out += err.Error()
+		}
+		result <- out
 	}()
 	keys := preshared(t, s.Node(t, w[0]))
 	for range 10 {
@@ -344,7 +352,7 @@ func testRotation(t *testing.T, s *harness.Swarm, m string) {
 	if !strings.Contains(out, "1500 packets transmitted, 1500 packets received, 0% packet loss") {
 		t.Errorf("ten rotations under 1500 packets: %s", out)
 	}
-	harness.Eventually(t, 20*time.Second, "two nodes share one key", func() string { // the last rotation may be under way
+	harness.Eventually(t, 20*time.Second, "two nodes share one key", func() error { // the last rotation may be under way
 		a, b := preshared(t, s.Node(t, w[0])), preshared(t, s.Node(t, w[1]))
 		common := 0
 		for _, x := range a {
@@ -355,9 +363,9 @@ func testRotation(t *testing.T, s *harness.Swarm, m string) {
 			}
 		}
 		if common != 1 {
-			return fmt.Sprintf("%v and %v share %d", a, b, common)
+			return fmt.Errorf("%v and %v share %d", a, b, common)
 		}
-		return ""
+		return nil
 	})
 	wantAllReached(t, s, w[0], 3)
 }
@@ -373,11 +381,11 @@ func testDeviceKilled(t *testing.T, s *harness.Swarm, _ string) {
 	if err := unix.Kill(pid, unix.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
-	harness.Eventually(t, 30*time.Second, "another device runs", func() string {
+	harness.Eventually(t, 30*time.Second, "another device runs", func() error {
 		if now := devices(t, w); len(now) != 1 || slices.Equal(now, before) {
-			return fmt.Sprint(now)
+			return fmt.Errorf("got %v", now)
 		}
-		return ""
+		return nil
 	})
 	wantAllReached(t, s, w.Name, 3)
 	wantAllReached(t, s, s.ByRole("worker")[1], 3)
@@ -393,12 +401,12 @@ func testUnsupportedEncryption(t *testing.T, s *harness.Swarm, m string) {
 	}
 	s.Docker(t, m, "service", "create", "-d", "--name", "refused", "--network", "kernel", testimage.V1)
 	defer s.Docker(t, m, "service", "rm", "refused")
-	harness.Eventually(t, 20*time.Second, "the task reports the reason", func() string {
+	harness.Eventually(t, 20*time.Second, "the task reports the reason", func() error {
 		all, err := s.Tasks(t, m, "refused")
 		if err != nil || len(all) != 1 || !strings.Contains(all[0].Error, "network encryption esp not supported on 3 nodes") {
-			return fmt.Sprint(all, err)
+			return harness.Unexpected(fmt.Sprint(all), err)
 		}
-		return ""
+		return nil
 	})
 	if out := harness.Run(t, harness.SkepBinary(t), "-H", "unix://"+s.Node(t, m).Socket, "explain", "refused"); !strings.Contains(out,
 		"Encryption refused 3 nodes") {

@@ -3,6 +3,7 @@ package network
 import (
 	"bytes"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -110,23 +111,23 @@ func listAssociations(t *testing.T, s *harness.Swarm, node string) associations 
 func wantAssociations(t *testing.T, s *harness.Swarm, before []int) []int {
 	t.Helper()
 	var all []int
-	harness.Eventually(t, 90*time.Second, "all nodes have the associations that they need", func() string {
+	harness.Eventually(t, 90*time.Second, "all nodes have the associations that they need", func() error {
 		all = nil
 		peers := len(s.Nodes) - 1
 		for _, n := range s.Nodes {
 			a := listAssociations(t, s, n.Name)
 			if len(a.receives) != 3*peers || len(a.sends) != peers || a.policies != peers+2 {
-				return fmt.Sprintf("%s has %+v", n.Name, a)
+				return fmt.Errorf("%s has %+v", n.Name, a)
 			}
 			for to, spi := range a.sends {
 				if slices.Contains(before, spi) {
-					return fmt.Sprintf("%s still sends to %s by %#x", n.Name, to, spi)
+					return fmt.Errorf("%s still sends to %s by %#x", n.Name, to, spi)
 				}
 				all = append(all, spi)
 			}
 			all = append(all, a.receives...)
 		}
-		return ""
+		return nil
 	})
 	return all
 }
@@ -144,13 +145,16 @@ func startTraffic(t *testing.T, s *harness.Swarm, node string, command ...string
 	id := s.Docker(t, node, "ps", "-q", "--filter", "name=api.")
 	go func() {
 		out, err := s.TryDocker(t, 10*time.Minute, node, append([]string{"exec", id}, command...)...)
-		tr.result <- out + harness.ErrText(err)
-	}()
-	harness.Eventually(t, 30*time.Second, command[0]+" runs", func() string {
-		if tr.pid() == 0 {
-			return "it does not"
+		if err != nil {
+			out += err.Error()
 		}
-		return ""
+		tr.result <- out
+	}()
+	harness.Eventually(t, 30*time.Second, command[0]+" runs", func() error {
+		if tr.pid() == 0 {
+			return errors.New("it does not")
+		}
+		return nil
 	})
 	return tr
 }
@@ -235,11 +239,11 @@ func testESPKeysChange(t *testing.T, s *harness.Swarm, m string) {
 	old := listAssociations(t, s, m).receives
 	s.Dev(t, "kill", w[1])
 	rotate()
-	harness.Eventually(t, 30*time.Second, "the others have new keys", func() string {
+	harness.Eventually(t, 30*time.Second, "the others have new keys", func() error {
 		if slices.Equal(listAssociations(t, s, m).receives, old) {
-			return "the same as before"
+			return errors.New("the same as before")
 		}
-		return ""
+		return nil
 	})
 	logged := len(s.DaemonLog(t, w[1]))
 	s.Dev(t, "start", w[1])
@@ -286,11 +290,11 @@ func testESPLost(t *testing.T, s *harness.Swarm, m string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	harness.Eventually(t, time.Minute, "the node starts a new epoch", func() string {
+	harness.Eventually(t, time.Minute, "the node starts a new epoch", func() error {
 		if keyEpoch(t, s, m, w) == epoch {
-			return "it has not"
+			return errors.New("it has not")
 		}
-		return ""
+		return nil
 	})
 	wantAssociations(t, s, nil)
 	s.WantEachReached(t)
@@ -304,12 +308,12 @@ func testESPPowerLost(t *testing.T, s *harness.Swarm, m string) {
 	s.Dev(t, "kill", w, "--containers")
 	s.Dev(t, "start", w)
 	s.Refresh(t)
-	harness.Eventually(t, 2*time.Minute, "its task runs again, with new keys", func() string {
+	harness.Eventually(t, 2*time.Minute, "its task runs again, with new keys", func() error {
 		up, err := s.Running(t, m, "api")
 		if err != nil || len(up) != 3 || keyEpoch(t, s, m, w) == epoch {
-			return fmt.Sprint(up, err)
+			return harness.Unexpected(fmt.Sprint(up), err)
 		}
-		return harness.ErrText(hasContainer(t, s, w, "api"))
+		return hasContainer(t, s, w, "api")
 	})
 	wantAssociations(t, s, nil)
 	s.WantEachReached(t)
@@ -329,11 +333,11 @@ func hasContainer(t *testing.T, s *harness.Swarm, node, service string) error {
 func testESPNothingLeft(t *testing.T, s *harness.Swarm, m string) {
 	s.Docker(t, m, "service", "rm", "api")
 	for _, n := range s.Nodes {
-		harness.Eventually(t, time.Minute, "nothing is left at "+n.Name, func() string {
+		harness.Eventually(t, time.Minute, "nothing is left at "+n.Name, func() error {
 			if a := listAssociations(t, s, n.Name); len(a.receives)+len(a.sends)+a.policies > 0 {
-				return fmt.Sprintf("%+v", a)
+				return fmt.Errorf("%+v", a)
 			}
-			return ""
+			return nil
 		})
 	}
 	s.RemoveNetwork(t, m, "sealed", time.Minute)

@@ -42,8 +42,11 @@ func testNodeNetworks(t *testing.T, s *harness.Swarm, m string) {
 	}
 	s.Docker(t, m, "service", "rm", "appliance")
 	for _, node := range nodes {
-		harness.Eventually(t, 30*time.Second, node+" has no part of the network any more", func() string {
-			return s.Docker(t, node, "network", "ls", "-q", "--filter", "name=^lan$")
+		harness.Eventually(t, 30*time.Second, node+" has no part of the network any more", func() error {
+			if left := s.Docker(t, node, "network", "ls", "-q", "--filter", "name=^lan$"); left != "" {
+				return fmt.Errorf("it has network %s", left)
+			}
+			return nil
 		})
 		s.Docker(t, node, "network", "rm", "lan-here")
 	}

@@ -107,17 +107,17 @@ func testMesh(t *testing.T, s *harness.Swarm, m string) {
 	s.WantRunning(t, m, "web", 4, 30*time.Second)
 	for _, n := range s.Nodes {
 		seen := map[string]bool{}
-		harness.Eventually(t, 10*time.Second, "the port of "+n.Name+" reaches at least two tasks", func() string {
+		harness.Eventually(t, 10*time.Second, "the port of "+n.Name+" reaches at least two tasks", func() error {
 			out, err := harness.Try(t, 20*time.Second, harness.SkepBinary(t), "dev", "exec", "--name", s.Name, m, "--", "curl",
 				"-sS", "--max-time", "3", "http://"+n.Addr+":8080/")
 			if err != nil {
-				return err.Error()
+				return err
 			}
 			seen[strings.Fields(out + " ?")[0]] = true
 			if len(seen) < 2 {
-				return fmt.Sprint(seen)
+				return fmt.Errorf("got %v", seen)
 			}
-			return ""
+			return nil
 		})
 	}
 	if _, err := s.TryDocker(t, 20*time.Second, m, "service", "create", "-d", "--name", "thief", "--publish", "8080:80",
@@ -151,7 +151,7 @@ func testNoRequestLost(t *testing.T, s *harness.Swarm, m string) {
 			for changing.Err() == nil {
 				out, err := load()
 				if t.Logf("%s: %s", name, strings.TrimSpace(out)); !strings.Contains(out, " requests, 0 failed") {
-					t.Errorf("requests were lost: %s: %s%s", name, out, harness.ErrText(err))
+					t.Errorf("requests were lost: %s: %s, %v", name, out, err)
 					return
 				}
 			}
@@ -220,14 +220,14 @@ func testNetworkRemoval(t *testing.T, s *harness.Swarm, m string) {
 	s.Docker(t, m, "service", "rm", "api", "probe", "web")
 	s.Docker(t, m, "network", "rm", "back", "closed")
 	for _, n := range s.Nodes {
-		harness.Eventually(t, 30*time.Second, "nothing of the networks is left on "+n.Name, func() string {
+		harness.Eventually(t, 30*time.Second, "nothing of the networks is left on "+n.Name, func() error {
 			if left := s.Docker(t, n.Name, "ps", "-aq"); left != "" {
-				return "containers " + left
+				return fmt.Errorf("containers %s", left)
 			}
 			if left := s.Docker(t, n.Name, "network", "ls", "-q", "--filter", "name=back"); left != "" {
-				return "network " + left
+				return fmt.Errorf("network %s", left)
 			}
-			return ""
+			return nil
 		})
 	}
 }

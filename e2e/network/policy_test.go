@@ -1,6 +1,7 @@
 package network
 
 import (
+	"errors"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -50,11 +51,11 @@ func TestNetPolicy(t *testing.T) {
 	}
 	become := func(from string, want bool) {
 		t.Helper()
-		harness.Eventually(t, 10*time.Second, from+" has the expected access to db", func() string {
+		harness.Eventually(t, 10*time.Second, from+" has the expected access to db", func() error {
 			if reaches(from) != want {
-				return "it is the other way round"
+				return errors.New("it is the other way round")
 			}
-			return ""
+			return nil
 		})
 		out, err := skep("explain", from, "shop_db:80")
 		if (err == nil) != want || strings.HasPrefix(out, "yes") != want {
@@ -86,11 +87,11 @@ func TestNetPolicy(t *testing.T) {
 		want bool
 	}{{"none", false}, {site, true}, {"198.51.100.0/24:443", false}, {"not all:443", true}, {"not 198.51.100.0/24", false}} {
 		s.Docker(t, "m1", "service", "update", "--detach", "--label-add", "skep.outward="+c.rule, "shop_web")
-		harness.Eventually(t, 10*time.Second, "skep.outward="+c.rule+" holds", func() string {
+		harness.Eventually(t, 10*time.Second, "skep.outward="+c.rule+" holds", func() error {
 			if _, err := s.Exec(t, "w1", "shop_web", "busybox", "timeout", "2", "/bin/testapp", "get", "http://"+site+"/"); (err == nil) != c.want {
-				return "it is the other way round"
+				return errors.New("it is the other way round")
 			}
-			return ""
+			return nil
 		})
 		if out, err := skep("explain", "shop_web", site); (err == nil) != c.want {
 			t.Errorf("with skep.outward=%s, skep explain printed %q, %v", c.rule, out, err)

@@ -88,17 +88,17 @@ func testClientAddress(t *testing.T, s *harness.Swarm, m, app string) {
 		for _, from := range s.Nodes {
 			for _, to := range s.Nodes {
 				harness.Eventually(t, 20*time.Second,
-					fmt.Sprintf("%s from %s through %s shows the client", network, from.Name, to.Name), func() string {
+					fmt.Sprintf("%s from %s through %s shows the client", network, from.Name, to.Name), func() error {
 						answers, err := askWhois(t, s, app, from.Name, network, 0, to.Addr+":8081")
-						if err != nil {
-							return err.Error()
+						if err != nil || len(answers) == 0 {
+							return harness.Unexpected(fmt.Sprint(answers), err)
 						}
 						for _, a := range answers {
 							if (a.client == from.Addr) != (from.Addr != to.Addr) { // its own node is the mesh's own address
-								return fmt.Sprint(a)
+								return fmt.Errorf("got %v", a)
 							}
 						}
-						return ""
+						return nil
 					})
 			}
 		}
@@ -112,21 +112,21 @@ func testClientAddress(t *testing.T, s *harness.Swarm, m, app string) {
 			}
 		}
 		client := network + " " + s.Node(t, m).Addr + ":"
-		harness.Eventually(t, 10*time.Second, "the task's log shows its client", func() string {
+		harness.Eventually(t, 10*time.Second, "the task's log shows its client", func() error {
 			if out := s.Docker(t, m, "service", "logs", "--raw", "who"); !strings.Contains(out, client) {
-				return harness.Got(out)
+				return harness.Unexpected(out, nil)
 			}
-			return ""
+			return nil
 		})
 	}
 	// A service may ask for the entry node's address instead.
 	s.Docker(t, m, "service", "update", "--detach", "--label-add", "skep.mesh.source=masquerade", "who")
-	harness.Eventually(t, 10*time.Second, "the task sees the entry node", func() string {
+	harness.Eventually(t, 10*time.Second, "the task sees the entry node", func() error {
 		answers, err := askWhois(t, s, app, m, "tcp", 0, all[2])
 		if err != nil || answers[0].client == s.Node(t, m).Addr {
-			return fmt.Sprint(answers, err)
+			return harness.Unexpected(fmt.Sprint(answers), err)
 		}
-		return ""
+		return nil
 	})
 	if _, err := s.TryDocker(t, 20*time.Second, m, "service", "update", "--detach", "--label-add", "skep.mesh.source=perhaps",
 		"who"); err == nil || !strings.Contains(err.Error(), "must be keep") {
@@ -157,12 +157,12 @@ func testPorts(t *testing.T, s *harness.Swarm, m, app string) {
 			if network == "udp" { // the automatic ones come last
 				servers = servers[:len(servers)-len(s.Nodes)]
 			}
-			harness.Eventually(t, 20*time.Second, fmt.Sprintf("%s reaches all ports by %s", from.Name, network), func() string {
+			harness.Eventually(t, 20*time.Second, fmt.Sprintf("%s reaches all ports by %s", from.Name, network), func() error {
 				answers, err := askWhois(t, s, app, from.Name, network, 0, servers...)
 				if err != nil || len(answers) != 5*len(servers) {
-					return fmt.Sprint(answers, err)
+					return harness.Unexpected(fmt.Sprint(answers), err)
 				}
-				return ""
+				return nil
 			})
 		}
 		// A container, which may be on the node of the task.
@@ -193,9 +193,9 @@ func testHeldPorts(t *testing.T, s *harness.Swarm, m, app string) {
 		t.Fatal(err)
 	}
 	at := w.Addr + ":9100"
-	harness.Eventually(t, 10*time.Second, "the process listens", func() string {
+	harness.Eventually(t, 10*time.Second, "the process listens", func() error {
 		_, err := askWhois(t, s, app, m, "tcp", 0, at)
-		return harness.ErrText(err)
+		return err
 	})
 	s.Docker(t, m, "service", "create", "--name", "held", "--publish", "9100:80", testimage.V1, "whois", ":80")
 	s.WantRunning(t, m, "held", 1, 30*time.Second)
@@ -211,12 +211,12 @@ func testHeldPorts(t *testing.T, s *harness.Swarm, m, app string) {
 		return seen
 	}
 	var task map[string]bool
-	harness.Eventually(t, 10*time.Second, "the other node forwards to the task", func() string {
+	harness.Eventually(t, 10*time.Second, "the other node forwards to the task", func() error {
 		task = hosts(s.Node(t, s.ByRole("worker")[1]).Addr + ":9100")
 		if len(task) != 1 || maps.Equal(task, hosts(at)) {
-			return fmt.Sprint(task)
+			return fmt.Errorf("got %v", task)
 		}
-		return ""
+		return nil
 	})
 	log, err := os.ReadFile(filepath.Join(w.Dir, "daemon.log"))
 	if err != nil || !strings.Contains(string(log), "not published on this node") || !strings.Contains(string(log), "testapp (process ") {
@@ -224,11 +224,11 @@ func testHeldPorts(t *testing.T, s *harness.Swarm, m, app string) {
 	}
 	stop()
 	_ = own.Wait() // it was interrupted
-	harness.Eventually(t, 30*time.Second, "the port reaches the task once the process has exited", func() string {
+	harness.Eventually(t, 30*time.Second, "the port reaches the task once the process has exited", func() error {
 		if now := hosts(at); !maps.Equal(now, task) {
-			return fmt.Sprint(now)
+			return fmt.Errorf("got %v", now)
 		}
-		return ""
+		return nil
 	})
 	if out, err := harness.Try(t, 20*time.Second, harness.SkepBinary(t), "dev", "exec", "--name", s.Name, w.Name, "--", app,
 		"whois", ":9100"); err == nil || !strings.Contains(out, "address already in use") {
@@ -264,9 +264,9 @@ func testFirewall(t *testing.T, s *harness.Swarm, m, app string) {
 		if removed == 0 {
 			t.Error("there was no table to remove")
 		}
-		harness.Eventually(t, 5*time.Second, "the port reaches the task again", func() string {
+		harness.Eventually(t, 5*time.Second, "the port reaches the task again", func() error {
 			_, err := askWhois(t, s, app, m, "tcp", 0, w.Addr+":9200")
-			return harness.ErrText(err)
+			return err
 		})
 	}
 	if after := on("list", "table", "inet", "theirs"); after != before {
@@ -289,13 +289,13 @@ func testSCTP(t *testing.T, s *harness.Swarm, m, _ string) {
 		s.WantRunning(t, m, "streams", 1, 30*time.Second)
 		return
 	}
-	harness.Eventually(t, 20*time.Second, "the task reports that SCTP is unsupported", func() string {
+	harness.Eventually(t, 20*time.Second, "the task reports that SCTP is unsupported", func() error {
 		tasks, err := s.Tasks(t, m, "streams")
 		if err != nil || len(tasks) == 0 ||
 			!strings.Contains(tasks[0].Error, "port 80/sctp cannot be served: the kernel of this node has no SCTP") {
-			return fmt.Sprint(tasks, err)
+			return harness.Unexpected(fmt.Sprint(tasks), err)
 		}
-		return ""
+		return nil
 	})
 }
 
@@ -327,12 +327,12 @@ func testSameLAN(t *testing.T, s *harness.Swarm, m, app string) {
 	for _, network := range []string{"tcp", "udp"} {
 		for _, from := range s.Nodes {
 			for i := range s.Nodes {
-				harness.Eventually(t, 20*time.Second, fmt.Sprintf("%s from %s to %s is served", network, from.Name, lan(i)), func() string {
+				harness.Eventually(t, 20*time.Second, fmt.Sprintf("%s from %s to %s is served", network, from.Name, lan(i)), func() error {
 					answers, err := askWhois(t, s, app, from.Name, network, 0, lan(i)+":9350")
 					if err != nil || answers[0].client != legs[i] {
-						return fmt.Sprint(answers, err)
+						return harness.Unexpected(fmt.Sprint(answers), err)
 					}
-					return ""
+					return nil
 				})
 			}
 		}
@@ -377,24 +377,24 @@ func testIPv6(t *testing.T, s *harness.Swarm, m, app string) {
 			}
 		}
 		for _, network := range []string{"tcp", "udp"} {
-			harness.Eventually(t, 20*time.Second, from.Name+" through its own loopback by "+network, func() string {
+			harness.Eventually(t, 20*time.Second, from.Name+" through its own loopback by "+network, func() error {
 				if answers, err := askWhois(t, s, app, from.Name, network, 0, "[::1]:9400", "127.0.0.1:9400"); err != nil || len(answers) != 10 {
-					return fmt.Sprint(answers, err)
+					return harness.Unexpected(fmt.Sprint(answers), err)
 				}
-				return ""
+				return nil
 			})
 		}
 		for _, to := range s.Nodes {
 			for _, network := range []string{"tcp", "udp"} {
-				harness.Eventually(t, 20*time.Second, fmt.Sprintf("%s through %s by %s and IPv6", from.Name, to.Name, network), func() string {
+				harness.Eventually(t, 20*time.Second, fmt.Sprintf("%s through %s by %s and IPv6", from.Name, to.Name, network), func() error {
 					answers, err := askWhois(t, s, app, from.Name, network, 0, net.JoinHostPort(six[to.Name], "9400"), to.Addr+":9400")
 					if err != nil || len(answers) != 10 {
-						return fmt.Sprint(answers, err)
+						return harness.Unexpected(fmt.Sprint(answers), err)
 					}
 					if from.Name != to.Name && network == "tcp" && answers[0].client != six[from.Name] {
-						return fmt.Sprint("the task sees ", answers[0].client)
+						return fmt.Errorf("the task sees %v", answers[0].client)
 					}
-					return ""
+					return nil
 				})
 			}
 		}

@@ -1,6 +1,7 @@
 package network
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -52,10 +53,13 @@ func TestTeamIsolation(t *testing.T) {
 	x := newMatrix(t, s, members)
 
 	// Without teams, the local network and the ingress network are open, in both address families.
-	harness.Eventually(t, 30*time.Second, "the tasks reach each other", func() string {
+	harness.Eventually(t, 30*time.Second, "the tasks reach each other", func() error {
 		open := x.crossings(x.probe())
-		return harness.Missing(open, "blog_job -> shop_db at 172.") + harness.Missing(open, "blog_web -> shop_web at 10.70.") +
-			harness.Missing(open, "blog_web -> shop_web at [fd00:70:")
+		return errors.Join(
+			harness.Contains(open, "blog_job -> shop_db at 172."),
+			harness.Contains(open, "blog_web -> shop_web at 10.70."),
+			harness.Contains(open, "blog_web -> shop_web at [fd00:70:"),
+		)
 	})
 	skep := func(args ...string) {
 		t.Helper()
@@ -65,7 +69,12 @@ func TestTeamIsolation(t *testing.T) {
 	}
 	skep("team", "add", "blog", "--stack", "blog")
 	skep("user", "add", "anna", "--role", "operator", "--stack", "shop", "-o", filepath.Join(t.TempDir(), "anna"))
-	harness.Eventually(t, 30*time.Second, "the teams are apart", func() string { return x.crossings(x.probe()) })
+	harness.Eventually(t, 30*time.Second, "the teams are apart", func() error {
+		if open := x.crossings(x.probe()); open != "" {
+			return fmt.Errorf("connections succeed:\n%s", open)
+		}
+		return nil
+	})
 	x.compare(t)
 
 	s.Dev(t, "kill", "m1")
@@ -73,11 +82,11 @@ func TestTeamIsolation(t *testing.T) {
 	s.WantReady(t, "m1", "m1")
 	s.Refresh(t)
 	skep("net", "policy", "egress", "--stack", "blog", "none")
-	harness.Eventually(t, 30*time.Second, "blog has no egress", func() string {
+	harness.Eventually(t, 30*time.Second, "blog has no egress", func() error {
 		if greets(x.tasks["blog_web"].netns, net.JoinHostPort(s.Node(t, "w1").Addr, "8001"), "shop_web") {
-			return "it reaches a published port"
+			return errors.New("it reaches a published port")
 		}
-		return ""
+		return nil
 	})
 	x.compare(t)
 	s.WantNetCheckClean(t, "m1")

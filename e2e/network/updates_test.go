@@ -33,8 +33,11 @@ func TestChangeOfNetwork(t *testing.T) {
 			}
 			s.Docker(t, "m1", "service", "update", "--quiet", "--constraint-rm", "node.labels.ready==yes", name)
 			inOld := `{{range .Endpoint.VirtualIPs}}{{if eq .NetworkID "` + old + `"}}it is still there{{end}}{{end}}`
-			harness.Eventually(t, time.Minute, "the service leaves the network", func() string {
-				return s.Docker(t, "m1", "service", "inspect", "--format", inOld, name)
+			harness.Eventually(t, time.Minute, "the service leaves the network", func() error {
+				if out := s.Docker(t, "m1", "service", "inspect", "--format", inOld, name); out != "" {
+					return harness.Unexpected(out, nil)
+				}
+				return nil
 			})
 		})
 	}

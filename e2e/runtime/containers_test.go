@@ -116,7 +116,12 @@ func testFailedStarts(t *testing.T, s *harness.Swarm, m string) {
 		!strings.Contains(err.Error(), "No such image: absent:1") {
 		t.Errorf("%s, %v", out, err)
 	}
-	harness.Eventually(t, 10*time.Second, "a container that failed to start is removed", func() string { return s.Docker(t, m, "ps", "-aq") })
+	harness.Eventually(t, 10*time.Second, "a container that failed to start is removed", func() error {
+		if left := s.Docker(t, m, "ps", "-aq"); left != "" {
+			return fmt.Errorf("containers are left: %s", left)
+		}
+		return nil
+	})
 }
 
 func testExecTop(t *testing.T, s *harness.Swarm, m string) {
@@ -150,18 +155,21 @@ func testExecEndsEarly(t *testing.T, s *harness.Swarm, m string) {
 	if err := client.Start(); err != nil {
 		t.Fatal(err)
 	}
-	exists := func(file string) func() string {
-		return func() string {
+	exists := func(file string) func() error {
+		return func() error {
 			_, err := s.TryDocker(t, time.Minute, m, "exec", "early", "busybox", "ls", file)
-			return harness.ErrText(err)
+			return err
 		}
 	}
 	harness.Eventually(t, 30*time.Second, "the process starts", exists("/began"))
 	_, _ = client.Process.Kill(), client.Wait()
 	s.Docker(t, m, "exec", "early", "busybox", "touch", "/go")
 	harness.Eventually(t, 20*time.Second, "the process finishes without its client", exists("/done"))
-	harness.Eventually(t, 10*time.Second, "no exec is listed", func() string {
-		return s.Docker(t, m, "inspect", "-f", "{{range .ExecIDs}}{{.}} {{end}}", "early")
+	harness.Eventually(t, 10*time.Second, "no exec is listed", func() error {
+		if left := s.Docker(t, m, "inspect", "-f", "{{range .ExecIDs}}{{.}} {{end}}", "early"); left != "" {
+			return fmt.Errorf("execs are left: %s", left)
+		}
+		return nil
 	})
 }
 
@@ -198,8 +206,11 @@ func testContainerLife(t *testing.T, s *harness.Swarm, m string) {
 		"busybox head -c 100m /dev/zero | busybox tail -n1")...)
 	defer s.Docker(t, m, "rm", "-f", "oom")
 	s.Docker(t, m, "wait", "oom")
-	harness.Eventually(t, 10*time.Second, "the OOM kill is reported", func() string {
-		return strings.TrimPrefix(s.Docker(t, m, "inspect", "-f", "{{.State.OOMKilled}}", "oom"), "true")
+	harness.Eventually(t, 10*time.Second, "the OOM kill is reported", func() error {
+		if got := s.Docker(t, m, "inspect", "-f", "{{.State.OOMKilled}}", "oom"); got != "true" {
+			return harness.Unexpected(got, nil)
+		}
+		return nil
 	})
 }
 
@@ -235,8 +246,11 @@ func testLogSelection(t *testing.T, s *harness.Swarm, m string) {
 	t.Helper()
 	s.Docker(t, m, sh("--name", "says", "-d", "for i in 1 2 3; do echo $i; sleep 0.3; done; sleep 1000")...)
 	defer s.Docker(t, m, "rm", "-f", "says")
-	harness.Eventually(t, 20*time.Second, "it has written output", func() string {
-		return strings.TrimPrefix(s.Docker(t, m, "logs", "says"), "1\n2\n3")
+	harness.Eventually(t, 20*time.Second, "it has written output", func() error {
+		if got := s.Docker(t, m, "logs", "says"); got != "1\n2\n3" {
+			return harness.Unexpected(got, nil)
+		}
+		return nil
 	})
 	var stamps []string
 	for line := range strings.Lines(s.Docker(t, m, "logs", "-t", "says")) {
@@ -317,24 +331,30 @@ func testHealthAndRestarts(t *testing.T, s *harness.Swarm, m string) {
 		"--health-start-period", "1h",
 		"--health-start-interval", "100ms", "sleep 1; touch /tmp/ok; sleep 1000")...)
 	defer s.Docker(t, m, "rm", "-f", "late")
-	harness.Eventually(t, 20*time.Second, "healthy after failures in the start period", func() string {
+	harness.Eventually(t, 20*time.Second, "healthy after failures in the start period", func() error {
 		got := s.Docker(t, m, "inspect", "-f", "{{.State.Health.Status}}{{range .State.Health.Log}} {{.ExitCode}}{{end}}", "late")
 		if strings.HasPrefix(got, "unhealthy") {
 			t.Fatalf("failures in the start period counted: %s", got)
 		}
 		if strings.HasPrefix(got, "healthy 1") && strings.HasSuffix(got, " 0") {
-			return ""
+			return nil
 		}
-		return harness.Got(got)
+		return harness.Unexpected(got, nil)
 	})
 	s.Docker(t, m, sh("-d", "--name", "falls", "--restart", "on-failure:2", "exit 3")...)
 	defer s.Docker(t, m, "rm", "-f", "falls")
-	harness.Eventually(t, 20*time.Second, "healthy", func() string {
-		return strings.TrimPrefix(s.Docker(t, m, "inspect", "-f", "{{.State.Health.Status}}", "well"), "healthy")
+	harness.Eventually(t, 20*time.Second, "healthy", func() error {
+		if got := s.Docker(t, m, "inspect", "-f", "{{.State.Health.Status}}", "well"); got != "healthy" {
+			return harness.Unexpected(got, nil)
+		}
+		return nil
 	})
-	harness.Eventually(t, 20*time.Second, "not restarted after two attempts", func() string {
-		return strings.TrimPrefix(s.Docker(t, m, "inspect", "-f", "{{.RestartCount}} {{.State.Status}} {{.State.ExitCode}}", "falls"),
-			"2 exited 3")
+	harness.Eventually(t, 20*time.Second, "not restarted after two attempts", func() error {
+		got := s.Docker(t, m, "inspect", "-f", "{{.RestartCount}} {{.State.Status}} {{.State.ExitCode}}", "falls")
+		if got != "2 exited 3" {
+			return harness.Unexpected(got, nil)
+		}
+		return nil
 	})
 }
 
@@ -350,12 +370,12 @@ func testContainersOutliveDaemon(t *testing.T, s *harness.Swarm, m string) {
 	kept := s.Docker(t, m, "inspect", "-f", "{{.State.Pid}}", "wants")
 	s.Dev(t, "kill", m)
 	s.Dev(t, "start", m)
-	harness.Eventually(t, 30*time.Second, "the daemon finds its containers", func() string {
+	harness.Eventually(t, 30*time.Second, "the daemon finds its containers", func() error {
 		out, err := s.TryDocker(t, 10*time.Second, m, "inspect", "-f", "{{.State.Pid}}", "lasts")
 		if err != nil || strings.TrimSpace(out) != pid {
-			return fmt.Sprintf("pid %s, %v; before %s", out, err, pid)
+			return fmt.Errorf("want pid %s, %w", pid, harness.Unexpected(out, err))
 		}
-		return ""
+		return nil
 	})
 	if got := s.Docker(t, m, "wait", "ends"); got != "42" {
 		t.Errorf("exit code %s", got)
@@ -366,12 +386,15 @@ func testContainersOutliveDaemon(t *testing.T, s *harness.Swarm, m string) {
 			t.Fatalf("line %d of the log is %s", i+1, line)
 		}
 	}
-	harness.Eventually(t, 20*time.Second, "policies hold", func() string {
+	harness.Eventually(t, 20*time.Second, "policies hold", func() error {
 		got := s.Docker(t, m, "inspect", "-f", "{{.State.Status}}", "always", "unless", "wants")
 		if left := s.Docker(t, m, "ps", "-aqf", "name=once"); left != "" {
 			got += " and once"
 		}
-		return strings.TrimPrefix(got, "running\nexited\nrunning")
+		if got != "running\nexited\nrunning" {
+			return harness.Unexpected(got, nil)
+		}
+		return nil
 	})
 	if now := s.Docker(t, m, "inspect", "-f", "{{.State.Pid}}", "wants"); now != kept {
 		t.Errorf("process %s was replaced by %s", kept, now)
@@ -419,7 +442,12 @@ func testRegistry(t *testing.T, s *harness.Swarm, m string) {
 		t.Errorf("the service %s is pinned to %s", up[0].Image, got)
 	}
 	docker("service", "rm", "pulled")
-	harness.Eventually(t, 30*time.Second, "its container is removed", func() string { return docker("ps", "-aqf", "name=pulled") })
+	harness.Eventually(t, 30*time.Second, "its container is removed", func() error {
+		if left := docker("ps", "-aqf", "name=pulled"); left != "" {
+			return fmt.Errorf("containers are left: %s", left)
+		}
+		return nil
+	})
 	docker("rmi", byDigest)
 }
 

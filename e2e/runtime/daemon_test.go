@@ -125,14 +125,14 @@ func TestReload(t *testing.T) {
 	if err := d.Cmd.Process.Signal(syscall.SIGHUP); err != nil {
 		t.Fatal(err)
 	}
-	harness.Eventually(t, 10*time.Second, "the new certificate is served", func() string {
+	harness.Eventually(t, 10*time.Second, "the new certificate is served", func() error {
 		if n := serial(t, addr, pki); n != 3 {
-			return fmt.Sprint("certificate ", n)
+			return fmt.Errorf("certificate %v", n)
 		}
-		return ""
+		return nil
 	})
-	harness.Eventually(t, 10*time.Second, "the reload event", func() string {
-		return harness.Missing(d.Docker(t, "events", "--since", since, "--until", fmt.Sprint(time.Now().Unix()+1), "--filter", "event=reload",
+	harness.Eventually(t, 10*time.Second, "the reload event", func() error {
+		return harness.Contains(d.Docker(t, "events", "--since", since, "--until", fmt.Sprint(time.Now().Unix()+1), "--filter", "event=reload",
 			"--format", "{{.Type}} {{.Action}}"), "daemon reload")
 	})
 	// A failed reload changes nothing.
@@ -142,9 +142,12 @@ func TestReload(t *testing.T) {
 	if err := d.Cmd.Process.Signal(syscall.SIGHUP); err != nil {
 		t.Fatal(err)
 	}
-	harness.Eventually(t, 10*time.Second, "the fault is logged", func() string {
+	harness.Eventually(t, 10*time.Second, "the fault is logged", func() error {
 		data, err := os.ReadFile(d.Log)
-		return harness.Missing(string(data)+harness.ErrText(err), "cannot reload the configuration")
+		if err != nil {
+			return err
+		}
+		return harness.Contains(string(data), "cannot reload the configuration")
 	})
 	if n := serial(t, addr, pki); n != 3 {
 		t.Errorf("after a failed reload certificate %d is served", n)
@@ -176,7 +179,10 @@ func TestForeignContainerd(t *testing.T) {
 		_ = containerd.Process.Kill()
 		_ = containerd.Wait()
 	})
-	harness.Eventually(t, 20*time.Second, "containerd listens", func() string { _, err := os.Stat(dir + "/s"); return harness.ErrText(err) })
+	harness.Eventually(t, 20*time.Second, "containerd listens", func() error {
+		_, err := os.Stat(dir + "/s")
+		return err
+	})
 	port := harness.FreePort(t)
 	d.Start(t, "--containerd", dir+"/s", "--runtime", "runc", "--listen-addr", port, "--advertise-addr", port)
 	if out := d.Docker(t, "info", "--format", "{{.DefaultRuntime}} {{.DockerRootDir}}"); out != "runc "+d.DataRoot() {
@@ -231,9 +237,9 @@ func TestMachineRestart(t *testing.T) {
 			t.Errorf("task %s: want it failed with 255 in %+v", old.Name, all)
 		}
 	}
-	harness.Eventually(t, 30*time.Second, "containers with and without a restart policy", func() string {
+	harness.Eventually(t, 30*time.Second, "containers with and without a restart policy", func() error {
 		out := s.Docker(t, w, "ps", "-a", "--filter", "name=^/always$", "--filter", "name=^/never$", "--format", "{{.Names}} {{.State}}")
-		return harness.Missing(out, "always running") + harness.Missing(out, "never exited")
+		return errors.Join(harness.Contains(out, "always running"), harness.Contains(out, "never exited"))
 	})
 	if out := s.Docker(t, m, "volume", "ls", "-q"); out != "keep" {
 		t.Errorf("volumes: %q", out)

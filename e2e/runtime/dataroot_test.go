@@ -72,9 +72,9 @@ func (r *dataRoot) testSocketRemoved(t *testing.T) {
 	if err := os.Remove(r.Socket()); err != nil {
 		t.Fatal(err)
 	}
-	harness.Eventually(t, 20*time.Second, "the removed socket is recreated", func() string {
+	harness.Eventually(t, 20*time.Second, "the removed socket is recreated", func() error {
 		_, err := harness.Try(t, 5*time.Second, "docker", "-H", "unix://"+r.Socket(), "info")
-		return harness.ErrText(err)
+		return err
 	})
 	if log, err := os.ReadFile(r.Log); err != nil || !strings.Contains(string(log), "the API socket was removed") {
 		t.Errorf("the log does not mention the socket, %v", err)
@@ -182,8 +182,8 @@ func (r *dataRoot) wantContainers(t *testing.T) {
 		t.Errorf("the volumes are %q", volumes)
 	}
 	r.Docker(t, "restart", "-t", "0", "plain")
-	harness.Eventually(t, 10*time.Second, "the container's log continues", func() string {
-		return harness.Missing(r.Docker(t, "logs", "plain"), "line ")
+	harness.Eventually(t, 10*time.Second, "the container's log continues", func() error {
+		return harness.Contains(r.Docker(t, "logs", "plain"), "line ")
 	})
 	if hosts := r.Docker(t, "exec", "plain", "cat", "/etc/hosts"); !strings.Contains(hosts, "localhost") {
 		t.Errorf("a container's hosts are %q", hosts)
@@ -193,16 +193,19 @@ func (r *dataRoot) wantContainers(t *testing.T) {
 // wantSwarm checks that the node participates in its swarm or, if that is optional, reports why not.
 func (r *dataRoot) wantSwarm(t *testing.T, mayStayOut bool) {
 	t.Helper()
-	harness.Eventually(t, 20*time.Second, "the node participates in its swarm or reports why not", func() string {
+	harness.Eventually(t, 20*time.Second, "the node participates in its swarm or reports why not", func() error {
 		state := r.Docker(t, "info", "--format", "{{.Swarm.LocalNodeState}} {{.Swarm.Error}}")
 		if reason, failed := strings.CutPrefix(state, "error"); failed && mayStayOut && strings.TrimSpace(reason) != "" {
-			return ""
+			return nil
 		}
 		if !strings.HasPrefix(state, "active") {
-			return harness.Got(state)
+			return harness.Unexpected(state, nil)
 		}
 		out, err := harness.Try(t, 10*time.Second, "docker", "-H", "unix://"+r.Socket(), "service", "ls", "--format", "{{.Name}}")
-		return harness.Missing(out+harness.ErrText(err), "web")
+		if err != nil {
+			return err
+		}
+		return harness.Contains(out, "web")
 	})
 }
 

@@ -2,6 +2,7 @@ package runtime
 
 import (
 	"bufio"
+	"errors"
 	"net"
 	"os"
 	"path/filepath"
@@ -55,15 +56,15 @@ func testVolumeOptions(t *testing.T, s *harness.Swarm, m string) {
 	dir := filepath.Join(t.TempDir(), "later")
 	s.Docker(t, m, "service", "create", "-d", "--name", "patient", "--restart-delay", "0s", "--no-resolve-image", "--stop-grace-period", "0s",
 		"--mount", "type=volume,source=later,target=/l,volume-opt=type=none,volume-opt=device="+dir+",volume-opt=o=bind", testimage.V1, "log")
-	harness.Eventually(t, 20*time.Second, "the reason why the volume is not mounted", func() string {
+	harness.Eventually(t, 20*time.Second, "the reason why the volume is not mounted", func() error {
 		tasks, err := s.Tasks(t, m, "patient")
-		if err != nil || len(tasks) == 0 {
-			return "no task"
+		if err != nil {
+			return err
 		}
-		if why := tasks[len(tasks)-1].Error; !strings.Contains(why, "mount "+dir) {
-			return why
+		if len(tasks) == 0 {
+			return errors.New("no task")
 		}
-		return ""
+		return harness.Contains(tasks[len(tasks)-1].Error, "mount "+dir)
 	})
 	if err := os.Mkdir(dir, 0o755); err != nil {
 		t.Fatal(err)
@@ -71,11 +72,11 @@ func testVolumeOptions(t *testing.T, s *harness.Swarm, m string) {
 	s.WantRunning(t, m, "patient", 1, 30*time.Second)
 
 	s.Docker(t, m, "service", "rm", "scratchy", "patient")
-	harness.Eventually(t, 20*time.Second, "the removal of the volumes", func() string {
+	harness.Eventually(t, 20*time.Second, "the removal of the volumes", func() error {
 		if out, err := s.TryDocker(t, time.Minute, m, "volume", "rm", "-f", "scratch", "later"); err != nil {
-			return harness.Got(out)
+			return harness.Unexpected(out, err)
 		}
-		return ""
+		return nil
 	})
 	if _, err := os.Stat(dir); err != nil {
 		t.Errorf("the directory that was mounted: %v", err)

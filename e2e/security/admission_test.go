@@ -20,13 +20,11 @@ func TestAdmission(t *testing.T) {
 	policy := func(args ...string) string {
 		t.Helper()
 		out := ""
-		harness.Eventually(t, 10*time.Second, "the rule is set", func() (failed string) { // once the leader has recorded the feature level
+		harness.Eventually(t, 10*time.Second, "the rule is set", func() error { // once the leader has recorded the feature level
 			var err error
-			if out, err = harness.Try(t, time.Minute, harness.SkepBinary(t),
-				append([]string{"-H", "unix://" + d.Socket(), "policy"}, args...)...); err != nil {
-				return harness.Got(out)
-			}
-			return ""
+			out, err = harness.Try(t, time.Minute, harness.SkepBinary(t),
+				append([]string{"-H", "unix://" + d.Socket(), "policy"}, args...)...)
+			return err
 		})
 		return out
 	}
@@ -57,13 +55,13 @@ func TestAdmission(t *testing.T) {
 	if out, err := create("monitoring_root", testimage.V1); err != nil {
 		t.Errorf("a service with an exception: %v, %s", err, out)
 	}
-	harness.Eventually(t, 20*time.Second, "the node refuses root", func() string {
-		return harness.Missing(d.Docker(t, "service", "ps", "--no-trunc", "--format", "{{.Error}}", "shop_root"),
+	harness.Eventually(t, 20*time.Second, "the node refuses root", func() error {
+		return harness.Contains(d.Docker(t, "service", "ps", "--no-trunc", "--format", "{{.Error}}", "shop_root"),
 			"service shop_root: rule no-root refuses the user root of image "+testimage.V1)
 	})
 	for _, name := range []string{"shop_web", "monitoring_root", "old"} {
-		harness.Eventually(t, 20*time.Second, name+" runs", func() string {
-			return harness.Missing(d.Docker(t, "service", "ps", "--format", "{{.CurrentState}}", "--filter", "desired-state=running", name),
+		harness.Eventually(t, 20*time.Second, name+" runs", func() error {
+			return harness.Contains(d.Docker(t, "service", "ps", "--format", "{{.CurrentState}}", "--filter", "desired-state=running", name),
 				"Running")
 		})
 	}
@@ -74,8 +72,8 @@ func TestAdmission(t *testing.T) {
 
 	// A service that predates the rule may restart as root, and is listed.
 	d.Docker(t, "service", "update", "--quiet", "--force", "old")
-	harness.Eventually(t, 20*time.Second, "it runs again", func() string {
-		return harness.Missing(harness.Run(t, harness.SkepBinary(t), "-H", "unix://"+d.Socket(), "explain", "old"),
+	harness.Eventually(t, 20*time.Second, "it runs again", func() error {
+		return harness.Contains(harness.Run(t, harness.SkepBinary(t), "-H", "unix://"+d.Socket(), "explain", "old"),
 			"rule no-root warns of the user root of image")
 	})
 	// The rules also apply to standalone containers.
@@ -98,8 +96,8 @@ func TestAdmission(t *testing.T) {
 	}
 	policy("rm", "no-root")
 	d.Docker(t, "service", "update", "--detach", "--force", "shop_root")
-	harness.Eventually(t, 20*time.Second, "the service runs without the rule", func() string {
-		return harness.Missing(d.Docker(t, "service", "ps", "--format", "{{.CurrentState}}", "--filter", "desired-state=running", "shop_root"),
+	harness.Eventually(t, 20*time.Second, "the service runs without the rule", func() error {
+		return harness.Contains(d.Docker(t, "service", "ps", "--format", "{{.CurrentState}}", "--filter", "desired-state=running", "shop_root"),
 			"Running")
 	})
 }

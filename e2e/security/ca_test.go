@@ -215,30 +215,30 @@ func wantIssuers(t *testing.T, s *harness.Swarm, m string, before map[string]str
 // wantWaiting waits until a rotation is blocked by exactly one node, and skep status reports that.
 func wantWaiting(t *testing.T, s *harness.Swarm, m, node string) {
 	t.Helper()
-	harness.Eventually(t, 30*time.Second, "only "+node+" needs rotation", func() string {
+	harness.Eventually(t, 30*time.Second, "only "+node+" needs rotation", func() error {
 		out := s.Docker(t, m, "node", "ls", "--format", "{{.Hostname}} {{.TLSStatus}}")
 		if strings.Count(out, "Needs Rotation") != 1 || !strings.Contains(out, node+" Needs Rotation") {
-			return harness.Got(out)
+			return harness.Unexpected(out, nil)
 		}
-		return ""
+		return nil
 	})
-	harness.Eventually(t, 10*time.Second, "skep status reports it", func() string {
+	harness.Eventually(t, 10*time.Second, "skep status reports it", func() error {
 		out, err := harness.Try(t, 10*time.Second, harness.SkepBinary(t), "status", "-H", "unix://"+s.Node(t, m).Socket)
 		if !strings.Contains(out, "root certificate is being replaced") || !strings.Contains(out, node) {
-			return fmt.Sprint(out, err)
+			return harness.Unexpected(out, err)
 		}
-		return ""
+		return nil
 	})
 }
 
 // wantRotated waits for the end of a rotation.
 func wantRotated(t *testing.T, s *harness.Swarm, m string) {
 	t.Helper()
-	harness.Eventually(t, 30*time.Second, "the rotation ends", func() string {
+	harness.Eventually(t, 30*time.Second, "the rotation ends", func() error {
 		if s.Docker(t, m, "info", "--format", "{{.Swarm.Cluster.RootRotationInProgress}}") != "false" {
-			return s.Docker(t, m, "node", "ls", "--format", "{{.Hostname}} {{.TLSStatus}}")
+			return fmt.Errorf("it is in progress:\n%s", s.Docker(t, m, "node", "ls", "--format", "{{.Hostname}} {{.TLSStatus}}"))
 		}
-		return ""
+		return nil
 	})
 }
 
@@ -306,10 +306,10 @@ func (g *signer) start() {
 	if err != nil {
 		g.t.Fatal(err)
 	}
-	harness.Eventually(g.t, 20*time.Second, "cfssl listens", func() string {
+	harness.Eventually(g.t, 20*time.Second, "cfssl listens", func() error {
 		host, port, _ := strings.Cut(u.Host, ":")
-		return harness.ErrText(exec.Command("nsenter", "--net=/proc/"+fmt.Sprint(g.pid)+"/ns/net", "bash", "-c", "</dev/tcp/"+host+"/"+port).
-			Run())
+		return exec.Command("nsenter", "--net=/proc/"+fmt.Sprint(g.pid)+"/ns/net", "bash", "-c", "</dev/tcp/"+host+"/"+port).
+			Run()
 	})
 }
 
@@ -347,12 +347,15 @@ func TestExternalCA(t *testing.T) {
 	// Without the server no certificate is issued, and everything else keeps working.
 	signer.stop()
 	s.Docker(t, m, "node", "promote", "w1")
-	harness.Eventually(t, 20*time.Second, "skep status or the log reports why w1 is not a manager", func() string {
+	harness.Eventually(t, 20*time.Second, "skep status or the log reports why w1 is not a manager", func() error {
 		data, err := os.ReadFile(filepath.Join(s.Node(t, m).Dir, "daemon.log"))
-		if err != nil || !strings.Contains(string(data), "certificates not signed, trying again") {
-			return fmt.Sprint("the log does not: ", err)
+		if err != nil {
+			return err
 		}
-		return ""
+		if !strings.Contains(string(data), "certificates not signed, trying again") {
+			return errors.New("the log does not")
+		}
+		return nil
 	})
 	signer.start()
 	s.WantManagers(t, 2, []string{m, "w1"})
@@ -397,11 +400,11 @@ func TestLimitedTokens(t *testing.T) {
 		t.Errorf("token ls: %s", out)
 	}
 	brief, id := create("--ttl", "1s", "--uses", "0")
-	harness.Eventually(t, 20*time.Second, "the token expires", func() string {
+	harness.Eventually(t, 20*time.Second, "the token expires", func() error {
 		if out := skep("token", "ls"); !strings.Contains(out, "void: it expired") {
-			return harness.Got(out)
+			return harness.Unexpected(out, nil)
 		}
-		return ""
+		return nil
 	})
 	s.WantRefused(t, "w2", "it expired", "swarm", "join", "--token", brief, addr)
 	skep("token", "rm", id)

@@ -158,9 +158,9 @@ func wantSigned(t *testing.T, s *harness.Swarm, image, digest string, signed boo
 	t.Helper()
 	for _, arch := range []string{"s390x", runtime.GOARCH} {
 		_, err := s.TryDocker(t, time.Minute, "m1", "create", "--platform", "linux/"+arch, image+":1")
-		refused := strings.Contains(harness.ErrText(err), "it has no signature")
+		refused := err != nil && strings.Contains(err.Error(), "it has no signature")
 		// The check of the signature comes before that of the CPU architecture.
-		if refused == signed || signed && err != nil && !strings.Contains(harness.ErrText(err), "is for linux/s390x") {
+		if refused == signed || signed && err != nil && !strings.Contains(err.Error(), "is for linux/s390x") {
 			t.Errorf("%s for %s: %v", image, arch, err)
 		}
 	}

@@ -3,6 +3,7 @@ package security
 import (
 	"crypto/tls"
 	"encoding/json"
+	"fmt"
 	"io"
 	"net/http"
 	"net/url"
@@ -74,12 +75,12 @@ func TestLinks(t *testing.T) {
 	}
 	cookie, _, _ = strings.Cut(resp.Header.Get("Set-Cookie"), ";")
 	for _, page := range pages {
-		harness.Eventually(t, 5*time.Second, page+" knows the session", func() string {
+		harness.Eventually(t, 5*time.Second, page+" knows the session", func() error {
 			resp, text := ask("GET", page, "/skep/v1/ui/overview", "")
 			if resp.StatusCode != http.StatusOK || !strings.Contains(text, "2 managers") {
-				return resp.Status + " " + text
+				return fmt.Errorf("%s %s", resp.Status, text)
 			}
-			return ""
+			return nil
 		})
 	}
 	live, _ := ask("GET", pages[0], "/skep/v1/ui/live/overview", "")

@@ -53,7 +53,7 @@ func TestPolicyFile(t *testing.T) {
 		t.Helper()
 		out, err := harness.Try(t, 5*time.Minute, "nsenter",
 			append([]string{"--net=" + lan.NetNS, "env", "DOCKER_CONFIG=" + dir, "DOCKER_CONTEXT=" + user}, command...)...)
-		if (err != nil) != fails || !strings.Contains(out+harness.ErrText(err), want) {
+		if (err != nil) != fails || !strings.Contains(out, want) {
 			t.Fatalf("%s: %v: %s, %v; want %q", user, command, out, err, want)
 		}
 		return out
@@ -65,7 +65,8 @@ func TestPolicyFile(t *testing.T) {
 		}
 	}
 	write(strings.Replace(shopPolicy, "nodes:", "node:", 1))
-	if _, err := s.Skep(t, "m2", "policy", "apply", file); !strings.Contains(harness.ErrText(err), `policy.yaml:6: there is no key "node"`) {
+	if _, err := s.Skep(t, "m2", "policy", "apply", file); err == nil ||
+		!strings.Contains(err.Error(), `policy.yaml:6: there is no key "node"`) {
 		t.Errorf("a misspelt key: %v", err)
 	}
 	write(shopPolicy)
@@ -113,7 +114,10 @@ func TestPolicyFile(t *testing.T) {
 	admin("net", "policy", "egress", "set", "private", "--team", "shop", "--warn") // a trial lifts nothing
 	as("anna", true, "", connect...)
 	admin("net", "policy", "egress", "rm", "--team", "shop")
-	harness.Eventually(t, 30*time.Second, "egress is allowed", func() string { _, err := s.Skep(t, "m2", connect[1:]...); return harness.ErrText(err) })
+	harness.Eventually(t, 30*time.Second, "egress is allowed", func() error {
+		_, err := s.Skep(t, "m2", connect[1:]...)
+		return err
+	})
 	as("anna", false, "", append([]string{"env", "RELEASE=2"}, deploy...)...)
 	as("anna", false, "", skep, "rollback", "shop")
 	wantPublished(t, s, lan, "/health")
@@ -123,7 +127,10 @@ func TestPolicyFile(t *testing.T) {
 	as("anna", false, "tools_agent: rule no-root for team shop", skep, "team", "show", "shop")
 	as("anna", false, "shop_web:8000: 2 of 2 tasks ready", skep, "explain", "https://shop.localhost")
 	as("anna", true, "needs the role", skep, "policy", "export", "--all")
-	harness.Eventually(t, time.Minute, "nothing is wrong", func() string { _, err := s.Skep(t, "m2", "status"); return harness.ErrText(err) })
+	harness.Eventually(t, time.Minute, "nothing is wrong", func() error {
+		_, err := s.Skep(t, "m2", "status")
+		return err
+	})
 
 	// A plan names what would violate a change. The export is the same in a new swarm.
 	write(strings.Replace(shopPolicy, "==m2", "==m3", 1))
@@ -191,7 +198,8 @@ func TestRuleCommands(t *testing.T) {
 				t.Fatalf("%s left something", rm)
 			}
 		}
-		if _, err := s.Skep(t, "m1", strings.Fields(c.family+" "+c.set+" --team shpo")...); !strings.Contains(harness.ErrText(err), "team shpo") {
+		if _, err := s.Skep(t, "m1", strings.Fields(c.family+" "+c.set+" --team shpo")...); err == nil ||
+			!strings.Contains(err.Error(), "team shpo") {
 			t.Errorf("%s for an unknown team: %v", c.family, err)
 		}
 	}

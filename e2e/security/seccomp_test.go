@@ -28,7 +28,7 @@ func TestSeccompProfile(t *testing.T) {
 	for _, bad := range []string{"", "{}", "not JSON"} {
 		write(profile, bad)
 		if out, err := harness.Try(t, 20*time.Second, d.Program, d.Args("--seccomp-profile", profile)...); err == nil ||
-			!strings.Contains(out+harness.ErrText(err), "a profile in Docker's format") {
+			!strings.Contains(out, "a profile in Docker's format") {
 			t.Fatalf("the profile %q: %s, %v", bad, out, err)
 		}
 	}
@@ -51,17 +51,17 @@ func TestSeccompProfile(t *testing.T) {
 			t.Errorf("%s: %q, want %q", option, got, want)
 		}
 	}
-	shown := func(want string) string {
-		return harness.Missing(d.Docker(t, "info", "-f", "{{.SecurityOptions}}"), "name=seccomp,profile="+want)
+	shown := func(want string) error {
+		return harness.Contains(d.Docker(t, "info", "-f", "{{.SecurityOptions}}"), "name=seccomp,profile="+want)
 	}
-	if problem := shown(profile); problem != "" {
-		t.Error(problem)
+	if err := shown(profile); err != nil {
+		t.Error(err)
 	}
 	write(config, `{"seccomp-profile": "unconfined"}`)
 	if err := d.Cmd.Process.Signal(syscall.SIGHUP); err != nil {
 		t.Fatal(err)
 	}
-	harness.Eventually(t, 20*time.Second, "the reload", func() string { return shown("unconfined") })
+	harness.Eventually(t, 20*time.Second, "the reload", func() error { return shown("unconfined") })
 	if got := inside(); got != "Seccomp: 0" {
 		t.Errorf("unconfined: %q", got)
 	}

@@ -5,6 +5,7 @@ import (
 	"encoding/base64"
 	"encoding/hex"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io/fs"
 	"net"
@@ -78,11 +79,11 @@ func TestSecretsStayInMemory(t *testing.T) {
 		t.Error("the secrets of a running task are not on a file system of their own")
 	}
 	s.Docker(t, "w1", "kill", id)
-	harness.Eventually(t, 20*time.Second, "the memory of the secrets is gone", func() string {
+	harness.Eventually(t, 20*time.Second, "the memory of the secrets is gone", func() error {
 		if mounted() {
-			return "it is mounted"
+			return errors.New("it is mounted")
 		}
-		return ""
+		return nil
 	})
 	if out := s.Docker(t, "w1", "ps", "-aq", "--no-trunc"); !strings.Contains(out, id) {
 		t.Errorf("the container is gone, so the test proves nothing: %s", out)
@@ -90,12 +91,12 @@ func TestSecretsStayInMemory(t *testing.T) {
 	// A task that cannot be created reports the reason without revealing the secret.
 	s.Pipe(t, m, secret+` {{secret "absent"}}`, "secret", "create", "--template-driver", "golang", "broken", "-")
 	s.Docker(t, m, "service", "create", "--detach", "--name", "sick", "--restart-condition", "none", "--secret", "broken", testimage.V1)
-	harness.Eventually(t, 30*time.Second, "the template error is reported", func() string {
+	harness.Eventually(t, 30*time.Second, "the template error is reported", func() error {
 		out := s.Docker(t, m, "service", "ps", "--no-trunc", "sick")
 		if strings.Contains(out, secret) {
 			t.Fatalf("the error reveals the secret: %s", out)
 		}
-		return harness.Missing(out, "expand secret broken: template, line 1: secret target absent not found")
+		return harness.Contains(out, "expand secret broken: template, line 1: secret target absent not found")
 	})
 	for what, c := range map[string]struct{ input, want string }{
 		"driver":   {"x", `plugin "nosuch" not found`},
@@ -142,8 +143,8 @@ func TestRotateSecret(t *testing.T) {
 	s.Docker(t, m, "service", "create", "--quiet", "--name", "app", "--secret", "db", "--update-monitor", "100ms", testimage.V1)
 	want := func(value string) {
 		t.Helper()
-		harness.Eventually(t, 30*time.Second, "the task reads "+value, func() string {
-			return harness.Missing(s.ExecInTask(t, m, "app", "cat", "/run/secrets/db"), value)
+		harness.Eventually(t, 30*time.Second, "the task reads "+value, func() error {
+			return harness.Contains(s.ExecInTask(t, m, "app", "cat", "/run/secrets/db"), value)
 		})
 	}
 	want("one")

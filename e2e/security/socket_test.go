@@ -104,12 +104,12 @@ func TestTaskSockets(t *testing.T) {
 
 	answers := func(task, status string) {
 		t.Helper()
-		harness.Eventually(t, time.Minute, task+" gets "+status, func() string {
+		harness.Eventually(t, time.Minute, task+" gets "+status, func() error {
 			out := call(task, "GET", "/services")
 			if strings.HasPrefix(out, "200") && !strings.Contains(out, "shop_proxy") {
 				t.Errorf("an incomplete list: %s", out)
 			}
-			return harness.Missing(out[:min(len(out), 300)], status)
+			return harness.Contains(out[:min(len(out), 300)], status)
 		})
 	}
 	s.Dev(t, "kill", "w1")
@@ -144,11 +144,11 @@ func TestTaskSockets(t *testing.T) {
 
 	// Removing the label replaces the task with one that has no socket.
 	s.Docker(t, "m1", "service", "update", "--detach", "--label-rm", "skep.api", "shop_ci")
-	harness.Eventually(t, time.Minute, "the socket is gone", func() string {
+	harness.Eventually(t, time.Minute, "the socket is gone", func() error {
 		if containers["ci"] = s.Docker(t, "w1", "ps", "-q", "--filter", "name=shop_ci"); containers["ci"] == "" {
-			return "no task runs"
+			return errors.New("no task runs")
 		}
-		return harness.Missing(call("ci", "GET", "/_ping"), "no such file")
+		return harness.Contains(call("ci", "GET", "/_ping"), "no such file")
 	})
 }
 

@@ -209,12 +209,12 @@ func TestTrustedImages(t *testing.T) {
 	for _, service := range []string{"before", "signed"} {
 		s.Docker(t, w, "rm", "-f", strings.Fields(s.Docker(t, w, "ps", "-q", "--filter", "name="+service))[0])
 	}
-	harness.Eventually(t, 30*time.Second, "the next task waits", func() string {
+	harness.Eventually(t, 30*time.Second, "the next task waits", func() error {
 		if out := s.Docker(t, m, "service", "ps", "--no-trunc", "--filter", "desired-state=running", "--format", "{{.CurrentState}} {{.Error}}",
 			"before"); !strings.Contains(out, "refuses image") {
-			return harness.Got(out)
+			return harness.Unexpected(out, nil)
 		}
-		return ""
+		return nil
 	})
 	s.WantRunning(t, m, "signed", 2, 30*time.Second)
 }

@@ -127,10 +127,10 @@ func usernsTasks(t *testing.T, s *harness.Swarm, lan *harness.ExternalHost) {
 		t.Errorf("root was %v on the host, and is %v after a restart and a new task", roots, after)
 	}
 	pid := s.Docker(t, "m1", "inspect", "-f", "{{.State.Pid}}", id)
-	harness.Eventually(t, 30*time.Second, "the task has the new daemon's API socket", func() string {
+	harness.Eventually(t, 30*time.Second, "the task has the new daemon's API socket", func() error {
 		_, err := harness.Try(t, 10*time.Second, "curl", "-fsS",
 			"--unix-socket", "/proc/"+pid+"/root/var/run/docker.sock", "http://localhost/services")
-		return harness.ErrText(err)
+		return err
 	})
 	s.WantProblem(t, "m1", time.Minute)
 	s.Docker(t, "m1", "service", "rm", "app")
@@ -139,8 +139,8 @@ func usernsTasks(t *testing.T, s *harness.Swarm, lan *harness.ExternalHost) {
 	s.CreateService(t, "m1", "unmapped", []string{
 		"--detach", "--label", "skep.userns=auto", "--mount", "src=ram,dst=/data,volume-opt=type=ramfs,volume-opt=device=ramfs",
 	})
-	harness.Eventually(t, time.Minute, "the task fails", func() string {
-		return harness.Missing(s.Docker(t, "m1", "service", "ps", "--no-trunc", "unmapped"), "volume ram cannot be used in a user namespace")
+	harness.Eventually(t, time.Minute, "the task fails", func() error {
+		return harness.Contains(s.Docker(t, "m1", "service", "ps", "--no-trunc", "unmapped"), "volume ram cannot be used in a user namespace")
 	})
 	s.Docker(t, "m1", "service", "rm", "unmapped")
 	s.WantRefused(t, "m1", "cannot be combined with the label skep.pid=host",
@@ -193,8 +193,8 @@ func usernsRemap(t *testing.T, s *harness.Swarm) {
 	s.Dev(t, "kill", "m1")
 	s.Dev(t, "start", "m1", "--daemon-arg=--userns-remap=default")
 	s.WantReady(t, "m1", "m1")
-	if problem := harness.Missing(s.Docker(t, "m1", "info", "-f", "{{.SecurityOptions}}"), "name=userns"); problem != "" {
-		t.Error(problem)
+	if err := harness.Contains(s.Docker(t, "m1", "info", "-f", "{{.SecurityOptions}}"), "name=userns"); err != nil {
+		t.Error(err)
 	}
 	root := func(options ...string) string {
 		run := slices.Concat([]string{"run", "--rm", "--entrypoint", "cat"}, options, []string{testimage.V1, "/proc/self/uid_map"})

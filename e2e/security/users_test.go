@@ -129,11 +129,11 @@ func TestUsers(t *testing.T) {
 	d.Docker(t, "swarm", "leave", "--force")
 	out, err = skep("backup", "restore", "-i", key, "--advertise-addr", port, backup)
 	want("", out, err)
-	harness.Eventually(t, 20*time.Second, "alice reaches the restored swarm", func() string {
+	harness.Eventually(t, 20*time.Second, "alice reaches the restored swarm", func() error {
 		if out, err := as("newer", "service", "inspect", "app"); err != nil {
-			return harness.Got(out)
+			return harness.Unexpected(out, err)
 		}
-		return ""
+		return nil
 	})
 
 	// Removing a user ends their open requests.

@@ -92,10 +92,10 @@ services:
   client: {image: IMAGE, networks: [front], deploy: {update_config: {monitor: 1s}}}
 networks: {front: {external: true}}
 `)
-	get := func(greeting string) func() string {
-		return func() string {
+	get := func(greeting string) func() error {
+		return func() error {
 			out, _ := p.Skep(t, "", "exec", "site_client", "/bin/testapp", "get", "http://traefik/")
-			return harness.Missing(out, " "+greeting+" ")
+			return harness.Contains(out, " "+greeting+" ")
 		}
 	}
 	p.Write(t, "web.env", "GREETING=one")
@@ -108,9 +108,9 @@ networks: {front: {external: true}}
 		out, _ := p.Skep(t, "", "exec", "site_client", "sh", "-c", "echo $$ >/tmp/load; exec /bin/testapp load http://traefik/ 5m 100")
 		result <- out
 	}()
-	harness.Eventually(t, time.Minute, "the load runs", func() string {
+	harness.Eventually(t, time.Minute, "the load runs", func() error {
 		_, err := p.Skep(t, "", "exec", "site_client", "cat", "/tmp/load")
-		return harness.ErrText(err)
+		return err
 	})
 	p.Write(t, "web.env", "GREETING=two")
 	p.Must(t, "", harness.DeployAndWait, "updated service site_web")

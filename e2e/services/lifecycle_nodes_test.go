@@ -1,6 +1,7 @@
 package services
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"slices"
@@ -13,12 +14,12 @@ import (
 )
 
 func testNodesJoined(t *testing.T, s *harness.Swarm, m string) {
-	harness.Eventually(t, 30*time.Second, "five ready nodes", func() string {
+	harness.Eventually(t, 30*time.Second, "five ready nodes", func() error {
 		out := s.Docker(t, m, "node", "ls", "--format", "{{.Hostname}} {{.Status}} {{.Availability}}")
 		if n := strings.Count(out, " Ready Active"); n != 5 {
-			return harness.Got(out)
+			return harness.Unexpected(out, nil)
 		}
-		return ""
+		return nil
 	})
 	info := s.Docker(t, m, "info", "--format", "{{.Swarm.Managers}} {{.Swarm.Nodes}} {{.Swarm.LocalNodeState}}")
 	if info != "3 5 active" {
@@ -51,20 +52,20 @@ func testDrain(t *testing.T, s *harness.Swarm, m string) {
 	w := s.ByRole("worker")[0]
 	s.Docker(t, m, "node", "update", "--availability", "drain", w)
 	defer s.Docker(t, m, "node", "update", "--availability", "active", w)
-	harness.Eventually(t, 60*time.Second, "nothing runs on the drained node", func() string {
+	harness.Eventually(t, 60*time.Second, "nothing runs on the drained node", func() error {
 		up, err := s.Running(t, m, "web")
 		if err != nil || len(up) != 5 {
-			return fmt.Sprint(len(up), " running, ", err)
+			return harness.Unexpected(fmt.Sprint(up), err)
 		}
 		for _, one := range up {
 			if one.Node == w {
-				return one.Name + " is still there"
+				return fmt.Errorf("%s is still there", one.Name)
 			}
 		}
 		if left := s.Docker(t, w, "ps", "-q"); left != "" {
-			return "containers left: " + left
+			return fmt.Errorf("containers left: %s", left)
 		}
-		return ""
+		return nil
 	})
 }
 
@@ -79,27 +80,27 @@ func testDaemonKilled(t *testing.T, s *harness.Swarm, m string) {
 	s.Dev(t, "kill", w)
 	time.Sleep(500 * time.Millisecond) // well within the managers' heartbeat timeout, even on a busy host
 	s.Dev(t, "start", w)
-	harness.Eventually(t, 30*time.Second, "the daemon is back with its container", func() string {
+	harness.Eventually(t, 30*time.Second, "the daemon is back with its container", func() error {
 		out, err := s.TryDocker(t, 10*time.Second, w, "inspect", "--format", "{{.State.Pid}} {{.State.StartedAt}}", container)
 		if err != nil || strings.TrimSpace(out) != started {
-			return fmt.Sprintf("%s, %v; before %s", out, err, started)
+			return fmt.Errorf("want %q, %w", started, harness.Unexpected(out, err))
 		}
-		return ""
+		return nil
 	})
-	harness.Eventually(t, 30*time.Second, "the same task runs", func() string {
+	harness.Eventually(t, 30*time.Second, "the same task runs", func() error {
 		up, err := s.Running(t, m, "steady")
 		if err != nil || len(up) != 1 || up[0].ID != before.ID {
-			return fmt.Sprint(up, err)
+			return harness.Unexpected(fmt.Sprint(up), err)
 		}
-		return ""
+		return nil
 	})
 	lines := func() int { return strings.Count(s.Docker(t, w, "logs", container), "\n") }
 	n := lines()
-	harness.Eventually(t, 10*time.Second, "the log continues", func() string {
+	harness.Eventually(t, 10*time.Second, "the log continues", func() error {
 		if lines() > n {
-			return ""
+			return nil
 		}
-		return "no new line"
+		return errors.New("no new line")
 	})
 }
 
@@ -110,17 +111,17 @@ func testWorkerLost(t *testing.T, s *harness.Swarm, m string) {
 	s.WantRunning(t, m, "web", 10, 60*time.Second)
 	begin := time.Now()
 	s.Dev(t, "kill", w, "--containers")
-	harness.Eventually(t, 40*time.Second, "ten tasks run elsewhere", func() string {
+	harness.Eventually(t, 40*time.Second, "ten tasks run elsewhere", func() error {
 		up, err := s.Running(t, m, "web")
 		if err != nil || len(up) != 10 {
-			return fmt.Sprint(len(up), " running, ", err)
+			return harness.Unexpected(fmt.Sprint(up), err)
 		}
 		for _, one := range up {
 			if one.Node == w {
-				return one.Name + " is said to run on the lost node"
+				return fmt.Errorf("%s is said to run on the lost node", one.Name)
 			}
 		}
-		return ""
+		return nil
 	})
 	t.Logf("replaced after %s", time.Since(begin).Round(100*time.Millisecond))
 	s.Dev(t, "start", w)
@@ -133,19 +134,19 @@ func testCutAndHeal(t *testing.T, s *harness.Swarm, m string) {
 	ensureWeb(t, s, m)
 	w := s.ByRole("worker")[1]
 	s.Dev(t, "cut", w)
-	harness.Eventually(t, 40*time.Second, "the cut node is down and its tasks run elsewhere", func() string {
+	harness.Eventually(t, 40*time.Second, "the cut node is down and its tasks run elsewhere", func() error {
 		up, err := s.Running(t, m, "web")
 		if err != nil || len(up) != 5 || slices.ContainsFunc(up, func(o harness.Task) bool { return o.Node == w }) {
-			return fmt.Sprint(up, err)
+			return harness.Unexpected(fmt.Sprint(up), err)
 		}
-		return ""
+		return nil
 	})
 	s.Dev(t, "heal", w)
 	s.WantReady(t, m, w)
-	harness.Eventually(t, 60*time.Second, "the healed node runs only its desired tasks", func() string {
+	harness.Eventually(t, 60*time.Second, "the healed node runs only its desired tasks", func() error {
 		up, err := s.Running(t, m, "web")
 		if err != nil {
-			return err.Error()
+			return err
 		}
 		here := 0
 		for _, one := range up {
@@ -154,9 +155,9 @@ func testCutAndHeal(t *testing.T, s *harness.Swarm, m string) {
 			}
 		}
 		if n := len(strings.Fields(s.Docker(t, w, "ps", "-q", "--filter", "name=web."))); n != here || len(up) != 5 {
-			return fmt.Sprintf("%d containers, %d tasks here, %d in all", n, here, len(up))
+			return fmt.Errorf("%d containers, %d tasks here, %d in all", n, here, len(up))
 		}
-		return ""
+		return nil
 	})
 }
 
@@ -174,48 +175,45 @@ func testLeaderKilled(t *testing.T, s *harness.Swarm, m string) {
 	}
 	begin := time.Now()
 	s.Dev(t, "kill", old)
-	harness.Eventually(t, 20*time.Second, "another manager accepts a write", func() string {
+	harness.Eventually(t, 20*time.Second, "another manager accepts a write", func() error {
 		_, err := s.TryDocker(t, 10*time.Second, other, "service", "update",
 			"--detach", "--label-add", fmt.Sprintf("t=%d", time.Now().UnixNano()), "web")
-		if err != nil {
-			return err.Error()
-		}
-		return ""
+		return err
 	})
 	t.Logf("a write was accepted after %s", time.Since(begin).Round(10*time.Millisecond))
 	s.Dev(t, "start", old)
 	s.WantReady(t, other, old)
-	harness.Eventually(t, 30*time.Second, "no task was affected", func() string {
+	harness.Eventually(t, 30*time.Second, "no task was affected", func() error {
 		after, err := s.Running(t, other, "web")
 		if err != nil || len(after) != 5 {
-			return fmt.Sprint(len(after), err)
+			return harness.Unexpected(fmt.Sprint(after), err)
 		}
 		for _, one := range before {
 			if !slices.ContainsFunc(after, func(a harness.Task) bool { return a.ID == one.ID }) {
-				return "task " + one.Name + " was replaced"
+				return fmt.Errorf("task %s was replaced", one.Name)
 			}
 		}
-		return ""
+		return nil
 	})
 }
 
 func testPromoteDemote(t *testing.T, s *harness.Swarm, m string) {
 	w := s.ByRole("worker")[0]
 	s.DockerAfterElection(t, m, "node", "promote", w)
-	harness.Eventually(t, 60*time.Second, w+" serves as a manager", func() string {
+	harness.Eventually(t, 60*time.Second, w+" serves as a manager", func() error {
 		out, err := s.TryDocker(t, 10*time.Second, w, "node", "ls", "--format", "{{.Hostname}} {{.ManagerStatus}}")
 		if err != nil || !strings.Contains(out, w+" Reachable") {
-			return fmt.Sprint(out, err)
+			return harness.Unexpected(out, err)
 		}
-		return ""
+		return nil
 	})
 	s.DockerAfterElection(t, m, "node", "demote", w)
-	harness.Eventually(t, 60*time.Second, w+" is a worker again", func() string {
+	harness.Eventually(t, 60*time.Second, w+" is a worker again", func() error {
 		out, err := s.TryDocker(t, 10*time.Second, w, "info", "--format", "{{.Swarm.ControlAvailable}} {{.Swarm.LocalNodeState}}")
 		if err != nil || strings.TrimSpace(out) != "false active" {
-			return fmt.Sprint(out, err)
+			return harness.Unexpected(out, err)
 		}
-		return ""
+		return nil
 	})
 	s.WantReady(t, m, w)
 }
@@ -226,15 +224,15 @@ func testQuorumLost(t *testing.T, s *harness.Swarm, m string) {
 	for _, n := range others {
 		s.Dev(t, "kill", n)
 	}
-	harness.Eventually(t, 60*time.Second, "writes are refused clearly", func() string {
+	harness.Eventually(t, 60*time.Second, "writes are refused clearly", func() error {
 		_, err := s.TryDocker(t, 40*time.Second, m, "service", "create", "--detach", "--name", "late", testimage.V1)
 		if err == nil {
 			t.Fatal("a write was accepted without a quorum")
 		}
 		if !strings.Contains(err.Error(), "The swarm does not have a leader") {
-			return err.Error()
+			return err
 		}
-		return ""
+		return nil
 	})
 	if out, err := s.TryDocker(t, 20*time.Second, m, "info", "--format", "{{.Swarm.Error}}"); err != nil ||
 		!strings.Contains(out, "does not have a leader") {
@@ -245,12 +243,9 @@ func testQuorumLost(t *testing.T, s *harness.Swarm, m string) {
 		t.Errorf("skep status without quorum: %q, %v", out, err)
 	}
 	s.Dev(t, "start", others[0])
-	harness.Eventually(t, 60*time.Second, "the swarm recovers with two of three", func() string {
+	harness.Eventually(t, 60*time.Second, "the swarm recovers with two of three", func() error {
 		_, err := s.TryDocker(t, 20*time.Second, m, "service", "update", "--detach", "--label-add", "recovered=yes", "web")
-		if err != nil {
-			return err.Error()
-		}
-		return ""
+		return err
 	})
 	s.Dev(t, "start", others[1])
 	s.WantReady(t, m, others[1])
@@ -271,12 +266,12 @@ func testLeaveAndRemove(t *testing.T, s *harness.Swarm, m string) {
 	if left := s.Docker(t, w, "ps", "-aq"); left != "" {
 		t.Errorf("after leave containers remain: %s", left)
 	}
-	harness.Eventually(t, 60*time.Second, "the node that left is down", func() string {
+	harness.Eventually(t, 60*time.Second, "the node that left is down", func() error {
 		out := s.Docker(t, m, "node", "ls", "--format", "{{.Hostname}} {{.Status}}")
 		if !strings.Contains(out, w+" Down") {
-			return harness.Got(out)
+			return harness.Unexpected(out, nil)
 		}
-		return ""
+		return nil
 	})
 	s.Docker(t, m, "node", "rm", w)
 	s.WantRunning(t, m, "web", 5, 60*time.Second)
@@ -284,12 +279,12 @@ func testLeaveAndRemove(t *testing.T, s *harness.Swarm, m string) {
 	s.Docker(t, w, "swarm", "join", "--token", token, s.Node(t, m).Addr+":2377")
 	s.WantReady(t, m, w)
 	s.Docker(t, m, "service", "rm", "web")
-	harness.Eventually(t, 60*time.Second, "everything of the service is gone", func() string {
+	harness.Eventually(t, 60*time.Second, "everything of the service is gone", func() error {
 		for _, n := range s.Nodes {
 			if left := s.Docker(t, n.Name, "ps", "-a", "--no-trunc", "--filter", "name=web.", "--format", "{{.Names}} {{.Status}}"); left != "" {
-				return n.Name + " has " + left
+				return fmt.Errorf("%s has %s", n.Name, left)
 			}
 		}
-		return ""
+		return nil
 	})
 }

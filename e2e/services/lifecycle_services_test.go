@@ -86,11 +86,11 @@ func testFailingUpdateRollsBack(t *testing.T, s *harness.Swarm, m string) {
 	out, err := s.TryDocker(t, 2*time.Minute, m, "service", "update", "--args", "exit 3", "--update-failure-action", "rollback",
 		"--update-parallelism", "1", "--update-monitor", "3s", "--update-order", "stop-first", "web")
 	t.Logf("docker said %v: %s", err, harness.LastLine(out))
-	harness.Eventually(t, 90*time.Second, "the rollback completes", func() string {
+	harness.Eventually(t, 90*time.Second, "the rollback completes", func() error {
 		if state := s.Docker(t, m, "service", "inspect", "--format", "{{.UpdateStatus.State}}", "web"); state != "rollback_completed" {
-			return harness.Got(state)
+			return harness.Unexpected(state, nil)
 		}
-		return ""
+		return nil
 	})
 	s.WantRunning(t, m, "web", 5, 60*time.Second)
 	if args := s.Docker(t, m, "service", "inspect", "--format", "{{.Spec.TaskTemplate.ContainerSpec.Args}}", "web"); args != "[]" {
@@ -112,10 +112,10 @@ func testRestartPolicy(t *testing.T, s *harness.Swarm, m string) {
 	s.Docker(t, m, "service", "create", "--detach", "--name", "flaky", "--restart-condition", "on-failure",
 		"--restart-max-attempts", "2", "--restart-delay", "200ms", testimage.V1, "exit", "4", "300ms")
 	defer s.Docker(t, m, "service", "rm", "flaky")
-	harness.Eventually(t, 60*time.Second, "three failed attempts and no more", func() string {
+	harness.Eventually(t, 60*time.Second, "three failed attempts and no more", func() error {
 		all, err := s.Tasks(t, m, "flaky")
 		if err != nil {
-			return err.Error()
+			return err
 		}
 		failed := 0
 		for _, one := range all {
@@ -124,9 +124,9 @@ func testRestartPolicy(t *testing.T, s *harness.Swarm, m string) {
 			}
 		}
 		if failed != 3 || len(all) != 3 {
-			return fmt.Sprintf("%d of %d tasks failed", failed, len(all))
+			return fmt.Errorf("%d of %d tasks failed", failed, len(all))
 		}
-		return ""
+		return nil
 	})
 	time.Sleep(2 * time.Second) // a fourth attempt would show by now
 	if all, err := s.Tasks(t, m, "flaky"); err != nil || len(all) != 3 {
@@ -138,12 +138,12 @@ func testExplains(t *testing.T, s *harness.Swarm, m string) {
 	s.Docker(t, m, "service", "create", "--detach", "--name", "nowhere", "--constraint", "node.labels.zone==mars", testimage.V1)
 	defer s.Docker(t, m, "service", "rm", "nowhere")
 	const want = "scheduling constraints not satisfied on 5 nodes"
-	harness.Eventually(t, 20*time.Second, "the task reports why it is pending", func() string {
+	harness.Eventually(t, 20*time.Second, "the task reports why it is pending", func() error {
 		all, err := s.Tasks(t, m, "nowhere")
 		if err != nil || len(all) != 1 || !strings.Contains(all[0].Error, want) {
-			return fmt.Sprint(all, err)
+			return harness.Unexpected(fmt.Sprint(all), err)
 		}
-		return ""
+		return nil
 	})
 	out := harness.Run(t, harness.SkepBinary(t), "-H", "unix://"+s.Node(t, m).Socket, "explain", "nowhere")
 	if !strings.Contains(out, "mars") && !strings.Contains(out, "constraint") {

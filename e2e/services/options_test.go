@@ -54,14 +54,14 @@ func testOptions(t *testing.T, s *harness.Swarm, m string) {
 
 	harness.Run(t, harness.SkepBinary(t), "-H", "unix://"+s.Node(t, m).Socket, "disallow", "privileged", "devices", "host-namespaces")
 	s.Docker(t, m, "service", "scale", "--detach", "mighty=2")
-	harness.Eventually(t, 20*time.Second, "the new task reports the missing grant", func() string {
+	harness.Eventually(t, 20*time.Second, "the new task reports the missing grant", func() error {
 		all, err := s.Tasks(t, m, "mighty")
 		if err != nil || !slices.ContainsFunc(all, func(one harness.Task) bool {
 			return strings.Contains(one.Error, "run `skep allow privileged`")
 		}) {
-			return fmt.Sprint(all, err)
+			return harness.Unexpected(fmt.Sprint(all), err)
 		}
-		return ""
+		return nil
 	})
 	if still := s.WantRunning(t, m, "mighty", 1, 10*time.Second); still[0].ID != one.ID {
 		t.Errorf("task %s became %s when the grant was revoked", one.ID, still[0].ID)
@@ -104,12 +104,12 @@ func TestDevices(t *testing.T) {
 		"/dev/gpu0"); out != "/dev/gpu0" {
 		t.Errorf("docker run --gpus: %s", out)
 	}
-	harness.Eventually(t, 10*time.Second, "devices are allowed", func() string { // once the leader has recorded the feature level
+	harness.Eventually(t, 10*time.Second, "devices are allowed", func() error { // once the leader has recorded the feature level
 		out, err := harness.Try(t, time.Minute, harness.SkepBinary(t), "-H", "unix://"+d.Socket(), "allow", "devices")
 		if err != nil {
-			return harness.Got(out)
+			return harness.Unexpected(out, err)
 		}
-		return ""
+		return nil
 	})
 	d.Docker(t, "service", "create", "--quiet", "--name", "ai", "--update-monitor", "100ms", "--generic-resource", "gpu=1",
 		"--label", "skep.gpus=1", testimage.V1)
@@ -118,7 +118,7 @@ func TestDevices(t *testing.T) {
 		t.Errorf("the service got %q", out)
 	}
 	d.Docker(t, "service", "create", "--quiet", "--detach", "--name", "more", "--label", "skep.gpus=2", testimage.V1)
-	harness.Eventually(t, 10*time.Second, "a task reports which device is missing", func() string {
-		return harness.Missing(d.Docker(t, "service", "ps", "--no-trunc", "--format", "{{.Error}}", "more"), "missing 2 GPUs on 1 node")
+	harness.Eventually(t, 10*time.Second, "a task reports which device is missing", func() error {
+		return harness.Contains(d.Docker(t, "service", "ps", "--no-trunc", "--format", "{{.Error}}", "more"), "missing 2 GPUs on 1 node")
 	})
 }

@@ -34,8 +34,7 @@ func TestReleases(t *testing.T) {
 	s := harness.NewSwarm(t, 1, 0)
 	s.LoadImages(t)
 	skep := func(args ...string) (string, error) {
-		out, err := harness.Try(t, 2*time.Minute, harness.SkepBinary(t), append([]string{"-H", "unix://" + s.Node(t, "m1").Socket}, args...)...)
-		return out + harness.ErrText(err), err
+		return harness.Try(t, 2*time.Minute, harness.SkepBinary(t), append([]string{"-H", "unix://" + s.Node(t, "m1").Socket}, args...)...)
 	}
 	deploy := func(release string, exit int, web string, succeeds bool, want ...string) {
 		t.Helper()
@@ -82,8 +81,7 @@ func TestRollbackFindsItsImage(t *testing.T) {
 	s := harness.NewSwarm(t, 1, 1)
 	s.Docker(t, "m1", "load", "-i", harness.Images(t))
 	skep := func(args ...string) (string, error) {
-		out, err := harness.Try(t, 2*time.Minute, harness.SkepBinary(t), append([]string{"-H", "unix://" + s.Node(t, "m1").Socket}, args...)...)
-		return out + harness.ErrText(err), err
+		return harness.Try(t, 2*time.Minute, harness.SkepBinary(t), append([]string{"-H", "unix://" + s.Node(t, "m1").Socket}, args...)...)
 	}
 	s.Docker(t, "m1", "create", "--name", "made", testimage.V1)
 	for i := 1; i <= 4; i++ {
@@ -102,8 +100,8 @@ func TestRollbackFindsItsImage(t *testing.T) {
 	s.Docker(t, "m1", "service", "scale", "-d", "web=1")
 	s.WantRunning(t, "m1", "web", 1, time.Minute)
 
-	harness.Eventually(t, time.Minute, "the second copy, after which no transfer is under way", func() string {
-		return harness.Missing(strings.Join(s.NodesWithImage(t, "release2"), " "), "w1")
+	harness.Eventually(t, time.Minute, "the second copy, after which no transfer is under way", func() error {
+		return harness.Contains(strings.Join(s.NodesWithImage(t, "release2"), " "), "w1")
 	})
 	for _, node := range s.NodesWithImage(t, "release2") {
 		s.Docker(t, node, "rmi", "-f", strings.Fields(s.Docker(t, node, "images", "-q", "--filter", "label=ref=release2"))[0])

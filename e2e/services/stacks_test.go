@@ -151,12 +151,12 @@ func testHooks(t *testing.T, s *harness.Swarm, m string) {
 	harness.Run(t, harness.SkepBinary(t), "-H", "unix://"+s.Node(t, m).Socket, "deploy", "--name", "hooks", "--resolve-image", "never",
 		filepath.Join(dir, "compose.yaml"))
 	s.WantRunning(t, m, "hooks_web", 1, 30*time.Second)
-	harness.Eventually(t, 30*time.Second, "the task with a bad hook reports it", func() string {
+	harness.Eventually(t, 30*time.Second, "the task with a bad hook reports it", func() error {
 		all, err := s.Tasks(t, m, "hooks_bad")
 		if err != nil || len(all) != 1 || !strings.Contains(all[0].Error, "post_start hook exited with status 7: no database") {
-			return fmt.Sprint(all, err)
+			return harness.Unexpected(fmt.Sprint(all), err)
 		}
-		return ""
+		return nil
 	})
 	one := s.WantRunning(t, m, "hooks_keys", 1, 30*time.Second)[0]
 	container := s.Docker(t, one.Node, "ps", "-q", "--filter", "label=com.docker.swarm.task.id="+one.ID)
@@ -180,12 +180,12 @@ func testHooks(t *testing.T, s *harness.Swarm, m string) {
 		}
 	}
 	s.Docker(t, m, "stack", "rm", "hooks")
-	harness.Eventually(t, 30*time.Second, "all hooks ran, in their order", func() string {
+	harness.Eventually(t, 30*time.Second, "all hooks ran, in their order", func() error {
 		said, err := os.ReadFile(notes)
 		if want := "started by 0 b in /notes\nstopping\nsignal\n"; err != nil || string(said) != want {
-			return fmt.Sprintf("%q, %v", said, err)
+			return harness.Unexpected(string(said), err)
 		}
-		return ""
+		return nil
 	})
 }
 

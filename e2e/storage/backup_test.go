@@ -66,9 +66,9 @@ func TestVolumeBackups(t *testing.T) {
 	s.WantProblem(t, "m1", time.Minute)
 
 	s.Docker(t, "m1", "service", "update", "--quiet", "--mount-add", "src=shop_added,dst=/added", "shop_db")
-	harness.Eventually(t, time.Minute, "a volume that is newer than the backup is refused", func() string {
+	harness.Eventually(t, time.Minute, "a volume that is newer than the backup is refused", func() error {
 		out, _ := s.Skep(t, "m1", "volume", "restore", "shop_added", "--as", "shop_other")
-		return harness.Missing(out, "does not have volume shop_added")
+		return harness.Contains(out, "does not have volume shop_added")
 	})
 
 	marker := filepath.Join(s.location, "skep-target")

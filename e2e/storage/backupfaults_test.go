@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -25,13 +26,13 @@ func TestBackupsInterrupted(t *testing.T) {
 // wantBackups waits until a service has n backups, and the last one is tested.
 func (s *backupSwarm) wantBackups(t *testing.T, service string, n int) {
 	t.Helper()
-	harness.Eventually(t, 3*time.Minute, fmt.Sprintf("%s has %d backups", service, n), func() string {
+	harness.Eventually(t, 3*time.Minute, fmt.Sprintf("%s has %d backups", service, n), func() error {
 		time.Sleep(time.Second)
 		out, err := s.try(t, "volume backups "+service)
 		if err != nil || strings.Count(out, service+"_data") != n || !strings.HasSuffix(out, "yes\n") {
-			return out + harness.ErrText(err)
+			return harness.Unexpected(out, err)
 		}
-		return ""
+		return nil
 	})
 }
 
@@ -40,20 +41,24 @@ func (s *backupSwarm) killWhilePaused(t *testing.T) {
 	task, data := s.WantRunning(t, s.m, "paused", 1, time.Minute)[0].ID, s.mountpoint(t, "w1", "paused_data")
 	id := s.Docker(t, "w1", "ps", "-q", "--filter", "name=paused.")
 	s.Docker(t, "w1", "exec", "-d", id, "sh", "-c", "while :; do echo >>/data/ticks; sleep 0.1; done")
-	ticking := func() string {
+	ticking := func() error {
 		before, _ := os.ReadFile(filepath.Join(data, "ticks"))
 		time.Sleep(300 * time.Millisecond)
-		if after, _ := os.ReadFile(filepath.Join(data, "ticks")); len(after) == len(before) {
-			return "the container does not write"
+		after, err := os.ReadFile(filepath.Join(data, "ticks"))
+		if err != nil {
+			return err
 		}
-		return ""
+		if len(after) <= len(before) {
+			return errors.New("the container does not write")
+		}
+		return nil
 	}
 	// The second pass reads this file again, which gives the test time to notice the pause.
 	harness.Run(t, "truncate", "-s", "1G", filepath.Join(data, "large"))
 	s.must(t, "volume backup -d paused", "")
 	harness.Run(t, "touch", filepath.Join(data, "large"))
-	harness.Eventually(t, 2*time.Minute, "the container is paused", func() string {
-		return harness.Missing(s.Docker(t, "w1", "inspect", "--format", "{{.State.Status}}", id), "paused")
+	harness.Eventually(t, 2*time.Minute, "the container is paused", func() error {
+		return harness.Contains(s.Docker(t, "w1", "inspect", "--format", "{{.State.Status}}", id), "paused")
 	})
 	s.Dev(t, "kill", "w1")
 	harness.Eventually(t, 10*time.Second, "the container resumes without a daemon", ticking)
@@ -76,11 +81,11 @@ func (s *backupSwarm) killLeader(t *testing.T) {
 	}
 	s.Dev(t, "kill", leader)
 	other := map[bool]string{true: "m2", false: "m1"}[leader == "m1"]
-	harness.Eventually(t, time.Minute, "another manager leads", func() string {
+	harness.Eventually(t, time.Minute, "another manager leads", func() error {
 		if now, err := s.Leader(t, other); err != nil || now == leader {
-			return now + harness.ErrText(err)
+			return harness.Unexpected(now, err)
 		}
-		return ""
+		return nil
 	})
 	s.Dev(t, "start", leader)
 	s.WantManagers(t, 3, s.ByRole("manager"))
@@ -88,11 +93,11 @@ func (s *backupSwarm) killLeader(t *testing.T) {
 
 func wantHookLog(t *testing.T, data, want string) {
 	t.Helper()
-	harness.Eventually(t, 2*time.Minute, "the hooks have logged "+want, func() string {
+	harness.Eventually(t, 2*time.Minute, "the hooks have logged "+want, func() error {
 		if log, _ := os.ReadFile(filepath.Join(data, "log")); strings.Join(strings.Fields(string(log)), " ") != want {
-			return "the log has " + string(log)
+			return fmt.Errorf("the log has %s", string(log))
 		}
-		return ""
+		return nil
 	})
 }
 
@@ -114,9 +119,9 @@ func (s *backupSwarm) killLeaderBetweenHooks(t *testing.T) {
 func (s *backupSwarm) stopForBackup(t *testing.T, service string) {
 	t.Helper()
 	s.must(t, "volume backup -d "+service, "")
-	harness.Eventually(t, time.Minute, "the task is held", func() string {
+	harness.Eventually(t, time.Minute, "the task is held", func() error {
 		out, _ := s.try(t, "explain "+service)
-		return harness.Missing(out, "stopped for the backup of "+service+".1")
+		return harness.Contains(out, "stopped for the backup of "+service+".1")
 	})
 }
 

@@ -91,7 +91,12 @@ func (s *backedUpShop) backUpUnderLoad(t *testing.T) (confirmed []string) {
 			}
 		})
 	}
-	harness.Eventually(t, time.Minute, "clients commit", func() string { return map[bool]string{true: "too few"}[len(ids) < 10] })
+	harness.Eventually(t, time.Minute, "clients commit", func() error {
+		if n := len(ids); n < 10 {
+			return fmt.Errorf("only %d have", n)
+		}
+		return nil
+	})
 	for range len(ids) {
 		confirmed = append(confirmed, <-ids)
 	}
@@ -106,12 +111,12 @@ func (s *backedUpShop) backUpUnderLoad(t *testing.T) (confirmed []string) {
 // wantOrders checks that the confirmed orders are stored, and that every transaction is complete.
 func (s *backedUpShop) wantOrders(t *testing.T, confirmed []string) {
 	t.Helper()
-	harness.Eventually(t, time.Minute, "the confirmed orders are stored", func() string {
+	harness.Eventually(t, time.Minute, "the confirmed orders are stored", func() error {
 		got, err := s.query(t, "SELECT count(*), (SELECT count(*) % 200 FROM orders) FROM orders WHERE id IN ("+strings.Join(confirmed, ",")+")")
 		if want := fmt.Sprint(len(confirmed), "|0"); got != want {
-			return fmt.Sprintf("%s, %v, want %s", got, err, want)
+			return fmt.Errorf("want %q, %w", want, harness.Unexpected(got, err))
 		}
-		return ""
+		return nil
 	})
 }
 
@@ -138,9 +143,9 @@ func (s *backupSwarm) addS3Target(t *testing.T) {
 	}
 	t.Cleanup(func() { _ = server.Wait() })
 	url := "http://" + lan.Addr.String() + ":8333"
-	harness.Eventually(t, 2*time.Minute, "the S3 server answers", func() string {
+	harness.Eventually(t, 2*time.Minute, "the S3 server answers", func() error {
 		_, err := harness.Try(t, 5*time.Second, "nsenter", "--net="+lan.NetNS, "curl", "-sS", "--noproxy", "*", url)
-		return harness.ErrText(err)
+		return err
 	})
 	s.location = "s3:" + url + "/bucket/prod"
 	s.Pipe(t, "m1", s3Keys, "secret", "create", "s3_keys", "-")
@@ -206,8 +211,8 @@ func TestBackupsOutliveTheSwarm(t *testing.T) {
 		s.deploy(t)
 		confirmed = s.backUpUnderLoad(t)
 		s.must(t, "volume target add offsite "+location+" --swarm --key "+key, "added")
-		harness.Eventually(t, time.Minute, "the swarm's backup is stored", func() string {
-			return harness.Missing(s.must(t, "--json volume target ls", ""), `"snapshot"`)
+		harness.Eventually(t, time.Minute, "the swarm's backup is stored", func() error {
+			return harness.Contains(s.must(t, "--json volume target ls", ""), `"snapshot"`)
 		})
 	}) {
 		return

@@ -135,10 +135,10 @@ func (b *moveBench) move(t *testing.T) {
 	}
 	b.add(t, firstCopy, time.Since(began).Seconds())
 	var gap, resumed float64
-	harness.Eventually(t, 2*time.Minute, "the writer runs on "+to, func() string {
+	harness.Eventually(t, 2*time.Minute, "the writer runs on "+to, func() error {
 		text, err := os.ReadFile(volumes + "/data/_data/beats")
 		if err != nil {
-			return err.Error()
+			return err
 		}
 		last := uptime
 		for field := range strings.FieldsSeq(string(text)) {
@@ -150,9 +150,9 @@ func (b *moveBench) move(t *testing.T) {
 			}
 		}
 		if _, err := os.Stat(b.data); err == nil || firstNumber(t, "/proc/uptime")-last > 0.1 {
-			return "no recent write"
+			return errors.New("no recent write")
 		}
-		return ""
+		return nil
 	})
 	b.add(t, "downtime, s", gap)
 	b.add(t, "whole move, s", resumed-uptime)
@@ -220,14 +220,14 @@ func (b *moveBench) serve(t *testing.T, addr string, command ...string) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = cmd.Wait() }) // the context has killed it
-	harness.Eventually(t, 10*time.Second, "a server listens on "+addr, func() string {
-		return harness.ErrText(harness.InNetNS(netns, func() error {
+	harness.Eventually(t, 10*time.Second, "a server listens on "+addr, func() error {
+		return harness.InNetNS(netns, func() error {
 			conn, err := new(net.Dialer).DialContext(t.Context(), "tcp", addr)
 			if err != nil {
 				return err
 			}
 			return conn.Close()
-		}))
+		})
 	})
 }
 

@@ -69,9 +69,9 @@ func (s *csiSwarm) fail(t *testing.T, method, text string) (repair func()) {
 // wantSkep runs a command on m1 until its output has a text.
 func (s *csiSwarm) wantSkep(t *testing.T, command, text string) {
 	t.Helper()
-	harness.Eventually(t, time.Minute, "skep "+command, func() string {
-		out, err := s.Skep(t, "m1", strings.Fields(command)...)
-		return harness.Missing(out+harness.ErrText(err), text)
+	harness.Eventually(t, time.Minute, "skep "+command, func() error {
+		out, _ := s.Skep(t, "m1", strings.Fields(command)...) // the text may be that of a refusal
+		return harness.Contains(out, text)
 	})
 }
 
@@ -137,7 +137,7 @@ func (s *csiSwarm) deployWriter(t *testing.T) *harness.Project {
 func (s *csiSwarm) wantWrites(t *testing.T, not string, timeout time.Duration) (node string) {
 	t.Helper()
 	before := strings.Count(s.read("acks"), "\n")
-	harness.Eventually(t, timeout, "the writer writes", func() string {
+	harness.Eventually(t, timeout, "the writer writes", func() error {
 		last, count := 0, 0
 		for line := range strings.Lines(s.read("acks")) {
 			number, from, _ := strings.Cut(strings.TrimSpace(line), " ")
@@ -148,25 +148,25 @@ func (s *csiSwarm) wantWrites(t *testing.T, not string, timeout time.Duration) (
 			last, node, count = n, from, count+1
 		}
 		if count < before+3 || node == not {
-			return fmt.Sprintf("%d new writes, the last on %s", count-before, node)
+			return fmt.Errorf("%d new writes, the last on %s", count-before, node)
 		}
-		return ""
+		return nil
 	})
 	return node
 }
 
 func (s *csiSwarm) wantVolumes(t *testing.T, want string) {
 	t.Helper()
-	harness.Eventually(t, time.Minute, "the cluster volumes are "+want, func() string {
+	harness.Eventually(t, time.Minute, "the cluster volumes are "+want, func() error {
 		var lines []string
 		for _, row := range strings.Split(strings.TrimSpace(s.Docker(t, "m1", "volume", "ls", "--cluster")), "\n")[1:] {
 			_, status, _ := strings.Cut(row, " active ")
 			lines = append(lines, strings.Fields(row)[0]+" "+strings.TrimSpace(status))
 		}
 		if got := strings.Join(lines, ", "); got != want {
-			return harness.Got(got)
+			return harness.Unexpected(got, nil)
 		}
-		return ""
+		return nil
 	})
 }
 
@@ -241,8 +241,8 @@ func testBlockVolume(t *testing.T, s *csiSwarm) {
 	s.ExecInTask(t, "m1", "raw", "sh", "-c", "echo kept | busybox dd of=/dev/xvda conv=fsync")
 	s.wantSkep(t, "volume grow raw 12M", "volume raw has 12MiB")
 	s.wantSkep(t, "volume grow raw 1M", "cannot shrink")
-	harness.Eventually(t, 30*time.Second, "the device has grown", func() string {
-		return harness.Missing(s.ExecInTask(t, "m1", "raw", "sh", "-c", "busybox wc -c < /dev/xvda"), strconv.Itoa(12<<20))
+	harness.Eventually(t, 30*time.Second, "the device has grown", func() error {
+		return harness.Contains(s.ExecInTask(t, "m1", "raw", "sh", "-c", "busybox wc -c < /dev/xvda"), strconv.Itoa(12<<20))
 	})
 	id := s.Docker(t, "m1", "volume", "inspect", "--format", "{{.ClusterVolume.Info.VolumeID}}", "raw")
 	adopt := " --driver loop --type block --secret password=loop_password"
@@ -277,15 +277,15 @@ func testTeamVolumes(t *testing.T, s *csiSwarm) {
 	ann := func(command, want string) string {
 		t.Helper()
 		var out string
-		harness.Eventually(t, 30*time.Second, "docker "+command, func() string {
+		harness.Eventually(t, 30*time.Second, "docker "+command, func() error {
 			var err error
 			out, err = harness.Try(t, time.Minute, "nsenter", slices.Concat([]string{
 				"--net=" + host.NetNS, "env", "-u", "DOCKER_HOST", "NO_PROXY=*", "docker", "--config", dir, "--context", "ann",
 			}, strings.Fields(command))...)
 			if want == "" {
-				return harness.ErrText(err)
+				return err
 			}
-			return harness.Missing(out+harness.ErrText(err), want)
+			return harness.Contains(out, want)
 		})
 		return out
 	}

@@ -106,8 +106,11 @@ func (s *drainedShop) orders() []string {
 func (s *drainedShop) wantOrders(t *testing.T) {
 	t.Helper()
 	before := len(s.orders())
-	harness.Eventually(t, 3*time.Minute, "orders are confirmed", func() string {
-		return strings.Repeat("none is", max(0, min(1, before+10-len(s.orders()))))
+	harness.Eventually(t, 3*time.Minute, "orders are confirmed", func() error {
+		if n := len(s.orders()) - before; n < 10 {
+			return fmt.Errorf("only %d are", n)
+		}
+		return nil
 	})
 }
 
@@ -134,9 +137,9 @@ func (s *drainedShop) drain(t *testing.T, step skepv1.VolumeTransfer_Step, victi
 		s.Dev(t, "start", node)
 		s.Refresh(t)
 	}
-	harness.Eventually(t, 5*time.Minute, "the node is empty", func() string {
+	harness.Eventually(t, 5*time.Minute, "the node is empty", func() error {
 		_, err := s.Skep(t, "m1", "drain", "--timeout", "1m", source)
-		return harness.ErrText(err)
+		return err
 	})
 	s.DockerAfterElection(t, "m1", "node", "update", "--availability", "active", source)
 	s.wantOrders(t)

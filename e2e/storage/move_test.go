@@ -96,18 +96,16 @@ func (s *moving) brokenUpdate(t *testing.T) {
 	home, _ := s.nodes(t)
 	s.Docker(t, "m1", "service", "update", "-d", "--no-resolve-image", "--update-monitor", "5m", "--update-failure-action", "rollback",
 		"--args", "'trap exit TERM; [ $NODE = "+home+" ] || exit 1; touch /data/updated; sleep 9999 & wait'", "shop_db")
-	harness.Eventually(t, time.Minute, "the new task has started", func() string {
-		if _, err := os.Stat(filepath.Join(s.dataOn(t, home), "updated")); err != nil {
-			return err.Error()
-		}
-		return ""
+	harness.Eventually(t, time.Minute, "the new task has started", func() error {
+		_, err := os.Stat(filepath.Join(s.dataOn(t, home), "updated"))
+		return err
 	})
 	s.project.Must(t, "", "volume move shop_data", "done")
-	harness.Eventually(t, time.Minute, "the update is rolled back", func() string {
+	harness.Eventually(t, time.Minute, "the update is rolled back", func() error {
 		if state := s.Docker(t, "m1", "service", "inspect", "-f", "{{.UpdateStatus.State}}", "shop_db"); !strings.Contains(state, "rollback_completed") {
-			return "the update is in the state " + state
+			return fmt.Errorf("the update is in the state %s", state)
 		}
-		return ""
+		return nil
 	})
 	s.wantWrites(t, home, time.Minute)
 }
@@ -150,9 +148,12 @@ func (s *moving) refusals(t *testing.T) {
 // wantNothingIncoming waits until a node has deleted the copies that it was receiving.
 func (s *moving) wantNothingIncoming(t *testing.T, node string) {
 	t.Helper()
-	harness.Eventually(t, time.Minute, "the partial copy is deleted", func() string {
+	harness.Eventually(t, time.Minute, "the partial copy is deleted", func() error {
 		left, _ := filepath.Glob(filepath.Join(s.Node(t, node).Dir, "data", "volumes", ".transfers", "*", "new", "*"))
-		return strings.Join(left, " ")
+		if len(left) > 0 {
+			return fmt.Errorf("files are left: %v", left)
+		}
+		return nil
 	})
 }
 
@@ -176,9 +177,9 @@ func (s *moving) fullDisk(t *testing.T) {
 	dir, enter := filepath.Join(n.Dir, "data", "volumes", ".transfers"), []string{"-t", strconv.Itoa(n.PID), "-m"}
 	harness.Run(t, "nsenter", slices.Concat(enter, []string{"mount", "-t", "tmpfs", "-o", "size=8m", "full", dir})...)
 	s.wantFailure(t, "volume move shop_data", "no space left")
-	harness.Eventually(t, time.Minute, "the disk is free", func() string {
+	harness.Eventually(t, time.Minute, "the disk is free", func() error {
 		_, err := harness.Try(t, time.Minute, "nsenter", slices.Concat(enter, []string{"umount", dir})...)
-		return harness.ErrText(err)
+		return err
 	})
 	if now, _ := s.nodes(t); now != home {
 		t.Errorf("it writes on %s", now)
@@ -229,9 +230,9 @@ func operatorOf(t *testing.T, s *harness.Swarm, host *harness.ExternalHost, stac
 			"--net=" + host.NetNS, "env", "-u", "DOCKER_HOST", "NO_PROXY=*", "DOCKER_CONFIG=" + dir, "DOCKER_CONTEXT=user", harness.SkepBinary(t),
 		}, args...)...)
 	}
-	harness.Eventually(t, 30*time.Second, "the user has access", func() string {
+	harness.Eventually(t, 30*time.Second, "the user has access", func() error {
 		_, err := skep("ls")
-		return harness.ErrText(err)
+		return err
 	})
 	return skep
 }
@@ -240,7 +241,12 @@ func operatorOf(t *testing.T, s *harness.Swarm, host *harness.ExternalHost, stac
 func (s *moving) removedStack(t *testing.T) {
 	home, other := s.nodes(t)
 	s.project.Must(t, "", "rm shop")
-	harness.Eventually(t, time.Minute, "the containers are gone", func() string { return s.Docker(t, home, "ps", "-aq") })
+	harness.Eventually(t, time.Minute, "the containers are gone", func() error {
+		if left := s.Docker(t, home, "ps", "-aq"); left != "" {
+			return fmt.Errorf("containers are left: %s", left)
+		}
+		return nil
+	})
 	s.Docker(t, home, "volume", "prune", "--all", "--force")
 	s.WantRefused(t, home, "holds the data of service shop_db", "volume", "rm", "shop_data")
 	s.project.Must(t, "", "volume move shop_data --to "+other, "done")

@@ -118,11 +118,11 @@ func rcloneContext(t *testing.T, backend string) string {
 // wantFileText waits until a file has a content.
 func wantFileText(t *testing.T, path, want string) {
 	t.Helper()
-	harness.Eventually(t, time.Minute, fmt.Sprintf("%s reads %q", path, want), func() string {
+	harness.Eventually(t, time.Minute, fmt.Sprintf("%s reads %q", path, want), func() error {
 		if text, err := os.ReadFile(path); string(text) != want {
-			return fmt.Sprintf("%.200q, %v", text, err)
+			return harness.Unexpected(string(text[:min(len(text), 200)]), err)
 		}
-		return ""
+		return nil
 	})
 }
 

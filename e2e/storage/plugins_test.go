@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"crypto/x509"
 	"encoding/pem"
+	"errors"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -134,7 +135,7 @@ func wantUnsignedRefused(t *testing.T, s *harness.Swarm, ref string) {
 		}
 	}
 	s.WantRefused(t, "m1", "signature", "plugin", "install", "--grant-all-permissions", ref)
-	if out, err := s.Skep(t, "m1", "plugin", "add", "--yes", ref); !strings.Contains(harness.ErrText(err), "signature") {
+	if out, err := s.Skep(t, "m1", "plugin", "add", "--yes", ref); err == nil || !strings.Contains(err.Error(), "signature") {
 		t.Errorf("skep plugin add: %s, %v", out, err)
 	}
 }
@@ -165,15 +166,19 @@ func TestLegacyVolumePlugin(t *testing.T) {
 	}
 	mounted := func(want bool) {
 		t.Helper()
-		harness.Eventually(t, time.Minute, "the mount of rclone comes or goes", func() string {
-			if table, _ := os.ReadFile("/proc/self/mountinfo"); strings.Contains(string(table), base+"/mnt/far ") != want {
-				return "it has not"
+		harness.Eventually(t, time.Minute, "the mount of rclone comes or goes", func() error {
+			table, err := os.ReadFile("/proc/self/mountinfo")
+			if err != nil {
+				return err
 			}
-			return ""
+			if strings.Contains(string(table), base+"/mnt/far ") != want {
+				return errors.New("it has not")
+			}
+			return nil
 		})
 	}
-	harness.Eventually(t, time.Minute, "rclone is found", func() string {
-		return harness.Missing(s.Docker(t, m, "info", "--format", "{{.Plugins.Volume}}"), "rclone")
+	harness.Eventually(t, time.Minute, "rclone is found", func() error {
+		return harness.Contains(s.Docker(t, m, "info", "--format", "{{.Plugins.Volume}}"), "rclone")
 	})
 	sh := func(volume, script string, flags ...string) []string {
 		return append(append([]string{"run", "-v", volume + ":/data", "--entrypoint", "sh"}, flags...), testimage.V1, "-c", script)
@@ -203,8 +208,8 @@ func TestLegacyVolumePlugin(t *testing.T) {
 	if got := s.Docker(t, m, "volume", "ls", "--format", "{{.Name}} {{.Driver}}"); got != "far rclone\nnear local" {
 		t.Errorf("volumes: %q", got)
 	}
-	harness.Eventually(t, time.Minute, "the task says why it waits", func() string {
-		return harness.Missing(s.Docker(t, m, "service", "ps", "--no-trunc", "waits"), "plugin rclone has not mounted it yet")
+	harness.Eventually(t, time.Minute, "the task says why it waits", func() error {
+		return harness.Contains(s.Docker(t, m, "service", "ps", "--no-trunc", "waits"), "plugin rclone has not mounted it yet")
 	})
 	s.WantProblem(t, m, time.Minute, "plugin rclone does not respond")
 	signal(syscall.SIGCONT)
@@ -213,9 +218,9 @@ func TestLegacyVolumePlugin(t *testing.T) {
 	}
 	s.Docker(t, m, "service", "rm", "waits")
 	s.Docker(t, m, "volume", "prune", "-f")
-	harness.Eventually(t, time.Minute, "the volume is removed", func() string {
+	harness.Eventually(t, time.Minute, "the volume is removed", func() error {
 		_, err := s.TryDocker(t, time.Minute, m, "volume", "rm", "far")
-		return harness.ErrText(err)
+		return err
 	})
 	mounted(false)
 	wantFileText(t, backend+"/f", "first\n")

@@ -35,14 +35,14 @@ func TestPluginOnAllNodes(t *testing.T) {
 	skep := func(fails bool, want string, args ...string) string {
 		t.Helper()
 		out, err := s.TrySkep(t, 5*time.Minute, "m2", args...)
-		if (err != nil) != fails || !strings.Contains(out+harness.ErrText(err), want) {
+		if (err != nil) != fails || !strings.Contains(out, want) {
 			t.Fatalf("skep %v: %s, %v; want %q", args, out, err, want)
 		}
 		return out
 	}
 	states := func(want string) {
 		t.Helper()
-		harness.Eventually(t, 2*time.Minute, "the plugin is "+want, func() string {
+		harness.Eventually(t, 2*time.Minute, "the plugin is "+want, func() error {
 			out, err := s.Skep(t, "m2", "--json", "plugin", "ls")
 			var list []struct{ Node, State, Reference, Error string }
 			_ = json.Unmarshal([]byte(out), &list) // the comparison fails
@@ -53,9 +53,9 @@ func TestPluginOnAllNodes(t *testing.T) {
 				}
 			}
 			if strings.Join(got, " ") != want {
-				return fmt.Sprint(out, err)
+				return harness.Unexpected(out, err)
 			}
-			return ""
+			return nil
 		})
 	}
 	add := []string{"plugin", "add", ref, "--alias", "rclone"}
@@ -95,11 +95,11 @@ func TestPluginOnAllNodes(t *testing.T) {
 	// The leader's daemon dies. Its plugin and the task's mount are not affected.
 	pid := pluginPID(t, s, "m1")
 	s.Dev(t, "kill", "m1")
-	harness.Eventually(t, time.Minute, "another manager leads", func() string {
+	harness.Eventually(t, time.Minute, "another manager leads", func() error {
 		if leader, err := s.Leader(t, "m2"); err != nil || leader == "m1" {
-			return fmt.Sprint(leader, err)
+			return harness.Unexpected(leader, err)
 		}
-		return ""
+		return nil
 	})
 	s.Dev(t, "start", "m1")
 	s.Refresh(t)
@@ -113,8 +113,8 @@ func TestPluginOnAllNodes(t *testing.T) {
 		t.Errorf("the plugin was process %s and is %s", pid, now)
 	}
 	skep(false, "", "plugin", "upgrade", "rclone", "RCLONE_VERBOSE=1", "--detach")
-	harness.Eventually(t, 2*time.Minute, "the change waits", func() string {
-		return harness.Missing(skep(false, "", "plugin", "ls"), "in use by volume data")
+	harness.Eventually(t, 2*time.Minute, "the change waits", func() error {
+		return harness.Contains(skep(false, "", "plugin", "ls"), "in use by volume data")
 	})
 	s.WantProblem(t, "m2", 2*time.Minute, "plugin-rclone")
 	write("three")
@@ -144,11 +144,11 @@ func TestPluginOnAllNodes(t *testing.T) {
 	// A drain moves the task, which finds its data.
 	from := s.WantRunning(t, "m2", "db", 1, time.Minute)[0].Node
 	s.Docker(t, "m2", "node", "update", "--availability", "drain", from)
-	harness.Eventually(t, 2*time.Minute, "the task has moved", func() string {
+	harness.Eventually(t, 2*time.Minute, "the task has moved", func() error {
 		if up, err := s.Running(t, "m2", "db"); err != nil || len(up) != 1 || up[0].Node == from {
-			return fmt.Sprint(up, err)
+			return harness.Unexpected(fmt.Sprint(up), err)
 		}
-		return ""
+		return nil
 	})
 	write("five")
 	wantFileText(t, backend+"/f", "one\ntwo\nthree\nfour\nfive\n")
@@ -157,16 +157,16 @@ func TestPluginOnAllNodes(t *testing.T) {
 	s.Docker(t, "m2", "service", "rm", "db")
 	states("m1=running m2=running m3=running")
 	for _, n := range s.Nodes {
-		harness.Eventually(t, 2*time.Minute, n.Name+" has the setting", func() string {
-			return harness.Missing(s.Docker(t, n.Name, "plugin", "inspect", "--format", "{{.Settings.Env}}", "rclone"), "RCLONE_VERBOSE=1")
+		harness.Eventually(t, 2*time.Minute, n.Name+" has the setting", func() error {
+			return harness.Contains(s.Docker(t, n.Name, "plugin", "inspect", "--format", "{{.Settings.Env}}", "rclone"), "RCLONE_VERBOSE=1")
 		})
 	}
 
 	// A version that cannot start is rolled back.
 	skep(true, "", "plugin", "upgrade", "rclone", broken, "--yes")
 	states("m1=running m2=running m3=running")
-	harness.Eventually(t, time.Minute, "the rollback is complete", func() string {
-		return harness.Missing(s.Docker(t, "m2", "service", "inspect", "--format", "{{.UpdateStatus.State}}", "plugin-rclone"), "rollback_completed")
+	harness.Eventually(t, time.Minute, "the rollback is complete", func() error {
+		return harness.Contains(s.Docker(t, "m2", "service", "inspect", "--format", "{{.UpdateStatus.State}}", "plugin-rclone"), "rollback_completed")
 	})
 
 	// A node keeps the plugin until its last volume is removed.
@@ -175,7 +175,12 @@ func TestPluginOnAllNodes(t *testing.T) {
 		if slices.Contains(strings.Fields(s.Docker(t, n.Name, "volume", "ls", "-q")), "data") {
 			s.Docker(t, n.Name, "volume", "rm", "--force", "data") // rclone may have lost its list of volumes with its root
 		}
-		harness.Eventually(t, time.Minute, n.Name+" has no plugin", func() string { return s.Docker(t, n.Name, "plugin", "ls", "-q") })
+		harness.Eventually(t, time.Minute, n.Name+" has no plugin", func() error {
+			if left := s.Docker(t, n.Name, "plugin", "ls", "-q"); left != "" {
+				return fmt.Errorf("plugins are left: %s", left)
+			}
+			return nil
+		})
 	}
 	wantFileText(t, backend+"/f", "one\ntwo\nthree\nfour\nfive\n")
 	s.WantProblem(t, "m2", time.Minute)
@@ -194,7 +199,7 @@ func restrictedUser(t *testing.T, s *harness.Swarm) {
 			t.Helper()
 			out, err := harness.Try(t, time.Minute, "nsenter",
 				append([]string{"--net=" + lan.NetNS, "env", "DOCKER_CONFIG=" + dir, "DOCKER_CONTEXT=" + user}, command...)...)
-			if (err != nil) != fails || !strings.Contains(out+harness.ErrText(err), want) {
+			if (err != nil) != fails || !strings.Contains(out, want) {
 				t.Errorf("%s: %v: %s, %v; want %q", user, command, out, err, want)
 			}
 		}

@@ -1,6 +1,7 @@
 package ui
 
 import (
+	"errors"
 	"fmt"
 	"testing"
 	"time"
@@ -26,13 +27,17 @@ func (p *tab) write(t *testing.T, field, text string) {
 func (p *tab) press(t *testing.T, selector string) {
 	t.Helper()
 	p.shows(t, 30*time.Second, "Live")
-	harness.Eventually(t, 30*time.Second, selector+" can be pressed", func() string {
-		return js[string](t, p, fmt.Sprintf(`(() => {
+	harness.Eventually(t, 30*time.Second, selector+" can be pressed", func() error {
+		obstacle := js[string](t, p, fmt.Sprintf(`(() => {
 			const b = document.querySelector(%q);
 			if (!b || b.disabled) return document.querySelector('dialog[open]')?.innerText || (b ? 'it is disabled: ' + b.title : 'it is not on ' + location.href);
 			b.click();
 			return '';
 		})()`, selector))
+		if obstacle != "" {
+			return errors.New(obstacle)
+		}
+		return nil
 	})
 }
 
@@ -42,10 +47,13 @@ func (p *tab) apply(t *testing.T, texts ...string) {
 	t.Helper()
 	p.shows(t, 30*time.Second, texts...)
 	p.press(t, "#plan-apply")
-	harness.Eventually(t, time.Minute, "the page has the result", func() string {
+	harness.Eventually(t, time.Minute, "the page has the result", func() error {
 		pending, err := chromedp.Run(p.ctx, chromedp.Evaluate[string](`sessionStorage.applied ??
 			(document.querySelector('dialog[open] #plan-apply')?.textContent === 'Applying…' ? 'applying' : '')`))
-		return pending + harness.ErrText(err)
+		if err != nil || pending != "" {
+			return harness.Unexpected(pending, err)
+		}
+		return nil
 	})
 }
 
@@ -99,8 +107,11 @@ func browseSecrets(t *testing.T, p *tab, base string) {
 	p.do(t, chromedp.WaitVisible(chromedp.ID("plan-value")))
 	p.write(t, "plan-value", "open sesame")
 	p.apply(t, "New value for key", "key gets a new value")
-	harness.Eventually(t, 30*time.Second, "the dialog closes", func() string {
-		return js[string](t, p, "document.getElementById('plan-dialog').innerText")
+	harness.Eventually(t, 30*time.Second, "the dialog closes", func() error {
+		if text := js[string](t, p, "document.getElementById('plan-dialog').innerText"); text != "" {
+			return fmt.Errorf("it shows %q", text)
+		}
+		return nil
 	})
 	p.do(t, chromedp.Navigate(base+"changes"))
 	p.shows(t, 30*time.Second, "Rotated secret key", "Created service web")

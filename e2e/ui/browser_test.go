@@ -128,20 +128,20 @@ func js[T any](t *testing.T, p *tab, expression string) T {
 // shows waits until all the texts are visible on the page.
 func (p *tab) shows(t *testing.T, timeout time.Duration, texts ...string) {
 	t.Helper()
-	harness.Eventually(t, timeout, "the page shows the texts", func() string {
+	harness.Eventually(t, timeout, "the page shows the texts", func() error {
 		page, err := chromedp.Run(p.ctx, chromedp.Evaluate[string]("document.body?.innerText ?? ''"))
 		if err != nil {
-			return err.Error() // the browser may be navigating
+			return err // the browser may be navigating
 		}
 		if strings.Contains(page, "ERR_NETWORK_CHANGED") { // the host got a new network interface
-			return fmt.Sprint(page, chromedp.Do(p.ctx, chromedp.Reload()))
+			return harness.Unexpected(page, chromedp.Do(p.ctx, chromedp.Reload()))
 		}
 		for _, text := range texts {
 			if !strings.Contains(page, text) {
-				return fmt.Sprintf("no %q in\n%s", text, page)
+				return fmt.Errorf("no %q in\n%s", text, page)
 			}
 		}
-		return ""
+		return nil
 	})
 }
 

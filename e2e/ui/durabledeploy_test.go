@@ -58,9 +58,9 @@ func TestUIDeployment(t *testing.T) {
 			}
 			form.Set("seen", html.UnescapeString(seen[1]))
 			postDeployForm(t, s.Node(t, victim).Socket, "apply", form, http.StatusSeeOther)
-			harness.Eventually(t, time.Minute, "the job runs", func() string {
+			harness.Eventually(t, time.Minute, "the job runs", func() error {
 				out, _ := s.TryDocker(t, time.Minute, survivor, "service", "ps", "--format", "{{.CurrentState}}", stack+"_migrate")
-				return harness.Missing(out, "Running")
+				return harness.Contains(out, "Running")
 			})
 			s.WantRefused(t, survivor, stack+"_web", "service", "inspect", stack+"_web")
 			s.Dev(t, "kill", victim)
@@ -72,12 +72,12 @@ func TestUIDeployment(t *testing.T) {
 				t.Errorf("the job did not run exactly once: %+v, %v", tasks, err)
 			}
 			// The restarted manager searches the audit logs of the others too.
-			harness.Eventually(t, 30*time.Second, "the audit log has the creation of web", func() string {
+			harness.Eventually(t, 30*time.Second, "the audit log has the creation of web", func() error {
 				_, found := callSocket(t, s.Node(t, victim).Socket, http.MethodGet, "changes?outcome=done&text=created+service+"+stack+"_web", "")
 				if strings.Count(found, `"seq"`) != 1 {
-					return found
+					return harness.Unexpected(found, nil)
 				}
-				return ""
+				return nil
 			})
 		})
 	}

@@ -2,6 +2,7 @@ package ui
 
 import (
 	"errors"
+	"fmt"
 	"testing"
 	"time"
 
@@ -49,7 +50,12 @@ func TestBrowserResolved(t *testing.T) {
 		return errors.Join(tx.Remove(model.Tasks, k.GetId()), tx.Create(k))
 	})
 	b.shows(t, 30*time.Second, "Healthy")
-	harness.Eventually(t, 10*time.Second, "the problem is gone", func() string { return js[string](t, b, "document.getElementById('health').innerHTML") })
+	harness.Eventually(t, 10*time.Second, "the problem is gone", func() error {
+		if html := js[string](t, b, "document.getElementById('health').innerHTML"); html != "" {
+			return fmt.Errorf("the page shows %s", html)
+		}
+		return nil
+	})
 }
 
 // TestBrowserLogFormats checks the levels, colors and JSON of log lines, and that markup in them stays text.

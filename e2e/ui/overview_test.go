@@ -165,12 +165,12 @@ func (p *tab) updateAll(t *testing.T, state *pages, view, running string) time.D
 			}
 			return nil
 		})
-		harness.Eventually(t, 30*time.Second, "2,000 tasks change", func() string {
+		harness.Eventually(t, 30*time.Second, "2,000 tasks change", func() error {
 			time.Sleep(200 * time.Millisecond)
 			if n := js[int](t, p, running); n != i%2*2000 {
-				return fmt.Sprint(n, " are running")
+				return fmt.Errorf("%v are running", n)
 			}
-			return ""
+			return nil
 		})
 		updates = append(updates, p.since(t, before, view+": update of 2,000 tasks"))
 	}
@@ -204,12 +204,12 @@ func TestBrowserKeys(t *testing.T) {
 		k.Status = &api.TaskStatus{State: api.TaskState_FAILED, Err: "exit code 137", Timestamp: timestamppb.New(p.now.Add(-time.Minute))}
 		return tx.Update(k)
 	})
-	harness.Eventually(t, 30*time.Second, "the new problem is announced", func() string {
+	harness.Eventually(t, 30*time.Second, "the new problem is announced", func() error {
 		if news := js[string](t, b,
 			"document.getElementById('news').textContent"); news != "New problem: Service blog_db runs 0 of 1 tasks: exit code 137" {
-			return news
+			return harness.Unexpected(news, nil)
 		}
-		return ""
+		return nil
 	})
 	b.do(t, chromedp.KeyEvent("p"))
 	b.shows(t, 30*time.Second, "2 of 13 services are down")

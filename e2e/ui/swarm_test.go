@@ -2,6 +2,7 @@ package ui
 
 import (
 	"bufio"
+	"errors"
 	"fmt"
 	"html/template"
 	"net/http"
@@ -117,11 +118,11 @@ func TestBrowser(t *testing.T) {
 	})
 
 	b.do(t, chromedp.Navigate(base+"service?name=web"))
-	harness.Eventually(t, 30*time.Second, "the load of the last hour is drawn", func() string {
+	harness.Eventually(t, 30*time.Second, "the load of the last hour is drawn", func() error {
 		if !js[bool](t, b, "document.querySelector('#charts .plot') !== null") {
-			return "no plot"
+			return errors.New("no plot")
 		}
-		return ""
+		return nil
 	})
 	t.Run("keyboard", func(t *testing.T) {
 		b.tabTo(t, "do-scale-web")
@@ -129,11 +130,11 @@ func TestBrowser(t *testing.T) {
 		b.tabTo(t, "plan-tasks")
 		b.do(t, chromedp.KeyEvent("a", chromedp.KeyModifiers(chromedp.ModifierCtrl)), chromedp.KeyEvent("3"))
 		b.shows(t, 30*time.Second, "3")
-		harness.Eventually(t, 30*time.Second, "the plan can be applied", func() string {
+		harness.Eventually(t, 30*time.Second, "the plan can be applied", func() error {
 			if js[bool](t, b, "document.getElementById('plan-apply')?.disabled !== false") {
-				return js[string](t, b, "document.getElementById('plan-dialog').innerText")
+				return fmt.Errorf("the dialog shows %q", js[string](t, b, "document.getElementById('plan-dialog').innerText"))
 			}
-			return ""
+			return nil
 		})
 		b.tabTo(t, "plan-apply")
 		b.do(t, chromedp.KeyEvent(kb.Enter))

@@ -89,12 +89,12 @@ func TestBrowserDrop(t *testing.T) {
 		b.do(t, chromedp.Navigate(p.url+"stacks"))
 		b.shows(t, 30*time.Second, "Live")
 		b.drop(t, c.dropped...)
-		harness.Eventually(t, 30*time.Second, c.what+" is read", func() string {
+		harness.Eventually(t, 30*time.Second, c.what+" is read", func() error {
 			text := js[string](t, b, "document.getElementById('plan-error')?.textContent ?? 'no plan'")
 			if strings.Contains(text, c.want) {
-				return ""
+				return nil
 			}
-			return fmt.Sprintf("want %s, have %s", c.want, text)
+			return fmt.Errorf("want %s, have %s", c.want, text)
 		})
 	}
 }

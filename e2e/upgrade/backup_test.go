@@ -50,8 +50,8 @@ func TestUpgradeBackup(t *testing.T) {
 		t.Fatal(err)
 	}
 	upgrade()
-	harness.Eventually(t, 20*time.Second, "skep status reports that there is no backup", func() string {
-		return harness.Missing(harness.Run(t, harness.SkepBinary(t), "-H", "unix://"+d.Socket(), "status"),
+	harness.Eventually(t, 20*time.Second, "skep status reports that there is no backup", func() error {
+		return harness.Contains(harness.Run(t, harness.SkepBinary(t), "-H", "unix://"+d.Socket(), "status"),
 			"this node could not back up the swarm: ")
 	})
 	if out := d.Docker(t, "config", "ls", "--format", "{{.Name}}"); !strings.Contains(out, "before") {

@@ -46,7 +46,7 @@ func testMovedDataRoot(t *testing.T, writer string) {
 	d.Program = harness.SkepBinary(t)
 
 	move(former, d.DataRoot())
-	if out, err := harness.Try(t, 30*time.Second, d.Program, d.Args()...); !strings.Contains(out+harness.ErrText(err),
+	if out, err := harness.Try(t, 30*time.Second, d.Program, d.Args()...); !strings.Contains(out,
 		"under its former path "+former) {
 		t.Errorf("a move while containers run: %s, %v", out, err)
 	}
@@ -60,7 +60,7 @@ func testMovedDataRoot(t *testing.T, writer string) {
 
 	d.Start(t)
 	if out, err := harness.Try(t, 30*time.Second, "docker", "-H", "unix://"+d.Socket(), "start",
-		"plain"); !strings.Contains(out+harness.ErrText(err), "move "+former+"/volumes/vol/_data to ") {
+		"plain"); !strings.Contains(out, "move "+former+"/volumes/vol/_data to ") {
 		t.Errorf("a volume that was left behind: %s, %v", out, err)
 	}
 	move(former+"/volumes/vol", d.DataRoot()+"/volumes/vol")

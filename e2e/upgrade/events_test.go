@@ -35,9 +35,9 @@ func TestUpgradeToEvents(t *testing.T) {
 	u.upgradeNode(followers[1])
 
 	wantEvent := func(node, text string) (out string) {
-		harness.Eventually(t, time.Minute, text, func() string {
+		harness.Eventually(t, time.Minute, text, func() error {
 			out, _ = u.Skep(t, node, "events") // refused until the level has risen
-			return harness.Missing(out, text)
+			return harness.Contains(out, text)
 		})
 		return out
 	}

@@ -41,14 +41,14 @@ func TestUpgradeToRouter(t *testing.T) {
 	}
 	eventually := func(node, want string, fails bool, args ...string) {
 		t.Helper()
-		harness.Eventually(t, time.Minute, "skep "+strings.Join(args, " "), func() string {
+		harness.Eventually(t, time.Minute, "skep "+strings.Join(args, " "), func() error {
 			out, err := u.Skep(t, node, args...)
 			if fails && err == nil {
 				t.Fatalf("skep %v was accepted: %s", args, out)
 			} else if !fails && err != nil {
-				return err.Error()
+				return err
 			}
-			return harness.Missing(out+harness.ErrText(err), want)
+			return harness.Contains(out, want)
 		})
 	}
 	leader := u.wantLeader()
@@ -68,13 +68,13 @@ func TestUpgradeToRouter(t *testing.T) {
 		t.Helper()
 		client := &http.Client{Timeout: 5 * time.Second, Transport: harness.RouterTransport(lan.NetNS, roots, func() string { return u.Node(t, node).Addr })}
 		defer client.CloseIdleConnections()
-		harness.Eventually(t, time.Minute, node+" serves the route", func() string {
+		harness.Eventually(t, time.Minute, node+" serves the route", func() error {
 			resp, err := client.Get("https://shop.test/")
 			if err != nil {
-				return err.Error()
+				return err
 			}
 			defer resp.Body.Close()
-			return harness.Missing(resp.Status, "200")
+			return harness.Contains(resp.Status, "200")
 		})
 	}
 	wantServed("m2")

@@ -19,8 +19,8 @@ func TestUpgradeLevel(t *testing.T) {
 	u.clients = harness.NewTraffic("", nil, 0) // they send no requests
 	status := func(want string) {
 		t.Helper()
-		harness.Eventually(t, 30*time.Second, "skep status reports "+want, func() string {
-			return harness.Missing(harness.Run(t, u.now, "-H", "unix://"+u.Node(t, "m1").Socket, "status"), want)
+		harness.Eventually(t, 30*time.Second, "skep status reports "+want, func() error {
+			return harness.Contains(harness.Run(t, u.now, "-H", "unix://"+u.Node(t, "m1").Socket, "status"), want)
 		})
 	}
 	u.replace("m1", u.now)

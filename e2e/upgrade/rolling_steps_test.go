@@ -95,11 +95,11 @@ func (u *upgrade) stopFor(node, program string) (start func()) {
 	if err := unix.Kill(pid, unix.SIGTERM); err != nil {
 		u.t.Fatal(err)
 	}
-	harness.Eventually(u.t, time.Minute, "the daemon of "+node+" stops", func() string {
+	harness.Eventually(u.t, time.Minute, "the daemon of "+node+" stops", func() error {
 		if unix.Kill(pid, 0) == nil {
-			return "it runs"
+			return errors.New("it runs")
 		}
-		return ""
+		return nil
 	})
 	return func() {
 		// A daemon programs the data plane before it is ready, so its version counts from its launch.
@@ -151,7 +151,7 @@ func (u *upgrade) wantNames() {
 	u.t.Helper()
 	for _, n := range u.Nodes {
 		id := u.containerOf(n.Name, "ask-web")
-		harness.Eventually(u.t, 30*time.Second, n.Name+" knows the tasks of web", func() string {
+		harness.Eventually(u.t, 30*time.Second, n.Name+" knows the tasks of web", func() error {
 			m := u.ByRole("manager")[0]
 			var want []string
 			up, err := u.Running(u.t, m, "web")
@@ -167,19 +167,19 @@ func (u *upgrade) wantNames() {
 			slices.Sort(got)
 			slices.Sort(want)
 			if err := errors.Join(err, askErr); err != nil || len(want) != webReplicas || !slices.Equal(got, want) {
-				return fmt.Sprintf("%v, want %v %s", got, want, harness.ErrText(err))
+				return fmt.Errorf("want %v, %w", want, harness.Unexpected(fmt.Sprint(got), err))
 			}
-			return ""
+			return nil
 		})
 	}
 }
 
 func (u *upgrade) wantLeader() (leader string) {
 	u.t.Helper()
-	harness.Eventually(u.t, time.Minute, "there is a leader", func() (fault string) {
+	harness.Eventually(u.t, time.Minute, "there is a leader", func() error {
 		var err error
 		leader, err = u.Leader(u.t, u.ByRole("manager")[0])
-		return harness.ErrText(err)
+		return err
 	})
 	return leader
 }
@@ -221,7 +221,7 @@ var electionError = regexp.MustCompile(`(?i)leader|update out of sequence|Unavai
 // change runs a docker command that changes the swarm. It retries after an electionError, since the test causes elections.
 func (u *upgrade) change(m string, args ...string) {
 	u.t.Helper()
-	harness.Eventually(u.t, time.Minute, m+": docker "+strings.Join(args, " "), func() string {
+	harness.Eventually(u.t, time.Minute, m+": docker "+strings.Join(args, " "), func() error {
 		_, err := u.TryDocker(u.t, 20*time.Second, m, args...)
 		switch {
 		case err == nil:
@@ -230,30 +230,30 @@ func (u *upgrade) change(m string, args ...string) {
 		default:
 			u.t.Fatalf("%s: docker %s: %v", m, strings.Join(args, " "), err)
 		}
-		return harness.ErrText(err)
+		return err
 	})
 }
 
 // wantUpdated waits until all tasks of web have an environment variable.
 func (u *upgrade) wantUpdated(m, env string) {
 	u.t.Helper()
-	harness.Eventually(u.t, 90*time.Second, "all tasks of web have "+env, func() string {
+	harness.Eventually(u.t, 90*time.Second, "all tasks of web have "+env, func() error {
 		status, err := u.TryDocker(u.t, 20*time.Second, m, "service", "inspect",
 			"--format", "{{.UpdateStatus.State}} {{.UpdateStatus.Message}}", "web")
 		if err != nil || !strings.HasPrefix(status, "completed") {
-			return status + harness.ErrText(err)
+			return harness.Unexpected(status, err)
 		}
 		up, err := u.Running(u.t, m, "web")
 		if err != nil || len(up) != webReplicas {
-			return fmt.Sprintf("%d tasks run %s", len(up), harness.ErrText(err))
+			return harness.Unexpected(fmt.Sprint(up), err)
 		}
 		for _, one := range up {
 			out, err := u.TryDocker(u.t, 20*time.Second, m, "inspect", "--type", "task", "--format", "{{.Spec.ContainerSpec.Env}}", one.ID)
 			if err != nil || !strings.Contains(out, env) {
-				return one.Name + " has " + out + harness.ErrText(err)
+				return fmt.Errorf("%s: %w", one.Name, harness.Unexpected(out, err))
 			}
 		}
-		return ""
+		return nil
 	})
 }
 
@@ -281,16 +281,16 @@ func (u *upgrade) wantSameStates() {
 	}
 	managers := u.ByRole("manager")
 	states, indexes := make([]*api.Snapshot, len(managers)), make([]uint64, len(managers))
-	harness.Eventually(u.t, time.Minute, "all managers are at the same log index", func() string {
+	harness.Eventually(u.t, time.Minute, "all managers are at the same log index", func() error {
 		for i, m := range managers {
 			if indexes[i], states[i], err = u.state(m, key); err != nil {
-				return m + ": " + err.Error()
+				return fmt.Errorf("%s: %w", m, err)
 			}
 		}
 		if slices.Max(indexes) != slices.Min(indexes) {
-			return fmt.Sprint(indexes)
+			return fmt.Errorf("got %v", indexes)
 		}
-		return ""
+		return nil
 	})
 	for i, m := range managers[1:] {
 		if d := cmp.Diff(states[0].GetStore(), states[i+1].GetStore(), protocmp.Transform()); d != "" {
@@ -359,14 +359,14 @@ func (u *upgrade) wantOldContainers() {
 	}
 	u.Docker(t, m, "service", "rm", "vault", "talk", "once", "ask-web", "ask-vault")
 	for _, n := range u.Nodes {
-		harness.Eventually(t, time.Minute, "the old containers of "+n.Name+" are gone", func() string {
+		harness.Eventually(t, time.Minute, "the old containers of "+n.Name+" are gone", func() error {
 			out := u.Docker(t, n.Name, "ps", "-a", "--format", "{{.Names}}")
 			for line := range strings.Lines(out) {
 				if !strings.HasPrefix(line, "web.") {
-					return harness.Got(out)
+					return harness.Unexpected(out, nil)
 				}
 			}
-			return ""
+			return nil
 		})
 	}
 }
@@ -388,9 +388,9 @@ func (u *upgrade) wantSettled() {
 					if err == nil && strings.Contains(out, " 0 failed") {
 						return nil
 					}
-					u.t.Logf("%s, %s has not settled: %s %s", n.Name, service, out, harness.ErrText(err))
+					u.t.Logf("%s, %s has not settled: %s, %v", n.Name, service, out, err)
 				}
-				return fmt.Errorf("%s, %s: %s %s", n.Name, service, out, harness.ErrText(err))
+				return fmt.Errorf("%s, %s: %w", n.Name, service, harness.Unexpected(out, err))
 			})
 		}
 	}

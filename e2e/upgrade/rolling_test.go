@@ -1,6 +1,7 @@
 package upgrade
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -151,14 +152,12 @@ func (u *upgrade) work() {
 	u.changes++
 	u.change(m, "service", "update", "-d", "--env-add", fmt.Sprint("GREETING=", u.changes), "web")
 	u.wantUpdated(m, fmt.Sprint("GREETING=", u.changes))
-	harness.Eventually(t, 20*time.Second, "the logs of all tasks", func() string {
+	harness.Eventually(t, 20*time.Second, "the logs of all tasks", func() error {
 		out, err := u.TryDocker(t, 20*time.Second, m, "service", "logs", "--tail", "2", "talk")
-		for _, one := range []string{"talk.1.", "talk.2.", "talk.3."} {
-			if err == nil && harness.Missing(out, one) != "" {
-				return harness.Missing(out, one)
-			}
+		if err != nil {
+			return err
 		}
-		return harness.ErrText(err)
+		return errors.Join(harness.Contains(out, "talk.1."), harness.Contains(out, "talk.2."), harness.Contains(out, "talk.3."))
 	})
 	slow := slices.ContainsFunc(u.Nodes, func(n harness.Node) bool { return u.slow[n.Name] })
 	for _, n := range u.Nodes {

@@ -59,9 +59,9 @@ secrets: {pw: {file: ./pw}}
 	}
 	upgradeNode("m3")
 	p.Write(t, "site", "one ")
-	harness.Eventually(t, time.Minute, "the swarm has level 6", func() string {
+	harness.Eventually(t, time.Minute, "the swarm has level 6", func() error {
 		_, err := p.Skep(t, "", "net", "distance", "10ms")
-		return harness.ErrText(err)
+		return err
 	})
 	p.Must(t, "", harness.DeployAndWait, "unchanged service old_web", "its rotated value stays")
 	if p.TaskID(t, "web") != task {

@@ -1,6 +1,8 @@
 package upgrade
 
 import (
+	"errors"
+	"fmt"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -56,9 +58,9 @@ func TestUpgradeToStorage(t *testing.T) {
 	u.lead(followers[0])
 	wantRefusals(followers[0], followers[1])
 	u.upgradeNode(followers[1])
-	harness.Eventually(t, time.Minute, "the label is accepted", func() string {
+	harness.Eventually(t, time.Minute, "the label is accepted", func() error {
 		_, err := u.TryDocker(t, time.Minute, "m1", "service", "update", "--detach", "--label-add", "skep.move=true", "db")
-		return harness.ErrText(err)
+		return err
 	})
 
 	const tooOld = " runs Docker Engine or a version of Skep before 0.11.0"
@@ -69,9 +71,12 @@ func TestUpgradeToStorage(t *testing.T) {
 	u.wantSkep("m1", "explain db", "node w1"+tooOld)
 	u.Docker(t, "m1", "node", "update", "--availability", "active", "w1")
 	u.upgradeNode("w1")
-	harness.Eventually(t, time.Minute, "the move to an old worker is refused", func() string {
+	harness.Eventually(t, time.Minute, "the move to an old worker is refused", func() error {
 		_, err := u.Skep(t, "m1", "volume", "move", "data", "--to", "w2")
-		return harness.Missing(harness.ErrText(err), "node w2"+tooOld)
+		if err == nil {
+			return errors.New("it was accepted")
+		}
+		return harness.Contains(err.Error(), "node w2"+tooOld)
 	})
 	u.Docker(t, "m1", "node", "update", "--availability", "drain", "w1")
 	u.WantProblem(t, "m1", time.Minute, "node w1 is drained", "node w2"+tooOld)
@@ -105,13 +110,13 @@ func (u *upgrade) upgradeNode(node string) {
 // wantRows waits until the service db runs on a node with the data of the old version, and returns the ID of its task.
 func (u *upgrade) wantRows(node string) (task string) {
 	u.t.Helper()
-	harness.Eventually(u.t, 2*time.Minute, "db runs on "+node, func() string {
+	harness.Eventually(u.t, 2*time.Minute, "db runs on "+node, func() error {
 		tasks, err := u.Running(u.t, "m1", "db")
 		if err != nil || len(tasks) != 1 {
-			return "no single task " + harness.ErrText(err)
+			return harness.Unexpected(fmt.Sprint(tasks), err)
 		}
 		task = tasks[0].ID
-		return harness.Missing(tasks[0].Node, node)
+		return harness.Contains(tasks[0].Node, node)
 	})
 	if rows := u.ExecInTask(u.t, "m1", "db", "busybox", "cat", "/data/rows"); !strings.Contains(rows, "written by the old version") {
 		u.t.Fatalf("the volume on %s holds %q", node, rows)

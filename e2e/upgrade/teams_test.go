@@ -83,12 +83,12 @@ func TestUpgradePolicy(t *testing.T) {
 		"user add carl --role operator --team shop -o " + filepath.Join(dir, "carl"), "defaults set no-new-privileges --team shop",
 		"allow privileged --dry-run", "net policy egress private --warn", "limit rm shop --dry-run", "team add shop",
 	} {
-		harness.Eventually(t, 30*time.Second, command+" is rejected", func() string {
+		harness.Eventually(t, 30*time.Second, command+" is rejected", func() error {
 			out, err := u.Skep(t, followers[0], strings.Fields(command)...)
 			if err == nil {
 				t.Fatalf("an old leader accepted skep %s: %s", command, out)
 			}
-			return harness.Missing(err.Error(), "to Skep 0.8.0 first")
+			return harness.Contains(err.Error(), "to Skep 0.8.0 first")
 		})
 	}
 	upgradeNode(followers[1])
@@ -97,10 +97,10 @@ func TestUpgradePolicy(t *testing.T) {
 	skep := func(args ...string) string {
 		t.Helper()
 		var out string
-		harness.Eventually(t, time.Minute, "skep "+strings.Join(args, " "), func() string {
+		harness.Eventually(t, time.Minute, "skep "+strings.Join(args, " "), func() error {
 			var err error
 			out, err = u.Skep(t, "m1", args...)
-			return harness.ErrText(err)
+			return err
 		})
 		return out
 	}

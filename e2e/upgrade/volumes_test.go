@@ -35,12 +35,12 @@ func TestUpgradeVolumes(t *testing.T) {
 	}
 	wantStarts := func(want int) {
 		t.Helper()
-		harness.Eventually(t, time.Minute, "the database runs on its data", func() string {
+		harness.Eventually(t, time.Minute, "the database runs on its data", func() error {
 			out, err := harness.Try(t, 20*time.Second, u.now, "-H", "unix://"+u.Node(t, "m1").Socket, "exec", "db", "busybox", "cat", "/data/starts")
 			if err != nil || strings.Count(out, "start") != want {
-				return out + harness.ErrText(err) + " "
+				return harness.Unexpected(out, err)
 			}
-			return ""
+			return nil
 		})
 	}
 	u.Pipe(t, "m1", "a secret", "secret", "create", "password", "-")
@@ -64,9 +64,12 @@ func TestUpgradeVolumes(t *testing.T) {
 		u.WantReady(t, n, "m1")
 		u.WantReady(t, n, "m2")
 	}
-	harness.Eventually(t, time.Minute, "the volume has a record", func() string {
+	harness.Eventually(t, time.Minute, "the volume has a record", func() error {
 		out, err := harness.Try(t, 20*time.Second, u.now, "-H", "unix://"+u.Node(t, "m1").Socket, "volume", "ls")
-		return harness.ErrText(err) + harness.Missing(strings.Join(strings.Fields(out), " "), "db.1 data m2 current")
+		if err != nil {
+			return err
+		}
+		return harness.Contains(strings.Join(strings.Fields(out), " "), "db.1 data m2 current")
 	})
 	wantStarts(1)
 	if out := skep(u.now, "history", "db"); !strings.Contains(out, "revision") {

@@ -54,9 +54,9 @@ func TestUpgradeToWorkloads(t *testing.T) {
 	u.WantRefused(t, followers[0], leader+" (0.9.0", "service", "update", "--detach", "--label-add", "skep.canary=1", "shop_web")
 	u.upgradeNode(followers[1])
 	u.upgradeNode(leader)
-	harness.Eventually(t, time.Minute, "the label is accepted", func() string {
+	harness.Eventually(t, time.Minute, "the label is accepted", func() error {
 		_, err := u.TryDocker(t, time.Minute, "m1", "service", "update", "--detach", "--label-add", "skep.canary=all", "shop_web")
-		return harness.ErrText(err)
+		return err
 	})
 	if now := running(4); !slices.Equal(before, now) {
 		t.Errorf("the upgrade replaced the tasks %s with %s", before, now)

@@ -63,12 +63,12 @@ func TestBenchLoadStep(t *testing.T) {
 			time.Sleep(rand.N(5 * time.Second)) // a step may come at any time between two samples
 			start := time.Now()
 			stop := s.load(t, "https://"+name+".test/?"+kind.query, kind.clients, kind.interval)
-			harness.Eventually(t, 2*time.Minute, "six tasks are ready", func() string {
+			harness.Eventually(t, 2*time.Minute, "six tasks are ready", func() error {
 				if tasks, err := s.Running(t, "m1", name); len(tasks) < 6 {
 					time.Sleep(200 * time.Millisecond)
-					return fmt.Sprint(tasks, err)
+					return harness.Unexpected(fmt.Sprint(tasks), err)
 				}
-				return ""
+				return nil
 			})
 			times = append(times, time.Since(start))
 			stop()
@@ -123,10 +123,13 @@ func TestBenchLeader(t *testing.T) {
 		create(fmt.Sprint("job", i), model.ScheduleLabel, fmt.Sprintf("%d * * * *", i%60), "exit 0 after 2s",
 			swarm.ServiceMode{ReplicatedJob: &swarm.ReplicatedJob{MaxConcurrent: new(uint64(0)), TotalCompletions: new(uint64(0))}})
 	}
-	harness.Eventually(t, 5*time.Minute, "the last service is measured", func() string {
+	harness.Eventually(t, 5*time.Minute, "the last service is measured", func() error {
 		time.Sleep(2 * time.Second)
 		out, err := s.Skep(t, "m1", "explain", fmt.Sprint("web", services-1))
-		return harness.ErrText(err) + harness.Missing(out, "they use 0.8 CPUs")
+		if err != nil {
+			return err
+		}
+		return harness.Contains(out, "they use 0.8 CPUs")
 	})
 	for range 3 {
 		before := cpuTime(t, leader.PID)

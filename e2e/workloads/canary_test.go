@@ -51,20 +51,20 @@ func TestCanaries(t *testing.T) {
 // wantShares waits until, of 100 requests, each release serves about its share.
 func (s *routedSwarm) wantShares(t *testing.T, want map[string]int) {
 	t.Helper()
-	harness.Eventually(t, 30*time.Second, fmt.Sprint("the shares are ", want), func() string {
+	harness.Eventually(t, 30*time.Second, fmt.Sprint("the shares are ", want), func() error {
 		got := map[string]int{}
 		for range 100 {
 			release, err := s.get(t.Context(), "https://web.test/")
 			if got[release]++; err != nil {
-				return err.Error()
+				return err
 			}
 		}
 		for release, n := range got {
 			if len(got) != len(want) || n < want[release]-10 || n > want[release]+10 {
-				return fmt.Sprint(got)
+				return fmt.Errorf("got %v", got)
 			}
 		}
-		return ""
+		return nil
 	})
 }
 
@@ -74,18 +74,18 @@ func (s *routedSwarm) canaryErrors(t *testing.T, p *harness.Project) {
 	t.Setenv("BROKEN", "true")
 	t.Setenv("WORKER", "v2")
 	s.stackDeploy(t, p)
-	harness.Eventually(t, time.Minute, "the canary is rolled back", func() string {
+	harness.Eventually(t, time.Minute, "the canary is rolled back", func() error {
 		for range 100 {
 			_, _ = s.get(t.Context(), "https://web.test/") // some fail
 		}
 		out, _ := p.Skep(t, "", "explain", "shop_web")
-		return harness.Missing(out, "responses were 5xx")
+		return harness.Contains(out, "responses were 5xx")
 	})
 	if now := s.taskIDs(t, "shop_web", 2); !slices.Equal(old, now) {
 		t.Errorf("the rollback replaced the tasks %s with %s", old, now)
 	}
-	harness.Eventually(t, time.Minute, "the worker follows", func() string {
-		return harness.Missing(s.Docker(t, "m1", "service", "inspect", "shop_worker", "--format",
+	harness.Eventually(t, time.Minute, "the worker follows", func() error {
+		return harness.Contains(s.Docker(t, "m1", "service", "inspect", "shop_worker", "--format",
 			"{{.Spec.TaskTemplate.ContainerSpec.Env}} {{.UpdateStatus.Message}}"),
 			"[RELEASE=v1] rollback completed, because the update of service shop_web failed")
 	})
@@ -117,7 +117,7 @@ func (s *routedSwarm) promotion(t *testing.T, p *harness.Project) {
 	if now := s.taskIDs(t, "shop_web", 3); !slices.Equal(tasks, now) {
 		t.Errorf("the tasks %s became %s", tasks, now)
 	}
-	if out, err := s.userOf(t, "blog")("promote", "shop_web"); !strings.Contains(out+harness.ErrText(err), "not found") {
+	if out, err := s.userOf(t, "blog")("promote", "shop_web"); !strings.Contains(out, "not found") {
 		t.Errorf("a user of another stack promotes: %v\n%s", err, out)
 	}
 	if out, err := s.userOf(t, "shop")("promote", "shop_web"); err != nil {

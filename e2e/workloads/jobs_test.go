@@ -83,10 +83,10 @@ func wantSuccess(t *testing.T, s *harness.Swarm, node, job string) (number strin
 	t.Helper()
 	var before []string
 	listed := false
-	harness.Eventually(t, time.Minute, "another run of "+job+" succeeds", func() string {
+	harness.Eventually(t, time.Minute, "another run of "+job+" succeeds", func() error {
 		list, err := runsOf(t, s, node, job)
 		if err != nil {
-			return err.Error()
+			return err
 		}
 		for i, run := range list {
 			if i > 0 && string(run.Due) >= string(list[i-1].Due) {
@@ -99,9 +99,9 @@ func wantSuccess(t *testing.T, s *harness.Swarm, node, job string) (number strin
 			}
 		}
 		if listed = true; number == "" {
-			return fmt.Sprintf("%s", list)
+			return fmt.Errorf("%s", list)
 		}
-		return ""
+		return nil
 	})
 	return number
 }
@@ -135,11 +135,11 @@ func (h *webhook) ServeHTTP(_ http.ResponseWriter, r *http.Request) {
 
 func (h *webhook) want(t *testing.T, path, text string) (all string) {
 	t.Helper()
-	harness.Eventually(t, 30*time.Second, path+" gets "+text, func() string {
+	harness.Eventually(t, 30*time.Second, path+" gets "+text, func() error {
 		h.mu.Lock()
 		defer h.mu.Unlock()
 		all = h.bodies[path]
-		return harness.Missing(all, text)
+		return harness.Contains(all, text)
 	})
 	return all
 }
@@ -322,7 +322,7 @@ services:
 `, first))
 	p.Must(t, "", "deploy --wait")
 	second := push("second")
-	harness.Eventually(t, 30*time.Second, "the service follows", func() string { return harness.Missing(imageOf(), second) })
+	harness.Eventually(t, 30*time.Second, "the service follows", func() error { return harness.Contains(imageOf(), second) })
 	p.Must(t, "", "deploy --wait")
 	s.Docker(t, "m1", "stack", "deploy", "-c", filepath.Join(p.Dir, "compose.yaml"), "blog")
 	if got := imageOf(); got != second {
@@ -332,16 +332,16 @@ services:
 
 	s.Docker(t, "m1", "service", "rollback", "--detach", "blog_web")
 	hook.want(t, "/hidden", "service blog_web")
-	harness.Eventually(t, 30*time.Second, "the digest is not tried again", func() string {
+	harness.Eventually(t, 30*time.Second, "the digest is not tried again", func() error {
 		out, _ := p.Skep(t, "", "explain", "blog_web")
-		return harness.Missing(out, "not tried again")
+		return harness.Contains(out, "not tried again")
 	})
 	before, fetched, began := heads.Load(), gets.Load(), time.Now()
-	harness.Eventually(t, 30*time.Second, "the tag is checked twice", func() string {
+	harness.Eventually(t, 30*time.Second, "the tag is checked twice", func() error {
 		if heads.Load() < before+2 {
-			return "fewer requests"
+			return errors.New("fewer requests")
 		}
-		return ""
+		return nil
 	})
 	if n, most := heads.Load()-before, int32(time.Since(began)/(2*time.Second))+1; n > most || gets.Load() != fetched {
 		t.Errorf("four services cost %d HEAD and %d other requests in %v", n, gets.Load()-fetched, time.Since(began))

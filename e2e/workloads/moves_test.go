@@ -164,8 +164,11 @@ func (s *routedSwarm) apart(t *testing.T, p *harness.Project) {
 		"--quiet", "--label", "com.docker.stack.namespace=shop", "--constraint", "node.hostname==" + node,
 	}, "pause")
 	s.Docker(t, "m1", "service", "update", "-d", "--constraint-rm", "node.hostname=="+node, "--label-add", "skep.apart=lone", "shop_batch")
-	harness.Eventually(t, time.Minute, "the task leaves", func() string {
-		return strings.Repeat("it is on "+node, strings.Count(fmt.Sprint(s.nodesOf(t, "shop_batch", 1)), node))
+	harness.Eventually(t, time.Minute, "the task leaves", func() error {
+		if slices.Contains(s.nodesOf(t, "shop_batch", 1), node) {
+			return fmt.Errorf("it is on %s", node)
+		}
+		return nil
 	})
 	p.Must(t, "", "explain shop_lone", "never shares a node with shop_batch")
 	s.Docker(t, "m1", "service", "rm", "shop_batch")

@@ -53,13 +53,13 @@ func (s *routedSwarm) createSite(t *testing.T, name string, replicas int, labels
 // wantCertificate waits for a TLS handshake, without a request that would wake the service.
 func (s *routedSwarm) wantCertificate(t *testing.T, host string) {
 	t.Helper()
-	harness.Eventually(t, time.Minute, host+" has a certificate", func() string {
+	harness.Eventually(t, time.Minute, host+" has a certificate", func() error {
 		c, err := s.transport.DialContext(t.Context(), "tcp", host+":443")
 		if err != nil {
-			return err.Error()
+			return err
 		}
 		defer c.Close()
-		return harness.ErrText(tls.Client(c, &tls.Config{RootCAs: s.transport.TLSClientConfig.RootCAs, ServerName: host}).HandshakeContext(t.Context()))
+		return tls.Client(c, &tls.Config{RootCAs: s.transport.TLSClientConfig.RootCAs, ServerName: host}).HandshakeContext(t.Context())
 	})
 }
 
@@ -143,9 +143,9 @@ func (s *routedSwarm) userOf(t *testing.T, stack string) (skep func(args ...stri
 			"--net=" + s.host.NetNS, "env", "-u", "DOCKER_HOST", "NO_PROXY=*", "DOCKER_CONFIG=" + dir, "DOCKER_CONTEXT=user", harness.SkepBinary(t),
 		}, args...)...)
 	}
-	harness.Eventually(t, 30*time.Second, "the user has access", func() string {
+	harness.Eventually(t, 30*time.Second, "the user has access", func() error {
 		_, err := skep("ls")
-		return harness.ErrText(err)
+		return err
 	})
 	return skep
 }

@@ -1,6 +1,7 @@
 package workloads
 
 import (
+	"errors"
 	"fmt"
 	"net/http"
 	"path/filepath"
@@ -65,23 +66,23 @@ func (s *routedSwarm) readiness(t *testing.T) {
 	var connected *routedSwarm
 	wantServed := func(served bool) {
 		t.Helper()
-		harness.Eventually(t, 30*time.Second, fmt.Sprint("the task gets requests: ", served), func() string {
+		harness.Eventually(t, 30*time.Second, fmt.Sprint("the task gets requests: ", served), func() error {
 			routed, meshed := map[string]bool{}, map[string]bool{}
 			for range 30 {
 				client := meshClient()
 				a, errA := s.get(t.Context(), "https://api.test/")
 				b, errB := client.get(t.Context(), "http://api.test:8080/")
 				if routed[a], meshed[b] = true, true; errA != nil || errB != nil {
-					return fmt.Sprint(errA, errB)
+					return errors.Join(errA, errB)
 				}
 				if b == container {
 					connected = client
 				}
 			}
 			if routed[container] != served || meshed[container] != served {
-				return fmt.Sprint(routed, meshed)
+				return fmt.Errorf("the router reaches %v, the mesh %v", routed, meshed)
 			}
-			return ""
+			return nil
 		})
 	}
 	wantServed(true)
@@ -105,14 +106,17 @@ func (s *routedSwarm) deployments(t *testing.T, p *harness.Project) {
 	}
 	wantUpdate := func(state string) {
 		t.Helper()
-		harness.Eventually(t, time.Minute, "the count stays and the update is "+state, func() string {
-			return harness.Missing(s.Docker(t, "m1", "service", "inspect", "shop_web", "--format",
+		harness.Eventually(t, time.Minute, "the count stays and the update is "+state, func() error {
+			return harness.Contains(s.Docker(t, "m1", "service", "inspect", "shop_web", "--format",
 				"{{.Spec.Mode.Replicated.Replicas}} {{with .UpdateStatus}}{{.State}}{{end}}"), "3 "+state)
 		})
 	}
-	harness.Eventually(t, 30*time.Second, "the count is explained", func() string {
+	harness.Eventually(t, 30*time.Second, "the count is explained", func() error {
 		out, err := p.Skep(t, "", "explain", "shop_web")
-		return harness.ErrText(err) + harness.Missing(out, "autoscaling: 3 replicas within 1..3") + harness.Missing(out, "the target is 2 each")
+		if err != nil {
+			return harness.Unexpected(out, err)
+		}
+		return errors.Join(harness.Contains(out, "autoscaling: 3 replicas within 1..3"), harness.Contains(out, "the target is 2 each"))
 	})
 	p.Must(t, "", "deploy")
 	s.Docker(t, "m1", "service", "scale", "--detach", "shop_web=2")
@@ -141,9 +145,12 @@ func (s *routedSwarm) deployments(t *testing.T, p *harness.Project) {
 func (s *routedSwarm) scopedUser(t *testing.T) {
 	skep := s.userOf(t, "shop")
 	explain := func(service string) (string, error) { return skep("explain", service) }
-	harness.Eventually(t, 30*time.Second, "the user's own service is explained", func() string {
+	harness.Eventually(t, 30*time.Second, "the user's own service is explained", func() error {
 		out, err := explain("shop_web")
-		return harness.ErrText(err) + harness.Missing(out, "autoscaling: 3 replicas")
+		if err != nil {
+			return harness.Unexpected(out, err)
+		}
+		return harness.Contains(out, "autoscaling: 3 replicas")
 	})
 	if out, err := explain("preview"); err == nil {
 		t.Errorf("another service is explained:\n%s", out)

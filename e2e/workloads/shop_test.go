@@ -160,7 +160,7 @@ func (s *shop) placeOrders(ctx context.Context, t *testing.T) {
 // wantReleases waits until the running tasks of web have these releases, and returns the number of tasks that it ever had.
 func (s *shop) wantReleases(t *testing.T, want string) (created int) {
 	t.Helper()
-	harness.Eventually(t, 3*time.Minute, "the releases are "+want, func() string {
+	harness.Eventually(t, 3*time.Minute, "the releases are "+want, func() error {
 		ids := strings.Fields(s.Docker(t, "m1", "service", "ps", "-q", "shop_web"))
 		out, err := s.TryDocker(t, time.Minute, "m1", append([]string{
 			"inspect", "--format", `{{if eq .Status.State "running"}}{{.Spec.ContainerSpec.Env}}{{end}}`,
@@ -168,9 +168,9 @@ func (s *shop) wantReleases(t *testing.T, want string) (created int) {
 		releases := strings.Fields(strings.NewReplacer("[RELEASE=", "", "]", "").Replace(out))
 		slices.Sort(releases)
 		if created = len(ids); err != nil || strings.Join(releases, " ") != want {
-			return fmt.Sprint(releases, err)
+			return harness.Unexpected(fmt.Sprint(releases), err)
 		}
-		return ""
+		return nil
 	})
 	return created
 }
