@@ -1,5 +1,5 @@
 #!/bin/sh
-# Generates api/*.pb.go from api/proto with the pinned generators, and the committed descriptor set.
+# Generates api/*.pb.go from api/proto with the pinned generators. With --check, it fails if they are not current.
 # raft.proto is read from the etcd raft module that go.mod pins, never copied into this repository.
 set -eu
 cd "$(dirname "$0")/.."
@@ -31,5 +31,11 @@ inputs:
     exclude_paths: [src/raft.proto]
 YAML
 cd "$work" && bin/buf generate && cd - >/dev/null
+if [ "${1:-}" = --check ]; then
+	mkdir "$work/committed"
+	cp --parents api/*.pb.go api/*/*.pb.go "$work/committed/"
+	diff -ru "$work/committed/api" "$work/out/api" || { echo "the generated code in api is not current: run make generate" >&2; exit 1; }
+	exit 0
+fi
 rm -f api/*.pb.go api/skepv1/*.pb.go api/networkdb/*.pb.go
 cp -r "$work/out/api/." api/

@@ -1,24 +1,85 @@
 #!/bin/bash
-# Installs the missing Debian packages that are needed to build, run and test Skep: deps.sh [COMMAND:PACKAGE]…
-# Each argument adds PACKAGE unless COMMAND exists. COMMAND may also be the absolute path of any file in the package.
+# Installs what prerequisites.txt lists for make targets: deps.sh [TARGET]…
+# It names everything that it cannot install. BIN is the directory for programs that are not installed on the host.
 set -euo pipefail
-missing=()
-need() { # COMMAND PACKAGE
+tools=$(cd "${0%/*}" && pwd)
+bin=${BIN:-$tools/../bin}
+packages=() conda=() scripts=() root=false
+declare -A seen
+
+installed() { # COMMAND or /PATH
 	case $1 in
-	/*) [ -e "$1" ] || missing+=("$2") ;;
-	*) command -v "$1" >/dev/null 2>&1 || [ -x "/usr/sbin/$1" ] || missing+=("$2") ;;
+	/*) [ -e "$1" ] ;;
+	*) command -v "$1" >/dev/null ;;
 	esac
 }
-need git git
-need crun crun
-need runc runc
-need ip iproute2
-need ps procps
-need busybox busybox-static
-need curl curl
-for more in "$@"; do need "${more%%:*}" "${more##*:}"; done
-if [ "${#missing[@]}" -eq 0 ]; then exit 0; fi
-echo "installing: ${missing[*]}"
-if [ "$(id -u)" -ne 0 ]; then echo "run as root, or install these packages yourself" >&2; exit 1; fi
-apt-get update -qq
-DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "${missing[@]}" >/dev/null
+
+# collect TARGET adds the prerequisites of a target that are missing.
+collect() {
+	local target kind name check known=false
+	while read -r target kind name check; do
+		[ "$target" = "$1" ] || continue
+		known=true
+		[ -z "${seen["$kind $name"]:-}" ] || continue
+		seen["$kind $name"]=1
+		case $kind in
+		target) collect "$name" ;;
+		root) root=true ;;
+		apt) installed "$check" || packages+=("$name") ;;
+		conda) [ -e "$bin/$check" ] || conda+=("$name ${check%/bin/*}") ;;
+		script) scripts+=("$name $check") ;;
+		*) fail "tools/prerequisites.txt: the target $target has a prerequisite of the unknown kind \"$kind\"" ;;
+		esac
+	done <"$tools/prerequisites.txt"
+	$known || fail "tools/prerequisites.txt has no target \"$1\""
+}
+
+fail() {
+	printf '%s\n' "$@" >&2
+	exit 1
+}
+
+# refuse REASON… ends with what can run on this host instead.
+refuse() {
+	fail "$@" "" "These need only Go:" \
+		"  make build                    builds the programs" \
+		"  go test ./internal/core/...   tests the scheduler, the orchestrator and the other decisions" \
+		"  go test ./internal/sim        tests whole swarms in a simulation"
+}
+
+for wanted in "${@:-run}"; do collect "$wanted"; done
+
+lacks=()
+if [ "$(id -u)" -ne 0 ]; then
+	! $root || lacks+=("This target needs root, for containers and network namespaces.")
+	[ "${#packages[@]}" -eq 0 ] || lacks+=("Installing these Debian packages needs root: ${packages[*]}")
+fi
+if [ "${#packages[@]}" -gt 0 ] && ! installed apt-get; then
+	lacks+=("This host has no apt. Install the equivalents of these Debian packages: ${packages[*]}")
+fi
+[ "${#lacks[@]}" -eq 0 ] || refuse "${lacks[@]}"
+
+if [ "${#packages[@]}" -gt 0 ]; then
+	echo "installing: ${packages[*]}"
+	apt=(apt-get -qq -o Acquire::Retries=1 -o Acquire::http::Timeout=10)
+	"${apt[@]}" update || true # an unrelated source may be unreachable
+	DEBIAN_FRONTEND=noninteractive "${apt[@]}" install -y --no-install-recommends "${packages[@]}" >/dev/null ||
+		refuse "Cannot install these Debian packages; apt's error is above: ${packages[*]}"
+fi
+
+for row in "${scripts[@]}"; do
+	read -r script dir <<<"$row"
+	"$tools/$script" "$bin/$dir" >/dev/null || refuse "tools/$script cannot install a prerequisite; its error is above."
+done
+
+for row in "${conda[@]}"; do
+	read -r names dir <<<"$row"
+	if ! installed micromamba; then
+		echo "NOT installed, because this host has no micromamba: ${names//,/ }. The tests that need them are skipped." >&2
+		continue
+	fi
+	echo "installing from conda-forge: ${names//,/ }"
+	# shellcheck disable=SC2086 # a list of packages
+	micromamba create -y -q -p "$bin/$dir" -c conda-forge ${names//,/ } >/dev/null ||
+		refuse "Cannot install these packages of conda-forge; micromamba's error is above: ${names//,/ }"
+done

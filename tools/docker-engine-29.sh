@@ -5,7 +5,7 @@ set -euo pipefail
 mkdir -p "${1:?usage: docker-engine-29.sh DIR}"
 dir=$(cd "$1" && pwd)
 cd "$(dirname "$0")"
-./deps.sh iptables:iptables gcc:gcc pkg-config:pkg-config /usr/include/stdio.h:libc6-dev
+./deps.sh engine-29
 
 # build MODULE TAGS builds the programs that the tool directives of a module name.
 build() {

@@ -65,7 +65,7 @@ done
 END
 chmod 0755 "$files/usr/local/sbin/commands"
 
-command -v mmdebstrap >/dev/null || { echo "needs mmdebstrap: tools/deps.sh mmdebstrap:mmdebstrap" >&2; exit 1; }
+command -v mmdebstrap >/dev/null || { echo "needs mmdebstrap: make deps-machines" >&2; exit 1; }
 # shellcheck disable=SC2016 # mmdebstrap expands $1 in the hooks
 mmdebstrap --quiet --variant=minbase --include="$packages" \
 	--dpkgopt='path-exclude=/usr/share/doc/*' --dpkgopt='path-exclude=/usr/share/man/*' --dpkgopt='path-exclude=/usr/share/locale/*' \

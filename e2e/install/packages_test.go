@@ -73,7 +73,7 @@ func TestRPM(t *testing.T) {
 	harness.SkipUnlessFull(t)
 	for _, tool := range []string{"dnf", "rpmsign", "createrepo_c", "runc"} {
 		if _, err := exec.LookPath(tool); err != nil {
-			t.Skip("needs tools/deps.sh dnf:dnf rpmsign:rpm createrepo_c:createrepo-c: ", err)
+			t.Skip("needs make deps-full-install: ", err)
 		}
 	}
 	t.Parallel()

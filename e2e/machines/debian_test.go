@@ -38,7 +38,7 @@ func newDebian(t *testing.T, fill func(t *testing.T, dir string), variant ...str
 	harness.SkipUnlessFull(t)
 	for _, name := range []string{"qemu-system-x86_64", "mmdebstrap", "mke2fs"} {
 		if _, err := exec.LookPath(name); err != nil {
-			t.Skipf("needs %s: tools/deps.sh qemu-system-x86_64:qemu-system-x86 mmdebstrap:mmdebstrap mke2fs:e2fsprogs", name)
+			t.Skipf("needs %s: make deps-machines", name)
 		}
 	}
 	out, err := harness.Try(t, 10*time.Minute, "../../tools/machine-image.sh", variant...)

@@ -50,7 +50,7 @@ func TestGuestKernel(t *testing.T) {
 	}
 	qemu, err := exec.LookPath("qemu-system-x86_64")
 	if err != nil {
-		t.Skip("needs qemu-system-x86_64: tools/deps.sh qemu-system-x86_64:qemu-system-x86")
+		t.Skip("needs qemu-system-x86_64: make deps-e2e")
 	}
 	if _, err := exec.LookPath("apt-get"); err != nil {
 		t.Skip("needs apt-get to fetch Debian's kernel")

@@ -327,7 +327,7 @@ func TestExternalCA(t *testing.T) {
 	t.Parallel()
 	s := harness.NewSwarm(t, 1, 2)
 	if _, err := exec.LookPath("cfssl"); err != nil {
-		t.Fatal("install Debian's golang-cfssl: tools/deps.sh cfssl:golang-cfssl")
+		t.Fatal("install Debian's golang-cfssl: make deps-e2e")
 	}
 	const m = "m1"
 	ca := generateRoot(t, s)

@@ -16,7 +16,7 @@ func programMounts(t *testing.T, name string) string {
 	t.Helper()
 	program, err := exec.LookPath(name)
 	if err != nil {
-		t.Skipf("%s is not installed: it comes from conda-forge, by tools/clients.sh", name)
+		t.Skipf("%s is not installed: it comes from conda-forge, by make deps-e2e", name)
 	}
 	mounts := fmt.Sprintf("%q", program+":/"+name+":ro")
 	if loader := harness.DynamicLoader(t, program); loader != "" {

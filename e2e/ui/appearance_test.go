@@ -13,7 +13,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
-// axePath is where `make e2e-deps` installs axe-core.
+// axePath is where `make deps-e2e` installs axe-core.
 const axePath = "../../bin/.eslint/node_modules/axe-core/axe.min.js"
 
 // startAxe stores the violations of WCAG 2.2 level AA and of best practices in window.violations.
@@ -55,7 +55,7 @@ func (p *tab) accessible(t *testing.T, what string) {
 	if !js[bool](t, p, "'axe' in window") {
 		source, err := os.ReadFile(axePath)
 		if err != nil {
-			t.Fatalf("%v: run make e2e-deps", err)
+			t.Fatalf("%v: run make deps-e2e", err)
 		}
 		js[bool](t, p, string(source)+"\n;true")
 	}

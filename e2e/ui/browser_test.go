@@ -37,9 +37,9 @@ func startChromium(t *testing.T) {
 	path, err := exec.LookPath("chromium")
 	if err != nil {
 		if os.Getenv("CI") != "" {
-			t.Fatal("no chromium: ./tools/deps.sh chromium:chromium installs it")
+			t.Fatal("no chromium: make deps-e2e installs it")
 		}
-		t.Skip("needs chromium: ./tools/deps.sh chromium:chromium")
+		t.Skip("needs chromium: make deps-e2e")
 	}
 	chromium.once.Do(func() {
 		options := chromedp.WithAllocatorOptions(chromedp.ExecPath(path), chromedp.NoSandbox)

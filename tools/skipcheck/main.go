@@ -1,4 +1,4 @@
-// Command skipcheck fails if a test was skipped that is not in a list of expected skips.
+// Command skipcheck fails if no test has passed, or if a test was skipped that is not in a list of expected skips.
 //
 //	skipcheck LIST RESULTS.json...
 //
@@ -37,9 +37,12 @@ func run(args []string) error {
 	}
 	var unlisted []string
 	for _, file := range args[1:] {
-		skips, err := readSkips(file)
+		skips, passed, err := readResults(file)
 		if err != nil {
 			return err
+		}
+		if passed == 0 {
+			return fmt.Errorf("%s: no test has passed, and %d were skipped; check the packages and the pattern of -run", file, len(skips))
 		}
 		for _, s := range skips {
 			if !slices.ContainsFunc(allowed, s.matches) {
@@ -83,27 +86,29 @@ func readList(file string) ([]skip, error) {
 	return list, nil
 }
 
-// readSkips returns the skipped tests in the output of `go test -json`. The reason is a test's last line of output.
-func readSkips(file string) ([]skip, error) {
+// readResults returns the skipped tests in the output of `go test -json`, and the number of those that passed. The
+// reason for a skip is the test's last line of output.
+func readResults(file string) (skips []skip, passed int, err error) {
 	data, err := os.ReadFile(file)
 	if err != nil {
-		return nil, err
+		return nil, 0, err
 	}
-	var skips []skip
 	last := map[[2]string]string{}
 	for events := json.NewDecoder(bytes.NewReader(data)); events.More(); {
 		var e struct{ Action, Package, Test, Output string }
 		if err := events.Decode(&e); err != nil {
-			return nil, fmt.Errorf("%s: %w", file, err)
+			return nil, 0, fmt.Errorf("%s: %w", file, err)
 		}
 		key, line := [2]string{e.Package, e.Test}, strings.TrimSpace(e.Output)
 		switch {
 		case e.Test == "": // a package without tests counts as skipped too
 		case e.Action == "output" && !strings.HasPrefix(line, "--- SKIP"):
 			last[key] = line
+		case e.Action == "pass":
+			passed++
 		case e.Action == "skip":
 			skips = append(skips, skip{strings.TrimPrefix(e.Package, module), e.Test, last[key]})
 		}
 	}
-	return skips, nil
+	return skips, passed, nil
 }

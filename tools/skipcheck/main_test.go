@@ -23,6 +23,8 @@ func TestRun(t *testing.T) {
 		{"other package", "e2e/b TestKernel/esp needs ESP\n", results, reported},
 		{"only the parent is listed", "e2e/a TestKernel needs ESP\n", results, reported},
 		{"no reason", "e2e/a TestKernel/esp\n", results, ":1: want a package, a test and a reason"},
+		{"empty results", "", "", "no test has passed"},
+		{"only listed skips", "e2e/a Test*/esp needs ESP\n", strings.Replace(results, `"pass"`, `"run"`, 1), "no test has passed, and 1 were skipped"},
 		{"truncated results", "", `{"Action":`, "unexpected EOF"},
 	} {
 		t.Run(c.name, func(t *testing.T) {

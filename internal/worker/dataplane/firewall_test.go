@@ -53,7 +53,7 @@ func shell(t *testing.T, path, script string) string {
 func TestBesideOtherFirewalls(t *testing.T) {
 	for _, command := range []string{"iptables", "ufw"} {
 		if _, err := exec.LookPath(command); err != nil {
-			t.Skip("needs iptables and ufw: tools/deps.sh iptables:iptables ufw:ufw")
+			t.Skip("needs iptables and ufw: make deps-unit")
 		}
 	}
 	for name, script := range map[string]string{
@@ -137,7 +137,7 @@ func TestBesideOtherFirewalls(t *testing.T) {
 // The same as TestBesideOtherFirewalls for the policy of iptables-legacy, which nftables does not show.
 func TestBesideLegacyIptables(t *testing.T) {
 	if _, err := exec.LookPath(firewall.LegacyProgram); err != nil {
-		t.Skip("needs iptables-legacy: tools/deps.sh iptables:iptables")
+		t.Skip("needs iptables-legacy: make deps-unit")
 	}
 	l := newLab(t, 1)
 	n := l.nodes[0]

@@ -234,7 +234,7 @@ func needs(t *testing.T, programs ...string) {
 	t.Helper()
 	for _, name := range programs {
 		if _, err := exec.LookPath(name); err != nil {
-			t.Skipf("needs %s: tools/deps.sh nft:nftables nsenter:util-linux iptables:iptables ufw:ufw", name)
+			t.Skipf("needs %s: make deps-unit", name)
 		}
 	}
 }

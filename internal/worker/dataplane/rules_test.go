@@ -23,7 +23,7 @@ var update = flag.Bool("update", false, "rewrite the rule sets in testdata/rules
 // TestRuleSets compares every table of a node that uses all features with testdata/rules, in nft's syntax.
 func TestRuleSets(t *testing.T) {
 	if _, err := exec.LookPath("nft"); err != nil {
-		t.Skip("needs nft: tools/deps.sh nft:nftables")
+		t.Skip("needs nft: make deps-unit")
 	}
 	l := newLab(t, 1)
 	n := l.nodes[0]
