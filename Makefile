@@ -13,12 +13,15 @@ export PATH := $(PATH):/usr/sbin:/sbin:$(abspath $(BIN))/docker-engine/usr/bin
 export CGO_ENABLED ?= 0
 # Builds, tests and linters use the same flags, so that they share the build cache.
 export GOFLAGS ?= -trimpath
+# The compiler and the linker are a fifth faster without garbage collection. go vet runs in `make lint`.
+TOOLEXEC := -toolexec "env GOGC=off GOMEMLIMIT=1GiB"
+TESTFLAGS := $(TOOLEXEC) -vet=off
 # The build date is that of the commit, so that builds are reproducible.
 export SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null || stat -c %Y cmd/skep/version.go)
 # Randomized tests use a fixed seed, so that failures are caused by the change under test. `make full` uses a new seed.
 export SKEP_SEED ?= 1
 export RAPID_SEED ?= $(SKEP_SEED)
-GOBUILD := $(GO) build -trimpath -buildvcs=false
+GOBUILD := $(GO) build $(TOOLEXEC) -trimpath -buildvcs=false
 LDFLAGS = -X main.linkedCommit=$(COMMIT) -X main.linkedTime=$(shell date -u -d @$(SOURCE_DATE_EPOCH) +%FT%TZ)
 
 .PHONY: help
@@ -58,9 +61,9 @@ down: ## stop the node and everything it runs
 # Test targets write the events of `go test -json` to $(RESULTS)/TARGET.json, which includes the output of every test.
 RESULTS := $(BIN)/results
 GOTESTSUM = "$(abspath $(BIN))/gotestsum" --jsonfile "$(abspath $(RESULTS))/$@.json"
-GOTEST = $(GOTESTSUM) --format pkgname-and-test-fails --format-hide-empty-pkg --
+GOTEST = $(GOTESTSUM) --format pkgname-and-test-fails --format-hide-empty-pkg -- $(TESTFLAGS)
 E2ETEST = PATH="$$PATH:$(abspath $(BIN))/clients/bin:$(abspath $(BIN))/seaweedfs/bin" \
-	$(GOTESTSUM) --format testname -- -count=1 -timeout 45m -parallel 1
+	$(GOTESTSUM) --format testname -- $(TESTFLAGS) -count=1 -timeout 45m -parallel 1
 # SKIPCHECK fails if the target ran no test, or skipped one that .ci/skips.txt does not list.
 SKIPCHECK = $(GO) run ./tools/skipcheck .ci/skips.txt $(RESULTS)/$@.json
 # The conformance suite that tests loopcsi refuses the flag -parallel of E2ETEST.
@@ -281,7 +284,7 @@ generate-check: ## check that the generated code in api is current
 
 $(BIN)/golangci-lint: tools/golangci-lint/go.mod
 	@mkdir -p $(BIN)
-	cd tools/golangci-lint && $(GO) build -o ../../$(BIN)/golangci-lint github.com/golangci/golangci-lint/v2/cmd/golangci-lint
+	cd tools/golangci-lint && $(GOBUILD) -ldflags "-s -w" -o ../../$(BIN)/golangci-lint github.com/golangci/golangci-lint/v2/cmd/golangci-lint
 
 $(BIN)/govulncheck: tools/govulncheck/go.mod
 	@mkdir -p $(BIN)
