@@ -7,16 +7,21 @@ import (
 	"time"
 )
 
-// oracle lists the due times in a span by looking at the local time of every minute.
-func oracle(zone *time.Location, from, to time.Time, hourly bool, match func(local time.Time) bool) []time.Time {
-	local := func(t time.Time) time.Time {
-		t = t.In(zone)
-		return time.Date(t.Year(), t.Month(), t.Day(), t.Hour(), t.Minute(), 0, 0, time.UTC)
+// localMinutes returns the local time of every minute in a span, as if it were UTC.
+func localMinutes(zone *time.Location, from, to time.Time) (list []time.Time) {
+	for t := from; t.Before(to); t = t.Add(time.Minute) {
+		_, offset := t.In(zone).Zone()
+		list = append(list, t.Add(time.Duration(offset)*time.Second))
 	}
+	return list
+}
+
+// oracle lists the due times in a span by looking at its localMinutes.
+func oracle(from time.Time, local []time.Time, hourly bool, match func(local time.Time) bool) []time.Time {
 	var due []time.Time
-	reached := local(from)
-	for t := from.Add(time.Minute); t.Before(to); t = t.Add(time.Minute) {
-		now, passed := local(t), false
+	reached := local[0]
+	for i, now := range local[1:] {
+		t, passed := from.Add(time.Duration(i+1)*time.Minute), false
 		for reached.Before(now) {
 			reached = reached.Add(time.Minute)
 			passed = passed || match(reached)
@@ -52,13 +57,16 @@ func TestCalendar(t *testing.T) {
 			t.Parallel()
 			// A leap year that zone files describe by a rule rather than by a list of transitions.
 			from := time.Date(2040, 1, 5, 12, 0, 0, 0, time.UTC)
-			to := from.AddDate(1, 0, 0)
+			var local []time.Time
 			for _, c := range schedules {
 				s, err := Parse(c.text, name)
 				if err != nil {
 					t.Fatal(err)
 				}
-				want := oracle(s.zone, from, to, c.hourly, c.match)
+				if local == nil {
+					local = localMinutes(s.zone, from, from.AddDate(1, 0, 0))
+				}
+				want := oracle(from, local, c.hourly, c.match)
 				last := from
 				for i, due := range want {
 					for _, after := range []time.Time{last, last.Add(due.Sub(last) / 2), due.Add(-time.Millisecond)} {
