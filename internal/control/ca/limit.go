@@ -29,6 +29,7 @@ type limiter struct {
 
 	mu      sync.Mutex
 	sources map[string]*rate.Limiter
+	swept   time.Time // when idle addresses were last evicted
 }
 
 func newLimiter() *limiter {
@@ -59,7 +60,8 @@ func (l *limiter) source(host string, now time.Time) *rate.Limiter {
 	if known := l.sources[host]; known != nil {
 		return known
 	}
-	if len(l.sources) >= maxSources {
+	if len(l.sources) >= maxSources && now.Sub(l.swept) >= time.Second { // a flood must not cost a scan for each call
+		l.swept = now
 		for other, limit := range l.sources {
 			if limit.TokensAt(now) >= sourceBurst {
 				delete(l.sources, other)
