@@ -496,7 +496,7 @@ func TestEnvFiles(t *testing.T) {
 		dir := t.TempDir()
 		if err := errors.Join(
 			os.WriteFile(filepath.Join(dir, "web.env"), []byte(text), 0o600),
-			os.WriteFile(filepath.Join(dir, "compose.yaml"), []byte("services: {web: {image: x, env_file: "+format+"}}"), 0o600),
+			os.WriteFile(filepath.Join(dir, "compose.yaml"), []byte("version: '3.9'\nservices: {web: {image: x, env_file: "+format+"}}"), 0o600),
 		); err != nil {
 			t.Fatal(err)
 		}

@@ -3,6 +3,7 @@ package compose
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"net"
 	"net/http"
 	"net/netip"
@@ -56,7 +57,7 @@ func dockerDeploy(t *testing.T, stack, file string, env ...string) (*sent, strin
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	cmd := exec.CommandContext(ctx, docker, "-H", "unix://"+filepath.Join(dir, "s"), "stack", "deploy",
-		"--detach", "--resolve-image", "never", "-c", file, stack)
+		"--resolve-image", "never", "-c", file, stack)
 	cmd.Env = append([]string{"DOCKER_CONFIG=" + dir, "HOME=" + dir, "PATH=" + os.Getenv("PATH")}, env...)
 	var stderr strings.Builder
 	cmd.Stderr = &stderr
@@ -134,10 +135,28 @@ func (s *sent) routes(stack string) http.Handler {
 	return mux
 }
 
+// forOldClient copies a compose file and its directory, without the keys that Debian 12's client, 20.10, does not know.
+func forOldClient(t *testing.T, file string) string {
+	t.Helper()
+	dir := t.TempDir()
+	text, err := os.ReadFile(file)
+	file, source := filepath.Join(dir, filepath.Base(file)), os.DirFS(filepath.Dir(file))
+	text = []byte(strings.NewReplacer(`"3.13"`, `"3.9"`, ", start_interval: 1s", "",
+		", driver_opts: {com.docker.network.endpoint.ifname: web0}", "").Replace(string(text)))
+	if err := errors.Join(err, os.CopyFS(dir, source), os.WriteFile(file, text, 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	return file
+}
+
 // TestSameAsDocker: both tools must ask for the same, or changing between them replaces all tasks.
 func TestSameAsDocker(t *testing.T) {
-	const file = "testdata/both/compose.yaml"
+	file := "testdata/both/compose.yaml"
 	docker, stderr, err := dockerDeploy(t, "shop", file, "FROM_ENV=set")
+	if strings.Contains(stderr, "unsupported Compose file version") {
+		file = forOldClient(t, file)
+		docker, stderr, err = dockerDeploy(t, "shop", file, "FROM_ENV=set")
+	}
 	if err != nil {
 		t.Fatalf("docker stack deploy: %v\n%s", err, stderr)
 	}
