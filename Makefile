@@ -277,7 +277,7 @@ generate: ## regenerate api from its .proto files, and the reference pages from 
 	$(GO) test -count=1 ./internal/edge/cli $(addprefix ./internal/edge/cli/,daemonconfig policycmd) \
 		-run '^Test(Reference|RuleTable|ConfigurationPage|SampleFile)$$' -update
 
-# The tests of the packages above compare the reference pages, so only api needs a check of its own.
+# Unit tests compare the generated reference pages.
 .PHONY: generate-check
 generate-check: ## check that the generated code in api is current
 	./api/generate.sh --check
