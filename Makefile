@@ -67,13 +67,13 @@ E2ETEST = PATH="$$PATH:$(abspath $(BIN))/clients/bin:$(abspath $(BIN))/seaweedfs
 # SKIPCHECK fails if the target ran no test, or skipped one that .ci/skips.txt does not list.
 SKIPCHECK = $(GO) run ./tools/skipcheck .ci/skips.txt $(RESULTS)/$@.json
 # The conformance suite that tests loopcsi refuses the flag -parallel of E2ETEST.
-UNIT = $$($(GO) list ./... | grep -v /e2e) ./e2e/storage/loopcsi
-# Packages whose tests take about a minute or more. `make check` leaves them to `make test`.
-SLOW := /internal/(sim|control/replica|worker/dataplane|worker/runtime/containerd)$$
+UNIT = $(SLOW) $$($(GO) list ./... | grep -v /e2e) ./e2e/storage/loopcsi
+# Packages whose tests take a minute or more. `make unit` starts them first, and `make check` leaves them out.
+SLOW := $(addprefix ./internal/,worker/dataplane worker/runtime/containerd sim control/replica)
 
 .PHONY: check
 check: lint build $(BIN)/gotestsum ## the linters and the fast unit tests
-	$(GOTEST) $$($(GO) list ./... | grep -Ev '/e2e|$(SLOW)')
+	$(GOTEST) $$($(GO) list ./... | grep -v /e2e | grep -vxF "$$($(GO) list $(SLOW))")
 
 .PHONY: test
 test: deps-test unit unit-buildkit smoke ## all unit tests, a short simulation and the smoke test, in 15 minutes (root)
@@ -113,9 +113,10 @@ tidy: ## check that go.mod is tidy
 vuln: $(BIN)/govulncheck ## look for known vulnerabilities; needs the Go vulnerability database, or a mirror in GOVULNDB
 	@./tools/vulncheck.sh $(BIN)/govulncheck
 
+# Two of the slow packages mostly wait, so more packages run at once than there are CPUs.
 .PHONY: unit unit-buildkit
 unit: deps-unit build $(BIN)/gotestsum ## all unit, property, golden and simulation tests (root)
-	$(GOTEST) -timeout 45m -run '$(RUN)' $(UNIT)
+	$(GOTEST) -p $$(($$(nproc) + 2)) -timeout 45m -run '$(RUN)' $(UNIT)
 	$(SKIPCHECK)
 
 unit-buildkit: deps-up $(BIN)/gotestsum
