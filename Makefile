@@ -195,10 +195,15 @@ first-day: deps-machines build $(BIN)/gotestsum ## the .deb and examples/shop on
 race: deps-race build $(BIN)/gotestsum ## unit tests under the race detector; RUN selects tests
 	CGO_ENABLED=1 $(GOTEST) -race -timeout 45m -run '$(RUN)' $$($(GO) list ./... | grep -Ev '/e2e|/bench|/internal/sim$$')
 
-.PHONY: race-control
+RACE_CONTROL := -race ./internal/core/... ./internal/control/...
+
+.PHONY: race-control race-control-build
 race-control: deps-cgo $(BIN)/gotestsum ## the tests of internal/core and internal/control under the race detector
-	CGO_ENABLED=1 $(GOTEST) -race -timeout 45m ./internal/core/... ./internal/control/...
+	CGO_ENABLED=1 $(GOTEST) -timeout 45m $(RACE_CONTROL)
 	$(SKIPCHECK)
+
+race-control-build: deps-cgo # compiles those tests and their dependencies, and runs nothing
+	CGO_ENABLED=1 $(GO) list $(TOOLEXEC) -test -export -deps $(RACE_CONTROL) >/dev/null
 
 # instrument builds skep with the flags $(2) and the environment $(3) into the directory $(1), next to links to the other programs.
 define instrument

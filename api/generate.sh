@@ -8,7 +8,7 @@ trap 'rm -rf "$work"' EXIT
 mkdir -p "$work/bin" "$work/src"
 for tool in buf protoc-gen-go protoc-gen-go-grpc; do
 	path=$(sed -n 's/^tool //p' "tools/$tool/go.mod")
-	(cd "tools/$tool" && go build -o "$work/bin/$tool" "$path")
+	(cd "tools/$tool" && go build -ldflags "-s -w" -o "$work/bin/$tool" "$path")
 done
 cp -r api/proto/. "$work/src/"
 install -m 0644 "$(go list -m -f '{{.Dir}}' go.etcd.io/raft/v3)/raftpb/raft.proto" "$work/src/raft.proto"
