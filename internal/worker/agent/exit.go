@@ -23,6 +23,28 @@ const (
 	oomDelay = 200 * time.Millisecond
 )
 
+// confirmRunning returns c if its process still exists, and otherwise the container once its exit is recorded. The
+// engine releases the network and the volumes first, and until then Inspect reports it as running, and even as healthy.
+func (m *managed) confirmRunning(ctx context.Context, c *container.InspectResponse) (*container.InspectResponse, error) {
+	detector, ok := m.w.cfg.Engine.(runtime.ExitDetector)
+	if !ok || !c.State.Running {
+		return c, nil
+	}
+	if exited, err := detector.Exited(ctx, c.ID); err != nil || !exited {
+		return c, model.Wrap(model.Unavailable, err, "check whether the container has exited")
+	}
+	exit, err := m.w.cfg.Engine.Wait(ctx, c.ID, container.WaitConditionNotRunning)
+	if err != nil {
+		return nil, err
+	}
+	select {
+	case <-exit:
+		return m.w.cfg.Engine.Inspect(ctx, c.ID)
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+}
+
 // exitStatus returns the state and the error of a task whose container has ended.
 func (m *managed) exitStatus(ctx context.Context, task *api.Task, c *container.InspectResponse) (api.TaskState, string) {
 	x := lifecycle.Exit{

@@ -38,7 +38,7 @@ func (m *managed) listening(
 	poll := backoff.New(backoff.Policy{First: listenPollFirst, Max: listenPollMax})
 	for {
 		sockets, err := m.w.cfg.Networks.Listening(c.ID)
-		if err != nil { // the container exited, or the kernel does not list sockets
+		if err != nil { // the container exited, which confirmRunning detects, or the kernel does not list sockets
 			m.log.Debug("cannot determine whether the task is listening", slog.Any("error", err))
 			return m.w.cfg.Engine.Inspect(ctx, c.ID)
 		}

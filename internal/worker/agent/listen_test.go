@@ -2,7 +2,9 @@ package agent
 
 import (
 	"context"
+	"io/fs"
 	"net/netip"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -52,6 +54,7 @@ type listeningNetworks struct {
 	noNetworks
 
 	on    atomic.Bool
+	gone  atomic.Bool // the containers' network namespaces are removed
 	asked atomic.Int32
 	says  chan *skepv1.NetworkUpdate // the manager's next update
 }
@@ -60,6 +63,9 @@ func (*listeningNetworks) Apply(context.Context, *skepv1.NetworkUpdate) error { 
 
 func (e *listeningNetworks) Listening(string) ([]lifecycle.Socket, error) {
 	e.asked.Add(1)
+	if e.gone.Load() {
+		return nil, fs.ErrNotExist
+	}
 	if !e.on.Load() {
 		return nil, nil
 	}
@@ -139,6 +145,42 @@ func TestTaskExitsBeforeItListens(t *testing.T) {
 		r.settle()
 		r.want("t1", api.TaskState_FAILED, 0, 1)
 	})
+}
+
+// cleaningEngine is an engine that is still cleaning up after its containers once exited is set.
+type cleaningEngine struct {
+	Engine
+
+	exited atomic.Bool
+}
+
+func (e *cleaningEngine) Exited(context.Context, string) (bool, error) { return e.exited.Load(), nil }
+
+func TestExitedTaskIsNeverRunning(t *testing.T) {
+	for name, networkGone := range map[string]bool{"its network is removed": true, "the wait for its port ends": false} {
+		t.Run(name, func(t *testing.T) {
+			withListeningNetworks(t, func(r *rig, e *listeningNetworks) {
+				engine := &cleaningEngine{Engine: r.engine}
+				r.halt()
+				r.runs = engine
+				r.start()
+				r.assign(web(api.TaskState_RUNNING))
+				engine.exited.Store(true)
+				e.gone.Store(networkGone)
+				time.Sleep(lifecycle.ListenWait)
+				if err := r.engine.Exit("web.1.t1", 3); err != nil {
+					r.Fatal(err)
+				}
+				r.settle()
+				r.want("t1", api.TaskState_FAILED, 0, 1)
+				r.m.mu.Lock()
+				defer r.m.mu.Unlock()
+				if states := r.m.statuses["t1"]; slices.Contains(states, api.TaskState_RUNNING) {
+					r.Errorf("the task was reported as %v", states)
+				}
+			})
+		})
+	}
 }
 
 func TestTaskIsStoppedBeforeItListens(t *testing.T) {

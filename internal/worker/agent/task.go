@@ -414,6 +414,9 @@ func (m *managed) start(ctx context.Context, task *api.Task) (*api.TaskStatus, e
 			return nil, err
 		}
 	}
+	if c, err = m.confirmRunning(ctx, c); err != nil {
+		return nil, err
+	}
 	if !c.State.Running {
 		return m.ended(ctx, task, c)
 	}

@@ -120,3 +120,10 @@ type Inspector interface {
 	// ctx ends; a subscriber that falls 4096 behind is ended with an error.
 	Events(ctx context.Context) (<-chan events.Message, <-chan error)
 }
+
+// ExitDetector is implemented by an engine that reports a container as running until it has cleaned up after its exit.
+type ExitDetector interface {
+	// Exited reports whether the main process of a started container has exited, even if Inspect does not show that yet.
+	// Wait returns once it does.
+	Exited(ctx context.Context, ref string) (bool, error)
+}

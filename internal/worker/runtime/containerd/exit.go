@@ -150,6 +150,30 @@ func (e *Engine) finishRun(ctx context.Context, c *record, x shim.Exit) error {
 	return errors.Join(errs...)
 }
 
+var _ runtime.ExitDetector = (*Engine)(nil)
+
+// Exited implements runtime.ExitDetector.
+func (e *Engine) Exited(ctx context.Context, ref string) (bool, error) {
+	c, err := e.find(ref)
+	if err != nil {
+		return false, err
+	}
+	s := e.view(c)
+	switch {
+	case !isRunning(s):
+		return true, nil
+	case s.BootID == e.bootID && s.Pid > 0 && unix.Kill(s.Pid, 0) == nil: // the usual case needs no call to containerd
+		return false, nil
+	}
+	ctx, done, err := e.step(ctx)
+	if err != nil {
+		return false, err
+	}
+	defer done()
+	t, err := e.task(ctx, c.id)
+	return err == nil && !alive(t), err
+}
+
 // shimDied terminates the containers of a killed shim. Their output is no longer read, and their exit would never
 // be reported.
 func (e *Engine) shimDied(ctx context.Context, group string) {
