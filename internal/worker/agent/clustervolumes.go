@@ -3,7 +3,6 @@ package agent
 import (
 	"context"
 	"errors"
-	"fmt"
 	"path"
 	"path/filepath"
 	"slices"
@@ -123,13 +122,9 @@ func (m *managed) createWithVolumes(ctx context.Context, task *api.Task, stale *
 	if err != nil {
 		return nil, err
 	}
-	s := newStatus(task.GetStatus(), api.TaskState_STARTING, m.w.cfg.Clock())
-	s.RuntimeStatus = &api.TaskStatus_Container{Container: &api.ContainerStatus{ContainerId: id}}
-	if err := m.w.db.putStatus(m.id, s); err != nil { // a restarted daemon needs the ID to renew the container's lease
-		return nil, fmt.Errorf("store the task's status: %w", err)
-	}
-	m.mounted = true
-	return s, nil
+	s, err := m.storeContainer(id)
+	m.mounted = err == nil
+	return s, err
 }
 
 // mountVolume waits until the leader has attached the volume of a mount, and mounts it on the host.

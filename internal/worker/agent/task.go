@@ -33,7 +33,7 @@ type managed struct {
 	id   string
 	log  *slog.Logger
 	wake chan struct{} // signaled when task or removed changes
-	// retry, like the next nine fields, is owned by run's goroutine.
+	// retry, like the next ten fields, is owned by run's goroutine.
 	retry *backoff.Backoff
 	// stored is set once the task is in the database.
 	stored bool
@@ -49,6 +49,8 @@ type managed struct {
 	socket *apisocket.Socket
 	// mounted is set if this process has created the container with its cluster volumes.
 	mounted bool
+	// discarded is set once this process has removed a container that could not start, in order to create another.
+	discarded bool
 	// driver is nil unless the task is a CSI driver that is starting or running.
 	driver *driverTask
 	// formerMounts holds those of model.FormerMounts that are still checked.
@@ -392,11 +394,17 @@ func (m *managed) start(ctx context.Context, task *api.Task) (*api.TaskStatus, e
 	if model.HasClusterMount(task.GetSpec()) && (c == nil || c.State.Status == container.StateCreated && !m.mounted) {
 		return m.createWithVolumes(ctx, task, c)
 	}
-	if c == nil {
+	switch {
+	case c == nil && task.GetStatus().GetContainer().GetContainerId() == "":
+		return m.recreate(ctx, task)
+	case c == nil:
 		return nil, errors.New("the task's container is gone")
-	}
-	if c.State.Status == container.StateCreated {
-		if err := m.exclusively(ctx, task, func() error { return m.launch(ctx, task, c.ID) }); err != nil {
+	case c.State.Status == container.StateCreated:
+		err := m.exclusively(ctx, task, func() error { return m.launch(ctx, task, c.ID) })
+		if errors.Is(err, runtime.ErrRecreate) && !m.discarded {
+			return nil, m.discard(ctx, c.ID)
+		}
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -9,6 +9,10 @@ import (
 // ErrNotModified reports that a container was already in the requested state.
 var ErrNotModified = errors.New("not modified")
 
+// ErrRecreate is the cause of a start that failed because the container has lost files that it was created with, such
+// as its secrets after a reboot. Its kind is Precondition.
+var ErrRecreate = errors.New("recreate the container")
+
 // LimitedError is the cause of a transfer that failed because of a registry's rate limit.
 // Its kind is Exhausted.
 type LimitedError struct {

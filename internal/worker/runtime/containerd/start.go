@@ -231,7 +231,7 @@ func (e *Engine) rootMounts(ctx context.Context, c *record) ([]rootMount, error)
 	}
 	m, err := e.client.SnapshotService(snapshotter).Mounts(ctx, c.id)
 	if errdefs.IsNotFound(err) {
-		return nil, model.Errorf(model.Precondition, "the file system of container %s is gone: recreate the container", c.id)
+		return nil, model.Errorf(model.Precondition, "the file system of container %s is gone: %w", c.id, runtime.ErrRecreate)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("find root file system: %w", err)

@@ -36,6 +36,7 @@ type record struct {
 
 	status     container.ContainerState
 	starting   bool
+	filesGone  bool // a reboot has erased its secrets and configs
 	pid        int
 	exitCode   int
 	err        string
@@ -190,6 +191,9 @@ func (e *Engine) Start(ctx context.Context, ref string) error {
 func (e *Engine) start(c *record) error {
 	if err := e.checkVolumes(c); err != nil {
 		return e.startFailed(c, err)
+	}
+	if c.filesGone {
+		return e.startFailed(c, model.Errorf(model.Precondition, "the secrets of container %s are gone: %w", c.id, runtime.ErrRecreate))
 	}
 	if c.script.StartError != "" {
 		return e.startFailed(c, model.Errorf(model.Internal, "%s", c.script.StartError))

@@ -167,11 +167,12 @@ func (e *Engine) Print(id, line string, stderr bool) error {
 }
 
 // Reboot ends every container as a power cut of the machine would: no exit code is
-// recorded by the process itself, containers show as exited with code 255.
+// recorded by the process itself, containers show as exited with code 255. Secrets and configs are lost.
 func (e *Engine) Reboot() {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	for _, c := range e.containers {
+		c.filesGone = len(c.files) > 0
 		if c.running() {
 			c.err = lifecycle.NodeRestarted
 			e.exit(c, c.epoch, 255)

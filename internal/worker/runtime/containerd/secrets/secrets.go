@@ -145,7 +145,7 @@ func writeFile(root *os.Root, place string, f runtime.File) error {
 func (s Store) Mounts(id string) ([]specs.Mount, error) {
 	if !inMemory(s.dir(id)) {
 		return nil, model.Errorf(model.Precondition,
-			"the secrets of container %s are gone because it exited or the host restarted: recreate the container", id)
+			"the secrets of container %s are gone because it exited or the host restarted: %w", id, runtime.ErrRecreate)
 	}
 	return mounts(s.dir(id))
 }

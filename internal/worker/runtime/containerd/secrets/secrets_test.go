@@ -1,6 +1,7 @@
 package secrets
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"testing"
@@ -59,7 +60,7 @@ func TestMounts(t *testing.T) {
 			t.Errorf("%s: %v", path, err)
 		}
 	}
-	if _, err := (Store{Dir: dir}).Mounts("absent"); model.KindOf(err) != model.Precondition {
+	if _, err := (Store{Dir: dir}).Mounts("absent"); model.KindOf(err) != model.Precondition || !errors.Is(err, runtime.ErrRecreate) {
 		t.Errorf("files that are gone: %v", err)
 	}
 }
