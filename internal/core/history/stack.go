@@ -104,7 +104,7 @@ func stackRecord(s *store.Snapshot, stack string) (*api.Resource, *skepv1.StackH
 }
 
 // enter records a change to a service of a stack, and returns the stack revision that it belongs to. The change joins
-// the newest revision if that is recent, has the same author, and has not changed this service yet.
+// the newest revision if that is recent, is by the same user, and has not changed this service yet.
 func enter(tx *store.Tx, service *api.Service, author string, removed bool) (uint64, error) {
 	stack := stackOf(service.GetSpec())
 	if stack == "" {
@@ -120,7 +120,7 @@ func enter(tx *store.Tx, service *api.Service, author string, removed bool) (uin
 		record.Members = append(record.Members, &skepv1.StackMember{ServiceId: service.GetId()})
 	}
 	member := record.GetMembers()[at]
-	if record.GetNewest() == 0 || record.GetWho() != author || member.GetChanged() == record.GetNewest() ||
+	if record.GetNewest() == 0 || userOf(record.GetWho()) != userOf(author) || member.GetChanged() == record.GetNewest() ||
 		tx.Now().Sub(record.GetAt().AsTime()) > together {
 		record.Newest++
 	}
@@ -129,6 +129,18 @@ func enter(tx *store.Tx, service *api.Service, author string, removed bool) (uin
 	}
 	record.At, record.Who, member.Changed, member.Removed = timestamppb.New(tx.Now()), author, record.GetNewest(), removed
 	return record.GetNewest(), keepStack(tx, stack, resource, record)
+}
+
+// userOf returns an author without the parts that differ between one user's commands: the process and its program on
+// the local socket ("uid=0 gid=0 pid=7 (skep)"), and the slot and ID of a task ("task ci.1.x7k2p").
+func userOf(author string) string {
+	switch {
+	case strings.HasPrefix(author, "uid="):
+		author, _, _ = strings.Cut(author, " gid=")
+	case strings.HasPrefix(author, "task "):
+		author, _, _ = strings.Cut(author, ".")
+	}
+	return author
 }
 
 // move removes a service from the history of its previous stack after its stack label has changed.

@@ -1,0 +1,56 @@
+package history_test
+
+import (
+	"crypto/rand"
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/history"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/stackname"
+	"github.com/skep-dev/skep/internal/core/store"
+)
+
+// TestRetriedDeploymentIsOneRevision deploys two services, and then updates them with two commands.
+func TestRetriedDeploymentIsOneRevision(t *testing.T) {
+	for name, c := range map[string]struct {
+		first, second string
+		revisions     int
+	}{
+		"another process": {"uid=0 gid=0 pid=7 (skep)", "uid=0 gid=0 pid=8 (skep)", 2},
+		"another tool":    {"uid=0 gid=0 pid=7 (skep)", "uid=0 gid=0 pid=8 (docker)", 2},
+		"another task":    {"task ci.1.abc", "task ci.2.def", 2},
+		"another uid":     {"uid=0 gid=0 pid=7 (skep)", "uid=1000 gid=0 pid=7 (skep)", 3},
+		"another service": {"task ci.1.abc", "task sync.1.def", 3},
+		"another user":    {"user ann.lee", "user ann.kim", 3},
+	} {
+		t.Run(name, func(t *testing.T) {
+			tx := store.Begin(store.Empty(), 1, time.Unix(5, 0))
+			if err := tx.RaiseLevel(rand.Reader, model.LevelPolicies, ""); err != nil {
+				t.Fatal(err)
+			}
+			s := tx.Commit(1)
+			deploy := func(author, id, image string) {
+				tx := store.Begin(s, s.Index()+1, time.Unix(int64(1000+s.Index()), 0))
+				next, write := web(image), tx.Create
+				next.Id, next.Spec.Annotations = id, &api.Annotations{Name: "shop_" + id, Labels: map[string]string{stackname.Label: "shop"}}
+				if old := s.Service(id); old != nil {
+					next.Meta, write = old.GetMeta(), tx.Update
+				}
+				if err := errors.Join(write(next), history.Record(tx, author)); err != nil {
+					t.Fatal(err)
+				}
+				s = tx.Commit(s.Index() + 1)
+			}
+			deploy(c.first, "api", "api:1")
+			deploy(c.first, "web", "web:1")
+			deploy(c.first, "api", "api:2")
+			deploy(c.second, "web", "web:2")
+			if list := history.OfStack(s, "shop"); len(list) != c.revisions || list[0].Who != c.second {
+				t.Errorf("got %v, want %d revisions, the newest by %s", list, c.revisions, c.second)
+			}
+		})
+	}
+}
