@@ -22,7 +22,7 @@ func TestExitStatus(t *testing.T) {
 		{Exit{Code: 137, OOMKilled: true}, "task: non-zero exit (137): out of memory on the node (the task has no memory limit)"},
 		{Exit{Code: 1, OOMKilled: true, MemoryLimit: 1 << 30}, "task: non-zero exit (1); a process was killed: out of memory (limit 1024 MiB)"},
 		{
-			Exit{Unhealthy: true, HealthOutput: "no disk\n"}, "task: non-zero exit (0): dockerexec: unhealthy container: last health check: no disk",
+			Exit{Unhealthy: true, HealthOutput: "no disk\n"}, "task: stopped with exit code 0: dockerexec: unhealthy container: last health check: no disk",
 		},
 		{Exit{Code: 255, Error: NodeRestarted, Log: log}, "task: non-zero exit (255): the node restarted"},
 		{Exit{Code: 137, Error: LeaseExpired, Log: log}, "task: non-zero exit (137): " + LeaseExpired},

@@ -98,6 +98,8 @@ func Failed(state api.TaskState) api.TaskState {
 // Ended returns the state and error text of a task whose container exited by itself.
 func Ended(exitCode int, unhealthy bool) (api.TaskState, string) {
 	switch {
+	case unhealthy && exitCode == 0: // Docker reports no error
+		return api.TaskState_FAILED, "task: stopped with exit code 0: dockerexec: unhealthy container"
 	case unhealthy:
 		return api.TaskState_FAILED, fmt.Sprintf("task: non-zero exit (%d): dockerexec: unhealthy container", exitCode)
 	case exitCode != 0:

@@ -119,7 +119,7 @@ func TestEnded(t *testing.T) {
 		{3, false, api.TaskState_FAILED, "task: non-zero exit (3)"},
 		{137, false, api.TaskState_FAILED, "task: non-zero exit (137)"},
 		{137, true, api.TaskState_FAILED, "task: non-zero exit (137): dockerexec: unhealthy container"},
-		{0, true, api.TaskState_FAILED, "task: non-zero exit (0): dockerexec: unhealthy container"},
+		{0, true, api.TaskState_FAILED, "task: stopped with exit code 0: dockerexec: unhealthy container"},
 	} {
 		if state, text := Ended(c.code, c.unhealthy); state != c.state || text != c.text {
 			t.Errorf("exit %d, unhealthy %v: %s %q", c.code, c.unhealthy, state, text)

@@ -13,7 +13,7 @@ func TestFailureCarriesItsCause(t *testing.T) {
 	for script, want := range map[string]string{
 		"print starting; error cannot log in with hunter2; exit 78": "task: non-zero exit (78); " +
 			"last log lines: starting | cannot log in with [secret]",
-		"unhealthy; code 0": "task: non-zero exit (0): dockerexec: unhealthy container: last health check: scripted failure",
+		"unhealthy; code 0": "task: stopped with exit code 0: dockerexec: unhealthy container: last health check: scripted failure",
 		// The runtime marks every container that has ended as unhealthy.
 		"exit 3 after 3s": "task: non-zero exit (3)",
 		"exit 0 after 3s": "",
