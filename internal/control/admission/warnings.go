@@ -13,10 +13,11 @@ import (
 	"github.com/skep-dev/skep/internal/core/ports"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/swarmpolicy"
+	"github.com/skep-dev/skep/internal/core/teams"
 )
 
 // Warnings returns what a user should know about an admitted service: labels that have no effect, addresses that no
-// node has, rule violations that do not block it, and risks to its data. old is nil for a new service.
+// node has, rule violations that do not block it, and risks to its data and its tasks. old is nil for a new service.
 func Warnings(s *store.Snapshot, old, spec *api.ServiceSpec) []string {
 	return slices.Concat(
 		labels.ServiceWarnings(spec),
@@ -28,7 +29,29 @@ func Warnings(s *store.Snapshot, old, spec *api.ServiceSpec) []string {
 		moveWarnings(s, spec),
 		clusterMountWarnings(s, spec),
 		DataWarnings(old, spec),
+		globalWarnings(s, old, spec),
 	)
+}
+
+// globalWarnings warns of new constraints that stop a global service on all nodes. They are accepted, because that is
+// how a global service is switched off.
+func globalWarnings(s *store.Snapshot, old, spec *api.ServiceSpec) []string {
+	matches := func(spec *api.ServiceSpec) bool {
+		constraints, _ := teams.Constraints(s, spec) // validated when stored
+		for n := range s.Whole().Nodes() {
+			if n.GetSpec().GetAvailability() != api.NodeSpec_DRAIN && n.GetStatus().GetState() != api.NodeStatus_DOWN &&
+				model.MatchAll(constraints, n) {
+				return true
+			}
+		}
+		return false
+	}
+	if old.GetGlobal() == nil || matches(spec) || !matches(old) {
+		return nil
+	}
+	return []string{fmt.Sprintf("service %s is global, and no available node matches its new constraints (%s): all its tasks stop, "+
+		"and the update is not rolled back. Correct the constraints, or ignore this warning to switch the service off",
+		spec.GetAnnotations().GetName(), strings.Join(spec.GetTask().GetPlacement().GetConstraints(), ", "))}
 }
 
 // WriterWarnings warns of a service whose old and new task write to the same storage during an update or rollback.

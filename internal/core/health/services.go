@@ -15,6 +15,9 @@ import (
 	"github.com/skep-dev/skep/internal/core/teams"
 )
 
+// NoMatchingNode is the reason of a global service that has no node to run on. That may be intended, so it is no problem.
+const NoMatchingNode = "no available node matches its placement"
+
 // service is the evaluation of one service.
 type service struct {
 	*skepv1.ServiceOverview
@@ -91,7 +94,7 @@ func (e *evaluation) judgeService(record *api.Service) *service {
 	case autoscale.Asleep(record):
 		v.Health, v.Reason = Idle, "it is scaled to zero until the next request"
 	case isGlobal(record):
-		v.Health, v.Reason = Idle, "no available node matches its placement"
+		v.Health, v.Reason = Idle, NoMatchingNode
 	default:
 		v.Health = Idle
 	}

@@ -33,6 +33,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/orch"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/teams"
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
 
@@ -376,12 +377,8 @@ func (t *stackTrial) compare(step *skepv1.PlannedStep, old, updated *api.Service
 	}
 	now, want := model.Replicas(old.GetSpec()), model.Replicas(updated.GetSpec())
 	step.Added, step.Removed = want-min(now, want), now-min(now, want)
-	for task := range present(t.before, old.GetId()) {
-		if orch.Dirty(updated, task, t.before.Node(task.GetNodeId())) {
-			step.Replaced++
-		}
-	}
-	step.Replaced -= min(step.GetReplaced(), step.GetRemoved())
+	replaced, excluded := t.outdated(updated)
+	step.Replaced = replaced - min(replaced, step.GetRemoved())
 	if canary, ok := model.CanaryOf(updated.GetSpec().GetAnnotations()); ok && !t.rollback &&
 		step.GetReplaced() > 0 && step.GetReplaced() >= min(now, want) {
 		step.Canaries = uint32(canary.Of(int(want)))
@@ -393,12 +390,28 @@ func (t *stackTrial) compare(step *skepv1.PlannedStep, old, updated *api.Service
 	again := t.startedAgain(updated)
 	again -= min(again, step.GetRemoved())
 	step.Added += again
+	step.Removed += excluded
 	if step.GetReplaced() > 0 || again > 0 {
 		step.Action = model.PlanUpdate
 	}
-	if step.GetReplaced() > 0 || step.GetAdded() > 0 {
+	if step.GetReplaced() > 0 || step.GetAdded() > 0 || excluded > 0 {
 		t.place(step, updated)
 	}
+}
+
+// outdated counts the tasks that an update replaces, and those of a global service whose nodes it excludes. The latter
+// stop at once, without a replacement.
+func (t *stackTrial) outdated(updated *api.Service) (replaced, excluded uint32) {
+	constraints, _ := teams.Constraints(t.before, updated.GetSpec()) // the update has validated them
+	for task := range present(t.before, updated.GetId()) {
+		switch node := t.before.Node(task.GetNodeId()); {
+		case updated.GetSpec().GetGlobal() != nil && node != nil && !model.MatchAll(constraints, node):
+			excluded++
+		case orch.Dirty(updated, task, node):
+			replaced++
+		}
+	}
+	return replaced, excluded
 }
 
 // startedAgain counts the slots whose last task has ended, such as a completed migration, and that get a new one.

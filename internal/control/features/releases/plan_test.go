@@ -218,3 +218,33 @@ func TestPlanWarnsOfLostData(t *testing.T) {
 		}
 	}
 }
+
+// TestPlanOfGlobalConstraints: a global service stops at once on the nodes that its new constraints exclude.
+func TestPlanOfGlobalConstraints(t *testing.T) {
+	global := func(constraint string) *api.ServiceSpec {
+		spec := fixture.ShopService("shop_agent", "agent:1", 0)
+		spec.Mode = &api.ServiceSpec_Global{Global: new(api.GlobalService)}
+		spec.Task.Networks, spec.Task.Placement = nil, &api.Placement{Constraints: []string{constraint}}
+		return spec
+	}
+	spec := global("node.role==worker")
+	objects := []model.Object{fixture.Cluster(), &api.Service{Id: "agent", Spec: spec}}
+	for _, id := range []string{"n1", "n2"} {
+		objects = append(objects, fixture.Node(id, api.NodeRole_WORKER, api.NodeStatus_READY), &api.Task{
+			Id: "t" + id, ServiceId: "agent", NodeId: id, Spec: spec.GetTask(),
+			DesiredState: api.TaskState_RUNNING, Status: &api.TaskStatus{State: api.TaskState_RUNNING},
+		})
+	}
+	plans := releases.NewPlans(ops.New(ops.Config{State: fixture.NewState(t, objects...), Membership: fixture.Members{}}))
+	for constraint, stopped := range map[string]uint32{"node.role!=manager": 0, "node.id==n1": 1, "node.role==wroker": 2} {
+		got, err := plans.PlanStack(t.Context(), &skepv1.PlanStackRequest{Stack: "shop", Services: fixture.Encoded(t, global(constraint))})
+		if err != nil {
+			t.Fatal(err)
+		}
+		step := got.GetSteps()[0]
+		warned := strings.Contains(strings.Join(step.GetWarnings(), "\n"), "all its tasks stop")
+		if step.GetRemoved() != stopped || step.GetReplaced() != 0 || warned != (stopped == 2) {
+			t.Errorf("%s: want %d tasks to stop, got %v", constraint, stopped, step)
+		}
+	}
+}

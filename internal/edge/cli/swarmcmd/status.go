@@ -35,6 +35,8 @@ type status struct {
 	Health string `json:"health"`
 	// Problems are what is wrong and what to do, worst first.
 	Problems []string `json:"problems"`
+	// Notes are conditions that may be intended, and do not affect Health.
+	Notes []string `json:"notes,omitempty"`
 
 	overview *skepv1.OverviewResponse
 	cutOff   bool // the node reports a membership error
@@ -69,7 +71,8 @@ func statusCommand(a *cmdutil.App) *cobra.Command {
 		Short: "Show nodes, services and problems",
 		Long: `Show the state of the whole swarm on one screen: this node, the managers and how many failures they
 can tolerate, all nodes, and all services with their running and desired tasks. Problems and
-suggested fixes are listed at the end.
+suggested fixes are listed at the end. A global service that no node matches gets a note, and is
+not a problem.
 
 Tasks that are stopping, and tasks on a node that is down, do not count as running. A job or a
 service that runs once ends as complete or failed. Symptoms are listed with their cause. With more
@@ -215,6 +218,12 @@ func (s *status) addOverview(data []byte, o *skepv1.OverviewResponse) {
 	s.Managers.Held = s.Managers.Reachable >= s.Managers.Needed
 	s.Problems = slices.DeleteFunc(s.Problems, func(own string) bool { return slices.Contains(o.GetProblems(), "node "+s.Node.Name+": "+own) })
 	s.Problems = append(s.Problems, o.GetProblems()...)
+	for _, v := range o.GetServices() {
+		if v.GetMode() == "global" && v.GetReason() == health.NoMatchingNode {
+			s.Notes = append(s.Notes, fmt.Sprintf("global service %s runs no tasks: %s. If that is not intended, correct its constraints",
+				v.GetName(), v.GetReason()))
+		}
+	}
 }
 
 func printStatus(a *cmdutil.App, s status) error {
@@ -239,6 +248,9 @@ func printStatus(a *cmdutil.App, s status) error {
 		if err := printOverview(a, o); err != nil {
 			return err
 		}
+	}
+	if len(s.Notes) > 0 {
+		a.Infof("\nNotes:\n  - %s", strings.Join(s.Notes, "\n  - "))
 	}
 	if len(s.Problems) == 0 {
 		a.Infof("\nNothing is wrong.")

@@ -4,6 +4,9 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/health"
 )
 
 func TestProblemsAreDeduplicated(t *testing.T) {
@@ -15,5 +18,17 @@ func TestProblemsAreDeduplicated(t *testing.T) {
 	s.tidyProblems()
 	if diff := cmp.Diff([]string{"no leader", "node n2 is down"}, s.Problems); diff != "" {
 		t.Error(diff)
+	}
+}
+
+func TestGlobalServiceWithoutNodeIsANote(t *testing.T) {
+	var s status
+	s.addOverview(nil, &skepv1.OverviewResponse{Health: health.Healthy, Services: []*skepv1.ServiceOverview{
+		{Name: "agent", Mode: "global", Health: health.Idle, Reason: health.NoMatchingNode},
+		{Name: "web", Mode: "replicated", Health: health.Idle},
+	}})
+	want := []string{"global service agent runs no tasks: " + health.NoMatchingNode + ". If that is not intended, correct its constraints"}
+	if diff := cmp.Diff(want, s.Notes); diff != "" || s.health() != health.Healthy {
+		t.Errorf("the swarm is %s; notes: %s", s.health(), diff)
 	}
 }
