@@ -17,6 +17,11 @@ func (c *Client) StartRun(ctx context.Context, service string) (*skepv1.StartRun
 	return call[skepv1.StartRunResponse](ctx, c, post("/services/"+url.PathEscape(service)+"/runs", nil, nil))
 }
 
+// CancelRun stops the run in progress of a scheduled job or a one-off command. It does not wait for the tasks to stop.
+func (c *Client) CancelRun(ctx context.Context, service string) (*skepv1.CancelRunResponse, error) {
+	return call[skepv1.CancelRunResponse](ctx, c, post("/services/"+url.PathEscape(service)+"/runs/cancel", nil, nil))
+}
+
 // RunCommand creates a temporary job that runs a command once with the settings of a service.
 func (c *Client) RunCommand(ctx context.Context, req *skepv1.RunCommandRequest) (*skepv1.StartRunResponse, error) {
 	return call[skepv1.StartRunResponse](ctx, c, post("/services/"+url.PathEscape(req.GetServiceId())+"/commands", nil, req))

@@ -31,7 +31,7 @@ const (
 	JobRun_STATE_RUNNING     JobRun_State = 1
 	JobRun_STATE_SUCCEEDED   JobRun_State = 2
 	JobRun_STATE_FAILED      JobRun_State = 3
-	// A newer run replaced it, or the swarm was restored from a backup.
+	// A user canceled it, a newer run replaced it, or the swarm was restored from a backup.
 	JobRun_STATE_STOPPED JobRun_State = 4
 )
 
@@ -746,6 +746,111 @@ func (x *StartRunResponse) GetNumber() uint64 {
 	return 0
 }
 
+type CancelRunRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	ServiceId     string                 `protobuf:"bytes,1,opt,name=service_id,json=serviceId,proto3" json:"service_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CancelRunRequest) Reset() {
+	*x = CancelRunRequest{}
+	mi := &file_skep_v1_jobs_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CancelRunRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CancelRunRequest) ProtoMessage() {}
+
+func (x *CancelRunRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_jobs_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CancelRunRequest.ProtoReflect.Descriptor instead.
+func (*CancelRunRequest) Descriptor() ([]byte, []int) {
+	return file_skep_v1_jobs_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *CancelRunRequest) GetServiceId() string {
+	if x != nil {
+		return x.ServiceId
+	}
+	return ""
+}
+
+type CancelRunResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The job, and the number of the canceled run. Its tasks may still be stopping.
+	ServiceId     string `protobuf:"bytes,1,opt,name=service_id,json=serviceId,proto3" json:"service_id,omitempty"`
+	ServiceName   string `protobuf:"bytes,2,opt,name=service_name,json=serviceName,proto3" json:"service_name,omitempty"`
+	Number        uint64 `protobuf:"varint,3,opt,name=number,proto3" json:"number,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CancelRunResponse) Reset() {
+	*x = CancelRunResponse{}
+	mi := &file_skep_v1_jobs_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CancelRunResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CancelRunResponse) ProtoMessage() {}
+
+func (x *CancelRunResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_jobs_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CancelRunResponse.ProtoReflect.Descriptor instead.
+func (*CancelRunResponse) Descriptor() ([]byte, []int) {
+	return file_skep_v1_jobs_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *CancelRunResponse) GetServiceId() string {
+	if x != nil {
+		return x.ServiceId
+	}
+	return ""
+}
+
+func (x *CancelRunResponse) GetServiceName() string {
+	if x != nil {
+		return x.ServiceName
+	}
+	return ""
+}
+
+func (x *CancelRunResponse) GetNumber() uint64 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
 type RunCommandRequest struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	ServiceId string                 `protobuf:"bytes,1,opt,name=service_id,json=serviceId,proto3" json:"service_id,omitempty"`
@@ -759,7 +864,7 @@ type RunCommandRequest struct {
 
 func (x *RunCommandRequest) Reset() {
 	*x = RunCommandRequest{}
-	mi := &file_skep_v1_jobs_proto_msgTypes[10]
+	mi := &file_skep_v1_jobs_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -771,7 +876,7 @@ func (x *RunCommandRequest) String() string {
 func (*RunCommandRequest) ProtoMessage() {}
 
 func (x *RunCommandRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_jobs_proto_msgTypes[10]
+	mi := &file_skep_v1_jobs_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -784,7 +889,7 @@ func (x *RunCommandRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunCommandRequest.ProtoReflect.Descriptor instead.
 func (*RunCommandRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_jobs_proto_rawDescGZIP(), []int{10}
+	return file_skep_v1_jobs_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *RunCommandRequest) GetServiceId() string {
@@ -868,16 +973,26 @@ const file_skep_v1_jobs_proto_rawDesc = "" +
 	"\n" +
 	"service_id\x18\x01 \x01(\tR\tserviceId\x12!\n" +
 	"\fservice_name\x18\x02 \x01(\tR\vserviceName\x12\x16\n" +
+	"\x06number\x18\x03 \x01(\x04R\x06number\"1\n" +
+	"\x10CancelRunRequest\x12\x1d\n" +
+	"\n" +
+	"service_id\x18\x01 \x01(\tR\tserviceId\"m\n" +
+	"\x11CancelRunResponse\x12\x1d\n" +
+	"\n" +
+	"service_id\x18\x01 \x01(\tR\tserviceId\x12!\n" +
+	"\fservice_name\x18\x02 \x01(\tR\vserviceName\x12\x16\n" +
 	"\x06number\x18\x03 \x01(\x04R\x06number\"v\n" +
 	"\x11RunCommandRequest\x12\x1d\n" +
 	"\n" +
 	"service_id\x18\x01 \x01(\tR\tserviceId\x12\x1d\n" +
 	"\acommand\x18\x02 \x03(\tB\x03\x80\x01\x01R\acommand\x12#\n" +
-	"\rno_entrypoint\x18\x03 \x01(\bR\fnoEntrypoint2\x9e\x02\n" +
+	"\rno_entrypoint\x18\x03 \x01(\bR\fnoEntrypoint2\xfd\x02\n" +
 	"\x04Jobs\x12Z\n" +
 	"\bListRuns\x12\x18.skep.v1.ListRunsRequest\x1a\x19.skep.v1.ListRunsResponse\"\x19ʮ\xee\x98\x02\x13\n" +
 	"\rswarm-manager\x18\x01 \x01\x12Z\n" +
 	"\bStartRun\x12\x18.skep.v1.StartRunRequest\x1a\x19.skep.v1.StartRunResponse\"\x19ʮ\xee\x98\x02\x13\n" +
+	"\rswarm-manager\x18\x02 \x01\x12]\n" +
+	"\tCancelRun\x12\x19.skep.v1.CancelRunRequest\x1a\x1a.skep.v1.CancelRunResponse\"\x19ʮ\xee\x98\x02\x13\n" +
 	"\rswarm-manager\x18\x02 \x01\x12^\n" +
 	"\n" +
 	"RunCommand\x12\x1a.skep.v1.RunCommandRequest\x1a\x19.skep.v1.StartRunResponse\"\x19ʮ\xee\x98\x02\x13\n" +
@@ -899,7 +1014,7 @@ func file_skep_v1_jobs_proto_rawDescGZIP() []byte {
 }
 
 var file_skep_v1_jobs_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_skep_v1_jobs_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
+var file_skep_v1_jobs_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
 var file_skep_v1_jobs_proto_goTypes = []any{
 	(JobRun_State)(0),             // 0: skep.v1.JobRun.State
 	(*ReadClockRequest)(nil),      // 1: skep.v1.ReadClockRequest
@@ -912,33 +1027,37 @@ var file_skep_v1_jobs_proto_goTypes = []any{
 	(*ListRunsResponse)(nil),      // 8: skep.v1.ListRunsResponse
 	(*StartRunRequest)(nil),       // 9: skep.v1.StartRunRequest
 	(*StartRunResponse)(nil),      // 10: skep.v1.StartRunResponse
-	(*RunCommandRequest)(nil),     // 11: skep.v1.RunCommandRequest
-	(*timestamppb.Timestamp)(nil), // 12: google.protobuf.Timestamp
+	(*CancelRunRequest)(nil),      // 11: skep.v1.CancelRunRequest
+	(*CancelRunResponse)(nil),     // 12: skep.v1.CancelRunResponse
+	(*RunCommandRequest)(nil),     // 13: skep.v1.RunCommandRequest
+	(*timestamppb.Timestamp)(nil), // 14: google.protobuf.Timestamp
 }
 var file_skep_v1_jobs_proto_depIdxs = []int32{
-	12, // 0: skep.v1.ReadClockResponse.now:type_name -> google.protobuf.Timestamp
-	12, // 1: skep.v1.JobRecord.mark:type_name -> google.protobuf.Timestamp
-	12, // 2: skep.v1.JobRecord.next:type_name -> google.protobuf.Timestamp
+	14, // 0: skep.v1.ReadClockResponse.now:type_name -> google.protobuf.Timestamp
+	14, // 1: skep.v1.JobRecord.mark:type_name -> google.protobuf.Timestamp
+	14, // 2: skep.v1.JobRecord.next:type_name -> google.protobuf.Timestamp
 	5,  // 3: skep.v1.JobRecord.runs:type_name -> skep.v1.JobRun
 	5,  // 4: skep.v1.JobRecord.queued:type_name -> skep.v1.JobRun
 	4,  // 5: skep.v1.JobRecord.notice:type_name -> skep.v1.JobNotice
 	0,  // 6: skep.v1.JobRun.state:type_name -> skep.v1.JobRun.State
-	12, // 7: skep.v1.JobRun.due:type_name -> google.protobuf.Timestamp
-	12, // 8: skep.v1.JobRun.started:type_name -> google.protobuf.Timestamp
-	12, // 9: skep.v1.JobRun.ended:type_name -> google.protobuf.Timestamp
+	14, // 7: skep.v1.JobRun.due:type_name -> google.protobuf.Timestamp
+	14, // 8: skep.v1.JobRun.started:type_name -> google.protobuf.Timestamp
+	14, // 9: skep.v1.JobRun.ended:type_name -> google.protobuf.Timestamp
 	6,  // 10: skep.v1.JobRun.tasks:type_name -> skep.v1.JobTask
 	5,  // 11: skep.v1.ListRunsResponse.runs:type_name -> skep.v1.JobRun
-	12, // 12: skep.v1.ListRunsResponse.next:type_name -> google.protobuf.Timestamp
+	14, // 12: skep.v1.ListRunsResponse.next:type_name -> google.protobuf.Timestamp
 	7,  // 13: skep.v1.Jobs.ListRuns:input_type -> skep.v1.ListRunsRequest
 	9,  // 14: skep.v1.Jobs.StartRun:input_type -> skep.v1.StartRunRequest
-	11, // 15: skep.v1.Jobs.RunCommand:input_type -> skep.v1.RunCommandRequest
-	1,  // 16: skep.v1.Clocks.ReadClock:input_type -> skep.v1.ReadClockRequest
-	8,  // 17: skep.v1.Jobs.ListRuns:output_type -> skep.v1.ListRunsResponse
-	10, // 18: skep.v1.Jobs.StartRun:output_type -> skep.v1.StartRunResponse
-	10, // 19: skep.v1.Jobs.RunCommand:output_type -> skep.v1.StartRunResponse
-	2,  // 20: skep.v1.Clocks.ReadClock:output_type -> skep.v1.ReadClockResponse
-	17, // [17:21] is the sub-list for method output_type
-	13, // [13:17] is the sub-list for method input_type
+	11, // 15: skep.v1.Jobs.CancelRun:input_type -> skep.v1.CancelRunRequest
+	13, // 16: skep.v1.Jobs.RunCommand:input_type -> skep.v1.RunCommandRequest
+	1,  // 17: skep.v1.Clocks.ReadClock:input_type -> skep.v1.ReadClockRequest
+	8,  // 18: skep.v1.Jobs.ListRuns:output_type -> skep.v1.ListRunsResponse
+	10, // 19: skep.v1.Jobs.StartRun:output_type -> skep.v1.StartRunResponse
+	12, // 20: skep.v1.Jobs.CancelRun:output_type -> skep.v1.CancelRunResponse
+	10, // 21: skep.v1.Jobs.RunCommand:output_type -> skep.v1.StartRunResponse
+	2,  // 22: skep.v1.Clocks.ReadClock:output_type -> skep.v1.ReadClockResponse
+	18, // [18:23] is the sub-list for method output_type
+	13, // [13:18] is the sub-list for method input_type
 	13, // [13:13] is the sub-list for extension type_name
 	13, // [13:13] is the sub-list for extension extendee
 	0,  // [0:13] is the sub-list for field type_name
@@ -956,7 +1075,7 @@ func file_skep_v1_jobs_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skep_v1_jobs_proto_rawDesc), len(file_skep_v1_jobs_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   11,
+			NumMessages:   13,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -23,6 +23,7 @@ const _ = grpc.SupportPackageIsVersion9
 const (
 	Jobs_ListRuns_FullMethodName   = "/skep.v1.Jobs/ListRuns"
 	Jobs_StartRun_FullMethodName   = "/skep.v1.Jobs/StartRun"
+	Jobs_CancelRun_FullMethodName  = "/skep.v1.Jobs/CancelRun"
 	Jobs_RunCommand_FullMethodName = "/skep.v1.Jobs/RunCommand"
 )
 
@@ -34,6 +35,8 @@ type JobsClient interface {
 	ListRuns(ctx context.Context, in *ListRunsRequest, opts ...grpc.CallOption) (*ListRunsResponse, error)
 	// StartRun requests a run of a scheduled job now.
 	StartRun(ctx context.Context, in *StartRunRequest, opts ...grpc.CallOption) (*StartRunResponse, error)
+	// CancelRun stops the run in progress of a scheduled job or a one-off command.
+	CancelRun(ctx context.Context, in *CancelRunRequest, opts ...grpc.CallOption) (*CancelRunResponse, error)
 	// RunCommand creates a temporary job that runs a command once, with the settings of a service.
 	RunCommand(ctx context.Context, in *RunCommandRequest, opts ...grpc.CallOption) (*StartRunResponse, error)
 }
@@ -66,6 +69,16 @@ func (c *jobsClient) StartRun(ctx context.Context, in *StartRunRequest, opts ...
 	return out, nil
 }
 
+func (c *jobsClient) CancelRun(ctx context.Context, in *CancelRunRequest, opts ...grpc.CallOption) (*CancelRunResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CancelRunResponse)
+	err := c.cc.Invoke(ctx, Jobs_CancelRun_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *jobsClient) RunCommand(ctx context.Context, in *RunCommandRequest, opts ...grpc.CallOption) (*StartRunResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(StartRunResponse)
@@ -84,6 +97,8 @@ type JobsServer interface {
 	ListRuns(context.Context, *ListRunsRequest) (*ListRunsResponse, error)
 	// StartRun requests a run of a scheduled job now.
 	StartRun(context.Context, *StartRunRequest) (*StartRunResponse, error)
+	// CancelRun stops the run in progress of a scheduled job or a one-off command.
+	CancelRun(context.Context, *CancelRunRequest) (*CancelRunResponse, error)
 	// RunCommand creates a temporary job that runs a command once, with the settings of a service.
 	RunCommand(context.Context, *RunCommandRequest) (*StartRunResponse, error)
 	mustEmbedUnimplementedJobsServer()
@@ -101,6 +116,9 @@ func (UnimplementedJobsServer) ListRuns(context.Context, *ListRunsRequest) (*Lis
 }
 func (UnimplementedJobsServer) StartRun(context.Context, *StartRunRequest) (*StartRunResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method StartRun not implemented")
+}
+func (UnimplementedJobsServer) CancelRun(context.Context, *CancelRunRequest) (*CancelRunResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method CancelRun not implemented")
 }
 func (UnimplementedJobsServer) RunCommand(context.Context, *RunCommandRequest) (*StartRunResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method RunCommand not implemented")
@@ -162,6 +180,24 @@ func _Jobs_StartRun_Handler(srv interface{}, ctx context.Context, dec func(inter
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Jobs_CancelRun_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CancelRunRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(JobsServer).CancelRun(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Jobs_CancelRun_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(JobsServer).CancelRun(ctx, req.(*CancelRunRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Jobs_RunCommand_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(RunCommandRequest)
 	if err := dec(in); err != nil {
@@ -194,6 +230,10 @@ var Jobs_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "StartRun",
 			Handler:    _Jobs_StartRun_Handler,
+		},
+		{
+			MethodName: "CancelRun",
+			Handler:    _Jobs_CancelRun_Handler,
 		},
 		{
 			MethodName: "RunCommand",

@@ -257,6 +257,8 @@ func jobScopedUser(t *testing.T, s *harness.Swarm) {
 		{"anna", "run shop_web -- exit 4", "non-zero exit (4)"},
 		{"anna", "runs shop_report", "succeeded"},
 		{"anna", "resume shop_report", "schedule resumed"},
+		{"anna", "run --cancel shop_yearly", "has no run in progress"},
+		{"bert", "run --cancel shop_report", "not found"},
 		{"anna", "notify ls", "permission denied"},
 		{"bert", "run shop_web -- exit 4", "not found"},
 		{"bert", "run shop_report", "not found"},

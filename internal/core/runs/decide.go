@@ -29,6 +29,9 @@ const (
 	keptRuns = 10
 	// keepOneOff is how long a one-off command is kept after it has ended.
 	keepOneOff = time.Hour
+	// startGrace is how long a run has to start a task before a new spec replaces it. Nodes report a start after it has
+	// happened, so without it the work of a run that starts normally could be done twice.
+	startGrace = 10 * time.Second
 )
 
 // The codes of the status problems of a failed run and of notices.
@@ -39,8 +42,12 @@ const (
 	codeClockReset = "schedule-reset"
 )
 
-// replacedReason is the reason of a run that the overlap rule has stopped.
-const replacedReason = "a newer run replaced it"
+// The reasons of runs that the overlap rule, a new spec or a user has stopped.
+const (
+	replacedReason = "a newer run replaced it"
+	outdatedReason = "the job was updated before any task started, so a new run replaces it"
+	canceledReason = "a user canceled it"
+)
 
 // View is the input of Decide for one service.
 type View struct {
@@ -172,6 +179,25 @@ func (d *decision) mayRun(number uint64) bool {
 	return false
 }
 
+// outdated reports whether the spec of a scheduled job has changed since its running run began.
+func (d *decision) outdated() bool {
+	spec := new(api.ServiceSpec)
+	return model.Scheduled(d.job.GetSpec()) && proto.Unmarshal(d.Record.GetSpec(), spec) == nil &&
+		!proto.Equal(model.Normal(spec), model.Normal(d.job.GetSpec()))
+}
+
+// hasStarted reports whether the program of any task of a run may have started.
+func (d *decision) hasStarted(number uint64) bool {
+	for t := range d.State.TasksByService(d.ServiceID) {
+		switch state := t.GetStatus().GetState(); {
+		case t.GetJobIteration().GetIndex() != number, state < api.TaskState_STARTING, state == api.TaskState_REJECTED:
+		case state != api.TaskState_SHUTDOWN || t.GetStatus().GetContainer().GetContainerId() != "":
+			return true
+		}
+	}
+	return false
+}
+
 // follow records the result of the run in progress, and its end once its tasks have stopped.
 func (d *decision) follow() {
 	run := InProgress(d.Record)
@@ -180,6 +206,10 @@ func (d *decision) follow() {
 	}
 	if run.GetState() == Running {
 		d.judge(run)
+	}
+	if run.GetState() == Running && d.outdated() && !d.hasStarted(run.GetNumber()) && d.due(startGrace) {
+		d.conclude(run, Stopped, outdatedReason)
+		d.Record.Queued = cmp.Or(d.Record.GetQueued(), &skepv1.JobRun{Due: run.GetDue(), RequestedBy: run.GetRequestedBy()})
 	}
 	if run.GetState() == Running || d.mayRun(run.GetNumber()) {
 		return

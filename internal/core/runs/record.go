@@ -131,11 +131,24 @@ func Request(service *api.Service, r *skepv1.JobRecord, who string) (uint64, err
 	case r.GetQueued() != nil:
 		return 0, model.Errorf(model.Precondition, "job %s already has a run that waits to start: see `skep runs %[1]s`", name)
 	case run != nil && overlap != wait && overlap != replace:
-		return 0, model.Errorf(model.Precondition, "run %d of job %s is still in progress: wait for it, or set the label %s to wait or replace",
-			run.GetNumber(), name, OverlapLabel)
+		return 0, model.Errorf(model.Precondition, "run %d of job %s is still in progress: wait for it, cancel it with "+
+			"`skep run --cancel %[2]s`, or set the label %[3]s to wait or replace", run.GetNumber(), name, OverlapLabel)
 	}
 	r.Queued = &skepv1.JobRun{RequestedBy: who}
 	return service.GetJobStatus().GetJobIteration().GetIndex() + 1, nil
+}
+
+// Cancel stops the run in progress and returns its number. A run whose tasks are already stopping keeps its result, and
+// a queued run still starts.
+func Cancel(service *api.Service, r *skepv1.JobRecord) (uint64, error) {
+	run := InProgress(r)
+	if run == nil {
+		return 0, model.Errorf(model.Precondition, "job %s has no run in progress: see `skep runs %[1]s`", model.NameOf(service))
+	}
+	if run.GetState() == Running {
+		run.State, run.Reason, r.Spec = Stopped, canceledReason, nil
+	}
+	return run.GetNumber(), nil
 }
 
 // SetPaused pauses or resumes a schedule. Times that were due during the pause are not made up.

@@ -30,7 +30,8 @@ import (
 //	clock TIME, skew TIME    set the leader's clock by a time, with or without those of the other managers
 //	exit CODE                ends the oldest task that runs
 //	slow, prompt             say whether nodes stop tasks when asked
-//	down NODE, run, pause, resume, restore, tasks, history, explain
+//	stuck, unstuck           say whether tasks with the image v1 find a node
+//	down NODE, run, cancel, pause, resume, restore, tasks, history, explain
 func TestStories(t *testing.T) {
 	golden.Stories(t, func(t *testing.T) golden.Executor {
 		w := &story{t: t, state: store.Empty(), now: time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)}
@@ -55,7 +56,7 @@ type story struct {
 	state            *store.Snapshot
 	now, since, wake time.Time
 	offset, skew     time.Duration
-	slow             bool
+	slow, stuck      bool
 	ids              int
 	out              []string
 }
@@ -114,6 +115,8 @@ func (w *story) execute(command string, args []string) {
 		w.skew += d
 	case "slow", "prompt":
 		w.slow = command == "slow"
+	case "stuck", "unstuck":
+		w.stuck = command == "stuck"
 	case "exit":
 		tasks := w.tasks()
 		t := model.Clone(tasks[slices.IndexFunc(tasks, func(t *api.Task) bool { return t.GetStatus().GetState() == api.TaskState_RUNNING })])
@@ -129,6 +132,12 @@ func (w *story) execute(command string, args []string) {
 	case "run":
 		edit(func(r *skepv1.JobRecord) {
 			if _, err := Request(w.state.Service("job"), r, "ann"); err != nil {
+				w.say("%v", err)
+			}
+		})
+	case "cancel":
+		edit(func(r *skepv1.JobRecord) {
+			if _, err := Cancel(w.state.Service("job"), r); err != nil {
 				w.say("%v", err)
 			}
 		})
@@ -237,6 +246,8 @@ func (w *story) runNodes(tx *store.Tx) error {
 		t, state := model.Clone(old), old.GetStatus().GetState()
 		switch {
 		case t.GetNodeId() != "" && orch.Lost(w.state.Node(t.GetNodeId())):
+			continue
+		case state < api.TaskState_RUNNING && w.stuck && t.GetSpec().GetContainer().GetImage() == "v1":
 			continue
 		case state < api.TaskState_RUNNING && t.GetDesiredState() == api.TaskState_COMPLETE:
 			t.Status.State, t.NodeId = api.TaskState_RUNNING, cmp.Or(t.GetNodeId(), "n1")

@@ -71,7 +71,7 @@ func TestOutput(t *testing.T) {
 		"ls", "ls s", "ls nothing", "ps", "ps -a s_a", "nodes", "token", "token manager", "explain web", "explain nothing", "history web",
 		"--json history web", "rollback web --plan", "rollback web 3", "rollback web one", "history web 10 12", "history web 10",
 		"history web 10 new", "history s", "--json history s", "history s 1 2", "rollback s --plan", "rollback s 1 --detach",
-		"pause web", "resume web",
+		"pause web", "resume web", "run --cancel report", "run --cancel --detach report", "--json run --cancel report",
 		"logs s_a", "logs id-s_a-t1", "logs --raw s_a", "logs nothing", "top", "top web --sort memory", "top --sort age", "top --hour",
 		"top nothing", "--json top", "net check", "net check clean", "net check nothing", "allow", "allow privileged", "disallow",
 		"defaults ls", "defaults set read-only --dry-run", "defaults set read-only cap-drop=ALL --stack shop", "defaults rm read-only=true",

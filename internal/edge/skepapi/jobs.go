@@ -23,6 +23,11 @@ func (a *API) jobEndpoints() []Endpoint {
 			Doc:     "Requests a run of a scheduled job now.",
 		}, startRun),
 		onLeader(a, Endpoint{
+			Pattern: "POST /skep/v1/services/{id}/runs/cancel", Role: users.Operator, Scope: httpapi.Filtered,
+			Summary: "canceled the run of job",
+			Doc:     "Stops the run in progress of a scheduled job or a one-off command, as `skep run --cancel`.",
+		}, cancelRun),
+		onLeader(a, Endpoint{
 			Pattern: "POST /skep/v1/services/{id}/commands", Role: users.Admin, Scope: httpapi.OwnContainers, MaxBody: mediumBody,
 			Summary: "started a one-off command of service",
 			Doc:     "Creates a temporary job that runs a command once with the settings of a service. A scoped operator may call it too.",
@@ -44,6 +49,14 @@ func startRun(ctx context.Context, leader grpc.ClientConnInterface, r *http.Requ
 		return nil, err
 	}
 	return skepv1.NewJobsClient(leader).StartRun(ctx, &skepv1.StartRunRequest{ServiceId: service.GetId()})
+}
+
+func cancelRun(ctx context.Context, leader grpc.ClientConnInterface, r *http.Request, _ *noBody) (*skepv1.CancelRunResponse, error) {
+	service, err := serviceOf(ctx, leader, r)
+	if err != nil {
+		return nil, err
+	}
+	return skepv1.NewJobsClient(leader).CancelRun(ctx, &skepv1.CancelRunRequest{ServiceId: service.GetId()})
 }
 
 func runCommand(

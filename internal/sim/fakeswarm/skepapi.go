@@ -48,6 +48,11 @@ func (f *Swarm) serveSkep(w http.ResponseWriter, r *http.Request, path string) {
 	switch {
 	case path == "/skep/v1/plan" && f.Plan != "":
 		_, _ = w.Write([]byte(f.Plan))
+	case path == "/skep/v1/services/report/runs/cancel":
+		_, _ = w.Write([]byte(`{"service_id":"report","service_name":"report","number":"7"}`))
+	case path == "/skep/v1/services/report/runs":
+		_, _ = w.Write([]byte(`{"runs":[{"number":"7","state":"STATE_STOPPED","reason":"a user canceled it",` +
+			`"started":"2030-01-01T00:00:00Z","ended":"2030-01-01T00:01:30Z"}]}`))
 	case strings.HasSuffix(path, "/refresh"):
 		_, _ = w.Write([]byte(`{}`))
 	case path == "/skep/v1/overview" && f.Overview != "":

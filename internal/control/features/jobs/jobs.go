@@ -1,5 +1,5 @@
-// Package jobs serves the requests about scheduled jobs and one-off commands: it lists runs, requests them and pauses
-// schedules. It keeps no state. Package control/schedules starts and ends the runs.
+// Package jobs serves the requests about scheduled jobs and one-off commands: it lists, requests and cancels runs,
+// and pauses schedules. It keeps no state. Package control/schedules starts and ends the runs.
 package jobs
 
 import (
@@ -73,7 +73,7 @@ func (o *Server) ListRuns(ctx context.Context, req *skepv1.ListRunsRequest) (*sk
 // StartRun requests a run of a scheduled job.
 func (o *Server) StartRun(ctx context.Context, req *skepv1.StartRunRequest) (*skepv1.StartRunResponse, error) {
 	resp := &skepv1.StartRunResponse{ServiceId: req.GetServiceId()}
-	err := o.edit(ctx, req.GetServiceId(), func(service *api.Service, r *skepv1.JobRecord) (err error) {
+	err := o.edit(ctx, req.GetServiceId(), model.Scheduled, func(service *api.Service, r *skepv1.JobRecord) (err error) {
 		resp.ServiceName = model.NameOf(service)
 		resp.Number, err = runs.Request(service, r, wire.PrincipalOf(ctx).GetWho())
 		return err
@@ -84,9 +84,23 @@ func (o *Server) StartRun(ctx context.Context, req *skepv1.StartRunRequest) (*sk
 	return resp, nil
 }
 
+// CancelRun stops the run in progress of a scheduled job or a one-off command.
+func (o *Server) CancelRun(ctx context.Context, req *skepv1.CancelRunRequest) (*skepv1.CancelRunResponse, error) {
+	resp := &skepv1.CancelRunResponse{ServiceId: req.GetServiceId()}
+	err := o.edit(ctx, req.GetServiceId(), model.HasRuns, func(service *api.Service, r *skepv1.JobRecord) (err error) {
+		resp.ServiceName = model.NameOf(service)
+		resp.Number, err = runs.Cancel(service, r)
+		return err
+	})
+	if err != nil {
+		return nil, wire.ToStatus(err)
+	}
+	return resp, nil
+}
+
 // SetPaused pauses or resumes the schedule of a job.
 func (o *Server) SetPaused(ctx context.Context, req *skepv1.SetPausedRequest) (*skepv1.SetPausedResponse, error) {
-	err := o.edit(ctx, req.GetServiceId(), func(_ *api.Service, r *skepv1.JobRecord) error {
+	err := o.edit(ctx, req.GetServiceId(), model.Scheduled, func(_ *api.Service, r *skepv1.JobRecord) error {
 		runs.SetPaused(r, req.GetPaused())
 		return nil
 	})
@@ -99,9 +113,11 @@ func (o *Server) SetPaused(ctx context.Context, req *skepv1.SetPausedRequest) (*
 	return &skepv1.SetPausedResponse{State: "schedule resumed"}, nil
 }
 
-// edit changes the record of a scheduled job in the caller's scope. The service itself, which has been admitted, does
-// not change.
-func (o *Server) edit(ctx context.Context, id string, change func(*api.Service, *skepv1.JobRecord) error) error {
+// edit changes the record of a job in the caller's scope, if applies accepts its spec. The service itself, which has
+// been admitted, does not change.
+func (o *Server) edit(
+	ctx context.Context, id string, applies func(*api.ServiceSpec) bool, change func(*api.Service, *skepv1.JobRecord) error,
+) error {
 	_, err := o.state.Unscoped().Update(ctx, func(tx *store.Tx) error {
 		s, err := scope.View(ctx, tx.Snapshot())
 		if err != nil {
@@ -111,7 +127,7 @@ func (o *Server) edit(ctx context.Context, id string, change func(*api.Service, 
 		if err != nil {
 			return err
 		}
-		if !model.Scheduled(service.GetSpec()) {
+		if !applies(service.GetSpec()) {
 			return notScheduled(service)
 		}
 		if err := featurelevel.Require(s, model.LevelWorkloads, "scheduled jobs"); err != nil {

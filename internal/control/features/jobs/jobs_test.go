@@ -122,3 +122,35 @@ func TestUpdateDuringRun(t *testing.T) {
 		t.Errorf("after a restore, the record is %v", plan.Record)
 	}
 }
+
+// TestCancelRun cancels a one-off command as users who are limited to one stack each.
+func TestCancelRun(t *testing.T) {
+	anna, _, state := fixture.Teams(t)
+	fixture.RaiseLevel(t, state, model.LevelWorkloads)
+	server := New(state, rand.Reader)
+	command, err := server.RunCommand(t.Context(), &skepv1.RunCommandRequest{ServiceId: "s1", Command: []string{"dump"}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	req := &skepv1.CancelRunRequest{ServiceId: command.GetServiceId()}
+	decide := func() {
+		write(t, state, func(tx *store.Tx) error {
+			v := runs.View{State: tx.Snapshot(), ServiceID: req.GetServiceId(), Clock: tx.Now(), Since: tx.Now()}
+			return runs.Decide(v, tx.Now()).Apply(tx, rand.Reader)
+		})
+	}
+	decide()
+	_, err = server.CancelRun(fixture.As(t.Context(), "bert"), req)
+	wantError(t, err, "not found")
+	_, err = server.CancelRun(anna, &skepv1.CancelRunRequest{ServiceId: "s1"})
+	wantError(t, err, "is not a job")
+	if resp, err := server.CancelRun(anna, req); err != nil || resp.GetNumber() != 1 || resp.GetServiceName() != command.GetServiceName() {
+		t.Fatalf("got %v, %v", resp, err)
+	}
+	decide()
+	if run := runs.Newest(runs.Find(state.View(), req.GetServiceId())); run.GetState() != runs.Stopped || run.GetEnded() == nil {
+		t.Errorf("the run is %v", run)
+	}
+	_, err = server.CancelRun(anna, req)
+	wantError(t, err, "has no run in progress")
+}

@@ -25,7 +25,7 @@ const (
 )
 
 func runCommand(a *cmdutil.App) *cobra.Command {
-	var detach, noEntrypoint bool
+	var detach, noEntrypoint, cancel bool
 	c := &cobra.Command{
 		Use:   "run SERVICE [-- COMMAND…]",
 		Short: "Run a scheduled job now, or a command with the settings of a service",
@@ -36,14 +36,22 @@ policies of any service, but without its ports, DNS names and health check. As i
 is passed to the entrypoint. It gets no input, is never retried, and is removed an hour after it ends.
 
 Both forms print the output and exit with the exit code of the container. If skep run is interrupted, the
-run continues.`,
+run continues.
+
+With --cancel, stop the run in progress of a scheduled job or a one-off command, and wait until its tasks
+have stopped. The schedule continues, and a run that waits starts next.`,
 		Example: `  skep run shop_report
   skep run shop_web -- ./migrate --all
-  skep run --no-entrypoint shop_web -- ls /data`,
+  skep run --no-entrypoint shop_web -- ls /data
+  skep run --cancel shop_report`,
 		Args: cmdutil.Args(1, -1),
 		RunE: func(c *cobra.Command, given []string) error {
 			request := cmdutil.With((*skepclient.Client).StartRun, given[0])
 			switch dash := c.ArgsLenAtDash(); {
+			case cancel && (len(given) > 1 || noEntrypoint):
+				return errors.New("--cancel takes only the name of a job: skep run --cancel SERVICE")
+			case cancel:
+				return cancelRun(c.Context(), a, given[0], detach)
 			case dash == 1 && len(given) > 1:
 				request = cmdutil.With((*skepclient.Client).RunCommand,
 					&skepv1.RunCommandRequest{ServiceId: given[0], Command: given[1:], NoEntrypoint: noEntrypoint})
@@ -68,9 +76,36 @@ run continues.`,
 			return w.wait(c.Context())
 		},
 	}
+	c.Flags().BoolVar(&cancel, "cancel", false, "stop the run in progress instead of starting one")
 	c.Flags().BoolVarP(&detach, "detach", "d", false, "do not wait for the run")
 	c.Flags().BoolVar(&noEntrypoint, "no-entrypoint", false, "run the command itself instead of passing it to the entrypoint")
 	return c
+}
+
+// cancelRun stops the run in progress of a job. Unless detach is set, it returns when the run has ended.
+func cancelRun(ctx context.Context, a *cmdutil.App, service string, detach bool) error {
+	canceled, err := cmdutil.Call(ctx, a, cmdutil.With((*skepclient.Client).CancelRun, service))
+	if err != nil {
+		return err
+	}
+	name, number := canceled.GetServiceName(), canceled.GetNumber()
+	result := fmt.Sprintf("run %d is stopping: see `skep runs %s`", number, name)
+	if !detach {
+		d, _, err := a.Manager(ctx)
+		if err != nil {
+			return err
+		}
+		started := &skepv1.StartRunResponse{ServiceId: canceled.GetServiceId(), ServiceName: name, Number: number}
+		run, err := (&runWatch{app: a, docker: d, started: started}).poll(ctx, func(string) {})
+		if err != nil {
+			return err
+		}
+		result = runs.Describe(run)
+	}
+	return a.PrintResponse(canceled, func() error {
+		a.Infof("job %s: %s", name, result)
+		return nil
+	})
 }
 
 // runWatch prints the output of a run until it ends.
@@ -106,7 +141,7 @@ func (w *runWatch) wait(ctx context.Context) error {
 	stop()
 	following.Wait()
 	if ctx.Err() != nil {
-		w.say("the run continues: see `skep runs %s`", name)
+		w.say("the run continues: see `skep runs %s`, or stop it with `skep run --cancel %[1]s`", name)
 	}
 	if err != nil {
 		return err
@@ -149,7 +184,7 @@ func (w *runWatch) poll(ctx context.Context, found func(taskID string)) (*skepv1
 				if t.GetStarted() && w.tasks[t.GetId()] == nil {
 					found(t.GetId())
 				}
-				if why := t.GetWaiting(); why != "" && why != w.waiting {
+				if why := t.GetWaiting(); why != "" && why != w.waiting && run.GetState() == runs.Running {
 					w.waiting = why
 					w.say("job %s waits: %s", name, why)
 				}
