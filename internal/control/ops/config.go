@@ -121,12 +121,12 @@ func updateConfig(tx *store.Tx, old, updated *api.Config, newID string) (*api.Co
 	current := model.Clone(old)
 	current.Meta = updated.GetMeta() // with the version that the caller read
 	stored, err := v.Deploy(tx, current, &api.Config{Id: newID, Spec: updated.GetSpec()},
-		func(id string) bool { return history.NeedsConfig(tx.Snapshot(), id) })
+		func(id string) bool { return history.NeedsConfig(tx.Snapshot(), id) || versions.InAnyUse(tx, id) })
 	config, _ := stored.(*api.Config)
 	return config, err
 }
 
-// RemoveConfig deletes a config that no service's spec uses.
+// RemoveConfig deletes a config that no service needs.
 func (o *Ops) RemoveConfig(ctx context.Context, req *api.RemoveConfigRequest) (*api.RemoveConfigResponse, error) {
 	if err := o.removePayload(ctx, model.Configs, req.GetConfigId(), model.UsesConfig); err != nil {
 		return nil, wire.ToStatus(err)

@@ -2,7 +2,6 @@ package ops
 
 import (
 	"context"
-	"strings"
 
 	"google.golang.org/protobuf/proto"
 
@@ -26,7 +25,7 @@ func onlyLabels[S versions.PayloadSpec](old, wanted S) error {
 	return nil
 }
 
-// removePayload deletes the secret or config with an id, unless the spec of a service uses it.
+// removePayload deletes the secret or config with an id, unless a service needs it.
 func (o *Ops) removePayload(ctx context.Context, table model.Table, id string, uses func(c *api.ContainerSpec, id string) bool) error {
 	if err := txn.RequireID(id); err != nil {
 		return err
@@ -39,14 +38,9 @@ func (o *Ops) removePayload(ctx context.Context, table model.Table, id string, u
 		if volume := volumeWithSecret(tx.Snapshot(), old); table == model.Secrets && volume != "" {
 			return model.Invalidf("secret '%s' %s: %s", model.NameOf(old), clustervol.SecretInUse, volume)
 		}
-		users := versions.ReferencedBy(tx.Snapshot(), func(c *api.ContainerSpec) bool { return uses(c, id) })
-		if len(users) == 0 {
-			return tx.Remove(table, id)
+		if err := versions.CheckRemoval(tx, table, model.NameOf(old), func(c *api.ContainerSpec) bool { return uses(c, id) }); err != nil {
+			return err
 		}
-		plural := ""
-		if len(users) > 1 {
-			plural = "s"
-		}
-		return model.Invalidf("%s '%s' is in use by the following service%s: %s", table, model.NameOf(old), plural, strings.Join(users, ", "))
+		return tx.Remove(table, id)
 	})
 }

@@ -188,7 +188,7 @@ func updateSecret(tx *store.Tx, old, updated *api.Secret, newID string, withData
 	return secret, err
 }
 
-// RemoveSecret deletes a secret that no service's spec uses.
+// RemoveSecret deletes a secret that no service needs.
 func (o *Ops) RemoveSecret(ctx context.Context, req *api.RemoveSecretRequest) (*api.RemoveSecretResponse, error) {
 	if err := o.removePayload(ctx, model.Secrets, req.GetSecretId(), model.UsesSecret); err != nil {
 		return nil, wire.ToStatus(err)

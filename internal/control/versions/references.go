@@ -1,10 +1,16 @@
 package versions
 
 import (
+	"fmt"
+	"strings"
+
 	"google.golang.org/protobuf/proto"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/orch"
+	"github.com/skep-dev/skep/internal/core/runs"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -14,6 +20,9 @@ type PayloadSpec interface {
 	GetAnnotations() *api.Annotations
 	GetData() []byte
 }
+
+// hiddenService stands for the names of services outside the caller's scope.
+const hiddenService = "one of another stack"
 
 // ReferencedBy lists the names of the services whose specs satisfy uses. Those outside the scope share one placeholder.
 func ReferencedBy(s *store.Snapshot, uses func(*api.ContainerSpec) bool) []string {
@@ -30,25 +39,96 @@ func ReferencedBy(s *store.Snapshot, uses func(*api.ContainerSpec) bool) []strin
 		}
 	}
 	if hidden {
-		names = append(names, "one of another stack")
+		names = append(names, hiddenService)
 	}
 	return names
 }
 
-// InAnyUse reports whether a service refers to a secret, or a task or the rollback of a failed rotation may need it.
-func InAnyUse(tx *store.Tx, id string) bool {
+// CheckRemoval refuses the removal of a secret or config that a service needs: for its spec, for a task that is meant to
+// run, or for the rollback of an unfinished update. The tasks of removed services do not count.
+func CheckRemoval(tx *store.Tx, table model.Table, name string, uses func(*api.ContainerSpec) bool) error {
 	s := tx.Snapshot()
+	if users := ReferencedBy(s, uses); len(users) > 0 {
+		return inUse(table, name, users, nil)
+	}
+	var users, reasons []string
+	hidden := false
 	for service := range s.Whole().Services() {
-		if model.UsesSecret(service.GetPreviousSpec().GetTask().GetContainer(), id) && failedRotation(s.Whole(), service, tx.Now()) {
+		reason := neededByTasks(s.Whole(), service, uses)
+		// A scheduled job is not rolled back automatically, and its next run may be months away.
+		if !model.HasRuns(service.GetSpec()) && neededForRollback(tx, service, uses) {
+			reason = fmt.Sprintf("%s needs it for the rollback of its unfinished update: complete the update first (see `skep explain %[1]s`)",
+				model.NameOf(service))
+		}
+		switch {
+		case reason == "":
+		case s.Sees(service):
+			users, reasons = append(users, model.NameOf(service)), append(reasons, reason)
+		default:
+			hidden = true
+		}
+	}
+	if hidden {
+		users, reasons = append(users, hiddenService), append(reasons, "try again when that service has completed its update or run")
+	}
+	if len(users) == 0 {
+		return nil
+	}
+	return inUse(table, name, users, reasons)
+}
+
+// inUse returns Docker's error for a secret or config that services use, followed by the reasons.
+func inUse(table model.Table, name string, users, reasons []string) error {
+	plural := ""
+	if len(users) > 1 {
+		plural = "s"
+	}
+	text := fmt.Sprintf("%s '%s' is in use by the following service%s: %s", table, name, plural, strings.Join(users, ", "))
+	return model.Invalidf("%s", strings.Join(append([]string{text}, reasons...), "; "))
+}
+
+// neededForRollback reports whether the update of a service is unfinished, and its previous spec satisfies uses.
+func neededForRollback(tx *store.Tx, service *api.Service, uses func(*api.ContainerSpec) bool) bool {
+	return uses(service.GetPreviousSpec().GetTask().GetContainer()) && history.Incomplete(tx.Snapshot().Whole(), service, tx.Now())
+}
+
+// neededByTasks names a service's run in progress, or else a task that is meant to run, whose spec satisfies uses, with
+// the next step. It returns "" if there is none.
+func neededByTasks(s *store.Snapshot, service *api.Service, uses func(*api.ContainerSpec) bool) string {
+	name := model.NameOf(service)
+	if model.HasRuns(service.GetSpec()) {
+		if record := runs.Find(s, service.GetId()); uses(runs.Active(service, record).GetSpec().GetTask().GetContainer()) {
+			return fmt.Sprintf("run %d of %s started with it: wait for the run, or cancel it with `skep run --cancel %[2]s`",
+				runs.Newest(record).GetNumber(), name)
+		}
+	}
+	for t := range s.TasksByService(service.GetId()) {
+		// An update completes without a lost node, whose task is replaced when the node returns.
+		lost := t.GetNodeId() != "" && orch.Lost(s.Node(t.GetNodeId()))
+		if meantToRun(t) && !lost && uses(t.GetSpec().GetContainer()) {
+			return fmt.Sprintf("task %s of %s still uses it: wait until the task is replaced (see `docker service ps %[2]s`)", t.GetId(), name)
+		}
+	}
+	return ""
+}
+
+// meantToRun reports whether a task of a service or a job has neither ended nor been told to stop.
+func meantToRun(t *api.Task) bool {
+	return t.GetDesiredState() <= api.TaskState_COMPLETE && !model.Terminal(t.GetStatus().GetState())
+}
+
+// InAnyUse reports whether a former version of a secret or config must be kept, because a service, a run, a task or the
+// rollback of an unfinished update may need it.
+func InAnyUse(tx *store.Tx, id string) bool {
+	s := tx.Snapshot().Whole()
+	uses := func(c *api.ContainerSpec) bool { return model.UsesSecret(c, id) || model.UsesConfig(c, id) }
+	for service := range s.Services() {
+		if uses(service.GetSpec().GetTask().GetContainer()) || neededForRollback(tx, service, uses) || neededByTasks(s, service, uses) != "" {
 			return true
 		}
 	}
-	if len(ReferencedBy(s, func(c *api.ContainerSpec) bool { return model.UsesSecret(c, id) })) > 0 {
-		return true
-	}
-	for t := range s.Whole().Tasks() {
-		if t.GetDesiredState() <= api.TaskState_RUNNING && t.GetStatus().GetState() <= api.TaskState_RUNNING &&
-			model.UsesSecret(t.GetSpec().GetContainer(), id) {
+	for t := range s.Tasks() {
+		if meantToRun(t) && uses(t.GetSpec().GetContainer()) {
 			return true
 		}
 	}

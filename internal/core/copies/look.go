@@ -37,6 +37,7 @@ func Look(s *store.Snapshot) View {
 	var v View
 	for _, digest := range slices.Sorted(maps.Keys(kept)) {
 		i := Image{Digest: digest, Name: kept[digest].GetName(), Used: len(users[digest]) > 0 || remembered[digest]}
+		i.Used = i.Used || neededByTask(s, digest)
 		have, coming := map[string]bool{}, map[string]bool{}
 		for _, id := range kept[digest].GetNodeIds() {
 			have[id] = true
@@ -72,6 +73,18 @@ func Look(s *store.Snapshot) View {
 		})
 	}
 	return v
+}
+
+// neededByTask reports whether an existing service has a task that is meant to run with an image. Such a task can
+// outlast the revisions of its service, as in a long run of a job.
+func neededByTask(s *store.Snapshot, digest string) bool {
+	for t := range s.Tasks() {
+		if t.GetDesiredState() <= api.TaskState_COMPLETE && !model.Terminal(t.GetStatus().GetState()) && Needs(t, digest) &&
+			s.Service(t.GetServiceId()) != nil {
+			return true
+		}
+	}
+	return false
 }
 
 // Up reports whether a node is connected or is expected to reconnect shortly.
