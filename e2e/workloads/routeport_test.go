@@ -16,8 +16,9 @@ func TestChangeOfRoutePort(t *testing.T) {
 	}
 	// The tasks are created with a wrong port in their labels, which they must not fall back to.
 	s.CreateService(t, "m1", "web", []string{
-		"--quiet", "--network", "closed", "--replicas", "2", "--update-order", "start-first", "--label", "skep.https=web.test=1",
+		"--detach", "--network", "closed", "--replicas", "2", "--update-order", "start-first", "--label", "skep.https=web.test=1",
 	}, "serve", ":8000")
+	s.WantProblem(t, "m1", time.Minute, "runs 0 of 2 tasks", "does not listen at port 1, only at port 8000")
 	update("--label-add", "skep.https=web.test=8000")
 	s.wantCertificate(t, "web.test")
 	s.load(t, "https://web.test/", 2, 20*time.Millisecond)

@@ -15,6 +15,10 @@ import (
 // Images expose more ports than they serve, so a task that never listens where expected must not appear to hang.
 const ListenWait = 5 * time.Second
 
+// RouteWait is how long after its start a task may take to listen at the ports of its HTTPS routes, unless the start
+// period of its health check is longer. ListenWait does not apply to these ports: the router needs every one of them.
+const RouteWait = 10 * time.Minute
+
 // Port is a container port with its IP protocol number.
 type Port struct {
 	Protocol uint8

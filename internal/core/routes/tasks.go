@@ -131,6 +131,17 @@ func Backends(s *store.Snapshot, site Site) (Site, []Backend) {
 	return site, list
 }
 
+// LabeledPorts returns the ports of the routes in a service's labels, for a task whose image exposes one TCP port, or
+// zero if it does not. Unlike Backends, it does not know whether the routes are served.
+func LabeledPorts(labels map[string]string, exposed uint32) []uint32 {
+	spec, _ := Parse(labels) // invalid labels have no routes
+	var ports []uint32
+	for _, r := range spec.Routes {
+		ports = append(ports, cmp.Or(r.GetPort(), exposed, defaultPort))
+	}
+	return ports
+}
+
 // portOf returns a task's port for routes that name none, or zero while its node has yet to report it. Docker Engines
 // and older nodes never do.
 func portOf(t *api.Task, node *api.Node) uint32 {

@@ -184,7 +184,7 @@ func (w *worker) containerFaults(task *api.Task, c *container.InspectResponse) [
 	if c.State.OOMKilled && c.HostConfig != nil {
 		add(skepv1.TaskFault_KIND_OUT_OF_MEMORY, lifecycle.OutOfMemory(c.HostConfig.Memory))
 	}
-	if why := w.unreachable(task, c.ID); why != "" {
+	if why := w.notListening(w.routedPorts(task.GetId()), c.ID); why != "" {
 		add(skepv1.TaskFault_KIND_NOT_LISTENING, why)
 	}
 	if logs, ok := w.cfg.Engine.(LogForwarder); ok {

@@ -11,7 +11,6 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
-	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/platform/backoff"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 )
@@ -56,21 +55,6 @@ func (m *managed) listening(
 		case <-time.After(poll.Next()):
 		}
 	}
-}
-
-// awaitsRoute reports whether the new task of a start-first update does not listen at the ports of its HTTPS routes, so
-// that the old task must keep serving. There is no timeout: the task's status says what it waits for.
-func (m *managed) awaitsRoute(task *api.Task, c *container.InspectResponse) bool {
-	if model.StartsBeside(task) == "" || model.Moves(task) != "" {
-		return false
-	}
-	where := m.w.unreachable(task, c.ID)
-	if where == "" {
-		m.waitBecause("")
-	} else if started, _ := time.Parse(time.RFC3339Nano, c.State.StartedAt); time.Since(started) > lifecycle.ListenWait {
-		m.waitBecause("the new task does not listen at " + where + ": check the port in the label skep.https")
-	}
-	return where != ""
 }
 
 // exposed returns the ports that a container's image and configuration expose.

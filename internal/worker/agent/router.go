@@ -6,7 +6,6 @@ import (
 	"errors"
 	"time"
 
-	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
 )
@@ -54,7 +53,7 @@ func (w *worker) noteRoutes(u *skepv1.NetworkUpdate) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if u.GetComplete() || u.GetRouted() != nil {
-		w.routed = u.GetRouted().GetTasks()
+		w.routed, w.routesKnown = u.GetRouted().GetTasks(), true
 	}
 	for _, id := range u.GetDraining() {
 		if w.tasks[id] != nil {
@@ -93,9 +92,8 @@ func (w *worker) exposedPorts(ctx context.Context) (ports map[string]uint32, all
 	return ports, len(ports) == len(asked)
 }
 
-// unreachable returns why routers cannot connect to a running task, or "" if they can.
-func (w *worker) unreachable(task *api.Task, containerID string) string {
-	ports := w.routedPorts(task.GetId())
+// notListening describes the first of the ports at which routers cannot connect to a container, or returns "".
+func (w *worker) notListening(ports []uint32, containerID string) string {
 	if len(ports) == 0 {
 		return ""
 	}

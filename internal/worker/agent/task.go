@@ -465,29 +465,43 @@ func (m *managed) launch(ctx context.Context, task *api.Task, id string) error {
 	return nil
 }
 
-// up waits until a container is healthy or, if it has no health check, listens on its ports. It also returns when the
-// container exits.
+// up waits until a container listens at the ports of its routes, and is healthy or, if it has no health check, listens
+// on its other ports. It also returns when the container exits.
 func (m *managed) up(ctx context.Context, task *api.Task, id string) (*container.InspectResponse, error) {
 	exit, err := m.w.cfg.Engine.Wait(ctx, id, container.WaitConditionNotRunning)
 	if err != nil {
 		return nil, err
 	}
-	poll := backoff.New(backoff.Policy{First: 50 * time.Millisecond, Max: time.Second})
+	route := &routeWait{m: m, task: task}
+	slow := backoff.New(backoff.Policy{First: 50 * time.Millisecond, Max: time.Second})
+	fast := backoff.New(backoff.Policy{First: listenPollFirst, Max: listenPollMax})
 	for {
 		c, err := m.w.cfg.Engine.Inspect(ctx, id)
 		if err != nil {
 			return nil, err
 		}
-		switch health := c.State.Health; {
+		health := container.NoHealthcheck
+		if c.State.Health != nil {
+			health = c.State.Health.Status
+		}
+		switch {
 		case !c.State.Running:
 			return c, nil
-		case health != nil && health.Status == container.Unhealthy:
+		case health == container.Unhealthy:
 			return m.killUnhealthy(ctx, task, id)
-		case health != nil && health.Status == container.Starting, m.awaitsRoute(task, c):
-		case health == nil || health.Status == container.NoHealthcheck:
-			return m.listening(ctx, task, c, exit)
-		case health.Status == container.Healthy:
+		}
+		poll := slow
+		switch waiting, err := route.check(ctx, c); {
+		case err != nil:
+			return nil, err
+		case health == container.Starting:
+		case waiting && route.recent():
+			poll = fast
+		case waiting:
+		case health == container.Healthy:
 			return c, nil
+		default:
+			return m.listening(ctx, task, c, exit)
 		}
 		select {
 		case <-exit:

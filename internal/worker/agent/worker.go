@@ -65,6 +65,8 @@ type worker struct {
 	reports  map[string]*api.TaskStatus // not yet sent, the latest of each task
 	// withdrawn records when the Skep nodes stopped routing traffic to each task.
 	withdrawn map[string]time.Time
+	// routesKnown is set once this process has received routed.
+	routesKnown bool
 	// routed holds the ports of the tasks that have HTTPS routes; it is replaced, never modified. draining marks the
 	// stopping tasks that routers still have requests in flight to.
 	routed   map[string]*skepv1.TaskPorts
