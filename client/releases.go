@@ -43,11 +43,17 @@ func (c *Client) RefreshService(ctx context.Context, service string, req Refresh
 
 // SetPaused pauses or resumes the update of a service.
 func (c *Client) SetPaused(ctx context.Context, req *skepv1.SetPausedRequest) (*skepv1.SetPausedResponse, error) {
-	action := "/resume"
+	action, query := "/resume", params(map[string]any{"force": req.GetForce()})
 	if req.GetPaused() {
-		action = "/pause"
+		action, query = "/pause", nil
 	}
-	return call[skepv1.SetPausedResponse](ctx, c, post("/services/"+url.PathEscape(req.GetServiceId())+action, nil, nil))
+	return call[skepv1.SetPausedResponse](ctx, c, post("/services/"+url.PathEscape(req.GetServiceId())+action, query, nil))
+}
+
+// Rollout returns a rollout of a service, by default the current one, and the state of the service's tasks.
+func (c *Client) Rollout(ctx context.Context, req *skepv1.GetRolloutRequest) (*skepv1.RolloutProgress, error) {
+	query := params(map[string]any{"rollout": req.GetId(), "version": req.GetServiceVersion()})
+	return call[skepv1.RolloutProgress](ctx, c, get("/services/"+url.PathEscape(req.GetServiceId())+"/rollout", query))
 }
 
 // ServiceHistory lists the revisions of a service, and compares two of them if From and To are set.

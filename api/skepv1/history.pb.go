@@ -763,9 +763,11 @@ func (x *ReturnToResponse) GetPlan() *StackPlan {
 }
 
 type SetPausedRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	ServiceId     string                 `protobuf:"bytes,1,opt,name=service_id,json=serviceId,proto3" json:"service_id,omitempty"`
-	Paused        bool                   `protobuf:"varint,2,opt,name=paused,proto3" json:"paused,omitempty"`
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	ServiceId string                 `protobuf:"bytes,1,opt,name=service_id,json=serviceId,proto3" json:"service_id,omitempty"`
+	Paused    bool                   `protobuf:"varint,2,opt,name=paused,proto3" json:"paused,omitempty"`
+	// When resuming, also override the availability check for the rest of the rollout.
+	Force         bool `protobuf:"varint,3,opt,name=force,proto3" json:"force,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -810,6 +812,13 @@ func (x *SetPausedRequest) GetServiceId() string {
 func (x *SetPausedRequest) GetPaused() bool {
 	if x != nil {
 		return x.Paused
+	}
+	return false
+}
+
+func (x *SetPausedRequest) GetForce() bool {
+	if x != nil {
+		return x.Force
 	}
 	return false
 }
@@ -1153,7 +1162,7 @@ var File_skep_v1_history_proto protoreflect.FileDescriptor
 
 const file_skep_v1_history_proto_rawDesc = "" +
 	"\n" +
-	"\x15skep/v1/history.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\x1a\x12skep/v1/plan.proto\"\xdc\x01\n" +
+	"\x15skep/v1/history.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\x1a\x12skep/v1/plan.proto\x1a\x16skep/v1/rollouts.proto\"\xdc\x01\n" +
 	"\x0fServiceRevision\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x12\n" +
 	"\x04spec\x18\x02 \x01(\fR\x04spec\x12*\n" +
@@ -1213,11 +1222,12 @@ const file_skep_v1_history_proto_rawDesc = "" +
 	"\x10ReturnToResponse\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x120\n" +
 	"\achanges\x18\x02 \x03(\v2\x16.skep.v1.SettingChangeR\achanges\x12&\n" +
-	"\x04plan\x18\x04 \x01(\v2\x12.skep.v1.StackPlanR\x04planJ\x04\b\x03\x10\x04\"I\n" +
+	"\x04plan\x18\x04 \x01(\v2\x12.skep.v1.StackPlanR\x04planJ\x04\b\x03\x10\x04\"_\n" +
 	"\x10SetPausedRequest\x12\x1d\n" +
 	"\n" +
 	"service_id\x18\x01 \x01(\tR\tserviceId\x12\x16\n" +
-	"\x06paused\x18\x02 \x01(\bR\x06paused\")\n" +
+	"\x06paused\x18\x02 \x01(\bR\x06paused\x12\x14\n" +
+	"\x05force\x18\x03 \x01(\bR\x05force\")\n" +
 	"\x11SetPausedResponse\x12\x14\n" +
 	"\x05state\x18\x01 \x01(\tR\x05state\"1\n" +
 	"\x19ListStackRevisionsRequest\x12\x14\n" +
@@ -1237,12 +1247,15 @@ const file_skep_v1_history_proto_rawDesc = "" +
 	"\adry_run\x18\x04 \x01(\bR\x06dryRun\"]\n" +
 	"\x15ReturnStackToResponse\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12&\n" +
-	"\x04plan\x18\x02 \x01(\v2\x12.skep.v1.StackPlanR\x04planJ\x04\b\x03\x10\x042\xed\x04\n" +
+	"\x04plan\x18\x02 \x01(\v2\x12.skep.v1.StackPlanR\x04planJ\x04\b\x03\x10\x042\xcc\x05\n" +
 	"\aHistory\x12i\n" +
 	"\rListRevisions\x12\x1d.skep.v1.ListRevisionsRequest\x1a\x1e.skep.v1.ListRevisionsResponse\"\x19ʮ\xee\x98\x02\x13\n" +
 	"\rswarm-manager\x18\x01 \x01\x12Z\n" +
 	"\bReturnTo\x12\x18.skep.v1.ReturnToRequest\x1a\x19.skep.v1.ReturnToResponse\"\x19ʮ\xee\x98\x02\x13\n" +
 	"\rswarm-manager\x18\x02 \x01\x12]\n" +
+	"\n" +
+	"GetRollout\x12\x1a.skep.v1.GetRolloutRequest\x1a\x18.skep.v1.RolloutProgress\"\x19ʮ\xee\x98\x02\x13\n" +
+	"\rswarm-manager\x18\x01 \x01\x12]\n" +
 	"\tSetPaused\x12\x19.skep.v1.SetPausedRequest\x1a\x1a.skep.v1.SetPausedResponse\"\x19ʮ\xee\x98\x02\x13\n" +
 	"\rswarm-manager\x18\x02 \x01\x12W\n" +
 	"\aPromote\x12\x17.skep.v1.PromoteRequest\x1a\x18.skep.v1.PromoteResponse\"\x19ʮ\xee\x98\x02\x13\n" +
@@ -1288,6 +1301,8 @@ var file_skep_v1_history_proto_goTypes = []any{
 	(*SettingChange)(nil),              // 19: skep.v1.SettingChange
 	(*StackPlan)(nil),                  // 20: skep.v1.StackPlan
 	(*PlannedStep)(nil),                // 21: skep.v1.PlannedStep
+	(*GetRolloutRequest)(nil),          // 22: skep.v1.GetRolloutRequest
+	(*RolloutProgress)(nil),            // 23: skep.v1.RolloutProgress
 }
 var file_skep_v1_history_proto_depIdxs = []int32{
 	18, // 0: skep.v1.ServiceRevision.at:type_name -> google.protobuf.Timestamp
@@ -1306,18 +1321,20 @@ var file_skep_v1_history_proto_depIdxs = []int32{
 	20, // 13: skep.v1.ReturnStackToResponse.plan:type_name -> skep.v1.StackPlan
 	6,  // 14: skep.v1.History.ListRevisions:input_type -> skep.v1.ListRevisionsRequest
 	9,  // 15: skep.v1.History.ReturnTo:input_type -> skep.v1.ReturnToRequest
-	11, // 16: skep.v1.History.SetPaused:input_type -> skep.v1.SetPausedRequest
-	3,  // 17: skep.v1.History.Promote:input_type -> skep.v1.PromoteRequest
-	13, // 18: skep.v1.History.ListStackRevisions:input_type -> skep.v1.ListStackRevisionsRequest
-	16, // 19: skep.v1.History.ReturnStackTo:input_type -> skep.v1.ReturnStackToRequest
-	7,  // 20: skep.v1.History.ListRevisions:output_type -> skep.v1.ListRevisionsResponse
-	10, // 21: skep.v1.History.ReturnTo:output_type -> skep.v1.ReturnToResponse
-	12, // 22: skep.v1.History.SetPaused:output_type -> skep.v1.SetPausedResponse
-	4,  // 23: skep.v1.History.Promote:output_type -> skep.v1.PromoteResponse
-	14, // 24: skep.v1.History.ListStackRevisions:output_type -> skep.v1.ListStackRevisionsResponse
-	17, // 25: skep.v1.History.ReturnStackTo:output_type -> skep.v1.ReturnStackToResponse
-	20, // [20:26] is the sub-list for method output_type
-	14, // [14:20] is the sub-list for method input_type
+	22, // 16: skep.v1.History.GetRollout:input_type -> skep.v1.GetRolloutRequest
+	11, // 17: skep.v1.History.SetPaused:input_type -> skep.v1.SetPausedRequest
+	3,  // 18: skep.v1.History.Promote:input_type -> skep.v1.PromoteRequest
+	13, // 19: skep.v1.History.ListStackRevisions:input_type -> skep.v1.ListStackRevisionsRequest
+	16, // 20: skep.v1.History.ReturnStackTo:input_type -> skep.v1.ReturnStackToRequest
+	7,  // 21: skep.v1.History.ListRevisions:output_type -> skep.v1.ListRevisionsResponse
+	10, // 22: skep.v1.History.ReturnTo:output_type -> skep.v1.ReturnToResponse
+	23, // 23: skep.v1.History.GetRollout:output_type -> skep.v1.RolloutProgress
+	12, // 24: skep.v1.History.SetPaused:output_type -> skep.v1.SetPausedResponse
+	4,  // 25: skep.v1.History.Promote:output_type -> skep.v1.PromoteResponse
+	14, // 26: skep.v1.History.ListStackRevisions:output_type -> skep.v1.ListStackRevisionsResponse
+	17, // 27: skep.v1.History.ReturnStackTo:output_type -> skep.v1.ReturnStackToResponse
+	21, // [21:28] is the sub-list for method output_type
+	14, // [14:21] is the sub-list for method input_type
 	14, // [14:14] is the sub-list for extension type_name
 	14, // [14:14] is the sub-list for extension extendee
 	0,  // [0:14] is the sub-list for field type_name
@@ -1330,6 +1347,7 @@ func file_skep_v1_history_proto_init() {
 	}
 	file_skep_v1_access_proto_init()
 	file_skep_v1_plan_proto_init()
+	file_skep_v1_rollouts_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

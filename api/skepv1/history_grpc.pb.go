@@ -24,6 +24,7 @@ const _ = grpc.SupportPackageIsVersion9
 const (
 	History_ListRevisions_FullMethodName      = "/skep.v1.History/ListRevisions"
 	History_ReturnTo_FullMethodName           = "/skep.v1.History/ReturnTo"
+	History_GetRollout_FullMethodName         = "/skep.v1.History/GetRollout"
 	History_SetPaused_FullMethodName          = "/skep.v1.History/SetPaused"
 	History_Promote_FullMethodName            = "/skep.v1.History/Promote"
 	History_ListStackRevisions_FullMethodName = "/skep.v1.History/ListStackRevisions"
@@ -38,6 +39,8 @@ type HistoryClient interface {
 	ListRevisions(ctx context.Context, in *ListRevisionsRequest, opts ...grpc.CallOption) (*ListRevisionsResponse, error)
 	// ReturnTo rolls a service back to one of its revisions.
 	ReturnTo(ctx context.Context, in *ReturnToRequest, opts ...grpc.CallOption) (*ReturnToResponse, error)
+	// GetRollout returns a rollout of a service, and the state of its tasks.
+	GetRollout(ctx context.Context, in *GetRolloutRequest, opts ...grpc.CallOption) (*RolloutProgress, error)
 	// SetPaused pauses or resumes the update or rollback of a service.
 	SetPaused(ctx context.Context, in *SetPausedRequest, opts ...grpc.CallOption) (*SetPausedResponse, error)
 	// Promote continues the update of a service whose canaries are ready.
@@ -70,6 +73,16 @@ func (c *historyClient) ReturnTo(ctx context.Context, in *ReturnToRequest, opts 
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ReturnToResponse)
 	err := c.cc.Invoke(ctx, History_ReturnTo_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *historyClient) GetRollout(ctx context.Context, in *GetRolloutRequest, opts ...grpc.CallOption) (*RolloutProgress, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RolloutProgress)
+	err := c.cc.Invoke(ctx, History_GetRollout_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -124,6 +137,8 @@ type HistoryServer interface {
 	ListRevisions(context.Context, *ListRevisionsRequest) (*ListRevisionsResponse, error)
 	// ReturnTo rolls a service back to one of its revisions.
 	ReturnTo(context.Context, *ReturnToRequest) (*ReturnToResponse, error)
+	// GetRollout returns a rollout of a service, and the state of its tasks.
+	GetRollout(context.Context, *GetRolloutRequest) (*RolloutProgress, error)
 	// SetPaused pauses or resumes the update or rollback of a service.
 	SetPaused(context.Context, *SetPausedRequest) (*SetPausedResponse, error)
 	// Promote continues the update of a service whose canaries are ready.
@@ -147,6 +162,9 @@ func (UnimplementedHistoryServer) ListRevisions(context.Context, *ListRevisionsR
 }
 func (UnimplementedHistoryServer) ReturnTo(context.Context, *ReturnToRequest) (*ReturnToResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ReturnTo not implemented")
+}
+func (UnimplementedHistoryServer) GetRollout(context.Context, *GetRolloutRequest) (*RolloutProgress, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetRollout not implemented")
 }
 func (UnimplementedHistoryServer) SetPaused(context.Context, *SetPausedRequest) (*SetPausedResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method SetPaused not implemented")
@@ -213,6 +231,24 @@ func _History_ReturnTo_Handler(srv interface{}, ctx context.Context, dec func(in
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(HistoryServer).ReturnTo(ctx, req.(*ReturnToRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _History_GetRollout_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetRolloutRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(HistoryServer).GetRollout(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: History_GetRollout_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(HistoryServer).GetRollout(ctx, req.(*GetRolloutRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -303,6 +339,10 @@ var History_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ReturnTo",
 			Handler:    _History_ReturnTo_Handler,
+		},
+		{
+			MethodName: "GetRollout",
+			Handler:    _History_GetRollout_Handler,
 		},
 		{
 			MethodName: "SetPaused",

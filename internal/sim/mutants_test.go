@@ -44,7 +44,7 @@ var mutants = []struct {
 	{"prepare, then switch", "no harmful release:", []edit{
 		{"core/orch/switch.go", "return state == api.TaskState_READY && w.delayOver(s, fresh)", "return true"},
 	}},
-	{"failed slots first", "no harmful release:", []edit{{"core/orch/resume.go", "return s.running() && (", "return false && ("}}},
+	{"failed slots first", "no harmful release:", []edit{{"core/orch/retry.go", "return s.running() && (", "return false && ("}}},
 	{"exit 0 of a migration", "the migration succeeds", []edit{{"core/orch/monitor.go", "model.Finished(i.Task) || ", ""}}},
 	{"status of services", "true status:", []edit{{"core/health/health.go", "serviceProblems, updateProblems, ", ""}}},
 	{"status of copies", "true status:", []edit{{"core/health/health.go", "volumeProblems, ", ""}}},

@@ -22,7 +22,7 @@ func checkAPISocket(ctx context.Context, s *store.Snapshot, old, service *api.Se
 	was, wasErr := apigrant.Parse(old.GetSpec().GetAnnotations())
 	is, err := apigrant.Parse(spec.GetAnnotations())
 	switch {
-	case err != nil && !restores(ctx, service) && (wasErr == nil || wasErr.Error() != err.Error()):
+	case err != nil && !restores(ctx) && (wasErr == nil || wasErr.Error() != err.Error()):
 		return model.Invalidf("service %s: %v", name, err)
 	case was.Level == apigrant.None && is.Level == apigrant.None, old != nil && sameProgram(old.GetSpec(), spec):
 		return nil

@@ -130,6 +130,7 @@ func TestSocketChanges(t *testing.T) {
 	s.want(s.update(anna, none, wide, func(spec *api.ServiceSpec) { spec.GetReplicated().Replicas = 0 }), "")
 	s.want(s.update(anna, none, wide, image), refusal)
 	s.want(s.update(anna, none, socket("viewer", ""), image), refusal)
+	fixture.SucceedRollouts(t, s.state)
 	s.want(s.update(t.Context(), none, socket("discovery", "")), "")
 	s.wantGrant("discovery of shop")
 	s.want(s.update(anna, previous), refusal)

@@ -16,7 +16,7 @@ func checkBoundPorts(ctx context.Context, s *store.Snapshot, old, service *api.S
 	spec := service.GetSpec()
 	name := spec.GetAnnotations().GetName()
 	bound, _ := ports.ReadBindings(spec.GetAnnotations().GetLabels()) // checkLabels refuses a new bad value
-	if len(bound) == 0 || restores(ctx, service) {
+	if len(bound) == 0 || restores(ctx) {
 		return nil
 	}
 	before, _ := ports.ReadBindings(old.GetSpec().GetAnnotations().GetLabels())

@@ -11,7 +11,7 @@ import (
 
 // checkFollow refuses a change after which a service can no longer follow a tag as its label asks.
 func checkFollow(ctx context.Context, _ *store.Snapshot, old, service *api.Service) error {
-	if err := follow.Check(service.GetSpec()); err != nil && !restores(ctx, service) && follow.Check(old.GetSpec()) == nil {
+	if err := follow.Check(service.GetSpec()); err != nil && !restores(ctx) && follow.Check(old.GetSpec()) == nil {
 		return model.Invalidf("service %s: %v", model.NameOf(service), err)
 	}
 	return nil

@@ -25,7 +25,7 @@ func checkJob(ctx context.Context, _ *store.Snapshot, old, service *api.Service)
 		return model.Invalidf("service %s: label %s cannot be set or changed: use `skep run SERVICE -- COMMAND`", name, model.RunLabel)
 	}
 	err := runs.Check(spec)
-	if err == nil || restores(ctx, service) {
+	if err == nil || restores(ctx) {
 		return nil
 	}
 	if stored := runs.Check(old.GetSpec()); stored != nil && stored.Error() == err.Error() {

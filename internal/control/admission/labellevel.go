@@ -22,7 +22,7 @@ func AwaitLabelLevels(ctx context.Context, state replica.State, a *api.Annotatio
 }
 
 func checkLabelLevels(ctx context.Context, s *store.Snapshot, old, service *api.Service) error {
-	if restores(ctx, service) {
+	if restores(ctx) {
 		return nil
 	}
 	return CheckLabelLevels(s, old.GetSpec(), service.GetSpec())

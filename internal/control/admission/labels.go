@@ -21,9 +21,17 @@ func Restoring(ctx context.Context) context.Context {
 // IsRestoring reports whether a context comes from Restoring.
 func IsRestoring(ctx context.Context) bool { return ctx.Value(restoringKey{}) != nil }
 
-// restores reports whether a write returns a service to an earlier revision.
-func restores(ctx context.Context, s *api.Service) bool {
-	return IsRestoring(ctx) || s.GetUpdateStatus().GetState() == api.UpdateStatus_ROLLBACK_STARTED
+type rollingBackKey struct{}
+
+// RollingBack marks a write that returns a service to its previous spec, whose labels are not checked again either.
+func RollingBack(ctx context.Context) context.Context {
+	return context.WithValue(ctx, rollingBackKey{}, true)
+}
+
+// restores reports whether a write returns a service to an earlier revision. The update status does not tell: other writes
+// during a rollback keep it.
+func restores(ctx context.Context) bool {
+	return IsRestoring(ctx) || ctx.Value(rollingBackKey{}) != nil
 }
 
 // checkLabels refuses new and changed bad values of Skep's labels. A stored bad value blocks neither another change nor
@@ -31,7 +39,7 @@ func restores(ctx context.Context, s *api.Service) bool {
 func checkLabels(ctx context.Context, _ *store.Snapshot, e model.Event) error {
 	switch now := e.New.(type) {
 	case *api.Service:
-		if restores(ctx, now) {
+		if restores(ctx) {
 			return nil
 		}
 		old, _ := e.Old.(*api.Service)

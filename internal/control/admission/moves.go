@@ -18,7 +18,7 @@ import (
 // checkMoves refuses the labels for moves and canaries on services that they cannot work for. A fault that is already
 // stored blocks no other change.
 func checkMoves(ctx context.Context, s *store.Snapshot, old, service *api.Service) error {
-	if restores(ctx, service) {
+	if restores(ctx) {
 		return nil
 	}
 	why := unsuitable(service)

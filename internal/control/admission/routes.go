@@ -28,7 +28,7 @@ func checkServiceRoutes(ctx context.Context, s *store.Snapshot, old, service *ap
 	}
 	name := model.NameOf(service)
 	if !routes.Settings().Get(s).GetEnabled() {
-		if routes.Labeled(old) || restores(ctx, service) {
+		if routes.Labeled(old) || restores(ctx) {
 			return nil
 		}
 		return model.Errorf(model.Precondition, "service %s: label %s needs the HTTPS router: an admin can run `skep https enable`",

@@ -13,7 +13,7 @@ import (
 // checkScale refuses a change after which a service cannot be scaled as its label asks.
 func checkScale(ctx context.Context, _ *store.Snapshot, old, service *api.Service) error {
 	// A conflict that an older version has stored blocks no other change.
-	if err := scaleConflict(service.GetSpec()); err != nil && !restores(ctx, service) && scaleConflict(old.GetSpec()) == nil {
+	if err := scaleConflict(service.GetSpec()); err != nil && !restores(ctx) && scaleConflict(old.GetSpec()) == nil {
 		return model.Invalidf("service %s: %v", model.NameOf(service), err)
 	}
 	return nil

@@ -14,7 +14,7 @@ import (
 // checkStorage refuses the labels for moves and backups of volumes where they cannot work. A fault that is already stored
 // blocks no other change.
 func checkStorage(ctx context.Context, s *store.Snapshot, old, service *api.Service) error {
-	if why := storageFault(s, service); why != "" && !restores(ctx, service) && (old == nil || why != storageFault(s, old)) {
+	if why := storageFault(s, service); why != "" && !restores(ctx) && (old == nil || why != storageFault(s, old)) {
 		return model.Invalidf("service %s: %s", model.NameOf(service), why)
 	}
 	return nil

@@ -273,7 +273,9 @@ func (f *Follower) update(ctx context.Context, c check, image string) error {
 		}
 		spec := model.Clone(service.GetSpec())
 		spec.GetTask().GetContainer().Image = image
-		versions.ReplaceSpec(tx, service, spec, service.GetMeta().GetVersion())
+		if err := versions.ReplaceSpec(tx, service, versions.Write{Spec: spec}); err != nil {
+			return err
+		}
 		return tx.Update(service)
 	})
 }

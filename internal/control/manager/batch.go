@@ -2,6 +2,7 @@ package manager
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -10,6 +11,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -111,6 +113,11 @@ func (m *Manager) propose(ctx context.Context, b *batch) (stale []*unit, err err
 					stale = append(stale, u)
 					continue
 				}
+				if slices.ContainsFunc(u.changes[:min(2, len(u.changes))], createsRollouts) {
+					if err := rollout.DefineKind(tx); err != nil {
+						return err
+					}
+				}
 				if err := tx.Apply(u.changes); err != nil {
 					return err
 				}
@@ -126,6 +133,10 @@ func (m *Manager) propose(ctx context.Context, b *batch) (stale []*unit, err err
 	}
 	m.metrics.conflicts.Add(float64(len(stale)))
 	return stale, err
+}
+
+func createsRollouts(c model.Change) bool {
+	return c.Kind == model.Create && rollout.ServiceOf(c.Object) != ""
 }
 
 // current reports whether the records that a unit was decided from are unchanged.

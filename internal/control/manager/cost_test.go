@@ -9,6 +9,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/orch"
+	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -32,6 +33,9 @@ func beside(tb testing.TB, others int) *services {
 			Mode:        &api.ServiceSpec_Replicated{Replicated: &api.ReplicatedService{Replicas: uint64(replicas)}},
 			Task:        &api.TaskSpec{Runtime: &api.TaskSpec_Container{Container: &api.ContainerSpec{Image: "a"}}},
 		}, Endpoint: &api.Endpoint{Spec: &api.EndpointSpec{}}}
+		if err := rollout.Save(tx, s, rollout.New()); err != nil {
+			tb.Fatal(err)
+		}
 		create(s)
 		for i := range have {
 			t := orch.NewTask(s, nil, uint64(i+1), nodeID(i%10), api.TaskState_RUNNING, fmt.Sprintf("%s-%d", id, i), now)

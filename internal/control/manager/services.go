@@ -17,6 +17,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/orch"
 	"github.com/skep-dev/skep/internal/core/reach"
+	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/routes"
 	"github.com/skep-dev/skep/internal/core/runs"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -101,6 +102,9 @@ func (c *services) restart() {
 			c.gone[t.GetServiceId()] = true
 			c.dirtyServices.push(t.GetServiceId())
 		}
+	}
+	for r := range s.Below(model.RolloutKind) { // an older leader may have removed the service
+		c.dirtyServices.push(rollout.ServiceOf(r))
 	}
 	for n := range s.Nodes() {
 		c.dirtyNodes.push(n.GetId())
@@ -190,7 +194,7 @@ func (c *services) fillNodes() {
 // admitCanaries queues the services whose canaries may now fit into their quotas.
 func (c *services) admitCanaries() {
 	for s := range c.cursor.Snapshot().Services() {
-		if model.InCanary(s) {
+		if _, ok := model.CanaryOf(s.GetSpec().GetAnnotations()); ok {
 			c.dirtyServices.push(s.GetId())
 		}
 	}
@@ -322,7 +326,7 @@ func (c *services) pass(ctx context.Context) error {
 func (c *services) decideService(ctx context.Context, s *store.Snapshot, id string, now time.Time, b *batch) {
 	service := s.Service(id)
 	v := orch.View{
-		ServiceID: id, Service: service, Nodes: make(map[string]*api.Node), Cluster: s.Cluster(),
+		ServiceID: id, Service: service, Rollouts: rollout.Resource(s, id), Nodes: make(map[string]*api.Node), Cluster: s.Cluster(),
 		Began: c.began, Seen: c.seen, NodeSince: c.nodeSince, Clock: c.clock(), NewID: c.newID, Limit: maxObjects,
 		DrainSince: c.drainSince, Occupied: func(nodeID string) bool { return orch.Occupied(s.TasksByNode(nodeID)) },
 	}
@@ -341,6 +345,7 @@ func (c *services) decideService(ctx context.Context, s *store.Snapshot, id stri
 			}
 		}
 		v.Most = limits.MaxTasks(s, service)
+		v.MostOf = func(spec *api.ServiceSpec) *uint64 { return limits.MaxTasks(s, &api.Service{Id: id, Spec: spec}) }
 		if onEveryNode(service) {
 			v.TeamNodes = teams.NodesOf(s, service.GetSpec().GetAnnotations().GetName())
 		}
@@ -351,7 +356,7 @@ func (c *services) decideService(ctx context.Context, s *store.Snapshot, id stri
 				return turn
 			}
 		}
-		v.Limit = min(maxObjects, max(1, maxBytes/(proto.Size(service)+1024)))
+		v.Limit = min(maxObjects-2, max(1, maxBytes/(proto.Size(service)+1024)))
 	}
 	for _, t := range slices.Concat(v.Tasks, v.Former, v.Commands) {
 		for _, n := range orch.NodesOf(t) {

@@ -27,6 +27,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/scope"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/notify"
+	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/runs"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/users"
@@ -162,10 +163,13 @@ func (t *term) urgent(e model.Event) bool {
 	if len(t.targets) == 0 {
 		return false
 	}
-	if service, ok := e.New.(*api.Service); ok {
-		old, _ := e.Old.(*api.Service)
-		was, _ := notify.EventOf(old)
-		is, happened := notify.EventOf(service)
+	if service := t.cursor.Snapshot().Service(rollout.ServiceOf(e.New)); service != nil {
+		event := func(o model.Object) (notify.Finding, bool) {
+			r, _ := o.(*api.Resource)
+			return notify.EventOf(service, rollout.Current(rollout.Records().Decode(r)))
+		}
+		was, _ := event(e.Old)
+		is, happened := event(e.New)
 		return happened && !maps.Equal(was.Subjects, is.Subjects)
 	}
 	return runs.BeginsToFail(e)

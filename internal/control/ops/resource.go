@@ -178,10 +178,12 @@ func (o *Ops) RemoveResource(ctx context.Context, req *api.RemoveResourceRequest
 	return new(api.RemoveResourceResponse), nil
 }
 
-// withoutKeys returns a resource as the API shows it: without credentials, private keys and the specs of deployments.
+// withoutKeys returns a resource as the API shows it: without credentials, private keys, the specs of deployments and
+// the output of failed tasks.
 func withoutKeys(r *api.Resource) *api.Resource {
 	kinds := []string{
 		logins.Kind, model.UserAuthorityKind, model.HTTPSKeysKind, model.HTTPSCertificateKind, model.BackupTargetKind, model.DeploymentKind,
+		model.RolloutKind,
 	}
 	if !slices.Contains(kinds, r.GetKind()) {
 		return r

@@ -12,6 +12,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/versions"
 	"github.com/skep-dev/skep/internal/core/autoscale"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/teams"
 	"github.com/skep-dev/skep/internal/core/volumes"
@@ -51,6 +52,9 @@ func (o *Ops) CreateService(ctx context.Context, req *api.CreateServiceRequest) 
 			return err
 		}
 		if err := tx.Create(service); err != nil {
+			return err
+		}
+		if err := rollout.Save(tx, service, rollout.New()); err != nil {
 			return err
 		}
 		return volumes.Inherit(tx, o.random, service)
@@ -103,6 +107,9 @@ func (o *Ops) UpdateService(ctx context.Context, req *api.UpdateServiceRequest) 
 		return nil, wire.ToStatus(err)
 	}
 	admission.AwaitLabelLevels(ctx, o.state.Unscoped(), spec.GetAnnotations())
+	if req.GetRollback() == api.UpdateServiceRequest_PREVIOUS {
+		ctx = admission.RollingBack(ctx)
+	}
 	var updated *api.Service
 	err := o.update(ctx, func(tx *store.Tx) error {
 		old := tx.Snapshot().Service(req.GetServiceId())
@@ -119,20 +126,22 @@ func (o *Ops) UpdateService(ctx context.Context, req *api.UpdateServiceRequest) 
 		if err := checkUnchanged(old.GetSpec(), spec); err != nil {
 			return err
 		}
+		if version.GetIndex() != old.GetMeta().GetVersion().GetIndex() {
+			return model.ErrSequence
+		}
 		updated = model.Clone(old)
-		updated.Meta = withVersion(old.GetMeta(), version)
 		switch {
 		case req.GetRollback() == api.UpdateServiceRequest_PREVIOUS:
-			if err := versions.RollBack(tx, updated); err != nil {
+			if err := versions.RollBack(tx, updated, nil); err != nil {
 				return err
 			}
-		case versions.Redundant(old, spec):
+		case versions.Redundant(tx.Snapshot(), old, spec):
 			updated.Spec = spec // it may have new registry credentials
 			return tx.Update(updated)
 		default:
-			versions.ReplaceSpec(tx, updated, spec, version)
-			if admission.IsRestoring(ctx) {
-				versions.SkipCanary(tx, updated)
+			write := versions.Write{Spec: spec, Read: req.GetServiceVersion(), Restores: admission.IsRestoring(ctx)}
+			if err := versions.ReplaceSpec(tx, updated, write); err != nil {
+				return err
 			}
 		}
 		if status := updated.GetJobStatus(); model.IsJob(updated.GetSpec()) && !model.HasRuns(updated.GetSpec()) && status != nil {

@@ -281,7 +281,7 @@ func TestRevisions(t *testing.T) {
 	}
 	want := model.Clone(updated)
 	want.Spec, want.PreviousSpec = want.PreviousSpec, want.Spec
-	want.SpecVersion, want.PreviousSpecVersion = want.PreviousSpecVersion, want.SpecVersion
+	want.SpecVersion, want.PreviousSpecVersion = updated.GetMeta().GetVersion(), want.SpecVersion // a version that no task has
 	want.Meta = back.GetMeta()
 	want.UpdateStatus = &api.UpdateStatus{
 		State: api.UpdateStatus_ROLLBACK_STARTED, Message: "manually requested rollback", StartedAt: back.GetUpdateStatus().GetStartedAt(),

@@ -11,6 +11,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/moves"
 	"github.com/skep-dev/skep/internal/core/orch"
+	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/sched"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -24,7 +25,7 @@ func Moves(s *store.Snapshot, clock time.Time) moves.View {
 func Waiting(s *store.Snapshot, service *api.Service, now time.Time) map[string]string {
 	v := orch.View{
 		ServiceID: service.GetId(), Service: service, Tasks: slices.Collect(s.TasksByService(service.GetId())), Cluster: s.Cluster(),
-		Nodes: map[string]*api.Node{}, NewID: func() string { return "new" },
+		Rollouts: rollout.Resource(s, service.GetId()), Nodes: map[string]*api.Node{}, NewID: func() string { return "new" },
 		Occupied: func(nodeID string) bool { return orch.Occupied(s.Whole().TasksByNode(nodeID)) },
 	}
 	displaced := false

@@ -10,6 +10,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/deployments"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/users"
@@ -46,6 +47,7 @@ func (v *Visibility) Sees(o model.Object) bool {
 	case *api.Resource:
 		labels := o.GetAnnotations().GetLabels()
 		return o.GetKind() == model.RevisionKind && v.Scope.Holds(labels[history.ServiceLabel]) ||
+			o.GetKind() == model.RolloutKind && v.Scope.Holds(labels[rollout.ServiceLabel]) ||
 			o.GetKind() == model.StackKind && v.HoldsStack(labels[history.StackLabel]) ||
 			deployments.StackOf(o) != "" && v.HoldsServicesOf(deployments.StackOf(o)) ||
 			volumes.ServiceOf(o) != "" && v.Scope.Holds(volumes.ServiceOf(o))
@@ -91,7 +93,7 @@ func (v *Visibility) owns(o model.Object) error {
 			return nil
 		}
 	case *api.Resource:
-		if volumes.ServiceOf(o) != "" && v.Sees(o) {
+		if (volumes.ServiceOf(o) != "" || o.GetKind() == model.RolloutKind) && v.Sees(o) {
 			return nil
 		}
 	}

@@ -10,13 +10,13 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/admission"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/txn"
 	"github.com/skep-dev/skep/internal/control/versions"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/orch"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -93,10 +93,10 @@ func returnCompanions(ctx context.Context, tx *store.Tx, stack string) error {
 	failed, others := history.Companions(tx.Snapshot(), stack)
 	for _, service := range others {
 		service = model.Clone(service)
-		if err := versions.RollBack(tx, service); err != nil {
+		cause := &skepv1.RolloutCause{Code: skepv1.RolloutCause_CODE_STACK, Detail: "the update of service " + model.NameOf(failed) + " failed"}
+		if err := versions.RollBack(tx, service, cause); err != nil {
 			return err
 		}
-		service.UpdateStatus.Message = orch.RolledBackBecause + "the update of service " + model.NameOf(failed) + " failed"
 		if err := tx.Update(service); err != nil {
 			return err
 		}

@@ -2,6 +2,7 @@ package stackrollback
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"strings"
 	"testing"
@@ -14,6 +15,8 @@ import (
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/orch"
+	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/sim/fixture"
@@ -84,9 +87,10 @@ func (s *shop) failWeb() {
 	s.Helper()
 	if _, err := s.state.Update(s.Context(), func(tx *store.Tx) error {
 		web := model.Clone(s.service("web"))
-		web.Spec, web.PreviousSpec = web.GetPreviousSpec(), nil
-		web.UpdateStatus = &api.UpdateStatus{State: api.UpdateStatus_ROLLBACK_COMPLETED}
-		if err := tx.Update(web); err != nil {
+		record := rollout.Of(tx.Snapshot(), web)
+		web.Spec, web.SpecVersion, web.PreviousSpec = web.GetPreviousSpec(), orch.NextSpecVersion(web), nil
+		rollout.Supersede(record, rollout.Start{Kind: rollout.AutomaticRollback, SpecVersion: web.GetSpecVersion().GetIndex(), Now: tx.Now()})
+		if err := errors.Join(rollout.Save(tx, web, record), tx.Update(web)); err != nil {
 			return err
 		}
 		return history.RecordRollbacks(tx)
@@ -156,6 +160,7 @@ func TestRefusalIsReported(t *testing.T) {
 		})
 		time.Sleep(time.Hour)
 		s.update("other", func(c *api.ContainerSpec) { c.Secrets = nil })
+		fixture.SucceedRollouts(t, s.state)
 		s.deploy("app:2", "api", "web")
 		if _, err := s.ops.RemoveSecret(t.Context(), &api.RemoveSecretRequest{SecretId: made.GetSecret().GetId()}); err != nil {
 			t.Fatal(err)

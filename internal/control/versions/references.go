@@ -89,7 +89,7 @@ func inUse(table model.Table, name string, users, reasons []string) error {
 
 // neededForRollback reports whether the update of a service is unfinished, and its previous spec satisfies uses.
 func neededForRollback(tx *store.Tx, service *api.Service, uses func(*api.ContainerSpec) bool) bool {
-	return uses(service.GetPreviousSpec().GetTask().GetContainer()) && history.Incomplete(tx.Snapshot().Whole(), service, tx.Now())
+	return uses(service.GetPreviousSpec().GetTask().GetContainer()) && history.Incomplete(tx.Snapshot().Whole(), service)
 }
 
 // neededByTasks names a service's run in progress, or else a task that is meant to run, whose spec satisfies uses, with

@@ -5,6 +5,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/autoscale"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -13,11 +14,11 @@ import (
 // such a service conflicts only with another update or a rollback.
 func Rebase(state *store.Snapshot, s *api.Service, read *api.Version) *api.Version {
 	_, scaled := autoscale.Of(s.GetSpec())
-	busy := scaled || model.Scheduled(s.GetSpec()) || model.InCanary(s)
-	// A spec has the version that its author had read, so one that was written later has at least read. A rollback
-	// restores an older version. A change that continues an update keeps the version, so only the history shows it.
+	busy := scaled || model.Scheduled(s.GetSpec()) || rollout.HasCanaries(rollout.CurrentOf(state, s))
+	// A spec has the version that its author had read, so one that was written later has at least read. A change that
+	// continues an update keeps the version, so only the history shows it.
 	if !busy || s.GetSpecVersion().GetIndex() >= read.GetIndex() || history.ChangedSince(state, s.GetId(), read) ||
-		read.GetIndex() > s.GetMeta().GetVersion().GetIndex() || s.GetUpdateStatus().GetState() >= api.UpdateStatus_ROLLBACK_STARTED {
+		read.GetIndex() > s.GetMeta().GetVersion().GetIndex() {
 		return read
 	}
 	return s.GetMeta().GetVersion()

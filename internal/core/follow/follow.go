@@ -138,7 +138,7 @@ func Decide(s *store.Snapshot, service *api.Service, clock time.Time) Plan {
 func Busy(service *api.Service) bool {
 	switch service.GetUpdateStatus().GetState() {
 	case api.UpdateStatus_UPDATING, api.UpdateStatus_PAUSED, api.UpdateStatus_ROLLBACK_STARTED, api.UpdateStatus_ROLLBACK_PAUSED:
-		return !model.IsJob(service.GetSpec()) // the rollback of a job keeps its first status
+		return !model.IsJob(service.GetSpec()) // older leaders never completed the rollback of a job
 	default:
 		return false
 	}

@@ -1,6 +1,7 @@
 package health
 
 import (
+	"cmp"
 	"slices"
 	"strconv"
 	"strings"
@@ -11,6 +12,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/routes"
 )
 
@@ -97,9 +99,7 @@ func (e *evaluation) affected(v *service, code string) []*api.Task {
 			}
 		}
 	case code == "update-paused" && v.failedUpdate():
-		if t := e.culprit(v); t != nil {
-			tasks = append(tasks, t)
-		}
+		tasks = append(tasks, e.culprit(v))
 	case code == "update-blocked":
 		for _, s := range v.slots {
 			if next := e.incoming(v.record, s); s.state == serving && next != s.task && wanted(next) && !ended(next) {
@@ -118,6 +118,14 @@ func (e *evaluation) affected(v *service, code string) []*api.Task {
 		}
 	}
 	return tasks
+}
+
+// culprit returns the task that paused a service's update. If the task history no longer has it, it returns what the
+// rollout has recorded of it.
+func (e *evaluation) culprit(v *service) *api.Task {
+	return cmp.Or(e.State.Task(v.cause().GetTaskId()), &api.Task{
+		SpecVersion: v.record.GetSpecVersion(), Status: &api.TaskStatus{State: api.TaskState_FAILED, Err: v.cause().GetError()},
+	})
 }
 
 // causesOf returns which changes can cause the problem of a task, and for how long a revision stays suspect.
@@ -142,7 +150,7 @@ func causesOf(t *api.Task, code string) (canCause func(model.SpecChange) bool, p
 		return func(c model.SpecChange) bool {
 			if key, ok := strings.CutPrefix(c.What, "label "); ok {
 				return slices.Contains(model.AllOptionLabels(), key) || key == model.NoDefaultLabel ||
-					code == "route-port-closed" && strings.HasPrefix(key, routes.Label)
+					(code == "route-port-closed" || status.GetState() == api.TaskState_STARTING) && strings.HasPrefix(key, routes.Label)
 			}
 			return !among(c, "replicas", "update ", "rollback ", "placement ", "reserved ", "restart ", "ports", "force update",
 				"container label ", "stop ")
@@ -152,17 +160,12 @@ func causesOf(t *api.Task, code string) (canCause func(model.SpecChange) bool, p
 
 // failedUpdate reports whether the update of a service was paused by a failure, as opposed to by a user.
 func (v *service) failedUpdate() bool {
-	status := v.record.GetUpdateStatus()
-	return status.GetState() == api.UpdateStatus_PAUSED && status.GetMessage() != model.UpdatePausedByUser
+	return rollout.PausedByFailure(v.rollout) && !rollout.IsRollback(v.rollout)
 }
 
 // appliedAt returns when a revision had reached all tasks, or when it was made if that is not known.
 func (v *service) appliedAt(r history.Revision) time.Time {
-	status, at := v.record.GetUpdateStatus(), timeOf(r.At)
-	if started := timeOf(status.GetStartedAt()); started.Sub(at).Abs() < provenPlaced { // the status is that of this revision
-		return later(at, timeOf(status.GetCompletedAt()))
-	}
-	return at
+	return later(timeOf(r.At), timeOf(v.rollout.GetReplaced()))
 }
 
 // failedBefore reports whether tasks of a service were already failing shortly before a time.

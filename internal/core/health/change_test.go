@@ -12,6 +12,8 @@ import (
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/orch"
+	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -19,10 +21,17 @@ import (
 func (w *world) deploy(second int, edit func(*api.ServiceSpec)) {
 	w.Helper()
 	v := model.Clone(w.state.Service("s"))
-	v.PreviousSpec, v.UpdateStatus = model.Clone(v.GetSpec()), nil
-	edit(v.GetSpec())
+	record := rollout.Of(w.state, v)
+	v.PreviousSpec, v.SpecVersion = model.Clone(v.GetSpec()), orch.NextSpecVersion(v)
+	if edit(v.GetSpec()); orch.SameTemplate(v.GetPreviousSpec(), v.GetSpec()) {
+		rollout.Amend(rollout.Current(record), v.GetSpecVersion().GetIndex())
+	} else {
+		rollout.Supersede(record, rollout.Start{Kind: rollout.Update, SpecVersion: v.GetSpecVersion().GetIndex()})
+	}
 	tx := store.Begin(w.state, w.state.Index()+1, at(second))
-	for _, err := range []error{tx.RaiseLevel(rand.NewChaCha8([32]byte{}), model.LevelNewest, ""), tx.Update(v), history.Record(tx, "ci")} {
+	for _, err := range []error{
+		tx.RaiseLevel(rand.NewChaCha8([32]byte{}), model.LevelNewest, ""), rollout.Save(tx, v, record), tx.Update(v), history.Record(tx, "ci"),
+	} {
 		if err != nil {
 			w.Fatal(err)
 		}
@@ -94,7 +103,7 @@ func TestChangeBehindProblem(t *testing.T) {
 		"crashes after scaling": {story: func(w *world) { w.deploy(100, scale); w.crash(101) }},
 		"ran for an hour":       {story: func(w *world) { w.deploy(100, image("web:2")); w.crash(3700) }},
 		"crashed before":        {story: func(w *world) { w.crash(80); w.deploy(100, image("web:2")); w.crash(101) }},
-		"paused by a user":      {story: func(w *world) { w.deploy(100, image("web:2")); pause(w, 101, model.UpdatePausedByUser) }},
+		"paused by a user":      {story: func(w *world) { w.deploy(100, image("web:2")); pause(w, 101, "update paused by ann") }},
 		"an image and no room":  {story: func(w *world) { w.deploy(5, scale); w.deploy(100, image("web:2")); unplaced(w, 101) }},
 		"an unrelated label": {story: func(w *world) {
 			w.deploy(100, func(s *api.ServiceSpec) { s.Annotations.Labels = map[string]string{"owner": "bee"} })

@@ -58,5 +58,5 @@ func (l *crashLoop) since() time.Time { return model.StatusTime(l.crashes[len(l.
 // String counts the crashes that the task history still has.
 func (l *crashLoop) String() string {
 	span := model.StatusTime(l.crashes[0]).Sub(l.since()).Round(time.Second)
-	return fmt.Sprintf("crash loop, %d exits in %s: %s", len(l.crashes), span, endOf(l.crashes[0]))
+	return fmt.Sprintf("crash loop, %d exits in %s: %s", len(l.crashes), span, model.EndOf(l.crashes[0]))
 }

@@ -1,6 +1,7 @@
 package health_test
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -15,6 +16,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -301,6 +303,25 @@ func TestExitZero(t *testing.T) {
 	}
 }
 
+// fail pauses the update because of a task, or completes its rollback to web:1, as the orchestrator does.
+func (w *world) fail(second int, taskID string, rollBack bool) {
+	w.Helper()
+	v := model.Clone(w.state.Service("s"))
+	record := rollout.Of(w.state, v)
+	cause := &skepv1.RolloutCause{TaskId: taskID, Error: model.EndOf(w.state.Task(taskID)), At: timestamppb.New(at(second))}
+	rollout.NoteFailure(rollout.Current(record), cause)
+	if rollout.PauseForFailure(rollout.Current(record)); rollBack {
+		v.GetSpec().GetTask().GetContainer().Image, v.SpecVersion = "web:1", &api.Version{Index: 1000}
+		start := rollout.Start{Kind: rollout.AutomaticRollback, SpecVersion: 1000, Trigger: cause, Now: at(second)}
+		rollout.Complete(rollout.Supersede(record, start), at(second))
+	}
+	tx := store.Begin(w.state, w.state.Index()+1, at(second))
+	if err := errors.Join(rollout.Save(tx, v, record), tx.Update(v)); err != nil {
+		w.Fatal(err)
+	}
+	w.state = tx.Commit(w.state.Index() + 1)
+}
+
 func TestFailedUpdate(t *testing.T) {
 	w := newWorld(t, nil)
 	w.add(0, 1, "n1", running, running)
@@ -309,13 +330,13 @@ func TestFailedUpdate(t *testing.T) {
 	w.set(100, next, ready, pending, "no suitable node")
 	w.want(105, health.Changing)
 	w.want(111, health.Degraded, "update-blocked: no suitable node")
-	if r := health.RolloutOf(w.state, w.state.Service("s"), at(111)); r.Running != 0 || r.Old != 1 || r.Unschedulable == "" {
+	if r := health.ProgressOf(w.state, w.state.Service("s"), at(111)); r.Running != 0 || r.Old != 1 || r.Unschedulable == "" {
 		t.Errorf("rollout %+v", r)
 	}
 	w.set(120, next, shutdown, api.TaskState_REJECTED, "no such image")
-	w.update(120, "web:2", api.UpdateStatus_PAUSED)
+	w.fail(120, next, false)
 	w.wantSince(w.want(121, health.Degraded, "update-paused: the update is paused: no such image"), 120)
-	w.update(130, "web:1", api.UpdateStatus_ROLLBACK_COMPLETED)
+	w.fail(130, next, true)
 	if got := w.want(131, health.Healthy).GetServices()[0].GetReason(); got != "the update was rolled back: no such image" {
 		t.Errorf("reason %q", got)
 	}
@@ -325,8 +346,9 @@ func TestFailedUpdate(t *testing.T) {
 func TestRollbackAfterCleanExit(t *testing.T) {
 	w := newWorld(t, nil)
 	w.update(100, "web:2", api.UpdateStatus_UPDATING)
-	w.set(102, w.add(100, 1, "n1", running, running), shutdown, complete, "")
-	w.update(102, "web:1", api.UpdateStatus_ROLLBACK_COMPLETED)
+	exited := w.add(100, 1, "n1", running, running)
+	w.set(102, exited, shutdown, complete, "")
+	w.fail(102, exited, true)
 	w.add(102, 1, "n1", running, running)
 	if got := w.want(131, health.Healthy).GetServices()[0].GetReason(); got != "the update was rolled back: the task exited with code 0" {
 		t.Errorf("reason %q", got)
@@ -343,7 +365,7 @@ func TestBlockedUpdateAfterRestart(t *testing.T) {
 	restarted.Id, restarted.Meta = "restarted", nil
 	w.put(121, restarted)
 	w.want(160, health.Degraded, "update-blocked: no suitable node")
-	if r := health.RolloutOf(w.state, w.state.Service("s"), at(160)); r.Unschedulable == "" {
+	if r := health.ProgressOf(w.state, w.state.Service("s"), at(160)); r.Unschedulable == "" {
 		t.Errorf("rollout %+v", r)
 	}
 }
@@ -517,7 +539,7 @@ func TestRolloutShowsImageProgress(t *testing.T) {
 	task := model.Clone(w.state.Task(id))
 	task.Status.Message = progress
 	w.put(5, task)
-	if r := health.RolloutOf(w.state, w.state.Service("s"), at(6)); r.Waiting != progress {
+	if r := health.ProgressOf(w.state, w.state.Service("s"), at(6)); r.Waiting != progress {
 		t.Errorf("waiting for %q", r.Waiting)
 	}
 }

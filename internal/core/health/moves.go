@@ -12,6 +12,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/moves"
+	"github.com/skep-dev/skep/internal/core/rollout"
 )
 
 // moveGrace is how long a move may wait, or a task be misplaced, before that is a problem.
@@ -92,7 +93,7 @@ func (e *evaluation) lastPlacement(v *api.Service, rules affinity.Rules) time.Ti
 func stackRollbackProblems(e *evaluation) []*skepv1.Problem {
 	var groups Groups
 	for _, v := range e.services {
-		if v.record.GetUpdateStatus().GetState() < api.UpdateStatus_ROLLBACK_STARTED {
+		if !rollout.RolledBack(v.rollout) {
 			continue
 		}
 		if stack, why := history.FailedRollback(e.State, v.record); why != "" {

@@ -16,7 +16,7 @@ import (
 func portModeProblems(e *evaluation) []*skepv1.Problem {
 	var groups Groups
 	for _, v := range e.services {
-		since := timeOf(v.record.GetUpdateStatus().GetStartedAt())
+		since := timeOf(v.rollout.GetStarted())
 		if v.GetRunning() == 0 || since.IsZero() {
 			continue
 		}

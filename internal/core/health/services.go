@@ -12,6 +12,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/autoscale"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/teams"
 )
 
@@ -30,6 +31,8 @@ type service struct {
 	// code is the service's problem code. It is "" if there is no problem, or if only the update has one.
 	code string
 	down *api.Node // the node whose loss causes the problem
+	// rollout is the current rollout.
+	rollout *skepv1.Rollout
 	// update describes an update that is paused, blocked or rolled back.
 	update update
 	// runs is the record of a scheduled job or a one-off command.
@@ -62,6 +65,7 @@ func (e *evaluation) judgeService(record *api.Service) *service {
 	v := &service{record: record, slots: e.slots(record), ServiceOverview: &skepv1.ServiceOverview{
 		Id: record.GetId(), Name: record.GetSpec().GetAnnotations().GetName(), Mode: modeOf(record.GetSpec()),
 	}}
+	v.rollout = rollout.CurrentOf(e.State, record)
 	e.selectSlots(v)
 	var asleep uint64
 	for _, s := range v.slots {
@@ -103,7 +107,7 @@ func (e *evaluation) judgeService(record *api.Service) *service {
 		switch {
 		case v.update.code != "":
 			v.Health = Degraded
-		case v.updating() && v.GetHealth() != Unknown:
+		case v.updating() && v.GetHealth() != Unknown && v.total > 0:
 			v.Health = Changing
 		}
 	}
@@ -239,10 +243,11 @@ func (v *service) notes() []string {
 		return nil // package runs describes a job between its runs
 	}
 	var list []string
-	if u := v.record.GetUpdateStatus(); u != nil {
-		list = append(list, fmt.Sprintf("update %s: %s", v.GetUpdateState(), u.GetMessage()))
+	message := rollout.Status(v.rollout).GetMessage()
+	if message != "" {
+		list = append(list, fmt.Sprintf("update %s: %s", v.GetUpdateState(), message))
 	}
-	if cause := strings.TrimPrefix(v.update.text, rolledBackText); !strings.Contains(v.record.GetUpdateStatus().GetMessage(), cause) {
+	if cause := strings.TrimPrefix(v.update.text, rolledBackText); !strings.Contains(message, cause) {
 		list = append(list, v.update.text)
 	}
 	switch {

@@ -27,8 +27,6 @@ const (
 )
 
 const (
-	// periodicDelay is the minimum restart delay at which a task that exits with 0 is considered periodic.
-	periodicDelay = time.Minute
 	// shortLived is the lifetime, excluding the restart delay, below which a crashed task does not end an outage.
 	shortLived   = time.Minute
 	beingCreated = "tasks are being created"
@@ -182,9 +180,9 @@ func (e *evaluation) judge(v *api.Service, s *slot) {
 	s.state, s.task, s.since = failing, cmp.Or(next, newest), e.unservedSince(past)
 	switch {
 	case model.UsedFormerMount(newest) && e.current(v, newest):
-		s.state, s.reason = gaveUp, endOf(newest)
+		s.state, s.reason = gaveUp, model.EndOf(newest)
 	case (abandoned || never && hasFailed(newest)) && e.current(v, newest):
-		s.state, s.reason = gaveUp, endOf(newest)+"; the restart policy allows no further attempt"
+		s.state, s.reason = gaveUp, model.EndOf(newest)+"; the restart policy allows no further attempt"
 	case previous != nil && lost(previous):
 		s.down = e.State.Node(previous.GetNodeId())
 		s.reason = "node " + model.NodeName(s.down) + " is down"
@@ -193,11 +191,11 @@ func (e *evaluation) judge(v *api.Service, s *slot) {
 		}
 	case next.GetStatus().GetErr() != "":
 		s.reason = next.GetStatus().GetErr()
-	case previous != nil && succeeded(previous) && policy.GetDelay().AsDuration() >= periodicDelay:
+	case previous != nil && succeeded(previous) && policy.GetDelay().AsDuration() >= model.PeriodicDelay:
 		s.state = sleeping
 	case previous != nil && (hasFailed(previous) || succeeded(previous) && !model.Finished(previous)) &&
 		e.current(v, previous):
-		s.reason, s.exited = endOf(previous), true
+		s.reason, s.exited = model.EndOf(previous), true
 	case next == nil:
 		s.state, s.reason = starting, beingCreated
 	default:
@@ -205,20 +203,6 @@ func (e *evaluation) judge(v *api.Service, s *slot) {
 		if stuck := e.stuck(next); stuck != "" {
 			s.state, s.reason = failing, stuck
 		}
-	}
-}
-
-// endOf describes how a task ended.
-func endOf(t *api.Task) string {
-	switch {
-	case t.GetStatus().GetErr() != "":
-		return t.GetStatus().GetErr()
-	case succeeded(t):
-		return "the task exited with code 0"
-	case hasFailed(t):
-		return "the task failed"
-	default:
-		return "the task was stopped"
 	}
 }
 
@@ -293,7 +277,7 @@ func (s *slot) crashedBefore(t *api.Task) bool {
 // crashed reports whether a task's own program ended when it should have kept running.
 func crashed(t *api.Task) bool {
 	if succeeded(t) {
-		return model.RestartCondition(t.GetSpec()) == api.RestartPolicy_ANY && t.GetSpec().GetRestart().GetDelay().AsDuration() < periodicDelay
+		return model.RestartCondition(t.GetSpec()) == api.RestartPolicy_ANY && t.GetSpec().GetRestart().GetDelay().AsDuration() < model.PeriodicDelay
 	}
 	return t.GetStatus().GetState() == api.TaskState_FAILED && !lifecycle.NodeFault(t.GetStatus().GetErr())
 }

@@ -2,14 +2,13 @@ package health
 
 import (
 	"cmp"
-	"slices"
 	"strings"
 	"time"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/orch"
+	"github.com/skep-dev/skep/internal/core/rollout"
 )
 
 // update is the evaluation of a service's update.
@@ -20,70 +19,65 @@ type update struct {
 	since time.Time
 	// failure is the error of the task that paused the update or rolled it back.
 	failure string
+	// advice is the next step, if the text does not name one.
+	advice string
 }
 
 // rolledBackText precedes the cause of a rollback.
 const rolledBackText = "the update was rolled back: "
 
-func (v *service) updating() bool {
-	state := v.record.GetUpdateStatus().GetState()
-	return state == api.UpdateStatus_UPDATING || state == api.UpdateStatus_ROLLBACK_STARTED
-}
+func (v *service) updating() bool { return rollout.Active(v.rollout) }
 
 // judgeUpdate evaluates the update of a service.
 func (e *evaluation) judgeUpdate(v *service) {
-	status := v.record.GetUpdateStatus()
-	if status == nil {
+	r, u := v.rollout, &v.update
+	if rollout.State(r) == api.UpdateStatus_UNKNOWN {
 		return
 	}
-	v.UpdateState = strings.ToLower(status.GetState().String())
-	u := &v.update
-	if t := e.culprit(v); t != nil {
-		u.failure, u.since = endOf(t), model.StatusTime(t)
+	v.UpdateState, u.advice = strings.ToLower(rollout.State(r).String()), "deploy a fix, or run `skep rollback SERVICE`"
+	cause := v.cause()
+	u.failure, u.since = cause.GetError(), timeOf(cause.GetAt())
+	if t := e.State.Task(cause.GetTaskId()); t != nil && u.failure == "" && ended(t) { // older leaders stored no error
+		u.failure, u.since = model.EndOf(t), model.StatusTime(t)
 	}
-	switch status.GetState() {
-	case api.UpdateStatus_PAUSED:
-		u.code, u.text = "update-paused", "the update is paused: "+cmp.Or(u.failure, status.GetMessage())
-	case api.UpdateStatus_ROLLBACK_PAUSED:
-		u.code, u.text = "update-paused", "the rollback is paused: "+cmp.Or(u.failure, status.GetMessage())
-	case api.UpdateStatus_ROLLBACK_COMPLETED:
-		if u.failure != "" {
-			u.text = rolledBackText + u.failure
-		} else if _, cause, ok := strings.Cut(status.GetMessage(), ", because "); ok {
-			u.text = rolledBackText + cause
+	switch {
+	case r.GetPaused():
+		u.code, u.text = "update-paused", "the "+rollout.Noun(r)+" is paused: "+cmp.Or(u.failure, rollout.Message(r))
+		if !rollout.PausedByFailure(r) {
+			u.advice = "run `skep resume SERVICE` or `skep rollback SERVICE`"
 		}
-	case api.UpdateStatus_UPDATING, api.UpdateStatus_ROLLBACK_STARTED:
-		// The orchestrator appends what the update is waiting for to the status message.
-		_, u.text, _ = strings.Cut(status.GetMessage(), "; ")
-		if why, since := e.blocked(v); why != "" {
-			u.code, u.text, u.since = "update-blocked", "the update cannot proceed: "+why, since
-		} else if strings.HasSuffix(u.text, orch.NoRoomForCanary) && e.lasted(timeOf(status.GetStartedAt()), Grace) {
-			u.code, u.text, u.since = "update-blocked", "the update cannot proceed: "+u.text, timeOf(status.GetStartedAt())
-		}
-	case api.UpdateStatus_UNKNOWN, api.UpdateStatus_COMPLETED:
+	case rollout.Replacing(r):
+		e.judgeWaiting(v)
+	case cmp.Or(u.failure, cause.GetDetail()) != "":
+		u.text = rolledBackText + cmp.Or(u.failure, cause.GetDetail())
 	}
 }
 
-// culprit returns the task whose failure paused an update or rolled it back; nil if there is none, or if the task
-// history no longer has it.
-func (e *evaluation) culprit(v *service) *api.Task {
-	status := v.record.GetUpdateStatus()
-	rolledBack := status.GetState() == api.UpdateStatus_ROLLBACK_STARTED || status.GetState() == api.UpdateStatus_ROLLBACK_COMPLETED
-	if !rolledBack && status.GetState() != api.UpdateStatus_PAUSED && status.GetState() != api.UpdateStatus_ROLLBACK_PAUSED {
-		return nil
+// cause returns the failure for which the service's update is paused or was rolled back, or nil.
+func (v *service) cause() *skepv1.RolloutCause {
+	if rollout.PausedByFailure(v.rollout) {
+		return v.rollout.GetCause()
 	}
-	var found *api.Task
-	words := strings.Fields(status.GetMessage())
-	for t := range e.State.TasksByService(v.GetId()) {
-		if slices.Contains(words, t.GetId()) && (ended(t) || t.GetStatus().GetErr() != "") {
-			return t
+	return v.rollout.GetTrigger()
+}
+
+// judgeWaiting evaluates an update in progress.
+func (e *evaluation) judgeWaiting(v *service) {
+	u, waiting := &v.update, v.rollout.GetWaiting()
+	u.text = rollout.Details(v.rollout)
+	why, since := e.blocked(v)
+	if why == "" && e.lasted(timeOf(waiting.GetSince()), Grace) {
+		switch waiting.GetCode() { //nolint:exhaustive // the others are no problem, or the tasks show it
+		case skepv1.RolloutWait_CODE_CANARY_QUOTA:
+			why, u.advice = waiting.GetText(), "raise the limit, or run `skep rollback SERVICE`"
+		case skepv1.RolloutWait_CODE_AVAILABILITY, skepv1.RolloutWait_CODE_FAILED_SLOTS:
+			why, u.advice = waiting.GetText(), ""
 		}
-		if (hasFailed(t) || crashed(t)) && !created(t).Before(timeOf(status.GetStartedAt())) && e.current(v.record, t) != rolledBack &&
-			(found == nil || created(t).After(created(found))) {
-			found = t
-		}
+		since = timeOf(waiting.GetSince())
 	}
-	return found
+	if why != "" {
+		u.code, u.text, u.since = "update-blocked", "the update cannot proceed: "+why, since
+	}
 }
 
 // blocked returns why a new task cannot replace one that still serves, and since when; "" if none is blocked.
@@ -117,18 +111,18 @@ func updateProblems(e *evaluation) []*skepv1.Problem {
 			if v.code != "" && v.update.failure != "" && strings.Contains(v.GetReason(), v.update.failure) {
 				text = strings.TrimSuffix(text, ": "+v.update.failure)
 			}
-			advice := "deploy a fix, or run `skep rollback SERVICE`"
-			if strings.HasSuffix(text, orch.NoRoomForCanary) {
-				advice = "raise the limit, or run `skep rollback SERVICE`"
-			}
+			advice := v.update.advice
 			if secret := e.rotatedSecret(v); secret != "" {
 				advice = "if the new value of secret " + secret + " is the cause, run `skep secret rollback " + secret + "`"
 			}
-			groups.Add(text+"; "+advice, v.GetName(), v.update.since)
+			if advice != "" {
+				text += "; " + advice
+			}
+			groups.Add(text, v.GetName(), v.update.since)
 		}
 		list = append(list, groups.Problems(Type{code, Impaired, OfServices}, func(text string, names []string) *skepv1.Problem {
 			if len(names) == 1 {
-				text = strings.Replace(text, "`skep rollback SERVICE`", "`skep rollback "+names[0]+"`", 1)
+				text = strings.ReplaceAll(text, " SERVICE`", " "+names[0]+"`")
 			}
 			return &skepv1.Problem{Text: subject("service", names) + ": " + text, Command: "skep explain " + names[0]}
 		})...)

@@ -21,6 +21,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/autoscale"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -142,8 +143,9 @@ func RecordRollbacks(tx *store.Tx) error {
 	for _, e := range tx.Events() {
 		before, _ := e.Old.(*api.Service)
 		after, _ := e.New.(*api.Service)
-		if before.GetPreviousSpec() == nil || after == nil || after.GetPreviousSpec() != nil || !tx.Snapshot().Allows(model.LevelPolicies) {
-			continue // only an automatic rollback clears the previous spec
+		if before == nil || after == nil || before.GetSpecVersion().GetIndex() == after.GetSpecVersion().GetIndex() ||
+			!tx.Snapshot().Allows(model.LevelPolicies) || rollout.CurrentOf(tx.Snapshot(), after).GetKind() != rollout.AutomaticRollback {
+			continue
 		}
 		known := Of(tx.Snapshot(), before.GetId())
 		if err := add(tx, before, after, AutomaticRollback); err != nil {
@@ -163,7 +165,7 @@ func add(tx *store.Tx, before, after *api.Service, author string) error {
 	var newest uint64
 	if known := Of(tx.Snapshot(), after.GetId()); len(known) > 0 {
 		newest = known[0].Number
-		if err := markIncomplete(tx, before, known); err != nil {
+		if err := markIncomplete(tx, before, after, known); err != nil {
 			return err
 		}
 	} else if before != nil {
@@ -182,16 +184,6 @@ func add(tx *store.Tx, before, after *api.Service, author string) error {
 		return err
 	}
 	return put(tx, after, Revision{Number: newest + 1, Spec: after.GetSpec(), At: timestamppb.New(tx.Now()), Who: author, stack: stack})
-}
-
-// markIncomplete marks the current revision of a service that is being replaced, unless it has run.
-func markIncomplete(tx *store.Tx, service *api.Service, known []Revision) error {
-	i := Current(service, known)
-	if i < 0 || !tx.Snapshot().Allows(model.LevelSafety) || !Incomplete(tx.Snapshot(), service, tx.Now()) {
-		return nil
-	}
-	known[i].Incomplete = true
-	return put(tx, service, known[i])
 }
 
 func put(tx *store.Tx, service *api.Service, r Revision) error {

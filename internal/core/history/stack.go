@@ -45,6 +45,12 @@ func OfStack(s *store.Snapshot, stack string) []StackRevision {
 		if len(list) == 0 {
 			continue
 		}
+		if service := s.Service(m.GetServiceId()); service != nil {
+			unproven := Unproven(s, service, list)
+			for i := range list {
+				list[i].Incomplete = list[i].Incomplete || slices.Contains(unproven, list[i].Number)
+			}
+		}
 		members = append(members, list)
 		for _, r := range list {
 			if n := numbers[r.stack]; n == nil || r.At.AsTime().After(n.At.AsTime()) {

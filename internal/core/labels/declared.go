@@ -66,6 +66,7 @@ func All() []Label {
 		{model.BackupAfterLabel, service, "shell command, or a JSON list of hooks", checkBackup},
 		{model.BackupTestLabel, service, "shell command", checkBackup},
 		{model.FenceLabel, service, "`true`, `false`", checkBool},
+		{model.RunOnceLabel, service, "`true`, `false`", checkBool},
 		{model.NoDefaultLabel, service, "list of `read-only`, `no-new-privileges`, `cap-drop`, `userns`, `all`", checkNoDefault},
 		{model.ReachLabel, service, "list of `SERVICE[:PORT]`", checkReach},
 		{model.EgressAlias, service, "`none`, or a list of address ranges and ports", checkEgress},
@@ -178,6 +179,7 @@ func internal() []Label {
 	add([]Object{Task}, model.SkippedLabel, model.ExposedPortLabel)
 	add([]Object{Service}, model.RunLabel)
 	add([]Object{Task}, model.MoveToLabel, model.MovesLabel, model.MoveFailedLabel, model.CanaryTaskLabel, model.StandbyLabel)
+	add([]Object{Task}, model.FailedLabel, model.StopReasonLabel)
 	add([]Object{Node}, model.DrainLabel)
 	add([]Object{Service, Container}, "skep.import")
 	return out

@@ -24,39 +24,6 @@ func IsCanary(t *api.Task) bool { return t.GetAnnotations().GetLabels()[CanaryTa
 // Standby reports whether a task has StandbyLabel.
 func Standby(t *api.Task) bool { return t.GetAnnotations().GetLabels()[StandbyLabel] != "" }
 
-// The messages in the update status of a service with CanaryLabel. Details follow after "; ".
-const (
-	// CanaryInProgress means that the old tasks are kept until the canaries are promoted.
-	CanaryInProgress = "canary in progress"
-	// CanaryPromoted means that the update goes on to replace all tasks.
-	CanaryPromoted = "canary promoted"
-	// CanarySkipped marks an update that restores an earlier revision, which needs no canaries.
-	CanarySkipped = "update to an earlier revision in progress"
-	// PromotionIn is followed by the time until the canaries are promoted automatically.
-	PromotionIn = "promotion in "
-	// AwaitingPromotion means that the canaries are ready and wait for `skep promote`.
-	AwaitingPromotion = "waiting for promotion"
-)
-
-// UpdatePausedByUser is the message in the update status of a service after `skep pause`.
-const UpdatePausedByUser = "update paused"
-
-// InCanary reports whether the update of a service waits for its canaries, or for their promotion.
-func InCanary(s *api.Service) bool {
-	u := s.GetUpdateStatus()
-	return u.GetState() == api.UpdateStatus_UPDATING && strings.HasPrefix(u.GetMessage(), CanaryInProgress)
-}
-
-// AwaitsPromotion reports whether the canaries of a service are ready and wait for `skep promote`.
-func AwaitsPromotion(s *api.Service) bool {
-	return InCanary(s) && strings.Contains(s.GetUpdateStatus().GetMessage(), AwaitingPromotion)
-}
-
-// Promotable reports whether all canaries of a service are ready.
-func Promotable(s *api.Service) bool {
-	return AwaitsPromotion(s) || InCanary(s) && strings.Contains(s.GetUpdateStatus().GetMessage(), PromotionIn)
-}
-
 // Canary is the value of CanaryLabel. Exactly one of Tasks, Percent and All is set.
 type Canary struct {
 	// Tasks is the number of canaries, and Percent their number relative to the replicas.

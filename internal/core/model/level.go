@@ -81,6 +81,7 @@ func Levels() []LevelSpec {
 	return []LevelSpec{
 		{Level: LevelBase, Kinds: []string{
 			"skep.heartbeat", "skep.join-token", "skep.key-rotation", "skep.unlock-peers",
+			RolloutKind, // older managers preserve it, and a leader detects what they changed meanwhile
 		}},
 		{Level: LevelStops, Since: "0.3.0", Kinds: []string{LevelKind}},
 		{Level: LevelClients, Since: "0.4.0", Kinds: []string{ConsentKind, "skep.images", "skep.registry-login"}},

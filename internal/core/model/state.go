@@ -23,6 +23,23 @@ func Finished(t *api.Task) bool {
 	return t.GetStatus().GetState() == api.TaskState_COMPLETE && RestartCondition(t.GetSpec()) != api.RestartPolicy_ANY
 }
 
+// PeriodicDelay is the minimum restart delay at which a task that exits with 0 is considered periodic.
+const PeriodicDelay = time.Minute
+
+// EndOf describes how a task ended.
+func EndOf(t *api.Task) string {
+	switch state := t.GetStatus().GetState(); {
+	case t.GetStatus().GetErr() != "":
+		return t.GetStatus().GetErr()
+	case state == api.TaskState_COMPLETE:
+		return "the task exited with code 0"
+	case state == api.TaskState_FAILED, state == api.TaskState_REJECTED:
+		return "the task failed"
+	default:
+		return "the task was stopped"
+	}
+}
+
 // HoldsResources reports whether a task occupies resources of its node.
 func HoldsResources(t *api.Task) bool {
 	state := t.GetStatus().GetState()

@@ -97,7 +97,7 @@ func newBalancer(v View, services []*api.Service, named map[string]bool) *balanc
 			continue
 		}
 		for t := range v.State.TasksByService(service.GetId()) {
-			if n := v.State.Node(model.MoveFailed(t)); n != nil && v.Clock.Sub(model.StatusTime(t)).Abs() < orch.SpareTarget {
+			if n := v.State.Node(model.MoveFailed(t)); n != nil && v.Clock.Sub(model.StatusTime(t)).Abs() < orch.TargetCooldown {
 				c.failed[n.GetId()] = true
 				b.skipped = append(b.skipped, Skipped{Service: service, FailedOn: n, Reason: fmt.Sprintf(
 					"it avoids node %s for an hour, because a move to it failed: %s", model.NodeName(n),

@@ -12,6 +12,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/runs"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -109,10 +110,11 @@ func withoutOutput(text string) string {
 func Events(s *store.Snapshot) []Finding {
 	var list []Finding
 	for service := range s.Services() {
-		if f, ok := EventOf(service); ok {
+		r := rollout.CurrentOf(s, service)
+		if f, ok := EventOf(service, r); ok {
 			list = append(list, f)
-		} else if model.InCanary(service) {
-			list = append(list, Finding{Subjects: eventKey(canaryCode, service, startOf(service)), Event: true, Dormant: true})
+		} else if rollout.HasCanaries(r) {
+			list = append(list, Finding{Subjects: eventKey(canaryCode, service, startOf(r)), Event: true, Dormant: true})
 		}
 	}
 	for service, revision := range history.Restored(s) {
@@ -127,29 +129,26 @@ func Events(s *store.Snapshot) []Finding {
 	return list
 }
 
-// EventOf returns the event that the update status of a service shows.
-func EventOf(service *api.Service) (f Finding, ok bool) {
-	name, u := model.NameOf(service), service.GetUpdateStatus()
-	switch state := u.GetState(); {
+// EventOf returns the event that the current rollout of a service shows.
+func EventOf(service *api.Service, r *skepv1.Rollout) (f Finding, ok bool) {
+	name := model.NameOf(service)
+	switch {
 	case model.Muted(service):
 		return f, false
-	case state == api.UpdateStatus_ROLLBACK_STARTED || state == api.UpdateStatus_ROLLBACK_PAUSED ||
-		state == api.UpdateStatus_ROLLBACK_COMPLETED:
+	case rollout.RolledBack(r):
 		f.Code, f.Command = rollbackCode, "skep explain "+name
-	case model.AwaitsPromotion(service):
+	case r.GetWaiting().GetCode() == skepv1.RolloutWait_CODE_PROMOTION:
 		f.Code, f.Command = canaryCode, "skep promote "+name
 	default:
 		return f, false
 	}
-	f.Subjects = eventKey(f.Code, service, startOf(service))
-	f.Text, f.Event, f.Urgent = withoutOutput("service "+name+": "+u.GetMessage()), true, true
+	f.Subjects = eventKey(f.Code, service, startOf(r))
+	f.Text, f.Event, f.Urgent = withoutOutput("service "+name+": "+rollout.Message(r)), true, true
 	return f, true
 }
 
-// startOf identifies the update of a service. Scaling does not change it.
-func startOf(service *api.Service) int64 {
-	return service.GetUpdateStatus().GetStartedAt().AsTime().UnixNano()
-}
+// startOf identifies a rollout in the same way as earlier versions, whose notifications must not be repeated.
+func startOf(r *skepv1.Rollout) int64 { return r.GetStarted().AsTime().UnixNano() }
 
 func eventKey(code string, service *api.Service, occasion int64) map[string]string {
 	name := model.NameOf(service)

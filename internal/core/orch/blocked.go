@@ -3,9 +3,9 @@ package orch
 import (
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
 )
 
@@ -14,9 +14,9 @@ func refused(i *item) bool {
 	return i != nil && !i.gone && i.GetStatus().GetState() < api.TaskState_ASSIGNED && i.GetStatus().GetErr() != ""
 }
 
-// nowhere reports whether a task has never served or no longer does: no node has reported its status, or its node is
+// notServing reports whether a task has never served or no longer does: no node has reported its status, or its node is
 // lost.
-func (w *work) nowhere(i *item) bool {
+func (w *work) notServing(i *item) bool {
 	return i.GetStatus().GetAppliedAt() == nil || w.nodeLost(i)
 }
 
@@ -26,20 +26,20 @@ func (w *work) idle(s *slot) bool {
 	return len(live) > 0 && !slices.ContainsFunc(live, func(i *item) bool { return !refused(i) })
 }
 
-// hopeless returns the number of slots that an update does not wait for: those whose new task is unschedulable, up to
+// unschedulableSlots returns the number of slots that an update does not wait for: those whose new task is unschedulable, up to
 // the number of slots that were not serving before the update. It compares counts because it is arbitrary which slots
 // get the available capacity.
-func (w *work) hopeless(slots []*slot) int {
+func (w *work) unschedulableSlots(slots []*slot) int {
 	var waiting, before int
 	for _, s := range slots {
-		first := slices.IndexFunc(s.tasks, w.fromCurrentUpdate)
+		first := slices.IndexFunc(s.tasks, w.inRollout)
 		if first < 0 {
 			continue
 		}
 		if refused(s.newest()) {
 			waiting++
 		}
-		if last := s.before(s.tasks[first]); last == nil || w.nowhere(last) {
+		if last := s.before(s.tasks[first]); last == nil || w.notServing(last) {
 			before++
 		}
 	}
@@ -49,17 +49,17 @@ func (w *work) hopeless(slots []*slot) int {
 // blocksSuccessor reports whether the old task blocks the new task of a start-first update: the new task is
 // unschedulable, it might fit on the old task's node without that task, and no other task of the service is about to
 // free capacity.
-func (w *work) blocksSuccessor(old, fresh *item) bool {
-	if !refused(fresh) || !w.roomWithout(old, fresh) || slices.ContainsFunc(w.tasks, w.moving) {
+func (w *work) blocksSuccessor(s *slot, old, fresh *item) bool {
+	if !refused(fresh) || !w.roomWithout(old, fresh) || slices.ContainsFunc(w.tasks, w.moving) || !w.mayStopFirst(s) {
 		return false
 	}
-	w.crowded = noRoom
+	w.rollout.StopFirst = skepv1.Rollout_STOP_FIRST_NO_ROOM
 	return true
 }
 
 // moving reports whether a task is starting or stopping.
 func (w *work) moving(i *item) bool {
-	if !i.mayRun() || i.spared || w.nodeLost(i) {
+	if !i.mayRun() || i.excluded || w.nodeLost(i) {
 		return false
 	}
 	return i.GetDesiredState() > api.TaskState_RUNNING || i.GetStatus().GetState() < api.TaskState_RUNNING
@@ -96,41 +96,29 @@ func hostPorts(i *item) []hostPort {
 	return out
 }
 
-// The reasons why a start-first update falls back to stop-first in some slots.
-const (
-	noRoom  = "old tasks stop first where no node has room for both"
-	noLimit = "old tasks stop first, because running both would exceed the stack's limit"
-)
-
-// reasonMark separates an update's status message from the reasons appended to it.
-const reasonMark = "; "
-
-// reportBlocked appends the reasons why a running update is blocked to its status message.
+// reportBlocked records what a running update waits for.
 func (w *work) reportBlocked(slots []*slot) {
 	if !w.updating() {
 		return
 	}
-	now := w.service.GetUpdateStatus().GetMessage()
-	message, about, _ := strings.Cut(now, reasonMark)
-	for _, why := range []string{noRoom, noLimit} {
-		if w.crowded == why || w.crowded == "" && strings.HasPrefix(about, why) {
-			message += reasonMark + why
-		}
-	}
-	if slices.ContainsFunc(w.tasks, w.moving) { // an unschedulable task may fit in a moment
-		if w.crowded == "" {
+	code, text := w.obstacleWait()
+	switch {
+	case text != "":
+	case slices.ContainsFunc(w.tasks, w.moving): // an unschedulable task may fit in a moment
+		if w.rollout.GetWaiting().GetCode() == skepv1.RolloutWait_CODE_UNSCHEDULABLE {
 			return
 		}
-		slots = nil
+	default:
+		waiting := slices.DeleteFunc(slices.Clone(slots), func(s *slot) bool { return !refused(s.newest()) || !w.inRollout(s.newest()) })
+		if len(waiting) > 0 {
+			code = skepv1.RolloutWait_CODE_UNSCHEDULABLE
+			text = fmt.Sprintf("%s waits: %s", waiting[0].name(), waiting[0].newest().GetStatus().GetErr())
+		}
+		if len(waiting) > 1 {
+			text += fmt.Sprintf(", and %d more", len(waiting)-1)
+		}
 	}
-	waiting := slices.DeleteFunc(slices.Clone(slots), func(s *slot) bool { return !refused(s.newest()) || !w.fromCurrentUpdate(s.newest()) })
-	if len(waiting) > 0 {
-		message += fmt.Sprintf("%s%s waits: %s", reasonMark, waiting[0].name(), waiting[0].newest().GetStatus().GetErr())
-	}
-	if len(waiting) > 1 {
-		message += fmt.Sprintf(", and %d more", len(waiting)-1)
-	}
-	w.setMessage(message)
+	w.waitFor(code, text)
 }
 
 // name returns the slot's display name.

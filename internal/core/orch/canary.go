@@ -8,7 +8,10 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/rollout"
 )
 
 // This file decides the first phase of an update with model.CanaryLabel. A canary runs beside the old task of its slot,
@@ -24,15 +27,14 @@ const (
 	trafficInterval = 2 * time.Second
 )
 
-// NoRoomForCanary ends the message of an update whose canaries do not fit into the stack's quota.
-const NoRoomForCanary = "another one would exceed the stack's limit, which `skep limit ls` shows"
-
 // findCanaries sets w.canary if the update is in its canary phase, and sets the canaries aside. After that phase, it
 // stops them or makes them ordinary tasks.
 func (w *work) findCanaries(slots []*slot) {
 	w.canary = nil
 	if c, ok := model.CanaryOf(w.service.GetSpec().GetAnnotations()); ok && w.inCanaryPhase(slots) {
 		w.canary = &c
+	} else {
+		rollout.EndCanaries(w.rollout)
 	}
 	upToDate := func(i *item) bool { return !model.IsCanary(i.Task) && !w.dirty(i) }
 	for _, s := range slots {
@@ -49,7 +51,8 @@ func (w *work) findCanaries(slots []*slot) {
 				w.discard(s, i) // the old task is up to date after all, as when its node has come to meet new constraints
 			case w.canary == nil:
 				w.label(i, model.CanaryTaskLabel, "")
-			case w.nodeLost(i) || w.nodeDrained(i) || len(s.tasks) == 1 || model.Standby(i.Task) != w.canary.All:
+			case w.nodeLost(i) || w.nodeDrained(i) || i.stopped() && lifecycle.NodeFault(i.GetStatus().GetErr()) ||
+				len(s.tasks) == 1 || model.Standby(i.Task) != w.canary.All:
 				w.discard(s, i)
 			default:
 				s.canary = i
@@ -59,12 +62,9 @@ func (w *work) findCanaries(slots []*slot) {
 	}
 }
 
-// inCanaryPhase reports whether an update has old tasks to protect, and has not begun to replace them.
+// inCanaryPhase reports whether a rollout has old tasks to protect, and has not been promoted.
 func (w *work) inCanaryPhase(slots []*slot) bool {
-	u := w.service.GetUpdateStatus()
-	if w.service.GetPreviousSpec() == nil || w.fenced() ||
-		u != nil && u.GetState() != api.UpdateStatus_UPDATING && u.GetState() != api.UpdateStatus_PAUSED ||
-		strings.HasPrefix(u.GetMessage(), model.CanaryPromoted) || strings.HasPrefix(u.GetMessage(), model.CanarySkipped) {
+	if w.service.GetPreviousSpec() == nil || w.fenced() || w.rollout.GetPhase() != rollout.Pending && !rollout.HasCanaries(w.rollout) {
 		return false
 	}
 	var old, canaries bool
@@ -80,26 +80,34 @@ func (w *work) inCanaryPhase(slots []*slot) bool {
 			}
 		}
 	}
-	return old || canaries
+	return old || canaries || rollout.HasCanaries(w.rollout)
 }
 
 // runCanaries starts the canaries and judges them. It reports whether it promoted them or rolled the service back, in
 // which case the caller must start over.
 func (w *work) runCanaries(slots []*slot) (ended bool) {
-	if len(w.begin(slots)) == 0 { // the old tasks have just been scaled away
+	if w.begin(slots); w.rollout.GetPhase() == rollout.Pending { // the old tasks have just been scaled away
 		return w.update(slots)
 	}
+	if w.awaitsSlots(slots) || len(slots) == 0 {
+		rollout.ObserveCanaries(w.rollout, false)
+		return false
+	}
 	errorRate, judged := w.compareTraffic(slots)
-	if why := cmp.Or(w.failedCanary(slots), errorRate); why != "" {
-		w.rollBack(RolledBackBecause + "the canary failed: " + why)
+	if failed, why := w.failedCanary(slots); cmp.Or(why, errorRate) != "" {
+		rollout.NoteFailure(w.rollout, w.cause(skepv1.RolloutCause_CODE_CANARY_FAILED, failed, "the canary failed: "+cmp.Or(why, errorRate)))
+		w.rollBack()
 		return true
 	}
 	if w.paused() {
-		w.note(w.ServiceID, "%s", w.service.GetUpdateStatus().GetMessage())
+		w.note(w.ServiceID, "%s", rollout.Message(w.rollout))
 		return false
 	}
 	want := w.canary.Of(len(slots))
-	obstacle := w.addCanaries(slots, want)
+	code, obstacle := skepv1.RolloutWait_CODE_CANARIES, ""
+	if !w.addCanaries(slots, want) {
+		code, obstacle = skepv1.RolloutWait_CODE_CANARY_QUOTA, "another one would exceed the stack's limit, which `skep limit ls` shows"
+	}
 	ready, since, observed := 0, w.Began, true
 	for _, s := range slots {
 		switch {
@@ -113,31 +121,33 @@ func (w *work) runCanaries(slots []*slot) (ended bool) {
 		}
 	}
 	details := []string{fmt.Sprintf("%d of %d canaries ready", ready, want)}
+	rollout.ObserveCanaries(w.rollout, ready >= want && (observed || w.canary.Promote == 0))
 	switch end := since.Add(w.canary.Promote); {
 	case ready < want:
 		details = append(details, obstacle)
 	case w.canary.Promote == 0:
-		details = append(details, model.AwaitingPromotion)
+		code, details = skepv1.RolloutWait_CODE_PROMOTION, append(details, "waiting for promotion")
 	case !observed: // the canary may have failed since its node last reported
 		details = append(details, "waiting for a canary's node to report")
 	case w.due(end):
-		w.setMessage(model.CanaryPromoted)
-		return true
+		return rollout.Promote(w.rollout)
 	default:
 		whole := (end.Sub(w.now) - 1).Truncate(time.Minute)
 		w.due(end.Add(-whole))
-		details = append(details, fmt.Sprintf("%s%d min or less", model.PromotionIn, whole/time.Minute+1))
+		code, details = skepv1.RolloutWait_CODE_PROMOTION_TIME, append(details, fmt.Sprintf("promotion in %d min or less", whole/time.Minute+1))
 	}
 	if ready >= want && w.Traffic != nil && !w.canary.All && !judged {
 		details = append(details, fmt.Sprintf("health alone decides until they have served %d requests", minRequests))
 	}
 	details = slices.DeleteFunc(details, func(d string) bool { return d == "" })
-	w.setMessage(model.CanaryInProgress + reasonMark + strings.Join(details, ", "))
+	w.waitFor(code, strings.Join(details, ", "))
 	return false
 }
 
-// addCanaries adds or removes canaries until there are as many as wanted. It returns why it cannot, or "".
-func (w *work) addCanaries(slots []*slot, want int) (obstacle string) {
+// addCanaries adds or removes canaries until there are as many as wanted. It reports whether the stack's quota allows
+// that.
+func (w *work) addCanaries(slots []*slot, want int) (fit bool) {
+	fit = true
 	for _, s := range slots {
 		switch {
 		case s.canary == nil:
@@ -153,17 +163,17 @@ func (w *work) addCanaries(slots []*slot, want int) (obstacle string) {
 	for _, s := range slots {
 		if s.canary == nil && want > 0 {
 			if room == 0 {
-				obstacle = NoRoomForCanary
+				fit = false
 				continue
 			}
 			w.addCanary(s)
 			want, room = want-1, room-1
 		}
-		if s.canary != nil && s.canary.heldBack() && w.hasTurn(s.canary) {
+		if s.canary != nil && s.canary.heldBack() && w.fitsQuota(s.canary) {
 			w.desire(s.canary, api.TaskState_RUNNING)
 		}
 	}
-	return obstacle
+	return fit
 }
 
 func (w *work) addCanary(s *slot) {
@@ -178,20 +188,20 @@ func (w *work) addCanary(s *slot) {
 	}
 }
 
-// failedCanary describes a canary that has ended, turned unready or not become ready in time; "" if there is none.
-func (w *work) failedCanary(slots []*slot) string {
+// failedCanary returns a canary that has ended, turned unready or not become ready in time, and describes that.
+func (w *work) failedCanary(slots []*slot) (*item, string) {
 	for _, s := range slots {
 		switch i := s.canary; {
 		case i == nil:
 		case i.stopped():
-			return fmt.Sprintf("task %s ended (%s)", i.GetId(), progress(i))
+			return i, fmt.Sprintf("task %s ended (%s)", i.GetId(), progress(i))
 		case i.GetStatus().GetState() == api.TaskState_RUNNING && !model.Ready(i.Task):
-			return fmt.Sprintf("task %s is %s", i.GetId(), i.GetStatus().GetErr())
+			return i, fmt.Sprintf("task %s is %s", i.GetId(), i.GetStatus().GetErr())
 		case w.neverReady(i):
-			return fmt.Sprintf("task %s did not become ready within %s", i.GetId(), startTimeout)
+			return i, notReadyText(i)
 		}
 	}
-	return ""
+	return nil, ""
 }
 
 // compareTraffic describes the canaries' 5xx responses if they are too many, and otherwise returns "". judged reports

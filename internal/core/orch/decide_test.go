@@ -10,6 +10,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/rollout"
 )
 
 func TestDirty(t *testing.T) {
@@ -306,6 +307,10 @@ func large(n int) View {
 	s.SpecVersion = &api.Version{Index: 2}
 	s.Spec.GetReplicated().Replicas = uint64(n + 1)
 	v.NewID = func() string { return "new" }
+	record := rollout.New()
+	rollout.Amend(rollout.Current(record), 2)
+	change, _ := rollout.Change(nil, s, record)
+	v.Rollouts = change.Object.(*api.Resource)
 	return v
 }
 

@@ -20,6 +20,25 @@ func (w *work) dirty(i *item) bool {
 // may be nil.
 func Dirty(s *api.Service, t *api.Task, n *api.Node) bool { return new(revisions).dirty(s, t, n) }
 
+// Outdates reports whether a change from one spec to another can make any task dirty.
+func Outdates(from, to *api.ServiceSpec) bool {
+	return Dirty(&api.Service{Spec: to}, taskOf(from), nil)
+}
+
+// SameTemplate reports whether two specs describe the same revision: they differ at most in what running tasks do not
+// depend on, such as the replica count, most labels and registry credentials.
+func SameTemplate(a, b *api.ServiceSpec) bool {
+	t := taskOf(a)
+	t.NodeId, t.Status = "any", &api.TaskStatus{State: api.TaskState_RUNNING}
+	d := differs(b.GetTask(), a.GetTask()) // unlike Dirty, this sees new values of secrets that restart no task
+	return !d.other && !d.placement && !Dirty(&api.Service{Spec: b}, t, nil) &&
+		a.GetAnnotations().GetLabels()[model.NoRestartLabel] == b.GetAnnotations().GetLabels()[model.NoRestartLabel]
+}
+
+func taskOf(spec *api.ServiceSpec) *api.Task {
+	return &api.Task{Spec: spec.GetTask(), ServiceAnnotations: spec.GetAnnotations(), Endpoint: &api.Endpoint{Spec: spec.GetEndpoint()}}
+}
+
 func (r *revisions) dirty(s *api.Service, t *api.Task, n *api.Node) bool {
 	if s.GetSpecVersion() != nil && t.GetSpecVersion() != nil &&
 		s.GetSpecVersion().GetIndex() == t.GetSpecVersion().GetIndex() {
@@ -45,7 +64,7 @@ func (r *revisions) dirty(s *api.Service, t *api.Task, n *api.Node) bool {
 	if !sameEndpoint(s.GetSpec().GetEndpoint(), t.GetEndpoint().GetSpec()) {
 		return true
 	}
-	d := r.compare(s.GetSpec().GetTask(), withSpared(s, t))
+	d := r.compare(s.GetSpec().GetTask(), withRotatedSecrets(s, t))
 	state := t.GetStatus().GetState()
 	pulled := state == api.TaskState_COMPLETE ||
 		t.GetDesiredState() <= api.TaskState_RUNNING && state >= api.TaskState_READY && state <= api.TaskState_RUNNING

@@ -66,7 +66,7 @@ func (w *work) drainGlobal(s *slot) {
 		if (w.paced(i) || driver) && w.Occupied != nil && w.Occupied(s.node) {
 			w.note(i.GetId(), "%sit stops after the node's other tasks", MoveNote)
 		} else {
-			w.desire(i, api.TaskState_SHUTDOWN)
+			w.release(s, i)
 		}
 	}
 }

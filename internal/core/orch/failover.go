@@ -6,6 +6,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/rollout"
 )
 
 // This file decides the revision of the task that replaces one which crashed or lost its node during an update: it is
@@ -24,16 +25,18 @@ func (w *work) ranBefore(s *slot, i *item) bool {
 	return w.dirty(i) && slices.ContainsFunc(s.tasks, func(o *item) bool { return model.Started(o.Task) && sameRevision(o, i) })
 }
 
-// unproven reports whether an update is paused, or has created tasks of which none is running.
+// unproven reports whether an update is paused, is retrying failed slots, or has created tasks of which none is running.
 func (w *work) unproven() bool {
-	switch state := w.service.GetUpdateStatus().GetState(); {
-	case state == api.UpdateStatus_PAUSED:
+	switch {
+	case !rollout.Replacing(w.rollout) || rollout.IsRollback(w.rollout):
+		return false
+	case w.paused(), len(w.rollout.GetFailedSlots()) > 0:
 		return true
-	case state != api.UpdateStatus_UPDATING || w.canary != nil:
+	case w.canary != nil:
 		return false
 	}
 	if w.pending == nil { // computed once, as a lost node may have had many tasks
-		created := func(i *item) bool { return i.old != nil && w.fromCurrentUpdate(i) }
+		created := func(i *item) bool { return i.old != nil && w.inRollout(i) }
 		w.pending = new(slices.ContainsFunc(w.tasks, created) &&
 			!slices.ContainsFunc(w.tasks, func(i *item) bool { return created(i) && i.GetStatus().GetState() == api.TaskState_RUNNING }))
 	}
@@ -44,8 +47,7 @@ func (w *work) unproven() bool {
 // serves again even if the new task never does.
 func (w *work) bridge(s *slot, old *item) {
 	live := s.live()
-	if state := w.service.GetUpdateStatus().GetState(); len(live) != 1 || !w.ranBefore(s, old) || w.canary != nil ||
-		state != api.UpdateStatus_UPDATING && state != api.UpdateStatus_PAUSED {
+	if len(live) != 1 || !w.ranBefore(s, old) || w.rollout.GetPhase() != rollout.Rolling || rollout.IsRollback(w.rollout) {
 		return
 	}
 	fresh := live[0]
@@ -60,8 +62,8 @@ func (w *work) bridge(s *slot, old *item) {
 // expendable reports whether an update stops a slot's old task at once, because it does not serve and was not created by
 // bridge in order to.
 func (w *work) expendable(i *item) bool {
-	bridges := model.StartsBeside(i.Task) != "" && w.dirty(i) && !created(i.Task).Before(w.service.GetUpdateStatus().GetStartedAt().AsTime())
-	return w.nowhere(i) && (!bridges || w.nodeLost(i))
+	bridges := model.StartsBeside(i.Task) != "" && w.dirty(i) && !created(i.Task).Before(w.rollout.GetStarted().AsTime())
+	return w.notServing(i) && (!bridges || w.nodeLost(i))
 }
 
 // inherit gives a new task the revision of an earlier one.

@@ -31,7 +31,7 @@ func (w *work) global() {
 			w.drop(s)
 		}
 	}
-	var updatable []*slot
+	var updatable, frozen []*slot
 	for _, id := range slices.Sorted(maps.Keys(w.Nodes)) {
 		n, s := w.Nodes[id], byNode[id]
 		if s == nil {
@@ -45,8 +45,10 @@ func (w *work) global() {
 			w.drainGlobal(s)
 		case n.GetStatus().GetState() == api.NodeStatus_DOWN:
 			// The task cannot move to another node, so it keeps its desired state until the node returns.
+			frozen = append(frozen, s)
 		case availability == api.NodeSpec_PAUSE:
 			w.stopEnded(s)
+			frozen = append(frozen, s)
 		case s.empty() && w.room() == 0:
 			w.note(id, noMoreNodes)
 		default:
@@ -57,6 +59,7 @@ func (w *work) global() {
 			updatable = append(updatable, s)
 		}
 	}
+	w.countAvailability(slices.Concat(updatable, slices.DeleteFunc(frozen, func(s *slot) bool { return len(s.live()) == 0 })))
 	if w.update(updatable) { // the spec was rolled back: start over
 		w.reset()
 		w.global()

@@ -91,7 +91,7 @@ func (w *work) trim(s *slot, limit int64) {
 		if excess <= 0 {
 			return
 		}
-		if i.over() && !slices.Contains(needed, i) && !w.watched(i) {
+		if i.over() && !slices.Contains(needed, i) {
 			i.gone = true
 			excess--
 		}
@@ -120,7 +120,7 @@ func (w *work) findHomes() []*item {
 //   - those whose restart delay a held task is waiting for;
 //   - the attempts that restart policies count, of the newest task's revision, of the update's, and of the one that
 //     runs beside a canary;
-//   - those that the running update replaced, and the failure that it retries;
+//   - those that the running update replaced, and the last failure in a slot that it is to retry;
 //   - failed moves whose target rebalancing still avoids;
 //   - completed job tasks.
 func (w *work) needed(s *slot, newest *item) []*item {
@@ -136,18 +136,18 @@ func (w *work) needed(s *slot, newest *item) []*item {
 	if last := restarts.newest(); last != nil && !sameRevision(last, newest) {
 		needed = append(needed, countedAttempts(s, last)...)
 	}
-	retrying := w.retrying(s)
+	retrying := w.rollout.GetPaused() || w.resumesIn(s)
 	for _, i := range slices.Backward(s.tasks) {
-		if retrying && i.broke() {
+		if retrying && counted(i.Task) && w.inRollout(i) {
 			needed, retrying = append(needed, i), false
 		}
 		if i.live() && i.GetDesiredState() == api.TaskState_READY {
 			needed = append(needed, s.before(i), restarts.before(i))
 		}
-		if before := s.before(i); before != nil && w.updating() && w.fromCurrentUpdate(i) && !w.fromCurrentUpdate(before) {
+		if before := s.before(i); before != nil && w.updating() && w.inRollout(i) && !w.inRollout(before) {
 			needed = append(needed, before) // determines whether the update waits for the slot
 		}
-		if target := model.MoveFailed(i.Task); target != "" && target != model.AnyNode && !w.due(w.changed(i).Add(SpareTarget)) {
+		if target := model.MoveFailed(i.Task); target != "" && target != model.AnyNode && !w.due(w.changed(i).Add(TargetCooldown)) {
 			needed = append(needed, i)
 		}
 		if model.IsJob(w.service.GetSpec()) && completedTask(i) {
@@ -160,7 +160,7 @@ func (w *work) needed(s *slot, newest *item) []*item {
 // countedAttempts returns the tasks of a slot that the restart policy of one of them counts.
 func countedAttempts(s *slot, last *item) (list []*item) {
 	for _, i := range slices.Backward(s.tasks) {
-		if sameRevision(i, last) && uint64(len(list)) <= last.GetSpec().GetRestart().GetMaxAttempts() {
+		if sameRevision(i, last) && model.StopReasonOf(i.Task) == "" && uint64(len(list)) <= last.GetSpec().GetRestart().GetMaxAttempts() {
 			list = append(list, i)
 		}
 	}

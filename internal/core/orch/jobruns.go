@@ -27,6 +27,7 @@ func decideRuns(v View, now time.Time) model.Plan {
 	w, kept := reconcileRun(v, now)
 	w.reap()
 	plan := w.plan()
+	plan.Changes = slices.Insert(plan.Changes, 0, judgeRuns(v, now)...)
 	for _, t := range kept {
 		if t.GetDesiredState() > api.TaskState_COMPLETE || t.GetStatus().GetState() == api.TaskState_COMPLETE {
 			continue

@@ -1,7 +1,9 @@
 package orch
 
 import (
+	"fmt"
 	"slices"
+	"time"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
@@ -9,12 +11,6 @@ import (
 )
 
 // This file decides whether a task of an update has succeeded or failed.
-
-// watched reports whether a running update still counts this task's failure.
-func (w *work) watched(i *item) bool {
-	return w.service != nil && w.updating() && w.fromCurrentUpdate(i) && w.failed(i) &&
-		w.config().GetFailureAction() != api.UpdateConfig_CONTINUE
-}
 
 // failed reports whether a task of the update exited within the monitor period. Exit code 0 is not a failure if the
 // restart policy asks for one successful run.
@@ -53,7 +49,7 @@ func (w *work) conclusive(i *item) bool {
 	switch {
 	case !i.endedItself():
 		return i.live() && i.GetStatus().GetState() >= api.TaskState_RUNNING || w.neverReady(i)
-	case w.failed(i), model.Finished(i.Task):
+	case counted(i.Task), w.failed(i), model.Finished(i.Task):
 		return true
 	default:
 		return !diedWithNode(i) && !w.nodeSince(i.GetNodeId()).After(w.made(i))
@@ -69,7 +65,7 @@ func (w *work) monitored(slots []*slot) bool {
 			return false
 		}
 		for _, i := range s.live() {
-			if w.fromCurrentUpdate(i) && i.GetStatus().GetState() == api.TaskState_RUNNING {
+			if w.inRollout(i) && i.GetStatus().GetState() == api.TaskState_RUNNING {
 				if works = w.outlasted(i); !works {
 					return false
 				}
@@ -77,21 +73,32 @@ func (w *work) monitored(slots []*slot) bool {
 		}
 	}
 	return works || !slices.ContainsFunc(w.tasks, func(i *item) bool {
-		return w.fromCurrentUpdate(i) && i.mayRun() && i.GetDesiredState() <= api.TaskState_RUNNING &&
+		return w.inRollout(i) && i.mayRun() && i.GetDesiredState() <= api.TaskState_RUNNING &&
 			w.Nodes[i.GetNodeId()].GetStatus().GetState() == api.NodeStatus_DOWN
 	})
 }
 
-// outlasted reports whether a running task has been observed for the monitor period. The period starts again after an
-// outage of its node or an election: meanwhile, exits went unreported, and health checks may not have run.
+// outlasted reports whether a running task has been observed for the monitor period.
 func (w *work) outlasted(i *item) bool {
+	end := w.monitorEnd(i)
+	return !end.IsZero() && w.due(end)
+}
+
+// monitorEnd returns when the monitor period of a running task ends, or zero while its node does not report. The period
+// starts again after an outage of the node or an election: meanwhile, exits went unreported, and health checks may not
+// have run.
+func (w *work) monitorEnd(i *item) time.Time {
 	if w.Nodes[i.GetNodeId()].GetStatus().GetState() != api.NodeStatus_READY {
-		return false
+		return time.Time{}
 	}
 	if back := w.nodeSince(i.GetNodeId()); back.After(w.changed(i)) {
-		return w.due(back.Add(max(w.monitor(), settleTime)))
+		return back.Add(max(w.monitor(), settleTime))
 	}
-	return w.due(w.changed(i).Add(w.monitor()))
+	return w.changed(i).Add(w.monitor())
+}
+
+func notReadyText(i *item) string {
+	return fmt.Sprintf("task %s did not become ready within %s", i.GetId(), startTimeout)
 }
 
 // neverReady reports whether a task's readiness probe has not succeeded in time.

@@ -17,9 +17,11 @@ import (
 const (
 	// startTimeout is how long a replacement or a canary may take to become ready.
 	startTimeout = 10 * time.Minute
-	// SpareTarget is how long rebalancing avoids a node after a move of the same service to it has failed.
-	SpareTarget = time.Hour
+	// TargetCooldown is how long rebalancing avoids a node after a move of the same service to it has failed.
+	TargetCooldown = time.Hour
 )
+
+const waitsForOthers = "it waits for other tasks of the service, by update_config.parallelism"
 
 // A move is a task and its replacement, which has not taken over yet.
 type move struct{ from, to *item }
@@ -49,10 +51,10 @@ func (w *work) continueMoves(slots []*slot) {
 	if !slices.ContainsFunc(slots, func(s *slot) bool { return s.move != nil }) {
 		return
 	}
-	spare := w.spareTasks(slots)
+	w.countAvailability(slots)
 	for _, s := range slots {
 		if s.move != nil {
-			w.continueMove(s, &spare)
+			w.continueMove(s)
 		}
 	}
 }
@@ -78,49 +80,35 @@ func (w *work) findMove(s *slot) {
 	}
 }
 
-// spareTasks returns how many ready tasks may stop before fewer than model.MinReady are left.
-func (w *work) spareTasks(slots []*slot) int {
-	n := -model.MinReady(w.service.GetSpec().GetAnnotations())
-	for _, s := range slots {
-		if w.ready(s) {
-			n++
-		}
-	}
-	return n
-}
-
-// ready reports whether a slot has a task that receives traffic, and may go on.
-func (w *work) ready(s *slot) bool {
-	return slices.ContainsFunc(s.tasks, func(i *item) bool { return i.live() && model.Ready(i.Task) && !w.mustMove(i) })
-}
-
-// continueMove takes the next step of a slot's move. spare is the result of spareTasks.
-func (w *work) continueMove(s *slot, spare *int) {
+// continueMove takes the next step of a slot's move.
+func (w *work) continueMove(s *slot) {
 	from, to := s.move.from, s.move.to
+	obstacle := w.obstacleTo(model.StoppedForMove, w.moveConfig())
 	switch {
 	case !w.displaced(from), w.nodeDrained(to), w.updates(s) && !model.Started(to.Task):
 		w.cancelMove(s)
 	case to.stopped(), w.nodeLost(to), w.rebalanced(from) && refused(to),
 		!refused(to) && !w.prepared(to) && w.due(w.heldSince(to).Add(startTimeout)):
 		w.failMove(s)
-	case refused(to) && w.drainGivesUp(from, to), to.GetStatus().GetState() == api.TaskState_NEW && lacksAddress(to, from) && *spare > 0:
-		w.finishMove(s, spare)
+	case refused(to) && w.drainGivesUp(from, to), to.GetStatus().GetState() == api.TaskState_NEW && lacksAddress(to, from) && obstacle == noObstacle:
+		w.finishMove(s)
 	case !w.prepared(to):
-		if model.Replaces(to.Task) == "" && to.heldBack() && w.hasTurn(to) {
+		if model.Replaces(to.Task) == "" && to.heldBack() && w.fitsQuota(to) {
 			w.desire(to, api.TaskState_RUNNING)
 		}
 		w.noteMove(from, "its replacement is %s", progress(to))
 	case !to.heldBack():
 		if w.due(w.changed(to).Add(min(monitorOf(w.moveConfig()), proofTime))) {
-			*spare++
-			w.finishMove(s, spare)
+			w.finishMove(s)
 		} else {
 			w.noteMove(from, "its replacement has just started")
 		}
-	case *spare > 0 || !model.Ready(from.Task):
-		w.finishMove(s, spare)
+	case obstacle == noObstacle || !model.Ready(from.Task):
+		w.finishMove(s)
 	case w.rebalanced(from):
 		w.cancelMove(s)
+	case obstacle != tooFewReady:
+		w.noteMove(from, waitsForOthers)
 	case model.MovesStartFirst(w.service.GetSpec()) && w.room() == 0:
 		w.noteMove(from, "%s keeps it running, and the stack's limit has no room for a second task: see `skep limit ls`", w.minReadyLabel())
 	default:
@@ -137,12 +125,9 @@ func (w *work) prepared(to *item) bool {
 }
 
 // finishMove stops the old task, and makes the replacement the slot's task.
-func (w *work) finishMove(s *slot, spare *int) {
-	if model.Ready(s.move.from.Task) {
-		*spare--
-	}
-	w.desire(s.move.from, api.TaskState_SHUTDOWN)
+func (w *work) finishMove(s *slot) {
 	s.restore(s.move.to)
+	w.stop(s, s.move.from, model.StoppedForMove)
 	s.move = nil
 }
 
@@ -171,8 +156,12 @@ func (w *work) failMove(s *slot) {
 	s.move = nil
 }
 
-// updates reports whether an update is going to replace a slot's task, which makes a move unnecessary.
-func (w *work) updates(s *slot) bool { return !w.paused() && w.canary == nil && w.slotDirty(s) }
+// updates reports whether an update is going to replace a slot's task, which makes a move unnecessary. It disregards
+// tasks on lost nodes, so that its result is the same before and after restart has excluded them.
+func (w *work) updates(s *slot) bool {
+	present := slices.DeleteFunc(s.live(), w.away)
+	return !w.paused() && w.canary == nil && (len(present) > 1 || slices.ContainsFunc(present, w.dirty)) && !w.exhausted(s)
+}
 
 // beginMoves adds replacements for displaced tasks, as many as the parallelism allows.
 func (w *work) beginMoves(slots []*slot) {
@@ -205,7 +194,7 @@ func (w *work) beginMoves(slots []*slot) {
 		case failed != nil && !w.due(w.changed(failed).Add(max(w.restartDelay(), model.DefaultRestartDelay))):
 			w.noteMove(from, "its last replacement failed (%s), and another one follows", progress(failed))
 		case free <= 0:
-			w.noteMove(from, "it waits for other tasks of the service, by update_config.parallelism")
+			w.noteMove(from, waitsForOthers)
 		default:
 			w.beginMove(s, from, model.MovesStartFirst(w.service.GetSpec()) && w.roomBeside(slots) > 0)
 			free--
@@ -227,7 +216,7 @@ func (w *work) beginMove(s *slot, from *item, startFirst bool) {
 	model.SetTaskLabel(to.Task, model.MovesLabel, from.GetId())
 	if startFirst {
 		model.SetTaskLabel(to.Task, model.StartsBesideLabel, from.GetId())
-		if w.hasTurn(to) {
+		if w.fitsQuota(to) {
 			w.desire(to, api.TaskState_RUNNING)
 		}
 	} else {

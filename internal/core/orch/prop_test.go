@@ -10,7 +10,9 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/rollout"
 )
 
 // TestRandomStories generates random scenarios. The rules of world hold at every step, and
@@ -125,10 +127,13 @@ func (t *storyGenerator) next() {
 		if t.service.GetPreviousSpec() != nil && !model.IsJob(t.service.GetSpec()) {
 			commands = append(commands, "rollback")
 		}
-		if t.service.GetUpdateStatus().GetState() == api.UpdateStatus_PAUSED {
+		if t.rollout().GetPaused() {
 			commands = append(commands, "resume")
 		}
-		if model.Promotable(t.service) {
+		if rollout.Active(t.rollout()) {
+			commands = append(commands, "pause")
+		}
+		if rollout.Promotable(t.rollout()) {
 			commands = append(commands, "promote")
 		}
 		if t.mode == "replicated" && len(t.tasks) > 0 && len(t.nodes) > 0 {
@@ -174,7 +179,7 @@ func (t *storyGenerator) next() {
 		t.maybe(&settings, "restart.attempts", "0", "1")
 		t.maybe(&settings, "update.order", "start-first", "stop-first")
 		t.addStep("edit %s", strings.Join(settings, " "))
-	case "rollback", "resume", "remove", "promote":
+	case "rollback", "pause", "resume", "remove", "promote":
 		t.addStep("%s", command)
 	}
 }
@@ -199,8 +204,12 @@ func (t *storyGenerator) end() {
 		}
 	}
 	t.addStep("wait 50h")
-	if model.Promotable(t.service) {
+	if rollout.Promotable(t.rollout()) {
 		t.addStep("promote")
+		t.addStep("wait 50h")
+	}
+	if code := t.rollout().GetWaiting().GetCode(); code == skepv1.RolloutWait_CODE_AVAILABILITY || code == skepv1.RolloutWait_CODE_FAILED_SLOTS {
+		t.addStep("force")
 		t.addStep("wait 50h")
 	}
 	for id, at := range t.nodeAt {
@@ -259,7 +268,9 @@ func (t *storyGenerator) checkWanted() {
 	case api.UpdateStatus_PAUSED, api.UpdateStatus_ROLLBACK_PAUSED:
 		return
 	case api.UpdateStatus_UPDATING, api.UpdateStatus_ROLLBACK_STARTED:
-		t.broken("the update does not end: %v", t.service.GetUpdateStatus())
+		if t.wanted() > 0 {
+			t.broken("the update does not end: %v", t.service.GetUpdateStatus())
+		}
 	case api.UpdateStatus_UNKNOWN, api.UpdateStatus_COMPLETED, api.UpdateStatus_ROLLBACK_COMPLETED:
 	}
 	for _, i := range k.tasks {

@@ -3,10 +3,10 @@ package orch
 import (
 	"cmp"
 	"slices"
-	"strings"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/rollout"
 )
 
 // replicated reconciles a replicated service.
@@ -32,6 +32,7 @@ func (w *work) replicated() {
 		}
 	}
 	w.places = len(occupied)
+	w.countAvailability(occupied)
 	roll := w.update
 	if w.canary != nil {
 		roll = w.runCanaries
@@ -66,14 +67,7 @@ func (w *work) occupancy(all []*slot) (occupied, dead []*slot) {
 // replaceable reports whether a slot's last task gets a replacement: either the restart policy allows one, or a user
 // requested a rollback after the task was created.
 func (w *work) replaceable(s *slot, i *item) bool {
-	return w.restartable(s, i) || w.manualRollback() && !w.fromCurrentUpdate(i)
-}
-
-const manualRollback = "manually requested rollback"
-
-func (w *work) manualRollback() bool {
-	u := w.service.GetUpdateStatus()
-	return u.GetState() == api.UpdateStatus_ROLLBACK_STARTED && strings.HasPrefix(u.GetMessage(), manualRollback)
+	return w.restartable(s, i) || w.rollout.GetKind() == rollout.Rollback && w.updating() && !w.inRollout(i)
 }
 
 // grow fills n more slots, lowest free numbers first, and returns them.
@@ -113,7 +107,7 @@ func (w *work) shrink(occupied []*slot, n uint64) []*slot {
 	if model.Stays(w.service.GetSpec().GetAnnotations()) {
 		slices.SortFunc(occupied, byNumber)
 	} else {
-		occupied = bestFirst(occupied)
+		occupied = w.bestFirst(occupied)
 	}
 	for _, s := range occupied[n:] {
 		w.drop(s)
@@ -121,37 +115,55 @@ func (w *work) shrink(occupied []*slot, n uint64) []*slot {
 	return slices.SortedFunc(slices.Values(occupied[:n]), byNumber)
 }
 
-// bestFirst orders slots by preference for keeping them: running slots first, and among those, the ones that spread
-// the tasks most evenly over the nodes.
-func bestFirst(occupied []*slot) []*slot {
-	slices.SortStableFunc(occupied, func(a, b *slot) int {
-		if a.running() != b.running() {
-			if a.running() {
-				return -1
-			}
-			return 1
-		}
-		return cmp.Compare(a.number, b.number)
-	})
+// bestFirst orders slots by preference for keeping them: by how reliably they serve, and then so that the tasks are spread
+// most evenly over the nodes.
+func (w *work) bestFirst(occupied []*slot) []*slot {
 	type ranked struct {
 		*slot
-		rank int // 1 for the first slot on its node, and so on
+		class int
+		rank  int // 1 for the first slot on its node, and so on
 	}
-	perNode := make(map[string]int)
 	list := make([]ranked, 0, len(occupied))
 	for _, s := range occupied {
-		r := ranked{s, len(occupied) + 1}
-		if live := s.live(); len(live) == 1 && live[0].GetNodeId() != "" {
-			perNode[live[0].GetNodeId()]++
-			r.rank = perNode[live[0].GetNodeId()]
-		}
-		list = append(list, r)
+		list = append(list, ranked{s, w.reliability(s), len(occupied) + 1})
 	}
-	slices.SortStableFunc(list, func(a, b ranked) int { return cmp.Compare(a.rank, b.rank) })
+	slices.SortStableFunc(list, func(a, b ranked) int { return cmp.Or(cmp.Compare(a.class, b.class), cmp.Compare(a.number, b.number)) })
+	perNode := make(map[string]int)
+	for n, r := range list {
+		if i := r.serving(); i != nil && i.GetNodeId() != "" {
+			perNode[i.GetNodeId()]++
+			list[n].rank = perNode[i.GetNodeId()]
+		}
+	}
+	slices.SortStableFunc(list, func(a, b ranked) int { return cmp.Or(cmp.Compare(a.class, b.class), cmp.Compare(a.rank, b.rank)) })
 	for i, r := range list {
 		occupied[i] = r.slot
 	}
 	return occupied
+}
+
+// reliability classifies a slot, from 0 if a task serves it that is known to run, to 3 if no task runs.
+func (w *work) reliability(s *slot) int {
+	switch {
+	case slices.ContainsFunc(s.tasks, func(i *item) bool { return w.serves(i) && !w.onTrial(i) }):
+		return 0
+	case w.ready(s):
+		return 1
+	case s.running():
+		return 2
+	default:
+		return 3
+	}
+}
+
+// onTrial reports whether a running task belongs to a rollout that has not succeeded, and may be about to fail.
+func (w *work) onTrial(i *item) bool {
+	for _, r := range w.rollouts.GetRollouts() {
+		if rollout.Owns(r, i.Task) && !r.GetStable() && r.GetKind() != rollout.Create {
+			return r != w.rollout || r.GetCause() != nil || w.now.Sub(w.changed(i)) < w.monitor()
+		}
+	}
+	return false
 }
 
 // drop removes all tasks of a slot.

@@ -71,7 +71,7 @@ func (w *work) restartable(s *slot, i *item) bool {
 		}
 	}
 	most := i.GetSpec().GetRestart().GetMaxAttempts()
-	return most == 0 || w.attempts(s, i) < most
+	return most == 0 || model.StopReasonOf(i.Task) != "" || w.attempts(s, i) < most
 }
 
 // attempts counts a slot's restarts at the task's revision within the policy's window, excluding restart delays. The
@@ -80,9 +80,9 @@ func (w *work) restartable(s *slot, i *item) bool {
 func (w *work) attempts(s *slot, i *item) uint64 {
 	var since time.Time
 	if window := i.GetSpec().GetRestart().GetWindow(); window != nil && window.AsDuration() > 0 {
-		end := w.madeApart(i)
+		end := w.createdAtSkewAdjusted(i)
 		if i.endedItself() {
-			end = w.changedApart(i)
+			end = w.changedAtSkewAdjusted(i)
 		}
 		// The delay before each attempt does not count. Otherwise a window shorter than the delay would allow
 		// unlimited attempts.
@@ -90,18 +90,16 @@ func (w *work) attempts(s *slot, i *item) uint64 {
 		since = end.Add(-window.AsDuration() - waited)
 	}
 	var count uint64
-	first := true
+	var before *item
 	for _, t := range s.tasks {
-		if t.gone || !sameRevision(t, i) {
+		if t.gone || !sameRevision(t, i) || model.MoveFailed(t.Task) != "" {
 			continue
 		}
-		if first { // the first task is not a restart
-			first = false
-			continue
-		}
-		if !w.madeApart(t).Before(since) && model.Moves(t.Task) == "" {
+		// The first task is not a restart, and nor is one that follows a voluntary stop.
+		if before != nil && model.StopReasonOf(before.Task) == "" && model.Moves(t.Task) != before.GetId() && !w.createdAtSkewAdjusted(t).Before(since) {
 			count++
 		}
+		before = t
 	}
 	return count
 }
@@ -129,10 +127,9 @@ func (w *work) restart(s *slot) {
 			w.desire(i, api.TaskState_SHUTDOWN)
 			continue
 		}
-		again := w.replaceable(s, i)
 		w.release(s, i)
 		switch {
-		case !again:
+		case !w.replaceable(s, i):
 		case len(s.live()) > 0:
 			w.bridge(s, i)
 		default:

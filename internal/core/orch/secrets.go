@@ -5,8 +5,8 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 )
 
-// withSpared returns a task's spec with the new secret IDs substituted for rotations that do not restart the task.
-func withSpared(s *api.Service, t *api.Task) *api.TaskSpec {
+// withRotatedSecrets returns a task's spec with the new secret IDs substituted for rotations that do not restart the task.
+func withRotatedSecrets(s *api.Service, t *api.Task) *api.TaskSpec {
 	spec := t.GetSpec()
 	for i, have := range spec.GetContainer().GetSecrets() {
 		for _, want := range s.GetSpec().GetTask().GetContainer().GetSecrets() {

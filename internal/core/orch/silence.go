@@ -52,19 +52,22 @@ func (w *work) release(s *slot, i *item) {
 		w.leave(s, i)
 		return
 	}
+	if !i.stopped() && w.nodeDrained(i) {
+		w.label(i, model.StopReasonLabel, string(model.StoppedForDrain))
+	}
 	w.desire(i, api.TaskState_SHUTDOWN)
 }
 
 // leave takes a task out of its slot without shutting it down, until its node has been down for keepWanted and its
 // replacement is stable. If no replacement can run, the task keeps its desired state.
 func (w *work) leave(s *slot, i *item) {
-	i.spared = true
+	i.excluded = true
 	if w.expired(i) {
 		w.desire(i, api.TaskState_SHUTDOWN)
 		return
 	}
 	if slices.ContainsFunc(s.tasks, func(o *item) bool {
-		return o != i && !o.spared && !w.nodeLost(o) && o.GetDesiredState() <= api.TaskState_COMPLETE && w.proven(s, o, i)
+		return o != i && !o.excluded && !w.nodeLost(o) && o.GetDesiredState() <= api.TaskState_COMPLETE && w.proven(s, o, i)
 	}) && w.due(w.nodeSince(i.GetNodeId()).Add(keepWanted)) {
 		w.desire(i, api.TaskState_SHUTDOWN)
 	}
@@ -104,7 +107,7 @@ func (w *work) dropStandIns(s *slot) {
 // diverged reports whether a replacement of an old task runs on another copy of its local volumes. Clients have written
 // to that copy since, so going back would lose data a second time. A replacement in a crash loop does not count.
 func (w *work) diverged(s *slot, old, replacement *item) bool {
-	if model.StartsBeside(old.Task) == model.Replaces(replacement.Task) || w.fromCurrentUpdate(old) && w.dirty(replacement) {
+	if model.StartsBeside(old.Task) == model.Replaces(replacement.Task) || w.inRollout(old) && w.dirty(replacement) {
 		return false // old is the new task of an update, such as a promoted canary, and the task beside it was replaced
 	}
 	return model.HasLocalVolume(old.GetSpec()) && model.Replaces(replacement.Task) != "" && replacement.GetNodeId() != old.GetNodeId() &&
@@ -125,7 +128,7 @@ func (w *work) reunite(s *slot, wanted func(*item) bool) {
 	}
 	if newest := same[len(same)-1]; w.diverged(s, same[0], newest) {
 		for _, i := range same[:len(same)-1] {
-			i.spared = true
+			i.excluded = true
 			if w.proven(s, newest, i) {
 				w.desire(i, api.TaskState_SHUTDOWN)
 			}
@@ -155,7 +158,7 @@ func (w *work) reunite(s *slot, wanted func(*item) bool) {
 		case settled && i != keep:
 			w.discard(s, i)
 		case !settled && i != standIn:
-			i.spared = true
+			i.excluded = true
 		}
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
 )
 
 // slot is the position of one running task: a slot number, or a node in the global modes. It also holds the earlier
@@ -27,6 +28,11 @@ type place struct {
 }
 
 func (s *slot) key() place { return place{s.number, s.node} }
+
+// ref identifies the slot in a rollout record.
+func (s *slot) ref() *skepv1.RolloutSlot {
+	return &skepv1.RolloutSlot{Number: s.number, NodeId: s.node}
+}
 
 // slots groups the tasks by slot and returns the slots in order. Tasks that are being removed are left out; those that
 // may still be running are recorded in w.leaving.
@@ -83,7 +89,7 @@ func (s *slot) find(id string) *item {
 
 // setAside moves a task from s.tasks to s.aside.
 func (s *slot) setAside(i *item) {
-	i.spared = true
+	i.excluded = true
 	s.tasks, s.aside = slices.DeleteFunc(s.tasks, func(o *item) bool { return o == i }), append(s.aside, i)
 }
 
@@ -96,7 +102,7 @@ func (s *slot) forgetEnded(i *item) {
 
 // restore reverses setAside.
 func (s *slot) restore(i *item) {
-	i.spared = false
+	i.excluded = false
 	s.aside = slices.DeleteFunc(s.aside, func(o *item) bool { return o == i })
 	at, _ := slices.BinarySearchFunc(s.tasks, i, func(a, b *item) int { return cmp.Or(created(a.Task).Compare(created(b.Task)), -1) })
 	s.tasks = slices.Insert(s.tasks, at, i)

@@ -20,25 +20,25 @@ const (
 // promote starts a slot's held tasks once they are allowed to start.
 func (w *work) promote(s *slot, to api.TaskState) {
 	for _, i := range s.live() {
-		if i.GetDesiredState() == api.TaskState_READY && !i.stopped() && w.startable(s, i) && w.hasTurn(i) {
+		if i.GetDesiredState() == api.TaskState_READY && !i.stopped() && w.startable(s, i) && w.fitsQuota(i) {
 			w.desire(i, to)
 		}
 	}
 }
 
-// hasTurn reports whether the stack's quota has room for a held task next to the tasks that are still running. It
+// fitsQuota reports whether the stack's quota has room for a held task next to the tasks that are still running. It
 // waits for terminating tasks with the same timeout as for those in its own slot.
-func (w *work) hasTurn(i *item) bool {
+func (w *work) fitsQuota(i *item) bool {
 	if w.Headroom == nil {
 		return true
 	}
 	if !w.asked {
-		w.turn, w.asked = nil, true
+		w.headroom, w.asked = nil, true
 		if t := w.Headroom(); t != nil {
-			w.turn = new(*t)
+			w.headroom = new(*t)
 		}
 	}
-	t := w.turn
+	t := w.headroom
 	if t == nil {
 		return true
 	}

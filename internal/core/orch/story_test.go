@@ -12,7 +12,9 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/sim/golden"
 )
 
@@ -115,11 +117,18 @@ func (s *story) run(words []string) {
 		}
 		s.traffic[args[0]] = Traffic{Requests: s.number(args[1]), Errors: s.number(args[2])}
 	case "promote":
-		service := model.Clone(s.service)
-		service.UpdateStatus.Message = model.CanaryPromoted
-		s.apply([]model.Change{{Kind: model.Update, Object: service}}, true)
+		s.command(rollout.Promote)
+		s.logEvent("service updating: %s", rollout.Message(s.rollout()))
+	case "pause":
+		s.command(func(r *skepv1.Rollout) bool { return rollout.Pause(r, "ann") })
 	case "resume":
-		s.resume()
+		s.command(rollout.Resume)
+	case "force":
+		s.command(rollout.Force)
+	case "verdicts":
+		s.verdicts = true
+	case "forget":
+		s.rollouts = nil
 	case "remove":
 		s.remove()
 	case "wait":
@@ -326,7 +335,7 @@ func (s *story) set(spec *api.ServiceSpec, args []string) {
 			spec.Task.GetContainer().Mounts = []*api.Mount{{Type: kind, Source: "data", Target: "/data"}}
 		case "stay":
 			label(spec.Annotations, model.StayLabel, value)
-		case "min-ready", "ready":
+		case "min-ready", "ready", "run-once":
 			label(spec.Annotations, "skep."+key, value)
 		case "canary":
 			label(spec.Annotations, model.CanaryLabel, value)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/rollout"
 )
 
 // This file decides when a slot switches from its old task to the new one: never before the new task is prepared, that
@@ -22,7 +23,7 @@ func (w *work) replace(s *slot, startFirst bool) {
 	serving := s.serving()
 	for _, i := range s.live() {
 		if i != serving || w.expendable(i) {
-			w.desire(i, api.TaskState_SHUTDOWN)
+			w.stop(s, i, model.StoppedForUpdate)
 		}
 	}
 	if startFirst && serving != nil && serving.live() {
@@ -37,9 +38,15 @@ func (w *work) settle(s *slot, keep *item) {
 	for _, i := range s.live() {
 		switch {
 		case i == keep:
-		case !w.dirty(i) || w.dirty(keep) || w.expendable(i) || w.takesOver(s, keep, i):
-			w.desire(i, api.TaskState_SHUTDOWN)
-		case w.startsFirst(keep) && w.blocksSuccessor(i, keep):
+		case !w.dirty(i) || w.dirty(keep) || w.expendable(i):
+			w.stop(s, i, model.StoppedForUpdate)
+		case w.takesOver(s, keep, i):
+			if keep.heldBack() && w.serves(i) && !w.mayStopFirst(s) {
+				w.discard(s, keep) // which frees its place in the batch for a slot that is down
+				return
+			}
+			w.stop(s, i, model.StoppedForUpdate)
+		case w.startsFirst(keep) && w.blocksSuccessor(s, i, keep):
 			w.redo(s, keep, false) // a held task can be scheduled onto the old task's resources
 			return
 		case i == s.serving() && besideAnother(keep, i):
@@ -99,7 +106,7 @@ const strandedAfter = 10 * time.Second
 // itself or lost its node. The old revision could run, so the update must not keep the slot empty.
 func (w *work) stranded(s *slot) (fresh, old *item) {
 	live := s.live()
-	if len(live) != 1 || w.service.GetUpdateStatus().GetState() == api.UpdateStatus_ROLLBACK_PAUSED {
+	if len(live) != 1 || w.paused() && rollout.IsRollback(w.rollout) {
 		return nil, nil
 	}
 	fresh = live[0]

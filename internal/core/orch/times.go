@@ -43,8 +43,7 @@ func (s Seen) Next(old, updated *api.Task, began, now time.Time) Seen {
 }
 
 // UpdateStart returns the start time to record for an update of a service with these tasks: now, or just after the
-// newest task's creation time if that is later, as it is after the clock was set back. Tasks created from then on
-// belong to the update.
+// newest task's creation time if that is later, as it is after the clock was set back.
 func UpdateStart(tasks iter.Seq[*api.Task], now time.Time) time.Time {
 	var newest time.Time
 	for t := range tasks {
@@ -132,17 +131,17 @@ func (w *work) nodeSince(id string) time.Time {
 	return w.Began
 }
 
-// madeApart is like made, but shifts all timestamps back by the same amount if some are in the future, which
+// createdAtSkewAdjusted is like made, but shifts all timestamps back by the same amount if some are in the future, which
 // preserves the intervals between them.
-func (w *work) madeApart(i *item) time.Time {
+func (w *work) createdAtSkewAdjusted(i *item) time.Time {
 	if i.old == nil || !w.Seen[i.GetId()].Made.IsZero() {
 		return w.made(i)
 	}
 	return sinceBefore(w.Began, created(i.Task).Add(-w.ahead))
 }
 
-// changedApart is like changed, but applies the same shift as madeApart.
-func (w *work) changedApart(i *item) time.Time {
+// changedAtSkewAdjusted is like changed, but applies the same shift as createdAtSkewAdjusted.
+func (w *work) changedAtSkewAdjusted(i *item) time.Time {
 	if i.old == nil || !w.Seen[i.GetId()].Changed.IsZero() {
 		return w.changed(i)
 	}

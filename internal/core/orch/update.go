@@ -1,55 +1,54 @@
 package orch
 
 import (
-	"fmt"
 	"math"
 	"slices"
-	"strings"
 	"time"
 
-	"google.golang.org/protobuf/types/known/timestamppb"
-
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/autoscale"
+	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/rollout"
 )
 
 // monitorMargin extends a monitor period that would end before the next batch begins.
 const monitorMargin = time.Second
 
-// RolledBackBecause precedes a cause that no failed task may show. The cause stays in the message of the completed
-// rollback.
-const RolledBackBecause = "update rolled back because "
-
-// update rolls the tasks in slots to the service's current revision in batches, and maintains the service's update
-// status. All its state is in the store: the tasks of the new revision that were created since the update began show
-// its progress. It reports whether it rolled the service's spec back, in which case the caller must start over.
+// update rolls the tasks in slots to the service's current revision in batches, and advances its rollout. It reports
+// whether it rolled the service's spec back, in which case the caller must start over.
 func (w *work) update(slots []*slot) (rolledBack bool) {
+	if w.awaitsSlots(slots) {
+		return false
+	}
 	var dirty []*slot
 	if !w.paused() {
 		dirty = w.begin(slots)
 	}
-	if w.updating() && w.judge(slots, len(dirty)) {
+	if rollout.Replacing(w.rollout) && w.judge(slots, len(dirty)) {
 		return true
 	}
 	if w.paused() {
-		w.note(w.ServiceID, "%s", w.service.GetUpdateStatus().GetMessage())
+		w.note(w.ServiceID, "%s", rollout.Message(w.rollout))
 		w.halt(slots)
 		return false
 	}
-	retries := w.retry(slots)
+	w.retry(slots, dirty)
+	if len(w.retries.slots) > 0 { // a retry may have changed them
+		dirty = slices.DeleteFunc(slices.Clone(slots), func(s *slot) bool { return !w.slotDirty(s) })
+	}
 	if len(dirty) > 0 {
-		w.advance(slots, dirty, retries)
+		w.advance(slots, dirty)
 	}
 	w.reportBlocked(slots)
 	// The only remaining step may have been to stop an old task next to a running one.
-	if w.updating() && !retries.pending && !slices.ContainsFunc(dirty, w.slotDirty) {
+	if w.updating() && !w.retries.pending() && !slices.ContainsFunc(dirty, w.slotDirty) {
 		w.complete(slots)
 	}
+	w.converge(slots)
 	return false
 }
 
-// begin returns the slots that have a task to replace, and marks an update as in progress if there are any.
+// begin returns the slots that have a task to replace, and begins the rollout if there are any.
 func (w *work) begin(slots []*slot) []*slot {
 	var dirty []*slot
 	for _, s := range slots {
@@ -61,32 +60,16 @@ func (w *work) begin(slots []*slot) []*slot {
 			dirty = append(dirty, s)
 		}
 	}
-	if len(dirty) > 0 && w.service.GetUpdateStatus() == nil {
-		w.editService().UpdateStatus = &api.UpdateStatus{
-			State:     api.UpdateStatus_UPDATING,
-			StartedAt: timestamppb.New(w.Clock),
-			Message:   "update in progress",
-		}
+	if len(dirty) > 0 {
+		rollout.Begin(w.rollout, w.canary != nil, w.Clock)
 	}
 	return dirty
-}
-
-func (w *work) paused() bool {
-	state := w.service.GetUpdateStatus().GetState()
-	return state == api.UpdateStatus_PAUSED || state == api.UpdateStatus_ROLLBACK_PAUSED
-}
-
-// updating reports whether an update or rollback is in progress.
-func (w *work) updating() bool {
-	state := w.service.GetUpdateStatus().GetState()
-	return state == api.UpdateStatus_UPDATING || state == api.UpdateStatus_ROLLBACK_STARTED
 }
 
 // config returns the update or rollback settings that currently apply.
 func (w *work) config() *api.UpdateConfig {
 	c := w.service.GetSpec().GetUpdate()
-	if state := w.service.GetUpdateStatus().GetState(); state == api.UpdateStatus_ROLLBACK_STARTED ||
-		state == api.UpdateStatus_ROLLBACK_PAUSED {
+	if rollout.IsRollback(w.rollout) && rollout.Replacing(w.rollout) {
 		c = w.service.GetSpec().GetRollback()
 	}
 	if c == nil {
@@ -128,13 +111,14 @@ func (w *work) outdated(s *slot) bool {
 // restart attempts.
 func (w *work) exhausted(s *slot) bool {
 	last := w.lastAttempt(s)
-	return len(s.live()) > 0 && w.keeper(s) == nil && last != nil && last.stopped() && !completedTask(last) && !w.restartable(s, last)
+	return len(s.live()) > 0 && w.keeper(s) == nil && last != nil && last.stopped() && !completedTask(last) && !w.restartable(s, last) &&
+		!(counted(last.Task) && w.resumesIn(s))
 }
 
 // lastAttempt returns the newest task that the current update has created in a slot, or nil.
 func (w *work) lastAttempt(s *slot) *item {
 	for _, i := range slices.Backward(s.tasks) {
-		if !i.gone && w.fromCurrentUpdate(i) {
+		if !i.gone && w.inRollout(i) {
 			return i
 		}
 	}
@@ -153,103 +137,41 @@ func (s *slot) current() []*item {
 	return nil
 }
 
-// fromCurrentUpdate reports whether a task was created by the current update.
-func (w *work) fromCurrentUpdate(i *item) bool {
-	u := w.service.GetUpdateStatus()
-	return i.GetSpecVersion().GetIndex() == w.service.GetSpecVersion().GetIndex() &&
-		!created(i.Task).Before(u.GetStartedAt().AsTime())
-}
-
 // finished reports whether the new task of a start-first update has completed and will not be restarted.
 func (w *work) finished(s *slot) bool {
 	last := w.lastAttempt(s)
 	return last != nil && completedTask(last) && !w.restartable(s, last)
 }
 
-// judge applies the update's failure action: it may pause the update or roll it back. It reports whether the service's
-// spec changed.
-func (w *work) judge(slots []*slot, dirty int) (rolledBack bool) {
-	config := w.config()
-	if config.GetFailureAction() == api.UpdateConfig_CONTINUE {
-		return false
+// advance works on dirty slots, as many as the parallelism and the availability check allow.
+func (w *work) advance(slots, dirty []*slot) {
+	first, beside := w.startFirst(), w.roomBeside(slots)
+	if first && beside == 0 {
+		first, w.rollout.StopFirst = false, skepv1.Rollout_STOP_FIRST_QUOTA
 	}
-	rollback := w.service.GetUpdateStatus().GetState() == api.UpdateStatus_ROLLBACK_STARTED
-	var failures int
-	var culprit *item
-	total := dirty
-	for _, s := range slots {
-		mine := false
-		if fresh, _ := w.stranded(s); fresh != nil && !rollback {
-			failures++
-			culprit = fresh
-		}
-		for _, i := range s.tasks {
-			if !w.fromCurrentUpdate(i) {
+	// Slots that do not serve go first. Tasks that are to move follow, so that a drain does not wait for the whole update.
+	var down, displaced, others []*slot
+	for _, s := range dirty {
+		if keep := w.keeper(s); keep != nil && s.move == nil {
+			if w.settle(s, keep); w.keeper(s) != nil {
 				continue
 			}
-			mine = true
-			if w.failed(i) || w.neverReady(i) {
-				failures++
-				culprit = i
-			}
 		}
-		if mine && !w.slotDirty(s) {
-			total++
+		switch {
+		case s.move != nil: // its replacement has started
+		case !w.ready(s):
+			down = append(down, s)
+		case slices.ContainsFunc(s.tasks, w.displacedLive):
+			displaced = append(displaced, s)
+		default:
+			others = append(others, s)
 		}
 	}
-	if failures == 0 || float32(failures)/float32(max(total, 1)) <= config.GetMaxFailureRatio() {
-		return false
-	}
-	s := w.editService()
-	reason := "due to failure or early termination of task " + culprit.GetId()
-	if w.neverReady(culprit) {
-		reason = fmt.Sprintf("because task %s did not become ready within %s", culprit.GetId(), startTimeout)
-	} else if !culprit.stopped() {
-		reason = "as the old task has ended, and the new one cannot start: " + culprit.GetStatus().GetErr()
-	}
-	switch {
-	case rollback:
-		s.UpdateStatus.State = api.UpdateStatus_ROLLBACK_PAUSED
-		s.UpdateStatus.Message = "rollback paused " + reason
-	case config.GetFailureAction() == api.UpdateConfig_ROLLBACK && s.GetPreviousSpec() != nil:
-		w.rollBack("update rolled back " + reason)
-		return true
-	default:
-		s.UpdateStatus.State = api.UpdateStatus_PAUSED
-		s.UpdateStatus.Message = "update paused " + reason
-	}
-	return false
-}
-
-// rollBack returns the service to its previous spec.
-func (w *work) rollBack(message string) {
-	s := w.editService()
-	s.UpdateStatus.State, s.UpdateStatus.Message = api.UpdateStatus_ROLLBACK_STARTED, message
-	s.Spec, s.SpecVersion = autoscale.Keep(s.GetSpec(), s.GetPreviousSpec()), s.PreviousSpecVersion
-	s.PreviousSpec, s.PreviousSpecVersion = nil, nil
-	if s.SpecVersion == nil {
-		s.SpecVersion = &api.Version{}
-	}
-}
-
-// setMessage changes the message of the update status.
-func (w *work) setMessage(message string) {
-	if w.service.GetUpdateStatus().GetMessage() != message {
-		w.editService().UpdateStatus.Message = message
-	}
-}
-
-// advance works on dirty slots, as many as the parallelism allows.
-func (w *work) advance(slots, dirty []*slot, r retries) {
-	config := w.config()
 	free := len(slots)
-	if p := config.GetParallelism(); p > 0 && p < uint64(free) {
+	if p := w.config().GetParallelism(); p > 0 && p < uint64(free) {
 		free = int(p)
 	}
-	first := w.startFirst()
-	if beside := w.roomBeside(slots); first && beside == 0 {
-		first, w.crowded = false, noLimit
-	} else if first {
+	if first {
 		free = min(free, beside)
 	}
 	for _, s := range slots {
@@ -257,31 +179,18 @@ func (w *work) advance(slots, dirty []*slot, r retries) {
 			free--
 		}
 	}
-	free += w.hopeless(slots)
-	// Tasks that are to move go first, so that a drain does not wait for the whole update.
-	var displaced, others []*slot
-	for _, s := range dirty {
-		switch {
-		case s.move != nil: // its replacement has started
-		case slices.ContainsFunc(s.tasks, w.displacedLive):
-			displaced = append(displaced, s)
-		default:
-			others = append(others, s)
-		}
-	}
-	for _, s := range slices.Concat(displaced, others) {
-		if keep := w.keeper(s); keep != nil {
-			w.settle(s, keep)
-			continue
-		}
+	free += w.unschedulableSlots(slots)
+	for _, s := range slices.Concat(down, displaced, others) {
 		// A retry next to a still-running old task belongs to a step that is already in progress. A slot that is not
 		// serving has no availability to protect. Neither needs a free place in the batch.
+		started := slices.ContainsFunc(s.tasks, w.inRollout) || w.idle(s)
 		switch {
 		case w.finished(s):
 			w.shutdown(s)
-		case slices.ContainsFunc(s.tasks, w.fromCurrentUpdate) || w.idle(s):
+		case !started && free <= 0, !first && !w.mayStopFirst(s), !started && w.skipsSlot(s):
+		case started:
 			w.replace(s, first)
-		case free > 0 && !w.spares(r, s):
+		default:
 			w.replace(s, first)
 			free--
 		}
@@ -315,7 +224,7 @@ func (w *work) busy(s *slot) bool {
 	var mine, arrived bool
 	var at time.Time
 	for _, i := range s.tasks {
-		if !w.fromCurrentUpdate(i) {
+		if !w.inRollout(i) {
 			continue
 		}
 		mine = true
@@ -327,7 +236,7 @@ func (w *work) busy(s *slot) bool {
 	if arrived {
 		return !w.due(at.Add(w.config().GetDelay().AsDuration()))
 	}
-	return mine && (slices.ContainsFunc(s.live(), w.fromCurrentUpdate) || w.slotDirty(s))
+	return mine && (slices.ContainsFunc(s.live(), w.inRollout) || w.slotDirty(s))
 }
 
 // keeper returns the task of the target revision that a slot should keep, if any.
@@ -342,25 +251,4 @@ func (w *work) keeper(s *slot) *item {
 		}
 	}
 	return keep
-}
-
-// complete marks an update as completed once its last tasks have run for the monitor period.
-func (w *work) complete(slots []*slot) {
-	if !w.monitored(slots) {
-		return
-	}
-	s := w.editService()
-	s.UpdateStatus.CompletedAt = timestamppb.New(w.Clock)
-	if s.UpdateStatus.State == api.UpdateStatus_ROLLBACK_STARTED {
-		s.UpdateStatus.State = api.UpdateStatus_ROLLBACK_COMPLETED
-		message := "rollback completed"
-		if cause, ok := strings.CutPrefix(s.UpdateStatus.Message, RolledBackBecause); ok {
-			cause, _, _ = strings.Cut(cause, reasonMark)
-			message += ", because " + cause
-		}
-		s.UpdateStatus.Message = message
-		return
-	}
-	s.UpdateStatus.State = api.UpdateStatus_COMPLETED
-	s.UpdateStatus.Message = "update completed"
 }

@@ -15,6 +15,8 @@ type View struct {
 	Service *api.Service
 	// Tasks are all tasks of the service, in any order.
 	Tasks []*api.Task
+	// Rollouts is the resource that holds the service's rollout record; nil if it has none.
+	Rollouts *api.Resource
 	// Runs is set for a scheduled job or a one-off command.
 	Runs *JobRuns
 	// Former are the tasks of removed services that had the same name.
@@ -47,10 +49,12 @@ type View struct {
 	TeamNodes []string
 	// Most is the number of tasks that the stack's quota allows the service; nil means unlimited.
 	Most *uint64
+	// MostOf returns what Most would be if the service had another spec. If it is nil, Most applies to all specs.
+	MostOf func(*api.ServiceSpec) *uint64
 	// Headroom returns how many of the service's tasks may start now, given what still runs in its stack. It is called at
 	// most once, when a task is ready to start. A nil function or a nil result means no limit.
 	Headroom func() *Headroom
-	// Limit bounds the number of changes; zero means no bound. A truncated plan wakes immediately (its Wake is now
+	// Limit bounds the number of changes to tasks; zero means no bound. A truncated plan wakes immediately (its Wake is now
 	// plus a nanosecond).
 	Limit int
 }
@@ -75,6 +79,7 @@ func Decide(v View, now time.Time) model.Plan {
 		return decideRuns(v, now)
 	}
 	w := newWork(v, now)
+	w.loadRollouts()
 	switch {
 	case v.Service == nil:
 		w.removeAll()
@@ -84,8 +89,10 @@ func Decide(v View, now time.Time) model.Plan {
 		w.global()
 	case v.Service.GetSpec().GetReplicatedJob() != nil:
 		w.replicatedJob()
+		w.judgeJob()
 	case v.Service.GetSpec().GetGlobalJob() != nil:
 		w.globalJob()
+		w.judgeJob()
 	}
 	w.passOnMounts()
 	w.reap()

@@ -9,7 +9,9 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/rollout"
 )
 
 // item is a task while a plan is being built, with both its edited and its original version.
@@ -18,9 +20,9 @@ type item struct {
 	old *api.Task // nil for a task that the plan creates
 	// gone is set when the plan deletes the record.
 	gone bool
-	// spared is set while another task has this task's slot. The task keeps its desired state, because its node may
+	// excluded is set while another task has this task's slot. The task keeps its desired state, because its node may
 	// return or because it has been set aside.
-	spared bool
+	excluded bool
 	// compared and differs cache the input and result of the last comparison with the service, which a decision needs
 	// several times.
 	compared comparison
@@ -35,7 +37,7 @@ type comparison struct {
 
 // live reports whether the task is meant to run, now or soon.
 func (i *item) live() bool {
-	return !i.gone && !i.spared && i.GetDesiredState() <= api.TaskState_RUNNING
+	return !i.gone && !i.excluded && i.GetDesiredState() <= api.TaskState_RUNNING
 }
 
 // heldBack reports whether the task is held: its desired state is still READY.
@@ -43,6 +45,9 @@ func (i *item) heldBack() bool { return i.GetDesiredState() == api.TaskState_REA
 
 // stopped reports whether the task has ended.
 func (i *item) stopped() bool { return model.Terminal(i.GetStatus().GetState()) }
+
+// broke reports whether a task failed or was rejected.
+func (i *item) broke() bool { return i.endedItself() && !completedTask(i) }
 
 // mayRun reports whether the task is assigned to a node that has not reported it as terminated.
 func (i *item) mayRun() bool {
@@ -70,14 +75,20 @@ type work struct {
 	leaving map[place][]*item
 	homes   []*item       // tasks that pin later tasks of their slots to a node
 	places  int           // number of slots with tasks that are meant to run
-	crowded string        // why a start-first update falls back to stop-first
 	canary  *model.Canary // set in the canary phase of an update
 	ahead   time.Duration // skew of the clock that wrote the stored timestamps
 	wake    time.Time
 	notes   []model.Note
-	// turn is the unused part of the result of View.Headroom, once that has been called.
-	turn  *Headroom
-	asked bool
+	// rollouts is the edited record of the service, and rollout its current one. Both are nil if it has none.
+	rollouts *rollout.Record
+	rollout  *skepv1.Rollout
+	// available counts the slots that serve, and obstacle is why the rollout has not stopped a task.
+	available availability
+	obstacle  obstacle
+	retries   retries
+	// headroom is the unused part of the result of View.Headroom, once that has been called.
+	headroom *Headroom
+	asked    bool
 	// pending caches whether the update has tasks, of which none is running.
 	pending *bool
 	// revisions caches comparisons of tasks with the service's spec.
@@ -91,10 +102,11 @@ func newWork(v View, now time.Time) *work {
 	return w
 }
 
-// reset discards the changes to tasks, but keeps those to the service.
+// reset discards the changes to tasks, but keeps those to the service and its rollouts.
 func (w *work) reset() {
 	w.tasks = make([]*item, 0, len(w.Tasks))
 	w.wake, w.notes, w.asked, w.pending = time.Time{}, nil, false, nil
+	w.obstacle, w.retries = noObstacle, retries{}
 	for _, t := range w.Tasks {
 		w.tasks = append(w.tasks, &item{Task: t, old: t})
 	}
@@ -220,16 +232,14 @@ func (w *work) removeAll() {
 	}
 }
 
-// plan returns the changes relative to the view: first the service, because the other changes follow from it, then
-// the tasks, oldest first.
+// plan returns the changes relative to the view: first the service and its rollouts, because the other changes follow
+// from them, then the tasks, oldest first.
 func (w *work) plan() model.Plan {
 	p := model.Plan{Wake: w.wake, Notes: w.notes}
-	if w.touched {
-		p.Changes = append(p.Changes, model.Change{Kind: model.Update, Object: w.service})
-	}
-	for _, i := range w.tasks {
+	included := w.tasks
+	for n, i := range w.tasks {
 		if w.Limit > 0 && len(p.Changes) >= w.Limit {
-			p.Wake = w.now.Add(1)
+			p.Wake, included = w.now.Add(1), w.tasks[:n]
 			break
 		}
 		switch {
@@ -242,5 +252,6 @@ func (w *work) plan() model.Plan {
 			p.Changes = append(p.Changes, model.Change{Kind: model.Update, Object: i.Task})
 		}
 	}
+	p.Changes = slices.Insert(p.Changes, 0, w.rolloutChanges(included)...)
 	return p
 }

@@ -14,8 +14,10 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/rollout"
 )
 
 // world is a small swarm with one service: the deciders' plans are applied to it, a
@@ -24,8 +26,9 @@ import (
 type world struct {
 	now        time.Time
 	service    *api.Service
-	hold       string // why the scheduler places no task, if a move or a backup prevents it
-	removed    bool   // the service was there and is not any more
+	rollouts   *api.Resource // the record of its rollouts
+	hold       string        // why the scheduler places no task, if a move or a backup prevents it
+	removed    bool          // the service was there and is not any more
 	tasks      []*api.Task
 	rebooted   []string // the IDs of the tasks that a restart of their node has ended
 	nodes      map[string]*api.Node
@@ -60,6 +63,7 @@ type world struct {
 	mixed bool
 	// canaries is set once the service has had the label for them.
 	canaries bool
+	verdicts bool                             // whether events include the verdicts of rollouts
 	events   []string                         // what happened since they were last taken
 	broken   func(format string, args ...any) // a rule was broken
 	// A promotion removes the label of a canary. wasCanary has the IDs of the tasks that had it, and sharing the pairs of
@@ -150,7 +154,7 @@ func (w *world) turn() *Headroom {
 
 func (w *world) view() View {
 	v := View{
-		ServiceID: serviceID, Service: w.service, Tasks: slices.Clone(w.tasks), Nodes: make(map[string]*api.Node),
+		ServiceID: serviceID, Service: w.service, Rollouts: w.rollouts, Tasks: slices.Clone(w.tasks), Nodes: make(map[string]*api.Node),
 		Cluster: w.cluster, Limit: w.limit, Most: w.most,
 		Began: w.began, Seen: w.seen, NodeSince: w.nodeSince, Clock: w.clock(),
 		Commands: w.commands, DrainSince: w.drainSince, Occupied: func(string) bool { return w.occupied },
@@ -314,9 +318,51 @@ func (w *world) apply(changes []model.Change, verbose bool) {
 			if now := o.GetUpdateStatus(); verbose && !proto.Equal(old, now) {
 				w.logEvent("service %s: %s", strings.ToLower(now.GetState().String()), now.GetMessage())
 			}
+		case *api.Resource:
+			w.applyRollouts(c.Kind, o, verbose)
 		case *api.Task:
 			w.applyTask(c.Kind, o, verbose)
 		}
+	}
+}
+
+// applyRollouts stores the record, and logs the verdicts that Docker's update status does not show.
+func (w *world) applyRollouts(kind model.ChangeKind, record *api.Resource, verbose bool) {
+	old := rollout.Current(rollout.Records().Decode(w.rollouts))
+	if w.rollouts = record; kind == model.Remove {
+		w.rollouts = nil
+	}
+	r := rollout.Current(rollout.Records().Decode(w.rollouts))
+	if r.GetId() == old.GetId() && (rollout.Finished(old) && r.GetPhase() != old.GetPhase() || old.GetStable() && !r.GetStable()) {
+		w.broken("a verdict has changed from %v to %v", old, r)
+	}
+	switch {
+	case !verbose || !w.verdicts:
+	case r.GetPhase() == rollout.Succeeded && old.GetPhase() != rollout.Succeeded:
+		w.logEvent("rollout %d has succeeded", r.GetId())
+	case r.GetStable() && !old.GetStable() && r.GetId() == old.GetId():
+		w.logEvent("rollout %d is stable", r.GetId())
+	case r.GetCause() != nil && old.GetCause() == nil:
+		w.logEvent("rollout %d has a failure: %s", r.GetId(), r.GetCause().GetTaskId())
+	}
+}
+
+// rollout returns the current rollout.
+func (w *world) rollout() *skepv1.Rollout {
+	if w.service == nil {
+		return nil
+	}
+	return rollout.Current(rollout.Load(w.rollouts, w.service))
+}
+
+// write changes the service and its rollouts in one step, as a user's command does.
+func (w *world) write(change func(*api.Service, *rollout.Record)) {
+	s, record := model.Clone(w.service), rollout.Load(w.rollouts, w.service)
+	change(s, record)
+	s.UpdateStatus = rollout.Status(rollout.Current(record))
+	w.apply([]model.Change{{Kind: model.Update, Object: s}}, false)
+	if c, ok := rollout.Change(w.rollouts, s, record); ok {
+		w.apply([]model.Change{c}, false)
 	}
 }
 
@@ -575,56 +621,56 @@ func (w *world) create(s *api.Service) {
 	if model.IsJob(s.GetSpec()) {
 		s.JobStatus = &api.JobStatus{JobIteration: &api.Version{}}
 	}
-	w.service = s
+	change, _ := rollout.Change(nil, s, rollout.New())
+	w.service, w.rollouts = s, change.Object.(*api.Resource)
 	w.mixed = w.mixed || s.GetSpec().GetUpdate().GetOrder() == api.UpdateConfig_START_FIRST
 }
 
-// edit changes the service's spec, as the API does.
+// edit changes the service's spec, as control/versions does.
 func (w *world) edit(f func(*api.ServiceSpec)) {
-	s := model.Clone(w.service)
-	if !slices.ContainsFunc(w.tasks, func(t *api.Task) bool { return model.IsCanary(t) && t.GetDesiredState() <= api.TaskState_RUNNING }) &&
-		!model.InCanary(s) { // otherwise the spec has not run
-		s.PreviousSpec, s.PreviousSpecVersion = model.Clone(s.GetSpec()), s.GetSpecVersion()
-	}
-	s.SpecVersion = &api.Version{Index: s.GetMeta().GetVersion().GetIndex()}
-	s.UpdateStatus = nil
-	if model.IsJob(s.GetSpec()) {
-		s.JobStatus.JobIteration.Index++
-	}
-	f(s.GetSpec())
-	w.version++
-	s.Meta = w.stamp(s.GetMeta())
-	w.service = s
-	for _, c := range []*api.UpdateConfig{s.GetSpec().GetUpdate(), s.GetSpec().GetRollback()} {
+	w.write(func(s *api.Service, record *rollout.Record) {
+		old, r := model.Clone(s.GetSpec()), rollout.Current(record)
+		f(s.GetSpec())
+		same := proto.Equal(old, s.GetSpec())
+		if s.GetPreviousSpec() == nil || !same && (r.GetStable() || rollout.Reverts(r) || rollout.Verdict(r) > record.GetPrevious()) {
+			s.PreviousSpec, s.PreviousSpecVersion, record.Previous = old, s.GetSpecVersion(), rollout.Verdict(r)
+		}
+		if Outdates(old, s.GetSpec()) || !rollout.Replacing(r) {
+			s.SpecVersion = NextSpecVersion(s)
+		}
+		if version := s.GetSpecVersion().GetIndex(); !SameTemplate(old, s.GetSpec()) {
+			rollout.Supersede(record, rollout.Start{Kind: rollout.Update, SpecVersion: version})
+		} else if rollout.Amend(r, version); same {
+			rollout.Resume(r)
+		}
+		if model.IsJob(s.GetSpec()) {
+			s.JobStatus.JobIteration.Index++
+		}
+	})
+	for _, c := range []*api.UpdateConfig{w.service.GetSpec().GetUpdate(), w.service.GetSpec().GetRollback()} {
 		w.mixed = w.mixed || c.GetOrder() == api.UpdateConfig_START_FIRST
 	}
 }
 
-// updateStart is later than all that the service has.
-func (w *world) updateStart() time.Time { return UpdateStart(slices.Values(w.tasks), w.clock()) }
-
 // rollback is a manual one.
 func (w *world) rollback() {
-	s := model.Clone(w.service)
-	s.Spec, s.SpecVersion = s.GetPreviousSpec(), s.GetPreviousSpecVersion()
-	s.PreviousSpec, s.PreviousSpecVersion = nil, nil
-	s.UpdateStatus = &api.UpdateStatus{
-		State: api.UpdateStatus_ROLLBACK_STARTED, Message: manualRollback, StartedAt: timestamppb.New(w.updateStart()),
-	}
-	w.version++
-	s.Meta = w.stamp(s.GetMeta())
-	w.service = s
+	w.write(func(s *api.Service, record *rollout.Record) {
+		s.Spec, s.SpecVersion = s.GetPreviousSpec(), NextSpecVersion(s)
+		s.PreviousSpec, s.PreviousSpecVersion = nil, nil
+		rollout.Supersede(record, rollout.Start{
+			Kind: rollout.Rollback, SpecVersion: s.GetSpecVersion().GetIndex(), Stable: record.GetPrevious() == rollout.VerdictStable,
+			Now: UpdateStart(slices.Values(w.tasks), w.clock()),
+		})
+	})
 }
 
-// resume lets a paused update go on, as skep resume does.
-func (w *world) resume() {
-	s := model.Clone(w.service)
-	s.UpdateStatus = &api.UpdateStatus{
-		State: api.UpdateStatus_UPDATING, Message: "update in progress", StartedAt: timestamppb.New(w.updateStart()),
-	}
-	w.version++
-	s.Meta = w.stamp(s.GetMeta())
-	w.service = s
+// command applies a user's command to the current rollout.
+func (w *world) command(transition func(*skepv1.Rollout) bool) {
+	w.write(func(_ *api.Service, record *rollout.Record) {
+		if !transition(rollout.Current(record)) {
+			w.broken("the command does not apply to %v", rollout.Current(record))
+		}
+	})
 }
 
 func (w *world) remove() {
@@ -761,8 +807,7 @@ func (w *world) begins(s *api.Service, t *api.Task) bool {
 
 // updates reports whether a task was made by a service's current update.
 func updates(s *api.Service, t *api.Task) bool {
-	return t.GetSpecVersion().GetIndex() == s.GetSpecVersion().GetIndex() &&
-		!created(t).Before(s.GetUpdateStatus().GetStartedAt().AsTime())
+	return t.GetSpecVersion().GetIndex() == s.GetSpecVersion().GetIndex()
 }
 
 // checkParallelism holds a plan that begins to update slots against the number of slots
@@ -795,6 +840,8 @@ func (w *world) after(p model.Plan) (*api.Service, []*api.Task) {
 	for _, c := range p.Changes {
 		if o, ok := c.Object.(*api.Service); ok {
 			s = o
+		}
+		if _, ok := c.Object.(*api.Task); !ok {
 			continue
 		}
 		i := slices.IndexFunc(tasks, func(o *api.Task) bool { return o.GetId() == c.Object.GetId() })
@@ -822,7 +869,7 @@ func (w *world) inProgress(s *api.Service, tasks []*api.Task, delay time.Duratio
 			!updates(s, t) {
 			continue
 		}
-		if w.hopeless(t, tasks) {
+		if w.neverServed(t, tasks) {
 			free++
 			continue
 		}
@@ -839,9 +886,9 @@ func (w *world) inProgress(s *api.Service, tasks []*api.Task, delay time.Duratio
 	return under, free
 }
 
-// hopeless reports whether nothing served in a task's place before it, so that an update need
+// neverServed reports whether nothing served in a task's place before it, so that an update need
 // not be careful about it.
-func (w *world) hopeless(t *api.Task, tasks []*api.Task) bool {
+func (w *world) neverServed(t *api.Task, tasks []*api.Task) bool {
 	for _, o := range slices.Backward(tasks) { // between two attempts of a crash loop, for example
 		if w.place(o) == w.place(t) && o.GetSpecVersion().GetIndex() != t.GetSpecVersion().GetIndex() {
 			if o.GetStatus().GetAppliedAt() == nil {
@@ -915,7 +962,7 @@ func (w *world) checkTasks(whole bool) {
 	for place, n := range ended {
 		// While an update runs, the failures that it counts stay as well. One more may be what
 		// a task that is held back waits for.
-		if !newWork(w.view(), w.own()).updating() && n > max(limit, 1)+1+w.attemptsBeforeOldTask(place) {
+		if !rollout.Replacing(w.rollout()) && n > max(limit, 1)+1+w.attemptsBeforeOldTask(place) {
 			w.broken("%d records of %s, the limit is %d", n, place, limit)
 		}
 	}
@@ -931,11 +978,12 @@ func (w *world) checkTasks(whole bool) {
 // revision has followed them.
 func (w *world) attemptsBeforeOldTask(place string) int {
 	work := newWork(w.view(), w.own())
+	work.loadRollouts()
 	updated, followed := false, false
 	for _, i := range work.tasks {
 		if w.place(i.Task) == place {
-			followed = updated && !work.fromCurrentUpdate(i)
-			updated = updated || !followed && work.fromCurrentUpdate(i)
+			followed = updated && !work.inRollout(i)
+			updated = updated || !followed && work.inRollout(i)
 		}
 	}
 	if !followed {

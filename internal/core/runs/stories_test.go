@@ -16,6 +16,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/orch"
+	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/sim/golden"
 )
@@ -233,11 +234,15 @@ func (w *story) decide(tx *store.Tx) error {
 func (w *story) orchestrate(tx *store.Tx) error {
 	service := w.state.Service("job")
 	p := orch.Decide(orch.View{
-		ServiceID: "job", Service: service, Runs: ForOrchestrator(w.state, service), Tasks: w.tasks(), Clock: w.clock(), Began: w.since,
+		ServiceID: "job", Service: service, Rollouts: rollout.Resource(w.state, "job"),
+		Runs: ForOrchestrator(w.state, service), Tasks: w.tasks(), Clock: w.clock(), Began: w.since,
 		Nodes: map[string]*api.Node{"n1": w.state.Node("n1"), "n2": w.state.Node("n2")},
 		NewID: func() string { w.ids++; return fmt.Sprintf("t%03d", w.ids) },
 	}, w.now)
 	w.wake = model.Earlier(w.wake, p.Wake)
+	if err := rollout.DefineKind(tx); err != nil {
+		return err
+	}
 	return tx.Apply(p.Changes)
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/routes"
 	"github.com/skep-dev/skep/internal/core/runs"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -26,6 +27,9 @@ func (d *deriver) record(old, r *api.Resource) {
 	case model.StackKind:
 		was, is := decodeBoth[*skepv1.StackHistory](old, r)
 		d.stack(either.GetAnnotations().GetLabels()[history.StackLabel], was, is)
+	case model.RolloutKind:
+		was, is := decodeBoth[*rollout.Record](old, r)
+		d.rollout(d.state.Service(rollout.ServiceOf(either)), was, is)
 	case model.JobKind:
 		was, is := decodeBoth[*skepv1.JobRecord](old, r)
 		d.job(d.state.Service(runs.ServiceOf(either)), was, is)

@@ -13,6 +13,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/rollout"
 )
 
 // maxChanges bounds the settings that the event of an update names.
@@ -31,11 +32,8 @@ func (d *deriver) service(old, v *api.Service) {
 	case v == nil:
 		about.Who = d.revision(old).Who
 		d.add(about, "service-removed", Info, "Service %s removed", name)
-	default:
-		if !proto.Equal(old.GetSpec(), v.GetSpec()) {
-			d.specChanged(model.Clone(about), old, v)
-		}
-		d.statusChanged(about, old.GetUpdateStatus(), v.GetUpdateStatus())
+	case !proto.Equal(old.GetSpec(), v.GetSpec()):
+		d.specChanged(about, old, v)
 	}
 }
 
@@ -76,7 +74,7 @@ func (d *deriver) specChanged(about *skepv1.Event, old, v *api.Service) {
 		what += fmt.Sprintf(" and %d more", len(changes)-maxChanges)
 	}
 	switch {
-	case revision.Restores, v.GetUpdateStatus().GetState() == api.UpdateStatus_ROLLBACK_STARTED:
+	case revision.Restores, d.beginsRollback(old, v):
 		d.add(about, "update-rolled-back", Warning, "Service %s rolled back%s", name, what)
 	case len(changes) == 1 && changes[0].What == "replicas":
 		d.add(about, "service-scaled", Info, "Service %s scaled from %d to %d", name, from, to)
@@ -85,26 +83,41 @@ func (d *deriver) specChanged(about *skepv1.Event, old, v *api.Service) {
 	}
 }
 
-func (d *deriver) statusChanged(about *skepv1.Event, old, status *api.UpdateStatus) {
-	name, message := about.GetService(), lifecycle.WithoutOutput(status.GetMessage())
-	if strings.HasPrefix(old.GetMessage(), model.CanaryInProgress) && strings.HasPrefix(message, model.CanaryPromoted) {
-		d.add(about, "canary-promoted", Info, "Canary of %s promoted", name)
+// beginsRollback reports whether a change of a service began a rollback.
+func (d *deriver) beginsRollback(old, v *api.Service) bool {
+	version := v.GetSpecVersion().GetIndex()
+	return version != old.GetSpecVersion().GetIndex() &&
+		slices.ContainsFunc(rollout.Of(d.state, cmp.Or(d.state.Service(v.GetId()), v)).GetRollouts(), func(r *skepv1.Rollout) bool {
+			return rollout.IsRollback(r) && r.GetFirstSpecVersion() == version
+		})
+}
+
+// rollout notes the promotion, the pause and the completion of a service's rollout. v is nil if it has been removed.
+func (d *deriver) rollout(v *api.Service, before, after *rollout.Record) {
+	r := rollout.Current(after)
+	if v == nil || before == nil || r == nil { // a new record may describe an update that ended long ago
+		return
 	}
-	what, level := "Update", Error
-	if state := status.GetState(); state == api.UpdateStatus_ROLLBACK_PAUSED || state == api.UpdateStatus_ROLLBACK_COMPLETED {
+	old, name := rollout.Find(before, r.GetId()), model.NameOf(v)
+	about := func() *skepv1.Event { return aboutService(v.GetSpec().GetAnnotations()) }
+	if r.GetPromoted() && !old.GetPromoted() {
+		d.add(about(), "canary-promoted", Info, "Canary of %s promoted", name)
+	}
+	what := "Update"
+	if rollout.IsRollback(r) {
 		what = "Rollback"
 	}
-	switch status.GetState() {
-	case old.GetState(), api.UpdateStatus_UNKNOWN, api.UpdateStatus_UPDATING, api.UpdateStatus_ROLLBACK_STARTED:
-	case api.UpdateStatus_COMPLETED, api.UpdateStatus_ROLLBACK_COMPLETED:
-		d.add(about, "update-completed", Info, "%s of %s completed", what, name)
-	case api.UpdateStatus_PAUSED, api.UpdateStatus_ROLLBACK_PAUSED:
-		_, why, _ := strings.Cut(message, " paused")
-		if why == "" {
-			level = Info // by a user
-		} else if strings.HasPrefix(why, " due to failure") { // its event is just before this one
-			why = " because a task failed"
-		}
-		d.add(about, "update-paused", level, "%s of %s paused%s", what, name, why)
+	switch {
+	case r.GetReplaced() != nil && old.GetReplaced() == nil:
+		d.add(about(), "update-completed", Info, "%s of %s completed", what, name)
+	case !r.GetPaused() || old.GetPaused():
+	case !rollout.PausedByFailure(r):
+		e := about()
+		e.Who = r.GetPausedBy()
+		d.add(e, "update-paused", Info, "%s of %s paused", what, name)
+	case r.GetCause().GetCode() == skepv1.RolloutCause_CODE_TASK_FAILED: // its event is just before this one
+		d.add(about(), "update-paused", Error, "%s of %s paused because a task failed", what, name)
+	default:
+		d.add(about(), "update-paused", Error, "%s of %s paused %s", what, name, lifecycle.WithoutOutput(rollout.Reason(r.GetCause())))
 	}
 }

@@ -65,10 +65,10 @@ func whyFailed(status *api.TaskStatus) string {
 	switch {
 	case status.GetState() == api.TaskState_REJECTED:
 		return strings.TrimSuffix("rejected: "+text, ": ")
+	case strings.Contains(text, "unhealthy container"):
+		return "health check failed"
 	case !exited:
 		return cmp.Or(strings.TrimPrefix(text, "task: "), "the cause is unknown")
-	case strings.Contains(rest, "unhealthy container"):
-		return "health check failed"
 	case strings.HasPrefix(rest, ": "):
 		return rest[2:]
 	default:

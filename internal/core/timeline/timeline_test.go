@@ -1,6 +1,7 @@
 package timeline_test
 
 import (
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -17,6 +18,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/orch"
+	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/timeline"
@@ -224,20 +226,33 @@ func TestServices(t *testing.T) {
 	w.want("service-updated info: Service shop_web updated: image web:1 → web:2, environment KEY added, command added by ci",
 		"service-updated info: Service shop_web updated: image web:2@sha256:bbbbbbbbbbbb → web:2@sha256:cccccccccccc by ci",
 		"service-scaled info: Service shop_web scaled from 1 to 0 by ci")
-	for _, status := range []*api.UpdateStatus{
-		{State: api.UpdateStatus_UPDATING, Message: model.CanaryInProgress},
-		{State: api.UpdateStatus_UPDATING, Message: model.CanaryPromoted},
-		{State: api.UpdateStatus_PAUSED, Message: model.UpdatePausedByUser},
-		{State: api.UpdateStatus_COMPLETED},
-		{State: api.UpdateStatus_PAUSED, Message: "update paused due to failure or early termination of task t1"},
-	} {
-		w.web(func(v *api.Service) { v.UpdateStatus = status })
+	step := func(transition func(*api.Service, *rollout.Record, *skepv1.Rollout)) {
+		w.write(func(tx *store.Tx) error {
+			v := model.Clone(tx.Snapshot().Service("shop_web"))
+			record := rollout.Of(tx.Snapshot(), v)
+			transition(v, record, rollout.Current(record))
+			return errors.Join(rollout.Save(tx, v, record), tx.Update(v))
+		})
 	}
-	w.web(func(v *api.Service) {
-		v.GetSpec().GetTask().GetContainer().Image, v.UpdateStatus = "web:1", &api.UpdateStatus{State: api.UpdateStatus_ROLLBACK_STARTED}
+	for _, transition := range []func(*skepv1.Rollout){
+		func(r *skepv1.Rollout) { rollout.Begin(r, true, w.now); rollout.ObserveCanaries(r, true) },
+		func(r *skepv1.Rollout) { rollout.Promote(r) },
+		func(r *skepv1.Rollout) { rollout.Pause(r, "ann") },
+		func(r *skepv1.Rollout) { rollout.Resume(r) },
+		func(r *skepv1.Rollout) {
+			rollout.NoteFailure(r, &skepv1.RolloutCause{Code: skepv1.RolloutCause_CODE_TASK_FAILED, TaskId: "t1"})
+			rollout.PauseForFailure(r)
+		},
+		func(r *skepv1.Rollout) { rollout.Resume(r); rollout.Complete(r, w.now) },
+	} {
+		step(func(_ *api.Service, _ *rollout.Record, r *skepv1.Rollout) { transition(r) })
+	}
+	step(func(v *api.Service, record *rollout.Record, _ *skepv1.Rollout) {
+		v.GetSpec().GetTask().GetContainer().Image, v.SpecVersion = "web:1", &api.Version{Index: 90}
+		rollout.Supersede(record, rollout.Start{Kind: rollout.Rollback, SpecVersion: 90, Now: w.now})
 	})
-	w.want("canary-promoted info: Canary of shop_web promoted", "update-paused info: Update of shop_web paused",
-		"update-completed info: Update of shop_web completed", "update-paused error: Update of shop_web paused because a task failed",
+	w.want("canary-promoted info: Canary of shop_web promoted", "update-paused info: Update of shop_web paused by ann",
+		"update-paused error: Update of shop_web paused because a task failed", "update-completed info: Update of shop_web completed",
 		"update-rolled-back warning: Service shop_web rolled back: image web:2 → web:1 by ci")
 	w.put(service("shop_db"))
 	w.want("service-created info: Service shop_db created by ci", "stack-deployed info: Stack shop deployed as revision 5 by ci")

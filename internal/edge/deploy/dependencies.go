@@ -3,9 +3,12 @@ package deploy
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/edge/compose"
@@ -31,7 +34,6 @@ func (p *Deployment) services(ctx context.Context) error {
 			return err
 		}
 		p.ids[s.Key] = id
-		p.noteDeployed(ctx, s.Key)
 		p.order = append(p.order, s.Key)
 		if p.o.Deployed != nil {
 			p.o.Deployed(s.Spec.Name, id, p.ready[s.Key].skipped)
@@ -40,10 +42,13 @@ func (p *Deployment) services(ctx context.Context) error {
 	return nil
 }
 
-// watch follows a service that was deployed.
-func (p *Deployment) watch(key string) *watch {
-	w := newWatch(p.ids[key])
-	w.unchanged, w.deployed = p.ready[key].skipped, p.ready[key].deployed
+// watch follows the rollout of a service that was deployed.
+func (p *Deployment) watch(key string, g goal) *watch {
+	w, ready := newWatch(p.ids[key], g), p.ready[key]
+	w.changed, w.request.ServiceVersion = !ready.skipped, ready.version
+	if ready.created {
+		w.request.Id = 1
+	}
 	return w
 }
 
@@ -51,7 +56,7 @@ func (p *Deployment) watch(key string) *watch {
 func (p *Deployment) watches() []*watch {
 	list := make([]*watch, len(p.order))
 	for i, key := range p.order {
-		list[i] = p.watch(key)
+		list[i] = p.watch(key, verdict)
 	}
 	return list
 }
@@ -108,7 +113,23 @@ func (p *Deployment) await(ctx context.Context, what awaited) error {
 func (p *Deployment) follow(ctx context.Context, what awaited) error {
 	ctx, cancel := context.WithTimeout(ctx, p.o.Timeout)
 	defer cancel()
-	w := p.watch(what.key)
-	w.stableFor, w.placementTimeout, w.mustComplete = 0, unschedulableTimeout, what.ended
-	return follow(ctx, p.docker, []*watch{w}, p.o.NewProgress())
+	g := started
+	if what.ended {
+		g = completed
+	}
+	return follow(ctx, p.docker, p.skep, []*watch{p.watch(what.key, g)}, p.o.NewProgress())
+}
+
+// runsOnce reports whether another service waits for the completion of one that is not a job.
+func (p *Deployment) runsOnce(s compose.Service) bool {
+	return s.Spec.Mode.ReplicatedJob == nil && s.Spec.Mode.GlobalJob == nil &&
+		slices.ContainsFunc(p.stack.Services, func(other compose.Service) bool { return slices.Contains(other.AfterEnd, s.Key) })
+}
+
+// markRunOnce returns a spec with model.RunOnceLabel, unless it sets that label.
+func markRunOnce(spec swarm.ServiceSpec) swarm.ServiceSpec {
+	labels := map[string]string{model.RunOnceLabel: "true"}
+	maps.Copy(labels, spec.Labels)
+	spec.Labels = labels
+	return spec
 }

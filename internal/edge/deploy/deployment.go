@@ -12,6 +12,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
 
+	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/edge/compose"
@@ -71,6 +72,8 @@ type Deployment struct {
 	supersedes bool
 	// awaited holds the results of waiting for services that others depend on.
 	awaited map[awaited]error
+	// waited are the watches of Wait, in the order of deployment.
+	waited []*watch
 	// obsolete are the services that Options.Prune has yet to remove.
 	obsolete []swarm.Service
 	// pruned are the names of those that it has removed.
@@ -149,11 +152,23 @@ func (p *Deployment) objects(ctx context.Context) error {
 	return p.volumes(ctx)
 }
 
-// Wait waits until all services that Apply deployed have converged.
+// Wait waits until the rollouts of all services that Apply deployed have succeeded.
 func (p *Deployment) Wait(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, p.o.Timeout)
 	defer cancel()
-	return p.afterNewSecrets(follow(ctx, p.docker, p.watches(), p.o.NewProgress()))
+	p.waited = p.watches()
+	return p.afterNewSecrets(follow(ctx, p.docker, p.skep, p.waited, p.o.NewProgress()))
+}
+
+// Rollouts returns the rollouts that Wait followed, as it last saw them, by the services' keys in the files.
+func (p *Deployment) Rollouts() map[string]*skepv1.Rollout {
+	out := map[string]*skepv1.Rollout{}
+	for i, w := range p.waited {
+		if w.result != nil {
+			out[p.order[i]] = w.result
+		}
+	}
+	return out
 }
 
 // report reports a change.

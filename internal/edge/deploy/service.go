@@ -32,8 +32,9 @@ type readyService struct {
 	unresolved bool
 	// unchanged is set if the plan found that before has this spec, and left if the deployment then left it alone.
 	unchanged, skipped bool
-	// deployed is its spec after the deployment has changed it, or nil.
-	deployed *swarm.ServiceSpec
+	// created is set if the deployment created it. Otherwise version selects the rollout to wait for; zero is the current.
+	created bool
+	version uint64
 }
 
 // prepare inspects the existing services and resolves image digests.
@@ -69,6 +70,10 @@ func (p *Deployment) prepare(ctx context.Context) error {
 				s.Spec.Name, p.stack.Name)
 		default:
 			one.before, one.replaces = &have.Service, digestOf(have.Service.Spec)
+			// The label alone must not change a service that an earlier version or Docker's client deployed.
+			if p.runsOnce(s) && have.Service.Spec.Labels[model.RunOnceLabel] != "" {
+				one.spec = markRunOnce(one.spec)
+			}
 		}
 		unknown = append(unknown, p.pin(ctx, one))
 	}
@@ -148,6 +153,9 @@ func (p *Deployment) managerBelow(ctx context.Context, level model.Level) (strin
 func (p *Deployment) service(ctx context.Context, s compose.Service) (string, error) {
 	ready := p.ready[s.Key]
 	spec := ready.spec
+	if p.runsOnce(s) {
+		spec = markRunOnce(spec)
+	}
 	var id string
 	var warnings []string
 	done := "updated"
@@ -163,12 +171,12 @@ func (p *Deployment) service(ctx context.Context, s compose.Service) (string, er
 			if err != nil {
 				return fmt.Errorf("create service %s: %w", s.Spec.Name, err)
 			}
-			id, warnings, done = made.ID, made.Warnings, "created"
+			id, warnings, done, ready.created = made.ID, made.Warnings, "created", true
 			return nil
 		case p.planned != "" && digestOf(have.Service.Spec) != ready.replaces:
 			return fmt.Errorf("another client changed service %s during the deployment: run `skep deploy --plan` again", s.Spec.Name)
 		}
-		id = have.Service.ID
+		id, ready.version = have.Service.ID, have.Service.Version.Index
 		if ready.unchanged && digestOf(have.Service.Spec) == ready.replaces {
 			if left, err := p.skipUnchanged(ctx, have.Service, ready); left || err != nil {
 				return err

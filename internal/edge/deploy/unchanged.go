@@ -8,6 +8,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	skepclient "github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/core/rollout"
 )
 
 // skipUnchanged handles a service that already has the spec of the files: it only refreshes its registry credentials. An
@@ -15,20 +16,17 @@ import (
 // It returns false for a service that needs an update after all.
 func (p *Deployment) skipUnchanged(ctx context.Context, s swarm.Service, ready *readyService) (left bool, err error) {
 	name := s.Spec.Name
-	var state swarm.UpdateState
-	if s.UpdateStatus != nil {
-		state = s.UpdateStatus.State
+	w := newWatch(s.ID, verdict)
+	failure := w.poll(ctx, p.docker, p.skep)
+	if w.result == nil {
+		return false, failure
 	}
-	paused := state == swarm.UpdateStatePaused || state == swarm.UpdateStateRollbackPaused
-	rolledBack := state == swarm.UpdateStateRollbackStarted || state == swarm.UpdateStateRollbackCompleted
-	var failure error
-	if paused || s.JobStatus != nil {
-		w := newWatch(s.ID)
-		w.unchanged = true
-		failure = w.poll(ctx, p.docker)
-		if paused && w.progress.verb == "complete" && w.progress.running == w.progress.want {
-			return false, nil // versions before 0.6.0 paused the update of a migration that succeeded
-		}
+	paused, rolledBack := w.result.GetPaused(), rollout.RolledBack(w.result)
+	switch {
+	case paused && w.progress.verb == "complete" && w.progress.running == w.progress.want:
+		return false, nil // versions before 0.6.0 paused the update of a migration that succeeded
+	case !paused && s.JobStatus == nil:
+		failure = nil // the wait reports it
 	}
 	switch err := p.refresh(ctx, s.ID, ready.auth); {
 	case errors.Is(err, skepclient.ErrNotSupported):
@@ -50,7 +48,7 @@ func (p *Deployment) skipUnchanged(ctx context.Context, s swarm.Service, ready *
 	default:
 		p.report("unchanged service %s", name)
 	}
-	ready.skipped = true
+	ready.skipped, ready.version = true, w.result.GetServiceVersion()
 	return true, nil
 }
 

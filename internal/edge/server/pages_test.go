@@ -39,6 +39,7 @@ import (
 	"github.com/skep-dev/skep/internal/edge/server"
 	"github.com/skep-dev/skep/internal/edge/ui"
 	"github.com/skep-dev/skep/internal/platform/audit"
+	"github.com/skep-dev/skep/internal/sim/fixture"
 )
 
 // browser reads pages and sends their forms, as a user with a role.
@@ -324,6 +325,7 @@ func TestServiceActions(t *testing.T) {
 	_, page, text := b.do("GET", "service?name=web", nil)
 	b.wants(text, "Created", "image app:1 → app:2", "current", "Compare revisions")
 	b.wants(page, `id="do-back-web-1"`, `id="do-image-web"`, `id="do-restart-web"`)
+	fixture.SucceedRollouts(t, b.state)
 	do("back", url.Values{"revision": {"1"}}, "Roll back to revision 1 of web", "image: app:2 → app:1", "skep rollback web 1")
 	if got := service().Spec.TaskTemplate.ContainerSpec.Image; got != "app:1" {
 		t.Errorf("the image is %s", got)

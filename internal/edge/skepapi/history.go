@@ -27,7 +27,16 @@ func (a *API) historyEndpoints() []Endpoint {
 			Pattern: "POST /skep/v1/services/{id}/resume", Role: users.Operator, Scope: httpapi.Filtered,
 			Summary: "resumed the update of service",
 			Doc:     "Resumes a paused update or schedule.",
+			Query:   []Param{{"force", Boolean, "With `true`, also stop waiting for slots that are down or have failed."}},
 		}, resume),
+		onLeader(a, Endpoint{
+			Pattern: "GET /skep/v1/services/{id}/rollout", Role: users.Viewer, Scope: httpapi.Filtered,
+			Doc: "Returns the current rollout of a service, or a recent one, and the state of the service's tasks.",
+			Query: []Param{
+				{"rollout", Integer, "The ID of the rollout."},
+				{"version", Integer, "Selects the rollout that followed the update which was sent with this version of the service."},
+			},
+		}, serviceRollout),
 		onLeader(a, Endpoint{
 			Pattern: "GET /skep/v1/services/{id}/history", Role: users.Viewer, Scope: httpapi.Filtered,
 			Doc: "Lists the revisions of a service with their authors, as `skep history`.",
@@ -81,7 +90,23 @@ func setPaused(ctx context.Context, leader grpc.ClientConnInterface, r *http.Req
 	if model.Scheduled(service.GetSpec()) {
 		authz.SetChange(r, "its schedule")
 	}
-	return skepv1.NewHistoryClient(leader).SetPaused(ctx, &skepv1.SetPausedRequest{ServiceId: service.GetId(), Paused: paused})
+	req := &skepv1.SetPausedRequest{ServiceId: service.GetId(), Paused: paused, Force: !paused && r.URL.Query().Get("force") == "true"}
+	if req.GetForce() {
+		authz.SetChange(r, "without the availability check")
+	}
+	return skepv1.NewHistoryClient(leader).SetPaused(ctx, req)
+}
+
+func serviceRollout(ctx context.Context, leader grpc.ClientConnInterface, r *http.Request, _ *noBody) (*skepv1.RolloutProgress, error) {
+	service, err := serviceOf(ctx, leader, r)
+	if err != nil {
+		return nil, err
+	}
+	req := &skepv1.GetRolloutRequest{ServiceId: service.GetId()}
+	if err := readNumbers(r, map[string]*uint64{"rollout": &req.Id, "version": &req.ServiceVersion}); err != nil {
+		return nil, err
+	}
+	return skepv1.NewHistoryClient(leader).GetRollout(ctx, req)
 }
 
 func serviceHistory(

@@ -13,6 +13,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/autoscale"
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/timeline"
 )
@@ -43,11 +44,11 @@ func servicePage(v *view) []section {
 
 // updateNotice describes an update, a rollback or a canary release that has not ended.
 func (v *view) updateNotice(s *api.Service) []notice {
-	name, u := model.NameOf(s), s.GetUpdateStatus()
-	r := health.RolloutOf(v.s, s, v.now)
-	n := notice{State: Changing, Done: min(r.Running, r.Wanted), All: r.Wanted}
+	name, p := model.NameOf(s), health.ProgressOf(v.s, s, v.now)
+	r := p.GetRollout()
+	n := notice{State: Changing, Done: int(min(p.GetRunning(), p.GetWanted())), All: int(p.GetWanted())}
 	var actions []string
-	switch u.GetState() {
+	switch rollout.State(r) {
 	case api.UpdateStatus_UPDATING:
 		n.Title, actions = "Update in progress", []string{"hold", "undo"}
 	case api.UpdateStatus_PAUSED:
@@ -60,19 +61,19 @@ func (v *view) updateNotice(s *api.Service) []notice {
 		return nil
 	}
 	progress := fmt.Sprintf("%d of %d tasks are up to date. ", n.Done, n.All)
-	if model.InCanary(s) {
+	message := rollout.Message(r)
+	if rollout.HasCanaries(r) && !r.GetPaused() {
 		n.Title, actions = "Canary release in progress", []string{"undo"}
-		if model.Promotable(s) {
+		if rollout.Promotable(r) {
 			n.Title, actions = "Canary release is ready for promotion", []string{"promotecanary", "undo"}
 		}
 		n.Done, n.All = v.canaries(s)
-		progress = "" // the message has it
+		progress, message = "", rollout.Details(r)
 	}
-	message := strings.TrimPrefix(u.GetMessage(), model.CanaryInProgress+"; ")
-	if !strings.EqualFold(message, n.Title) && !strings.Contains(message, " paused due to ") { // a problem describes that failure
+	if !strings.EqualFold(message, n.Title) && !rollout.PausedByFailure(r) { // a problem describes that failure
 		n.Lines = append(n.Lines, prose(capitalized(message)))
 	}
-	n.Lines = append(n.Lines, cell{text(progress + "Started "), ago(u.GetStartedAt().AsTime()), text(".")})
+	n.Lines = append(n.Lines, cell{text(progress + "Started "), ago(r.GetStarted().AsTime()), text(".")})
 	for _, a := range actions {
 		n.Toolbar = append(n.Toolbar, v.button(a, "service", name))
 	}

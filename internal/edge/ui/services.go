@@ -10,6 +10,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/rollout"
 )
 
 func servicesPage(v *view) []section {
@@ -77,16 +78,16 @@ func (v *view) serviceBadge(o *skepv1.ServiceOverview) span {
 	if b.State != Changing {
 		return b
 	}
-	switch state := s.GetUpdateStatus(); {
-	case model.InCanary(s):
+	switch r := rollout.CurrentOf(v.s, s); {
+	case rollout.Active(r) && rollout.HasCanaries(r):
 		b.Text = "Canary"
 	case model.IsJob(s.GetSpec()):
 		b.Text = "Running"
-	case state.GetState() == api.UpdateStatus_ROLLBACK_STARTED:
+	case rollout.Active(r) && rollout.IsRollback(r):
 		b.Text = "Rolling back"
-	case state.GetState() == api.UpdateStatus_UPDATING:
-		r := health.RolloutOf(v.s, s, v.now)
-		b.Text = fmt.Sprintf("Updating %d of %d", min(r.Running, r.Wanted), r.Wanted)
+	case rollout.Active(r):
+		p := health.ProgressOf(v.s, s, v.now)
+		b.Text = fmt.Sprintf("Updating %d of %d", min(p.GetRunning(), p.GetWanted()), p.GetWanted())
 	case o.GetRunning() < o.GetDesired():
 		b.Text = "Starting"
 	}

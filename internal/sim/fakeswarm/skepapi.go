@@ -7,14 +7,18 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
+	"github.com/moby/moby/api/types/swarm"
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/pki"
+	"github.com/skep-dev/skep/internal/core/rollout"
+	"github.com/skep-dev/skep/internal/edge/dockerapi/convert"
 )
 
 // serveDefaults answers as a swarm with two services, whose defaults are those of the last request.
@@ -53,6 +57,8 @@ func (f *Swarm) serveSkep(w http.ResponseWriter, r *http.Request, path string) {
 	case path == "/skep/v1/services/report/runs":
 		_, _ = w.Write([]byte(`{"runs":[{"number":"7","state":"STATE_STOPPED","reason":"a user canceled it",` +
 			`"started":"2030-01-01T00:00:00Z","ended":"2030-01-01T00:01:30Z"}]}`))
+	case strings.HasSuffix(path, "/rollout"):
+		f.serveRollout(w, strings.Split(path, "/")[4])
 	case strings.HasSuffix(path, "/refresh"):
 		_, _ = w.Write([]byte(`{}`))
 	case path == "/skep/v1/overview" && f.Overview != "":
@@ -151,6 +157,27 @@ func (f *Swarm) serveSkep(w http.ResponseWriter, r *http.Request, path string) {
 	default:
 		reject(w, 404, "page not found")
 	}
+}
+
+// serveRollout answers with what the update status and the tasks of a service show. Without a status, it has succeeded
+// if all tasks run and none has failed.
+func (f *Swarm) serveRollout(w http.ResponseWriter, name string) {
+	s := f.Find(name)
+	if s == nil {
+		reject(w, 404, "service %s not found", name)
+		return
+	}
+	p := convert.RolloutProgress(*s, slices.DeleteFunc(slices.Clone(f.Tasks), func(t swarm.Task) bool { return t.ServiceID != s.ID }), nil)
+	if r := p.GetRollout(); r.GetPhase() == rollout.Pending && len(p.GetFailures()) == 0 &&
+		p.GetRunning()+p.GetCompleted() == p.GetWanted() {
+		r.Phase = rollout.Succeeded
+	}
+	p.Rollout.Id = 1
+	if f.Rollout != nil {
+		f.Rollout(p)
+	}
+	data, _ := protojson.Marshal(p)
+	_, _ = w.Write(data)
 }
 
 // serveEvents answers with two events, or none for a name, and records the query.

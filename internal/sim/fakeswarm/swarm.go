@@ -23,6 +23,8 @@ import (
 	"github.com/moby/moby/api/types/network"
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/api/types/system"
+
+	"github.com/skep-dev/skep/api/skepv1"
 )
 
 // Swarm implements the parts of the Docker Engine API and the Skep API that the commands use. A test may access its
@@ -38,6 +40,8 @@ type Swarm struct {
 	Tasks    []swarm.Task
 	// NewTasks returns the tasks of a service that was created or updated.
 	NewTasks func(s *swarm.Service) []swarm.Task
+	// Rollout, if set, edits the progress of a service before it is returned.
+	Rollout func(*skepv1.RolloutProgress)
 
 	// The JSON responses of three endpoints. An endpoint without one does not exist.
 	Overview, Plan, Distribution string

@@ -14,6 +14,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/versions"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
@@ -104,8 +105,9 @@ func (h *History) ReturnTo(ctx context.Context, req *skepv1.ReturnToRequest) (*s
 	list := history.Of(s, service.GetId())
 	number := req.GetNumber()
 	if number == 0 {
+		unproven := history.Unproven(s, service, list)
 		before := lastThatRan(history.Current(service, list), len(list),
-			func(i int) bool { return !list[i].Incomplete },
+			func(i int) bool { return !list[i].Incomplete && !slices.Contains(unproven, list[i].Number) },
 			func(i int) bool { return !history.Same(versions.Restored(s, list[i].Spec), service.GetSpec()) })
 		if before < 0 && len(list) == history.Kept && service.GetPreviousSpec() != nil {
 			return nil, wire.ToStatus(model.Errorf(model.Precondition,
@@ -132,6 +134,9 @@ func (h *History) ReturnTo(ctx context.Context, req *skepv1.ReturnToRequest) (*s
 	if req.GetDryRun() {
 		resp.Plan, err = NewPlans(h.ops).plan(ctx, &skepv1.PlanStackRequest{Services: [][]byte{encoded}}, true)
 		return resp, err
+	}
+	if history.Same(spec, service.GetSpec()) && !model.IsJob(spec) && !rollout.CurrentOf(s, service).GetPaused() {
+		return resp, nil // a write would hide the last rollback and its cause
 	}
 	if c := spec.GetTask().GetContainer(); c != nil {
 		c.PullOptions = service.GetSpec().GetTask().GetContainer().GetPullOptions()

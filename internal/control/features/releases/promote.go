@@ -2,48 +2,33 @@ package releases
 
 import (
 	"context"
-	"strings"
 
-	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/control/txn"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/orch"
-	"github.com/skep-dev/skep/internal/core/store"
-	"github.com/skep-dev/skep/internal/platform/wire"
+	"github.com/skep-dev/skep/internal/core/rollout"
 )
 
-// Promote implements skepv1.HistoryServer. The orchestrator acts on the message that it leaves in the update status.
+// Promote implements skepv1.HistoryServer.
 func (h *History) Promote(ctx context.Context, req *skepv1.PromoteRequest) (*skepv1.PromoteResponse, error) {
-	if err := txn.RequireID(req.GetServiceId()); err != nil {
-		return nil, wire.ToStatus(err)
-	}
-	err := h.ops.State().Update(ctx, func(tx *store.Tx) error {
-		s := tx.Snapshot().Service(req.GetServiceId())
-		name := model.NameOf(s)
+	err := h.changeRollout(ctx, req.GetServiceId(), func(name string, r *skepv1.Rollout) error {
 		switch {
-		case s == nil:
-			return model.NotFoundError("service", req.GetServiceId())
-		case s.GetUpdateStatus().GetState() == api.UpdateStatus_PAUSED:
+		case rollout.Promote(r):
+			return nil
+		case r.GetPaused() && !rollout.IsRollback(r):
 			return model.Errorf(model.Precondition, "the update of service %s is paused: run `skep resume %[1]s` first", name)
-		case !model.InCanary(s):
+		case !rollout.HasCanaries(r):
 			return model.Errorf(model.Precondition, "service %s has no canaries to promote: they start when a service with the label %s is updated",
 				name, model.CanaryLabel)
-		case !model.Promotable(s):
-			_, state, _ := strings.Cut(s.GetUpdateStatus().GetMessage(), "; ")
-			step := "wait"
-			if strings.HasSuffix(state, orch.NoRoomForCanary) {
-				step = "raise the limit"
-			}
-			return model.Errorf(model.Precondition, "the canaries of service %s are not ready (%s): %s, or run `skep rollback %[1]s`",
-				name, state, step)
 		}
-		s = model.Clone(s)
-		s.UpdateStatus.Message = model.CanaryPromoted
-		return tx.Update(s)
+		step := "wait"
+		if r.GetWaiting().GetCode() == skepv1.RolloutWait_CODE_CANARY_QUOTA {
+			step = "raise the limit"
+		}
+		return model.Errorf(model.Precondition, "the canaries of service %s are not ready (%s): %s, or run `skep rollback %[1]s`",
+			name, rollout.Details(r), step)
 	})
 	if err != nil {
-		return nil, wire.ToStatus(err)
+		return nil, err
 	}
 	return &skepv1.PromoteResponse{ServiceId: req.GetServiceId()}, nil
 }

@@ -2,6 +2,7 @@ package releases_test
 
 import (
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -17,6 +18,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/orch"
+	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/sim/fixture"
 )
@@ -84,8 +86,20 @@ func (r *deployments) ends(state api.UpdateStatus_UpdateState) {
 			r.check(tx.Update(old))
 		}
 		r.check(tx.Create(task))
-		s.UpdateStatus = &api.UpdateStatus{State: state}
-		return tx.Update(s)
+		record := rollout.Of(tx.Snapshot(), s)
+		current := rollout.Current(record)
+		if current.GetKind() != rollout.Create {
+			rollout.Begin(current, false, tx.Now())
+		}
+		switch state { //nolint:exhaustive // the other is in progress
+		case api.UpdateStatus_COMPLETED:
+			rollout.Complete(current, tx.Now())
+			rollout.Succeed(current)
+		case api.UpdateStatus_PAUSED, api.UpdateStatus_ROLLBACK_PAUSED:
+			rollout.NoteFailure(current, &skepv1.RolloutCause{TaskId: task.GetId()})
+			rollout.PauseForFailure(current)
+		}
+		return errors.Join(rollout.Save(tx, s, record), tx.Update(s))
 	})
 }
 
@@ -109,6 +123,21 @@ func (r *deployments) play(steps string) {
 			r.ends(api.UpdateStatus_ROLLBACK_PAUSED)
 		case "updating":
 			r.ends(api.UpdateStatus_UPDATING)
+		case "scale":
+			spec := model.Clone(r.service().GetSpec())
+			spec.Mode = &api.ServiceSpec_Replicated{Replicated: &api.ReplicatedService{Replicas: spec.GetReplicated().GetReplicas() + 1}}
+			_, err := r.ops.UpdateService(r.Context(),
+				&api.UpdateServiceRequest{ServiceId: r.id, ServiceVersion: r.service().GetMeta().GetVersion(), Spec: spec})
+			r.check(err)
+		case "outage":
+			r.write(func(tx *store.Tx, _ *api.Service) error {
+				for _, task := range slices.Collect(tx.Snapshot().TasksByService(r.id)) {
+					task = model.Clone(task)
+					task.Status.State = api.TaskState_FAILED
+					r.check(tx.Update(task))
+				}
+				return nil
+			})
 		case "docker":
 			r.update("ignored", api.UpdateServiceRequest_PREVIOUS)
 		case "skep":
@@ -122,9 +151,10 @@ func (r *deployments) play(steps string) {
 			r.check(err)
 		case "auto":
 			r.write(func(tx *store.Tx, s *api.Service) error {
-				s.Spec, s.SpecVersion, s.PreviousSpec, s.PreviousSpecVersion = s.GetPreviousSpec(), s.GetPreviousSpecVersion(), nil, nil
-				s.UpdateStatus = &api.UpdateStatus{State: api.UpdateStatus_ROLLBACK_COMPLETED}
-				r.check(tx.Update(s))
+				s.Spec, s.SpecVersion, s.PreviousSpec, s.PreviousSpecVersion = s.GetPreviousSpec(), orch.NextSpecVersion(s), nil, nil
+				record := rollout.Of(tx.Snapshot(), r.service())
+				rollout.Supersede(record, rollout.Start{Kind: rollout.AutomaticRollback, SpecVersion: s.GetSpecVersion().GetIndex(), Stable: true})
+				r.check(errors.Join(rollout.Save(tx, s, record), tx.Update(s)))
 				return history.RecordRollbacks(tx)
 			})
 		default:
@@ -156,7 +186,12 @@ func TestRollbackTarget(t *testing.T) {
 		{"a bad release before a good one", "v2 paused v3 ok", manual, "v1 one"},
 		{"two good releases", "v2 ok v3 ok", manual, "v2 one"},
 		{"a rollback of a rollback", "v2 ok docker ok", manual, "v2 one"},
-		{"a failed rollback", "v2 ok docker stuck v3 updating", all, "v2 one"},
+		{"a release during a failed rollback", "v2 ok docker stuck v3 updating", all, "v1 one"},
+		{"a release during skep rollback", "v2 ok skep updating v3 updating", all, "v1 one"},
+		{"an outage after an unchanged release", "v2 ok v2 outage v3 updating", all, "v2 one"},
+		{"scaling during a good release", "v2 updating scale ok v3 updating", all, "v2 one"},
+		{"scaling during a bad release", "v2 updating scale paused v3 ok", manual, "v1 one"},
+		{"scaling during a failed rotation", "=two updating scale paused", all, "v1 one"},
 		{"a failed rollback of a bad release", "v2 paused docker stuck v3 updating", all, "v1 one"},
 		{"after an automatic rollback", "v2 ok v3 updating auto", []string{"skep", "stack"}, "v1 one"},
 		{"rotation before the release", "=two ok v2 ok", []string{"docker", "skep", "stack", "first"}, "v1 two"},
@@ -195,6 +230,18 @@ func TestSecondRollbackKeepsBadReleaseOut(t *testing.T) {
 	})
 	if err == nil || !strings.Contains(err.Error(), "`skep rollback shop_web 2` tries that revision again") {
 		t.Errorf("the second rollback: %v", err)
+	}
+}
+
+// TestWritesDuringRollbackAreChecked checks that only the rollback itself is exempt from the checks of labels.
+func TestWritesDuringRollbackAreChecked(t *testing.T) {
+	r := newDeployments(t)
+	r.play("ok v2 paused docker")
+	s := model.Clone(r.service())
+	s.GetSpec().GetAnnotations().Labels[model.StayLabel] = "perhaps"
+	_, err := r.ops.UpdateService(t.Context(), &api.UpdateServiceRequest{ServiceId: r.id, ServiceVersion: s.GetMeta().GetVersion(), Spec: s.GetSpec()})
+	if err == nil || !strings.Contains(err.Error(), model.StayLabel) {
+		t.Errorf("an invalid label during a rollback: %v", err)
 	}
 }
 

@@ -148,7 +148,9 @@ func moveServices(tx *store.Tx, from string, to *api.Secret, skip []string) ([]*
 				}
 			}
 			// A job's iteration stays: a rotation is no reason to run it again.
-			versions.ReplaceSpec(tx, service, spec, old.GetMeta().GetVersion())
+			if err := versions.ReplaceSpec(tx, service, versions.Write{Spec: spec}); err != nil {
+				return nil, err
+			}
 			skipped, err := spare(tx, service, to.GetId(), slices.Contains(skip, model.NameOf(old)))
 			if err != nil {
 				return nil, err

@@ -100,7 +100,8 @@ func TestRotateAndRollBack(t *testing.T) {
 	}
 	back() // a rollback is undone like a rotation
 	wantSecrets(t, state, map[string]string{"db": "two", "db.1": "one", "other": "x"}, map[string]string{"a": "two", "j": "two"})
-	// A former value goes with the next rotation, unless a task still may need it.
+	// A former value goes with the next rotation, unless a task or an unfinished update still may need it.
+	fixture.SucceedRollouts(t, state)
 	if resp := rotate("three"); resp.GetVersion() != 3 || len(resp.GetRemoved()) != 1 || resp.GetRemoved()[0] != "db.1" {
 		t.Errorf("rotated: %v", resp)
 	}

@@ -2,12 +2,14 @@ package servicecmd
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/encoding/protojson"
 
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
@@ -150,19 +152,39 @@ func runDeploy(ctx context.Context, a *cmdutil.App, o deployOptions) error {
 			return err
 		}
 	}
-	if err := dep.Apply(ctx, o.planID); err != nil {
+	err = dep.Apply(ctx, o.planID)
+	if err == nil && o.wait {
+		err = dep.Wait(ctx)
+	}
+	if a.JSON && (err == nil || o.wait) {
+		return errors.Join(err, a.PrintJSON(resultOf(dep, err)))
+	}
+	if err != nil {
 		return err
-	}
-	if o.wait {
-		if err := dep.Wait(ctx); err != nil {
-			return err
-		}
-	}
-	if a.JSON {
-		return a.PrintJSON(map[string]any{"stack": dep.Name(), "services": dep.ServiceIDs()})
 	}
 	printRoutes(ctx, a, skepclient.New(d), stack)
 	return nil
+}
+
+// deployResult is the output of a deployment with --json.
+type deployResult struct {
+	// Error is set if the deployment has failed.
+	Error string `json:"error,omitempty"`
+	// Rollouts are those that --wait has followed, and Services the IDs of the services, by their keys in the files.
+	Rollouts map[string]json.RawMessage `json:"rollouts,omitempty"`
+	Services map[string]string          `json:"services"`
+	Stack    string                     `json:"stack"`
+}
+
+func resultOf(dep *deploy.Deployment, err error) deployResult {
+	result := deployResult{Stack: dep.Name(), Services: dep.ServiceIDs(), Rollouts: map[string]json.RawMessage{}}
+	for key, r := range dep.Rollouts() {
+		result.Rollouts[key], _ = protojson.Marshal(r) // it was decoded from JSON
+	}
+	if err != nil {
+		result.Error = err.Error()
+	}
+	return result
 }
 
 // printRoutes prints the HTTPS routes of a stack that was deployed.

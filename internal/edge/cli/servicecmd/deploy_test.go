@@ -41,8 +41,7 @@ func TestDeployAndRemove(t *testing.T) {
 	out := clitest.Must(t, host, "deploy", "--resolve-image=never", "--wait", file)
 	want := "created network shop_default\ncreated secret shop_key\ncreated config shop_settings\ncreated service shop_db\nshop_db: " +
 		"1/1 running (converged)\n" +
-		"created service shop_web\nshop_db: 1/1 running (staying up)\nshop_web: 2/2 running (staying up)\nshop_db: 1/1 running " +
-		"(converged)\nshop_web: 2/2 running (converged)\n"
+		"created service shop_web\nshop_db: 1/1 running (converged)\nshop_web: 2/2 running (converged)\n"
 	if diff := cmp.Diff(want, out); diff != "" {
 		t.Errorf("-want +got:\n%s", diff)
 	}

@@ -11,6 +11,8 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/sim/clitest"
 	"github.com/skep-dev/skep/internal/sim/fakeswarm"
 )
@@ -68,37 +70,28 @@ func TestUnchangedService(t *testing.T) {
 	}
 }
 
-// TestReplacedDeploymentFails checks that --wait does not take the success of another version for its own.
-func TestReplacedDeploymentFails(t *testing.T) {
-	image := func(name, follow string) func(*swarm.ServiceSpec) {
-		return func(s *swarm.ServiceSpec) { s.TaskTemplate.ContainerSpec.Image, s.Labels["skep.follow"] = name, follow }
+// TestRepeatedDeploymentFollowsTheRollout checks that --wait does not take the success of a rollback for its own, even if
+// an earlier command began the rollout, and that --json prints the result.
+func TestRepeatedDeploymentFollowsTheRollout(t *testing.T) {
+	f, host := fakeswarm.Start(t)
+	file := clitest.WriteCompose(t, "name: s\nservices: {a: {image: 'x:new'}}\n")
+	if _, err := clitest.Run(t, host, "deploy", "--resolve-image=never", file); err != nil {
+		t.Fatal(err)
 	}
-	digest := "@sha256:" + strings.Repeat("a", 64)
-	for name, c := range map[string]struct {
-		change   func(*swarm.ServiceSpec)
-		replaced bool
-	}{
-		"rollback":                 {image("x:old", ""), true},
-		"other digest":             {image("x:new"+digest, ""), true},
-		"restart":                  {func(s *swarm.ServiceSpec) { s.TaskTemplate.ForceUpdate++ }, false},
-		"label":                    {func(s *swarm.ServiceSpec) { s.Labels["owner"] = "ops" }, false},
-		"same spec from docker":    {func(s *swarm.ServiceSpec) { s.TaskTemplate.ContainerSpec.Privileges = new(swarm.Privileges) }, false},
-		"followed tag has moved":   {image("x:new"+digest, "@daily"), false},
-		"rollback while following": {image("x:old"+digest, "@daily"), true},
-	} {
-		f, host := fakeswarm.Start(t)
-		f.NewTasks = func(s *swarm.Service) []swarm.Task {
-			if s.Spec.Name == "s_b" {
-				c.change(&f.Find("s_a").Spec)
-			}
-			return fakeswarm.AllRunning(s)
+	f.Plan = `{"steps":[{"kind":"service","name":"s_a","action":"keep","unchanged":true}]}`
+	polls := 0
+	f.Rollout = func(p *skepv1.RolloutProgress) {
+		p.Rollout = &skepv1.Rollout{Id: 2, Kind: rollout.Update, Phase: rollout.Rolling}
+		if polls++; polls > 2 {
+			p.Rollout.Phase, p.Next = rollout.Failed, &skepv1.Rollout{Id: 3, Kind: rollout.AutomaticRollback, Phase: rollout.Succeeded}
 		}
-		const service = "{image: 'x:new', deploy: {update_config: {monitor: 1ms}}"
-		file := clitest.WriteCompose(t, "name: s\nservices: {a: "+service+"}, b: "+service+", depends_on: [a]}}\n")
-		_, err := clitest.Run(t, host, "deploy", "--resolve-image=never", "--wait", file)
-		if (err != nil) != c.replaced || err != nil && !strings.Contains(err.Error(), "s_a: another update or rollback has replaced") {
-			t.Errorf("%s: %v", name, err)
-		}
+	}
+	out, err := clitest.Run(t, host, "--json", "deploy", "--resolve-image=never", "--wait", file)
+	if err == nil || !strings.Contains(out, `"error": "service s_a was rolled back`) || !strings.Contains(out, "PHASE_FAILED") {
+		t.Errorf("%v\n%s", err, out)
+	}
+	if slices.Contains(f.Calls, "POST /services/id-s_a/update") {
+		t.Errorf("the unchanged service was updated: %q", f.Calls)
 	}
 }
 

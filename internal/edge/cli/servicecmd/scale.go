@@ -53,7 +53,7 @@ it may use.`,
 			if !detach {
 				ctx, cancel := context.WithTimeout(c.Context(), timeout)
 				defer cancel()
-				if err := deploy.Wait(ctx, d, ids, a.Live().Show); err != nil {
+				if err := deploy.WaitForReplicas(ctx, d, ids, a.Live().Show); err != nil {
 					return err
 				}
 			}

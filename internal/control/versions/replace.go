@@ -1,0 +1,142 @@
+package versions
+
+import (
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/control/admission"
+	"github.com/skep-dev/skep/internal/core/autoscale"
+	"github.com/skep-dev/skep/internal/core/history"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/orch"
+	"github.com/skep-dev/skep/internal/core/rollout"
+	"github.com/skep-dev/skep/internal/core/store"
+)
+
+// This file applies users' writes to a service's spec, its previous spec and its rollouts. Each function edits a copy of
+// the service, which the caller then stores.
+
+// Write describes the update of a service.
+type Write struct {
+	Spec *api.ServiceSpec
+	// Read is the version of the service that the author had read; nil for the current one.
+	Read *api.Version
+	// Restores is set if Spec is that of an earlier revision.
+	Restores bool
+}
+
+// ReplaceSpec gives a service a new spec. A new template begins a rollout. Any other change leaves the current rollout as
+// it is, except that an identical spec resumes it, as in Docker.
+func ReplaceSpec(tx *store.Tx, s *api.Service, w Write) error {
+	record, old := rollout.Of(tx.Snapshot(), s), s.GetSpec()
+	current, same, sameTemplate := rollout.Current(record), history.Same(old, w.Spec), orch.SameTemplate(old, w.Spec)
+	if !sameTemplate {
+		succeedIfUnused(tx.Snapshot(), s, current)
+	}
+	keepsPrevious := s.GetPreviousSpec() != nil && (same || !displacesPrevious(record, s))
+	if !keepsPrevious {
+		s.PreviousSpec, s.PreviousSpecVersion, record.Previous = old, s.GetSpecVersion(), rollout.Verdict(current)
+	}
+	// Older leaders recognize the tasks of an update by their version.
+	if !sameTemplate || !rollout.Replacing(current) || orch.Outdates(old, w.Spec) {
+		s.SpecVersion = orch.NextSpecVersion(s)
+	}
+	if s.Spec = w.Spec; sameTemplate {
+		if rollout.Amend(current, s.GetSpecVersion().GetIndex()); same {
+			rollout.Resume(current)
+		}
+		return rollout.Save(tx, s, record)
+	}
+	start := startOf(tx, s, rollout.Update, w.Read)
+	if w.Restores {
+		_, canaries := model.CanaryOf(w.Spec.GetAnnotations())
+		start.Kind, start.SkipCanary, start.Stable = rollout.Restore, canaries, hasRun(tx.Snapshot(), s)
+	}
+	rollout.Supersede(record, start)
+	if keepsPrevious && !onlyRotated(s.GetPreviousSpec(), w.Spec) {
+		RefreshPrevious(tx.Snapshot(), s)
+	}
+	return rollout.Save(tx, s, record)
+}
+
+// succeedIfUnused ends the rollout of a service that has never had a task for it to replace or to judge.
+func succeedIfUnused(s *store.Snapshot, service *api.Service, r *skepv1.Rollout) {
+	for range s.TasksByService(service.GetId()) {
+		return
+	}
+	if r.GetCause() == nil && r.GetWaiting() == nil {
+		rollout.Succeed(r)
+	}
+}
+
+// displacesPrevious reports whether a service's spec is a better target for rollbacks than its previous one.
+func displacesPrevious(record *rollout.Record, s *api.Service) bool {
+	current := rollout.Current(record)
+	return current.GetStable() || rollout.Reverts(current) || rollout.Verdict(current) > record.GetPrevious() ||
+		orch.SameTemplate(s.GetPreviousSpec(), s.GetSpec())
+}
+
+// hasRun reports whether the history has a revision that ran with a service's template, whatever the values of its
+// secrets were.
+func hasRun(s *store.Snapshot, service *api.Service) bool {
+	for _, r := range history.Of(s, service.GetId()) {
+		if !r.Incomplete && onlyRotated(r.Spec, service.GetSpec()) {
+			return true
+		}
+	}
+	return false
+}
+
+// startOf describes the beginning of a rollout to the spec that a service has been given.
+func startOf(tx *store.Tx, s *api.Service, kind skepv1.Rollout_Kind, read *api.Version) rollout.Start {
+	start := rollout.Start{
+		Kind: kind, SpecVersion: s.GetSpecVersion().GetIndex(), ServiceVersion: s.GetSpecVersion().GetIndex(),
+		Now: orch.UpdateStart(tx.Snapshot().TasksByService(s.GetId()), tx.Now()),
+	}
+	if read != nil {
+		start.ServiceVersion = read.GetIndex()
+	}
+	return start
+}
+
+// Redundant reports whether an update to spec must leave a service's version and update status alone. Both deploy
+// commands send unchanged services, which must not disturb a move or a scheduled run. Other services behave as in Docker,
+// and so do those whose update is paused or was rolled back.
+func Redundant(state *store.Snapshot, s *api.Service, spec *api.ServiceSpec) bool {
+	if len(model.ControllerLabels(spec.GetAnnotations())) == 0 || !history.Same(s.GetSpec(), spec) ||
+		model.IsJob(spec) && spec.GetAnnotations().GetLabels()[model.ScheduleLabel] == "" {
+		return false
+	}
+	r := rollout.CurrentOf(state, s)
+	return !r.GetPaused() && rollout.State(r) != api.UpdateStatus_ROLLBACK_COMPLETED
+}
+
+// RollBack exchanges the service's spec with its previous one. trigger is nil if a user asks for that.
+func RollBack(tx *store.Tx, s *api.Service, trigger *skepv1.RolloutCause) error {
+	if s.GetPreviousSpec() == nil {
+		return model.Errorf(model.Precondition, "service %s does not have a previous spec", s.GetId())
+	}
+	record := rollout.Of(tx.Snapshot(), s)
+	current := rollout.Current(record)
+	succeedIfUnused(tx.Snapshot(), s, current)
+	// A second rollback would otherwise bring back the release that the first one removed.
+	if failed := history.IncompletePrevious(tx.Snapshot(), s); failed != 0 && rollout.IsRollback(current) && !current.GetPaused() {
+		return model.Errorf(model.Precondition, "service %s has already been rolled back from revision %d, whose update did not complete: "+
+			"`skep rollback %[1]s %[2]d` tries that revision again, and `skep history %[1]s` lists the others", model.NameOf(s), failed)
+	}
+	if !failedRotation(tx.Snapshot(), s) {
+		RefreshPrevious(tx.Snapshot(), s)
+	}
+	if err := admission.CheckService(tx.Snapshot(), s.GetPreviousSpec(), s.GetId()); err != nil {
+		return err
+	}
+	stable := record.GetPrevious() == rollout.VerdictStable || current.GetStable() && orch.SameTemplate(s.GetSpec(), s.GetPreviousSpec())
+	s.Spec, s.PreviousSpec = autoscale.Keep(s.GetSpec(), s.GetPreviousSpec()), s.GetSpec()
+	s.SpecVersion, s.PreviousSpecVersion = orch.NextSpecVersion(s), s.GetSpecVersion()
+	start := startOf(tx, s, rollout.Rollback, nil)
+	if start.Stable, start.Trigger = stable, trigger; trigger != nil {
+		start.Kind = rollout.AutomaticRollback
+	}
+	record.Previous = rollout.Verdict(current)
+	rollout.Supersede(record, start)
+	return rollout.Save(tx, s, record)
+}

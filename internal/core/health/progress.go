@@ -1,0 +1,110 @@
+package health
+
+import (
+	"cmp"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/store"
+)
+
+// maxFailures bounds the failed tasks in the progress of a service.
+const maxFailures = 16
+
+// ProgressOf returns the progress of a service towards its current spec, with its current rollout.
+func ProgressOf(state *store.Snapshot, record *api.Service, now time.Time) *skepv1.RolloutProgress {
+	e := &evaluation{Input: Input{State: state}, now: now}
+	v, spec := e.service(record), record.GetSpec()
+	canary, _ := model.CanaryOf(spec.GetAnnotations())
+	r := &skepv1.RolloutProgress{
+		ServiceName: v.GetName(), Rollout: v.rollout, Wanted: uint32(min(v.total, math.MaxUint32)),
+		Job: model.IsJob(spec), Scheduled: model.Scheduled(spec), PromoteAfter: durationpb.New(canary.Promote),
+		Monitor:         durationpb.New(cmp.Or(spec.GetUpdate().GetMonitor().AsDuration(), model.DefaultUpdateMonitor)),
+		IgnoresFailures: spec.GetUpdate().GetFailureAction() == api.UpdateConfig_CONTINUE,
+	}
+	var failures []*api.Task
+	var slowest *api.Task
+	for _, s := range slices.Concat(v.slots, v.surplus) {
+		failures = append(failures, e.countTasks(record, s, r)...)
+		if n := state.Node(s.task.GetNodeId()); s.state == serving {
+			if r.Serving++; n.GetStatus().GetState() != api.NodeStatus_READY {
+				r.UnresponsiveNode = model.NodeName(n)
+			}
+		}
+		current := e.current(record, s.task)
+		switch next := e.incoming(record, s); {
+		case current && s.state == serving:
+			r.Running++
+		case current && (s.state == completed || s.state == sleeping):
+			r.Completed++
+		case s.state == gaveUp && hasFailed(s.task):
+			r.GaveUp = failureOf(s.task)
+		case wanted(next) && next.GetStatus().GetState() < api.TaskState_RUNNING && e.current(record, next):
+			status := next.GetStatus()
+			if status.GetState() == api.TaskState_PENDING && status.GetErr() != "" {
+				r.Unschedulable = status.GetErr()
+			}
+			// Among tasks in the same state, one with an error is preferred.
+			if slowest == nil || cmp.Or(cmp.Compare(status.GetState(), slowest.GetStatus().GetState()),
+				cmp.Compare(slowest.GetStatus().GetErr(), status.GetErr())) < 0 {
+				slowest = next
+			}
+		}
+	}
+	if slowest != nil {
+		r.Waiting = model.StateName(slowest.GetStatus().GetState())
+		if err := slowest.GetStatus().GetErr(); err != "" {
+			r.Waiting += ": " + err
+		} else if message := slowest.GetStatus().GetMessage(); strings.HasPrefix(message, r.Waiting+": ") { // image pull progress
+			r.Waiting = message
+		}
+	}
+	for t := range state.TasksByService(record.GetId()) {
+		started := t.GetStatus().GetState() >= api.TaskState_STARTING && !ended(t)
+		if started && t.GetDesiredState() == api.TaskState_REMOVE && !isDown(state.Node(t.GetNodeId())) {
+			r.Stopping++
+		}
+	}
+	slices.SortStableFunc(failures, func(a, b *api.Task) int { return created(a).Compare(created(b)) })
+	for _, t := range failures[max(0, len(failures)-maxFailures):] {
+		r.Failures = append(r.Failures, failureOf(t))
+	}
+	return r
+}
+
+func failureOf(t *api.Task) *skepv1.TaskFailure {
+	status := t.GetStatus()
+	return &skepv1.TaskFailure{
+		TaskId: t.GetId(), Permanent: model.UsedFormerMount(t),
+		Text: "task " + model.StateName(status.GetState()) + ": " + cmp.Or(status.GetErr(), status.GetMessage()),
+	}
+}
+
+// countTasks adds the outcomes of a slot's tasks to r, and returns those that failed. A task that ended before another spec
+// took its slot belongs to an earlier release, even if the service has returned to the same spec.
+func (e *evaluation) countTasks(v *api.Service, s *slot, r *skepv1.RolloutProgress) (failures []*api.Task) {
+	earlier, success := false, false
+	for _, t := range slices.Backward(s.tasks) {
+		current := e.current(v, t)
+		switch earlier = earlier || !current; {
+		case !current && e.serves(t):
+			r.Old++
+		case earlier:
+		case hasFailed(t):
+			failures = append(failures, t)
+		case succeeded(t):
+			success = true
+		}
+	}
+	if success {
+		r.Succeeded++
+	}
+	return failures
+}

@@ -1,0 +1,91 @@
+package history
+
+import (
+	"google.golang.org/protobuf/proto"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/orch"
+	"github.com/skep-dev/skep/internal/core/rollout"
+	"github.com/skep-dev/skep/internal/core/store"
+)
+
+// This file copies the verdicts of rollouts to their revisions, which outlive them.
+
+// Same reports whether two specs are equivalent, ignoring registry credentials.
+func Same(a, b *api.ServiceSpec) bool {
+	return proto.Equal(model.Normal(bare(a)), model.Normal(bare(b)))
+}
+
+// Incomplete reports whether a service's update has not succeeded, so that a rollback may need its previous spec.
+func Incomplete(s *store.Snapshot, service *api.Service) bool {
+	if service.GetPreviousSpec() == nil {
+		return false
+	}
+	r := rollout.CurrentOf(s, service)
+	return !r.GetStable() && !rollout.IsRollback(r) && r.GetKind() != rollout.Create
+}
+
+// IncompletePrevious returns the number of the revision that holds a service's previous spec if its update did not
+// complete, as after a manual rollback of a failed update. Otherwise it returns zero.
+func IncompletePrevious(s *store.Snapshot, service *api.Service) uint64 {
+	if service.GetPreviousSpec() == nil {
+		return 0
+	}
+	var number uint64
+	for _, r := range Of(s, service.GetId()) {
+		if Same(r.Spec, service.GetPreviousSpec()) {
+			if !r.Incomplete {
+				return 0
+			}
+			number = max(number, r.Number)
+		}
+	}
+	return number
+}
+
+// markIncomplete marks the revisions of the rollout that a change from before to after has ended, unless it had
+// succeeded. known are the service's revisions.
+func markIncomplete(tx *store.Tx, before, after *api.Service, known []Revision) error {
+	current := Current(before, known)
+	if current < 0 || !tx.Snapshot().Allows(model.LevelSafety) || orch.SameTemplate(before.GetSpec(), after.GetSpec()) {
+		return nil
+	}
+	record := rollout.Of(tx.Snapshot(), after)
+	ended := rollout.Find(record, rollout.Current(record).GetId()-1)
+	if ended == nil {
+		return nil
+	}
+	// A first version has had nothing to replace, and a scheduled job may not have been due: only a failure counts.
+	excused := ended.GetKind() == rollout.Create || rollout.IsRollback(ended) || model.Scheduled(before.GetSpec())
+	if verdict := rollout.Verdict(ended); verdict == rollout.VerdictStable || verdict == rollout.VerdictUntried && excused {
+		return nil
+	}
+	for _, r := range ofTemplate(known[current:]) {
+		r.Incomplete = true
+		if err := put(tx, before, r); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Unproven returns the numbers of the revisions of a service's rollout if that is Incomplete. They are marked only when it
+// ends. known are the service's revisions.
+func Unproven(s *store.Snapshot, service *api.Service, known []Revision) (numbers []uint64) {
+	if current := Current(service, known); current >= 0 && Incomplete(s, service) && !model.Scheduled(service.GetSpec()) {
+		for _, r := range ofTemplate(known[current:]) {
+			numbers = append(numbers, r.Number)
+		}
+	}
+	return numbers
+}
+
+// ofTemplate returns the leading revisions that have the template of the first, such as those that scaling has added.
+func ofTemplate(list []Revision) []Revision {
+	n := 1
+	for n < len(list) && orch.SameTemplate(list[n].Spec, list[0].Spec) {
+		n++
+	}
+	return list[:n]
+}

@@ -1,0 +1,56 @@
+package deploy
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+
+	"github.com/moby/moby/api/types/swarm"
+	"github.com/moby/moby/client"
+
+	"github.com/skep-dev/skep/api/skepv1"
+	skepclient "github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/core/rollout"
+	"github.com/skep-dev/skep/internal/edge/dockerapi/convert"
+)
+
+// legacyNote is shown with the progress of a wait that uses readLegacy.
+const legacyNote = "note: the leader is older than Skep 0.17.0, so this wait relies on Docker's update status"
+
+// notSupported reports whether an error means that the manager, or the leader that it called, stores no rollouts.
+func notSupported(err error) bool {
+	response, ok := errors.AsType[*skepclient.Error](err)
+	return errors.Is(err, skepclient.ErrNotSupported) || ok && response.StatusCode == http.StatusNotImplemented
+}
+
+// readLegacy reads the progress of a service from a leader that stores no rollouts.
+func (w *watch) readLegacy(ctx context.Context, d *client.Client) (*skepv1.RolloutProgress, error) {
+	id := w.request.GetServiceId()
+	s, err := d.ServiceInspect(ctx, id, client.ServiceInspectOptions{InsertDefaults: true})
+	if err != nil {
+		return nil, fmt.Errorf("inspect it: %w", err)
+	}
+	// All tasks are listed first, so that one created between the two calls does not count as old.
+	all, err := d.TaskList(ctx, client.TaskListOptions{Filters: client.Filters{}.Add("service", id)})
+	if err != nil {
+		return nil, fmt.Errorf("list its tasks: %w", err)
+	}
+	current, err := d.TaskList(ctx, client.TaskListOptions{Filters: client.Filters{}.Add("service", id).Add("_up-to-date", "true")})
+	if err != nil {
+		return nil, fmt.Errorf("list its tasks: %w", err)
+	}
+	upToDate := make(map[string]bool, len(current.Items))
+	for _, t := range current.Items {
+		upToDate[t.ID] = true
+	}
+	p := convert.RolloutProgress(s.Service, current.Items, slices.DeleteFunc(all.Items, func(t swarm.Task) bool { return upToDate[t.ID] }))
+	if r := p.GetRollout(); !rollout.IsRollback(r) {
+		w.sawUpdate = w.sawUpdate || rollout.Replacing(r)
+	} else if w.changed || w.sawUpdate {
+		r.Kind = rollout.AutomaticRollback // the status of a completed rollback does not say who began it
+		p.Rollout, p.Next = &skepv1.Rollout{Phase: rollout.Failed}, r
+	}
+	return p, nil
+}

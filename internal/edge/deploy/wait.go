@@ -1,0 +1,187 @@
+package deploy
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/containerd/errdefs"
+	"github.com/moby/moby/client"
+
+	"github.com/skep-dev/skep/api/skepv1"
+	skepclient "github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/edge/planfmt"
+)
+
+const (
+	pollInterval = 200 * time.Millisecond
+	// slowPoll is the duration from which a poll is assumed to have waited for the managers to regain their quorum.
+	slowPoll = 5 * time.Second
+)
+
+// scheduled is the desired state of a job with a schedule. A deployment does not wait for its runs.
+const scheduled = "scheduled"
+
+// Progress receives the progress of a wait after each poll, as one line per service.
+type Progress func(lines []string)
+
+// Wait waits until the current rollouts of services have succeeded, or their canaries wait for a promotion. It fails with
+// the reason as soon as one cannot succeed.
+func Wait(ctx context.Context, d *client.Client, ids []string, show Progress) error {
+	return follow(ctx, d, skepclient.New(d), watchesOf(ids, verdict), show)
+}
+
+// WaitForReplicas waits until services have the wanted number of tasks, of any revision, and have kept it for their
+// monitor period.
+func WaitForReplicas(ctx context.Context, d *client.Client, ids []string, show Progress) error {
+	return follow(ctx, d, skepclient.New(d), watchesOf(ids, replicas), show)
+}
+
+func watchesOf(ids []string, g goal) []*watch {
+	watches := make([]*watch, len(ids))
+	for i, id := range ids {
+		watches[i] = newWatch(id, g)
+	}
+	return watches
+}
+
+// follow polls watches until all are done.
+func follow(ctx context.Context, d *client.Client, skep *skepclient.Client, watches []*watch, show Progress) error {
+	for {
+		lines := make([]string, len(watches))
+		all := true
+		var errs []error
+		for i, w := range watches {
+			began := time.Now()
+			err := w.poll(ctx, d, skep)
+			if err != nil && w.progress.name == "" {
+				return err
+			}
+			if ctx.Err() == nil && time.Since(began) >= slowPoll {
+				for _, each := range watches {
+					each.startOver()
+				}
+			}
+			lines[i] = w.progress.String()
+			all = all && w.done
+			if err != nil {
+				lines[i] += ": " + oneLine(err.Error())
+				errs = append(errs, err)
+			}
+		}
+		if slices.ContainsFunc(watches, func(w *watch) bool { return w.legacy }) {
+			lines = append(lines, legacyNote)
+		}
+		show(lines)
+		switch {
+		case len(errs) > 0:
+			return errors.Join(errs...)
+		case all:
+			return nil
+		}
+		select {
+		case <-ctx.Done():
+			return timeoutError(ctx, watches)
+		case <-time.After(pollInterval):
+		}
+	}
+}
+
+// timeoutError reports what has not converged at the timeout.
+func timeoutError(ctx context.Context, watches []*watch) error {
+	if !errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		return fmt.Errorf("wait for services: %w", context.Cause(ctx))
+	}
+	var missing []string
+	for _, w := range watches {
+		if !w.done {
+			missing = append(missing, w.progress.String())
+		}
+	}
+	return fmt.Errorf("timed out before all services ran: %s\n`skep explain SERVICE` says why", strings.Join(missing, "; "))
+}
+
+func oneLine(s string) string {
+	first, _, _ := strings.Cut(s, "\n")
+	return first
+}
+
+// progress is a service's progress toward its desired state.
+type progress struct {
+	name          string
+	running, want int
+	old           int    // tasks of an earlier spec that still run
+	verb          string // the desired task state: running, complete
+	state         string // current activity or problem
+}
+
+// progressOf returns the progress of a service toward a goal.
+func progressOf(p *skepv1.RolloutProgress, g goal) progress {
+	out := progress{
+		name: p.GetServiceName(), running: int(p.GetRunning() + p.GetCompleted()), want: int(p.GetWanted()), old: int(p.GetOld()),
+		verb: "running", state: p.GetWaiting(),
+	}
+	switch {
+	case g == completed || p.GetJob():
+		out.verb, out.running = "complete", int(p.GetSucceeded())
+	case p.GetCompleted() > 0 && p.GetCompleted() == p.GetWanted():
+		out.verb = "complete"
+	case g == replicas:
+		out.running, out.old = int(p.GetServing()+p.GetCompleted()), 0
+	}
+	return out
+}
+
+// String formats the progress as one line.
+func (p progress) String() string {
+	if p.verb == scheduled {
+		return p.name + ": " + scheduled
+	}
+	s := fmt.Sprintf("%s: %d/%d %s", p.name, p.running, p.want, p.verb)
+	if p.old > 0 {
+		s = fmt.Sprintf("%s: %d/%d updated, %s running", p.name, p.running, p.want, planfmt.Plural(p.old, "old task"))
+	}
+	if p.state != "" {
+		s += " (" + p.state + ")"
+	}
+	return s
+}
+
+// poll reads the rollout once. An error means that the service cannot reach the goal.
+func (w *watch) poll(ctx context.Context, d *client.Client, skep *skepclient.Client) error {
+	w.deadline, _ = ctx.Deadline()
+	p, err := skep.Rollout(ctx, w.request)
+	if w.legacy = notSupported(err); w.legacy {
+		p, err = w.readLegacy(ctx, d)
+	}
+	if err != nil {
+		return w.tolerate(ctx, fmt.Errorf("follow service %s: %w", cmp.Or(w.progress.name, w.request.GetServiceId()), err))
+	}
+	return w.observe(p, time.Now())
+}
+
+// Transient reports whether an error may pass by itself, as during a leader change.
+func Transient(err error) bool {
+	if response := (*skepclient.Error)(nil); errors.As(err, &response) {
+		return response.StatusCode == http.StatusServiceUnavailable || response.StatusCode == http.StatusInternalServerError
+	}
+	return errdefs.IsUnavailable(err) || errdefs.IsInternal(err) || client.IsErrConnectionFailed(err)
+}
+
+// tolerate tolerates transient errors, such as a leader change.
+func (w *watch) tolerate(ctx context.Context, err error) error {
+	if w.progress.name != "" && ctx.Err() == nil && Transient(err) {
+		w.progress.state = oneLine(err.Error())
+		w.startOver()
+		return nil
+	}
+	if ctx.Err() != nil && w.progress.name != "" {
+		return nil // the caller reports what has not converged
+	}
+	return err
+}

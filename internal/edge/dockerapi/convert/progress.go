@@ -1,0 +1,111 @@
+package convert
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/moby/moby/api/types/swarm"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/rollout"
+)
+
+// RolloutProgress approximates the progress of a service from Docker's API, for leaders that store no rollouts. current
+// are the service's tasks that are up to date, and former the others. The rollout has no ID.
+func RolloutProgress(s swarm.Service, current, former []swarm.Task) *skepv1.RolloutProgress {
+	p := &skepv1.RolloutProgress{
+		ServiceName: s.Spec.Name, Rollout: rollout.FromStatus(nil), Monitor: durationpb.New(model.DefaultUpdateMonitor),
+		Job: s.Spec.Mode.ReplicatedJob != nil || s.Spec.Mode.GlobalJob != nil,
+	}
+	p.Scheduled = p.GetJob() && s.Spec.Labels[model.ScheduleLabel] != ""
+	if u := s.UpdateStatus; u != nil {
+		state, _ := enum[api.UpdateStatus_UpdateState](api.UpdateStatus_UpdateState_value, string(u.State), "") // zero if unknown
+		p.Rollout = rollout.FromStatus(&api.UpdateStatus{State: state, Message: u.Message})
+	}
+	if u := s.Spec.UpdateConfig; u != nil {
+		p.Monitor = durationpb.New(cmp.Or(u.Monitor, model.DefaultUpdateMonitor))
+		p.IgnoresFailures = u.FailureAction == swarm.UpdateFailureActionContinue
+	}
+	canary, _ := model.CanaryOf(&api.Annotations{Labels: s.Spec.Labels})
+	p.PromoteAfter = durationpb.New(canary.Promote)
+	for _, t := range former {
+		if t.Status.State == swarm.TaskStateRunning && t.DesiredState == swarm.TaskStateRunning {
+			p.Old++
+		}
+	}
+	slots := countSlots(p, s.Spec, current)
+	p.Serving, p.Wanted = max(p.GetRunning(), min(p.GetRunning()+p.GetOld(), wanted(s.Spec.Mode, slots))), wanted(s.Spec.Mode, slots)
+	return p
+}
+
+// wanted returns the number of tasks that are to run or complete. slots is the number of those that have one.
+func wanted(mode swarm.ServiceMode, slots uint32) uint32 {
+	one := uint64(1)
+	switch {
+	case mode.Replicated != nil:
+		return uint32(*cmp.Or(mode.Replicated.Replicas, &one)) //nolint:gosec // far below the limit
+	case mode.ReplicatedJob != nil:
+		return uint32(*cmp.Or(mode.ReplicatedJob.TotalCompletions, mode.ReplicatedJob.MaxConcurrent, &one)) //nolint:gosec // likewise
+	default:
+		return max(slots, 1) // the tasks of a new service may not exist yet
+	}
+}
+
+// countSlots counts the newest task of each slot, and returns the number of slots that are meant to have a task.
+func countSlots(p *skepv1.RolloutProgress, spec swarm.ServiceSpec, tasks []swarm.Task) (slots uint32) {
+	policy := cmp.Or(spec.TaskTemplate.RestartPolicy, new(swarm.RestartPolicy))
+	never := policy.Condition == swarm.RestartPolicyConditionNone
+	finishes := p.GetJob() || never || policy.Condition == swarm.RestartPolicyConditionOnFailure
+	type place struct {
+		slot int
+		node string
+	}
+	seen, succeeded := map[place]bool{}, map[place]bool{}
+	for _, t := range slices.Backward(slices.SortedStableFunc(slices.Values(tasks), func(a, b swarm.Task) int {
+		return a.CreatedAt.Compare(b.CreatedAt)
+	})) {
+		at, state := place{slot: t.Slot}, t.Status.State
+		if spec.Mode.Global != nil || spec.Mode.GlobalJob != nil {
+			at = place{node: t.NodeID}
+		}
+		failure := &skepv1.TaskFailure{TaskId: t.ID, Text: "task " + string(state) + ": " + cmp.Or(t.Status.Err, t.Status.Message)}
+		failed, shutDown := state == swarm.TaskStateFailed || state == swarm.TaskStateRejected, t.DesiredState == swarm.TaskStateShutdown
+		switch {
+		case t.DesiredState == swarm.TaskStateRemove:
+			if state == swarm.TaskStateRunning {
+				p.Stopping++
+			}
+			continue
+		case failed:
+			p.Failures = slices.Insert(p.GetFailures(), 0, failure)
+		case state == swarm.TaskStateComplete:
+			succeeded[at] = true
+		case shutDown:
+			continue
+		}
+		if seen[at] {
+			continue
+		}
+		seen[at] = true
+		switch {
+		case state == swarm.TaskStateRunning:
+			p.Running++
+		case state == swarm.TaskStateComplete && finishes:
+			p.Completed++
+		case failed && (never || shutDown && policy.MaxAttempts != nil && *policy.MaxAttempts > 0):
+			p.GaveUp = failure
+		case failed, state == swarm.TaskStateComplete:
+		case t.Status.Err == "":
+			p.Waiting = cmp.Or(p.GetWaiting(), string(state))
+		case state == swarm.TaskStatePending:
+			p.Waiting, p.Unschedulable = string(state)+": "+t.Status.Err, t.Status.Err
+		default:
+			p.Waiting = string(state) + ": " + t.Status.Err
+		}
+	}
+	p.Succeeded = uint32(len(succeeded)) //nolint:gosec // far below the limit
+	return uint32(len(seen))             //nolint:gosec // likewise
+}
