@@ -143,7 +143,7 @@ interop: deps-interop build $(BIN)/gotestsum ## mixed swarms with Debian's Docke
 
 # The targets of `make full`, each under 45 minutes. TestFullTargets checks that exactly one runs each test that needs SKEP_FULL.
 FULL := test lint e2e vuln interop full-upgrade full-compat full-https full-workloads full-storage full-install full-ui full-faults full-kernel \
-	full-platforms full-systemd first-day full-selinux race race-swarm sim soak
+	full-platforms full-systemd first-day full-selinux race race-swarm sim sim-releases soak
 
 .PHONY: full $(FULL)
 full: export SKEP_SEED := $(shell date +%s)
@@ -267,6 +267,9 @@ bench-quick: deps-swarm build ## print the figures that regress most easily, in 
 sim: ## simulate whole swarms with faults for FOR (default 30m of simulated time) from SEED (default: the clock)
 	@seed=$(or $(SEED),$$(date +%s)); echo "seed $$seed"; \
 	$(GO) test -count=1 -timeout 45m ./internal/sim -run '^Test(Random(Safety|Automation|Moves)?|OutageDuringMonitorPeriod)$$' -seed $$seed -for $(or $(FOR),30m)
+
+sim-releases: ## check the rules of rollouts on SEQUENCES (default 10000) random sequences of commands, from SEED (default: the clock)
+	SKEP_SEED=$(or $(SEED),$$(date +%s)) $(GO) test $(TESTFLAGS) -count=1 -timeout 45m -v ./internal/sim/releases -sequences $(or $(SEQUENCES),10000)
 
 .PHONY: mutants
 mutants: ## revert each safety fix in turn, and check that the simulation detects it; 15 minutes

@@ -1,0 +1,311 @@
+package releases
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/control/replica"
+	"github.com/skep-dev/skep/internal/core/model"
+)
+
+// oracle checks the rules of rollouts. It sees the changes to the service, its tasks and the nodes, as `docker events` and
+// `docker inspect` show them, and the result of GetRollout. It reads neither the stored record nor labels of tasks.
+type oracle struct {
+	*swarm
+
+	serviceID   string
+	parallelism int
+	labels      *api.Annotations
+	cursor      *replica.Cursor
+	log         []string
+	notes       int // since the last check
+
+	service *api.Service
+	tasks   map[string]*api.Task
+	nodes   map[string]*api.Node
+	// switching are the slots whose serving task the swarm has stopped, until another task has run or failed there.
+	switching map[uint64]bool
+	// failed is set once the current update has been paused by a failure.
+	failed bool
+	// failedIn holds the image that has last failed in each slot.
+	failedIn map[uint64]string
+	// stable is the image that an automatic rollback must return to; "" if the oracle cannot tell.
+	stable string
+	// succeeded are the images of which a rollout has succeeded.
+	succeeded map[string]bool
+	// images and verdicts are by rollout ID.
+	images   map[uint64]string
+	verdicts map[uint64]skepv1.Rollout_Phase
+	// last is the rollout before the latest command.
+	last *skepv1.Rollout
+}
+
+func newOracle(s *swarm, spec *api.ServiceSpec) *oracle {
+	o := &oracle{
+		swarm: s, parallelism: int(spec.GetUpdate().GetParallelism()), labels: spec.GetAnnotations(), cursor: s.state.Follow(),
+		tasks: map[string]*api.Task{}, nodes: map[string]*api.Node{}, switching: map[uint64]bool{}, succeeded: map[string]bool{},
+		failedIn: map[uint64]string{}, images: map[uint64]string{1: good + ":0"}, verdicts: map[uint64]skepv1.Rollout_Phase{},
+	}
+	for n := range o.cursor.Snapshot().Nodes() {
+		o.nodes[n.GetId()] = n
+	}
+	o.note("create %v", spec)
+	return o
+}
+
+// maxNotes bounds the lines that one check adds to the log, so that a livelock does not displace its cause.
+const maxNotes = 60
+
+func imageOf(s *api.Service) string { return s.GetSpec().GetTask().GetContainer().GetImage() }
+
+func (o *oracle) note(format string, args ...any) {
+	if o.notes++; o.notes < maxNotes {
+		o.log = append(o.log, time.Now().Format("04:05.000 ")+fmt.Sprintf(format, args...))
+	}
+}
+
+func (o *oracle) violation(format string, args ...any) {
+	o.Helper()
+	o.Fatalf("%s\n%s\n%s", fmt.Sprintf(format, args...), o.log[0], strings.Join(o.log[max(1, len(o.log)-90):], "\n"))
+}
+
+func (o *oracle) progress() *skepv1.RolloutProgress {
+	o.Helper()
+	p, err := o.history.GetRollout(o.Context(), &skepv1.GetRolloutRequest{ServiceId: o.serviceID})
+	if err != nil {
+		o.Fatal(err)
+	}
+	return p
+}
+
+// before is called before a command is tried.
+func (o *oracle) before() { o.last = o.progress().GetRollout() }
+
+// after checks that a command has changed only what it names.
+func (o *oracle) after(command string) {
+	o.note("> %s", command)
+	p, err := o.history.GetRollout(o.Context(), &skepv1.GetRolloutRequest{ServiceId: o.serviceID, Id: o.last.GetId()})
+	if err != nil {
+		o.Fatal(err)
+	}
+	r, next := p.GetRollout(), p.GetNext()
+	switch command {
+	case "scale", "label":
+		if next != nil && next.GetKind() != skepv1.Rollout_KIND_AUTOMATIC_ROLLBACK || o.last.GetPaused() && !r.GetPaused() ||
+			r.GetPromoted() != o.last.GetPromoted() {
+			o.violation("%s has changed the rollout from %v to %v, followed by %v", command, o.last, r, next)
+		}
+	case "deploy good", "deploy bad", "rotate secret":
+		if next == nil {
+			o.violation("%s has not begun a rollout", command)
+		}
+	}
+}
+
+// check reads the changes since its last call.
+func (o *oracle) check() {
+	events, reset := o.cursor.Drain()
+	o.notes = 0
+	if reset {
+		o.Fatal("changes were lost")
+	}
+	for len(events) > 0 {
+		n := 1
+		for n < len(events) && (events[n].New == nil || versionOf(events[n]) == versionOf(events[0])) {
+			n++
+		}
+		o.checkWrite(events[:n])
+		events = events[n:]
+	}
+	if o.livelock.Load() {
+		o.violation("the controllers keep writing")
+	}
+	o.checkVerdicts()
+}
+
+func versionOf(e model.Event) uint64 {
+	if e.New == nil {
+		return 0
+	}
+	return e.New.GetMeta().GetVersion().GetIndex()
+}
+
+// checkWrite checks the changes of one transaction.
+func (o *oracle) checkWrite(events []model.Event) {
+	var stopped, removed []*api.Task
+	for _, e := range events {
+		switch now := e.New.(type) {
+		case *api.Service:
+			o.serviceChanged(now)
+		case *api.Node:
+			o.nodes[now.GetId()] = now
+			o.note("node %s: %v %v", now.GetId(), now.GetStatus().GetState(), now.GetSpec().GetAvailability())
+		case *api.Task:
+			old := o.tasks[now.GetId()]
+			o.taskChanged(old, now)
+			switch {
+			case !o.serves(old) || o.serves(now) || now.GetStatus().GetState() != api.TaskState_RUNNING:
+			case now.GetDesiredState() == api.TaskState_REMOVE:
+				removed = append(removed, now)
+			default:
+				stopped = append(stopped, now)
+			}
+		case nil:
+			delete(o.tasks, e.ID())
+		}
+	}
+	slots := o.slots()
+	for slot := range o.switching {
+		if _, wanted := slots[slot]; !wanted {
+			delete(o.switching, slot)
+		}
+	}
+	for _, t := range removed {
+		o.checkScaleDown(t, slots)
+	}
+	for _, t := range stopped {
+		if !slots[t.GetSlot()] {
+			o.checkStop(t, slots)
+			o.switching[t.GetSlot()] = true
+		}
+	}
+}
+
+func (o *oracle) taskChanged(old, t *api.Task) {
+	o.tasks[t.GetId()] = t
+	state := t.GetStatus().GetState()
+	if old.GetDesiredState() != t.GetDesiredState() || old.GetStatus().GetState() != state && state >= api.TaskState_RUNNING {
+		o.note("task %d.%.4s of %s on %q: %v, wanted %v", t.GetSlot(), t.GetId(), t.GetSpec().GetContainer().GetImage(), t.GetNodeId(), state,
+			t.GetDesiredState())
+	}
+	if state >= api.TaskState_FAILED {
+		o.failedIn[t.GetSlot()] = t.GetSpec().GetContainer().GetImage()
+	}
+	interrupted := t.GetNodeId() != "" && !o.available(t)
+	if old.GetDesiredState() <= api.TaskState_RUNNING && (interrupted || state >= api.TaskState_RUNNING && state != api.TaskState_SHUTDOWN &&
+		old.GetStatus().GetState() != state) {
+		delete(o.switching, t.GetSlot())
+	}
+}
+
+func (o *oracle) serviceChanged(s *api.Service) {
+	old, u := o.service, s.GetUpdateStatus()
+	o.service = s
+	o.note("service of %s with %d replicas: %v %s", imageOf(s), s.GetSpec().GetReplicated().GetReplicas(), u.GetState(), u.GetMessage())
+	if u.GetState() == api.UpdateStatus_UNKNOWN || imageOf(old) != imageOf(s) || u.GetState() >= api.UpdateStatus_ROLLBACK_STARTED {
+		o.failed = false
+	}
+	if u.GetState() == api.UpdateStatus_PAUSED && strings.Contains(u.GetMessage(), "due to failure") {
+		o.failed = true
+	}
+	if old.GetPreviousSpec() != nil && s.GetPreviousSpec() == nil && behaviour(imageOf(s)) != good {
+		o.violation("the automatic rollback has chosen %s, which cannot run", imageOf(s))
+	}
+}
+
+// available reports whether a task's node is up and not drained.
+func (o *oracle) available(t *api.Task) bool {
+	n := o.nodes[t.GetNodeId()]
+	return n.GetStatus().GetState() == api.NodeStatus_READY && n.GetSpec().GetAvailability() != api.NodeSpec_DRAIN
+}
+
+func (o *oracle) serves(t *api.Task) bool {
+	return t.GetStatus().GetState() == api.TaskState_RUNNING && t.GetDesiredState() == api.TaskState_RUNNING && o.available(t)
+}
+
+// slots returns, for each slot that is meant to have a task, whether one serves.
+func (o *oracle) slots() map[uint64]bool {
+	slots := map[uint64]bool{}
+	for _, t := range o.tasks {
+		if t.GetDesiredState() <= api.TaskState_RUNNING {
+			slots[t.GetSlot()] = slots[t.GetSlot()] || o.serves(t)
+		}
+	}
+	return slots
+}
+
+// checkScaleDown checks that the slot of a serving task is not removed in favour of one that does not serve.
+func (o *oracle) checkScaleDown(t *api.Task, slots map[uint64]bool) {
+	if _, kept := slots[t.GetSlot()]; kept || model.Stays(o.labels) || !o.succeeded[t.GetSpec().GetContainer().GetImage()] {
+		return
+	}
+	for slot, serves := range slots {
+		if !serves && !o.runsSomewhere(slot) {
+			o.violation("slot %d served and was removed, while slot %d does not serve and was kept", t.GetSlot(), slot)
+		}
+	}
+}
+
+// runsSomewhere reports whether a slot has a running task, even on a node that is being drained.
+func (o *oracle) runsSomewhere(slot uint64) bool {
+	for _, t := range o.tasks {
+		if t.GetSlot() == slot && t.GetStatus().GetState() == api.TaskState_RUNNING && o.nodes[t.GetNodeId()].GetStatus().GetState() == api.NodeStatus_READY {
+			return true
+		}
+	}
+	return false
+}
+
+// checkStop checks a stop that has taken a slot out of service. A task of a revision that has not succeeded may be
+// stopped by a rollback at any time.
+func (o *oracle) checkStop(t *api.Task, slots map[uint64]bool) {
+	image := t.GetSpec().GetContainer().GetImage()
+	if !o.succeeded[image] || image == imageOf(o.service) {
+		return
+	}
+	retry := o.failedIn[t.GetSlot()] == imageOf(o.service) // as when the old task has returned with its node
+	if o.failed && behaviour(imageOf(o.service)) != good && !retry {
+		o.violation("slot %d was taken out of service for %s, which has failed", t.GetSlot(), imageOf(o.service))
+	}
+	var switching, down, ready int
+	for slot, serves := range slots {
+		switch {
+		case serves, o.runsSomewhere(slot) && slot != t.GetSlot() && !o.switching[slot]:
+			ready++
+		case slot == t.GetSlot():
+		case o.switching[slot]:
+			switching++
+		default:
+			down++
+		}
+	}
+	switch {
+	case switching >= o.parallelism:
+		o.violation("slot %d was taken out of service beside %d others", t.GetSlot(), switching)
+	case model.Stays(o.labels) && switching+down >= o.parallelism && o.parallelism == 1:
+		o.violation("slot %d of a service with skep.stay was taken out of service while %d others are down", t.GetSlot(), switching+down)
+	case ready < model.MinReady(o.labels) && switching+down > 0 && o.parallelism == 1:
+		o.violation("slot %d was taken out of service, which leaves %d ready while others are down", t.GetSlot(), ready)
+	}
+}
+
+// checkVerdicts checks that a verdict never changes, that a bad release never succeeds, and that an automatic rollback
+// returns to the last release that did.
+func (o *oracle) checkVerdicts() {
+	current := o.progress().GetRollout()
+	o.images[current.GetId()] = imageOf(o.service)
+	for id := max(current.GetId(), 3) - 2; id <= current.GetId(); id++ {
+		p, err := o.history.GetRollout(o.Context(), &skepv1.GetRolloutRequest{ServiceId: o.serviceID, Id: id})
+		if err != nil {
+			o.Fatal(err)
+		}
+		r, image := p.GetRollout(), o.images[id]
+		was, seen := o.verdicts[id]
+		o.verdicts[id] = r.GetPhase()
+		switch {
+		case was >= skepv1.Rollout_PHASE_SUCCEEDED && was != r.GetPhase():
+			o.violation("the verdict on rollout %d has changed from %v to %v", id, was, r.GetPhase())
+		case r.GetPhase() == skepv1.Rollout_PHASE_SUCCEEDED && image != "" && behaviour(image) != good:
+			o.violation("rollout %d of %s has succeeded", id, image)
+		case !seen && r.GetKind() == skepv1.Rollout_KIND_AUTOMATIC_ROLLBACK && image != "" && image != o.stable:
+			o.violation("the automatic rollback has chosen %s, want %s", image, o.stable)
+		case was == r.GetPhase():
+		case r.GetPhase() == skepv1.Rollout_PHASE_SUCCEEDED, !seen && r.GetStable(), r.GetStable() && was < skepv1.Rollout_PHASE_SUCCEEDED:
+			o.stable, o.succeeded[image] = image, true
+			o.note("rollout %d of %s is stable", id, image)
+		}
+	}
+}
