@@ -147,7 +147,7 @@ FULL := test lint e2e vuln interop full-upgrade full-compat full-https full-work
 
 .PHONY: full $(FULL)
 full: export SKEP_SEED := $(shell date +%s)
-full: deps-full ## run test, lint, e2e, vuln, interop, the full-* targets, first-day, race, race-swarm, sim and soak, with a new seed; takes hours (root)
+full: deps-full ## run test, lint, e2e, vuln, interop, the full-* targets, first-day, race, race-swarm, sim, sim-releases and soak, with a new seed; takes hours (root)
 	$(MAKE) --keep-going $(FULL)
 
 full-upgrade: deps-full-upgrade build $(BIN)/gotestsum ## rolling upgrades from older versions, built from the git history
