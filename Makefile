@@ -9,7 +9,7 @@ COMMIT := $(shell git describe --always --dirty --abbrev=7 --exclude '*' 2>/dev/
 RUN ?= .
 # The packages below e2e that `make e2e` runs, longest first.
 E2E ?= machines faults network services https workloads storage cluster security runtime cli images install compat upgrade ui
-export PATH := $(PATH):/usr/sbin:/sbin:$(abspath $(BIN))/docker-engine/usr/bin
+export PATH := $(PATH):/usr/local/go/bin:/usr/sbin:/sbin:$(abspath $(BIN))/docker-engine/usr/bin
 export CGO_ENABLED ?= 0
 # Builds, tests and linters use the same flags, so that they share the build cache.
 export GOFLAGS ?= -trimpath
@@ -29,18 +29,22 @@ help: ## list the targets
 	@awk -F':.*## ' '/^[a-z0-9-]+:.*## /{printf "  make %-15s %s\n", $$1, $$2}' Makefile
 
 .PHONY: deps
-deps: deps-run ## install the Debian packages that a node needs; deps-test, deps-e2e and so on install those of a target
+deps: deps-run ## install the Debian packages that a node needs; deps-TARGET installs those of a target in tools/prerequisites.txt
 
 # tools/prerequisites.txt lists what each target needs. This rule is the first prerequisite of those targets.
-deps-%:
+deps-%: $(if $(filter-out deps%,$(MAKECMDGOALS)),go-version)
 	@BIN="$(abspath $(BIN))" ./tools/deps.sh $*
+
+.PHONY: go-version
+go-version:
+	@$(GO) list -m >/dev/null || { echo "Skep needs Go $$(sed -n 's/^go //p' go.mod) or later: see https://go.dev/doc/install" >&2; exit 1; }
 
 .PHONY: build
 build: programs ## build skep, the programs that it needs and the example image, in bin/
 	@./examples/hello/build.sh $(BIN)
 
 .PHONY: programs
-programs: # the programs that packages contain, for GOARCH
+programs: go-version # the programs that packages contain, for GOARCH
 	@mkdir -p $(BIN)
 	$(GOBUILD) -ldflags "-s -w $(LDFLAGS)" -o $(BIN)/skep ./cmd/skep
 	$(GOBUILD) -ldflags "-s -w" -o $(BIN)/ ./cmd/containerd-shim-skep-v1 ./cmd/skep-*
@@ -51,11 +55,12 @@ buildkit: ## build the image builder in bin/; only image builds need it, and it 
 	cd buildkit && $(GOBUILD) -ldflags "-s -w" -o "$(abspath $(BIN))/" ./skep-buildkit
 
 .PHONY: up
-up: deps-up build ## start a node on this machine, deploy examples/hello and show it working
+up: deps-up build ## start a node on this machine, deploy examples/hello and show it working (root)
 	@./examples/hello/up.sh $(BIN)
 
 .PHONY: down
 down: ## stop the node and everything it runs
+	@[ -x $(BIN)/skep ] || { echo "$(BIN)/skep is not built: run make build" >&2; exit 1; }
 	$(BIN)/skep down
 
 # Test targets write the events of `go test -json` to $(RESULTS)/TARGET.json, which includes the output of every test.
@@ -76,7 +81,7 @@ check: lint build $(BIN)/gotestsum ## the linters and the fast unit tests
 	$(GOTEST) $$($(GO) list ./... | grep -v /e2e | grep -vxF "$$($(GO) list $(SLOW))")
 
 .PHONY: test
-test: deps-test unit unit-buildkit smoke ## all unit tests, a short simulation and the smoke test, in 15 minutes (root)
+test: deps-test unit unit-buildkit smoke ## unit, unit-buildkit and smoke, in 15 minutes (root)
 	@echo "The slowest tests:"
 	@cat $(RESULTS)/{unit,unit-buildkit,smoke}.json | $(BIN)/gotestsum tool slowest --num 10
 
@@ -115,11 +120,11 @@ vuln: $(BIN)/govulncheck ## look for known vulnerabilities; needs the Go vulnera
 
 # Two of the slow packages mostly wait, so more packages run at once than there are CPUs.
 .PHONY: unit unit-buildkit
-unit: deps-unit build $(BIN)/gotestsum ## all unit, property, golden and simulation tests (root)
+unit: deps-unit build $(BIN)/gotestsum ## all unit, property and golden tests, and a short simulation (root); RUN selects tests
 	$(GOTEST) -p $$(($$(nproc) + 2)) -timeout 45m -run '$(RUN)' $(UNIT)
 	$(SKIPCHECK)
 
-unit-buildkit: deps-up $(BIN)/gotestsum
+unit-buildkit: deps-up $(BIN)/gotestsum ## the unit tests of the image builder (root)
 	cd buildkit && $(GOTEST) ./...
 	$(SKIPCHECK)
 
@@ -150,49 +155,49 @@ full: export SKEP_SEED := $(shell date +%s)
 full: deps-full ## run test, lint, e2e, vuln, interop, the full-* targets, first-day, race, race-swarm, sim, sim-releases and soak, with a new seed; takes hours (root)
 	$(MAKE) --keep-going $(FULL)
 
-full-upgrade: deps-full-upgrade build $(BIN)/gotestsum ## rolling upgrades from older versions, built from the git history
+full-upgrade: deps-full-upgrade build $(BIN)/gotestsum ## rolling upgrades from older versions, built from the git history (root)
 	SKEP_FULL=1 $(E2ETEST) ./e2e/upgrade
 
-full-compat: deps-full-compat e2e-programs ## third-party clients, compose keys, and the test suites of Docker Engine and docker-py
+full-compat: deps-full-compat e2e-programs ## third-party clients, compose keys, and the test suites of Docker Engine and docker-py (root)
 	SKEP_FULL=1 $(GO) test -count=1 -run '^TestKeys$$' ./internal/edge/compose
 	SKEP_FULL=1 $(E2ETEST) ./e2e/compat
 
-full-https: deps-full-https e2e-programs ## the HTTPS router under load and failures, and each method of obtaining a certificate
+full-https: deps-full-https e2e-programs ## the HTTPS router under load and failures, and each method of obtaining a certificate (root)
 	SKEP_FULL=1 $(E2ETEST) ./e2e/https
 
-full-workloads: deps-e2e e2e-programs ## the tests of the workload labels that wait for minutes
+full-workloads: deps-e2e e2e-programs ## the tests of the workload labels that wait for minutes (root)
 	SKEP_FULL=1 $(E2ETEST) ./e2e/workloads
 
-full-storage: deps-full-storage e2e-programs ## the slow tests of volumes, backups, plugins and CSI
+full-storage: deps-full-storage e2e-programs ## the slow tests of volumes, backups, plugins and CSI (root)
 	SKEP_FULL=1 $(E2ETEST) ./e2e/storage
 
-full-install: deps-full-install e2e-programs $(BIN)/cyclonedx-gomod ## the .rpm, reproducible packages and go install
+full-install: deps-full-install e2e-programs $(BIN)/cyclonedx-gomod ## the .rpm, reproducible packages and go install (root)
 	SKEP_FULL=1 $(E2ETEST) ./e2e/install
 
-full-ui: deps-e2e e2e-programs ## every view of the web UI on examples/shop; long logs and many tabs
+full-ui: deps-e2e e2e-programs ## every view of the web UI on examples/shop; long logs and many tabs (root)
 	SKEP_FULL=1 $(E2ETEST) ./e2e/ui
 
-full-faults: deps-swarm build $(BIN)/gotestsum ## five minutes each of manager crashes and network chaos
+full-faults: deps-swarm build $(BIN)/gotestsum ## five minutes each of manager crashes and network chaos (root)
 	SKEP_CRASH_TIME=5m SKEP_CHAOS_TIME=5m $(E2ETEST) -run '^Test(Crash|NetworkChaos)$$' ./e2e/faults
 
-full-kernel: deps-machines build $(BIN)/gotestsum ## all data plane tests that need ESP, WireGuard, SCTP or ipvlan, in a virtual machine
+full-kernel: deps-machines build $(BIN)/gotestsum ## all data plane tests that need ESP, WireGuard, SCTP or ipvlan, in a virtual machine (root)
 	SKEP_FULL=1 $(E2ETEST) -run '^TestGuestKernel$$' ./e2e/machines
 
-full-platforms: deps-full-platforms build $(BIN)/gotestsum ## a swarm on emulated arm64 machines and on the oldest supported kernel
+full-platforms: deps-full-platforms build $(BIN)/gotestsum ## a swarm on emulated arm64 machines and on the oldest supported kernel (root)
 	SKEP_FULL=1 $(E2ETEST) -run '^TestMachines$$' ./e2e/machines
 
-full-systemd: deps-machines build $(BIN)/gotestsum ## the .deb on an emulated server with systemd and cgroup v2, through reboots and power loss
+full-systemd: deps-machines build $(BIN)/gotestsum ## the .deb on an emulated server with systemd and cgroup v2, through reboots and power loss (root)
 	$(MAKE) packages ARCH=amd64 FORMATS=deb
 	SKEP_FULL=1 $(E2ETEST) -run '^TestMachine$$' ./e2e/machines
 
-full-selinux: deps-machines build $(BIN)/gotestsum ## SELinux labels, alone and with user namespaces, on an emulated server with an enforcing policy
+full-selinux: deps-machines build $(BIN)/gotestsum ## SELinux labels, alone and with user namespaces, on an emulated server with an enforcing policy (root)
 	SKEP_FULL=1 $(E2ETEST) -run '^TestSELinux$$' ./e2e/machines
 
-first-day: deps-machines build $(BIN)/gotestsum ## the .deb and examples/shop on an emulated server with firewalld, MTU 1400 and needrestart
+first-day: deps-machines build $(BIN)/gotestsum ## the .deb and examples/shop on an emulated server with firewalld, MTU 1400 and needrestart (root)
 	$(MAKE) packages ARCH=amd64 FORMATS=deb
 	SKEP_FULL=1 $(E2ETEST) -run '^TestFirstDay$$' ./e2e/machines
 
-race: deps-race build $(BIN)/gotestsum ## unit tests under the race detector; RUN selects tests
+race: deps-race build $(BIN)/gotestsum ## unit tests under the race detector (root); RUN selects tests
 	CGO_ENABLED=1 $(GOTEST) -race -timeout 45m -run '$(RUN)' $$($(GO) list ./... | grep -Ev '/e2e|/bench|/internal/sim$$')
 
 RACE_CONTROL := -race ./internal/core/... ./internal/control/...

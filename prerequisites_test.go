@@ -20,7 +20,7 @@ func TestPrerequisitesOfTargets(t *testing.T) {
 			continue
 		}
 		listed = append(listed, row[0])
-		if columns := map[string]int{"root": 2, "target": 3, "apt": 4, "conda": 4, "script": 4}; len(row) < 2 || len(row) != columns[row[1]] {
+		if columns := map[string]int{"root": 2, "docker": 2, "target": 3, "apt": 4, "conda": 4, "script": 4}; len(row) < 2 || len(row) != columns[row[1]] {
 			t.Fatalf("malformed line: %q", line)
 		}
 		switch row[1] {
@@ -52,6 +52,7 @@ func TestMissingPrerequisites(t *testing.T) {
 		{"no root", "1000", "exit 0", []string{"needs root, for containers", "restic", "go test ./internal/core/..."}},
 		{"no apt", "0", "", []string{"has no apt", "restic", "rsync", "acl", "go test ./internal/core/..."}},
 		{"apt fails", "0", "echo 'E: Unable to locate package restic' >&2; exit 100", []string{"locate package restic", "Cannot install"}},
+		{"apt installs nothing", "0", "exit 0", []string{"still missing", "restic"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			path := t.TempDir()

@@ -27,6 +27,7 @@ collect() {
 		root) root=true ;;
 		apt) installed "$check" || packages+=("$name") ;;
 		conda) [ -e "$bin/$check" ] || conda+=("$name ${check%/bin/*}") ;;
+		docker) installed docker || scripts+=("docker-engine.sh docker-engine") ;;
 		script) scripts+=("$name $check") ;;
 		*) fail "tools/prerequisites.txt: the target $target has a prerequisite of the unknown kind \"$kind\"" ;;
 		esac
@@ -47,15 +48,21 @@ refuse() {
 		"  go test ./internal/sim        tests whole swarms in a simulation"
 }
 
-for wanted in "${@:-run}"; do collect "$wanted"; done
+# collect_all finds what the targets in the arguments lack.
+collect_all() {
+	packages=() conda=() scripts=() seen=()
+	for wanted in "${@:-run}"; do collect "$wanted"; done
+}
+collect_all "$@"
 
 lacks=()
-if [ "$(id -u)" -ne 0 ]; then
-	! $root || lacks+=("This target needs root, for containers and network namespaces.")
-	[ "${#packages[@]}" -eq 0 ] || lacks+=("Installing these Debian packages needs root: ${packages[*]}")
-fi
-if [ "${#packages[@]}" -gt 0 ] && ! installed apt-get; then
-	lacks+=("This host has no apt. Install the equivalents of these Debian packages: ${packages[*]}")
+if $root && [ "$(id -u)" -ne 0 ]; then lacks+=("The target ${*:-run} needs root, for containers and network namespaces."); fi
+if [ "${#packages[@]}" -gt 0 ]; then
+	if ! installed apt-get; then
+		lacks+=("This host has no apt. Install the equivalents of these Debian packages: ${packages[*]}")
+	elif [ "$(id -u)" -ne 0 ]; then
+		lacks+=("These Debian packages are missing: sudo apt-get install ${packages[*]}")
+	fi
 fi
 [ "${#lacks[@]}" -eq 0 ] || refuse "${lacks[@]}"
 
@@ -65,11 +72,13 @@ if [ "${#packages[@]}" -gt 0 ]; then
 	"${apt[@]}" update || true # an unrelated source may be unreachable
 	DEBIAN_FRONTEND=noninteractive "${apt[@]}" install -y --no-install-recommends "${packages[@]}" >/dev/null ||
 		refuse "Cannot install these Debian packages; apt's error is above: ${packages[*]}"
+	collect_all "$@"
+	[ "${#packages[@]}" -eq 0 ] || refuse "apt reported success, but the files of these Debian packages are still missing: ${packages[*]}"
 fi
 
 for row in "${scripts[@]}"; do
 	read -r script dir <<<"$row"
-	"$tools/$script" "$bin/$dir" >/dev/null || refuse "tools/$script cannot install a prerequisite; its error is above."
+	"$tools/$script" "$bin/$dir" >/dev/null || refuse "Cannot install ${script%.sh}; the error of tools/$script is above."
 done
 
 for row in "${conda[@]}"; do

@@ -6,8 +6,5 @@ dir=$(cd "$1" && pwd)
 if [ -x "$dir/bin/registry" ]; then exit 0; fi
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
-chmod 0755 "$work"
-cd "$work"
-apt-get download docker-registry >/dev/null 2>&1 || { apt-get update -qq && apt-get download docker-registry >/dev/null; }
-dpkg -x ./*.deb .
-cp usr/bin/docker-registry "$dir/bin/registry"
+"$(dirname "$0")/debian-package.sh" "$work" docker-registry
+cp "$work/usr/bin/docker-registry" "$dir/bin/registry"

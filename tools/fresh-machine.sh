@@ -47,6 +47,7 @@ if pgrep -x skep-containerd >/dev/null; then
 	echo "A Skep node runs on this host, and would share its cgroups with the fresh machine. Stop it first: make down" >&2
 	exit 1
 fi
+git rev-parse --verify --quiet HEAD >/dev/null || { echo "make fresh tests a commit: run it in a git clone." >&2 && exit 1; }
 git diff --quiet HEAD || echo "Uncommitted changes are not tested." >&2
 root=$(mktemp -d "${TMPDIR:-/var/tmp}/skep-fresh.XXXXXX")
 cleanup() {

@@ -7,12 +7,9 @@ dir=$(cd "$1" && pwd)
 if [ -s "$dir/vmlinuz" ]; then exit 0; fi
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
-chmod 0755 "$work"
-cd "$work"
 package() { apt-cache depends linux-image-cloud-amd64 2>/dev/null | awk '/Depends: linux-image/ {print $2; exit}'; }
-[ -n "$(package)" ] || apt-get update -qq
-apt-get download "$(package)" >/dev/null 2>&1 || { apt-get update -qq && apt-get download "$(package)" >/dev/null; }
-dpkg -x ./*.deb root
+[ -n "$(package)" ] || apt-get update -qq || true
+"$(dirname "$0")/debian-package.sh" "$work" "$(package | grep . || echo linux-image-cloud-amd64)"
 rm -rf "$dir/modules"
-mv root/lib/modules "$dir/modules"
-mv root/boot/vmlinuz-* "$dir/vmlinuz"
+mv "$work/lib/modules" "$dir/modules"
+mv "$work"/boot/vmlinuz-* "$dir/vmlinuz"
