@@ -21,9 +21,9 @@ import (
 const refreshedVersion = 1
 
 // RefreshPrevious points a service's previous spec at the current values of its secrets, and reports whether that
-// changed it.
-func RefreshPrevious(s *store.Snapshot, service *api.Service) bool {
-	previous := withCurrentPayloads(s, service.GetPreviousSpec())
+// changed it. The secrets named in except keep their values, if those still exist.
+func RefreshPrevious(s *store.Snapshot, service *api.Service, except ...string) bool {
+	previous := withCurrentPayloads(s, service.GetPreviousSpec(), except...)
 	if proto.Equal(previous, service.GetPreviousSpec()) {
 		return false
 	}
@@ -33,13 +33,13 @@ func RefreshPrevious(s *store.Snapshot, service *api.Service) bool {
 
 // withCurrentPayloads returns a copy of a spec that refers to what its secrets and configs are now, where they have
 // been rotated, or removed and created again.
-func withCurrentPayloads(s *store.Snapshot, spec *api.ServiceSpec) *api.ServiceSpec {
+func withCurrentPayloads(s *store.Snapshot, spec *api.ServiceSpec, except ...string) *api.ServiceSpec {
 	if spec == nil {
 		return nil
 	}
 	spec = model.Clone(spec)
 	for _, r := range spec.GetTask().GetContainer().GetSecrets() {
-		if s.Whole().Secret(r.GetSecretId()) == nil || RotatedAway(s, r) {
+		if s.Whole().Secret(r.GetSecretId()) == nil || RotatedAway(s, r) && !slices.Contains(except, r.GetSecretName()) {
 			r.SecretId = cmp.Or(s.IDByName(model.Secrets, r.GetSecretName()), r.GetSecretId())
 		}
 	}
@@ -55,6 +55,17 @@ func withCurrentPayloads(s *store.Snapshot, spec *api.ServiceSpec) *api.ServiceS
 func RotatedAway(s *store.Snapshot, r *api.SecretReference) bool {
 	of := model.FormerValueOf(s.Secret(r.GetSecretId()))
 	return of != "" && of == r.GetSecretName()
+}
+
+// newValues returns the names of the secrets to which a spec refers with another value than the old one.
+func newValues(old, spec *api.ServiceSpec) (names []string) {
+	had := secretIDs(old.GetTask().GetContainer())
+	for name, id := range secretIDs(spec.GetTask().GetContainer()) {
+		if was, ok := had[name]; ok && was != id {
+			names = append(names, name)
+		}
+	}
+	return names
 }
 
 // onlyRotated reports whether the templates of two specs differ at most in the values of their secrets.

@@ -25,23 +25,23 @@ type Write struct {
 }
 
 // ReplaceSpec gives a service a new spec. A new template begins a rollout. Any other change leaves the current rollout as
-// it is, except that an identical spec resumes it, as in Docker.
+// it is, except that an identical spec resumes it, as in Docker, and so does another reaction to its failures.
 func ReplaceSpec(tx *store.Tx, s *api.Service, w Write) error {
 	record, old := rollout.Of(tx.Snapshot(), s), s.GetSpec()
 	current, same, sameTemplate := rollout.Current(record), history.Same(old, w.Spec), orch.SameTemplate(old, w.Spec)
 	if !sameTemplate {
 		succeedIfUnused(tx.Snapshot(), s, current)
 	}
-	keepsPrevious := s.GetPreviousSpec() != nil && (same || !displacesPrevious(record, s))
+	keepsPrevious := s.GetPreviousSpec() != nil && (same || !displacesPrevious(record, s, sameTemplate))
 	if !keepsPrevious {
-		s.PreviousSpec, s.PreviousSpecVersion, record.Previous = old, s.GetSpecVersion(), rollout.Verdict(current)
+		s.PreviousSpec, s.PreviousSpecVersion, record.Previous = old, s.GetSpecVersion(), verdictOf(record, s)
 	}
 	// Older leaders recognize the tasks of an update by their version.
 	if !sameTemplate || !rollout.Replacing(current) || orch.Outdates(old, w.Spec) {
 		s.SpecVersion = orch.NextSpecVersion(s)
 	}
 	if s.Spec = w.Spec; sameTemplate {
-		if rollout.Amend(current, s.GetSpecVersion().GetIndex()); same {
+		if rollout.Amend(current, s.GetSpecVersion().GetIndex()); same || rollout.PausedByFailure(current) && !sameReaction(old, w.Spec) {
 			rollout.Resume(current)
 		}
 		return rollout.Save(tx, s, record)
@@ -53,9 +53,29 @@ func ReplaceSpec(tx *store.Tx, s *api.Service, w Write) error {
 	}
 	rollout.Supersede(record, start)
 	if keepsPrevious && !onlyRotated(s.GetPreviousSpec(), w.Spec) {
-		RefreshPrevious(tx.Snapshot(), s)
+		var untried []string
+		if rollout.Verdict(current) != rollout.VerdictFailed { // otherwise another failure says nothing about a new value
+			untried = newValues(old, w.Spec)
+		}
+		RefreshPrevious(tx.Snapshot(), s, untried...)
 	}
 	return rollout.Save(tx, s, record)
+}
+
+// sameReaction reports whether two specs react to failed tasks in the same way.
+func sameReaction(a, b *api.ServiceSpec) bool {
+	same := func(a, b *api.UpdateConfig) bool {
+		return a.GetFailureAction() == b.GetFailureAction() && a.GetMaxFailureRatio() == b.GetMaxFailureRatio()
+	}
+	return same(a.GetUpdate(), b.GetUpdate()) && same(a.GetRollback(), b.GetRollback())
+}
+
+// verdictOf returns the best verdict that a record has on a service's template.
+func verdictOf(record *rollout.Record, s *api.Service) skepv1.ServiceRollouts_Verdict {
+	if record.GetPrevious() == rollout.VerdictStable && s.GetPreviousSpec() != nil && orch.SameTemplate(s.GetPreviousSpec(), s.GetSpec()) {
+		return rollout.VerdictStable
+	}
+	return rollout.Verdict(rollout.Current(record))
 }
 
 // succeedIfUnused ends the rollout of a service that has never had a task for it to replace or to judge.
@@ -68,10 +88,11 @@ func succeedIfUnused(s *store.Snapshot, service *api.Service, r *skepv1.Rollout)
 	}
 }
 
-// displacesPrevious reports whether a service's spec is a better target for rollbacks than its previous one.
-func displacesPrevious(record *rollout.Record, s *api.Service) bool {
+// displacesPrevious reports whether a service's spec is a better target for rollbacks than its previous one. With
+// keepsTemplate, it must have run: a rollout cannot be rolled back to its own template.
+func displacesPrevious(record *rollout.Record, s *api.Service, keepsTemplate bool) bool {
 	current := rollout.Current(record)
-	return current.GetStable() || rollout.Reverts(current) || rollout.Verdict(current) > record.GetPrevious() ||
+	return current.GetStable() || rollout.Reverts(current) || !keepsTemplate && rollout.Verdict(current) > record.GetPrevious() ||
 		orch.SameTemplate(s.GetPreviousSpec(), s.GetSpec())
 }
 
@@ -129,6 +150,7 @@ func RollBack(tx *store.Tx, s *api.Service, trigger *skepv1.RolloutCause) error 
 	if err := admission.CheckService(tx.Snapshot(), s.GetPreviousSpec(), s.GetId()); err != nil {
 		return err
 	}
+	verdict := verdictOf(record, s)
 	stable := record.GetPrevious() == rollout.VerdictStable || current.GetStable() && orch.SameTemplate(s.GetSpec(), s.GetPreviousSpec())
 	s.Spec, s.PreviousSpec = autoscale.Keep(s.GetSpec(), s.GetPreviousSpec()), s.GetSpec()
 	s.SpecVersion, s.PreviousSpecVersion = orch.NextSpecVersion(s), s.GetSpecVersion()
@@ -136,7 +158,7 @@ func RollBack(tx *store.Tx, s *api.Service, trigger *skepv1.RolloutCause) error 
 	if start.Stable, start.Trigger = stable, trigger; trigger != nil {
 		start.Kind = rollout.AutomaticRollback
 	}
-	record.Previous = rollout.Verdict(current)
+	record.Previous = verdict
 	rollout.Supersede(record, start)
 	return rollout.Save(tx, s, record)
 }

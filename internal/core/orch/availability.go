@@ -46,6 +46,18 @@ func (w *work) countAvailability(slots []*slot) {
 	}
 }
 
+// countFrozen adds the slots of a global service whose nodes are down or paused. The rollout cannot bring them back, so it
+// does not wait for them as for its own.
+func (w *work) countFrozen(slots []*slot) {
+	for _, s := range slots {
+		if w.ready(s) {
+			w.available.ready++
+		} else if len(s.live()) > 0 {
+			w.available.down = append(w.available.down, s)
+		}
+	}
+}
+
 // serves reports whether a task receives traffic, and may go on.
 func (w *work) serves(i *item) bool { return i.live() && model.Ready(i.Task) && !w.mustMove(i) }
 

@@ -59,7 +59,8 @@ func (w *work) global() {
 			updatable = append(updatable, s)
 		}
 	}
-	w.countAvailability(slices.Concat(updatable, slices.DeleteFunc(frozen, func(s *slot) bool { return len(s.live()) == 0 })))
+	w.countAvailability(updatable)
+	w.countFrozen(frozen)
 	if w.update(updatable) { // the spec was rolled back: start over
 		w.reset()
 		w.global()

@@ -49,6 +49,7 @@ func (p *Deployment) watch(key string, g goal) *watch {
 	if ready.created {
 		w.request.Id = 1
 	}
+	w.ownsRollback = w.changed && !ready.created && ready.version == 0 // see Resume
 	return w
 }
 

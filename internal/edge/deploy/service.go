@@ -197,6 +197,9 @@ func (p *Deployment) service(ctx context.Context, s compose.Service) (string, er
 	if err != nil {
 		return "", err
 	}
+	if _, own := s.Spec.Labels[model.RunOnceLabel]; !own { // older leaders warn of the label that markRunOnce has added
+		warnings = slices.DeleteFunc(warnings, func(text string) bool { return strings.Contains(text, model.RunOnceLabel) })
+	}
 	p.warn(warnings...)
 	if !ready.skipped {
 		p.report("%s service %s", done, s.Spec.Name)

@@ -32,6 +32,9 @@ type watch struct {
 	goal    goal
 	// changed is set if the command gave the service a new spec, so that failures since then are its own.
 	changed bool
+	// ownsRollback is set if the rollout's ID is unknown, because an earlier leader began it. An automatic rollback that
+	// the wait then finds is that of its rollout.
+	ownsRollback bool
 
 	progress progress
 	result   *skepv1.Rollout // as last seen
@@ -120,6 +123,8 @@ func (w *watch) observeRollout(p *skepv1.RolloutProgress, now time.Time) (final 
 	r, next, name := p.GetRollout(), p.GetNext(), p.GetServiceName()
 	w.unfinished = w.unfinished || !rollout.Finished(r)
 	switch phase := r.GetPhase(); {
+	case w.ownsRollback && r.GetKind() == rollout.AutomaticRollback && !r.GetDismissed():
+		return true, w.observeRollback(name, r)
 	case phase > rollout.Succeeded && next.GetKind() == rollout.AutomaticRollback:
 		return true, w.observeRollback(name, next)
 	case phase > rollout.Succeeded:
@@ -129,7 +134,7 @@ func (w *watch) observeRollout(p *skepv1.RolloutProgress, now time.Time) (final 
 	case rollout.HasCanaries(r) && p.GetWanted() > 0:
 		w.observeCanary(p, now)
 		return true, nil
-	case r.GetWaiting().GetCode() == skepv1.RolloutWait_CODE_NO_TASKS:
+	case r.GetWaiting().GetCode() == skepv1.RolloutWait_CODE_NO_TASKS && p.GetWanted() == 0:
 		w.finish(p, true)
 		return true, nil
 	case phase == rollout.Succeeded && w.goal == verdict && !w.legacy && (w.unfinished || next != nil || w.began(r)):

@@ -199,6 +199,7 @@ func TestRollbackTarget(t *testing.T) {
 		{"rotation after the release", "v2 ok =two ok", []string{"skep", "stack"}, "v1 two"},
 		{"a rotation that succeeded stays", "v2 ok =two ok", []string{"docker"}, "v2 two"},
 		{"rotations during a bad release", "v2 paused =two paused =three updating", all, "v1 three"},
+		{"a failed rotation during a release", "v2 updating =two paused", all, "v1 one"},
 		{"bad release during a rotation", "=two updating v2 updating", all, "v1 two"},
 		{"failed rotation", "v2 ok =two paused", all, "v2 one"},
 		{"failed rotations", "=two paused =three paused =four paused", all, "v1 one"},
@@ -218,6 +219,37 @@ func TestRollbackTarget(t *testing.T) {
 				}
 			})
 		}
+	}
+}
+
+// TestVerdictOfRollbackTarget checks what the orchestrator is told about the previous spec.
+func TestVerdictOfRollbackTarget(t *testing.T) {
+	for steps, want := range map[string]skepv1.ServiceRollouts_Verdict{
+		"ok v2 paused v1 paused v3":   rollout.VerdictStable,
+		"paused v2 updating scale":    rollout.VerdictFailed,
+		"ok v2 paused scale v3 scale": rollout.VerdictStable,
+	} {
+		r := newDeployments(t)
+		r.play(steps)
+		image := r.service().GetPreviousSpec().GetTask().GetContainer().GetImage()
+		if got := rollout.Of(r.state.View(), r.service()).GetPrevious(); got != want || image != "v1" {
+			t.Errorf("after %s, the target is %s with %s, want v1 with %s", steps, image, got, want)
+		}
+	}
+}
+
+func TestAnotherFailureActionResumes(t *testing.T) {
+	r := newDeployments(t)
+	r.play("ok v2 paused scale")
+	s := model.Clone(r.service())
+	if state := s.GetUpdateStatus().GetState(); state != api.UpdateStatus_PAUSED {
+		t.Errorf("after scaling, the update is %s", state)
+	}
+	s.GetSpec().Update = &api.UpdateConfig{FailureAction: api.UpdateConfig_CONTINUE}
+	_, err := r.ops.UpdateService(t.Context(), &api.UpdateServiceRequest{ServiceId: r.id, ServiceVersion: s.GetMeta().GetVersion(), Spec: s.GetSpec()})
+	r.check(err)
+	if state := r.service().GetUpdateStatus().GetState(); state != api.UpdateStatus_UPDATING {
+		t.Errorf("with the failure action continue, the update is %s", state)
 	}
 }
 
