@@ -11,18 +11,32 @@ import (
 	"testing"
 )
 
-var mutantsFlag = flag.Bool("mutants", false, "build the swarm with each fix reverted, and want TestRandomSafety to fail")
+var mutantsFlag = flag.Bool("mutants", false, "build the swarm with each fix reverted, and want the simulation to fail")
 
 // edit replaces a text in a file of the repository.
 type edit struct{ file, from, to string }
 
 var stoppedCompletes = edit{"core/lifecycle/exit.go", "case x.Error == NodeShutDown:", "case false:"}
 
-// mutants revert one fix each. Want is part of what the checker of TestRandomSafety then reports.
-var mutants = []struct {
+// A mutant reverts one fix. Want is part of what a checker then reports.
+type mutant struct {
 	name, want string
 	edits      []edit
-}{
+}
+
+// rolloutMutants remove one rule of rollouts each. TestRandomReleases in the package releases detects them.
+var rolloutMutants = []mutant{
+	{"parallelism", "was taken out of service beside", []edit{{"core/orch/availability.go", "case exceeds(len(a.switching)):", "case false:"}}},
+	{"stay", "with skep.stay was taken out", []edit{{"core/orch/availability.go", "case model.Stays(labels) &&", "case false &&"}}},
+	{"min-ready", "ready while others are down", []edit{{"core/orch/availability.go", "case a.ready <= model.MinReady(labels) &&", "case false &&"}}},
+	{"scaling down", "served and was removed", []edit{{"core/orch/replicated.go", "occupied = w.bestFirst(occupied)", "slices.SortFunc(occupied, byNumber)"}}},
+	{"failed slots", "which has failed", []edit{{"core/orch/retry.go", "return s.running() && (", "return false && ("}}},
+	{"stable target", "the automatic rollback has chosen", []edit{{"control/versions/replace.go", "return current.GetStable() ||", "return true ||"}}},
+	{"scaling keeps a pause", "has changed the rollout", []edit{{"control/versions/replace.go", "; same ||", "; true ||"}}},
+}
+
+// mutants are detected by TestRandomSafety.
+var mutants = []mutant{
 	{"one writer", "one writer:", []edit{
 		{"core/orch/start.go", "|| w.onlyWriter(s, i)", "|| true"},
 		{"worker/agent/writer.go", "if sameSlot && !startsBeside(task, other) {", "if false && sameSlot {"},
@@ -58,22 +72,50 @@ func TestMutants(t *testing.T) {
 			if !*mutantsFlag {
 				return
 			}
-			program := filepath.Join(t.TempDir(), "sim.test")
-			if out, err := exec.Command("go", "test", "-c", "-vet=off", "-overlay", overlay, "-o", program, ".").CombinedOutput(); err != nil {
-				t.Fatalf("build: %v\n%s", err, out)
-			}
+			program := buildMutant(t, overlay, ".")
 			for seed := 1; seed <= 8; seed++ {
-				out, _ := exec.Command(program, "-test.run", "^TestRandomSafety$", "-seed", strconv.Itoa(seed), "-for", "20m").CombinedOutput()
-				for line := range strings.Lines(string(out)) {
-					if strings.Contains(line, m.want) {
-						t.Logf("seed %d: %s", seed, strings.TrimSpace(line))
-						return
-					}
+				if m.reportedBy(t, program, "-test.run", "^TestRandomSafety$", "-seed", strconv.Itoa(seed), "-for", "20m") {
+					return
 				}
 			}
 			t.Errorf("no checker reported %q", m.want)
 		})
 	}
+}
+
+// TestRolloutMutants is like TestMutants for the oracle of TestRandomReleases.
+func TestRolloutMutants(t *testing.T) {
+	for _, m := range rolloutMutants {
+		t.Run(m.name, func(t *testing.T) {
+			overlay := writeOverlay(t, m.edits)
+			if *mutantsFlag && !m.reportedBy(t, buildMutant(t, overlay, "./releases"), "-sequences", "1000") {
+				t.Errorf("the oracle did not report %q", m.want)
+			}
+		})
+	}
+}
+
+// buildMutant returns the test program of a package, built with an overlay.
+func buildMutant(t *testing.T, overlay, pkg string) string {
+	t.Helper()
+	program := filepath.Join(t.TempDir(), "mutant.test")
+	if out, err := exec.Command("go", "test", "-c", "-vet=off", "-overlay", overlay, "-o", program, pkg).CombinedOutput(); err != nil {
+		t.Fatalf("build: %v\n%s", err, out)
+	}
+	return program
+}
+
+// reportedBy runs a test program, and reports whether it detects the mutant.
+func (m mutant) reportedBy(t *testing.T, program string, args ...string) bool {
+	t.Helper()
+	out, _ := exec.Command(program, args...).CombinedOutput()
+	for line := range strings.Lines(string(out)) {
+		if strings.Contains(line, m.want) {
+			t.Logf("%s: %s", strings.Join(args, " "), strings.TrimSpace(line))
+			return true
+		}
+	}
+	return false
 }
 
 // writeOverlay returns a file for the -overlay flag of the go command that makes the edits.
