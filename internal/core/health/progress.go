@@ -87,8 +87,8 @@ func failureOf(t *api.Task) *skepv1.TaskFailure {
 	}
 }
 
-// countTasks adds the outcomes of a slot's tasks to r, and returns those that failed. A task that ended before another spec
-// took its slot belongs to an earlier release, even if the service has returned to the same spec.
+// countTasks adds the outcomes of a slot's tasks to r, and returns those that failed. A task that ended before another
+// spec took its slot belongs to an earlier release, even if the service has returned to the same spec.
 func (e *evaluation) countTasks(v *api.Service, s *slot, r *skepv1.RolloutProgress) (failures []*api.Task) {
 	earlier, success := false, false
 	for _, t := range slices.Backward(s.tasks) {

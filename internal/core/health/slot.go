@@ -277,7 +277,8 @@ func (s *slot) crashedBefore(t *api.Task) bool {
 // crashed reports whether a task's own program ended when it should have kept running.
 func crashed(t *api.Task) bool {
 	if succeeded(t) {
-		return model.RestartCondition(t.GetSpec()) == api.RestartPolicy_ANY && t.GetSpec().GetRestart().GetDelay().AsDuration() < model.PeriodicDelay
+		return model.RestartCondition(t.GetSpec()) == api.RestartPolicy_ANY &&
+			t.GetSpec().GetRestart().GetDelay().AsDuration() < model.PeriodicDelay
 	}
 	return t.GetStatus().GetState() == api.TaskState_FAILED && !lifecycle.NodeFault(t.GetStatus().GetErr())
 }

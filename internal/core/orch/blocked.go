@@ -26,9 +26,9 @@ func (w *work) idle(s *slot) bool {
 	return len(live) > 0 && !slices.ContainsFunc(live, func(i *item) bool { return !refused(i) })
 }
 
-// unschedulableSlots returns the number of slots that an update does not wait for: those whose new task is unschedulable, up to
-// the number of slots that were not serving before the update. It compares counts because it is arbitrary which slots
-// get the available capacity.
+// unschedulableSlots returns the number of slots that an update does not wait for: those whose new task is
+// unschedulable, up to the number of slots that were not serving before the update. It compares counts because it is
+// arbitrary which slots get the available capacity.
 func (w *work) unschedulableSlots(slots []*slot) int {
 	var waiting, before int
 	for _, s := range slots {

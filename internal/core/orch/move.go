@@ -90,7 +90,8 @@ func (w *work) continueMove(s *slot) {
 	case to.stopped(), w.nodeLost(to), w.rebalanced(from) && refused(to),
 		!refused(to) && !w.prepared(to) && w.due(w.heldSince(to).Add(startTimeout)):
 		w.failMove(s)
-	case refused(to) && w.drainGivesUp(from, to), to.GetStatus().GetState() == api.TaskState_NEW && lacksAddress(to, from) && obstacle == noObstacle:
+	case refused(to) && w.drainGivesUp(from, to),
+		to.GetStatus().GetState() == api.TaskState_NEW && lacksAddress(to, from) && obstacle == noObstacle:
 		w.finishMove(s)
 	case !w.prepared(to):
 		if model.Replaces(to.Task) == "" && to.heldBack() && w.fitsQuota(to) {

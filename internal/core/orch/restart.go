@@ -96,7 +96,8 @@ func (w *work) attempts(s *slot, i *item) uint64 {
 			continue
 		}
 		// The first task is not a restart, and nor is one that follows a voluntary stop.
-		if before != nil && model.StopReasonOf(before.Task) == "" && model.Moves(t.Task) != before.GetId() && !w.createdAtSkewAdjusted(t).Before(since) {
+		if before != nil && model.StopReasonOf(before.Task) == "" && model.Moves(t.Task) != before.GetId() &&
+			!w.createdAtSkewAdjusted(t).Before(since) {
 			count++
 		}
 		before = t

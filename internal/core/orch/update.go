@@ -112,7 +112,7 @@ func (w *work) outdated(s *slot) bool {
 func (w *work) exhausted(s *slot) bool {
 	last := w.lastAttempt(s)
 	return len(s.live()) > 0 && w.keeper(s) == nil && last != nil && last.stopped() && !completedTask(last) && !w.restartable(s, last) &&
-		!(counted(last.Task) && w.resumesIn(s))
+		(!counted(last.Task) || !w.resumesIn(s))
 }
 
 // lastAttempt returns the newest task that the current update has created in a slot, or nil.

@@ -70,7 +70,7 @@ func FromStatus(u *api.UpdateStatus) *skepv1.Rollout {
 	if state >= api.UpdateStatus_ROLLBACK_STARTED {
 		r.Kind, r.Stable = Rollback, true
 	}
-	switch state { //nolint:exhaustive // the others are in progress
+	switch state {
 	case api.UpdateStatus_COMPLETED, api.UpdateStatus_ROLLBACK_COMPLETED:
 		r.Phase, r.Stable, r.Replaced = Succeeded, true, cmp.Or(u.GetCompletedAt(), r.GetStarted())
 		if _, reason, ok := strings.Cut(u.GetMessage(), "completed, "); ok {

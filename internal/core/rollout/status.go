@@ -100,7 +100,7 @@ func Details(r *skepv1.Rollout) string {
 }
 
 func stopFirstText(why skepv1.Rollout_StopFirst) string {
-	switch why { //nolint:exhaustive // the other has no text
+	switch why {
 	case skepv1.Rollout_STOP_FIRST_NO_ROOM:
 		return "old tasks stop first where no node has room for both"
 	case skepv1.Rollout_STOP_FIRST_QUOTA:

@@ -19,7 +19,7 @@ const (
 
 // Successors returns the phases that may follow one.
 func Successors(from skepv1.Rollout_Phase) []skepv1.Rollout_Phase {
-	switch from { //nolint:exhaustive // the others are final
+	switch from {
 	case Pending:
 		return []skepv1.Rollout_Phase{Canary, Rolling, Succeeded, Failed, Superseded}
 	case Canary:

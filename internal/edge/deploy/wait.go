@@ -53,10 +53,10 @@ func watchesOf(ids []string, g goal) []*watch {
 // follow polls watches until all are done.
 func follow(ctx context.Context, d *client.Client, skep *skepclient.Client, watches []*watch, show Progress) error {
 	for {
-		lines := make([]string, len(watches))
+		var lines []string
 		all := true
 		var errs []error
-		for i, w := range watches {
+		for _, w := range watches {
 			began := time.Now()
 			err := w.poll(ctx, d, skep)
 			if err != nil && w.progress.name == "" {
@@ -67,12 +67,13 @@ func follow(ctx context.Context, d *client.Client, skep *skepclient.Client, watc
 					each.startOver()
 				}
 			}
-			lines[i] = w.progress.String()
+			line := w.progress.String()
 			all = all && w.done
 			if err != nil {
-				lines[i] += ": " + oneLine(err.Error())
+				line += ": " + oneLine(err.Error())
 				errs = append(errs, err)
 			}
+			lines = append(lines, line)
 		}
 		if slices.ContainsFunc(watches, func(w *watch) bool { return w.legacy }) {
 			lines = append(lines, legacyNote)

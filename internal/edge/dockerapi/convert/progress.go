@@ -46,9 +46,9 @@ func wanted(mode swarm.ServiceMode, slots uint32) uint32 {
 	one := uint64(1)
 	switch {
 	case mode.Replicated != nil:
-		return uint32(*cmp.Or(mode.Replicated.Replicas, &one)) //nolint:gosec // far below the limit
+		return uint32(*cmp.Or(mode.Replicated.Replicas, &one))
 	case mode.ReplicatedJob != nil:
-		return uint32(*cmp.Or(mode.ReplicatedJob.TotalCompletions, mode.ReplicatedJob.MaxConcurrent, &one)) //nolint:gosec // likewise
+		return uint32(*cmp.Or(mode.ReplicatedJob.TotalCompletions, mode.ReplicatedJob.MaxConcurrent, &one))
 	default:
 		return max(slots, 1) // the tasks of a new service may not exist yet
 	}
@@ -106,6 +106,6 @@ func countSlots(p *skepv1.RolloutProgress, spec swarm.ServiceSpec, tasks []swarm
 			p.Waiting = string(state) + ": " + t.Status.Err
 		}
 	}
-	p.Succeeded = uint32(len(succeeded)) //nolint:gosec // far below the limit
-	return uint32(len(seen))             //nolint:gosec // likewise
+	p.Succeeded = uint32(len(succeeded))
+	return uint32(len(seen))
 }
