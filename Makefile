@@ -11,8 +11,8 @@ RUN ?= .
 E2E ?= machines faults network services https workloads storage cluster security runtime cli images install compat upgrade ui
 export PATH := $(PATH):/usr/local/go/bin:/usr/sbin:/sbin:$(abspath $(BIN))/docker-engine/usr/bin
 export CGO_ENABLED ?= 0
-# Builds, tests and linters use the same flags, so that they share the build cache.
-export GOFLAGS ?= -trimpath
+# Builds, tests and linters use the same flags, so that they share the build cache. Nothing here needs debug information.
+export GOFLAGS ?= -trimpath -gcflags=all=-dwarf=false
 # The compiler and the linker are a fifth faster without garbage collection. go vet runs in `make lint`.
 TOOLEXEC := -toolexec "env GOGC=off GOMEMLIMIT=1GiB"
 TESTFLAGS := $(TOOLEXEC) -vet=off

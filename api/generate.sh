@@ -3,6 +3,18 @@
 # raft.proto is read from the etcd raft module that go.mod pins, never copied into this repository.
 set -eu
 cd "$(dirname "$0")/.."
+
+# checksum identifies the inputs and the outputs. Building the generators takes minutes, so --check does that only if
+# the checksum differs from that of the last generation.
+checksum() {
+	{
+		go list -m go.etcd.io/raft/v3
+		find api tools/buf tools/protoc-gen-go tools/protoc-gen-go-grpc -name '*.proto' -o -name '*.pb.go' -o -name go.mod -o -name generate.sh |
+			LC_ALL=C sort | xargs sha256sum
+	} | sha256sum | cut -d ' ' -f 1
+}
+if [ "${1:-}" = --check ] && [ "$(checksum)" = "$(cat api/generated.sum)" ]; then exit 0; fi
+
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 mkdir -p "$work/bin" "$work/src"
@@ -39,3 +51,4 @@ if [ "${1:-}" = --check ]; then
 fi
 rm -f api/*.pb.go api/skepv1/*.pb.go api/networkdb/*.pb.go
 cp -r "$work/out/api/." api/
+checksum >api/generated.sum
