@@ -200,11 +200,14 @@ first-day: deps-machines build $(BIN)/gotestsum ## the .deb and examples/shop on
 race: deps-race build $(BIN)/gotestsum ## unit tests under the race detector (root); RUN selects tests
 	CGO_ENABLED=1 $(GOTEST) -race -timeout 45m -run '$(RUN)' $$($(GO) list ./... | grep -Ev '/e2e|/bench|/internal/sim$$')
 
-RACE_CONTROL := -race ./internal/core/... ./internal/control/...
+# The slowest package comes first.
+RACE_CONTROL := -race ./internal/control/replica ./internal/core/... ./internal/control/...
+# Long repetitions of what other tests run once. `make race` includes them.
+RACE_SKIP := ^Test(TwoYears|LeaderIsGone|NothingIsAllowedInSteps)$$
 
 .PHONY: race-control race-control-build
 race-control: deps-cgo $(BIN)/gotestsum ## the tests of internal/core and internal/control under the race detector
-	CGO_ENABLED=1 $(GOTEST) -timeout 45m $(RACE_CONTROL)
+	CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 $(GOTEST) -timeout 45m -skip '$(RACE_SKIP)' $(RACE_CONTROL)
 	$(SKIPCHECK)
 
 race-control-build: deps-cgo # compiles those tests and their dependencies, and runs nothing
