@@ -70,12 +70,20 @@ func sameReaction(a, b *api.ServiceSpec) bool {
 	return same(a.GetUpdate(), b.GetUpdate()) && same(a.GetRollback(), b.GetRollback())
 }
 
-// verdictOf returns the best verdict that a record has on a service's template.
+// verdictOf returns the verdict on a service's template as a target of automatic rollbacks. Only the first template is
+// given the benefit of the doubt, because a new service is often updated within its monitor period.
 func verdictOf(record *rollout.Record, s *api.Service) skepv1.ServiceRollouts_Verdict {
-	if record.GetPrevious() == rollout.VerdictStable && s.GetPreviousSpec() != nil && orch.SameTemplate(s.GetPreviousSpec(), s.GetSpec()) {
+	verdict, known := rollout.Verdict(rollout.Current(record)), rollout.VerdictFailed
+	if s.GetPreviousSpec() == nil {
+		return verdict
+	}
+	if orch.SameTemplate(s.GetPreviousSpec(), s.GetSpec()) {
+		known = record.GetPrevious()
+	}
+	if verdict == rollout.VerdictStable || known == rollout.VerdictStable {
 		return rollout.VerdictStable
 	}
-	return rollout.Verdict(rollout.Current(record))
+	return min(verdict, known)
 }
 
 // succeedIfUnused ends the rollout of a service that has never had a task for it to replace or to judge.

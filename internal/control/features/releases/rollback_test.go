@@ -238,6 +238,14 @@ func TestVerdictOfRollbackTarget(t *testing.T) {
 	}
 }
 
+func TestRollbackToUntriedRevisionMakesNoTarget(t *testing.T) {
+	r := newDeployments(t)
+	r.play("ok v2 paused docker stuck docker v3")
+	if got := rollout.Of(r.state.View(), r.service()).GetPrevious(); got != rollout.VerdictFailed {
+		t.Errorf("%s is a target with %s", r.service().GetPreviousSpec().GetTask().GetContainer().GetImage(), got)
+	}
+}
+
 func TestAnotherFailureActionResumes(t *testing.T) {
 	r := newDeployments(t)
 	r.play("ok v2 paused scale")
