@@ -157,10 +157,12 @@ func (w *work) failMove(s *slot) {
 	s.move = nil
 }
 
-// updates reports whether an update is going to replace a slot's task, which makes a move unnecessary. It disregards
-// tasks on lost nodes, so that its result is the same before and after restart has excluded them.
+// updates reports whether an update is going to replace a slot's task, which makes a move unnecessary. Its result must not
+// depend on which tasks restart has excluded: a move would be begun after that, and canceled before it, forever.
 func (w *work) updates(s *slot) bool {
-	present := slices.DeleteFunc(s.live(), w.away)
+	present := slices.DeleteFunc(slices.Clone(s.tasks), func(i *item) bool {
+		return i.gone || i.GetDesiredState() > api.TaskState_RUNNING || w.away(i)
+	})
 	return !w.paused() && w.canary == nil && (len(present) > 1 || slices.ContainsFunc(present, w.dirty)) && !w.exhausted(s)
 }
 

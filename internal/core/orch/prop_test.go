@@ -204,6 +204,10 @@ func (t *storyGenerator) end() {
 		}
 	}
 	t.addStep("wait 50h")
+	if rollout.HasCanaries(t.rollout()) && t.rollout().GetPaused() { // they would stay beside the old tasks
+		t.addStep("resume")
+		t.addStep("wait 50h")
+	}
 	if rollout.Promotable(t.rollout()) {
 		t.addStep("promote")
 		t.addStep("wait 50h")
