@@ -280,7 +280,7 @@ sim-releases: ## check the rules of rollouts on SEQUENCES (default 10000) random
 	SKEP_SEED=$(or $(SEED),$$(date +%s)) $(GO) test $(TESTFLAGS) -count=1 -timeout 45m -v ./internal/sim/releases -sequences $(or $(SEQUENCES),10000)
 
 .PHONY: mutants
-mutants: ## revert each safety fix in turn, and check that the simulation detects it; 25 minutes
+mutants: ## revert each safety fix in turn, and check that the simulation detects it; 20 minutes
 	$(GO) test -count=1 -timeout 45m -v ./internal/sim -run 'Mutants$$' -mutants
 
 .PHONY: fuzz

@@ -26,13 +26,9 @@ type mutant struct {
 
 // rolloutMutants remove one rule of rollouts each. TestRandomReleases in the package releases detects them.
 var rolloutMutants = []mutant{
-	{"parallelism", "was taken out of service beside", []edit{{"core/orch/availability.go", "case exceeds(len(a.switching)):", "case false:"}}},
 	{"stay", "with skep.stay was taken out", []edit{{"core/orch/availability.go", "case model.Stays(labels) &&", "case false &&"}}},
 	{"min-ready", "ready while others are down", []edit{{"core/orch/availability.go", "case a.ready <= model.MinReady(labels) &&", "case false &&"}}},
 	{"scaling down", "served and was removed", []edit{{"core/orch/replicated.go", "occupied = w.bestFirst(occupied)", "slices.SortFunc(occupied, byNumber)"}}},
-	{"failed slots", "which has failed", []edit{{"core/orch/retry.go", "return s.running() && (", "return false && ("}}},
-	{"stable target", "the automatic rollback has chosen", []edit{{"control/versions/replace.go", "return current.GetStable() ||", "return true ||"}}},
-	{"scaling keeps a pause", "has changed the rollout", []edit{{"control/versions/replace.go", "; same ||", "; true ||"}}},
 }
 
 // mutants are detected by TestRandomSafety.

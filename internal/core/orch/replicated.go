@@ -147,7 +147,7 @@ func (w *work) reliability(s *slot) int {
 	switch {
 	case slices.ContainsFunc(s.tasks, func(i *item) bool { return w.serves(i) && !w.onTrial(i) }):
 		return 0
-	case w.ready(s):
+	case w.ready(s), slices.ContainsFunc(s.tasks, w.returned):
 		return 1
 	case s.running():
 		return 2

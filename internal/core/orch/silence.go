@@ -46,6 +46,11 @@ func (w *work) away(i *item) bool {
 	return i.GetNodeId() != "" && !i.stopped() && w.Nodes[i.GetNodeId()] != nil && w.nodeLost(i) && !w.nodeDrained(i)
 }
 
+// returned reports whether a task serves again after its node's outage, while a replacement still has its slot.
+func (w *work) returned(i *item) bool {
+	return i.excluded && i.GetDesiredState() == api.TaskState_RUNNING && model.Ready(i.Task) && !w.mustMove(i)
+}
+
 // release gives up a task that must be replaced, either permanently or until its node returns.
 func (w *work) release(s *slot, i *item) {
 	if w.away(i) {
