@@ -322,8 +322,8 @@ func TestDNSChallengeFollowsAliases(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.records("_acme-challenge.example.com", "CNAME acme.example.org.")
 		w.point("example.com", "10.0.0.1")
-		w.route("web", "*.example.com", "example.com", shop)
 		w.enable(&skepv1.EnableHTTPSRequest{DnsServer: new("192.0.2.53"), Tsig: new("key:c2VjcmV0")})
+		w.route("web", "*.example.com", "example.com", shop)
 		w.pass(time.Minute)
 		for host, want := range map[string]string{"*.example.com": certs.DNS01, "example.com": certs.DNS01, shop: certs.HTTP01} {
 			if w.valid(host); certs.Records().Get(w.state.View(), host).GetChallenge() != want {

@@ -135,13 +135,15 @@ func (s *sent) routes(stack string) http.Handler {
 	return mux
 }
 
-// forOldClient copies a compose file and its directory, without the keys that Debian 12's client, 20.10, does not know.
+// forOldClient copies testdata, and returns the copy of a compose file in it, without the keys that Debian 12's client,
+// 20.10, does not know.
 func forOldClient(t *testing.T, file string) string {
 	t.Helper()
 	dir := t.TempDir()
 	text, err := os.ReadFile(file)
-	file, source := filepath.Join(dir, filepath.Base(file)), os.DirFS(filepath.Dir(file))
-	text = []byte(strings.NewReplacer(`"3.13"`, `"3.9"`, ", start_interval: 1s", "",
+	file, source := filepath.Join(dir, strings.TrimPrefix(file, "testdata")), os.DirFS("testdata")
+	text = []byte(strings.NewReplacer(`"3.13"`, `"3.9"`, ", start_interval: 1s", "", "replicated-job", "replicated", "global-job", "global",
+		"[::1]", "::1",
 		", driver_opts: {com.docker.network.endpoint.ifname: web0}", "").Replace(string(text)))
 	if err := errors.Join(err, os.CopyFS(dir, source), os.WriteFile(file, text, 0o600)); err != nil {
 		t.Fatal(err)
@@ -156,6 +158,11 @@ func TestSameAsDocker(t *testing.T) {
 	if strings.Contains(stderr, "unsupported Compose file version") {
 		file = forOldClient(t, file)
 		docker, stderr, err = dockerDeploy(t, "shop", file, "FROM_ENV=set")
+		for i, n := range docker.networks {
+			if n.EnableIPv6 != nil && !*n.EnableIPv6 { // that client always sends it
+				docker.networks[i].EnableIPv6 = nil
+			}
+		}
 	}
 	if err != nil {
 		t.Fatalf("docker stack deploy: %v\n%s", err, stderr)

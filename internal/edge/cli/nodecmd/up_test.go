@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"os/exec"
 	"os/signal"
 	"path/filepath"
 	"slices"
@@ -31,8 +32,16 @@ func TestMain(m *testing.M) {
 	if len(os.Args) > 1 && os.Args[1] == "daemon" {
 		os.Exit(runFakeDaemon(os.Args[2:]))
 	}
+	if os.Geteuid() == 0 && os.Getenv(isolatedVariable) == "" && exec.Command("unshare", "--net", "ip", "link", "set", "lo", "up").Run() == nil {
+		// In a network namespace, `skep up` does not find its ports taken by a node on this host, as after `make up`.
+		unshare, _ := exec.LookPath("unshare")
+		args := append([]string{"unshare", "--net", "sh", "-c", `ip link set lo up && exec "$@"`, "sh"}, os.Args...)
+		panic(unix.Exec(unshare, args, append(os.Environ(), isolatedVariable+"=1")))
+	}
 	m.Run()
 }
+
+const isolatedVariable = "SKEP_TEST_ISOLATED"
 
 // runFakeDaemon is the daemon that `skep up` starts in tests. It serves a fake swarm until it is signaled.
 func runFakeDaemon(args []string) int {
@@ -160,7 +169,7 @@ func TestUpAndDown(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if out, err := run("--json", "status"); err == nil {
+	if out, err := run("status"); err == nil && strings.Contains(out, "n1: manager") { // the host may have a node of its own
 		t.Errorf("status found the node without its context: %s", out)
 	}
 	if err := os.WriteFile(filepath.Join(dir, "docker", "config.json"), []byte(`{"currentContext":"skep"}`), 0o600); err != nil {
