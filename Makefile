@@ -81,7 +81,7 @@ check: lint build $(BIN)/gotestsum ## the linters and the fast unit tests
 	$(GOTEST) $$($(GO) list ./... | grep -v /e2e | grep -vxF "$$($(GO) list $(SLOW))")
 
 .PHONY: test
-test: deps-test unit unit-buildkit smoke ## unit, unit-buildkit and smoke, in 15 minutes (root)
+test: deps-test unit unit-buildkit smoke ## unit, unit-buildkit and smoke, in 15 to 20 minutes (root)
 	@echo "The slowest tests:"
 	@cat $(RESULTS)/{unit,unit-buildkit,smoke}.json | $(BIN)/gotestsum tool slowest --num 10
 
