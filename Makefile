@@ -24,6 +24,10 @@ export RAPID_SEED ?= $(SKEP_SEED)
 GOBUILD := $(GO) build $(TOOLEXEC) -trimpath -buildvcs=false
 LDFLAGS = -X main.linkedCommit=$(COMMIT) -X main.linkedTime=$(shell date -u -d @$(SOURCE_DATE_EPOCH) +%FT%TZ)
 
+# The linter and the unit tests spend less time on garbage collection with a larger heap.
+lint-go unit race-control: export GOGC ?= 400
+lint-go: export GOMEMLIMIT ?= 8GiB
+
 .PHONY: help
 help: ## list the targets
 	@awk -F':.*## ' '/^[a-z0-9-]+:.*## /{printf "  make %-15s %s\n", $$1, $$2}' Makefile
@@ -81,7 +85,7 @@ check: lint build $(BIN)/gotestsum ## the linters and the fast unit tests
 	$(GOTEST) $$($(GO) list ./... | grep -v /e2e | grep -vxF "$$($(GO) list $(SLOW))")
 
 .PHONY: test
-test: deps-test unit unit-buildkit smoke ## unit, unit-buildkit and smoke, in 15 to 20 minutes (root)
+test: deps-test unit unit-buildkit smoke ## unit, unit-buildkit and smoke, in about 20 minutes (root)
 	@echo "The slowest tests:"
 	@cat $(RESULTS)/{unit,unit-buildkit,smoke}.json | $(BIN)/gotestsum tool slowest --num 10
 
@@ -276,8 +280,8 @@ sim: ## simulate whole swarms with faults for FOR (default 30m of simulated time
 	@seed=$(or $(SEED),$$(date +%s)); echo "seed $$seed"; \
 	$(GO) test -count=1 -timeout 45m ./internal/sim -run '^Test(Random(Safety|Automation|Moves)?|OutageDuringMonitorPeriod)$$' -seed $$seed -for $(or $(FOR),30m)
 
-sim-releases: ## check the rules of rollouts on SEQUENCES (default 10000) random sequences of commands, from SEED (default: the clock)
-	SKEP_SEED=$(or $(SEED),$$(date +%s)) $(GO) test $(TESTFLAGS) -count=1 -timeout 45m -v ./internal/sim/releases -sequences $(or $(SEQUENCES),10000)
+sim-releases: ## check the rules of rollouts on SEQUENCES (default 50000) random sequences of commands, from SEED (default: the clock)
+	SKEP_SEED=$(or $(SEED),$$(date +%s)) $(GO) test $(TESTFLAGS) -count=1 -timeout 45m -v ./internal/sim/releases -sequences $(or $(SEQUENCES),50000)
 
 .PHONY: mutants
 mutants: ## revert each safety fix in turn, and check that the simulation detects it; 20 minutes

@@ -38,19 +38,19 @@ func Try(t *testing.T, timeout time.Duration, name string, args ...string) (stri
 }
 
 // Eventually calls check until it returns nil, and at least once. After the timeout, it fails the test with the last
-// error.
+// error. Most checks start a process, so it calls them less often during a long wait.
 func Eventually(t *testing.T, timeout time.Duration, what string, check func() error) {
 	t.Helper()
-	deadline := time.Now().Add(timeout)
-	for {
+	for began := time.Now(); ; {
 		err := check()
 		if err == nil {
 			return
 		}
-		time.Sleep(100 * time.Millisecond)
-		if !time.Now().Before(deadline) {
+		waited := time.Since(began)
+		if waited >= timeout {
 			t.Fatalf("%s: not within %s: %v", what, timeout, err)
 		}
+		time.Sleep(min(max(waited/10, 100*time.Millisecond), 500*time.Millisecond, timeout-waited))
 	}
 }
 

@@ -31,6 +31,9 @@ const (
 	guestSwarmTest = 8 * time.Minute
 )
 
+// fastKernel turns off what is slow in an emulator, and has no bearing on the tests.
+const fastKernel = "mitigations=off no5lvl init_on_alloc=0 hardened_usercopy=off randomize_kstack_offset=off"
+
 // encryptionTests returns a pattern for the data plane's tests that run in the guest: with SKEP_FULL all that need its
 // kernel, otherwise the most demanding ones.
 func encryptionTests() string {
@@ -78,7 +81,7 @@ func TestGuestKernel(t *testing.T) {
 	}
 	out, err := harness.Try(t, guestTimeout, qemu, "-machine", "microvm,acpi=off", "-accel", "tcg", "-cpu", "max", "-smp", "2", "-m", "2560",
 		"-no-reboot", "-nographic", "-nodefaults", "-serial", "stdio", "-kernel", filepath.Join(kernel, "vmlinuz"), "-initrd", image,
-		"-append", "console=ttyS0 reboot=t panic=-1 rdinit=/init quiet")
+		"-append", "console=ttyS0 reboot=t panic=-1 rdinit=/init quiet "+fastKernel)
 	out = strings.ReplaceAll(out, "\r", "")
 	if err != nil || strings.Count(out, "guest: exit 0 of") != 3 {
 		t.Fatalf("guest: %v\n%s", err, out)

@@ -104,8 +104,9 @@ func TestGarbageSuitsTheHeap(t *testing.T) {
 }
 
 func TestPaceFollowsTheHeap(t *testing.T) {
-	if _, set := os.LookupEnv("GOGC"); set {
-		t.Skip("GOGC decides")
+	t.Setenv("GOGC", "") // restores it afterwards
+	if err := os.Unsetenv("GOGC"); err != nil {
+		t.Fatal(err)
 	}
 	await := func(want uint64) {
 		t.Helper()
