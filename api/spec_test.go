@@ -20,7 +20,7 @@ import (
 const swarmkit = "docker.swarmkit.v1"
 
 // TestSpecification holds every message, field, enum value, method and role of SwarmKit's
-// package to the specification's list, which was not made from our .proto files.
+// package to the specification's list, which was not made from our .proto files. Skep adds only the reasons.
 func TestSpecification(t *testing.T) {
 	text, err := os.ReadFile("testdata/swarmkit.txt")
 	if err != nil {
@@ -57,7 +57,9 @@ func TestSpecification(t *testing.T) {
 	}
 	var got []string
 	for _, line := range append(wireLines(), accessLines()...) {
-		if word := strings.Fields(line)[1]; strings.HasPrefix(strings.TrimPrefix(word, "/"), swarmkit+".") {
+		words := strings.Fields(line)
+		extension := words[0] == "field" && words[2] == "1000" && strings.HasSuffix(line, "skep.v1.StatusReason")
+		if strings.HasPrefix(strings.TrimPrefix(words[1], "/"), swarmkit+".") && !extension {
 			got = append(got, line)
 		}
 	}

@@ -11,6 +11,7 @@
 package api
 
 import (
+	skepv1 "github.com/skep-dev/skep/api/skepv1"
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	durationpb "google.golang.org/protobuf/types/known/durationpb"
@@ -2234,10 +2235,12 @@ func (x *RaftMemberStatus) GetMessage() string {
 }
 
 type NodeStatus struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	State         NodeStatus_State       `protobuf:"varint,1,opt,name=state,proto3,enum=docker.swarmkit.v1.NodeStatus_State" json:"state,omitempty"`
-	Message       string                 `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
-	Addr          string                 `protobuf:"bytes,3,opt,name=addr,proto3" json:"addr,omitempty"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	State   NodeStatus_State       `protobuf:"varint,1,opt,name=state,proto3,enum=docker.swarmkit.v1.NodeStatus_State" json:"state,omitempty"`
+	Message string                 `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
+	Addr    string                 `protobuf:"bytes,3,opt,name=addr,proto3" json:"addr,omitempty"`
+	// An extension of Skep, which Docker drops.
+	Reason        *skepv1.StatusReason `protobuf:"bytes,1000,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2291,6 +2294,13 @@ func (x *NodeStatus) GetAddr() string {
 		return x.Addr
 	}
 	return ""
+}
+
+func (x *NodeStatus) GetReason() *skepv1.StatusReason {
+	if x != nil {
+		return x.Reason
+	}
+	return nil
 }
 
 type Image struct {
@@ -2774,6 +2784,8 @@ type TaskStatus struct {
 	PortStatus    *PortStatus                `protobuf:"bytes,6,opt,name=port_status,json=portStatus,proto3" json:"port_status,omitempty"`
 	AppliedBy     string                     `protobuf:"bytes,7,opt,name=applied_by,json=appliedBy,proto3" json:"applied_by,omitempty"`
 	AppliedAt     *timestamppb.Timestamp     `protobuf:"bytes,8,opt,name=applied_at,json=appliedAt,proto3" json:"applied_at,omitempty"`
+	// An extension of Skep, which Docker drops.
+	Reason        *skepv1.StatusReason `protobuf:"bytes,1000,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2869,6 +2881,13 @@ func (x *TaskStatus) GetAppliedBy() string {
 func (x *TaskStatus) GetAppliedAt() *timestamppb.Timestamp {
 	if x != nil {
 		return x.AppliedAt
+	}
+	return nil
+}
+
+func (x *TaskStatus) GetReason() *skepv1.StatusReason {
+	if x != nil {
+		return x.Reason
 	}
 	return nil
 }
@@ -6475,7 +6494,7 @@ var File_docker_swarmkit_v1_types_proto protoreflect.FileDescriptor
 
 const file_docker_swarmkit_v1_types_proto_rawDesc = "" +
 	"\n" +
-	"\x1edocker/swarmkit/v1/types.proto\x12\x12docker.swarmkit.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1egoogle/protobuf/wrappers.proto\"\x1f\n" +
+	"\x1edocker/swarmkit/v1/types.proto\x12\x12docker.swarmkit.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1egoogle/protobuf/wrappers.proto\x1a\x15skep/v1/reasons.proto\"\x1f\n" +
 	"\aVersion\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\"0\n" +
 	"\n" +
@@ -6549,12 +6568,13 @@ const file_docker_swarmkit_v1_types_proto_rawDesc = "" +
 	"\fReachability\x12\v\n" +
 	"\aUNKNOWN\x10\x00\x12\x0f\n" +
 	"\vUNREACHABLE\x10\x01\x12\r\n" +
-	"\tREACHABLE\x10\x02\"\xb3\x01\n" +
+	"\tREACHABLE\x10\x02\"\xe3\x01\n" +
 	"\n" +
 	"NodeStatus\x12:\n" +
 	"\x05state\x18\x01 \x01(\x0e2$.docker.swarmkit.v1.NodeStatus.StateR\x05state\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x12\n" +
-	"\x04addr\x18\x03 \x01(\tR\x04addr\";\n" +
+	"\x04addr\x18\x03 \x01(\tR\x04addr\x12.\n" +
+	"\x06reason\x18\xe8\a \x01(\v2\x15.skep.v1.StatusReasonR\x06reason\";\n" +
 	"\x05State\x12\v\n" +
 	"\aUNKNOWN\x10\x00\x12\b\n" +
 	"\x04DOWN\x10\x01\x12\t\n" +
@@ -6660,7 +6680,7 @@ const file_docker_swarmkit_v1_types_proto_rawDesc = "" +
 	"\texit_code\x18\x03 \x01(\x05R\bexitCode\"B\n" +
 	"\n" +
 	"PortStatus\x124\n" +
-	"\x05ports\x18\x01 \x03(\v2\x1e.docker.swarmkit.v1.PortConfigR\x05ports\"\x99\x03\n" +
+	"\x05ports\x18\x01 \x03(\v2\x1e.docker.swarmkit.v1.PortConfigR\x05ports\"\xc9\x03\n" +
 	"\n" +
 	"TaskStatus\x128\n" +
 	"\ttimestamp\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\ttimestamp\x123\n" +
@@ -6673,7 +6693,8 @@ const file_docker_swarmkit_v1_types_proto_rawDesc = "" +
 	"\n" +
 	"applied_by\x18\a \x01(\tR\tappliedBy\x129\n" +
 	"\n" +
-	"applied_at\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\tappliedAtB\x10\n" +
+	"applied_at\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\tappliedAt\x12.\n" +
+	"\x06reason\x18\xe8\a \x01(\v2\x15.skep.v1.StatusReasonR\x06reasonB\x10\n" +
 	"\x0eruntime_status\"\xaf\x02\n" +
 	"\x17NetworkAttachmentConfig\x12\x16\n" +
 	"\x06target\x18\x01 \x01(\tR\x06target\x12\x18\n" +
@@ -7166,8 +7187,9 @@ var file_docker_swarmkit_v1_types_proto_goTypes = []any{
 	(*VolumeCapability_MountVolume)(nil), // 117: docker.swarmkit.v1.VolumeCapability.MountVolume
 	(*VolumeCapability_AccessMode)(nil),  // 118: docker.swarmkit.v1.VolumeCapability.AccessMode
 	(*wrapperspb.Int64Value)(nil),        // 119: google.protobuf.Int64Value
-	(*durationpb.Duration)(nil),          // 120: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil),        // 121: google.protobuf.Timestamp
+	(*skepv1.StatusReason)(nil),          // 120: skep.v1.StatusReason
+	(*durationpb.Duration)(nil),          // 121: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil),        // 122: google.protobuf.Timestamp
 }
 var file_docker_swarmkit_v1_types_proto_depIdxs = []int32{
 	93,  // 0: docker.swarmkit.v1.Annotations.labels:type_name -> docker.swarmkit.v1.Annotations.LabelsEntry
@@ -7189,100 +7211,102 @@ var file_docker_swarmkit_v1_types_proto_depIdxs = []int32{
 	91,  // 16: docker.swarmkit.v1.NodeCSIInfo.accessible_topology:type_name -> docker.swarmkit.v1.Topology
 	3,   // 17: docker.swarmkit.v1.RaftMemberStatus.reachability:type_name -> docker.swarmkit.v1.RaftMemberStatus.Reachability
 	4,   // 18: docker.swarmkit.v1.NodeStatus.state:type_name -> docker.swarmkit.v1.NodeStatus.State
-	5,   // 19: docker.swarmkit.v1.Mount.type:type_name -> docker.swarmkit.v1.Mount.Type
-	6,   // 20: docker.swarmkit.v1.Mount.consistency:type_name -> docker.swarmkit.v1.Mount.Consistency
-	95,  // 21: docker.swarmkit.v1.Mount.bind_options:type_name -> docker.swarmkit.v1.Mount.BindOptions
-	96,  // 22: docker.swarmkit.v1.Mount.volume_options:type_name -> docker.swarmkit.v1.Mount.VolumeOptions
-	97,  // 23: docker.swarmkit.v1.Mount.tmpfs_options:type_name -> docker.swarmkit.v1.Mount.TmpfsOptions
-	8,   // 24: docker.swarmkit.v1.RestartPolicy.condition:type_name -> docker.swarmkit.v1.RestartPolicy.RestartCondition
-	120, // 25: docker.swarmkit.v1.RestartPolicy.delay:type_name -> google.protobuf.Duration
-	120, // 26: docker.swarmkit.v1.RestartPolicy.window:type_name -> google.protobuf.Duration
-	120, // 27: docker.swarmkit.v1.UpdateConfig.delay:type_name -> google.protobuf.Duration
-	9,   // 28: docker.swarmkit.v1.UpdateConfig.failure_action:type_name -> docker.swarmkit.v1.UpdateConfig.FailureAction
-	120, // 29: docker.swarmkit.v1.UpdateConfig.monitor:type_name -> google.protobuf.Duration
-	10,  // 30: docker.swarmkit.v1.UpdateConfig.order:type_name -> docker.swarmkit.v1.UpdateConfig.UpdateOrder
-	11,  // 31: docker.swarmkit.v1.UpdateStatus.state:type_name -> docker.swarmkit.v1.UpdateStatus.UpdateState
-	121, // 32: docker.swarmkit.v1.UpdateStatus.started_at:type_name -> google.protobuf.Timestamp
-	121, // 33: docker.swarmkit.v1.UpdateStatus.completed_at:type_name -> google.protobuf.Timestamp
-	51,  // 34: docker.swarmkit.v1.PortStatus.ports:type_name -> docker.swarmkit.v1.PortConfig
-	121, // 35: docker.swarmkit.v1.TaskStatus.timestamp:type_name -> google.protobuf.Timestamp
-	1,   // 36: docker.swarmkit.v1.TaskStatus.state:type_name -> docker.swarmkit.v1.TaskState
-	46,  // 37: docker.swarmkit.v1.TaskStatus.container:type_name -> docker.swarmkit.v1.ContainerStatus
-	47,  // 38: docker.swarmkit.v1.TaskStatus.port_status:type_name -> docker.swarmkit.v1.PortStatus
-	121, // 39: docker.swarmkit.v1.TaskStatus.applied_at:type_name -> google.protobuf.Timestamp
-	99,  // 40: docker.swarmkit.v1.NetworkAttachmentConfig.driver_attachment_opts:type_name -> docker.swarmkit.v1.NetworkAttachmentConfig.DriverAttachmentOptsEntry
-	12,  // 41: docker.swarmkit.v1.IPAMConfig.family:type_name -> docker.swarmkit.v1.IPAMConfig.AddressFamily
-	100, // 42: docker.swarmkit.v1.IPAMConfig.reserved:type_name -> docker.swarmkit.v1.IPAMConfig.ReservedEntry
-	13,  // 43: docker.swarmkit.v1.PortConfig.protocol:type_name -> docker.swarmkit.v1.PortConfig.Protocol
-	14,  // 44: docker.swarmkit.v1.PortConfig.publish_mode:type_name -> docker.swarmkit.v1.PortConfig.PublishMode
-	101, // 45: docker.swarmkit.v1.Driver.options:type_name -> docker.swarmkit.v1.Driver.OptionsEntry
-	52,  // 46: docker.swarmkit.v1.IPAMOptions.driver:type_name -> docker.swarmkit.v1.Driver
-	50,  // 47: docker.swarmkit.v1.IPAMOptions.configs:type_name -> docker.swarmkit.v1.IPAMConfig
-	54,  // 48: docker.swarmkit.v1.WeightedPeer.peer:type_name -> docker.swarmkit.v1.Peer
-	15,  // 49: docker.swarmkit.v1.IssuanceStatus.state:type_name -> docker.swarmkit.v1.IssuanceStatus.State
-	102, // 50: docker.swarmkit.v1.AcceptancePolicy.policies:type_name -> docker.swarmkit.v1.AcceptancePolicy.RoleAdmissionPolicy
-	16,  // 51: docker.swarmkit.v1.ExternalCA.protocol:type_name -> docker.swarmkit.v1.ExternalCA.CAProtocol
-	104, // 52: docker.swarmkit.v1.ExternalCA.options:type_name -> docker.swarmkit.v1.ExternalCA.OptionsEntry
-	120, // 53: docker.swarmkit.v1.CAConfig.node_cert_expiry:type_name -> google.protobuf.Duration
-	58,  // 54: docker.swarmkit.v1.CAConfig.external_cas:type_name -> docker.swarmkit.v1.ExternalCA
-	52,  // 55: docker.swarmkit.v1.TaskDefaults.log_driver:type_name -> docker.swarmkit.v1.Driver
-	120, // 56: docker.swarmkit.v1.DispatcherConfig.heartbeat_period:type_name -> google.protobuf.Duration
-	65,  // 57: docker.swarmkit.v1.PlacementPreference.spread:type_name -> docker.swarmkit.v1.SpreadOver
-	66,  // 58: docker.swarmkit.v1.Placement.preferences:type_name -> docker.swarmkit.v1.PlacementPreference
-	33,  // 59: docker.swarmkit.v1.Placement.platforms:type_name -> docker.swarmkit.v1.Platform
-	68,  // 60: docker.swarmkit.v1.RootCA.join_tokens:type_name -> docker.swarmkit.v1.JoinTokens
-	80,  // 61: docker.swarmkit.v1.RootCA.root_rotation:type_name -> docker.swarmkit.v1.RootRotation
-	2,   // 62: docker.swarmkit.v1.Certificate.role:type_name -> docker.swarmkit.v1.NodeRole
-	56,  // 63: docker.swarmkit.v1.Certificate.status:type_name -> docker.swarmkit.v1.IssuanceStatus
-	17,  // 64: docker.swarmkit.v1.EncryptionKey.algorithm:type_name -> docker.swarmkit.v1.EncryptionKey.Algorithm
-	3,   // 65: docker.swarmkit.v1.ManagerStatus.reachability:type_name -> docker.swarmkit.v1.RaftMemberStatus.Reachability
-	73,  // 66: docker.swarmkit.v1.SecretReference.file:type_name -> docker.swarmkit.v1.FileTarget
-	73,  // 67: docker.swarmkit.v1.ConfigReference.file:type_name -> docker.swarmkit.v1.FileTarget
-	74,  // 68: docker.swarmkit.v1.ConfigReference.runtime:type_name -> docker.swarmkit.v1.RuntimeTarget
-	121, // 69: docker.swarmkit.v1.BlacklistedCertificate.expiry:type_name -> google.protobuf.Timestamp
-	120, // 70: docker.swarmkit.v1.HealthConfig.interval:type_name -> google.protobuf.Duration
-	120, // 71: docker.swarmkit.v1.HealthConfig.timeout:type_name -> google.protobuf.Duration
-	120, // 72: docker.swarmkit.v1.HealthConfig.start_period:type_name -> google.protobuf.Duration
-	120, // 73: docker.swarmkit.v1.HealthConfig.start_interval:type_name -> google.protobuf.Duration
-	18,  // 74: docker.swarmkit.v1.MaybeEncryptedRecord.algorithm:type_name -> docker.swarmkit.v1.MaybeEncryptedRecord.Algorithm
-	105, // 75: docker.swarmkit.v1.Privileges.credential_spec:type_name -> docker.swarmkit.v1.Privileges.CredentialSpec
-	106, // 76: docker.swarmkit.v1.Privileges.selinux_context:type_name -> docker.swarmkit.v1.Privileges.SELinuxContext
-	107, // 77: docker.swarmkit.v1.Privileges.seccomp:type_name -> docker.swarmkit.v1.Privileges.SeccompOpts
-	108, // 78: docker.swarmkit.v1.Privileges.apparmor:type_name -> docker.swarmkit.v1.Privileges.AppArmorOpts
-	25,  // 79: docker.swarmkit.v1.JobStatus.job_iteration:type_name -> docker.swarmkit.v1.Version
-	121, // 80: docker.swarmkit.v1.JobStatus.last_execution:type_name -> google.protobuf.Timestamp
-	21,  // 81: docker.swarmkit.v1.VolumeAccessMode.scope:type_name -> docker.swarmkit.v1.VolumeAccessMode.Scope
-	22,  // 82: docker.swarmkit.v1.VolumeAccessMode.sharing:type_name -> docker.swarmkit.v1.VolumeAccessMode.Sharing
-	109, // 83: docker.swarmkit.v1.VolumeAccessMode.block:type_name -> docker.swarmkit.v1.VolumeAccessMode.BlockVolume
-	110, // 84: docker.swarmkit.v1.VolumeAccessMode.mount:type_name -> docker.swarmkit.v1.VolumeAccessMode.MountVolume
-	23,  // 85: docker.swarmkit.v1.VolumePublishStatus.state:type_name -> docker.swarmkit.v1.VolumePublishStatus.State
-	111, // 86: docker.swarmkit.v1.VolumePublishStatus.publish_context:type_name -> docker.swarmkit.v1.VolumePublishStatus.PublishContextEntry
-	112, // 87: docker.swarmkit.v1.VolumeInfo.volume_context:type_name -> docker.swarmkit.v1.VolumeInfo.VolumeContextEntry
-	91,  // 88: docker.swarmkit.v1.VolumeInfo.accessible_topology:type_name -> docker.swarmkit.v1.Topology
-	52,  // 89: docker.swarmkit.v1.VolumeAssignment.driver:type_name -> docker.swarmkit.v1.Driver
-	113, // 90: docker.swarmkit.v1.VolumeAssignment.volume_context:type_name -> docker.swarmkit.v1.VolumeAssignment.VolumeContextEntry
-	114, // 91: docker.swarmkit.v1.VolumeAssignment.publish_context:type_name -> docker.swarmkit.v1.VolumeAssignment.PublishContextEntry
-	83,  // 92: docker.swarmkit.v1.VolumeAssignment.access_mode:type_name -> docker.swarmkit.v1.VolumeAccessMode
-	84,  // 93: docker.swarmkit.v1.VolumeAssignment.secrets:type_name -> docker.swarmkit.v1.VolumeSecret
-	91,  // 94: docker.swarmkit.v1.TopologyRequirement.requisite:type_name -> docker.swarmkit.v1.Topology
-	91,  // 95: docker.swarmkit.v1.TopologyRequirement.preferred:type_name -> docker.swarmkit.v1.Topology
-	115, // 96: docker.swarmkit.v1.Topology.segments:type_name -> docker.swarmkit.v1.Topology.SegmentsEntry
-	116, // 97: docker.swarmkit.v1.VolumeCapability.block:type_name -> docker.swarmkit.v1.VolumeCapability.BlockVolume
-	117, // 98: docker.swarmkit.v1.VolumeCapability.mount:type_name -> docker.swarmkit.v1.VolumeCapability.MountVolume
-	118, // 99: docker.swarmkit.v1.VolumeCapability.access_mode:type_name -> docker.swarmkit.v1.VolumeCapability.AccessMode
-	7,   // 100: docker.swarmkit.v1.Mount.BindOptions.propagation:type_name -> docker.swarmkit.v1.Mount.BindOptions.Propagation
-	98,  // 101: docker.swarmkit.v1.Mount.VolumeOptions.labels:type_name -> docker.swarmkit.v1.Mount.VolumeOptions.LabelsEntry
-	52,  // 102: docker.swarmkit.v1.Mount.VolumeOptions.driver_config:type_name -> docker.swarmkit.v1.Driver
-	2,   // 103: docker.swarmkit.v1.AcceptancePolicy.RoleAdmissionPolicy.role:type_name -> docker.swarmkit.v1.NodeRole
-	103, // 104: docker.swarmkit.v1.AcceptancePolicy.RoleAdmissionPolicy.secret:type_name -> docker.swarmkit.v1.AcceptancePolicy.RoleAdmissionPolicy.Secret
-	19,  // 105: docker.swarmkit.v1.Privileges.SeccompOpts.mode:type_name -> docker.swarmkit.v1.Privileges.SeccompOpts.SeccompMode
-	20,  // 106: docker.swarmkit.v1.Privileges.AppArmorOpts.mode:type_name -> docker.swarmkit.v1.Privileges.AppArmorOpts.AppArmorMode
-	24,  // 107: docker.swarmkit.v1.VolumeCapability.AccessMode.mode:type_name -> docker.swarmkit.v1.VolumeCapability.AccessMode.Mode
-	108, // [108:108] is the sub-list for method output_type
-	108, // [108:108] is the sub-list for method input_type
-	108, // [108:108] is the sub-list for extension type_name
-	108, // [108:108] is the sub-list for extension extendee
-	0,   // [0:108] is the sub-list for field type_name
+	120, // 19: docker.swarmkit.v1.NodeStatus.reason:type_name -> skep.v1.StatusReason
+	5,   // 20: docker.swarmkit.v1.Mount.type:type_name -> docker.swarmkit.v1.Mount.Type
+	6,   // 21: docker.swarmkit.v1.Mount.consistency:type_name -> docker.swarmkit.v1.Mount.Consistency
+	95,  // 22: docker.swarmkit.v1.Mount.bind_options:type_name -> docker.swarmkit.v1.Mount.BindOptions
+	96,  // 23: docker.swarmkit.v1.Mount.volume_options:type_name -> docker.swarmkit.v1.Mount.VolumeOptions
+	97,  // 24: docker.swarmkit.v1.Mount.tmpfs_options:type_name -> docker.swarmkit.v1.Mount.TmpfsOptions
+	8,   // 25: docker.swarmkit.v1.RestartPolicy.condition:type_name -> docker.swarmkit.v1.RestartPolicy.RestartCondition
+	121, // 26: docker.swarmkit.v1.RestartPolicy.delay:type_name -> google.protobuf.Duration
+	121, // 27: docker.swarmkit.v1.RestartPolicy.window:type_name -> google.protobuf.Duration
+	121, // 28: docker.swarmkit.v1.UpdateConfig.delay:type_name -> google.protobuf.Duration
+	9,   // 29: docker.swarmkit.v1.UpdateConfig.failure_action:type_name -> docker.swarmkit.v1.UpdateConfig.FailureAction
+	121, // 30: docker.swarmkit.v1.UpdateConfig.monitor:type_name -> google.protobuf.Duration
+	10,  // 31: docker.swarmkit.v1.UpdateConfig.order:type_name -> docker.swarmkit.v1.UpdateConfig.UpdateOrder
+	11,  // 32: docker.swarmkit.v1.UpdateStatus.state:type_name -> docker.swarmkit.v1.UpdateStatus.UpdateState
+	122, // 33: docker.swarmkit.v1.UpdateStatus.started_at:type_name -> google.protobuf.Timestamp
+	122, // 34: docker.swarmkit.v1.UpdateStatus.completed_at:type_name -> google.protobuf.Timestamp
+	51,  // 35: docker.swarmkit.v1.PortStatus.ports:type_name -> docker.swarmkit.v1.PortConfig
+	122, // 36: docker.swarmkit.v1.TaskStatus.timestamp:type_name -> google.protobuf.Timestamp
+	1,   // 37: docker.swarmkit.v1.TaskStatus.state:type_name -> docker.swarmkit.v1.TaskState
+	46,  // 38: docker.swarmkit.v1.TaskStatus.container:type_name -> docker.swarmkit.v1.ContainerStatus
+	47,  // 39: docker.swarmkit.v1.TaskStatus.port_status:type_name -> docker.swarmkit.v1.PortStatus
+	122, // 40: docker.swarmkit.v1.TaskStatus.applied_at:type_name -> google.protobuf.Timestamp
+	120, // 41: docker.swarmkit.v1.TaskStatus.reason:type_name -> skep.v1.StatusReason
+	99,  // 42: docker.swarmkit.v1.NetworkAttachmentConfig.driver_attachment_opts:type_name -> docker.swarmkit.v1.NetworkAttachmentConfig.DriverAttachmentOptsEntry
+	12,  // 43: docker.swarmkit.v1.IPAMConfig.family:type_name -> docker.swarmkit.v1.IPAMConfig.AddressFamily
+	100, // 44: docker.swarmkit.v1.IPAMConfig.reserved:type_name -> docker.swarmkit.v1.IPAMConfig.ReservedEntry
+	13,  // 45: docker.swarmkit.v1.PortConfig.protocol:type_name -> docker.swarmkit.v1.PortConfig.Protocol
+	14,  // 46: docker.swarmkit.v1.PortConfig.publish_mode:type_name -> docker.swarmkit.v1.PortConfig.PublishMode
+	101, // 47: docker.swarmkit.v1.Driver.options:type_name -> docker.swarmkit.v1.Driver.OptionsEntry
+	52,  // 48: docker.swarmkit.v1.IPAMOptions.driver:type_name -> docker.swarmkit.v1.Driver
+	50,  // 49: docker.swarmkit.v1.IPAMOptions.configs:type_name -> docker.swarmkit.v1.IPAMConfig
+	54,  // 50: docker.swarmkit.v1.WeightedPeer.peer:type_name -> docker.swarmkit.v1.Peer
+	15,  // 51: docker.swarmkit.v1.IssuanceStatus.state:type_name -> docker.swarmkit.v1.IssuanceStatus.State
+	102, // 52: docker.swarmkit.v1.AcceptancePolicy.policies:type_name -> docker.swarmkit.v1.AcceptancePolicy.RoleAdmissionPolicy
+	16,  // 53: docker.swarmkit.v1.ExternalCA.protocol:type_name -> docker.swarmkit.v1.ExternalCA.CAProtocol
+	104, // 54: docker.swarmkit.v1.ExternalCA.options:type_name -> docker.swarmkit.v1.ExternalCA.OptionsEntry
+	121, // 55: docker.swarmkit.v1.CAConfig.node_cert_expiry:type_name -> google.protobuf.Duration
+	58,  // 56: docker.swarmkit.v1.CAConfig.external_cas:type_name -> docker.swarmkit.v1.ExternalCA
+	52,  // 57: docker.swarmkit.v1.TaskDefaults.log_driver:type_name -> docker.swarmkit.v1.Driver
+	121, // 58: docker.swarmkit.v1.DispatcherConfig.heartbeat_period:type_name -> google.protobuf.Duration
+	65,  // 59: docker.swarmkit.v1.PlacementPreference.spread:type_name -> docker.swarmkit.v1.SpreadOver
+	66,  // 60: docker.swarmkit.v1.Placement.preferences:type_name -> docker.swarmkit.v1.PlacementPreference
+	33,  // 61: docker.swarmkit.v1.Placement.platforms:type_name -> docker.swarmkit.v1.Platform
+	68,  // 62: docker.swarmkit.v1.RootCA.join_tokens:type_name -> docker.swarmkit.v1.JoinTokens
+	80,  // 63: docker.swarmkit.v1.RootCA.root_rotation:type_name -> docker.swarmkit.v1.RootRotation
+	2,   // 64: docker.swarmkit.v1.Certificate.role:type_name -> docker.swarmkit.v1.NodeRole
+	56,  // 65: docker.swarmkit.v1.Certificate.status:type_name -> docker.swarmkit.v1.IssuanceStatus
+	17,  // 66: docker.swarmkit.v1.EncryptionKey.algorithm:type_name -> docker.swarmkit.v1.EncryptionKey.Algorithm
+	3,   // 67: docker.swarmkit.v1.ManagerStatus.reachability:type_name -> docker.swarmkit.v1.RaftMemberStatus.Reachability
+	73,  // 68: docker.swarmkit.v1.SecretReference.file:type_name -> docker.swarmkit.v1.FileTarget
+	73,  // 69: docker.swarmkit.v1.ConfigReference.file:type_name -> docker.swarmkit.v1.FileTarget
+	74,  // 70: docker.swarmkit.v1.ConfigReference.runtime:type_name -> docker.swarmkit.v1.RuntimeTarget
+	122, // 71: docker.swarmkit.v1.BlacklistedCertificate.expiry:type_name -> google.protobuf.Timestamp
+	121, // 72: docker.swarmkit.v1.HealthConfig.interval:type_name -> google.protobuf.Duration
+	121, // 73: docker.swarmkit.v1.HealthConfig.timeout:type_name -> google.protobuf.Duration
+	121, // 74: docker.swarmkit.v1.HealthConfig.start_period:type_name -> google.protobuf.Duration
+	121, // 75: docker.swarmkit.v1.HealthConfig.start_interval:type_name -> google.protobuf.Duration
+	18,  // 76: docker.swarmkit.v1.MaybeEncryptedRecord.algorithm:type_name -> docker.swarmkit.v1.MaybeEncryptedRecord.Algorithm
+	105, // 77: docker.swarmkit.v1.Privileges.credential_spec:type_name -> docker.swarmkit.v1.Privileges.CredentialSpec
+	106, // 78: docker.swarmkit.v1.Privileges.selinux_context:type_name -> docker.swarmkit.v1.Privileges.SELinuxContext
+	107, // 79: docker.swarmkit.v1.Privileges.seccomp:type_name -> docker.swarmkit.v1.Privileges.SeccompOpts
+	108, // 80: docker.swarmkit.v1.Privileges.apparmor:type_name -> docker.swarmkit.v1.Privileges.AppArmorOpts
+	25,  // 81: docker.swarmkit.v1.JobStatus.job_iteration:type_name -> docker.swarmkit.v1.Version
+	122, // 82: docker.swarmkit.v1.JobStatus.last_execution:type_name -> google.protobuf.Timestamp
+	21,  // 83: docker.swarmkit.v1.VolumeAccessMode.scope:type_name -> docker.swarmkit.v1.VolumeAccessMode.Scope
+	22,  // 84: docker.swarmkit.v1.VolumeAccessMode.sharing:type_name -> docker.swarmkit.v1.VolumeAccessMode.Sharing
+	109, // 85: docker.swarmkit.v1.VolumeAccessMode.block:type_name -> docker.swarmkit.v1.VolumeAccessMode.BlockVolume
+	110, // 86: docker.swarmkit.v1.VolumeAccessMode.mount:type_name -> docker.swarmkit.v1.VolumeAccessMode.MountVolume
+	23,  // 87: docker.swarmkit.v1.VolumePublishStatus.state:type_name -> docker.swarmkit.v1.VolumePublishStatus.State
+	111, // 88: docker.swarmkit.v1.VolumePublishStatus.publish_context:type_name -> docker.swarmkit.v1.VolumePublishStatus.PublishContextEntry
+	112, // 89: docker.swarmkit.v1.VolumeInfo.volume_context:type_name -> docker.swarmkit.v1.VolumeInfo.VolumeContextEntry
+	91,  // 90: docker.swarmkit.v1.VolumeInfo.accessible_topology:type_name -> docker.swarmkit.v1.Topology
+	52,  // 91: docker.swarmkit.v1.VolumeAssignment.driver:type_name -> docker.swarmkit.v1.Driver
+	113, // 92: docker.swarmkit.v1.VolumeAssignment.volume_context:type_name -> docker.swarmkit.v1.VolumeAssignment.VolumeContextEntry
+	114, // 93: docker.swarmkit.v1.VolumeAssignment.publish_context:type_name -> docker.swarmkit.v1.VolumeAssignment.PublishContextEntry
+	83,  // 94: docker.swarmkit.v1.VolumeAssignment.access_mode:type_name -> docker.swarmkit.v1.VolumeAccessMode
+	84,  // 95: docker.swarmkit.v1.VolumeAssignment.secrets:type_name -> docker.swarmkit.v1.VolumeSecret
+	91,  // 96: docker.swarmkit.v1.TopologyRequirement.requisite:type_name -> docker.swarmkit.v1.Topology
+	91,  // 97: docker.swarmkit.v1.TopologyRequirement.preferred:type_name -> docker.swarmkit.v1.Topology
+	115, // 98: docker.swarmkit.v1.Topology.segments:type_name -> docker.swarmkit.v1.Topology.SegmentsEntry
+	116, // 99: docker.swarmkit.v1.VolumeCapability.block:type_name -> docker.swarmkit.v1.VolumeCapability.BlockVolume
+	117, // 100: docker.swarmkit.v1.VolumeCapability.mount:type_name -> docker.swarmkit.v1.VolumeCapability.MountVolume
+	118, // 101: docker.swarmkit.v1.VolumeCapability.access_mode:type_name -> docker.swarmkit.v1.VolumeCapability.AccessMode
+	7,   // 102: docker.swarmkit.v1.Mount.BindOptions.propagation:type_name -> docker.swarmkit.v1.Mount.BindOptions.Propagation
+	98,  // 103: docker.swarmkit.v1.Mount.VolumeOptions.labels:type_name -> docker.swarmkit.v1.Mount.VolumeOptions.LabelsEntry
+	52,  // 104: docker.swarmkit.v1.Mount.VolumeOptions.driver_config:type_name -> docker.swarmkit.v1.Driver
+	2,   // 105: docker.swarmkit.v1.AcceptancePolicy.RoleAdmissionPolicy.role:type_name -> docker.swarmkit.v1.NodeRole
+	103, // 106: docker.swarmkit.v1.AcceptancePolicy.RoleAdmissionPolicy.secret:type_name -> docker.swarmkit.v1.AcceptancePolicy.RoleAdmissionPolicy.Secret
+	19,  // 107: docker.swarmkit.v1.Privileges.SeccompOpts.mode:type_name -> docker.swarmkit.v1.Privileges.SeccompOpts.SeccompMode
+	20,  // 108: docker.swarmkit.v1.Privileges.AppArmorOpts.mode:type_name -> docker.swarmkit.v1.Privileges.AppArmorOpts.AppArmorMode
+	24,  // 109: docker.swarmkit.v1.VolumeCapability.AccessMode.mode:type_name -> docker.swarmkit.v1.VolumeCapability.AccessMode.Mode
+	110, // [110:110] is the sub-list for method output_type
+	110, // [110:110] is the sub-list for method input_type
+	110, // [110:110] is the sub-list for extension type_name
+	110, // [110:110] is the sub-list for extension extendee
+	0,   // [0:110] is the sub-list for field type_name
 }
 
 func init() { file_docker_swarmkit_v1_types_proto_init() }

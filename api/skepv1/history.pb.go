@@ -138,7 +138,12 @@ type StackHistory struct {
 	Members []*StackMember `protobuf:"bytes,4,rep,name=members,proto3" json:"members,omitempty"`
 	// Set from the automatic rollback of a service with the label skep.rollback=stack until the others have followed.
 	// Requires feature level 9.
-	Rollback      *StackRollback `protobuf:"bytes,5,opt,name=rollback,proto3" json:"rollback,omitempty"`
+	Rollback *StackRollback `protobuf:"bytes,5,opt,name=rollback,proto3" json:"rollback,omitempty"`
+	// The digest of the deployment that last changed a service, and the revision that it made.
+	DeploymentDigest   string `protobuf:"bytes,6,opt,name=deployment_digest,json=deploymentDigest,proto3" json:"deployment_digest,omitempty"`
+	DeploymentRevision uint64 `protobuf:"varint,7,opt,name=deployment_revision,json=deploymentRevision,proto3" json:"deployment_revision,omitempty"`
+	// The recent revisions whose deployments have not deployed all their services.
+	Partial       []uint64 `protobuf:"varint,8,rep,packed,name=partial,proto3" json:"partial,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -204,6 +209,27 @@ func (x *StackHistory) GetMembers() []*StackMember {
 func (x *StackHistory) GetRollback() *StackRollback {
 	if x != nil {
 		return x.Rollback
+	}
+	return nil
+}
+
+func (x *StackHistory) GetDeploymentDigest() string {
+	if x != nil {
+		return x.DeploymentDigest
+	}
+	return ""
+}
+
+func (x *StackHistory) GetDeploymentRevision() uint64 {
+	if x != nil {
+		return x.DeploymentRevision
+	}
+	return 0
+}
+
+func (x *StackHistory) GetPartial() []uint64 {
+	if x != nil {
+		return x.Partial
 	}
 	return nil
 }
@@ -706,7 +732,9 @@ type ReturnToResponse struct {
 	Number  uint64                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
 	Changes []*SettingChange       `protobuf:"bytes,2,rep,name=changes,proto3" json:"changes,omitempty"`
 	// The effect on tasks. Set only for a dry run.
-	Plan          *StackPlan `protobuf:"bytes,4,opt,name=plan,proto3" json:"plan,omitempty"`
+	Plan *StackPlan `protobuf:"bytes,4,opt,name=plan,proto3" json:"plan,omitempty"`
+	// The rollout that returns the service to the revision. Zero if nothing was changed.
+	RolloutId     uint64 `protobuf:"varint,5,opt,name=rollout_id,json=rolloutId,proto3" json:"rollout_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -760,6 +788,13 @@ func (x *ReturnToResponse) GetPlan() *StackPlan {
 		return x.Plan
 	}
 	return nil
+}
+
+func (x *ReturnToResponse) GetRolloutId() uint64 {
+	if x != nil {
+		return x.RolloutId
+	}
+	return 0
 }
 
 type SetPausedRequest struct {
@@ -965,7 +1000,9 @@ type StackRevisionInfo struct {
 	// The changes since the previous revision, as plan steps.
 	Steps []*PlannedStep `protobuf:"bytes,4,rep,name=steps,proto3" json:"steps,omitempty"`
 	// True for the stack's current revision.
-	Current       bool `protobuf:"varint,5,opt,name=current,proto3" json:"current,omitempty"`
+	Current bool `protobuf:"varint,5,opt,name=current,proto3" json:"current,omitempty"`
+	// True if its deployment has not deployed all services, or the update of one has not succeeded.
+	Incomplete    bool `protobuf:"varint,6,opt,name=incomplete,proto3" json:"incomplete,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1031,6 +1068,13 @@ func (x *StackRevisionInfo) GetSteps() []*PlannedStep {
 func (x *StackRevisionInfo) GetCurrent() bool {
 	if x != nil {
 		return x.Current
+	}
+	return false
+}
+
+func (x *StackRevisionInfo) GetIncomplete() bool {
+	if x != nil {
+		return x.Incomplete
 	}
 	return false
 }
@@ -1107,9 +1151,11 @@ func (x *ReturnStackToRequest) GetDryRun() bool {
 }
 
 type ReturnStackToResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Number        uint64                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
-	Plan          *StackPlan             `protobuf:"bytes,2,opt,name=plan,proto3" json:"plan,omitempty"`
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Number uint64                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
+	Plan   *StackPlan             `protobuf:"bytes,2,opt,name=plan,proto3" json:"plan,omitempty"`
+	// The IDs of the rollouts of the updated services, by name.
+	RolloutIds    map[string]uint64 `protobuf:"bytes,4,rep,name=rollout_ids,json=rolloutIds,proto3" json:"rollout_ids,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1158,6 +1204,13 @@ func (x *ReturnStackToResponse) GetPlan() *StackPlan {
 	return nil
 }
 
+func (x *ReturnStackToResponse) GetRolloutIds() map[string]uint64 {
+	if x != nil {
+		return x.RolloutIds
+	}
+	return nil
+}
+
 var File_skep_v1_history_proto protoreflect.FileDescriptor
 
 const file_skep_v1_history_proto_rawDesc = "" +
@@ -1172,13 +1225,16 @@ const file_skep_v1_history_proto_rawDesc = "" +
 	"\aremoved\x18\x06 \x01(\bR\aremoved\x12\x1e\n" +
 	"\n" +
 	"incomplete\x18\a \x01(\bR\n" +
-	"incomplete\"\xc8\x01\n" +
+	"incomplete\"\xc0\x02\n" +
 	"\fStackHistory\x12\x16\n" +
 	"\x06newest\x18\x01 \x01(\x04R\x06newest\x12*\n" +
 	"\x02at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12\x10\n" +
 	"\x03who\x18\x03 \x01(\tR\x03who\x12.\n" +
 	"\amembers\x18\x04 \x03(\v2\x14.skep.v1.StackMemberR\amembers\x122\n" +
-	"\brollback\x18\x05 \x01(\v2\x16.skep.v1.StackRollbackR\brollback\"r\n" +
+	"\brollback\x18\x05 \x01(\v2\x16.skep.v1.StackRollbackR\brollback\x12+\n" +
+	"\x11deployment_digest\x18\x06 \x01(\tR\x10deploymentDigest\x12/\n" +
+	"\x13deployment_revision\x18\a \x01(\x04R\x12deploymentRevision\x12\x18\n" +
+	"\apartial\x18\b \x03(\x04R\apartial\"r\n" +
 	"\rStackRollback\x12\x1d\n" +
 	"\n" +
 	"service_id\x18\x01 \x01(\tR\tserviceId\x12\x16\n" +
@@ -1218,11 +1274,13 @@ const file_skep_v1_history_proto_rawDesc = "" +
 	"service_id\x18\x01 \x01(\tR\tserviceId\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x04R\x06number\x12'\n" +
 	"\x0fservice_version\x18\x03 \x01(\x04R\x0eserviceVersion\x12\x17\n" +
-	"\adry_run\x18\x04 \x01(\bR\x06dryRun\"\x8a\x01\n" +
+	"\adry_run\x18\x04 \x01(\bR\x06dryRun\"\xa9\x01\n" +
 	"\x10ReturnToResponse\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x120\n" +
 	"\achanges\x18\x02 \x03(\v2\x16.skep.v1.SettingChangeR\achanges\x12&\n" +
-	"\x04plan\x18\x04 \x01(\v2\x12.skep.v1.StackPlanR\x04planJ\x04\b\x03\x10\x04\"_\n" +
+	"\x04plan\x18\x04 \x01(\v2\x12.skep.v1.StackPlanR\x04plan\x12\x1d\n" +
+	"\n" +
+	"rollout_id\x18\x05 \x01(\x04R\trolloutIdJ\x04\b\x03\x10\x04\"_\n" +
 	"\x10SetPausedRequest\x12\x1d\n" +
 	"\n" +
 	"service_id\x18\x01 \x01(\tR\tserviceId\x12\x16\n" +
@@ -1233,21 +1291,29 @@ const file_skep_v1_history_proto_rawDesc = "" +
 	"\x19ListStackRevisionsRequest\x12\x14\n" +
 	"\x05stack\x18\x01 \x01(\tR\x05stack\"V\n" +
 	"\x1aListStackRevisionsResponse\x128\n" +
-	"\trevisions\x18\x01 \x03(\v2\x1a.skep.v1.StackRevisionInfoR\trevisions\"\xaf\x01\n" +
+	"\trevisions\x18\x01 \x03(\v2\x1a.skep.v1.StackRevisionInfoR\trevisions\"\xcf\x01\n" +
 	"\x11StackRevisionInfo\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12*\n" +
 	"\x02at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12\x10\n" +
 	"\x03who\x18\x03 \x01(\tR\x03who\x12*\n" +
 	"\x05steps\x18\x04 \x03(\v2\x14.skep.v1.PlannedStepR\x05steps\x12\x18\n" +
-	"\acurrent\x18\x05 \x01(\bR\acurrent\"v\n" +
+	"\acurrent\x18\x05 \x01(\bR\acurrent\x12\x1e\n" +
+	"\n" +
+	"incomplete\x18\x06 \x01(\bR\n" +
+	"incomplete\"v\n" +
 	"\x14ReturnStackToRequest\x12\x14\n" +
 	"\x05stack\x18\x01 \x01(\tR\x05stack\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x04R\x06number\x12\x17\n" +
 	"\aplan_id\x18\x03 \x01(\tR\x06planId\x12\x17\n" +
-	"\adry_run\x18\x04 \x01(\bR\x06dryRun\"]\n" +
+	"\adry_run\x18\x04 \x01(\bR\x06dryRun\"\xed\x01\n" +
 	"\x15ReturnStackToResponse\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12&\n" +
-	"\x04plan\x18\x02 \x01(\v2\x12.skep.v1.StackPlanR\x04planJ\x04\b\x03\x10\x042\xcc\x05\n" +
+	"\x04plan\x18\x02 \x01(\v2\x12.skep.v1.StackPlanR\x04plan\x12O\n" +
+	"\vrollout_ids\x18\x04 \x03(\v2..skep.v1.ReturnStackToResponse.RolloutIdsEntryR\n" +
+	"rolloutIds\x1a=\n" +
+	"\x0fRolloutIdsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01J\x04\b\x03\x10\x042\xcc\x05\n" +
 	"\aHistory\x12i\n" +
 	"\rListRevisions\x12\x1d.skep.v1.ListRevisionsRequest\x1a\x1e.skep.v1.ListRevisionsResponse\"\x19ʮ\xee\x98\x02\x13\n" +
 	"\rswarm-manager\x18\x01 \x01\x12Z\n" +
@@ -1277,7 +1343,7 @@ func file_skep_v1_history_proto_rawDescGZIP() []byte {
 	return file_skep_v1_history_proto_rawDescData
 }
 
-var file_skep_v1_history_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
+var file_skep_v1_history_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
 var file_skep_v1_history_proto_goTypes = []any{
 	(*ServiceRevision)(nil),            // 0: skep.v1.ServiceRevision
 	(*StackHistory)(nil),               // 1: skep.v1.StackHistory
@@ -1297,47 +1363,49 @@ var file_skep_v1_history_proto_goTypes = []any{
 	(*StackRevisionInfo)(nil),          // 15: skep.v1.StackRevisionInfo
 	(*ReturnStackToRequest)(nil),       // 16: skep.v1.ReturnStackToRequest
 	(*ReturnStackToResponse)(nil),      // 17: skep.v1.ReturnStackToResponse
-	(*timestamppb.Timestamp)(nil),      // 18: google.protobuf.Timestamp
-	(*SettingChange)(nil),              // 19: skep.v1.SettingChange
-	(*StackPlan)(nil),                  // 20: skep.v1.StackPlan
-	(*PlannedStep)(nil),                // 21: skep.v1.PlannedStep
-	(*GetRolloutRequest)(nil),          // 22: skep.v1.GetRolloutRequest
-	(*RolloutProgress)(nil),            // 23: skep.v1.RolloutProgress
+	nil,                                // 18: skep.v1.ReturnStackToResponse.RolloutIdsEntry
+	(*timestamppb.Timestamp)(nil),      // 19: google.protobuf.Timestamp
+	(*SettingChange)(nil),              // 20: skep.v1.SettingChange
+	(*StackPlan)(nil),                  // 21: skep.v1.StackPlan
+	(*PlannedStep)(nil),                // 22: skep.v1.PlannedStep
+	(*GetRolloutRequest)(nil),          // 23: skep.v1.GetRolloutRequest
+	(*RolloutProgress)(nil),            // 24: skep.v1.RolloutProgress
 }
 var file_skep_v1_history_proto_depIdxs = []int32{
-	18, // 0: skep.v1.ServiceRevision.at:type_name -> google.protobuf.Timestamp
-	18, // 1: skep.v1.StackHistory.at:type_name -> google.protobuf.Timestamp
+	19, // 0: skep.v1.ServiceRevision.at:type_name -> google.protobuf.Timestamp
+	19, // 1: skep.v1.StackHistory.at:type_name -> google.protobuf.Timestamp
 	5,  // 2: skep.v1.StackHistory.members:type_name -> skep.v1.StackMember
 	2,  // 3: skep.v1.StackHistory.rollback:type_name -> skep.v1.StackRollback
 	8,  // 4: skep.v1.ListRevisionsResponse.revisions:type_name -> skep.v1.RevisionInfo
-	19, // 5: skep.v1.ListRevisionsResponse.compared:type_name -> skep.v1.SettingChange
-	18, // 6: skep.v1.RevisionInfo.at:type_name -> google.protobuf.Timestamp
-	19, // 7: skep.v1.RevisionInfo.changes:type_name -> skep.v1.SettingChange
-	19, // 8: skep.v1.ReturnToResponse.changes:type_name -> skep.v1.SettingChange
-	20, // 9: skep.v1.ReturnToResponse.plan:type_name -> skep.v1.StackPlan
+	20, // 5: skep.v1.ListRevisionsResponse.compared:type_name -> skep.v1.SettingChange
+	19, // 6: skep.v1.RevisionInfo.at:type_name -> google.protobuf.Timestamp
+	20, // 7: skep.v1.RevisionInfo.changes:type_name -> skep.v1.SettingChange
+	20, // 8: skep.v1.ReturnToResponse.changes:type_name -> skep.v1.SettingChange
+	21, // 9: skep.v1.ReturnToResponse.plan:type_name -> skep.v1.StackPlan
 	15, // 10: skep.v1.ListStackRevisionsResponse.revisions:type_name -> skep.v1.StackRevisionInfo
-	18, // 11: skep.v1.StackRevisionInfo.at:type_name -> google.protobuf.Timestamp
-	21, // 12: skep.v1.StackRevisionInfo.steps:type_name -> skep.v1.PlannedStep
-	20, // 13: skep.v1.ReturnStackToResponse.plan:type_name -> skep.v1.StackPlan
-	6,  // 14: skep.v1.History.ListRevisions:input_type -> skep.v1.ListRevisionsRequest
-	9,  // 15: skep.v1.History.ReturnTo:input_type -> skep.v1.ReturnToRequest
-	22, // 16: skep.v1.History.GetRollout:input_type -> skep.v1.GetRolloutRequest
-	11, // 17: skep.v1.History.SetPaused:input_type -> skep.v1.SetPausedRequest
-	3,  // 18: skep.v1.History.Promote:input_type -> skep.v1.PromoteRequest
-	13, // 19: skep.v1.History.ListStackRevisions:input_type -> skep.v1.ListStackRevisionsRequest
-	16, // 20: skep.v1.History.ReturnStackTo:input_type -> skep.v1.ReturnStackToRequest
-	7,  // 21: skep.v1.History.ListRevisions:output_type -> skep.v1.ListRevisionsResponse
-	10, // 22: skep.v1.History.ReturnTo:output_type -> skep.v1.ReturnToResponse
-	23, // 23: skep.v1.History.GetRollout:output_type -> skep.v1.RolloutProgress
-	12, // 24: skep.v1.History.SetPaused:output_type -> skep.v1.SetPausedResponse
-	4,  // 25: skep.v1.History.Promote:output_type -> skep.v1.PromoteResponse
-	14, // 26: skep.v1.History.ListStackRevisions:output_type -> skep.v1.ListStackRevisionsResponse
-	17, // 27: skep.v1.History.ReturnStackTo:output_type -> skep.v1.ReturnStackToResponse
-	21, // [21:28] is the sub-list for method output_type
-	14, // [14:21] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	19, // 11: skep.v1.StackRevisionInfo.at:type_name -> google.protobuf.Timestamp
+	22, // 12: skep.v1.StackRevisionInfo.steps:type_name -> skep.v1.PlannedStep
+	21, // 13: skep.v1.ReturnStackToResponse.plan:type_name -> skep.v1.StackPlan
+	18, // 14: skep.v1.ReturnStackToResponse.rollout_ids:type_name -> skep.v1.ReturnStackToResponse.RolloutIdsEntry
+	6,  // 15: skep.v1.History.ListRevisions:input_type -> skep.v1.ListRevisionsRequest
+	9,  // 16: skep.v1.History.ReturnTo:input_type -> skep.v1.ReturnToRequest
+	23, // 17: skep.v1.History.GetRollout:input_type -> skep.v1.GetRolloutRequest
+	11, // 18: skep.v1.History.SetPaused:input_type -> skep.v1.SetPausedRequest
+	3,  // 19: skep.v1.History.Promote:input_type -> skep.v1.PromoteRequest
+	13, // 20: skep.v1.History.ListStackRevisions:input_type -> skep.v1.ListStackRevisionsRequest
+	16, // 21: skep.v1.History.ReturnStackTo:input_type -> skep.v1.ReturnStackToRequest
+	7,  // 22: skep.v1.History.ListRevisions:output_type -> skep.v1.ListRevisionsResponse
+	10, // 23: skep.v1.History.ReturnTo:output_type -> skep.v1.ReturnToResponse
+	24, // 24: skep.v1.History.GetRollout:output_type -> skep.v1.RolloutProgress
+	12, // 25: skep.v1.History.SetPaused:output_type -> skep.v1.SetPausedResponse
+	4,  // 26: skep.v1.History.Promote:output_type -> skep.v1.PromoteResponse
+	14, // 27: skep.v1.History.ListStackRevisions:output_type -> skep.v1.ListStackRevisionsResponse
+	17, // 28: skep.v1.History.ReturnStackTo:output_type -> skep.v1.ReturnStackToResponse
+	22, // [22:29] is the sub-list for method output_type
+	15, // [15:22] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_history_proto_init() }
@@ -1354,7 +1422,7 @@ func file_skep_v1_history_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skep_v1_history_proto_rawDesc), len(file_skep_v1_history_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   18,
+			NumMessages:   19,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -126,7 +126,9 @@ type StackPlan struct {
 	Id    string         `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	Steps []*PlannedStep `protobuf:"bytes,2,rep,name=steps,proto3" json:"steps,omitempty"`
 	// True if the leader has a running or failed deployment of the stack, which this one supersedes.
-	Supersedes    bool `protobuf:"varint,3,opt,name=supersedes,proto3" json:"supersedes,omitempty"`
+	Supersedes bool `protobuf:"varint,3,opt,name=supersedes,proto3" json:"supersedes,omitempty"`
+	// True if the leader can run the deployment with all its options, and report its progress.
+	LeaderDeploys bool `protobuf:"varint,4,opt,name=leader_deploys,json=leaderDeploys,proto3" json:"leader_deploys,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -178,6 +180,13 @@ func (x *StackPlan) GetSteps() []*PlannedStep {
 func (x *StackPlan) GetSupersedes() bool {
 	if x != nil {
 		return x.Supersedes
+	}
+	return false
+}
+
+func (x *StackPlan) GetLeaderDeploys() bool {
+	if x != nil {
+		return x.LeaderDeploys
 	}
 	return false
 }
@@ -436,13 +445,14 @@ const file_skep_v1_plan_proto_rawDesc = "" +
 	"\asecrets\x18\x04 \x03(\fR\asecrets\x12\x18\n" +
 	"\aconfigs\x18\x05 \x03(\fR\aconfigs\x12\x1a\n" +
 	"\bservices\x18\x06 \x03(\fR\bservices\x12\x1a\n" +
-	"\binactive\x18\a \x03(\tR\binactive\"g\n" +
+	"\binactive\x18\a \x03(\tR\binactive\"\x8e\x01\n" +
 	"\tStackPlan\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12*\n" +
 	"\x05steps\x18\x02 \x03(\v2\x14.skep.v1.PlannedStepR\x05steps\x12\x1e\n" +
 	"\n" +
 	"supersedes\x18\x03 \x01(\bR\n" +
-	"supersedes\"\xcc\x03\n" +
+	"supersedes\x12%\n" +
+	"\x0eleader_deploys\x18\x04 \x01(\bR\rleaderDeploys\"\xcc\x03\n" +
 	"\vPlannedStep\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +

@@ -407,6 +407,8 @@ type ServiceRollouts struct {
 	// know this record has changed it.
 	StatusState   uint32 `protobuf:"varint,3,opt,name=status_state,json=statusState,proto3" json:"status_state,omitempty"`
 	StatusMessage string `protobuf:"bytes,4,opt,name=status_message,json=statusMessage,proto3" json:"status_message,omitempty"`
+	// The slots whose serving task the swarm has stopped, for a rollout or a move, and in which no task has run or failed since.
+	Switching     []*RolloutSlot `protobuf:"bytes,5,rep,name=switching,proto3" json:"switching,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -467,6 +469,13 @@ func (x *ServiceRollouts) GetStatusMessage() string {
 		return x.StatusMessage
 	}
 	return ""
+}
+
+func (x *ServiceRollouts) GetSwitching() []*RolloutSlot {
+	if x != nil {
+		return x.Switching
+	}
+	return nil
 }
 
 // Rollout is one attempt to bring a service to a task template.
@@ -975,6 +984,8 @@ type RolloutProgress struct {
 	Waiting string `protobuf:"bytes,11,opt,name=waiting,proto3" json:"waiting,omitempty"`
 	// Why no node can run a task, if that is so.
 	Unschedulable string `protobuf:"bytes,12,opt,name=unschedulable,proto3" json:"unschedulable,omitempty"`
+	// True if a node lacks the resources for that task.
+	InsufficientResources bool `protobuf:"varint,21,opt,name=insufficient_resources,json=insufficientResources,proto3" json:"insufficient_resources,omitempty"`
 	// The name of a node that runs a task, and is neither ready nor declared down.
 	UnresponsiveNode string `protobuf:"bytes,13,opt,name=unresponsive_node,json=unresponsiveNode,proto3" json:"unresponsive_node,omitempty"`
 	// The failed tasks of the current spec, oldest first.
@@ -1107,6 +1118,13 @@ func (x *RolloutProgress) GetUnschedulable() string {
 	return ""
 }
 
+func (x *RolloutProgress) GetInsufficientResources() bool {
+	if x != nil {
+		return x.InsufficientResources
+	}
+	return false
+}
+
 func (x *RolloutProgress) GetUnresponsiveNode() string {
 	if x != nil {
 		return x.UnresponsiveNode
@@ -1229,12 +1247,13 @@ var File_skep_v1_rollouts_proto protoreflect.FileDescriptor
 
 const file_skep_v1_rollouts_proto_rawDesc = "" +
 	"\n" +
-	"\x16skep/v1/rollouts.proto\x12\askep.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xad\x02\n" +
+	"\x16skep/v1/rollouts.proto\x12\askep.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xe1\x02\n" +
 	"\x0fServiceRollouts\x12,\n" +
 	"\brollouts\x18\x01 \x03(\v2\x10.skep.v1.RolloutR\brollouts\x12<\n" +
 	"\bprevious\x18\x02 \x01(\x0e2 .skep.v1.ServiceRollouts.VerdictR\bprevious\x12!\n" +
 	"\fstatus_state\x18\x03 \x01(\rR\vstatusState\x12*\n" +
-	"\x0estatus_message\x18\x04 \x01(\tB\x03\x80\x01\x01R\rstatusMessage\"_\n" +
+	"\x0estatus_message\x18\x04 \x01(\tB\x03\x80\x01\x01R\rstatusMessage\x122\n" +
+	"\tswitching\x18\x05 \x03(\v2\x14.skep.v1.RolloutSlotR\tswitching\"_\n" +
 	"\aVerdict\x12\x17\n" +
 	"\x13VERDICT_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eVERDICT_FAILED\x10\x01\x12\x13\n" +
@@ -1325,7 +1344,7 @@ const file_skep_v1_rollouts_proto_rawDesc = "" +
 	"\n" +
 	"service_id\x18\x01 \x01(\tR\tserviceId\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12'\n" +
-	"\x0fservice_version\x18\x03 \x01(\x04R\x0eserviceVersion\"\xda\x05\n" +
+	"\x0fservice_version\x18\x03 \x01(\x04R\x0eserviceVersion\"\x91\x06\n" +
 	"\x0fRolloutProgress\x12!\n" +
 	"\fservice_name\x18\x01 \x01(\tR\vserviceName\x12*\n" +
 	"\arollout\x18\x02 \x01(\v2\x10.skep.v1.RolloutR\arollout\x12$\n" +
@@ -1339,7 +1358,8 @@ const file_skep_v1_rollouts_proto_rawDesc = "" +
 	"\bstopping\x18\n" +
 	" \x01(\rR\bstopping\x12\x18\n" +
 	"\awaiting\x18\v \x01(\tR\awaiting\x12$\n" +
-	"\runschedulable\x18\f \x01(\tR\runschedulable\x12+\n" +
+	"\runschedulable\x18\f \x01(\tR\runschedulable\x125\n" +
+	"\x16insufficient_resources\x18\x15 \x01(\bR\x15insufficientResources\x12+\n" +
 	"\x11unresponsive_node\x18\r \x01(\tR\x10unresponsiveNode\x120\n" +
 	"\bfailures\x18\x0e \x03(\v2\x14.skep.v1.TaskFailureR\bfailures\x12-\n" +
 	"\agave_up\x18\x0f \x01(\v2\x14.skep.v1.TaskFailureR\x06gaveUp\x12\x10\n" +
@@ -1388,31 +1408,32 @@ var file_skep_v1_rollouts_proto_goTypes = []any{
 var file_skep_v1_rollouts_proto_depIdxs = []int32{
 	7,  // 0: skep.v1.ServiceRollouts.rollouts:type_name -> skep.v1.Rollout
 	0,  // 1: skep.v1.ServiceRollouts.previous:type_name -> skep.v1.ServiceRollouts.Verdict
-	1,  // 2: skep.v1.Rollout.kind:type_name -> skep.v1.Rollout.Kind
-	2,  // 3: skep.v1.Rollout.phase:type_name -> skep.v1.Rollout.Phase
-	14, // 4: skep.v1.Rollout.tasks_since:type_name -> google.protobuf.Timestamp
-	14, // 5: skep.v1.Rollout.started:type_name -> google.protobuf.Timestamp
-	14, // 6: skep.v1.Rollout.replaced:type_name -> google.protobuf.Timestamp
-	9,  // 7: skep.v1.Rollout.cause:type_name -> skep.v1.RolloutCause
-	9,  // 8: skep.v1.Rollout.trigger:type_name -> skep.v1.RolloutCause
-	8,  // 9: skep.v1.Rollout.failed_slots:type_name -> skep.v1.RolloutSlot
-	10, // 10: skep.v1.Rollout.waiting:type_name -> skep.v1.RolloutWait
-	3,  // 11: skep.v1.Rollout.stop_first:type_name -> skep.v1.Rollout.StopFirst
-	4,  // 12: skep.v1.RolloutCause.code:type_name -> skep.v1.RolloutCause.Code
-	14, // 13: skep.v1.RolloutCause.at:type_name -> google.protobuf.Timestamp
-	5,  // 14: skep.v1.RolloutWait.code:type_name -> skep.v1.RolloutWait.Code
-	14, // 15: skep.v1.RolloutWait.since:type_name -> google.protobuf.Timestamp
-	7,  // 16: skep.v1.RolloutProgress.rollout:type_name -> skep.v1.Rollout
-	7,  // 17: skep.v1.RolloutProgress.next:type_name -> skep.v1.Rollout
-	13, // 18: skep.v1.RolloutProgress.failures:type_name -> skep.v1.TaskFailure
-	13, // 19: skep.v1.RolloutProgress.gave_up:type_name -> skep.v1.TaskFailure
-	15, // 20: skep.v1.RolloutProgress.monitor:type_name -> google.protobuf.Duration
-	15, // 21: skep.v1.RolloutProgress.promote_after:type_name -> google.protobuf.Duration
-	22, // [22:22] is the sub-list for method output_type
-	22, // [22:22] is the sub-list for method input_type
-	22, // [22:22] is the sub-list for extension type_name
-	22, // [22:22] is the sub-list for extension extendee
-	0,  // [0:22] is the sub-list for field type_name
+	8,  // 2: skep.v1.ServiceRollouts.switching:type_name -> skep.v1.RolloutSlot
+	1,  // 3: skep.v1.Rollout.kind:type_name -> skep.v1.Rollout.Kind
+	2,  // 4: skep.v1.Rollout.phase:type_name -> skep.v1.Rollout.Phase
+	14, // 5: skep.v1.Rollout.tasks_since:type_name -> google.protobuf.Timestamp
+	14, // 6: skep.v1.Rollout.started:type_name -> google.protobuf.Timestamp
+	14, // 7: skep.v1.Rollout.replaced:type_name -> google.protobuf.Timestamp
+	9,  // 8: skep.v1.Rollout.cause:type_name -> skep.v1.RolloutCause
+	9,  // 9: skep.v1.Rollout.trigger:type_name -> skep.v1.RolloutCause
+	8,  // 10: skep.v1.Rollout.failed_slots:type_name -> skep.v1.RolloutSlot
+	10, // 11: skep.v1.Rollout.waiting:type_name -> skep.v1.RolloutWait
+	3,  // 12: skep.v1.Rollout.stop_first:type_name -> skep.v1.Rollout.StopFirst
+	4,  // 13: skep.v1.RolloutCause.code:type_name -> skep.v1.RolloutCause.Code
+	14, // 14: skep.v1.RolloutCause.at:type_name -> google.protobuf.Timestamp
+	5,  // 15: skep.v1.RolloutWait.code:type_name -> skep.v1.RolloutWait.Code
+	14, // 16: skep.v1.RolloutWait.since:type_name -> google.protobuf.Timestamp
+	7,  // 17: skep.v1.RolloutProgress.rollout:type_name -> skep.v1.Rollout
+	7,  // 18: skep.v1.RolloutProgress.next:type_name -> skep.v1.Rollout
+	13, // 19: skep.v1.RolloutProgress.failures:type_name -> skep.v1.TaskFailure
+	13, // 20: skep.v1.RolloutProgress.gave_up:type_name -> skep.v1.TaskFailure
+	15, // 21: skep.v1.RolloutProgress.monitor:type_name -> google.protobuf.Duration
+	15, // 22: skep.v1.RolloutProgress.promote_after:type_name -> google.protobuf.Duration
+	23, // [23:23] is the sub-list for method output_type
+	23, // [23:23] is the sub-list for method input_type
+	23, // [23:23] is the sub-list for extension type_name
+	23, // [23:23] is the sub-list for extension extendee
+	0,  // [0:23] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_rollouts_proto_init() }

@@ -288,7 +288,9 @@ type RotatedService struct {
 	// True for a job, which gets the value at its next run.
 	Job bool `protobuf:"varint,3,opt,name=job,proto3" json:"job,omitempty"`
 	// True if its running tasks keep their current value. Later tasks get the new one.
-	Skipped       bool `protobuf:"varint,4,opt,name=skipped,proto3" json:"skipped,omitempty"`
+	Skipped bool `protobuf:"varint,4,opt,name=skipped,proto3" json:"skipped,omitempty"`
+	// The rollout that brings it the value.
+	RolloutId     uint64 `protobuf:"varint,5,opt,name=rollout_id,json=rolloutId,proto3" json:"rollout_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -351,6 +353,13 @@ func (x *RotatedService) GetSkipped() bool {
 	return false
 }
 
+func (x *RotatedService) GetRolloutId() uint64 {
+	if x != nil {
+		return x.RolloutId
+	}
+	return 0
+}
+
 var File_skep_v1_secrets_proto protoreflect.FileDescriptor
 
 const file_skep_v1_secrets_proto_rawDesc = "" +
@@ -373,12 +382,14 @@ const file_skep_v1_secrets_proto_rawDesc = "" +
 	"\vformer_name\x18\x03 \x01(\tR\n" +
 	"formerName\x123\n" +
 	"\bservices\x18\x04 \x03(\v2\x17.skep.v1.RotatedServiceR\bservices\x12\x18\n" +
-	"\aremoved\x18\x05 \x03(\tR\aremoved\"`\n" +
+	"\aremoved\x18\x05 \x03(\tR\aremoved\"\x7f\n" +
 	"\x0eRotatedService\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x10\n" +
 	"\x03job\x18\x03 \x01(\bR\x03job\x12\x18\n" +
-	"\askipped\x18\x04 \x01(\bR\askipped2\xae\x02\n" +
+	"\askipped\x18\x04 \x01(\bR\askipped\x12\x1d\n" +
+	"\n" +
+	"rollout_id\x18\x05 \x01(\x04R\trolloutId2\xae\x02\n" +
 	"\aSecrets\x12`\n" +
 	"\x06Rotate\x12\x1c.skep.v1.RotateSecretRequest\x1a\x1d.skep.v1.RotateSecretResponse\"\x19ʮ\xee\x98\x02\x13\n" +
 	"\rswarm-manager\x18\x02 \x01\x12d\n" +

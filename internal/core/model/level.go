@@ -82,6 +82,7 @@ func Levels() []LevelSpec {
 		{Level: LevelBase, Kinds: []string{
 			"skep.heartbeat", "skep.join-token", "skep.key-rotation", "skep.unlock-peers",
 			RolloutKind, // older managers preserve it, and a leader detects what they changed meanwhile
+			EndedDeploymentsKind,
 		}},
 		{Level: LevelStops, Since: "0.3.0", Kinds: []string{LevelKind}},
 		{Level: LevelClients, Since: "0.4.0", Kinds: []string{ConsentKind, "skep.images", "skep.registry-login"}},
@@ -109,15 +110,23 @@ func Levels() []LevelSpec {
 	}
 }
 
-// ReportedFields returns the fields of the state that LevelBase did not have and that only nodes
-// report, by their full names. Every manager keeps them, so they need no level.
-func ReportedFields() []protoreflect.FullName { return nil }
+// ReportedFields returns the fields of the state that LevelBase did not have and that only describe a status, by their
+// full names. Every manager keeps them, and none depends on them, so they need no level.
+func ReportedFields() []protoreflect.FullName {
+	return []protoreflect.FullName{
+		"docker.swarmkit.v1.TaskStatus.reason", "docker.swarmkit.v1.NodeStatus.reason",
+		"skep.v1.StatusReason.codes", "skep.v1.StatusReason.subject", "skep.v1.StatusReason.checksum",
+	}
+}
 
 // EventsKind is the kind of the resources that hold the event timeline.
 const EventsKind = "skep.events"
 
 // DeploymentKind is the kind of the resources that hold the deployments that the leader runs.
 const DeploymentKind = "skep.deployment"
+
+// EndedDeploymentsKind is the kind of the resources that hold the results of recent deployments.
+const EndedDeploymentsKind = "skep.ended-deployments"
 
 // SlotVolumesKind is the kind of the resources that record which node holds the volumes of a service's slot.
 const SlotVolumesKind = "skep.volumes"
