@@ -106,6 +106,7 @@ func imports(f file) []string {
 
 // TestImports holds the import table.
 func TestImports(t *testing.T) {
+	importNoLayer := []string{"edge/dockerapi/convert", "core/stackname", "core/reason"}
 	for _, f := range parse(t) {
 		if f.test {
 			continue
@@ -123,7 +124,7 @@ func TestImports(t *testing.T) {
 			}
 			local, ok := strings.CutPrefix(path, module)
 			local = strings.TrimPrefix(local, "internal/")
-			if !ok || local == f.dir || local == "edge/dockerapi/convert" || local == "core/stackname" { // which import no layer
+			if !ok || local == f.dir || slices.Contains(importNoLayer, local) {
 				continue
 			}
 			for _, bad := range forbidden[rule] {

@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"net/url"
+	"time"
 
 	"github.com/moby/moby/api/types/swarm"
 
@@ -12,6 +13,13 @@ import (
 // DeploymentRequest is the body of [Client.StartDeployment].
 type DeploymentRequest struct {
 	Services []DeploymentService
+	// Prune removes the other services of the stack, except those that Keep names.
+	Prune bool     `json:",omitempty"`
+	Keep  []string `json:",omitempty"`
+	// Overwrite replaces services whatever specs they have.
+	Overwrite bool `json:",omitempty"`
+	// Timeout limits each wait for a dependency. Zero means five minutes.
+	Timeout time.Duration `json:",omitempty"`
 }
 
 // DeploymentService is a service of a deployment. Its networks, secrets and configs must exist.
@@ -23,14 +31,17 @@ type DeploymentService struct {
 	// those in Optional may fail.
 	After, AfterEnd, Optional []string
 	// Replaces is the SHA-256, in hexadecimal, of the JSON encoding of the spec that the service has now, or empty for a
-	// new service. The deployment fails if it finds another.
+	// new service. Without Overwrite, the deployment fails if it finds another.
 	Replaces string
 	// Unchanged is set if the plan found that the service needs no update, and Unresolved if the registry of its image
 	// did not answer.
 	Unchanged, Unresolved bool
+	// RegistryAuth holds the credentials for its image, encoded as for the header X-Registry-Auth.
+	RegistryAuth string `json:",omitempty"`
 }
 
 // StartDeployment has the leader deploy services as the caller, each once its dependencies are ready. It returns at once.
+// If an identical deployment is running, it returns that one.
 func (c *Client) StartDeployment(ctx context.Context, stack string, req DeploymentRequest) (*skepv1.StartDeploymentResponse, error) {
 	return call[skepv1.StartDeploymentResponse](ctx, c, post("/stacks/"+url.PathEscape(stack)+"/deployment", nil, req))
 }
@@ -39,4 +50,16 @@ func (c *Client) StartDeployment(ctx context.Context, stack string, req Deployme
 // there is none.
 func (c *Client) CancelDeployment(ctx context.Context, stack string) (*skepv1.CancelDeploymentResponse, error) {
 	return call[skepv1.CancelDeploymentResponse](ctx, c, del("/stacks/"+url.PathEscape(stack)+"/deployment", nil))
+}
+
+// CancelDeploymentByID is like CancelDeployment, but leaves any other deployment of the stack alone.
+func (c *Client) CancelDeploymentByID(ctx context.Context, stack, id string) (*skepv1.CancelDeploymentResponse, error) {
+	return call[skepv1.CancelDeploymentResponse](ctx, c, del("/stacks/"+url.PathEscape(stack)+"/deployment", params(map[string]any{"id": id})))
+}
+
+// Deployment returns a deployment that is running or has ended recently. With the version from an earlier response, it
+// waits some seconds for a change.
+func (c *Client) Deployment(ctx context.Context, req *skepv1.GetDeploymentRequest) (*skepv1.GetDeploymentResponse, error) {
+	path := "/stacks/" + url.PathEscape(req.GetStack()) + "/deployments/" + url.PathEscape(req.GetId())
+	return call[skepv1.GetDeploymentResponse](ctx, c, get(path, params(map[string]any{"version": req.GetVersion()})))
 }

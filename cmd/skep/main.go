@@ -65,16 +65,12 @@ func run() int {
 	if endsItself {
 		return <-ended
 	}
-	return await(ctx, stop, ended)
+	return await(ctx, stop, ended, cmdutil.GraceOf(command))
 }
-
-// interruptGrace is how long a command may take to end after a signal, to remove what it
-// had begun to write.
-const interruptGrace = 500 * time.Millisecond
 
 // await returns the exit code of a command, which may be reading or computing and not notice
 // a signal: then the process ends without it. A second signal ends the process at once.
-func await(ctx context.Context, stop func(), ended <-chan int) int {
+func await(ctx context.Context, stop func(), ended <-chan int, grace time.Duration) int {
 	terminal, err := term.GetState(int(os.Stdin.Fd()))
 	select {
 	case code := <-ended:
@@ -85,7 +81,7 @@ func await(ctx context.Context, stop func(), ended <-chan int) int {
 	select {
 	case code := <-ended:
 		return code
-	case <-time.After(interruptGrace):
+	case <-time.After(grace):
 	}
 	if err == nil {
 		_ = term.Restore(int(os.Stdin.Fd()), terminal) // the command may have disabled echo

@@ -11,13 +11,15 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/e2e/harness"
+	"github.com/skep-dev/skep/e2e/testimage"
 )
 
 // level11Commit is the last version that does not store rollouts.
 const level11Commit = "b4c07f7d"
 
 // TestUpgradeToRollouts alternates the leadership of a swarm between a version that stores rollouts and one that does
-// not. A paused update and a waiting canary of the old version continue, and the old leader preserves the records.
+// not. A paused update and a waiting canary of the old version continue, and the old leader preserves the records. A
+// deployment of the new version continues under the old leader.
 func TestUpgradeToRollouts(t *testing.T) {
 	harness.SkipUnlessFull(t)
 	old := programAt(t, level11Commit)
@@ -48,8 +50,11 @@ func TestUpgradeToRollouts(t *testing.T) {
 	}
 	create("later")
 	u.wantRollout(newManager, "later", 2, skepv1.Rollout_PHASE_SUCCEEDED)
+	deployment := u.DeployGated(t, newManager, testimage.V1, 1)
 
 	u.lead(oldManager)
+	u.OpenGate(t)
+	deployment.WantExit(t, 0, "this client continues the deployment", "gated_web: 1/1 running")
 	if now := u.runningTasks("canary", "paused"); !slices.Equal(before, now) {
 		t.Errorf("the leader changes replaced the tasks %s with %s", before, now)
 	}

@@ -29,6 +29,32 @@ var rolloutMutants = []mutant{
 	{"stay", "with skep.stay was taken out", []edit{{"core/orch/availability.go", "case model.Stays(labels) &&", "case false &&"}}},
 	{"min-ready", "ready while others are down", []edit{{"core/orch/availability.go", "case a.ready <= model.MinReady(labels) &&", "case false &&"}}},
 	{"scaling down", "served and was removed", []edit{{"core/orch/replicated.go", "occupied = w.bestFirst(occupied)", "slices.SortFunc(occupied, byNumber)"}}},
+	{"parallelism", "was taken out of service beside", []edit{
+		{"core/orch/availability.go", "case exceeds(len(a.switching)):", "case false:"},
+		{"core/orch/update.go", "free = int(p)", "_ = p"},
+	}},
+	{"failed slots first", "which has failed", []edit{{"core/orch/retry.go", "return s.running() && (", "return false && ("}}},
+	{"stable target", "the automatic rollback has chosen", []edit{
+		{"control/versions/replace.go", "(same || !displacesPrevious(record, s, sameTemplate))", "same"},
+		{"core/orch/rollout.go", " || w.rollouts.GetPrevious() == rollout.VerdictFailed", ""},
+	}},
+	{"secrets in use", "which was removed", []edit{
+		{"control/versions/references.go", "	if len(users) == 0 {\n		return nil", "	if true {\n		return nil"},
+	}},
+	{"scaling keeps a pause", "has changed the rollout", []edit{
+		{"control/versions/replace.go", "; same || rollout.PausedByFailure", "; true || rollout.PausedByFailure"},
+	}},
+	{"monitoring", "has succeeded", []edit{{"core/orch/monitor.go", "return w.changed(i).Add(w.monitor())", "return w.changed(i)"}}},
+}
+
+// unitMutants remove the rules of rollouts that the model lacks: those of nodes, clients and scheduled jobs. The tests
+// of the edited package detect them.
+var unitMutants = []mutant{
+	{"an exited task does not run", "--- FAIL", []edit{{"worker/agent/exit.go", "if !ok || !c.State.Running {", "if ok || !ok {"}}},
+	{"a wait fails after a rollback", "--- FAIL", []edit{
+		{"edge/deploy/watch.go", "return true, w.observeRollback(name, next)", "return false, nil"},
+	}},
+	{"a new spec replaces a run", "--- FAIL", []edit{{"core/runs/decide.go", "== Running && d.outdated() &&", "== Running && false &&"}}},
 }
 
 // mutants are detected by TestRandomSafety.
@@ -84,8 +110,20 @@ func TestRolloutMutants(t *testing.T) {
 	for _, m := range rolloutMutants {
 		t.Run(m.name, func(t *testing.T) {
 			overlay := writeOverlay(t, m.edits)
-			if *mutantsFlag && !m.reportedBy(t, buildMutant(t, overlay, "./releases"), "-sequences", "1000") {
+			if *mutantsFlag && !m.reportedBy(t, buildMutant(t, overlay, "./releases"), "-sequences", "3000", "-failures", "5") {
 				t.Errorf("the oracle did not report %q", m.want)
+			}
+		})
+	}
+}
+
+// TestUnitMutants is like TestMutants for unit tests.
+func TestUnitMutants(t *testing.T) {
+	for _, m := range unitMutants {
+		t.Run(m.name, func(t *testing.T) {
+			overlay, pkg := writeOverlay(t, m.edits), "../"+filepath.Dir(m.edits[0].file)
+			if *mutantsFlag && !m.reportedBy(t, "go", "test", "-vet=off", "-failfast", "-overlay", overlay, pkg) {
+				t.Errorf("no test of %s has failed", pkg)
 			}
 		})
 	}
@@ -111,6 +149,7 @@ func (m mutant) reportedBy(t *testing.T, program string, args ...string) bool {
 			return true
 		}
 	}
+	t.Logf("%s:\n%.1000s", strings.Join(args, " "), out)
 	return false
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/core/autoscale"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -65,7 +66,7 @@ func (s *step) apply(ctx context.Context, tx *store.Tx) error {
 	s.written, s.refusal = present, ""
 	stored := tx.Snapshot().Service(s.service.GetId())
 	if !proto.Equal(stored.GetSpec(), s.service.GetSpec()) ||
-		s.replicas < present && stored.GetUpdateStatus().GetState() != s.service.GetUpdateStatus().GetState() {
+		s.replicas < present && rollout.InProgress(stored) != rollout.InProgress(s.service) {
 		return nil
 	}
 	scale := func(tx *store.Tx, n uint64) error {

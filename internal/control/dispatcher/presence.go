@@ -4,7 +4,6 @@ import (
 	"context"
 	"log/slog"
 	"slices"
-	"strings"
 	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -13,6 +12,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/orch"
+	"github.com/skep-dev/skep/internal/core/reason"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
@@ -33,7 +33,7 @@ const (
 	failureMessage = "heartbeat failure"
 	restartMessage = "its daemon restarts, and its containers run on"
 	overdueMessage = "its daemon stopped and is not back in time"
-	stoppedMessage = model.NodeStopped
+	stoppedMessage = "its daemon stopped, and its containers with it"
 	unfoundMessage = `heartbeat failure for node in "unknown" state`
 )
 
@@ -90,14 +90,13 @@ func (t *term) expireLeases(view *store.Snapshot, now time.Time) {
 		if now.Before(over) || t.nodes[id] != nil || t.pending.nodes[id] != nil {
 			continue
 		}
-		s := view.Node(id).GetStatus()
-		if s.GetState() != api.NodeStatus_DOWN {
+		n := view.Node(id)
+		if n.GetStatus().GetState() != api.NodeStatus_DOWN {
 			continue
 		}
 		delete(t.leases, id)
-		if !strings.HasSuffix(s.GetMessage(), model.LeasesOver) {
-			t.pending.node(id, &nodeReport{state: api.NodeStatus_DOWN, message: s.GetMessage() + model.LeasesOver})
-			t.wakeWriter()
+		if !model.LeasesExpired(n) {
+			t.lose(id, n.GetStatus().GetMessage()+model.LeasesOver, reason.OfNode(n).With(reason.LeasesExpired).Codes...)
 		}
 	}
 }
@@ -158,16 +157,16 @@ func (t *term) expiredNodes(now time.Time) []string {
 }
 
 // lose reports that a node is down. Callers hold Dispatcher.mu.
-func (t *term) lose(id, message string) {
+func (t *term) lose(id, message string, codes ...reason.Code) {
 	delete(t.away, id)
-	t.pending.node(id, &nodeReport{state: api.NodeStatus_DOWN, message: message})
+	t.pending.node(id, &nodeReport{state: api.NodeStatus_DOWN, message: message, reason: reason.New(codes...)})
 	t.wakeWriter()
 }
 
 // hold reports that a node is down together with most others. Callers hold Dispatcher.mu.
 func (t *term) hold(id string, lastSeen time.Time) {
 	t.held[id] = lastSeen
-	t.lose(id, orch.HeldMessage)
+	t.lose(id, orch.HeldMessage, reason.MassOutage)
 }
 
 // expire marks nodes down whose heartbeats have stopped. Time during which this process did not run (a paused
@@ -245,11 +244,11 @@ func (d *Dispatcher) expireNow(t *term, now time.Time, stalled time.Duration) (n
 		t.most = now
 	case now.Sub(t.most) >= aloneFor+stalled:
 		for id := range t.held {
-			message := failureMessage
-			if strings.HasSuffix(view.Node(id).GetStatus().GetMessage(), model.LeasesOver) {
-				message += model.LeasesOver
+			if model.LeasesExpired(view.Node(id)) {
+				t.lose(id, failureMessage+model.LeasesOver, reason.LeasesExpired)
+			} else {
+				t.lose(id, failureMessage)
 			}
-			t.lose(id, message)
 			d.cfg.Log.Warn("node lost: most others came back, but not this one", slog.String("node_id", id))
 		}
 		clear(t.held)
@@ -330,7 +329,7 @@ func (p *presence) Leave(ctx context.Context, req *skepv1.LeaveRequest) (*skepv1
 	gracePeriod := restartGracePeriod
 	report := &nodeReport{state: api.NodeStatus_DISCONNECTED, message: restartMessage}
 	if req.GetContainersStop() {
-		gracePeriod, report = 0, &nodeReport{state: api.NodeStatus_DOWN, message: stoppedMessage}
+		gracePeriod, report = 0, &nodeReport{state: api.NodeStatus_DOWN, message: stoppedMessage, reason: reason.New(reason.ShutDown)}
 	}
 	d.mu.Lock()
 	if t.nodes[nodeID] == n {

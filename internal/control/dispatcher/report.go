@@ -15,6 +15,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/reason"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -22,6 +23,7 @@ import (
 type nodeReport struct {
 	state       api.NodeStatus_State
 	message     string
+	reason      reason.Reason
 	addr        string
 	description *api.NodeDescription
 	written     chan struct{} // closed when written; may be nil
@@ -208,7 +210,8 @@ func reportedNode(tx *store.Tx, id string, r *nodeReport) model.Object {
 		return nil
 	}
 	node := model.Clone(old)
-	node.Status = &api.NodeStatus{State: r.state, Message: r.message, Addr: r.addr}
+	node.Status = &api.NodeStatus{State: r.state, Addr: r.addr}
+	reason.SetMessage(node.GetStatus(), r.message, r.reason)
 	if r.addr == "" || r.addr == "@" {
 		node.Status.Addr = old.GetStatus().GetAddr()
 	}

@@ -31,7 +31,7 @@ func moveNotes(s *store.Snapshot, service *api.Service, now time.Time) []string 
 			cause = "for its affinity labels"
 		}
 		tasks = append(tasks, fmt.Sprintf("task %s is to leave node %s, %s: %s",
-			model.SlotName(t), model.NodeName(s.Node(t.GetNodeId())), cause, why))
+			model.SlotName(t), model.NodeName(s.Node(t.GetNodeId())), cause, why.Text))
 	}
 	rules := affinity.Of(s)
 	for _, v := range moves.Violations(s, rules, service) {

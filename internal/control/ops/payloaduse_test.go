@@ -35,6 +35,11 @@ func TestRemovalOfFormerPayload(t *testing.T) {
 		s.Mode = &api.ServiceSpec_ReplicatedJob{ReplicatedJob: new(api.ReplicatedJob)}
 	})
 	job.PreviousSpec = old
+	lost := func(slot uint64) *api.Task {
+		task := oldTask(api.TaskState_RUNNING, "down")
+		task.Slot = slot
+		return task
+	}
 	const rollback, done = "web; web needs it for the rollback of its unfinished update", api.UpdateStatus_COMPLETED
 	for name, c := range map[string]struct {
 		objects []model.Object
@@ -48,7 +53,8 @@ func TestRemovalOfFormerPayload(t *testing.T) {
 		"a run":              {objects: []model.Object{job}, run: true, want: "web; run 3 of web started with it"},
 		"between runs":       {objects: []model.Object{job, oldTask(api.TaskState_SHUTDOWN, "up")}},
 		"a completed update": {objects: []model.Object{updated(done), oldTask(api.TaskState_SHUTDOWN, "up")}},
-		"a lost node":        {objects: []model.Object{updated(done), oldTask(api.TaskState_RUNNING, "down")}},
+		"a lost global task": {objects: []model.Object{updated(done), lost(0)}},
+		"a lost replica":     {objects: []model.Object{updated(done), lost(1)}, want: "web; task t1 of web"},
 		"a removed service":  {objects: []model.Object{oldTask(api.TaskState_RUNNING, "up")}},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -183,7 +183,7 @@ func (o *Ops) RemoveResource(ctx context.Context, req *api.RemoveResourceRequest
 func withoutKeys(r *api.Resource) *api.Resource {
 	kinds := []string{
 		logins.Kind, model.UserAuthorityKind, model.HTTPSKeysKind, model.HTTPSCertificateKind, model.BackupTargetKind, model.DeploymentKind,
-		model.RolloutKind,
+		model.EndedDeploymentsKind, model.RolloutKind,
 	}
 	if !slices.Contains(kinds, r.GetKind()) {
 		return r

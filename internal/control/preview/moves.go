@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"iter"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/skep-dev/skep/api"
@@ -22,7 +21,7 @@ func Moves(s *store.Snapshot, clock time.Time) moves.View {
 }
 
 // Waiting returns, by task ID, why the tasks of a service that are to move have not done so yet.
-func Waiting(s *store.Snapshot, service *api.Service, now time.Time) map[string]string {
+func Waiting(s *store.Snapshot, service *api.Service, now time.Time) map[string]model.Note {
 	v := orch.View{
 		ServiceID: service.GetId(), Service: service, Tasks: slices.Collect(s.TasksByService(service.GetId())), Cluster: s.Cluster(),
 		Rollouts: rollout.Resource(s, service.GetId()), Nodes: map[string]*api.Node{}, NewID: func() string { return "new" },
@@ -38,10 +37,10 @@ func Waiting(s *store.Snapshot, service *api.Service, now time.Time) map[string]
 	if !displaced {
 		return nil
 	}
-	reasons := map[string]string{}
+	reasons := map[string]model.Note{}
 	for _, note := range orch.Decide(v, now).Notes {
-		if why, ok := strings.CutPrefix(note.Text, orch.MoveNote); ok {
-			reasons[note.Subject] = why
+		if note.Move {
+			reasons[note.Subject] = note
 		}
 	}
 	return reasons
@@ -61,13 +60,14 @@ type DrainingTask struct {
 func Draining(s *store.Snapshot, n *api.Node, now time.Time) []DrainingTask {
 	list := drainingData(s, n)
 	data := slices.Clone(list)
-	reasons := map[string]map[string]string{} // by service
+	reasons := map[string]map[string]model.Note{} // by service
 	for t := range s.TasksByNode(n.GetId()) {
 		service := s.Service(t.GetServiceId())
 		if _, known := reasons[t.GetServiceId()]; !known && service != nil {
 			reasons[t.GetServiceId()] = Waiting(s, service, now)
 		}
 		var reason string
+		var blocked bool
 		switch {
 		case t.GetServiceId() == "", covered(data, t):
 		case !model.HoldsResources(t) || orch.Lost(n):
@@ -77,12 +77,13 @@ func Draining(s *store.Snapshot, n *api.Node, now time.Time) []DrainingTask {
 		case model.IsJob(service.GetSpec()):
 			reason = "the job is still running"
 		default:
-			reason = cmp.Or(reasons[t.GetServiceId()][t.GetId()], "it is about to stop")
+			note := reasons[t.GetServiceId()][t.GetId()]
+			reason, blocked = cmp.Or(note.Text, "it is about to stop"), note.Blocked
 		}
 		if reason != "" {
 			list = append(list, DrainingTask{
 				Name: model.SlotName(t), Service: t.GetServiceAnnotations().GetName(), Global: service.GetSpec().GetGlobal() != nil,
-				Blocked: strings.Contains(reason, model.NoSuitableNode) || strings.HasPrefix(reason, model.MinReadyLabel), Reason: reason,
+				Blocked: blocked, Reason: reason,
 			})
 		}
 	}

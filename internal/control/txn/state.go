@@ -65,16 +65,14 @@ func Admit(ctx context.Context, tx *store.Tx, author string) error {
 		return err
 	}
 	person := wire.PrincipalOf(ctx)
-	if err := deployments.Record(tx, rand.Reader, deployments.Write{
+	digest, err := deployments.Record(tx, rand.Reader, deployments.Write{
 		Who: author, Automatic: person == nil || author == follow.Author, Deployment: person.GetDeployment(),
 		Rollback: admission.IsRestoring(ctx),
-	}); err != nil {
+	})
+	if err != nil {
 		return err
 	}
-	if err := history.Record(tx, author); err != nil || !admission.IsRestoring(ctx) {
-		return err
-	}
-	return history.MarkRestored(tx)
+	return history.RecordBy(tx, history.Author{Who: author, Deployment: digest, Restores: admission.IsRestoring(ctx)})
 }
 
 // New returns the scoped access to a replicated state.

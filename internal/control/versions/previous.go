@@ -57,17 +57,6 @@ func RotatedAway(s *store.Snapshot, r *api.SecretReference) bool {
 	return of != "" && of == r.GetSecretName()
 }
 
-// newValues returns the names of the secrets to which a spec refers with another value than the old one.
-func newValues(old, spec *api.ServiceSpec) (names []string) {
-	had := secretIDs(old.GetTask().GetContainer())
-	for name, id := range secretIDs(spec.GetTask().GetContainer()) {
-		if was, ok := had[name]; ok && was != id {
-			names = append(names, name)
-		}
-	}
-	return names
-}
-
 // onlyRotated reports whether the templates of two specs differ at most in the values of their secrets.
 func onlyRotated(a, b *api.ServiceSpec) bool {
 	a, b = model.Clone(a), model.Clone(b)
@@ -82,8 +71,7 @@ func onlyRotated(a, b *api.ServiceSpec) bool {
 func failedRotation(s *store.Snapshot, service *api.Service) bool {
 	was, is := service.GetPreviousSpec(), service.GetSpec()
 	brought := slices.ContainsFunc(was.GetTask().GetContainer().GetSecrets(), func(r *api.SecretReference) bool {
-		id, has := secretIDs(is.GetTask().GetContainer())[r.GetSecretName()]
-		return has && id != r.GetSecretId() && RotatedAway(s, r)
+		return RotatedAway(s, r) && slices.Contains(history.NewValues(was, is), r.GetSecretName())
 	})
 	return history.Incomplete(s, service) && (brought || onlyRotated(was, is))
 }

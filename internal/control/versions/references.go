@@ -92,19 +92,23 @@ func neededForRollback(tx *store.Tx, service *api.Service, uses func(*api.Contai
 	return uses(service.GetPreviousSpec().GetTask().GetContainer()) && history.Incomplete(tx.Snapshot().Whole(), service)
 }
 
+// neededByRun reports whether a job has a run in progress whose spec satisfies uses.
+func neededByRun(s *store.Snapshot, service *api.Service, uses func(*api.ContainerSpec) bool) bool {
+	return model.HasRuns(service.GetSpec()) && uses(runs.Active(service, runs.Find(s, service.GetId())).GetSpec().GetTask().GetContainer())
+}
+
 // neededByTasks names a service's run in progress, or else a task that is meant to run, whose spec satisfies uses, with
 // the next step. It returns "" if there is none.
 func neededByTasks(s *store.Snapshot, service *api.Service, uses func(*api.ContainerSpec) bool) string {
 	name := model.NameOf(service)
-	if model.HasRuns(service.GetSpec()) {
-		if record := runs.Find(s, service.GetId()); uses(runs.Active(service, record).GetSpec().GetTask().GetContainer()) {
-			return fmt.Sprintf("run %d of %s started with it: wait for the run, or cancel it with `skep run --cancel %[2]s`",
-				runs.Newest(record).GetNumber(), name)
-		}
+	if neededByRun(s, service, uses) {
+		return fmt.Sprintf("run %d of %s started with it: wait for the run, or cancel it with `skep run --cancel %[2]s`",
+			runs.Newest(runs.Find(s, service.GetId())).GetNumber(), name)
 	}
 	for t := range s.TasksByService(service.GetId()) {
-		// An update completes without a lost node, whose task is replaced when the node returns.
-		lost := t.GetNodeId() != "" && orch.Lost(s.Node(t.GetNodeId()))
+		// A global update completes without a lost node, whose task is replaced when the node returns. A replica is given up
+		// a minute after its node, and until then can return to its slot.
+		lost := t.GetSlot() == 0 && t.GetNodeId() != "" && orch.Lost(s.Node(t.GetNodeId()))
 		if meantToRun(t) && !lost && uses(t.GetSpec().GetContainer()) {
 			return fmt.Sprintf("task %s of %s still uses it: wait until the task is replaced (see `docker service ps %[2]s`)", t.GetId(), name)
 		}
@@ -123,7 +127,7 @@ func InAnyUse(tx *store.Tx, id string) bool {
 	s := tx.Snapshot().Whole()
 	uses := func(c *api.ContainerSpec) bool { return model.UsesSecret(c, id) || model.UsesConfig(c, id) }
 	for service := range s.Services() {
-		if uses(service.GetSpec().GetTask().GetContainer()) || neededForRollback(tx, service, uses) || neededByTasks(s, service, uses) != "" {
+		if uses(service.GetSpec().GetTask().GetContainer()) || neededForRollback(tx, service, uses) || neededByRun(s, service, uses) {
 			return true
 		}
 	}

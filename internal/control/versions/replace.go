@@ -55,7 +55,7 @@ func ReplaceSpec(tx *store.Tx, s *api.Service, w Write) error {
 	if keepsPrevious && !onlyRotated(s.GetPreviousSpec(), w.Spec) {
 		var untried []string
 		if rollout.Verdict(current) != rollout.VerdictFailed { // otherwise another failure says nothing about a new value
-			untried = newValues(old, w.Spec)
+			untried = history.NewValues(old, w.Spec)
 		}
 		RefreshPrevious(tx.Snapshot(), s, untried...)
 	}

@@ -21,6 +21,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/ports"
+	"github.com/skep-dev/skep/internal/core/reason"
 )
 
 // The values of BlockedError.On other than a network ID.
@@ -39,6 +40,8 @@ type BlockedError struct {
 	On string
 	// Text explains to the user what is missing and what to do. It is empty for transient conditions.
 	Text string
+	// Reason accompanies Text in the status of a task.
+	Reason reason.Reason
 }
 
 // Error returns the text.

@@ -1,6 +1,7 @@
 package alloc
 
 import (
+	"fmt"
 	"net/netip"
 	"slices"
 	"strings"
@@ -10,6 +11,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/ports"
+	"github.com/skep-dev/skep/internal/core/reason"
 )
 
 const maxPort = 65535
@@ -313,7 +315,9 @@ func (n *network) exhausted(family api.IPAMConfig_AddressFamily) error {
 			used += len(sub.held)
 		}
 	}
-	return blocked(n.record.GetId(),
-		"network %s "+model.NoFreeAddress+" in %s (%d in use): stop tasks that use it, or use a network with a larger --subnet",
-		nameOf(n.record), strings.Join(names, ", "), used)
+	return &BlockedError{
+		On: n.record.GetId(), Reason: reason.Reason{Codes: []reason.Code{reason.NoFreeAddress}, Subject: nameOf(n.record)},
+		Text: fmt.Sprintf("network %s has no free address left in %s (%d in use): "+
+			"stop tasks that use it, or use a network with a larger --subnet", nameOf(n.record), strings.Join(names, ", "), used),
+	}
 }

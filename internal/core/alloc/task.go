@@ -1,6 +1,7 @@
 package alloc
 
 import (
+	"errors"
 	"net/netip"
 	"slices"
 	"time"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/reason"
 )
 
 // pendingMessage is the status message of a task that waits for a node.
@@ -107,10 +109,16 @@ func endpointFor(t *api.Task, e *api.Endpoint) *api.Endpoint {
 
 // explain writes into a task's status why it waits.
 func explain(t *api.Task, err error) bool {
-	if b, ok := err.(*BlockedError); ok && b.Text == "" || t.GetStatus().GetErr() == err.Error() { //nolint:errorlint // made here
+	var why reason.Reason
+	if b, ok := errors.AsType[*BlockedError](err); ok {
+		if why = b.Reason; b.Text == "" {
+			return false
+		}
+	}
+	if t.GetStatus().GetErr() == err.Error() {
 		return false
 	}
-	t.Status.Err = err.Error()
+	reason.SetError(t.GetStatus(), err.Error(), why)
 	return true
 }
 

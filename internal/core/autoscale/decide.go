@@ -8,6 +8,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/rollout"
 )
 
 const (
@@ -82,7 +83,7 @@ func Decide(v View, now time.Time) Plan {
 	case p.Wanted > n:
 		p.grow(now)
 	case p.Wanted == n:
-	case updating(v.Service):
+	case rollout.InProgress(v.Service):
 		p.obstacle = "it does not shrink during an update"
 	default:
 		p.Replicas = min(n, p.Memory.wishes[0].replicas)
@@ -95,12 +96,6 @@ func Decide(v View, now time.Time) Plan {
 func Asleep(v *api.Service) bool {
 	p, _ := Of(v.GetSpec())
 	return p.OnDemand() && model.Replicas(v.GetSpec()) == 0
-}
-
-// updating reports whether an update or a rollback has begun and is not complete.
-func updating(v *api.Service) bool {
-	state := v.GetUpdateStatus().GetState()
-	return state != api.UpdateStatus_UNKNOWN && state != api.UpdateStatus_COMPLETED && state != api.UpdateStatus_ROLLBACK_COMPLETED
 }
 
 // measure adds the sample to the memory.

@@ -30,7 +30,8 @@ const (
 // Image is an image that the swarm keeps.
 type Image struct {
 	Digest, Name string
-	// Used is set if a service or one of its tasks uses the image, or the service could roll back to it.
+	// Used is set if a service or one of its tasks uses the image, the service could roll back to it, or a
+	// deployment is about to use it.
 	Used bool
 	// Have lists the nodes that have the image and are up. Coming counts other nodes that will pull it for a task.
 	Have   []string

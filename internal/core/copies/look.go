@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/deployments"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -32,6 +33,9 @@ func Look(s *store.Snapshot) View {
 		for _, image := range model.ImagesOf(r.Spec.GetTask().GetContainer()) {
 			remembered[Digest(image)] = true
 		}
+	}
+	for _, image := range deployments.Images(s) {
+		remembered[Digest(image)] = true
 	}
 	copies := map[string]int{}
 	var v View

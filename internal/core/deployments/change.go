@@ -1,29 +1,28 @@
 package deployments
 
 import (
+	"cmp"
 	"io"
 	"slices"
 	"strings"
-	"time"
-
-	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
-// maxText bounds the progress and the error in a record, in bytes.
+// maxText bounds the progress, the error and each message in a record, in bytes.
 const maxText = 2 << 10
 
 // StackOf returns the stack of a deployment's resource, or "" for a resource of another kind.
 func StackOf(r *api.Resource) string {
-	if r.GetKind() != model.DeploymentKind {
+	if r.GetKind() != model.DeploymentKind && r.GetKind() != model.EndedDeploymentsKind {
 		return ""
 	}
-	return strings.TrimPrefix(model.NameOf(r), model.DeploymentKind+"/")
+	return strings.TrimPrefix(model.NameOf(r), r.GetKind()+"/")
 }
 
 // Running returns the record of the deployment with an ID. It returns an error if that has failed or was superseded.
@@ -38,51 +37,54 @@ func Running(s *store.Snapshot, id string) (*skepv1.Deployment, error) {
 
 // Put stores a record.
 func Put(tx *store.Tx, random io.Reader, d *skepv1.Deployment) error {
-	for _, text := range []*string{&d.Waiting, &d.Error} {
-		*text = strings.ToValidUTF8((*text)[:min(len(*text), maxText)], "")
-	}
 	return Records().Put(tx, random, d.GetStack(), d)
 }
 
-// Remove removes the record of a stack, if it has one.
-func Remove(tx *store.Tx, stack string) error {
-	if r := Records().Resource(tx.Snapshot(), stack); r != nil {
-		return tx.Remove(model.Resources, r.GetId())
-	}
-	return nil
+func bounded(text string) string { return strings.ToValidUTF8(text[:min(len(text), maxText)], "") }
+
+// Report adds a message to a record.
+func Report(d *skepv1.Deployment, kind skepv1.DeploymentMessage_Kind, text string) {
+	d.Messages = append(d.Messages, &skepv1.DeploymentMessage{Kind: kind, Text: bounded(text)})
 }
 
-// Fail ends a running deployment with a reason, and drops its specs. The caller stores it.
-func Fail(tx *store.Tx, d *skepv1.Deployment, reason string) {
-	if d.GetError() != "" {
-		return
+// ReportWait records the progress of a wait for a dependency. first is set for a new wait.
+func ReportWait(d *skepv1.Deployment, text string, first bool) {
+	if last := len(d.GetMessages()) - 1; !first && last >= 0 && d.GetMessages()[last].GetKind() == skepv1.DeploymentMessage_KIND_PROGRESS {
+		d.Messages = d.GetMessages()[:last]
 	}
-	d.Error, d.Ended, d.Waiting = reason, timestamppb.New(tx.Now()), ""
-	for _, service := range d.GetServices() {
-		service.Definition = nil
+	Report(d, skepv1.DeploymentMessage_KIND_PROGRESS, text)
+	d.Waiting = bounded(text)
+}
+
+// MarkDeployed records that a service is deployed. Of done it uses the name, the ID, Skipped and the rollout, if that
+// is known.
+func MarkDeployed(d *skepv1.Deployment, done *skepv1.DeploymentService) {
+	own := serviceOf(d, done.GetName())
+	if own.GetServiceId() == "" {
+		own.Position = uint32(len(d.GetServices()) - Remaining(d) + 1)
+	}
+	d.Waiting, own.ServiceId, own.Skipped, own.Overwritten = "", done.GetServiceId(), done.GetSkipped(), false
+	if done.GetRolloutId() != 0 {
+		own.RolloutId, own.BeganRollout = done.GetRolloutId(), done.GetBeganRollout()
 	}
 }
 
-// Expire removes the deployments that failed more than an age ago, if their stacks have no services.
-func Expire(tx *store.Tx, age time.Duration) error {
-	for _, d := range All(tx.Snapshot()) {
-		if d.Error == "" || tx.Now().Sub(d.Ended) <= age || hasServices(tx.Snapshot(), d.Stack) {
-			continue
-		}
-		if err := Remove(tx, d.Stack); err != nil {
-			return err
+// Remaining counts the services that are not deployed.
+func Remaining(d *skepv1.Deployment) (n int) {
+	for _, s := range d.GetServices() {
+		if s.GetServiceId() == "" {
+			n++
 		}
 	}
-	return nil
+	return n
 }
 
-func hasServices(s *store.Snapshot, stack string) bool {
-	for service := range s.Services() {
-		if stackname.Same(stackname.FromLabel(service.GetSpec().GetAnnotations()), stack) {
-			return true
-		}
+// serviceOf returns a service of a deployment, or an unused one if it has none of that name.
+func serviceOf(d *skepv1.Deployment, name string) *skepv1.DeploymentService {
+	if i := slices.IndexFunc(d.GetServices(), func(s *skepv1.DeploymentService) bool { return s.GetName() == name }); i >= 0 {
+		return d.GetServices()[i]
 	}
-	return false
+	return new(skepv1.DeploymentService)
 }
 
 // Write says who made the changes of a transaction.
@@ -97,29 +99,31 @@ type Write struct {
 }
 
 // Record updates the deployments for the changes of a transaction, as part of it. A deployment's own write is refused
-// once it has ended, and otherwise marks the service as deployed, so that no leader repeats it.
-func Record(tx *store.Tx, random io.Reader, w Write) error {
+// once it has ended, and otherwise marks the service as deployed, so that no leader repeats it. Record returns the digest
+// of that deployment, or "".
+func Record(tx *store.Tx, random io.Reader, w Write) (digest string, err error) {
 	if w.Deployment != "" {
-		if _, err := Running(tx.Snapshot(), w.Deployment); err != nil {
-			return err
+		own, err := Running(tx.Snapshot(), w.Deployment)
+		if err != nil {
+			return "", err
 		}
+		digest = own.GetDigest()
 	}
 	for _, e := range slices.Clone(tx.Events()) {
 		d := Records().Get(tx.Snapshot(), stackOfEvent(e))
 		if d == nil {
 			continue
 		}
-		var err error
-		if superseded(tx, d, e, w) {
-			err = Remove(tx, d.GetStack())
+		if how := apply(tx, d, e, w); how != "" {
+			err = Cancel(tx, random, d, Canceled(w.Who, how))
 		} else if e.Table == model.Services {
 			err = Put(tx, random, d)
 		}
 		if err != nil {
-			return err
+			return "", err
 		}
 	}
-	return nil
+	return digest, nil
 }
 
 // stackOfEvent returns the stack whose service an event changes, or whose network it removes; otherwise "".
@@ -138,42 +142,41 @@ func stackOfEvent(e model.Event) string {
 	return ""
 }
 
-// superseded applies an event of its stack to a deployment, and reports whether the deployment is obsolete.
-func superseded(tx *store.Tx, d *skepv1.Deployment, e model.Event, w Write) bool {
-	object := e.New
-	if e.Kind == model.Remove {
-		object = e.Old
+// apply applies an event of its stack to a deployment. If that makes the deployment obsolete, it returns what the
+// author did.
+func apply(tx *store.Tx, d *skepv1.Deployment, e model.Event, w Write) string {
+	old, _ := e.Old.(*api.Service)
+	updated, _ := e.New.(*api.Service)
+	name := model.NameOf(cmp.Or(updated, old))
+	own := serviceOf(d, name)
+	var current *skepv1.Rollout
+	if updated != nil {
+		current = rollout.CurrentOf(tx.Snapshot(), updated)
 	}
-	name := model.NameOf(object)
-	own := new(skepv1.DeploymentService) // stays unused if the service is not part of the deployment
-	if i := slices.IndexFunc(d.GetServices(), func(s *skepv1.DeploymentService) bool { return s.GetName() == name }); i >= 0 {
-		own = d.GetServices()[i]
-	}
+	version := updated.GetSpecVersion().GetIndex()
+	began := old == nil || old.GetSpecVersion().GetIndex() != version && current.GetFirstSpecVersion() == version
 	switch {
-	case w.Deployment == d.GetId() && e.Kind != model.Remove:
-		own.ServiceId, own.Overwritten = object.GetId(), false
+	case w.Deployment == d.GetId() && updated != nil:
+		MarkDeployed(d, &skepv1.DeploymentService{Name: name, ServiceId: updated.GetId(), RolloutId: current.GetId(), BeganRollout: began})
+	case w.Deployment == d.GetId():
 	case w.Automatic && w.Rollback:
 		Fail(tx, d, "the stack was rolled back automatically")
 	case w.Automatic:
-	case w.Rollback || startsRollback(e):
-		return true
+	case w.Rollback || began && rollout.IsRollback(current):
+		return "rolled back service " + name
 	case e.Kind == model.Remove:
-		if e.Table == model.Services && own.GetName() != "" {
+		if own.GetName() != "" {
 			Fail(tx, d, w.Who+" removed service "+name)
 		}
-		return !hasServices(tx.Snapshot(), d.GetStack())
-	default:
+		if !hasServices(tx.Snapshot(), d.GetStack()) {
+			return "removed the stack"
+		}
+	case began || !d.GetOptions().GetOverwrite():
 		// `docker stack deploy` does not announce itself, but writes every service.
 		own.Overwritten = true
-		return !slices.ContainsFunc(d.GetServices(), func(s *skepv1.DeploymentService) bool { return !s.GetOverwritten() })
+		if !slices.ContainsFunc(d.GetServices(), func(s *skepv1.DeploymentService) bool { return !s.GetOverwritten() }) {
+			return "updated all its services"
+		}
 	}
-	return false
-}
-
-// startsRollback reports whether an event returns a service to its previous spec.
-func startsRollback(e model.Event) bool {
-	old, _ := e.Old.(*api.Service)
-	updated, _ := e.New.(*api.Service)
-	return updated.GetUpdateStatus().GetState() == api.UpdateStatus_ROLLBACK_STARTED &&
-		old.GetUpdateStatus().GetState() != api.UpdateStatus_ROLLBACK_STARTED
+	return ""
 }

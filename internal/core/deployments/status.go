@@ -1,5 +1,6 @@
 // Package deployments defines the records of the deployments that the leader runs, and how writes to services change
-// them. A stack has at most one record, which exists while its deployment runs and after it has failed.
+// them. A stack has at most one record, which exists while its deployment runs and after it has failed. The results of its
+// last deployments are kept for a while.
 //
 // The package has no state. Running a deployment is left to edge/deployer.
 package deployments
@@ -10,6 +11,13 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
+)
+
+const (
+	// Max bounds the running and failed deployments of a swarm.
+	Max = 100
+	// MaxBytes bounds the services of one deployment.
+	MaxBytes = 512 << 10
 )
 
 // Records declares the deployments, by stack.
@@ -45,6 +53,25 @@ func All(s *store.Snapshot) []*Status {
 	var list []*Status
 	for _, d := range Records().List(s, "") {
 		list = append(list, statusOf(d))
+	}
+	return list
+}
+
+// HasRoom reports whether a swarm can store a deployment of a stack.
+func HasRoom(s *store.Snapshot, stack string) bool {
+	n := 0
+	for range s.Whole().Below(model.DeploymentKind) {
+		n++
+	}
+	return n < Max || Records().Resource(s.Whole(), stack) != nil
+}
+
+// Images returns the images of the running deployments.
+func Images(s *store.Snapshot) (list []string) {
+	for _, d := range Records().List(s, "") {
+		for _, service := range d.GetServices() {
+			list = append(list, service.GetImages()...)
+		}
 	}
 	return list
 }

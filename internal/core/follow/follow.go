@@ -21,6 +21,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/cron"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -136,12 +137,7 @@ func Decide(s *store.Snapshot, service *api.Service, clock time.Time) Plan {
 
 // Busy reports whether an update or a rollback of a service is in progress or paused.
 func Busy(service *api.Service) bool {
-	switch service.GetUpdateStatus().GetState() {
-	case api.UpdateStatus_UPDATING, api.UpdateStatus_PAUSED, api.UpdateStatus_ROLLBACK_STARTED, api.UpdateStatus_ROLLBACK_PAUSED:
-		return !model.IsJob(service.GetSpec()) // older leaders never completed the rollback of a job
-	default:
-		return false
-	}
+	return rollout.InProgress(service) && !model.IsJob(service.GetSpec()) // older leaders never completed the rollback of a job
 }
 
 // Answer records in r the digest that the registry returned at a time, or its error. It returns the image to update the

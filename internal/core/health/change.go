@@ -10,8 +10,8 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/history"
-	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/reason"
 	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/routes"
 )
@@ -45,7 +45,7 @@ func (e *evaluation) changeBehind(p *skepv1.Problem) *skepv1.ProblemChange {
 func (e *evaluation) suspect(v *service, p *skepv1.Problem) *skepv1.ProblemChange {
 	affected := e.affected(v, p.GetCode())
 	if v.down != nil || len(affected) == 0 || slices.ContainsFunc(affected, func(t *api.Task) bool {
-		return !e.current(v.record, t) || lifecycle.NodeFault(t.GetStatus().GetErr())
+		return !e.current(v.record, t) || reason.OfTask(t).Has(reason.NodeFault)
 	}) {
 		return nil
 	}
@@ -80,6 +80,9 @@ func (e *evaluation) suspect(v *service, p *skepv1.Problem) *skepv1.ProblemChang
 	change := &skepv1.ProblemChange{Service: v.GetName(), Revision: r.Number, Time: r.At, Who: r.Who, RollbackTo: list[good].Number}
 	for _, c := range changes(suspect+1, suspect) {
 		change.Changes = append(change.Changes, history.Summary(c))
+	}
+	for _, name := range history.NewValues(list[suspect+1].Spec, r.Spec) {
+		change.Changes = append(change.Changes, "secret "+name+" changed")
 	}
 	return change
 }
@@ -144,13 +147,16 @@ func causesOf(t *api.Task, code string) (canCause func(model.SpecChange) bool, p
 			return among(c, "placement ", "reserved ", "resources reservations", "ports", "volumes", "networks",
 				"label "+model.WithLabel, "label "+model.ApartLabel)
 		}, provenPlaced
-	case status.GetState() == api.TaskState_REJECTED && strings.Contains(strings.ToLower(status.GetErr()), "image"):
+	case status.GetState() == api.TaskState_REJECTED && reason.OfTask(t).Has(reason.ImageUnavailable):
 		return func(c model.SpecChange) bool { return c.What == "image" }, provenRunning
 	default:
 		return func(c model.SpecChange) bool {
 			if key, ok := strings.CutPrefix(c.What, "label "); ok {
 				return slices.Contains(model.AllOptionLabels(), key) || key == model.NoDefaultLabel ||
 					(code == "route-port-closed" || status.GetState() == api.TaskState_STARTING) && strings.HasPrefix(key, routes.Label)
+			}
+			if c.What == "restart condition" {
+				return status.GetState() == api.TaskState_COMPLETE
 			}
 			return !among(c, "replicas", "update ", "rollback ", "placement ", "reserved ", "restart ", "ports", "force update",
 				"container label ", "stop ")

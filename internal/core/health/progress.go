@@ -12,6 +12,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/reason"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -49,7 +50,7 @@ func ProgressOf(state *store.Snapshot, record *api.Service, now time.Time) *skep
 		case wanted(next) && next.GetStatus().GetState() < api.TaskState_RUNNING && e.current(record, next):
 			status := next.GetStatus()
 			if status.GetState() == api.TaskState_PENDING && status.GetErr() != "" {
-				r.Unschedulable = status.GetErr()
+				r.Unschedulable, r.InsufficientResources = status.GetErr(), reason.OfTask(next).Has(reason.InsufficientResources)
 			}
 			// Among tasks in the same state, one with an error is preferred.
 			if slowest == nil || cmp.Or(cmp.Compare(status.GetState(), slowest.GetStatus().GetState()),

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/orch"
+	"github.com/skep-dev/skep/internal/core/reason"
 )
 
 // slotState is the outcome of a slot's tasks.
@@ -280,5 +280,5 @@ func crashed(t *api.Task) bool {
 		return model.RestartCondition(t.GetSpec()) == api.RestartPolicy_ANY &&
 			t.GetSpec().GetRestart().GetDelay().AsDuration() < model.PeriodicDelay
 	}
-	return t.GetStatus().GetState() == api.TaskState_FAILED && !lifecycle.NodeFault(t.GetStatus().GetErr())
+	return t.GetStatus().GetState() == api.TaskState_FAILED && !reason.OfTask(t).Has(reason.NodeFault)
 }

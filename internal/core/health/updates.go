@@ -8,6 +8,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/reason"
 	"github.com/skep-dev/skep/internal/core/rollout"
 )
 
@@ -65,7 +66,10 @@ func (v *service) cause() *skepv1.RolloutCause {
 func (e *evaluation) judgeWaiting(v *service) {
 	u, waiting := &v.update, v.rollout.GetWaiting()
 	u.text = rollout.Details(v.rollout)
-	why, since := e.blocked(v)
+	why, since, task := e.blocked(v)
+	if reason.OfTask(task).Has(reason.NodeDown) {
+		u.advice = "it continues when a node that is down returns: see `docker node ls`"
+	}
 	if why == "" && e.lasted(timeOf(waiting.GetSince()), Grace) {
 		switch waiting.GetCode() { //nolint:exhaustive // the others are no problem, or the tasks show it
 		case skepv1.RolloutWait_CODE_CANARY_QUOTA:
@@ -80,21 +84,21 @@ func (e *evaluation) judgeWaiting(v *service) {
 	}
 }
 
-// blocked returns why a new task cannot replace one that still serves, and since when; "" if none is blocked.
-func (e *evaluation) blocked(v *service) (why string, since time.Time) {
+// blocked returns why a new task cannot replace one that still serves, since when, and that task; "" if none is blocked.
+func (e *evaluation) blocked(v *service) (why string, since time.Time, task *api.Task) {
 	for _, s := range v.slots {
 		next := e.incoming(v.record, s)
 		if s.state != serving || next == s.task || !wanted(next) || ended(next) || model.Moves(next) != "" || !e.current(v.record, next) {
 			continue
 		}
 		if err := next.GetStatus().GetErr(); err != "" && e.lasted(model.StatusTime(next), Grace) {
-			return err, model.StatusTime(next)
+			return err, model.StatusTime(next), next
 		}
 		if stuck := e.stuck(next); stuck != "" {
-			return stuck, model.StatusTime(next)
+			return stuck, model.StatusTime(next), next
 		}
 	}
-	return "", time.Time{}
+	return "", time.Time{}, nil
 }
 
 // updateProblems reports the updates that are paused or blocked.

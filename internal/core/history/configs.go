@@ -45,6 +45,18 @@ func ChangesWithConfigs(s *store.Snapshot, from, to *api.ServiceSpec) []model.Sp
 	return append(slices.Compact(list), Changes(s, from, to)...)
 }
 
+// NewValues returns the names of the secrets to which a spec refers with another value than an earlier one.
+func NewValues(from, to *api.ServiceSpec) (names []string) {
+	for _, is := range to.GetTask().GetContainer().GetSecrets() {
+		if slices.ContainsFunc(from.GetTask().GetContainer().GetSecrets(), func(was *api.SecretReference) bool {
+			return was.GetSecretName() == is.GetSecretName() && was.GetSecretId() != is.GetSecretId()
+		}) {
+			names = append(names, is.GetSecretName())
+		}
+	}
+	return slices.Compact(names)
+}
+
 // releaseConfigs removes the previous versions of configs that only a deleted revision referred to.
 func releaseConfigs(tx *store.Tx, forgotten *api.ServiceSpec) error {
 	for _, r := range forgotten.GetTask().GetContainer().GetConfigs() {

@@ -34,6 +34,9 @@ const (
 	StackLabel   = "stack"
 )
 
+// restoredLabel holds the ID of the service on the resource of a revision that Restores.
+const restoredLabel = "restored"
+
 // Revision is one version of a service's spec.
 type Revision struct {
 	Number uint64
@@ -91,6 +94,19 @@ func All(s *store.Snapshot) iter.Seq[Revision] {
 	}
 }
 
+// Restored yields the existing services with each of their revisions that Restores.
+func Restored(s *store.Snapshot) iter.Seq2[*api.Service, Revision] {
+	return func(yield func(*api.Service, Revision) bool) {
+		for r := range s.Below(model.RevisionKind) {
+			if service := s.Service(r.GetAnnotations().GetLabels()[restoredLabel]); service != nil {
+				if revision, ok := decode(r); ok && !yield(service, revision) {
+					return
+				}
+			}
+		}
+	}
+}
+
 func decode(r *api.Resource) (Revision, bool) {
 	stored, spec := new(skepv1.ServiceRevision), new(api.ServiceSpec)
 	if r.GetKind() != model.RevisionKind || r.GetPayload().UnmarshalTo(stored) != nil || proto.Unmarshal(stored.GetSpec(), spec) != nil {
@@ -114,8 +130,20 @@ func Changes(s *store.Snapshot, from, to *api.ServiceSpec) []model.SpecChange {
 	return model.SpecChanges(model.Normal(from), model.Normal(autoscale.Keep(from, to)), name)
 }
 
-// Record adds revisions, attributed to author, for a transaction's changes to services.
-func Record(tx *store.Tx, author string) error {
+// Author says who has made a change.
+type Author struct {
+	Who string
+	// Deployment is the digest of the deployment that the change is part of, if any.
+	Deployment string
+	// Restores is set if the change returns services to earlier revisions.
+	Restores bool
+}
+
+// Record is RecordBy for changes that are not part of a deployment.
+func Record(tx *store.Tx, who string) error { return RecordBy(tx, Author{Who: who}) }
+
+// RecordBy adds revisions for a transaction's changes to services.
+func RecordBy(tx *store.Tx, author Author) error {
 	for _, e := range slices.Clone(tx.Events()) {
 		before, _ := e.Old.(*api.Service)
 		after, _ := e.New.(*api.Service)
@@ -148,7 +176,7 @@ func RecordRollbacks(tx *store.Tx) error {
 			continue
 		}
 		known := Of(tx.Snapshot(), before.GetId())
-		if err := add(tx, before, after, AutomaticRollback); err != nil {
+		if err := add(tx, before, after, Author{Who: AutomaticRollback}); err != nil {
 			return err
 		}
 		if len(known) > 0 {
@@ -161,7 +189,7 @@ func RecordRollbacks(tx *store.Tx) error {
 }
 
 // add records a change to a service. If the service has no history yet, it also records the spec before the change.
-func add(tx *store.Tx, before, after *api.Service, author string) error {
+func add(tx *store.Tx, before, after *api.Service, author Author) error {
 	var newest uint64
 	if known := Of(tx.Snapshot(), after.GetId()); len(known) > 0 {
 		newest = known[0].Number
@@ -183,7 +211,9 @@ func add(tx *store.Tx, before, after *api.Service, author string) error {
 	if err != nil {
 		return err
 	}
-	return put(tx, after, Revision{Number: newest + 1, Spec: after.GetSpec(), At: timestamppb.New(tx.Now()), Who: author, stack: stack})
+	return put(tx, after, Revision{
+		Number: newest + 1, Spec: after.GetSpec(), At: timestamppb.New(tx.Now()), Who: author.Who, Restores: author.Restores, stack: stack,
+	})
 }
 
 func put(tx *store.Tx, service *api.Service, r Revision) error {
@@ -198,11 +228,14 @@ func put(tx *store.Tx, service *api.Service, r Revision) error {
 		return model.Wrap(model.Internal, err, "record service revision")
 	}
 	old, name := place(tx.Snapshot(), service.GetId(), r.Number)
+	labels := map[string]string{ServiceLabel: model.NameOf(service)}
+	if r.Restores {
+		labels[restoredLabel] = service.GetId()
+	}
 	if old != nil {
 		forgotten, _ := decode(old)
 		old = model.Clone(old)
-		old.Kind, old.Payload = model.RevisionKind, payload
-		delete(old.GetAnnotations().GetLabels(), restoredLabel)
+		old.Kind, old.Payload, old.Annotations.Labels = model.RevisionKind, payload, labels
 		if err := tx.Update(old); err != nil {
 			return err
 		}
@@ -215,7 +248,7 @@ func put(tx *store.Tx, service *api.Service, r Revision) error {
 	if err != nil {
 		return err
 	}
-	a := &api.Annotations{Name: name, Labels: map[string]string{ServiceLabel: service.GetSpec().GetAnnotations().GetName()}}
+	a := &api.Annotations{Name: name, Labels: labels}
 	return tx.Create(&api.Resource{Id: id, Annotations: a, Kind: model.RevisionKind, Payload: payload})
 }
 

@@ -18,11 +18,13 @@ import (
 )
 
 const (
-	// together is the maximum gap between service changes that are grouped into one stack revision. Tools deploy
-	// services one after another, and may wait for each.
+	// together is the maximum gap between changes through Docker's API that are grouped into one stack revision. Tools
+	// deploy services one after another, and may wait for each.
 	together = 2 * time.Minute
 	// keptRemoved is the number of removed services whose history is retained for each stack.
 	keptRemoved = 10
+	// keptPartial is the number of partial revisions that a stack remembers.
+	keptPartial = 100
 )
 
 // StackRevision is one version of a stack: the specs of its services.
@@ -31,7 +33,7 @@ type StackRevision struct {
 	At     *timestamppb.Timestamp // of the last change that belongs to it
 	Who    string
 	Specs  []*api.ServiceSpec // sorted by name, without registry credentials
-	// Incomplete is set if one of Specs never ran.
+	// Incomplete is set if one of Specs never ran, or its deployment has not deployed all services.
 	Incomplete bool
 }
 
@@ -54,7 +56,7 @@ func OfStack(s *store.Snapshot, stack string) []StackRevision {
 		members = append(members, list)
 		for _, r := range list {
 			if n := numbers[r.stack]; n == nil || r.At.AsTime().After(n.At.AsTime()) {
-				numbers[r.stack] = &StackRevision{Number: r.stack, At: r.At, Who: r.Who}
+				numbers[r.stack] = &StackRevision{Number: r.stack, At: r.At, Who: r.Who, Incomplete: slices.Contains(record.GetPartial(), r.stack)}
 			}
 		}
 	}
@@ -109,9 +111,8 @@ func stackRecord(s *store.Snapshot, stack string) (*api.Resource, *skepv1.StackH
 	return r, record
 }
 
-// enter records a change to a service of a stack, and returns the stack revision that it belongs to. The change joins
-// the newest revision if that is recent, is by the same user, and has not changed this service yet.
-func enter(tx *store.Tx, service *api.Service, author string, removed bool) (uint64, error) {
+// enter records a change to a service of a stack, and returns the stack revision that it belongs to.
+func enter(tx *store.Tx, service *api.Service, author Author, removed bool) (uint64, error) {
 	stack := stackOf(service.GetSpec())
 	if stack == "" {
 		return 0, nil
@@ -126,15 +127,39 @@ func enter(tx *store.Tx, service *api.Service, author string, removed bool) (uin
 		record.Members = append(record.Members, &skepv1.StackMember{ServiceId: service.GetId()})
 	}
 	member := record.GetMembers()[at]
-	if record.GetNewest() == 0 || userOf(record.GetWho()) != userOf(author) || member.GetChanged() == record.GetNewest() ||
-		tx.Now().Sub(record.GetAt().AsTime()) > together {
+	if member.GetChanged() == record.GetNewest() || !continues(record, author, tx.Now()) {
 		record.Newest++
 	}
-	if r := record.GetRollback(); author != AutomaticRollback && (r.GetServiceId() == service.GetId() || r.GetError() != "") {
+	if author.Deployment != "" {
+		record.DeploymentDigest, record.DeploymentRevision = author.Deployment, record.GetNewest()
+		partial := slices.Compact(append(record.GetPartial(), record.GetNewest()))
+		record.Partial = partial[max(0, len(partial)-keptPartial):]
+	}
+	if r := record.GetRollback(); author.Who != AutomaticRollback && (r.GetServiceId() == service.GetId() || r.GetError() != "") {
 		record.Rollback = nil // a user has taken over
 	}
-	record.At, record.Who, member.Changed, member.Removed = timestamppb.New(tx.Now()), author, record.GetNewest(), removed
-	return record.GetNewest(), keepStack(tx, stack, resource, record)
+	record.At, record.Who, member.Changed, member.Removed = timestamppb.New(tx.Now()), author.Who, record.GetNewest(), removed
+	return record.GetNewest(), putStack(tx, stack, resource, record)
+}
+
+// CompleteDeployment notes that a deployment with a digest has deployed all its services.
+func CompleteDeployment(tx *store.Tx, stack, digest string) error {
+	resource, record := stackRecord(tx.Snapshot(), stack)
+	at := slices.Index(record.GetPartial(), record.GetDeploymentRevision())
+	if at < 0 || record.GetDeploymentDigest() != digest {
+		return nil
+	}
+	record.Partial = slices.Delete(record.GetPartial(), at, at+1)
+	return putStack(tx, stack, resource, record)
+}
+
+// continues reports whether a change belongs to a stack's newest revision. That of a deployment takes the changes of all
+// deployments with its digest, such as a retry. Any other takes one user's consecutive changes.
+func continues(record *skepv1.StackHistory, author Author, now time.Time) bool {
+	if record.GetDeploymentRevision() == record.GetNewest() {
+		return record.GetDeploymentDigest() == author.Deployment
+	}
+	return author.Deployment == "" && userOf(record.GetWho()) == userOf(author.Who) && now.Sub(record.GetAt().AsTime()) <= together
 }
 
 // userOf returns an author without the parts that differ between one user's commands: the process and its program on
@@ -157,14 +182,14 @@ func move(tx *store.Tx, before *api.Service) error {
 		return nil
 	}
 	record.Members = slices.DeleteFunc(record.GetMembers(), func(m *skepv1.StackMember) bool { return m.GetServiceId() == before.GetId() })
-	if err := keepStack(tx, stack, resource, record); err != nil {
+	if err := putStack(tx, stack, resource, record); err != nil {
 		return err
 	}
 	return clean(tx, stack)
 }
 
 // leave records a service's removal. Its history is deleted with that of its stack, or immediately if it has no stack.
-func leave(tx *store.Tx, service *api.Service, author string) error {
+func leave(tx *store.Tx, service *api.Service, author Author) error {
 	stack := stackOf(service.GetSpec())
 	if stack == "" {
 		return forget(tx, service.GetId())
@@ -182,7 +207,7 @@ func leave(tx *store.Tx, service *api.Service, author string) error {
 		known = []Revision{before}
 	}
 	gone := Revision{
-		Number: known[0].Number + 1, Spec: service.GetSpec(), At: timestamppb.New(tx.Now()), Who: author, stack: number, removed: true,
+		Number: known[0].Number + 1, Spec: service.GetSpec(), At: timestamppb.New(tx.Now()), Who: author.Who, stack: number, removed: true,
 	}
 	if err := put(tx, service, gone); err != nil {
 		return err
@@ -209,12 +234,12 @@ func clean(tx *store.Tx, stack string) error {
 		return tx.Remove(model.Resources, resource.GetId())
 	case len(over) > 0:
 		record.Members = slices.DeleteFunc(record.GetMembers(), func(m *skepv1.StackMember) bool { return slices.Contains(over, m) })
-		return keepStack(tx, stack, resource, record)
+		return putStack(tx, stack, resource, record)
 	}
 	return nil
 }
 
-func keepStack(tx *store.Tx, stack string, old *api.Resource, record *skepv1.StackHistory) error {
+func putStack(tx *store.Tx, stack string, old *api.Resource, record *skepv1.StackHistory) error {
 	payload, err := anypb.New(record)
 	if err != nil {
 		return model.Wrap(model.Internal, err, "record stack revision")

@@ -22,7 +22,7 @@ func markRollback(tx *store.Tx, failed *api.Service, revision uint64) error {
 		return nil
 	}
 	record.Rollback = &skepv1.StackRollback{ServiceId: failed.GetId(), Failed: revision, After: record.GetNewest()}
-	return keepStack(tx, stack, resource, record)
+	return putStack(tx, stack, resource, record)
 }
 
 // RollbackOf returns the stack that a resource belongs to and its rollback, which is nil if there is none. It has
@@ -66,7 +66,7 @@ func EndRollback(tx *store.Tx, stack, failure string) error {
 	default:
 		record.Rollback.Error = failure
 	}
-	return keepStack(tx, stack, resource, record)
+	return putStack(tx, stack, resource, record)
 }
 
 // FailedRollback returns a service's stack, and why the stack could not follow that service's rollback; "" if it did

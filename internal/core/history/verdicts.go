@@ -14,7 +14,11 @@ import (
 
 // Same reports whether two specs are equivalent, ignoring registry credentials.
 func Same(a, b *api.ServiceSpec) bool {
-	return proto.Equal(model.Normal(bare(a)), model.Normal(bare(b)))
+	if model.OtherImageOrSecrets(a.GetTask(), b.GetTask()) {
+		return false
+	}
+	a, b = bare(a), bare(b)
+	return proto.Equal(a, b) || proto.Equal(model.Normal(a), model.Normal(b))
 }
 
 // Incomplete reports whether a service's update has not succeeded, so that a rollback may need its previous spec.

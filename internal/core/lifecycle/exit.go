@@ -8,6 +8,7 @@ import (
 	"unicode"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/reason"
 )
 
 // The errors that a runtime records for a container whose exit it did not observe.
@@ -86,6 +87,18 @@ func (x Exit) Status() (api.TaskState, string) {
 	return state, text
 }
 
+// Reason returns the reason for the Status of the task.
+func (x Exit) Reason() (r reason.Reason) {
+	switch state, _ := x.Status(); {
+	case state == api.TaskState_COMPLETE:
+	case slices.Contains([]string{NodeRestarted, ContainerLost, NodeShutDown, LeaseExpired}, x.Error):
+		r = r.With(reason.NodeFault)
+	case x.Unhealthy:
+		r = r.With(reason.Unhealthy)
+	}
+	return r
+}
+
 // OutOfMemory describes a kill by the kernel under a memory limit in bytes, zero for none.
 func OutOfMemory(limit int64) string {
 	if limit <= 0 {
@@ -104,14 +117,6 @@ func WithoutLog(err string) string {
 func WithoutOutput(text string) string {
 	cause, _, _ := strings.Cut(WithoutLog(text), healthMark)
 	return cause
-}
-
-// NodeFault reports whether a task's error blames a restart or an outage of its node rather than its program.
-func NodeFault(err string) bool {
-	err = WithoutLog(err)
-	return slices.ContainsFunc([]string{NodeRestarted, ContainerLost, NodeShutDown, LeaseExpired}, func(cause string) bool {
-		return strings.HasSuffix(err, cause)
-	})
 }
 
 var terminalEscape = regexp.MustCompile(`\x1b\[[0-9;?]*[A-Za-z]`)

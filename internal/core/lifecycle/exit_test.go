@@ -1,12 +1,14 @@
 package lifecycle
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"unicode"
 	"unicode/utf8"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/reason"
 )
 
 func TestExitStatus(t *testing.T) {
@@ -36,8 +38,11 @@ func TestExitStatus(t *testing.T) {
 		if text != c.want || (state == api.TaskState_COMPLETE) != (c.want == "") {
 			t.Errorf("%+v: %s %q", c.exit, state, text)
 		}
-		if NodeFault(text) != (c.exit.Error == NodeRestarted || c.exit.Error == LeaseExpired) {
-			t.Errorf("NodeFault(%q) is wrong", text)
+		if c.exit.Reason().Has(reason.NodeFault) != (c.exit.Error == NodeRestarted || c.exit.Error == LeaseExpired) {
+			t.Errorf("%q has the reason %v", text, c.exit.Reason())
+		}
+		if read := reason.OfStatus(&api.TaskStatus{State: state, Err: text}); !slices.Equal(read.Codes, c.exit.Reason().Codes) {
+			t.Errorf("after an older manager has dropped the reason, %q is read as %v", text, read)
 		}
 	}
 }

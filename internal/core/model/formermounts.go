@@ -8,14 +8,12 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/reason"
 )
 
 // FormerMountsLabel lists, on a task of a service with StayLabel, the paths at which earlier tasks kept their data and
 // this one does not. Its value is a JSON object from each such path to a FormerMount.
 const FormerMountsLabel = "skep.former-mounts"
-
-// FormerMountError begins the error of a task that was stopped because it wrote to a former mount.
-const FormerMountError = "stopped because it wrote "
 
 // FormerMount describes a path from which a volume or a bind mount has moved.
 type FormerMount struct {
@@ -25,10 +23,10 @@ type FormerMount struct {
 	Since time.Time `json:"since,omitzero"`
 }
 
-// UsedFormerMount reports whether a task was stopped with a FormerMountError. It is not restarted, as its successor would
-// again accept data and lose it.
+// UsedFormerMount reports whether a task was stopped because it wrote to a former mount. It is not restarted, as its
+// successor would again accept data and lose it.
 func UsedFormerMount(t *api.Task) bool {
-	return t.GetAnnotations().GetLabels()[FormerMountsLabel] != "" && strings.HasPrefix(t.GetStatus().GetErr(), FormerMountError)
+	return t.GetAnnotations().GetLabels()[FormerMountsLabel] != "" && reason.OfTask(t).Has(reason.FormerMount)
 }
 
 // FormerMounts returns the content of a task's FormerMountsLabel.

@@ -1,11 +1,5 @@
 package model
 
-import (
-	"strings"
-
-	"github.com/skep-dev/skep/api"
-)
-
 // NoSuitableNode begins the error of a task that the scheduler cannot place. The reasons follow in parentheses.
 const NoSuitableNode = "no suitable node"
 
@@ -15,9 +9,3 @@ const (
 	TransferHold = "waiting for the "
 	BackupHold   = "stopped for the backup of "
 )
-
-// AwaitsHold reports whether the scheduler last left a task pending for a move, restore or backup of its volumes.
-func AwaitsHold(t *api.Task) bool {
-	why, unplaced := strings.CutPrefix(t.GetStatus().GetErr(), NoSuitableNode+" (")
-	return unplaced && (strings.HasPrefix(why, TransferHold) || strings.HasPrefix(why, BackupHold))
-}

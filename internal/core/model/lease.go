@@ -1,10 +1,10 @@
 package model
 
 import (
-	"strings"
 	"time"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/reason"
 )
 
 const (
@@ -21,5 +21,5 @@ const LeasesOver = "; its fenced tasks have stopped"
 
 // LeasesExpired reports whether a node is down, and known to have stopped its fenced tasks.
 func LeasesExpired(n *api.Node) bool {
-	return n.GetStatus().GetState() == api.NodeStatus_DOWN && strings.HasSuffix(n.GetStatus().GetMessage(), LeasesOver)
+	return n.GetStatus().GetState() == api.NodeStatus_DOWN && reason.OfNode(n).Has(reason.LeasesExpired)
 }

@@ -282,7 +282,7 @@ func TestErrors(t *testing.T) {
 func TestPlanAdd(t *testing.T) {
 	at := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	p := Plan{Changes: []Change{{Kind: Create, Object: &api.Task{Id: "a"}}}, Wake: at.Add(time.Hour)}
-	p.Add(Plan{Changes: []Change{{Kind: Remove, Object: &api.Task{Id: "b"}}}, Wake: at, Notes: []Note{{"b", "gone"}}})
+	p.Add(Plan{Changes: []Change{{Kind: Remove, Object: &api.Task{Id: "b"}}}, Wake: at, Notes: []Note{{Subject: "b", Text: "gone"}}})
 	if len(p.Changes) != 2 || p.Changes[1].Object.GetId() != "b" || len(p.Notes) != 1 || !p.Wake.Equal(at) {
 		t.Errorf("%v", p)
 	}

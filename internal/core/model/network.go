@@ -26,9 +26,6 @@ func Shared(n *api.Network) bool {
 	return Ingress(n) || PredefinedNetwork(a.GetName()) || a.GetLabels()[SharedLabel] == "true"
 }
 
-// NoFreeAddress follows a network's name in the error of a task that waits for an address in it.
-const NoFreeAddress = "has no free address left"
-
 // predefinedLabel marks the swarm's copies of the networks that every node has.
 const predefinedLabel = "com.docker.swarm.predefined"
 

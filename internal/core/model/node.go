@@ -23,6 +23,3 @@ func Architecture(name string) string {
 		return name
 	}
 }
-
-// NodeStopped begins the status message of a node that is down because it was shut down.
-const NodeStopped = "its daemon stopped, and its containers with it"

@@ -63,6 +63,14 @@ func NormalTask(spec *api.TaskSpec) *api.TaskSpec {
 	return out
 }
 
+// OtherImageOrSecrets reports whether two task specs differ in their image or the values of their secrets. Most revisions
+// do, and this is much cheaper than comparing their normal forms.
+func OtherImageOrSecrets(a, b *api.TaskSpec) bool {
+	x, y := a.GetContainer(), b.GetContainer()
+	return normalImage(x.GetImage()) != normalImage(y.GetImage()) ||
+		slices.ContainsFunc(x.GetSecrets(), func(r *api.SecretReference) bool { return !UsesSecret(y, r.GetSecretId()) })
+}
+
 // NormalEndpoint returns a normalized copy of an endpoint spec. See [Normal].
 func NormalEndpoint(spec *api.EndpointSpec) *api.EndpointSpec {
 	if spec == nil {

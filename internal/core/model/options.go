@@ -2,6 +2,7 @@ package model
 
 import (
 	"encoding/json"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -198,6 +199,9 @@ func shortened(value string) string {
 
 // SameOptions reports whether the labels of two services give their containers the same options.
 func SameOptions(a, b map[string]string) bool {
+	if maps.Equal(a, b) {
+		return true
+	}
 	names := OptionLabels(a)
 	return slices.Equal(names, OptionLabels(b)) && !slices.ContainsFunc(names, func(l string) bool { return a[l] != b[l] })
 }

@@ -13,6 +13,8 @@ type Plan struct {
 type Note struct {
 	Subject string
 	Text    string
+	// Move is set if Text says why the subject, a task, has not moved yet. Blocked is set if that does not end by itself.
+	Move, Blocked bool
 }
 
 // Add appends another plan: its changes, its notes, and the earlier wake.

@@ -46,9 +46,6 @@ func HoldsResources(t *api.Task) bool {
 	return t.GetNodeId() != "" && state >= api.TaskState_ASSIGNED && !Terminal(state)
 }
 
-// InsufficientResources is part of the error of a pending task whose reservations exceed what a node has left.
-const InsufficientResources = "insufficient resources"
-
 // StateName returns the name of a task state as Docker's API spells it: "running".
 func StateName(s api.TaskState) string { return strings.ToLower(s.String()) }
 

@@ -1,9 +1,8 @@
 package model
 
 import (
-	"strings"
-
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/reason"
 )
 
 // The service labels of LevelWorkloads. Each may have settings in labels below it, such as skep.schedule.zone.
@@ -26,7 +25,7 @@ const NotReady = "not ready"
 
 // Ready reports whether a task is running and passes its readiness probe, if it has one.
 func Ready(t *api.Task) bool {
-	return t.GetStatus().GetState() == api.TaskState_RUNNING && !strings.HasPrefix(t.GetStatus().GetErr(), NotReady)
+	return t.GetStatus().GetState() == api.TaskState_RUNNING && !reason.OfTask(t).Has(reason.NotReady)
 }
 
 // Routable reports whether a task may get new connections and requests, provided that its node is up.

@@ -9,6 +9,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/affinity"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/orch"
+	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/sched"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -133,10 +134,10 @@ func obstacle(s *store.Snapshot, rules affinity.Rules, service *api.Service, nam
 		return why
 	}
 	replicas, stopsFirst := int(spec.GetReplicated().GetReplicas()), !model.MovesStartFirst(spec)
-	switch state := service.GetUpdateStatus().GetState(); {
+	switch {
 	case rules[service.GetId()].Followed:
 		return "another service follows it with the label " + model.WithLabel
-	case state != api.UpdateStatus_UNKNOWN && state != api.UpdateStatus_COMPLETED && state != api.UpdateStatus_ROLLBACK_COMPLETED,
+	case rollout.InProgress(service),
 		slices.ContainsFunc(tasks, func(t *api.Task) bool { return orch.Dirty(service, t, s.Node(t.GetNodeId())) }):
 		return "it is being updated"
 	case len(tasks) == 0 && replicas > 0:

@@ -6,6 +6,9 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
@@ -106,19 +109,34 @@ func withoutOutput(text string) string {
 	return text
 }
 
+// overtakenWithin is how soon after a rollback another change may hide it from the next evaluation. Such a rollback
+// remains an event.
+const overtakenWithin = time.Minute
+
 // Events returns the rollbacks and the waiting canaries that the services in a snapshot show.
 func Events(s *store.Snapshot) []Finding {
 	var list []Finding
+	recent := func(service *api.Service, at *timestamppb.Timestamp) bool {
+		return service.GetMeta().GetUpdatedAt().AsTime().Sub(at.AsTime()) < overtakenWithin
+	}
 	for service := range s.Services() {
-		r := rollout.CurrentOf(s, service)
-		if f, ok := EventOf(service, r); ok {
+		record := rollout.Of(s, service)
+		current := rollout.Current(record)
+		if f, ok := EventOf(service, current); ok {
 			list = append(list, f)
-		} else if rollout.HasCanaries(r) {
-			list = append(list, Finding{Subjects: eventKey(canaryCode, service, startOf(r)), Event: true, Dormant: true})
+		} else if rollout.HasCanaries(current) {
+			list = append(list, Finding{Subjects: eventKey(canaryCode, service, startOf(current)), Event: true, Dormant: true})
+		}
+		for _, r := range record.GetRollouts() {
+			overtaken := rollout.IsRollback(r) && (r != current || r.GetDismissed())
+			if overtaken && !model.Muted(service) && recent(service, cmp.Or(r.GetTrigger().GetAt(), r.GetStarted())) {
+				list = append(list, event(service, r, rollbackCode, "skep explain"))
+			}
 		}
 	}
 	for service, revision := range history.Restored(s) {
-		if name := model.NameOf(service); !model.Muted(service) {
+		newest := revision.Number == history.Of(s, service.GetId())[0].Number
+		if name := model.NameOf(service); !model.Muted(service) && (newest || recent(service, revision.At)) {
 			list = append(list, Finding{
 				Code: rollbackCode, Subjects: eventKey(rollbackCode, service, int64(revision.Number)), Command: "skep history " + name,
 				Text: "service " + name + ": returned to an earlier revision by " + cmp.Or(revision.Who, "a user"), Event: true, Urgent: true,
@@ -131,20 +149,22 @@ func Events(s *store.Snapshot) []Finding {
 
 // EventOf returns the event that the current rollout of a service shows.
 func EventOf(service *api.Service, r *skepv1.Rollout) (f Finding, ok bool) {
-	name := model.NameOf(service)
 	switch {
 	case model.Muted(service):
-		return f, false
 	case rollout.RolledBack(r):
-		f.Code, f.Command = rollbackCode, "skep explain "+name
+		return event(service, r, rollbackCode, "skep explain"), true
 	case r.GetWaiting().GetCode() == skepv1.RolloutWait_CODE_PROMOTION:
-		f.Code, f.Command = canaryCode, "skep promote "+name
-	default:
-		return f, false
+		return event(service, r, canaryCode, "skep promote"), true
 	}
-	f.Subjects = eventKey(f.Code, service, startOf(r))
-	f.Text, f.Event, f.Urgent = withoutOutput("service "+name+": "+rollout.Message(r)), true, true
-	return f, true
+	return f, false
+}
+
+func event(service *api.Service, r *skepv1.Rollout, code, command string) Finding {
+	name := model.NameOf(service)
+	return Finding{
+		Code: code, Command: command + " " + name, Subjects: eventKey(code, service, startOf(r)),
+		Text: withoutOutput("service " + name + ": " + rollout.Message(r)), Event: true, Urgent: true,
+	}
 }
 
 // startOf identifies a rollout in the same way as earlier versions, whose notifications must not be repeated.

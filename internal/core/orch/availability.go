@@ -31,19 +31,37 @@ const (
 	failedSlotsFirst
 )
 
-// countAvailability sets w.available.
+// countAvailability sets w.available, and updates the switching slots in the service's record.
 func (w *work) countAvailability(slots []*slot) {
 	w.available = availability{}
+	recorded := make(map[place]bool, len(w.rollouts.GetSwitching()))
+	for _, ref := range w.rollouts.GetSwitching() {
+		recorded[place{ref.GetNumber(), ref.GetNodeId()}] = true
+	}
+	w.rollouts.Switching = nil
 	for _, s := range slots {
 		switch newest := s.newest(); {
 		case w.ready(s):
 			w.available.ready++
-		case w.switching(s):
-			w.available.switching = append(w.available.switching, s)
+		case recorded[s.key()] && w.awaitsReplacement(s):
+			w.markSwitching(s)
 		case newest != nil && !model.Finished(newest.Task):
 			w.available.down = append(w.available.down, s)
 		}
 	}
+}
+
+// markSwitching notes that the swarm has taken a slot out of service.
+func (w *work) markSwitching(s *slot) {
+	w.available.switching, w.rollouts.Switching = append(w.available.switching, s), append(w.rollouts.Switching, s.ref())
+}
+
+// awaitsReplacement reports whether a slot has a task that is meant to run, and none that runs or has just ended.
+func (w *work) awaitsReplacement(s *slot) bool {
+	return len(s.live()) > 0 && !slices.ContainsFunc(s.tasks, func(i *item) bool {
+		return i.endedItself() && i.old.GetDesiredState() <= api.TaskState_RUNNING ||
+			i.live() && i.GetStatus().GetState() == api.TaskState_RUNNING && !w.mustMove(i)
+	})
 }
 
 // countFrozen adds the slots of a global service whose nodes are down or paused. The rollout cannot bring them back, so it
@@ -63,20 +81,6 @@ func (w *work) serves(i *item) bool { return i.live() && model.Ready(i.Task) && 
 
 // ready reports whether a slot has a task that serves.
 func (w *work) ready(s *slot) bool { return slices.ContainsFunc(s.tasks, w.serves) }
-
-// switching reports whether the swarm has stopped the serving task of a slot, and its replacement has neither run nor
-// failed.
-func (w *work) switching(s *slot) bool {
-	for _, i := range slices.Backward(s.tasks) {
-		switch reason := model.StopReasonOf(i.Task); {
-		case !i.live():
-			return reason != "" && reason != model.StoppedForDrain
-		case i.GetStatus().GetState() >= api.TaskState_RUNNING:
-			return false
-		}
-	}
-	return false
-}
 
 // obstacleTo returns why a serving task may not stop now, for an update or a move with some settings.
 func (w *work) obstacleTo(reason model.StopReason, config *api.UpdateConfig) obstacle {
@@ -118,16 +122,16 @@ func (w *work) revertsTask(i *item) bool {
 	return rollout.Reverts(w.rollout) && !from.GetStable() && rollout.Owns(from, i.Task)
 }
 
-// stop shuts a task down voluntarily. If that takes its slot out of service, or keeps it so, the task records the reason.
+// stop shuts a task down voluntarily. The task records the reason, so that its replacement is no restart.
 func (w *work) stop(s *slot, i *item, reason model.StopReason) {
 	served := w.serves(i)
-	if served || !i.stopped() && w.switching(s) {
+	if served || !i.stopped() && slices.Contains(w.available.switching, s) {
 		w.label(i, model.StopReasonLabel, string(reason))
 	}
 	w.desire(i, api.TaskState_SHUTDOWN)
 	if served && !w.ready(s) {
 		w.available.ready--
-		w.available.switching = append(w.available.switching, s)
+		w.markSwitching(s)
 	}
 }
 

@@ -9,8 +9,8 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/reason"
 	"github.com/skep-dev/skep/internal/core/rollout"
 )
 
@@ -51,7 +51,7 @@ func (w *work) findCanaries(slots []*slot) {
 				w.discard(s, i) // the old task is up to date after all, as when its node has come to meet new constraints
 			case w.canary == nil:
 				w.label(i, model.CanaryTaskLabel, "")
-			case w.nodeLost(i) || w.nodeDrained(i) || i.stopped() && lifecycle.NodeFault(i.GetStatus().GetErr()) ||
+			case w.nodeLost(i) || w.nodeDrained(i) || i.stopped() && i.because(reason.NodeFault) ||
 				len(s.tasks) == 1 || model.Standby(i.Task) != w.canary.All:
 				w.discard(s, i)
 			default:
@@ -96,8 +96,12 @@ func (w *work) runCanaries(slots []*slot) (ended bool) {
 	errorRate, judged := w.compareTraffic(slots)
 	if failed, why := w.failedCanary(slots); cmp.Or(why, errorRate) != "" {
 		rollout.NoteFailure(w.rollout, w.cause(skepv1.RolloutCause_CODE_CANARY_FAILED, failed, "the canary failed: "+cmp.Or(why, errorRate)))
-		w.rollBack()
-		return true
+		if w.canRollBack() {
+			w.rollBack()
+			return true
+		}
+		rollout.PauseForFailure(w.rollout)
+		w.addCanaries(slots, 0)
 	}
 	if w.paused() {
 		w.note(w.ServiceID, "%s", rollout.Message(w.rollout))

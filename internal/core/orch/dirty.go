@@ -28,6 +28,9 @@ func Outdates(from, to *api.ServiceSpec) bool {
 // SameTemplate reports whether two specs describe the same revision: they differ at most in what running tasks do not
 // depend on, such as the replica count, most labels and registry credentials.
 func SameTemplate(a, b *api.ServiceSpec) bool {
+	if model.OtherImageOrSecrets(a.GetTask(), b.GetTask()) {
+		return false
+	}
 	t := taskOf(a)
 	t.NodeId, t.Status = "any", &api.TaskStatus{State: api.TaskState_RUNNING}
 	d := differs(b.GetTask(), a.GetTask()) // unlike Dirty, this sees new values of secrets that restart no task
@@ -43,6 +46,10 @@ func (r *revisions) dirty(s *api.Service, t *api.Task, n *api.Node) bool {
 	if s.GetSpecVersion() != nil && t.GetSpecVersion() != nil &&
 		s.GetSpecVersion().GetIndex() == t.GetSpecVersion().GetIndex() {
 		return false
+	}
+	want, spec := s.GetSpec().GetTask(), withRotatedSecrets(s, t)
+	if model.OtherImageOrSecrets(want, spec) || want.GetForceUpdate() != spec.GetForceUpdate() {
+		return true
 	}
 	now, then := s.GetSpec().GetAnnotations().GetLabels(), t.GetServiceAnnotations().GetLabels()
 	// An unscheduled task is placed according to the labels that the service had when the task was created.
@@ -64,7 +71,7 @@ func (r *revisions) dirty(s *api.Service, t *api.Task, n *api.Node) bool {
 	if !sameEndpoint(s.GetSpec().GetEndpoint(), t.GetEndpoint().GetSpec()) {
 		return true
 	}
-	d := r.compare(s.GetSpec().GetTask(), withRotatedSecrets(s, t))
+	d := r.compare(want, spec)
 	state := t.GetStatus().GetState()
 	pulled := state == api.TaskState_COMPLETE ||
 		t.GetDesiredState() <= api.TaskState_RUNNING && state >= api.TaskState_READY && state <= api.TaskState_RUNNING

@@ -64,7 +64,7 @@ func (w *work) drainGlobal(s *slot) {
 	for _, i := range s.live() {
 		driver := model.CSIServiceOf(i.GetServiceAnnotations()).Node() && model.Ready(i.Task) && !w.nodeLost(i)
 		if (w.paced(i) || driver) && w.Occupied != nil && w.Occupied(s.node) {
-			w.note(i.GetId(), "%sit stops after the node's other tasks", MoveNote)
+			w.noteMove(i, "it stops after the node's other tasks")
 		} else {
 			w.release(s, i)
 		}

@@ -32,8 +32,8 @@ func (w *work) unproven() bool {
 		return false
 	case w.paused(), len(w.rollout.GetFailedSlots()) > 0:
 		return true
-	case w.canary != nil:
-		return false
+	case w.canary != nil: // other tasks get the previous spec
+		return w.rollouts.GetPrevious() == rollout.VerdictFailed
 	}
 	if w.pending == nil { // computed once, as a lost node may have had many tasks
 		created := func(i *item) bool { return i.old != nil && w.inRollout(i) }

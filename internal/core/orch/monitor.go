@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/reason"
 )
 
 // This file decides whether a task of an update has succeeded or failed.
@@ -34,7 +34,7 @@ func (w *work) failed(i *item) bool {
 // diedWithNode reports whether a task ended because its node restarted or lost its lease, and is certain to be
 // replaced.
 func diedWithNode(i *item) bool {
-	return lifecycle.NodeFault(i.GetStatus().GetErr()) && alwaysReplaced(i)
+	return i.because(reason.NodeFault) && alwaysReplaced(i)
 }
 
 // alwaysReplaced reports whether the restart policy replaces a failed task however often that happens.

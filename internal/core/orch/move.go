@@ -8,6 +8,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/reason"
 )
 
 // This file moves healthy tasks to other nodes, for drains, rebalancing and affinity. A move follows the service's
@@ -97,7 +98,7 @@ func (w *work) continueMove(s *slot) {
 		if model.Replaces(to.Task) == "" && to.heldBack() && w.fitsQuota(to) {
 			w.desire(to, api.TaskState_RUNNING)
 		}
-		w.noteMove(from, "its replacement is %s", progress(to))
+		w.noteReplacement(from, to)
 	case !to.heldBack():
 		if w.due(w.changed(to).Add(min(monitorOf(w.moveConfig()), proofTime))) {
 			w.finishMove(s)
@@ -111,9 +112,10 @@ func (w *work) continueMove(s *slot) {
 	case obstacle != tooFewReady:
 		w.noteMove(from, waitsForOthers)
 	case model.MovesStartFirst(w.service.GetSpec()) && w.room() == 0:
-		w.noteMove(from, "%s keeps it running, and the stack's limit has no room for a second task: see `skep limit ls`", w.minReadyLabel())
+		w.noteBlockedMove(from, "%s keeps it running, and the stack's limit has no room for a second task: see `skep limit ls`",
+			w.minReadyLabel())
 	default:
-		w.noteMove(from, "%s keeps it running: stopping it first would leave too few ready tasks", w.minReadyLabel())
+		w.noteBlockedMove(from, "%s keeps it running: stopping it first would leave too few ready tasks", w.minReadyLabel())
 	}
 }
 
@@ -227,7 +229,7 @@ func (w *work) beginMove(s *slot, from *item, startFirst bool) {
 	}
 	s.move = &move{from, to}
 	s.setAside(to)
-	w.noteMove(from, "its replacement is %s", progress(to))
+	w.noteReplacement(from, to)
 }
 
 // inMove reports whether a slot counts against the parallelism because of a move: the replacement has not taken over,
@@ -276,11 +278,21 @@ func (w *work) roomBeside(slots []*slot) int {
 	return max(0, room)
 }
 
-// MoveNote is part of every note that says why a task has not moved yet. The task is the note's subject.
-const MoveNote = "is to move: "
-
+// noteMove says why a task has not moved yet.
 func (w *work) noteMove(from *item, format string, args ...any) {
-	w.note(from.GetId(), MoveNote+format, args...)
+	w.notes = append(w.notes, model.Note{Subject: from.GetId(), Text: fmt.Sprintf(format, args...), Move: true})
+}
+
+// noteBlockedMove is noteMove for a cause that does not end by itself.
+func (w *work) noteBlockedMove(from *item, format string, args ...any) {
+	w.noteMove(from, format, args...)
+	w.notes[len(w.notes)-1].Blocked = true
+}
+
+// noteReplacement says that a task waits for its replacement.
+func (w *work) noteReplacement(from, to *item) {
+	w.noteMove(from, "its replacement is %s", progress(to))
+	w.notes[len(w.notes)-1].Blocked = to.because(reason.NoSuitableNode)
 }
 
 func (w *work) minReadyLabel() string {

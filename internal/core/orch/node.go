@@ -10,6 +10,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/reach"
+	"github.com/skep-dev/skep/internal/core/reason"
 )
 
 // NodeView is the complete input of the deciders that act on one node's tasks.
@@ -89,9 +90,9 @@ func Enforce(v NodeView, now time.Time) model.Plan {
 		// If only the service's constraints have changed, the update moves the task once another node can take it.
 		service := v.Services[t.GetServiceId()]
 		allowed := satisfies(v.Node, t.GetSpec()) || service != nil && satisfies(v.Node, service.GetSpec().GetTask())
-		reason := rejectedReason
+		text := rejectedReason
 		if !model.EnforcesPolicies(v.Node.GetDescription()) && v.needsPolicies(t) {
-			reason = policyReason
+			text = policyReason
 		} else if allowed && (takesOverLater(t) || left.take(t)) {
 			continue
 		}
@@ -102,7 +103,7 @@ func Enforce(v NodeView, now time.Time) model.Plan {
 			t.Status.State = api.TaskState_REJECTED
 		}
 		t.Status.Message = rejectedMessage
-		t.Status.Err = reason
+		reason.SetError(t.GetStatus(), text, reason.Reason{})
 		t.Status.Timestamp = timestamppb.New(now)
 		t.Status.AppliedAt = timestamppb.New(now)
 		p.Changes = append(p.Changes, model.Change{Kind: model.Update, Object: t})

@@ -139,5 +139,6 @@ func (w *work) restart(s *slot) {
 	}
 	if newest := s.newest(); newest != nil && len(s.live()) == 0 && model.Evicted(newest.Task) {
 		w.succeed(s, newest)
+		w.markSwitching(s)
 	}
 }

@@ -18,7 +18,7 @@ import (
 
 // loadRollouts reads the record of the service. A one-off command has none.
 func (w *work) loadRollouts() {
-	if w.service != nil && model.OneOffOf(w.service.GetSpec().GetAnnotations()) == "" {
+	if spec := w.service.GetSpec(); w.service != nil && (!model.IsJob(spec) || model.OneOffOf(spec.GetAnnotations()) == "") {
 		w.rollouts = rollout.Load(w.Rollouts, w.service)
 		w.rollout = rollout.Current(w.rollouts)
 	}

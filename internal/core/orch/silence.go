@@ -2,11 +2,11 @@ package orch
 
 import (
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/reason"
 )
 
 const (
@@ -26,7 +26,7 @@ const HeldMessage = "heartbeat failure together with most nodes, so nothing is r
 
 // Held reports whether a node's tasks are not replaced although the node is down. Draining the node ends the hold.
 func Held(n *api.Node) bool {
-	return n.GetStatus().GetState() == api.NodeStatus_DOWN && strings.HasPrefix(n.GetStatus().GetMessage(), HeldMessage) &&
+	return n.GetStatus().GetState() == api.NodeStatus_DOWN && reason.OfNode(n).Has(reason.MassOutage) &&
 		n.GetSpec().GetAvailability() != api.NodeSpec_DRAIN
 }
 

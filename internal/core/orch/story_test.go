@@ -225,6 +225,9 @@ func (s *story) show() {
 		s.logEvent("%s", strings.Join(has[place], "; "))
 	}
 	for _, n := range s.ask().Notes {
+		if n.Move {
+			n.Text = "is to move: " + n.Text
+		}
 		s.logEvent("%s: %s", n.Subject, n.Text)
 	}
 	if len(s.events) == 0 {

@@ -2,11 +2,14 @@ package orch
 
 import (
 	"slices"
-	"strings"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/reason"
 	"github.com/skep-dev/skep/internal/core/rollout"
 )
 
@@ -40,6 +43,9 @@ func (w *work) settle(s *slot, keep *item) {
 		case i == keep:
 		case !w.dirty(i) || w.dirty(keep) || w.expendable(i):
 			w.stop(s, i, model.StoppedForUpdate)
+		case w.serves(i) && w.stopsFirstNeedlessly(keep):
+			w.redo(s, keep, true)
+			return
 		case w.takesOver(s, keep, i):
 			if keep.heldBack() && w.serves(i) && !w.mayStopFirst(s) {
 				w.discard(s, keep) // which frees its place in the batch for a slot that is down
@@ -54,6 +60,13 @@ func (w *work) settle(s *slot, keep *item) {
 			return
 		}
 	}
+}
+
+// stopsFirstNeedlessly reports whether a new task of a start-first update is held for an old one, which did not serve when
+// it was created.
+func (w *work) stopsFirstNeedlessly(fresh *item) bool {
+	return fresh.heldBack() && !fresh.stopped() && w.updating() && w.startFirst() && !w.startsFirst(fresh) &&
+		w.rollout.GetStopFirst() == skepv1.Rollout_STOP_FIRST_UNSPECIFIED
 }
 
 // redo exchanges the new task of a slot for another one.
@@ -93,9 +106,9 @@ func (w *work) takesOver(s *slot, fresh, old *item) bool {
 
 // lacksAddress reports whether a new task waits for an address in a full network of which the old one has one.
 func lacksAddress(fresh, old *item) bool {
-	return slices.ContainsFunc(old.GetNetworks(), func(a *api.NetworkAttachment) bool {
-		return strings.Contains(fresh.GetStatus().GetErr(), "network "+model.NameOf(a.GetNetwork())+" "+model.NoFreeAddress)
-	})
+	why := reason.OfTask(fresh.Task)
+	return why.Has(reason.NoFreeAddress) &&
+		slices.ContainsFunc(old.GetNetworks(), func(a *api.NetworkAttachment) bool { return model.NameOf(a.GetNetwork()) == why.Subject })
 }
 
 // strandedAfter is how long a slot may be without a running task, because its new task is blocked, before that counts
@@ -114,7 +127,7 @@ func (w *work) stranded(s *slot) (fresh, old *item) {
 	if old == nil || fresh.GetStatus().GetState() >= api.TaskState_READY || fresh.GetStatus().GetErr() == "" || w.dirty(fresh) {
 		return nil, nil
 	}
-	if model.AwaitsHold(fresh.Task) { // the old revision could not run either
+	if fresh.because(reason.VolumesHeld) || fresh.because(reason.NodeDown) && sameNeeds(old, fresh) { // the old revision could not run either
 		return nil, nil
 	}
 	since := w.lostSince(old, fresh)
@@ -122,6 +135,13 @@ func (w *work) stranded(s *slot) (fresh, old *item) {
 		return nil, nil
 	}
 	return fresh, old
+}
+
+// sameNeeds reports whether two tasks have the same placement and reservations.
+func sameNeeds(a, b *item) bool {
+	x, y := model.NormalTask(a.GetSpec()), model.NormalTask(b.GetSpec())
+	return proto.Equal(x.GetPlacement(), y.GetPlacement()) &&
+		proto.Equal(x.GetResources().GetReservations(), y.GetResources().GetReservations())
 }
 
 // lostSince returns since when an old task has not served. It returns zero if the task does, or if the loss of its node

@@ -68,6 +68,8 @@ func (w *work) runAt(s *slot) time.Time {
 			return time.Time{}
 		case i.live() && model.Ready(i.Task) && !model.RunsOnce(w.service.GetSpec()):
 			return w.monitorEnd(i)
+		case i.live() && model.RestartCondition(i.GetSpec()) != api.RestartPolicy_ANY: // an earlier success belongs to an earlier rollout
+			return time.Time{}
 		}
 	}
 	return time.Time{}

@@ -11,6 +11,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/reason"
 	"github.com/skep-dev/skep/internal/core/rollout"
 )
 
@@ -45,6 +46,9 @@ func (i *item) heldBack() bool { return i.GetDesiredState() == api.TaskState_REA
 
 // stopped reports whether the task has ended.
 func (i *item) stopped() bool { return model.Terminal(i.GetStatus().GetState()) }
+
+// because reports whether the status of the task has a reason.
+func (i *item) because(code reason.Code) bool { return reason.OfTask(i.Task).Has(code) }
 
 // broke reports whether a task failed or was rejected.
 func (i *item) broke() bool { return i.endedItself() && !completedTask(i) }

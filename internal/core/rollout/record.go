@@ -5,7 +5,6 @@ import (
 	"crypto/sha256"
 	"strings"
 
-	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/anypb"
 
 	"github.com/skep-dev/skep/api"
@@ -101,10 +100,11 @@ func Owns(r *skepv1.Rollout, t *api.Task) bool {
 func Change(stored *api.Resource, service *api.Service, record *Record) (change model.Change, ok bool) {
 	status := Status(Current(record))
 	record.StatusState, record.StatusMessage = uint32(status.GetState()), status.GetMessage()
-	if proto.Equal(record, Records().Decode(stored)) {
+	// Its texts are parts of other messages, so they are valid UTF-8. It has no maps, so its encoding is stable.
+	payload, _ := anypb.New(record)
+	if stored != nil && bytes.Equal(payload.GetValue(), stored.GetPayload().GetValue()) {
 		return change, false
 	}
-	payload, _ := anypb.New(record) // its texts are parts of other messages, so they are valid UTF-8
 	if stored != nil {
 		stored = model.Clone(stored)
 		stored.Payload = payload

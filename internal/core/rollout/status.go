@@ -46,6 +46,18 @@ func State(r *skepv1.Rollout) api.UpdateStatus_UpdateState {
 	return update
 }
 
+// InProgress reports whether the current rollout of a service is Replacing. It reads the result of State, so that loops
+// over all services need not decode their records.
+func InProgress(service *api.Service) bool {
+	state := service.GetUpdateStatus().GetState()
+	return state != api.UpdateStatus_UNKNOWN && state != api.UpdateStatus_COMPLETED && state != api.UpdateStatus_ROLLBACK_COMPLETED
+}
+
+// ShowsRollback is RolledBack for the current rollout of a service, and reads it as InProgress does.
+func ShowsRollback(service *api.Service) bool {
+	return service.GetUpdateStatus().GetState() >= api.UpdateStatus_ROLLBACK_STARTED
+}
+
 // Noun returns "update" or "rollback".
 func Noun(r *skepv1.Rollout) string {
 	if IsRollback(r) {

@@ -8,6 +8,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/teams"
@@ -73,7 +74,7 @@ func labeled(s *store.Snapshot) []*api.Service {
 		}
 	}
 	rank := func(v *api.Service) int {
-		if v.GetUpdateStatus().GetState() >= api.UpdateStatus_ROLLBACK_STARTED {
+		if rollout.ShowsRollback(v) {
 			return 1
 		}
 		return 0

@@ -37,7 +37,7 @@ func (s *State) newPipeline(t *api.Task) pipeline {
 		s.consent(t),
 		s.signature(t),
 		{readyFilter, plural("%s not available for new tasks"), ready},
-		{resourceFilter, plural(model.InsufficientResources + " on %s"), resources(t)},
+		{resourceFilter, plural("insufficient resources on %s"), resources(t)},
 	}
 	all = append(all, options(t)...)
 	all = append(all, s.teamNodes(t), s.checksRoot(t), s.userNamespace(t), selinux(t), apiSocket(t))

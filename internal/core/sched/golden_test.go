@@ -269,7 +269,7 @@ func setState(t *testing.T, task *api.Task, option [2]string, now time.Time) {
 		task.DesiredState = state
 		return
 	}
-	task.Status = status(task, state, task.GetStatus().GetMessage(), "", now)
+	task.Status = status(task, state, task.GetStatus().GetMessage(), now)
 }
 
 // formatPlan writes down a plan.

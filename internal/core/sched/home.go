@@ -3,20 +3,17 @@ package sched
 import (
 	"cmp"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/reason"
 	"github.com/skep-dev/skep/internal/core/volumes"
 )
 
 // OutageLimit is how long a task without the label skep.stay waits for the node that holds its volumes.
 const OutageLimit = time.Minute
-
-// outageNote is appended to the error message of such a task.
-const outageNote = ", which has a minute to return"
 
 // slot identifies one replica of a service.
 type slot struct {
@@ -115,7 +112,7 @@ func (h *home) filter() filter {
 	why := "its data is on node " + h.name
 	switch {
 	case !h.stay && h.away():
-		why += outageNote
+		why += ", which has a minute to return"
 	case h.node == nil:
 		why += ", which is not in the swarm"
 	case h.node.GetSpec().GetAvailability() == api.NodeSpec_DRAIN:
@@ -127,6 +124,18 @@ func (h *home) filter() filter {
 		why += ", label " + model.StayLabel
 	}
 	return filter{"Stay", func(int) string { return why }, func(n *node) bool { return n == h.node }}
+}
+
+// codes returns the reasons that correspond to the text of filter.
+func (h *home) codes() []reason.Code {
+	switch {
+	case h.held != "":
+		return []reason.Code{reason.VolumesHeld}
+	case !h.stay && h.away():
+		return []reason.Code{reason.VolumeNodeAway}
+	default:
+		return nil
+	}
 }
 
 // awaited reports whether a task without the label skep.stay should keep waiting for its unreachable home node.
@@ -157,7 +166,7 @@ func (s *State) Expire() {
 // pipeline is like newPipeline, but adds a filter for the home node that a pending task is bound to.
 func (s *State) pipeline(t *api.Task) pipeline {
 	p := s.newPipeline(t)
-	if h := s.home(t); h != nil && (h.stay || strings.Contains(t.GetStatus().GetErr(), outageNote)) {
+	if h := s.home(t); h != nil && (h.stay || reason.OfTask(t).Has(reason.VolumeNodeAway)) {
 		return slices.Insert(p, 0, h.filter())
 	}
 	return p

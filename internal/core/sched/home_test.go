@@ -8,16 +8,18 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/reason"
 )
 
-// TestAwaitsHold checks that the orchestrator can tell a hold from the other reasons for which a task stays pending.
-func TestAwaitsHold(t *testing.T) {
+// TestReasonOfHold checks that the orchestrator can tell a hold from the other reasons for which a task stays pending.
+func TestReasonOfHold(t *testing.T) {
 	for _, c := range []struct {
 		held string
 		want bool
 	}{
 		{model.TransferHold + "move of volume db to node n2", true},
 		{model.BackupHold + "db.1", true},
+		{"any other text", true},
 		{"", false},
 	} {
 		node := &api.Node{Id: "n", Status: &api.NodeStatus{State: api.NodeStatus_READY}}
@@ -37,8 +39,8 @@ func TestAwaitsHold(t *testing.T) {
 			t.Fatalf("hold %q: changes %v, want one", c.held, changes)
 		}
 		task, _ = changes[0].Object.(*api.Task)
-		if got := model.AwaitsHold(task); got != c.want {
-			t.Errorf("hold %q: AwaitsHold = %v for the error %q", c.held, got, task.GetStatus().GetErr())
+		if got := reason.OfTask(task).Has(reason.VolumesHeld); got != c.want {
+			t.Errorf("hold %q: VolumesHeld is %v for the error %q", c.held, got, task.GetStatus().GetErr())
 		}
 	}
 }

@@ -2,6 +2,7 @@ package sched
 
 import (
 	"cmp"
+	"iter"
 	"maps"
 	"slices"
 	"time"
@@ -12,6 +13,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/policy"
+	"github.com/skep-dev/skep/internal/core/reason"
 )
 
 // The status messages of a scheduled task. Users and other programs' tests match on them.
@@ -32,7 +34,7 @@ func (s *State) Schedule(now time.Time) model.Plan {
 	var p model.Plan
 	for _, id := range slices.Sorted(maps.Keys(s.obsolete)) {
 		t := model.CopyTask(s.obsolete[id])
-		t.Status = status(t, api.TaskState_SHUTDOWN, obsoleteMessage, "", now)
+		t.Status = status(t, api.TaskState_SHUTDOWN, obsoleteMessage, now)
 		s.forget(id)
 		p.Changes = append(p.Changes, model.Change{Kind: model.Update, Object: t})
 	}
@@ -60,9 +62,7 @@ func (s *State) confirm(p *model.Plan, nodeID string, now time.Time) {
 		}
 		s.without(s.replaced(t), func() {
 			if pipe := s.newPipeline(t); pipe.refusedBy(n) >= 0 {
-				counts := make([]int, len(pipe))
-				counts[pipe.refusedBy(n)] = 1
-				s.refuse(p, t, pipe.explain(counts), now)
+				s.refuse(p, t, pipe.why(slices.Values([]*node{n})), now)
 				return
 			}
 			s.assign(p, t, n, confirmedMessage, now)
@@ -91,7 +91,7 @@ func (s *State) group(p *model.Plan, r revision, now time.Time) {
 	for k, t := range tasks {
 		n := next()
 		if n == nil {
-			why := s.why(pipe)
+			why := pipe.why(maps.Values(s.nodes))
 			for _, t := range tasks[k:] {
 				s.refuse(p, t, why, now)
 			}
@@ -177,39 +177,55 @@ func (s *State) assign(p *model.Plan, old *api.Task, n *node, message string, no
 	if mode := s.rules.OnNode(t); mode != policy.Off {
 		model.SetTaskLabel(t, model.NoRootLabel, string(mode))
 	}
-	t.Status = status(t, api.TaskState_ASSIGNED, message, "", now)
+	t.Status = status(t, api.TaskState_ASSIGNED, message, now)
 	s.setTask(t)
 	p.Changes = append(p.Changes, model.Change{Kind: model.Update, Object: t})
 }
 
 // refuse records on a task why it cannot be scheduled, unless the task already has that error.
-func (s *State) refuse(p *model.Plan, old *api.Task, why string, now time.Time) {
-	p.Notes = append(p.Notes, model.Note{Subject: old.GetId(), Text: why})
-	if old.GetStatus().GetErr() == why {
+func (s *State) refuse(p *model.Plan, old *api.Task, why explanation, now time.Time) {
+	p.Notes = append(p.Notes, model.Note{Subject: old.GetId(), Text: why.text})
+	if old.GetStatus().GetErr() == why.text && slices.Equal(reason.OfTask(old).Codes, why.Codes) {
 		return
 	}
 	t := model.CopyTask(old)
-	t.Status = status(t, api.TaskState_PENDING, t.GetStatus().GetMessage(), why, now)
+	t.Status = status(t, api.TaskState_PENDING, t.GetStatus().GetMessage(), now)
+	reason.SetError(t.GetStatus(), why.text, why.Reason)
 	s.setTask(t)
 	p.Changes = append(p.Changes, model.Change{Kind: model.Update, Object: t})
 }
 
-func status(t *api.Task, state api.TaskState, message, why string, now time.Time) *api.TaskStatus {
+// status returns a task's next status, which has no error.
+func status(t *api.Task, state api.TaskState, message string, now time.Time) *api.TaskStatus {
 	st := model.Clone(t.GetStatus())
-	st.State, st.Message, st.Err = state, message, why
+	st.State, st.Message, st.Err, st.Reason = state, message, "", nil
 	st.Timestamp = timestamppb.New(now)
 	return st
 }
 
-// why explains why no node fits a task.
-func (s *State) why(pipe pipeline) string {
-	counts := make([]int, len(pipe))
-	for _, n := range s.nodes {
-		if f := pipe.refusedBy(n); f >= 0 {
-			counts[f]++
+// explanation says why no node fits a task.
+type explanation struct {
+	reason.Reason
+
+	text string
+}
+
+// why explains why none of some nodes fits a task.
+func (p pipeline) why(nodes iter.Seq[*node]) explanation {
+	counts, codes := make([]int, len(p)), []reason.Code{reason.NoSuitableNode}
+	for n := range nodes {
+		f := p.refusedBy(n)
+		if f < 0 {
+			continue
+		}
+		switch counts[f]++; {
+		case p[f].name == resourceFilter && counts[f] == 1:
+			codes = append(codes, reason.InsufficientResources)
+		case p[f].name == readyFilter && n.GetSpec().GetAvailability() == api.NodeSpec_ACTIVE && p[f+1:].refusedBy(n) < 0:
+			codes = append(codes, reason.NodeDown)
 		}
 	}
-	return pipe.explain(counts)
+	return explanation{reason.New(codes...), p.explain(counts)}
 }
 
 // Refusal is one filter and the nodes that it rejected.

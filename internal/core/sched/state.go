@@ -16,6 +16,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/policy"
 	"github.com/skep-dev/skep/internal/core/reach"
+	"github.com/skep-dev/skep/internal/core/reason"
 )
 
 // State is the scheduler's view of the cluster. Create it with New. It is not safe for concurrent use.
@@ -167,7 +168,7 @@ func (s *State) setNode(stored *api.Node) {
 func relevant(n *api.Node) *api.Node {
 	status := &api.NodeStatus{State: n.GetStatus().GetState(), Addr: n.GetStatus().GetAddr()}
 	if model.LeasesExpired(n) {
-		status.Message = model.LeasesOver
+		reason.SetMessage(status, "", reason.New(reason.LeasesExpired))
 	}
 	return &api.Node{
 		Id:   n.GetId(),

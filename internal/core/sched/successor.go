@@ -8,6 +8,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/reason"
 )
 
 // This file places the tasks that depend on their slot's history: data on a node, or a task that they replace.
@@ -71,11 +72,12 @@ func (s *State) recount(t *api.Task) {
 func (s *State) placeSuccessor(p *model.Plan, t *api.Task, h *home, own *node, now time.Time) {
 	pipe, r := s.newPipeline(t), revisionOf(t)
 	var n *node
+	var codes []reason.Code
 	switch {
 	case h != nil && h.accepts(t, pipe):
 		n = h.node
 	case h != nil && (h.stay || h.away() && s.awaited(h, now) || s.fitsSoon(t, pipe, h.node)):
-		pipe = slices.Insert(pipe, 0, h.filter())
+		pipe, codes = slices.Insert(pipe, 0, h.filter()), h.codes()
 	case len(spreads(t)) > 0:
 		n = s.tree(pipe, t, r, now)()
 	case own != nil && own.unbeaten(r, s.fewest(r.service), now) && pipe.refusedBy(own) < 0:
@@ -87,7 +89,9 @@ func (s *State) placeSuccessor(p *model.Plan, t *api.Task, h *home, own *node, n
 		s.assign(p, t, n, assignedMessage, now)
 		return
 	}
-	s.refuse(p, t, s.why(pipe), now)
+	why := pipe.why(maps.Values(s.nodes))
+	why.Reason = why.With(codes...)
+	s.refuse(p, t, why, now)
 	s.pipes[r] = pipeline{} // retry when anything is freed: with the old task's resources it may be enough
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/policy"
+	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/routes"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -127,8 +128,7 @@ func CheckTransfers(s *store.Snapshot, before teams.Owners) error {
 			return model.Errorf(model.Precondition, "service %s uses %s, which would belong to another team: "+
 				"first remove the service, or take the %s out of it", model.NameOf(service), object, strings.Fields(object)[0])
 		}
-		if state := service.GetUpdateStatus(); state == nil ||
-			state.GetState() != api.UpdateStatus_UPDATING && state.GetState() != api.UpdateStatus_PAUSED {
+		if !rollout.InProgress(service) || rollout.ShowsRollback(service) {
 			continue
 		}
 		if object := newlyForeign(s, service.GetPreviousSpec(), before, after); object != "" {

@@ -9,6 +9,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/orch"
+	"github.com/skep-dev/skep/internal/core/reason"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -29,7 +30,7 @@ func (d *deriver) node(old, n *api.Node) {
 	}
 	switch was, is := old.GetStatus().GetState(), n.GetStatus().GetState(); {
 	case was == is:
-	case is == api.NodeStatus_DOWN && strings.HasPrefix(n.GetStatus().GetMessage(), model.NodeStopped):
+	case is == api.NodeStatus_DOWN && reason.OfNode(n).Has(reason.ShutDown):
 		add(n, "node-down", Warning, "shut down")
 	case is == api.NodeStatus_DOWN:
 		add(n, "node-down", Error, "stopped responding")

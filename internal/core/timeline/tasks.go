@@ -10,6 +10,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/reason"
 	"github.com/skep-dev/skep/internal/core/volumes"
 )
 
@@ -65,7 +66,7 @@ func whyFailed(status *api.TaskStatus) string {
 	switch {
 	case status.GetState() == api.TaskState_REJECTED:
 		return strings.TrimSuffix("rejected: "+text, ": ")
-	case strings.Contains(text, "unhealthy container"):
+	case reason.OfStatus(status).Has(reason.Unhealthy):
 		return "health check failed"
 	case !exited:
 		return cmp.Or(strings.TrimPrefix(text, "task: "), "the cause is unknown")

@@ -12,6 +12,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/copies"
+	"github.com/skep-dev/skep/internal/core/deployments"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -143,6 +144,9 @@ func sweep(tx *store.Tx) error {
 	}
 	for revision := range history.All(s) {
 		use(revision.Spec)
+	}
+	for _, image := range deployments.Images(s) {
+		used[recordName(copies.Digest(image))] = true
 	}
 	for _, r := range old {
 		if !used[r.GetAnnotations().GetName()] {

@@ -24,6 +24,8 @@ type Caller struct {
 	Task string
 	// Expires is when the user's certificate or link expires.
 	Expires time.Time
+	// ImagesResolved is set if a deployment makes the request, and the manager that received it has prepared its images.
+	ImagesResolved bool
 	// deployment is the ID of the deployment that makes the request for the user, if any.
 	deployment string
 	// refusal, if not nil, is why all of the caller's requests are denied.

@@ -25,6 +25,7 @@ func (a *Authorizer) deployerOf(r *http.Request) (c Caller, ok bool) {
 	p := d.GetPerson()
 	c = Caller{
 		Who: p.GetWho(), From: d.GetFrom(), User: p.GetUser(), Certificate: p.GetCertificate(), Task: p.GetTask(), deployment: d.GetId(),
+		ImagesResolved: d.GetDigest() != "",
 	}
 	cursor, err := a.config.Manager.Follow()
 	if err != nil {

@@ -5,11 +5,11 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/edge/compose"
 )
@@ -35,8 +35,10 @@ func (p *Deployment) services(ctx context.Context) error {
 		}
 		p.ids[s.Key] = id
 		p.order = append(p.order, s.Key)
-		if p.o.Deployed != nil {
-			p.o.Deployed(s.Spec.Name, id, p.ready[s.Key].skipped)
+		if ready := p.ready[s.Key]; p.o.Deployed != nil {
+			p.o.Deployed(&skepv1.DeploymentService{
+				Name: s.Spec.Name, ServiceId: id, Skipped: ready.skipped, RolloutId: ready.rollout, BeganRollout: ready.began,
+			})
 		}
 	}
 	return nil
@@ -45,11 +47,8 @@ func (p *Deployment) services(ctx context.Context) error {
 // watch follows the rollout of a service that was deployed.
 func (p *Deployment) watch(key string, g goal) *watch {
 	w, ready := newWatch(p.ids[key], g), p.ready[key]
-	w.changed, w.request.ServiceVersion = !ready.skipped, ready.version
-	if ready.created {
-		w.request.Id = 1
-	}
-	w.ownsRollback = w.changed && !ready.created && ready.version == 0 // see Resume
+	w.changed, w.begun, w.request.Id, w.request.ServiceVersion = !ready.skipped, ready.began, ready.rollout, ready.version
+	w.ownsRollback = w.changed && ready.rollout == 0 && ready.version == 0
 	return w
 }
 
@@ -99,26 +98,27 @@ func (p *Deployment) await(ctx context.Context, what awaited) error {
 	if err, known := p.awaited[what]; known {
 		return err
 	}
-	err := p.follow(ctx, what)
-	for err != nil && strings.Contains(err.Error(), model.InsufficientResources) && slices.ContainsFunc(p.obsolete, reserves) {
+	w, err := p.follow(ctx, what)
+	for err != nil && w.lacksResources && slices.ContainsFunc(p.obsolete, reserves) {
 		if err := p.makeRoom(ctx); err != nil {
 			return err
 		}
-		err = p.follow(ctx, what)
+		w, err = p.follow(ctx, what)
 	}
 	p.awaited[what] = err
 	return err
 }
 
 // follow waits for a dependency.
-func (p *Deployment) follow(ctx context.Context, what awaited) error {
+func (p *Deployment) follow(ctx context.Context, what awaited) (*watch, error) {
 	ctx, cancel := context.WithTimeout(ctx, p.o.Timeout)
 	defer cancel()
 	g := started
 	if what.ended {
 		g = completed
 	}
-	return follow(ctx, p.docker, p.skep, []*watch{p.watch(what.key, g)}, p.o.NewProgress())
+	w := p.watch(what.key, g)
+	return w, follow(ctx, p.docker, p.skep, []*watch{w}, p.o.NewProgress())
 }
 
 // runsOnce reports whether another service waits for the completion of one that is not a job.

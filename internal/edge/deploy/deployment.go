@@ -34,7 +34,7 @@ const (
 
 // Options configure a deployment. The zero value deploys silently, with the defaults of `skep deploy`.
 type Options struct {
-	// Prune removes the services of the stack that are not in the files. Submit does not support it.
+	// Prune removes the services of the stack that are not in the files.
 	Prune bool
 	// RegistryAuth sends the registry credentials of the local docker client to the swarm.
 	RegistryAuth bool
@@ -54,10 +54,10 @@ type Options struct {
 	// NewProgress is called at the start of each wait for services, and returns the receiver of its progress.
 	NewProgress func() Progress
 	// Deployed, if not nil, is called for each service once it is created, updated, or skipped because it is unchanged.
-	Deployed func(name, id string, skipped bool)
+	Deployed func(*skepv1.DeploymentService)
 }
 
-// Deployment is one deployment of a stack. Call Prepare, Plan and Apply in this order, from one goroutine at a time.
+// Deployment is one deployment of a stack. Call Prepare, Plan and Run in this order, from one goroutine at a time.
 type Deployment struct {
 	docker *client.Client
 	skep   *skepclient.Client
@@ -70,6 +70,8 @@ type Deployment struct {
 	planned string
 	// supersedes is set if the plan found a deployment of the stack that the leader runs, or that failed there.
 	supersedes bool
+	// leaderDeploys is set if the plan found that the leader can run the deployment.
+	leaderDeploys bool
 	// awaited holds the results of waiting for services that others depend on.
 	awaited map[awaited]error
 	// waited are the watches of Wait, in the order of deployment.
@@ -118,31 +120,37 @@ func (p *Deployment) Prepare(ctx context.Context) error {
 	return p.prepare(ctx)
 }
 
-// Apply creates and updates the objects of the stack, each service once its dependencies are ready. planID is the id
-// of the plan that the user approved, or empty. With one, Apply fails if another client changes a service meanwhile.
+// Apply creates and updates the objects of the stack from this process, each service once its dependencies are ready.
+// planID is the id of the plan that the user approved, or empty. With one, Apply fails if another client changes a
+// service meanwhile.
 func (p *Deployment) Apply(ctx context.Context, planID string) error {
 	p.planned = planID
+	if p.supersedes {
+		if _, err := p.skep.CancelDeployment(ctx, p.stack.Name); err != nil {
+			return fmt.Errorf("cancel the previous deployment: %w", err)
+		}
+	}
 	if err := p.objects(ctx); err != nil {
 		return err
 	}
+	return p.afterNewSecrets(p.drive(ctx))
+}
+
+// drive deploys the services that remain, and prunes the others.
+func (p *Deployment) drive(ctx context.Context) error {
 	if p.o.Prune {
 		if err := p.findObsolete(ctx); err != nil {
 			return err
 		}
 	}
 	if err := p.services(ctx); err != nil {
-		return p.afterNewSecrets(p.afterPruning(err))
+		return p.afterPruning(err)
 	}
 	return p.pruneAll(ctx)
 }
 
 // objects does all that precedes the deployment of services.
 func (p *Deployment) objects(ctx context.Context) error {
-	if p.supersedes {
-		if _, err := p.skep.CancelDeployment(ctx, p.stack.Name); err != nil {
-			return fmt.Errorf("cancel the previous deployment: %w", err)
-		}
-	}
 	if err := p.networks(ctx); err != nil {
 		return err
 	}
@@ -152,7 +160,7 @@ func (p *Deployment) objects(ctx context.Context) error {
 	return p.volumes(ctx)
 }
 
-// Wait waits until the rollouts of all services that Apply deployed have succeeded.
+// Wait waits until the rollouts of all deployed services have succeeded.
 func (p *Deployment) Wait(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, p.o.Timeout)
 	defer cancel()
@@ -160,8 +168,15 @@ func (p *Deployment) Wait(ctx context.Context) error {
 	return p.afterNewSecrets(follow(ctx, p.docker, p.skep, p.waited, p.o.NewProgress()))
 }
 
-// Rollouts returns the rollouts that Wait followed, as it last saw them, by the services' keys in the files.
-func (p *Deployment) Rollouts() map[string]*skepv1.Rollout {
+// Rollouts returns the rollouts of the deployed services, by their keys in the files: as Wait last saw them, or as they
+// are now if the deployment has failed before that.
+func (p *Deployment) Rollouts(ctx context.Context) map[string]*skepv1.Rollout {
+	if p.waited == nil {
+		p.waited = p.watches()
+		for _, w := range p.waited {
+			_ = w.poll(ctx, p.docker, p.skep) // the deployment's own error says more
+		}
+	}
 	out := map[string]*skepv1.Rollout{}
 	for i, w := range p.waited {
 		if w.result != nil {

@@ -6,13 +6,16 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
 
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/rollout"
+	"github.com/skep-dev/skep/internal/edge/compose"
 	"github.com/skep-dev/skep/internal/edge/dockerapi/convert"
 )
 
@@ -54,4 +57,10 @@ func (w *watch) readLegacy(ctx context.Context, d *client.Client) (*skepv1.Rollo
 		p.Rollout, p.Next = &skepv1.Rollout{Phase: rollout.Failed}, r
 	}
 	return p, nil
+}
+
+// withoutLabelWarning drops the warning of an older leader about the label that markRunOnce has added to a service.
+func withoutLabelWarning(s compose.Service, warnings []string) []string {
+	_, own := s.Spec.Labels[model.RunOnceLabel]
+	return slices.DeleteFunc(warnings, func(text string) bool { return !own && strings.Contains(text, model.RunOnceLabel) })
 }

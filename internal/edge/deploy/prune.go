@@ -19,11 +19,16 @@ import (
 // This file removes the services that are no longer in the files. Each runs for as long as it can, so that a deployment
 // that fails on a dependency has not removed a service whose successor it never created.
 
-// findObsolete lists the services that Options.Prune removes.
+// findObsolete lists the services that Options.Prune removes, and notes what the others are now.
 func (p *Deployment) findObsolete(ctx context.Context) error {
 	have, err := p.docker.ServiceList(ctx, client.ServiceListOptions{Filters: StackFilter(p.stack.Name)})
 	if err != nil {
 		return fmt.Errorf("list services: %w", err)
+	}
+	for _, ready := range p.ready {
+		if i := slices.IndexFunc(have.Items, func(s swarm.Service) bool { return s.Spec.Name == ready.spec.Name }); i >= 0 {
+			ready.before = new(have.Items[i])
+		}
 	}
 	p.obsolete = slices.DeleteFunc(have.Items, func(s swarm.Service) bool {
 		return slices.Contains(p.stack.Inactive, s.Spec.Name) || s.Spec.Labels[model.RunLabel] != "" ||

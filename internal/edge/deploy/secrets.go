@@ -104,13 +104,13 @@ func (p *Deployment) config(ctx context.Context, c compose.Config) (string, erro
 	return now.Config.ID, nil
 }
 
-// afterNewSecrets adds to the error of a deployment that a rollback leaves its new secrets in place.
+// afterNewSecrets adds to the error of a deployment which secrets it has changed.
 func (p *Deployment) afterNewSecrets(err error) error {
 	if err == nil || len(p.newSecrets) == 0 {
 		return err
 	}
-	return fmt.Errorf("%w\nthis deployment gave %s a new value, which `skep rollback` keeps: if it is wrong, "+
-		"restore the file and deploy again", err, strings.Join(p.newSecrets, ", "))
+	return fmt.Errorf("%w\nthis deployment gave %s a new value: if it is wrong, restore the file and deploy again",
+		err, strings.Join(p.newSecrets, ", "))
 }
 
 // notUpdated is the error for a secret or config that the swarm does not update.

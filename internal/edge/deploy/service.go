@@ -30,11 +30,12 @@ type readyService struct {
 	replaces string
 	// unresolved is set if the registry did not respond, so the service keeps its current image.
 	unresolved bool
-	// unchanged is set if the plan found that before has this spec, and left if the deployment then left it alone.
+	// unchanged is set if the plan found that before has this spec, and skipped if the deployment then left it alone.
 	unchanged, skipped bool
-	// created is set if the deployment created it. Otherwise version selects the rollout to wait for; zero is the current.
-	created bool
-	version uint64
+	// rollout is the ID of the rollout to wait for, and began is set if the deployment began it. If the ID is unknown, version
+	// selects the rollout: it is that of the service before the update, or zero for the current one.
+	rollout, version uint64
+	began            bool
 }
 
 // prepare inspects the existing services and resolves image digests.
@@ -149,13 +150,17 @@ func (p *Deployment) managerBelow(ctx context.Context, level model.Level) (strin
 	return "", nil
 }
 
+// specOf returns the spec that the deployment writes for a service.
+func (p *Deployment) specOf(s compose.Service) swarm.ServiceSpec {
+	if p.runsOnce(s) {
+		return markRunOnce(p.ready[s.Key].spec)
+	}
+	return p.ready[s.Key].spec
+}
+
 // service creates or updates one service and returns its id.
 func (p *Deployment) service(ctx context.Context, s compose.Service) (string, error) {
-	ready := p.ready[s.Key]
-	spec := ready.spec
-	if p.runsOnce(s) {
-		spec = markRunOnce(spec)
-	}
+	ready, spec := p.ready[s.Key], p.specOf(s)
 	var id string
 	var warnings []string
 	done := "updated"
@@ -171,7 +176,7 @@ func (p *Deployment) service(ctx context.Context, s compose.Service) (string, er
 			if err != nil {
 				return fmt.Errorf("create service %s: %w", s.Spec.Name, err)
 			}
-			id, warnings, done, ready.created = made.ID, made.Warnings, "created", true
+			id, warnings, done, ready.rollout, ready.began = made.ID, made.Warnings, "created", 1, true
 			return nil
 		case p.planned != "" && digestOf(have.Service.Spec) != ready.replaces:
 			return fmt.Errorf("another client changed service %s during the deployment: run `skep deploy --plan` again", s.Spec.Name)
@@ -197,10 +202,7 @@ func (p *Deployment) service(ctx context.Context, s compose.Service) (string, er
 	if err != nil {
 		return "", err
 	}
-	if _, own := s.Spec.Labels[model.RunOnceLabel]; !own { // older leaders warn of the label that markRunOnce has added
-		warnings = slices.DeleteFunc(warnings, func(text string) bool { return strings.Contains(text, model.RunOnceLabel) })
-	}
-	p.warn(warnings...)
+	p.warn(withoutLabelWarning(s, warnings)...)
 	if !ready.skipped {
 		p.report("%s service %s", done, s.Spec.Name)
 	}

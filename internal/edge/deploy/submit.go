@@ -6,40 +6,63 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"fmt"
+	"time"
 
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
 
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/core/deployments"
 	"github.com/skep-dev/skep/internal/edge/compose"
 )
 
-// Submit is like Apply with an approved plan, but leaves the services to the leader, which calls Resume. It sends no
-// registry credentials. It returns the index of the raft log at which the deployment was stored.
-func (p *Deployment) Submit(ctx context.Context) (raftIndex uint64, err error) {
+// submitTimeout bounds the request that starts a deployment.
+const submitTimeout = time.Minute
+
+// LeaderDeploys reports whether the leader can run the deployment, and report its progress.
+func (p *Deployment) LeaderDeploys() bool {
+	data, _ := json.Marshal(p.submission("")) // its specs came from JSON
+	// The IDs of secrets and the digests of images are yet to be added.
+	return p.leaderDeploys && len(p.stack.Services) > 0 && len(data) <= deployments.MaxBytes/2
+}
+
+// Submit is like Apply, but leaves the services to the leader, which calls Resume.
+func (p *Deployment) Submit(ctx context.Context, planID string) (*skepv1.StartDeploymentResponse, error) {
 	if err := p.objects(ctx); err != nil {
-		return 0, err
+		return nil, err
 	}
-	var req skepclient.DeploymentRequest
+	// Only the response tells an interrupted client which deployment to cancel.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), submitTimeout)
+	defer cancel()
+	started, err := p.skep.StartDeployment(ctx, p.stack.Name, p.submission(planID))
+	if err != nil {
+		return nil, p.afterNewSecrets(fmt.Errorf("start the deployment: %w", err))
+	}
+	p.warn(started.GetWarnings()...)
+	return started, nil
+}
+
+func (p *Deployment) submission(planID string) skepclient.DeploymentRequest {
+	req := skepclient.DeploymentRequest{Prune: p.o.Prune, Keep: p.stack.Inactive, Overwrite: planID == "", Timeout: max(1, p.o.Timeout)}
 	for _, s := range p.stack.Services {
 		ready := p.ready[s.Key]
 		req.Services = append(req.Services, skepclient.DeploymentService{
-			Key: s.Key, Spec: ready.spec, After: s.After, AfterEnd: s.AfterEnd, Optional: s.Optional,
-			Replaces: ready.replaces, Unchanged: ready.unchanged, Unresolved: ready.unresolved,
+			Key: s.Key, Spec: p.specOf(s), After: s.After, AfterEnd: s.AfterEnd, Optional: s.Optional,
+			Replaces: ready.replaces, Unchanged: ready.unchanged, Unresolved: ready.unresolved, RegistryAuth: ready.auth,
 		})
 	}
-	started, err := p.skep.StartDeployment(ctx, p.stack.Name, req)
-	if err != nil {
-		return 0, p.afterNewSecrets(fmt.Errorf("start the deployment: %w", err))
-	}
-	return started.GetRaftIndex(), nil
+	return req
 }
 
 // Resume deploys the services of a submitted deployment that its record does not mark as deployed.
 func Resume(ctx context.Context, docker *client.Client, skep *skepclient.Client, record *skepv1.Deployment, o Options) error {
-	p := New(docker, skep, &compose.Stack{Name: record.GetStack()}, o)
-	p.planned, p.ready = record.GetId(), map[string]*readyService{}
+	options := record.GetOptions()
+	o.Prune, o.Timeout = options.GetPrune(), options.GetTimeout().AsDuration()
+	p := New(docker, skep, &compose.Stack{Name: record.GetStack(), Inactive: options.GetKeep()}, o)
+	if p.ready = map[string]*readyService{}; !options.GetOverwrite() {
+		p.planned = record.GetId()
+	}
 	for _, stored := range record.GetServices() {
 		var s skepclient.DeploymentService
 		if err := json.Unmarshal(stored.GetDefinition(), &s); err != nil {
@@ -47,12 +70,10 @@ func Resume(ctx context.Context, docker *client.Client, skep *skepclient.Client,
 		}
 		p.stack.Services = append(p.stack.Services,
 			compose.Service{Key: s.Key, Spec: s.Spec, After: s.After, AfterEnd: s.AfterEnd, Optional: s.Optional})
-		p.ready[s.Key] = &readyService{
-			spec: s.Spec, replaces: s.Replaces, unchanged: s.Unchanged, unresolved: s.Unresolved, skipped: stored.GetSkipped(),
-		}
-		p.ids[s.Key] = stored.GetServiceId()
+		p.ready[s.Key] = &readyService{spec: s.Spec, auth: s.RegistryAuth, replaces: s.Replaces, unchanged: s.Unchanged, unresolved: s.Unresolved}
 	}
-	return p.services(ctx)
+	p.adopt(record)
+	return p.drive(ctx)
 }
 
 // digestOf identifies the content of a spec.

@@ -48,7 +48,7 @@ func (p *Deployment) skipUnchanged(ctx context.Context, s swarm.Service, ready *
 	default:
 		p.report("unchanged service %s", name)
 	}
-	ready.skipped, ready.version = true, w.result.GetServiceVersion()
+	ready.skipped, ready.rollout, ready.version = true, w.result.GetId(), 0
 	return true, nil
 }
 

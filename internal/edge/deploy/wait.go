@@ -36,6 +36,22 @@ func Wait(ctx context.Context, d *client.Client, ids []string, show Progress) er
 	return follow(ctx, d, skepclient.New(d), watchesOf(ids, verdict), show)
 }
 
+// Target is a rollout to wait for. Zero selects the service's current one.
+type Target struct {
+	ServiceID string
+	RolloutID uint64
+}
+
+// WaitFor is like Wait for particular rollouts. It also fails if one was rolled back before the wait began.
+func WaitFor(ctx context.Context, d *client.Client, targets []Target, show Progress) error {
+	watches := make([]*watch, len(targets))
+	for i, t := range targets {
+		watches[i] = newWatch(t.ServiceID, verdict)
+		watches[i].request.Id = t.RolloutID
+	}
+	return follow(ctx, d, skepclient.New(d), watches, show)
+}
+
 // WaitForReplicas waits until services have the wanted number of tasks, of any revision, and have kept it for their
 // monitor period.
 func WaitForReplicas(ctx context.Context, d *client.Client, ids []string, show Progress) error {

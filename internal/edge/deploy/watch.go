@@ -13,6 +13,10 @@ import (
 // be transient.
 const failuresAllowed = 3
 
+// maxCanaryWatch bounds the monitor period for which a wait watches ready canaries. They are watched until their
+// promotion anyway.
+const maxCanaryWatch = 10 * time.Second
+
 // goal is what a watch waits for.
 type goal int
 
@@ -32,6 +36,8 @@ type watch struct {
 	goal    goal
 	// changed is set if the command gave the service a new spec, so that failures since then are its own.
 	changed bool
+	// begun is set if the command is known to have begun the rollout.
+	begun bool
 	// ownsRollback is set if the rollout's ID is unknown, because an earlier leader began it. An automatic rollback that
 	// the wait then finds is that of its rollout.
 	ownsRollback bool
@@ -40,13 +46,15 @@ type watch struct {
 	result   *skepv1.Rollout // as last seen
 	known    map[string]bool // failed tasks that were counted, or predate the wait
 	failures int
+	// lacksResources is set if a task was last seen waiting for the resources of a node.
+	lacksResources bool
 	// unfinished is set once the rollout was seen without a verdict.
 	unfinished bool
 	// legacy is set if the leader stores no rollouts, and sawUpdate once such a leader has reported an update.
 	legacy, sawUpdate  bool
 	since              time.Time // when it reached the wanted number of tasks; zero if it has not
 	unschedulableSince time.Time // when a task became unschedulable; zero if none is
-	promotion          time.Time // when its canaries are expected to be promoted; zero unless they are ready
+	canariesSince      time.Time // when its canaries became ready; zero unless they are
 	deadline           time.Time // of the wait; zero for none
 	done               bool
 }
@@ -56,12 +64,12 @@ func newWatch(serviceID string, g goal) *watch {
 }
 
 // startOver discards the time for which the service has had its tasks, or has not been observed.
-func (w *watch) startOver() { w.since, w.done = time.Time{}, false }
+func (w *watch) startOver() { w.since, w.canariesSince, w.done = time.Time{}, time.Time{}, false }
 
 // observe evaluates one observation. An error means that the service cannot reach the goal.
 func (w *watch) observe(p *skepv1.RolloutProgress, now time.Time) error {
 	r := p.GetRollout()
-	w.result, w.progress = r, progressOf(p, w.goal)
+	w.result, w.progress, w.lacksResources = r, progressOf(p, w.goal), p.GetInsufficientResources()
 	if r.GetId() != 0 && w.goal != replicas {
 		w.request.Id = r.GetId()
 	}
@@ -148,7 +156,8 @@ func (w *watch) observeRollout(p *skepv1.RolloutProgress, now time.Time) (final 
 
 // began reports whether the command's write began a rollout.
 func (w *watch) began(r *skepv1.Rollout) bool {
-	return w.changed && r.GetServiceVersion() == w.request.GetServiceVersion()
+	version := w.request.GetServiceVersion()
+	return w.begun || w.changed && version != 0 && r.GetServiceVersion() == version
 }
 
 // observeRollback waits for the end of an automatic rollback, and then reports its cause.
@@ -180,19 +189,20 @@ func withCause(message string, c *skepv1.RolloutCause) string {
 	return message + "; last failure: " + c.GetError()
 }
 
-// observeCanary ends the wait once a service's canaries are ready, unless their promotion comes in time to see the
-// outcome.
+// observeCanary ends the wait once a service's canaries have been ready for the monitor period, unless their promotion
+// comes in time to see the outcome.
 func (w *watch) observeCanary(p *skepv1.RolloutProgress, now time.Time) {
 	w.progress.state = rollout.Details(p.GetRollout())
 	if !rollout.Promotable(p.GetRollout()) {
-		w.promotion, w.done = time.Time{}, false
+		w.startOver()
 		return
 	}
 	after := p.GetPromoteAfter().AsDuration()
-	if w.promotion.IsZero() {
-		w.promotion = now.Add(after)
+	if w.canariesSince.IsZero() {
+		w.canariesSince = now
 	}
-	if w.done = after == 0 || !w.deadline.IsZero() && w.promotion.Add(time.Minute).After(w.deadline); w.done {
+	late := after == 0 || !w.deadline.IsZero() && w.canariesSince.Add(after+time.Minute).After(w.deadline)
+	if w.done = late && now.Sub(w.canariesSince) >= min(p.GetMonitor().AsDuration(), maxCanaryWatch); w.done {
 		w.progress.state += fmt.Sprintf("; run `skep promote %s` or `skep rollback %[1]s`", p.GetServiceName())
 	}
 }

@@ -13,7 +13,6 @@ import (
 	"log/slog"
 	"net/http"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -33,8 +32,8 @@ const (
 	// retryDelay is the pause after an error that may pass, and maxAttempts the number at which the deployment fails.
 	retryDelay  = time.Second
 	maxAttempts = 30
-	// keepEmpty is how long the failed deployment of a stack without services is reported. Such a stack is rarely removed.
-	keepEmpty = time.Hour
+	// retention is how long results are kept, and the failed deployment of a stack without services is reported.
+	retention = time.Hour
 )
 
 // Deployer runs deployments. All fields are required.
@@ -109,84 +108,28 @@ func (d Deployer) attempt(ctx context.Context, id string, last bool) error {
 	if err != nil {
 		return fmt.Errorf("create an API client: %w", err)
 	}
-	p := &progress{deployer: d, id: id, remaining: remaining(record)}
+	p := &progress{state: d.State, id: id, remaining: deployments.Remaining(record), flushed: time.Now()}
 	failure := deploy.Resume(authz.WithDeployment(ctx, record), docker, skepclient.NewWithTransport("the leader", transport), record,
-		deploy.Options{
-			NewProgress: func() deploy.Progress { return func(lines []string) { p.wait(ctx, strings.Join(lines, "; ")) } },
-			Deployed:    func(name, serviceID string, skipped bool) { p.deployed(ctx, name, serviceID, skipped) },
-		})
+		p.options(ctx))
 	if failure != nil && (ctx.Err() != nil || deploy.Transient(failure) && !last) {
+		p.flush(ctx)
 		return failure
 	}
-	_, err = d.State.Update(ctx, func(tx *store.Tx) error {
-		record, err := deployments.Running(tx.Snapshot(), id)
+	return p.commit(ctx, func(tx *store.Tx, record *skepv1.Deployment) error {
 		switch {
-		case err != nil:
-			return err
 		case failure == nil:
-			return deployments.Remove(tx, record.GetStack())
-		case remaining(record) < p.remaining:
+			return deployments.Succeed(tx, rand.Reader, record)
+		case deployments.Remaining(record) < p.remaining && !last:
 			return errors.New("a write took effect that this attempt did not know of, such as one of the previous leader")
 		}
 		deployments.Fail(tx, record, failure.Error())
 		return deployments.Put(tx, rand.Reader, record)
 	})
-	return err
 }
 
-// remaining counts the services that are not deployed.
-func remaining(record *skepv1.Deployment) (n int) {
-	for _, s := range record.GetServices() {
-		if s.GetServiceId() == "" {
-			n++
-		}
-	}
-	return n
-}
-
-// progress stores the progress of one attempt. Losing it is harmless: the transaction that writes a service also marks
-// it as deployed.
-type progress struct {
-	deployer  Deployer
-	id        string
-	remaining int    // services that the attempt has yet to deploy
-	waiting   string // as last stored
-}
-
-func (p *progress) wait(ctx context.Context, text string) {
-	if text != p.waiting && p.edit(ctx, func(record *skepv1.Deployment) { record.Waiting = text }) {
-		p.waiting = text
-	}
-}
-
-func (p *progress) deployed(ctx context.Context, name, serviceID string, skipped bool) {
-	p.remaining, p.waiting = p.remaining-1, ""
-	p.edit(ctx, func(record *skepv1.Deployment) {
-		record.Waiting = ""
-		for _, s := range record.GetServices() {
-			if s.GetName() == name {
-				s.ServiceId, s.Skipped = serviceID, skipped
-			}
-		}
-	})
-}
-
-// edit changes the record, and reports whether that was stored.
-func (p *progress) edit(ctx context.Context, change func(*skepv1.Deployment)) bool {
-	_, err := p.deployer.State.Update(ctx, func(tx *store.Tx) error {
-		record, err := deployments.Running(tx.Snapshot(), p.id)
-		if err != nil {
-			return err
-		}
-		change(record)
-		return deployments.Put(tx, rand.Reader, record)
-	})
-	return err == nil
-}
-
-// expire removes the failed deployments of stacks without services after keepEmpty, until ctx ends.
+// expire removes what is older than retention, until ctx ends.
 func (d Deployer) expire(ctx context.Context) {
-	tick := time.NewTicker(keepEmpty / 6)
+	tick := time.NewTicker(retention / 6)
 	defer tick.Stop()
 	for {
 		select {
@@ -194,10 +137,10 @@ func (d Deployer) expire(ctx context.Context) {
 			return
 		case <-tick.C:
 		}
-		if len(deployments.All(d.State.View())) == 0 {
+		if len(deployments.Expired(d.State.View(), time.Now(), retention)) == 0 {
 			continue
 		}
-		if _, err := d.State.Update(ctx, func(tx *store.Tx) error { return deployments.Expire(tx, keepEmpty) }); err != nil && ctx.Err() == nil {
+		if _, err := d.State.Update(ctx, func(tx *store.Tx) error { return deployments.Expire(tx, retention) }); err != nil && ctx.Err() == nil {
 			d.Log.Warn("cannot remove old deployments, trying again later", slog.Any("error", err))
 		}
 	}

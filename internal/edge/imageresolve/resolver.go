@@ -10,6 +10,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/edge/authz"
 	"github.com/skep-dev/skep/internal/edge/cluster"
 	"github.com/skep-dev/skep/internal/edge/httpapi"
 )
@@ -87,9 +88,11 @@ func (p Prepared) Annotate(err error) error {
 // Prepare readies the images of a service for a create or an update: it checks that the user may read them, pins their
 // digests in spec, fetches their signatures, and has the swarm keep those that are in no registry. old is the spec that
 // is replaced, or nil. The write must use the returned context.
+//
+// For a deployment, all but the check has been done by the manager that received it, which may have built the images.
 func (a *Resolver) Prepare(ctx context.Context, old, spec *api.ServiceSpec, r Request) (context.Context, Prepared, error) {
 	ctx, err := a.withImages(ctx, old, spec, r)
-	if err != nil {
+	if err != nil || authz.CallerOf(ctx).ImagesResolved {
 		return ctx, Prepared{}, err
 	}
 	return ctx, a.prepare(ctx, old, spec, r, true), nil

@@ -126,14 +126,17 @@ func (s *teams) as(name string) context.Context {
 }
 
 // planned returns anna's deployment of a file.
-func (s *teams) planned(file string) *deploy.Deployment {
+func (s *teams) planned(file string) *deploy.Deployment { return s.plannedWith(file, deploy.Options{}) }
+
+func (s *teams) plannedWith(file string, o deploy.Options) *deploy.Deployment {
 	s.Helper()
 	path := filepath.Join(s.TempDir(), "compose.yaml")
 	if err := os.WriteFile(path, []byte(file), 0o600); err != nil {
 		s.Fatal(err)
 	}
 	stack := must[*compose.Stack](s.T)(compose.Load(s.Context(), compose.Options{Files: []string{path}, Name: "shop"}))
-	d := deploy.New(s.docker, s.skep, stack, deploy.Options{NoBuild: true, Resolve: deploy.ResolveNever})
+	o.NoBuild, o.Resolve = true, deploy.ResolveNever
+	d := deploy.New(s.docker, s.skep, stack, o)
 	if err := d.Prepare(s.as("anna")); err != nil {
 		s.Fatal(err)
 	}
@@ -148,6 +151,11 @@ func (s *teams) deploy(file string) {
 	}
 }
 
+func (s *teams) submit(file string) *skepv1.StartDeploymentResponse {
+	s.Helper()
+	return must[*skepv1.StartDeploymentResponse](s.T)(s.planned(file).Submit(s.as("anna"), "a plan"))
+}
+
 const waitingShop = `services:
   migrate: {image: app:2}
   web: {image: app:2, depends_on: {migrate: {condition: service_completed_successfully}}}
@@ -157,7 +165,7 @@ const waitingShop = `services:
 func (s *teams) start() (stop func()) {
 	s.Helper()
 	stop = lead(s.T, s.d, s.handler)
-	must[uint64](s.T)(s.planned(waitingShop).Submit(s.as("anna")))
+	s.submit(waitingShop)
 	wait(s.T, func() bool { return strings.Contains(s.status().Waiting, "shop_migrate: 0/1 complete") })
 	return stop
 }
@@ -238,7 +246,7 @@ func TestDeploymentSurvivesLeaderChange(t *testing.T) {
 // A write marks its service in the same transaction, and is refused once its deployment has ended.
 func TestDeploymentWrites(t *testing.T) {
 	s := newTeams(t)
-	must[uint64](t)(s.planned(waitingShop).Submit(s.as("anna")))
+	s.submit(waitingShop)
 	ctx := authz.WithDeployment(t.Context(), deployments.Records().Get(s.d.state.View(), "shop"))
 	create := func(name string) error {
 		spec := simpleService(name, 1)
@@ -249,7 +257,7 @@ func TestDeploymentWrites(t *testing.T) {
 	if err := create("shop_migrate"); err != nil || !slices.Equal(s.status().Remaining, []string{"shop_web"}) {
 		t.Fatalf("%v, %+v", err, s.status())
 	}
-	must[uint64](t)(s.planned(waitingShop).Submit(s.as("anna")))
+	s.submit(oldShop)
 	if err := create("shop_web"); err == nil || !strings.Contains(err.Error(), "the deployment has ended") {
 		t.Errorf("a superseded deployment writes: %v", err)
 	}
@@ -341,6 +349,10 @@ func TestDeploymentOfAnotherTeam(t *testing.T) {
 	_, started := s.skep.StartDeployment(s.as("bert"), "shop", req)
 	_, disguised := s.skep.StartDeployment(s.as("bert"), "blog", req)
 	_, canceled := s.skep.CancelDeployment(s.as("bert"), "shop")
+	id := deployments.Records().Get(s.d.state.View(), "shop").GetId()
+	if read, err := s.skep.Deployment(s.as("bert"), &skepv1.GetDeploymentRequest{Stack: "shop", Id: id}); err == nil {
+		t.Errorf("bert reads %v", read)
+	}
 	if started == nil || disguised == nil || canceled == nil || s.status().Who != "user anna" {
 		t.Errorf("start: %v; in another stack: %v; cancel: %v; %+v", started, disguised, canceled, s.status())
 	}

@@ -67,12 +67,12 @@ func planDeploy(ctx context.Context, c *caller, form url.Values) (*plan, error) 
 			model.SinceVersion(model.LevelEvents))
 	}
 	apply := func(ctx context.Context) (_ string, err error) {
-		if waits && durable {
-			err = c.submit(ctx, d)
+		if !waits {
+			ctx = context.WithoutCancel(ctx) // it takes moments, and closing the page must not leave half a stack
+		}
+		if d.LeaderDeploys() || waits && durable {
+			err = c.submit(ctx, d, answer.GetId())
 		} else {
-			if !waits {
-				ctx = context.WithoutCancel(ctx) // it takes moments, and closing the page must not leave half a stack
-			}
 			err = d.Apply(ctx, answer.GetId())
 		}
 		if err != nil {

@@ -13,12 +13,12 @@ import (
 const prompt = 3 * time.Second
 
 // submit has the leader run a deployment. If that fails within prompt, submit returns its error.
-func (c *caller) submit(ctx context.Context, d *deploy.Deployment) error {
+func (c *caller) submit(ctx context.Context, d *deploy.Deployment, planID string) error {
 	at, err := c.follow()
 	if err != nil {
 		return err
 	}
-	index, err := d.Submit(ctx)
+	started, err := d.Submit(ctx, planID)
 	if err != nil {
 		return err
 	}
@@ -30,7 +30,7 @@ func (c *caller) submit(ctx context.Context, d *deploy.Deployment) error {
 		}
 		// The leader has checked that the stack is in the user's scope.
 		switch status := deployments.Of(at.Snapshot(), d.Name()); {
-		case at.Snapshot().Index() < index:
+		case at.Snapshot().Index() < started.GetRaftIndex():
 		case status == nil:
 			return nil
 		case status.Error != "":

@@ -16,6 +16,7 @@ import (
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/autoscale"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/runs"
 	"github.com/skep-dev/skep/internal/edge/planfmt"
 )
@@ -177,8 +178,17 @@ func planUndo(ctx context.Context, c *caller, form url.Values) (*plan, error) {
 	return p, err
 }
 
-// planPace returns the plan function that pauses or resumes an update or a schedule.
-func planPace(how, title, text string) func(context.Context, *caller, url.Values) (*plan, error) {
+// rolloutOf returns the current rollout of a service that the caller can see, or nil if this manager does not know it.
+func (c *caller) rolloutOf(serviceID string) *skepv1.Rollout {
+	at, err := c.follow()
+	if err != nil || at.Snapshot().Service(serviceID) == nil {
+		return nil
+	}
+	return rollout.CurrentOf(at.Snapshot(), at.Snapshot().Service(serviceID))
+}
+
+// planPause returns the plan function that pauses or resumes an update or a schedule.
+func planPause(how, title, text string) func(context.Context, *caller, url.Values) (*plan, error) {
 	return func(ctx context.Context, c *caller, form url.Values) (*plan, error) {
 		s, p, err := c.serviceOf(ctx, form, title)
 		if err != nil {
@@ -186,9 +196,8 @@ func planPace(how, title, text string) func(context.Context, *caller, url.Values
 		}
 		p.Lines = []planfmt.Line{{Text: text}}
 		p.Command = "skep " + how + " " + s.Spec.Name
-		if s.UpdateStatus != nil && s.JobStatus == nil {
-			p.Lines[0].More = []string{s.UpdateStatus.Message}
-			p.Seen = string(s.UpdateStatus.State) + " " + fmt.Sprint(s.UpdateStatus.StartedAt)
+		if r := c.rolloutOf(s.ID); rollout.Replacing(r) && s.JobStatus == nil {
+			p.Lines[0].More, p.Seen = []string{rollout.Message(r)}, fmt.Sprint(r.GetId(), r.GetPaused())
 		}
 		p.Apply = func(ctx context.Context) (string, error) {
 			_, err := c.skep.SetPaused(ctx, &skepv1.SetPausedRequest{ServiceId: s.ID, Paused: how == "pause"})
@@ -204,11 +213,12 @@ func planPromote(ctx context.Context, c *caller, form url.Values) (*plan, error)
 	if err != nil {
 		return nil, err
 	}
-	if s.UpdateStatus == nil {
+	r := c.rolloutOf(s.ID)
+	if !rollout.Replacing(r) {
 		return p, model.Errorf(model.Precondition, "%s is not being updated", s.Spec.Name)
 	}
-	p.Lines = []planfmt.Line{{Text: "the other tasks are replaced with the version of the canaries", More: []string{s.UpdateStatus.Message}}}
-	p.Command, p.Seen = "skep promote "+s.Spec.Name, fmt.Sprint(s.UpdateStatus.StartedAt)
+	p.Lines = []planfmt.Line{{Text: "the other tasks are replaced with the version of the canaries", More: []string{rollout.Message(r)}}}
+	p.Command, p.Seen = "skep promote "+s.Spec.Name, fmt.Sprint(r.GetId())
 	p.Apply = func(ctx context.Context) (string, error) {
 		_, err := c.skep.Promote(ctx, s.ID)
 		return "", err

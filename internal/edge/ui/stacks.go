@@ -176,6 +176,9 @@ func (v *view) stackRevisions(name string) section {
 		first, action := cell{text(n), text(" "), tag("current")}, cell{}
 		if !r.GetCurrent() {
 			first, action = cell{text(n)}, cell{v.button("stackback", "stack", name, "revision", n)}
+			if r.GetIncomplete() {
+				first = append(first, text(" "), tag("incomplete"))
+			}
 		}
 		t.add(n, first, author(whenStamp(r.GetAt()), r.GetWho()), changes, action)
 	}

@@ -1,14 +1,15 @@
 package releases
 
 import (
+	"cmp"
 	"crypto/rand"
 	"errors"
 	"flag"
 	"fmt"
 	"maps"
 	random "math/rand/v2"
+	"runtime/debug"
 	"slices"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -20,13 +21,15 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/features/releases"
+	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/sim/seed"
 )
 
 var (
-	sequences = flag.Int("sequences", 60, "the number of command sequences")
-	only      = flag.Int("sequence", -1, "run only the sequence with this number")
+	sequences   = flag.Int("sequences", 60, "the number of command sequences")
+	only        = flag.Int("sequence", -1, "run only the sequence with this number")
+	maxFailures = flag.Int("failures", 1, "stop after this number of failed sequences")
 )
 
 // commandsPerSequence does not include the pauses between commands.
@@ -34,23 +37,27 @@ const commandsPerSequence = 30
 
 // TestRandomReleases checks the rules of rollouts under random commands and faults. SKEP_SEED selects the sequences.
 func TestRandomReleases(t *testing.T) {
-	counts, first := map[string]int{}, seed.For(t)
+	defer debug.SetGCPercent(debug.SetGCPercent(1000)) // the heap is small
+	counts, first, failures := map[string]int{}, seed.For(t), 0
 	for n := range *sequences {
 		if *only >= 0 && n != *only {
 			continue
 		}
-		t.Run(fmt.Sprint(n), func(t *testing.T) {
+		passed := t.Run(fmt.Sprint(n), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				u := &user{swarm: startSwarm(t), random: random.New(random.NewPCG(first, uint64(n))), counts: counts}
 				u.play()
 			})
 		})
-		if t.Failed() {
-			t.Fatalf("repeat it with SKEP_SEED=%d and -sequence %d", first, n)
+		if !passed {
+			t.Errorf("repeat it with SKEP_SEED=%d and -sequence %d", first, n)
+			if failures++; failures == *maxFailures {
+				return
+			}
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(counts)) {
-		t.Logf("%9d %s", counts[name], name)
+		fmt.Fprintf(t.Output(), "%9d %s\n", counts[name], name)
 	}
 }
 
@@ -73,7 +80,6 @@ func (u *user) play() {
 	names := slices.Sorted(maps.Keys(commands))
 	for done := 0; done < commandsPerSequence && !u.Failed(); {
 		name := pick(u, names...)
-		u.oracle.before()
 		if err := commands[name](); err != nil {
 			if code := status.Code(err); code != codes.FailedPrecondition {
 				u.Fatalf("%s: %v", name, err)
@@ -83,7 +89,7 @@ func (u *user) play() {
 		u.counts[name]++
 		done++
 		u.oracle.after(name)
-		u.pass(pick(u, 0, 0, time.Second, 2*time.Second, 4*time.Second, 9*time.Second, 25*time.Second))
+		u.pass(pick(u, 0, 0, 0, time.Second, 2*time.Second, 4*time.Second, 8*time.Second, 20*time.Second))
 	}
 	u.recover()
 }
@@ -95,7 +101,7 @@ func (u *user) pass(d time.Duration) {
 	u.oracle.check()
 }
 
-// create creates the service with random settings, and lets it run.
+// create starts the service with random settings.
 func (u *user) create() {
 	config := &api.UpdateConfig{
 		Parallelism: pick[uint64](u, 1, 1, 2), Delay: durationpb.New(2 * time.Second), Monitor: durationpb.New(5 * time.Second),
@@ -106,17 +112,26 @@ func (u *user) create() {
 	back.FailureAction = api.UpdateConfig_PAUSE
 	labels := pick(u, nil, nil, map[string]string{model.MinReadyLabel: "2"}, map[string]string{model.StayLabel: "true"},
 		map[string]string{model.CanaryLabel: "1"})
-	spec := &api.ServiceSpec{
+	u.start(&api.ServiceSpec{
 		Annotations: &api.Annotations{Name: "web", Labels: labels}, Update: config, Rollback: back,
 		Mode: &api.ServiceSpec_Replicated{Replicated: &api.ReplicatedService{Replicas: pick[uint64](u, 1, 2, 3, 4)}},
-		Task: &api.TaskSpec{Runtime: &api.TaskSpec_Container{Container: &api.ContainerSpec{
-			Image: good + ":0",
-			Secrets: []*api.SecretReference{{
-				SecretId: "secret", SecretName: "pw",
-				Target: &api.SecretReference_File{File: &api.FileTarget{Name: "pw", Uid: "0", Gid: "0", Mode: 0o400}},
-			}},
-		}}},
-	}
+		Task: &api.TaskSpec{Runtime: container()},
+	})
+}
+
+// container returns the container of a service's first revision.
+func container() *api.TaskSpec_Container {
+	return &api.TaskSpec_Container{Container: &api.ContainerSpec{
+		Image: good + ":0",
+		Secrets: []*api.SecretReference{{
+			SecretId: "secret", SecretName: "pw",
+			Target: &api.SecretReference_File{File: &api.FileTarget{Name: "pw", Uid: "0", Gid: "0", Mode: 0o400}},
+		}},
+	}}
+}
+
+// start creates the service, and lets it run.
+func (u *user) start(spec *api.ServiceSpec) {
 	u.oracle = newOracle(u.swarm, spec)
 	created, err := u.ops.CreateService(u.Context(), &api.CreateServiceRequest{Spec: spec})
 	if err != nil {
@@ -134,25 +149,31 @@ func (u *user) commands() map[string]func() error {
 		return func() error { u.editNode(pick(u, nodes...), edit); return nil }
 	}
 	return map[string]func() error{
-		"deploy good":   func() error { return u.deploy(good) },
-		"deploy bad":    func() error { return u.deploy(pick(u, missing, sick, crashes)) },
-		"resubmit":      func() error { return u.update(func(*api.ServiceSpec) {}, api.UpdateServiceRequest_NONE) },
-		"scale":         func() error { return u.scale(pick[uint64](u, 0, 1, 1, 2, 2, 3, 4)) },
-		"label":         u.label,
-		"rotate secret": u.rotate,
-		"pause":         func() error { return u.setPaused(&skepv1.SetPausedRequest{Paused: true}) },
-		"resume":        func() error { return u.setPaused(new(skepv1.SetPausedRequest)) },
-		"promote":       u.promote,
-		"docker rollback": func() error {
-			return u.update(func(*api.ServiceSpec) {}, api.UpdateServiceRequest_PREVIOUS)
-		},
+		"deploy good":      func() error { return u.deploy(good) },
+		"deploy bad":       func() error { return u.deploy(pick(u, missing, sick, crashes)) },
+		"resubmit":         func() error { return u.update(func(*api.ServiceSpec) {}, api.UpdateServiceRequest_NONE) },
+		"scale":            func() error { return u.scale(pick[uint64](u, 0, 1, 1, 2, 2, 3, 4)) },
+		"label":            u.label,
+		"force update":     u.force,
+		"rotate secret":    func() error { return u.rotate(false) },
+		"roll back secret": func() error { return u.rotate(true) },
+		"remove secret":    u.removeSecret,
+		"pause":            func() error { return u.setPaused(&skepv1.SetPausedRequest{Paused: true}) },
+		"resume":           func() error { return u.setPaused(new(skepv1.SetPausedRequest)) },
+		"promote":          u.promote,
+		"docker rollback":  u.rollBack,
 		"skep rollback": func() error {
 			_, err := u.history.ReturnTo(u.Context(), &skepv1.ReturnToRequest{ServiceId: u.id})
 			return err
 		},
-		"fault: election":   func() error { u.elect(); return nil },
-		"fault: reboot":     func() error { u.reboot(pick(u, nodes...)); return nil },
-		"fault: node down":  node(func(n *api.Node) { n.Status.State = api.NodeStatus_DOWN }),
+		"fault: election":  func() error { u.elect(); return nil },
+		"fault: reboot":    func() error { u.reboot(pick(u, nodes...)); return nil },
+		"fault: node down": node(func(n *api.Node) { n.Status.State = api.NodeStatus_DOWN }),
+		"fault: daemon restart": node(func(n *api.Node) {
+			if n.GetStatus().GetState() == api.NodeStatus_READY {
+				n.Status.State = api.NodeStatus_DISCONNECTED
+			}
+		}),
 		"fault: drain":      node(func(n *api.Node) { n.Spec.Availability = api.NodeSpec_DRAIN }),
 		"fault: app outage": u.appOutage,
 		"heal":              func() error { u.heal(); return nil },
@@ -197,13 +218,51 @@ func (u *user) label() error {
 	}, api.UpdateServiceRequest_NONE)
 }
 
-func (u *user) rotate() error {
-	if u.replicas() == 0 && !strings.HasPrefix(imageOf(u.state.View().Service(u.id)), good) {
+// untestable reports whether a rollout to a spec would succeed with an image that cannot run, because nothing would run
+// it.
+func untestable(spec *api.ServiceSpec) bool {
+	return spec != nil && model.Replicas(spec) == 0 && behaviour(spec.GetTask().GetContainer().GetImage()) != good
+}
+
+func (u *user) rollBack() error {
+	if untestable(u.state.View().Service(u.id).GetPreviousSpec()) {
 		return errSkipped
 	}
+	return u.update(func(*api.ServiceSpec) {}, api.UpdateServiceRequest_PREVIOUS)
+}
+
+func (u *user) force() error {
+	if untestable(u.state.View().Service(u.id).GetSpec()) {
+		return errSkipped
+	}
+	return u.update(func(s *api.ServiceSpec) { u.serial++; s.Task.ForceUpdate = uint64(u.serial) }, api.UpdateServiceRequest_NONE)
+}
+
+func (u *user) rotate(back bool) error {
+	if untestable(u.state.View().Service(u.id).GetSpec()) {
+		return errSkipped
+	}
+	rotation, id := releases.NewRotation(u.state, rand.Reader), u.state.View().IDByName(model.Secrets, "pw")
+	if back {
+		_, err := rotation.Rollback(u.Context(), &skepv1.RollbackSecretRequest{SecretId: id})
+		return err
+	}
 	u.serial++
-	req := &skepv1.RotateSecretRequest{SecretId: u.state.View().IDByName(model.Secrets, "pw"), Data: fmt.Append(nil, u.serial)}
-	_, err := releases.NewRotation(u.state, rand.Reader).Rotate(u.Context(), req)
+	_, err := rotation.Rotate(u.Context(), &skepv1.RotateSecretRequest{SecretId: id, Data: fmt.Append(nil, u.serial)})
+	return err
+}
+
+// removeSecret removes a value of the secret, if the swarm allows that.
+func (u *user) removeSecret() error {
+	secrets := slices.SortedFunc(u.state.View().Secrets(), func(a, b *api.Secret) int { return cmp.Compare(model.NameOf(a), model.NameOf(b)) })
+	former := secrets[1:] // the first has the current value
+	if len(former) == 0 {
+		return errSkipped
+	}
+	_, err := u.ops.RemoveSecret(u.Context(), &api.RemoveSecretRequest{SecretId: pick(u, former...).GetId()})
+	if status.Code(err) == codes.InvalidArgument { // it is in use
+		return errSkipped
+	}
 	return err
 }
 
@@ -220,7 +279,7 @@ func (u *user) promote() error {
 
 func (u *user) appOutage() error {
 	u.outage.Store(true)
-	u.failTasks(func(string) bool { return true }, "task: non-zero exit (2)")
+	u.failTasks(func(string) bool { return true }, lifecycle.Exit{Code: 2})
 	return nil
 }
 

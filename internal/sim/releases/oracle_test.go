@@ -2,6 +2,7 @@ package releases
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -20,7 +21,7 @@ type oracle struct {
 	parallelism int
 	labels      *api.Annotations
 	cursor      *replica.Cursor
-	log         []string
+	log         []entry
 	notes       int // since the last check
 
 	service *api.Service
@@ -30,8 +31,8 @@ type oracle struct {
 	switching map[uint64]bool
 	// failed is set once the current update has been paused by a failure.
 	failed bool
-	// failedIn holds the image that has last failed in each slot.
-	failedIn map[uint64]string
+	// failedIn holds the images that have failed in each slot.
+	failedIn map[uint64][]string
 	// stable is the image that an automatic rollback must return to; "" if the oracle cannot tell.
 	stable string
 	// succeeded are the images of which a rollout has succeeded.
@@ -47,7 +48,7 @@ func newOracle(s *swarm, spec *api.ServiceSpec) *oracle {
 	o := &oracle{
 		swarm: s, parallelism: int(spec.GetUpdate().GetParallelism()), labels: spec.GetAnnotations(), cursor: s.state.Follow(),
 		tasks: map[string]*api.Task{}, nodes: map[string]*api.Node{}, switching: map[uint64]bool{}, succeeded: map[string]bool{},
-		failedIn: map[uint64]string{}, images: map[uint64]string{1: good + ":0"}, verdicts: map[uint64]skepv1.Rollout_Phase{},
+		failedIn: map[uint64][]string{}, images: map[uint64]string{1: good + ":0"}, verdicts: map[uint64]skepv1.Rollout_Phase{},
 	}
 	for n := range o.cursor.Snapshot().Nodes() {
 		o.nodes[n.GetId()] = n
@@ -59,17 +60,31 @@ func newOracle(s *swarm, spec *api.ServiceSpec) *oracle {
 // maxNotes bounds the lines that one check adds to the log, so that a livelock does not displace its cause.
 const maxNotes = 60
 
+// logLines is the length of the log in the report of a violation.
+const logLines = 120
+
 func imageOf(s *api.Service) string { return s.GetSpec().GetTask().GetContainer().GetImage() }
+
+// entry is a line of the log, which is formatted only after a violation.
+type entry struct {
+	at     time.Time
+	format string
+	args   []any
+}
 
 func (o *oracle) note(format string, args ...any) {
 	if o.notes++; o.notes < maxNotes {
-		o.log = append(o.log, time.Now().Format("04:05.000 ")+fmt.Sprintf(format, args...))
+		o.log = append(o.log, entry{time.Now(), format, args})
 	}
 }
 
 func (o *oracle) violation(format string, args ...any) {
 	o.Helper()
-	o.Fatalf("%s\n%s\n%s", fmt.Sprintf(format, args...), o.log[0], strings.Join(o.log[max(1, len(o.log)-90):], "\n"))
+	lines := []string{fmt.Sprintf(format, args...)}
+	for _, e := range slices.Concat(o.log[:1], o.log[max(1, len(o.log)-logLines):]) {
+		lines = append(lines, e.at.Format("04:05.000 ")+fmt.Sprintf(e.format, e.args...))
+	}
+	o.Fatal(strings.Join(lines, "\n"))
 }
 
 func (o *oracle) progress() *skepv1.RolloutProgress {
@@ -81,27 +96,24 @@ func (o *oracle) progress() *skepv1.RolloutProgress {
 	return p
 }
 
-// before is called before a command is tried.
-func (o *oracle) before() { o.last = o.progress().GetRollout() }
-
 // after checks that a command has changed only what it names.
 func (o *oracle) after(command string) {
 	o.note("> %s", command)
+	keeps := command == "scale" || command == "label"
+	if !keeps && !slices.Contains([]string{"deploy good", "deploy bad", "force update", "rotate secret"}, command) {
+		return
+	}
 	p, err := o.history.GetRollout(o.Context(), &skepv1.GetRolloutRequest{ServiceId: o.serviceID, Id: o.last.GetId()})
 	if err != nil {
 		o.Fatal(err)
 	}
-	r, next := p.GetRollout(), p.GetNext()
-	switch command {
-	case "scale", "label":
-		if next != nil && next.GetKind() != skepv1.Rollout_KIND_AUTOMATIC_ROLLBACK || o.last.GetPaused() && !r.GetPaused() ||
-			r.GetPromoted() != o.last.GetPromoted() {
-			o.violation("%s has changed the rollout from %v to %v, followed by %v", command, o.last, r, next)
-		}
-	case "deploy good", "deploy bad", "rotate secret":
-		if next == nil {
-			o.violation("%s has not begun a rollout", command)
-		}
+	switch r, next := p.GetRollout(), p.GetNext(); {
+	case !keeps && next == nil:
+		o.violation("%s has not begun a rollout", command)
+	case !keeps:
+	case next != nil && next.GetKind() != skepv1.Rollout_KIND_AUTOMATIC_ROLLBACK, o.last.GetPaused() && !r.GetPaused(),
+		r.GetPromoted() != o.last.GetPromoted():
+		o.violation("%s has changed the rollout from %v to %v, followed by %v", command, o.last, r, next)
 	}
 }
 
@@ -112,6 +124,8 @@ func (o *oracle) check() {
 	if reset {
 		o.Fatal("changes were lost")
 	}
+	// The resources are not read: their changes only say when to ask for the rollout again.
+	changed := slices.ContainsFunc(events, func(e model.Event) bool { return e.Table == model.Services || e.Table == model.Resources })
 	for len(events) > 0 {
 		n := 1
 		for n < len(events) && (events[n].New == nil || versionOf(events[n]) == versionOf(events[0])) {
@@ -123,7 +137,25 @@ func (o *oracle) check() {
 	if o.livelock.Load() {
 		o.violation("the controllers keep writing")
 	}
-	o.checkVerdicts()
+	o.checkSecrets()
+	if changed {
+		o.checkVerdicts()
+	}
+}
+
+// checkSecrets checks that the secrets of the service, and of the tasks that are meant to run, exist.
+func (o *oracle) checkSecrets() {
+	exists := func(what string, spec *api.TaskSpec) {
+		if id := spec.GetContainer().GetSecrets()[0].GetSecretId(); o.cursor.Snapshot().Secret(id) == nil {
+			o.violation("%s needs the secret %.4s, which was removed", what, id)
+		}
+	}
+	exists("the service", o.service.GetSpec().GetTask())
+	for id, t := range o.tasks {
+		if t.GetDesiredState() <= api.TaskState_RUNNING && t.GetStatus().GetState() < api.TaskState_RUNNING && (t.GetNodeId() == "" || o.available(t)) {
+			exists(id, t.GetSpec())
+		}
+	}
 }
 
 func versionOf(e model.Event) uint64 {
@@ -167,7 +199,7 @@ func (o *oracle) checkWrite(events []model.Event) {
 		o.checkScaleDown(t, slots)
 	}
 	for _, t := range stopped {
-		if !slots[t.GetSlot()] {
+		if !o.replaced(t) {
 			o.checkStop(t, slots)
 			o.switching[t.GetSlot()] = true
 		}
@@ -182,7 +214,7 @@ func (o *oracle) taskChanged(old, t *api.Task) {
 			t.GetDesiredState())
 	}
 	if state >= api.TaskState_FAILED {
-		o.failedIn[t.GetSlot()] = t.GetSpec().GetContainer().GetImage()
+		o.failedIn[t.GetSlot()] = append(o.failedIn[t.GetSlot()], t.GetSpec().GetContainer().GetImage())
 	}
 	interrupted := t.GetNodeId() != "" && !o.available(t)
 	if old.GetDesiredState() <= api.TaskState_RUNNING && (interrupted || state >= api.TaskState_RUNNING && state != api.TaskState_SHUTDOWN &&
@@ -209,7 +241,7 @@ func (o *oracle) serviceChanged(s *api.Service) {
 // available reports whether a task's node is up and not drained.
 func (o *oracle) available(t *api.Task) bool {
 	n := o.nodes[t.GetNodeId()]
-	return n.GetStatus().GetState() == api.NodeStatus_READY && n.GetSpec().GetAvailability() != api.NodeSpec_DRAIN
+	return n != nil && n.GetStatus().GetState() != api.NodeStatus_DOWN && n.GetSpec().GetAvailability() != api.NodeSpec_DRAIN
 }
 
 func (o *oracle) serves(t *api.Task) bool {
@@ -239,10 +271,24 @@ func (o *oracle) checkScaleDown(t *api.Task, slots map[uint64]bool) {
 	}
 }
 
+// replaced reports whether another task runs in the slot of a task and is meant to, even on a node that is being drained.
+func (o *oracle) replaced(old *api.Task) bool {
+	for _, t := range o.tasks {
+		if t.GetSlot() == old.GetSlot() && t.GetDesiredState() == api.TaskState_RUNNING && o.runs(t) {
+			return true
+		}
+	}
+	return false
+}
+
+func (o *oracle) runs(t *api.Task) bool {
+	return t.GetStatus().GetState() == api.TaskState_RUNNING && o.nodes[t.GetNodeId()].GetStatus().GetState() != api.NodeStatus_DOWN
+}
+
 // runsSomewhere reports whether a slot has a running task, even on a node that is being drained.
 func (o *oracle) runsSomewhere(slot uint64) bool {
 	for _, t := range o.tasks {
-		if t.GetSlot() == slot && t.GetStatus().GetState() == api.TaskState_RUNNING && o.nodes[t.GetNodeId()].GetStatus().GetState() == api.NodeStatus_READY {
+		if t.GetSlot() == slot && o.runs(t) {
 			return true
 		}
 	}
@@ -256,7 +302,7 @@ func (o *oracle) checkStop(t *api.Task, slots map[uint64]bool) {
 	if !o.succeeded[image] || image == imageOf(o.service) {
 		return
 	}
-	retry := o.failedIn[t.GetSlot()] == imageOf(o.service) // as when the old task has returned with its node
+	retry := slices.Contains(o.failedIn[t.GetSlot()], imageOf(o.service)) // as when the old task has returned with its node
 	if o.failed && behaviour(imageOf(o.service)) != good && !retry {
 		o.violation("slot %d was taken out of service for %s, which has failed", t.GetSlot(), imageOf(o.service))
 	}
@@ -286,13 +332,18 @@ func (o *oracle) checkStop(t *api.Task, slots map[uint64]bool) {
 // returns to the last release that did.
 func (o *oracle) checkVerdicts() {
 	current := o.progress().GetRollout()
-	o.images[current.GetId()] = imageOf(o.service)
-	for id := max(current.GetId(), 3) - 2; id <= current.GetId(); id++ {
-		p, err := o.history.GetRollout(o.Context(), &skepv1.GetRolloutRequest{ServiceId: o.serviceID, Id: id})
+	began := current.GetId() > max(1, o.last.GetId())
+	o.last, o.images[current.GetId()] = current, imageOf(o.service)
+	recent := []*skepv1.Rollout{current}
+	if began { // so each rollout is read twice after its end
+		p, err := o.history.GetRollout(o.Context(), &skepv1.GetRolloutRequest{ServiceId: o.serviceID, Id: max(current.GetId(), 3) - 2})
 		if err != nil {
 			o.Fatal(err)
 		}
-		r, image := p.GetRollout(), o.images[id]
+		recent = []*skepv1.Rollout{p.GetRollout(), p.GetNext(), current}
+	}
+	for _, r := range recent {
+		id, image := r.GetId(), o.images[r.GetId()]
 		was, seen := o.verdicts[id]
 		o.verdicts[id] = r.GetPhase()
 		switch {

@@ -21,6 +21,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/reason"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/sim/fixture"
 )
@@ -116,14 +117,17 @@ func (s *swarm) editNode(id string, edit func(*api.Node)) {
 	})
 }
 
-// failTasks ends the started tasks of the nodes that are up and match, with an error.
-func (s *swarm) failTasks(match func(nodeID string) bool, text string) {
+// failTasks ends the started tasks of the nodes that are up and match.
+func (s *swarm) failTasks(match func(nodeID string) bool, exit lifecycle.Exit) {
 	s.Helper()
 	s.write(func(tx *store.Tx) error {
 		var errs []error
-		for _, t := range tasksOf(tx.Snapshot()) {
+		for t := range tx.Snapshot().Tasks() {
 			if state := t.GetStatus().GetState(); match(t.GetNodeId()) && isUp(tx.Snapshot(), t) && model.Started(t) && !model.Terminal(state) {
-				errs = append(errs, tx.Update(withState(t, api.TaskState_FAILED, text)))
+				state, text := exit.Status()
+				t = withState(t, state, "")
+				reason.SetError(t.GetStatus(), text, exit.Reason())
+				errs = append(errs, tx.Update(t))
 			}
 		}
 		return errors.Join(errs...)
@@ -132,15 +136,7 @@ func (s *swarm) failTasks(match func(nodeID string) bool, text string) {
 
 func (s *swarm) reboot(id string) {
 	s.Helper()
-	_, text := lifecycle.Exit{Code: 255, Error: lifecycle.NodeRestarted}.Status()
-	s.failTasks(func(nodeID string) bool { return nodeID == id }, text)
-}
-
-func tasksOf(s *store.Snapshot) (list []*api.Task) {
-	for t := range s.Tasks() {
-		list = append(list, t)
-	}
-	return list
+	s.failTasks(func(nodeID string) bool { return nodeID == id }, lifecycle.Exit{Code: 255, Error: lifecycle.NodeRestarted})
 }
 
 func isUp(s *store.Snapshot, t *api.Task) bool {
@@ -166,7 +162,7 @@ func (s *swarm) runAgents(ctx context.Context) {
 		var wake time.Time
 		_, _ = s.state.Update(ctx, func(tx *store.Tx) error { // it fails only when ctx ends
 			var errs []error
-			for _, t := range tasksOf(tx.Snapshot()) {
+			for t := range tx.Snapshot().Tasks() {
 				state, after := s.nextState(t)
 				switch at := model.StatusTime(t).Add(after); {
 				case state == 0 || !isUp(tx.Snapshot(), t):

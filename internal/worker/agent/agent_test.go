@@ -38,7 +38,7 @@ type manager struct {
 	mu       sync.Mutex
 	sessions int
 	statuses map[string][]api.TaskState // reported in the current session, in order
-	errs     map[string]string          // the latest error text of each task
+	latest   map[string]*api.TaskStatus
 	asked    []*api.AttachNetworkRequest
 	detached []string
 	// renamed holds the last rename request, and renameErr is the response to it.
@@ -71,7 +71,7 @@ func (m *manager) UpdateTaskStatus(_ context.Context, req *api.UpdateTaskStatusR
 	defer m.mu.Unlock()
 	for _, u := range req.GetUpdates() {
 		m.statuses[u.GetTaskId()] = append(m.statuses[u.GetTaskId()], u.GetStatus().GetState())
-		m.errs[u.GetTaskId()] = u.GetStatus().GetErr()
+		m.latest[u.GetTaskId()] = u.GetStatus()
 	}
 	return new(api.UpdateTaskStatusResponse), nil
 }
@@ -90,10 +90,12 @@ func (m *manager) Assignments(_ *api.AssignmentsRequest, stream api.Dispatcher_A
 }
 
 // err returns the latest error text reported for a task.
-func (m *manager) err(id string) string {
+func (m *manager) err(id string) string { return m.lastStatus(id).GetErr() }
+
+func (m *manager) lastStatus(id string) *api.TaskStatus {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.errs[id]
+	return m.latest[id]
 }
 
 // last returns the latest state reported for a task in the current session.
@@ -129,7 +131,7 @@ func inBubble(t *testing.T, test func(*rig)) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		r := &rig{T: t, dir: dir, engine: fake.New(fake.Config{}), m: &manager{
-			assign: make(chan *api.AssignmentsMessage), end: make(chan struct{}), errs: map[string]string{},
+			assign: make(chan *api.AssignmentsMessage), end: make(chan struct{}), latest: map[string]*api.TaskStatus{},
 		}}
 		r.runs = r.engine
 		server, listen := grpc.NewServer(), bufconn.Listen(1<<16)

@@ -45,17 +45,17 @@ func (m *managed) confirmRunning(ctx context.Context, c *container.InspectRespon
 	}
 }
 
-// exitStatus returns the state and the error of a task whose container has ended.
-func (m *managed) exitStatus(ctx context.Context, task *api.Task, c *container.InspectResponse) (api.TaskState, string) {
+// exitOf describes how the container of a task has ended.
+func (m *managed) exitOf(ctx context.Context, task *api.Task, c *container.InspectResponse) lifecycle.Exit {
 	x := lifecycle.Exit{
 		Code: c.State.ExitCode, Error: c.State.Error, OOMKilled: c.State.OOMKilled, Unhealthy: m.unhealthy || failedHealthCheck(c),
 	}
 	if x.Code == 0 && !x.Unhealthy {
-		return x.Status()
+		return x
 	}
 	if x.Code == lifecycle.Killed && x.Error == "" && !x.OOMKilled && !x.Unhealthy && m.w.fence.expired(task, c.ID) {
 		x.Error = lifecycle.LeaseExpired
-		return x.Status()
+		return x
 	}
 	if c.HostConfig != nil {
 		x.MemoryLimit = c.HostConfig.Memory
@@ -72,7 +72,7 @@ func (m *managed) exitStatus(ctx context.Context, task *api.Task, c *container.I
 	} else {
 		x.HealthOutput = "" // it cannot be redacted
 	}
-	return x.Status()
+	return x
 }
 
 // failedHealthCheck reports whether a container has used up the retries of its health check. Its health status

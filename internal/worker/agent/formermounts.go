@@ -11,6 +11,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/reason"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 )
 
@@ -47,8 +48,9 @@ func (m *managed) checkFormerMounts(ctx context.Context, task *api.Task, id stri
 		if _, err := m.end(ctx, task, id); err != nil {
 			return model.Wrap(model.Unavailable, err, "stop container")
 		}
-		return fmt.Errorf(model.FormerMountError+"%s outside %s, which is %s: mount it at %s again, configure the program's path, "+
+		err = fmt.Errorf("stopped because it wrote %s outside %s, which is %s: mount it at %s again, configure the program's path, "+
 			"or mount a tmpfs there if those files may be lost", lifecycle.QuoteStart(file, nil), source, where, former)
+		return reason.Wrap(err, reason.New(reason.FormerMount))
 	}
 	return nil
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/reason"
 )
 
 // readiness turns the results of a task's probes into its status. It belongs to the task's loop.
@@ -64,9 +65,11 @@ func (r *readiness) observe(task *api.Task, failure error) (started bool) {
 		return false
 	}
 	status = proto.CloneOf(status) // keep the timestamp: the state has not changed
-	if status.Err = ""; failure != nil {
-		status.Err = r.describe(task, failure)
+	text, why := "", reason.OfStatus(status).Without(reason.NotReady)
+	if failure != nil {
+		text, why = r.describe(task, failure), why.With(reason.NotReady)
 	}
+	reason.SetError(status, text, why)
 	r.m.log.Info("task readiness changed", slog.Bool("ready", r.verdict.Ready), slog.String("reason", status.GetErr()))
 	r.m.record(status)
 	return false

@@ -10,6 +10,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/reason"
 	"github.com/skep-dev/skep/internal/core/routes"
 	"github.com/skep-dev/skep/internal/worker/runtime/docker"
 )
@@ -86,7 +87,8 @@ func (r *routeWait) report(c *container.InspectResponse, closed string) {
 	}
 	r.reported, r.nextReport = closed, time.Now().Add(nextProgress)
 	s := newStatus(now, now.GetState(), r.m.w.cfg.Clock())
-	s.Message, s.Err = s.GetMessage()+text, blocked
+	s.Message += text
+	reason.SetError(s, blocked, reason.Reason{})
 	if blocked == now.GetErr() {
 		s.Timestamp = now.GetTimestamp() // progress does not change the state
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/reason"
 	"github.com/skep-dev/skep/internal/core/trust"
 	"github.com/skep-dev/skep/internal/platform/backoff"
 	"github.com/skep-dev/skep/internal/worker/apisocket"
@@ -190,7 +191,7 @@ func (m *managed) apply(ctx context.Context, task *api.Task, status *api.TaskSta
 		m.log.Warn("task action failed, trying again", slog.Any("error", err), slog.Duration("after", after))
 		if now := task.GetStatus(); now.GetState() < api.TaskState_RUNNING && now.GetErr() != err.Error() {
 			status = newStatus(now, now.GetState(), m.w.cfg.Clock())
-			status.Err = err.Error()
+			reason.SetError(status, err.Error(), reason.OfError(err))
 			m.record(status)
 		}
 		m.pause(ctx, after)
@@ -198,7 +199,8 @@ func (m *managed) apply(ctx context.Context, task *api.Task, status *api.TaskSta
 	case err != nil:
 		now := task.GetStatus()
 		status = newStatus(now, lifecycle.Failed(now.GetState()), m.w.cfg.Clock())
-		status.Message, status.Err = lifecycle.Message(now.GetState()), err.Error()
+		status.Message = lifecycle.Message(now.GetState())
+		reason.SetError(status, err.Error(), reason.OfError(err))
 		m.log.Warn("task failed", slog.String("state", model.StateName(status.GetState())), slog.Any("error", err))
 	}
 	m.retry.Reset()
@@ -343,7 +345,7 @@ func (m *managed) pullAndCreate(ctx context.Context, task *api.Task) (string, er
 	}
 	for _, one := range imageSpecs(task.GetSpec().GetContainer()) {
 		if err := m.pull(ctx, one); err != nil {
-			return "", err
+			return "", reason.Wrap(err, reason.New(reason.ImageUnavailable))
 		}
 	}
 	if model.HasClusterMount(task.GetSpec()) {
@@ -359,7 +361,7 @@ func (m *managed) createOptions(task *api.Task) (*runtime.CreateOptions, error) 
 		return nil, err
 	}
 	if opts.Digest, err = trust.Check(task); err != nil {
-		return nil, err
+		return nil, reason.Wrap(err, reason.New(reason.ImageUnavailable))
 	}
 	if opts.OnRoot, err = m.rootRule(task); err != nil {
 		return nil, err
@@ -435,6 +437,7 @@ func (m *managed) start(ctx context.Context, task *api.Task) (*api.TaskStatus, e
 	s.Message += m.imageNote
 	if m.asRoot {
 		s.Message += model.RootNote
+		reason.SetError(s, "", reason.New(reason.RunsAsRoot))
 	}
 	s.RuntimeStatus = containerStatus(c)
 	s.PortStatus = portStatus(task, c)
@@ -585,9 +588,10 @@ func (m *managed) watch(ctx context.Context, task *api.Task, c *container.Inspec
 
 // ended returns the status of a task whose container ended by itself.
 func (m *managed) ended(ctx context.Context, task *api.Task, c *container.InspectResponse) (*api.TaskStatus, error) {
-	state, text := m.exitStatus(ctx, task, c)
+	exit := m.exitOf(ctx, task, c)
+	state, text := exit.Status()
 	s := newStatus(task.GetStatus(), state, m.w.cfg.Clock())
-	s.Err = text
+	reason.SetError(s, text, exit.Reason())
 	s.RuntimeStatus = containerStatus(c)
 	return s, nil
 }
@@ -605,9 +609,11 @@ func (m *managed) stop(ctx context.Context, task *api.Task) (*api.TaskStatus, er
 	if c.State.Running {
 		m.w.awaitWithdrawal(ctx, task)
 		m.awaitUnmounts(ctx, task)
-		if s.Err, err = m.end(ctx, task, c.ID); err != nil {
+		warning, err := m.end(ctx, task, c.ID)
+		if err != nil {
 			return nil, model.Wrap(model.Unavailable, err, "stop container")
 		}
+		reason.SetError(s, warning, reason.Reason{})
 		if c, err = m.w.cfg.Engine.Inspect(ctx, c.ID); err != nil {
 			return nil, err
 		}

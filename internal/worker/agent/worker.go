@@ -403,7 +403,7 @@ func newStatus(old *api.TaskStatus, state api.TaskState, now time.Time) *api.Tas
 		s = new(api.TaskStatus)
 	}
 	s.AppliedAt, s.AppliedBy = nil, ""
-	s.State, s.Message, s.Err = state, lifecycle.Message(state), ""
+	s.State, s.Message, s.Err, s.Reason = state, lifecycle.Message(state), "", nil
 	s.Timestamp = stamp(now)
 	return s
 }

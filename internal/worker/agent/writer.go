@@ -9,6 +9,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/reason"
 )
 
 // This file enforces, whatever the leader has decided, that a task with a writable mount or a fence does not start
@@ -115,10 +116,10 @@ func (w *worker) task(id string) *api.Task {
 }
 
 // waitBecause reports in the task's status why it is blocked; "" clears the reason.
-func (m *managed) waitBecause(reason string) {
-	if now := m.status(); now.GetErr() != reason {
+func (m *managed) waitBecause(text string) {
+	if now := m.status(); now.GetErr() != text {
 		s := newStatus(now, now.GetState(), m.w.cfg.Clock())
-		s.Err = reason
+		reason.SetError(s, text, reason.Reason{})
 		m.record(s)
 	}
 }

@@ -1,12 +1,13 @@
 package agent
 
 import (
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/reason"
 )
 
 func writer(id string, desired api.TaskState, edit func(*api.Task)) *api.Task {
@@ -85,8 +86,8 @@ func TestTaskStoppedWithItsNodeHasNotCompleted(t *testing.T) {
 		}
 		r.start()
 		r.want("t1", api.TaskState_FAILED, 0, 1)
-		if err := r.m.err("t1"); !lifecycle.NodeFault(err) {
-			t.Errorf("the error %q does not name the node as the cause", err)
+		if s := r.m.lastStatus("t1"); !slices.Contains(s.GetReason().GetCodes(), reason.NodeFault) {
+			t.Errorf("the status does not name the node as the cause: %v", s)
 		}
 	})
 }

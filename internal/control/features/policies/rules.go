@@ -14,6 +14,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/orch"
 	"github.com/skep-dev/skep/internal/core/policy"
+	"github.com/skep-dev/skep/internal/core/reason"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/swarmpolicy"
 	"github.com/skep-dev/skep/internal/core/teams"
@@ -168,7 +169,7 @@ func Notes(s *store.Snapshot, service *api.Service) []string {
 // rootTasks returns a finding if a node reported that the service's containers run as root despite a warning rule.
 func rootTasks(s *store.Snapshot, set policy.Set, service *api.Service) []policy.Finding {
 	for t := range s.TasksByService(service.GetId()) {
-		if orch.Runs(t, s.Node(t.GetNodeId())) && strings.HasSuffix(t.GetStatus().GetMessage(), model.RootNote) {
+		if orch.Runs(t, s.Node(t.GetNodeId())) && reason.OfTask(t).Has(reason.RunsAsRoot) {
 			return set.RootFindings(model.NameOf(service), t.GetSpec().GetContainer().GetImage())
 		}
 	}

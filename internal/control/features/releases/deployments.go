@@ -1,8 +1,10 @@
 package releases
 
 import (
+	"cmp"
 	"context"
 	"io"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -18,12 +20,8 @@ import (
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
 
-const (
-	// maxDeployments bounds the running and failed deployments of a swarm.
-	maxDeployments = 100
-	// maxDeploymentBytes bounds the services of one deployment.
-	maxDeploymentBytes = 512 << 10
-)
+// longPoll is how long GetDeployment waits for a change.
+const longPoll = 5 * time.Second
 
 // Deployments stores the deployments that the leader runs. It implements skepv1.DeploymentsServer and has no state.
 //
@@ -46,59 +44,119 @@ func (d *Deployments) StartDeployment(ctx context.Context, req *skepv1.StartDepl
 	if person == nil {
 		return nil, wire.ToStatus(model.Errorf(model.Denied, "permission denied: a deployment must be started on behalf of a user"))
 	}
-	if size := proto.Size(req); size > maxDeploymentBytes {
+	if size := proto.Size(req); size > deployments.MaxBytes {
 		return nil, wire.ToStatus(model.Invalidf("stack %s: its services take %d KiB, and the leader stores at most %d KiB: use `skep deploy`",
-			stack, size>>10, maxDeploymentBytes>>10))
+			stack, size>>10, deployments.MaxBytes>>10))
 	}
 	id, err := model.NewID(d.random)
 	if err != nil {
 		return nil, wire.ToStatus(err)
 	}
-	record := &skepv1.Deployment{Id: id, Stack: stack, Person: person, From: req.GetFrom()}
+	record := &skepv1.Deployment{Id: id, Stack: stack, Person: person, From: req.GetFrom(), Digest: req.GetDigest(), Options: req.GetOptions()}
 	for _, s := range req.GetServices() {
-		record.Services = append(record.Services, &skepv1.DeploymentService{Name: s.GetName(), Definition: s.GetDefinition()})
+		record.Services = append(record.Services,
+			&skepv1.DeploymentService{Name: s.GetName(), Definition: s.GetDefinition(), Images: s.GetImages()})
 	}
 	featurelevel.Await(ctx, d.state, model.LevelEvents)
+	resp := new(skepv1.StartDeploymentResponse)
 	after, err := d.update(ctx, stack, func(tx *store.Tx) error {
 		s := tx.Snapshot()
 		if err := featurelevel.Require(s, model.LevelEvents, "deployments that the leader runs"); err != nil {
 			return err
 		}
-		if deployments.Of(s, stack) == nil && len(deployments.All(s)) >= maxDeployments {
+		if !deployments.HasRoom(s, stack) {
 			return model.Errorf(model.Precondition, "stack %s: the swarm already has %d running or failed deployments: "+
-				"deploy or remove the stacks that `skep status` reports, or use `skep deploy`", stack, maxDeployments)
+				"deploy or remove the stacks that `skep status` reports, or use `skep deploy`", stack, deployments.Max)
 		}
-		record.Started = timestamppb.New(tx.Now())
+		old := deployments.Records().Get(s, stack)
+		if resp.Joined = old.GetEnded() == nil && old.GetDigest() != "" && old.GetDigest() == req.GetDigest(); resp.GetJoined() {
+			resp.Id = old.GetId()
+			return nil
+		}
+		if err := deployments.Cancel(tx, d.random, old, deployments.Canceled(person.GetWho(), "started another one")); err != nil {
+			return err
+		}
+		resp.Id, record.Started = id, timestamppb.New(tx.Now())
 		return deployments.Put(tx, d.random, record)
 	})
 	if err != nil {
 		return nil, err
 	}
-	return &skepv1.StartDeploymentResponse{RaftIndex: after.Index()}, nil
+	resp.RaftIndex = after.Index()
+	return resp, nil
+}
+
+// GetDeployment implements skepv1.DeploymentsServer.
+func (d *Deployments) GetDeployment(ctx context.Context, req *skepv1.GetDeploymentRequest) (*skepv1.GetDeploymentResponse, error) {
+	stack, cursor := req.GetStack(), d.state.Follow()
+	s, err := d.state.Read(ctx)
+	if err != nil {
+		return nil, wire.ToStatus(err)
+	}
+	wait, cancel := context.WithTimeout(ctx, longPoll)
+	defer cancel()
+	for req.GetVersion() != 0 && deployments.Version(s, stack) == req.GetVersion() && checkStack(ctx, s, stack) == nil {
+		if _, _, err := cursor.Next(wait); err != nil {
+			break
+		}
+		if cursor.Snapshot().Index() > s.Index() {
+			s = cursor.Snapshot()
+		}
+	}
+	if err := checkStack(ctx, s, stack); err != nil {
+		return nil, wire.ToStatus(err)
+	}
+	record := deployments.Find(s, stack, req.GetId())
+	if record == nil {
+		return nil, wire.ToStatus(model.Errorf(model.NotFound,
+			"stack %s has no recent deployment %q: `skep history %[1]s` shows what was deployed", stack, req.GetId()))
+	}
+	record.Person, record.From, record.Digest = &skepv1.Person{Who: record.GetPerson().GetWho()}, "", ""
+	for _, service := range record.GetServices() {
+		service.Definition = nil // it has registry credentials
+	}
+	return &skepv1.GetDeploymentResponse{Deployment: record, Version: deployments.Version(s, stack)}, nil
 }
 
 // CancelDeployment implements skepv1.DeploymentsServer.
 func (d *Deployments) CancelDeployment(ctx context.Context, req *skepv1.CancelDeploymentRequest) (*skepv1.CancelDeploymentResponse, error) {
-	if _, err := d.update(ctx, req.GetStack(), func(tx *store.Tx) error { return deployments.Remove(tx, req.GetStack()) }); err != nil {
+	if err := d.cancel(ctx, req, "stopped it"); err != nil {
 		return nil, err
 	}
 	return new(skepv1.CancelDeploymentResponse), nil
 }
 
+// cancel cancels a deployment. how says what the caller did.
+func (d *Deployments) cancel(ctx context.Context, req *skepv1.CancelDeploymentRequest, how string) error {
+	_, err := d.update(ctx, req.GetStack(), func(tx *store.Tx) error {
+		record := deployments.Records().Get(tx.Snapshot(), req.GetStack())
+		if req.GetId() != "" && req.GetId() != record.GetId() {
+			return nil
+		}
+		return deployments.Cancel(tx, d.random, record, deployments.Canceled(cmp.Or(wire.PrincipalOf(ctx).GetWho(), "a user"), how))
+	})
+	return err
+}
+
 // update runs an unrestricted transaction if a stack is in the caller's scope.
 func (d *Deployments) update(ctx context.Context, stack string, fn func(*store.Tx) error) (*store.Snapshot, error) {
-	if !stackname.Valid(stack) {
-		return nil, wire.ToStatus(model.Invalidf("%q is not the name of a stack", stack))
-	}
 	after, err := d.state.Update(ctx, func(tx *store.Tx) error {
-		visibility, err := scope.Of(ctx, tx.Snapshot())
-		if err != nil {
+		if err := checkStack(ctx, tx.Snapshot(), stack); err != nil {
 			return err
-		}
-		if visibility != nil && !visibility.HoldsServicesOf(stack) {
-			return visibility.OutsideError("stack", stack)
 		}
 		return fn(tx)
 	})
 	return after, wire.ToStatus(err)
+}
+
+// checkStack fails unless a name is that of a stack in the caller's scope.
+func checkStack(ctx context.Context, s *store.Snapshot, stack string) error {
+	if !stackname.Valid(stack) {
+		return model.Invalidf("%q is not the name of a stack", stack)
+	}
+	visibility, err := scope.Of(ctx, s)
+	if err == nil && visibility != nil && !visibility.HoldsServicesOf(stack) {
+		return visibility.OutsideError("stack", stack)
+	}
+	return err
 }

@@ -145,9 +145,18 @@ func (h *History) ReturnTo(ctx context.Context, req *skepv1.ReturnToRequest) (*s
 	if req.GetServiceVersion() != 0 {
 		version = &api.Version{Index: req.GetServiceVersion()}
 	}
-	if _, err := h.ops.UpdateService(admission.Restoring(admission.SkipImageAccess(ctx)),
-		&api.UpdateServiceRequest{ServiceId: service.GetId(), ServiceVersion: version, Spec: spec}); err != nil {
+	if resp.RolloutId, err = h.restore(ctx, service.GetId(), version, spec); err != nil {
 		return nil, err
 	}
 	return resp, nil
+}
+
+// restore gives a service an earlier spec, and returns the ID of the rollout that this begins or continues.
+func (h *History) restore(ctx context.Context, serviceID string, version *api.Version, spec *api.ServiceSpec) (uint64, error) {
+	if _, err := h.ops.UpdateService(admission.Restoring(admission.SkipImageAccess(ctx)),
+		&api.UpdateServiceRequest{ServiceId: serviceID, ServiceVersion: version, Spec: spec}); err != nil {
+		return 0, err
+	}
+	s := h.ops.State().Unscoped().View()
+	return rollout.After(rollout.Of(s, s.Service(serviceID)), version.GetIndex()).GetId(), nil
 }

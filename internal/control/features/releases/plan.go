@@ -31,6 +31,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/limits"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/orch"
+	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/teams"
@@ -77,6 +78,7 @@ func (p *Plans) plan(ctx context.Context, req *skepv1.PlanStackRequest, rollback
 	}
 	return &skepv1.StackPlan{
 		Id: hex.EncodeToString(t.id.Sum(nil)[:8]), Steps: t.steps, Supersedes: deployments.Of(state, req.GetStack()) != nil,
+		LeaderDeploys: !rollback && req.GetStack() != "" && state.Allows(model.LevelEvents) && deployments.HasRoom(state, req.GetStack()),
 	}, nil
 }
 
@@ -324,8 +326,8 @@ func (t *stackTrial) service(asked *api.ServiceSpec) {
 	}
 	// A stack's unchanged services are left alone. A single service is updated, which runs a job again.
 	if step.Unchanged = history.Same(old.GetSpec(), made.GetService().GetSpec()); step.GetUnchanged() && t.stack != "" {
-		if state := old.GetUpdateStatus().GetState(); state == api.UpdateStatus_PAUSED || state == api.UpdateStatus_ROLLBACK_PAUSED {
-			step.Note = "it is unchanged and stays paused: " + old.GetUpdateStatus().GetMessage()
+		if r := rollout.CurrentOf(t.before, old); r.GetPaused() {
+			step.Note = "it is unchanged and stays paused: " + rollout.Message(r)
 		}
 		return
 	}

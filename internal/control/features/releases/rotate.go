@@ -15,6 +15,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/txn"
 	"github.com/skep-dev/skep/internal/control/versions"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
@@ -151,11 +152,14 @@ func moveServices(tx *store.Tx, from string, to *api.Secret, skip []string) ([]*
 			if err := versions.ReplaceSpec(tx, service, versions.Write{Spec: spec}); err != nil {
 				return nil, err
 			}
-			skipped, err := spare(tx, service, to.GetId(), slices.Contains(skip, model.NameOf(old)))
+			skipped, err := markSkipped(tx, service, to.GetId(), slices.Contains(skip, model.NameOf(old)))
 			if err != nil {
 				return nil, err
 			}
-			moved = append(moved, &skepv1.RotatedService{Id: old.GetId(), Name: model.NameOf(old), Job: model.IsJob(spec), Skipped: skipped})
+			moved = append(moved, &skepv1.RotatedService{
+				Id: old.GetId(), Name: model.NameOf(old), Job: model.IsJob(spec), Skipped: skipped,
+				RolloutId: rollout.CurrentOf(tx.Snapshot(), service).GetId(),
+			})
 		} else if !versions.RefreshPrevious(tx.Snapshot(), service) {
 			continue
 		}
@@ -172,9 +176,9 @@ func moveServices(tx *store.Tx, from string, to *api.Secret, skip []string) ([]*
 	return moved, nil
 }
 
-// spare marks the tasks of a service that a rotation skips, and unmarks those of other services. It reports whether the
-// tasks keep running without the new value.
-func spare(tx *store.Tx, service *api.Service, secretID string, skip bool) (bool, error) {
+// markSkipped marks the tasks of a service that a rotation skips, and unmarks those of other services. It reports
+// whether the tasks keep running without the new value.
+func markSkipped(tx *store.Tx, service *api.Service, secretID string, skip bool) (bool, error) {
 	if err := featurelevel.Require(tx.Snapshot(), model.LevelHosts, "rotations that skip a service"); skip && err != nil {
 		return false, err
 	}

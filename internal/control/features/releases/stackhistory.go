@@ -45,7 +45,7 @@ func StackRevisions(s *store.Snapshot, stack string) ([]*skepv1.StackRevisionInf
 	current := history.CurrentOfStack(s, stack, list)
 	var out []*skepv1.StackRevisionInfo
 	for i, r := range list {
-		info := &skepv1.StackRevisionInfo{Number: r.Number, At: r.At, Who: r.Who, Current: i == current}
+		info := &skepv1.StackRevisionInfo{Number: r.Number, At: r.At, Who: r.Who, Current: i == current, Incomplete: r.Incomplete}
 		if i+1 < len(list) {
 			info.Steps = stackSteps(s, list[i+1].Specs, r.Specs)
 		}
@@ -108,7 +108,7 @@ func (h *History) ReturnStackTo(ctx context.Context, req *skepv1.ReturnStackToRe
 	if err != nil {
 		return nil, wire.ToStatus(err)
 	}
-	resp := &skepv1.ReturnStackToResponse{Number: r.Number}
+	resp := &skepv1.ReturnStackToResponse{Number: r.Number, RolloutIds: map[string]uint64{}}
 	var wanted [][]byte
 	for i, spec := range r.Specs {
 		r.Specs[i] = versions.Restored(s, spec)
@@ -134,7 +134,7 @@ func (h *History) ReturnStackTo(ctx context.Context, req *skepv1.ReturnStackToRe
 	}
 	if resp.GetPlan().GetSupersedes() { // also if the rollback changes no service
 		cancel := &skepv1.CancelDeploymentRequest{Stack: req.GetStack()}
-		if _, err := NewDeployments(h.ops.State().Unscoped(), rand.Reader).CancelDeployment(ctx, cancel); err != nil {
+		if err := NewDeployments(h.ops.State().Unscoped(), rand.Reader).cancel(ctx, cancel, "rolled the stack back"); err != nil {
 			return nil, err
 		}
 	}
@@ -144,8 +144,12 @@ func (h *History) ReturnStackTo(ctx context.Context, req *skepv1.ReturnStackToRe
 		if i >= 0 {
 			spec = r.Specs[i]
 		}
-		if err := h.carryOut(ctx, s, step, spec); err != nil {
+		id, err := h.applyStep(ctx, s, step, spec)
+		if err != nil {
 			return nil, err
+		}
+		if id != 0 {
+			resp.RolloutIds[step.GetName()] = id
 		}
 	}
 	return resp, nil
@@ -179,25 +183,26 @@ func stackRevision(s *store.Snapshot, stack string, number uint64) (history.Stac
 	return list[wanted], nil
 }
 
-// carryOut executes one step of a rollback plan. before is the state that the plan was computed from.
-func (h *History) carryOut(ctx context.Context, before *store.Snapshot, step *skepv1.PlannedStep, spec *api.ServiceSpec) error {
+// applyStep executes one step of a rollback plan. before is the state that the plan was computed from. It returns the
+// ID of the rollout of an updated service.
+func (h *History) applyStep(ctx context.Context, before *store.Snapshot, step *skepv1.PlannedStep, spec *api.ServiceSpec) (uint64, error) {
 	old := before.Service(before.IDByName(model.Services, step.GetName()))
 	switch {
 	case step.GetAction() == model.PlanRemove:
 		_, err := h.ops.RemoveService(ctx, &api.RemoveServiceRequest{ServiceId: old.GetId()})
-		return err
+		return 0, err
 	case step.GetAction() == model.PlanCreate:
 		_, err := h.ops.CreateService(admission.Restoring(admission.SkipImageAccess(ctx)), &api.CreateServiceRequest{Spec: spec})
-		return err
+		return 0, err
 	case step.GetAction() != model.PlanUpdate:
-		return nil
+		return 0, nil
 	}
-	return h.bringBack(ctx, old, spec)
+	return h.restoreService(ctx, old, spec)
 }
 
-// bringBack restores an earlier spec of a service, keeping its current registry credentials. The controllers also write
-// to services, so it retries on a version conflict as long as the spec itself is unchanged.
-func (h *History) bringBack(ctx context.Context, seen *api.Service, spec *api.ServiceSpec) error {
+// restoreService restores an earlier spec of a service, keeping its current registry credentials. The controllers also
+// write to services, so it retries on a version conflict as long as the spec itself is unchanged.
+func (h *History) restoreService(ctx context.Context, seen *api.Service, spec *api.ServiceSpec) (uint64, error) {
 	spec = model.Clone(spec)
 	if c := spec.GetTask().GetContainer(); c != nil {
 		c.PullOptions = seen.GetSpec().GetTask().GetContainer().GetPullOptions()
@@ -206,15 +211,14 @@ func (h *History) bringBack(ctx context.Context, seen *api.Service, spec *api.Se
 	for attempt := 1; ; attempt++ {
 		now, _, err := txn.Read[*api.Service](ctx, h.ops.State(), model.Services, seen.GetId())
 		if err != nil {
-			return wire.ToStatus(err)
+			return 0, wire.ToStatus(err)
 		}
 		if !proto.Equal(autoscale.Unscaled(now.GetSpec()), autoscale.Unscaled(seen.GetSpec())) {
-			return wire.ToStatus(model.Errorf(model.Precondition, "service %s was modified concurrently", seen.GetSpec().GetAnnotations().GetName()))
+			return 0, wire.ToStatus(model.Errorf(model.Precondition, "service %s was modified concurrently", model.NameOf(seen)))
 		}
-		_, err = h.ops.UpdateService(admission.Restoring(admission.SkipImageAccess(ctx)),
-			&api.UpdateServiceRequest{ServiceId: now.GetId(), ServiceVersion: now.GetMeta().GetVersion(), Spec: spec})
+		id, err := h.restore(ctx, now.GetId(), now.GetMeta().GetVersion(), spec)
 		if err == nil || !strings.Contains(err.Error(), model.ErrSequence.Text) || attempt == attempts {
-			return err
+			return id, err
 		}
 	}
 }

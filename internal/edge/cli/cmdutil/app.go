@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"time"
 
 	"github.com/moby/moby/client"
 	"github.com/spf13/cobra"
@@ -50,6 +51,19 @@ const HandlesSignals = "service"
 // HandlesShutdown reports whether a command has the annotation HandlesSignals. Other commands may be terminated at any
 // point soon after a signal.
 func HandlesShutdown(c *cobra.Command) bool { return c.Annotations[HandlesSignals] != "" }
+
+// InterruptGrace annotates a command with the duration that it may need to clean up after a signal.
+const InterruptGrace = "interrupt-grace"
+
+// GraceOf returns how long a command, which may be nil, may take to end after a signal.
+func GraceOf(c *cobra.Command) time.Duration {
+	if c != nil {
+		if grace, err := time.ParseDuration(c.Annotations[InterruptGrace]); err == nil {
+			return grace
+		}
+	}
+	return 500 * time.Millisecond // enough to remove what it had begun to write
+}
 
 // ExitError exits the program with a specific code and no message.
 type ExitError struct{ Code int }

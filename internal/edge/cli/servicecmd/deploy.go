@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/encoding/protojson"
@@ -51,6 +52,10 @@ they have a health check) or complete (if they are jobs). If a dependency fails,
 one with required: false continues with a warning; a condition such as service_healthy stops the
 deployment.
 
+The leader deploys the services. If you interrupt the command, it cancels the steps that have not begun.
+If the same files, images and secrets are already being deployed, the command joins that deployment, and
+interrupting it cancels nothing.
+
 A service or job whose definition did not change is left alone, and the command fails if its update is
 paused. A secret or config whose file changed gets a new version, and its services are updated. A
 deployment never brings back a value that skep secret rotate has replaced.
@@ -59,12 +64,10 @@ The command first requests a plan from the swarm. If the swarm rejects any part,
 rejection and changes nothing. --plan only shows the plan: what would be created, changed and removed, and
 which tasks would restart. --as-planned deploys only if the plan is still the same.
 
-With --wait, the command shows the progress until all tasks run and have stayed up for the
-update_config.monitor of their service, 5 seconds by default. That time starts when the update, with its
-own monitor period, has completed, and again after an outage of the managers or of a task's node. The
-command fails with the reason if an update pauses, rolls back or is replaced by another, if three tasks of
-a service fail, if a dependency fails or has no node for 30 seconds, or after --timeout. A failure does
-not cancel updates that have begun.`,
+With --wait, the command shows the progress until the rollouts of all services have succeeded: their tasks
+have run for update_config.monitor, 5 seconds by default. It fails with the reason if an update pauses,
+rolls back or is replaced by another, if three tasks of a service fail, if a dependency fails or has no
+node for 30 seconds, or after --timeout. A failure does not cancel updates that have begun.`,
 		Example: `  # Deploy, and fail if a service does not come up
   skep deploy --wait compose.yaml
 
@@ -77,7 +80,8 @@ not cancel updates that have begun.`,
 
   # Load the images onto this node first
   skep deploy --load images.tar compose.yaml`,
-		Args: cmdutil.Args(0, -1),
+		Args:        cmdutil.Args(0, -1),
+		Annotations: map[string]string{cmdutil.InterruptGrace: (deploy.CancelTimeout + time.Second).String()},
 		RunE: func(c *cobra.Command, given []string) error {
 			o.compose.Files, o.compose.Env = given, a.Environ()
 			return runDeploy(c.Context(), a, o)
@@ -152,12 +156,12 @@ func runDeploy(ctx context.Context, a *cmdutil.App, o deployOptions) error {
 			return err
 		}
 	}
-	err = dep.Apply(ctx, o.planID)
+	err = dep.Run(ctx, o.planID)
 	if err == nil && o.wait {
 		err = dep.Wait(ctx)
 	}
 	if a.JSON && (err == nil || o.wait) {
-		return errors.Join(err, a.PrintJSON(resultOf(dep, err)))
+		return errors.Join(err, a.PrintJSON(resultOf(ctx, dep, o.wait, err)))
 	}
 	if err != nil {
 		return err
@@ -176,10 +180,12 @@ type deployResult struct {
 	Stack    string                     `json:"stack"`
 }
 
-func resultOf(dep *deploy.Deployment, err error) deployResult {
+func resultOf(ctx context.Context, dep *deploy.Deployment, waits bool, err error) deployResult {
 	result := deployResult{Stack: dep.Name(), Services: dep.ServiceIDs(), Rollouts: map[string]json.RawMessage{}}
-	for key, r := range dep.Rollouts() {
-		result.Rollouts[key], _ = protojson.Marshal(r) // it was decoded from JSON
+	if waits {
+		for key, r := range dep.Rollouts(ctx) {
+			result.Rollouts[key], _ = protojson.Marshal(r) // it was decoded from JSON
+		}
 	}
 	if err != nil {
 		result.Error = err.Error()

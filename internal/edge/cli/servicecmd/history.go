@@ -21,7 +21,7 @@ func historyCommand(a *cmdutil.App) *cobra.Command {
 environment variables are not shown. The swarm keeps ten revisions of each service, once all its managers
 run Skep 0.5.0. Given two revision numbers of a service, the command shows their differences.
 
-For a stack, a revision is a set of changes that one user made to its services in one operation. It is kept
+For a stack, a revision is one deployment, or one user's consecutive changes to its services. It is kept
 as long as the revisions of all its services are.
 
 A * marks the current revision. Automatic rollbacks and secret rotations are revisions too. A

@@ -35,8 +35,16 @@ gone. Volumes stay, with their data.`,
 			ctx, cancel := context.WithTimeout(c.Context(), timeout)
 			defer cancel()
 			for _, stack := range given {
-				if err := removeStack(ctx, a, d, stack, detach); err != nil {
+				if err := removeStack(ctx, a, d, stack); err != nil {
 					return err
+				}
+			}
+			for _, stack := range given {
+				if detach {
+					break
+				}
+				if err := awaitGone(ctx, a, d, stack); err != nil {
+					return cmdutil.Hint(err, "the stacks are removed; a task on a node that is down stops when the node returns: see `docker node ls`")
 				}
 			}
 			return nil
@@ -47,7 +55,7 @@ gone. Volumes stay, with their data.`,
 	return c
 }
 
-func removeStack(ctx context.Context, a *cmdutil.App, d *client.Client, stack string, detach bool) error {
+func removeStack(ctx context.Context, a *cmdutil.App, d *client.Client, stack string) error {
 	services, err := d.ServiceList(ctx, client.ServiceListOptions{Filters: deploy.StackFilter(stack)})
 	if err != nil {
 		return fmt.Errorf("list services: %w", err)
@@ -93,10 +101,7 @@ func removeStack(ctx context.Context, a *cmdutil.App, d *client.Client, stack st
 	if err := errors.Join(errs...); err != nil {
 		return cmdutil.Hint(err, "the rest of the stack is removed: run `skep rm "+stack+"` again when nothing else uses these")
 	}
-	if detach {
-		return nil
-	}
-	return awaitGone(ctx, a, d, stack)
+	return nil
 }
 
 // reportRemoval reports one removal; what is gone already counts as removed.

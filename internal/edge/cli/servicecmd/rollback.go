@@ -101,7 +101,7 @@ func rollBack(ctx context.Context, a *cmdutil.App, req *skepv1.ReturnToRequest, 
 	if err != nil {
 		return fmt.Errorf("inspect service %s: %w", service, err)
 	}
-	return deploy.Wait(ctx, d, []string{s.Service.ID}, a.Live().Show)
+	return deploy.WaitFor(ctx, d, []deploy.Target{{ServiceID: s.Service.ID, RolloutID: done.GetRolloutId()}}, a.Live().Show)
 }
 
 func rollBackStack(ctx context.Context, a *cmdutil.App, req *skepv1.ReturnStackToRequest, detach bool) error {
@@ -121,7 +121,7 @@ func rollBackStack(ctx context.Context, a *cmdutil.App, req *skepv1.ReturnStackT
 	if err := deploy.Rejection("rollback", done.GetPlan()); err != nil || detach {
 		return err
 	}
-	var ids []string
+	var targets []deploy.Target
 	for _, step := range done.GetPlan().GetSteps() {
 		if step.GetAction() != model.PlanUpdate && step.GetAction() != model.PlanCreate {
 			continue
@@ -130,10 +130,10 @@ func rollBackStack(ctx context.Context, a *cmdutil.App, req *skepv1.ReturnStackT
 		if err != nil {
 			return fmt.Errorf("inspect service %s: %w", step.GetName(), err)
 		}
-		ids = append(ids, s.Service.ID)
+		targets = append(targets, deploy.Target{ServiceID: s.Service.ID, RolloutID: done.GetRolloutIds()[step.GetName()]})
 	}
-	if len(ids) == 0 {
+	if len(targets) == 0 {
 		return nil
 	}
-	return deploy.Wait(ctx, d, ids, a.Live().Show)
+	return deploy.WaitFor(ctx, d, targets, a.Live().Show)
 }

@@ -124,10 +124,10 @@ func rotateSecret(ctx context.Context, a *cmdutil.App, w rotationOptions, secret
 	if err != nil {
 		return cmdutil.Unreachable(d, err)
 	}
-	var ids []string
+	var targets []deploy.Target
 	for _, s := range answer.GetServices() {
 		if !s.GetJob() && !s.GetSkipped() {
-			ids = append(ids, s.GetId())
+			targets = append(targets, deploy.Target{ServiceID: s.GetId(), RolloutID: s.GetRolloutId()})
 		}
 	}
 	if a.JSON {
@@ -148,10 +148,11 @@ func rotateSecret(ctx context.Context, a *cmdutil.App, w rotationOptions, secret
 			}
 		}
 	}
-	if w.detach || len(ids) == 0 {
+	if w.detach || len(targets) == 0 {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, w.timeout)
 	defer cancel()
-	return cmdutil.Hint(deploy.Wait(ctx, d, ids, a.Live().Show), "to restore the previous value, run `skep secret rollback "+secret+"`")
+	return cmdutil.Hint(deploy.WaitFor(ctx, d, targets, a.Live().Show),
+		"to restore the previous value, run `skep secret rollback "+secret+"`")
 }

@@ -48,9 +48,11 @@ func stackHistory(ctx context.Context, a *cmdutil.App, stack string) error {
 			if r.GetAt() != nil {
 				when = cmdutil.Ago(r.GetAt().AsTime())
 			}
-			rows = append(rows, []string{
-				number, when, cmdutil.OrDash(planfmt.Caller(r.GetWho())), cmdutil.OrDash(planfmt.ShortDigests(planfmt.Steps(r.GetSteps()))),
-			})
+			what := cmdutil.OrDash(planfmt.ShortDigests(planfmt.Steps(r.GetSteps())))
+			if r.GetIncomplete() && !r.GetCurrent() {
+				what += " (did not complete)"
+			}
+			rows = append(rows, []string{number, when, cmdutil.OrDash(planfmt.Caller(r.GetWho())), what})
 		}
 		return a.Table([]string{"REVISION", "CHANGED", "BY", "WHAT"}, rows)
 	})

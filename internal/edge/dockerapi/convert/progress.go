@@ -10,6 +10,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/reason"
 	"github.com/skep-dev/skep/internal/core/rollout"
 )
 
@@ -102,6 +103,7 @@ func countSlots(p *skepv1.RolloutProgress, spec swarm.ServiceSpec, tasks []swarm
 			p.Waiting = cmp.Or(p.GetWaiting(), string(state))
 		case state == swarm.TaskStatePending:
 			p.Waiting, p.Unschedulable = string(state)+": "+t.Status.Err, t.Status.Err
+			p.InsufficientResources = reason.OfStatus(&api.TaskStatus{Err: t.Status.Err}).Has(reason.InsufficientResources)
 		default:
 			p.Waiting = string(state) + ": " + t.Status.Err
 		}

@@ -1,0 +1,153 @@
+package releases
+
+import (
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/health"
+	"github.com/skep-dev/skep/internal/core/lifecycle"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/notify"
+)
+
+// An update that begins just after the only node that its constraints allow has failed waits for that node.
+func TestUpdateWaitsForOnlyNode(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		u := &user{swarm: startSwarm(t)}
+		u.start(&api.ServiceSpec{
+			Annotations: &api.Annotations{Name: "web"}, Update: model.DefaultUpdate(),
+			Mode: &api.ServiceSpec_Replicated{Replicated: &api.ReplicatedService{Replicas: 1}},
+			Task: &api.TaskSpec{Runtime: container(), Placement: &api.Placement{Constraints: []string{"node.hostname==n2"}}},
+		})
+		u.editNode("n2", func(n *api.Node) { n.Status.State = api.NodeStatus_UNKNOWN })
+		if err := u.deploy(good); err != nil {
+			t.Fatal(err)
+		}
+		u.pass(20 * time.Second)
+		var problems string
+		for _, p := range health.Evaluate(health.Input{State: u.state.View()}, time.Now()).GetDetails() {
+			problems += p.GetText() + "\n"
+		}
+		if !strings.Contains(problems, "docker node ls") || strings.Contains(problems, "deploy a fix") {
+			t.Errorf("status reports:\n%s", problems)
+		}
+		u.editNode("n2", func(n *api.Node) { n.Status.State = api.NodeStatus_DOWN })
+		u.pass(time.Minute)
+		u.heal()
+		u.pass(time.Minute)
+		if r := u.oracle.progress().GetRollout(); r.GetId() != 2 || r.GetPhase() != skepv1.Rollout_PHASE_SUCCEEDED {
+			t.Errorf("the rollout is %v", r)
+		}
+	})
+}
+
+// A failed canary pauses its update if the previous revision has failed too. Resuming it tries another canary.
+func TestCanaryWithoutStableRevision(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		u := &user{swarm: startSwarm(t)}
+		u.outage.Store(true)
+		u.start(&api.ServiceSpec{
+			Annotations: &api.Annotations{Name: "web", Labels: map[string]string{model.CanaryLabel: "1"}},
+			Mode:        &api.ServiceSpec_Replicated{Replicated: &api.ReplicatedService{Replicas: 2}},
+			Task:        &api.TaskSpec{Runtime: container()},
+		})
+		if err := u.deploy(good); err != nil {
+			t.Fatal(err)
+		}
+		u.pass(20 * time.Second)
+		if r := u.oracle.progress().GetRollout(); r.GetId() != 2 || !r.GetPaused() || r.GetCause() == nil {
+			t.Fatalf("after the failure, the rollout is %v", r)
+		}
+		u.heal()
+		if err := u.setPaused(new(skepv1.SetPausedRequest)); err != nil {
+			t.Fatal(err)
+		}
+		u.pass(20 * time.Second)
+		if err := u.promote(); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// A migration that is rolled back runs again, and its earlier success does not count.
+func TestRestoredMigrationRunsAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		u := &user{swarm: startSwarm(t)}
+		u.start(&api.ServiceSpec{
+			Annotations: &api.Annotations{Name: "web", Labels: map[string]string{model.RunOnceLabel: "true"}},
+			Mode:        &api.ServiceSpec_Replicated{Replicated: &api.ReplicatedService{Replicas: 1}},
+			Task:        &api.TaskSpec{Runtime: container(), Restart: &api.RestartPolicy{Condition: api.RestartPolicy_NONE}},
+		})
+		exit := func(code int) skepv1.Rollout_Phase {
+			u.failTasks(func(string) bool { return true }, lifecycle.Exit{Code: code})
+			u.pass(20 * time.Second)
+			return u.oracle.progress().GetRollout().GetPhase()
+		}
+		exit(0)
+		if err := u.deploy(good); err != nil {
+			t.Fatal(err)
+		}
+		u.pass(20 * time.Second)
+		if phase := exit(0); phase != skepv1.Rollout_PHASE_SUCCEEDED {
+			t.Fatalf("the update is in %v", phase)
+		}
+		if _, err := u.history.ReturnTo(u.Context(), &skepv1.ReturnToRequest{ServiceId: u.id}); err != nil {
+			t.Fatal(err)
+		}
+		u.pass(20 * time.Second)
+		if phase := exit(5); phase == skepv1.Rollout_PHASE_SUCCEEDED {
+			t.Error("the rollback has succeeded")
+		}
+	})
+}
+
+// The notifier reads the state every few seconds, so the next release must not hide a rollback.
+func TestOvertakenRollbackIsAnnounced(t *testing.T) {
+	for _, command := range []string{"docker rollback", "skep rollback"} {
+		synctest.Test(t, func(t *testing.T) {
+			u := &user{swarm: startSwarm(t)}
+			u.start(&api.ServiceSpec{
+				Annotations: &api.Annotations{Name: "web"}, Task: &api.TaskSpec{Runtime: container()}, Update: model.DefaultUpdate(),
+				Mode: &api.ServiceSpec_Replicated{Replicated: &api.ReplicatedService{Replicas: 1}},
+			})
+			for _, step := range []string{"deploy good", command, "deploy good"} {
+				if err := u.commands()[step](); err != nil {
+					t.Fatal(err)
+				}
+				u.pass(time.Second)
+			}
+			if events := notify.Events(u.state.View()); len(events) != 1 {
+				t.Errorf("after %s, the events are %+v", command, events)
+			}
+		})
+	}
+}
+
+// A start-first update keeps a task that returns with its node until the new one runs.
+func TestReturnedTaskOutlastsPreparation(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		u, config := &user{swarm: startSwarm(t)}, model.DefaultUpdate()
+		config.Order = api.UpdateConfig_START_FIRST
+		u.start(&api.ServiceSpec{
+			Annotations: &api.Annotations{Name: "web"}, Task: &api.TaskSpec{Runtime: container()}, Update: config,
+			Mode: &api.ServiceSpec_Replicated{Replicated: &api.ReplicatedService{Replicas: 1}},
+		})
+		u.editNode("n1", func(n *api.Node) { n.Status.State = api.NodeStatus_DOWN })
+		u.pass(0)
+		u.editNode("n2", func(n *api.Node) { n.Status.State = api.NodeStatus_DISCONNECTED }) // the stand-in does not stop
+		if err := u.deploy(good); err != nil {
+			t.Fatal(err)
+		}
+		u.pass(0)
+		u.editNode("n1", func(n *api.Node) { n.Status.State = api.NodeStatus_READY })
+		for range 40 {
+			if u.pass(time.Second / 2); u.oracle.progress().GetServing() == 0 {
+				u.oracle.violation("no task serves")
+			}
+		}
+	})
+}
