@@ -72,7 +72,7 @@ func Admit(ctx context.Context, tx *store.Tx, author string) error {
 	if err != nil {
 		return err
 	}
-	return history.RecordBy(tx, history.Author{Who: author, Deployment: digest, Restores: admission.IsRestoring(ctx)})
+	return history.Record(tx, history.Author{Who: author, Deployment: digest, Restores: admission.IsRestoring(ctx)})
 }
 
 // New returns the scoped access to a replicated state.

@@ -70,8 +70,9 @@ func onlyRotated(a, b *api.ServiceSpec) bool {
 // of a secret.
 func failedRotation(s *store.Snapshot, service *api.Service) bool {
 	was, is := service.GetPreviousSpec(), service.GetSpec()
+	rotated := history.NewValues(was, is)
 	brought := slices.ContainsFunc(was.GetTask().GetContainer().GetSecrets(), func(r *api.SecretReference) bool {
-		return RotatedAway(s, r) && slices.Contains(history.NewValues(was, is), r.GetSecretName())
+		return RotatedAway(s, r) && slices.Contains(rotated, r.GetSecretName())
 	})
 	return history.Incomplete(s, service) && (brought || onlyRotated(was, is))
 }

@@ -107,7 +107,7 @@ func displacesPrevious(record *rollout.Record, s *api.Service, keepsTemplate boo
 // hasRun reports whether the history has a revision that ran with a service's template, whatever the values of its
 // secrets were.
 func hasRun(s *store.Snapshot, service *api.Service) bool {
-	for _, r := range history.Of(s, service.GetId()) {
+	for _, r := range history.WithVerdicts(s, s.Service(service.GetId())) {
 		if !r.Incomplete && onlyRotated(r.Spec, service.GetSpec()) {
 			return true
 		}

@@ -81,7 +81,7 @@ func (w *story) put(who, image, file string) {
 		if old == nil {
 			put = tx.Create
 		}
-		return cmp.Or(put(&api.Service{Id: "web", Meta: model.Clone(old.GetMeta()), Spec: spec}), history.Record(tx, who))
+		return cmp.Or(put(&api.Service{Id: "web", Meta: model.Clone(old.GetMeta()), Spec: spec}), history.Record(tx, history.Author{Who: who}))
 	})
 	name, digest, _ := strings.Cut(imageOf(spec), "sha256:")
 	w.out = append(w.out, w.clock.Format("15:04 ")+who+": "+name+digest[:min(1, len(digest))])

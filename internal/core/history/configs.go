@@ -35,23 +35,24 @@ func NeedsConfig(s *store.Snapshot, id string) bool {
 // ChangesWithConfigs is Changes with the configs whose content differs, although their names are the same.
 func ChangesWithConfigs(s *store.Snapshot, from, to *api.ServiceSpec) []model.SpecChange {
 	var list []model.SpecChange
-	for _, is := range to.GetTask().GetContainer().GetConfigs() {
-		if slices.ContainsFunc(from.GetTask().GetContainer().GetConfigs(), func(was *api.ConfigReference) bool {
-			return was.GetConfigName() == is.GetConfigName() && was.GetConfigId() != is.GetConfigId()
-		}) {
-			list = append(list, model.SpecChange{What: "config " + is.GetConfigName(), From: "set", To: "set"})
-		}
+	was, is := from.GetTask().GetContainer().GetConfigs(), to.GetTask().GetContainer().GetConfigs()
+	for _, name := range replaced(was, is, (*api.ConfigReference).GetConfigName, (*api.ConfigReference).GetConfigId) {
+		list = append(list, model.SpecChange{What: "config " + name, From: "set", To: "set"})
 	}
-	return append(slices.Compact(list), Changes(s, from, to)...)
+	return append(list, Changes(s, from, to)...)
 }
 
 // NewValues returns the names of the secrets to which a spec refers with another value than an earlier one.
-func NewValues(from, to *api.ServiceSpec) (names []string) {
-	for _, is := range to.GetTask().GetContainer().GetSecrets() {
-		if slices.ContainsFunc(from.GetTask().GetContainer().GetSecrets(), func(was *api.SecretReference) bool {
-			return was.GetSecretName() == is.GetSecretName() && was.GetSecretId() != is.GetSecretId()
-		}) {
-			names = append(names, is.GetSecretName())
+func NewValues(from, to *api.ServiceSpec) []string {
+	was, is := from.GetTask().GetContainer().GetSecrets(), to.GetTask().GetContainer().GetSecrets()
+	return replaced(was, is, (*api.SecretReference).GetSecretName, (*api.SecretReference).GetSecretId)
+}
+
+// replaced returns the names that two lists of references have in common, but with different IDs.
+func replaced[R any](was, is []R, name, id func(R) string) (names []string) {
+	for _, now := range is {
+		if slices.ContainsFunc(was, func(before R) bool { return name(before) == name(now) && id(before) != id(now) }) {
+			names = append(names, name(now))
 		}
 	}
 	return slices.Compact(names)

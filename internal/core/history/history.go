@@ -139,11 +139,8 @@ type Author struct {
 	Restores bool
 }
 
-// Record is RecordBy for changes that are not part of a deployment.
-func Record(tx *store.Tx, who string) error { return RecordBy(tx, Author{Who: who}) }
-
-// RecordBy adds revisions for a transaction's changes to services.
-func RecordBy(tx *store.Tx, author Author) error {
+// Record adds revisions for a transaction's changes to services.
+func Record(tx *store.Tx, author Author) error {
 	for _, e := range slices.Clone(tx.Events()) {
 		before, _ := e.Old.(*api.Service)
 		after, _ := e.New.(*api.Service)

@@ -21,7 +21,7 @@ func change(t *testing.T, s *store.Snapshot, author string, fn func(*store.Tx) e
 	if err := fn(tx); err != nil {
 		t.Fatal(err)
 	}
-	if err := history.Record(tx, author); err != nil {
+	if err := history.Record(tx, history.Author{Who: author}); err != nil {
 		t.Fatal(err)
 	}
 	return tx.Commit(s.Index() + 1)
@@ -92,7 +92,7 @@ func TestStack(t *testing.T) {
 		t.Helper()
 		at = at.Add(time.Second)
 		tx := store.Begin(s, s.Index()+1, at)
-		if err := errors.Join(fn(tx), history.Record(tx, author)); err != nil {
+		if err := errors.Join(fn(tx), history.Record(tx, history.Author{Who: author})); err != nil {
 			t.Fatal(err)
 		}
 		s = tx.Commit(s.Index() + 1)

@@ -43,15 +43,12 @@ func OfStack(s *store.Snapshot, stack string) []StackRevision {
 	var members [][]Revision
 	numbers := map[uint64]*StackRevision{}
 	for _, m := range record.GetMembers() {
-		list := slices.DeleteFunc(Of(s, m.GetServiceId()), func(r Revision) bool { return stackOf(r.Spec) != stack })
-		if len(list) == 0 {
-			continue
-		}
+		list := Of(s, m.GetServiceId())
 		if service := s.Service(m.GetServiceId()); service != nil {
-			unproven := Unproven(s, service, list)
-			for i := range list {
-				list[i].Incomplete = list[i].Incomplete || slices.Contains(unproven, list[i].Number)
-			}
+			list = WithVerdicts(s, service)
+		}
+		if list = slices.DeleteFunc(list, func(r Revision) bool { return stackOf(r.Spec) != stack }); len(list) == 0 {
+			continue
 		}
 		members = append(members, list)
 		for _, r := range list {

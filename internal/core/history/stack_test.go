@@ -39,7 +39,7 @@ func TestRetriedDeploymentIsOneRevision(t *testing.T) {
 				if old := s.Service(id); old != nil {
 					next.Meta, write = old.GetMeta(), tx.Update
 				}
-				if err := errors.Join(write(next), history.Record(tx, author)); err != nil {
+				if err := errors.Join(write(next), history.Record(tx, history.Author{Who: author})); err != nil {
 					t.Fatal(err)
 				}
 				s = tx.Commit(s.Index() + 1)

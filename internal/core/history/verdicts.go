@@ -4,6 +4,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/orch"
 	"github.com/skep-dev/skep/internal/core/rollout"
@@ -57,12 +58,7 @@ func markIncomplete(tx *store.Tx, before, after *api.Service, known []Revision) 
 	}
 	record := rollout.Of(tx.Snapshot(), after)
 	ended := rollout.Find(record, rollout.Current(record).GetId()-1)
-	if ended == nil {
-		return nil
-	}
-	// A first version has had nothing to replace, and a scheduled job may not have been due: only a failure counts.
-	excused := ended.GetKind() == rollout.Create || rollout.IsRollback(ended) || model.Scheduled(before.GetSpec())
-	if verdict := rollout.Verdict(ended); verdict == rollout.VerdictStable || verdict == rollout.VerdictUntried && excused {
+	if ended == nil || ran(ended, before.GetSpec()) {
 		return nil
 	}
 	for _, r := range ofTemplate(known[current:]) {
@@ -74,15 +70,22 @@ func markIncomplete(tx *store.Tx, before, after *api.Service, known []Revision) 
 	return nil
 }
 
-// Unproven returns the numbers of the revisions of a service's rollout if that is Incomplete. They are marked only when it
-// ends. known are the service's revisions.
-func Unproven(s *store.Snapshot, service *api.Service, known []Revision) (numbers []uint64) {
-	if current := Current(service, known); current >= 0 && Incomplete(s, service) && !model.Scheduled(service.GetSpec()) {
-		for _, r := range ofTemplate(known[current:]) {
-			numbers = append(numbers, r.Number)
+// ran reports whether the spec of a rollout counts as one that has run. A first version has had nothing to replace, and a
+// scheduled job may not have been due: for these, only a failure counts.
+func ran(r *skepv1.Rollout, spec *api.ServiceSpec) bool {
+	verdict := rollout.Verdict(r)
+	return verdict == rollout.VerdictStable || verdict == rollout.VerdictUntried && (r.GetKind() == rollout.Create || model.Scheduled(spec))
+}
+
+// WithVerdicts is Of for an existing service, with the revisions of an unproven rollout marked as incomplete.
+func WithVerdicts(s *store.Snapshot, service *api.Service) []Revision {
+	list := Of(s, service.GetId())
+	if current := Current(service, list); current >= 0 && !ran(rollout.CurrentOf(s, service), service.GetSpec()) {
+		for i := range ofTemplate(list[current:]) {
+			list[current+i].Incomplete = true
 		}
 	}
-	return numbers
+	return list
 }
 
 // ofTemplate returns the leading revisions that have the template of the first, such as those that scaling has added.

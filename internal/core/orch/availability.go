@@ -38,7 +38,7 @@ func (w *work) countAvailability(slots []*slot) {
 	for _, ref := range w.rollouts.GetSwitching() {
 		recorded[place{ref.GetNumber(), ref.GetNodeId()}] = true
 	}
-	w.rollouts.Switching = nil
+	rollout.SetSwitching(w.rollouts, nil)
 	for _, s := range slots {
 		switch newest := s.newest(); {
 		case w.ready(s):
@@ -53,7 +53,8 @@ func (w *work) countAvailability(slots []*slot) {
 
 // markSwitching notes that the swarm has taken a slot out of service.
 func (w *work) markSwitching(s *slot) {
-	w.available.switching, w.rollouts.Switching = append(w.available.switching, s), append(w.rollouts.Switching, s.ref())
+	w.available.switching = append(w.available.switching, s)
+	rollout.SetSwitching(w.rollouts, append(w.rollouts.GetSwitching(), s.ref()))
 }
 
 // awaitsReplacement reports whether a slot has a task that is meant to run, and none that runs or has just ended.

@@ -7,6 +7,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/rollout"
 )
 
 // refused reports whether the scheduler found no node for a task.
@@ -53,7 +54,7 @@ func (w *work) blocksSuccessor(s *slot, old, fresh *item) bool {
 	if !refused(fresh) || !w.roomWithout(old, fresh) || slices.ContainsFunc(w.tasks, w.moving) || !w.mayStopFirst(s) {
 		return false
 	}
-	w.rollout.StopFirst = skepv1.Rollout_STOP_FIRST_NO_ROOM
+	rollout.FallBackToStopFirst(w.rollout, skepv1.Rollout_STOP_FIRST_NO_ROOM)
 	return true
 }
 

@@ -34,7 +34,7 @@ func (w *work) rolloutChanges(tasks []*item) (changes []model.Change) {
 	}
 	for _, i := range tasks { // a truncated plan counts the others when it marks them
 		if counted(i.Task) && !counted(i.old) {
-			w.rollout.Failures++
+			rollout.CountFailure(w.rollout)
 		}
 	}
 	if status := rollout.Status(w.rollout); !proto.Equal(status, w.service.GetUpdateStatus()) {

@@ -43,8 +43,11 @@ func (w *work) settle(s *slot, keep *item) {
 		case i == keep:
 		case !w.dirty(i) || w.dirty(keep) || w.expendable(i):
 			w.stop(s, i, model.StoppedForUpdate)
-		case w.serves(i) && w.stopsFirstNeedlessly(keep):
-			w.redo(s, keep, true)
+		case w.wrongOrder(s, keep, i):
+			first := !w.startsFirst(keep) || besideAnother(keep, i) // a held task can be scheduled onto the old task's resources
+			if w.discard(s, keep); !w.paused() {
+				w.replace(s, first)
+			}
 			return
 		case w.takesOver(s, keep, i):
 			if keep.heldBack() && w.serves(i) && !w.mayStopFirst(s) {
@@ -52,29 +55,18 @@ func (w *work) settle(s *slot, keep *item) {
 				return
 			}
 			w.stop(s, i, model.StoppedForUpdate)
-		case w.startsFirst(keep) && w.blocksSuccessor(s, i, keep):
-			w.redo(s, keep, false) // a held task can be scheduled onto the old task's resources
-			return
-		case i == s.serving() && besideAnother(keep, i):
-			w.redo(s, keep, true)
-			return
 		}
 	}
 }
 
-// stopsFirstNeedlessly reports whether a new task of a start-first update is held for an old one, which did not serve when
-// it was created.
-func (w *work) stopsFirstNeedlessly(fresh *item) bool {
-	return fresh.heldBack() && !fresh.stopped() && w.updating() && w.startFirst() && !w.startsFirst(fresh) &&
-		w.rollout.GetStopFirst() == skepv1.Rollout_STOP_FIRST_UNSPECIFIED
-}
-
-// redo exchanges the new task of a slot for another one.
-func (w *work) redo(s *slot, fresh *item, startFirst bool) {
-	w.discard(s, fresh)
-	if !w.paused() {
-		w.replace(s, startFirst)
+// wrongOrder reports whether the new task of a slot was created for circumstances that have changed, so that it would stop
+// an old task needlessly or wait for it forever.
+func (w *work) wrongOrder(s *slot, fresh, old *item) bool {
+	if !w.startsFirst(fresh) && fresh.heldBack() { // the old task did not serve when the new one was created
+		return w.serves(old) && !fresh.stopped() && w.updating() && w.startFirst() &&
+			w.rollout.GetStopFirst() == skepv1.Rollout_STOP_FIRST_UNSPECIFIED
 	}
+	return old == s.serving() && besideAnother(fresh, old) || w.startsFirst(fresh) && w.blocksSuccessor(s, old, fresh)
 }
 
 // besideAnother reports whether a writer was to start beside another task than old, which has since returned with its

@@ -147,7 +147,8 @@ func (w *work) finished(s *slot) bool {
 func (w *work) advance(slots, dirty []*slot) {
 	first, beside := w.startFirst(), w.roomBeside(slots)
 	if first && beside == 0 {
-		first, w.rollout.StopFirst = false, skepv1.Rollout_STOP_FIRST_QUOTA
+		first = false
+		rollout.FallBackToStopFirst(w.rollout, skepv1.Rollout_STOP_FIRST_QUOTA)
 	}
 	// Slots that do not serve go first. Tasks that are to move follow, so that a drain does not wait for the whole update.
 	var down, displaced, others []*slot

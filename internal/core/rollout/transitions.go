@@ -168,6 +168,9 @@ func NoteFailure(r *skepv1.Rollout, cause *skepv1.RolloutCause) {
 	}
 }
 
+// CountFailure counts a failed task against the failure ratio of a rollout.
+func CountFailure(r *skepv1.Rollout) { r.Failures++ }
+
 // PauseForFailure pauses a rollout because of its last failure.
 func PauseForFailure(r *skepv1.Rollout) { Pause(r, "") }
 
@@ -181,6 +184,12 @@ func SetSlotFailed(r *skepv1.Rollout, slot *skepv1.RolloutSlot, failed bool) {
 		r.FailedSlots = slices.Delete(r.GetFailedSlots(), at, at+1)
 	}
 }
+
+// SetSwitching records the slots that the swarm itself has taken out of service, whichever rollout or move did that.
+func SetSwitching(record *Record, slots []*skepv1.RolloutSlot) { record.Switching = slots }
+
+// FallBackToStopFirst records why a start-first rollout stops old tasks first.
+func FallBackToStopFirst(r *skepv1.Rollout, why skepv1.Rollout_StopFirst) { r.StopFirst = why }
 
 // Wait records what a rollout waits for. The zero code means nothing.
 func Wait(r *skepv1.Rollout, code skepv1.RolloutWait_Code, text string, now time.Time) {

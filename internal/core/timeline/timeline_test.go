@@ -69,7 +69,7 @@ func (w *world) write(fn func(*store.Tx) error) []model.Event {
 	if err := fn(tx); err != nil {
 		w.Fatal(err)
 	}
-	if err := history.Record(tx, "ci"); err != nil {
+	if err := history.Record(tx, history.Author{Who: "ci"}); err != nil {
 		w.Fatal(err)
 	}
 	changes := tx.Events()

@@ -298,7 +298,7 @@ func TestKeep(t *testing.T) {
 		tx := store.Begin(view, uint64(5+i), time.Unix(1e9, 0).Add(5*time.Hour))
 		updated := model.Clone(view.Service("s"))
 		updated.PreviousSpec, updated.Spec.Task = model.Clone(updated.GetSpec()), task(next, 0).GetSpec()
-		if err := errors.Join(tx.RaiseLevel(rand.Reader, model.LevelNewest, ""), tx.Update(updated), history.Record(tx, "")); err != nil {
+		if err := errors.Join(tx.RaiseLevel(rand.Reader, model.LevelNewest, ""), tx.Update(updated), history.Record(tx, history.Author{Who: ""})); err != nil {
 			t.Fatal(err)
 		}
 		view = tx.Commit(uint64(5 + i))

@@ -216,13 +216,13 @@ func TestRollbackButton(t *testing.T) {
 	b := newBench(t, node("n1"))
 	b.Clock = func() time.Time { return time.Now().Add(-2 * time.Minute) }
 	b.change(t, func(tx *store.Tx) error { return tx.RaiseLevel(rand.Reader, model.LevelNewest, "") })
-	b.change(t, func(tx *store.Tx) error { return errors.Join(tx.Create(web), history.Record(tx, "cn=ann")) })
+	b.change(t, func(tx *store.Tx) error { return errors.Join(tx.Create(web), history.Record(tx, history.Author{Who: "cn=ann"})) })
 	b.change(t, func(tx *store.Tx) error {
 		next := model.Clone(tx.Snapshot().Service(web.GetId()))
 		next.Spec.GetTask().GetContainer().Image = "app:broken"
 		failed := task("t1", next, 1, api.TaskState_REJECTED)
 		failed.Status.Err, failed.Status.Timestamp = "no such image", timestamppb.New(time.Now().Add(-time.Minute))
-		return errors.Join(tx.Update(next), tx.Create(failed), history.Record(tx, "cn=ann"))
+		return errors.Join(tx.Update(next), tx.Create(failed), history.Record(tx, history.Author{Who: "cn=ann"}))
 	})
 	const back = `name="revision" value="1"`
 	if page := b.page(t, "overview"); !strings.Contains(page, back) || !strings.Contains(page, "app:1 → app:broken") {

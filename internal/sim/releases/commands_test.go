@@ -77,7 +77,8 @@ func pick[T any](u *user, from ...T) T { return from[u.random.IntN(len(from))] }
 func (u *user) play() {
 	u.create()
 	commands := u.commands()
-	names := slices.Sorted(maps.Keys(commands))
+	// Some commands apply rarely, so they are tried more often.
+	names := append(slices.Sorted(maps.Keys(commands)), slices.Repeat([]string{"resume", "promote"}, 5)...)
 	for done := 0; done < commandsPerSequence && !u.Failed(); {
 		name := pick(u, names...)
 		if err := commands[name](); err != nil {

@@ -349,8 +349,8 @@ func (o *oracle) checkVerdicts() {
 		switch {
 		case was >= skepv1.Rollout_PHASE_SUCCEEDED && was != r.GetPhase():
 			o.violation("the verdict on rollout %d has changed from %v to %v", id, was, r.GetPhase())
-		case r.GetPhase() == skepv1.Rollout_PHASE_SUCCEEDED && image != "" && behaviour(image) != good:
-			o.violation("rollout %d of %s has succeeded", id, image)
+		case r.GetStable() && image != "" && behaviour(image) != good:
+			o.violation("rollout %d of %s is stable", id, image)
 		case !seen && r.GetKind() == skepv1.Rollout_KIND_AUTOMATIC_ROLLBACK && image != "" && image != o.stable:
 			o.violation("the automatic rollback has chosen %s, want %s", image, o.stable)
 		case was == r.GetPhase():

@@ -1,6 +1,7 @@
 package releases
 
 import (
+	"errors"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -148,6 +149,25 @@ func TestReturnedTaskOutlastsPreparation(t *testing.T) {
 			if u.pass(time.Second / 2); u.oracle.progress().GetServing() == 0 {
 				u.oracle.violation("no task serves")
 			}
+		}
+	})
+}
+
+// A rollback to a revision that never ran does not make it a target for `skep rollback`.
+func TestUntriedRollbackIsNoTarget(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		u := &user{swarm: startSwarm(t)}
+		u.outage.Store(true) // the first revision fails, so the next one becomes the previous spec
+		u.start(&api.ServiceSpec{
+			Annotations: &api.Annotations{Name: "web"}, Task: &api.TaskSpec{Runtime: container()}, Update: model.DefaultUpdate(),
+			Mode: &api.ServiceSpec_Replicated{Replicated: &api.ReplicatedService{Replicas: 1}},
+		})
+		if err := errors.Join(u.deploy(crashes), u.deploy(good), u.rollBack(), u.deploy(good)); err != nil {
+			t.Fatal(err)
+		}
+		_, err := u.history.ReturnTo(u.Context(), &skepv1.ReturnToRequest{ServiceId: u.id})
+		if image := imageOf(u.state.View().Service(u.id)); behaviour(image) != good {
+			t.Errorf("the rollback has chosen %s (error: %v)", image, err)
 		}
 	})
 }

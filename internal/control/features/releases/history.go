@@ -102,12 +102,11 @@ func (h *History) ReturnTo(ctx context.Context, req *skepv1.ReturnToRequest) (*s
 		return nil, wire.ToStatus(err)
 	}
 	name := service.GetSpec().GetAnnotations().GetName()
-	list := history.Of(s, service.GetId())
+	list := history.WithVerdicts(s, service)
 	number := req.GetNumber()
 	if number == 0 {
-		unproven := history.Unproven(s, service, list)
 		before := lastThatRan(history.Current(service, list), len(list),
-			func(i int) bool { return !list[i].Incomplete && !slices.Contains(unproven, list[i].Number) },
+			func(i int) bool { return !list[i].Incomplete },
 			func(i int) bool { return !history.Same(versions.Restored(s, list[i].Spec), service.GetSpec()) })
 		if before < 0 && len(list) == history.Kept && service.GetPreviousSpec() != nil {
 			return nil, wire.ToStatus(model.Errorf(model.Precondition,
