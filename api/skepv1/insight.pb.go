@@ -1001,7 +1001,9 @@ type OverviewResponse struct {
 	// When the passing of time alone may change the result; unset if it cannot.
 	ValidUntil *timestamppb.Timestamp `protobuf:"bytes,12,opt,name=valid_until,json=validUntil,proto3" json:"valid_until,omitempty"`
 	// The name of the swarm; empty if it has none.
-	Name          string `protobuf:"bytes,13,opt,name=name,proto3" json:"name,omitempty"`
+	Name string `protobuf:"bytes,13,opt,name=name,proto3" json:"name,omitempty"`
+	// Conditions that may be intended. They have no severity, and do not affect health.
+	Notes         []*Problem `protobuf:"bytes,14,rep,name=notes,proto3" json:"notes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1125,6 +1127,13 @@ func (x *OverviewResponse) GetName() string {
 		return x.Name
 	}
 	return ""
+}
+
+func (x *OverviewResponse) GetNotes() []*Problem {
+	if x != nil {
+		return x.Notes
+	}
+	return nil
 }
 
 // Quorum counts the voting managers.
@@ -1830,7 +1839,7 @@ const file_skep_v1_insight_proto_rawDesc = "" +
 	"\x04what\x18\x03 \x01(\tR\x04what\x12\x16\n" +
 	"\x06wanted\x18\x04 \x01(\x03R\x06wanted\x12\x12\n" +
 	"\x04free\x18\x05 \x01(\x03R\x04free\"\x11\n" +
-	"\x0fOverviewRequest\"\xf2\x03\n" +
+	"\x0fOverviewRequest\"\x9a\x04\n" +
 	"\x10OverviewResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x1b\n" +
@@ -1848,7 +1857,8 @@ const file_skep_v1_insight_proto_rawDesc = "" +
 	"\x06quorum\x18\v \x01(\v2\x0f.skep.v1.QuorumR\x06quorum\x12;\n" +
 	"\vvalid_until\x18\f \x01(\v2\x1a.google.protobuf.TimestampR\n" +
 	"validUntil\x12\x12\n" +
-	"\x04name\x18\r \x01(\tR\x04name\"V\n" +
+	"\x04name\x18\r \x01(\tR\x04name\x12&\n" +
+	"\x05notes\x18\x0e \x03(\v2\x10.skep.v1.ProblemR\x05notes\"V\n" +
 	"\x06Quorum\x12\x16\n" +
 	"\x06voters\x18\x01 \x01(\rR\x06voters\x12\x1c\n" +
 	"\treachable\x18\x02 \x01(\rR\treachable\x12\x16\n" +
@@ -2000,33 +2010,34 @@ var file_skep_v1_insight_proto_depIdxs = []int32{
 	16, // 21: skep.v1.OverviewResponse.details:type_name -> skep.v1.Problem
 	15, // 22: skep.v1.OverviewResponse.quorum:type_name -> skep.v1.Quorum
 	26, // 23: skep.v1.OverviewResponse.valid_until:type_name -> google.protobuf.Timestamp
-	0,  // 24: skep.v1.Problem.severity:type_name -> skep.v1.Severity
-	26, // 25: skep.v1.Problem.since:type_name -> google.protobuf.Timestamp
-	16, // 26: skep.v1.Problem.consequences:type_name -> skep.v1.Problem
-	17, // 27: skep.v1.Problem.change:type_name -> skep.v1.ProblemChange
-	26, // 28: skep.v1.ProblemChange.time:type_name -> google.protobuf.Timestamp
-	26, // 29: skep.v1.ServiceOverview.short_since:type_name -> google.protobuf.Timestamp
-	2,  // 30: skep.v1.Observations.ReportsEntry.value:type_name -> skep.v1.NodeReport
-	26, // 31: skep.v1.Observations.NodeSinceEntry.value:type_name -> google.protobuf.Timestamp
-	26, // 32: skep.v1.Observations.TaskStoppedEntry.value:type_name -> google.protobuf.Timestamp
-	7,  // 33: skep.v1.Observations.ScalingEntry.value:type_name -> skep.v1.ScaleStatus
-	8,  // 34: skep.v1.Insight.Explain:input_type -> skep.v1.ExplainRequest
-	13, // 35: skep.v1.Insight.Overview:input_type -> skep.v1.OverviewRequest
-	28, // 36: skep.v1.Insight.ListRoutes:input_type -> skep.v1.ListRoutesRequest
-	29, // 37: skep.v1.Insight.ExplainRoute:input_type -> skep.v1.ExplainRouteRequest
-	2,  // 38: skep.v1.Insight.Report:input_type -> skep.v1.NodeReport
-	5,  // 39: skep.v1.Insight.Observe:input_type -> skep.v1.ObserveRequest
-	9,  // 40: skep.v1.Insight.Explain:output_type -> skep.v1.ExplainResponse
-	14, // 41: skep.v1.Insight.Overview:output_type -> skep.v1.OverviewResponse
-	30, // 42: skep.v1.Insight.ListRoutes:output_type -> skep.v1.ListRoutesResponse
-	31, // 43: skep.v1.Insight.ExplainRoute:output_type -> skep.v1.ExplainRouteResponse
-	4,  // 44: skep.v1.Insight.Report:output_type -> skep.v1.ReportResponse
-	6,  // 45: skep.v1.Insight.Observe:output_type -> skep.v1.Observations
-	40, // [40:46] is the sub-list for method output_type
-	34, // [34:40] is the sub-list for method input_type
-	34, // [34:34] is the sub-list for extension type_name
-	34, // [34:34] is the sub-list for extension extendee
-	0,  // [0:34] is the sub-list for field type_name
+	16, // 24: skep.v1.OverviewResponse.notes:type_name -> skep.v1.Problem
+	0,  // 25: skep.v1.Problem.severity:type_name -> skep.v1.Severity
+	26, // 26: skep.v1.Problem.since:type_name -> google.protobuf.Timestamp
+	16, // 27: skep.v1.Problem.consequences:type_name -> skep.v1.Problem
+	17, // 28: skep.v1.Problem.change:type_name -> skep.v1.ProblemChange
+	26, // 29: skep.v1.ProblemChange.time:type_name -> google.protobuf.Timestamp
+	26, // 30: skep.v1.ServiceOverview.short_since:type_name -> google.protobuf.Timestamp
+	2,  // 31: skep.v1.Observations.ReportsEntry.value:type_name -> skep.v1.NodeReport
+	26, // 32: skep.v1.Observations.NodeSinceEntry.value:type_name -> google.protobuf.Timestamp
+	26, // 33: skep.v1.Observations.TaskStoppedEntry.value:type_name -> google.protobuf.Timestamp
+	7,  // 34: skep.v1.Observations.ScalingEntry.value:type_name -> skep.v1.ScaleStatus
+	8,  // 35: skep.v1.Insight.Explain:input_type -> skep.v1.ExplainRequest
+	13, // 36: skep.v1.Insight.Overview:input_type -> skep.v1.OverviewRequest
+	28, // 37: skep.v1.Insight.ListRoutes:input_type -> skep.v1.ListRoutesRequest
+	29, // 38: skep.v1.Insight.ExplainRoute:input_type -> skep.v1.ExplainRouteRequest
+	2,  // 39: skep.v1.Insight.Report:input_type -> skep.v1.NodeReport
+	5,  // 40: skep.v1.Insight.Observe:input_type -> skep.v1.ObserveRequest
+	9,  // 41: skep.v1.Insight.Explain:output_type -> skep.v1.ExplainResponse
+	14, // 42: skep.v1.Insight.Overview:output_type -> skep.v1.OverviewResponse
+	30, // 43: skep.v1.Insight.ListRoutes:output_type -> skep.v1.ListRoutesResponse
+	31, // 44: skep.v1.Insight.ExplainRoute:output_type -> skep.v1.ExplainRouteResponse
+	4,  // 45: skep.v1.Insight.Report:output_type -> skep.v1.ReportResponse
+	6,  // 46: skep.v1.Insight.Observe:output_type -> skep.v1.Observations
+	41, // [41:47] is the sub-list for method output_type
+	35, // [35:41] is the sub-list for method input_type
+	35, // [35:35] is the sub-list for extension type_name
+	35, // [35:35] is the sub-list for extension extendee
+	0,  // [0:35] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_insight_proto_init() }

@@ -27,7 +27,7 @@ type StatusReason_Code int32
 
 const (
 	StatusReason_CODE_UNSPECIFIED StatusReason_Code = 0
-	// A task waits because no node accepts it. The next four codes can accompany this one.
+	// A task waits because no node accepts it. The codes up to 5, and 7 and 8, can accompany this one.
 	StatusReason_CODE_NO_SUITABLE_NODE       StatusReason_Code = 1
 	StatusReason_CODE_INSUFFICIENT_RESOURCES StatusReason_Code = 2
 	// A node that is down would accept it.
@@ -37,6 +37,10 @@ const (
 	// It waits a limited time for the node that has its volumes.
 	StatusReason_CODE_VOLUME_NODE_AWAY StatusReason_Code = 5
 	StatusReason_CODE_NO_FREE_ADDRESS  StatusReason_Code = 6
+	// It waits without a limit for the node that has its volumes.
+	StatusReason_CODE_VOLUME_NODE_REQUIRED StatusReason_Code = 7
+	// It is not known which copy of a volume has its data.
+	StatusReason_CODE_VOLUME_UNDECIDED StatusReason_Code = 8
 	// Its node cannot get its image.
 	StatusReason_CODE_IMAGE_UNAVAILABLE StatusReason_Code = 20
 	// It runs, and fails its readiness probe.
@@ -65,6 +69,8 @@ var (
 		4:  "CODE_VOLUMES_HELD",
 		5:  "CODE_VOLUME_NODE_AWAY",
 		6:  "CODE_NO_FREE_ADDRESS",
+		7:  "CODE_VOLUME_NODE_REQUIRED",
+		8:  "CODE_VOLUME_UNDECIDED",
 		20: "CODE_IMAGE_UNAVAILABLE",
 		21: "CODE_NOT_READY",
 		22: "CODE_RUNS_AS_ROOT",
@@ -83,6 +89,8 @@ var (
 		"CODE_VOLUMES_HELD":           4,
 		"CODE_VOLUME_NODE_AWAY":       5,
 		"CODE_NO_FREE_ADDRESS":        6,
+		"CODE_VOLUME_NODE_REQUIRED":   7,
+		"CODE_VOLUME_UNDECIDED":       8,
 		"CODE_IMAGE_UNAVAILABLE":      20,
 		"CODE_NOT_READY":              21,
 		"CODE_RUNS_AS_ROOT":           22,
@@ -190,11 +198,11 @@ var File_skep_v1_reasons_proto protoreflect.FileDescriptor
 
 const file_skep_v1_reasons_proto_rawDesc = "" +
 	"\n" +
-	"\x15skep/v1/reasons.proto\x12\askep.v1\"\xfb\x03\n" +
+	"\x15skep/v1/reasons.proto\x12\askep.v1\"\xb5\x04\n" +
 	"\fStatusReason\x120\n" +
 	"\x05codes\x18\x01 \x03(\x0e2\x1a.skep.v1.StatusReason.CodeR\x05codes\x12\x18\n" +
 	"\asubject\x18\x02 \x01(\tR\asubject\x12\x1a\n" +
-	"\bchecksum\x18\x03 \x01(\aR\bchecksum\"\x82\x03\n" +
+	"\bchecksum\x18\x03 \x01(\aR\bchecksum\"\xbc\x03\n" +
 	"\x04Code\x12\x14\n" +
 	"\x10CODE_UNSPECIFIED\x10\x00\x12\x19\n" +
 	"\x15CODE_NO_SUITABLE_NODE\x10\x01\x12\x1f\n" +
@@ -202,7 +210,9 @@ const file_skep_v1_reasons_proto_rawDesc = "" +
 	"\x0eCODE_NODE_DOWN\x10\x03\x12\x15\n" +
 	"\x11CODE_VOLUMES_HELD\x10\x04\x12\x19\n" +
 	"\x15CODE_VOLUME_NODE_AWAY\x10\x05\x12\x18\n" +
-	"\x14CODE_NO_FREE_ADDRESS\x10\x06\x12\x1a\n" +
+	"\x14CODE_NO_FREE_ADDRESS\x10\x06\x12\x1d\n" +
+	"\x19CODE_VOLUME_NODE_REQUIRED\x10\a\x12\x19\n" +
+	"\x15CODE_VOLUME_UNDECIDED\x10\b\x12\x1a\n" +
 	"\x16CODE_IMAGE_UNAVAILABLE\x10\x14\x12\x12\n" +
 	"\x0eCODE_NOT_READY\x10\x15\x12\x15\n" +
 	"\x11CODE_RUNS_AS_ROOT\x10\x16\x12\x13\n" +

@@ -884,9 +884,11 @@ type NodeVolume struct {
 	// The names of the standalone containers that mount it.
 	Containers []string `protobuf:"bytes,7,rep,name=containers,proto3" json:"containers,omitempty"`
 	// Between a node and the leader only: its ID, its labels, and why it cannot be moved or replaced.
-	Id            string            `protobuf:"bytes,8,opt,name=id,proto3" json:"id,omitempty"`
-	Labels        map[string]string `protobuf:"bytes,9,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	Fixed         string            `protobuf:"bytes,10,opt,name=fixed,proto3" json:"fixed,omitempty"`
+	Id     string            `protobuf:"bytes,8,opt,name=id,proto3" json:"id,omitempty"`
+	Labels map[string]string `protobuf:"bytes,9,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Fixed  string            `protobuf:"bytes,10,opt,name=fixed,proto3" json:"fixed,omitempty"`
+	// When a file in it was last changed; unset if that is unknown.
+	WrittenAt     *timestamppb.Timestamp `protobuf:"bytes,11,opt,name=written_at,json=writtenAt,proto3" json:"written_at,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -991,6 +993,13 @@ func (x *NodeVolume) GetFixed() string {
 	return ""
 }
 
+func (x *NodeVolume) GetWrittenAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.WrittenAt
+	}
+	return nil
+}
+
 var File_skep_v1_transfers_proto protoreflect.FileDescriptor
 
 const file_skep_v1_transfers_proto_rawDesc = "" +
@@ -1070,7 +1079,7 @@ const file_skep_v1_transfers_proto_rawDesc = "" +
 	"\x16ListNodeVolumesRequest\"d\n" +
 	"\x17ListNodeVolumesResponse\x12-\n" +
 	"\avolumes\x18\x01 \x03(\v2\x13.skep.v1.NodeVolumeR\avolumes\x12\x1a\n" +
-	"\bwarnings\x18\x02 \x03(\tR\bwarnings\"\xd3\x02\n" +
+	"\bwarnings\x18\x02 \x03(\tR\bwarnings\"\x8e\x03\n" +
 	"\n" +
 	"NodeVolume\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x17\n" +
@@ -1085,7 +1094,9 @@ const file_skep_v1_transfers_proto_rawDesc = "" +
 	"\x02id\x18\b \x01(\tR\x02id\x127\n" +
 	"\x06labels\x18\t \x03(\v2\x1f.skep.v1.NodeVolume.LabelsEntryR\x06labels\x12\x14\n" +
 	"\x05fixed\x18\n" +
-	" \x01(\tR\x05fixed\x1a9\n" +
+	" \x01(\tR\x05fixed\x129\n" +
+	"\n" +
+	"written_at\x18\v \x01(\v2\x1a.google.protobuf.TimestampR\twrittenAt\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x012\x81\x04\n" +
@@ -1149,21 +1160,22 @@ var file_skep_v1_transfers_proto_depIdxs = []int32{
 	2,  // 11: skep.v1.ListTransfersResponse.transfers:type_name -> skep.v1.VolumeTransfer
 	12, // 12: skep.v1.ListNodeVolumesResponse.volumes:type_name -> skep.v1.NodeVolume
 	14, // 13: skep.v1.NodeVolume.labels:type_name -> skep.v1.NodeVolume.LabelsEntry
-	7,  // 14: skep.v1.Transfers.MoveVolume:input_type -> skep.v1.MoveVolumeRequest
-	6,  // 15: skep.v1.Transfers.RevertVolume:input_type -> skep.v1.VolumeSelector
-	6,  // 16: skep.v1.Transfers.CancelTransfer:input_type -> skep.v1.VolumeSelector
-	8,  // 17: skep.v1.Transfers.ListTransfers:input_type -> skep.v1.ListTransfersRequest
-	10, // 18: skep.v1.Transfers.ListNodeVolumes:input_type -> skep.v1.ListNodeVolumesRequest
-	2,  // 19: skep.v1.Transfers.MoveVolume:output_type -> skep.v1.VolumeTransfer
-	2,  // 20: skep.v1.Transfers.RevertVolume:output_type -> skep.v1.VolumeTransfer
-	2,  // 21: skep.v1.Transfers.CancelTransfer:output_type -> skep.v1.VolumeTransfer
-	9,  // 22: skep.v1.Transfers.ListTransfers:output_type -> skep.v1.ListTransfersResponse
-	11, // 23: skep.v1.Transfers.ListNodeVolumes:output_type -> skep.v1.ListNodeVolumesResponse
-	19, // [19:24] is the sub-list for method output_type
-	14, // [14:19] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	15, // 14: skep.v1.NodeVolume.written_at:type_name -> google.protobuf.Timestamp
+	7,  // 15: skep.v1.Transfers.MoveVolume:input_type -> skep.v1.MoveVolumeRequest
+	6,  // 16: skep.v1.Transfers.RevertVolume:input_type -> skep.v1.VolumeSelector
+	6,  // 17: skep.v1.Transfers.CancelTransfer:input_type -> skep.v1.VolumeSelector
+	8,  // 18: skep.v1.Transfers.ListTransfers:input_type -> skep.v1.ListTransfersRequest
+	10, // 19: skep.v1.Transfers.ListNodeVolumes:input_type -> skep.v1.ListNodeVolumesRequest
+	2,  // 20: skep.v1.Transfers.MoveVolume:output_type -> skep.v1.VolumeTransfer
+	2,  // 21: skep.v1.Transfers.RevertVolume:output_type -> skep.v1.VolumeTransfer
+	2,  // 22: skep.v1.Transfers.CancelTransfer:output_type -> skep.v1.VolumeTransfer
+	9,  // 23: skep.v1.Transfers.ListTransfers:output_type -> skep.v1.ListTransfersResponse
+	11, // 24: skep.v1.Transfers.ListNodeVolumes:output_type -> skep.v1.ListNodeVolumesResponse
+	20, // [20:25] is the sub-list for method output_type
+	15, // [15:20] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_transfers_proto_init() }

@@ -25,8 +25,8 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// SlotVolumes is the payload of a resource of kind skep.volumes, named skep.volumes/SERVICE/SLOT.
-// It outlives its service.
+// SlotVolumes describes the volumes of one slot, which outlive its service. Below feature level 12,
+// it is the payload of a resource of kind skep.volumes, named skep.volumes/SERVICE/SLOT.
 type SlotVolumes struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The name of the service.
@@ -45,7 +45,11 @@ type SlotVolumes struct {
 	// While set, no task of the slot is placed or started. It says why.
 	Held string `protobuf:"bytes,8,opt,name=held,proto3" json:"held,omitempty"`
 	// Whether that service had the label skep.move or skep.backup. The removal of its node does not release the slot then.
-	Guarded       bool `protobuf:"varint,9,opt,name=guarded,proto3" json:"guarded,omitempty"`
+	Guarded bool `protobuf:"varint,9,opt,name=guarded,proto3" json:"guarded,omitempty"`
+	// Whether the slot waits for its data, because of skep.stay or the swarm's default.
+	Protected bool `protobuf:"varint,10,opt,name=protected,proto3" json:"protected,omitempty"`
+	// Volumes that the slot has used, and that its service no longer mounts.
+	Unmounted     []*VolumeCopy `protobuf:"bytes,11,rep,name=unmounted,proto3" json:"unmounted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -143,6 +147,20 @@ func (x *SlotVolumes) GetGuarded() bool {
 	return false
 }
 
+func (x *SlotVolumes) GetProtected() bool {
+	if x != nil {
+		return x.Protected
+	}
+	return false
+}
+
+func (x *SlotVolumes) GetUnmounted() []*VolumeCopy {
+	if x != nil {
+		return x.Unmounted
+	}
+	return nil
+}
+
 // VolumeCopy is a slot's set of volumes on one node.
 type VolumeCopy struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -233,7 +251,10 @@ type LocalVolume struct {
 	// The ID in the volume's directory. In a record it is empty until the node has reported it. In a
 	// claim it is empty for a volume whose data is not on the node's disk, such as an NFS volume.
 	// Users are never sent IDs.
-	Id            string `protobuf:"bytes,3,opt,name=id,proto3" json:"id,omitempty"`
+	Id string `protobuf:"bytes,3,opt,name=id,proto3" json:"id,omitempty"`
+	// In a report: whether it has no files, and whether a running container mounts it.
+	Empty         bool `protobuf:"varint,4,opt,name=empty,proto3" json:"empty,omitempty"`
+	InUse         bool `protobuf:"varint,5,opt,name=in_use,json=inUse,proto3" json:"in_use,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -287,6 +308,20 @@ func (x *LocalVolume) GetId() string {
 		return x.Id
 	}
 	return ""
+}
+
+func (x *LocalVolume) GetEmpty() bool {
+	if x != nil {
+		return x.Empty
+	}
+	return false
+}
+
+func (x *LocalVolume) GetInUse() bool {
+	if x != nil {
+		return x.InUse
+	}
+	return false
 }
 
 type ListSlotVolumesRequest struct {
@@ -542,7 +577,9 @@ func (x *ClaimVolumesRequest) GetVolumes() []*LocalVolume {
 type ClaimVolumesResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Why the task must wait; empty if it may start.
-	Wait          string `protobuf:"bytes,1,opt,name=wait,proto3" json:"wait,omitempty"`
+	Wait string `protobuf:"bytes,1,opt,name=wait,proto3" json:"wait,omitempty"`
+	// True if the task waits for its data, so that its volumes must not be pruned.
+	Protected     bool `protobuf:"varint,2,opt,name=protected,proto3" json:"protected,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -584,10 +621,19 @@ func (x *ClaimVolumesResponse) GetWait() string {
 	return ""
 }
 
+func (x *ClaimVolumesResponse) GetProtected() bool {
+	if x != nil {
+		return x.Protected
+	}
+	return false
+}
+
 type ReportVolumesRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The volumes, with their names and IDs.
-	Volumes       []*LocalVolume `protobuf:"bytes,1,rep,name=volumes,proto3" json:"volumes,omitempty"`
+	Volumes []*LocalVolume `protobuf:"bytes,1,rep,name=volumes,proto3" json:"volumes,omitempty"`
+	// True if the node sets empty and in_use, and reports again after each change.
+	Complete      bool `protobuf:"varint,2,opt,name=complete,proto3" json:"complete,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -627,6 +673,13 @@ func (x *ReportVolumesRequest) GetVolumes() []*LocalVolume {
 		return x.Volumes
 	}
 	return nil
+}
+
+func (x *ReportVolumesRequest) GetComplete() bool {
+	if x != nil {
+		return x.Complete
+	}
+	return false
 }
 
 type ReportVolumesResponse struct {
@@ -674,11 +727,145 @@ func (x *ReportVolumesResponse) GetRepeat() bool {
 	return false
 }
 
+type GetVolumeProtectionRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetVolumeProtectionRequest) Reset() {
+	*x = GetVolumeProtectionRequest{}
+	mi := &file_skep_v1_volumes_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetVolumeProtectionRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetVolumeProtectionRequest) ProtoMessage() {}
+
+func (x *GetVolumeProtectionRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_volumes_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetVolumeProtectionRequest.ProtoReflect.Descriptor instead.
+func (*GetVolumeProtectionRequest) Descriptor() ([]byte, []int) {
+	return file_skep_v1_volumes_proto_rawDescGZIP(), []int{11}
+}
+
+type SetVolumeProtectionRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	On            bool                   `protobuf:"varint,1,opt,name=on,proto3" json:"on,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetVolumeProtectionRequest) Reset() {
+	*x = SetVolumeProtectionRequest{}
+	mi := &file_skep_v1_volumes_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetVolumeProtectionRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetVolumeProtectionRequest) ProtoMessage() {}
+
+func (x *SetVolumeProtectionRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_volumes_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetVolumeProtectionRequest.ProtoReflect.Descriptor instead.
+func (*SetVolumeProtectionRequest) Descriptor() ([]byte, []int) {
+	return file_skep_v1_volumes_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *SetVolumeProtectionRequest) GetOn() bool {
+	if x != nil {
+		return x.On
+	}
+	return false
+}
+
+type VolumeProtection struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// True if services without the label skep.stay wait for their data.
+	On bool `protobuf:"varint,1,opt,name=on,proto3" json:"on,omitempty"`
+	// The names of the services that this setting applies to.
+	Services      []string `protobuf:"bytes,2,rep,name=services,proto3" json:"services,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *VolumeProtection) Reset() {
+	*x = VolumeProtection{}
+	mi := &file_skep_v1_volumes_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *VolumeProtection) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*VolumeProtection) ProtoMessage() {}
+
+func (x *VolumeProtection) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_volumes_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use VolumeProtection.ProtoReflect.Descriptor instead.
+func (*VolumeProtection) Descriptor() ([]byte, []int) {
+	return file_skep_v1_volumes_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *VolumeProtection) GetOn() bool {
+	if x != nil {
+		return x.On
+	}
+	return false
+}
+
+func (x *VolumeProtection) GetServices() []string {
+	if x != nil {
+		return x.Services
+	}
+	return nil
+}
+
 var File_skep_v1_volumes_proto protoreflect.FileDescriptor
 
 const file_skep_v1_volumes_proto_rawDesc = "" +
 	"\n" +
-	"\x15skep/v1/volumes.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\"\xaa\x02\n" +
+	"\x15skep/v1/volumes.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\"\xfb\x02\n" +
 	"\vSlotVolumes\x12\x18\n" +
 	"\aservice\x18\x01 \x01(\tR\aservice\x12\x12\n" +
 	"\x04slot\x18\x02 \x01(\x04R\x04slot\x12-\n" +
@@ -689,18 +876,23 @@ const file_skep_v1_volumes_proto_rawDesc = "" +
 	"\x05after\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\x05after\x12\x12\n" +
 	"\x04stay\x18\a \x01(\bR\x04stay\x12\x12\n" +
 	"\x04held\x18\b \x01(\tR\x04held\x12\x18\n" +
-	"\aguarded\x18\t \x01(\bR\aguarded\"\xba\x01\n" +
+	"\aguarded\x18\t \x01(\bR\aguarded\x12\x1c\n" +
+	"\tprotected\x18\n" +
+	" \x01(\bR\tprotected\x121\n" +
+	"\tunmounted\x18\v \x03(\v2\x13.skep.v1.VolumeCopyR\tunmounted\"\xba\x01\n" +
 	"\n" +
 	"VolumeCopy\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1a\n" +
 	"\bhostname\x18\x02 \x01(\tR\bhostname\x12.\n" +
 	"\avolumes\x18\x03 \x03(\v2\x14.skep.v1.LocalVolumeR\avolumes\x123\n" +
 	"\aleft_at\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x06leftAt\x12\x12\n" +
-	"\x04lost\x18\x05 \x01(\bR\x04lost\"I\n" +
+	"\x04lost\x18\x05 \x01(\bR\x04lost\"v\n" +
 	"\vLocalVolume\x12\x16\n" +
 	"\x06source\x18\x01 \x01(\tR\x06source\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x0e\n" +
-	"\x02id\x18\x03 \x01(\tR\x02id\"2\n" +
+	"\x02id\x18\x03 \x01(\tR\x02id\x12\x14\n" +
+	"\x05empty\x18\x04 \x01(\bR\x05empty\x12\x15\n" +
+	"\x06in_use\x18\x05 \x01(\bR\x05inUse\"2\n" +
 	"\x16ListSlotVolumesRequest\x12\x18\n" +
 	"\aservice\x18\x01 \x01(\tR\aservice\"A\n" +
 	"\x13SlotVolumesResponse\x12*\n" +
@@ -714,13 +906,21 @@ const file_skep_v1_volumes_proto_rawDesc = "" +
 	"\x04node\x18\x02 \x01(\tR\x04node\"^\n" +
 	"\x13ClaimVolumesRequest\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12.\n" +
-	"\avolumes\x18\x02 \x03(\v2\x14.skep.v1.LocalVolumeR\avolumes\"*\n" +
+	"\avolumes\x18\x02 \x03(\v2\x14.skep.v1.LocalVolumeR\avolumes\"H\n" +
 	"\x14ClaimVolumesResponse\x12\x12\n" +
-	"\x04wait\x18\x01 \x01(\tR\x04wait\"F\n" +
+	"\x04wait\x18\x01 \x01(\tR\x04wait\x12\x1c\n" +
+	"\tprotected\x18\x02 \x01(\bR\tprotected\"b\n" +
 	"\x14ReportVolumesRequest\x12.\n" +
-	"\avolumes\x18\x01 \x03(\v2\x14.skep.v1.LocalVolumeR\avolumes\"/\n" +
+	"\avolumes\x18\x01 \x03(\v2\x14.skep.v1.LocalVolumeR\avolumes\x12\x1a\n" +
+	"\bcomplete\x18\x02 \x01(\bR\bcomplete\"/\n" +
 	"\x15ReportVolumesResponse\x12\x16\n" +
-	"\x06repeat\x18\x01 \x01(\bR\x06repeat2\xa3\x03\n" +
+	"\x06repeat\x18\x01 \x01(\bR\x06repeat\"\x1c\n" +
+	"\x1aGetVolumeProtectionRequest\",\n" +
+	"\x1aSetVolumeProtectionRequest\x12\x0e\n" +
+	"\x02on\x18\x01 \x01(\bR\x02on\">\n" +
+	"\x10VolumeProtection\x12\x0e\n" +
+	"\x02on\x18\x01 \x01(\bR\x02on\x12\x1a\n" +
+	"\bservices\x18\x02 \x03(\tR\bservices2\x85\x05\n" +
 	"\aVolumes\x12k\n" +
 	"\x0fListSlotVolumes\x12\x1f.skep.v1.ListSlotVolumesRequest\x1a\x1c.skep.v1.SlotVolumesResponse\"\x19ʮ\xee\x98\x02\x13\n" +
 	"\rswarm-manager\x18\x01 \x01\x12g\n" +
@@ -729,7 +929,11 @@ const file_skep_v1_volumes_proto_rawDesc = "" +
 	"\x0eReleaseVolumes\x12\x15.skep.v1.SlotSelector\x1a\x1c.skep.v1.SlotVolumesResponse\"\x19ʮ\xee\x98\x02\x13\n" +
 	"\rswarm-manager\x18\x02 \x01\x12`\n" +
 	"\x0eDismissVolumes\x12\x15.skep.v1.SlotSelector\x1a\x1c.skep.v1.SlotVolumesResponse\"\x19ʮ\xee\x98\x02\x13\n" +
-	"\rswarm-manager\x18\x02 \x012\xf4\x01\n" +
+	"\rswarm-manager\x18\x02 \x01\x12p\n" +
+	"\x13GetVolumeProtection\x12#.skep.v1.GetVolumeProtectionRequest\x1a\x19.skep.v1.VolumeProtection\"\x19ʮ\xee\x98\x02\x13\n" +
+	"\rswarm-manager\x18\x01 \x01\x12n\n" +
+	"\x13SetVolumeProtection\x12#.skep.v1.SetVolumeProtectionRequest\x1a\x19.skep.v1.VolumeProtection\"\x17ʮ\xee\x98\x02\x11\n" +
+	"\rswarm-manager\x18\x032\xf4\x01\n" +
 	"\vNodeVolumes\x12p\n" +
 	"\fClaimVolumes\x12\x1c.skep.v1.ClaimVolumesRequest\x1a\x1d.skep.v1.ClaimVolumesResponse\"#ʮ\xee\x98\x02\x1d\n" +
 	"\fswarm-worker\n" +
@@ -750,48 +954,56 @@ func file_skep_v1_volumes_proto_rawDescGZIP() []byte {
 	return file_skep_v1_volumes_proto_rawDescData
 }
 
-var file_skep_v1_volumes_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
+var file_skep_v1_volumes_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
 var file_skep_v1_volumes_proto_goTypes = []any{
-	(*SlotVolumes)(nil),            // 0: skep.v1.SlotVolumes
-	(*VolumeCopy)(nil),             // 1: skep.v1.VolumeCopy
-	(*LocalVolume)(nil),            // 2: skep.v1.LocalVolume
-	(*ListSlotVolumesRequest)(nil), // 3: skep.v1.ListSlotVolumesRequest
-	(*SlotVolumesResponse)(nil),    // 4: skep.v1.SlotVolumesResponse
-	(*SlotSelector)(nil),           // 5: skep.v1.SlotSelector
-	(*AssignVolumesRequest)(nil),   // 6: skep.v1.AssignVolumesRequest
-	(*ClaimVolumesRequest)(nil),    // 7: skep.v1.ClaimVolumesRequest
-	(*ClaimVolumesResponse)(nil),   // 8: skep.v1.ClaimVolumesResponse
-	(*ReportVolumesRequest)(nil),   // 9: skep.v1.ReportVolumesRequest
-	(*ReportVolumesResponse)(nil),  // 10: skep.v1.ReportVolumesResponse
-	(*timestamppb.Timestamp)(nil),  // 11: google.protobuf.Timestamp
+	(*SlotVolumes)(nil),                // 0: skep.v1.SlotVolumes
+	(*VolumeCopy)(nil),                 // 1: skep.v1.VolumeCopy
+	(*LocalVolume)(nil),                // 2: skep.v1.LocalVolume
+	(*ListSlotVolumesRequest)(nil),     // 3: skep.v1.ListSlotVolumesRequest
+	(*SlotVolumesResponse)(nil),        // 4: skep.v1.SlotVolumesResponse
+	(*SlotSelector)(nil),               // 5: skep.v1.SlotSelector
+	(*AssignVolumesRequest)(nil),       // 6: skep.v1.AssignVolumesRequest
+	(*ClaimVolumesRequest)(nil),        // 7: skep.v1.ClaimVolumesRequest
+	(*ClaimVolumesResponse)(nil),       // 8: skep.v1.ClaimVolumesResponse
+	(*ReportVolumesRequest)(nil),       // 9: skep.v1.ReportVolumesRequest
+	(*ReportVolumesResponse)(nil),      // 10: skep.v1.ReportVolumesResponse
+	(*GetVolumeProtectionRequest)(nil), // 11: skep.v1.GetVolumeProtectionRequest
+	(*SetVolumeProtectionRequest)(nil), // 12: skep.v1.SetVolumeProtectionRequest
+	(*VolumeProtection)(nil),           // 13: skep.v1.VolumeProtection
+	(*timestamppb.Timestamp)(nil),      // 14: google.protobuf.Timestamp
 }
 var file_skep_v1_volumes_proto_depIdxs = []int32{
 	1,  // 0: skep.v1.SlotVolumes.current:type_name -> skep.v1.VolumeCopy
 	1,  // 1: skep.v1.SlotVolumes.others:type_name -> skep.v1.VolumeCopy
-	11, // 2: skep.v1.SlotVolumes.after:type_name -> google.protobuf.Timestamp
-	2,  // 3: skep.v1.VolumeCopy.volumes:type_name -> skep.v1.LocalVolume
-	11, // 4: skep.v1.VolumeCopy.left_at:type_name -> google.protobuf.Timestamp
-	0,  // 5: skep.v1.SlotVolumesResponse.slots:type_name -> skep.v1.SlotVolumes
-	5,  // 6: skep.v1.AssignVolumesRequest.selector:type_name -> skep.v1.SlotSelector
-	2,  // 7: skep.v1.ClaimVolumesRequest.volumes:type_name -> skep.v1.LocalVolume
-	2,  // 8: skep.v1.ReportVolumesRequest.volumes:type_name -> skep.v1.LocalVolume
-	3,  // 9: skep.v1.Volumes.ListSlotVolumes:input_type -> skep.v1.ListSlotVolumesRequest
-	6,  // 10: skep.v1.Volumes.AssignVolumes:input_type -> skep.v1.AssignVolumesRequest
-	5,  // 11: skep.v1.Volumes.ReleaseVolumes:input_type -> skep.v1.SlotSelector
-	5,  // 12: skep.v1.Volumes.DismissVolumes:input_type -> skep.v1.SlotSelector
-	7,  // 13: skep.v1.NodeVolumes.ClaimVolumes:input_type -> skep.v1.ClaimVolumesRequest
-	9,  // 14: skep.v1.NodeVolumes.ReportVolumes:input_type -> skep.v1.ReportVolumesRequest
-	4,  // 15: skep.v1.Volumes.ListSlotVolumes:output_type -> skep.v1.SlotVolumesResponse
-	4,  // 16: skep.v1.Volumes.AssignVolumes:output_type -> skep.v1.SlotVolumesResponse
-	4,  // 17: skep.v1.Volumes.ReleaseVolumes:output_type -> skep.v1.SlotVolumesResponse
-	4,  // 18: skep.v1.Volumes.DismissVolumes:output_type -> skep.v1.SlotVolumesResponse
-	8,  // 19: skep.v1.NodeVolumes.ClaimVolumes:output_type -> skep.v1.ClaimVolumesResponse
-	10, // 20: skep.v1.NodeVolumes.ReportVolumes:output_type -> skep.v1.ReportVolumesResponse
-	15, // [15:21] is the sub-list for method output_type
-	9,  // [9:15] is the sub-list for method input_type
-	9,  // [9:9] is the sub-list for extension type_name
-	9,  // [9:9] is the sub-list for extension extendee
-	0,  // [0:9] is the sub-list for field type_name
+	14, // 2: skep.v1.SlotVolumes.after:type_name -> google.protobuf.Timestamp
+	1,  // 3: skep.v1.SlotVolumes.unmounted:type_name -> skep.v1.VolumeCopy
+	2,  // 4: skep.v1.VolumeCopy.volumes:type_name -> skep.v1.LocalVolume
+	14, // 5: skep.v1.VolumeCopy.left_at:type_name -> google.protobuf.Timestamp
+	0,  // 6: skep.v1.SlotVolumesResponse.slots:type_name -> skep.v1.SlotVolumes
+	5,  // 7: skep.v1.AssignVolumesRequest.selector:type_name -> skep.v1.SlotSelector
+	2,  // 8: skep.v1.ClaimVolumesRequest.volumes:type_name -> skep.v1.LocalVolume
+	2,  // 9: skep.v1.ReportVolumesRequest.volumes:type_name -> skep.v1.LocalVolume
+	3,  // 10: skep.v1.Volumes.ListSlotVolumes:input_type -> skep.v1.ListSlotVolumesRequest
+	6,  // 11: skep.v1.Volumes.AssignVolumes:input_type -> skep.v1.AssignVolumesRequest
+	5,  // 12: skep.v1.Volumes.ReleaseVolumes:input_type -> skep.v1.SlotSelector
+	5,  // 13: skep.v1.Volumes.DismissVolumes:input_type -> skep.v1.SlotSelector
+	11, // 14: skep.v1.Volumes.GetVolumeProtection:input_type -> skep.v1.GetVolumeProtectionRequest
+	12, // 15: skep.v1.Volumes.SetVolumeProtection:input_type -> skep.v1.SetVolumeProtectionRequest
+	7,  // 16: skep.v1.NodeVolumes.ClaimVolumes:input_type -> skep.v1.ClaimVolumesRequest
+	9,  // 17: skep.v1.NodeVolumes.ReportVolumes:input_type -> skep.v1.ReportVolumesRequest
+	4,  // 18: skep.v1.Volumes.ListSlotVolumes:output_type -> skep.v1.SlotVolumesResponse
+	4,  // 19: skep.v1.Volumes.AssignVolumes:output_type -> skep.v1.SlotVolumesResponse
+	4,  // 20: skep.v1.Volumes.ReleaseVolumes:output_type -> skep.v1.SlotVolumesResponse
+	4,  // 21: skep.v1.Volumes.DismissVolumes:output_type -> skep.v1.SlotVolumesResponse
+	13, // 22: skep.v1.Volumes.GetVolumeProtection:output_type -> skep.v1.VolumeProtection
+	13, // 23: skep.v1.Volumes.SetVolumeProtection:output_type -> skep.v1.VolumeProtection
+	8,  // 24: skep.v1.NodeVolumes.ClaimVolumes:output_type -> skep.v1.ClaimVolumesResponse
+	10, // 25: skep.v1.NodeVolumes.ReportVolumes:output_type -> skep.v1.ReportVolumesResponse
+	18, // [18:26] is the sub-list for method output_type
+	10, // [10:18] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_volumes_proto_init() }
@@ -807,7 +1019,7 @@ func file_skep_v1_volumes_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skep_v1_volumes_proto_rawDesc), len(file_skep_v1_volumes_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   11,
+			NumMessages:   14,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -22,10 +22,12 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Volumes_ListSlotVolumes_FullMethodName = "/skep.v1.Volumes/ListSlotVolumes"
-	Volumes_AssignVolumes_FullMethodName   = "/skep.v1.Volumes/AssignVolumes"
-	Volumes_ReleaseVolumes_FullMethodName  = "/skep.v1.Volumes/ReleaseVolumes"
-	Volumes_DismissVolumes_FullMethodName  = "/skep.v1.Volumes/DismissVolumes"
+	Volumes_ListSlotVolumes_FullMethodName     = "/skep.v1.Volumes/ListSlotVolumes"
+	Volumes_AssignVolumes_FullMethodName       = "/skep.v1.Volumes/AssignVolumes"
+	Volumes_ReleaseVolumes_FullMethodName      = "/skep.v1.Volumes/ReleaseVolumes"
+	Volumes_DismissVolumes_FullMethodName      = "/skep.v1.Volumes/DismissVolumes"
+	Volumes_GetVolumeProtection_FullMethodName = "/skep.v1.Volumes/GetVolumeProtection"
+	Volumes_SetVolumeProtection_FullMethodName = "/skep.v1.Volumes/SetVolumeProtection"
 )
 
 // VolumesClient is the client API for Volumes service.
@@ -42,6 +44,10 @@ type VolumesClient interface {
 	ReleaseVolumes(ctx context.Context, in *SlotSelector, opts ...grpc.CallOption) (*SlotVolumesResponse, error)
 	// DismissVolumes removes the records of copies that slots no longer use. It deletes no data.
 	DismissVolumes(ctx context.Context, in *SlotSelector, opts ...grpc.CallOption) (*SlotVolumesResponse, error)
+	// GetVolumeProtection returns whether services without the label skep.stay wait for their data.
+	GetVolumeProtection(ctx context.Context, in *GetVolumeProtectionRequest, opts ...grpc.CallOption) (*VolumeProtection, error)
+	// SetVolumeProtection changes that. It restarts no task.
+	SetVolumeProtection(ctx context.Context, in *SetVolumeProtectionRequest, opts ...grpc.CallOption) (*VolumeProtection, error)
 }
 
 type volumesClient struct {
@@ -92,6 +98,26 @@ func (c *volumesClient) DismissVolumes(ctx context.Context, in *SlotSelector, op
 	return out, nil
 }
 
+func (c *volumesClient) GetVolumeProtection(ctx context.Context, in *GetVolumeProtectionRequest, opts ...grpc.CallOption) (*VolumeProtection, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(VolumeProtection)
+	err := c.cc.Invoke(ctx, Volumes_GetVolumeProtection_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *volumesClient) SetVolumeProtection(ctx context.Context, in *SetVolumeProtectionRequest, opts ...grpc.CallOption) (*VolumeProtection, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(VolumeProtection)
+	err := c.cc.Invoke(ctx, Volumes_SetVolumeProtection_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // VolumesServer is the server API for Volumes service.
 // All implementations must embed UnimplementedVolumesServer
 // for forward compatibility.
@@ -106,6 +132,10 @@ type VolumesServer interface {
 	ReleaseVolumes(context.Context, *SlotSelector) (*SlotVolumesResponse, error)
 	// DismissVolumes removes the records of copies that slots no longer use. It deletes no data.
 	DismissVolumes(context.Context, *SlotSelector) (*SlotVolumesResponse, error)
+	// GetVolumeProtection returns whether services without the label skep.stay wait for their data.
+	GetVolumeProtection(context.Context, *GetVolumeProtectionRequest) (*VolumeProtection, error)
+	// SetVolumeProtection changes that. It restarts no task.
+	SetVolumeProtection(context.Context, *SetVolumeProtectionRequest) (*VolumeProtection, error)
 	mustEmbedUnimplementedVolumesServer()
 }
 
@@ -127,6 +157,12 @@ func (UnimplementedVolumesServer) ReleaseVolumes(context.Context, *SlotSelector)
 }
 func (UnimplementedVolumesServer) DismissVolumes(context.Context, *SlotSelector) (*SlotVolumesResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DismissVolumes not implemented")
+}
+func (UnimplementedVolumesServer) GetVolumeProtection(context.Context, *GetVolumeProtectionRequest) (*VolumeProtection, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetVolumeProtection not implemented")
+}
+func (UnimplementedVolumesServer) SetVolumeProtection(context.Context, *SetVolumeProtectionRequest) (*VolumeProtection, error) {
+	return nil, status.Error(codes.Unimplemented, "method SetVolumeProtection not implemented")
 }
 func (UnimplementedVolumesServer) mustEmbedUnimplementedVolumesServer() {}
 func (UnimplementedVolumesServer) testEmbeddedByValue()                 {}
@@ -221,6 +257,42 @@ func _Volumes_DismissVolumes_Handler(srv interface{}, ctx context.Context, dec f
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Volumes_GetVolumeProtection_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetVolumeProtectionRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(VolumesServer).GetVolumeProtection(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Volumes_GetVolumeProtection_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(VolumesServer).GetVolumeProtection(ctx, req.(*GetVolumeProtectionRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Volumes_SetVolumeProtection_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SetVolumeProtectionRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(VolumesServer).SetVolumeProtection(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Volumes_SetVolumeProtection_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(VolumesServer).SetVolumeProtection(ctx, req.(*SetVolumeProtectionRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Volumes_ServiceDesc is the grpc.ServiceDesc for Volumes service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -244,6 +316,14 @@ var Volumes_ServiceDesc = grpc.ServiceDesc{
 			MethodName: "DismissVolumes",
 			Handler:    _Volumes_DismissVolumes_Handler,
 		},
+		{
+			MethodName: "GetVolumeProtection",
+			Handler:    _Volumes_GetVolumeProtection_Handler,
+		},
+		{
+			MethodName: "SetVolumeProtection",
+			Handler:    _Volumes_SetVolumeProtection_Handler,
+		},
 	},
 	Streams:  []grpc.StreamDesc{},
 	Metadata: "skep/v1/volumes.proto",
@@ -263,8 +343,8 @@ type NodeVolumesClient interface {
 	// ClaimVolumes records the volumes that a task of the calling node is about to start on. The
 	// node starts the task only if the call succeeds and the response has no reason to wait.
 	ClaimVolumes(ctx context.Context, in *ClaimVolumesRequest, opts ...grpc.CallOption) (*ClaimVolumesResponse, error)
-	// ReportVolumes lists the calling node's local volumes, so that records follow a node that has
-	// joined again under a new ID.
+	// ReportVolumes lists the calling node's local volumes, so that tasks find volumes that have no
+	// record, and records follow a node that has joined again under a new ID.
 	ReportVolumes(ctx context.Context, in *ReportVolumesRequest, opts ...grpc.CallOption) (*ReportVolumesResponse, error)
 }
 
@@ -305,8 +385,8 @@ type NodeVolumesServer interface {
 	// ClaimVolumes records the volumes that a task of the calling node is about to start on. The
 	// node starts the task only if the call succeeds and the response has no reason to wait.
 	ClaimVolumes(context.Context, *ClaimVolumesRequest) (*ClaimVolumesResponse, error)
-	// ReportVolumes lists the calling node's local volumes, so that records follow a node that has
-	// joined again under a new ID.
+	// ReportVolumes lists the calling node's local volumes, so that tasks find volumes that have no
+	// record, and records follow a node that has joined again under a new ID.
 	ReportVolumes(context.Context, *ReportVolumesRequest) (*ReportVolumesResponse, error)
 	mustEmbedUnimplementedNodeVolumesServer()
 }

@@ -58,6 +58,11 @@ func sources() []func(*evaluation) []*skepv1.Problem {
 	}
 }
 
+// noteSources returns the functions that find conditions which may be intended.
+func noteSources() []func(*evaluation) []*skepv1.Problem {
+	return []func(*evaluation) []*skepv1.Problem{}
+}
+
 // evaluation is one run of the model.
 type evaluation struct {
 	Input
@@ -83,6 +88,9 @@ func Evaluate(in Input, now time.Time) *skepv1.OverviewResponse {
 	}
 	for _, source := range sources() {
 		r.Details = append(r.Details, source(e)...)
+	}
+	for _, source := range noteSources() {
+		r.Notes = append(r.Notes, source(e)...)
 	}
 	r.Details = append(r.Details, in.Extra...)
 	slices.SortStableFunc(r.GetDetails(), func(a, b *skepv1.Problem) int { return cmp.Compare(a.GetSeverity(), b.GetSeverity()) })

@@ -40,9 +40,11 @@ const (
 	LevelStorage Level = 10
 	// LevelEvents adds the event timeline, and deployments that the leader runs.
 	LevelEvents Level = 11
+	// LevelVolumes replaces the volume records of slots by one record for each volume.
+	LevelVolumes Level = 12
 
 	// LevelNewest is the newest level that this version supports.
-	LevelNewest = LevelEvents
+	LevelNewest = LevelVolumes
 )
 
 // LevelSpec lists what a level introduces.
@@ -82,7 +84,7 @@ func Levels() []LevelSpec {
 		{Level: LevelBase, Kinds: []string{
 			"skep.heartbeat", "skep.join-token", "skep.key-rotation", "skep.unlock-peers",
 			RolloutKind, // older managers preserve it, and a leader detects what they changed meanwhile
-			EndedDeploymentsKind,
+			EndedDeploymentsKind, VolumeSettingsKind,
 		}},
 		{Level: LevelStops, Since: "0.3.0", Kinds: []string{LevelKind}},
 		{Level: LevelClients, Since: "0.4.0", Kinds: []string{ConsentKind, "skep.images", "skep.registry-login"}},
@@ -107,6 +109,7 @@ func Levels() []LevelSpec {
 			Settings: []protoreflect.FullName{"skep.v1.SlotVolumes.held", "skep.v1.SlotVolumes.guarded"},
 		},
 		{Level: LevelEvents, Since: "0.12.0", Kinds: []string{EventsKind, DeploymentKind}},
+		{Level: LevelVolumes, Since: "0.19.0", Kinds: []string{VolumeKind}},
 	}
 }
 
@@ -128,7 +131,13 @@ const DeploymentKind = "skep.deployment"
 // EndedDeploymentsKind is the kind of the resources that hold the results of recent deployments.
 const EndedDeploymentsKind = "skep.ended-deployments"
 
-// SlotVolumesKind is the kind of the resources that record which node holds the volumes of a service's slot.
+// VolumeKind is the kind of the resources that record the copies and the users of a local volume.
+const VolumeKind = "skep.volume"
+
+// VolumeSettingsKind is the kind and name of the resource that says whether services wait for their data by default.
+const VolumeSettingsKind = "skep.volume-settings"
+
+// SlotVolumesKind is the kind of the resources that record the volumes of a service's slot below LevelVolumes.
 const SlotVolumesKind = "skep.volumes"
 
 // PolicyKind is the kind and name of the resource that holds teams, their rules, and the rules that only warn.

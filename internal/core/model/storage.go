@@ -39,9 +39,9 @@ const (
 	BackupTargetKind = "skep.backup-target"
 )
 
-// MovesData reports whether a service's annotations have MoveDataLabel and StayLabel.
+// MovesData reports whether a service's annotations have MoveDataLabel, and do not opt out of StayLabel.
 func MovesData(service *api.Annotations) bool {
-	return Stays(service) && service.GetLabels()[MoveDataLabel] == "true"
+	return !OptsOutOfStay(service) && service.GetLabels()[MoveDataLabel] == "true"
 }
 
 // GuardsData reports whether a service's labels ask for moves or backups, so that only a user may give up its data.
@@ -71,6 +71,9 @@ func StartsBeside(t *api.Task) string { return t.GetAnnotations().GetLabels()[St
 // Stays reports whether a service's annotations have StayLabel.
 func Stays(service *api.Annotations) bool { return service.GetLabels()[StayLabel] == "true" }
 
+// OptsOutOfStay reports whether a service's annotations set StayLabel to false.
+func OptsOutOfStay(service *api.Annotations) bool { return service.GetLabels()[StayLabel] == "false" }
+
 // Fenced reports whether a service's annotations have FenceLabel.
 func Fenced(service *api.Annotations) bool { return service.GetLabels()[FenceLabel] == "true" }
 
@@ -79,13 +82,21 @@ func HasWritableMount(spec *api.TaskSpec) bool {
 	return slices.ContainsFunc(spec.GetContainer().GetMounts(), PersistsWrites)
 }
 
-// IsLocalVolume reports whether a mount is a writable volume on the node's own disk that outlives its task. A volume
-// that was created with driver options before the service is not one, but only its node knows that.
-func IsLocalVolume(m *api.Mount) bool {
+// IsNodeVolume reports whether a mount, writable or not, is a volume on the node's own disk that outlives its task. A
+// volume that was created with driver options before the service is not one, but only its node knows that.
+func IsNodeVolume(m *api.Mount) bool {
 	driver := m.GetVolumeOptions().GetDriverConfig()
-	return m.GetType() == api.Mount_VOLUME && PersistsWrites(m) &&
+	return m.GetType() == api.Mount_VOLUME && outlivesTask(m) &&
 		(driver.GetName() == "" || driver.GetName() == "local") && len(driver.GetOptions()) == 0
 }
+
+// HasNodeVolume reports whether any mount of a task IsNodeVolume.
+func HasNodeVolume(spec *api.TaskSpec) bool {
+	return slices.ContainsFunc(spec.GetContainer().GetMounts(), IsNodeVolume)
+}
+
+// IsLocalVolume reports whether a mount IsNodeVolume, and is writable.
+func IsLocalVolume(m *api.Mount) bool { return !m.GetReadonly() && IsNodeVolume(m) }
 
 // HasLocalVolume reports whether any mount of a task IsLocalVolume.
 func HasLocalVolume(spec *api.TaskSpec) bool {
@@ -93,8 +104,10 @@ func HasLocalVolume(spec *api.TaskSpec) bool {
 }
 
 // PersistsWrites reports whether a mount is writable, and shared with the next task of the slot.
-func PersistsWrites(m *api.Mount) bool {
+func PersistsWrites(m *api.Mount) bool { return !m.GetReadonly() && outlivesTask(m) }
+
+func outlivesTask(m *api.Mount) bool {
 	source := m.GetSource()
 	perTask := strings.Contains(source, ".Task.ID") || strings.Contains(source, ".Task.Name") // in a template
-	return !m.GetReadonly() && source != "" && !perTask && m.GetType() != api.Mount_TMPFS && MountedImage(m) == ""
+	return source != "" && !perTask && m.GetType() != api.Mount_TMPFS && MountedImage(m) == ""
 }

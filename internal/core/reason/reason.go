@@ -22,6 +22,8 @@ const (
 	NodeDown              = skepv1.StatusReason_CODE_NODE_DOWN
 	VolumesHeld           = skepv1.StatusReason_CODE_VOLUMES_HELD
 	VolumeNodeAway        = skepv1.StatusReason_CODE_VOLUME_NODE_AWAY
+	VolumeNodeRequired    = skepv1.StatusReason_CODE_VOLUME_NODE_REQUIRED
+	VolumeUndecided       = skepv1.StatusReason_CODE_VOLUME_UNDECIDED
 	NoFreeAddress         = skepv1.StatusReason_CODE_NO_FREE_ADDRESS
 	ImageUnavailable      = skepv1.StatusReason_CODE_IMAGE_UNAVAILABLE
 	NotReady              = skepv1.StatusReason_CODE_NOT_READY

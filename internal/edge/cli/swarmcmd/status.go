@@ -218,6 +218,9 @@ func (s *status) addOverview(data []byte, o *skepv1.OverviewResponse) {
 	s.Managers.Held = s.Managers.Reachable >= s.Managers.Needed
 	s.Problems = slices.DeleteFunc(s.Problems, func(own string) bool { return slices.Contains(o.GetProblems(), "node "+s.Node.Name+": "+own) })
 	s.Problems = append(s.Problems, o.GetProblems()...)
+	for _, note := range o.GetNotes() {
+		s.Notes = append(s.Notes, note.GetText())
+	}
 	for _, v := range o.GetServices() {
 		if v.GetMode() == "global" && v.GetReason() == health.NoMatchingNode {
 			s.Notes = append(s.Notes, fmt.Sprintf("global service %s runs no tasks: %s. If that is not intended, correct its constraints",
