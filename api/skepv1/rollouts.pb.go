@@ -517,7 +517,9 @@ type Rollout struct {
 	// True if the service has canaries, but this rollout restores an earlier revision without them.
 	SkipsCanary bool `protobuf:"varint,21,opt,name=skips_canary,json=skipsCanary,proto3" json:"skips_canary,omitempty"`
 	// True if a user has overridden the availability check.
-	Forced        bool `protobuf:"varint,22,opt,name=forced,proto3" json:"forced,omitempty"`
+	Forced bool `protobuf:"varint,22,opt,name=forced,proto3" json:"forced,omitempty"`
+	// For a rollback: true once it has had a slot, so that scaling to zero does not complete it.
+	HadSlots      bool `protobuf:"varint,23,opt,name=had_slots,json=hadSlots,proto3" json:"had_slots,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -702,6 +704,13 @@ func (x *Rollout) GetSkipsCanary() bool {
 func (x *Rollout) GetForced() bool {
 	if x != nil {
 		return x.Forced
+	}
+	return false
+}
+
+func (x *Rollout) GetHadSlots() bool {
+	if x != nil {
+		return x.HadSlots
 	}
 	return false
 }
@@ -1258,7 +1267,7 @@ const file_skep_v1_rollouts_proto_rawDesc = "" +
 	"\x13VERDICT_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eVERDICT_FAILED\x10\x01\x12\x13\n" +
 	"\x0fVERDICT_UNTRIED\x10\x02\x12\x12\n" +
-	"\x0eVERDICT_STABLE\x10\x03\"\xa4\n" +
+	"\x0eVERDICT_STABLE\x10\x03\"\xc1\n" +
 	"\n" +
 	"\aRollout\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12)\n" +
@@ -1285,7 +1294,8 @@ const file_skep_v1_rollouts_proto_rawDesc = "" +
 	"stop_first\x18\x13 \x01(\x0e2\x1a.skep.v1.Rollout.StopFirstR\tstopFirst\x12\x1a\n" +
 	"\bpromoted\x18\x14 \x01(\bR\bpromoted\x12!\n" +
 	"\fskips_canary\x18\x15 \x01(\bR\vskipsCanary\x12\x16\n" +
-	"\x06forced\x18\x16 \x01(\bR\x06forced\"\x80\x01\n" +
+	"\x06forced\x18\x16 \x01(\bR\x06forced\x12\x1b\n" +
+	"\thad_slots\x18\x17 \x01(\bR\bhadSlots\"\x80\x01\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\x0f\n" +
 	"\vKIND_CREATE\x10\x01\x12\x0f\n" +

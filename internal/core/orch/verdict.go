@@ -94,7 +94,11 @@ func (w *work) noteFirstFailure(slots []*slot) {
 // awaitsSlots reports whether an unfinished rollout has no slot in which it could show that its template runs, and must
 // wait for one. A rollout that begins while no task is wanted does not: it succeeds.
 func (w *work) awaitsSlots(slots []*slot) bool {
-	if len(slots) > 0 || rollout.Finished(w.rollout) || w.paused() {
+	if len(slots) > 0 {
+		rollout.ObserveSlots(w.rollout)
+		return false
+	}
+	if rollout.Finished(w.rollout) || w.paused() {
 		return false
 	}
 	switch {
@@ -102,7 +106,7 @@ func (w *work) awaitsSlots(slots []*slot) bool {
 		w.waitFor(skepv1.RolloutWait_CODE_NODES, "waiting for a node that is ready and active")
 	case w.rollout.GetStable():
 		return false
-	case rollout.Replacing(w.rollout) && !rollout.IsRollback(w.rollout), slices.ContainsFunc(w.tasks, w.inRollout),
+	case rollout.NeedsSlots(w.rollout), slices.ContainsFunc(w.tasks, w.inRollout),
 		w.rollout.GetWaiting().GetCode() == skepv1.RolloutWait_CODE_NO_TASKS:
 		w.waitFor(skepv1.RolloutWait_CODE_NO_TASKS, "no task is wanted, and it continues when one is")
 	default:

@@ -103,6 +103,13 @@ func Begin(r *skepv1.Rollout, canaries bool, now time.Time) {
 	}
 }
 
+// ObserveSlots notes that a rollout has slots in which its template must run.
+func ObserveSlots(r *skepv1.Rollout) { r.HadSlots = r.GetHadSlots() || IsRollback(r) && !Finished(r) }
+
+// NeedsSlots reports whether a rollout has begun to replace tasks, and so cannot succeed without one. A rollback begins at
+// once, even if no task is wanted.
+func NeedsSlots(r *skepv1.Rollout) bool { return Replacing(r) && !IsRollback(r) || r.GetHadSlots() }
+
 // ObserveCanaries notes whether the canaries of a rollout can be promoted.
 func ObserveCanaries(r *skepv1.Rollout, ready bool) {
 	switch {

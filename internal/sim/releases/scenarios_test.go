@@ -171,3 +171,26 @@ func TestUntriedRollbackIsNoTarget(t *testing.T) {
 		}
 	})
 }
+
+// A paused rollback to a revision that has failed does not succeed by being scaled to zero and resumed.
+func TestRollbackThroughZero(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		u := &user{swarm: startSwarm(t)}
+		u.start(&api.ServiceSpec{
+			Annotations: &api.Annotations{Name: "web"}, Task: &api.TaskSpec{Runtime: container()}, Update: model.DefaultUpdate(),
+			Mode: &api.ServiceSpec_Replicated{Replicated: &api.ReplicatedService{Replicas: 2}},
+		})
+		for _, step := range []func() error{
+			func() error { return u.deploy(missing) }, u.appOutage, u.rollBack, u.rollBack,
+			func() error { return u.scale(0) }, func() error { return u.setPaused(new(skepv1.SetPausedRequest)) },
+		} {
+			if err := step(); err != nil {
+				t.Fatal(err)
+			}
+			u.pass(30 * time.Second)
+		}
+		if r := u.oracle.progress().GetRollout(); r.GetWaiting().GetCode() != skepv1.RolloutWait_CODE_NO_TASKS {
+			t.Errorf("the rollout is %v", r)
+		}
+	})
+}
