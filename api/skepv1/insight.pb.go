@@ -92,6 +92,8 @@ const (
 	TaskFault_KIND_LOG_SERVER TaskFault_Kind = 3
 	// The task does not listen at the port of one of its routes.
 	TaskFault_KIND_NOT_LISTENING TaskFault_Kind = 4
+	// One of its volumes is on a file system of its own, which is nearly full.
+	TaskFault_KIND_VOLUME_FULL TaskFault_Kind = 5
 )
 
 // Enum value maps for TaskFault_Kind.
@@ -102,6 +104,7 @@ var (
 		2: "KIND_OUT_OF_MEMORY",
 		3: "KIND_LOG_SERVER",
 		4: "KIND_NOT_LISTENING",
+		5: "KIND_VOLUME_FULL",
 	}
 	TaskFault_Kind_value = map[string]int32{
 		"KIND_UNSPECIFIED":   0,
@@ -109,6 +112,7 @@ var (
 		"KIND_OUT_OF_MEMORY": 2,
 		"KIND_LOG_SERVER":    3,
 		"KIND_NOT_LISTENING": 4,
+		"KIND_VOLUME_FULL":   5,
 	}
 )
 
@@ -136,7 +140,7 @@ func (x TaskFault_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use TaskFault_Kind.Descriptor instead.
 func (TaskFault_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{1, 0}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{3, 0}
 }
 
 // NodeReport lists the faults that only a node can observe.
@@ -155,9 +159,11 @@ type NodeReport struct {
 	// The IDs of the on-demand services for which the node's router is holding requests, sorted.
 	AwaitedServices []string `protobuf:"bytes,8,rep,name=awaited_services,json=awaitedServices,proto3" json:"awaited_services,omitempty"`
 	// Why the node cannot unmount or expand cluster volumes, by volume ID.
-	VolumeErrors  map[string]string `protobuf:"bytes,9,rep,name=volume_errors,json=volumeErrors,proto3" json:"volume_errors,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	VolumeErrors map[string]string `protobuf:"bytes,9,rep,name=volume_errors,json=volumeErrors,proto3" json:"volume_errors,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// The writable anonymous volumes of its tasks, including those that nothing was written to.
+	AnonymousVolumes []*AnonymousVolume `protobuf:"bytes,10,rep,name=anonymous_volumes,json=anonymousVolumes,proto3" json:"anonymous_volumes,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *NodeReport) Reset() {
@@ -253,6 +259,139 @@ func (x *NodeReport) GetVolumeErrors() map[string]string {
 	return nil
 }
 
+func (x *NodeReport) GetAnonymousVolumes() []*AnonymousVolume {
+	if x != nil {
+		return x.AnonymousVolumes
+	}
+	return nil
+}
+
+// AnonymousVolume describes what a task has written to a volume that the next task does not get.
+type AnonymousVolume struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	TaskId string                 `protobuf:"bytes,1,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
+	// Where the task has mounted it.
+	Path string `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"`
+	// The number and the size of the files that were created or changed after the image had filled the volume.
+	Files uint64 `protobuf:"varint,3,opt,name=files,proto3" json:"files,omitempty"`
+	Bytes uint64 `protobuf:"varint,4,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	// True if there was no time to look at all files, so that the numbers are lower bounds.
+	Partial       bool `protobuf:"varint,5,opt,name=partial,proto3" json:"partial,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AnonymousVolume) Reset() {
+	*x = AnonymousVolume{}
+	mi := &file_skep_v1_insight_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AnonymousVolume) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AnonymousVolume) ProtoMessage() {}
+
+func (x *AnonymousVolume) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_insight_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AnonymousVolume.ProtoReflect.Descriptor instead.
+func (*AnonymousVolume) Descriptor() ([]byte, []int) {
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *AnonymousVolume) GetTaskId() string {
+	if x != nil {
+		return x.TaskId
+	}
+	return ""
+}
+
+func (x *AnonymousVolume) GetPath() string {
+	if x != nil {
+		return x.Path
+	}
+	return ""
+}
+
+func (x *AnonymousVolume) GetFiles() uint64 {
+	if x != nil {
+		return x.Files
+	}
+	return 0
+}
+
+func (x *AnonymousVolume) GetBytes() uint64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *AnonymousVolume) GetPartial() bool {
+	if x != nil {
+		return x.Partial
+	}
+	return false
+}
+
+// DismissedPaths is the payload of a resource of kind skep.dismissed-paths, named skep.dismissed-paths/SERVICE.
+type DismissedPaths struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The paths of the anonymous volumes whose files status does not note, sorted.
+	Paths         []string `protobuf:"bytes,1,rep,name=paths,proto3" json:"paths,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DismissedPaths) Reset() {
+	*x = DismissedPaths{}
+	mi := &file_skep_v1_insight_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DismissedPaths) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DismissedPaths) ProtoMessage() {}
+
+func (x *DismissedPaths) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_insight_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DismissedPaths.ProtoReflect.Descriptor instead.
+func (*DismissedPaths) Descriptor() ([]byte, []int) {
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *DismissedPaths) GetPaths() []string {
+	if x != nil {
+		return x.Paths
+	}
+	return nil
+}
+
 // TaskFault is a fault of a task that keeps running.
 type TaskFault struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -266,7 +405,7 @@ type TaskFault struct {
 
 func (x *TaskFault) Reset() {
 	*x = TaskFault{}
-	mi := &file_skep_v1_insight_proto_msgTypes[1]
+	mi := &file_skep_v1_insight_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -278,7 +417,7 @@ func (x *TaskFault) String() string {
 func (*TaskFault) ProtoMessage() {}
 
 func (x *TaskFault) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[1]
+	mi := &file_skep_v1_insight_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -291,7 +430,7 @@ func (x *TaskFault) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskFault.ProtoReflect.Descriptor instead.
 func (*TaskFault) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{1}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *TaskFault) GetTaskId() string {
@@ -330,7 +469,7 @@ type ReportResponse struct {
 
 func (x *ReportResponse) Reset() {
 	*x = ReportResponse{}
-	mi := &file_skep_v1_insight_proto_msgTypes[2]
+	mi := &file_skep_v1_insight_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -342,7 +481,7 @@ func (x *ReportResponse) String() string {
 func (*ReportResponse) ProtoMessage() {}
 
 func (x *ReportResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[2]
+	mi := &file_skep_v1_insight_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -355,7 +494,7 @@ func (x *ReportResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportResponse.ProtoReflect.Descriptor instead.
 func (*ReportResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{2}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{4}
 }
 
 type ObserveRequest struct {
@@ -366,7 +505,7 @@ type ObserveRequest struct {
 
 func (x *ObserveRequest) Reset() {
 	*x = ObserveRequest{}
-	mi := &file_skep_v1_insight_proto_msgTypes[3]
+	mi := &file_skep_v1_insight_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -378,7 +517,7 @@ func (x *ObserveRequest) String() string {
 func (*ObserveRequest) ProtoMessage() {}
 
 func (x *ObserveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[3]
+	mi := &file_skep_v1_insight_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -391,7 +530,7 @@ func (x *ObserveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObserveRequest.ProtoReflect.Descriptor instead.
 func (*ObserveRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{3}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{5}
 }
 
 // Observations is what the current leader has observed. All times are by its clock.
@@ -415,7 +554,7 @@ type Observations struct {
 
 func (x *Observations) Reset() {
 	*x = Observations{}
-	mi := &file_skep_v1_insight_proto_msgTypes[4]
+	mi := &file_skep_v1_insight_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -427,7 +566,7 @@ func (x *Observations) String() string {
 func (*Observations) ProtoMessage() {}
 
 func (x *Observations) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[4]
+	mi := &file_skep_v1_insight_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -440,7 +579,7 @@ func (x *Observations) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Observations.ProtoReflect.Descriptor instead.
 func (*Observations) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{4}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Observations) GetReports() map[string]*NodeReport {
@@ -499,7 +638,7 @@ type ScaleStatus struct {
 
 func (x *ScaleStatus) Reset() {
 	*x = ScaleStatus{}
-	mi := &file_skep_v1_insight_proto_msgTypes[5]
+	mi := &file_skep_v1_insight_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -511,7 +650,7 @@ func (x *ScaleStatus) String() string {
 func (*ScaleStatus) ProtoMessage() {}
 
 func (x *ScaleStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[5]
+	mi := &file_skep_v1_insight_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -524,7 +663,7 @@ func (x *ScaleStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScaleStatus.ProtoReflect.Descriptor instead.
 func (*ScaleStatus) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{5}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ScaleStatus) GetNotes() []string {
@@ -565,7 +704,7 @@ type ExplainRequest struct {
 
 func (x *ExplainRequest) Reset() {
 	*x = ExplainRequest{}
-	mi := &file_skep_v1_insight_proto_msgTypes[6]
+	mi := &file_skep_v1_insight_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -577,7 +716,7 @@ func (x *ExplainRequest) String() string {
 func (*ExplainRequest) ProtoMessage() {}
 
 func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[6]
+	mi := &file_skep_v1_insight_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -590,7 +729,7 @@ func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainRequest.ProtoReflect.Descriptor instead.
 func (*ExplainRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{6}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ExplainRequest) GetTarget() string {
@@ -613,7 +752,7 @@ type ExplainResponse struct {
 
 func (x *ExplainResponse) Reset() {
 	*x = ExplainResponse{}
-	mi := &file_skep_v1_insight_proto_msgTypes[7]
+	mi := &file_skep_v1_insight_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -625,7 +764,7 @@ func (x *ExplainResponse) String() string {
 func (*ExplainResponse) ProtoMessage() {}
 
 func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[7]
+	mi := &file_skep_v1_insight_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -638,7 +777,7 @@ func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainResponse.ProtoReflect.Descriptor instead.
 func (*ExplainResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{7}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ExplainResponse) GetServiceId() string {
@@ -689,7 +828,7 @@ type TaskExplanation struct {
 
 func (x *TaskExplanation) Reset() {
 	*x = TaskExplanation{}
-	mi := &file_skep_v1_insight_proto_msgTypes[8]
+	mi := &file_skep_v1_insight_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -701,7 +840,7 @@ func (x *TaskExplanation) String() string {
 func (*TaskExplanation) ProtoMessage() {}
 
 func (x *TaskExplanation) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[8]
+	mi := &file_skep_v1_insight_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -714,7 +853,7 @@ func (x *TaskExplanation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskExplanation.ProtoReflect.Descriptor instead.
 func (*TaskExplanation) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{8}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *TaskExplanation) GetTaskId() string {
@@ -802,7 +941,7 @@ type Refusal struct {
 
 func (x *Refusal) Reset() {
 	*x = Refusal{}
-	mi := &file_skep_v1_insight_proto_msgTypes[9]
+	mi := &file_skep_v1_insight_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -814,7 +953,7 @@ func (x *Refusal) String() string {
 func (*Refusal) ProtoMessage() {}
 
 func (x *Refusal) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[9]
+	mi := &file_skep_v1_insight_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -827,7 +966,7 @@ func (x *Refusal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Refusal.ProtoReflect.Descriptor instead.
 func (*Refusal) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{9}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Refusal) GetFilter() string {
@@ -881,7 +1020,7 @@ type Shortage struct {
 
 func (x *Shortage) Reset() {
 	*x = Shortage{}
-	mi := &file_skep_v1_insight_proto_msgTypes[10]
+	mi := &file_skep_v1_insight_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -893,7 +1032,7 @@ func (x *Shortage) String() string {
 func (*Shortage) ProtoMessage() {}
 
 func (x *Shortage) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[10]
+	mi := &file_skep_v1_insight_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -906,7 +1045,7 @@ func (x *Shortage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Shortage.ProtoReflect.Descriptor instead.
 func (*Shortage) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{10}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Shortage) GetNodeId() string {
@@ -952,7 +1091,7 @@ type OverviewRequest struct {
 
 func (x *OverviewRequest) Reset() {
 	*x = OverviewRequest{}
-	mi := &file_skep_v1_insight_proto_msgTypes[11]
+	mi := &file_skep_v1_insight_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -964,7 +1103,7 @@ func (x *OverviewRequest) String() string {
 func (*OverviewRequest) ProtoMessage() {}
 
 func (x *OverviewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[11]
+	mi := &file_skep_v1_insight_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -977,7 +1116,7 @@ func (x *OverviewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OverviewRequest.ProtoReflect.Descriptor instead.
 func (*OverviewRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{11}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{13}
 }
 
 type OverviewResponse struct {
@@ -1010,7 +1149,7 @@ type OverviewResponse struct {
 
 func (x *OverviewResponse) Reset() {
 	*x = OverviewResponse{}
-	mi := &file_skep_v1_insight_proto_msgTypes[12]
+	mi := &file_skep_v1_insight_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1022,7 +1161,7 @@ func (x *OverviewResponse) String() string {
 func (*OverviewResponse) ProtoMessage() {}
 
 func (x *OverviewResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[12]
+	mi := &file_skep_v1_insight_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1035,7 +1174,7 @@ func (x *OverviewResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OverviewResponse.ProtoReflect.Descriptor instead.
 func (*OverviewResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{12}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *OverviewResponse) GetClusterId() string {
@@ -1148,7 +1287,7 @@ type Quorum struct {
 
 func (x *Quorum) Reset() {
 	*x = Quorum{}
-	mi := &file_skep_v1_insight_proto_msgTypes[13]
+	mi := &file_skep_v1_insight_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1160,7 +1299,7 @@ func (x *Quorum) String() string {
 func (*Quorum) ProtoMessage() {}
 
 func (x *Quorum) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[13]
+	mi := &file_skep_v1_insight_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1173,7 +1312,7 @@ func (x *Quorum) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Quorum.ProtoReflect.Descriptor instead.
 func (*Quorum) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{13}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Quorum) GetVoters() uint32 {
@@ -1224,7 +1363,7 @@ type Problem struct {
 
 func (x *Problem) Reset() {
 	*x = Problem{}
-	mi := &file_skep_v1_insight_proto_msgTypes[14]
+	mi := &file_skep_v1_insight_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1236,7 +1375,7 @@ func (x *Problem) String() string {
 func (*Problem) ProtoMessage() {}
 
 func (x *Problem) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[14]
+	mi := &file_skep_v1_insight_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1249,7 +1388,7 @@ func (x *Problem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Problem.ProtoReflect.Descriptor instead.
 func (*Problem) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{14}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Problem) GetSeverity() Severity {
@@ -1341,7 +1480,7 @@ type ProblemChange struct {
 
 func (x *ProblemChange) Reset() {
 	*x = ProblemChange{}
-	mi := &file_skep_v1_insight_proto_msgTypes[15]
+	mi := &file_skep_v1_insight_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1353,7 +1492,7 @@ func (x *ProblemChange) String() string {
 func (*ProblemChange) ProtoMessage() {}
 
 func (x *ProblemChange) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[15]
+	mi := &file_skep_v1_insight_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1366,7 +1505,7 @@ func (x *ProblemChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProblemChange.ProtoReflect.Descriptor instead.
 func (*ProblemChange) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{15}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ProblemChange) GetService() string {
@@ -1426,7 +1565,7 @@ type LevelOverview struct {
 
 func (x *LevelOverview) Reset() {
 	*x = LevelOverview{}
-	mi := &file_skep_v1_insight_proto_msgTypes[16]
+	mi := &file_skep_v1_insight_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1438,7 +1577,7 @@ func (x *LevelOverview) String() string {
 func (*LevelOverview) ProtoMessage() {}
 
 func (x *LevelOverview) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[16]
+	mi := &file_skep_v1_insight_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1451,7 +1590,7 @@ func (x *LevelOverview) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LevelOverview.ProtoReflect.Descriptor instead.
 func (*LevelOverview) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{16}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *LevelOverview) GetLevel() uint32 {
@@ -1500,7 +1639,7 @@ type NodeOverview struct {
 
 func (x *NodeOverview) Reset() {
 	*x = NodeOverview{}
-	mi := &file_skep_v1_insight_proto_msgTypes[17]
+	mi := &file_skep_v1_insight_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1512,7 +1651,7 @@ func (x *NodeOverview) String() string {
 func (*NodeOverview) ProtoMessage() {}
 
 func (x *NodeOverview) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[17]
+	mi := &file_skep_v1_insight_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1525,7 +1664,7 @@ func (x *NodeOverview) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeOverview.ProtoReflect.Descriptor instead.
 func (*NodeOverview) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{17}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *NodeOverview) GetId() string {
@@ -1643,7 +1782,7 @@ type ServiceOverview struct {
 
 func (x *ServiceOverview) Reset() {
 	*x = ServiceOverview{}
-	mi := &file_skep_v1_insight_proto_msgTypes[18]
+	mi := &file_skep_v1_insight_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1655,7 +1794,7 @@ func (x *ServiceOverview) String() string {
 func (*ServiceOverview) ProtoMessage() {}
 
 func (x *ServiceOverview) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[18]
+	mi := &file_skep_v1_insight_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1668,7 +1807,7 @@ func (x *ServiceOverview) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServiceOverview.ProtoReflect.Descriptor instead.
 func (*ServiceOverview) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{18}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ServiceOverview) GetId() string {
@@ -1752,7 +1891,7 @@ var File_skep_v1_insight_proto protoreflect.FileDescriptor
 
 const file_skep_v1_insight_proto_rawDesc = "" +
 	"\n" +
-	"\x15skep/v1/insight.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\x1a\x15skep/v1/network.proto\x1a\x14skep/v1/routes.proto\"\xab\x04\n" +
+	"\x15skep/v1/insight.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\x1a\x15skep/v1/network.proto\x1a\x14skep/v1/routes.proto\"\xf2\x04\n" +
 	"\n" +
 	"NodeReport\x123\n" +
 	"\asent_at\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x06sentAt\x12(\n" +
@@ -1763,21 +1902,32 @@ const file_skep_v1_insight_proto_rawDesc = "" +
 	"\frouter_error\x18\x06 \x01(\tR\vrouterError\x12H\n" +
 	"\x12router_error_since\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\x10routerErrorSince\x12)\n" +
 	"\x10awaited_services\x18\b \x03(\tR\x0fawaitedServices\x12J\n" +
-	"\rvolume_errors\x18\t \x03(\v2%.skep.v1.NodeReport.VolumeErrorsEntryR\fvolumeErrors\x1a?\n" +
+	"\rvolume_errors\x18\t \x03(\v2%.skep.v1.NodeReport.VolumeErrorsEntryR\fvolumeErrors\x12E\n" +
+	"\x11anonymous_volumes\x18\n" +
+	" \x03(\v2\x18.skep.v1.AnonymousVolumeR\x10anonymousVolumes\x1a?\n" +
 	"\x11VolumeErrorsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x95\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x84\x01\n" +
+	"\x0fAnonymousVolume\x12\x17\n" +
+	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x12\n" +
+	"\x04path\x18\x02 \x01(\tR\x04path\x12\x14\n" +
+	"\x05files\x18\x03 \x01(\x04R\x05files\x12\x14\n" +
+	"\x05bytes\x18\x04 \x01(\x04R\x05bytes\x12\x18\n" +
+	"\apartial\x18\x05 \x01(\bR\apartial\"&\n" +
+	"\x0eDismissedPaths\x12\x14\n" +
+	"\x05paths\x18\x01 \x03(\tR\x05paths\"\xac\x02\n" +
 	"\tTaskFault\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12+\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x17.skep.v1.TaskFault.KindR\x04kind\x12\x16\n" +
 	"\x06detail\x18\x03 \x01(\tR\x06detail\x120\n" +
-	"\x05since\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\"x\n" +
+	"\x05since\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\"\x8e\x01\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\x15\n" +
 	"\x11KIND_HEALTH_CHECK\x10\x01\x12\x16\n" +
 	"\x12KIND_OUT_OF_MEMORY\x10\x02\x12\x13\n" +
 	"\x0fKIND_LOG_SERVER\x10\x03\x12\x16\n" +
-	"\x12KIND_NOT_LISTENING\x10\x04\"\x10\n" +
+	"\x12KIND_NOT_LISTENING\x10\x04\x12\x14\n" +
+	"\x10KIND_VOLUME_FULL\x10\x05\"\x10\n" +
 	"\x0eReportResponse\"\x10\n" +
 	"\x0eObserveRequest\"\xd4\x05\n" +
 	"\fObservations\x12<\n" +
@@ -1950,94 +2100,97 @@ func file_skep_v1_insight_proto_rawDescGZIP() []byte {
 }
 
 var file_skep_v1_insight_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_skep_v1_insight_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
+var file_skep_v1_insight_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
 var file_skep_v1_insight_proto_goTypes = []any{
 	(Severity)(0),                 // 0: skep.v1.Severity
 	(TaskFault_Kind)(0),           // 1: skep.v1.TaskFault.Kind
 	(*NodeReport)(nil),            // 2: skep.v1.NodeReport
-	(*TaskFault)(nil),             // 3: skep.v1.TaskFault
-	(*ReportResponse)(nil),        // 4: skep.v1.ReportResponse
-	(*ObserveRequest)(nil),        // 5: skep.v1.ObserveRequest
-	(*Observations)(nil),          // 6: skep.v1.Observations
-	(*ScaleStatus)(nil),           // 7: skep.v1.ScaleStatus
-	(*ExplainRequest)(nil),        // 8: skep.v1.ExplainRequest
-	(*ExplainResponse)(nil),       // 9: skep.v1.ExplainResponse
-	(*TaskExplanation)(nil),       // 10: skep.v1.TaskExplanation
-	(*Refusal)(nil),               // 11: skep.v1.Refusal
-	(*Shortage)(nil),              // 12: skep.v1.Shortage
-	(*OverviewRequest)(nil),       // 13: skep.v1.OverviewRequest
-	(*OverviewResponse)(nil),      // 14: skep.v1.OverviewResponse
-	(*Quorum)(nil),                // 15: skep.v1.Quorum
-	(*Problem)(nil),               // 16: skep.v1.Problem
-	(*ProblemChange)(nil),         // 17: skep.v1.ProblemChange
-	(*LevelOverview)(nil),         // 18: skep.v1.LevelOverview
-	(*NodeOverview)(nil),          // 19: skep.v1.NodeOverview
-	(*ServiceOverview)(nil),       // 20: skep.v1.ServiceOverview
-	nil,                           // 21: skep.v1.NodeReport.VolumeErrorsEntry
-	nil,                           // 22: skep.v1.Observations.ReportsEntry
-	nil,                           // 23: skep.v1.Observations.NodeSinceEntry
-	nil,                           // 24: skep.v1.Observations.TaskStoppedEntry
-	nil,                           // 25: skep.v1.Observations.ScalingEntry
-	(*timestamppb.Timestamp)(nil), // 26: google.protobuf.Timestamp
-	(*PathFault)(nil),             // 27: skep.v1.PathFault
-	(*ListRoutesRequest)(nil),     // 28: skep.v1.ListRoutesRequest
-	(*ExplainRouteRequest)(nil),   // 29: skep.v1.ExplainRouteRequest
-	(*ListRoutesResponse)(nil),    // 30: skep.v1.ListRoutesResponse
-	(*ExplainRouteResponse)(nil),  // 31: skep.v1.ExplainRouteResponse
+	(*AnonymousVolume)(nil),       // 3: skep.v1.AnonymousVolume
+	(*DismissedPaths)(nil),        // 4: skep.v1.DismissedPaths
+	(*TaskFault)(nil),             // 5: skep.v1.TaskFault
+	(*ReportResponse)(nil),        // 6: skep.v1.ReportResponse
+	(*ObserveRequest)(nil),        // 7: skep.v1.ObserveRequest
+	(*Observations)(nil),          // 8: skep.v1.Observations
+	(*ScaleStatus)(nil),           // 9: skep.v1.ScaleStatus
+	(*ExplainRequest)(nil),        // 10: skep.v1.ExplainRequest
+	(*ExplainResponse)(nil),       // 11: skep.v1.ExplainResponse
+	(*TaskExplanation)(nil),       // 12: skep.v1.TaskExplanation
+	(*Refusal)(nil),               // 13: skep.v1.Refusal
+	(*Shortage)(nil),              // 14: skep.v1.Shortage
+	(*OverviewRequest)(nil),       // 15: skep.v1.OverviewRequest
+	(*OverviewResponse)(nil),      // 16: skep.v1.OverviewResponse
+	(*Quorum)(nil),                // 17: skep.v1.Quorum
+	(*Problem)(nil),               // 18: skep.v1.Problem
+	(*ProblemChange)(nil),         // 19: skep.v1.ProblemChange
+	(*LevelOverview)(nil),         // 20: skep.v1.LevelOverview
+	(*NodeOverview)(nil),          // 21: skep.v1.NodeOverview
+	(*ServiceOverview)(nil),       // 22: skep.v1.ServiceOverview
+	nil,                           // 23: skep.v1.NodeReport.VolumeErrorsEntry
+	nil,                           // 24: skep.v1.Observations.ReportsEntry
+	nil,                           // 25: skep.v1.Observations.NodeSinceEntry
+	nil,                           // 26: skep.v1.Observations.TaskStoppedEntry
+	nil,                           // 27: skep.v1.Observations.ScalingEntry
+	(*timestamppb.Timestamp)(nil), // 28: google.protobuf.Timestamp
+	(*PathFault)(nil),             // 29: skep.v1.PathFault
+	(*ListRoutesRequest)(nil),     // 30: skep.v1.ListRoutesRequest
+	(*ExplainRouteRequest)(nil),   // 31: skep.v1.ExplainRouteRequest
+	(*ListRoutesResponse)(nil),    // 32: skep.v1.ListRoutesResponse
+	(*ExplainRouteResponse)(nil),  // 33: skep.v1.ExplainRouteResponse
 }
 var file_skep_v1_insight_proto_depIdxs = []int32{
-	26, // 0: skep.v1.NodeReport.sent_at:type_name -> google.protobuf.Timestamp
-	27, // 1: skep.v1.NodeReport.paths:type_name -> skep.v1.PathFault
-	3,  // 2: skep.v1.NodeReport.tasks:type_name -> skep.v1.TaskFault
-	26, // 3: skep.v1.NodeReport.network_error_since:type_name -> google.protobuf.Timestamp
-	26, // 4: skep.v1.NodeReport.router_error_since:type_name -> google.protobuf.Timestamp
-	21, // 5: skep.v1.NodeReport.volume_errors:type_name -> skep.v1.NodeReport.VolumeErrorsEntry
-	1,  // 6: skep.v1.TaskFault.kind:type_name -> skep.v1.TaskFault.Kind
-	26, // 7: skep.v1.TaskFault.since:type_name -> google.protobuf.Timestamp
-	22, // 8: skep.v1.Observations.reports:type_name -> skep.v1.Observations.ReportsEntry
-	23, // 9: skep.v1.Observations.node_since:type_name -> skep.v1.Observations.NodeSinceEntry
-	24, // 10: skep.v1.Observations.task_stopped:type_name -> skep.v1.Observations.TaskStoppedEntry
-	26, // 11: skep.v1.Observations.now:type_name -> google.protobuf.Timestamp
-	25, // 12: skep.v1.Observations.scaling:type_name -> skep.v1.Observations.ScalingEntry
-	26, // 13: skep.v1.ScaleStatus.since:type_name -> google.protobuf.Timestamp
-	10, // 14: skep.v1.ExplainResponse.tasks:type_name -> skep.v1.TaskExplanation
-	26, // 15: skep.v1.TaskExplanation.since:type_name -> google.protobuf.Timestamp
-	11, // 16: skep.v1.TaskExplanation.refusals:type_name -> skep.v1.Refusal
-	12, // 17: skep.v1.Refusal.shortages:type_name -> skep.v1.Shortage
-	19, // 18: skep.v1.OverviewResponse.nodes:type_name -> skep.v1.NodeOverview
-	20, // 19: skep.v1.OverviewResponse.services:type_name -> skep.v1.ServiceOverview
-	18, // 20: skep.v1.OverviewResponse.level:type_name -> skep.v1.LevelOverview
-	16, // 21: skep.v1.OverviewResponse.details:type_name -> skep.v1.Problem
-	15, // 22: skep.v1.OverviewResponse.quorum:type_name -> skep.v1.Quorum
-	26, // 23: skep.v1.OverviewResponse.valid_until:type_name -> google.protobuf.Timestamp
-	16, // 24: skep.v1.OverviewResponse.notes:type_name -> skep.v1.Problem
-	0,  // 25: skep.v1.Problem.severity:type_name -> skep.v1.Severity
-	26, // 26: skep.v1.Problem.since:type_name -> google.protobuf.Timestamp
-	16, // 27: skep.v1.Problem.consequences:type_name -> skep.v1.Problem
-	17, // 28: skep.v1.Problem.change:type_name -> skep.v1.ProblemChange
-	26, // 29: skep.v1.ProblemChange.time:type_name -> google.protobuf.Timestamp
-	26, // 30: skep.v1.ServiceOverview.short_since:type_name -> google.protobuf.Timestamp
-	2,  // 31: skep.v1.Observations.ReportsEntry.value:type_name -> skep.v1.NodeReport
-	26, // 32: skep.v1.Observations.NodeSinceEntry.value:type_name -> google.protobuf.Timestamp
-	26, // 33: skep.v1.Observations.TaskStoppedEntry.value:type_name -> google.protobuf.Timestamp
-	7,  // 34: skep.v1.Observations.ScalingEntry.value:type_name -> skep.v1.ScaleStatus
-	8,  // 35: skep.v1.Insight.Explain:input_type -> skep.v1.ExplainRequest
-	13, // 36: skep.v1.Insight.Overview:input_type -> skep.v1.OverviewRequest
-	28, // 37: skep.v1.Insight.ListRoutes:input_type -> skep.v1.ListRoutesRequest
-	29, // 38: skep.v1.Insight.ExplainRoute:input_type -> skep.v1.ExplainRouteRequest
-	2,  // 39: skep.v1.Insight.Report:input_type -> skep.v1.NodeReport
-	5,  // 40: skep.v1.Insight.Observe:input_type -> skep.v1.ObserveRequest
-	9,  // 41: skep.v1.Insight.Explain:output_type -> skep.v1.ExplainResponse
-	14, // 42: skep.v1.Insight.Overview:output_type -> skep.v1.OverviewResponse
-	30, // 43: skep.v1.Insight.ListRoutes:output_type -> skep.v1.ListRoutesResponse
-	31, // 44: skep.v1.Insight.ExplainRoute:output_type -> skep.v1.ExplainRouteResponse
-	4,  // 45: skep.v1.Insight.Report:output_type -> skep.v1.ReportResponse
-	6,  // 46: skep.v1.Insight.Observe:output_type -> skep.v1.Observations
-	41, // [41:47] is the sub-list for method output_type
-	35, // [35:41] is the sub-list for method input_type
-	35, // [35:35] is the sub-list for extension type_name
-	35, // [35:35] is the sub-list for extension extendee
-	0,  // [0:35] is the sub-list for field type_name
+	28, // 0: skep.v1.NodeReport.sent_at:type_name -> google.protobuf.Timestamp
+	29, // 1: skep.v1.NodeReport.paths:type_name -> skep.v1.PathFault
+	5,  // 2: skep.v1.NodeReport.tasks:type_name -> skep.v1.TaskFault
+	28, // 3: skep.v1.NodeReport.network_error_since:type_name -> google.protobuf.Timestamp
+	28, // 4: skep.v1.NodeReport.router_error_since:type_name -> google.protobuf.Timestamp
+	23, // 5: skep.v1.NodeReport.volume_errors:type_name -> skep.v1.NodeReport.VolumeErrorsEntry
+	3,  // 6: skep.v1.NodeReport.anonymous_volumes:type_name -> skep.v1.AnonymousVolume
+	1,  // 7: skep.v1.TaskFault.kind:type_name -> skep.v1.TaskFault.Kind
+	28, // 8: skep.v1.TaskFault.since:type_name -> google.protobuf.Timestamp
+	24, // 9: skep.v1.Observations.reports:type_name -> skep.v1.Observations.ReportsEntry
+	25, // 10: skep.v1.Observations.node_since:type_name -> skep.v1.Observations.NodeSinceEntry
+	26, // 11: skep.v1.Observations.task_stopped:type_name -> skep.v1.Observations.TaskStoppedEntry
+	28, // 12: skep.v1.Observations.now:type_name -> google.protobuf.Timestamp
+	27, // 13: skep.v1.Observations.scaling:type_name -> skep.v1.Observations.ScalingEntry
+	28, // 14: skep.v1.ScaleStatus.since:type_name -> google.protobuf.Timestamp
+	12, // 15: skep.v1.ExplainResponse.tasks:type_name -> skep.v1.TaskExplanation
+	28, // 16: skep.v1.TaskExplanation.since:type_name -> google.protobuf.Timestamp
+	13, // 17: skep.v1.TaskExplanation.refusals:type_name -> skep.v1.Refusal
+	14, // 18: skep.v1.Refusal.shortages:type_name -> skep.v1.Shortage
+	21, // 19: skep.v1.OverviewResponse.nodes:type_name -> skep.v1.NodeOverview
+	22, // 20: skep.v1.OverviewResponse.services:type_name -> skep.v1.ServiceOverview
+	20, // 21: skep.v1.OverviewResponse.level:type_name -> skep.v1.LevelOverview
+	18, // 22: skep.v1.OverviewResponse.details:type_name -> skep.v1.Problem
+	17, // 23: skep.v1.OverviewResponse.quorum:type_name -> skep.v1.Quorum
+	28, // 24: skep.v1.OverviewResponse.valid_until:type_name -> google.protobuf.Timestamp
+	18, // 25: skep.v1.OverviewResponse.notes:type_name -> skep.v1.Problem
+	0,  // 26: skep.v1.Problem.severity:type_name -> skep.v1.Severity
+	28, // 27: skep.v1.Problem.since:type_name -> google.protobuf.Timestamp
+	18, // 28: skep.v1.Problem.consequences:type_name -> skep.v1.Problem
+	19, // 29: skep.v1.Problem.change:type_name -> skep.v1.ProblemChange
+	28, // 30: skep.v1.ProblemChange.time:type_name -> google.protobuf.Timestamp
+	28, // 31: skep.v1.ServiceOverview.short_since:type_name -> google.protobuf.Timestamp
+	2,  // 32: skep.v1.Observations.ReportsEntry.value:type_name -> skep.v1.NodeReport
+	28, // 33: skep.v1.Observations.NodeSinceEntry.value:type_name -> google.protobuf.Timestamp
+	28, // 34: skep.v1.Observations.TaskStoppedEntry.value:type_name -> google.protobuf.Timestamp
+	9,  // 35: skep.v1.Observations.ScalingEntry.value:type_name -> skep.v1.ScaleStatus
+	10, // 36: skep.v1.Insight.Explain:input_type -> skep.v1.ExplainRequest
+	15, // 37: skep.v1.Insight.Overview:input_type -> skep.v1.OverviewRequest
+	30, // 38: skep.v1.Insight.ListRoutes:input_type -> skep.v1.ListRoutesRequest
+	31, // 39: skep.v1.Insight.ExplainRoute:input_type -> skep.v1.ExplainRouteRequest
+	2,  // 40: skep.v1.Insight.Report:input_type -> skep.v1.NodeReport
+	7,  // 41: skep.v1.Insight.Observe:input_type -> skep.v1.ObserveRequest
+	11, // 42: skep.v1.Insight.Explain:output_type -> skep.v1.ExplainResponse
+	16, // 43: skep.v1.Insight.Overview:output_type -> skep.v1.OverviewResponse
+	32, // 44: skep.v1.Insight.ListRoutes:output_type -> skep.v1.ListRoutesResponse
+	33, // 45: skep.v1.Insight.ExplainRoute:output_type -> skep.v1.ExplainRouteResponse
+	6,  // 46: skep.v1.Insight.Report:output_type -> skep.v1.ReportResponse
+	8,  // 47: skep.v1.Insight.Observe:output_type -> skep.v1.Observations
+	42, // [42:48] is the sub-list for method output_type
+	36, // [36:42] is the sub-list for method input_type
+	36, // [36:36] is the sub-list for extension type_name
+	36, // [36:36] is the sub-list for extension extendee
+	0,  // [0:36] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_insight_proto_init() }
@@ -2054,7 +2207,7 @@ func file_skep_v1_insight_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skep_v1_insight_proto_rawDesc), len(file_skep_v1_insight_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   24,
+			NumMessages:   26,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -888,7 +888,11 @@ type NodeVolume struct {
 	Labels map[string]string `protobuf:"bytes,9,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	Fixed  string            `protobuf:"bytes,10,opt,name=fixed,proto3" json:"fixed,omitempty"`
 	// When a file in it was last changed; unset if that is unknown.
-	WrittenAt     *timestamppb.Timestamp `protobuf:"bytes,11,opt,name=written_at,json=writtenAt,proto3" json:"written_at,omitempty"`
+	WrittenAt *timestamppb.Timestamp `protobuf:"bytes,11,opt,name=written_at,json=writtenAt,proto3" json:"written_at,omitempty"`
+	// Between a node and the leader only: true if fixed is set only because a file system is mounted at its data
+	// directory. It can still be replaced there. free_bytes is the free space of that file system.
+	OwnDisk       bool   `protobuf:"varint,12,opt,name=own_disk,json=ownDisk,proto3" json:"own_disk,omitempty"`
+	FreeBytes     uint64 `protobuf:"varint,13,opt,name=free_bytes,json=freeBytes,proto3" json:"free_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1000,6 +1004,20 @@ func (x *NodeVolume) GetWrittenAt() *timestamppb.Timestamp {
 	return nil
 }
 
+func (x *NodeVolume) GetOwnDisk() bool {
+	if x != nil {
+		return x.OwnDisk
+	}
+	return false
+}
+
+func (x *NodeVolume) GetFreeBytes() uint64 {
+	if x != nil {
+		return x.FreeBytes
+	}
+	return 0
+}
+
 var File_skep_v1_transfers_proto protoreflect.FileDescriptor
 
 const file_skep_v1_transfers_proto_rawDesc = "" +
@@ -1079,7 +1097,7 @@ const file_skep_v1_transfers_proto_rawDesc = "" +
 	"\x16ListNodeVolumesRequest\"d\n" +
 	"\x17ListNodeVolumesResponse\x12-\n" +
 	"\avolumes\x18\x01 \x03(\v2\x13.skep.v1.NodeVolumeR\avolumes\x12\x1a\n" +
-	"\bwarnings\x18\x02 \x03(\tR\bwarnings\"\x8e\x03\n" +
+	"\bwarnings\x18\x02 \x03(\tR\bwarnings\"\xc8\x03\n" +
 	"\n" +
 	"NodeVolume\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x17\n" +
@@ -1096,7 +1114,10 @@ const file_skep_v1_transfers_proto_rawDesc = "" +
 	"\x05fixed\x18\n" +
 	" \x01(\tR\x05fixed\x129\n" +
 	"\n" +
-	"written_at\x18\v \x01(\v2\x1a.google.protobuf.TimestampR\twrittenAt\x1a9\n" +
+	"written_at\x18\v \x01(\v2\x1a.google.protobuf.TimestampR\twrittenAt\x12\x19\n" +
+	"\bown_disk\x18\f \x01(\bR\aownDisk\x12\x1d\n" +
+	"\n" +
+	"free_bytes\x18\r \x01(\x04R\tfreeBytes\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x012\x81\x04\n" +

@@ -28,7 +28,7 @@ const (
 type BackupTarget struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// s3:URL, or the absolute path of a directory that the nodes mount.
+	// s3:URL, rest:URL, sftp://USER@HOST[:PORT]/PATH, or the absolute path of a directory that the nodes mount.
 	Location string `protobuf:"bytes,2,opt,name=location,proto3" json:"location,omitempty"`
 	// The name of the secret that holds the credentials; empty for none.
 	Secret string `protobuf:"bytes,3,opt,name=secret,proto3" json:"secret,omitempty"`
@@ -351,6 +351,12 @@ type BackupStatus struct {
 	Schedule string `protobuf:"bytes,12,opt,name=schedule,proto3" json:"schedule,omitempty"`
 	// When the schedule last changed. No backup is due for an earlier time.
 	ScheduleSince *timestamppb.Timestamp `protobuf:"bytes,13,opt,name=schedule_since,json=scheduleSince,proto3" json:"schedule_since,omitempty"`
+	// The last check that the repository holds the backup in good.
+	LastCheck *BackupResult `protobuf:"bytes,14,opt,name=last_check,json=lastCheck,proto3" json:"last_check,omitempty"`
+	// A backup that was in good, and that the repository no longer holds. It is kept until a later backup passes a test.
+	Missing *BackupResult `protobuf:"bytes,15,opt,name=missing,proto3" json:"missing,omitempty"`
+	// True from a failed restore test until a backup has checked and repaired the repository.
+	Suspect       bool `protobuf:"varint,16,opt,name=suspect,proto3" json:"suspect,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -476,6 +482,27 @@ func (x *BackupStatus) GetScheduleSince() *timestamppb.Timestamp {
 	return nil
 }
 
+func (x *BackupStatus) GetLastCheck() *BackupResult {
+	if x != nil {
+		return x.LastCheck
+	}
+	return nil
+}
+
+func (x *BackupStatus) GetMissing() *BackupResult {
+	if x != nil {
+		return x.Missing
+	}
+	return nil
+}
+
+func (x *BackupStatus) GetSuspect() bool {
+	if x != nil {
+		return x.Suspect
+	}
+	return false
+}
+
 type BackupResult struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Counts the attempts of its kind.
@@ -492,7 +519,13 @@ type BackupResult struct {
 	// The number of requests when it began.
 	Requests uint64 `protobuf:"varint,9,opt,name=requests,proto3" json:"requests,omitempty"`
 	// True for the backup of a dump.
-	Dump          bool `protobuf:"varint,10,opt,name=dump,proto3" json:"dump,omitempty"`
+	Dump bool `protobuf:"varint,10,opt,name=dump,proto3" json:"dump,omitempty"`
+	// For a restore test: true if its command did not run. The test has not passed then, and error says why.
+	Skipped bool `protobuf:"varint,11,opt,name=skipped,proto3" json:"skipped,omitempty"`
+	// For a backup of files: the names of its volumes. Empty if a version before 0.19.0 made it.
+	Volumes []string `protobuf:"bytes,12,rep,name=volumes,proto3" json:"volumes,omitempty"`
+	// For how long the backup paused containers.
+	PausedMillis  uint64 `protobuf:"varint,13,opt,name=paused_millis,json=pausedMillis,proto3" json:"paused_millis,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -597,6 +630,27 @@ func (x *BackupResult) GetDump() bool {
 	return false
 }
 
+func (x *BackupResult) GetSkipped() bool {
+	if x != nil {
+		return x.Skipped
+	}
+	return false
+}
+
+func (x *BackupResult) GetVolumes() []string {
+	if x != nil {
+		return x.Volumes
+	}
+	return nil
+}
+
+func (x *BackupResult) GetPausedMillis() uint64 {
+	if x != nil {
+		return x.PausedMillis
+	}
+	return 0
+}
+
 // VolumeBackup is one snapshot in a repository.
 type VolumeBackup struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
@@ -610,7 +664,13 @@ type VolumeBackup struct {
 	// True if a user accepted that it is much smaller than earlier ones.
 	SizeAccepted bool `protobuf:"varint,6,opt,name=size_accepted,json=sizeAccepted,proto3" json:"size_accepted,omitempty"`
 	// True for the newest backup that passed a restore test.
-	Tested        bool `protobuf:"varint,7,opt,name=tested,proto3" json:"tested,omitempty"`
+	Tested bool `protobuf:"varint,7,opt,name=tested,proto3" json:"tested,omitempty"`
+	// The ID of the swarm that made it; empty if a version before 0.19.0 did.
+	Swarm string `protobuf:"bytes,8,opt,name=swarm,proto3" json:"swarm,omitempty"`
+	// True if that is not this swarm.
+	Foreign bool `protobuf:"varint,9,opt,name=foreign,proto3" json:"foreign,omitempty"`
+	// True for the last backup that this swarm has recorded.
+	Recorded      bool `protobuf:"varint,10,opt,name=recorded,proto3" json:"recorded,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -690,6 +750,27 @@ func (x *VolumeBackup) GetSizeAccepted() bool {
 func (x *VolumeBackup) GetTested() bool {
 	if x != nil {
 		return x.Tested
+	}
+	return false
+}
+
+func (x *VolumeBackup) GetSwarm() string {
+	if x != nil {
+		return x.Swarm
+	}
+	return ""
+}
+
+func (x *VolumeBackup) GetForeign() bool {
+	if x != nil {
+		return x.Foreign
+	}
+	return false
+}
+
+func (x *VolumeBackup) GetRecorded() bool {
+	if x != nil {
+		return x.Recorded
 	}
 	return false
 }
@@ -1181,7 +1262,7 @@ const file_skep_v1_volumebackups_proto_rawDesc = "" +
 	"\x19ListBackupTargetsResponse\x12/\n" +
 	"\atargets\x18\x01 \x03(\v2\x15.skep.v1.BackupTargetR\atargets\"/\n" +
 	"\x19RemoveBackupTargetRequest\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"\xd0\x04\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"\xd1\x05\n" +
 	"\fBackupStatus\x12!\n" +
 	"\x04slot\x18\x01 \x01(\v2\r.skep.v1.SlotR\x04slot\x12\x16\n" +
 	"\x06target\x18\x02 \x01(\tR\x06target\x120\n" +
@@ -1197,7 +1278,11 @@ const file_skep_v1_volumebackups_proto_rawDesc = "" +
 	"acceptSize\x12?\n" +
 	"\rrunning_since\x18\v \x01(\v2\x1a.google.protobuf.TimestampR\frunningSince\x12\x1a\n" +
 	"\bschedule\x18\f \x01(\tR\bschedule\x12A\n" +
-	"\x0eschedule_since\x18\r \x01(\v2\x1a.google.protobuf.TimestampR\rscheduleSince\"\xc6\x02\n" +
+	"\x0eschedule_since\x18\r \x01(\v2\x1a.google.protobuf.TimestampR\rscheduleSince\x124\n" +
+	"\n" +
+	"last_check\x18\x0e \x01(\v2\x15.skep.v1.BackupResultR\tlastCheck\x12/\n" +
+	"\amissing\x18\x0f \x01(\v2\x15.skep.v1.BackupResultR\amissing\x12\x18\n" +
+	"\asuspect\x18\x10 \x01(\bR\asuspect\"\x9f\x03\n" +
 	"\fBackupResult\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x129\n" +
 	"\n" +
@@ -1210,7 +1295,10 @@ const file_skep_v1_volumebackups_proto_rawDesc = "" +
 	"\awarning\x18\b \x01(\tR\awarning\x12\x1a\n" +
 	"\brequests\x18\t \x01(\x04R\brequests\x12\x12\n" +
 	"\x04dump\x18\n" +
-	" \x01(\bR\x04dump\"\xdb\x01\n" +
+	" \x01(\bR\x04dump\x12\x18\n" +
+	"\askipped\x18\v \x01(\bR\askipped\x12\x18\n" +
+	"\avolumes\x18\f \x03(\tR\avolumes\x12#\n" +
+	"\rpaused_millis\x18\r \x01(\x04R\fpausedMillis\"\xa7\x02\n" +
 	"\fVolumeBackup\x12\x1a\n" +
 	"\bsnapshot\x18\x01 \x01(\tR\bsnapshot\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x12\n" +
@@ -1218,7 +1306,11 @@ const file_skep_v1_volumebackups_proto_rawDesc = "" +
 	"\avolumes\x18\x04 \x03(\tR\avolumes\x12\x14\n" +
 	"\x05bytes\x18\x05 \x01(\x04R\x05bytes\x12#\n" +
 	"\rsize_accepted\x18\x06 \x01(\bR\fsizeAccepted\x12\x16\n" +
-	"\x06tested\x18\a \x01(\bR\x06tested\"_\n" +
+	"\x06tested\x18\a \x01(\bR\x06tested\x12\x14\n" +
+	"\x05swarm\x18\b \x01(\tR\x05swarm\x12\x18\n" +
+	"\aforeign\x18\t \x01(\bR\aforeign\x12\x1a\n" +
+	"\brecorded\x18\n" +
+	" \x01(\bR\brecorded\"_\n" +
 	"\x14RequestBackupRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04test\x18\x02 \x01(\bR\x04test\x12\x1f\n" +
@@ -1316,39 +1408,41 @@ var file_skep_v1_volumebackups_proto_depIdxs = []int32{
 	7,  // 8: skep.v1.BackupStatus.good_test:type_name -> skep.v1.BackupResult
 	18, // 9: skep.v1.BackupStatus.running_since:type_name -> google.protobuf.Timestamp
 	18, // 10: skep.v1.BackupStatus.schedule_since:type_name -> google.protobuf.Timestamp
-	18, // 11: skep.v1.BackupResult.started_at:type_name -> google.protobuf.Timestamp
-	18, // 12: skep.v1.BackupResult.ended_at:type_name -> google.protobuf.Timestamp
-	18, // 13: skep.v1.VolumeBackup.time:type_name -> google.protobuf.Timestamp
-	6,  // 14: skep.v1.ListBackupStatusResponse.slots:type_name -> skep.v1.BackupStatus
-	18, // 15: skep.v1.BackupSelector.at:type_name -> google.protobuf.Timestamp
-	17, // 16: skep.v1.ListVolumeBackupsResponse.slot:type_name -> skep.v1.Slot
-	8,  // 17: skep.v1.ListVolumeBackupsResponse.backups:type_name -> skep.v1.VolumeBackup
-	12, // 18: skep.v1.RestoreVolumeRequest.backup:type_name -> skep.v1.BackupSelector
-	19, // 19: skep.v1.VolumeOverview.slots:type_name -> skep.v1.SlotVolumes
-	20, // 20: skep.v1.VolumeOverview.volumes:type_name -> skep.v1.NodeVolume
-	21, // 21: skep.v1.VolumeOverview.transfers:type_name -> skep.v1.VolumeTransfer
-	6,  // 22: skep.v1.VolumeOverview.backups:type_name -> skep.v1.BackupStatus
-	1,  // 23: skep.v1.VolumeBackups.AddBackupTarget:input_type -> skep.v1.AddBackupTargetRequest
-	3,  // 24: skep.v1.VolumeBackups.ListBackupTargets:input_type -> skep.v1.ListBackupTargetsRequest
-	5,  // 25: skep.v1.VolumeBackups.RemoveBackupTarget:input_type -> skep.v1.RemoveBackupTargetRequest
-	9,  // 26: skep.v1.VolumeBackups.RequestBackup:input_type -> skep.v1.RequestBackupRequest
-	10, // 27: skep.v1.VolumeBackups.ListBackupStatus:input_type -> skep.v1.ListBackupStatusRequest
-	12, // 28: skep.v1.VolumeBackups.ListVolumeBackups:input_type -> skep.v1.BackupSelector
-	14, // 29: skep.v1.VolumeBackups.RestoreVolume:input_type -> skep.v1.RestoreVolumeRequest
-	12, // 30: skep.v1.VolumeBackups.ReadDump:input_type -> skep.v1.BackupSelector
-	2,  // 31: skep.v1.VolumeBackups.AddBackupTarget:output_type -> skep.v1.AddBackupTargetResponse
-	4,  // 32: skep.v1.VolumeBackups.ListBackupTargets:output_type -> skep.v1.ListBackupTargetsResponse
-	0,  // 33: skep.v1.VolumeBackups.RemoveBackupTarget:output_type -> skep.v1.BackupTarget
-	6,  // 34: skep.v1.VolumeBackups.RequestBackup:output_type -> skep.v1.BackupStatus
-	11, // 35: skep.v1.VolumeBackups.ListBackupStatus:output_type -> skep.v1.ListBackupStatusResponse
-	13, // 36: skep.v1.VolumeBackups.ListVolumeBackups:output_type -> skep.v1.ListVolumeBackupsResponse
-	21, // 37: skep.v1.VolumeBackups.RestoreVolume:output_type -> skep.v1.VolumeTransfer
-	15, // 38: skep.v1.VolumeBackups.ReadDump:output_type -> skep.v1.DumpPart
-	31, // [31:39] is the sub-list for method output_type
-	23, // [23:31] is the sub-list for method input_type
-	23, // [23:23] is the sub-list for extension type_name
-	23, // [23:23] is the sub-list for extension extendee
-	0,  // [0:23] is the sub-list for field type_name
+	7,  // 11: skep.v1.BackupStatus.last_check:type_name -> skep.v1.BackupResult
+	7,  // 12: skep.v1.BackupStatus.missing:type_name -> skep.v1.BackupResult
+	18, // 13: skep.v1.BackupResult.started_at:type_name -> google.protobuf.Timestamp
+	18, // 14: skep.v1.BackupResult.ended_at:type_name -> google.protobuf.Timestamp
+	18, // 15: skep.v1.VolumeBackup.time:type_name -> google.protobuf.Timestamp
+	6,  // 16: skep.v1.ListBackupStatusResponse.slots:type_name -> skep.v1.BackupStatus
+	18, // 17: skep.v1.BackupSelector.at:type_name -> google.protobuf.Timestamp
+	17, // 18: skep.v1.ListVolumeBackupsResponse.slot:type_name -> skep.v1.Slot
+	8,  // 19: skep.v1.ListVolumeBackupsResponse.backups:type_name -> skep.v1.VolumeBackup
+	12, // 20: skep.v1.RestoreVolumeRequest.backup:type_name -> skep.v1.BackupSelector
+	19, // 21: skep.v1.VolumeOverview.slots:type_name -> skep.v1.SlotVolumes
+	20, // 22: skep.v1.VolumeOverview.volumes:type_name -> skep.v1.NodeVolume
+	21, // 23: skep.v1.VolumeOverview.transfers:type_name -> skep.v1.VolumeTransfer
+	6,  // 24: skep.v1.VolumeOverview.backups:type_name -> skep.v1.BackupStatus
+	1,  // 25: skep.v1.VolumeBackups.AddBackupTarget:input_type -> skep.v1.AddBackupTargetRequest
+	3,  // 26: skep.v1.VolumeBackups.ListBackupTargets:input_type -> skep.v1.ListBackupTargetsRequest
+	5,  // 27: skep.v1.VolumeBackups.RemoveBackupTarget:input_type -> skep.v1.RemoveBackupTargetRequest
+	9,  // 28: skep.v1.VolumeBackups.RequestBackup:input_type -> skep.v1.RequestBackupRequest
+	10, // 29: skep.v1.VolumeBackups.ListBackupStatus:input_type -> skep.v1.ListBackupStatusRequest
+	12, // 30: skep.v1.VolumeBackups.ListVolumeBackups:input_type -> skep.v1.BackupSelector
+	14, // 31: skep.v1.VolumeBackups.RestoreVolume:input_type -> skep.v1.RestoreVolumeRequest
+	12, // 32: skep.v1.VolumeBackups.ReadDump:input_type -> skep.v1.BackupSelector
+	2,  // 33: skep.v1.VolumeBackups.AddBackupTarget:output_type -> skep.v1.AddBackupTargetResponse
+	4,  // 34: skep.v1.VolumeBackups.ListBackupTargets:output_type -> skep.v1.ListBackupTargetsResponse
+	0,  // 35: skep.v1.VolumeBackups.RemoveBackupTarget:output_type -> skep.v1.BackupTarget
+	6,  // 36: skep.v1.VolumeBackups.RequestBackup:output_type -> skep.v1.BackupStatus
+	11, // 37: skep.v1.VolumeBackups.ListBackupStatus:output_type -> skep.v1.ListBackupStatusResponse
+	13, // 38: skep.v1.VolumeBackups.ListVolumeBackups:output_type -> skep.v1.ListVolumeBackupsResponse
+	21, // 39: skep.v1.VolumeBackups.RestoreVolume:output_type -> skep.v1.VolumeTransfer
+	15, // 40: skep.v1.VolumeBackups.ReadDump:output_type -> skep.v1.DumpPart
+	33, // [33:41] is the sub-list for method output_type
+	25, // [25:33] is the sub-list for method input_type
+	25, // [25:25] is the sub-list for extension type_name
+	25, // [25:25] is the sub-list for extension extendee
+	0,  // [0:25] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_volumebackups_proto_init() }

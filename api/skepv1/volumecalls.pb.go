@@ -28,7 +28,8 @@ type VolumeCall_Action int32
 
 const (
 	VolumeCall_ACTION_UNSPECIFIED VolumeCall_Action = 0
-	// Describes the volumes in names, or all named volumes if there are none.
+	// Describes the volumes in names, or all named volumes if there are none. With transfer, it also reserves the disk
+	// space that the later actions need on the node of the old copy.
 	VolumeCall_DESCRIBE VolumeCall_Action = 1
 	// Fetches the images of task.
 	VolumeCall_PULL VolumeCall_Action = 2
@@ -59,6 +60,8 @@ const (
 	VolumeCall_DUMP VolumeCall_Action = 15
 	// Checks that the node has restic and can open repository, if that is set. With create, it creates a missing one.
 	VolumeCall_CHECK VolumeCall_Action = 16
+	// Measures the anonymous volumes of the tasks whose IDs are in names.
+	VolumeCall_MEASURE_ANONYMOUS VolumeCall_Action = 17
 )
 
 // Enum value maps for VolumeCall_Action.
@@ -81,6 +84,7 @@ var (
 		14: "TEST",
 		15: "DUMP",
 		16: "CHECK",
+		17: "MEASURE_ANONYMOUS",
 	}
 	VolumeCall_Action_value = map[string]int32{
 		"ACTION_UNSPECIFIED": 0,
@@ -100,6 +104,7 @@ var (
 		"TEST":               14,
 		"DUMP":               15,
 		"CHECK":              16,
+		"MEASURE_ANONYMOUS":  17,
 	}
 )
 
@@ -322,7 +327,13 @@ type VolumeReply struct {
 	// Then: the second pass has ended, and the tasks may start. Another reply follows.
 	Resume bool `protobuf:"varint,7,opt,name=resume,proto3" json:"resume,omitempty"`
 	// For LOCK: what still uses the volumes; empty once nothing does.
-	Busy          string `protobuf:"bytes,8,opt,name=busy,proto3" json:"busy,omitempty"`
+	Busy      string             `protobuf:"bytes,8,opt,name=busy,proto3" json:"busy,omitempty"`
+	Anonymous []*AnonymousVolume `protobuf:"bytes,9,rep,name=anonymous,proto3" json:"anonymous,omitempty"`
+	// For BACKUP: for how long containers were paused, and whether the repository lacked the backup in BackupOrder.last.
+	PausedMillis uint64 `protobuf:"varint,10,opt,name=paused_millis,json=pausedMillis,proto3" json:"paused_millis,omitempty"`
+	LastMissing  bool   `protobuf:"varint,11,opt,name=last_missing,json=lastMissing,proto3" json:"last_missing,omitempty"`
+	// For BACKUP: true if the repository was checked and repaired, as BackupOrder.repair asks.
+	Repaired      bool `protobuf:"varint,12,opt,name=repaired,proto3" json:"repaired,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -413,6 +424,34 @@ func (x *VolumeReply) GetBusy() string {
 	return ""
 }
 
+func (x *VolumeReply) GetAnonymous() []*AnonymousVolume {
+	if x != nil {
+		return x.Anonymous
+	}
+	return nil
+}
+
+func (x *VolumeReply) GetPausedMillis() uint64 {
+	if x != nil {
+		return x.PausedMillis
+	}
+	return 0
+}
+
+func (x *VolumeReply) GetLastMissing() bool {
+	if x != nil {
+		return x.LastMissing
+	}
+	return false
+}
+
+func (x *VolumeReply) GetRepaired() bool {
+	if x != nil {
+		return x.Repaired
+	}
+	return false
+}
+
 // BackupRepository is what a node needs to open a restic repository.
 type BackupRepository struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -421,7 +460,10 @@ type BackupRepository struct {
 	Path     string `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"`
 	Password string `protobuf:"bytes,3,opt,name=password,proto3" json:"password,omitempty"`
 	// The target's credentials, as NAME=VALUE.
-	Environment   []string `protobuf:"bytes,4,rep,name=environment,proto3" json:"environment,omitempty"`
+	Environment []string `protobuf:"bytes,4,rep,name=environment,proto3" json:"environment,omitempty"`
+	// For SFTP: the private key, and the server's public keys as TYPE BASE64.
+	SshKey        string   `protobuf:"bytes,5,opt,name=ssh_key,json=sshKey,proto3" json:"ssh_key,omitempty"`
+	SshHostKeys   []string `protobuf:"bytes,6,rep,name=ssh_host_keys,json=sshHostKeys,proto3" json:"ssh_host_keys,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -484,6 +526,20 @@ func (x *BackupRepository) GetEnvironment() []string {
 	return nil
 }
 
+func (x *BackupRepository) GetSshKey() string {
+	if x != nil {
+		return x.SshKey
+	}
+	return ""
+}
+
+func (x *BackupRepository) GetSshHostKeys() []string {
+	if x != nil {
+		return x.SshHostKeys
+	}
+	return nil
+}
+
 type BackupOrder struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Slot  *Slot                  `protobuf:"bytes,1,opt,name=slot,proto3" json:"slot,omitempty"`
@@ -494,7 +550,13 @@ type BackupOrder struct {
 	// True if the user accepts that the backup is much smaller than earlier ones.
 	AcceptSize bool `protobuf:"varint,4,opt,name=accept_size,json=acceptSize,proto3" json:"accept_size,omitempty"`
 	// The snapshot that last passed a test, which is never deleted.
-	Tested        string `protobuf:"bytes,5,opt,name=tested,proto3" json:"tested,omitempty"`
+	Tested string `protobuf:"bytes,5,opt,name=tested,proto3" json:"tested,omitempty"`
+	// The ID of the swarm, with which the backup is tagged.
+	Swarm string `protobuf:"bytes,6,opt,name=swarm,proto3" json:"swarm,omitempty"`
+	// The snapshot of the last good backup.
+	Last string `protobuf:"bytes,7,opt,name=last,proto3" json:"last,omitempty"`
+	// True if the data in the repository must be checked before the backup reuses any.
+	Repair        bool `protobuf:"varint,8,opt,name=repair,proto3" json:"repair,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -562,6 +624,27 @@ func (x *BackupOrder) GetTested() string {
 		return x.Tested
 	}
 	return ""
+}
+
+func (x *BackupOrder) GetSwarm() string {
+	if x != nil {
+		return x.Swarm
+	}
+	return ""
+}
+
+func (x *BackupOrder) GetLast() string {
+	if x != nil {
+		return x.Last
+	}
+	return ""
+}
+
+func (x *BackupOrder) GetRepair() bool {
+	if x != nil {
+		return x.Repair
+	}
+	return false
 }
 
 // TreeMessage is a message of the protocol that copies a directory tree. The receiver first sends what it has, as
@@ -840,7 +923,7 @@ var File_skep_v1_volumecalls_proto protoreflect.FileDescriptor
 
 const file_skep_v1_volumecalls_proto_rawDesc = "" +
 	"\n" +
-	"\x19skep/v1/volumecalls.proto\x12\askep.v1\x1a\x17skep/v1/transfers.proto\x1a\x1bskep/v1/volumebackups.proto\"\xaa\x04\n" +
+	"\x19skep/v1/volumecalls.proto\x12\askep.v1\x1a\x15skep/v1/insight.proto\x1a\x17skep/v1/transfers.proto\x1a\x1bskep/v1/volumebackups.proto\"\xc1\x04\n" +
 	"\n" +
 	"VolumeCall\x122\n" +
 	"\x06action\x18\x01 \x01(\x0e2\x1a.skep.v1.VolumeCall.ActionR\x06action\x12\x14\n" +
@@ -853,7 +936,7 @@ const file_skep_v1_volumecalls_proto_rawDesc = "" +
 	"\x06backup\x18\x06 \x01(\v2\x14.skep.v1.BackupOrderR\x06backup\x12\x1a\n" +
 	"\bsnapshot\x18\a \x01(\tR\bsnapshot\x12\x16\n" +
 	"\x06create\x18\b \x01(\bR\x06create\x12\x14\n" +
-	"\x05bytes\x18\t \x01(\x04R\x05bytes\"\xd5\x01\n" +
+	"\x05bytes\x18\t \x01(\x04R\x05bytes\"\xec\x01\n" +
 	"\x06Action\x12\x16\n" +
 	"\x12ACTION_UNSPECIFIED\x10\x00\x12\f\n" +
 	"\bDESCRIBE\x10\x01\x12\b\n" +
@@ -875,7 +958,8 @@ const file_skep_v1_volumecalls_proto_rawDesc = "" +
 	"\x04LIST\x10\r\x12\b\n" +
 	"\x04TEST\x10\x0e\x12\b\n" +
 	"\x04DUMP\x10\x0f\x12\t\n" +
-	"\x05CHECK\x10\x10\"\xfa\x01\n" +
+	"\x05CHECK\x10\x10\x12\x15\n" +
+	"\x11MEASURE_ANONYMOUS\x10\x11\"\x96\x03\n" +
 	"\vVolumeReply\x12-\n" +
 	"\avolumes\x18\x01 \x03(\v2\x13.skep.v1.NodeVolumeR\avolumes\x12\x1d\n" +
 	"\n" +
@@ -885,19 +969,29 @@ const file_skep_v1_volumecalls_proto_rawDesc = "" +
 	"\x04data\x18\x05 \x01(\fR\x04data\x12\x12\n" +
 	"\x04stop\x18\x06 \x01(\bR\x04stop\x12\x16\n" +
 	"\x06resume\x18\a \x01(\bR\x06resume\x12\x12\n" +
-	"\x04busy\x18\b \x01(\tR\x04busy\"\x8a\x01\n" +
+	"\x04busy\x18\b \x01(\tR\x04busy\x126\n" +
+	"\tanonymous\x18\t \x03(\v2\x18.skep.v1.AnonymousVolumeR\tanonymous\x12#\n" +
+	"\rpaused_millis\x18\n" +
+	" \x01(\x04R\fpausedMillis\x12!\n" +
+	"\flast_missing\x18\v \x01(\bR\vlastMissing\x12\x1a\n" +
+	"\brepaired\x18\f \x01(\bR\brepaired\"\xcc\x01\n" +
 	"\x10BackupRepository\x12\x1a\n" +
 	"\blocation\x18\x01 \x01(\tR\blocation\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x1f\n" +
 	"\bpassword\x18\x03 \x01(\tB\x03\x80\x01\x01R\bpassword\x12%\n" +
-	"\venvironment\x18\x04 \x03(\tB\x03\x80\x01\x01R\venvironment\"\x94\x02\n" +
+	"\venvironment\x18\x04 \x03(\tB\x03\x80\x01\x01R\venvironment\x12\x1c\n" +
+	"\assh_key\x18\x05 \x01(\tB\x03\x80\x01\x01R\x06sshKey\x12\"\n" +
+	"\rssh_host_keys\x18\x06 \x03(\tR\vsshHostKeys\"\xd6\x02\n" +
 	"\vBackupOrder\x12!\n" +
 	"\x04slot\x18\x01 \x01(\v2\r.skep.v1.SlotR\x04slot\x124\n" +
 	"\avolumes\x18\x02 \x03(\v2\x1a.skep.v1.TransferredVolumeR\avolumes\x128\n" +
 	"\x06labels\x18\x03 \x03(\v2 .skep.v1.BackupOrder.LabelsEntryR\x06labels\x12\x1f\n" +
 	"\vaccept_size\x18\x04 \x01(\bR\n" +
 	"acceptSize\x12\x16\n" +
-	"\x06tested\x18\x05 \x01(\tR\x06tested\x1a9\n" +
+	"\x06tested\x18\x05 \x01(\tR\x06tested\x12\x14\n" +
+	"\x05swarm\x18\x06 \x01(\tR\x05swarm\x12\x12\n" +
+	"\x04last\x18\a \x01(\tR\x04last\x12\x16\n" +
+	"\x06repair\x18\b \x01(\bR\x06repair\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xc5\x02\n" +
@@ -965,8 +1059,9 @@ var file_skep_v1_volumecalls_proto_goTypes = []any{
 	(*VolumeTransfer)(nil),    // 10: skep.v1.VolumeTransfer
 	(*NodeVolume)(nil),        // 11: skep.v1.NodeVolume
 	(*VolumeBackup)(nil),      // 12: skep.v1.VolumeBackup
-	(*Slot)(nil),              // 13: skep.v1.Slot
-	(*TransferredVolume)(nil), // 14: skep.v1.TransferredVolume
+	(*AnonymousVolume)(nil),   // 13: skep.v1.AnonymousVolume
+	(*Slot)(nil),              // 14: skep.v1.Slot
+	(*TransferredVolume)(nil), // 15: skep.v1.TransferredVolume
 }
 var file_skep_v1_volumecalls_proto_depIdxs = []int32{
 	0,  // 0: skep.v1.VolumeCall.action:type_name -> skep.v1.VolumeCall.Action
@@ -975,17 +1070,18 @@ var file_skep_v1_volumecalls_proto_depIdxs = []int32{
 	5,  // 3: skep.v1.VolumeCall.backup:type_name -> skep.v1.BackupOrder
 	11, // 4: skep.v1.VolumeReply.volumes:type_name -> skep.v1.NodeVolume
 	12, // 5: skep.v1.VolumeReply.backups:type_name -> skep.v1.VolumeBackup
-	13, // 6: skep.v1.BackupOrder.slot:type_name -> skep.v1.Slot
-	14, // 7: skep.v1.BackupOrder.volumes:type_name -> skep.v1.TransferredVolume
-	9,  // 8: skep.v1.BackupOrder.labels:type_name -> skep.v1.BackupOrder.LabelsEntry
-	1,  // 9: skep.v1.TreeMessage.type:type_name -> skep.v1.TreeMessage.Type
-	7,  // 10: skep.v1.TreeMessage.attributes:type_name -> skep.v1.TreeAttributes
-	8,  // 11: skep.v1.TreeAttributes.xattrs:type_name -> skep.v1.ExtendedAttribute
-	12, // [12:12] is the sub-list for method output_type
-	12, // [12:12] is the sub-list for method input_type
-	12, // [12:12] is the sub-list for extension type_name
-	12, // [12:12] is the sub-list for extension extendee
-	0,  // [0:12] is the sub-list for field type_name
+	13, // 6: skep.v1.VolumeReply.anonymous:type_name -> skep.v1.AnonymousVolume
+	14, // 7: skep.v1.BackupOrder.slot:type_name -> skep.v1.Slot
+	15, // 8: skep.v1.BackupOrder.volumes:type_name -> skep.v1.TransferredVolume
+	9,  // 9: skep.v1.BackupOrder.labels:type_name -> skep.v1.BackupOrder.LabelsEntry
+	1,  // 10: skep.v1.TreeMessage.type:type_name -> skep.v1.TreeMessage.Type
+	7,  // 11: skep.v1.TreeMessage.attributes:type_name -> skep.v1.TreeAttributes
+	8,  // 12: skep.v1.TreeAttributes.xattrs:type_name -> skep.v1.ExtendedAttribute
+	13, // [13:13] is the sub-list for method output_type
+	13, // [13:13] is the sub-list for method input_type
+	13, // [13:13] is the sub-list for extension type_name
+	13, // [13:13] is the sub-list for extension extendee
+	0,  // [0:13] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_volumecalls_proto_init() }
@@ -993,6 +1089,7 @@ func file_skep_v1_volumecalls_proto_init() {
 	if File_skep_v1_volumecalls_proto != nil {
 		return
 	}
+	file_skep_v1_insight_proto_init()
 	file_skep_v1_transfers_proto_init()
 	file_skep_v1_volumebackups_proto_init()
 	type x struct{}

@@ -245,10 +245,12 @@ type VolumeUser struct {
 	Hold *VolumeHold  `protobuf:"bytes,12,opt,name=hold,proto3" json:"hold,omitempty"`
 	// True if the state was restored since it was bound.
 	Unconfirmed bool `protobuf:"varint,13,opt,name=unconfirmed,proto3" json:"unconfirmed,omitempty"`
-	// True if a user has accepted that its copy is not the only current one.
-	Separate bool `protobuf:"varint,14,opt,name=separate,proto3" json:"separate,omitempty"`
+	// True if a user has accepted that its copy is not the only current one, or that it is no longer mounted.
+	Accepted bool `protobuf:"varint,14,opt,name=accepted,proto3" json:"accepted,omitempty"`
 	// True if its service no longer mounts the volume.
-	Unmounted     bool `protobuf:"varint,15,opt,name=unmounted,proto3" json:"unmounted,omitempty"`
+	Unmounted bool `protobuf:"varint,15,opt,name=unmounted,proto3" json:"unmounted,omitempty"`
+	// True if it keeps its copy although it only reads: a user has assigned it, or it ran there before it had a record.
+	Assigned      bool `protobuf:"varint,16,opt,name=assigned,proto3" json:"assigned,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -374,9 +376,9 @@ func (x *VolumeUser) GetUnconfirmed() bool {
 	return false
 }
 
-func (x *VolumeUser) GetSeparate() bool {
+func (x *VolumeUser) GetAccepted() bool {
 	if x != nil {
-		return x.Separate
+		return x.Accepted
 	}
 	return false
 }
@@ -384,6 +386,13 @@ func (x *VolumeUser) GetSeparate() bool {
 func (x *VolumeUser) GetUnmounted() bool {
 	if x != nil {
 		return x.Unmounted
+	}
+	return false
+}
+
+func (x *VolumeUser) GetAssigned() bool {
+	if x != nil {
+		return x.Assigned
 	}
 	return false
 }
@@ -568,6 +577,60 @@ func (x *VolumeSettings) GetChosen() bool {
 	return false
 }
 
+// SlotIndex is the payload of a resource of kind skep.volume-index, named skep.volume-index/SERVICE/SLOT.
+type SlotIndex struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Slot  *Slot                  `protobuf:"bytes,1,opt,name=slot,proto3" json:"slot,omitempty"`
+	// The names of the records that have the slot as a user.
+	Volumes       []string `protobuf:"bytes,2,rep,name=volumes,proto3" json:"volumes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SlotIndex) Reset() {
+	*x = SlotIndex{}
+	mi := &file_skep_v1_volumerecords_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SlotIndex) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SlotIndex) ProtoMessage() {}
+
+func (x *SlotIndex) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_volumerecords_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SlotIndex.ProtoReflect.Descriptor instead.
+func (*SlotIndex) Descriptor() ([]byte, []int) {
+	return file_skep_v1_volumerecords_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *SlotIndex) GetSlot() *Slot {
+	if x != nil {
+		return x.Slot
+	}
+	return nil
+}
+
+func (x *SlotIndex) GetVolumes() []string {
+	if x != nil {
+		return x.Volumes
+	}
+	return nil
+}
+
 var File_skep_v1_volumerecords_proto protoreflect.FileDescriptor
 
 const file_skep_v1_volumerecords_proto_rawDesc = "" +
@@ -591,7 +654,7 @@ const file_skep_v1_volumerecords_proto_rawDesc = "" +
 	"\x05bytes\x18\n" +
 	" \x01(\x03R\x05bytes\x129\n" +
 	"\n" +
-	"written_at\x18\v \x01(\v2\x1a.google.protobuf.TimestampR\twrittenAt\"\xd2\x03\n" +
+	"written_at\x18\v \x01(\v2\x1a.google.protobuf.TimestampR\twrittenAt\"\xee\x03\n" +
 	"\n" +
 	"VolumeUser\x12\x18\n" +
 	"\aservice\x18\x01 \x01(\tR\aservice\x12\x12\n" +
@@ -609,8 +672,9 @@ const file_skep_v1_volumerecords_proto_rawDesc = "" +
 	"\x04left\x18\v \x03(\v2\x12.skep.v1.FormerUseR\x04left\x12'\n" +
 	"\x04hold\x18\f \x01(\v2\x13.skep.v1.VolumeHoldR\x04hold\x12 \n" +
 	"\vunconfirmed\x18\r \x01(\bR\vunconfirmed\x12\x1a\n" +
-	"\bseparate\x18\x0e \x01(\bR\bseparate\x12\x1c\n" +
-	"\tunmounted\x18\x0f \x01(\bR\tunmounted\"d\n" +
+	"\baccepted\x18\x0e \x01(\bR\baccepted\x12\x1c\n" +
+	"\tunmounted\x18\x0f \x01(\bR\tunmounted\x12\x1a\n" +
+	"\bassigned\x18\x10 \x01(\bR\bassigned\"d\n" +
 	"\tFormerUse\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12*\n" +
 	"\x02at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12\x12\n" +
@@ -624,7 +688,10 @@ const file_skep_v1_volumerecords_proto_rawDesc = "" +
 	"\n" +
 	"unreported\x18\x02 \x03(\tR\n" +
 	"unreported\x12\x16\n" +
-	"\x06chosen\x18\x03 \x01(\bR\x06chosenB%Z#github.com/skep-dev/skep/api/skepv1b\x06proto3"
+	"\x06chosen\x18\x03 \x01(\bR\x06chosen\"H\n" +
+	"\tSlotIndex\x12!\n" +
+	"\x04slot\x18\x01 \x01(\v2\r.skep.v1.SlotR\x04slot\x12\x18\n" +
+	"\avolumes\x18\x02 \x03(\tR\avolumesB%Z#github.com/skep-dev/skep/api/skepv1b\x06proto3"
 
 var (
 	file_skep_v1_volumerecords_proto_rawDescOnce sync.Once
@@ -638,7 +705,7 @@ func file_skep_v1_volumerecords_proto_rawDescGZIP() []byte {
 	return file_skep_v1_volumerecords_proto_rawDescData
 }
 
-var file_skep_v1_volumerecords_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
+var file_skep_v1_volumerecords_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
 var file_skep_v1_volumerecords_proto_goTypes = []any{
 	(*VolumeRecord)(nil),          // 0: skep.v1.VolumeRecord
 	(*RecordedCopy)(nil),          // 1: skep.v1.RecordedCopy
@@ -646,24 +713,26 @@ var file_skep_v1_volumerecords_proto_goTypes = []any{
 	(*FormerUse)(nil),             // 3: skep.v1.FormerUse
 	(*VolumeHold)(nil),            // 4: skep.v1.VolumeHold
 	(*VolumeSettings)(nil),        // 5: skep.v1.VolumeSettings
-	(*timestamppb.Timestamp)(nil), // 6: google.protobuf.Timestamp
-	(*Slot)(nil),                  // 7: skep.v1.Slot
+	(*SlotIndex)(nil),             // 6: skep.v1.SlotIndex
+	(*timestamppb.Timestamp)(nil), // 7: google.protobuf.Timestamp
+	(*Slot)(nil),                  // 8: skep.v1.Slot
 }
 var file_skep_v1_volumerecords_proto_depIdxs = []int32{
-	1, // 0: skep.v1.VolumeRecord.copies:type_name -> skep.v1.RecordedCopy
-	2, // 1: skep.v1.VolumeRecord.users:type_name -> skep.v1.VolumeUser
-	6, // 2: skep.v1.RecordedCopy.measured_at:type_name -> google.protobuf.Timestamp
-	6, // 3: skep.v1.RecordedCopy.written_at:type_name -> google.protobuf.Timestamp
-	6, // 4: skep.v1.VolumeUser.after:type_name -> google.protobuf.Timestamp
-	3, // 5: skep.v1.VolumeUser.left:type_name -> skep.v1.FormerUse
-	4, // 6: skep.v1.VolumeUser.hold:type_name -> skep.v1.VolumeHold
-	6, // 7: skep.v1.FormerUse.at:type_name -> google.protobuf.Timestamp
-	7, // 8: skep.v1.VolumeHold.backup:type_name -> skep.v1.Slot
-	9, // [9:9] is the sub-list for method output_type
-	9, // [9:9] is the sub-list for method input_type
-	9, // [9:9] is the sub-list for extension type_name
-	9, // [9:9] is the sub-list for extension extendee
-	0, // [0:9] is the sub-list for field type_name
+	1,  // 0: skep.v1.VolumeRecord.copies:type_name -> skep.v1.RecordedCopy
+	2,  // 1: skep.v1.VolumeRecord.users:type_name -> skep.v1.VolumeUser
+	7,  // 2: skep.v1.RecordedCopy.measured_at:type_name -> google.protobuf.Timestamp
+	7,  // 3: skep.v1.RecordedCopy.written_at:type_name -> google.protobuf.Timestamp
+	7,  // 4: skep.v1.VolumeUser.after:type_name -> google.protobuf.Timestamp
+	3,  // 5: skep.v1.VolumeUser.left:type_name -> skep.v1.FormerUse
+	4,  // 6: skep.v1.VolumeUser.hold:type_name -> skep.v1.VolumeHold
+	7,  // 7: skep.v1.FormerUse.at:type_name -> google.protobuf.Timestamp
+	8,  // 8: skep.v1.VolumeHold.backup:type_name -> skep.v1.Slot
+	8,  // 9: skep.v1.SlotIndex.slot:type_name -> skep.v1.Slot
+	10, // [10:10] is the sub-list for method output_type
+	10, // [10:10] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_volumerecords_proto_init() }
@@ -678,7 +747,7 @@ func file_skep_v1_volumerecords_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skep_v1_volumerecords_proto_rawDesc), len(file_skep_v1_volumerecords_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   6,
+			NumMessages:   7,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

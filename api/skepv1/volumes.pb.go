@@ -372,9 +372,11 @@ func (x *ListSlotVolumesRequest) GetService() string {
 type SlotVolumesResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// After a change: the records as they were before it.
-	Slots         []*SlotVolumes `protobuf:"bytes,1,rep,name=slots,proto3" json:"slots,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Slots []*SlotVolumes `protobuf:"bytes,1,rep,name=slots,proto3" json:"slots,omitempty"`
+	// After DismissVolumes: the paths of the anonymous volumes that status no longer notes.
+	DismissedPaths []string `protobuf:"bytes,10,rep,name=dismissed_paths,json=dismissedPaths,proto3" json:"dismissed_paths,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *SlotVolumesResponse) Reset() {
@@ -410,6 +412,13 @@ func (*SlotVolumesResponse) Descriptor() ([]byte, []int) {
 func (x *SlotVolumesResponse) GetSlots() []*SlotVolumes {
 	if x != nil {
 		return x.Slots
+	}
+	return nil
+}
+
+func (x *SlotVolumesResponse) GetDismissedPaths() []string {
+	if x != nil {
+		return x.DismissedPaths
 	}
 	return nil
 }
@@ -577,9 +586,7 @@ func (x *ClaimVolumesRequest) GetVolumes() []*LocalVolume {
 type ClaimVolumesResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Why the task must wait; empty if it may start.
-	Wait string `protobuf:"bytes,1,opt,name=wait,proto3" json:"wait,omitempty"`
-	// True if the task waits for its data, so that its volumes must not be pruned.
-	Protected     bool `protobuf:"varint,2,opt,name=protected,proto3" json:"protected,omitempty"`
+	Wait          string `protobuf:"bytes,1,opt,name=wait,proto3" json:"wait,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -619,13 +626,6 @@ func (x *ClaimVolumesResponse) GetWait() string {
 		return x.Wait
 	}
 	return ""
-}
-
-func (x *ClaimVolumesResponse) GetProtected() bool {
-	if x != nil {
-		return x.Protected
-	}
-	return false
 }
 
 type ReportVolumesRequest struct {
@@ -894,9 +894,11 @@ const file_skep_v1_volumes_proto_rawDesc = "" +
 	"\x05empty\x18\x04 \x01(\bR\x05empty\x12\x15\n" +
 	"\x06in_use\x18\x05 \x01(\bR\x05inUse\"2\n" +
 	"\x16ListSlotVolumesRequest\x12\x18\n" +
-	"\aservice\x18\x01 \x01(\tR\aservice\"A\n" +
+	"\aservice\x18\x01 \x01(\tR\aservice\"j\n" +
 	"\x13SlotVolumesResponse\x12*\n" +
-	"\x05slots\x18\x01 \x03(\v2\x14.skep.v1.SlotVolumesR\x05slots\"J\n" +
+	"\x05slots\x18\x01 \x03(\v2\x14.skep.v1.SlotVolumesR\x05slots\x12'\n" +
+	"\x0fdismissed_paths\x18\n" +
+	" \x03(\tR\x0edismissedPaths\"J\n" +
 	"\fSlotSelector\x12\x18\n" +
 	"\aservice\x18\x01 \x01(\tR\aservice\x12\x17\n" +
 	"\x04slot\x18\x02 \x01(\x04H\x00R\x04slot\x88\x01\x01B\a\n" +
@@ -906,10 +908,9 @@ const file_skep_v1_volumes_proto_rawDesc = "" +
 	"\x04node\x18\x02 \x01(\tR\x04node\"^\n" +
 	"\x13ClaimVolumesRequest\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12.\n" +
-	"\avolumes\x18\x02 \x03(\v2\x14.skep.v1.LocalVolumeR\avolumes\"H\n" +
+	"\avolumes\x18\x02 \x03(\v2\x14.skep.v1.LocalVolumeR\avolumes\"*\n" +
 	"\x14ClaimVolumesResponse\x12\x12\n" +
-	"\x04wait\x18\x01 \x01(\tR\x04wait\x12\x1c\n" +
-	"\tprotected\x18\x02 \x01(\bR\tprotected\"b\n" +
+	"\x04wait\x18\x01 \x01(\tR\x04wait\"b\n" +
 	"\x14ReportVolumesRequest\x12.\n" +
 	"\avolumes\x18\x01 \x03(\v2\x14.skep.v1.LocalVolumeR\avolumes\x12\x1a\n" +
 	"\bcomplete\x18\x02 \x01(\bR\bcomplete\"/\n" +

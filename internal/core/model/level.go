@@ -84,7 +84,7 @@ func Levels() []LevelSpec {
 		{Level: LevelBase, Kinds: []string{
 			"skep.heartbeat", "skep.join-token", "skep.key-rotation", "skep.unlock-peers",
 			RolloutKind, // older managers preserve it, and a leader detects what they changed meanwhile
-			EndedDeploymentsKind, VolumeSettingsKind,
+			EndedDeploymentsKind, VolumeSettingsKind, DismissedPathsKind,
 		}},
 		{Level: LevelStops, Since: "0.3.0", Kinds: []string{LevelKind}},
 		{Level: LevelClients, Since: "0.4.0", Kinds: []string{ConsentKind, "skep.images", "skep.registry-login"}},
@@ -109,7 +109,7 @@ func Levels() []LevelSpec {
 			Settings: []protoreflect.FullName{"skep.v1.SlotVolumes.held", "skep.v1.SlotVolumes.guarded"},
 		},
 		{Level: LevelEvents, Since: "0.12.0", Kinds: []string{EventsKind, DeploymentKind}},
-		{Level: LevelVolumes, Since: "0.19.0", Kinds: []string{VolumeKind}},
+		{Level: LevelVolumes, Since: "0.19.0", Kinds: []string{VolumeKind, VolumeIndexKind}},
 	}
 }
 
@@ -134,8 +134,14 @@ const EndedDeploymentsKind = "skep.ended-deployments"
 // VolumeKind is the kind of the resources that record the copies and the users of a local volume.
 const VolumeKind = "skep.volume"
 
+// VolumeIndexKind is the kind of the resources that list the volumes of a slot.
+const VolumeIndexKind = "skep.volume-index"
+
 // VolumeSettingsKind is the kind and name of the resource that says whether services wait for their data by default.
 const VolumeSettingsKind = "skep.volume-settings"
+
+// DismissedPathsKind is the kind of the resources that list the anonymous volumes of a service that status ignores.
+const DismissedPathsKind = "skep.dismissed-paths"
 
 // SlotVolumesKind is the kind of the resources that record the volumes of a service's slot below LevelVolumes.
 const SlotVolumesKind = "skep.volumes"
