@@ -36,6 +36,7 @@ type Engine interface {
 type Storage interface {
 	Images
 	runtime.VolumeIdentifier
+	runtime.VolumeContents
 	runtime.VolumeTransfers
 	runtime.VolumeGuard
 	ListVolumes(ctx context.Context) ([]*volume.Volume, error)

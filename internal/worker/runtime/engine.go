@@ -21,6 +21,7 @@ type Engine interface { //nolint:interfacebloat // the union of the interfaces b
 	ImageSharer
 	Volumes
 	VolumeIdentifier
+	VolumeContents
 	VolumeTransfers
 	VolumeGuard
 	Info(ctx context.Context) (Info, error)

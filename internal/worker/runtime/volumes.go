@@ -13,6 +13,13 @@ type VolumeIdentifier interface {
 	VolumeID(ctx context.Context, name string) (string, error)
 }
 
+// VolumeContents looks at the files in volumes. Its methods return NotFound if there is no such volume, or its data is gone.
+type VolumeContents interface {
+	// VolumeEmpty reports whether a volume has no entry but lost+found. It is false for a volume whose data is not on
+	// this node's disk.
+	VolumeEmpty(ctx context.Context, name string) (bool, error)
+}
+
 // Volumes keeps local volumes, directories under the data root.
 type Volumes interface {
 	CreateVolume(ctx context.Context, opts volume.CreateRequest) (*volume.Volume, error)

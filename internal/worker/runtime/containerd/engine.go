@@ -120,6 +120,7 @@ func (e *Engine) Configure(s Settings) { e.settings.Store(&s) }
 type Engine struct {
 	runtime.Volumes // implemented by volumes
 	runtime.VolumeIdentifier
+	runtime.VolumeContents
 	runtime.VolumeTransfers
 	runtime.VolumeGuard
 	runtime.VolumeFiles
@@ -294,6 +295,7 @@ func New(ctx context.Context, cfg Config) (_ *Engine, err error) {
 		return nil, err
 	}
 	e.Volumes, e.VolumeIdentifier, e.VolumeTransfers, e.VolumeGuard, e.VolumeFiles = e.volumes, e.volumes, e.volumes, e.volumes, e.volumes
+	e.VolumeContents = e.volumes
 	if err := e.load(); err != nil {
 		return nil, err
 	}

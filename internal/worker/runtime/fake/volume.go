@@ -93,6 +93,17 @@ func (e *Engine) VolumeID(_ context.Context, name string) (_ string, err error) 
 	return v.id, err
 }
 
+// VolumeEmpty implements runtime.VolumeContents.
+func (e *Engine) VolumeEmpty(_ context.Context, name string) (bool, error) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	v := e.volumes[name]
+	if v == nil {
+		return false, docker.NoSuchVolume(name)
+	}
+	return v.data == "" && len(v.volume.Options) == 0, nil
+}
+
 func (e *Engine) volumeEvent(action events.Action, name string) {
 	e.bus.Publish(events.Message{
 		Type: events.VolumeEventType, Action: action, Actor: events.Actor{ID: name, Attributes: map[string]string{"driver": "local"}},

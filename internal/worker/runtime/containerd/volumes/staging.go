@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -104,8 +105,8 @@ func (g staging) commit() error {
 	return nil
 }
 
-// isEmpty reports whether a directory has no entries other than incomplete copies.
-func isEmpty(dir string) (bool, error) {
+// isEmpty reports whether a directory has no entries other than incomplete copies and those in ignored.
+func isEmpty(dir string, ignored ...string) (bool, error) {
 	f, err := os.Open(dir)
 	if err != nil {
 		return false, err
@@ -116,7 +117,7 @@ func isEmpty(dir string) (bool, error) {
 		if errors.Is(err, io.EOF) {
 			return true, nil
 		}
-		if err != nil || !strings.HasPrefix(names[0], stagingPrefix) {
+		if err != nil || !strings.HasPrefix(names[0], stagingPrefix) && !slices.Contains(ignored, names[0]) {
 			return false, err
 		}
 	}
