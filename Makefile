@@ -283,6 +283,10 @@ sim: ## simulate whole swarms with faults for FOR (default 30m of simulated time
 sim-releases: ## check the rules of rollouts on SEQUENCES (default 50000) random sequences of commands, from SEED (default: the clock)
 	SKEP_SEED=$(or $(SEED),$$(date +%s)) $(GO) test $(TESTFLAGS) -count=1 -timeout 45m -v ./internal/sim/releases -sequences $(or $(SEQUENCES),50000)
 
+.PHONY: sim-volumes
+sim-volumes: ## check the rules of volumes on SEQUENCES (default 50000) random sequences of commands, from SEED (default: the clock)
+	SKEP_SEED=$(or $(SEED),$$(date +%s)) $(GO) test $(TESTFLAGS) -count=1 -timeout 45m -v ./internal/sim/storage -sequences $(or $(SEQUENCES),50000)
+
 .PHONY: mutants
 mutants: ## revert each safety fix in turn, and check that the simulation detects it; 20 minutes
 	$(GO) test -count=1 -timeout 45m -v ./internal/sim -run 'Mutants$$' -mutants

@@ -11,6 +11,16 @@ func (c *Client) ListVolumes(ctx context.Context, service string) (*skepv1.SlotV
 	return call[skepv1.SlotVolumesResponse](ctx, c, get("/volumes", params(map[string]any{"service": service})))
 }
 
+// VolumeProtection returns whether services without the label skep.stay wait for their data.
+func (c *Client) VolumeProtection(ctx context.Context) (*skepv1.VolumeProtection, error) {
+	return call[skepv1.VolumeProtection](ctx, c, get("/volumes/protection", nil))
+}
+
+// SetVolumeProtection sets whether services without the label skep.stay wait for their data.
+func (c *Client) SetVolumeProtection(ctx context.Context, req *skepv1.SetVolumeProtectionRequest) (*skepv1.VolumeProtection, error) {
+	return call[skepv1.VolumeProtection](ctx, c, post("/volumes/protection", nil, req))
+}
+
 // AssignVolumes makes a slot use the volumes on a node.
 func (c *Client) AssignVolumes(ctx context.Context, req *skepv1.AssignVolumesRequest) (*skepv1.SlotVolumesResponse, error) {
 	return call[skepv1.SlotVolumesResponse](ctx, c, post("/volumes/assign", nil, req))

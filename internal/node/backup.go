@@ -97,8 +97,8 @@ func (s *membership) Restore(ctx context.Context, data []byte, req client.Restor
 	if err != nil {
 		return client.Restored{}, err
 	}
-	if cmp.Or(s.cfg.Level, model.LevelNewest) >= model.LevelSafety {
-		if err := backup.RecordVolumes(state, info.Index, rand.Reader, time.Now()); err != nil {
+	if level := cmp.Or(s.cfg.Level, model.LevelNewest); level >= model.LevelSafety {
+		if err := backup.RecordVolumes(state, info.Index, level, rand.Reader, time.Now()); err != nil {
 			return client.Restored{}, err
 		}
 	}

@@ -44,7 +44,16 @@ var rolloutMutants = []mutant{
 	{"scaling keeps a pause", "has changed the rollout", []edit{
 		{"control/versions/replace.go", "; same || rollout.PausedByFailure", "; true || rollout.PausedByFailure"},
 	}},
-	{"monitoring", "has succeeded", []edit{{"core/orch/monitor.go", "return w.changed(i).Add(w.monitor())", "return w.changed(i)"}}},
+	{"monitoring", "is stable", []edit{{"core/orch/monitor.go", "return w.changed(i).Add(w.monitor())", "return w.changed(i)"}}},
+}
+
+// volumeMutants remove one mechanism of volumes each. TestRandomVolumes in the package storage detects them.
+var volumeMutants = []mutant{
+	{"protection", "starts without its write", []edit{{"core/volumes/locate.go", "c.required = q.protected ||", "c.required = false &&"}}},
+	{"tasks follow", "to the protected volume", []edit{{"core/volumes/locate.go", "source := q.source(r, m)", "source := (*user)(nil)"}}},
+	{"state restore", "starts without", []edit{{"control/backup/volumes.go", "if to == model.LevelVolumes {", "if false {"}}},
+	{"rename", "which was removed", []edit{{"core/volumes/claim.go", ", formerWriter(s, t))", ")"}}},
+	{"status", "copies of", []edit{{"core/volumes/findings.go", "slices.Concat(b.splits(r), b.unused(r))", "slices.Concat(b.unused(r))"}}},
 }
 
 // unitMutants remove the rules of rollouts that the model lacks: those of nodes, clients and scheduled jobs. The tests
@@ -111,6 +120,18 @@ func TestRolloutMutants(t *testing.T) {
 		t.Run(m.name, func(t *testing.T) {
 			overlay := writeOverlay(t, m.edits)
 			if *mutantsFlag && !m.reportedBy(t, buildMutant(t, overlay, "./releases"), "-sequences", "3000", "-failures", "5") {
+				t.Errorf("the oracle did not report %q", m.want)
+			}
+		})
+	}
+}
+
+// TestVolumeMutants is like TestMutants for the oracle of TestRandomVolumes.
+func TestVolumeMutants(t *testing.T) {
+	for _, m := range volumeMutants {
+		t.Run(m.name, func(t *testing.T) {
+			overlay := writeOverlay(t, m.edits)
+			if *mutantsFlag && !m.reportedBy(t, buildMutant(t, overlay, "./storage"), "-test.run", "Random", "-sequences", "3000", "-failures", "5") {
 				t.Errorf("the oracle did not report %q", m.want)
 			}
 		})

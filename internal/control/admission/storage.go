@@ -9,6 +9,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/volumes"
 )
 
 // checkStorage refuses the labels for moves and backups of volumes where they cannot work. A fault that is already stored
@@ -32,7 +33,7 @@ func storageFault(s *store.Snapshot, service *api.Service) string {
 	switch {
 	case spec.GetReplicated() == nil:
 		return "label " + label + " applies only to replicated services: remove it"
-	case !model.Stays(spec.GetAnnotations()):
+	case model.OptsOutOfStay(spec.GetAnnotations()) || !model.Stays(spec.GetAnnotations()) && !volumes.Settings(s).GetProtect():
 		return "label " + label + " needs the label " + model.StayLabel + "=true, or a task could start elsewhere on an empty volume: add it"
 	case !model.HasLocalVolume(spec.GetTask()):
 		return "label " + label + " needs a named, writable volume on the node's disk; bind mounts and volumes with a driver do not count"

@@ -14,6 +14,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/swarmpolicy"
 	"github.com/skep-dev/skep/internal/core/teams"
+	"github.com/skep-dev/skep/internal/core/volumes"
 )
 
 // Warnings returns what a user should know about an admitted service: labels that have no effect, addresses that no
@@ -29,6 +30,7 @@ func Warnings(s *store.Snapshot, old, spec *api.ServiceSpec) []string {
 		moveWarnings(s, spec),
 		clusterMountWarnings(s, spec),
 		DataWarnings(old, spec),
+		volumes.Warnings(s, old, spec),
 		globalWarnings(s, old, spec),
 	)
 }
@@ -99,22 +101,14 @@ func DataWarnings(old, spec *api.ServiceSpec) []string {
 	for _, was := range old.GetTask().GetContainer().GetMounts() {
 		atTarget := func(m *api.Mount) bool { return path.Clean(m.GetTarget()) == path.Clean(was.GetTarget()) }
 		covered := slices.ContainsFunc(mounts, atTarget)
-		kept := slices.ContainsFunc(mounts, func(m *api.Mount) bool { return m.GetSource() == was.GetSource() })
 		switch {
 		case !model.IsLocalVolume(was) && (!stays || !model.PersistsWrites(was)):
-		case !covered && (stays || kept):
+		case !covered:
 			list = append(list, fmt.Sprintf("service %s now mounts nothing at %s, where %s was: a program that still uses that path "+
 				"does not find its data, and what it writes there is lost", name, was.GetTarget(), mountName(was)))
 		case covered && !slices.ContainsFunc(mounts, func(m *api.Mount) bool { return atTarget(m) && m.GetSource() == was.GetSource() }):
 			list = append(list, fmt.Sprintf("service %s no longer mounts %s at %s: its data is not copied to the mount that replaces it",
 				name, mountName(was), was.GetTarget()))
-		}
-	}
-	for _, m := range mounts {
-		if stays && model.Replicas(spec) > max(1, model.Replicas(old)) && model.IsLocalVolume(m) && !strings.Contains(m.GetSource(), "{{") {
-			list = append(list,
-				fmt.Sprintf("service %s has several replicas with volume %s: those on one node write to the same volume, and others get an empty one. "+
-					"For one volume per replica, name it %[2]s-{{.Task.Slot}}", name, m.GetSource()))
 		}
 	}
 	return list

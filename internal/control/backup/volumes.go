@@ -3,7 +3,7 @@ package backup
 import (
 	"fmt"
 	"io"
-	"slices"
+	"math"
 	"time"
 
 	"github.com/skep-dev/skep/api"
@@ -12,20 +12,32 @@ import (
 	"github.com/skep-dev/skep/internal/core/volumes"
 )
 
-// RecordVolumes adds volume records to a state from before the swarm kept them. It must run before Adapt, which removes
-// the nodes that the records name. The state's only manager will be the caller, so its level can rise at once.
-func RecordVolumes(state *api.Snapshot, index uint64, random io.Reader, now time.Time) error {
+// RecordVolumes brings the volume records of a restored state to a level, and notes that the nodes may be ahead of them. It
+// must run before Adapt, which removes the nodes that the records name. The state's only manager will be the caller, so its
+// level can rise at once.
+func RecordVolumes(state *api.Snapshot, index uint64, level model.Level, random io.Reader, now time.Time) error {
 	s := store.Decode(state.GetStore(), index)
-	if s.Allows(model.LevelSafety) {
-		return nil
-	}
 	tx := store.Begin(s, index, now)
-	if err := tx.RaiseLevel(random, model.LevelSafety, model.SinceVersion(model.LevelSafety)); err != nil {
+	to := model.LevelSafety
+	if level >= model.LevelVolumes {
+		to = model.LevelVolumes
+	}
+	if err := tx.RaiseLevel(random, to, model.SinceVersion(to)); err != nil {
 		return fmt.Errorf("raise the level of the restored state: %w", err)
 	}
-	for _, service := range slices.Collect(s.Services()) {
-		if err := volumes.PutAll(tx, random, volumes.Observe(s, service, now)); err != nil {
+	if volumes.Convertible(tx.Snapshot()) {
+		if err := volumes.Convert(tx, random, math.MaxInt); err != nil {
+			return fmt.Errorf("convert the volume records of the restored state: %w", err)
+		}
+	}
+	for service := range s.Services() {
+		if _, err := volumes.Observe(tx.Snapshot(), service, now).Save(tx, random, math.MaxInt); err != nil {
 			return fmt.Errorf("record the volumes of service %s: %w", model.NameOf(service), err)
+		}
+	}
+	if to == model.LevelVolumes {
+		if err := volumes.MarkRestored(tx, random); err != nil {
+			return fmt.Errorf("record the volumes of the restored state: %w", err)
 		}
 	}
 	state.Store = store.Encode(tx.Commit(index))

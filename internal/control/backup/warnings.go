@@ -22,7 +22,7 @@ func Warnings(before []*api.Node, state *api.Snapshot) []string {
 		c := record.GetCurrent()
 		switch {
 		case c == nil || s.Node(c.GetNodeId()) != nil || volumes.Service(s, record) == nil:
-		case record.GetStay():
+		case record.GetProtected():
 			list = append(list,
 				fmt.Sprintf("%s waits until host %s, which has its data, is in the swarm again", volumes.SlotName(record), c.GetHostname()))
 		default:

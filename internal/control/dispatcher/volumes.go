@@ -3,7 +3,6 @@ package dispatcher
 import (
 	"context"
 	"crypto/rand"
-	"slices"
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/replica"
@@ -54,31 +53,25 @@ func (v *nodeVolumes) ReportVolumes(ctx context.Context, req *skepv1.ReportVolum
 		return nil, err
 	}
 	resp := new(skepv1.ReportVolumesResponse)
-	decide := func(s *store.Snapshot) (changed, obsolete []*skepv1.SlotVolumes) {
-		node := s.Node(nodeID)
-		if node == nil {
-			return nil, nil
-		}
-		changed, resp.Repeat = volumes.Report(s, node, req.GetVolumes())
-		all := slices.Concat(changed, volumes.Obsolete(s, nodeID, req.GetVolumes()))
-		resp.Repeat = resp.GetRepeat() || len(all) > replica.EntryObjects || !s.Allows(model.LevelSafety) || volumes.Unrecorded(s, nodeID)
-		all = all[:min(len(all), replica.EntryObjects)]
-		return all[:min(len(all), len(changed))], all[min(len(all), len(changed)):]
+	s := v.cfg.State.View()
+	if s.Node(nodeID) == nil {
+		return resp, nil
 	}
-	if changed, obsolete := decide(v.cfg.State.View()); len(changed)+len(obsolete) == 0 {
+	update, repeat := volumes.Report(s, s.Node(nodeID), req)
+	if resp.Repeat = repeat || !s.Allows(model.LevelVolumes); update.Empty() && !volumes.Awaited(s, nodeID) {
 		return resp, nil
 	}
 	_, err = v.cfg.State.Update(ctx, func(tx *store.Tx) error {
-		changed, obsolete := decide(tx.Snapshot())
-		if err := volumes.PutAll(tx, rand.Reader, changed); err != nil {
+		node := tx.Snapshot().Node(nodeID)
+		if node == nil {
+			return nil
+		}
+		update, repeat := volumes.Report(tx.Snapshot(), node, req)
+		more, err := update.Save(tx, rand.Reader, replica.EntryObjects)
+		if resp.Repeat = resp.GetRepeat() || repeat || more; err != nil || more {
 			return err
 		}
-		for _, record := range obsolete {
-			if err := volumes.Remove(tx, record); err != nil {
-				return err
-			}
-		}
-		return nil
+		return volumes.MarkReported(tx, rand.Reader, nodeID)
 	})
 	if err != nil {
 		return nil, wire.ToStatus(err)

@@ -10,6 +10,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/alloc"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/volumes"
 )
 
 // Bootstrap describes a new swarm.
@@ -75,6 +76,11 @@ func (m *Manager) found(tx *store.Tx) error {
 	restored := tx.Snapshot().Cluster() != nil
 	if !restored {
 		if err := tx.Create(m.boot.cluster()); err != nil {
+			return err
+		}
+	}
+	if !restored && m.level >= model.LevelVolumes {
+		if err := volumes.SetProtection(tx, m.random, true); err != nil {
 			return err
 		}
 	}

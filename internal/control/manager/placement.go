@@ -65,7 +65,7 @@ func schedulerState(s *store.Snapshot) *sched.State {
 	follow(st, s)
 	st.Close(s.ClosedNetworks(), reach.RulesIn(s))
 	st.Trust(untrusted(s), false)
-	st.Volumes(volumes.Finder(s), false)
+	st.Volumes(volumes.Locator(s), false)
 	st.Reserve(transfers.Reservations(s, ""))
 	st.SetAffinity(affinity.Of(s))
 	st.SetClusterVolumes(clustervol.All(s))
@@ -85,7 +85,7 @@ func advance(st *sched.State, s *store.Snapshot, events []model.Event, reset boo
 		return schedulerState(s)
 	}
 	st.Trust(untrusted(s), slices.ContainsFunc(events, trust.Concerns))
-	st.Volumes(volumes.Finder(s), slices.ContainsFunc(events, volumes.Concerns))
+	st.Volumes(volumes.Locator(s), slices.ContainsFunc(events, volumes.Concerns))
 	if slices.ContainsFunc(events, transfers.Concerns) {
 		st.Reserve(transfers.Reservations(s, ""))
 	}

@@ -22,6 +22,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/runs"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/teams"
+	"github.com/skep-dev/skep/internal/core/volumes"
 )
 
 // services is the controller that reconciles services with their tasks, and evicts tasks from nodes.
@@ -337,7 +338,7 @@ func (c *services) decideService(ctx context.Context, s *store.Snapshot, id stri
 		if edited, unserved = c.net.Service(service, v.Tasks...); edited != nil {
 			v.Service = edited
 		}
-		v.Runs = runs.ForOrchestrator(s, service)
+		v.Runs, v.Protected = runs.ForOrchestrator(s, service), volumes.Protects(s, service.GetSpec())
 		if routes.Labeled(service) {
 			v.Traffic = func(taskID string) (t orch.Traffic) {
 				t.Requests, t.Errors = c.traffic(taskID)

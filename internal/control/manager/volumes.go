@@ -7,11 +7,9 @@ import (
 	"slices"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
-	"github.com/skep-dev/skep/internal/core/transfers"
 	"github.com/skep-dev/skep/internal/core/volumes"
 )
 
@@ -20,6 +18,9 @@ func (m *Manager) runVolumes(ctx context.Context) error {
 	cursor := m.state.Follow()
 	dirty, all := make(map[string]bool), true
 	for {
+		if err := m.convertVolumes(ctx); err != nil {
+			return fmt.Errorf("convert the volume records of slots: %w", err)
+		}
 		s := cursor.Snapshot()
 		if s.Allows(model.LevelSafety) {
 			if all {
@@ -39,7 +40,7 @@ func (m *Manager) runVolumes(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		all = all || reset
+		all = all || reset || slices.ContainsFunc(events, changesAllVolumes)
 		for _, e := range events {
 			if id := movesVolumes(e); id != "" {
 				dirty[id] = true
@@ -53,22 +54,26 @@ func (m *Manager) runVolumes(ctx context.Context) error {
 	}
 }
 
-// forgetCommand removes the volume record of a removed one-off command, if its service has a record of the same data.
-func (m *Manager) forgetCommand(ctx context.Context, command *api.Service) error {
-	_, err := m.state.Update(ctx, func(tx *store.Tx) error {
-		ofService := volumes.List(tx.Snapshot(), model.OneOffOf(command.GetSpec().GetAnnotations()))
-		for _, record := range volumes.List(tx.Snapshot(), model.NameOf(command)) {
-			covers := func(r *skepv1.SlotVolumes) bool { return volumes.Contains(r.GetCurrent(), record.GetCurrent()) }
-			if !slices.ContainsFunc(ofService, covers) || transfers.CheckRelease(tx.Snapshot(), record) != nil {
-				continue
-			}
-			if err := volumes.Remove(tx, record); err != nil {
-				return err
-			}
+// convertVolumes replaces the records of slots once all managers know those of volumes.
+func (m *Manager) convertVolumes(ctx context.Context) error {
+	for volumes.Convertible(m.state.View()) {
+		if _, err := m.state.Update(ctx, func(tx *store.Tx) error { return volumes.Convert(tx, m.random, replica.EntryObjects) }); err != nil {
+			return err
 		}
-		return nil
-	})
+	}
+	return nil
+}
+
+// forgetCommand removes a one-off command from the volume records, unless it has data of its own.
+func (m *Manager) forgetCommand(ctx context.Context, command *api.Service) error {
+	_, err := m.state.Update(ctx, func(tx *store.Tx) error { return volumes.ForgetCommand(tx, m.random, model.NameOf(command)) })
 	return err
+}
+
+// changesAllVolumes reports whether an event changes what the records say about every service.
+func changesAllVolumes(e model.Event) bool {
+	r, _ := e.New.(*api.Resource)
+	return r.GetKind() == model.LevelKind || r.GetKind() == model.VolumeSettingsKind
 }
 
 // movesVolumes returns the id of the service whose volume records an event may change, "" for none.
@@ -88,11 +93,10 @@ func movesVolumes(e model.Event) string {
 // observeVolumes writes the records of one service that have changed, in as many entries as they need.
 func (m *Manager) observeVolumes(ctx context.Context, serviceID string) error {
 	s := m.state.View()
-	for more := len(volumes.Observe(s, s.Service(serviceID), m.clock())) > 0; more; {
-		_, err := m.state.Update(ctx, func(tx *store.Tx) error {
-			changed := volumes.Observe(tx.Snapshot(), tx.Snapshot().Service(serviceID), tx.Now())
-			more = len(changed) > replica.EntryObjects
-			return volumes.PutAll(tx, m.random, changed[:min(len(changed), replica.EntryObjects)])
+	for more := !volumes.Observe(s, s.Service(serviceID), m.clock()).Empty(); more; {
+		_, err := m.state.Update(ctx, func(tx *store.Tx) (err error) {
+			more, err = volumes.Observe(tx.Snapshot(), tx.Snapshot().Service(serviceID), tx.Now()).Save(tx, m.random, replica.EntryObjects)
+			return err
 		})
 		if err != nil {
 			return err

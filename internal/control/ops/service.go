@@ -54,10 +54,7 @@ func (o *Ops) CreateService(ctx context.Context, req *api.CreateServiceRequest) 
 		if err := tx.Create(service); err != nil {
 			return err
 		}
-		if err := rollout.Save(tx, service, rollout.New()); err != nil {
-			return err
-		}
-		return volumes.Inherit(tx, o.random, service)
+		return rollout.Save(tx, service, rollout.New())
 	})
 	if err != nil {
 		return nil, wire.ToStatus(err)

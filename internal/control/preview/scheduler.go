@@ -20,7 +20,7 @@ import (
 // Scheduler returns the scheduler's state for a snapshot, with the given tasks.
 func Scheduler(s *store.Snapshot, tasks iter.Seq[*api.Task]) *sched.State {
 	state := sched.New(s.Nodes(), tasks)
-	state.Volumes(volumes.Finder(s), false)
+	state.Volumes(volumes.Locator(s), false)
 	state.Reserve(transfers.Reservations(s, ""))
 	state.SetAffinity(affinity.Of(s))
 	state.SetClusterVolumes(clustervol.All(s))

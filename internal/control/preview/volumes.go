@@ -39,6 +39,11 @@ func planData(s *store.Snapshot, drained *api.Node, moves map[string]*NodeMove) 
 		if err != nil {
 			m.Blocked = err.Error()
 		}
+		for _, slot := range t.GetSlots() { // the other users of its volumes go with it
+			if other := moves[volumes.Service(s, slot).GetId()]; other != nil && err == nil {
+				other.Data, other.Volumes, other.StartFirst = true, false, false
+			}
+		}
 	}
 }
 

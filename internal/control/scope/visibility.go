@@ -50,7 +50,8 @@ func (v *Visibility) Sees(o model.Object) bool {
 			o.GetKind() == model.RolloutKind && v.Scope.Holds(labels[rollout.ServiceLabel]) ||
 			o.GetKind() == model.StackKind && v.HoldsStack(labels[history.StackLabel]) ||
 			deployments.StackOf(o) != "" && v.HoldsServicesOf(deployments.StackOf(o)) ||
-			volumes.ServiceOf(o) != "" && v.Scope.Holds(volumes.ServiceOf(o))
+			volumes.ServiceOf(o) != "" && v.Scope.Holds(volumes.ServiceOf(o)) ||
+			slices.ContainsFunc(volumes.NamesIn(o), v.Scope.Holds)
 	case *api.Node, *api.Cluster, *api.Extension:
 		return true
 	default:
@@ -93,7 +94,7 @@ func (v *Visibility) owns(o model.Object) error {
 			return nil
 		}
 	case *api.Resource:
-		if (volumes.ServiceOf(o) != "" || o.GetKind() == model.RolloutKind) && v.Sees(o) {
+		if (volumes.ServiceOf(o) != "" || o.GetKind() == model.RolloutKind || o.GetKind() == model.VolumeKind) && v.Sees(o) {
 			return nil
 		}
 	}

@@ -23,6 +23,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/transfers"
+	"github.com/skep-dev/skep/internal/core/volumes"
 	"github.com/skep-dev/skep/internal/platform/volumecall"
 )
 
@@ -115,6 +116,7 @@ func (m *Mover) Run(ctx context.Context) error {
 		defer m.mu.Unlock()
 		clear(m.progress)
 	}()
+	t.group.Go(func() { m.measureCandidates(ctx) })
 	for cursor := m.cfg.State.Follow(); ; {
 		var alarm <-chan time.Time
 		if wait := t.pass(ctx, cursor.Snapshot()); wait > 0 {
@@ -146,7 +148,7 @@ func concerns(e model.Event) bool {
 		old, _ := e.Old.(*api.Node)
 		return old.GetSpec().GetAvailability() != o.GetSpec().GetAvailability() || old.GetStatus().GetState() != o.GetStatus().GetState()
 	case *api.Resource:
-		return o.GetKind() == model.TransferKind || o.GetKind() == model.SlotVolumesKind || o.GetKind() == model.LevelKind
+		return o.GetKind() == model.TransferKind || o.GetKind() == model.LevelKind || volumes.Concerns(e)
 	default:
 		return e.Table == model.Nodes
 	}

@@ -27,26 +27,19 @@ func ScaledDown(s *store.Snapshot, slot Slot) bool {
 	return slot.Record.GetSlot() > slot.Service.GetSpec().GetReplicated().GetReplicas() && len(volumes.Wanted(s, slot.Record)) == 0
 }
 
-func holdReason(slot volumes.Slot) string { return model.BackupHold + volumes.SlotName(slot) }
-
 // Holders returns the slots whose backups have stopped tasks. A slot may occur more than once.
 func Holders(s *store.Snapshot) []*skepv1.Slot {
 	var list []*skepv1.Slot
-	for _, record := range volumes.List(s, "") {
-		if name, ok := strings.CutPrefix(record.GetHeld(), model.BackupHold); ok {
-			slot, _ := volumes.SlotNamed(name) // holdReason has written it
-			list = append(list, slot)
-		}
+	for _, hold := range volumes.BackupHolds(s) {
+		list = append(list, hold.Of)
 	}
 	return list
 }
 
-// Hold stops the tasks of a slot for its backup, and those of the slots that share its volumes.
+// Hold stops the tasks of a slot for its backup, and those of the other slots that write to its volumes.
 func Hold(tx *store.Tx, random io.Reader, of *skepv1.SlotVolumes) error {
 	for _, record := range volumes.List(tx.Snapshot(), "") {
-		c := record.GetCurrent()
-		if c.GetNodeId() != of.GetCurrent().GetNodeId() ||
-			!slices.ContainsFunc(of.GetCurrent().GetVolumes(), func(v *skepv1.LocalVolume) bool { return volumes.Has(c, v.GetName()) }) {
+		if !volumes.Writes(tx.Snapshot(), record, of.GetCurrent()) {
 			continue
 		}
 		if err := transfers.CheckIdle(tx.Snapshot(), record); err != nil {
@@ -55,7 +48,8 @@ func Hold(tx *store.Tx, random io.Reader, of *skepv1.SlotVolumes) error {
 		if model.IsJob(volumes.Service(tx.Snapshot(), record).GetSpec()) && len(volumes.Wanted(tx.Snapshot(), record)) > 0 {
 			return model.Errorf(model.Precondition, "the job %s writes to the volumes, and is not stopped for a backup", record.GetService())
 		}
-		if err := volumes.Hold(tx, random, record, holdReason(of)); err != nil {
+		hold := &skepv1.VolumeHold{Text: model.BackupHold + volumes.SlotName(of), Backup: volumes.SlotOf(of)}
+		if err := volumes.Hold(tx, random, record, hold); err != nil {
 			return err
 		}
 	}
@@ -64,9 +58,9 @@ func Hold(tx *store.Tx, random io.Reader, of *skepv1.SlotVolumes) error {
 
 // Resume ends the holds of a slot's backup, if there are any.
 func Resume(tx *store.Tx, random io.Reader, of volumes.Slot) error {
-	for _, record := range volumes.List(tx.Snapshot(), "") {
-		if strings.EqualFold(record.GetHeld(), holdReason(of)) {
-			if err := volumes.Unhold(tx, random, record); err != nil {
+	for _, hold := range volumes.BackupHolds(tx.Snapshot()) {
+		if strings.EqualFold(volumes.SlotName(hold.Of), volumes.SlotName(of)) {
+			if err := volumes.Unhold(tx, random, hold.Slot); err != nil {
 				return err
 			}
 		}

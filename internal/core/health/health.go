@@ -60,7 +60,7 @@ func sources() []func(*evaluation) []*skepv1.Problem {
 
 // noteSources returns the functions that find conditions which may be intended.
 func noteSources() []func(*evaluation) []*skepv1.Problem {
-	return []func(*evaluation) []*skepv1.Problem{}
+	return []func(*evaluation) []*skepv1.Problem{volumeFindingNotes, protectionNotes}
 }
 
 // evaluation is one run of the model.
@@ -114,7 +114,7 @@ func Evaluate(in Input, now time.Time) *skepv1.OverviewResponse {
 func Notes(in Input, v *api.Service, now time.Time) []string {
 	e := &evaluation{Input: in, now: now}
 	s := e.service(v)
-	return slices.Concat(s.notes(), e.scaleNotes(s), e.taskNotes(s), volumeNotes(in.State, s.GetName()),
+	return slices.Concat(s.notes(), e.scaleNotes(s), e.taskNotes(s), volumeNotes(in.State, v),
 		transferNotes(in.State, s.GetName()), backupNotes(in.State, v, now), e.clusterVolumeNotes(v))
 }
 

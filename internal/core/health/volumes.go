@@ -1,22 +1,27 @@
 package health
 
 import (
+	"cmp"
 	"fmt"
+	"slices"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/reason"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/transfers"
 	"github.com/skep-dev/skep/internal/core/volumes"
 )
 
 // volumeProblems reports the data that needs a user's decision: copies that a slot has left behind, volumes that were
-// found deleted, and data on a node that the swarm no longer has.
+// found deleted or that services do not share, and tasks that wait for their data.
 func volumeProblems(e *evaluation) []*skepv1.Problem {
 	var list []*skepv1.Problem
 	for _, record := range volumes.List(e.State, "") {
 		list = append(list, slotVolumeProblems(e.State, record)...)
 	}
+	list = slices.Concat(e.waitingProblems(), list, splitProblems(e.State))
 	if more := len(list) - maxGroups; more > 0 {
 		list = append(list[:maxGroups], Type{"volume-left-behind", Impaired, OfServices}.Plain(
 			fmt.Sprintf("%d more problems with volumes: `skep volume ls` lists them", more))...)
@@ -24,40 +29,114 @@ func volumeProblems(e *evaluation) []*skepv1.Problem {
 	return list
 }
 
-// volumeNotes describes the problems of a service's volumes, and the choices of a slot that waits for its node.
-func volumeNotes(s *store.Snapshot, service string) []string {
+// waitingProblems reports the tasks that wait without a limit for their data.
+func (e *evaluation) waitingProblems() (list []*skepv1.Problem) {
+	for _, v := range e.services {
+		if !volumes.Tracked(v.record.GetSpec()) {
+			continue
+		}
+		for _, t := range sortedBySlot(e.State, v.GetId()) {
+			if code, text := waitsForData(e.State, t); text != "" && (code == undecided || e.lasted(model.StatusTime(t), Grace)) {
+				list = append(list, &skepv1.Problem{
+					Code: code, Severity: Impaired, Kind: OfServices, Names: []string{v.GetName()}, Since: stamp(model.StatusTime(t)), Text: text,
+					Command: "skep volume ls " + v.GetName(),
+				})
+			}
+		}
+	}
+	return list
+}
+
+// sortedBySlot returns the newest task of each slot of a service that is meant to run.
+func sortedBySlot(s *store.Snapshot, serviceID string) []*api.Task {
+	tasks := slices.DeleteFunc(slices.Collect(s.TasksByService(serviceID)), func(t *api.Task) bool {
+		return t.GetDesiredState() > api.TaskState_COMPLETE || ended(t)
+	})
+	slices.SortFunc(tasks, func(a, b *api.Task) int {
+		return cmp.Or(cmp.Compare(a.GetSlot(), b.GetSlot()), b.GetMeta().GetCreatedAt().AsTime().Compare(a.GetMeta().GetCreatedAt().AsTime()))
+	})
+	return slices.CompactFunc(tasks, func(a, b *api.Task) bool { return a.GetSlot() == b.GetSlot() })
+}
+
+const undecided = "volume-undecided"
+
+// waitsForData returns why a task waits for a node or for a user's decision, with the code of that problem; otherwise "".
+func waitsForData(s *store.Snapshot, t *api.Task) (code, text string) {
+	if t.GetStatus().GetErr() == "" && t.GetNodeId() == "" || s.Node(t.GetNodeId()) != nil && model.Started(t) && t.GetStatus().GetErr() == "" {
+		return "", ""
+	}
+	at, slot := volumes.Locate(s, t), &skepv1.Slot{Service: t.GetServiceAnnotations().GetName(), Slot: t.GetSlot()}
+	record, node, name := transfers.Record(s, slot), s.Node(at.NodeID), volumes.SlotName(slot)
+	if record == nil {
+		record = &skepv1.SlotVolumes{Service: slot.GetService(), Slot: slot.GetSlot()}
+	}
+	var step string
+	switch {
+	case at.Undecided != "":
+		return undecided, name + " waits, because " + at.Undecided
+	case !reason.OfTask(t).Has(reason.VolumeNodeRequired) || at.NodeID == "" || record.GetCurrent() != nil && node == nil:
+		return "", "" // the last is reported with the record
+	case node == nil:
+		step = "let that host join again"
+	case isDown(node):
+		step = "bring the node back"
+	case node.GetSpec().GetAvailability() == api.NodeSpec_DRAIN && movesOff(s, at.NodeID, at.Volume):
+		return "", ""
+	case node.GetSpec().GetAvailability() != api.NodeSpec_ACTIVE:
+		step = "run `docker node update --availability active " + at.Hostname + "`, move the data with `skep volume move " + cmp.Or(at.Volume, name) + "`"
+	case node.GetStatus().GetState() != api.NodeStatus_READY:
+		return "", ""
+	default:
+		return "volume-waiting", fmt.Sprintf("%s cannot run on node %s, which has its data: correct its constraints or reservations, "+
+			"move the data with `skep volume move %s`, or give it a separate copy with the label %s=false", name, at.Hostname,
+			cmp.Or(at.Volume, name), model.StayLabel)
+	}
+	return "volume-waiting", fmt.Sprintf("%s waits for node %s, which has its data: %s, %s", name, at.Hostname, step, otherwise(s, record))
+}
+
+// movesOff reports whether a drain moves a volume off a node.
+func movesOff(s *store.Snapshot, nodeID, volume string) bool {
+	return slices.ContainsFunc(transfers.Drains(s), func(d transfers.Drain) bool {
+		return d.Record.GetCurrent().GetNodeId() == nodeID && volumes.Has(d.Record.GetCurrent(), volume)
+	})
+}
+
+// volumeNotes describes the problems and findings of a service's volumes.
+func volumeNotes(s *store.Snapshot, service *api.Service) []string {
 	var notes []string
-	for _, record := range volumes.List(s, service) {
+	for _, record := range volumes.List(s, model.NameOf(service)) {
 		for _, p := range slotVolumeProblems(s, record) {
 			notes = append(notes, p.GetText())
 		}
-		c := record.GetCurrent()
-		node := s.Node(c.GetNodeId())
-		var step string
-		switch {
-		case !record.GetStay() || node == nil:
-			continue
-		case isDown(node):
-			step = "bring the node back"
-		case node.GetSpec().GetAvailability() == api.NodeSpec_DRAIN && !transfers.Leaving(s, record):
-			step = "run `docker node update --availability active " + c.GetHostname() + "`"
-		default:
-			continue
+	}
+	if !volumes.Tracked(service.GetSpec()) {
+		return notes[:min(len(notes), MaxNamed)]
+	}
+	for _, t := range sortedBySlot(s, service.GetId()) {
+		if _, text := waitsForData(s, t); text != "" {
+			notes = append(notes, text)
 		}
-		notes = append(notes, fmt.Sprintf("%s waits for node %s, which has its data: %s, %s", volumes.SlotName(record), c.GetHostname(),
-			step, otherwise(record)))
+	}
+	for _, f := range volumes.Findings(s) {
+		if p := findingProblem(f); slices.Contains(p.GetNames(), model.NameOf(service)) {
+			notes = append(notes, p.GetText())
+		}
 	}
 	return notes[:min(len(notes), MaxNamed)]
 }
 
 // otherwise returns advice on the commands that let a slot start without its node.
-func otherwise(record *skepv1.SlotVolumes) string {
-	if record.GetGuarded() {
-		return fmt.Sprintf("restore a backup with `skep volume restore %s`, return to the copy before a move with `skep volume revert %[1]s`, "+
-			"or start without the data with `skep volume release %[1]s`", volumes.SlotName(record))
+func otherwise(s *store.Snapshot, record *skepv1.SlotVolumes) string {
+	revert := ""
+	if t := transfers.Last(transfers.List(s), record); t != nil && transfers.Retains(s, t) {
+		revert = "return to the copy before a move with `skep volume revert " + volumes.SlotName(record) + "`, "
 	}
-	return fmt.Sprintf("name another node that has the data with `skep volume assign %s NODE`, "+
-		"or start without the data with `skep volume release %[1]s`", volumes.SlotName(record))
+	if record.GetGuarded() {
+		return fmt.Sprintf("restore a backup with `skep volume restore %s`, %s"+
+			"or start without the data with `skep volume release %[1]s`", volumes.SlotName(record), revert)
+	}
+	return fmt.Sprintf("name another node that has the data with `skep volume assign %s NODE`, %s"+
+		"or start without the data with `skep volume release %[1]s`", volumes.SlotName(record), revert)
 }
 
 func slotVolumeProblems(s *store.Snapshot, record *skepv1.SlotVolumes) []*skepv1.Problem {
@@ -69,11 +148,11 @@ func slotVolumeProblems(s *store.Snapshot, record *skepv1.SlotVolumes) []*skepv1
 			Text: fmt.Sprintf(format, args...), Command: "skep volume ls " + record.GetService(),
 		})
 	}
-	if current != nil && record.GetStay() && s.Node(current.GetNodeId()) == nil && volumes.Service(s, record) != nil {
+	if current != nil && record.GetProtected() && s.Node(current.GetNodeId()) == nil && volumes.Service(s, record) != nil {
 		add("volume-node-missing", current, "the data of %s is on node %s, which is not in the swarm: let that host join again, %s",
-			slot, current.GetHostname(), otherwise(record))
+			slot, current.GetHostname(), otherwise(s, record))
 	}
-	for _, c := range volumes.Abandoned(record) {
+	for _, c := range record.GetOthers() {
 		switch {
 		case current == nil: // released with its node; there is one copy until a task starts
 		case c.GetLost():

@@ -90,6 +90,8 @@ func Stateful(spec *api.ServiceSpec) string {
 		return m.GetType() == api.Mount_BIND || model.PersistsWrites(m)
 	}):
 		return "it has a writable volume or a bind mount"
+	case model.HasNodeVolume(spec.GetTask()):
+		return "it reads a local volume"
 	}
 	return ""
 }

@@ -100,11 +100,11 @@ func (w *work) grow(occupied, dead []*slot, n uint64) []*slot {
 	return out
 }
 
-// shrink keeps n slots and removes the others. With the label skep.stay these are the lowest, even if they do not run:
-// slots have data of their own, and scaling up and down again must not exchange one for another.
+// shrink keeps n slots and removes the others. For a protected service these are the lowest, even if they do not
+// run: slots have data of their own, and scaling up and down again must not exchange one for another.
 func (w *work) shrink(occupied []*slot, n uint64) []*slot {
 	byNumber := func(a, b *slot) int { return cmp.Compare(a.number, b.number) }
-	if model.Stays(w.service.GetSpec().GetAnnotations()) {
+	if w.Protected || model.Stays(w.service.GetSpec().GetAnnotations()) {
 		slices.SortFunc(occupied, byNumber)
 	} else {
 		occupied = w.bestFirst(occupied)

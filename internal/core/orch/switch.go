@@ -119,8 +119,8 @@ func (w *work) stranded(s *slot) (fresh, old *item) {
 	if old == nil || fresh.GetStatus().GetState() >= api.TaskState_READY || fresh.GetStatus().GetErr() == "" || w.dirty(fresh) {
 		return nil, nil
 	}
-	if fresh.because(reason.VolumesHeld) || fresh.because(reason.NodeDown) && sameNeeds(old, fresh) { // the old revision could not run either
-		return nil, nil
+	if fresh.because(reason.VolumesHeld) || fresh.because(reason.NodeDown) && sameNeeds(old, fresh) {
+		return nil, nil // the old revision could not run either
 	}
 	since := w.lostSince(old, fresh)
 	if since.IsZero() || !w.dirty(old) || !model.Started(old.Task) || !w.restartable(s, old) || !w.due(since.Add(strandedAfter)) {
@@ -143,7 +143,8 @@ func (w *work) lostSince(old, fresh *item) time.Time {
 	switch {
 	case old.endedItself() && model.TakesTasks(w.Nodes[old.GetNodeId()]):
 		return w.changed(old)
-	case w.nodeLost(old) && model.Stays(old.GetServiceAnnotations()): // the old revision cannot run elsewhere either
+	case w.nodeLost(old) && (model.Stays(old.GetServiceAnnotations()) || fresh.because(reason.VolumeNodeRequired)):
+		// The old revision cannot run elsewhere either.
 	case w.nodeLost(old):
 		since = w.NodeSince[old.GetNodeId()]
 	case old.GetStatus().GetState() == api.TaskState_SHUTDOWN: // as by a drain, which may be over

@@ -17,6 +17,8 @@ type View struct {
 	Tasks []*api.Task
 	// Rollouts is the resource that holds the service's rollout record; nil if it has none.
 	Rollouts *api.Resource
+	// Protected is set if the tasks wait for their data, with or without the label skep.stay.
+	Protected bool
 	// Runs is set for a scheduled job or a one-off command.
 	Runs *JobRuns
 	// Former are the tasks of removed services that had the same name.

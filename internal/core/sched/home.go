@@ -6,13 +6,12 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/reason"
 	"github.com/skep-dev/skep/internal/core/volumes"
 )
 
-// OutageLimit is how long a task without the label skep.stay waits for the node that holds its volumes.
+// OutageLimit is how long a task that is not protected waits for the node that holds its volumes.
 const OutageLimit = time.Minute
 
 // slot identifies one replica of a service.
@@ -29,7 +28,7 @@ func before(a, b *api.Task) bool {
 }
 
 // noteHome records the newest started task of a slot, if it may have left data on its node. This is the fallback for
-// slots without a volume record.
+// volumes without a record.
 func (s *State) noteHome(t *api.Task) {
 	if !model.Started(t) || t.GetSlot() == 0 {
 		return
@@ -48,45 +47,42 @@ func (s *State) forgetHome(t *api.Task) {
 	}
 }
 
-// Volumes sets the function that returns a slot's volume record, or nil if it has none. Set again if records have
-// changed, to retry pending tasks.
-func (s *State) Volumes(find func(service string, slot uint64) *skepv1.SlotVolumes, again bool) {
-	if s.record = find; again {
+// Volumes sets the function that returns where a task has its data. Set again if its results may have changed, to retry
+// pending tasks.
+func (s *State) Volumes(locate func(*api.Task) volumes.Location, again bool) {
+	if s.locate = locate; again {
 		s.tryAll()
 	}
 }
 
-// home is the node that holds the data of a task's slot.
+// home says which nodes a task may use because of its data.
 type home struct {
-	id, name string
-	node     *node  // nil if it is not in the swarm, as after a restore
-	stay     bool   // the task is pinned to this node
-	held     string // why the slot may not have a task on any node for now
+	volumes.Location
+
+	node *node // nil if there is none, or it is not in the swarm, as after a restore
+	stay bool  // the task has the label skep.stay
 }
 
-// home returns the home of a task, nil if it has none: nothing ran in its slot yet, or the slot was released.
+// home returns the home of a task, or nil if it has no data.
 func (s *State) home(t *api.Task) *home {
-	stay := model.Stays(t.GetServiceAnnotations())
-	if t.GetNodeId() != "" || !stay && !model.HasLocalVolume(t.GetSpec()) {
+	h := &home{stay: model.Stays(t.GetServiceAnnotations())}
+	if t.GetNodeId() != "" || !h.stay && !model.HasNodeVolume(t.GetSpec()) {
 		return nil
 	}
-	var record *skepv1.SlotVolumes
-	if s.record != nil {
-		record = s.record(t.GetServiceAnnotations().GetName(), t.GetSlot())
+	if s.locate != nil {
+		h.Location = s.locate(t)
 	}
-	switch c := volumes.CopyFor(record, t); {
-	case record.GetHeld() != "":
-		return &home{stay: true, held: record.GetHeld()}
-	case c != nil:
-		return &home{id: c.GetNodeId(), name: c.GetHostname(), node: s.nodes[c.GetNodeId()], stay: stay}
-	case record != nil:
+	if n := s.nodes[s.homes[slotOf(t)].GetNodeId()]; n != nil && !h.Known && (h.stay || model.HasLocalVolume(t.GetSpec())) {
+		h.NodeID, h.Hostname, h.Required = n.GetId(), model.NodeName(n.Node), h.Required || h.stay
+	}
+	if h.node = s.nodes[h.NodeID]; h.NodeID == "" && !h.blocked() && len(h.Shared) == 0 {
 		return nil
 	}
-	if n := s.nodes[s.homes[slotOf(t)].GetNodeId()]; n != nil {
-		return &home{id: n.GetId(), name: model.NodeName(n.Node), node: n, stay: stay}
-	}
-	return nil
+	return h
 }
+
+// blocked reports whether the task may not start on any node for now.
+func (h *home) blocked() bool { return h.Held != "" || h.Undecided != "" }
 
 // away reports whether the node cannot be reached and may return, as opposed to refusing tasks.
 func (h *home) away() bool {
@@ -95,7 +91,7 @@ func (h *home) away() bool {
 
 // accepts reports whether the node takes a task with a pipeline.
 func (h *home) accepts(t *api.Task, pipe pipeline) bool {
-	if h.node == nil {
+	if h.node == nil || h.blocked() {
 		return false
 	}
 	if model.KeepsUntilMoved(h.node.Node, t.GetServiceAnnotations()) && h.node.GetStatus().GetState() == api.NodeStatus_READY {
@@ -104,15 +100,22 @@ func (h *home) accepts(t *api.Task, pipe pipeline) bool {
 	return pipe.refusedBy(h.node) < 0
 }
 
-// filter rejects all other nodes.
-func (h *home) filter() filter {
-	if h.held != "" {
-		return filter{"Stay", func(int) string { return h.held }, func(*node) bool { return false }}
+// filter rejects the nodes that the task may not use, and gives the reason's codes.
+func (h *home) filter() (filter, []reason.Code) {
+	only := func(why string, fits func(*node) bool) filter {
+		return filter{"Stay", func(int) string { return why }, fits}
 	}
-	why := "its data is on node " + h.name
 	switch {
-	case !h.stay && h.away():
-		why += ", which has a minute to return"
+	case h.Held != "":
+		return only(h.Held, func(*node) bool { return false }), []reason.Code{reason.VolumesHeld}
+	case h.Undecided != "":
+		const why = "a user must choose where its data is: see `skep status`"
+		return only(why, func(*node) bool { return false }), []reason.Code{reason.VolumeUndecided}
+	}
+	why, codes := "its data is on node "+h.Hostname, []reason.Code(nil)
+	switch {
+	case !h.Required && h.away():
+		why, codes = why+", which has a minute to return", []reason.Code{reason.VolumeNodeAway}
 	case h.node == nil:
 		why += ", which is not in the swarm"
 	case h.node.GetSpec().GetAvailability() == api.NodeSpec_DRAIN:
@@ -123,30 +126,59 @@ func (h *home) filter() filter {
 	if h.stay {
 		why += ", label " + model.StayLabel
 	}
-	return filter{"Stay", func(int) string { return why }, func(n *node) bool { return n == h.node }}
+	if h.Required {
+		codes = []reason.Code{reason.VolumeNodeRequired}
+	}
+	return only(why, func(n *node) bool { return n == h.node }), codes
 }
 
-// codes returns the reasons that correspond to the text of filter.
-func (h *home) codes() []reason.Code {
-	switch {
-	case h.held != "":
-		return []reason.Code{reason.VolumesHeld}
-	case !h.stay && h.away():
-		return []reason.Code{reason.VolumeNodeAway}
-	default:
-		return nil
+// avoidance rejects the nodes that have other data under the name of one of the task's volumes.
+func (h *home) avoidance() filter {
+	return filter{
+		"Stay", plural("an older copy of its volume on %s: use it with `skep volume assign`, or delete it with `docker volume rm`"),
+		func(n *node) bool { return !slices.Contains(h.Avoid, n.GetId()) },
 	}
 }
 
-// awaited reports whether a task without the label skep.stay should keep waiting for its unreachable home node.
+// noteMounts indexes a task that holds resources by the volumes that it may share, or removes it from the index.
+func (s *State) noteMounts(t *api.Task, present bool) {
+	if !model.HasNodeVolume(t.GetSpec()) || t.GetSlot() == 0 && t.GetJobIteration() == nil {
+		return
+	}
+	for _, name := range volumes.Shared(t) {
+		if present {
+			add(s.mounting, name, t)
+		} else {
+			drop(s.mounting, name, t.GetId())
+		}
+	}
+}
+
+// beside returns a node that accepts a task and on which a task of another service has one of its volumes, or nil. So the
+// first tasks of services that are deployed together share a volume, although none has claimed it yet.
+func (s *State) beside(t *api.Task, h *home, pipe pipeline) *node {
+	var best *api.Task
+	for _, name := range h.Shared {
+		for _, other := range s.mounting[name] {
+			if n := s.nodes[other.GetNodeId()]; n != nil && active(other) && (other.GetServiceId() != t.GetServiceId() || t.GetJobIteration() != nil) &&
+				(best == nil || cmp.Or(cmp.Compare(max(other.GetSlot(), 1), max(best.GetSlot(), 1)), cmp.Compare(other.GetId(), best.GetId())) < 0) &&
+				pipe.refusedBy(n) < 0 {
+				best = other
+			}
+		}
+	}
+	return s.nodes[best.GetNodeId()]
+}
+
+// awaited reports whether a task that is not protected should keep waiting for its unreachable home node.
 func (s *State) awaited(h *home, now time.Time) bool {
 	if h.node != nil && h.node.GetStatus().GetState() != api.NodeStatus_DOWN {
 		return true // it will soon be either ready or down
 	}
-	if _, ok := s.absent[h.id]; !ok {
-		s.absent[h.id] = now
+	if _, ok := s.absent[h.NodeID]; !ok {
+		s.absent[h.NodeID] = now
 	}
-	end := s.absent[h.id].Add(OutageLimit)
+	end := s.absent[h.NodeID].Add(OutageLimit)
 	if !end.After(now) {
 		return false
 	}
@@ -166,8 +198,13 @@ func (s *State) Expire() {
 // pipeline is like newPipeline, but adds a filter for the home node that a pending task is bound to.
 func (s *State) pipeline(t *api.Task) pipeline {
 	p := s.newPipeline(t)
-	if h := s.home(t); h != nil && (h.stay || reason.OfTask(t).Has(reason.VolumeNodeAway)) {
-		return slices.Insert(p, 0, h.filter())
+	switch h := s.home(t); {
+	case h == nil:
+	case h.blocked() || h.Required && h.NodeID != "" || reason.OfTask(t).Has(reason.VolumeNodeAway):
+		only, _ := h.filter()
+		return slices.Insert(p, 0, only)
+	case h.Required:
+		return append(p, h.avoidance())
 	}
 	return p
 }

@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/reason"
+	"github.com/skep-dev/skep/internal/core/volumes"
 )
 
 // TestReasonOfHold checks that the orchestrator can tell a hold from the other reasons for which a task stays pending.
@@ -33,7 +33,7 @@ func TestReasonOfHold(t *testing.T) {
 			},
 		}
 		s := New(slices.Values([]*api.Node{node}), slices.Values([]*api.Task{task}))
-		s.Volumes(func(string, uint64) *skepv1.SlotVolumes { return &skepv1.SlotVolumes{Held: c.held} }, true)
+		s.Volumes(func(*api.Task) volumes.Location { return volumes.Location{Held: c.held} }, true)
 		changes := s.Schedule(time.Unix(1e9, 0)).Changes
 		if len(changes) != 1 {
 			t.Fatalf("hold %q: changes %v, want one", c.held, changes)

@@ -10,13 +10,13 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/affinity"
 	"github.com/skep-dev/skep/internal/core/clustervol"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/policy"
 	"github.com/skep-dev/skep/internal/core/reach"
 	"github.com/skep-dev/skep/internal/core/reason"
+	"github.com/skep-dev/skep/internal/core/volumes"
 )
 
 // State is the scheduler's view of the cluster. Create it with New. It is not safe for concurrent use.
@@ -43,8 +43,10 @@ type State struct {
 	spread map[string]*tally
 	// homes holds the newest task that has run in each slot, where its node may keep its data.
 	homes map[slot]*api.Task
-	// record finds the volume record of a slot; nil if the swarm has none.
-	record func(service string, slot uint64) *skepv1.SlotVolumes
+	// locate says where a task has its data; nil if the swarm has no records of that.
+	locate func(*api.Task) volumes.Location
+	// mounting holds the tasks that hold resources, by the local volumes that they mount.
+	mounting map[string]map[string]*api.Task
 	// reserved holds the IDs of the stand-ins of Reserve.
 	reserved []string
 	// absent holds when tasks began to wait for each node that is down or not in the swarm. wake is when the first
@@ -84,6 +86,7 @@ func New(nodes iter.Seq[*api.Node], tasks iter.Seq[*api.Task]) *State {
 		freed:       make(map[string]bool),
 		spread:      make(map[string]*tally),
 		homes:       make(map[slot]*api.Task),
+		mounting:    make(map[string]map[string]*api.Task),
 		absent:      make(map[string]time.Time),
 	}
 	s.pool = clustervol.NewPool(func(id string) *api.Node {
@@ -295,6 +298,7 @@ func (s *State) setTask(t *api.Task) {
 	case model.HoldsResources(t):
 		s.known[id] = t
 		s.pool.AddTask(t)
+		s.noteMounts(t, true)
 		if n := s.nodes[t.GetNodeId()]; n != nil {
 			s.count(n, t, 1)
 			if s.affinity[t.GetServiceId()].Followed {
@@ -358,6 +362,7 @@ func (s *State) forget(id string) {
 	if !model.HoldsResources(t) {
 		return
 	}
+	s.noteMounts(t, false)
 	if len(t.GetVolumes()) > 0 { // they are free for tasks on any node
 		s.pool.RemoveTask(t)
 		s.tryAll()

@@ -74,16 +74,24 @@ func (s *State) placeSuccessor(p *model.Plan, t *api.Task, h *home, own *node, n
 	var n *node
 	var codes []reason.Code
 	switch {
-	case h != nil && h.accepts(t, pipe):
+	case h == nil:
+		n = s.choose(t, pipe, own, now)
+	case h.accepts(t, pipe):
 		n = h.node
-	case h != nil && (h.stay || h.away() && s.awaited(h, now) || s.fitsSoon(t, pipe, h.node)):
-		pipe, codes = slices.Insert(pipe, 0, h.filter()), h.codes()
-	case len(spreads(t)) > 0:
-		n = s.tree(pipe, t, r, now)()
-	case own != nil && own.unbeaten(r, s.fewest(r.service), now) && pipe.refusedBy(own) < 0:
-		n = own
+	case h.blocked() || h.NodeID != "" && (h.Required || h.away() && s.awaited(h, now) || s.fitsSoon(t, pipe, h.node)):
+		var only filter
+		only, codes = h.filter()
+		pipe = slices.Insert(pipe, 0, only)
 	default:
-		n = s.walk(pipe, r, now)()
+		fresh := append(slices.Clone(pipe), h.avoidance())
+		if n = s.beside(t, h, fresh); n == nil {
+			n = s.choose(t, fresh, own, now)
+		}
+		if h.Required {
+			pipe = fresh
+		} else if n == nil && len(h.Avoid) > 0 {
+			n = s.choose(t, pipe, own, now)
+		}
 	}
 	if n != nil {
 		s.assign(p, t, n, assignedMessage, now)
@@ -93,6 +101,18 @@ func (s *State) placeSuccessor(p *model.Plan, t *api.Task, h *home, own *node, n
 	why.Reason = why.With(codes...)
 	s.refuse(p, t, why, now)
 	s.pipes[r] = pipeline{} // retry when anything is freed: with the old task's resources it may be enough
+}
+
+// choose returns the best node for one task, or nil. own, which may be nil, is the node of the task that it replaces.
+func (s *State) choose(t *api.Task, pipe pipeline, own *node, now time.Time) *node {
+	switch r := revisionOf(t); {
+	case len(spreads(t)) > 0:
+		return s.tree(pipe, t, r, now)()
+	case own != nil && own.unbeaten(r, s.fewest(r.service), now) && pipe.refusedBy(own) < 0:
+		return own
+	default:
+		return s.walk(pipe, r, now)()
+	}
 }
 
 // fitsSoon reports whether a task will fit on a node, which may be nil, once the tasks that are stopping or have a

@@ -15,7 +15,7 @@ import (
 // also adds the other volumes of those slots. It returns why they cannot all take part.
 func Gather(s *store.Snapshot, t *skepv1.VolumeTransfer) error {
 	s = s.Whole()
-	if t.GetFromNodeId() == "" {
+	if t.GetFromNodeId() == "" || len(t.GetSlots()) == 0 {
 		return nil
 	}
 	there := slices.DeleteFunc(volumes.List(s, ""), func(r *skepv1.SlotVolumes) bool {
@@ -70,26 +70,21 @@ func checkMember(s *store.Snapshot, t *skepv1.VolumeTransfer, r *skepv1.SlotVolu
 	case r.GetCurrent().GetLost():
 		return model.Errorf(model.Precondition, "the volumes of %s were deleted or replaced on node %s: `skep explain %s` says what to do",
 			slot, t.GetFrom(), r.GetService())
-	case t.GetDrain() && spec.GetReplicated() != nil && !model.MovesData(spec.GetAnnotations()) && len(volumes.Wanted(s, r)) > 0:
-		return model.Errorf(model.Precondition, "%s shares the volumes, and does not have the label %s: add it, or run `skep volume move %[1]s`",
-			slot, model.MoveDataLabel)
 	}
 	task := &api.Task{Spec: spec.GetTask(), ServiceAnnotations: spec.GetAnnotations(), Slot: r.GetSlot(), ServiceId: r.GetServiceId()}
 	here, there := expand(task, s.Node(t.GetFromNodeId())), expand(task, s.Node(t.GetToNodeId()))
 	for i, m := range here {
-		writable := model.Clone(m)
-		writable.Readonly = false
 		switch {
 		case m.GetType() == api.Mount_BIND && !m.GetReadonly() && r.GetStay():
 			return model.Errorf(model.Precondition, "%s writes to the directory %s of node %s, and bind mounts cannot move: use a volume",
 				slot, m.GetSource(), t.GetFrom())
-		case !model.IsLocalVolume(writable):
+		case !model.IsNodeVolume(m):
 		case t.GetToNodeId() != "" && i < len(there) && there[i].GetSource() != m.GetSource():
 			return model.Errorf(model.Precondition, "%s would look for volume %s on node %s, not %s: take the node out of the name's template",
 				slot, there[i].GetSource(), t.GetTo(), m.GetSource())
-		case m.GetReadonly() && !slices.Contains(Names(t), m.GetSource()):
+		case m.GetReadonly() && !slices.Contains(Names(t), m.GetSource()) && !s.Allows(model.LevelVolumes):
 			return model.Errorf(model.Precondition, "%s also mounts volume %s, read-only, and would find that empty on another node: "+
-				"mount it writable, so that it moves too", slot, m.GetSource())
+				"upgrade all managers, so that it moves too", slot, m.GetSource())
 		}
 	}
 	return nil
@@ -111,14 +106,15 @@ func checkOutsiders(s *store.Snapshot, t *skepv1.VolumeTransfer) error {
 	}
 	for task := range s.TasksByNode(t.GetFromNodeId()) {
 		slot := &skepv1.Slot{Service: task.GetServiceAnnotations().GetName(), Slot: task.GetSlot()}
+		spec := s.Service(task.GetServiceId()).GetSpec()
 		if task.GetDesiredState() > api.TaskState_COMPLETE || !model.HoldsResources(task) || Involves(t, slot) ||
-			model.IsJob(s.Service(task.GetServiceId()).GetSpec()) {
+			model.IsJob(spec) || volumes.Tracked(spec) && !model.Started(task) { // the latter follows
 			continue
 		}
 		for _, m := range expand(task, s.Node(t.GetFromNodeId())) {
 			if m.GetType() == api.Mount_VOLUME && slices.Contains(Names(t), m.GetSource()) {
-				return model.Errorf(model.Precondition, "task %s also mounts volume %s, and cannot follow it, because it is global, mounts it "+
-					"read-only or has not started yet: stop that service first", model.SlotName(task), m.GetSource())
+				return model.Errorf(model.Precondition, "task %s also mounts volume %s, and cannot follow it, because it is global or its "+
+					"use is not recorded: stop that service first", model.SlotName(task), m.GetSource())
 			}
 		}
 	}

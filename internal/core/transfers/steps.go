@@ -1,6 +1,7 @@
 package transfers
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"slices"
@@ -48,9 +49,8 @@ func Check(s *store.Snapshot, t *skepv1.VolumeTransfer) string {
 	if err := Gather(s, now); err != nil {
 		return err.Error()
 	}
-	if len(now.GetVolumes()) != len(t.GetVolumes()) ||
-		slices.ContainsFunc(now.GetSlots(), func(slot *skepv1.Slot) bool { return !Involves(t, slot) }) {
-		return "another service or volume has come into use meanwhile: try again"
+	if len(now.GetVolumes()) != len(t.GetVolumes()) {
+		return "another volume has come into use meanwhile: try again"
 	}
 	return ""
 }
@@ -105,7 +105,10 @@ func Advance(tx *store.Tx, random io.Reader, seen *skepv1.VolumeTransfer) error 
 	var err error
 	switch t.Step++; t.GetStep() { //nolint:exhaustive // the other steps change nothing else
 	case skepv1.VolumeTransfer_STOPPING:
-		err = hold(tx, random, t)
+		if HasSource(t) { // services that have started on the volumes meanwhile take part
+			err = Gather(s, t)
+		}
+		err = cmp.Or(err, hold(tx, random, t))
 	case skepv1.VolumeTransfer_DONE:
 		err = commit(tx, random, t)
 	}
@@ -117,7 +120,7 @@ func Advance(tx *store.Tx, random io.Reader, seen *skepv1.VolumeTransfer) error 
 
 func hold(tx *store.Tx, random io.Reader, t *skepv1.VolumeTransfer) error {
 	for _, slot := range t.GetSlots() {
-		if err := volumes.Hold(tx, random, slot, model.TransferHold+Title(t)); err != nil {
+		if err := volumes.Hold(tx, random, slot, &skepv1.VolumeHold{Text: model.TransferHold + Title(t)}, Names(t)...); err != nil {
 			return err
 		}
 	}
@@ -126,10 +129,8 @@ func hold(tx *store.Tx, random io.Reader, t *skepv1.VolumeTransfer) error {
 
 // commit is the one write that makes the new copy the truth.
 func commit(tx *store.Tx, random io.Reader, t *skepv1.VolumeTransfer) error {
-	for _, slot := range t.GetSlots() {
-		if err := volumes.Switch(tx, random, slot, t); err != nil {
-			return err
-		}
+	if err := volumes.Switch(tx, random, t); err != nil {
+		return err
 	}
 	t.EndedAt, t.Cleanup = timestamppb.New(tx.Now()), HasSource(t) && t.GetFromNodeId() != t.GetToNodeId()
 	for _, other := range List(tx.Snapshot()) {

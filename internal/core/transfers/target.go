@@ -66,6 +66,14 @@ func CheckNode(n *api.Node) error {
 	return nil
 }
 
+// followers returns the slots that will go where a transfer takes its volumes, although they have not started on them.
+func followers(s *store.Snapshot, t *skepv1.VolumeTransfer) []*skepv1.Slot {
+	if !HasSource(t) { // a restore after a loss is not held up by a job
+		return nil
+	}
+	return slices.DeleteFunc(volumes.Followers(s, t.GetFromNodeId(), Names(t)), func(slot *skepv1.Slot) bool { return Involves(t, slot) })
+}
+
 // Place returns a node that accepts the tasks of all slots of a transfer: its target node if it has one, and otherwise the
 // least loaded one that is not in avoid. scheduler is changed.
 func Place(s *store.Snapshot, scheduler *sched.State, t *skepv1.VolumeTransfer, avoid []string) (*api.Node, error) {
@@ -74,7 +82,7 @@ func Place(s *store.Snapshot, scheduler *sched.State, t *skepv1.VolumeTransfer, 
 		return to, nil
 	}
 	var tasks []*api.Task
-	for _, slot := range t.GetSlots() {
+	for _, slot := range slices.Concat(t.GetSlots(), followers(s, t)) {
 		if task := standIn(s, t, slot); task != nil {
 			tasks = append(tasks, task)
 		}

@@ -3,6 +3,7 @@ package transfers_test
 import (
 	"crypto/rand"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"testing"
@@ -90,7 +91,8 @@ func (w *world) service(name string, replicas uint64, mounts string, edits ...fu
 		w.task(name, slot+1, "n1")
 	}
 	w.write(func(tx *store.Tx) error {
-		return volumes.PutAll(tx, rand.Reader, volumes.Observe(w.s, w.s.Service(name), w.now))
+		_, err := volumes.Observe(w.s, w.s.Service(name), w.now).Save(tx, rand.Reader, math.MaxInt)
+		return err
 	})
 }
 

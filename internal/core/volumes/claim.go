@@ -5,9 +5,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
-
-	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/types/known/timestamppb"
+	"time"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
@@ -15,102 +13,125 @@ import (
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
+// maxIDLength bounds the IDs that nodes send.
+const maxIDLength = 64
+
 // Claim records the volumes that a node is about to start a task on. It returns why the task must wait, "" if it may
-// start. An error of kind Precondition means that the task must never start on this node.
+// start. A task whose data is on another node is stopped, and so replaced there.
 func Claim(tx *store.Tx, random io.Reader, t *api.Task, claimed []*skepv1.LocalVolume) (wait string, _ error) {
 	s := tx.Snapshot()
 	service, node := s.Service(t.GetServiceId()), s.Node(t.GetNodeId())
 	switch {
 	case service == nil || node == nil || !wanted(t):
 		return "the task is no longer wanted", nil
-	case !s.Allows(model.LevelSafety) || !Tracked(service.GetSpec()):
+	case !s.Allows(model.LevelSafety) || global(service.GetSpec()):
 		return "", nil
 	}
-	record := Find(s, model.NameOf(service), t.GetSlot())
-	if record == nil {
-		record = &skepv1.SlotVolumes{Service: model.NameOf(service), Slot: t.GetSlot()}
-	}
-	if wait := cmp.Or(record.GetHeld(), formerWriter(s, t)); wait != "" {
+	b := open(s)
+	at := b.locate(service.GetSpec(), t)
+	if wait := cmp.Or(at.Held, at.Undecided, formerWriter(s, t)); wait != "" {
 		return wait, nil
 	}
-	recreated := record.GetServiceId() != service.GetId()
-	belongTo(record, service)
-	have := identified(mountedOn(t, node), claimed)
-	switch current := record.GetCurrent(); {
-	case current != nil && current.GetNodeId() != node.GetId() && !record.GetStay() && !binds(current, t):
-		// The service mounts other volumes now. The record keeps the former ones for a rollback.
-		former := CopyFor(record, t)
-		c := cmp.Or(takeOther(record, node.GetId()), newCopy(node))
-		addOther(record, current)
-		if former != nil && former != c { // its node could not take the task
-			former.LeftAt = timestamppb.New(tx.Now())
-		}
-		use(record, c)
-		record.After = t.GetMeta().GetCreatedAt()
-		wait = reclaim(tx, record, have, recreated)
-	case current == nil:
-		takeOther(record, node.GetId())
-		record.Current, record.After = newCopy(node), t.GetMeta().GetCreatedAt()
-		update(record.GetCurrent(), have)
-	case current.GetNodeId() == node.GetId():
-		wait = reclaim(tx, record, have, recreated)
-	case record.GetStay():
-		return "", model.Errorf(model.Precondition, "the data of %s is on node %s, and the service has the label %s", SlotName(record),
-			current.GetHostname(), model.StayLabel)
-	default: // Observe moves the record once the task runs
-		if other(record, node.GetId()) == nil {
-			addOther(record, newCopy(node))
-		}
-		update(other(record, node.GetId()), have)
+	if at.Required && at.NodeID != "" && at.NodeID != node.GetId() {
+		return "its data is on node " + at.Hostname, evict(tx, t)
 	}
-	return wait, Put(tx, random, record)
+	c := claim{b, service, t, node, tx.Now()}
+	mounts, ids := c.identify(claimed)
+	for _, m := range mounts {
+		wait = cmp.Or(wait, c.compare(m, ids[m.name]))
+	}
+	for i := 0; wait == "" && i < len(mounts); i++ {
+		c.bind(mounts[i])
+	}
+	return wait, b.save(tx, random)
 }
 
-// maxIDLength bounds the ids that nodes send.
-const maxIDLength = 64
+// claim is one call of Claim.
+type claim struct {
+	*book
 
-// identified sets the IDs that a node sent on the mounted volumes. The node cannot change which volumes are listed.
-func identified(mounted, sent []*skepv1.LocalVolume) []*skepv1.LocalVolume {
-	for _, v := range mounted {
-		if id := named(sent, v.GetName()).GetId(); len(id) <= maxIDLength {
-			v.Id = id
-		}
-	}
-	return mounted
+	service *api.Service
+	task    *api.Task
+	node    *api.Node
+	now     time.Time
 }
 
-// reclaim compares the volumes on the record's own node with the record, and returns why the task must wait.
-func reclaim(tx *store.Tx, record *skepv1.SlotVolumes, have []*skepv1.LocalVolume, recreated bool) (wait string) {
-	current := record.GetCurrent()
-	lost := &skepv1.VolumeCopy{NodeId: current.GetNodeId(), Hostname: current.GetHostname(), Lost: true, LeftAt: timestamppb.New(tx.Now())}
-	for _, v := range current.GetVolumes() {
-		if now := named(have, v.GetName()); now != nil && v.GetId() != "" && now.GetId() != v.GetId() {
-			lost.Volumes = append(lost.Volumes, proto.CloneOf(v))
+// identify returns the volumes of the task that the node has sent and that are recorded, and their IDs. The node cannot add
+// any.
+func (c claim) identify(claimed []*skepv1.LocalVolume) ([]mount, map[string]string) {
+	ids := map[string]string{}
+	return slices.DeleteFunc(mountsOf(c.task), func(m mount) bool {
+		sent := named(claimed, expand(c.task, m.source, TemplateNode(c.node)))
+		ids[m.name] = sent.GetId()
+		return !c.recordable(c.service, slotOfTask(c.task), m) || !isPin(m.name) && sent == nil || len(sent.GetId()) > maxIDLength
+	}), ids
+}
+
+// recordable reports whether a slot is, or may become, a user of a volume.
+func (b *book) recordable(service *api.Service, slot Slot, m mount) bool {
+	r := b.get(m.name)
+	return userOf(r, slot) != nil ||
+		(!m.readOnly || b.s.Allows(model.LevelVolumes)) && (len(r.GetUsers()) < maxUsers || Protects(b.s, service.GetSpec()))
+}
+
+// copyFor returns the copy of a task's volume on a node, and adds it if the record has none.
+func (b *book) copyFor(t *api.Task, m mount, n *api.Node) *nodeCopy {
+	return ensureCopy(b.get(m.name), n.GetId(), model.NodeName(n), expand(t, m.source, TemplateNode(n)))
+}
+
+// compare records the ID of a volume on the node, and returns why the task must wait. A volume without an ID is not on the
+// node's disk.
+func (c claim) compare(m mount, id string) (wait string) {
+	r, here := c.get(m.name), c.copyFor(c.task, m, c.node)
+	if here.GetId() != "" && here.GetId() != id {
+		users := slices.DeleteFunc(usersOn(r, here.GetNodeId()), func(u *user) bool { return !c.misses(u) })
+		if u := first(users, (*user).GetProtected); u != nil {
+			if here.Lost = true; model.OptsOutOfStay(c.service.GetSpec().GetAnnotations()) {
+				return ""
+			}
+			return fmt.Sprintf("volume %s on node %s was deleted or replaced, so the task does not start: restore its data, "+
+				"or accept it as it is, with `skep volume assign %s %[2]s`", here.GetName(), here.GetHostname(), SlotName(u))
+		}
+		for _, u := range users {
+			leave(u, here, c.now, true)
 		}
 	}
-	current.Lost = len(lost.GetVolumes()) > 0 && record.GetStay()
-	switch {
-	case current.GetLost():
-		return fmt.Sprintf("volume %s on node %s was deleted or replaced, so the task does not start: restore its data, or accept it as it is, "+
-			"with `skep volume assign %s %s`",
-			Names(lost), current.GetHostname(), SlotName(record), current.GetHostname())
-	case len(lost.GetVolumes()) > 0 && !recreated: // removing a service and its volume is the usual way to reset it
-		addOther(record, lost)
-	}
-	update(current, have)
+	here.Id, here.Lost, here.External = id, false, id == "" && !isPin(m.name)
 	return ""
 }
 
-// update records the volumes that a node has. A volume without an ID is not on its disk.
-func update(c *skepv1.VolumeCopy, have []*skepv1.LocalVolume) {
-	for _, v := range have {
-		switch known := named(c.GetVolumes(), v.GetName()); {
-		case v.GetId() == "":
-			c.Volumes = slices.DeleteFunc(c.Volumes, func(o *skepv1.LocalVolume) bool { return o == known })
-		case known != nil:
-			known.Source, known.Id = v.GetSource(), v.GetId()
-		default:
-			c.Volumes = append(c.Volumes, v)
-		}
+// misses reports whether a user has lost data if its copy was replaced. Removing a service and its volume is the usual way
+// to reset it, unless its labels protect the data.
+func (c claim) misses(u *user) bool {
+	return writes(u) && !u.GetUnmounted() &&
+		(Service(c.s, u).GetId() == u.GetServiceId() || sameSlot(u, slotOfTask(c.task)) && (u.GetStay() || u.GetGuarded()))
+}
+
+// bind binds the task's slot to the node's copy, unless it has another. Observe then does so once the task runs.
+func (c claim) bind(m mount) {
+	u := c.ensureUser(slotOfTask(c.task), m)
+	belongTo(u.user, c.service)
+	rebinds := u.current() == nil || u.current().GetExternal() || u.GetReadOnly() && !u.GetAssigned()
+	if rebinds && u.GetNodeId() != c.node.GetId() {
+		u.After = c.task.GetMeta().GetCreatedAt()
 	}
+	u.ReadOnly = u.GetReadOnly() && m.readOnly
+	if c.refresh(u.record, u.user); rebinds || u.GetNodeId() == c.node.GetId() {
+		bind(u.user, copyOn(u.record, c.node.GetId()))
+	}
+}
+
+// belongTo associates a user with the service that has its name now.
+func belongTo(u *user, s *api.Service) {
+	if u.GetServiceId() != s.GetId() {
+		u.ServiceId, u.After = s.GetId(), nil
+	}
+}
+
+// evict stops a task, which is then replaced whatever its restart policy says.
+func evict(tx *store.Tx, t *api.Task) error {
+	t = model.Clone(t)
+	t.DesiredState = api.TaskState_SHUTDOWN
+	model.SetTaskLabel(t, model.EvictedLabel, "true")
+	return tx.Update(t)
 }

@@ -1,14 +1,14 @@
-// Package volumes decides which node holds the data of each slot of a service, and keeps the records of that.
+// Package volumes keeps one record for each local volume, and decides from it where a task has its data.
 //
-// A record is found by service name and slot, so it outlives its service. It names a node and the ids that the
-// volumes have on that node's disk. Records change in five ways:
+// A record lists the volume's copies, and its users: the slots that have started on it, each bound to one copy. Locate is
+// the only function that reads records for placement. They change in five ways:
 //
 //   - A node claims the volumes of a task before it starts it (Claim).
-//   - The leader sees a task run on another node, and moves the record there (Observe).
-//   - A node reports the ids of its volumes, and records follow it if it has a new node id (Report).
-//   - A user assigns, releases or dismisses volumes, or removes a node.
-//   - A transfer or a backup holds a slot, and a transfer switches it to a new copy (Hold, Switch).
+//   - The leader sees a task run on another copy (Observe).
+//   - A node reports the volumes that it holds (Report).
+//   - A user assigns, releases or dismisses volumes, removes a node or restores the state.
+//   - A transfer or a backup holds a slot, and a transfer switches the users of a copy to another (Hold, Switch).
 //
-// The package has no state. Its functions read a snapshot or write to a transaction. core/sched sends tasks to the
-// node of their record, and core/health reports what needs a user's decision.
+// Other packages see the records by slot (Find, List). The package has no state: its functions read a snapshot or write to
+// a transaction. docs/decisions/volume-records.md gives the reasons.
 package volumes

@@ -3,72 +3,130 @@ package volumes
 import (
 	"io"
 	"slices"
+	"time"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
-// Hold stops the tasks of a slot, and keeps new ones from being placed or started. why is shown to users. A slot without
-// a record gets one, which pins it like the label skep.stay until it has a service.
-func Hold(tx *store.Tx, random io.Reader, slot Slot, why string) error {
-	record := Find(tx.Snapshot(), slot.GetService(), slot.GetSlot())
-	if record == nil {
-		record = &skepv1.SlotVolumes{Service: slot.GetService(), Slot: slot.GetSlot(), Stay: true}
+// This file changes the records for transfers and backups.
+
+// Hold stops the tasks of a slot, and keeps new ones from being placed or started. A slot that is restored before it has
+// used any volume becomes a protected user of those that are named.
+func Hold(tx *store.Tx, random io.Reader, slot Slot, hold *skepv1.VolumeHold, names ...string) error {
+	b := open(tx.Snapshot())
+	uses := b.uses(slot)
+	if len(uses) == 0 {
+		for _, name := range names {
+			u := b.ensureUser(slot, mount{name: name, source: name})
+			u.Protected, uses = true, append(uses, u)
+		}
 	}
-	record.Held = why
-	return redirect(tx, random, record, func(*api.Task) bool { return true })
+	for _, u := range uses {
+		u.Hold = hold
+	}
+	return b.redirect(tx, random, []Slot{slot}, func(*api.Task) bool { return true })
 }
 
 // Unhold lets a slot start on the copy that it had. One that has none waits for a user's decision.
 func Unhold(tx *store.Tx, random io.Reader, slot Slot) error {
-	record := Find(tx.Snapshot(), slot.GetService(), slot.GetSlot())
-	if record == nil {
-		return nil
+	b := open(tx.Snapshot())
+	uses := b.uses(slot)
+	var hold *skepv1.VolumeHold
+	if view(slot, uses).GetCurrent() == nil {
+		hold = &skepv1.VolumeHold{Text: "its data was not restored: run `skep volume restore " + SlotName(slot) + "` again, " +
+			"or start without the data with `skep volume release " + SlotName(slot) + "`"}
 	}
-	if record.Held = ""; record.GetCurrent() == nil {
-		record.Held = "its data was not restored: run `skep volume restore " + SlotName(slot) + "` again, or start without the data with " +
-			"`skep volume release " + SlotName(slot) + "`"
-	}
-	return Put(tx, random, record)
-}
-
-// Switch makes a held slot use the new copies of a transfer, and ends the hold.
-func Switch(tx *store.Tx, random io.Reader, slot Slot, t *skepv1.VolumeTransfer) error {
-	s := tx.Snapshot()
-	record := Find(s, slot.GetService(), slot.GetSlot())
-	if record == nil {
-		return nil
-	}
-	c := &skepv1.VolumeCopy{NodeId: t.GetToNodeId(), Hostname: t.GetTo()}
-	for _, v := range record.GetCurrent().GetVolumes() {
-		c.Volumes = append(c.Volumes, &skepv1.LocalVolume{Source: v.GetSource(), Name: v.GetName(), Id: v.GetId()})
-	}
-	for _, v := range t.GetVolumes() {
-		if known := named(c.GetVolumes(), v.GetName()); known != nil {
-			known.Id = v.GetNewId()
-		} else if len(record.GetCurrent().GetVolumes()) == 0 {
-			c.Volumes = append(c.Volumes, &skepv1.LocalVolume{Source: v.GetName(), Name: v.GetName(), Id: v.GetNewId()})
+	for _, u := range uses {
+		if u.Hold = hold; u.GetUnmounted() && len(inUse(uses)) < len(uses) {
+			u.Hold = nil
 		}
 	}
-	if t.GetFromLost() && s.Node(t.GetFromNodeId()) != nil { // it may return with newer data
-		leave(record, tx.Now())
+	return b.save(tx, random)
+}
+
+// BackupHold is a slot that is held for the backup Of itself or of another.
+type BackupHold struct{ Slot, Of *skepv1.Slot }
+
+// BackupHolds returns the holds of backups. One may occur more than once.
+func BackupHolds(s *store.Snapshot) (holds []BackupHold) {
+	for _, r := range open(s).all() {
+		for _, u := range r.GetUsers() {
+			if of := u.GetHold().GetBackup(); of != nil {
+				holds = append(holds, BackupHold{SlotOf(u), of})
+			}
+		}
 	}
-	record.Others = slices.DeleteFunc(record.Others, func(o *skepv1.VolumeCopy) bool { return o.GetNodeId() == c.GetNodeId() })
-	record.Current, record.Held = c, ""
-	return redirect(tx, random, record, func(task *api.Task) bool { return task.GetNodeId() != c.GetNodeId() })
+	return holds
 }
 
-// Has reports whether a copy, which may be nil, includes a volume.
-func Has(c *skepv1.VolumeCopy, name string) bool { return named(c.GetVolumes(), name) != nil }
-
-// Contains reports whether a copy has all volumes of another, on the same node.
-func Contains(c, part *skepv1.VolumeCopy) bool {
-	return c.GetNodeId() == part.GetNodeId() &&
-		!slices.ContainsFunc(part.GetVolumes(), func(v *skepv1.LocalVolume) bool { return !Has(c, v.GetName()) })
+// Switch binds all users of the copies that a transfer replaces to the new ones, and ends the holds of its slots.
+func Switch(tx *store.Tx, random io.Reader, t *skepv1.VolumeTransfer) error {
+	if len(t.GetSlots()) == 0 { // a restore under a new name, which its first user adopts
+		return offer(tx, random, t)
+	}
+	b := open(tx.Snapshot())
+	var slots []Slot
+	var uses []use
+	for _, slot := range t.GetSlots() {
+		slots, uses = append(slots, slot), append(uses, b.uses(slot)...)
+	}
+	for _, v := range t.GetVolumes() {
+		u := first(uses, func(u use) bool { return u.GetNodeId() == t.GetFromNodeId() && u.current().GetName() == v.GetName() })
+		if u.user == nil {
+			u = b.ensureUser(slots[0], mount{name: v.GetName(), source: v.GetName()})
+			u.Protected = u.GetProtected() || Service(b.s, u) == nil
+		}
+		b.switchCopy(u, t, v, tx.Now())
+	}
+	for _, u := range uses {
+		// What has no files to copy goes with its slot.
+		if u.Hold = nil; !u.GetUnmounted() && u.GetNodeId() != t.GetToNodeId() && (isPin(u.record.GetName()) || u.current().GetExternal()) {
+			external := u.current().GetExternal()
+			bind(u.user, ensureCopy(u.record, t.GetToNodeId(), t.GetTo(), u.current().GetName()))
+			u.current().External = external
+		}
+	}
+	for task := range tx.Snapshot().Whole().TasksByNode(t.GetFromNodeId()) { // those that were to follow the old copy
+		if wanted(task) && !model.Started(task) && !global(b.s.Service(task.GetServiceId()).GetSpec()) &&
+			slices.ContainsFunc(t.GetVolumes(), func(v *skepv1.TransferredVolume) bool { return mounts(task, mount{name: v.GetName()}) }) {
+			slots = append(slots, slotOfTask(task))
+		}
+	}
+	return b.redirect(tx, random, slots, func(task *api.Task) bool { return task.GetNodeId() != t.GetToNodeId() })
 }
 
-// Wanted returns the tasks of a slot that have not ended and are not being stopped.
-func Wanted(s *store.Snapshot, slot Slot) []*api.Task {
-	return slices.DeleteFunc(Tasks(s, slot), func(t *api.Task) bool { return !wanted(t) })
+// switchCopy binds a user, and the others of its copy, to the new copy of a volume.
+func (b *book) switchCopy(u use, t *skepv1.VolumeTransfer, v *skepv1.TransferredVolume, now time.Time) {
+	r, from := u.record, u.current()
+	to := ensureCopy(r, t.GetToNodeId(), t.GetTo(), v.GetName())
+	to.Id, to.Lost, to.External, to.Empty = v.GetNewId(), false, false, false
+	for _, o := range usersOn(r, u.GetNodeId()) {
+		if from == nil && o != u.user && sameService(o, u) { // a released replica has no claim to another's backup
+			continue
+		}
+		if t.GetFromLost() && from != to && b.s.Node(from.GetNodeId()) != nil && b.independent(o) { // it may return with newer data
+			leave(o, from, now, false)
+		}
+		assigned := o.GetAssigned()
+		bind(o, to)
+		o.Assigned = assigned
+	}
+	for _, o := range r.GetUsers() {
+		o.Left = slices.DeleteFunc(o.Left, func(f *skepv1.FormerUse) bool { return f.GetNodeId() == to.GetNodeId() })
+	}
+}
+
+// offer records the volumes of a restore under a new name as found copies.
+func offer(tx *store.Tx, random io.Reader, t *skepv1.VolumeTransfer) error {
+	b := open(tx.Snapshot())
+	for _, v := range t.GetVolumes() {
+		r := b.get(v.GetName())
+		if c := ensureCopy(r, t.GetToNodeId(), t.GetTo(), v.GetName()); !written(r, c) {
+			c.Id, c.Found, c.Empty, c.Lost = v.GetNewId(), true, false, false
+		}
+	}
+	return b.save(tx, random)
 }

@@ -1,9 +1,12 @@
 package volumes
 
 import (
+	"cmp"
+	"io"
+	"maps"
 	"slices"
 
-	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
@@ -11,78 +14,180 @@ import (
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
-// Report returns the records updated by a node's report of its local volumes. Missing IDs are filled in, and copies
-// follow a host that has rejoined under a new node ID. If repeat is true, repeating the report later may change
-// more records.
-func Report(s *store.Snapshot, node *api.Node, have []*skepv1.LocalVolume) (changed []*skepv1.SlotVolumes, repeat bool) {
-	ids := make(map[string]string, len(have))
-	for _, v := range have {
-		if len(v.GetId()) <= maxIDLength {
-			ids[v.GetName()] = v.GetId()
+// maxReported bounds the volumes of one node that the swarm records without having used them.
+const maxReported = 10_000
+
+// Report returns the changes that follow from a node's report of its local volumes. It never binds a user to other data.
+// If repeat is true, repeating the report later may change more.
+func Report(s *store.Snapshot, node *api.Node, req *skepv1.ReportVolumesRequest) (_ Update, repeat bool) {
+	p := &report{book: open(s), node: node, have: map[string]*skepv1.LocalVolume{}, complete: req.GetComplete() && s.Allows(model.LevelVolumes)}
+	for _, v := range req.GetVolumes() {
+		if v.GetId() != "" && len(v.GetId()) <= maxIDLength && CheckName(v.GetName()) == nil {
+			p.have[v.GetName()] = v
 		}
 	}
-	for _, record := range List(s, "") {
-		stored := proto.CloneOf(record)
-		for _, c := range append([]*skepv1.VolumeCopy{record.GetCurrent()}, record.GetOthers()...) {
-			former := s.Node(c.GetNodeId())
-			switch {
-			case c == nil:
-			case c.GetNodeId() == node.GetId():
-				c.Hostname = model.NodeName(node)
-				fillIDs(c, ids)
-			case !sameHost(c, former, node, ids):
-			case down(former):
-				c.NodeId, c.Hostname = node.GetId(), model.NodeName(node)
-				fillIDs(c, ids)
-			default: // the host has joined again before its former node was declared down
-				repeat = true
-			}
-		}
-		if !proto.Equal(stored, record) {
-			changed = append(changed, record)
+	all := p.all()
+	repeat, unknown := p.followHost(all), maps.Clone(p.have)
+	for _, r := range all {
+		if c := copyOn(r, node.GetId()); c != nil {
+			delete(unknown, c.GetName())
+			p.compare(r, c)
 		}
 	}
-	return changed, repeat
+	for i, name := range slices.Sorted(maps.Keys(unknown)) {
+		if r := p.get(name); p.complete && !repeat && i < maxReported && !unknown[name].GetEmpty() && len(r.GetCopies()) < len(r.GetUsers())+maxUnused {
+			ensureCopy(r, node.GetId(), model.NodeName(node), name).Id = unknown[name].GetId()
+		}
+	}
+	return Update{p.book}, repeat || Unrecorded(s, node.GetId())
 }
 
-func fillIDs(c *skepv1.VolumeCopy, ids map[string]string) {
-	for _, v := range c.GetVolumes() {
-		if v.GetId() == "" {
-			v.Id = ids[v.GetName()]
-		}
-	}
+// Awaited reports whether a restored state still waits for a node's report.
+func Awaited(s *store.Snapshot, nodeID string) bool {
+	return slices.Contains(Settings(s).GetUnreported(), nodeID)
 }
 
-// sameHost reports whether node is the host that holds a copy. former is the copy's node, or nil if it was removed.
-// While former exists, matching IDs alone prove nothing, because a cloned disk has the same IDs and older data.
-func sameHost(c *skepv1.VolumeCopy, former, node *api.Node, ids map[string]string) bool {
-	sameName := c.GetHostname() == model.NodeName(node)
-	if former != nil && !sameName && former.GetStatus().GetAddr() != node.GetStatus().GetAddr() {
-		return false
+// MarkReported notes that a node's report has been stored.
+func MarkReported(tx *store.Tx, random io.Reader, nodeID string) error {
+	if !Awaited(tx.Snapshot(), nodeID) {
+		return nil
 	}
-	if slices.ContainsFunc(c.GetVolumes(), func(v *skepv1.LocalVolume) bool { return v.GetId() != "" }) {
-		return slices.ContainsFunc(c.GetVolumes(), func(v *skepv1.LocalVolume) bool { return v.GetId() != "" && v.GetId() == ids[v.GetName()] })
-	}
-	return sameName && !slices.ContainsFunc(c.GetVolumes(), func(v *skepv1.LocalVolume) bool { return ids[v.GetName()] == "" })
-}
-
-// Obsolete returns the records on a node that no longer protect any data: their service was removed, did not have the
-// label skep.stay, and none of its volumes is still on the node.
-func Obsolete(s *store.Snapshot, nodeID string, have []*skepv1.LocalVolume) []*skepv1.SlotVolumes {
-	return slices.DeleteFunc(List(s, ""), func(record *skepv1.SlotVolumes) bool {
-		c := record.GetCurrent()
-		return c.GetNodeId() != nodeID || record.GetStay() || record.GetHeld() != "" || len(Abandoned(record)) > 0 || Service(s, record) != nil ||
-			slices.ContainsFunc(c.GetVolumes(), func(v *skepv1.LocalVolume) bool { return named(have, v.GetName()) != nil })
+	return editSettings(tx, random, func(s *skepv1.VolumeSettings) {
+		s.Unreported = slices.DeleteFunc(s.Unreported, func(id string) bool { return id == nodeID })
 	})
 }
 
-// Unrecorded reports whether a task runs on a node whose slot has no record yet, as during an upgrade.
-func Unrecorded(s *store.Snapshot, nodeID string) bool {
-	for t := range s.TasksByNode(nodeID) {
-		service := s.Service(t.GetServiceId())
-		if service != nil && model.Started(t) && Tracked(service.GetSpec()) && Find(s, model.NameOf(service), t.GetSlot()) == nil {
-			return true
+// report is one call of Report.
+type report struct {
+	*book
+
+	node *api.Node
+	have map[string]*skepv1.LocalVolume
+	// complete is set if the node reports whether its volumes are empty, and again after each change.
+	complete bool
+}
+
+// followHost gives the node the copies that its host had under another node ID. It reports whether that node is not down
+// yet.
+func (p *report) followHost(all []*record) (early bool) {
+	proven := map[string]bool{}
+	for _, r := range all {
+		for _, c := range r.GetCopies() {
+			proven[c.GetNodeId()] = proven[c.GetNodeId()] || c.GetId() != "" && p.sameHost(r, c)
 		}
 	}
-	return false
+	for _, r := range all {
+		for _, c := range slices.Clone(r.GetCopies()) {
+			switch {
+			case c.GetNodeId() == p.node.GetId(), !p.sameHost(r, c) && (c.GetId() != "" || !proven[c.GetNodeId()]):
+			case down(p.s.Node(c.GetNodeId())):
+				p.rename(r, c)
+			default:
+				early = true
+			}
+		}
+	}
+	return early
+}
+
+// sameHost reports whether the node is the host that holds a copy. While the copy's node exists, matching IDs alone prove
+// nothing, because a cloned disk has the same IDs and older data.
+func (p *report) sameHost(r *record, c *nodeCopy) bool {
+	former, sameName, id := p.s.Node(c.GetNodeId()), c.GetHostname() == model.NodeName(p.node), p.have[c.GetName()].GetId()
+	switch {
+	case former != nil && !sameName && former.GetStatus().GetAddr() != p.node.GetStatus().GetAddr():
+		return false
+	case c.GetId() != "":
+		return c.GetId() == id
+	default:
+		return sameName && (id != "" || isPin(r.GetName()) || c.GetExternal())
+	}
+}
+
+// rename gives a copy the ID of the node, in place of another entry for the same volume.
+func (p *report) rename(r *record, c *nodeCopy) {
+	id := p.node.GetId()
+	if twin := copyOn(r, id); twin != nil {
+		c.Found = c.GetFound() && twin.GetFound()
+		r.Copies = slices.DeleteFunc(r.Copies, func(o *nodeCopy) bool { return o == twin })
+	}
+	for _, u := range r.GetUsers() {
+		if u.GetNodeId() == c.GetNodeId() {
+			u.NodeId = id
+		}
+		if left := leftOn(u, c.GetNodeId()); left != nil {
+			left.NodeId = id
+		}
+		u.Left = slices.DeleteFunc(u.Left, func(f *skepv1.FormerUse) bool { return f.GetNodeId() == u.GetNodeId() && !f.GetLost() })
+	}
+	c.NodeId = id
+}
+
+// compare updates a copy on the node.
+func (p *report) compare(r *record, c *nodeCopy) {
+	have := p.have[c.GetName()]
+	c.Hostname, c.Id = model.NodeName(p.node), cmp.Or(c.GetId(), have.GetId())
+	same := have != nil && have.GetId() == c.GetId()
+	if have == nil && !c.GetExternal() {
+		p.dropObsolete(r, c)
+	}
+	if !p.complete || isPin(r.GetName()) {
+		return
+	}
+	users := usersOn(r, c.GetNodeId())
+	switch {
+	case len(users) == 0 && !same && slices.ContainsFunc(r.GetUsers(), func(u *user) bool { return leftOn(u, c.GetNodeId()).GetLost() }):
+	case len(users) == 0 && have == nil:
+		removeCopy(r, c)
+	case !written(r, c) && have != nil:
+		if !same || c.GetEmpty() != have.GetEmpty() {
+			c.MeasuredAt, c.Bytes, c.WrittenAt = nil, 0, nil
+		}
+		c.Id, c.Empty, c.Found, c.Lost = have.GetId(), have.GetEmpty(), c.GetFound() || !same, false
+	}
+	for _, u := range users {
+		running := runningOn(p.s, u) == p.s.Node(c.GetNodeId())
+		switch {
+		case c.GetId() == "":
+			c.External = c.GetExternal() || running
+		case u.GetUnconfirmed():
+			c.Lost, u.Unconfirmed = !same, !same || !have.GetInUse() || !running
+		}
+	}
+}
+
+// dropObsolete removes the users of a copy that is gone if they protect no data: they no longer mount it, or their service
+// was removed and had no label that protects its data.
+func (p *report) dropObsolete(r *record, c *nodeCopy) {
+	for _, u := range usersOn(r, c.GetNodeId()) {
+		removed := Service(p.s, u) == nil && !u.GetStay() && !u.GetGuarded()
+		if (removed || u.GetUnmounted() && !isPin(r.GetName())) && u.GetHold() == nil && len(u.GetLeft()) == 0 && !u.GetUnconfirmed() {
+			removeUser(r, u)
+		}
+	}
+}
+
+// Unmeasured returns, by node ID, the volumes of a task whose sizes would help a user to choose a copy.
+func Unmeasured(s *store.Snapshot, t *api.Task) map[string][]string {
+	b, names := open(s), map[string][]string{}
+	for _, name := range Shared(t) {
+		for _, c := range b.get(name).GetCopies() {
+			if len(b.get(name).GetCopies()) > 1 && hasData(c) && c.GetMeasuredAt() == nil {
+				names[c.GetNodeId()] = append(names[c.GetNodeId()], name)
+			}
+		}
+	}
+	return names
+}
+
+// Measure records the sizes of some volumes of a node.
+func Measure(tx *store.Tx, random io.Reader, nodeID string, names []string, measured []*skepv1.NodeVolume) error {
+	b := open(tx.Snapshot())
+	for _, name := range names {
+		if c := copyOn(b.get(name), nodeID); c != nil {
+			v := first(measured, func(v *skepv1.NodeVolume) bool { return v.GetName() == name })
+			c.MeasuredAt, c.Bytes, c.WrittenAt = timestamppb.New(tx.Now()), v.GetBytes(), v.GetWrittenAt()
+		}
+	}
+	return b.save(tx, random)
 }

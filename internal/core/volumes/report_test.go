@@ -3,8 +3,11 @@ package volumes_test
 import (
 	"crypto/rand"
 	"errors"
+	"math"
 	"testing"
 	"time"
+
+	"google.golang.org/protobuf/proto"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
@@ -37,6 +40,28 @@ func state(t *testing.T, old *api.Node, stay bool, recorded []*skepv1.LocalVolum
 	return tx.Commit(1)
 }
 
+// report returns the slot db.1 after a node's report. The result must be the same at both levels.
+func report(t *testing.T, s *store.Snapshot, n *api.Node, have []*skepv1.LocalVolume) (slot *skepv1.SlotVolumes, repeat bool) {
+	t.Helper()
+	for _, level := range []model.Level{model.LevelSafety, model.LevelVolumes} {
+		tx := store.Begin(s, 2, time.Unix(1e9, 0))
+		err := tx.RaiseLevel(rand.Reader, level, "")
+		if volumes.Convertible(tx.Snapshot()) {
+			err = errors.Join(err, volumes.Convert(tx, rand.Reader, math.MaxInt))
+		}
+		update, again := volumes.Report(tx.Snapshot(), n, &skepv1.ReportVolumesRequest{Volumes: have, Complete: true})
+		if _, unsaved := update.Save(tx, rand.Reader, math.MaxInt); errors.Join(err, unsaved) != nil {
+			t.Fatal(err, unsaved)
+		}
+		got := volumes.Find(tx.Snapshot(), "db", 1)
+		if level == model.LevelVolumes && (!proto.Equal(got, slot) || again != repeat) {
+			t.Errorf("at level %d the slot is %v (repeat %v), and below it %v (repeat %v)", level, got, again, slot, repeat)
+		}
+		slot, repeat = got, again
+	}
+	return slot, repeat
+}
+
 func TestRecordFollowsItsHost(t *testing.T) {
 	const ready, down = api.NodeStatus_READY, api.NodeStatus_DOWN
 	lost := func() *api.Node { return node("old", "w1", "10.0.0.1", down) }
@@ -67,8 +92,8 @@ func TestRecordFollowsItsHost(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			changed, repeat := volumes.Report(state(t, tt.old, true, tt.recorded), tt.reporter, tt.have)
-			if moves := len(changed) == 1 && changed[0].GetCurrent().GetNodeId() == "new"; moves != tt.moves || repeat != tt.repeat {
+			changed, repeat := report(t, state(t, tt.old, true, tt.recorded), tt.reporter, tt.have)
+			if moves := changed.GetCurrent().GetNodeId() == "new"; moves != tt.moves || repeat != tt.repeat {
 				t.Errorf("changed %v, repeat %v; want a move %v, repeat %v", changed, repeat, tt.moves, tt.repeat)
 			}
 		})
@@ -80,16 +105,17 @@ func TestObsolete(t *testing.T) {
 		name string
 		stay bool
 		have []*skepv1.LocalVolume
-		want int
+		want bool
 	}{
-		{"the service and its volume were removed", false, nil, 1},
-		{"the volume is still there", false, data("a"), 0},
-		{"skep.stay", true, nil, 0},
+		{"the service and its volume were removed", false, nil, true},
+		{"the volume is still there", false, data("a"), false},
+		{"skep.stay", true, nil, false},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			if got := volumes.Obsolete(state(t, nil, tt.stay, data("a")), "old", tt.have); len(got) != tt.want {
-				t.Errorf("obsolete are %v, want %d", got, tt.want)
+			got, _ := report(t, state(t, nil, tt.stay, data("a")), node("old", "w1", "10.0.0.1", api.NodeStatus_READY), tt.have)
+			if (got == nil) != tt.want {
+				t.Errorf("the slot has %v, want it removed: %v", got, tt.want)
 			}
 		})
 	}

@@ -37,6 +37,9 @@ func Resolve(s *store.Snapshot, name string) (*skepv1.SlotVolumes, error) {
 		return nil, model.Errorf(model.NotFound, "no replica of a service has used a local volume named %q, and no such service has one: "+
 			"`skep volume ls` lists them. Volumes with a driver and cluster volumes are not moved or backed up", name)
 	}
+	if writers := slices.DeleteFunc(slices.Clone(users), func(r *skepv1.SlotVolumes) bool { return !holdsData(s, r, name) }); len(writers) > 0 {
+		users = writers
+	}
 	best := users[0]
 	for _, r := range users {
 		if r.GetCurrent().GetNodeId() != best.GetCurrent().GetNodeId() {
@@ -48,6 +51,13 @@ func Resolve(s *store.Snapshot, name string) (*skepv1.SlotVolumes, error) {
 		}
 	}
 	return best, nil
+}
+
+// holdsData reports whether a slot writes to a volume, and is part of an existing service.
+func holdsData(s *store.Snapshot, slot *skepv1.SlotVolumes, name string) bool {
+	b := open(s)
+	u := userOf(b.get(name), slot)
+	return u != nil && b.independent(u) && (!b.furtherUser(u) || len(Wanted(b.s, u)) > 0)
 }
 
 func rank(service *api.Service) int {

@@ -35,6 +35,17 @@ func (a *API) volumeEndpoints() []Endpoint {
 			Summary: "dismissed volume copies of service",
 			Doc:     "Forgets the copies that slots have left on other nodes.",
 		}, skepv1.NewVolumesClient, skepv1.VolumesClient.DismissVolumes, auditSlots),
+		forward(a, Endpoint{
+			Pattern: "GET /skep/v1/volumes/protection", Role: users.Viewer, Auditors: true, Scope: httpapi.Filtered,
+			Doc: "Says whether services wait for their data by default.",
+		}, skepv1.NewVolumesClient, skepv1.VolumesClient.GetVolumeProtection, nil),
+		forward(a, Endpoint{
+			Pattern: "POST /skep/v1/volumes/protection", Role: users.Admin,
+			Summary: "set the protection of volumes",
+			Doc:     "Sets whether services wait for their data by default.",
+		}, skepv1.NewVolumesClient, skepv1.VolumesClient.SetVolumeProtection, func(r *http.Request, req *skepv1.SetVolumeProtectionRequest) {
+			authz.SetObject(r, map[bool]string{true: "on", false: "off"}[req.GetOn()])
+		}),
 	}
 }
 

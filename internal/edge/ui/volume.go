@@ -32,6 +32,8 @@ func volumePage(v *view) []section {
 	details.add("Held", text(capitalized(r.GetHeld())))
 	if r.GetStay() {
 		details.add("Placement", prose("Only on the node with its data (`skep.stay`)")...)
+	} else if r.GetProtected() {
+		details.add("Placement", text("Only on the node with its data"))
 	}
 	for _, other := range r.GetOthers() {
 		details.add("Copy left behind", v.nodeLink(other.GetNodeId(), other.GetHostname()), detail(whenStamp(other.GetLeftAt())))

@@ -181,7 +181,7 @@ func TestRollbackThroughZero(t *testing.T) {
 			Mode: &api.ServiceSpec_Replicated{Replicated: &api.ReplicatedService{Replicas: 2}},
 		})
 		for _, step := range []func() error{
-			func() error { return u.deploy(missing) }, u.appOutage, u.rollBack, u.rollBack,
+			func() error { return u.deploy(crashes) }, u.appOutage, u.rollBack, u.rollBack,
 			func() error { return u.scale(0) }, func() error { return u.setPaused(new(skepv1.SetPausedRequest)) },
 		} {
 			if err := step(); err != nil {

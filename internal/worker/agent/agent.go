@@ -126,10 +126,8 @@ type Agent struct {
 	layers *layers.Client // nil without Peers
 	// described wakes the session when the description may have changed.
 	described chan struct{}
-	// volumesReported belongs to the session.
-	volumesReported bool
-	contact         contact
-	faults          faults
+	contact   contact
+	faults    faults
 	// backupTurn is full during a backup or a restore test.
 	backupTurn chan struct{}
 

@@ -35,7 +35,7 @@ func (t *stackTrial) checkRenamed(spec *api.ServiceSpec) (warnings []string, _ e
 		mount := volumes.CommonMount(old.GetTask(), spec.GetTask())
 		switch {
 		case mount == "" || now.Service(s.GetId()) == nil: // --prune has removed it
-		case volumes.Protected(old) && volumes.Duplicated(old, spec) != "":
+		case volumes.Exclusive(old) && volumes.Duplicated(old, spec) != "":
 			return nil, volumes.DuplicateError(old, spec, "deploy them together")
 		default:
 			warnings = append(warnings, fmt.Sprintf("service %s writes to %s, and so does service %s, which is not in the files. "+

@@ -48,9 +48,10 @@ func (o *Server) ListSlotVolumes(ctx context.Context, req *skepv1.ListSlotVolume
 	}
 	list := volumes.List(s, "")
 	if req.GetService() != "" {
-		if list, err = selectSlots(s, &skepv1.SlotSelector{Service: req.GetService()}); err != nil {
+		if _, err := selectSlots(s, &skepv1.SlotSelector{Service: req.GetService()}); err != nil {
 			return nil, wire.ToStatus(err)
 		}
+		list = volumes.List(s, req.GetService()) // without the slots that have not started
 	}
 	return forUsers(list), nil
 }
@@ -71,7 +72,7 @@ func (o *Server) AssignVolumes(ctx context.Context, req *skepv1.AssignVolumesReq
 			return err
 		}
 		err = volumes.Assign(tx, o.random, list[0], node)
-		for _, v := range list[0].GetCurrent().GetVolumes() {
+		for _, v := range transfers.Record(tx.Snapshot(), list[0]).GetCurrent().GetVolumes() {
 			names = append(names, v.GetName())
 		}
 		return err
@@ -94,7 +95,9 @@ func (o *Server) ReleaseVolumes(ctx context.Context, req *skepv1.SlotSelector) (
 
 // DismissVolumes implements skepv1.VolumesServer.
 func (o *Server) DismissVolumes(ctx context.Context, req *skepv1.SlotSelector) (*skepv1.SlotVolumesResponse, error) {
-	return o.change(ctx, req, o.each(volumes.Dismiss))
+	return o.change(ctx, req, o.each(func(tx *store.Tx, random io.Reader, record *skepv1.SlotVolumes) error {
+		return volumes.Dismiss(tx, random, record)
+	}))
 }
 
 func (o *Server) each(f func(*store.Tx, io.Reader, *skepv1.SlotVolumes) error) func(*store.Tx, []*skepv1.SlotVolumes) error {
@@ -136,7 +139,7 @@ func selectSlots(s *store.Snapshot, selector *skepv1.SlotSelector) ([]*skepv1.Sl
 	if name == "" {
 		return nil, model.Errorf(model.Invalid, "no service was named: `skep volume ls` lists those that have volumes")
 	}
-	list := volumes.List(s, name)
+	list := append(volumes.List(s, name), volumes.Waiting(s, name)...)
 	if len(list) == 0 {
 		return nil, model.Errorf(model.NotFound,
 			"no volumes are recorded for service %q: `skep volume ls` lists the services that have some", name)
@@ -156,8 +159,7 @@ func selectSlots(s *store.Snapshot, selector *skepv1.SlotSelector) ([]*skepv1.Sl
 func forUsers(list []*skepv1.SlotVolumes) *skepv1.SlotVolumesResponse {
 	resp := proto.CloneOf(&skepv1.SlotVolumesResponse{Slots: list})
 	for _, record := range resp.GetSlots() {
-		record.Others = volumes.Abandoned(record)
-		for _, c := range append([]*skepv1.VolumeCopy{record.GetCurrent()}, record.GetOthers()...) {
+		for _, c := range slices.Concat([]*skepv1.VolumeCopy{record.GetCurrent()}, record.GetOthers(), record.GetUnmounted()) {
 			for _, v := range c.GetVolumes() {
 				v.Id = ""
 			}

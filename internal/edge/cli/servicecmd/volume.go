@@ -20,10 +20,9 @@ func volumeCommand(a *cmdutil.App) *cobra.Command {
 		Short: "List, move, back up and restore the volumes of the swarm",
 		Long: `List, move, back up and restore the volumes of the swarm.
 
-The swarm records the node of each replica's local volumes, by service name and slot, and sends the
-replica's tasks there. The record outlives the service. assign, release and dismiss change only the
-record: they neither copy nor delete data. grow and adopt are for cluster volumes. docker volume
-manages the volumes of one node.
+The swarm records where each local volume is, and sends the tasks that mount it there. The record
+outlives the services. assign, release and dismiss change only the record: they neither copy nor delete
+data. grow and adopt are for cluster volumes. docker volume manages the volumes of one node.
 
 Where a command takes VOLUME, you can also name its replica, as SERVICE or SERVICE.SLOT. All volumes of
 a replica are moved, backed up and restored together.`,
@@ -35,7 +34,7 @@ a replica are moved, backed up and restored together.`,
   skep volume backup shop_data
   skep volume restore shop_data`,
 	}
-	c.AddCommand(volumeLsCommand(a), volumeAssignCommand(a), volumeReleaseCommand(a), volumeDismissCommand(a))
+	c.AddCommand(volumeLsCommand(a), volumeAssignCommand(a), volumeReleaseCommand(a), volumeDismissCommand(a), volumeProtectCommand(a))
 	c.AddCommand(volumeGrowCommand(a), volumeAdoptCommand(a))
 	c.AddCommand(volumeMoveCommand(a), volumeRevertCommand(a), volumeCancelCommand(a), volumeTargetCommand(a), volumeKeyCommand(a))
 	c.AddCommand(volumeBackupCommand(a), volumeTestCommand(a), volumeBackupsCommand(a), volumeRestoreCommand(a), volumeDumpCommand(a))
@@ -52,7 +51,7 @@ Use it to return to a copy that was left behind, which stops the replica's task 
 accept a volume that was deleted or replaced; or after you have copied or restored the data yourself.
 To have Skep copy the data, use skep volume move.
 
-For a node on which the replica has never run, stop the service first. If that node has no volume of
+For a node on which no copy is known, stop the service first. If that node has no volume of
 the name, the replica starts with an empty one. skep status names both copies until you dismiss one.`,
 		Example: `  skep volume assign shop_db w2
   skep volume assign etcd.3 m1`,
@@ -90,7 +89,7 @@ For a removed service, it deletes the record.`,
 		if c := record.GetCurrent(); c != nil {
 			a.Infof("%s is released from node %s. Its next task may start with an empty volume.", volumes.SlotName(record), c.GetHostname())
 		} else {
-			a.Infof("%s was released already.", volumes.SlotName(record))
+			a.Infof("%s is released. Its next task may start with an empty volume.", volumes.SlotName(record))
 		}
 	})
 }

@@ -71,7 +71,7 @@ func volumeOverview(ctx context.Context, api *skepclient.Client, service string)
 
 func recorded(o *skepv1.VolumeOverview, v *skepv1.NodeVolume) bool {
 	return slices.ContainsFunc(o.GetSlots(), func(r *skepv1.SlotVolumes) bool {
-		return slices.ContainsFunc(append([]*skepv1.VolumeCopy{r.GetCurrent()}, r.GetOthers()...), func(c *skepv1.VolumeCopy) bool {
+		return slices.ContainsFunc(slices.Concat([]*skepv1.VolumeCopy{r.GetCurrent()}, r.GetOthers(), r.GetUnmounted()), func(c *skepv1.VolumeCopy) bool {
 			return c.GetNodeId() == v.GetNodeId() && volumes.Has(c, v.GetName())
 		})
 	})
@@ -131,6 +131,8 @@ func slotRows(o *skepv1.VolumeOverview, record *skepv1.SlotVolumes) (rows [][]st
 		state = "deleted or replaced"
 	case record.GetStay():
 		state = "current, skep.stay"
+	case record.GetProtected():
+		state = "current, protected"
 	}
 	backup, test := "-", "-"
 	for _, b := range o.GetBackups() {
@@ -139,6 +141,9 @@ func slotRows(o *skepv1.VolumeOverview, record *skepv1.SlotVolumes) (rows [][]st
 		}
 	}
 	add(record.GetCurrent(), state, backup, test)
+	for _, c := range record.GetUnmounted() {
+		add(c, "no longer mounted", "-", "-")
+	}
 	for _, c := range record.GetOthers() {
 		if state = "left behind "; c.GetLost() {
 			state = "found deleted "

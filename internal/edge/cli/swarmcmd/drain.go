@@ -165,7 +165,7 @@ func (d *drain) plan(ctx context.Context) (blockers []string, err error) {
 // plannedAction describes what happens to the tasks of one service, and why that needs --force, if it does.
 func plannedAction(m skepclient.NodeMove) (action, blocker string) {
 	var hint string
-	if m.Volumes && strings.Contains(m.Why, model.StayLabel) {
+	if m.Volumes && m.Why != "" {
 		hint = "; with the label " + model.MoveDataLabel + "=true, its volumes would move"
 	}
 	switch {

@@ -2,21 +2,18 @@ package volumes
 
 import (
 	"fmt"
-	"io"
 	"slices"
 	"strings"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/copies"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
-// This file protects the data of a service that a compose file renames. To the swarm that is a new service, which mounts
-// the volumes of another.
+// This file keeps a second writer off a service's data, as when a compose file renames the service.
 
 // CommonMount returns the source of a mount that two tasks both write to at the same path, or "".
 func CommonMount(a, b *api.TaskSpec) string {
@@ -52,26 +49,26 @@ func Duplicated(existing, spec *api.ServiceSpec) string {
 	return CommonMount(existing.GetTask(), spec.GetTask())
 }
 
-// Protected reports whether a service's labels say that its data must not be put at risk.
-func Protected(spec *api.ServiceSpec) bool {
+// Exclusive reports whether a service's labels say that no other may run on its data.
+func Exclusive(spec *api.ServiceSpec) bool {
 	return model.Stays(spec.GetAnnotations()) || model.Fenced(spec.GetAnnotations())
 }
 
-// CheckNew refuses a new service that differs from a Protected one in nothing that could keep their writes apart.
+// CheckNew refuses a new service that differs from an Exclusive one in nothing that could keep their writes apart.
 func CheckNew(s *store.Snapshot, spec *api.ServiceSpec) error {
-	if !Protected(spec) {
+	if !Exclusive(spec) {
 		return nil
 	}
 	for existing := range s.Services() {
-		if old := existing.GetSpec(); Protected(old) && Duplicated(old, spec) != "" && proto.Equal(settings(old), settings(spec)) {
+		if old := existing.GetSpec(); Exclusive(old) && Duplicated(old, spec) != "" && proto.Equal(programSettings(old), programSettings(spec)) {
 			return DuplicateError(old, spec, "give it another environment")
 		}
 	}
 	return nil
 }
 
-// settings returns what tells a service's program how to use its data, and on which nodes.
-func settings(spec *api.ServiceSpec) *api.TaskSpec {
+// programSettings returns what tells a service's program how to use its data, and on which nodes.
+func programSettings(spec *api.ServiceSpec) *api.TaskSpec {
 	c := spec.GetTask().GetContainer()
 	image, _, _ := strings.Cut(c.GetImage(), "@")
 	return &api.TaskSpec{
@@ -88,39 +85,6 @@ func DuplicateError(existing, spec *api.ServiceSpec, toShare string) error {
 	return model.Errorf(model.Precondition, "service %s would run the same program as service %s on %s, which corrupts a database. "+
 		"To rename the service, deploy with --prune or remove %[2]s first. If the program can share its data, %[4]s",
 		spec.GetAnnotations().GetName(), existing.GetAnnotations().GetName(), Duplicated(existing, spec), toShare)
-}
-
-// Inherit places the slots of a new service with the label skep.stay where a removed service has left its volumes.
-func Inherit(tx *store.Tx, random io.Reader, service *api.Service) error {
-	s, spec := tx.Snapshot(), service.GetSpec()
-	if !model.Stays(spec.GetAnnotations()) || !Tracked(spec) {
-		return nil
-	}
-	constraints, _ := model.ParseConstraints(spec.GetTask().GetPlacement().GetConstraints()) // the spec is valid
-	mounted := func(v *skepv1.LocalVolume) bool {
-		return !strings.Contains(v.GetSource(), ".Service.") && slices.ContainsFunc(spec.GetTask().GetContainer().GetMounts(),
-			func(m *api.Mount) bool { return model.IsLocalVolume(m) && m.GetSource() == v.GetSource() })
-	}
-	newestFirst := func(a, b *skepv1.SlotVolumes) int { return b.GetAfter().AsTime().Compare(a.GetAfter().AsTime()) }
-	for _, former := range slices.SortedStableFunc(slices.Values(List(s, "")), newestFirst) {
-		node := s.Whole().Node(former.GetCurrent().GetNodeId())
-		if Service(s, former) != nil || node != nil && !model.MatchAll(constraints, node) ||
-			!slices.ContainsFunc(former.GetCurrent().GetVolumes(), mounted) || Find(tx.Snapshot(), model.NameOf(service), former.GetSlot()) != nil {
-			continue
-		}
-		record := &skepv1.SlotVolumes{Service: model.NameOf(service), Slot: former.GetSlot(), Current: former.GetCurrent()}
-		record.Current.Volumes = slices.DeleteFunc(record.Current.Volumes, func(v *skepv1.LocalVolume) bool { return !mounted(v) })
-		if node != nil { // the volumes may have been deleted with the former service; otherwise their IDs identify a host that joins again
-			for _, v := range record.GetCurrent().GetVolumes() {
-				v.Id = ""
-			}
-		}
-		belongTo(record, service)
-		if err := Put(tx, random, record); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // formerWriter returns why a task must wait for that of a removed service with another name, or "".

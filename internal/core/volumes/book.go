@@ -1,0 +1,266 @@
+package volumes
+
+import (
+	"cmp"
+	"errors"
+	"io"
+	"maps"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+	"unicode"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/store"
+)
+
+// This file loads and stores records.
+
+func records() store.Collection[*record] {
+	return store.Collection[*record]{Kind: model.VolumeKind, Description: "the copies and the users of a local volume"}
+}
+
+func indexes() store.Collection[*skepv1.SlotIndex] {
+	return store.Collection[*skepv1.SlotIndex]{Kind: model.VolumeIndexKind, Description: "the local volumes of a service's slot"}
+}
+
+// keyOf returns the key of a record. Keys ignore case, and the names of volumes do not.
+func keyOf(name string) string {
+	var key strings.Builder
+	for _, r := range name {
+		if unicode.IsUpper(r) || r == '^' {
+			key.WriteByte('^')
+		}
+		key.WriteRune(r)
+	}
+	return key.String()
+}
+
+func slotKey(slot Slot) string {
+	return slot.GetService() + "/" + strconv.FormatUint(slot.GetSlot(), 10)
+}
+
+// Concerns reports whether an event may change the result of Locate for a task that waits.
+func Concerns(e model.Event) bool {
+	if service, ok := cmp.Or(e.New, e.Old).(*api.Service); ok { // its tasks may be protected, or it may be another's source
+		return Tracked(service.GetSpec())
+	}
+	r, _ := e.New.(*api.Resource)
+	return records().Concerns(e) || slotRecords().Concerns(e) || r.GetKind() == model.VolumeSettingsKind
+}
+
+// NamesIn returns the names of the volume and of the services in the resource of a record, and nil for other resources.
+func NamesIn(resource *api.Resource) []string {
+	r := records().Decode(resource)
+	if r == nil {
+		return nil
+	}
+	names := []string{r.GetName()}
+	for _, u := range r.GetUsers() {
+		names = append(names, u.GetService())
+	}
+	return names
+}
+
+// book holds the records that one operation has read, whatever the snapshot's scope. Its records may be edited.
+type book struct {
+	s *store.Snapshot
+	// loaded are the records by name, and stored what they were.
+	loaded, stored map[string]*record
+	// old are the converted records of slots, once they have been read.
+	old map[string]*record
+}
+
+func open(s *store.Snapshot) *book {
+	return &book{s: s.Whole(), loaded: map[string]*record{}, stored: map[string]*record{}}
+}
+
+// get returns the record with a name, which is empty if there is none.
+func (b *book) get(name string) *record {
+	if r := b.loaded[name]; r != nil {
+		return r
+	}
+	r := records().Get(b.s, keyOf(name))
+	if r == nil {
+		r = cmp.Or(b.converted()[name], &record{Name: name})
+	}
+	return b.load(r)
+}
+
+func (b *book) load(stored *record) *record {
+	r := proto.CloneOf(stored)
+	b.loaded[r.GetName()], b.stored[r.GetName()] = r, stored
+	for _, u := range r.GetUsers() {
+		b.refresh(r, u)
+	}
+	return r
+}
+
+// refresh derives from a user's service, while that exists, how it uses the volume.
+func (b *book) refresh(r *record, u *user) {
+	service := Service(b.s, u)
+	if service == nil {
+		return
+	}
+	spec := service.GetSpec()
+	m := first(mountsOf(standIn(service, u.GetSlot())), func(m mount) bool { return m.name == r.GetName() })
+	if unmounted := m.name == "" || global(spec); unmounted != u.GetUnmounted() {
+		u.Unmounted, u.Accepted = unmounted, false
+	}
+	if !u.GetUnmounted() && m.readOnly == u.GetReadOnly() { // data keeps the protection that it had when it was last written
+		u.Source = m.source
+		u.Stay, u.Protected, u.Guarded = model.Stays(spec.GetAnnotations()), Protects(b.s, spec), model.GuardsData(spec.GetAnnotations())
+	}
+}
+
+// all returns all records, by name.
+func (b *book) all() []*record {
+	for _, stored := range records().List(b.s, "") {
+		if b.loaded[stored.GetName()] == nil {
+			b.load(stored)
+		}
+	}
+	for name := range b.converted() {
+		b.get(name)
+	}
+	return b.sorted()
+}
+
+func (b *book) sorted() []*record {
+	return slices.SortedFunc(maps.Values(b.loaded), func(a, b *record) int { return cmp.Compare(a.GetName(), b.GetName()) })
+}
+
+// use is a user with its record.
+type use struct {
+	*user
+
+	record *record
+}
+
+// current returns the copy that the user is bound to, or nil.
+func (u use) current() *nodeCopy { return copyOn(u.record, u.GetNodeId()) }
+
+// uses returns the stored uses of a slot, by the name of the volume.
+func (b *book) uses(slot Slot) (list []use) {
+	names := indexes().Get(b.s, slotKey(slot)).GetVolumes()
+	if old := slotRecords().Get(b.s, slotKey(slot)); old != nil {
+		names = append(names, slices.Collect(maps.Keys(convert(b.s, old)))...)
+	}
+	slices.Sort(names)
+	for _, name := range slices.Compact(names) {
+		if u := userOf(b.get(name), slot); u != nil {
+			list = append(list, use{u, b.get(name)})
+		}
+	}
+	return list
+}
+
+// slots returns the slots that are users, of the service with a name or of all for "", by name and number.
+func (b *book) slots(service string) (list []*skepv1.Slot) {
+	for _, index := range indexes().List(b.s, service) {
+		list = append(list, index.GetSlot())
+	}
+	for _, old := range slotRecords().List(b.s, service) {
+		list = append(list, SlotOf(old))
+	}
+	slices.SortFunc(list, func(a, b *skepv1.Slot) int {
+		return cmp.Or(cmp.Compare(a.GetService(), b.GetService()), cmp.Compare(a.GetSlot(), b.GetSlot()))
+	})
+	return slices.CompactFunc(list, func(a, b *skepv1.Slot) bool { return sameSlot(a, b) })
+}
+
+// ensureUser returns a slot as a user of a volume, and adds it if it is none.
+func (b *book) ensureUser(slot Slot, m mount) use {
+	r := b.get(m.name)
+	u := userOf(r, slot)
+	if u == nil {
+		u = &user{Service: slot.GetService(), Slot: slot.GetSlot(), Source: m.source, ReadOnly: m.readOnly}
+		r.Users = append(r.Users, u)
+		b.refresh(r, u)
+	}
+	return use{u, r}
+}
+
+// changed returns the records that differ from the stored ones.
+func (b *book) changed() []*record {
+	return slices.DeleteFunc(b.sorted(), func(r *record) bool {
+		trim(r)
+		return proto.Equal(r, b.stored[r.GetName()])
+	})
+}
+
+// save stores the changed records. The transaction must be at the book's snapshot as far as records are concerned.
+func (b *book) save(tx *store.Tx, random io.Reader) error {
+	_, err := Update{b}.Save(tx, random, math.MaxInt)
+	return err
+}
+
+// Update is a change to records that has not been stored.
+type Update struct{ book *book }
+
+// Empty reports whether there is nothing to store.
+func (u Update) Empty() bool {
+	if !u.book.s.Allows(model.LevelVolumes) {
+		return len(u.book.changedSlots()) == 0
+	}
+	return len(u.book.changed()) == 0
+}
+
+// Save stores the update in the transaction from whose snapshot it was made. It stops once that has about limit changes,
+// and reports whether more remain.
+func (u Update) Save(tx *store.Tx, random io.Reader, limit int) (more bool, _ error) {
+	if !u.book.s.Allows(model.LevelVolumes) {
+		return u.book.saveSlots(tx, random, limit)
+	}
+	for _, r := range u.book.changed() {
+		if len(tx.Events()) >= limit {
+			return true, nil
+		}
+		if err := u.book.put(tx, random, r); err != nil {
+			return false, err
+		}
+	}
+	return false, nil
+}
+
+// put stores a record, or removes an empty one, and updates the indexes of its users.
+func (b *book) put(tx *store.Tx, random io.Reader, r *record) error {
+	key := keyOf(r.GetName())
+	resource := records().Resource(tx.Snapshot().Whole(), key)
+	was := records().Decode(resource)
+	var errs []error
+	for _, u := range was.GetUsers() {
+		if userOf(r, u) == nil {
+			errs = append(errs, setIndexed(tx, random, u, r.GetName(), false))
+		}
+	}
+	for _, u := range r.GetUsers() {
+		if userOf(was, u) == nil {
+			errs = append(errs, setIndexed(tx, random, u, r.GetName(), true))
+		}
+	}
+	switch {
+	case len(r.GetCopies())+len(r.GetUsers()) > 0 || b.converted()[r.GetName()] != nil: // an empty record overrides those of slots
+		errs = append(errs, records().Put(tx, random, key, r))
+	case resource != nil:
+		errs = append(errs, tx.Remove(model.Resources, resource.GetId()))
+	}
+	return errors.Join(errs...)
+}
+
+func setIndexed(tx *store.Tx, random io.Reader, slot Slot, name string, listed bool) error {
+	resource := indexes().Resource(tx.Snapshot().Whole(), slotKey(slot))
+	names := slices.DeleteFunc(indexes().Decode(resource).GetVolumes(), func(o string) bool { return o == name })
+	if listed {
+		names = append(names, name)
+	}
+	if len(names) == 0 {
+		return tx.Remove(model.Resources, resource.GetId())
+	}
+	return indexes().Put(tx, random, slotKey(slot), &skepv1.SlotIndex{Slot: SlotOf(slot), Volumes: names})
+}

@@ -1,0 +1,87 @@
+package volumes
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/store"
+)
+
+// Warnings names the changes of a spec that separate a service from data that exists in the swarm. old is nil for a new
+// service.
+func Warnings(s *store.Snapshot, old, spec *api.ServiceSpec) (list []string) {
+	if !Tracked(spec) {
+		return nil
+	}
+	b, name := open(s), spec.GetAnnotations().GetName()
+	t := standIn(&api.Service{Id: b.s.IDByName(model.Services, name), Spec: spec}, firstSlot(spec))
+	if old != nil && Protects(s, old) && !Protects(s, spec) && !model.Stays(old.GetAnnotations()) && model.HasLocalVolume(spec.GetTask()) &&
+		!model.OptsOutOfStay(spec.GetAnnotations()) {
+		list = append(list, fmt.Sprintf("service %s no longer waits for its data when its node is down: add the label %s=true to keep that",
+			name, model.StayLabel))
+	}
+	for _, m := range mountsOf(t) {
+		grows := model.Replicas(spec) > max(1, model.Replicas(old)) && !strings.Contains(m.source, "{{") && !isPin(m.name)
+		switch exists := slices.ContainsFunc(b.get(m.name).GetCopies(), hasData); {
+		case !grows:
+		case !m.readOnly && (exists || model.Stays(spec.GetAnnotations())):
+			list = append(list, fmt.Sprintf("service %s has several replicas with volume %s: those on one node write to the same volume, "+
+				"and others get an empty one. For one volume per replica, name it %[2]s-{{.Task.Slot}}", name, m.name))
+		case slices.ContainsFunc(b.get(m.name).GetUsers(), writes):
+			list = append(list, fmt.Sprintf("service %s has several replicas that read volume %s: those on other nodes than its data get an "+
+				"empty one. Add a constraint for that node", name, m.name))
+		}
+	}
+	if text := b.placementWarning(spec, t); text != "" {
+		list = append(list, "service "+name+" "+text)
+	}
+	return list
+}
+
+// placementWarning says why the first task of a spec will not start on the data of its volumes, or returns "".
+func (b *book) placementWarning(spec *api.ServiceSpec, t *api.Task) string {
+	at := b.locate(spec, t)
+	if at.Undecided != "" {
+		return "will wait, because " + at.Undecided
+	}
+	q := &query{book: b, spec: spec, task: t, slot: slotOfTask(t)}
+	why := func(c *nodeCopy) string {
+		switch n := b.s.Node(c.GetNodeId()); {
+		case !q.eligible(c):
+			return "which its constraints exclude"
+		case down(n):
+			return "which is down or not in the swarm"
+		case n.GetSpec().GetAvailability() != api.NodeSpec_ACTIVE && !model.KeepsUntilMoved(n, spec.GetAnnotations()):
+			return "which is drained or paused"
+		default:
+			return ""
+		}
+	}
+	if text := why(&nodeCopy{NodeId: at.NodeID}); at.NodeID != "" && text != "" && at.Required {
+		return fmt.Sprintf("will wait, because its data%s is on node %s, %s: `skep volume move` moves it, and the label %s=false starts without it",
+			inVolume(at.Volume), at.Hostname, text, model.StayLabel)
+	}
+	for _, m := range mountsOf(t) {
+		r := b.get(m.name)
+		u := userOf(r, q.slot)
+		if u.GetNodeId() == "" || u.GetReadOnly() && !u.GetAssigned() {
+			u = q.source(r, m)
+		}
+		if c := copyOn(r, u.GetNodeId()); hasData(c) && !isPin(m.name) && !m.perNode() && (why(c) != "" || c.GetNodeId() != at.NodeID) {
+			return fmt.Sprintf("will get a separate copy of volume %s, whose data is on node %s, %s", m.name, c.GetHostname(),
+				cmp.Or(why(c), "where it does not run"))
+		}
+	}
+	return ""
+}
+
+func inVolume(name string) string {
+	if name == "" {
+		return ""
+	}
+	return " in volume " + name
+}

@@ -1,0 +1,485 @@
+package storage
+
+import (
+	"cmp"
+	"crypto/rand"
+	"flag"
+	"fmt"
+	"maps"
+	random "math/rand/v2"
+	"runtime/debug"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/control/preview"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/transfers"
+	"github.com/skep-dev/skep/internal/core/volumes"
+	"github.com/skep-dev/skep/internal/platform/wire"
+	"github.com/skep-dev/skep/internal/sim/seed"
+)
+
+var (
+	sequences   = flag.Int("sequences", 60, "the number of command sequences")
+	only        = flag.Int("sequence", -1, "run only the sequence with this number")
+	maxFailures = flag.Int("failures", 1, "stop after this number of failed sequences")
+)
+
+const commandsPerSequence = 30
+
+// TestRandomVolumes checks the rules of volumes under random commands and faults. SKEP_SEED selects the sequences.
+func TestRandomVolumes(t *testing.T) {
+	defer debug.SetGCPercent(debug.SetGCPercent(1000)) // the heap is small
+	counts, first, failures := map[string]int{}, seed.For(t), 0
+	for n := range *sequences {
+		if *only >= 0 && n != *only {
+			continue
+		}
+		passed := t.Run(fmt.Sprint(n), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				u := newUser(t)
+				u.random, u.counts = random.New(random.NewPCG(first, uint64(n))), counts
+				u.play()
+			})
+		})
+		if !passed {
+			t.Errorf("repeat it with SKEP_SEED=%d and -sequence %d", first, n)
+			if failures++; failures == *maxFailures {
+				return
+			}
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(counts)) {
+		fmt.Fprintf(t.Output(), "%9d %s\n", counts[name], name)
+	}
+}
+
+// user issues the commands of one sequence.
+type user struct {
+	*swarm
+
+	random *random.Rand
+	counts map[string]int // of the commands that took effect
+	// saved is the last backup of the state, and backups are those of volumes: by snapshot, the writes of each volume.
+	saved   *store.Snapshot
+	backups map[string]map[string][]int
+}
+
+func newUser(t *testing.T) *user {
+	t.Helper()
+	return &user{swarm: startSwarm(t), backups: map[string]map[string][]int{}}
+}
+
+func pick[T any](u *user, from ...T) T { return from[u.random.IntN(len(from))] }
+
+func (u *user) play() {
+	u.seeded = pick(u, false, true)
+	u.oracle.note("seeded: %v", u.seeded)
+	u.must(u.create(serviceSpec("db", 1, nil, "data")))
+	u.pass(2 * time.Second)
+	commands := u.commands()
+	// The commands that often do not apply are tried more often.
+	names := append(slices.Sorted(maps.Keys(commands)), slices.Repeat([]string{
+		"add a service", "rename a service", "scale", "change mounts", "redeploy", "move", "restore", "restore", "remove a node", "delete a volume", "heal",
+	}, 2)...)
+	for done := 0; done < commandsPerSequence; {
+		name := pick(u, names...)
+		u.mu.Lock()
+		err := commands[name]()
+		u.mu.Unlock()
+		if refused(err) {
+			continue
+		}
+		u.must(err)
+		u.counts[name]++
+		done++
+		u.pass(pick(u, 0, 0, 0, 500*time.Millisecond, time.Second, 3*time.Second, 8*time.Second, 8*time.Second, 80*time.Second))
+	}
+}
+
+var errSkipped = status.Error(codes.FailedPrecondition, "the command makes no sense now")
+
+// refused reports whether an error is one that the swarm may give a user.
+func refused(err error) bool {
+	return slices.Contains([]codes.Code{codes.FailedPrecondition, codes.NotFound, codes.InvalidArgument, codes.AlreadyExists, codes.Unavailable},
+		status.Code(wire.ToStatus(err)))
+}
+
+func (u *user) must(err error) {
+	u.Helper()
+	if err != nil {
+		u.Fatal(err)
+	}
+}
+
+// pass lets time pass, and checks what has happened.
+func (u *user) pass(d time.Duration) {
+	u.Helper()
+	time.Sleep(d + time.Millisecond)
+	synctest.Wait()
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.oracle.checkStatus()
+	if len(u.oracle.failures) > 0 {
+		u.Fatalf("%s\n%s\n%v", u.oracle.failures[0], strings.Join(u.oracle.log, "\n"), volumes.List(u.state.View(), ""))
+	}
+	u.must(u.stepTransfers(u.backups))
+}
+
+func (u *user) commands() map[string]func() error {
+	return map[string]func() error{
+		"add a service": func() error {
+			return u.create(serviceSpec(u.name(), pick[uint64](u, 1, 1, 2), u.labels(), pick(u, "data", "data", "data:ro", "logs", "own-{{.Task.Slot}}")))
+		},
+		"add a job":        u.addJob,
+		"remove a service": func() error { return u.withService(u.remove) },
+		"rename a service": func() error { return u.withService(u.rename) },
+		"redeploy":         func() error { return u.edit("redeploy", func(s *api.ServiceSpec) { s.Task.ForceUpdate++ }) },
+		"scale":            func() error { return u.withService(u.scale) },
+		"change mounts":    u.changeMounts,
+		"change label":     func() error { return u.edit("label", func(s *api.ServiceSpec) { s.Annotations.Labels = u.labels() }) },
+		"change constraint": func() error {
+			return u.edit("constrain", func(s *api.ServiceSpec) {
+				s.Task.Placement = pick(u, nil, &api.Placement{Constraints: []string{"node.hostname==" + pick(u, u.hosts...).name}})
+			})
+		},
+		"move":                func() error { return u.withSlot(u.move) },
+		"back up":             func() error { return u.withSlot(u.backUp) },
+		"restore":             func() error { return u.withSlot(u.restore) },
+		"assign":              func() error { return u.withSlot(u.assign) },
+		"release":             func() error { return u.withSlot(u.release) },
+		"dismiss":             func() error { return u.withSlot(u.dismiss) },
+		"delete a volume":     u.deleteVolume,
+		"save the state":      func() error { u.oracle.note("save the state"); u.saved = u.state.View(); return nil },
+		"restore the state":   u.restoreSaved,
+		"remove a node":       u.removeNode,
+		"fault: node cut off": func() error { return u.onHost("cut off", func(h *host, _ *api.Node) { h.cut = true }) },
+		"fault: reboot": func() error {
+			return u.onHost("reboot", func(h *host, _ *api.Node) { clear(h.containers) })
+		},
+		"fault: drain": func() error {
+			return u.onHost("drain", func(_ *host, n *api.Node) { n.Spec.Availability = api.NodeSpec_DRAIN })
+		},
+		"fault: election": func() error { u.oracle.note("election"); u.unlocked(func() { u.stop(); u.lead() }); return nil },
+		"heal":            u.heal,
+	}
+}
+
+// unlocked runs f while the agents may work.
+func (u *user) unlocked(f func()) {
+	u.mu.Unlock()
+	defer u.mu.Lock()
+	f()
+}
+
+func (u *user) name() string { return pick(u, "db", "web", "app") }
+
+func (u *user) labels() map[string]string {
+	return pick(u, nil, nil, nil, map[string]string{model.StayLabel: "true"}, map[string]string{model.StayLabel: "false"})
+}
+
+// serviceSpec returns a replicated service. Its mounts are NAME or NAME:ro.
+func serviceSpec(name string, replicas uint64, labels map[string]string, mounts ...string) *api.ServiceSpec {
+	c := &api.ContainerSpec{Image: "app:1", Env: []string{"NAME=" + name}}
+	for _, m := range mounts {
+		source, readOnly := strings.CutSuffix(m, ":ro")
+		c.Mounts = append(c.Mounts, &api.Mount{Type: api.Mount_VOLUME, Source: source, Target: "/" + source[:3], Readonly: readOnly})
+	}
+	return &api.ServiceSpec{
+		Annotations: &api.Annotations{Name: name, Labels: labels}, Task: &api.TaskSpec{Runtime: &api.TaskSpec_Container{Container: c}},
+		Mode: &api.ServiceSpec_Replicated{Replicated: &api.ReplicatedService{Replicas: replicas}},
+	}
+}
+
+func describe(spec *api.ServiceSpec) string {
+	return fmt.Sprint(spec.GetAnnotations().GetName(), " x", model.Replicas(spec), " ", usesOf(&api.Task{Spec: spec.GetTask()}), " stay=", stayLabel(spec), " ",
+		spec.GetTask().GetPlacement().GetConstraints())
+}
+
+func (u *user) create(spec *api.ServiceSpec) error {
+	_, err := u.ops.CreateService(u.Context(), &api.CreateServiceRequest{Spec: spec})
+	if err == nil {
+		u.oracle.note("create %s", describe(spec))
+		u.oracle.specChanged()
+	}
+	return err
+}
+
+func (u *user) addJob() error {
+	spec := serviceSpec("job", 0, nil, pick(u, "data", "data:ro"))
+	spec.Mode = &api.ServiceSpec_ReplicatedJob{ReplicatedJob: &api.ReplicatedJob{MaxConcurrent: 1, TotalCompletions: 1}}
+	return u.create(spec)
+}
+
+func (u *user) withService(f func(*api.Service) error) error {
+	s := u.state.View()
+	if service := s.Service(s.IDByName(model.Services, pick(u, "db", "db", "web", "app", "job"))); service != nil {
+		return f(service)
+	}
+	return errSkipped
+}
+
+func (u *user) update(what string, service *api.Service, change func(*api.ServiceSpec)) error {
+	spec := model.Clone(service.GetSpec())
+	change(spec)
+	_, err := u.ops.UpdateService(u.Context(), &api.UpdateServiceRequest{
+		ServiceId: service.GetId(), ServiceVersion: u.state.View().Service(service.GetId()).GetMeta().GetVersion(), Spec: spec,
+	})
+	if err == nil {
+		u.oracle.note("%s %s", what, describe(spec))
+		u.oracle.specChanged()
+	} else if status.Code(err) == codes.Unknown || status.Code(err) == codes.Aborted { // a controller has written meanwhile
+		return errSkipped
+	}
+	return err
+}
+
+func (u *user) edit(what string, change func(*api.ServiceSpec)) error {
+	return u.withService(func(service *api.Service) error { return u.update(what, service, change) })
+}
+
+func (u *user) scale(service *api.Service) error {
+	if model.IsJob(service.GetSpec()) {
+		return errSkipped
+	}
+	return u.update("scale", service, func(s *api.ServiceSpec) { s.GetReplicated().Replicas = pick[uint64](u, 0, 1, 1, 1, 2) })
+}
+
+func (u *user) changeMounts() error {
+	mounts := pick(u, []string{"data"}, []string{"data"}, []string{"data", "logs"}, []string{"logs", "data:ro"}, []string{"logs"}, nil)
+	return u.edit("mount", func(s *api.ServiceSpec) {
+		s.GetTask().GetContainer().Mounts = serviceSpec("", 0, nil, mounts...).GetTask().GetContainer().GetMounts()
+	})
+}
+
+func (u *user) remove(service *api.Service) error {
+	u.oracle.note("remove %s", model.NameOf(service))
+	_, err := u.ops.RemoveService(u.Context(), &api.RemoveServiceRequest{ServiceId: service.GetId()})
+	return err
+}
+
+// rename does what a deployment with --prune does.
+func (u *user) rename(service *api.Service) error {
+	spec := model.Clone(service.GetSpec())
+	if spec.Annotations.Name = u.name(); model.IsJob(spec) || u.state.View().IDByName(model.Services, spec.GetAnnotations().GetName()) != "" {
+		return errSkipped
+	}
+	u.must(u.remove(service))
+	return u.create(spec)
+}
+
+// withSlot calls f with a slot that `skep volume ls` lists.
+func (u *user) withSlot(f func(*skepv1.SlotVolumes) error) error {
+	list := volumes.List(u.state.View(), "")
+	if len(list) == 0 {
+		return errSkipped
+	}
+	return f(pick(u, list...))
+}
+
+func selector(slot *skepv1.SlotVolumes) *skepv1.SlotSelector {
+	return &skepv1.SlotSelector{Service: slot.GetService(), Slot: new(slot.GetSlot())}
+}
+
+// namesOf returns the volumes that a slot mounts or has used.
+func (u *user) namesOf(slot *skepv1.SlotVolumes) (names []string) {
+	for _, m := range usesOf(&api.Task{Spec: volumes.Service(u.state.View(), slot).GetSpec().GetTask(), Slot: slot.GetSlot()}) {
+		names = append(names, m.name)
+	}
+	for _, c := range slices.Concat([]*skepv1.VolumeCopy{slot.GetCurrent()}, slot.GetOthers(), slot.GetUnmounted()) {
+		for _, v := range c.GetVolumes() {
+			names = append(names, v.GetName())
+		}
+	}
+	return names
+}
+
+// decided notes a command by which a user has chosen the data of a slot.
+func (u *user) decided(what string, slot *skepv1.SlotVolumes, err error) error {
+	if err == nil {
+		u.oracle.note("%s %s", what, volumes.SlotName(slot))
+		for _, name := range u.namesOf(slot) {
+			u.oracle.forget(name)
+			u.oracle.split[name] = true
+		}
+	}
+	return err
+}
+
+func (u *user) assign(slot *skepv1.SlotVolumes) error {
+	h := pick(u, u.hosts...)
+	_, err := u.volumes.AssignVolumes(u.Context(), &skepv1.AssignVolumesRequest{Selector: selector(slot), Node: h.id})
+	for _, name := range u.namesOf(slot) {
+		if d := h.disks[name]; err == nil && d != nil && len(transfers.List(u.state.View())) == 0 {
+			d.locked = false
+		}
+	}
+	return u.decided("assign to "+h.name, slot, err)
+}
+
+func (u *user) release(slot *skepv1.SlotVolumes) error {
+	_, err := u.volumes.ReleaseVolumes(u.Context(), selector(slot))
+	return u.decided("release", slot, err)
+}
+
+func (u *user) dismiss(slot *skepv1.SlotVolumes) error {
+	_, err := u.volumes.DismissVolumes(u.Context(), selector(slot))
+	for _, name := range u.namesOf(slot) {
+		u.oracle.accepted[name] = true
+	}
+	u.oracle.note("dismiss %s", volumes.SlotName(slot))
+	return err
+}
+
+func (u *user) move(slot *skepv1.SlotVolumes) error {
+	t, err := transfers.New(u.state.View(), skepv1.VolumeTransfer_MOVE, slot)
+	if err != nil {
+		return err
+	}
+	return u.transfer(t)
+}
+
+func (u *user) backUp(slot *skepv1.SlotVolumes) error {
+	h := u.host(slot.GetCurrent().GetNodeId())
+	if h == nil || h.cut || volumes.Service(u.state.View(), slot).GetSpec().GetReplicated() == nil {
+		return errSkipped
+	}
+	backup := map[string][]int{}
+	for _, v := range slot.GetCurrent().GetVolumes() {
+		if d := h.disks[v.GetName()]; d != nil && volumes.Writes(u.state.View(), slot, &skepv1.VolumeCopy{NodeId: h.id, Volumes: []*skepv1.LocalVolume{v}}) {
+			backup[v.GetName()] = slices.Clone(d.writes)
+		}
+	}
+	if len(backup) == 0 || transfers.Active(u.state.View(), slot) != nil {
+		return errSkipped
+	}
+	u.backups[volumes.SlotName(slot)] = backup
+	return nil
+}
+
+func (u *user) restore(slot *skepv1.SlotVolumes) error {
+	s, backup := u.state.View(), u.backups[volumes.SlotName(slot)]
+	t, err := transfers.New(s, skepv1.VolumeTransfer_RESTORE, slot)
+	if backup == nil || err != nil {
+		return errSkipped
+	}
+	for _, name := range slices.Sorted(maps.Keys(backup)) {
+		if !slices.Contains(usesOf(&api.Task{Spec: volumes.Service(s, slot).GetSpec().GetTask(), Slot: slot.GetSlot()}), use{name: name}) {
+			return errSkipped // the server refuses a volume that is not mounted
+		}
+		t.Volumes = append(t.Volumes, &skepv1.TransferredVolume{Name: name, BackupName: name})
+	}
+	if t.Backup = (&skepv1.BackupLocator{Snapshot: volumes.SlotName(slot)}); transfers.HasSource(t) {
+		t.ToNodeId, t.To = t.GetFromNodeId(), t.GetFrom()
+	}
+	return u.transfer(t)
+}
+
+// transfer plans and begins a transfer, as control/volumemover does.
+func (u *user) transfer(t *skepv1.VolumeTransfer) error {
+	s := u.state.View()
+	t.Id = fmt.Sprint("t", u.next())
+	if err := transfers.Gather(s, t); err != nil || len(t.GetVolumes()) == 0 {
+		return errSkipped
+	}
+	to, err := transfers.Place(s, preview.Scheduler(s, s.Tasks()), t, nil)
+	if err != nil {
+		return err
+	}
+	t.ToNodeId, t.To = to.GetId(), model.NodeName(to)
+	for _, v := range t.GetVolumes() {
+		if from := u.host(t.GetFromNodeId()); t.GetKind() == skepv1.VolumeTransfer_MOVE &&
+			(from.disks[v.GetName()] == nil || v.GetOldId() != "" && from.disks[v.GetName()].id != v.GetOldId()) {
+			return errSkipped
+		}
+		v.NewId = fmt.Sprint("v", u.next())
+	}
+	if err = cmp.Or(transfers.Gather(s, t), u.write(func(tx *store.Tx) error { return transfers.Begin(tx, rand.Reader, t) })); err == nil {
+		u.oracle.note("begin the %s for %v", transfers.Title(t), t.GetSlots())
+	}
+	return err
+}
+
+// deleteVolume deletes a copy that no container mounts. A protected service that still exists must not start without it.
+func (u *user) deleteVolume() error {
+	h, name := pick(u, u.hosts...), pick(u, "data", "logs")
+	if h.disks[name] == nil || h.disks[name].locked || len(h.users(name)) > 0 {
+		return errSkipped
+	}
+	u.oracle.note("delete %s on %s", name, h.name)
+	if len(h.disks[name].writes) > 0 {
+		u.oracle.forget(name)
+	}
+	delete(h.disks, name)
+	h.changed()
+	u.setNode(h, func(*api.Node) {}) // which wakes its agent
+	return nil
+}
+
+func (u *user) restoreSaved() error {
+	if u.saved == nil {
+		return errSkipped
+	}
+	for n := range u.saved.Nodes() {
+		if u.host(n.GetId()) == nil && n.GetId() != "m" {
+			return errSkipped // its host has another identity now
+		}
+	}
+	u.oracle.note("restore the state")
+	u.oracle.asked = true
+	for name := range u.oracle.split { // which slot has which copy may have been decided after the backup
+		u.oracle.forget(name)
+	}
+	u.unlocked(func() { u.restoreState(u.saved) })
+	u.oracle.specChanged()
+	return nil
+}
+
+func (u *user) onHost(what string, change func(*host, *api.Node)) error {
+	h := pick(u, u.hosts...)
+	if u.state.View().Node(h.id) == nil {
+		return errSkipped
+	}
+	u.oracle.note("%s %s", what, h.name)
+	u.setNode(h, func(n *api.Node) { change(h, n); n.Status = h.node().GetStatus() })
+	return nil
+}
+
+// removeNode removes a node that is cut off. Its host joins again as a new node when it is healed.
+func (u *user) removeNode() error {
+	h := pick(u, u.hosts...)
+	if !h.cut || u.state.View().Node(h.id) == nil {
+		return errSkipped
+	}
+	if _, err := u.ops.RemoveNode(u.Context(), &api.RemoveNodeRequest{NodeId: h.id, Force: true}); err != nil {
+		return err
+	}
+	u.oracle.note("remove node %s", h.name)
+	clear(h.containers)
+	h.id = fmt.Sprint(h.name, "-", u.next())
+	for name := range h.disks {
+		u.oracle.forget(name)
+	}
+	return nil
+}
+
+func (u *user) heal() error {
+	u.oracle.note("heal")
+	for _, h := range u.hosts {
+		if n := u.state.View().Node(h.id); h.cut || n.GetSpec().GetAvailability() != api.NodeSpec_ACTIVE {
+			h.cut = false
+			h.changed()
+			u.setNode(h, func(n *api.Node) { n.Spec.Availability = api.NodeSpec_ACTIVE })
+		}
+	}
+	return nil
+}

@@ -1,0 +1,199 @@
+package storage
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/health"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/volumes"
+)
+
+// oracle checks what tasks find on the nodes' disks, and what status says. It reads no volume record.
+type oracle struct {
+	*swarm
+
+	log      []string
+	failures []string
+	// last holds, by volume and then by slot, the last write that the slot made while it was protected.
+	last map[string]map[string]int
+	// latest holds, by volume, the last write of a protected service, which all that share the volume must see.
+	latest map[string]write
+	// split are the volumes of which a user has asked for more than one copy, and accepted those that were dismissed.
+	split, accepted map[string]bool
+	// asked is set once a user has given up data or chosen a copy, which may leave a writer on a node that is cut off.
+	asked bool
+}
+
+type write struct {
+	number  int
+	service string
+}
+
+func newOracle(s *swarm) *oracle {
+	return &oracle{swarm: s, last: map[string]map[string]int{}, latest: map[string]write{}, split: map[string]bool{}, accepted: map[string]bool{}}
+}
+
+func (o *oracle) note(format string, args ...any) {
+	o.log = append(o.log, time.Now().Format("04:05.0 ")+fmt.Sprintf(format, args...))
+}
+
+func (o *oracle) fail(format string, args ...any) {
+	o.note("VIOLATION: "+format, args...)
+	o.failures = append(o.failures, fmt.Sprintf(format, args...))
+}
+
+// stayLabel returns the label skep.stay of a spec.
+func stayLabel(spec *api.ServiceSpec) string {
+	return spec.GetAnnotations().GetLabels()[model.StayLabel]
+}
+
+// protected applies the manual's rule to a service of a new swarm.
+func protected(spec *api.ServiceSpec) bool {
+	return stayLabel(spec) == "true" || stayLabel(spec) == "" && slices.ContainsFunc(spec.GetTask().GetContainer().GetMounts(), func(m *api.Mount) bool {
+		return !m.GetReadonly() && (model.Replicas(spec) <= 1 || strings.Contains(m.GetSource(), "{{"))
+	})
+}
+
+func slotName(t *api.Task) string {
+	return fmt.Sprint(t.GetServiceAnnotations().GetName(), ".", t.GetSlot())
+}
+
+// starts checks the data that a task finds, and lets it write.
+func (o *oracle) starts(s *store.Snapshot, h *host, t *api.Task) {
+	spec, slot := s.Service(t.GetServiceId()).GetSpec(), slotName(t)
+	for _, u := range usesOf(t) {
+		d := h.disks[u.name]
+		o.note("%s starts on %s with %v, which has %v", slot, h.name, u, d.writes)
+		further := t.GetSlot() > 1 && model.Replicas(spec) > 1 && !strings.HasPrefix(u.name, "own")
+		// Constraints keep the writers of different services apart on purpose.
+		apart := len(t.GetSpec().GetPlacement().GetConstraints()) > 0 && !u.readOnly && !model.IsJob(spec) &&
+			o.latest[u.name].service != spec.GetAnnotations().GetName()
+		if own := o.last[u.name][slot]; protected(spec) && own != 0 && !u.readOnly && !slices.Contains(d.writes, own) {
+			o.fail("%s starts without its write %d to %s", slot, own, u.name)
+		}
+		latest := o.latest[u.name].number
+		if !further && !apart && stayLabel(spec) != "false" && !o.split[u.name] && latest != 0 && !slices.Contains(d.writes, latest) {
+			o.fail("%s starts without the write %d to the protected volume %s", slot, latest, u.name)
+		}
+		if !u.readOnly {
+			o.split[u.name] = o.split[u.name] || apart && slices.ContainsFunc(o.hosts, func(other *host) bool { return other != h && other.disks[u.name] != nil })
+			o.checkWriters(s, h, t, u.name)
+			o.writes(spec, slot, h, u.name, further)
+		}
+	}
+}
+
+// writes lets a slot write to a volume of a host.
+func (o *oracle) writes(spec *api.ServiceSpec, slot string, h *host, name string, further bool) {
+	d := h.disks[name]
+	for _, other := range o.hosts {
+		if c := other.disks[name]; c != nil && slices.ContainsFunc(c.writes, func(w int) bool { return !slices.Contains(d.writes, w) }) && !c.locked {
+			o.split[name] = true
+		}
+	}
+	if d.writes = append(d.writes, o.next()); len(d.writes) == 1 {
+		h.changed()
+	}
+	if o.last[name] == nil {
+		o.last[name] = map[string]int{}
+	}
+	if delete(o.last[name], slot); protected(spec) {
+		if o.last[name][slot] = o.serial; !further {
+			o.latest[name] = write{o.serial, spec.GetAnnotations().GetName()}
+		}
+	}
+}
+
+// checkWriters checks that no other task of a slot, and none of a removed service, still writes to a volume.
+func (o *oracle) checkWriters(s *store.Snapshot, h *host, t *api.Task, name string) {
+	for _, other := range o.hosts {
+		for _, c := range other.users(name) {
+			switch {
+			case !slices.Contains(usesOf(c.task), use{name: name}):
+			case other == h && slotName(c.task) == slotName(t):
+				o.fail("%s starts beside its predecessor", slotName(t))
+			case other == h && s.Service(c.task.GetServiceId()) == nil && c.task.GetServiceAnnotations().GetName() != t.GetServiceAnnotations().GetName():
+				o.fail("%s starts beside %s, which was removed", slotName(t), slotName(c.task))
+			case slotName(c.task) == slotName(t) && o.last[name][slotName(t)] != 0 && protected(s.Service(t.GetServiceId()).GetSpec()) && !o.asked:
+				o.fail("%s starts on %s while it runs on %s", slotName(t), h.name, other.name)
+			}
+		}
+	}
+}
+
+// forget notes that a user has given up the data of a volume, or chosen a copy.
+func (o *oracle) forget(name string) {
+	delete(o.last, name)
+	delete(o.latest, name)
+	o.asked = true
+}
+
+// restored notes that a volume has been replaced by a backup, which is the data that its users must see from now on.
+func (o *oracle) restored(t *skepv1.VolumeTransfer, name string, writes []int) {
+	if o.forget(name); len(writes) > 0 && protected(volumes.Service(o.state.View(), t.GetSlots()[0]).GetSpec()) {
+		o.latest[name] = write{writes[len(writes)-1], t.GetSlots()[0].GetService()}
+	}
+}
+
+// specChanged notes that some data may have lost its protection.
+func (o *oracle) specChanged() {
+	s := o.state.View()
+	for name, w := range o.latest {
+		if service := s.Service(s.IDByName(model.Services, w.service)); service != nil && !protected(service.GetSpec()) {
+			delete(o.latest, name)
+		}
+	}
+	for _, slots := range o.last {
+		for slot := range slots {
+			name, _, _ := strings.Cut(slot, ".")
+			if service := s.Service(s.IDByName(model.Services, name)); service != nil && !protected(service.GetSpec()) {
+				delete(slots, slot)
+			}
+		}
+	}
+}
+
+// status returns the texts of all problems and notes.
+func (o *oracle) status() string {
+	overview := health.Evaluate(health.Input{State: o.state.View()}, time.Now())
+	texts := overview.GetProblems()
+	for _, note := range overview.GetNotes() {
+		texts = append(texts, note.GetText())
+	}
+	return strings.Join(texts, "\n")
+}
+
+// checkStatus checks that status names each volume of which running tasks use different copies, one of them to write.
+func (o *oracle) checkStatus() {
+	s := o.state.View()
+	used, written := map[string]map[*host]bool{}, map[string]bool{}
+	for _, h := range o.hosts {
+		for _, c := range h.containers {
+			service := s.Service(c.task.GetServiceId())
+			for _, u := range usesOf(c.task) {
+				// A task of an earlier spec is about to be replaced.
+				if !h.cut && c.running && !c.stopping && proto.Equal(c.task.GetSpec(), service.GetSpec().GetTask()) {
+					if used[u.name] == nil {
+						used[u.name] = map[*host]bool{}
+					}
+					used[u.name][h], written[u.name] = true, written[u.name] || !u.readOnly
+				}
+			}
+		}
+	}
+	for name, hosts := range used {
+		if len(hosts) > 1 && written[name] && !o.accepted[name] {
+			if status := o.status(); !strings.Contains(status, "volume "+name) {
+				o.fail("tasks use %d copies of %s, and status says:\n%s", len(hosts), name, status)
+			}
+		}
+	}
+}

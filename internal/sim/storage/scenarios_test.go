@@ -1,0 +1,306 @@
+package storage
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/transfers"
+	"github.com/skep-dev/skep/internal/core/volumes"
+)
+
+// scenario runs a test on a new swarm whose service db has written to the volume data on n1.
+func scenario(t *testing.T, name string, test func(u *user)) {
+	t.Helper()
+	t.Run(name, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
+			u := newUser(t)
+			u.deploy(serviceSpec("db", 1, nil, "data"))
+			u.wantOn("db", "n1")
+			test(u)
+		})
+	})
+}
+
+func (u *user) deploy(specs ...*api.ServiceSpec) {
+	u.Helper()
+	for _, spec := range specs {
+		if old := u.service(spec.GetAnnotations().GetName()); old != nil {
+			u.must(u.update("update", old, func(s *api.ServiceSpec) {
+				s.Annotations, s.Task, s.Mode = spec.GetAnnotations(), spec.GetTask(), spec.GetMode()
+			}))
+		} else {
+			u.must(u.create(spec))
+		}
+	}
+	u.settle()
+}
+
+func (u *user) settle() {
+	u.Helper()
+	for range 6 {
+		u.pass(20 * time.Second)
+	}
+}
+
+func (u *user) service(name string) *api.Service {
+	return u.state.View().Service(u.state.View().IDByName(model.Services, name))
+}
+
+func (u *user) slot(service string) *skepv1.SlotVolumes {
+	return volumes.Find(u.state.View(), service, 1)
+}
+
+// wantOn checks on which reachable hosts a service runs.
+func (u *user) wantOn(service string, want ...string) {
+	u.Helper()
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	var got []string
+	for _, h := range u.hosts {
+		for _, c := range h.containers {
+			if c.running && !h.cut && c.task.GetServiceAnnotations().GetName() == service {
+				got = append(got, h.name)
+			}
+		}
+	}
+	if !slices.Equal(got, want) {
+		u.Fatalf("%s runs on %v, want %v\n%s\n%s", service, got, want, strings.Join(u.oracle.log, "\n"), u.oracle.status())
+	}
+}
+
+// wantStatus checks that status has some texts, and without any that it says nothing about volumes.
+func (u *user) wantStatus(texts ...string) {
+	u.Helper()
+	got := u.oracle.status()
+	if len(texts) == 0 && strings.Contains(got, "volume") || slices.ContainsFunc(texts, func(text string) bool { return !strings.Contains(got, text) }) {
+		u.Fatalf("status says:\n%s\nwant %q", got, texts)
+	}
+}
+
+// change edits a host or its node, and lets the swarm react.
+func (u *user) change(name string, edit func(*host, *api.Node)) {
+	u.Helper()
+	h := u.host(name)
+	u.mu.Lock()
+	u.setNode(h, func(n *api.Node) { edit(h, n); n.Status = h.node().GetStatus() })
+	h.changed()
+	u.mu.Unlock()
+	u.settle()
+}
+
+func cut(h *host, _ *api.Node)       { h.cut = true }
+func reconnect(h *host, _ *api.Node) { h.cut = false }
+
+func byHand(name string) func(*host, *api.Node) {
+	return func(h *host, _ *api.Node) { h.disks[name] = &disk{id: "hand-" + h.name, writes: []int{-1}} }
+}
+
+func pinned(spec *api.ServiceSpec, node string) *api.ServiceSpec {
+	spec.Task.Placement = &api.Placement{Constraints: []string{"node.hostname==" + node}}
+	return spec
+}
+
+func (u *user) assignTo(service, node string) {
+	u.Helper()
+	_, err := u.volumes.AssignVolumes(u.Context(), &skepv1.AssignVolumesRequest{Selector: &skepv1.SlotSelector{Service: service}, Node: node})
+	u.must(u.decided("assign", &skepv1.SlotVolumes{Service: service, Slot: 1}, err))
+	u.settle()
+}
+
+func (u *user) moveTo(service, node string) error {
+	t, err := transfers.New(u.state.View(), skepv1.VolumeTransfer_MOVE, u.slot(service))
+	u.must(err)
+	t.ToNodeId, t.To = node, node
+	return u.transfer(t)
+}
+
+var optOut = map[string]string{model.StayLabel: "false"}
+
+func TestDefault(t *testing.T) {
+	scenario(t, "a service waits for its node", func(u *user) {
+		u.change("n1", cut)
+		u.wantOn("db")
+		u.wantStatus("db.1 waits for node n1, which has its data", "skep volume release db.1")
+		u.change("n1", reconnect)
+		u.wantOn("db", "n1")
+		u.wantStatus()
+	})
+	scenario(t, "a cache and its reader fail over together", func(u *user) {
+		u.deploy(serviceSpec("db", 1, optOut, "data"), serviceSpec("web", 1, nil, "data:ro"))
+		u.change("n1", cut)
+		u.wantOn("db", "n2")
+		u.wantOn("web", "n2")
+		u.wantStatus("left its other data on node n1")
+	})
+	scenario(t, "an upgraded swarm is told once", func(u *user) {
+		u.must(u.write(func(tx *store.Tx) error {
+			return tx.Remove(model.Resources, tx.Snapshot().IDByName(model.Resources, model.VolumeSettingsKind))
+		}))
+		u.wantStatus("service db would start elsewhere", "skep volume protect on")
+		_, err := u.volumes.SetVolumeProtection(u.Context(), &skepv1.SetVolumeProtectionRequest{On: false})
+		u.must(err)
+		u.wantStatus()
+		u.oracle.forget("data")
+		u.change("n1", cut)
+		u.wantOn("db", "n2")
+	})
+	scenario(t, "removing the service and its volume resets it", func(u *user) {
+		u.must(u.remove(u.service("db")))
+		u.settle()
+		u.oracle.forget("data")
+		u.change("n1", func(h *host, _ *api.Node) { delete(h.disks, "data") })
+		u.deploy(serviceSpec("db", 1, nil, "data"))
+		u.wantOn("db", "n1")
+		u.wantStatus()
+	})
+	scenario(t, "a deleted volume is not replaced by an empty one", func(u *user) {
+		u.deploy(serviceSpec("db", 0, nil, "data"))
+		u.change("n1", func(h *host, _ *api.Node) { delete(h.disks, "data") })
+		u.deploy(serviceSpec("db", 1, nil, "data"))
+		u.wantOn("db")
+		u.wantStatus("was deleted or replaced")
+		u.assignTo("db", "n1")
+		u.wantOn("db", "n1")
+	})
+}
+
+func TestSharing(t *testing.T) {
+	scenario(t, "services that are deployed together", func(u *user) {
+		u.deploy(serviceSpec("web", 1, nil, "logs:ro"), serviceSpec("app", 1, nil, "logs"))
+		node := u.slot("app").GetCurrent().GetHostname()
+		u.wantOn("app", node)
+		u.wantOn("web", node)
+	})
+	scenario(t, "users follow a move, also new ones", func(u *user) {
+		u.deploy(serviceSpec("web", 1, nil, "data:ro"))
+		u.must(u.moveTo("db", "n3"))
+		u.must(u.create(serviceSpec("app", 1, nil, "data")))
+		time.Sleep(time.Second)
+		u.settle()
+		for _, name := range []string{"db", "web", "app"} {
+			u.wantOn(name, "n3")
+		}
+		u.wantStatus()
+	})
+	scenario(t, "a user that has not run cannot be left behind", func(u *user) {
+		u.deploy(pinned(serviceSpec("web", 0, nil, "data:ro"), "n1"))
+		if err := u.moveTo("db", "n2"); err == nil || !strings.Contains(err.Error(), "service web") {
+			u.Errorf("the move ended with %v", err)
+		}
+	})
+	scenario(t, "a reader waits rather than read nothing", func(u *user) {
+		spec := pinned(serviceSpec("web", 1, nil, "data:ro"), "n2")
+		u.wantWarning(nil, spec, "service web will wait, because its data in volume data is on node n1, which its constraints exclude")
+		u.deploy(spec)
+		u.wantOn("web")
+		u.wantStatus("web.1 cannot run on node n1")
+	})
+	scenario(t, "writers that are kept apart", func(u *user) {
+		spec := pinned(serviceSpec("web", 1, nil, "data"), "n2")
+		u.wantWarning(nil, spec, "service web will get a separate copy of volume data")
+		u.deploy(spec)
+		u.wantStatus("web.1 has its own copy of volume data on node n2")
+		u.deploy(serviceSpec("web", 1, nil, "data"))
+		u.wantOn("web", "n2") // it keeps its copy
+		u.assignTo("web", "n1")
+		u.wantOn("web", "n1")
+		u.must(u.dismiss(u.slot("web")))
+		u.wantStatus()
+	})
+	scenario(t, "volumes on two nodes", func(u *user) {
+		u.deploy(pinned(serviceSpec("app", 1, nil, "logs"), "n2"))
+		u.deploy(serviceSpec("app", 1, nil, "logs"), serviceSpec("web", 1, nil, "data:ro", "logs:ro"))
+		u.wantOn("web")
+		u.wantStatus("skep volume move data --to n2")
+		u.must(u.moveTo("db", "n2"))
+		u.settle()
+		u.wantOn("web", "n2")
+	})
+	scenario(t, "further replicas", func(u *user) {
+		u.wantWarning(u.service("db").GetSpec(), serviceSpec("db", 2, nil, "data"), "several replicas with volume data", "no longer waits")
+		u.deploy(serviceSpec("db", 2, nil, "data"))
+		u.wantStatus("db.2 has its own copy of volume data on node n2")
+		u.deploy(serviceSpec("db", 1, nil, "data"))
+		u.wantOn("db", "n1")
+		u.wantStatus("node n2 has other data under that name")
+	})
+	scenario(t, "a volume that is no longer mounted", func(u *user) {
+		u.deploy(serviceSpec("db", 1, nil, "logs"))
+		u.wantStatus("db.1 no longer mounts volume data")
+		u.must(u.moveTo("db", "n3"))
+		u.settle()
+		u.wantOn("db", "n3")
+		u.deploy(serviceSpec("db", 1, nil, "data"))
+		u.wantOn("db", "n1")
+	})
+}
+
+func (u *user) wantWarning(old, spec *api.ServiceSpec, texts ...string) {
+	u.Helper()
+	got := strings.Join(volumes.Warnings(u.state.View(), old, spec), "\n")
+	if slices.ContainsFunc(texts, func(text string) bool { return !strings.Contains(got, text) }) {
+		u.Errorf("the warnings are:\n%s\nwant %q", got, texts)
+	}
+}
+
+func TestAdoption(t *testing.T) {
+	scenario(t, "the sole candidate", func(u *user) {
+		u.change("n3", byHand("logs"))
+		u.change("n2", func(h *host, _ *api.Node) { h.disks["logs"] = &disk{id: "empty"} })
+		u.deploy(serviceSpec("app", 1, nil, "logs"))
+		u.wantOn("app", "n3")
+		u.wantStatus()
+	})
+	scenario(t, "several candidates", func(u *user) {
+		u.change("n2", byHand("logs"))
+		u.change("n3", byHand("logs"))
+		u.deploy(serviceSpec("app", 1, nil, "logs"))
+		u.wantOn("app")
+		u.wantStatus("volume logs has data on node n2 and on node n3")
+		u.assignTo("app", "n3")
+		u.wantOn("app", "n3")
+		u.wantStatus()
+	})
+	scenario(t, "a report does not override a record", func(u *user) {
+		u.change("n2", byHand("data"))
+		u.change("n1", cut)
+		u.wantOn("db")
+		u.must(u.release(u.slot("db")))
+		u.settle()
+		u.wantOn("db", "n3") // not on the older copy
+	})
+}
+
+func TestStateRestore(t *testing.T) {
+	scenario(t, "a volume has moved since", func(u *user) {
+		saved := u.state.View()
+		u.must(u.moveTo("db", "n2"))
+		u.settle()
+		u.restoreState(saved)
+		u.settle()
+		u.wantOn("db")
+		u.wantStatus("on node n1, which no longer has it, but there is data on node n2")
+		u.assignTo("db", "n2")
+		u.wantOn("db", "n2")
+		u.wantStatus()
+	})
+	scenario(t, "a volume is newer than the state", func(u *user) {
+		saved := u.state.View()
+		u.deploy(pinned(serviceSpec("app", 1, nil, "logs"), "n3"))
+		u.change("n3", cut)
+		u.restoreState(saved)
+		u.deploy(serviceSpec("app", 1, nil, "logs"))
+		u.wantOn("db", "n1")
+		u.wantOn("app")
+		u.wantStatus("has not reported since the state was restored (n3)")
+		u.change("n3", reconnect)
+		u.wantOn("app", "n3")
+	})
+}
