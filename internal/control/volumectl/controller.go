@@ -225,6 +225,7 @@ func (v *volume) view(s *store.Snapshot) clustervol.View {
 		return v.removed[nodeID]
 	}}
 	view.HasController = view.Volume.GetVolumeInfo() == nil && clustervol.Controller(s.Nodes(), view.Volume) != nil
+	view.Portable = s.Allows(model.LevelVolumes)
 	for _, id := range ids {
 		if t := s.Task(id); t != nil {
 			view.Tasks = append(view.Tasks, t)
@@ -272,6 +273,9 @@ func (v *volume) call(
 	name := clustervol.Driver(stored)
 	if node == nil {
 		return clustervol.Result{}, fmt.Errorf("no node runs the controller of the CSI driver %s: start its service or enable its plugin", name)
+	}
+	if call.Action == clustervol.Create {
+		stored = clustervol.Placed(stored, s.Nodes(), node)
 	}
 	secrets := map[string]string{}
 	for _, ref := range stored.GetSpec().GetSecrets() {

@@ -23,6 +23,9 @@ type View struct {
 	Removed func(nodeID string) time.Time
 	// HasController is whether a node runs the controller of the volume's driver.
 	HasController bool
+	// Portable is whether all managers support LevelVolumes, so that a later leader repeats a creation under the same
+	// name.
+	Portable bool
 }
 
 // Decide returns the changes to a volume's record and tasks that need no driver: it records which attachments to begin
@@ -42,6 +45,9 @@ func Decide(view View, now time.Time) model.Plan {
 	}
 	d := decision{View: view, v: model.Clone(old), now: now}
 	if old.GetVolumeInfo() == nil && view.HasController && Adopted(old) == "" {
+		if view.Portable && note(old, requestedKey) == "" {
+			setNote(d.v, storageNameKey, portableName(old))
+		}
 		setNote(d.v, requestedKey, "true")
 	}
 	if old.GetVolumeInfo() != nil && !old.GetPendingDelete() && !tooSmall(old) {

@@ -3,6 +3,7 @@ package clustervol
 import (
 	"cmp"
 	"iter"
+	"maps"
 	"slices"
 	"strings"
 
@@ -69,4 +70,39 @@ func Controller(nodes iter.Seq[*api.Node], v *api.Volume) *api.Node {
 		}
 	}
 	return best
+}
+
+// Placed returns a volume with the topology that its creation asks for, so that the driver does not choose a place that
+// no node can reach. Without the user's wishes, it requires the topologies of the nodes that run the driver. Unless the
+// user prefers others, it prefers those of the nodes that can take tasks, and first that of the controller's node.
+func Placed(v *api.Volume, nodes iter.Seq[*api.Node], controller *api.Node) *api.Volume {
+	wanted := v.GetSpec().GetAccessibilityRequirements()
+	if note(v, storageNameKey) == "" || len(wanted.GetPreferred()) > 0 { // the first: an earlier version may have created it
+		return v
+	}
+	placed := &api.TopologyRequirement{Requisite: wanted.GetRequisite()}
+	for _, n := range slices.AppendSeq([]*api.Node{controller}, nodes) {
+		info := driverOn(n, Driver(v))
+		if len(info.GetAccessibleTopology().GetSegments()) == 0 {
+			continue
+		}
+		if len(wanted.GetRequisite()) == 0 {
+			placed.Requisite = withTopology(placed.GetRequisite(), info.GetAccessibleTopology())
+		}
+		i := slices.IndexFunc(placed.GetRequisite(), func(t *api.Topology) bool { return within(info, []*api.Topology{t}) })
+		if i >= 0 && n.GetStatus().GetState() == api.NodeStatus_READY && n.GetSpec().GetAvailability() == api.NodeSpec_ACTIVE {
+			placed.Preferred = withTopology(placed.GetPreferred(), placed.GetRequisite()[i])
+		}
+	}
+	v = model.Clone(v)
+	v.Spec.AccessibilityRequirements = placed
+	return v
+}
+
+// withTopology appends a topology to a list that lacks it.
+func withTopology(list []*api.Topology, t *api.Topology) []*api.Topology {
+	if slices.ContainsFunc(list, func(o *api.Topology) bool { return maps.Equal(o.GetSegments(), t.GetSegments()) }) {
+		return list
+	}
+	return append(list, t)
 }

@@ -1,6 +1,7 @@
 package clustervol
 
 import (
+	"cmp"
 	"iter"
 	"maps"
 	"slices"
@@ -23,6 +24,8 @@ const SecretInUse = "is in use by the following cluster volume" //nolint:gosec /
 const (
 	// requestedKey is present once the driver may have been asked to create the storage.
 	requestedKey = "skep.requested"
+	// storageNameKey holds the name that it is asked to use. Volumes that were requested before LevelVolumes have none.
+	storageNameKey = "skep.storage-name"
 	// errorKey holds why the volume could not be created, grown or deleted.
 	errorKey = "skep.error"
 	// failingKey holds when the failures began, once the text of one has changed.
@@ -94,8 +97,19 @@ func Adopted(v *api.Volume) string { return v.GetSpec().GetAnnotations().GetLabe
 // StorageName returns the name under which the driver creates a volume's storage. It includes the volume's ID, so that
 // two swarms on one storage system never get the same storage. It has at most 63 characters.
 func StorageName(v *api.Volume) string {
-	name := model.NameOf(v)
-	return name[:min(len(name), 37)] + "-" + v.GetId()
+	return cmp.Or(note(v, storageNameKey), withID(model.NameOf(v), v))
+}
+
+func withID(name string, v *api.Volume) string { return name[:min(len(name), 37)] + "-" + v.GetId() }
+
+// portableName returns a storage name that the common providers accept: a letter, followed by lower-case letters,
+// digits and hyphens.
+func portableName(v *api.Volume) string {
+	words := strings.FieldsFunc(strings.ToLower(model.NameOf(v)), func(r rune) bool { return (r < 'a' || r > 'z') && (r < '0' || r > '9') })
+	if len(words) == 0 || words[0][0] < 'a' {
+		words = slices.Insert(words, 0, "v")
+	}
+	return withID(strings.Join(words, "-"), v)
 }
 
 // Failure returns why a volume could not be created, grown or deleted, or "".
