@@ -337,7 +337,7 @@ func TestClusterVolumePlugin(t *testing.T) {
 		s.Docker(t, n.Name, "plugin", "set", "loop", "NODE="+n.Name)
 		s.Docker(t, n.Name, "plugin", "enable", "loop")
 	}
-	s.deployWriter(t)
+	p := s.deployWriter(t)
 	s.wantWrites(t, "", time.Minute)
 	s.WantRefused(t, "w1", "in use", "plugin", "disable", "loop")
 	s.Dev(t, "kill", "w1")
@@ -350,6 +350,15 @@ func TestClusterVolumePlugin(t *testing.T) {
 		t.Error("the volume was detached while it was mounted")
 	}
 	s.WantProblem(t, "m1", time.Minute)
+
+	s.Docker(t, "m1", "service", "update", "--detach", "--no-resolve-image", "--label-add", "skep.userns=auto", "shop_db")
+	harness.Eventually(t, time.Minute, "root can write in a user namespace", func() error {
+		out, err := p.Skep(t, "", "exec", "shop_db", "sh", "-c", `read a b c </proc/self/uid_map; [ $b != 0 ] && echo >>/data/log`)
+		if err != nil {
+			return harness.Unexpected(out, err)
+		}
+		return nil
+	})
 }
 
 // TestClusterVolumeFailover takes the node of a single-writer volume away, by a partition, together with the leader,

@@ -212,6 +212,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	}
 	a.worker.resume()
 	a.worker.group.Go(func() { a.worker.csi.Run(ctx) }) // after resume, or it would find no task for any volume
+	a.worker.group.Go(func() { a.worker.watchAnonymous(ctx) })
 	if a.cfg.Plugins != nil {
 		a.worker.group.Go(func() { a.worker.prunePlugins(ctx) })
 	}

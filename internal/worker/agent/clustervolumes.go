@@ -158,6 +158,10 @@ func addVolume(opts *runtime.CreateOptions, wanted *api.Mount, mounted csinode.M
 	host, target := opts.HostConfig, path.Clean(wanted.GetTarget())
 	if !mounted.Block {
 		host.Mounts = append(host.Mounts, mount.Mount{Type: mount.TypeBind, Source: mounted.Path, Target: target, ReadOnly: wanted.GetReadonly()})
+		if opts.ClusterVolumes == nil {
+			opts.ClusterVolumes = map[string]string{}
+		}
+		opts.ClusterVolumes[target] = wanted.GetSource()
 		return
 	}
 	permissions := "rw"

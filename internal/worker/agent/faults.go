@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -40,6 +41,12 @@ type Prober interface {
 type LogForwarder interface {
 	// LogError returns why a container's log server does not accept its log; nil if it does.
 	LogError(containerID string) error
+}
+
+// DiskWatcher is implemented by engines whose volumes can be on other disks than the data root.
+type DiskWatcher interface {
+	// FullDisks describes the volumes of a container whose disks are nearly full. It does not block.
+	FullDisks(containerID string) []string
 }
 
 // faults tracks this node's faults and when each began, across sessions.
@@ -118,6 +125,7 @@ func (a *Agent) reportFaults(ctx context.Context, conn grpc.ClientConnInterface)
 		}
 		report := a.faults.report(routerErr)
 		report.VolumeErrors = a.worker.csi.Failures()
+		report.AnonymousVolumes = a.worker.anonymous.list(func(string) bool { return true })
 		if p, ok := a.cfg.Networks.(Prober); ok {
 			report.Paths = p.PathFaults()
 		}
@@ -146,6 +154,7 @@ func (a *Agent) reportFaults(ctx context.Context, conn grpc.ClientConnInterface)
 			return ctx.Err()
 		case <-tick.C:
 		case <-woken:
+		case <-a.worker.anonymous.added:
 		}
 	}
 }
@@ -163,6 +172,7 @@ func (w *worker) taskFaults(ctx context.Context) []*skepv1.TaskFault {
 			continue
 		}
 		if c, err := w.cfg.Engine.Inspect(ctx, id); err == nil && c.State.Running {
+			w.anonymous.add(m.id, c) // if an earlier daemon has started it
 			found = append(found, w.containerFaults(task, c)...)
 		}
 	}
@@ -186,6 +196,11 @@ func (w *worker) containerFaults(task *api.Task, c *container.InspectResponse) [
 	}
 	if why := w.notListening(w.routedPorts(task.GetId()), c.ID); why != "" {
 		add(skepv1.TaskFault_KIND_NOT_LISTENING, why)
+	}
+	if disks, ok := w.cfg.Engine.(DiskWatcher); ok {
+		if full := disks.FullDisks(c.ID); len(full) > 0 {
+			add(skepv1.TaskFault_KIND_VOLUME_FULL, strings.Join(full, ", and "))
+		}
 	}
 	if logs, ok := w.cfg.Engine.(LogForwarder); ok {
 		if err := logs.LogError(c.ID); err != nil {

@@ -402,6 +402,7 @@ func (m *managed) start(ctx context.Context, task *api.Task) (*api.TaskStatus, e
 	case c == nil:
 		return nil, errors.New("the task's container is gone")
 	case c.State.Status == container.StateCreated:
+		m.w.anonymous.add(m.id, c)
 		err := m.exclusively(ctx, task, func() error { return m.launch(ctx, task, c.ID) })
 		if errors.Is(err, runtime.ErrRecreate) && !m.discarded {
 			return nil, m.discard(ctx, c.ID)

@@ -36,7 +36,11 @@ func (a *Agent) serveVolumes(ctx context.Context, stream *tunnel.Conn) error {
 	case skepv1.VolumeCall_RECEIVE:
 		return engine.ReceiveVolume(ctx, t, conn)
 	case skepv1.VolumeCall_DESCRIBE:
-		reply, err = a.describeVolumes(ctx, call.GetNames())
+		if reply, err = a.describeVolumes(ctx, call.GetNames()); err == nil && t != nil {
+			err = engine.ReserveVolumes(ctx, t)
+		}
+	case skepv1.VolumeCall_MEASURE_ANONYMOUS:
+		reply.Anonymous = a.worker.measureAnonymous(ctx, call.GetNames())
 	case skepv1.VolumeCall_PULL:
 		_, err = a.pullFor(ctx, call)
 	case skepv1.VolumeCall_LOCK:

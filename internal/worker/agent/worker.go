@@ -54,7 +54,8 @@ type worker struct {
 	// dialAPI connects to the leader's API on behalf of a task.
 	dialAPI func(ctx context.Context, taskID string) (net.Conn, error)
 	// slots are held while a task that must run alone in its slot starts.
-	slots keyed.Locks
+	slots     keyed.Locks
+	anonymous anonymousVolumes
 
 	mu      sync.Mutex
 	tasks   map[string]*managed
@@ -95,6 +96,7 @@ func newWorker(ctx context.Context, cfg *Config, db *database) *worker {
 
 		withdrawn: map[string]time.Time{}, draining: map[string]bool{},
 	}
+	w.anonymous.added, w.anonymous.tasks = make(chan struct{}, 1), map[string]*anonymousTask{}
 	w.start = func(m *managed) { w.group.Go(func() { m.run(ctx) }) }
 	return w
 }

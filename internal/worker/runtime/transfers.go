@@ -8,6 +8,10 @@ import (
 	"github.com/skep-dev/skep/internal/platform/volumecall"
 )
 
+// StashDir is the directory, in the data of a volume with a file system of its own, that holds the hidden copies of
+// restores and reverts. It is not part of the volume's data.
+const StashDir = ".skep-copies"
+
 // VolumeTransfers does a node's part of moves, restores and reverts. The methods implement the actions of
 // skepv1.VolumeCall, for the volumes of a transfer. Each may be repeated, also after a crash.
 type VolumeTransfers interface { //nolint:interfacebloat // one method for each action
@@ -17,6 +21,8 @@ type VolumeTransfers interface { //nolint:interfacebloat // one method for each 
 	// SendVolume and ReceiveVolume copy the first volume of a transfer.
 	SendVolume(ctx context.Context, t *skepv1.VolumeTransfer, conn *volumecall.Conn) error
 	ReceiveVolume(ctx context.Context, t *skepv1.VolumeTransfer, conn *volumecall.Conn) error
+	// ReserveVolumes ensures that LockVolumes needs no disk space. It returns an error of kind Exhausted if it cannot.
+	ReserveVolumes(ctx context.Context, t *skepv1.VolumeTransfer) error
 	// LockVolumes returns an error of kind Conflict, and leaves the volumes locked, while a container runs on one.
 	LockVolumes(ctx context.Context, t *skepv1.VolumeTransfer) error
 	UnlockVolumes(ctx context.Context, names []string) error
@@ -42,8 +48,9 @@ type Freezer interface {
 type VolumeFiles interface {
 	// VolumeDir returns the directory that holds a volume's data as NAME/_data. It fails unless the volume has the ID.
 	VolumeDir(ctx context.Context, name, id string) (string, error)
-	// FillVolumes makes the new copies of a transfer. fill must create NAME/_data in dir for each volume.
-	FillVolumes(ctx context.Context, t *skepv1.VolumeTransfer, fill func(dir string) error) error
+	// FillVolumes makes the new copies of a transfer. It calls fill once for each file system, with a part of the
+	// transfer. fill must create NAME/_data in dir for each volume of that part.
+	FillVolumes(ctx context.Context, t *skepv1.VolumeTransfer, fill func(part *skepv1.VolumeTransfer, dir string) error) error
 	// Scratch returns a new, empty directory on the file system of the volumes. The caller removes it, or else the next
 	// daemon does.
 	Scratch() (string, error)

@@ -104,7 +104,7 @@ func backupsOf(snapshots []restic.Snapshot) []*skepv1.VolumeBackup {
 
 // Restore makes the new copies of a transfer from its backup.
 func (c *Call) Restore(ctx context.Context, t *skepv1.VolumeTransfer) error {
-	return c.Engine.FillVolumes(ctx, t, func(dir string) error {
+	return c.Engine.FillVolumes(ctx, t, func(t *skepv1.VolumeTransfer, dir string) error {
 		var only []string
 		for _, v := range t.GetVolumes() {
 			only = append(only, "/"+v.GetBackupName())

@@ -138,6 +138,9 @@ func (e *Engine) Create(ctx context.Context, opts runtime.CreateOptions) (_ stri
 	}); err != nil {
 		return "", nil, err
 	}
+	for i, m := range c.Mounts {
+		c.Mounts[i].Cluster = opts.ClusterVolumes[m.Destination]
+	}
 	warnings = append(warnings, e.mountWarnings(c.Mounts)...)
 	if c.HasFiles {
 		if err := e.writeSecrets(&c.saved, opts.Files); err != nil {

@@ -23,6 +23,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/platform/checks"
 	"github.com/skep-dev/skep/internal/platform/programs"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 	"github.com/skep-dev/skep/internal/worker/runtime/containerd/archive"
@@ -139,6 +140,7 @@ type Engine struct {
 	records    *records.Bucket // of containers
 	secrets    secrets.Store
 	volumes    *volumes.Store
+	disks      checks.VolumeDisks
 	images     *images.Store
 	plugins    *plugins.Manager
 	execs      *execs.Manager

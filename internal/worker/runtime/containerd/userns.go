@@ -193,6 +193,11 @@ func stageMount(stage *userns.Stage, s *saved, m *specs.Mount) (err error) {
 		m.Type, m.Options = "bind", []string{"bind", "ro", "rprivate"}
 	case asked.Type == mount.TypeVolume || asked.Type == mount.TypeImage:
 		m.Source, err = stage.Map(m.Source)
+	case asked.Cluster != "":
+		source := m.Source
+		if m.Source, err = stage.Map(source); errors.Is(err, userns.ErrNoIDMap) { // a file server may map the owners itself
+			m.Source, err = stage.Expose(source, true)
+		}
 	case m.Type == "bind" && !has("shared", "rshared", "slave", "rslave"): // the stage would cut propagation
 		m.Source, err = stage.Expose(m.Source, has("rbind"))
 	}

@@ -125,6 +125,9 @@ func serve(conn *volumecall.Conn, kind skepv1.TreeMessage_Type, answer func(*ske
 	}
 }
 
+// ReserveVolumes implements runtime.VolumeTransfers. There is always room.
+func (e *Engine) ReserveVolumes(context.Context, *skepv1.VolumeTransfer) error { return nil }
+
 // LockVolumes implements runtime.VolumeTransfers.
 func (e *Engine) LockVolumes(ctx context.Context, t *skepv1.VolumeTransfer) error {
 	return e.each(ctx, t, func(want *skepv1.TransferredVolume, v *volumeRecord, hidden string) error {

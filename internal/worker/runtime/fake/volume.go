@@ -104,6 +104,17 @@ func (e *Engine) VolumeEmpty(_ context.Context, name string) (bool, error) {
 	return v.data == "" && len(v.volume.Options) == 0, nil
 }
 
+// WrittenFiles implements runtime.VolumeContents. The data of a volume is one file.
+func (e *Engine) WrittenFiles(_ context.Context, name string) (files, bytes uint64, _ error) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	v := e.volumes[name]
+	if v == nil {
+		return 0, 0, docker.NoSuchVolume(name)
+	}
+	return uint64(min(1, len(v.data))), uint64(len(v.data)), nil
+}
+
 func (e *Engine) volumeEvent(action events.Action, name string) {
 	e.bus.Publish(events.Message{
 		Type: events.VolumeEventType, Action: action, Actor: events.Actor{ID: name, Attributes: map[string]string{"driver": "local"}},

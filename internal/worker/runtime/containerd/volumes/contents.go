@@ -4,6 +4,11 @@ import (
 	"context"
 	"errors"
 	"io/fs"
+	"os"
+	"path/filepath"
+	"time"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/skep-dev/skep/internal/worker/runtime/docker"
 )
@@ -24,4 +29,41 @@ func (s *Store) VolumeEmpty(_ context.Context, name string) (bool, error) {
 		return false, docker.NoSuchVolume(name)
 	}
 	return empty, err
+}
+
+// WrittenFiles implements runtime.VolumeContents.
+func (s *Store) WrittenFiles(ctx context.Context, name string) (files, bytes uint64, _ error) {
+	switch v := s.get(name); {
+	case v == nil:
+		return 0, 0, docker.NoSuchVolume(name)
+	case v.external():
+		return 0, 0, nil
+	}
+	// Creating and filling an anonymous volume are the last changes of its directory. That time is by the clock of
+	// files.
+	dir, err := os.Stat(s.dir(name))
+	if err != nil {
+		return 0, 0, docker.NoSuchVolume(name)
+	}
+	err = filepath.WalkDir(s.data(name), func(path string, d fs.DirEntry, err error) error {
+		if err == nil && d.Type().IsRegular() {
+			if size, written := writtenAfter(path, dir.ModTime()); written {
+				files, bytes = files+1, bytes+size
+			}
+		}
+		return ctx.Err() // other errors are about files that have just been deleted
+	})
+	return files, bytes, err
+}
+
+// writtenAfter returns the size of a file, and whether it was created or modified after a time. A copy may have an old
+// modification time, and a change of the owner or the SELinux label is not a modification.
+func writtenAfter(path string, since time.Time) (size uint64, _ bool) {
+	var st unix.Statx_t
+	mask := unix.STATX_SIZE | unix.STATX_BTIME | unix.STATX_CTIME | unix.STATX_MTIME
+	if unix.Statx(unix.AT_FDCWD, path, unix.AT_SYMLINK_NOFOLLOW, mask, &st) != nil {
+		return 0, false
+	}
+	after := func(t unix.StatxTimestamp) bool { return time.Unix(t.Sec, int64(t.Nsec)).After(since) }
+	return st.Size, after(st.Ctime) && (after(st.Mtime) || st.Mask&unix.STATX_BTIME == 0 || after(st.Btime))
 }

@@ -8,8 +8,9 @@ import (
 	"path/filepath"
 	"slices"
 	"syscall"
+	"time"
 
-	"golang.org/x/sys/unix"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
@@ -33,15 +34,31 @@ func (s *Store) DescribeVolumes(ctx context.Context, names []string) (list []*sk
 			return nil, 0, err
 		}
 		if described.GetId() != "" {
-			if size, err := walkSize(ctx, s.data(v.Name)+"/", allocated); err == nil {
-				described.Bytes = size
-			}
+			s.measure(ctx, described)
 		}
 		list = append(list, described)
 	}
-	var st unix.Statfs_t
-	err = errors.Join(ctx.Err(), unix.Statfs(s.cfg.Dir, &st))
-	return list, st.Bavail * uint64(st.Bsize), err
+	free, err = freeBytes(s.cfg.Dir)
+	return list, free, errors.Join(ctx.Err(), err)
+}
+
+// measure fills in what can be told from the files and the disk of a volume.
+func (s *Store) measure(ctx context.Context, v *skepv1.NodeVolume) {
+	var newest time.Time
+	size, err := walkSize(ctx, s.data(v.GetName())+"/", func(info fs.FileInfo) int64 {
+		if info.ModTime().After(newest) {
+			newest = info.ModTime()
+		}
+		return allocated(info)
+	}, s.stashes(v.GetName()))
+	if err == nil {
+		if v.Bytes = size; !newest.IsZero() {
+			v.WrittenAt = timestamppb.New(newest)
+		}
+	}
+	if v.OwnDisk = v.GetFixed() != "" && s.ownDisk(v.GetName()); v.GetOwnDisk() {
+		v.FreeBytes, _ = freeBytes(s.data(v.GetName())) // none after an error
+	}
 }
 
 // fixed returns why a volume's directory cannot be renamed with its data, or "" if it can.

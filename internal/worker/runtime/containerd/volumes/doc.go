@@ -8,7 +8,8 @@
 // interprets volume options, and attach.go mounts such volumes while they are in use; anonymous.go handles
 // anonymous volumes; fill.go populates a new volume from the image, and staging.go makes that atomic; lost.go
 // detects a volume whose directory is missing. transfer.go replaces a volume with another copy, lock.go keeps containers
-// and removals away from it, and describe.go answers the leader and the backups.
+// and removals away from it, and describe.go and contents.go answer the leader and the backups. room.go lets a volume
+// leave a full disk. owndisk.go and stash.go replace a volume that has a file system of its own.
 //
 // The volumes of plugins have records and directories too: drivers.go creates, finds and removes them, and
 // drivermount.go mounts them.

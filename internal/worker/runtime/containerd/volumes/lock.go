@@ -20,6 +20,8 @@ const (
 	// lockFile prevents containers from starting on the volume. It holds the ID of a transfer, and on a second line what
 	// that does.
 	lockFile = "lock"
+	// nextLockFile has no effect until it is renamed to lockFile.
+	nextLockFile = "lock.next"
 	// pruneGuardFile and removeGuardFile hold the name of a service whose data the volume is.
 	pruneGuardFile  = "no-prune"
 	removeGuardFile = "no-remove"
@@ -49,30 +51,41 @@ func (s *Store) locked(kind model.Kind, name, what string) error {
 		"and choose it with `skep volume assign SERVICE NODE`; outside a swarm, delete %s", name, what, filepath.Join(s.dir(name), lockFile))
 }
 
+// lockedBy reports whether a transfer has locked a volume.
+func (s *Store) lockedBy(t *skepv1.VolumeTransfer, name string) bool {
+	id, _, _ := s.lockOf(name) // "" after an error
+	return id == t.GetId()
+}
+
 // LockVolumes implements runtime.VolumeTransfers.
 func (s *Store) LockVolumes(ctx context.Context, t *skepv1.VolumeTransfer) error {
-	return s.eachVolume(ctx, t, func(v *skepv1.TransferredVolume) error {
+	return s.eachVolume(ctx, t, s.withRoom(func(v *skepv1.TransferredVolume) error {
 		if isNew(s.dir(v.GetName()), v) { // the call was delayed
 			return nil
 		}
 		if err := s.checkOld(ctx, t, v); err != nil || s.get(v.GetName()) == nil {
 			return err
 		}
-		what := "its move to node " + t.GetTo()
-		if t.GetKind() != skepv1.VolumeTransfer_MOVE {
-			what = "its replacement with another copy on node " + t.GetTo()
+		return s.lock(t, v.GetName())
+	}))
+}
+
+// lock locks a volume for a transfer, unless another has, and then returns the error of checkIdle.
+func (s *Store) lock(t *skepv1.VolumeTransfer, name string) error {
+	switch id, what, err := s.lockOf(name); {
+	case err != nil:
+		return err
+	case id == "":
+		if err = s.prepareLock(t, name); err == nil {
+			err = atomicfile.Replace(filepath.Join(s.dir(name), nextLockFile), filepath.Join(s.dir(name), lockFile))
 		}
-		if id, _, _ := s.lockOf(v.GetName()); id != t.GetId() {
-			err := os.MkdirAll(s.dir(v.GetName()), 0o755)
-			if err == nil {
-				err = atomicfile.Write(filepath.Join(s.dir(v.GetName()), lockFile), []byte(t.GetId()+"\n"+what+"\n"), 0o600)
-			}
-			if err := s.wrote(err); err != nil {
-				return fmt.Errorf("lock volume %s: %w", v.GetName(), err)
-			}
+		if err := s.wrote(err); err != nil {
+			return fmt.Errorf("lock volume %s: %w", name, err)
 		}
-		return s.checkIdle(v.GetName())
-	})
+	case id != t.GetId():
+		return s.locked(model.Precondition, name, what)
+	}
+	return s.checkIdle(name)
 }
 
 // checkIdle returns an error while a container runs on a volume, or is about to.
@@ -92,11 +105,22 @@ func (s *Store) UnlockVolumes(_ context.Context, names []string) error {
 		if docker.ValidateVolumeName(name) != nil { // it belongs to a plugin
 			continue
 		}
-		if err := s.unlock(s.dir(name)); err != nil {
+		if err := s.unlockVolume(name); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// unlockVolume removes the lock from a volume, once that has all entries of the copy whose ID it has.
+func (s *Store) unlockVolume(name string) error {
+	if s.checkUnlocked(name) == nil {
+		return nil
+	}
+	if err := s.unstash(name, readID(s.dir(name))); err != nil {
+		return err
+	}
+	return s.unlock(s.dir(name))
 }
 
 // unlock removes the lock from the directory of a volume or of a hidden copy.

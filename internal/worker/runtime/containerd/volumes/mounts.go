@@ -30,6 +30,8 @@ type Mount struct {
 	Options  []string
 	// Image is set for the files of an image.
 	Image *Image `json:",omitempty"`
+	// Cluster is the name of the cluster volume that a bind mount provides.
+	Cluster string `json:",omitempty"`
 }
 
 // Request is what a new container wants mounted.

@@ -14,6 +14,8 @@ import (
 	"github.com/containerd/continuity/sysx"
 	"github.com/moby/sys/mountinfo"
 	"golang.org/x/sys/unix"
+
+	"github.com/skep-dev/skep/internal/worker/runtime"
 )
 
 // A volume is filled in three steps, so that an interruption never leaves a partial copy that looks like data:
@@ -105,7 +107,7 @@ func (g staging) commit() error {
 	return nil
 }
 
-// isEmpty reports whether a directory has no entries other than incomplete copies and those in ignored.
+// isEmpty reports whether a directory has no entries other than incomplete copies, stashes and those in ignored.
 func isEmpty(dir string, ignored ...string) (bool, error) {
 	f, err := os.Open(dir)
 	if err != nil {
@@ -117,8 +119,11 @@ func isEmpty(dir string, ignored ...string) (bool, error) {
 		if errors.Is(err, io.EOF) {
 			return true, nil
 		}
-		if err != nil || !strings.HasPrefix(names[0], stagingPrefix) && !slices.Contains(ignored, names[0]) {
+		if err != nil {
 			return false, err
+		}
+		if name := names[0]; !strings.HasPrefix(name, stagingPrefix) && name != runtime.StashDir && !slices.Contains(ignored, name) {
+			return false, nil
 		}
 	}
 }

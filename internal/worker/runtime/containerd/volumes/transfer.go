@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/moby/moby/api/types/events"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
@@ -145,13 +146,38 @@ func (s *Store) ReceiveVolume(ctx context.Context, t *skepv1.VolumeTransfer, con
 }
 
 // FillVolumes implements runtime.VolumeFiles.
-func (s *Store) FillVolumes(ctx context.Context, t *skepv1.VolumeTransfer, fill func(dir string) error) error {
+func (s *Store) FillVolumes(ctx context.Context, t *skepv1.VolumeTransfer, fill func(*skepv1.VolumeTransfer, string) error) error {
+	rest := proto.CloneOf(t)
+	rest.Volumes = nil
+	for _, v := range t.GetVolumes() {
+		if !s.ownDisk(v.GetName()) {
+			rest.Volumes = append(rest.Volumes, v)
+			continue
+		}
+		one := proto.CloneOf(t)
+		one.Volumes = []*skepv1.TransferredVolume{v}
+		if err := s.fillOnDisk(ctx, one, fill); err != nil {
+			return err
+		}
+	}
+	if len(rest.GetVolumes()) == 0 {
+		return nil
+	}
+	return s.fillHidden(ctx, rest, fill)
+}
+
+func notInBackup(name string) error {
+	return model.Errorf(model.Precondition, "the backup does not contain volume %s", name)
+}
+
+// fillHidden makes the new copies of a transfer below transfersDir.
+func (s *Store) fillHidden(ctx context.Context, t *skepv1.VolumeTransfer, fill func(*skepv1.VolumeTransfer, string) error) error {
 	dir, err := s.Scratch()
 	if err != nil {
 		return err
 	}
 	defer func() { _ = os.RemoveAll(dir) }() // or else the next daemon does
-	if err := fill(dir); err != nil {
+	if err := fill(t, dir); err != nil {
 		return err
 	}
 	if err := treecopy.Sync(dir); err != nil {
@@ -163,7 +189,7 @@ func (s *Store) FillVolumes(ctx context.Context, t *skepv1.VolumeTransfer, fill 
 			return nil
 		}
 		if !isDir(from) || !isDir(filepath.Join(from, "_data")) {
-			return model.Errorf(model.Precondition, "the backup does not contain volume %s", v.GetName())
+			return notInBackup(v.GetName())
 		}
 		if err := errors.Join(os.RemoveAll(to), s.makeHidden(to)); err != nil {
 			return err
@@ -177,21 +203,28 @@ func (s *Store) FillVolumes(ctx context.Context, t *skepv1.VolumeTransfer, fill 
 
 // InstallVolumes implements runtime.VolumeTransfers.
 func (s *Store) InstallVolumes(ctx context.Context, t *skepv1.VolumeTransfer) error {
-	return s.eachVolume(ctx, t, func(v *skepv1.TransferredVolume) error {
-		if !isNew(s.dir(v.GetName()), v) {
-			if err := s.install(t, v); err != nil {
-				return err
-			}
+	return s.eachVolume(ctx, t, s.withRoom(func(v *skepv1.TransferredVolume) (err error) {
+		if stashed(s.incoming(t, v.GetName())) {
+			err = s.installOnDisk(ctx, t, v)
+		} else if !isNew(s.dir(v.GetName()), v) {
+			err = s.install(ctx, t, v)
+		}
+		if err != nil {
+			return err
 		}
 		return s.register(v.GetName(), v.GetLabels())
-	})
+	}))
 }
 
 // install prepares the new copy while it is hidden, so that a repeated call does not change a volume that is in use.
-func (s *Store) install(t *skepv1.VolumeTransfer, v *skepv1.TransferredVolume) error {
+func (s *Store) install(ctx context.Context, t *skepv1.VolumeTransfer, v *skepv1.TransferredVolume) error {
 	name, from := v.GetName(), s.incoming(t, v.GetName())
 	if !isDir(filepath.Join(from, "_data")) {
 		return model.Errorf(model.NotFound, "the new copy of volume %s is missing on node %s", name, t.GetTo())
+	}
+	if s.ownDisk(name) {
+		return model.Errorf(model.Precondition, "the new copy of volume %s is not on the disk that is mounted for it at %s: unmount that",
+			name, s.data(name))
 	}
 	if t.GetKind() == skepv1.VolumeTransfer_REVERT {
 		if err := s.wrote(writeID(from, v.GetNewId())); err != nil {
@@ -204,13 +237,11 @@ func (s *Store) install(t *skepv1.VolumeTransfer, v *skepv1.TransferredVolume) e
 	if err := s.unlock(from); err != nil { // a retired copy has kept its lock
 		return err
 	}
-	if slots := t.GetSlots(); len(slots) > 0 { // no container protects the volume until its task starts
-		if err := s.wrote(atomicfile.Write(filepath.Join(from, pruneGuardFile), []byte(slots[0].GetService()), 0o600)); err != nil {
-			return err
-		}
+	if err := s.guardNew(t, from); err != nil {
+		return err
 	}
 	if t.GetFromNodeId() == t.GetToNodeId() {
-		if err := s.retire(t, name); err != nil {
+		if err := s.retire(ctx, t, name); err != nil {
 			return err
 		}
 	}
@@ -220,15 +251,26 @@ func (s *Store) install(t *skepv1.VolumeTransfer, v *skepv1.TransferredVolume) e
 	return s.rename(from, s.dir(name))
 }
 
+// guardNew protects a new copy from pruning. No container does until its task starts.
+func (s *Store) guardNew(t *skepv1.VolumeTransfer, dir string) error {
+	if len(t.GetSlots()) == 0 {
+		return nil
+	}
+	return s.wrote(atomicfile.Write(filepath.Join(dir, pruneGuardFile), []byte(t.GetSlots()[0].GetService()), 0o600))
+}
+
 // RetireVolumes implements runtime.VolumeTransfers.
 func (s *Store) RetireVolumes(ctx context.Context, t *skepv1.VolumeTransfer) error {
-	return s.eachVolume(ctx, t, func(v *skepv1.TransferredVolume) error { return s.retire(t, v.GetName()) })
+	return s.eachVolume(ctx, t, s.withRoom(func(v *skepv1.TransferredVolume) error { return s.retire(ctx, t, v.GetName()) }))
 }
 
 // retire hides a volume, if the transfer has locked it.
-func (s *Store) retire(t *skepv1.VolumeTransfer, name string) error {
+func (s *Store) retire(ctx context.Context, t *skepv1.VolumeTransfer, name string) error {
 	if id, _, err := s.lockOf(name); err != nil || id != t.GetId() {
 		return err
+	}
+	if s.ownDisk(name) {
+		return s.retireOnDisk(ctx, t, name)
 	}
 	return s.hide(name, s.oldDir(t.GetId(), name))
 }
@@ -280,33 +322,46 @@ func (s *Store) register(name string, labels map[string]string) error {
 // UndoTransfer implements runtime.VolumeTransfers.
 func (s *Store) UndoTransfer(ctx context.Context, t *skepv1.VolumeTransfer) error {
 	s.undone.Store(t.GetId(), true)
-	err := s.eachLocked(ctx, t, func(v *skepv1.TransferredVolume) error {
-		name, old := v.GetName(), s.oldDir(t.GetId(), v.GetName())
-		if isNew(s.dir(name), v) {
-			if err := s.hide(name, s.incoming(t, name)); err != nil {
-				return err
-			}
+	err := s.eachLocked(ctx, t, s.withRoom(func(v *skepv1.TransferredVolume) (err error) {
+		if stashed(s.incoming(t, v.GetName())) {
+			err = s.undoOnDisk(t, v)
+		} else {
+			err = s.undo(t, v)
 		}
-		if isDir(old) {
-			if err := s.checkVacant(t, name); err != nil {
-				return fmt.Errorf("put back the old copy, which is in %s: %w", old, err)
-			}
-			if err := s.rename(old, s.dir(name)); err != nil {
-				return err
-			}
-		}
-		if id, _, err := s.lockOf(name); err != nil || id != t.GetId() {
+		if err != nil || t.GetKind() == skepv1.VolumeTransfer_REVERT {
 			return err
 		}
-		if err := s.register(name, v.GetLabels()); err != nil {
-			return err
-		}
-		return s.unlock(s.dir(name))
-	})
+		return s.dropStash(v.GetName(), v.GetNewId())
+	}))
 	if err != nil {
 		return err
 	}
 	return s.PurgeTransfer(ctx, t)
+}
+
+// undo reverses install and the lock, as far as they got.
+func (s *Store) undo(t *skepv1.VolumeTransfer, v *skepv1.TransferredVolume) error {
+	name, old := v.GetName(), s.oldDir(t.GetId(), v.GetName())
+	if isNew(s.dir(name), v) {
+		if err := s.hide(name, s.incoming(t, name)); err != nil {
+			return err
+		}
+	}
+	if isDir(old) {
+		if err := s.checkVacant(t, name); err != nil {
+			return fmt.Errorf("put back the old copy, which is in %s: %w", old, err)
+		}
+		if err := s.rename(old, s.dir(name)); err != nil {
+			return err
+		}
+	}
+	if id, _, err := s.lockOf(name); err != nil || id != t.GetId() {
+		return err
+	}
+	if err := s.register(name, v.GetLabels()); err != nil {
+		return err
+	}
+	return s.unlock(s.dir(name))
 }
 
 // PurgeTransfer implements runtime.VolumeTransfers.
@@ -317,11 +372,25 @@ func (s *Store) PurgeTransfer(ctx context.Context, t *skepv1.VolumeTransfer) err
 	// The copies vanish at once, so that a revert cannot install a partly deleted one.
 	dir := filepath.Join(s.cfg.Dir, transfersDir, t.GetId())
 	trash := dir + ".deleted"
-	if err := os.RemoveAll(trash); err != nil || !isDir(dir) {
+	defer s.fillBallast()
+	if err := s.emptyTrash(t, trash); err != nil || !isDir(dir) {
 		return err
 	}
 	if err := s.rename(dir, trash); err != nil {
 		return err
+	}
+	return s.emptyTrash(t, trash)
+}
+
+// emptyTrash deletes the copies of a transfer, with their stashes.
+func (s *Store) emptyTrash(t *skepv1.VolumeTransfer, trash string) error {
+	for _, v := range t.GetVolumes() {
+		old := filepath.Join(trash, "old", v.GetName())
+		if stashed(old) {
+			if err := s.dropStash(v.GetName(), readID(old)); err != nil {
+				return err
+			}
+		}
 	}
 	return os.RemoveAll(trash)
 }

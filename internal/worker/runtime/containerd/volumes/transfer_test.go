@@ -134,8 +134,8 @@ func (tr *transfer) fill(ctx context.Context) error {
 	case move:
 		return errors.Join(tr.copy(ctx, 0), tr.copy(ctx, 1))
 	case restore:
-		return tr.to.FillVolumes(ctx, tr.VolumeTransfer, func(dir string) (err error) {
-			for _, v := range tr.GetVolumes() {
+		return tr.to.FillVolumes(ctx, tr.VolumeTransfer, func(part *skepv1.VolumeTransfer, dir string) (err error) {
+			for _, v := range part.GetVolumes() {
 				data := filepath.Join(dir, v.GetName(), "_data")
 				err = errors.Join(err, os.MkdirAll(data, 0o755), os.WriteFile(filepath.Join(data, "f"), []byte(tr.after+v.GetName()), 0o600))
 			}

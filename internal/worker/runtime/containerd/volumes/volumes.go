@@ -112,6 +112,7 @@ func Open(cfg Config) (*Store, error) {
 	if err := os.RemoveAll(filepath.Join(cfg.Dir, scratchDir)); err != nil {
 		cfg.Log.Warn("temporary files of backups not removed", slog.Any("error", err))
 	}
+	s.fillBallast()
 	err := cfg.Records.Load(func(name string, decode func(any) error) error {
 		v := &record{}
 		if decode(v) != nil {
@@ -319,11 +320,15 @@ func (s *Store) VolumeUsage(ctx context.Context, name string) (int64, int, error
 	return size, users, nil
 }
 
-// walkSize sums the sizes of the regular files under dir; files with several links count once.
-func walkSize(ctx context.Context, dir string, size func(fs.FileInfo) int64) (int64, error) {
+// walkSize sums the sizes of the regular files under dir, except in the skipped directories. Files with several links
+// count once.
+func walkSize(ctx context.Context, dir string, size func(fs.FileInfo) int64, skipped ...string) (int64, error) {
 	var n int64
 	seen := map[uint64]bool{}
-	err := filepath.WalkDir(dir, func(_ string, d fs.DirEntry, err error) error {
+	err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
+		if err == nil && d.IsDir() && slices.Contains(skipped, path) {
+			return fs.SkipDir
+		}
 		var info fs.FileInfo
 		if err == nil {
 			info, err = d.Info()
