@@ -190,11 +190,11 @@ func (c *Copier) Open(req *skepv1.OpenImageFileRequest, stream skepv1.Images_Ope
 	if kept == nil {
 		return model.Errorf(model.NotFound, "no other node that can be reached has the image")
 	}
-	return missing(s, kept, unreachable)
+	return missing(s, image, kept, unreachable)
 }
 
 // missing returns the error, with advice, for a kept image that no node can provide.
-func missing(s *store.Snapshot, kept *skepv1.KeptImage, unreachable []string) error {
+func missing(s *store.Snapshot, image string, kept *skepv1.KeptImage, unreachable []string) error {
 	for _, id := range kept.GetNodeIds() {
 		if n := s.Node(id); n != nil && !copies.Up(n) {
 			unreachable = append(unreachable, n.GetDescription().GetHostname())
@@ -206,7 +206,8 @@ func missing(s *store.Snapshot, kept *skepv1.KeptImage, unreachable []string) er
 		hope = ", or wait for " + strings.Join(slices.Compact(unreachable), ", ") + ", which may have it"
 	}
 	return model.Errorf(model.Unavailable,
-		"No such image: %s is in no registry, and no node that can be reached has it: `docker load` it on any node%s", kept.GetName(), hope)
+		"No such image: %s@%s is in no registry, and no node that can be reached has it: `docker load` it on any node%s. "+
+			"An image that was built again has another digest: deploy again to use it", kept.GetName(), image, hope)
 }
 
 // holders returns the nodes to ask for an image, the likeliest first. For a kept image it also lists the other

@@ -29,7 +29,11 @@ func (m *Mover) act(ctx context.Context, t *skepv1.VolumeTransfer, action transf
 			m.act(ctx, t, transfers.GiveUp, err.Error())
 			return
 		} else if !errors.Is(err, transfers.ErrChanged) {
-			m.note(t.GetId(), func(p *progress) { p.text, p.stalled = "retrying: "+err.Error(), cmp.Or(p.stalled, time.Now()) })
+			m.note(t.GetId(), func(p *progress) {
+				if p.text, p.stalled = "retrying: "+err.Error(), cmp.Or(p.stalled, time.Now()); ctx.Err() == nil {
+					p.lastError = err.Error()
+				}
+			})
 		}
 	case transfers.GiveUp:
 		log.Warn("transfer of volumes given up", slog.String("reason", why))

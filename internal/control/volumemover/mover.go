@@ -70,6 +70,8 @@ type progress struct {
 	copied uint64
 	// stalled is when the transfer last began not to reach its nodes; zero while it does.
 	stalled time.Time
+	// lastError is why the last attempt since then has failed.
+	lastError string
 }
 
 // New returns a Mover.
@@ -192,7 +194,7 @@ func (t *term) decide(s *store.Snapshot, transfer *skepv1.VolumeTransfer) (trans
 		}
 	})
 	if !p.stalled.IsZero() {
-		times.Stalled = time.Since(p.stalled)
+		times.Stalled, times.LastError = time.Since(p.stalled), p.lastError
 	}
 	action, why := transfers.Decide(s, transfer, times)
 	if action == transfers.Wait {

@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"golang.org/x/time/rate"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/preview"
 	"github.com/skep-dev/skep/internal/core/logins"
@@ -63,7 +65,7 @@ func (r *run) say(text string) { r.note(r.t.GetId(), func(p *progress) { p.text 
 
 // reached records that the transfer has made progress.
 func (r *run) reached(bytes int) {
-	r.note(r.t.GetId(), func(p *progress) { p.copied, p.stalled = p.copied+uint64(bytes), time.Time{} })
+	r.note(r.t.GetId(), func(p *progress) { p.copied, p.stalled, p.lastError = p.copied+uint64(bytes), time.Time{}, "" })
 }
 
 // prepare makes the new copy, as far as that is possible while the tasks run.
@@ -71,16 +73,8 @@ func (r *run) prepare(ctx context.Context) error {
 	if err := r.checkNodes(ctx, r.t, false); err != nil {
 		return err
 	}
-	s := r.cfg.State.View()
-	for _, task := range transfers.Arriving(s, r.t) {
-		r.say("fetching the image of service " + task.GetServiceAnnotations().GetName())
-		encoded, err := proto.Marshal(logins.Given(s, task))
-		if err == nil {
-			_, err = r.call(ctx, r.t.GetToNodeId(), &skepv1.VolumeCall{Action: skepv1.VolumeCall_PULL, Task: encoded})
-		}
-		if err != nil {
-			return err
-		}
+	if err := r.pull(ctx); err != nil {
+		return err
 	}
 	r.reached(0) // what follows may take long without a sign of progress
 	if err := r.fill(ctx); err != nil {
@@ -98,11 +92,34 @@ func (r *run) prepare(ctx context.Context) error {
 			return err
 		}
 	}
-	s = r.cfg.State.View()
+	s := r.cfg.State.View()
 	if _, err := transfers.Place(s, preview.Scheduler(s, s.Tasks()), r.t, nil); err != nil {
 		return err
 	}
 	return r.checkNodes(ctx, r.t, false)
+}
+
+// pull has the target node fetch the images of the tasks. A restore or a revert needs only those of tasks that it
+// stops: the data of a service that is down must not depend on an image that may be lost too.
+func (r *run) pull(ctx context.Context) error {
+	s := r.cfg.State.View()
+	runs := func(task *api.Task) bool { return task.GetStatus().GetState() == api.TaskState_RUNNING }
+	for _, task := range transfers.Arriving(s, r.t) {
+		slot := &skepv1.Slot{Service: task.GetServiceAnnotations().GetName(), Slot: task.GetSlot()}
+		stops := transfers.HasSource(r.t) && slices.ContainsFunc(volumes.Wanted(s, slot), runs)
+		if !stops && r.t.GetKind() != skepv1.VolumeTransfer_MOVE {
+			continue
+		}
+		r.say("fetching the image of service " + slot.GetService())
+		encoded, err := proto.Marshal(logins.Given(s, task))
+		if err == nil {
+			_, err = r.call(ctx, r.t.GetToNodeId(), &skepv1.VolumeCall{Action: skepv1.VolumeCall_PULL, Task: encoded})
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (r *run) fill(ctx context.Context) error {
@@ -218,4 +235,18 @@ func (r *run) install(ctx context.Context) error {
 	r.disconnect()
 	_, err := r.call(ctx, r.t.GetToNodeId(), &skepv1.VolumeCall{Action: skepv1.VolumeCall_INSTALL, Transfer: r.t})
 	return err
+}
+
+// startError returns why a task cannot be prepared after a transfer has switched, such as a missing image, or "".
+func startError(s *store.Snapshot, t *skepv1.VolumeTransfer) string {
+	for _, slot := range t.GetSlots() {
+		for _, task := range volumes.Tasks(s, slot) {
+			state, created := task.GetStatus().GetState(), task.GetMeta().GetCreatedAt().AsTime()
+			failing := state == api.TaskState_PREPARING || state == api.TaskState_REJECTED && created.After(t.GetStartedAt().AsTime())
+			if failing && task.GetNodeId() == t.GetToNodeId() && task.GetStatus().GetErr() != "" {
+				return task.GetStatus().GetErr()
+			}
+		}
+	}
+	return ""
 }

@@ -129,8 +129,11 @@ func (m *Mover) ListTransfers(ctx context.Context, _ *skepv1.ListTransfersReques
 	}
 	resp := new(skepv1.ListTransfersResponse)
 	for _, t := range transfers.List(s) {
-		resp.Transfers = append(resp.Transfers, m.forUsers(t))
-		resp.GetTransfers()[len(resp.GetTransfers())-1].Retained = transfers.Retains(s, t)
+		shown := m.forUsers(t)
+		if shown.Retained = transfers.Retains(s, t); transfers.Starting(t) {
+			shown.Progress = startError(s, t)
+		}
+		resp.Transfers = append(resp.Transfers, shown)
 	}
 	return resp, nil
 }
@@ -174,6 +177,7 @@ func (m *Mover) ListNodeVolumes(ctx context.Context, _ *skepv1.ListNodeVolumesRe
 			}
 			for _, v := range slices.DeleteFunc(list, func(v *skepv1.NodeVolume) bool { return hidden(v.GetName()) }) {
 				v.NodeId, v.Hostname, v.Id, v.Labels, v.Fixed = n.GetId(), model.NodeName(n), "", nil, ""
+				v.OwnDisk, v.FreeBytes = false, 0
 				v.Tasks = slices.DeleteFunc(v.Tasks, func(slot string) bool { return hidden(strings.Split(slot, ".")[0]) })
 				if user != nil {
 					v.Containers = nil

@@ -117,11 +117,14 @@ func gather(s *store.Snapshot, t *skepv1.VolumeTransfer) error {
 }
 
 // checkNodes asks the nodes whether a transfer can work. If first is set, it also fills in the volumes, and checks that
-// the target has room.
+// the target has room. Otherwise the source node reserves the space that it needs once the tasks have stopped.
 func (m *Mover) checkNodes(ctx context.Context, t *skepv1.VolumeTransfer, first bool) error {
-	describe := &skepv1.VolumeCall{Action: skepv1.VolumeCall_DESCRIBE, Names: transfers.Names(t)}
 	old := new(skepv1.VolumeReply)
 	if transfers.HasSource(t) {
+		describe := &skepv1.VolumeCall{Action: skepv1.VolumeCall_DESCRIBE, Names: transfers.Names(t)}
+		if !first {
+			describe.Transfer = t
+		}
 		var err error
 		if old, err = m.call(ctx, t.GetFromNodeId(), describe); err != nil {
 			return err
@@ -132,30 +135,68 @@ func (m *Mover) checkNodes(ctx context.Context, t *skepv1.VolumeTransfer, first 
 			return err
 		}
 	}
-	for _, v := range old.GetVolumes() {
+	if err := checkSource(t, old.GetVolumes()); err != nil {
+		return err
+	}
+	target := old
+	if t.GetToNodeId() != t.GetFromNodeId() {
+		var err error
+		if target, err = m.describeTarget(ctx, t); err != nil {
+			return err
+		}
+	}
+	if !first || t.GetKind() == skepv1.VolumeTransfer_REVERT {
+		return nil
+	}
+	return checkRoom(t, target)
+}
+
+// checkSource returns why the old copies of a transfer cannot be replaced.
+func checkSource(t *skepv1.VolumeTransfer, old []*skepv1.NodeVolume) error {
+	for _, v := range old {
 		switch {
-		case v.GetFixed() != "":
+		case v.GetFixed() != "" && (!v.GetOwnDisk() || t.GetKind() == skepv1.VolumeTransfer_MOVE):
 			return model.Errorf(model.Precondition, "volume %s on node %s cannot be moved or replaced: %s", v.GetName(), t.GetFrom(), v.GetFixed())
 		case len(v.GetContainers()) > 0:
 			return model.Errorf(model.Precondition, "the standalone container %s on node %s also mounts volume %s: remove it first",
 				strings.Join(v.GetContainers(), ", "), t.GetFrom(), v.GetName())
 		}
 	}
-	target := old
-	if t.GetToNodeId() != t.GetFromNodeId() {
-		var err error
-		if target, err = m.call(ctx, t.GetToNodeId(), describe); err != nil {
-			return err
-		}
-		if taken := target.GetVolumes(); len(taken) > 0 {
-			return nameTaken(m.cfg.State.View(), t, taken[0].GetName())
-		}
-	}
-	if need := t.GetBytes() + spareBytes; first && t.GetKind() != skepv1.VolumeTransfer_REVERT && target.GetFreeBytes() < need {
-		return model.Errorf(model.Exhausted, "node %s has %s free, and needs %s: free some space, or choose another node", t.GetTo(),
-			units.HumanSize(float64(target.GetFreeBytes())), units.HumanSize(float64(need)))
-	}
 	return nil
+}
+
+// describeTarget fails if a volume is in the way on a target that is not the source. An empty disk that is mounted for
+// a volume is not in the way of a restore or a revert.
+func (m *Mover) describeTarget(ctx context.Context, t *skepv1.VolumeTransfer) (*skepv1.VolumeReply, error) {
+	target, err := m.call(ctx, t.GetToNodeId(), &skepv1.VolumeCall{Action: skepv1.VolumeCall_DESCRIBE, Names: transfers.Names(t)})
+	if err != nil {
+		return nil, err
+	}
+	for _, v := range target.GetVolumes() {
+		unused := v.GetOwnDisk() && v.GetBytes() == 0 && len(v.GetTasks())+len(v.GetContainers()) == 0
+		if !unused || t.GetKind() == skepv1.VolumeTransfer_MOVE {
+			return nil, nameTaken(m.cfg.State.View(), t, v.GetName())
+		}
+	}
+	return target, nil
+}
+
+// checkRoom fails if the disks that take the new copies are too small. Only the total size of the copies is known.
+func checkRoom(t *skepv1.VolumeTransfer, target *skepv1.VolumeReply) error {
+	free, need, elsewhere := uint64(0), t.GetBytes(), 0
+	for _, v := range target.GetVolumes() {
+		if v.GetOwnDisk() {
+			free, elsewhere = free+v.GetFreeBytes(), elsewhere+1
+		}
+	}
+	if elsewhere == 0 || elsewhere < len(t.GetVolumes()) {
+		free, need = free+target.GetFreeBytes(), need+spareBytes
+	}
+	if free >= need {
+		return nil
+	}
+	return model.Errorf(model.Exhausted, "node %s has %s free, and needs %s: free some space, or choose another node", t.GetTo(),
+		units.HumanSize(float64(free)), units.HumanSize(float64(need)))
 }
 
 // nameTaken returns the error for a volume that is in the way on the target node.

@@ -53,6 +53,8 @@ type Times struct {
 	Clock time.Time
 	// Leading is how long it has led, and Stalled how long the transfer has not reached its nodes.
 	Leading, Stalled time.Duration
+	// LastError is why the last attempt during Stalled has failed, or "".
+	LastError string
 }
 
 // Decide returns the next action for a transfer. why is the reason for GiveUp, or what Wait waits for.
@@ -66,7 +68,7 @@ func Decide(s *store.Snapshot, t *skepv1.VolumeTransfer, at Times) (_ Action, wh
 	}
 	switch step := t.GetStep(); {
 	case Proceeding(t):
-		return decideProceeding(s, t, at.Stalled)
+		return decideProceeding(s, t, at)
 	case step == skepv1.VolumeTransfer_UNDOING:
 		return whenUp(from, Unlock)
 	case t.GetCleanup() && step == skepv1.VolumeTransfer_DONE:
@@ -97,7 +99,7 @@ func Decide(s *store.Snapshot, t *skepv1.VolumeTransfer, at Times) (_ Action, wh
 	}
 }
 
-func decideProceeding(s *store.Snapshot, t *skepv1.VolumeTransfer, stalled time.Duration) (Action, string) {
+func decideProceeding(s *store.Snapshot, t *skepv1.VolumeTransfer, at Times) (Action, string) {
 	if why := Check(s, t); why != "" {
 		return GiveUp, why
 	}
@@ -105,7 +107,10 @@ func decideProceeding(s *store.Snapshot, t *skepv1.VolumeTransfer, stalled time.
 	switch {
 	case SourceAway(s, t): // the tasks cannot run there either, and a partial copy is never used
 		return Wait, "waiting for node " + t.GetFrom()
-	case !lastCopy(s, t) && (stalled > copyTimeout || stalled > heldTimeout && !copying):
+	case !lastCopy(s, t) && (at.Stalled > copyTimeout || at.Stalled > heldTimeout && !copying):
+		if at.LastError != "" && up(s.Node(t.GetToNodeId())) {
+			return GiveUp, "it made no progress: " + at.LastError
+		}
 		return GiveUp, "node " + t.GetTo() + " could not be reached, or the copy made no progress"
 	case !up(s.Node(t.GetToNodeId())):
 		return Wait, "waiting for node " + t.GetTo()

@@ -355,3 +355,13 @@ func TestLastCopyIsNeverDeleted(t *testing.T) {
 	w.write(func(tx *store.Tx) error { return transfers.Undone(tx, rand.Reader, move) })
 	w.want(move, transfers.Times{}, transfers.Wait)
 }
+
+func TestStalledTransferKeepsItsLastError(t *testing.T) {
+	w := newWorld(t)
+	w.service("db", 1, "data")
+	move := w.begin("db")
+	action, why := transfers.Decide(w.s, transfers.Reload(w.s, move), transfers.Times{Stalled: time.Hour, LastError: "No such image"})
+	if action != transfers.GiveUp || why != "it made no progress: No such image" {
+		t.Errorf("the action is %d (%s)", action, why)
+	}
+}

@@ -128,7 +128,7 @@ func runTransfer(ctx context.Context, a *cmdutil.App, start cmdutil.Request[*ske
 		}
 		if t = list.GetTransfers()[i]; transfers.Starting(t) {
 			switched = cmp.Or(switched, time.Now())
-			live.Show([]string{"starting the tasks on node " + t.GetTo()})
+			live.Show([]string{strings.TrimSuffix("starting the tasks on node "+t.GetTo()+": "+t.GetProgress(), ": ")})
 			return time.Since(switched) > startTimeout
 		}
 		if !transfers.Ended(t) {
