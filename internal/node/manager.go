@@ -183,6 +183,7 @@ func (r *managerRole) register(m *member) {
 	scaler := autoscaler.New(autoscaler.Config{State: r.replica, Rounds: usage.Rounds(), Log: r.log, Registerer: registerer})
 	status.Autoscaler = scaler
 	mover, backups := r.newVolumeControllers(m, tunnels)
+	status.Volumes = r.volumeDialer(tunnels)
 	leader := manager.New(manager.Config{
 		State: r.replica, Membership: r.replica, NodeID: m.creds.NodeID(), Bootstrap: m.founding, Log: r.log, Registerer: registerer,
 		KeysApplied: dispatch.KeysApplied, Clock: m.cfg.Clock, Level: m.cfg.Level,
@@ -201,7 +202,9 @@ func (r *managerRole) register(m *member) {
 		skepv1.RegisterNodeVolumesServer(s, dispatch.NodeVolumes())
 		api.RegisterLogBrokerServer(s, broker)
 		api.RegisterLogsServer(s, broker)
-		features.Register(s, operations, features.Nodes{Network: cmp.Or[wire.Network](m.cfg.Network, wire.TCP{}), UnlockVolumes: mover.Unlock})
+		features.Register(s, operations, features.Nodes{
+			Network: cmp.Or[wire.Network](m.cfg.Network, wire.TCP{}), UnlockVolumes: mover.Unlock, MeasureAnonymous: status.MeasureAnonymous,
+		})
 		skepv1.RegisterTransfersServer(s, mover)
 		skepv1.RegisterVolumeBackupsServer(s, backups)
 		skepv1.RegisterInsightServer(s, status)

@@ -18,9 +18,7 @@ func (r *managerRole) newVolumeControllers(m *member, tunnels *tunnelbroker.Brok
 	if clock == nil {
 		clock = time.Now
 	}
-	dial := func(ctx context.Context, nodeID string) (io.ReadWriteCloser, error) {
-		return tunnels.Dial(ctx, r.route(), nodeID, volumecall.Handler)
-	}
+	dial := r.volumeDialer(tunnels)
 	mover := volumemover.New(volumemover.Config{
 		State: r.replica, Dial: dial, Random: rand.Reader, Clock: clock, Repository: volumebackups.Repository, Log: r.log,
 	})
@@ -30,4 +28,10 @@ func (r *managerRole) newVolumeControllers(m *member, tunnels *tunnelbroker.Brok
 	})
 	r.registry.MustRegister(backups.Metrics())
 	return mover, backups
+}
+
+func (r *managerRole) volumeDialer(tunnels *tunnelbroker.Broker) volumecall.Dialer {
+	return func(ctx context.Context, nodeID string) (io.ReadWriteCloser, error) {
+		return tunnels.Dial(ctx, r.route(), nodeID, volumecall.Handler)
+	}
 }

@@ -31,8 +31,9 @@ import (
 
 // Nodes is how services reach the nodes. They do without whatever is nil.
 type Nodes struct {
-	Network       wire.Network
-	UnlockVolumes slotvolumes.Unlocker
+	Network          wire.Network
+	UnlockVolumes    slotvolumes.Unlocker
+	MeasureAnonymous releases.Measurer
 }
 
 // Register adds the services to a gRPC server.
@@ -42,12 +43,14 @@ func Register(s grpc.ServiceRegistrar, config ops.Config, nodes Nodes) {
 	if nodes.Network != nil {
 		https.Dial = nodes.Network.Dial
 	}
+	history, volumes := releases.NewHistory(control), slotvolumes.New(state, rand.Reader, nodes.UnlockVolumes)
+	history.Plans.MeasureAnonymous, volumes.MeasureAnonymous = nodes.MeasureAnonymous, nodes.MeasureAnonymous
 	api.RegisterControlServer(s, control)
 	api.RegisterWatchServer(s, ops.NewWatcher(state))
 	skepv1.RegisterConsentsServer(s, policies.NewConsents(state, rand.Reader))
 	skepv1.RegisterDefaultsServer(s, defaults.New(state, rand.Reader))
 	skepv1.RegisterDeploymentsServer(s, releases.NewDeployments(state, rand.Reader))
-	skepv1.RegisterHistoryServer(s, releases.NewHistory(control))
+	skepv1.RegisterHistoryServer(s, history)
 	skepv1.RegisterHTTPSServer(s, https)
 	skepv1.RegisterJobsServer(s, jobs.New(state, rand.Reader))
 	skepv1.RegisterLimitsServer(s, quotas.New(state, rand.Reader))
@@ -55,12 +58,12 @@ func Register(s grpc.ServiceRegistrar, config ops.Config, nodes Nodes) {
 	skepv1.RegisterNetPoliciesServer(s, netpolicy.New(state, rand.Reader))
 	skepv1.RegisterNotificationsServer(s, notifications.New(state, rand.Reader, notifier.Sender{}))
 	skepv1.RegisterPeopleServer(s, accounts.New(state, rand.Reader))
-	skepv1.RegisterPlansServer(s, releases.NewPlans(control))
+	skepv1.RegisterPlansServer(s, history.Plans)
 	skepv1.RegisterPoliciesServer(s, policies.NewRules(state, rand.Reader))
 	skepv1.RegisterRegistriesServer(s, registries.New(state, rand.Reader))
 	skepv1.RegisterSecretsServer(s, releases.NewRotation(state, rand.Reader))
 	skepv1.RegisterSwarmPoliciesServer(s, teamadmin.New(state, rand.Reader))
 	skepv1.RegisterTokensServer(s, tokens.New(state))
 	skepv1.RegisterTrustServer(s, signatures.New(state, rand.Reader))
-	skepv1.RegisterVolumesServer(s, slotvolumes.New(state, rand.Reader, nodes.UnlockVolumes))
+	skepv1.RegisterVolumesServer(s, volumes)
 }

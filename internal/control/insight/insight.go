@@ -10,6 +10,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/txn"
 	"github.com/skep-dev/skep/internal/core/health"
+	"github.com/skep-dev/skep/internal/platform/volumecall"
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
 
@@ -26,6 +27,8 @@ type Server struct {
 	RoundTrip func() time.Duration
 	// Autoscaler may be nil. Set it before the first call.
 	Autoscaler Autoscaler
+	// Volumes reaches the volumes of nodes; it may be nil. Set it before the first call.
+	Volumes volumecall.Dialer
 
 	mu       sync.Mutex
 	observer *health.Observer

@@ -15,6 +15,8 @@ import (
 const (
 	// MaxFaults bounds the faults of each kind in a node's report.
 	MaxFaults = 100
+	// maxAnonymous bounds the anonymous volumes in it.
+	maxAnonymous = 2000
 	// stopMemory is how long the time when a task stopped serving is kept. After that, its status time is close enough.
 	stopMemory = 10 * time.Minute
 )
@@ -61,7 +63,8 @@ func (o *Observer) Apply(e model.Event, now time.Time) {
 
 // Report replaces the report of a node. It takes ownership of r, and converts its times to the leader's clock.
 func (o *Observer) Report(nodeID string, r *skepv1.NodeReport, now time.Time) {
-	if len(r.GetPaths()) == 0 && len(r.GetTasks())+len(r.GetVolumeErrors()) == 0 && r.GetNetworkError()+r.GetRouterError() == "" {
+	entries := len(r.GetPaths()) + len(r.GetTasks()) + len(r.GetVolumeErrors()) + len(r.GetAnonymousVolumes())
+	if entries == 0 && r.GetNetworkError()+r.GetRouterError() == "" {
 		delete(o.reports, nodeID)
 		return
 	}
@@ -69,6 +72,7 @@ func (o *Observer) Report(nodeID string, r *skepv1.NodeReport, now time.Time) {
 		return stamp(now.Add(-max(0, timeOf(r.GetSentAt()).Sub(timeOf(t)))))
 	}
 	r.Paths, r.Tasks = r.GetPaths()[:min(len(r.GetPaths()), MaxFaults)], r.GetTasks()[:min(len(r.GetTasks()), MaxFaults)]
+	r.AnonymousVolumes = r.GetAnonymousVolumes()[:min(len(r.GetAnonymousVolumes()), maxAnonymous)]
 	for _, f := range r.GetPaths() {
 		f.Since = convert(f.GetSince())
 	}
@@ -83,6 +87,17 @@ func (o *Observer) Report(nodeID string, r *skepv1.NodeReport, now time.Time) {
 	}
 	r.SentAt = stamp(now)
 	o.reports[nodeID] = r
+}
+
+// AnonymousVolumes returns what the node of a task has reported about its anonymous volumes. The values are shared.
+func (o *Observer) AnonymousVolumes(t *api.Task) []*skepv1.AnonymousVolume {
+	var list []*skepv1.AnonymousVolume
+	for _, v := range o.reports[t.GetNodeId()].GetAnonymousVolumes() {
+		if v.GetTaskId() == t.GetId() {
+			list = append(list, v)
+		}
+	}
+	return list
 }
 
 // Observations returns a copy of what was observed. Its values are shared and must not be changed.

@@ -52,14 +52,16 @@ func faultText(f *skepv1.TaskFault) string {
 	case skepv1.TaskFault_KIND_NOT_LISTENING:
 		return "the router responds with 502, because the task does not listen at " + f.GetDetail() +
 			"; the program must listen at 0.0.0.0, at the port in the label skep.https (HOST=PORT)"
+	case skepv1.TaskFault_KIND_VOLUME_FULL:
+		return f.GetDetail() + ", so writes fail or soon will: delete files, or enlarge the disk"
 	default:
 		return f.GetDetail()
 	}
 }
 
-// taskProblems reports failing health checks, OOM-killed processes and unreachable log servers.
+// taskProblems reports failing health checks, OOM-killed processes, unreachable log servers and full disks of volumes.
 func taskProblems(e *evaluation) []*skepv1.Problem {
-	var unhealthy, killed, unlogged Groups
+	var unhealthy, killed, unlogged, full Groups
 	details := map[string]string{} // the output of health checks differs between the tasks of a service
 	for t, f := range e.taskFaults() {
 		name, since := t.GetServiceAnnotations().GetName(), timeOf(f.GetSince())
@@ -71,6 +73,8 @@ func taskProblems(e *evaluation) []*skepv1.Problem {
 			killed.Add(faultText(f), name, since)
 		case kind == skepv1.TaskFault_KIND_LOG_SERVER && e.lasted(since, Grace):
 			unlogged.Add(faultText(f), name, since)
+		case kind == skepv1.TaskFault_KIND_VOLUME_FULL:
+			full.Add("on node "+model.NodeName(e.State.Node(t.GetNodeId()))+", "+faultText(f), name, since)
 		}
 	}
 	describe := func(text string, names []string) *skepv1.Problem {
@@ -81,6 +85,7 @@ func taskProblems(e *evaluation) []*skepv1.Problem {
 			return describe(details[name], names)
 		}),
 		killed.Problems(Type{"process-out-of-memory", Soon, OfServices}, describe),
+		full.Problems(Type{"volume-disk-full", Soon, OfServices}, describe),
 		unlogged.Problems(Type{"log-server-unreachable", Soon, OfServices}, describe))
 }
 

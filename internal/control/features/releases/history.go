@@ -24,10 +24,12 @@ type History struct {
 	skepv1.UnimplementedHistoryServer
 
 	ops *ops.Ops
+	// Plans previews rollbacks. Replace it before the first call.
+	Plans *Plans
 }
 
 // NewHistory returns a History that changes services through o.
-func NewHistory(o *ops.Ops) *History { return &History{ops: o} }
+func NewHistory(o *ops.Ops) *History { return &History{ops: o, Plans: NewPlans(o)} }
 
 // ListRevisions implements skepv1.HistoryServer.
 func (h *History) ListRevisions(ctx context.Context, req *skepv1.ListRevisionsRequest) (*skepv1.ListRevisionsResponse, error) {
@@ -131,7 +133,7 @@ func (h *History) ReturnTo(ctx context.Context, req *skepv1.ReturnToRequest) (*s
 	}
 	resp := &skepv1.ReturnToResponse{Number: wanted.Number, Changes: settingChanges(s, service.GetSpec(), spec)}
 	if req.GetDryRun() {
-		resp.Plan, err = NewPlans(h.ops).plan(ctx, &skepv1.PlanStackRequest{Services: [][]byte{encoded}}, true)
+		resp.Plan, err = h.Plans.plan(ctx, &skepv1.PlanStackRequest{Services: [][]byte{encoded}}, true)
 		return resp, err
 	}
 	if history.Same(spec, service.GetSpec()) && !model.IsJob(spec) && !rollout.CurrentOf(s, service).GetPaused() {

@@ -46,6 +46,8 @@ type Plans struct {
 	skepv1.UnimplementedPlansServer
 
 	ops *ops.Ops
+	// MeasureAnonymous may be nil. Set it before the first call.
+	MeasureAnonymous Measurer
 }
 
 // NewPlans returns a Plans that tries changes on copies of the state of o.
@@ -76,6 +78,7 @@ func (p *Plans) plan(ctx context.Context, req *skepv1.PlanStackRequest, rollback
 	if err := t.run(req); err != nil {
 		return nil, wire.ToStatus(err)
 	}
+	t.warnOfAnonymous(p.MeasureAnonymous)
 	return &skepv1.StackPlan{
 		Id: hex.EncodeToString(t.id.Sum(nil)[:8]), Steps: t.steps, Supersedes: deployments.Of(state, req.GetStack()) != nil,
 		LeaderDeploys: !rollback && req.GetStack() != "" && state.Allows(model.LevelEvents) && deployments.HasRoom(state, req.GetStack()),

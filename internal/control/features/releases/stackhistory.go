@@ -118,7 +118,7 @@ func (h *History) ReturnStackTo(ctx context.Context, req *skepv1.ReturnStackToRe
 		}
 		wanted = append(wanted, data)
 	}
-	resp.Plan, err = NewPlans(h.ops).plan(ctx, &skepv1.PlanStackRequest{Stack: req.GetStack(), Prune: true, Services: wanted}, true)
+	resp.Plan, err = h.Plans.plan(ctx, &skepv1.PlanStackRequest{Stack: req.GetStack(), Prune: true, Services: wanted}, true)
 	if err != nil || req.GetDryRun() {
 		return resp, err
 	}

@@ -27,6 +27,8 @@ type Server struct {
 	state  txn.State
 	random io.Reader
 	unlock Unlocker
+	// MeasureAnonymous returns the anonymous volumes of tasks; it may be nil. Set it before the first call.
+	MeasureAnonymous func(context.Context, []*api.Task) []*skepv1.AnonymousVolume
 }
 
 // Unlocker removes the locks that a forgotten transfer has left on the volumes of a node.
@@ -94,7 +96,8 @@ func (o *Server) ReleaseVolumes(ctx context.Context, req *skepv1.SlotSelector) (
 
 // DismissVolumes implements skepv1.VolumesServer.
 func (o *Server) DismissVolumes(ctx context.Context, req *skepv1.SlotSelector) (*skepv1.SlotVolumesResponse, error) {
-	return o.change(ctx, req, o.each(volumes.Dismiss))
+	resp, err := o.change(ctx, req, o.each(volumes.Dismiss))
+	return o.dismissAnonymous(ctx, req, resp, err)
 }
 
 func (o *Server) each(f func(*store.Tx, io.Reader, *skepv1.SlotVolumes) error) func(*store.Tx, []*skepv1.SlotVolumes) error {

@@ -100,7 +100,9 @@ func volumeDismissCommand(a *cmdutil.App) *cobra.Command {
 		Use:   "dismiss SERVICE[.SLOT]",
 		Short: "Stop reporting copies that replicas have left behind",
 		Long: `Stop reporting copies that replicas have left behind, and keep using the current ones. The data stays
-on its node: remove it there with docker volume rm.`,
+on its node: remove it there with docker volume rm.
+
+For a whole service, status also stops noting the anonymous volumes that its tasks have written to.`,
 		Example: `  skep volume dismiss shop_cache`,
 	}, func(record *skepv1.SlotVolumes) {
 		for _, c := range record.GetOthers() {
@@ -126,6 +128,9 @@ func slotsCommand(a *cmdutil.App, change slotsMethod, c *cobra.Command, report f
 		return cmdutil.Show(c.Context(), a, cmdutil.With(change, selector), func(before *skepv1.SlotVolumesResponse) error {
 			for _, record := range before.GetSlots() {
 				report(record)
+			}
+			for _, path := range before.GetDismissedPaths() {
+				a.Infof("%s: dismissed the anonymous volume at %s.", selector.GetService(), path)
 			}
 			return nil
 		})

@@ -1,0 +1,53 @@
+package releases
+
+import (
+	"context"
+	"maps"
+	"slices"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/anonymous"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/orch"
+	"github.com/skep-dev/skep/internal/core/store"
+)
+
+// Measurer returns the anonymous volumes of tasks, as they are now.
+type Measurer = func(context.Context, []*api.Task) []*skepv1.AnonymousVolume
+
+// warnOfAnonymous adds warnings about the files in the anonymous volumes of the tasks that the steps replace or remove.
+func (t *stackTrial) warnOfAnonymous(measure Measurer) {
+	if measure == nil {
+		return
+	}
+	after := t.State().Unscoped().View()
+	steps := map[*api.Task]*skepv1.PlannedStep{}
+	for _, step := range t.steps {
+		for _, task := range t.ending(step, after) {
+			steps[task] = step
+		}
+	}
+	byStep := map[*skepv1.PlannedStep][]*skepv1.AnonymousVolume{}
+	for _, v := range measure(t.ctx, slices.Collect(maps.Keys(steps))) {
+		step := steps[t.before.Task(v.GetTaskId())]
+		byStep[step] = append(byStep[step], v)
+	}
+	for _, step := range t.steps {
+		for _, v := range anonymous.Written(byStep[step]) {
+			step.Warnings = append(step.Warnings, anonymous.Describe(step.GetName(), v)+
+				", which is discarded with each task that this change replaces or removes. "+anonymous.Advice)
+		}
+	}
+}
+
+// ending returns the running tasks that a step may replace or remove. Which ones a reduction removes is decided later.
+func (t *stackTrial) ending(step *skepv1.PlannedStep, after *store.Snapshot) []*api.Task {
+	if step.GetKind() != "service" || step.GetAction() == model.PlanRefuse || step.GetReplaced()+step.GetRemoved() == 0 {
+		return nil
+	}
+	id := t.before.IDByName(model.Services, step.GetName())
+	return slices.DeleteFunc(anonymous.Running(t.before, id), func(task *api.Task) bool {
+		return step.GetRemoved() == 0 && !orch.Dirty(after.Service(id), task, t.before.Node(task.GetNodeId()))
+	})
+}

@@ -1,0 +1,38 @@
+package slotvolumes_test
+
+import (
+	"context"
+	"crypto/rand"
+	"slices"
+	"testing"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/control/features/slotvolumes"
+	"github.com/skep-dev/skep/internal/core/anonymous"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/sim/fixture"
+)
+
+func TestScopedUserDismissesAnonymousVolumes(t *testing.T) {
+	anna, _, state := fixture.Teams(t)
+	fixture.RaiseLevel(t, state, model.LevelSafety)
+	server := slotvolumes.New(state, rand.Reader, nil)
+	server.MeasureAnonymous = func(context.Context, []*api.Task) []*skepv1.AnonymousVolume {
+		return []*skepv1.AnonymousVolume{{Path: "/cache", Files: 1}, {Path: "/unused"}}
+	}
+	if _, err := server.DismissVolumes(anna, &skepv1.SlotSelector{Service: "shop_web"}); err != nil {
+		t.Fatal(err)
+	}
+	_, err := server.DismissVolumes(anna, &skepv1.SlotSelector{Service: "blog_web"})
+	if status.Code(err) != codes.NotFound {
+		t.Errorf("the service of another team: %v", err)
+	}
+	own, other := anonymous.Dismissed(state.View(), "shop_web"), anonymous.Dismissed(state.View(), "blog_web")
+	if !slices.Equal(own, []string{"/cache"}) || len(other) > 0 {
+		t.Errorf("dismissed %v of the user's service, and %v of another", own, other)
+	}
+}
