@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path"
 	"slices"
@@ -33,7 +34,8 @@ type file struct {
 
 type inode struct{ device, number uint64 }
 
-// walk visits a tree in sorted order, directories first. It skips entries that vanish.
+// walk visits a tree in sorted order, directories first. It skips entries that vanish, and the content of a directory
+// for which visit returns fs.SkipDir.
 func walk(ctx context.Context, dir string, visit func(*file) error) error {
 	w := walker{visit, map[inode]string{}}
 	if _, err := os.Lstat(dir); err != nil {
@@ -68,7 +70,10 @@ func (w walker) enter(ctx context.Context, parent int, name, at string, depth in
 			w.first[key] = at
 		}
 	}
-	if err := w.visit(f); err != nil || !f.is(unix.S_IFDIR) {
+	switch err := w.visit(f); {
+	case errors.Is(err, fs.SkipDir):
+		return nil
+	case err != nil || !f.is(unix.S_IFDIR):
 		return err
 	}
 	names, err := f.names()

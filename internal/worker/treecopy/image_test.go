@@ -1,0 +1,89 @@
+package treecopy_test
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/skep-dev/skep/internal/worker/treecopy"
+)
+
+// disk mounts a new ext4 file system at a directory.
+func disk(t *testing.T, at string) {
+	t.Helper()
+	shell(t, t.TempDir(), "truncate -s 32M disk; mkfs.ext4 -q disk; mkdir -p "+at+"; mount -o loop disk "+at)
+	t.Cleanup(func() { must(t, unix.Unmount(at, unix.MNT_DETACH)) })
+}
+
+func TestImage(t *testing.T) {
+	need(t, "mkfs.ext4", "setfattr")
+	t.Parallel()
+	root := t.TempDir()
+	disk(t, root)
+	// Each of these happens between the image and its reading.
+	later := map[string]struct {
+		script string
+		valid  bool
+	}{
+		"renamed":  {"echo later >>db/log; rm db/new hard; echo x >db/newer; mv db moved", false},
+		"changed":  {"echo later >>db/log; rm db/new hard; echo x >db/newer; chmod 700 .", true},
+		"written":  {"echo later >>photos/a/one", false},
+		"added":    {"touch photos/a/two", false},
+		"removed":  {"rm db/old", false},
+		"replaced": {"mv db was; ln -s was db", false},
+	}
+	for name := range later {
+		shell(t, root, "mkdir "+name+"; cd "+name+`; mkdir -p photos/a db gone; echo 1 >photos/a/one; echo 1 >db/log; echo 1 >db/old
+			ln -s /etc link; mkfifo fifo; ln db/old photos/old; chown 7:8 db; setfattr -n user.a -v b db/log`)
+	}
+	time.Sleep(treecopy.SettleTime + 50*time.Millisecond)
+	for name, tt := range later {
+		dir, want, in := filepath.Join(root, name), t.TempDir(), t.TempDir()
+		checkpoint, err := treecopy.NewCheckpoint(dir)
+		must(t, err)
+		image, err := checkpoint.Capture(t.Context(), in, dir)
+		if must(t, err); !image.Unchanged() {
+			t.Fatal("an unchanged tree has changes")
+		}
+		shell(t, dir, "echo 2 >>db/log; echo 1 >db/new; chmod 4710 db/new; ln db/new hard; rmdir gone; rsync -aHAX --modify-window=-1 ./ "+want)
+		image, err = checkpoint.Capture(t.Context(), in, dir)
+		must(t, err)
+		shell(t, dir, tt.script)
+		seen := t.TempDir()
+		err = image.Read(t.Context(), func() { shell(t, "/", "rsync -aHAX --modify-window=-1 "+dir+"/ "+seen) })
+		if (err == nil) != tt.valid {
+			t.Errorf("%s: %v", name, err)
+		} else if tt.valid {
+			same(t, want, seen)
+		}
+		must(t, os.RemoveAll(in))
+		shell(t, dir, "test -s photos/a/one")
+	}
+}
+
+func TestCheckpointCoversMountedDisks(t *testing.T) {
+	need(t, "mkfs.ext4")
+	t.Parallel()
+	dir := t.TempDir()
+	disk(t, filepath.Join(dir, "disk"))
+	f, err := os.Create(filepath.Join(dir, "disk", "map"))
+	must(t, err)
+	defer func() { must(t, f.Close()) }()
+	must(t, f.Truncate(4096))
+	page, err := unix.Mmap(int(f.Fd()), 0, 4096, unix.PROT_WRITE, unix.MAP_SHARED)
+	must(t, err)
+	defer func() { must(t, unix.Munmap(page)) }()
+	var before, after unix.Stat_t
+	page[0] = 1
+	must(t, unix.Fstat(int(f.Fd()), &before))
+	time.Sleep(1100 * time.Millisecond) // the resolution of the time on a small file system
+	_, err = treecopy.NewCheckpoint(dir)
+	must(t, err)
+	page[0] = 2
+	if must(t, unix.Fstat(int(f.Fd()), &after)); after.Ctim == before.Ctim {
+		t.Error("a write through mmap after the checkpoint has not changed the file's time")
+	}
+}
