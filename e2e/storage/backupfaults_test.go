@@ -184,6 +184,9 @@ func (s *backupSwarm) failCommands(t *testing.T) {
 	s.refused(t, "volume backup dumped", "the dump command exited with status 3: refused")
 	script("echo half; (sleep 8; echo rest) &")
 	s.refused(t, "volume backup dumped", "the output may be incomplete")
+	s.Docker(t, s.m, "service", "update", "-d", "--label-add", "skep.backup.dump=sh /data/dump.sh | cat", "dumped")
+	script("echo half; exit 4")
+	s.refused(t, "volume backup dumped", "exited with status 4")
 	script("true")
 	s.refused(t, "volume backup dumped", "the dump command printed nothing")
 	s.refused(t, "volume dump dumped", "has no backups")
@@ -205,7 +208,8 @@ func (s *backupSwarm) shrink(t *testing.T) {
 	password := strings.TrimSpace(s.must(t, "volume key shrunk --key "+s.key, ""))
 	s.wantBackups(t, "shrunk", 1)
 	harness.Run(t, "env", "RESTIC_PASSWORD="+password, "restic", "--no-cache", "-r", s.location+"/volumes/shrunk.1", "backup",
-		"--time", "2020-01-01 00:00:00", "--tag", "skep,mode=pause,bytes=1", "main_test.go") // it has expired
+		"--time", "2020-01-01 00:00:00", "--tag", "skep,mode=pause,bytes=1,swarm="+s.backups(t, "shrunk")[0].GetSwarm(),
+		"main_test.go") // it has expired
 	s.ExecInTask(t, s.m, "shrunk", "sh", "-c", "seq 3 >/data/file")
 	s.must(t, "volume backup shrunk", "less than a tenth")
 	s.WantProblem(t, s.m, time.Minute, "shrunk.1", "no backup is deleted")
@@ -237,6 +241,8 @@ func (s *backupSwarm) damageRepository(t *testing.T) {
 	if s.WantRunning(t, s.m, "damaged", 1, time.Minute)[0].ID != task {
 		t.Error("the failed restore has replaced the task")
 	}
+	s.must(t, "volume backup damaged", "succeeded")
+	s.must(t, "volume test damaged", "succeeded")
 }
 
 func (s *backupSwarm) loseNode(t *testing.T) {

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/labels"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/policy"
@@ -30,6 +31,7 @@ func Warnings(s *store.Snapshot, old, spec *api.ServiceSpec) []string {
 		clusterMountWarnings(s, spec),
 		DataWarnings(old, spec),
 		globalWarnings(s, old, spec),
+		backups.Warnings(s, spec),
 	)
 }
 

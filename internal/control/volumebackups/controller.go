@@ -178,6 +178,9 @@ func (t *term) pass(ctx context.Context, s *store.Snapshot) (used bool) {
 		case !busy[nodeID] && len(busy) < maxJobs && !blocked(slot.Record, nodeID):
 			busy[nodeID] = true
 			t.start(ctx, key, job{slot: volumes.SlotOf(slot.Record), nodeID: nodeID}, func(ctx context.Context) error {
+				if slot.Due(clock) == backups.Check {
+					return t.check(ctx, slot)
+				}
 				return t.work(ctx, slot, slot.Due(clock))
 			})
 		}

@@ -38,7 +38,8 @@ func (c collector) Describe(to chan<- *prometheus.Desc) {
 func (c collector) Collect(to chan<- prometheus.Metric) {
 	s := c.state.View()
 	for _, status := range backups.List(s) {
-		if !backups.Labeled(volumes.Service(s, status.GetSlot())) { // an alert on its age would never end
+		service := volumes.Service(s, status.GetSlot())
+		if !backups.Labeled(service) || backups.Surplus(s, service, status.GetSlot()) { // an alert on its age would never end
 			continue
 		}
 		for desc, value := range map[*prometheus.Desc]float64{

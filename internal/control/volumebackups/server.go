@@ -5,6 +5,7 @@ import (
 	"context"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
@@ -64,6 +65,9 @@ func backedUp(s *store.Snapshot, name string) (none backups.Slot, _ error) {
 		}
 		return slot, model.Wrap(model.Precondition, cmp.Or(slot.Err, transfers.CheckNode(n)), "back up "+volumes.SlotName(record))
 	}
+	if gaps := backups.Gaps(s, volumes.Service(s, record).GetSpec()); len(gaps) > 0 {
+		return none, model.Errorf(model.Precondition, "%s", gaps[0])
+	}
 	return none, model.Errorf(model.Precondition, "%s is not backed up: service %s needs a local volume, and a label such as %s=\"0 3 * * *\"",
 		volumes.SlotName(record), record.GetService(), model.BackupLabel)
 }
@@ -86,6 +90,9 @@ type listing struct {
 	repo  *skepv1.BackupRepository
 	// reader is the node that could read it.
 	reader *api.Node
+	// lost is true if the repository no longer holds the last good backup.
+	lost  bool
+	clock time.Time
 }
 
 // list reads the repository that a user means. named is a worker that may do that if no manager can, or "".
@@ -94,7 +101,7 @@ func (c *Controller) list(ctx context.Context, selector *skepv1.BackupSelector, 
 	if err != nil {
 		return nil, err
 	}
-	l := &listing{ListVolumeBackupsResponse: new(skepv1.ListVolumeBackupsResponse), state: s}
+	l := &listing{ListVolumeBackupsResponse: new(skepv1.ListVolumeBackupsResponse), state: s, clock: c.cfg.Clock()}
 	if l.user, err = scope.Of(ctx, s.Whole()); err != nil {
 		return nil, err
 	}
@@ -117,9 +124,18 @@ func (c *Controller) list(ctx context.Context, selector *skepv1.BackupSelector, 
 	if err == nil {
 		err = c.read(ctx, l, record.GetCurrent().GetNodeId(), named)
 	}
-	for _, b := range l.GetBackups() {
-		failed := status.GetLastTest().GetError() != "" && b.GetSnapshot() == status.GetLastTest().GetSnapshot()
-		b.Tested = b.GetSnapshot() == status.GetGoodTest().GetSnapshot() && !failed
+	if err != nil {
+		return nil, err
+	}
+	if status.GetTarget() != l.GetTarget() {
+		status = nil
+	}
+	backups.Annotate(l.GetBackups(), s.Whole().Cluster().GetId(), status)
+	last := cmp.Or(status.GetGood(), status.GetMissing())
+	l.lost = last != nil && !backups.Holds(l.GetBackups(), last, l.clock)
+	// Only the node that makes the backups is known to see the right directory.
+	if l.lost && status.GetGood() != nil && l.reader.GetId() == record.GetCurrent().GetNodeId() {
+		err = c.recordCheck(ctx, status, l.GetBackups(), nil)
 	}
 	return l, err
 }
@@ -155,7 +171,11 @@ func (l *listing) choose(selector *skepv1.BackupSelector) (*skepv1.VolumeBackup,
 			"name the service that was backed up, as SERVICE or SERVICE.SLOT. The target has a directory volumes/SERVICE.SLOT for each",
 			l.GetTarget(), volumes.SlotName(l.GetSlot()), selector.GetName())
 	}
-	return backups.Select(l.GetBackups(), selector)
+	if l.lost && len(l.GetBackups()) > 0 && selector.GetSnapshot() == "" && selector.GetAt() == nil {
+		return nil, model.Errorf(model.Precondition, "target %s no longer holds the last backup of %s: choose another with --backup; "+
+			"`skep volume backups %[2]s` lists them", l.GetTarget(), volumes.SlotName(l.GetSlot()))
+	}
+	return backups.Select(l.GetBackups(), selector, l.clock)
 }
 
 // ListVolumeBackups implements skepv1.VolumeBackupsServer.
@@ -202,6 +222,9 @@ func (l *listing) restoration(req *skepv1.RestoreVolumeRequest) (*skepv1.VolumeT
 	t := &skepv1.VolumeTransfer{Kind: skepv1.VolumeTransfer_RESTORE}
 	if req.GetAs() == "" {
 		if t, err = transfers.New(l.state, skepv1.VolumeTransfer_RESTORE, l.GetSlot()); err != nil {
+			return nil, err
+		}
+		if names, err = backups.Restorable(l.state, l.GetSlot(), b, req.GetBackup().GetName()); err != nil {
 			return nil, err
 		}
 	} else if slices.Contains(names, req.GetBackup().GetName()) {

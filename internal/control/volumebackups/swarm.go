@@ -72,10 +72,11 @@ func (c *Controller) storeSwarm(ctx context.Context, target *skepv1.BackupTarget
 	}
 	// A new swarm on the same target must not age out the backups of the one that it replaces.
 	own := "swarm=" + c.cfg.State.View().Cluster().GetId()
-	result.Snapshot, result.Bytes, err = repo.Backup(ctx, restic.Source{Stream: sealed, Name: swarmFile}, []string{swarmTag, own})
+	stored, err := repo.Backup(ctx, restic.Source{Stream: sealed, Name: swarmFile}, []string{swarmTag, own})
 	if err != nil {
 		return err
 	}
+	result.Snapshot, result.Bytes = stored.ID, stored.Bytes
 	if !slices.ContainsFunc(earlier, func(s restic.Snapshot) bool { return slices.Contains(s.Tags, own) }) {
 		return nil
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/control/featurelevel"
 	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -52,7 +53,7 @@ func repository(s *store.Snapshot, target *skepv1.BackupTarget, path string) (*s
 	}
 	text, err := textfile.Decode("secret "+name, secret.GetSpec().GetData())
 	if err == nil {
-		repo.Environment, err = backups.ParseCredentials(string(text))
+		err = backups.ParseCredentials(repo, string(text))
 	}
 	return repo, model.Wrap(model.Invalid, err, "read the credentials in secret "+name)
 }
@@ -65,7 +66,7 @@ func (c *Controller) AddBackupTarget(ctx context.Context, req *skepv1.AddBackupT
 	}
 	target, err := normalTarget(req.GetTarget())
 	if err == nil {
-		err = checkNew(s, target)
+		err = cmp.Or(featurelevel.Require(s, levelFor(target.GetLocation()), "this kind of backup target"), checkNew(s, target))
 	}
 	resp := new(skepv1.AddBackupTargetResponse)
 	if err == nil {
@@ -88,18 +89,36 @@ func normalTarget(given *skepv1.BackupTarget) (*skepv1.BackupTarget, error) {
 		return nil, model.Errorf(model.Invalid, "backup target %.63q: %w", given.GetName(), err)
 	}
 	identity, err := age.ParseX25519Identity(given.GetRecoveryKey())
-	switch {
+	switch backend := backups.BackendOf(location); {
 	case err != nil:
 		return nil, model.Errorf(model.Invalid, "the recovery key must be an age identity, which begins with AGE-SECRET-KEY-1")
-	case backups.IsDirectory(location) && given.GetSecret() != "":
+	case backend == backups.Directory && given.GetSecret() != "":
 		return nil, model.Errorf(model.Invalid, "a directory needs no credentials: leave out the secret")
-	case !backups.IsDirectory(location) && given.GetSecret() == "": // restic would ask the cloud's metadata service
-		return nil, model.Errorf(model.Invalid, "an S3 target needs a secret with the lines AWS_ACCESS_KEY_ID=… and AWS_SECRET_ACCESS_KEY=…")
+	case (backend == backups.S3 || backend == backups.SFTP) && given.GetSecret() == "": // restic would use the node's own identity
+		return nil, model.Errorf(model.Invalid, "an %s target needs a secret with %s", strings.ToUpper(string(backend)),
+			backups.SecretFormat(backend))
 	}
 	return &skepv1.BackupTarget{
 		Name: strings.ToLower(given.GetName()), Location: location, Secret: given.GetSecret(), RecoveryKey: identity.String(),
 		Swarm: given.GetSwarm(),
 	}, nil
+}
+
+// levelFor returns the level of the versions that can use a location.
+func levelFor(location string) model.Level {
+	if backend := backups.BackendOf(location); backend == backups.REST || backend == backups.SFTP {
+		return model.LevelVolumes
+	}
+	return model.LevelStorage
+}
+
+// checkNode returns why a node cannot use a repository, which may be nil, now.
+func checkNode(n *api.Node, repo *skepv1.BackupRepository) error {
+	if level := levelFor(repo.GetLocation()); transfers.Supports(n) && model.LevelOf(n.GetDescription()) < level {
+		return model.Errorf(model.Precondition, "node %s cannot use REST and SFTP targets: upgrade it to Skep %s", model.NodeName(n),
+			model.SinceVersion(level))
+	}
+	return transfers.CheckNode(n)
 }
 
 // checkNew allows a target to be added again with the same location and key, which changes its other settings.
@@ -112,7 +131,7 @@ func checkNew(s *store.Snapshot, target *skepv1.BackupTarget) error {
 }
 
 // probe creates the marker of a target, unless it has one, and returns a warning for each node that cannot use it. Only
-// one node is sent the credentials of an S3 target.
+// one node is sent the credentials of a server.
 func (c *Controller) probe(ctx context.Context, s *store.Snapshot, target *skepv1.BackupTarget) (warnings []string, _ error) {
 	repo, err := repository(s, target, backups.MarkerPath)
 	if err != nil {
@@ -178,7 +197,7 @@ func (c *Controller) preferredNodes(s *store.Snapshot, first string) []*api.Node
 
 // ask sends a short call to a node, whose name begins the error.
 func (c *Controller) ask(ctx context.Context, n *api.Node, call *skepv1.VolumeCall) (*skepv1.VolumeReply, error) {
-	if err := transfers.CheckNode(n); err != nil {
+	if err := checkNode(n, call.GetRepository()); err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)

@@ -10,13 +10,11 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/logins"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
-	"github.com/skep-dev/skep/internal/core/transfers"
 	"github.com/skep-dev/skep/internal/core/trust"
 	"github.com/skep-dev/skep/internal/core/volumes"
 	"github.com/skep-dev/skep/internal/platform/volumecall"
@@ -49,6 +47,7 @@ func (c *Controller) finish(tx *store.Tx, slot volumes.Slot, change func(*skepv1
 func (c *Controller) work(ctx context.Context, slot backups.Slot, work backups.Work) error {
 	result, what := &skepv1.BackupResult{StartedAt: timestamppb.New(c.cfg.Clock())}, "restore test"
 	var err error
+	suspect := slot.Status.GetSuspect()
 	if work == backups.Backup {
 		what = "backup"
 		if _, err := c.cfg.State.Update(ctx, func(tx *store.Tx) error {
@@ -56,9 +55,14 @@ func (c *Controller) work(ctx context.Context, slot backups.Slot, work backups.W
 		}); err != nil {
 			return err
 		}
-		err = c.backUp(ctx, slot, result)
+		var reply *skepv1.VolumeReply
+		if reply, err = c.backUp(ctx, slot); err == nil {
+			suspect = suspect && !reply.GetRepaired()
+			err = c.judge(ctx, slot, reply, result)
+		}
 	} else {
 		err = c.test(ctx, slot, result)
+		suspect = suspect || err != nil && model.KindOf(err) == model.Internal
 	}
 	if ctx.Err() != nil || volumecall.Transient(err) {
 		return cmp.Or(err, ctx.Err())
@@ -66,6 +70,8 @@ func (c *Controller) work(ctx context.Context, slot backups.Slot, work backups.W
 	log := c.cfg.Log.With(slog.String("slot", volumes.SlotName(slot.Record)), slog.String("work", what))
 	if result.EndedAt = timestamppb.New(c.cfg.Clock()); err != nil {
 		result.Error = "node " + slot.Record.GetCurrent().GetHostname() + ": " + err.Error()
+	}
+	if result.GetError() != "" {
 		log.Warn("backup or restore test failed", slog.String("reason", backups.WithoutOutput(result.GetError())))
 	} else {
 		log.Info("backup or restore test succeeded", slog.String("snapshot", result.GetSnapshot()))
@@ -73,6 +79,7 @@ func (c *Controller) work(ctx context.Context, slot backups.Slot, work backups.W
 	_, err = c.cfg.State.Update(ctx, func(tx *store.Tx) error {
 		return c.finish(tx, slot.Record, func(status *skepv1.BackupStatus) {
 			if status.GetTarget() == slot.Target.GetName() {
+				status.Suspect = suspect
 				backups.Finish(status, slot.Status, work, result)
 			}
 		})
@@ -82,17 +89,14 @@ func (c *Controller) work(ctx context.Context, slot backups.Slot, work backups.W
 
 // order returns the call for a backup or a test.
 func order(s *store.Snapshot, slot backups.Slot, action skepv1.VolumeCall_Action) (*skepv1.VolumeCall, error) {
-	current := slot.Record.GetCurrent()
-	if err := transfers.CheckNode(s.Node(current.GetNodeId())); err != nil {
-		return nil, err
-	}
 	repo, err := repository(s, slot.Target, backups.PathOf(slot.Record))
-	if err != nil {
+	if err = cmp.Or(checkNode(s.Node(slot.Record.GetCurrent().GetNodeId()), repo), err); err != nil {
 		return nil, err
 	}
 	o := &skepv1.BackupOrder{
 		Slot: volumes.SlotOf(slot.Record), Labels: backups.Labels(slot.Service.GetSpec().GetAnnotations().GetLabels()),
 		AcceptSize: slot.Status.GetAcceptSize(), Tested: slot.Status.GetGoodTest().GetSnapshot(),
+		Swarm: s.Cluster().GetId(), Last: slot.Status.GetGood().GetSnapshot(), Repair: slot.Status.GetSuspect(),
 	}
 	for _, v := range backups.Volumes(slot) {
 		o.Volumes = append(o.Volumes, &skepv1.TransferredVolume{Name: v.GetName(), OldId: v.GetId()})
@@ -104,16 +108,17 @@ func order(s *store.Snapshot, slot backups.Slot, action skepv1.VolumeCall_Action
 	return &skepv1.VolumeCall{Action: action, Repository: repo, Backup: o}, nil
 }
 
-func (c *Controller) backUp(ctx context.Context, slot backups.Slot, result *skepv1.BackupResult) error {
+// backUp has the node make a backup, and returns its last reply, which has the backup.
+func (c *Controller) backUp(ctx context.Context, slot backups.Slot) (*skepv1.VolumeReply, error) {
 	call, err := order(c.cfg.State.View(), slot, skepv1.VolumeCall_BACKUP)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	conn, err := c.cfg.Dial.Open(ctx, slot.Record.GetCurrent().GetNodeId(), call)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	defer func() { _ = conn.Close() }() // the last reply has been read
 	for {
@@ -127,20 +132,40 @@ func (c *Controller) backUp(ctx context.Context, slot backups.Slot, result *skep
 		case reply.GetResume():
 			_, err = c.cfg.State.Update(ctx, func(tx *store.Tx) error { return backups.Resume(tx, c.cfg.Random, slot.Record) })
 		case len(reply.GetBackups()) == 1:
-			made := reply.GetBackups()[0]
-			result.Snapshot, result.Bytes, result.Warning = made.GetSnapshot(), made.GetBytes(), reply.GetWarning()
-			result.Dump = backups.IsDump(made)
-			return nil
+			return reply, nil
 		default:
 			err = model.Errorf(model.Internal, "unexpected reply")
 		}
 		if err != nil {
-			return err
+			return nil, err
 		}
 	}
 }
 
-// test has the node restore the last good backup.
+// judge fills in the result of a backup that was stored. It is not good if it lacks a volume.
+func (c *Controller) judge(ctx context.Context, slot backups.Slot, reply *skepv1.VolumeReply, result *skepv1.BackupResult) error {
+	made := reply.GetBackups()[0]
+	if reply.GetLastMissing() {
+		if err := c.checkWithout(ctx, slot, made.GetSnapshot()); err != nil {
+			return err
+		}
+	}
+	result.Snapshot, result.Bytes, result.Warning = made.GetSnapshot(), made.GetBytes(), reply.GetWarning()
+	result.Dump, result.PausedMillis = backups.IsDump(made), reply.GetPausedMillis()
+	for _, v := range backups.Volumes(slot) { // a node's list is not bounded
+		if slices.Contains(made.GetVolumes(), v.GetName()) {
+			result.Volumes = append(result.Volumes, v.GetName())
+		}
+	}
+	for _, gap := range backups.Gaps(c.cfg.State.View(), slot.Service.GetSpec()) {
+		if gap.Slot.GetSlot() == slot.Record.GetSlot() {
+			result.Error = fmt.Sprintf("backup %.8s is incomplete: %s", made.GetSnapshot(), gap)
+		}
+	}
+	return nil
+}
+
+// test has the node restore the last good backup. A test whose command cannot run has not passed.
 func (c *Controller) test(ctx context.Context, slot backups.Slot, result *skepv1.BackupResult) error {
 	s, good := c.cfg.State.View(), slot.Status.GetGood()
 	call, err := order(s, slot, skepv1.VolumeCall_TEST)
@@ -149,22 +174,16 @@ func (c *Controller) test(ctx context.Context, slot backups.Slot, result *skepv1
 	}
 	call.Snapshot, result.Snapshot, result.Bytes = good.GetSnapshot(), good.GetSnapshot(), good.GetBytes()
 	call.Bytes = good.GetBytes()
-	placed := slices.DeleteFunc(volumes.Tasks(s, slot.Record), func(t *api.Task) bool { return !model.Started(t) })
-	switch {
-	case slot.Config.Test == nil:
-	case slot.Config.Mode == backups.Dump && !good.GetDump(): // the command expects a dump
+	skip := slot.Untestable()
+	if skip != "" {
 		delete(call.GetBackup().GetLabels(), model.BackupTestLabel)
-	case len(placed) == 0: // only the scheduler decides how a task is confined
-		result.Warning = "the test command did not run, because no task of the slot has run"
-		delete(call.GetBackup().GetLabels(), model.BackupTestLabel)
-	default:
-		newest := slices.MaxFunc(placed, func(a, b *api.Task) int {
-			return a.GetMeta().GetCreatedAt().AsTime().Compare(b.GetMeta().GetCreatedAt().AsTime())
-		})
-		if call.Task, err = proto.Marshal(model.Hardened(trust.Given(s, logins.Given(s, newest)))); err != nil {
+	} else if slot.Config.Test != nil {
+		if call.Task, err = proto.Marshal(model.Hardened(trust.Given(s, logins.Given(s, slot.Task)))); err != nil {
 			return fmt.Errorf("encode a task: %w", err)
 		}
 	}
-	_, err = c.cfg.Dial.Call(ctx, slot.Record.GetCurrent().GetNodeId(), call)
+	if _, err = c.cfg.Dial.Call(ctx, slot.Record.GetCurrent().GetNodeId(), call); err == nil && skip != "" {
+		result.Skipped, result.Error = true, "the backup restores, but the test command did not run, because "+skip
+	}
 	return err
 }

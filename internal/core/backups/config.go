@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"path"
 	"regexp"
 	"slices"
 	"strconv"
@@ -108,6 +109,9 @@ func (c *Config) set(key, value, zone string) (err error) {
 		}
 	case model.BackupDumpLabel:
 		c.Dump, err = oneCommand(value)
+		for i := range c.Dump {
+			c.Dump[i].Command = withPipefail(c.Dump[i].Command)
+		}
 	case model.BackupTestLabel:
 		c.Test, err = oneCommand(value)
 	case model.BackupBeforeLabel:
@@ -140,6 +144,21 @@ func oneCommand(value string) ([]model.Hook, error) {
 		return nil, errors.New("it must be one command")
 	}
 	return list, err
+}
+
+// pipefail runs the script $1 in the shell $0 with the option pipefail. Debian's sh may lack that, and bash then stands
+// in.
+const pipefail = `if (set -o pipefail) 2>/dev/null; then exec "$0" -o pipefail -c "$1"
+elif command -v bash >/dev/null; then exec bash --posix -O xpg_echo -o pipefail -c "$1"
+else exec "$0" -c "$1"; fi`
+
+// withPipefail makes a shell command fail if any command of a pipeline does. Other commands are returned as they are.
+func withPipefail(command []string) []string {
+	if len(command) != 3 || !slices.Contains([]string{"sh", "ash", "dash", "bash"}, path.Base(command[0])) || command[1] != "-c" ||
+		!strings.Contains(command[2], "|") {
+		return command
+	}
+	return []string{command[0], "-c", pipefail, command[0], command[2]}
 }
 
 var keepPart = regexp.MustCompile(`^([1-9][0-9]{0,3})([hdwmy])$`)

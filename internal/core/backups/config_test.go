@@ -2,6 +2,7 @@ package backups_test
 
 import (
 	"maps"
+	"os/exec"
 	"strings"
 	"testing"
 
@@ -80,4 +81,17 @@ func FuzzParseConfig(f *testing.F) {
 			t.Errorf("accepted %+v", c)
 		}
 	})
+}
+
+func TestFailedCommandInPipelineFailsTheDump(t *testing.T) {
+	for script, want := range map[string]string{`echo 'a b' "$#" | cat`: "a b 0\n", "missing-program | cat": ""} {
+		config, err := backups.ParseConfig(map[string]string{model.BackupLabel: "@daily", model.BackupDumpLabel: script})
+		if err != nil {
+			t.Fatal(err)
+		}
+		command := config.Dump[0].Command
+		if out, err := exec.CommandContext(t.Context(), command[0], command[1:]...).Output(); string(out) != want || (err == nil) != (want != "") {
+			t.Errorf("%s: %q, %v", script, out, err)
+		}
+	}
 }

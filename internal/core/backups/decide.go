@@ -17,6 +17,8 @@ import (
 const (
 	// TestInterval is the time between restore tests.
 	TestInterval = 7 * 24 * time.Hour
+	// CheckInterval is the time between checks that the repository still holds the last backup.
+	CheckInterval = time.Hour
 	// The first retry follows a failure after firstRetry. The delay doubles up to lastRetry.
 	firstRetry = 5 * time.Minute
 	lastRetry  = 6 * time.Hour
@@ -40,6 +42,8 @@ const (
 	Enroll
 	Backup
 	Test
+	// Check lists the repository, for Checked.
+	Check
 )
 
 // Enrolled returns the status of a slot for its current target and schedule. The caller owns it.
@@ -78,10 +82,12 @@ func (s Slot) Due(clock time.Time) Work {
 		return Enroll
 	case status.GetBackupsRequested() > status.GetLast().GetRequests():
 		return Backup
-	case status.GetTestsRequested() > status.GetLastTest().GetRequests(), status.GetGood() != nil && !s.nextTest(clock).After(clock):
+	case status.GetGood() != nil && (status.GetTestsRequested() > status.GetLastTest().GetRequests() || !s.nextTest(clock).After(clock)):
 		return Test // first, or backups that follow each other without a gap would never be tested
 	case !s.NextBackup(clock).After(clock):
 		return Backup
+	case status.GetGood() != nil && !s.nextCheck(clock).After(clock):
+		return Check
 	default:
 		return Nothing
 	}
@@ -120,16 +126,47 @@ func retryAt(r *skepv1.BackupResult, clock time.Time) time.Time {
 func (s Slot) NextBackup(clock time.Time) time.Time {
 	last := s.Status.GetLast()
 	next := s.after(cmp.Or(last.GetStartedAt(), s.Status.GetSince()), clock)
-	if last.GetError() != "" && retryAt(last, clock).Before(next) {
+	switch failed := last.GetError() != "" && last.GetSnapshot() == ""; { // a retry would not add a volume that a backup lacks
+	case failed && retryAt(last, clock).Before(next):
 		return retryAt(last, clock)
+	case last.GetError() == "" && s.Status.GetGood() == nil && s.Status.GetMissing() != nil:
+		return clock
 	}
 	return next
+}
+
+// nextCheck returns when the repository is to be listed. A backup does that too.
+func (s Slot) nextCheck(clock time.Time) time.Time {
+	last := s.Status.GetLastCheck()
+	if last.GetError() != "" {
+		return past(last.GetEndedAt(), clock).Add(firstRetry)
+	}
+	return slices.MaxFunc([]time.Time{past(last.GetEndedAt(), clock), past(s.Status.GetGood().GetEndedAt(), clock)}, time.Time.Compare).
+		Add(CheckInterval)
+}
+
+// Untestable returns why the test command cannot run on the last good backup; "" if it can, or if there is no command.
+func (s Slot) Untestable() string {
+	switch {
+	case s.Config.Test == nil:
+		return ""
+	case s.Config.Mode == Dump && !s.Status.GetGood().GetDump():
+		return "the backup holds files instead of a dump: start the replica, and make a new backup"
+	case s.Task == nil: // only the scheduler decides how a task is confined
+		return "the replica has no task: start it"
+	default:
+		return ""
+	}
 }
 
 // nextTest returns when the next restore test is due. The first follows the first backup.
 func (s Slot) nextTest(clock time.Time) time.Time {
 	last := s.Status.GetLastTest()
-	if last.GetError() != "" {
+	switch {
+	case last.GetSkipped() && s.Untestable() == "",
+		last.GetError() == "" && s.Status.GetGoodTest() == nil && s.Status.GetMissing() != nil: // the tested backup is gone
+		return clock
+	case last.GetError() != "" && !last.GetSkipped():
 		return retryAt(last, clock)
 	}
 	return past(last.GetStartedAt(), clock).Add(TestInterval)
@@ -148,6 +185,17 @@ func (s Slot) LateSince(clock time.Time) time.Time {
 		return time.Time{}
 	}
 	return due
+}
+
+// FailingSince returns since when backups have failed: the start of the last attempt, or for a series of failures the
+// time at which the schedule asked for the first.
+func (s Slot) FailingSince(clock time.Time) time.Time {
+	last := s.Status.GetLast()
+	due := s.after(cmp.Or(s.Status.GetGood().GetStartedAt(), s.Status.GetSince()), clock)
+	if last.GetFailures() > 1 && due.Before(last.GetStartedAt().AsTime()) {
+		return due
+	}
+	return last.GetStartedAt().AsTime()
 }
 
 // UntestedSince returns when a restore test became due that has been missing for too long, or the zero time.
@@ -183,8 +231,41 @@ func Finish(status, began *skepv1.BackupStatus, work Work, r *skepv1.BackupResul
 		last, good, status.RunningSince, r.Requests = &status.Last, &status.Good, nil, began.GetBackupsRequested()
 		status.AcceptSize = status.GetAcceptSize() && !began.GetAcceptSize()
 	}
-	if *last = Follow(*last, r); r.GetError() == "" {
-		*good = r
+	requested := r.GetRequests() > (*last).GetRequests()
+	if *last = Follow(*last, r); r.GetError() != "" {
+		return
+	}
+	*good, status.LastCheck = r, nil
+	if work == Test && requested { // a user has seen the loss, and the backup that replaces it restores
+		status.Missing = nil
+	}
+}
+
+// Holds reports whether a list has a recorded backup, or a later one of this swarm: a state that was restored may name
+// a backup that has expired since.
+func Holds(list []*skepv1.VolumeBackup, recorded *skepv1.BackupResult, clock time.Time) bool {
+	return slices.ContainsFunc(list, func(b *skepv1.VolumeBackup) bool {
+		return b.GetSnapshot() == recorded.GetSnapshot() || !b.GetForeign() && past(b.GetTime(), clock).After(recorded.GetEndedAt().AsTime())
+	})
+}
+
+// Checked records the result of listing the repository. began is the status before that.
+func Checked(status, began *skepv1.BackupStatus, list []*skepv1.VolumeBackup, r *skepv1.BackupResult) {
+	if status.LastCheck = Follow(status.GetLastCheck(), r); r.GetError() != "" {
+		return
+	}
+	lists := func(r *skepv1.BackupResult) bool {
+		return slices.ContainsFunc(list, func(b *skepv1.VolumeBackup) bool { return b.GetSnapshot() == r.GetSnapshot() })
+	}
+	if lists(status.GetMissing()) {
+		status.Good, status.Missing = cmp.Or(status.GetGood(), status.GetMissing()), nil
+	}
+	good := began.GetGood()
+	if good == nil || good.GetSnapshot() != status.GetGood().GetSnapshot() || Holds(list, good, r.GetEndedAt().AsTime()) {
+		return
+	}
+	if status.Missing, status.Good = good, nil; !lists(status.GetGoodTest()) {
+		status.GoodTest = nil
 	}
 }
 

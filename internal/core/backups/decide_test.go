@@ -38,9 +38,21 @@ func newDaily(t *testing.T) *daily {
 
 func (d *daily) want(when time.Duration, work backups.Work) {
 	d.Helper()
+	if d.Due(at(when)) == backups.Check && work != backups.Check {
+		d.check(when, d.Status.GetGood().GetSnapshot())
+	}
 	if got := d.Due(at(when)); got != work {
 		d.Fatalf("at %s: work %d is due, want %d", when, got, work)
 	}
+}
+
+// check records that the repository has backups with these IDs.
+func (d *daily) check(when time.Duration, ids ...string) {
+	var list []*skepv1.VolumeBackup
+	for _, id := range ids {
+		list = append(list, &skepv1.VolumeBackup{Snapshot: id})
+	}
+	backups.Checked(d.Status, model.Clone(d.Status), list, &skepv1.BackupResult{EndedAt: timestamppb.New(at(when))})
 }
 
 // do checks that work is due, and records its result.
@@ -48,7 +60,11 @@ func (d *daily) do(when time.Duration, work backups.Work, failure string) {
 	d.Helper()
 	d.want(when, work)
 	stamp := timestamppb.New(at(when))
-	backups.Finish(d.Status, model.Clone(d.Status), work, &skepv1.BackupResult{StartedAt: stamp, EndedAt: stamp, Error: failure})
+	result := &skepv1.BackupResult{StartedAt: stamp, EndedAt: stamp, Error: failure}
+	if failure == "" {
+		result.Snapshot = when.String()
+	}
+	backups.Finish(d.Status, model.Clone(d.Status), work, result)
 }
 
 func TestSchedule(t *testing.T) {
@@ -104,6 +120,47 @@ func TestRetriesBackOff(t *testing.T) {
 	d.do(when, backups.Test, "damaged")
 	d.want(when+4*time.Minute, backups.Nothing)
 	d.want(when+5*time.Minute, backups.Test)
+}
+
+func TestLostBackupIsReportedUntilAUserHasTested(t *testing.T) {
+	d := newDaily(t)
+	d.do(3*time.Hour, backups.Backup, "")
+	d.do(3*time.Hour, backups.Test, "")
+	d.want(4*time.Hour, backups.Check)
+	if d.check(4 * time.Hour); d.Status.GetMissing() == nil || d.Status.GetGood() != nil || d.Status.GetGoodTest() != nil {
+		t.Fatalf("after the repository was emptied: %v", d.Status)
+	}
+	d.do(4*time.Hour, backups.Backup, "")
+	d.do(4*time.Hour, backups.Test, "")
+	if d.want(4*time.Hour, backups.Nothing); d.Status.GetMissing() == nil {
+		t.Error("the loss was forgotten before a user could see it")
+	}
+	d.Status.TestsRequested++
+	if d.do(5*time.Hour, backups.Test, ""); d.Status.GetMissing() != nil {
+		t.Error("the loss is still reported")
+	}
+}
+
+func TestHolds(t *testing.T) {
+	recorded := &skepv1.BackupResult{Snapshot: "a", EndedAt: timestamppb.New(at(0))}
+	for name, tt := range map[string]struct {
+		when          time.Duration
+		foreign, want bool
+	}{"older": {when: -day}, "later": {when: day, want: true}, "of another swarm": {when: day, foreign: true}, "future": {when: 3 * day}} {
+		list := []*skepv1.VolumeBackup{{Snapshot: "b", Time: timestamppb.New(at(tt.when)), Foreign: tt.foreign}}
+		if backups.Holds(list, recorded, at(2*day)) != tt.want {
+			t.Errorf("%s: want %t", name, tt.want)
+		}
+	}
+}
+
+func TestFailingSinceTheFirstAttempt(t *testing.T) {
+	d := newDaily(t)
+	d.do(3*time.Hour, backups.Backup, "full")
+	d.do(4*time.Hour, backups.Backup, "full")
+	if got := d.FailingSince(at(4 * time.Hour)); !got.Equal(at(3 * time.Hour)) {
+		t.Errorf("failing since %s", got)
+	}
 }
 
 func TestWrongClocks(t *testing.T) {

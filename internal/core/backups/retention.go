@@ -1,6 +1,8 @@
 package backups
 
 import (
+	"cmp"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -13,7 +15,7 @@ import (
 const shrinkFactor = 10
 
 // Larger returns an earlier backup that is so much larger than the newest that nothing may be deleted, or nil. The list
-// is ordered by time. Dumps are compared only with dumps, and a backup whose size a user has accepted hides earlier ones.
+// is oldest first. Dumps are compared only with dumps, and a backup whose size a user has accepted hides earlier ones.
 func Larger(list []*skepv1.VolumeBackup) *skepv1.VolumeBackup {
 	for _, b := range slices.Backward(list) {
 		newest := list[len(list)-1]
@@ -30,8 +32,19 @@ func Larger(list []*skepv1.VolumeBackup) *skepv1.VolumeBackup {
 // IsDump reports whether a backup holds the output of a command instead of volumes.
 func IsDump(b *skepv1.VolumeBackup) bool { return Mode(b.GetMode()) == Dump }
 
-// Select returns the backup that a user means. The list is ordered by time.
-func Select(list []*skepv1.VolumeBackup, selector *skepv1.BackupSelector) (*skepv1.VolumeBackup, error) {
+// Annotate marks the backups that another swarm has made, and those that a status, which may be nil, records.
+func Annotate(list []*skepv1.VolumeBackup, swarmID string, status *skepv1.BackupStatus) {
+	for _, b := range list {
+		id, test := b.GetSnapshot(), status.GetLastTest()
+		b.Tested = id == status.GetGoodTest().GetSnapshot() && (test.GetError() == "" || id != test.GetSnapshot())
+		b.Recorded = id == status.GetGood().GetSnapshot()
+		b.Foreign = b.GetSwarm() != "" && b.GetSwarm() != swarmID
+	}
+}
+
+// Select returns the backup that a user means. The list is annotated, and in the order in which the backups were made.
+// Unless the user has named a backup, it refuses to guess.
+func Select(list []*skepv1.VolumeBackup, selector *skepv1.BackupSelector, clock time.Time) (*skepv1.VolumeBackup, error) {
 	name, id := selector.GetName(), strings.ToLower(selector.GetSnapshot())
 	matching := slices.DeleteFunc(slices.Clone(list), func(b *skepv1.VolumeBackup) bool {
 		return !strings.HasPrefix(b.GetSnapshot(), id) || selector.GetAt() != nil && b.GetTime().AsTime().After(selector.GetAt().AsTime())
@@ -47,9 +60,33 @@ func Select(list []*skepv1.VolumeBackup, selector *skepv1.BackupSelector) (*skep
 	case len(matching) > 1 && id != "":
 		return nil, model.Errorf(model.Invalid, "%d backups of %s have IDs that begin with %s: give more of it", len(matching), name, id)
 	}
-	if larger := Larger(list); larger != nil && id == "" && selector.GetAt() == nil {
-		return nil, model.Errorf(model.Precondition, "the newest backup of %s is less than a tenth of backup %.8s, and may lack the data: "+
-			"choose one with --backup; `skep volume backups %[1]s` lists them", name, larger.GetSnapshot())
+	why := doubt(matching, clock)
+	if larger := Larger(list); larger != nil && selector.GetAt() == nil {
+		why = cmp.Or(why, fmt.Sprintf("is less than a tenth of backup %.8s, and may lack the data", larger.GetSnapshot()))
+	}
+	if why != "" && id == "" {
+		return nil, model.Errorf(model.Precondition, "the newest backup of %s %s: choose one with --backup; "+
+			"`skep volume backups %[1]s` lists them", name, why)
 	}
 	return matching[len(matching)-1], nil
+}
+
+// doubt returns why the last backup of a list may not be the one that a user wants, or "".
+func doubt(list []*skepv1.VolumeBackup, clock time.Time) string {
+	newest := list[len(list)-1]
+	if newest.GetTime().AsTime().Sub(clock) > maxAhead {
+		return "is dated in the future, " + newest.GetTime().AsTime().Format(time.RFC3339)
+	}
+	for _, b := range slices.Backward(list) {
+		own := b.GetRecorded() || b.GetSwarm() != "" && !b.GetForeign()
+		switch {
+		case newest.GetForeign() && own:
+			return fmt.Sprintf("was made by another swarm, and the last one of this swarm is %.8s", b.GetSnapshot())
+		case newest.GetForeign() && b.GetForeign() && b.GetSwarm() != newest.GetSwarm():
+			return fmt.Sprintf("and backup %.8s were made by two different swarms", b.GetSnapshot())
+		case b.GetRecorded() && b != newest && newest.GetSwarm() == "":
+			return fmt.Sprintf("does not say which swarm has made it, and the last one that this swarm has recorded is %.8s", b.GetSnapshot())
+		}
+	}
+	return ""
 }

@@ -2,6 +2,7 @@ package backups
 
 import (
 	"io"
+	"slices"
 	"strconv"
 
 	"github.com/skep-dev/skep/api"
@@ -62,6 +63,17 @@ type Slot struct {
 	Target *skepv1.BackupTarget
 	// Err is why Config or Target is not set.
 	Err error
+	// Task is the newest task of the slot that has started, which a restore test is confined like; nil if there is none.
+	Task *api.Task
+	// Surplus is the result of the function of that name.
+	Surplus bool
+}
+
+// Surplus reports whether a service runs with fewer replicas, and without a slot. The slot's data is still backed up
+// where that is possible, but nothing depends on it.
+func Surplus(s *store.Snapshot, service *api.Service, slot volumes.Slot) bool {
+	replicas := service.GetSpec().GetReplicated().GetReplicas()
+	return replicas > 0 && slot.GetSlot() > replicas && len(volumes.Wanted(s, slot)) == 0
 }
 
 // Slots returns the slots of a service that are backed up.
@@ -76,6 +88,10 @@ func Slots(s *store.Snapshot, service *api.Service) []Slot {
 		if len(Volumes(slot)) == 0 {
 			continue
 		}
+		if started := slices.DeleteFunc(volumes.Tasks(s, record), func(t *api.Task) bool { return !model.Started(t) }); len(started) > 0 {
+			slot.Task = slices.MaxFunc(started, created)
+		}
+		slot.Surplus = Surplus(s, service, record)
 		if invalid == nil {
 			slot.Target, slot.Err = TargetOf(s, service, slot.Status)
 		}

@@ -6,10 +6,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"io"
-	"net/url"
-	"path"
 	"regexp"
-	"slices"
 	"strings"
 
 	"github.com/skep-dev/skep/api"
@@ -91,64 +88,4 @@ func CheckName(name string) error {
 		return errors.New("the name of a backup target has up to 63 letters, digits, - and _")
 	}
 	return nil
-}
-
-// IsDirectory reports whether a location is a directory of the nodes.
-func IsDirectory(location string) bool { return strings.HasPrefix(location, "/") }
-
-// ParseLocation returns the normal form of a target's location.
-func ParseLocation(text string) (string, error) {
-	if len(text) > 1000 || strings.ContainsFunc(text, func(r rune) bool { return r < ' ' }) {
-		return "", errors.New("the location is too long, or has control characters")
-	}
-	if IsDirectory(text) && path.Clean(text) != "/" {
-		return path.Clean(text), nil
-	}
-	rest, ok := strings.CutPrefix(text, "s3:")
-	if !strings.Contains(rest, "://") {
-		rest = "https://" + rest
-	}
-	u, err := url.Parse(rest)
-	switch {
-	case ok && strings.Contains(rest, "@"): // also if a slash in the password hides it from url.Parse
-		return "", errors.New("the location must not hold credentials: put them into a secret")
-	case !ok || err != nil || !slices.Contains([]string{"http", "https"}, u.Scheme) || u.Host == "" || strings.Trim(u.Path, "/") == "" ||
-		u.RawQuery+u.Fragment != "":
-		return "", errors.New("the location must be s3:https://HOST/BUCKET[/PREFIX], or the absolute path of a directory that the nodes mount")
-	}
-	return "s3:" + strings.TrimRight(rest, "/"), nil
-}
-
-var credentialName = regexp.MustCompile(`^AWS_[A-Z0-9_]+$`)
-
-// ParseCredentials reads lines of NAME=VALUE, as in an environment file or in one profile of AWS's credentials file. Its
-// errors do not quote the text.
-func ParseCredentials(text string) ([]string, error) {
-	var list []string
-	seen, number := map[string]bool{}, 0
-	for line := range strings.Lines(text) {
-		number++
-		if line = strings.TrimSpace(line); line == "" || strings.ContainsAny(line[:1], "#;[") {
-			continue
-		}
-		name, value, ok := strings.Cut(strings.TrimPrefix(line, "export "), "=")
-		name, value = strings.ToUpper(strings.TrimSpace(name)), strings.TrimSpace(value)
-		if name == "REGION" {
-			name = "AWS_DEFAULT_REGION"
-		}
-		if len(value) >= 2 && value[0] == value[len(value)-1] && strings.ContainsAny(value[:1], `"'`) {
-			value = value[1 : len(value)-1]
-		}
-		switch {
-		case !ok || !credentialName.MatchString(name) || strings.ContainsRune(value, 0):
-			return nil, model.Errorf(model.Invalid, "line %d is not of the form AWS_NAME=VALUE", number)
-		case seen[name]:
-			return nil, model.Errorf(model.Invalid, "line %d sets %s a second time", number, name)
-		}
-		list, seen[name] = append(list, name+"="+value), value != ""
-	}
-	if !seen["AWS_ACCESS_KEY_ID"] || !seen["AWS_SECRET_ACCESS_KEY"] {
-		return nil, model.Errorf(model.Invalid, "it needs the lines AWS_ACCESS_KEY_ID=… and AWS_SECRET_ACCESS_KEY=…")
-	}
-	return list, nil
 }

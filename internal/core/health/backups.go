@@ -2,21 +2,32 @@ package health
 
 import (
 	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/backups"
+	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/volumes"
 )
 
-// backupProblems reports the backups of volumes that have failed, are late or untested, or have shrunk.
+const (
+	// longPause is the longest pause of a backup that status does not mention.
+	longPause = 10 * time.Second
+	// failedChecks is how often in a row a repository must have been unreadable before that is a problem.
+	failedChecks = 3
+)
+
+// backupProblems reports the backups of volumes that have failed, are late, incomplete, missing or untested, or have
+// shrunk.
 func backupProblems(e *evaluation) []*skepv1.Problem {
 	var list []*skepv1.Problem
 	for _, v := range e.services {
-		for _, slot := range backups.Slots(e.State, v.record) {
-			list = append(list, slotBackupProblems(slot, e.now)...)
+		if backups.Labeled(v.record) {
+			list = append(list, serviceBackupProblems(e.State, v.record, e.now)...)
 			e.lasted(e.now, time.Minute) // time alone makes backups late
 		}
 	}
@@ -33,32 +44,133 @@ func backupProblems(e *evaluation) []*skepv1.Problem {
 	return list
 }
 
-func slotBackupProblems(slot backups.Slot, now time.Time) []*skepv1.Problem {
+func serviceBackupProblems(s *store.Snapshot, service *api.Service, now time.Time) []*skepv1.Problem {
 	var list []*skepv1.Problem
-	name, status := volumes.SlotName(slot.Record), slot.Status
-	add := func(code string, since time.Time, command, text string) {
+	gaps := backups.Gaps(s, service.GetSpec())
+	for _, gap := range gaps {
 		list = append(list, &skepv1.Problem{
-			Code: code, Severity: Soon, Kind: OfServices, Names: []string{slot.Record.GetService()}, Since: stamp(since), Text: text,
-			Command: "skep volume " + command + " " + name,
+			Code: "backup-incomplete", Severity: Soon, Kind: OfServices, Names: []string{model.NameOf(service)}, Text: gap.String(),
+			Command: "skep volume ls",
 		})
 	}
-	switch last, late := status.GetLast(), slot.LateSince(now); {
-	case slot.Err != nil:
-		add("backup-failed", time.Time{}, "backups", name+" is not backed up: "+slot.Err.Error())
-	case last.GetError() != "":
-		add("backup-failed", timeOf(last.GetEndedAt()), "backup", "the last backup of "+name+" failed: "+backups.WithoutOutput(last.GetError()))
-	case !late.IsZero():
-		add("backup-late", late, "backup", fmt.Sprintf("%s has had no backup since it was due at %s: node %s must be reachable, "+
-			"and no move or restore in progress", name, late.UTC().Format(time.RFC3339), slot.Record.GetCurrent().GetHostname()))
-	case last.GetWarning() != "":
-		add("backup-not-pruned", timeOf(last.GetEndedAt()), "backups", "the last backup of "+name+" succeeded, but "+last.GetWarning())
+	for _, slot := range backups.Slots(s, service) {
+		hasGap := slices.ContainsFunc(gaps, func(g backups.Gap) bool { return g.Slot.GetSlot() == slot.Record.GetSlot() })
+		if !slot.Surplus {
+			list = slices.Concat(list, attemptProblem(slot, hasGap, now), repositoryProblem(slot), testProblem(slot, now))
+		}
 	}
-	switch test, due := status.GetLastTest(), slot.UntestedSince(now); {
+	return list
+}
+
+// slotProblem returns one problem of a slot. command is the subcommand of `skep volume` that helps.
+func slotProblem(slot backups.Slot, code string, since time.Time, command, text string) []*skepv1.Problem {
+	return []*skepv1.Problem{{
+		Code: code, Severity: Soon, Kind: OfServices, Names: []string{slot.Record.GetService()}, Since: stamp(since), Text: text,
+		Command: "skep volume " + command + " " + volumes.SlotName(slot.Record),
+	}}
+}
+
+// failure returns the error of a result. The output of a command may be private, so it says where that is shown
+// instead.
+func failure(slot backups.Slot, r *skepv1.BackupResult) string {
+	text := backups.WithoutOutput(r.GetError())
+	if text != r.GetError() {
+		text += "; `skep volume ls " + slot.Record.GetService() + "` shows its output"
+	}
+	return text
+}
+
+// attemptProblem reports a last backup that has failed or is late. A gap is reported by itself.
+func attemptProblem(slot backups.Slot, hasGap bool, now time.Time) []*skepv1.Problem {
+	name := volumes.SlotName(slot.Record)
+	switch last, late := slot.Status.GetLast(), slot.LateSince(now); {
+	case slot.Err != nil:
+		return slotProblem(slot, "backup-failed", time.Time{}, "backups", name+" is not backed up: "+slot.Err.Error())
+	case hasGap && last.GetSnapshot() != "":
+		return nil
+	case last.GetError() != "":
+		return slotProblem(slot, "backup-failed", slot.FailingSince(now), "backup", "the last backup of "+name+" failed: "+failure(slot, last))
+	case !late.IsZero():
+		return slotProblem(slot, "backup-late", late, "backup", fmt.Sprintf("%s has had no backup since it was due at %s: "+
+			"node %s must be reachable, and no move or restore in progress",
+			name, late.UTC().Format(time.RFC3339), slot.Record.GetCurrent().GetHostname()))
+	case last.GetWarning() != "":
+		return slotProblem(slot, "backup-not-pruned", timeOf(last.GetEndedAt()), "backups",
+			"the last backup of "+name+" succeeded, but "+last.GetWarning())
+	default:
+		return nil
+	}
+}
+
+// repositoryProblem reports a repository that has lost a backup, or that cannot be read.
+func repositoryProblem(slot backups.Slot) []*skepv1.Problem {
+	name, status := volumes.SlotName(slot.Record), slot.Status
+	switch missing, check := status.GetMissing(), status.GetLastCheck(); {
+	case missing != nil:
+		return slotProblem(slot, "backup-missing", time.Time{}, "backups", fmt.Sprintf("target %s no longer holds backup %.8s of %s, "+
+			"made at %s: find out what has deleted it. Once there is a new backup, `skep volume test %[3]s` ends this report",
+			status.GetTarget(), missing.GetSnapshot(), name, missing.GetStartedAt().AsTime().Format(time.RFC3339)))
+	case check.GetFailures() >= failedChecks && status.GetLast().GetError() == "":
+		return slotProblem(slot, "backup-unreadable", time.Time{}, "backups",
+			fmt.Sprintf("the backups of %s on target %s cannot be read: %s", name, status.GetTarget(), check.GetError()))
+	default:
+		return nil
+	}
+}
+
+// testProblem reports a restore test that has not passed, or is late.
+func testProblem(slot backups.Slot, now time.Time) []*skepv1.Problem {
+	name := volumes.SlotName(slot.Record)
+	switch test, due := slot.Status.GetLastTest(), slot.UntestedSince(now); {
+	case test.GetSkipped():
+		return slotProblem(slot, "backup-untested", timeOf(test.GetStartedAt()), "test",
+			fmt.Sprintf("the restore test of backup %.8s of %s has not passed: %s", test.GetSnapshot(), name, test.GetError()))
 	case test.GetError() != "":
-		add("backup-test-failed", timeOf(test.GetEndedAt()), "test", fmt.Sprintf("the restore test of backup %.8s of %s failed: %s",
-			test.GetSnapshot(), name, backups.WithoutOutput(test.GetError())))
+		return slotProblem(slot, "backup-test-failed", timeOf(test.GetStartedAt()), "test",
+			fmt.Sprintf("the restore test of backup %.8s of %s failed: %s", test.GetSnapshot(), name, failure(slot, test)))
 	case slot.Err == nil && !due.IsZero():
-		add("backup-untested", due, "test", "the restore test of the backups of "+name+" is more than a day late")
+		return slotProblem(slot, "backup-untested", due, "test", "the restore test of the backups of "+name+" is more than a day late")
+	default:
+		return nil
+	}
+}
+
+// backupRemarks notes long pauses, and volumes that are in no backup for a reason that may be intended.
+func backupRemarks(e *evaluation) []*skepv1.Problem {
+	var list []*skepv1.Problem
+	for _, v := range e.services {
+		list = append(list, serviceBackupRemarks(e.State, v.record)...)
+	}
+	return list[:min(len(list), maxGroups)]
+}
+
+func serviceBackupRemarks(s *store.Snapshot, service *api.Service) []*skepv1.Problem {
+	var list []*skepv1.Problem
+	add := func(code, format string, args ...any) {
+		list = append(list, &skepv1.Problem{
+			Code: code, Severity: Soon, Kind: OfServices, Names: []string{model.NameOf(service)}, Text: fmt.Sprintf(format, args...),
+		})
+	}
+	if text := backups.LeftOut(service.GetSpec()); text != "" {
+		add("backup-omits-volume", "%s", text)
+	}
+	slots := backups.Slots(s, service)
+	if backups.Labeled(service) && len(slots) == 0 && model.Replicas(service.GetSpec()) == 0 {
+		add("backup-omits-volume", "service %s is not backed up: the swarm knows no data of it, and it has no replica", model.NameOf(service))
+	}
+	for _, slot := range slots {
+		name, paused := volumes.SlotName(slot.Record), time.Duration(slot.Status.GetGood().GetPausedMillis())*time.Millisecond
+		if slot.Surplus {
+			continue
+		}
+		if names := slot.Awaiting(); len(names) > 0 {
+			add("backup-omits-volume", "volume %s of %s is in no backup yet: `skep volume backup %[2]s` makes one now",
+				strings.Join(names, ", "), name)
+		}
+		if paused > longPause && slot.Config.Mode == backups.Pause {
+			add("backup-long-pause", "the last backup paused %s for %s: the modes dump, for a database, "+
+				"and hooks, for files that are written once, need no pause", name, paused.Round(time.Second))
+		}
 	}
 	return list
 }
@@ -66,11 +178,11 @@ func slotBackupProblems(slot backups.Slot, now time.Time) []*skepv1.Problem {
 // backupNotes describes the backups of a service.
 func backupNotes(s *store.Snapshot, service *api.Service, now time.Time) []string {
 	var notes []string
+	for _, p := range slices.Concat(serviceBackupProblems(s, service, now), serviceBackupRemarks(s, service)) {
+		notes = append(notes, p.GetText())
+	}
 	for _, slot := range backups.Slots(s, service) {
-		for _, p := range slotBackupProblems(slot, now) {
-			notes = append(notes, p.GetText())
-		}
-		if slot.Err != nil || slot.Status == nil {
+		if slot.Err != nil || slot.Status == nil || slot.Surplus {
 			continue
 		}
 		when := func(r *skepv1.BackupResult) string {

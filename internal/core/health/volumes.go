@@ -5,6 +5,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/transfers"
 	"github.com/skep-dev/skep/internal/core/volumes"
@@ -45,16 +46,16 @@ func volumeNotes(s *store.Snapshot, service string) []string {
 			continue
 		}
 		notes = append(notes, fmt.Sprintf("%s waits for node %s, which has its data: %s, %s", volumes.SlotName(record), c.GetHostname(),
-			step, otherwise(record)))
+			step, otherwise(s, record)))
 	}
 	return notes[:min(len(notes), MaxNamed)]
 }
 
 // otherwise returns advice on the commands that let a slot start without its node.
-func otherwise(record *skepv1.SlotVolumes) string {
+func otherwise(s *store.Snapshot, record *skepv1.SlotVolumes) string {
 	if record.GetGuarded() {
-		return fmt.Sprintf("restore a backup with `skep volume restore %s`, return to the copy before a move with `skep volume revert %[1]s`, "+
-			"or start without the data with `skep volume release %[1]s`", volumes.SlotName(record))
+		return fmt.Sprintf("%s, return to the copy before a move with `skep volume revert %s`, "+
+			"or start without the data with `skep volume release %[2]s`", backups.RestoreAdvice(s, record), volumes.SlotName(record))
 	}
 	return fmt.Sprintf("name another node that has the data with `skep volume assign %s NODE`, "+
 		"or start without the data with `skep volume release %[1]s`", volumes.SlotName(record))
@@ -71,7 +72,7 @@ func slotVolumeProblems(s *store.Snapshot, record *skepv1.SlotVolumes) []*skepv1
 	}
 	if current != nil && record.GetStay() && s.Node(current.GetNodeId()) == nil && volumes.Service(s, record) != nil {
 		add("volume-node-missing", current, "the data of %s is on node %s, which is not in the swarm: let that host join again, %s",
-			slot, current.GetHostname(), otherwise(record))
+			slot, current.GetHostname(), otherwise(s, record))
 	}
 	for _, c := range volumes.Abandoned(record) {
 		switch {

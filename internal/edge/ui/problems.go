@@ -179,6 +179,7 @@ func (v *view) offerRestores(p *problem, services []string, offered map[string]b
 			}
 			switch n := v.s.Node(record.GetCurrent().GetNodeId()); {
 			case good.GetDump(): // the application's own tool restores it
+				backup = append(backup, prose(". It is a dump: if the node does not come back, "+backups.RestoreAdvice(v.s, record)+".")...)
 			case n != nil && transfers.MayRunOn(v.s, record, n.GetId()):
 				backup = append(backup, text(". If "+model.NodeName(n)+" does not come back, remove it, and then restore the backup."))
 				if n.GetRole() == api.NodeRole_WORKER && !offered[n.GetId()] {

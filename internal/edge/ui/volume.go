@@ -72,11 +72,11 @@ func (v *view) backupsCard(slot string, status *skepv1.BackupStatus) section {
 	if status != nil {
 		t.Empty = nothing("No backups yet", "")
 	}
-	if status.GetGood() == nil {
+	if status.GetGood() == nil && status.GetMissing() == nil && status.GetLast().GetSnapshot() == "" {
 		return card("backups-card", "Backups", t.block("backups"))
 	}
 	found := remote[*skepv1.ListVolumeBackupsResponse]{
-		Key:   fmt.Sprintf("backups %s %d %d", slot, status.GetGood().GetNumber(), status.GetGoodTest().GetNumber()),
+		Key:   fmt.Sprintf("backups %s %d %d", slot, status.GetLast().GetNumber(), status.GetGoodTest().GetNumber()),
 		Every: 5 * time.Minute, Wait: briefly, // it runs restic, and the key changes with each backup
 		Fetch: func(ctx context.Context, c *caller) (*skepv1.ListVolumeBackupsResponse, error) {
 			return c.skep.ListVolumeBackups(ctx, &skepv1.BackupSelector{Name: slot})
@@ -93,6 +93,9 @@ func (v *view) backupsCard(slot string, status *skepv1.BackupStatus) section {
 		first, action := cell{whenStamp(b.GetTime())}, cell{v.button("restore", "volume", slot, "backup", id)}
 		if b.GetTested() {
 			first = append(first, text(" "), tag("tested"))
+		}
+		if b.GetForeign() {
+			first = append(first, text(" "), tag("another swarm"))
 		}
 		if backups.IsDump(b) {
 			action = nil // the application's own tool restores it

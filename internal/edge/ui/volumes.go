@@ -105,7 +105,9 @@ func lastResult(good, last *skepv1.BackupResult) cell {
 	if good != nil {
 		out = cell{ago(good.GetStartedAt().AsTime())}
 	}
-	if last.GetError() != "" {
+	if last.GetSkipped() {
+		out = append(out, line(badge(Warning, "Command did not run")))
+	} else if last.GetError() != "" {
 		out = append(out, line(badge(Warning, "Last attempt failed")))
 	}
 	return out

@@ -90,12 +90,19 @@ type Source struct {
 	Name   string
 }
 
-// Backup stores a snapshot, and returns a prefix of its ID and the size of its files. It does so too with an error that
-// wraps ErrIncomplete.
-func (r *Repository) Backup(ctx context.Context, from Source, tags []string) (id string, size uint64, err error) {
+// Stored describes a new snapshot.
+type Stored struct {
+	// ID may be only a prefix.
+	ID    string `json:"snapshot_id"`
+	Bytes uint64 `json:"total_bytes_processed"`
+	Files uint64 `json:"total_files_processed"`
+}
+
+// Backup stores a snapshot, and describes it. It does so too with an error that wraps ErrIncomplete.
+func (r *Repository) Backup(ctx context.Context, from Source, tags []string) (_ Stored, err error) {
 	for _, path := range from.Paths { // restic skips a missing path, and may still exit with 0
 		if _, err := os.Lstat(filepath.Join(from.Dir, path)); err != nil {
-			return "", 0, err
+			return Stored{}, err
 		}
 	}
 	args := []string{"backup", "--json", "--quiet", "--host", "skep", "--tag", strings.Join(tags, ",")}
@@ -107,21 +114,21 @@ func (r *Repository) Backup(ctx context.Context, from Source, tags []string) (id
 	default:
 		args = append(args, "--force")
 	}
+	if r.minor >= noScanMinor {
+		args = append(args, "--no-scan")
+	}
 	var out bytes.Buffer
 	err = r.run(ctx, command{args: slices.Concat(args, []string{"--"}, from.Paths), dir: from.Dir, stdin: from.Stream, stdout: &out})
 	if err != nil && !errors.Is(err, ErrIncomplete) {
-		return "", 0, err
+		return Stored{}, err
 	}
 	for line := range bytes.Lines(out.Bytes()) {
-		var summary struct {
-			ID    string `json:"snapshot_id"`
-			Bytes uint64 `json:"total_bytes_processed"`
-		}
+		var summary Stored
 		if json.Unmarshal(line, &summary) == nil && summary.ID != "" {
-			return summary.ID, summary.Bytes, err
+			return summary, err
 		}
 	}
-	return "", 0, errors.Join(err, errors.New("restic backup has not reported a snapshot"))
+	return Stored{}, errors.Join(err, errors.New("restic backup has not reported a snapshot"))
 }
 
 // Retag replaces the tags of a snapshot, which gives it a new ID.
@@ -130,8 +137,9 @@ func (r *Repository) Retag(ctx context.Context, id string, tags []string) error 
 	return err
 }
 
-// Expired returns the IDs of the snapshots with a tag that are not the last of one of the kept periods. keep maps hourly,
-// daily and so on to a number. Those of the 24 hours before the newest do not expire.
+// Expired returns the IDs of the snapshots with a tag, or with all of a list separated by commas, that are not the last
+// of one of the kept periods. keep maps hourly, daily and so on to a number. Those of the 24 hours before the newest do
+// not expire.
 func (r *Repository) Expired(ctx context.Context, tag string, keep map[string]int) ([]string, error) {
 	args := []string{"forget", "--json", "--dry-run", "--group-by", "", "--tag", tag, "--keep-within", "24h"}
 	for _, period := range slices.Sorted(maps.Keys(keep)) {

@@ -1,5 +1,5 @@
 // Package restic runs the machine's restic program on one repository. It works with restic 0.14 and later, and passes
-// passwords and credentials only in the environment.
+// passwords and credentials only in the environment, or for SFTP in private files.
 package restic
 
 import (
@@ -15,6 +15,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"runtime"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -29,6 +30,10 @@ const (
 	oldestMinor = 14
 	// sparseMinor is the first version that restores holes.
 	sparseMinor = 15
+	// noScanMinor is the first version that can omit a second walk, which only estimates the progress.
+	noScanMinor = 15
+	// repairMinor is the first version that removes damaged pack files.
+	repairMinor = 17
 	// stopGrace is how long restic may take to remove its locks after an interrupt.
 	stopGrace = 10 * time.Second
 	// exitIncomplete is restic's exit code for a snapshot that lacks files it could not read.
@@ -63,6 +68,8 @@ type Repository struct {
 	spec  *skepv1.BackupRepository
 	work  string
 	minor int
+	// options precede the arguments of every command.
+	options []string
 }
 
 // Open returns a repository. work is an empty directory for the cache and temporary files, which the caller removes.
@@ -81,7 +88,11 @@ func Open(ctx context.Context, spec *skepv1.BackupRepository, work string) (*Rep
 			return nil, model.Errorf(model.Precondition, "the backup target is not mounted at %s: %w", dir, err)
 		}
 	}
-	return &Repository{spec, work, minor}, nil
+	r := &Repository{spec: spec, work: work, minor: minor}
+	if backups.BackendOf(spec.GetLocation()) == backups.SFTP {
+		err = r.configureSSH()
+	}
+	return r, err
 }
 
 // command is one run of restic.
@@ -90,12 +101,17 @@ type command struct {
 	dir    string
 	stdin  io.Reader
 	stdout io.Writer
+	// stderr, if set, gets a copy of the messages.
+	stderr io.Writer
 }
 
 func (r *Repository) run(ctx context.Context, c command) error {
-	cmd := exec.CommandContext(ctx, "restic", c.args...)
+	cmd := exec.CommandContext(ctx, "restic", slices.Concat(r.options, c.args)...)
 	var stderr tail
 	cmd.Dir, cmd.Stdin, cmd.Stdout, cmd.Stderr, cmd.Env = c.dir, c.stdin, c.stdout, &stderr, r.environment()
+	if c.stderr != nil {
+		cmd.Stderr = io.MultiWriter(&stderr, c.stderr)
+	}
 	cmd.Cancel, cmd.WaitDelay = func() error { return cmd.Process.Signal(os.Interrupt) }, stopGrace
 	// The signal is sent when the thread ends, so that must not happen before the daemon does.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGINT}
@@ -103,6 +119,8 @@ func (r *Repository) run(ctx context.Context, c command) error {
 	defer runtime.UnlockOSThread()
 	err := cmd.Run()
 	exit, _ := errors.AsType[*exec.ExitError](err)
+	_, _ = stderr.Write(r.sshMessages()) // it never fails
+	stderr = r.redacted(stderr)
 	switch text := stderr.String(); {
 	case err == nil && strings.Contains(text, "could not load snapshots"): // restic then lists none, and exits with 0
 		return fmt.Errorf("restic %s: %s", c.args[0], text)
@@ -124,13 +142,15 @@ func (r *Repository) run(ctx context.Context, c command) error {
 }
 
 // missing matches how restic reports that a repository does not exist.
-var missing = regexp.MustCompile(`unable to open config file.*(no such file|specified (key|bucket) does not exist)`)
+var missing = regexp.MustCompile(`unable to open config file.*(no such file|(specified (key|bucket)|file|<config/\w*>) does not exist)`)
 
-func (r *Repository) location() string { return r.spec.GetLocation() + "/" + r.spec.GetPath() }
+func (r *Repository) location() string {
+	return backups.RepositoryAt(r.spec.GetLocation(), r.spec.GetPath())
+}
 
 func (r *Repository) environment() []string {
 	env := []string{
-		"RESTIC_REPOSITORY=" + r.location(), "RESTIC_PASSWORD=" + r.spec.GetPassword(),
+		"RESTIC_REPOSITORY=" + r.address(), "RESTIC_PASSWORD=" + r.spec.GetPassword(),
 		"RESTIC_CACHE_DIR=" + filepath.Join(r.work, "cache"), "TMPDIR=" + r.work, "HOME=" + r.work,
 	}
 	for _, name := range []string{
@@ -165,10 +185,16 @@ func (t *tail) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
+// stackFrame matches the lines of the stack trace that some versions print after an error.
+var stackFrame = regexp.MustCompile(`^(\t\S+\.(go|s):\d+|(main|runtime|[a-z.]+\.[a-z]+/\S+)\.\S+)\s*$`)
+
 // String returns the messages on one line. With --json, restic writes some of them as objects.
 func (t *tail) String() string {
 	var words []string
 	for line := range strings.Lines(string(*t)) {
+		if stackFrame.MatchString(line) {
+			continue
+		}
 		var m struct {
 			Message string `json:"message"`
 			Item    string `json:"item"`

@@ -97,16 +97,24 @@ func TestMessagesBecomeText(t *testing.T) {
 	}
 }
 
+func TestStackTraceDoesNotHideTheCause(t *testing.T) {
+	frame := "github.com/restic/restic/internal/backend/local.(*Local).Save\n\tgithub.com/restic/restic/internal/backend/local/local.go:171\n"
+	out := tail("write /nas/a: no space left on device\n" + strings.Repeat(frame, 10) + "main.main\nruntime.goexit\n\truntime/asm_amd64.s:1594\n")
+	if got, want := out.String(), "write /nas/a: no space left on device"; got != want {
+		t.Errorf("%q, want %q", got, want)
+	}
+}
+
 func TestUnreadableFileIsIncomplete(t *testing.T) {
 	t.Parallel()
 	r, dir := created(t), t.TempDir()
 	must(t, os.WriteFile(filepath.Join(dir, "file"), []byte("text"), 0o600))
 	// Not even root can read a process's memory from its start.
-	id, _, err := r.Backup(t.Context(), Source{Dir: "/", Paths: []string{filepath.Join(dir, "file"), "proc/self/mem"}}, []string{"a"})
-	if id == "" || !errors.Is(err, ErrIncomplete) || strings.Contains(err.Error(), "message_type") {
-		t.Errorf("snapshot %q, %v", id, err)
+	stored, err := r.Backup(t.Context(), Source{Dir: "/", Paths: []string{filepath.Join(dir, "file"), "proc/self/mem"}}, []string{"a"})
+	if stored.ID == "" || !errors.Is(err, ErrIncomplete) || strings.Contains(err.Error(), "message_type") {
+		t.Errorf("snapshot %q, %v", stored.ID, err)
 	}
-	_, _, err = r.Backup(t.Context(), Source{Dir: dir, Paths: []string{"file", "vanished"}}, []string{"a"})
+	_, err = r.Backup(t.Context(), Source{Dir: dir, Paths: []string{"file", "vanished"}}, []string{"a"})
 	if !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("a backup without one of its paths: %v", err)
 	}
@@ -140,7 +148,7 @@ func TestRetention(t *testing.T) {
 	}
 }
 
-func TestRestoreFindsDamage(t *testing.T) {
+func TestDamageIsFoundAndNotReused(t *testing.T) {
 	t.Parallel()
 	r, dir := created(t), t.TempDir()
 	var text []byte
@@ -148,9 +156,9 @@ func TestRestoreFindsDamage(t *testing.T) {
 		text = fmt.Appendln(text, i*i)
 	}
 	must(t, os.WriteFile(filepath.Join(dir, "file"), text, 0o600))
-	id, size, err := r.Backup(t.Context(), Source{Dir: dir, Paths: []string{"file"}}, []string{"a"})
-	if must(t, err); size != uint64(len(text)) {
-		t.Errorf("%d bytes were stored, want %d", size, len(text))
+	stored, err := r.Backup(t.Context(), Source{Dir: dir, Paths: []string{"file"}}, []string{"a"})
+	if must(t, err); stored.Bytes != uint64(len(text)) {
+		t.Errorf("%d bytes were stored, want %d", stored.Bytes, len(text))
 	}
 	packs, err := filepath.Glob(filepath.Join(r.location(), "data", "*", "*"))
 	must(t, err)
@@ -160,7 +168,15 @@ func TestRestoreFindsDamage(t *testing.T) {
 			must(t, errors.Join(os.Remove(pack), os.WriteFile(pack, data, 0o600)))
 		}
 	}
-	if err := r.Restore(t.Context(), id, t.TempDir()); err == nil {
+	if err := r.Restore(t.Context(), stored.ID, t.TempDir()); err == nil {
 		t.Error("a damaged snapshot was restored")
+	}
+	if damaged, err := r.Repair(t.Context()); err != nil || !damaged {
+		t.Fatalf("damaged: %t, %v", damaged, err)
+	}
+	stored, err = r.Backup(t.Context(), Source{Dir: dir, Paths: []string{"file"}}, []string{"a"})
+	must(t, errors.Join(err, r.Restore(t.Context(), stored.ID, t.TempDir())))
+	if damaged, err := r.Repair(t.Context()); err != nil || damaged {
+		t.Errorf("after the data was stored again: damaged: %t, %v", damaged, err)
 	}
 }

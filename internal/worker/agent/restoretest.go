@@ -44,11 +44,19 @@ func (a *Agent) testBackup(ctx context.Context, c *volumebackup.Call, call *skep
 	if err != nil || config.Test == nil {
 		return err
 	}
+	if err := a.runTest(ctx, call, config.Test[0], dir); err != nil {
+		return model.Errorf(model.Precondition, "%w", err) // the kind Internal would make the leader suspect the repository
+	}
+	return nil
+}
+
+// runTest runs the command of a restore test on the files in dir.
+func (a *Agent) runTest(ctx context.Context, call *skepv1.VolumeCall, command model.Hook, dir string) error {
 	task, err := a.pullFor(ctx, call)
 	if err != nil {
 		return err
 	}
-	opts, err := a.worker.testContainer(task, config.Test[0], dir)
+	opts, err := a.worker.testContainer(task, command, dir)
 	if err != nil {
 		return err
 	}
@@ -82,7 +90,7 @@ func (w *worker) testContainer(original *api.Task, command model.Hook, dir strin
 	}
 	opts.Config.Labels, opts.HostConfig.NetworkMode, opts.Networking, opts.Relabel = nil, "none", nil, map[string]string{}
 	bind := func(source, target string) {
-		if info, err := os.Lstat(source); err == nil && info.IsDir() {
+		if info, err := os.Lstat(source); err == nil && (info.IsDir() || info.Mode().IsRegular()) {
 			opts.HostConfig.Mounts = append(opts.HostConfig.Mounts, mount.Mount{Type: mount.TypeBind, Source: source, Target: target})
 			opts.Relabel[filepath.Clean(target)] = "z"
 		}
@@ -97,8 +105,8 @@ func (w *worker) testContainer(original *api.Task, command model.Hook, dir strin
 		}
 		bind(data, testDir+"/"+v.GetName())
 		for _, m := range mounts {
-			if m.GetType() == api.Mount_VOLUME && m.GetSource() == v.GetSource() && m.GetVolumeOptions().GetSubpath() == "" {
-				bind(data, m.GetTarget())
+			if m.GetType() == api.Mount_VOLUME && m.GetSource() == v.GetSource() {
+				bind(below(data, m.GetVolumeOptions().GetSubpath()), m.GetTarget())
 			}
 		}
 	}
@@ -107,6 +115,21 @@ func (w *worker) testContainer(original *api.Task, command model.Hook, dir strin
 	}
 	opts.OnRoot, err = (&managed{w: w}).rootRule(task)
 	return opts, err
+}
+
+// below resolves the subpath of a mount in a restored volume. It returns "" if that is missing, or if a link leads out
+// of the volume. No container uses the volume yet, so the result stays true.
+func below(data, subpath string) string {
+	parent, err := filepath.EvalSymlinks(filepath.Dir(data))
+	if err != nil {
+		return ""
+	}
+	root := filepath.Join(parent, filepath.Base(data))
+	resolved, err := filepath.EvalSymlinks(filepath.Join(root, subpath))
+	if err != nil || resolved != root && !strings.HasPrefix(resolved, root+"/") {
+		return ""
+	}
+	return resolved
 }
 
 // runOnce runs a container to its end and removes it. It returns an error, with the last output, unless it exits with 0.

@@ -11,10 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
-
-	units "github.com/docker/go-units"
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/backups"
@@ -40,9 +37,15 @@ type backup struct {
 	holder Holder
 	source restic.Source
 	tags   []string
-	// snapshot and size describe the last pass.
-	snapshot string
-	size     uint64
+	// snapshot, size and files describe the last pass.
+	snapshot    string
+	size, files uint64
+	// fresh is set if no earlier snapshot may be a parent.
+	fresh bool
+	// heir is set if the snapshots without swarmTag belong to this swarm.
+	heir bool
+	// paused is the longest pause so far.
+	paused time.Duration
 }
 
 // Backup makes a backup and deletes those that have expired. The reply has the new backup.
@@ -58,6 +61,12 @@ func (c *Call) Backup(ctx context.Context, order *skepv1.BackupOrder, holder Hol
 	earlier, err := c.repo.Prepare(ctx)
 	if err != nil {
 		return nil, err
+	}
+	b.claim(earlier)
+	if order.GetRepair() {
+		if b.fresh, err = c.repo.Repair(ctx); err != nil {
+			return nil, err
+		}
 	}
 	earlier = b.dropIncomplete(ctx, earlier)
 	if config.Mode == backups.Dump {
@@ -78,24 +87,13 @@ func (c *Call) Backup(ctx context.Context, order *skepv1.BackupOrder, holder Hol
 	if err := c.repo.Retag(ctx, b.snapshot, b.tags); err != nil {
 		return nil, err
 	}
-	return b.prune(ctx, earlier)
-}
-
-// dropIncomplete deletes what failed attempts have left, which would otherwise fill the target, and returns the other
-// snapshots. The newest stays as the parent of the first pass.
-func (b *backup) dropIncomplete(ctx context.Context, all []restic.Snapshot) (kept []restic.Snapshot) {
-	var ids []string
-	for i, s := range all {
-		if slices.Contains(s.Tags, incompleteTag) && i < len(all)-1 {
-			ids = append(ids, s.ID)
-		} else {
-			kept = append(kept, s)
-		}
+	reply, err := b.prune(ctx, earlier)
+	if err != nil {
+		return nil, err
 	}
-	if b.repo.Delete(ctx, ids) != nil { // prune tries again, and reports the error
-		return all
-	}
-	return kept
+	reply.PausedMillis, reply.Repaired = uint64(b.paused.Milliseconds()), order.GetRepair()
+	reply.LastMissing = order.GetLast() != "" && !slices.ContainsFunc(earlier, func(s restic.Snapshot) bool { return s.ID == order.GetLast() })
+	return reply, nil
 }
 
 // findVolumes checks that the volumes are the recorded ones.
@@ -116,10 +114,19 @@ func (b *backup) findVolumes(ctx context.Context) (err error) {
 }
 
 // pass stores one snapshot, which is the parent of the next.
-func (b *backup) pass(ctx context.Context) (err error) {
-	b.snapshot, b.size, err = b.repo.Backup(ctx, b.source, append(slices.Clone(b.tags), incompleteTag))
-	b.source.Parent = b.snapshot
+func (b *backup) pass(ctx context.Context) error {
+	stored, err := b.repo.Backup(ctx, b.source, append(slices.Clone(b.tags), incompleteTag))
+	b.snapshot, b.size, b.files, b.source.Parent = stored.ID, stored.Bytes, stored.Files, stored.ID
 	return err
+}
+
+// dirs returns the directories of the volumes.
+func (b *backup) dirs() []string {
+	var dirs []string
+	for _, path := range b.source.Paths {
+		dirs = append(dirs, filepath.Join(b.source.Dir, path))
+	}
+	return dirs
 }
 
 // copyFiles reads the volumes while they are in use, and then what has changed while they are not.
@@ -132,9 +139,12 @@ func (b *backup) copyFiles(ctx context.Context, earlier []restic.Snapshot) error
 	for _, v := range b.order.GetVolumes() {
 		b.tags = append(b.tags, volumeTag+"="+v.GetName())
 	}
-	if err := b.pass(ctx); err != nil && (b.snapshot == "" || !errors.Is(err, restic.ErrIncomplete)) { // files in use may vanish
+	began := time.Now()
+	err = b.pass(ctx)
+	if err != nil && (b.snapshot == "" || !errors.Is(err, restic.ErrIncomplete)) { // files in use may vanish
 		return err
 	}
+	first := firstPass{checkpoint: checkpoint, files: b.files, took: time.Since(began), complete: err == nil}
 	if _, err := b.touch(ctx, checkpoint); err != nil {
 		return err
 	}
@@ -147,20 +157,22 @@ func (b *backup) copyFiles(ctx context.Context, earlier []restic.Snapshot) error
 		case backups.Hooks:
 			return b.pass(ctx)
 		default:
-			return b.whilePaused(ctx)
+			return b.whilePaused(ctx, first)
 		}
 	})
 }
 
 // checkpoint chooses the parent of the first pass, and makes restic notice the writes through mmap that followed it.
 func (b *backup) checkpoint(ctx context.Context, earlier []restic.Snapshot) (treecopy.Checkpoint, error) {
-	now, err := treecopy.NewCheckpoint(b.source.Dir)
+	now, err := treecopy.NewCheckpoint(b.dirs()...)
 	if err != nil {
 		return now, err
 	}
 	for _, parent := range slices.Backward(earlier) {
-		seconds, err := strconv.ParseInt(strings.Join(parent.Values(checkpointTag), ""), 10, 64)
-		if err != nil || seconds > now.Time().Unix() {
+		seconds, err := strconv.ParseInt(value(parent, checkpointTag), 10, 64)
+		// The versions that set no swarmTag did not write mounted disks out, so their snapshots may lack writes through mmap.
+		unsynced := now.Mounted() && value(parent, swarmTag) == ""
+		if err != nil || seconds > now.Time().Unix() || b.fresh || unsynced || !b.owns(parent) {
 			continue
 		}
 		b.source.Parent = parent.ID
@@ -171,14 +183,14 @@ func (b *backup) checkpoint(ctx context.Context, earlier []restic.Snapshot) (tre
 		if err := backoff.Sleep(ctx, treecopy.SettleTime); err != nil { // or the second pass would read them all again
 			return now, err
 		}
-		return treecopy.NewCheckpoint(b.source.Dir)
+		return treecopy.NewCheckpoint(b.dirs()...)
 	}
 	return now, nil
 }
 
 func (b *backup) touch(ctx context.Context, since treecopy.Checkpoint) (touched bool, _ error) {
-	for _, path := range b.source.Paths {
-		some, err := since.Touch(ctx, filepath.Join(b.source.Dir, path))
+	for _, dir := range b.dirs() {
+		some, err := since.Touch(ctx, dir)
 		if err != nil {
 			return false, err
 		}
@@ -218,52 +230,4 @@ func (b *backup) dump(ctx context.Context) error {
 		return cmp.Or(stored, errors.New("restic has not read the whole dump"))
 	}
 	return cmp.Or(err, stored)
-}
-
-// prune finds the new backup, and deletes the incomplete snapshots and the expired backups.
-func (b *backup) prune(ctx context.Context, earlier []restic.Snapshot) (*skepv1.VolumeReply, error) {
-	all, err := b.repo.Snapshots(ctx)
-	if err != nil {
-		return nil, err
-	}
-	list := backupsOf(all)
-	i := slices.IndexFunc(list, func(made *skepv1.VolumeBackup) bool {
-		return !slices.ContainsFunc(earlier, func(s restic.Snapshot) bool { return s.ID == made.GetSnapshot() })
-	})
-	if i < 0 {
-		return nil, errors.New("the repository does not list the new backup")
-	}
-	reply := &skepv1.VolumeReply{Backups: list[i : i+1]}
-	var expired []string
-	switch larger := backups.Larger(list); {
-	case i != len(list)-1:
-		reply.Warning = fmt.Sprintf("backup %.8s is dated later than the newest, so no backup is deleted: check the clocks of the nodes",
-			list[len(list)-1].GetSnapshot())
-	case larger != nil:
-		reply.Warning = fmt.Sprintf("it has %s, less than a tenth of the %s of backup %.8s, so no backup is deleted: "+
-			"if data was lost, restore it; otherwise run `skep volume backup %s --accept-size`", units.HumanSize(float64(b.size)),
-			units.HumanSize(float64(larger.GetBytes())), larger.GetSnapshot(), volumes.SlotName(b.order.GetSlot()))
-	default:
-		expired, err = b.repo.Expired(ctx, completeTag, b.config.Keep)
-		expired = slices.DeleteFunc(expired, func(id string) bool { return id == b.order.GetTested() || id == accepted(list) })
-	}
-	for _, s := range all {
-		if slices.Contains(s.Tags, incompleteTag) {
-			expired = append(expired, s.ID)
-		}
-	}
-	if err = cmp.Or(err, b.repo.Delete(ctx, expired)); err != nil {
-		reply.Warning = "expired backups were not deleted: " + err.Error()
-	}
-	return reply, nil
-}
-
-// accepted returns the ID of the backup whose accepted size hides a larger one from backups.Larger, or "".
-func accepted(list []*skepv1.VolumeBackup) string {
-	for i, b := range slices.Backward(list) {
-		if b.GetSizeAccepted() && backups.Larger(append(slices.Clone(list[:i]), list[len(list)-1])) != nil {
-			return b.GetSnapshot()
-		}
-	}
-	return ""
 }

@@ -1,13 +1,11 @@
 package volumebackup
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/moby/moby/api/types/container"
@@ -19,9 +17,7 @@ import (
 )
 
 const (
-	// freezeLimit is how long containers may be paused.
-	freezeLimit = time.Minute
-	// holdLimit is how long the second pass may take while tasks are stopped, or between the hooks.
+	// holdLimit is how long the second pass may take at most.
 	holdLimit = time.Hour
 	// hookTimeout bounds the commands before and after a backup.
 	hookTimeout = 10 * time.Minute
@@ -81,13 +77,13 @@ func (b *backup) withHooks(ctx context.Context, f func(context.Context) error) (
 	return errors.Join(err, run(context.WithoutCancel(ctx), model.BackupAfterLabel, b.config.After))
 }
 
-// undisturbedPass is pass, and fails if a container has run on the volumes meanwhile.
-func (b *backup) undisturbedPass(ctx context.Context) error {
+// undisturbed calls read, and fails if a container has run on the volumes meanwhile.
+func (b *backup) undisturbed(ctx context.Context, read func(context.Context) error) error {
 	before, err := b.writers(ctx)
 	if err != nil {
 		return err
 	}
-	if err := b.pass(ctx); err != nil {
+	if err := read(ctx); err != nil {
 		return err
 	}
 	after, err := b.writers(ctx)
@@ -107,32 +103,6 @@ func (b *backup) undisturbedPass(ctx context.Context) error {
 	return nil
 }
 
-func (b *backup) whilePaused(ctx context.Context) error {
-	list, err := b.writers(ctx)
-	if err != nil {
-		return err
-	}
-	var ids []string
-	for _, c := range list {
-		if writes(c) {
-			ids = append(ids, c.ID)
-		}
-	}
-	if len(ids) == 0 {
-		return b.undisturbedPass(ctx)
-	}
-	tooLong := fmt.Errorf("the changed files were not stored within %s of pausing: use the mode dump, hooks or stop", freezeLimit)
-	ctx, cancel := context.WithTimeoutCause(ctx, freezeLimit, tooLong)
-	defer cancel()
-	thaw, err := b.Engine.Freeze(ctx, ids, freezeLimit+5*time.Second)
-	if err != nil {
-		return err
-	}
-	thaw = sync.OnceValue(thaw)
-	defer context.AfterFunc(ctx, func() { _ = thaw() })() // at once, while restic is still ending
-	return errors.Join(cmp.Or(b.undisturbedPass(ctx), context.Cause(ctx)), thaw())
-}
-
 func (b *backup) whileStopped(ctx context.Context) error {
 	if err := b.holder.Stop(); err != nil {
 		return err
@@ -144,7 +114,7 @@ func (b *backup) whileStopped(ctx context.Context) error {
 		}
 		i := slices.IndexFunc(list, func(c *container.InspectResponse) bool { return c.State.Running })
 		if i < 0 {
-			return errors.Join(b.undisturbedPass(ctx), b.holder.Resume())
+			return errors.Join(b.undisturbed(ctx, b.pass), b.holder.Resume())
 		}
 		c, limit := list[i], stopTimeout
 		if grace := c.Config.StopTimeout; grace != nil {

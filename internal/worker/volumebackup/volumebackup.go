@@ -6,6 +6,7 @@
 package volumebackup
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -30,11 +31,16 @@ const (
 	completeTag   = "skep"
 	incompleteTag = "skep-incomplete"
 	acceptedTag   = "size-accepted"
+	// heirTag says that the swarm of this backup has also made those without swarmTag.
+	heirTag = "owns-untagged"
 
 	modeTag       = "mode"
 	bytesTag      = "bytes"
 	volumeTag     = "volume"
 	checkpointTag = "checkpoint"
+	swarmTag      = "swarm"
+	// afterTag is the highest rank among the backups that were made earlier.
+	afterTag = "after"
 )
 
 // dumpFile is the name of the only file in a dump's snapshot.
@@ -79,7 +85,7 @@ func (c *Call) Check(ctx context.Context, create bool) error {
 	return err
 }
 
-// List returns the backups, oldest first.
+// List returns the backups in the order in which they were made.
 func (c *Call) List(ctx context.Context) ([]*skepv1.VolumeBackup, error) {
 	all, err := c.repo.Snapshots(ctx)
 	if model.KindOf(err) == model.NotFound {
@@ -88,14 +94,24 @@ func (c *Call) List(ctx context.Context) ([]*skepv1.VolumeBackup, error) {
 	return backupsOf(all), err
 }
 
+// value returns the value of a tag, or "".
+func value(s restic.Snapshot, tag string) string { return strings.Join(s.Values(tag), "") }
+
+// rank orders snapshots as they were made, even if a clock was wrong.
+func rank(s restic.Snapshot) int64 {
+	after, _ := strconv.ParseInt(value(s, afterTag), 10, 64) // most have none
+	return max(s.Time.UnixNano(), after+1)
+}
+
 func backupsOf(snapshots []restic.Snapshot) []*skepv1.VolumeBackup {
 	var list []*skepv1.VolumeBackup
-	for _, s := range snapshots {
+	byRank := func(a, b restic.Snapshot) int { return cmp.Compare(rank(a), rank(b)) }
+	for _, s := range slices.SortedStableFunc(slices.Values(snapshots), byRank) {
 		if slices.Contains(s.Tags, completeTag) {
-			size, _ := strconv.ParseUint(strings.Join(s.Values(bytesTag), ""), 10, 64) // zero if a user has removed the tag
+			size, _ := strconv.ParseUint(value(s, bytesTag), 10, 64) // zero if a user has removed the tag
 			list = append(list, &skepv1.VolumeBackup{
-				Snapshot: s.ID, Time: timestamppb.New(s.Time), Mode: strings.Join(s.Values(modeTag), ""), Volumes: s.Values(volumeTag),
-				Bytes: size, SizeAccepted: slices.Contains(s.Tags, acceptedTag),
+				Snapshot: s.ID, Time: timestamppb.New(s.Time), Mode: value(s, modeTag), Volumes: s.Values(volumeTag),
+				Bytes: size, SizeAccepted: slices.Contains(s.Tags, acceptedTag), Swarm: value(s, swarmTag),
 			})
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -63,9 +64,13 @@ func requestCommand(a *cmdutil.App, req *skepv1.RequestBackupRequest, c *cobra.C
 			return fmt.Errorf("wait for the %s, which goes on: %w", what, err)
 		}
 		if err := a.PrintResponse(result, nil); err != nil || result.GetError() != "" {
-			return cmp.Or(err, fmt.Errorf("the %s failed: %s", what, result.GetError()))
+			outcome := map[bool]string{true: "has not passed", false: "failed"}[result.GetSkipped()]
+			return cmp.Or(err, fmt.Errorf("the %s %s: %s", what, outcome, result.GetError()))
 		}
 		a.Infof("the %s succeeded: backup %.8s, %s", what, result.GetSnapshot(), byteSize(int64(result.GetBytes())))
+		if paused := time.Duration(result.GetPausedMillis()) * time.Millisecond; paused >= time.Second {
+			a.Infof("its containers were paused for %s", paused.Round(time.Second/10))
+		}
 		if result.GetWarning() != "" {
 			a.Infof("warning: %s", result.GetWarning())
 		}
@@ -107,26 +112,37 @@ after the loss of another, name it as SERVICE or SERVICE.SLOT.`,
 		RunE: func(c *cobra.Command, given []string) error {
 			selector.Name = given[0]
 			return cmdutil.Show(c.Context(), a, cmdutil.With((*skepclient.Client).ListVolumeBackups, selector),
-				func(r *skepv1.ListVolumeBackupsResponse) error {
-					var rows [][]string
-					for _, b := range r.GetBackups() {
-						rows = append(rows, []string{
-							fmt.Sprintf("%.8s", b.GetSnapshot()), b.GetTime().AsTime().Local().Format(backupTime), b.GetMode(),
-							cmdutil.OrDash(strings.Join(b.GetVolumes(), ", ")), byteSize(int64(b.GetBytes())),
-							map[bool]string{true: "yes", false: "-"}[b.GetTested()],
-						})
-					}
-					if len(rows) == 0 {
-						a.Infof("Target %s has no backups of the replica %s. If its service was renamed, give the former name.",
-							r.GetTarget(), volumes.SlotName(r.GetSlot()))
-						return nil
-					}
-					return a.Table([]string{"BACKUP", "TIME", "MODE", "VOLUMES", "SIZE", "TESTED"}, rows)
-				})
+				func(r *skepv1.ListVolumeBackupsResponse) error { return printBackups(a, r) })
 		},
 	}
 	addTargetFlag(c, selector)
 	return c
+}
+
+// printBackups prints a list of backups. It names their swarms only if some are from another one.
+func printBackups(a *cmdutil.App, r *skepv1.ListVolumeBackupsResponse) error {
+	if len(r.GetBackups()) == 0 {
+		a.Infof("Target %s has no backups of the replica %s. If its service was renamed, give the former name.",
+			r.GetTarget(), volumes.SlotName(r.GetSlot()))
+		return nil
+	}
+	header := []string{"BACKUP", "TIME", "MODE", "VOLUMES", "SIZE", "TESTED"}
+	if slices.ContainsFunc(r.GetBackups(), (*skepv1.VolumeBackup).GetForeign) {
+		header = append(header, "SWARM")
+	}
+	var rows [][]string
+	for _, b := range r.GetBackups() {
+		swarm := "this"
+		if b.GetForeign() || b.GetSwarm() == "" {
+			swarm = cmdutil.OrDash(fmt.Sprintf("%.12s", b.GetSwarm()))
+		}
+		rows = append(rows, []string{
+			fmt.Sprintf("%.8s", b.GetSnapshot()), b.GetTime().AsTime().Local().Format(backupTime), b.GetMode(),
+			cmdutil.OrDash(strings.Join(b.GetVolumes(), ", ")), byteSize(int64(b.GetBytes())),
+			map[bool]string{true: "yes", false: "-"}[b.GetTested()], swarm,
+		}[:len(header)])
+	}
+	return a.Table(header, rows)
 }
 
 func addTargetFlag(c *cobra.Command, selector *skepv1.BackupSelector) {

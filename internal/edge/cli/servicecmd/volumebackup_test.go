@@ -45,6 +45,7 @@ func TestVolumeBackupOutput(t *testing.T) {
 		{"backup", `"backups_requested": 2, "last": {"requests": 2, "error": "full"}`, "the backup of db.1 failed: full"},
 		{"backup", `"backups_requested": 1, "last": {"requests": 1}`, "no longer backed up"},
 		{"test", `"tests_requested": 1, "last_test": {"requests": 1, "error": "damaged"}`, "the restore test of db.1 failed: damaged"},
+		{"test", `"tests_requested": 1, "last_test": {"requests": 1, "error": "no task", "skipped": true}`, "db.1 has not passed: no task"},
 		{"backups", `"since": null`, "pause   data      1kB    yes"},
 	} {
 		host := backupManager(t, map[string]string{

@@ -102,6 +102,14 @@ func printVolumes(a *cmdutil.App, o *skepv1.VolumeOverview, all bool) error {
 			a.Infof("%s", transferLine(t))
 		}
 	}
+	for _, b := range o.GetBackups() {
+		if text := b.GetLast().GetError(); text != "" {
+			a.Infof("last backup of %s: %q", volumes.SlotName(b.GetSlot()), text)
+		}
+		if text := b.GetLastTest().GetError(); text != "" {
+			a.Infof("last restore test of %s: %q", volumes.SlotName(b.GetSlot()), text)
+		}
+	}
 	for _, warning := range o.GetWarnings() {
 		a.Infof("warning: the list is incomplete: %s", warning)
 	}
@@ -160,7 +168,9 @@ func lastResult(good, last *skepv1.BackupResult) string {
 	if good != nil {
 		text = cmdutil.Ago(good.GetStartedAt().AsTime())
 	}
-	if last.GetError() != "" {
+	if last.GetSkipped() {
+		text += " (command did not run)"
+	} else if last.GetError() != "" {
 		text += " (last attempt failed)"
 	}
 	return text

@@ -20,8 +20,8 @@ func volumeTargetCommand(a *cmdutil.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "target",
 		Short: "Manage the places where backups of volumes are stored",
-		Long: `Manage the places where backups of volumes are stored: S3 buckets, and directories that the nodes mount.
-Only admins add and remove targets.`,
+		Long: `Manage the places where backups of volumes are stored: S3 buckets, REST and SFTP servers, and
+directories that the nodes mount. Only admins add and remove targets.`,
 		Example: `  skep volume target ls`,
 	}
 	c.AddCommand(targetAddCommand(a), targetLsCommand(a), targetRmCommand(a))
@@ -35,14 +35,16 @@ func targetAddCommand(a *cmdutil.App) *cobra.Command {
 		Use:   "add NAME LOCATION",
 		Short: "Add a backup target",
 		Long: `Add a backup target, after checking that it can be written to. LOCATION is s3:https://HOST/BUCKET[/PREFIX],
-or the absolute path of a directory that the nodes mount. The nodes need restic 0.14 or later.
+rest:https://HOST[/PATH], sftp:USER@HOST:PATH, sftp://USER@HOST:PORT/PATH, or the absolute path of a
+directory that the nodes mount. The nodes need restic 0.14 or later.
 
 Backups are encrypted with a recovery key. For a new location, -o writes a new key to a file. Keep that
 outside the swarm: without it no backup can be read once the swarm is lost, and with it all can. For a
 location that has backups, or to change the settings of a target, pass its key with --key.
 
 The secret of an S3 target has the lines AWS_ACCESS_KEY_ID=… and AWS_SECRET_ACCESS_KEY=…, and may set
-other variables that begin with AWS_.`,
+other variables that begin with AWS_. That of a REST server has RESTIC_REST_USERNAME=… and
+RESTIC_REST_PASSWORD=…. That of an SFTP server has a private SSH key and the server's host keys.`,
 		Example: `  skep volume target add offsite s3:https://s3.example/bucket --secret s3_keys -o recovery.key
   skep volume target add nas /mnt/backups --key recovery.key --swarm`,
 		Args: cmdutil.Args(2, 2),
@@ -80,7 +82,7 @@ other variables that begin with AWS_.`,
 			return err
 		},
 	}
-	c.Flags().StringVar(&target.Secret, "secret", "", "the secret with the credentials for S3")
+	c.Flags().StringVar(&target.Secret, "secret", "", "the secret with the credentials for the server")
 	c.Flags().StringVarP(&out, "output", "o", "", "file to write a new recovery key to")
 	c.Flags().StringVar(&keyFile, "key", "", "file with an existing recovery key; - is standard input")
 	c.Flags().BoolVar(&target.Swarm, "swarm", false, "also store a backup of the swarm's own state there every day")

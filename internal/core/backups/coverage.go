@@ -1,0 +1,176 @@
+package backups
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/lifecycle"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/volumes"
+)
+
+// Gap is a set of local volumes that a slot mounts, and that its node cannot back up.
+type Gap struct {
+	Slot *skepv1.Slot
+	// Sources are those of the mounts.
+	Sources []string
+	Node    string
+}
+
+// String describes the gap, and how to close it.
+func (g Gap) String() string {
+	return fmt.Sprintf("volume %s of %s is not backed up, because it was created on node %s with a driver or driver options: "+
+		"use a plain volume, or declare the driver and its options in the mount to leave it out",
+		strings.Join(g.Sources, ", "), volumes.SlotName(g.Slot), g.Node)
+}
+
+// Gaps returns the gaps of a service with a spec, by slot. Only its node knows that a volume has driver options: it
+// shows when a task has started on a volume that the slot's record lacks.
+func Gaps(s *store.Snapshot, spec *api.ServiceSpec) []Gap {
+	name, labels := spec.GetAnnotations().GetName(), spec.GetAnnotations().GetLabels()
+	id := s.IDByName(model.Services, name)
+	if labels[model.BackupLabel] == "" || id == "" {
+		return nil
+	}
+	var gaps []Gap
+	started := lastStarted(slices.Collect(s.TasksByService(id)))
+	for _, slot := range slices.Sorted(maps.Keys(started)) {
+		task, record := started[slot], volumes.Find(s, name, slot)
+		recorded := record.GetCurrent().GetVolumes()
+		if record != nil && record.GetCurrent().GetNodeId() != task.GetNodeId() || len(recorded) > 0 && labels[model.BackupDumpLabel] != "" {
+			continue // it was released or moved since, or its files are not what is stored
+		}
+		missing := slices.DeleteFunc(localSources(spec.GetTask()), func(source string) bool {
+			return !slices.Contains(localSources(task.GetSpec()), source) ||
+				slices.ContainsFunc(recorded, func(v *skepv1.LocalVolume) bool { return v.GetSource() == source })
+		})
+		if len(missing) > 0 {
+			node := cmp.Or(s.Node(task.GetNodeId()).GetDescription().GetHostname(), task.GetNodeId())
+			gaps = append(gaps, Gap{Slot: &skepv1.Slot{Service: name, Slot: slot}, Sources: missing, Node: node})
+		}
+	}
+	return gaps
+}
+
+// lastStarted returns the newest task of each slot whose container has started.
+func lastStarted(tasks []*api.Task) map[uint64]*api.Task {
+	last := map[uint64]*api.Task{}
+	for _, t := range tasks {
+		state := t.GetStatus().GetState()
+		// A task that was shut down may have waited for its volumes until then.
+		ran := state == api.TaskState_RUNNING || state == api.TaskState_COMPLETE ||
+			state == api.TaskState_FAILED && t.GetStatus().GetContainer().GetExitCode() > 0
+		if old := last[t.GetSlot()]; ran && (old == nil || created(t, old) > 0) {
+			last[t.GetSlot()] = t
+		}
+	}
+	return last
+}
+
+func created(a, b *api.Task) int {
+	return a.GetMeta().GetCreatedAt().AsTime().Compare(b.GetMeta().GetCreatedAt().AsTime())
+}
+
+// sources returns the distinct sources of the mounts that match.
+func sources(spec *api.TaskSpec, match func(*api.Mount) bool) []string {
+	var list []string
+	for _, m := range spec.GetContainer().GetMounts() {
+		if match(m) && !slices.Contains(list, m.GetSource()) {
+			list = append(list, m.GetSource())
+		}
+	}
+	return list
+}
+
+func localSources(spec *api.TaskSpec) []string { return sources(spec, model.IsLocalVolume) }
+
+// LeftOut describes the writable volumes that a spec excludes from its backups by declaring a driver; "" if there are
+// none.
+func LeftOut(spec *api.ServiceSpec) string {
+	labels := spec.GetAnnotations().GetLabels()
+	list := sources(spec.GetTask(), func(m *api.Mount) bool {
+		return m.GetType() != api.Mount_BIND && model.PersistsWrites(m) && !model.IsLocalVolume(m)
+	})
+	if len(list) == 0 || labels[model.BackupLabel] == "" || labels[model.BackupDumpLabel] != "" {
+		return ""
+	}
+	return fmt.Sprintf("the backups of service %s leave out volume %s: cluster volumes and volumes with a driver or driver options "+
+		"need the backups of their own storage", spec.GetAnnotations().GetName(), strings.Join(list, ", "))
+}
+
+// Warnings returns what is known at deployment about the volumes of a spec that will not be backed up.
+func Warnings(s *store.Snapshot, spec *api.ServiceSpec) []string {
+	var list []string
+	if text := LeftOut(spec); text != "" {
+		list = append(list, text)
+	}
+	if gaps := Gaps(s, spec); len(gaps) > 0 {
+		list = append(list, gaps[0].String())
+	}
+	return list
+}
+
+// Awaiting returns the volumes that a slot's service has begun to mount since its last good backup of files.
+func (s Slot) Awaiting() []string {
+	var names []string
+	stored := s.Status.GetGood().GetVolumes()
+	for _, v := range Volumes(s) {
+		if len(stored) > 0 && !slices.Contains(stored, v.GetName()) {
+			names = append(names, v.GetName())
+		}
+	}
+	return names
+}
+
+// Restorable returns those of a backup's volumes that a restore in place replaces: the ones that the slot's service
+// mounts, or all if there is no such service. named is what the user asked for.
+func Restorable(s *store.Snapshot, slot *skepv1.Slot, b *skepv1.VolumeBackup, named string) ([]string, error) {
+	service := volumes.Service(s, slot)
+	if service == nil {
+		return b.GetVolumes(), nil
+	}
+	var used, unused []string
+	mounted := mountedNames(s, service, slot)
+	for _, name := range b.GetVolumes() {
+		if slices.Contains(mounted, name) {
+			used = append(used, name)
+		} else {
+			unused = append(unused, name)
+		}
+	}
+	renamed := len(unused) > 0 && len(mounted) > len(used)
+	if len(used) > 0 && (!renamed || slices.Contains(used, named)) {
+		return used, nil
+	}
+	return nil, model.Errorf(model.Precondition, "backup %.8s of %s has volume %s, which service %s does not mount: mount it again and "+
+		"repeat the restore, name a volume that is in both, or restore into a new volume with --as",
+		b.GetSnapshot(), volumes.SlotName(slot), strings.Join(unused, ", "), slot.GetService())
+}
+
+// mountedNames returns the names of the volumes on a node's disk that a slot mounts.
+func mountedNames(s *store.Snapshot, service *api.Service, slot *skepv1.Slot) []string {
+	spec, current := service.GetSpec(), volumes.Find(s, slot.GetService(), slot.GetSlot()).GetCurrent()
+	task := &api.Task{Spec: spec.GetTask(), ServiceAnnotations: spec.GetAnnotations(), Slot: slot.GetSlot(), ServiceId: service.GetId()}
+	node := volumes.TemplateNode(s.Node(current.GetNodeId()))
+	node.ID, node.Hostname = current.GetNodeId(), cmp.Or(node.Hostname, current.GetHostname()) // it may have left the swarm
+	expanded, err := lifecycle.Expand(task, node)
+	if err != nil {
+		return nil // no node would start such a task
+	}
+	return sources(&api.TaskSpec{Runtime: &api.TaskSpec_Container{Container: expanded}}, model.IsNodeVolume)
+}
+
+// RestoreAdvice returns how a slot whose node is lost gets its data from a backup.
+func RestoreAdvice(s *store.Snapshot, slot volumes.Slot) string {
+	if Status(s, slot).GetGood().GetDump() {
+		return fmt.Sprintf("save the last dump with `skep volume dump %s -o FILE` and load it after `skep volume release %[1]s`",
+			volumes.SlotName(slot))
+	}
+	return fmt.Sprintf("restore a backup with `skep volume restore %s`", volumes.SlotName(slot))
+}

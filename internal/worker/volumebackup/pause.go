@@ -1,0 +1,105 @@
+package volumebackup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"sync"
+	"time"
+
+	"github.com/skep-dev/skep/internal/worker/treecopy"
+)
+
+const (
+	// manyFiles is the number of files from which restic needs seconds to find those that have changed.
+	manyFiles = 10_000
+	// shortPauses is how often a backup tries a short pause. Each that does not suffice costs a pass.
+	shortPauses = 2
+)
+
+// firstPass describes the pass that was made while the containers ran.
+type firstPass struct {
+	// checkpoint precedes it.
+	checkpoint treecopy.Checkpoint
+	files      uint64
+	took       time.Duration
+	// complete is false if files have vanished.
+	complete bool
+}
+
+// pauseLimit bounds a pause, for a target that stops answering. The second pass has less to store than the first.
+func (p firstPass) pauseLimit() time.Duration {
+	return min(time.Minute+3*p.took, holdLimit).Round(time.Second)
+}
+
+// whilePaused stores the volumes as they are during a pause of their containers.
+//
+// With many files, it only captures the changes during the pause, and restic reads that image afterwards. If there are
+// too many changes, or if an image is outdated before restic has read it, restic reads the volumes during a pause.
+func (b *backup) whilePaused(ctx context.Context, first firstPass) error {
+	for attempt := 0; first.files >= manyFiles && attempt < shortPauses; attempt++ {
+		if done, err := b.shortPause(ctx, first); done || err != nil {
+			return err
+		}
+	}
+	return b.pause(ctx, first.pauseLimit(), b.pass)
+}
+
+// shortPause is one attempt of whilePaused. It reports whether the last snapshot is consistent.
+func (b *backup) shortPause(ctx context.Context, first firstPass) (done bool, _ error) {
+	dir, err := os.MkdirTemp(b.work, "image")
+	if err != nil {
+		return false, err
+	}
+	defer func() { _ = os.RemoveAll(dir) }() // Close tries again
+	var image *treecopy.Image
+	if err := b.pause(ctx, first.pauseLimit(), func(ctx context.Context) (err error) {
+		if image, err = first.checkpoint.Capture(ctx, dir, b.dirs()...); err != nil {
+			image = nil
+			return b.pass(ctx)
+		}
+		return nil
+	}); err != nil || image == nil || image.Unchanged() && first.complete {
+		return true, err
+	}
+	before := b.source.Parent
+	var failure error
+	outdated := image.Read(ctx, func() { failure = b.pass(ctx) })
+	if outdated == nil {
+		return true, failure
+	}
+	b.source.Parent = before // a file may have changed unnoticed after that pass has read it
+	return false, context.Cause(ctx)
+}
+
+// pause calls read while no container writes to the volumes.
+func (b *backup) pause(ctx context.Context, limit time.Duration, read func(context.Context) error) error {
+	list, err := b.writers(ctx)
+	if err != nil {
+		return err
+	}
+	var ids []string
+	for _, c := range list {
+		if writes(c) {
+			ids = append(ids, c.ID)
+		}
+	}
+	if len(ids) == 0 {
+		return b.undisturbed(ctx, read)
+	}
+	tooLong := fmt.Errorf("the changed files were not stored within %s of pausing: check the target, "+
+		"or use the mode dump, hooks or stop", limit)
+	ctx, cancel := context.WithTimeoutCause(ctx, limit, tooLong)
+	defer cancel()
+	began := time.Now()
+	thaw, err := b.Engine.Freeze(ctx, ids, limit+5*time.Second)
+	if err != nil {
+		return err
+	}
+	defer func() { b.paused = max(b.paused, time.Since(began)) }()
+	thaw = sync.OnceValue(thaw)
+	defer context.AfterFunc(ctx, func() { _ = thaw() })() // at once, while restic is still ending
+	return errors.Join(cmp.Or(b.undisturbed(ctx, read), context.Cause(ctx)), thaw())
+}
