@@ -7,6 +7,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/reason"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -132,8 +133,8 @@ func otherwise(s *store.Snapshot, record *skepv1.SlotVolumes) string {
 		revert = "return to the copy before a move with `skep volume revert " + volumes.SlotName(record) + "`, "
 	}
 	if record.GetGuarded() {
-		return fmt.Sprintf("restore a backup with `skep volume restore %s`, %s"+
-			"or start without the data with `skep volume release %[1]s`", volumes.SlotName(record), revert)
+		return fmt.Sprintf("%s, %sor start without the data with `skep volume release %s`", backups.RestoreAdvice(s, record), revert,
+			volumes.SlotName(record))
 	}
 	return fmt.Sprintf("name another node that has the data with `skep volume assign %s NODE`, %s"+
 		"or start without the data with `skep volume release %[1]s`", volumes.SlotName(record), revert)
