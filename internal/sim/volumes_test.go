@@ -28,6 +28,13 @@ func database(name string, labels ...string) swarm.ServiceSpec {
 	return s
 }
 
+// cache is like database, for a service that does not wait for its data.
+func cache(name string) swarm.ServiceSpec {
+	s := database(name)
+	s.Labels[model.StayLabel] = "false"
+	return s
+}
+
 // of returns the containers that run for the service with a name.
 func (w *world) of(name string) []running {
 	return slices.DeleteFunc(w.containers(), func(c running) bool { return c.serviceName != name })
@@ -248,7 +255,7 @@ func TestWipedVolumeIsNoticed(t *testing.T) {
 		w.await("it starts on the volume that was accepted", 10*time.Second, w.onlyOn("db", home))
 		w.await("nothing is wrong", 10*time.Second, w.allClear)
 
-		wipe(w.createOn(home, database("cache")), "cache")
+		wipe(w.createOn(home, cache("cache")), "cache")
 		w.await("without the label it starts", 10*time.Second, w.onlyOn("cache", home))
 		w.await("status reports it", 10*time.Second, w.names("volume cache of cache.1 was deleted"))
 		w.check(errors.Join(w.volume("dismiss", "cache"), w.allClear()))
@@ -259,7 +266,7 @@ func TestVolumeWithoutStay(t *testing.T) {
 	inWorld(t, 84, 2, func(w *world) {
 		w.initSwarm(1)
 		manager, home := w.machines[0], w.machines[1]
-		id := w.createOn(home, database("shop_cache"))
+		id := w.createOn(home, cache("shop_cache"))
 		w.createOn(home, service("filler", 1))
 		w.check(w.update(id, func(s *swarm.ServiceSpec) { s.TaskTemplate.ForceUpdate++ }))
 		w.sleep(20 * time.Second)
@@ -402,7 +409,7 @@ func TestRollbackFindsTheFormerVolume(t *testing.T) {
 	inWorld(t, 89, 2, func(w *world) {
 		w.initSwarm(1)
 		manager, home := w.machines[0], w.machines[1]
-		id := w.createOn(home, database("cache"))
+		id := w.createOn(home, cache("cache"))
 		w.createOn(home, service("filler", 1))
 		mount := func(source string, constraints ...string) {
 			w.check(w.update(id, func(s *swarm.ServiceSpec) {

@@ -50,7 +50,7 @@ func CommandSpec(s *store.Snapshot, service *api.Service, req *skepv1.RunCommand
 		m.Source = slotTemplate.ReplaceAllLiteralString(serviceTemplate.ReplaceAllLiteralString(m.GetSource(), name),
 			strconv.FormatUint(slot, 10))
 	}
-	if node != "" && !volumes.Follows(service, slot) {
+	if node != "" && (!s.Allows(model.LevelVolumes) || !volumes.Follows(service, slot)) {
 		if spec.GetTask().GetPlacement() == nil {
 			spec.Task.Placement = new(api.Placement)
 		}

@@ -185,11 +185,10 @@ func TestSlotsThatShareVolumesMoveTogether(t *testing.T) {
 
 func TestRefusals(t *testing.T) {
 	for want, setUp := range map[string]func(*world){
-		"bind mounts cannot move":               func(w *world) { w.service("db", 1, "data /srv") },
-		"mounts volume conf, read-only":         func(w *world) { w.service("db", 1, "data conf:ro") },
-		"take the node out of the name":         func(w *world) { w.service("db", 1, "data-{{.Node.Hostname}}") },
-		"task web.1 also mounts volume data":    func(w *world) { w.service("db", 1, "data"); w.service("web", 1, "data:ro", unlabeled) },
-		"web.1 shares the volumes, and does no": func(w *world) { w.service("db", 1, "data"); w.service("web", 1, "data", unlabeled) },
+		"bind mounts cannot move":            func(w *world) { w.service("db", 1, "data /srv") },
+		"mounts volume conf, read-only":      func(w *world) { w.service("db", 1, "data conf:ro") },
+		"take the node out of the name":      func(w *world) { w.service("db", 1, "data-{{.Node.Hostname}}") },
+		"task web.1 also mounts volume data": func(w *world) { w.service("db", 1, "data"); w.service("web", 1, "data:ro", unlabeled) },
 		"insufficient resources on 2 nodes": func(w *world) { // each would fit by itself
 			w.service("db", 1, "data", reserving(3e9))
 			w.service("web", 1, "data", reserving(3e9))
@@ -251,13 +250,22 @@ func TestDrainMovesOneSlotAtATime(t *testing.T) {
 	}
 }
 
-// A service that begins to use the volume during the copy would be left behind with a locked one.
-func TestNewUserEndsTheMove(t *testing.T) {
+// A service that begins to use the volume during the copy moves too, unless it brings a volume that has not been copied.
+func TestNewUserDuringMove(t *testing.T) {
 	w := newWorld(t)
 	w.service("db", 1, "data")
 	move := w.begin("db")
 	w.want(move, transfers.Times{}, transfers.Proceed)
 	w.service("late", 1, "data")
+	w.advance(move, 3)
+	if c := volumes.Find(w.s, "late", 1).GetCurrent(); c.GetNodeId() != move.GetToNodeId() {
+		t.Errorf("the new service has %v", c)
+	}
+
+	w = newWorld(t)
+	w.service("db", 1, "data")
+	move = w.begin("db")
+	w.service("late", 1, "data logs")
 	w.want(move, transfers.Times{}, transfers.GiveUp)
 	tx := store.Begin(w.s, w.s.Index()+1, w.now)
 	if err := transfers.Advance(tx, rand.Reader, move); err == nil {
@@ -315,7 +323,7 @@ func TestRestoreWaitsUntilALostNodeIsRemoved(t *testing.T) {
 func TestFailedRestoreKeepsASlotWithoutDataHeld(t *testing.T) {
 	w := newWorld(t)
 	restore, _ := transfers.New(w.s, skepv1.VolumeTransfer_RESTORE, &skepv1.Slot{Service: "db", Slot: 1})
-	restore.Id, restore.ToNodeId = "restore", "n2"
+	restore.Id, restore.ToNodeId, restore.Volumes = "restore", "n2", []*skepv1.TransferredVolume{{Name: "data"}}
 	w.write(func(tx *store.Tx) error { return transfers.Begin(tx, rand.Reader, restore) })
 	w.write(func(tx *store.Tx) error { return transfers.Fail(tx, rand.Reader, restore, "no space") })
 	if record := volumes.Find(w.s, "db", 1); !strings.Contains(record.GetHeld(), "skep volume restore db.1") ||
