@@ -26,3 +26,18 @@ func deploymentProblems(e *evaluation) []*skepv1.Problem {
 		return &skepv1.Problem{Text: text + "; deploy the stack again, roll it back or remove it", Command: "skep deploy --name " + stack}
 	})
 }
+
+// deploymentNotes names the deployments that the leader is running, which may have no client.
+func deploymentNotes(e *evaluation) (notes []*skepv1.Problem) {
+	for _, d := range deployments.All(e.State) {
+		if d.Error != "" || len(d.Remaining) == 0 || len(notes) == maxGroups {
+			continue
+		}
+		text := fmt.Sprintf("stack %s is being deployed; not deployed yet: %s", d.Stack, FewOf(d.Remaining))
+		if d.Waiting != "" {
+			text += "; " + d.Waiting
+		}
+		notes = append(notes, &skepv1.Problem{Code: "deployment-running", Kind: OfSwarm, Text: text, Since: stamp(d.Started)})
+	}
+	return notes
+}

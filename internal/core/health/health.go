@@ -60,7 +60,7 @@ func sources() []func(*evaluation) []*skepv1.Problem {
 
 // noteSources returns the functions that find conditions which may be intended.
 func noteSources() []func(*evaluation) []*skepv1.Problem {
-	return []func(*evaluation) []*skepv1.Problem{volumeFindingNotes, protectionNotes, anonymousNotes, backupRemarks}
+	return []func(*evaluation) []*skepv1.Problem{deploymentNotes, volumeFindingNotes, protectionNotes, anonymousNotes, backupRemarks}
 }
 
 // evaluation is one run of the model.

@@ -42,13 +42,18 @@ func worstFirst[T interface{ GetHealth() string }](list []T) []T {
 	return slices.SortedStableFunc(slices.Values(list), func(a, b T) int { return compareStates(rank(a), rank(b)) })
 }
 
-// verdict returns the summary of `skep status`, with the problems below it.
+// verdict returns the summary of `skep status`, with the problems and notes below it.
 func (v *view) verdict() section {
 	head := notice{State: stateOf(v.overview.GetHealth()), Title: v.overview.GetSummary()}
 	if v.leader == "" { // the state that was evaluated is out of date
 		head = v.noLeader()
 	}
-	return card("health", "", block{ID: "verdict", Template: "verdict", Data: head}, v.problemList("problems", v.overview.GetDetails()))
+	var notes []cell
+	for _, note := range v.overview.GetNotes() {
+		notes = append(notes, v.describe(note))
+	}
+	return card("health", "", block{ID: "verdict", Template: "verdict", Data: head}, v.problemList("problems", v.overview.GetDetails()),
+		block{ID: "notes", Template: "notes", Data: notes})
 }
 
 // noLeader describes the loss of the quorum.

@@ -357,3 +357,13 @@ func TestVerdictOfJobsAndLostNodes(t *testing.T) {
 		t.Errorf("with a lost node:\n%s", page)
 	}
 }
+
+func TestOverviewShowsNotes(t *testing.T) {
+	db := service("db", 1)
+	db.Spec.Task.GetContainer().Mounts = []*api.Mount{{Type: api.Mount_VOLUME, Source: "data", Target: "/data"}}
+	b := newBench(t, node("n1"), db, task("t1", db, 1, api.TaskState_RUNNING))
+	b.change(t, func(tx *store.Tx) error { return tx.RaiseLevel(rand.Reader, model.LevelNewest, "") })
+	if page := b.page(t, "overview"); !strings.Contains(page, "Notes (1)") || !strings.Contains(page, "<code>skep volume protect on</code>") {
+		t.Errorf("with an unprotected volume:\n%s", page)
+	}
+}
