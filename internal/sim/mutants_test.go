@@ -54,6 +54,7 @@ var volumeMutants = []mutant{
 	{"state restore", "starts without", []edit{{"control/backup/volumes.go", "if to == model.LevelVolumes {", "if false {"}}},
 	{"rename", "which was removed", []edit{{"core/volumes/claim.go", ", formerWriter(s, t))", ")"}}},
 	{"status", "copies of", []edit{{"core/volumes/findings.go", "slices.Concat(b.splits(r), b.unused(r))", "slices.Concat(b.unused(r))"}}},
+	{"late backup", "is in no backup", []edit{{"core/health/backups.go", "case !late.IsZero():", "case false:"}}},
 }
 
 // unitMutants remove the rules of rollouts that the model lacks: those of nodes, clients and scheduled jobs. The tests

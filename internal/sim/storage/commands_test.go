@@ -84,7 +84,7 @@ func pick[T any](u *user, from ...T) T { return from[u.random.IntN(len(from))] }
 func (u *user) play() {
 	u.seeded = pick(u, false, true)
 	u.oracle.note("seeded: %v", u.seeded)
-	u.must(u.create(serviceSpec("db", 1, nil, "data")))
+	u.must(u.create(serviceSpec("db", 1, pick(u, nil, u.labels()), "data")))
 	u.pass(2 * time.Second)
 	commands := u.commands()
 	// The commands that often do not apply are tried more often.
@@ -104,6 +104,7 @@ func (u *user) play() {
 		done++
 		u.pass(pick(u, 0, 0, 0, 500*time.Millisecond, time.Second, 3*time.Second, 8*time.Second, 8*time.Second, 80*time.Second))
 	}
+	u.counts["checks of an overdue backup"] += u.oracle.overdue
 }
 
 var errSkipped = status.Error(codes.FailedPrecondition, "the command makes no sense now")
@@ -129,6 +130,8 @@ func (u *user) pass(d time.Duration) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.oracle.checkStatus()
+	u.must(u.stepBackups())
+	u.oracle.checkBackups()
 	if len(u.oracle.failures) > 0 {
 		u.Fatalf("%s\n%s\n%v", u.oracle.failures[0], strings.Join(u.oracle.log, "\n"), volumes.List(u.state.View(), ""))
 	}
@@ -169,8 +172,10 @@ func (u *user) commands() map[string]func() error {
 		"fault: drain": func() error {
 			return u.onHost("drain", func(_ *host, n *api.Node) { n.Spec.Availability = api.NodeSpec_DRAIN })
 		},
-		"fault: election": func() error { u.oracle.note("election"); u.unlocked(func() { u.stop(); u.lead() }); return nil },
-		"heal":            u.heal,
+		"fault: election":    func() error { u.oracle.note("election"); u.unlocked(func() { u.stop(); u.lead() }); return nil },
+		"fault: target full": func() error { u.oracle.note("the target is full"); u.targetFails = true; return nil },
+		"heal":               u.heal,
+		"hours pass":         func() error { u.oracle.note("hours pass"); u.jumped += 150 * time.Minute; return nil },
 	}
 }
 
@@ -184,7 +189,8 @@ func (u *user) unlocked(f func()) {
 func (u *user) name() string { return pick(u, "db", "web", "app") }
 
 func (u *user) labels() map[string]string {
-	return pick(u, nil, nil, nil, map[string]string{model.StayLabel: "true"}, map[string]string{model.StayLabel: "false"})
+	return pick(u, nil, nil, nil, map[string]string{model.StayLabel: "true"}, map[string]string{model.StayLabel: "false"},
+		map[string]string{model.BackupLabel: hourly}, map[string]string{model.BackupLabel: hourly, model.StayLabel: "true"})
 }
 
 // serviceSpec returns a replicated service. Its mounts are NAME or NAME:ro.
@@ -264,6 +270,7 @@ func (u *user) changeMounts() error {
 func (u *user) remove(service *api.Service) error {
 	u.oracle.note("remove %s", model.NameOf(service))
 	_, err := u.ops.RemoveService(u.Context(), &api.RemoveServiceRequest{ServiceId: service.GetId()})
+	u.oracle.specChanged()
 	return err
 }
 
@@ -474,6 +481,7 @@ func (u *user) removeNode() error {
 
 func (u *user) heal() error {
 	u.oracle.note("heal")
+	u.targetFails = false
 	for _, h := range u.hosts {
 		if n := u.state.View().Node(h.id); h.cut || n.GetSpec().GetAvailability() != api.NodeSpec_ACTIVE {
 			h.cut = false

@@ -2,6 +2,7 @@ package storage
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -30,6 +31,9 @@ type oracle struct {
 	split, accepted map[string]bool
 	// asked is set once a user has given up data or chosen a copy, which may leave a writer on a node that is cut off.
 	asked bool
+	// unsaved are the writes that a scheduled backup must store, and overdue counts the checks of late ones.
+	unsaved map[slotUse]unsavedWrite
+	overdue int
 }
 
 type write struct {
@@ -38,7 +42,10 @@ type write struct {
 }
 
 func newOracle(s *swarm) *oracle {
-	return &oracle{swarm: s, last: map[string]map[string]int{}, latest: map[string]write{}, split: map[string]bool{}, accepted: map[string]bool{}}
+	return &oracle{
+		swarm: s, last: map[string]map[string]int{}, latest: map[string]write{}, split: map[string]bool{}, accepted: map[string]bool{},
+		unsaved: map[slotUse]unsavedWrite{},
+	}
 }
 
 func (o *oracle) note(format string, args ...any) {
@@ -87,6 +94,9 @@ func (o *oracle) starts(s *store.Snapshot, h *host, t *api.Task) {
 			o.split[u.name] = o.split[u.name] || apart && slices.ContainsFunc(o.hosts, func(other *host) bool { return other != h && other.disks[u.name] != nil })
 			o.checkWriters(s, h, t, u.name)
 			o.writes(spec, slot, h, u.name, further)
+			if k := (slotUse{spec.GetAnnotations().GetName(), u.name, t.GetSlot()}); k.scheduled(s) {
+				o.unsaved[k] = unsavedWrite{o.serial, o.clock()}
+			}
 		}
 	}
 }
@@ -133,6 +143,7 @@ func (o *oracle) checkWriters(s *store.Snapshot, h *host, t *api.Task, name stri
 func (o *oracle) forget(name string) {
 	delete(o.last, name)
 	delete(o.latest, name)
+	maps.DeleteFunc(o.unsaved, func(k slotUse, _ unsavedWrite) bool { return k.volume == name })
 	o.asked = true
 }
 
@@ -146,6 +157,7 @@ func (o *oracle) restored(t *skepv1.VolumeTransfer, name string, writes []int) {
 // specChanged notes that some data may have lost its protection.
 func (o *oracle) specChanged() {
 	s := o.state.View()
+	maps.DeleteFunc(o.unsaved, func(k slotUse, _ unsavedWrite) bool { return !k.scheduled(s) })
 	for name, w := range o.latest {
 		if service := s.Service(s.IDByName(model.Services, w.service)); service != nil && !protected(service.GetSpec()) {
 			delete(o.latest, name)

@@ -12,11 +12,13 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/backup"
 	"github.com/skep-dev/skep/internal/control/features/slotvolumes"
 	"github.com/skep-dev/skep/internal/control/manager"
 	"github.com/skep-dev/skep/internal/control/ops"
 	"github.com/skep-dev/skep/internal/control/replica"
+	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/sim/fixture"
@@ -37,6 +39,9 @@ type swarm struct {
 	// seeded is set if the image has files at the paths of its volumes, so that a new volume is not empty.
 	seeded bool
 	serial int
+	// jumped is how far the wall clock is ahead, and targetFails is set while no backup can be stored.
+	jumped      time.Duration
+	targetFails bool
 }
 
 // startSwarm starts a swarm that runs until the test ends.
@@ -50,6 +55,11 @@ func startSwarm(t *testing.T) *swarm {
 	}
 	s.oracle, s.state = newOracle(s), fixture.NewState(t, objects...)
 	fixture.RaiseLevel(t, s.state, model.LevelNewest)
+	if err := s.write(func(tx *store.Tx) error {
+		return backups.PutTarget(tx, rand.Reader, &skepv1.BackupTarget{Name: "nas", Location: "/nas"})
+	}); err != nil {
+		t.Fatal(err)
+	}
 	s.lead()
 	t.Cleanup(func() { s.stop() })
 	return s
