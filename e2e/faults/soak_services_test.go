@@ -71,7 +71,7 @@ func (s *soak) createService(v soakService) {
 	add(v.job(), "--env", "WORK=10s")
 	add(!v.job(), "--update-monitor", "2s")
 	add(v.volume, "--mount", "type=volume,source="+v.name+",target=/data", "--env", "DATA=/data")
-	add(v.stay, "--label", "skep.stay=true")
+	add(v.volume, "--label", fmt.Sprint("skep.stay=", v.stay))
 	add(v.fence, "--label", "skep.fence=true")
 	add(v.health, "--health-cmd", "/bin/testapp get http://127.0.0.1/", "--health-interval", "2s", "--health-timeout", "20s",
 		"--health-retries", "3", "--health-start-period", "5s")

@@ -12,9 +12,9 @@ import (
 	"github.com/skep-dev/skep/internal/core/volumes"
 )
 
-// RecordVolumes brings the volume records of a restored state to a level, and notes that the nodes may be ahead of them. It
-// must run before Adapt, which removes the nodes that the records name. The state's only manager will be the caller, so its
-// level can rise at once.
+// RecordVolumes brings the volume records of a restored state to a level, and notes that the nodes may be ahead of
+// them. It must run before Adapt, which removes the nodes that the records name. The state's only manager will be the
+// caller, so its level can rise at once.
 func RecordVolumes(state *api.Snapshot, index uint64, level model.Level, random io.Reader, now time.Time) error {
 	s := store.Decode(state.GetStore(), index)
 	tx := store.Begin(s, index, now)

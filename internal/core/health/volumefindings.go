@@ -50,14 +50,15 @@ func findingProblem(f volumes.Finding) *skepv1.Problem {
 		p.Code, p.Text = "volume-separate", fmt.Sprintf("%s has its own copy of volume %s on node %s, as its constraints exclude node %s, "+
 			"where %s has its data: to share that, change them and run `skep volume assign %[1]s %[4]s`", slot, f.Volume, f.Node, f.OtherNode, other)
 	case volumes.Replicated:
-		p.Code, p.Text = "volume-separate", fmt.Sprintf("%s has its own copy of volume %s on node %s, and does not see the data of %s on node %s: "+
-			"replicas share a local volume only on one node, so use one replica or shared storage", slot, f.Volume, f.Node, other, f.OtherNode)
+		p.Code, p.Text = "volume-separate", fmt.Sprintf("%s has its own copy of volume %s on node %s, and does not see the data "+
+			"of %s on node %s: replicas share a local volume only on one node, so use one replica or shared storage",
+			slot, f.Volume, f.Node, other, f.OtherNode)
 	case volumes.Unused:
 		p.Code, p.Text = "volume-unused", fmt.Sprintf("%s uses volume %s on node %s, and node %s has other data under that name: "+
 			"switch to that with `skep volume assign %[1]s %[4]s`", slot, f.Volume, f.Node, f.OtherNode)
 	case volumes.Unmounted:
-		p.Code, p.Text = "volume-unused", fmt.Sprintf("%s no longer mounts volume %s, whose data is on node %s: mount it again, or delete it there",
-			slot, f.Volume, f.Node)
+		p.Code, p.Text = "volume-unused", fmt.Sprintf("%s no longer mounts volume %s, whose data is on node %s: "+
+			"mount it again, or delete it there", slot, f.Volume, f.Node)
 	}
 	p.Text += ". If this is intended, run `skep volume dismiss " + f.Slot.GetService() + "`"
 	return p

@@ -63,7 +63,7 @@ const undecided = "volume-undecided"
 
 // waitsForData returns why a task waits for a node or for a user's decision, with the code of that problem; otherwise "".
 func waitsForData(s *store.Snapshot, t *api.Task) (code, text string) {
-	if t.GetStatus().GetErr() == "" && t.GetNodeId() == "" || s.Node(t.GetNodeId()) != nil && model.Started(t) && t.GetStatus().GetErr() == "" {
+	if t.GetStatus().GetErr() == "" && (t.GetNodeId() == "" || s.Node(t.GetNodeId()) != nil && model.Started(t)) {
 		return "", ""
 	}
 	at, slot := volumes.Locate(s, t), &skepv1.Slot{Service: t.GetServiceAnnotations().GetName(), Slot: t.GetSlot()}
@@ -84,7 +84,8 @@ func waitsForData(s *store.Snapshot, t *api.Task) (code, text string) {
 	case node.GetSpec().GetAvailability() == api.NodeSpec_DRAIN && movesOff(s, at.NodeID, at.Volume):
 		return "", ""
 	case node.GetSpec().GetAvailability() != api.NodeSpec_ACTIVE:
-		step = "run `docker node update --availability active " + at.Hostname + "`, move the data with `skep volume move " + cmp.Or(at.Volume, name) + "`"
+		step = fmt.Sprintf("run `docker node update --availability active %s`, move the data with `skep volume move %s`",
+			at.Hostname, cmp.Or(at.Volume, name))
 	case node.GetStatus().GetState() != api.NodeStatus_READY:
 		return "", ""
 	default:

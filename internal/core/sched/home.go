@@ -160,7 +160,8 @@ func (s *State) beside(t *api.Task, h *home, pipe pipeline) *node {
 	var best *api.Task
 	for _, name := range h.Shared {
 		for _, other := range s.mounting[name] {
-			if n := s.nodes[other.GetNodeId()]; n != nil && active(other) && (other.GetServiceId() != t.GetServiceId() || t.GetJobIteration() != nil) &&
+			if n := s.nodes[other.GetNodeId()]; n != nil && active(other) &&
+				(other.GetServiceId() != t.GetServiceId() || t.GetJobIteration() != nil) &&
 				(best == nil || cmp.Or(cmp.Compare(max(other.GetSlot(), 1), max(best.GetSlot(), 1)), cmp.Compare(other.GetId(), best.GetId())) < 0) &&
 				pipe.refusedBy(n) < 0 {
 				best = other

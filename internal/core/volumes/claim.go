@@ -56,8 +56,8 @@ type claim struct {
 	now     time.Time
 }
 
-// identify returns the volumes of the task that the node has sent and that are recorded, and their IDs. The node cannot add
-// any.
+// identify returns the volumes of the task that the node has sent and that are recorded, and their IDs. The node cannot
+// add any.
 func (c claim) identify(claimed []*skepv1.LocalVolume) ([]mount, map[string]string) {
 	ids := map[string]string{}
 	return slices.DeleteFunc(mountsOf(c.task), func(m mount) bool {

@@ -101,7 +101,8 @@ func (b *book) assign(u use, node *api.Node, now time.Time) []*user {
 	if from == nil || from == to || Service(b.s, u) != nil && !b.independent(u.user) {
 		return nil
 	}
-	return b.follow(r, from, to, func(o *user) bool { return !sameService(o, u) && (shown || from.GetLost()) }, func(*user) bool { return true })
+	follows := func(o *user) bool { return !sameService(o, u) && (shown || from.GetLost()) }
+	return b.follow(r, from, to, follows, func(*user) bool { return true })
 }
 
 // Release lets a slot start on any node, without its data. It refuses while a task runs on that data. A slot of a removed
@@ -180,8 +181,8 @@ func ReleaseNode(tx *store.Tx, random io.Reader, nodeID string) error {
 	return b.redirect(tx, random, slots, func(*api.Task) bool { return false })
 }
 
-// redirect stores a decision about some slots, so that none of their earlier tasks reverses it. It stops the assigned tasks
-// that stop selects.
+// redirect stores a decision about some slots, so that none of their earlier tasks reverses it. It stops the assigned
+// tasks that stop selects.
 func (b *book) redirect(tx *store.Tx, random io.Reader, slots []Slot, stop func(*api.Task) bool) error {
 	for _, slot := range slots {
 		service, tasks := Service(b.s, slot), Tasks(tx.Snapshot().Whole(), slot)

@@ -70,7 +70,8 @@ func (b *book) active(r *record) []*user {
 }
 
 func finding(kind FindingKind, r *record, u *user, other *nodeCopy) Finding {
-	return Finding{Kind: kind, Volume: r.GetName(), Slot: SlotOf(u), Node: copyOn(r, u.GetNodeId()).GetHostname(), OtherNode: other.GetHostname()}
+	own := copyOn(r, u.GetNodeId())
+	return Finding{Kind: kind, Volume: r.GetName(), Slot: SlotOf(u), Node: own.GetHostname(), OtherNode: other.GetHostname()}
 }
 
 // splits returns at most one finding for each service that does not use the owner's copy.

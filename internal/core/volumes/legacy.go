@@ -89,7 +89,8 @@ func convert(s *store.Snapshot, slot *skepv1.SlotVolumes) map[string]*record {
 		for _, v := range list {
 			m := mount{name: cmp.Or(v.GetName(), pinName(slot)), source: v.GetSource()}
 			if strings.Contains(m.source, ".Node.") || slot.GetSlot() == 0 && m.perSlot() {
-				m.name = cmp.Or(recordName(&api.Task{ServiceAnnotations: &api.Annotations{Name: slot.GetService()}, Slot: slot.GetSlot()}, m.source), m.name)
+				t := &api.Task{ServiceAnnotations: &api.Annotations{Name: slot.GetService()}, Slot: slot.GetSlot()}
+				m.name = cmp.Or(recordName(t, m.source), m.name)
 			}
 			r, u := part(m)
 			if copyOn(r, c.GetNodeId()) == nil {
@@ -141,7 +142,8 @@ func (b *book) changedSlots() (list []*skepv1.SlotVolumes) {
 		}
 	}
 	for _, key := range slices.Sorted(maps.Keys(slots)) {
-		if slot, stored := project(slots[key], uses[key]), slotRecords().Get(b.s, key); !proto.Equal(slot, stored) && (stored != nil || len(uses[key]) > 0) {
+		slot, stored := project(slots[key], uses[key]), slotRecords().Get(b.s, key)
+		if !proto.Equal(slot, stored) && (stored != nil || len(uses[key]) > 0) {
 			list = append(list, slot)
 		}
 	}
@@ -192,8 +194,8 @@ func Convertible(s *store.Snapshot) bool {
 	return false
 }
 
-// Convert replaces records of slots by those of volumes, until the transaction has about limit changes. Repeat it while the
-// state is Convertible.
+// Convert replaces records of slots by those of volumes, until the transaction has about limit changes. Repeat it while
+// the state is Convertible.
 func Convert(tx *store.Tx, random io.Reader, limit int) error {
 	b := open(tx.Snapshot())
 	for _, name := range slices.Sorted(maps.Keys(b.converted())) {

@@ -116,8 +116,9 @@ func (q *query) conflict(a, b choice) string {
 	if a.own && !b.own || isPin(a.name) {
 		a, b = b, a
 	}
-	return fmt.Sprintf("volume %s is on node %s, but its other data is on node %s: bring them together with `skep volume move %[1]s --to %[3]s`, "+
-		"or use what one node has with `skep volume assign %s NODE`", a.copy.GetName(), a.copy.GetHostname(), b.copy.GetHostname(), SlotName(q.slot))
+	return fmt.Sprintf("volume %s is on node %s, but its other data is on node %s: bring them together with "+
+		"`skep volume move %[1]s --to %[3]s`, or use what one node has with `skep volume assign %s NODE`",
+		a.copy.GetName(), a.copy.GetHostname(), b.copy.GetHostname(), SlotName(q.slot))
 }
 
 // further reports whether the task is a further replica, which does not share the copy of the first.

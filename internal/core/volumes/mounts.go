@@ -139,7 +139,8 @@ func Tracked(spec *api.ServiceSpec) bool {
 // several reports whether a service may have several tasks at once.
 func several(spec *api.ServiceSpec) bool {
 	policy, _ := autoscale.Of(spec)
-	return model.Replicas(spec) > 1 || policy.Max > 1 || min(spec.GetReplicatedJob().GetMaxConcurrent(), spec.GetReplicatedJob().GetTotalCompletions()) > 1
+	job := spec.GetReplicatedJob()
+	return model.Replicas(spec) > 1 || policy.Max > 1 || min(job.GetMaxConcurrent(), job.GetTotalCompletions()) > 1
 }
 
 // Protectable reports whether the swarm's default decides if a service waits for its data: no label does, and it writes

@@ -20,7 +20,8 @@ const maxReported = 10_000
 // Report returns the changes that follow from a node's report of its local volumes. It never binds a user to other data.
 // If repeat is true, repeating the report later may change more.
 func Report(s *store.Snapshot, node *api.Node, req *skepv1.ReportVolumesRequest) (_ Update, repeat bool) {
-	p := &report{book: open(s), node: node, have: map[string]*skepv1.LocalVolume{}, complete: req.GetComplete() && s.Allows(model.LevelVolumes)}
+	complete := req.GetComplete() && s.Allows(model.LevelVolumes)
+	p := &report{book: open(s), node: node, have: map[string]*skepv1.LocalVolume{}, complete: complete}
 	for _, v := range req.GetVolumes() {
 		if v.GetId() != "" && len(v.GetId()) <= maxIDLength && CheckName(v.GetName()) == nil {
 			p.have[v.GetName()] = v
@@ -35,7 +36,8 @@ func Report(s *store.Snapshot, node *api.Node, req *skepv1.ReportVolumesRequest)
 		}
 	}
 	for i, name := range slices.Sorted(maps.Keys(unknown)) {
-		if r := p.get(name); p.complete && !repeat && i < maxReported && !unknown[name].GetEmpty() && len(r.GetCopies()) < len(r.GetUsers())+maxUnused {
+		r := p.get(name)
+		if p.complete && !repeat && i < maxReported && !unknown[name].GetEmpty() && len(r.GetCopies()) < len(r.GetUsers())+maxUnused {
 			ensureCopy(r, node.GetId(), model.NodeName(node), name).Id = unknown[name].GetId()
 		}
 	}

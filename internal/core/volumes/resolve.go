@@ -37,7 +37,8 @@ func Resolve(s *store.Snapshot, name string) (*skepv1.SlotVolumes, error) {
 		return nil, model.Errorf(model.NotFound, "no replica of a service has used a local volume named %q, and no such service has one: "+
 			"`skep volume ls` lists them. Volumes with a driver and cluster volumes are not moved or backed up", name)
 	}
-	if writers := slices.DeleteFunc(slices.Clone(users), func(r *skepv1.SlotVolumes) bool { return !holdsData(s, r, name) }); len(writers) > 0 {
+	writers := slices.DeleteFunc(slices.Clone(users), func(r *skepv1.SlotVolumes) bool { return !holdsData(s, r, name) })
+	if len(writers) > 0 {
 		users = writers
 	}
 	best := users[0]

@@ -12,7 +12,9 @@ import (
 )
 
 func settings() store.Setting[*skepv1.VolumeSettings] {
-	return store.Setting[*skepv1.VolumeSettings]{Kind: model.VolumeSettingsKind, Description: "whether services wait for their data by default"}
+	return store.Setting[*skepv1.VolumeSettings]{
+		Kind: model.VolumeSettingsKind, Description: "whether services wait for their data by default",
+	}
 }
 
 // Settings returns the swarm's settings for volumes, which may be nil. The caller owns them.

@@ -102,7 +102,9 @@ func view(slot Slot, uses []use) *skepv1.SlotVolumes {
 		return nil
 	}
 	lead := cmp.Or(
-		first(main, func(u use) bool { return writes(u.user) && u.current() != nil }), first(main, func(u use) bool { return writes(u.user) }), main[0])
+		first(main, func(u use) bool { return writes(u.user) && u.current() != nil }),
+		first(main, func(u use) bool { return writes(u.user) }),
+		main[0])
 	v := &skepv1.SlotVolumes{
 		Service: cmp.Or(lead.GetService(), slot.GetService()), Slot: slot.GetSlot(), ServiceId: lead.GetServiceId(), After: lead.GetAfter(),
 		Stay: lead.GetStay(), Protected: lead.GetProtected(), Guarded: lead.GetGuarded(),
@@ -172,7 +174,8 @@ func Tasks(s *store.Snapshot, slot Slot) []*api.Task {
 	if service == nil {
 		return nil
 	}
-	return slices.DeleteFunc(slices.Collect(s.TasksByService(service.GetId())), func(t *api.Task) bool { return t.GetSlot() != slot.GetSlot() })
+	tasks := slices.Collect(s.TasksByService(service.GetId()))
+	return slices.DeleteFunc(tasks, func(t *api.Task) bool { return t.GetSlot() != slot.GetSlot() })
 }
 
 // Wanted returns the tasks of a slot that have not ended and are not being stopped.

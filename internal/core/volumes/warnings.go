@@ -62,8 +62,8 @@ func (b *book) placementWarning(spec *api.ServiceSpec, t *api.Task) string {
 		}
 	}
 	if text := why(&nodeCopy{NodeId: at.NodeID}); at.NodeID != "" && text != "" && at.Required {
-		return fmt.Sprintf("will wait, because its data%s is on node %s, %s: `skep volume move` moves it, and the label %s=false starts without it",
-			inVolume(at.Volume), at.Hostname, text, model.StayLabel)
+		return fmt.Sprintf("will wait, because its data%s is on node %s, %s: `skep volume move` moves it, "+
+			"and the label %s=false starts without it", inVolume(at.Volume), at.Hostname, text, model.StayLabel)
 	}
 	for _, m := range mountsOf(t) {
 		r := b.get(m.name)

@@ -80,8 +80,8 @@ func (a *Agent) watchVolumes(ctx context.Context, changed chan<- struct{}) {
 	}
 }
 
-// sendVolumes reports the volumes unless they are as in the last report, which may be nil. It returns the report, or nil if
-// the leader has not accepted it for good.
+// sendVolumes reports the volumes unless they are as in the last report, which may be nil. It returns the report, or
+// nil if the leader has not accepted it for good.
 func (a *Agent) sendVolumes(
 	ctx context.Context, conn grpc.ClientConnInterface, last *skepv1.ReportVolumesRequest,
 ) (*skepv1.ReportVolumesRequest, error) {

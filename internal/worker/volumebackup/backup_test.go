@@ -16,6 +16,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/platform/restic"
+	"github.com/skep-dev/skep/internal/worker/runtime"
 	"github.com/skep-dev/skep/internal/worker/treecopy"
 )
 
@@ -167,4 +168,16 @@ func BenchmarkPause(b *testing.B) {
 		longest = max(longest, backUp(b, c).GetPausedMillis())
 	}
 	b.ReportMetric(float64(longest)/1000, "s/pause")
+}
+
+// The copies that a restore keeps inside a mounted disk are not the volume's data.
+func TestStashIsLeftOut(t *testing.T) {
+	c, e := newCall(t, 1)
+	e.before, e.after = func(int) {}, func(int) {}
+	must(t, os.Mkdir(filepath.Join(e.dir, "data", "_data", runtime.StashDir), 0o700))
+	e.write(t, filepath.Join(runtime.StashDir, "old"), 1234567)
+	e.write(t, "new", 123)
+	if got := backUp(t, c).GetBackups()[0].GetBytes(); got != 3 {
+		t.Errorf("the backup has %d bytes, want 3", got)
+	}
 }

@@ -71,7 +71,8 @@ func volumeOverview(ctx context.Context, api *skepclient.Client, service string)
 
 func recorded(o *skepv1.VolumeOverview, v *skepv1.NodeVolume) bool {
 	return slices.ContainsFunc(o.GetSlots(), func(r *skepv1.SlotVolumes) bool {
-		return slices.ContainsFunc(slices.Concat([]*skepv1.VolumeCopy{r.GetCurrent()}, r.GetOthers(), r.GetUnmounted()), func(c *skepv1.VolumeCopy) bool {
+		copies := slices.Concat([]*skepv1.VolumeCopy{r.GetCurrent()}, r.GetOthers(), r.GetUnmounted())
+		return slices.ContainsFunc(copies, func(c *skepv1.VolumeCopy) bool {
 			return c.GetNodeId() == v.GetNodeId() && volumes.Has(c, v.GetName())
 		})
 	})
