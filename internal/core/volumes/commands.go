@@ -55,7 +55,7 @@ func (b *book) mountedUses(slot Slot) (list []use) {
 func Assign(tx *store.Tx, random io.Reader, slot Slot, node *api.Node) error {
 	b := open(tx.Snapshot())
 	uses, running := b.mountedUses(slot), runningOn(b.s, slot)
-	known := slices.ContainsFunc(uses, func(u use) bool { return hasData(copyOn(u.record, node.GetId())) })
+	known := slices.ContainsFunc(uses, func(u use) bool { return hasData(copyOn(u.record, node.GetId())) || u.hasLeft(node) })
 	if running != nil && running.GetId() != node.GetId() && !known {
 		return model.Errorf(model.Precondition,
 			"%s runs on node %s, and no copy of its data is known on node %s: stop it with `skep scale %s=0`, copy its volumes there, "+
@@ -73,6 +73,11 @@ func Assign(tx *store.Tx, random io.Reader, slot Slot, node *api.Node) error {
 	return b.redirect(tx, random, slots, func(t *api.Task) bool { return t.GetNodeId() != node.GetId() })
 }
 
+// hasLeft reports whether status offers a user the way back to its copy on a node, which may be empty.
+func (u use) hasLeft(node *api.Node) bool {
+	return leftOn(u.user, node.GetId()) != nil && !copyOn(u.record, node.GetId()).GetLost()
+}
+
 // assign binds a user to the copy on a node, and returns the users that follow it.
 func (b *book) assign(u use, node *api.Node, now time.Time) []*user {
 	r, from, name := u.record, u.current(), cmp.Or(u.current().GetName(), u.record.GetName())
@@ -81,7 +86,7 @@ func (b *book) assign(u use, node *api.Node, now time.Time) []*user {
 	}
 	to := ensureCopy(r, node.GetId(), model.NodeName(node), name)
 	// A user who chooses between two copies that status has shown needs no reminder of the other.
-	shown := hasData(to) && (leftOn(u.user, to.GetNodeId()) != nil || u.GetUnconfirmed())
+	shown := u.hasLeft(node) || hasData(to) && u.GetUnconfirmed()
 	mounted := slices.ContainsFunc(usersOn(r, to.GetNodeId()), func(o *user) bool { return runningOn(b.s, o).GetId() == node.GetId() })
 	if to.GetLost() || !mounted && (to == from || !shown && !written(r, to)) {
 		to.Id, to.Lost = "", false // the next claim or report records whatever is there

@@ -194,6 +194,12 @@ func (s *swarm) advance(tx *store.Tx, h *host, t *api.Task) error {
 
 // start claims the volumes of a task, and starts it.
 func (s *swarm) start(tx *store.Tx, h *host, c *container, t *api.Task) error {
+	for id, other := range h.containers { // a restored state may not know that a predecessor runs, but its node does
+		if other.running && slotName(other.task) == slotName(t) && !model.Started(tx.Snapshot().Task(id)) {
+			c.due = time.Now().Add(stopDelay)
+			return nil
+		}
+	}
 	var claimed []*skepv1.LocalVolume
 	for _, u := range usesOf(t) {
 		if d := h.disks[u.name]; d == nil || d.locked {

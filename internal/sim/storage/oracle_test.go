@@ -25,6 +25,8 @@ type oracle struct {
 	failures []string
 	// last holds, by volume and then by slot, the last write that the slot made while it was protected.
 	last map[string]map[string]int
+	// wrote holds the last write of each slot, protected or not.
+	wrote map[slotUse]int
 	// latest holds, by volume, the last write of a protected service, which all that share the volume must see.
 	latest map[string]write
 	// split are the volumes of which a user has asked for more than one copy, and accepted those that were dismissed.
@@ -44,7 +46,7 @@ type write struct {
 func newOracle(s *swarm) *oracle {
 	return &oracle{
 		swarm: s, last: map[string]map[string]int{}, latest: map[string]write{}, split: map[string]bool{}, accepted: map[string]bool{},
-		unsaved: map[slotUse]unsavedWrite{},
+		unsaved: map[slotUse]unsavedWrite{}, wrote: map[slotUse]int{},
 	}
 }
 
@@ -86,6 +88,10 @@ func (o *oracle) starts(s *store.Snapshot, h *host, t *api.Task) {
 		if own := o.last[u.name][slot]; protected(spec) && own != 0 && !u.readOnly && !slices.Contains(d.writes, own) {
 			o.fail("%s starts without its write %d to %s", slot, own, u.name)
 		}
+		k := slotUse{spec.GetAnnotations().GetName(), u.name, t.GetSlot()}
+		if stayLabel(spec) == "false" && o.wrote[k] != 0 && !slices.Contains(d.writes, o.wrote[k]) {
+			o.split[u.name] = true // it has left its data, as the label asks, even if it only reads now
+		}
 		latest := o.latest[u.name].number
 		if !further && !apart && stayLabel(spec) != "false" && !o.split[u.name] && latest != 0 && !slices.Contains(d.writes, latest) {
 			o.fail("%s starts without the write %d to the protected volume %s", slot, latest, u.name)
@@ -94,7 +100,7 @@ func (o *oracle) starts(s *store.Snapshot, h *host, t *api.Task) {
 			o.split[u.name] = o.split[u.name] || apart && slices.ContainsFunc(o.hosts, func(other *host) bool { return other != h && other.disks[u.name] != nil })
 			o.checkWriters(s, h, t, u.name)
 			o.writes(spec, slot, h, u.name, further)
-			if k := (slotUse{spec.GetAnnotations().GetName(), u.name, t.GetSlot()}); k.scheduled(s) {
+			if o.wrote[k] = o.serial; k.scheduled(s) {
 				o.unsaved[k] = unsavedWrite{o.serial, o.clock()}
 			}
 		}

@@ -196,7 +196,7 @@ func TestInterruptedCreation(t *testing.T) {
 		t.Fatal(err)
 	}
 	b.start(t)
-	left, err := filepath.Glob(filepath.Join(b.cfg.Root, "volumes/*"))
+	left, err := filepath.Glob(filepath.Join(b.cfg.Root, "volumes/[^.]*"))
 	if diff := cmp.Diff([]string{filepath.Join(b.cfg.Root, "volumes", volumes[lost])}, left); diff != "" || err != nil {
 		t.Errorf("volumes: %v\n%s", err, diff)
 	}
