@@ -11,7 +11,8 @@ import (
 )
 
 // TestUpgradeToVolumeRecords upgrades a swarm that keeps one record for each slot, while it moves a volume. The move
-// completes, the old version's backup restores, services keep their separate copies, and no task moves.
+// completes, the old version's backup restores, also in a new swarm, services keep their separate copies, and no task
+// moves.
 func TestUpgradeToVolumeRecords(t *testing.T) {
 	harness.SkipUnlessFull(t)
 	if _, err := exec.LookPath("restic"); err != nil {
@@ -23,7 +24,8 @@ func TestUpgradeToVolumeRecords(t *testing.T) {
 		moved: map[string][]move{}, slow: map[string]bool{}, clients: harness.NewTraffic("", nil, 0),
 	}
 	u.LoadImages(t)
-	u.wantSkep("m1", "volume target add nas "+t.TempDir()+" -o "+filepath.Join(t.TempDir(), "key"))
+	target, key := t.TempDir(), filepath.Join(t.TempDir(), "key")
+	u.wantSkep("m1", "volume target add nas "+target+" -o "+key)
 	createOn := func(node, name string, flags ...string) {
 		u.CreateService(t, "m1", name, append(flags, "--quiet", "--constraint", "node.hostname=="+node), "pause")
 		u.Docker(t, "m1", "service", "update", "--quiet", "--constraint-rm", "node.hostname=="+node, name)
@@ -62,4 +64,13 @@ func TestUpgradeToVolumeRecords(t *testing.T) {
 	u.ExecInTask(t, "m1", "db", "sh", "-c", "echo damaged >/data/rows")
 	u.wantSkep("m1", "volume restore data")
 	u.wantRows("m3")
+
+	t.Run("a new swarm", func(t *testing.T) {
+		u := &upgrade{Swarm: harness.NewSwarm(t, 1, 0), t: t}
+		u.LoadImages(t)
+		u.wantSkep("m1", "volume target add nas "+target+" --key "+key)
+		u.wantSkep("m1", "volume restore db")
+		u.CreateService(t, "m1", "db", []string{"--quiet", "--mount", "source=data,target=/data"}, "pause")
+		u.wantRows("m1")
+	})
 }

@@ -143,9 +143,8 @@ func Release(tx *store.Tx, random io.Reader, slot Slot) error {
 			o.NodeId, o.Unconfirmed, slots = "", false, append(slots, o)
 		}
 	}
-	// A task on a down node must not continue when the node returns, because the record no longer protects its data. One
-	// that waits for a claim must not start on the copy that is given up.
-	return b.redirect(tx, random, slots, func(t *api.Task) bool { return !runs(b.s, t) })
+	// No task may start or continue on the copy that is given up, also when its node returns.
+	return b.redirect(tx, random, slots, func(*api.Task) bool { return true })
 }
 
 // Dismiss accepts the copies of a slot's volumes as they are: those that are not in use are no longer reported, and never

@@ -172,6 +172,14 @@ func TestDefault(t *testing.T) {
 }
 
 func TestSharing(t *testing.T) {
+	scenario(t, "a running reader follows a release", func(u *user) {
+		u.deploy(serviceSpec("web", 1, nil, "data:ro"))
+		u.deploy(serviceSpec("db", 0, nil, "data"))
+		u.must(u.release(u.slot("db")))
+		u.deploy(serviceSpec("db", 1, nil, "data"))
+		u.wantOn("db", "n2")
+		u.wantOn("web", "n2")
+	})
 	scenario(t, "services that are deployed together", func(u *user) {
 		u.deploy(serviceSpec("web", 1, nil, "logs:ro"), serviceSpec("app", 1, nil, "logs"))
 		node := u.slot("app").GetCurrent().GetHostname()
