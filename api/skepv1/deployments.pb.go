@@ -404,7 +404,10 @@ type DeploymentService struct {
 	// Counts the services in the order in which they were deployed, from 1.
 	Position uint32 `protobuf:"varint,8,opt,name=position,proto3" json:"position,omitempty"`
 	// Its images, which the swarm keeps until it is deployed.
-	Images        []string `protobuf:"bytes,9,rep,name=images,proto3" json:"images,omitempty"`
+	Images []string `protobuf:"bytes,9,rep,name=images,proto3" json:"images,omitempty"`
+	// The local volumes of its first task, and its constraints. They guide the placement of the services before it.
+	Volumes       []string `protobuf:"bytes,10,rep,name=volumes,proto3" json:"volumes,omitempty"`
+	Constraints   []string `protobuf:"bytes,11,rep,name=constraints,proto3" json:"constraints,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -502,10 +505,24 @@ func (x *DeploymentService) GetImages() []string {
 	return nil
 }
 
+func (x *DeploymentService) GetVolumes() []string {
+	if x != nil {
+		return x.Volumes
+	}
+	return nil
+}
+
+func (x *DeploymentService) GetConstraints() []string {
+	if x != nil {
+		return x.Constraints
+	}
+	return nil
+}
+
 type StartDeploymentRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Stack string                 `protobuf:"bytes,1,opt,name=stack,proto3" json:"stack,omitempty"`
-	// Only name, definition and images are used.
+	// Only name, definition, images, volumes and constraints are used.
 	Services []*DeploymentService `protobuf:"bytes,2,rep,name=services,proto3" json:"services,omitempty"`
 	// The client's address, for the audit log.
 	From string `protobuf:"bytes,3,opt,name=from,proto3" json:"from,omitempty"`
@@ -890,7 +907,7 @@ const file_skep_v1_deployments_proto_rawDesc = "" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\x0f\n" +
 	"\vKIND_CHANGE\x10\x01\x12\x10\n" +
 	"\fKIND_WARNING\x10\x02\x12\x11\n" +
-	"\rKIND_PROGRESS\x10\x03\"\x9f\x02\n" +
+	"\rKIND_PROGRESS\x10\x03\"\xdb\x02\n" +
 	"\x11DeploymentService\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12#\n" +
 	"\n" +
@@ -904,7 +921,10 @@ const file_skep_v1_deployments_proto_rawDesc = "" +
 	"rollout_id\x18\x06 \x01(\x04R\trolloutId\x12#\n" +
 	"\rbegan_rollout\x18\a \x01(\bR\fbeganRollout\x12\x1a\n" +
 	"\bposition\x18\b \x01(\rR\bposition\x12\x16\n" +
-	"\x06images\x18\t \x03(\tR\x06images\"\xc8\x01\n" +
+	"\x06images\x18\t \x03(\tR\x06images\x12\x18\n" +
+	"\avolumes\x18\n" +
+	" \x03(\tR\avolumes\x12 \n" +
+	"\vconstraints\x18\v \x03(\tR\vconstraints\"\xc8\x01\n" +
 	"\x16StartDeploymentRequest\x12\x14\n" +
 	"\x05stack\x18\x01 \x01(\tR\x05stack\x126\n" +
 	"\bservices\x18\x02 \x03(\v2\x1a.skep.v1.DeploymentServiceR\bservices\x12\x12\n" +

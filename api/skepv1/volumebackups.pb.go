@@ -670,7 +670,9 @@ type VolumeBackup struct {
 	// True if that is not this swarm.
 	Foreign bool `protobuf:"varint,9,opt,name=foreign,proto3" json:"foreign,omitempty"`
 	// True for the last backup that this swarm has recorded.
-	Recorded      bool `protobuf:"varint,10,opt,name=recorded,proto3" json:"recorded,omitempty"`
+	Recorded bool `protobuf:"varint,10,opt,name=recorded,proto3" json:"recorded,omitempty"`
+	// True if the last restore test was of this backup, and has failed.
+	TestFailed    bool `protobuf:"varint,11,opt,name=test_failed,json=testFailed,proto3" json:"test_failed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -771,6 +773,13 @@ func (x *VolumeBackup) GetForeign() bool {
 func (x *VolumeBackup) GetRecorded() bool {
 	if x != nil {
 		return x.Recorded
+	}
+	return false
+}
+
+func (x *VolumeBackup) GetTestFailed() bool {
+	if x != nil {
+		return x.TestFailed
 	}
 	return false
 }
@@ -1298,7 +1307,7 @@ const file_skep_v1_volumebackups_proto_rawDesc = "" +
 	" \x01(\bR\x04dump\x12\x18\n" +
 	"\askipped\x18\v \x01(\bR\askipped\x12\x18\n" +
 	"\avolumes\x18\f \x03(\tR\avolumes\x12#\n" +
-	"\rpaused_millis\x18\r \x01(\x04R\fpausedMillis\"\xa7\x02\n" +
+	"\rpaused_millis\x18\r \x01(\x04R\fpausedMillis\"\xc8\x02\n" +
 	"\fVolumeBackup\x12\x1a\n" +
 	"\bsnapshot\x18\x01 \x01(\tR\bsnapshot\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x12\n" +
@@ -1310,7 +1319,9 @@ const file_skep_v1_volumebackups_proto_rawDesc = "" +
 	"\x05swarm\x18\b \x01(\tR\x05swarm\x12\x18\n" +
 	"\aforeign\x18\t \x01(\bR\aforeign\x12\x1a\n" +
 	"\brecorded\x18\n" +
-	" \x01(\bR\brecorded\"_\n" +
+	" \x01(\bR\brecorded\x12\x1f\n" +
+	"\vtest_failed\x18\v \x01(\bR\n" +
+	"testFailed\"_\n" +
 	"\x14RequestBackupRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04test\x18\x02 \x01(\bR\x04test\x12\x1f\n" +

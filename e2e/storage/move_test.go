@@ -142,7 +142,7 @@ func (s *moving) refusals(t *testing.T) {
 	s.Docker(t, home, "create", "--name", "peek", "-v", "shop_data:/data:ro", testimage.V1, "pause")
 	s.wantFailure(t, "volume move shop_data", "standalone container peek")
 	s.Docker(t, home, "rm", "peek")
-	s.WantRefused(t, "m1", "needs the label skep.stay", "service", "update", "-d", "--label-rm", "skep.stay", "shop_db")
+	s.WantRefused(t, "m1", "needs the label skep.stay", "service", "update", "-d", "--label-add", "skep.stay=false", "shop_db")
 }
 
 // wantNothingIncoming waits until a node has deleted the copies that it was receiving.

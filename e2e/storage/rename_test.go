@@ -62,7 +62,7 @@ func TestRenamedAfterNodeLoss(t *testing.T) {
 	s.Docker(t, "m1", "node", "rm", "--force", "w1")
 	s.Docker(t, "m1", "service", "rm", "db")
 	s.CreateService(t, "m1", "pg", []string{"--detach", "--label", "skep.stay=true", "--mount", "src=db_data,dst=/data"}, "pause")
-	s.WantProblem(t, "m1", time.Minute, "the data of pg.1 is on node w1")
+	s.WantProblem(t, "m1", time.Minute, "pg.1 waits for node w1", "`skep volume restore db.1`")
 	s.must(t, "volume restore db --node m1", "done")
 	s.WantRunning(t, "m1", "pg", 1, time.Minute)
 	if got := s.ExecInTask(t, "m1", "pg", "cat", "/data/file"); got != "kept" {

@@ -11,7 +11,6 @@ services:
       labels:
         skep.https: ${SITE_HOST:-blog.localhost}
         skep.ready: http://:80/wp-login.php # fails without the database
-        skep.stay: "true"
         skep.move: "true"
         skep.backup: "2 3 * * *" # between two runs of cron
         skep.backup.test: test -s /var/www/html/wp-config.php
@@ -40,7 +39,6 @@ services:
     deploy:
       labels:
         skep.ready: tcp://:3306
-        skep.stay: "true"
         skep.move: "true"
         skep.backup: "2 3 * * *"
         # Recovers the restored files, and reads a table.

@@ -171,7 +171,11 @@ func (l *listing) choose(selector *skepv1.BackupSelector) (*skepv1.VolumeBackup,
 			"name the service that was backed up, as SERVICE or SERVICE.SLOT. The target has a directory volumes/SERVICE.SLOT for each",
 			l.GetTarget(), volumes.SlotName(l.GetSlot()), selector.GetName())
 	}
-	if l.lost && len(l.GetBackups()) > 0 && selector.GetSnapshot() == "" && selector.GetAt() == nil {
+	if l.lost && len(l.GetBackups()) == 0 {
+		return nil, model.Errorf(model.NotFound, "target %s no longer holds the backups of %s: check that it is the right storage, "+
+			"and find out what has deleted them", l.GetTarget(), volumes.SlotName(l.GetSlot()))
+	}
+	if l.lost && selector.GetSnapshot() == "" && selector.GetAt() == nil {
 		return nil, model.Errorf(model.Precondition, "target %s no longer holds the last backup of %s: choose another with --backup; "+
 			"`skep volume backups %[2]s` lists them", l.GetTarget(), volumes.SlotName(l.GetSlot()))
 	}
@@ -239,6 +243,9 @@ func (l *listing) restoration(req *skepv1.RestoreVolumeRequest) (*skepv1.VolumeT
 			return nil, err
 		}
 		t.Volumes = append(t.Volumes, v)
+	}
+	if err := volumes.CheckUnused(l.state, req.GetAs()); err != nil {
+		return nil, err
 	}
 	t.Bytes = b.GetBytes()
 	t.Backup = &skepv1.BackupLocator{Target: l.GetTarget(), Slot: l.GetSlot(), Snapshot: b.GetSnapshot(), Time: b.GetTime()}

@@ -201,14 +201,13 @@ func checkRoom(t *skepv1.VolumeTransfer, target *skepv1.VolumeReply) error {
 
 // nameTaken returns the error for a volume that is in the way on the target node.
 func nameTaken(s *store.Snapshot, t *skepv1.VolumeTransfer, name string) error {
-	advice := "if it holds nothing of value, remove it there with `docker volume rm --force " + name +
+	advice := "choose another node. If it holds nothing of value, an admin can remove it there with `docker volume rm --force " + name +
 		"`, after the stopped containers that mount it"
 	if slices.ContainsFunc(volumes.List(s, ""), func(r *skepv1.SlotVolumes) bool {
 		return r.GetCurrent().GetNodeId() == t.GetToNodeId() && volumes.Has(r.GetCurrent(), name)
 	}) {
-		if advice = "it holds the data of a service, so choose another node"; len(t.GetSlots()) == 0 {
-			advice = "it holds the data of a service, so choose another name, or leave out --as to restore in place"
-		}
+		advice = "it holds the data of a service, so choose another node. If `skep volume ls` shows a replica that was removed, " +
+			"give its data up with `skep volume release SERVICE.SLOT`"
 	}
 	return model.Errorf(model.Exists, "node %s has another volume named %s, and Skep never merges or overwrites volumes: %s",
 		t.GetTo(), name, advice)

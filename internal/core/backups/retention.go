@@ -37,6 +37,7 @@ func Annotate(list []*skepv1.VolumeBackup, swarmID string, status *skepv1.Backup
 	for _, b := range list {
 		id, test := b.GetSnapshot(), status.GetLastTest()
 		b.Tested = id == status.GetGoodTest().GetSnapshot() && (test.GetError() == "" || id != test.GetSnapshot())
+		b.TestFailed = id == test.GetSnapshot() && test.GetError() != "" && !test.GetSkipped()
 		b.Recorded = id == status.GetGood().GetSnapshot()
 		b.Foreign = b.GetSwarm() != "" && b.GetSwarm() != swarmID
 	}
@@ -51,7 +52,7 @@ func Select(list []*skepv1.VolumeBackup, selector *skepv1.BackupSelector, clock 
 	})
 	switch {
 	case len(list) == 0:
-		return nil, model.Errorf(model.NotFound, "%s has no backups on the target. If its service was renamed, give the former name", name)
+		return nil, model.Errorf(model.NotFound, "%s has no backups on the target. Those of a renamed service are under its former name", name)
 	case len(matching) == 0 && id != "":
 		return nil, model.Errorf(model.NotFound, "%s has no backup %.64q: `skep volume backups %[1]s` lists them", name, id)
 	case len(matching) == 0:
@@ -76,6 +77,9 @@ func doubt(list []*skepv1.VolumeBackup, clock time.Time) string {
 	newest := list[len(list)-1]
 	if newest.GetTime().AsTime().Sub(clock) > maxAhead {
 		return "is dated in the future, " + newest.GetTime().AsTime().Format(time.RFC3339)
+	}
+	if newest.GetTestFailed() {
+		return fmt.Sprintf("(%.8s) has failed its restore test", newest.GetSnapshot())
 	}
 	for _, b := range slices.Backward(list) {
 		own := b.GetRecorded() || b.GetSwarm() != "" && !b.GetForeign()

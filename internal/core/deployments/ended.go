@@ -45,7 +45,7 @@ func Fail(tx *store.Tx, d *skepv1.Deployment, reason string) {
 	}
 	d.Error, d.Ended, d.Waiting = bounded(reason), timestamppb.New(tx.Now()), ""
 	for _, service := range d.GetServices() {
-		service.Definition, service.Images = nil, nil
+		service.Definition, service.Images, service.Volumes, service.Constraints = nil, nil, nil, nil
 	}
 }
 

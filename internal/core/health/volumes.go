@@ -93,7 +93,8 @@ func waitsForData(s *store.Snapshot, t *api.Task) (code, text string) {
 			"move the data with `skep volume move %s`, or give it a separate copy with the label %s=false", name, at.Hostname,
 			cmp.Or(at.Volume, name), model.StayLabel)
 	}
-	return "volume-waiting", fmt.Sprintf("%s waits for node %s, which has its data: %s, %s", name, at.Hostname, step, otherwise(s, record))
+	return "volume-waiting", fmt.Sprintf("%s waits for node %s, which has its data: %s, %s", name, at.Hostname, step,
+		otherwise(s, record, at.Volume))
 }
 
 // movesOff reports whether a drain moves a volume off a node.
@@ -127,18 +128,30 @@ func volumeNotes(s *store.Snapshot, service *api.Service) []string {
 	return notes[:min(len(notes), MaxNamed)]
 }
 
-// otherwise returns advice on the commands that let a slot start without its node.
-func otherwise(s *store.Snapshot, record *skepv1.SlotVolumes) string {
-	revert := ""
-	if t := transfers.Last(transfers.List(s), record); t != nil && transfers.Retains(s, t) {
-		revert = "return to the copy before a move with `skep volume revert " + volumes.SlotName(record) + "`, "
+// otherwise returns advice on the commands that let a slot start without its node. The backups of volume, which may be
+// "", may be those of another service.
+func otherwise(s *store.Snapshot, record *skepv1.SlotVolumes, volume string) string {
+	backedUp := func(slot volumes.Slot) bool {
+		return backups.Labeled(volumes.Service(s, slot)) || backups.Status(s, slot).GetGood() != nil
 	}
-	if record.GetGuarded() {
-		return fmt.Sprintf("%s, %sor start without the data with `skep volume release %s`", backups.RestoreAdvice(s, record), revert,
+	revert, owner := revertAdvice(s, record), record
+	if !backedUp(owner) {
+		owner, _ = volumes.Resolve(s, volume) // nil after an error
+	}
+	if owner != nil && backedUp(owner) {
+		return fmt.Sprintf("%s, %sor start without the data with `skep volume release %s`", backups.RestoreAdvice(s, owner), revert,
 			volumes.SlotName(record))
 	}
 	return fmt.Sprintf("name another node that has the data with `skep volume assign %s NODE`, %s"+
 		"or start without the data with `skep volume release %[1]s`", volumes.SlotName(record), revert)
+}
+
+// revertAdvice offers the old copy of a slot's last transfer, and ends with a comma. It is "" if there is none.
+func revertAdvice(s *store.Snapshot, record *skepv1.SlotVolumes) string {
+	if transfers.Revertible(s, record) == nil {
+		return ""
+	}
+	return "return to the copy before a move with `skep volume revert " + volumes.SlotName(record) + "`, "
 }
 
 func slotVolumeProblems(s *store.Snapshot, record *skepv1.SlotVolumes) []*skepv1.Problem {
@@ -150,9 +163,10 @@ func slotVolumeProblems(s *store.Snapshot, record *skepv1.SlotVolumes) []*skepv1
 			Text: fmt.Sprintf(format, args...), Command: "skep volume ls " + record.GetService(),
 		})
 	}
-	if current != nil && record.GetProtected() && s.Node(current.GetNodeId()) == nil && volumes.Service(s, record) != nil {
+	if current != nil && record.GetProtected() && s.Node(current.GetNodeId()) == nil && volumes.Service(s, record) != nil &&
+		!volumes.Undecided(s, record) {
 		add("volume-node-missing", current, "the data of %s is on node %s, which is not in the swarm: let that host join again, %s",
-			slot, current.GetHostname(), otherwise(s, record))
+			slot, current.GetHostname(), otherwise(s, record, ""))
 	}
 	for _, c := range record.GetOthers() {
 		switch {
@@ -163,8 +177,8 @@ func slotVolumeProblems(s *store.Snapshot, record *skepv1.SlotVolumes) []*skepv1
 				volumes.Names(c), slot, c.GetHostname())
 		case s.Node(c.GetNodeId()) == nil:
 			add("volume-left-behind", c, "%s uses volume %s on node %s, but its former data is on node %s, which is not in the swarm: "+
-				"let that host join again and run `skep volume assign %[1]s %[4]s`, or accept the loss with `skep volume dismiss %[1]s`",
-				slot, volumes.Names(c), current.GetHostname(), c.GetHostname())
+				"let that host join again and run `skep volume assign %[1]s %[4]s`, %[5]sor accept the loss with `skep volume dismiss %[1]s`",
+				slot, volumes.Names(c), current.GetHostname(), c.GetHostname(), revertAdvice(s, record))
 		default:
 			add("volume-left-behind", c,
 				"%s has two copies of volume %s: it uses the one on node %s, and left its other data on node %s. "+

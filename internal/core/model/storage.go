@@ -19,7 +19,7 @@ const (
 
 // The service labels of LevelStorage. Each may have settings in labels below it, such as skep.backup.to.
 const (
-	// MoveDataLabel, if "true", makes a drain move the volumes of a service that has StayLabel.
+	// MoveDataLabel, if "true", makes a drain move the volumes of a service that waits for its data.
 	MoveDataLabel = "skep.move"
 	// BackupLabel is the schedule of the backups of a service's volumes.
 	BackupLabel = "skep.backup"

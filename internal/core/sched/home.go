@@ -154,11 +154,28 @@ func (s *State) noteMounts(t *api.Task, present bool) {
 	}
 }
 
-// beside returns a node that accepts a task and on which a task of another service has one of its volumes, or nil. So the
-// first tasks of services that are deployed together share a volume, although none has claimed it yet.
-func (s *State) beside(t *api.Task, h *home, pipe pipeline) *node {
+// forNewVolumes returns the node on which the other services that need a task's volumes can share them, or nil if it has
+// no preference.
+func (s *State) forNewVolumes(t *api.Task, h *home, pipe pipeline, own *node, now time.Time) *node {
+	if n := s.beside(t, h.Shared, pipe); n != nil || h.Peers == nil {
+		return n
+	}
+	peers := h.Peers()
+	if n := s.nodes[peers.NodeID]; n != nil && pipe.refusedBy(n) < 0 {
+		return n
+	}
+	if n := s.beside(t, peers.Volumes, pipe); n != nil || len(peers.Constraints) == 0 {
+		return n
+	}
+	fits := func(n *node) bool { return model.MatchAll(peers.Constraints, n.Node) }
+	return s.choose(t, append(slices.Clone(pipe), filter{name: "Peers", fits: fits}), own, now)
+}
+
+// beside returns a node that accepts a task and on which a task of another service has one of some volumes, or nil. So
+// the first tasks of services that are deployed together share a volume, although none has claimed it yet.
+func (s *State) beside(t *api.Task, names []string, pipe pipeline) *node {
 	var best *api.Task
-	for _, name := range h.Shared {
+	for _, name := range names {
 		for _, other := range s.mounting[name] {
 			if n := s.nodes[other.GetNodeId()]; n != nil && active(other) &&
 				(other.GetServiceId() != t.GetServiceId() || t.GetJobIteration() != nil) &&

@@ -84,7 +84,7 @@ func (s *State) placeSuccessor(p *model.Plan, t *api.Task, h *home, own *node, n
 		pipe = slices.Insert(pipe, 0, only)
 	default:
 		fresh := append(slices.Clone(pipe), h.avoidance())
-		if n = s.beside(t, h, fresh); n == nil {
+		if n = s.forNewVolumes(t, h, fresh, own, now); n == nil {
 			n = s.choose(t, fresh, own, now)
 		}
 		if h.Required {

@@ -25,7 +25,7 @@ func New(s *store.Snapshot, kind skepv1.VolumeTransfer_Kind, slot volumes.Slot) 
 		return t, model.Errorf(model.Precondition, "%s was released, and has no data to move", name)
 	case kind == skepv1.VolumeTransfer_MOVE && (from == nil || down):
 		return t, model.Errorf(model.Precondition, "the data of %s is on node %s, which is down or not in the swarm: "+
-			"bring it back, or restore a backup with `skep volume restore %[1]s`", name, c.GetHostname())
+			"bring it back, or, if it has a backup, run `skep volume restore %[1]s`", name, c.GetHostname())
 	case from == nil:
 		t.FromLost = c != nil
 		return t, nil
@@ -36,14 +36,24 @@ func New(s *store.Snapshot, kind skepv1.VolumeTransfer_Kind, slot volumes.Slot) 
 	return t, CheckNode(from)
 }
 
-// NewRevert returns a transfer to the copy that the last move or restore of a slot has replaced.
-func NewRevert(s *store.Snapshot, slot volumes.Slot) (*skepv1.VolumeTransfer, error) {
-	var earlier *skepv1.VolumeTransfer
+// Revertible returns the last transfer that has kept an old copy of a slot's volumes, or nil. The slot's service may have
+// had another name then.
+func Revertible(s *store.Snapshot, slot volumes.Slot) (last *skepv1.VolumeTransfer) {
+	current := volumes.Find(s, slot.GetService(), slot.GetSlot()).GetCurrent()
+	inUse := func(v *skepv1.TransferredVolume) bool {
+		return slices.ContainsFunc(current.GetVolumes(), func(c *skepv1.LocalVolume) bool { return c.GetId() == v.GetNewId() })
+	}
 	for _, t := range List(s.Whole()) {
-		if Involves(t, slot) && Retains(s, t) {
-			earlier = t
+		if Retains(s, t) && (Involves(t, slot) || slices.ContainsFunc(t.GetVolumes(), inUse)) {
+			last = t
 		}
 	}
+	return last
+}
+
+// NewRevert returns a transfer to the copy that the last move or restore of a slot has replaced.
+func NewRevert(s *store.Snapshot, slot volumes.Slot) (*skepv1.VolumeTransfer, error) {
+	earlier := Revertible(s, slot)
 	if earlier == nil {
 		return nil, model.Errorf(model.NotFound, "%s has no earlier copy: a move or a restore keeps one for a day, on a node of the swarm",
 			volumes.SlotName(slot))

@@ -154,6 +154,9 @@ func Dismiss(tx *store.Tx, random io.Reader, slot Slot) error {
 	for _, u := range b.uses(slot) {
 		retireFound(u.record)
 		for _, o := range u.record.GetUsers() {
+			if u.GetUnmounted() && o != u.user { // how others share it is not this slot's concern
+				continue
+			}
 			if o.Accepted = true; o == u.user || o.GetNodeId() == u.GetNodeId() && !sameService(o, u) {
 				o.Left = nil
 			}
@@ -176,7 +179,9 @@ func ReleaseNode(tx *store.Tx, random io.Reader, nodeID string) error {
 			retireFound(r)
 		}
 		for _, u := range users {
-			if !u.GetUnmounted() {
+			if !writes(u) && !u.GetAssigned() { // it has lost nothing, and goes where the writers do
+				removeUser(r, u)
+			} else if !u.GetUnmounted() {
 				leave(u, c, tx.Now(), false)
 			}
 			u.NodeId, u.Unconfirmed, slots = "", false, append(slots, u)

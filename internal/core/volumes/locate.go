@@ -33,6 +33,8 @@ type Location struct {
 	Shared []string
 	// Known is set if the swarm has a record of one of the task's volumes.
 	Known bool
+	// Peers returns the peers of a task whose volumes are all new. It is nil for other tasks.
+	Peers func() Peers
 }
 
 // Locate returns where a task of a service has its data.
@@ -95,7 +97,16 @@ func (b *book) locate(spec *api.ServiceSpec, t *api.Task) (at Location) {
 	}
 	at.NodeID, at.Hostname, at.Volume = best.copy.GetNodeId(), best.copy.GetHostname(), best.copy.GetName()
 	at.Required, at.Known = best.required || best.copy == nil && q.protected, at.Known || best.copy != nil
+	if best.copy == nil && len(at.Shared) > 0 {
+		at.Peers = func() Peers { return q.peers(at.Shared) }
+	}
 	return at
+}
+
+// Undecided reports whether the next task of a slot waits for a user to choose a copy.
+func Undecided(s *store.Snapshot, slot Slot) bool {
+	service := Service(s, slot)
+	return service != nil && Locate(s, standIn(service, slot.GetSlot())).Undecided != ""
 }
 
 // rank orders the choices of a task by which decides its node.
@@ -150,7 +161,7 @@ func (q *query) choose(r *record, m mount) choice {
 	}
 	source := q.source(r, m)
 	switch c := copyOn(r, source.GetNodeId()); {
-	case released && (c == nil || unavailable(q.s.Node(c.GetNodeId()))):
+	case released && (c == nil || unavailable(q.s.Node(c.GetNodeId())) || q.removedSlot(source)):
 		return choice{}
 	case released:
 		return choice{mount: m, copy: c, held: source.GetHold().GetText()}
@@ -218,6 +229,9 @@ func (b *book) furtherUser(u *user) bool {
 		(several(spec) || len(Wanted(b.s, u)) == 0)
 }
 
+// removedSlot reports whether a user is a further replica that scaling has removed.
+func (b *book) removedSlot(u *user) bool { return b.furtherUser(u) && len(Wanted(b.s, u)) == 0 }
+
 // independent reports whether a user is a writer in an existing service that is not a job. Other users only go where such
 // a one has its data.
 func (b *book) independent(u *user) bool {
@@ -260,8 +274,10 @@ func (q *query) doubt(r *record, recorded *nodeCopy) string {
 	state := "on " + describe(recorded)
 	if recorded.GetLost() {
 		state = "on node " + recorded.GetHostname() + ", which no longer has it"
+	} else if q.s.Node(recorded.GetNodeId()) == nil {
+		state = "on a former node named " + recorded.GetHostname()
 	}
-	return fmt.Sprintf("the restored state has volume %s %s, but there is data on %s: choose with `skep volume assign %s NODE`",
+	return fmt.Sprintf("the restored state has volume %s %s, but there is other data on %s: choose with `skep volume assign %s NODE`",
 		r.GetName(), state, describe(rivals...), SlotName(q.slot))
 }
 
@@ -294,9 +310,24 @@ func (q *query) createdBySibling(c *nodeCopy) bool {
 	return false
 }
 
+// ofFurtherReplicas reports whether only further replicas mount a copy, which then has the files of their image.
+func (q *query) ofFurtherReplicas(c *nodeCopy) (mounted bool) {
+	for t := range q.s.TasksByNode(c.GetNodeId()) {
+		if wanted(t) && mounts(t, mount{name: c.GetName()}) {
+			if mounted = true; t.GetSlot() <= 1 {
+				return false
+			}
+		}
+	}
+	return mounted
+}
+
 // adopt chooses among the copies that nodes have only reported.
 func (q *query) adopt(r *record, m mount) choice {
 	list := q.candidates(r)
+	if likely := slices.DeleteFunc(slices.Clone(list), q.ofFurtherReplicas); len(likely) > 0 {
+		list = likely
+	}
 	required := q.protected || model.OneOffOf(q.spec.GetAnnotations()) != "" && len(list) == 1
 	switch {
 	case len(list) > 1 && q.onEveryNode(m):
@@ -328,7 +359,8 @@ func (q *query) avoid(r *record, chosen *nodeCopy) (nodes []string) {
 	for _, c := range r.GetCopies() {
 		users := usersOn(r, c.GetNodeId())
 		foreign := !q.protected && !slices.ContainsFunc(users, func(u *user) bool { return sameService(u, q.slot) })
-		if c != chosen && !c.GetFound() && hasData(c) && (foreign || !written(r, c)) {
+		former := !slices.ContainsFunc(users, func(u *user) bool { return writes(u) && !q.removedSlot(u) })
+		if c != chosen && !c.GetFound() && hasData(c) && (foreign || former) {
 			nodes = append(nodes, c.GetNodeId())
 		}
 	}

@@ -26,20 +26,15 @@ func Warnings(s *store.Snapshot, old, spec *api.ServiceSpec) (list []string) {
 	}
 	for _, m := range mountsOf(t) {
 		grows := model.Replicas(spec) > max(1, model.Replicas(old)) && !strings.Contains(m.source, "{{") && !isPin(m.name)
-		switch exists := slices.ContainsFunc(b.get(m.name).GetCopies(), hasData); {
-		case !grows:
-		case !m.readOnly && (exists || model.Stays(spec.GetAnnotations())):
+		if grows && !m.readOnly && (slices.ContainsFunc(b.get(m.name).GetCopies(), hasData) || model.Stays(spec.GetAnnotations())) {
 			list = append(list, fmt.Sprintf("service %s has several replicas with volume %s: those on one node write to the same volume, "+
 				"and others get an empty one. For one volume per replica, name it %[2]s-{{.Task.Slot}}", name, m.name))
-		case slices.ContainsFunc(b.get(m.name).GetUsers(), writes):
-			list = append(list, fmt.Sprintf("service %s has several replicas that read volume %s: those on other nodes than its data get an "+
-				"empty one. Add a constraint for that node", name, m.name))
 		}
 	}
 	if text := b.placementWarning(spec, t); text != "" {
 		list = append(list, "service "+name+" "+text)
 	}
-	return list
+	return append(list, SharingWarnings(s, old, spec)...)
 }
 
 // placementWarning says why the first task of a spec will not start on the data of its volumes, or returns "".
@@ -62,8 +57,11 @@ func (b *book) placementWarning(spec *api.ServiceSpec, t *api.Task) string {
 		}
 	}
 	if text := why(&nodeCopy{NodeId: at.NodeID}); at.NodeID != "" && text != "" && at.Required {
-		return fmt.Sprintf("will wait, because its data%s is on node %s, %s: `skep volume move` moves it, "+
-			"and the label %s=false starts without it", inVolume(at.Volume), at.Hostname, text, model.StayLabel)
+		step := "`skep volume move` moves it, and the label " + model.StayLabel + "=false starts without it"
+		if down(b.s.Node(at.NodeID)) {
+			step = "bring it back, or see `skep status` for the alternatives"
+		}
+		return fmt.Sprintf("will wait, because its data%s is on node %s, %s: %s", inVolume(at.Volume), at.Hostname, text, step)
 	}
 	for _, m := range mountsOf(t) {
 		r := b.get(m.name)

@@ -63,7 +63,7 @@ func Unplaced(s *skepv1.PlannedStep) []string {
 		lines = append(lines, Shortages(r)...)
 	}
 	if len(lines) > 0 && s.GetReplaced() > 0 {
-		lines = append(lines, "its tasks keep running as they are until a node can take the new ones")
+		lines = append(lines, "tasks that run are not replaced until a node can take the new ones")
 	}
 	return lines
 }

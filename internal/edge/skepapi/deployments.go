@@ -21,6 +21,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/users"
+	"github.com/skep-dev/skep/internal/core/volumes"
 	"github.com/skep-dev/skep/internal/edge/authz"
 	"github.com/skep-dev/skep/internal/edge/cluster"
 	"github.com/skep-dev/skep/internal/edge/dockerapi/convert"
@@ -92,8 +93,9 @@ func (a *API) startDeployment(
 		if err != nil {
 			return nil, model.Wrap(model.Invalid, err, "encode service "+names[i])
 		}
-		req.Services = append(req.Services,
-			&skepv1.DeploymentService{Name: names[i], Definition: definition, Images: model.ImagesOf(specs[i].GetTask().GetContainer())})
+		service := &skepv1.DeploymentService{Name: names[i], Definition: definition, Images: model.ImagesOf(specs[i].GetTask().GetContainer())}
+		volumes.Announce(service, specs[i])
+		req.Services = append(req.Services, service)
 	}
 	req.Digest = digestOf(body)
 	resp, err := skepv1.NewDeploymentsClient(leader).StartDeployment(ctx, req)

@@ -216,7 +216,9 @@ func TestRollbackButton(t *testing.T) {
 	b := newBench(t, node("n1"))
 	b.Clock = func() time.Time { return time.Now().Add(-2 * time.Minute) }
 	b.change(t, func(tx *store.Tx) error { return tx.RaiseLevel(rand.Reader, model.LevelNewest, "") })
-	b.change(t, func(tx *store.Tx) error { return errors.Join(tx.Create(web), history.Record(tx, history.Author{Who: "cn=ann"})) })
+	b.change(t, func(tx *store.Tx) error {
+		return errors.Join(tx.Create(web), history.Record(tx, history.Author{Who: "cn=ann"}))
+	})
 	b.change(t, func(tx *store.Tx) error {
 		next := model.Clone(tx.Snapshot().Service(web.GetId()))
 		next.Spec.GetTask().GetContainer().Image = "app:broken"

@@ -302,6 +302,11 @@ func (u *user) namesOf(slot *skepv1.SlotVolumes) (names []string) {
 	for _, m := range usesOf(&api.Task{Spec: volumes.Service(u.state.View(), slot).GetSpec().GetTask(), Slot: slot.GetSlot()}) {
 		names = append(names, m.name)
 	}
+	for k := range u.oracle.wrote {
+		if k.service == slot.GetService() && k.slot == slot.GetSlot() {
+			names = append(names, k.volume)
+		}
+	}
 	for _, c := range slices.Concat([]*skepv1.VolumeCopy{slot.GetCurrent()}, slot.GetOthers(), slot.GetUnmounted()) {
 		for _, v := range c.GetVolumes() {
 			names = append(names, v.GetName())
@@ -467,6 +472,10 @@ func (u *user) removeNode() error {
 	if !h.cut || u.state.View().Node(h.id) == nil {
 		return errSkipped
 	}
+	return u.removeHost(h)
+}
+
+func (u *user) removeHost(h *host) error {
 	if _, err := u.ops.RemoveNode(u.Context(), &api.RemoveNodeRequest{NodeId: h.id, Force: true}); err != nil {
 		return err
 	}

@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"crypto/rand"
 	"slices"
 	"strings"
 	"testing"
@@ -9,7 +10,9 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/deployments"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/transfers"
 	"github.com/skep-dev/skep/internal/core/volumes"
@@ -294,7 +297,7 @@ func TestStateRestore(t *testing.T) {
 		u.restoreState(saved)
 		u.settle()
 		u.wantOn("db")
-		u.wantStatus("on node n1, which no longer has it, but there is data on node n2")
+		u.wantStatus("on node n1, which no longer has it, but there is other data on node n2")
 		u.assignTo("db", "n2")
 		u.wantOn("db", "n2")
 		u.wantStatus()
@@ -310,5 +313,101 @@ func TestStateRestore(t *testing.T) {
 		u.wantStatus("has not reported since the state was restored (n3)")
 		u.change("n3", reconnect)
 		u.wantOn("app", "n3")
+	})
+}
+
+// announce stores a running deployment of some services of the stack shop.
+func (u *user) announce(specs ...*api.ServiceSpec) {
+	u.Helper()
+	d := &skepv1.Deployment{Stack: "shop"}
+	for _, spec := range specs {
+		spec.Annotations.Labels = map[string]string{stackname.Label: "shop"}
+		d.Services = append(d.Services, &skepv1.DeploymentService{Name: spec.GetAnnotations().GetName()})
+		volumes.Announce(d.GetServices()[len(d.GetServices())-1], spec)
+	}
+	u.must(u.write(func(tx *store.Tx) error { return deployments.Put(tx, rand.Reader, d) }))
+}
+
+func TestNewVolumes(t *testing.T) {
+	scenario(t, "a later service's constraints count", func(u *user) {
+		first, last := serviceSpec("shop_api", 1, nil, "files"), pinned(serviceSpec("shop_db", 1, nil, "files"), "n1")
+		u.announce(first, last)
+		u.deploy(first)
+		u.deploy(last)
+		u.wantOn("shop_api", "n1")
+		u.wantOn("shop_db", "n1")
+		u.wantStatus()
+	})
+	scenario(t, "a later service needs two volumes", func(u *user) {
+		specs := []*api.ServiceSpec{
+			serviceSpec("shop_a", 1, nil, "files"), serviceSpec("shop_b", 1, nil, "logs"), serviceSpec("shop_tar", 1, nil, "files:ro", "logs:ro"),
+		}
+		u.announce(specs...)
+		for _, spec := range specs {
+			u.deploy(spec)
+			u.wantOn(spec.GetAnnotations().GetName(), "n2")
+		}
+	})
+	scenario(t, "the files of a reader's image do not make a writer wait", func(u *user) {
+		u.seeded = true
+		u.deploy(serviceSpec("web", 2, nil, "html:ro"))
+		u.deploy(serviceSpec("app", 1, nil, "html"))
+		u.wantOn("app", u.slot("web").GetCurrent().GetHostname())
+	})
+	scenario(t, "warnings need no data", func(u *user) {
+		u.must(u.create(pinned(serviceSpec("app", 0, nil, "html"), "n2")))
+		for want, spec := range map[string]*api.ServiceSpec{
+			"several replicas that read volume html": serviceSpec("web", 2, nil, "html:ro"),
+			"no node meets the constraints of both":  pinned(serviceSpec("web", 1, nil, "html:ro"), "n3"),
+			"":                                       pinned(serviceSpec("web", 2, nil, "html:ro"), "n2"),
+		} {
+			if got := strings.Join(volumes.Warnings(u.state.View(), nil, spec), "\n"); !strings.Contains(got, want) || want == "" && got != "" {
+				u.Errorf("the warnings are %q, want %q", got, want)
+			}
+		}
+	})
+}
+
+func (u *user) loseNode(name string) {
+	u.Helper()
+	u.change(name, cut)
+	u.mu.Lock()
+	u.must(u.removeHost(u.host(name)))
+	u.mu.Unlock()
+	u.settle()
+}
+
+func TestLostNode(t *testing.T) {
+	scenario(t, "the copy of a removed replica is not used", func(u *user) {
+		u.deploy(serviceSpec("db", 2, nil, "data"))
+		u.wantOn("db", "n1", "n2")
+		u.deploy(serviceSpec("db", 1, nil, "data"))
+		u.loseNode("n1")
+		u.wantOn("db", "n3")
+	})
+	scenario(t, "a reader waits if its volumes are apart afterwards", func(u *user) {
+		u.deploy(pinned(serviceSpec("app", 1, nil, "logs"), "n1"), serviceSpec("web", 1, nil, "data:ro", "logs:ro"))
+		u.change("n1", cut)
+		u.deploy(pinned(serviceSpec("db", 1, nil, "data"), "n2"), pinned(serviceSpec("app", 1, nil, "logs"), "n3"), serviceSpec("web", 0, nil, "data:ro", "logs:ro"))
+		u.loseNode("n1")
+		u.deploy(serviceSpec("web", 1, nil, "data:ro", "logs:ro"))
+		u.wantOn("web")
+		u.wantStatus("bring them together with `skep volume move")
+	})
+}
+
+func TestNameOfRestoredCopy(t *testing.T) {
+	scenario(t, "it must be one that no task has a copy of", func(u *user) {
+		check := func(want string) {
+			if err := volumes.CheckUnused(u.state.View(), "data"); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+				u.Errorf("got %v, want %q", err, want)
+			}
+		}
+		check("holds the data of a service")
+		u.must(u.remove(u.service("db")))
+		u.settle()
+		check("`skep volume release db`")
+		u.must(u.release(u.slot("db")))
+		check("")
 	})
 }

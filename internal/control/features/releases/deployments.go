@@ -54,8 +54,9 @@ func (d *Deployments) StartDeployment(ctx context.Context, req *skepv1.StartDepl
 	}
 	record := &skepv1.Deployment{Id: id, Stack: stack, Person: person, From: req.GetFrom(), Digest: req.GetDigest(), Options: req.GetOptions()}
 	for _, s := range req.GetServices() {
-		record.Services = append(record.Services,
-			&skepv1.DeploymentService{Name: s.GetName(), Definition: s.GetDefinition(), Images: s.GetImages()})
+		record.Services = append(record.Services, &skepv1.DeploymentService{
+			Name: s.GetName(), Definition: s.GetDefinition(), Images: s.GetImages(), Volumes: s.GetVolumes(), Constraints: s.GetConstraints(),
+		})
 	}
 	featurelevel.Await(ctx, d.state, model.LevelEvents)
 	resp := new(skepv1.StartDeploymentResponse)

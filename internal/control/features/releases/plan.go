@@ -35,6 +35,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/teams"
+	"github.com/skep-dev/skep/internal/core/volumes"
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
 
@@ -104,6 +105,28 @@ func (t *stackTrial) run(req *skepv1.PlanStackRequest) error {
 	}
 	if !req.GetPrune() && t.stack != "" {
 		t.others(model.PlanLeave)
+	}
+	return t.warnOfSharing()
+}
+
+// warnOfSharing adds the warnings about volumes that depend on the other services of the deployment.
+func (t *stackTrial) warnOfSharing() error {
+	after, err := t.State().Read(t.ctx)
+	if err != nil {
+		return err
+	}
+	specOf := func(s *store.Snapshot, name string) *api.ServiceSpec {
+		return s.Service(s.IDByName(model.Services, name)).GetSpec()
+	}
+	for _, step := range t.steps {
+		if step.GetKind() != "service" || step.GetAction() != model.PlanCreate && step.GetAction() != model.PlanUpdate {
+			continue
+		}
+		for _, text := range volumes.SharingWarnings(after, specOf(t.before, step.GetName()), specOf(after, step.GetName())) {
+			if !slices.Contains(step.GetWarnings(), text) {
+				step.Warnings = append(step.Warnings, text)
+			}
+		}
 	}
 	return nil
 }
@@ -383,6 +406,9 @@ func (t *stackTrial) compare(step *skepv1.PlannedStep, old, updated *api.Service
 	now, want := model.Replicas(old.GetSpec()), model.Replicas(updated.GetSpec())
 	step.Added, step.Removed = want-min(now, want), now-min(now, want)
 	replaced, excluded := t.outdated(updated)
+	if updated.GetSpec().GetReplicated() != nil { // a slot may also have a task on a node that is down
+		replaced = min(replaced, now)
+	}
 	step.Replaced = replaced - min(replaced, step.GetRemoved())
 	if canary, ok := model.CanaryOf(updated.GetSpec().GetAnnotations()); ok && !t.rollback &&
 		step.GetReplaced() > 0 && step.GetReplaced() >= min(now, want) {

@@ -144,6 +144,9 @@ func selectSlots(s *store.Snapshot, selector *skepv1.SlotSelector) ([]*skepv1.Sl
 	}
 	list := append(volumes.List(s, name), volumes.Waiting(s, name)...)
 	if len(list) == 0 {
+		if user, err := volumes.Resolve(s, name); err == nil {
+			return nil, model.Errorf(model.NotFound, "%s is a volume: name the service that uses it, %s", name, user.GetService())
+		}
 		return nil, model.Errorf(model.NotFound,
 			"no volumes are recorded for service %q: `skep volume ls` lists the services that have some", name)
 	}

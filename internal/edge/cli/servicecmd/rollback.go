@@ -65,6 +65,11 @@ func rollBack(ctx context.Context, a *cmdutil.App, req *skepv1.ReturnToRequest, 
 	if err != nil {
 		return err
 	}
+	var planned *skepv1.ReturnToResponse
+	if !req.GetDryRun() && !a.JSON { // only a plan has the warnings. If it fails, so does the rollback
+		plan := &skepv1.ReturnToRequest{ServiceId: req.GetServiceId(), Number: req.GetNumber(), DryRun: true}
+		planned, _ = cmdutil.Send(ctx, d, cmdutil.With((*skepclient.Client).RollBackService, plan))
+	}
 	done, err := cmdutil.Send(ctx, d, cmdutil.With((*skepclient.Client).RollBackService, req))
 	if err != nil {
 		return err
@@ -89,6 +94,11 @@ func rollBack(ctx context.Context, a *cmdutil.App, req *skepv1.ReturnToRequest, 
 					a.Infof("  %s", text)
 				}
 			}
+		}
+	}
+	for _, step := range planned.GetPlan().GetSteps() {
+		for _, text := range step.GetWarnings() {
+			a.Infof("  %s", text)
 		}
 	}
 	if err := deploy.Rejection("rollback", done.GetPlan()); err != nil {

@@ -108,7 +108,7 @@ For a whole service, status also stops noting the anonymous volumes that its tas
 			a.Infof("%s: dismissed volume %s on node %s.", volumes.SlotName(record), volumes.Names(c), c.GetHostname())
 		}
 		if len(record.GetOthers()) == 0 {
-			a.Infof("%s has left no copy behind.", volumes.SlotName(record))
+			a.Infof("%s: its volumes are accepted as they are.", volumes.SlotName(record))
 		}
 	})
 }

@@ -122,8 +122,8 @@ after the loss of another, name it as SERVICE or SERVICE.SLOT.`,
 // printBackups prints a list of backups. It names their swarms only if some are from another one.
 func printBackups(a *cmdutil.App, r *skepv1.ListVolumeBackupsResponse) error {
 	if len(r.GetBackups()) == 0 {
-		a.Infof("Target %s has no backups of the replica %s. If its service was renamed, give the former name.",
-			r.GetTarget(), volumes.SlotName(r.GetSlot()))
+		a.Infof("Target %s has no backups under the name %s. Those of a renamed service are under its former name, "+
+			"and `skep status` reports those that are lost.", r.GetTarget(), volumes.SlotName(r.GetSlot()))
 		return nil
 	}
 	header := []string{"BACKUP", "TIME", "MODE", "VOLUMES", "SIZE", "TESTED"}
@@ -136,10 +136,15 @@ func printBackups(a *cmdutil.App, r *skepv1.ListVolumeBackupsResponse) error {
 		if b.GetForeign() || b.GetSwarm() == "" {
 			swarm = cmdutil.OrDash(fmt.Sprintf("%.12s", b.GetSwarm()))
 		}
+		tested := "-"
+		if b.GetTested() {
+			tested = "yes"
+		} else if b.GetTestFailed() {
+			tested = "failed"
+		}
 		rows = append(rows, []string{
 			fmt.Sprintf("%.8s", b.GetSnapshot()), b.GetTime().AsTime().Local().Format(backupTime), b.GetMode(),
-			cmdutil.OrDash(strings.Join(b.GetVolumes(), ", ")), byteSize(int64(b.GetBytes())),
-			map[bool]string{true: "yes", false: "-"}[b.GetTested()], swarm,
+			cmdutil.OrDash(strings.Join(b.GetVolumes(), ", ")), byteSize(int64(b.GetBytes())), tested, swarm,
 		}[:len(header)])
 	}
 	return a.Table(header, rows)
