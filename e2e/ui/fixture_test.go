@@ -120,7 +120,7 @@ func (p *pages) change(t *testing.T, who string, fn func(tx *store.Tx) error) {
 		if err := fn(tx); err != nil {
 			return err
 		}
-		return revisions.Record(tx, who)
+		return revisions.Record(tx, revisions.Author{Who: who})
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -89,8 +89,8 @@ func (o *oracle) starts(s *store.Snapshot, h *host, t *api.Task) {
 			o.fail("%s starts without its write %d to %s", slot, own, u.name)
 		}
 		k := slotUse{spec.GetAnnotations().GetName(), u.name, t.GetSlot()}
-		if stayLabel(spec) == "false" && o.wrote[k] != 0 && !slices.Contains(d.writes, o.wrote[k]) {
-			o.split[u.name] = true // it has left its data, as the label asks, even if it only reads now
+		if own := o.wrote[k]; own != 0 && !slices.Contains(d.writes, own) && (stayLabel(spec) == "false" || !o.exists(u.name, own)) {
+			o.split[u.name] = true // a user has let it leave its own data, or has deleted that. It may only read now
 		}
 		latest := o.latest[u.name].number
 		if !further && !apart && stayLabel(spec) != "false" && !o.split[u.name] && latest != 0 && !slices.Contains(d.writes, latest) {
@@ -105,6 +105,11 @@ func (o *oracle) starts(s *store.Snapshot, h *host, t *api.Task) {
 			}
 		}
 	}
+}
+
+// exists reports whether any copy of a volume has a write.
+func (o *oracle) exists(name string, write int) bool {
+	return slices.ContainsFunc(o.hosts, func(h *host) bool { return h.disks[name] != nil && slices.Contains(h.disks[name].writes, write) })
 }
 
 // writes lets a slot write to a volume of a host.
