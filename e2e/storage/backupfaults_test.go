@@ -237,6 +237,8 @@ func (s *backupSwarm) damageRepository(t *testing.T) {
 		"-exec", "dd", "if=/dev/zero", "of={}", "bs=100", "count=1", "seek=500", "conv=notrunc", ";")
 	s.refused(t, "volume test damaged", "restic restore")
 	s.WantProblem(t, s.m, time.Minute, "restore test", "damaged.1 failed")
+	s.must(t, "volume restore damaged --plan", "has not passed its restore test")
+	s.must(t, "volume backups damaged", "failed")
 	s.refused(t, "volume restore damaged", "no data was changed")
 	if s.WantRunning(t, s.m, "damaged", 1, time.Minute)[0].ID != task {
 		t.Error("the failed restore has replaced the task")

@@ -244,9 +244,6 @@ func (l *listing) restoration(req *skepv1.RestoreVolumeRequest) (*skepv1.VolumeT
 		}
 		t.Volumes = append(t.Volumes, v)
 	}
-	if err := volumes.CheckUnused(l.state, req.GetAs()); err != nil {
-		return nil, err
-	}
 	t.Bytes = b.GetBytes()
 	t.Backup = &skepv1.BackupLocator{Target: l.GetTarget(), Slot: l.GetSlot(), Snapshot: b.GetSnapshot(), Time: b.GetTime()}
 	holder := l.state.Node(transfers.Record(l.state, l.GetSlot()).GetCurrent().GetNodeId())

@@ -208,6 +208,9 @@ func nameTaken(s *store.Snapshot, t *skepv1.VolumeTransfer, name string) error {
 	}) {
 		advice = "it holds the data of a service, so choose another node. If `skep volume ls` shows a replica that was removed, " +
 			"give its data up with `skep volume release SERVICE.SLOT`"
+		if len(t.GetSlots()) == 0 {
+			advice = "it holds the data of a service, so choose another name or node, or leave out --as to restore in place"
+		}
 	}
 	return model.Errorf(model.Exists, "node %s has another volume named %s, and Skep never merges or overwrites volumes: %s",
 		t.GetTo(), name, advice)

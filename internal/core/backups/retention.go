@@ -78,9 +78,6 @@ func doubt(list []*skepv1.VolumeBackup, clock time.Time) string {
 	if newest.GetTime().AsTime().Sub(clock) > maxAhead {
 		return "is dated in the future, " + newest.GetTime().AsTime().Format(time.RFC3339)
 	}
-	if newest.GetTestFailed() {
-		return fmt.Sprintf("(%.8s) has failed its restore test", newest.GetSnapshot())
-	}
 	for _, b := range slices.Backward(list) {
 		own := b.GetRecorded() || b.GetSwarm() != "" && !b.GetForeign()
 		switch {

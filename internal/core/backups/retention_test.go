@@ -51,8 +51,6 @@ func TestSelect(t *testing.T) {
 		backups.Annotate(list, "own", &skepv1.BackupStatus{Good: &skepv1.BackupResult{Snapshot: recorded}})
 		return list
 	}
-	failed := sized(50, 50)
-	backups.Annotate(failed, "own", &skepv1.BackupStatus{LastTest: &skepv1.BackupResult{Snapshot: "ab1", Error: "damaged"}})
 	for name, tt := range map[string]struct {
 		list      []*skepv1.VolumeBackup
 		selector  *skepv1.BackupSelector
@@ -75,8 +73,6 @@ func TestSelect(t *testing.T) {
 		"two other swarms":          {list: by("", "other", "third"), err: "two different swarms"},
 		"untagged over recorded":    {list: by("ab0", "own", ""), err: "does not say which swarm"},
 		"restored state":            {list: by("ab0", "own", "own"), want: "ab1"},
-		"failed test":               {list: failed, err: "(ab1) has failed its restore test"},
-		"failed test, named":        {list: failed, selector: &skepv1.BackupSelector{Snapshot: "ab1"}, want: "ab1"},
 		"empty":                     {err: "no backups"},
 		"shrunk":                    {list: shrunk, err: "less than a tenth of backup ab0"},
 		"shrunk, named":             {list: shrunk, selector: &skepv1.BackupSelector{Snapshot: "ab1"}, want: "ab1"},
@@ -87,5 +83,15 @@ func TestSelect(t *testing.T) {
 				t.Errorf("selected %q, want %q", got.GetSnapshot(), tt.want)
 			}
 		})
+	}
+}
+
+func TestFailedTestIsMarked(t *testing.T) {
+	for _, skipped := range []bool{false, true} {
+		list := sized(50, 50)
+		backups.Annotate(list, "own", &skepv1.BackupStatus{LastTest: &skepv1.BackupResult{Snapshot: "ab1", Error: "no", Skipped: skipped}})
+		if list[0].GetTestFailed() || list[1].GetTestFailed() == skipped {
+			t.Errorf("skipped %v: %v", skipped, list)
+		}
 	}
 }

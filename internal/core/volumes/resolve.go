@@ -72,23 +72,6 @@ func rank(service *api.Service) int {
 	}
 }
 
-// CheckUnused returns an error if tasks that mount a volume would go to a recorded copy, and not to a new one.
-func CheckUnused(s *store.Snapshot, name string) error {
-	b := open(s)
-	r := b.get(name)
-	u := first(r.GetUsers(), func(u *user) bool { return writes(u) && u.GetNodeId() != "" })
-	switch node := copyOn(r, u.GetNodeId()).GetHostname(); {
-	case u == nil:
-		return nil
-	case Service(b.s, u) == nil && sees(s, u):
-		return model.Errorf(model.Exists, "volume %s on node %s has the data of the removed service %s: choose another name, "+
-			"or give that up with `skep volume release %[3]s`", name, node, u.GetService())
-	default:
-		return model.Errorf(model.Exists, "volume %s on node %s holds the data of a service: choose another name, "+
-			"or leave out --as to restore in place", name, node)
-	}
-}
-
 // SlotNamed reads SERVICE or SERVICE.SLOT. The slot defaults to 1.
 func SlotNamed(name string) (*skepv1.Slot, error) {
 	service, text, hasSlot := strings.Cut(strings.ToLower(name), ".")

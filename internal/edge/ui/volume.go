@@ -96,6 +96,9 @@ func (v *view) backupsCard(slot string, status *skepv1.BackupStatus) section {
 		if b.GetTested() {
 			first = append(first, text(" "), tag("tested"))
 		}
+		if b.GetTestFailed() {
+			first = append(first, text(" "), tag("test failed"))
+		}
 		if b.GetForeign() {
 			first = append(first, text(" "), tag("another swarm"))
 		}

@@ -395,19 +395,3 @@ func TestLostNode(t *testing.T) {
 		u.wantStatus("bring them together with `skep volume move")
 	})
 }
-
-func TestNameOfRestoredCopy(t *testing.T) {
-	scenario(t, "it must be one that no task has a copy of", func(u *user) {
-		check := func(want string) {
-			if err := volumes.CheckUnused(u.state.View(), "data"); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
-				u.Errorf("got %v, want %q", err, want)
-			}
-		}
-		check("holds the data of a service")
-		u.must(u.remove(u.service("db")))
-		u.settle()
-		check("`skep volume release db`")
-		u.must(u.release(u.slot("db")))
-		check("")
-	})
-}

@@ -85,3 +85,15 @@ func TestRecoveryKey(t *testing.T) {
 		}
 	}
 }
+
+func TestRestoreUnderNameInUse(t *testing.T) {
+	host := backupManager(t, map[string]string{
+		"POST /restore": `{"kind": "RESTORE", "to": "w2", "volumes": [{"name": "copy"}]}`,
+		"GET /backup":   `{}`,
+		"GET ":          `{"slots": [{"service": "staging", "slot": 1, "current": {"hostname": "w1", "volumes": [{"name": "copy"}]}}]}`,
+	})
+	out, err := clitest.Run(t, host, "volume", "restore", "data", "--as", "copy", "--plan")
+	if err != nil || !strings.Contains(out, "staging.1 keeps its copy on node w1: switch to the restored one with `skep volume assign staging.1 w2`") {
+		t.Errorf("%v: %s", err, out)
+	}
+}

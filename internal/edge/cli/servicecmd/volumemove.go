@@ -116,6 +116,9 @@ func runTransfer(ctx context.Context, a *cmdutil.App, start cmdutil.Request[*ske
 		return err
 	}
 	printTransfer(a, t)
+	if t.GetKind() == skepv1.VolumeTransfer_RESTORE && !a.JSON {
+		warnOfRestore(ctx, a, t)
+	}
 	if plan || detach {
 		return a.PrintResponse(t, nil)
 	}

@@ -1,9 +1,11 @@
 package servicecmd
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -11,6 +13,8 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/core/transfers"
+	"github.com/skep-dev/skep/internal/core/volumes"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/cli/localfile"
 )
@@ -44,6 +48,27 @@ If the node with the volume is down and may still run the task, remove it first 
 	c.Flags().BoolVar(&req.DryRun, "plan", false, "show what would be restored, and change nothing")
 	c.Flags().BoolVarP(&detach, "detach", "d", false, "do not wait for the restore")
 	return c
+}
+
+// warnOfRestore prints what a user may not expect of a restore. It is silent about what it cannot find out.
+func warnOfRestore(ctx context.Context, a *cmdutil.App, t *skepv1.VolumeTransfer) {
+	statuses, _ := cmdutil.Call(ctx, a, (*skepclient.Client).ListBackupStatus)
+	for _, status := range statuses.GetSlots() {
+		if test := status.GetLastTest(); test.GetSnapshot() == t.GetBackup().GetSnapshot() && test.GetError() != "" {
+			a.Infof("warning: this backup has not passed its restore test: `skep volume backups %s` lists the others",
+				volumes.SlotName(status.GetSlot()))
+		}
+	}
+	if len(t.GetSlots()) > 0 {
+		return
+	}
+	records, _ := cmdutil.Call(ctx, a, cmdutil.With((*skepclient.Client).ListVolumes, ""))
+	for _, record := range records.GetSlots() {
+		if c := record.GetCurrent(); slices.ContainsFunc(transfers.Names(t), func(name string) bool { return volumes.Has(c, name) }) {
+			a.Infof("warning: %s keeps its copy on node %s: switch to the restored one with `skep volume assign %[1]s %[3]s`",
+				volumes.SlotName(record), c.GetHostname(), t.GetTo())
+		}
+	}
 }
 
 func volumeDumpCommand(a *cmdutil.App) *cobra.Command {
