@@ -12,7 +12,7 @@ import (
 // The variables in the secret of a REST target.
 const (
 	RESTUser     = "RESTIC_REST_USERNAME"
-	RESTPassword = "RESTIC_REST_PASSWORD" //nolint:gosec // the name of a variable
+	RESTPassword = "RESTIC_REST_PASSWORD"
 )
 
 // SecretFormat describes the secret of a backend's targets.

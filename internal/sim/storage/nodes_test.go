@@ -260,15 +260,15 @@ func (s *swarm) stepTransfers(backups map[string]map[string][]int) error {
 			if to := s.host(t.GetToNodeId()); to == nil || to.cut {
 				times.Stalled = time.Since(t.GetStartedAt().AsTime())
 			}
-			switch action, why := transfers.Decide(tx.Snapshot(), t, times); {
-			case action == transfers.GiveUp:
+			switch action, why := transfers.Decide(tx.Snapshot(), t, times); action { //nolint:exhaustive // the others wait
+			case transfers.GiveUp:
 				_ = transfers.Fail(tx, rand.Reader, t, why) // it may refuse
-			case action == transfers.Unlock:
+			case transfers.Unlock:
 				s.lock(from, t, false)
 				errs = append(errs, transfers.Undone(tx, rand.Reader, t))
-			case action == transfers.Proceed:
+			case transfers.Proceed:
 				errs = append(errs, s.proceed(tx, t, backups[t.GetBackup().GetSnapshot()]))
-			case action == transfers.CleanUp:
+			case transfers.CleanUp:
 				for _, name := range transfers.Names(t) {
 					if t.GetStep() == skepv1.VolumeTransfer_DONE && from != nil && from.disks[name] != nil && from.disks[name].locked {
 						delete(from.disks, name)

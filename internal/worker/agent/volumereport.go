@@ -70,7 +70,8 @@ func (a *Agent) watchVolumes(ctx context.Context, changed chan<- struct{}) {
 			select {
 			case m, ok := <-messages:
 				signal, open = m.Type == events.VolumeEventType, ok
-			case <-ended:
+			case err := <-ended:
+				a.cfg.Log.Debug("events of volumes interrupted", slog.Any("error", err))
 				open = false
 			case <-ctx.Done():
 				return

@@ -35,7 +35,7 @@ type file struct {
 type inode struct{ device, number uint64 }
 
 // walk visits a tree in sorted order, directories first. It skips entries that vanish, and the content of a directory
-// for which visit returns fs.SkipDir.
+// for which visit returns [fs.SkipDir].
 func walk(ctx context.Context, dir string, visit func(*file) error) error {
 	w := walker{visit, map[inode]string{}}
 	if _, err := os.Lstat(dir); err != nil {

@@ -18,7 +18,7 @@ import (
 // with that ID, and has the owner, mode and attributes of that copy's root. It is built under the name ID.partial.
 //
 // The root user of a container can change stashes. So while containers may run, they are reached only through an
-// os.Root or a mount that follows no links. stash, unstash and renameStash need a volume that is locked and idle.
+// [os.Root] or a mount that follows no links. stash, unstash and renameStash need a volume that is locked and idle.
 const partialSuffix = ".partial"
 
 func (s *Store) stashes(name string) string { return filepath.Join(s.data(name), runtime.StashDir) }
