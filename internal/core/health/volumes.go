@@ -63,10 +63,16 @@ const undecided = "volume-undecided"
 
 // waitsForData returns why a task waits for a node or for a user's decision, with the code of that problem; otherwise "".
 func waitsForData(s *store.Snapshot, t *api.Task) (code, text string) {
+	slot := &skepv1.Slot{Service: t.GetServiceAnnotations().GetName(), Slot: t.GetSlot()}
+	if t.GetSpecVersion().GetIndex() != s.Service(t.GetServiceId()).GetSpecVersion().GetIndex() && model.Started(t) {
+		if why := volumes.Undecided(s, slot); why != "" { // its update has paused, or will
+			return undecided, "the next task of " + volumes.SlotName(slot) + " will wait, because " + why
+		}
+	}
 	if t.GetStatus().GetErr() == "" && (t.GetNodeId() == "" || s.Node(t.GetNodeId()) != nil && model.Started(t)) {
 		return "", ""
 	}
-	at, slot := volumes.Locate(s, t), &skepv1.Slot{Service: t.GetServiceAnnotations().GetName(), Slot: t.GetSlot()}
+	at := volumes.Locate(s, t)
 	record, node, name := transfers.Record(s, slot), s.Node(at.NodeID), volumes.SlotName(slot)
 	if record == nil {
 		record = &skepv1.SlotVolumes{Service: slot.GetService(), Slot: slot.GetSlot()}
@@ -164,7 +170,7 @@ func slotVolumeProblems(s *store.Snapshot, record *skepv1.SlotVolumes) []*skepv1
 		})
 	}
 	if current != nil && record.GetProtected() && s.Node(current.GetNodeId()) == nil && volumes.Service(s, record) != nil &&
-		!volumes.Undecided(s, record) {
+		volumes.Undecided(s, record) == "" {
 		add("volume-node-missing", current, "the data of %s is on node %s, which is not in the swarm: let that host join again, %s",
 			slot, current.GetHostname(), otherwise(s, record, ""))
 	}

@@ -103,10 +103,9 @@ func (b *book) locate(spec *api.ServiceSpec, t *api.Task) (at Location) {
 	return at
 }
 
-// Undecided reports whether the next task of a slot waits for a user to choose a copy.
-func Undecided(s *store.Snapshot, slot Slot) bool {
-	service := Service(s, slot)
-	return service != nil && Locate(s, standIn(service, slot.GetSlot())).Undecided != ""
+// Undecided returns why the next task of a slot waits for a user to choose a copy, or "".
+func Undecided(s *store.Snapshot, slot Slot) string {
+	return Locate(s, standIn(Service(s, slot), slot.GetSlot())).Undecided
 }
 
 // rank orders the choices of a task by which decides its node.

@@ -329,6 +329,11 @@ func (u *user) announce(specs ...*api.ServiceSpec) {
 }
 
 func TestNewVolumes(t *testing.T) {
+	scenario(t, "status says why an update to volumes on two nodes has paused", func(u *user) {
+		u.deploy(pinned(serviceSpec("app", 1, nil, "logs"), "n2"))
+		u.deploy(serviceSpec("db", 1, nil, "data", "logs:ro"))
+		u.wantStatus("bring them together with `skep volume move logs --to n1`")
+	})
 	scenario(t, "a later service's constraints count", func(u *user) {
 		first, last := serviceSpec("shop_api", 1, nil, "files"), pinned(serviceSpec("shop_db", 1, nil, "files"), "n1")
 		u.announce(first, last)
