@@ -153,11 +153,9 @@ func Dismiss(tx *store.Tx, random io.Reader, slot Slot) error {
 	b := open(tx.Snapshot())
 	for _, u := range b.uses(slot) {
 		retireFound(u.record)
+		mounted := !u.GetUnmounted() && Service(b.s, u) != nil // otherwise, how others share it is not this slot's concern
 		for _, o := range u.record.GetUsers() {
-			if u.GetUnmounted() && o != u.user { // how others share it is not this slot's concern
-				continue
-			}
-			if o.Accepted = true; o == u.user || o.GetNodeId() == u.GetNodeId() && !sameService(o, u) {
+			if o.Accepted = o.GetAccepted() || mounted || o == u.user; o == u.user || o.GetNodeId() == u.GetNodeId() && !sameService(o, u) {
 				o.Left = nil
 			}
 		}

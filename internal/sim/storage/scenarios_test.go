@@ -175,6 +175,12 @@ func TestDefault(t *testing.T) {
 }
 
 func TestSharing(t *testing.T) {
+	scenario(t, "dismissing a removed service does not hide the copies of another", func(u *user) {
+		u.deploy(serviceSpec("web", 1, nil, "data:ro"), serviceSpec("db", 2, nil, "data"))
+		u.must(u.remove(u.service("web")))
+		u.must(u.dismiss(u.slot("web")))
+		u.wantStatus("db.2 has its own copy of volume data")
+	})
 	scenario(t, "a running reader follows a release", func(u *user) {
 		u.deploy(serviceSpec("web", 1, nil, "data:ro"))
 		u.deploy(serviceSpec("db", 0, nil, "data"))
@@ -332,6 +338,8 @@ func TestNewVolumes(t *testing.T) {
 	scenario(t, "status says why an update to volumes on two nodes has paused", func(u *user) {
 		u.deploy(pinned(serviceSpec("app", 1, nil, "logs"), "n2"))
 		u.deploy(serviceSpec("db", 1, nil, "data", "logs:ro"))
+		u.change("n1", func(h *host, _ *api.Node) { clear(h.containers) })
+		u.wantOn("db", "n1") // with its former spec
 		u.wantStatus("bring them together with `skep volume move logs --to n1`")
 	})
 	scenario(t, "a later service's constraints count", func(u *user) {
