@@ -296,10 +296,10 @@ func (o *oracle) runsSomewhere(slot uint64) bool {
 }
 
 // checkStop checks a stop that has taken a slot out of service. A task of a revision that has not succeeded may be
-// stopped by a rollback at any time.
+// stopped by a rollback at any time, and so may a canary, which is such a task even if only a secret has changed.
 func (o *oracle) checkStop(t *api.Task, slots map[uint64]bool) {
 	image := t.GetSpec().GetContainer().GetImage()
-	if !o.succeeded[image] || image == imageOf(o.service) {
+	if !o.succeeded[image] || image == imageOf(o.service) || model.IsCanary(t) {
 		return
 	}
 	retry := slices.Contains(o.failedIn[t.GetSlot()], imageOf(o.service)) // as when the old task has returned with its node

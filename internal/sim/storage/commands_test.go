@@ -133,6 +133,9 @@ func (u *user) pass(d time.Duration) {
 	u.must(u.stepBackups())
 	u.oracle.checkBackups()
 	if len(u.oracle.failures) > 0 {
+		for t := range u.state.View().Tasks() {
+			u.oracle.note("task of %s on %q: %s, wanted %s", slotName(t), t.GetNodeId(), t.GetStatus().GetState(), t.GetDesiredState())
+		}
 		u.Fatalf("%s\n%s\n%v", u.oracle.failures[0], strings.Join(u.oracle.log, "\n"), volumes.List(u.state.View(), ""))
 	}
 	u.must(u.stepTransfers(u.backups))

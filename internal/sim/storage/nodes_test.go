@@ -194,8 +194,8 @@ func (s *swarm) advance(tx *store.Tx, h *host, t *api.Task) error {
 
 // start claims the volumes of a task, and starts it.
 func (s *swarm) start(tx *store.Tx, h *host, c *container, t *api.Task) error {
-	for id, other := range h.containers { // a restored state may not know that a predecessor runs, but its node does
-		if other.running && slotName(other.task) == slotName(t) && !model.Started(tx.Snapshot().Task(id)) {
+	for _, other := range h.containers { // nodes always check this, but only a restored state should need it
+		if s.restored && other.running && slotName(other.task) == slotName(t) {
 			c.due = time.Now().Add(stopDelay)
 			return nil
 		}

@@ -202,8 +202,9 @@ func (o *oracle) checkStatus() {
 		for _, c := range h.containers {
 			service := s.Service(c.task.GetServiceId())
 			for _, u := range usesOf(c.task) {
-				// A task of an earlier spec is about to be replaced.
-				if !h.cut && c.running && !c.stopping && proto.Equal(c.task.GetSpec(), service.GetSpec().GetTask()) {
+				// A task of an earlier spec is about to be replaced, and so is one of two readers in a slot whose node has returned.
+				if !h.cut && c.running && !c.stopping && proto.Equal(c.task.GetSpec(), service.GetSpec().GetTask()) &&
+					(!u.readOnly || len(volumes.Wanted(s, &skepv1.Slot{Service: model.NameOf(service), Slot: c.task.GetSlot()})) < 2) {
 					if used[u.name] == nil {
 						used[u.name] = map[*host]bool{}
 					}

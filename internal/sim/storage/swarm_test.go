@@ -39,6 +39,8 @@ type swarm struct {
 	// seeded is set if the image has files at the paths of its volumes, so that a new volume is not empty.
 	seeded bool
 	serial int
+	// restored is set once the state has been replaced by a backup.
+	restored bool
 	// jumped is how far the wall clock is ahead, and targetFails is set while no backup can be stored.
 	jumped      time.Duration
 	targetFails bool
@@ -95,7 +97,7 @@ func (s *swarm) restoreState(saved *store.Snapshot) {
 		backup.ForgetTransfers(state, saved.Index(), rand.Reader, time.Now())); err != nil {
 		s.Fatal(err)
 	}
-	s.state = replica.NewMemory(store.Decode(state.GetStore(), saved.Index()))
+	s.state, s.restored = replica.NewMemory(store.Decode(state.GetStore(), saved.Index())), true
 	for _, h := range s.hosts {
 		s.setNode(h, func(*api.Node) {})
 	}
