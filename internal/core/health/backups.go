@@ -155,8 +155,8 @@ func serviceBackupRemarks(s *store.Snapshot, service *api.Service) []*skepv1.Pro
 		add("backup-omits-volume", "%s", text)
 	}
 	slots := backups.Slots(s, service)
-	if backups.Labeled(service) && len(slots) == 0 && model.Replicas(service.GetSpec()) == 0 {
-		add("backup-omits-volume", "service %s is not backed up: the swarm knows no data of it, and it has no replica", model.NameOf(service))
+	if backups.Labeled(service) && len(slots) == 0 && len(backups.Gaps(s, service.GetSpec())) == 0 {
+		add("backup-omits-volume", "service %s is not backed up: the swarm knows no data of it until a task has started", model.NameOf(service))
 	}
 	for _, slot := range slots {
 		name, paused := volumes.SlotName(slot.Record), time.Duration(slot.Status.GetGood().GetPausedMillis())*time.Millisecond

@@ -165,7 +165,11 @@ func (q *query) choose(r *record, m mount) choice {
 	case released:
 		return choice{mount: m, copy: c, held: source.GetHold().GetText()}
 	case c != nil && (q.eligible(c) || !q.separates(r, m, source)):
-		return q.take(r, m, source)
+		taken := q.take(r, m, source)
+		if q.protected && !q.further(m) && (!source.GetProtected() || q.furtherUser(source)) { // that one has not waited for any data
+			taken.undecided = cmp.Or(taken.undecided, q.rivals(r, m, c))
+		}
+		return taken
 	case q.further(m):
 		return choice{}
 	case own != nil && hasData(own) && !written(r, own):
@@ -332,8 +336,7 @@ func (q *query) adopt(r *record, m mount) choice {
 	case len(list) > 1 && q.onEveryNode(m):
 		return choice{}
 	case len(list) > 1 && required:
-		return choice{undecided: fmt.Sprintf("volume %s has data on %s: choose with `skep volume assign %s NODE`, "+
-			"or start without it with `skep volume release %[3]s`", m.name, describe(list...), SlotName(q.slot))}
+		return choice{undecided: q.askToChoose(m, list...)}
 	case q.protected && q.awaitReports(r) != "":
 		return choice{undecided: q.awaitReports(r)}
 	case len(list) != 1:
@@ -341,6 +344,20 @@ func (q *query) adopt(r *record, m mount) choice {
 	default:
 		return choice{mount: m, copy: list[0], required: required}
 	}
+}
+
+// rivals says why a found copy may have the data instead of a current one, or returns "".
+func (q *query) rivals(r *record, m mount, current *nodeCopy) string {
+	list := slices.DeleteFunc(q.candidates(r), q.ofFurtherReplicas)
+	if len(list) == 0 || q.onEveryNode(m) {
+		return q.awaitReports(r)
+	}
+	return q.askToChoose(m, append(list, current)...)
+}
+
+func (q *query) askToChoose(m mount, copies ...*nodeCopy) string {
+	return fmt.Sprintf("volume %s has data on %s: choose with `skep volume assign %s NODE`, "+
+		"or start without it with `skep volume release %[3]s`", m.name, describe(copies...), SlotName(q.slot))
 }
 
 // onEveryNode reports whether a global service mounts a volume, so that each node has data of its own.

@@ -71,6 +71,7 @@ type user struct {
 	counts map[string]int // of the commands that took effect
 	// saved is the last backup of the state, and backups are those of volumes: by snapshot, the writes of each volume.
 	saved   *store.Snapshot
+	known   map[string]bool // the protected volumes at the time of saved
 	backups map[string]map[string][]int
 }
 
@@ -84,6 +85,7 @@ func pick[T any](u *user, from ...T) T { return from[u.random.IntN(len(from))] }
 func (u *user) play() {
 	u.seeded = pick(u, false, true)
 	u.oracle.note("seeded: %v", u.seeded)
+	u.saved = pick(u, nil, u.state.View()) // which knows no volume
 	u.must(u.create(serviceSpec("db", 1, pick(u, nil, u.labels()), "data")))
 	u.pass(2 * time.Second)
 	commands := u.commands()
@@ -165,7 +167,7 @@ func (u *user) commands() map[string]func() error {
 		"release":             func() error { return u.withSlot(u.release) },
 		"dismiss":             func() error { return u.withSlot(u.dismiss) },
 		"delete a volume":     u.deleteVolume,
-		"save the state":      func() error { u.oracle.note("save the state"); u.saved = u.state.View(); return nil },
+		"save the state":      u.saveState,
 		"restore the state":   u.restoreSaved,
 		"remove a node":       u.removeNode,
 		"fault: node cut off": func() error { return u.onHost("cut off", func(h *host, _ *api.Node) { h.cut = true }) },
@@ -440,6 +442,15 @@ func (u *user) deleteVolume() error {
 	return nil
 }
 
+func (u *user) saveState() error {
+	u.oracle.note("save the state")
+	u.saved, u.known = u.state.View(), map[string]bool{}
+	for name := range u.oracle.latest {
+		u.known[name] = !u.oracle.unknown[name]
+	}
+	return nil
+}
+
 func (u *user) restoreSaved() error {
 	if u.saved == nil {
 		return errSkipped
@@ -451,11 +462,27 @@ func (u *user) restoreSaved() error {
 	}
 	u.oracle.note("restore the state")
 	u.oracle.asked = true
-	for name := range u.oracle.split { // which slot has which copy may have been decided after the backup
-		u.oracle.forget(name)
+	for name, split := range u.oracle.split {
+		if split { // which slot has which copy may have been decided after the backup
+			u.oracle.forget(name)
+		}
+		if u.oracle.unknown[name] = !u.known[name]; !u.known[name] {
+			delete(u.oracle.last, name) // nothing says which slot had it
+		}
 	}
+	lost := u.state.View()
 	u.unlocked(func() { u.restoreState(u.saved) })
+	for _, h := range u.hosts { // some reports are late
+		h.reportAt = time.Now().Add(pick(u, reportDelay, 20*time.Second))
+	}
 	u.oracle.specChanged()
+	for _, name := range []string{"db", "web", "app"} { // the user deploys again what the state lacks
+		if service := lost.Service(lost.IDByName(model.Services, name)); service != nil && pick(u, false, true) {
+			if err := u.create(model.Clone(service.GetSpec())); !refused(err) {
+				u.must(err)
+			}
+		}
+	}
 	return nil
 }
 

@@ -31,6 +31,8 @@ type oracle struct {
 	latest map[string]write
 	// split are the volumes of which a user has asked for more than one copy, and accepted those that were dismissed.
 	split, accepted map[string]bool
+	// unknown are the volumes that a restored state does not know to be protected.
+	unknown map[string]bool
 	// asked is set once a user has given up data or chosen a copy, which may leave a writer on a node that is cut off.
 	asked bool
 	// unsaved are the writes that a scheduled backup must store, and overdue counts the checks of late ones.
@@ -46,7 +48,7 @@ type write struct {
 func newOracle(s *swarm) *oracle {
 	return &oracle{
 		swarm: s, last: map[string]map[string]int{}, latest: map[string]write{}, split: map[string]bool{}, accepted: map[string]bool{},
-		unsaved: map[slotUse]unsavedWrite{}, wrote: map[slotUse]int{},
+		unsaved: map[slotUse]unsavedWrite{}, wrote: map[slotUse]int{}, unknown: map[string]bool{},
 	}
 }
 
@@ -81,10 +83,17 @@ func (o *oracle) starts(s *store.Snapshot, h *host, t *api.Task) {
 	for _, u := range usesOf(t) {
 		d := h.disks[u.name]
 		o.note("%s starts on %s with %v, which has %v", slot, h.name, u, d.writes)
-		further := t.GetSlot() > 1 && model.Replicas(spec) > 1 && !strings.HasPrefix(u.name, "own")
+		several := model.Replicas(spec) > 1 && !strings.HasPrefix(u.name, "own")
+		further := several && t.GetSlot() > 1
 		// Constraints keep the writers of different services apart on purpose.
 		apart := len(t.GetSpec().GetPlacement().GetConstraints()) > 0 && !u.readOnly && !model.IsJob(spec) &&
 			o.latest[u.name].service != spec.GetAnnotations().GetName()
+		// Only a protected task waits for a volume without a record, and only on the nodes that its constraints allow. Of
+		// several replicas, any may get it.
+		if o.unknown[u.name] && (!protected(spec) || several || len(t.GetSpec().GetPlacement().GetConstraints()) > 0) &&
+			!slices.Contains(d.writes, o.latest[u.name].number) {
+			o.forget(u.name)
+		}
 		if own := o.last[u.name][slot]; protected(spec) && own != 0 && !u.readOnly && !slices.Contains(d.writes, own) {
 			o.fail("%s starts without its write %d to %s", slot, own, u.name)
 		}
@@ -128,7 +137,7 @@ func (o *oracle) writes(spec *api.ServiceSpec, slot string, h *host, name string
 	}
 	if delete(o.last[name], slot); protected(spec) {
 		if o.last[name][slot] = o.serial; !further {
-			o.latest[name] = write{o.serial, spec.GetAnnotations().GetName()}
+			o.latest[name], o.unknown[name] = write{o.serial, spec.GetAnnotations().GetName()}, false
 		}
 	}
 }

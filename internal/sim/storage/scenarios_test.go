@@ -268,6 +268,15 @@ func (u *user) wantWarning(old, spec *api.ServiceSpec, texts ...string) {
 }
 
 func TestAdoption(t *testing.T) {
+	scenario(t, "a protected task does not just follow one that has started empty", func(u *user) {
+		u.change("n3", byHand("logs"))
+		u.deploy(pinned(serviceSpec("cache", 1, map[string]string{model.StayLabel: "false"}, "logs"), "n2"))
+		u.deploy(serviceSpec("app", 1, nil, "logs"))
+		u.wantOn("app")
+		u.wantStatus("volume logs has data on node n3 and on node n2")
+		u.assignTo("app", "n3")
+		u.wantOn("app", "n3")
+	})
 	scenario(t, "the sole candidate", func(u *user) {
 		u.change("n3", byHand("logs"))
 		u.change("n2", func(h *host, _ *api.Node) { h.disks["logs"] = &disk{id: "empty"} })
