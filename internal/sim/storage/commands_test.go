@@ -512,8 +512,9 @@ func (u *user) removeHost(h *host) error {
 	u.oracle.note("remove node %s", h.name)
 	clear(h.containers)
 	h.id = fmt.Sprint(h.name, "-", u.next())
-	for name := range h.disks {
+	for name := range h.disks { // its users are released, as by the command
 		u.oracle.forget(name)
+		u.oracle.split[name] = true
 	}
 	return nil
 }
