@@ -173,11 +173,15 @@ func ReleaseNode(tx *store.Tx, random io.Reader, nodeID string) error {
 		if c == nil || slices.ContainsFunc(users, func(u *user) bool { return u.GetGuarded() && writes(u) && !u.GetUnmounted() }) {
 			continue
 		}
-		if c.Found = false; written(r, c) {
+		c.Found = false
+		// A restored state may be behind a move, whose result another node has reported.
+		moved := slices.ContainsFunc(users, (*user).GetUnconfirmed) &&
+			slices.ContainsFunc(r.GetCopies(), func(o *nodeCopy) bool { return o.GetFound() && hasData(o) })
+		if written(r, c) && !moved {
 			retireFound(r)
 		}
 		for _, u := range users {
-			if !writes(u) && !u.GetAssigned() { // it has lost nothing, and goes where the writers do
+			if moved || !writes(u) && !u.GetAssigned() { // it has lost nothing, and finds the data like a new user
 				removeUser(r, u)
 			} else if !u.GetUnmounted() {
 				leave(u, c, tx.Now(), false)

@@ -71,7 +71,7 @@ type user struct {
 	counts map[string]int // of the commands that took effect
 	// saved is the last backup of the state, and backups are those of volumes: by snapshot, the writes of each volume.
 	saved   *store.Snapshot
-	known   map[string]bool // the protected volumes at the time of saved
+	known   map[string]bool // the protected volumes at the time of saved, and each with the slots that wrote to it
 	backups map[string]map[string][]int
 }
 
@@ -447,6 +447,9 @@ func (u *user) saveState() error {
 	u.saved, u.known = u.state.View(), map[string]bool{}
 	for name := range u.oracle.latest {
 		u.known[name] = !u.oracle.unknown[name]
+		for slot := range u.oracle.last[name] {
+			u.known[name+" "+slot] = u.known[name]
+		}
 	}
 	return nil
 }
@@ -466,9 +469,8 @@ func (u *user) restoreSaved() error {
 		if split { // which slot has which copy may have been decided after the backup
 			u.oracle.forget(name)
 		}
-		if u.oracle.unknown[name] = !u.known[name]; !u.known[name] {
-			delete(u.oracle.last, name) // nothing says which slot had it
-		}
+		u.oracle.unknown[name] = !u.known[name]
+		maps.DeleteFunc(u.oracle.last[name], func(slot string, _ int) bool { return !u.known[name+" "+slot] })
 	}
 	lost := u.state.View()
 	u.unlocked(func() { u.restoreState(u.saved) })

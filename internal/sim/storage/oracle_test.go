@@ -169,8 +169,9 @@ func (o *oracle) forget(name string) {
 
 // restored notes that a volume has been replaced by a backup, which is the data that its users must see from now on.
 func (o *oracle) restored(t *skepv1.VolumeTransfer, name string, writes []int) {
-	if o.forget(name); len(writes) > 0 && protected(volumes.Service(o.state.View(), t.GetSlots()[0]).GetSpec()) {
-		o.latest[name] = write{writes[len(writes)-1], t.GetSlots()[0].GetService()}
+	slot := t.GetSlots()[0]
+	if o.forget(name); len(writes) > 0 && slot.GetSlot() <= 1 && protected(volumes.Service(o.state.View(), slot).GetSpec()) {
+		o.latest[name] = write{writes[len(writes)-1], slot.GetService()}
 	}
 }
 

@@ -317,6 +317,15 @@ func TestStateRestore(t *testing.T) {
 		u.wantOn("db", "n2")
 		u.wantStatus()
 	})
+	scenario(t, "a volume has moved off a node that is then removed", func(u *user) {
+		saved := u.state.View()
+		u.must(u.moveTo("db", "n3"))
+		u.settle()
+		u.change("n1", cut)
+		u.restoreState(saved)
+		u.loseNode("n1")
+		u.wantOn("db", "n3")
+	})
 	scenario(t, "a volume is newer than the state", func(u *user) {
 		saved := u.state.View()
 		u.deploy(pinned(serviceSpec("app", 1, nil, "logs"), "n3"))
