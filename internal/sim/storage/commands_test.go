@@ -518,6 +518,9 @@ func (u *user) removeHost(h *host) error {
 		u.oracle.forget(name)
 		u.oracle.split[name] = true
 	}
+	for name := range u.oracle.latest { // a restored record may have named this node
+		u.oracle.unknown[name] = u.oracle.unknown[name] || u.restored
+	}
 	return nil
 }
 
