@@ -128,6 +128,14 @@ func (s Slot) Awaiting() []string {
 	return names
 }
 
+// Unrecorded returns the sources of the volumes that a slot's service mounts, and that backups of files lack because no
+// task has started on them beside the slot's other volumes.
+func (s Slot) Unrecorded() []string {
+	return slices.DeleteFunc(localSources(s.Service.GetSpec().GetTask()), func(source string) bool {
+		return s.Config.Mode == Dump || slices.ContainsFunc(Volumes(s), func(v *skepv1.LocalVolume) bool { return v.GetSource() == source })
+	})
+}
+
 // Restorable returns those of a backup's volumes that a restore in place replaces: the ones that the slot's service
 // mounts, or all if there is no such service. named is what the user asked for.
 func Restorable(s *store.Snapshot, slot *skepv1.Slot, b *skepv1.VolumeBackup, named string) ([]string, error) {

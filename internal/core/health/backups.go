@@ -154,8 +154,8 @@ func serviceBackupRemarks(s *store.Snapshot, service *api.Service) []*skepv1.Pro
 	if text := backups.LeftOut(service.GetSpec()); text != "" {
 		add("backup-omits-volume", "%s", text)
 	}
-	slots := backups.Slots(s, service)
-	if backups.Labeled(service) && len(slots) == 0 && len(backups.Gaps(s, service.GetSpec())) == 0 {
+	slots, hasGap := backups.Slots(s, service), len(backups.Gaps(s, service.GetSpec())) > 0 // which is a problem of its own
+	if backups.Labeled(service) && len(slots) == 0 && !hasGap {
 		add("backup-omits-volume", "service %s is not backed up: the swarm knows no data of it until a task has started", model.NameOf(service))
 	}
 	for _, slot := range slots {
@@ -166,6 +166,10 @@ func serviceBackupRemarks(s *store.Snapshot, service *api.Service) []*skepv1.Pro
 		if names := slot.Awaiting(); len(names) > 0 {
 			add("backup-omits-volume", "volume %s of %s is in no backup yet: `skep volume backup %[2]s` makes one now",
 				strings.Join(names, ", "), name)
+		}
+		if sources := slot.Unrecorded(); len(sources) > 0 && !hasGap {
+			add("backup-omits-volume", "volume %s of %s is not backed up until a task has started on it on node %s",
+				strings.Join(sources, ", "), name, slot.Record.GetCurrent().GetHostname())
 		}
 		if paused > longPause && slot.Config.Mode == backups.Pause {
 			add("backup-long-pause", "the last backup paused %s for %s: the modes dump, for a database, "+

@@ -152,6 +152,8 @@ func (p *report) compare(r *record, c *nodeCopy) {
 		switch {
 		case c.GetId() == "":
 			c.External = c.GetExternal() || running
+		case u.GetUnconfirmed() && !written(r, c): // whatever is there now counts as found
+			u.Unconfirmed = false
 		case u.GetUnconfirmed():
 			c.Lost, u.Unconfirmed = !same, !same || !have.GetInUse() || !running
 		}

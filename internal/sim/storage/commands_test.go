@@ -71,7 +71,6 @@ type user struct {
 	counts map[string]int // of the commands that took effect
 	// saved is the last backup of the state, and backups are those of volumes: by snapshot, the writes of each volume.
 	saved   *store.Snapshot
-	known   map[string]bool // the protected volumes at the time of saved, and each with the slots that wrote to it
 	backups map[string]map[string][]int
 }
 
@@ -444,13 +443,7 @@ func (u *user) deleteVolume() error {
 
 func (u *user) saveState() error {
 	u.oracle.note("save the state")
-	u.saved, u.known = u.state.View(), map[string]bool{}
-	for name := range u.oracle.latest {
-		u.known[name] = !u.oracle.unknown[name]
-		for slot := range u.oracle.last[name] {
-			u.known[name+" "+slot] = u.known[name]
-		}
-	}
+	u.saved = u.state.View()
 	return nil
 }
 
@@ -469,9 +462,9 @@ func (u *user) restoreSaved() error {
 		if split { // which slot has which copy may have been decided after the backup
 			u.oracle.forget(name)
 		}
-		u.oracle.unknown[name] = !u.known[name]
-		maps.DeleteFunc(u.oracle.last[name], func(slot string, _ int) bool { return !u.known[name+" "+slot] })
+		u.oracle.unknown[name] = true
 	}
+	clear(u.oracle.last) // the state may not know which slots have used a volume
 	lost := u.state.View()
 	u.unlocked(func() { u.restoreState(u.saved) })
 	for _, h := range u.hosts { // some reports are late
@@ -517,9 +510,6 @@ func (u *user) removeHost(h *host) error {
 	for name := range h.disks { // its users are released, as by the command
 		u.oracle.forget(name)
 		u.oracle.split[name] = true
-	}
-	for name := range u.oracle.latest { // a restored record may have named this node
-		u.oracle.unknown[name] = u.oracle.unknown[name] || u.restored
 	}
 	return nil
 }

@@ -31,7 +31,7 @@ type oracle struct {
 	latest map[string]write
 	// split are the volumes of which a user has asked for more than one copy, and accepted those that were dismissed.
 	split, accepted map[string]bool
-	// unknown are the volumes that a restored state does not know to be protected.
+	// unknown are the volumes whose records may be missing or outdated, since the state was restored.
 	unknown map[string]bool
 	// asked is set once a user has given up data or chosen a copy, which may leave a writer on a node that is cut off.
 	asked bool
@@ -88,7 +88,7 @@ func (o *oracle) starts(s *store.Snapshot, h *host, t *api.Task) {
 		// Constraints keep the writers of different services apart on purpose.
 		apart := len(t.GetSpec().GetPlacement().GetConstraints()) > 0 && !u.readOnly && !model.IsJob(spec) &&
 			o.latest[u.name].service != spec.GetAnnotations().GetName()
-		// Only a protected task waits for a volume without a record, and only on the nodes that its constraints allow. Of
+		// After a state restore, only a protected task waits, and only on the nodes that its constraints allow. Of
 		// several replicas, any may get it.
 		if o.unknown[u.name] && (!protected(spec) || several || len(t.GetSpec().GetPlacement().GetConstraints()) > 0) &&
 			!slices.Contains(d.writes, o.latest[u.name].number) {

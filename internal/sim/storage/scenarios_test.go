@@ -326,6 +326,15 @@ func TestStateRestore(t *testing.T) {
 		u.loseNode("n1")
 		u.wantOn("db", "n3")
 	})
+	scenario(t, "a writer has filled a volume that the state knows only from a reader", func(u *user) {
+		u.deploy(pinned(serviceSpec("web", 1, nil, "logs:ro"), "n3"))
+		u.deploy(serviceSpec("web", 0, nil, "logs:ro"))
+		saved := u.state.View()
+		u.change("n3", byHand("logs"))
+		u.restoreState(saved)
+		u.deploy(serviceSpec("app", 1, nil, "logs"))
+		u.wantOn("app", "n3")
+	})
 	scenario(t, "a volume is newer than the state", func(u *user) {
 		saved := u.state.View()
 		u.deploy(pinned(serviceSpec("app", 1, nil, "logs"), "n3"))
@@ -424,5 +433,12 @@ func TestLostNode(t *testing.T) {
 		u.deploy(serviceSpec("web", 1, nil, "data:ro", "logs:ro"))
 		u.wantOn("web")
 		u.wantStatus("bring them together with `skep volume move")
+	})
+}
+
+func TestBackupLacksVolume(t *testing.T) {
+	scenario(t, "no task has started on it", func(u *user) {
+		u.deploy(serviceSpec("db", 0, map[string]string{model.BackupLabel: hourly}, "data", "logs"))
+		u.wantStatus("volume logs of db.1 is not backed up until a task has started on it on node n1")
 	})
 }
