@@ -269,7 +269,7 @@ func (q *query) take(r *record, m mount, u *user) choice {
 // doubt says why the copy that a restored state names may not be the newest, or returns "".
 func (q *query) doubt(r *record, recorded *nodeCopy) string {
 	rivals := slices.DeleteFunc(slices.Clone(r.GetCopies()), func(c *nodeCopy) bool {
-		return c == recorded || !hasData(c) || written(r, c) || q.s.Node(c.GetNodeId()) == nil
+		return c == recorded || !hasData(c) || written(r, c) && !recorded.GetLost() || q.s.Node(c.GetNodeId()) == nil
 	})
 	if len(rivals) == 0 {
 		return q.awaitReports(r)
