@@ -152,11 +152,11 @@ interop: deps-interop build $(BIN)/gotestsum ## mixed swarms with Debian's Docke
 
 # The targets of `make full`, each under 45 minutes. TestFullTargets checks that exactly one runs each test that needs SKEP_FULL.
 FULL := test lint e2e vuln interop full-upgrade full-compat full-https full-workloads full-storage full-install full-ui full-faults full-kernel \
-	full-platforms full-systemd first-day full-selinux race race-swarm sim sim-releases soak
+	full-platforms full-systemd first-day full-selinux race race-swarm sim sim-releases sim-volumes soak
 
 .PHONY: full $(FULL)
 full: export SKEP_SEED := $(shell date +%s)
-full: deps-full ## run test, lint, e2e, vuln, interop, the full-* targets, first-day, race, race-swarm, sim, sim-releases and soak, with a new seed; takes hours (root)
+full: deps-full ## run test, lint, e2e, vuln, interop, the full-* targets, first-day, race, race-swarm, sim, sim-releases, sim-volumes and soak, with a new seed; takes hours (root)
 	$(MAKE) --keep-going $(FULL)
 
 full-upgrade: deps-full-upgrade build $(BIN)/gotestsum ## rolling upgrades from older versions, built from the git history (root)
@@ -283,7 +283,6 @@ sim: ## simulate whole swarms with faults for FOR (default 30m of simulated time
 sim-releases: ## check the rules of rollouts on SEQUENCES (default 50000) random sequences of commands, from SEED (default: the clock)
 	SKEP_SEED=$(or $(SEED),$$(date +%s)) $(GO) test $(TESTFLAGS) -count=1 -timeout 45m -v ./internal/sim/releases -sequences $(or $(SEQUENCES),50000)
 
-.PHONY: sim-volumes
 sim-volumes: ## check the rules of volumes on SEQUENCES (default 50000) random sequences of commands, from SEED (default: the clock)
 	SKEP_SEED=$(or $(SEED),$$(date +%s)) $(GO) test $(TESTFLAGS) -count=1 -timeout 45m -v ./internal/sim/storage -sequences $(or $(SEQUENCES),50000)
 
