@@ -210,7 +210,7 @@ func TestNodeRemovedDuringMove(t *testing.T) {
 				w.sleep(5 * time.Second)
 				w.check(w.any("DELETE", "/nodes/"+gone.id+"?force=1", nil, nil))
 				if lost != "target" {
-					w.await("status says where the data is", time.Minute, w.names("db.1", "not in the swarm", "skep volume restore"))
+					w.await("status says where the data is", time.Minute, w.names("db.1", "not in the swarm", "skep volume release"))
 					w.stays("db does not start without its data", 2*time.Minute, w.onlyOn("db", nil))
 				}
 				if lost == "source" {
