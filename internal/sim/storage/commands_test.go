@@ -350,7 +350,9 @@ func (u *user) release(slot *skepv1.SlotVolumes) error {
 func (u *user) dismiss(slot *skepv1.SlotVolumes) error {
 	_, err := u.volumes.DismissVolumes(u.Context(), selector(slot))
 	for _, name := range u.namesOf(slot) {
-		u.oracle.accepted[name] = true
+		if u.oracle.accepted[name] = true; u.oracle.unknown[name] { // the other copies are given up, and one may be the newest
+			u.oracle.forget(name)
+		}
 	}
 	u.oracle.note("dismiss %s", volumes.SlotName(slot))
 	return err
