@@ -26,15 +26,17 @@ func (w *work) retry(slots, dirty []*slot) {
 	if !w.updating() {
 		return
 	}
+	// A slot whose new task has not run may get its old one back, with that task's node.
+	updated := len(dirty) == 0 && !slices.ContainsFunc(slots, func(s *slot) bool { return len(s.live()) > 0 && !s.running() })
 	for _, ref := range slices.Clone(w.rollout.GetFailedSlots()) {
 		failed := &slot{number: ref.GetNumber(), node: ref.GetNodeId()}
 		at := slices.IndexFunc(slots, func(s *slot) bool { return s.key() == failed.key() })
 		switch {
-		case w.config().GetFailureAction() == api.UpdateConfig_CONTINUE, at >= 0 && w.hasRun(slots[at]), at < 0 && len(dirty) == 0:
+		case w.config().GetFailureAction() == api.UpdateConfig_CONTINUE, at >= 0 && w.hasRun(slots[at]), at < 0 && updated:
 			rollout.SetSlotFailed(w.rollout, ref, false)
 		case at >= 0:
 			w.retrySlot(slots[at])
-		case w.startFirst(): // another slot can try without losing its task
+		case w.startFirst() && len(dirty) > 0: // another slot can try without losing its task
 			rollout.SetSlotFailed(w.rollout, ref, false)
 			rollout.SetSlotFailed(w.rollout, dirty[0].ref(), true)
 			w.retrySlot(dirty[0])

@@ -194,3 +194,32 @@ func TestRollbackThroughZero(t *testing.T) {
 		}
 	})
 }
+
+// A failed slot that was scaled away still protects an old task that returns with its node.
+func TestReturnedTaskAfterResume(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		u := &user{swarm: startSwarm(t)}
+		u.start(&api.ServiceSpec{
+			Annotations: &api.Annotations{Name: "web"}, Task: &api.TaskSpec{Runtime: container()}, Update: model.DefaultUpdate(),
+			Mode: &api.ServiceSpec_Replicated{Replicated: &api.ReplicatedService{Replicas: 2}},
+		})
+		if err := u.deploy(sick); err != nil {
+			t.Fatal(err)
+		}
+		u.pass(30 * time.Second)
+		err := u.scale(1)
+		u.pass(time.Second)
+		for _, id := range nodes {
+			u.editNode(id, func(n *api.Node) { n.Status.State = api.NodeStatus_DOWN })
+		}
+		u.pass(time.Second)
+		if err := errors.Join(err, u.setPaused(new(skepv1.SetPausedRequest))); err != nil {
+			t.Fatal(err)
+		}
+		u.pass(4 * time.Second)
+		u.heal()
+		if u.pass(time.Minute); u.oracle.progress().GetServing() != 1 {
+			t.Error("the old task was stopped")
+		}
+	})
+}
