@@ -339,6 +339,11 @@ func (c *services) decideService(ctx context.Context, s *store.Snapshot, id stri
 			v.Service = edited
 		}
 		v.Runs, v.Protected = runs.ForOrchestrator(s, service), volumes.Protects(s, service.GetSpec())
+		v.LacksPayloads = func(t *api.Task) bool {
+			c := t.GetSpec().GetContainer()
+			return slices.ContainsFunc(c.GetSecrets(), func(r *api.SecretReference) bool { return s.Secret(r.GetSecretId()) == nil }) ||
+				slices.ContainsFunc(c.GetConfigs(), func(r *api.ConfigReference) bool { return s.Config(r.GetConfigId()) == nil })
+		}
 		if routes.Labeled(service) {
 			v.Traffic = func(taskID string) (t orch.Traffic) {
 				t.Requests, t.Errors = c.traffic(taskID)

@@ -20,10 +20,14 @@ func (w *work) succeed(s *slot, i *item) {
 	}
 }
 
-// ranBefore reports whether a task is of an older revision that has run in its slot.
+// ranBefore reports whether a task is of an older revision that has run in its slot, and could run again.
 func (w *work) ranBefore(s *slot, i *item) bool {
-	return w.dirty(i) && slices.ContainsFunc(s.tasks, func(o *item) bool { return model.Started(o.Task) && sameRevision(o, i) })
+	return w.dirty(i) && !w.lacksPayloads(i) &&
+		slices.ContainsFunc(s.tasks, func(o *item) bool { return model.Started(o.Task) && sameRevision(o, i) })
 }
+
+// lacksPayloads reports whether a task's secrets or configs are gone, as they may be once it is no longer meant to run.
+func (w *work) lacksPayloads(i *item) bool { return w.LacksPayloads != nil && w.LacksPayloads(i.Task) }
 
 // unproven reports whether an update is paused, is retrying failed slots, or has created tasks of which none is running.
 func (w *work) unproven() bool {

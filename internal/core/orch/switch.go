@@ -119,7 +119,7 @@ func (w *work) stranded(s *slot) (fresh, old *item) {
 	if old == nil || fresh.GetStatus().GetState() >= api.TaskState_READY || fresh.GetStatus().GetErr() == "" || w.dirty(fresh) {
 		return nil, nil
 	}
-	if fresh.because(reason.VolumesHeld) || fresh.because(reason.NodeDown) && sameNeeds(old, fresh) {
+	if fresh.because(reason.VolumesHeld) || fresh.because(reason.NodeDown) && sameNeeds(old, fresh) || w.lacksPayloads(old) {
 		return nil, nil // the old revision could not run either
 	}
 	since := w.lostSince(old, fresh)

@@ -19,6 +19,8 @@ type View struct {
 	Rollouts *api.Resource
 	// Protected is set if the tasks wait for their data, with or without the label skep.stay.
 	Protected bool
+	// LacksPayloads reports whether a secret or config of a task has been removed. It may be nil.
+	LacksPayloads func(*api.Task) bool
 	// Runs is set for a scheduled job or a one-off command.
 	Runs *JobRuns
 	// Former are the tasks of removed services that had the same name.

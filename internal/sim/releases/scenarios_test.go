@@ -13,6 +13,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/notify"
+	"github.com/skep-dev/skep/internal/core/store"
 )
 
 // An update that begins just after the only node that its constraints allow has failed waits for that node.
@@ -221,5 +222,30 @@ func TestReturnedTaskAfterResume(t *testing.T) {
 		if u.pass(time.Minute); u.oracle.progress().GetServing() != 1 {
 			t.Error("the old task was stopped")
 		}
+	})
+}
+
+// An update that cannot start does not return a slot to a stopped task's revision once its secret is gone.
+func TestStoppedTaskWithoutSecret(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		u := &user{swarm: startSwarm(t)}
+		u.start(&api.ServiceSpec{
+			Annotations: &api.Annotations{Name: "web"}, Task: &api.TaskSpec{Runtime: container()}, Update: model.DefaultUpdate(),
+			Mode: &api.ServiceSpec_Replicated{Replicated: &api.ReplicatedService{Replicas: 1}},
+		})
+		u.editNode("n1", func(n *api.Node) { n.Status.State = api.NodeStatus_DISCONNECTED }) // the old task does not stop
+		err := u.deploy(good)
+		u.pass(2 * time.Second)
+		for _, id := range nodes {
+			u.editNode(id, func(n *api.Node) { n.Spec.Availability = api.NodeSpec_DRAIN })
+		}
+		for _, step := range []func() error{func() error { return u.rotate(false) }, func() error { return u.deploy(good) }} {
+			u.pass(time.Second)
+			err = errors.Join(err, step())
+		}
+		u.write(func(tx *store.Tx) error { return errors.Join(err, tx.Remove(model.Secrets, "secret")) })
+		u.pass(time.Second)
+		u.editNode("n1", func(n *api.Node) { n.Status.State = api.NodeStatus_DOWN })
+		u.pass(time.Minute) // the oracle checks the secrets of new tasks
 	})
 }
