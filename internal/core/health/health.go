@@ -12,6 +12,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/volumes"
 )
 
 // The values of the health fields of a swarm, a node and a service.
@@ -70,11 +71,12 @@ type evaluation struct {
 	now        time.Time
 	validUntil time.Time
 	services   []*service // by name
+	findings   []volumes.Finding
 }
 
 // Evaluate reports the health of a swarm at a time.
 func Evaluate(in Input, now time.Time) *skepv1.OverviewResponse {
-	e := &evaluation{Input: in, now: now}
+	e := &evaluation{Input: in, now: now, findings: volumes.Findings(in.State)}
 	for v := range in.State.Services() {
 		e.services = append(e.services, e.service(v))
 	}

@@ -5,13 +5,12 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/volumes"
 )
 
 // splitProblems reports the services that mount the same volume and do not share its data.
-func splitProblems(s *store.Snapshot) (list []*skepv1.Problem) {
-	for _, f := range volumes.Findings(s) {
+func splitProblems(e *evaluation) (list []*skepv1.Problem) {
+	for _, f := range e.findings {
 		if f.Kind == volumes.Split {
 			p := findingProblem(f)
 			p.Severity, list = Impaired, append(list, p)
@@ -22,7 +21,7 @@ func splitProblems(s *store.Snapshot) (list []*skepv1.Problem) {
 
 // volumeFindingNotes notes the data that is apart from its users in a way that may be intended.
 func volumeFindingNotes(e *evaluation) (list []*skepv1.Problem) {
-	for _, f := range volumes.Findings(e.State) {
+	for _, f := range e.findings {
 		if f.Kind != volumes.Split {
 			list = append(list, findingProblem(f))
 		}

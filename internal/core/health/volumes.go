@@ -22,7 +22,7 @@ func volumeProblems(e *evaluation) []*skepv1.Problem {
 	for _, record := range volumes.List(e.State, "") {
 		list = append(list, slotVolumeProblems(e.State, record)...)
 	}
-	list = slices.Concat(e.waitingProblems(), list, splitProblems(e.State))
+	list = slices.Concat(e.waitingProblems(), list, splitProblems(e))
 	if more := len(list) - maxGroups; more > 0 {
 		list = append(list[:maxGroups], Type{"volume-left-behind", Impaired, OfServices}.Plain(
 			fmt.Sprintf("%d more problems with volumes: `skep volume ls` lists them", more))...)
