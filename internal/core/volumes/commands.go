@@ -73,7 +73,7 @@ func Assign(tx *store.Tx, random io.Reader, slot Slot, node *api.Node) error {
 	return b.redirect(tx, random, slots, func(t *api.Task) bool { return t.GetNodeId() != node.GetId() })
 }
 
-// hasLeft reports whether status offers a user the way back to its copy on a node, which may be empty.
+// hasLeft reports whether a user has left a copy on a node that still exists, even if it is empty.
 func (u use) hasLeft(node *api.Node) bool {
 	return leftOn(u.user, node.GetId()) != nil && !copyOn(u.record, node.GetId()).GetLost()
 }

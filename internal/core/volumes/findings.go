@@ -80,7 +80,7 @@ func (b *book) splits(r *record) (list []Finding) {
 		return nil
 	}
 	users := b.active(r)
-	owner := cmp.Or(first(users, func(u *user) bool { return b.independent(u) && !b.furtherUser(u) }), first(users, writes))
+	owner := cmp.Or(first(users, b.owns), first(users, writes))
 	if owner == nil {
 		return nil
 	}
@@ -111,7 +111,7 @@ func (b *book) unused(r *record) []Finding {
 		return nil // status asks for a choice between the copies
 	} else if writer != nil {
 		c := first(r.GetCopies(), func(c *nodeCopy) bool {
-			return c.GetFound() && hasData(c) && len(usersOn(r, c.GetNodeId())) == 0 && !b.mountedOn(c)
+			return c.GetFound() && hasData(c) && len(usersOn(r, c.GetNodeId())) == 0 && len(b.tasksOn(c)) == 0
 		})
 		if c == nil {
 			return b.scaledAway(r, writer, users)
@@ -137,14 +137,4 @@ func (b *book) scaledAway(r *record, writer *user, active []*user) []Finding {
 		}
 	}
 	return nil
-}
-
-// mountedOn reports whether a task on the node of a copy mounts it, such as a global one, or one that is about to run.
-func (b *book) mountedOn(c *nodeCopy) bool {
-	for t := range b.s.TasksByNode(c.GetNodeId()) {
-		if wanted(t) && mounts(t, mount{name: c.GetName()}) {
-			return true
-		}
-	}
-	return false
 }

@@ -241,6 +241,16 @@ func (b *book) independent(u *user) bool {
 	return writes(u) && !u.GetUnmounted() && Service(b.s, u).GetSpec().GetReplicated() != nil
 }
 
+// owns reports whether a user decides where a volume is: it is independent, and not a further replica.
+func (b *book) owns(u *user) bool { return b.independent(u) && !b.furtherUser(u) }
+
+// tasksOn returns the wanted tasks on the node of a copy that mount it, including global ones.
+func (b *book) tasksOn(c *nodeCopy) []*api.Task {
+	return slices.DeleteFunc(slices.Collect(b.s.TasksByNode(c.GetNodeId())), func(t *api.Task) bool {
+		return !wanted(t) || !mounts(t, mount{name: c.GetName()})
+	})
+}
+
 // separates reports whether a task whose constraints exclude the copy of source does without it. Two services that are
 // kept apart each write their own data, and a reader may have been given some.
 func (q *query) separates(r *record, m mount, source *user) bool {
@@ -314,15 +324,9 @@ func (q *query) createdBySibling(c *nodeCopy) bool {
 }
 
 // ofFurtherReplicas reports whether only further replicas mount a copy, which then has the files of their image.
-func (q *query) ofFurtherReplicas(c *nodeCopy) (mounted bool) {
-	for t := range q.s.TasksByNode(c.GetNodeId()) {
-		if wanted(t) && mounts(t, mount{name: c.GetName()}) {
-			if mounted = true; t.GetSlot() <= 1 {
-				return false
-			}
-		}
-	}
-	return mounted
+func (q *query) ofFurtherReplicas(c *nodeCopy) bool {
+	tasks := q.tasksOn(c)
+	return len(tasks) > 0 && !slices.ContainsFunc(tasks, func(t *api.Task) bool { return t.GetSlot() <= 1 })
 }
 
 // adopt chooses among the copies that nodes have only reported.

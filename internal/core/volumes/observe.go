@@ -120,7 +120,7 @@ func (b *book) follow(r *record, from, to *nodeCopy, independent, dependent func
 		}
 	}
 	move(func(o *user) bool { return b.independent(o) && independent(o) })
-	if !slices.ContainsFunc(usersOn(r, from.GetNodeId()), func(o *user) bool { return b.independent(o) && !b.furtherUser(o) }) {
+	if !slices.ContainsFunc(usersOn(r, from.GetNodeId()), b.owns) {
 		move(dependent)
 	}
 	return moved

@@ -72,7 +72,7 @@ func (q *query) peers(own []string) (p Peers) {
 	}
 	p.Volumes = names[len(own):]
 	for _, name := range p.Volumes {
-		if u := first(q.get(name).GetUsers(), func(u *user) bool { return q.independent(u) && !q.furtherUser(u) }); p.NodeID == "" {
+		if u := first(q.get(name).GetUsers(), q.owns); p.NodeID == "" {
 			p.NodeID = u.GetNodeId()
 		}
 	}

@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	// scanners is how many goroutines examine a tree. More than the processors help if inodes must be read from disk.
+	// scanners is how many goroutines examine a tree. More than one per CPU help if inodes must be read from disk.
 	scanners = 16
 	// scanBatch is how many entries of a directory one of them examines at a time.
 	scanBatch = 1024
