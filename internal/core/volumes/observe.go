@@ -65,7 +65,8 @@ func (b *book) observe(service *api.Service, m mount, tasks []*api.Task, now tim
 	copyOf := func(t *api.Task) *nodeCopy { return b.copyFor(t, m, b.s.Node(t.GetNodeId())) }
 	if userOf(r, slot) == nil {
 		t := first(tasks, wanted)
-		if t == nil && len(r.GetCopies()) == 0 && !m.readOnly {
+		// A task that has ended may never have run, so it counts only if no node has reported a copy or may still do so.
+		if t == nil && len(r.GetCopies()) == 0 && !m.readOnly && (isPin(m.name) || len(unreported(b.s)) == 0) {
 			t = tasks[len(tasks)-1]
 		}
 		if t == nil {

@@ -111,6 +111,15 @@ func (k slotUse) scheduled(s *store.Snapshot) bool {
 		slices.Contains(usesOf(&api.Task{Spec: spec.GetTask(), Slot: k.slot}), use{name: k.volume})
 }
 
+// restartPeriods gives a new period to the slots whose backups a restored state had not begun to track.
+func (o *oracle) restartPeriods(restored *store.Snapshot) {
+	for k, w := range o.unsaved {
+		if backups.Status(restored, &skepv1.Slot{Service: k.service, Slot: k.slot}) == nil {
+			o.unsaved[k] = unsavedWrite{w.number, o.clock()}
+		}
+	}
+}
+
 // checkBackups checks that status has a problem with the data of each service whose last write is overdue.
 func (o *oracle) checkBackups() {
 	s := o.state.View()

@@ -467,6 +467,7 @@ func (u *user) restoreSaved() error {
 		u.oracle.unknown[name] = true
 	}
 	clear(u.oracle.last) // the state may not know which slots have used a volume
+	u.oracle.restartPeriods(u.saved)
 	lost := u.state.View()
 	u.unlocked(func() { u.restoreState(u.saved) })
 	for _, h := range u.hosts { // some reports are late

@@ -335,6 +335,21 @@ func TestStateRestore(t *testing.T) {
 		u.deploy(serviceSpec("app", 1, nil, "logs"))
 		u.wantOn("app", "n3")
 	})
+	scenario(t, "a task that the state has only assigned is stopped before the nodes report", func(u *user) {
+		u.must(u.create(serviceSpec("app", 1, nil, "logs")))
+		u.pass(startDelay / 2)
+		saved := u.state.View()
+		u.settle()
+		u.must(u.moveTo("app", "n1"))
+		u.settle()
+		u.restoreState(saved)
+		for _, h := range u.hosts {
+			h.reportAt = time.Now().Add(20 * time.Second)
+		}
+		u.must(u.update("redeploy", u.service("app"), func(s *api.ServiceSpec) { s.Task.ForceUpdate++ }))
+		u.settle()
+		u.wantOn("app", "n1")
+	})
 	scenario(t, "a volume is newer than the state", func(u *user) {
 		saved := u.state.View()
 		u.deploy(pinned(serviceSpec("app", 1, nil, "logs"), "n3"))
