@@ -26,6 +26,20 @@ func (w *work) promote(s *slot, to api.TaskState) {
 	}
 }
 
+// admitStarted ends the hold of the tasks that have started nevertheless, as their nodes report after a state restore. The
+// other rules rely on a held task not running.
+func (w *work) admitStarted() {
+	to := api.TaskState_RUNNING
+	if model.IsJob(w.service.GetSpec()) {
+		to = api.TaskState_COMPLETE
+	}
+	for _, i := range w.tasks {
+		if i.heldBack() && model.Started(i.Task) && !i.stopped() {
+			w.desire(i, to)
+		}
+	}
+}
+
 // fitsQuota reports whether the stack's quota has room for a held task next to the tasks that are still running. It
 // waits for terminating tasks with the same timeout as for those in its own slot.
 func (w *work) fitsQuota(i *item) bool {

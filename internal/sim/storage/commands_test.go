@@ -44,13 +44,7 @@ func TestRandomVolumes(t *testing.T) {
 		if *only >= 0 && n != *only {
 			continue
 		}
-		passed := t.Run(fmt.Sprint(n), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				u := newUser(t)
-				u.random, u.counts = random.New(random.NewPCG(first, uint64(n))), counts
-				u.play()
-			})
-		})
+		passed := t.Run(fmt.Sprint(n), func(t *testing.T) { playSequence(t, first, uint64(n), counts) })
 		if !passed {
 			t.Errorf("repeat it with SKEP_SEED=%d and -sequence %d", first, n)
 			if failures++; failures == *maxFailures {
@@ -61,6 +55,21 @@ func TestRandomVolumes(t *testing.T) {
 	for _, name := range slices.Sorted(maps.Keys(counts)) {
 		fmt.Fprintf(t.Output(), "%9d %s\n", counts[name], name)
 	}
+}
+
+// TestFoundSequences repeats sequences that have shown a fault. They depend on the list of commands.
+func TestFoundSequences(t *testing.T) {
+	// A restored state held a task that had started, and an update replaced its successor again and again.
+	playSequence(t, 202612350001, 5, map[string]int{})
+}
+
+func playSequence(t *testing.T, seed, n uint64, counts map[string]int) {
+	t.Helper()
+	synctest.Test(t, func(t *testing.T) {
+		u := newUser(t)
+		u.random, u.counts = random.New(random.NewPCG(seed, n)), counts
+		u.play()
+	})
 }
 
 // user issues the commands of one sequence.

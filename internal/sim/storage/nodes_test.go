@@ -108,6 +108,7 @@ func (s *swarm) runAgents(ctx context.Context) {
 		s.mu.Lock()
 		if writes > maxWrites {
 			s.oracle.fail("the controllers keep writing")
+			s.cancel() // or time would never advance
 			s.mu.Unlock()
 			return
 		}

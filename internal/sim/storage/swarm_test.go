@@ -28,10 +28,10 @@ import (
 type swarm struct {
 	*testing.T
 
-	state   *replica.Memory
-	ops     *ops.Ops
-	volumes *slotvolumes.Server
-	stop    func()
+	state        *replica.Memory
+	ops          *ops.Ops
+	volumes      *slotvolumes.Server
+	cancel, stop func()
 	// mu guards the hosts and the oracle against the goroutine of the agents. It is held only while no time passes.
 	mu     sync.Mutex
 	hosts  []*host
@@ -75,6 +75,7 @@ func (s *swarm) lead() {
 		ClusterID: "c", RootCA: new(api.RootCA), Availability: api.NodeSpec_DRAIN,
 	}})
 	ctx, cancel := context.WithCancel(s.Context())
+	s.cancel = cancel
 	var group sync.WaitGroup
 	group.Go(func() {
 		if err := m.RunTerm(ctx); !errors.Is(err, context.Canceled) {
