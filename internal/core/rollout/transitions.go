@@ -104,7 +104,9 @@ func Begin(r *skepv1.Rollout, canaries bool, now time.Time) {
 }
 
 // ObserveSlots notes that a rollout has slots in which its template must run.
-func ObserveSlots(r *skepv1.Rollout) { r.HadSlots = r.GetHadSlots() || IsRollback(r) && !Finished(r) }
+func ObserveSlots(r *skepv1.Rollout) {
+	r.HadSlots = r.GetHadSlots() || r.GetKind() != Create && !Finished(r)
+}
 
 // NeedsSlots reports whether a rollout has begun to replace tasks, and so cannot succeed without one. A rollback begins at
 // once, even if no task is wanted.

@@ -43,12 +43,7 @@ func TestRandomReleases(t *testing.T) {
 		if *only >= 0 && n != *only {
 			continue
 		}
-		passed := t.Run(fmt.Sprint(n), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				u := &user{swarm: startSwarm(t), random: random.New(random.NewPCG(first, uint64(n))), counts: counts}
-				u.play()
-			})
-		})
+		passed := t.Run(fmt.Sprint(n), func(t *testing.T) { playSequence(t, first, uint64(n), counts) })
 		if !passed {
 			t.Errorf("repeat it with SKEP_SEED=%d and -sequence %d", first, n)
 			if failures++; failures == *maxFailures {
@@ -59,6 +54,19 @@ func TestRandomReleases(t *testing.T) {
 	for _, name := range slices.Sorted(maps.Keys(counts)) {
 		fmt.Fprintf(t.Output(), "%9d %s\n", counts[name], name)
 	}
+}
+
+// TestFoundSequences repeats sequences that have shown a fault. They depend on the list of commands.
+func TestFoundSequences(t *testing.T) {
+	// A return to a failed revision that still had its tasks succeeded by being scaled to zero.
+	playSequence(t, 202612340002, 212, map[string]int{})
+}
+
+func playSequence(t *testing.T, seed, n uint64, counts map[string]int) {
+	t.Helper()
+	synctest.Test(t, func(t *testing.T) {
+		(&user{swarm: startSwarm(t), random: random.New(random.NewPCG(seed, n)), counts: counts}).play()
+	})
 }
 
 // user issues the commands of one sequence.
