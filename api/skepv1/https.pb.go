@@ -25,6 +25,61 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+type HTTPSKeys_Change int32
+
+const (
+	HTTPSKeys_CHANGE_UNSPECIFIED HTTPSKeys_Change = 0
+	// The account gets the key.
+	HTTPSKeys_CHANGE_ROLLOVER HTTPSKeys_Change = 1
+	// The key gets a new account.
+	HTTPSKeys_CHANGE_REGISTER HTTPSKeys_Change = 2
+	// The key gets a new account, and the old one is deactivated.
+	HTTPSKeys_CHANGE_REPLACE HTTPSKeys_Change = 3
+)
+
+// Enum value maps for HTTPSKeys_Change.
+var (
+	HTTPSKeys_Change_name = map[int32]string{
+		0: "CHANGE_UNSPECIFIED",
+		1: "CHANGE_ROLLOVER",
+		2: "CHANGE_REGISTER",
+		3: "CHANGE_REPLACE",
+	}
+	HTTPSKeys_Change_value = map[string]int32{
+		"CHANGE_UNSPECIFIED": 0,
+		"CHANGE_ROLLOVER":    1,
+		"CHANGE_REGISTER":    2,
+		"CHANGE_REPLACE":     3,
+	}
+)
+
+func (x HTTPSKeys_Change) Enum() *HTTPSKeys_Change {
+	p := new(HTTPSKeys_Change)
+	*p = x
+	return p
+}
+
+func (x HTTPSKeys_Change) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (HTTPSKeys_Change) Descriptor() protoreflect.EnumDescriptor {
+	return file_skep_v1_https_proto_enumTypes[0].Descriptor()
+}
+
+func (HTTPSKeys_Change) Type() protoreflect.EnumType {
+	return &file_skep_v1_https_proto_enumTypes[0]
+}
+
+func (x HTTPSKeys_Change) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use HTTPSKeys_Change.Descriptor instead.
+func (HTTPSKeys_Change) EnumDescriptor() ([]byte, []int) {
+	return file_skep_v1_https_proto_rawDescGZIP(), []int{13, 0}
+}
+
 // HTTPSSettings is the payload of the resource of kind skep.https.
 type HTTPSSettings struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -39,8 +94,13 @@ type HTTPSSettings struct {
 	TrustedProxies []string      `protobuf:"bytes,5,rep,name=trusted_proxies,json=trustedProxies,proto3" json:"trusted_proxies,omitempty"`
 	ProxyProtocol  bool          `protobuf:"varint,6,opt,name=proxy_protocol,json=proxyProtocol,proto3" json:"proxy_protocol,omitempty"`
 	Acme           *ACMESettings `protobuf:"bytes,7,opt,name=acme,proto3" json:"acme,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// As in RouterSettings.
+	PublicPort     uint32   `protobuf:"varint,8,opt,name=public_port,json=publicPort,proto3" json:"public_port,omitempty"`
+	TrustedHeaders []string `protobuf:"bytes,9,rep,name=trusted_headers,json=trustedHeaders,proto3" json:"trusted_headers,omitempty"`
+	// The default of the label skep.https.on-errors; empty for report.
+	OnErrors      string `protobuf:"bytes,10,opt,name=on_errors,json=onErrors,proto3" json:"on_errors,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *HTTPSSettings) Reset() {
@@ -120,6 +180,27 @@ func (x *HTTPSSettings) GetAcme() *ACMESettings {
 		return x.Acme
 	}
 	return nil
+}
+
+func (x *HTTPSSettings) GetPublicPort() uint32 {
+	if x != nil {
+		return x.PublicPort
+	}
+	return 0
+}
+
+func (x *HTTPSSettings) GetTrustedHeaders() []string {
+	if x != nil {
+		return x.TrustedHeaders
+	}
+	return nil
+}
+
+func (x *HTTPSSettings) GetOnErrors() string {
+	if x != nil {
+		return x.OnErrors
+	}
+	return ""
 }
 
 // ACMESettings say where and how certificates are ordered. Their secrets are in HTTPSKeys.
@@ -275,10 +356,14 @@ type EnableHTTPSRequest struct {
 	Resolver  *string `protobuf:"bytes,12,opt,name=resolver,proto3,oneof" json:"resolver,omitempty"`
 	DnsServer *string `protobuf:"bytes,13,opt,name=dns_server,json=dnsServer,proto3,oneof" json:"dns_server,omitempty"`
 	// [ALGORITHM:]NAME:SECRET, with the secret in base64.
-	Tsig          *string `protobuf:"bytes,14,opt,name=tsig,proto3,oneof" json:"tsig,omitempty"`
-	DnsJob        *string `protobuf:"bytes,15,opt,name=dns_job,json=dnsJob,proto3,oneof" json:"dns_job,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Tsig   *string `protobuf:"bytes,14,opt,name=tsig,proto3,oneof" json:"tsig,omitempty"`
+	DnsJob *string `protobuf:"bytes,15,opt,name=dns_job,json=dnsJob,proto3,oneof" json:"dns_job,omitempty"`
+	// As in HTTPSSettings. The header "all" stands for all forwarding headers.
+	PublicPort     *uint32                    `protobuf:"varint,16,opt,name=public_port,json=publicPort,proto3,oneof" json:"public_port,omitempty"`
+	TrustedHeaders *EnableHTTPSRequest_Values `protobuf:"bytes,17,opt,name=trusted_headers,json=trustedHeaders,proto3" json:"trusted_headers,omitempty"`
+	OnErrors       *string                    `protobuf:"bytes,18,opt,name=on_errors,json=onErrors,proto3,oneof" json:"on_errors,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *EnableHTTPSRequest) Reset() {
@@ -412,6 +497,27 @@ func (x *EnableHTTPSRequest) GetTsig() string {
 func (x *EnableHTTPSRequest) GetDnsJob() string {
 	if x != nil && x.DnsJob != nil {
 		return *x.DnsJob
+	}
+	return ""
+}
+
+func (x *EnableHTTPSRequest) GetPublicPort() uint32 {
+	if x != nil && x.PublicPort != nil {
+		return *x.PublicPort
+	}
+	return 0
+}
+
+func (x *EnableHTTPSRequest) GetTrustedHeaders() *EnableHTTPSRequest_Values {
+	if x != nil {
+		return x.TrustedHeaders
+	}
+	return nil
+}
+
+func (x *EnableHTTPSRequest) GetOnErrors() string {
+	if x != nil && x.OnErrors != nil {
+		return *x.OnErrors
 	}
 	return ""
 }
@@ -673,6 +779,105 @@ func (x *RenewCertificatesResponse) GetCertificates() []*CertificateStatus {
 	return nil
 }
 
+type RenewAccountRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// If true, a new account is registered and the old one is deactivated.
+	Replace       bool `protobuf:"varint,1,opt,name=replace,proto3" json:"replace,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RenewAccountRequest) Reset() {
+	*x = RenewAccountRequest{}
+	mi := &file_skep_v1_https_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RenewAccountRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RenewAccountRequest) ProtoMessage() {}
+
+func (x *RenewAccountRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_https_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RenewAccountRequest.ProtoReflect.Descriptor instead.
+func (*RenewAccountRequest) Descriptor() ([]byte, []int) {
+	return file_skep_v1_https_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *RenewAccountRequest) GetReplace() bool {
+	if x != nil {
+		return x.Replace
+	}
+	return false
+}
+
+type RenewAccountResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The URL of the account; empty if the swarm has none yet.
+	Account string `protobuf:"bytes,1,opt,name=account,proto3" json:"account,omitempty"`
+	// True if the leader has yet to complete the change.
+	Pending       bool `protobuf:"varint,2,opt,name=pending,proto3" json:"pending,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RenewAccountResponse) Reset() {
+	*x = RenewAccountResponse{}
+	mi := &file_skep_v1_https_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RenewAccountResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RenewAccountResponse) ProtoMessage() {}
+
+func (x *RenewAccountResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_https_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RenewAccountResponse.ProtoReflect.Descriptor instead.
+func (*RenewAccountResponse) Descriptor() ([]byte, []int) {
+	return file_skep_v1_https_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *RenewAccountResponse) GetAccount() string {
+	if x != nil {
+		return x.Account
+	}
+	return ""
+}
+
+func (x *RenewAccountResponse) GetPending() bool {
+	if x != nil {
+		return x.Pending
+	}
+	return false
+}
+
 type GetLocalRootRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -681,7 +886,7 @@ type GetLocalRootRequest struct {
 
 func (x *GetLocalRootRequest) Reset() {
 	*x = GetLocalRootRequest{}
-	mi := &file_skep_v1_https_proto_msgTypes[8]
+	mi := &file_skep_v1_https_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -693,7 +898,7 @@ func (x *GetLocalRootRequest) String() string {
 func (*GetLocalRootRequest) ProtoMessage() {}
 
 func (x *GetLocalRootRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_https_proto_msgTypes[8]
+	mi := &file_skep_v1_https_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -706,7 +911,7 @@ func (x *GetLocalRootRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLocalRootRequest.ProtoReflect.Descriptor instead.
 func (*GetLocalRootRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_https_proto_rawDescGZIP(), []int{8}
+	return file_skep_v1_https_proto_rawDescGZIP(), []int{10}
 }
 
 type GetLocalRootResponse struct {
@@ -719,7 +924,7 @@ type GetLocalRootResponse struct {
 
 func (x *GetLocalRootResponse) Reset() {
 	*x = GetLocalRootResponse{}
-	mi := &file_skep_v1_https_proto_msgTypes[9]
+	mi := &file_skep_v1_https_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -731,7 +936,7 @@ func (x *GetLocalRootResponse) String() string {
 func (*GetLocalRootResponse) ProtoMessage() {}
 
 func (x *GetLocalRootResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_https_proto_msgTypes[9]
+	mi := &file_skep_v1_https_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -744,7 +949,7 @@ func (x *GetLocalRootResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLocalRootResponse.ProtoReflect.Descriptor instead.
 func (*GetLocalRootResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_https_proto_rawDescGZIP(), []int{9}
+	return file_skep_v1_https_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *GetLocalRootResponse) GetCertificate() string {
@@ -772,7 +977,7 @@ type CertificateStatus struct {
 
 func (x *CertificateStatus) Reset() {
 	*x = CertificateStatus{}
-	mi := &file_skep_v1_https_proto_msgTypes[10]
+	mi := &file_skep_v1_https_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -784,7 +989,7 @@ func (x *CertificateStatus) String() string {
 func (*CertificateStatus) ProtoMessage() {}
 
 func (x *CertificateStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_https_proto_msgTypes[10]
+	mi := &file_skep_v1_https_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -797,7 +1002,7 @@ func (x *CertificateStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertificateStatus.ProtoReflect.Descriptor instead.
 func (*CertificateStatus) Descriptor() ([]byte, []int) {
-	return file_skep_v1_https_proto_rawDescGZIP(), []int{10}
+	return file_skep_v1_https_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *CertificateStatus) GetHost() string {
@@ -842,16 +1047,19 @@ type HTTPSKeys struct {
 	LocalRoot []byte `protobuf:"bytes,1,opt,name=local_root,json=localRoot,proto3" json:"local_root,omitempty"`
 	LocalKey  []byte `protobuf:"bytes,2,opt,name=local_key,json=localKey,proto3" json:"local_key,omitempty"`
 	// The key of the ACME account, in PEM form. It is the same for every authority.
-	AccountKey    []byte `protobuf:"bytes,3,opt,name=account_key,json=accountKey,proto3" json:"account_key,omitempty"`
-	EabKey        []byte `protobuf:"bytes,4,opt,name=eab_key,json=eabKey,proto3" json:"eab_key,omitempty"`
-	TsigSecret    []byte `protobuf:"bytes,5,opt,name=tsig_secret,json=tsigSecret,proto3" json:"tsig_secret,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	AccountKey []byte `protobuf:"bytes,3,opt,name=account_key,json=accountKey,proto3" json:"account_key,omitempty"`
+	EabKey     []byte `protobuf:"bytes,4,opt,name=eab_key,json=eabKey,proto3" json:"eab_key,omitempty"`
+	TsigSecret []byte `protobuf:"bytes,5,opt,name=tsig_secret,json=tsigSecret,proto3" json:"tsig_secret,omitempty"`
+	// The key that replaces account_key once the authority has accepted it, and how it does; empty if there is none.
+	NextAccountKey []byte           `protobuf:"bytes,6,opt,name=next_account_key,json=nextAccountKey,proto3" json:"next_account_key,omitempty"`
+	Change         HTTPSKeys_Change `protobuf:"varint,7,opt,name=change,proto3,enum=skep.v1.HTTPSKeys_Change" json:"change,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *HTTPSKeys) Reset() {
 	*x = HTTPSKeys{}
-	mi := &file_skep_v1_https_proto_msgTypes[11]
+	mi := &file_skep_v1_https_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -863,7 +1071,7 @@ func (x *HTTPSKeys) String() string {
 func (*HTTPSKeys) ProtoMessage() {}
 
 func (x *HTTPSKeys) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_https_proto_msgTypes[11]
+	mi := &file_skep_v1_https_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -876,7 +1084,7 @@ func (x *HTTPSKeys) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HTTPSKeys.ProtoReflect.Descriptor instead.
 func (*HTTPSKeys) Descriptor() ([]byte, []int) {
-	return file_skep_v1_https_proto_rawDescGZIP(), []int{11}
+	return file_skep_v1_https_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *HTTPSKeys) GetLocalRoot() []byte {
@@ -914,6 +1122,20 @@ func (x *HTTPSKeys) GetTsigSecret() []byte {
 	return nil
 }
 
+func (x *HTTPSKeys) GetNextAccountKey() []byte {
+	if x != nil {
+		return x.NextAccountKey
+	}
+	return nil
+}
+
+func (x *HTTPSKeys) GetChange() HTTPSKeys_Change {
+	if x != nil {
+		return x.Change
+	}
+	return HTTPSKeys_CHANGE_UNSPECIFIED
+}
+
 // ACMEAccount is the payload of the resource of kind skep.https-account.
 type ACMEAccount struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -936,7 +1158,7 @@ type ACMEAccount struct {
 
 func (x *ACMEAccount) Reset() {
 	*x = ACMEAccount{}
-	mi := &file_skep_v1_https_proto_msgTypes[12]
+	mi := &file_skep_v1_https_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -948,7 +1170,7 @@ func (x *ACMEAccount) String() string {
 func (*ACMEAccount) ProtoMessage() {}
 
 func (x *ACMEAccount) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_https_proto_msgTypes[12]
+	mi := &file_skep_v1_https_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -961,7 +1183,7 @@ func (x *ACMEAccount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ACMEAccount.ProtoReflect.Descriptor instead.
 func (*ACMEAccount) Descriptor() ([]byte, []int) {
-	return file_skep_v1_https_proto_rawDescGZIP(), []int{12}
+	return file_skep_v1_https_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ACMEAccount) GetDirectory() string {
@@ -1043,7 +1265,7 @@ type HostCertificate struct {
 
 func (x *HostCertificate) Reset() {
 	*x = HostCertificate{}
-	mi := &file_skep_v1_https_proto_msgTypes[13]
+	mi := &file_skep_v1_https_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1055,7 +1277,7 @@ func (x *HostCertificate) String() string {
 func (*HostCertificate) ProtoMessage() {}
 
 func (x *HostCertificate) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_https_proto_msgTypes[13]
+	mi := &file_skep_v1_https_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1068,7 +1290,7 @@ func (x *HostCertificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostCertificate.ProtoReflect.Descriptor instead.
 func (*HostCertificate) Descriptor() ([]byte, []int) {
-	return file_skep_v1_https_proto_rawDescGZIP(), []int{13}
+	return file_skep_v1_https_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *HostCertificate) GetHost() string {
@@ -1172,7 +1394,7 @@ type EnableHTTPSRequest_Values struct {
 
 func (x *EnableHTTPSRequest_Values) Reset() {
 	*x = EnableHTTPSRequest_Values{}
-	mi := &file_skep_v1_https_proto_msgTypes[14]
+	mi := &file_skep_v1_https_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1184,7 +1406,7 @@ func (x *EnableHTTPSRequest_Values) String() string {
 func (*EnableHTTPSRequest_Values) ProtoMessage() {}
 
 func (x *EnableHTTPSRequest_Values) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_https_proto_msgTypes[14]
+	mi := &file_skep_v1_https_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1219,7 +1441,7 @@ type ACMEAccount_Order struct {
 
 func (x *ACMEAccount_Order) Reset() {
 	*x = ACMEAccount_Order{}
-	mi := &file_skep_v1_https_proto_msgTypes[15]
+	mi := &file_skep_v1_https_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1231,7 +1453,7 @@ func (x *ACMEAccount_Order) String() string {
 func (*ACMEAccount_Order) ProtoMessage() {}
 
 func (x *ACMEAccount_Order) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_https_proto_msgTypes[15]
+	mi := &file_skep_v1_https_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1244,7 +1466,7 @@ func (x *ACMEAccount_Order) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ACMEAccount_Order.ProtoReflect.Descriptor instead.
 func (*ACMEAccount_Order) Descriptor() ([]byte, []int) {
-	return file_skep_v1_https_proto_rawDescGZIP(), []int{12, 0}
+	return file_skep_v1_https_proto_rawDescGZIP(), []int{14, 0}
 }
 
 func (x *ACMEAccount_Order) GetAt() *timestamppb.Timestamp {
@@ -1283,7 +1505,7 @@ type HostCertificate_Issued struct {
 
 func (x *HostCertificate_Issued) Reset() {
 	*x = HostCertificate_Issued{}
-	mi := &file_skep_v1_https_proto_msgTypes[16]
+	mi := &file_skep_v1_https_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1295,7 +1517,7 @@ func (x *HostCertificate_Issued) String() string {
 func (*HostCertificate_Issued) ProtoMessage() {}
 
 func (x *HostCertificate_Issued) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_https_proto_msgTypes[16]
+	mi := &file_skep_v1_https_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1308,7 +1530,7 @@ func (x *HostCertificate_Issued) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostCertificate_Issued.ProtoReflect.Descriptor instead.
 func (*HostCertificate_Issued) Descriptor() ([]byte, []int) {
-	return file_skep_v1_https_proto_rawDescGZIP(), []int{13, 0}
+	return file_skep_v1_https_proto_rawDescGZIP(), []int{15, 0}
 }
 
 func (x *HostCertificate_Issued) GetChain() []byte {
@@ -1386,15 +1608,17 @@ type HostCertificate_Order struct {
 	// The type of the challenge, once it is chosen.
 	Challenge string `protobuf:"bytes,5,opt,name=challenge,proto3" json:"challenge,omitempty"`
 	// The response to a TLS-ALPN-01 challenge, in PEM form.
-	AlpnChain     []byte `protobuf:"bytes,6,opt,name=alpn_chain,json=alpnChain,proto3" json:"alpn_chain,omitempty"`
-	AlpnKey       []byte `protobuf:"bytes,7,opt,name=alpn_key,json=alpnKey,proto3" json:"alpn_key,omitempty"`
+	AlpnChain []byte `protobuf:"bytes,6,opt,name=alpn_chain,json=alpnChain,proto3" json:"alpn_chain,omitempty"`
+	AlpnKey   []byte `protobuf:"bytes,7,opt,name=alpn_key,json=alpnKey,proto3" json:"alpn_key,omitempty"`
+	// The token of an HTTP-01 challenge.
+	Token         string `protobuf:"bytes,8,opt,name=token,proto3" json:"token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *HostCertificate_Order) Reset() {
 	*x = HostCertificate_Order{}
-	mi := &file_skep_v1_https_proto_msgTypes[17]
+	mi := &file_skep_v1_https_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1406,7 +1630,7 @@ func (x *HostCertificate_Order) String() string {
 func (*HostCertificate_Order) ProtoMessage() {}
 
 func (x *HostCertificate_Order) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_https_proto_msgTypes[17]
+	mi := &file_skep_v1_https_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1419,7 +1643,7 @@ func (x *HostCertificate_Order) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostCertificate_Order.ProtoReflect.Descriptor instead.
 func (*HostCertificate_Order) Descriptor() ([]byte, []int) {
-	return file_skep_v1_https_proto_rawDescGZIP(), []int{13, 1}
+	return file_skep_v1_https_proto_rawDescGZIP(), []int{15, 1}
 }
 
 func (x *HostCertificate_Order) GetKey() []byte {
@@ -1471,6 +1695,13 @@ func (x *HostCertificate_Order) GetAlpnKey() []byte {
 	return nil
 }
 
+func (x *HostCertificate_Order) GetToken() string {
+	if x != nil {
+		return x.Token
+	}
+	return ""
+}
+
 // Failure describes the failed attempts since the last certificate.
 type HostCertificate_Failure struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1496,7 +1727,7 @@ type HostCertificate_Failure struct {
 
 func (x *HostCertificate_Failure) Reset() {
 	*x = HostCertificate_Failure{}
-	mi := &file_skep_v1_https_proto_msgTypes[18]
+	mi := &file_skep_v1_https_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1508,7 +1739,7 @@ func (x *HostCertificate_Failure) String() string {
 func (*HostCertificate_Failure) ProtoMessage() {}
 
 func (x *HostCertificate_Failure) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_https_proto_msgTypes[18]
+	mi := &file_skep_v1_https_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1521,7 +1752,7 @@ func (x *HostCertificate_Failure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostCertificate_Failure.ProtoReflect.Descriptor instead.
 func (*HostCertificate_Failure) Descriptor() ([]byte, []int) {
-	return file_skep_v1_https_proto_rawDescGZIP(), []int{13, 2}
+	return file_skep_v1_https_proto_rawDescGZIP(), []int{15, 2}
 }
 
 func (x *HostCertificate_Failure) GetCount() uint32 {
@@ -1604,7 +1835,7 @@ type HostCertificate_ChallengeError struct {
 
 func (x *HostCertificate_ChallengeError) Reset() {
 	*x = HostCertificate_ChallengeError{}
-	mi := &file_skep_v1_https_proto_msgTypes[19]
+	mi := &file_skep_v1_https_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1616,7 +1847,7 @@ func (x *HostCertificate_ChallengeError) String() string {
 func (*HostCertificate_ChallengeError) ProtoMessage() {}
 
 func (x *HostCertificate_ChallengeError) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_https_proto_msgTypes[19]
+	mi := &file_skep_v1_https_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1629,7 +1860,7 @@ func (x *HostCertificate_ChallengeError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostCertificate_ChallengeError.ProtoReflect.Descriptor instead.
 func (*HostCertificate_ChallengeError) Descriptor() ([]byte, []int) {
-	return file_skep_v1_https_proto_rawDescGZIP(), []int{13, 3}
+	return file_skep_v1_https_proto_rawDescGZIP(), []int{15, 3}
 }
 
 func (x *HostCertificate_ChallengeError) GetChallenge() string {
@@ -1661,7 +1892,7 @@ type HostCertificate_Lookup struct {
 
 func (x *HostCertificate_Lookup) Reset() {
 	*x = HostCertificate_Lookup{}
-	mi := &file_skep_v1_https_proto_msgTypes[20]
+	mi := &file_skep_v1_https_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1673,7 +1904,7 @@ func (x *HostCertificate_Lookup) String() string {
 func (*HostCertificate_Lookup) ProtoMessage() {}
 
 func (x *HostCertificate_Lookup) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_https_proto_msgTypes[20]
+	mi := &file_skep_v1_https_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1686,7 +1917,7 @@ func (x *HostCertificate_Lookup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostCertificate_Lookup.ProtoReflect.Descriptor instead.
 func (*HostCertificate_Lookup) Descriptor() ([]byte, []int) {
-	return file_skep_v1_https_proto_rawDescGZIP(), []int{13, 4}
+	return file_skep_v1_https_proto_rawDescGZIP(), []int{15, 4}
 }
 
 func (x *HostCertificate_Lookup) GetAddresses() []string {
@@ -1724,7 +1955,7 @@ type HostCertificate_TXT struct {
 
 func (x *HostCertificate_TXT) Reset() {
 	*x = HostCertificate_TXT{}
-	mi := &file_skep_v1_https_proto_msgTypes[21]
+	mi := &file_skep_v1_https_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1736,7 +1967,7 @@ func (x *HostCertificate_TXT) String() string {
 func (*HostCertificate_TXT) ProtoMessage() {}
 
 func (x *HostCertificate_TXT) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_https_proto_msgTypes[21]
+	mi := &file_skep_v1_https_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1749,7 +1980,7 @@ func (x *HostCertificate_TXT) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostCertificate_TXT.ProtoReflect.Descriptor instead.
 func (*HostCertificate_TXT) Descriptor() ([]byte, []int) {
-	return file_skep_v1_https_proto_rawDescGZIP(), []int{13, 5}
+	return file_skep_v1_https_proto_rawDescGZIP(), []int{15, 5}
 }
 
 func (x *HostCertificate_TXT) GetName() string {
@@ -1784,7 +2015,7 @@ var File_skep_v1_https_proto protoreflect.FileDescriptor
 
 const file_skep_v1_https_proto_rawDesc = "" +
 	"\n" +
-	"\x13skep/v1/https.proto\x12\askep.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\"\x82\x02\n" +
+	"\x13skep/v1/https.proto\x12\askep.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\"\xe9\x02\n" +
 	"\rHTTPSSettings\x12\x18\n" +
 	"\aenabled\x18\x01 \x01(\bR\aenabled\x12 \n" +
 	"\vconstraints\x18\x02 \x03(\tR\vconstraints\x12\x1b\n" +
@@ -1793,7 +2024,12 @@ const file_skep_v1_https_proto_rawDesc = "" +
 	"https_port\x18\x04 \x01(\rR\thttpsPort\x12'\n" +
 	"\x0ftrusted_proxies\x18\x05 \x03(\tR\x0etrustedProxies\x12%\n" +
 	"\x0eproxy_protocol\x18\x06 \x01(\bR\rproxyProtocol\x12)\n" +
-	"\x04acme\x18\a \x01(\v2\x15.skep.v1.ACMESettingsR\x04acme\"\xc2\x02\n" +
+	"\x04acme\x18\a \x01(\v2\x15.skep.v1.ACMESettingsR\x04acme\x12\x1f\n" +
+	"\vpublic_port\x18\b \x01(\rR\n" +
+	"publicPort\x12'\n" +
+	"\x0ftrusted_headers\x18\t \x03(\tR\x0etrustedHeaders\x12\x1b\n" +
+	"\ton_errors\x18\n" +
+	" \x01(\tR\bonErrors\"\xc2\x02\n" +
 	"\fACMESettings\x12\x1c\n" +
 	"\tdirectory\x18\x01 \x01(\tR\tdirectory\x12\x12\n" +
 	"\x04root\x18\x02 \x01(\tR\x04root\x12\x1c\n" +
@@ -1808,7 +2044,7 @@ const file_skep_v1_https_proto_rawDesc = "" +
 	"\ttsig_name\x18\t \x01(\tR\btsigName\x12%\n" +
 	"\x0etsig_algorithm\x18\n" +
 	" \x01(\tR\rtsigAlgorithm\x12\x17\n" +
-	"\adns_job\x18\v \x01(\tR\x06dnsJob\"\x92\x06\n" +
+	"\adns_job\x18\v \x01(\tR\x06dnsJob\"\xc5\a\n" +
 	"\x12EnableHTTPSRequest\x12D\n" +
 	"\vconstraints\x18\x01 \x01(\v2\".skep.v1.EnableHTTPSRequest.ValuesR\vconstraints\x12 \n" +
 	"\thttp_port\x18\x02 \x01(\rH\x00R\bhttpPort\x88\x01\x01\x12\"\n" +
@@ -1828,7 +2064,11 @@ const file_skep_v1_https_proto_rawDesc = "" +
 	"dns_server\x18\r \x01(\tH\n" +
 	"R\tdnsServer\x88\x01\x01\x12\x1c\n" +
 	"\x04tsig\x18\x0e \x01(\tB\x03\x80\x01\x01H\vR\x04tsig\x88\x01\x01\x12\x1c\n" +
-	"\adns_job\x18\x0f \x01(\tH\fR\x06dnsJob\x88\x01\x01\x1a \n" +
+	"\adns_job\x18\x0f \x01(\tH\fR\x06dnsJob\x88\x01\x01\x12$\n" +
+	"\vpublic_port\x18\x10 \x01(\rH\rR\n" +
+	"publicPort\x88\x01\x01\x12K\n" +
+	"\x0ftrusted_headers\x18\x11 \x01(\v2\".skep.v1.EnableHTTPSRequest.ValuesR\x0etrustedHeaders\x12 \n" +
+	"\ton_errors\x18\x12 \x01(\tH\x0eR\bonErrors\x88\x01\x01\x1a \n" +
 	"\x06Values\x12\x16\n" +
 	"\x06values\x18\x01 \x03(\tR\x06valuesB\f\n" +
 	"\n" +
@@ -1847,7 +2087,10 @@ const file_skep_v1_https_proto_rawDesc = "" +
 	"\v_dns_serverB\a\n" +
 	"\x05_tsigB\n" +
 	"\n" +
-	"\b_dns_job\"\xa0\x01\n" +
+	"\b_dns_jobB\x0e\n" +
+	"\f_public_portB\f\n" +
+	"\n" +
+	"_on_errors\"\xa0\x01\n" +
 	"\x13EnableHTTPSResponse\x122\n" +
 	"\bsettings\x18\x01 \x01(\v2\x16.skep.v1.HTTPSSettingsR\bsettings\x12#\n" +
 	"\rrouting_nodes\x18\x02 \x01(\rR\froutingNodes\x12\x14\n" +
@@ -1861,7 +2104,12 @@ const file_skep_v1_https_proto_rawDesc = "" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x12\x10\n" +
 	"\x03all\x18\x02 \x01(\bR\x03all\"[\n" +
 	"\x19RenewCertificatesResponse\x12>\n" +
-	"\fcertificates\x18\x01 \x03(\v2\x1a.skep.v1.CertificateStatusR\fcertificates\"\x15\n" +
+	"\fcertificates\x18\x01 \x03(\v2\x1a.skep.v1.CertificateStatusR\fcertificates\"/\n" +
+	"\x13RenewAccountRequest\x12\x18\n" +
+	"\areplace\x18\x01 \x01(\bR\areplace\"J\n" +
+	"\x14RenewAccountResponse\x12\x18\n" +
+	"\aaccount\x18\x01 \x01(\tR\aaccount\x12\x18\n" +
+	"\apending\x18\x02 \x01(\bR\apending\"\x15\n" +
 	"\x13GetLocalRootRequest\"8\n" +
 	"\x14GetLocalRootResponse\x12 \n" +
 	"\vcertificate\x18\x01 \x01(\tR\vcertificate\"\xa4\x01\n" +
@@ -1870,7 +2118,7 @@ const file_skep_v1_https_proto_rawDesc = "" +
 	"\x06source\x18\x02 \x01(\tR\x06source\x127\n" +
 	"\tnot_after\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\bnotAfter\x12\x14\n" +
 	"\x05state\x18\x04 \x01(\tR\x05state\x12\x14\n" +
-	"\x05notes\x18\x05 \x03(\tR\x05notes\"\xb6\x01\n" +
+	"\x05notes\x18\x05 \x03(\tR\x05notes\"\xf8\x02\n" +
 	"\tHTTPSKeys\x12\x1d\n" +
 	"\n" +
 	"local_root\x18\x01 \x01(\fR\tlocalRoot\x12 \n" +
@@ -1879,7 +2127,14 @@ const file_skep_v1_https_proto_rawDesc = "" +
 	"accountKey\x12\x1c\n" +
 	"\aeab_key\x18\x04 \x01(\fB\x03\x80\x01\x01R\x06eabKey\x12$\n" +
 	"\vtsig_secret\x18\x05 \x01(\fB\x03\x80\x01\x01R\n" +
-	"tsigSecret\"\xc8\x02\n" +
+	"tsigSecret\x12-\n" +
+	"\x10next_account_key\x18\x06 \x01(\fB\x03\x80\x01\x01R\x0enextAccountKey\x121\n" +
+	"\x06change\x18\a \x01(\x0e2\x19.skep.v1.HTTPSKeys.ChangeR\x06change\"^\n" +
+	"\x06Change\x12\x16\n" +
+	"\x12CHANGE_UNSPECIFIED\x10\x00\x12\x13\n" +
+	"\x0fCHANGE_ROLLOVER\x10\x01\x12\x13\n" +
+	"\x0fCHANGE_REGISTER\x10\x02\x12\x12\n" +
+	"\x0eCHANGE_REPLACE\x10\x03\"\xc8\x02\n" +
 	"\vACMEAccount\x12\x1c\n" +
 	"\tdirectory\x18\x01 \x01(\tR\tdirectory\x12\x10\n" +
 	"\x03url\x18\x02 \x01(\tR\x03url\x12\x14\n" +
@@ -1892,7 +2147,7 @@ const file_skep_v1_https_proto_rawDesc = "" +
 	"\x06orders\x18\a \x03(\v2\x1a.skep.v1.ACMEAccount.OrderR\x06orders\x1aK\n" +
 	"\x05Order\x12*\n" +
 	"\x02at\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12\x16\n" +
-	"\x06tenant\x18\x02 \x01(\tR\x06tenant\"\xba\x0f\n" +
+	"\x06tenant\x18\x02 \x01(\tR\x06tenant\"\xd0\x0f\n" +
 	"\x0fHostCertificate\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x129\n" +
 	"\acurrent\x18\x02 \x01(\v2\x1f.skep.v1.HostCertificate.IssuedR\acurrent\x124\n" +
@@ -1919,7 +2174,7 @@ const file_skep_v1_https_proto_rawDesc = "" +
 	"\fwindow_start\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\vwindowStart\x129\n" +
 	"\n" +
 	"window_end\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\twindowEnd\x121\n" +
-	"\x06ask_at\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\x05askAt\x1a\xdd\x01\n" +
+	"\x06ask_at\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\x05askAt\x1a\xf3\x01\n" +
 	"\x05Order\x12\x15\n" +
 	"\x03key\x18\x01 \x01(\fB\x03\x80\x01\x01R\x03key\x12\x18\n" +
 	"\aaccount\x18\x02 \x01(\tR\aaccount\x12\x10\n" +
@@ -1928,7 +2183,8 @@ const file_skep_v1_https_proto_rawDesc = "" +
 	"\tchallenge\x18\x05 \x01(\tR\tchallenge\x12\x1d\n" +
 	"\n" +
 	"alpn_chain\x18\x06 \x01(\fR\talpnChain\x12\x1e\n" +
-	"\balpn_key\x18\a \x01(\fB\x03\x80\x01\x01R\aalpnKey\x1a\x81\x03\n" +
+	"\balpn_key\x18\a \x01(\fB\x03\x80\x01\x01R\aalpnKey\x12\x14\n" +
+	"\x05token\x18\b \x01(\tR\x05token\x1a\x81\x03\n" +
 	"\aFailure\x12\x14\n" +
 	"\x05count\x18\x01 \x01(\rR\x05count\x120\n" +
 	"\x05first\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05first\x12.\n" +
@@ -1956,14 +2212,16 @@ const file_skep_v1_https_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value\x127\n" +
 	"\tfailed_at\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\bfailedAt\x12\x14\n" +
-	"\x05error\x18\x04 \x01(\tR\x05error2\xaf\x03\n" +
+	"\x05error\x18\x04 \x01(\tR\x05error2\x95\x04\n" +
 	"\x05HTTPS\x12a\n" +
 	"\vEnableHTTPS\x12\x1b.skep.v1.EnableHTTPSRequest\x1a\x1c.skep.v1.EnableHTTPSResponse\"\x17ʮ\xee\x98\x02\x11\n" +
 	"\rswarm-manager\x18\x03\x12d\n" +
 	"\fDisableHTTPS\x12\x1c.skep.v1.DisableHTTPSRequest\x1a\x1d.skep.v1.DisableHTTPSResponse\"\x17ʮ\xee\x98\x02\x11\n" +
 	"\rswarm-manager\x18\x03\x12u\n" +
 	"\x11RenewCertificates\x12!.skep.v1.RenewCertificatesRequest\x1a\".skep.v1.RenewCertificatesResponse\"\x19ʮ\xee\x98\x02\x13\n" +
-	"\rswarm-manager\x18\x02 \x01\x12f\n" +
+	"\rswarm-manager\x18\x02 \x01\x12d\n" +
+	"\fRenewAccount\x12\x1c.skep.v1.RenewAccountRequest\x1a\x1d.skep.v1.RenewAccountResponse\"\x17ʮ\xee\x98\x02\x11\n" +
+	"\rswarm-manager\x18\x03\x12f\n" +
 	"\fGetLocalRoot\x12\x1c.skep.v1.GetLocalRootRequest\x1a\x1d.skep.v1.GetLocalRootResponse\"\x19ʮ\xee\x98\x02\x13\n" +
 	"\rswarm-manager\x18\x01 \x01B%Z#github.com/skep-dev/skep/api/skepv1b\x06proto3"
 
@@ -1979,76 +2237,84 @@ func file_skep_v1_https_proto_rawDescGZIP() []byte {
 	return file_skep_v1_https_proto_rawDescData
 }
 
-var file_skep_v1_https_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
+var file_skep_v1_https_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
+var file_skep_v1_https_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
 var file_skep_v1_https_proto_goTypes = []any{
-	(*HTTPSSettings)(nil),                  // 0: skep.v1.HTTPSSettings
-	(*ACMESettings)(nil),                   // 1: skep.v1.ACMESettings
-	(*EnableHTTPSRequest)(nil),             // 2: skep.v1.EnableHTTPSRequest
-	(*EnableHTTPSResponse)(nil),            // 3: skep.v1.EnableHTTPSResponse
-	(*DisableHTTPSRequest)(nil),            // 4: skep.v1.DisableHTTPSRequest
-	(*DisableHTTPSResponse)(nil),           // 5: skep.v1.DisableHTTPSResponse
-	(*RenewCertificatesRequest)(nil),       // 6: skep.v1.RenewCertificatesRequest
-	(*RenewCertificatesResponse)(nil),      // 7: skep.v1.RenewCertificatesResponse
-	(*GetLocalRootRequest)(nil),            // 8: skep.v1.GetLocalRootRequest
-	(*GetLocalRootResponse)(nil),           // 9: skep.v1.GetLocalRootResponse
-	(*CertificateStatus)(nil),              // 10: skep.v1.CertificateStatus
-	(*HTTPSKeys)(nil),                      // 11: skep.v1.HTTPSKeys
-	(*ACMEAccount)(nil),                    // 12: skep.v1.ACMEAccount
-	(*HostCertificate)(nil),                // 13: skep.v1.HostCertificate
-	(*EnableHTTPSRequest_Values)(nil),      // 14: skep.v1.EnableHTTPSRequest.Values
-	(*ACMEAccount_Order)(nil),              // 15: skep.v1.ACMEAccount.Order
-	(*HostCertificate_Issued)(nil),         // 16: skep.v1.HostCertificate.Issued
-	(*HostCertificate_Order)(nil),          // 17: skep.v1.HostCertificate.Order
-	(*HostCertificate_Failure)(nil),        // 18: skep.v1.HostCertificate.Failure
-	(*HostCertificate_ChallengeError)(nil), // 19: skep.v1.HostCertificate.ChallengeError
-	(*HostCertificate_Lookup)(nil),         // 20: skep.v1.HostCertificate.Lookup
-	(*HostCertificate_TXT)(nil),            // 21: skep.v1.HostCertificate.TXT
-	(*timestamppb.Timestamp)(nil),          // 22: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),            // 23: google.protobuf.Duration
+	(HTTPSKeys_Change)(0),                  // 0: skep.v1.HTTPSKeys.Change
+	(*HTTPSSettings)(nil),                  // 1: skep.v1.HTTPSSettings
+	(*ACMESettings)(nil),                   // 2: skep.v1.ACMESettings
+	(*EnableHTTPSRequest)(nil),             // 3: skep.v1.EnableHTTPSRequest
+	(*EnableHTTPSResponse)(nil),            // 4: skep.v1.EnableHTTPSResponse
+	(*DisableHTTPSRequest)(nil),            // 5: skep.v1.DisableHTTPSRequest
+	(*DisableHTTPSResponse)(nil),           // 6: skep.v1.DisableHTTPSResponse
+	(*RenewCertificatesRequest)(nil),       // 7: skep.v1.RenewCertificatesRequest
+	(*RenewCertificatesResponse)(nil),      // 8: skep.v1.RenewCertificatesResponse
+	(*RenewAccountRequest)(nil),            // 9: skep.v1.RenewAccountRequest
+	(*RenewAccountResponse)(nil),           // 10: skep.v1.RenewAccountResponse
+	(*GetLocalRootRequest)(nil),            // 11: skep.v1.GetLocalRootRequest
+	(*GetLocalRootResponse)(nil),           // 12: skep.v1.GetLocalRootResponse
+	(*CertificateStatus)(nil),              // 13: skep.v1.CertificateStatus
+	(*HTTPSKeys)(nil),                      // 14: skep.v1.HTTPSKeys
+	(*ACMEAccount)(nil),                    // 15: skep.v1.ACMEAccount
+	(*HostCertificate)(nil),                // 16: skep.v1.HostCertificate
+	(*EnableHTTPSRequest_Values)(nil),      // 17: skep.v1.EnableHTTPSRequest.Values
+	(*ACMEAccount_Order)(nil),              // 18: skep.v1.ACMEAccount.Order
+	(*HostCertificate_Issued)(nil),         // 19: skep.v1.HostCertificate.Issued
+	(*HostCertificate_Order)(nil),          // 20: skep.v1.HostCertificate.Order
+	(*HostCertificate_Failure)(nil),        // 21: skep.v1.HostCertificate.Failure
+	(*HostCertificate_ChallengeError)(nil), // 22: skep.v1.HostCertificate.ChallengeError
+	(*HostCertificate_Lookup)(nil),         // 23: skep.v1.HostCertificate.Lookup
+	(*HostCertificate_TXT)(nil),            // 24: skep.v1.HostCertificate.TXT
+	(*timestamppb.Timestamp)(nil),          // 25: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),            // 26: google.protobuf.Duration
 }
 var file_skep_v1_https_proto_depIdxs = []int32{
-	1,  // 0: skep.v1.HTTPSSettings.acme:type_name -> skep.v1.ACMESettings
-	14, // 1: skep.v1.EnableHTTPSRequest.constraints:type_name -> skep.v1.EnableHTTPSRequest.Values
-	14, // 2: skep.v1.EnableHTTPSRequest.trusted_proxies:type_name -> skep.v1.EnableHTTPSRequest.Values
-	0,  // 3: skep.v1.EnableHTTPSResponse.settings:type_name -> skep.v1.HTTPSSettings
-	10, // 4: skep.v1.RenewCertificatesResponse.certificates:type_name -> skep.v1.CertificateStatus
-	22, // 5: skep.v1.CertificateStatus.not_after:type_name -> google.protobuf.Timestamp
-	23, // 6: skep.v1.ACMEAccount.clock_offset:type_name -> google.protobuf.Duration
-	15, // 7: skep.v1.ACMEAccount.orders:type_name -> skep.v1.ACMEAccount.Order
-	16, // 8: skep.v1.HostCertificate.current:type_name -> skep.v1.HostCertificate.Issued
-	17, // 9: skep.v1.HostCertificate.order:type_name -> skep.v1.HostCertificate.Order
-	18, // 10: skep.v1.HostCertificate.failure:type_name -> skep.v1.HostCertificate.Failure
-	20, // 11: skep.v1.HostCertificate.lookup:type_name -> skep.v1.HostCertificate.Lookup
-	21, // 12: skep.v1.HostCertificate.txt:type_name -> skep.v1.HostCertificate.TXT
-	22, // 13: skep.v1.HostCertificate.failed_validations:type_name -> google.protobuf.Timestamp
-	22, // 14: skep.v1.HostCertificate.extra_certificates:type_name -> google.protobuf.Timestamp
-	22, // 15: skep.v1.ACMEAccount.Order.at:type_name -> google.protobuf.Timestamp
-	22, // 16: skep.v1.HostCertificate.Issued.obtained:type_name -> google.protobuf.Timestamp
-	22, // 17: skep.v1.HostCertificate.Issued.not_after:type_name -> google.protobuf.Timestamp
-	22, // 18: skep.v1.HostCertificate.Issued.renew_at:type_name -> google.protobuf.Timestamp
-	22, // 19: skep.v1.HostCertificate.Issued.window_start:type_name -> google.protobuf.Timestamp
-	22, // 20: skep.v1.HostCertificate.Issued.window_end:type_name -> google.protobuf.Timestamp
-	22, // 21: skep.v1.HostCertificate.Issued.ask_at:type_name -> google.protobuf.Timestamp
-	22, // 22: skep.v1.HostCertificate.Order.started:type_name -> google.protobuf.Timestamp
-	22, // 23: skep.v1.HostCertificate.Failure.first:type_name -> google.protobuf.Timestamp
-	22, // 24: skep.v1.HostCertificate.Failure.last:type_name -> google.protobuf.Timestamp
-	22, // 25: skep.v1.HostCertificate.Failure.retry_after:type_name -> google.protobuf.Timestamp
-	19, // 26: skep.v1.HostCertificate.Failure.challenges:type_name -> skep.v1.HostCertificate.ChallengeError
-	22, // 27: skep.v1.HostCertificate.Lookup.unresolved_since:type_name -> google.protobuf.Timestamp
-	22, // 28: skep.v1.HostCertificate.TXT.failed_at:type_name -> google.protobuf.Timestamp
-	2,  // 29: skep.v1.HTTPS.EnableHTTPS:input_type -> skep.v1.EnableHTTPSRequest
-	4,  // 30: skep.v1.HTTPS.DisableHTTPS:input_type -> skep.v1.DisableHTTPSRequest
-	6,  // 31: skep.v1.HTTPS.RenewCertificates:input_type -> skep.v1.RenewCertificatesRequest
-	8,  // 32: skep.v1.HTTPS.GetLocalRoot:input_type -> skep.v1.GetLocalRootRequest
-	3,  // 33: skep.v1.HTTPS.EnableHTTPS:output_type -> skep.v1.EnableHTTPSResponse
-	5,  // 34: skep.v1.HTTPS.DisableHTTPS:output_type -> skep.v1.DisableHTTPSResponse
-	7,  // 35: skep.v1.HTTPS.RenewCertificates:output_type -> skep.v1.RenewCertificatesResponse
-	9,  // 36: skep.v1.HTTPS.GetLocalRoot:output_type -> skep.v1.GetLocalRootResponse
-	33, // [33:37] is the sub-list for method output_type
-	29, // [29:33] is the sub-list for method input_type
-	29, // [29:29] is the sub-list for extension type_name
-	29, // [29:29] is the sub-list for extension extendee
-	0,  // [0:29] is the sub-list for field type_name
+	2,  // 0: skep.v1.HTTPSSettings.acme:type_name -> skep.v1.ACMESettings
+	17, // 1: skep.v1.EnableHTTPSRequest.constraints:type_name -> skep.v1.EnableHTTPSRequest.Values
+	17, // 2: skep.v1.EnableHTTPSRequest.trusted_proxies:type_name -> skep.v1.EnableHTTPSRequest.Values
+	17, // 3: skep.v1.EnableHTTPSRequest.trusted_headers:type_name -> skep.v1.EnableHTTPSRequest.Values
+	1,  // 4: skep.v1.EnableHTTPSResponse.settings:type_name -> skep.v1.HTTPSSettings
+	13, // 5: skep.v1.RenewCertificatesResponse.certificates:type_name -> skep.v1.CertificateStatus
+	25, // 6: skep.v1.CertificateStatus.not_after:type_name -> google.protobuf.Timestamp
+	0,  // 7: skep.v1.HTTPSKeys.change:type_name -> skep.v1.HTTPSKeys.Change
+	26, // 8: skep.v1.ACMEAccount.clock_offset:type_name -> google.protobuf.Duration
+	18, // 9: skep.v1.ACMEAccount.orders:type_name -> skep.v1.ACMEAccount.Order
+	19, // 10: skep.v1.HostCertificate.current:type_name -> skep.v1.HostCertificate.Issued
+	20, // 11: skep.v1.HostCertificate.order:type_name -> skep.v1.HostCertificate.Order
+	21, // 12: skep.v1.HostCertificate.failure:type_name -> skep.v1.HostCertificate.Failure
+	23, // 13: skep.v1.HostCertificate.lookup:type_name -> skep.v1.HostCertificate.Lookup
+	24, // 14: skep.v1.HostCertificate.txt:type_name -> skep.v1.HostCertificate.TXT
+	25, // 15: skep.v1.HostCertificate.failed_validations:type_name -> google.protobuf.Timestamp
+	25, // 16: skep.v1.HostCertificate.extra_certificates:type_name -> google.protobuf.Timestamp
+	25, // 17: skep.v1.ACMEAccount.Order.at:type_name -> google.protobuf.Timestamp
+	25, // 18: skep.v1.HostCertificate.Issued.obtained:type_name -> google.protobuf.Timestamp
+	25, // 19: skep.v1.HostCertificate.Issued.not_after:type_name -> google.protobuf.Timestamp
+	25, // 20: skep.v1.HostCertificate.Issued.renew_at:type_name -> google.protobuf.Timestamp
+	25, // 21: skep.v1.HostCertificate.Issued.window_start:type_name -> google.protobuf.Timestamp
+	25, // 22: skep.v1.HostCertificate.Issued.window_end:type_name -> google.protobuf.Timestamp
+	25, // 23: skep.v1.HostCertificate.Issued.ask_at:type_name -> google.protobuf.Timestamp
+	25, // 24: skep.v1.HostCertificate.Order.started:type_name -> google.protobuf.Timestamp
+	25, // 25: skep.v1.HostCertificate.Failure.first:type_name -> google.protobuf.Timestamp
+	25, // 26: skep.v1.HostCertificate.Failure.last:type_name -> google.protobuf.Timestamp
+	25, // 27: skep.v1.HostCertificate.Failure.retry_after:type_name -> google.protobuf.Timestamp
+	22, // 28: skep.v1.HostCertificate.Failure.challenges:type_name -> skep.v1.HostCertificate.ChallengeError
+	25, // 29: skep.v1.HostCertificate.Lookup.unresolved_since:type_name -> google.protobuf.Timestamp
+	25, // 30: skep.v1.HostCertificate.TXT.failed_at:type_name -> google.protobuf.Timestamp
+	3,  // 31: skep.v1.HTTPS.EnableHTTPS:input_type -> skep.v1.EnableHTTPSRequest
+	5,  // 32: skep.v1.HTTPS.DisableHTTPS:input_type -> skep.v1.DisableHTTPSRequest
+	7,  // 33: skep.v1.HTTPS.RenewCertificates:input_type -> skep.v1.RenewCertificatesRequest
+	9,  // 34: skep.v1.HTTPS.RenewAccount:input_type -> skep.v1.RenewAccountRequest
+	11, // 35: skep.v1.HTTPS.GetLocalRoot:input_type -> skep.v1.GetLocalRootRequest
+	4,  // 36: skep.v1.HTTPS.EnableHTTPS:output_type -> skep.v1.EnableHTTPSResponse
+	6,  // 37: skep.v1.HTTPS.DisableHTTPS:output_type -> skep.v1.DisableHTTPSResponse
+	8,  // 38: skep.v1.HTTPS.RenewCertificates:output_type -> skep.v1.RenewCertificatesResponse
+	10, // 39: skep.v1.HTTPS.RenewAccount:output_type -> skep.v1.RenewAccountResponse
+	12, // 40: skep.v1.HTTPS.GetLocalRoot:output_type -> skep.v1.GetLocalRootResponse
+	36, // [36:41] is the sub-list for method output_type
+	31, // [31:36] is the sub-list for method input_type
+	31, // [31:31] is the sub-list for extension type_name
+	31, // [31:31] is the sub-list for extension extendee
+	0,  // [0:31] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_https_proto_init() }
@@ -2063,13 +2329,14 @@ func file_skep_v1_https_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skep_v1_https_proto_rawDesc), len(file_skep_v1_https_proto_rawDesc)),
-			NumEnums:      0,
-			NumMessages:   22,
+			NumEnums:      1,
+			NumMessages:   24,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
 		GoTypes:           file_skep_v1_https_proto_goTypes,
 		DependencyIndexes: file_skep_v1_https_proto_depIdxs,
+		EnumInfos:         file_skep_v1_https_proto_enumTypes,
 		MessageInfos:      file_skep_v1_https_proto_msgTypes,
 	}.Build()
 	File_skep_v1_https_proto = out.File

@@ -24,6 +24,7 @@ const (
 	HTTPS_EnableHTTPS_FullMethodName       = "/skep.v1.HTTPS/EnableHTTPS"
 	HTTPS_DisableHTTPS_FullMethodName      = "/skep.v1.HTTPS/DisableHTTPS"
 	HTTPS_RenewCertificates_FullMethodName = "/skep.v1.HTTPS/RenewCertificates"
+	HTTPS_RenewAccount_FullMethodName      = "/skep.v1.HTTPS/RenewAccount"
 	HTTPS_GetLocalRoot_FullMethodName      = "/skep.v1.HTTPS/GetLocalRoot"
 )
 
@@ -37,6 +38,8 @@ type HTTPSClient interface {
 	DisableHTTPS(ctx context.Context, in *DisableHTTPSRequest, opts ...grpc.CallOption) (*DisableHTTPSResponse, error)
 	// RenewCertificates requests new certificates with new keys. It does not wait for them.
 	RenewCertificates(ctx context.Context, in *RenewCertificatesRequest, opts ...grpc.CallOption) (*RenewCertificatesResponse, error)
+	// RenewAccount gives the ACME account a new key, or replaces the account. It waits for the result for a short time.
+	RenewAccount(ctx context.Context, in *RenewAccountRequest, opts ...grpc.CallOption) (*RenewAccountResponse, error)
 	// GetLocalRoot returns the root certificate of the local authority.
 	GetLocalRoot(ctx context.Context, in *GetLocalRootRequest, opts ...grpc.CallOption) (*GetLocalRootResponse, error)
 }
@@ -79,6 +82,16 @@ func (c *hTTPSClient) RenewCertificates(ctx context.Context, in *RenewCertificat
 	return out, nil
 }
 
+func (c *hTTPSClient) RenewAccount(ctx context.Context, in *RenewAccountRequest, opts ...grpc.CallOption) (*RenewAccountResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RenewAccountResponse)
+	err := c.cc.Invoke(ctx, HTTPS_RenewAccount_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *hTTPSClient) GetLocalRoot(ctx context.Context, in *GetLocalRootRequest, opts ...grpc.CallOption) (*GetLocalRootResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(GetLocalRootResponse)
@@ -99,6 +112,8 @@ type HTTPSServer interface {
 	DisableHTTPS(context.Context, *DisableHTTPSRequest) (*DisableHTTPSResponse, error)
 	// RenewCertificates requests new certificates with new keys. It does not wait for them.
 	RenewCertificates(context.Context, *RenewCertificatesRequest) (*RenewCertificatesResponse, error)
+	// RenewAccount gives the ACME account a new key, or replaces the account. It waits for the result for a short time.
+	RenewAccount(context.Context, *RenewAccountRequest) (*RenewAccountResponse, error)
 	// GetLocalRoot returns the root certificate of the local authority.
 	GetLocalRoot(context.Context, *GetLocalRootRequest) (*GetLocalRootResponse, error)
 	mustEmbedUnimplementedHTTPSServer()
@@ -119,6 +134,9 @@ func (UnimplementedHTTPSServer) DisableHTTPS(context.Context, *DisableHTTPSReque
 }
 func (UnimplementedHTTPSServer) RenewCertificates(context.Context, *RenewCertificatesRequest) (*RenewCertificatesResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method RenewCertificates not implemented")
+}
+func (UnimplementedHTTPSServer) RenewAccount(context.Context, *RenewAccountRequest) (*RenewAccountResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method RenewAccount not implemented")
 }
 func (UnimplementedHTTPSServer) GetLocalRoot(context.Context, *GetLocalRootRequest) (*GetLocalRootResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetLocalRoot not implemented")
@@ -198,6 +216,24 @@ func _HTTPS_RenewCertificates_Handler(srv interface{}, ctx context.Context, dec 
 	return interceptor(ctx, in, info, handler)
 }
 
+func _HTTPS_RenewAccount_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RenewAccountRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(HTTPSServer).RenewAccount(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: HTTPS_RenewAccount_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(HTTPSServer).RenewAccount(ctx, req.(*RenewAccountRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _HTTPS_GetLocalRoot_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(GetLocalRootRequest)
 	if err := dec(in); err != nil {
@@ -234,6 +270,10 @@ var HTTPS_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "RenewCertificates",
 			Handler:    _HTTPS_RenewCertificates_Handler,
+		},
+		{
+			MethodName: "RenewAccount",
+			Handler:    _HTTPS_RenewAccount_Handler,
 		},
 		{
 			MethodName: "GetLocalRoot",

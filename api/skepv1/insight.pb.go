@@ -162,8 +162,10 @@ type NodeReport struct {
 	VolumeErrors map[string]string `protobuf:"bytes,9,rep,name=volume_errors,json=volumeErrors,proto3" json:"volume_errors,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// The writable anonymous volumes of its tasks, including those that nothing was written to.
 	AnonymousVolumes []*AnonymousVolume `protobuf:"bytes,10,rep,name=anonymous_volumes,json=anonymousVolumes,proto3" json:"anonymous_volumes,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// The IDs of the services for which the node's router has recently responded with a status 5xx, sorted.
+	FailingServices []string `protobuf:"bytes,11,rep,name=failing_services,json=failingServices,proto3" json:"failing_services,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *NodeReport) Reset() {
@@ -262,6 +264,13 @@ func (x *NodeReport) GetVolumeErrors() map[string]string {
 func (x *NodeReport) GetAnonymousVolumes() []*AnonymousVolume {
 	if x != nil {
 		return x.AnonymousVolumes
+	}
+	return nil
+}
+
+func (x *NodeReport) GetFailingServices() []string {
+	if x != nil {
+		return x.FailingServices
 	}
 	return nil
 }
@@ -547,7 +556,9 @@ type Observations struct {
 	// The round-trip time from the leader to the farthest manager, in milliseconds; zero if it is not known.
 	ManagerRoundTripMs uint32 `protobuf:"varint,10,opt,name=manager_round_trip_ms,json=managerRoundTripMs,proto3" json:"manager_round_trip_ms,omitempty"`
 	// The autoscaler's last decisions, by service ID.
-	Scaling       map[string]*ScaleStatus `protobuf:"bytes,20,rep,name=scaling,proto3" json:"scaling,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Scaling map[string]*ScaleStatus `protobuf:"bytes,20,rep,name=scaling,proto3" json:"scaling,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// The routes whose recent responses are mostly 5xx.
+	FailingRoutes []*FailingRoute `protobuf:"bytes,21,rep,name=failing_routes,json=failingRoutes,proto3" json:"failing_routes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -624,6 +635,92 @@ func (x *Observations) GetScaling() map[string]*ScaleStatus {
 	return nil
 }
 
+func (x *Observations) GetFailingRoutes() []*FailingRoute {
+	if x != nil {
+		return x.FailingRoutes
+	}
+	return nil
+}
+
+// FailingRoute counts the recent responses of a route, on all routers.
+type FailingRoute struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	ServiceId string                 `protobuf:"bytes,1,opt,name=service_id,json=serviceId,proto3" json:"service_id,omitempty"`
+	// HOST[/PATH].
+	Route     string `protobuf:"bytes,2,opt,name=route,proto3" json:"route,omitempty"`
+	Responses uint32 `protobuf:"varint,3,opt,name=responses,proto3" json:"responses,omitempty"`
+	Failures  uint32 `protobuf:"varint,4,opt,name=failures,proto3" json:"failures,omitempty"`
+	// When this leader first saw it fail.
+	Since         *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=since,proto3" json:"since,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FailingRoute) Reset() {
+	*x = FailingRoute{}
+	mi := &file_skep_v1_insight_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FailingRoute) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FailingRoute) ProtoMessage() {}
+
+func (x *FailingRoute) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_insight_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FailingRoute.ProtoReflect.Descriptor instead.
+func (*FailingRoute) Descriptor() ([]byte, []int) {
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *FailingRoute) GetServiceId() string {
+	if x != nil {
+		return x.ServiceId
+	}
+	return ""
+}
+
+func (x *FailingRoute) GetRoute() string {
+	if x != nil {
+		return x.Route
+	}
+	return ""
+}
+
+func (x *FailingRoute) GetResponses() uint32 {
+	if x != nil {
+		return x.Responses
+	}
+	return 0
+}
+
+func (x *FailingRoute) GetFailures() uint32 {
+	if x != nil {
+		return x.Failures
+	}
+	return 0
+}
+
+func (x *FailingRoute) GetSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Since
+	}
+	return nil
+}
+
 // ScaleStatus describes the autoscaler's last decision about a service.
 type ScaleStatus struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -638,7 +735,7 @@ type ScaleStatus struct {
 
 func (x *ScaleStatus) Reset() {
 	*x = ScaleStatus{}
-	mi := &file_skep_v1_insight_proto_msgTypes[7]
+	mi := &file_skep_v1_insight_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -650,7 +747,7 @@ func (x *ScaleStatus) String() string {
 func (*ScaleStatus) ProtoMessage() {}
 
 func (x *ScaleStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[7]
+	mi := &file_skep_v1_insight_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -663,7 +760,7 @@ func (x *ScaleStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScaleStatus.ProtoReflect.Descriptor instead.
 func (*ScaleStatus) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{7}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ScaleStatus) GetNotes() []string {
@@ -704,7 +801,7 @@ type ExplainRequest struct {
 
 func (x *ExplainRequest) Reset() {
 	*x = ExplainRequest{}
-	mi := &file_skep_v1_insight_proto_msgTypes[8]
+	mi := &file_skep_v1_insight_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -716,7 +813,7 @@ func (x *ExplainRequest) String() string {
 func (*ExplainRequest) ProtoMessage() {}
 
 func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[8]
+	mi := &file_skep_v1_insight_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -729,7 +826,7 @@ func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainRequest.ProtoReflect.Descriptor instead.
 func (*ExplainRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{8}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ExplainRequest) GetTarget() string {
@@ -752,7 +849,7 @@ type ExplainResponse struct {
 
 func (x *ExplainResponse) Reset() {
 	*x = ExplainResponse{}
-	mi := &file_skep_v1_insight_proto_msgTypes[9]
+	mi := &file_skep_v1_insight_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -764,7 +861,7 @@ func (x *ExplainResponse) String() string {
 func (*ExplainResponse) ProtoMessage() {}
 
 func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[9]
+	mi := &file_skep_v1_insight_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -777,7 +874,7 @@ func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainResponse.ProtoReflect.Descriptor instead.
 func (*ExplainResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{9}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ExplainResponse) GetServiceId() string {
@@ -828,7 +925,7 @@ type TaskExplanation struct {
 
 func (x *TaskExplanation) Reset() {
 	*x = TaskExplanation{}
-	mi := &file_skep_v1_insight_proto_msgTypes[10]
+	mi := &file_skep_v1_insight_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -840,7 +937,7 @@ func (x *TaskExplanation) String() string {
 func (*TaskExplanation) ProtoMessage() {}
 
 func (x *TaskExplanation) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[10]
+	mi := &file_skep_v1_insight_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -853,7 +950,7 @@ func (x *TaskExplanation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskExplanation.ProtoReflect.Descriptor instead.
 func (*TaskExplanation) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{10}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *TaskExplanation) GetTaskId() string {
@@ -941,7 +1038,7 @@ type Refusal struct {
 
 func (x *Refusal) Reset() {
 	*x = Refusal{}
-	mi := &file_skep_v1_insight_proto_msgTypes[11]
+	mi := &file_skep_v1_insight_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -953,7 +1050,7 @@ func (x *Refusal) String() string {
 func (*Refusal) ProtoMessage() {}
 
 func (x *Refusal) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[11]
+	mi := &file_skep_v1_insight_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -966,7 +1063,7 @@ func (x *Refusal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Refusal.ProtoReflect.Descriptor instead.
 func (*Refusal) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{11}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Refusal) GetFilter() string {
@@ -1020,7 +1117,7 @@ type Shortage struct {
 
 func (x *Shortage) Reset() {
 	*x = Shortage{}
-	mi := &file_skep_v1_insight_proto_msgTypes[12]
+	mi := &file_skep_v1_insight_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1032,7 +1129,7 @@ func (x *Shortage) String() string {
 func (*Shortage) ProtoMessage() {}
 
 func (x *Shortage) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[12]
+	mi := &file_skep_v1_insight_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1045,7 +1142,7 @@ func (x *Shortage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Shortage.ProtoReflect.Descriptor instead.
 func (*Shortage) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{12}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Shortage) GetNodeId() string {
@@ -1091,7 +1188,7 @@ type OverviewRequest struct {
 
 func (x *OverviewRequest) Reset() {
 	*x = OverviewRequest{}
-	mi := &file_skep_v1_insight_proto_msgTypes[13]
+	mi := &file_skep_v1_insight_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1103,7 +1200,7 @@ func (x *OverviewRequest) String() string {
 func (*OverviewRequest) ProtoMessage() {}
 
 func (x *OverviewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[13]
+	mi := &file_skep_v1_insight_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1116,7 +1213,7 @@ func (x *OverviewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OverviewRequest.ProtoReflect.Descriptor instead.
 func (*OverviewRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{13}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{14}
 }
 
 type OverviewResponse struct {
@@ -1149,7 +1246,7 @@ type OverviewResponse struct {
 
 func (x *OverviewResponse) Reset() {
 	*x = OverviewResponse{}
-	mi := &file_skep_v1_insight_proto_msgTypes[14]
+	mi := &file_skep_v1_insight_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1161,7 +1258,7 @@ func (x *OverviewResponse) String() string {
 func (*OverviewResponse) ProtoMessage() {}
 
 func (x *OverviewResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[14]
+	mi := &file_skep_v1_insight_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1174,7 +1271,7 @@ func (x *OverviewResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OverviewResponse.ProtoReflect.Descriptor instead.
 func (*OverviewResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{14}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *OverviewResponse) GetClusterId() string {
@@ -1287,7 +1384,7 @@ type Quorum struct {
 
 func (x *Quorum) Reset() {
 	*x = Quorum{}
-	mi := &file_skep_v1_insight_proto_msgTypes[15]
+	mi := &file_skep_v1_insight_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1299,7 +1396,7 @@ func (x *Quorum) String() string {
 func (*Quorum) ProtoMessage() {}
 
 func (x *Quorum) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[15]
+	mi := &file_skep_v1_insight_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1312,7 +1409,7 @@ func (x *Quorum) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Quorum.ProtoReflect.Descriptor instead.
 func (*Quorum) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{15}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Quorum) GetVoters() uint32 {
@@ -1363,7 +1460,7 @@ type Problem struct {
 
 func (x *Problem) Reset() {
 	*x = Problem{}
-	mi := &file_skep_v1_insight_proto_msgTypes[16]
+	mi := &file_skep_v1_insight_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1375,7 +1472,7 @@ func (x *Problem) String() string {
 func (*Problem) ProtoMessage() {}
 
 func (x *Problem) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[16]
+	mi := &file_skep_v1_insight_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1388,7 +1485,7 @@ func (x *Problem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Problem.ProtoReflect.Descriptor instead.
 func (*Problem) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{16}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Problem) GetSeverity() Severity {
@@ -1480,7 +1577,7 @@ type ProblemChange struct {
 
 func (x *ProblemChange) Reset() {
 	*x = ProblemChange{}
-	mi := &file_skep_v1_insight_proto_msgTypes[17]
+	mi := &file_skep_v1_insight_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1492,7 +1589,7 @@ func (x *ProblemChange) String() string {
 func (*ProblemChange) ProtoMessage() {}
 
 func (x *ProblemChange) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[17]
+	mi := &file_skep_v1_insight_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1505,7 +1602,7 @@ func (x *ProblemChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProblemChange.ProtoReflect.Descriptor instead.
 func (*ProblemChange) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{17}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ProblemChange) GetService() string {
@@ -1565,7 +1662,7 @@ type LevelOverview struct {
 
 func (x *LevelOverview) Reset() {
 	*x = LevelOverview{}
-	mi := &file_skep_v1_insight_proto_msgTypes[18]
+	mi := &file_skep_v1_insight_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1577,7 +1674,7 @@ func (x *LevelOverview) String() string {
 func (*LevelOverview) ProtoMessage() {}
 
 func (x *LevelOverview) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[18]
+	mi := &file_skep_v1_insight_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1590,7 +1687,7 @@ func (x *LevelOverview) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LevelOverview.ProtoReflect.Descriptor instead.
 func (*LevelOverview) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{18}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *LevelOverview) GetLevel() uint32 {
@@ -1639,7 +1736,7 @@ type NodeOverview struct {
 
 func (x *NodeOverview) Reset() {
 	*x = NodeOverview{}
-	mi := &file_skep_v1_insight_proto_msgTypes[19]
+	mi := &file_skep_v1_insight_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1651,7 +1748,7 @@ func (x *NodeOverview) String() string {
 func (*NodeOverview) ProtoMessage() {}
 
 func (x *NodeOverview) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[19]
+	mi := &file_skep_v1_insight_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1664,7 +1761,7 @@ func (x *NodeOverview) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeOverview.ProtoReflect.Descriptor instead.
 func (*NodeOverview) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{19}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *NodeOverview) GetId() string {
@@ -1782,7 +1879,7 @@ type ServiceOverview struct {
 
 func (x *ServiceOverview) Reset() {
 	*x = ServiceOverview{}
-	mi := &file_skep_v1_insight_proto_msgTypes[20]
+	mi := &file_skep_v1_insight_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1794,7 +1891,7 @@ func (x *ServiceOverview) String() string {
 func (*ServiceOverview) ProtoMessage() {}
 
 func (x *ServiceOverview) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[20]
+	mi := &file_skep_v1_insight_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1807,7 +1904,7 @@ func (x *ServiceOverview) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServiceOverview.ProtoReflect.Descriptor instead.
 func (*ServiceOverview) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{20}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ServiceOverview) GetId() string {
@@ -1891,7 +1988,7 @@ var File_skep_v1_insight_proto protoreflect.FileDescriptor
 
 const file_skep_v1_insight_proto_rawDesc = "" +
 	"\n" +
-	"\x15skep/v1/insight.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\x1a\x15skep/v1/network.proto\x1a\x14skep/v1/routes.proto\"\xf2\x04\n" +
+	"\x15skep/v1/insight.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\x1a\x15skep/v1/network.proto\x1a\x14skep/v1/routes.proto\"\x9d\x05\n" +
 	"\n" +
 	"NodeReport\x123\n" +
 	"\asent_at\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x06sentAt\x12(\n" +
@@ -1904,7 +2001,8 @@ const file_skep_v1_insight_proto_rawDesc = "" +
 	"\x10awaited_services\x18\b \x03(\tR\x0fawaitedServices\x12J\n" +
 	"\rvolume_errors\x18\t \x03(\v2%.skep.v1.NodeReport.VolumeErrorsEntryR\fvolumeErrors\x12E\n" +
 	"\x11anonymous_volumes\x18\n" +
-	" \x03(\v2\x18.skep.v1.AnonymousVolumeR\x10anonymousVolumes\x1a?\n" +
+	" \x03(\v2\x18.skep.v1.AnonymousVolumeR\x10anonymousVolumes\x12)\n" +
+	"\x10failing_services\x18\v \x03(\tR\x0ffailingServices\x1a?\n" +
 	"\x11VolumeErrorsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x84\x01\n" +
@@ -1929,7 +2027,7 @@ const file_skep_v1_insight_proto_rawDesc = "" +
 	"\x12KIND_NOT_LISTENING\x10\x04\x12\x14\n" +
 	"\x10KIND_VOLUME_FULL\x10\x05\"\x10\n" +
 	"\x0eReportResponse\"\x10\n" +
-	"\x0eObserveRequest\"\xd4\x05\n" +
+	"\x0eObserveRequest\"\x92\x06\n" +
 	"\fObservations\x12<\n" +
 	"\areports\x18\x01 \x03(\v2\".skep.v1.Observations.ReportsEntryR\areports\x12C\n" +
 	"\n" +
@@ -1938,7 +2036,8 @@ const file_skep_v1_insight_proto_rawDesc = "" +
 	"\x03now\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x03now\x121\n" +
 	"\x15manager_round_trip_ms\x18\n" +
 	" \x01(\rR\x12managerRoundTripMs\x12<\n" +
-	"\ascaling\x18\x14 \x03(\v2\".skep.v1.Observations.ScalingEntryR\ascaling\x1aO\n" +
+	"\ascaling\x18\x14 \x03(\v2\".skep.v1.Observations.ScalingEntryR\ascaling\x12<\n" +
+	"\x0efailing_routes\x18\x15 \x03(\v2\x15.skep.v1.FailingRouteR\rfailingRoutes\x1aO\n" +
 	"\fReportsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12)\n" +
 	"\x05value\x18\x02 \x01(\v2\x13.skep.v1.NodeReportR\x05value:\x028\x01\x1aX\n" +
@@ -1950,7 +2049,14 @@ const file_skep_v1_insight_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05value:\x028\x01\x1aP\n" +
 	"\fScalingEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12*\n" +
-	"\x05value\x18\x02 \x01(\v2\x14.skep.v1.ScaleStatusR\x05value:\x028\x01\"\x92\x01\n" +
+	"\x05value\x18\x02 \x01(\v2\x14.skep.v1.ScaleStatusR\x05value:\x028\x01\"\xaf\x01\n" +
+	"\fFailingRoute\x12\x1d\n" +
+	"\n" +
+	"service_id\x18\x01 \x01(\tR\tserviceId\x12\x14\n" +
+	"\x05route\x18\x02 \x01(\tR\x05route\x12\x1c\n" +
+	"\tresponses\x18\x03 \x01(\rR\tresponses\x12\x1a\n" +
+	"\bfailures\x18\x04 \x01(\rR\bfailures\x120\n" +
+	"\x05since\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\"\x92\x01\n" +
 	"\vScaleStatus\x12\x14\n" +
 	"\x05notes\x18\x01 \x03(\tR\x05notes\x12!\n" +
 	"\fproblem_code\x18\x02 \x01(\tR\vproblemCode\x12\x18\n" +
@@ -2100,7 +2206,7 @@ func file_skep_v1_insight_proto_rawDescGZIP() []byte {
 }
 
 var file_skep_v1_insight_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_skep_v1_insight_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
+var file_skep_v1_insight_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
 var file_skep_v1_insight_proto_goTypes = []any{
 	(Severity)(0),                 // 0: skep.v1.Severity
 	(TaskFault_Kind)(0),           // 1: skep.v1.TaskFault.Kind
@@ -2111,86 +2217,89 @@ var file_skep_v1_insight_proto_goTypes = []any{
 	(*ReportResponse)(nil),        // 6: skep.v1.ReportResponse
 	(*ObserveRequest)(nil),        // 7: skep.v1.ObserveRequest
 	(*Observations)(nil),          // 8: skep.v1.Observations
-	(*ScaleStatus)(nil),           // 9: skep.v1.ScaleStatus
-	(*ExplainRequest)(nil),        // 10: skep.v1.ExplainRequest
-	(*ExplainResponse)(nil),       // 11: skep.v1.ExplainResponse
-	(*TaskExplanation)(nil),       // 12: skep.v1.TaskExplanation
-	(*Refusal)(nil),               // 13: skep.v1.Refusal
-	(*Shortage)(nil),              // 14: skep.v1.Shortage
-	(*OverviewRequest)(nil),       // 15: skep.v1.OverviewRequest
-	(*OverviewResponse)(nil),      // 16: skep.v1.OverviewResponse
-	(*Quorum)(nil),                // 17: skep.v1.Quorum
-	(*Problem)(nil),               // 18: skep.v1.Problem
-	(*ProblemChange)(nil),         // 19: skep.v1.ProblemChange
-	(*LevelOverview)(nil),         // 20: skep.v1.LevelOverview
-	(*NodeOverview)(nil),          // 21: skep.v1.NodeOverview
-	(*ServiceOverview)(nil),       // 22: skep.v1.ServiceOverview
-	nil,                           // 23: skep.v1.NodeReport.VolumeErrorsEntry
-	nil,                           // 24: skep.v1.Observations.ReportsEntry
-	nil,                           // 25: skep.v1.Observations.NodeSinceEntry
-	nil,                           // 26: skep.v1.Observations.TaskStoppedEntry
-	nil,                           // 27: skep.v1.Observations.ScalingEntry
-	(*timestamppb.Timestamp)(nil), // 28: google.protobuf.Timestamp
-	(*PathFault)(nil),             // 29: skep.v1.PathFault
-	(*ListRoutesRequest)(nil),     // 30: skep.v1.ListRoutesRequest
-	(*ExplainRouteRequest)(nil),   // 31: skep.v1.ExplainRouteRequest
-	(*ListRoutesResponse)(nil),    // 32: skep.v1.ListRoutesResponse
-	(*ExplainRouteResponse)(nil),  // 33: skep.v1.ExplainRouteResponse
+	(*FailingRoute)(nil),          // 9: skep.v1.FailingRoute
+	(*ScaleStatus)(nil),           // 10: skep.v1.ScaleStatus
+	(*ExplainRequest)(nil),        // 11: skep.v1.ExplainRequest
+	(*ExplainResponse)(nil),       // 12: skep.v1.ExplainResponse
+	(*TaskExplanation)(nil),       // 13: skep.v1.TaskExplanation
+	(*Refusal)(nil),               // 14: skep.v1.Refusal
+	(*Shortage)(nil),              // 15: skep.v1.Shortage
+	(*OverviewRequest)(nil),       // 16: skep.v1.OverviewRequest
+	(*OverviewResponse)(nil),      // 17: skep.v1.OverviewResponse
+	(*Quorum)(nil),                // 18: skep.v1.Quorum
+	(*Problem)(nil),               // 19: skep.v1.Problem
+	(*ProblemChange)(nil),         // 20: skep.v1.ProblemChange
+	(*LevelOverview)(nil),         // 21: skep.v1.LevelOverview
+	(*NodeOverview)(nil),          // 22: skep.v1.NodeOverview
+	(*ServiceOverview)(nil),       // 23: skep.v1.ServiceOverview
+	nil,                           // 24: skep.v1.NodeReport.VolumeErrorsEntry
+	nil,                           // 25: skep.v1.Observations.ReportsEntry
+	nil,                           // 26: skep.v1.Observations.NodeSinceEntry
+	nil,                           // 27: skep.v1.Observations.TaskStoppedEntry
+	nil,                           // 28: skep.v1.Observations.ScalingEntry
+	(*timestamppb.Timestamp)(nil), // 29: google.protobuf.Timestamp
+	(*PathFault)(nil),             // 30: skep.v1.PathFault
+	(*ListRoutesRequest)(nil),     // 31: skep.v1.ListRoutesRequest
+	(*ExplainRouteRequest)(nil),   // 32: skep.v1.ExplainRouteRequest
+	(*ListRoutesResponse)(nil),    // 33: skep.v1.ListRoutesResponse
+	(*ExplainRouteResponse)(nil),  // 34: skep.v1.ExplainRouteResponse
 }
 var file_skep_v1_insight_proto_depIdxs = []int32{
-	28, // 0: skep.v1.NodeReport.sent_at:type_name -> google.protobuf.Timestamp
-	29, // 1: skep.v1.NodeReport.paths:type_name -> skep.v1.PathFault
+	29, // 0: skep.v1.NodeReport.sent_at:type_name -> google.protobuf.Timestamp
+	30, // 1: skep.v1.NodeReport.paths:type_name -> skep.v1.PathFault
 	5,  // 2: skep.v1.NodeReport.tasks:type_name -> skep.v1.TaskFault
-	28, // 3: skep.v1.NodeReport.network_error_since:type_name -> google.protobuf.Timestamp
-	28, // 4: skep.v1.NodeReport.router_error_since:type_name -> google.protobuf.Timestamp
-	23, // 5: skep.v1.NodeReport.volume_errors:type_name -> skep.v1.NodeReport.VolumeErrorsEntry
+	29, // 3: skep.v1.NodeReport.network_error_since:type_name -> google.protobuf.Timestamp
+	29, // 4: skep.v1.NodeReport.router_error_since:type_name -> google.protobuf.Timestamp
+	24, // 5: skep.v1.NodeReport.volume_errors:type_name -> skep.v1.NodeReport.VolumeErrorsEntry
 	3,  // 6: skep.v1.NodeReport.anonymous_volumes:type_name -> skep.v1.AnonymousVolume
 	1,  // 7: skep.v1.TaskFault.kind:type_name -> skep.v1.TaskFault.Kind
-	28, // 8: skep.v1.TaskFault.since:type_name -> google.protobuf.Timestamp
-	24, // 9: skep.v1.Observations.reports:type_name -> skep.v1.Observations.ReportsEntry
-	25, // 10: skep.v1.Observations.node_since:type_name -> skep.v1.Observations.NodeSinceEntry
-	26, // 11: skep.v1.Observations.task_stopped:type_name -> skep.v1.Observations.TaskStoppedEntry
-	28, // 12: skep.v1.Observations.now:type_name -> google.protobuf.Timestamp
-	27, // 13: skep.v1.Observations.scaling:type_name -> skep.v1.Observations.ScalingEntry
-	28, // 14: skep.v1.ScaleStatus.since:type_name -> google.protobuf.Timestamp
-	12, // 15: skep.v1.ExplainResponse.tasks:type_name -> skep.v1.TaskExplanation
-	28, // 16: skep.v1.TaskExplanation.since:type_name -> google.protobuf.Timestamp
-	13, // 17: skep.v1.TaskExplanation.refusals:type_name -> skep.v1.Refusal
-	14, // 18: skep.v1.Refusal.shortages:type_name -> skep.v1.Shortage
-	21, // 19: skep.v1.OverviewResponse.nodes:type_name -> skep.v1.NodeOverview
-	22, // 20: skep.v1.OverviewResponse.services:type_name -> skep.v1.ServiceOverview
-	20, // 21: skep.v1.OverviewResponse.level:type_name -> skep.v1.LevelOverview
-	18, // 22: skep.v1.OverviewResponse.details:type_name -> skep.v1.Problem
-	17, // 23: skep.v1.OverviewResponse.quorum:type_name -> skep.v1.Quorum
-	28, // 24: skep.v1.OverviewResponse.valid_until:type_name -> google.protobuf.Timestamp
-	18, // 25: skep.v1.OverviewResponse.notes:type_name -> skep.v1.Problem
-	0,  // 26: skep.v1.Problem.severity:type_name -> skep.v1.Severity
-	28, // 27: skep.v1.Problem.since:type_name -> google.protobuf.Timestamp
-	18, // 28: skep.v1.Problem.consequences:type_name -> skep.v1.Problem
-	19, // 29: skep.v1.Problem.change:type_name -> skep.v1.ProblemChange
-	28, // 30: skep.v1.ProblemChange.time:type_name -> google.protobuf.Timestamp
-	28, // 31: skep.v1.ServiceOverview.short_since:type_name -> google.protobuf.Timestamp
-	2,  // 32: skep.v1.Observations.ReportsEntry.value:type_name -> skep.v1.NodeReport
-	28, // 33: skep.v1.Observations.NodeSinceEntry.value:type_name -> google.protobuf.Timestamp
-	28, // 34: skep.v1.Observations.TaskStoppedEntry.value:type_name -> google.protobuf.Timestamp
-	9,  // 35: skep.v1.Observations.ScalingEntry.value:type_name -> skep.v1.ScaleStatus
-	10, // 36: skep.v1.Insight.Explain:input_type -> skep.v1.ExplainRequest
-	15, // 37: skep.v1.Insight.Overview:input_type -> skep.v1.OverviewRequest
-	30, // 38: skep.v1.Insight.ListRoutes:input_type -> skep.v1.ListRoutesRequest
-	31, // 39: skep.v1.Insight.ExplainRoute:input_type -> skep.v1.ExplainRouteRequest
-	2,  // 40: skep.v1.Insight.Report:input_type -> skep.v1.NodeReport
-	7,  // 41: skep.v1.Insight.Observe:input_type -> skep.v1.ObserveRequest
-	11, // 42: skep.v1.Insight.Explain:output_type -> skep.v1.ExplainResponse
-	16, // 43: skep.v1.Insight.Overview:output_type -> skep.v1.OverviewResponse
-	32, // 44: skep.v1.Insight.ListRoutes:output_type -> skep.v1.ListRoutesResponse
-	33, // 45: skep.v1.Insight.ExplainRoute:output_type -> skep.v1.ExplainRouteResponse
-	6,  // 46: skep.v1.Insight.Report:output_type -> skep.v1.ReportResponse
-	8,  // 47: skep.v1.Insight.Observe:output_type -> skep.v1.Observations
-	42, // [42:48] is the sub-list for method output_type
-	36, // [36:42] is the sub-list for method input_type
-	36, // [36:36] is the sub-list for extension type_name
-	36, // [36:36] is the sub-list for extension extendee
-	0,  // [0:36] is the sub-list for field type_name
+	29, // 8: skep.v1.TaskFault.since:type_name -> google.protobuf.Timestamp
+	25, // 9: skep.v1.Observations.reports:type_name -> skep.v1.Observations.ReportsEntry
+	26, // 10: skep.v1.Observations.node_since:type_name -> skep.v1.Observations.NodeSinceEntry
+	27, // 11: skep.v1.Observations.task_stopped:type_name -> skep.v1.Observations.TaskStoppedEntry
+	29, // 12: skep.v1.Observations.now:type_name -> google.protobuf.Timestamp
+	28, // 13: skep.v1.Observations.scaling:type_name -> skep.v1.Observations.ScalingEntry
+	9,  // 14: skep.v1.Observations.failing_routes:type_name -> skep.v1.FailingRoute
+	29, // 15: skep.v1.FailingRoute.since:type_name -> google.protobuf.Timestamp
+	29, // 16: skep.v1.ScaleStatus.since:type_name -> google.protobuf.Timestamp
+	13, // 17: skep.v1.ExplainResponse.tasks:type_name -> skep.v1.TaskExplanation
+	29, // 18: skep.v1.TaskExplanation.since:type_name -> google.protobuf.Timestamp
+	14, // 19: skep.v1.TaskExplanation.refusals:type_name -> skep.v1.Refusal
+	15, // 20: skep.v1.Refusal.shortages:type_name -> skep.v1.Shortage
+	22, // 21: skep.v1.OverviewResponse.nodes:type_name -> skep.v1.NodeOverview
+	23, // 22: skep.v1.OverviewResponse.services:type_name -> skep.v1.ServiceOverview
+	21, // 23: skep.v1.OverviewResponse.level:type_name -> skep.v1.LevelOverview
+	19, // 24: skep.v1.OverviewResponse.details:type_name -> skep.v1.Problem
+	18, // 25: skep.v1.OverviewResponse.quorum:type_name -> skep.v1.Quorum
+	29, // 26: skep.v1.OverviewResponse.valid_until:type_name -> google.protobuf.Timestamp
+	19, // 27: skep.v1.OverviewResponse.notes:type_name -> skep.v1.Problem
+	0,  // 28: skep.v1.Problem.severity:type_name -> skep.v1.Severity
+	29, // 29: skep.v1.Problem.since:type_name -> google.protobuf.Timestamp
+	19, // 30: skep.v1.Problem.consequences:type_name -> skep.v1.Problem
+	20, // 31: skep.v1.Problem.change:type_name -> skep.v1.ProblemChange
+	29, // 32: skep.v1.ProblemChange.time:type_name -> google.protobuf.Timestamp
+	29, // 33: skep.v1.ServiceOverview.short_since:type_name -> google.protobuf.Timestamp
+	2,  // 34: skep.v1.Observations.ReportsEntry.value:type_name -> skep.v1.NodeReport
+	29, // 35: skep.v1.Observations.NodeSinceEntry.value:type_name -> google.protobuf.Timestamp
+	29, // 36: skep.v1.Observations.TaskStoppedEntry.value:type_name -> google.protobuf.Timestamp
+	10, // 37: skep.v1.Observations.ScalingEntry.value:type_name -> skep.v1.ScaleStatus
+	11, // 38: skep.v1.Insight.Explain:input_type -> skep.v1.ExplainRequest
+	16, // 39: skep.v1.Insight.Overview:input_type -> skep.v1.OverviewRequest
+	31, // 40: skep.v1.Insight.ListRoutes:input_type -> skep.v1.ListRoutesRequest
+	32, // 41: skep.v1.Insight.ExplainRoute:input_type -> skep.v1.ExplainRouteRequest
+	2,  // 42: skep.v1.Insight.Report:input_type -> skep.v1.NodeReport
+	7,  // 43: skep.v1.Insight.Observe:input_type -> skep.v1.ObserveRequest
+	12, // 44: skep.v1.Insight.Explain:output_type -> skep.v1.ExplainResponse
+	17, // 45: skep.v1.Insight.Overview:output_type -> skep.v1.OverviewResponse
+	33, // 46: skep.v1.Insight.ListRoutes:output_type -> skep.v1.ListRoutesResponse
+	34, // 47: skep.v1.Insight.ExplainRoute:output_type -> skep.v1.ExplainRouteResponse
+	6,  // 48: skep.v1.Insight.Report:output_type -> skep.v1.ReportResponse
+	8,  // 49: skep.v1.Insight.Observe:output_type -> skep.v1.Observations
+	44, // [44:50] is the sub-list for method output_type
+	38, // [38:44] is the sub-list for method input_type
+	38, // [38:38] is the sub-list for extension type_name
+	38, // [38:38] is the sub-list for extension extendee
+	0,  // [0:38] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_insight_proto_init() }
@@ -2207,7 +2316,7 @@ func file_skep_v1_insight_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skep_v1_insight_proto_rawDesc), len(file_skep_v1_insight_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   26,
+			NumMessages:   27,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

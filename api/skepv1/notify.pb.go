@@ -31,7 +31,7 @@ type NotifyTarget struct {
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// Receives the messages. It may be empty if there is a heartbeat URL.
 	Url string `protobuf:"bytes,2,opt,name=url,proto3" json:"url,omitempty"`
-	// json, slack or text.
+	// json, slack, discord, teams, gotify or text.
 	Format string `protobuf:"bytes,3,opt,name=format,proto3" json:"format,omitempty"`
 	// Limits the messages to the services of these stacks.
 	Stacks []string `protobuf:"bytes,4,rep,name=stacks,proto3" json:"stacks,omitempty"`
@@ -127,7 +127,10 @@ type NotifyRecord struct {
 	Error          string `protobuf:"bytes,4,opt,name=error,proto3" json:"error,omitempty"`
 	HeartbeatError string `protobuf:"bytes,5,opt,name=heartbeat_error,json=heartbeatError,proto3" json:"heartbeat_error,omitempty"`
 	// The number of messages that were given up.
-	Dropped       uint64 `protobuf:"varint,6,opt,name=dropped,proto3" json:"dropped,omitempty"`
+	Dropped uint64 `protobuf:"varint,6,opt,name=dropped,proto3" json:"dropped,omitempty"`
+	// Why and when the target last rejected a message for its content; empty once that is no longer reported.
+	Rejection     string                 `protobuf:"bytes,7,opt,name=rejection,proto3" json:"rejection,omitempty"`
+	RejectedAt    *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=rejected_at,json=rejectedAt,proto3" json:"rejected_at,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -202,6 +205,20 @@ func (x *NotifyRecord) GetDropped() uint64 {
 		return x.Dropped
 	}
 	return 0
+}
+
+func (x *NotifyRecord) GetRejection() string {
+	if x != nil {
+		return x.Rejection
+	}
+	return ""
+}
+
+func (x *NotifyRecord) GetRejectedAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.RejectedAt
+	}
+	return nil
 }
 
 // Announcement is what a message about the end of a problem needs.
@@ -845,14 +862,17 @@ const file_skep_v1_notify_proto_rawDesc = "" +
 	"\x06format\x18\x03 \x01(\tR\x06format\x12\x16\n" +
 	"\x06stacks\x18\x04 \x03(\tR\x06stacks\x12\x15\n" +
 	"\x03key\x18\x05 \x01(\tB\x03\x80\x01\x01R\x03key\x12(\n" +
-	"\rheartbeat_url\x18\x06 \x01(\tB\x03\x80\x01\x01R\fheartbeatUrl\"\xc8\x02\n" +
+	"\rheartbeat_url\x18\x06 \x01(\tB\x03\x80\x01\x01R\fheartbeatUrl\"\xa3\x03\n" +
 	"\fNotifyRecord\x12-\n" +
 	"\x06target\x18\x01 \x01(\v2\x15.skep.v1.NotifyTargetR\x06target\x123\n" +
 	"\x04open\x18\x02 \x03(\v2\x1f.skep.v1.NotifyRecord.OpenEntryR\x04open\x12+\n" +
 	"\x05queue\x18\x03 \x03(\v2\x15.skep.v1.NotificationR\x05queue\x12\x14\n" +
 	"\x05error\x18\x04 \x01(\tR\x05error\x12'\n" +
 	"\x0fheartbeat_error\x18\x05 \x01(\tR\x0eheartbeatError\x12\x18\n" +
-	"\adropped\x18\x06 \x01(\x04R\adropped\x1aN\n" +
+	"\adropped\x18\x06 \x01(\x04R\adropped\x12\x1c\n" +
+	"\trejection\x18\a \x01(\tR\trejection\x12;\n" +
+	"\vrejected_at\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\n" +
+	"rejectedAt\x1aN\n" +
 	"\tOpenEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12+\n" +
 	"\x05value\x18\x02 \x01(\v2\x15.skep.v1.AnnouncementR\x05value:\x028\x01\"R\n" +
@@ -938,24 +958,25 @@ var file_skep_v1_notify_proto_depIdxs = []int32{
 	0,  // 0: skep.v1.NotifyRecord.target:type_name -> skep.v1.NotifyTarget
 	14, // 1: skep.v1.NotifyRecord.open:type_name -> skep.v1.NotifyRecord.OpenEntry
 	3,  // 2: skep.v1.NotifyRecord.queue:type_name -> skep.v1.Notification
-	15, // 3: skep.v1.Notification.time:type_name -> google.protobuf.Timestamp
-	4,  // 4: skep.v1.Notification.items:type_name -> skep.v1.NotificationItem
-	0,  // 5: skep.v1.AddTargetRequest.target:type_name -> skep.v1.NotifyTarget
-	9,  // 6: skep.v1.ListTargetsResponse.targets:type_name -> skep.v1.TargetInfo
-	2,  // 7: skep.v1.NotifyRecord.OpenEntry.value:type_name -> skep.v1.Announcement
-	5,  // 8: skep.v1.Notifications.AddTarget:input_type -> skep.v1.AddTargetRequest
-	7,  // 9: skep.v1.Notifications.ListTargets:input_type -> skep.v1.ListTargetsRequest
-	10, // 10: skep.v1.Notifications.RemoveTarget:input_type -> skep.v1.RemoveTargetRequest
-	12, // 11: skep.v1.Notifications.TestTarget:input_type -> skep.v1.TestTargetRequest
-	6,  // 12: skep.v1.Notifications.AddTarget:output_type -> skep.v1.AddTargetResponse
-	8,  // 13: skep.v1.Notifications.ListTargets:output_type -> skep.v1.ListTargetsResponse
-	11, // 14: skep.v1.Notifications.RemoveTarget:output_type -> skep.v1.RemoveTargetResponse
-	13, // 15: skep.v1.Notifications.TestTarget:output_type -> skep.v1.TestTargetResponse
-	12, // [12:16] is the sub-list for method output_type
-	8,  // [8:12] is the sub-list for method input_type
-	8,  // [8:8] is the sub-list for extension type_name
-	8,  // [8:8] is the sub-list for extension extendee
-	0,  // [0:8] is the sub-list for field type_name
+	15, // 3: skep.v1.NotifyRecord.rejected_at:type_name -> google.protobuf.Timestamp
+	15, // 4: skep.v1.Notification.time:type_name -> google.protobuf.Timestamp
+	4,  // 5: skep.v1.Notification.items:type_name -> skep.v1.NotificationItem
+	0,  // 6: skep.v1.AddTargetRequest.target:type_name -> skep.v1.NotifyTarget
+	9,  // 7: skep.v1.ListTargetsResponse.targets:type_name -> skep.v1.TargetInfo
+	2,  // 8: skep.v1.NotifyRecord.OpenEntry.value:type_name -> skep.v1.Announcement
+	5,  // 9: skep.v1.Notifications.AddTarget:input_type -> skep.v1.AddTargetRequest
+	7,  // 10: skep.v1.Notifications.ListTargets:input_type -> skep.v1.ListTargetsRequest
+	10, // 11: skep.v1.Notifications.RemoveTarget:input_type -> skep.v1.RemoveTargetRequest
+	12, // 12: skep.v1.Notifications.TestTarget:input_type -> skep.v1.TestTargetRequest
+	6,  // 13: skep.v1.Notifications.AddTarget:output_type -> skep.v1.AddTargetResponse
+	8,  // 14: skep.v1.Notifications.ListTargets:output_type -> skep.v1.ListTargetsResponse
+	11, // 15: skep.v1.Notifications.RemoveTarget:output_type -> skep.v1.RemoveTargetResponse
+	13, // 16: skep.v1.Notifications.TestTarget:output_type -> skep.v1.TestTargetResponse
+	13, // [13:17] is the sub-list for method output_type
+	9,  // [9:13] is the sub-list for method input_type
+	9,  // [9:9] is the sub-list for extension type_name
+	9,  // [9:9] is the sub-list for extension extendee
+	0,  // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_notify_proto_init() }

@@ -271,6 +271,8 @@ const (
 	RolloutCause_CODE_CANARY_FAILED RolloutCause_Code = 4
 	// Another service of the stack has failed.
 	RolloutCause_CODE_STACK RolloutCause_Code = 5
+	// A route that worked mostly responds with 5xx on the new tasks.
+	RolloutCause_CODE_ROUTE_FAILED RolloutCause_Code = 6
 )
 
 // Enum value maps for RolloutCause_Code.
@@ -282,6 +284,7 @@ var (
 		3: "CODE_CANNOT_START",
 		4: "CODE_CANARY_FAILED",
 		5: "CODE_STACK",
+		6: "CODE_ROUTE_FAILED",
 	}
 	RolloutCause_Code_value = map[string]int32{
 		"CODE_UNSPECIFIED":   0,
@@ -290,6 +293,7 @@ var (
 		"CODE_CANNOT_START":  3,
 		"CODE_CANARY_FAILED": 4,
 		"CODE_STACK":         5,
+		"CODE_ROUTE_FAILED":  6,
 	}
 )
 
@@ -1319,13 +1323,13 @@ const file_skep_v1_rollouts_proto_rawDesc = "" +
 	"\x10STOP_FIRST_QUOTA\x10\x02\">\n" +
 	"\vRolloutSlot\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x17\n" +
-	"\anode_id\x18\x02 \x01(\tR\x06nodeId\"\xc3\x02\n" +
+	"\anode_id\x18\x02 \x01(\tR\x06nodeId\"\xda\x02\n" +
 	"\fRolloutCause\x12.\n" +
 	"\x04code\x18\x01 \x01(\x0e2\x1a.skep.v1.RolloutCause.CodeR\x04code\x12\x17\n" +
 	"\atask_id\x18\x02 \x01(\tR\x06taskId\x12\x19\n" +
 	"\x05error\x18\x03 \x01(\tB\x03\x80\x01\x01R\x05error\x12\x1b\n" +
 	"\x06detail\x18\x04 \x01(\tB\x03\x80\x01\x01R\x06detail\x12*\n" +
-	"\x02at\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\"\x85\x01\n" +
+	"\x02at\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\"\x9c\x01\n" +
 	"\x04Code\x12\x14\n" +
 	"\x10CODE_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10CODE_TASK_FAILED\x10\x01\x12\x12\n" +
@@ -1333,7 +1337,8 @@ const file_skep_v1_rollouts_proto_rawDesc = "" +
 	"\x11CODE_CANNOT_START\x10\x03\x12\x16\n" +
 	"\x12CODE_CANARY_FAILED\x10\x04\x12\x0e\n" +
 	"\n" +
-	"CODE_STACK\x10\x05\"\xe6\x02\n" +
+	"CODE_STACK\x10\x05\x12\x15\n" +
+	"\x11CODE_ROUTE_FAILED\x10\x06\"\xe6\x02\n" +
 	"\vRolloutWait\x12-\n" +
 	"\x04code\x18\x01 \x01(\x0e2\x19.skep.v1.RolloutWait.CodeR\x04code\x12\x17\n" +
 	"\x04text\x18\x02 \x01(\tB\x03\x80\x01\x01R\x04text\x120\n" +

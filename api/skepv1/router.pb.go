@@ -175,11 +175,17 @@ type RouterSettings struct {
 	TrustedProxies []string `protobuf:"bytes,3,rep,name=trusted_proxies,json=trustedProxies,proto3" json:"trusted_proxies,omitempty"`
 	// If true, connections from trusted proxies begin with a PROXY protocol header.
 	ProxyProtocol bool `protobuf:"varint,4,opt,name=proxy_protocol,json=proxyProtocol,proto3" json:"proxy_protocol,omitempty"`
-	// The thumbprint of the ACME account key, from which the router computes the responses to HTTP-01 challenges. Empty
-	// without an account.
+	// The thumbprint of the ACME account key, from which routers before 0.20.0 compute the responses to HTTP-01
+	// challenges. Later leaders set it only while there are challenges.
 	AcmeThumbprint string `protobuf:"bytes,5,opt,name=acme_thumbprint,json=acmeThumbprint,proto3" json:"acme_thumbprint,omitempty"`
 	// The overlay networks in which the router has addresses, sorted by ID.
-	Links         []*RouterLink `protobuf:"bytes,6,rep,name=links,proto3" json:"links,omitempty"`
+	Links []*RouterLink `protobuf:"bytes,6,rep,name=links,proto3" json:"links,omitempty"`
+	// The port at which clients reach https_port; zero if it is the same.
+	PublicPort uint32 `protobuf:"varint,7,opt,name=public_port,json=publicPort,proto3" json:"public_port,omitempty"`
+	// The forwarding headers that are taken from trusted proxies, in lower case; empty for all.
+	TrustedHeaders []string `protobuf:"bytes,8,rep,name=trusted_headers,json=trustedHeaders,proto3" json:"trusted_headers,omitempty"`
+	// The responses to the pending HTTP-01 challenges, by HOST/TOKEN.
+	Challenges    map[string]string `protobuf:"bytes,9,rep,name=challenges,proto3" json:"challenges,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -252,6 +258,27 @@ func (x *RouterSettings) GetAcmeThumbprint() string {
 func (x *RouterSettings) GetLinks() []*RouterLink {
 	if x != nil {
 		return x.Links
+	}
+	return nil
+}
+
+func (x *RouterSettings) GetPublicPort() uint32 {
+	if x != nil {
+		return x.PublicPort
+	}
+	return 0
+}
+
+func (x *RouterSettings) GetTrustedHeaders() []string {
+	if x != nil {
+		return x.TrustedHeaders
+	}
+	return nil
+}
+
+func (x *RouterSettings) GetChallenges() map[string]string {
+	if x != nil {
+		return x.Challenges
 	}
 	return nil
 }
@@ -340,7 +367,14 @@ type RoutedService struct {
 	// The tasks that may receive new requests, sorted by ID.
 	Tasks []*RoutedTask `protobuf:"bytes,11,rep,name=tasks,proto3" json:"tasks,omitempty"`
 	// If true, the service may be scaled to zero. Its requests wait longer for a task, and the node reports them.
-	OnDemand      bool `protobuf:"varint,12,opt,name=on_demand,json=onDemand,proto3" json:"on_demand,omitempty"`
+	OnDemand bool `protobuf:"varint,12,opt,name=on_demand,json=onDemand,proto3" json:"on_demand,omitempty"`
+	// The paths to which allow and authenticate are limited; empty for all. Routers before 0.20.0 guard all paths.
+	AllowPaths []string `protobuf:"bytes,13,rep,name=allow_paths,json=allowPaths,proto3" json:"allow_paths,omitempty"`
+	UsersPaths []string `protobuf:"bytes,14,rep,name=users_paths,json=usersPaths,proto3" json:"users_paths,omitempty"`
+	// If true, tasks do not receive the passwords of users.
+	HidePassword bool `protobuf:"varint,15,opt,name=hide_password,json=hidePassword,proto3" json:"hide_password,omitempty"`
+	// If true, CORS preflight requests need no password.
+	PassPreflight bool `protobuf:"varint,16,opt,name=pass_preflight,json=passPreflight,proto3" json:"pass_preflight,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -459,6 +493,34 @@ func (x *RoutedService) GetOnDemand() bool {
 	return false
 }
 
+func (x *RoutedService) GetAllowPaths() []string {
+	if x != nil {
+		return x.AllowPaths
+	}
+	return nil
+}
+
+func (x *RoutedService) GetUsersPaths() []string {
+	if x != nil {
+		return x.UsersPaths
+	}
+	return nil
+}
+
+func (x *RoutedService) GetHidePassword() bool {
+	if x != nil {
+		return x.HidePassword
+	}
+	return false
+}
+
+func (x *RoutedService) GetPassPreflight() bool {
+	if x != nil {
+		return x.PassPreflight
+	}
+	return false
+}
+
 // Route selects requests by host and path.
 type Route struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -535,7 +597,9 @@ type RoutedTask struct {
 	// The port for routes that name none.
 	Port uint32 `protobuf:"varint,5,opt,name=port,proto3" json:"port,omitempty"`
 	// Tasks receive requests in proportion to their weights. Zero means 1.
-	Weight        uint32 `protobuf:"varint,6,opt,name=weight,proto3" json:"weight,omitempty"`
+	Weight uint32 `protobuf:"varint,6,opt,name=weight,proto3" json:"weight,omitempty"`
+	// The version of the service's spec from which the task was created.
+	SpecVersion   uint64 `protobuf:"varint,7,opt,name=spec_version,json=specVersion,proto3" json:"spec_version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -608,6 +672,13 @@ func (x *RoutedTask) GetPort() uint32 {
 func (x *RoutedTask) GetWeight() uint32 {
 	if x != nil {
 		return x.Weight
+	}
+	return 0
+}
+
+func (x *RoutedTask) GetSpecVersion() uint64 {
+	if x != nil {
+		return x.SpecVersion
 	}
 	return 0
 }
@@ -788,7 +859,7 @@ const file_skep_v1_router_proto_rawDesc = "" +
 	"\bservices\x18\x03 \x03(\v2\x16.skep.v1.RoutedServiceR\bservices\x12)\n" +
 	"\x10removed_services\x18\x04 \x03(\tR\x0fremovedServices\x12>\n" +
 	"\fcertificates\x18\x05 \x03(\v2\x1a.skep.v1.RouterCertificateR\fcertificates\x121\n" +
-	"\x14removed_certificates\x18\x06 \x03(\tR\x13removedCertificates\"\xf0\x01\n" +
+	"\x14removed_certificates\x18\x06 \x03(\tR\x13removedCertificates\"\xc2\x03\n" +
 	"\x0eRouterSettings\x12\x1b\n" +
 	"\thttp_port\x18\x01 \x01(\rR\bhttpPort\x12\x1d\n" +
 	"\n" +
@@ -796,13 +867,22 @@ const file_skep_v1_router_proto_rawDesc = "" +
 	"\x0ftrusted_proxies\x18\x03 \x03(\tR\x0etrustedProxies\x12%\n" +
 	"\x0eproxy_protocol\x18\x04 \x01(\bR\rproxyProtocol\x12'\n" +
 	"\x0facme_thumbprint\x18\x05 \x01(\tR\x0eacmeThumbprint\x12)\n" +
-	"\x05links\x18\x06 \x03(\v2\x13.skep.v1.RouterLinkR\x05links\"l\n" +
+	"\x05links\x18\x06 \x03(\v2\x13.skep.v1.RouterLinkR\x05links\x12\x1f\n" +
+	"\vpublic_port\x18\a \x01(\rR\n" +
+	"publicPort\x12'\n" +
+	"\x0ftrusted_headers\x18\b \x03(\tR\x0etrustedHeaders\x12G\n" +
+	"\n" +
+	"challenges\x18\t \x03(\v2'.skep.v1.RouterSettings.ChallengesEntryR\n" +
+	"challenges\x1a=\n" +
+	"\x0fChallengesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"l\n" +
 	"\n" +
 	"RouterLink\x12\x1d\n" +
 	"\n" +
 	"network_id\x18\x01 \x01(\tR\tnetworkId\x12!\n" +
 	"\fnetwork_name\x18\x02 \x01(\tR\vnetworkName\x12\x1c\n" +
-	"\taddresses\x18\x03 \x03(\tR\taddresses\"\xb4\x04\n" +
+	"\taddresses\x18\x03 \x03(\tR\taddresses\"\xc2\x05\n" +
 	"\rRoutedService\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12&\n" +
@@ -816,7 +896,13 @@ const file_skep_v1_router_proto_rawDesc = "" +
 	"\atimeout\x18\n" +
 	" \x01(\v2\x19.google.protobuf.DurationR\atimeout\x12)\n" +
 	"\x05tasks\x18\v \x03(\v2\x13.skep.v1.RoutedTaskR\x05tasks\x12\x1b\n" +
-	"\ton_demand\x18\f \x01(\bR\bonDemand\x1a8\n" +
+	"\ton_demand\x18\f \x01(\bR\bonDemand\x12\x1f\n" +
+	"\vallow_paths\x18\r \x03(\tR\n" +
+	"allowPaths\x12\x1f\n" +
+	"\vusers_paths\x18\x0e \x03(\tR\n" +
+	"usersPaths\x12#\n" +
+	"\rhide_password\x18\x0f \x01(\bR\fhidePassword\x12%\n" +
+	"\x0epass_preflight\x18\x10 \x01(\bR\rpassPreflight\x1a8\n" +
 	"\n" +
 	"UsersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
@@ -828,7 +914,7 @@ const file_skep_v1_router_proto_rawDesc = "" +
 	"\x05Route\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x12\n" +
-	"\x04port\x18\x03 \x01(\rR\x04port\"\x95\x01\n" +
+	"\x04port\x18\x03 \x01(\rR\x04port\"\xb8\x01\n" +
 	"\n" +
 	"RoutedTask\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
@@ -837,7 +923,8 @@ const file_skep_v1_router_proto_rawDesc = "" +
 	"network_id\x18\x03 \x01(\tR\tnetworkId\x12\x18\n" +
 	"\aaddress\x18\x04 \x01(\tR\aaddress\x12\x12\n" +
 	"\x04port\x18\x05 \x01(\rR\x04port\x12\x16\n" +
-	"\x06weight\x18\x06 \x01(\rR\x06weight\"T\n" +
+	"\x06weight\x18\x06 \x01(\rR\x06weight\x12!\n" +
+	"\fspec_version\x18\a \x01(\x04R\vspecVersion\"T\n" +
 	"\x11RouterCertificate\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05chain\x18\x02 \x01(\fR\x05chain\x12\x15\n" +
@@ -866,7 +953,7 @@ func file_skep_v1_router_proto_rawDescGZIP() []byte {
 }
 
 var file_skep_v1_router_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_skep_v1_router_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
+var file_skep_v1_router_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
 var file_skep_v1_router_proto_goTypes = []any{
 	(RoutedService_Backend)(0),  // 0: skep.v1.RoutedService.Backend
 	(*RouterUpdate)(nil),        // 1: skep.v1.RouterUpdate
@@ -878,27 +965,29 @@ var file_skep_v1_router_proto_goTypes = []any{
 	(*RouterCertificate)(nil),   // 7: skep.v1.RouterCertificate
 	(*RoutedPorts)(nil),         // 8: skep.v1.RoutedPorts
 	(*TaskPorts)(nil),           // 9: skep.v1.TaskPorts
-	nil,                         // 10: skep.v1.RoutedService.UsersEntry
-	nil,                         // 11: skep.v1.RoutedPorts.TasksEntry
-	(*durationpb.Duration)(nil), // 12: google.protobuf.Duration
+	nil,                         // 10: skep.v1.RouterSettings.ChallengesEntry
+	nil,                         // 11: skep.v1.RoutedService.UsersEntry
+	nil,                         // 12: skep.v1.RoutedPorts.TasksEntry
+	(*durationpb.Duration)(nil), // 13: google.protobuf.Duration
 }
 var file_skep_v1_router_proto_depIdxs = []int32{
 	2,  // 0: skep.v1.RouterUpdate.settings:type_name -> skep.v1.RouterSettings
 	4,  // 1: skep.v1.RouterUpdate.services:type_name -> skep.v1.RoutedService
 	7,  // 2: skep.v1.RouterUpdate.certificates:type_name -> skep.v1.RouterCertificate
 	3,  // 3: skep.v1.RouterSettings.links:type_name -> skep.v1.RouterLink
-	5,  // 4: skep.v1.RoutedService.routes:type_name -> skep.v1.Route
-	0,  // 5: skep.v1.RoutedService.backend:type_name -> skep.v1.RoutedService.Backend
-	10, // 6: skep.v1.RoutedService.users:type_name -> skep.v1.RoutedService.UsersEntry
-	12, // 7: skep.v1.RoutedService.timeout:type_name -> google.protobuf.Duration
-	6,  // 8: skep.v1.RoutedService.tasks:type_name -> skep.v1.RoutedTask
-	11, // 9: skep.v1.RoutedPorts.tasks:type_name -> skep.v1.RoutedPorts.TasksEntry
-	9,  // 10: skep.v1.RoutedPorts.TasksEntry.value:type_name -> skep.v1.TaskPorts
-	11, // [11:11] is the sub-list for method output_type
-	11, // [11:11] is the sub-list for method input_type
-	11, // [11:11] is the sub-list for extension type_name
-	11, // [11:11] is the sub-list for extension extendee
-	0,  // [0:11] is the sub-list for field type_name
+	10, // 4: skep.v1.RouterSettings.challenges:type_name -> skep.v1.RouterSettings.ChallengesEntry
+	5,  // 5: skep.v1.RoutedService.routes:type_name -> skep.v1.Route
+	0,  // 6: skep.v1.RoutedService.backend:type_name -> skep.v1.RoutedService.Backend
+	11, // 7: skep.v1.RoutedService.users:type_name -> skep.v1.RoutedService.UsersEntry
+	13, // 8: skep.v1.RoutedService.timeout:type_name -> google.protobuf.Duration
+	6,  // 9: skep.v1.RoutedService.tasks:type_name -> skep.v1.RoutedTask
+	12, // 10: skep.v1.RoutedPorts.tasks:type_name -> skep.v1.RoutedPorts.TasksEntry
+	9,  // 11: skep.v1.RoutedPorts.TasksEntry.value:type_name -> skep.v1.TaskPorts
+	12, // [12:12] is the sub-list for method output_type
+	12, // [12:12] is the sub-list for method input_type
+	12, // [12:12] is the sub-list for extension type_name
+	12, // [12:12] is the sub-list for extension extendee
+	0,  // [0:12] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_router_proto_init() }
@@ -912,7 +1001,7 @@ func file_skep_v1_router_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skep_v1_router_proto_rawDesc), len(file_skep_v1_router_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   11,
+			NumMessages:   12,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

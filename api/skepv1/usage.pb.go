@@ -1,4 +1,4 @@
-// Usage: the counters from which the leader scales services and judges canaries.
+// Usage: the counters from which the leader scales services, and judges canaries and routes.
 //
 // The leader reads them through a tunnel to the handler "usage", and only while a service needs them.
 
@@ -34,6 +34,9 @@ type UsageQuery struct {
 	RoutedServices []string `protobuf:"bytes,2,rep,name=routed_services,json=routedServices,proto3" json:"routed_services,omitempty"`
 	// Those of routed_services for which to return the router's counters of each task, too.
 	DetailedServices []string `protobuf:"bytes,3,rep,name=detailed_services,json=detailedServices,proto3" json:"detailed_services,omitempty"`
+	// The services for which to return the recent responses of each route, and those of them for which to add each URL's.
+	ResponseServices []string `protobuf:"bytes,4,rep,name=response_services,json=responseServices,proto3" json:"response_services,omitempty"`
+	UrlServices      []string `protobuf:"bytes,5,rep,name=url_services,json=urlServices,proto3" json:"url_services,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -85,6 +88,20 @@ func (x *UsageQuery) GetRoutedServices() []string {
 func (x *UsageQuery) GetDetailedServices() []string {
 	if x != nil {
 		return x.DetailedServices
+	}
+	return nil
+}
+
+func (x *UsageQuery) GetResponseServices() []string {
+	if x != nil {
+		return x.ResponseServices
+	}
+	return nil
+}
+
+func (x *UsageQuery) GetUrlServices() []string {
+	if x != nil {
+		return x.UrlServices
 	}
 	return nil
 }
@@ -160,6 +177,7 @@ type RouterUsage struct {
 	Process string `protobuf:"bytes,1,opt,name=process,proto3" json:"process,omitempty"`
 	// Services that have had no request are omitted.
 	Services      []*ServiceTraffic `protobuf:"bytes,2,rep,name=services,proto3" json:"services,omitempty"`
+	Responses     []*RouteResponses `protobuf:"bytes,3,rep,name=responses,proto3" json:"responses,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -208,6 +226,226 @@ func (x *RouterUsage) GetServices() []*ServiceTraffic {
 	return nil
 }
 
+func (x *RouterUsage) GetResponses() []*RouteResponses {
+	if x != nil {
+		return x.Responses
+	}
+	return nil
+}
+
+// RouteResponses are the recent responses to the requests that one router has sent to the tasks of one spec version,
+// for one route.
+type RouteResponses struct {
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	ServiceId   string                 `protobuf:"bytes,1,opt,name=service_id,json=serviceId,proto3" json:"service_id,omitempty"`
+	SpecVersion uint64                 `protobuf:"varint,2,opt,name=spec_version,json=specVersion,proto3" json:"spec_version,omitempty"`
+	// HOST[/PATH].
+	Route         string          `protobuf:"bytes,3,opt,name=route,proto3" json:"route,omitempty"`
+	Outcomes      *Outcomes       `protobuf:"bytes,4,opt,name=outcomes,proto3" json:"outcomes,omitempty"`
+	Urls          []*URLResponses `protobuf:"bytes,5,rep,name=urls,proto3" json:"urls,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RouteResponses) Reset() {
+	*x = RouteResponses{}
+	mi := &file_skep_v1_usage_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RouteResponses) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RouteResponses) ProtoMessage() {}
+
+func (x *RouteResponses) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_usage_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RouteResponses.ProtoReflect.Descriptor instead.
+func (*RouteResponses) Descriptor() ([]byte, []int) {
+	return file_skep_v1_usage_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *RouteResponses) GetServiceId() string {
+	if x != nil {
+		return x.ServiceId
+	}
+	return ""
+}
+
+func (x *RouteResponses) GetSpecVersion() uint64 {
+	if x != nil {
+		return x.SpecVersion
+	}
+	return 0
+}
+
+func (x *RouteResponses) GetRoute() string {
+	if x != nil {
+		return x.Route
+	}
+	return ""
+}
+
+func (x *RouteResponses) GetOutcomes() *Outcomes {
+	if x != nil {
+		return x.Outcomes
+	}
+	return nil
+}
+
+func (x *RouteResponses) GetUrls() []*URLResponses {
+	if x != nil {
+		return x.Urls
+	}
+	return nil
+}
+
+// URLResponses are the recent responses for one URL, except those with status 4xx.
+type URLResponses struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Hashes of the method, host and path, and of these with the query.
+	Path     uint64    `protobuf:"fixed64,1,opt,name=path,proto3" json:"path,omitempty"`
+	Url      uint64    `protobuf:"fixed64,2,opt,name=url,proto3" json:"url,omitempty"`
+	Outcomes *Outcomes `protobuf:"bytes,3,opt,name=outcomes,proto3" json:"outcomes,omitempty"`
+	// True if any response has succeeded, also before these.
+	Worked        bool `protobuf:"varint,4,opt,name=worked,proto3" json:"worked,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *URLResponses) Reset() {
+	*x = URLResponses{}
+	mi := &file_skep_v1_usage_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *URLResponses) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*URLResponses) ProtoMessage() {}
+
+func (x *URLResponses) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_usage_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use URLResponses.ProtoReflect.Descriptor instead.
+func (*URLResponses) Descriptor() ([]byte, []int) {
+	return file_skep_v1_usage_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *URLResponses) GetPath() uint64 {
+	if x != nil {
+		return x.Path
+	}
+	return 0
+}
+
+func (x *URLResponses) GetUrl() uint64 {
+	if x != nil {
+		return x.Url
+	}
+	return 0
+}
+
+func (x *URLResponses) GetOutcomes() *Outcomes {
+	if x != nil {
+		return x.Outcomes
+	}
+	return nil
+}
+
+func (x *URLResponses) GetWorked() bool {
+	if x != nil {
+		return x.Worked
+	}
+	return false
+}
+
+// Outcomes are up to 32 consecutive responses.
+type Outcomes struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Count uint32                 `protobuf:"varint,1,opt,name=count,proto3" json:"count,omitempty"`
+	// One bit for each response, which is set for a status 5xx. The lowest is the newest.
+	Failures uint32 `protobuf:"varint,2,opt,name=failures,proto3" json:"failures,omitempty"`
+	// The seconds since the newest.
+	Age           float64 `protobuf:"fixed64,3,opt,name=age,proto3" json:"age,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Outcomes) Reset() {
+	*x = Outcomes{}
+	mi := &file_skep_v1_usage_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Outcomes) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Outcomes) ProtoMessage() {}
+
+func (x *Outcomes) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_usage_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Outcomes.ProtoReflect.Descriptor instead.
+func (*Outcomes) Descriptor() ([]byte, []int) {
+	return file_skep_v1_usage_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *Outcomes) GetCount() uint32 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+func (x *Outcomes) GetFailures() uint32 {
+	if x != nil {
+		return x.Failures
+	}
+	return 0
+}
+
+func (x *Outcomes) GetAge() float64 {
+	if x != nil {
+		return x.Age
+	}
+	return 0
+}
+
 // ServiceTraffic counts the requests to one service. Held requests, websockets and event streams count as in flight.
 type ServiceTraffic struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
@@ -223,7 +461,7 @@ type ServiceTraffic struct {
 
 func (x *ServiceTraffic) Reset() {
 	*x = ServiceTraffic{}
-	mi := &file_skep_v1_usage_proto_msgTypes[3]
+	mi := &file_skep_v1_usage_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -235,7 +473,7 @@ func (x *ServiceTraffic) String() string {
 func (*ServiceTraffic) ProtoMessage() {}
 
 func (x *ServiceTraffic) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_usage_proto_msgTypes[3]
+	mi := &file_skep_v1_usage_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -248,7 +486,7 @@ func (x *ServiceTraffic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServiceTraffic.ProtoReflect.Descriptor instead.
 func (*ServiceTraffic) Descriptor() ([]byte, []int) {
-	return file_skep_v1_usage_proto_rawDescGZIP(), []int{3}
+	return file_skep_v1_usage_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ServiceTraffic) GetServiceId() string {
@@ -299,7 +537,7 @@ type TaskTraffic struct {
 
 func (x *TaskTraffic) Reset() {
 	*x = TaskTraffic{}
-	mi := &file_skep_v1_usage_proto_msgTypes[4]
+	mi := &file_skep_v1_usage_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -311,7 +549,7 @@ func (x *TaskTraffic) String() string {
 func (*TaskTraffic) ProtoMessage() {}
 
 func (x *TaskTraffic) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_usage_proto_msgTypes[4]
+	mi := &file_skep_v1_usage_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -324,7 +562,7 @@ func (x *TaskTraffic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskTraffic.ProtoReflect.Descriptor instead.
 func (*TaskTraffic) Descriptor() ([]byte, []int) {
-	return file_skep_v1_usage_proto_rawDescGZIP(), []int{4}
+	return file_skep_v1_usage_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *TaskTraffic) GetTaskId() string {
@@ -352,12 +590,14 @@ var File_skep_v1_usage_proto protoreflect.FileDescriptor
 
 const file_skep_v1_usage_proto_rawDesc = "" +
 	"\n" +
-	"\x13skep/v1/usage.proto\x12\askep.v1\"\x85\x01\n" +
+	"\x13skep/v1/usage.proto\x12\askep.v1\"\xd5\x01\n" +
 	"\n" +
 	"UsageQuery\x12!\n" +
 	"\fcpu_services\x18\x01 \x03(\tR\vcpuServices\x12'\n" +
 	"\x0frouted_services\x18\x02 \x03(\tR\x0eroutedServices\x12+\n" +
-	"\x11detailed_services\x18\x03 \x03(\tR\x10detailedServices\"\xd9\x01\n" +
+	"\x11detailed_services\x18\x03 \x03(\tR\x10detailedServices\x12+\n" +
+	"\x11response_services\x18\x04 \x03(\tR\x10responseServices\x12!\n" +
+	"\furl_services\x18\x05 \x03(\tR\vurlServices\"\xd9\x01\n" +
 	"\vUsageAnswer\x12\x14\n" +
 	"\x05clock\x18\x01 \x01(\x01R\x05clock\x12E\n" +
 	"\vcpu_seconds\x18\x02 \x03(\v2$.skep.v1.UsageAnswer.CpuSecondsEntryR\n" +
@@ -365,10 +605,27 @@ const file_skep_v1_usage_proto_rawDesc = "" +
 	"\arouters\x18\x03 \x03(\v2\x14.skep.v1.RouterUsageR\arouters\x1a=\n" +
 	"\x0fCpuSecondsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x01R\x05value:\x028\x01\"\\\n" +
+	"\x05value\x18\x02 \x01(\x01R\x05value:\x028\x01\"\x93\x01\n" +
 	"\vRouterUsage\x12\x18\n" +
 	"\aprocess\x18\x01 \x01(\tR\aprocess\x123\n" +
-	"\bservices\x18\x02 \x03(\v2\x17.skep.v1.ServiceTrafficR\bservices\"\xbb\x01\n" +
+	"\bservices\x18\x02 \x03(\v2\x17.skep.v1.ServiceTrafficR\bservices\x125\n" +
+	"\tresponses\x18\x03 \x03(\v2\x17.skep.v1.RouteResponsesR\tresponses\"\xc2\x01\n" +
+	"\x0eRouteResponses\x12\x1d\n" +
+	"\n" +
+	"service_id\x18\x01 \x01(\tR\tserviceId\x12!\n" +
+	"\fspec_version\x18\x02 \x01(\x04R\vspecVersion\x12\x14\n" +
+	"\x05route\x18\x03 \x01(\tR\x05route\x12-\n" +
+	"\boutcomes\x18\x04 \x01(\v2\x11.skep.v1.OutcomesR\boutcomes\x12)\n" +
+	"\x04urls\x18\x05 \x03(\v2\x15.skep.v1.URLResponsesR\x04urls\"{\n" +
+	"\fURLResponses\x12\x12\n" +
+	"\x04path\x18\x01 \x01(\x06R\x04path\x12\x10\n" +
+	"\x03url\x18\x02 \x01(\x06R\x03url\x12-\n" +
+	"\boutcomes\x18\x03 \x01(\v2\x11.skep.v1.OutcomesR\boutcomes\x12\x16\n" +
+	"\x06worked\x18\x04 \x01(\bR\x06worked\"N\n" +
+	"\bOutcomes\x12\x14\n" +
+	"\x05count\x18\x01 \x01(\rR\x05count\x12\x1a\n" +
+	"\bfailures\x18\x02 \x01(\rR\bfailures\x12\x10\n" +
+	"\x03age\x18\x03 \x01(\x01R\x03age\"\xbb\x01\n" +
 	"\x0eServiceTraffic\x12\x1d\n" +
 	"\n" +
 	"service_id\x18\x01 \x01(\tR\tserviceId\x12\x18\n" +
@@ -393,25 +650,32 @@ func file_skep_v1_usage_proto_rawDescGZIP() []byte {
 	return file_skep_v1_usage_proto_rawDescData
 }
 
-var file_skep_v1_usage_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
+var file_skep_v1_usage_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
 var file_skep_v1_usage_proto_goTypes = []any{
 	(*UsageQuery)(nil),     // 0: skep.v1.UsageQuery
 	(*UsageAnswer)(nil),    // 1: skep.v1.UsageAnswer
 	(*RouterUsage)(nil),    // 2: skep.v1.RouterUsage
-	(*ServiceTraffic)(nil), // 3: skep.v1.ServiceTraffic
-	(*TaskTraffic)(nil),    // 4: skep.v1.TaskTraffic
-	nil,                    // 5: skep.v1.UsageAnswer.CpuSecondsEntry
+	(*RouteResponses)(nil), // 3: skep.v1.RouteResponses
+	(*URLResponses)(nil),   // 4: skep.v1.URLResponses
+	(*Outcomes)(nil),       // 5: skep.v1.Outcomes
+	(*ServiceTraffic)(nil), // 6: skep.v1.ServiceTraffic
+	(*TaskTraffic)(nil),    // 7: skep.v1.TaskTraffic
+	nil,                    // 8: skep.v1.UsageAnswer.CpuSecondsEntry
 }
 var file_skep_v1_usage_proto_depIdxs = []int32{
-	5, // 0: skep.v1.UsageAnswer.cpu_seconds:type_name -> skep.v1.UsageAnswer.CpuSecondsEntry
+	8, // 0: skep.v1.UsageAnswer.cpu_seconds:type_name -> skep.v1.UsageAnswer.CpuSecondsEntry
 	2, // 1: skep.v1.UsageAnswer.routers:type_name -> skep.v1.RouterUsage
-	3, // 2: skep.v1.RouterUsage.services:type_name -> skep.v1.ServiceTraffic
-	4, // 3: skep.v1.ServiceTraffic.tasks:type_name -> skep.v1.TaskTraffic
-	4, // [4:4] is the sub-list for method output_type
-	4, // [4:4] is the sub-list for method input_type
-	4, // [4:4] is the sub-list for extension type_name
-	4, // [4:4] is the sub-list for extension extendee
-	0, // [0:4] is the sub-list for field type_name
+	6, // 2: skep.v1.RouterUsage.services:type_name -> skep.v1.ServiceTraffic
+	3, // 3: skep.v1.RouterUsage.responses:type_name -> skep.v1.RouteResponses
+	5, // 4: skep.v1.RouteResponses.outcomes:type_name -> skep.v1.Outcomes
+	4, // 5: skep.v1.RouteResponses.urls:type_name -> skep.v1.URLResponses
+	5, // 6: skep.v1.URLResponses.outcomes:type_name -> skep.v1.Outcomes
+	7, // 7: skep.v1.ServiceTraffic.tasks:type_name -> skep.v1.TaskTraffic
+	8, // [8:8] is the sub-list for method output_type
+	8, // [8:8] is the sub-list for method input_type
+	8, // [8:8] is the sub-list for extension type_name
+	8, // [8:8] is the sub-list for extension extendee
+	0, // [0:8] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_usage_proto_init() }
@@ -425,7 +689,7 @@ func file_skep_v1_usage_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skep_v1_usage_proto_rawDesc), len(file_skep_v1_usage_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   6,
+			NumMessages:   9,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -12,6 +12,9 @@ import (
 func LabelLevel(key string) Level {
 	matches := func(label string) bool { return key == label || strings.HasPrefix(key, label+".") }
 	switch {
+	case slices.Contains([]string{OptionLabel(readyHostOption), "skep.https.on-errors"}, key),
+		strings.HasPrefix(key, "skep.https.allow."), strings.HasPrefix(key, "skep.https.users."):
+		return LevelRoutes
 	case slices.ContainsFunc([]string{MoveDataLabel, BackupLabel, CSILabel}, matches):
 		return LevelStorage
 	case slices.ContainsFunc([]string{

@@ -42,9 +42,11 @@ const (
 	LevelEvents Level = 11
 	// LevelVolumes replaces the volume records of slots by one record for each volume.
 	LevelVolumes Level = 12
+	// LevelRoutes adds guards for paths, the judgment of routes by their responses, and changes of the ACME account.
+	LevelRoutes Level = 13
 
 	// LevelNewest is the newest level that this version supports.
-	LevelNewest = LevelVolumes
+	LevelNewest = LevelRoutes
 )
 
 // LevelSpec lists what a level introduces.
@@ -110,6 +112,10 @@ func Levels() []LevelSpec {
 		},
 		{Level: LevelEvents, Since: "0.12.0", Kinds: []string{EventsKind, DeploymentKind}},
 		{Level: LevelVolumes, Since: "0.19.0", Kinds: []string{VolumeKind, VolumeIndexKind}},
+		{Level: LevelRoutes, Since: "0.20.0", Settings: []protoreflect.FullName{
+			"skep.v1.HTTPSSettings.public_port", "skep.v1.HTTPSSettings.trusted_headers", "skep.v1.HTTPSSettings.on_errors",
+			"skep.v1.EnableHTTPSRequest.public_port", "skep.v1.EnableHTTPSRequest.trusted_headers", "skep.v1.EnableHTTPSRequest.on_errors",
+		}},
 	}
 }
 
